@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/semaphore"
 
+	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/proc"
-	"stolon/internal/postgresql/waldir"
 )
 
 // drainTimeout bounds the wait for each session to become idle and close before a shutdown.
@@ -68,7 +68,7 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 		local:   local,
 		server:  server,
 		shared:  newSession(local),
-		sampler: &sampler{session: newSession(local), walDir: waldir.Of(o.DataDir)},
+		sampler: &sampler{session: newSession(local), walDir: datadir.WALDirOf(o.DataDir)},
 		checks:  semaphore.NewWeighted(maxChecks),
 	}, nil
 }

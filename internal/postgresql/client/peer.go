@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/postgresql/waldir"
 )
 
 // maxComparedBytes is the most WAL that IsPrefixOf compares.
@@ -118,7 +118,7 @@ func (c *Client) IsPrefixOf(ctx context.Context, peer postgresql.Source, own pos
 	segment := wal.SegmentName(own.TimelineID, own.Position-1, own.SegmentSize)
 	end := int64(uint64(own.Position-1)%own.SegmentSize) + 1
 	length := min(end, maxComparedBytes)
-	ours, err := waldir.Of(c.dataDir).Hash(segment, end-length, length)
+	ours, err := datadir.WALDirOf(c.dataDir).Hash(segment, end-length, length)
 	if err != nil {
 		return false, fmt.Errorf("compare WAL: %w", err)
 	}

@@ -11,9 +11,9 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/postgresql/waldir"
 )
 
 // Sample returns the state of the running instance. It needs only a superuser connection, so it
@@ -46,7 +46,7 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 // A sampler holds the state that is carried from one sample to the next. The session's lock guards it.
 type sampler struct {
 	session *session
-	walDir  waldir.Dir
+	walDir  datadir.WALDir
 
 	receiver   receiverWatch
 	senders    senderWatch
@@ -126,7 +126,7 @@ func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, co
 	return err
 }
 
-func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, segments waldir.Segments) error {
+func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, segments datadir.Segments) error {
 	s.Replayed = state.replayed.lsn
 	s.AwaitsWAL = state.awaitsWAL
 	s.Recovering = !state.received.valid && !state.awaitsWAL

@@ -20,7 +20,6 @@ import (
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/postgresql/waldir"
 )
 
 // backlogReserve is the free space in bytes that copies into a backlog leave for the resync.
@@ -42,8 +41,8 @@ func (d *Dir) NewBacklog() *Backlog { return &Backlog{layout: d.layout, programs
 
 func backlogName(clusterUID string) string { return backlogSuffix + "." + url.QueryEscape(clusterUID) }
 
-func (b *Backlog) dir(clusterUID string) waldir.Dir {
-	return waldir.Dir(b.layout.dataDir + backlogName(clusterUID))
+func (b *Backlog) dir(clusterUID string) WALDir {
+	return WALDir(b.layout.dataDir + backlogName(clusterUID))
 }
 
 // Keep puts the stopped instance's unarchived files that precede its fork from the master into the backlog, and takes
@@ -89,7 +88,7 @@ func (b *Backlog) keep(ctx context.Context, clusterUID string, fork wal.Fork, re
 }
 
 // hasOwnAddress reports whether a segment has the WAL that its name says, and is not a recycled or preallocated one.
-func hasOwnAddress(dir waldir.Dir, segment wal.File) bool {
+func hasOwnAddress(dir WALDir, segment wal.File) bool {
 	file, err := os.Open(dir.Path(segment.Name))
 	if err != nil {
 		return false
@@ -129,7 +128,7 @@ func (b *Backlog) create(clusterUID string) error {
 //
 // Recovery needs the segments from redo on. pg_rewind may read the keepSize bytes before, which PostgreSQL would have
 // retained in any case, so those are moved only if there is no room for a copy.
-func transfer(f wal.File, from, to waldir.Dir, redo wal.LSN, keepSize uint64) error {
+func transfer(f wal.File, from, to WALDir, redo wal.LSN, keepSize uint64) error {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(string(to), &stat); err != nil {
 		return fmt.Errorf("measure free space of %s: %w", to, err)

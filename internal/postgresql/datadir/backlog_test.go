@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/postgresql/waldir"
 )
 
 const testSegmentSize = 1 << 20
@@ -23,11 +22,11 @@ func testSegment(n wal.LSN) wal.File {
 
 // newBacklog returns the backlog of a data directory whose pg_wal is a link. It has the segments 1, 2, … with the
 // statuses.
-func newBacklog(t *testing.T, statuses ...wal.ArchiveStatus) (b *Backlog, pgWAL waldir.Dir) {
+func newBacklog(t *testing.T, statuses ...wal.ArchiveStatus) (b *Backlog, pgWAL WALDir) {
 	o := testutil.Options(t)
 	o.DataDir = filepath.Join(t.TempDir(), "with space", "postgres")
 	b = newDir(t, o).NewBacklog()
-	pgWAL = waldir.Dir(filepath.Join(t.TempDir(), "other volume"))
+	pgWAL = WALDir(filepath.Join(t.TempDir(), "other volume"))
 	testutil.Must(t, errors.Join(os.MkdirAll(o.DataDir, 0o700), os.MkdirAll(pgWAL.StatusDir(), 0o700),
 		os.Symlink(string(pgWAL), string(b.layout.wal()))))
 

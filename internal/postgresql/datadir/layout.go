@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"stolon/internal/atomicfile"
-	"stolon/internal/postgresql/waldir"
 )
 
 // PostgreSQL's files in the data directory.
@@ -65,7 +64,7 @@ func (l layout) parent() string { return filepath.Dir(l.dataDir) }
 // sibling returns the path of a file or directory beside the data directory.
 func (l layout) sibling(name string) string { return filepath.Join(l.parent(), name) }
 
-func (l layout) wal() waldir.Dir { return waldir.Of(l.dataDir) }
+func (l layout) wal() WALDir { return WALDirOf(l.dataDir) }
 
 func (l layout) backupDir() string { return l.dataDir + backupSuffix }
 

@@ -12,7 +12,6 @@ import (
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/postgresql/waldir"
 )
 
 const (
@@ -49,7 +48,7 @@ func (d *Dir) restoreHistoryFiles(ctx context.Context, missing postgresql.Missin
 		if exists(d.layout.wal().Path(name)) {
 			continue
 		}
-		err := d.restoreFile(ctx, missing.Command, name, func(restored waldir.Dir) error {
+		err := d.restoreFile(ctx, missing.Command, name, func(restored WALDir) error {
 			_, err := continuation(restored, last+1, missing)
 			return err
 		})
@@ -78,7 +77,7 @@ func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL
 			return n, nil
 		}
 		name := wal.SegmentName(branch.TimelineAt(start+size-1), start, missing.SegmentSize)
-		err := d.restoreFile(ctx, missing.Command, name, func(restored waldir.Dir) error {
+		err := d.restoreFile(ctx, missing.Command, name, func(restored WALDir) error {
 			return pgWAL.CheckRestored(restored, name, missing.SegmentSize, control.systemID)
 		})
 		if err != nil {
@@ -89,7 +88,7 @@ func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL
 }
 
 // continuation reads the history of a timeline, and returns an error unless that has all of the standby's WAL.
-func continuation(dir waldir.Dir, timeline uint64, standby postgresql.MissingWAL) (wal.Branch, error) {
+func continuation(dir WALDir, timeline uint64, standby postgresql.MissingWAL) (wal.Branch, error) {
 	history, err := dir.History(timeline)
 	if err != nil {
 		return wal.Branch{}, err
@@ -108,9 +107,9 @@ func continuation(dir waldir.Dir, timeline uint64, standby postgresql.MissingWAL
 }
 
 // restoreFile runs a restore_command, and moves the file into pg_wal if check accepts it.
-func (d *Dir) restoreFile(ctx context.Context, command, name string, check func(restored waldir.Dir) error) error {
+func (d *Dir) restoreFile(ctx context.Context, command, name string, check func(restored WALDir) error) error {
 	pgWAL := d.layout.wal()
-	restored := waldir.Dir(pgWAL.Path(restoredWALDir))
+	restored := WALDir(pgWAL.Path(restoredWALDir))
 	if err := errors.Join(os.MkdirAll(string(restored), 0o700), removeFile(restored.Path(name))); err != nil {
 		return err
 	}

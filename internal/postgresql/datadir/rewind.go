@@ -15,7 +15,6 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/postgresql/waldir"
 )
 
 // PrepareRewind checks that the stopped data directory can be rewound; if not, the error wraps
@@ -148,7 +147,7 @@ func (d *Dir) prepareStandbyForRewind(ctx context.Context, state postgresql.Cont
 // pg_rewind removes the segments that the source no longer has, although recovery starts at the last
 // checkpoint before the divergence and may need them. pg_rewind overwrites other segments through
 // the links, but those are not restored.
-func saveWAL(ctx context.Context, l layout) (saved waldir.Dir, err error) {
+func saveWAL(ctx context.Context, l layout) (saved WALDir, err error) {
 	source, saved, err := savedWALDir(l)
 	if err != nil {
 		return "", err
@@ -168,16 +167,16 @@ func saveWAL(ctx context.Context, l layout) (saved waldir.Dir, err error) {
 }
 
 // savedWALDir returns the real path of pg_wal, and a directory on the same file system for saveWAL.
-func savedWALDir(l layout) (source, saved waldir.Dir, err error) {
+func savedWALDir(l layout) (source, saved WALDir, err error) {
 	path, err := filepath.EvalSymlinks(string(l.wal()))
 	if err != nil {
 		return "", "", err
 	}
-	source = waldir.Dir(path)
+	source = WALDir(path)
 	if source != l.wal() {
 		return source, source + ".kept", nil
 	}
-	return source, waldir.Dir(l.dataDir + savedWALSuffix), nil
+	return source, WALDir(l.dataDir + savedWALSuffix), nil
 }
 
 // discardSavedWAL removes the segments that an interrupted rewind has saved.
@@ -191,7 +190,7 @@ func discardSavedWAL(ctx context.Context, l layout) error {
 
 // restoreSavedWAL puts back the missing segments that precede the divergence, and so are part of the
 // source's history too. Recovery could mistake later ones for the source's.
-func (d *Dir) restoreSavedWAL(ctx context.Context, saved waldir.Dir, divergence wal.LSN) error {
+func (d *Dir) restoreSavedWAL(ctx context.Context, saved WALDir, divergence wal.LSN) error {
 	control, err := runControlData(ctx, d.programs, d.Path())
 	if err != nil {
 		return err

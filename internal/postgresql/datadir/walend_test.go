@@ -1,4 +1,4 @@
-package waldir
+package datadir
 
 import (
 	"bytes"
@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	testSegment = wal.LSN(1 << 20)
-	testPage    = wal.LSN(8192)
+	testWALSegment = wal.LSN(1 << 20)
+	testPage       = wal.LSN(8192)
 )
 
 // A testWAL is WAL in PostgreSQL's format. The offset of each byte is its position.
@@ -25,7 +25,7 @@ type testWAL struct {
 
 // newTestWAL returns the WAL of timeline 1 with one record, in segment 1.
 func newTestWAL() *testWAL {
-	w := &testWAL{bytes: make([]byte, testSegment), timeline: 1, previous: testSegment - 8}
+	w := &testWAL{bytes: make([]byte, testWALSegment), timeline: 1, previous: testWALSegment - 8}
 	w.add(100)
 	return w
 }
@@ -39,7 +39,7 @@ func (w *testWAL) addPageHeader(flags uint16, remaining int) {
 	order.PutUint64(header[8:], uint64(w.end()))
 	order.PutUint32(header[16:], uint32(remaining))
 	order.PutUint32(header[36:], uint32(testPage))
-	if w.end()%testSegment != 0 {
+	if w.end()%testWALSegment != 0 {
 		header = header[:pageHeaderSize]
 	}
 	w.bytes = append(w.bytes, header...)
@@ -70,17 +70,17 @@ func (w *testWAL) add(length wal.LSN) wal.LSN {
 }
 
 // fork returns a timeline that begins at the end of w, and writes its history.
-func (w *testWAL) fork(t *testing.T, d Dir, timeline uint64) *testWAL {
+func (w *testWAL) fork(t *testing.T, d WALDir, timeline uint64) *testWAL {
 	history := fmt.Sprintf("%d\t%s\tno recovery target specified\n", w.timeline, w.end())
 	mustSucceed(t, os.WriteFile(d.Path(wal.HistoryFileName(timeline)), []byte(history), 0o600))
 	return &testWAL{bytes: bytes.Clone(w.bytes), timeline: timeline, previous: w.previous}
 }
 
-func (w *testWAL) write(t *testing.T, d Dir) {
-	for start := testSegment; start < w.end(); start += testSegment {
-		segment := make([]byte, testSegment)
+func (w *testWAL) write(t *testing.T, d WALDir) {
+	for start := testWALSegment; start < w.end(); start += testWALSegment {
+		segment := make([]byte, testWALSegment)
 		copy(segment, w.bytes[start:])
-		mustSucceed(t, os.WriteFile(d.Path(wal.SegmentName(w.timeline, start, uint64(testSegment))), segment, 0o600))
+		mustSucceed(t, os.WriteFile(d.Path(wal.SegmentName(w.timeline, start, uint64(testWALSegment))), segment, 0o600))
 	}
 }
 
@@ -100,7 +100,7 @@ func TestLastRecordEnd(t *testing.T) {
 			}
 			return w.end()
 		},
-		"a record that is longer than a segment": func(w *testWAL) wal.LSN { return w.add(2 * testSegment) },
+		"a record that is longer than a segment": func(w *testWAL) wal.LSN { return w.add(2 * testWALSegment) },
 		"a record that ends with its page": func(w *testWAL) wal.LSN {
 			w.add(testPage - w.end()%testPage)
 			return w.add(50)
@@ -116,37 +116,37 @@ func TestLastRecordEnd(t *testing.T) {
 		},
 		"a torn record that spans segments": func(w *testWAL) wal.LSN {
 			end := w.add(50)
-			w.bytes = w.bytes[:w.add(testSegment+2*testPage)-testPage]
+			w.bytes = w.bytes[:w.add(testWALSegment+2*testPage)-testPage]
 			return end
 		},
 		"a record that overwrites a torn one": func(w *testWAL) wal.LSN {
 			previous := w.previous
 			w.add(2 * testPage)
-			w.bytes, w.previous = w.bytes[:testSegment+testPage], previous
+			w.bytes, w.previous = w.bytes[:testWALSegment+testPage], previous
 			w.addPageHeader(overwritesRecord, 0)
 			return w.add(50)
 		},
 		"an old record of a recycled segment": func(w *testWAL) wal.LSN {
-			end := w.add(testSegment)
-			w.previous = end - testSegment - 64
+			end := w.add(testWALSegment)
+			w.previous = end - testWALSegment - 64
 			w.add(64)
 			return end
 		},
 		"a recycled segment": func(w *testWAL) wal.LSN {
 			end := w.add(50)
-			w.bytes = append(w.bytes, make([]byte, 2*testSegment-end)...)
-			w.bytes = append(w.bytes, w.bytes[testSegment:]...)
+			w.bytes = append(w.bytes, make([]byte, 2*testWALSegment-end)...)
+			w.bytes = append(w.bytes, w.bytes[testWALSegment:]...)
 			return end
 		},
 		"a segment after a damaged one": func(w *testWAL) wal.LSN {
 			w.bytes[w.add(50)-16]++
-			w.add(testSegment / 2)
-			w.add(testSegment / 2)
+			w.add(testWALSegment / 2)
+			w.add(testWALSegment / 2)
 			return w.add(50)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, w := Dir(t.TempDir()), newTestWAL()
+			d, w := WALDir(t.TempDir()), newTestWAL()
 			first := w.end()
 			end := extend(w)
 			w.write(t, d)
@@ -167,34 +167,34 @@ func TestHasWALUpTo(t *testing.T) {
 	}{
 		"the end of a record": {want: true, extend: func(w *testWAL) wal.LSN { return w.add(50) }},
 		"the end of a record that is longer than a segment": {want: true, extend: func(w *testWAL) wal.LSN {
-			return w.add(2 * testSegment)
+			return w.add(2 * testWALSegment)
 		}},
 		"the end of a partly received record": {want: true, extend: func(w *testWAL) wal.LSN {
-			w.add(2 * testSegment)
-			w.bytes = w.bytes[:2*testSegment+testPage]
+			w.add(2 * testWALSegment)
+			w.bytes = w.bytes[:2*testWALSegment+testPage]
 			return w.end()
 		}},
 		"a lost page of a partly received record": {extend: func(w *testWAL) wal.LSN {
 			w.add(4 * testPage)
-			w.bytes = w.bytes[:testSegment+testPage]
+			w.bytes = w.bytes[:testWALSegment+testPage]
 			return w.end() + testPage
 		}},
 		"a lost record":  {extend: func(w *testWAL) wal.LSN { return w.end() + 56 }},
-		"a lost segment": {extend: func(w *testWAL) wal.LSN { return w.end() + testSegment }},
+		"a lost segment": {extend: func(w *testWAL) wal.LSN { return w.end() + testWALSegment }},
 		"a damaged record": {extend: func(w *testWAL) wal.LSN {
 			w.bytes[w.add(50)-16]++
 			return w.end()
 		}},
 		"an old record of a recycled segment": {extend: func(w *testWAL) wal.LSN {
-			w.previous -= testSegment
+			w.previous -= testWALSegment
 			return w.add(200) - 64
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, w := Dir(t.TempDir()), newTestWAL()
+			d, w := WALDir(t.TempDir()), newTestWAL()
 			position := tt.extend(w)
 			w.write(t, d)
-			if got, err := d.HasWALUpTo(testSegment, position); got != tt.want || err != nil {
+			if got, err := d.HasWALUpTo(testWALSegment, position); got != tt.want || err != nil {
 				t.Errorf("HasWALUpTo(%s) = %t, %v, want %t", position, got, err, tt.want)
 			}
 		})
@@ -204,33 +204,33 @@ func TestHasWALUpTo(t *testing.T) {
 func TestLastTimeline(t *testing.T) {
 	// Each case adds to timeline 1, and returns the position of the last checkpoint on it.
 	for name, tt := range map[string]struct {
-		prepare func(t *testing.T, d Dir, first *testWAL) (checkpoint wal.LSN)
+		prepare func(t *testing.T, d WALDir, first *testWAL) (checkpoint wal.LSN)
 		want    uint64
 	}{
-		"a later history file without a record": {want: 2, prepare: func(t *testing.T, d Dir, w *testWAL) wal.LSN {
+		"a later history file without a record": {want: 2, prepare: func(t *testing.T, d WALDir, w *testWAL) wal.LSN {
 			second := w.fork(t, d, 2)
 			second.add(50)
 			second.write(t, d)
 			w.fork(t, d, 3)
-			return testSegment
+			return testWALSegment
 		}},
-		"a segment that ends before the switch point": {want: 1, prepare: func(t *testing.T, d Dir, w *testWAL) wal.LSN {
+		"a segment that ends before the switch point": {want: 1, prepare: func(t *testing.T, d WALDir, w *testWAL) wal.LSN {
 			w.add(3 * testPage)
 			second := w.fork(t, d, 2)
-			second.bytes = second.bytes[:testSegment+testPage]
+			second.bytes = second.bytes[:testWALSegment+testPage]
 			second.write(t, d)
-			return testSegment
+			return testWALSegment
 		}},
-		"a recycled segment of the old timeline": {want: 1, prepare: func(t *testing.T, d Dir, w *testWAL) wal.LSN {
+		"a recycled segment of the old timeline": {want: 1, prepare: func(t *testing.T, d WALDir, w *testWAL) wal.LSN {
 			w.fork(t, d, 2)
 			for range 500 {
 				w.add(5000)
 			}
 			w.write(t, d)
 			mustSucceed(t, os.Rename(d.Path("000000010000000000000002"), d.Path("000000020000000000000002")))
-			return testSegment
+			return testWALSegment
 		}},
-		"a timeline that began before the checkpoint": {want: 1, prepare: func(t *testing.T, d Dir, w *testWAL) wal.LSN {
+		"a timeline that began before the checkpoint": {want: 1, prepare: func(t *testing.T, d WALDir, w *testWAL) wal.LSN {
 			second := w.fork(t, d, 2)
 			second.add(50)
 			second.write(t, d)
@@ -240,7 +240,7 @@ func TestLastTimeline(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d, w := Dir(t.TempDir()), newTestWAL()
+			d, w := WALDir(t.TempDir()), newTestWAL()
 			checkpoint := tt.prepare(t, d, w)
 			w.write(t, d)
 			if got, err := d.LastTimeline(1, checkpoint); got != tt.want || err != nil {

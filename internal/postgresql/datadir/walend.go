@@ -1,4 +1,4 @@
-package waldir
+package datadir
 
 import (
 	"errors"
@@ -13,7 +13,7 @@ import (
 //
 // A history file alone proves nothing: a standby fetches it before it knows whether it can follow. Nor does a segment:
 // a standby receives the first one of a timeline from its start, and may not have reached the switch point yet.
-func (d Dir) LastTimeline(timeline uint64, checkpoint wal.LSN) (uint64, error) {
+func (d WALDir) LastTimeline(timeline uint64, checkpoint wal.LSN) (uint64, error) {
 	segments, err := d.sizedSegments()
 	if err != nil {
 		return 0, err
@@ -46,7 +46,7 @@ func (d Dir) LastTimeline(timeline uint64, checkpoint wal.LSN) (uint64, error) {
 //
 // An invalid record ends its segment, because a crash may have interrupted the writes to it. The records of later
 // segments count, although recovery can't reach them: PostgreSQL flushes a segment before it writes the next one.
-func (d Dir) LastRecordEnd(timeline uint64, after wal.LSN) (wal.LSN, error) {
+func (d WALDir) LastRecordEnd(timeline uint64, after wal.LSN) (wal.LSN, error) {
 	segments, err := d.sizedSegments()
 	if err != nil {
 		return 0, err
@@ -56,7 +56,7 @@ func (d Dir) LastRecordEnd(timeline uint64, after wal.LSN) (wal.LSN, error) {
 
 // HasWALUpTo reports whether a timeline has every record that ends at or before position, which may be inside a record.
 // It reads only the last segments, and none before the checkpoint.
-func (d Dir) HasWALUpTo(checkpoint, position wal.LSN) (bool, error) {
+func (d WALDir) HasWALUpTo(checkpoint, position wal.LSN) (bool, error) {
 	if checkpoint >= position {
 		return true, nil
 	}
@@ -77,7 +77,7 @@ func (d Dir) HasWALUpTo(checkpoint, position wal.LSN) (bool, error) {
 	return false, nil
 }
 
-func (d Dir) newReader(timeline, segmentSize uint64) (*recordReader, error) {
+func (d WALDir) newReader(timeline, segmentSize uint64) (*recordReader, error) {
 	history, err := d.History(timeline)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -91,7 +91,7 @@ func (d Dir) newReader(timeline, segmentSize uint64) (*recordReader, error) {
 
 // scanNewest finds the newest segment of a timeline in which one of its records begins after the given position. It
 // returns the end of the first such record in that segment, or of the last one, or 0 if there is none.
-func (d Dir) scanNewest(segments Segments, timeline uint64, after wal.LSN, last bool) (end wal.LSN, err error) {
+func (d WALDir) scanNewest(segments Segments, timeline uint64, after wal.LSN, last bool) (end wal.LSN, err error) {
 	reader, err := d.newReader(timeline, segments.Size)
 	if err != nil {
 		return 0, err
@@ -115,7 +115,7 @@ func (d Dir) scanNewest(segments Segments, timeline uint64, after wal.LSN, last 
 }
 
 // sizedSegments lists the segments with their size. The listing is empty if no segment is intact.
-func (d Dir) sizedSegments() (Segments, error) {
+func (d WALDir) sizedSegments() (Segments, error) {
 	segments, err := d.Segments(0)
 	if err != nil {
 		return Segments{}, err

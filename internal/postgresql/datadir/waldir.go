@@ -1,6 +1,6 @@
 // Package waldir reads a pg_wal directory: its segments, timeline histories and archive statuses.
 // It never modifies one.
-package waldir
+package datadir
 
 import (
 	"crypto/sha256"
@@ -19,26 +19,26 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Dir is the path of a directory with WAL files.
-type Dir string
+// WALDir is the path of a directory with WAL files.
+type WALDir string
 
-// Of returns the pg_wal of a data directory.
-func Of(dataDir string) Dir { return Dir(filepath.Join(dataDir, "pg_wal")) }
+// WALDirOf returns the pg_wal of a data directory.
+func WALDirOf(dataDir string) WALDir { return WALDir(filepath.Join(dataDir, "pg_wal")) }
 
 // Path returns the path of a file in the directory.
-func (d Dir) Path(name string) string { return filepath.Join(string(d), name) }
+func (d WALDir) Path(name string) string { return filepath.Join(string(d), name) }
 
 // StatusDir returns the path of archive_status.
-func (d Dir) StatusDir() string { return d.Path("archive_status") }
+func (d WALDir) StatusDir() string { return d.Path("archive_status") }
 
 // StatusPath returns the path of the file that gives the named one that status.
-func (d Dir) StatusPath(name string, status wal.ArchiveStatus) string {
+func (d WALDir) StatusPath(name string, status wal.ArchiveStatus) string {
 	return filepath.Join(d.StatusDir(), name+"."+string(status))
 }
 
 // Segments lists the segment files. size is their size in bytes, or 0 if the caller needs only the
 // names.
-func (d Dir) Segments(size uint64) (Segments, error) {
+func (d WALDir) Segments(size uint64) (Segments, error) {
 	entries, err := os.ReadDir(string(d))
 	if err != nil {
 		return Segments{}, err
@@ -54,7 +54,7 @@ func (d Dir) Segments(size uint64) (Segments, error) {
 
 // SegmentSize returns the size of the first intact segment among names, or 0 if there is none. An
 // operator may have truncated segments to free space on a full disk.
-func (d Dir) SegmentSize(names ...string) (uint64, error) {
+func (d WALDir) SegmentSize(names ...string) (uint64, error) {
 	const minSize = 1 << 20
 	for _, name := range names {
 		info, err := os.Stat(d.Path(name))
@@ -69,7 +69,7 @@ func (d Dir) SegmentSize(names ...string) (uint64, error) {
 }
 
 // History reads the history file of a timeline. Timeline 1 has an empty history.
-func (d Dir) History(timeline uint64) ([]wal.HistoryEntry, error) {
+func (d WALDir) History(timeline uint64) ([]wal.HistoryEntry, error) {
 	if timeline <= 1 {
 		return nil, nil
 	}
@@ -90,7 +90,7 @@ func (d Dir) History(timeline uint64) ([]wal.HistoryEntry, error) {
 // No SQL function returns the timeline of a standby that isn't streaming, and pg_control is updated
 // only at the next restartpoint. By pg_control alone, a standby that has passed a timeline switch
 // would appear to have diverged.
-func (d Dir) TimelineAt(segments Segments, position wal.LSN) (uint64, error) {
+func (d WALDir) TimelineAt(segments Segments, position wal.LSN) (uint64, error) {
 	if position == 0 {
 		return 0, nil
 	}
@@ -113,7 +113,7 @@ func (d Dir) TimelineAt(segments Segments, position wal.LSN) (uint64, error) {
 }
 
 // ArchiveStatuses returns the archive status of each file that has one.
-func (d Dir) ArchiveStatuses() (map[string]wal.ArchiveStatus, error) {
+func (d WALDir) ArchiveStatuses() (map[string]wal.ArchiveStatus, error) {
 	entries, err := os.ReadDir(d.StatusDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -130,7 +130,7 @@ func (d Dir) ArchiveStatuses() (map[string]wal.ArchiveStatus, error) {
 }
 
 // Entries returns the archivable files in the order of their names, including preallocated and recycled segments.
-func (d Dir) Entries() ([]wal.Entry, error) {
+func (d WALDir) Entries() ([]wal.Entry, error) {
 	statuses, err := d.ArchiveStatuses()
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (d Dir) Entries() ([]wal.Entry, error) {
 
 // Unarchived returns the number of files that the archiver has yet to archive, and for how long the first
 // of them has waited.
-func (d Dir) Unarchived() (n int, waited time.Duration, err error) {
+func (d WALDir) Unarchived() (n int, waited time.Duration, err error) {
 	entries, err := os.ReadDir(d.StatusDir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, 0, nil
@@ -176,7 +176,7 @@ func (d Dir) Unarchived() (n int, waited time.Duration, err error) {
 }
 
 // Hash returns the SHA-256 of a range of a file.
-func (d Dir) Hash(name string, offset, length int64) ([]byte, error) {
+func (d WALDir) Hash(name string, offset, length int64) ([]byte, error) {
 	file, err := os.Open(d.Path(name))
 	if err != nil {
 		return nil, err

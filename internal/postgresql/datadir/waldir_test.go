@@ -1,4 +1,4 @@
-package waldir
+package datadir
 
 import (
 	"os"
@@ -9,9 +9,9 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-func newDir(t *testing.T, files map[string]string) (Dir, Segments) {
+func newWALDir(t *testing.T, files map[string]string) (WALDir, Segments) {
 	t.Helper()
-	dir := Dir(t.TempDir())
+	dir := WALDir(t.TempDir())
 	for name, text := range files {
 		testutil.Must(t, os.WriteFile(dir.Path(name), []byte(text), 0o600))
 	}
@@ -21,7 +21,7 @@ func newDir(t *testing.T, files map[string]string) (Dir, Segments) {
 }
 
 func TestTimelineAt(t *testing.T) {
-	dir, segments := newDir(t, map[string]string{
+	dir, segments := newWALDir(t, map[string]string{
 		"000000010000000000000002": "", "000000010000000000000003": "", "000000010000000000000004": "",
 		"000000020000000000000003": "", "000000020000000000000004": "",
 		"00000009000000000000000F":         "", // no history: not a timeline that this server knows
@@ -56,7 +56,7 @@ func TestTimelineAt(t *testing.T) {
 }
 
 func TestHistory(t *testing.T) {
-	dir, _ := newDir(t, map[string]string{"00000004.history": "1\t0/10\ta\n2\t0/20\tb\n3\t0/30\tc\n"})
+	dir, _ := newWALDir(t, map[string]string{"00000004.history": "1\t0/10\ta\n2\t0/20\tb\n3\t0/30\tc\n"})
 	got, err := dir.History(4)
 	want := []wal.HistoryEntry{
 		{TimelineID: 1, SwitchPoint: 0x10, Reason: "a"},

@@ -1,4 +1,4 @@
-package waldir
+package datadir
 
 import (
 	"bytes"
@@ -15,15 +15,15 @@ func TestSegmentMustContinueTheLocalOne(t *testing.T) {
 		for _, length := range lengths {
 			w.add(length)
 		}
-		content := make([]byte, testSegment)
-		copy(content, w.bytes[testSegment:])
+		content := make([]byte, testWALSegment)
+		copy(content, w.bytes[testWALSegment:])
 		return content
 	}
 	changed := func(content []byte, offset int) []byte {
 		content[offset]++
 		return content
 	}
-	const rest = testSegment // a record that ends in the next segment
+	const rest = testWALSegment // a record that ends in the next segment
 
 	for _, tt := range []struct {
 		name            string
@@ -31,7 +31,7 @@ func TestSegmentMustContinueTheLocalOne(t *testing.T) {
 		accepted        bool
 	}{
 		{"no local file", segment(rest), nil, true},
-		{"preallocated local file", segment(rest), make([]byte, testSegment), true},
+		{"preallocated local file", segment(rest), make([]byte, testWALSegment), true},
 		{"recycled local file", segment(rest), changed(segment(50, rest), 12), true},
 		{"the same", segment(9000, rest), segment(9000, rest), true},
 		{"more records", segment(9000, 50, rest), segment(9000), true},
@@ -44,16 +44,16 @@ func TestSegmentMustContinueTheLocalOne(t *testing.T) {
 		{"another segment", changed(segment(rest), 12), nil, false},
 		{"truncated", segment(rest)[:testPage], nil, false},
 		{"too long", append(segment(rest), 0), nil, false},
-		{"zeros", bytes.Repeat([]byte{0}, int(testSegment)), nil, false},
+		{"zeros", bytes.Repeat([]byte{0}, int(testWALSegment)), nil, false},
 		{"empty", nil, nil, false},
 	} {
-		d, restored := Dir(t.TempDir()), Dir(t.TempDir())
-		name := wal.SegmentName(1, testSegment, uint64(testSegment))
+		d, restored := WALDir(t.TempDir()), WALDir(t.TempDir())
+		name := wal.SegmentName(1, testWALSegment, uint64(testWALSegment))
 		mustSucceed(t, os.WriteFile(restored.Path(name), tt.archived, 0o600))
 		if tt.local != nil {
 			mustSucceed(t, os.WriteFile(d.Path(name), tt.local, 0o600))
 		}
-		if err := d.CheckRestored(restored, name, uint64(testSegment), "0"); (err == nil) != tt.accepted {
+		if err := d.CheckRestored(restored, name, uint64(testWALSegment), "0"); (err == nil) != tt.accepted {
 			t.Errorf("%s: error = %v, want accepted = %t", tt.name, err, tt.accepted)
 		}
 	}

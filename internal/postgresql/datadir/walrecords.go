@@ -1,4 +1,4 @@
-package waldir
+package datadir
 
 import (
 	"encoding/binary"
@@ -39,7 +39,7 @@ var (
 // A recordReader reads the records of one timeline, and validates them as recovery does. pg_waldump can't be used,
 // because not every installation has it.
 type recordReader struct {
-	dir         Dir
+	dir         WALDir
 	timeline    uint64
 	switchPoint wal.LSN // where the timeline begins
 	segmentSize wal.LSN
