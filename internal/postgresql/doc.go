@@ -8,7 +8,7 @@
 //   - client runs SQL on the local server and on its peers.
 //   - datadir owns the files: control data, configuration, initdb, base backup, rewind and WAL.
 //
-// These build on proc (processes, utilities and sockets), waldir (the content of pg_wal) and pgwire
-// (the startup phase and authentication methods). conf and wal are pure and implement PostgreSQL's
-// formats. pgtest simulates the three for tests.
+// These build on proc (processes, utilities and sockets) and pgwire (the startup phase and
+// authentication methods). conf and wal are pure and implement PostgreSQL's formats.
+// pgtest simulates the three for tests.
 package postgresql

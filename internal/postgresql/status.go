@@ -26,7 +26,7 @@ type DataDirStatus struct {
 	Checkpoint         wal.LSN
 	CheckpointTimeline uint64
 	// LaterTimeline is the last timeline that the data has followed, if that is later than CheckpointTimeline and the
-	// server is not running. Otherwise it is 0. See waldir.Dir.LastTimeline.
+	// server is not running. Otherwise it is 0. See datadir.WALDir.LastTimeline.
 	LaterTimeline uint64
 
 	StandbySignal  bool // standby.signal exists

@@ -43,5 +43,7 @@ func Restarts(before, after cluster.Settings) []string {
 		return out
 	}
 	changed := Changed(parameters(before), parameters(after))
-	return slices.DeleteFunc(changed, func(name string) bool { return !NeedsRestart(name) })
+	return slices.DeleteFunc(changed, func(name string) bool {
+		return !NeedsRestart(name) || name == RestoreCommand // the keeper runs that one
+	})
 }

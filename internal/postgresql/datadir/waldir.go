@@ -1,5 +1,3 @@
-// Package waldir reads a pg_wal directory: its segments, timeline histories and archive statuses.
-// It never modifies one.
 package datadir
 
 import (
@@ -19,7 +17,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// WALDir is the path of a directory with WAL files.
+// WALDir is the path of a directory with WAL files. Its methods only read.
 type WALDir string
 
 // WALDirOf returns the pg_wal of a data directory.
