@@ -98,8 +98,8 @@ func New(o Options) (*Keeper, error) {
 
 	k.roleHook = &roleHook{hook: o.RoleHook, status: k.status, log: k.log}
 
-	err = errors.Join(k.metrics.register(o.Metrics, k.serviceReport), k.disks.Register(o.Metrics),
-		k.archiver.Register(o.Metrics), k.masterWatch.Register(o.Metrics))
+	err = errors.Join(k.metrics.register(o.Metrics, statusCollector{k.status, &k.conditions}),
+		k.disks.Register(o.Metrics), k.archiver.Register(o.Metrics), k.masterWatch.Register(o.Metrics))
 	if err != nil {
 		return nil, fmt.Errorf("register keeper metrics: %w", err)
 	}

@@ -1,77 +1,48 @@
 package keeper
 
 import (
+	"cmp"
+	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
-// metrics are documented in doc/reference/metrics.md. Those that 0.17 has keep their names.
+// metrics records what has happened. Everything that the status shows is left to statusCollector. Both are documented
+// in doc/reference/metrics.md. The metrics that 0.17 has keep their names.
 type metrics struct {
-	collectors []prometheus.Collector
-
 	lastClusterData prometheus.Gauge
 	lastSync        prometheus.Gauge
-	sleepInterval   prometheus.Gauge
 	shutdown        prometheus.Gauge
-	targetRole      *prometheus.GaugeVec
-	localRole       *prometheus.GaugeVec
-	up              prometheus.Gauge
 	needsReload     prometheus.Gauge
-	needsRestart    prometheus.Gauge
-	transferred     prometheus.Gauge
-	transferSize    prometheus.Gauge
 	resyncs         *prometheus.CounterVec
-
-	// Only a primary exposes these. On a standby a value of 0 could trigger alerts.
-	syncStandbys *prometheus.GaugeVec
-	standbyLag   *prometheus.GaugeVec
-	unarchived   *prometheus.GaugeVec
 }
 
 func newMetrics() *metrics {
-	m := &metrics{}
-	vec := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		v := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
-		m.collectors = append(m.collectors, v)
-		return v
+	gauge := func(name, help string) prometheus.Gauge {
+		return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
-	gauge := func(name, help string) prometheus.Gauge { return vec(name, help).WithLabelValues() }
-
-	m.lastClusterData = gauge("stolon_keeper_clusterdata_last_valid_update_seconds",
-		"Unix time at which valid cluster data was last read.")
-	m.lastSync = gauge("stolon_keeper_last_sync_success_seconds",
-		"Unix time at which the instance last matched the cluster data.")
-	m.sleepInterval = gauge("stolon_keeper_sleep_interval", "Sleep interval in whole seconds.")
-	m.shutdown = gauge("stolon_keeper_shutdown_seconds", "Unix time at which a termination signal arrived.")
-	m.targetRole = vec("stolon_keeper_target_role", "1 for the role that the cluster data requires.", "role")
-	m.localRole = vec("stolon_keeper_local_role",
-		"1 for the role that the instance has, or had when it last ran.", "role")
-	m.up = gauge("stolon_keeper_instance_up", "1 while PostgreSQL answers the keeper.")
-	m.needsReload = gauge("stolon_keeper_needs_reload",
-		"1 while a needed reload has not succeeded, or PostgreSQL rejects a changed setting.")
-	m.needsRestart = gauge("stolon_keeper_needs_restart", "1 while a changed parameter waits for a restart.")
-	m.transferred = gauge("stolon_keeper_copy_done_bytes",
-		"Bytes that the current base backup or pg_rewind has received. 0 if neither is in progress.")
-	m.transferSize = gauge("stolon_keeper_copy_total_bytes",
-		"Size of the current base backup, as estimated by PostgreSQL. 0 if none is in progress.")
-
-	m.syncStandbys = vec("stolon_keeper_synchronous_standbys",
-		"Number of synchronous standbys that have every acknowledged commit. Only on a primary.")
-	m.standbyLag = vec("stolon_keeper_standby_lag_bytes",
-		"WAL that a streaming standby has not replayed. Only on a primary.", "standby")
-	m.unarchived = vec("stolon_keeper_wal_files_to_archive",
-		"Number of WAL files that wait for archive_command. Only on a primary.")
+	m := &metrics{
+		lastClusterData: gauge("stolon_keeper_clusterdata_last_valid_update_seconds",
+			"Unix time at which valid cluster data was last read."),
+		lastSync: gauge("stolon_keeper_last_sync_success_seconds",
+			"Unix time at which the instance last matched the cluster data."),
+		shutdown: gauge("stolon_keeper_shutdown_seconds", "Unix time at which a termination signal arrived."),
+		needsReload: gauge("stolon_keeper_needs_reload",
+			"1 while a needed reload has not succeeded, or PostgreSQL rejects a changed setting."),
+	}
 
 	m.resyncs = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "stolon_keeper_resyncs_total",
 		Help: "Attempts to turn the data into a standby's, by method (follow, rewind, restore or basebackup) and outcome.",
 	}, []string{"method", "outcome"})
-	m.collectors = append(m.collectors, m.resyncs)
 	for _, method := range []reconcile.ResyncMethod{
 		reconcile.Follow, reconcile.Rewind, reconcile.RestoreBackup, reconcile.BaseBackup,
 	} {
@@ -81,76 +52,13 @@ func newMetrics() *metrics {
 	return m
 }
 
-// register registers the metrics unless registerer is nil.
-func (m *metrics) register(registerer prometheus.Registerer, service func() serviceReport) error {
-	if registerer == nil {
+// register registers the metrics unless r is nil.
+func (m *metrics) register(r prometheus.Registerer, status statusCollector) error {
+	if r == nil {
 		return nil
 	}
-	for _, c := range m.collectors {
-		if err := registerer.Register(c); err != nil {
-			return err
-		}
-	}
-	return registerer.Register(newServiceCollector(service))
-}
-
-// setState updates the gauges that describe the instance.
-func (m *metrics) setState(s status) {
-	sample, db := s.sample(), s.cluster.DB()
-	m.sleepInterval.Set(s.cluster.Settings().SleepInterval.Truncate(time.Second).Seconds())
-	m.up.Set(boolToFloat(sample != nil))
-	m.setPrimaryState(s)
-	if db == nil {
-		return
-	}
-
-	local := localRole(s)
-	for _, role := range []cluster.Role{undefinedRole, cluster.RoleMaster, cluster.RoleStandby} {
-		m.targetRole.WithLabelValues(string(role)).Set(boolToFloat(db.Spec.Role == role))
-		m.localRole.WithLabelValues(string(role)).Set(boolToFloat(local == role))
-	}
-	m.needsRestart.Set(boolToFloat(sample != nil && sample.PendingRestart))
-}
-
-const undefinedRole cluster.Role = "undefined"
-
-// localRole returns the role that the instance has, or had when it last ran.
-func localRole(s status) cluster.Role {
-	dir := s.instance.DataDirStatus
-	isPrimary := !dir.StandbySignal
-	if sample := s.sample(); sample != nil {
-		isPrimary = sample.Primary
-	} else if !dir.Initialized {
-		return undefinedRole
-	}
-
-	if isPrimary {
-		return cluster.RoleMaster
-	}
-	return cluster.RoleStandby
-}
-
-func (m *metrics) setPrimaryState(s status) {
-	m.syncStandbys.Reset()
-	m.standbyLag.Reset()
-
-	sample := s.sample()
-	if s.cluster.Data == nil || sample == nil || !sample.Primary {
-		m.unarchived.Reset()
-		return
-	}
-
-	if db := s.cluster.DB(); db != nil && db.Spec.SynchronousReplication {
-		m.syncStandbys.WithLabelValues().Set(float64(len(s.instance.InSync)))
-	}
-	m.unarchived.WithLabelValues().Set(float64(sample.Unarchived))
-	for _, row := range sample.Standbys {
-		uid, _ := conf.DBUID(row.ApplicationName)
-		if db := s.cluster.Data.DBs[uid]; db != nil {
-			lag := sample.Position - min(row.Replay, sample.Position)
-			m.standbyLag.WithLabelValues(db.Spec.KeeperUID).Set(float64(lag))
-		}
-	}
+	return errors.Join(r.Register(m.lastClusterData), r.Register(m.lastSync), r.Register(m.shutdown),
+		r.Register(m.needsReload), r.Register(m.resyncs), r.Register(status))
 }
 
 func (m *metrics) recordStep(step reconcile.Step) {
@@ -173,18 +81,136 @@ func (m *metrics) recordResync(method reconcile.ResyncMethod, succeeded bool) {
 	m.resyncs.WithLabelValues(string(method), outcome).Inc()
 }
 
-// setTransfer records the progress of a base backup or rewind; nil means that none is in progress.
-func (m *metrics) setTransfer(progress *cluster.BaseBackupProgress) {
-	if progress == nil {
-		progress = &cluster.BaseBackupProgress{}
-	}
-	m.transferred.Set(float64(progress.Done))
-	m.transferSize.Set(float64(progress.Total))
-}
-
 func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
+}
+
+// statusCollector computes its metrics at each scrape, so that they are current even if a step of the reconciler hangs.
+type statusCollector struct {
+	status     statusSource
+	conditions *conditions
+}
+
+// Describe implements prometheus.Collector. It describes nothing, because the metrics depend on the instance's role.
+func (statusCollector) Describe(chan<- *prometheus.Desc) {}
+
+// Collect implements prometheus.Collector.
+func (c statusCollector) Collect(out chan<- prometheus.Metric) {
+	s, metrics := c.status.load(), scrape(out)
+	metrics.instance(s)
+	metrics.stages(s)
+	if s.instance.Primary && s.cluster.Data != nil { // on a standby a value of 0 could trigger alerts
+		metrics.primary(s)
+	}
+
+	transfer := cmp.Or(c.conditions.activity.get().transfer, &cluster.BaseBackupProgress{})
+	metrics.gauge("stolon_keeper_copy_done_bytes",
+		"Bytes that the current base backup or pg_rewind has received. 0 if neither is in progress.",
+	)(float64(transfer.Done))
+	metrics.gauge("stolon_keeper_copy_total_bytes",
+		"Size of the current base backup, as estimated by PostgreSQL. 0 if none is in progress.",
+	)(float64(transfer.Total))
+
+	published := metrics.gauge("stolon_keeper_problem", "1 while the keeper publishes a problem with this code.", "code")
+	all := problems(s, c.conditions)
+	for i, problem := range all {
+		if !event.Contains(all[:i], problem.Code) {
+			published(1, string(problem.Code))
+		}
+	}
+}
+
+// scrape receives the metrics of one scrape.
+type scrape chan<- prometheus.Metric
+
+// gauge returns a function that adds a value of the gauge. It must not be called twice with the same label values.
+func (out scrape) gauge(name, help string, labels ...string) func(value float64, labelValues ...string) {
+	desc := prometheus.NewDesc(name, help, labels, nil)
+	return func(value float64, labelValues ...string) {
+		out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, labelValues...)
+	}
+}
+
+func (out scrape) instance(s status) {
+	interval := s.cluster.Settings().SleepInterval.Truncate(time.Second)
+	out.gauge("stolon_keeper_sleep_interval", "Sleep interval in whole seconds.")(interval.Seconds())
+	out.gauge("stolon_keeper_instance_up", "1 while PostgreSQL answers the keeper.")(boolToFloat(s.instance.HasSample()))
+	out.gauge("stolon_keeper_needs_restart", "1 while a changed parameter waits for a restart.")(
+		boolToFloat(s.instance.PendingRestart))
+	if failure := s.login().Failure; failure != "" {
+		out.gauge("stolon_keeper_login_fails", "1 while new logins fail for this reason.", "reason")(1, string(failure))
+	}
+
+	var targetRole, actualRole cluster.Role // without a DB every value is 0, as with 0.17
+	if db := s.cluster.DB(); db != nil {
+		targetRole, actualRole = db.Spec.Role, localRole(s.instance)
+	}
+	target := out.gauge("stolon_keeper_target_role", "1 for the role that the cluster data requires.", "role")
+	local := out.gauge("stolon_keeper_local_role", "1 for the role that the instance has, or had when it last ran.",
+		"role")
+	for _, role := range []cluster.Role{cluster.RoleUndefined, cluster.RoleMaster, cluster.RoleStandby} {
+		target(boolToFloat(targetRole == role), string(role))
+		local(boolToFloat(actualRole == role), string(role))
+	}
+}
+
+// localRole returns the role that the instance has, or had when it last ran.
+func localRole(o postgresql.Observation) cluster.Role {
+	switch {
+	case !o.HasSample() && !o.Initialized:
+		return cluster.RoleUndefined
+	case o.Primary, !o.HasSample() && !o.StandbySignal:
+		return cluster.RoleMaster
+	default:
+		return cluster.RoleStandby
+	}
+}
+
+func (out scrape) primary(s status) {
+	if db := s.cluster.DB(); db != nil && db.Spec.SynchronousReplication {
+		out.gauge("stolon_keeper_synchronous_standbys",
+			"Number of synchronous standbys that have every acknowledged commit. Only on a primary.",
+		)(float64(len(s.instance.InSync)))
+	}
+	out.gauge("stolon_keeper_wal_files_to_archive",
+		"Number of WAL files that wait for archive_command. Only on a primary.")(float64(s.instance.Unarchived))
+
+	lags := map[string]wal.LSN{} // several WAL senders may have the same name
+	for _, row := range s.instance.Standbys {
+		uid, _ := conf.DBUID(row.ApplicationName)
+		if db := s.cluster.Data.DBs[uid]; db != nil {
+			lags[db.Spec.KeeperUID] = s.instance.Position - min(row.Replay, s.instance.Position)
+		}
+	}
+	lag := out.gauge("stolon_keeper_standby_lag_bytes",
+		"WAL that a streaming standby has not replayed. Only on a primary.", "standby")
+	for keeperUID, bytes := range lags {
+		lag(float64(bytes), keeperUID)
+	}
+}
+
+func (out scrape) stages(s status) {
+	backlog := out.gauge("stolon_keeper_wal_stage_backlog_bytes", "WAL that waits for the stage.", "stage", "standby")
+	idle := out.gauge("stolon_keeper_wal_stage_idle_seconds",
+		"How long the stage has not advanced with work.", "stage", "standby")
+	stalled := out.gauge("stolon_keeper_wal_stage_stalled",
+		"1 while the stage has stalled for this cause.", "stage", "standby", "cause")
+
+	for _, stage := range s.instance.Stages {
+		var standby string
+		if cd := s.cluster.Data; stage.Kind == cluster.StageFlush {
+			if cd == nil || cd.DBs[stage.DB] == nil {
+				continue
+			}
+			standby = cd.DBs[stage.DB].Spec.KeeperUID
+		}
+		backlog(float64(stage.Backlog), string(stage.Kind), standby)
+		idle(stage.Idle.Seconds(), string(stage.Kind), standby)
+		if stage.State == cluster.Stalled {
+			stalled(1, string(stage.Kind), standby, string(stage.Cause))
+		}
+	}
 }

@@ -32,7 +32,6 @@ func (p provisionRunner) RecordProgress() { p.r.conditions.activity.recordProgre
 
 func (p provisionRunner) SetTransferProgress(progress *cluster.BaseBackupProgress) {
 	p.r.conditions.activity.setTransfer(progress)
-	p.r.metrics.setTransfer(progress)
 }
 
 func (p provisionRunner) Refuse(why string) {

@@ -191,7 +191,6 @@ func (r *reconciler) run(ctx context.Context) {
 // reconcile executes steps until there is none or one fails, and returns the delay before the next attempt.
 func (r *reconciler) reconcile(ctx context.Context) time.Duration {
 	s := r.status.load()
-	r.metrics.setState(s)
 	r.compatLog.logChanges(s)
 
 	executed := false

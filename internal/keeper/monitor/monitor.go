@@ -278,6 +278,7 @@ func (m *Monitor) discardSample() {
 	m.latest.Sample = postgresql.Sample{}
 	m.latest.Followers = postgresql.Followers{Unverified: m.latest.Unverified}
 	m.latest.LimitsTooLow = false
+	m.latest.Stages = nil
 }
 
 // InvalidateWALEnd records that the data may get more WAL, so that its end is no longer exact.
