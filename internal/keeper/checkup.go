@@ -41,6 +41,9 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 
 		checkupCtx, cancel := context.WithTimeout(ctx, checkupTimeout)
 		checkup, err := k.opts.Checkup(checkupCtx, measure)
+		if measure && checkupCtx.Err() != nil {
+			measuredAt = now // with millions of files the next attempt would time out too
+		}
 		cancel()
 		if ctx.Err() != nil {
 			return

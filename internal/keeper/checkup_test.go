@@ -54,3 +54,25 @@ func TestCheckupsArePublished(t *testing.T) {
 		}
 	})
 }
+
+func TestSizeQueryThatTimesOutIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		var sizes atomic.Int32
+		h.checkup = func(ctx context.Context, size bool) (cluster.Checkup, error) {
+			if size {
+				sizes.Add(1)
+				<-ctx.Done()
+			}
+			return cluster.Checkup{MD5Passwords: 1}, ctx.Err()
+		}
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+
+		settle(10 * time.Minute)
+		if c := h.info().Checkup; sizes.Load() != 1 || c.MD5Passwords != 1 {
+			t.Errorf("the size was queried %d times, and the checkup is %+v; want once, and the other facts", sizes.Load(), c)
+		}
+	})
+}

@@ -47,7 +47,8 @@ const asyncCommitsQuery = `
 	where lower(value) in ('off', 'local', 'false', 'no', '0') order by object limit 5) as found`
 
 // Checkup collects the facts that "stolonctl doctor" evaluates. The size of the databases is
-// expensive to compute, and is included only if withSize is set.
+// expensive to compute, and is included only if withSize is set. It uses a connection of its own, so that no step
+// waits for it.
 func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, error) {
 	var checkup cluster.Checkup
 	if file, err := proc.ReadPIDFile(c.dataDir); err != nil || file.Status != proc.StatusReady {
@@ -59,7 +60,7 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 		return checkup, fmt.Errorf("checkup: %w", err)
 	}
 
-	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	err = c.runCheck(ctx, c.local, func(ctx context.Context, conn *sql.Conn) error {
 		if err := queryCheckup(ctx, conn, major, &checkup); err != nil || !withSize {
 			return err
 		}
