@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"maps"
-	"slices"
+	"reflect"
+	"strings"
 
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/archive"
@@ -153,17 +153,15 @@ func (f files) Save(name string, data []byte) error {
 	return f.next.Save(name, data)
 }
 
-// changedRecord returns the first key, in alphabetical order, in which two versions of the state differ. Unlike the
-// number of writes, that doesn't depend on how often a position was saved in between.
+// changedRecord returns the JSON key of the first field in which two versions of the state differ. Unlike the number
+// of writes, that doesn't depend on how often a position was saved in between.
 func changedRecord(before, after []byte) string {
 	var a, b map[string]json.RawMessage
 	_ = json.Unmarshal(before, &a) // it may not exist
 	_ = json.Unmarshal(after, &b)
 
-	keys := slices.Concat(slices.Collect(maps.Keys(a)), slices.Collect(maps.Keys(b)))
-	slices.Sort(keys)
-	for _, key := range keys {
-		if !bytes.Equal(a[key], b[key]) {
+	for field := range reflect.TypeFor[state.State]().Fields() {
+		if key, _, _ := strings.Cut(field.Tag.Get("json"), ","); !bytes.Equal(a[key], b[key]) {
 			return key
 		}
 	}
