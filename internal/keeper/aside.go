@@ -3,21 +3,37 @@ package keeper
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"path/filepath"
+	"time"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
+// removalTimeSlice is for how long the removal of old data may keep the reconciler from inspecting the instance.
+const removalTimeSlice = time.Second
+
+var errRemovalInterrupted = errors.New("the removal of old data was interrupted")
+
 // oldData manages the data directories that were set aside (doc/protocol.md K9).
 type oldData struct {
-	opts provisionOptions
-	log  *zap.Logger
+	dataDir   DataDirectory
+	parent    string // the keeper's data directory; absolute
+	timelines *timelineRegistry
+	stored    *stateStore
+	monitor   *monitor.Monitor
+	log       *zap.Logger
+	// removeFirst allows the old data to be removed before a base backup if both don't fit.
+	removeFirst bool
+
 	// checked is set when all redundant directories have been removed since the last resync.
 	checked bool
 }
@@ -51,7 +67,7 @@ func (n asideNote) encode() string {
 
 // describe returns the note for the current data, which the DB's data is about to replace.
 func (o *oldData) describe(ctx context.Context, dbUID string) (asideNote, error) {
-	status, err := o.opts.DataDirectory.Inspect(ctx)
+	status, err := o.dataDir.Inspect(ctx)
 	if err != nil {
 		return asideNote{}, err
 	}
@@ -65,9 +81,9 @@ func (o *oldData) describe(ctx context.Context, dbUID string) (asideNote, error)
 		Timeline:  status.CheckpointTimeline,
 		Position:  status.Checkpoint,
 		Exact:     status.State == postgresql.ShutDown,
-		Promotion: o.opts.Saved.State().Promotion,
+		Promotion: o.stored.State().Promotion,
 	}
-	return note.withEnd(o.opts.Monitor.Observation().WALEnd), nil
+	return note.withEnd(o.monitor.Observation().WALEnd), nil
 }
 
 // setAside sets the data aside before an initdb or a restore. It is kept until an operator removes it:
@@ -82,14 +98,14 @@ func (o *oldData) setAside(ctx context.Context, dbUID string) error {
 }
 
 func (o *oldData) moveAside(ctx context.Context, note asideNote) error {
-	name, err := o.opts.DataDirectory.SetAside(ctx, note.encode())
+	name, err := o.dataDir.SetAside(ctx, note.encode())
 	if name != "" {
 		o.log.Info("old data directory set aside", zap.String("directory", o.path(name)))
 	}
 	return err
 }
 
-func (o *oldData) path(name string) string { return filepath.Join(o.opts.DataDir, name) }
+func (o *oldData) path(name string) string { return filepath.Join(o.parent, name) }
 
 // lineage is the history of a DB, up to its last known position.
 type lineage struct {
@@ -128,19 +144,21 @@ func (o *oldData) isRedundant(ctx context.Context, clusterUID string, note aside
 		return false, nil
 	}
 	// Positions prove nothing on a timeline that several DBs may have created.
-	ambiguous, err := o.opts.Timelines.Ambiguous(ctx, clusterUID, note.Timeline, note.Timeline, note.Promotion)
-	return !ambiguous, err
+	creators, err := o.timelines.read(ctx, clusterUID)
+	return err == nil && !creators.Ambiguous(note.Timeline, note.Timeline, note.Promotion), err
 }
 
-// removeRedundant removes the directories whose content the history contains, and calls kept for each
-// of the others.
+// removeRedundant removes the directories whose content the history contains, and returns the notes of the others by
+// their names. If a removal takes longer than the timeout, unless that is 0, the next call continues it.
 func (o *oldData) removeRedundant(
-	ctx context.Context, clusterUID string, l lineage, kept func(name string, note asideNote),
-) error {
-	asides, err := o.opts.DataDirectory.Asides(ctx)
+	ctx context.Context, clusterUID string, l lineage, timeout time.Duration,
+) (kept map[string]asideNote, err error) {
+	asides, err := o.dataDir.Asides(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
+
+	kept = map[string]asideNote{}
 	for _, aside := range asides {
 		var note asideNote
 		if json.Unmarshal([]byte(aside.Note), &note) != nil {
@@ -148,39 +166,47 @@ func (o *oldData) removeRedundant(
 		}
 		redundant, err := o.isRedundant(ctx, clusterUID, note, l)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if !redundant {
-			kept(aside.Name, note)
+		if !redundant && !aside.PartlyRemoved {
+			kept[aside.Name] = note
 			continue
 		}
 
-		if err := o.opts.DataDirectory.DropAside(ctx, aside.Name); err != nil {
-			return err
+		dropCtx, cancel := mono.WithTimeout(ctx, timeout)
+		err = o.dataDir.DropAside(dropCtx, aside.Name)
+		interrupted := dropCtx.Err() != nil
+		cancel()
+		if err != nil && interrupted {
+			return nil, errRemovalInterrupted
+		}
+		if err != nil {
+			return nil, err
 		}
 		o.log.Info("old data directory removed",
 			zap.String("directory", o.path(aside.Name)), zap.String("why", "the cluster has all of its transactions"))
 	}
-	return nil
+	return kept, nil
 }
 
-// removeOnceStreaming calls removeRedundant with the instance's own history, once after each resync.
-func (o *oldData) removeOnceStreaming(ctx context.Context, clusterUID string) error {
-	r := o.opts.Monitor.Observation()
-	isStreaming := r.HasSample() && r.ReceiverUp
-	if o.checked || !r.HasAsides || !isStreaming {
+// removeOnceStreaming calls removeRedundant with the instance's own history, until that has succeeded once after the
+// last resync.
+func (o *oldData) removeOnceStreaming(ctx context.Context, in reconcile.Input) error {
+	s := in.Observed
+	if o.checked || !s.HasAsides || !s.ReceiverUp {
 		return nil
 	}
 
-	s := r.Sample
 	l := lineage{systemID: s.ServerSystemID, timeline: s.TimelineID, position: s.Position, history: s.History}
-	err := o.removeRedundant(ctx, clusterUID, l, func(name string, note asideNote) {
+	kept, err := o.removeRedundant(ctx, in.Data.Cluster.UID, l, removalTimeSlice)
+	for _, name := range cluster.SortedKeys(kept) {
+		note := kept[name]
 		fork := l.endOf(note.Timeline)
 		o.log.Warn("keeping the old data directory: it may hold transactions that the cluster lacks. "+
 			"Remove it when they are not needed",
 			zap.String("directory", o.path(name)), zap.Uint64("timeline", note.Timeline), zap.Stringer("lsn", note.Position),
 			zap.Stringer("fork", fork), zap.Uint64("bytes", uint64(note.Position-min(fork, note.Position))))
-	})
+	}
 	o.checked = err == nil
 	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
@@ -36,6 +37,7 @@ type fakePeer struct {
 
 // fakeInstance is an elected standby at ownPosition.
 type fakeInstance struct {
+	Client       // only the methods below are called
 	start        time.Time
 	peers        []fakePeer
 	position     wal.LSN
@@ -76,8 +78,6 @@ func (f *fakeInstance) IsPrefixOf(_ context.Context, source postgresql.Source, _
 	return !f.peer(source).diverged, nil
 }
 
-func (f *fakeInstance) WakeRecovery(context.Context) error { return nil }
-
 func TestCatchUp(t *testing.T) {
 	const soon = 100 * time.Millisecond
 	for name, tt := range map[string]struct {
@@ -101,7 +101,7 @@ func TestCatchUp(t *testing.T) {
 		},
 		"a peer never leaves the old master": {
 			peers:       []fakePeer{{name: "a", position: 100, streamsUntil: time.Hour}},
-			wantSources: []string{"a"}, wantPosition: 1110, wantWithin: inspectTimeout + soon,
+			wantSources: []string{"a"}, wantPosition: 1110, wantWithin: peerInspectionTimeout + soon,
 		},
 		"another history is skipped": {
 			peers:       []fakePeer{{name: "a", position: 150}, {name: "b", position: 200, diverged: true}},
@@ -109,7 +109,7 @@ func TestCatchUp(t *testing.T) {
 		},
 		"the next peer replaces one that dies": {
 			peers:       []fakePeer{{name: "a", position: 150}, {name: "b", position: 200, sendsNothing: true}},
-			wantSources: []string{"b", "a"}, wantPosition: 150, wantWithin: stallTimeout + soon,
+			wantSources: []string{"b", "a"}, wantPosition: 150, wantWithin: peerStallTimeout + soon,
 		},
 		"a dead peer is not waited for": {
 			peers:        []fakePeer{{name: "a", position: 200, err: syscall.ECONNREFUSED}},
@@ -117,7 +117,7 @@ func TestCatchUp(t *testing.T) {
 		},
 		"a frozen peer doesn't hide another one": {
 			peers:       []fakePeer{{name: "a", position: 200, frozen: true}, {name: "b", position: 150}},
-			wantSources: []string{"b"}, wantPosition: 150, wantWithin: inspectTimeout + soon,
+			wantSources: []string{"b"}, wantPosition: 150, wantWithin: peerInspectionTimeout + soon,
 		},
 		"a long replay is not a stall": {
 			peers: []fakePeer{{name: "a", position: 200}}, replaysUntil: 5 * time.Second,
@@ -133,22 +133,26 @@ func TestCatchUp(t *testing.T) {
 				f := &fakeInstance{start: time.Now(), peers: tt.peers, position: ownPosition}
 				f.replaysUntil = tt.replaysUntil
 				var peers []catchUpPeer
-				for n, p := range f.peers {
-					streamFrom := func(context.Context) error {
-						f.source = &f.peers[n]
-						f.streamedFrom = append(f.streamedFrom, p.name)
-						return nil
-					}
-					source := postgresql.Source{Host: p.name}
-					peers = append(peers, catchUpPeer{Keeper: p.name, Source: source, StreamFrom: streamFrom})
+				for _, p := range f.peers {
+					db := &cluster.DB{UID: p.name, Spec: &cluster.DBSpec{}}
+					peers = append(peers, catchUpPeer{db: db, source: postgresql.Source{Host: p.name}})
 				}
 				elapsed := func() time.Duration { return time.Since(f.start) }
 				ctx, cancel := context.WithTimeout(t.Context(), deadline)
 				defer cancel()
 
 				clock := func() mono.Time { return mono.Time(elapsed()) }
-				standby := electedStandby{Client: f, Postmaster: f, Address: ownAddress, Clock: clock, Log: zap.NewNop()}
-				fetched := standby.CatchUp(ctx, ownPosition, peers)
+				var fetched []string
+				standby := electedStandby{
+					sql: f, process: fakePostmaster{newFake()}, address: ownAddress, clock: clock, log: zap.NewNop(),
+					streamFrom: func(_ context.Context, peer *cluster.DB) error {
+						f.source = f.peer(postgresql.Source{Host: peer.UID})
+						f.streamedFrom = append(f.streamedFrom, peer.UID)
+						return nil
+					},
+					fetched: func(what string) { fetched = append(fetched, what) },
+				}
+				standby.catchUp(ctx, ownPosition, peers)
 
 				if !slices.Equal(f.streamedFrom, tt.wantSources) {
 					t.Errorf("streamed from %v, want %v", f.streamedFrom, tt.wantSources)

@@ -40,11 +40,13 @@ type fake struct {
 	rates     []uint32 // of the base backups that have begun
 	restores  int      // of standbys, including failed ones
 	setAsides int
+	hangCount int    // of the calls that have hung
 	recovered []bool // for each start, whether it had recovery settings
 
 	// These fields inject faults.
 	fails               map[string]error // by the name of the call
 	inspectDelay        time.Duration    // of the data directory
+	hangs               string           // the name of the call that waits until it is canceled
 	block               bool             // base backups and the creation of slots wait until they are canceled
 	silent              bool             // it runs, but answers no query
 	silentAfterReload   bool
@@ -118,6 +120,21 @@ func (f *fake) blocked(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// doUnlessHanging is do, unless the call is the one that hangs.
+func (f *fake) doUnlessHanging(ctx context.Context, name string, g func()) error {
+	f.mu.Lock()
+	hangs := f.hangs == name
+	if hangs {
+		f.hangCount++
+	}
+	f.mu.Unlock()
+	if hangs {
+		<-ctx.Done()
+		return ctx.Err()
+	}
+	return f.do(name, g)
+}
+
 func (f *fake) placeBackup(id string) {
 	f.dataDir = postgresql.DataDirStatus{
 		Initialized:        true,
@@ -188,11 +205,11 @@ func (f fakePostmaster) ExitError() error { return errors.New("FATAL: bad checkp
 
 func (f fakePostmaster) TerminateWALReceiver(int) {}
 
-func (f fakePostmaster) Start(_ context.Context, c conf.Config, _ bool) error {
+func (f fakePostmaster) Start(ctx context.Context, c conf.Config, _ bool) error {
 	if c.Parameters["shared_buffers"] == tooLarge {
 		return errors.New("postgres exited unexpectedly")
 	}
-	return f.do("start", func() {
+	return f.doUnlessHanging(ctx, "start", func() {
 		f.config = c
 		f.recovered = append(f.recovered, c.Recovery != nil)
 		f.dataDir.Running = true
@@ -363,8 +380,8 @@ func (f fakeClient) Show(_ context.Context, name string) (string, error) {
 	return f.config.Parameters[name], nil
 }
 
-func (f fakeClient) Checkpoint(context.Context, bool) error {
-	return f.do("checkpoint", func() {
+func (f fakeClient) Checkpoint(ctx context.Context, _ bool) error {
+	return f.doUnlessHanging(ctx, "checkpoint", func() {
 		if f.staleShows > 0 {
 			f.calls = append(f.calls, "before its list was shown")
 		}
@@ -560,8 +577,8 @@ func (f fakeDataDir) Asides(context.Context) ([]postgresql.Aside, error) {
 	return slices.Clone(f.asides), nil
 }
 
-func (f fakeDataDir) DropAside(_ context.Context, name string) error {
-	return f.do("dropaside", func() {
+func (f fakeDataDir) DropAside(ctx context.Context, name string) error {
+	return f.doUnlessHanging(ctx, "dropaside", func() {
 		f.asides = slices.DeleteFunc(f.asides, func(a postgresql.Aside) bool { return a.Name == name })
 		f.dataDir.HasAsides = len(f.asides) > 0
 	})

@@ -10,19 +10,7 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
-	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/wal"
 )
-
-// stoppedDataDirectory is what the reconciler does with the data directory itself. All of it works without a server.
-type stoppedDataDirectory interface {
-	RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error)
-	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
-	StandbyMinimums(ctx context.Context) (map[string]int, error)
-	RemoveUserSlots(ctx context.Context) ([]string, error)
-	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
-	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
-}
 
 // withRequestTimeout limits a query to the cluster's requestTimeout.
 func withRequestTimeout(ctx context.Context, view clusterview.View) (context.Context, context.CancelFunc) {
@@ -39,7 +27,7 @@ func (r *reconciler) input() reconcile.Input {
 
 // inspect inspects the instance, and returns an input with the cached cluster data.
 func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
-	before := r.apply(reconcile.ClusterSeen{Data: r.reader.View().Data, KeeperUID: r.keeperUID})
+	before := r.apply(reconcile.ClusterSeen{Now: r.clock(), Data: r.reader.View().Data, KeeperUID: r.keeperUID})
 	observed, err := r.monitor.Refresh(ctx)
 	if err != nil {
 		return reconcile.Input{}, err
@@ -108,7 +96,7 @@ func (r *reconciler) listPendingRestart(ctx context.Context, anyPending bool) {
 		ctx, cancel := withRequestTimeout(ctx, view)
 		defer cancel()
 		var err error
-		if result.InEffect, err = r.config.PendingRestart(ctx); err != nil {
+		if result.InEffect, err = r.sql.PendingRestart(ctx); err != nil {
 			r.log.Debug("cannot list the parameters that wait for a restart", zap.Error(err))
 			return
 		}

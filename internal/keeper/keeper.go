@@ -324,7 +324,7 @@ func (k *Keeper) onClusterSeen(changed, fenced bool) {
 	view := k.reader.View()
 	if view.Data != nil {
 		k.metrics.lastClusterData.SetToCurrentTime()
-		k.reconciler.longStep.cancelIfObsolete()
+		k.reconciler.canceler.cancelIfObsolete()
 	}
 	if view.ClusterUID != k.stored.State().Keeper.ClusterUID {
 		if err := k.stored.Update(func(s *state.State) { s.Keeper.ClusterUID = view.ClusterUID }); err != nil {

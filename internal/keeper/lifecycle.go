@@ -17,7 +17,6 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/wal"
 )
 
 const (
@@ -33,19 +32,6 @@ const (
 	// so that it notices changes of the cluster data.
 	readyTimeout = 2 * time.Second
 )
-
-// processController starts and stops the postmaster, and changes its role.
-type processController interface {
-	Start(ctx context.Context, c conf.Config, firstStart bool) error
-	WaitReady(ctx context.Context) error
-	Exited() <-chan struct{}
-	ExitError() error
-	Stop(ctx context.Context, mode postgresql.StopMode) error
-	StopForSwitchover(ctx context.Context, target string) (wal.LSN, error)
-	WakeRecovery(ctx context.Context) error
-	Promote(ctx context.Context) error
-	TerminateWALReceiver(pid int)
-}
 
 // start executes reconcile.Start.
 func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
@@ -95,7 +81,11 @@ func stableMessage(err error) string {
 
 // launch starts the postmaster, and waits briefly for it to accept connections.
 func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
-	defer r.apply(reconcile.DowntimeEnded{})
+	defer func() {
+		if !errors.Is(ctx.Err(), context.Canceled) { // otherwise another start follows at once
+			r.apply(reconcile.DowntimeEnded{})
+		}
+	}()
 	r.resetInstance()
 	r.apply(reconcile.StartBegun{Run: run})
 	r.monitor.ExpectTimeline(0)
@@ -145,8 +135,8 @@ func (r *reconciler) stop(ctx context.Context, step reconcile.Stop) error {
 
 // restart executes reconcile.Restart. The restart is published before the stop, and in every report until the next
 // start, so that the instance is not taken for dead (doc/protocol.md K11).
-func (r *reconciler) restart(ctx context.Context, step reconcile.Restart) error {
-	err := r.longStep.run(ctx, func(ctx context.Context) error {
+func (r *reconciler) restart(ctx context.Context, in reconcile.Input, step reconcile.Restart) error {
+	err := r.canceler.run(ctx, in, func(ctx context.Context) error {
 		if step.Primary && step.LoginsBroken {
 			return nil // a checkpoint needs a new connection
 		}
@@ -177,6 +167,12 @@ func (r *reconciler) restart(ctx context.Context, step reconcile.Restart) error 
 	r.apply(reconcile.StopBegun{Step: step, WallTime: time.Now()})
 	defer r.resetInstance()
 	return r.shutDown(ctx, postgresql.FastAfterArchiveCommand, stopTimeout) // the archiver resumes later
+}
+
+// stopAndReset stops an instance that a step has run for its own purposes.
+func (r *reconciler) stopAndReset(ctx context.Context) error {
+	defer r.resetInstance()
+	return r.shutDown(ctx, postgresql.Fast, stopTimeout)
 }
 
 // shutDown stops the instance in the given mode, and in immediate mode after the timeout.

@@ -20,12 +20,6 @@ const (
 	loginTimeout       = 5 * time.Second
 )
 
-// loginClient opens replication connections.
-type loginClient interface {
-	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
-	CheckUpstreamLogin(ctx context.Context, conninfo string) error
-}
-
 // upstreamErrors says why a standby can't log in at its upstream. Each field is "" if there is no such reason.
 type upstreamErrors struct {
 	member   string // another DB of the cluster rejects the replication role
@@ -36,7 +30,7 @@ type upstreamErrors struct {
 // also keeps its connection for as long as it can, so a changed password or a missing line in pg_hba.conf would
 // otherwise show only when it reconnects, which may be during a failover.
 type upstreamProbe struct {
-	client      loginClient
+	client      Client
 	credentials *credentials
 	clock       mono.Clock
 	status      statusSource

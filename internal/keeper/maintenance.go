@@ -6,21 +6,13 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/postgresql"
 )
 
-// maintenanceClient is the SQL that the reconciler runs besides that for configuration and slots.
-type maintenanceClient interface {
-	Inventory(ctx context.Context, maxNames int) cluster.Inventory
-	Checkpoint(ctx context.Context, unlogged bool) error
-	SetRoles(ctx context.Context, r postgresql.Roles) error
-}
-
-// maintain does the work that waits until the instance has converged. Failures are logged, and retried next time.
-func (r *reconciler) maintain(ctx context.Context, in reconcile.Input, step reconcile.Done) {
+// maintain executes reconcile.Done: it does the work that waits until the instance has converged. Failures are logged,
+// and retried next time. It returns an error only if work is left that should continue at once.
+func (r *reconciler) maintain(ctx context.Context, in reconcile.Input, step reconcile.Done) error {
 	r.metrics.recordConverged(rejectedSettings(r.status.load()))
 	if step.SetPasswords {
 		r.setPasswords(ctx)
@@ -31,11 +23,15 @@ func (r *reconciler) maintain(ctx context.Context, in reconcile.Input, step reco
 	logIgnoredSettings(r.transitions, in, in.DB())
 	r.compatLog.logConverged()
 
-	r.liveness.Suspend() // the duration of the removal grows with the data
-	if err := r.provisioner.RemoveOldData(ctx, in); err != nil && !errors.Is(err, context.Canceled) {
+	err := r.oldData.removeOnceStreaming(ctx, in)
+	if errors.Is(err, errRemovalInterrupted) || ctx.Err() != nil {
+		return err
+	}
+	if err != nil {
 		r.transitions.LogTransition("aside", err.Error(), zap.WarnLevel,
 			"cannot remove the old data directory", zap.Error(err))
 	}
+	return nil
 }
 
 // setPasswords gives the roles of a primary the current passwords.
@@ -58,7 +54,7 @@ func (r *reconciler) reloadCertificates(ctx context.Context) {
 		return
 	}
 
-	reloaded, err := r.loader.ReloadCertificates(ctx, sample.FileParameters)
+	reloaded, err := r.process.ReloadCertificates(ctx, sample.FileParameters)
 	if ctx.Err() != nil {
 		return
 	}

@@ -3,41 +3,85 @@ package keeper
 import (
 	"context"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
-// The three interfaces in this file only combine those of the keeper's components, each of which is declared next to
-// its consumer. The methods are documented at their implementations below internal/postgresql; pgtest has simulated
-// ones. Every call returns when its context ends.
+// The methods of the interfaces in this file are documented at their implementations below internal/postgresql; pgtest
+// has simulated ones. Every call returns when its context ends.
 
 // Postmaster controls the server process. See postmaster.Postmaster.
 type Postmaster interface {
 	monitor.Postmaster
-	provisionPostmaster
-	processController
-	configLoader
-
 	Version(ctx context.Context) (major, minor int, err error)
+
+	Start(ctx context.Context, c conf.Config, firstStart bool) error
+	WaitReady(ctx context.Context) error
+	Exited() <-chan struct{}
+	ExitError() error
+	Stop(ctx context.Context, mode postgresql.StopMode) error
+	StopForSwitchover(ctx context.Context, target string) (wal.LSN, error)
+
+	Reload(ctx context.Context, c conf.Config) error
+	ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error)
+	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
+
+	WakeRecovery(ctx context.Context) error
+	TerminateWALReceiver(pid int)
+	Promote(ctx context.Context) error
 }
 
-// Client runs SQL on the server and on its peers. See client.Client.
+// Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
 type Client interface {
-	catchUpClient
 	monitor.Client
-	provisionClient
-	configClient
-	loginClient
-	maintenanceClient
-	slotClient
+	Inventory(ctx context.Context, maxNames int) cluster.Inventory
+	Checkpoint(ctx context.Context, unlogged bool) error
 
 	SetPassword(current, previous string)
+	SetRoles(ctx context.Context, r postgresql.Roles) error
+
+	Show(ctx context.Context, name string) (string, error)
+	PendingRestart(ctx context.Context) (map[string]string, error)
+	HBAFileError(ctx context.Context) (line int, reason string, err error)
+
+	Slots(ctx context.Context) ([]postgresql.Slot, error)
+	CreateSlot(ctx context.Context, name string) error
+	DropSlot(ctx context.Context, name string) error
+	RequestStandbyFeedback(ctx context.Context) error
+	TerminateStaleWALSenders(ctx context.Context) (bool, error)
+
+	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
+	CheckUpstreamLogin(ctx context.Context, conninfo string) error
+	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
+	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
 }
 
 // DataDirectory reads and changes the server's files. See datadir.Dir.
 type DataDirectory interface {
-	provisionDataDirectory
-	stoppedDataDirectory
+	monitor.DataDirectory
+	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
+	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
+	LastWrittenSegment() (wal.LSN, error)
+	RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error)
+	RemoveUserSlots(ctx context.Context) ([]string, error)
 
-	SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)
+	InitDB(ctx context.Context, o postgresql.InitDBOptions) error
+	Restore(ctx context.Context, command string, progress func(string)) error
+	ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error)
+	RollbackAdoption(ctx context.Context) error
+
+	PrepareRewind(ctx context.Context, from postgresql.Source) error
+	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
+	CheckRestore(tablespaces []string, inPlace bool) error
+	RestoreStandby(ctx context.Context, command, id string, progress func(string)) error
+	EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error)
+	BaseBackup(ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string)) error
+	FinishBaseBackup(id string) (bool, error)
+
+	SetAside(ctx context.Context, note string) (name string, err error)
+	Asides(ctx context.Context) ([]postgresql.Aside, error)
+	DropAside(ctx context.Context, name string) error
 }

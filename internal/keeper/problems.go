@@ -29,8 +29,8 @@ func problems(s status, c *conditions) []event.Problem {
 	var found []event.Problem
 	add := func(code event.Code, text string) { found = append(found, event.NewProblem(code, text)) }
 
-	if failure := c.stepFailure.get(); failure != "" {
-		add(event.StepFails, failure)
+	if failure := c.stepFailure.get(); failure.problem != "" && failure.db == s.cluster.DB().UID {
+		add(event.StepFails, failure.problem)
 	}
 
 	switch login := s.instance.Login(); {

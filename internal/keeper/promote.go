@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -24,115 +23,136 @@ import (
 const (
 	// promotionSlotsTimeout limits how long the creation of the slots delays a promotion.
 	promotionSlotsTimeout = time.Second
-	// maxPromotionInputAge is the time after which the preparations have made the step's input stale.
-	maxPromotionInputAge = promotionSlotsTimeout / 2
 	// lastWALTimeout is how long a standby that was elected by a sentinel of 0.17 waits for the old master to stop.
 	lastWALTimeout = 2 * time.Second
 	// replayStallTimeout is how long replay may wait for WAL that the data should have, after it was woken.
 	replayStallTimeout = 3 * time.Second
 )
 
-// promote executes reconcile.Promote. After a slow preparation it returns without promoting, so that the step is
-// decided again on a fresh read.
+// promote executes one phase of reconcile.Promote. They follow each other in this order, and so do their functions.
 func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
-	if step.MayAwaitLastWAL && leaderRuns017(ctx, r.store) {
-		r.apply(reconcile.LastWALAwaited{DB: step.DB})
-		return awaitLastWAL(ctx, r.monitor, r.log)
-	}
-
-	began := r.clock()
-	if !step.Slots.IsEmpty() {
+	switch step.Phase {
+	case reconcile.AwaitLastWAL:
+		r.awaitLastWAL(ctx)
+	case reconcile.CreateSlots:
 		slotsCtx, cancel := context.WithTimeout(ctx, promotionSlotsTimeout)
+		defer cancel()
 		r.slots.change(slotsCtx, step.Slots)
-		cancel()
+	case reconcile.CatchUp:
+		r.catchUp(ctx, in, step)
+	case reconcile.SuspendArchiving:
+		return r.suspendArchiving(ctx, in.State.Applied.Config)
+	case reconcile.Replay:
+		return r.replay(ctx, in, step)
+	case reconcile.CreateTimeline:
+		return r.createTimeline(ctx, in, step.DB)
 	}
-	reconfigured := step.CatchUp && r.fetchFromPeers(ctx, in, step)
-	if ctx.Err() != nil {
+
+	// No acknowledged commit depends on the first three phases, so each is attempted once and only logs its failures.
+	if ctx.Err() == nil {
+		r.apply(reconcile.PromotionAdvanced{DB: step.DB, Completed: step.Phase})
+	}
+	return ctx.Err()
+}
+
+// awaitLastWAL waits until the old master has sent all of its WAL. Its keeper, if it is of this version, shuts
+// PostgreSQL down at once.
+func (r *reconciler) awaitLastWAL(ctx context.Context) {
+	r.log.Info("elected while the old master still sends WAL, waiting for it to stop",
+		zap.Duration("timeout", lastWALTimeout))
+
+	waitCtx, cancel := context.WithTimeout(ctx, lastWALTimeout)
+	defer cancel()
+	err := r.monitor.Await(waitCtx, func(o postgresql.Observation) bool { return !o.ReceiverUp })
+	if err != nil && ctx.Err() == nil {
+		r.log.Warn("the old master still sends WAL, promoting anyway", zap.Error(err))
+	}
+}
+
+// catchUp fetches the WAL that the step's peers have beyond the elected standby's.
+func (r *reconciler) catchUp(ctx context.Context, in reconcile.Input, step reconcile.Promote) {
+	standby := electedStandby{
+		sql:     r.sql,
+		process: r.process,
+		address: net.JoinHostPort(step.DB.Status.ListenAddress, step.DB.Status.Port),
+		clock:   r.clock,
+		log:     r.log,
+		streamFrom: func(ctx context.Context, peer *cluster.DB) error {
+			return r.reload(ctx, reconcile.FetchFrom(in, step.DB, peer), true)
+		},
+		fetched: func(what string) { r.addToHistory(event.FetchedWAL, what) },
+	}
+	var peers []catchUpPeer
+	for _, db := range step.Peers {
+		source := postgresql.Source{Host: db.Status.ListenAddress, Port: db.Status.Port}
+		peers = append(peers, catchUpPeer{db: db, source: r.credentials.AsSuperuser(source)})
+	}
+
+	// The sentinel replaces a master whose promotion has not advanced for convergenceTimeout.
+	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration / 2
+	_ = r.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) error {
+		standby.catchUp(ctx, in.Observed.Position, peers)
 		return ctx.Err()
-	}
+	})
+}
 
-	if current := r.apply(reconcile.CaughtUp{DB: step.DB}); current.MustSuspendArchiving() {
-		if err := r.loader.Reload(ctx, conf.SuspendArchiving(current.Applied.Config)); err != nil {
-			return err
-		}
-		r.apply(reconcile.ArchivingSuspended{})
-	}
-
-	if replayed, err := r.replayAll(ctx, in, step.DB); !replayed {
+func (r *reconciler) suspendArchiving(ctx context.Context, applied conf.Config) error {
+	if err := r.process.Reload(ctx, conf.SuspendArchiving(applied)); err != nil {
 		return err
 	}
+	r.apply(reconcile.ArchivingSuspended{})
+	return nil
+}
 
-	sample := r.status.load().sample() // without one, the timeline is unknown
-	if reconfigured || r.clock.Since(began) > maxPromotionInputAge || sample == nil {
+// replay waits until the standby has reached its replay target. If replay ends earlier, it stops the instance.
+func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
+	observed, target := in.Observed, step.Target
+	if target == nil {
+		found, err := r.replayTarget(ctx, step.DB, observed.Replayed)
+		if err != nil {
+			return fmt.Errorf("read the end of the WAL: %w", err)
+		}
+		r.apply(reconcile.PromotionAdvanced{DB: step.DB, Completed: reconcile.CatchUp, Target: &found})
+		target = &found
+	}
+	if target.IsReached(observed) {
 		return nil
 	}
 
-	promotion := state.Promotion{
-		DB:           step.DB.UID,
-		Timeline:     sample.TimelineID,
-		Position:     sample.Position,
-		Created:      sample.TimelineID + 1,
-		StaleSenders: true,
-	}
-	return r.createTimeline(ctx, in.Data.Cluster.UID, promotion)
-}
-
-// replayAll waits until the standby has replayed all that it must have before its promotion (doc/protocol.md K22), and
-// reports whether it has. If replay ends earlier, it stops the instance.
-func (r *reconciler) replayAll(ctx context.Context, in reconcile.Input, db *cluster.DB) (bool, error) {
-	sample := r.status.load().sample()
-	if sample == nil {
-		return false, nil
-	}
-	target, err := r.replayTarget(ctx, db, sample.Replayed)
-	if err != nil {
-		return false, fmt.Errorf("read the end of the WAL: %w", err)
-	}
-	if target.IsReached(sample.TimelineID, sample.Replayed) {
-		return true, nil
-	}
-
 	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration
-	err = r.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) (err error) {
-		sample, err = r.awaitReplay(ctx, target)
+	err := r.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) (err error) {
+		observed, err = r.awaitReplay(ctx, *target)
 		return err
 	})
 	if err != nil {
-		return false, fmt.Errorf("replay the WAL up to %s: %w", target.Position, err)
+		return fmt.Errorf("replay the WAL up to %s: %w", target.Position, err)
 	}
-	if target.IsReached(sample.TimelineID, sample.Replayed) {
-		return true, nil
+	if target.IsReached(observed) {
+		return nil
 	}
 
 	why := reconcile.ReplayEndsEarly(
-		sample.Replayed, sample.TimelineID, target.Position, target.Timeline, in.Process.KeeperUID)
+		observed.Replayed, observed.TimelineID, target.Position, target.Timeline, in.Process.KeeperUID)
 	if in.PauseID != "" {
-		return false, errors.New(why.String()) // doc/protocol.md K15
+		return errors.New(why.String()) // doc/protocol.md K15
 	}
 	if err := r.stop(ctx, reconcile.Stop{Reason: why}); err != nil {
-		return false, err
+		return err
 	}
-	r.apply(reconcile.ReplayEndedEarly{DB: db.UID, Reason: why})
-	return false, nil
+	r.apply(reconcile.ReplayEndedEarly{DB: step.DB.UID, Reason: why})
+	return nil
 }
 
 // replayTarget returns how far the elected db must replay: to the last valid record on its disk, and to where it was
-// when it was elected. That is determined once, because an old master that still runs may keep sending WAL.
+// when it was elected.
 func (r *reconciler) replayTarget(
 	ctx context.Context, db *cluster.DB, replayed wal.LSN,
 ) (reconcile.ReplayTarget, error) {
-	if known := r.state.get().Promotion.Target; known.Election == reconcile.ElectionOf(db) {
-		return known, nil
-	}
 	timeline, end, err := r.dataDir.LastRecord(ctx, replayed)
 	if err != nil {
 		return reconcile.ReplayTarget{}, err
 	}
-	target := reconcile.ReplayTarget{
-		Election: reconcile.ElectionOf(db),
-		Timeline: max(timeline, reconcile.ElectedTimeline(db)),
-		Position: max(end, replayed),
-	}
+	target := reconcile.ReplayTarget{Timeline: max(timeline, reconcile.ElectedTimeline(db)), Position: max(end, replayed)}
 
 	// The elected position may be inside a record of which the rest never arrived. Replay then ends before it.
 	if elected := db.Status.XLogPos; elected > target.Position {
@@ -144,24 +164,23 @@ func (r *reconciler) replayTarget(
 			target.Position = elected
 		}
 	}
-	r.apply(reconcile.ReplayTargetFound(target))
 	return target, nil
 }
 
-// awaitReplay returns the first sample in which replay has reached the target, or has found no further WAL for
+// awaitReplay returns the first observation in which replay has reached the target, or has found no further WAL for
 // replayStallTimeout.
-func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTarget) (*postgresql.Sample, error) {
-	var sample *postgresql.Sample
+func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTarget) (postgresql.Observation, error) {
+	var last postgresql.Observation
 	var stalledAt wal.LSN
 	var stalledSince mono.Time
-	err := r.monitor.Await(ctx, func(report postgresql.Observation) bool {
-		sample = &report.Sample
+	err := r.monitor.Await(ctx, func(o postgresql.Observation) bool {
+		last = o
 		switch {
-		case sample.Primary || target.IsReached(sample.TimelineID, sample.Replayed):
+		case o.Primary || target.IsReached(o):
 			return true
-		case !sample.AwaitsWAL:
+		case !o.AwaitsWAL:
 			return false
-		case sample.Replayed == stalledAt:
+		case o.Replayed == stalledAt:
 			return r.clock.Since(stalledSince) > replayStallTimeout
 		}
 
@@ -169,19 +188,31 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 		if err := r.process.WakeRecovery(ctx); err != nil {
 			r.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
 		}
-		stalledAt, stalledSince = sample.Replayed, r.clock()
+		stalledAt, stalledSince = o.Replayed, r.clock()
 		return false
 	})
-	if err == nil && sample.Primary {
-		return nil, errors.New("the instance has been promoted meanwhile")
+	if err == nil && last.Primary {
+		err = errors.New("the instance has been promoted meanwhile")
 	}
-	return sample, err
+	return last, err
 }
 
 // createTimeline records the promotion in the store and on disk, and then promotes the instance. The other standbys
 // have been following it since the election, so they may be on the new timeline at once (doc/protocol.md K7).
-func (r *reconciler) createTimeline(ctx context.Context, clusterUID string, p state.Promotion) error {
-	if err := r.timelines.AddMasterAsCreator(ctx, clusterUID, p.Created, p.DB); err != nil {
+func (r *reconciler) createTimeline(ctx context.Context, in reconcile.Input, db *cluster.DB) error {
+	observed := r.monitor.Observation()
+	if !observed.IsStandby() {
+		return errors.New("the timeline of the standby is unknown")
+	}
+	p := state.Promotion{
+		DB:           db.UID,
+		Timeline:     observed.TimelineID,
+		Position:     observed.Position,
+		Created:      observed.TimelineID + 1,
+		StaleSenders: true,
+	}
+
+	if err := r.timelines.AddMasterAsCreator(ctx, in.Data.Cluster.UID, p.Created, p.DB); err != nil {
 		return fmt.Errorf("register timeline %d: %w", p.Created, err)
 	}
 	if err := r.stored.Update(func(s *state.State) { s.Promotion, s.Followed.Standby = p, false }); err != nil {
@@ -198,58 +229,6 @@ func (r *reconciler) createTimeline(ctx context.Context, clusterUID string, p st
 	}
 	r.log.Info("promoted", zap.String("db", p.DB))
 	return nil
-}
-
-// leaderRuns017 reports whether a sentinel of 0.17 leads. It elects while clients are still writing, for example after
-// "stolonctl failkeeper".
-func leaderRuns017(ctx context.Context, client *store.Client) bool {
-	return errors.Is(client.Operations().CheckLeader(ctx), store.ErrOldLeader)
-}
-
-// awaitLastWAL waits until the old master has sent all of its WAL. Its keeper, if it is of this version, shuts
-// PostgreSQL down at once. A standby that was promoted earlier would lack the last commits, and every DB that has them
-// would need a resync (doc/protocol.md V5).
-func awaitLastWAL(ctx context.Context, m *monitor.Monitor, logger *zap.Logger) error {
-	logger.Info("elected while the old master still sends WAL, waiting for it to stop",
-		zap.Duration("timeout", lastWALTimeout))
-
-	waitCtx, cancel := context.WithTimeout(ctx, lastWALTimeout)
-	defer cancel()
-	err := m.Await(waitCtx, func(r postgresql.Observation) bool { return !r.ReceiverUp })
-	if err != nil && ctx.Err() == nil {
-		logger.Warn("the old master still sends WAL, promoting anyway", zap.Error(err))
-	}
-	return ctx.Err()
-}
-
-// fetchFromPeers fetches the WAL that other standbys have beyond the elected one's (doc/protocol.md K17). It reports
-// whether it has changed the configuration of the instance.
-func (r *reconciler) fetchFromPeers(ctx context.Context, in reconcile.Input, step reconcile.Promote) bool {
-	reconfigured := false
-	var peers []catchUpPeer
-	for _, db := range step.Peers {
-		peers = append(peers, catchUpPeer{
-			Keeper: db.Spec.KeeperUID,
-			Source: r.credentials.AsSuperuser(postgresql.Source{Host: db.Status.ListenAddress, Port: db.Status.Port}),
-			StreamFrom: func(ctx context.Context) error {
-				reconfigured = true
-				return r.reload(ctx, reconcile.FetchFrom(in, step.DB, db), true)
-			},
-		})
-	}
-
-	standby := r.catchUp
-	standby.Address = net.JoinHostPort(step.DB.Status.ListenAddress, step.DB.Status.Port)
-	// The sentinel replaces a master whose promotion has not advanced for convergenceTimeout.
-	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration / 2
-	_ = r.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) error { // CatchUp logs its failures
-		for _, f := range standby.CatchUp(ctx, in.Observed.Position, peers) {
-			what := fmt.Sprintf("%d bytes from %s, up to %s", uint64(f.To-f.From), f.Keeper, f.To)
-			r.addToHistory(event.FetchedWAL, what)
-		}
-		return ctx.Err()
-	})
-	return reconfigured
 }
 
 // registerTimeline executes reconcile.RegisterTimeline. That is needed if the timeline was not registered before the

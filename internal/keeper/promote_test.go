@@ -239,9 +239,9 @@ func TestInstanceWithoutSampleIsNotPromoted(t *testing.T) {
 		defer h.stop()
 		data := h.keeper.reader.View().Data
 		h.keeper.monitor.RecordStopped()
-		if err := h.keeper.reconciler.promote(t.Context(), reconcile.Input{Data: data},
-			reconcile.Promote{DB: data.DBs["db1"]}); err != nil {
-			t.Errorf("promote = %v, want another decision", err)
+		step := reconcile.Promote{DB: data.DBs["db1"], Phase: reconcile.CreateTimeline}
+		if err := h.keeper.reconciler.promote(t.Context(), reconcile.Input{Data: data}, step); err == nil {
+			t.Error("promote succeeded, want an error")
 		}
 		if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
 			t.Errorf("calls = %q", got)

@@ -26,7 +26,7 @@ func (r *reconciler) readForAction(ctx context.Context, observed postgresql.Obse
 	if err := r.reader.ReadClusterData(ctx); err != nil {
 		return reconcile.Input{}, err
 	}
-	r.apply(reconcile.ClusterSeen{Data: r.reader.View().Data, KeeperUID: r.keeperUID})
+	r.apply(reconcile.ClusterSeen{Now: r.clock(), Data: r.reader.View().Data, KeeperUID: r.keeperUID})
 
 	in := r.input()
 	observed.WALEnd = in.Observed.WALEnd // the monitor may have found or invalidated it meanwhile
@@ -37,8 +37,15 @@ func (r *reconciler) readForAction(ctx context.Context, observed postgresql.Obse
 	if in.Records.Followed, err = readFollowedReport(ctx, records, in); err != nil {
 		return in, err
 	}
-	if in.Records.AmbiguousTimeline, err = r.timelines.AmbiguousFor(ctx, in); err != nil {
-		return in, err
+	if in.ComparesTimelines() {
+		creators, err := r.timelines.read(ctx, in.Data.Cluster.UID)
+		if err != nil {
+			return in, err
+		}
+		in.Records.AmbiguousTimeline, in.Records.TimelineUndecided = in.CompareTimelines(creators)
+	}
+	if in.MayLackLastWAL() {
+		in.Records.LeaderRuns017 = errors.Is(r.store.Operations().CheckLeader(ctx), store.ErrOldLeader)
 	}
 	if in.Records.ResyncForced, err = readResyncForced(ctx, records, in); err != nil {
 		return in, err

@@ -30,6 +30,8 @@ const (
 
 	// maxSteps limits the steps in a row. More of them mean that a step has no effect.
 	maxSteps = 50
+	// maxInputAge is for how long after it was read an input may be used for the phases of a promotion.
+	maxInputAge = 500 * time.Millisecond
 )
 
 // reconciler brings the instance to the state that the cluster data requires. It inspects the instance, gets a step
@@ -43,13 +45,11 @@ type reconciler struct {
 	log         *zap.Logger
 	transitions *log.Transitions
 
-	process processController
-	loader  configLoader
-	config  configClient
-	sql     maintenanceClient
-	dataDir stoppedDataDirectory
-	catchUp electedStandby
+	process Postmaster
+	sql     Client
+	dataDir DataDirectory
 	slots   *slotManager
+	oldData *oldData
 
 	reader      *clusterview.Reader
 	monitor     *monitor.Monitor
@@ -59,7 +59,6 @@ type reconciler struct {
 	timelines   *timelineRegistry
 	lostWAL     *lostWALDetector
 	archiver    *archive.Archiver
-	provisioner *provisioner
 	grantor     *grantor
 
 	status        statusSource
@@ -72,7 +71,8 @@ type reconciler struct {
 
 	state    latest[reconcile.State]
 	backoff  mono.Backoff
-	longStep *stepCanceler
+	backups  backupAttempts
+	canceler *stepCanceler
 }
 
 func newReconciler(k *Keeper) *reconciler {
@@ -86,16 +86,22 @@ func newReconciler(k *Keeper) *reconciler {
 		transitions: k.transitions,
 
 		process: o.Postmaster,
-		loader:  o.Postmaster,
-		config:  o.Client,
 		sql:     o.Client,
 		dataDir: o.DataDirectory,
-		catchUp: electedStandby{Client: o.Client, Postmaster: o.Postmaster, Clock: o.Clock, Log: k.log},
 		slots: &slotManager{
 			client:      o.Client,
 			monitor:     k.monitor,
 			transitions: k.transitions,
 			synced:      &k.conditions.syncedSlots,
+		},
+		oldData: &oldData{
+			dataDir:     o.DataDirectory,
+			parent:      o.DataDir,
+			timelines:   k.timelines,
+			stored:      k.stored,
+			monitor:     k.monitor,
+			log:         k.log,
+			removeFirst: o.ResyncWithoutAside,
 		},
 
 		reader:      k.reader,
@@ -116,7 +122,7 @@ func newReconciler(k *Keeper) *reconciler {
 		statusChanged: k.statusChanged,
 
 		backoff:  mono.Backoff{Min: minStepBackoff, Max: maxStepBackoff},
-		longStep: &stepCanceler{reader: k.reader},
+		canceler: &stepCanceler{reader: k.reader},
 	}
 	r.state.set(reconcile.NewState(k.stored.State(), o.Postmaster.Exited() != nil))
 	r.status = statusSource{
@@ -126,21 +132,6 @@ func newReconciler(k *Keeper) *reconciler {
 		reconciler: &r.state,
 		shutdown:   &k.shutdown,
 	}
-	r.provisioner = newProvisioner(provisionOptions{
-		Transitions:   k.transitions,
-		Cluster:       k.reader,
-		Saved:         k.stored,
-		Monitor:       k.monitor,
-		Credentials:   k.credentials,
-		Timelines:     k.timelines,
-		Postmaster:    o.Postmaster,
-		Client:        o.Client,
-		DataDirectory: o.DataDirectory,
-		Runner:        provisionRunner{r},
-		DataDir:       o.DataDir,
-		BootUUID:      o.BootUUID,
-		WithoutAside:  o.ResyncWithoutAside,
-	})
 	return r
 }
 
@@ -217,7 +208,7 @@ func (r *reconciler) reconcile(ctx context.Context) time.Duration {
 		}
 
 		executed = true
-		if err := r.runStep(ctx, in, step); err != nil {
+		if err := r.act(ctx, in, step); err != nil && !errors.Is(err, clusterview.ErrStepObsolete) {
 			if _, isRestore := step.(reconcile.Restore); isRestore {
 				return restoreBackoff
 			}
@@ -247,9 +238,6 @@ func (r *reconciler) decide(ctx context.Context) (reconcile.Input, reconcile.Ste
 	}
 
 	in, err = r.readForAction(ctx, in.Observed)
-	if undecided, ok := errors.AsType[notPromotedError](err); ok {
-		return in, reconcile.Wait(undecided), true
-	}
 	if err != nil {
 		if ctx.Err() == nil {
 			r.transitions.LogTransition("store", "down", zap.ErrorLevel,
@@ -261,7 +249,42 @@ func (r *reconciler) decide(ctx context.Context) (reconcile.Input, reconcile.Ste
 	return in, reconcile.Next(in), true
 }
 
-// runStep executes a step and reports its progress and outcome. A step that has become obsolete is not an error.
+// act executes an action. If that would make the instance the master while a proxy may forward to another one, it waits
+// for the leases instead (doc/protocol.md L5).
+//
+// Clients wait for a promotion, so its phases are decided on the same read of the store and the latest sample, as long
+// as they are quick and don't reconfigure the instance.
+func (r *reconciler) act(ctx context.Context, in reconcile.Input, step reconcile.Step) error {
+	if reconcile.BecomesMaster(in, step) {
+		r.grantor.setBecomingMaster(true)
+		defer r.grantor.setBecomingMaster(false) // from then on, status.hasPrimaryData has that effect
+		exempt := reconcile.OwnRoutedDB(in)
+		if reconcile.MustAwaitLeases(in) && r.grantor.until(exempt) > r.clock() {
+			r.conditions.activity.set("it waits for the proxies' leases to end")
+			return r.canceler.run(ctx, in, func(ctx context.Context) error { return r.grantor.awaitRelease(ctx, exempt) })
+		}
+	}
+
+	for readAt := r.clock(); ; {
+		if err := r.runStep(ctx, in, step); err != nil || !reconcile.PreparesPromotion(step) {
+			return err
+		}
+
+		latest := r.input()
+		if r.clock.Since(readAt) > maxInputAge || latest.State.Applied != in.State.Applied {
+			return nil
+		}
+		latest.Observed.Slots = in.Observed.Slots
+		in.Observed, in.State = latest.Observed, latest.State
+		next, continues := reconcile.Next(in).(reconcile.Promote)
+		if !continues {
+			return nil
+		}
+		step = next
+	}
+}
+
+// runStep executes a step, and reports its progress and outcome.
 func (r *reconciler) runStep(ctx context.Context, in reconcile.Input, step reconcile.Step) error {
 	info := describe(step)
 	r.metrics.recordStep(step)
@@ -273,23 +296,28 @@ func (r *reconciler) runStep(ctx context.Context, in reconcile.Input, step recon
 	err := r.execute(ctx, in, step)
 	r.liveness.Beat(r.reader.MaxIterationTime())
 
+	failedBefore := r.conditions.stepFailure.get().step
 	switch {
 	case err == nil:
-		r.transitions.LogTransition("step", "", zap.InfoLevel, "")
-		r.conditions.stepFailure.set("")
-		r.backoff.Reset()
+		if failedBefore == "" || failedBefore == info.name {
+			r.clearFailure()
+		}
 		return nil
 	case ctx.Err() != nil:
 		return err
 	case errors.Is(err, clusterview.ErrStepObsolete):
 		r.log.Info("step canceled, the cluster data no longer requires it", zap.String("step", info.name))
-		return nil
+		return err
 	}
 
 	r.transitions.LogTransition("step", info.name+err.Error(), zap.ErrorLevel, info.failure,
 		zap.String("step", info.name), zap.Stringer("why", step.Why()), zap.Error(err))
-	problem, activity := info.explainFailure(err)
-	r.conditions.stepFailure.set(problem)
+	problem, activity := info.explainFailure(err, failedBefore == info.name)
+	failure := stepFailure{step: info.name, problem: problem}
+	if db := in.DB(); db != nil {
+		failure.db = db.UID
+	}
+	r.conditions.stepFailure.set(failure)
 	if activity != "" {
 		r.conditions.activity.set(activity)
 	}
@@ -297,8 +325,18 @@ func (r *reconciler) runStep(ctx context.Context, in reconcile.Input, step recon
 	return err
 }
 
+func (r *reconciler) clearFailure() {
+	r.transitions.LogTransition("step", "", zap.InfoLevel, "")
+	r.conditions.stepFailure.set(stepFailure{})
+	r.backoff.Reset()
+}
+
 // settle reports why there is no action to take, and returns the delay before the next inspection.
 func (r *reconciler) settle(ctx context.Context, in reconcile.Input, step reconcile.Step) time.Duration {
+	needsArchive := in.Observed.IsStandby() && !in.Observed.ReceiverUp
+	if r.conditions.stepFailure.get().step != restoreWALStep || !needsArchive {
+		r.clearFailure()
+	}
 	r.conditions.activity.set(idleActivity(r.status.load(), step.Why()))
 	refusal := r.apply(reconcile.Settled{Input: in, Step: step}).Refusal
 
@@ -317,7 +355,9 @@ func (r *reconciler) settle(ctx context.Context, in reconcile.Input, step reconc
 	case reconcile.Wait:
 		return waitInterval
 	case reconcile.Done:
-		r.maintain(ctx, in, step)
+		if r.canceler.run(ctx, in, func(ctx context.Context) error { return r.maintain(ctx, in, step) }) != nil {
+			return 0
+		}
 	}
 	return r.reader.View().Settings().SleepInterval.Duration
 }

@@ -19,29 +19,13 @@ import (
 // settingPollInterval is how often a setting is queried until a reload has taken effect.
 const settingPollInterval = 10 * time.Millisecond
 
-// configLoader passes configuration to the postmaster.
-type configLoader interface {
-	Reload(ctx context.Context, c conf.Config) error
-	ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error)
-	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
-}
-
-// configClient verifies and completes a reload.
-type configClient interface {
-	Show(ctx context.Context, name string) (string, error)
-	PendingRestart(ctx context.Context) (map[string]string, error)
-	HBAFileError(ctx context.Context) (line int, reason string, err error)
-	RequestStandbyFeedback(ctx context.Context) error
-	TerminateStaleWALSenders(ctx context.Context) (bool, error)
-}
-
 // reload executes reconcile.Reload. If confirm is true, it returns only when the configuration is in effect or was
 // rejected. That requires an instance that accepts connections.
 func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm bool) error {
 	in, sample := r.input(), r.status.load().sample()
 	plan := reconcile.PlanReload(in, step)
 	if plan.TerminateStaleSenders {
-		terminated, err := r.config.TerminateStaleWALSenders(ctx)
+		terminated, err := r.sql.TerminateStaleWALSenders(ctx)
 		if err != nil {
 			return err
 		}
@@ -62,7 +46,7 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 		r.monitor.InvalidateWALEnd() // even if it answers no further query
 	}
 
-	if err := r.loader.Reload(ctx, plan.Config); err != nil {
+	if err := r.process.Reload(ctx, plan.Config); err != nil {
 		return err
 	}
 	if plan.TerminateReceiver && sample != nil {
@@ -76,7 +60,7 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 	// The standbys' feedback releases the commits that are waiting. It comes first, because the checks take longer.
 	hasList := step.Mode == conf.Primary && step.Config.Parameters[conf.SyncStandbyNames] != ""
 	if plan.ChangesSyncList && hasList {
-		if err := r.config.RequestStandbyFeedback(ctx); err != nil {
+		if err := r.sql.RequestStandbyFeedback(ctx); err != nil {
 			r.log.Warn("commits may wait for a synchronous standby's next status message", zap.Error(err))
 		}
 	}
@@ -92,7 +76,7 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 	if plan.ChangesSyncList {
 		showCtx, cancel := withRequestTimeout(ctx, r.reader.View())
 		defer cancel()
-		if err := awaitSetting(showCtx, r.config, r.process.Exited(), conf.SyncStandbyNames, names); err != nil {
+		if err := awaitSetting(showCtx, r.sql, r.process.Exited(), conf.SyncStandbyNames, names); err != nil {
 			return err
 		}
 	}
@@ -117,7 +101,7 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 }
 
 // awaitSetting waits until a new connection sees the value, or the postmaster has exited.
-func awaitSetting(ctx context.Context, client configClient, exited <-chan struct{}, name, want string) error {
+func awaitSetting(ctx context.Context, client Client, exited <-chan struct{}, name, want string) error {
 	if exited == nil {
 		return monitor.ErrExited
 	}
@@ -145,7 +129,7 @@ func (r *reconciler) rejectsParameters(ctx context.Context, in reconcile.Input, 
 		return false
 	}
 
-	rejected, err := r.loader.ValidateParameters(ctx, params)
+	rejected, err := r.process.ValidateParameters(ctx, params)
 	if err != nil {
 		if ctx.Err() == nil {
 			r.transitions.LogTransition("validate", err.Error(), zap.WarnLevel,
@@ -162,7 +146,7 @@ func (r *reconciler) checkReloadedHBA(ctx context.Context, run reconcile.Run) (a
 	if !reconcile.HasUnvalidatedHBA(r.state.get(), run) {
 		return true
 	}
-	line, reason, err := r.config.HBAFileError(ctx)
+	line, reason, err := r.sql.HBAFileError(ctx)
 	if err != nil {
 		r.log.Debug("cannot check pg_hba.conf", zap.Error(err))
 		return true

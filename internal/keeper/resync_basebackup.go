@@ -31,6 +31,12 @@ type backupAttempts struct {
 	assignment clusterview.Assignment
 }
 
+// newID returns the ID of the next base backup or restored backup.
+func (b *backupAttempts) newID(bootUUID string) string {
+	b.begun++
+	return fmt.Sprintf("%s-%d", bootUUID, b.begun)
+}
+
 // wait delays a base backup after failures. A new assignment, such as another master or a new address
 // of it, resets the backoff; it also cancels the step that is waiting.
 func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Assignment) error {
@@ -45,91 +51,94 @@ func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Assign
 }
 
 // baseBackup replaces the data with a base backup of the source, once that is complete.
-func (p *provisioner) baseBackup(
+func (r *reconciler) baseBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
-	p.opts.Runner.Apply(reconcile.BaseBackupBegun{})
-	if err := p.backups.wait(ctx, p.opts.Cluster.View().Assignment()); err != nil {
+	if err := r.backups.wait(ctx, r.reader.View().Assignment()); err != nil {
 		return err
 	}
-	from = p.opts.Credentials.AsReplication(from) // the password may have changed meanwhile
-	if err := p.discardRestored(ctx); err != nil {
+	from = r.credentials.AsReplication(from) // the password may have changed meanwhile
+	if err := r.discardRestored(ctx); err != nil {
 		return err
 	}
-	space, err := p.ensureSpace(ctx, in, step, from)
+	space, err := r.ensureSpace(ctx, in, step, from)
 	if err != nil {
 		return err
 	}
 	from.Tablespaces = space.Tablespaces
-	meta, err := p.beginBaseBackup(ctx, step)
+	note, err := r.describeReplaced(ctx, step)
+	if err != nil {
+		return err
+	}
+	meta := postgresql.BackupMetadata{ID: r.backups.newID(in.Process.BootUUID), AsideNote: note.encode()}
+	err = r.stored.Update(func(s *state.State) { s.Rejoin.BackupID, s.Rejoin.BackupSource = meta.ID, step.FollowedDB })
 	if err != nil {
 		return err
 	}
 
-	defer p.opts.Runner.SetTransferProgress(nil)
-	start := p.opts.Transitions.Clock()
-	err = p.transfer(ctx, step.DB, from, meta)
-	attempt := resyncAttempt{Method: reconcile.BaseBackup, Succeeded: err == nil}
-	if !space.Estimated {
-		attempt.Size = megabytes(space.Needed)
-	}
-	p.recordAttempt(in.Data.DBs[step.FollowedDB], start, attempt)
-
-	if err != nil {
+	defer r.conditions.activity.setTransfer(nil)
+	began := r.clock()
+	if err := r.transfer(ctx, step.DB, from, meta); err != nil {
+		r.metrics.recordResync(step.Method, false)
 		// If the source is down, the failure doesn't count: the next attempt follows when it is back.
-		if p.opts.Client.CheckReplicationLogin(ctx, from) == nil {
-			p.backups.failures++
+		if r.sql.CheckReplicationLogin(ctx, from) == nil {
+			r.backups.failures++
 		}
 		return fmt.Errorf("base backup from %s:%s: %w", from.Host, from.Port, err)
 	}
-	p.backups.failures = 0
-	return p.finishResync(step.Run)
+	r.backups.failures = 0
+
+	source := in.Data.DBs[step.FollowedDB].Spec.KeeperUID
+	if !space.Estimated {
+		source += ", " + megabytes(space.Needed)
+	}
+	r.reportResync(step.Method, source, began)
+	return r.finishResync(step.Run)
 }
 
 // transfer runs pg_basebackup, at no more than maxBaseBackupRate. The rate of a running base backup
 // can't be changed, so it begins again without a limit if commits come to wait for this standby.
-func (p *provisioner) transfer(
+func (r *reconciler) transfer(
 	ctx context.Context, db *cluster.DB, from postgresql.Source, meta postgresql.BackupMetadata,
 ) error {
 	logProgress := func(line string) {
-		p.log.Info("pg_basebackup", zap.String("progress", line))
-		p.recordTransferProgress(line)
+		r.log.Info("pg_basebackup", zap.String("progress", line))
+		r.recordTransferProgress(line)
 	}
-	view := p.opts.Cluster.View()
+	view := r.reader.View()
 	limited := from
 	limited.MaxRate = view.Settings().MaxBaseBackupRate
 	if limited.MaxRate == 0 || commitsWaitFor(view.Data, db) {
-		return p.opts.DataDirectory.BaseBackup(ctx, from, meta, logProgress)
+		return r.dataDir.BaseBackup(ctx, from, meta, logProgress)
 	}
 
 	limitedCtx, cancel := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	var commitsWait bool
 	watcher.Go(func() {
-		commitsWait = p.awaitWaitingCommits(limitedCtx, db)
+		commitsWait = r.awaitWaitingCommits(limitedCtx, db)
 		cancel()
 	})
-	err := p.opts.DataDirectory.BaseBackup(limitedCtx, limited, meta, logProgress)
+	err := r.dataDir.BaseBackup(limitedCtx, limited, meta, logProgress)
 	cancel()
 	watcher.Wait()
 	if err == nil || !commitsWait {
 		return err
 	}
 
-	p.log.Warn("commits wait for this standby, restarting its base backup without maxBaseBackupRate")
-	return p.opts.DataDirectory.BaseBackup(ctx, from, meta, logProgress)
+	r.log.Warn("commits wait for this standby, restarting its base backup without maxBaseBackupRate")
+	return r.dataDir.BaseBackup(ctx, from, meta, logProgress)
 }
 
 // awaitWaitingCommits returns true once commits have waited for db for failInterval, which outlasts a
 // restart of another standby. It returns false when ctx ends.
-func (p *provisioner) awaitWaitingCommits(ctx context.Context, db *cluster.DB) bool {
-	clock := p.opts.Transitions.Clock
-	since := clock()
+func (r *reconciler) awaitWaitingCommits(ctx context.Context, db *cluster.DB) bool {
+	since := r.clock()
 	for mono.Sleep(ctx, time.Second) {
-		view := p.opts.Cluster.View()
+		view := r.reader.View()
 		if !commitsWaitFor(view.Data, db) {
-			since = clock()
-		} else if clock.Since(since) >= view.Settings().FailInterval.Duration {
+			since = r.clock()
+		} else if r.clock.Since(since) >= view.Settings().FailInterval.Duration {
 			return true
 		}
 	}
@@ -147,23 +156,8 @@ func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
 }
 
 // describeReplaced returns the note for the data that the step replaces.
-func (p *provisioner) describeReplaced(ctx context.Context, step reconcile.Resync) (asideNote, error) {
-	note, err := p.oldData.describe(ctx, step.DB.UID)
-	note.Exact = note.Exact && !p.opts.Saved.State().Rejoin.DiskRolledBack
+func (r *reconciler) describeReplaced(ctx context.Context, step reconcile.Resync) (asideNote, error) {
+	note, err := r.oldData.describe(ctx, step.DB.UID)
+	note.Exact = note.Exact && !r.stored.State().Rejoin.DiskRolledBack
 	return note, err
-}
-
-// beginBaseBackup stores the ID of a new base backup, and returns it with a description of the old data.
-func (p *provisioner) beginBaseBackup(ctx context.Context, step reconcile.Resync) (postgresql.BackupMetadata, error) {
-	note, err := p.describeReplaced(ctx, step)
-	if err != nil {
-		return postgresql.BackupMetadata{}, err
-	}
-
-	rejoin := p.opts.Saved.State().Rejoin
-	p.backups.begun++
-	rejoin.BackupID = fmt.Sprintf("%s-%d", p.opts.BootUUID, p.backups.begun)
-	rejoin.BackupSource = step.FollowedDB
-	err = p.opts.Saved.Update(func(s *state.State) { s.Rejoin = rejoin })
-	return postgresql.BackupMetadata{ID: rejoin.BackupID, AsideNote: note.encode()}, err
 }

@@ -26,131 +26,115 @@ const recoveryPollInterval = 100 * time.Millisecond
 // needed. Any other error of a restore is retried.
 type unusableBackupError struct{ error }
 
-// restoreAttempt identifies a restore that has failed. It is not repeated while the base backup is
-// retried, unless the operator changes the commands.
-type restoreAttempt struct {
-	db     string
-	config cluster.ResyncConfig
-}
-
 // restoreStandby replaces the data with a backup of the user, and recovers that from the archive until
 // it streams from the source. It returns false if a base backup is needed after all.
 //
 // The old data is set aside first, unless it may be deleted (doc/protocol.md K9). So whatever is in the
 // data directory from then on can be removed, after a failure or a crash.
-func (p *provisioner) restoreStandby(
+func (r *reconciler) restoreStandby(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) (bool, error) {
-	if err := p.opts.Client.CheckReplicationLogin(ctx, from); err != nil {
+	if err := r.sql.CheckReplicationLogin(ctx, from); err != nil {
 		return false, fmt.Errorf("log in to %s:%s: %w", from.Host, from.Port, err)
 	}
-	config := *in.Data.Cluster.Spec.ResyncConfig
 
-	err := p.fetchBackup(ctx, in, step, from)
+	err := r.fetchBackup(ctx, in, step, from)
 	if err == nil {
-		err = p.recoverStandby(ctx, in, step)
+		err = r.recoverStandby(ctx, in, step)
 	}
 	if err == nil {
-		p.log.Info("the restored backup streams", zap.String("db", step.DB.UID))
-		return true, p.finishResync(step.Run)
+		r.log.Info("the restored backup streams", zap.String("db", step.DB.UID))
+		return true, nil
 	}
 
 	// The backup is not to blame if the source has failed, or has been promoted meanwhile.
 	_, unusable := errors.AsType[unusableBackupError](err)
-	if !unusable || ctx.Err() != nil || p.sourceChanged(ctx, in, step, from) {
+	if !unusable || ctx.Err() != nil || r.sourceChanged(ctx, in, step, from) {
 		return false, err
 	}
-	p.log.Warn("the standby can't be restored from a backup, falling back to a base backup", zap.Error(err))
-	p.failedRestore = restoreAttempt{step.DB.UID, config}
+	r.log.Warn("the standby can't be restored from a backup, falling back to a base backup", zap.Error(err))
 	return false, nil
 }
 
-// hasRestoreFailed reports whether a restore of the step's DB with the current commands has failed.
-func (p *provisioner) hasRestoreFailed(in reconcile.Input, step reconcile.Resync) bool {
-	config := in.Data.Cluster.Spec.ResyncConfig
-	return config != nil && p.failedRestore == restoreAttempt{step.DB.UID, *config}
-}
-
-func (p *provisioner) sourceChanged(
+func (r *reconciler) sourceChanged(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) bool {
-	cd := p.opts.Cluster.View().Data
+	cd := r.reader.View().Data
 	if cd == nil || cd.DBs[step.FollowedDB] == nil {
 		return true
 	}
 	promoted := cd.DBs[step.FollowedDB].Status.TimelineID > in.FollowedReport(in.Data.DBs[step.FollowedDB]).TimelineID
-	return promoted || p.opts.Client.CheckReplicationLogin(ctx, from) != nil
+	return promoted || r.sql.CheckReplicationLogin(ctx, from) != nil
 }
 
 // fetchBackup runs the restore command, unless the data is already its result.
-func (p *provisioner) fetchBackup(
+func (r *reconciler) fetchBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
-	status, err := p.opts.DataDirectory.Inspect(ctx)
-	if err != nil || p.isRestoredBackup(status) {
+	status, err := r.dataDir.Inspect(ctx)
+	if err != nil || r.isRestoredBackup(status) {
 		return err
 	}
-	if err := p.prepareRestore(ctx, in, step, from); err != nil {
+	if err := r.prepareRestore(ctx, in, step, from); err != nil {
 		return err
 	}
 
-	p.backups.begun++
-	restored := state.Restored{DB: step.DB.UID, BackupID: fmt.Sprintf("%s-%d", p.opts.BootUUID, p.backups.begun)}
-	err = p.opts.Saved.Update(func(s *state.State) {
+	restored := state.Restored{DB: step.DB.UID, BackupID: r.backups.newID(in.Process.BootUUID)}
+	err = r.stored.Update(func(s *state.State) {
 		s.Rejoin.DB = "" // the old data is no longer intact
 		s.Restored = restored
 	})
 	if err != nil {
 		return err
 	}
-	p.opts.Monitor.InvalidateWALEnd()
+	r.monitor.InvalidateWALEnd()
 
-	p.opts.Runner.SetWaiting("a backup is being restored")
-	command := in.Data.Cluster.Spec.ResyncConfig.DataRestoreCommand
-	if err := p.opts.DataDirectory.RestoreStandby(ctx, command, restored.BackupID, p.logRestoreOutput); err != nil {
+	r.conditions.activity.set("a backup is being restored")
+	command := step.Commands.DataRestoreCommand
+	if err := r.dataDir.RestoreStandby(ctx, command, restored.BackupID, r.logRestoreOutput); err != nil {
 		return unusableBackupError{fmt.Errorf("resyncConfig.dataRestoreCommand: %w", err)}
 	}
 	return nil
 }
 
-func (p *provisioner) isRestoredBackup(status postgresql.DataDirStatus) bool {
-	return !status.Incomplete && p.opts.Saved.State().IsRestoredBackup(status.BackupID, status.StandbySignal)
+func (r *reconciler) isRestoredBackup(status postgresql.DataDirStatus) bool {
+	return !status.Incomplete && r.stored.State().IsRestoredBackup(status.BackupID, status.StandbySignal)
 }
 
 // prepareRestore sets the old data aside, unless the restore may overwrite it.
-func (p *provisioner) prepareRestore(
+func (r *reconciler) prepareRestore(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
-	note, err := p.describeReplaced(ctx, step)
+	note, err := r.describeReplaced(ctx, step)
 	if err != nil {
 		return err
 	}
-	inPlace, err := p.mayOverwrite(ctx, in, step, note)
+	inPlace, err := r.mayOverwrite(ctx, in, step, note)
 	if err != nil {
 		return err
 	}
-	space, err := p.estimateSpace(ctx, from)
+	space, err := r.estimateSpace(ctx, from)
 	if err != nil {
 		return err
 	}
-	if err := p.opts.DataDirectory.CheckRestore(space.Tablespaces, inPlace); err != nil {
+	if err := r.dataDir.CheckRestore(space.Tablespaces, inPlace); err != nil {
 		return unusableBackupError{err}
 	}
 
-	p.log.Info("restoring the standby from a backup", zap.String("db", step.DB.UID), zap.Bool("inPlace", inPlace))
+	r.log.Info("restoring the standby from a backup", zap.String("db", step.DB.UID), zap.Bool("inPlace", inPlace))
 	if inPlace {
 		return nil
 	}
-	if _, err := p.ensureSpace(ctx, in, step, from); err != nil {
+	if _, err := r.ensureSpace(ctx, in, step, from); err != nil {
 		return err
 	}
-	return p.oldData.moveAside(ctx, note)
+	return r.oldData.moveAside(ctx, note)
 }
 
 // mayOverwrite reports whether the described data may be overwritten before its replacement is
 // complete: it is left from an earlier restore, or the source has all of its transactions and is not
 // the only other copy (doc/protocol.md K9).
-func (p *provisioner) mayOverwrite(
+func (r *reconciler) mayOverwrite(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, note asideNote,
 ) (bool, error) {
 	if in.HasRestoredData() {
@@ -159,29 +143,29 @@ func (p *provisioner) mayOverwrite(
 	hasOtherCopy := slices.ContainsFunc(in.Data.HealthyStandbys(), func(db *cluster.DB) bool {
 		return db.UID != step.DB.UID && db.UID != step.FollowedDB
 	})
-	if !hasOtherCopy && !p.opts.WithoutAside {
+	if !hasOtherCopy && !r.oldData.removeFirst {
 		return false, nil
 	}
-	return p.oldData.isRedundant(ctx, in.Data.Cluster.UID, note, lineageOf(in, step))
+	return r.oldData.isRedundant(ctx, in.Data.Cluster.UID, note, lineageOf(in, step))
 }
 
 // discardRestored removes what a failed or interrupted restore has left in the data directory.
-func (p *provisioner) discardRestored(ctx context.Context) error {
-	status, err := p.opts.DataDirectory.Inspect(ctx)
+func (r *reconciler) discardRestored(ctx context.Context) error {
+	status, err := r.dataDir.Inspect(ctx)
 	if err != nil {
 		return err
 	}
-	if status.Incomplete || p.isRestoredBackup(status) {
-		return p.removeData(ctx)
+	if status.Incomplete || r.isRestoredBackup(status) {
+		return r.removeData(ctx)
 	}
 	return nil
 }
 
 // recoverStandby checks that the restored data is an earlier state of the source, by recovering it
 // along the source's timeline until it streams. The instance is stopped afterwards.
-func (p *provisioner) recoverStandby(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
+func (r *reconciler) recoverStandby(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
 	source := lineageOf(in, step)
-	status, err := p.opts.DataDirectory.Inspect(ctx)
+	status, err := r.dataDir.Inspect(ctx)
 	if err != nil {
 		return err
 	}
@@ -191,22 +175,22 @@ func (p *provisioner) recoverStandby(ctx context.Context, in reconcile.Input, st
 	}
 
 	first := status.CheckpointTimeline
-	ambiguous, err := p.opts.Timelines.Ambiguous(ctx, in.Data.Cluster.UID, first, source.timeline, state.Promotion{})
+	creators, err := r.timelines.read(ctx, in.Data.Cluster.UID)
 	if err != nil {
 		return err
 	}
-	if ambiguous { // doc/protocol.md K7
+	if creators.Ambiguous(first, source.timeline, state.Promotion{}) { // doc/protocol.md K7
 		return unusableBackupError{fmt.Errorf("a timeline from %d to %d has several possible creators",
 			first, source.timeline)}
 	}
 
-	p.opts.Runner.SetWaiting("the restored data is being recovered")
+	r.conditions.activity.set("the restored data is being recovered")
 	config := in.Renderer(step.DB).RenderForResync(source.timeline)
-	err = p.opts.Runner.StartWithConfig(ctx, reconcile.Run{DB: step.DB, Mode: conf.Standby, Config: config})
+	err = r.launch(ctx, reconcile.Run{DB: step.DB, Mode: conf.Standby, Config: config})
 	if err == nil {
-		err = p.awaitRecovery(ctx, source)
+		err = r.awaitRecovery(ctx, source)
 	}
-	if stopErr := p.stopAndReset(ctx); stopErr != nil || err == nil {
+	if stopErr := r.stopAndReset(ctx); stopErr != nil || err == nil {
 		return stopErr
 	}
 	return unusableBackupError{fmt.Errorf("recovery of the restored data: %w", err)}
@@ -214,31 +198,30 @@ func (p *provisioner) recoverStandby(ctx context.Context, in reconcile.Input, st
 
 // awaitRecovery waits until the standby streams on the source's timeline. That may take hours, so it
 // fails only if the recovery makes no progress for dbWaitReadyTimeout.
-func (p *provisioner) awaitRecovery(ctx context.Context, source lineage) error {
-	clock := p.opts.Transitions.Clock
+func (r *reconciler) awaitRecovery(ctx context.Context, source lineage) error {
 	var reached recoveryProgress
-	reachedAt, streamingSamples := clock(), 0
+	reachedAt, streamingSamples := r.clock(), 0
 
 	for mono.Sleep(ctx, recoveryPollInterval) {
-		r, err := p.opts.Monitor.Refresh(ctx)
-		if err == nil && !r.Running {
+		o, err := r.monitor.Refresh(ctx)
+		if err == nil && !o.Running {
 			return monitor.ErrExited
 		}
 
 		streamingSamples++
-		if !r.HasSample() || !r.ReceiverUp || r.TimelineID != source.timeline {
+		if !o.ReceiverUp || o.TimelineID != source.timeline {
 			streamingSamples = 0
 		}
 		if streamingSamples > stableSamples {
-			return source.checkSameHistory(r.History)
+			return source.checkSameHistory(o.History)
 		}
 
-		if now := p.measureRecovery(r, reached, source); now != reached {
-			reached, reachedAt = now, clock()
-			p.opts.Runner.RecordProgress()
+		if now := r.measureRecovery(o, reached, source); now != reached {
+			reached, reachedAt = now, r.clock()
+			r.conditions.activity.recordProgress()
 		}
-		timeout := p.opts.Cluster.View().Settings().DBWaitReadyTimeout.Duration
-		if streamingSamples == 0 && timeout > 0 && clock.Since(reachedAt) > timeout {
+		timeout := r.reader.View().Settings().DBWaitReadyTimeout.Duration
+		if streamingSamples == 0 && timeout > 0 && r.clock.Since(reachedAt) > timeout {
 			return fmt.Errorf("it has neither advanced nor streamed for %s (dbWaitReadyTimeout); "+
 				"check resyncConfig.restoreCommand and PostgreSQL's log", timeout)
 		}
@@ -250,12 +233,12 @@ func (p *provisioner) awaitRecovery(ctx context.Context, source lineage) error {
 type recoveryProgress struct{ fetched, replayed wal.LSN }
 
 // measureRecovery returns reached, advanced to the present. There is no sample until the data is consistent.
-func (p *provisioner) measureRecovery(
+func (r *reconciler) measureRecovery(
 	o postgresql.Observation, reached recoveryProgress, source lineage,
 ) recoveryProgress {
 	if o.HasSample() {
 		reached.replayed = max(reached.replayed, o.Replayed)
-	} else if segment, err := p.opts.DataDirectory.LastWrittenSegment(); err == nil {
+	} else if segment, err := r.dataDir.LastWrittenSegment(); err == nil {
 		// A backup that ended after its timeline was left never becomes consistent, but keeps fetching WAL.
 		reached.fetched = max(reached.fetched, min(segment, source.position))
 	}

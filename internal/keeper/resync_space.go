@@ -8,46 +8,46 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 )
 
-func (p *provisioner) estimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
-	return p.opts.DataDirectory.EstimateSpace(ctx, p.opts.Credentials.AsSuperuser(from))
+func (r *reconciler) estimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
+	return r.dataDir.EstimateSpace(ctx, r.credentials.AsSuperuser(from))
 }
 
 // ensureSpace makes space for a base backup beside the old data or, if the operator allows that, in
 // its place. If that is impossible it returns an error, before the base backup could fill the disk.
-func (p *provisioner) ensureSpace(
+func (r *reconciler) ensureSpace(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) (postgresql.Space, error) {
-	space, err := p.estimateSpace(ctx, from)
+	space, err := r.estimateSpace(ctx, from)
 	if err != nil {
 		return space, err
 	}
 	if space.Needed > space.Free && !space.Estimated && len(space.Asides) > 0 {
-		history := lineageOf(in, step)
-		if err := p.oldData.removeRedundant(ctx, in.Data.Cluster.UID, history, func(string, asideNote) {}); err != nil {
+		if _, err := r.oldData.removeRedundant(ctx, in.Data.Cluster.UID, lineageOf(in, step), 0); err != nil {
 			return space, err
 		}
-		if space, err = p.estimateSpace(ctx, from); err != nil {
+		if space, err = r.estimateSpace(ctx, from); err != nil {
 			return space, err
 		}
 	}
 
-	removeFirst, err := planSpace(space, p.opts.WithoutAside && !p.opts.Saved.State().Rejoin.DiskRolledBack)
+	removeFirst, err := planSpace(space, r.oldData.removeFirst && !r.stored.State().Rejoin.DiskRolledBack)
 	if err != nil {
-		p.opts.Runner.Refuse(err.Error())
+		r.apply(reconcile.StepBlocked{Problem: &event.Problem{Code: event.KeeperRefuses, Text: err.Error()}})
 		return space, err
 	}
-	p.opts.Runner.Refuse("")
+	r.apply(reconcile.StepBlocked{})
 	if !removeFirst {
 		return space, nil
 	}
 
-	p.log.Warn("removing the old data directory before the base backup, as --resync-without-aside allows",
+	r.log.Warn("removing the old data directory before the base backup, as --resync-without-aside allows",
 		zap.Uint64("needed", space.Needed), zap.Uint64("free", space.Free), zap.Uint64("old", space.Current))
-	return space, p.removeData(ctx)
+	return space, r.removeData(ctx)
 }
 
 // planSpace reports whether the old data must be removed before a base backup, or returns why the

@@ -2,8 +2,10 @@ package keeper
 
 import (
 	"context"
+	"errors"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
@@ -14,17 +16,10 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// slotClient manages replication slots.
-type slotClient interface {
-	Slots(ctx context.Context) ([]postgresql.Slot, error)
-	CreateSlot(ctx context.Context, name string) error
-	DropSlot(ctx context.Context, name string) error
-}
-
 // slotManager lists and changes the replication slots of the running instance. A failure never blocks another step:
 // the slots count as unknown for one sleepInterval, and the change is then retried.
 type slotManager struct {
-	client      slotClient
+	client      Client
 	monitor     *monitor.Monitor
 	transitions *log.Transitions
 	synced      *latest[[]string]
@@ -52,12 +47,16 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 // change executes reconcile.ChangeSlots.
 func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots) {
 	m.failedAt = 0
+	fail := func(name string, level zapcore.Level, message string, err error) {
+		if !errors.Is(ctx.Err(), context.Canceled) { // after an election, the promotion needs to know the slots
+			m.transitions.LogTransition("slot "+name, err.Error(), level, message, zap.String("slot", name), zap.Error(err))
+			m.failedAt = m.transitions.Clock()
+		}
+	}
 
 	for _, name := range step.Drop {
 		if err := m.client.DropSlot(ctx, name); err != nil {
-			m.transitions.LogTransition("slot "+name, err.Error(), zap.WarnLevel, "cannot drop replication slot",
-				zap.String("slot", name), zap.Error(err))
-			m.failedAt = m.transitions.Clock()
+			fail(name, zap.WarnLevel, "cannot drop replication slot", err)
 			continue
 		}
 		m.monitor.RecordSlotDropped(name)
@@ -66,9 +65,7 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots) {
 
 	for _, name := range step.Create {
 		if err := m.client.CreateSlot(ctx, name); err != nil {
-			m.transitions.LogTransition("slot "+name, err.Error(), zap.ErrorLevel, "cannot create replication slot",
-				zap.String("slot", name), zap.Error(err))
-			m.failedAt = m.transitions.Clock()
+			fail(name, zap.ErrorLevel, "cannot create replication slot", err)
 			continue
 		}
 		m.transitions.Logger.Info("replication slot created", zap.String("slot", name))

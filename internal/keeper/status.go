@@ -31,7 +31,7 @@ type conditions struct {
 	// Set by the reconciler.
 	activity         *activity
 	history          latest[[]cluster.HistoryEntry]
-	stepFailure      latest[string] // why the DB can't get its data or can't start
+	stepFailure      latest[stepFailure]
 	certificateError latest[string]
 	syncedSlots      latest[[]string]
 

@@ -12,53 +12,40 @@ import (
 	"stolon/internal/keeper/state"
 )
 
-// execute executes an action. If it returns nil before the action is complete, the next step is decided on a fresh
-// input.
+// execute executes an action. It returns nil if the step is complete and its results are applied, whatever they are,
+// and clusterview.ErrStepObsolete if a change of the keeper's assignment has canceled it.
+//
+// Only a shutdown that has begun is not canceled: no assignment has a use for an instance that is shutting down.
 func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step reconcile.Step) error {
-	cancelable := func(do func(context.Context) error) error { return r.longStep.run(ctx, do) }
-	provision := func(run reconcile.Run, do func(context.Context, reconcile.Run) error) error {
-		r.apply(reconcile.OutageClosed{}) // it was that of other data
-		return cancelable(func(ctx context.Context) error { return do(ctx, run) })
-	}
-
-	if reconcile.BecomesMaster(in, step) {
-		r.grantor.setBecomingMaster(true)
-		defer r.grantor.setBecomingMaster(false) // from then on, status.hasPrimaryData has that effect
-		exempt := reconcile.OwnRoutedDB(in)
-		if reconcile.MustAwaitLeases(in) && r.grantor.until(exempt) > r.clock() {
-			r.conditions.activity.set("it waits for the proxies' leases to end")
-			return cancelable(func(ctx context.Context) error { return r.grantor.awaitRelease(ctx, exempt) })
-		}
-	}
-
 	switch step := step.(type) {
-	case reconcile.InitNew:
-		return provision(step.Run, r.provisioner.InitNew)
-	case reconcile.Adopt:
-		return provision(step.Run, r.provisioner.Adopt)
-	case reconcile.Restore:
-		return provision(step.Run, r.provisioner.Restore)
-	case reconcile.Resync:
-		// Each method ends by using the DB's slot, so the master's keeper knows the DB by then (doc/protocol.md L6).
-		defer r.grantor.recordAnonymous()
-		return cancelable(func(ctx context.Context) error {
-			if step.Fork != nil {
-				if err := r.archiver.Keep(ctx, in.Data, *step.Fork); err != nil {
-					return err
-				}
-			}
-			return r.provisioner.Resync(ctx, in, step)
-		})
-	case reconcile.FindWALEnd:
-		return cancelable(func(ctx context.Context) error { return r.provisioner.FindWALEnd(ctx, step.Run) })
-	case reconcile.Start:
-		return r.start(ctx, step.Run)
 	case reconcile.Stop:
 		return r.stop(ctx, step)
+	case reconcile.StopForSwitchover:
+		return r.stopForSwitchover(ctx, step)
 	case reconcile.Restart:
-		return r.restart(ctx, step)
+		return r.restart(ctx, in, step) // its preparation is canceled
+	case reconcile.InitNew, reconcile.Adopt, reconcile.Restore:
+		r.apply(reconcile.OutageClosed{}) // it was that of other data
+	}
+	return r.canceler.run(ctx, in, func(ctx context.Context) error { return r.executeCancelable(ctx, in, step) })
+}
+
+func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, step reconcile.Step) error {
+	switch step := step.(type) {
+	case reconcile.InitNew:
+		return r.initNew(ctx, step.Run)
+	case reconcile.Adopt:
+		return r.adopt(ctx, step.Run)
+	case reconcile.Restore:
+		return r.restore(ctx, step.Run)
+	case reconcile.FindWALEnd:
+		return r.findWALEnd(ctx, step)
+	case reconcile.Resync:
+		return r.resync(ctx, in, step)
+	case reconcile.Start:
+		return r.start(ctx, step.Run)
 	case reconcile.Promote:
-		return cancelable(func(ctx context.Context) error { return r.promote(ctx, in, step) })
+		return r.promote(ctx, in, step)
 	case reconcile.Reload:
 		op, requested := in.PendingOperation(cluster.OpReload)
 		err := r.reload(ctx, step, in.Observed.Sampled)
@@ -70,56 +57,56 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 		return r.restoreWAL(ctx, step)
 	case reconcile.ChangeSlots:
 		r.slots.change(ctx, step)
-		return nil
+		return ctx.Err()
 	case reconcile.DropMasterSlots:
 		return r.dropMasterSlots(ctx, step)
 	case reconcile.RegisterTimeline:
 		return r.registerTimeline(ctx, in, step.Timeline)
 	case reconcile.RecordGeneration:
-		return r.provisioner.Save(func(s *state.State) { s.DB.Generation, s.DB.Initializing = step.Generation, false })
+		return r.saveForCluster(func(s *state.State) { s.DB.Generation, s.DB.Initializing = step.Generation, false })
 	case reconcile.PrepareSwitchover:
-		return cancelable(func(ctx context.Context) error { return r.prepareSwitchover(ctx, step.Switchover) })
-	case reconcile.StopForSwitchover:
-		return r.stopForSwitchover(ctx, step)
+		return r.prepareSwitchover(ctx, step.Switchover)
 	default:
 		panic(fmt.Sprintf("keeper: unknown step %T", step))
 	}
 }
 
-// stepCanceler cancels a step that may take hours when the cluster data no longer requires it.
+// stepCanceler cancels the running step when the keeper's assignment differs from that for which it was decided.
 type stepCanceler struct {
 	reader *clusterview.Reader
 
 	mu         sync.Mutex
-	cancel     context.CancelFunc     // nil while no such step runs
-	assignment clusterview.Assignment // for which it was started
+	cancel     context.CancelFunc // of the last step; nil before the first
+	assignment clusterview.Assignment
 }
 
 // run calls do, and returns clusterview.ErrStepObsolete if it was canceled by cancelIfObsolete.
-func (c *stepCanceler) run(ctx context.Context, do func(context.Context) error) error {
+func (c *stepCanceler) run(ctx context.Context, in reconcile.Input, do func(context.Context) error) error {
 	stepCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.setCancel(cancel)
-	defer c.setCancel(nil)
+	decided := c.reader.View()
+	decided.Data = in.Data
 
-	err := do(stepCtx)
+	c.mu.Lock()
+	c.cancel, c.assignment = cancel, decided.Assignment()
+	c.mu.Unlock()
+	c.cancelIfObsolete() // it may have changed since the decision
+
+	err := stepCtx.Err()
+	if err == nil {
+		err = do(stepCtx)
+	}
 	if err != nil && stepCtx.Err() != nil && ctx.Err() == nil {
 		return clusterview.ErrStepObsolete
 	}
 	return err
 }
 
-func (c *stepCanceler) setCancel(cancel context.CancelFunc) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.cancel, c.assignment = cancel, c.reader.View().Assignment()
-}
-
 // cancelIfObsolete may be called from any goroutine.
 func (c *stepCanceler) cancelIfObsolete() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.cancel != nil && c.reader.View().Assignment() != c.assignment {
+	if view := c.reader.View(); c.cancel != nil && view.Data != nil && view.Assignment() != c.assignment {
 		c.cancel()
 	}
 }
@@ -131,15 +118,27 @@ type stepInfo struct {
 	activity string
 	// failure is logged if the step fails. Scripts match those of 0.17 (doc/compat.md).
 	failure string
-	// problem is published if the step fails. It is "" if another problem covers that.
+	// problem is published if the step fails. If it is "", only a repeated failure is published, with the step's name.
 	problem string
 }
 
+// restoreWALStep is the name of reconcile.RestoreWAL, between whose attempts there is no step to execute.
+const restoreWALStep = "restore-wal"
+
+// stepFailure is the last failure of a step. It lasts until a step of that name succeeds, or there is none to execute.
+type stepFailure struct {
+	step    string // stepInfo.name
+	db      string // UID
+	problem string // "" if it is not published
+}
+
 // explainFailure returns the problem and the activity to publish after a failure. Each may be "".
-func (i stepInfo) explainFailure(err error) (problem, activity string) {
+func (i stepInfo) explainFailure(err error, repeated bool) (problem, activity string) {
 	retrying := ", retrying: " + err.Error()
 	if i.problem != "" {
 		problem = i.problem + retrying
+	} else if repeated {
+		problem = fmt.Sprintf("the step %q keeps failing", i.name) + retrying
 	}
 	if i.activity != "" {
 		activity = cmp.Or(problem, i.failure+retrying)
@@ -155,7 +154,7 @@ func describe(step reconcile.Step) stepInfo {
 		failed       = "step failed, retrying"
 	)
 
-	switch step.(type) {
+	switch step := step.(type) {
 	case reconcile.InitNew:
 		const failed = "failed to initialize postgres database cluster"
 		return stepInfo{"initdb", initializing, failed, "the db can't be initialized"}
@@ -166,7 +165,8 @@ func describe(step reconcile.Step) stepInfo {
 		return stepInfo{"restore", "a backup is being restored", failed, "the backup can't be restored"}
 	case reconcile.Resync:
 		const resyncing = "the instance is being resynchronized with the master"
-		return stepInfo{"resync", resyncing, "failed to resync from followed instance", "the db can't be resynchronized"}
+		const failed = "failed to resync from followed instance"
+		return stepInfo{"resync by " + string(step.Method), resyncing, failed, "the db can't be resynchronized"}
 	case reconcile.FindWALEnd:
 		return stepInfo{"find-wal-end", starting, failed, ""}
 	case reconcile.Start:
@@ -182,7 +182,7 @@ func describe(step reconcile.Step) stepInfo {
 	case reconcile.ChangeSlots, reconcile.DropMasterSlots:
 		return stepInfo{"slots", "", failed, ""}
 	case reconcile.RestoreWAL:
-		return stepInfo{"restore-wal", "", failed, ""}
+		return stepInfo{restoreWALStep, "", failed, ""}
 	case reconcile.RegisterTimeline:
 		return stepInfo{"register-timeline", "", failed, ""}
 	case reconcile.RecordGeneration:

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 
-	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/store"
 )
 
-// timelineRegistry is the list of each timeline's possible creators, which is kept in the store.
+// timelineRegistry is the list of each timeline's possible creators, which is kept in the store
+// (doc/protocol.md K7). reconcile.Creators draws the conclusions.
 type timelineRegistry struct {
 	store  *store.Client // for writes, which are not retried
 	reader *clusterview.Reader
@@ -54,7 +55,7 @@ func (r *timelineRegistry) AddCreator(ctx context.Context, clusterUID string, ti
 func (r *timelineRegistry) addCreator(
 	ctx context.Context, clusterUID string, timeline uint64, dbUID string, dataRevision int64,
 ) error {
-	timelines, err := r.read(ctx, clusterUID)
+	timelines, err := r.reader.Store().Timelines(ctx, clusterUID)
 	if err != nil {
 		return err
 	}
@@ -67,34 +68,11 @@ func (r *timelineRegistry) addCreator(
 	return r.store.PutCreators(ctx, timelines, timeline, list, dataRevision)
 }
 
-// creators returns the DBs that may have created a timeline. The primary to which clients are routed
-// counts as a creator of its timeline, because a keeper of 0.17 may have promoted it without recording
-// that.
-func (r *timelineRegistry) creators(
-	ctx context.Context, clusterUID string, timeline uint64,
-) (cluster.TimelineCreators, error) {
-	timelines, err := r.read(ctx, clusterUID)
-	if err != nil {
-		return nil, err
-	}
-	list := timelines.Creators(timeline)
-	cd := r.reader.View().Data
-	if cd == nil || cd.Cluster.Spec.Settings().Role != cluster.RoleMaster {
-		return list, nil
-	}
-
-	if routed := cd.DBs[cd.Proxy.Spec.MasterDBUID]; routed != nil && routed.Status.TimelineID == timeline {
-		if _, listed := list[routed.UID]; !listed {
-			list[routed.UID] = ""
-		}
-	}
-	return list, nil
-}
-
-func (r *timelineRegistry) read(ctx context.Context, clusterUID string) (store.Timelines, error) {
+// read returns the creators of all timelines.
+func (r *timelineRegistry) read(ctx context.Context, clusterUID string) (reconcile.Creators, error) {
 	timelines, err := r.reader.Store().Timelines(ctx, clusterUID)
 	if err != nil {
-		return store.Timelines{}, fmt.Errorf("read the creators of the timelines: %w", err)
+		return reconcile.Creators{}, fmt.Errorf("read the creators of the timelines: %w", err)
 	}
-	return timelines, nil
+	return reconcile.Creators{Registered: timelines.Creators, Data: r.reader.View().Data}, nil
 }

@@ -55,6 +55,8 @@ type BackupMetadata struct {
 type Aside struct {
 	Name string // of the directory, which is a sibling of the data directory
 	Note string // the caller's description of its content, if any
+	// PartlyRemoved reports that its removal was interrupted. What is left is of no use.
+	PartlyRemoved bool
 }
 
 // Space is the disk space that a base backup needs and the space that is available, in bytes.

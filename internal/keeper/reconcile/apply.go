@@ -24,6 +24,7 @@ func Apply(s State, result Result) State {
 
 // ClusterSeen is the latest cluster data, which may be nil. It precedes each decision.
 type ClusterSeen struct {
+	Now       mono.Time
 	Data      *cluster.ClusterData
 	KeeperUID string
 }
@@ -31,6 +32,9 @@ type ClusterSeen struct {
 func (r ClusterSeen) applyTo(s *State) {
 	if r.Data != nil {
 		s.LastGood = s.LastGood.ForCluster(r.Data.Cluster.UID)
+		if db := r.Data.DBOf(r.KeeperUID); db != nil && db.UID != s.Rejoin.DB {
+			s.Rejoin = Rejoin{DB: db.UID, AssignedAt: r.Now}
+		}
 	}
 	if s.ArchivingSuspended && !awaitsRoute(r.Data, r.KeeperUID) {
 		s.endArchivingSuspension()

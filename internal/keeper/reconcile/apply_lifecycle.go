@@ -81,14 +81,14 @@ func (r StopBegun) applyTo(s *State) {
 }
 
 // Stopped means that what was known about the running instance no longer holds: there was an attempt to stop it, or
-// the provisioner has run it with another configuration.
+// a step has run it with another configuration.
 type Stopped struct{}
 
 func (Stopped) applyTo(s *State) {
 	s.Lifecycle = Down
 	s.Applied = nil
 	s.SyncList.Active = false
-	s.Promotion.Target = ReplayTarget{}
+	s.Promotion.Target = nil
 	s.UsersLockedOut = false
 	s.ArchivingSuspended = false
 }

@@ -235,35 +235,15 @@ func TestArchivingIsSuspendedUntilClientsAreRouted(t *testing.T) {
 	run := runWith(map[string]string{"archive_command": "cp"})
 
 	s := Apply(State{}, Started{Run: run})
-	if !s.MustSuspendArchiving() || Apply(State{}, Started{Run: runWith(nil)}).MustSuspendArchiving() {
-		t.Error("MustSuspendArchiving must be true exactly if there is an archive_command")
-	}
-
 	in.State = applyAll(s, ArchivingSuspended{}, seen)
 	written := PlanReload(in, Reload{Run: run}).Config.Parameters["archive_command"]
-	if written != "" || in.State.MustSuspendArchiving() {
+	if written != "" {
 		t.Errorf("while suspended, a reload writes archive_command %q", written)
 	}
 
 	in.Data.Proxy.Spec.MasterDBUID = "db1"
 	if s = Apply(in.State, seen); s.ArchivingSuspended || conf.Equal(s.Applied.Config, run.Config) {
 		t.Errorf("once routed: suspended %t with %v, want a reload to be due", s.ArchivingSuspended, s.Applied.Parameters)
-	}
-}
-
-func TestBaseBackupAllowsAnotherAttemptToFollow(t *testing.T) {
-	db := &cluster.DB{UID: "db1"}
-	for phase, want := range map[RejoinPhase]RejoinPhase{
-		RejoinFollowFailed: RejoinUntried,
-		RejoinEndNotFound:  RejoinEndNotFound,
-	} {
-		s := applyAll(State{}, RejoinFailed{DB: "db1", Phase: phase}, BaseBackupBegun{})
-		if got := s.Rejoin.phaseOf(db); got != want {
-			t.Errorf("after phase %d: got %d, want %d", phase, got, want)
-		}
-		if got := s.Rejoin.phaseOf(&cluster.DB{UID: "db2"}); got != RejoinUntried {
-			t.Errorf("phase of another db = %d, want RejoinUntried", got)
-		}
 	}
 }
 

@@ -136,15 +136,19 @@ func completeBackup(in *Input) {
 
 func forgetWALEnd(in *Input) { in.Observed.WALEnd = postgresql.WALEnd{} }
 
-// failRejoin records a failed attempt to reuse the data. Data without a known end is never tried as a standby.
-func failRejoin(in *Input, phase RejoinPhase) {
-	if in.DB() == nil || in.State.Rejoin.Phase == RejoinEndNotFound {
-		return
-	}
-	if phase == RejoinEndNotFound {
+// failRecovery records a failed search for the end of the WAL.
+func failRecovery(in *Input) {
+	if db := in.DB(); db != nil {
 		forgetWALEnd(in)
+		in.State = Apply(in.State, RejoinFailed{FindWALEnd{Run: Run{DB: db}}})
 	}
-	in.State = Apply(in.State, RejoinFailed{DB: in.DB().UID, Phase: phase})
+}
+
+// failFollow records that the data has not streamed from db2.
+func failFollow(in *Input) {
+	if db := in.DB(); db != nil {
+		in.State = Apply(in.State, RejoinFailed{Resync{Run: Run{DB: db}, FollowedDB: "db2", Method: Follow}})
+	}
 }
 
 func down(in *Input) {
@@ -304,7 +308,7 @@ func runOf(s Step) Run {
 	return run
 }
 
-func tries(s Resync, method ResyncMethod) bool { return slices.Contains(s.Methods, method) }
+func tries(s Resync, method ResyncMethod) bool { return s.Method == method }
 
 // isParked reports whether the instance runs as a standby without a source.
 func isParked(run Run) bool {

@@ -51,6 +51,10 @@ type Records struct {
 	// DB are on, so that one number may stand for two histories (doc/protocol.md K7). It matters before a resync,
 	// and before a standby follows another DB.
 	AmbiguousTimeline bool
+	// TimelineUndecided says why that is unknown until the followed DB has been promoted, or is nil.
+	TimelineUndecided *Reason
+	// LeaderRuns017 reports that a sentinel of 0.17 leads. It matters if MayLackLastWAL is true.
+	LeaderRuns017 bool
 	// DiscardAllowed reports that an operator allows this cluster to replace the local data of another cluster.
 	DiscardAllowed bool
 	// ResyncForced reports that an operator wants the DB to be created from a base backup (doc/protocol.md K16).

@@ -33,6 +33,9 @@ func nextUnlessPaused(in Input) Step {
 	if in.Data == nil {
 		return Idle{Because("no cluster data")}
 	}
+	if why := in.Records.TimelineUndecided; why != nil { // doc/protocol.md K7
+		return Wait{*why}
+	}
 	if why, isNewer := checkPrimaryIsNewer(in); isNewer {
 		return Refuse{Reason: why}
 	}

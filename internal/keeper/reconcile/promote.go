@@ -2,12 +2,46 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 // restoreCommandReloadMajor is the first version in which a change of restore_command needs no restart.
 const restoreCommandReloadMajor = 14
+
+// Promote is one phase of the promotion of a running standby.
+type Promote struct {
+	Reason
+	DB    *cluster.DB
+	Phase PromotionPhase
+
+	Slots  ChangeSlots   // for CreateSlots
+	Peers  []*cluster.DB // for CatchUp
+	Target *ReplayTarget // for Replay; nil if it has yet to be determined
+}
+
+// PromotionPhase is a part of a promotion.
+type PromotionPhase int
+
+// The phases of a promotion, in their order. Those with nothing to do are skipped. Afterwards, nextForPrimary lists the
+// synchronous standbys and records the generation, upon which the sentinel routes the clients.
+const (
+	// AwaitLastWAL waits briefly until the old master has stopped sending WAL. A sentinel of 0.17 elects while clients
+	// are still writing, and every DB that has their last commits would need a resync (doc/protocol.md V5).
+	AwaitLastWAL PromotionPhase = iota + 1
+	// CreateSlots creates the slots of the other standbys, which connect at once.
+	CreateSlots
+	// CatchUp fetches the WAL that only other standbys have, so that they can follow (K17).
+	CatchUp
+	// SuspendArchiving empties archive_command. If the new primary fails before it has clients, its successor creates
+	// WAL files with the same names, which the archive would reject (K18).
+	SuspendArchiving
+	// Replay waits until all WAL has been replayed, because PostgreSQL promotes wherever replay ends (K22).
+	Replay
+	// CreateTimeline registers the DB as a creator of the next timeline (K7), and promotes the instance.
+	CreateTimeline
+)
 
 // promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
 // first be one that no standby can confirm, or empty with asynchronous replication (doc/protocol.md K5). Its replay,
@@ -32,58 +66,108 @@ func promote(in Input, db *cluster.DB) Step {
 		}
 	}
 
-	progress := in.State.Promotion
-	caughtUp := progress.CaughtUp == ElectionOf(db)
-	var slots ChangeSlots
-	if !caughtUp { // only one attempt, because a slow one postpones the promotion
-		slots = changeSlots(in.Observed.Slots, db)
+	progress := in.State.Promotion.of(db)
+	step := Promote{Reason: Because("elected master"), DB: db}
+	switch slots := changeSlots(in.Observed.Slots, db); {
+	case in.MayLackLastWAL() && in.Records.LeaderRuns017:
+		step.Phase = AwaitLastWAL
+	case progress.Completed < CreateSlots && !slots.IsEmpty():
+		step.Phase, step.Slots = CreateSlots, slots
+	case progress.Completed < CatchUp:
+		step.Phase, step.Peers = CatchUp, catchUpPeers(in, db)
+	case !in.State.ArchivingSuspended && applied.Parameters[conf.ArchiveCommand] != "":
+		step.Phase = SuspendArchiving
+	case progress.Target == nil || !progress.Target.IsReached(in.Observed):
+		step.Phase, step.Target = Replay, progress.Target
+	default:
+		step.Phase = CreateTimeline
 	}
-	return Promote{
-		Reason:          Because("elected master"),
-		DB:              db,
-		MayAwaitLastWAL: !caughtUp && progress.AwaitedLastWAL != db.UID && in.Observed.ReceiverUp,
-		Slots:           slots,
-		CatchUp:         !caughtUp,
-		Peers:           catchUpPeers(in, db),
+	return step
+}
+
+// PreparesPromotion reports whether another phase of a promotion follows the step.
+func PreparesPromotion(step Step) bool {
+	promote, promotes := step.(Promote)
+	return promotes && promote.Phase != CreateTimeline
+}
+
+// MayLackLastWAL reports whether the instance is an elected standby that still streams from the old master, and whose
+// promotion has not begun.
+func (in Input) MayLackLastWAL() bool {
+	db := in.DB()
+	isElected := db != nil && conf.ModeOf(in.Data, db) == conf.Primary
+	return isElected && in.Observed.ReceiverUp && in.State.Promotion.of(db).Completed < AwaitLastWAL
+}
+
+// PromotionProgress is how far the promotion of a DB has got. A new generation of the DB begins it again.
+type PromotionProgress struct {
+	DB         string
+	Generation int64
+	// Completed is the last of the phases that are executed only once, or 0.
+	Completed PromotionPhase
+	// Target is how far the running instance must replay, or nil. It is determined once, because an old master that
+	// still runs may keep sending WAL.
+	Target *ReplayTarget
+
+	// EndedEarly is the UID of the DB that was stopped because its replay ended before the target. It is started once
+	// more, on its last timeline. If that doesn't help, Refused says why it stays down (doc/protocol.md K22).
+	EndedEarly string
+	Refused    *Reason
+}
+
+// of returns the progress of db's current generation.
+func (p PromotionProgress) of(db *cluster.DB) PromotionProgress {
+	if p.DB != db.UID || p.Generation != db.Generation {
+		p.DB, p.Generation = db.UID, db.Generation
+		p.Completed, p.Target = 0, nil
+	}
+	return p
+}
+
+// ReplayTarget is the timeline and position that an elected standby must have replayed before its promotion.
+type ReplayTarget struct {
+	Timeline uint64
+	Position wal.LSN
+}
+
+// IsReached reports whether the observed standby may be promoted.
+func (t ReplayTarget) IsReached(o postgresql.Observation) bool {
+	return o.TimelineID >= t.Timeline && o.Replayed >= t.Position
+}
+
+// PromotionAdvanced means that a phase is complete. Target is nil unless it has been determined since.
+type PromotionAdvanced struct {
+	DB        *cluster.DB
+	Completed PromotionPhase
+	Target    *ReplayTarget
+}
+
+func (r PromotionAdvanced) applyTo(s *State) {
+	s.Promotion = s.Promotion.of(r.DB)
+	s.Promotion.Completed, s.Promotion.Target = r.Completed, r.Target
+}
+
+// ReplayEndedEarly means that the elected DB with that UID was stopped, because it can't reach its ReplayTarget.
+type ReplayEndedEarly struct {
+	DB     string
+	Reason Reason
+}
+
+func (r ReplayEndedEarly) applyTo(s *State) {
+	again := s.Promotion.EndedEarly == r.DB
+	s.Promotion = PromotionProgress{EndedEarly: r.DB}
+	if again {
+		s.Promotion.Refused = &r.Reason
+		s.StopCause = NotStopped // no start is due
+		// The sentinel need not wait for further attempts (doc/protocol.md S13).
+		s.StartFailures = StartFailures{Count: cluster.MaxStartFailures, LastError: r.Reason.String()}
 	}
 }
 
-// ExternalArchive returns what Stored.ExternalArchive must be before the next step. Every member of a standby cluster
-// records it, and keeps it until its data is on a timeline that the cluster may have created. The archive may have
-// another timeline with that number.
-func (in Input) ExternalArchive() state.ExternalArchive {
-	archive, db, observed := in.Stored.ExternalArchive, in.DB(), in.Observed
-	if db == nil || in.Data.Master() == nil {
-		return archive
-	}
-	master, hasData := in.Data.Master(), in.Stored.DB.Holds(db.UID) && observed.Initialized
-	isMaster := hasData && db.UID == master.UID
+// TimelineRegistered means that the store lists the DB as a creator of the timeline.
+type TimelineRegistered struct{ Timeline uint64 }
 
-	if conf.FollowsExternal(master) {
-		settings := master.Spec.FollowConfig.ArchiveRecoverySettings
-		if settings == nil {
-			return state.ExternalArchive{}
-		}
-		return state.ExternalArchive{
-			ClusterUID:     in.Data.Cluster.UID,
-			RestoreCommand: settings.RestoreCommand,
-			Timeline:       master.Status.TimelineID,
-			Master:         isMaster,
-		}
-	}
-
-	isPromoted := hasData && !observed.StandbySignal
-	followedPromotion := hasData && !archive.Master && max(observed.Timeline(), observed.LaterTimeline) > archive.Timeline
-	switch {
-	case archive.ClusterUID != in.Data.Cluster.UID, isPromoted, followedPromotion:
-		return state.ExternalArchive{}
-	case !isMaster:
-		archive.Master = false
-	case observed.Sampled || !observed.Running: // otherwise its timeline is unknown
-		archive.Master = true
-	}
-	return archive
-}
+func (r TimelineRegistered) applyTo(s *State) { s.RegisteredTimeline = r.Timeline }
 
 // ElectedTimeline returns the timeline of the position with which db was elected. The sentinel doesn't lower that
 // position until db is a primary (doc/protocol.md K22). A standby reports a timeline as soon as it streams it, which
@@ -120,13 +204,6 @@ func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
 func FetchFrom(in Input, db, peer *cluster.DB) Reload {
 	run := Run{DB: db, Mode: conf.Parked, Config: in.Renderer(db).RenderForCatchUp(peer)}
 	return Reload{Reason: Because("to fetch WAL from db %v before the promotion", peer.UID), Run: run}
-}
-
-// MustSuspendArchiving reports whether archive_command has to be emptied before a promotion. If the new primary
-// fails before it has clients, its successor creates WAL files with the same names, which the archive would reject
-// (doc/protocol.md K18).
-func (s State) MustSuspendArchiving() bool {
-	return !s.ArchivingSuspended && s.Applied != nil && s.Applied.Parameters[conf.ArchiveCommand] != ""
 }
 
 // awaitsRoute reports whether the keeper's DB is the elected master, but clients are not routed to it yet.

@@ -201,24 +201,38 @@ func TestOnlyElectedMasterAwaitsRoute(t *testing.T) {
 	}
 }
 
-func TestPromotionIsPreparedOnce(t *testing.T) {
-	prepares := func(awaitLastWAL, catchUp bool) matcher {
-		return is(func(s Promote) bool { return s.MayAwaitLastWAL == awaitLastWAL && s.CatchUp == catchUp })
+func TestPhasesOfPromotion(t *testing.T) {
+	in := standby(elect)
+	in.Records.LeaderRuns017 = true
+	in.DB().Spec.Followers = []string{"db3"}
+	in.State.Applied.Parameters[conf.ArchiveCommand] = "cp"
+	completed := func(phase PromotionPhase, target *ReplayTarget) func() {
+		return func() { in.State = Apply(in.State, PromotionAdvanced{in.DB(), phase, target}) }
 	}
-	after := func(result func(*cluster.DB) Result) Input {
-		return standby(func(in *Input) { elect(in); in.State = Apply(in.State, result(in.DB())) })
+
+	for i, tt := range []struct {
+		before func()
+		want   PromotionPhase
+	}{
+		{func() {}, AwaitLastWAL},
+		{func() { in.Records.LeaderRuns017 = false }, CreateSlots},
+		{func() { in.Records.LeaderRuns017, in.Observed.ReceiverUp = true, false }, CreateSlots},
+		{func() { in.Observed.ReceiverUp = true }, AwaitLastWAL},
+		{completed(AwaitLastWAL, nil), CreateSlots},
+		{completed(CreateSlots, nil), CatchUp},
+		{completed(CatchUp, nil), SuspendArchiving},
+		{func() { in.State = Apply(in.State, ArchivingSuspended{}) }, Replay},
+		{completed(CatchUp, &ReplayTarget{Timeline: 2, Position: 200}), Replay},
+		{func() { in.Observed.TimelineID, in.Observed.Replayed = 1, 200 }, Replay},
+		{func() { in.Observed.TimelineID, in.Observed.Replayed = 2, 199 }, Replay},
+		{func() { in.Observed.Replayed = 200 }, CreateTimeline},
+		{func() { in.DB().Generation++ }, AwaitLastWAL},
+	} {
+		tt.before()
+		if got, _ := Next(in).(Promote); got.Phase != tt.want {
+			t.Fatalf("row %d: got phase %d, want %d", i, got.Phase, tt.want)
+		}
 	}
-	checkNext(t, []nextCase{
-		{"streaming standby", standby(elect), prepares(true, true)},
-		{"no receiver", standby(func(in *Input) { elect(in); in.Observed.ReceiverUp = false }), prepares(false, true)},
-		{"has waited", after(func(db *cluster.DB) Result { return LastWALAwaited{db} }), prepares(false, true)},
-		{"has caught up", after(func(db *cluster.DB) Result { return CaughtUp{db} }), prepares(false, false)},
-		{
-			"caught up for an earlier election",
-			after(func(db *cluster.DB) Result { return CaughtUp{&cluster.DB{UID: db.UID}} }),
-			prepares(true, true),
-		},
-	})
 }
 
 // See doc/protocol.md K23.

@@ -1,18 +1,66 @@
 package reconcile
 
 import (
+	"time"
+
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
-// keepAllWAL is a wal_keep_size with which an instance removes no WAL.
-const keepAllWAL = "2147483647"
+const (
+	// keepAllWAL is a wal_keep_size with which an instance removes no WAL.
+	keepAllWAL = "2147483647"
+	// slotTimeout is for how long after its assignment a new standby waits for its replication slot. The followed DB may
+	// be unable to apply its generation until that standby streams.
+	slotTimeout = 5 * time.Second
+)
+
+// Rejoin is what has been tried to give the assigned DB its data.
+type Rejoin struct {
+	DB         string // UID
+	AssignedAt mono.Time
+	// EndNotFound reports that local recovery has failed or timed out. It is not tried again.
+	EndNotFound bool
+	// FollowFailed and RewindFailed are the UID of the followed DB with which that method was unsuitable. They are tried
+	// again after a failed base backup, because the source may have been unavailable.
+	FollowFailed, RewindFailed string
+	// RestoreFailed has the commands with which RestoreBackup was unsuitable, or is nil.
+	RestoreFailed *cluster.ResyncConfig
+}
+
+func (r Rejoin) of(db *cluster.DB) Rejoin {
+	if r.DB != db.UID {
+		return Rejoin{DB: db.UID}
+	}
+	return r
+}
+
+// RejoinFailed means that the step, a FindWALEnd or a Resync, has not brought the DB closer to its data.
+type RejoinFailed struct{ Step Step }
+
+func (r RejoinFailed) applyTo(s *State) {
+	run, _ := RunOf(r.Step)
+	s.Rejoin = s.Rejoin.of(run.DB)
+	switch step, resyncs := r.Step.(Resync); {
+	case !resyncs:
+		s.Rejoin.EndNotFound = true
+	case step.Method == Follow:
+		s.Rejoin.FollowFailed = step.FollowedDB
+	case step.Method == Rewind:
+		s.Rejoin.RewindFailed = step.FollowedDB
+	case step.Method == RestoreBackup:
+		s.Rejoin.RestoreFailed = step.Commands
+	default:
+		s.Rejoin.FollowFailed, s.Rejoin.RewindFailed = "", ""
+	}
+}
 
 // resync returns the next step toward making db a standby of the followed DB, unless the local data is ahead of it:
 //
-//	running -> stopped -> end of WAL known -> each applicable ResyncMethod -> recorded
+//	running -> stopped -> end of WAL known -> each applicable ResyncMethod, the cheapest first -> recorded
 func resync(in Input, db *cluster.DB) Step {
 	followed := conf.Followed(in.Data, db)
 	if followed == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal || followed.Status.ListenAddress == "" {
@@ -24,6 +72,7 @@ func resync(in Input, db *cluster.DB) Step {
 		Reason:     Because("db %v must be resynchronized from db %v", db.UID, followed.UID),
 		Run:        Run{DB: db, Mode: conf.Standby, Config: config},
 		FollowedDB: followed.UID,
+		Method:     BaseBackup,
 	}
 	switch {
 	case in.HasCompleteBackup():
@@ -32,8 +81,7 @@ func resync(in Input, db *cluster.DB) Step {
 		return stop(in, Because("it must be resynchronized as db %v", db.UID))
 	case promotedManually(in):
 		step.KeepOldData = true
-		step.Methods = replacingMethods(in)
-		return step
+		return chooseMethod(in, step, false)
 	}
 
 	source := in.FollowedReport(followed)
@@ -59,19 +107,29 @@ func resync(in Input, db *cluster.DB) Step {
 		_, end := in.Observed.MinimumEnd()
 		step.Fork = &wal.Fork{Master: sourceBranch(source), OwnEnd: end}
 	}
-	if reusable && !step.KeepOldData && !step.Forced {
-		step.Methods = inPlaceMethods(in, db, source)
-	}
-	step.Methods = append(step.Methods, replacingMethods(in)...)
-	return step
+	return chooseMethod(in, step, reusable && !step.KeepOldData && !step.Forced)
 }
 
-// replacingMethods returns the configured methods that don't depend on the local data.
-func replacingMethods(in Input) []ResyncMethod {
-	if in.Data.Cluster.Spec.ResyncConfig != nil {
-		return []ResyncMethod{RestoreBackup, BaseBackup}
+// chooseMethod returns the step with the cheapest method that may succeed. inPlace allows those that reuse the data.
+func chooseMethod(in Input, step Resync, inPlace bool) Step {
+	followed, tried := in.Data.DBs[step.FollowedDB], in.State.Rejoin.of(step.DB)
+	source, commands := in.FollowedReport(followed), in.Data.Cluster.Spec.ResyncConfig
+
+	// The followed DB creates the slot with the generation that lists the standby. One that connected earlier would
+	// fail, and the master would log an error.
+	lacksSlot := followed.Status.Healthy && followed.Status.CurrentGeneration < followed.Generation
+
+	switch {
+	case lacksSlot && in.Now.Sub(tried.AssignedAt) < slotTimeout:
+		return Wait{step.Reason}
+	case inPlace && tried.FollowFailed != followed.UID && canFollow(in, source):
+		step.Method = Follow
+	case inPlace && tried.RewindFailed != followed.UID && canRewind(in, step.DB, source):
+		step.Method = Rewind
+	case commands != nil && (tried.RestoreFailed == nil || *tried.RestoreFailed != *commands):
+		step.Method, step.Commands = RestoreBackup, commands
 	}
-	return []ResyncMethod{BaseBackup}
+	return step
 }
 
 // isAhead reports whether a position lies beyond the source's. WAL past a fork that the cluster has made is on an
@@ -95,27 +153,18 @@ func findWALEnd(in Input, db *cluster.DB) Step {
 	return FindWALEnd{why, Run{DB: db, Mode: conf.Parked, Config: config}}
 }
 
-// inPlaceMethods returns the applicable methods that reuse the local data.
-func inPlaceMethods(in Input, db *cluster.DB, source cluster.PostgresState) []ResyncMethod {
-	var methods []ResyncMethod
-	if canFollow(in, db, source) {
-		methods = append(methods, Follow)
-	}
-
-	// A rewind keeps no old data (doc/protocol.md K9). The source in a standby cluster is in recovery, which
-	// pg_rewind accepts only since PostgreSQL 14.
-	allowed := db.Spec.UsePgrewind && !isStandbyCluster(in.Data)
-	if timeline, _ := in.Observed.MinimumEnd(); allowed && timeline < source.TimelineID {
-		methods = append(methods, Rewind)
-	}
-	return methods
+// canRewind reports whether pg_rewind may be tried. It keeps no old data (doc/protocol.md K9). The source in a standby
+// cluster is in recovery, which pg_rewind accepts only since PostgreSQL 14.
+func canRewind(in Input, db *cluster.DB, source cluster.PostgresState) bool {
+	timeline, _ := in.Observed.MinimumEnd()
+	return db.Spec.UsePgrewind && !isStandbyCluster(in.Data) && timeline < source.TimelineID
 }
 
 // canFollow reports whether the local WAL is a prefix of the source's, so that the instance can stream as it is.
 // PostgreSQL checks that again, with the complete history, when it connects.
-func canFollow(in Input, db *cluster.DB, source cluster.PostgresState) bool {
+func canFollow(in Input, source cluster.PostgresState) bool {
 	end := in.Observed.WALEnd
-	if !end.Exact || in.State.Rejoin.phaseOf(db) == RejoinFollowFailed {
+	if !end.Exact {
 		return false
 	}
 	if source.TimelineID == end.Timeline && source.XLogPos < end.Position {

@@ -1,7 +1,6 @@
 package reconcile
 
 import (
-	"slices"
 	"testing"
 
 	"stolon/internal/cluster"
@@ -57,7 +56,7 @@ func TestNextResyncs(t *testing.T) {
 			"manually promoted data is replaced and kept, regardless of its timeline",
 			master(func(in *Input) { assignResync(in); in.Stored.Followed.Standby = true; setTimeline(in, 7) }),
 			is(func(s Resync) bool {
-				return s.KeepOldData && slices.Equal(s.Methods, []ResyncMethod{BaseBackup})
+				return s.KeepOldData && tries(s, BaseBackup)
 			}),
 		},
 		{"manually promoted data is kept after the rejoin has begun", master(func(in *Input) {
@@ -65,17 +64,17 @@ func TestNextResyncs(t *testing.T) {
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
 			in.Stored.Rejoin.DB = in.Stored.DB.UID
 			in.Stored.Followed.Standby = true
-		}), is(func(s Resync) bool { return s.KeepOldData && slices.Equal(s.Methods, []ResyncMethod{BaseBackup}) })},
+		}), is(func(s Resync) bool { return s.KeepOldData && tries(s, BaseBackup) })},
 		{"an empty disk has nothing to keep", master(func(in *Input) {
 			assignResync(in)
 			in.Observed.Initialized = false
 			in.Stored.Followed.Standby = true
 			in.Stored.Followed.DB = "db1"
-		}), is(func(s Resync) bool { return !s.KeepOldData && slices.Equal(s.Methods, []ResyncMethod{BaseBackup}) })},
+		}), is(func(s Resync) bool { return !s.KeepOldData && tries(s, BaseBackup) })},
 		{"the data of an interrupted rewind is not kept", master(func(in *Input) {
 			assignResync(in)
 			in.Stored.DB, in.Stored.Followed.Standby = state.DB{UID: "db4", Initializing: true}, true
-		}), is(func(s Resync) bool { return !s.KeepOldData && slices.Equal(s.Methods, []ResyncMethod{BaseBackup}) })},
+		}), is(func(s Resync) bool { return !s.KeepOldData && tries(s, BaseBackup) })},
 		{
 			"an old master that ends before the fork has a rolled-back disk",
 			master(func(in *Input) { assignResync(in); setWALEnd(in, 99) }),
@@ -152,7 +151,7 @@ func TestNextResyncs(t *testing.T) {
 		}), is(func(s Resync) bool { return !tries(s, Rewind) && !tries(s, Follow) })},
 		{
 			"following is not tried twice",
-			master(func(in *Input) { assignResync(in); setWALEnd(in, 100); failRejoin(in, RejoinFollowFailed) }),
+			master(func(in *Input) { assignResync(in); setWALEnd(in, 100); failFollow(in) }),
 			is(func(s Resync) bool { return !tries(s, Follow) }),
 		},
 		{
@@ -177,7 +176,7 @@ func TestNextResyncs(t *testing.T) {
 		}), is(func(s Resync) bool { return !tries(s, Rewind) && !tries(s, Follow) })},
 		{
 			"an end of WAL that was not found is not sought again",
-			master(func(in *Input) { assignResync(in); failRejoin(in, RejoinEndNotFound) }),
+			master(func(in *Input) { assignResync(in); failRecovery(in) }),
 			is(func(s Resync) bool { return tries(s, Rewind) && !tries(s, Follow) }),
 		},
 		{"data that ends past the same timeline is kept", master(func(in *Input) {
@@ -199,7 +198,7 @@ func TestNextResyncs(t *testing.T) {
 		{
 			"a complete base backup is not repeated",
 			master(func(in *Input) { assignResync(in); completeBackup(in) }),
-			is(func(s Resync) bool { return len(s.Methods) == 0 }),
+			is(func(s Resync) bool { return tries(s, BaseBackup) }),
 		},
 		{
 			"a running instance is stopped before a resync",
@@ -317,7 +316,6 @@ func TestCanFollow(t *testing.T) {
 			false,
 		},
 		{"its end is unknown", func(in *Input) { forgetWALEnd(in) }, false},
-		{"following has failed", func(in *Input) { failRejoin(in, RejoinFollowFailed) }, false},
 		{
 			"the source has removed the next WAL",
 			func(in *Input) { in.Data.DBs["db2"].Status.OlderWalFile = wal.SegmentName(1, segment, uint64(segment)) },
@@ -338,8 +336,31 @@ func TestCanFollow(t *testing.T) {
 		assignResync(&in)
 		setWALEnd(&in, 100)
 		tt.edit(&in)
-		if got := canFollow(in, in.DB(), in.FollowedReport(in.Data.DBs["db2"])); got != tt.want {
+		if got := canFollow(in, in.FollowedReport(in.Data.DBs["db2"])); got != tt.want {
 			t.Errorf("%s: canFollow = %t, want %t", tt.name, got, tt.want)
 		}
 	}
+}
+
+func TestResyncTriesEachMethodInTurn(t *testing.T) {
+	in := master(func(in *Input) { assignResync(in); setWALEnd(in, 100) })
+	in.Data.Cluster.Spec.ResyncConfig = &cluster.ResyncConfig{DataRestoreCommand: "restore"}
+	fail := func(methods ...ResyncMethod) {
+		t.Helper()
+		for _, want := range methods {
+			step, _ := Next(in).(Resync)
+			if step.Method != want {
+				t.Fatalf("got method %q, want %q of %q", step.Method, want, methods)
+			}
+			in.State = Apply(in.State, RejoinFailed{step})
+		}
+	}
+
+	fail(Follow, Rewind, RestoreBackup, BaseBackup)
+	fail(Follow, Rewind, BaseBackup)
+	in.Data.Cluster.Spec.ResyncConfig = &cluster.ResyncConfig{DataRestoreCommand: "corrected"}
+	fail(Follow, Rewind, RestoreBackup)
+
+	in.DB().UID = "db5" // another DB
+	fail(Follow)
 }

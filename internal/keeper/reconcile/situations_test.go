@@ -231,8 +231,8 @@ var situations = []situation{
 	{"end of a later timeline", func(in *Input, _ *cluster.DB) {
 		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 3, Position: 100, Exact: true}
 	}},
-	{"end not found", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinEndNotFound) }},
-	{"did not stream", func(in *Input, _ *cluster.DB) { failRejoin(in, RejoinFollowFailed) }},
+	{"end not found", func(in *Input, _ *cluster.DB) { failRecovery(in) }},
+	{"did not stream", func(in *Input, _ *cluster.DB) { failFollow(in) }},
 	{"base backup complete", func(in *Input, _ *cluster.DB) { completeBackup(in) }},
 	{"later report of source", func(in *Input, _ *cluster.DB) { in.Records.Followed = followedReport("db2", true) }},
 	{"unhealthy report of source", func(in *Input, _ *cluster.DB) { in.Records.Followed = followedReport("db2", false) }},
@@ -353,11 +353,11 @@ func describeStep(step Step) string {
 	case Resync:
 		add(tries(s, Follow), "as it is")
 		add(tries(s, Rewind), "by a rewind")
-		add(len(s.Methods) == 0, "with the base backup")
 		add(true, "of %s", s.FollowedDB)
 	case Refuse:
 		add(s.Forked, "for a resync")
 	case Promote:
+		add(s.Phase != CatchUp, "phase %d", s.Phase)
 		add(true, "as primary")
 		slots = s.Slots
 	case RecordGeneration:

@@ -106,5 +106,5 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 func seeksWALEnd(in Input, db *cluster.DB) bool {
 	lastProgress := max(in.State.StartedAt, in.Observed.AdvancedAt)
 	timedOut := in.State.runsIsolated() && in.Now.Sub(lastProgress) > LocalRecoveryTimeout
-	return !in.Observed.WALEnd.Exact && in.State.Rejoin.phaseOf(db) != RejoinEndNotFound && !timedOut
+	return !in.Observed.WALEnd.Exact && !in.State.Rejoin.of(db).EndNotFound && !timedOut
 }

@@ -103,7 +103,7 @@ func TestNextKeepsTimelinesApart(t *testing.T) {
 		},
 		{
 			"an isolated standby whose end is not found needs a resync",
-			standby(func(in *Input) { runIsolated(in); failRejoin(in, RejoinEndNotFound) }),
+			standby(func(in *Input) { runIsolated(in); failRecovery(in) }),
 			is(func(s Refuse) bool { return s.Forked }),
 		},
 		{

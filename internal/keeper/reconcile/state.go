@@ -6,7 +6,6 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/wal"
 )
 
 // State is what a keeper process knows about its instance from earlier inspections and steps. Only
@@ -128,68 +127,6 @@ const (
 	RestartInProgress
 	RestartComplete
 )
-
-// RejoinPhase says which attempt to reuse the local data in a resync has failed.
-type RejoinPhase int
-
-// The phases of a rejoin.
-const (
-	// RejoinUntried means that no attempt has failed.
-	RejoinUntried RejoinPhase = iota
-	// RejoinEndNotFound means that local recovery has failed or timed out. It is not tried again.
-	RejoinEndNotFound
-	// RejoinFollowFailed means that the data didn't stream as it is. That is tried again after a failed
-	// base backup, because the source may have been unavailable.
-	RejoinFollowFailed
-)
-
-// Rejoin is the RejoinPhase of the DB with that UID.
-type Rejoin struct {
-	DB    string
-	Phase RejoinPhase
-}
-
-func (r Rejoin) phaseOf(db *cluster.DB) RejoinPhase {
-	if r.DB != db.UID {
-		return RejoinUntried
-	}
-	return r.Phase
-}
-
-// PromotionProgress records the preparations of a promotion that are done only once.
-type PromotionProgress struct {
-	// AwaitedLastWAL is the UID of the DB that has waited for the old master's last WAL.
-	AwaitedLastWAL string
-	// CaughtUp is the election for which the missing WAL has been fetched, as far as that was possible.
-	CaughtUp Election
-	// Target is how far the running instance must replay, once that is known.
-	Target ReplayTarget
-	// EndedEarly is the UID of the DB that was stopped because its replay ended before the target. It is started once
-	// more, on its last timeline. If that doesn't help, Refused says why it stays down (doc/protocol.md K22).
-	EndedEarly string
-	Refused    *Reason
-}
-
-// ReplayTarget is the timeline and position that an elected standby must have replayed before its promotion.
-type ReplayTarget struct {
-	Election Election
-	Timeline uint64
-	Position wal.LSN
-}
-
-// IsReached reports whether a standby that has replayed that far may be promoted.
-func (t ReplayTarget) IsReached(timeline uint64, replayed wal.LSN) bool {
-	return timeline >= t.Timeline && replayed >= t.Position
-}
-
-// Election identifies one election of a DB.
-type Election struct {
-	DB         string
-	Generation int64
-}
-
-// ElectionOf returns the election that has made db the master.
-func ElectionOf(db *cluster.DB) Election { return Election{DB: db.UID, Generation: db.Generation} }
 
 // Zombie is a postmaster that has exited but has not been reaped. PID is 0 if there is none.
 type Zombie struct {

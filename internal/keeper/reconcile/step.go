@@ -9,7 +9,8 @@ import (
 //
 //	Done, Idle, Wait, Refuse                      leave the instance as it is
 //	InitNew, Adopt, Restore, Resync, FindWALEnd   give the DB its data
-//	Start, Stop, Restart, Promote                 change what runs
+//	Start, Stop, Restart                          change what runs
+//	Promote                                       makes a standby the primary (promote.go)
 //	Reload, ChangeSlots, DropMasterSlots          change how it runs
 //	RestoreWAL                                    gives a standby the WAL that it can't stream
 //	RegisterTimeline, RecordGeneration            record what was done
@@ -79,14 +80,14 @@ type (
 		Run
 	}
 
-	// Resync makes the DB a standby of the followed DB.
+	// Resync is one attempt to make the DB a standby of the followed DB.
 	Resync struct {
 		Reason
 		Run
 		FollowedDB string
-		// Methods are tried in order until one succeeds. If there are none, the base backup is complete and only has
-		// to be recorded.
-		Methods []ResyncMethod
+		Method     ResyncMethod
+		// Commands are those of RestoreBackup.
+		Commands *cluster.ResyncConfig
 		// KeepOldData reports that the data may contain transactions that exist nowhere else, regardless of its
 		// position: its disk was rolled back, or it was promoted manually.
 		KeepOldData bool
@@ -115,7 +116,7 @@ const (
 	Rewind ResyncMethod = "rewind"
 	// RestoreBackup replaces the data with a backup of the user, as resyncConfig says.
 	RestoreBackup ResyncMethod = "restore"
-	// BaseBackup replaces the data with that of the followed DB.
+	// BaseBackup replaces the data with that of the followed DB. One that is complete is only recorded.
 	BaseBackup ResyncMethod = "basebackup"
 )
 
@@ -140,20 +141,6 @@ type (
 		Primary bool
 		// LoginsBroken reports that the keeper can open no new connection.
 		LoginsBroken bool
-	}
-
-	// Promote promotes the running standby.
-	Promote struct {
-		Reason
-		DB *cluster.DB
-		// MayAwaitLastWAL reports that the standby still streams from the old master, and has not waited for its
-		// last WAL yet. That wait is needed under a sentinel of 0.17.
-		MayAwaitLastWAL bool
-		// Slots are created first, because the other standbys connect at once.
-		Slots ChangeSlots
-		// CatchUp reports that the standby has yet to fetch the WAL that only Peers have.
-		CatchUp bool
-		Peers   []*cluster.DB
 	}
 
 	// Reload gives the running instance its configuration. See PlanReload.

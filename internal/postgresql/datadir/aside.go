@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
@@ -58,7 +59,7 @@ func (d *Dir) SetAside(ctx context.Context, note string) (name string, err error
 
 // Asides returns the directories that were set aside, oldest first.
 func (d *Dir) Asides(ctx context.Context) ([]postgresql.Aside, error) {
-	names, err := d.layout.asides()
+	names, err := d.layout.asidesAndRemains()
 	if err != nil {
 		return nil, err
 	}
@@ -68,13 +69,17 @@ func (d *Dir) Asides(ctx context.Context) ([]postgresql.Aside, error) {
 		if err != nil {
 			return nil, err
 		}
-		asides = append(asides, postgresql.Aside{Name: name, Note: note})
+		asides = append(asides, postgresql.Aside{Name: name, Note: note, PartlyRemoved: d.layout.asideNumber(name) == 0})
 	}
 	return asides, ctx.Err()
 }
 
-// DropAside removes a directory that was set aside, with its external WAL and tablespaces.
+// DropAside removes a directory that was set aside, with its external WAL and tablespaces. If it is interrupted, Asides
+// lists what is left under another name.
 func (d *Dir) DropAside(ctx context.Context, name string) error {
+	if original, renamed := strings.CutSuffix(name, removedSuffix); renamed && d.layout.asideNumber(original) > 0 {
+		return d.external.finishRemoval(ctx, d.layout.sibling(name))
+	}
 	if d.layout.asideNumber(name) == 0 {
 		return errors.New(name + " is not a directory that was set aside")
 	}

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"slices"
@@ -56,7 +57,7 @@ func TestSetAsideNeverReplacesOlderData(t *testing.T) {
 		{Name: "postgres.aside.5", Note: "back"},
 	}
 	if !slices.Equal(asides, want) {
-		t.Errorf("Asides = %q, want %q", asides, want)
+		t.Errorf("Asides = %v, want %v", asides, want)
 	}
 	for _, a := range asides {
 		testutil.Must(t, d.DropAside(ctx, a.Name))
@@ -67,5 +68,30 @@ func TestSetAsideNeverReplacesOlderData(t *testing.T) {
 	testutil.Must(t, d.layout.markComplete())
 	if left, _ := filepath.Glob(d.Path() + "*"); len(left) > 0 {
 		t.Errorf("left behind: %v", left)
+	}
+}
+
+func TestInterruptedRemovalOfOldDataIsContinued(t *testing.T) {
+	d := newDir(t, testutil.Options(t))
+	testutil.DataDir(t, d.Path(), 1)
+	name, err := d.SetAside(t.Context(), "redundant")
+	testutil.Must(t, err)
+	testutil.Must(t, os.Rename(d.layout.sibling(name), d.layout.sibling(name+removedSuffix)))
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := d.DropAside(canceled, name+removedSuffix); err == nil {
+		t.Fatal("a canceled removal has succeeded")
+	}
+
+	testutil.DataDir(t, d.Path(), 1) // it gets the same name
+	_, err = d.SetAside(t.Context(), "unique")
+	testutil.Must(t, err)
+	asides, err := d.Asides(t.Context())
+	if err != nil || len(asides) != 2 || !asides[0].PartlyRemoved || asides[1].PartlyRemoved {
+		t.Fatalf("Asides = %v, %v, want a partly removed and a complete directory", asides, err)
+	}
+	testutil.Must(t, d.DropAside(t.Context(), asides[0].Name))
+	if left, _ := filepath.Glob(d.Path() + "*"); !slices.Equal(left, []string{d.layout.sibling(name)}) {
+		t.Errorf("left behind: %v, want only %s", left, name)
 	}
 }

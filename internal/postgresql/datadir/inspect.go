@@ -58,7 +58,7 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		return postgresql.DataDirStatus{}, err
 	}
 
-	asides, err := d.layout.asides()
+	asides, err := d.layout.asidesAndRemains()
 	if err != nil {
 		return postgresql.DataDirStatus{}, err
 	}

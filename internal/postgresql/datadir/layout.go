@@ -74,13 +74,19 @@ func (l layout) incompleteMarker() string { return l.dataDir + incompleteSuffix 
 
 // asides returns the names of the directories that were set aside, oldest first.
 func (l layout) asides() ([]string, error) {
+	names, err := l.asidesAndRemains()
+	return slices.DeleteFunc(names, func(name string) bool { return l.asideNumber(name) == 0 }), err
+}
+
+// asidesAndRemains is like asides, but begins with the directories whose removal was interrupted.
+func (l layout) asidesAndRemains() ([]string, error) {
 	entries, err := os.ReadDir(l.parent())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	var names []string
 	for _, e := range entries {
-		if l.asideNumber(e.Name()) > 0 {
+		if l.asideNumber(strings.TrimSuffix(e.Name(), removedSuffix)) > 0 {
 			names = append(names, e.Name())
 		}
 	}

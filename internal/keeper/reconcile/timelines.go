@@ -1,0 +1,149 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
+)
+
+// Creators says which DBs may have created each timeline (doc/protocol.md K7). Two standbys that were promoted one
+// after the other may both have created a timeline 2, so the number alone doesn't prove that two instances have the
+// same history.
+type Creators struct {
+	// Registered returns a copy of a timeline's list in the store.
+	Registered func(timeline uint64) cluster.TimelineCreators
+	// Data may be nil.
+	Data *cluster.ClusterData
+}
+
+// of returns the DBs that may have created a timeline. The primary to which clients are routed counts as a creator of
+// its timeline, because a keeper of 0.17 may have promoted it without recording that.
+func (c Creators) of(timeline uint64) cluster.TimelineCreators {
+	list := c.Registered(timeline)
+	if c.Data == nil || isStandbyCluster(c.Data) {
+		return list
+	}
+
+	if routed := c.Data.DBs[c.Data.Proxy.Spec.MasterDBUID]; routed != nil && routed.Status.TimelineID == timeline {
+		if _, listed := list[routed.UID]; !listed {
+			list[routed.UID] = ""
+		}
+	}
+	return list
+}
+
+// Ambiguous reports whether any timeline from first to last may have been created by more than one DB. The timeline
+// that the data's own promotion has created must have no other creator on record.
+func (c Creators) Ambiguous(first, last uint64, own state.Promotion) bool {
+	for timeline := max(first, 2); timeline <= last; timeline++ {
+		list := c.of(timeline)
+		_, listsOwn := list[own.DB]
+		if len(list) > 1 || (hasCreated(own, timeline) && !listsOwn) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasCreated reports whether a promotion has happened and has created the timeline.
+func hasCreated(p state.Promotion, timeline uint64) bool { return p.DB != "" && p.Created == timeline }
+
+// ComparesTimelines reports whether the next step can depend on CompareTimelines: the data is about to become another
+// DB's, or to follow another DB.
+func (in Input) ComparesTimelines() bool {
+	db := in.DB()
+	if db == nil || !in.Observed.Initialized || db.Spec.FollowConfig == nil {
+		return false
+	}
+	return in.Data.DBs[db.Spec.FollowConfig.DBUID] != nil && (!in.Stored.DB.Holds(db.UID) || changesFollowedDB(in, db))
+}
+
+// CompareTimelines returns Records.AmbiguousTimeline and Records.TimelineUndecided. ComparesTimelines must be true.
+//
+// A DB adds itself to a timeline's creators before it is promoted, and only while it is the master. So a DB that is on
+// a timeline finds all its possible creators in the list, except for the followed DB if that has yet to be promoted.
+func (in Input) CompareTimelines(creators Creators) (ambiguous bool, undecided *Reason) {
+	db := in.DB()
+	followed := in.Data.DBs[db.Spec.FollowConfig.DBUID]
+	c := comparison{in: in, creators: creators, followed: followed.UID, theirs: in.FollowedReport(followed).TimelineID}
+	c.own, _ = in.Observed.MinimumEnd()
+	if !in.Stored.DB.Holds(db.UID) {
+		return c.forResync()
+	}
+
+	ambiguous, undecided = c.forNewUpstream()
+	if undecided != nil && !in.Observed.Running {
+		return true, nil // it runs without an upstream meanwhile
+	}
+	return ambiguous, undecided
+}
+
+// A comparison compares the local data's timeline with that of the followed DB.
+type comparison struct {
+	in          Input
+	creators    Creators
+	followed    string // DB UID
+	own, theirs uint64
+}
+
+// forResync compares data that is about to become another DB's.
+func (c comparison) forResync() (ambiguous bool, undecided *Reason) {
+	// A primary receives no WAL, so its data is on the timeline that it created.
+	stored := c.in.Stored
+	wasPrimary := !stored.Followed.Standby && hasCreated(stored.Promotion, c.own)
+	if c.in.Observed.WALEnd.Exact || c.in.Observed.Sampled || wasPrimary {
+		return c.ownTimeline()
+	}
+	// The data may really be on a later timeline. Only those that the followed DB has too matter.
+	return c.creators.Ambiguous(min(c.own, c.theirs), max(c.own, c.theirs), stored.Promotion), nil
+}
+
+// forNewUpstream compares a standby that switches to the followed DB.
+func (c comparison) forNewUpstream() (ambiguous bool, undecided *Reason) {
+	if c.theirs < c.own {
+		if c.followedIsRouted() {
+			return true, nil // it has been promoted, and will create no further timeline
+		}
+		// It was elected before it learned of this timeline, and will create another one with the same
+		// number. Both will then be in the list.
+		return false, new(Because("waiting for the followed db's timeline: db %v is on timeline %v, this db on %v",
+			c.followed, c.theirs, c.own))
+	}
+
+	if !c.in.Observed.WALEnd.Exact {
+		// WAL from the previous upstream may already be of a later timeline, up to the one that the
+		// followed DB would create now.
+		next := c.creators.of(c.theirs + 1)
+		delete(next, c.followed)
+		if len(next) > 0 || c.creators.Ambiguous(c.own+1, c.theirs, c.in.Stored.Promotion) {
+			return true, nil
+		}
+	}
+	return c.ownTimeline()
+}
+
+// ownTimeline reports whether the local timeline may differ from the followed DB's timeline with the same number. Even
+// with several creators they are the same if both instances followed the same DB until the followed one created the
+// next timeline.
+func (c comparison) ownTimeline() (ambiguous bool, undecided *Reason) {
+	promotion := c.in.Stored.Promotion
+	origin := c.in.Stored.Followed.DB // the DB whose history the local data has
+	if hasCreated(promotion, c.own) {
+		origin = promotion.DB
+	}
+	if origin == c.followed || !c.creators.Ambiguous(c.own, c.own, promotion) {
+		return false, nil
+	}
+
+	for timeline := c.own; timeline <= c.theirs+1; timeline++ {
+		if theirOrigin, listed := c.creators.of(timeline)[c.followed]; listed {
+			return timeline == c.own || origin == "" || theirOrigin != origin, nil
+		}
+	}
+	if !c.followedIsRouted() {
+		return false, new(Because("waiting for the followed db's timeline: db %v may have been on another timeline %v",
+			c.followed, c.own))
+	}
+	return true, nil
+}
+
+func (c comparison) followedIsRouted() bool { return c.in.Data.RoutedDB() == c.followed }
