@@ -89,6 +89,12 @@ func (s *Switchover) AwaitsProxies() bool {
 	return s != nil && (s.Phase == Pausing || s.Phase == Draining)
 }
 
+// AwaitsTarget reports whether db, which may be nil, is the target, and the switchover has neither elected it yet nor
+// is being rolled back.
+func (s *Switchover) AwaitsTarget(db *DB) bool {
+	return s != nil && db != nil && s.Target == db.UID && s.Phase != RollingBack && s.Phase != Electing
+}
+
 // Stops reports whether the master's instance must be down in this phase.
 func (s *Switchover) Stops() bool {
 	if s == nil {

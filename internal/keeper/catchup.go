@@ -23,9 +23,7 @@ const (
 	// master.
 	peerInspectionTimeout = time.Second
 	// peerStallTimeout is how long a peer may send nothing while the standby waits for WAL.
-	peerStallTimeout = 2 * time.Second
-	// reconnectInterval is how often a standby without a WAL receiver is signaled to start one.
-	reconnectInterval   = 250 * time.Millisecond
+	peerStallTimeout    = 2 * time.Second
 	catchUpPollInterval = 10 * time.Millisecond
 )
 

@@ -1,9 +1,9 @@
 // Package keeper runs one PostgreSQL instance as the cluster data requires, and reports its state to the cluster.
 //
-// Start with Keeper.Run, which starts and awaits every goroutine, and then read reconciler.go. The reconciler is the
-// only goroutine that changes the instance. It decides nothing: package reconcile returns each step, and computes the
-// state after it. The other goroutines read an immutable status and set conditions (status.go), from which the
-// keeper's info is built (info.go). No mutex is held across a call to PostgreSQL or the store.
+// Start with Keeper.Run, which starts and awaits every goroutine, and then read reconciler.go and steps.go. Only the
+// steps of package reconcile change the instance. The reconciler executes them one at a time, except for the signals
+// of unblock.go. The other goroutines read an immutable status and set conditions (status.go), from which the keeper's
+// info is built (info.go). No mutex is held across a call to PostgreSQL or the store.
 package keeper
 
 import (
@@ -62,6 +62,7 @@ type Keeper struct {
 	claimLost       mono.Signal
 	wakeReconciler  mono.Signal
 	wakeMasterWatch mono.Signal
+	sampled         mono.Signal // wakes the unblocker
 	statusChanged   mono.Signal // wakes the publisher
 }
 
@@ -87,6 +88,7 @@ func New(o Options) (*Keeper, error) {
 		claimLost:       mono.NewSignal(),
 		wakeReconciler:  mono.NewSignal(),
 		wakeMasterWatch: mono.NewSignal(),
+		sampled:         mono.NewSignal(),
 		statusChanged:   mono.NewSignal(),
 	}
 	if err := k.loadIdentity(); err != nil {
@@ -159,16 +161,14 @@ func (k *Keeper) createComponents() (err error) {
 		Transitions:   k.transitions,
 		Cluster:       k.reader,
 		Stored:        k.stored.State,
-		Postmaster:    o.Postmaster,
 		Client:        o.Client,
 		DataDirectory: o.DataDirectory,
 		SyncList:      func() conf.SyncList { return k.reconciler.state.get().SyncList },
-		Dial:          o.Dial,
 		Sampling:      o.Health.Loop("sample"),
 		Accepting:     o.Health.Loop("accept"),
 		Changed:       k.wakeReconciler,
 		Publish:       k.statusChanged,
-		Sampled:       k.wakeMasterWatch,
+		OnSample:      func() { k.wakeMasterWatch.Notify(); k.sampled.Notify() },
 		OnProbe:       func() { k.conditions.activity.updateHealth() },
 	}, stored.Promotion.Created)
 	k.publisher = clusterview.NewPublisher(clusterview.PublisherOptions{
@@ -297,9 +297,17 @@ func (k *Keeper) loops() []func(context.Context) {
 		result:      &k.conditions.upstreamLogin,
 		changed:     k.statusChanged,
 	}
+	unblocker := &unblocker{
+		process:     k.opts.Postmaster,
+		sql:         k.opts.Client,
+		dial:        k.opts.Dial,
+		status:      k.status,
+		transitions: k.transitions,
+		sampled:     k.sampled,
+	}
 	loops := []func(context.Context){
 		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run, k.masterWatch.Run,
-		k.lostWAL.Run, k.disks.Run, k.grantor.run, logins.run,
+		k.lostWAL.Run, k.disks.Run, k.grantor.run, logins.run, unblocker.run,
 		func(ctx context.Context) { k.credentials.run(ctx, k.status, k.wakeReconciler) },
 	}
 

@@ -15,7 +15,6 @@ import (
 
 // Postmaster controls the server process. See postmaster.Postmaster.
 type Postmaster interface {
-	monitor.Postmaster
 	Version(ctx context.Context) (major, minor int, err error)
 
 	Start(ctx context.Context, c conf.Config, firstStart bool) error
@@ -52,6 +51,9 @@ type Client interface {
 	DropSlot(ctx context.Context, name string) error
 	RequestStandbyFeedback(ctx context.Context) error
 	TerminateStaleWALSenders(ctx context.Context) (bool, error)
+	TerminateWALSender(ctx context.Context, pid int) error
+	CancelRecoveryConflicts(ctx context.Context) (int, error)
+	ResumeReplay(ctx context.Context) error
 
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error

@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
+	"stolon/internal/store/kv/memory"
 )
 
 // Otherwise a target that froze before the checkpoint would appear to have replayed it.
@@ -54,5 +56,24 @@ func TestRecoveryConflictsAreCanceledOnlyForSwitchover(t *testing.T) {
 		}
 		settle(100 * time.Millisecond)
 		h.wantCalls("it takes over", "cancel conflicts")
+	})
+}
+
+// Without the store, the keeper can't know whether the switchover has ended.
+func TestQueriesAreNotCanceledForSwitchoverThatCannotBeRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := runningStandby(t, false)
+		defer h.stop()
+		st := cluster.Switchover{ID: "s", ClusterUID: "cluster1", Master: "db2", Target: "db1", Phase: cluster.Replaying}
+		h.put(h.client.Raw().ExtKey(store.ExtSwitchover), string(store.Encode(st)))
+		settle(time.Second)
+
+		h.setHook(func(context.Context, memory.Request) error { return errors.New("no route to the store") })
+		h.pg.set(func() { h.pg.sample.Replayed = h.pg.sample.Position - 10 })
+		settle(30 * time.Second)
+		h.wantCalls("without the store")
+		h.setHook(nil)
+		settle(10 * time.Second)
+		h.wantCalls("with the store", "cancel conflicts")
 	})
 }

@@ -74,15 +74,8 @@ func (v View) PauseID() string {
 // PositionsMatter reports whether an election or a switchover may compare this keeper's WAL positions.
 func (v View) PositionsMatter() bool { return ProxiesFenced(v.Data) || v.IsSwitchoverTarget() }
 
-// IsSwitchoverTarget reports whether this keeper's DB is the target of a switchover that has neither elected it yet nor
-// is being rolled back.
-func (v View) IsSwitchoverTarget() bool {
-	db := v.DB()
-	if v.Switchover == nil || db == nil || v.Switchover.Target != db.UID {
-		return false
-	}
-	return v.Switchover.Phase != cluster.RollingBack && v.Switchover.Phase != cluster.Electing
-}
+// IsSwitchoverTarget reports whether a switchover waits for this keeper's DB.
+func (v View) IsSwitchoverTarget() bool { return v.Switchover.AwaitsTarget(v.DB()) }
 
 // ProxiesFenced reports whether the proxies of an initialized cluster are fenced. cd may be nil.
 func ProxiesFenced(cd *cluster.ClusterData) bool {

@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"go.uber.org/zap"
-
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -54,33 +52,4 @@ func findImpostors(s *postgresql.Sample) []postgresql.ReplicationRow {
 
 func isSending(row postgresql.ReplicationRow) bool {
 	return row.State == "streaming" || row.State == "catchup"
-}
-
-// confirmingImpostors returns the impostors whose names are in synchronous_standby_names. The others
-// are harmless.
-func confirmingImpostors(r postgresql.Observation) []postgresql.ReplicationRow {
-	listed, _ := conf.ParseSyncNames(r.SyncNames)
-	return slices.DeleteFunc(slices.Clone(r.Impostors), func(row postgresql.ReplicationRow) bool {
-		return !slices.Contains(listed, row.ApplicationName)
-	})
-}
-
-// terminateImpostors terminates the WAL senders that could confirm commits in a standby's name. Their
-// clients may reconnect at once, so this only shortens the time for which the standby is unverified.
-func (m *Monitor) terminateImpostors(ctx context.Context, r postgresql.Observation) {
-	for _, row := range confirmingImpostors(r) {
-		m.opts.Transitions.LogTransition("impostor "+row.ApplicationName, "present", zap.ErrorLevel,
-			"a WAL client that is not the synchronous standby uses its application_name, terminating its connection",
-			zap.String("application_name", row.ApplicationName), zap.Int("pid", row.PID))
-		m.terminateWALSender(ctx, row.PID)
-	}
-}
-
-// terminateWALSender only logs a failure, because the next sample leads to another attempt.
-func (m *Monitor) terminateWALSender(ctx context.Context, pid int) {
-	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
-	defer cancel()
-	if err := m.opts.Client.TerminateWALSender(ctx, pid); err != nil {
-		m.log.Debug("cannot terminate a WAL sender", zap.Int("pid", pid), zap.Error(err))
-	}
 }

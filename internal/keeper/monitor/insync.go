@@ -40,7 +40,7 @@ func (t *syncTracker) observe(r postgresql.Observation, list conf.SyncList) (inS
 		return nil
 	}
 
-	confirming := confirmingImpostors(r)
+	confirming := conf.ConfirmingImpostors(r)
 	for _, row := range confirming {
 		if uid, _ := conf.DBUID(row.ApplicationName); !slices.Contains(t.unverified, uid) {
 			t.unverified = append(slices.Clone(t.unverified), uid)

@@ -30,7 +30,7 @@ func TestImpostorsAreIdentifiedBySlot(t *testing.T) {
 		s := postgresql.Sample{Primary: true, SyncNames: "stolon_db2", Standbys: []postgresql.ReplicationRow{tt.row}}
 		r := observation{Sampled: true, Sample: s}
 		r.Impostors = findImpostors(&s)
-		if got := len(confirmingImpostors(r)) > 0; got != tt.want {
+		if got := len(conf.ConfirmingImpostors(r)) > 0; got != tt.want {
 			t.Errorf("%s: impostor %t, want %t", tt.name, got, tt.want)
 		}
 	}

@@ -1,9 +1,7 @@
 // Package monitor observes the PostgreSQL instance of a keeper: its state and WAL position, which
 // standbys are in sync, whether it accepts connections, and the health of its disks.
 //
-// It never starts or reconfigures the instance. It only ends what blocks a standby that the cluster waits for
-// (unblock.go), terminates sessions that confirm commits in a standby's name, and wakes a standby whose
-// upstream is back.
+// It changes nothing: its interfaces have only methods that read.
 //
 // Start with Monitor, and with postgresql.Observation for its results. Disks is independent of both.
 package monitor
@@ -11,7 +9,6 @@ package monitor
 import (
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"time"
 
@@ -41,8 +38,6 @@ const (
 	// syncPollInterval is the sampling interval of a primary with synchronous standbys, any of which may stall
 	// (doc/protocol.md S16).
 	syncPollInterval = 500 * time.Millisecond
-	// terminateTimeout bounds each attempt to terminate sessions.
-	terminateTimeout = time.Second
 )
 
 // ErrExited is returned by Await if the instance is not running.
@@ -61,14 +56,6 @@ type Client interface {
 	Sample(ctx context.Context) (postgresql.Sample, error)
 	ProbeConnection(ctx context.Context) error
 	CheckLogin(ctx context.Context) error
-	CancelRecoveryConflicts(ctx context.Context) (int, error)
-	ResumeReplay(ctx context.Context) error
-	TerminateWALSender(ctx context.Context, pid int) error
-}
-
-// Postmaster is the part of postmaster.Postmaster that a Monitor uses.
-type Postmaster interface {
-	WakeRecovery(ctx context.Context) error
 }
 
 // Options configures a Monitor.
@@ -76,13 +63,10 @@ type Options struct {
 	Transitions   *log.Transitions
 	Cluster       *clusterview.Reader
 	Stored        func() state.State
-	Postmaster    Postmaster
 	Client        Client
 	DataDirectory DataDirectory
 	// SyncList returns the current list of synchronous standbys.
 	SyncList func() conf.SyncList
-	// Dial opens a TCP connection to the followed DB.
-	Dial func(ctx context.Context, address string) (net.Conn, error)
 
 	// Sampling and Accepting get the heartbeats of the sampling loop and of the probing loop.
 	Sampling, Accepting *health.Loop
@@ -90,8 +74,8 @@ type Options struct {
 	Changed mono.Signal
 	// Publish is notified when there is a new observation to publish.
 	Publish mono.Signal
-	// Sampled is notified after each Refresh.
-	Sampled mono.Signal
+	// OnSample is called after each Refresh.
+	OnSample func()
 	// OnProbe is called after each established result of a connection probe.
 	OnProbe func()
 }
@@ -163,7 +147,7 @@ func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 		return postgresql.Observation{}, err
 	}
 	m.record(&r, list)
-	m.opts.Sampled.Notify()
+	m.opts.OnSample()
 
 	if differ(r, previous) {
 		m.opts.Changed.Notify()
@@ -194,6 +178,23 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 	r.LimitsTooLow = m.limitsTooLow(ctx, r.Limits)
 	r.At = m.clock()
 	return r, nil
+}
+
+// limitsTooLow returns Observation.LimitsTooLow for Sample.Limits.
+func (m *Monitor) limitsTooLow(ctx context.Context, limits map[string]int) bool {
+	if limits == nil {
+		return false
+	}
+	minimums, err := m.opts.DataDirectory.StandbyMinimums(ctx)
+	if err != nil {
+		m.log.Debug("cannot read the minimum settings of the standby", zap.Error(err))
+	}
+	for name, limit := range limits {
+		if limit < minimums[name] {
+			return true
+		}
+	}
+	return false
 }
 
 // record completes an observation and makes it the latest. list is from before its sample was taken.

@@ -17,7 +17,6 @@ import (
 // wait for standbys, on request, and as soon as a replication connection is lost.
 func (m *Monitor) sampleLoop(ctx context.Context) {
 	defer m.opts.Sampling.Suspend()
-	upstream := upstreamChecker{opts: m.opts}
 	var schedule pollSchedule
 	var lost <-chan struct{}
 
@@ -34,11 +33,6 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 			m.opts.Transitions.LogTransition("sample", "", zap.InfoLevel, "")
 		}
 		lost = connectionLost(r)
-
-		m.opts.Publish.Notify() // before the dial, which takes long if the master's address has gone
-		upstream.reconnect(ctx, r)
-		m.unblockReplay(ctx, r)
-		m.terminateImpostors(ctx, r)
 		m.opts.Publish.Notify()
 
 		interval = schedule.next(m.opts.Cluster.View(), r, m.clock())

@@ -12,6 +12,7 @@ import (
 //	Start, Stop, Restart                          change what runs
 //	Promote                                       makes a standby the primary (promote.go)
 //	Reload, ChangeSlots, DropMasterSlots          change how it runs
+//	Unblock                                       ends what blocks replication; NextUnblock returns it
 //	RestoreWAL                                    gives a standby the WAL that it can't stream
 //	RegisterTimeline, RecordGeneration            record what was done
 //	PrepareSwitchover, StopForSwitchover          hand the master role over

@@ -3,6 +3,8 @@ package conf
 import (
 	"slices"
 	"strings"
+
+	"stolon/internal/postgresql"
 )
 
 // SyncList is a list of synchronous standbys that is known to be in effect on a primary, or has Active false.
@@ -80,4 +82,13 @@ func (r Renderer) hasJoined(uid string) bool {
 	isSeparator := func(c rune) bool { return strings.ContainsRune("(), ", c) }
 	listed := strings.FieldsFunc(r.Applied.Parameters[SyncStandbyNames], isSeparator)
 	return slices.Contains(listed, ApplicationName(uid))
+}
+
+// ConfirmingImpostors returns the impostors whose names are in synchronous_standby_names. The others
+// are harmless.
+func ConfirmingImpostors(o postgresql.Observation) []postgresql.ReplicationRow {
+	listed, _ := ParseSyncNames(o.SyncNames)
+	return slices.DeleteFunc(slices.Clone(o.Impostors), func(row postgresql.ReplicationRow) bool {
+		return !slices.Contains(listed, row.ApplicationName)
+	})
 }

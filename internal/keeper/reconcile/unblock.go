@@ -1,0 +1,82 @@
+package reconcile
+
+import (
+	"net"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+)
+
+// Unblock ends what keeps replication from advancing (doc/protocol.md K21). It only signals processes of the instance,
+// and changes neither its files nor the State. So it is the one step that may run during another, which may be waiting
+// for it. The zero value does nothing.
+type Unblock struct {
+	// Reason says what waits for the standby's replay.
+	Reason
+	// ResumeReplay ends a pause, and CancelConflicts the transactions that block replay. recovery_min_apply_delay is
+	// left to conf.Renderer, because a reload ends that wait.
+	ResumeReplay, CancelConflicts bool
+	// Reconnect is the address of the followed DB if the standby doesn't stream from it, and otherwise "".
+	Reconnect string
+	// Terminate lists the WAL senders that could confirm commits in a standby's name. Their clients may reconnect at
+	// once, so this only shortens the time for which the standby is unverified (K8).
+	Terminate []postgresql.ReplicationRow
+}
+
+// NextUnblock returns the Unblock for the latest sample. It needs no fresh read, so that commits don't wait for the
+// store, except of a switchover that it depends on (see DependsOnSwitchover).
+func NextUnblock(in Input) Unblock {
+	observed, db := in.Observed, in.DB()
+	step := Unblock{Terminate: conf.ConfirmingImpostors(observed)}
+	if db == nil || !observed.IsStandby() {
+		return step
+	}
+
+	if followed := conf.Followed(in.Data, db); followed != nil && db.UID == observed.DBUID && !observed.ReceiverUp {
+		if host, port := followed.Status.ListenAddress, followed.Status.Port; host != "" && port != "" {
+			step.Reconnect = net.JoinHostPort(host, port)
+		}
+	}
+
+	neededFor := replayNeededFor(in, db)
+	if neededFor == "" {
+		return step
+	}
+	step.Reason = Because("%s", neededFor)
+	if observed.ReplayWait == cluster.ReplayPaused {
+		// With limits that are too low PostgreSQL shuts down instead, and is started with the right ones (K15).
+		step.ResumeReplay = !in.paused() || !observed.LimitsTooLow
+	} else {
+		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || observed.Replayed < observed.Position
+	}
+	return step
+}
+
+// DependsOnSwitchover reports whether the step interferes with users, possibly only because of in.Switchover. That may
+// have ended unnoticed if the keeper has lost the store (doc/protocol.md C6).
+func (u Unblock) DependsOnSwitchover(in Input) bool {
+	return (u.ResumeReplay || u.CancelConflicts) && in.Switchover.AwaitsTarget(in.DB())
+}
+
+// replayNeededFor returns what waits for the replay of a standby that has a sample, or "" if nothing does.
+func replayNeededFor(in Input, db *cluster.DB) string {
+	// PostgreSQL starts a WAL receiver only when replay asks for more WAL.
+	observed := in.Observed
+	delaysCommits := !observed.ReceiverUp
+	if !delaysCommits && observed.FileParameters["synchronous_commit"] == "remote_apply" {
+		delaysCommits = observed.Stages.Get(cluster.StageReplay).State == cluster.Stalled
+	}
+
+	switch {
+	case in.Switchover.AwaitsTarget(db):
+		return "switchover"
+	case db.UID != observed.DBUID:
+		return ""
+	case conf.ModeOf(in.Data, db) == conf.Primary:
+		return "promotion"
+	case delaysCommits && conf.CommitsNeed(in.Data, db):
+		return "commits"
+	}
+	return ""
+}
