@@ -28,7 +28,7 @@ func (r *reconciler) addToHistory(code event.Code, why string) {
 // closeOutage adds an outage to the history if it is over. The instance must accept connections.
 func (r *reconciler) closeOutage(primary bool) {
 	if s := r.state.get(); s.OutageIsOver() {
-		r.apply(reconcile.OutageClosed{})
+		r.apply(reconcile.OutageClosed)
 		r.addToHistory(s.Outage.Code, s.Outage.Summary(time.Now(), primary))
 	}
 }

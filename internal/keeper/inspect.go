@@ -27,7 +27,7 @@ func (r *reconciler) input() reconcile.Input {
 
 // inspect inspects the instance, and returns an input with the cached cluster data.
 func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
-	before := r.apply(reconcile.ClusterSeen{Now: r.clock(), Data: r.reader.View().Data, KeeperUID: r.keeperUID})
+	before := r.apply(reconcile.ClusterSeen(r.clock(), r.reader.View().Data, r.keeperUID))
 	observed, err := r.monitor.Refresh(ctx)
 	if err != nil {
 		return reconcile.Input{}, err
@@ -38,7 +38,7 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	if !observed.Running && before.IsStarting() {
 		inspected.StartError = r.process.ExitError().Error()
 	}
-	after := r.apply(inspected)
+	after := r.apply(inspected.Record)
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
 	}
@@ -77,7 +77,7 @@ func (r *reconciler) inspectionFailed(err error) {
 
 	if r.process.Exited() == nil {
 		r.monitor.RecordUnreadable() // otherwise its exit would keep waking the loop
-		r.apply(reconcile.DataUnreadable{Paused: r.reader.View().PauseID() != ""})
+		r.apply(reconcile.DataUnreadable(r.reader.View().PauseID() != ""))
 		r.statusChanged.Notify()
 	}
 	r.conditions.activity.set(message + ": " + err.Error())
@@ -87,19 +87,19 @@ func (r *reconciler) inspectionFailed(err error) {
 // if the next start fails.
 func (r *reconciler) listPendingRestart(ctx context.Context, anyPending bool) {
 	view := r.reader.View()
-	result := reconcile.PendingRestartListed{DB: view.DB()}
-	if result.DB == nil {
+	if view.DB() == nil {
 		return
 	}
 
+	var inEffect map[string]string
 	if anyPending {
 		ctx, cancel := withRequestTimeout(ctx, view)
 		defer cancel()
 		var err error
-		if result.InEffect, err = r.sql.PendingRestart(ctx); err != nil {
+		if inEffect, err = r.sql.PendingRestart(ctx); err != nil {
 			r.log.Debug("cannot list the parameters that wait for a restart", zap.Error(err))
 			return
 		}
 	}
-	r.apply(result)
+	r.apply(reconcile.PendingRestartListed(view.DB(), inEffect))
 }

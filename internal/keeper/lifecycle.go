@@ -38,13 +38,13 @@ func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
 	asMaster := run.StartsMaster(r.reader.View().Data)
 	lost, err := r.lostWAL.LostPosition(ctx, run, asMaster)
 	if _, diskFailed := errors.AsType[*stateWriteError](err); diskFailed {
-		r.apply(reconcile.StartFailed{Error: stableMessage(err)}) // PostgreSQL would fail on that disk too
+		r.apply(reconcile.StartFailed(stableMessage(err), nil)) // PostgreSQL would fail on that disk too
 	}
 	if err != nil {
 		return err
 	}
 	if lost != 0 && asMaster {
-		r.apply(reconcile.MasterLostWAL{DB: run.DB.UID})
+		r.apply(reconcile.MasterLostWAL(run.DB.UID))
 		r.statusChanged.Notify()
 		return nil
 	}
@@ -62,7 +62,7 @@ func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
 	r.log.Info("starting postgres", zap.String("db", run.DB.UID), zap.String("as", string(run.Mode)))
 	err = r.launch(ctx, run)
 	if err != nil && ctx.Err() == nil {
-		lastGood := r.apply(reconcile.StartFailed{Error: stableMessage(err), Run: &run}).LastGood
+		lastGood := r.apply(reconcile.StartFailed(stableMessage(err), &run)).LastGood
 		if reverted := lastGood.Reverted(run.DB); len(reverted) > 0 {
 			r.log.Error("postgres does not start with the changed parameters, reverting them",
 				zap.Strings("parameters", cluster.SortedKeys(reverted)))
@@ -83,11 +83,11 @@ func stableMessage(err error) string {
 func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 	defer func() {
 		if !errors.Is(ctx.Err(), context.Canceled) { // otherwise another start follows at once
-			r.apply(reconcile.DowntimeEnded{})
+			r.apply(reconcile.DowntimeEnded)
 		}
 	}()
 	r.resetInstance()
-	r.apply(reconcile.StartBegun{Run: run})
+	r.apply(reconcile.StartBegun(run))
 	r.monitor.ExpectTimeline(0)
 
 	standbySignal := r.monitor.Observation().StandbySignal
@@ -102,7 +102,7 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 		return err
 	}
 
-	r.apply(reconcile.Started{Run: run, Now: r.clock()})
+	r.apply(reconcile.Started(run, r.clock()))
 	logIgnoredSettings(r.transitions, r.input(), run.DB)
 
 	readyCtx, cancel := context.WithTimeout(ctx, readyTimeout)
@@ -120,7 +120,7 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 // stop executes reconcile.Stop.
 func (r *reconciler) stop(ctx context.Context, step reconcile.Stop) error {
 	r.log.Info("stopping postgres", zap.Stringer("why", step.Reason))
-	r.apply(reconcile.StopBegun{Step: step})
+	r.apply(reconcile.StopBegun(step, time.Time{}))
 	defer r.resetInstance()
 
 	switch step.Method {
@@ -144,7 +144,7 @@ func (r *reconciler) restart(ctx context.Context, in reconcile.Input, step recon
 			return r.sql.Checkpoint(ctx, true) // otherwise the shutdown writes everything while clients wait
 		}
 		drainStandby(ctx, r.reader.View(), r.store, r.log, func() {
-			r.apply(reconcile.DrainBegun{})
+			r.apply(reconcile.DrainBegun)
 			r.statusChanged.Notify()
 		})
 		return cmp.Or(r.reader.ReadClusterData(ctx), ctx.Err()) // it may have been elected meanwhile
@@ -152,19 +152,19 @@ func (r *reconciler) restart(ctx context.Context, in reconcile.Input, step recon
 
 	op, _ := r.input().PendingOperation(cluster.OpRestart)
 	if err == nil {
-		r.apply(reconcile.RestartAnnounced{Reason: step.Reason, Operation: op})
+		r.apply(reconcile.RestartAnnounced(step.Reason, op))
 		if err = r.publisher.Publish(ctx); err != nil {
 			err = fmt.Errorf("announce the restart: %w", err)
 		}
 	}
 	if err != nil {
-		r.apply(reconcile.RestartCanceled{Operation: op})
+		r.apply(reconcile.RestartCanceled(op))
 		r.statusChanged.Notify()
 		return fmt.Errorf("not restarting: %w", err)
 	}
 
 	r.log.Info("Restarting postgres", zap.Stringer("why", step.Reason)) // the message is that of 0.17
-	r.apply(reconcile.StopBegun{Step: step, WallTime: time.Now()})
+	r.apply(reconcile.StopBegun(step, time.Now()))
 	defer r.resetInstance()
 	return r.shutDown(ctx, postgresql.FastAfterArchiveCommand, stopTimeout) // the archiver resumes later
 }
@@ -196,5 +196,5 @@ func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, tim
 
 // resetInstance discards what is known about the instance that was running.
 func (r *reconciler) resetInstance() {
-	r.apply(reconcile.Stopped{})
+	r.apply(reconcile.Stopped)
 }

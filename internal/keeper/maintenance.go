@@ -39,7 +39,7 @@ func (r *reconciler) setPasswords(ctx context.Context) {
 	passwords := r.credentials.Passwords()
 	switch err := r.sql.SetRoles(ctx, r.credentials.Roles(passwords)); {
 	case err == nil:
-		r.apply(reconcile.PasswordsSet{Version: passwords.Version})
+		r.apply(reconcile.PasswordsSet(passwords.Version))
 		r.transitions.LogTransition("roles", "", zap.InfoLevel, "")
 	case !errors.Is(err, context.Canceled):
 		r.transitions.LogTransition("roles", err.Error(), zap.ErrorLevel,

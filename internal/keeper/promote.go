@@ -50,7 +50,7 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 
 	// No acknowledged commit depends on the first three phases, so each is attempted once and only logs its failures.
 	if ctx.Err() == nil {
-		r.apply(reconcile.PromotionAdvanced{DB: step.DB, Completed: step.Phase})
+		r.apply(reconcile.PromotionAdvanced(step.DB, step.Phase, nil))
 	}
 	return ctx.Err()
 }
@@ -100,7 +100,7 @@ func (r *reconciler) suspendArchiving(ctx context.Context, applied conf.Config) 
 	if err := r.process.Reload(ctx, conf.SuspendArchiving(applied)); err != nil {
 		return err
 	}
-	r.apply(reconcile.ArchivingSuspended{})
+	r.apply(reconcile.ArchivingSuspended)
 	return nil
 }
 
@@ -112,7 +112,7 @@ func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconc
 		if err != nil {
 			return fmt.Errorf("read the end of the WAL: %w", err)
 		}
-		r.apply(reconcile.PromotionAdvanced{DB: step.DB, Completed: reconcile.CatchUp, Target: &found})
+		r.apply(reconcile.PromotionAdvanced(step.DB, reconcile.CatchUp, &found))
 		target = &found
 	}
 	if target.IsReached(observed) {
@@ -139,7 +139,7 @@ func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconc
 	if err := r.stop(ctx, reconcile.Stop{Reason: why}); err != nil {
 		return err
 	}
-	r.apply(reconcile.ReplayEndedEarly{DB: step.DB.UID, Reason: why})
+	r.apply(reconcile.ReplayEndedEarly(step.DB.UID, why))
 	return nil
 }
 
@@ -218,7 +218,7 @@ func (r *reconciler) createTimeline(ctx context.Context, in reconcile.Input, db 
 	if err := r.stored.Update(func(s *state.State) { s.Promotion, s.Followed.Standby = p, false }); err != nil {
 		return err
 	}
-	r.apply(reconcile.TimelineRegistered{Timeline: p.Created})
+	r.apply(reconcile.TimelineRegistered(p.Created))
 
 	r.log.Info("promoting to master",
 		zap.String("db", p.DB), zap.Stringer("lsn", p.Position), zap.Uint64("timeline", p.Timeline))
@@ -252,6 +252,6 @@ func (r *reconciler) registerTimeline(ctx context.Context, in reconcile.Input, t
 	if err != nil {
 		return fmt.Errorf("register timeline %d: %w", timeline, err)
 	}
-	r.apply(reconcile.TimelineRegistered{Timeline: timeline})
+	r.apply(reconcile.TimelineRegistered(timeline))
 	return nil
 }

@@ -26,7 +26,7 @@ func (r *reconciler) readForAction(ctx context.Context, observed postgresql.Obse
 	if err := r.reader.ReadClusterData(ctx); err != nil {
 		return reconcile.Input{}, err
 	}
-	r.apply(reconcile.ClusterSeen{Now: r.clock(), Data: r.reader.View().Data, KeeperUID: r.keeperUID})
+	r.apply(reconcile.ClusterSeen(r.clock(), r.reader.View().Data, r.keeperUID))
 
 	in := r.input()
 	observed.WALEnd = in.Observed.WALEnd // the monitor may have found or invalidated it meanwhile

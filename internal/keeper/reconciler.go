@@ -338,7 +338,7 @@ func (r *reconciler) settle(ctx context.Context, in reconcile.Input, step reconc
 		r.clearFailure()
 	}
 	r.conditions.activity.set(idleActivity(r.status.load(), step.Why()))
-	refusal := r.apply(reconcile.Settled{Input: in, Step: step}).Refusal
+	refusal := r.apply(reconcile.Settled(in, step)).Refusal
 
 	level := zap.DebugLevel
 	if _, refuses := step.(reconcile.Refuse); refuses {

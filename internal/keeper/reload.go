@@ -35,12 +35,12 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 	}
 
 	r.compatLog.logReload(in.State.Applied, step, plan)
-	r.apply(reconcile.ReloadBegun{Run: step.Run})
+	r.apply(reconcile.ReloadBegun(step.Run))
 	if err := r.stored.Update(func(s *state.State) { step.Record(s, in.Observed.StandbySignal) }); err != nil {
 		return err
 	}
 	if plan.ChangesSyncList {
-		r.apply(reconcile.SyncListChanging{Names: step.Config.Parameters[conf.SyncStandbyNames]})
+		r.apply(reconcile.SyncListChanging(step.Config.Parameters[conf.SyncStandbyNames]))
 	}
 	if recovery := step.Config.Recovery; recovery != nil && recovery.PrimaryConninfo != "" {
 		r.monitor.InvalidateWALEnd() // even if it answers no further query
@@ -54,7 +54,7 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 	}
 
 	if !confirm {
-		r.apply(reconcile.Reloaded{Run: step.Run})
+		r.apply(reconcile.Reloaded(step.Run, false))
 		return nil
 	}
 	// The standbys' feedback releases the commits that are waiting. It comes first, because the checks take longer.
@@ -95,7 +95,7 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 		}
 	}
 
-	r.apply(reconcile.Reloaded{Run: step.Run, Confirmed: true})
+	r.apply(reconcile.Reloaded(step.Run, true))
 	logIgnoredSettings(r.transitions, r.input(), step.DB)
 	return nil
 }
@@ -137,7 +137,7 @@ func (r *reconciler) rejectsParameters(ctx context.Context, in reconcile.Input, 
 		}
 		return false
 	}
-	r.apply(reconcile.ParametersChecked{Parameters: params, Rejected: rejected})
+	r.apply(reconcile.ParametersChecked(params, rejected))
 	return len(rejected) > 0
 }
 
@@ -151,7 +151,7 @@ func (r *reconciler) checkReloadedHBA(ctx context.Context, run reconcile.Run) (a
 		r.log.Debug("cannot check pg_hba.conf", zap.Error(err))
 		return true
 	}
-	r.apply(reconcile.HBAChecked{Run: run, InvalidLine: line, Error: reason})
+	r.apply(reconcile.HBAChecked(run, line, reason))
 	return line == 0
 }
 

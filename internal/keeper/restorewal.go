@@ -28,7 +28,7 @@ func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) 
 	})
 
 	segments, err := r.dataDir.RestoreWAL(ctx, step.Missing)
-	r.apply(reconcile.ArchiveRead{Now: r.clock()})
+	r.apply(reconcile.ArchiveRead(r.clock()))
 	if segments > 0 {
 		r.log.Info("restored WAL from the archive",
 			zap.Int("segments", segments), zap.Stringer("from", step.Missing.Position))

@@ -60,7 +60,7 @@ func (r *reconciler) resync(ctx context.Context, in reconcile.Input, step reconc
 		suitable, err = r.restoreStandby(ctx, in, step, from)
 	case reconcile.BaseBackup:
 		if err = r.baseBackup(ctx, in, step, from); err != nil {
-			r.apply(reconcile.RejoinFailed{Step: step})
+			r.apply(reconcile.RejoinFailed(step))
 		}
 		return err
 	}
@@ -69,7 +69,7 @@ func (r *reconciler) resync(ctx context.Context, in reconcile.Input, step reconc
 	}
 	if !suitable {
 		r.metrics.recordResync(step.Method, false)
-		r.apply(reconcile.RejoinFailed{Step: step})
+		r.apply(reconcile.RejoinFailed(step))
 		return nil
 	}
 

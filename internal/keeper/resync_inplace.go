@@ -41,7 +41,7 @@ func (r *reconciler) findWALEnd(ctx context.Context, step reconcile.FindWALEnd) 
 	}
 
 	if recoveryErr != nil {
-		r.apply(reconcile.RejoinFailed{Step: step})
+		r.apply(reconcile.RejoinFailed(step))
 		r.log.Warn("the local data failed to recover, so the end of its WAL is unknown", zap.Error(recoveryErr))
 		return nil
 	}

@@ -37,10 +37,10 @@ func (r *reconciler) ensureSpace(
 
 	removeFirst, err := planSpace(space, r.oldData.removeFirst && !r.stored.State().Rejoin.DiskRolledBack)
 	if err != nil {
-		r.apply(reconcile.StepBlocked{Problem: &event.Problem{Code: event.KeeperRefuses, Text: err.Error()}})
+		r.apply(reconcile.StepBlocked(&event.Problem{Code: event.KeeperRefuses, Text: err.Error()}))
 		return space, err
 	}
-	r.apply(reconcile.StepBlocked{})
+	r.apply(reconcile.StepBlocked(nil))
 	if !removeFirst {
 		return space, nil
 	}

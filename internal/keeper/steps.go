@@ -25,7 +25,7 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.Restart:
 		return r.restart(ctx, in, step) // its preparation is canceled
 	case reconcile.InitNew, reconcile.Adopt, reconcile.Restore:
-		r.apply(reconcile.OutageClosed{}) // it was that of other data
+		r.apply(reconcile.OutageClosed) // it was that of other data
 	}
 	return r.canceler.run(ctx, in, func(ctx context.Context) error { return r.executeCancelable(ctx, in, step) })
 }
@@ -50,7 +50,7 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 		op, requested := in.PendingOperation(cluster.OpReload)
 		err := r.reload(ctx, step, in.Observed.Sampled)
 		if err == nil && requested {
-			r.apply(reconcile.OperationExecuted{Operation: op, State: cluster.OperationSucceeded})
+			r.apply(reconcile.OperationExecuted(op, cluster.OperationSucceeded))
 		}
 		return err
 	case reconcile.RestoreWAL:

@@ -48,7 +48,7 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 	}
 
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: end, Inventory: &inventory}
-	r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress})
+	r.apply(reconcile.SwitchoverProgressed(progress, false))
 	return r.publisher.Publish(ctx)
 }
 
@@ -61,9 +61,9 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 		progress.Inventory = prepared.Inventory
 	}
 
-	r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress, ShuttingDown: true})
+	r.apply(reconcile.SwitchoverProgressed(progress, true))
 	if err := r.publisher.Publish(ctx); err != nil {
-		r.apply(reconcile.SwitchoverProgressed{})
+		r.apply(reconcile.SwitchoverProgressed(cluster.SwitchoverProgress{}, false))
 		return fmt.Errorf("switchover: announce the shutdown: %w", err)
 	}
 	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
@@ -72,7 +72,7 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	}
 
 	r.log.Info("stopping postgres for a switchover", zap.String("target", sw.Target))
-	r.apply(reconcile.StopBegun{Step: step})
+	r.apply(reconcile.StopBegun(step, time.Time{}))
 	stopCtx, cancel := context.WithTimeout(ctx, cluster.ShutdownCheckpointTimeout)
 	position, err := r.process.StopForSwitchover(stopCtx, conf.ApplicationName(sw.Target))
 	cancel()
@@ -86,8 +86,8 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	}
 
 	r.monitor.RecordStopped() // before the outcome can be published
-	r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress, ShuttingDown: true})
-	defer r.apply(reconcile.SwitchoverProgressed{SwitchoverProgress: progress})
+	r.apply(reconcile.SwitchoverProgressed(progress, true))
+	defer r.apply(reconcile.SwitchoverProgressed(progress, false))
 	return r.publisher.Publish(ctx)
 }
 

@@ -10,34 +10,28 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// Result is something that the reconciler has observed or done. A step can have several, because its progress is
-// published while it runs. The results are defined in apply.go and apply_*.go.
-type Result interface {
-	applyTo(*State)
-}
+// Result records something that the reconciler has observed or done. A step can have several, because its progress is
+// published while it runs. It replaces what the state refers to, and never modifies that.
+type Result func(*State)
 
 // Apply returns the state after a result. It doesn't modify its arguments.
 func Apply(s State, result Result) State {
-	result.applyTo(&s)
+	result(&s)
 	return s
 }
 
 // ClusterSeen is the latest cluster data, which may be nil. It precedes each decision.
-type ClusterSeen struct {
-	Now       mono.Time
-	Data      *cluster.ClusterData
-	KeeperUID string
-}
-
-func (r ClusterSeen) applyTo(s *State) {
-	if r.Data != nil {
-		s.LastGood = s.LastGood.ForCluster(r.Data.Cluster.UID)
-		if db := r.Data.DBOf(r.KeeperUID); db != nil && db.UID != s.Rejoin.DB {
-			s.Rejoin = Rejoin{DB: db.UID, AssignedAt: r.Now}
+func ClusterSeen(now mono.Time, data *cluster.ClusterData, keeperUID string) Result {
+	return func(s *State) {
+		if data != nil {
+			s.LastGood = s.LastGood.ForCluster(data.Cluster.UID)
+			if db := data.DBOf(keeperUID); db != nil && db.UID != s.Rejoin.DB {
+				s.Rejoin = Rejoin{DB: db.UID, AssignedAt: now}
+			}
 		}
-	}
-	if s.ArchivingSuspended && !awaitsRoute(r.Data, r.KeeperUID) {
-		s.endArchivingSuspension()
+		if s.ArchivingSuspended && !awaitsRoute(data, keeperUID) {
+			s.endArchivingSuspension()
+		}
 	}
 }
 
@@ -51,7 +45,8 @@ type Inspected struct {
 	StartError string
 }
 
-func (r Inspected) applyTo(s *State) {
+// Record is the Result of the inspection.
+func (r Inspected) Record(s *State) {
 	observed := r.Observed
 	if pid := observed.ZombiePID; pid != s.Zombie.PID {
 		s.Zombie = Zombie{PID: pid, Since: r.Now}
@@ -83,7 +78,7 @@ func (r Inspected) applyDown(s *State) {
 		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: r.StartError}
 	}
 	if s.Applied != nil {
-		Stopped{}.applyTo(s)
+		Stopped(s)
 	}
 	s.Lifecycle = Down
 }
@@ -104,67 +99,58 @@ func (r Inspected) applySample(s *State) {
 }
 
 // DataUnreadable means that the instance is down, and can't be started because its data can't be read.
-type DataUnreadable struct{ Paused bool }
-
-func (r DataUnreadable) applyTo(s *State) {
-	s.StartFailures.Count++
-	if r.Paused {
-		s.StartFailures = StartFailures{} // the first start after a pause is not a retry (doc/protocol.md S18)
+func DataUnreadable(paused bool) Result {
+	return func(s *State) {
+		s.StartFailures.Count++
+		if paused {
+			s.StartFailures = StartFailures{} // the first start after a pause is not a retry (doc/protocol.md S18)
+		}
 	}
 }
 
 // Settled means that Next has returned Done, Idle, Wait or Refuse for the input.
-type Settled struct {
-	Input Input
-	Step  Step
-}
+func Settled(in Input, step Step) Result {
+	return func(s *State) {
+		s.AckedPauseID = in.PauseID
+		if in.DB() == nil { // no start will end the downtime, and a draining keeper is assigned no DB
+			s.Downtime = Downtime{}
+		}
+		if s.StopCause != NotStopped && in.DB() != nil {
+			s.AckedPauseID = "" // the instance has yet to be started again
+		}
+		if in.paused() {
+			s.StartFailures = StartFailures{} // S18
+		}
 
-func (r Settled) applyTo(s *State) {
-	in := r.Input
-	s.AckedPauseID = in.PauseID
-	if in.DB() == nil { // no start will end the downtime, and a draining keeper is assigned no DB
-		s.Downtime = Downtime{}
-	}
-	if s.StopCause != NotStopped && in.DB() != nil {
-		s.AckedPauseID = "" // the instance has yet to be started again
-	}
-	if in.paused() {
-		s.StartFailures = StartFailures{} // S18
-	}
+		previous := s.Refusal.last
+		s.Refusal = Refusal{}
+		refuse, refuses := step.(Refuse)
+		if !refuses {
+			return
+		}
 
-	previous := s.Refusal.last
-	s.Refusal = Refusal{}
-	refuse, refuses := r.Step.(Refuse)
-	if !refuses {
-		return
-	}
-
-	s.Refusal.last = refuse.Reason
-	if refuse.Forked {
-		s.Refusal.ForkedDB = in.Stored.DB.UID
-	}
-	if refuse.Equal(previous) {
-		problem := refuse.Problem()
-		s.Refusal.Problem = &problem
+		s.Refusal.last = refuse.Reason
+		if refuse.Forked {
+			s.Refusal.ForkedDB = in.Stored.DB.UID
+		}
+		if refuse.Equal(previous) {
+			problem := refuse.Problem()
+			s.Refusal.Problem = &problem
+		}
 	}
 }
 
 // StepBlocked means that a step can't proceed because of the problem, or that it can again if Problem is nil.
-type StepBlocked struct{ Problem *event.Problem }
-
-func (r StepBlocked) applyTo(s *State) { s.Refusal.Problem = r.Problem }
-
-// OperationExecuted gives an operation a result in that state.
-type OperationExecuted struct {
-	Operation cluster.Operation
-	State     cluster.OperationState
+func StepBlocked(problem *event.Problem) Result {
+	return func(s *State) { s.Refusal.Problem = problem }
 }
 
-func (r OperationExecuted) applyTo(s *State) {
-	s.Results = s.Results.With(r.Operation, cluster.Result{State: r.State})
+// OperationExecuted gives an operation a result in that state.
+func OperationExecuted(op cluster.Operation, result cluster.OperationState) Result {
+	return func(s *State) {
+		s.Results = s.Results.With(op, cluster.Result{State: result})
+	}
 }
 
 // OutageClosed means that the outage has been added to the history, or concerned data that is being replaced.
-type OutageClosed struct{}
-
-func (OutageClosed) applyTo(s *State) { s.Outage = Outage{} }
+func OutageClosed(s *State) { s.Outage = Outage{} }

@@ -8,15 +8,15 @@ import (
 )
 
 // ReloadBegun means that the instance is about to be reloaded.
-type ReloadBegun struct{ Run Run }
-
-func (r ReloadBegun) applyTo(s *State) {
-	applied := s.Applied
-	known := applied != nil && applied.ListState == conf.ListActive
-	if !known || len(conf.Changed(applied.Parameters, r.Run.Config.Parameters)) > 0 {
-		s.Restart = NotRestarted
+func ReloadBegun(run Run) Result {
+	return func(s *State) {
+		applied := s.Applied
+		known := applied != nil && applied.ListState == conf.ListActive
+		if !known || len(conf.Changed(applied.Parameters, run.Config.Parameters)) > 0 {
+			s.Restart = NotRestarted
+		}
+		s.acceptDefaultHBA(run)
 	}
-	s.acceptDefaultHBA(r.Run)
 }
 
 // acceptDefaultHBA records that PostgreSQL accepts the lines that it gets while pgHBA is not set.
@@ -27,11 +27,11 @@ func (s *State) acceptDefaultHBA(run Run) {
 }
 
 // SyncListChanging means that the instance is about to get this list of synchronous standbys.
-type SyncListChanging struct{ Names string }
-
-func (r SyncListChanging) applyTo(s *State) {
-	s.Applied = s.Applied.WhileChangingSyncList(r.Names)
-	s.SyncList.Active = false
+func SyncListChanging(names string) Result {
+	return func(s *State) {
+		s.Applied = s.Applied.WhileChangingSyncList(names)
+		s.SyncList.Active = false
+	}
 }
 
 // activateSyncList records that run's list of synchronous standbys is in effect, if it is that of a primary.
@@ -44,89 +44,74 @@ func (s *State) activateSyncList(run Run) {
 }
 
 // Reloaded means that the instance was reloaded.
-type Reloaded struct {
-	Run Run
-	// Confirmed reports that the configuration is in effect. It is false if the instance accepts no connections.
-	Confirmed bool
-}
-
-func (r Reloaded) applyTo(s *State) {
-	if !r.Confirmed {
-		s.Applied = &conf.Applied{Config: r.Run.Config, ListState: conf.ListUnknown}
-		return
-	}
-	s.Applied = &conf.Applied{Config: r.Run.Config, ListState: conf.ListActive}
-	s.UsersLockedOut = r.Run.UsersLockedOut
-	if !s.SyncList.Active {
-		s.activateSyncList(r.Run)
+// confirmed reports that the configuration is in effect. It is false if the instance accepts no connections.
+func Reloaded(run Run, confirmed bool) Result {
+	return func(s *State) {
+		if !confirmed {
+			s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListUnknown}
+			return
+		}
+		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListActive}
+		s.UsersLockedOut = run.UsersLockedOut
+		if !s.SyncList.Active {
+			s.activateSyncList(run)
+		}
 	}
 }
 
 // ParametersChecked is PostgreSQL's verdict on the user's parameters.
-type ParametersChecked struct {
-	Parameters map[string]string
-	Rejected   map[string]conf.Refusal
-}
+func ParametersChecked(parameters map[string]string, rejected map[string]conf.Refusal) Result {
+	return func(s *State) {
+		if len(rejected) == 0 {
+			s.LastGood.Parameters = parameters
+			s.ParametersValidated = true
+			return
+		}
 
-func (r ParametersChecked) applyTo(s *State) {
-	if len(r.Rejected) == 0 {
-		s.LastGood.Parameters = r.Parameters
-		s.ParametersValidated = true
-		return
+		all := map[string]conf.Refusal{}
+		maps.Copy(all, s.Rejected.Parameters)
+		maps.Copy(all, rejected)
+		s.Rejected.Parameters = all
+
+		// Another version of PostgreSQL may reject a good value.
+		s.LastGood.Parameters = maps.Clone(s.LastGood.Parameters)
+		maps.DeleteFunc(s.LastGood.Parameters, func(name, value string) bool {
+			_, isRejected := s.Rejected.Parameter(name, value)
+			return isRejected
+		})
 	}
-
-	rejected := map[string]conf.Refusal{}
-	maps.Copy(rejected, s.Rejected.Parameters)
-	maps.Copy(rejected, r.Rejected)
-	s.Rejected.Parameters = rejected
-
-	// Another version of PostgreSQL may reject a good value.
-	s.LastGood.Parameters = maps.Clone(s.LastGood.Parameters)
-	maps.DeleteFunc(s.LastGood.Parameters, func(name, value string) bool {
-		_, isRejected := s.Rejected.Parameter(name, value)
-		return isRejected
-	})
 }
 
 // HBAChecked is PostgreSQL's verdict on the pg_hba.conf of a reload.
-type HBAChecked struct {
-	Run Run
-	// InvalidLine is the number of the first invalid line, counted from 1, or 0 if all are valid.
-	InvalidLine int
-	Error       string
-}
+// invalidLine is the number of the first invalid line, counted from 1, or 0 if all are valid.
+func HBAChecked(run Run, invalidLine int, message string) Result {
+	return func(s *State) {
+		lines := run.DB.Spec.PGHBA
+		if invalidLine == 0 {
+			s.LastGood.HBA, s.LastGood.HasHBA = lines, true
+			return
+		}
 
-func (r HBAChecked) applyTo(s *State) {
-	lines := r.Run.DB.Spec.PGHBA
-	if r.InvalidLine == 0 {
-		s.LastGood.HBA, s.LastGood.HasHBA = lines, true
-		return
-	}
+		ownLines := conf.UserHBAStart(run.Config.HBA, lines)
+		s.Rejected.HBA = lines
+		s.Rejected.HBAIndex = max(invalidLine-1-ownLines, 0)
+		s.Rejected.HBAReason = message
 
-	ownLines := conf.UserHBAStart(r.Run.Config.HBA, lines)
-	s.Rejected.HBA = lines
-	s.Rejected.HBAIndex = max(r.InvalidLine-1-ownLines, 0)
-	s.Rejected.HBAReason = r.Error
-
-	if s.Applied != nil { // the next step finds that the file differs, and writes the fallback
-		applied := *s.Applied
-		applied.HBA = r.Run.Config.HBA
-		s.Applied = &applied
+		if s.Applied != nil { // the next step finds that the file differs, and writes the fallback
+			applied := *s.Applied
+			applied.HBA = run.Config.HBA
+			s.Applied = &applied
+		}
 	}
 }
 
 // PendingRestartListed has the current values of the parameters that wait for a restart of the DB's instance.
-type PendingRestartListed struct {
-	DB       *cluster.DB
-	InEffect map[string]string
+func PendingRestartListed(db *cluster.DB, inEffect map[string]string) Result {
+	return func(s *State) { s.LastGood = s.LastGood.AfterStart(db, inEffect) }
 }
 
-func (r PendingRestartListed) applyTo(s *State) { s.LastGood = s.LastGood.AfterStart(r.DB, r.InEffect) }
-
 // ArchivingSuspended means that the instance was reloaded with an empty archive_command.
-type ArchivingSuspended struct{}
-
-func (ArchivingSuspended) applyTo(s *State) { s.ArchivingSuspended = true }
+func ArchivingSuspended(s *State) { s.ArchivingSuspended = true }
 
 // endArchivingSuspension makes the next step find that archive_command differs, and reload the configuration.
 func (s *State) endArchivingSuspension() {
@@ -139,6 +124,6 @@ func (s *State) endArchivingSuspension() {
 }
 
 // PasswordsSet means that the roles have the passwords of that version.
-type PasswordsSet struct{ Version int }
-
-func (r PasswordsSet) applyTo(s *State) { s.PasswordsVersion = r.Version }
+func PasswordsSet(version int) Result {
+	return func(s *State) { s.PasswordsVersion = version }
+}

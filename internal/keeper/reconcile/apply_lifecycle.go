@@ -10,81 +10,70 @@ import (
 )
 
 // StartBegun means that the instance is about to be started.
-type StartBegun struct{ Run Run }
-
-func (r StartBegun) applyTo(s *State) { s.acceptDefaultHBA(r.Run) }
-
-// Started means that the postmaster is running. It may not accept connections yet.
-type Started struct {
-	Run Run
-	Now mono.Time
+func StartBegun(run Run) Result {
+	return func(s *State) { s.acceptDefaultHBA(run) }
 }
 
-func (r Started) applyTo(s *State) {
-	s.Lifecycle = Launched
-	s.StartedAt = r.Now
-	s.StopCause = NotStopped
-	if s.Restart == RestartInProgress {
-		s.Restart = RestartComplete
-	}
+// Started means that the postmaster is running. It may not accept connections yet.
+func Started(run Run, now mono.Time) Result {
+	return func(s *State) {
+		s.Lifecycle = Launched
+		s.StartedAt = now
+		s.StopCause = NotStopped
+		if s.Restart == RestartInProgress {
+			s.Restart = RestartComplete
+		}
 
-	s.Applied = &conf.Applied{Config: r.Run.Config, ListState: conf.ListActive}
-	s.UsersLockedOut = r.Run.UsersLockedOut
-	s.activateSyncList(r.Run) // it is in effect before the first connection
+		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListActive}
+		s.UsersLockedOut = run.UsersLockedOut
+		s.activateSyncList(run) // it is in effect before the first connection
+	}
 }
 
 // StartFailed means that the instance could not be started.
-type StartFailed struct {
-	Error string
-	// Run is nil if the failure preceded the attempt to start PostgreSQL.
-	Run *Run
-}
-
-func (r StartFailed) applyTo(s *State) {
-	s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: r.Error}
-	if r.Run != nil {
-		s.LastGood = s.LastGood.AfterFailedStart(r.Run.DB, r.Run.Config)
+// run is nil if the failure preceded the attempt to start PostgreSQL.
+func StartFailed(message string, run *Run) Result {
+	return func(s *State) {
+		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: message}
+		if run != nil {
+			s.LastGood = s.LastGood.AfterFailedStart(run.DB, run.Config)
+		}
 	}
 }
 
 // MasterLostWAL means that the master's data ends before a position that it has reported (doc/protocol.md K14).
-type MasterLostWAL struct{ DB string }
-
-func (r MasterLostWAL) applyTo(s *State) {
-	s.LostWALDB = r.DB
-	// Further attempts would end in the same way, so the sentinel need not wait for them.
-	s.StartFailures.Count = max(s.StartFailures.Count, cluster.MaxStartFailures)
+func MasterLostWAL(db string) Result {
+	return func(s *State) {
+		s.LostWALDB = db
+		// Further attempts would end in the same way, so the sentinel need not wait for them.
+		s.StartFailures.Count = max(s.StartFailures.Count, cluster.MaxStartFailures)
+	}
 }
 
 // StopBegun means that the instance is about to be stopped by the step, which is a Stop, Restart or
 // StopForSwitchover.
-type StopBegun struct {
-	Step     Step
-	WallTime time.Time
-}
+func StopBegun(step Step, wallTime time.Time) Result {
+	return func(s *State) {
+		if s.StopCause == NotStopped {
+			s.StopCause = StoppedByStep
+		}
 
-func (r StopBegun) applyTo(s *State) {
-	if s.StopCause == NotStopped {
-		s.StopCause = StoppedByStep
-	}
-
-	switch step := r.Step.(type) {
-	case StopForSwitchover:
-		s.StopCause = StoppedForSwitchover
-	case Restart:
-		s.beginOutage(Outage{Code: event.PostgresRestarted, Cause: step.String(), Since: r.WallTime})
-		s.RestartedForLogins = s.RestartedForLogins || step.LoginsBroken
-		if s.Restart == NotRestarted {
-			s.Restart = RestartInProgress
+		switch step := step.(type) {
+		case StopForSwitchover:
+			s.StopCause = StoppedForSwitchover
+		case Restart:
+			s.beginOutage(Outage{Code: event.PostgresRestarted, Cause: step.String(), Since: wallTime})
+			s.RestartedForLogins = s.RestartedForLogins || step.LoginsBroken
+			if s.Restart == NotRestarted {
+				s.Restart = RestartInProgress
+			}
 		}
 	}
 }
 
 // Stopped means that what was known about the running instance no longer holds: there was an attempt to stop it, or
 // a step has run it with another configuration.
-type Stopped struct{}
-
-func (Stopped) applyTo(s *State) {
+func Stopped(s *State) {
 	s.Lifecycle = Down
 	s.Applied = nil
 	s.SyncList.Active = false
@@ -94,48 +83,38 @@ func (Stopped) applyTo(s *State) {
 }
 
 // DrainBegun means that the standby asks to be removed from the synchronous standbys before a restart.
-type DrainBegun struct{}
-
-func (DrainBegun) applyTo(s *State) { s.Downtime.Draining = true }
+func DrainBegun(s *State) { s.Downtime.Draining = true }
 
 // RestartAnnounced means that the instance is stopped as soon as the cluster knows (doc/protocol.md K11).
-type RestartAnnounced struct {
-	Reason Reason
-	// Operation is the request that the restart satisfies, or the zero value.
-	Operation cluster.Operation
-}
-
-func (r RestartAnnounced) applyTo(s *State) {
-	s.Downtime.Reason = r.Reason.String()
-	if r.Operation.ID != "" {
-		OperationExecuted{r.Operation, cluster.OperationStarted}.applyTo(s)
+// op is the request that the restart satisfies, or the zero value.
+func RestartAnnounced(reason Reason, op cluster.Operation) Result {
+	return func(s *State) {
+		s.Downtime.Reason = reason.String()
+		if op.ID != "" {
+			OperationExecuted(op, cluster.OperationStarted)(s)
+		}
 	}
 }
 
 // RestartCanceled undoes DrainBegun and RestartAnnounced.
-type RestartCanceled struct{ Operation cluster.Operation }
-
-func (r RestartCanceled) applyTo(s *State) {
-	s.Downtime = Downtime{}
-	s.Results = s.Results.Without(r.Operation)
+func RestartCanceled(op cluster.Operation) Result {
+	return func(s *State) {
+		s.Downtime = Downtime{}
+		s.Results = s.Results.Without(op)
+	}
 }
 
 // DowntimeEnded means that there has been an attempt to start the instance, so that it is no longer down by plan.
-type DowntimeEnded struct{}
-
-func (DowntimeEnded) applyTo(s *State) { s.Downtime = Downtime{} }
+func DowntimeEnded(s *State) { s.Downtime = Downtime{} }
 
 // SwitchoverProgressed is the progress of a switchover on its master.
-type SwitchoverProgressed struct {
-	SwitchoverProgress cluster.SwitchoverProgress
-	// ShuttingDown is true from the announcement of the shutdown until its outcome has been published.
-	ShuttingDown bool
-}
-
-func (r SwitchoverProgressed) applyTo(s *State) {
-	s.SwitchoverProgress = r.SwitchoverProgress
-	s.Downtime.Reason = ""
-	if r.ShuttingDown {
-		s.Downtime.Reason = "switchover"
+// shuttingDown is true from the announcement of the shutdown until its outcome has been published.
+func SwitchoverProgressed(progress cluster.SwitchoverProgress, shuttingDown bool) Result {
+	return func(s *State) {
+		s.SwitchoverProgress = progress
+		s.Downtime.Reason = ""
+		if shuttingDown {
+			s.Downtime.Reason = "switchover"
+		}
 	}
 }

@@ -37,12 +37,11 @@ func runWith(params map[string]string) Run {
 }
 
 func TestLifecycle(t *testing.T) {
-	isDown, silent := inspected(postgresql.Observation{}), inspected(running(false))
-	answers := inspected(running(true))
-	started := Started{Run: runWith(nil)}
-	initializing := isDown
-	unassigned := isDown
-	empty := isDown
+	isDown, silent := inspected(postgresql.Observation{}).Record, inspected(running(false)).Record
+	answers := inspected(running(true)).Record
+	started := Started(runWith(nil), 0)
+	down := inspected(postgresql.Observation{})
+	initializing, unassigned, empty := down, down, down
 	initializing.Stored.DB.Initializing = true
 	unassigned.Stored.DB.UID = ""
 	empty.Observed.Initialized = false
@@ -55,9 +54,9 @@ func TestLifecycle(t *testing.T) {
 		wantOutage   event.Code
 	}{
 		{"found down", []Result{isDown}, Down, 0, event.PostgresStarted},
-		{"found down during an initialization", []Result{initializing}, Down, 0, ""},
-		{"found down without a db", []Result{unassigned}, Down, 0, ""},
-		{"found without data", []Result{empty}, Down, 0, ""},
+		{"found down during an initialization", []Result{initializing.Record}, Down, 0, ""},
+		{"found down without a db", []Result{unassigned.Record}, Down, 0, ""},
+		{"found without data", []Result{empty.Record}, Down, 0, ""},
 		{"found running", []Result{silent}, Running, 0, ""},
 		{"started", []Result{started}, Launched, 0, ""},
 		{"starting", []Result{started, silent, silent}, Starting, 0, ""},
@@ -65,12 +64,12 @@ func TestLifecycle(t *testing.T) {
 		{"exits before an inspection", []Result{started, isDown}, Down, 1, ""},
 		{"exits while starting", []Result{started, silent, isDown, isDown}, Down, 1, event.PostgresStartedAgain},
 		{"exits after it has answered", []Result{started, answers, isDown}, Down, 0, event.PostgresStartedAgain},
-		{"stopped by the keeper", []Result{answers, StopBegun{Step: Stop{}}, Stopped{}, isDown}, Down, 0, ""},
-		{"restarted", []Result{answers, StopBegun{Step: Restart{}}, isDown}, Down, 0, event.PostgresRestarted},
-		{"an answer resets the failures", []Result{StartFailed{}, started, answers}, Running, 0, ""},
-		{"failures add up", []Result{StartFailed{}, DataUnreadable{}}, Uninspected, 2, ""},
-		{"a pause resets the failures", []Result{StartFailed{}, DataUnreadable{Paused: true}}, Uninspected, 0, ""},
-		{"lost WAL", []Result{MasterLostWAL{}}, Uninspected, cluster.MaxStartFailures, ""},
+		{"stopped by the keeper", []Result{answers, StopBegun(Stop{}, time.Time{}), Stopped, isDown}, Down, 0, ""},
+		{"restarted", []Result{answers, StopBegun(Restart{}, time.Time{}), isDown}, Down, 0, event.PostgresRestarted},
+		{"an answer resets the failures", []Result{StartFailed("", nil), started, answers}, Running, 0, ""},
+		{"failures add up", []Result{StartFailed("", nil), DataUnreadable(false)}, Uninspected, 2, ""},
+		{"a pause resets the failures", []Result{StartFailed("", nil), DataUnreadable(true)}, Uninspected, 0, ""},
+		{"lost WAL", []Result{MasterLostWAL("")}, Uninspected, cluster.MaxStartFailures, ""},
 	}
 	for _, tt := range tests {
 		got := applyAll(State{}, tt.results...)
@@ -91,7 +90,7 @@ func TestUserLockoutIsRestoredForItsDB(t *testing.T) {
 	}{{"db1", "db1", true}, {"db0", "db1", false}, {"", "", false}}
 	for _, tt := range tests {
 		s := NewState(state.State{DB: state.DB{UID: tt.db}, LockedOutDB: tt.closedFor}, true)
-		if got := Apply(s, inspected(postgresql.Observation{})).UsersLockedOut; got != tt.want {
+		if got := Apply(s, inspected(postgresql.Observation{}).Record).UsersLockedOut; got != tt.want {
 			t.Errorf("closed for %q with db %q: UsersLockedOut = %t, want %t", tt.closedFor, tt.db, got, tt.want)
 		}
 	}
@@ -100,7 +99,7 @@ func TestUserLockoutIsRestoredForItsDB(t *testing.T) {
 func TestRevertedParametersAreRetriedOnlyIfKeeperFindsInstanceDown(t *testing.T) {
 	run := runWith(map[string]string{"shared_buffers": "9TB"})
 	s := applyAll(State{},
-		PendingRestartListed{DB: run.DB, InEffect: map[string]string{"shared_buffers": "1GB"}}, StartFailed{Run: &run})
+		PendingRestartListed(run.DB, map[string]string{"shared_buffers": "1GB"}), StartFailed("", &run))
 
 	for _, running := range []bool{true, false} {
 		reverted := NewState(state.State{LastGood: s.LastGood}, running).LastGood.Reverted(run.DB)
@@ -111,17 +110,17 @@ func TestRevertedParametersAreRetriedOnlyIfKeeperFindsInstanceDown(t *testing.T)
 }
 
 func TestStopCause(t *testing.T) {
-	stopping, handingOver := StopBegun{Step: Stop{}}, StopBegun{Step: StopForSwitchover{}}
+	stopping, handingOver := StopBegun(Stop{}, time.Time{}), StopBegun(StopForSwitchover{}, time.Time{})
 	tests := []struct {
 		name    string
 		results []Result
 		want    StopCause
 	}{
-		{"stop", []Result{stopping, Stopped{}}, StoppedByStep},
+		{"stop", []Result{stopping, Stopped}, StoppedByStep},
 		{"switchover", []Result{stopping, handingOver}, StoppedForSwitchover},
 		{"stop after a switchover", []Result{handingOver, stopping}, StoppedForSwitchover},
-		{"failed start", []Result{stopping, StartFailed{}}, StoppedByStep},
-		{"start", []Result{handingOver, Started{}}, NotStopped},
+		{"failed start", []Result{stopping, StartFailed("", nil)}, StoppedByStep},
+		{"start", []Result{handingOver, Started(Run{}, 0)}, NotStopped},
 	}
 	for _, tt := range tests {
 		if got := applyAll(State{}, tt.results...).StopCause; got != tt.want {
@@ -132,7 +131,7 @@ func TestStopCause(t *testing.T) {
 
 func TestRestartPhase(t *testing.T) {
 	run, changed := runWith(map[string]string{"a": "1"}), runWith(map[string]string{"a": "2"})
-	restarting, started := StopBegun{Step: Restart{}}, Started{Run: run}
+	restarting, started := StopBegun(Restart{}, time.Time{}), Started(run, 0)
 	tests := []struct {
 		name    string
 		results []Result
@@ -142,10 +141,10 @@ func TestRestartPhase(t *testing.T) {
 		{"stopped for a restart", []Result{restarting}, RestartInProgress},
 		{"restarted", []Result{restarting, started}, RestartComplete},
 		{"restarted again", []Result{restarting, started, restarting}, RestartComplete},
-		{"reload without a change", []Result{restarting, started, ReloadBegun{run}}, RestartComplete},
-		{"changed parameter", []Result{restarting, started, ReloadBegun{changed}}, NotRestarted},
-		{"unknown configuration", []Result{restarting, ReloadBegun{run}}, NotRestarted},
-		{"unconfirmed list", []Result{restarting, started, Reloaded{Run: run}, ReloadBegun{run}}, NotRestarted},
+		{"reload without a change", []Result{restarting, started, ReloadBegun(run)}, RestartComplete},
+		{"changed parameter", []Result{restarting, started, ReloadBegun(changed)}, NotRestarted},
+		{"unknown configuration", []Result{restarting, ReloadBegun(run)}, NotRestarted},
+		{"unconfirmed list", []Result{restarting, started, Reloaded(run, false), ReloadBegun(run)}, NotRestarted},
 	}
 	for _, tt := range tests {
 		if got := applyAll(State{}, tt.results...).Restart; got != tt.want {
@@ -156,20 +155,20 @@ func TestRestartPhase(t *testing.T) {
 
 func TestCanceledRestartLeavesOperationPending(t *testing.T) {
 	op := cluster.Operation{ID: "op1", Kind: cluster.OpRestart}
-	s := applyAll(State{}, DrainBegun{}, RestartAnnounced{Reason: Because("requested"), Operation: op})
+	s := applyAll(State{}, DrainBegun, RestartAnnounced(Because("requested"), op))
 	if !s.Results.Has(op) || s.Downtime.Reason == "" || !s.Downtime.Draining {
 		t.Errorf("after the announcement: results %v, downtime %+v; want both", s.Results, s.Downtime)
 	}
-	if s = Apply(s, RestartCanceled{op}); s.Results.Has(op) || s.Downtime != (Downtime{}) {
+	if s = Apply(s, RestartCanceled(op)); s.Results.Has(op) || s.Downtime != (Downtime{}) {
 		t.Errorf("after the cancellation: results %v, downtime %+v; want neither", s.Results, s.Downtime)
 	}
-	if s = Apply(State{}, RestartAnnounced{}); len(s.Results) != 0 {
+	if s = Apply(State{}, RestartAnnounced(Reason{}, cluster.Operation{})); len(s.Results) != 0 {
 		t.Errorf("results of an automatic restart = %v, want none", s.Results)
 	}
 }
 
 func TestRefusalIsPublishedWhenRepeated(t *testing.T) {
-	settled := func(step Step) Result { return Settled{Input: masterInput(), Step: step} }
+	settled := func(step Step) Result { return Settled(masterInput(), step) }
 	refused := settled(Refuse{Reason: dataMissing("db1", "keeper1")})
 	other := settled(Refuse{Reason: dataMissing("db2", "keeper1")})
 	forked := settled(Refuse{Reason: Because("cannot move from master role to standby role"), Forked: true})
@@ -206,7 +205,7 @@ func TestPauseIsAcknowledgedWhenNothingIsLeftToStart(t *testing.T) {
 		if !tt.hasDB {
 			delete(in.Data.DBs, "db1")
 		}
-		if got := Apply(State{StopCause: tt.cause}, Settled{Input: in, Step: Idle{}}).AckedPauseID; got != tt.want {
+		if got := Apply(State{StopCause: tt.cause}, Settled(in, Idle{})).AckedPauseID; got != tt.want {
 			t.Errorf("cause %d, has a db %t: AckedPauseID = %q, want %q", tt.cause, tt.hasDB, got, tt.want)
 		}
 	}
@@ -217,25 +216,25 @@ func TestRejectedHBAIsRewritten(t *testing.T) {
 	run := runWith(map[string]string{"work_mem": "8MBB", conf.SyncStandbyNames: "new"})
 	run.DB.Spec.PGHBA = []string{"host a", "wrong"}
 	run.Config.HBA = []string{"local", "host a", "wrong", "local"}
-	s := Apply(State{}, Started{Run: before})
+	s := Apply(State{}, Started(before, 0))
 
-	got := Apply(s, HBAChecked{Run: run, InvalidLine: 3})
+	got := Apply(s, HBAChecked(run, 3, ""))
 	if !slices.Equal(got.Applied.HBA, run.Config.HBA) || got.Rejected.HBAIndex != 1 {
 		t.Errorf("applied HBA = %q with %+v, want the written lines and index 1", got.Applied.HBA, got.Rejected)
 	}
 
-	if !reflect.DeepEqual(s, Apply(State{}, Started{Run: before})) || before.Config.Parameters["work_mem"] != "8MB" {
+	if !reflect.DeepEqual(s, Apply(State{}, Started(before, 0))) || before.Config.Parameters["work_mem"] != "8MB" {
 		t.Errorf("Apply modified its argument: %+v", s)
 	}
 }
 
 func TestArchivingIsSuspendedUntilClientsAreRouted(t *testing.T) {
 	in := masterInput()
-	seen := ClusterSeen{Data: in.Data, KeeperUID: "keeper1"}
+	seen := ClusterSeen(0, in.Data, "keeper1")
 	run := runWith(map[string]string{"archive_command": "cp"})
 
-	s := Apply(State{}, Started{Run: run})
-	in.State = applyAll(s, ArchivingSuspended{}, seen)
+	s := Apply(State{}, Started(run, 0))
+	in.State = applyAll(s, ArchivingSuspended, seen)
 	written := PlanReload(in, Reload{Run: run}).Config.Parameters["archive_command"]
 	if written != "" {
 		t.Errorf("while suspended, a reload writes archive_command %q", written)

@@ -239,6 +239,6 @@ func TestPasswordsAreSetOnPrimaryWhenChanged(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"changed", master(changed), sets(true)},
 		{"standby", standby(changed), sets(false)},
-		{"set", master(func(in *Input) { changed(in); in.State = Apply(in.State, PasswordsSet{1}) }), sets(false)},
+		{"set", master(func(in *Input) { changed(in); in.State = Apply(in.State, PasswordsSet(1)) }), sets(false)},
 	})
 }

@@ -136,38 +136,31 @@ func (t ReplayTarget) IsReached(o postgresql.Observation) bool {
 }
 
 // PromotionAdvanced means that a phase is complete. Target is nil unless it has been determined since.
-type PromotionAdvanced struct {
-	DB        *cluster.DB
-	Completed PromotionPhase
-	Target    *ReplayTarget
-}
-
-func (r PromotionAdvanced) applyTo(s *State) {
-	s.Promotion = s.Promotion.of(r.DB)
-	s.Promotion.Completed, s.Promotion.Target = r.Completed, r.Target
+func PromotionAdvanced(db *cluster.DB, completed PromotionPhase, target *ReplayTarget) Result {
+	return func(s *State) {
+		s.Promotion = s.Promotion.of(db)
+		s.Promotion.Completed, s.Promotion.Target = completed, target
+	}
 }
 
 // ReplayEndedEarly means that the elected DB with that UID was stopped, because it can't reach its ReplayTarget.
-type ReplayEndedEarly struct {
-	DB     string
-	Reason Reason
-}
-
-func (r ReplayEndedEarly) applyTo(s *State) {
-	again := s.Promotion.EndedEarly == r.DB
-	s.Promotion = PromotionProgress{EndedEarly: r.DB}
-	if again {
-		s.Promotion.Refused = &r.Reason
-		s.StopCause = NotStopped // no start is due
-		// The sentinel need not wait for further attempts (doc/protocol.md S13).
-		s.StartFailures = StartFailures{Count: cluster.MaxStartFailures, LastError: r.Reason.String()}
+func ReplayEndedEarly(db string, reason Reason) Result {
+	return func(s *State) {
+		again := s.Promotion.EndedEarly == db
+		s.Promotion = PromotionProgress{EndedEarly: db}
+		if again {
+			s.Promotion.Refused = &reason
+			s.StopCause = NotStopped // no start is due
+			// The sentinel need not wait for further attempts (doc/protocol.md S13).
+			s.StartFailures = StartFailures{Count: cluster.MaxStartFailures, LastError: reason.String()}
+		}
 	}
 }
 
 // TimelineRegistered means that the store lists the DB as a creator of the timeline.
-type TimelineRegistered struct{ Timeline uint64 }
-
-func (r TimelineRegistered) applyTo(s *State) { s.RegisteredTimeline = r.Timeline }
+func TimelineRegistered(timeline uint64) Result {
+	return func(s *State) { s.RegisteredTimeline = timeline }
+}
 
 // ElectedTimeline returns the timeline of the position with which db was elected. The sentinel doesn't lower that
 // position until db is a primary (doc/protocol.md K22). A standby reports a timeline as soon as it streams it, which

@@ -207,7 +207,7 @@ func TestPhasesOfPromotion(t *testing.T) {
 	in.DB().Spec.Followers = []string{"db3"}
 	in.State.Applied.Parameters[conf.ArchiveCommand] = "cp"
 	completed := func(phase PromotionPhase, target *ReplayTarget) func() {
-		return func() { in.State = Apply(in.State, PromotionAdvanced{in.DB(), phase, target}) }
+		return func() { in.State = Apply(in.State, PromotionAdvanced(in.DB(), phase, target)) }
 	}
 
 	for i, tt := range []struct {
@@ -221,7 +221,7 @@ func TestPhasesOfPromotion(t *testing.T) {
 		{completed(AwaitLastWAL, nil), CreateSlots},
 		{completed(CreateSlots, nil), CatchUp},
 		{completed(CatchUp, nil), SuspendArchiving},
-		{func() { in.State = Apply(in.State, ArchivingSuspended{}) }, Replay},
+		{func() { in.State = Apply(in.State, ArchivingSuspended) }, Replay},
 		{completed(CatchUp, &ReplayTarget{Timeline: 2, Position: 200}), Replay},
 		{func() { in.Observed.TimelineID, in.Observed.Replayed = 1, 200 }, Replay},
 		{func() { in.Observed.TimelineID, in.Observed.Replayed = 2, 199 }, Replay},

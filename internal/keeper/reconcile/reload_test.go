@@ -58,7 +58,7 @@ func TestPlanReload(t *testing.T) {
 func TestValidationBefore(t *testing.T) {
 	params := map[string]string{"work_mem": "8MB"}
 	run := runWith(params)
-	validated := Apply(State{}, ParametersChecked{Parameters: params})
+	validated := Apply(State{}, ParametersChecked(params, nil))
 	tests := []struct {
 		name     string
 		step     Step

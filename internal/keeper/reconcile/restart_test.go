@@ -3,6 +3,7 @@ package reconcile
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
@@ -394,7 +395,7 @@ func TestBrokenLoginsCauseOneRestart(t *testing.T) {
 			if broken {
 				in.Observed.ProbeLogin.Failure = cluster.LoginBroken
 			}
-			in.State = Apply(in.State, Inspected{Now: in.Now, Observed: in.Observed, Stored: in.Stored})
+			in.State = Apply(in.State, Inspected{Now: in.Now, Observed: in.Observed, Stored: in.Stored}.Record)
 		}
 
 		inspect(true)
@@ -403,7 +404,7 @@ func TestBrokenLoginsCauseOneRestart(t *testing.T) {
 		if !restarts(in) || restarts(paused) {
 			t.Fatalf("%s: got %T, and %T during a pause; want a restart only without it", role, Next(in), Next(paused))
 		}
-		in.State = Apply(in.State, StopBegun{Step: Next(in)})
+		in.State = Apply(in.State, StopBegun(Next(in), time.Time{}))
 		if inspect(true); restarts(in) {
 			t.Errorf("%s: it is restarted again although the restart didn't help", role)
 		}

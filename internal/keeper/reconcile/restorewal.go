@@ -16,9 +16,9 @@ type RestoreWAL struct {
 }
 
 // ArchiveRead means that a RestoreWAL has ended, with or without success.
-type ArchiveRead struct{ Now mono.Time }
-
-func (r ArchiveRead) applyTo(s *State) { s.ArchiveReadAt = r.Now }
+func ArchiveRead(now mono.Time) Result {
+	return func(s *State) { s.ArchiveReadAt = now }
+}
 
 // restoreWALFirst returns a RestoreWAL if one is due, and otherwise then. One is due every sleepInterval while a
 // standby can't stream from an external primary, or needs WAL that the followed DB has removed.

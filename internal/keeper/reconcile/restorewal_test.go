@@ -42,7 +42,7 @@ func TestWALIsRestoredOnlyIfItCannotBeStreamed(t *testing.T) {
 		"the master has failed":     func(in *Input) { in.Data.DBs["db1"].Status.Healthy = false },
 		"it is elected":             elect,
 		"there is no command":       func(in *Input) { in.DB().Spec.PGParameters = nil },
-		"the archive was just read": func(in *Input) { in.State = Apply(in.State, ArchiveRead{Now: in.Now}) },
+		"the archive was just read": func(in *Input) { in.State = Apply(in.State, ArchiveRead(in.Now)) },
 	} {
 		in := starve(standbyInput())
 		edit(&in)

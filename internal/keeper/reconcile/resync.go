@@ -39,22 +39,22 @@ func (r Rejoin) of(db *cluster.DB) Rejoin {
 }
 
 // RejoinFailed means that the step, a FindWALEnd or a Resync, has not brought the DB closer to its data.
-type RejoinFailed struct{ Step Step }
-
-func (r RejoinFailed) applyTo(s *State) {
-	run, _ := RunOf(r.Step)
-	s.Rejoin = s.Rejoin.of(run.DB)
-	switch step, resyncs := r.Step.(Resync); {
-	case !resyncs:
-		s.Rejoin.EndNotFound = true
-	case step.Method == Follow:
-		s.Rejoin.FollowFailed = step.FollowedDB
-	case step.Method == Rewind:
-		s.Rejoin.RewindFailed = step.FollowedDB
-	case step.Method == RestoreBackup:
-		s.Rejoin.RestoreFailed = step.Commands
-	default:
-		s.Rejoin.FollowFailed, s.Rejoin.RewindFailed = "", ""
+func RejoinFailed(step Step) Result {
+	return func(s *State) {
+		run, _ := RunOf(step)
+		s.Rejoin = s.Rejoin.of(run.DB)
+		switch step, resyncs := step.(Resync); {
+		case !resyncs:
+			s.Rejoin.EndNotFound = true
+		case step.Method == Follow:
+			s.Rejoin.FollowFailed = step.FollowedDB
+		case step.Method == Rewind:
+			s.Rejoin.RewindFailed = step.FollowedDB
+		case step.Method == RestoreBackup:
+			s.Rejoin.RestoreFailed = step.Commands
+		default:
+			s.Rejoin.FollowFailed, s.Rejoin.RewindFailed = "", ""
+		}
 	}
 }
 

@@ -352,7 +352,7 @@ func TestResyncTriesEachMethodInTurn(t *testing.T) {
 			if step.Method != want {
 				t.Fatalf("got method %q, want %q of %q", step.Method, want, methods)
 			}
-			in.State = Apply(in.State, RejoinFailed{step})
+			in.State = Apply(in.State, RejoinFailed(step))
 		}
 	}
 
