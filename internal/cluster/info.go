@@ -69,11 +69,10 @@ type KeeperInfo struct {
 	// Downtime is the reason for a planned restart of the healthy instance (doc/protocol.md K11); "" if
 	// none is imminent.
 	Downtime string `json:"downtime,omitempty"`
-	// Refuses is why the keeper does not apply the cluster data; nil if it does. Earlier versions decode the JSON names
-	// "refuses" and "problems" as strings, and would discard the whole info if these held objects.
+	// Refuses is why the keeper does not apply the cluster data; nil if it does.
 	Refuses *event.Problem `json:"refusal,omitempty"`
 	// Problems are the conditions that an operator should fix.
-	Problems []event.Problem `json:"activeProblems,omitempty"`
+	Problems []event.Problem `json:"problems,omitempty"`
 	// Events are the latest events of the instance, at most MaxPublishedEvents. The leading sentinel adds
 	// them to the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
@@ -231,7 +230,7 @@ type SentinelInfo struct {
 	// Verdicts is nil unless it is the leader, and until it has reached any.
 	Verdicts *Verdicts `json:"verdicts,omitempty"`
 	// Problems are the conditions that an operator should fix.
-	Problems []event.Problem `json:"activeProblems,omitempty"`
+	Problems []event.Problem `json:"problems,omitempty"`
 	Protocol Protocol        `json:"protocol,omitempty"`
 	Program
 	Surroundings

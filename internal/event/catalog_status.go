@@ -43,7 +43,7 @@ var statusProblems = []Definition{
 	},
 	{
 		Code: PauseIgnored, Class: ClassProblem, Severity: Warning,
-		Text:    "a process of an older version ignores the pause",
+		Text:    "a process of 0.17 ignores the pause",
 		Message: "The pause has no effect on {processes}, which {run} a version without pauses.",
 		Params:  []string{"processes", "run"},
 	},

@@ -202,7 +202,7 @@ func checkClocks(f Facts) []event.Problem {
 
 // checkVersions reports that processes run different versions of stolon.
 func checkVersions(f Facts) []event.Problem {
-	versionOf := func(p liveProcess) string { return cmp.Or(p.Version, "an earlier version") }
+	versionOf := func(p liveProcess) string { return cmp.Or(p.Version, "0.17") }
 	return problemIfMixed("stolon", groupProcesses(f.liveProcesses(), versionOf))
 }
 

@@ -314,7 +314,7 @@ func TestFindings(t *testing.T) {
 		}, event.Note, "versions-differ", "; v2 (proxyb)"},
 		{"an old process", func(f *facts) {
 			f.Proxies["proxyb"] = cluster.ProxyInfo{}
-		}, event.Note, "versions-differ", "an earlier version (proxyb)"},
+		}, event.Note, "versions-differ", "0.17 (proxyb)"},
 		{"releases of PostgreSQL", func(f *facts) {
 			f.Report.Keepers[1].PostgreSQL = "17.4"
 		}, event.Note, "versions-differ", "17.2 (keeper0, keeper2); 17.4 (keeper1)"},

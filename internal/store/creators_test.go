@@ -7,10 +7,10 @@ import (
 	"stolon/internal/cluster"
 )
 
-func TestDecodeCreatorsAcceptsBothFormats(t *testing.T) {
+func TestUndecodableCreatorsAreUnknown(t *testing.T) {
 	for value, want := range map[string]cluster.TimelineCreators{
 		`{"db1":"db0","db2":""}`: {"db1": "db0", "db2": ""},
-		`["db1","db2"]`:          {"db1": "", "db2": ""},
+		`["db1","db2"]`:          {"unknown": ""},
 		`null`:                   {"unknown": ""},
 		`"db1"`:                  {"unknown": ""},
 		`{"db1":1}`:              {"unknown": ""},

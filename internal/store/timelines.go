@@ -88,15 +88,5 @@ func decodeCreators(value []byte) cluster.TimelineCreators {
 	if creators, _ := decodeJSON[cluster.TimelineCreators](value); creators != nil {
 		return creators
 	}
-
-	// Earlier versions wrote a list of DBs, without those that they had followed.
-	dbs, _ := decodeJSON[[]string](value)
-	if dbs == nil {
-		return cluster.TimelineCreators{unknownCreator: ""}
-	}
-	creators := cluster.TimelineCreators{}
-	for _, db := range dbs {
-		creators[db] = ""
-	}
-	return creators
+	return cluster.TimelineCreators{unknownCreator: ""}
 }
