@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"maps"
-	"slices"
 	"time"
 )
 
@@ -16,7 +15,7 @@ type Operation struct {
 	Args   OperationArgs   `json:"args,omitzero"`
 }
 
-// OperationKind says what an Operation asks for. The table operationKinds describes each kind.
+// OperationKind says what an Operation asks for.
 type OperationKind string
 
 // The kinds of operations.
@@ -31,44 +30,14 @@ const (
 	OpReload OperationKind = "reload"
 )
 
-// Executor says which processes execute a kind of operation.
-type Executor int
-
-// The executors.
-const (
-	UnknownExecutor Executor = iota // of a kind that this version doesn't know
-	LeadingSentinel
-	KeeperOfDB // the keeper that has the target's DB; a restarted keeper executes the operation again
-)
-
-// OperationTraits describes a kind of operation.
-type OperationTraits struct {
-	// Name is what messages call it.
-	Name     string
-	Executor Executor
-	// NeedsLeader reports that it fails unless a sentinel of this version leads, or is about to.
-	NeedsLeader bool
-	// Alternative is a command that has a similar effect under a leader of 0.17; "" if there is none.
-	Alternative string
-}
-
-var operationKinds = map[OperationKind]OperationTraits{
-	OpSwitchover: {
-		Name: "switchover", Executor: LeadingSentinel, NeedsLeader: true,
-		Alternative: "stolonctl failkeeper",
-	},
-	OpReinit:  {Name: "reinit", Executor: LeadingSentinel, NeedsLeader: true},
-	OpRestart: {Name: "restart", Executor: KeeperOfDB},
-	OpReload:  {Name: "reload", Executor: KeeperOfDB},
-}
-
-// Traits returns the description of the kind, or the zero value if the kind is unknown.
-func (k OperationKind) Traits() OperationTraits { return operationKinds[k] }
-
-// OperationKinds returns all kinds, sorted.
+// OperationKinds returns all kinds.
 func OperationKinds() []OperationKind {
-	return slices.Sorted(maps.Keys(operationKinds))
+	return []OperationKind{OpReinit, OpReload, OpRestart, OpSwitchover}
 }
+
+// IsForLeader reports whether the leading sentinel executes this kind of operation. The others are for the keeper that
+// has the target's DB, which executes them again if it is restarted.
+func (k OperationKind) IsForLeader() bool { return k == OpSwitchover || k == OpReinit }
 
 // OperationTarget identifies the object of an Operation as its submitter saw it. An operation whose target has been
 // replaced since then is never applied to the replacement.
@@ -103,7 +72,7 @@ type OperationArgs struct {
 // IsFor reports whether the keeper that self identifies must execute the operation.
 func (op Operation) IsFor(self OperationTarget) bool {
 	sameDB := op.Target.ClusterUID == self.ClusterUID && op.Target.DBUID == self.DBUID
-	return op.Kind.Traits().Executor == KeeperOfDB && sameDB
+	return !op.Kind.IsForLeader() && sameDB
 }
 
 // Operations holds the existing operations by kind. It is never modified, only replaced.

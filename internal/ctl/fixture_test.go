@@ -158,7 +158,7 @@ func (f *fixture) load(name string) {
 
 // awaitOperation returns the operation of that kind once it is submitted. It reports false if the test ends first.
 func (f *fixture) awaitOperation(kind cluster.OperationKind) (cluster.Operation, bool) {
-	for requests := range f.store.Operations().WatchRequests(f.t.Context()) {
+	for requests := range f.store.WatchRequests(f.t.Context()) {
 		if op, ok := requests.Operations[kind]; ok {
 			return op, true
 		}

@@ -15,7 +15,7 @@ import (
 func (e *env) checkLeader() error {
 	ctx, cancel := e.requestContext()
 	defer cancel()
-	return e.store.Operations().CheckLeader(ctx)
+	return e.store.CheckLeader(ctx)
 }
 
 // warnIfNoSentinel warns if no sentinel is running that could act on a change, and reports whether it has.

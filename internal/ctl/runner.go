@@ -170,7 +170,7 @@ func (e *env) executeContext(ctx context.Context, x execution) (last store.Progr
 
 	waitCtx, cancel := context.WithTimeoutCause(ctx, x.timeout, x.timeoutErr)
 	defer cancel()
-	err = e.store.Operations().Execute(waitCtx, x.op, done)
+	err = e.store.Execute(waitCtx, x.op, done)
 	unknown, ok := errors.AsType[*store.UnknownOutcomeError](err)
 	if !ok {
 		return last, err
@@ -178,7 +178,7 @@ func (e *env) executeContext(ctx context.Context, x execution) (last store.Progr
 	if ctx.Err() != nil {
 		unknown.Cause = errors.New("interrupted")
 	}
-	if x.op.Kind.Traits().Executor != cluster.LeadingSentinel {
+	if !x.op.Kind.IsForLeader() {
 		return last, unknown
 	}
 
@@ -186,7 +186,7 @@ func (e *env) executeContext(ctx context.Context, x execution) (last store.Progr
 	ended := func(p store.Progress) bool { return done(p) || (unknown.Withdrawn && p.Phase == "") }
 	endCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawnTimeout+e.flags.StoreTimeout)
 	defer cancel()
-	if e.store.Operations().Observe(endCtx, x.op, ended) != nil {
+	if e.store.Observe(endCtx, x.op, ended) != nil {
 		return last, unknown
 	}
 	if last.Result == nil {

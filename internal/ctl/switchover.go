@@ -98,7 +98,7 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	}
 	ctx, cancel := e.requestContext()
 	defer cancel()
-	if err := e.store.Operations().CheckExecutor(ctx, op.Kind); err != nil {
+	if err := e.store.CheckExecutor(ctx, op.Kind); err != nil {
 		return err
 	}
 	if o.dryRun {

@@ -25,7 +25,7 @@ func (f *fixture) electSentinel() {
 
 func (f *fixture) hasSwitchover() bool {
 	f.t.Helper()
-	requests, err := f.store.Operations().Requests(f.t.Context())
+	requests, err := f.store.Requests(f.t.Context())
 	if err != nil {
 		f.t.Fatal(err)
 	}

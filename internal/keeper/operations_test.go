@@ -23,11 +23,11 @@ func operationOn(kind cluster.OperationKind, id, db string) cluster.Operation {
 // submit submits the operation as stolonctl would.
 func (h *harness) submit(op cluster.Operation) (withdraw func() error) {
 	h.t.Helper()
-	submission, err := h.client.Operations().Submit(h.t.Context(), op)
+	withdraw, err := h.client.Submit(h.t.Context(), op)
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	return submission.Withdraw
+	return withdraw
 }
 
 func TestRestartOperationIsExecutedOnce(t *testing.T) {
@@ -44,7 +44,7 @@ func TestRestartOperationIsExecutedOnce(t *testing.T) {
 		withdraw := request("db9")
 		h.wantCalls("requested for another db")
 		second := operationOn(cluster.OpRestart, "second", "db1")
-		if _, err := h.client.Operations().Submit(t.Context(), second); !errors.Is(err, store.ErrInProgress) {
+		if _, err := h.client.Submit(t.Context(), second); !errors.Is(err, store.ErrInProgress) {
 			t.Errorf("a second request: %v", err)
 		}
 		_ = withdraw()

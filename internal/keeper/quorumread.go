@@ -45,7 +45,7 @@ func (r *reconciler) readForAction(ctx context.Context, observed postgresql.Obse
 		in.Records.AmbiguousTimeline, in.Records.TimelineUndecided = in.CompareTimelines(creators)
 	}
 	if in.MayLackLastWAL() {
-		in.Records.LeaderRuns017 = errors.Is(r.store.Operations().CheckLeader(ctx), store.ErrOldLeader)
+		in.Records.LeaderRuns017 = errors.Is(r.store.CheckLeader(ctx), store.ErrOldLeader)
 	}
 	if in.Records.ResyncForced, err = readResyncForced(ctx, records, in); err != nil {
 		return in, err

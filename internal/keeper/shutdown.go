@@ -74,13 +74,13 @@ func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
 	}
 
 	k.log.Info("handing the master over before stopping (--switchover-on-stop)")
-	err := k.opts.Store.Operations().Execute(ctx, op, finished)
+	err := k.opts.Store.Execute(ctx, op, finished)
 	for errors.Is(err, store.ErrInProgress) && mono.Sleep(ctx, switchoverRetryInterval) {
 		if cd := k.reader.View().Data; cd != nil && cd.Cluster.Status.Master != db.UID {
 			k.log.Info("another switchover has moved the master, stopping")
 			return
 		}
-		err = k.opts.Store.Operations().Execute(ctx, op, finished)
+		err = k.opts.Store.Execute(ctx, op, finished)
 	}
 
 	_, withdrawn := errors.AsType[*store.UnknownOutcomeError](err)

@@ -7,7 +7,7 @@
 //   - To read everything, use Client.State or a Watcher; for one value, a Record.
 //   - Each daemon publishes its info with a Heartbeat.
 //   - The leading sentinel writes through its Candidate.
-//   - Operators change the cluster data with the methods in update.go, and request actions with Client.Operations.
+//   - Operators change the cluster data with the methods in update.go, and request actions with Client.Execute.
 //
 // Reads are linearizable unless they come from a watch. A write that fails with an error other than ErrConflict or
 // ErrLeaseLost may or may not have happened (doc/protocol.md C7).

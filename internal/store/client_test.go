@@ -183,12 +183,12 @@ func TestOperationIsWithdrawnAfterLostResponse(t *testing.T) {
 	raw := c.Raw()
 	op := cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}
 
-	_, err := c.Operations().Submit(t.Context(), op)
+	_, err := c.Submit(t.Context(), op)
 	kvtest.WantErr(t, "Submit() without a sentinel", err, store.ErrNoSentinel)
 
 	_, err = raw.Commit(t.Context(), nil, []kv.Op{{Key: raw.SentinelKey("s"), Value: []byte("{}")}})
 	kvtest.WantErr(t, "the sentinel's heartbeat", err, lost)
-	_, err = c.Operations().Submit(t.Context(), op)
+	_, err = c.Submit(t.Context(), op)
 	kvtest.WantErr(t, "Submit()", err, lost)
 	if pair := kvtest.Get(t, raw, raw.OperationKey(op.Kind)); pair != nil {
 		t.Errorf("the operation still exists: %s", pair.Value)

@@ -32,14 +32,6 @@ var (
 	ErrNoSentinel = errors.New("no sentinel runs; start one")
 )
 
-// OperationClient submits and reads the operations of a cluster.
-type OperationClient struct {
-	client *Client
-}
-
-// Operations returns the client for operations.
-func (c *Client) Operations() OperationClient { return OperationClient{client: c} }
-
 // Requests is the part of the store that keepers follow: the operations and the pause.
 type Requests struct {
 	Operations cluster.Operations
@@ -50,35 +42,35 @@ type Requests struct {
 }
 
 // Requests reads the operations and the pause linearizably.
-func (o OperationClient) Requests(ctx context.Context) (Requests, error) {
-	snap, err := o.client.backend.List(ctx, o.client.keys.ExtKey(ExtOperations))
+func (c *Client) Requests(ctx context.Context) (Requests, error) {
+	snap, err := c.backend.List(ctx, c.keys.ExtKey(ExtOperations))
 	if err != nil {
 		return Requests{}, err
 	}
-	return o.decodeRequests(snap), nil
+	return c.decodeRequests(snap), nil
 }
 
 // WatchRequests yields the operations and the pause whenever they change, until ctx ends. The second value reports a
 // reset of the watch, after which the revision may be lower than before.
-func (o OperationClient) WatchRequests(ctx context.Context) iter.Seq2[Requests, bool] {
+func (c *Client) WatchRequests(ctx context.Context) iter.Seq2[Requests, bool] {
 	return func(yield func(Requests, bool) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 
 		var mirror kv.Mirror
-		for change := range o.client.backend.Watch(ctx, o.client.keys.ExtKey(ExtOperations)) {
+		for change := range c.backend.Watch(ctx, c.keys.ExtKey(ExtOperations)) {
 			mirror.Apply(change)
-			if !yield(o.decodeRequests(mirror.Snapshot()), change.Reset) {
+			if !yield(c.decodeRequests(mirror.Snapshot()), change.Reset) {
 				return
 			}
 		}
 	}
 }
 
-func (o OperationClient) decodeRequests(snapshot kv.Snapshot) Requests {
+func (c *Client) decodeRequests(snapshot kv.Snapshot) Requests {
 	// Without the cluster data, the Records would lack the pause.
-	st := o.client.decode(snapshot)
-	pause, _ := decodeJSON[cluster.Pause](st.pair(o.client.keys.ExtKey(ExtPause)).Value) // an undecodable one is none
+	st := c.decode(snapshot)
+	pause, _ := decodeJSON[cluster.Pause](st.pair(c.keys.ExtKey(ExtPause)).Value) // an undecodable one is none
 	return Requests{Operations: st.Operations, Pause: pause, Revision: snapshot.Revision}
 }
 
@@ -94,20 +86,20 @@ type Progress struct {
 
 // Execute submits op, calls done whenever its progress may have changed, and withdraws op before it returns. It
 // returns nil once done reports true, an error of Submit, or an *UnknownOutcomeError.
-func (o OperationClient) Execute(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
+func (c *Client) Execute(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
 	// The watch starts first, so that it sees the first phase of a switchover.
-	changes := o.client.backend.Watch(ctx, o.progressPrefix(op))
-	submission, err := o.submit(ctx, op, cancel)
+	changes := c.backend.Watch(ctx, c.progressPrefix(op))
+	withdraw, err := c.submit(ctx, op, cancel)
 	if err != nil {
 		return err
 	}
 
-	finished := o.follow(changes, op, done)
+	finished := c.followOperation(changes, op, done)
 	cause := context.Cause(ctx)
-	err = submission.Withdraw()
+	err = withdraw()
 	if finished {
 		return nil // the operation expires even if it could not be withdrawn
 	}
@@ -116,30 +108,30 @@ func (o OperationClient) Execute(ctx context.Context, op cluster.Operation, done
 
 // Observe is Execute for an operation that was submitted earlier, and may have been withdrawn. It returns the cause
 // of ctx if that ends before done reports true.
-func (o OperationClient) Observe(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
+func (c *Client) Observe(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	if o.follow(o.client.backend.Watch(ctx, o.progressPrefix(op)), op, done) {
+	if c.followOperation(c.backend.Watch(ctx, c.progressPrefix(op)), op, done) {
 		return nil
 	}
 	return context.Cause(ctx)
 }
 
 // progressPrefix returns the prefix of the keys that the executors of op write.
-func (o OperationClient) progressPrefix(op cluster.Operation) string {
-	if op.Kind.Traits().Executor == cluster.LeadingSentinel {
-		return o.client.keys.ExtKey("")
+func (c *Client) progressPrefix(op cluster.Operation) string {
+	if op.Kind.IsForLeader() {
+		return c.keys.ExtKey("")
 	}
-	return o.client.keys.KeeperKey(op.Target.KeeperUID)
+	return c.keys.KeeperKey(op.Target.KeeperUID)
 }
 
-// follow calls done after each change, and reports whether it returned true before the watch ended.
-func (o OperationClient) follow(changes <-chan kv.Change, op cluster.Operation, done func(Progress) bool) bool {
+// followOperation calls done after each change, and reports whether it returned true before the watch ended.
+func (c *Client) followOperation(changes <-chan kv.Change, op cluster.Operation, done func(Progress) bool) bool {
 	var mirror kv.Mirror
 	for change := range changes {
 		mirror.Apply(change)
-		if done(o.client.decode(mirror.Snapshot()).progress(op)) {
+		if done(c.decode(mirror.Snapshot()).progress(op)) {
 			return true
 		}
 	}
@@ -160,26 +152,19 @@ func (st *State) progress(op cluster.Operation) Progress {
 	return progress
 }
 
-// A Submission keeps an operation in the store by renewing its lease.
-type Submission struct {
-	withdraw func() error
-}
-
-// Withdraw deletes the operation, if it still exists. If that fails, it expires within seconds.
-func (s *Submission) Withdraw() error { return s.withdraw() }
-
 // Submit stores op, and keeps it until ctx ends, the store is unreachable for seconds, or CheckExecutor fails. The
-// caller must call Withdraw in any case. Submit returns the errors of CheckExecutor, and ErrInProgress.
-func (o OperationClient) Submit(ctx context.Context, op cluster.Operation) (*Submission, error) {
-	return o.submit(ctx, op, func(error) {})
+// caller must call withdraw in any case. That deletes the operation; if it fails, this expires within seconds.
+// Submit returns the errors of CheckExecutor, and ErrInProgress.
+func (c *Client) Submit(ctx context.Context, op cluster.Operation) (withdraw func() error, err error) {
+	return c.submit(ctx, op, func(error) {})
 }
 
 // submit is Submit. It calls abandoned with the reason if it stops keeping the operation before ctx ends.
-func (o OperationClient) submit(ctx context.Context, op cluster.Operation, abandoned func(error)) (*Submission, error) {
-	if err := o.CheckExecutor(ctx, op.Kind); err != nil {
+func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned func(error)) (func() error, error) {
+	if err := c.CheckExecutor(ctx, op.Kind); err != nil {
 		return nil, err
 	}
-	lease, ttl, err := o.grant(ctx)
+	lease, ttl, err := c.grantOperationLease(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -193,11 +178,11 @@ func (o OperationClient) submit(ctx context.Context, op cluster.Operation, aband
 		return lease.Revoke(context.WithoutCancel(ctx))
 	}
 
-	if err := o.create(ctx, op, lease); err != nil {
+	if err := c.createOperation(ctx, op, lease); err != nil {
 		withdrawn := withdraw() == nil
 		switch {
 		case errors.Is(err, ErrConflict):
-			return nil, fmt.Errorf("another %s is %w", op.Kind.Traits().Name, ErrInProgress)
+			return nil, fmt.Errorf("another %s is %w", op.Kind, ErrInProgress)
 		case isUnanswered(err):
 			return nil, &UnknownOutcomeError{Cause: err, Withdrawn: withdrawn}
 		}
@@ -206,7 +191,7 @@ func (o OperationClient) submit(ctx context.Context, op cluster.Operation, aband
 
 	keeping.Go(func() {
 		for mono.Sleep(keepCtx, operationRenewInterval) {
-			if err := o.CheckExecutor(keepCtx, op.Kind); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
+			if err := c.CheckExecutor(keepCtx, op.Kind); errors.Is(err, ErrOldLeader) || errors.Is(err, ErrNoSentinel) {
 				stop(err)
 			}
 		}
@@ -214,29 +199,29 @@ func (o OperationClient) submit(ctx context.Context, op cluster.Operation, aband
 			abandoned(cause)
 		}
 	})
-	return &Submission{withdraw: withdraw}, nil
+	return withdraw, nil
 }
 
-// grant returns the lease of an operation and its TTL, which is at least twice the duration of a call.
-func (o OperationClient) grant(ctx context.Context) (kv.Lease, time.Duration, error) {
+// grantOperationLease returns the lease of an operation and its TTL, which is at least twice the duration of a call.
+func (c *Client) grantOperationLease(ctx context.Context) (kv.Lease, time.Duration, error) {
 	sent := time.Now()
-	lease, err := o.client.backend.Grant(ctx, operationTTL)
+	lease, err := c.backend.Grant(ctx, operationTTL)
 	ttl := max(operationTTL, 2*time.Since(sent))
 	if err == nil && ttl > operationTTL {
-		lease, err = o.client.backend.Grant(ctx, ttl) // the first one expires unused
+		lease, err = c.backend.Grant(ctx, ttl) // the first one expires unused
 	}
 	return lease, ttl, err
 }
 
-// create writes op, or returns ErrConflict if there is another operation of its kind.
-func (o OperationClient) create(ctx context.Context, op cluster.Operation, lease kv.Lease) error {
-	put := kv.Op{Key: o.client.keys.OperationKey(op.Kind), Value: Encode(op), Lease: lease}
-	_, err := o.client.backend.Commit(ctx, []kv.Condition{{Key: put.Key}}, []kv.Op{put})
+// createOperation writes op, or returns ErrConflict if there is another operation of its kind.
+func (c *Client) createOperation(ctx context.Context, op cluster.Operation, lease kv.Lease) error {
+	put := kv.Op{Key: c.keys.OperationKey(op.Kind), Value: Encode(op), Lease: lease}
+	_, err := c.backend.Commit(ctx, []kv.Condition{{Key: put.Key}}, []kv.Op{put})
 	if !errors.Is(err, ErrOutcomeUnknown) {
 		return err
 	}
 
-	stored, readErr := o.client.backend.Get(ctx, put.Key)
+	stored, readErr := c.backend.Get(ctx, put.Key)
 	if readErr != nil {
 		return errors.Join(err, readErr)
 	}
@@ -245,7 +230,7 @@ func (o OperationClient) create(ctx context.Context, op cluster.Operation, lease
 	}
 
 	// The leader deletes an operation in the write that records its result.
-	state, readErr := o.client.LeaderStateRecord().Get(ctx)
+	state, readErr := c.LeaderStateRecord().Get(ctx)
 	switch {
 	case state.Value.Results[op.Kind].ID == op.ID:
 		return nil
@@ -277,35 +262,34 @@ func keepLease(ctx context.Context, lease kv.Lease, ttl time.Duration, lost func
 }
 
 // CheckExecutor returns the error of CheckLeader if operations of that kind need a leader, and nil otherwise.
-func (o OperationClient) CheckExecutor(ctx context.Context, kind cluster.OperationKind) error {
-	traits := kind.Traits()
-	if !traits.NeedsLeader {
+func (c *Client) CheckExecutor(ctx context.Context, kind cluster.OperationKind) error {
+	if !kind.IsForLeader() {
 		return nil
 	}
-	err := o.CheckLeader(ctx)
-	if errors.Is(err, ErrOldLeader) && traits.Alternative != "" {
-		return fmt.Errorf("%w, or use %q", err, traits.Alternative)
+	err := c.CheckLeader(ctx)
+	if errors.Is(err, ErrOldLeader) && kind == cluster.OpSwitchover {
+		return fmt.Errorf(`%w, or use "stolonctl failkeeper"`, err)
 	}
 	return err
 }
 
 // CheckLeader returns ErrOldLeader, with the sentinel's UID, if a sentinel of 0.17 leads, and ErrNoSentinel if no
 // sentinel leads and none is running that could.
-func (o OperationClient) CheckLeader(ctx context.Context) error {
-	uid, err := o.client.LeaderUID(ctx)
+func (c *Client) CheckLeader(ctx context.Context) error {
+	uid, err := c.LeaderUID(ctx)
 	if err != nil {
 		return err
 	}
 	if uid == "" {
 		// A sentinel that shuts down gracefully deletes its info.
-		infos, err := o.client.backend.List(ctx, o.client.keys.SentinelKey(""))
+		infos, err := c.backend.List(ctx, c.keys.SentinelKey(""))
 		if err == nil && len(infos.Pairs) == 0 {
 			return ErrNoSentinel
 		}
 		return err
 	}
 
-	info, err := jsonRecord[*cluster.SentinelInfo](o.client, o.client.keys.SentinelKey(uid)).Get(ctx)
+	info, err := jsonRecord[*cluster.SentinelInfo](c, c.keys.SentinelKey(uid)).Get(ctx)
 	if err != nil {
 		return err
 	}

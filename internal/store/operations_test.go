@@ -33,7 +33,7 @@ func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 					defer cancel()
 					op := cluster.Operation{ID: "1", Kind: kind}
-					got := c.Operations().Execute(ctx, op, func(store.Progress) bool { return false })
+					got := c.Execute(ctx, op, func(store.Progress) bool { return false })
 					want := context.DeadlineExceeded
 					if needsLeader[kind] {
 						want = refusal
@@ -69,14 +69,14 @@ func TestOperationIsKeptInASlowStore(t *testing.T) {
 				}), "p", "c")
 
 				op := cluster.Operation{ID: "1", Kind: cluster.OpSwitchover}
-				submission, err := slow.Operations().Submit(t.Context(), op)
+				withdraw, err := slow.Submit(t.Context(), op)
 				must(t, err)
 				latency.Store(int64(tt.after))
 				time.Sleep(time.Minute)
-				if got, err := fast.Operations().Requests(t.Context()); err != nil || got.Operations[op.Kind].ID != op.ID {
+				if got, err := fast.Requests(t.Context()); err != nil || got.Operations[op.Kind].ID != op.ID {
 					t.Errorf("Requests() = %v, %v; want operation %s", got.Operations, err, op.ID)
 				}
-				must(t, submission.Withdraw())
+				must(t, withdraw())
 			})
 		})
 	}
@@ -99,20 +99,20 @@ func TestSubmitToASlowStore(t *testing.T) {
 		})
 
 		first := cluster.Operation{ID: "1", Kind: cluster.OpReload}
-		submission, err := c.Operations().Submit(t.Context(), first)
+		withdraw, err := c.Submit(t.Context(), first)
 		if err != nil {
 			t.Fatalf("Submit() = %v, want nil", err)
 		}
-		defer func() { _ = submission.Withdraw() }()
+		defer func() { _ = withdraw() }()
 
-		_, err = c.Operations().Submit(t.Context(), cluster.Operation{ID: "2", Kind: cluster.OpReload})
+		_, err = c.Submit(t.Context(), cluster.Operation{ID: "2", Kind: cluster.OpReload})
 		if !errors.Is(err, store.ErrInProgress) {
 			t.Errorf("second Submit() = %v, want %v", err, store.ErrInProgress)
 		}
 		if got := conflicts.Load(); got != 2 {
 			t.Errorf("%d repeated writes have conflicted, want 2", got)
 		}
-		if got, err := c.Operations().Requests(t.Context()); err != nil || got.Operations[cluster.OpReload].ID != first.ID {
+		if got, err := c.Requests(t.Context()); err != nil || got.Operations[cluster.OpReload].ID != first.ID {
 			t.Errorf("Requests() = %v, %v; want operation %s", got.Operations, err, first.ID)
 		}
 	})
@@ -141,11 +141,11 @@ func TestSubmitSucceedsIfTheOperationFinishesBeforeTheResponse(t *testing.T) {
 			return nil
 		}), "p", "c")
 
-		submission, err := c.Operations().Submit(t.Context(), op)
+		withdraw, err := c.Submit(t.Context(), op)
 		if err != nil {
 			t.Fatalf("Submit() = %v, want nil", err)
 		}
-		defer func() { _ = submission.Withdraw() }()
+		defer func() { _ = withdraw() }()
 		if !finished.Load() {
 			t.Error("the operation was not finished during its submission")
 		}
@@ -166,7 +166,7 @@ func TestOperationUnderTheKeyOfAnotherKindIsIgnored(t *testing.T) {
 	put(t, c, c.Raw().OperationKey(cluster.OpReinit), `{"id":`)
 	put(t, c, c.Raw().OperationKey(cluster.OpReload), string(store.Encode(reload)))
 
-	got, err := c.Operations().Requests(t.Context())
+	got, err := c.Requests(t.Context())
 	if want := (cluster.Operations{cluster.OpReload: reload}); err != nil || !reflect.DeepEqual(got.Operations, want) {
 		t.Errorf("got %v, %v; want %v", got.Operations, err, want)
 	}

@@ -73,21 +73,6 @@ func (r Record[T]) versioned(pair kv.Pair) Versioned[T] {
 	return Versioned[T]{Value: value, Revision: pair.Revision, Unusable: err}
 }
 
-// A MutableRecord is a record that keepers update by compare-and-swap.
-type MutableRecord[T any] struct {
-	Record[T]
-}
-
-// CompareAndSwap writes the value if the record has the revision, and otherwise returns ErrConflict.
-func (r MutableRecord[T]) CompareAndSwap(ctx context.Context, revision int64, value T) error {
-	return r.put(ctx, value, kv.Condition{Key: r.key, Revision: revision})
-}
-
-func (r MutableRecord[T]) put(ctx context.Context, value T, conds ...kv.Condition) error {
-	_, err := r.client.backend.Commit(ctx, conds, []kv.Op{{Key: r.key, Value: Encode(value)}})
-	return err
-}
-
 func jsonRecord[T any](c *Client, key string) Record[T] {
 	return Record[T]{client: c, key: key, decode: decodeJSON[T]}
 }

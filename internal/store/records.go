@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -52,7 +53,7 @@ func decodeRecordOf(r *cluster.Records, dir, id string, value []byte) {
 	case ExtOperations:
 		// The key determines the kind, because a keeper may write the key of a switchover, but no other.
 		op, _ := decodeJSON[cluster.Operation](value)
-		if op.ID != "" && string(op.Kind) == id && op.Kind.Traits().Executor != cluster.UnknownExecutor {
+		if op.ID != "" && string(op.Kind) == id && slices.Contains(cluster.OperationKinds(), op.Kind) {
 			r.Operations = with(r.Operations, op.Kind, op)
 		}
 	}

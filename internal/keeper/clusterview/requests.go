@@ -12,14 +12,14 @@ import (
 // watchRequests follows the pause and the operations. A watch event revokes a permission at once, but every action
 // is decided on a linearizable read (doc/protocol.md C6).
 func (r *Reader) watchRequests(ctx context.Context) {
-	for requests, reset := range r.store.Operations().WatchRequests(ctx) {
+	for requests, reset := range r.store.WatchRequests(ctx) {
 		r.setRequests(requests, reset)
 	}
 }
 
 // ReadRequests reads the pause and the operations linearizably.
 func (r *Reader) ReadRequests(ctx context.Context) error {
-	requests, err := r.store.Operations().Requests(ctx)
+	requests, err := r.store.Requests(ctx)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 	for _, kind := range cluster.OperationKinds() {
 		was, is := before.Requests.Operations[kind], next.Operations[kind]
 		changed := was.ID != is.ID || was.Target != is.Target
-		if changed && kind.Traits().Executor != cluster.LeadingSentinel {
+		if changed && !kind.IsForLeader() {
 			r.opts.OperationChanged()
 		}
 	}

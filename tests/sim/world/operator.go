@@ -110,13 +110,13 @@ func (o *Operator) submit(op *cluster.Operation, db *cluster.DB) (withdraw func(
 	o.w.Trace.Printf("operator: %s %s of db %s, %+v", op.Kind, op.ID, db.UID, op.Args)
 
 	client, disconnect := o.connect()
-	submission, err := client.Operations().Submit(o.w.ctx, *op)
+	revoke, err := client.Submit(o.w.ctx, *op)
 	if !o.check(string(op.Kind), err, store.ErrInProgress, store.ErrOldLeader, store.ErrNoSentinel) {
 		disconnect()
 		return nil
 	}
 	return func() {
-		_ = submission.Withdraw() // it may be complete already
+		_ = revoke() // it may be complete already
 		disconnect()
 	}
 }

@@ -78,7 +78,7 @@ func readsLegacyObjects(t *testing.T, n *namespace) {
 	if !slices.Equal(got, want) {
 		t.Errorf("processes = %q, want %q", got, want)
 	}
-	err = store.NewClient(n.open(), "", "t").Operations().CheckLeader(t.Context())
+	err = store.NewClient(n.open(), "", "t").CheckLeader(t.Context())
 	if !errors.Is(err, store.ErrOldLeader) {
 		t.Errorf("CheckLeader() = %v, want %v", err, store.ErrOldLeader)
 	}
