@@ -67,7 +67,6 @@ func (o *clusterDataReadOptions) run(e *env, _ []string) error {
 
 type clusterDataWriteOptions struct {
 	file string
-	yes  bool
 }
 
 func newClusterDataWriteCommand(e *env) *cobra.Command {
@@ -85,7 +84,7 @@ func newClusterDataWriteCommand(e *env) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&o.file, "file", "f", "", `file with the cluster data, "-" or nothing for standard input`)
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "overwrite existing cluster data")
+	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, "overwrite existing cluster data")
 	return cmd
 }
 
@@ -98,7 +97,7 @@ func (o *clusterDataWriteOptions) run(e *env, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if old.exists() && !o.yes {
+	if old.exists() && !e.yes {
 		return legacyError("WARNING: cluster data already available use --yes to override")
 	}
 	if err := cd.Validate(); err != nil {

@@ -1,7 +1,7 @@
 // Package ctl implements stolonctl. It shows what the store holds, and writes the operator's changes and operations
 // there, which the leading sentinel and the keepers execute.
 //
-// Start with Run. Each command has a file of its name, with its options, a constructor and a run method; files with
+// Start with Run. Each command has a file of its name, with a constructor and a run function; files with
 // that name as a prefix belong to it. To add a command, write such a file and list it in newRootCommand.
 //
 // Commands share an env (env.go). One that changes the cluster describes the change as an actionPlan, which runPlan

@@ -10,6 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/drill"
+	"stolon/internal/status/live"
 )
 
 const (
@@ -20,7 +21,6 @@ const (
 )
 
 type drillOptions struct {
-	planOptions
 	connInfo string
 	to       string
 }
@@ -40,7 +40,7 @@ func newDrillCommand(e *env) *cobra.Command {
 	flags.StringVar(&o.connInfo, "connect", "", `connection string for a proxy, such as `+
 		`"host=db port=5432 user=app dbname=app"; libpq's environment variables, such as PGPASSFILE, supply the rest`)
 	flags.StringVar(&o.to, "to", "", toUsage)
-	flags.BoolVarP(&o.yes, "yes", "y", false, yesOnTerminalUsage)
+	flags.BoolVarP(&e.yes, "yes", "y", false, yesOnTerminalUsage)
 	completeFlag(cmd, "to", keeperNames(e, exceptMaster))
 	return cmd
 }
@@ -63,11 +63,11 @@ func (o *drillOptions) run(e *env, _ []string) error {
 		successor:   o.to,
 		prompt:      promptOnTerminal,
 		apply:       func() error { return runDrill(e, o.connInfo, switchover) },
-	}, o.planOptions)
+	})
 }
 
 // validate checks that the drill is safe and possible, and returns the switchover that it would submit.
-func (o *drillOptions) validate(e *env, s snapshot) (cluster.Operation, error) {
+func (o *drillOptions) validate(e *env, s live.Snapshot) (cluster.Operation, error) {
 	failover := s.Report.Failover
 	if s.State.Pause != nil {
 		return cluster.Operation{}, pausedError(s.State.Pause)

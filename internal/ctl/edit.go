@@ -15,25 +15,20 @@ import (
 	"stolon/internal/cluster"
 )
 
-type editOptions struct {
-	planOptions
-}
-
 func newEditCommand(e *env) *cobra.Command {
-	o := &editOptions{}
 	cmd := &cobra.Command{
 		Use:        "edit",
 		SuggestFor: []string{"edit-config"},
 		Short:      "change the cluster spec in an editor",
 		Example:    examples("stolonctl edit", `EDITOR="code --wait" stolonctl edit --dry-run`),
-		RunE:       e.withStore(0, o.run),
+		RunE:       e.withStore(0, runEdit),
 	}
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesUsage+" after showing the changes")
-	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, specDryRunUsage)
+	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesUsage+" after showing the changes")
+	cmd.Flags().BoolVar(&e.dryRun, "dry-run", false, specDryRunUsage)
 	return cmd
 }
 
-func (o *editOptions) run(e *env, _ []string) error {
+func runEdit(e *env, _ []string) error {
 	cd, err := e.readDataWithFullSpec()
 	if err != nil {
 		return err
@@ -69,7 +64,7 @@ func (o *editOptions) run(e *env, _ []string) error {
 			awaitRollout(e, after)
 		}
 		return saveErr
-	}}, o.planOptions)
+	}})
 	if saveErr != nil {
 		return fmt.Errorf("%w; your text is still in %s", saveErr, file)
 	}

@@ -21,6 +21,10 @@ type env struct {
 	System
 	flags daemon.CommonFlags
 	store *store.Client // set by withStore
+
+	// yes and dryRun are --yes and --dry-run, which control runPlan. A command defines those that it supports.
+	yes    bool
+	dryRun bool
 }
 
 // runFunc is the type of cobra.Command.RunE.

@@ -11,26 +11,21 @@ import (
 	"stolon/internal/status"
 )
 
-type failKeeperOptions struct {
-	planOptions
-}
-
 func newFailKeeperCommand(e *env) *cobra.Command {
-	o := &failKeeperOptions{}
 	cmd := &cobra.Command{
 		Use:               "failkeeper <keeper uid>",
 		SuggestFor:        []string{"failover"},
 		Short:             "treat a keeper as failed once, so that another keeper becomes the master",
 		Example:           examples("stolonctl failkeeper --dry-run keeper1", "stolonctl failkeeper keeper1"),
 		ValidArgsFunction: keeperNames(e, allKeepers),
-		RunE:              e.withStore(1, o.run),
+		RunE:              e.withStore(1, runFailKeeper),
 	}
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesUsage+" (asked only on a terminal, and only for the master)")
-	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "only show what would happen")
+	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesUsage+" (asked only on a terminal, and only for the master)")
+	cmd.Flags().BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
 	return cmd
 }
 
-func (o *failKeeperOptions) run(e *env, args []string) error {
+func runFailKeeper(e *env, args []string) error {
 	uid, err := keeperArg(args)
 	if err != nil {
 		return err
@@ -39,16 +34,16 @@ func (o *failKeeperOptions) run(e *env, args []string) error {
 		return err
 	}
 
-	s, _ := e.loadSnapshot() // without it the keeper is nil, and the update reports the error as 0.17 did
-	keeper, failover := s.keeper(uid), s.Report.Failover
-	if keeper == nil && o.dryRun {
+	s, _ := e.loadSnapshot() // without it the keeper is unknown, and the update reports the error as 0.17 did
+	keeper, failover := s.Report.Keeper(uid), s.Report.Failover
+	if keeper.UID == "" && e.dryRun {
 		return fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
 	}
-	if keeper == nil {
+	if keeper.UID == "" {
 		return failKeeper(e, uid, "")
 	}
 
-	effect := cluster.Printable(failKeeperEffect(*keeper, failover))
+	effect := cluster.Printable(failKeeperEffect(keeper, failover))
 	plan := actionPlan{preview: effect, prompt: promptNever}
 	warning := ""
 	if keeper.Role == status.Master {
@@ -60,12 +55,12 @@ func (o *failKeeperOptions) run(e *env, args []string) error {
 		}
 
 		plan.movesMaster = !failover.Impossible
-		if failover.Impossible && !e.prompts(plan.prompt, o.planOptions) {
+		if failover.Impossible && !e.prompts(plan.prompt) {
 			warning = effect
 		}
 	}
 	plan.apply = func() error { return failKeeper(e, uid, warning) }
-	return e.runPlan(plan, o.planOptions)
+	return e.runPlan(plan)
 }
 
 // failKeeper marks the keeper as failed. Afterwards it prints the warning, if there is one and a sentinel is running.

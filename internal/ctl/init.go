@@ -18,7 +18,6 @@ import (
 const defaultInitSpec = `{"initMode":"new"}`
 
 type initOptions struct {
-	planOptions
 	file  string
 	patch bool
 }
@@ -36,7 +35,7 @@ func newInitCommand(e *env) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec, "-" for standard input`)
 	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the given fields into the present cluster's spec (RFC 7386)")
-	flags.BoolVarP(&o.yes, "yes", "y", false, yesUsage)
+	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	return cmd
 }
 
@@ -66,7 +65,7 @@ func (o *initOptions) run(e *env, args []string) error {
 			}
 			return nil
 		},
-	}, o.planOptions)
+	})
 }
 
 // unreachableKeepersWarning returns a further line of warning if keepers of the old cluster, which may be nil or

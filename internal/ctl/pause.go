@@ -23,7 +23,6 @@ const pauseAckTimeout = 15 * time.Second
 const minuteLayout = "2006-01-02 15:04 MST"
 
 type pauseOptions struct {
-	planOptions
 	duration time.Duration
 }
 
@@ -36,7 +35,7 @@ func newPauseCommand(e *env) *cobra.Command {
 		RunE:    e.withStore(0, o.run),
 	}
 	cmd.Flags().DurationVar(&o.duration, "for", 0, `duration, such as 2h; 0 means until "stolonctl resume"`)
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesOnTerminalUsage)
+	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesOnTerminalUsage)
 	return cmd
 }
 
@@ -51,7 +50,7 @@ func (o *pauseOptions) run(e *env, _ []string) error {
 		prompt:   promptOnTerminal,
 		question: fmt.Sprintf("No failed master is replaced, and no stopped PostgreSQL is restarted, %s.", o.period()),
 		apply:    func() error { return o.pause(e) },
-	}, o.planOptions)
+	})
 }
 
 // period describes how long the pause lasts.

@@ -7,28 +7,23 @@ import (
 	"stolon/internal/event"
 )
 
-type promoteOptions struct {
-	planOptions
-}
-
 func newPromoteCommand(e *env) *cobra.Command {
-	o := &promoteOptions{}
 	cmd := &cobra.Command{
 		Use:     "promote",
 		Short:   "turn a standby cluster into a cluster with its own master",
 		Example: examples("stolonctl promote"),
-		RunE:    e.withStore(0, o.run),
+		RunE:    e.withStore(0, runPromote),
 	}
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesUsage)
+	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	return cmd
 }
 
-func (o *promoteOptions) run(e *env, _ []string) error {
+func runPromote(e *env, _ []string) error {
 	if err := e.checkNotPaused(); err != nil {
 		return err
 	}
 	warnIfPrimaryLost(e)
-	return e.runPlan(actionPlan{prompt: promptAlways, apply: func() error { return promote(e) }}, o.planOptions)
+	return e.runPlan(actionPlan{prompt: promptAlways, apply: func() error { return promote(e) }})
 }
 
 // warnIfPrimaryLost warns that the cluster may be behind its primary. promote reports any error of the store.

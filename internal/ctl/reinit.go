@@ -11,6 +11,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/status"
+	"stolon/internal/status/live"
 )
 
 const (
@@ -21,7 +22,6 @@ const (
 )
 
 type reinitOptions struct {
-	planOptions
 	force       bool
 	lastStandby bool
 }
@@ -41,7 +41,7 @@ func newReinitCommand(e *env) *cobra.Command {
 		"copy even if there seems to be no space beside the old data, for a keeper with --resync-without-aside")
 	flags.BoolVar(&o.lastStandby, "last-standby", false,
 		"copy even if no other standby could take over from the master until the copy is complete")
-	flags.BoolVarP(&o.yes, "yes", "y", false, yesOnTerminalUsage)
+	flags.BoolVarP(&e.yes, "yes", "y", false, yesOnTerminalUsage)
 	return cmd
 }
 
@@ -74,12 +74,12 @@ func (o *reinitOptions) run(e *env, args []string) error {
 		summary: summary,
 		prompt:  promptOnTerminal,
 		apply:   func() error { return reinit(e, op) },
-	}, o.planOptions)
+	})
 }
 
 // validate returns why the keeper can't get a new base backup. The leading sentinel decides whether another standby
 // could take over in the meantime.
-func (o *reinitOptions) validate(s snapshot, uid string) error {
+func (o *reinitOptions) validate(s live.Snapshot, uid string) error {
 	switch {
 	case s.Invalid != nil:
 		return s.Invalid
@@ -111,7 +111,7 @@ func (o *reinitOptions) validate(s snapshot, uid string) error {
 }
 
 // masterDataSize returns the size of a base backup in bytes, or 0 if it is unknown.
-func masterDataSize(s snapshot) uint64 {
+func masterDataSize(s live.Snapshot) uint64 {
 	checkup := s.State.Keepers[s.Report.Master].Checkup
 	if checkup == nil {
 		return 0
@@ -120,7 +120,7 @@ func masterDataSize(s snapshot) uint64 {
 }
 
 // lastStandbyWarning describes the time during which no standby is left; "" if another standby is streaming.
-func lastStandbyWarning(s snapshot, uid string) string {
+func lastStandbyWarning(s live.Snapshot, uid string) string {
 	for _, k := range s.Report.Keepers {
 		canTakeOver := k.Role == status.Standby && k.State == status.Streaming && k.Priority > 0
 		if k.UID != uid && canTakeOver {
@@ -176,8 +176,8 @@ func followBaseBackup(e *env, uid, dbUID string) error {
 			return fmt.Errorf(`the copy was abandoned, because keeper %s was given another task; see "stolonctl status"`,
 				uid)
 		}
-		k := s.keeper(uid)
-		if k == nil {
+		k := s.Report.Keeper(uid)
+		if k.UID == "" {
 			continue
 		}
 		if isServing(k) {

@@ -14,7 +14,6 @@ import (
 var errNoKeeperSelected = errors.New("name a keeper, or use --all")
 
 type reloadOptions struct {
-	planOptions
 	all bool
 }
 
@@ -28,7 +27,7 @@ func newReloadCommand(e *env) *cobra.Command {
 		RunE:              e.withStore(1, o.run),
 	}
 	cmd.Flags().BoolVar(&o.all, "all", false, "reload PostgreSQL on all keepers")
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesOnTerminalUsage)
+	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesOnTerminalUsage)
 	return cmd
 }
 
@@ -69,7 +68,7 @@ func (o *reloadOptions) run(e *env, args []string) error {
 			}
 			return nil
 		},
-	}, o.planOptions)
+	})
 }
 
 // reload reloads one instance, and prints its keeper's problems, such as a parameter that PostgreSQL rejects.

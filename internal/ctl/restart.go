@@ -15,7 +15,6 @@ import (
 )
 
 type restartOptions struct {
-	planOptions
 	all     bool
 	pending bool
 	inPlace bool
@@ -39,9 +38,9 @@ func newRestartCommand(e *env) *cobra.Command {
 	flags.BoolVar(&o.all, "all", false, "restart PostgreSQL on all keepers, one after the other")
 	flags.BoolVar(&o.pending, "pending", false, "restart only where a changed parameter waits for a restart")
 	flags.BoolVar(&o.inPlace, "in-place", false, "restart the master without a switchover")
-	flags.BoolVar(&o.dryRun, "dry-run", false, "only show what would be restarted")
+	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would be restarted")
 	flags.DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long each restart may take")
-	flags.BoolVarP(&o.yes, "yes", "y", false, yesOnTerminalUsage)
+	flags.BoolVarP(&e.yes, "yes", "y", false, yesOnTerminalUsage)
 	return cmd
 }
 
@@ -108,7 +107,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 			}
 			return nil
 		},
-	}, o.planOptions)
+	})
 }
 
 // restart restarts the PostgreSQL of one keeper and returns when it works again.
@@ -155,5 +154,5 @@ func hasRestarted(e *env, op cluster.Operation) bool {
 	}
 	// The keeper publishes the result, together with Downtime, while the instance is still healthy.
 	info := s.State.Keepers[op.Target.KeeperUID]
-	return info.Results.Has(op) && info.Downtime == "" && isServing(s.keeper(op.Target.KeeperUID))
+	return info.Results.Has(op) && info.Downtime == "" && isServing(s.Report.Keeper(op.Target.KeeperUID))
 }

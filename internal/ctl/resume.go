@@ -12,32 +12,27 @@ import (
 	"stolon/internal/status"
 )
 
-type resumeOptions struct {
-	planOptions
-}
-
 func newResumeCommand(e *env) *cobra.Command {
-	o := &resumeOptions{}
 	cmd := &cobra.Command{
 		Use:     "resume",
 		Short:   "end a pause",
 		Example: examples("stolonctl resume"),
-		RunE:    e.withStore(0, o.run),
+		RunE:    e.withStore(0, runResume),
 	}
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, yesUsage+", even if the master's keeper is not running")
+	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesUsage+", even if the master's keeper is not running")
 	return cmd
 }
 
-func (o *resumeOptions) run(e *env, _ []string) error {
+func runResume(e *env, _ []string) error {
 	plan := actionPlan{prompt: promptNever, apply: func() error { return resume(e) }}
 	if risk := failoverRisk(e); risk != "" {
-		if !o.yes && !e.isInteractive() {
+		if !e.yes && !e.isInteractive() {
 			return fmt.Errorf("not resumed: %s; use --yes to resume anyway", risk)
 		}
 		plan.prompt = promptAlways
 		plan.question = strings.ToUpper(risk[:1]) + risk[1:] + "."
 	}
-	return e.runPlan(plan, o.planOptions)
+	return e.runPlan(plan)
 }
 
 // failoverRisk returns a warning if the end of the pause would cause a failover, and "" otherwise. If the master's

@@ -40,12 +40,6 @@ const (
 	promptNever
 )
 
-// planOptions are the flags that control runPlan. A command defines those that it supports.
-type planOptions struct {
-	yes    bool
-	dryRun bool
-}
-
 // Descriptions of the flag --yes.
 const (
 	yesUsage           = "do not ask for confirmation"
@@ -57,24 +51,24 @@ const unreplicatedWarning = "PostgreSQL doesn't replicate unlogged tables or you
 	"If there are any, they will be lost with the master."
 
 // runPlan prints the plan, asks for confirmation, and applies it. It returns nil if the user declines.
-func (e *env) runPlan(plan actionPlan, opts planOptions) error {
+func (e *env) runPlan(plan actionPlan) error {
 	if plan.summary != "" {
 		e.printf("%s\n", plan.summary)
 	}
-	if opts.dryRun && plan.preview != "" {
+	if e.dryRun && plan.preview != "" {
 		e.printf("%s\n", plan.preview)
 	}
-	if plan.movesMaster && (opts.dryRun || e.prompts(plan.prompt, opts)) {
+	if plan.movesMaster && (e.dryRun || e.prompts(plan.prompt)) {
 		e.printf("%s\n", unreplicatedWarning)
 	}
 	if plan.movesMaster {
 		e.warnOfCollations(plan.successor)
 	}
-	if opts.dryRun {
+	if e.dryRun {
 		return nil
 	}
 
-	if e.prompts(plan.prompt, opts) {
+	if e.prompts(plan.prompt) {
 		if plan.question != "" {
 			e.notef("%s\n", plan.question)
 		}
@@ -86,8 +80,8 @@ func (e *env) runPlan(plan actionPlan, opts planOptions) error {
 }
 
 // prompts reports whether runPlan asks for confirmation.
-func (e *env) prompts(policy promptPolicy, opts planOptions) bool {
-	if opts.yes || policy == promptNever {
+func (e *env) prompts(policy promptPolicy) bool {
+	if e.yes || policy == promptNever {
 		return false
 	}
 	return policy == promptAlways || e.isInteractive()

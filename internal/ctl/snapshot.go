@@ -15,24 +15,11 @@ import (
 // writePollInterval is how often loadVerifiedSnapshot checks whether a process has written.
 const writePollInterval = 250 * time.Millisecond
 
-// A snapshot is the state of the cluster at one revision, with its status. After an error it has at most the State.
-type snapshot struct{ live.Snapshot }
-
-// keeper returns the status of a keeper, or nil if it doesn't exist.
-func (s snapshot) keeper(uid string) *status.Keeper {
-	for i, k := range s.Report.Keepers {
-		if k.UID == uid {
-			return &s.Report.Keepers[i]
-		}
-	}
-	return nil
-}
-
 // loadSnapshot reads the cluster once.
-func (e *env) loadSnapshot() (snapshot, error) {
+func (e *env) loadSnapshot() (live.Snapshot, error) {
 	st, err := e.readState()
 	if err != nil {
-		return snapshot{}, err
+		return live.Snapshot{}, err
 	}
 	return e.snapshotOf(context.Background(), st, 0)
 }
@@ -40,12 +27,12 @@ func (e *env) loadSnapshot() (snapshot, error) {
 // loadVerifiedSnapshot is loadSnapshot for display. If every heartbeat seems to be late, either this machine's clock is
 // ahead or the store accepts no writes. To distinguish these, it reads again until a process has written or should
 // have.
-func (e *env) loadVerifiedSnapshot() (snapshot, error) {
+func (e *env) loadVerifiedSnapshot() (live.Snapshot, error) {
 	var writes live.WriteTimer
 	for first := true; ; first = false {
 		st, err := e.readState()
 		if err != nil {
-			return snapshot{}, storeDownError(err)
+			return live.Snapshot{}, storeDownError(err)
 		}
 
 		sinceLastWrite := writes.Observe(st)
@@ -69,12 +56,11 @@ func storeDownError(err error) error {
 }
 
 // snapshotOf computes the status of a state. sinceLastWrite is as in status.Input.
-func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite time.Duration) (snapshot, error) {
+func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite time.Duration) (live.Snapshot, error) {
 	opts := live.LoadOptions{ClusterName: e.flags.ClusterName, Now: e.Now(), SinceLastWrite: sinceLastWrite}
 	ctx, cancel := context.WithTimeout(ctx, e.requestTimeout())
 	defer cancel()
-	loaded, err := live.Load(ctx, e.store, st, opts)
-	s := snapshot{loaded}
+	s, err := live.Load(ctx, e.store, st, opts)
 	switch {
 	case err == nil:
 		return s, nil
@@ -85,10 +71,8 @@ func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite ti
 	}
 }
 
-// isServing reports whether the keeper's PostgreSQL works, as a standby or as the master. k may be nil.
-func isServing(k *status.Keeper) bool {
-	return k != nil && (k.State == status.Streaming || k.State == status.Running)
-}
+// isServing reports whether the keeper's PostgreSQL works, as a standby or as the master.
+func isServing(k status.Keeper) bool { return k.State == status.Streaming || k.State == status.Running }
 
 // receivesWAL reports whether the keeper has a standby that receives WAL, even with lag.
 func receivesWAL(k status.Keeper) bool {

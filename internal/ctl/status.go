@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/status"
+	"stolon/internal/status/live"
 )
 
 // statusFormats are the values of "status --format". The first two are those of 0.17, and never change.
@@ -73,7 +74,7 @@ func (o *statusOptions) run(e *env, _ []string) error {
 }
 
 // renderStatus returns the status in one of statusFormats.
-func renderStatus(s snapshot, format string, style status.Style) (string, error) {
+func renderStatus(s live.Snapshot, format string, style status.Style) (string, error) {
 	switch {
 	case format == "json":
 		out, err := json.MarshalIndent(newLegacyStatus(s), "", "\t")

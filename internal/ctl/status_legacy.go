@@ -8,6 +8,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/status/live"
 )
 
 // legacyStatus is the status in the formats of 0.17, "json" and "text". Scripts parse both, so they must not change.
@@ -45,7 +46,7 @@ type legacyCluster struct {
 	MasterDBUID     string `json:"master_db_uid"`
 }
 
-func newLegacyStatus(s snapshot) legacyStatus {
+func newLegacyStatus(s live.Snapshot) legacyStatus {
 	st, cd := s.State, s.State.Data
 	out := legacyStatus{Sentinels: []legacySentinel{}, Proxies: []legacyProxy{}, Keepers: []legacyKeeper{}}
 	for _, uid := range cluster.SortedKeys(st.Sentinels) {

@@ -26,7 +26,6 @@ const (
 const toUsage = "keeper that takes over (default: the keeper of the best standby)"
 
 type switchoverOptions struct {
-	planOptions
 	to      string
 	timeout time.Duration
 	force   bool
@@ -55,21 +54,21 @@ func newSwitchoverCommand(e *env) *cobra.Command {
 	flags.BoolVar(&o.cancel, "cancel", false, "cancel the scheduled switchover")
 	flags.DurationVar(&o.timeout, "timeout", defaultPrepareTimeout,
 		"how long the preparation may take, during which clients are served")
-	flags.BoolVar(&o.dryRun, "dry-run", false, "only show what would happen, and what would be lost")
+	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen, and what would be lost")
 	flags.BoolVar(&o.force, "force", false,
 		"switch over even if a proxy is silent or of 0.17; its clients then wait until it reads the store again")
-	flags.BoolVarP(&o.yes, "yes", "y", false, yesUsage)
+	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	completeFlag(cmd, "to", keeperNames(e, exceptMaster))
 	return cmd
 }
 
-func (o *switchoverOptions) validate() error {
+func (o *switchoverOptions) validate(e *env) error {
 	switch {
 	case o.timeout <= 0:
 		return fmt.Errorf("--timeout must be positive, not %s", o.timeout)
 	case o.cancel && (o.at != "" || o.to != ""):
 		return errors.New("--cancel can't be combined with --at or --to: only one switchover can be scheduled")
-	case o.cancel && o.dryRun:
+	case o.cancel && e.dryRun:
 		return errors.New("--cancel can't be combined with --dry-run")
 	case o.at != "" && o.force:
 		return errors.New("--force can't be combined with --at")
@@ -79,7 +78,7 @@ func (o *switchoverOptions) validate() error {
 }
 
 func (o *switchoverOptions) run(e *env, _ []string) error {
-	if err := o.validate(); err != nil {
+	if err := o.validate(e); err != nil {
 		return err
 	}
 	if o.cancel {
@@ -101,7 +100,7 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	if err := e.store.CheckExecutor(ctx, op.Kind); err != nil {
 		return err
 	}
-	if o.dryRun {
+	if e.dryRun {
 		if err := o.predict(e); err != nil {
 			return err
 		}
@@ -116,7 +115,7 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 		prompt:      promptAlways,
 		question:    effect,
 		apply:       func() error { return runSwitchover(e, op) },
-	}, o.planOptions)
+	})
 }
 
 // predict returns an error if the leading sentinel would refuse the switchover in the present state.
@@ -131,7 +130,7 @@ func (o *switchoverOptions) predict(e *env) error {
 
 	verdicts := s.State.Sentinels[s.Leader].Verdicts
 	why := verdicts.SwitchoverRefusals[o.to]
-	if target := s.keeper(o.to); target != nil && !receivesWAL(*target) {
+	if target := s.Report.Keeper(o.to); target.UID != "" && !receivesWAL(target) {
 		why = cmp.Or(why, fmt.Sprintf("keeper %s doesn't stream from the master (%s)", o.to, target.State))
 	}
 	if o.to == "" && s.Report.Failover.Impossible {

@@ -50,7 +50,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 			e.printf("scheduled: %s\n", effect)
 			return nil
 		},
-	}, o.planOptions)
+	})
 }
 
 func cancelScheduledSwitchover(e *env) error {

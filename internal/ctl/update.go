@@ -27,7 +27,6 @@ type updateOptions struct {
 	file   string
 	patch  bool
 	noWait bool
-	dryRun bool
 }
 
 func newUpdateCommand(e *env) *cobra.Command {
@@ -47,7 +46,7 @@ func newUpdateCommand(e *env) *cobra.Command {
 	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec or patch, "-" for standard input`)
 	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the fields into the spec (RFC 7386) instead of replacing it")
 	flags.BoolVar(&o.noWait, "no-wait", false, "do not wait until PostgreSQL has accepted changed pgParameters and pgHBA")
-	flags.BoolVar(&o.dryRun, "dry-run", false, specDryRunUsage)
+	flags.BoolVar(&e.dryRun, "dry-run", false, specDryRunUsage)
 	return cmd
 }
 
@@ -56,7 +55,7 @@ func (o *updateOptions) run(e *env, args []string) error {
 	if err != nil {
 		return err
 	}
-	if o.dryRun {
+	if e.dryRun {
 		return o.preview(e, input)
 	}
 
