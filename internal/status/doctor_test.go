@@ -142,7 +142,7 @@ func TestFindings(t *testing.T) {
 			f.Report.Failover = status.Failover{Impossible: true, Text: "No keeper can take over from the master."}
 		}, event.Critical, "no-successor", "No keeper can take over from the master."},
 		{"no successor, as the cluster is paused", func(f *facts) {
-			f.Report.Failover, f.Report.Paused = status.Failover{Impossible: true}, &status.Pause{}
+			f.Report.Failover, f.Report.Paused = status.Failover{Impossible: true}, &cluster.Pause{}
 		}, 0, "", ""},
 		{"one synchronous standby", func(f *facts) {
 			f.Report.Keepers[2].State = status.KeeperDead

@@ -1,18 +1,9 @@
 package status
 
 import (
-	"time"
-
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 )
-
-// Pause says who has paused the cluster, since when, and until when.
-type Pause struct {
-	Since time.Time `json:"since"`
-	Until time.Time `json:"until,omitzero"` // zero: until "stolonctl resume"
-	By    string    `json:"by"`
-}
 
 // pauseProblems reports a pause, and the processes that ignore it because of their version.
 func pauseProblems(b *builder) []event.Problem {

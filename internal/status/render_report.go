@@ -64,14 +64,14 @@ func notes(rep Report) []string {
 	return all
 }
 
-func scheduledNote(s Scheduled, now time.Time) string {
+func scheduledNote(s cluster.ScheduledSwitchover, now time.Time) string {
 	when := "in " + FormatDuration(s.At.Sub(now))
 	if now.After(s.At) {
 		deadline := s.At.Add(cluster.MaxScheduleDelay).UTC().Format("15:04 MST")
 		when = "due; it begins as soon as nothing prevents it, by " + deadline + " at the latest"
 	}
 	return fmt.Sprintf("A switchover to %s is scheduled for %s (%s), by %s. To cancel it: stolonctl switchover --cancel",
-		cmp.Or(s.To, "the best standby"), s.At.UTC().Format("2006-01-02 15:04 MST"), when, s.By)
+		cmp.Or(s.Target, "the best standby"), s.At.UTC().Format("2006-01-02 15:04 MST"), when, s.By)
 }
 
 // hasQuantity reports whether the keeper's Detail is a size or a percentage, which fits in the table.

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"stolon/internal/cluster"
 )
 
 func TestScheduledSwitchoverIsShownAsUpcomingOrDue(t *testing.T) {
@@ -13,7 +15,8 @@ func TestScheduledSwitchoverIsShownAsUpcomingOrDue(t *testing.T) {
 		time.Minute: "scheduled for 2030-01-01 03:00 UTC " +
 			"(due; it begins as soon as nothing prevents it, by 03:10 UTC at the latest), by",
 	} {
-		if got := scheduledNote(Scheduled{At: at, By: "op"}, at.Add(after)); !strings.Contains(got, want) {
+		got := scheduledNote(cluster.ScheduledSwitchover{At: at, By: "op"}, at.Add(after))
+		if !strings.Contains(got, want) {
 			t.Errorf("%s after its time: %q, want %q", after, got, want)
 		}
 	}

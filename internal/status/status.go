@@ -42,15 +42,15 @@ type Report struct {
 	Summary   string    `json:"summary"`
 	Master    string    `json:"master,omitempty"` // keeper UID
 	// StandbyCluster reports that the master is itself a standby of an external primary.
-	StandbyCluster bool            `json:"standbyCluster,omitempty"`
-	Paused         *Pause          `json:"paused,omitempty"`
-	Scheduled      *Scheduled      `json:"scheduledSwitchover,omitempty"`
-	Keepers        []Keeper        `json:"keepers"`
-	Sentinels      []Sentinel      `json:"sentinels"`
-	Proxies        []Proxy         `json:"proxies"`
-	Failover       Failover        `json:"failover"`
-	Problems       []event.Problem `json:"problems"`
-	Verdicts       Verdicts        `json:"verdicts,omitempty"`
+	StandbyCluster bool                         `json:"standbyCluster,omitempty"`
+	Paused         *cluster.Pause               `json:"paused,omitempty"`
+	Scheduled      *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
+	Keepers        []Keeper                     `json:"keepers"`
+	Sentinels      []Sentinel                   `json:"sentinels"`
+	Proxies        []Proxy                      `json:"proxies"`
+	Failover       Failover                     `json:"failover"`
+	Problems       []event.Problem              `json:"problems"`
+	Verdicts       Verdicts                     `json:"verdicts,omitempty"`
 
 	// MayLackWrites is true if every heartbeat seems late, but the caller has not watched the store for long enough
 	// to know whether that is due to its clock.
@@ -87,13 +87,6 @@ func (c Condition) Health() Health {
 		return Bad
 	}
 	return Degraded
-}
-
-// Scheduled is a switchover that an operator has scheduled.
-type Scheduled struct {
-	At time.Time `json:"at"`
-	To string    `json:"to,omitempty"` // keeper UID; "" for the best standby
-	By string    `json:"by"`
 }
 
 // Build returns the report for a cluster whose data has passed cluster.ClusterData.Validate.
@@ -178,12 +171,7 @@ func newBuilder(in Input) *builder {
 		rep.Master = b.master.Spec.KeeperUID
 		rep.StandbyCluster = b.master.Spec.Role == cluster.RoleStandby
 	}
-	if p := in.Pause; p != nil {
-		rep.Paused = &Pause{Since: p.Since, Until: p.Until, By: p.By}
-	}
-	if s := in.Scheduled; s != nil {
-		rep.Scheduled = &Scheduled{At: s.At, To: s.Target, By: s.By}
-	}
+	rep.Paused, rep.Scheduled = in.Pause, in.Scheduled
 
 	for _, uid := range cluster.SortedKeys(in.Data.Keepers) {
 		rep.Keepers = append(rep.Keepers, b.keeper(uid))
