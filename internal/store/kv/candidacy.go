@@ -20,41 +20,25 @@ type QueueCandidacy struct {
 	done     chan struct{}
 }
 
-// NewQueueCandidacy returns the candidacy of a key that was created at the revision and
-// is bound to lease. stop ends the watch that Follow gets; it is called when the
-// candidacy ends.
-func NewQueueCandidacy(lease Lease, key string, created int64, stop context.CancelFunc) *QueueCandidacy {
-	return &QueueCandidacy{
-		session:  NewSession(lease, key),
-		revision: created,
-		elected:  make(chan struct{}),
-		stop:     stop,
-		done:     make(chan struct{}),
-	}
-}
-
-// A Candidate describes the key with which a candidate joins an election. The value is its UID.
-type Candidate struct {
-	Key, UID string
-	Lease    Lease
-}
-
-// EnterQueue creates the candidate's key, and returns a candidacy that watches the other keys in the background until
-// ctx ends.
-func EnterQueue(ctx context.Context, b Backend, background *Background, c Candidate) (Candidacy, error) {
+// EnterQueue creates the candidate's key, whose value is its UID, and returns a candidacy that watches the other keys
+// in the background until ctx ends.
+func EnterQueue(ctx context.Context, b Backend, background *Background, key Op) (Candidacy, error) {
 	// In a slow store, the lease would not outlast this write and the caller's first renewal.
-	background.Go(ctx, func(ctx context.Context) { _ = c.Lease.Renew(ctx) })
+	background.Go(ctx, func(ctx context.Context) { _ = key.Lease.Renew(ctx) })
 
-	created, err := b.Commit(ctx, []Condition{{Key: c.Key}}, []Op{{Key: c.Key, Value: []byte(c.UID), Lease: c.Lease}})
+	created, err := b.Commit(ctx, []Condition{{Key: key.Key}}, []Op{key})
 	if err != nil {
 		// The key may have been written. Revoking the lease deletes it; if that fails too, the lease expires.
-		background.Go(context.WithoutCancel(ctx), func(ctx context.Context) { _ = c.Lease.Revoke(ctx) })
+		background.Go(context.WithoutCancel(ctx), func(ctx context.Context) { _ = key.Lease.Revoke(ctx) })
 		return nil, fmt.Errorf("enter the election: %w", err)
 	}
 
 	ctx, stop := context.WithCancel(ctx)
-	q := NewQueueCandidacy(c.Lease, c.Key, created, stop)
-	changes := b.Watch(ctx, path.Dir(c.Key)+"/")
+	q := &QueueCandidacy{
+		session: NewSession(key.Lease, key.Key), revision: created,
+		elected: make(chan struct{}), stop: stop, done: make(chan struct{}),
+	}
+	changes := b.Watch(ctx, path.Dir(key.Key)+"/")
 	if !background.Go(ctx, func(context.Context) { q.Follow(changes) }) {
 		stop()
 		return nil, errors.New("enter the election: the client of the store is closed")

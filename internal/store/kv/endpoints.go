@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -38,44 +37,4 @@ func ParseEndpoints(s string) (endpoints []string, https bool, err error) {
 		endpoints = append(endpoints, u.Scheme+"://"+u.Host)
 	}
 	return endpoints, scheme == "https", nil
-}
-
-// TLS has the TLS flags.
-type TLS struct {
-	CertFile   string // --store-cert-file; requires KeyFile
-	KeyFile    string // --store-key
-	CAFile     string // --store-ca-file; "" selects the system's CAs
-	SkipVerify bool   // --store-skip-tls-verify
-}
-
-// Config returns the configuration for connections to an endpoint. It reads the files even for an http endpoint, so
-// that a wrong flag is always reported.
-func (c TLS) Config(endpoint string) (*tls.Config, error) {
-	u, err := url.Parse(endpoint)
-	if err != nil {
-		return nil, fmt.Errorf("--store-endpoints: %w", err)
-	}
-	conf := &tls.Config{InsecureSkipVerify: c.SkipVerify}
-	switch {
-	case c.CertFile != "" && c.KeyFile == "":
-		return nil, errors.New("--store-cert-file is given without --store-key; a client certificate needs both")
-	case c.CertFile == "" && c.KeyFile != "":
-		return nil, errors.New("--store-key is given without --store-cert-file; a client certificate needs both")
-	case c.CertFile != "":
-		cert, err := newClientCert(c.CertFile, c.KeyFile)
-		if err != nil {
-			return nil, err
-		}
-		conf.GetClientCertificate = cert.get
-	}
-	if c.CAFile != "" {
-		trusted, err := newAuthorities(c.CAFile)
-		if err != nil {
-			return nil, err
-		}
-		if !c.SkipVerify {
-			conf.InsecureSkipVerify, conf.VerifyConnection = true, trusted.verifier(u.Hostname())
-		}
-	}
-	return conf, nil
 }

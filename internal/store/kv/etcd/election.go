@@ -18,7 +18,7 @@ func (b *Backend) Campaign(ctx context.Context, prefix, uid string, ttl time.Dur
 		return nil, fmt.Errorf("enter the election: %w", err)
 	}
 	key := fmt.Sprintf("%s/%x", prefix, int64(l.id))
-	return kv.EnterQueue(ctx, b, &b.work, kv.Candidate{Key: key, UID: uid, Lease: l})
+	return kv.EnterQueue(ctx, b, &b.work, kv.Op{Key: key, Value: []byte(uid), Lease: l})
 }
 
 // Leader implements kv.Backend.

@@ -15,7 +15,7 @@ func (c *Client) Campaign(ctx context.Context, prefix, uid string, ttl time.Dura
 		return nil, fmt.Errorf("enter the election: %w", err)
 	}
 	key := fmt.Sprintf("%s/%016x", prefix, l.id)
-	return kv.EnterQueue(ctx, c, &c.background, kv.Candidate{Key: key, UID: uid, Lease: l})
+	return kv.EnterQueue(ctx, c, &c.background, kv.Op{Key: key, Value: []byte(uid), Lease: l})
 }
 
 // Leader implements kv.Backend.

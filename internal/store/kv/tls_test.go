@@ -12,20 +12,20 @@ func TestClientCertificateIsReadForEveryConnection(t *testing.T) {
 	authority := certs.New(t, t.TempDir(), "ca")
 	cert, key := authority.Sign("old")
 	newCert, newKey := authority.Sign("new")
-	c, err := newClientCert(cert, key)
+	c, err := TLS{CertFile: cert, KeyFile: key}.Config("https://store:2379")
 	if err != nil {
 		t.Fatal(err)
 	}
 	// want checks that the certificate of file is the one that a server gets.
 	want := func(when, file, keyFile string) {
 		t.Helper()
-		wanted, err := readClientCert(file, keyFile)
+		wanted, err := TLS{CertFile: file, KeyFile: keyFile}.readClientCert()
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := c.get(nil)
+		got, err := c.GetClientCertificate(nil)
 		if err != nil || !bytes.Equal(got.Certificate[0], wanted.Certificate[0]) {
-			t.Errorf("%s: get() = another certificate than %s, or error %v", when, file, err)
+			t.Errorf("%s: got another certificate than %s, or error %v", when, file, err)
 		}
 	}
 	keptCert, keptKey := t.TempDir()+"/cert", t.TempDir()+"/key"
