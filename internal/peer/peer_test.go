@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"stolon/internal/cluster"
 	"stolon/internal/netutil"
 )
@@ -236,7 +238,8 @@ func FuzzServerSurvivesAnyInput(f *testing.F) {
 		var g sync.WaitGroup
 		defer g.Wait()
 		defer client.Close()
-		g.Go(func() { serveConn(t.Context(), server, netutil.NewConnLimiter(1, reset), new(rateLimiter), grantForM) })
+		unlimited := rate.NewLimiter(rate.Inf, 0)
+		g.Go(func() { serveConn(t.Context(), server, netutil.NewConnLimiter(1, reset), unlimited, grantForM) })
 		g.Go(func() { _, _ = io.Copy(io.Discard, client) })
 		_, _ = client.Write(input) // it fails if the server rejects the input
 	})

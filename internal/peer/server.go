@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
@@ -46,7 +48,7 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
 
 	conns := netutil.NewConnLimiter(maxConnections, reset)
-	requests := new(rateLimiter)
+	requests := rate.NewLimiter(rate.Every(requestInterval), requestBurst)
 	for {
 		conn, err := l.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -69,7 +71,7 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 }
 
 // serveConn answers requests until the connection fails or carries anything else.
-func serveConn(ctx context.Context, conn net.Conn, conns *netutil.ConnLimiter, requests *rateLimiter, handle Handler) {
+func serveConn(ctx context.Context, conn net.Conn, conns *netutil.ConnLimiter, requests *rate.Limiter, handle Handler) {
 	s := newStream(conn)
 	defer s.close()
 	defer context.AfterFunc(ctx, func() { reset(conn) })()
@@ -79,7 +81,7 @@ func serveConn(ctx context.Context, conn net.Conn, conns *netutil.ConnLimiter, r
 		if s.receive(&request) != nil {
 			return
 		}
-		if delay := requests.reserve(time.Now()); delay > 0 && !mono.Sleep(ctx, delay) {
+		if delay := requests.Reserve().Delay(); delay > 0 && !mono.Sleep(ctx, delay) {
 			reset(conn)
 			return
 		}
@@ -90,24 +92,6 @@ func serveConn(ctx context.Context, conn net.Conn, conns *netutil.ConnLimiter, r
 			return
 		}
 	}
-}
-
-// rateLimiter admits requests in the order of their arrival. The zero value is ready to use, also concurrently.
-type rateLimiter struct {
-	mu   sync.Mutex
-	last time.Time // the turn of the latest request
-}
-
-// reserve returns how long a request that arrives now must wait; not at all unless that is positive.
-func (l *rateLimiter) reserve(now time.Time) time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-
-	if earliest := now.Add(-requestBurst * requestInterval); l.last.Before(earliest) {
-		l.last = earliest
-	}
-	l.last = l.last.Add(requestInterval)
-	return l.last.Sub(now)
 }
 
 // reset closes a connection with a RST.
