@@ -101,7 +101,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Files = atomicfile.Dir(k.DataDir)
 
 	k.Store = s.Store
-	k.StoreTimeout = o.StoreTimeout
+	k.StoreTimeout = o.StoreConfig.Timeout
 	k.Clock = mono.Now
 	k.NewUID = daemon.NewUID
 	k.BootUUID = daemon.NewBootUUID()

@@ -155,7 +155,7 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 			},
 
 			Store:        s.Store,
-			StoreTimeout: o.StoreTimeout,
+			StoreTimeout: o.StoreConfig.Timeout,
 			Clock:        mono.Now,
 			NewUID:       daemon.NewUID,
 			Log:          s.Log,

@@ -79,7 +79,7 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 
 	return d.Run(ctx, func(ctx context.Context, s daemon.Services) error {
 		if o.statusPage {
-			page, err := live.New(s.Store, o.ClusterName, o.StoreTimeout)
+			page, err := live.New(s.Store, o.ClusterName, o.StoreConfig.Timeout)
 			if err != nil {
 				return fmt.Errorf("cannot create the status page: %w", err)
 			}
@@ -93,7 +93,7 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 			InitialSpec:  initialSpec,
 
 			Store:        s.Store,
-			StoreTimeout: o.StoreTimeout,
+			StoreTimeout: o.StoreConfig.Timeout,
 			Clock:        mono.Now,
 			Wall:         time.Now,
 			NewUID:       daemon.NewUID,

@@ -29,7 +29,7 @@ func readError(err error) error {
 // noDataError reports that the store has no cluster data.
 func (e *env) noDataError() error {
 	scopeFlag := "--store-prefix"
-	if e.flags.StoreBackend == "kubernetes" {
+	if e.flags.Backend == "kubernetes" {
 		scopeFlag = "--kube-namespace"
 	}
 	return &unusableError{fmt.Errorf(`nil cluster data: <nil>; cluster %q has no cluster data in this store, `+

@@ -104,7 +104,7 @@ func collectFacts(e *env) (status.Facts, error) {
 		Proxies:      s.State.Proxies,
 		Store:        examineStore(e),
 		Clocks:       compareClocks(e, s.Leader, timeout),
-		StoreTimeout: e.flags.StoreTimeout,
+		StoreTimeout: e.flags.Timeout,
 	}, nil
 }
 
@@ -113,7 +113,7 @@ func examineStore(e *env) status.Store {
 	ctx, cancel := e.requestContext()
 	defer cancel()
 
-	facts := status.Store{Etcd: strings.HasPrefix(e.flags.StoreBackend, "etcd")}
+	facts := status.Store{Etcd: strings.HasPrefix(e.flags.Backend, "etcd")}
 	members, err := e.store.Members(ctx)
 	if err != nil {
 		facts.Unknown = err.Error()

@@ -57,7 +57,7 @@ type openError struct{ error }
 func (e *openError) Unwrap() error { return e.error }
 
 // requestTimeout limits a few consecutive requests to the store, so that no command hangs if the store is down.
-func (e *env) requestTimeout() time.Duration { return 4 * e.flags.StoreTimeout }
+func (e *env) requestTimeout() time.Duration { return 4 * e.flags.Timeout }
 
 // requestContext returns a context that ends after requestTimeout. It must not span a prompt.
 func (e *env) requestContext() (context.Context, context.CancelFunc) {

@@ -77,7 +77,7 @@ func (o *registerOptions) run(ctx context.Context, e *env, d *daemon.Daemon) err
 		Log:            d.Log,
 		Catalog:        catalog,
 		ReadClusterData: func(ctx context.Context) (*cluster.ClusterData, error) {
-			ctx, cancel := context.WithTimeout(ctx, e.flags.StoreTimeout)
+			ctx, cancel := context.WithTimeout(ctx, e.flags.Timeout)
 			defer cancel()
 			cd, _, err := client.ClusterData(ctx)
 			return cd, err

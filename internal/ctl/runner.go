@@ -178,7 +178,7 @@ func (e *env) executeContext(ctx context.Context, x execution) (last store.Progr
 
 	// The leader completes or aborts what it has begun, and begins nothing that has been withdrawn.
 	ended := func(p store.Progress) bool { return done(p) || (unknown.Withdrawn && p.Phase == "") }
-	endCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawnTimeout+e.flags.StoreTimeout)
+	endCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawnTimeout+e.flags.Timeout)
 	defer cancel()
 	if e.store.Observe(endCtx, x.op, ended) != nil {
 		return last, unknown

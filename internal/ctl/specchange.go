@@ -130,10 +130,10 @@ func fieldHint(path string) string {
 // warnShortFailInterval warns if failInterval is so short that sentinels use a longer one, because a keeper might not
 // have had the time to report.
 func warnShortFailInterval(e *env, settings cluster.Settings) {
-	minimum := 2*settings.SleepInterval.Duration + e.flags.StoreTimeout
+	minimum := 2*settings.SleepInterval.Duration + e.flags.Timeout
 	if settings.FailInterval.Duration < minimum {
 		e.warnf("failInterval is %s, but %s applies: twice sleepInterval plus the sentinels' --store-timeout "+
-			"(assumed to be %s)", settings.FailInterval.Duration, minimum, e.flags.StoreTimeout)
+			"(assumed to be %s)", settings.FailInterval.Duration, minimum, e.flags.Timeout)
 	}
 }
 

@@ -48,7 +48,7 @@ func HostSystem() System {
 		User:      userAndHost,
 		Now:       time.Now,
 		NewUID:    daemon.NewUID,
-		OpenStore: (*daemon.CommonFlags).Open,
+		OpenStore: func(f *daemon.CommonFlags) (*store.Client, error) { return f.Open(nil) },
 		Signals:   func() (context.Context, func()) { return daemon.Context(func() { os.Exit(1) }) },
 	}
 }

@@ -28,8 +28,8 @@ func (f *Flags) certificateFiles() []health.CertificateFile {
 	}
 
 	return []health.CertificateFile{
-		{Source: "--store-cert-file", Path: f.StoreCertFile},
-		{Source: "--store-ca-file", Path: f.StoreCAFile, Authorities: true},
+		{Source: "--store-cert-file", Path: f.CertFile},
+		{Source: "--store-ca-file", Path: f.CAFile, Authorities: true},
 		{Source: "cert_file of --web-config-file", Path: resolve(web.TLS.Cert)},
 		{Source: "client_ca_file of --web-config-file", Path: resolve(web.TLS.ClientCA), Authorities: true},
 	}

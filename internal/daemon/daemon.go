@@ -126,12 +126,12 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 }
 
 func (d *Daemon) openStore(metrics prometheus.Registerer) (*store.Client, error) {
-	config := d.flags.StoreConfig()
+	config := d.flags.CommonFlags
 	config.Component = d.component
 	config.Pod = os.Getenv("POD_NAME")
 	config.Log = d.Log
 
-	st, err := d.flags.OpenMeasured(config, metrics)
+	st, err := config.Open(metrics)
 	if err != nil {
 		what := d.component
 		if what == "proxy" {
@@ -139,7 +139,7 @@ func (d *Daemon) openStore(metrics prometheus.Registerer) (*store.Client, error)
 		}
 		return nil, fmt.Errorf("cannot create %s: %w", what, err)
 	}
-	warnIfTooOpen(d.Log, d.flags.StorePassword.File, d.flags.StoreTokenFile)
+	warnIfTooOpen(d.Log, d.flags.Password.File, d.flags.TokenFile)
 	return st, nil
 }
 

@@ -114,12 +114,13 @@ func TestCommonCheck(t *testing.T) {
 		{"c", "kubernetes", "--kube-resource-kind"},
 	}
 	for _, tt := range tests {
-		c := daemon.CommonFlags{ClusterName: tt.name, StoreBackend: tt.backend, StoreTimeout: time.Second}
+		c := daemon.CommonFlags{}
+		c.ClusterName, c.Backend, c.Timeout = tt.name, tt.backend, time.Second
 		if err := c.Check(); !errorMatches(err, tt.want) {
 			t.Errorf("Check of cluster %q, backend %q = %v, want %q", tt.name, tt.backend, err, tt.want)
 		}
 	}
-	c := daemon.CommonFlags{ClusterName: "c", StoreBackend: "etcdv3"}
+	c := daemon.CommonFlags{StoreConfig: daemon.StoreConfig{ClusterName: "c", Backend: "etcdv3"}}
 	if err := c.Check(); err == nil || !strings.Contains(err.Error(), "--store-timeout") {
 		t.Errorf("Check without a timeout = %v", err)
 	}

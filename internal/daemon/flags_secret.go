@@ -10,11 +10,7 @@ import (
 // secretFile is the value of a flag that ends with -file and names a file with a secret.
 // The secret itself can be given in the flag's environment variable without _FILE. There is no
 // flag for it, because every user of a machine can see a process's arguments.
-type secretFile struct {
-	File     string
-	Secret   log.Secret // exported, because package fmt would print an unexported field in clear text
-	Variable string     // the environment variable that may hold Secret
-}
+type secretFile kv.Password
 
 // String, Set and Type implement pflag.Value.
 func (s *secretFile) String() string         { return s.File }
@@ -24,12 +20,8 @@ func (s *secretFile) Type() string           { return "string" }
 // setFromEnv takes the secret from the environment; name is the flag's variable.
 func (s *secretFile) setFromEnv(name string, getenv func(string) string) {
 	s.Variable = secretVariable(name)
-	s.Secret = log.Secret(getenv(s.Variable))
+	s.Value = log.Secret(getenv(s.Variable))
 }
 
 // secretVariable returns the variable that holds the secret itself, given the variable of its file.
 func secretVariable(name string) string { return strings.TrimSuffix(name, "_FILE") }
-
-func (s *secretFile) password() kv.Password {
-	return kv.Password{File: s.File, Value: s.Secret, Variable: s.Variable}
-}
