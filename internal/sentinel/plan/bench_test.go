@@ -8,7 +8,6 @@ import (
 )
 
 // The cost of a decision is measured in allocated bytes, which don't depend on the machine's load.
-// "go run ./tests/bench/decide" measures its duration.
 func TestDecisionCostIsLinearInKeepers(t *testing.T) {
 	bytesPerKeeper := func(keepers int) uint64 {
 		c, err := plantest.Idle(keepers)
