@@ -72,7 +72,7 @@ type OperationArgs struct {
 // IsFor reports whether the keeper that self identifies must execute the operation.
 func (op Operation) IsFor(self OperationTarget) bool {
 	sameDB := op.Target.ClusterUID == self.ClusterUID && op.Target.DBUID == self.DBUID
-	return !op.Kind.IsForLeader() && sameDB
+	return (op.Kind == OpRestart || op.Kind == OpReload) && sameDB
 }
 
 // Operations holds the existing operations by kind. It is never modified, only replaced.

@@ -141,17 +141,17 @@ func compareClocks(e *env, leader string, timeout time.Duration) status.Clocks {
 
 	offsets := status.Clocks{}
 	awaited := map[status.Process]bool{}
-	var previous map[status.Process]time.Time
+	var previous map[status.Process]heartbeat
 	watcher := e.store.NewWatcher(ctx)
 	for change := range watcher.Changes() {
 		watcher.Apply(change)
 		current := heartbeats(watcher.State())
-		for process, published := range current {
+		for process, h := range current {
 			switch {
 			case change.Reset && process.UID != leader: // of unknown age
 				awaited[process] = true
-			case !change.Reset && !published.Equal(previous[process]):
-				offsets[process] = published.Sub(e.Now())
+			case !change.Reset && h.revision != previous[process].revision:
+				offsets[process] = h.published.Sub(e.Now())
 				delete(awaited, process)
 			}
 		}
@@ -163,23 +163,30 @@ func compareClocks(e *env, leader string, timeout time.Duration) status.Clocks {
 	return offsets
 }
 
-// heartbeats returns the time of the last heartbeat of each process, by its own clock. Those of 0.17 have none.
-func heartbeats(st *store.State) map[status.Process]time.Time {
-	all := map[status.Process]time.Time{}
-	add := func(kind status.ProcessKind, uid string, published time.Time) {
+// A heartbeat is the last publication of a process.
+type heartbeat struct {
+	revision  int64
+	published time.Time // by the clock of the process
+}
+
+// heartbeats returns the heartbeats that have a time. Those of 0.17 have none.
+func heartbeats(st *store.State) map[status.Process]heartbeat {
+	all := map[status.Process]heartbeat{}
+	add := func(kind status.ProcessKind, uid string, revision int64, published time.Time) {
 		if !published.IsZero() {
-			all[status.Process{Kind: kind, UID: uid}] = published
+			all[status.Process{Kind: kind, UID: uid}] = heartbeat{revision, published}
 		}
 	}
 
+	revisions := st.InfoRevisions()
 	for uid, info := range st.Keepers {
-		add(status.KindKeeper, uid, info.Published)
+		add(status.KindKeeper, uid, revisions.Keepers[uid], info.Published)
 	}
 	for uid, info := range st.Sentinels {
-		add(status.KindSentinel, uid, info.Published)
+		add(status.KindSentinel, uid, revisions.Sentinels[uid], info.Published)
 	}
 	for uid, info := range st.Proxies {
-		add(status.KindProxy, uid, info.Published)
+		add(status.KindProxy, uid, revisions.Proxies[uid], info.Published)
 	}
 	return all
 }

@@ -138,8 +138,28 @@ func (st *State) History() cluster.History {
 	return cluster.ParseHistory(st.pair(st.keys.ExtKey(ExtHistory)).Value)
 }
 
-// KeeperRevision returns the revision at which a keeper last published its info; 0 if there is none.
-func (st *State) KeeperRevision(uid string) int64 { return st.pair(st.keys.KeeperKey(uid)).Revision }
+// InfoRevisions has the revision at which each process last published its info, by UID.
+type InfoRevisions struct {
+	Keepers, Sentinels, Proxies map[string]int64
+}
+
+// InfoRevisions returns the revisions of all infos, including the undecodable ones.
+func (st *State) InfoRevisions() InfoRevisions {
+	below := func(prefix string) map[string]int64 {
+		revisions := map[string]int64{}
+		for _, pair := range st.pairs {
+			if uid, ok := strings.CutPrefix(pair.Key, prefix); ok {
+				revisions[uid] = pair.Revision
+			}
+		}
+		return revisions
+	}
+	return InfoRevisions{
+		Keepers:   below(st.keys.KeeperKey("")),
+		Sentinels: below(st.keys.SentinelKey("")),
+		Proxies:   below(st.keys.ProxyKey("")),
+	}
+}
 
 // Dump returns every stored value by its key below the cluster's prefix, for a support bundle. The values may contain
 // secrets.

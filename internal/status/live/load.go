@@ -81,14 +81,10 @@ func Load(ctx context.Context, election Election, state *store.State, opts LoadO
 		Leader:          s.Leader,
 		StrayKeys:       state.Strays,
 		History:         state.History(),
-		KeeperRevisions: map[string]int64{},
+		KeeperRevisions: state.InfoRevisions().Keepers,
 		Now:             opts.Now,
 		SinceLastWrite:  opts.SinceLastWrite,
 	}
-	for uid := range state.Keepers {
-		in.KeeperRevisions[uid] = state.KeeperRevision(uid)
-	}
-
 	if s.Invalid != nil {
 		s.Report = status.BuildInvalid(in, invalidData(s.Invalid).Error())
 	} else {
