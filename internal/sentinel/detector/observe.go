@@ -157,6 +157,9 @@ func (o *observer) observeDBs() {
 		o.observeHealth(&obs, db)
 		o.observeReplication(&obs, db, masterReport)
 		o.observePosition(&obs, db)
+		if master := o.view.Data.Master(); master != nil && master.Spec != nil && !master.Spec.SynchronousReplication {
+			obs.Replay.StoredAsLacking = obs.Replay.LostFrom != 0
+		}
 		o.next.DBs[uid] = obs
 	}
 }

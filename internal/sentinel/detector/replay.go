@@ -14,7 +14,8 @@ type ReplayObservation struct {
 	LostFrom wal.LSN `json:",omitempty"`
 	// StoredLosses is the number of losses that the store had recorded when LostFrom was set.
 	StoredLosses int `json:",omitempty"`
-	// StoredAsLacking is true if, since LostFrom was set, the store has said that the DB lacks WAL.
+	// StoredAsLacking is true if, since LostFrom was set, the store has said that the DB lacks WAL. It never says
+	// so with asynchronous replication, where every loss counts as such.
 	StoredAsLacking bool `json:",omitempty"`
 	// ReportedLoss is the last PostgresState.LostWAL of its keeper.
 	ReportedLoss wal.LSN `json:",omitempty"`
