@@ -279,6 +279,8 @@ type ProxyInfo struct {
 	// Unreachable is the routed DB if the last attempt to connect to it has failed, also by a timeout. It is only
 	// reported. At most one of Refused, Unanswered and Unreachable is set.
 	Unreachable string `json:"unreachable,omitempty"`
+	// Provisional reports that the proxy forwards no client, and that this heartbeat gives it no lease yet.
+	Provisional bool `json:"provisional,omitempty"`
 	// MasterSeen is how long before this heartbeat the master last sent data or accepted a connection; 0
 	// if it never has on this route.
 	MasterSeen time.Duration `json:"masterSeen,omitempty"` // nanoseconds in JSON

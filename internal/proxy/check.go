@@ -302,6 +302,7 @@ func (c *checker) proxyInfo(check routing.Check, generation int64) cluster.Proxy
 		Clients:      stats.Sessions - stats.Standby,
 		Replicas:     p.replicaInfo(stats),
 		Waiting:      stats.Held,
+		Provisional:  c.publisher.mustRepeat() && p.relay.Target() == "",
 		Events:       p.events,
 	}
 

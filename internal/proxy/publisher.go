@@ -49,7 +49,7 @@ func (p *publisher) renew(ctx context.Context, ttl time.Duration, short bool) er
 // must publish again, and the errors of store.Heartbeat.PublishProxy.
 func (p *publisher) publish(ctx context.Context, info cluster.ProxyInfo, revision int64) error {
 	// This comes first, so that the key doesn't disappear with a retired lease.
-	if err := p.heartbeat.PublishProxy(ctx, info, revision); err != nil || len(p.retired) == 0 {
+	if err := p.heartbeat.PublishProxy(ctx, info, revision); err != nil || !p.mustRepeat() {
 		return err
 	}
 
@@ -61,6 +61,9 @@ func (p *publisher) publish(ctx context.Context, info cluster.ProxyInfo, revisio
 	p.retired = nil
 	return errSuperseded
 }
+
+// mustRepeat reports whether the next publish can at best return errSuperseded.
+func (p *publisher) mustRepeat() bool { return len(p.retired) > 0 }
 
 // revoke deletes the info.
 func (p *publisher) revoke(ctx context.Context) error { return p.heartbeat.Revoke(ctx) }

@@ -105,7 +105,7 @@ func routeState(cd *cluster.ClusterData, info cluster.ProxyInfo) ProcessState {
 		return Outdated
 	case !slices.Contains(cd.Proxy.Spec.EnabledProxies, info.UID):
 		return NotEnabled
-	case info.Waiting > 0:
+	case info.Waiting > 0, info.Provisional:
 		return Holding
 	case slices.Contains([]string{info.Refused, info.Unreachable, info.Unanswered}, cd.RoutedDB()):
 		return Unreachable
