@@ -72,7 +72,7 @@ var specTable = []specRow{
 		bounds:       durationRange{min: minInterval, max: year},
 		description: "How long a keeper may be silent before it counts as failed, and a master is replaced. The " +
 			"minimum is twice sleepInterval plus the sentinels' --store-timeout; it also applies if the " +
-			"value is lower. A slow store extends it, at most to twice its length.",
+			"value is lower. A slow store extends it.",
 	},
 	{
 		path:         "deadKeeperRemovalInterval",

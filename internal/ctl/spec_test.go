@@ -13,8 +13,7 @@ func TestSpecExplain(t *testing.T) {
   How long a keeper may be silent before it counts as failed, and a master is
   replaced. The minimum is twice sleepInterval plus the sentinels'
   --store-timeout; it also applies if the value is lower. A slow store extends
-  it, at most to twice its length. A change takes effect at once, without a
-  restart.
+  it. A change takes effect at once, without a restart.
 `
 	if out := f.mustRun("", "spec", "--explain", "failinterval"); out != want {
 		t.Errorf("got\n%s\nwant\n%s", out, want)

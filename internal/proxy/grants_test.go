@@ -6,7 +6,9 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -304,6 +306,27 @@ func TestLateWriteDoesNotShortenThePublishedLease(t *testing.T) {
 
 		if _, err := w.admin.Raw().Commit(context.Background(), nil, late.Ops); !errors.Is(err, store.ErrLeaseLost) {
 			t.Errorf("the late write returned %v, want ErrLeaseLost", err)
+		}
+	})
+}
+
+// The first check that lengthens the lease gives none, so the status must not show the proxy as forwarding.
+func TestCheckThatGivesNoLeaseIsProvisional(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		var provisional atomic.Int32
+		w.setHook(func(_ context.Context, r memory.Request) error {
+			if r.Stage == memory.Before && len(r.Ops) > 0 && strings.Contains(string(r.Ops[0].Value), "provisional") {
+				provisional.Add(1)
+			}
+			return nil
+		})
+		w.put(data(2, withPeers, func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" }))
+		w.advance(65 * time.Second)
+		w.put(data(3, withPeers))
+		w.wantForwardedTo(m1)
+
+		if got := provisional.Load(); got != 1 || w.info().Provisional {
+			t.Errorf("%d provisional infos, and the last is %+v; want 1, and then a final one", got, w.info())
 		}
 	})
 }
