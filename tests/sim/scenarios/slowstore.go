@@ -21,6 +21,8 @@ var requiresSlowStore = requires(selected, candidate, twoStandbys, Requirement{
 // timeout. Writes must resume while the store is still slow (doc/protocol.md C9).
 func withSlowStore(inject func(*faults.Nemesis) (undo func())) func(*faults.Nemesis) {
 	return func(n *faults.Nemesis) {
+		awaitMasterPosition(n)
+
 		roundTrip := n.RNG.Duration(time.Second, world.StoreTimeout*9/10)
 		n.World.Trace.Printf("each call to the store takes %s", roundTrip)
 		speedUp := faults.SetStoreFault(n, func(f *world.StoreFaults) *time.Duration { return &f.Latency }, roundTrip/2)
@@ -30,6 +32,22 @@ func withSlowStore(inject func(*faults.Nemesis) (undo func())) func(*faults.Neme
 		expectWrite(n, "a fault while the store is slow", slowStoreLimit)
 		speedUp()
 		undo()
+	}
+}
+
+// awaitMasterPosition waits until the keeper of a standby has read the master's position, which a new one does after a
+// second. Without that, an asynchronous failover may need an operator while the store is slow (doc/protocol.md S22).
+func awaitMasterPosition(n *faults.Nemesis) {
+	isPublished := func() bool {
+		for _, info := range n.World.Store.State().Keepers {
+			if info.MasterPosition != nil {
+				return true
+			}
+		}
+		return false
+	}
+	if !n.Check.Await(n.World.Config.FailInterval(), isPublished) {
+		n.Check.Failf(invariants.BoundedOutage, "no keeper has published the master's position")
 	}
 }
 
