@@ -31,6 +31,8 @@ type Checkup struct {
 	DataSize int64 `json:"dataSize,omitempty"`
 	// NoArchiving reports that archiving is on but has no command.
 	NoArchiving bool `json:"noArchiving,omitempty"`
+	// ReadOnlyDatabases names up to ten databases whose transactions are read-only by default.
+	ReadOnlyDatabases []string `json:"readOnlyDatabases,omitempty"`
 	// InactiveSlots are the replication slots that are inactive and retain the most WAL: up to three, each
 	// with at least MinRetainedWAL.
 	InactiveSlots []InactiveSlot `json:"idleSlots,omitempty"`

@@ -30,6 +30,7 @@ const (
 	UnsafeParameter       Code = "unsafe-parameter"
 	AsyncCommits          Code = "asynchronous-commits"
 	CollationMismatch     Code = "collation-mismatch"
+	ReadOnlyDatabase      Code = "read-only-database"
 	StandbyHasLowerLimits Code = "standby-has-lower-limits"
 	RestartPending        Code = "restart-pending"
 	RewindImpossible      Code = "rewind-impossible"
@@ -214,6 +215,13 @@ var doctorProblems = []Definition{
 			{Do: "install the same version of the operating system on all keepers"},
 			{Do: "if this is an upgrade, run REINDEX in each database as soon as an upgraded keeper is the master"},
 		},
+	},
+	{
+		Code: ReadOnlyDatabase, Class: ClassProblem, Severity: Warning,
+		Text:    "default_transaction_read_only is on in a database",
+		Message: "Writes fail, because default_transaction_read_only is on in these databases: {databases}.",
+		Params:  []string{"databases"},
+		Remedy:  []Action{{Do: "reset it in pgParameters, or with ALTER DATABASE or ALTER ROLE ALL"}},
 	},
 	{
 		Code: StandbyHasLowerLimits, Class: ClassProblem, Severity: Warning,

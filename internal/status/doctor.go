@@ -62,6 +62,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkUnsafeParameters,
 	checkAsyncCommits,
 	checkCollations,
+	checkReadOnlyDatabases,
 	checkStandbyLimits,
 	checkPendingRestarts,
 	checkRewind,

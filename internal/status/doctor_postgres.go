@@ -152,6 +152,11 @@ func CollationProblems(infos map[string]cluster.KeeperInfo, master string, keepe
 	return problems
 }
 
+// checkReadOnlyDatabases finds databases in which clients can't write by default.
+func checkReadOnlyDatabases(f Facts) []event.Problem {
+	return problemOfAll(event.ReadOnlyDatabase, f.checkup(f.Report.Master).ReadOnlyDatabases)
+}
+
 // checkStandbyLimits finds standbys with a lower limit than the master, such as max_connections.
 func checkStandbyLimits(f Facts) []event.Problem {
 	var problems []event.Problem

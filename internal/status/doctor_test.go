@@ -244,6 +244,9 @@ func TestFindings(t *testing.T) {
 		{"no archive_command", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.NoArchiving = true
 		}, event.Warning, "not-archiving", ""},
+		{"a read-only database", func(f *facts) {
+			f.Keepers["keeper0"].Checkup.ReadOnlyDatabases = []string{"shop"}
+		}, event.Warning, "read-only-database", "these databases: shop"},
 		{"an inactive slot", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "old", Retained: 5e9}}
 		}, event.Warning, "slot-holds-wal", "slot old on keeper keeper0 is unused, but retains 5.0 GB"},

@@ -144,3 +144,26 @@ func TestCheckup(t *testing.T) {
 		t.Errorf("with an archive_command it found %+v, %v", c, err)
 	}
 }
+
+func TestCheckupFindsReadOnlyDatabases(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "checkup", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{})
+	want := func(when, databases string) {
+		t.Helper()
+		c, err := n.client.Checkup(short(t), false)
+		if got := strings.Join(c.ReadOnlyDatabases, " "); got != databases || err != nil {
+			t.Errorf("%s: read-only databases = %q, %v, want %q", when, got, err, databases)
+		}
+	}
+
+	n.must(n.try(short(t), "create database shop"))
+	n.must(n.try(short(t), "create role reader; alter role reader set default_transaction_read_only = on"))
+	want("with a read-only role", "")
+	n.must(n.try(short(t), "alter database shop set default_transaction_read_only = on"))
+	want("after ALTER DATABASE", "shop")
+	n.must(n.try(short(t), "alter database shop set default_transaction_read_only = off"))
+	n.user = map[string]string{"default_transaction_read_only": "on"}
+	n.must(n.postmaster.Reload(short(t), n.config(nil)))
+	want("with the parameter", "postgres")
+}

@@ -46,6 +46,16 @@ const asyncCommitsQuery = `
 		where setting like 'synchronous_commit=%') as s (object, value, remedy)
 	where lower(value) in ('off', 'local', 'false', 'no', '0') order by object limit 5) as found`
 
+// readOnlyDatabasesQuery lists the databases in which default_transaction_read_only is on, unless a role overrides it.
+// The keeper's sessions override it too, so the server's value is read from its configuration files.
+const readOnlyDatabasesQuery = `
+	select datname from pg_database d where datallowconn and not datistemplate and coalesce(
+		(select split_part(s, '=', 2) from pg_db_role_setting, unnest(setconfig) s
+			where setrole = 0 and setdatabase in (0, d.oid) and s ilike 'default_transaction_read_only=%'
+			order by setdatabase desc limit 1),
+		(select setting from pg_file_settings where lower(name) = 'default_transaction_read_only' and applied))::bool
+	order by 1 limit 10`
+
 // Checkup collects the facts that "stolonctl doctor" evaluates. The size of the databases is
 // expensive to compute, and is included only if withSize is set. It uses a connection of its own, so that no step
 // waits for it.
@@ -61,6 +71,9 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 	}
 
 	err = c.runCheck(ctx, c.local, func(ctx context.Context, conn *sql.Conn) error {
+		if err := selectColumn(&checkup.ReadOnlyDatabases, readOnlyDatabasesQuery)(ctx, conn); err != nil {
+			return err
+		}
 		if err := queryCheckup(ctx, conn, major, &checkup); err != nil || !withSize {
 			return err
 		}
