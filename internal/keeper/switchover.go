@@ -86,6 +86,7 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	}
 
 	r.monitor.RecordStopped() // before the outcome can be published
+	r.apply(reconcile.SwitchedOver(r.clock()))
 	r.apply(reconcile.SwitchoverProgressed(progress, true))
 	defer r.apply(reconcile.SwitchoverProgressed(progress, false))
 	return r.publisher.Publish(ctx)

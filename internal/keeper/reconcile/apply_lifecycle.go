@@ -118,3 +118,6 @@ func SwitchoverProgressed(progress cluster.SwitchoverProgress, shuttingDown bool
 		}
 	}
 }
+
+// SwitchedOver means that the shutdown of a switchover has ended.
+func SwitchedOver(now mono.Time) Result { return func(s *State) { s.SwitchedOverAt = now } }

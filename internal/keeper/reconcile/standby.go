@@ -36,6 +36,8 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		// A former master would start during its successor's promotion, and the standbys would reconnect to it just
 		// before they have to follow the successor.
 		return Idle{Because("the keeper is stopping, so PostgreSQL is not started")}
+	case !observed.Running && mode == conf.Parked && awaitsSuccessor(in):
+		return Idle{Because("waiting for the promotion of the new master")}
 	case !observed.Running:
 		return Start{Because("%v", mode), Run{DB: db, Mode: mode, Config: config}}
 	case restartMayRepairLogins(in):
@@ -45,6 +47,16 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	default:
 		return nextForRunningStandby(in, db, mode)
 	}
+}
+
+// successorTimeout is how long a master stays down after a switchover, unless it is assigned a standby earlier.
+const successorTimeout = 5 * time.Second
+
+// awaitsSuccessor reports whether a switchover has just stopped the instance, and its successor has not failed. A start
+// would compete with the promotion, and be followed at once by a stop for the rejoin (doc/protocol.md K4).
+func awaitsSuccessor(in Input) bool {
+	at, successor := in.State.SwitchedOverAt, in.Data.Master()
+	return !at.IsZero() && in.Now.Sub(at) < successorTimeout && successor != nil && successor.Status.Healthy
 }
 
 func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {

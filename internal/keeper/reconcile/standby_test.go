@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
@@ -249,5 +250,23 @@ func TestStoppingKeeperDoesNotStartReplacedMaster(t *testing.T) {
 	in.Data.Cluster.Status.Master = "db2"
 	if step := Next(in); !step.Why().Equal(Because("the keeper is stopping, so PostgreSQL is not started")) {
 		t.Errorf("after another master was elected the step is %T (%s), want Idle", step, step.Why())
+	}
+}
+
+func TestMasterStaysDownForAMomentAfterASwitchover(t *testing.T) {
+	for _, tt := range []struct {
+		since            time.Duration
+		successorHealthy bool
+		wantStart        bool
+	}{{time.Second, true, false}, {time.Second, false, true}, {successorTimeout, true, true}} {
+		in := masterInput()
+		down(&in)
+		in.Data.Cluster.Status.Master = "db2"
+		in.Data.Master().Status.Healthy = tt.successorHealthy
+		in.State.SwitchedOverAt = 1
+		in.Now = in.State.SwitchedOverAt.Add(tt.since)
+		if _, starts := Next(in).(Start); starts != tt.wantStart {
+			t.Errorf("%+v: the step is %T", tt, Next(in))
+		}
 	}
 }

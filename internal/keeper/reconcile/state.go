@@ -14,8 +14,10 @@ type State struct {
 	Lifecycle Lifecycle
 	// StartedAt is when this process last started the instance.
 	StartedAt mono.Time
-	StopCause StopCause
-	Restart   RestartPhase
+	// SwitchedOverAt is when a switchover last stopped it.
+	SwitchedOverAt mono.Time
+	StopCause      StopCause
+	Restart        RestartPhase
 	// RestartedForLogins reports that the instance was restarted for broken logins, and none has worked since.
 	RestartedForLogins bool
 	// Zombie is the postmaster that has exited but has not been reaped, if any.
