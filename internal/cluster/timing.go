@@ -15,7 +15,8 @@ const (
 	// switchover, before it reports a failure.
 	ShutdownCheckpointTimeout = 5 * time.Second
 
-	// SwitchoverShutdownTimeout is how long the leading sentinel waits for that report.
+	// SwitchoverShutdownTimeout is how long the leading sentinel waits for that report, unless the keeper
+	// keeps reporting that the shutdown is in progress.
 	SwitchoverShutdownTimeout = ShutdownCheckpointTimeout + 2*time.Second
 
 	// LeaseDuration is how long a proxy may forward after it has sent a request that every keeper

@@ -260,6 +260,8 @@ func (m *machine) awaitShutdown() Action {
 			return m.elect(stopped)
 		}
 		m.enter(stopped, cluster.Replaying)
+	case h != nil && m.c.Master.Keeper.Info.Downtime != "" && !m.c.Detector.KeeperSilent(m.c.Master.Keeper):
+		// Only the keeper sees whether the shutdown advances, and it reports one that doesn't.
 	case m.keepersLate(cluster.SwitchoverShutdownTimeout):
 		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
 	case m.keepersLate(responseTimeout) && m.sw.Failed && h == nil:

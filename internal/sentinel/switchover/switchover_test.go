@@ -211,6 +211,10 @@ func TestRollback(t *testing.T) {
 	p := fixture.Check(t, enters(cluster.RollingBack), inPhase(cluster.Stopping, cluster.SwitchoverProgress{}))
 	p.False("stopping, until the deadline", fixture.After(cluster.SwitchoverShutdownTimeout))
 	p.True("stopping, after the deadline", fixture.After(cluster.SwitchoverShutdownTimeout+1))
+	shuttingDown := func(f *fixture.Cluster) { f.M.Heartbeat.Info.Downtime = "switchover" }
+	reporting := func(f *fixture.Cluster) { f.Settings.SleepInterval.Duration = time.Minute }
+	p.False("the keeper reports a long shutdown", shuttingDown, reporting, fixture.After(30*time.Second))
+	p.True("the keeper has fallen silent", shuttingDown, fixture.After(10*time.Second))
 	p.True("shutdown failed", shutdownFailed)
 	p.True("target removed", fixture.Removed("a"))
 	p.False("keeper responds slowly", noHandover, fixture.After(responseTimeout+1))
