@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/pgwire"
 )
@@ -19,6 +20,10 @@ const (
 	quietTime = 10 * time.Millisecond
 	// lockWaitTime is how long a drain waits before it assumes that a request waits for a lock.
 	lockWaitTime = 30 * time.Millisecond
+	// A session that was last used more than dormantTime before a drain is spared for dormantLockWaitTime instead. It
+	// rarely has locks, and the exit of hundreds of backends would take the CPUs from the processes that fence.
+	dormantTime         = time.Second
+	dormantLockWaitTime = cluster.DrainTimeout / 2
 	// drainPollInterval is how often a drain inspects the sessions.
 	drainPollInterval = 2 * time.Millisecond
 )
@@ -144,15 +149,18 @@ func (r *Relay) awaitResponses(ctx context.Context, t *target, drained func()) {
 
 		// A request that waits for a lock, perhaps through another proxy, would get it at the fence and might commit.
 		if now.Sub(start) >= lockWaitTime {
-			resetIdle(sessions, now)
+			resetIdle(sessions, start, now)
 		}
 		mono.Sleep(ctx, drainPollInterval)
 	}
 }
 
 // resetIdle resets the sessions whose clients have their responses. A further request shows that.
-func resetIdle(sessions []*session, now mono.Time) {
+func resetIdle(sessions []*session, start, now mono.Time) {
 	for _, s := range sessions {
+		if now.Sub(start) < dormantLockWaitTime && s.respondedBy(start.Add(-dormantTime)) {
+			continue
+		}
 		if s.respondedBy(now.Add(-lockWaitTime)) || (s.turn.requestHeld.Load() && s.respondedBy(now)) {
 			s.Reset()
 		}

@@ -123,6 +123,25 @@ func TestDrainForwardsCancelRequests(t *testing.T) {
 	}
 }
 
+func TestDrainResetsDormantSessionsLate(t *testing.T) {
+	w := newWorld(t, dialTCP)
+	w.setTarget()
+	client, server := w.request(t, "select")
+	send(t, server, "row")
+	receive(t, client, "row")
+	w.clock.Advance(dormantTime + lockWaitTime)
+
+	start := w.clock.Now()
+	w.startDrain(t)
+	for w.relay.Stats().Fenced == 0 {
+		w.clock.Advance(lockWaitTime)
+		time.Sleep(drainPollInterval)
+	}
+	if after := w.clock.Now().Sub(start); after < dormantLockWaitTime {
+		t.Errorf("the session was reset after %s, want at least %s", after, dormantLockWaitTime)
+	}
+}
+
 func TestDrainReleasesLocksOfIdleSessions(t *testing.T) {
 	w := newWorld(t, dialTCP)
 	w.setTarget()
