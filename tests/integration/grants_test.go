@@ -57,9 +57,9 @@ func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 	master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 }
 
-// Anybody can reach the peer port (doc/protocol.md L7).
+// Anybody can reach the peer port (doc/protocol.md L7). The test runs alone, because its TLS handshakes
+// need the whole machine to exceed the keepers' limits.
 func TestFloodOfPeerPortsNeitherCausesNorPreventsAFailover(t *testing.T) {
-	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(harness.Spec{})})
 	master, standbys := c.Roles()
 	w := harness.StartWriter(c.Proxies[0].SQL())
