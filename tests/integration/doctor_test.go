@@ -3,10 +3,12 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -166,4 +168,28 @@ func TestCheckupFindsReadOnlyDatabases(t *testing.T) {
 	n.user = map[string]string{"default_transaction_read_only": "on"}
 	n.must(n.postmaster.Reload(short(t), n.config(nil)))
 	want("with the parameter", "postgres")
+}
+
+// A promotion needs the session that the other queries share.
+func TestSlowCheckupDelaysNoOtherQuery(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "checkup", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{})
+	n.must(n.try(short(t), "alter function pg_database_size(oid) rename to original; "+
+		"create function pg_catalog.pg_database_size(oid) returns bigint "+
+		"language sql as 'select 0::bigint from pg_sleep(600)'"))
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var checkup sync.WaitGroup
+	defer checkup.Wait()
+	defer cancel()
+	checkup.Go(func() { _, _ = n.client.Checkup(ctx, true) })
+	const sleeping = "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
+	harness.Await(t, waitTimeout, "the checkup runs", func() (string, bool) { return "", n.query(sleeping) == "1" })
+
+	_, err := n.client.Slots(short(t))
+	n.must(err)
+	if n.query(sleeping) != "1" {
+		t.Error("the query returned only after the checkup had ended")
+	}
 }

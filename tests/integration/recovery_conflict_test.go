@@ -18,6 +18,8 @@ type conflict struct {
 	deed  string // on the master, once,
 	again string // and until replay waits
 	wait  string // what PostgreSQL's recovery says that it waits for
+	// disguised makes an ordinary user read, with the keeper's application_name.
+	disguised bool
 }
 
 // vacuumed returns a conflict with VACUUM, which removes no rows while an older transaction runs on
@@ -43,11 +45,16 @@ func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Write
 	standby = standbys[0]
 	master.SQL().Query("create table old (n int)")
 	master.SQL().Query("insert into old select generate_series(1, 1000)")
+	reader := standby.SQL()
+	if x.disguised {
+		master.SQL().Query("create role reader login password 'x'; grant select on old to reader")
+		reader = reader.As("reader", "x").With("application_name='stolon keeper'")
+	}
 	c.AwaitCaughtUp(waitTimeout, master, standby)
 	if x.idle {
-		standby.SQL().Hold(x.read)
+		reader.Hold(x.read)
 	} else {
-		reading.Go(func() { _, _ = standby.SQL().Try(5*time.Minute, x.read) }) // it is ended
+		reading.Go(func() { _, _ = reader.Try(5*time.Minute, x.read) }) // it is ended
 		standby.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'", "1")
 	}
 	master.SQL().Query(x.deed)
@@ -95,7 +102,9 @@ func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 // A failover terminates a transaction that blocks replay on the elected standby.
 func TestPromotionCancelsRecoveryConflicts(t *testing.T) {
 	t.Parallel()
-	c, w, master, standby := conflicting(t, vacuumed)
+	disguised := vacuumed
+	disguised.disguised = true
+	c, w, master, standby := conflicting(t, disguised)
 	at := time.Now()
 	master.KillBoth()
 	c.AwaitMaster(2*waitTimeout, standby)

@@ -54,7 +54,7 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 				then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
 			from pg_stat_activity
 			where backend_type = 'client backend' and xact_start is not null
-				and pid <> pg_backend_pid() and application_name <> '%s'
+				and pid <> pg_backend_pid() and (usename, application_name) <> (session_user, '%s')
 				and exists (select from pg_stat_activity where backend_type = 'startup'
 					and (wait_event like 'RecoveryConflict%%' or wait_event_type in ('Lock', 'BufferPin')))`,
 			overdue.UnixMicro(), conf.KeeperApplicationName))(ctx, conn)
