@@ -60,6 +60,8 @@ func planSpace(s postgresql.Space, mayRemoveOldData bool) (removeFirst bool, err
 	switch {
 	case s.Needed <= s.Free:
 		return false, nil
+	case mayRemoveOldData && s.Current == 0:
+		return false, nil // it may fit on a file system that compresses, and there is nothing to lose
 	case s.Estimated:
 		return false, fmt.Errorf("no space for a base backup: %s has %s free, less than the old data takes (%s), "+
 			"and nothing is removed while the superuser cannot query the source",
@@ -81,6 +83,8 @@ func planSpace(s postgresql.Space, mayRemoveOldData bool) (removeFirst bool, err
 	if fitsInPlace {
 		message += fmt.Sprintf(", or start the keeper with --resync-without-aside, "+
 			"which removes the old data (%s) before the base backup", megabytes(s.Current))
+	} else if s.Current == 0 {
+		message += ", or start the keeper with --resync-without-aside to try anyway"
 	}
 	return false, errors.New(message)
 }

@@ -29,6 +29,7 @@ func TestPlanSpace(t *testing.T) {
 		wantRemoveFirst bool
 		wantErr         string
 	}{
+		{name: "overridden without old data", space: postgresql.Space{Needed: 10, Free: 4}, mayRemove: true},
 		{name: "fits beside the old data", space: space(10, 10)},
 		{name: "fits beside removable old data", space: space(10, 10), mayRemove: true},
 		{

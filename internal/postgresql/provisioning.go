@@ -62,7 +62,7 @@ type Aside struct {
 // Space is the disk space that a base backup needs and the space that is available, in bytes.
 type Space struct {
 	Path   string // a directory on the file system
-	Needed uint64
+	Needed uint64 // without the tablespaces that go to other file systems
 	// Estimated reports whether the source could not be queried, so that Needed is the size of the
 	// old data. The source may be down.
 	Estimated bool

@@ -187,3 +187,30 @@ func TestSyncStandbyWithFullDiskIsReplaced(t *testing.T) {
 	c.AwaitHealthy(2*waitTimeout, 3)
 	w.WantAll(t, c.Proxies[0].SQL())
 }
+
+func TestTablespaceOnAnotherDiskNeedsNoSpaceBesideTheData(t *testing.T) {
+	t.Parallel()
+	network.Require(t)
+	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(space) })
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
+	master, _ := c.Roles()
+	master.SQL().Query("create tablespace apart location '" + space + "'")
+	master.SQL().Query("create table t (n int) tablespace apart")
+	// PostgreSQL adds up the sizes of the files. An unlogged relation is not copied.
+	master.SQL().Query("create unlogged table large (n int) tablespace apart")
+	file := filepath.Join(master.PGDir(), master.SQL().Query("select pg_relation_filepath('large')"))
+	if err := os.Truncate(file, 1<<30); err != nil {
+		t.Fatal(err)
+	}
+
+	k := c.AddKeeper()
+	mountDisk(t, k.DataDir)
+	t.Cleanup(k.KillBoth)
+	k.Start()
+	c.AwaitHealthy(2*waitTimeout, 2)
+	k.SQL().AwaitQuery(waitTimeout, "select count(*) from t", "0")
+}

@@ -103,6 +103,7 @@ func postmaster(dir string) int {
 	if err != nil {
 		return 0
 	}
+	dir, _ = filepath.EvalSymlinks(dir) // "" matches no process
 	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != dir {
 		return 0 // a stale file
 	}

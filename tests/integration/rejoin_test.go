@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"errors"
 	"os"
 	"testing"
 
@@ -50,6 +51,7 @@ func TestKilledMasterRejoins(t *testing.T) {
 			c := harness.Start(t, harness.Options{
 				Keepers: 2,
 				Proxies: 1,
+				Keeper:  func(k *harness.Keeper) { linkDataDir(t, k) },
 				Spec:    harness.FastSpec(harness.Spec{"usePgrewind": tt.rewind, "maxStandbyLag": 1 << 30}),
 			})
 			old, standbys := c.Roles()
@@ -125,5 +127,14 @@ func TestStandbysFollowDespiteHungPromotion(t *testing.T) {
 		if k.Logged(mark, "pg_basebackup") {
 			t.Errorf("%s was copied", k.UID)
 		}
+	}
+}
+
+// linkDataDir makes the keeper's --data-dir a symbolic link.
+func linkDataDir(t *testing.T, k *harness.Keeper) {
+	t.Helper()
+	target := k.DataDir + ".disk"
+	if err := errors.Join(os.Mkdir(target, 0o700), os.RemoveAll(k.DataDir), os.Symlink(target, k.DataDir)); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/lib/pq"
+
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/wal"
@@ -56,18 +58,21 @@ func (c *Client) CheckpointPeer(ctx context.Context, peer postgresql.Source) err
 	return nil
 }
 
-// PeerStorage returns the size of another instance's databases in bytes, and the locations of its
-// tablespaces outside of the data directory. It may return the locations together with an error.
-func (c *Client) PeerStorage(ctx context.Context, peer postgresql.Source) (size uint64, locations []string, err error) {
+// PeerTablespaces returns the locations of another instance's tablespaces outside of its data directory.
+func (c *Client) PeerTablespaces(ctx context.Context, peer postgresql.Source) (locations []string, err error) {
+	const query = "select pg_tablespace_location(oid) from pg_tablespace order by oid"
+	err = c.queryPeer(ctx, peer, selectColumn(&locations, query))
+	return slices.DeleteFunc(locations, func(location string) bool { return !filepath.IsAbs(location) }), err
+}
+
+// PeerSize returns the size of another instance's databases in bytes, without the tablespaces at the given locations.
+func (c *Client) PeerSize(ctx context.Context, peer postgresql.Source, without []string) (size uint64, err error) {
 	err = c.queryPeer(ctx, peer, func(ctx context.Context, conn *sql.Conn) error {
-		err := selectColumn(&locations, "select pg_tablespace_location(oid) from pg_tablespace order by oid")(ctx, conn)
-		if err != nil {
-			return err
-		}
-		locations = slices.DeleteFunc(locations, func(location string) bool { return !filepath.IsAbs(location) })
-		return conn.QueryRowContext(ctx, databaseSizeQuery).Scan(&size)
+		return conn.QueryRowContext(ctx, `
+			select sum(pg_tablespace_size(oid))::bigint from pg_tablespace
+			where array_position($1::text[], pg_tablespace_location(oid)) is null`, pq.Array(without)).Scan(&size)
 	})
-	return size, locations, err
+	return size, err
 }
 
 // InspectPeer returns the state of another instance, to which it connects as a superuser. The error

@@ -24,7 +24,8 @@ type Client interface {
 	CheckPeerLogin(ctx context.Context, peer postgresql.Source) error
 	CheckReplicationLogin(ctx context.Context, peer postgresql.Source) error
 	CheckpointPeer(ctx context.Context, peer postgresql.Source) error
-	PeerStorage(ctx context.Context, peer postgresql.Source) (size uint64, locations []string, err error)
+	PeerTablespaces(ctx context.Context, peer postgresql.Source) (locations []string, err error)
+	PeerSize(ctx context.Context, peer postgresql.Source, without []string) (size uint64, err error)
 }
 
 // Dir is the data directory of an instance. The methods that only read may be called concurrently

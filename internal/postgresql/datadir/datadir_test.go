@@ -21,8 +21,8 @@ func newDir(t *testing.T, o proc.Options) *Dir {
 // unreachablePeers is the Client of a Dir whose source is down.
 type unreachablePeers struct{ Client }
 
-func (unreachablePeers) PeerStorage(context.Context, postgresql.Source) (uint64, []string, error) {
-	return 0, nil, syscall.ECONNREFUSED
+func (unreachablePeers) PeerTablespaces(context.Context, postgresql.Source) ([]string, error) {
+	return nil, syscall.ECONNREFUSED
 }
 
 // awaitNextTick returns when a new file would be newer than path.

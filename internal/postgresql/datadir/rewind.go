@@ -77,21 +77,19 @@ func (d *Dir) Rewind(ctx context.Context, from postgresql.Source, progress func(
 		}
 	}
 
-	saved, err := saveWAL(ctx, d.layout)
-	defer func() {
-		if err != nil && saved != "" { // a base backup follows, which brings its own WAL
-			err = errors.Join(err, removeAll(context.WithoutCancel(ctx), string(saved)))
-		}
-	}()
-	if err != nil {
-		return err
+	saved, saveErr := saveWAL(ctx, d.layout)
+	if saveErr != nil { // pg_wal may be a file system of its own
+		d.log.Warn("cannot save the WAL that pg_rewind may remove; if it is needed, a base backup follows",
+			zap.Error(saveErr))
 	}
-
 	divergence, err := d.runRewind(ctx, command, from, progress)
-	if err != nil {
+	if err == nil && saveErr == nil {
+		err = d.restoreSavedWAL(ctx, saved, divergence)
+	}
+	if saved == "" {
 		return err
 	}
-	return d.restoreSavedWAL(ctx, saved, divergence)
+	return errors.Join(err, removeAll(context.WithoutCancel(ctx), string(saved)))
 }
 
 // runRewind runs pg_rewind and returns the position at which the servers diverged, or 0.
@@ -172,11 +170,14 @@ func savedWALDir(l layout) (source, saved WALDir, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	source = WALDir(path)
-	if source != l.wal() {
-		return source, source + ".kept", nil
+	dataDir, err := filepath.EvalSymlinks(l.dataDir)
+	if err != nil {
+		return "", "", err
 	}
-	return source, WALDir(l.dataDir + savedWALSuffix), nil
+	if filepath.Dir(path) != dataDir {
+		return WALDir(path), WALDir(path + ".kept"), nil
+	}
+	return WALDir(path), WALDir(dataDir + savedWALSuffix), nil // pg_rewind would remove it from the data
 }
 
 // discardSavedWAL removes the segments that an interrupted rewind has saved.
@@ -215,5 +216,5 @@ func (d *Dir) restoreSavedWAL(ctx context.Context, saved WALDir, divergence wal.
 		}
 		d.log.Debug("WAL segment restored after the rewind", zap.String("segment", name))
 	}
-	return errors.Join(atomicfile.SyncDir(string(walDir)), removeAll(ctx, string(saved)))
+	return atomicfile.SyncDir(string(walDir))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
@@ -34,7 +35,11 @@ func (d *Dir) EstimateSpace(ctx context.Context, from postgresql.Source) (postgr
 		return s, err
 	}
 
-	if s.Needed, s.Tablespaces, err = d.client.PeerStorage(ctx, from); err != nil {
+	if s.Tablespaces, err = d.client.PeerTablespaces(ctx, from); err == nil {
+		onSameDevice := func(location string) bool { return deviceOf(location) == deviceOf(s.Path) }
+		s.Needed, err = d.client.PeerSize(ctx, from, slices.DeleteFunc(slices.Clone(s.Tablespaces), onSameDevice))
+	}
+	if err != nil {
 		// The base backup itself needs no superuser, and the old data is a fair estimate.
 		d.log.Warn("cannot query the size of the base backup; assuming the size of the old data", zap.Error(err))
 		s.Needed, s.Estimated = s.Current, true
@@ -44,6 +49,15 @@ func (d *Dir) EstimateSpace(ctx context.Context, from postgresql.Source) (postgr
 	}
 	s.Asides, err = asideSizes(ctx, d.layout)
 	return s, err
+}
+
+// deviceOf returns the device on which an absolute path is, or would be created.
+func deviceOf(path string) uint64 {
+	var st unix.Stat_t
+	for unix.Stat(path, &st) != nil && path != "/" {
+		path = filepath.Dir(path)
+	}
+	return st.Dev
 }
 
 func asideSizes(ctx context.Context, l layout) ([]postgresql.AsideSize, error) {
