@@ -34,7 +34,7 @@ groups:
           summary: 'The {{ $labels.stage }} of WAL has stalled on {{ $labels.instance }}: "stolonctl status" says why.'
       # For example a rejected role, or renewed certificates that can't be used. doc/reference/events.md lists the codes.
       - alert: StolonKeeperProblem
-        expr: stolon_keeper_problem{code!="refused-setting"} == 1
+        expr: stolon_keeper_problem{code!~"refused-setting|repeated-crashes"} == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -126,6 +126,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} at {{ $labels.path }}: {{ $labels.state }}."
+      - alert: StolonRepeatedCrashes
+        expr: stolon_keeper_problem{code="repeated-crashes"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "PostgreSQL on {{ $labels.instance }} crashes repeatedly. Its log, or the kernel's, has the cause."
       - alert: StolonPendingRestart
         expr: stolon_keeper_needs_restart == 1
         for: 10m

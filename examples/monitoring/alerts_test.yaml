@@ -53,6 +53,7 @@ tests:
       - {series: 'stolon_certificate_renewal_due_seconds{cluster="main",instance="k2",source="ssl_cert_file"}', values: 0x200}
       - {series: 'stolon_keeper_login_fails{cluster="main",instance="k2",reason="full"}', values: 1x200}
       - {series: 'stolon_keeper_problem{cluster="main",instance="k2",code="bad-certificates"}', values: 1x200}
+      - {series: 'stolon_keeper_problem{cluster="main",instance="k2",code="repeated-crashes"}', values: 0x10 1x190}
       - {series: 'stolon_keeper_standby_lag_bytes{cluster="main",instance="k2",standby="k3"}', values: 300000000x200}
       - {series: 'stolon_keeper_last_sync_success_seconds{cluster="main",instance="k2"}', values: 0x200}
       - {series: 'stolon_keeper_needs_restart{cluster="main",instance="k2"}', values: 1x200}
@@ -82,6 +83,7 @@ tests:
           - {labels: '{alertname="StolonStandbyLags"}', value: 1}
           - {labels: '{alertname="StolonArchiverFails"}', value: 1}
           - {labels: '{alertname="StolonDiskDegraded"}', value: 1}
+          - {labels: '{alertname="StolonRepeatedCrashes"}', value: 1}
           - {labels: '{alertname="StolonPendingRestart"}', value: 1}
           - {labels: '{alertname="StolonReloadFails"}', value: 1}
       # Neither a failover nor a transient fault fires an alert.

@@ -51,6 +51,8 @@ type ClusterStatus struct {
 	CurrentGeneration int64  `json:"currentGeneration,omitempty"` // unused; preserved if present
 	Phase             Phase  `json:"phase,omitempty"`
 	Master            string `json:"master,omitempty"` // DB UID
+	// CooldownUntil is the end of the last Cooldown, by the wall clock. It is unknown to 0.17.
+	CooldownUntil time.Time `json:"cooldownUntil,omitzero"`
 }
 
 // Keeper is one registered keeper process.

@@ -25,4 +25,6 @@ const (
 type DegradedDisk struct {
 	Path  string    `json:"path"` // the data, WAL or tablespace directory on it
 	State DiskState `json:"state"`
+	// Unwritable reports that the latest write has failed, or has not returned.
+	Unwritable bool `json:"unwritable,omitempty"`
 }

@@ -48,6 +48,9 @@ type KeeperInfo struct {
 	BaseBackup *BaseBackupProgress `json:"baseBackup,omitempty"`
 	// MasterPosition is nil unless the keeper has read a position from the master.
 	MasterPosition *MasterPosition `json:"masterPosition,omitempty"`
+	// Unreachable is the UID of the master if no connection to its PostgreSQL has been accepted or answered for 1.5
+	// silenceTimeout (doc/protocol.md F1).
+	Unreachable string `json:"unreachable,omitempty"`
 	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.
 	Peer Peer `json:"peer,omitzero"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or
@@ -131,6 +134,9 @@ type ForeignData struct {
 // attempt. A single failure may be caused by leftovers of the previous postmaster.
 const MaxStartFailures = 2
 
+// RepeatedCrashes is the number of PostgresState.Crashes at which the master is moved (doc/protocol.md F2).
+const RepeatedCrashes = 3
+
 // PostgresState is a keeper's observation of its instance.
 type PostgresState struct {
 	UID                 string            `json:"uid,omitempty"`        // DB UID of the data directory
@@ -188,6 +194,10 @@ type PostgresState struct {
 	StartFailures int `json:"failedStart,omitempty"`
 	// StartError is the reason for the last of them, if known. It is informational.
 	StartError string `json:"startError,omitempty"`
+	// Crashes counts the crashes of the instance that each came within Cooldown of the next one, or of now.
+	Crashes int `json:"crashes,omitempty"`
+	// Crashed reports that the postmaster has exited in the last of them, and the instance has not answered since.
+	Crashed bool `json:"crashed,omitempty"`
 	// RestartDue reports that a changed parameter waits for a restart of the healthy
 	// instance.
 	RestartDue bool `json:"restartDue,omitempty"`
@@ -242,6 +252,24 @@ type ReplicaPort struct {
 	Clients int      `json:"clients"` // that are forwarded to standbys
 }
 
+// Probe is a proxy's latest test of whether a new client would reach the master (doc/protocol.md P9).
+type Probe struct {
+	DB     string      `json:"db"`
+	Result ProbeResult `json:"result"`
+	// Age is how long before the heartbeat it was sent.
+	Age time.Duration `json:"age,omitempty"` // nanoseconds in JSON
+}
+
+// ProbeResult is the outcome of a Probe.
+type ProbeResult string
+
+// The outcomes.
+const (
+	ProbeAdmitted ProbeResult = "admitted" // the master began an authentication, or has too many clients
+	ProbeRejected ProbeResult = "rejected" // a server is starting or stopping, or admits no users (K10)
+	ProbeFailed   ProbeResult = "failed"   // there was no answer, or that of another server
+)
+
 // ProxyInfo is a proxy's heartbeat. It guarantees that the proxy has applied Generation, and that it
 // stops forwarding ProxyTimeout after this check unless another one succeeds.
 type ProxyInfo struct {
@@ -252,8 +280,6 @@ type ProxyInfo struct {
 
 	// Unknown to 0.17, which ignores them.
 	Protocol Protocol `json:"protocol,omitempty"`
-	// Refutes reports that the proxy refutes suspicions (doc/protocol.md D3). It may lack the permission in the store.
-	Refutes bool `json:"refutes,omitempty"`
 	// Drains reports that the proxy watches the switchover record, and drains its sessions (doc/protocol.md W6).
 	Drains bool `json:"drains,omitempty"`
 	// Published is when this was written, see KeeperInfo.
@@ -274,10 +300,10 @@ type ProxyInfo struct {
 	// Replicas describes the read-only port; nil if there is none.
 	Replicas *ReplicaPort `json:"replicas,omitempty"`
 	// Refused is the DB to which clients are forwarded, if its address refuses connections; "" if it doesn't,
-	// or if that isn't known. It is not a Suspicion, but voids the keeper's grants as a sign of life (doc/protocol.md P9).
+	// or if that isn't known.
 	Refused string `json:"refused,omitempty"`
-	// Unreachable is the routed DB if the last attempt to connect to it has failed, also by a timeout. It is only
-	// reported. At most one of Refused, Unanswered and Unreachable is set.
+	// Unreachable is the routed DB if the last attempt to connect to it has failed, also by a timeout. At most one
+	// of Refused, Unanswered and Unreachable is set, and they are only reported.
 	Unreachable string `json:"unreachable,omitempty"`
 	// Provisional reports that the proxy forwards no client, and that this heartbeat gives it no lease yet.
 	Provisional bool `json:"provisional,omitempty"`
@@ -287,8 +313,10 @@ type ProxyInfo struct {
 	// Served is how long before this heartbeat a client last sent a request that the master has answered; 0 if none has
 	// on this route (doc/protocol.md S22).
 	Served time.Duration `json:"served,omitempty"` // nanoseconds in JSON
-	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets. It counts like Refused.
+	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets.
 	Unanswered string `json:"unanswered,omitempty"`
+	// Probe is zero before the proxy's first probe of a master.
+	Probe Probe `json:"probe,omitzero"`
 	// HookTimeout bounds the hook that the proxy runs before a switchover; 0 if it has none.
 	HookTimeout time.Duration `json:"hookTimeout,omitempty"` // nanoseconds in JSON
 	// SwitchoverProgress is zero before the first switchover.

@@ -77,7 +77,7 @@ func (h History) Record(e HistoryEntry, evidence *event.Evidence) History {
 
 	switch e.What {
 	case event.SwitchoverFenced:
-		c.Planned, c.Why = true, h.Last(event.SwitchoverStarted).Why
+		c.Planned, c.Why, c.Failure = true, h.Last(event.SwitchoverStarted).Why, *evidence
 	case event.SwitchoverFailed:
 		if awaitsElection {
 			c.Planned, c.Why = false, "a switchover was in progress, and failed: "+e.Why

@@ -1,9 +1,6 @@
 package cluster
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 // ConfirmedCount is the Count of a suspicion that nobody has refuted in time.
 const ConfirmedCount = 3
@@ -36,10 +33,8 @@ type Suspicion struct {
 	// Count is the number of consecutive writes without a refutation, from 1 to ConfirmedCount.
 	Count int            `json:"count"`
 	Cause SuspicionCause `json:"cause"`
-	// Lost is for how long the writer had seen no sign of life, and Unanswered for how long it had got no answer. That is
-	// longer if WAL has arrived meanwhile. Both are nanoseconds in JSON.
-	Lost       time.Duration `json:"lost,omitempty"`
-	Unanswered time.Duration `json:"unanswered,omitempty"`
+	// Lost is for how long the writer had seen no sign of life.
+	Lost time.Duration `json:"lost,omitempty"` // nanoseconds in JSON
 }
 
 // Concerns reports whether s is about the current generation of the master of cd, which may be nil.
@@ -76,22 +71,6 @@ func (v View) countsAgainstMaster(s Suspicion) bool {
 	info, published := v.Keepers[master.Spec.KeeperUID]
 	sameProcess := s.MasterBootUUID == "" || s.MasterBootUUID == info.BootUUID
 	return !published || (sameProcess && !info.Protocol.IsLegacy())
-}
-
-// ProxyMayRefute reports whether a proxy that reaches the master refutes the suspicion of that keeper. It doesn't if
-// the master's commits wait for that keeper's DB, and there are enough standbys for another master to acknowledge
-// commits (doc/protocol.md D5). c must be valid.
-func (c *ClusterData) ProxyMayRefute(keeperUID string) bool {
-	master, db := c.Master(), c.DBOf(keeperUID)
-	if master == nil || db == nil || !slices.Contains(master.Spec.SynchronousStandbys, db.UID) {
-		return true
-	}
-
-	required := int(c.Cluster.Spec.Settings().MinSynchronousStandbys)
-	if required == 0 {
-		return true // the master continues without the standby
-	}
-	return c.CountSynchronousCandidates()-1 < required // one of them would be the master
 }
 
 // The defaults of silenceTimeout. A needless failover can lose commits only with asynchronous replication.

@@ -63,37 +63,6 @@ func TestConfirmedSuspicion(t *testing.T) {
 	}
 }
 
-func TestProxyMayRefute(t *testing.T) {
-	for name, tt := range map[string]struct {
-		edit func(*cluster.ClusterData)
-		want bool
-	}{
-		"commits wait for the writer": {func(*cluster.ClusterData) {}, false},
-		"they wait for another": {func(cd *cluster.ClusterData) {
-			cd.Master().Spec.SynchronousStandbys = []string{"c"}
-		}, true},
-		"no standby for a successor": {func(cd *cluster.ClusterData) {
-			cd.DBs["c"].Status.Healthy = false
-		}, true},
-		"the other standby may not be synchronous": {func(cd *cluster.ClusterData) {
-			cd.Keepers["kc"].Status.CanBeSynchronousReplica = new(false)
-		}, true},
-		"the other standby has no data yet": {func(cd *cluster.ClusterData) {
-			cd.DBs["c"].Status.CurrentGeneration = 0
-		}, true},
-		"master may continue alone": {func(cd *cluster.ClusterData) {
-			cd.Cluster.Spec.MinSynchronousStandbys = new(uint16)
-		}, true},
-	} {
-		cd := suspectedMaster().Data
-		cd.Master().Spec.SynchronousStandbys = []string{"b"}
-		tt.edit(cd)
-		if got := cd.ProxyMayRefute("kb"); got != tt.want {
-			t.Errorf("%s: got %v, want %v", name, got, tt.want)
-		}
-	}
-}
-
 func TestEffectiveSilenceTimeout(t *testing.T) {
 	for spec, want := range map[string]time.Duration{
 		`{}`:                              8 * time.Second,

@@ -27,6 +27,10 @@ const (
 	// ClockMargin.
 	GrantWait = LeaseDuration + minClockMargin
 
+	// Cooldown is how long the master stays after it was moved for a cause that may follow it, and how long a crash
+	// counts toward the next one (doc/protocol.md F2).
+	Cooldown = 10 * time.Minute
+
 	minClockMargin = 500 * time.Millisecond
 )
 

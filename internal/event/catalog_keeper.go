@@ -24,6 +24,7 @@ const (
 	NoWALSender      Code = "no-wal-sender"
 	AwaitsSnapshot   Code = "awaits-snapshot"
 	KeeperLostMaster Code = "keeper-lost-master"
+	RepeatedCrashes  Code = "repeated-crashes"
 	BadCertificates  Code = "bad-certificates"
 	RefusedSetting   Code = "refused-setting"
 )
@@ -84,6 +85,13 @@ var keeperEvents = []Definition{
 		Text: "a keeper has not reached the master's PostgreSQL for half of failInterval",
 		Remedy: []Action{
 			{Do: "if the master is running, check the network and the firewalls between the two keepers"},
+		},
+	},
+	{
+		Code: RepeatedCrashes, Class: ClassProblem, Severity: Error,
+		Text: "PostgreSQL has crashed three times or more, each time within 10 minutes",
+		Remedy: []Action{
+			{Do: "find the cause in PostgreSQL's log and the kernel's: a query may crash every master, or use too much memory"},
 		},
 	},
 	{Code: BadCertificates, Class: ClassProblem, Severity: Error, Text: "renewed certificates can't be used"},

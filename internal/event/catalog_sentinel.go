@@ -29,7 +29,6 @@ const (
 	DBUnhealthy        Code = "db-unhealthy"
 	DBLostWAL          Code = "db-lost-wal"
 	MasterNotConverged Code = "master-not-converged"
-	MasterUnresponsive Code = "master-unresponsive"
 	ProxySilent        Code = "proxy-delays-failover"
 )
 
@@ -162,10 +161,6 @@ var sentinelEvents = []Definition{
 		Code: MasterNotConverged, Class: ClassProblem, Severity: Error,
 		Text:   "master has not applied its configuration in time",
 		Remedy: []Action{{Do: "see the log of keeper {keeper}"}},
-	},
-	{
-		Code: MasterUnresponsive, Class: ClassProblem, Severity: Error,
-		Text: "master accepts connections, but does not answer new clients",
 	},
 	{Code: ProxySilent, Class: ClassProblem, Severity: Debug, Text: "a proxy is silent"},
 

@@ -39,7 +39,7 @@ func TestStalledDiskBlocksNoLoop(t *testing.T) {
 		}
 		hangs.Store(true)
 		settle(20 * time.Second)
-		want := []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskStalled}}
+		want := []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskStalled, Unwritable: true}}
 		if d := h.info().DegradedDisks; !slices.Equal(d, want) {
 			t.Fatalf("stalled disk reported as %v", d)
 		}

@@ -35,6 +35,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		PostgresBinaryVersion: k.binaryVersion(),
 		PostgresState:         k.postgresState(s, in),
 		MasterPosition:        masterPosition,
+		Unreachable:           k.masterWatch.Status().Unreachable,
 		Foreign:               foreignData(s, in),
 
 		Stopping:   s.shutdown.stopping,
@@ -56,8 +57,11 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		DegradedDisks: k.disks.Degraded(),
 		Archive:       k.archiver.Status(),
 	}
-	if text := k.masterWatch.Status().Unreachable; text != "" {
+	if text := k.masterWatch.Status().Loss; text != "" {
 		info.Problems = append(info.Problems, event.NewProblem(event.KeeperLostMaster, text))
+	}
+	if info.PostgresState.Crashes >= cluster.RepeatedCrashes {
+		info.Problems = append(info.Problems, event.RepeatedCrashes.Problem())
 	}
 	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
 		info.SwitchoverProgress = &progress
@@ -113,6 +117,8 @@ func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresSt
 		Port:               k.opts.AdvertisePort,
 		StartFailures:      s.reconciler.StartFailures.Count,
 		StartError:         s.reconciler.StartFailures.LastError,
+		Crashes:            s.reconciler.Crashes.Recent(in.Now),
+		Crashed:            s.reconciler.Crashes.Recovering,
 		Forked:             forked != "" && forked == db.UID,
 		UnverifiedStandbys: s.instance.Unverified,
 	}

@@ -57,9 +57,12 @@ func (d *lostWALDetector) LostPosition(ctx context.Context, run reconcile.Run, m
 	d.checkedRevision = d.opts.Publisher.Last().Revision
 
 	local := d.load(run.DB.UID)
-	recorded, err := d.recordedBySentinels(ctx, run.DB.UID)
-	if err != nil {
-		return 0, err
+	var recorded cluster.Replayed
+	if !run.WithoutStore { // otherwise this process has known the position since before the instance exited
+		var err error
+		if recorded, err = d.recordedBySentinels(ctx, run.DB.UID); err != nil {
+			return 0, err
+		}
 	}
 	if next := withoutRecordedLoss(local, recorded); next != local {
 		local = next

@@ -23,6 +23,9 @@ const (
 	// waitInterval is how soon a reconcile.Wait is checked again.
 	waitInterval = 100 * time.Millisecond
 
+	// fallbackTimeout is how long the store is awaited before reconcile.WithoutStore applies.
+	fallbackTimeout = time.Second
+
 	minStepBackoff = 200 * time.Millisecond
 	maxStepBackoff = 5 * time.Second
 	// restoreBackoff is longer, because each attempt may download a backup.
@@ -237,7 +240,16 @@ func (r *reconciler) decide(ctx context.Context) (reconcile.Input, reconcile.Ste
 		return in, step, true
 	}
 
-	in, err = r.readForAction(ctx, in.Observed)
+	readCtx, cached, fallback := ctx, in, reconcile.WithoutStore(in, step)
+	if fallback != nil {
+		var cancel context.CancelFunc
+		readCtx, cancel = context.WithTimeout(ctx, fallbackTimeout)
+		defer cancel()
+	}
+	in, err = r.readForAction(readCtx, in.Observed)
+	if err != nil && fallback != nil {
+		return cached, fallback, true
+	}
 	if err != nil {
 		if ctx.Err() == nil {
 			r.transitions.LogTransition("store", "down", zap.ErrorLevel,

@@ -11,6 +11,8 @@ import (
 // no sample.
 type Sample struct {
 	Primary bool // not in recovery
+	// CheckpointerPID changes if the postmaster recovers from a crash of another process.
+	CheckpointerPID int
 	// ServerSystemID is the system identifier according to the server, which has it even if its files are unreadable.
 	ServerSystemID string
 	TimelineID     uint64

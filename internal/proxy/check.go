@@ -306,8 +306,8 @@ func (c *checker) proxyInfo(check routing.Check, generation int64) cluster.Proxy
 		Events:       p.events,
 	}
 
-	if p.suspicions != nil {
-		info.Refutes = true
+	if info.Probe = p.probe; info.Probe.DB != "" {
+		info.Probe.Age = p.opts.Clock.Since(p.probedAt)
 	}
 	if p.switchover.watched {
 		info.Drains = true

@@ -1,19 +1,18 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/store"
-	"stolon/internal/store/kv/memory"
 )
 
 // The first responses of a server.
@@ -193,29 +192,20 @@ func TestBufferedDataDoesNotRefuteASuspicion(t *testing.T) {
 	})
 }
 
-func TestProxyAnnouncesRefutationOnlyWithThePermissions(t *testing.T) {
-	for _, denied := range []memory.Kind{memory.Watch, memory.Commit} {
-		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t)
-			w.setHook(func(_ context.Context, r memory.Request) error {
-				if r.Kind == denied && strings.Contains(r.Key, store.ExtSuspicions) {
-					return errDown
+func TestProbesOfTheMasterArePublished(t *testing.T) {
+	want := map[string]cluster.ProbeResult{
+		"master": cluster.ProbeAdmitted, "too many clients": cluster.ProbeAdmitted, "ldap": cluster.ProbeRejected,
+	}
+	for name, pg := range servers() {
+		t.Run(name, func(t *testing.T) {
+			runWithGrants(t, func(w *world, _ *client) {
+				w.replaceServers(pg)
+				w.advance(20 * time.Second)
+				got, want := w.info().Probe, cmp.Or(want[name], cluster.ProbeFailed)
+				if got.DB != "db1" || got.Result != want || got.Age > 10*time.Second {
+					w.t.Errorf("probe = %+v, want a recent one of db1 that is %s", got, want)
 				}
-				return nil
 			})
-			w.startProxy()
-			w.put(data(1))
-			w.wantForwardedTo(m1)
-			if w.info().Refutes {
-				t.Errorf("announces that it refutes although each %s is denied", denied)
-			}
-
-			w.setHook(nil)
-			w.advance(time.Minute)
-			if !w.info().Refutes {
-				t.Errorf("does not announce that it refutes after %s was permitted", denied)
-			}
-			w.stopProxy()
 		})
 	}
 }

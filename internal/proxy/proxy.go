@@ -47,6 +47,7 @@ type Proxy struct {
 	leaseChanged  mono.Signal // wakes supervise
 	requestDue    mono.Signal // wakes requestGrants
 	refutationDue mono.Signal // wakes refuteSuspicions
+	probeDue      mono.Signal // wakes runProbes
 	wakeDrain     mono.Signal // wakes runDrains
 	wakeHooks     mono.Signal // wakes runHooks
 
@@ -62,9 +63,11 @@ type Proxy struct {
 	listener *listener
 	replicas replicas
 	resolver *resolver
-	// suspicions is nil until the proxy has read them.
+
 	suspicions   store.Suspicions
-	suspicionsAt mono.Time // when they were read
+	suspicionsAt mono.Time     // when they were read
+	probe        cluster.Probe // the latest one, without its age
+	probedAt     mono.Time     // when it was sent
 	switchover   switchoverState
 
 	shuttingDown    bool      // the ports stay closed
@@ -97,6 +100,7 @@ func New(o Options) (*Proxy, error) {
 		dialFailed:    mono.NewSignal(),
 		leaseChanged:  mono.NewSignal(),
 		refutationDue: mono.NewSignal(),
+		probeDue:      mono.NewSignal(),
 		wakeDrain:     mono.NewSignal(),
 		wakeHooks:     mono.NewSignal(),
 		requestDue:    mono.NewSignal(),
@@ -163,6 +167,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	loops.Go(func() { p.requestGrants(ctx) })
 	loops.Go(func() { p.watchSuspicions(ctx) })
 	loops.Go(func() { p.refuteSuspicions(ctx) })
+	loops.Go(func() { p.runProbes(ctx) })
 	loops.Go(func() { p.watchSwitchover(ctx) })
 	loops.Go(func() { p.runDrains(ctx) })
 	if p.replicas.listener != nil {

@@ -58,7 +58,6 @@ func TestNewRouteIsAppliedImmediately(t *testing.T) {
 			Generation:   2,
 			ProxyTimeout: 15 * time.Second,
 			Protocol:     cluster.CurrentProtocol,
-			Refutes:      true,
 			Drains:       true,
 			Lease:        15 * time.Second,
 			Epoch:        info.Epoch,

@@ -26,32 +26,22 @@ const (
 	// trafficPollInterval is how soon data on a session is noticed. It is below the shortest gap between
 	// two suspicions.
 	trafficPollInterval = 20 * time.Millisecond
-	// maxPermissionRetryInterval bounds the delay until a new permission in the store is noticed.
-	maxPermissionRetryInterval = 30 * time.Second
 )
 
-// watchSuspicions records the suspicions in the store, until they end. They never begin if the proxy
-// lacks the permission to read or to delete them, so it doesn't announce that it refutes.
+// watchSuspicions records the suspicions in the store, until ctx ends.
 func (p *Proxy) watchSuspicions(ctx context.Context) {
-	// Deleting a record that doesn't exist tests the permission.
-	backoff := mono.Backoff{Min: refutationInterval, Max: maxPermissionRetryInterval}
-	for p.opts.Store.RefuteSuspicions(ctx, p.opts.UID) != nil {
-		if !backoff.Wait(ctx) {
-			return
-		}
-	}
-
 	for suspicions := range p.opts.Store.WatchSuspicions(ctx) {
 		p.locked(func() {
 			p.suspicions = suspicions
 			p.suspicionsAt = p.opts.Clock()
 		})
 		p.refutationDue.Notify()
+		p.probeDue.Notify()
 	}
 }
 
 // refuteSuspicions deletes the suspicions against a master that answers after the proxy has seen them,
-// until ctx ends (doc/protocol.md D3, D5).
+// until ctx ends (doc/protocol.md D3).
 func (p *Proxy) refuteSuspicions(ctx context.Context) {
 	var failing log.Throttle
 	for p.refutationDue.Wait(ctx, time.Hour, nil) {
@@ -80,28 +70,38 @@ func (p *Proxy) refuteSuspicions(ctx context.Context) {
 	}
 }
 
-// refutable returns the master and the keepers whose suspicions the proxy refutes if it reaches it. The
-// address has a name if it is not resolved, as while the proxies are fenced. The caller holds mu.
+// refutable returns the master and the keepers whose suspicions the proxy refutes if it reaches it.
+// The caller holds mu.
 func (p *Proxy) refutable() (master server, keepers []string) {
 	cd := p.applied.data
 	for _, uid := range cluster.SortedKeys(p.suspicions) {
-		if p.suspicions[uid].Value.Concerns(cd) && cd.ProxyMayRefute(uid) {
+		if p.suspicions[uid].Value.Concerns(cd) {
 			keepers = append(keepers, uid)
 		}
 	}
 	if len(keepers) == 0 {
 		return server{}, nil
 	}
+	return p.electedMaster(), keepers
+}
+
+// electedMaster returns the master of the applied cluster data, or the zero value. Its address has a name if it is not
+// resolved, as while the proxies are fenced. The caller holds mu.
+func (p *Proxy) electedMaster() server {
+	cd := p.applied.data
+	if cd == nil || cd.Master() == nil {
+		return server{}
+	}
 
 	db := cd.Master()
-	master = server{db: db.UID, address: net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)}
+	master := server{db: db.UID, address: net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)}
 	if keeper := cd.Keepers[db.Spec.KeeperUID]; keeper != nil {
 		master.keeper = keeper.Status.Peer
 	}
 	if p.route().DB == db.UID && p.resolver.address != "" {
 		master.address = p.resolver.address
 	}
-	return master, keepers
+	return master
 }
 
 // masterAnswers reports whether the master responds to a probe, or to data that a client has sent after
@@ -159,19 +159,7 @@ func (p *Proxy) isRefutable(master server) bool {
 
 // probeMaster is like identify, but also recognizes a master that admits no users, by its keeper.
 func (p *Proxy) probeMaster(ctx context.Context, master server) error {
-	host, port, err := net.SplitHostPort(master.address)
-	if err != nil {
-		return err
-	}
-	if !isIP(host) {
-		ips, err := p.opts.Resolve(ctx, host)
-		if err != nil || len(ips) == 0 {
-			return errors.Join(errors.New("the master's name has no address"), err)
-		}
-		master.address = net.JoinHostPort(ips[0], port)
-	}
-
-	err = identify(ctx, p.dialer.Dial, master.address, master.db)
+	err := p.identifyMaster(ctx, &master)
 	if !errors.Is(err, pgwire.ErrAmbiguous) || master.keeper.IsZero() {
 		return err
 	}

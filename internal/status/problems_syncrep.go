@@ -62,7 +62,7 @@ func blockedWrites(b *builder) []event.Problem {
 	}
 
 	remedy := []event.Action{{Do: action}}
-	if !isMasterNew(b) { // otherwise a standby will connect shortly
+	if required > 0 && !isMasterNew(b) { // otherwise a standby will connect shortly
 		remedy = append(remedy, allowWritesWithoutStandby)
 	}
 	text := event.WritesBlocked.Text() + ": " + commaList(causes) + "."

@@ -42,7 +42,7 @@ func detection(c cluster.MasterChange) (d time.Duration, since string, certain b
 	switch failure := c.Failure; {
 	case failure.Stopped:
 		return c.Fenced.Sub(failure.LastHealthy), c.From + " was stopped", true
-	case c.Election.Complete: // it was alive until an operator failed it
+	case c.Election.Complete && !c.Planned: // it was alive until an operator failed it
 	case !failure.Lost.IsZero():
 		return c.Fenced.Sub(failure.Lost), "other processes lost " + c.From, true
 	case !failure.LastHealthy.IsZero():

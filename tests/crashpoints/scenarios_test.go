@@ -90,6 +90,7 @@ func divergeAndRejoin(tr *trial, more harness.Spec) outcome {
 
 // rejoin starts the old master after the failover. Commits wait until it is the synchronous standby.
 func rejoin(tr *trial, old *harness.Keeper) outcome {
+	tr.Ctl("failkeeper", old.UID) // without a spare, a failover waits for failInterval
 	tr.AwaitNewMaster(timeout, old)
 	tr.calls.begin(map[string]*harness.Keeper{"old": old})
 	old.Start()

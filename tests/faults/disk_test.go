@@ -87,7 +87,10 @@ func TestFailoverWhenDiskIsTooFullToRestart(t *testing.T) {
 			network.Require(t)
 			c := harness.Start(t, harness.Options{
 				Keepers: 3, Proxies: 1,
-				Spec:        harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
+				// With fastFailover the crash itself could cause the failover.
+				Spec: harness.FastSpec(harness.Spec{
+					"synchronousReplication": true, "failInterval": "120s", "fastFailover": false,
+				}),
 				BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1", "keeper2"),
 			})
 			c.AwaitSynchronous(waitTimeout)

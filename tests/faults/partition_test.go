@@ -34,7 +34,6 @@ func wantNoFastFailover(t *testing.T, c *harness.Cluster) {
 // A broken link between two processes never causes a failover, however long it lasts.
 func TestBrokenLinkCausesNoFailover(t *testing.T) {
 	t.Parallel()
-	// The proxies need the time to report that a silent keeper still grants.
 	spec := harness.FastSpec(harness.Spec{"failInterval": "9s"})
 	c, net := start(t, harness.Options{Keepers: 3, Sentinels: 2, Proxies: 2, Spec: spec})
 	master, standbys := c.Roles()
@@ -170,9 +169,13 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 		cut, heal    func(net *network.Network, master *network.Host)
 	}{
 		{
-			"from the store, without grants", "the master's keeper is silent",
-			harness.Spec{"synchronousReplication": true, "leaseGrants": false},
-			func(net *network.Network, master *network.Host) { net.Partition(master, net.Host("store")) },
+			"from the store and the proxies", "the master's keeper is silent",
+			harness.Spec{"synchronousReplication": true},
+			func(net *network.Network, master *network.Host) {
+				for _, name := range []string{"store", "proxy0", "proxy1"} {
+					net.Partition(master, net.Host(name))
+				}
+			},
 			func(net *network.Network, _ *network.Host) { net.Heal() },
 		},
 		{

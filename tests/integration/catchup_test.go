@@ -128,6 +128,7 @@ func TestElectedStandbyFetchesMissingWAL(t *testing.T) {
 			c.ahead.SQL().Query("select pg_wal_replay_pause()")
 		})
 		c.old.Kill() // PostgreSQL keeps running, as if its machine had lost the store
+		c.Ctl("failkeeper", c.old.UID)
 		harness.Await(t, 2*waitTimeout, "the elected standby is promoted", func() (string, bool) {
 			c.old.SQL().Query("set synchronous_commit = local; select pg_logical_emit_message(true, 'load', '')")
 			recovering := c.elected.SQL().Query("select pg_is_in_recovery()")

@@ -95,7 +95,10 @@ func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 			c := harness.Start(t, harness.Options{
 				Keepers: 3,
 				Proxies: 1,
-				Spec:    harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "120s"}),
+				// With fastFailover the crash itself could cause the failover.
+				Spec: harness.FastSpec(harness.Spec{
+					"synchronousReplication": true, "failInterval": "120s", "fastFailover": false,
+				}),
 			})
 			c.AwaitSynchronous(waitTimeout)
 			master, _ := c.Roles()
@@ -113,7 +116,7 @@ func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 				master,
 				now,
 				"the master's PostgreSQL does not start",
-				"its keeper reported that PostgreSQL had failed to start",
+				"PostgreSQL had failed to start",
 				"No acknowledged commit.",
 			)
 			if text := c.Ctl("history", "--explain", "1"); regexp.MustCompile(`start\s+1\s+times`).MatchString(text) {

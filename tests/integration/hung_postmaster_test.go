@@ -46,7 +46,7 @@ func TestHungPostmasterIsReplaced(t *testing.T) {
 		master,
 		other,
 		"the master's PostgreSQL answers no new connections",
-		"its keeper reported that PostgreSQL had answered no new connections for ",
+		"earlier that PostgreSQL did not answer",
 	)
 	c.AwaitHealthy(3*waitTimeout, 2)
 }

@@ -61,8 +61,8 @@ func TestOperationsRunbook(t *testing.T) {
 	for _, o := range []operation{
 		{"PostgreSQL of the master died", func() {
 			master, _ := c.Roles()
-			master.KillPostgres()
-		}, false, waitTimeout},
+			master.KillPostgres() // it is replaced if its recovery is slow
+		}, false, 0},
 		{"The master's keeper died", func() {
 			master, _ := c.Roles()
 			master.Kill()

@@ -157,7 +157,7 @@ func TestHistoryExplainsAStop(t *testing.T) {
 		master,
 		now,
 		"the master's keeper was stopped",
-		"its keeper was stopped normally ",
+		"earlier that it was stopped normally",
 		"from when "+master.UID+" was stopped until",
 		"Nothing. "+master.UID+" was shut down normally",
 	)

@@ -128,6 +128,15 @@ func TestSlowStoreKeepsClusterAvailable(t *testing.T) {
 	runAndReport(t, jobs)
 }
 
+// TestLastingFaults checks I19 and I20. Use -scenario for more seeds.
+func TestLastingFaults(t *testing.T) {
+	var jobs []Job
+	for n := range shortOr(4, 60) {
+		jobs = append(jobs, Job{Seed: *firstSeed + uint64(n), Scenario: scenarios.LastingFaults})
+	}
+	runAndReport(t, jobs)
+}
+
 func selectedSeeds(t *testing.T) []uint64 {
 	if *oneSeed != 0 {
 		return []uint64{*oneSeed}

@@ -33,8 +33,7 @@ type Keeper struct {
 	// Primary reports that it could serve as the master without waiting for its grants: its data is a
 	// primary's, or is becoming one.
 	Primary bool
-	// UsersLockedOut reports that its primary admits no users (K10). Only the store can end that, so a grant would
-	// keep a master that serves no client from being replaced (S7).
+	// UsersLockedOut reports that its primary admits no users (K10).
 	UsersLockedOut bool
 }
 

@@ -17,7 +17,6 @@ import (
 const (
 	suspicionTopic = "suspicion"
 	storeTopic     = "suspicion store"
-	isolatedTopic  = "isolated"
 )
 
 // suspect makes the call that is due on the keeper's own suspicion, and returns when the next one is.
@@ -30,7 +29,6 @@ func (w *Watcher) suspect(ctx context.Context, now mono.Time, view clusterview.V
 	if l := w.link; l != nil {
 		s.ClusterUID, s.DB, s.MasterBootUUID = l.clusterUID, l.db, l.bootUUID
 		s.Generation = view.Data.Master().Generation
-		s.Unanswered = now.Sub(l.evidence.UnansweredSince())
 	}
 
 	call, next := w.counter.Next(now, loss, s.Generation, t)
@@ -140,56 +138,23 @@ func (w *Watcher) watchSuspicions(ctx context.Context) {
 }
 
 // refute deletes the suspicions that the keeper knows to be wrong, and returns when to try again.
-func (w *Watcher) refute(ctx context.Context, now mono.Time, view clusterview.View, t suspicion.Timing) mono.Time {
-	known := suspicion.Knowledge{
-		KeeperUID:    view.KeeperUID,
-		Data:         view.Data,
-		HealthySince: w.healthySince,
-		Stages:       w.opts.Monitor.Observation().Stages,
-	}
+func (w *Watcher) refute(ctx context.Context, now mono.Time, view clusterview.View) mono.Time {
+	known := suspicion.Knowledge{KeeperUID: view.KeeperUID, Data: view.Data}
 	if w.link != nil {
 		known.HeardAt = w.link.evidence.HeardAt()
 	}
 
-	deletion, next := w.refuter.Next(now, known, t)
+	deletion, next := w.refuter.Next(now, known)
 	if len(deletion.Keepers) > 0 {
 		w.calls.Go(func() {
-			outcome := w.delete(ctx, deletion)
-			w.deliver(func(now mono.Time) { w.refuter.Finish(now, deletion, outcome, t) })
+			err := w.opts.Store.RefuteSuspicions(ctx, deletion.Keepers...)
+			w.deliver(func(now mono.Time) { w.refuter.Finish(now, deletion, err == nil) })
+			w.logStoreError(err)
+			if err == nil {
+				w.metrics.refutations.Add(float64(len(deletion.Keepers)))
+				w.opts.Transitions.Logger.Debug("refuted suspicions against the master", zap.Strings("keepers", deletion.Keepers))
+			}
 		})
 	}
 	return next
-}
-
-func (w *Watcher) delete(ctx context.Context, d suspicion.Deletion) suspicion.Outcome {
-	if d.Isolated && w.proxiesRefute(ctx) {
-		w.opts.Transitions.LogTransition(isolatedTopic, "isolated", zap.WarnLevel,
-			"no standby reaches this master, leaving it to the proxies to refute their suspicions")
-		return suspicion.LeftToProxies
-	}
-
-	err := w.opts.Store.RefuteSuspicions(ctx, d.Keepers...)
-	w.opts.Transitions.LogTransition(isolatedTopic, "", zap.InfoLevel, "")
-	w.logStoreError(err)
-	if err != nil {
-		return suspicion.DeletionFailed
-	}
-	w.metrics.refutations.Add(float64(len(d.Keepers)))
-	w.opts.Transitions.Logger.Debug("refuted suspicions against the master", zap.Strings("keepers", d.Keepers))
-	return suspicion.Deleted
-}
-
-// proxiesRefute reports whether there are proxies, and each refutes suspicions if it reaches the master. Otherwise a
-// master that serves clients could be replaced (doc/protocol.md D5).
-func (w *Watcher) proxiesRefute(ctx context.Context) bool {
-	st, err := w.opts.Store.State(ctx)
-	if err != nil {
-		return false
-	}
-	for _, proxy := range st.Proxies {
-		if !proxy.Refutes {
-			return false
-		}
-	}
-	return len(st.Proxies) > 0
 }

@@ -1,4 +1,4 @@
-// Package masterwatch is a keeper's part of the failure detector (doc/protocol.md D1 to D5). It probes the master,
+// Package masterwatch is a keeper's part of the failure detector (doc/protocol.md D1 to D4). It probes the master,
 // writes suspicions against it, and refutes those of other keepers. It depends neither on the reconciler nor on an
 // answer of the local PostgreSQL. Its probes also read the master's position (position.go).
 //
@@ -60,7 +60,9 @@ type Options struct {
 type Status struct {
 	// SuspectedAt is when the first suspicion of the latest loss was stored. An election may wait for a later sample.
 	SuspectedAt mono.Time
-	// Unreachable describes a lasting loss of the master; "" if there is none.
+	// Loss describes a lasting loss of the master; "" if there is none.
+	Loss string
+	// Unreachable is cluster.KeeperInfo.Unreachable.
 	Unreachable string
 }
 
@@ -78,14 +80,13 @@ type Watcher struct {
 	results []result
 
 	// Only Run's goroutine uses these.
-	link         *link // nil while no master is probed
-	counter      suspicion.Counter
-	refuter      suspicion.Refuter
-	healthySince mono.Time
-	suspectedAt  mono.Time
-	position     positionTracker
-	saving       bool // the position
-	savedAt      mono.Time
+	link        *link // nil while no master is probed
+	counter     suspicion.Counter
+	refuter     suspicion.Refuter
+	suspectedAt mono.Time
+	position    positionTracker
+	saving      bool // the position
+	savedAt     mono.Time
 }
 
 // A result records the outcome of a call, in Run's goroutine.
@@ -122,7 +123,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		w.retarget(ctx, view)
 		w.observeInstance(now, view, observation)
 
-		next := min(w.probe(now, view, timing), w.suspect(ctx, now, view, timing), w.refute(ctx, now, view, timing))
+		next := min(w.probe(now, view, timing), w.suspect(ctx, now, view, timing), w.refute(ctx, now, view))
 		w.trackPosition(now, view, observation.Began)
 		w.updateStatus(now, timing)
 		delay = min(next.Sub(now), view.Settings().SleepInterval.Duration)
@@ -147,17 +148,12 @@ func (w *Watcher) takeResults() []result {
 
 // observeInstance records the latest sample of the keeper's own instance.
 func (w *Watcher) observeInstance(now mono.Time, view clusterview.View, o postgresql.Observation) {
-	sample := o.Sample
-	fresh := o.HasSample() && now.Sub(o.At) <= 2*view.Settings().SleepInterval.Duration
-	if !fresh || o.Login().IsFatal() {
-		w.healthySince = 0
-	} else if w.healthySince.IsZero() {
-		w.healthySince = now
-	}
-
 	if w.link == nil {
 		return
 	}
+
+	sample := o.Sample
+	fresh := o.HasSample() && now.Sub(o.At) <= 2*view.Settings().SleepInterval.Duration
 	standby := suspicion.Standby{Began: o.Began}
 	if follow := view.DB().Spec.FollowConfig; fresh && follow != nil && follow.DBUID == w.link.db {
 		standby.Streaming, standby.Position = sample.ReceiverUp, sample.Position
@@ -180,7 +176,10 @@ func (w *Watcher) updateStatus(now mono.Time, timing suspicion.Timing) {
 		lost = now.Sub(loss.Since)
 	}
 	if lost >= timing.Lasting() {
-		status.Unreachable = w.link.describeLoss()
+		status.Loss = w.link.describeLoss()
+	}
+	if w.link != nil && w.link.evidence.Unreachable(timing) {
+		status.Unreachable = w.link.db
 	}
 	w.metrics.unreachable.Set(lost.Seconds())
 

@@ -11,9 +11,11 @@ const (
 
 // diskHealth is the state of a disk according to all of its measurements. The zero value is a healthy disk.
 type diskHealth struct {
-	State     cluster.DiskState
-	failures  int
-	successes int
+	State cluster.DiskState
+	// Unwritable reports that the write of the latest measurement has failed, or has not returned.
+	Unwritable bool
+	failures   int
+	successes  int
 }
 
 // Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades

@@ -21,8 +21,9 @@ import (
 const (
 	// diskInterval is the time between two measurements of the disks.
 	diskInterval = 5 * time.Second
-	// diskHangTimeout is how long a write may take before its disk is considered hung.
-	diskHangTimeout = 10 * time.Second
+	// diskHangTimeout is how long a write may take before its disk is considered hung. It ends just before the second
+	// interval after the write.
+	diskHangTimeout = 2*diskInterval - time.Second
 )
 
 // MeasureFunc measures the disks of an instance. See datadir.Dir.MeasureDisks.
@@ -131,7 +132,9 @@ func (d *Disks) recordMeasurement(m measurement) {
 			state = classifyDisk(disk.Volume, settings)
 			d.metrics.fsync.WithLabelValues(disk.Path).Observe(disk.Fsync.Seconds())
 		}
-		health[disk.Path] = d.health[disk.Path].Next(state)
+		next := d.health[disk.Path].Next(state)
+		next.Unwritable = disk.WriteFailure != ""
+		health[disk.Path] = next
 		volumes = append(volumes, disk.Volume)
 		d.metrics.free.WithLabelValues(disk.Path).Set(float64(disk.Free))
 		d.metrics.size.WithLabelValues(disk.Path).Set(float64(disk.Total))
@@ -151,7 +154,9 @@ func (d *Disks) detectHang() {
 
 	health := map[string]diskHealth{}
 	maps.Copy(health, d.health)
-	health[path] = health[path].Next(cluster.DiskStalled)
+	next := health[path].Next(cluster.DiskStalled)
+	next.Unwritable = true
+	health[path] = next
 	d.update(health, d.volumes)
 }
 
@@ -183,7 +188,7 @@ func degradedDisks(health map[string]diskHealth) []cluster.DegradedDisk {
 	var degraded []cluster.DegradedDisk
 	for _, path := range slices.Sorted(maps.Keys(health)) {
 		if state := health[path].State; state != "" {
-			degraded = append(degraded, cluster.DegradedDisk{Path: path, State: state})
+			degraded = append(degraded, cluster.DegradedDisk{Path: path, State: state, Unwritable: health[path].Unwritable})
 		}
 	}
 	return degraded

@@ -74,6 +74,12 @@ func (r Inspected) applyDown(s *State) {
 		s.beginOutage(outageAtStartup(r.Observed.DataDirStatus))
 	}
 
+	if s.Crashes.checkpointer != 0 && !r.Observed.WasShutDown() {
+		s.Crashes.add(r.Now)
+		s.Crashes.Recovering = true
+	}
+	s.Crashes.checkpointer = 0
+
 	if s.IsStarting() {
 		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: r.StartError}
 	}
@@ -90,6 +96,16 @@ func (r Inspected) applySample(s *State) {
 	s.Lifecycle = Running
 	s.StartFailures = StartFailures{}
 	s.RestartedForLogins = s.RestartedForLogins && r.Observed.LoginsBroken()
+
+	switch previous := s.Crashes.checkpointer; {
+	case !r.Observed.Primary:
+		s.Crashes = Crashes{}
+	case previous != 0 && previous != r.Observed.CheckpointerPID:
+		s.Crashes.add(r.Now)
+		fallthrough
+	default:
+		s.Crashes.checkpointer, s.Crashes.Recovering = r.Observed.CheckpointerPID, false
+	}
 
 	if r.Observed.ReceiverUp || r.Observed.Primary {
 		s.NoReceiverSince = 0
@@ -120,6 +136,7 @@ func Settled(in Input, step Step) Result {
 		}
 		if in.paused() {
 			s.StartFailures = StartFailures{} // S18
+			s.Crashes.Recovering = false
 		}
 
 		previous := s.Refusal.last

@@ -77,6 +77,7 @@ func Stopped(s *State) {
 	s.Lifecycle = Down
 	s.Applied = nil
 	s.SyncList.Active = false
+	s.Crashes.checkpointer = 0
 	s.Promotion.Target = nil
 	s.UsersLockedOut = false
 	s.ArchivingSuspended = false

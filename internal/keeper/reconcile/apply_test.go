@@ -9,6 +9,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -276,6 +277,39 @@ func TestTimeouts(t *testing.T) {
 		in.Now = in.Now.Add(1)
 		if got := Next(in); !tt.after.matches(got) {
 			t.Errorf("%s: at the timeout got %T, want %s", tt.name, got, tt.after.kind)
+		}
+	}
+}
+
+func TestCrashesOfAPrimaryAreCounted(t *testing.T) {
+	primary := func(checkpointer int) Result {
+		observed := running(true)
+		observed.Primary, observed.CheckpointerPID = true, checkpointer
+		return inspected(observed).Record
+	}
+	standby, killed := inspected(running(true)).Record, inspected(postgresql.Observation{}).Record
+	clean := postgresql.DataDirStatus{State: postgresql.ShutDown}
+	shutDown := inspected(postgresql.Observation{DataDirStatus: clean}).Record
+
+	for name, tt := range map[string]struct {
+		results    []Result
+		want       int
+		recovering bool
+	}{
+		"killed":                {[]Result{primary(1), killed, killed}, 1, true},
+		"started again":         {[]Result{primary(1), killed, primary(2)}, 1, false},
+		"restarted by itself":   {[]Result{primary(1), primary(1), primary(2), primary(3)}, 2, false},
+		"shut down":             {[]Result{primary(1), shutDown, primary(2)}, 0, false},
+		"stopped by the keeper": {[]Result{primary(1), Stopped, killed}, 0, false},
+		"standby":               {[]Result{standby, killed}, 0, false},
+		"former primary":        {[]Result{primary(1), killed, standby}, 0, false},
+	} {
+		crashes := applyAll(State{}, tt.results...).Crashes
+		if got := crashes.Recent(100); got != tt.want || crashes.Recovering != tt.recovering {
+			t.Errorf("%s: %d crashes, recovering: %t; want %d, %t", name, got, crashes.Recovering, tt.want, tt.recovering)
+		}
+		if got := crashes.Recent(mono.Time(101 + cluster.Cooldown)); got != 0 {
+			t.Errorf("%s: %d crashes after the cooldown, want 0", name, got)
 		}
 	}
 }

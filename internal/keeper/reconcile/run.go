@@ -16,6 +16,8 @@ type Run struct {
 	UsersLockedOut bool
 	// ForeignArchive reports that the data has the archive settings of another cluster, which are not inherited.
 	ForeignArchive bool
+	// WithoutStore reports that the store has not answered; see WithoutStore.
+	WithoutStore bool
 }
 
 func (r Run) run() Run { return r }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
@@ -57,6 +58,21 @@ const successorTimeout = 5 * time.Second
 func awaitsSuccessor(in Input) bool {
 	at, successor := in.State.SwitchedOverAt, in.Data.Master()
 	return !at.IsZero() && in.Now.Sub(at) < successorTimeout && successor != nil && successor.Status.Healthy
+}
+
+// WithoutStore returns the step to execute if the store doesn't answer, or nil. That is only the start of a standby
+// that has exited by itself, with the generation that it ran with (doc/protocol.md C6). Commits may be waiting for it.
+func WithoutStore(in Input, step Step) Step {
+	start, starts := step.(Start)
+	if !starts || start.Mode != conf.Standby || !in.Observed.StandbySignal {
+		return nil
+	}
+	unchanged := in.Stored.DB.Generation == start.DB.Generation && !changesFollowedDB(in, start.DB)
+	if !unchanged || in.State.Outage.Code != event.PostgresStartedAgain {
+		return nil
+	}
+	start.WithoutStore = true
+	return start
 }
 
 func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -267,6 +268,30 @@ func TestMasterStaysDownForAMomentAfterASwitchover(t *testing.T) {
 		in.Now = in.State.SwitchedOverAt.Add(tt.since)
 		if _, starts := Next(in).(Start); starts != tt.wantStart {
 			t.Errorf("%+v: the step is %T", tt, Next(in))
+		}
+	}
+}
+
+// See doc/protocol.md C6.
+func TestOnlyACrashedStandbyStartsWithoutTheStore(t *testing.T) {
+	crash := func(in *Input) {
+		down(in)
+		in.State.Outage = Outage{Code: event.PostgresStartedAgain}
+	}
+	for name, tt := range map[string]struct {
+		in   Input
+		want bool
+	}{
+		"crashed standby":      {standby(crash), true},
+		"new keeper process":   {standby(down), false},
+		"unapplied generation": {standby(func(in *Input) { crash(in); in.DB().Generation++ }), false},
+		"another upstream":     {standby(func(in *Input) { crash(in); in.Stored.Followed.DB = "other" }), false},
+		"paused":               {standby(func(in *Input) { crash(in); in.PauseID = "p" }), false},
+		"master":               {master(crash), false},
+		"elected standby":      {master(func(in *Input) { crash(in); in.Observed.StandbySignal = true }), false},
+	} {
+		if got := WithoutStore(tt.in, Next(tt.in)); (got != nil) != tt.want {
+			t.Errorf("%s: got the step %v, want one: %t", name, got, tt.want)
 		}
 	}
 }

@@ -55,6 +55,7 @@ type State struct {
 	// The remaining fields are published in the keeper's info.
 
 	StartFailures StartFailures
+	Crashes       Crashes
 	Downtime      Downtime
 	Outage        Outage
 	Refusal       Refusal
@@ -140,6 +141,30 @@ type Zombie struct {
 type StartFailures struct {
 	Count     int
 	LastError string
+}
+
+// Crashes counts the crashes of a primary (doc/protocol.md F2).
+type Crashes struct {
+	series int // since the last interval of cluster.Cooldown without one
+	lastAt mono.Time
+	// Recovering reports that the postmaster has exited in the last one, and the instance has not answered since.
+	Recovering bool
+	// checkpointer is the process ID of the running instance's checkpointer, or 0. It changes if the postmaster
+	// recovers from a crash by itself.
+	checkpointer int
+}
+
+// Recent returns cluster.PostgresState.Crashes.
+func (c Crashes) Recent(now mono.Time) int {
+	if now.Sub(c.lastAt) > cluster.Cooldown {
+		return 0
+	}
+	return c.series
+}
+
+func (c *Crashes) add(now mono.Time) {
+	c.series = c.Recent(now) + 1
+	c.lastAt = now
 }
 
 // Downtime announces a planned stop, so that the sentinel doesn't take it for a failure

@@ -185,6 +185,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			current_setting('synchronous_standby_names'),
 			current_setting('archive_mode'),
 			current_setting('max_wal_senders')::int,
+			coalesce((select min(pid) from pg_stat_activity where backend_type = 'checkpointer'), 0),
 			exists (select 1 from pg_settings where pending_restart),
 			coalesce((select extract(epoch from clock_timestamp() - min(state_change))
 				from pg_stat_activity where wait_event = 'SyncRep'), 0),
@@ -202,7 +203,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			err = rows.Scan(&s.Primary, &s.ServerSystemID, &s.SegmentSize, &s.ReceiverPID, &state.awaitsWAL,
 				&state.inserted, &state.flushed, &state.segment, &state.received, &state.replayed,
 				&state.receivedTimeline, &state.minRecoveryTimeline, &state.checkpointTimeline,
-				&s.SyncNames, &s.ArchiveMode, &state.maxSenders, &s.PendingRestart, &commitWait,
+				&s.SyncNames, &s.ArchiveMode, &state.maxSenders, &s.CheckpointerPID, &s.PendingRestart, &commitWait,
 				&s.AwaitsDisk, &s.ReceiverSilent, &replayWait, &s.Archived, &s.ArchivingFails)
 			s.ReceiverUp = s.ReceiverPID != 0
 			s.CommitWait = fromSeconds(commitWait)

@@ -15,6 +15,8 @@ import (
 var (
 	// ErrNotAccepting means that the server has responded with an error that precedes pg_hba.conf.
 	ErrNotAccepting = errors.New("the server accepts no connections")
+	// ErrFull is the ErrNotAccepting of a server that has too many clients.
+	ErrFull = fmt.Errorf("%w", ErrNotAccepting)
 	// ErrAmbiguous means that the server asks both probes for a cleartext password. The DB's does that while it
 	// admits no users (doc/protocol.md K10), and so does any server that uses LDAP for all.
 	ErrAmbiguous = errors.New("the server admits no users, or is another one")
@@ -59,7 +61,9 @@ func probeIdentity(
 	switch response, message := ClassifyResponse(data); {
 	case response == ResponseIncomplete:
 		return errors.Join(errors.New("incomplete response to a probe"), err)
-	case response == ResponseUnavailable, response == ResponseTooManyClients:
+	case response == ResponseTooManyClients:
+		return fmt.Errorf("%w: %s", ErrFull, message)
+	case response == ResponseUnavailable:
 		return fmt.Errorf("%w: %s", ErrNotAccepting, message)
 	case data[0] == 'E' && response != ResponseRejected: // such as a failed fork
 		return fmt.Errorf("error in response to a probe: %q", message)

@@ -45,36 +45,26 @@ const (
 	Dead
 )
 
-// Verdict is the detector's conclusion about a keeper or a DB.
-type Verdict struct {
-	Liveness Liveness
-	// Since is the last heartbeat of a keeper, or the start of a DB's failure.
-	Since mono.Time
-}
-
 // Healthy returns the health to record, given the recorded one.
-func (v Verdict) Healthy(recorded bool) bool {
-	if v.Liveness == Unknown {
+func (l Liveness) Healthy(recorded bool) bool {
+	if l == Unknown {
 		return recorded
 	}
-	return v.Liveness == Alive || v.Liveness == Suspect
+	return l == Alive || l == Suspect
 }
 
 // Keeper returns the verdict about a keeper.
-func (d *Detector) Keeper(uid string) Verdict {
-	k := d.State.Keepers[uid]
-	v := Verdict{Since: k.HeartbeatAt}
+func (d *Detector) Keeper(uid string) Liveness {
+	k, expired := d.State.Keepers[uid], d.Timer.Expired(d.HeartbeatDeadline(uid))
 	switch {
 	case d.diedAfter(uid, k.Info.InfoUID):
-		v.Liveness = Dead
-	case d.Timer.Expired(d.HeartbeatDeadline(uid)):
-		if !d.StoreRejectsWrites() {
-			v.Liveness = Failed
-		}
-	case k.HeartbeatSeen:
-		v.Liveness = Alive
+		return Dead
+	case expired && !d.StoreRejectsWrites():
+		return Failed
+	case !expired && k.HeartbeatSeen:
+		return Alive
 	}
-	return v
+	return Unknown
 }
 
 // diedAfter reports whether the cluster data records that heartbeat as the last one of a dead keeper.
@@ -109,7 +99,7 @@ func (d *Detector) KeeperSilent(k KeeperObservation) bool {
 }
 
 // Outlived reports whether k has kept reporting while the silent keeper has not. Otherwise the cause of
-// the silence may be common to both, and end for the silent one in a moment (doc/protocol.md S21).
+// the silence may be common to both, and end for the silent one in a moment (doc/protocol.md F2).
 func (d *Detector) Outlived(k, silent KeeperObservation) bool {
 	if !d.Reporting(k) || k.HeartbeatAt <= silent.HeartbeatAt.Add(d.State.Store.MaxHeartbeatGap(&d.Settings)) {
 		return false
@@ -123,11 +113,7 @@ func (d *Detector) ReportTimeout() time.Duration {
 }
 
 // DB returns the verdict about a DB. The verdict about its keeper must be recorded in Data.
-func (d *Detector) DB(db *cluster.DB) Verdict {
-	return Verdict{Liveness: d.dbLiveness(db), Since: d.State.DBs[db.UID].Failing.Since}
-}
-
-func (d *Detector) dbLiveness(db *cluster.DB) Liveness {
+func (d *Detector) DB(db *cluster.DB) Liveness {
 	keeper, obs := d.Data.Keepers[db.Spec.KeeperUID], d.State.DBs[db.UID]
 	switch {
 	case !keeper.Status.Healthy || keeper.Status.ForceFail:
@@ -138,9 +124,7 @@ func (d *Detector) dbLiveness(db *cluster.DB) Liveness {
 		return Unknown
 	case d.masterFailsToStart(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db):
 		return Failed
-	case db.Status.CurrentGeneration == 0:
-		return Suspect // it is being started, so it gets failInterval even if it is recorded as unhealthy
-	case db.Status.Healthy:
+	case db.Status.Healthy, db.Status.CurrentGeneration == 0: // a DB that is being started gets failInterval too
 		return Suspect
 	}
 	return Failed
@@ -189,18 +173,18 @@ func (d *Detector) onlyRefusesLogins(db *cluster.DB) bool {
 	return report != nil && report.Login.ShowsServing() && db.Status.Healthy
 }
 
-// Cause is the reason why a DB is unhealthy.
-type Cause int
+// Cause is the reason why a DB is unhealthy. Its value follows "its" or "the master's".
+type Cause string
 
 // The causes, in the order in which Diagnose checks them.
 const (
-	ForceFailed      Cause = iota // its keeper has the mark of "stolonctl failkeeper"
-	KeeperStopped                 // its keeper has shut down gracefully
-	KeeperSilent                  // its keeper sends no heartbeats
-	StartFailed                   // PostgreSQL doesn't start
-	LoginRejected                 // its keeper can't log in
-	ConnectionsStall              // PostgreSQL answers no new connections
-	Unresponsive                  // PostgreSQL doesn't answer
+	ForceFailed      Cause = "keeper was failed by an operator"
+	KeeperStopped    Cause = "keeper was stopped"
+	KeeperSilent     Cause = "keeper is silent"
+	StartFailed      Cause = "PostgreSQL does not start"
+	LoginRejected    Cause = "keeper can't log in to PostgreSQL"
+	ConnectionsStall Cause = "PostgreSQL answers no new connections"
+	Unresponsive     Cause = "PostgreSQL does not answer"
 )
 
 // Diagnose returns why an unhealthy DB is unhealthy.

@@ -66,8 +66,8 @@ func TestKeeperVerdict(t *testing.T) {
 		{"stopped", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second, detector.Alive},
 		{"stopped gets no margin", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second + 1, detector.Failed},
 	} {
-		if got := fixture.New(tt.edit, fixture.After(tt.after)).Detector().Keeper("ka"); got.Liveness != tt.want {
-			t.Errorf("%s: liveness is %d, want %d", tt.name, got.Liveness, tt.want)
+		if got := fixture.New(tt.edit, fixture.After(tt.after)).Detector().Keeper("ka"); got != tt.want {
+			t.Errorf("%s: liveness is %d, want %d", tt.name, got, tt.want)
 		}
 	}
 }

@@ -32,7 +32,6 @@ func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
 	o.observeSuspicion()
 	o.observeDBs()
 	o.observeProxies()
-	o.observeGrants()
 	o.observeService(storeRecovered)
 }
 
@@ -103,15 +102,8 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 			k.ResumedAt = o.now
 		}
 
-		k = KeeperObservation{
-			Info:          info,
-			HeartbeatAt:   o.now,
-			HeartbeatSeen: known || o.previous.Store.HasRead,
-			ResumedAt:     k.ResumedAt,
-			GrantedAt:     k.GrantedAt,
-			ForceFailed:   before.ForceFailed,
-			DiskDegraded:  before.DiskDegraded,
-		}
+		k.Info, k.HeartbeatAt, k.LegacySince = info, o.now, 0
+		k.HeartbeatSeen = known || o.previous.Store.HasRead
 	}
 	if k.Info.InfoUID != "" && k.IsLegacy() {
 		k.LegacySince = before.LegacySince
@@ -121,8 +113,9 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 	}
 
 	k.ForceFailed.update(stored != nil && stored.Status.ForceFail, o.now)
-
 	k.DiskDegraded.update(len(k.Info.DegradedDisks) > 0, o.now)
+	unwritable := func(disk cluster.DegradedDisk) bool { return disk.Unwritable }
+	k.DiskUnwritable.update(slices.ContainsFunc(k.Info.DegradedDisks, unwritable), o.now)
 	return k
 }
 
@@ -153,8 +146,8 @@ func (o *observer) observeDBs() {
 		if !known || o.reset {
 			obs.resetTimeouts(o.now)
 		}
-		o.extendTimeoutsUntilRegistered(&obs, db)
 		o.observeHealth(&obs, db)
+		o.extendTimeoutsUntilRegistered(&obs, db)
 		o.observeReplication(&obs, db, masterReport)
 		o.observePosition(&obs, db)
 		if master := o.view.Data.Master(); master != nil && master.Spec != nil && !master.Spec.SynchronousReplication {
@@ -164,33 +157,25 @@ func (o *observer) observeDBs() {
 	}
 }
 
-// extendTimeoutsUntilRegistered excludes the time in which a restarted keeper waits for a leader to
-// record its process. Without a leader, the delay is no fault of the keeper or its instance. The first
-// such process gets a whole failInterval for the start; later ones don't, or a crash loop would never end.
+// extendTimeoutsUntilRegistered restarts the timeouts while a restarted keeper waits for a leader to record its
+// process, because it can't start PostgreSQL before. That applies to one process per failure, or a crash loop would
+// never end.
 func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster.DB) {
-	awaited := obs.AwaitingRegistration
-	if awaited {
-		waited := o.now.Sub(obs.ObservedAt)
-		obs.Failing.Since = min(obs.Failing.Since.Add(waited), o.now)
-		obs.Generation.Since = min(obs.Generation.Since.Add(waited), o.now)
-	}
-
 	stored, k := o.view.Data.Keepers[db.Spec.KeeperUID], o.next.Keepers[db.Spec.KeeperUID]
-	obs.AwaitingRegistration = stored != nil && k.HeartbeatSeen && k.Info.BootUUID != stored.Status.BootUUID
-	obs.ObservedAt = o.now
-
-	registered := awaited && !obs.AwaitingRegistration
-	switch {
-	case !obs.Failing.Active:
-		obs.StartTimeoutReset = false
-	case registered && !obs.StartTimeoutReset:
-		obs.StartTimeoutReset = true
-		obs.Failing.Since = o.now
+	if !obs.Failing.Active {
+		obs.FirstProcess = ""
+	} else if stored != nil && k.HeartbeatSeen && k.Info.BootUUID != stored.Status.BootUUID {
+		if obs.FirstProcess = cmp.Or(obs.FirstProcess, k.Info.BootUUID); obs.FirstProcess == k.Info.BootUUID {
+			obs.Failing.Since, obs.Generation.Since = o.now, o.now
+		}
 	}
 }
 
 func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	report := o.next.Report(db)
+	if report != nil {
+		obs.Crashes.update(report.Crashes, o.now)
+	}
 	if report != nil && report.Healthy {
 		obs.Failing.update(false, o.now)
 		return
@@ -299,5 +284,6 @@ func (o *observer) observeProxy(uid string, info cluster.ProxyInfo) ProxyObserva
 	}
 
 	seen := known || o.previous.Store.HasRead
-	return ProxyObservation{Info: info, HeartbeatAt: o.now, HeartbeatSeen: seen, Present: true}
+	before.Probe.update(cluster.Probe{DB: info.Probe.DB, Result: info.Probe.Result}, o.now.Add(-info.Probe.Age))
+	return ProxyObservation{Info: info, HeartbeatAt: o.now, HeartbeatSeen: seen, Present: true, Probe: before.Probe}
 }

@@ -3,6 +3,7 @@ package detector
 import (
 	"slices"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 )
@@ -13,8 +14,8 @@ type ServiceObservation struct {
 	DB string
 	// ReportedAt is when its keeper last reported its position, or when it was elected.
 	ReportedAt mono.Time `json:",omitempty"`
-	// ServedAt is when it last answered a client, according to the proxies.
-	ServedAt mono.Time `json:",omitempty"`
+	// ServedAt is when it last answered a client, and AdmittedAt when it last admitted a probe, according to the proxies.
+	ServedAt, AdmittedAt mono.Time `json:",omitempty"`
 
 	// GapEnd is when this sentinel started, or when its last store outage ended. The master may have served until then.
 	// It becomes zero when all of Unheard have reported.
@@ -64,18 +65,19 @@ func (o *observer) observeService(storeRecovered bool) {
 	}
 
 	// A server that its keeper reports as down may still answer clients, with an error.
-	if report == nil || report.Healthy || report.Login.ShowsServing() {
-		o.observeServedClients()
-	}
+	o.observeServedClients(report == nil || report.Healthy || report.Login.ShowsServing())
 }
 
-// observeServedClients records when the proxies last served a client.
-func (o *observer) observeServedClients() {
+// observeServedClients records when the proxies last had a probe admitted and, if the master is up, served a client.
+func (o *observer) observeServedClients(up bool) {
 	s := &o.next.Service
 	for uid, p := range o.next.Proxies {
 		before := o.previous.Proxies[uid]
 		isNew := p.HeartbeatSeen && p.Info.InfoUID != before.Info.InfoUID
-		if !isNew || p.Info.Served == 0 || p.Info.Generation != o.view.Data.Proxy.Generation {
+		if probe := p.Info.Probe; isNew && probe.DB == s.DB && probe.Result == cluster.ProbeAdmitted {
+			s.AdmittedAt = max(s.AdmittedAt, p.HeartbeatAt.Add(-probe.Age))
+		}
+		if !up || !isNew || p.Info.Served == 0 || p.Info.Generation != o.view.Data.Proxy.Generation {
 			continue
 		}
 

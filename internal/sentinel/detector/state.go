@@ -67,16 +67,14 @@ type KeeperObservation struct {
 	HeartbeatSeen bool
 	// ResumedAt is when it last sent a heartbeat after it had been silent or recorded as unhealthy.
 	ResumedAt mono.Time `json:",omitempty"`
-	// GrantedAt is when a proxy last reported that this keeper, although silent, grants its lease.
-	GrantedAt mono.Time `json:",omitempty"`
 	// LegacySince is when a keeper of 0.17 was first observed with its present process, and with the data of
 	// its present DB. It is zero for other keepers.
 	LegacySince mono.Time `json:",omitempty"`
 
 	// ForceFailed holds while the cluster data has the mark of "stolonctl failkeeper".
 	ForceFailed Condition `json:",omitzero"`
-	// DiskDegraded holds while the keeper reports a degraded disk.
-	DiskDegraded Condition `json:",omitzero"`
+	// DiskDegraded holds while the keeper reports a degraded disk, and DiskUnwritable while one can't be written.
+	DiskDegraded, DiskUnwritable Condition `json:",omitzero"`
 }
 
 // IsLegacy reports whether the keeper runs 0.17 (doc/protocol.md V1).
@@ -93,6 +91,9 @@ type DBObservation struct {
 	// Disconnected holds while it is a healthy standby without a WAL receiver.
 	Disconnected Condition
 
+	// Crashes is its PostgresState.Crashes.
+	Crashes Tracked[int] `json:",omitzero"`
+
 	// LastHealthy is its last healthy report, or nil.
 	LastHealthy *cluster.PostgresState
 
@@ -106,12 +107,8 @@ type DBObservation struct {
 	Position Tracked[wal.LSN]
 	Replay   ReplayObservation
 
-	// AwaitingRegistration is true if its keeper has restarted, and no leader had recorded the new
-	// process at ObservedAt. The keeper doesn't start PostgreSQL before that.
-	AwaitingRegistration bool `json:",omitempty"`
-	ObservedAt           mono.Time
-	// StartTimeoutReset is true if Failing.Since has been reset for a new keeper process. That happens once per failure.
-	StartTimeoutReset bool `json:",omitempty"`
+	// FirstProcess is the BootUUID of the first keeper process that has started while it is Failing, or "".
+	FirstProcess string `json:",omitempty"`
 }
 
 // resetTimeouts restarts every timeout of the DB.
@@ -134,6 +131,8 @@ type ProxyObservation struct {
 	HeartbeatSeen bool
 	// Present is true while the proxy's key exists.
 	Present bool
+	// Probe is Info.Probe without its age.
+	Probe Tracked[cluster.Probe] `json:",omitzero"`
 }
 
 // IsLegacy reports whether the proxy runs 0.17 or was never observed.

@@ -1,10 +1,11 @@
-// Package election decides which DB can replace the master, which one is the best, and when the
-// election may take place. It is pure.
+// Package election decides whether the master is replaced, which DB can replace it, which one is the best, and when
+// the election may take place. It is pure.
 //
 // Start with [New], which builds one [Member] for each DB. eligibility.go has the reasons that
 // disqualify a member. They are computed once, so failover, switchover, reinit and their
 // explanations can't disagree. rank.go orders the candidates, and gate.go delays the election until
-// their positions are final.
+// their positions are final. evidence.go has what the processes observe of the master, and [Cluster.Judge] decides
+// on that.
 package election
 
 import (
@@ -142,15 +143,15 @@ func (c *Cluster) Successors() []*Member {
 	})
 }
 
-// HasReportingCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
-func (c *Cluster) HasReportingCandidate() bool {
+// hasReportingCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
+func (c *Cluster) hasReportingCandidate() bool {
 	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return c.Detector.Reporting(m.Keeper) })
 }
 
 // MasterSuspected reports whether the master has failed by a suspicion (doc/protocol.md S3). Without a
 // candidate it has not: the remaining connections may be all that clients have.
 func (c *Cluster) MasterSuspected() bool {
-	return c.Detector.Suspected(c.Master.DB) && (c.HasReportingCandidate() || c.awaitsFirstStandbys())
+	return c.Detector.Suspected(c.Master.DB) && (c.hasReportingCandidate() || c.awaitsFirstStandbys())
 }
 
 // Synchronous reports whether the master's own spec has synchronous replication. The cluster spec

@@ -50,8 +50,9 @@ type Choice struct {
 	Impersonated []*Member
 }
 
-// Choose elects one of the candidates, or says what to wait for. The proxies must be fenced.
-func (c *Cluster) Choose() Choice {
+// Choose elects one of the candidates, or says what to wait for. The proxies must be fenced. lossless is that of
+// the Verdict.
+func (c *Cluster) Choose(lossless bool) Choice {
 	var choice Choice
 	candidates := c.Candidates()
 	if c.Timer.Now > c.reportDeadline {
@@ -72,7 +73,7 @@ func (c *Cluster) Choose() Choice {
 
 	choice.Best = reported[0]
 	switch {
-	case c.awaitsLastWAL(choice.Best):
+	case c.awaitsLastWAL(choice.Best, lossless):
 		choice.Gate = LastWAL
 	case c.awaitsFollowers(choice.Best):
 		choice.Gate = FollowerReports
@@ -156,10 +157,13 @@ func (m *Member) hasFinalPosition() bool {
 	return !m.Report.ReceiverUp && (m.Legacy || m.ReplayPosition >= m.Report.XLogPos)
 }
 
-// awaitsLastWAL reports whether an operator has failed a running master, and best still receives
-// commits that were acknowledged before the fence. A synchronous standby already has them.
-func (c *Cluster) awaitsLastWAL(best *Member) bool {
+// awaitsLastWAL reports whether best still receives commits that a running master acknowledged before the fence. A
+// synchronous standby already has them. If an operator has failed the master, the wait is bounded.
+func (c *Cluster) awaitsLastWAL(best *Member, lossless bool) bool {
 	master := c.Master
+	if lossless && !c.Synchronous() {
+		return !master.ReportedSinceFence || best.Position < master.Position
+	}
 	if !master.ForceFailed || c.Synchronous() || !master.ReportedSinceFence {
 		return false
 	}

@@ -102,7 +102,7 @@ func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 	p.False("no report of the master", fixture.NoReport("m"))
 	p.False("0.17", fixture.Legacy("b"))
 
-	reported := func(f *fixture.Cluster) bool { return len(build(f).Choose().Impersonated) == 1 }
+	reported := func(f *fixture.Cluster) bool { return len(build(f).Choose(false).Impersonated) == 1 }
 	p = fixture.Check(t, reported, fixture.Synchronous, confirmed(1002), fixture.After(reportTimeout+1))
 	p.True("after the deadline")
 	p.False("it may still be replaying", fixture.After(reportTimeout))
@@ -111,7 +111,7 @@ func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 }
 
 func TestElectionWaitsForLastWALOfARunningMaster(t *testing.T) {
-	p := fixture.Check(t, about("a", (*Cluster).awaitsLastWAL),
+	p := fixture.Check(t, about("a", func(c *Cluster, m *Member) bool { return c.awaitsLastWAL(m, false) }),
 		fixture.ForceFailed("m"), fixture.Streaming("a"), fixture.AtPosition(1001, "m"))
 	p.True("until the deadline", fixture.After(lastWALTimeout))
 	p.False("after the deadline", fixture.After(lastWALTimeout+1))

@@ -11,7 +11,7 @@ import (
 func TestMasterFailure(t *testing.T) {
 	notApplied := fixture.All(fixture.Converging("m"), fixture.After(10*time.Hour), fixture.RoutedTo("m"))
 
-	p := check(t, func(d *draft) bool { return masterFailure(d.members()) != "" })
+	p := check(t, func(d *draft) bool { return d.members().Judge().Failure != "" })
 	p.False("healthy")
 	p.True("unhealthy", fixture.Unhealthy("m"))
 	p.True("suspected", fixture.Suspected("m"))
@@ -32,7 +32,7 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 		edit fixture.Edit
 		want string
 	}{
-		{fixture.ForceFailed("m"), "the master was failed by an operator"},
+		{fixture.ForceFailed("m"), "the master's keeper was failed by an operator"},
 		{fixture.KeeperUnhealthy("m"), "the master's keeper is silent"},
 		{fixture.All(fixture.KeeperUnhealthy("m"), stopped), "the master's keeper was stopped"},
 		{startFailed, "the master's PostgreSQL does not start"},
@@ -43,13 +43,13 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 		{stopped, "the master's PostgreSQL does not answer"},
 		{fixture.NoReport("m"), "the master's PostgreSQL does not answer"},
 	} {
-		if got := masterFailure(draftOf(fixture.New(fixture.Unhealthy("m"), tt.edit)).members()); got != tt.want {
+		if got := draftOf(fixture.New(fixture.Unhealthy("m"), tt.edit)).members().Judge().Failure; got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
 	}
 }
 
-// All keepers were suspended, and the master's first report precedes its first new sample (doc/protocol.md S21).
+// All keepers were suspended, and the master's first report precedes its first new sample (doc/protocol.md F2).
 // Its last report before that was a bad one too, so failInterval has passed.
 func TestStaleReportOfResumedMasterCausesNoFence(t *testing.T) {
 	w := newWorld(t)

@@ -27,6 +27,7 @@ type fakeKeeper struct {
 	withoutStore  bool
 	foreign       *cluster.ForeignData
 	needsResync   string // the UID of the DB that can't follow
+	cutOffFrom    string // the UID of the master that it can't reach
 	override      string
 	restarts      int
 	startFailures int
@@ -70,6 +71,9 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 		info.Protocol = cluster.CurrentProtocol
 		k.readMaster(w)
 		info.MasterPosition = k.masterPosition(w)
+	}
+	if k.cutOffFrom == w.cd.Cluster.Status.Master {
+		info.Unreachable = k.cutOffFrom
 	}
 	if k.downtime {
 		info.Downtime = "restart for a parameter"
@@ -264,8 +268,9 @@ func (w *world) keeperOf(dbUID string) *fakeKeeper {
 
 // fakeProxy is a proxy that applies the route within one heartbeat.
 type fakeProxy struct {
-	legacy, silent, refused, unanswered, granted bool
-	staleGeneration                              int64
+	legacy, silent  bool
+	probe           cluster.ProbeResult
+	staleGeneration int64
 
 	route       string // the DB of the route that it has applied
 	publishedAt mono.Time
@@ -285,14 +290,8 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 	if !p.servedAt.IsZero() {
 		info.Served = max(w.now.Sub(p.servedAt), 1)
 	}
-	if p.granted {
-		info.LeaseMode = cluster.LeaseShort
-	}
-	if p.refused {
-		info.Refused = w.cd.RoutedDB()
-	}
-	if p.unanswered {
-		info.Unanswered = w.cd.RoutedDB()
+	if p.probe != "" {
+		info.Probe = cluster.Probe{DB: w.cd.Cluster.Status.Master, Result: p.probe}
 	}
 
 	if info.Generation == w.cd.Proxy.Generation {

@@ -60,8 +60,8 @@ func recordKeeper(d *draft, k *cluster.Keeper) {
 	healthy := verdict.Healthy(status.Healthy)
 	switch {
 	case status.Healthy && !healthy:
-		status.LastHeartbeat = d.timer.WallAt(verdict.Since)
-		silence := d.timer.Now.Sub(verdict.Since).Round(time.Millisecond)
+		status.LastHeartbeat = d.timer.WallAt(observed.HeartbeatAt)
+		silence := d.timer.Now.Sub(observed.HeartbeatAt).Round(time.Millisecond)
 		d.emit(event.Event{Code: event.KeeperUnhealthy, Keeper: k.UID, Why: fmt.Sprintf("no report for %s", silence)})
 	case !status.Healthy && healthy:
 		status.LastHeartbeat = time.Time{}
@@ -70,7 +70,7 @@ func recordKeeper(d *draft, k *cluster.Keeper) {
 	status.Healthy = healthy
 
 	switch {
-	case verdict.Liveness == detector.Dead:
+	case verdict == detector.Dead:
 		status.Ended = cmp.Or(status.Ended, cluster.Died)
 	case observed.Info.Stopping:
 		status.Ended, status.DiedAfter = cluster.Stopped, ""
@@ -104,22 +104,9 @@ func recordDB(d *draft, db *cluster.DB) {
 	db.Status.Healthy = verdict.Healthy(wasHealthy)
 	switch {
 	case wasHealthy && !db.Status.Healthy:
-		d.emit(dbEvent(event.DBUnhealthy, db, explainUnhealthy(d, db, verdict)))
-	case !wasHealthy && verdict.Liveness == detector.Alive:
+		d.emit(dbEvent(event.DBUnhealthy, db, "its "+string(d.detector.Diagnose(db))))
+	case !wasHealthy && verdict == detector.Alive:
 		d.emit(dbEvent(event.DBHealthy, db, ""))
-	}
-}
-
-func explainUnhealthy(d *draft, db *cluster.DB, verdict detector.Verdict) string {
-	switch d.detector.Diagnose(db) {
-	case detector.ForceFailed:
-		return "an operator failed its keeper"
-	case detector.KeeperStopped, detector.KeeperSilent:
-		return "its keeper is unhealthy"
-	case detector.StartFailed:
-		return fmt.Sprintf("its keeper failed to start PostgreSQL %d times", d.detector.State.Report(db).StartFailures)
-	default:
-		return fmt.Sprintf("not reported as healthy for %s", d.timer.Now.Sub(verdict.Since).Round(time.Millisecond))
 	}
 }
 

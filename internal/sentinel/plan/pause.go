@@ -65,7 +65,7 @@ func reconcilePaused(d *draft) {
 	reportProxyProblems(d)
 
 	c := d.members()
-	failure := masterFailure(c)
+	failure := c.Judge().Failure
 	reportUnappliedSpec(d, c, failure)
 	if failure != "" {
 		d.wait(c.Master.Notice(event.Warning, "the master is not replaced while the cluster is paused",

@@ -125,16 +125,16 @@ func reconcile(d *draft) {
 	reportProxyProblems(d)
 
 	c := d.members()
-	failure := masterFailure(c)
-	reportUnappliedSpec(d, c, failure)
-	if advanceSwitchover(d, c, failure) {
+	verdict := c.Judge()
+	reportUnappliedSpec(d, c, verdict.Failure)
+	if advanceSwitchover(d, c, verdict) {
 		clearForceFail(d, c.Master.DB)
 		return
 	}
 
-	if failure != "" {
+	if verdict.Failure != "" {
 		wasRouted := c.Routed() // one write changes the route only once
-		failOver(d, c, failure)
+		failOver(d, c, verdict)
 		if wasRouted && d.data.IsMasterRouted() {
 			updateEnabledProxies(d) // PostgreSQL may still serve, also the clients of a new proxy
 		}
@@ -143,7 +143,7 @@ func reconcile(d *draft) {
 	}
 
 	if d.detector.Suspected(c.Master.DB) {
-		d.wait(c.Master.Notice(event.Warning, "master suspected, but no standby can replace it",
+		d.wait(c.Master.Notice(event.Warning, "master suspected, but no standby could take over and commit",
 			detector.DescribeSuspicion(d.detector.State.Suspicion.Cause)))
 	}
 	maintain(d, c)

@@ -32,13 +32,6 @@ func reportUnappliedSpec(d *draft, c *election.Cluster, masterFailure string) {
 }
 
 func reportProxyProblems(d *draft) {
-	// This doesn't prove that the master has failed: a firewall may drop some packets. Its keeper decides.
-	master := d.data.Master()
-	unanswered := d.detector.ProxiesReporting(func(info cluster.ProxyInfo) bool { return info.Unanswered == master.UID })
-	if len(unanswered) > 0 {
-		d.wait(dbEvent(event.MasterUnresponsive, master, "reported by proxies "+strings.Join(unanswered, ", ")))
-	}
-
 	// A proxy of 0.17 also falls silent when it is stopped normally.
 	proxies := d.detector.State.Proxies
 	for _, uid := range cluster.SortedKeys(proxies) {

@@ -48,15 +48,6 @@ func TestProxyProblemsAreReported(t *testing.T) {
 	p.True("enabled, never observed", fixture.After(25*time.Second), func(f *fixture.Cluster) {
 		*f.Proxy() = detector.ProxyObservation{HeartbeatAt: fixture.FencedAt}
 	})
-
-	p = check(t, reports(event.MasterUnresponsive, reportProxyProblems), func(f *fixture.Cluster) {
-		f.Proxy().Info.Unanswered = "m"
-	})
-	p.True("recent report", fixture.After(twoIntervals))
-	p.False("old report", fixture.After(twoIntervals+1))
-	p.False("about another DB", func(f *fixture.Cluster) { f.Proxy().Info.Unanswered = "a" })
-	p.False("info of unknown age", func(f *fixture.Cluster) { f.Proxy().HeartbeatSeen = false })
-	p.False("no key", func(f *fixture.Cluster) { f.Proxy().Present = false })
 }
 
 func TestBlockedWritesAreReported(t *testing.T) {

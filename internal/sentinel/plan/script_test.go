@@ -248,6 +248,9 @@ func (w *world) keeperFaults() commands {
 		"always-stream": each(func(k *fakeKeeper) { k.alwaysStreams = true }),
 		"swap-data":     each(func(k *fakeKeeper) { k.swapped = true }), // for that of another DB
 
+		// unreachable: they report that they can't reach the present master.
+		"unreachable": each(func(k *fakeKeeper) { k.cutOffFrom = w.cd.Cluster.Status.Master }),
+
 		// hold, apply: keepers stop and resume applying new generations.
 		"hold":  each(func(k *fakeKeeper) { k.holding = true }),
 		"apply": each(func(k *fakeKeeper) { k.holding = false }),
@@ -321,13 +324,8 @@ func (w *world) walCommands() commands {
 // proxyFaults change what proxies report. All take "UID...".
 func (w *world) proxyFaults() commands {
 	return commands{
-		// refused: the master refuses their connections.
-		"refused": w.eachProxy(func(p *fakeProxy) { p.refused = true }),
-		// unanswered: the master accepts their connections, but doesn't answer.
-		"unanswered": w.eachProxy(func(p *fakeProxy) { p.unanswered = true }),
-		// granted, not-granted: whether all keepers grant their leases.
-		"granted":     w.eachProxy(func(p *fakeProxy) { p.granted = true }),
-		"not-granted": w.eachProxy(func(p *fakeProxy) { p.granted = false }),
+		// probe RESULT UID...: the result of their probes of the master.
+		"probe": func(a arguments) { w.eachProxy(func(p *fakeProxy) { p.probe = cluster.ProbeResult(a[0]) })(a[1:]) },
 		// served: the master has just answered one of their clients.
 		"served": w.eachProxy(func(p *fakeProxy) { p.servedAt = w.now }),
 		// stale-route: they keep publishing the previous generation of the route.

@@ -1,19 +1,15 @@
 package plan
 
 import (
+	"stolon/internal/cluster"
 	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/switchover"
 )
 
 // advanceSwitchover applies the next step of a switchover. It reports whether the pass must change
 // nothing else.
-func advanceSwitchover(d *draft, c *election.Cluster, masterFailure string) bool {
-	step := switchover.Advance(switchover.Input{
-		Cluster:       c,
-		Records:       d.records,
-		MasterFailure: masterFailure,
-		NewUID:        d.in.NewUID,
-	})
+func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) bool {
+	step := switchover.Advance(switchover.Input{Cluster: c, Records: d.records, Verdict: verdict, NewUID: d.in.NewUID})
 	adoptStep(d, step)
 
 	switch step.Action {
@@ -22,6 +18,9 @@ func advanceSwitchover(d *draft, c *election.Cluster, masterFailure string) bool
 	case switchover.Hold:
 	case switchover.Fence:
 		fence(d)
+		if step.Records.Switchover.Automatic {
+			d.data.Cluster.Status.CooldownUntil = d.timer.Wall.Add(cluster.Cooldown)
+		}
 	case switchover.Elect:
 		elect(d, c, step.Target, step.Why)
 		d.elected.PreviousDown = true

@@ -225,7 +225,9 @@ var ofProxy = []variation[proxy]{
 	{"silent", func(p *proxy) { p.HeartbeatAt = p.in.Now.Add(-10 * time.Second) }},
 	{"without a heartbeat", func(p *proxy) { p.HeartbeatSeen = false }},
 	{"never seen", func(p *proxy) { p.ProxyObservation = detector.ProxyObservation{HeartbeatAt: p.in.Now} }},
-	{"unanswered", func(p *proxy) { p.Info.Unanswered = p.in.Data.Cluster.Status.Master }},
+	{"can't reach the master", func(p *proxy) {
+		p.Info.Probe = cluster.Probe{DB: p.in.Data.Cluster.Status.Master, Result: cluster.ProbeFailed}
+	}},
 }
 
 var generalVariations = []variation[situation]{

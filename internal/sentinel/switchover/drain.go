@@ -58,7 +58,11 @@ func (m *machine) approachFence() Action {
 		return Hold
 	}
 
-	m.emit(m.c.Master.Event(event.SwitchoverFenced, ""))
+	fenced := m.c.Master.Event(event.SwitchoverFenced, "")
+	if m.sw.Automatic {
+		fenced.Evidence = m.c.FailureEvidence()
+	}
+	m.emit(fenced)
 	m.enter(sw, cluster.Stopping)
 	if m.sw.Scheduled {
 		m.step.Records.Scheduled = nil // clients are disconnected for it only once

@@ -17,8 +17,8 @@ type Intent struct {
 	Target *election.Member
 	// Request is the request that it fulfills, or nil.
 	Request *cluster.Operation
-	// Scheduled is true if it fulfills the scheduled switchover.
-	Scheduled bool
+	// Scheduled is true if it fulfills the scheduled switchover, and Automatic if it carries out a Verdict.
+	Scheduled, Automatic bool
 	// Immediate skips the preparation. If the switchover fails, a failover follows instead of a rollback.
 	Immediate bool
 	// Why is a clause for the history.
@@ -35,12 +35,15 @@ func (m *machine) selectIntent() *Intent {
 	if request := records.Operation(cluster.OpSwitchover); request != nil {
 		return m.considerRequest(request)
 	}
+	if v := m.in.Verdict; v.Move != "" && checkCluster(c, false) == nil {
+		return &Intent{Target: v.Target, Automatic: true, Why: v.Move}
+	}
 	return m.considerSchedule(records.Scheduled)
 }
 
 // considerRequest returns the intent of the request, or delays or refuses it.
 func (m *machine) considerRequest(request *cluster.Operation) *Intent {
-	if m.in.MasterFailure != "" {
+	if m.in.Verdict.Failure != "" {
 		m.fail(request.ID, "the master has failed")
 		return nil
 	}
@@ -85,11 +88,12 @@ func (m *machine) start(intent *Intent) Action {
 		Master:     master.UID,
 		Target:     intent.Target.UID,
 		Scheduled:  intent.Scheduled,
+		Automatic:  intent.Automatic,
 	}
 
 	if intent.Immediate {
 		failed := master.Event(event.MasterFailed, intent.Why)
-		failed.Evidence = m.c.Detector.FailureEvidence(master.DB)
+		failed.Evidence = m.c.FailureEvidence()
 		failed.Evidence.Facts = append(failed.Evidence.Facts,
 			"its keeper answers, so it was asked to shut PostgreSQL down normally")
 		m.emit(failed)
@@ -110,11 +114,11 @@ func (m *machine) start(intent *Intent) Action {
 }
 
 // isWanted reports whether the intent of a switchover in preparation still exists. A request
-// takes precedence over a schedule.
+// takes precedence over the others.
 func isWanted(sw *cluster.Switchover, records cluster.Records, now time.Time) bool {
 	request := records.Operation(cluster.OpSwitchover)
-	if sw.Scheduled {
-		return request == nil && isDue(records.Scheduled, now)
+	if sw.Scheduled || sw.Automatic {
+		return request == nil && (sw.Automatic || isDue(records.Scheduled, now))
 	}
 	return request != nil && request.ID == sw.ID
 }

@@ -37,9 +37,8 @@ type Input struct {
 	Cluster *election.Cluster
 	// Records are the records as the pass has edited them so far. Advance doesn't modify them.
 	Records cluster.Records
-	// MasterFailure says why the master must be replaced, or is "".
-	MasterFailure string
-	NewUID        func() string
+	Verdict election.Verdict
+	NewUID  func() string
 }
 
 // Action is what the caller must do to the cluster data. After any Action except Continue, it must
@@ -205,8 +204,8 @@ func (m *machine) prepare() Action {
 // cancellation returns why the preparation should end regardless of its target, or "".
 func (m *machine) cancellation() string {
 	switch {
-	case m.in.MasterFailure != "":
-		return m.in.MasterFailure
+	case m.in.Verdict.Failure != "":
+		return m.in.Verdict.Failure
 	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
 		return "the request was withdrawn"
 	}
@@ -215,7 +214,7 @@ func (m *machine) cancellation() string {
 
 // mayRetarget reports whether the switchover was requested without a target, so that any standby will do.
 func (m *machine) mayRetarget() bool {
-	return !m.sw.Scheduled && m.in.Records.Operation(cluster.OpSwitchover).Args.To == ""
+	return !m.sw.Scheduled && !m.sw.Automatic && m.in.Records.Operation(cluster.OpSwitchover).Args.To == ""
 }
 
 // targetLoss returns why waiting for the target is pointless, or "".

@@ -25,19 +25,21 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 		return true
 	case m.State == election.Failed || m.State == election.Invalid:
 		return true
-	case isPartitioned(c, m) || reconnectTimedOut(c, m) || isOutpaced(c, m):
+	case (isDisconnected(c, m) && alternatives(c, m) > 0) || isOutpaced(c, m) || c.ServesBetterWithout(m):
 		return true
 	}
 	return (m.Leaving || m.Unverified) && EnoughWithout(c, m)
 }
 
-// isPartitioned reports whether a running standby has not reached the master for failInterval, while
-// another one has. If none has, the master may be at fault, and the standby must stay electable.
-func isPartitioned(c *election.Cluster, m *election.Member) bool {
-	if m.Legacy { // 0.17 doesn't report its WAL receiver
-		return false
+// isDisconnected reports whether the standby has had no WAL sender for longer than it takes to reconnect, or no WAL
+// receiver for failInterval. If no other one is connected, the master may be at fault, and it must stay electable.
+func isDisconnected(c *election.Cluster, m *election.Member) bool {
+	timeout := c.Settings.SleepInterval.Duration
+	if slices.Contains(c.Master.DB.Status.SynchronousStandbys, m.UID) {
+		timeout = reconnectTimeout
 	}
-	return m.Observed.Disconnected.HeldFor(c.Settings.FailInterval.Duration, c.Timer) && alternatives(c, m) > 0
+	return m.Observed.Missing.HeldFor(timeout, c.Timer) ||
+		(!m.Streaming && m.Observed.Disconnected.HeldFor(c.Settings.FailInterval.Duration, c.Timer))
 }
 
 // isOutpaced reports whether the standby has stalled, while enough others do better: they have more WAL and
@@ -63,19 +65,6 @@ func isOutpaced(c *election.Cluster, m *election.Member) bool {
 // isSteady reports whether the standby has confirmed WAL without a stall for cluster.SteadyAfter.
 func isSteady(m *election.Member) bool { return m.Flush.State == cluster.Steady }
 
-// isReplaceablyMissing reports whether the standby has no WAL sender, while another one could confirm commits.
-func isReplaceablyMissing(c *election.Cluster, m *election.Member) bool {
-	return m.Observed.Missing.Active && alternatives(c, m) > 0
-}
-
-func reconnectTimedOut(c *election.Cluster, m *election.Member) bool {
-	timeout := c.Settings.SleepInterval.Duration
-	if slices.Contains(c.Master.DB.Status.SynchronousStandbys, m.UID) {
-		timeout = reconnectTimeout
-	}
-	return isReplaceablyMissing(c, m) && m.Observed.Missing.HeldFor(timeout, c.Timer)
-}
-
 // partitionByConnection divides the standbys that are not to be evicted into those that are connected,
 // and those that have just lost their connection. Both lists are sorted, and nil only if uids is.
 func partitionByConnection(c *election.Cluster, uids []string) (connected, missing []string) {
@@ -83,7 +72,7 @@ func partitionByConnection(c *election.Cluster, uids []string) (connected, missi
 	slices.Sort(connected)
 
 	missing = slices.DeleteFunc(slices.Clone(connected), func(uid string) bool {
-		return !isReplaceablyMissing(c, c.Member(uid))
+		return !c.Member(uid).Observed.Missing.Active || alternatives(c, c.Member(uid)) == 0
 	})
 	return slices.DeleteFunc(connected, func(uid string) bool { return slices.Contains(missing, uid) }), missing
 }

@@ -42,7 +42,7 @@ var (
 	splitBrain       = by(invariants.CommitOnMaster, invariants.Fencing)
 	lostCommit       = by(invariants.Durability, invariants.InSyncHasCommits, invariants.ReadDurability)
 	unreplicated     = append(by(invariants.CommitReplicated), lostCommit...)
-	needlessFailover = by(invariants.NoNeedlessFailover)
+	needlessFailover = by(invariants.NoNeedlessFailover, invariants.ServingMasterStays)
 	destroyedData    = by(invariants.NoDataDestroyed)
 )
 
@@ -114,13 +114,12 @@ var table = []Bug{
 		"suspicion-counts-for-any-process", needlessFailover, when(scenario("keeper-returns-to-suspicion")),
 		forgeForSentinels(eraseSuspectedProcess),
 	},
-	{ // D5
-		"isolated-master-refutes", by(invariants.BoundedOutage), when(scenario("master-reaches-only-store")),
-		wrapStore(world.Keeper, refuteForever),
+	{ // D3
+		"proxies-never-refute", needlessFailover, when(scenario("only-proxies-reach-master")), neverRefute(world.Proxy),
 	},
-	{ // D5
-		"isolated-master-undefended", needlessFailover, when(scenario("only-proxies-reach-master")),
-		neverRefute(world.Proxy),
+	{ // F1, F2
+		"unreachable-master-kept", by(invariants.CommitsResume), when(scenario(scenarios.LastingFaults)),
+		editProxyInfos(func(info *cluster.ProxyInfo) { info.Probe.Result = cluster.ProbeAdmitted }),
 	},
 	{ // K11
 		"announced-downtime-ignored", needlessFailover, when(scenario("keeper-paused-during-restart"), shortSilence),
@@ -131,20 +130,18 @@ var table = []Bug{
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Stopping = false }),
 	},
 	{"silent-leader-kept", by(invariants.BoundedOutage), when(scenario("leader-freezes-with-master")), neverDepose}, // S15
-	{ // S21
-		"silent-candidate-counts", needlessFailover, when(scenario("all-keepers-paused")), forgeStandbyHeartbeats,
+	{ // F2
+		"silent-candidate-counts", needlessFailover, when(scenario("all-keepers-paused")),
+		all(forgeStandbyHeartbeats, eraseProbes),
 	},
-	{ // S7
-		"grants-of-silent-keeper-ignored", needlessFailover, when(disturbances("broken-store-link")),
-		editProxyInfos(func(info *cluster.ProxyInfo) { info.LeaseMode = cluster.LeaseNotGranted }),
-	},
-	{ // L4, S7
-		"locked-out-master-grants", by(invariants.BoundedOutage), when(scenario("store-lost-during-lockout")),
-		editProxyInfos(func(info *cluster.ProxyInfo) { info.Withheld = nil }),
+	{"probes-ignored", needlessFailover, when(scenario(scenarios.LastingFaults)), eraseProbes}, // F1, F2
+	{ // P9, F2
+		"locked-out-master-admits", by(invariants.BoundedOutage), when(scenario("store-lost-during-lockout")),
+		editProxyInfos(func(info *cluster.ProxyInfo) { info.Probe.Result = cluster.ProbeAdmitted }),
 	},
 	{ // C8
-		"only-first-endpoint-used", needlessFailover, when(disturbances("broken-member-link"), allEndpoints, noGrants),
-		func(p *world.Process, _ *world.Dependencies) { p.World.Config.OnlyFirstEndpoint = true },
+		"only-first-endpoint-used", needlessFailover, when(disturbances("broken-member-link"), allEndpoints),
+		all(func(p *world.Process, _ *world.Dependencies) { p.World.Config.OnlyFirstEndpoint = true }, eraseProbes),
 	},
 	{ // S13
 		"start-failures-ignored", by(invariants.FastStartFailover), when(scenario("start-fails")),
@@ -325,7 +322,6 @@ var (
 	asynchronous     = set((*world.Config).UseAsynchronous)
 	synchronous      = set(func(c *world.Config) { c.UseSynchronous(1, 1) })
 	twoKeepers       = set(func(c *world.Config) { c.Keepers = 2 })
-	noGrants         = set(func(c *world.Config) { c.Spec.LeaseGrants = new(false) })
 	allEndpoints     = set(func(c *world.Config) { c.StoreEndpoints = world.StoreMembers })
 	rewind           = set(func(c *world.Config) { c.Spec.UsePgrewind = new(true) })
 	noRewind         = set(func(c *world.Config) { c.Spec.UsePgrewind = new(false) })

@@ -50,12 +50,8 @@ func neverRefute(kind world.Kind) Injection {
 	})
 }
 
-// refuteForever hides from the keepers that the proxies refute suspicions.
-func refuteForever(_ *world.Process, b kv.Backend) kv.Backend {
-	return forgedStore{b, func(all pairs) pairs {
-		return edit(all, world.ProxyInfoPath, func(info *cluster.ProxyInfo) { info.Refutes = false })
-	}}
-}
+// eraseProbes hides the probes of the proxies from the sentinels.
+var eraseProbes = editProxyInfos(func(info *cluster.ProxyInfo) { info.Probe = cluster.Probe{} })
 
 // eraseSuspectedProcess makes each suspicion count against any process of the master's keeper.
 func eraseSuspectedProcess(all pairs) pairs {

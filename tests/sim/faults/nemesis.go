@@ -184,6 +184,9 @@ func (n *Nemesis) Pause(p *world.Process) (resume func()) {
 func (n *Nemesis) KillPostgres(keeper *world.Process, backends bool) {
 	n.World.Trace.Printf("fault: kill the postmaster of %s, with backends: %t", keeper.Name, backends)
 	keeper.Host.Instance.Kill(backends)
+	if !keeper.Dead() {
+		n.Check.PostgresCrashed(keeper.Name)
+	}
 }
 
 // KillHost kills a keeper and its PostgreSQL.

@@ -29,6 +29,7 @@ type Checker struct {
 	durability       durability
 	maintenance      maintenance
 	promotion        clusterPromotion
+	service          service
 	proxyGenerations map[string]int64     // the last one published, by UID
 	registered       map[string]time.Time // since when the cluster data has each keeper's Process.ID
 	stats            Stats
@@ -66,6 +67,7 @@ func NewChecker(w *world.World) *Checker {
 		w:                w,
 		durability:       durability{w: w, verdict: verdict, rolledBack: map[string]bool{}},
 		maintenance:      maintenance{w: w, verdict: verdict, acked: map[string]string{}, expendable: map[string]bool{}},
+		service:          service{crashes: map[string][]time.Time{}},
 		proxyGenerations: map[string]int64{},
 		registered:       map[string]time.Time{},
 	}

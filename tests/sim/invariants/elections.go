@@ -31,6 +31,7 @@ func (c *Checker) clusterDataChanged(ch world.Change) {
 	master, route := cd.Master(), cd.Proxy.Spec.MasterDBUID
 	if route == "" && previousRoute != "" {
 		c.stats.Fences++
+		c.checkFence(ch)
 	}
 	if route != "" && route != cd.Cluster.Status.Master {
 		c.Failf(SingleRoute, "the proxies are routed to %s, but %s is the master", route, cd.Cluster.Status.Master)
@@ -80,7 +81,7 @@ func (c *Checker) checkElection(ch world.Change) {
 		c.stats.Elections++
 		if isSwitchover && c.w.Config.Profile != world.Disturbances {
 			c.stats.Switchovers++
-		} else if !c.failoverJustified() {
+		} else if !c.failoverJustified(previous) {
 			c.Failf(NoNeedlessFailover, "%s was elected although the master had not failed", keeper)
 		}
 	}
@@ -96,9 +97,10 @@ func (c *Checker) checkElection(ch world.Change) {
 }
 
 // failoverJustified reports whether the run's faults may require a failover at this point.
-func (c *Checker) failoverJustified() bool {
+func (c *Checker) failoverJustified(master *cluster.DB) bool {
 	harmless := []world.Profile{world.Transient, world.NearMisses, world.Upgrade, world.Disturbances}
-	return !slices.Contains(harmless, c.w.Config.Profile) || c.expectations().electionAllowed
+	crashed := c.service.mayMove(master.Spec.KeeperUID, master.Spec.SynchronousReplication)
+	return !slices.Contains(harmless, c.w.Config.Profile) || c.expectations().electionAllowed || crashed
 }
 
 // checkRestrictions checks that no db has a role that its keeper's flags exclude.

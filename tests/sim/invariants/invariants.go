@@ -28,6 +28,8 @@ const (
 	HonestStatus         ID = "I16"
 	LagBound             ID = "I17"
 	WholeArchive         ID = "I18"
+	ServingMasterStays   ID = "I19"
+	CommitsResume        ID = "I20"
 	CommitReplicated     ID = "K5"
 	KeeperHonorsPause    ID = "K15"
 	PromotionAtEnd       ID = "K22"
@@ -77,6 +79,8 @@ func All() []Invariant {
 		{HonestStatus, "the status is not healthy when writes have failed for 15 s", false},
 		{LagBound, "an asynchronous failover loses at most maxStandbyLag and the last unreported commits", false},
 		{WholeArchive, "a standby cluster is promoted with its whole archive", false},
+		{ServingMasterStays, "a master through which clients commit is not fenced", false},
+		{CommitsResume, "commits resume during lasting faults, if any configuration allows that", false},
 		{CommitReplicated, "a synchronous commit is acknowledged only once a standby has it", false},
 		{KeeperHonorsPause, "a keeper that has acknowledged a pause leaves its instance alone", false},
 		{PromotionAtEnd, "a promotion discards no WAL that is on the instance's disk", false},

@@ -6,12 +6,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
 
 	"stolon/internal/cluster"
 	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
 	"stolon/tests/sim/rng"
 	"stolon/tests/sim/world"
 )
@@ -34,7 +36,42 @@ type disturber struct {
 	// restartOrLink is held while the master restarts, and while its keeper may have no link to the store, without
 	// which it doesn't start a primary (doc/protocol.md K2). The failover would be necessary.
 	restartOrLink *semaphore.Weighted
+	severe        *severeFaults
 }
+
+// severeFaults counts the disturbances of all lanes of which two at once may block commits.
+type severeFaults struct{ begun, ended atomic.Int64 }
+
+// beginSevere records the start of such a disturbance. alone is false once another one has overlapped with it.
+func (n disturber) beginSevere() (alone func() bool, end func()) {
+	number := n.severe.begun.Add(1)
+	first := n.severe.ended.Load() == number-1
+	return func() bool { return first && n.severe.begun.Load() == number }, func() { n.severe.ended.Add(1) }
+}
+
+// holdSevere keeps a fault for up to three times failInterval. If allowsCommits is true, and no other severe fault
+// overlaps with it, it is undone only after a commit (I20).
+func holdSevere(n disturber, allowsCommits bool, inject func() (undo func())) {
+	const limit = 2 * time.Minute // a degraded network or a slow disk lasts for up to one
+
+	alone, end := n.beginSevere()
+	defer end()
+	defer n.World.Sleep(minGap)
+	defer inject()()
+	n.World.Sleep(n.RNG.Duration(time.Second, 3*n.World.Config.FailInterval()))
+	if !allowsCommits {
+		return
+	}
+
+	start := time.Now()
+	defer n.World.StartWriteProbes()()
+	if !n.Check.Await(limit, func() bool { return n.Check.AckedSince(start) || !alone() }) {
+		n.Check.Failf(invariants.CommitsResume, "no write for %s during a disturbance that allows commits", limit)
+	}
+}
+
+// hasSpare reports whether commits can continue without any one standby.
+func hasSpare(n disturber) bool { return !n.World.Config.Synchronous() || n.World.Config.Keepers > 2 }
 
 // excludeRestart holds restartOrLink until unlock is called, and the master has been in service for minGap.
 func (n disturber) excludeRestart() (unlock func()) {
@@ -60,6 +97,7 @@ var laneGaps = map[string]time.Duration{
 	"links":     3 * time.Minute,
 	"store":     3 * time.Minute,
 	"disks":     3 * time.Minute,
+	"outages":   4 * time.Minute,
 	"processes": 30 * time.Second,
 
 	Regressions: 15 * time.Second,
@@ -78,6 +116,8 @@ var disturbances = []disturbance{
 	{"broken-machine-link", "links", breakMachineLink},
 	{"restart-without-store", "links", restartWithoutStore},
 	{"slow-store", "store", slowDownStore},
+	{"keeper-down", "outages", keepStandbyDown},
+	{"store-outage", "outages", stopStore},
 	{"slow-disk", "disks", slowDownDisk},
 	{"pause-process", "processes", pauseProcess},
 	{"pause-postgres", "processes", pausePostgres},
@@ -131,12 +171,13 @@ func RunDisturbances(n *faults.Nemesis) {
 
 	end := time.Now().Add(w.Config.FaultPeriod)
 	restartOrLink := semaphore.NewWeighted(1)
+	var severe severeFaults
 	var lanes sync.WaitGroup
 	for _, lane := range cluster.SortedKeys(laneGaps) {
 		enabled := slices.DeleteFunc(slices.Clone(disturbances), func(d disturbance) bool {
 			return d.lane != lane || !slices.Contains(w.Config.OptionalFaults, d.name)
 		})
-		n := disturber{faults.NewNemesis(w, n.Check, lane), restartOrLink}
+		n := disturber{faults.NewNemesis(w, n.Check, lane), restartOrLink, &severe}
 		lanes.Go(func() {
 			for len(enabled) > 0 && !n.Check.Violated() {
 				w.Sleep(min(n.RNG.Duration(minGap, laneGaps[lane]), time.Until(end)))
@@ -178,12 +219,31 @@ func twoMachines(n disturber) (a, b int) {
 }
 
 // holdPartition breaks links for up to three times failInterval. silencesMaster says that this may disconnect the
-// master's keeper from the store.
-func holdPartition(n disturber, silencesMaster bool, links ...world.Link) {
+// master's keeper from the store. allowsCommits is as for holdSevere.
+func holdPartition(n disturber, silencesMaster, allowsCommits bool, links ...world.Link) {
 	if silencesMaster {
 		defer n.excludeRestart()()
 	}
-	hold(n, time.Second, 3*n.World.Config.FailInterval(), n.World.Network.Partition(links...))
+	holdSevere(n, allowsCommits, func() func() { return n.World.Network.Partition(links...) })
+}
+
+// keepStandbyDown kills the keeper and the instance of a standby.
+func keepStandbyDown(n disturber) {
+	if all := standbys(n.World); len(all) > 0 {
+		holdSevere(n, hasSpare(n), func() func() { return n.KillHost(rng.Pick(n.RNG, all...)) })
+	}
+}
+
+// stopStore disconnects all processes from the store, and sometimes kills the instance of a standby meanwhile. The
+// other lanes add other faults.
+func stopStore(n disturber) {
+	holdSevere(n, true, func() func() {
+		heal := n.StopStore()
+		if all := standbys(n.World); len(all) > 0 && n.RNG.Chance(50) {
+			n.KillPostgres(rng.Pick(n.RNG, all...), true)
+		}
+		return heal
+	})
 }
 
 func silenceTimeout(n disturber) time.Duration {
@@ -193,13 +253,13 @@ func silenceTimeout(n disturber) time.Duration {
 // breakStoreLink disconnects a process from all members of the store.
 func breakStoreLink(n disturber) {
 	p := anyProcess(n)
-	holdPartition(n, p == n.World.Master(), world.NewLink(p.Name, world.StoreNode))
+	holdPartition(n, p == n.World.Master(), true, world.NewLink(p.Name, world.StoreNode))
 }
 
 // breakMemberLink disconnects a process from one member of the store.
 func breakMemberLink(n disturber) {
 	p, member := anyProcess(n), world.StoreMember(1+n.RNG.IntN(world.StoreMembers))
-	holdPartition(n, p == n.World.Master() && n.World.Config.StoreEndpoints == 1, world.NewLink(p.Name, member))
+	holdPartition(n, p == n.World.Master() && n.World.Config.StoreEndpoints == 1, true, world.NewLink(p.Name, member))
 }
 
 // breakPostgresLink disconnects two keepers with their instances.
@@ -207,14 +267,13 @@ func breakPostgresLink(n disturber) {
 	a := n.Pick(world.Keeper)
 	others := slices.DeleteFunc(n.World.Processes(world.Keeper), func(p *world.Process) bool { return p == a })
 	b := rng.Pick(n.RNG, others...)
-	holdPartition(n, false, world.NewLink(a.Host.Node, b.Host.Node),
-		world.NewLink(a.Name, b.Host.Node), world.NewLink(b.Name, a.Host.Node))
+	holdPartition(n, false, hasSpare(n), linksBetween(a, b)...)
 }
 
 // breakProxyLink disconnects a proxy from a keeper and its instance. If that is the master, clients can use another
 // proxy.
 func breakProxyLink(n disturber) {
-	holdPartition(n, false, world.NewLink(n.Pick(world.Proxy).Name, n.Pick(world.Keeper).Host.Node))
+	holdPartition(n, false, true, world.NewLink(n.Pick(world.Proxy).Name, n.Pick(world.Keeper).Host.Node))
 }
 
 // breakMachineLink drops all packets between two machines. With a single endpoint, that may disconnect the master's
@@ -230,7 +289,7 @@ func breakMachineLink(n disturber) {
 			return isProxy(l[0]) || isProxy(l[1]) || (isReplication && w.Config.Synchronous())
 		})
 	}
-	holdPartition(n, silencesMaster, links...)
+	holdPartition(n, silencesMaster, hasSpare(n) && w.Config.StoreEndpoints > 1, links...)
 }
 
 func isProxy(node string) bool { return strings.HasPrefix(node, string(world.Proxy)) }
@@ -246,6 +305,8 @@ func restartWithoutStore(n disturber) {
 func restartDisconnected(n disturber, after time.Duration) {
 	w := n.World
 	master := w.Master()
+	_, end := n.beginSevere()
+	defer end()
 	heal := n.DisconnectFromStore(master)
 	w.Sleep(after)
 
@@ -328,6 +389,11 @@ func restartProcess(n disturber) {
 		defer n.excludeRestart()()
 		p = n.World.Master() // it may have been restarted meanwhile
 	}
+	if p.Dead() {
+		return // the keeper is down
+	}
+	_, end := n.beginSevere()
+	defer end()
 	if p.Kind == world.Proxy || p == n.World.Master() {
 		defer n.Check.ExpectDisconnections()()
 	}
@@ -337,13 +403,16 @@ func restartProcess(n disturber) {
 	n.World.Sleep(world.MaxRecoveryTime + time.Second)
 }
 
-// restartPostgres kills an instance, which its keeper starts again.
+// restartPostgres kills an instance, which its keeper starts again. A master may be replaced for that (doc/protocol.md
+// F2).
 func restartPostgres(n disturber) {
 	keeper := n.Pick(world.Keeper)
 	if keeper == n.World.Master() {
 		defer n.excludeRestart()()
 		defer n.Check.ExpectDisconnections()()
 	}
+	_, end := n.beginSevere()
+	defer end()
 	n.KillPostgres(keeper, true)
 	n.World.Sleep(world.MaxRecoveryTime + time.Second)
 }

@@ -12,7 +12,7 @@ import (
 // running after the election. Only the deadlines of the proxies keep clients from it (I1 and I5).
 
 // silenceMaster disconnects the master's keeper from the store, and has it replaced when it counts as silent. Without
-// an operator it would stay, because it serves (doc/protocol.md S7).
+// an operator it would stay, because it serves (doc/protocol.md F2).
 func silenceMaster(n *faults.Nemesis) (heal func()) {
 	w, master := n.World, n.World.Master()
 	reconnect := n.DisconnectFromStore(master)

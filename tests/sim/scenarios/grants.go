@@ -27,7 +27,7 @@ func forwardOnGrants(n *faults.Nemesis) (heal func()) {
 // calls elected afterwards.
 func failOverOnGrants(n *faults.Nemesis, elected func()) {
 	w, master := n.World, n.World.Master()
-	defer n.DisconnectFromStore(master)()
+	defer silenceMaster(n)()
 	if awaitFailover(n, master, w.Config.RecoveryTimeout) {
 		elected()
 	}

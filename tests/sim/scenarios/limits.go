@@ -19,6 +19,7 @@ const (
 	peerTimeout          = time.Second            // K17: for the final positions of the other standbys
 	stallTimeout         = 2 * time.Second        // S16: before a standby that confirms nothing is replaced
 	stallPollInterval    = 500 * time.Millisecond // S16
+	crashRecoveryTimeout = 500 * time.Millisecond // F2: before a crashed synchronous master is replaced
 	deposeTimeout        = 300 * time.Millisecond // S15
 	missingTimeout       = 300 * time.Millisecond // S16: before a disconnected standby is replaced
 )

@@ -84,10 +84,14 @@ func expectIdle(n *faults.Nemesis) {
 
 // expectWrite requires that a write is acknowledged within the limit.
 func expectWrite(n *faults.Nemesis, after string, limit time.Duration) {
+	expectWriteFor(n, invariants.BoundedOutage, after, limit)
+}
+
+func expectWriteFor(n *faults.Nemesis, id invariants.ID, after string, limit time.Duration) {
 	start := time.Now()
 	defer n.World.StartWriteProbes()()
 	if !n.Check.Await(limit, func() bool { return n.Check.AckedSince(start) }) {
-		n.Check.Failf(invariants.BoundedOutage, "no write within %s after %s", limit, after)
+		n.Check.Failf(id, "no write within %s after %s", limit, after)
 	}
 }
 
@@ -126,6 +130,16 @@ func canCommitWithout(w *world.World, keeper *world.Process) bool {
 	return !settings.Synchronous() || len(remaining) >= max(1, int(settings.MinSynchronousStandbys))
 }
 
+// detectionLimit returns the time from the master's death to its fencing, which is fast if a successor could commit,
+// and otherwise that of its keeper's silence (doc/protocol.md F2).
+func detectionLimit(w *world.World, fast time.Duration) time.Duration {
+	needsStandby := w.ClusterData().Cluster.Spec.Settings().MinSynchronousStandbys > 0
+	if needsStandby && !slices.ContainsFunc(candidates(w), func(p *world.Process) bool { return canCommitWithout(w, p) }) {
+		return max(fast, w.Config.SilenceTimeout()+roundTrips)
+	}
+	return fast
+}
+
 // expectWriteWithout requires a write soon after an election, if that doesn't need the former master.
 func expectWriteWithout(n *faults.Nemesis, former *world.Process) {
 	if canCommitWithout(n.World, former) {
@@ -143,8 +157,7 @@ func expectWriteWith(n *faults.Nemesis, former *world.Process) {
 }
 
 func masterHostDies(n *faults.Nemesis) {
-	const limit = confirmationLimit + electionLimit
-
+	limit := detectionLimit(n.World, confirmationLimit) + electionLimit
 	if invariants.LacksSuccessor(n.World) {
 		n.Check.Failf(invariants.HonestStatus, "the leader has published no candidate")
 	}
@@ -155,9 +168,9 @@ func masterHostDies(n *faults.Nemesis) {
 }
 
 func masterContainerDies(n *faults.Nemesis) {
-	master := n.World.Master()
+	master, limit := n.World.Master(), detectionLimit(n.World, confirmationLimit)+electionLimit
 	restart := n.KillContainer(master)
-	expectFailover(n, master, "its container died", confirmationLimit+electionLimit)
+	expectFailover(n, master, "its container died", limit)
 	expectWriteWithout(n, master)
 	restart()
 	expectWrite(n, "the container has returned", rejoinLimit)
@@ -170,7 +183,7 @@ func masterGoesSilent(n *faults.Nemesis) {
 
 	// The first suspicion counts from the last answer, which may be a probe older than the partition.
 	silenceTimeout := w.ClusterData().Cluster.Spec.Settings().EffectiveSilenceTimeout()
-	expectFailover(n, master, "it fell silent", silenceTimeout+suspicionSlack+electionLimit)
+	expectFailover(n, master, "it fell silent", detectionLimit(w, silenceTimeout+suspicionSlack)+electionLimit)
 	earliest := min(silenceTimeout-probeInterval, w.Config.SilenceTimeout()-w.Config.SleepInterval())
 	if took := time.Since(start); took < earliest {
 		n.Check.Failf(invariants.BoundedOutage, "the silent %s was replaced after only %s", master.Name, took)
@@ -182,9 +195,10 @@ func masterGoesSilent(n *faults.Nemesis) {
 func masterAndStandbyDie(n *faults.Nemesis) {
 	master := n.World.Master()
 	_, standby := candidateAndOther(n.World)
+	limit := detectionLimit(n.World, confirmationLimit) + silentStandbyTimeout + electionLimit
 	n.KillHost(master)
 	n.KillHost(standby)
-	expectFailover(n, master, "it died with a standby", confirmationLimit+silentStandbyTimeout+electionLimit)
+	expectFailover(n, master, "it died with a standby", limit)
 	master.Restart()
 	standby.Restart()
 	expectWrite(n, "both have returned", rejoinLimit)
@@ -195,7 +209,7 @@ func masterAndStandbyDie(n *faults.Nemesis) {
 func masterAndSuccessorDie(n *faults.Nemesis) {
 	w, first := n.World, n.World.Master()
 	n.KillHost(first)
-	expectFailover(n, first, "its host died", confirmationLimit+electionLimit)
+	expectFailover(n, first, "its host died", detectionLimit(w, confirmationLimit)+electionLimit)
 
 	second := w.Master()
 	w.Sleep(n.RNG.Duration(time.Millisecond, time.Second))
@@ -209,6 +223,10 @@ func masterAndSuccessorDie(n *faults.Nemesis) {
 func masterPostgresDies(n *faults.Nemesis) {
 	master := n.World.Master()
 	n.KillPostgres(master, n.RNG.Chance(50))
+	if n.Check.MayMoveForCrashes(master.Name) {
+		expectWrite(n, "PostgreSQL died", max(restartLimit, crashRecoveryTimeout+electionLimit+promotionLimit))
+		return
+	}
 	expectWrite(n, "PostgreSQL died", restartLimit)
 	expectNoFailover(n, master, "only PostgreSQL died")
 }

@@ -34,12 +34,12 @@ var nearMisses = []Scenario{
 	{"store-read-only", storeReadOnly, nil},
 
 	// The rules of the failure detector (suspicions.go).
-	{"only-wal-leaves-master", onlyWALLeavesMaster, requiresDetector},
-	{"master-reconnects-late", masterReconnectsLate, requiresDetector},
-	{"only-keeper-knows-master", onlyKeeperKnowsMaster, requiresDetector},
+	{"only-wal-leaves-master", onlyWALLeavesMaster, requiresAsyncDetector},
+	{"master-reconnects-late", masterReconnectsLate, requiresAsyncDetector},
+	{"only-keeper-knows-master", onlyKeeperKnowsMaster, requiresAsyncDetector},
 	{"keeper-returns-to-suspicion", keeperReturnsToSuspicion, requiresDetector},
 	{"master-reaches-only-store", masterReachesOnlyStore, requiresDetector},
-	{"only-proxies-reach-master", onlyProxiesReachMaster, append(requires(asynchronous), requiresDetector...)},
+	{"only-proxies-reach-master", onlyProxiesReachMaster, requiresAsyncDetector},
 
 	// The master seems alive, but must be replaced.
 	{"start-fails", startFails, requires(twoStandbys, anyMaster, fullReports)},
@@ -53,6 +53,9 @@ var nearMisses = []Scenario{
 	{"slow-store-leader-dies", withSlowStore(killMasterAndLeader), requiresSlowStore},
 	{"slow-store-switchover", withSlowStore(switchOverSlowly), requiresSlowStore},
 	{"slow-store-restart", withSlowStore(restartMasterKeeper), requiresSlowStore},
+
+	// The rule for failover (lasting.go).
+	{LastingFaults, lastingFaults, requires(smallDefaultCluster)},
 
 	// Switchovers.
 	{
@@ -229,7 +232,7 @@ func masterPaused(n *faults.Nemesis) {
 	sleepBrieflyInSilence(n)
 }
 
-// allKeepersPaused expects no fence, in whatever order they resume (doc/protocol.md S21).
+// allKeepersPaused expects no fence, in whatever order they resume (doc/protocol.md F2).
 func allKeepersPaused(n *faults.Nemesis) {
 	w := n.World
 	route := w.ClusterData().Proxy.Generation
@@ -367,7 +370,7 @@ func startFails(n *faults.Nemesis) {
 }
 
 // storeLostDuringLockout disconnects the master's keeper from the store when it has started PostgreSQL, which admits no
-// users yet. Without the store it never will, so the master must be replaced (doc/protocol.md S7, K10).
+// users yet. Without the store it never will, so the master must be replaced (doc/protocol.md F2, K10).
 func storeLostDuringLockout(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()

@@ -123,6 +123,8 @@ func RunNearMisses(n *faults.Nemesis) {
 			n.Check.Eventually(invariants.Recovery, scenario.Name, func() error { return invariants.Healthy(w) })
 		}
 		w.Sleep(n.RNG.Duration(time.Second, 3*time.Second)) // until all suspicions have expired
+		// Repeated crashes start a switchover.
+		n.Check.Await(w.Config.RecoveryTimeout, func() bool { return w.Store.State().Switchover == nil })
 	}
 }
 

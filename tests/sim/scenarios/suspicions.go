@@ -23,6 +23,9 @@ var requiresDetector = requires(selected, candidate, fullReports, Requirement{
 	},
 })
 
+// With synchronous replication, a master that no standby reaches is replaced although it is alive (doc/protocol.md F2).
+var requiresAsyncDetector = append(requires(asynchronous), requiresDetector...)
+
 // hideMaster drops the packets between the master's instance and all other keepers and proxies. Replication continues.
 func hideMaster(n *faults.Nemesis, master *world.Process) (heal func()) {
 	return n.World.Network.Partition(n.LinksToPostgres(master, world.Keeper, world.Proxy)...)
@@ -83,7 +86,7 @@ func keeperReturnsToSuspicion(n *faults.Nemesis) {
 	}
 }
 
-// masterReachesOnlyStore requires that a master which nobody reaches is replaced (doc/protocol.md D5).
+// masterReachesOnlyStore requires that a master which nobody reaches is replaced (doc/protocol.md F2).
 func masterReachesOnlyStore(n *faults.Nemesis) {
 	master := n.World.Master()
 	n.World.Sleep(detectorFailInterval / 2) // it must have been healthy for this long
@@ -92,10 +95,11 @@ func masterReachesOnlyStore(n *faults.Nemesis) {
 	expectFailover(n, master, "its port became unreachable", detectorFailInterval+5*time.Second)
 }
 
-// onlyProxiesReachMaster requires that a master which serves clients is not replaced (doc/protocol.md D5).
+// onlyProxiesReachMaster requires that a master which serves clients is not replaced (doc/protocol.md D3, F2).
 func onlyProxiesReachMaster(n *faults.Nemesis) {
 	master := n.World.Master()
 	links := append(n.LinksToPostgres(master, world.Keeper), n.ReplicationLinks(master)...)
 	defer n.World.Network.Partition(links...)()
+	defer n.DisconnectFromStore(master)()
 	n.World.Sleep(2 * detectorFailInterval)
 }

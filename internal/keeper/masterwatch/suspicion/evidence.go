@@ -57,8 +57,9 @@ type Loss struct {
 // ready for use.
 type Evidence struct {
 	lostSince mono.Time
-	// unansweredSince is like lostSince, but new WAL doesn't reset it.
-	unansweredSince mono.Time
+	// unaccepted is for how long probes have been sent since one was last accepted or answered. It is counted in
+	// intervals between probes, so a pause of this process adds nothing.
+	unaccepted time.Duration
 
 	heardAt   mono.Time // when the latest answered probe was sent
 	roundTrip time.Duration
@@ -113,8 +114,8 @@ func (e *Evidence) NextProbes(now mono.Time, t Timing) (Probes, mono.Time) {
 
 	if p.Ping || p.Connect {
 		e.lostSince = cmp.Or(e.lostSince, now)
-		e.unansweredSince = cmp.Or(e.unansweredSince, now)
 	}
+	e.unaccepted += min(now.Sub(e.probedAt), interval)
 	e.probedAt, e.urgent = now, false
 	return p, now.Add(interval)
 }
@@ -149,9 +150,12 @@ func (e *Evidence) Closed() bool { return e.closed }
 // HeardAt returns a time at or after which the master was alive; zero if it has never answered.
 func (e *Evidence) HeardAt() mono.Time { return e.heardAt }
 
-// UnansweredSince returns when the first unanswered probe was sent, even if WAL has arrived since; zero if there is
-// none.
-func (e *Evidence) UnansweredSince() mono.Time { return e.unansweredSince }
+// Unreachable reports whether the network keeps the keeper from the master's port (doc/protocol.md F1). A PostgreSQL
+// that is only slow still has its connections accepted. New WAL doesn't count, because it also arrives if only the
+// packets to the master are dropped.
+func (e *Evidence) Unreachable(t Timing) bool {
+	return e.unaccepted > t.Silence*3/2 && !(e.closed && e.standby.Streaming)
+}
 
 // ProbeNow makes a probe due at once.
 func (e *Evidence) ProbeNow() { e.urgent = true }
@@ -162,7 +166,7 @@ func (e *Evidence) heard(sentAt mono.Time) {
 }
 
 func (e *Evidence) answered(sentAt mono.Time) {
-	e.unansweredSince = 0
+	e.unaccepted = 0
 	e.heard(sentAt)
 }
 
@@ -179,7 +183,12 @@ func (e *Evidence) SessionEnded(closed bool) {
 }
 
 // Accepted records that the master's address has accepted a connection, which may never be answered.
-func (e *Evidence) Accepted() { e.closed = e.foreign }
+func (e *Evidence) Accepted() {
+	e.closed = e.foreign
+	if !e.foreign {
+		e.unaccepted = 0
+	}
+}
 
 // Refused records that no PostgreSQL listens at the master's address.
 func (e *Evidence) Refused() {

@@ -16,8 +16,8 @@ type sighting struct {
 	Record
 	// firstSeenAt is when the first of its consecutive counts was seen.
 	firstSeenAt mono.Time
-	// goneAt is when it was deleted; zero while it is stored.
-	goneAt mono.Time
+	// gone reports that it has been deleted.
+	gone bool
 	// deleting reports that a Deletion of this revision is in progress.
 	deleting bool
 }
@@ -28,13 +28,9 @@ type Knowledge struct {
 	Data      *cluster.ClusterData // nil if there is none
 	// HeardAt is Evidence.HeardAt for the master of Data.
 	HeardAt mono.Time
-	// HealthySince is since when the keeper's instance has been healthy; zero if it isn't.
-	HealthySince mono.Time
-	// Stages are those of the instance's latest sample.
-	Stages cluster.Stages
 }
 
-// A Refuter decides which suspicions of other keepers to delete (doc/protocol.md D3, D5). The zero value is ready for
+// A Refuter decides which suspicions of other keepers to delete (doc/protocol.md D3). The zero value is ready for
 // use.
 type Refuter struct {
 	seen    map[string]sighting // by the writer's UID
@@ -44,9 +40,6 @@ type Refuter struct {
 // A Deletion lists the keepers whose suspicions to delete.
 type Deletion struct {
 	Keepers []string
-	// Isolated reports that this keeper's master has been out of every standby's reach for long. The suspicions are
-	// then left to the proxies, provided that those refute suspicions.
-	Isolated bool
 
 	revisions map[string]int64 // by the writer's UID
 }
@@ -57,15 +50,15 @@ func (r *Refuter) Observe(now mono.Time, records map[string]Record) (added bool)
 		r.seen = map[string]sighting{}
 	}
 	for uid, s := range r.seen {
-		if _, stored := records[uid]; !stored && s.goneAt.IsZero() {
-			s.goneAt = now
+		if _, stored := records[uid]; !stored {
+			s.gone = true
 			r.seen[uid] = s
 		}
 	}
 
 	for uid, record := range records {
 		previous, known := r.seen[uid]
-		stands := known && previous.goneAt.IsZero()
+		stands := known && !previous.gone
 		if stands && record == previous.Record {
 			continue
 		}
@@ -81,7 +74,7 @@ func (r *Refuter) Observe(now mono.Time, records map[string]Record) (added bool)
 
 // Next returns the Deletion to make now, if any, and when to call it again. Finish must follow each Deletion.
 // Deletions may overlap: in a slow store, a suspicion could be confirmed while its refutation waits for another one.
-func (r *Refuter) Next(now mono.Time, k Knowledge, t Timing) (Deletion, mono.Time) {
+func (r *Refuter) Next(now mono.Time, k Knowledge) (Deletion, mono.Time) {
 	if k.Data == nil {
 		return Deletion{}, Never
 	}
@@ -91,15 +84,12 @@ func (r *Refuter) Next(now mono.Time, k Knowledge, t Timing) (Deletion, mono.Tim
 
 	d := Deletion{revisions: map[string]int64{}}
 	for _, uid := range cluster.SortedKeys(r.seen) {
-		if s := r.seen[uid]; s.goneAt.IsZero() && !s.deleting && k.refutes(uid, s) {
+		if s := r.seen[uid]; !s.gone && !s.deleting && k.refutes(uid, s) {
 			d.Keepers = append(d.Keepers, uid)
 			d.revisions[uid] = s.Revision
 			s.deleting = true
 			r.seen[uid] = s
 		}
-	}
-	if len(d.Keepers) > 0 {
-		d.Isolated = r.isIsolated(now, k, t)
 	}
 	return d, Never
 }
@@ -119,64 +109,16 @@ func (k Knowledge) refutes(writer string, s sighting) bool {
 	}
 }
 
-// isIsolated reports whether the keeper's instance is a healthy master that every live standby has lost for long.
-func (r *Refuter) isIsolated(now mono.Time, k Knowledge, t Timing) bool {
-	master := k.Data.Master()
-	if master == nil || master.Spec.KeeperUID != k.KeeperUID {
-		return false
-	}
-	if k.HealthySince.IsZero() || now.Sub(k.HealthySince) < t.Lasting() {
-		return false
-	}
-
-	standbys := 0
-	for _, db := range k.Data.DBs {
-		if db == master || !db.Status.Healthy {
-			continue
-		}
-		s := r.seen[db.Spec.KeeperUID]
-		recent := s.goneAt.IsZero() || now.Sub(s.goneAt) <= 2*t.slowGap()
-		lost := s.Lost
-		if k.Stages.Flush(db.UID).Backlog > 0 {
-			lost = max(lost, s.Unanswered) // WAL also arrives if only the packets to the master are dropped
-		}
-		if s.DB != master.UID || lost < t.Lasting() || !recent {
-			return false
-		}
-		standbys++
-	}
-	return standbys > 0
-}
-
-// An Outcome is how a Deletion has ended.
-type Outcome int
-
-// Outcomes of a Deletion.
-const (
-	Deleted Outcome = iota
-	LeftToProxies
-	DeletionFailed
-)
-
 // Finish records the end of a Deletion that Next has returned.
-func (r *Refuter) Finish(now mono.Time, d Deletion, outcome Outcome, t Timing) {
-	for uid, revision := range d.revisions {
-		s := r.seen[uid]
-		if s.Revision != revision {
-			continue
-		}
-		s.deleting = false
-		if outcome == Deleted && s.goneAt.IsZero() {
-			s.goneAt = now
-		}
-		r.seen[uid] = s
-	}
-
-	switch outcome {
-	case Deleted:
-	case LeftToProxies:
-		r.retryAt = now.Add(t.slowGap() / 2)
-	case DeletionFailed:
+func (r *Refuter) Finish(now mono.Time, d Deletion, deleted bool) {
+	if !deleted {
 		r.retryAt = now.Add(retryInterval)
+	}
+	for uid, revision := range d.revisions {
+		if s := r.seen[uid]; s.Revision == revision {
+			s.deleting = false
+			s.gone = s.gone || deleted
+			r.seen[uid] = s
+		}
 	}
 }

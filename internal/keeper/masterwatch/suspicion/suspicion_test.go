@@ -7,6 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
 )
 
 const ms = time.Millisecond
@@ -162,19 +163,36 @@ func TestCounter(t *testing.T) {
 	}
 }
 
-func TestWALEndsALossButIsNoAnswer(t *testing.T) {
-	var e Evidence
-	e.NextProbes(at(0), timing)
-	e.Sampled(Standby{Began: at(time.Second), Streaming: true, Position: 1})
-	e.Sampled(Standby{Began: at(2 * time.Second), Streaming: true, Position: 2})
-	e.NextProbes(at(3*time.Second), timing)
-	if lost, unanswered := e.Loss().Since, e.UnansweredSince(); lost != at(3*time.Second) || unanswered != at(0) {
-		t.Errorf("lost since %v, unanswered since %v; want %v and %v", lost, unanswered, at(3*time.Second), at(0))
+func TestUnreachable(t *testing.T) {
+	var position wal.LSN
+	receiveWAL := func(e *Evidence) {
+		position++
+		e.Sampled(Standby{Began: e.probedAt, Streaming: true, Position: position})
 	}
 
-	e.ConnectAnswered(at(3*time.Second), at(4*time.Second))
-	if got := e.UnansweredSince(); !got.IsZero() {
-		t.Errorf("unanswered since %v after an answer, want zero", got)
+	for name, tt := range map[string]struct {
+		interval   time.Duration // between the runs of the keeper, for 5 s
+		afterProbe func(*Evidence)
+		want       bool
+	}{
+		"packets are dropped":     {250 * ms, func(*Evidence) {}, true},
+		"WAL still arrives":       {250 * ms, receiveWAL, true},
+		"refused":                 {250 * ms, (*Evidence).Refused, true},
+		"refused while streaming": {250 * ms, func(e *Evidence) { e.Refused(); receiveWAL(e) }, false},
+		"PostgreSQL is frozen":    {250 * ms, (*Evidence).Accepted, false},
+		"the keeper was paused":   {5 * time.Second, func(*Evidence) {}, false},
+	} {
+		var e Evidence
+		for now := time.Duration(0); now <= 5*time.Second; now += tt.interval {
+			e.NextProbes(at(now), timing)
+			tt.afterProbe(&e)
+		}
+		if got := e.Unreachable(timing); got != tt.want {
+			t.Errorf("%s: unreachable = %t, want %t", name, got, tt.want)
+		}
+		if e.ConnectAnswered(at(5*time.Second), at(6*time.Second)); e.Unreachable(timing) {
+			t.Errorf("%s: unreachable after an answer", name)
+		}
 	}
 }
 
@@ -216,7 +234,7 @@ func TestRefutationDoesNotWaitForAnotherOne(t *testing.T) {
 	var r Refuter
 	next := func(now time.Duration, want ...string) Deletion {
 		t.Helper()
-		got, _ := r.Next(at(now), master, timing)
+		got, _ := r.Next(at(now), master)
 		if !slices.Equal(got.Keepers, want) {
 			t.Errorf("at %v: got a deletion of %v, want %v", now, got.Keepers, want)
 		}
@@ -232,7 +250,7 @@ func TestRefutationDoesNotWaitForAnotherOne(t *testing.T) {
 	r.Observe(at(ms), records)
 	next(ms, "kc")
 
-	r.Finish(at(ms), first, DeletionFailed, timing)
+	r.Finish(at(ms), first, false)
 	next(ms+retryInterval, "kb")
 }
 
@@ -249,14 +267,7 @@ func TestRefuter(t *testing.T) {
 	}
 	one := map[string]Record{"kb": against("a", time.Minute)}
 	both := map[string]Record{"kb": against("a", time.Minute), "kc": against("a", time.Minute)}
-	recent := map[string]Record{"kb": against("a", time.Minute), "kc": against("a", time.Second)}
-	master := Knowledge{KeeperUID: "ka", HealthySince: at(-time.Minute)}
-	restarted := Knowledge{KeeperUID: "ka", HealthySince: at(-time.Second)}
-	walArrived := map[string]Record{"kb": against("a", time.Minute), "kc": {
-		Suspicion: cluster.Suspicion{DB: "a", Count: 1, Lost: time.Second, Unanswered: time.Minute}, Revision: 1,
-	}}
-	unconfirmed := master
-	unconfirmed.Stages = cluster.Stages{{Kind: cluster.StageFlush, DB: "c", Backlog: 56}}
+	master := Knowledge{KeeperUID: "ka"}
 	b, bc := []string{"kb"}, []string{"kb", "kc"}
 
 	for name, tt := range map[string]struct {
@@ -264,29 +275,23 @@ func TestRefuter(t *testing.T) {
 		known   Knowledge
 		want    Deletion
 	}{
-		"master":                  {one, master, Deletion{Keepers: b}},
-		"PostgreSQL is down":      {both, Knowledge{KeeperUID: "ka"}, Deletion{Keepers: bc}},
-		"PostgreSQL was down":     {both, restarted, Deletion{Keepers: bc}},
-		"one standby lost lately": {recent, master, Deletion{Keepers: bc}},
-		"all lost for long":       {both, master, Deletion{Keepers: bc, Isolated: true}},
-		"WAL is confirmed":        {walArrived, master, Deletion{Keepers: bc}},
-		"WAL is unconfirmed":      {walArrived, unconfirmed, Deletion{Keepers: bc, Isolated: true}},
-		"slow standby":            {recent, unconfirmed, Deletion{Keepers: bc}},
-		"former master":           {map[string]Record{"kb": against("c", 0)}, master, Deletion{}},
-		"removed writer":          {map[string]Record{"kx": against("x", 0)}, master, Deletion{Keepers: []string{"kx"}}},
-		"heard before":            {one, Knowledge{KeeperUID: "kc", HeardAt: at(-ms)}, Deletion{}},
-		"heard after":             {one, Knowledge{KeeperUID: "kc", HeardAt: at(0)}, Deletion{Keepers: b}},
+		"master":           {one, master, Deletion{Keepers: b}},
+		"all have lost it": {both, master, Deletion{Keepers: bc}},
+		"former master":    {map[string]Record{"kb": against("c", 0)}, master, Deletion{}},
+		"removed writer":   {map[string]Record{"kx": against("x", 0)}, master, Deletion{Keepers: []string{"kx"}}},
+		"heard before":     {one, Knowledge{KeeperUID: "kc", HeardAt: at(-ms)}, Deletion{}},
+		"heard after":      {one, Knowledge{KeeperUID: "kc", HeardAt: at(0)}, Deletion{Keepers: b}},
 	} {
 		var r Refuter
 		tt.known.Data = cd
 		r.Observe(at(0), tt.records)
-		got, _ := r.Next(at(ms), tt.known, timing)
-		if !slices.Equal(got.Keepers, tt.want.Keepers) || got.Isolated != tt.want.Isolated {
+		got, _ := r.Next(at(ms), tt.known)
+		if !slices.Equal(got.Keepers, tt.want.Keepers) {
 			t.Errorf("%s: got %+v, want %+v", name, got, tt.want)
 		}
 
-		r.Finish(at(ms), got, Deleted, timing)
-		if again, _ := r.Next(at(ms), tt.known, timing); len(again.Keepers) > 0 {
+		r.Finish(at(ms), got, true)
+		if again, _ := r.Next(at(ms), tt.known); len(again.Keepers) > 0 {
 			t.Errorf("%s: %v are deleted twice", name, again.Keepers)
 		}
 	}

@@ -1,5 +1,5 @@
 // Package suspicion decides for a keeper's failure detector: when to probe the master, when to write which suspicion,
-// and which suspicions to refute (doc/protocol.md D1 to D5). Package masterwatch executes the decisions.
+// and which suspicions to refute (doc/protocol.md D1 to D4). Package masterwatch executes the decisions.
 //
 // Start with Evidence, which turns the results of probes into a Loss. A Counter turns a Loss into suspicions, and a
 // Refuter deletes those of other keepers. Each has a method that returns what is due now and when to ask again; the
@@ -73,8 +73,7 @@ func (t Timing) gap(cause cluster.SuspicionCause) time.Duration {
 	}
 }
 
-// slowGap is the gap of a keeper that has been refuted. With it, a Loss that has lasted for Lasting is confirmed
-// after failInterval.
+// slowGap is the gap of a keeper that has been refuted.
 func (t Timing) slowGap() time.Duration { return max(t.Silence, t.FailInterval) / 4 }
 
 // Lasting is the duration after which a Loss is no longer attributed to a restart or a short outage.

@@ -1,0 +1,177 @@
+package election
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/mono"
+)
+
+// finding is what a process has observed of the master. Its value completes the sentence "it reported that".
+type finding string
+
+const (
+	// Findings of the master's keeper.
+	running      finding = "PostgreSQL was running"
+	unwritable   finding = "a disk of PostgreSQL could not be written"
+	crashed      finding = "PostgreSQL had crashed"
+	notAnswering finding = "PostgreSQL did not answer"
+	stopped      finding = "it was stopped normally"
+
+	// Findings of a standby's keeper, or a proxy.
+	streaming    finding = "its connection to the master was open"
+	disconnected finding = "it received nothing from the master"
+	admitted     finding = "the master accepted new clients"
+	rejected     finding = "the master rejected new clients"
+	unreachable  finding = "it could not reach the master"
+)
+
+// observation is one row of the evidence.
+type observation struct {
+	observer string
+	finding  finding
+	// since is when the finding was first reported, or zero if that is not tracked. at is when it was last observed.
+	since, at mono.Time
+	// current is false if the observer's next heartbeat is overdue.
+	current bool
+}
+
+// evidence is what each process last observed of the master (doc/protocol.md F1). A process that has reported nothing
+// has no row.
+type evidence struct {
+	keeper   observation
+	standbys map[string]observation // by DB UID
+	proxies  []observation
+}
+
+func (c *Cluster) gatherEvidence() evidence {
+	e := evidence{keeper: c.keeperRow(), standbys: map[string]observation{}}
+	for _, m := range c.Members {
+		if m != c.Master && m.Report != nil && m.Keeper.HeartbeatSeen {
+			e.standbys[m.UID] = c.standbyRow(m)
+		}
+	}
+
+	findings := map[cluster.ProbeResult]finding{
+		cluster.ProbeAdmitted: admitted, cluster.ProbeRejected: rejected, cluster.ProbeFailed: unreachable,
+	}
+	for _, uid := range cluster.SortedKeys(c.Detector.State.Proxies) {
+		if p := c.Detector.State.Proxies[uid]; p.HeartbeatSeen && p.Info.Probe.DB == c.Master.UID {
+			e.proxies = append(e.proxies, observation{
+				observer: "proxy " + uid, finding: findings[p.Info.Probe.Result],
+				since: p.Probe.Since, at: p.HeartbeatAt.Add(-p.Info.Probe.Age), current: !c.Detector.ProxySilent(p),
+			})
+		}
+	}
+	return e
+}
+
+func (c *Cluster) keeperRow() observation {
+	m := c.Master
+	row := observation{observer: "its keeper", finding: running, since: m.Observed.Failing.Since, at: m.Keeper.HeartbeatAt}
+	switch {
+	case m.Keeper.Info.Stopping:
+		row.finding, row.since = stopped, row.at
+	case m.Report != nil && m.Report.Crashed:
+		row.finding, row.since = crashed, m.Observed.Crashes.Since
+	case !m.ReportedHealthy():
+		row.finding = notAnswering
+	case m.Keeper.DiskUnwritable.Active:
+		row.finding, row.since = unwritable, m.Keeper.DiskUnwritable.Since
+	}
+	return row
+}
+
+func (c *Cluster) standbyRow(m *Member) observation {
+	row := observation{observer: "standby " + m.KeeperUID, finding: streaming, at: m.Keeper.HeartbeatAt}
+	row.current = c.Detector.Reporting(m.Keeper)
+	switch {
+	case m.Keeper.Info.Unreachable == c.Master.UID:
+		row.finding = unreachable
+	case !m.Streaming:
+		row.finding, row.since = disconnected, m.Observed.Disconnected.Since
+	}
+	return row
+}
+
+// hasLostMaster reports whether the keeper of that standby currently can't reach the master.
+func (e evidence) hasLostMaster(uid string) bool {
+	return e.standbys[uid].current && e.standbys[uid].finding == unreachable
+}
+
+// unreachableSince returns since when no proxy that reports has reached the master. It is zero if one does, or if none
+// reports.
+func (e evidence) unreachableSince() (since mono.Time) {
+	for _, p := range e.proxies {
+		if p.current && p.finding != unreachable {
+			return 0
+		}
+		if p.current {
+			since = max(since, p.since)
+		}
+	}
+	return since
+}
+
+// FailureEvidence returns the evidence about a failed master for the history.
+func (c *Cluster) FailureEvidence() *event.Evidence {
+	e, master := c.gatherEvidence(), c.Master
+	result := &event.Evidence{Stopped: e.keeper.finding == stopped && master.Keeper.HeartbeatSeen}
+	add := func(format string, args ...any) { result.Facts = append(result.Facts, fmt.Sprintf(format, args...)) }
+	age := func(t mono.Time) time.Duration { return max(0, c.Timer.Now.Sub(t)).Round(time.Millisecond) }
+	addRow := func(o observation) { add("%s reported %s earlier that %s", o.observer, age(o.at), o.finding) }
+
+	var blocked bool
+	if master.Keeper.HeartbeatSeen {
+		var servedUntil mono.Time
+		servedUntil, blocked = c.servedUntil(e.keeper)
+		result.LastHealthy = c.Timer.WallAt(servedUntil)
+		addRow(e.keeper)
+	} else { // it may have died long before this sentinel started
+		times := []time.Time{master.Keeper.Info.Published, c.Data.Keepers[master.KeeperUID].Status.LastHealthyTime}
+		result.LastHealthy = slices.MaxFunc(times, time.Time.Compare)
+		add("its keeper had not reported for at least %s", age(e.keeper.at))
+	}
+	if r := master.Report; r != nil && r.StartFailures > 0 {
+		add("PostgreSQL had failed to start %d times: %s", r.StartFailures, cmp.Or(r.StartError, "see its log"))
+	}
+
+	if s := c.Detector.State.Suspicion; c.Detector.Suspected(master.DB) {
+		lostAt := s.ConfirmedAt.Add(-s.Lost)
+		add("keeper %s had lost it %s earlier (%s), and no process refuted its %d suspicions",
+			s.Keeper, age(lostAt), s.Cause, s.Count)
+
+		// After a power failure, a keeper only knows that the master has been down since its own start.
+		read := c.Detector.State.Keepers[s.Keeper].Info.MasterPosition
+		if !blocked && (master.Keeper.HeartbeatSeen || (read != nil && !read.Inherited)) {
+			result.Lost = c.Timer.WallAt(lostAt)
+		}
+	}
+
+	for _, p := range e.proxies {
+		addRow(p)
+	}
+	for _, uid := range cluster.SortedKeys(e.standbys) {
+		addRow(e.standbys[uid])
+	}
+	return result.Bounded()
+}
+
+// servedUntil returns until when clients are known to have been able to commit. blocked reports that commits have been
+// waiting since.
+func (c *Cluster) servedUntil(keeper observation) (until mono.Time, blocked bool) {
+	if report := c.Master.Report; report != nil {
+		if commit := report.Stages.Get(cluster.StageCommit); commit.State == cluster.Stalled {
+			return keeper.at.Add(-commit.Idle), true
+		}
+	}
+	if keeper.finding != running {
+		return min(keeper.at, keeper.since), false
+	}
+	service := c.Detector.State.Service
+	return cmp.Or(max(service.AdmittedAt, service.ServedAt), keeper.at), false
+}

@@ -1,0 +1,231 @@
+//go:build integration
+
+package faults
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/store"
+	"stolon/tests/harness"
+	"stolon/tests/network"
+)
+
+// beyondFailInterval is longer than the default failInterval and the failover that would follow it.
+const beyondFailInterval = 30 * time.Second
+
+// A site is a cluster with the default timeouts and one proxy, through which a client commits.
+type site struct {
+	*harness.Cluster
+	t      *testing.T
+	net    *network.Network
+	writer *harness.Writer
+	// master and standby are those from before the fault. The standby is the synchronous one, if there is one.
+	master, standby *harness.Keeper
+}
+
+func (s *site) partition(a, b string) { s.net.Partition(s.net.Host(a), s.net.Host(b)) }
+
+func (s *site) awaitState(what string, holds func(*store.State) bool) {
+	s.t.Helper()
+	harness.Await(s.t, 2*waitTimeout, what, func() (string, bool) {
+		st, err := s.Store.State(s.t.Context())
+		return fmt.Sprint(err), err == nil && holds(st)
+	})
+}
+
+// The master is replaced if clients can't commit and a failover helps, and otherwise stays (doc/protocol.md F2, F3).
+// Commits continue during each fault, and no acknowledged one is lost.
+func TestFailoverRule(t *testing.T) {
+	t.Parallel()
+	synchronous := harness.Spec{"synchronousReplication": true}
+	for _, tt := range []struct {
+		name    string
+		keepers int
+		spec    harness.Spec
+		// inject returns when the fault began.
+		inject func(*site) time.Time
+		moves  int
+	}{
+		{"the standby loses the master and the proxy the store", 2, nil, loseStandbyAndProxy, 0},
+		{"the master loses the store while the spare is down", 3, synchronous, loseSpareAndStore, 0},
+		{"the master pauses and there is no spare", 2, synchronous, pauseMaster, 0},
+		{
+			"the last standby loses the master without a minimum", 2,
+			harness.Spec{"synchronousReplication": true, "minSynchronousStandbys": 0}, loseStandby, 0,
+		},
+		{"the standby crashes while the store is frozen", 2, synchronous, crashStandbyWithoutStore, 0},
+		{"nothing reaches the port of the master", 3, synchronous, dropMasterPort, 1},
+		{"only the standby reaches the master", 2, nil, loseProxy, 1},
+		{"the master has a long crash recovery", 3, synchronous, crashAfterWrites, 1},
+		{"every master crashes repeatedly", 2, nil, crashRepeatedly, 1},
+		{"the disk of the master is full", 2, nil, fillMasterDisk, 1},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			s := startSite(t, tt.keepers, tt.spec)
+			at := tt.inject(s)
+			if tt.moves > 0 {
+				s.AwaitNewMaster(waitTimeout, s.master)
+			}
+			s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+			t.Logf("%s after the fault; at most %s without a commit",
+				time.Since(at).Round(time.Millisecond), s.writer.Gap(at).Round(time.Millisecond))
+
+			s.Server.Resume()
+			s.awaitState(fmt.Sprintf("the master has changed %d times", tt.moves), func(st *store.State) bool {
+				return len(st.History().MasterChanges()) == tt.moves
+			})
+			if tt.moves > 0 {
+				t.Log(s.Ctl("history", "--explain", "1"))
+			}
+			s.writer.WantAll(t, s.Proxies[0].SQL())
+		})
+	}
+}
+
+func startSite(t *testing.T, keepers int, more harness.Spec) *site {
+	t.Helper()
+	network.Require(t)
+	spec := harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}
+	maps.Copy(spec, more)
+	c, net := start(t, harness.Options{
+		Keepers: keepers, Proxies: 1, Spec: spec, Flags: []string{"--store-timeout=5s"},
+		BeforeStart: func(c *harness.Cluster) {
+			if keepers == 2 { // enough for the faults that need them
+				mountKeeperDisks(t, "keeper0", "keeper1")(c)
+			}
+		},
+	})
+
+	master, standbys := c.Roles()
+	s := &site{Cluster: c, t: t, net: net, master: master, standby: standbys[0]}
+	if more != nil {
+		c.AwaitSynchronous(waitTimeout)
+		s.standby = c.SyncStandby()
+	}
+	s.writer = harness.StartWriter(c.Proxies[0].SQL())
+	s.writer.Throttle(10 * time.Millisecond)
+	s.writer.AwaitRows(t, waitTimeout, 20)
+	s.awaitState("the proxy has probed the master, and has a short lease", func(st *store.State) bool {
+		info := st.Proxies[c.Proxies[0].UID()]
+		return info.Probe.Result == cluster.ProbeAdmitted && info.LeaseMode == cluster.LeaseShort
+	})
+	return s
+}
+
+func loseStandby(s *site) time.Time {
+	s.partition(s.master.UID, s.standby.UID)
+	return time.Now()
+}
+
+func loseStandbyAndProxy(s *site) time.Time {
+	at := loseStandby(s)
+	s.awaitState("the standby has lost the master", func(st *store.State) bool {
+		return st.Keepers[s.standby.UID].Unreachable != ""
+	})
+	s.partition(s.Proxies[0].Name, "store")
+	harness.WantSameMaster(s.t, s.Cluster, beyondFailInterval)
+	return at
+}
+
+func loseSpareAndStore(s *site) time.Time {
+	spare := slices.IndexFunc(s.Keepers, func(k *harness.Keeper) bool { return k != s.master && k != s.standby })
+	s.Keepers[spare].KillBoth()
+	s.awaitState("the proxy has a long lease", func(st *store.State) bool {
+		return st.Proxies[s.Proxies[0].UID()].LeaseMode == cluster.LeaseNotGranted
+	})
+
+	at := time.Now()
+	s.partition(s.master.UID, "store")
+	s.awaitState("the master's keeper is silent", func(st *store.State) bool {
+		return !st.Data.Keepers[s.master.UID].Status.Healthy
+	})
+	harness.Consistently(s.t, beyondFailInterval/2, "the route stays", func() (string, bool) {
+		cd := s.Data()
+		return harness.Summary(cd), cd.IsMasterRouted()
+	})
+	return at
+}
+
+func pauseMaster(s *site) time.Time {
+	at := time.Now()
+	s.master.Freeze()
+	s.awaitState("a suspicion is confirmed", func(st *store.State) bool {
+		_, _, confirmed := st.ConfirmedSuspicion()
+		return confirmed
+	})
+	harness.WantSameMaster(s.t, s.Cluster, 2*time.Second)
+	s.master.Resume()
+	return at
+}
+
+func crashStandbyWithoutStore(s *site) time.Time {
+	s.Server.Freeze()
+	at, postmaster := time.Now(), s.standby.Postmaster()
+	s.standby.SignalServer("checkpointer", unix.SIGKILL)
+	harness.Await(s.t, waitTimeout, "the standby runs again", func() (string, bool) {
+		recovering, err := s.standby.SQL().Try(time.Second, "select pg_is_in_recovery()")
+		return fmt.Sprint(recovering, err), recovering == "true" && s.standby.Postmaster() != postmaster
+	})
+	return at
+}
+
+func dropMasterPort(s *site) time.Time {
+	s.net.Host(s.master.UID).Drop(s.master.Port)
+	return time.Now()
+}
+
+func loseProxy(s *site) time.Time {
+	s.partition(s.master.UID, s.Proxies[0].Name)
+	return time.Now()
+}
+
+func crashAfterWrites(s *site) time.Time {
+	s.master.SQL().Query("create table big (n int primary key); insert into big select generate_series(1, 1000000)")
+	_, standbys := s.Roles()
+	s.AwaitCaughtUp(waitTimeout, s.master, standbys...)
+	at := time.Now()
+	s.master.KillPostgres()
+	return at
+}
+
+// crashRepeatedly kills a process of the master 4 s after each recovery, until a second master has reported that.
+func crashRepeatedly(s *site) time.Time {
+	at := time.Now()
+	harness.Await(s.t, 4*waitTimeout, "the second master reports its crashes", func() (string, bool) {
+		s.writer.AwaitRowsSince(s.t, waitTimeout, time.Now(), 1)
+		time.Sleep(4 * time.Second)
+		st, err := s.Store.State(s.t.Context())
+		if err != nil || st.Switchover != nil {
+			return "a switchover is in progress", false
+		}
+
+		uid := st.Data.Master().Spec.KeeperUID
+		if uid != s.master.UID && st.Keepers[uid].PostgresState.Crashes > cluster.RepeatedCrashes {
+			return "", true
+		}
+		master := s.Keepers[slices.IndexFunc(s.Keepers, func(k *harness.Keeper) bool { return k.UID == uid })]
+		master.SignalServer("checkpointer", unix.SIGKILL)
+		return uid + " is the master", false
+	})
+
+	if out, _, _ := s.RunCtl("", "status", "--format", "json-v2"); !strings.Contains(out, string(event.RepeatedCrashes)) {
+		s.t.Errorf("the status lacks the problem %s: %s", event.RepeatedCrashes, out)
+	}
+	return at
+}
+
+func fillMasterDisk(s *site) time.Time {
+	fill(s.t, filepath.Join(s.master.DataDir, "ballast"))
+	return time.Now()
+}

@@ -1,0 +1,69 @@
+package invariants
+
+import (
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/tests/sim/world"
+)
+
+// service is what decides whether the master may be replaced (I9, I19).
+type service struct {
+	crashes map[string][]time.Time // of each keeper's instance
+	// observable reports whether evidence of a master's service can reach the leader. It is nil if that is unknown.
+	observable func(master *world.Host) bool
+	faultAt    time.Time // of the latest fault, while observable is set
+}
+
+// ExpectServiceKept checks I19 until end is called. It must be called again after each fault.
+func (c *Checker) ExpectServiceKept(observable func(master *world.Host) bool) (end func()) {
+	set := func(observable func(*world.Host) bool) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.service.observable, c.service.faultAt = observable, time.Now()
+	}
+	set(observable)
+	return func() { set(nil) }
+}
+
+// PostgresCrashed tells the checker that the instance of a running keeper was killed.
+func (c *Checker) PostgresCrashed(keeper string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.service.crashes[keeper] = append(c.service.crashes[keeper], time.Now())
+}
+
+// MayMoveForCrashes reports whether the crashes of the keeper's instance justify another master (doc/protocol.md F2).
+func (c *Checker) MayMoveForCrashes(keeper string) bool {
+	synchronous := c.w.ClusterData().Cluster.Spec.Settings().Synchronous()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.service.mayMove(keeper, synchronous)
+}
+
+func (s *service) mayMove(keeper string, synchronous bool) bool {
+	const failoverTime = 20 * time.Second // in a slow store
+
+	crashes := s.crashes[keeper]
+	justCrashed := len(crashes) > 0 && time.Since(crashes[len(crashes)-1]) < failoverTime
+	return len(crashes) >= cluster.RepeatedCrashes || (synchronous && justCrashed)
+}
+
+// checkFence checks a change of the cluster data that removes the route (I19). The caller holds mu.
+func (c *Checker) checkFence(ch world.Change) {
+	const inFlight, recent = 200 * time.Millisecond, time.Second
+
+	master := ch.After.Master()
+	if master == nil || c.service.mayMove(master.Spec.KeeperUID, master.Spec.SynchronousReplication) {
+		return
+	}
+
+	keeper, lastAck := master.Spec.KeeperUID, c.durability.lastAck
+	serves := time.Since(lastAck) < recent && lastAck.Sub(c.service.faultAt) > inFlight
+	switch {
+	case c.w.Config.Profile == world.Disturbances:
+		c.Failf(ServingMasterStays, "%s was fenced although it had not failed", keeper)
+	case c.service.observable != nil && serves && c.service.observable(c.w.Host(keeper)):
+		c.Failf(ServingMasterStays, "%s was fenced %s after it had acknowledged a commit", keeper, time.Since(lastAck))
+	}
+}
