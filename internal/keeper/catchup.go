@@ -56,7 +56,7 @@ type electedStandby struct {
 }
 
 // catchUp fetches WAL from the peers until the standby has all that they have. position is a position that the standby
-// has reached already; if no peer is past it, the instance is not touched. ctx must have a deadline.
+// has reached already; if no peer is past it, the instance is not touched. The caller limits the time.
 func (s electedStandby) catchUp(ctx context.Context, position wal.LSN, peers []catchUpPeer) {
 	for _, peer := range s.inspectAll(ctx, peers) {
 		if peer.position <= position {

@@ -16,7 +16,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// lostWALOptions configures a Detector.
+// lostWALOptions configures a lostWALDetector.
 type lostWALOptions struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
@@ -38,7 +38,7 @@ type lostWALDetector struct {
 	checkedRevision int64
 }
 
-// newLostWALDetector returns a Detector. It does no I/O.
+// newLostWALDetector returns a detector. It does no I/O.
 func newLostWALDetector(o lostWALOptions) *lostWALDetector {
 	return &lostWALDetector{opts: o, lock: semaphore.NewWeighted(1)}
 }

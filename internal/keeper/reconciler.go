@@ -33,7 +33,7 @@ const (
 
 	// maxSteps limits the steps in a row. More of them mean that a step has no effect.
 	maxSteps = 50
-	// maxInputAge is for how long after it was read an input may be used for the phases of a promotion.
+	// maxInputAge is for how long the phases of a promotion follow each other without a new read of the store.
 	maxInputAge = 500 * time.Millisecond
 )
 

@@ -136,7 +136,7 @@ func (v *verifier) keeperConfirms(ctx context.Context) bool {
 	return response.RunsMaster
 }
 
-// identify is identity.Verify for the server at address.
+// identify is pgwire.VerifyIdentity for the server at address.
 func identify(ctx context.Context, dial dialFunc, address, db string) error {
 	return pgwire.VerifyIdentity(ctx, func(ctx context.Context) (net.Conn, error) { return dial(ctx, address) }, db)
 }

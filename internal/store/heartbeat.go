@@ -23,7 +23,7 @@ const duplicateTTL = 5 * time.Minute
 // publication: nothing renews the lease in the background, because a stuck process must fall silent
 // (doc/protocol.md P6).
 //
-// RepublishKeeper may be called concurrently with the other methods, but these not with each other.
+// Its methods must not be called concurrently.
 type Heartbeat struct {
 	client *Client
 

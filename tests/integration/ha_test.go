@@ -84,7 +84,7 @@ func (c scenario) insert(n int) { c.t.Helper(); c.sql(insert(n)) }
 const (
 	makeTable  = "create table if not exists rows (n int primary key)"
 	selectRows = "select string_agg(n::text, ' ' order by n) from rows"
-	// sleepInterval is that of harness.Quick.
+	// sleepInterval is the one that the harness sets.
 	sleepInterval = 2 * time.Second
 )
 

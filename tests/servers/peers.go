@@ -63,7 +63,7 @@ func (s *Store) Partition() {
 	s.t.Fatalf("%s is not among the members %+v", s.Endpoint, members)
 }
 
-// Rejoin undoes CutOff and waits until the member serves.
+// Rejoin undoes Partition and waits until the member serves.
 func (s *Store) Rejoin() {
 	s.t.Helper()
 	s.between.set(nil, "")

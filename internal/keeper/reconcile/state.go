@@ -69,8 +69,8 @@ type State struct {
 
 // NewState returns the state of a new keeper process. running is whether it has found PostgreSQL running.
 func NewState(stored state.State, running bool) State {
-	closedFor := stored.LockedOutDB
-	s := State{UsersLockedOut: closedFor != "" && closedFor == stored.DB.UID, LastGood: stored.LastGood}
+	lockedOut := stored.LockedOutDB
+	s := State{UsersLockedOut: lockedOut != "" && lockedOut == stored.DB.UID, LastGood: stored.LastGood}
 	if !running {
 		// A running instance is not restarted only to fail again, but one that is down gets another attempt.
 		s.LastGood.FailedStart = nil

@@ -11,7 +11,7 @@ import (
 )
 
 // Connector is a driver.Connector for lib/pq that enforces a Policy. If the server violates it, the
-// error of Connect wraps ErrMethod, and nothing derived from the password was sent in response.
+// error of Connect wraps ErrAuthMethod, and nothing derived from the password was sent in response.
 type Connector struct {
 	Config pq.Config
 	Policy AuthPolicy

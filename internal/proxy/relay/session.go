@@ -175,7 +175,7 @@ func (s *session) finish(from side) {
 	}
 }
 
-// recordServerGone reports the end of the server's connection to its backend.Server, unless the client
+// recordServerGone reports the end of the server's connection to its Server, unless the client
 // or the proxy has caused it.
 func (s *session) recordServerGone() {
 	s.mu.Lock()

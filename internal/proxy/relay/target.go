@@ -251,7 +251,7 @@ func (r *Relay) TargetStatus() (fault Fault, sinceAlive time.Duration) {
 	return NoFault, 0
 }
 
-// LastAnswered returns backend.Server.LastAnswered of the master, or 0 if there is none.
+// LastAnswered returns Server.LastAnswered of the master, or 0 if there is none.
 func (r *Relay) LastAnswered() mono.Time {
 	if master := r.masterServer(); master != nil {
 		return master.LastAnswered()

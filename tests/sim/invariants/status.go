@@ -58,7 +58,7 @@ func (c *Checker) isShownHealthy() bool {
 	return err == nil && snapshot.Report.Condition == status.Healthy && !snapshot.Report.StandbyCluster
 }
 
-// knownLeader is a loader.Election that needs no request to the store.
+// knownLeader is a live.Election that needs no request to the store.
 type knownLeader string
 
 func (l knownLeader) LeaderUID(context.Context) (string, error) { return string(l), nil }
