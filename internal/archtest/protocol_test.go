@@ -15,11 +15,11 @@ import (
 const protocolPage = "doc/protocol.md"
 
 var (
-	ruleHeading  = regexp.MustCompile(`(?m)^### ([CDLPKSWV][0-9]+)\. `)
+	ruleHeading  = regexp.MustCompile(`(?m)^### ([CDFLPKSWV][0-9]+)\. `)
 	invariantRow = regexp.MustCompile(`(?m)^\| (I[0-9]+) \|`)
-	// ruleCitation matches "doc/protocol.md K5, K6 and K8".
-	ruleCitation = regexp.MustCompile(`doc/protocol\.md ((?:(?:, | and | to )?[CDLPKSWVI][0-9]+)+)`)
-	ruleNumber   = regexp.MustCompile(`[CDLPKSWVI][0-9]+`)
+	// ruleCitation matches "doc/protocol.md K5 and K8".
+	ruleCitation = regexp.MustCompile(`doc/protocol\.md ((?:(?:, | and | to )?[CDFLPKSWVI][0-9]+)+)`)
+	ruleNumber   = regexp.MustCompile(`[CDFLPKSWVI][0-9]+`)
 	backquoted   = regexp.MustCompile("`([^`]+)`")
 	doubleQuoted = regexp.MustCompile(`"([^"]+)"`)
 )

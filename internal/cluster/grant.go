@@ -3,7 +3,7 @@ package cluster
 // Peer is the peer port of one keeper process.
 type Peer struct {
 	Address string `json:"address"` // host:port; the host may be a name
-	// Fingerprint is the SHA-256 hash of the process's TLS certificate, in hexadecimal (doc/protocol.md L7).
+	// Fingerprint is the SHA-256 hash of the process's TLS certificate, in hexadecimal (doc/protocol.md L4).
 	Fingerprint string `json:"fingerprint"`
 }
 

@@ -42,7 +42,7 @@ type KeeperInfo struct {
 	Activity string `json:"activity,omitempty"`
 	// ActivitySince is when the activity began or, for a base backup or a restore, last made progress.
 	ActivitySince time.Time `json:"activitySince,omitzero"`
-	// Progress increases while a base backup, restore, recovery or promotion advances (doc/protocol.md K20).
+	// Progress increases while a base backup, restore, recovery or promotion advances.
 	Progress uint64 `json:"progress,omitempty"`
 	// BaseBackup is the progress of the running base backup; nil for none.
 	BaseBackup *BaseBackupProgress `json:"baseBackup,omitempty"`
@@ -69,8 +69,7 @@ type KeeperInfo struct {
 	// Draining asks the sentinel to remove the instance from the synchronous standbys, because the keeper
 	// is about to stop it. A draining keeper gets no new DB.
 	Draining bool `json:"draining,omitempty"`
-	// Downtime is the reason for a planned restart of the healthy instance (doc/protocol.md K11); "" if
-	// none is imminent.
+	// Downtime is the reason for a planned restart of the healthy instance; "" if none is imminent.
 	Downtime string `json:"downtime,omitempty"`
 	// Refuses is why the keeper does not apply the cluster data; nil if it does.
 	Refuses *event.Problem `json:"refusal,omitempty"`
@@ -177,8 +176,7 @@ type PostgresState struct {
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a
 	// standby whose receiver has lost its master is final.
 	ReceiverUp bool `json:"receiverUp,omitempty"`
-	// AwaitsSnapshot reports that a healthy standby accepts no connections. It can still be promoted (doc/protocol.md
-	// K23).
+	// AwaitsSnapshot reports that a healthy standby accepts no connections. It can still be promoted.
 	AwaitsSnapshot bool `json:"awaitsSnapshot,omitempty"`
 	// ReplayPos is the end of the last record that a standby has replayed, or that a primary has flushed.
 	// It decreases only if WAL was lost. It is 0 while a standby still replays the WAL that it had at its
@@ -252,7 +250,7 @@ type ReplicaPort struct {
 	Clients int      `json:"clients"` // that are forwarded to standbys
 }
 
-// Probe is a proxy's latest test of whether a new client would reach the master (doc/protocol.md P9).
+// Probe is a proxy's latest test of whether a new client would reach the master (doc/protocol.md F1).
 type Probe struct {
 	DB     string      `json:"db"`
 	Result ProbeResult `json:"result"`
@@ -280,7 +278,7 @@ type ProxyInfo struct {
 
 	// Unknown to 0.17, which ignores them.
 	Protocol Protocol `json:"protocol,omitempty"`
-	// Drains reports that the proxy watches the switchover record, and drains its sessions (doc/protocol.md W6).
+	// Drains reports that the proxy watches the switchover record, and drains its sessions.
 	Drains bool `json:"drains,omitempty"`
 	// Published is when this was written, see KeeperInfo.
 	Published time.Time `json:"published,omitzero"`

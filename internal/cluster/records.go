@@ -69,7 +69,7 @@ type LeaderState struct {
 }
 
 // ForceResync instructs a DB's keeper to take a base backup, even if its data could follow the master
-// (doc/protocol.md K16).
+// (doc/protocol.md S19).
 type ForceResync struct {
 	ClusterUID string `json:"clusterUID"`
 	Replaces   string `json:"replaces"` // the keeper's previous DB

@@ -62,7 +62,7 @@ const (
 func (k StageKind) StallTimeout() time.Duration {
 	switch k {
 	case StageFlush:
-		return 2 * time.Second // doc/protocol.md S16
+		return 2 * time.Second
 	case StageArchive:
 		return 30 * time.Second
 	}

@@ -20,7 +20,7 @@ const (
 	RollingBack SwitchoverPhase = "rollback"  // the old master serves again
 )
 
-// The bounds of the phases in which a switchover waits for the proxies (doc/protocol.md W6).
+// The bounds of the phases in which a switchover waits for the proxies.
 const (
 	// DrainTimeout is how long the responses to forwarded requests are awaited.
 	DrainTimeout = time.Second

@@ -34,5 +34,5 @@ const (
 	minClockMargin = 500 * time.Millisecond
 )
 
-// ClockMargin returns how much two clocks may diverge over d, with a reserve (doc/protocol.md C3).
+// ClockMargin returns how much two clocks may diverge over d, with a reserve (doc/protocol.md C2).
 func ClockMargin(d time.Duration) time.Duration { return max(minClockMargin, d/20) }

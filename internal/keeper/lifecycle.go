@@ -134,7 +134,7 @@ func (r *reconciler) stop(ctx context.Context, step reconcile.Stop) error {
 }
 
 // restart executes reconcile.Restart. The restart is published before the stop, and in every report until the next
-// start, so that the instance is not taken for dead (doc/protocol.md K11).
+// start, so that the instance is not taken for dead.
 func (r *reconciler) restart(ctx context.Context, in reconcile.Input, step reconcile.Restart) error {
 	err := r.canceler.run(ctx, in, func(ctx context.Context) error {
 		if step.Primary && step.LoginsBroken {

@@ -20,6 +20,12 @@ import (
 	"stolon/internal/store"
 )
 
+// A standby that is elected early waits for the old master's last record. If the elected standby still streams from the
+// old master, it waits up to 2 s before its promotion. The old master's keeper, if it is of this version, shuts
+// PostgreSQL down at once, which sends everything to the elected standby. Why: a sentinel of 0.17 elects while clients
+// still write to the old master. The elected standby would lack the last commits, and another standby would need a
+// resync.
+
 const (
 	// promotionSlotsTimeout limits how long the creation of the slots delays a promotion.
 	promotionSlotsTimeout = time.Second
@@ -134,7 +140,7 @@ func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconc
 	why := reconcile.ReplayEndsEarly(
 		observed.Replayed, observed.TimelineID, target.Position, target.Timeline, in.Process.KeeperUID)
 	if in.PauseID != "" {
-		return errors.New(why.String()) // doc/protocol.md K15
+		return errors.New(why.String()) // doc/protocol.md S18
 	}
 	if err := r.stop(ctx, reconcile.Stop{Reason: why}); err != nil {
 		return err

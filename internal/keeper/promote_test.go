@@ -18,8 +18,8 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-// A sentinel of 0.17 elects while clients still write to the old master (doc/protocol.md V5). A standby that was
-// promoted at once would lack its last commits.
+// A sentinel of 0.17 elects while clients still write to the old master. A standby that was promoted at once would lack
+// its last commits.
 func TestStandbyElectedBy017WaitsForLastWAL(t *testing.T) {
 	for name, old := range map[string]bool{"elected by 0.17": true, "elected by this version after fencing": false} {
 		t.Run(name, func(t *testing.T) {

@@ -232,8 +232,8 @@ func (r *reconciler) waitReady(ctx context.Context) error {
 	return r.monitor.WhileAdvancing(ctx, timeout, r.waitStarted)
 }
 
-// waitStarted waits until the instance accepts connections, or is a standby that awaits a snapshot. That may have
-// to come from a master that no longer exists (doc/protocol.md K23).
+// waitStarted waits until the instance accepts connections, or is a standby that awaits a snapshot. That may have to
+// come from a master that no longer exists.
 func (r *reconciler) waitStarted(ctx context.Context) error {
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, snapshotCheckInterval)

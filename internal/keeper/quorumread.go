@@ -76,7 +76,7 @@ func readFollowedReport(
 }
 
 // readResyncForced reads whether an operator wants the DB to be created from a base backup. The record names the new
-// DB, so it takes effect only once (doc/protocol.md K16).
+// DB, so it takes effect only once (doc/protocol.md S19).
 func readResyncForced(ctx context.Context, records *store.Client, in reconcile.Input) (bool, error) {
 	db := in.DB()
 	if db == nil || db.Spec.InitMode != cluster.InitResync || in.Stored.DB.Holds(db.UID) {

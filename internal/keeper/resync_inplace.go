@@ -135,7 +135,7 @@ func (r *reconciler) rewind(
 		return false, errors.Join(r.stopAndReset(ctx), ctx.Err())
 	}
 	// The source may have removed the WAL since the divergence. Unless it is known to have the DB's slot, only a WAL
-	// receiver that stays up shows that the DB has joined (doc/protocol.md L6).
+	// receiver that stays up shows that the DB has joined (doc/protocol.md L5).
 	var beyond wal.LSN
 	if followed.Status.CurrentGeneration < followed.Generation {
 		beyond = math.MaxUint64

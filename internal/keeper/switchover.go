@@ -52,8 +52,8 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 	return r.publisher.Publish(ctx)
 }
 
-// stopForSwitchover executes reconcile.StopForSwitchover. It announces the shutdown beforehand (doc/protocol.md K11),
-// and reports the position only once the shutdown checkpoint is written (doc/protocol.md K13).
+// stopForSwitchover executes reconcile.StopForSwitchover. It announces the shutdown beforehand, and reports the
+// position only once the shutdown checkpoint is written (doc/protocol.md S6).
 func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopForSwitchover) error {
 	sw := step.Switchover
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true}

@@ -174,7 +174,7 @@ func TestUserLockoutSurvivesKeeperCrash(t *testing.T) {
 	})
 }
 
-// A list is not in effect immediately after the reload (doc/protocol.md K6).
+// A list is not in effect immediately after the reload (doc/protocol.md K5).
 func TestCheckpointFollowsConfirmationOfSyncList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)

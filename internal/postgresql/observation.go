@@ -76,7 +76,7 @@ type WALEnd struct {
 }
 
 // HasSample reports whether Sample is valid: the instance has answered, or it is a standby that accepts no connections
-// but can be promoted (doc/protocol.md K23).
+// but can be promoted.
 func (o Observation) HasSample() bool { return o.Sampled || o.AwaitsSnapshot }
 
 // IsStandby reports whether the sample is that of a standby.

@@ -11,7 +11,7 @@ import (
 )
 
 // runProbes tests whether a new client would reach the master, every proxyCheckInterval and after each suspicion, until
-// ctx ends (doc/protocol.md P9). A master of 0.17 can't be identified, so it is not probed.
+// ctx ends (doc/protocol.md F1). A master of 0.17 can't be identified, so it is not probed.
 func (p *Proxy) runProbes(ctx context.Context) {
 	interval := time.Second
 	for p.probeDue.Wait(ctx, interval, nil) {

@@ -2,9 +2,9 @@
 // and lease decide where and until when clients are forwarded, applies that to the relay, and publishes
 // what it has applied in its ProxyInfo.
 //
-// The cluster's safety depends on one guarantee: a proxy forwards nothing without a lease. Only a check
-// (check.go) or the grants of all keepers (grants.go) renew it. Everything else in this package can
-// only revoke it (doc/protocol.md P1, P2, L1 to L3).
+// The cluster's safety depends on one guarantee: a proxy forwards nothing without a lease. Only a check (check.go) or
+// the grants of all keepers (grants.go) renew it. Everything else in this package can only revoke it
+// (doc/protocol.md P1, L1 to L3).
 //
 // Start with Proxy.Run and Proxy.enforce.
 package proxy

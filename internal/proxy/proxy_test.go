@@ -115,7 +115,7 @@ func TestIdleProxyPublishesAndLogsNothing(t *testing.T) {
 }
 
 // A continuous stream of changes must not postpone the publication: "stolonctl status" shows it
-// (doc/protocol.md P9).
+// (doc/protocol.md F1).
 func TestStatusChangesArePublishedAtALimitedRate(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
@@ -281,7 +281,7 @@ func TestProxyWaitsForStoreAtStart(t *testing.T) {
 	})
 }
 
-// The deadline counts from the request, not from the response (doc/protocol.md P2).
+// The deadline counts from the request, not from the response (doc/protocol.md P1).
 func TestSlowResponseDoesNotExtendDeadline(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
@@ -429,7 +429,7 @@ func TestWatchDoesNotExtendDeadline(t *testing.T) {
 	})
 }
 
-// A late event with an older revision changes nothing (doc/protocol.md P7).
+// A late event with an older revision changes nothing (doc/protocol.md P5).
 func TestOutdatedEventIsDropped(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1, routedTo("")))

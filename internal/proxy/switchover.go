@@ -65,8 +65,7 @@ func (p *Proxy) notifySwitchover() {
 	p.wakeHooks.Notify()
 }
 
-// runDrains drains for each switchover, until ctx ends (doc/protocol.md W6). It only holds data, so an outdated
-// record can't affect safety.
+// runDrains drains for each switchover, until ctx ends. It only holds data, so an outdated record can't affect safety.
 func (p *Proxy) runDrains(ctx context.Context) {
 	var last string
 	for ctx.Err() == nil {

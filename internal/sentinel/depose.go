@@ -11,8 +11,15 @@ import (
 	"stolon/internal/store"
 )
 
+// A leader that doesn't act is deposed. Followers decide too, without writing. If a change of the route, the master or
+// the synchronous list has been due for 300 ms (in a switchover 1 s) under one leader and one revision, a follower
+// writes its heartbeat, confirms that by a quorum read, and revokes the leader's session. The time doubles with each
+// leader until one has written. Leaders of 0.17 aren't deposed. S1 makes a mistake harmless.
+//
+// Why: the session of a leader that dies with the old master lasts 5 s, and up to 20 s with Consul.
+
 // A leader that has died keeps its session for seconds. So followers decide too, without writing, and depose a leader
-// that leaves an urgent decision unwritten (doc/protocol.md S15). A mistake costs only a leader election (S1).
+// that leaves an urgent decision unwritten. A mistake costs only a leader election (S1).
 const (
 	// leaderCheckInterval is the first interval between checks of the leader. The first check identifies it, and the
 	// second deposes it.

@@ -33,8 +33,8 @@ func (c *Client) LeaderUID(ctx context.Context) (string, error) {
 	return c.backend.Leader(ctx, c.keys.ElectionKey())
 }
 
-// DeposeSentinel ends the session of a sentinel, so that the next candidate leads at once
-// (doc/protocol.md S15). A UID that is not a candidate is no error.
+// DeposeSentinel ends the session of a sentinel, so that the next candidate leads at once. A UID that is not a
+// candidate is no error.
 func (c *Client) DeposeSentinel(ctx context.Context, uid string) error {
 	return c.backend.Depose(ctx, c.keys.ElectionKey(), uid)
 }

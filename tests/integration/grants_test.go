@@ -58,7 +58,7 @@ func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 	master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 }
 
-// Anybody can reach the peer port (doc/protocol.md L7). The test runs alone, because its TLS handshakes
+// Anybody can reach the peer port (doc/protocol.md L4). The test runs alone, because its TLS handshakes
 // need the whole machine to exceed the keepers' limits.
 func TestFloodOfPeerPortsNeitherCausesNorPreventsAFailover(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(harness.Spec{})})

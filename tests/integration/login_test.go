@@ -65,7 +65,6 @@ func TestRemovedSocketsAreReported(t *testing.T) {
 	}
 }
 
-// doc/protocol.md K19
 func TestKeeperNoticesWraparound(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")

@@ -14,8 +14,8 @@ import (
 	"stolon/tests/harness"
 )
 
-// A machine with the master, the leading sentinel and a proxy is lost. The leader is deposed, and the
-// proxy's lease expires long before failInterval (S4, S15).
+// A machine with the master, the leading sentinel and a proxy is lost. The leader is deposed, and the proxy's lease
+// expires long before failInterval (S4).
 func TestFastFailoverOfLostMachine(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Spec: defaults(harness.Spec{
@@ -53,7 +53,7 @@ func TestFailoverWaitsForFrozenProxy(t *testing.T) {
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 	master, _ := c.Roles()
-	harness.WantSameMaster(t, c, cluster.GrantWait) // otherwise L6 would delay the promotion as well
+	harness.WantSameMaster(t, c, cluster.GrantWait) // otherwise L5 would delay the promotion as well
 	c.Proxies[1].Freeze()
 	at := time.Now()
 	master.KillBoth()

@@ -12,7 +12,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// All processes are alive and connected in these faults, and yet clients fail (doc/protocol.md K19).
+// All processes are alive and connected in these faults, and yet clients fail.
 func TestStatusAgreesWithClients(t *testing.T) {
 	t.Parallel()
 	start := func(t *testing.T, failInterval string) (*harness.Cluster, *harness.Keeper, *harness.Keeper) {

@@ -127,7 +127,6 @@ func TestExhaustedWALSendersAreReported(t *testing.T) {
 	writer.WantAll(t, c.Proxies[0].SQL())
 }
 
-// doc/protocol.md K20.
 func TestSlowPromotionIsNotAbandoned(t *testing.T) {
 	t.Parallel()
 	const convergenceTimeout = 6 * time.Second

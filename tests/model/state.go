@@ -78,7 +78,7 @@ type processes struct {
 // waits are the timers that only forbid steps.
 type waits struct {
 	grant    [keeperCount]ticks // until the keeper's grant expires (L5)
-	startup  [keeperCount]ticks // since the keeper started or its DB joined (L6)
+	startup  [keeperCount]ticks // since the keeper started or its DB joined (L5)
 	sentinel ticks              // until the proxy's last check expires (L1)
 }
 
@@ -110,7 +110,7 @@ type config struct {
 	lease  ticks     // the length of a grant, and of a short check
 
 	// drift makes each of the proxy's leases last one tick longer than it believes, which is the
-	// worst case of different clock rates. All waits then include a margin of one tick (C3).
+	// worst case of different clock rates. All waits then include a margin of one tick (C2).
 	drift bool
 	// longChecks lets each check choose between the short lease and one that is a tick longer, as
 	// when the proxy falls back to proxyTimeout.
@@ -174,10 +174,10 @@ const (
 	ownGrantIgnored           bug = "L5: the master's keeper ignores grants for its own DB"
 	switchoverWithoutShutdown bug = "L5: a switchover skips the waits although the old master runs"
 
-	noWaitAfterStart bug = "L6: no wait after a keeper's start"
-	noWaitAfterJoin  bug = "L6: no wait after a DB has joined"
-	joinWithoutSlot  bug = "L6: a DB joins before the master's keeper knows it"
-	legacyNotAwaited bug = "L6: the sentinel doesn't wait on behalf of a keeper of 0.17"
+	noWaitAfterStart bug = "L5: no wait after a keeper's start"
+	noWaitAfterJoin  bug = "L5: no wait after a DB has joined"
+	joinWithoutSlot  bug = "L5: a DB joins before the master's keeper knows it"
+	legacyNotAwaited bug = "L5: the sentinel doesn't wait on behalf of a keeper of 0.17"
 
-	forgedGrant bug = "L7: another server grants in a keeper's name"
+	forgedGrant bug = "L4: another server grants in a keeper's name"
 )

@@ -94,7 +94,7 @@ func (c config) applySteps(h history, s state, next visit) {
 	}
 }
 
-// checkSteps is L1. It also renews an expired lease, which is L2.
+// checkSteps is L1. It also renews an expired lease.
 func (c config) checkSteps(h history, s state, next visit) {
 	applied := h[s.proxy.view]
 
@@ -160,7 +160,7 @@ func (c config) requestSteps(h history, s state, next visit) {
 	}
 }
 
-// grantSteps is L4 and L7.
+// grantSteps is L4.
 func (c config) grantSteps(h history, s state, k int, next visit) {
 	requested, known := h[s.proxy.view], h[s.keepers[k].view]
 	if s.proxy.request == 0 || !requested.dbs.has(k) || s.proxy.grants.has(k) {
@@ -188,7 +188,7 @@ func (c config) grantSteps(h history, s state, k int, next visit) {
 	}
 }
 
-// restartSteps is the first half of L6.
+// restartSteps is the wait of L5 after a start.
 func (c config) restartSteps(h history, s state, k int, next visit) {
 	// Without a grant to forget, a restart into the same version is only a read and a delay.
 	matters := s.waits.grant[k] > 0 || c.legacyKeepers || c.bug == grantBeforeRead
@@ -211,7 +211,7 @@ func (c config) restartSteps(h history, s state, k int, next visit) {
 	next(n, step{"@'s keeper restarts", k})
 
 	// The sentinel waits on behalf of a keeper of 0.17 only before it elects. So one that is
-	// already elected must not be downgraded; doc/protocol.md L6 lists that limit.
+	// already elected must not be downgraded; doc/protocol.md L5 lists that limit.
 	pendingPromotion := false
 	for _, d := range h[s.promoted:] {
 		pendingPromotion = pendingPromotion || (d.master == k && d.election > s.promoted)
@@ -258,7 +258,7 @@ func (c config) reconcileSteps(h history, s state, k int, next visit) {
 	}
 }
 
-// mayJoin is the second half of L6.
+// mayJoin is the wait of L5 after a DB has joined.
 func (c config) mayJoin(h history, s state, k int) bool {
 	self := s.keepers[k]
 	if self.joined || self.primary {

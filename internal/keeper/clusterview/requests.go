@@ -61,7 +61,7 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 }
 
 // IsPaused reads whether the cluster is paused, in which case PostgreSQL must outlive this keeper: the next one
-// adopts it (doc/protocol.md K3, K15). If the store is unreachable, it returns the last known state.
+// adopts it (doc/protocol.md K3, S18). If the store is unreachable, it returns the last known state.
 func (r *Reader) IsPaused(ctx context.Context) bool {
 	if err := r.ReadRequests(ctx); err != nil {
 		r.log.Logger.Debug("cannot read whether the cluster is paused", zap.Error(err))

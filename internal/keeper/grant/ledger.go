@@ -54,7 +54,7 @@ func (l *Ledger) Record(request cluster.GrantRequest, now mono.Time) {
 }
 
 // RecordAnonymous records that any proxy may have obtained a lease until now: from an earlier process of
-// the keeper, or without asking a DB that has only just joined (L6).
+// the keeper, or without asking a DB that has only just joined (L5).
 func (l *Ledger) RecordAnonymous(now mono.Time) {
 	l.anonymous = now.Add(cluster.GrantWait)
 	l.earlierUntil = l.anonymous // they may be for any master

@@ -35,8 +35,7 @@ const (
 	urgentPollInterval = 20 * time.Millisecond
 	// promotionPollTimeout is for how long after a promotion its standbys are expected at any moment.
 	promotionPollTimeout = 2 * time.Second
-	// syncPollInterval is the sampling interval of a primary with synchronous standbys, any of which may stall
-	// (doc/protocol.md S16).
+	// syncPollInterval is the sampling interval of a primary with synchronous standbys, any of which may stall.
 	syncPollInterval = 500 * time.Millisecond
 )
 

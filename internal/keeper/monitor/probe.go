@@ -12,9 +12,14 @@ import (
 	"stolon/internal/postgresql"
 )
 
+// Service is measured, and only acted on where that helps. The keeper logs in every 5 s, and reports which stages of
+// the WAL have stalled (doc/operations/status.md). A master that is full or rejects the keeper is alive. One whose
+// logins fail with a system error is restarted once, and is unhealthy until they work. Why: passwords and load would
+// follow a failover, and a second restart repairs nothing that the first didn't.
+
 const (
-	// loginInterval is the time between two test logins. With probeTimeout it keeps the time until a failure is
-	// reported below 15 s (doc/protocol.md K19).
+	// loginInterval is the time between two test logins. With probeTimeout it keeps the time until a failure is reported
+	// below 15 s.
 	loginInterval = 5 * time.Second
 	// probeTimeout is how long the instance may take to respond to a new connection, and to complete a login.
 	probeTimeout = 5 * time.Second

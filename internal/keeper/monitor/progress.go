@@ -9,8 +9,14 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// progressTracker detects that recovery advances (doc/protocol.md K20). Only a position beyond all earlier ones
-// counts, so that a recovery that keeps failing and starting again doesn't.
+// Timeouts count time without progress. convergenceTimeout, initTimeout, syncTimeout and dbWaitReadyTimeout start again
+// when a base backup, restore, recovery (with its initial fsync, file by file, and its final checkpoint) or promotion
+// advances. So does the failInterval of a recovering master, unless a standby is in sync: a failover then loses
+// nothing, and is faster. Progress extends no lease, drain, switchover or other failInterval. Why: the next attempt
+// would have more to do.
+
+// progressTracker detects that recovery advances. Only a position beyond all earlier ones counts, so that a recovery
+// that keeps failing and starting again doesn't.
 type progressTracker struct {
 	dbUID    string
 	segment  string // the highest since the instance last accepted connections

@@ -86,8 +86,8 @@ func Stopped(s *State) {
 // DrainBegun means that the standby asks to be removed from the synchronous standbys before a restart.
 func DrainBegun(s *State) { s.Downtime.Draining = true }
 
-// RestartAnnounced means that the instance is stopped as soon as the cluster knows (doc/protocol.md K11).
-// op is the request that the restart satisfies, or the zero value.
+// RestartAnnounced means that the instance is stopped as soon as the cluster knows. op is the request that the restart
+// satisfies, or the zero value.
 func RestartAnnounced(reason Reason, op cluster.Operation) Result {
 	return func(s *State) {
 		s.Downtime.Reason = reason.String()

@@ -18,9 +18,9 @@ func BecomesMaster(in Input, step Step) bool {
 	}
 }
 
-// MustAwaitLeases reports whether a step for which BecomesMaster holds must wait until no proxy has a lease for
-// another master (doc/protocol.md L5, L6). After a switchover it need not: such a lease is for the old master, which
-// has shut down (S6).
+// MustAwaitLeases reports whether a step for which BecomesMaster holds must wait until no proxy has a lease for another
+// master (doc/protocol.md L5). After a switchover it need not: such a lease is for the old master, which has shut down
+// (S6).
 func MustAwaitLeases(in Input) bool { return !in.electedInSwitchover(in.DB()) }
 
 // OwnRoutedDB returns the UID of the keeper's DB if the proxies are routed to it, and otherwise "". They renew their

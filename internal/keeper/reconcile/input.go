@@ -57,7 +57,7 @@ type Records struct {
 	LeaderRuns017 bool
 	// DiscardAllowed reports that an operator allows this cluster to replace the local data of another cluster.
 	DiscardAllowed bool
-	// ResyncForced reports that an operator wants the DB to be created from a base backup (doc/protocol.md K16).
+	// ResyncForced reports that an operator wants the DB to be created from a base backup (doc/protocol.md S19).
 	ResyncForced bool
 }
 

@@ -53,7 +53,7 @@ func nextUnlessPaused(in Input) Step {
 	}
 
 	stored := in.Stored.DB
-	if db.UID == stored.UID && db.Generation < stored.Generation { // doc/protocol.md K1
+	if db.UID == stored.UID && db.Generation < stored.Generation { // doc/protocol.md K2
 		return Refuse{Reason: storeOlder(db.Generation, db.UID, stored.Generation)}
 	}
 	if zombie := in.State.Zombie; zombie.PID != 0 && in.Now.Sub(zombie.Since) < ZombieTimeout {
@@ -125,7 +125,7 @@ func DataIsUnusable(observed postgresql.Observation, stored state.State, db *clu
 	return observed.Damaged != "" && !observed.Running && !willBeReplaced
 }
 
-// restrictToPause returns what remains of a step while the cluster is paused (doc/protocol.md K15).
+// restrictToPause returns what remains of a step while the cluster is paused (doc/protocol.md S18).
 //
 // PostgreSQL is not started, stopped or resynchronized. Its configuration still follows the cluster data; otherwise
 // commits could wait for a dead synchronous standby, or for none. What the keeper itself has begun is finished, so

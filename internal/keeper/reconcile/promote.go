@@ -27,8 +27,8 @@ type PromotionPhase int
 // The phases of a promotion, in their order. Those with nothing to do are skipped. Afterwards, nextForPrimary lists the
 // synchronous standbys and records the generation, upon which the sentinel routes the clients.
 const (
-	// AwaitLastWAL waits briefly until the old master has stopped sending WAL. A sentinel of 0.17 elects while clients
-	// are still writing, and every DB that has their last commits would need a resync (doc/protocol.md V5).
+	// AwaitLastWAL waits briefly until the old master has stopped sending WAL. A sentinel of 0.17 elects while clients are
+	// still writing, and every DB that has their last commits would need a resync.
 	AwaitLastWAL PromotionPhase = iota + 1
 	// CreateSlots creates the slots of the other standbys, which connect at once.
 	CreateSlots
@@ -151,7 +151,7 @@ func ReplayEndedEarly(db string, reason Reason) Result {
 		if again {
 			s.Promotion.Refused = &reason
 			s.StopCause = NotStopped // no start is due
-			// The sentinel need not wait for further attempts (doc/protocol.md S13).
+			// The sentinel need not wait for further attempts.
 			s.StartFailures = StartFailures{Count: cluster.MaxStartFailures, LastError: reason.String()}
 		}
 	}

@@ -25,7 +25,7 @@ func promotedAsync(in *Input) {
 	async(in)
 }
 
-// See doc/protocol.md K5, K6.
+// See doc/protocol.md K5.
 func TestNextPromotes(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"an elected standby is promoted", standby(elect), is[Promote]()},
@@ -235,7 +235,6 @@ func TestPhasesOfPromotion(t *testing.T) {
 	}
 }
 
-// See doc/protocol.md K23.
 func TestStandbyThatAwaitsASnapshot(t *testing.T) {
 	awaiting := func(edit func(*Input)) Input {
 		return standby(func(in *Input) {

@@ -65,7 +65,7 @@ func justPromoted(in Input, db *cluster.DB, mode conf.Mode) bool {
 }
 
 // needsCheckpoint reports whether the list of synchronous standbys may go from empty to non-empty. Only after a
-// checkpoint has every backend noticed that it must wait (doc/protocol.md K6).
+// checkpoint has every backend noticed that it must wait (doc/protocol.md K5).
 func needsCheckpoint(applied *conf.Applied, desired conf.Config) bool {
 	return desired.Parameters[conf.SyncStandbyNames] != "" && applied.MayHaveEmptySyncList()
 }

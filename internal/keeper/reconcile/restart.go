@@ -26,7 +26,7 @@ func restart(in Input, why Reason) Restart {
 	return Restart{Reason: why, Primary: in.Observed.Primary, LoginsBroken: in.Observed.LoginsBroken()}
 }
 
-// restartMayRepairLogins reports whether logins are broken, and a restart has not been tried (doc/protocol.md K19).
+// restartMayRepairLogins reports whether logins are broken, and a restart has not been tried.
 func restartMayRepairLogins(in Input) bool {
 	return in.Observed.LoginsBroken() && !in.State.RestartedForLogins && !in.paused()
 }

@@ -8,6 +8,14 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
+// A former master's replication slots. Users' slots stay while the DB may return as master (doc/protocol.md S11).
+// Before its data follows another DB, its keeper removes all but synchronised slots, while the instance is stopped and
+// no client can hold or create one. The keeper's state records that they are a master's, before a primary's data first
+// gets a standby.signal, and while a DB is master of a standby cluster.
+//
+// Why: they would retain WAL, hold back vacuum on the new master, and block the synchronisation of slots with their
+// names.
+
 // changeSlots returns the changes that give db the physical slots of its followers and its additional
 // slots. It never touches a slot that stolon didn't create. The result is empty if the existing slots
 // are unknown.

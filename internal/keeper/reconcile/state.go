@@ -105,7 +105,7 @@ const (
 )
 
 // StopCause says why this process has stopped the instance. It is reset by the next start, which then
-// happens even during a pause (doc/protocol.md K15).
+// happens even during a pause (doc/protocol.md S18).
 type StopCause int
 
 // The causes of a stop.
@@ -167,8 +167,7 @@ func (c *Crashes) add(now mono.Time) {
 	c.lastAt = now
 }
 
-// Downtime announces a planned stop, so that the sentinel doesn't take it for a failure
-// (doc/protocol.md K11).
+// Downtime announces a planned stop, so that the sentinel doesn't take it for a failure.
 type Downtime struct {
 	// Reason is "" if there is no planned stop.
 	Reason string

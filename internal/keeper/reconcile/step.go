@@ -149,7 +149,7 @@ type (
 		Reason
 		Run
 		// Checkpoint reports that the list of synchronous standbys is in effect only after a checkpoint
-		// (doc/protocol.md K6).
+		// (doc/protocol.md K5).
 		Checkpoint bool
 		// Requested reports that nothing differs, and that an operator has requested the reload.
 		Requested bool

@@ -45,7 +45,7 @@ func NextUnblock(in Input) Unblock {
 	}
 	step.Reason = Because("%s", neededFor)
 	if observed.ReplayWait == cluster.ReplayPaused {
-		// With limits that are too low PostgreSQL shuts down instead, and is started with the right ones (K15).
+		// With limits that are too low PostgreSQL shuts down instead, and is started with the right ones (S18).
 		step.ResumeReplay = !in.paused() || !observed.LimitsTooLow
 	} else {
 		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || observed.Replayed < observed.Position

@@ -29,7 +29,7 @@ func FollowsExternal(db *cluster.DB) bool {
 }
 
 // ServesStandbyCluster reports whether db follows the external primary of a cluster that is not to be promoted. It is
-// then of no use unless it accepts connections (doc/protocol.md K23).
+// then of no use unless it accepts connections.
 func ServesStandbyCluster(cd *cluster.ClusterData, db *cluster.DB) bool {
 	return FollowsExternal(db) && cd.Cluster.Spec.Settings().Role == cluster.RoleStandby
 }

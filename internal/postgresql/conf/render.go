@@ -23,8 +23,8 @@ const (
 	// retrieve some. A reload or a promotion interrupts the wait.
 	SlowRetry = "10s"
 
-	// senderShutdownTimeout is how long an instance that is stopped for a switchover waits for its standbys: no
-	// longer than the leading sentinel does (doc/protocol.md W3).
+	// senderShutdownTimeout is how long an instance that is stopped for a switchover waits for its standbys: no longer
+	// than the leading sentinel does.
 	senderShutdownTimeout = "5s"
 	// senderShutdownMajor is the first version that has wal_sender_shutdown_timeout.
 	senderShutdownMajor = 19
@@ -123,7 +123,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 		r.raiseToStandbyMinimums(params)
 	}
 	if _, isSet := params[processTitle]; isSet && mode != Primary && !r.Instance.Sampled {
-		params[processTitle] = "on" // it shows whether recovery has exhausted the local WAL (doc/protocol.md K23)
+		params[processTitle] = "on" // it shows whether recovery has exhausted the local WAL
 	}
 	if r.hasNoWALSource(mode) {
 		params[RetryInterval] = SlowRetry

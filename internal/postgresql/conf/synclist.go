@@ -28,7 +28,7 @@ const (
 	ListUnknown SyncListState = iota
 	// ListNotEmpty means that this list or the previous one is in effect, and that neither is empty.
 	ListNotEmpty
-	// ListActive means that every new connection uses the list (doc/protocol.md K6).
+	// ListActive means that every new connection uses the list (doc/protocol.md K5).
 	ListActive
 )
 

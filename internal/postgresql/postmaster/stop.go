@@ -15,6 +15,10 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
+// Other standbys don't delay the shutdown. The keeper first terminates the WAL senders of lagging or silent standbys,
+// and after a second all but the target's. From PostgreSQL 19 on, wal_sender_shutdown_timeout ends the target's after
+// 5 s. The shutdown is complete when pg_control has the position. Why: a shutdown waits for every connected standby.
+
 const (
 	// killTimeout is how long an immediate shutdown may take before the postmaster is killed. By then
 	// it would have killed its own children, unless it is frozen.
@@ -197,8 +201,8 @@ func (p *Postmaster) logRemainingProcesses() {
 	}
 }
 
-// StopForSwitchover begins a fast shutdown of a primary, waits until its last record, the shutdown
-// checkpoint, is written, and returns the position at which that begins (doc/protocol.md W3).
+// StopForSwitchover begins a fast shutdown of a primary, waits until its last record, the shutdown checkpoint, is
+// written, and returns the position at which that begins.
 //
 // The postmaster exits later: it waits for every standby, up to wal_sender_timeout, and for the
 // archiver. Standbys that lag are disconnected, except the one with the application name target.

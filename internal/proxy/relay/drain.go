@@ -98,9 +98,9 @@ func (s *session) respondedBy(at mono.Time) bool {
 // admitsLogins reports whether a startup packet, or the response to one, may be forwarded.
 func (t *target) admitsLogins() bool { return t.drainStage() == notDraining && t.route.MayForward() }
 
-// Drain prepares a fence of the master that leaves no request without its response (doc/protocol.md W6). It
-// holds new clients, then all requests, and calls drained once the forwarded ones have their responses.
-// After lockWaitTime it resets the idle sessions, whose transactions may have locks.
+// Drain prepares a fence of the master that leaves no request without its response. It holds new clients, then all
+// requests, and calls drained once the forwarded ones have their responses. After lockWaitTime it resets the idle
+// sessions, whose transactions may have locks.
 //
 // It returns when ctx ends. The hold lasts until the fence, or until release is called. Calls must not overlap.
 func (r *Relay) Drain(ctx context.Context, drained func()) (release func()) {

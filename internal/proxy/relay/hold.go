@@ -11,6 +11,11 @@ import (
 	"stolon/internal/mono"
 )
 
+// Clients wait only while the route is known to be empty. proxyTimeout after its last renewal a proxy can't know the
+// route, so clients get SQLSTATE 57P03 instead of waiting. The proxy reads only the startup packet of a waiting client.
+// If a fence, a closed connection or 57P03 precedes the server's response, the client waits again and that packet is
+// resent. Nothing else is ever sent twice. Why: a statement could run twice.
+
 const (
 	// maxHeld bounds the held clients that have sent a startup packet. Each needs a file descriptor.
 	maxHeld          = 1000
@@ -52,9 +57,8 @@ const (
 
 // connect connects the client to the master, or returns nil and the reason to give the client.
 //
-// While there is no master, or it is unreachable or rejects clients, a client that wants a session
-// is held: for up to HoldTimeout, and only until the deadline (doc/protocol.md P8). Whatever it has
-// sent after its startup packet stays in its socket.
+// While there is no master, or it is unreachable or rejects clients, a client that wants a session is held: for up to
+// HoldTimeout, and only until the deadline. Whatever it has sent after its startup packet stays in its socket.
 func (c *pendingClient) connect() (*session, string) {
 	defer c.dequeue()
 

@@ -263,7 +263,7 @@ func TestRejectionNamesUnreachableMaster(t *testing.T) {
 	})
 }
 
-// After its deadline a proxy can't know the route (doc/protocol.md P8).
+// After its deadline a proxy can't know the route.
 func TestNoClientIsHeldAfterTheDeadline(t *testing.T) {
 	withHold(t, func(h *holdWorld) {
 		waiting := h.l.connect()

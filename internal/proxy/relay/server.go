@@ -110,7 +110,7 @@ const (
 )
 
 // Status returns the server's fault, and how long ago it last accepted a connection or sent a byte: 0 if it has done
-// neither (doc/protocol.md P9).
+// neither (doc/protocol.md F1).
 func (s *Server) Status() (fault Fault, sinceAlive time.Duration) {
 	lastAlive := max(mono.Time(s.lastDialed.Load()), mono.Time(s.lastReceived.Load()))
 	if !lastAlive.IsZero() {

@@ -94,7 +94,7 @@ type Permission struct {
 	// Forward is false if clients can only wait for a master.
 	Forward bool
 	// Expiry is when the data of clients is held. Disconnect is when they are disconnected, and the
-	// proxy stops being ready (L2).
+	// proxy stops being ready (L1).
 	Expiry     mono.Time
 	Disconnect mono.Time
 }
@@ -116,7 +116,7 @@ type Check struct {
 	// Length is that of the lease that the check gives. It is at most Timeout.
 	Length time.Duration
 	// Timeout is proxyTimeout. After a change it is the longer of the two, so that no sentinel assumes a
-	// shorter one than the proxy applies (P2).
+	// shorter one than the proxy applies (P1).
 	Timeout time.Duration
 }
 

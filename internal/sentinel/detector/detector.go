@@ -13,6 +13,12 @@ import (
 	"stolon/internal/mono"
 )
 
+// A master that can't be started is replaced at once. If a running keeper reports two failed starts and there is a
+// candidate, the sentinel doesn't wait for failInterval.
+//
+// An elected DB that doesn't become a primary in time is replaced too. A primary that serves clients but can't apply a
+// change is only reported. Why: replacing it would cause an outage.
+
 // rollbackTimeout is how long the old master may take to serve again after an aborted switchover.
 // It may need an immediate shutdown and crash recovery.
 const rollbackTimeout = 10 * time.Second
@@ -81,7 +87,7 @@ func (d *Detector) HeartbeatDeadline(uid string) mono.Time {
 	case k.IsLegacy():
 		return k.HeartbeatAt.Add(sleep + fail) // 0.17 counts from the first missing heartbeat
 	case k.Info.Stopping:
-		return k.HeartbeatAt.Add(fail + d.slowStoreMargin(uid)) // no further heartbeat was due (doc/protocol.md S14)
+		return k.HeartbeatAt.Add(fail + d.slowStoreMargin(uid)) // no further heartbeat was due
 	}
 	return k.HeartbeatAt.Add(max(fail, d.ReportTimeout()) + d.slowStoreMargin(uid))
 }
@@ -140,8 +146,8 @@ func (d *Detector) failInterval(db *cluster.DB) time.Duration {
 }
 
 // awaitsRecovery reports whether the failing DB is a master whose recovery has advanced within failInterval, and no
-// standby is known to have all of its commits. With such a standby a failover loses nothing, and clients need not
-// wait for the recovery (doc/protocol.md K20).
+// standby is known to have all of its commits. With such a standby a failover loses nothing, and clients need not wait
+// for the recovery.
 func (d *Detector) awaitsRecovery(db *cluster.DB) bool {
 	if d.currentMasterReport(db) == nil || len(db.Status.SynchronousStandbys) > 0 {
 		return false
@@ -158,16 +164,16 @@ func (d *Detector) currentMasterReport(db *cluster.DB) *cluster.PostgresState {
 	return d.State.Report(db)
 }
 
-// masterFailsToStart reports whether the failing DB is a master that its keeper can't start. There
-// is no point in waiting for failInterval then (doc/protocol.md S13).
+// masterFailsToStart reports whether the failing DB is a master that its keeper can't start. There is no point in
+// waiting for failInterval then.
 func (d *Detector) masterFailsToStart(db *cluster.DB) bool {
 	report := d.currentMasterReport(db)
 	return report != nil && report.StartFailures >= cluster.MaxStartFailures
 }
 
-// onlyRefusesLogins reports whether the failing DB is a master that is alive, but is full or rejects its
-// keeper's login. Roles and passwords are replicated, and clients follow the master, so a failover would
-// disconnect them without solving the problem (doc/protocol.md K19).
+// onlyRefusesLogins reports whether the failing DB is a master that is alive, but is full or rejects its keeper's
+// login. Roles and passwords are replicated, and clients follow the master, so a failover would disconnect them without
+// solving the problem.
 func (d *Detector) onlyRefusesLogins(db *cluster.DB) bool {
 	report := d.currentMasterReport(db)
 	return report != nil && report.Login.ShowsServing() && db.Status.Healthy
@@ -212,8 +218,8 @@ func (d *Detector) Diagnose(db *cluster.DB) Cause {
 // Converged reports whether the DB has applied its current generation.
 func Converged(db *cluster.DB) bool { return db.Status.CurrentGeneration == db.Generation }
 
-// ConvergenceTimedOut reports whether the DB has not applied its generation, and has made no progress toward that
-// for too long (doc/protocol.md K20).
+// ConvergenceTimedOut reports whether the DB has not applied its generation, and has made no progress toward that for
+// too long.
 func (d *Detector) ConvergenceTimedOut(db *cluster.DB) bool {
 	timeout, obs := d.convergenceTimeout(db), d.State.DBs[db.UID]
 	lastProgress := max(obs.Generation.Since, obs.Progress.Since)

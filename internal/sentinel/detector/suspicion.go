@@ -5,6 +5,14 @@ import (
 	"stolon/internal/mono"
 )
 
+// A planned restart is announced. Before the keeper stops a healthy instance, it publishes that and waits until the
+// store has it. Why: the restart would cause a failover.
+
+// A keeper that was shut down gracefully is expected back. failInterval counts from the report that announced the stop,
+// and no suspicion counts against it. The keeper waits until that report is written or a call has failed, and retries
+// while PostgreSQL stops. Until it is back it gets no new DB, and a standby that it had not created yet is removed.
+// Why: a restart would cause a failover, and an unused slot would retain WAL.
+
 // SuspicionObservation is a confirmed suspicion that stands in the store. The zero value means none.
 type SuspicionObservation struct {
 	cluster.Suspicion
@@ -24,9 +32,9 @@ func (o *observer) observeSuspicion() {
 	}
 }
 
-// Suspected reports whether a confirmed suspicion counts against the master (doc/protocol.md S3). It doesn't
-// during a pause (S18), or if its keeper has announced its shutdown (S14) or a restart (K11). A downtime that is
-// announced while the proxies are fenced is that of a switchover, which has its own timeouts.
+// Suspected reports whether a confirmed suspicion counts against the master (doc/protocol.md S3). It doesn't during a
+// pause (S18), or if its keeper has announced its shutdown or a restart. A downtime that is announced while the proxies
+// are fenced is that of a switchover, which has its own timeouts.
 func (d *Detector) Suspected(master *cluster.DB) bool {
 	// The settings differ from the stored ones if a program of 0.17 has just dropped fastFailover.
 	if d.State.Suspicion.DB != master.UID || d.State.Paused || !d.Settings.FastFailover {

@@ -206,7 +206,7 @@ func (c *Cluster) ReplayLag(m *Member) wal.LSN {
 // mayLackConfirmedCommits reports whether commits that were confirmed in the member's name may be
 // missing from its data.
 func (m *Member) mayLackConfirmedCommits() bool {
-	// 0.17 doesn't report whether its disk was restored or it still replays WAL (doc/protocol.md V6).
+	// 0.17 doesn't report whether its disk was restored or it still replays WAL (doc/protocol.md S9).
 	legacyRegressed := m.Legacy && m.Report != nil && m.Position < m.Observed.Replay.Position
 	return m.Unverified || m.LostFrom != 0 || legacyRegressed
 }

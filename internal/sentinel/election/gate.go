@@ -196,7 +196,7 @@ func (c *Cluster) awaitsFollowers(best *Member) bool {
 }
 
 // awaitsLeases reports whether the keeper of best runs 0.17, and has started or joined less than a
-// lease ago. It would promote without waiting (doc/protocol.md L6).
+// lease ago. It would promote without waiting (doc/protocol.md L5).
 func (c *Cluster) awaitsLeases(best *Member) bool {
 	since := best.Keeper.LegacySince
 	return !since.IsZero() && !c.Timer.Expired(since.Add(cluster.GrantWait))

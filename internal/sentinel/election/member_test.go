@@ -102,7 +102,6 @@ func TestSwitchoverProgressOfAnotherAttemptIsIgnored(t *testing.T) {
 	}
 }
 
-// doc/protocol.md S17
 func TestPriorityOnlyBreaksTies(t *testing.T) {
 	received := func(position wal.LSN) fixture.Edit { return fixture.AtPosition(position, "a", "b") }
 	bIsBest := func(f *fixture.Cluster) bool { return build(f).Candidates()[0].UID == "b" }

@@ -7,13 +7,24 @@ import (
 	"stolon/internal/sentinel/detector"
 )
 
-// SortByProgress sorts members by their WAL position, the most advanced first. Preferences only
-// break ties (doc/protocol.md S17).
+// Preferences only decide between equal standbys.
+//   - A standby whose collation libraries have the master's versions is preferred to one with the same WAL whose
+//     libraries don't.
+//   - --priority decides between standbys that have the same WAL, disks that have been healthy for an hour, and at most
+//     16 MiB to replay, or if none fulfils the last two conditions.
+//   - --zone decides which standby is listed as synchronous. The list changes by S8, and only to a standby that is
+//     close behind.
+//
+// None of these makes a standby electable that S9 excludes, or preferred to one with more WAL. Why: a preference would
+// lose commits. A switchover waits for its target's replay (doc/protocol.md W4), so it may choose the preferred one of
+// all that can take over.
+
+// SortByProgress sorts members by their WAL position, the most advanced first. Preferences only break ties.
 func SortByProgress(members []*Member) {
 	slices.SortFunc(members, func(a, b *Member) int {
 		return cmp.Or(
 			cmp.Compare(b.Position, a.Position),
-			trueFirst(!a.Legacy, !b.Legacy), // 0.17 doesn't guard its promotion (doc/protocol.md V3)
+			trueFirst(!a.Legacy, !b.Legacy), // 0.17 doesn't guard its promotion
 			trueFirst(a.CollationsMatch, b.CollationsMatch),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			trueFirst(a.promotesQuickly(), b.promotesQuickly()),

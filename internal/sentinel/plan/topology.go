@@ -108,8 +108,8 @@ func unassignedKeepers(cd *cluster.ClusterData) []*cluster.Keeper {
 	return keepers
 }
 
-// isAvailable reports whether the keeper can be given a DB. One that is stopping or has stopped may still
-// count as healthy (doc/protocol.md S14), but would never use the DB's replication slot.
+// isAvailable reports whether the keeper can be given a DB. One that is stopping or has stopped may still count as
+// healthy, but would never use the DB's replication slot.
 func isAvailable(d *draft, k *cluster.Keeper) bool {
 	return k.Status.Healthy && k.Status.Ended != cluster.Stopped && !d.detector.State.Keepers[k.UID].Info.Draining
 }

@@ -8,11 +8,17 @@ import (
 	"stolon/internal/sentinel/detector"
 )
 
+// The proxies drain before a planned fence. A proxy holds new clients, then requests, and reports when the master has
+// responded to all others and the clients' hosts have acknowledged that. After 30 ms it resets idle sessions, which may
+// have locks; after 500 ms if they have not been used in the last second. The leader waits at most 1 s, and not if the
+// master fails. The hold ends with the route, the attempt or a timeout, which the proxy reports; the leader then ends
+// the attempt. Why: a transaction could commit while its client gets an error, and be repeated. No other rule depends
+// on this.
+
 // hookReportTimeout is how long a proxy may take to start its hook and to report its end.
 const hookReportTimeout = 500 * time.Millisecond
 
-// awaitProxies waits until the proxies have done their part of the phase, or until its timeout
-// (doc/protocol.md W6).
+// awaitProxies waits until the proxies have done their part of the phase, or until its timeout.
 func (m *machine) awaitProxies() Action {
 	if !m.c.Routed() {
 		return m.fail(m.sw.ID, "the proxies were fenced in the meantime")

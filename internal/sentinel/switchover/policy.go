@@ -8,6 +8,15 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
+// A scheduled switchover disconnects clients at most once. ext/switchover/scheduled names the time and the only master
+// that may be moved. It can be cancelled, and survives the leader, until the write that disconnects clients removes it.
+// If blocked for 10 min, it is dropped. Why: the master would move when the operator no longer expects it.
+
+// failkeeper and a graceful shutdown use the same steps. If the master's keeper doesn't answer within a second, the
+// master is replaced by S2 and S4, without S6. If it is still running, its successor gets another 5 s to receive what
+// was acknowledged before the fence. A standby that seems to lag is observed for two sleepInterval (doc/protocol.md
+// W4). Why: asynchronous commits would be lost needlessly.
+
 // A policy returns an Intent, or an Obstacle if it wants a switchover that is not possible, or neither.
 // All switchovers have the same steps and the same preconditions.
 
@@ -20,8 +29,8 @@ func requestPolicy(c *election.Cluster, r *cluster.Operation) (*Intent, *Obstacl
 	return &Intent{Target: target, Request: r, Why: "requested by " + cmp.Or(r.Args.By, "an operator or keeper")}, nil
 }
 
-// failkeeperPolicy shuts a failed master down cleanly if its keeper still answers, so that nothing is
-// lost (doc/protocol.md W5). Otherwise it leaves the master to the failover.
+// failkeeperPolicy shuts a failed master down cleanly if its keeper still answers, so that nothing is lost. Otherwise
+// it leaves the master to the failover.
 func failkeeperPolicy(c *election.Cluster) *Intent {
 	master, candidates := c.Master, c.Candidates()
 	if len(candidates) == 0 || !candidates[0].SupportsSwitchover() {
@@ -36,9 +45,8 @@ func failkeeperPolicy(c *election.Cluster) *Intent {
 	return &Intent{Immediate: true, Target: candidates[0], Why: "the master was failed by an operator"}
 }
 
-// schedulePolicy serves "stolonctl switchover --at" (doc/protocol.md S20). An obstacle is temporary
-// for MaxScheduleDelay. The record stays until the proxies are fenced, so the next leader resumes an
-// interrupted attempt.
+// schedulePolicy serves "stolonctl switchover --at". An obstacle is temporary for MaxScheduleDelay. The record stays
+// until the proxies are fenced, so the next leader resumes an interrupted attempt.
 func schedulePolicy(c *election.Cluster, s *cluster.ScheduledSwitchover) (*Intent, *Obstacle) {
 	if s == nil {
 		return nil, nil

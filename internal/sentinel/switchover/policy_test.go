@@ -17,7 +17,6 @@ func scheduledIn(d time.Duration, keeper string) fixture.Edit {
 	}
 }
 
-// doc/protocol.md W5
 func TestFailkeeperPolicy(t *testing.T) {
 	observed := func(stage detector.SwitchoverStage) fixture.Edit {
 		return func(f *fixture.Cluster) { f.State.Switchover.Value = stage }

@@ -8,10 +8,23 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// While a listed standby confirms nothing, every commit waits, whether the standby has died, hangs or is
-// partitioned. The master's keeper sees that its WAL sender has ended, or that its flush position has
-// stalled. So another streaming standby replaces it before failInterval has passed (doc/protocol.md S16).
-// That is safe whatever the first one does, because the replacement goes through Transition.
+// A listed standby that confirms nothing is replaced at once. The master's keeper reports that a standby's WAL sender
+// has ended or stalled: its flush position, sampled every 500 ms, is behind and has not moved for 2 s. Another
+// streaming standby is added, and once that is known to be in sync (doc/protocol.md S8) the first leaves the list. If
+// all are listed already, the master continues without it; a disconnected one gets 300 ms, or a sleepInterval if it was
+// not in sync yet. The list never falls below the minimum; writes wait instead. Why: they would always wait for
+// failInterval or wal_sender_timeout.
+//
+//   - A stalled standby is never added. For failInterval it is replaced only by one that has more WAL and has not
+//     stalled for 10 s, so that slow standbys don't keep replacing each other.
+//   - If there are enough others, a standby that lags far behind is added only when it has caught up. In a new master's
+//     first list it leaves when enough others are in sync, or is replaced by one that has caught up.
+//   - A failed, diverged or removed standby leaves the list. One that is applying a change stays.
+
+// While a listed standby confirms nothing, every commit waits, whether the standby has died, hangs or is partitioned.
+// The master's keeper sees that its WAL sender has ended, or that its flush position has stalled. So another streaming
+// standby replaces it before failInterval has passed. That is safe whatever the first one does, because the replacement
+// goes through Transition.
 
 // reconnectTimeout is how long a standby that is in sync may have no WAL sender. Other standbys get
 // one sleepInterval, because after an election they must connect to their new master first.

@@ -101,8 +101,8 @@ func successorToList(c *election.Cluster, list []string, available []*election.M
 	return nil
 }
 
-// spreadOverZones replaces one standby that shares its zone with the master or another listed
-// standby by one in a new zone (doc/protocol.md S17).
+// spreadOverZones replaces one standby that shares its zone with the master or another listed standby by one in a new
+// zone.
 func spreadOverZones(c *election.Cluster, list, current []string, available []*election.Member) []string {
 	redundant := slices.IndexFunc(list, func(uid string) bool { return !addsZone(c, c.Member(uid), list) })
 	if redundant < 0 {

@@ -222,7 +222,6 @@ func TestCommitsDoNotWaitForALaggingStandby(t *testing.T) {
 	p.False("two are required", minTwo)
 }
 
-// doc/protocol.md S17
 func TestDesiredSpreadsOverZones(t *testing.T) {
 	zones := func(m, a, b string) fixture.Edit {
 		return func(f *fixture.Cluster) {

@@ -9,6 +9,11 @@ import (
 	"time"
 )
 
+// A silent member of the store delays nothing. Watches use all endpoints, and an unanswered request is repeated on the
+// next endpoint every 200 ms (doc/protocol.md C7). A slow store delays the first repetition, unless the request is a
+// refutation (doc/protocol.md D3), and the repetitions after all endpoints were tried. Why: the old master would be
+// replaced because its keeper uses an unreachable member.
+
 const (
 	// HedgeDelay is how long a request may be unanswered before it is sent again, unless the store is known to be slow.
 	HedgeDelay = 200 * time.Millisecond
@@ -58,7 +63,7 @@ func WithUrgency(ctx context.Context) context.Context {
 }
 
 // A Hedger sends the requests of one backend so that a silent member or a dead connection delays none of them by more
-// than HedgeDelay (doc/protocol.md C8). It is safe for concurrent use, and must not be copied.
+// than HedgeDelay. It is safe for concurrent use, and must not be copied.
 type Hedger struct {
 	Endpoints int           // at least 1
 	Timeout   time.Duration // of a request with all its attempts

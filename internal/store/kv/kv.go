@@ -117,8 +117,8 @@ type Backend interface {
 	// Leader returns the uid of the elected candidate, "" when there is none.
 	Leader(ctx context.Context, prefix string) (string, error)
 	// Depose ends the session of the candidate uid as if it had expired, so that the next candidate leads. It is for a
-	// leader that doesn't act (doc/protocol.md S15); one that is alive finds out at its next Renew. A uid that is not a
-	// candidate is no error. If waiting candidates are not recorded in the store, only the leader can be deposed.
+	// leader that doesn't act; one that is alive finds out at its next Renew. A uid that is not a candidate is no error.
+	// If waiting candidates are not recorded in the store, only the leader can be deposed.
 	Depose(ctx context.Context, prefix, uid string) error
 	// Close ends the watches and candidacies (without resigning), waits for
 	// their goroutines and releases the client's connections.

@@ -60,7 +60,7 @@ var table = []Bug{
 		"lease-length-ignored", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout, withoutGrants),
 		editProxyInfos(func(info *cluster.ProxyInfo) { info.Lease = cluster.LeaseDuration }),
 	},
-	{ // L2
+	{ // L1
 		"disconnect-at-lease-expiry", by(invariants.SessionsOutliveLease), when(scenario("lease-expires-briefly")),
 		editDataForProxies(func(cd *cluster.ClusterData) {
 			cd.Cluster.Spec.ProxyTimeout = world.SpecDuration(cluster.LeaseDuration)
@@ -83,16 +83,16 @@ var table = []Bug{
 		"non-atomic-proxy-check", splitBrain, when(scenario("proxy-watches-stall-in-failover"), withoutGrants),
 		splitProxyCheck,
 	},
-	{ // P2
+	{ // P1
 		"deadline-from-response", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout, withoutGrants),
 		countFromResponse,
 	},
-	{"clock-stops-during-pause", splitBrain, when(scenario("proxy-paused-in-failover")), stopClockInPause}, // C3
-	{ // P11
+	{"clock-stops-during-pause", splitBrain, when(scenario("proxy-paused-in-failover")), stopClockInPause}, // C2
+	{ // P12
 		"address-cached-forever", by(invariants.Fencing, invariants.Recovery),
 		when(profile(world.Crashes), fault(faults.AddressChange)), cacheAddresses,
 	},
-	{ // S1, S15
+	{ // S1
 		"deposed-leader-writes", by(invariants.Monotonicity), when(profile(world.Partitions)), dropLeaderCondition,
 	},
 
@@ -121,29 +121,29 @@ var table = []Bug{
 		"unreachable-master-kept", by(invariants.CommitsResume), when(scenario(scenarios.LastingFaults)),
 		editProxyInfos(func(info *cluster.ProxyInfo) { info.Probe.Result = cluster.ProbeAdmitted }),
 	},
-	{ // K11
+	{
 		"announced-downtime-ignored", needlessFailover, when(scenario("keeper-paused-during-restart"), shortSilence),
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Downtime = "" }),
 	},
-	{ // S14
+	{
 		"announced-shutdown-ignored", needlessFailover, when(scenario("keeper-restarts"), shortSilence),
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Stopping = false }),
 	},
-	{"silent-leader-kept", by(invariants.BoundedOutage), when(scenario("leader-freezes-with-master")), neverDepose}, // S15
+	{"silent-leader-kept", by(invariants.BoundedOutage), when(scenario("leader-freezes-with-master")), neverDepose},
 	{ // F2
 		"silent-candidate-counts", needlessFailover, when(scenario("all-keepers-paused")),
 		all(forgeStandbyHeartbeats, eraseProbes),
 	},
 	{"probes-ignored", needlessFailover, when(scenario(scenarios.LastingFaults)), eraseProbes}, // F1, F2
-	{ // P9, F2
+	{ // F1, F2
 		"locked-out-master-admits", by(invariants.BoundedOutage), when(scenario("store-lost-during-lockout")),
 		editProxyInfos(func(info *cluster.ProxyInfo) { info.Probe.Result = cluster.ProbeAdmitted }),
 	},
-	{ // C8
+	{
 		"only-first-endpoint-used", needlessFailover, when(disturbances("broken-member-link"), allEndpoints),
 		all(func(p *world.Process, _ *world.Dependencies) { p.World.Config.OnlyFirstEndpoint = true }, eraseProbes),
 	},
-	{ // S13
+	{
 		"start-failures-ignored", by(invariants.FastStartFailover), when(scenario("start-fails")),
 		editReports(func(state *cluster.PostgresState) { state.StartFailures = 0 }),
 	},
@@ -161,12 +161,12 @@ var table = []Bug{
 		"grant-released-by-any-epoch", splitBrain, when(scenario("proxies-on-grants"), asynchronous),
 		editPeerMessages(editedConn{request: claimFirstEpoch}),
 	},
-	{ // L5, L6
+	{ // L5
 		"no-wait-after-start-if-routed", splitBrain, when(scenario("elected-db-routed-early")), backdateStart,
 	},
-	{"no-wait-after-start", splitBrain, when(scenario("elected-keeper-forgets-grants")), backdateStart},    // L6
-	{"no-wait-after-join", splitBrain, when(scenario("new-db-elected-during-lease")), skipWaitWhenElected}, // L6
-	{"unauthenticated-grant", splitBrain, when(scenario("impostors-grant")), acceptAnyPeer},                // L7
+	{"no-wait-after-start", splitBrain, when(scenario("elected-keeper-forgets-grants")), backdateStart},    // L5
+	{"no-wait-after-join", splitBrain, when(scenario("new-db-elected-during-lease")), skipWaitWhenElected}, // L5
+	{"unauthenticated-grant", splitBrain, when(scenario("impostors-grant")), acceptAnyPeer},                // L4
 
 	// Synchronous replication.
 	{ // S8
@@ -174,8 +174,8 @@ var table = []Bug{
 		forgeForSentinels(claimListedInSync),
 	},
 	{"in-sync-without-flush", lostCommit, when(scenario("sync-replication-toggled")), editSamples(claimFlushed)}, // K8
-	{"no-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(0)},  // K6
-	{"one-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(1)}, // K6
+	{"no-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(0)},  // K5
+	{"one-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(1)}, // K5
 	{ // K5, S10
 		"placeholder-omitted", unreplicated, when(profile(world.Crashes), synchronous),
 		omitPlaceholder(func(conf.Config) bool { return true }),
@@ -188,21 +188,21 @@ var table = []Bug{
 		"users-admitted-after-crash", by(invariants.InSyncHasCommits, invariants.ReadDurability),
 		when(profile(world.Mixed), synchronous), admitUsers,
 	},
-	{ // S16
+	{
 		"stalled-standby-stays-listed", by(invariants.BoundedOutage), when(scenario("sync-standby-stalls")),
 		editReports(func(state *cluster.PostgresState) { state.Stages = nil }),
 	},
-	{ // S16
+	{
 		"slow-standby-counts-as-steady", by(invariants.StableSyncList), when(scenario("standbys-slow")),
 		editReports(func(state *cluster.PostgresState) {
 			state.Stages = slices.DeleteFunc(state.Stages, func(s cluster.Stage) bool { return s.State == cluster.Resumed })
 		}),
 	},
-	{ // K19
+	{
 		"waiting-commits-unreported", by(invariants.HonestStatus), when(scenario("master-wal-hangs")),
 		editSamples(func(sample *postgresql.Sample) { sample.AwaitsDisk = false }),
 	},
-	{ // K20
+	{
 		"progress-ignored", needlessFailover, when(scenario("promotion-is-slow")),
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Progress = 0 }),
 	},
@@ -252,11 +252,11 @@ var table = []Bug{
 		"rollback-without-read", by(invariants.PromotionAfterRead, invariants.Fencing),
 		when(profile(world.Transitions)), forgetSwitchover,
 	},
-	{ // W2
+	{ // W1
 		"no-rollback-without-leader", by(invariants.SwitchoverRollback), when(scenario("sentinels-die-in-switchover")),
 		rememberSwitchover,
 	},
-	{ // W3: like pg_ctl; the master may be down for so long that it is replaced
+	{ // like pg_ctl; the master may be down for so long that it is replaced
 		"shutdown-waits-for-all-standbys", by(invariants.SwitchoverIgnoresLag, invariants.NoNeedlessFailover),
 		when(scenario("switchover-with-frozen-standby")),
 		wrapInstance(func(i world.Instance) world.Instance { return plainShutdown{i} }),

@@ -68,7 +68,7 @@ func overflowSnapshot(n *Nemesis) (func(), time.Duration) {
 	return n.OverflowSnapshot(master), 3 * n.AnyDuration()
 }
 
-// killMachine kills one process of each kind at once (doc/protocol.md S4 and S15).
+// killMachine kills one process of each kind at once (doc/protocol.md S4).
 func killMachine(n *Nemesis) (func(), time.Duration) {
 	return sequence(
 		n.KillHost(n.Pick(world.Keeper)),

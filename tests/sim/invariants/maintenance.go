@@ -6,7 +6,7 @@ import (
 	"stolon/tests/sim/world"
 )
 
-// maintenance checks pauses (K15) and reinit (S19).
+// maintenance checks pauses (S18) and reinit (S19).
 type maintenance struct {
 	w       *world.World
 	verdict *Verdict

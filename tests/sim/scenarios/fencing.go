@@ -49,14 +49,14 @@ func proxyPartitioned(n *faults.Nemesis) {
 }
 
 // proxyPausedInFailover resumes a proxy, with requests in its buffers, after the election
-// (doc/protocol.md P3 and C3).
+// (doc/protocol.md P3 and C2).
 func proxyPausedInFailover(n *faults.Nemesis) {
 	defer allowFailover(n)()
 	resume := n.Pause(n.Pick(world.Proxy))
 	failOverRunningMaster(n, resume)
 }
 
-// proxySlowInFailover partitions the proxies after checks whose responses were slow (doc/protocol.md P2).
+// proxySlowInFailover partitions the proxies after checks whose responses were slow (doc/protocol.md P1).
 func proxySlowInFailover(n *faults.Nemesis) {
 	w := n.World
 	defer allowFailover(n)()

@@ -73,7 +73,7 @@ func storeOutage(n *faults.Nemesis) {
 }
 
 // leaseExpiresBriefly keeps the store and a keeper from renewing the leases, for less than proxyTimeout
-// (doc/protocol.md L2).
+// (doc/protocol.md L1).
 func leaseExpiresBriefly(n *faults.Nemesis) {
 	w := n.World
 	if !awaitGrants(n) {

@@ -17,11 +17,11 @@ const (
 	finalPositionTimeout = 300 * time.Millisecond // S9: for standbys that still receive WAL
 	followerTimeout      = 100 * time.Millisecond // S10: for the reports of the other standbys
 	peerTimeout          = time.Second            // K17: for the final positions of the other standbys
-	stallTimeout         = 2 * time.Second        // S16: before a standby that confirms nothing is replaced
-	stallPollInterval    = 500 * time.Millisecond // S16
+	stallTimeout         = 2 * time.Second        // before a standby that confirms nothing is replaced
+	stallPollInterval    = 500 * time.Millisecond
 	crashRecoveryTimeout = 500 * time.Millisecond // F2: before a crashed synchronous master is replaced
-	deposeTimeout        = 300 * time.Millisecond // S15
-	missingTimeout       = 300 * time.Millisecond // S16: before a disconnected standby is replaced
+	deposeTimeout        = 300 * time.Millisecond
+	missingTimeout       = 300 * time.Millisecond // before a disconnected standby is replaced
 )
 
 // The longest delays of the simulated world.

@@ -55,7 +55,7 @@ func RunLivenessChecks(n *faults.Nemesis, count int) {
 		check := rng.Pick(n.RNG, available...)
 		remaining = slices.DeleteFunc(remaining, func(s Scenario) bool { return s.Name == check.Name })
 
-		w.Sleep(cluster.GrantWait) // a keeper that has just started or joined doesn't promote (L6)
+		w.Sleep(cluster.GrantWait) // a keeper that has just started or joined doesn't promote (L5)
 		w.Trace.Printf("liveness check: %s", check.Name)
 		end := n.Check.AllowElection()
 		check.Run(n)

@@ -254,7 +254,7 @@ func allKeepersPaused(n *faults.Nemesis) {
 	}
 }
 
-// leaderFreezesWithMaster expects a failover before the leader's session expires (doc/protocol.md S15).
+// leaderFreezesWithMaster expects a failover before the leader's session expires.
 func leaderFreezesWithMaster(n *faults.Nemesis) {
 	const limit = deposeLimit + confirmationLimit + electionLimit
 
@@ -357,7 +357,7 @@ func storeReadOnly(n *faults.Nemesis) {
 	sleepBriefly(n)
 }
 
-// startFails expects a failover before failInterval: there is nothing to wait for (doc/protocol.md S13).
+// startFails expects a failover before failInterval: there is nothing to wait for.
 func startFails(n *faults.Nemesis) {
 	master := n.World.Master()
 	defer n.Check.AllowElection()()
@@ -395,7 +395,7 @@ func postmasterHangs(n *faults.Nemesis) {
 	}
 }
 
-// switchoverWithFrozenStandby expects the master's shutdown not to wait for it (doc/protocol.md W3).
+// switchoverWithFrozenStandby expects the master's shutdown not to wait for it.
 func switchoverWithFrozenStandby(n *faults.Nemesis) {
 	const timeout = 8 * time.Second
 
@@ -413,7 +413,7 @@ func switchoverWithFrozenStandby(n *faults.Nemesis) {
 }
 
 // sentinelsDieInSwitchover expects the master to start again when the leader's session ends, long
-// before a sentinel of 0.17 would elect another (doc/protocol.md W2).
+// before a sentinel of 0.17 would elect another (doc/protocol.md W1).
 func sentinelsDieInSwitchover(n *faults.Nemesis) {
 	const timeout = cluster.LeaderSessionTTL + 4*time.Second // and time to notice, and a slow start
 

@@ -49,8 +49,8 @@ func awaitPrimary(n *faults.Nemesis, after string) {
 	})
 }
 
-// powerFailsDuringSavepoints kills all hosts after a checkpoint with an overflowed snapshot. The master's stays off,
-// so no standby accepts connections before its promotion (doc/protocol.md K23).
+// powerFailsDuringSavepoints kills all hosts after a checkpoint with an overflowed snapshot. The master's stays off, so
+// no standby accepts connections before its promotion.
 func powerFailsDuringSavepoints(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()

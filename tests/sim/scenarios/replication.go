@@ -8,7 +8,7 @@ import (
 )
 
 // syncReplicationToggled enables synchronous replication repeatedly, sometimes while the standbys
-// lag. None of them may count as in sync too early (doc/protocol.md S8, K6 and K8).
+// lag. None of them may count as in sync too early (doc/protocol.md S8, K5 and K8).
 func syncReplicationToggled(n *faults.Nemesis) {
 	w := n.World
 	defer w.StartWriteProbes()()

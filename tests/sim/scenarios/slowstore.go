@@ -83,7 +83,7 @@ func switchOverSlowly(n *faults.Nemesis) (undo func()) {
 	})
 }
 
-// restartMasterKeeper must cause no failover, so the keeper must announce its shutdown (doc/protocol.md S14).
+// restartMasterKeeper must cause no failover, so the keeper must announce its shutdown.
 func restartMasterKeeper(n *faults.Nemesis) (undo func()) {
 	master := n.World.Master()
 	restart := n.Terminate(master)

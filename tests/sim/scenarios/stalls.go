@@ -11,8 +11,8 @@ import (
 	"stolon/tests/sim/world"
 )
 
-// syncStandbyStalls makes a synchronous standby stop confirming WAL while its connection stays open. Another
-// one must replace it (doc/protocol.md S16).
+// syncStandbyStalls makes a synchronous standby stop confirming WAL while its connection stays open. Another one must
+// replace it.
 func syncStandbyStalls(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	expectConvergence(n, "the last stall")
@@ -36,8 +36,8 @@ func syncStandbyStalls(n *faults.Nemesis) {
 	expectNoFailover(n, master, "a standby has stalled")
 }
 
-// standbysSlow makes each flush of every standby take longer than stallTimeout, at different moments. Once
-// each has stalled, the synchronous standbys must stay the same (doc/protocol.md S16).
+// standbysSlow makes each flush of every standby take longer than stallTimeout, at different moments. Once each has
+// stalled, the synchronous standbys must stay the same.
 func standbysSlow(n *faults.Nemesis) {
 	const flushTime, rounds = 4 * time.Second, 8
 
@@ -73,8 +73,7 @@ func masterWALHangs(n *faults.Nemesis) {
 	n.World.Sleep(25 * time.Second)
 }
 
-// promotionIsSlow makes the elected standby replay for longer than convergenceTimeout. It must stay the master
-// (doc/protocol.md K20).
+// promotionIsSlow makes the elected standby replay for longer than convergenceTimeout. It must stay the master.
 func promotionIsSlow(n *faults.Nemesis) {
 	const backlog, replayTime = 30, time.Second // records, and the time for each
 
@@ -103,7 +102,7 @@ func replayIsPaused(n *faults.Nemesis) {
 	for _, standby := range standbys(w) {
 		standby.Host.Instance.PauseReplay()
 	}
-	w.Sleep(2 * cluster.LeaseDuration) // a keeper that has just started delays its promotion (doc/protocol.md L6)
+	w.Sleep(2 * cluster.LeaseDuration) // a keeper that has just started delays its promotion (doc/protocol.md L5)
 
 	defer n.KillHost(master)()
 	expectFailover(n, master, "it died", confirmationLimit+electionLimit)
