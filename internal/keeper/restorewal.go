@@ -43,7 +43,11 @@ func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) 
 func (s status) stillAwaitsArchive(step reconcile.RestoreWAL, began status) bool {
 	db := s.cluster.DB()
 	sameSpec := db != nil && db.UID == step.DB.UID && db.Generation == step.DB.Generation
-	sameRequests := s.cluster.PauseID() == began.cluster.PauseID() &&
-		len(s.cluster.Requests.Operations) <= len(began.cluster.Requests.Operations)
-	return sameSpec && sameRequests && s.instance.IsStandby() && !s.instance.ReceiverUp
+	samePause := s.cluster.PauseID() == began.cluster.PauseID()
+	for kind, op := range s.cluster.Requests.Operations {
+		if op.ID != began.cluster.Requests.Operations[kind].ID {
+			return false
+		}
+	}
+	return sameSpec && samePause && s.instance.IsStandby() && !s.instance.ReceiverUp
 }

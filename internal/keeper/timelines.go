@@ -30,12 +30,18 @@ func (r *timelineRegistry) AddMasterAsCreator(
 	ctx context.Context, clusterUID string, timeline uint64, dbUID string,
 ) error {
 	for {
+		timelines, err := r.reader.Store().Timelines(ctx, clusterUID)
+		if err != nil {
+			return err
+		}
+
+		// The view is taken after that read, so that a slow store leaves less time for a conflict.
 		view := r.reader.View()
 		if a := view.Assignment(); a.DB != dbUID || !a.Master {
 			return clusterview.ErrStepObsolete
 		}
 
-		err := r.addCreator(ctx, clusterUID, timeline, dbUID, view.Revision)
+		err = r.addCreator(ctx, timelines, timeline, dbUID, view.Revision)
 		if !errors.Is(err, store.ErrConflict) {
 			return err
 		}
@@ -48,18 +54,17 @@ func (r *timelineRegistry) AddMasterAsCreator(
 // AddCreator adds the DB to a timeline's creators. It returns store.ErrConflict if the list was changed
 // concurrently.
 func (r *timelineRegistry) AddCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
-	return r.addCreator(ctx, clusterUID, timeline, dbUID, 0)
-}
-
-// addCreator writes nothing if the DB is listed already. dataRevision is that of store.Client.PutCreators.
-func (r *timelineRegistry) addCreator(
-	ctx context.Context, clusterUID string, timeline uint64, dbUID string, dataRevision int64,
-) error {
 	timelines, err := r.reader.Store().Timelines(ctx, clusterUID)
 	if err != nil {
 		return err
 	}
+	return r.addCreator(ctx, timelines, timeline, dbUID, 0)
+}
 
+// addCreator writes nothing if the DB is listed already. dataRevision is that of store.Client.PutCreators.
+func (r *timelineRegistry) addCreator(
+	ctx context.Context, timelines store.Timelines, timeline uint64, dbUID string, dataRevision int64,
+) error {
 	list := timelines.Creators(timeline)
 	if _, listed := list[dbUID]; listed {
 		return nil

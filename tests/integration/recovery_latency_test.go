@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"context"
 	"net"
 	"strconv"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/tests/harness"
 )
 
 // A commit that waits for a failed standby is released as soon as a standby that has it becomes
@@ -191,4 +193,26 @@ func TestPeerSessionTakesNoReservedSlot(t *testing.T) {
 	a.await("the reserved slots are free, except for this query", func() bool {
 		return a.query("select count(*) - 1 <= 12 - 3 from pg_stat_activity where backend_type = 'client backend'") == "true"
 	})
+}
+
+// A step may be canceled at any time, and the keeper takes an error to mean that the server has its old configuration.
+func TestReloadThatIsCanceledAfterTheSignalSucceeds(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
+	n.user["no_such_parameter"] = "on" // the file never counts as loaded, so Reload waits
+
+	ctx, cancel := context.WithCancel(short(t))
+	defer cancel()
+	reloaded := make(chan error, 1)
+	go func() { reloaded <- n.postmaster.Reload(ctx, n.config(nil)) }()
+	harness.Await(t, waitTimeout, "the file is written", func() (string, bool) {
+		count := n.query("select count(*) from pg_file_settings where name = 'no_such_parameter'")
+		return count, count == "1"
+	})
+	cancel()
+
+	if err := <-reloaded; err != nil {
+		t.Errorf("Reload returns %v, want no error", err)
+	}
 }

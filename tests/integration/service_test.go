@@ -27,7 +27,7 @@ func TestStatusAgreesWithClients(t *testing.T) {
 	}
 
 	t.Run("a full server is reported and stays the master", func(t *testing.T) {
-		c, master, _ := start(t, "5s")
+		c, master, standby := start(t, "5s")
 		postmaster := master.Postmaster()
 		w := harness.StartWriter(c.Proxies[0].SQL())
 		w.AwaitRows(t, waitTimeout, 5)
@@ -38,7 +38,8 @@ func TestStatusAgreesWithClients(t *testing.T) {
 		// The next keeper process gets no session at all.
 		c.Sentinels[0].Stop() // StallLogins may take longer than failInterval
 		master.Kill()
-		// Its sessions and the standby's probes may free their slots only after a round of stalled logins.
+		standby.Process.Freeze() // a probe occupies a slot only briefly, and would leave it to the next process
+		// The keeper's sessions may free their slots only after a round of stalled logins.
 		frees := []func(){freeFirst}
 		refusals := 0
 		harness.Await(t, waitTimeout, "the server stays full", func() (string, bool) {
@@ -54,6 +55,7 @@ func TestStatusAgreesWithClients(t *testing.T) {
 		master.Start()
 		c.Sentinels[0].Start()
 		awaitStatus(t, c, waitTimeout, "no login", func(s status) bool { return s.state(master) == "no login" })
+		standby.Process.Resume()
 		harness.WantSameMaster(t, c, 7*time.Second) // longer than failInterval
 		w.AwaitRows(t, waitTimeout, 5)
 

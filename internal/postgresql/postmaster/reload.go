@@ -17,6 +17,9 @@ const reloadTimeout = time.Second
 // Reload writes the configuration and makes the server load it. It returns when that has happened, so
 // that the next sample shows what needs a restart, or after a short timeout: an invalid file never
 // counts as loaded. The signal files are not changed.
+//
+// Once the server has been signaled, the end of ctx only ends the wait and is no error, because the caller must
+// record that the server has this configuration.
 func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -41,7 +44,7 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	timeout := time.After(reloadTimeout)
 	for {
 		if outdated, err := p.client.ConfigLoadedBefore(ctx, written); err != nil || !outdated {
-			return ctx.Err() // a server that can't be queried is only signaled
+			return nil // a server that can't be queried is only signaled
 		}
 		select {
 		case <-timeout:
@@ -49,7 +52,7 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 		case <-process.Exited():
 			return nil
 		case <-ctx.Done():
-			return ctx.Err()
+			return nil
 		case <-time.After(pollInterval):
 		}
 	}
