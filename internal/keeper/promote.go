@@ -118,6 +118,9 @@ func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconc
 		if err != nil {
 			return fmt.Errorf("read the end of the WAL: %w", err)
 		}
+		if found.EndOfArchive = in.ExternalArchive().Master; found.EndOfArchive {
+			r.log.Info("replaying the rest of the archive before the promotion")
+		}
 		r.apply(reconcile.PromotionAdvanced(step.DB, reconcile.CatchUp, &found))
 		target = &found
 	}

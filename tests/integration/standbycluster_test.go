@@ -356,6 +356,42 @@ func TestStandbyClusterFollowsChangedAddress(t *testing.T) {
 	awaitStandbyLeader(c, master)
 }
 
+// replaysArchive is logged when the promotion of a standby cluster has begun.
+const replaysArchive = "replaying the rest of the archive"
+
+// doc/protocol.md K22. The primary's cluster has changed its master in the part of the archive that is not replayed.
+func TestStandbyClusterIsPromotedOnTheLastTimelineOfItsArchive(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	source := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()}),
+	})})
+	primary, successor := pair(source)
+	primary.SQL().Query("create table rows as select 1 as n")
+	// Each call takes longer than wal_retrieve_retry_interval, so that recovery never waits to retry.
+	restore := fmt.Sprintf("while test -e %s; do sleep 0.2; done; sleep 0.2; %s", a.Path("hang"), a.RestoreCommand())
+	c := standbyCluster(t, primary, 1, harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": restore}},
+		harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_retrieve_retry_interval": "100ms"})})
+	k := c.Keepers[0]
+
+	must(t, os.WriteFile(a.Path("hang"), nil, 0o600))
+	awaitProblem(t, c, "restore_command hangs")
+	source.Ctl("switchover", "--yes")
+	source.AwaitMaster(waitTimeout, successor)
+	successor.SQL().Query(insert(2))
+	segment := successor.SQL().Query("select pg_walfile_name(pg_switch_wal())")
+	successor.SQL().AwaitQuery(waitTimeout, "select last_archived_wal >= '"+segment+"' from pg_stat_archiver", "true")
+
+	c.Ctl("promote", "-y")
+	k.AwaitLog(waitTimeout, 0, replaysArchive)
+	c.AwaitHeartbeats(waitTimeout, k) // a premature request for the promotion would have been made by now
+	must(t, os.Remove(a.Path("hang")))
+	c.AwaitMaster(waitTimeout, k)
+	if got := k.SQL().Query(allRows); got != "1,2" {
+		t.Errorf("rows after the promotion = %s, want 1,2", got)
+	}
+}
+
 // doc/protocol.md K22. The promotion is interrupted while the archive is several segments ahead.
 func TestInterruptedPromotionOfStandbyClusterReplaysArchive(t *testing.T) {
 	t.Parallel()
@@ -368,7 +404,7 @@ func TestInterruptedPromotionOfStandbyClusterReplaysArchive(t *testing.T) {
 			master.Kill()
 			mark := master.Mark()
 			master.Start()
-			master.AwaitLog(waitTimeout, mark, "promoting to master")
+			master.AwaitLog(waitTimeout, mark, replaysArchive)
 			return master
 		}},
 		"the machine restarts": {1, func(_ *harness.Cluster, master *harness.Keeper) *harness.Keeper {
@@ -404,7 +440,7 @@ func TestInterruptedPromotionOfStandbyClusterReplaysArchive(t *testing.T) {
 			awaitProblem(t, c, "restore_command hangs")
 
 			c.Ctl("promote", "-y")
-			master.AwaitLog(waitTimeout, 0, "promoting to master")
+			master.AwaitLog(waitTimeout, 0, replaysArchive)
 			if got := master.SQL().Query("select pg_is_in_recovery(), max(n) < 4 from rows"); got != "true|true" {
 				t.Fatalf("in recovery, and behind the archive = %s, want both", got)
 			}

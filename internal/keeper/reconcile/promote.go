@@ -57,7 +57,8 @@ func promote(in Input, db *cluster.DB) Step {
 	if !hasSyncList && in.Observed.AwaitsSnapshot { // no query can confirm a reload
 		return stop(in, Because("before promotion"))
 	}
-	if lacksArchive || !hasSyncList || applied.DelaysReplay() {
+	pollsArchive := archive != "" && !lacksArchive && applied.Parameters[conf.RetryInterval] != conf.NoRetry
+	if lacksArchive || pollsArchive || !hasSyncList || applied.DelaysReplay() {
 		config := renderer.RenderForReload(conf.Parked, conf.AllUsers)
 		return Reload{
 			Reason:     Because("before promotion"),
@@ -128,11 +129,14 @@ func (p PromotionProgress) of(db *cluster.DB) PromotionProgress {
 type ReplayTarget struct {
 	Timeline uint64
 	Position wal.LSN
+	// EndOfArchive requires that recovery has also exhausted the archive of a standby cluster. Once its promotion is
+	// requested, PostgreSQL still restores the rest of the current timeline, but looks for no later one.
+	EndOfArchive bool
 }
 
 // IsReached reports whether the observed standby may be promoted.
 func (t ReplayTarget) IsReached(o postgresql.Observation) bool {
-	return o.TimelineID >= t.Timeline && o.Replayed >= t.Position
+	return o.TimelineID >= t.Timeline && o.Replayed >= t.Position && (o.AwaitsWAL || !t.EndOfArchive)
 }
 
 // PromotionAdvanced means that a phase is complete. Target is nil unless it has been determined since.

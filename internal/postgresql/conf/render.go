@@ -22,6 +22,9 @@ const (
 	// SlowRetry is the RetryInterval of an instance that has no source of WAL. PostgreSQL logs each attempt to
 	// retrieve some. A reload or a promotion interrupts the wait.
 	SlowRetry = "10s"
+	// NoRetry is the RetryInterval during the promotion of a standby cluster. The end of its archive shows only while
+	// recovery waits to retry, and PostgreSQL deducts the time that restore_command has taken from that wait.
+	NoRetry = "1h"
 
 	// senderShutdownTimeout is how long an instance that is stopped for a switchover waits for its standbys: no longer
 	// than the leading sentinel does.
@@ -127,6 +130,9 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	}
 	if r.hasNoWALSource(mode) {
 		params[RetryInterval] = SlowRetry
+	}
+	if mode == Parked && r.ExternalArchive != "" {
+		params[RetryInterval] = NoRetry
 	}
 	if awaitsPromotion := mode == Parked && ModeOf(r.Data, r.DB) == Primary; awaitsPromotion || r.blocksCommits() {
 		disableApplyDelay(params)
