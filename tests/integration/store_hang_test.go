@@ -4,7 +4,9 @@ package integration
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -138,6 +140,28 @@ func TestSlowEtcdKeepsItsConnection(t *testing.T) {
 	if n := counted.n.Load(); n != 1 {
 		t.Errorf("%d connections were made, want one", n)
 	}
+}
+
+// A round trip that is longer than a quarter of the timeout doesn't make each connection seem dead.
+func TestDistantEtcdKeepsItsConnection(t *testing.T) {
+	t.Parallel()
+	server := servers.StartStore(t, 1)[0]
+	if server.Backend != servers.Etcd {
+		t.Skip("only the client of etcd closes silent connections")
+	}
+	relay := servers.StartRelay(t, server)
+	b := openOwn(t, strings.TrimPrefix(relay.Endpoint, "http://"), 5*time.Second)
+	mustPut(t, b, "k", "1")
+
+	relay.DelayResponses(2 * time.Second)
+	answered := 0
+	harness.Await(t, waitTimeout, "four reads in a row are answered", func() (string, bool) {
+		_, err := b.Get(t.Context(), "k")
+		if answered++; err != nil {
+			answered = 0
+		}
+		return fmt.Sprint(err), answered == 4
+	})
 }
 
 // With a single endpoint, a dead connection costs the affected call at most a quarter of its timeout, and the watch

@@ -4,10 +4,16 @@ import (
 	"context"
 	"net"
 	"sync/atomic"
+	"time"
 )
 
 // trackedConn holds the current connection to one endpoint, because gRPC offers no way to close it.
-type trackedConn struct{ conn atomic.Pointer[net.TCPConn] }
+type trackedConn struct {
+	conn atomic.Pointer[net.TCPConn]
+	// latency is the time.Duration that the last answered request took. After a connection was closed as silent, it is
+	// the whole timeout, so that the next one is kept if the round trip has merely grown.
+	latency atomic.Int64
+}
 
 // dial is the argument of grpc.WithContextDialer.
 func (t *trackedConn) dial(ctx context.Context, address string) (net.Conn, error) {
@@ -37,12 +43,29 @@ func (t *trackedConn) received() traffic {
 	return counted
 }
 
+// supervise closes the connection if it is silent for a quarter of the timeout, and for twice its latency, before the
+// returned function is called at the end of a request.
+func (t *trackedConn) supervise(timeout time.Duration) (end func(answered bool)) {
+	began, before := time.Now(), t.received()
+	timer := time.AfterFunc(max(timeout/4, 2*time.Duration(t.latency.Load())), func() {
+		if t.closeIfSilent(before) {
+			t.latency.Store(int64(timeout))
+		}
+	})
+	return func(answered bool) {
+		timer.Stop()
+		if answered {
+			t.latency.Store(int64(time.Since(began)))
+		}
+	}
+}
+
 // closeIfSilent closes the connection if it has received nothing since before. A live server at least acknowledges each
 // request, so the connection to one that is merely slow stays open.
-func (t *trackedConn) closeIfSilent(before traffic) {
+func (t *trackedConn) closeIfSilent(before traffic) (closed bool) {
 	now := t.received()
 	if now != before || now.bytes == 0 { // gRPC has its own timeout for a connection that is not yet established
-		return
+		return false
 	}
-	_ = now.conn.Close() // gRPC reconnects when it needs to
+	return now.conn.Close() == nil // gRPC reconnects when it needs to
 }

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -28,9 +27,8 @@ func request[T any](ctx context.Context, b *Backend, access kv.Access, what stri
 	var tlsFailures atomic.Int64 // consecutive
 	value, lost, err := kv.Hedge(ctx, &b.hedger, access, func(ctx context.Context, a kv.Attempt) (value T, err error) {
 		// The connection may be dead although the endpoint, which may be a load balancer, works.
-		conn := &b.conns[a.Endpoint]
-		received := conn.received()
-		defer time.AfterFunc(b.timeout/4, func() { conn.closeIfSilent(received) }).Stop()
+		end := b.conns[a.Endpoint].supervise(b.timeout)
+		defer func() { end(err == nil) }()
 
 		client := b.clients[a.Endpoint]
 		err = b.login.requestWithToken(ctx, a.Endpoint, client, func(ctx context.Context) (err error) {
