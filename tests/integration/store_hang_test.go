@@ -58,10 +58,10 @@ func TestHungStoreConnectionHasNoEffect(t *testing.T) {
 	wantNoFailover(t, c, before, w)
 }
 
-// Each call to the store takes longer than a second, but less than --store-timeout.
+// Each call to the store takes more than a quarter of --store-timeout, during which the connection is silent.
 func TestFailoverWithSlowStore(t *testing.T) {
 	t.Parallel()
-	const latency = 1200 * time.Millisecond
+	const latency = 2 * time.Second
 	spec := harness.Spec{"initMode": "new", "synchronousReplication": true, "pgParameters": harness.Parameters(nil)}
 	c := harness.Start(t, harness.Options{
 		Keepers: 3, Proxies: 1, Spec: spec, Relays: true, Flags: []string{"--store-timeout=5s"},
@@ -77,6 +77,7 @@ func TestFailoverWithSlowStore(t *testing.T) {
 		k.Relay.DelayResponses(latency)
 	}
 	master.KillBoth()
+	c.Ctl("clusterdata", "read", "--store-endpoints="+master.Relay.Endpoint) // on a new connection
 
 	successor := c.AwaitNewMaster(2*time.Minute, master)
 	w.AwaitRowsSince(t, 2*time.Minute, time.Now(), 20)

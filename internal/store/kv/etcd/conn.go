@@ -1,6 +1,7 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"sync/atomic"
@@ -47,7 +48,8 @@ func (t *trackedConn) received() traffic {
 // returned function is called at the end of a request.
 func (t *trackedConn) supervise(timeout time.Duration) (end func(answered bool)) {
 	began, before := time.Now(), t.received()
-	timer := time.AfterFunc(max(timeout/4, 2*time.Duration(t.latency.Load())), func() {
+	latency := cmp.Or(time.Duration(t.latency.Load()), timeout) // before the first answer it may be that long
+	timer := time.AfterFunc(max(timeout/4, 2*latency), func() {
 		if t.closeIfSilent(before) {
 			t.latency.Store(int64(timeout))
 		}
