@@ -20,15 +20,20 @@ import (
 )
 
 // diskSize fits a small database and a base backup of it.
-const diskSize = "size=400m,mode=0700"
+const diskSize = "400m"
 
 // mountDisk mounts a new file system on the directory until the test ends.
 func mountDisk(t *testing.T, dir string) {
 	t.Helper()
+	mountDiskOfSize(t, dir, diskSize)
+}
+
+func mountDiskOfSize(t *testing.T, dir, size string) {
+	t.Helper()
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, diskSize); err != nil {
+	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=0700,size="+size); err != nil {
 		t.Fatalf("mount a file system on %s: %v", dir, err)
 	}
 	t.Cleanup(func() {

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -32,6 +33,8 @@ type Network struct {
 	t      testing.TB
 	number int
 	hosts  []*Host
+
+	roundTrip time.Duration // between two hosts
 }
 
 // A Host is one machine.
@@ -60,6 +63,9 @@ func (n *Network) bridge() string { return fmt.Sprintf("switch%d", n.number) }
 
 func (n *Network) address(i int) string { return fmt.Sprintf("10.77.%d.%d", n.number, i) }
 
+// Here returns the test's own namespace as a place that the hosts can reach.
+func (n *Network) Here() servers.Place { return servers.Place{Address: n.address(1)} }
+
 // Host returns the host with this name, and creates it on first use.
 func (n *Network) Host(name string) *Host {
 	n.t.Helper()
@@ -71,7 +77,14 @@ func (n *Network) Host(name string) *Host {
 	i := len(n.hosts)
 	h := &Host{Name: name, Address: n.address(i + 2), net: n, port: fmt.Sprintf("port%d.%d", n.number, i)}
 	h.start()
-	n.run("ip", "link", "add", h.port, "type", "veth", "peer", "name", "eth0", "netns", fmt.Sprint(h.hold.Process.Pid))
+	link := h.port
+	if n.roundTrip > 0 {
+		link = "far" + h.port
+	}
+	n.run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", fmt.Sprint(h.hold.Process.Pid))
+	if link != h.port {
+		n.connectWithDelay(link, h.port)
+	}
 	n.run("ip", "link", "set", h.port, "master", n.bridge(), "up")
 	h.run("ip", "address", "add", h.Address+"/24", "dev", "eth0")
 	h.run("ip", "link", "set", "eth0", "up")

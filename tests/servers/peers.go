@@ -89,7 +89,7 @@ func (j *peerProxy) awaitConnected(from string, to *Store) {
 // serve forwards connections to the member, and returns the URL on which it listens.
 func (j *peerProxy) serve(t testing.TB, to *Store) (url string) {
 	t.Helper()
-	l := listen(t, Port(t))
+	l := listen(t, Here.Address, Port(t))
 	t.Cleanup(func() { l.Close() })
 	go func() {
 		for {

@@ -57,10 +57,10 @@ func Port(t testing.TB) int {
 
 // listen listens on a port from Port. It retries, because a child that another goroutine has just
 // forked holds Port's probe socket until it calls exec.
-func listen(t testing.TB, port int) net.Listener {
+func listen(t testing.TB, host string, port int) net.Listener {
 	t.Helper()
 	for n := 0; ; n++ {
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+		l, err := net.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(port)))
 		if err == nil {
 			return l
 		}

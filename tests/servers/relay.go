@@ -35,7 +35,7 @@ func StartRelay(t testing.TB, to *Store) *Relay {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := listen(t, Port(t))
+	l := listen(t, u.Hostname(), Port(t))
 	r := &Relay{Endpoint: u.Scheme + "://" + l.Addr().String(), to: u.Host, pairs: map[*pair]bool{}}
 	var work sync.WaitGroup
 	work.Go(func() {
