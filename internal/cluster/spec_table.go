@@ -70,9 +70,9 @@ var specTable = []specRow{
 		path:         "failInterval",
 		defaultValue: Duration{defaultFailInterval},
 		bounds:       durationRange{min: minInterval, max: year},
-		description: "How long a keeper may be silent before it counts as failed, and a master is replaced. The " +
-			"minimum is twice sleepInterval plus the sentinels' --store-timeout; it also applies if the " +
-			"value is lower. A slow store extends it.",
+		description: "How long a keeper may be silent before it counts as failed, and a master is replaced " +
+			"unless it serves clients. The minimum is twice sleepInterval plus the sentinels' --store-timeout; " +
+			"it also applies if the value is lower. A slow store extends it.",
 	},
 	{
 		path:         "deadKeeperRemovalInterval",
@@ -330,7 +330,7 @@ var specTable = []specRow{
 		defaultValue: true,
 		extension:    true,
 		page:         "operations/failover.md",
-		description:  "Whether a master that its standbys have lost is replaced before failInterval expires.",
+		description:  "Whether a master that has crashed, or that standbys have lost, is replaced before failInterval.",
 	},
 	{
 		path:         "leaseGrants",

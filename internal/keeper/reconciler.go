@@ -247,7 +247,7 @@ func (r *reconciler) decide(ctx context.Context) (reconcile.Input, reconcile.Ste
 		defer cancel()
 	}
 	in, err = r.readForAction(readCtx, in.Observed)
-	if err != nil && fallback != nil {
+	if err != nil && fallback != nil && ctx.Err() == nil {
 		return cached, fallback, true
 	}
 	if err != nil {

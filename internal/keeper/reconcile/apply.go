@@ -100,6 +100,7 @@ func (r Inspected) applySample(s *State) {
 	switch previous := s.Crashes.checkpointer; {
 	case !r.Observed.Primary:
 		s.Crashes = Crashes{}
+	case r.Observed.CheckpointerPID == 0: // it has just exited
 	case previous != 0 && previous != r.Observed.CheckpointerPID:
 		s.Crashes.add(r.Now)
 		fallthrough

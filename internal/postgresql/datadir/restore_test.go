@@ -56,7 +56,7 @@ func TestRestoreSetsExistingDataAside(t *testing.T) {
 		}
 		asides, err := d.Asides(ctx)
 		if err != nil || len(asides) != n {
-			t.Fatalf("set aside are %q, %v, want %d", asides, err, n)
+			t.Fatalf("set aside are %v, %v, want %d", asides, err, n)
 		}
 		testutil.DataDir(t, d.Path(), 1)
 	}

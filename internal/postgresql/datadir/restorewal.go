@@ -30,7 +30,7 @@ var errNotArchived = errors.New("the archive doesn't have the file")
 // number (doc/protocol.md K21). It ends at the first that the archive doesn't have, which is not an error, or that is
 // rejected. The server may be running.
 func (d *Dir) RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error) {
-	defer os.RemoveAll(d.layout.wal().Path(restoredWALDir))
+	defer func() { _ = os.RemoveAll(d.layout.wal().Path(restoredWALDir)) }()
 
 	timeline := missing.TargetTimeline
 	var historyErr error // a foreign history file doesn't affect the earlier timelines

@@ -162,7 +162,8 @@ func (m *Member) hasFinalPosition() bool {
 func (c *Cluster) awaitsLastWAL(best *Member, lossless bool) bool {
 	master := c.Master
 	if lossless && !c.Synchronous() {
-		return !master.ReportedSinceFence || best.Position < master.Position
+		final := master.ReportedSinceFence && (!c.writesWAL() || c.masterReportedAfterProxies())
+		return !final || best.Position < master.Position
 	}
 	if !master.ForceFailed || c.Synchronous() || !master.ReportedSinceFence {
 		return false
@@ -174,6 +175,21 @@ func (c *Cluster) awaitsLastWAL(best *Member, lossless bool) bool {
 	// A graceful shutdown may have been tried since the fence.
 	since := max(c.fencedAt, c.Detector.State.Switchover.Since)
 	return !c.Timer.Expired(since.Add(lastWALTimeout))
+}
+
+// masterReportedAfterProxies reports whether the master's position was observed no earlier than the evidence that each
+// proxy is fenced. Until then a proxy may have acknowledged further commits.
+func (c *Cluster) masterReportedAfterProxies() bool {
+	for _, p := range c.Detector.State.Proxies {
+		fencedAt := p.HeartbeatAt
+		if p.Info.Generation != c.Data.Proxy.Generation {
+			fencedAt = c.Detector.FenceDeadline(p)
+		}
+		if c.Master.Keeper.HeartbeatAt < fencedAt {
+			return false
+		}
+	}
+	return true
 }
 
 // awaitsFollowers reports whether a standby that is needed to confirm the commits of best has not

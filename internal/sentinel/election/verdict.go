@@ -92,7 +92,8 @@ func (c *Cluster) judgeRunning(e evidence) Verdict {
 	lasted := func(since mono.Time, d time.Duration) bool { return !since.IsZero() && c.Timer.Expired(since.Add(d)) }
 	successors := c.committingSuccessors()
 	fast := c.Settings.FastFailover && c.Synchronous() && len(successors) > 0
-	mayMove := !c.Timer.Wall.Before(c.Data.Cluster.Status.CooldownUntil)
+	cooldown := c.Data.Cluster.Status.CooldownUntil.Sub(c.Timer.Wall)
+	mayMove := cooldown <= 0 || cooldown > 2*cluster.Cooldown // the latter was written with a wrong clock
 
 	if e.keeper.finding == crashed && fast && mayMove && lasted(e.keeper.since, crashRecoveryTimeout) {
 		return Verdict{Failure: "the master's PostgreSQL has crashed", Cooldown: true}
@@ -154,7 +155,7 @@ func (c *Cluster) servesClients(e evidence) bool {
 	for _, uid := range awaited {
 		m, row := c.Member(uid), e.standbys[uid]
 		outlastsRestart := row.finding == disconnected && c.Timer.Expired(row.since.Add(failInterval/2))
-		if m == nil || !m.Healthy || row.finding == unreachable || outlastsRestart {
+		if m == nil || !m.Healthy || row.finding == unreachable || outlastsRestart || m.cannotConfirm() {
 			return false
 		}
 	}
@@ -219,6 +220,12 @@ func (c *Cluster) possibleSyncStandbys() []*Member {
 		hasData := m.IsStandby && (m.State == Ready || m.State == Converging)
 		return hasData && m.CanBeSynchronous && m.Running() && c.Detector.Reporting(m.Keeper)
 	})
+}
+
+// cannotConfirm reports whether the standby has a WAL receiver that hangs, or a disk that can't be written.
+func (m *Member) cannotConfirm() bool {
+	hangs := m.Streaming && m.Report != nil && m.Report.Stages.Get(cluster.StageReceive).State == cluster.Stalled
+	return hangs || m.Keeper.DiskUnwritable.Active
 }
 
 // diskHangs reports whether a write to a disk of its keeper doesn't return. The disk may only be slow.
