@@ -238,7 +238,7 @@ func (f fakePostmaster) WaitReady(context.Context) error {
 	return f.fails["ready"]
 }
 
-func (f fakePostmaster) Stop(_ context.Context, mode postgresql.StopMode) error {
+func (f fakePostmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	f.mu.Lock()
 	running := f.dataDir.Running
 	f.mu.Unlock()
@@ -251,7 +251,7 @@ func (f fakePostmaster) Stop(_ context.Context, mode postgresql.StopMode) error 
 	if f.onStop != nil {
 		f.onStop()
 	}
-	return f.do("stop "+string(mode), func() {
+	return f.doUnlessHanging(ctx, "stop "+string(mode), func() {
 		f.down()
 		f.dataDir.State, f.dataDir.StateTime = postgresql.ShutDown, time.Now().Truncate(time.Second)
 		if f.dataDir.StandbySignal {
@@ -419,6 +419,8 @@ func (f fakeClient) TerminateWALSender(_ context.Context, pid int) error {
 func (f fakeClient) RequestStandbyFeedback(context.Context) error {
 	return f.do("request feedback", func() {})
 }
+
+func (f fakeClient) SetRequestTimeout(time.Duration) {}
 
 func (f fakeClient) SetPassword(string, string) {}
 

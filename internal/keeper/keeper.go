@@ -332,6 +332,7 @@ func (k *Keeper) onClusterSeen(changed, fenced bool) {
 	view := k.reader.View()
 	if view.Data != nil {
 		k.metrics.lastClusterData.SetToCurrentTime()
+		k.opts.Client.SetRequestTimeout(view.Settings().RequestTimeout.Duration)
 		k.reconciler.canceler.cancelIfObsolete()
 	}
 	if view.ClusterUID != k.stored.State().Keeper.ClusterUID {

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,18 +17,21 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
 const (
-	// stopTimeout is how long a fast shutdown may take before it becomes an immediate one.
+	// stopTimeout is how long a fast shutdown may make no progress before it becomes an immediate one.
 	stopTimeout = time.Minute
 	// unresponsiveStopTimeout replaces it if the instance ignores new connections, and so may ignore the signal too.
 	unresponsiveStopTimeout = 5 * time.Second
 	// abortedSwitchoverStopTimeout replaces it after an aborted switchover. The shutdown has had seconds already, no
 	// user is connected, and clients are waiting.
 	abortedSwitchoverStopTimeout = time.Second
+	// checkpointPollInterval is how often the progress of a shutdown is inspected.
+	checkpointPollInterval = 250 * time.Millisecond
 
 	// readyTimeout is how long a start waits for the instance to accept connections. After that the loop continues,
 	// so that it notices changes of the cluster data.
@@ -175,15 +180,13 @@ func (r *reconciler) stopAndReset(ctx context.Context) error {
 	return r.shutDown(ctx, postgresql.Fast, stopTimeout)
 }
 
-// shutDown stops the instance in the given mode, and in immediate mode after the timeout.
+// shutDown stops the instance in the given mode, and in immediate mode after the timeout without progress.
 func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, timeout time.Duration) error {
 	if r.monitor.Observation().Login().IsFatal() {
 		timeout = min(timeout, unresponsiveStopTimeout)
 	}
 
-	gracefulCtx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	err := r.process.Stop(gracefulCtx, mode)
+	err := r.whileCheckpointing(ctx, timeout, func(ctx context.Context) error { return r.process.Stop(ctx, mode) })
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
@@ -192,6 +195,36 @@ func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, tim
 	immediateCtx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	return r.process.Stop(immediateCtx, postgresql.Immediate)
+}
+
+// whileCheckpointing calls stop with a context that ends when the checkpointer has written nothing for the timeout.
+// Crash recovery would take longer than the rest of a shutdown checkpoint.
+func (r *reconciler) whileCheckpointing(
+	ctx context.Context, timeout time.Duration, stop func(context.Context) error,
+) error {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	deadline := time.AfterFunc(timeout, cancel)
+	defer deadline.Stop()
+
+	watcher.Go(func() {
+		written := uint64(math.MaxUint64) // the first value includes earlier checkpoints
+		for mono.Sleep(ctx, checkpointPollInterval) {
+			if dir, err := r.dataDir.Inspect(ctx); err == nil {
+				if dir.CheckpointedMiB > written {
+					deadline.Reset(timeout)
+				}
+				written = dir.CheckpointedMiB
+			}
+		}
+	})
+	err := stop(ctx)
+	if err != nil && !deadline.Stop() {
+		return fmt.Errorf("no progress for %s: %w", timeout, err)
+	}
+	return err
 }
 
 // resetInstance discards what is known about the instance that was running.

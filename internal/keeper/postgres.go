@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/monitor"
@@ -39,6 +40,7 @@ type Client interface {
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 	Checkpoint(ctx context.Context, unlogged bool) error
 
+	SetRequestTimeout(timeout time.Duration)
 	SetPassword(current, previous string)
 	SetRoles(ctx context.Context, r postgresql.Roles) error
 

@@ -87,3 +87,20 @@ func TestStepThatKeepsFailingIsPublished(t *testing.T) {
 		}
 	})
 }
+
+func TestShutdownBecomesImmediateOnlyWithoutProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		h.hangIn("stop fast")
+		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1"); cd.Cluster.Status.Master = "db2" })
+		for range 10 {
+			settle(stopTimeout / 2)
+			h.pg.set(func() { h.pg.dataDir.CheckpointedMiB++ })
+		}
+		h.wantCalls("while the checkpoint advances")
+
+		settle(stopTimeout + time.Second)
+		h.wantCalls("after it has stalled", "stop immediate")
+	})
+}

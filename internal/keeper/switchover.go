@@ -73,9 +73,15 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 
 	r.log.Info("stopping postgres for a switchover", zap.String("target", sw.Target))
 	r.apply(reconcile.StopBegun(step, time.Time{}))
-	stopCtx, cancel := context.WithTimeout(ctx, cluster.ShutdownCheckpointTimeout)
-	position, err := r.process.StopForSwitchover(stopCtx, conf.ApplicationName(sw.Target))
-	cancel()
+	timeout := cluster.ShutdownCheckpointTimeout
+	if r.status.load().shutdown.draining { // a keeper that must stop has nothing to roll back to
+		timeout = stopTimeout
+	}
+	var position wal.LSN
+	err := r.whileCheckpointing(ctx, timeout, func(ctx context.Context) (err error) {
+		position, err = r.process.StopForSwitchover(ctx, conf.ApplicationName(sw.Target))
+		return err
+	})
 	r.resetInstance()
 	if err != nil {
 		progress.Failed = err.Error()

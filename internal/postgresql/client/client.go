@@ -29,7 +29,7 @@ const maxChecks = 16
 var errNotReady = errors.New("PostgreSQL is starting up or shutting down")
 
 // Client is the superuser's client of one local instance. Its methods may be called concurrently.
-// Each query is bounded by Options.RequestTimeout, unless the method says otherwise.
+// Each query is bounded by the request timeout, unless the method says otherwise.
 type Client struct {
 	log     *zap.Logger
 	dataDir string
@@ -53,10 +53,11 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 	o = o.WithDefaults()
 
 	server := &localServer{
-		dataDir:   o.DataDir,
-		sockets:   proc.NewSocketLayout(o),
-		tracker:   tracker,
-		passwords: []string{o.SuperuserPassword},
+		dataDir:    o.DataDir,
+		sockets:    proc.NewSocketLayout(o),
+		tracker:    tracker,
+		minTimeout: o.RequestTimeout,
+		passwords:  []string{o.SuperuserPassword},
 	}
 	local, err := localEndpoint(o, server, programs)
 	if err != nil {
@@ -76,6 +77,9 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 // SetPassword sets the superuser's password for new connections. previous is tried if current is
 // rejected.
 func (c *Client) SetPassword(current, previous string) { c.server.setPasswords(current, previous) }
+
+// SetRequestTimeout sets the timeout of each query, unless Options.RequestTimeout is higher.
+func (c *Client) SetRequestTimeout(timeout time.Duration) { c.server.specTimeout.Store(int64(timeout)) }
 
 // Close closes the client's connections. The server keeps running.
 func (c *Client) Close() {
@@ -167,7 +171,7 @@ func (s *session) checkpoint(ctx context.Context, unlogged bool) error {
 			statement = "checkpoint (flush_unlogged)"
 		}
 		_, err = conn.ExecContext(ctx, statement)
-		_, resetErr := conn.ExecContext(ctx, "reset statement_timeout")
+		_, resetErr := conn.ExecContext(ctx, setStatementTimeout(s.timeout))
 		return errors.Join(err, resetErr)
 	})
 }

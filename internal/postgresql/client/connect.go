@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -102,9 +103,10 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 	if err != nil {
 		return nil, err
 	}
+	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, e.timeout())
 	// The replication role may not set these parameters, and runs no queries.
 	if isReplication := config.Runtime != nil; !isReplication {
-		config.Options = startupOptions(major, e.timeout, e.testLogin)
+		config.Options = startupOptions(major, e.timeout(), e.testLogin)
 	}
 	policy, err := pgwire.ParseAuthPolicy(e.requireAuth)
 	if err != nil {
@@ -120,7 +122,7 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 	}
 	defer context.AfterFunc(ctx, closeRaw)()
 	dial := func(context.Context, string, string) (net.Conn, error) {
-		dialCtx, cancel := context.WithTimeout(ctx, e.timeout)
+		dialCtx, cancel := context.WithTimeout(ctx, e.timeout())
 		defer cancel()
 		c, err := e.dial(dialCtx, config.Host)
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lib/pq"
@@ -34,11 +35,12 @@ type endpoint struct {
 	isStopping func() bool
 	// programs provides the server's version. Peers have the same major version as the local server.
 	programs *proc.Runner
-	timeout  time.Duration
+	// timeout bounds each query. It may change.
+	timeout func() time.Duration
 }
 
 // newEndpoint returns an endpoint with the fields that all servers have in common.
-func newEndpoint(host, port, user string, programs *proc.Runner, timeout time.Duration) (endpoint, error) {
+func newEndpoint(host, port, user string, programs *proc.Runner, timeout func() time.Duration) (endpoint, error) {
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil {
 		return endpoint{}, fmt.Errorf("port %q is not a number from 0 to 65535", port)
@@ -55,7 +57,6 @@ func newEndpoint(host, port, user string, programs *proc.Runner, timeout time.Du
 			User:               user,
 			Passfile:           conf.NoPassfile,
 			SSLSNI:             true,
-			ConnectTimeout:     timeout,
 			ApplicationName:    conf.KeeperApplicationName,
 			ClientEncoding:     "UTF8",
 			MinProtocolVersion: "3.0",
@@ -66,7 +67,7 @@ func newEndpoint(host, port, user string, programs *proc.Runner, timeout time.Du
 
 // localEndpoint reaches the local server through a socket.
 func localEndpoint(o proc.Options, server *localServer, programs *proc.Runner) (endpoint, error) {
-	e, err := newEndpoint(server.sockets.PrivateDir(), o.Port, o.Superuser, programs, o.RequestTimeout)
+	e, err := newEndpoint(server.sockets.PrivateDir(), o.Port, o.Superuser, programs, server.requestTimeout)
 	if err != nil {
 		return endpoint{}, err
 	}
@@ -119,8 +120,16 @@ type localServer struct {
 	sockets proc.SocketLayout
 	tracker *proc.Tracker
 
+	// The timeout of a query is the higher of these.
+	minTimeout  time.Duration
+	specTimeout atomic.Int64
+
 	mu        sync.Mutex
 	passwords []string
+}
+
+func (l *localServer) requestTimeout() time.Duration {
+	return max(l.minTimeout, time.Duration(l.specTimeout.Load()))
 }
 
 func (l *localServer) setPasswords(passwords ...string) {

@@ -62,7 +62,7 @@ func (c *Client) OpenPeerSession(
 		return nil, err
 	}
 
-	probeCtx, cancel := context.WithTimeout(ctx, e.timeout)
+	probeCtx, cancel := context.WithTimeout(ctx, e.timeout())
 	defer cancel()
 	dial := func(ctx context.Context) (net.Conn, error) { return e.dial(ctx, e.config.Host) }
 	err = pgwire.VerifyIdentity(probeCtx, dial, dbUID)

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/lib/pq"
 	"golang.org/x/sync/semaphore"
@@ -21,15 +22,16 @@ func noQuery(context.Context, *sql.Conn) error { return nil }
 type session struct {
 	endpoint endpoint
 
-	lock    *semaphore.Weighted // guards current
+	lock    *semaphore.Weighted // guards what follows
 	current *connection         // nil while disconnected
+	timeout time.Duration       // the statement_timeout of current
 }
 
 func newSession(e endpoint) *session { return &session{endpoint: e, lock: semaphore.NewWeighted(1)} }
 
 // run is runWithoutTimeout, bounded by the endpoint's timeout.
 func (s *session) run(ctx context.Context, f queryFunc) error {
-	ctx, cancel := context.WithTimeout(ctx, s.endpoint.timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.endpoint.timeout())
 	defer cancel()
 	return s.runWithoutTimeout(ctx, f)
 }
@@ -54,17 +56,25 @@ func (s *session) runWithoutTimeout(ctx context.Context, f queryFunc) error {
 }
 
 func (s *session) attempt(ctx context.Context, f queryFunc) error {
+	timeout := s.endpoint.timeout()
 	if s.current == nil {
 		c, err := s.endpoint.connect(ctx)
 		if err != nil {
 			return fmt.Errorf("connect to PostgreSQL at %s port %d: %w", s.endpoint.config.Host, s.endpoint.config.Port, err)
 		}
-		s.current = c
+		s.current, s.timeout = c, timeout
 	}
 
 	raw := s.current.raw
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	err := f(context.WithoutCancel(ctx), s.current.conn)
+	var err error
+	if s.timeout != timeout {
+		s.timeout = timeout
+		_, err = s.current.conn.ExecContext(context.WithoutCancel(ctx), setStatementTimeout(timeout))
+	}
+	if err == nil {
+		err = f(context.WithoutCancel(ctx), s.current.conn)
+	}
 	if interrupted := !stop(); interrupted {
 		s.disconnect()
 		if err != nil {
@@ -76,6 +86,10 @@ func (s *session) attempt(ctx context.Context, f queryFunc) error {
 		s.disconnect()
 	}
 	return err
+}
+
+func setStatementTimeout(timeout time.Duration) string {
+	return fmt.Sprintf("set statement_timeout = %d", timeout.Milliseconds())
 }
 
 // closeGracefully is like disconnect, but waits for the backend to exit.

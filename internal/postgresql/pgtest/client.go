@@ -247,6 +247,9 @@ func (c Client) TerminateStaleWALSenders(ctx context.Context) (bool, error) { re
 // CancelRecoveryConflicts finds none: a simulated standby has no readers.
 func (c Client) CancelRecoveryConflicts(ctx context.Context) (int, error) { return 0, ctx.Err() }
 
+// SetRequestTimeout does nothing: only the contexts of calls limit them.
+func (c Client) SetRequestTimeout(time.Duration) {}
+
 // SetPassword does nothing: there is no authentication.
 func (c Client) SetPassword(_, _ string) {}
 

@@ -80,12 +80,13 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	poll := time.NewTicker(stopPollInterval)
 	defer poll.Stop()
 	archiver := archiverProgress{since: time.Now()}
-	for waitingSince := time.Now(); ; {
+	senders := senderProgress{since: time.Now()}
+	for {
 		select {
 		case <-poll.C:
 			p.terminatePendingLogins(process)
 			archiver = p.terminateStalledArchiver(archiver)
-			waitingSince = p.terminateLateSenders(waitingSince)
+			senders = p.terminateStalledSenders(senders, mode)
 		case <-process.Exited():
 			return nil
 		case <-ctx.Done():
@@ -140,22 +141,33 @@ func (p *Postmaster) terminatePendingLogins(postmaster *proc.Process) {
 	}
 }
 
-// terminateLateSenders terminates the WAL senders if a shutdown has waited for postgresql.SenderShutdownTimeout. An
+// senderProgress is how many bytes the WAL senders have read, and when they last advanced.
+type senderProgress struct {
+	read  uint64
+	since time.Time
+}
+
+// terminateStalledSenders terminates the WAL senders if a shutdown has waited for postgresql.SenderShutdownTimeout. An
 // unreachable standby would delay it for wal_sender_timeout, while no client is served. The time starts again during
-// the shutdown checkpoint; the result is its start.
-func (p *Postmaster) terminateLateSenders(waitingSince time.Time) time.Time {
-	if status, err := p.dir.ReadFiles(); err != nil || status.State == postgresql.OtherControlState {
-		return time.Now()
+// the shutdown checkpoint, and in mode Fast while WAL is being sent. After the other modes the standbys get the rest
+// from the restarted instance, or have another master.
+func (p *Postmaster) terminateStalledSenders(previous senderProgress, mode postgresql.StopMode) senderProgress {
+	const page = 8 << 10 // an idle sender reads a few bytes for each signal
+	senders := p.tracker.WALSenders()
+	current := senderProgress{read: proc.BytesRead(senders), since: time.Now()}
+	advances := mode == postgresql.Fast && previous.read != 0 && current.read >= previous.read+page
+	if status, err := p.dir.ReadFiles(); advances || err != nil || status.State == postgresql.OtherControlState {
+		return current
 	}
-	if time.Since(waitingSince) < postgresql.SenderShutdownTimeout {
-		return waitingSince
+	if time.Since(previous.since) < postgresql.SenderShutdownTimeout {
+		return senderProgress{read: current.read, since: previous.since}
 	}
 
-	for _, pid := range p.tracker.WALSenders() {
+	for _, pid := range senders {
 		p.log.Warn("terminating a WAL sender whose standby delays the shutdown", zap.Int("pid", pid))
 		p.tracker.SignalChild(pid, unix.SIGTERM)
 	}
-	return time.Now()
+	return current
 }
 
 // archiverProgress is the title of the archiver, which names its current file, and since when it has had that.

@@ -149,6 +149,17 @@ func (p *Process) CheckpointerWrites() uint64 {
 	return counters.WChar
 }
 
+// BytesRead returns how many bytes the processes have read from files. Those that have exited don't count.
+func BytesRead(pids []int) (total uint64) {
+	for _, pid := range pids {
+		if process, err := procfs.NewProc(pid); err == nil {
+			counters, _ := process.IO() // it may have exited
+			total += counters.RChar
+		}
+	}
+	return total
+}
+
 // childOfType returns the process ID of a postmaster's oldest child of that type, or 0, which is no process.
 func (p *Process) childOfType(backendType string) int {
 	for _, pid := range children(p.PID) {

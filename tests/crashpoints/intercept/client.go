@@ -2,6 +2,7 @@ package intercept
 
 import (
 	"context"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper"
@@ -20,6 +21,7 @@ type clientReader interface {
 	ProbeConnection(ctx context.Context) error
 	Sample(ctx context.Context) (postgresql.Sample, error)
 	SetPassword(current, previous string)
+	SetRequestTimeout(timeout time.Duration)
 	Show(ctx context.Context, name string) (string, error)
 	Slots(ctx context.Context) ([]postgresql.Slot, error)
 }

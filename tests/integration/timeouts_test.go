@@ -1,0 +1,89 @@
+//go:build integration
+
+package integration
+
+import (
+	"io"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/tests/harness"
+)
+
+// slowRelay forwards one connection to the port, and passes on the responses at 4 MB/s at most. It returns its port.
+func slowRelay(t *testing.T, port string) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { listener.Close() })
+
+	go func() {
+		client, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		defer client.Close()
+		server, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", port))
+		if err != nil {
+			return
+		}
+		defer server.Close()
+		_ = server.(*net.TCPConn).SetReadBuffer(256 << 10) // otherwise the kernel takes much of the WAL
+		go func() { _, _ = io.Copy(server, client) }()
+
+		buffer := make([]byte, 256<<10)
+		for err == nil {
+			var n int
+			if n, err = server.Read(buffer); err == nil {
+				_, err = client.Write(buffer[:n])
+			}
+			time.Sleep(time.Duration(n) * time.Second / 4e6)
+		}
+	}()
+	return strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
+}
+
+func TestShutdownWaitsForWALSenderThatAdvances(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "slow", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{})
+	receiver := exec.Command(filepath.Join(harness.PGBin(), "pg_receivewal"), "--no-loop", "-D", t.TempDir(),
+		"-d", "host=127.0.0.1 sslmode=disable user=repl port="+slowRelay(t, n.options.Port))
+	n.must(receiver.Start())
+	defer func() { _, _ = receiver.Process.Kill(), receiver.Wait() }()
+	harness.Await(t, waitTimeout, "it streams", func() (string, bool) {
+		state := n.query("select state from pg_stat_replication")
+		return state, state == "streaming"
+	})
+
+	n.query("select pg_logical_emit_message(true, 'test', repeat('x', 60000000))")
+	const needed = 4e6 * 8 // more than can be sent within postgresql.SenderShutdownTimeout
+	if lag, _ := strconv.Atoi(n.query("select pg_current_wal_lsn() - sent_lsn from pg_stat_replication")); lag < needed {
+		t.Fatalf("the sender lags by %d bytes, want at least %d", lag, int(needed))
+	}
+	n.must(n.postmaster.Stop(short(t), postgresql.Fast))
+	if n.logs.FilterMessageSnippet("terminating a WAL sender").Len() > 0 {
+		t.Error("the WAL sender was terminated while it advanced")
+	}
+}
+
+func TestRequestTimeoutAppliesToOpenSessions(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "slow", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{}) // it has used the shared session
+	n.must(n.try(short(t), "alter function pg_is_in_recovery() rename to original; "+
+		"create function pg_catalog.pg_is_in_recovery() returns boolean "+
+		"language sql as 'select true from pg_sleep(11)'"))
+
+	n.client.SetRequestTimeout(time.Minute)
+	if slept, err := n.client.InRecovery(short(t)); err != nil || !slept {
+		t.Errorf("InRecovery = %t, %v, want the result of the slow function", slept, err)
+	}
+}
