@@ -14,7 +14,13 @@ import (
 // and retried next time. It returns an error only if work is left that should continue at once.
 func (r *reconciler) maintain(ctx context.Context, in reconcile.Input, step reconcile.Done) error {
 	r.metrics.recordConverged(rejectedSettings(r.status.load()))
-	if step.SetPasswords {
+	if in.Observed.Slots != nil { // otherwise a change has failed, and is yet to be retried
+		r.slots.failedAt = 0
+		r.conditions.slotError.set("")
+	}
+	if !step.SetPasswords {
+		r.conditions.passwordError.set("")
+	} else {
 		r.setPasswords(ctx)
 	}
 	r.reloadCertificates(ctx)
@@ -44,6 +50,7 @@ func (r *reconciler) setPasswords(ctx context.Context) {
 	case !errors.Is(err, context.Canceled):
 		r.transitions.LogTransition("roles", err.Error(), zap.ErrorLevel,
 			"cannot set the new passwords of the roles", zap.Error(err))
+		r.conditions.passwordError.set("cannot set the new passwords of the roles, retrying: " + err.Error())
 	}
 }
 

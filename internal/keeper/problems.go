@@ -32,6 +32,11 @@ func problems(s status, c *conditions) []event.Problem {
 	if failure := c.stepFailure.get(); failure.problem != "" && failure.db == s.cluster.DB().UID {
 		add(event.StepFails, failure.problem)
 	}
+	for _, failure := range []string{c.slotError.get(), c.passwordError.get()} {
+		if failure != "" && s.sample() != nil {
+			add(event.StepFails, failure)
+		}
+	}
 
 	switch login := s.instance.Login(); {
 	case login.Failure == cluster.LoginNoSocket:

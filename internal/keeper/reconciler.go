@@ -95,7 +95,7 @@ func newReconciler(k *Keeper) *reconciler {
 			client:      o.Client,
 			monitor:     k.monitor,
 			transitions: k.transitions,
-			synced:      &k.conditions.syncedSlots,
+			conditions:  &k.conditions,
 		},
 		oldData: &oldData{
 			dataDir:     o.DataDirectory,

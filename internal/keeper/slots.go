@@ -22,7 +22,7 @@ type slotManager struct {
 	client      Client
 	monitor     *monitor.Monitor
 	transitions *log.Transitions
-	synced      *latest[[]string]
+	conditions  *conditions
 
 	failedAt mono.Time // zero if the last change succeeded
 }
@@ -40,17 +40,21 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 		m.transitions.Logger.Debug("cannot list the replication slots", zap.Error(err))
 		return nil
 	}
-	m.synced.set(postgresql.SyncedSlots(found))
+	m.conditions.syncedSlots.set(postgresql.SyncedSlots(found))
 	return append([]postgresql.Slot{}, found...)
 }
 
 // change executes reconcile.ChangeSlots.
 func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots) {
+	repeated := !m.failedAt.IsZero()
 	m.failedAt = 0
 	fail := func(name string, level zapcore.Level, message string, err error) {
 		if !errors.Is(ctx.Err(), context.Canceled) { // after an election, the promotion needs to know the slots
 			m.transitions.LogTransition("slot "+name, err.Error(), level, message, zap.String("slot", name), zap.Error(err))
 			m.failedAt = m.transitions.Clock()
+			if repeated {
+				m.conditions.slotError.set(message + " " + name + ", retrying: " + err.Error())
+			}
 		}
 	}
 

@@ -33,6 +33,8 @@ type conditions struct {
 	history          latest[[]cluster.HistoryEntry]
 	stepFailure      latest[stepFailure]
 	certificateError latest[string]
+	slotError        latest[string]
+	passwordError    latest[string]
 	syncedSlots      latest[[]string]
 
 	// Set by the probes.

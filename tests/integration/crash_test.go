@@ -84,11 +84,6 @@ func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
 				}
 			},
 		},
-		"permissions": {spoil: func(t *testing.T, _ *harness.Cluster, k *harness.Keeper) {
-			if err := os.Chmod(k.PGDir(), 0o777); err != nil {
-				t.Fatal(err)
-			}
-		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

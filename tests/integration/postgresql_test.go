@@ -752,3 +752,12 @@ func TestBaseBackupKeepsOldData(t *testing.T) {
 		t.Errorf("left behind: %v", names)
 	}
 }
+
+func TestStartRepairsPermissionsOfTheData(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "open", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{})
+	n.must(n.postmaster.Stop(short(t), postgresql.Fast))
+	n.must(os.Chmod(n.options.DataDir, 0o770))
+	n.start(nil)
+}

@@ -241,3 +241,19 @@ func TestStatusReportsChangedPassword(t *testing.T) {
 	}
 	awaitStatus(t, c, 3*waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }
+
+func TestStatusReportsSlotThatCannotBeCreated(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
+	master, _ := c.Roles()
+	master.SQL().Query("select count(pg_create_physical_replication_slot('user' || n)) " +
+		"from generate_series(1, current_setting('max_replication_slots')::int) n")
+	c.Patch(`{"additionalMasterReplicationSlots":["more"]}`)
+	awaitProblem(t, c, "stolon_more", "all replication slots are in use")
+
+	master.SQL().Query("select pg_drop_replication_slot('user1')")
+	harness.Await(t, waitTimeout, "the problem has ended", func() (string, bool) {
+		out, _, _ := c.RunCtl("", "status")
+		return out, !strings.Contains(out, "stolon_more, retrying")
+	})
+}

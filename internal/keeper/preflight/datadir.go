@@ -10,6 +10,8 @@ import (
 
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql/datadir"
 )
 
 // makeDataDir creates --data-dir and verifies that the keeper can use it. Only its subdirectory
@@ -47,7 +49,7 @@ func (c *Config) makeDataDir(log *zap.Logger) error {
 // preparePostgresDir verifies the owner and mode of PostgreSQL's data directory, if it exists.
 // An empty one is repaired.
 func (c *Config) preparePostgresDir(log *zap.Logger) error {
-	if err := restrictDataDirs(c.DataDir, log); err != nil {
+	if err := datadir.RestrictPermissions(c.DataDir, log); err != nil {
 		return fmt.Errorf("data dir (--data-dir): %w", err)
 	}
 	dir := c.PostgresDir()
@@ -63,7 +65,7 @@ func (c *Config) preparePostgresDir(log *zap.Logger) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("data dir (--data-dir): %w", err)
-	case owner == os.Geteuid() && !dataDirTooOpen(mode) && ownerHasFullAccess(mode):
+	case owner == os.Geteuid() && !datadir.TooOpen(mode) && ownerHasFullAccess(mode):
 		return nil
 	case empty && (unix.Rmdir(dir) == nil || os.Chmod(dir, 0o700) == nil):
 		return nil // initdb creates it

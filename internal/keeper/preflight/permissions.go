@@ -1,15 +1,9 @@
 package preflight
 
 import (
-	"errors"
-	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
-	"strings"
 	"syscall"
-
-	"go.uber.org/zap"
 )
 
 // secretTooOpen reports whether libpq would refuse a private key with this owner and mode. A file
@@ -20,79 +14,6 @@ func secretTooOpen(owner int, mode fs.FileMode) bool {
 		forbidden = 0o037
 	}
 	return mode&forbidden != 0
-}
-
-// dataDirTooOpen reports whether PostgreSQL refuses to start in a directory with this mode.
-func dataDirTooOpen(mode fs.FileMode) bool { return mode&0o027 != 0 }
-
-// restrictDataDirs revokes the access of group and others from each of PostgreSQL's data directories
-// in dataDir that is too open: the current one, and those that were set aside or are being copied,
-// which may take its place. Kubernetes makes a volume group-writable whenever it applies fsGroup.
-// Directories of other users are left as they are.
-func restrictDataDirs(dataDir string, log *zap.Logger) error {
-	entries, err := os.ReadDir(dataDir)
-	if err != nil {
-		return err
-	}
-
-	for _, entry := range entries {
-		if entry.Name() != "postgres" && !strings.HasPrefix(entry.Name(), "postgres.") {
-			continue
-		}
-		dir := filepath.Join(dataDir, entry.Name())
-		owner, mode, err := ownerAndMode(dir)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // a dangling link
-		}
-		if err != nil {
-			return err
-		}
-		if !mode.IsDir() || owner != os.Geteuid() || !dataDirTooOpen(mode) {
-			continue
-		}
-
-		log.Info("revoking access of group and others to a data directory, as PostgreSQL requires",
-			zap.String("directory", dir), zap.Stringer("mode", mode))
-		if err := restrictTree(dir, mode); err != nil {
-			return fmt.Errorf("restrict permissions of %s: %w", dir, err)
-		}
-	}
-	return nil
-}
-
-// restrictTree includes the files in dir, because PostgreSQL also refuses a server.key that is too
-// open. It follows no link in dir, and changes dir last, so that an interrupted run is repeated.
-func restrictTree(dir string, mode fs.FileMode) error {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-
-	for _, entry := range entries {
-		// A running PostgreSQL, which the keeper is about to adopt, may remove files meanwhile.
-		if err := restrictEntry(dir, entry); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	return os.Chmod(dir, mode&0o700)
-}
-
-func restrictEntry(dir string, entry fs.DirEntry) error {
-	info, err := entry.Info()
-	if err != nil {
-		return err
-	}
-
-	path := filepath.Join(dir, entry.Name())
-	switch {
-	case ownerOf(info) != os.Geteuid():
-		return nil
-	case info.IsDir():
-		return restrictTree(path, info.Mode())
-	case info.Mode().IsRegular():
-		return os.Chmod(path, info.Mode()&0o700)
-	}
-	return nil
 }
 
 func ownerOf(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }

@@ -86,6 +86,10 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	if !status.Initialized {
 		return 0, fmt.Errorf("%s is not a complete data directory", d.Path())
 	}
+	// Kubernetes applies fsGroup again whenever it mounts the volume. A failed start would be blamed on the data.
+	if err := RestrictPermissions(d.layout.parent(), d.log); err != nil {
+		return 0, err
+	}
 	// An operator may have completed a restore that was interrupted.
 	if err := d.layout.markComplete(); err != nil {
 		return 0, err
