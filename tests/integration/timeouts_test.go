@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/tests/harness"
@@ -86,4 +88,29 @@ func TestRequestTimeoutAppliesToOpenSessions(t *testing.T) {
 	if slept, err := n.client.InRecovery(short(t)); err != nil || !slept {
 		t.Errorf("InRecovery = %t, %v, want the result of the slow function", slept, err)
 	}
+}
+
+func TestKeeperThatStopsCompletesSlowSwitchover(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), Keeper: func(k *harness.Keeper) {
+		k.Flags = append(k.Flags, "--switchover-on-stop=true")
+	}})
+	master, standby := pair(c)
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+
+	// The shutdown waits for this process.
+	frozen := master.SignalServer("background writer", unix.SIGSTOP)
+	if len(frozen) != 1 {
+		t.Fatalf("got the background writers %v, want one", frozen)
+	}
+	mark := master.Mark()
+	if err := unix.Kill(master.PID(), unix.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	master.AwaitLog(waitTimeout, mark, "stopping postgres for a switchover")
+	time.Sleep(cluster.SwitchoverShutdownTimeout + time.Second) // the duration of the fault
+	_ = unix.Kill(frozen[0], unix.SIGCONT)                      // it has been killed if the keeper gave up
+
+	master.AwaitExit(waitTimeout)
+	master.WantLog("switchover completed, stopping")
 }
