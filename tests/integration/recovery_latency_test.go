@@ -200,7 +200,7 @@ func TestReloadThatIsCanceledAfterTheSignalSucceeds(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
 	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
-	n.user["no_such_parameter"] = "on" // the file never counts as loaded, so Reload waits
+	n.user = map[string]string{"no_such_parameter": "on"} // the file never counts as loaded, so Reload waits
 
 	ctx, cancel := context.WithCancel(short(t))
 	defer cancel()
