@@ -93,7 +93,7 @@ func (c *Cluster) standbyRow(m *Member) observation {
 	case m.Keeper.Info.Unreachable == c.Master.UID:
 		row.finding = unreachable
 	case !m.Streaming:
-		row.finding, row.since = disconnected, m.Observed.Disconnected.Since
+		row.finding, row.since = disconnected, max(m.Observed.Disconnected.Since, m.Observed.Failing.Since)
 	}
 	return row
 }

@@ -152,6 +152,9 @@ func (c *Cluster) servesClients(e evidence) bool {
 	if !master.Converged && master.Report != nil { // the previous list may be in force
 		awaited = slices.Concat(awaited, master.Report.SynchronousStandbys)
 	}
+	if len(c.committingSuccessors()) == 0 { // a successor would certainly wait, and the master only may
+		awaited = nil
+	}
 	for _, uid := range awaited {
 		m, row := c.Member(uid), e.standbys[uid]
 		outlastsRestart := row.finding == disconnected && c.Timer.Expired(row.since.Add(failInterval/2))
@@ -171,7 +174,7 @@ func (c *Cluster) servesClients(e evidence) bool {
 func (c *Cluster) writesWAL() bool {
 	maxAge := max(c.Settings.FailInterval.Duration/2, c.Detector.State.Store.MaxHeartbeatGap(c.Settings))
 	return slices.ContainsFunc(c.Members, func(m *Member) bool {
-		fromMaster := m == c.Master || (m.ReportedHealthy() && m.Report.ReceiverUp)
+		fromMaster := m.ReportedHealthy() && (m == c.Master || m.Report.ReceiverUp)
 		return fromMaster && !c.Timer.Expired(m.Observed.Position.Since.Add(maxAge))
 	})
 }
