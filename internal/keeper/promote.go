@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,9 @@ const (
 	lastWALTimeout = 2 * time.Second
 	// replayStallTimeout is how long replay may wait for WAL that the data should have, after it was woken.
 	replayStallTimeout = 3 * time.Second
+	// archiveRetryTimeout is how long recovery may take to turn to the archive after it was woken. Until then, its
+	// wait for WAL may be one from before it had a restore_command.
+	archiveRetryTimeout = 500 * time.Millisecond
 )
 
 // promote executes one phase of reconcile.Promote. They follow each other in this order, and so do their functions.
@@ -124,7 +128,7 @@ func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconc
 		r.apply(reconcile.PromotionAdvanced(step.DB, reconcile.CatchUp, &found))
 		target = &found
 	}
-	if target.IsReached(observed) {
+	if target.IsReached(observed) && !target.EndOfArchive {
 		return nil
 	}
 
@@ -181,11 +185,12 @@ func (r *reconciler) replayTarget(
 func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTarget) (postgresql.Observation, error) {
 	var last postgresql.Observation
 	var stalledAt wal.LSN
-	var stalledSince mono.Time
+	var stalledSince, firstWokenAt mono.Time
 	err := r.monitor.Await(ctx, func(o postgresql.Observation) bool {
 		last = o
+		triedArchive := !firstWokenAt.IsZero() && r.clock.Since(firstWokenAt) > archiveRetryTimeout
 		switch {
-		case o.Primary || target.IsReached(o):
+		case o.Primary, target.IsReached(o) && (triedArchive || !target.EndOfArchive):
 			return true
 		case !o.AwaitsWAL:
 			return false
@@ -198,6 +203,7 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 			r.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
 		}
 		stalledAt, stalledSince = o.Replayed, r.clock()
+		firstWokenAt = cmp.Or(firstWokenAt, stalledSince)
 		return false
 	})
 	if err == nil && last.Primary {

@@ -39,7 +39,7 @@ func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) 
 	return err
 }
 
-// stillAwaitsArchive reports whether the standby runs without a WAL receiver, and nothing new is required of it.
+// stillAwaitsArchive reports whether the standby still can't stream, and nothing new is required of it.
 func (s status) stillAwaitsArchive(step reconcile.RestoreWAL, began status) bool {
 	db := s.cluster.DB()
 	sameSpec := db != nil && db.UID == step.DB.UID && db.Generation == step.DB.Generation
@@ -49,5 +49,7 @@ func (s status) stillAwaitsArchive(step reconcile.RestoreWAL, began status) bool
 			return false
 		}
 	}
-	return sameSpec && samePause && s.instance.IsStandby() && !s.instance.ReceiverUp
+	// A WAL receiver appears briefly at each attempt to stream WAL that the followed DB has removed.
+	streams := s.instance.ReceiverUp && s.instance.Position >= step.Missing.Until
+	return sameSpec && samePause && s.instance.IsStandby() && !streams
 }

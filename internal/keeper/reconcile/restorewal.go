@@ -24,8 +24,12 @@ func ArchiveRead(now mono.Time) Result {
 // standby can't stream from an external primary, or needs WAL that the followed DB has removed.
 func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
 	observed := in.Observed
-	waited := in.Now.Sub(max(in.State.NoReceiverSince, in.State.ArchiveReadAt))
-	if !observed.AwaitsWAL || observed.ReceiverUp || waited < in.Data.Cluster.Spec.Settings().SleepInterval.Duration {
+	since := in.State.ArchiveReadAt
+	if conf.FollowsExternal(db) { // otherwise a WAL receiver that appears briefly says nothing: the WAL is gone
+		since = max(since, in.State.NoReceiverSince)
+	}
+	isDue := since.IsZero() || in.Now.Sub(since) >= in.Data.Cluster.Spec.Settings().SleepInterval.Duration
+	if !observed.AwaitsWAL || observed.ReceiverUp || !isDue {
 		return then
 	}
 

@@ -379,8 +379,22 @@ func storeLostDuringLockout(n *faults.Nemesis) {
 		w.Sleep(time.Millisecond)
 	}
 
+	// Until the keeper has reported that PostgreSQL answers again, the crash alone causes a failover.
+	afterReport := n.RNG.Duration(0, time.Second) < 750*time.Millisecond
+	if afterReport {
+		for i := 0; i < 5000 && !master.Host.Instance.State().Ready; i++ {
+			w.Sleep(time.Millisecond)
+		}
+		w.Sleep(n.RNG.Duration(0, 150*time.Millisecond))
+	}
+
 	defer n.DisconnectFromStore(master)()
-	expectFailover(n, master, "its keeper lost the store during a start", 2*w.Config.FailInterval()+20*time.Second)
+	limit := 2*w.Config.FailInterval() + 20*time.Second
+	replaced := awaitFailover(n, master, limit)
+	if serves := afterReport && master.Host.Instance.State().AdmitsUsers; !replaced && !serves {
+		n.Check.Failf(invariants.BoundedOutage,
+			"%s is not replaced within %s after its keeper lost the store during a start", master.Name, limit)
+	}
 }
 
 func postmasterHangs(n *faults.Nemesis) {
