@@ -6,8 +6,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/mono"
 )
 
 const awaitingStore = "the store has not answered yet"
@@ -15,11 +15,13 @@ const awaitingStore = "the store has not answered yet"
 // activity describes what is being done to the instance, or what keeps it from matching the cluster data. It is shown
 // by "stolonctl status" and by the readiness endpoint. It is safe for concurrent use.
 type activity struct {
-	health  *health.Health
-	monitor *monitor.Monitor
+	health *health.Health
+	status statusSource
+	clock  mono.Clock
 
-	mu      sync.Mutex
-	current activityStatus
+	mu        sync.Mutex
+	current   activityStatus
+	readiness readiness
 }
 
 type activityStatus struct {
@@ -69,11 +71,50 @@ func (a *activity) setTransfer(progress *cluster.BaseBackupProgress) {
 
 // updateHealth passes the activity to the readiness endpoint.
 func (a *activity) updateHealth() {
-	if login := a.monitor.Observation().Login(); login.IsFatal() {
-		a.health.SetWaiting("PostgreSQL does not answer new connections: " + login.Error)
-		return
+	s := a.status.load()
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.health.SetWaiting(a.readiness.update(s, a.current.description, a.clock()))
+}
+
+// readiness keeps a keeper that has been ready so during a change of master or a restart. In a rolling update,
+// Kubernetes deletes all unready pods of the old revision at once.
+type readiness struct {
+	db    string    // the UID of the DB that has been ready; "" for none
+	until mono.Time // how long it stays ready, whatever its activity is
+}
+
+// update returns why the keeper is not ready, or "".
+func (r *readiness) update(s status, activity string, now mono.Time) string {
+	if login := s.instance.Login(); login.IsFatal() {
+		*r = readiness{}
+		return "PostgreSQL does not answer new connections: " + login.Error
 	}
-	a.health.SetWaiting(a.get().description)
+
+	// The sentinel needs up to one failInterval to find that a master has failed.
+	until := now.Add(2 * s.cluster.Settings().FailInterval.Duration)
+	db := s.cluster.DB()
+	switch {
+	case db == nil, s.reconciler.Refusal.Problem != nil, s.reconciler.StartFailures.Count > 0:
+	case activity == "" && s.sample() != nil && s.stored.DB.Holds(db.UID):
+		*r = readiness{db: db.UID, until: until}
+		return ""
+	case db.UID != r.db:
+	case db.Status.Healthy && awaitsMaster(s.cluster.Data):
+		r.until = until
+		return ""
+	case now < r.until:
+		return ""
+	}
+	*r = readiness{}
+	return activity
+}
+
+// awaitsMaster reports whether the master has failed, or is being replaced.
+func awaitsMaster(cd *cluster.ClusterData) bool {
+	master := cd.Master()
+	return master != nil && (cd.IsFenced() || !master.Status.Healthy)
 }
 
 // idleActivity describes what the instance is waiting for while there is no action to take, for the given reason.

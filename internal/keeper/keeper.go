@@ -214,11 +214,11 @@ func (k *Keeper) createComponents() (err error) {
 	k.archiver = k.newArchiver()
 	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
 
-	k.conditions.activity = &activity{health: o.Health, monitor: k.monitor}
 	k.compatLog = &compatLogger{log: k.log, bootUUID: o.BootUUID}
 	k.grantor = newGrantor(o, stored)
 	k.reconciler = newReconciler(k)
 	k.status = k.reconciler.status
+	k.conditions.activity = &activity{health: o.Health, status: k.status, clock: o.Clock}
 	o.Surroundings.AddFiles(k.certificateFiles)
 	k.grantor.status = k.status
 	return nil

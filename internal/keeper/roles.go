@@ -20,6 +20,7 @@ func (k *Keeper) ServeHealth(mux *http.ServeMux) {
 func (k *Keeper) recordUpToDate() {
 	k.upToDateAt.set(k.opts.Clock())
 	k.metrics.lastClusterData.SetToCurrentTime()
+	k.conditions.activity.updateHealth() // a step may outlast the readiness
 }
 
 // whyNotPrimary returns "" if the instance accepts writes, and proxies forward their clients to it.
