@@ -39,7 +39,10 @@ func (d *Dir) Restore(ctx context.Context, command string, progress func(string)
 	if err := d.layout.markIncomplete(); err != nil {
 		return err
 	}
-	if err := d.runRestore(ctx, command, progress); err != nil {
+	if err = d.runRestore(ctx, command, progress); err == nil {
+		err = d.external.moveWAL(ctx)
+	}
+	if err != nil {
 		// The marker is removed too: data that appears later is an operator's.
 		return errors.Join(err, d.external.removeDataDir(ctx, d.Path()), d.layout.markComplete())
 	}
