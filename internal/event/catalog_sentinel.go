@@ -116,8 +116,8 @@ var sentinelEvents = []Definition{
 		Code: ForeignData, Class: ClassProblem, Severity: Error,
 		Text: "keepers hold data of another cluster",
 		Remedy: []Action{
-			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
-			{Do: "create a cluster from the data of keeper {keeper}", Command: adoptCommand, LastResort: true},
+			{Do: "continue with the data of keeper {keeper}, if that was the last master", Command: adoptCommand},
+			{Do: "restore a current copy of the cluster data instead", Command: "stolonctl clusterdata write"},
 			{Do: "start with an empty database", Command: "stolonctl init", LastResort: true},
 		},
 	},

@@ -59,6 +59,9 @@ func summarizeInitialization(b *builder) (Condition, string) {
 	if len(b.report.Keepers) == 0 {
 		return Down, "The cluster is new. No keeper has registered yet."
 	}
+	if event.Contains(b.report.Problems, event.ForeignData) {
+		return Down, "The keepers have data, but the store has lost their cluster. The data is untouched."
+	}
 	for _, k := range b.report.Keepers {
 		if k.Role == Master && len(b.Keepers[k.UID].Problems) > 0 {
 			return Down, fmt.Sprintf("%s can't create the first master.", k.UID)

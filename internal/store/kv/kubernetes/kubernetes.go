@@ -17,6 +17,8 @@ import (
 	"strconv"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/util/validation"
+
 	"stolon/internal/store/kv"
 )
 
@@ -249,7 +251,11 @@ func (b *Backend) update(ctx context.Context, plan planner) (_ *object, lost boo
 // create creates the ConfigMap, without keys, unless it exists.
 func (b *Backend) create(ctx context.Context) error {
 	annotations := map[string]string{"kubernetes.io/description": "Maintained by stolon. Change it only with stolonctl."}
-	metadata := map[string]any{"name": b.name, "annotations": annotations}
+	labels := map[string]string{"component": "stolon-store"}
+	if cluster := strings.TrimSuffix(b.root, "/"); len(validation.IsValidLabelValue(cluster)) == 0 {
+		labels["stolon-cluster"] = cluster
+	}
+	metadata := map[string]any{"name": b.name, "labels": labels, "annotations": annotations}
 	empty := map[string]any{"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
 	_, err := b.api.do(ctx, request{verb: "create", resource: "configmaps", body: empty}, &object{})
 	if hasStatus(err, http.StatusConflict) {
