@@ -50,6 +50,7 @@ func command() *cobra.Command {
 
 func (o *options) runKeeper(ctx context.Context, d *daemon.Daemon) error {
 	c := &o.config
+	c.InPod = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 	if err := cmp.Or(c.CheckRequired(), o.Check()); err != nil {
 		return err
 	}

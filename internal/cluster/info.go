@@ -84,6 +84,8 @@ type KeeperInfo struct {
 	Archive ArchiveStatus `json:"archive,omitzero"`
 	// Foreign describes the keeper's data if it belongs to another cluster.
 	Foreign *ForeignData `json:"foreign,omitempty"`
+	// LostDB is the UID of the keeper's DB if its volume is mounted, but empty.
+	LostDB string `json:"lostDB,omitempty"`
 	// SwitchoverProgress is the keeper's progress in the current or the last switchover.
 	SwitchoverProgress *SwitchoverProgress `json:"switchoverProgress,omitempty"`
 	// Paused is the ID of the Pause that the keeper has acknowledged; "" for none. While it is set, the

@@ -63,6 +63,9 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	if info.PostgresState.Crashes >= cluster.RepeatedCrashes {
 		info.Problems = append(info.Problems, event.RepeatedCrashes.Problem())
 	}
+	if db := in.DB(); k.opts.InPod && db != nil && info.Refuses != nil && in.HasEmptyDisk() {
+		info.LostDB = db.UID
+	}
 	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
 		info.SwitchoverProgress = &progress
 	}

@@ -48,6 +48,8 @@ type Options struct {
 	ResyncWithoutAside bool
 	// SwitchoverOnStop makes the keeper of the master request a switchover before it shuts down.
 	SwitchoverOnStop bool
+	// InPod reports that the keeper runs on Kubernetes, which starts no container before its volumes are mounted.
+	InPod bool
 	// RoleHook, unless nil, is run when the instance's role has changed.
 	RoleHook hook.Func
 	// LogCompat repeats the state lines of 0.17 as often as 0.17 does.

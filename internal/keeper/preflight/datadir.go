@@ -38,7 +38,8 @@ func (c *Config) makeDataDir(log *zap.Logger) error {
 			"and user %d, who runs the keeper, must be able to read and write it; chown it, or chmod 0700 it",
 			c.DataDir, owner, mode, os.Geteuid())
 	}
-	if worldWritable := mode&0o002 != 0; worldWritable || (!owned && owner != 0) {
+	// The owner and the mode of a pod's volume are those of its provisioner.
+	if replaceable := mode&0o002 != 0 || (!owned && owner != 0); replaceable && !c.InPod {
 		log.Warn("other users of this machine can replace PostgreSQL's data: "+
 			"let the data dir belong to the user who runs the keeper, with mode 0700",
 			zap.String("directory", c.DataDir), zap.Int("owner", owner), zap.Stringer("mode", mode))

@@ -84,6 +84,6 @@ func (c *Config) WarnIfPasswordExposed(log *zap.Logger) {
 	protected := c.Libpq.HasRequireAuth || verifiesServer(c.TLS) || bindsChannel
 	if c.Replication.Password != "" && !protected {
 		log.Warn("libpq is older than 16, so the WAL receiver would send the replication password to any program " +
-			"that listens on the master's port; install a newer libpq, or use --pg-sslmode verify-full")
+			"that listens on the master's port; install a newer libpq, or use --pg-sslmode verify-ca or verify-full")
 	}
 }

@@ -23,6 +23,11 @@ func (in Input) HasForeignData() bool {
 	return in.Data.DBs[db.UID] == nil && origin.ClusterUID != in.Data.Cluster.UID
 }
 
+// HasEmptyDisk reports whether there is neither data nor a record of any. The disk is new, or not mounted.
+func (in Input) HasEmptyDisk() bool {
+	return in.Stored.DB.UID == "" && !in.Observed.Initialized && in.Observed.Damaged == ""
+}
+
 // checkForeignData reports whether the local data must not be replaced for db, and why: it is foreign, and no operator
 // has allowed that. The store may have been wiped, restored, or swapped with another cluster's.
 func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
@@ -52,6 +57,8 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 func explainWrongData(in Input, db *cluster.DB) Reason {
 	found, keeperUID := in.Stored.DB.UID, in.Process.KeeperUID
 	switch {
+	case in.HasEmptyDisk():
+		return dataMissing(db.UID, keeperUID)
 	case found == db.UID: // the disk is from before the resync completed
 		return dataMissing(db.UID, keeperUID)
 	case in.HasForeignData() && in.Stored.Origin.ClusterUID != "":

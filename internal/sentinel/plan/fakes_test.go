@@ -27,6 +27,7 @@ type fakeKeeper struct {
 	withoutStore  bool
 	foreign       *cluster.ForeignData
 	needsResync   string // the UID of the DB that can't follow
+	lostDB        string
 	cutOffFrom    string // the UID of the master that it can't reach
 	override      string
 	restarts      int
@@ -57,6 +58,7 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 		ClusterUID: w.cd.Cluster.UID,
 		BootUUID:   fmt.Sprintf("boot-%s-%d", uid, k.restarts),
 		Draining:   k.draining,
+		LostDB:     k.lostDB,
 		Foreign:    k.foreign,
 		Zone:       k.zone,
 		Priority:   k.priority,

@@ -290,6 +290,8 @@ func (w *world) keeperFaults() commands {
 		"foreign": func(a arguments) {
 			w.keeper(a[0]).foreign = &cluster.ForeignData{ClusterUID: "cluster0", TimelineID: w.number(a[1])}
 		},
+		// empty-volume UID: the keeper reports that the volume of its present DB is empty.
+		"empty-volume": func(a arguments) { w.keeper(a[0]).lostDB = w.cd.DBOf(a[0]).UID },
 		// ahead UID N: the keeper has applied N generations more than the store holds.
 		"ahead": func(a arguments) {
 			w.keeper(a[0]).holding = true

@@ -24,6 +24,7 @@ func maintain(d *draft, c *election.Cluster) {
 
 	retireOldMasters(d, c)
 	removeInvalidStandbys(d, d.members())
+	removeLostStandbys(d)
 	removeStuckStandbys(d)
 	removeUnprovisionedStandbys(d)
 
@@ -153,6 +154,15 @@ func removeInvalidStandbys(d *draft, c *election.Cluster) {
 		removeDB(d, m.DB, event.DBRemoved,
 			fmt.Sprintf("its data has diverged: system %s, timeline %d, position %s",
 				m.DB.Status.SystemID, m.Timeline, m.Position))
+	}
+}
+
+// removeLostStandbys removes standbys whose volume was replaced by an empty one, so that their keepers get new ones.
+func removeLostStandbys(d *draft) {
+	for _, info := range liveKeepers(d) {
+		if db := d.data.DBOf(info.UID); db != nil && db.UID == info.LostDB && !election.HasMasterRole(db) {
+			removeDB(d, db, event.DBRemoved, "its volume is empty")
+		}
 	}
 }
 
