@@ -39,6 +39,9 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 		inspected.StartError = r.process.ExitError().Error()
 	}
 	after := r.apply(inspected.Record)
+	if after.Crashes != before.Crashes {
+		r.statusChanged.Notify() // a failover waits for this, and the start that follows may take seconds
+	}
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
 	}
