@@ -209,3 +209,20 @@ func TestProbesOfTheMasterArePublished(t *testing.T) {
 		})
 	}
 }
+
+func TestSlowLoginIsAdmitted(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		const delay = 2 * refutationTimeout
+		w.replaceServers(func(startup string) string {
+			time.Sleep(delay)
+			return serverOf("db1")(startup)
+		})
+		w.advance(4 * delay)
+		if got := w.info().Probe; got.Result != cluster.ProbeAdmitted {
+			w.t.Errorf("probe = %+v, want %s", got, cluster.ProbeAdmitted)
+		}
+
+		w.replaceServers(serverOf("db1"))
+		w.advance(delay) // until no server sleeps
+	})
+}

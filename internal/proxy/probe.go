@@ -11,29 +11,37 @@ import (
 )
 
 // runProbes tests whether a new client would reach the master, every proxyCheckInterval and after each suspicion, until
-// ctx ends (doc/protocol.md F1). A master of 0.17 can't be identified, so it is not probed.
+// ctx ends (doc/protocol.md F1). A master of 0.17 can't be identified, so it is not probed. A server that has
+// accepted the connection may only be slow, so it has failInterval to answer.
 func (p *Proxy) runProbes(ctx context.Context) {
 	interval := time.Second
 	for p.probeDue.Wait(ctx, interval, nil) {
 		var master server
+		timeout := refutationTimeout
 		p.locked(func() {
+			if cd := p.applied.data; cd != nil {
+				timeout = max(timeout, cd.Cluster.Spec.Settings().FailInterval.Duration)
+			}
 			master = p.electedMaster()
 			interval = max(p.lease.Terms().CheckInterval, refutationInterval)
 		})
 
 		var probe cluster.Probe
-		sent := p.opts.Clock()
+		observedAt := p.opts.Clock()
 		if !master.keeper.IsZero() {
-			probeCtx, cancel := context.WithTimeout(ctx, refutationTimeout)
+			probeCtx, cancel := context.WithTimeout(ctx, timeout)
 			probe = cluster.Probe{DB: master.db, Result: classifyProbe(p.identifyMaster(probeCtx, &master))}
 			cancel()
+		}
+		if probe.Result != cluster.ProbeFailed {
+			observedAt = p.opts.Clock()
 		}
 
 		p.locked(func() {
 			if (probe.Result == cluster.ProbeFailed) != (p.probe.Result == cluster.ProbeFailed) {
 				p.checker.scheduleStatusCheck()
 			}
-			p.probe, p.probedAt = probe, sent
+			p.probe, p.probedAt = probe, observedAt
 		})
 	}
 }
@@ -49,18 +57,23 @@ func classifyProbe(err error) cluster.ProbeResult {
 	}
 }
 
-// identifyMaster is identify for a master whose address may have a name, which it replaces by an IP address.
+// identifyMaster is identify for a master whose address may have a name, which it replaces by an IP address. The
+// connections must be established within refutationTimeout.
 func (p *Proxy) identifyMaster(ctx context.Context, master *server) error {
+	dialCtx, cancel := context.WithTimeout(ctx, refutationTimeout)
+	defer cancel()
+
 	host, port, err := net.SplitHostPort(master.address)
 	if err != nil {
 		return err
 	}
 	if !isIP(host) {
-		ips, err := p.opts.Resolve(ctx, host)
+		ips, err := p.opts.Resolve(dialCtx, host)
 		if err != nil || len(ips) == 0 {
 			return errors.Join(errors.New("the master's name has no address"), err)
 		}
 		master.address = net.JoinHostPort(ips[0], port)
 	}
-	return identify(ctx, p.dialer.Dial, master.address, master.db)
+	dial := func(context.Context) (net.Conn, error) { return p.dialer.Dial(dialCtx, master.address) }
+	return pgwire.VerifyIdentity(ctx, dial, master.db)
 }
