@@ -55,6 +55,12 @@ type ClusterStatus struct {
 	CooldownUntil time.Time `json:"cooldownUntil,omitzero"`
 }
 
+// InCooldown reports whether a Cooldown lasts at now. One that ends too late was written with a wrong clock.
+func (s ClusterStatus) InCooldown(now time.Time) bool {
+	remaining := s.CooldownUntil.Sub(now)
+	return remaining > 0 && remaining <= 2*Cooldown
+}
+
 // Keeper is one registered keeper process.
 type Keeper struct {
 	UID        string       `json:"uid,omitempty"`

@@ -51,6 +51,9 @@ type KeeperInfo struct {
 	// Unreachable is the UID of the master if no connection to its PostgreSQL has been accepted or answered for 1.5
 	// silenceTimeout (doc/protocol.md F1).
 	Unreachable string `json:"unreachable,omitempty"`
+	// Grantees has the UIDs of the proxies that hold a grant of this keeper. Anybody can request one, so it only shows
+	// which proxies can't be serving without the store (doc/protocol.md F1).
+	Grantees []string `json:"grantees,omitempty"`
 	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.
 	Peer Peer `json:"peer,omitzero"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or
@@ -256,7 +259,7 @@ type ReplicaPort struct {
 type Probe struct {
 	DB     string      `json:"db"`
 	Result ProbeResult `json:"result"`
-	// Age is how long before the heartbeat it was sent.
+	// Age is how long before the heartbeat it was answered or, if it has failed, sent.
 	Age time.Duration `json:"age,omitempty"` // nanoseconds in JSON
 }
 

@@ -83,6 +83,13 @@ func (g *grantor) until(exempt string) mono.Time {
 	return g.ledger.UntilExcept(exempt)
 }
 
+// grantees returns grant.Ledger.Grantees.
+func (g *grantor) grantees() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.ledger.Grantees(g.clock())
+}
+
 // releasableUntil returns grant.Ledger.ReleasableUntil.
 func (g *grantor) releasableUntil() mono.Time {
 	g.mu.Lock()

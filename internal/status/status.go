@@ -45,6 +45,7 @@ type Report struct {
 	StandbyCluster bool                         `json:"standbyCluster,omitempty"`
 	Paused         *cluster.Pause               `json:"paused,omitempty"`
 	Scheduled      *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
+	CooldownUntil  time.Time                    `json:"cooldownUntil,omitzero"`
 	Keepers        []Keeper                     `json:"keepers"`
 	Sentinels      []Sentinel                   `json:"sentinels"`
 	Proxies        []Proxy                      `json:"proxies"`
@@ -172,6 +173,9 @@ func newBuilder(in Input) *builder {
 		rep.StandbyCluster = b.master.Spec.Role == cluster.RoleStandby
 	}
 	rep.Paused, rep.Scheduled = in.Pause, in.Scheduled
+	if stored := in.Data.Cluster.Status; stored.InCooldown(rep.Time) {
+		rep.CooldownUntil = stored.CooldownUntil
+	}
 
 	for _, uid := range cluster.SortedKeys(in.Data.Keepers) {
 		rep.Keepers = append(rep.Keepers, b.keeper(uid))

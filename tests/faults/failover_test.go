@@ -58,6 +58,7 @@ func TestFailoverRule(t *testing.T) {
 	}{
 		{"the standby loses the master and the proxy the store", 2, nil, loseStandbyAndProxy, 0},
 		{"the master loses the store while the spare is down", 3, synchronous, loseSpareAndStore, 0},
+		{"the master and the proxy lose the store while no client writes", 2, synchronous, loseStoreWhileIdle, 0},
 		{"the master pauses and there is no spare", 2, synchronous, pauseMaster, 0},
 		{
 			"the last standby loses the master without a minimum", 2,
@@ -157,6 +158,16 @@ func loseSpareAndStore(s *site) time.Time {
 	return at
 }
 
+func loseStoreWhileIdle(s *site) time.Time {
+	s.writer.Stop()
+	s.partition(s.master.UID, "store")
+	s.partition(s.Proxies[0].Name, "store")
+	harness.WantSameMaster(s.t, s.Cluster, beyondFailInterval*3/2)
+
+	s.writer = harness.StartWriterFrom(100_000_000, s.Proxies[0].SQL())
+	return time.Now()
+}
+
 func pauseMaster(s *site) time.Time {
 	at := time.Now()
 	s.master.Freeze()
@@ -185,7 +196,9 @@ func dropMasterPort(s *site) time.Time {
 	return time.Now()
 }
 
+// loseProxy also makes the master write WAL that no client of the proxy causes.
 func loseProxy(s *site) time.Time {
+	harness.StartWriterOfExistingTable(100_000_000, s.master.SQL()).Throttle(100 * time.Millisecond)
 	s.partition(s.master.UID, s.Proxies[0].Name)
 	return time.Now()
 }
@@ -219,8 +232,11 @@ func crashRepeatedly(s *site) time.Time {
 		return uid + " is the master", false
 	})
 
-	if out, _, _ := s.RunCtl("", "status", "--format", "json-v2"); !strings.Contains(out, string(event.RepeatedCrashes)) {
-		s.t.Errorf("the status lacks the problem %s: %s", event.RepeatedCrashes, out)
+	out, _, _ := s.RunCtl("", "status", "--format", "json-v2")
+	for _, want := range []string{string(event.RepeatedCrashes), "cooldownUntil"} {
+		if !strings.Contains(out, want) {
+			s.t.Errorf("the status lacks %s: %s", want, out)
+		}
 	}
 	return at
 }

@@ -8,8 +8,12 @@ import (
 	"stolon/internal/mono"
 )
 
-// maxEntries bounds a Ledger, because anybody can send requests.
-const maxEntries = 1024
+// A Ledger and its Grantees are bounded, because anybody can send requests.
+const (
+	maxEntries   = 1024
+	maxGrantees  = 128
+	maxUIDLength = 40
+)
 
 // holder identifies whom a grant was given to. Each epoch has its own entry, so that a forged request
 // with a high epoch has no effect after it has expired.
@@ -66,6 +70,19 @@ func (l *Ledger) Release(view cluster.View) {
 	maps.DeleteFunc(l.expiries, func(h holder, _ mono.Time) bool {
 		return view.Proxies[h.proxy].Epoch > h.epoch || slices.Contains(view.Withdrawn, h.proxy)
 	})
+}
+
+// Grantees returns the sorted UIDs of the proxies whose grants have not expired.
+func (l *Ledger) Grantees(now mono.Time) []string {
+	var uids []string
+	for h, expiry := range l.expiries {
+		if expiry > now && len(h.proxy) <= maxUIDLength {
+			uids = append(uids, h.proxy)
+		}
+	}
+	slices.Sort(uids)
+	uids = slices.Compact(uids)
+	return uids[:min(len(uids), maxGrantees)]
 }
 
 // ReleasableUntil returns when the last of the grants expires that Release could remove.

@@ -1,6 +1,7 @@
 package detector
 
 import (
+	"slices"
 	"time"
 
 	"stolon/internal/cluster"
@@ -41,17 +42,17 @@ func (d *Detector) ProxySilent(p ProxyObservation) bool {
 	return d.Timer.Expired(d.proxyReportExpiry(p).Add(time.Second))
 }
 
-// ProxiesReporting returns the sorted UIDs of the live proxies whose current info matches.
+// ProxyReporting reports whether the proxy is alive, and its info is current.
+func (d *Detector) ProxyReporting(uid string) bool {
+	p := d.State.Proxies[uid]
+	return p.Present && p.HeartbeatSeen && d.Timer.Now <= d.proxyReportExpiry(p)
+}
+
+// ProxiesReporting returns the sorted UIDs of the reporting proxies whose info matches.
 func (d *Detector) ProxiesReporting(match func(cluster.ProxyInfo) bool) []string {
-	var uids []string
-	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
-		p := d.State.Proxies[uid]
-		current := p.Present && p.HeartbeatSeen && d.Timer.Now <= d.proxyReportExpiry(p)
-		if current && match(p.Info) {
-			uids = append(uids, uid)
-		}
-	}
-	return uids
+	return slices.DeleteFunc(cluster.SortedKeys(d.State.Proxies), func(uid string) bool {
+		return !d.ProxyReporting(uid) || !match(d.State.Proxies[uid].Info)
+	})
 }
 
 func (d *Detector) proxyReportExpiry(p ProxyObservation) mono.Time {

@@ -46,11 +46,17 @@ type evidence struct {
 	keeper   observation
 	standbys map[string]observation // by DB UID
 	proxies  []observation
+	// withoutStore is true if a proxy that doesn't report holds a grant, so that it may be serving clients.
+	withoutStore bool
 }
 
 func (c *Cluster) gatherEvidence() evidence {
 	e := evidence{keeper: c.keeperRow(), standbys: map[string]observation{}}
+	silent := func(proxy string) bool { return !c.Detector.ProxyReporting(proxy) }
 	for _, m := range c.Members {
+		if c.Detector.Reporting(m.Keeper) && slices.ContainsFunc(m.Keeper.Info.Grantees, silent) {
+			e.withoutStore = true
+		}
 		if m != c.Master && m.Report != nil && m.Keeper.HeartbeatSeen {
 			e.standbys[m.UID] = c.standbyRow(m)
 		}

@@ -1,10 +1,12 @@
 package election
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -24,42 +26,19 @@ const (
 	followerTimeout = 100 * time.Millisecond
 )
 
-// Gate is a condition that delays an election.
-type Gate int
-
-// The gates, in the order in which an election passes them.
-const (
-	// FinalPositions waits until the candidates' positions can be compared.
-	FinalPositions Gate = iota + 1
-	// LastWAL waits until the best candidate has received the WAL of a master that still runs.
-	LastWAL
-	// FollowerReports waits for the standbys that could confirm the best candidate's commits.
-	FollowerReports
-	// LegacyLeases waits for leases in place of a best candidate whose keeper runs 0.17.
-	LegacyLeases
-)
-
-// Choice is the state of an election.
-type Choice struct {
-	// Best is the best candidate. It is nil while Gate is FinalPositions.
-	Best *Member
-	// Gate is what the election waits for. If it is 0, Best can be elected.
-	Gate Gate
-	// Impersonated has the candidates that have not replayed what was confirmed in their name, and
-	// have had time to do so.
-	Impersonated []*Member
-}
-
-// Choose elects one of the candidates, or says what to wait for. The proxies must be fenced. lossless is that of
-// the Verdict.
-func (c *Cluster) Choose(lossless bool) Choice {
-	var choice Choice
-	candidates := c.Candidates()
-	if c.Timer.Now > c.reportDeadline {
-		for _, m := range candidates {
-			if !c.positionPending(m) && c.isImpersonated(m) {
-				choice.Impersonated = append(choice.Impersonated, m)
-			}
+// Choose returns the winner of the election, or nil while the election waits, and what to report about that. The
+// proxies must be fenced.
+func (c *Cluster) Choose(v Verdict) (winner *Member, waiting []event.Event) {
+	lossless := v.Successors != nil
+	candidates := slices.DeleteFunc(c.Candidates(), func(m *Member) bool {
+		return lossless && !slices.Contains(v.Successors, m)
+	})
+	for _, m := range candidates {
+		if c.Timer.Now > c.reportDeadline && !c.positionPending(m) && c.isImpersonated(m) {
+			waiting = append(waiting, m.Event(event.SyncStandbyIneligible, fmt.Sprintf(
+				"it has replayed up to %s, but another client has confirmed %s in its name: is a copy of its machine running? "+
+					"Only the master and that copy have the commits in between",
+				m.ReplayPosition, c.Master.Report.Replayed[m.UID])))
 		}
 	}
 
@@ -67,20 +46,17 @@ func (c *Cluster) Choose(lossless bool) Choice {
 	if len(reported) == 0 {
 		c.Timer.WakeAfter(c.receiverDeadline)
 		c.Timer.WakeAfter(c.reportDeadline)
-		choice.Gate = FinalPositions
-		return choice
+		return nil, append(waiting, event.Event{Level: event.Debug, Message: "waiting for the standbys' final WAL positions"})
 	}
 
-	choice.Best = reported[0]
-	switch {
-	case c.awaitsLastWAL(choice.Best, lossless):
-		choice.Gate = LastWAL
-	case c.awaitsFollowers(choice.Best):
-		choice.Gate = FollowerReports
-	case c.awaitsLeases(choice.Best):
-		choice.Gate = LegacyLeases
+	best := reported[0]
+	if c.awaitsLastWAL(best, lossless) {
+		return nil, append(waiting, best.Notice(event.Info, "waiting for the last WAL of the failed master", ""))
 	}
-	return choice
+	if c.awaitsFollowers(best) || c.awaitsLeases(best) {
+		return nil, waiting // too short to be worth a log line
+	}
+	return best, waiting
 }
 
 // comparableCandidates returns the candidates that have reported since the fence. It returns nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/fixture"
 )
@@ -102,7 +103,10 @@ func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 	p.False("no report of the master", fixture.NoReport("m"))
 	p.False("0.17", fixture.Legacy("b"))
 
-	reported := func(f *fixture.Cluster) bool { return len(build(f).Choose(false).Impersonated) == 1 }
+	reported := func(f *fixture.Cluster) bool {
+		_, waiting := build(f).Choose(Verdict{})
+		return len(waiting) > 0 && waiting[0].Code == event.SyncStandbyIneligible
+	}
 	p = fixture.Check(t, reported, fixture.Synchronous, confirmed(1002), fixture.After(reportTimeout+1))
 	p.True("after the deadline")
 	p.False("it may still be replaying", fixture.After(reportTimeout))

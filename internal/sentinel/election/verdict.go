@@ -24,14 +24,14 @@ const (
 type Verdict struct {
 	// Failure is why a failover must replace the master, or "". Delay, unless "", is why it doesn't start yet.
 	Failure, Delay string
-	// Lossless is true if the master still runs, and its successor must have all the WAL that it has flushed.
-	Lossless bool
+	// Successors, unless nil, are the only candidates whose election helps. The master could continue, so the winner
+	// must have all its commits.
+	Successors []*Member
 	// Cooldown is true if the cause may follow the master to its successor.
 	Cooldown bool
 
-	// Move is why a switchover to Target should replace the master, or "".
-	Move   string
-	Target *Member
+	// Move is why a switchover should replace the master, or "". Its target must pass [Cluster.CouldServe].
+	Move string
 }
 
 // Judge decides whether the master is replaced: only if clients can't commit, and only if that helps.
@@ -92,23 +92,22 @@ func (c *Cluster) judgeRunning(e evidence) Verdict {
 	lasted := func(since mono.Time, d time.Duration) bool { return !since.IsZero() && c.Timer.Expired(since.Add(d)) }
 	successors := c.committingSuccessors()
 	fast := c.Settings.FastFailover && c.Synchronous() && len(successors) > 0
-	cooldown := c.Data.Cluster.Status.CooldownUntil.Sub(c.Timer.Wall)
-	mayMove := cooldown <= 0 || cooldown > 2*cluster.Cooldown // the latter was written with a wrong clock
+	mayMove := !c.Data.Cluster.Status.InCooldown(c.Timer.Wall)
 
 	if e.keeper.finding == crashed && fast && mayMove && lasted(e.keeper.since, crashRecoveryTimeout) {
-		return Verdict{Failure: "the master's PostgreSQL has crashed", Cooldown: true}
+		return Verdict{Failure: "the master's PostgreSQL has crashed", Successors: successors, Cooldown: true}
 	}
 	if !master.ReportedHealthy() || master.Keeper.Info.Downtime != "" {
 		return Verdict{}
 	}
 
-	hasHealthyDisks := func(m *Member) bool {
+	withHealthyDisks := c.Select(func(m *Member) bool {
 		getsAllWAL := c.Synchronous() || (m.Streaming && !m.Observed.Missing.Active && m.Flush.State != cluster.Stalled)
-		return len(m.Keeper.Info.DegradedDisks) == 0 && getsAllWAL
-	}
+		return slices.Contains(successors, m) && len(m.Keeper.Info.DegradedDisks) == 0 && getsAllWAL
+	})
 	diskFailed := e.keeper.finding == unwritable && lasted(e.keeper.since, failInterval/3)
-	if diskFailed && slices.ContainsFunc(successors, hasHealthyDisks) && !(master.diskHangs() && c.writesWAL()) {
-		return Verdict{Failure: "a disk of the master can't be written", Lossless: true}
+	if diskFailed && len(withHealthyDisks) > 0 && !(master.diskHangs() && c.writesWAL()) {
+		return Verdict{Failure: "a disk of the master can't be written", Successors: withHealthyDisks}
 	}
 
 	// Reports that a master can't be reached may be from before its restart.
@@ -117,29 +116,28 @@ func (c *Cluster) judgeRunning(e evidence) Verdict {
 		return Verdict{Failure: "the master's synchronous standbys can't reach it"}
 	}
 
-	var move string
+	noProxyReaches := settled && lasted(e.unreachableSince(), failInterval)
+	idle := !c.writesForProxies(e)
+	preparing := c.Detector.Records.Switchover != nil // its checkpoint writes WAL
+	candidates := c.Candidates()
+	reachesMaster := func(m *Member) bool { return !e.hasLostMaster(m.UID) }
 	switch {
-	case settled && lasted(e.unreachableSince(), failInterval) && !c.writesWAL():
-		candidates := c.Candidates()
-		if len(candidates) > 0 && !slices.ContainsFunc(candidates, func(m *Member) bool { return !e.hasLostMaster(m.UID) }) {
-			return Verdict{Failure: "no proxy and no candidate can reach the master"}
-		}
-		move = "no proxy can reach the master"
-	case master.Report.Crashes >= cluster.RepeatedCrashes:
-		move = "the master's PostgreSQL crashes repeatedly"
-	}
-
-	if move == "" || !mayMove {
-		return Verdict{}
-	}
-	for _, m := range c.Candidates() {
-		lacksGrants := func(p cluster.ProxyInfo) bool { return slices.Contains(p.Withheld, m.KeeperUID) }
-		reachable := len(c.Detector.ProxiesReporting(lacksGrants)) < max(1, len(e.proxies))
-		if reachable && len(m.TargetDisqualifiers) == 0 && !e.hasLostMaster(m.UID) {
-			return Verdict{Move: move, Target: m}
-		}
+	case noProxyReaches && idle && len(candidates) > 0 && !slices.ContainsFunc(candidates, reachesMaster):
+		return Verdict{Failure: "no proxy and no candidate can reach the master"}
+	case mayMove && noProxyReaches && (idle || preparing):
+		return Verdict{Move: "no proxy can reach the master"}
+	case mayMove && master.Report.Crashes >= cluster.RepeatedCrashes:
+		return Verdict{Move: "the master's PostgreSQL crashes repeatedly"}
 	}
 	return Verdict{}
+}
+
+// CouldServe reports whether a switchover to m helps: it reaches the master, a proxy reaches it, and it can write.
+func (c *Cluster) CouldServe(m *Member) bool {
+	e := c.gatherEvidence()
+	lacksGrants := func(p cluster.ProxyInfo) bool { return slices.Contains(p.Withheld, m.KeeperUID) }
+	reachable := len(c.Detector.ProxiesReporting(lacksGrants)) < max(1, len(e.proxies))
+	return reachable && !e.hasLostMaster(m.UID) && !m.Keeper.DiskUnwritable.Active
 }
 
 // servesClients reports whether clients can commit although the master's keeper is silent.
@@ -152,7 +150,8 @@ func (c *Cluster) servesClients(e evidence) bool {
 	if !master.Converged && master.Report != nil { // the previous list may be in force
 		awaited = slices.Concat(awaited, master.Report.SynchronousStandbys)
 	}
-	if len(c.committingSuccessors()) == 0 { // a successor would certainly wait, and the master only may
+	successorCommits := len(c.committingSuccessors()) > 0
+	if !successorCommits { // a successor would certainly wait, and the master only may
 		awaited = nil
 	}
 	for _, uid := range awaited {
@@ -166,11 +165,23 @@ func (c *Cluster) servesClients(e evidence) bool {
 	admittedAt := c.Detector.State.Service.AdmittedAt
 	maxAge := max(failInterval, 2*c.Settings.ProxyCheckInterval.Duration+time.Second)
 	admits := !admittedAt.IsZero() && !c.Timer.Expired(admittedAt.Add(maxAge))
-	return admits || (e.unreachableSince().IsZero() && c.writesWAL())
+
+	// The clients of a proxy without the store may only be reading. They would lose that to a failover.
+	streams := func(m *Member) bool { return e.standbys[m.UID].finding == streaming }
+	mayServeReads := e.withoutStore && slices.ContainsFunc(c.Standbys(Ready), streams)
+	helps := successorCommits && slices.ContainsFunc(c.Data.Proxy.Spec.EnabledProxies, c.Detector.ProxyReporting)
+	return admits || c.writesForProxies(e) || (mayServeReads && !helps)
 }
 
-// writesWAL reports whether the master, or a standby that streams from it, has recently reported new WAL. Clients may
-// then be committing through a proxy that has lost the store.
+// writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
+// is known not to reach it, the WAL is that of direct clients or background processes.
+func (c *Cluster) writesForProxies(e evidence) bool {
+	failing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool { return p.Probe.Result == cluster.ProbeFailed })
+	allFail := len(failing) > 0 && cluster.SameSet(failing, c.Data.Proxy.Spec.EnabledProxies)
+	return c.writesWAL() && (e.withoutStore || !allFail)
+}
+
+// writesWAL reports whether the master, or a standby that streams from it, has recently reported new WAL.
 func (c *Cluster) writesWAL() bool {
 	maxAge := max(c.Settings.FailInterval.Duration/2, c.Detector.State.Store.MaxHeartbeatGap(c.Settings))
 	return slices.ContainsFunc(c.Members, func(m *Member) bool {
@@ -204,7 +215,7 @@ func (c *Cluster) ServesBetterWithout(m *Member) bool {
 	return len(proxies) == 0 || slices.ContainsFunc(proxies, reached)
 }
 
-// committingSuccessors returns the candidates that report, and would have enough standbys to acknowledge commits.
+// committingSuccessors returns the candidates that report, can write, and would have enough standbys to commit.
 func (c *Cluster) committingSuccessors() []*Member {
 	standbys := c.possibleSyncStandbys()
 	return slices.DeleteFunc(c.Candidates(), func(m *Member) bool {
@@ -213,7 +224,7 @@ func (c *Cluster) committingSuccessors() []*Member {
 			others--
 		}
 		wouldWait := c.Settings.Synchronous() && others < int(c.Settings.MinSynchronousStandbys)
-		return wouldWait || !c.Detector.Reporting(m.Keeper)
+		return wouldWait || m.Keeper.DiskUnwritable.Active || !c.Detector.Reporting(m.Keeper)
 	})
 }
 

@@ -75,8 +75,8 @@ func (d *draft) keeperOf(db *cluster.DB) *cluster.Keeper { return d.data.Keepers
 // emit adds an event that the write causes.
 func (d *draft) emit(e event.Event) { d.out.Events = append(d.out.Events, e) }
 
-// wait adds a reason why the pass has not done something.
-func (d *draft) wait(e event.Event) { d.out.Waiting = append(d.out.Waiting, e) }
+// wait adds reasons why the pass has not done something.
+func (d *draft) wait(e ...event.Event) { d.out.Waiting = append(d.out.Waiting, e...) }
 
 func dbEvent(code event.Code, db *cluster.DB, why string) event.Event {
 	return event.Event{Code: code, DB: db.UID, Keeper: db.Spec.KeeperUID, Why: why}

@@ -31,11 +31,11 @@ func failOver(d *draft, c *election.Cluster, verdict election.Verdict) {
 		d.emit(failed)
 
 	case awaitFence(d, c):
-		choice := c.Choose(verdict.Lossless)
-		reportGate(d, c, choice)
-		if choice.Gate == 0 {
+		winner, waiting := c.Choose(verdict)
+		d.wait(waiting...)
+		if winner != nil {
 			recordMasterDeath(d, master)
-			elect(d, c, choice.Best, why)
+			elect(d, c, winner, why)
 			if verdict.Cooldown {
 				d.data.Cluster.Status.CooldownUntil = d.timer.Wall.Add(cluster.Cooldown)
 			}
@@ -64,23 +64,6 @@ func reportNoCandidates(d *draft, c *election.Cluster, why string) {
 	problem := c.Master.Event(event.NoEligibleMasters, why+"; "+c.ExplainNoCandidates()+loss)
 	problem.Remedy = remedy
 	d.wait(problem)
-}
-
-func reportGate(d *draft, c *election.Cluster, choice election.Choice) {
-	for _, m := range choice.Impersonated {
-		d.wait(m.Event(event.SyncStandbyIneligible, fmt.Sprintf(
-			"it has replayed up to %s, but another client has confirmed %s in its name: is a copy of its machine running? "+
-				"Only the master and that copy have the commits in between",
-			m.ReplayPosition, c.Master.Report.Replayed[m.UID])))
-	}
-
-	switch choice.Gate {
-	case election.FinalPositions:
-		d.wait(event.Event{Level: event.Debug, Message: "waiting for the standbys' final WAL positions"})
-	case election.LastWAL:
-		d.wait(event.Event{Level: event.Info, Message: "waiting for the last WAL of the failed master", DB: choice.Best.UID})
-	case election.FollowerReports, election.LegacyLeases: // too short to be worth a log line
-	}
 }
 
 // elect makes winner the master. c is stale afterwards.

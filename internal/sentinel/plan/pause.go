@@ -61,15 +61,10 @@ func reconcilePaused(d *draft) {
 		return
 	}
 
-	recordWALProgress(d)
-	reportProxyProblems(d)
-
-	c := d.members()
-	failure := c.Judge().Failure
-	reportUnappliedSpec(d, c, failure)
-	if failure != "" {
+	c, verdict := assess(d)
+	if verdict.Failure != "" {
 		d.wait(c.Master.Notice(event.Warning, "the master is not replaced while the cluster is paused",
-			failure+`; after "stolonctl resume" its keeper starts it, or another master is elected`))
+			verdict.Failure+`; after "stolonctl resume" its keeper starts it, or another master is elected`))
 	}
 	if updateRoute(d, c) || !c.MasterServing() {
 		return

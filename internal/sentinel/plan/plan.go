@@ -16,6 +16,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
 )
 
 // Input is the input of a pass.
@@ -121,12 +122,7 @@ func reconcile(d *draft) {
 		return
 	}
 
-	recordWALProgress(d)
-	reportProxyProblems(d)
-
-	c := d.members()
-	verdict := c.Judge()
-	reportUnappliedSpec(d, c, verdict.Failure)
+	c, verdict := assess(d)
 	if advanceSwitchover(d, c, verdict) {
 		clearForceFail(d, c.Master.DB)
 		return
@@ -148,4 +144,17 @@ func reconcile(d *draft) {
 	}
 	maintain(d, c)
 	clearForceFail(d, nil)
+}
+
+// assess records the WAL positions, judges the master, and reports the problems that no step resolves.
+func assess(d *draft) (*election.Cluster, election.Verdict) {
+	recordWALProgress(d)
+	reportProxyProblems(d)
+
+	c := d.members()
+	verdict := c.Judge()
+	if verdict.Failure == "" && c.Master.ConvergenceTimedOut {
+		d.wait(c.Master.Event(event.MasterNotConverged, ""))
+	}
+	return c, verdict
 }

@@ -7,7 +7,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/sentinel/election"
 )
 
 // The functions in this file report conditions that the sentinel can't resolve. They change nothing.
@@ -21,13 +20,6 @@ func reportRefusals(d *draft) {
 				Keeper: info.UID, Why: info.Refuses.String(),
 			})
 		}
-	}
-}
-
-// reportUnappliedSpec reports a master that has not applied its generation in time, but is not replaced.
-func reportUnappliedSpec(d *draft, c *election.Cluster, masterFailure string) {
-	if masterFailure == "" && c.Master.ConvergenceTimedOut {
-		d.wait(c.Master.Event(event.MasterNotConverged, ""))
 	}
 }
 

@@ -31,5 +31,5 @@ func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) 
 func adoptStep(d *draft, step switchover.Step) {
 	d.records = step.Records
 	d.out.Events = append(d.out.Events, step.Events...)
-	d.out.Waiting = append(d.out.Waiting, step.Waiting...)
+	d.wait(step.Waiting...)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/sentinel/election"
 )
 
@@ -17,56 +18,119 @@ import (
 // was acknowledged before the fence. A standby that seems to lag is observed for two sleepInterval (doc/protocol.md
 // W4). Why: asynchronous commits would be lost needlessly.
 
-// A policy returns an Intent, or an Obstacle if it wants a switchover that is not possible, or neither.
-// All switchovers have the same steps and the same preconditions.
+// unattendedTimeout limits the preparation of a switchover that no command waits for. The checkpoint
+// takes long on a slow disk, and clients are served meanwhile.
+const unattendedTimeout = 5 * time.Minute
 
-// requestPolicy serves "stolonctl switchover", and a master's keeper that is shutting down.
-func requestPolicy(c *election.Cluster, r *cluster.Operation) (*Intent, *Obstacle) {
-	target, obstacle := chooseTarget(c, r.Target, r.Args)
-	if obstacle != nil {
-		return nil, obstacle
+// start begins a switchover if there is a reason for one. The reasons are in the order of their precedence.
+func (m *machine) start() Action {
+	if m.c.Master.ForceFailed {
+		return m.startForFailkeeper()
 	}
-	return &Intent{Target: target, Request: r, Why: "requested by " + cmp.Or(r.Args.By, "an operator or keeper")}, nil
+	if request := m.in.Records.Operation(cluster.OpSwitchover); request != nil {
+		return m.startRequested(request)
+	}
+	if why := m.in.Verdict.Move; why != "" && checkCluster(m.c, false) == nil {
+		for _, target := range targets(m.c) {
+			if m.c.CouldServe(target) {
+				return m.begin(cluster.Switchover{Automatic: true, Timeout: unattendedTimeout}, target, why)
+			}
+		}
+	}
+	return m.startScheduled(m.in.Records.Scheduled)
 }
 
-// failkeeperPolicy shuts a failed master down cleanly if its keeper still answers, so that nothing is lost. Otherwise
+// startForFailkeeper shuts a failed master down cleanly if its keeper still answers, so that nothing is lost. Otherwise
 // it leaves the master to the failover.
-func failkeeperPolicy(c *election.Cluster) *Intent {
-	master, candidates := c.Master, c.Candidates()
-	if len(candidates) == 0 || !candidates[0].SupportsSwitchover() {
-		return nil
-	}
-
+func (m *machine) startForFailkeeper() Action {
+	c, master, candidates := m.c, m.c.Master, m.c.Candidates()
+	hasTarget := len(candidates) > 0 && candidates[0].SupportsSwitchover()
 	canShutDown := c.Routed() && master.ReportedHealthy() && master.SupportsSwitchover()
 	attempted := c.Detector.State.Switchover.Value.Phase != ""
-	if !canShutDown || attempted || c.Settings.Role != cluster.RoleMaster {
-		return nil
+	if !hasTarget || !canShutDown || attempted || c.Settings.Role != cluster.RoleMaster {
+		return Continue
 	}
-	return &Intent{Immediate: true, Target: candidates[0], Why: "the master was failed by an operator"}
+	return m.begin(cluster.Switchover{Failed: true}, candidates[0], "the master was failed by an operator")
 }
 
-// schedulePolicy serves "stolonctl switchover --at". An obstacle is temporary for MaxScheduleDelay. The record stays
-// until the proxies are fenced, so the next leader resumes an interrupted attempt.
-func schedulePolicy(c *election.Cluster, s *cluster.ScheduledSwitchover) (*Intent, *Obstacle) {
-	if s == nil {
-		return nil, nil
+// startRequested serves "stolonctl switchover", and a master's keeper that is shutting down.
+func (m *machine) startRequested(r *cluster.Operation) Action {
+	target, obstacle := chooseTarget(m.c, r.Target, r.Args)
+	switch {
+	case m.in.Verdict.Failure != "":
+		return m.fail(r.ID, "the master has failed")
+	case obstacle == nil:
+		why := "requested by " + cmp.Or(r.Args.By, "an operator or keeper")
+		return m.begin(cluster.Switchover{ID: r.ID, Timeout: r.Args.Timeout}, target, why)
+	case obstacle.Temporary && !m.phaseExpired(2*m.c.Settings.SleepInterval.Duration):
+		m.wait(m.c.Master.Notice(event.Info, "waiting for the target of a switchover", obstacle.Why))
+		return Continue
 	}
+	m.emit(m.c.Master.Event(event.SwitchoverRefused, obstacle.Why))
+	return m.fail(r.ID, obstacle.Why)
+}
+
+// startScheduled serves "stolonctl switchover --at". An obstacle is temporary for MaxScheduleDelay. The record stays
+// until the proxies are fenced, so the next leader resumes an interrupted attempt.
+func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
+	if s == nil {
+		return Continue
+	}
+	c := m.c
 	due := c.Timer.Now.Add(s.At.Sub(c.Timer.Wall))
 	if !isDue(s, c.Timer.Wall) {
 		c.Timer.WakeAfter(due)
-		return nil, nil
+		return Continue
 	}
 
 	master := cluster.OperationTarget{ClusterUID: s.ClusterUID, DBUID: s.Master}
 	target, obstacle := chooseTarget(c, master, cluster.OperationArgs{To: s.Target})
-	obsolete := s.Master != c.Master.UID || c.Timer.Expired(due.Add(cluster.MaxScheduleDelay))
 	switch {
+	case s.Master != c.Master.UID || c.Timer.Expired(due.Add(cluster.MaxScheduleDelay)):
+		late := permanent("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay)
+		m.emit(c.Master.Event(event.ScheduledSwitchoverDropped, cmp.Or(obstacle, late).Why))
+		m.step.Records.Scheduled = nil
+		return Continue
 	case obstacle != nil:
-		return nil, &Obstacle{Why: obstacle.Why, Temporary: !obsolete}
-	case obsolete:
-		return nil, permanent("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay)
+		m.wait(c.Master.Notice(event.Warning, "scheduled switchover can't start", obstacle.Why))
+		return Continue
 	}
-	return &Intent{Target: target, Scheduled: true, Why: "scheduled by " + s.By}, nil
+	return m.begin(cluster.Switchover{Scheduled: true, Timeout: unattendedTimeout}, target, "scheduled by "+s.By)
+}
+
+// begin completes sw and enters its first phase. The switchover of a failed master has no preparation. why is a clause
+// for the history.
+func (m *machine) begin(sw cluster.Switchover, target *election.Member, why string) Action {
+	master := m.c.Master
+	sw.Attempt = m.in.NewUID()
+	sw.ID = cmp.Or(sw.ID, sw.Attempt)
+	sw.ClusterUID = m.c.Data.Cluster.UID
+	sw.Master = master.UID
+	sw.Target = target.UID
+
+	if sw.Failed {
+		failed := master.Event(event.MasterFailed, why)
+		failed.Evidence = m.c.FailureEvidence()
+		failed.Evidence.Facts = append(failed.Evidence.Facts,
+			"its keeper answers, so it was asked to shut PostgreSQL down normally")
+		m.emit(failed)
+		m.enter(sw, cluster.Stopping)
+		return Fence
+	}
+
+	m.emit(target.Event(event.SwitchoverStarted, "to replace keeper "+master.KeeperUID+"; "+why))
+	m.enter(sw, cluster.Preparing)
+	return Hold
+}
+
+// isWanted reports whether the request or schedule of a switchover in preparation still exists. A request
+// takes precedence over the others.
+func isWanted(sw *cluster.Switchover, records cluster.Records, now time.Time) bool {
+	request := records.Operation(cluster.OpSwitchover)
+	if sw.Scheduled || sw.Automatic {
+		return request == nil && (sw.Automatic || isDue(records.Scheduled, now))
+	}
+	return request != nil && request.ID == sw.ID
 }
 
 func isDue(s *cluster.ScheduledSwitchover, now time.Time) bool { return s != nil && !now.Before(s.At) }

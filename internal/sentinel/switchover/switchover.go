@@ -1,8 +1,8 @@
 // Package switchover changes the master while it still runs, without losing an acknowledged commit
 // even under asynchronous replication (doc/protocol.md, "The switchover"). It is pure.
 //
-// The policies in policy.go say whether there should be a switchover, as an [Intent]. target.go
-// checks whether one is possible. One state machine, [Advance], carries out every intent:
+// policy.go has the reasons for which a switchover starts, and target.go
+// checks whether one is possible. One state machine, [Advance], carries out all of them:
 //
 //	Preparing -> Pausing -> Draining -> Stopping -> Replaying -> Electing
 //	                                        \___________\_____> RollingBack
@@ -70,10 +70,11 @@ type Step struct {
 
 // Advance takes the next step of the switchover in progress, or starts one if a policy asks for it.
 func Advance(in Input) Step {
-	m := newMachine(in)
+	m := machine{in: in, c: in.Cluster, sw: in.Records.Switchover, step: Step{Records: in.Records}}
 	if m.sw == nil {
-		m.step.Action = m.start(m.selectIntent())
+		m.step.Action = m.start()
 	} else {
+		m.target = m.c.Member(m.sw.Target)
 		m.step.Action = m.advance()
 	}
 	return m.step
@@ -94,14 +95,6 @@ type machine struct {
 	sw     *cluster.Switchover // the switchover in progress, or nil
 	target *election.Member    // its target, or nil
 	step   Step
-}
-
-func newMachine(in Input) *machine {
-	m := &machine{in: in, c: in.Cluster, sw: in.Records.Switchover, step: Step{Records: in.Records}}
-	if m.sw != nil {
-		m.target = m.c.Member(m.sw.Target)
-	}
-	return m
 }
 
 func (m *machine) advance() Action {
@@ -208,6 +201,8 @@ func (m *machine) cancellation() string {
 		return m.in.Verdict.Failure
 	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
 		return "the request was withdrawn"
+	case m.sw.Automatic && m.in.Verdict.Move == "" && m.c.Master.ReportedHealthy():
+		return "the master serves clients again"
 	}
 	return ""
 }
@@ -220,12 +215,14 @@ func (m *machine) mayRetarget() bool {
 // targetLoss returns why waiting for the target is pointless, or "".
 func (m *machine) targetLoss() string {
 	mayConverge := m.sw.Phase == cluster.Preparing && onlyAwaitsConvergence(m.target)
-	replaceable := m.mayRetarget() && preferredTarget(m.c) != nil
+	replaceable := m.mayRetarget() && len(targets(m.c)) > 0
 	awaited := mayConverge && !replaceable
 
 	switch {
 	case !m.target.Promotable() && !awaited:
 		return "the target can't be elected any more"
+	case m.sw.Automatic && !m.c.CouldServe(m.target):
+		return "the target could not serve clients"
 	case m.target.Leaving:
 		return "the target's keeper is stopping"
 	case m.c.Synchronous() && !slices.Contains(m.c.Master.DB.Spec.SynchronousStandbys, m.target.UID):

@@ -42,24 +42,21 @@ func temporary(format string, args ...any) *Obstacle {
 	return &Obstacle{Why: fmt.Sprintf(format, args...), Temporary: true}
 }
 
-// chooseTarget returns the standby that takes over from master, or the obstacle.
+// chooseTarget returns the standby that takes over from master. It is valid only if there is no obstacle.
 func chooseTarget(
 	c *election.Cluster, master cluster.OperationTarget, args cluster.OperationArgs,
 ) (*election.Member, *Obstacle) {
 	if master.ClusterUID != c.Data.Cluster.UID || master.DBUID != c.Master.UID {
 		return nil, permanent("the master has changed since the request; try again")
 	}
-	if args.To != "" {
-		if obstacle := checkKeeper(c, args.To, args.Force); obstacle != nil {
-			return nil, obstacle
-		}
-		return c.MemberOf(args.To), nil
-	}
 	if obstacle := checkCluster(c, args.Force); obstacle != nil {
 		return nil, obstacle
 	}
-	if m := preferredTarget(c); m != nil {
-		return m, nil
+	if args.To != "" {
+		return c.MemberOf(args.To), checkKeeper(c, args.To)
+	}
+	if all := targets(c); len(all) > 0 {
+		return all[0], nil
 	}
 
 	anyStays := slices.ContainsFunc(c.Members, func(m *election.Member) bool {
@@ -72,17 +69,12 @@ func chooseTarget(
 	return nil, temporary("no standby can take over; %s", event.WithRemedy(c.ExplainNoCandidates()+loss, remedy))
 }
 
-// preferredTarget returns the target of a switchover that names none, or nil if no standby can take over.
-func preferredTarget(c *election.Cluster) *election.Member {
+// targets returns the standbys that can take over, the preferred one first.
+func targets(c *election.Cluster) []*election.Member {
 	// Progress doesn't matter: any target replays the last record before it is elected.
 	candidates := c.Candidates()
 	election.SortByPreference(candidates)
-	for _, m := range candidates {
-		if len(m.TargetDisqualifiers) == 0 {
-			return m
-		}
-	}
-	return nil
+	return slices.DeleteFunc(candidates, func(m *election.Member) bool { return len(m.TargetDisqualifiers) > 0 })
 }
 
 // checkCluster returns what prevents a switchover to any target, or nil. force ignores slow proxies.
@@ -125,29 +117,19 @@ func slowProxy(c *election.Cluster) string {
 }
 
 // checkKeeper returns what prevents a switchover to the keeper, or nil.
-func checkKeeper(c *election.Cluster, keeperUID string, force bool) *Obstacle {
-	if obstacle := checkCluster(c, force); obstacle != nil {
-		return obstacle
+func checkKeeper(c *election.Cluster, keeperUID string) *Obstacle {
+	disqualified := func(description string, mayChange bool) *Obstacle {
+		return &Obstacle{Why: fmt.Sprintf("keeper %s can't take over: %s", keeperUID, description), Temporary: mayChange}
 	}
 
-	switch m := c.MemberOf(keeperUID); {
+	m := c.MemberOf(keeperUID)
+	switch needsSync := m != nil && c.Synchronous() && !m.InSync; {
 	case c.Data.Keepers[keeperUID] == nil:
 		return permanent("keeper %q doesn't exist; stolonctl status lists the keepers", keeperUID)
 	case m == nil:
 		return permanent("keeper %s has no db", keeperUID)
 	case m == c.Master:
 		return permanent("keeper %s already has the master", keeperUID)
-	default:
-		return checkStandby(c, m)
-	}
-}
-
-func checkStandby(c *election.Cluster, m *election.Member) *Obstacle {
-	disqualified := func(description string, mayChange bool) *Obstacle {
-		return &Obstacle{Why: fmt.Sprintf("keeper %s can't take over: %s", m.KeeperUID, description), Temporary: mayChange}
-	}
-
-	switch needsSync := c.Synchronous() && !m.InSync; {
 	case !m.Promotable():
 		return disqualified(m.InstanceDisqualifiers().String(), onlyAwaitsConvergence(m))
 	case len(m.TargetDisqualifiers) > 0:
