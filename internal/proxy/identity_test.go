@@ -226,3 +226,20 @@ func TestSlowLoginIsAdmitted(t *testing.T) {
 		w.advance(delay) // until no server sleeps
 	})
 }
+
+// The first master is started twice, and would log a fatal error for each probe during a start.
+func TestInitializingMasterIsNotProbed(t *testing.T) {
+	run(t, func(w *world) {
+		cd := data(1, withPeers)
+		cd.Cluster.Status.Phase = cluster.Initializing
+		cd.Proxy.Spec.MasterDBUID = ""
+		cd.Master().Spec.InitMode = cluster.InitNew
+		delete(cd.DBs, "db2")
+		w.put(cd)
+		w.advance(20 * time.Second)
+
+		if got := w.info().Probe; got.DB != "" {
+			w.t.Errorf("probe = %+v, want none", got)
+		}
+	})
+}

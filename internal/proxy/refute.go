@@ -85,11 +85,11 @@ func (p *Proxy) refutable() (master server, keepers []string) {
 	return p.electedMaster(), keepers
 }
 
-// electedMaster returns the master of the applied cluster data, or the zero value. Its address has a name if it is not
-// resolved, as while the proxies are fenced. The caller holds mu.
+// electedMaster returns the master of the applied cluster data, or the zero value until the cluster is initialized. Its
+// address has a name if it is not resolved, as while the proxies are fenced. The caller holds mu.
 func (p *Proxy) electedMaster() server {
 	cd := p.applied.data
-	if cd == nil || cd.Master() == nil {
+	if cd == nil || cd.Master() == nil || cd.Cluster.Status.Phase == cluster.Initializing {
 		return server{}
 	}
 
