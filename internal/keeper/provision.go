@@ -103,8 +103,14 @@ func (r *reconciler) restore(ctx context.Context, run reconcile.Run) error {
 	if err != nil {
 		return err
 	}
+
+	// PostgreSQL removes the signal file before the checkpoint that ends its recovery. If it crashed in between, crash
+	// recovery would replay beyond the target (doc/protocol.md K22).
+	reachedTarget := run.Mode == conf.Primary && !status.RecoverySignal && !status.StandbySignal
+	checkpointed := status.State == postgresql.InProduction || status.State == postgresql.ShutDown
+	hasData := progress.Data && status.Initialized && !status.Incomplete
 	switch {
-	case !progress.Data || !status.Initialized:
+	case !hasData, reachedTarget && !checkpointed:
 		if err := r.dataDir.Restore(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, r.logRestoreOutput); err != nil {
 			return fmt.Errorf("data restore command: %w", err)
 		}
@@ -112,7 +118,7 @@ func (r *reconciler) restore(ctx context.Context, run reconcile.Run) error {
 			return err
 		}
 		r.log.Info("backup restored, recovering", zap.String("db", run.DB.UID))
-	case run.Mode == conf.Primary && !status.RecoverySignal && !status.StandbySignal:
+	case reachedTarget:
 		run.Config.Recovery = nil // recovery has finished, and would not reach its target a second time
 	}
 	return r.recoverRestored(ctx, run)

@@ -69,6 +69,10 @@ func (s DataDirStatus) InRecovery() bool {
 	return s.State == InArchiveRecovery || s.State == ShutDownInRecovery
 }
 
+// NeedsPromotion reports whether the data is a standby's, even if an operator or an interrupted promotion has removed
+// standby.signal (doc/protocol.md K22).
+func (s DataDirStatus) NeedsPromotion() bool { return s.StandbySignal || s.InRecovery() }
+
 // WasShutDown reports whether pg_control shows a normal shutdown.
 func (s DataDirStatus) WasShutDown() bool {
 	return s.State == ShutDown || s.State == ShutDownInRecovery

@@ -102,6 +102,21 @@ func TestCrashedStandbyIsPromotedOnItsLastTimeline(t *testing.T) {
 	}
 }
 
+// doc/protocol.md K22. A promotion removes standby.signal before it records the new timeline.
+func TestCrashWithinPromotionStillCreatesTimeline(t *testing.T) {
+	t.Parallel()
+	c, w := writtenSinceSwitchover(t, true)
+	elected := crashAfterElection(t, c)
+	must(t, os.Remove(filepath.Join(elected.PGDir(), "standby.signal")))
+
+	elected.Start()
+	elected.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	if got := elected.SQL().Query("select left(pg_walfile_name(pg_current_wal_lsn()), 8)"); got != "00000003" {
+		t.Errorf("timeline = %s, want 00000003", got)
+	}
+	w.WantAll(t, elected.SQL())
+}
+
 // doc/protocol.md K4.
 func TestCrashedStandbyIsAdoptedOnItsLastTimeline(t *testing.T) {
 	t.Parallel()

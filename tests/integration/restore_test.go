@@ -163,6 +163,33 @@ func TestRestoreToPointInTime(t *testing.T) {
 	k.SQL().Query("insert into rows values (4)")
 }
 
+// doc/protocol.md K22. PostgreSQL removes recovery.signal just after it has chosen the new timeline, and before the
+// checkpoint that ends its recovery.
+func TestCrashAtEndOfRestoreKeepsTarget(t *testing.T) {
+	t.Parallel()
+	c, backup, archive := archived(t)
+	k := c.Keepers[0]
+	k.SQL().Query("select pg_create_restore_point('target')")
+	k.SQL().Query("insert into rows values (3)")
+	archiveAll(k)
+
+	// In between, it requests the history file of the previous timeline.
+	crashed := filepath.Join(archive, "crashed")
+	command := fmt.Sprintf("test ! -e recovery.signal && mkdir %s && kill -9 $PPID; cp %s/%%f %%p", crashed, archive)
+	restoreInto(t, c, backup, archive, harness.Spec{
+		"archiveRecoverySettings": harness.Spec{"restoreCommand": command},
+		"recoveryTargetSettings":  harness.Spec{"recoveryTargetName": "target"},
+	})
+
+	if _, err := os.Stat(crashed); err != nil {
+		t.Fatalf("recovery has not crashed: %v", err)
+	}
+	c.AwaitMaster(waitTimeout, k)
+	if got := k.SQL().Query("select string_agg(n::text, ',' order by n) from rows"); got != "1,2" {
+		t.Errorf("rows = %s, want 1,2", got)
+	}
+}
+
 // A failing restore command is retried after a delay, and the previous data is kept. New cluster data
 // cancels one that hangs.
 func TestFailedRestoreKeepsOldData(t *testing.T) {

@@ -41,7 +41,7 @@ func startMaster(in Input, db *cluster.DB) Step {
 		return Refuse{Reason: dataBehind(db.UID, in.Process.KeeperUID)}
 	case in.State.Promotion.EndedEarly == db.UID && in.State.Promotion.Refused != nil: // K22
 		return Refuse{Reason: *in.State.Promotion.Refused}
-	case in.Observed.StandbySignal: // a standby becomes a primary only by promotion
+	case in.Observed.NeedsPromotion():
 		config := in.Renderer(db).Render(conf.Parked, conf.AllUsers)
 		return Start{Because("elected master, to be promoted"), Run{DB: db, Mode: conf.Parked, Config: config}}
 	default:

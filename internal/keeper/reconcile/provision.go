@@ -35,10 +35,8 @@ func adopt(in Input, db *cluster.DB) Step {
 		return Refuse{Reason: noExistingData(in.Process.Setup.DataDir)}
 	}
 
-	// If an operator has removed standby.signal, crash recovery may end on the timeline in pg_control (K22).
-	wouldMissTimeline := in.Observed.InRecovery() && in.Observed.LaterTimeline != 0
 	mode := conf.ModeOf(in.Data, db)
-	if mode == conf.Primary && (in.Observed.StandbySignal || wouldMissTimeline) {
+	if mode == conf.Primary && in.Observed.NeedsPromotion() {
 		mode = conf.Parked // it is promoted afterwards
 	}
 
