@@ -25,13 +25,39 @@ const (
 // one logs in twice a second. The result of a run is the longest time in which no client got an acknowledgement, so it
 // doesn't depend on the clients' TCP timeouts.
 func runMeasurements(ctx context.Context, faults []fault) (exitStatus int) {
-	for _, f := range faults {
-		if f.lasts > 0 {
-			f.lasts = cmp.Or(*lasting, f.lasts)
+	measureAll := func(onSite siteRunner) {
+		for _, f := range faults {
+			if f.lasts > 0 {
+				f.lasts = cmp.Or(*lasting, f.lasts)
+			}
+			exitStatus = max(exitStatus, measure(ctx, f, onSite))
 		}
-		exitStatus = max(exitStatus, measure(ctx, f))
 	}
-	return exitStatus
+	if !*inUse {
+		measureAll(onNewSite)
+		return exitStatus
+	}
+
+	// The faults share a site, because loading its data takes as long as several runs.
+	siteStatus := onNewSite(func(s *site) {
+		harness.FullUsage.Start(s.manager.proxies()[0])
+		measureAll(func(use func(*site)) int {
+			use(s)
+			return 0
+		})
+	})
+	return max(exitStatus, siteStatus)
+}
+
+// A siteRunner calls use with a healthy site.
+type siteRunner func(use func(*site)) (exitStatus int)
+
+func onNewSite(use func(*site)) int {
+	spec := harness.Spec{"synchronousReplication": *synchronous}
+	if *inUse {
+		spec["pgParameters"] = harness.FullUsage.Parameters()
+	}
+	return harness.Run(func(t *harness.Script) { use(newSite(t, spec)) })
 }
 
 // A result is what the clients have observed in one run.
@@ -51,10 +77,11 @@ func measureOnce(s *site, f fault) result {
 		s.manager.colocateLeaders()
 	}
 	s.awaitHealthy()
+	settled := time.After(settleTime + rand.N(5*time.Second)) // a random phase relative to the heartbeats
 	if *inUse {
 		defer harness.FullUsage.OpenIdleSessions(s.manager.proxies()[0])()
 	}
-	time.Sleep(settleTime + rand.N(5*time.Second)) // a random phase relative to the heartbeats
+	<-settled
 	s.recordRoles()
 
 	var failedLogins atomic.Int64
@@ -92,12 +119,10 @@ func measureOnce(s *site, f fault) result {
 }
 
 // measure prints one line for each run and a summary, and returns the exit status.
-func measure(ctx context.Context, f fault) int {
+func measure(ctx context.Context, f fault, onSite siteRunner) int {
 	label := fmt.Sprintf("%s, %s, sync %t", *systemName, f.name, *synchronous)
-	spec := harness.Spec{"synchronousReplication": *synchronous}
 	if *inUse {
 		label += ", in use"
-		spec["pgParameters"] = harness.FullUsage.Parameters()
 	}
 	runsPerSite := *runs
 	if systems[*systemName].singleRun {
@@ -107,14 +132,10 @@ func measure(ctx context.Context, f fault) int {
 	var results []result
 	lost := 0
 	for len(results) < *runs {
-		status := harness.Run(func(t *harness.Script) {
-			s := newSite(t, spec)
-			if *inUse {
-				harness.FullUsage.Start(s.manager.proxies()[0])
-			}
+		status := onSite(func(s *site) {
 			for range runsPerSite {
 				if ctx.Err() != nil {
-					t.Fatal("interrupted")
+					s.t.Fatal("interrupted")
 				}
 				results = append(results, measureOnce(s, f))
 				printRun(fmt.Sprintf("%s, run %d", label, len(results)), f, results[len(results)-1])
