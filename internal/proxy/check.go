@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
 	"go.uber.org/zap"
@@ -227,7 +228,9 @@ func (c *checker) readClusterData(ctx context.Context) error {
 // renews the lease. It returns false if the check must start again.
 func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) {
 	p := c.p
-	revision, generation := p.applied.revision, p.lease.Terms().Generation
+	// The leader writes several times after it has routed clients. Versions with the same terms don't restart the check.
+	terms := p.lease.Terms()
+	termsChanged := func() bool { return !reflect.DeepEqual(terms, p.lease.Terms()) }
 	check := p.lease.PlanCheck(p.opts.Clock())
 
 	ttl := max(2*check.Timeout, cluster.MinInfoTTL)
@@ -237,14 +240,17 @@ func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) 
 	if err != nil {
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
+	if termsChanged() {
+		return false, nil
+	}
 
-	info := c.proxyInfo(check, generation)
+	info, revision := c.proxyInfo(check, terms.Generation), p.applied.revision
 	sent := p.opts.Clock()
 	p.lease.BeginCheck(check, sent)
 	p.enforce(ctx)
 	err = c.call(ctx, func(ctx context.Context) error { return c.publisher.publish(ctx, info, revision) })
 	switch {
-	case p.applied.revision != revision, errors.Is(err, errSuperseded):
+	case termsChanged(), err != nil && p.applied.revision != revision, errors.Is(err, errSuperseded):
 		return false, nil
 	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
 		p.applied.current = false

@@ -405,6 +405,26 @@ func TestCheckIsAtomic(t *testing.T) {
 	})
 }
 
+// The leader writes again soon after it has routed clients. With a slow store, that is during the first check.
+func TestWriteWithSameTermsDoesNotVoidCheck(t *testing.T) {
+	run(t, func(w *world) {
+		const latency = 100 * time.Millisecond
+		w.setHook(func(_ context.Context, r memory.Request) error {
+			if r.Kind != memory.Commit || r.Stage == memory.Before {
+				return nil
+			}
+			defer time.Sleep(latency)
+			put := kv.Op{Key: w.admin.Raw().ClusterDataKey(), Value: store.Encode(data(1))}
+			_, err := w.admin.Raw().Commit(context.Background(), nil, []kv.Op{put})
+			return err
+		})
+		w.put(data(1))
+		w.advance(latency)
+		w.wantForwardedTo(m1)
+		w.setHook(nil)
+	})
+}
+
 // The watch can revoke permission, but never extends it (doc/protocol.md C6).
 func TestWatchDoesNotExtendDeadline(t *testing.T) {
 	run(t, func(w *world) {
