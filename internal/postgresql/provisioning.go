@@ -62,12 +62,12 @@ type Aside struct {
 // Space is the disk space that a base backup needs and the space that is available, in bytes.
 type Space struct {
 	Path   string // a directory on the file system
-	Needed uint64 // without the tablespaces that go to other file systems
+	Needed uint64 // on this file system
 	// Estimated reports whether the source could not be queried, so that Needed is the size of the
 	// old data. The source may be down.
 	Estimated bool
 	Free      uint64
-	Current   uint64 // used by the current data directory
+	Current   uint64 // used by the current data directory and its tablespaces
 	// Asides lists the directories that were set aside, but only if Needed exceeds Free.
 	Asides []AsideSize
 	// Tablespaces are the locations of the source's tablespaces outside of its data directory.

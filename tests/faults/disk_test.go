@@ -196,7 +196,7 @@ func TestSyncStandbyWithFullDiskIsReplaced(t *testing.T) {
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
-func TestTablespaceOnAnotherDiskNeedsNoSpaceBesideTheData(t *testing.T) {
+func TestTablespaceNeedsSpaceOnlyOnItsOwnDisk(t *testing.T) {
 	t.Parallel()
 	network.Require(t)
 	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
@@ -204,6 +204,7 @@ func TestTablespaceOnAnotherDiskNeedsNoSpaceBesideTheData(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(space) })
+	mountDisk(t, space)
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
 	master, _ := c.Roles()
 	master.SQL().Query("create tablespace apart location '" + space + "'")
@@ -219,6 +220,14 @@ func TestTablespaceOnAnotherDiskNeedsNoSpaceBesideTheData(t *testing.T) {
 	mountDisk(t, k.DataDir)
 	t.Cleanup(k.KillBoth)
 	k.Start()
+	harness.Await(t, waitTimeout, "status reports that the tablespace doesn't fit", func() (string, bool) {
+		out, _, _ := c.RunCtl("", "status", "--format", "json-v2")
+		return out, strings.Contains(out, "no space for a base backup") && strings.Contains(out, space)
+	})
+
+	if err := unix.Mount("tmpfs", space, "tmpfs", unix.MS_REMOUNT, "size=2g"); err != nil {
+		t.Fatal(err)
+	}
 	c.AwaitHealthy(2*waitTimeout, 2)
 	k.SQL().AwaitQuery(waitTimeout, "select count(*) from t", "0")
 }

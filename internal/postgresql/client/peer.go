@@ -4,13 +4,12 @@ import (
 	"bytes"
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
 	"slices"
-
-	"github.com/lib/pq"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
@@ -65,14 +64,16 @@ func (c *Client) PeerTablespaces(ctx context.Context, peer postgresql.Source) (l
 	return slices.DeleteFunc(locations, func(location string) bool { return !filepath.IsAbs(location) }), err
 }
 
-// PeerSize returns the size of another instance's databases in bytes, without the tablespaces at the given locations.
-func (c *Client) PeerSize(ctx context.Context, peer postgresql.Source, without []string) (size uint64, err error) {
-	err = c.queryPeer(ctx, peer, func(ctx context.Context, conn *sql.Conn) error {
-		return conn.QueryRowContext(ctx, `
-			select sum(pg_tablespace_size(oid))::bigint from pg_tablespace
-			where array_position($1::text[], pg_tablespace_location(oid)) is null`, pq.Array(without)).Scan(&size)
-	})
-	return size, err
+// PeerSizes returns the bytes in another instance's tablespaces by their locations, with "" for its data directory.
+func (c *Client) PeerSizes(ctx context.Context, peer postgresql.Source) (sizes map[string]uint64, err error) {
+	var encoded []byte
+	err = c.queryPeer(ctx, peer, selectValue(&encoded, `select json_object_agg(location, size) from (
+		select coalesce(substring(pg_tablespace_location(oid) from '^/.*'), ''), sum(pg_tablespace_size(oid))
+		from pg_tablespace group by 1) as s (location, size)`))
+	if err == nil {
+		err = json.Unmarshal(encoded, &sizes)
+	}
+	return sizes, err
 }
 
 // InspectPeer returns the state of another instance, to which it connects as a superuser. The error

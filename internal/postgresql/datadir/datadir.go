@@ -25,7 +25,7 @@ type Client interface {
 	CheckReplicationLogin(ctx context.Context, peer postgresql.Source) error
 	CheckpointPeer(ctx context.Context, peer postgresql.Source) error
 	PeerTablespaces(ctx context.Context, peer postgresql.Source) (locations []string, err error)
-	PeerSize(ctx context.Context, peer postgresql.Source, without []string) (size uint64, err error)
+	PeerSizes(ctx context.Context, peer postgresql.Source) (map[string]uint64, error)
 }
 
 // Dir is the data directory of an instance. The methods that only read may be called concurrently
