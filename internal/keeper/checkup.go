@@ -16,7 +16,6 @@ const (
 	checkupRetryInterval = 5 * time.Second
 	// checkupPollInterval is how soon a new postmaster gets a checkup. It may have loaded other collation libraries.
 	checkupPollInterval = time.Second
-	checkupTimeout      = 5 * time.Second
 	dataSizeInterval    = time.Hour
 )
 
@@ -39,7 +38,7 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 		}
 		measure := measuredAt.IsZero() || now.Sub(measuredAt) >= dataSizeInterval
 
-		checkupCtx, cancel := context.WithTimeout(ctx, checkupTimeout)
+		checkupCtx, cancel := withRequestTimeout(ctx, k.reader.View())
 		checkup, err := k.opts.Checkup(checkupCtx, measure)
 		if measure && checkupCtx.Err() != nil {
 			measuredAt = now // with millions of files the next attempt would time out too

@@ -17,7 +17,6 @@ const (
 	loginInterval = time.Minute
 	// loginRetryInterval applies while a login fails, or the standby receives no WAL.
 	loginRetryInterval = 5 * time.Second
-	loginTimeout       = 5 * time.Second
 )
 
 // upstreamErrors says why a standby can't log in at its upstream. Each field is "" if there is no such reason.
@@ -72,7 +71,7 @@ func (p upstreamProbe) probe(ctx context.Context, s status) upstreamErrors {
 	if sample == nil || sample.Primary || db == nil {
 		return upstreamErrors{}
 	}
-	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
+	ctx, cancel := withRequestTimeout(ctx, s.cluster)
 	defer cancel()
 
 	if followsMember(db) {

@@ -18,11 +18,10 @@ import (
 // follow a failover, and a second restart repairs nothing that the first didn't.
 
 const (
-	// loginInterval is the time between two test logins. With probeTimeout it keeps the time until a failure is reported
-	// below 15 s.
+	// loginInterval is the time between two test logins. By default a failure is reported within 15 s.
 	loginInterval = 5 * time.Second
-	// probeTimeout is how long the instance may take to respond to a new connection, and to complete a login.
-	probeTimeout = 5 * time.Second
+	// minProbeTimeout applies with the default requestTimeout, or a lower one.
+	minProbeTimeout = 5 * time.Second
 	// probeRetryInterval is the time between a failed probe and the next one.
 	probeRetryInterval = time.Second
 	// maxProbeFailures is the number of consecutive fatal failures that make the instance unhealthy.
@@ -46,7 +45,7 @@ func (m *Monitor) probeLoop(ctx context.Context) {
 		} else if m.Observation().Login().IsRefused() {
 			interval = max(interval, probeRetryInterval) // the server logs each refusal
 		}
-		m.opts.Accepting.Beat(interval + probeTimeout)
+		m.opts.Accepting.Beat(interval + m.probeTimeout())
 		if !mono.Sleep(ctx, interval) {
 			return
 		}
@@ -75,7 +74,7 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 	case after.PID != before.PID || (!after.HasSample() && !after.SampleLogin.IsFatal()):
 		p.failures = 0
 		return
-	case m.clock.Since(start) > 2*probeTimeout:
+	case m.clock.Since(start) > 2*m.probeTimeout():
 		return // this process was suspended, and perhaps the instance too
 	case login.IsFatal():
 		if p.failures++; p.failures < maxProbeFailures && !timedOut {
@@ -87,9 +86,15 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 	m.recordProbe(after.PID, login)
 }
 
+// probeTimeout returns how long the instance may take to respond to a new connection, and to complete a login.
+func (m *Monitor) probeTimeout() time.Duration {
+	return max(minProbeTimeout, m.opts.Cluster.View().Settings().RequestTimeout.Duration/2)
+}
+
 // tryLogin tests the postmaster, and logs in unless that has succeeded within loginInterval.
 func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login, timedOut bool) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	timeout := m.probeTimeout()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	start := m.clock()
 
@@ -110,7 +115,7 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 	case err == nil:
 		p.loggedInAt = start
 	case login.Failure == "" && ctx.Err() != nil:
-		login = cluster.Login{Failure: cluster.LoginBlocked, Error: "a login takes longer than " + probeTimeout.String()}
+		login = cluster.Login{Failure: cluster.LoginBlocked, Error: "a login takes longer than " + timeout.String()}
 	case login.Failure == "":
 		login = cluster.Login{Failure: cluster.LoginBlocked, Error: err.Error()}
 	}
