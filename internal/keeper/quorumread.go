@@ -44,7 +44,7 @@ func (r *reconciler) readForAction(ctx context.Context, observed postgresql.Obse
 		}
 		in.Records.AmbiguousTimeline, in.Records.TimelineUndecided = in.CompareTimelines(creators)
 	}
-	if in.MayLackLastWAL() {
+	if in.MayLackLastWAL() && switchover == nil { // its record expires with the leader that wrote it
 		in.Records.LeaderRuns017 = errors.Is(r.store.CheckLeader(ctx), store.ErrOldLeader)
 	}
 	if in.Records.ResyncForced, err = readResyncForced(ctx, records, in); err != nil {

@@ -19,9 +19,8 @@ const (
 	// checkpointPositionTimeout is how long the preparation waits for the end of a record after its checkpoint.
 	checkpointPositionTimeout = time.Second
 
-	// The inventory of a switchover is taken during its preparation. Without one, clients are already waiting.
-	preparedInventoryTimeout   = 3 * time.Second
-	unpreparedInventoryTimeout = time.Second
+	// urgentInventoryTimeout limits the inventory of a switchover for which clients may already be waiting.
+	urgentInventoryTimeout = time.Second
 	// maxRecordedNames is how many unlogged relations that inventory names.
 	maxRecordedNames = 10
 )
@@ -29,10 +28,18 @@ const (
 // prepareSwitchover executes reconcile.PrepareSwitchover.
 func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchover) error {
 	r.log.Info("preparing a switchover: checkpoint", zap.String("target", sw.Target))
-	if err := r.sql.Checkpoint(ctx, true); err != nil {
-		return err
+	timeout := min(r.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
+	if sw.Automatic {
+		timeout = urgentInventoryTimeout
 	}
-	inventory := r.takeInventory(ctx, preparedInventoryTimeout)
+	inventory := r.takeInventory(ctx, timeout)
+
+	// The second checkpoint writes what has changed during the first. The shutdown writes the rest while clients wait.
+	for range 2 {
+		if err := r.sql.Checkpoint(ctx, true); err != nil {
+			return err
+		}
+	}
 
 	// While clients write, the last record that is known to be flushed may precede the checkpoint. A later one
 	// follows in a moment.
@@ -67,7 +74,7 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 		return fmt.Errorf("switchover: announce the shutdown: %w", err)
 	}
 	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
-		inventory := r.takeInventory(ctx, unpreparedInventoryTimeout)
+		inventory := r.takeInventory(ctx, urgentInventoryTimeout)
 		progress.Inventory = &inventory
 	}
 

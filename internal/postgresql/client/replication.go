@@ -77,14 +77,15 @@ func (c *Client) TerminateStaleWALSenders(ctx context.Context) (stale bool, err 
 	return stale, nil
 }
 
-// TerminateLaggingWALSenders terminates the WAL senders of standbys that lag or have not replied for
-// a second, except for the standby with the application name keep. It returns the process IDs of all
+// TerminateLaggingWALSenders terminates the WAL senders of standbys that lag, or that owe a reply and have sent none
+// for a second, except for the standby with the application name keep. It returns the process IDs of all
 // senders but that standby's, whether it has terminated them or not.
 func (c *Client) TerminateLaggingWALSenders(ctx context.Context, keep string) (others []int, err error) {
 	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		others, err = queryRows(ctx, conn, `
 			select pid, case
-				when reply_time < now() - interval '1 second' or pg_wal_lsn_diff(pg_current_wal_lsn(), flush_lsn) > $2
+				when reply_time < now() - interval '1 second' and flush_lsn < sent_lsn
+					or pg_wal_lsn_diff(pg_current_wal_lsn(), flush_lsn) > $2
 				then pg_terminate_backend(pid) end
 			from pg_stat_replication where application_name <> $1`, scanPID, keep, maxSenderLag)
 		return err
