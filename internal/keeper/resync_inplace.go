@@ -30,13 +30,44 @@ const (
 // whether it can follow.
 var errPromotedExternally = errors.New("it was promoted manually in the meantime")
 
-// findWALEnd executes reconcile.FindWALEnd, which gives the monitor the exact end. If recovery fails, the end stays
-// unknown for this DB.
-func (r *reconciler) findWALEnd(ctx context.Context, step reconcile.FindWALEnd) error {
-	run := step.Run
-	r.log.Info("recovering the local data to find the end of its WAL", zap.String("db", run.DB.UID))
-	recoveryErr := r.recoverLocally(ctx, run)
-	if err := errors.Join(r.stopAndReset(ctx), ctx.Err()); err != nil {
+// tryData starts the local data and calls await. If either fails, it stops the instance, and returns the failure as
+// dataErr, unless the host has caused it. Other data would then fail too, so the step is retried instead.
+func (r *reconciler) tryData(
+	ctx context.Context, run reconcile.Run, await func(context.Context) error,
+) (dataErr, err error) {
+	for range 2 { // only a repeated start has PostgreSQL's reason
+		startCtx, cancel := context.WithTimeout(ctx, reconcile.LocalRecoveryTimeout)
+		if dataErr = r.launch(startCtx, run); dataErr == nil {
+			dataErr = await(ctx)
+		}
+		cancel()
+		if !errors.Is(dataErr, postgresql.ErrStartFailed) {
+			break
+		}
+	}
+	if dataErr == nil {
+		return nil, nil
+	}
+
+	err = errors.Join(r.stopAndReset(ctx), ctx.Err())
+	if err == nil && postgresql.IsHostFailure(dataErr, r.oldData.removeFirst) {
+		r.apply(reconcile.ParametersSuspected(run))
+		return nil, errors.New(stableMessage(dataErr))
+	}
+	return dataErr, err
+}
+
+// findWALEnd executes reconcile.FindWALEnd, which gives the monitor the exact end. If the data fails to recover, the
+// end stays unknown for this DB. With forced, an operator has asked for a base backup, which no failure prevents.
+func (r *reconciler) findWALEnd(ctx context.Context, step reconcile.FindWALEnd, forced bool) error {
+	r.log.Info("recovering the local data to find the end of its WAL", zap.String("db", step.DB.UID))
+	recoveryErr, err := r.tryData(ctx, step.Run, func(ctx context.Context) error {
+		return r.monitor.WhileAdvancing(ctx, reconcile.LocalRecoveryTimeout, r.awaitWALEnd)
+	})
+	if forced && err != nil {
+		recoveryErr, err = err, nil
+	}
+	if err := errors.Join(err, r.stopAndReset(ctx), ctx.Err()); err != nil {
 		return err
 	}
 
@@ -48,15 +79,6 @@ func (r *reconciler) findWALEnd(ctx context.Context, step reconcile.FindWALEnd) 
 	end := r.monitor.Observation().WALEnd
 	r.log.Info("the local data was recovered", zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
 	return nil
-}
-
-func (r *reconciler) recoverLocally(ctx context.Context, run reconcile.Run) error {
-	startCtx, cancel := context.WithTimeout(ctx, reconcile.LocalRecoveryTimeout)
-	defer cancel()
-	if err := r.launch(startCtx, run); err != nil {
-		return err
-	}
-	return r.monitor.WhileAdvancing(ctx, reconcile.LocalRecoveryTimeout, r.awaitWALEnd)
 }
 
 func (r *reconciler) awaitWALEnd(ctx context.Context) error {
@@ -79,9 +101,9 @@ func (r *reconciler) awaitWALEnd(ctx context.Context) error {
 // interruption loses nothing.
 func (r *reconciler) follow(ctx context.Context, run reconcile.Run) (bool, error) {
 	end := r.monitor.Observation().WALEnd
-	followErr := r.launch(ctx, run)
-	if followErr == nil {
-		followErr = r.waitForWAL(ctx, end.Position)
+	followErr, err := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, end.Position) })
+	if err != nil {
+		return false, err
 	}
 	if followErr == nil {
 		r.log.Info("rejoined with the existing data",
@@ -89,9 +111,6 @@ func (r *reconciler) follow(ctx context.Context, run reconcile.Run) (bool, error
 		return true, nil
 	}
 
-	if err := errors.Join(r.stopAndReset(ctx), ctx.Err()); err != nil {
-		return false, err
-	}
 	if status, err := r.dataDir.Inspect(ctx); err != nil || !status.StandbySignal {
 		return false, errors.Join(followErr, cmp.Or(err, errPromotedExternally))
 	}
@@ -130,19 +149,16 @@ func (r *reconciler) rewind(
 	r.log.Warn("pg_rewind has discarded what this keeper had written after the timelines diverged",
 		zap.String("db", run.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
 
-	if err := r.launch(ctx, run); err != nil {
-		r.log.Warn("postgres does not start after pg_rewind, falling back to a base backup", zap.Error(err))
-		return false, errors.Join(r.stopAndReset(ctx), ctx.Err())
-	}
 	// The source may have removed the WAL since the divergence. Unless it is known to have the DB's slot, only a WAL
 	// receiver that stays up shows that the DB has joined (doc/protocol.md L5).
 	var beyond wal.LSN
 	if followed.Status.CurrentGeneration < followed.Generation {
 		beyond = math.MaxUint64
 	}
-	if err := r.waitForWAL(ctx, beyond); err != nil {
-		r.log.Warn("the rewound instance does not stream, falling back to a base backup", zap.Error(err))
-		return false, errors.Join(r.stopAndReset(ctx), ctx.Err())
+	followErr, err := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, beyond) })
+	if failure := cmp.Or(followErr, err); failure != nil {
+		r.log.Warn("the rewound instance does not stream, falling back to a base backup", zap.Error(failure))
+		return false, err
 	}
 	r.log.Info("pg_rewind succeeded", zap.String("db", run.DB.UID))
 	return true, nil

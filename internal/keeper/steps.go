@@ -39,7 +39,7 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 	case reconcile.Restore:
 		return r.restore(ctx, step.Run)
 	case reconcile.FindWALEnd:
-		return r.findWALEnd(ctx, step)
+		return r.findWALEnd(ctx, step, in.Records.ResyncForced)
 	case reconcile.Resync:
 		return r.resync(ctx, in, step)
 	case reconcile.Start:
@@ -168,7 +168,7 @@ func describe(step reconcile.Step) stepInfo {
 		const failed = "failed to resync from followed instance"
 		return stepInfo{"resync by " + string(step.Method), resyncing, failed, "the db can't be resynchronized"}
 	case reconcile.FindWALEnd:
-		return stepInfo{"find-wal-end", starting, failed, ""}
+		return stepInfo{"find-wal-end", starting, failed, "PostgreSQL does not start"}
 	case reconcile.Start:
 		return stepInfo{"start", starting, "failed to start postgres", "PostgreSQL does not start"}
 	case reconcile.Stop:

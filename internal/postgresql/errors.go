@@ -2,6 +2,7 @@ package postgresql
 
 import (
 	"errors"
+	"regexp"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -15,6 +16,23 @@ var ErrLoginRejected = errors.New("PostgreSQL runs, but the keeper can't log in"
 
 // ErrCannotRewind means that the data directory doesn't meet the requirements of pg_rewind.
 var ErrCannotRewind = errors.New("cannot be rewound")
+
+// ErrStartFailed means that the postmaster has exited before it accepted connections.
+var ErrStartFailed = errors.New("postgres exited unexpectedly")
+
+// PostgreSQL exits with the same status for every failure, so only its messages identify these.
+var (
+	hostFailure = regexp.MustCompile(`(?i)could not (create any|fork|load|access (file|private key))|private key file|` +
+		`shared memory|semaphores|\.s\.PGSQL|out of memory|cannot allocate memory|too many open files|` +
+		`read-only file system|fork/exec|signal: killed`)
+	diskFull = regexp.MustCompile(`(?i)no space left|disk quota`)
+)
+
+// IsHostFailure reports whether a start has failed for lack of something other than intact data: a port, memory, a
+// library, a certificate or disk space. The last doesn't count if the data may be removed to make space.
+func IsHostFailure(err error, mayRemoveData bool) bool {
+	return hostFailure.MatchString(err.Error()) || (!mayRemoveData && diskFull.MatchString(err.Error()))
+}
 
 // LoginError is a login that a running server has ended with an error.
 type LoginError struct {

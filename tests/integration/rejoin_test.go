@@ -4,7 +4,9 @@ package integration
 
 import (
 	"errors"
+	"net"
 	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -97,6 +99,37 @@ func TestKilledMasterRejoins(t *testing.T) {
 				old.UID+": PostgreSQL started by a new keeper process: it had not been shut down normally.")
 			t.Log(c.Ctl("history", "--last", "0"))
 		})
+	}
+}
+
+// A start that fails because of the host says nothing about the data, which is kept.
+func TestRejoinWaitsForOccupiedPort(t *testing.T) {
+	t.Parallel()
+	spec := harness.FastSpec(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
+	old, standbys := c.Roles()
+	c.AwaitCaughtUp(waitTimeout, old, standbys[0])
+
+	old.Process.Freeze() // a new keeper would refuse to start
+	old.StopPostgres()
+	occupier, err := net.Listen("tcp", net.JoinHostPort(old.SQL().Host, old.Port))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer occupier.Close()
+	c.AwaitMaster(2*waitTimeout, standbys[0])
+	mark := old.Mark()
+	old.Process.Resume()
+
+	old.AwaitLog(2*waitTimeout, mark, `"step": "find-wal-end"`)
+	harness.Await(t, waitTimeout, "status shows PostgreSQL's reason", func() (string, bool) {
+		out, _, _ := c.RunCtl("", "status", "--format", "json-v2")
+		return out, strings.Contains(out, "Address already in use")
+	})
+	occupier.Close()
+	c.AwaitHealthy(2*waitTimeout, 2)
+	if old.Logged(mark, "failed to recover") || old.Logged(mark, "pg_basebackup") {
+		t.Error("the data was blamed for the failed start")
 	}
 }
 

@@ -36,9 +36,14 @@ func StartFailed(message string, run *Run) Result {
 	return func(s *State) {
 		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: message}
 		if run != nil {
-			s.LastGood = s.LastGood.AfterFailedStart(run.DB, run.Config)
+			ParametersSuspected(*run)(s)
 		}
 	}
+}
+
+// ParametersSuspected means that a start has failed, so that the next one reverts the parameters that have changed.
+func ParametersSuspected(run Run) Result {
+	return func(s *State) { s.LastGood = s.LastGood.AfterFailedStart(run.DB, run.Config) }
 }
 
 // MasterLostWAL means that the master's data ends before a position that it has reported (doc/protocol.md K14).

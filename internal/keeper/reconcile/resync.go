@@ -146,6 +146,7 @@ func isAhead(timeline uint64, position wal.LSN, source cluster.PostgresState) bo
 func findWALEnd(in Input, db *cluster.DB) Step {
 	config := in.Renderer(db).Render(conf.Parked, conf.InternalOnly)
 	config.Parameters["wal_keep_size"] = keepAllWAL
+	config.Parameters["lc_messages"] = "C" // for postgresql.IsHostFailure
 	if config.Parameters[conf.ArchiveCommand] != "" {
 		config = conf.SuspendArchiving(config) // with archive_mode = always it would archive WAL past the fork
 	}

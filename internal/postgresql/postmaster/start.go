@@ -240,7 +240,7 @@ func (p *Postmaster) stopCapturing() {
 
 // exitError describes the unexpected exit of a postmaster, with PostgreSQL's own reason if that is known.
 func (p *Postmaster) exitError(process *proc.Process) error {
-	message := "postgres exited unexpectedly"
+	var message string
 	if status := process.ExitStatus(); status != "" {
 		message += ": " + status
 	}
@@ -252,5 +252,5 @@ func (p *Postmaster) exitError(process *proc.Process) error {
 	if fatal != "" {
 		message += ": " + fatal
 	}
-	return errors.New(message)
+	return fmt.Errorf("%w%s", postgresql.ErrStartFailed, message)
 }
