@@ -48,6 +48,7 @@ var parameters = map[string]parameter{
 	"wal_keep_size":               {}, // WAL is never removed
 	"wal_log_hints":               {}, // there are no pages
 	"work_mem":                    {}, // there are no queries
+	"lc_messages":                 {}, // there is no log
 	"restart_after_crash":         {}, // a backend never crashes alone
 	"wal_retrieve_retry_interval": {}, // a standby retries as often as if its keeper woke it
 }
