@@ -92,11 +92,30 @@ func stalledStages(b *builder) []event.Problem {
 // for something else, so the network is suspected only if it doesn't.
 func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 	p := event.StandbyWithoutWAL.Problem(k.UID)
+	master, _ := b.report.masterKeeper()
+	own, masters := b.reportOf(k), b.reportOf(master)
+	if own.TimelineID == masters.TimelineID && own.XLogPos > masters.XLogPos && !b.report.StandbyCluster {
+		p.Text = fmt.Sprintf("Standby %s receives no WAL, and is ahead of the master %s on timeline %d "+
+			"(%s, the master at %s). If this lasts, the master has lost WAL, and the standby may have the only copy "+
+			"of those commits.", k.UID, master.UID, own.TimelineID, own.XLogPos, masters.XLogPos)
+		return p.With(
+			event.Action{Do: "stop the applications' writes, and dump the databases of both instances"},
+			event.Action{
+				Do:         "then continue with the standby's data, without what the master has committed since its loss",
+				Command:    event.AdoptCommand(k.UID),
+				LastResort: true,
+			})
+	}
+
 	s := b.reportOf(k).Stages.Get(cluster.StageReceive)
 	if s.Cause == "" || s.Cause == cluster.WaitsForUpstream {
 		return p.With(k.readLog(),
 			event.Action{Do: "check the network between the two machines, such as firewalls"},
-			event.Action{Do: "replace its data with a new base backup", Command: "stolonctl reinit " + k.UID, LastResort: true})
+			event.Action{
+				Do:         "replace its data with a new base backup, after a dump if the master may have lost commits",
+				Command:    "stolonctl reinit " + k.UID,
+				LastResort: true,
+			})
 	}
 	p.Text = fmt.Sprintf("Standby %s receives no WAL from the master%s.", k.UID, because(s))
 	return p.With(stallRemedy(k, s))

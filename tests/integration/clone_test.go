@@ -3,7 +3,9 @@
 package integration
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -148,4 +150,39 @@ func TestMasterThatIsMovedWithAnOutdatedCopyIsNotStarted(t *testing.T) {
 	if got := standby.SQL().Query(selectRows); got != "1" {
 		t.Errorf("rows = %q, want 1", got)
 	}
+}
+
+// The master's disk is rolled back, and no sentinel has recorded the later positions (doc/protocol.md K14).
+func TestStandbyAheadOfItsMasterIsReported(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"failInterval": "10m"})})
+	master, standby := pair(c)
+	fillSegments(master, 1)
+	c.Sentinels[0].Stop()
+	master.Kill()
+	standby.Kill()
+
+	backup := filepath.Join(t.TempDir(), "backup")
+	harness.NewArchive(t).Run(filepath.Join(harness.PGBin(), "pg_basebackup"), "-c", "fast", "-D", backup,
+		"-d", master.SQL().As(harness.Replication, harness.ReplicationPassword).ConnInfo())
+	fillSegments(master, 3)
+	standby.SQL().AwaitQuery(waitTimeout, countSegments, "4")
+	standby.StopPostgres()
+	master.StopPostgres()
+	must(t, os.RemoveAll(master.PGDir()))
+	must(t, os.Rename(backup, master.PGDir()))
+
+	master.Start()
+	c.Sentinels[0].Start()
+	master.SQL().AwaitQuery(waitTimeout, countSegments, "1")
+	standby.Start()
+	patch := `{"initMode":"existing","existingConfig":{"keeperUID":"` + standby.UID + `"}}`
+	awaitProblem(t, c, "is ahead of the master", patch)
+	if out, _, _ := c.RunCtl("", "status"); strings.Contains(out, "reinit "+standby.UID) {
+		t.Errorf("status advises to discard the standby's commits:\n%s", out)
+	}
+
+	c.Ctl("init", "--yes", "--patch", patch)
+	c.AwaitMaster(waitTimeout, standby)
+	master.SQL().AwaitQuery(waitTimeout, countSegments, "4")
 }
