@@ -168,7 +168,7 @@ func (k *Keeper) createComponents() (err error) {
 		Accepting:     o.Health.Loop("accept"),
 		Changed:       k.wakeReconciler,
 		Publish:       k.statusChanged,
-		OnSample:      func() { k.wakeMasterWatch.Notify(); k.sampled.Notify() },
+		OnSample:      k.onSample,
 		OnProbe:       func() { k.conditions.activity.updateHealth() },
 	}, stored.Promotion.Created)
 	k.publisher = clusterview.NewPublisher(clusterview.PublisherOptions{
@@ -324,6 +324,12 @@ func (k *Keeper) loops() []func(context.Context) {
 		loops = append(loops, func(ctx context.Context) { k.compatLog.repeat(ctx, k.status) })
 	}
 	return loops
+}
+
+func (k *Keeper) onSample() {
+	k.wakeMasterWatch.Notify()
+	k.sampled.Notify()
+	k.reconciler.canceler.cancelIfObsolete()
 }
 
 // onClusterSeen is called after each read of the cluster data, a switchover or a pause.

@@ -1,7 +1,6 @@
 package keeper
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,12 +20,6 @@ import (
 	"stolon/internal/store"
 )
 
-// A standby that is elected early waits for the old master's last record. If the elected standby still streams from the
-// old master, it waits up to 2 s before its promotion. The old master's keeper, if it is of this version, shuts
-// PostgreSQL down at once, which sends everything to the elected standby. Why: a sentinel of 0.17 elects while clients
-// still write to the old master. The elected standby would lack the last commits, and another standby would need a
-// resync.
-
 const (
 	// promotionSlotsTimeout limits how long the creation of the slots delays a promotion.
 	promotionSlotsTimeout = time.Second
@@ -34,9 +27,6 @@ const (
 	lastWALTimeout = 2 * time.Second
 	// replayStallTimeout is how long replay may wait for WAL that the data should have, after it was woken.
 	replayStallTimeout = 3 * time.Second
-	// archiveRetryTimeout is how long recovery may take to turn to the archive after it was woken. Until then, its
-	// wait for WAL may be one from before it had a restore_command.
-	archiveRetryTimeout = 500 * time.Millisecond
 )
 
 // promote executes one phase of reconcile.Promote. They follow each other in this order, and so do their functions.
@@ -52,6 +42,8 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		r.catchUp(ctx, in, step)
 	case reconcile.SuspendArchiving:
 		return r.suspendArchiving(ctx, in.State.Applied.Config)
+	case reconcile.RestoreArchive:
+		return r.restoreArchive(ctx, in, step)
 	case reconcile.Replay:
 		return r.replay(ctx, in, step)
 	case reconcile.CreateTimeline:
@@ -114,6 +106,40 @@ func (r *reconciler) suspendArchiving(ctx context.Context, applied conf.Config) 
 	return nil
 }
 
+// restoreArchive restores the next segments of a standby cluster's archive. The phase is complete when there are no
+// more, or if the standby has followed another member's promotion: the archive may have a timeline of that number.
+func (r *reconciler) restoreArchive(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
+	r.log.Info("replaying the rest of the archive before the promotion")
+	creators, err := r.timelines.read(ctx, in.Data.Cluster.UID)
+	if err != nil {
+		return err
+	}
+
+	var segments int
+	err = r.monitor.WhileAdvancing(ctx, 0, func(ctx context.Context) error {
+		err := r.monitor.Await(ctx, func(o postgresql.Observation) bool {
+			in.Observed = o
+			return o.Primary || (o.AwaitsWAL && !o.ReceiverUp) // nothing else writes to pg_wal now
+		})
+		if err != nil || in.Observed.Primary || len(creators.Registered(in.Observed.TimelineID)) > 0 {
+			return err
+		}
+		missing := in.MissingWAL(in.ExternalArchive().RestoreCommand)
+		missing.Final = true
+		segments, err = r.restoreSegments(ctx, missing)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("restore the rest of the archive: %w", err)
+	}
+
+	if segments >= postgresql.MaxRestoredSegments {
+		return r.replay(ctx, in, step)
+	}
+	r.apply(reconcile.PromotionAdvanced(step.DB, step.Phase, nil))
+	return nil
+}
+
 // replay waits until the standby has reached its replay target. If replay ends earlier, it stops the instance.
 func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconcile.Promote) error {
 	observed, target := in.Observed, step.Target
@@ -122,13 +148,10 @@ func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconc
 		if err != nil {
 			return fmt.Errorf("read the end of the WAL: %w", err)
 		}
-		if found.EndOfArchive = in.ExternalArchive().Master; found.EndOfArchive {
-			r.log.Info("replaying the rest of the archive before the promotion")
-		}
 		r.apply(reconcile.PromotionAdvanced(step.DB, reconcile.CatchUp, &found))
 		target = &found
 	}
-	if target.IsReached(observed) && !target.EndOfArchive {
+	if target.IsReached(observed) {
 		return nil
 	}
 
@@ -185,12 +208,11 @@ func (r *reconciler) replayTarget(
 func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTarget) (postgresql.Observation, error) {
 	var last postgresql.Observation
 	var stalledAt wal.LSN
-	var stalledSince, firstWokenAt mono.Time
+	var stalledSince mono.Time
 	err := r.monitor.Await(ctx, func(o postgresql.Observation) bool {
 		last = o
-		triedArchive := !firstWokenAt.IsZero() && r.clock.Since(firstWokenAt) > archiveRetryTimeout
 		switch {
-		case o.Primary, target.IsReached(o) && (triedArchive || !target.EndOfArchive):
+		case o.Primary, target.IsReached(o):
 			return true
 		case !o.AwaitsWAL:
 			return false
@@ -203,7 +225,6 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 			r.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
 		}
 		stalledAt, stalledSince = o.Replayed, r.clock()
-		firstWokenAt = cmp.Or(firstWokenAt, stalledSince)
 		return false
 	})
 	if err == nil && last.Primary {

@@ -2,41 +2,33 @@ package keeper
 
 import (
 	"context"
-	"sync"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
 // restoreWAL executes reconcile.RestoreWAL. It is canceled as soon as the keeper may have anything else to do, so that
 // a restore_command that hangs delays nothing (doc/protocol.md K21).
 func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) error {
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	began := r.status.load()
-	watcher.Go(func() {
-		defer cancel()
-		for mono.Sleep(ctx, waitInterval) {
-			if !r.status.load().stillAwaitsArchive(step, began) {
-				return
-			}
-		}
-	})
+	r.canceler.require(func() bool { return r.status.load().stillAwaitsArchive(step, began) })
 
-	segments, err := r.dataDir.RestoreWAL(ctx, step.Missing)
+	_, err := r.restoreSegments(ctx, step.Missing)
 	r.apply(reconcile.ArchiveRead(r.clock()))
-	if segments > 0 {
-		r.log.Info("restored WAL from the archive",
-			zap.Int("segments", segments), zap.Stringer("from", step.Missing.Position))
-	}
 	if ctx.Err() != nil {
 		return nil
 	}
 	return err
+}
+
+func (r *reconciler) restoreSegments(ctx context.Context, missing postgresql.MissingWAL) (int, error) {
+	segments, err := r.dataDir.RestoreWAL(ctx, missing)
+	if segments > 0 {
+		r.log.Info("restored WAL from the archive", zap.Int("segments", segments), zap.Stringer("from", missing.Position))
+	}
+	return segments, err
 }
 
 // stillAwaitsArchive reports whether the standby still can't stream, and nothing new is required of it.

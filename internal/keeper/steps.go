@@ -78,6 +78,7 @@ type stepCanceler struct {
 	mu         sync.Mutex
 	cancel     context.CancelFunc // of the last step; nil before the first
 	assignment clusterview.Assignment
+	condition  func() bool // see require; may be nil
 }
 
 // run calls do, and returns clusterview.ErrStepObsolete if it was canceled by cancelIfObsolete.
@@ -89,6 +90,7 @@ func (c *stepCanceler) run(ctx context.Context, in reconcile.Input, do func(cont
 
 	c.mu.Lock()
 	c.cancel, c.assignment = cancel, decided.Assignment()
+	c.condition = nil
 	c.mu.Unlock()
 	c.cancelIfObsolete() // it may have changed since the decision
 
@@ -102,11 +104,21 @@ func (c *stepCanceler) run(ctx context.Context, in reconcile.Input, do func(cont
 	return err
 }
 
-// cancelIfObsolete may be called from any goroutine.
+// require makes the running step obsolete also when the condition no longer holds.
+func (c *stepCanceler) require(condition func() bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.condition = condition
+}
+
+// cancelIfObsolete is called after each read of the store and each sample, from any goroutine.
 func (c *stepCanceler) cancelIfObsolete() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if view := c.reader.View(); c.cancel != nil && view.Data != nil && view.Assignment() != c.assignment {
+		c.cancel()
+	}
+	if c.condition != nil && !c.condition() {
 		c.cancel()
 	}
 }

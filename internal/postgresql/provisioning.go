@@ -95,6 +95,9 @@ func ParseProgress(line string) (done, total int64, ok bool) {
 	return done << 10, total << 10, doneErr == nil && totalErr == nil
 }
 
+// MaxRestoredSegments is how many segments are restored at a time. It limits how far they get ahead of replay.
+const MaxRestoredSegments = 64
+
 // MissingWAL describes the WAL that a standby needs from the archive, because it can't stream it.
 type MissingWAL struct {
 	// Command is the user's restore_command.
@@ -108,4 +111,6 @@ type MissingWAL struct {
 	TargetTimeline uint64
 	// Until is the start of the first segment that is not needed, or 0 if all are.
 	Until wal.LSN
+	// Final reports that a promotion follows, so that the standby can't wait for the archive to get better files.
+	Final bool
 }

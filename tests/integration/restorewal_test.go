@@ -193,3 +193,24 @@ func TestStandbysThatCanStreamIgnoreTheArchive(t *testing.T) {
 	must(t, os.Remove(a.Path("wal/00000002.history")))
 	awaitArchived(t, c.Cluster, 2*waitTimeout)
 }
+
+// foreignHistory forks before the first checkpoint of any cluster.
+const foreignHistory = "1\t0/1000100\tno recovery target specified\n"
+
+func TestStandbyStartsWithAForeignHistoryFile(t *testing.T) {
+	t.Parallel()
+	c := startRestoringCluster(t, harness.NewArchive(t), 2)
+	master, standby := pair(c)
+	db := c.DB(standby)
+
+	for _, content := range []string{foreignHistory, "garbage\n"} {
+		standby.Stop()
+		must(t, os.WriteFile(filepath.Join(standby.PGDir(), "pg_wal", "00000002.history"), []byte(content), 0o600))
+		master.SQL().Query("insert into segments default values")
+		standby.Start()
+		standby.SQL().AwaitQuery(waitTimeout, countSegments, master.SQL().Query(countSegments))
+	}
+	if got := c.DB(standby).UID; got != db.UID {
+		t.Errorf("the standby is DB %s, want %s: it was resynced", got, db.UID)
+	}
+}

@@ -454,3 +454,111 @@ func TestInterruptedPromotionOfStandbyClusterReplaysArchive(t *testing.T) {
 		})
 	}
 }
+
+// archiveRow inserts a row, and waits until its segment, which it returns, is archived.
+func archiveRow(k *harness.Keeper, n int) (segment string) {
+	k.SQL().Query(insert(n))
+	segment = k.SQL().Query("select pg_walfile_name(pg_switch_wal())")
+	k.SQL().AwaitQuery(waitTimeout, "select last_archived_wal >= '"+segment+"' from pg_stat_archiver", "true")
+	return segment
+}
+
+func wantPromotedWith(t *testing.T, c *harness.Cluster, k *harness.Keeper, rows string) {
+	t.Helper()
+	c.AwaitMaster(waitTimeout, k)
+	k.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	if got := k.SQL().Query(allRows); got != rows {
+		t.Errorf("rows after the promotion = %s, want %s", got, rows)
+	}
+}
+
+// doc/protocol.md K22. During the promotion the standby follows the archive's next timeline, and the master is lost.
+func TestStandbyClusterSuccessorKeepsTheArchiveOnItsNextTimeline(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	source := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()}),
+	})})
+	primary, next := pair(source)
+	primary.SQL().Query("create table rows as select 1 as n")
+	restore := fmt.Sprintf("while test -e %s -o -e %s; do sleep 0.2; done; %s",
+		a.Path("hang"), a.Path("hang-%f"), a.RestoreCommand())
+	c := standbyCluster(t, primary, 2, harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": restore}},
+		harness.Spec{"maxStandbyLag": 1 << 30, "convergenceTimeout": "10m"})
+	master, successor := pair(c)
+
+	must(t, os.WriteFile(a.Path("hang"), nil, 0o600))
+	awaitProblem(t, c, "restore_command hangs")
+	source.Ctl("switchover", "--yes")
+	source.AwaitMaster(waitTimeout, next)
+	archiveRow(next, 2)
+	archiveRow(next, 3)
+	hangAtLast := a.Path("hang-" + archiveRow(next, 4))
+	must(t, os.WriteFile(hangAtLast, nil, 0o600))
+
+	c.Ctl("promote", "-y")
+	master.AwaitLog(waitTimeout, 0, replaysArchive)
+	must(t, os.Remove(a.Path("hang")))
+	successor.SQL().AwaitQuery(waitTimeout, "select max(n) >= 2 from rows", "true")
+	master.Kill()
+	master.StopPostgres()
+	must(t, os.Remove(hangAtLast))
+	wantPromotedWith(t, c, successor, "1,2,3,4")
+}
+
+// doc/protocol.md K21 and K22. The master has streamed row 2, and is down when the cluster is promoted.
+func TestStandbyClusterIsPromotedWithAFaultyArchive(t *testing.T) {
+	t.Parallel()
+	type situation struct {
+		primary  *harness.Keeper
+		segment  string // the primary's current one
+		outdated []byte // its content before row 2
+	}
+	// Each case returns a file for the archive.
+	for name, tt := range map[string]struct {
+		rows string
+		file func(t *testing.T, s situation) (name string, content []byte)
+	}{
+		"outdated segment": {"1,2", func(_ *testing.T, s situation) (string, []byte) { return s.segment, s.outdated }},
+		"partial segment": {"1,2,3", func(t *testing.T, s situation) (string, []byte) {
+			s.primary.SQL().Query(insert(3))
+			return s.segment, readBytes(t, s.primary.PGDir(), "pg_wal", s.segment)
+		}},
+		"foreign history": {"1,2,3", func(_ *testing.T, s situation) (string, []byte) {
+			archiveRow(s.primary, 3)
+			return "00000002.history", []byte(foreignHistory)
+		}},
+		"timeline without WAL": {"1,2,3", func(_ *testing.T, s situation) (string, []byte) {
+			archiveRow(s.primary, 3)
+			fork := s.primary.SQL().Query("select (pg_current_wal_lsn() - 1048576)::text")
+			return "00000002.history", []byte("1\t" + fork + "\tno recovery target specified\n")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := harness.NewArchive(t)
+			primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+			config := streaming(primary)
+			config["archiveRecoverySettings"] = harness.Spec{"restoreCommand": a.RestoreCommand()}
+			c := standbyCluster(t, primary, 1, config, nil)
+			k := c.Keepers[0]
+
+			primary.SQL().Query("create table other ()")
+			s := situation{primary: primary, segment: primary.SQL().Query(currentSegment)}
+			s.outdated = readBytes(t, primary.PGDir(), "pg_wal", s.segment)
+			primary.SQL().Query(insert(2))
+			k.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+			k.Kill()
+			k.StopPostgres()
+
+			file, content := tt.file(t, s)
+			must(t, os.WriteFile(a.Path("wal/"+file), content, 0o600))
+			c.Ctl("promote", "-y")
+			c.AwaitData(waitTimeout, "the master is to be promoted", func(cd *cluster.ClusterData) bool {
+				return cd.Master().Spec.Role == cluster.RoleMaster
+			})
+			k.Start()
+			wantPromotedWith(t, c, k, tt.rows)
+		})
+	}
+}

@@ -6,38 +6,28 @@ import (
 )
 
 // ExternalArchive returns what Stored.ExternalArchive must be before the next step. Every member of a standby cluster
-// records it, and keeps it until its data is on a timeline that the cluster may have created. The archive may have
-// another timeline with that number.
+// records it, and keeps it until its data is on the timeline of a master that has been promoted.
 func (in Input) ExternalArchive() state.ExternalArchive {
 	archive, db, observed := in.Stored.ExternalArchive, in.DB(), in.Observed
 	if db == nil || in.Data.Master() == nil {
 		return archive
 	}
 	master, hasData := in.Data.Master(), in.Stored.DB.Holds(db.UID) && observed.Initialized
-	isMaster := hasData && db.UID == master.UID
 
 	if conf.FollowsExternal(master) {
 		settings := master.Spec.FollowConfig.ArchiveRecoverySettings
 		if settings == nil {
 			return state.ExternalArchive{}
 		}
-		return state.ExternalArchive{
-			ClusterUID:     in.Data.Cluster.UID,
-			RestoreCommand: settings.RestoreCommand,
-			Timeline:       master.Status.TimelineID,
-			Master:         isMaster,
-		}
+		return state.ExternalArchive{ClusterUID: in.Data.Cluster.UID, RestoreCommand: settings.RestoreCommand}
 	}
 
 	isPromoted := hasData && !observed.StandbySignal
-	followedPromotion := hasData && !archive.Master && max(observed.Timeline(), observed.LaterTimeline) > archive.Timeline
-	switch {
-	case archive.ClusterUID != in.Data.Cluster.UID, isPromoted, followedPromotion:
+	otherIsPromoted := master.UID != db.UID && master.Status.Healthy &&
+		master.Status.CurrentGeneration == master.Generation
+	followedPromotion := hasData && otherIsPromoted && observed.Timeline() == master.Status.TimelineID
+	if archive.ClusterUID != in.Data.Cluster.UID || isPromoted || followedPromotion {
 		return state.ExternalArchive{}
-	case !isMaster:
-		archive.Master = false
-	case observed.Sampled || !observed.Running: // otherwise its timeline is unknown
-		archive.Master = true
 	}
 	return archive
 }

@@ -130,9 +130,7 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		LastGood:       in.State.LastGood,
 		Rejected:       in.State.Rejected,
 	}
-	if archive := in.ExternalArchive(); archive.Master {
-		r.ExternalArchive = archive.RestoreCommand
-	}
+	r.PromotesFromArchive = in.ExternalArchive().RestoreCommand != "" && conf.ModeOf(in.Data, db) == conf.Primary
 	if promotion := in.Stored.Promotion; promotion.DB == in.Stored.DB.UID {
 		r.Timeline = max(r.Timeline, promotion.Created) // pg_control has it only after a checkpoint
 	}

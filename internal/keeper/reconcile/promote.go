@@ -37,6 +37,8 @@ const (
 	// SuspendArchiving empties archive_command. If the new primary fails before it has clients, its successor creates
 	// WAL files with the same names, which the archive would reject (K18).
 	SuspendArchiving
+	// RestoreArchive puts the rest of a standby cluster's archive into pg_wal (K22).
+	RestoreArchive
 	// Replay waits until all WAL has been replayed, because PostgreSQL promotes wherever replay ends (K22).
 	Replay
 	// CreateTimeline registers the DB as a creator of the next timeline (K7), and promotes the instance.
@@ -45,20 +47,20 @@ const (
 
 // promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
 // first be one that no standby can confirm, or empty with asynchronous replication (doc/protocol.md K5). Its replay,
-// for which the promotion waits (K22), must not be delayed, and must include the archive of a standby cluster.
+// for which the promotion waits (K22), must not be delayed. While the keeper restores the archive of a standby cluster,
+// PostgreSQL must have no source of WAL but pg_wal.
 func promote(in Input, db *cluster.DB) Step {
 	renderer := in.Renderer(db)
-	applied, archive := in.State.Applied, renderer.ExternalArchive
-	lacksArchive := archive != "" && !applied.RestoresWith(archive)
-	if lacksArchive && in.Observed.MajorVersion < restoreCommandReloadMajor {
+	applied, hasArchive := in.State.Applied, renderer.PromotesFromArchive
+	if hasArchive && applied.MayRestore() && in.Observed.MajorVersion < restoreCommandReloadMajor {
 		return stop(in, Because("before promotion"))
 	}
 	hasSyncList := applied.HasSyncList(renderer.SyncNames(conf.Parked))
 	if !hasSyncList && in.Observed.AwaitsSnapshot { // no query can confirm a reload
 		return stop(in, Because("before promotion"))
 	}
-	pollsArchive := archive != "" && !lacksArchive && applied.Parameters[conf.RetryInterval] != conf.NoRetry
-	if lacksArchive || pollsArchive || !hasSyncList || applied.DelaysReplay() {
+	hasOtherSource := hasArchive && (applied.MayRestore() || applied.Recovery.PrimaryConninfo != "")
+	if hasOtherSource || !hasSyncList || applied.DelaysReplay() {
 		config := renderer.RenderForReload(conf.Parked, conf.AllUsers)
 		return Reload{
 			Reason:     Because("before promotion"),
@@ -78,6 +80,8 @@ func promote(in Input, db *cluster.DB) Step {
 		step.Phase, step.Peers = CatchUp, catchUpPeers(in, db)
 	case !in.State.ArchivingSuspended && applied.Parameters[conf.ArchiveCommand] != "":
 		step.Phase = SuspendArchiving
+	case progress.Completed < RestoreArchive && hasArchive:
+		step.Phase = RestoreArchive
 	case progress.Target == nil || !progress.Target.IsReached(in.Observed):
 		step.Phase, step.Target = Replay, progress.Target
 	default:
@@ -129,21 +133,18 @@ func (p PromotionProgress) of(db *cluster.DB) PromotionProgress {
 type ReplayTarget struct {
 	Timeline uint64
 	Position wal.LSN
-	// EndOfArchive requires that recovery has also exhausted the archive of a standby cluster. Once its promotion is
-	// requested, PostgreSQL still restores the rest of the current timeline, but looks for no later one.
-	EndOfArchive bool
 }
 
 // IsReached reports whether the observed standby may be promoted.
 func (t ReplayTarget) IsReached(o postgresql.Observation) bool {
-	return o.TimelineID >= t.Timeline && o.Replayed >= t.Position && (o.AwaitsWAL || !t.EndOfArchive)
+	return o.TimelineID >= t.Timeline && o.Replayed >= t.Position
 }
 
 // PromotionAdvanced means that a phase is complete. Target is nil unless it has been determined since.
 func PromotionAdvanced(db *cluster.DB, completed PromotionPhase, target *ReplayTarget) Result {
 	return func(s *State) {
 		s.Promotion = s.Promotion.of(db)
-		s.Promotion.Completed, s.Promotion.Target = completed, target
+		s.Promotion.Completed, s.Promotion.Target = max(s.Promotion.Completed, completed), target
 	}
 }
 

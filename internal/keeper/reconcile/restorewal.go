@@ -20,6 +20,16 @@ func ArchiveRead(now mono.Time) Result {
 	return func(s *State) { s.ArchiveReadAt = now }
 }
 
+// MissingWAL returns the request for all that a restore_command has beyond the WAL of the observed standby.
+func (in Input) MissingWAL(command string) postgresql.MissingWAL {
+	return postgresql.MissingWAL{
+		Command:     command,
+		SegmentSize: in.Observed.SegmentSize,
+		Timeline:    in.Observed.TimelineID,
+		Position:    in.Observed.Position,
+	}
+}
+
 // restoreWALFirst returns a RestoreWAL if one is due, and otherwise then. One is due every sleepInterval while a
 // standby can't stream from an external primary, or needs WAL that the followed DB has removed.
 func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
@@ -33,12 +43,7 @@ func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
 		return then
 	}
 
-	missing := postgresql.MissingWAL{
-		Command:     in.Renderer(db).MissingWALCommand(),
-		SegmentSize: observed.SegmentSize,
-		Timeline:    observed.TimelineID,
-		Position:    observed.Position,
-	}
+	missing := in.MissingWAL(in.Renderer(db).MissingWALCommand())
 	if missing.Command == "" {
 		return then
 	}

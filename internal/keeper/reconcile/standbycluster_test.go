@@ -133,6 +133,7 @@ func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 		master.Spec.FollowConfig = standbyClusterInput(nil, command).DB().Spec.FollowConfig
 		in.Stored.ExternalArchive = in.ExternalArchive()
 		master.Spec.FollowConfig = nil
+		master.Generation++
 		in.Stored.ExternalArchive = in.ExternalArchive()
 		in.Observed.MajorVersion = 15
 		return in
@@ -142,28 +143,27 @@ func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 		edit func(*Input)
 		want string
 	}{
-		"a running successor": {func(*Input) {}, command},
-		"a stopped successor": {down, command},
-		"a successor that has reached a later timeline of the archive": {func(in *Input) {
-			in.Stored.ExternalArchive = in.ExternalArchive()
-			down(in)
-			in.Observed.LaterTimeline = 9
-		}, command},
-		"a successor that had followed the promotion": {func(in *Input) { down(in); in.Observed.LaterTimeline = 9 }, ""},
-		"another cluster": {func(in *Input) { down(in); in.Stored.ExternalArchive.ClusterUID = "old" }, ""},
+		"a running successor":                            {func(*Input) {}, command},
+		"a stopped successor":                            {down, command},
+		"a successor on a later timeline of the archive": {func(in *Input) { setTimeline(in, 9) }, command},
+		"another cluster":                                {func(in *Input) { down(in); in.Stored.ExternalArchive.ClusterUID = "old" }, ""},
 	} {
 		in := member()
 		elect(&in)
 		tt.edit(&in)
-		run, configures := RunOf(Next(in))
-		if !configures {
-			t.Errorf("%s: %T, want a start or a reload", name, Next(in))
-		} else if got := run.Config.Recovery.Parameters()[conf.RestoreCommand]; got != tt.want {
+		if got := in.ExternalArchive().RestoreCommand; got != tt.want {
 			t.Errorf("%s: restore_command = %q, want %q", name, got, tt.want)
 		}
 	}
 
 	in := member()
+	master := in.Data.Master()
+	master.Status.Healthy, master.Status.CurrentGeneration = true, master.Generation
+	if got := in.ExternalArchive().RestoreCommand; got != "" {
+		t.Errorf("restore_command on the timeline of a promoted master = %q, want none", got)
+	}
+
+	in = member()
 	elect(&in)
 	in.Stored.ExternalArchive = in.ExternalArchive()
 	in.Observed.StandbySignal = false

@@ -156,10 +156,6 @@ type Followed struct {
 type ExternalArchive struct {
 	ClusterUID     string `json:"clusterUID"`
 	RestoreCommand string `json:"restoreCommand"`
-	// Timeline is the last one that is known to be the external primary's.
-	Timeline uint64 `json:"timeline"`
-	// Master reports that the data has followed no other DB since, so that any later timeline is the archive's too.
-	Master bool `json:"master,omitempty"`
 }
 
 // Rejoin is the progress of a resync.

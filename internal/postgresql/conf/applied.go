@@ -18,9 +18,9 @@ func (a *Applied) HasSyncList(names string) bool {
 	return a != nil && a.ListState == ListActive && a.Parameters[SyncStandbyNames] == names
 }
 
-// RestoresWith reports whether command is known to be the standby's restore_command.
-func (a *Applied) RestoresWith(command string) bool {
-	return a != nil && a.Recovery != nil && a.Recovery.RestoreCommand == command
+// MayRestore reports whether the standby may have a restore_command.
+func (a *Applied) MayRestore() bool {
+	return a == nil || a.Recovery == nil || a.Recovery.RestoreCommand != ""
 }
 
 // DelaysReplay reports whether recovery_min_apply_delay is set. a must not be nil.

@@ -91,9 +91,8 @@ func (r Renderer) recovery(mode Mode) *Recovery {
 // (doc/protocol.md K4). "current" is the timeline in pg_control, which may be an earlier one. "latest" may be one of
 // which only a history file is left over.
 func (r Renderer) parkedRecovery() *Recovery {
-	if command := r.ExternalArchive; command != "" {
-		// The promotion of a standby cluster replays the rest of its archive, on any timeline (K22).
-		return &Recovery{Standby: true, TargetTimeline: "latest", RestoreCommand: command}
+	if r.PromotesFromArchive { // that may lead to later timelines (K22)
+		return &Recovery{Standby: true, TargetTimeline: "latest"}
 	}
 
 	recovery := &Recovery{Standby: true, TargetTimeline: "current"}

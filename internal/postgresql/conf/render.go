@@ -22,9 +22,6 @@ const (
 	// SlowRetry is the RetryInterval of an instance that has no source of WAL. PostgreSQL logs each attempt to
 	// retrieve some. A reload or a promotion interrupts the wait.
 	SlowRetry = "10s"
-	// NoRetry is the RetryInterval during the promotion of a standby cluster. The end of its archive shows only while
-	// recovery waits to retry, and PostgreSQL deducts the time that restore_command has taken from that wait.
-	NoRetry = "1h"
 
 	// senderShutdownTimeout is how long an instance that is stopped for a switchover waits for its standbys: no longer
 	// than the leading sentinel does.
@@ -106,8 +103,8 @@ type Renderer struct {
 	Timeline uint64
 	// Disconnected reports that a standby has had no WAL receiver for a long time.
 	Disconnected bool
-	// ExternalArchive is the restore_command of a standby cluster whose master the DB is, until its promotion.
-	ExternalArchive string
+	// PromotesFromArchive reports that the keeper restores the archive of a standby cluster before the DB's promotion.
+	PromotesFromArchive bool
 	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
 	InitParameters map[string]string
 
@@ -130,9 +127,6 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	}
 	if r.hasNoWALSource(mode) {
 		params[RetryInterval] = SlowRetry
-	}
-	if mode == Parked && r.ExternalArchive != "" {
-		params[RetryInterval] = NoRetry
 	}
 	if awaitsPromotion := mode == Parked && ModeOf(r.Data, r.DB) == Primary; awaitsPromotion || r.blocksCommits() {
 		disableApplyDelay(params)

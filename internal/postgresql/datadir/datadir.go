@@ -104,7 +104,13 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 			return 0, err
 		}
 	}
-	return status.MajorVersion, d.cleanUpAfterCrash(ctx)
+	if err := d.cleanUpAfterCrash(ctx); err != nil {
+		return 0, err
+	}
+	if c.Recovery != nil && c.Recovery.Standby && c.Recovery.TargetTimeline == "latest" {
+		err = d.removeUnusedHistoryFiles(status.CheckpointTimeline)
+	}
+	return status.MajorVersion, err
 }
 
 // cleanUpAfterCrash terminates the children of a dead postmaster and removes its postmaster.pid, if

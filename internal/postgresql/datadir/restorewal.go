@@ -1,13 +1,17 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
+
+	"go.uber.org/zap"
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
@@ -17,49 +21,75 @@ import (
 const (
 	// restoredWALDir is the subdirectory of pg_wal in which a restored file is checked.
 	restoredWALDir = "stolon-restored"
-	// maxRestoredSegments limits how far the restored WAL gets ahead of replay.
-	maxRestoredSegments = 64
+	// maxLaterTimelines ends the search for history files if the command returns a file for any name.
+	maxLaterTimelines = 1000
 	// restoreCommandTimeout is after how long a restore_command is killed.
 	restoreCommandTimeout = 5 * time.Minute
 )
 
-// errNotArchived is an ordinary failure of restore_command.
-var errNotArchived = errors.New("the archive doesn't have the file")
+var (
+	// errNotArchived is an ordinary failure of restore_command.
+	errNotArchived = errors.New("the archive doesn't have the file")
+	// errForeignHistory marks a history file that the standby can't follow.
+	errForeignHistory = errors.New("a history file is ignored")
+)
 
 // RestoreWAL puts the next segments that a standby lacks into pg_wal, where its recovery finds them, and returns their
-// number (doc/protocol.md K21). It ends at the first that the archive doesn't have, which is not an error, or that is
-// rejected. The server may be running.
+// number, at most postgresql.MaxRestoredSegments (doc/protocol.md K21). It ends at the first that the archive doesn't
+// have, which is not an error, or that is rejected. The server may be running.
 func (d *Dir) RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error) {
-	defer func() { _ = os.RemoveAll(d.layout.wal().Path(restoredWALDir)) }()
+	defer func() { _ = os.RemoveAll(string(d.restoredWAL())) }()
 
 	timeline := missing.TargetTimeline
-	var historyErr error // a foreign history file doesn't affect the earlier timelines
+	var foreign error // it doesn't affect the earlier timelines
 	if timeline == 0 {
-		timeline, historyErr = d.restoreHistoryFiles(ctx, missing)
+		switch timeline, err = d.restoreHistoryFiles(ctx, missing); {
+		case err == nil:
+		case !errors.Is(err, errForeignHistory):
+			return 0, err
+		case missing.Final:
+			d.log.Warn("the promotion doesn't follow the last timeline of the archive", zap.Error(err))
+		default:
+			foreign = err
+		}
 	}
 	segments, err = d.restoreSegments(ctx, missing, timeline)
-	return segments, errors.Join(ignoreNotArchived(historyErr), ignoreNotArchived(err))
+	return segments, errors.Join(foreign, ignoreNotArchived(err))
 }
 
-// restoreHistoryFiles restores the history files that follow the standby's, and returns the last timeline that has one.
-func (d *Dir) restoreHistoryFiles(ctx context.Context, missing postgresql.MissingWAL) (last uint64, err error) {
-	for last = missing.Timeline; ; last++ {
-		name := wal.HistoryFileName(last + 1)
-		if exists(d.layout.wal().Path(name)) {
+// restoreHistoryFiles returns the last timeline that continues the standby's WAL, and restores the history files up to
+// that. The error is errForeignHistory if there is a later one.
+func (d *Dir) restoreHistoryFiles(ctx context.Context, missing postgresql.MissingWAL) (last uint64, foreign error) {
+	last = missing.Timeline
+	var fetched []string
+	for timeline := last + 1; timeline <= missing.Timeline+maxLaterTimelines; timeline++ {
+		dir, name := d.layout.wal(), wal.HistoryFileName(timeline)
+		if !exists(dir.Path(name)) {
+			if err := d.fetch(ctx, missing.Command, name); err != nil {
+				return last, cmp.Or(ignoreNotArchived(err), foreign)
+			}
+			dir = d.restoredWAL()
+			fetched = append(fetched, name)
+		}
+		if _, err := continuation(dir, timeline, missing); err != nil {
+			foreign = fmt.Errorf("%w: %w", errForeignHistory, err)
 			continue
 		}
-		err := d.restoreFile(ctx, missing.Command, name, func(restored WALDir) error {
-			_, err := continuation(restored, last+1, missing)
-			return err
-		})
-		if err != nil {
-			return last, err
+
+		// PostgreSQL reads the last of the consecutive files. So it needs the foreign ones too, but not first.
+		for _, name := range slices.Backward(fetched) {
+			if err := d.install(name); err != nil {
+				return last, err
+			}
 		}
+		last = timeline
+		fetched, foreign = nil, nil
 	}
+	return last, foreign
 }
 
-// restoreSegments restores the segments of a timeline's history. It never asks for an earlier timeline's version of
-// the segment with a fork, as PostgreSQL would, because that has a former master's WAL past the fork.
+// restoreSegments restores the segments of a timeline's history. Before a promotion, the last one in the archive may be
+// incomplete or outdated, and the standby gets or keeps the version that has more WAL.
 func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL, timeline uint64) (int, error) {
 	pgWAL, size := d.layout.wal(), wal.LSN(missing.SegmentSize)
 	branch, err := continuation(pgWAL, timeline, missing)
@@ -71,20 +101,49 @@ func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL
 		return 0, err
 	}
 
-	for n := range maxRestoredSegments {
+	// fetchSegment takes an earlier timeline's version of a segment, as PostgreSQL would, only before a promotion. That
+	// version has WAL past the fork, after which the standby can't follow the later timeline.
+	reached := missing.Timeline
+	fetchSegment := func(start wal.LSN) (name string, err error) {
+		for timeline := branch.TimelineAt(start + size - 1); ; timeline = branch.Parent(timeline) {
+			name = wal.SegmentName(timeline, start, missing.SegmentSize)
+			err = d.fetch(ctx, missing.Command, name)
+			if !missing.Final || !errors.Is(err, errNotArchived) || timeline <= reached {
+				reached = timeline
+				return name, err
+			}
+		}
+	}
+
+	for n := range postgresql.MaxRestoredSegments {
 		start := missing.Position - missing.Position%size + wal.LSN(n)*size
 		if missing.Until != 0 && start >= missing.Until {
 			return n, nil
 		}
-		name := wal.SegmentName(branch.TimelineAt(start+size-1), start, missing.SegmentSize)
-		err := d.restoreFile(ctx, missing.Command, name, func(restored WALDir) error {
-			return pgWAL.CheckRestored(restored, name, missing.SegmentSize, control.systemID)
-		})
+		name, err := fetchSegment(start)
 		if err != nil {
 			return n, err
 		}
+
+		rejection := pgWAL.CheckRestored(d.restoredWAL(), name, missing.SegmentSize, control.systemID)
+		isLast := false
+		if rejection != nil && missing.Final {
+			_, err := fetchSegment(start + size)
+			isLast = errors.Is(err, errNotArchived)
+		}
+		switch {
+		case rejection == nil, isLast && errors.Is(rejection, errPartialSegment):
+			if err := d.install(name); err != nil {
+				return n, err
+			}
+		case isLast && errors.Is(rejection, errLacksLocalWAL):
+			return n, nil
+		default:
+			return n, fmt.Errorf("the archive's file %s is rejected: %w; repair it, or remove it to restore no further",
+				name, rejection)
+		}
 	}
-	return maxRestoredSegments, nil
+	return postgresql.MaxRestoredSegments, nil
 }
 
 // continuation reads the history of a timeline, and returns an error unless that has all of the standby's WAL.
@@ -106,24 +165,48 @@ func continuation(dir WALDir, timeline uint64, standby postgresql.MissingWAL) (w
 	return branch, nil
 }
 
-// restoreFile runs a restore_command, and moves the file into pg_wal if check accepts it.
-func (d *Dir) restoreFile(ctx context.Context, command, name string, check func(restored WALDir) error) error {
+// removeUnusedHistoryFiles removes the history files of timelines that are later than all of a stopped standby's WAL.
+// PostgreSQL would take the last one as its target, and exit or never stream if that is foreign. The standby fetches
+// those of its upstream again (doc/protocol.md K21).
+func (d *Dir) removeUnusedHistoryFiles(checkpointTimeline uint64) error {
 	pgWAL := d.layout.wal()
-	restored := WALDir(pgWAL.Path(restoredWALDir))
+	segments, err := pgWAL.Segments(0)
+	if err != nil {
+		return err
+	}
+	last := pgWAL.Path(wal.HistoryFileName(max(checkpointTimeline, segments.NewestTimeline())))
+
+	entries, err := os.ReadDir(string(pgWAL))
+	for _, e := range entries {
+		if path := pgWAL.Path(e.Name()); filepath.Ext(path) == ".history" && path > last {
+			d.log.Info("removing the history file of a timeline that has no WAL", zap.String("file", e.Name()))
+			err = errors.Join(err, removeFile(path))
+		}
+	}
+	return err
+}
+
+func (d *Dir) restoredWAL() WALDir { return WALDir(d.layout.wal().Path(restoredWALDir)) }
+
+// fetch runs a restore_command that writes the file to restoredWAL.
+func (d *Dir) fetch(ctx context.Context, command, name string) error {
+	restored := d.restoredWAL()
 	if err := errors.Join(os.MkdirAll(string(restored), 0o700), removeFile(restored.Path(name))); err != nil {
 		return err
 	}
 	if err := d.runRestoreCommand(ctx, command, filepath.Join("pg_wal", restoredWALDir, name)); err != nil {
 		return fmt.Errorf("restore_command for %s: %w", name, err)
 	}
+	if !exists(restored.Path(name)) {
+		return errNotArchived // as for PostgreSQL
+	}
+	return atomicfile.SyncDir(restored.Path(name)) // that syncs a file too
+}
 
-	if err := atomicfile.SyncDir(restored.Path(name)); err != nil { // that syncs a file too
-		return err
-	}
-	if err := check(restored); err != nil {
-		return fmt.Errorf("the archive's file %s is rejected: %w", name, err)
-	}
-	if err := os.Rename(restored.Path(name), pgWAL.Path(name)); err != nil {
+// install moves a fetched file into pg_wal.
+func (d *Dir) install(name string) error {
+	pgWAL := d.layout.wal()
+	if err := os.Rename(d.restoredWAL().Path(name), pgWAL.Path(name)); err != nil {
 		return err
 	}
 	return errors.Join(d.layout.markArchived(name), atomicfile.SyncDir(string(pgWAL)))

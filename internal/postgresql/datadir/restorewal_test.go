@@ -32,3 +32,15 @@ func TestOnlyHistoryFilesThatContinueTheStandbyAreRestored(t *testing.T) {
 		}
 	}
 }
+
+func TestForeignHistoryFileHidesNoLaterTimeline(t *testing.T) {
+	d := newDir(t, testutil.Options(t))
+	testutil.Must(t, os.MkdirAll(d.layout.wal().StatusDir(), 0o700))
+	timeline, err := d.restoreHistoryFiles(t.Context(), postgresql.MissingWAL{
+		Command:  "case %f in *2.history) echo 1 0/100 > %p;; *3.history) echo 1 0/3000000 > %p;; esac",
+		Timeline: 1, Position: 0x3000000,
+	})
+	if consecutive := exists(d.layout.wal().Path("00000002.history")); timeline != 3 || err != nil || !consecutive {
+		t.Errorf("got timeline %d, error %v, consecutive files %t, want timeline 3 and both", timeline, err, consecutive)
+	}
+}

@@ -14,6 +14,12 @@ import (
 // systemIDOffset is that of xlp_sysid in the header of a segment's first page.
 const systemIDOffset = 24
 
+// The errors of CheckRestored for a segment of the right system. errLacksLocalWAL takes precedence.
+var (
+	errLacksLocalWAL  = errors.New("it lacks WAL that this standby has received")
+	errPartialSegment = errors.New("it is incomplete or damaged")
+)
+
 // CheckRestored returns an error unless the segment with that name in the directory restored may be moved into d. It
 // must be a complete, valid segment of the system, and contain all WAL of the file that it would replace, which may
 // be the only copy of a commit (doc/protocol.md K21).
@@ -42,20 +48,22 @@ func (d WALDir) CheckRestored(restored WALDir, name string, segmentSize uint64, 
 	if _, err := archived.validLength(start); err != nil {
 		return err
 	}
-	if archived.position < start+archived.segmentSize {
-		return errors.New("it is incomplete or damaged")
-	}
 
 	length, err := local.validLength(start)
-	if err != nil || length == 0 {
-		return err // the local file is missing, preallocated or recycled
-	}
-	own, err := os.ReadFile(d.Path(name))
 	if err != nil {
 		return err
 	}
-	if !bytes.HasPrefix(content, own[:min(length, len(own))]) {
-		return errors.New("it lacks WAL that this standby has received")
+	if length > 0 { // otherwise the local file is missing, preallocated or recycled
+		own, err := os.ReadFile(d.Path(name))
+		if err != nil {
+			return err
+		}
+		if !bytes.HasPrefix(content, own[:min(length, len(own))]) {
+			return errLacksLocalWAL
+		}
+	}
+	if archived.position < start+archived.segmentSize {
+		return errPartialSegment
 	}
 	return nil
 }

@@ -85,7 +85,9 @@ func (srv *server) restoreArchive(until <-chan struct{}) {
 		}
 
 		srv.restoring = false
-		srv.appendReceived(records, 0)
+		if records = srv.nextArchived(); records != nil { // the keeper may have restored the file meanwhile
+			srv.appendReceived(records, 0)
+		}
 	}
 }
 

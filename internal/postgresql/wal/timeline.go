@@ -86,6 +86,16 @@ func (b Branch) TimelineAt(position LSN) uint64 {
 	return b.Timeline
 }
 
+// Parent returns the timeline that precedes one of the branch's, or 0 if the history has none.
+func (b Branch) Parent(timeline uint64) (parent uint64) {
+	for _, e := range b.History {
+		if e.TimelineID < timeline {
+			parent = e.TimelineID
+		}
+	}
+	return parent
+}
+
 // Left returns the position at which the branch left an older timeline, or 0 if it was never on that
 // timeline. known is false for a timeline that precedes the first entry of the history.
 func (b Branch) Left(timeline uint64) (at LSN, known bool) {
