@@ -143,10 +143,10 @@ func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 		edit func(*Input)
 		want string
 	}{
-		"a running successor":                            {func(*Input) {}, command},
-		"a stopped successor":                            {down, command},
-		"a successor on a later timeline of the archive": {func(in *Input) { setTimeline(in, 9) }, command},
-		"another cluster":                                {func(in *Input) { down(in); in.Stored.ExternalArchive.ClusterUID = "old" }, ""},
+		"a running successor": {func(*Input) {}, command},
+		"a stopped successor": {down, command},
+		"a later timeline":    {func(in *Input) { setTimeline(in, 9) }, command},
+		"another cluster":     {func(in *Input) { down(in); in.Stored.ExternalArchive.ClusterUID = "old" }, ""},
 	} {
 		in := member()
 		elect(&in)
