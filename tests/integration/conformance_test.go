@@ -22,6 +22,7 @@ func TestConformance(t *testing.T) {
 		"PromotionOnEarlierTimeline": conformPromotionOnEarlierTimeline,
 		"TargetTimelineLimitsStream": conformTargetTimelineLimitsStream,
 		"ForeignHistoryFile":         conformForeignHistoryFile,
+		"RemovedHistoryFile":         conformRemovedHistoryFile,
 		"Restartpoints":              conformRestartpoints,
 		"OverflowedSnapshot":         conformOverflowedSnapshot,
 		"RestoreCommand":             conformRestoreCommand,
@@ -192,7 +193,8 @@ func conformTargetTimelineLimitsStream(t *testing.T, newServer func() *conforman
 	s.want("after the promotion", 3, 1, 2)
 }
 
-func conformForeignHistoryFile(t *testing.T, newServer func() *conformanceServer) {
+// withForeignHistoryFile returns a stopped standby that has the history file of a timeline that it can't follow.
+func withForeignHistoryFile(t *testing.T, newServer func() *conformanceServer) *conformanceServer {
 	former := newServer().initPrimary()
 	primary, s := newServer().initStandby(former), newServer().initStandby(former)
 	primary.catchUp(former)
@@ -205,7 +207,19 @@ func conformForeignHistoryFile(t *testing.T, newServer func() *conformanceServer
 	s.want("with the history file", 1, 1, 2)
 
 	s.stop()
-	if err := s.tryStart(withoutSource("latest")); err == nil {
+	return s
+}
+
+func conformRemovedHistoryFile(t *testing.T, newServer func() *conformanceServer) {
+	s := withForeignHistoryFile(t, newServer)
+	s.start(withoutSource("latest"))
+	s.promote()
+	s.want("after the promotion", 2, 1, 2)
+}
+
+func conformForeignHistoryFile(t *testing.T, newServer func() *conformanceServer) {
+	s := withForeignHistoryFile(t, newServer)
+	if err := s.tryStart(withoutSource("2")); err == nil {
 		t.Fatal("a standby has started with a target that forks before its minimum recovery point")
 	}
 	s.start(withoutSource("1"))

@@ -59,6 +59,9 @@ func (d *data) beginRecovery(setting string) (target uint64, err error) {
 	d.discardUnflushed()
 	d.wal = append(d.wal, d.unreplayed...)
 	d.endAt(len(d.wal))
+	if setting == "latest" {
+		d.newest = d.timeline // datadir removes the history files of timelines without WAL
+	}
 
 	history, err := d.findTarget(setting)
 	if err != nil {
