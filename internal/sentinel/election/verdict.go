@@ -176,7 +176,10 @@ func (c *Cluster) servesClients(e evidence) bool {
 // writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
 // is known not to reach it, the WAL is that of direct clients or background processes.
 func (c *Cluster) writesForProxies(e evidence) bool {
-	failing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool { return p.Probe.Result == cluster.ProbeFailed })
+	failing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool {
+		servesSessions := p.Served > 0 && p.Served < c.Settings.FailInterval.Duration/2
+		return p.Probe.DB == c.Master.UID && p.Probe.Result == cluster.ProbeFailed && !servesSessions
+	})
 	allFail := len(failing) > 0 && cluster.SameSet(failing, c.Data.Proxy.Spec.EnabledProxies)
 	return c.writesWAL() && (e.withoutStore || !allFail)
 }
