@@ -160,6 +160,25 @@ func TestDaemonsReportReadiness(t *testing.T) {
 	proxy.await(t, "")
 }
 
+// In a rolling update, Kubernetes deletes all unready keepers at once.
+func TestStandbyStaysReadyDuringFailover(t *testing.T) {
+	t.Parallel()
+	c, keepers, _, _ := startChecked(t, harness.Spec{"initMode": "new", "synchronousReplication": true})
+	c.AwaitSynchronous(waitTimeout)
+	master, standbys := c.Roles()
+	standby := keepers[slices.Index(c.Keepers, standbys[0])]
+	standby.await(t, "")
+
+	master.KillBoth()
+	harness.Await(t, 2*waitTimeout, "the standby is promoted", func() (string, bool) {
+		if out, ready := standby.healthcheck("--healthcheck=ready"); !ready {
+			t.Fatalf("the standby is not ready: %s", out)
+		}
+		inRecovery, err := standbys[0].SQL().Try(waitTimeout, "select pg_is_in_recovery()")
+		return fmt.Sprint(inRecovery, err), inRecovery == "false"
+	})
+}
+
 // A process whose log pipe isn't drained blocks on its next line, although it is still running.
 func TestStalledLoopFailsLiveness(t *testing.T) {
 	t.Parallel()
