@@ -131,6 +131,15 @@ x-proxy: &proxy
     interval: 10s
     timeout: 30s
 
+x-pgbouncer: &pgbouncer
+  profiles: [pgbouncer]
+  image: stolon-kubernetes:${STOLON_TAG:-latest}
+  build:
+    context: ../..
+    target: kubernetes
+    args: {PGVERSION: "${PGVERSION:-15}"}
+  user: "1500:1500"
+
 x-sentinel: &sentinel
   <<: *stolon
   command: [stolon-sentinel, --initial-cluster-spec=/cluster-spec.json]
@@ -163,6 +172,7 @@ services:
       - keeper-secrets:/secrets/keeper
       - sentinel-secrets:/secrets/sentinel
       - proxy-secrets:/secrets/proxy
+      - pgbouncer-secrets:/secrets/pgbouncer
   # Gives each program its user in etcd, with the permissions of doc/internals/store.md.
   permissions:
     <<: *setup
@@ -229,6 +239,29 @@ services:
     <<: *proxy
     scale: ${STOLON_MORE_PROXIES:-0}
 
+  # PgBouncer with a proxy of its own, which pauses it during a switchover. "./run pgbouncer" starts both.
+  pgbouncer:
+    <<: [*pgbouncer, *stolon]
+    command: [/pgbouncer.sh]
+    environment: {PROXY_HOST: pgbouncer-proxy, SUPERUSER: postgres, PASSWORD_FILE: /run/secrets/superuser}
+    volumes:
+      - ../kubernetes/chart/files/pgbouncer.sh:/pgbouncer.sh:ro
+      - pgbouncer-secrets:/run/secrets:ro
+      - pgbouncer-socket:/tmp
+    networks: [private, clients]
+    ports: ["127.0.0.1:${PGBOUNCER_PORT:-26432}:6432"]
+  pgbouncer-proxy:
+    <<: [*pgbouncer, *proxy]
+    hostname: pgbouncer-proxy
+    command:
+      - stolon-proxy
+      - --listen-address=0.0.0.0
+      - --pause-hook=PGHOST=/tmp PGUSER=pgbouncer pgbouncer-hook pause
+      - --resume-hook=PGHOST=/tmp PGUSER=pgbouncer pgbouncer-hook resume
+    depends_on: [pgbouncer]
+    volumes: ["proxy-secrets:/run/secrets:ro", "pgbouncer-socket:/tmp"]
+    networks: [private]
+
   # "./run monitoring" starts these.
   prometheus:
     <<: *common
@@ -276,3 +309,5 @@ volumes:
   keeper-secrets:
   sentinel-secrets:
   proxy-secrets:
+  pgbouncer-secrets:
+  pgbouncer-socket:

@@ -109,7 +109,7 @@ func images(t *testing.T) string {
 		return tag
 	}
 	const tag = "test"
-	for _, image := range []string{"stolon:" + tag, "stolon-keeper:" + tag} {
+	for _, image := range []string{"stolon:" + tag, "stolon-keeper:" + tag, "stolon-kubernetes:" + tag} {
 		// Remove only the tag, so that the build can reuse the layers.
 		_ = exec.Command("docker", "rmi", "--no-prune", image).Run()
 	}
