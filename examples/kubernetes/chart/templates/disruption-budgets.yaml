@@ -1,4 +1,3 @@
-{{- if .Values.enabled -}}
 {{- range $name := list "keeper" "sentinel" "proxy" }}
 {{- $component := dict "root" $ "component" $name }}
 ---
@@ -16,5 +15,4 @@ spec:
   selector:
     matchLabels:
       {{- include "stolon.selector" $component | nindent 6 }}
-{{- end }}
 {{- end }}

@@ -1,4 +1,3 @@
-{{- if .Values.enabled -}}
 {{- if .Values.networkPolicy.enabled -}}
 {{- $cluster := include "stolon.clusterName" . | quote -}}
 apiVersion: networking.k8s.io/v1
@@ -15,7 +14,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {stolon-cluster: {{ $cluster }}}
-      ports: [{port: 5432}, {port: 5490}, {port: 6432}, {port: 8080}]
+      ports: [{port: 5432}, {port: 5490}, {port: 8080}]
     {{- with .Values.networkPolicy.monitoring }}
     - from:
         {{- toYaml . | nindent 8 }}
@@ -37,7 +36,6 @@ spec:
   ingress:
     - from:
         {{- toYaml . | nindent 8 }}
-      ports: [{port: 5432}, {port: 5433}, {port: 6432}]
-{{- end }}
+      ports: [{port: 5432}, {port: 5433}]
 {{- end }}
 {{- end }}
