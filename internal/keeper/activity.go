@@ -96,11 +96,11 @@ func (r *readiness) update(s status, activity string, now mono.Time) string {
 	until := now.Add(2 * s.cluster.Settings().FailInterval.Duration)
 	db := s.cluster.DB()
 	switch {
-	case db == nil, s.reconciler.Refusal.Problem != nil, s.reconciler.StartFailures.Count > 0:
+	case db == nil, s.reconciler.Refusal.Problem != nil, s.reconciler.StartFailures.Count > 0: // it may need an operator
 	case activity == "" && s.sample() != nil && s.stored.DB.Holds(db.UID):
 		*r = readiness{db: db.UID, until: until}
 		return ""
-	case db.UID != r.db:
+	case db.UID != r.db: // this DB has never been ready
 	case db.Status.Healthy && awaitsMaster(s.cluster.Data):
 		r.until = until
 		return ""
