@@ -20,6 +20,8 @@ type conflict struct {
 	wait  string // what PostgreSQL's recovery says that it waits for
 	// disguised makes an ordinary user read, with the keeper's application_name.
 	disguised bool
+	// untracked turns track_activities off for the reader.
+	untracked bool
 }
 
 // vacuumed returns a conflict with VACUUM, which removes no rows while an older transaction runs on
@@ -50,6 +52,9 @@ func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Write
 		master.SQL().Query("create role reader login password 'x'; grant select on old to reader")
 		reader = reader.As("reader", "x").With("application_name='stolon keeper'")
 	}
+	if x.untracked {
+		reader = reader.With("options='-c track_activities=off'")
+	}
 	c.AwaitCaughtUp(waitTimeout, master, standby)
 	if x.idle {
 		reader.Hold(x.read)
@@ -75,6 +80,10 @@ func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 		"a query of removed rows": vacuumed,
 		"an idle transaction": {
 			read: "begin isolation level repeatable read; select count(*) from old", idle: true,
+			deed: vacuumed.deed, again: vacuumed.again, wait: vacuumed.wait,
+		},
+		"a query without track_activities": {
+			read: vacuumed.read, untracked: true,
 			deed: vacuumed.deed, again: vacuumed.again, wait: vacuumed.wait,
 		},
 		"a lock of a statement that ignores cancellations": {

@@ -36,7 +36,8 @@ func (c *Client) ResumeReplay(ctx context.Context) error {
 // CancelRecoveryConflicts aborts the transactions that block a standby's replay, as PostgreSQL does
 // after max_standby_streaming_delay, and returns their number. It cancels running statements and
 // terminates sessions that are idle in a transaction. A later call terminates those that have ignored
-// the cancellation, for example because their clients read no results.
+// the cancellation, for example because their clients read no results. With track_activities off,
+// only its locks show that a session is in a transaction. It may be idle, so it is terminated.
 //
 // PostgreSQL doesn't always show which session blocks replay, so all client transactions are
 // aborted. Reloading a shorter delay would not help: replay doesn't read it while it is waiting.
@@ -50,10 +51,12 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 		}
 
 		err := selectColumn(&signaled, fmt.Sprintf(`
-			select case when state like 'idle in transaction%%' or extract(epoch from xact_start) * 1e6 < %d
+			select case when state like 'idle in transaction%%' or state = 'disabled'
+					or extract(epoch from xact_start) * 1e6 < %d
 				then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
 			from pg_stat_activity
-			where backend_type = 'client backend' and xact_start is not null
+			where backend_type = 'client backend'
+				and (xact_start is not null or state = 'disabled' and pid in (select pid from pg_locks))
 				and pid <> pg_backend_pid() and (usename, application_name) <> (session_user, '%s')
 				and exists (select from pg_stat_activity where backend_type = 'startup'
 					and (wait_event like 'RecoveryConflict%%' or wait_event_type in ('Lock', 'BufferPin')))`,
