@@ -70,7 +70,8 @@ func (p *Process) start(args ...string) {
 	if p.env != nil {
 		p.cmd.Env = append(p.cmd.Environ(), p.env()...)
 	}
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: unix.SIGTERM}
+	// In a session of its own, it gets the same share of the CPUs as a store or a process of PostgreSQL.
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGTERM}
 	if err := p.cmd.Start(); err != nil {
 		p.t.Fatalf("start %s: %v", p.Name, err)
 	}

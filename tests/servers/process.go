@@ -93,8 +93,9 @@ func (p *process) start() {
 	p.cmd = p.at.Command(p.args[0], p.args[1:]...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	p.cmd.Env = append(os.Environ(), "GOMAXPROCS=1")
-	// Kill the server if this process dies without cleaning up.
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL}
+	// Kill the server if this process dies without cleaning up. Linux may share the CPUs equally between sessions
+	// (autogroup), and each process of PostgreSQL has its own. In the test's session, the server would stall for seconds.
+	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: unix.SIGKILL}
 	if err := p.cmd.Start(); err != nil {
 		p.t.Fatalf("start %s: %v", p.name, err)
 	}
