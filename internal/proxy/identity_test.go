@@ -83,11 +83,15 @@ func TestOnlyTheMasterIsIdentifiedWithoutItsKeeper(t *testing.T) {
 
 func TestServerIsNotProbedIfItsKeeperConfirmsIt(t *testing.T) {
 	runWithGrants(t, func(w *world, _ *client) {
+		w.mu.Lock()
+		w.dialed = nil // the first periodic probe may have been sent already
+		w.mu.Unlock()
+
 		w.wantForwardedTo(m1)
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if len(w.dialed) != 2 {
-			w.t.Errorf("dialed %v for two clients", w.dialed)
+		if len(w.dialed) != 1 {
+			w.t.Errorf("dialed %v for one client", w.dialed)
 		}
 	})
 }
@@ -192,6 +196,9 @@ func TestBufferedDataDoesNotRefuteASuspicion(t *testing.T) {
 	})
 }
 
+// echoProbeTimeout is the default failInterval. The first probe may reach the echo server, which never answers it.
+const echoProbeTimeout = 20 * time.Second
+
 func TestProbesOfTheMasterArePublished(t *testing.T) {
 	want := map[string]cluster.ProbeResult{
 		"master": cluster.ProbeAdmitted, "too many clients": cluster.ProbeAdmitted, "ldap": cluster.ProbeRejected,
@@ -200,7 +207,7 @@ func TestProbesOfTheMasterArePublished(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runWithGrants(t, func(w *world, _ *client) {
 				w.replaceServers(pg)
-				w.advance(20 * time.Second)
+				w.advance(echoProbeTimeout + 20*time.Second)
 				got, want := w.info().Probe, cmp.Or(want[name], cluster.ProbeFailed)
 				if got.DB != "db1" || got.Result != want || got.Age > 10*time.Second {
 					w.t.Errorf("probe = %+v, want a recent one of db1 that is %s", got, want)
@@ -217,7 +224,7 @@ func TestSlowLoginIsAdmitted(t *testing.T) {
 			time.Sleep(delay)
 			return serverOf("db1")(startup)
 		})
-		w.advance(4 * delay)
+		w.advance(echoProbeTimeout + 4*delay)
 		if got := w.info().Probe; got.Result != cluster.ProbeAdmitted {
 			w.t.Errorf("probe = %+v, want %s", got, cluster.ProbeAdmitted)
 		}
