@@ -115,14 +115,15 @@ func isRepairable(w *world.World, uid string) bool {
 		return true
 	case cd.Cluster.Spec.Settings().Role == cluster.RoleStandby:
 		return false
+	case !synchronous:
+		return false // after a store outage, doc/protocol.md S22 may leave the choice of its successor to an operator
 	}
 
 	for _, db := range cd.DBs {
 		if db == master || db.Spec.KeeperUID == w.Config.NeverMaster {
 			continue
 		}
-		hasData := db.Status.CurrentGeneration != 0 && db.Status.Healthy
-		if slices.Contains(world.InSync(master), db.UID) || (hasData && !synchronous) {
+		if slices.Contains(world.InSync(master), db.UID) {
 			return true
 		}
 	}

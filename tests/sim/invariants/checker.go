@@ -32,6 +32,7 @@ type Checker struct {
 	service          service
 	proxyGenerations map[string]int64     // the last one published, by UID
 	registered       map[string]time.Time // since when the cluster data has each keeper's Process.ID
+	fencedKeeper     string               // the master's keeper at the last fence
 	stats            Stats
 	// The loss of a connection that last worked before this time is not counted.
 	expectedLossesUntil time.Time

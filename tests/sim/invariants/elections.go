@@ -31,6 +31,7 @@ func (c *Checker) clusterDataChanged(ch world.Change) {
 	master, route := cd.Master(), cd.Proxy.Spec.MasterDBUID
 	if route == "" && previousRoute != "" {
 		c.stats.Fences++
+		c.fencedKeeper = previous.Spec.KeeperUID
 		c.checkFence(ch)
 	}
 	if route != "" && route != cd.Cluster.Status.Master {
@@ -96,10 +97,12 @@ func (c *Checker) checkElection(ch world.Change) {
 	})
 }
 
-// failoverJustified reports whether the run's faults may require a failover at this point.
+// failoverJustified reports whether the run's faults may require a failover at this point. A crash justifies every
+// election until clients are routed again, because the first successor may be unable to commit (doc/protocol.md F2).
 func (c *Checker) failoverJustified(master *cluster.DB) bool {
 	harmless := []world.Profile{world.Transient, world.NearMisses, world.Upgrade, world.Disturbances}
-	crashed := c.service.mayMove(master.Spec.KeeperUID, master.Spec.SynchronousReplication)
+	synchronous := master.Spec.SynchronousReplication
+	crashed := c.service.mayMove(master.Spec.KeeperUID, synchronous) || c.service.mayMove(c.fencedKeeper, synchronous)
 	return !slices.Contains(harmless, c.w.Config.Profile) || c.expectations().electionAllowed || crashed
 }
 
