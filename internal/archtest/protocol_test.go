@@ -12,19 +12,19 @@ import (
 	"testing"
 )
 
-const protocolPage = "doc/protocol.md"
+const protocolPage = "doc/internals/protocol.md"
 
 var (
 	ruleHeading  = regexp.MustCompile(`(?m)^### ([CDFLPKSWV][0-9]+)\. `)
 	invariantRow = regexp.MustCompile(`(?m)^\| (I[0-9]+) \|`)
-	// ruleCitation matches "doc/protocol.md K5 and K8".
-	ruleCitation = regexp.MustCompile(`doc/protocol\.md ((?:(?:, | and | to )?[CDFLPKSWVI][0-9]+)+)`)
+	// ruleCitation matches "protocol.md K5 and K8".
+	ruleCitation = regexp.MustCompile(`protocol\.md ((?:(?:, | and | to )?[CDFLPKSWVI][0-9]+)+)`)
 	ruleNumber   = regexp.MustCompile(`[CDFLPKSWVI][0-9]+`)
 	backquoted   = regexp.MustCompile("`([^`]+)`")
 	doubleQuoted = regexp.MustCompile(`"([^"]+)"`)
 )
 
-// protocolRules returns the text of each rule of doc/protocol.md, by its number.
+// protocolRules returns the text of each rule of protocol.md, by its number.
 func protocolRules(t *testing.T) map[string]string {
 	t.Helper()
 	page := readFile(t, protocolPage)

@@ -2,7 +2,7 @@
 //
 //   - the packages in pure.txt use no clock, I/O or goroutines (purity.go);
 //   - links resolve, and the scripts and metrics that doc/ shows are the real ones;
-//   - each rule of doc/protocol.md names its code and its tests.
+//   - each rule of protocol.md names its code and its tests.
 //
 // Which package may import which is checked by depguard, see .golangci.yml.
 package archtest

@@ -100,7 +100,7 @@ type End string
 
 // Ways in which a process terminates.
 const (
-	Died    End = "died"    // its master had closed its connections, and was replaced (doc/protocol.md S3)
+	Died    End = "died"    // its master had closed its connections, and was replaced (protocol.md S3)
 	Lost    End = "lost"    // its master was replaced for its silence, so both may still be running
 	Stopped End = "stopped" // it shut down gracefully
 )

@@ -3,14 +3,14 @@ package cluster
 // Peer is the peer port of one keeper process.
 type Peer struct {
 	Address string `json:"address"` // host:port; the host may be a name
-	// Fingerprint is the SHA-256 hash of the process's TLS certificate, in hexadecimal (doc/protocol.md L4).
+	// Fingerprint is the SHA-256 hash of the process's TLS certificate, in hexadecimal (protocol.md L4).
 	Fingerprint string `json:"fingerprint"`
 }
 
 // IsZero reports whether the keeper has no peer port.
 func (p Peer) IsZero() bool { return p == Peer{} }
 
-// GrantRequest asks a keeper not to become a master for LeaseDuration (doc/protocol.md L3).
+// GrantRequest asks a keeper not to become a master for LeaseDuration (protocol.md L3).
 type GrantRequest struct {
 	ClusterUID string `json:"clusterUID"`
 	// Proxy and Epoch are the UID and the current Epoch of the proxy's ProxyInfo.

@@ -7,7 +7,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Protocol is the version of doc/protocol.md that a process implements. It is published in the process's info.
+// Protocol is the version of protocol.md that a process implements. It is published in the process's info.
 type Protocol int
 
 // The protocol versions.
@@ -18,7 +18,7 @@ const (
 	CurrentProtocol Protocol = 1
 )
 
-// IsLegacy reports whether the process runs 0.17 (doc/protocol.md V1).
+// IsLegacy reports whether the process runs 0.17 (protocol.md V1).
 func (p Protocol) IsLegacy() bool { return p == LegacyProtocol }
 
 // KeeperInfo is a keeper's heartbeat. It is published at least every sleepInterval.
@@ -49,10 +49,10 @@ type KeeperInfo struct {
 	// MasterPosition is nil unless the keeper has read a position from the master.
 	MasterPosition *MasterPosition `json:"masterPosition,omitempty"`
 	// Unreachable is the UID of the master if no connection to its PostgreSQL has been accepted or answered for 1.5
-	// silenceTimeout (doc/protocol.md F1).
+	// silenceTimeout (protocol.md F1).
 	Unreachable string `json:"unreachable,omitempty"`
 	// Grantees has the UIDs of the proxies that hold a grant of this keeper. Anybody can request one, so it only shows
-	// which proxies can't be serving without the store (doc/protocol.md F1).
+	// which proxies can't be serving without the store (protocol.md F1).
 	Grantees []string `json:"grantees,omitempty"`
 	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.
 	Peer Peer `json:"peer,omitzero"`
@@ -138,7 +138,7 @@ type ForeignData struct {
 // attempt. A single failure may be caused by leftovers of the previous postmaster.
 const MaxStartFailures = 2
 
-// RepeatedCrashes is the number of PostgresState.Crashes at which the master is moved (doc/protocol.md F2).
+// RepeatedCrashes is the number of PostgresState.Crashes at which the master is moved (protocol.md F2).
 const RepeatedCrashes = 3
 
 // PostgresState is a keeper's observation of its instance.
@@ -159,7 +159,7 @@ type PostgresState struct {
 	// Unknown to 0.17, which ignores them.
 
 	// SyncGeneration is the DB generation whose synchronous_standby_names was
-	// in force when SynchronousStandbys was sampled (doc/protocol.md K8).
+	// in force when SynchronousStandbys was sampled (protocol.md K8).
 	SyncGeneration int64 `json:"syncGeneration,omitempty"`
 	// UnverifiedStandbys lists the standbys in whose name another WAL client may have
 	// confirmed commits, and that were not proven in sync since; DB UIDs.
@@ -255,7 +255,7 @@ type ReplicaPort struct {
 	Clients int      `json:"clients"` // that are forwarded to standbys
 }
 
-// Probe is a proxy's latest test of whether a new client would reach the master (doc/protocol.md F1).
+// Probe is a proxy's latest test of whether a new client would reach the master (protocol.md F1).
 type Probe struct {
 	DB     string      `json:"db"`
 	Result ProbeResult `json:"result"`
@@ -288,10 +288,10 @@ type ProxyInfo struct {
 	// Published is when this was written, see KeeperInfo.
 	Published time.Time `json:"published,omitzero"`
 	// Lease is how long the proxy forwards after this check, unless it is renewed; 0 means ProxyTimeout
-	// (doc/protocol.md L1).
+	// (protocol.md L1).
 	Lease time.Duration `json:"lease,omitempty"` // nanoseconds in JSON
 	// Epoch increases whenever the process applies another generation, and when it stops forwarding for
-	// good. It releases the grants for all lower epochs (doc/protocol.md L5).
+	// good. It releases the grants for all lower epochs (protocol.md L5).
 	Epoch uint64 `json:"epoch,omitempty"`
 	// LeaseMode explains Lease. Withheld has the keepers that don't grant the lease.
 	LeaseMode LeaseMode `json:"leaseMode,omitempty"`
@@ -314,7 +314,7 @@ type ProxyInfo struct {
 	// if it never has on this route.
 	MasterSeen time.Duration `json:"masterSeen,omitempty"` // nanoseconds in JSON
 	// Served is how long before this heartbeat a client last sent a request that the master has answered; 0 if none has
-	// on this route (doc/protocol.md S22).
+	// on this route (protocol.md S22).
 	Served time.Duration `json:"served,omitempty"` // nanoseconds in JSON
 	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets.
 	Unanswered string `json:"unanswered,omitempty"`

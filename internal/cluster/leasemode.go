@@ -1,7 +1,7 @@
 package cluster
 
 // LeaseMode says whether a proxy's checks give a lease of LeaseDuration, or else why they give
-// proxyTimeout (doc/protocol.md L1).
+// proxyTimeout (protocol.md L1).
 type LeaseMode string
 
 // The modes of a lease. A proxy of 0.17 publishes none.

@@ -7,7 +7,7 @@ import (
 )
 
 // MasterPosition is the position that a standby's keeper last read from the master's PostgreSQL. Unlike the master's
-// own report, it stays current without the store and without the master's keeper (doc/protocol.md S22).
+// own report, it stays current without the store and without the master's keeper (protocol.md S22).
 type MasterPosition struct {
 	DB string `json:"db"`
 	// Position was read before the standby's own position in the same heartbeat.

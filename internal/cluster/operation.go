@@ -20,9 +20,9 @@ type OperationKind string
 
 // The kinds of operations.
 const (
-	// OpSwitchover moves the master, Target.DBUID, to another keeper (doc/protocol.md, the switchover).
+	// OpSwitchover moves the master, Target.DBUID, to another keeper (protocol.md, the switchover).
 	OpSwitchover OperationKind = "switchover"
-	// OpReinit replaces a standby's data with a new base backup (doc/protocol.md S19).
+	// OpReinit replaces a standby's data with a new base backup (protocol.md S19).
 	OpReinit OperationKind = "reinit"
 	// OpRestart restarts PostgreSQL. Its result is OperationStarted from just before the shutdown.
 	OpRestart OperationKind = "restart"

@@ -6,7 +6,7 @@ import (
 )
 
 // Pause puts the cluster into maintenance mode: no master is elected, and keepers neither start nor stop PostgreSQL
-// (doc/protocol.md S18). It applies only to the cluster with this UID.
+// (protocol.md S18). It applies only to the cluster with this UID.
 type Pause struct {
 	ID         string    `json:"id"`
 	ClusterUID string    `json:"clusterUID"`

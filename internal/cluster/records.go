@@ -53,10 +53,10 @@ type Records struct {
 // LeaderState is what the leading sentinel adds to the cluster data, and writes only together with that. A sentinel of
 // 0.17 changes the cluster data without it, so each part names what it is valid for.
 type LeaderState struct {
-	// Election is the record of the last election (doc/protocol.md S11).
+	// Election is the record of the last election (protocol.md S11).
 	Election *ElectionRecord `json:"election,omitempty"`
 	// Forked has the masters that were replaced before their successors had reached their timelines, and so may have
-	// created a timeline that differs from the master's (doc/protocol.md K7). It maps their UIDs to the successors'.
+	// created a timeline that differs from the master's (protocol.md K7). It maps their UIDs to the successors'.
 	Forked map[string]string `json:"forked,omitempty"`
 	// LastRoute is the DB to which the proxies last forwarded clients. It exists only while they are fenced.
 	LastRoute *LastRoute `json:"lastRoute,omitempty"`
@@ -69,13 +69,13 @@ type LeaderState struct {
 }
 
 // ForceResync instructs a DB's keeper to take a base backup, even if its data could follow the master
-// (doc/protocol.md S19).
+// (protocol.md S19).
 type ForceResync struct {
 	ClusterUID string `json:"clusterUID"`
 	Replaces   string `json:"replaces"` // the keeper's previous DB
 }
 
-// DuplicateKeeper describes two keepers with one UID (doc/protocol.md K24), by the host:port of their instances.
+// DuplicateKeeper describes two keepers with one UID (protocol.md K24), by the host:port of their instances.
 type DuplicateKeeper struct {
 	Running string `json:"running"`
 	Refused string `json:"refused"` // it has exited
@@ -135,7 +135,7 @@ func cloneMap[M ~map[K]V, K comparable, V any](m M) M {
 }
 
 // ElectionRecord is what must be known about an election until the new master's standbys are known to be in sync
-// (doc/protocol.md S11).
+// (protocol.md S11).
 type ElectionRecord struct {
 	ClusterUID string `json:"clusterUID"`
 	DB         string `json:"db"` // the elected DB
@@ -150,7 +150,7 @@ type ElectionRecord struct {
 	PositionFinal bool `json:"positionFinal,omitempty"`
 	// AlwaysWaited reports that each commit since the election had to wait for a standby on the master's timeline,
 	// or for the placeholder. An operator may have let the master continue alone in between, and a keeper of 0.17
-	// counts a standby that is still on the previous timeline (doc/protocol.md K5).
+	// counts a standby that is still on the previous timeline (protocol.md K5).
 	AlwaysWaited bool `json:"alwaysWaited,omitempty"`
 
 	// Route is the proxies' generation at the election. Its route is empty.
@@ -173,6 +173,6 @@ type LastRoute struct {
 	Generation   int64  `json:"generation"`   // the proxies' generation that fenced them
 }
 
-// TimelineCreators has the DBs that may have created one timeline (doc/protocol.md K7). The value of each is the DB
+// TimelineCreators has the DBs that may have created one timeline (protocol.md K7). The value of each is the DB
 // that it had followed until then, or "" if that is unknown.
 type TimelineCreators map[string]string

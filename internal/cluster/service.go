@@ -20,7 +20,7 @@ const (
 	LoginRejected LoginFailure = "rejected" // the keeper's role, password or line in pg_hba.conf is wrong
 	LoginNoSocket LoginFailure = "noSocket" // the socket files have been removed; clients connect by TCP
 	LoginFull     LoginFailure = "full"     // no connection slot is free
-	LoginClosed   LoginFailure = "closed"   // users wait for the synchronous standbys (doc/protocol.md K10)
+	LoginClosed   LoginFailure = "closed"   // users wait for the synchronous standbys (protocol.md K10)
 	LoginBlocked  LoginFailure = "blocked"  // the postmaster answers, but logins time out or fail for another reason
 )
 

@@ -18,7 +18,7 @@ const (
 	CauseSilent SuspicionCause = "silent"
 )
 
-// A Suspicion is a keeper's record that it can't reach the master's PostgreSQL (doc/protocol.md D2). A process that
+// A Suspicion is a keeper's record that it can't reach the master's PostgreSQL (protocol.md D2). A process that
 // knows that the master is alive refutes it by deleting it.
 type Suspicion struct {
 	ClusterUID string `json:"clusterUID"`
@@ -47,7 +47,7 @@ func (s Suspicion) Concerns(cd *ClusterData) bool {
 }
 
 // ConfirmedSuspicion returns a suspicion by which the master has failed, and the UID of the keeper that wrote it
-// (doc/protocol.md D4). ok is false if there is none. It doesn't consider planned downtimes or a pause.
+// (protocol.md D4). ok is false if there is none. It doesn't consider planned downtimes or a pause.
 func (v View) ConfirmedSuspicion() (s Suspicion, keeperUID string, ok bool) {
 	for _, uid := range SortedKeys(v.Suspicions) {
 		s := v.Suspicions[uid]

@@ -54,7 +54,7 @@ type Switchover struct {
 	Losses string `json:"losses,omitempty"`
 	// Failed reports that an operator failed the master's keeper, which rules out a rollback.
 	Failed bool `json:"failed,omitempty"`
-	// Automatic reports that the sentinel has started it by itself (doc/protocol.md F2).
+	// Automatic reports that the sentinel has started it by itself (protocol.md F2).
 	Automatic bool `json:"automatic,omitempty"`
 	// Scheduled reports that it fulfills a ScheduledSwitchover, and not a request.
 	Scheduled bool   `json:"scheduled,omitempty"`

@@ -20,7 +20,7 @@ const (
 	SwitchoverShutdownTimeout = ShutdownCheckpointTimeout + 2*time.Second
 
 	// LeaseDuration is how long a proxy may forward after it has sent a request that every keeper
-	// granted, or after a check that publishes this length (doc/protocol.md L1, L3).
+	// granted, or after a check that publishes this length (protocol.md L1, L3).
 	LeaseDuration = 3 * time.Second
 
 	// GrantWait is how long other processes assume that such a lease lasts: LeaseDuration and its
@@ -28,11 +28,11 @@ const (
 	GrantWait = LeaseDuration + minClockMargin
 
 	// Cooldown is how long the master stays after it was moved for a cause that may follow it, and how long a crash
-	// counts toward the next one (doc/protocol.md F2).
+	// counts toward the next one (protocol.md F2).
 	Cooldown = 10 * time.Minute
 
 	minClockMargin = 500 * time.Millisecond
 )
 
-// ClockMargin returns how much two clocks may diverge over d, with a reserve (doc/protocol.md C2).
+// ClockMargin returns how much two clocks may diverge over d, with a reserve (protocol.md C2).
 func ClockMargin(d time.Duration) time.Duration { return max(minClockMargin, d/20) }

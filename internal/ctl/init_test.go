@@ -162,7 +162,7 @@ func (f *fixture) runRecorded(stdin, args string, dropResponses bool) (r result,
 }
 
 // A store member that was frozen may apply a request after the client has retried it with another member
-// (doc/protocol.md C7). That must not initialize the new cluster a second time.
+// (protocol.md C7). That must not initialize the new cluster a second time.
 func TestDelayedWriteDoesNotReplaceCluster(t *testing.T) {
 	good := func() string {
 		f := newFixture(t)

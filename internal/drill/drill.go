@@ -227,7 +227,7 @@ func withConnection(connInfo string, use func(*sql.Conn, *deadlineDialer) error)
 type deadlineDialer struct {
 	tcp          net.Dialer
 	conn         net.Conn
-	unreplicated bool // a commit was acknowledged without a standby (doc/protocol.md C5)
+	unreplicated bool // a commit was acknowledged without a standby (protocol.md C5)
 }
 
 func (d *deadlineDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {

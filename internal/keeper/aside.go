@@ -23,7 +23,7 @@ const removalTimeSlice = time.Second
 
 var errRemovalInterrupted = errors.New("the removal of old data was interrupted")
 
-// oldData manages the data directories that were set aside (doc/protocol.md K9).
+// oldData manages the data directories that were set aside (protocol.md K9).
 type oldData struct {
 	dataDir   DataDirectory
 	parent    string // the keeper's data directory; absolute

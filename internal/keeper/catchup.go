@@ -40,7 +40,7 @@ type catchUpPeer struct {
 }
 
 // electedStandby fetches the WAL that other standbys have received beyond its own, before it is promoted
-// (doc/protocol.md K17). Otherwise they could not follow it, and would need a rewind or a base backup.
+// (protocol.md K17). Otherwise they could not follow it, and would need a rewind or a base backup.
 //
 // It has every acknowledged commit already. So every wait here is bounded, and a failure only costs a standby.
 type electedStandby struct {

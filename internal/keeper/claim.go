@@ -17,7 +17,7 @@ import (
 	"stolon/internal/store"
 )
 
-// A keeper publishes its info only while no other keeper can be running with its UID (doc/protocol.md K24). The
+// A keeper publishes its info only while no other keeper can be running with its UID (protocol.md K24). The
 // cluster would take it for that keeper's next process, and that keeper would stop its PostgreSQL.
 
 const (

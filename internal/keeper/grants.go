@@ -14,7 +14,7 @@ import (
 )
 
 // grantor answers the proxies' requests for grants, and keeps the reconciler from making the instance the master while
-// a proxy may forward to another one (doc/protocol.md L4 and L5). An answer needs only memory, so it doesn't depend on
+// a proxy may forward to another one (protocol.md L4 and L5). An answer needs only memory, so it doesn't depend on
 // PostgreSQL, the store or the reconciler. It is safe for concurrent use.
 type grantor struct {
 	store  *store.Client

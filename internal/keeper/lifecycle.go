@@ -55,7 +55,7 @@ func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
 	}
 
 	if run.Mode == conf.Primary {
-		// Another DB may have been elected while the WAL was read (doc/protocol.md K2).
+		// Another DB may have been elected while the WAL was read (protocol.md K2).
 		if err := r.reader.ReadClusterData(ctx); err != nil {
 			return err
 		}

@@ -170,7 +170,7 @@ func (r *reconciler) replay(ctx context.Context, in reconcile.Input, step reconc
 	why := reconcile.ReplayEndsEarly(
 		observed.Replayed, observed.TimelineID, target.Position, target.Timeline, in.Process.KeeperUID)
 	if in.PauseID != "" {
-		return errors.New(why.String()) // doc/protocol.md S18
+		return errors.New(why.String()) // protocol.md S18
 	}
 	if err := r.stop(ctx, reconcile.Stop{Reason: why}); err != nil {
 		return err
@@ -234,7 +234,7 @@ func (r *reconciler) awaitReplay(ctx context.Context, target reconcile.ReplayTar
 }
 
 // createTimeline records the promotion in the store and on disk, and then promotes the instance. The other standbys
-// have been following it since the election, so they may be on the new timeline at once (doc/protocol.md K7).
+// have been following it since the election, so they may be on the new timeline at once (protocol.md K7).
 func (r *reconciler) createTimeline(ctx context.Context, in reconcile.Input, db *cluster.DB) error {
 	observed := r.monitor.Observation()
 	if !observed.IsStandby() {

@@ -293,7 +293,7 @@ func TestPromotionTakesFourRoundTrips(t *testing.T) {
 	})
 }
 
-// doc/protocol.md K22.
+// protocol.md K22.
 func TestPromotionWaitsForReplay(t *testing.T) {
 	for name, fallBehind := range map[string]func(*harness){
 		"a record on disk": func(h *harness) { h.pg.set(func() { h.pg.lastRecord = 200 }) },

@@ -105,7 +105,7 @@ func (r *reconciler) restore(ctx context.Context, run reconcile.Run) error {
 	}
 
 	// PostgreSQL removes the signal file before the checkpoint that ends its recovery. If it crashed in between, crash
-	// recovery would replay beyond the target (doc/protocol.md K22).
+	// recovery would replay beyond the target (protocol.md K22).
 	reachedTarget := run.Mode == conf.Primary && !status.RecoverySignal && !status.StandbySignal
 	checkpointed := status.State == postgresql.InProduction || status.State == postgresql.ShutDown
 	hasData := progress.Data && status.Initialized && !status.Incomplete

@@ -93,7 +93,7 @@ func TestFailedInitializationLeavesNoData(t *testing.T) {
 	}
 }
 
-// If the store was wiped or swapped, the local data may be the only copy (doc/protocol.md K9).
+// If the store was wiped or swapped, the local data may be the only copy (protocol.md K9).
 func TestForeignDataIsReplacedOnlyWithPermission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)

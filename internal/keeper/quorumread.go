@@ -13,7 +13,7 @@ import (
 )
 
 // readForAction returns an input for which everything was read linearizably. Only such an input may lead to an action
-// (doc/protocol.md C6, K2).
+// (protocol.md C6, K2).
 func (r *reconciler) readForAction(ctx context.Context, observed postgresql.Observation) (reconcile.Input, error) {
 	// The pause and the switchover must be read before the cluster data. They are read concurrently, because a
 	// promotion waits for each round trip.
@@ -76,7 +76,7 @@ func readFollowedReport(
 }
 
 // readResyncForced reads whether an operator wants the DB to be created from a base backup. The record names the new
-// DB, so it takes effect only once (doc/protocol.md S19).
+// DB, so it takes effect only once (protocol.md S19).
 func readResyncForced(ctx context.Context, records *store.Client, in reconcile.Input) (bool, error) {
 	db := in.DB()
 	if db == nil || db.Spec.InitMode != cluster.InitResync || in.Stored.DB.Holds(db.UID) {

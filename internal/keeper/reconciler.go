@@ -262,7 +262,7 @@ func (r *reconciler) decide(ctx context.Context) (reconcile.Input, reconcile.Ste
 }
 
 // act executes an action. If that would make the instance the master while a proxy may forward to another one, it waits
-// for the leases instead (doc/protocol.md L5).
+// for the leases instead (protocol.md L5).
 //
 // Clients wait for a promotion, so its phases are decided on the same read of the store and the latest sample, as long
 // as they are quick and don't reconfigure the instance.

@@ -70,7 +70,7 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 	return r.confirmReload(ctx, step, plan)
 }
 
-// confirmReload waits until an accepted configuration is in effect (doc/protocol.md K5).
+// confirmReload waits until an accepted configuration is in effect (protocol.md K5).
 func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, plan reconcile.ReloadPlan) error {
 	names := step.Config.Parameters[conf.SyncStandbyNames]
 	if plan.ChangesSyncList {

@@ -94,7 +94,7 @@ func TestUnusableBackupFallsBackToBaseBackup(t *testing.T) {
 	}
 }
 
-// doc/protocol.md K9. The master left timeline 1 at position 50.
+// protocol.md K9. The master left timeline 1 at position 50.
 func TestRestoreOverwritesOnlyRedundantData(t *testing.T) {
 	for name, c := range map[string]struct {
 		old          postgresql.DataDirStatus

@@ -10,7 +10,7 @@ import (
 )
 
 // restoreWAL executes reconcile.RestoreWAL. It is canceled as soon as the keeper may have anything else to do, so that
-// a restore_command that hangs delays nothing (doc/protocol.md K21).
+// a restore_command that hangs delays nothing (protocol.md K21).
 func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) error {
 	began := r.status.load()
 	r.canceler.require(func() bool { return r.status.load().stillAwaitsArchive(step, began) })

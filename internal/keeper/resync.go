@@ -21,7 +21,7 @@ import (
 //
 // Only a rewind and a restore in place change the old data before the new data is complete.
 func (r *reconciler) resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
-	// Each method ends by using the DB's slot, so the master's keeper knows the DB by then (doc/protocol.md L5).
+	// Each method ends by using the DB's slot, so the master's keeper knows the DB by then (protocol.md L5).
 	defer r.grantor.recordAnonymous()
 
 	complete, err := r.resumeBaseBackup(in)

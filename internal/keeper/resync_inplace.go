@@ -150,7 +150,7 @@ func (r *reconciler) rewind(
 		zap.String("db", run.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
 
 	// The source may have removed the WAL since the divergence. Unless it is known to have the DB's slot, only a WAL
-	// receiver that stays up shows that the DB has joined (doc/protocol.md L5).
+	// receiver that stays up shows that the DB has joined (protocol.md L5).
 	var beyond wal.LSN
 	if followed.Status.CurrentGeneration < followed.Generation {
 		beyond = math.MaxUint64

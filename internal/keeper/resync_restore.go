@@ -29,7 +29,7 @@ type unusableBackupError struct{ error }
 // restoreStandby replaces the data with a backup of the user, and recovers that from the archive until
 // it streams from the source. It returns false if a base backup is needed after all.
 //
-// The old data is set aside first, unless it may be deleted (doc/protocol.md K9). So whatever is in the
+// The old data is set aside first, unless it may be deleted (protocol.md K9). So whatever is in the
 // data directory from then on can be removed, after a failure or a crash.
 func (r *reconciler) restoreStandby(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
@@ -133,7 +133,7 @@ func (r *reconciler) prepareRestore(
 
 // mayOverwrite reports whether the described data may be overwritten before its replacement is
 // complete: it is left from an earlier restore, or the source has all of its transactions and is not
-// the only other copy (doc/protocol.md K9).
+// the only other copy (protocol.md K9).
 func (r *reconciler) mayOverwrite(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, note asideNote,
 ) (bool, error) {
@@ -179,7 +179,7 @@ func (r *reconciler) recoverStandby(ctx context.Context, in reconcile.Input, ste
 	if err != nil {
 		return err
 	}
-	if creators.Ambiguous(first, source.timeline, state.Promotion{}) { // doc/protocol.md K7
+	if creators.Ambiguous(first, source.timeline, state.Promotion{}) { // protocol.md K7
 		return unusableBackupError{fmt.Errorf("a timeline from %d to %d has several possible creators",
 			first, source.timeline)}
 	}

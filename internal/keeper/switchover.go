@@ -60,7 +60,7 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 }
 
 // stopForSwitchover executes reconcile.StopForSwitchover. It announces the shutdown beforehand, and reports the
-// position only once the shutdown checkpoint is written (doc/protocol.md S6).
+// position only once the shutdown checkpoint is written (protocol.md S6).
 func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopForSwitchover) error {
 	sw := step.Switchover
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true}

@@ -110,7 +110,7 @@ func TestRecreatedSlotDoesNotShowStandbyPosition(t *testing.T) {
 }
 
 // A standby's disk may have been restored since it was last in sync. So with each generation it must reach the
-// primary's current position again (doc/protocol.md K8).
+// primary's current position again (protocol.md K8).
 func TestNewGenerationRechecksInSyncStandbys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, true)
@@ -174,7 +174,7 @@ func TestUserLockoutSurvivesKeeperCrash(t *testing.T) {
 	})
 }
 
-// A list is not in effect immediately after the reload (doc/protocol.md K5).
+// A list is not in effect immediately after the reload (protocol.md K5).
 func TestCheckpointFollowsConfirmationOfSyncList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)

@@ -11,7 +11,7 @@ import (
 )
 
 // timelineRegistry is the list of each timeline's possible creators, which is kept in the store
-// (doc/protocol.md K7). reconcile.Creators draws the conclusions.
+// (protocol.md K7). reconcile.Creators draws the conclusions.
 type timelineRegistry struct {
 	store  *store.Client // for writes, which are not retried
 	reader *clusterview.Reader

@@ -1,7 +1,7 @@
 // Package mono provides monotonic time and the ways of waiting that all programs share.
 //
 // Intervals that safety depends on are measured with a [Clock], as differences of [Time] values
-// (doc/protocol.md C2). Retries wait as a [Backoff] says. A loop sleeps on a [Signal].
+// (protocol.md C2). Retries wait as a [Backoff] says. A loop sleeps on a [Signal].
 package mono
 
 import "time"

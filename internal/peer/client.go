@@ -10,7 +10,7 @@ import (
 )
 
 // DialFunc connects to a peer port. It fails unless the server proves that it has the peer's
-// fingerprint (doc/protocol.md L4).
+// fingerprint (protocol.md L4).
 type DialFunc func(ctx context.Context, p cluster.Peer) (net.Conn, error)
 
 // Client requests grants from one keeper process. It is safe for concurrent use, and has no goroutine.

@@ -1,5 +1,5 @@
 // Package peer implements the protocol of a keeper's peer port, on which proxies request grants
-// (doc/protocol.md L3 to L5). It decides nothing.
+// (protocol.md L3 to L5). It decides nothing.
 //
 // A client sends one line of JSON, and the server answers with one. Only one request is in progress on a
 // connection, and a connection whose request was abandoned is closed, so a response can't be

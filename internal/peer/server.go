@@ -22,7 +22,7 @@ const (
 	acceptInterval = 2 * time.Millisecond
 	// All connections together get one response in each requestInterval, and requestBurst after a pause. They take
 	// turns, so in a flood a proxy waits for maxConnections intervals. It may send one request for each client that
-	// connects (doc/protocol.md P12).
+	// connects (protocol.md P12).
 	requestInterval = 400 * time.Microsecond
 	requestBurst    = 100
 	// acceptBackoff is the delay after an accept error such as EMFILE.
@@ -36,7 +36,7 @@ type Handler func(cluster.GrantRequest) cluster.GrantResponse
 //
 // At the connection limit it resets an old connection, preferably one whose last request was not
 // granted. It also resets them when ctx ends. So a FIN on an idle connection shows that the process has
-// crashed (doc/protocol.md D2).
+// crashed (protocol.md D2).
 func Serve(ctx context.Context, l net.Listener, handle Handler) {
 	var g sync.WaitGroup
 	defer g.Wait()

@@ -49,7 +49,7 @@ type Observation struct {
 type Followers struct {
 	// Joined lists the standbys that stream the primary's current timeline.
 	Joined []string
-	// InSync lists the standbys that have every acknowledged commit (doc/protocol.md K8).
+	// InSync lists the standbys that have every acknowledged commit (protocol.md K8).
 	InSync []string
 	// Disconnected lists the followers that have no WAL sender.
 	Disconnected []string

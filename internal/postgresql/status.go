@@ -70,7 +70,7 @@ func (s DataDirStatus) InRecovery() bool {
 }
 
 // NeedsPromotion reports whether the data is a standby's, even if an operator or an interrupted promotion has removed
-// standby.signal (doc/protocol.md K22).
+// standby.signal (protocol.md K22).
 func (s DataDirStatus) NeedsPromotion() bool { return s.StandbySignal || s.InRecovery() }
 
 // WasShutDown reports whether pg_control shows a normal shutdown.

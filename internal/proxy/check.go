@@ -224,7 +224,7 @@ func (c *checker) readClusterData(ctx context.Context) error {
 	return nil
 }
 
-// publishAndForward publishes the ProxyInfo, with the applied generation (doc/protocol.md P5), and then
+// publishAndForward publishes the ProxyInfo, with the applied generation (protocol.md P5), and then
 // renews the lease. It returns false if the check must start again.
 func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) {
 	p := c.p

@@ -17,7 +17,7 @@ import (
 // grantTimeout bounds a request for grants. A later response would leave little of the lease.
 const grantTimeout = 2 * time.Second
 
-// requestGrants renews the lease by the grants of all keepers, until ctx ends (doc/protocol.md L3).
+// requestGrants renews the lease by the grants of all keepers, until ctx ends (protocol.md L3).
 // Requests overlap, so that a lost one doesn't delay the next.
 func (p *Proxy) requestGrants(ctx context.Context) {
 	peers := peerClients{dial: p.opts.DialPeer}

@@ -287,7 +287,7 @@ func TestRestoredStoreSuspendsGrants(t *testing.T) {
 	})
 }
 
-// The sentinel would wait 3.5s for a proxy that forwards for 15s (doc/protocol.md L1).
+// The sentinel would wait 3.5s for a proxy that forwards for 15s (protocol.md L1).
 func TestLateWriteDoesNotShortenThePublishedLease(t *testing.T) {
 	runWithGrants(t, func(w *world, _ *client) {
 		var mu sync.Mutex

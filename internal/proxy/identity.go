@@ -42,7 +42,7 @@ func (s server) keeperAtSameIP() cluster.Peer {
 	return cluster.Peer{Address: net.JoinHostPort(ip, port), Fingerprint: s.keeper.Fingerprint}
 }
 
-// verifier checks that the server at the master's address is the master (doc/protocol.md P12). It is
+// verifier checks that the server at the master's address is the master (protocol.md P12). It is
 // safe for concurrent use.
 type verifier struct {
 	server

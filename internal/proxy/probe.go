@@ -11,7 +11,7 @@ import (
 )
 
 // runProbes tests whether a new client would reach the master, every proxyCheckInterval and after each suspicion, until
-// ctx ends (doc/protocol.md F1). A master of 0.17 can't be identified, so it is not probed. A server that has
+// ctx ends (protocol.md F1). A master of 0.17 can't be identified, so it is not probed. A server that has
 // accepted the connection may only be slow, so it has failInterval to answer.
 func (p *Proxy) runProbes(ctx context.Context) {
 	interval := time.Second

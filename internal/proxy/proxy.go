@@ -4,7 +4,7 @@
 //
 // The cluster's safety depends on one guarantee: a proxy forwards nothing without a lease. Only a check (check.go) or
 // the grants of all keepers (grants.go) renew it. Everything else in this package can only revoke it
-// (doc/protocol.md P1, L1 to L3).
+// (protocol.md P1, L1 to L3).
 //
 // Start with Proxy.Run and Proxy.enforce.
 package proxy
@@ -55,7 +55,7 @@ type Proxy struct {
 	published   atomic.Pointer[routing.Check] // by that check; nil before the first
 
 	// mu guards the fields below. No goroutine holds it while it waits for the network, so a fence waits
-	// for nothing (doc/protocol.md P5). The clock is read while it is held, and the simulator suspends a
+	// for nothing (protocol.md P5). The clock is read while it is held, and the simulator suspends a
 	// process by blocking in its clock.
 	mu       mono.Mutex
 	lease    *routing.Lease
@@ -313,7 +313,7 @@ func (p *Proxy) timeoutEvent() cluster.HistoryEntry {
 }
 
 // applyWatched applies a change from the watch and schedules an immediate check. It enables no route
-// and extends no lease (doc/protocol.md C6). Deleted cluster data is only read again: no other master
+// and extends no lease (protocol.md C6). Deleted cluster data is only read again: no other master
 // can be elected without it.
 func (p *Proxy) applyWatched(ctx context.Context, data storedData) {
 	p.mu.Lock()
@@ -343,7 +343,7 @@ func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
 	if terms.Data == routing.DataUnusable && before.Data == routing.DataValid {
 		// No process acts on unusable data, so the route stays valid. Checks keep publishing the
 		// applied generation, on condition that the data is unchanged. So a sentinel that elects
-		// another master after a repair waits for this proxy (doc/protocol.md S4).
+		// another master after a repair waits for this proxy (protocol.md S4).
 		p.log.Error("cluster data can't be used, forwarding clients as before",
 			zap.Error(data.Unusable), zap.String("repair", cluster.Repair(data.Unusable)))
 		return

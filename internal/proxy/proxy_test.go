@@ -115,7 +115,7 @@ func TestIdleProxyPublishesAndLogsNothing(t *testing.T) {
 }
 
 // A continuous stream of changes must not postpone the publication: "stolonctl status" shows it
-// (doc/protocol.md F1).
+// (protocol.md F1).
 func TestStatusChangesArePublishedAtALimitedRate(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
@@ -281,7 +281,7 @@ func TestProxyWaitsForStoreAtStart(t *testing.T) {
 	})
 }
 
-// The deadline counts from the request, not from the response (doc/protocol.md P1).
+// The deadline counts from the request, not from the response (protocol.md P1).
 func TestSlowResponseDoesNotExtendDeadline(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
@@ -380,7 +380,7 @@ func TestUnusableClusterDataChangesNoRoute(t *testing.T) {
 }
 
 // The route is removed just before the proxy's transaction, and the watch doesn't deliver that
-// (doc/protocol.md P1).
+// (protocol.md P1).
 func TestCheckIsAtomic(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
@@ -425,7 +425,7 @@ func TestWriteWithSameTermsDoesNotVoidCheck(t *testing.T) {
 	})
 }
 
-// The watch can revoke permission, but never extends it (doc/protocol.md C6).
+// The watch can revoke permission, but never extends it (protocol.md C6).
 func TestWatchDoesNotExtendDeadline(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))
@@ -449,7 +449,7 @@ func TestWatchDoesNotExtendDeadline(t *testing.T) {
 	})
 }
 
-// A late event with an older revision changes nothing (doc/protocol.md P5).
+// A late event with an older revision changes nothing (protocol.md P5).
 func TestOutdatedEventIsDropped(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1, routedTo("")))
@@ -501,7 +501,7 @@ func TestLostLeaseIsGrantedAgain(t *testing.T) {
 	})
 }
 
-// The key of a proxy whose checks fail expires, but not before its deadline (doc/protocol.md P6).
+// The key of a proxy whose checks fail expires, but not before its deadline (protocol.md P6).
 func TestKeyOutlivesTheDeadline(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))

@@ -13,7 +13,7 @@ import (
 var errSuperseded = errors.New("the info must be published again")
 
 // publisher writes the ProxyInfo, so that a late write never announces a shorter lease than the proxy
-// has (doc/protocol.md L1).
+// has (protocol.md L1).
 //
 // A write may be applied after later ones (C7), and a proxy isn't allowed to read its key, so it can't
 // compare revisions. Instead, infos with a short lease are written under a lease of the store that is
@@ -31,7 +31,7 @@ func newPublisher(client *store.Client) *publisher {
 }
 
 // renew extends the key's lease to ttl from now, for an info with a short lease or not. Nothing renews
-// it in the background, because the key of a stuck proxy must expire (doc/protocol.md P6).
+// it in the background, because the key of a stuck proxy must expire (protocol.md P6).
 func (p *publisher) renew(ctx context.Context, ttl time.Duration, short bool) error {
 	var shortTTL time.Duration
 	if short {

@@ -41,7 +41,7 @@ func (p *Proxy) watchSuspicions(ctx context.Context) {
 }
 
 // refuteSuspicions deletes the suspicions against a master that answers after the proxy has seen them,
-// until ctx ends (doc/protocol.md D3).
+// until ctx ends (protocol.md D3).
 func (p *Proxy) refuteSuspicions(ctx context.Context) {
 	var failing log.Throttle
 	for p.refutationDue.Wait(ctx, time.Hour, nil) {

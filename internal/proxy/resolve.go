@@ -154,7 +154,7 @@ func (p *Proxy) addressWorks() bool {
 //
 // The current address is kept if the lookup failed. It is also kept while the name still has it,
 // unless it has never worked and another one does. Another address is another route: the old one is
-// fenced before the new one is used (doc/protocol.md P12).
+// fenced before the new one is used (protocol.md P12).
 func (p *Proxy) applyLookup(result lookupResult) {
 	r := p.resolver
 	if r.last == result.advertised {

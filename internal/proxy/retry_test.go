@@ -54,7 +54,7 @@ func TestOneHangingStoreCallKeepsConnections(t *testing.T) {
 	}
 }
 
-// The sentinel counts from when it first sees an InfoUID, which may be the first attempt (doc/protocol.md P1).
+// The sentinel counts from when it first sees an InfoUID, which may be the first attempt (protocol.md P1).
 func TestDeadlineCountsFromFirstAttempt(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1))

@@ -17,7 +17,7 @@ import (
 )
 
 // reconcile observes the cluster and, on the leader, takes the next step. The watcher's copy can only show that there
-// is nothing to write: each write is decided on a linearizable read (doc/protocol.md C6). With forceRead the leader
+// is nothing to write: each write is decided on a linearizable read (protocol.md C6). With forceRead the leader
 // reads in any case.
 func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 	cached := s.watcher.State()

@@ -3,7 +3,7 @@
 //
 // Start with Run. It has three periodic tasks: the session (session.go), the heartbeat (heartbeat.go) and the
 // reconciliation (reconcile.go). They share one goroutine, so that a leader that is stuck in any of them stops renewing
-// its session and loses the leadership (doc/protocol.md S1).
+// its session and loses the leadership (protocol.md S1).
 package sentinel
 
 import (

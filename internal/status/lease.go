@@ -8,7 +8,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Lease describes the lease of a proxy (doc/protocol.md L1).
+// Lease describes the lease of a proxy (protocol.md L1).
 type Lease struct {
 	Mode   cluster.LeaseMode `json:"mode"`
 	Length Seconds           `json:"lengthSeconds"`

@@ -10,7 +10,7 @@
 //   - Operators change the cluster data with the methods in update.go, and request actions with Client.Execute.
 //
 // Reads are linearizable unless they come from a watch. A write that fails with an error other than ErrConflict or
-// ErrLeaseLost may or may not have happened (doc/protocol.md C7).
+// ErrLeaseLost may or may not have happened (protocol.md C7).
 package store
 
 import (

@@ -12,7 +12,7 @@ import (
 
 // A Candidate is a sentinel in the leader election. Each of its writes requires that it is the leader when the store
 // applies it, and otherwise returns ErrConflict. So a leader that was suspended and replaced can't act
-// (doc/protocol.md S1).
+// (protocol.md S1).
 type Candidate struct {
 	client    *Client
 	candidacy kv.Candidacy

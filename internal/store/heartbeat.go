@@ -21,7 +21,7 @@ const duplicateTTL = 5 * time.Minute
 
 // A Heartbeat publishes the info of one process under a lease. Call Renew or RenewIfOld before each
 // publication: nothing renews the lease in the background, because a stuck process must fall silent
-// (doc/protocol.md P6).
+// (protocol.md P6).
 //
 // Its methods must not be called concurrently.
 type Heartbeat struct {
@@ -94,7 +94,7 @@ func (h *Heartbeat) PublishSentinel(ctx context.Context, info cluster.SentinelIn
 }
 
 // PublishProxy writes a proxy's info if the cluster data has dataRevision, and otherwise returns
-// ErrConflict. So a proxy never acknowledges a generation that is already outdated (doc/protocol.md
+// ErrConflict. So a proxy never acknowledges a generation that is already outdated (protocol.md
 // P1).
 func (h *Heartbeat) PublishProxy(ctx context.Context, info cluster.ProxyInfo, dataRevision int64) error {
 	keys := h.client.keys
@@ -107,7 +107,7 @@ const AnyRevision int64 = -1
 
 // PublishKeeper writes a keeper's info and returns its revision. It returns ErrConflict unless the
 // cluster data has dataRevision and the info has the revision previous. The latter keeps a write that
-// was abandoned, and arrives late, from replacing a newer report (doc/protocol.md C7).
+// was abandoned, and arrives late, from replacing a newer report (protocol.md C7).
 func (h *Heartbeat) PublishKeeper(
 	ctx context.Context, info cluster.KeeperInfo, dataRevision, previous int64,
 ) (int64, error) {

@@ -242,7 +242,7 @@ func (c *Client) createOperation(ctx context.Context, op cluster.Operation, leas
 }
 
 // keepLease renews the lease until ctx ends, and calls lost when it must have expired. The renewals wait for no other
-// call, not even for each other (doc/protocol.md C9).
+// call, not even for each other (protocol.md C9).
 func keepLease(ctx context.Context, lease kv.Lease, ttl time.Duration, lost func(error)) {
 	var renewals sync.WaitGroup
 	defer renewals.Wait()

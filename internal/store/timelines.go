@@ -21,7 +21,7 @@ const (
 )
 
 // Timelines is the records of the DBs that may have created a cluster's timelines, at one revision
-// (doc/protocol.md K7).
+// (protocol.md K7).
 type Timelines struct {
 	prefix  string
 	records map[uint64]kv.Pair

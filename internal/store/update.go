@@ -12,7 +12,7 @@ import (
 )
 
 // This file has the changes that operators make. Each is one transaction that writes the cluster data, even if that is
-// unchanged. So a sentinel can't commit a decision that is based on the state before (doc/protocol.md S18), and no
+// unchanged. So a sentinel can't commit a decision that is based on the state before (protocol.md S18), and no
 // entry of the history is lost.
 
 // ErrReplaced reports that Replace found other cluster data than the caller had seen.
@@ -141,7 +141,7 @@ type Replacement struct {
 // ErrReplaced if the old one was created, replaced or repaired since.
 //
 // The write is conditional all the same: a request that the store applies late must not replace the data of a cluster
-// that is in use by then (doc/protocol.md C7).
+// that is in use by then (protocol.md C7).
 func (c *Client) Replace(ctx context.Context, r Replacement) error {
 	uid := r.Data.Cluster.UID
 	var lost error // of a write without a response, until a read has shown its outcome

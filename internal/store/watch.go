@@ -9,7 +9,7 @@ import (
 )
 
 // A Watcher maintains a copy of the cluster's State. The copy may lag behind the store, so it can be a reason to read,
-// but never to act (doc/protocol.md C6). It changes only in Apply and Drain. Use it from one goroutine.
+// but never to act (protocol.md C6). It changes only in Apply and Drain. Use it from one goroutine.
 type Watcher struct {
 	client  *Client
 	changes <-chan kv.Change

@@ -15,7 +15,7 @@ import (
 
 const (
 	// settleTime is how long the cluster is healthy before a fault. A standby that has just joined isn't promoted
-	// (doc/protocol.md L5), and one that has stalled isn't chosen as a replacement.
+	// (protocol.md L5), and one that has stalled isn't chosen as a replacement.
 	settleTime = 10 * time.Second
 	// observation is how long a run continues after a fault of fixed duration, whose end may cause a failover too.
 	observation = 25 * time.Second

@@ -43,7 +43,7 @@ func (s *site) awaitState(what string, holds func(*store.State) bool) {
 	})
 }
 
-// The master is replaced if clients can't commit and a failover helps, and otherwise stays (doc/protocol.md F2, F3).
+// The master is replaced if clients can't commit and a failover helps, and otherwise stays (protocol.md F2, F3).
 // Commits continue during each fault, and no acknowledged one is lost.
 func TestFailoverRule(t *testing.T) {
 	t.Parallel()

@@ -236,7 +236,7 @@ func TestPartitionedMasterIsReplaced(t *testing.T) {
 }
 
 // The elected master and the other standby can't reach each other, so commits block. The previous
-// master becomes the synchronous standby (doc/protocol.md S11).
+// master becomes the synchronous standby (protocol.md S11).
 func TestPreviousMasterBecomesSyncStandby(t *testing.T) {
 	t.Parallel()
 	c, net := start(

@@ -79,7 +79,7 @@ func (k *Keeper) SQL() Server {
 }
 
 // AwaitProbed waits until the keepers of n standbys ping the instance. Until a master has answered them, they take a
-// refused connection for a start in progress rather than for a crash (doc/protocol.md D1).
+// refused connection for a start in progress rather than for a crash (protocol.md D1).
 func (k *Keeper) AwaitProbed(timeout time.Duration, n int) {
 	k.t.Helper()
 	const pings = `select count(*) from pg_stat_activity

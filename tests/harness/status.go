@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// MaxUnreportedOutage is how long clients may fail while the cluster is shown as healthy (doc/protocol.md I16).
+	// MaxUnreportedOutage is how long clients may fail while the cluster is shown as healthy (protocol.md I16).
 	MaxUnreportedOutage = 15 * time.Second
 	// writerRecovery is how long a Writer may need for its next commit after the cluster has recovered.
 	writerRecovery = 6 * time.Second

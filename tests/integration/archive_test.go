@@ -356,7 +356,7 @@ func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
 	c.AwaitCaughtUp(waitTimeout, old, standby)
 
 	// The promotion ends only after its keeper is dead, so the sentinel never routes clients to it.
-	// It begins only when all WAL is replayed (doc/protocol.md K22). A frozen proxy delays the election until then.
+	// It begins only when all WAL is replayed (protocol.md K22). A frozen proxy delays the election until then.
 	c.Proxies[0].Freeze()
 	old.KillBoth()
 	standby.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver", "0")

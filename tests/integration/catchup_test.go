@@ -99,7 +99,7 @@ func (c aheadCluster) wantKept(t *testing.T) {
 	}
 }
 
-// doc/protocol.md K17.
+// protocol.md K17.
 func TestElectedStandbyFetchesMissingWAL(t *testing.T) {
 	t.Parallel()
 	t.Run("synchronous, strict access", func(t *testing.T) {
@@ -169,7 +169,7 @@ func TestOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {
 }
 
 // Positions and timeline numbers don't show whether a standby may stream from another instance
-// (doc/protocol.md K17).
+// (protocol.md K17).
 func TestWALIsAPrefixOnlyOfTheSameHistory(t *testing.T) {
 	t.Parallel()
 	ctx := short(t)

@@ -16,7 +16,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// awaitsHolder is logged by a keeper that doesn't start at once (doc/protocol.md K24).
+// awaitsHolder is logged by a keeper that doesn't start at once (protocol.md K24).
 const awaitsHolder = "another keeper had this uid, waiting"
 
 // cloneOf returns a keeper, not started yet, with another port and with the uid and a copy of the data directory of k.
@@ -125,7 +125,7 @@ func TestKeeperStartsAtAnotherAddress(t *testing.T) {
 	awaitServesAt(c, moved)
 }
 
-// doc/protocol.md K14. The master is moved with a copy that lacks its last commit, which the standby reports only after
+// protocol.md K14. The master is moved with a copy that lacks its last commit, which the standby reports only after
 // the master has stopped.
 func TestMasterThatIsMovedWithAnOutdatedCopyIsNotStarted(t *testing.T) {
 	t.Parallel()
@@ -152,7 +152,7 @@ func TestMasterThatIsMovedWithAnOutdatedCopyIsNotStarted(t *testing.T) {
 	}
 }
 
-// The master's disk is rolled back, and no sentinel has recorded the later positions (doc/protocol.md K14).
+// The master's disk is rolled back, and no sentinel has recorded the later positions (protocol.md K14).
 func TestStandbyAheadOfItsMasterIsReported(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"failInterval": "10m"})})

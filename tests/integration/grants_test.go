@@ -21,7 +21,7 @@ import (
 
 // A proxy that has lost only the store forwards on the keepers' grants, also with garbage on their peer
 // ports, and with several keepers on one host. The sentinel no longer waits for that proxy, so the elected
-// keeper must (doc/protocol.md L5).
+// keeper must (protocol.md L5).
 func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Relays: true})
@@ -58,7 +58,7 @@ func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 	master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 }
 
-// Anybody can reach the peer port (doc/protocol.md L4). The test runs alone, because its TLS handshakes
+// Anybody can reach the peer port (protocol.md L4). The test runs alone, because its TLS handshakes
 // need the whole machine to exceed the keepers' limits.
 func TestFloodOfPeerPortsNeitherCausesNorPreventsAFailover(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(harness.Spec{})})

@@ -166,7 +166,7 @@ func TestFailedFailover(t *testing.T) {
 }
 
 // The elected standby fails before clients are routed to it. If another standby could have been
-// synchronous, the previous master is elected again (doc/protocol.md S11).
+// synchronous, the previous master is elected again (protocol.md S11).
 func TestPreviousMasterIsReelectedIfSuccessorNeverServed(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{

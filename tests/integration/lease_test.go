@@ -41,7 +41,7 @@ func wantLogins(t *testing.T, d time.Duration, p *harness.Proxy) {
 	})
 }
 
-// Checks renew the lease, and the proxy identifies the master without its keeper (doc/protocol.md P12).
+// Checks renew the lease, and the proxy identifies the master without its keeper (protocol.md P12).
 func TestFrozenKeepersInterruptNoClient(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Sentinels: 1, Proxies: 1})
@@ -77,7 +77,7 @@ func TestFrozenKeepersInterruptNoClient(t *testing.T) {
 	wantNoFailover(t, c, before, w)
 }
 
-// The server of another cluster gets no client, whichever authentication it asks for (doc/protocol.md P12).
+// The server of another cluster gets no client, whichever authentication it asks for (protocol.md P12).
 func TestServerAtTheDeadMastersAddressGetsNoClient(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1, Sentinels: 1, Proxies: 1})

@@ -458,7 +458,7 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 }
 
 // A standby that went past the switch point on the old timeline appears to confirm what the new
-// primary writes at the same position. The sent position distinguishes the two (doc/protocol.md K5).
+// primary writes at the same position. The sent position distinguishes the two (protocol.md K5).
 func TestDivergedStandbyIsSentNoWAL(t *testing.T) {
 	t.Parallel()
 	ctx := short(t)

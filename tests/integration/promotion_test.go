@@ -102,7 +102,7 @@ func TestCrashedStandbyIsPromotedOnItsLastTimeline(t *testing.T) {
 	}
 }
 
-// doc/protocol.md K22. A promotion removes standby.signal before it records the new timeline.
+// protocol.md K22. A promotion removes standby.signal before it records the new timeline.
 func TestCrashWithinPromotionStillCreatesTimeline(t *testing.T) {
 	t.Parallel()
 	c, w := writtenSinceSwitchover(t, true)
@@ -117,7 +117,7 @@ func TestCrashWithinPromotionStillCreatesTimeline(t *testing.T) {
 	w.WantAll(t, elected.SQL())
 }
 
-// doc/protocol.md K4.
+// protocol.md K4.
 func TestCrashedStandbyIsAdoptedOnItsLastTimeline(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(dir string) error{
@@ -149,7 +149,7 @@ func secondSegment(t *testing.T, k *harness.Keeper) string {
 	return segments[1]
 }
 
-// doc/protocol.md K22. Only the WAL beyond the gap shows that commits are missing.
+// protocol.md K22. Only the WAL beyond the gap shows that commits are missing.
 func TestAdoptedStandbyWithGapIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	c, w := writtenSinceSwitchover(t, true)
@@ -166,7 +166,7 @@ func TestAdoptedStandbyWithGapIsNotPromoted(t *testing.T) {
 	w.WantAll(t, adopted.SQL())
 }
 
-// doc/protocol.md K22, S11. The elected standby loses WAL that it had confirmed but not replayed.
+// protocol.md K22, S11. The elected standby loses WAL that it had confirmed but not replayed.
 func TestStandbyThatLacksWALIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	t.Run("it fetches the WAL from another standby", func(t *testing.T) { electedStandbyLosesWAL(t, true) })

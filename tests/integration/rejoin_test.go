@@ -134,7 +134,7 @@ func TestRejoinWaitsForOccupiedPort(t *testing.T) {
 }
 
 // An elected DB whose promotion hangs may still create the same timeline as the new master. Standbys
-// determine their end of WAL before they follow, and need no base backup (doc/protocol.md K7).
+// determine their end of WAL before they follow, and need no base backup (protocol.md K7).
 func TestStandbysFollowDespiteHungPromotion(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(nil)})

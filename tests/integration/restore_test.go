@@ -163,7 +163,7 @@ func TestRestoreToPointInTime(t *testing.T) {
 	k.SQL().Query("insert into rows values (4)")
 }
 
-// doc/protocol.md K22. PostgreSQL removes recovery.signal just after it has chosen the new timeline, and before the
+// protocol.md K22. PostgreSQL removes recovery.signal just after it has chosen the new timeline, and before the
 // checkpoint that ends its recovery.
 func TestCrashAtEndOfRestoreKeepsTarget(t *testing.T) {
 	t.Parallel()

@@ -16,7 +16,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// The tests in this file show doc/protocol.md K21 for a restore_command in pgParameters.
+// The tests in this file show protocol.md K21 for a restore_command in pgParameters.
 
 const currentSegment = "select pg_walfile_name(pg_current_wal_lsn())"
 

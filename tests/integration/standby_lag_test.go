@@ -19,7 +19,7 @@ import (
 )
 
 // The master serves for longer than proxyTimeout while the store is down, and then dies. Its stored position says
-// nothing about the standby's lag (doc/protocol.md S22).
+// nothing about the standby's lag (protocol.md S22).
 func TestMaxStandbyLagAfterStoreOutage(t *testing.T) {
 	t.Parallel()
 	run := func(t *testing.T, stall bool) (c *harness.Cluster, standby *harness.Keeper) {

@@ -147,7 +147,7 @@ func TestStandbyClusterFollowsArchive(t *testing.T) {
 	promoted(t, c)
 }
 
-// doc/protocol.md K21. The archive is still used for a timeline that the primary can't deliver, and a foreign history
+// protocol.md K21. The archive is still used for a timeline that the primary can't deliver, and a foreign history
 // file of the next one has no effect.
 func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	t.Parallel()
@@ -183,7 +183,7 @@ func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
 }
 
-// doc/protocol.md K21 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow
+// protocol.md K21 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow
 // afterwards. With synchronous replication the configuration is also reloaded before it.
 func TestStandbyClusterIsPromotedWithAllOfASlowArchive(t *testing.T) {
 	t.Parallel()
@@ -359,7 +359,7 @@ func TestStandbyClusterFollowsChangedAddress(t *testing.T) {
 // replaysArchive is logged when the promotion of a standby cluster has begun.
 const replaysArchive = "replaying the rest of the archive"
 
-// doc/protocol.md K22. The primary's cluster has changed its master in the part of the archive that is not replayed.
+// protocol.md K22. The primary's cluster has changed its master in the part of the archive that is not replayed.
 func TestStandbyClusterIsPromotedOnTheLastTimelineOfItsArchive(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
@@ -392,7 +392,7 @@ func TestStandbyClusterIsPromotedOnTheLastTimelineOfItsArchive(t *testing.T) {
 	}
 }
 
-// doc/protocol.md K22. The promotion is interrupted while the archive is several segments ahead.
+// protocol.md K22. The promotion is interrupted while the archive is several segments ahead.
 func TestInterruptedPromotionOfStandbyClusterReplaysArchive(t *testing.T) {
 	t.Parallel()
 	// Each interruption returns the keeper that completes the promotion.
@@ -472,7 +472,7 @@ func wantPromotedWith(t *testing.T, c *harness.Cluster, k *harness.Keeper, rows 
 	}
 }
 
-// doc/protocol.md K22. During the promotion the standby follows the archive's next timeline, and the master is lost.
+// protocol.md K22. During the promotion the standby follows the archive's next timeline, and the master is lost.
 func TestStandbyClusterSuccessorKeepsTheArchiveOnItsNextTimeline(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
@@ -506,7 +506,7 @@ func TestStandbyClusterSuccessorKeepsTheArchiveOnItsNextTimeline(t *testing.T) {
 	wantPromotedWith(t, c, successor, "1,2,3,4")
 }
 
-// doc/protocol.md K21 and K22. The master has streamed row 2, and is down when the cluster is promoted.
+// protocol.md K21 and K22. The master has streamed row 2, and is down when the cluster is promoted.
 func TestStandbyClusterIsPromotedWithAFaultyArchive(t *testing.T) {
 	t.Parallel()
 	type situation struct {

@@ -47,7 +47,7 @@ func (c syncCluster) killAndAwaitCommits(t *testing.T, k *harness.Keeper) {
 	t.Logf("%s without an acknowledgement", c.writer.Gap(at).Round(time.Millisecond))
 }
 
-// doc/protocol.md K21.
+// protocol.md K21.
 func TestNothingOptionalBlocksRecovery(t *testing.T) {
 	t.Parallel()
 

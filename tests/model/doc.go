@@ -1,4 +1,4 @@
-// Package model checks the lease rules L1 to L5 of doc/protocol.md by exhaustive search. It shares no
+// Package model checks the lease rules L1 to L5 of protocol.md by exhaustive search. It shares no
 // code with the programs.
 //
 // The invariant: while the proxy may forward to a DB, no other DB has been promoted by a later

@@ -85,7 +85,7 @@ func TestInjectedBugsAreFound(t *testing.T) {
 }
 
 // If both the sentinel and the elected keeper are of 0.17, no process waits for the grants that the
-// keeper made before it was downgraded. doc/protocol.md L5 lists this limit.
+// keeper made before it was downgraded. protocol.md L5 lists this limit.
 func TestDowngradeUnderSentinelOf017IsUnsafe(t *testing.T) {
 	t.Logf("found:\n%s", findViolation(t, config{legacyKeepers: true, legacySentinel: true}))
 }

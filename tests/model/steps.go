@@ -211,7 +211,7 @@ func (c config) restartSteps(h history, s state, k int, next visit) {
 	next(n, step{"@'s keeper restarts", k})
 
 	// The sentinel waits on behalf of a keeper of 0.17 only before it elects. So one that is
-	// already elected must not be downgraded; doc/protocol.md L5 lists that limit.
+	// already elected must not be downgraded; protocol.md L5 lists that limit.
 	pendingPromotion := false
 	for _, d := range h[s.promoted:] {
 		pendingPromotion = pendingPromotion || (d.master == k && d.election > s.promoted)

@@ -21,20 +21,20 @@ func readDoc(t *testing.T, name string) string {
 }
 
 func TestInvariantsMatchProtocol(t *testing.T) {
-	protocol := readDoc(t, "protocol.md")
+	protocol := readDoc(t, "internals/protocol.md")
 	var ids []string
 	for _, invariant := range invariants.All() {
 		id := string(invariant.ID)
 		ids = append(ids, id)
 		isNumbered := id != strings.ToLower(id)
 		if isNumbered && !strings.Contains(protocol, "\n| "+id+" |") && !strings.Contains(protocol, "\n### "+id+". ") {
-			t.Errorf("doc/protocol.md has no rule or invariant %s", id)
+			t.Errorf("protocol.md has no rule or invariant %s", id)
 		}
 	}
 
 	for _, row := range regexp.MustCompile(`(?m)^\| (I\d+) \|`).FindAllStringSubmatch(protocol, -1) {
 		if !slices.Contains(ids, row[1]) {
-			t.Errorf("doc/protocol.md has the invariant %s, which the simulation lacks", row[1])
+			t.Errorf("protocol.md has the invariant %s, which the simulation lacks", row[1])
 		}
 	}
 }

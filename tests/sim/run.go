@@ -1,6 +1,6 @@
 // Package sim is a deterministic simulation of whole clusters. It runs the real keeper, sentinel
 // and proxy on virtual time, injects the faults that a seed selects, and checks the invariants of
-// doc/protocol.md. doc/internals/testing.md explains how to use it.
+// protocol.md. doc/internals/testing.md explains how to use it.
 //
 // Start with [Run], which takes one seed through all its phases. The packages below are:
 //

@@ -41,7 +41,7 @@ type PublisherOptions struct {
 
 	// Info returns the current info, and when PostgreSQL was last sampled for it.
 	Info func() (info cluster.KeeperInfo, sampledAt mono.Time)
-	// MayReplace reports whether the stored info, nil if there is none, may be overwritten (doc/protocol.md K24).
+	// MayReplace reports whether the stored info, nil if there is none, may be overwritten (protocol.md K24).
 	MayReplace func(stored *cluster.KeeperInfo) bool
 	// SuspectedAt returns when the keeper last began to suspect the master. It may be nil.
 	SuspectedAt func() mono.Time
@@ -118,7 +118,7 @@ func (p *Publisher) Run(ctx context.Context) {
 		awaited := awaitedSince > sentAt && sampledAt >= awaitedSince
 		if now >= dueAt || awaited || differsSignificantly(last, info, view.PositionsMatter()) {
 			// After a failure the master's keeper is close to counting as silent, and a conflict would cost
-			// three more calls (doc/protocol.md S7).
+			// three more calls (protocol.md S7).
 			requireCurrentData := !lastFailed || view.MasterDB() == nil
 			err := p.publish(ctx, requireCurrentData)
 			lastFailed = err != nil
@@ -182,7 +182,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 // a cluster it writes nothing.
 //
 // After conflictTimeout the master's keeper retries without that condition. In a slow store every attempt could overlap
-// with a write of the leader, and it would count as silent (doc/protocol.md S7). Other keepers keep the condition,
+// with a write of the leader, and it would count as silent (protocol.md S7). Other keepers keep the condition,
 // because an election compares the reports that they have written since the fence.
 func (p *Publisher) Publish(ctx context.Context) error { return p.publish(ctx, true) }
 

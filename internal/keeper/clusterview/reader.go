@@ -140,7 +140,7 @@ func (r *Reader) watchSwitchover(ctx context.Context) {
 }
 
 // ReadSwitchover reads the switchover in progress linearizably; it is nil if there is none. A switchover that has ended
-// before the cluster data is read can no longer change it (doc/protocol.md W1).
+// before the cluster data is read can no longer change it (protocol.md W1).
 func (r *Reader) ReadSwitchover(ctx context.Context) (*cluster.Switchover, error) {
 	switchover, err := r.store.SwitchoverRecord().Get(ctx)
 	return switchover.Value, err

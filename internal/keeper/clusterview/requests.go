@@ -10,7 +10,7 @@ import (
 )
 
 // watchRequests follows the pause and the operations. A watch event revokes a permission at once, but every action
-// is decided on a linearizable read (doc/protocol.md C6).
+// is decided on a linearizable read (protocol.md C6).
 func (r *Reader) watchRequests(ctx context.Context) {
 	for requests, reset := range r.store.WatchRequests(ctx) {
 		r.setRequests(requests, reset)
@@ -61,7 +61,7 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 }
 
 // IsPaused reads whether the cluster is paused, in which case PostgreSQL must outlive this keeper: the next one
-// adopts it (doc/protocol.md K3, S18). If the store is unreachable, it returns the last known state.
+// adopts it (protocol.md K3, S18). If the store is unreachable, it returns the last known state.
 func (r *Reader) IsPaused(ctx context.Context) bool {
 	if err := r.ReadRequests(ctx); err != nil {
 		r.log.Logger.Debug("cannot read whether the cluster is paused", zap.Error(err))

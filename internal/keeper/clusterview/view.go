@@ -1,7 +1,7 @@
 // Package clusterview maintains a keeper's view of the store: the cluster data, the switchover in progress, the pause
 // and the operations. Publisher writes the keeper's heartbeat, on condition that the view is current.
 //
-// Start with Reader. Its watches only wake the keeper, which reads linearizably before it acts (doc/protocol.md C6).
+// Start with Reader. Its watches only wake the keeper, which reads linearizably before it acts (protocol.md C6).
 package clusterview
 
 import (

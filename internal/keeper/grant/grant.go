@@ -1,5 +1,5 @@
 // Package grant decides which requests of proxies a keeper grants, and when it may become the master despite them
-// (doc/protocol.md L4 and L5). It is pure.
+// (protocol.md L4 and L5). It is pure.
 //
 // Start with Keeper.Check, which answers a request, and then read Ledger.
 package grant

@@ -12,7 +12,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// A reading is a position of the master, and when the ping was sent that returned it (doc/protocol.md S22).
+// A reading is a position of the master, and when the ping was sent that returned it (protocol.md S22).
 type reading struct {
 	position  wal.LSN
 	at        mono.Time

@@ -1,4 +1,4 @@
-// Package masterwatch is a keeper's part of the failure detector (doc/protocol.md D1 to D4). It probes the master,
+// Package masterwatch is a keeper's part of the failure detector (protocol.md D1 to D4). It probes the master,
 // writes suspicions against it, and refutes those of other keepers. It depends neither on the reconciler nor on an
 // answer of the local PostgreSQL. Its probes also read the master's position (position.go).
 //

@@ -15,7 +15,7 @@ import (
 // be added to the list and removed again each time.
 const unverifiedTimeout = time.Minute
 
-// syncTracker determines which standbys have every acknowledged commit (doc/protocol.md K8).
+// syncTracker determines which standbys have every acknowledged commit (protocol.md K8).
 //
 // A standby is unverified from when an impostor (impostors.go) was seen until it has flushed a
 // position that was read after the last impostor had gone. Whatever impostors have confirmed is below

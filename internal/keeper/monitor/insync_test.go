@@ -69,7 +69,7 @@ func TestStandbyStaysUnverifiedAfterLeavingTheList(t *testing.T) {
 	}
 }
 
-// A standby that is in sync must flush a later position again after each of these changes (doc/protocol.md K8).
+// A standby that is in sync must flush a later position again after each of these changes (protocol.md K8).
 func TestStandbyMustCatchUpAgain(t *testing.T) {
 	for name, change := range map[string]func(*observation, *conf.SyncList){
 		"new generation":             func(o *observation, _ *conf.SyncList) { o.Generation++ },

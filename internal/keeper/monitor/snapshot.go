@@ -17,8 +17,8 @@ import (
 // on until it accepts connections. It can be elected, adopted and rejoined. Why: after an overflowed snapshot only a
 // primary can end that state, so without one there would never be a master.
 //
-// If its list of synchronous standbys is not known to be in force (doc/protocol.md K5), it is restarted before its
-// promotion. It fetches no WAL from other standbys (doc/protocol.md K17). The master of a standby cluster is unhealthy
+// If its list of synchronous standbys is not known to be in force (protocol.md K5), it is restarted before its
+// promotion. It fetches no WAL from other standbys (protocol.md K17). The master of a standby cluster is unhealthy
 // in this state, because it has to serve clients, until the cluster is to be promoted: the sentinel promotes only a
 // healthy master.
 

@@ -120,7 +120,7 @@ func DataUnreadable(paused bool) Result {
 	return func(s *State) {
 		s.StartFailures.Count++
 		if paused {
-			s.StartFailures = StartFailures{} // the first start after a pause is not a retry (doc/protocol.md S18)
+			s.StartFailures = StartFailures{} // the first start after a pause is not a retry (protocol.md S18)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func ParametersSuspected(run Run) Result {
 	return func(s *State) { s.LastGood = s.LastGood.AfterFailedStart(run.DB, run.Config) }
 }
 
-// MasterLostWAL means that the master's data ends before a position that it has reported (doc/protocol.md K14).
+// MasterLostWAL means that the master's data ends before a position that it has reported (protocol.md K14).
 func MasterLostWAL(db string) Result {
 	return func(s *State) {
 		s.LostWALDB = db

@@ -346,7 +346,7 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 	}
 }
 
-// doc/protocol.md K4.
+// protocol.md K4.
 func TestParkedInstanceStartsOnItsLastTimeline(t *testing.T) {
 	in := standbyInput()
 	in.Observed.LaterTimeline = 3

@@ -6,7 +6,7 @@ import (
 )
 
 // BecomesMaster reports whether the step makes the instance ready to serve as the master. No grant for another master
-// may be given while it runs (doc/protocol.md L4).
+// may be given while it runs (protocol.md L4).
 func BecomesMaster(in Input, step Step) bool {
 	switch step.(type) {
 	case Promote, InitNew, Adopt, Restore:
@@ -19,13 +19,13 @@ func BecomesMaster(in Input, step Step) bool {
 }
 
 // MustAwaitLeases reports whether a step for which BecomesMaster holds must wait until no proxy has a lease for another
-// master (doc/protocol.md L5). After a switchover it need not: such a lease is for the old master, which has shut down
+// master (protocol.md L5). After a switchover it need not: such a lease is for the old master, which has shut down
 // (S6).
 func MustAwaitLeases(in Input) bool { return !in.electedInSwitchover(in.DB()) }
 
 // OwnRoutedDB returns the UID of the keeper's DB if the proxies are routed to it, and otherwise "". They renew their
 // leases for it indefinitely, so its promotion must not wait for those. That applies to the master of a standby
-// cluster, and to a DB that a sentinel of 0.17 has routed to before its promotion (doc/protocol.md L5).
+// cluster, and to a DB that a sentinel of 0.17 has routed to before its promotion (protocol.md L5).
 func OwnRoutedDB(in Input) string {
 	if routed := in.Data.RoutedDB(); in.Data.IsMasterRouted() && in.Stored.DB.Holds(routed) {
 		return routed

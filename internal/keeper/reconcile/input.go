@@ -48,7 +48,7 @@ type Records struct {
 	// Followed is the latest report of the followed DB's keeper, or nil. It matters before a resync.
 	Followed *cluster.PostgresState
 	// AmbiguousTimeline reports that two DBs may have created a timeline that both the local data and the followed
-	// DB are on, so that one number may stand for two histories (doc/protocol.md K7). It matters before a resync,
+	// DB are on, so that one number may stand for two histories (protocol.md K7). It matters before a resync,
 	// and before a standby follows another DB.
 	AmbiguousTimeline bool
 	// TimelineUndecided says why that is unknown until the followed DB has been promoted, or is nil.
@@ -57,7 +57,7 @@ type Records struct {
 	LeaderRuns017 bool
 	// DiscardAllowed reports that an operator allows this cluster to replace the local data of another cluster.
 	DiscardAllowed bool
-	// ResyncForced reports that an operator wants the DB to be created from a base backup (doc/protocol.md S19).
+	// ResyncForced reports that an operator wants the DB to be created from a base backup (protocol.md S19).
 	ResyncForced bool
 }
 

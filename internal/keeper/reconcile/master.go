@@ -109,8 +109,8 @@ func laggingSyncStandbys(in Input, db *cluster.DB) []string {
 
 // nextInSwitchover stops the master for a switchover, and keeps it down until the switchover's record
 // is deleted. From then on the switchover can elect no DB, and the elected master starts as usual
-// (doc/protocol.md W1). The record expires with the leader's session, so that takes no new leader
-// (doc/protocol.md W1).
+// (protocol.md W1). The record expires with the leader's session, so that takes no new leader
+// (protocol.md W1).
 func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 	progress := in.State.SwitchoverProgress
 	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")

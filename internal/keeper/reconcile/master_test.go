@@ -8,7 +8,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// See doc/protocol.md K10, K14.
+// See protocol.md K10, K14.
 func TestNextStartsInstance(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a master is started with users locked out", master(down), is(func(s Start) bool {

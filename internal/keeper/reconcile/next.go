@@ -33,7 +33,7 @@ func nextUnlessPaused(in Input) Step {
 	if in.Data == nil {
 		return Idle{Because("no cluster data")}
 	}
-	if why := in.Records.TimelineUndecided; why != nil { // doc/protocol.md K7
+	if why := in.Records.TimelineUndecided; why != nil { // protocol.md K7
 		return Wait{*why}
 	}
 	if why, isNewer := checkPrimaryIsNewer(in); isNewer {
@@ -53,7 +53,7 @@ func nextUnlessPaused(in Input) Step {
 	}
 
 	stored := in.Stored.DB
-	if db.UID == stored.UID && db.Generation < stored.Generation { // doc/protocol.md K2
+	if db.UID == stored.UID && db.Generation < stored.Generation { // protocol.md K2
 		return Refuse{Reason: storeOlder(db.Generation, db.UID, stored.Generation)}
 	}
 	if zombie := in.State.Zombie; zombie.PID != 0 && in.Now.Sub(zombie.Since) < ZombieTimeout {
@@ -75,7 +75,7 @@ func nextUnlessPaused(in Input) Step {
 }
 
 // awaitRegistration decides while the cluster data names another process of this keeper. A running instance is left
-// alone, unless it is a primary that the cluster has replaced (doc/protocol.md K3).
+// alone, unless it is a primary that the cluster has replaced (protocol.md K3).
 func awaitRegistration(in Input, db *cluster.DB) Step {
 	if in.Process.Registered {
 		return stopFirst(in, Because("another keeper process with our uid has taken over"), Refuse{Reason: duplicateUID()})
@@ -125,7 +125,7 @@ func DataIsUnusable(observed postgresql.Observation, stored state.State, db *clu
 	return observed.Damaged != "" && !observed.Running && !willBeReplaced
 }
 
-// restrictToPause returns what remains of a step while the cluster is paused (doc/protocol.md S18).
+// restrictToPause returns what remains of a step while the cluster is paused (protocol.md S18).
 //
 // PostgreSQL is not started, stopped or resynchronized. Its configuration still follows the cluster data; otherwise
 // commits could wait for a dead synchronous standby, or for none. What the keeper itself has begun is finished, so

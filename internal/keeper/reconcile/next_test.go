@@ -11,7 +11,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// See doc/protocol.md K2, K3.
+// See protocol.md K2, K3.
 func TestNextChecksItsAssignment(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a converged master needs nothing", masterInput(), is[Done]()},

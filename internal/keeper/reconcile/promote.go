@@ -46,7 +46,7 @@ const (
 )
 
 // promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
-// first be one that no standby can confirm, or empty with asynchronous replication (doc/protocol.md K5). Its replay,
+// first be one that no standby can confirm, or empty with asynchronous replication (protocol.md K5). Its replay,
 // for which the promotion waits (K22), must not be delayed. While the keeper restores the archive of a standby cluster,
 // PostgreSQL must have no source of WAL but pg_wal.
 func promote(in Input, db *cluster.DB) Step {
@@ -115,7 +115,7 @@ type PromotionProgress struct {
 	Target *ReplayTarget
 
 	// EndedEarly is the UID of the DB that was stopped because its replay ended before the target. It is started once
-	// more, on its last timeline. If that doesn't help, Refused says why it stays down (doc/protocol.md K22).
+	// more, on its last timeline. If that doesn't help, Refused says why it stays down (protocol.md K22).
 	EndedEarly string
 	Refused    *Reason
 }
@@ -168,7 +168,7 @@ func TimelineRegistered(timeline uint64) Result {
 }
 
 // ElectedTimeline returns the timeline of the position with which db was elected. The sentinel doesn't lower that
-// position until db is a primary (doc/protocol.md K22). A standby reports a timeline as soon as it streams it, which
+// position until db is a primary (protocol.md K22). A standby reports a timeline as soon as it streams it, which
 // may be before it has any of its records.
 func ElectedTimeline(db *cluster.DB) uint64 {
 	for _, earlier := range db.Status.TimelinesHistory {
@@ -179,7 +179,7 @@ func ElectedTimeline(db *cluster.DB) uint64 {
 	return db.Status.TimelineID
 }
 
-// catchUpPeers returns the standbys that may have more WAL than the elected db (doc/protocol.md K17). After a
+// catchUpPeers returns the standbys that may have more WAL than the elected db (protocol.md K17). After a
 // switchover there are none, because db has replayed the old master's last record. Without a connection to db,
 // their histories can't be compared with its own.
 func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {

@@ -25,7 +25,7 @@ func promotedAsync(in *Input) {
 	async(in)
 }
 
-// See doc/protocol.md K5.
+// See protocol.md K5.
 func TestNextPromotes(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"an elected standby is promoted", standby(elect), is[Promote]()},

@@ -65,7 +65,7 @@ func justPromoted(in Input, db *cluster.DB, mode conf.Mode) bool {
 }
 
 // needsCheckpoint reports whether the list of synchronous standbys may go from empty to non-empty. Only after a
-// checkpoint has every backend noticed that it must wait (doc/protocol.md K5).
+// checkpoint has every backend noticed that it must wait (protocol.md K5).
 func needsCheckpoint(applied *conf.Applied, desired conf.Config) bool {
 	return desired.Parameters[conf.SyncStandbyNames] != "" && applied.MayHaveEmptySyncList()
 }
@@ -75,12 +75,12 @@ type ReloadPlan struct {
 	// Config is what to write. It differs from the step's while archiving is suspended.
 	Config conf.Config
 	// TerminateStaleSenders is true before a promoted primary gets its first list of real standbys. Until the WAL
-	// senders that could confirm discarded WAL are gone, commits wait for the placeholder (doc/protocol.md K5).
+	// senders that could confirm discarded WAL are gone, commits wait for the placeholder (protocol.md K5).
 	TerminateStaleSenders bool
 	// ChangesSyncList reports that the list of synchronous standbys must be confirmed afterwards.
 	ChangesSyncList bool
 	// TerminateReceiver is true if the standby still streams from its previous master. PostgreSQL switches only when
-	// replay needs more WAL, and would until then receive WAL that the new master lacks (doc/protocol.md K17).
+	// replay needs more WAL, and would until then receive WAL that the new master lacks (protocol.md K17).
 	TerminateReceiver bool
 	// AdmitsUsers reports that the reload ends a lockout.
 	AdmitsUsers bool

@@ -33,7 +33,7 @@ func restartMayRepairLogins(in Input) bool {
 
 // restartOrRecord restarts the instance if that is needed and allowed, and otherwise records the applied generation.
 // It returns nil if there is nothing to do. A master restarts only while its synchronous standbys are in sync, because
-// users are locked out afterwards until they are (doc/protocol.md K10).
+// users are locked out afterwards until they are (protocol.md K10).
 func restartOrRecord(in Input, db *cluster.DB) Step {
 	allowed := !in.Observed.Primary || len(laggingSyncStandbys(in, db)) == 0
 
@@ -59,7 +59,7 @@ func restartNeed(in Input, db *cluster.DB) restartUrgency {
 		return restartRequested
 	}
 
-	if in.Observed.LimitsTooLow { // only a restart lets replay continue (doc/protocol.md K21)
+	if in.Observed.LimitsTooLow { // only a restart lets replay continue (protocol.md K21)
 		if rollingRestartTurn(in.Data, db) == restartQueued {
 			return restartQueued
 		}

@@ -8,7 +8,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// RestoreWAL gives a running standby WAL from the archive, because it can't stream that (doc/protocol.md K21).
+// RestoreWAL gives a running standby WAL from the archive, because it can't stream that (protocol.md K21).
 type RestoreWAL struct {
 	Reason
 	DB      *cluster.DB

@@ -93,7 +93,7 @@ func resync(in Input, db *cluster.DB) Step {
 
 	switch timeline, position := in.Observed.MinimumEnd(); {
 	case sameHistory && isAhead(timeline, position, source):
-		// The store doesn't reflect the current state of this cluster (doc/protocol.md K9).
+		// The store doesn't reflect the current state of this cluster (protocol.md K9).
 		return Refuse{Reason: dataAhead(timeline, position, followed.UID, in.Process.Setup.DataDir)}
 	case reusable && seeksWALEnd(in, db):
 		return findWALEnd(in, db)
@@ -154,7 +154,7 @@ func findWALEnd(in Input, db *cluster.DB) Step {
 	return FindWALEnd{why, Run{DB: db, Mode: conf.Parked, Config: config}}
 }
 
-// canRewind reports whether pg_rewind may be tried. It keeps no old data (doc/protocol.md K9). The source in a standby
+// canRewind reports whether pg_rewind may be tried. It keeps no old data (protocol.md K9). The source in a standby
 // cluster is in recovery, which pg_rewind accepts only since PostgreSQL 14.
 func canRewind(in Input, db *cluster.DB, source cluster.PostgresState) bool {
 	timeline, _ := in.Observed.MinimumEnd()
@@ -183,7 +183,7 @@ func canFollow(in Input, source cluster.PostgresState) bool {
 // diskRolledBack reports whether a former master's WAL ends, or may end, before its successor forked off. The
 // successor received all WAL up to the fork from it, so its disk was restored to an earlier state. If it has run as a
 // primary since, started manually or by a keeper of 0.17, it has written different WAL at the lost positions, which no
-// comparison of positions reveals (doc/protocol.md K9). Data that belonged to no DB is a backup, and may end anywhere.
+// comparison of positions reveals (protocol.md K9). Data that belonged to no DB is a backup, and may end anywhere.
 func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	stored, end := in.Stored, in.Observed.WALEnd
 	wasMaster := stored.DB.UID != "" && stored.Followed.DB == "" && !isStandbyCluster(in.Data)

@@ -9,7 +9,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// See doc/protocol.md K9.
+// See protocol.md K9.
 func TestNextResyncs(t *testing.T) {
 	checkNext(t, []nextCase{
 		{

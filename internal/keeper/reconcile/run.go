@@ -12,7 +12,7 @@ type Run struct {
 	Mode   conf.Mode
 	Config conf.Config
 	// UsersLockedOut reports that Config admits no users until the synchronous standbys have caught up
-	// (doc/protocol.md K10).
+	// (protocol.md K10).
 	UsersLockedOut bool
 	// ForeignArchive reports that the data has the archive settings of another cluster, which are not inherited.
 	ForeignArchive bool
@@ -58,7 +58,7 @@ func (r Run) Record(stored *state.State, standbySignal bool) {
 	}
 }
 
-// LockedOutDB returns what must be on disk before the instance is started (doc/protocol.md K10).
+// LockedOutDB returns what must be on disk before the instance is started (protocol.md K10).
 func (r Run) LockedOutDB() string {
 	if r.UsersLockedOut && r.DB.Spec.SynchronousReplication {
 		return r.DB.UID
@@ -67,7 +67,7 @@ func (r Run) LockedOutDB() string {
 }
 
 // StartsMaster reports whether the instance is started as the master, possibly to be promoted. It must not start if it
-// has lost WAL (doc/protocol.md K14). If its disk was restored from before its promotion, it would otherwise start as
+// has lost WAL (protocol.md K14). If its disk was restored from before its promotion, it would otherwise start as
 // a standby, and create a second timeline with the same number. cd may be nil.
 func (r Run) StartsMaster(cd *cluster.ClusterData) bool {
 	if r.Mode == conf.Primary {

@@ -8,7 +8,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// A former master's replication slots. Users' slots stay while the DB may return as master (doc/protocol.md S11).
+// A former master's replication slots. Users' slots stay while the DB may return as master (protocol.md S11).
 // Before its data follows another DB, its keeper removes all but synchronised slots, while the instance is stopped and
 // no client can hold or create one. The keeper's state records that they are a master's, before a primary's data first
 // gets a standby.signal, and while a DB is master of a standby cluster.
@@ -66,7 +66,7 @@ func isUserCreated(s postgresql.Slot) bool { return !isManaged(s) && !s.Synced }
 //
 // No client consumes these slots once another DB is the master. On a standby they would retain WAL,
 // hold back vacuum on the new master, and keep slots with the same names from being synchronized. They
-// are dropped when the DB can no longer return as master (doc/protocol.md S11), and before the data
+// are dropped when the DB can no longer return as master (protocol.md S11), and before the data
 // first runs as a standby of its successor. So a slot that a user creates on that standby is never
 // mistaken for one of them.
 func dropMasterSlots(in Input) Step {

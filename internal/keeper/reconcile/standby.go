@@ -54,14 +54,14 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 const successorTimeout = 5 * time.Second
 
 // awaitsSuccessor reports whether a switchover has just stopped the instance, and its successor has not failed. A start
-// would compete with the promotion, and be followed at once by a stop for the rejoin (doc/protocol.md K4).
+// would compete with the promotion, and be followed at once by a stop for the rejoin (protocol.md K4).
 func awaitsSuccessor(in Input) bool {
 	at, successor := in.State.SwitchedOverAt, in.Data.Master()
 	return !at.IsZero() && in.Now.Sub(at) < successorTimeout && successor != nil && successor.Status.Healthy
 }
 
 // WithoutStore returns the step to execute if the store doesn't answer, or nil. That is only the start of a standby
-// that has exited by itself, with the generation that it ran with (doc/protocol.md C6). Commits may be waiting for it.
+// that has exited by itself, with the generation that it ran with (protocol.md C6). Commits may be waiting for it.
 func WithoutStore(in Input, step Step) Step {
 	start, starts := step.(Start)
 	if !starts || start.Mode != conf.Standby || !in.Observed.StandbySignal {
@@ -95,7 +95,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 }
 
 // promotedManually reports whether a user, and not the keeper, has promoted the standby. What was written since is
-// kept, and says nothing about the state of the cluster (doc/protocol.md K9). An interrupted rewind also leaves data
+// kept, and says nothing about the state of the cluster (protocol.md K9). An interrupted rewind also leaves data
 // without standby.signal, but that data is useless.
 func promotedManually(in Input) bool {
 	lostSignal := in.Stored.Followed.Standby && in.Observed.Initialized && !in.Observed.StandbySignal
@@ -109,7 +109,7 @@ func changesFollowedDB(in Input, db *cluster.DB) bool {
 }
 
 // isolate disconnects a standby from the DB that it has followed, before it follows one that may create, or may have
-// created, a timeline with the same number (doc/protocol.md K7). With its old configuration it could still receive the
+// created, a timeline with the same number (protocol.md K7). With its old configuration it could still receive the
 // first DB's timeline. So it is stopped, and then runs without a source until its last timeline is known. Meanwhile it
 // reports its position, because it may be elected.
 func isolate(in Input, db *cluster.DB, config conf.Config) Step {

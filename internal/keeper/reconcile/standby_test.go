@@ -11,7 +11,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// See doc/protocol.md K4.
+// See protocol.md K4.
 func TestNextParksReplacedMaster(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a running master that was replaced is stopped", master(elect), is[Stop]()},
@@ -41,7 +41,7 @@ func TestNextParksReplacedMaster(t *testing.T) {
 	})
 }
 
-// See doc/protocol.md K7.
+// See protocol.md K7.
 func TestNextKeepsTimelinesApart(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a created timeline is registered before the generation is recorded", master(func(in *Input) {
@@ -272,7 +272,7 @@ func TestMasterStaysDownForAMomentAfterASwitchover(t *testing.T) {
 	}
 }
 
-// See doc/protocol.md C6.
+// See protocol.md C6.
 func TestOnlyACrashedStandbyStartsWithoutTheStore(t *testing.T) {
 	crash := func(in *Input) {
 		down(in)

@@ -122,7 +122,7 @@ func TestDataOfExternalPrimaryIsAdoptedOrRestored(t *testing.T) {
 	}
 }
 
-// doc/protocol.md K22.
+// protocol.md K22.
 func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 	const command = "fetch %f %p"
 	// member returns the input of a standby that has recorded the archive, after the cluster's promotion.

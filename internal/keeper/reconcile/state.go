@@ -25,12 +25,12 @@ type State struct {
 
 	// Applied is the configuration of the running instance, or nil if it is unknown.
 	Applied *conf.Applied
-	// SyncList is the list with which the monitor compares the standbys (doc/protocol.md K8).
+	// SyncList is the list with which the monitor compares the standbys (protocol.md K8).
 	SyncList conf.SyncList
 	// UsersLockedOut reports that the primary admits no users until its synchronous standbys have caught up
-	// (doc/protocol.md K10).
+	// (protocol.md K10).
 	UsersLockedOut bool
-	// ArchivingSuspended reports that archive_command is empty, whatever Applied says (doc/protocol.md K18).
+	// ArchivingSuspended reports that archive_command is empty, whatever Applied says (protocol.md K18).
 	ArchivingSuspended bool
 	// LastGood is saved as state.State.LastGood, but a failure to do so blocks no step.
 	LastGood conf.LastGood
@@ -49,7 +49,7 @@ type State struct {
 	// RegisteredTimeline is the timeline whose creator the store knows to be this DB.
 	RegisteredTimeline uint64
 	// LostWALDB is the UID of the DB whose data ends before a position that it has reported
-	// (doc/protocol.md K14).
+	// (protocol.md K14).
 	LostWALDB string
 
 	// The remaining fields are published in the keeper's info.
@@ -105,7 +105,7 @@ const (
 )
 
 // StopCause says why this process has stopped the instance. It is reset by the next start, which then
-// happens even during a pause (doc/protocol.md S18).
+// happens even during a pause (protocol.md S18).
 type StopCause int
 
 // The causes of a stop.
@@ -143,7 +143,7 @@ type StartFailures struct {
 	LastError string
 }
 
-// Crashes counts the crashes of a primary (doc/protocol.md F2).
+// Crashes counts the crashes of a primary (protocol.md F2).
 type Crashes struct {
 	series int // since the last interval of cluster.Cooldown without one
 	lastAt mono.Time

@@ -32,7 +32,7 @@ func IsAction(step Step) bool {
 }
 
 // NeedsFreshRead reports whether the step is valid only if it was decided on a linearizable read of the store
-// (doc/protocol.md C6, K2). A refusal is, because it depends on Input.Records and may lead to a resync.
+// (protocol.md C6, K2). A refusal is, because it depends on Input.Records and may lead to a resync.
 func NeedsFreshRead(step Step) bool {
 	_, refuses := step.(Refuse)
 	return refuses || IsAction(step)
@@ -94,7 +94,7 @@ type (
 		KeepOldData bool
 		// Forced reports that an operator has requested a base backup.
 		Forced bool
-		// Fork says which unarchived WAL must be kept first (doc/protocol.md K18). It is nil if the local WAL is not
+		// Fork says which unarchived WAL must be kept first (protocol.md K18). It is nil if the local WAL is not
 		// known to have the followed DB's history.
 		Fork *wal.Fork
 	}
@@ -149,7 +149,7 @@ type (
 		Reason
 		Run
 		// Checkpoint reports that the list of synchronous standbys is in effect only after a checkpoint
-		// (doc/protocol.md K5).
+		// (protocol.md K5).
 		Checkpoint bool
 		// Requested reports that nothing differs, and that an operator has requested the reload.
 		Requested bool
@@ -178,7 +178,7 @@ type StopMethod int
 
 // The methods of a Stop. All are fast shutdowns.
 const (
-	// StopWithoutArchiving leaves unarchived WAL alone, because it may lie past a fork (doc/protocol.md K18).
+	// StopWithoutArchiving leaves unarchived WAL alone, because it may lie past a fork (protocol.md K18).
 	StopWithoutArchiving StopMethod = iota
 	// StopAfterArchiving lets PostgreSQL archive its WAL first.
 	StopAfterArchiving
@@ -188,7 +188,7 @@ const (
 
 // Steps that record what was done, or that are part of a switchover.
 type (
-	// RegisterTimeline records in the store that the DB has created the timeline (doc/protocol.md K7).
+	// RegisterTimeline records in the store that the DB has created the timeline (protocol.md K7).
 	RegisterTimeline struct {
 		Reason
 		Timeline uint64

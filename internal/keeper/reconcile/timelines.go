@@ -5,7 +5,7 @@ import (
 	"stolon/internal/keeper/state"
 )
 
-// Creators says which DBs may have created each timeline (doc/protocol.md K7). Two standbys that were promoted one
+// Creators says which DBs may have created each timeline (protocol.md K7). Two standbys that were promoted one
 // after the other may both have created a timeline 2, so the number alone doesn't prove that two instances have the
 // same history.
 type Creators struct {

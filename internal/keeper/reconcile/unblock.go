@@ -8,7 +8,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// Unblock ends what keeps replication from advancing (doc/protocol.md K21). It only signals processes of the instance,
+// Unblock ends what keeps replication from advancing (protocol.md K21). It only signals processes of the instance,
 // and changes neither its files nor the State. So it is the one step that may run during another, which may be waiting
 // for it. The zero value does nothing.
 type Unblock struct {
@@ -54,7 +54,7 @@ func NextUnblock(in Input) Unblock {
 }
 
 // DependsOnSwitchover reports whether the step interferes with users, possibly only because of in.Switchover. That may
-// have ended unnoticed if the keeper has lost the store (doc/protocol.md C6).
+// have ended unnoticed if the keeper has lost the store (protocol.md C6).
 func (u Unblock) DependsOnSwitchover(in Input) bool {
 	return (u.ResumeReplay || u.CancelConflicts) && in.Switchover.AwaitsTarget(in.DB())
 }

@@ -23,7 +23,7 @@ type State struct {
 	// DataDirID distinguishes the data directory from others that have, or had, the same keeper UID.
 	DataDirID string `json:"dataDirID,omitempty"`
 	// LockedOutDB is the UID of a primary that admits no users until its synchronous standbys have caught up, in case
-	// the keeper is killed meanwhile (doc/protocol.md K10).
+	// the keeper is killed meanwhile (protocol.md K10).
 	LockedOutDB string `json:"lockedOutDB,omitempty"`
 
 	Promotion       Promotion       `json:"promotion,omitzero"`
@@ -130,7 +130,7 @@ func (o Origin) UsedIn(cd *cluster.ClusterData) Origin {
 }
 
 // Promotion is the last promotion of the data. It is recorded beforehand, because from then on the data may have a
-// timeline of its own (doc/protocol.md K7).
+// timeline of its own (protocol.md K7).
 type Promotion struct {
 	DB string `json:"db"`
 	// Timeline and Position are where the standby was.
@@ -152,7 +152,7 @@ type Followed struct {
 }
 
 // ExternalArchive is the archive of a standby cluster's external primary. The cluster data loses it when the cluster is
-// promoted, but whichever member completes the promotion must replay the rest of it (doc/protocol.md K22).
+// promoted, but whichever member completes the promotion must replay the rest of it (protocol.md K22).
 type ExternalArchive struct {
 	ClusterUID     string `json:"clusterUID"`
 	RestoreCommand string `json:"restoreCommand"`
@@ -185,7 +185,7 @@ type Restored struct {
 	BackupID string `json:"backup,omitempty"`
 }
 
-// Reached is the last replay position that was published for the data (doc/protocol.md K14).
+// Reached is the last replay position that was published for the data (protocol.md K14).
 type Reached struct {
 	DB       string  `json:"db"`
 	Position wal.LSN `json:"position"`
@@ -195,14 +195,14 @@ type Reached struct {
 	Losses int     `json:"losses,omitempty"`
 }
 
-// MasterPosition is the position that the keeper of a standby last read from its master (doc/protocol.md S22).
+// MasterPosition is the position that the keeper of a standby last read from its master (protocol.md S22).
 type MasterPosition struct {
 	DB       string  `json:"db"`
 	Position wal.LSN `json:"position"`
 }
 
 // MasterSlots records that the replication slots in the data directory are from its time as master
-// (doc/protocol.md, "A former master's replication slots").
+// (protocol.md, "A former master's replication slots").
 type MasterSlots struct {
 	Present bool `json:"present,omitempty"`
 	// DB is what State.DB.UID was then. The record is void under any other UID, because a keeper of 0.17 may have

@@ -2,7 +2,7 @@ package client
 
 import "stolon/internal/postgresql/wal"
 
-// recordBoundaries finds a record boundary that a primary has flushed (doc/protocol.md K14).
+// recordBoundaries finds a record boundary that a primary has flushed (protocol.md K14).
 //
 // The flush position may be inside a record, which a crash would discard. The insert position is
 // always a boundary. Once the flush position has passed an insert position that was seen earlier,

@@ -19,7 +19,7 @@ func (c *Client) Show(ctx context.Context, name string) (value string, err error
 }
 
 // inNewSession runs f in a new connection. If the server is full it uses the shared one, so that clients can't keep
-// the keeper from controlling the instance (doc/protocol.md K21).
+// the keeper from controlling the instance (protocol.md K21).
 func (c *Client) inNewSession(ctx context.Context, f queryFunc) error {
 	if err := c.local.once(ctx, f); !isFull(err) {
 		return err

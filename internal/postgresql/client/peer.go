@@ -119,7 +119,7 @@ func (c *Client) InspectPeer(ctx context.Context, peer postgresql.Source) (postg
 // IsPrefixOf reports whether the WAL of this standby, up to own.Position, is a prefix of the
 // peer's, and the peer knows no later timeline. It connects as a superuser, and compares the
 // content of the last segment, because two histories can have the same timeline number and
-// positions (doc/protocol.md K7, K14). It reports false if the peer doesn't have that segment.
+// positions (protocol.md K7, K14). It reports false if the peer doesn't have that segment.
 func (c *Client) IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error) {
 	segment := wal.SegmentName(own.TimelineID, own.Position-1, own.SegmentSize)
 	end := int64(uint64(own.Position-1)%own.SegmentSize) + 1

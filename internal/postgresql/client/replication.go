@@ -41,7 +41,7 @@ func (c *Client) TerminateWALSender(ctx context.Context, pid int) error {
 }
 
 // TerminateStaleWALSenders terminates all WAL senders if the promotion of this primary has discarded
-// an incomplete record, and reports whether it has (doc/protocol.md K5).
+// an incomplete record, and reports whether it has (protocol.md K5).
 //
 // Cascading standbys may have confirmed the discarded bytes. PostgreSQL would take that as a
 // confirmation of the new WAL at the same position. The standbys reconnect immediately.

@@ -33,7 +33,7 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 		})
 	}
 	err = takeWith(c.sampler.session)
-	if lock := c.sampler.session.lock; isFull(err) && lock.Acquire(ctx, 1) == nil { // doc/protocol.md K21
+	if lock := c.sampler.session.lock; isFull(err) && lock.Acquire(ctx, 1) == nil { // protocol.md K21
 		err = takeWith(c.shared)
 		lock.Release(1)
 	}

@@ -20,7 +20,7 @@ type Recovery struct {
 	PrimaryConninfo string
 	PrimarySlotName string
 	MinApplyDelay   string
-	RestoreCommand  string // empty for a standby that has an upstream (doc/protocol.md K21)
+	RestoreCommand  string // empty for a standby that has an upstream (protocol.md K21)
 	// TargetTimeline is "latest", "current" or a number.
 	TargetTimeline string
 	// Target holds the recovery_target* parameters of a PITR by their full

@@ -54,7 +54,7 @@ type HBAInput struct {
 const Prober = "stolon-proxy"
 
 // IdentityDatabase returns the database for which only the server of a DB asks Prober for a cleartext
-// password (doc/protocol.md P12). It doesn't exist.
+// password (protocol.md P12). It doesn't exist.
 func IdentityDatabase(dbUID string) string { return "stolon-db-" + dbUID }
 
 // proberLines returns the entries for the probes. Without them, the server could log a rejection for

@@ -38,7 +38,7 @@ const (
 	Primary Mode = "primary"
 	Standby Mode = "standby"
 	// Parked is a standby that follows no DB: a replaced master whose DB has not been removed yet, or an elected
-	// standby before its promotion. It reports its position and can be elected (doc/protocol.md K4).
+	// standby before its promotion. It reports its position and can be elected (protocol.md K4).
 	Parked Mode = "parked"
 )
 
@@ -134,7 +134,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	if mode == Primary && r.isSwitchoverSource() && r.Instance.MajorVersion >= senderShutdownMajor {
 		params["wal_sender_shutdown_timeout"] = senderShutdownTimeout
 	}
-	delete(params, RestoreCommand) // only Recovery sets it (doc/protocol.md K21)
+	delete(params, RestoreCommand) // only Recovery sets it (protocol.md K21)
 	if r.syncsSlots() {
 		r.addSlotSync(params, mode)
 	}
@@ -229,7 +229,7 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 }
 
 // blocksCommits reports whether commits or an election wait for the DB's replay. Until that has reached the end of the
-// local WAL, a standby neither starts to stream nor reports whether its data is complete (doc/protocol.md K21).
+// local WAL, a standby neither starts to stream nor reports whether its data is complete (protocol.md K21).
 func (r Renderer) blocksCommits() bool {
 	receiverDown := r.Instance.Sampled && !r.Instance.Primary && !r.Instance.ReceiverUp
 	return (r.Instance.Recovering || receiverDown) && CommitsNeed(r.Data, r.DB)

@@ -6,7 +6,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-// doc/protocol.md K21.
+// protocol.md K21.
 func TestPostgreSQLGetsRestoreCommandOnlyIfTheArchiveIsItsOnlySource(t *testing.T) {
 	external := func(conninfo string) *cluster.FollowConfig {
 		return &cluster.FollowConfig{

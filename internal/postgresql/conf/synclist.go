@@ -28,11 +28,11 @@ const (
 	ListUnknown SyncListState = iota
 	// ListNotEmpty means that this list or the previous one is in effect, and that neither is empty.
 	ListNotEmpty
-	// ListActive means that every new connection uses the list (doc/protocol.md K5).
+	// ListActive means that every new connection uses the list (protocol.md K5).
 	ListActive
 )
 
-// SyncNames returns synchronous_standby_names for the mode (doc/protocol.md K5).
+// SyncNames returns synchronous_standby_names for the mode (protocol.md K5).
 //
 // A standby of a synchronous cluster has a placeholder that no standby can confirm, so that it acknowledges no commit
 // in its first moments as a primary. A primary keeps a placeholder for each standby that may still be on an earlier

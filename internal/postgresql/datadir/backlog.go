@@ -25,7 +25,7 @@ import (
 // backlogReserve is the free space in bytes that copies into a backlog leave for the resync.
 const backlogReserve = 64 << 20
 
-// Backlog holds the WAL files that an instance had not archived when its data was resynced (doc/protocol.md K18).
+// Backlog holds the WAL files that an instance had not archived when its data was resynced (protocol.md K18).
 //
 // Each cluster's backlog is a sibling of the data directory, so that no rewind or base backup affects it. If pg_wal
 // is a symbolic link, so is the backlog, to a sibling of that link's target. It is safe for concurrent use.

@@ -35,7 +35,7 @@ var (
 )
 
 // RestoreWAL puts the next segments that a standby lacks into pg_wal, where its recovery finds them, and returns their
-// number, at most postgresql.MaxRestoredSegments (doc/protocol.md K21). It ends at the first that the archive doesn't
+// number, at most postgresql.MaxRestoredSegments (protocol.md K21). It ends at the first that the archive doesn't
 // have, which is not an error, or that is rejected. The server may be running.
 func (d *Dir) RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error) {
 	defer func() { _ = os.RemoveAll(string(d.restoredWAL())) }()
@@ -167,7 +167,7 @@ func continuation(dir WALDir, timeline uint64, standby postgresql.MissingWAL) (w
 
 // removeUnusedHistoryFiles removes the history files of timelines that are later than all of a stopped standby's WAL.
 // PostgreSQL would take the last one as its target, and exit or never stream if that is foreign. The standby fetches
-// those of its upstream again (doc/protocol.md K21).
+// those of its upstream again (protocol.md K21).
 func (d *Dir) removeUnusedHistoryFiles(checkpointTimeline uint64) error {
 	pgWAL := d.layout.wal()
 	segments, err := pgWAL.Segments(0)

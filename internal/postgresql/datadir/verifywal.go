@@ -7,7 +7,7 @@ import (
 )
 
 // HasWALUpTo reports whether the data directory contains every record that ends at or before position
-// (doc/protocol.md K14, K22).
+// (protocol.md K14, K22).
 func (d *Dir) HasWALUpTo(_ context.Context, position wal.LSN) (bool, error) {
 	control, err := readControl(d.layout.path(controlFile))
 	if err != nil {

@@ -22,7 +22,7 @@ var (
 
 // CheckRestored returns an error unless the segment with that name in the directory restored may be moved into d. It
 // must be a complete, valid segment of the system, and contain all WAL of the file that it would replace, which may
-// be the only copy of a commit (doc/protocol.md K21).
+// be the only copy of a commit (protocol.md K21).
 func (d WALDir) CheckRestored(restored WALDir, name string, segmentSize uint64, systemID string) error {
 	timeline, start, err := wal.ParseSegmentName(name, segmentSize)
 	if err != nil {

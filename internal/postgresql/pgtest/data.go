@@ -12,7 +12,7 @@ import (
 )
 
 // A timeline is one history of WAL. Two with the same number are the same timeline only if they are the
-// same pointer; PostgreSQL sees only the number (doc/protocol.md K7).
+// same pointer; PostgreSQL sees only the number (protocol.md K7).
 type timeline struct {
 	id          uint64
 	creator     string

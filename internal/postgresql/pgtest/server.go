@@ -196,7 +196,7 @@ func (srv *server) replay() {
 }
 
 // crash simulates SIGKILL. Backends that are executing a statement finish it, unless all is set
-// (doc/protocol.md S2). World.mu must be held.
+// (protocol.md S2). World.mu must be held.
 func (srv *server) crash(all bool) {
 	i := srv.instance
 	close(srv.exited)

@@ -1,7 +1,7 @@
 // Package pgtest simulates PostgreSQL in memory, for the simulator and for tests. It models what stolon
 // depends on: data directories, WAL and timelines, processes, settings that take effect with a delay,
 // an archive, and streaming replication over a network that can be partitioned. It reproduces PostgreSQL's
-// pitfalls (doc/protocol.md K5 to K10, S2). It uses only package time, so testing/synctest makes it run on
+// pitfalls (protocol.md K5 to K10, S2). It uses only package time, so testing/synctest makes it run on
 // virtual time, and it derives all delays from a seed.
 //
 // Start with World, which creates instances. An Instance has the same three parts as a real one:

@@ -18,7 +18,7 @@ var (
 	// ErrFull is the ErrNotAccepting of a server that has too many clients.
 	ErrFull = fmt.Errorf("%w", ErrNotAccepting)
 	// ErrAmbiguous means that the server asks both probes for a cleartext password. The DB's does that while it
-	// admits no users (doc/protocol.md K10), and so does any server that uses LDAP for all.
+	// admits no users (protocol.md K10), and so does any server that uses LDAP for all.
 	ErrAmbiguous = errors.New("the server admits no users, or is another one")
 )
 

@@ -1,7 +1,7 @@
 // Package pgwire implements the startup phase of PostgreSQL's protocol, which is all that the proxy and the probes
 // know of it. Its input comes from anybody, so every parser has a fuzz test.
 //
-// VerifyIdentity checks without credentials that a server holds a given DB (doc/protocol.md P12).
+// VerifyIdentity checks without credentials that a server holds a given DB (protocol.md P12).
 //
 // Connector adds libpq's require_auth to lib/pq, which answers any authentication request and accepts a server
 // that makes none. A guard below the driver checks the server's messages before the driver sees them. The guard

@@ -70,7 +70,7 @@ func (p *Postmaster) requestPromotion(process *proc.Process) error {
 // wal_retrieve_retry_interval.
 //
 // Only the startup process is signaled. If the others reloaded their configuration too, a change that
-// is still being written would appear to be in effect (doc/protocol.md K5).
+// is still being written would appear to be in effect (protocol.md K5).
 func (p *Postmaster) WakeRecovery(ctx context.Context) error {
 	pid, err := p.startupPID(ctx)
 	if err != nil {

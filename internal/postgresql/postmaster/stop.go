@@ -177,7 +177,7 @@ type archiverProgress struct {
 }
 
 // terminateStalledArchiver terminates an archiver that has been archiving one file for archiverTimeout. The file
-// stays in pg_wal, and is archived later (doc/protocol.md K18).
+// stays in pg_wal, and is archived later (protocol.md K18).
 func (p *Postmaster) terminateStalledArchiver(previous archiverProgress) archiverProgress {
 	var title string
 	for _, pid := range p.tracker.Archivers() {

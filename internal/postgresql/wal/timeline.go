@@ -62,7 +62,7 @@ type Branch struct {
 
 // Diverged reports whether own has WAL that is not in the history of followed, judging by numbers
 // alone. It can't detect that two instances have created the same timeline at the same position
-// (doc/protocol.md K7).
+// (protocol.md K7).
 func Diverged(followed, own Branch) bool {
 	if followed.Timeline < own.Timeline {
 		return true

@@ -1,5 +1,5 @@
 // Package fence decides whether a proxy may forward data, and resets the connections for which it may not
-// any more (doc/protocol.md C1, P3, P5). It knows neither sockets nor the store.
+// any more (protocol.md C1, P3, P5). It knows neither sockets nor the store.
 //
 // A Gate has the deadlines, and a Route for each server. Gate.Read and Route.Check are called between every
 // read and its write, because no timer is guaranteed to run first when a suspended process resumes.

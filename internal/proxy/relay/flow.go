@@ -56,7 +56,7 @@ func (s *session) receive(from side, buf []byte) (data []byte, ok bool) {
 // forward writes, holds or discards the result of receive, and retains no part of its buffer. All data of
 // established sessions passes through here, in event loops and in the simulator.
 //
-// The fence must have been read after the data (doc/protocol.md P3). That rules out splice(2), and io.Copy,
+// The fence must have been read after the data (protocol.md P3). That rules out splice(2), and io.Copy,
 // which uses it.
 func (s *session) forward(from side, data []byte, at fence.Reading) {
 	f := &s.flows[from]

@@ -384,7 +384,7 @@ func TestResetWithoutResponseIsAlwaysRetried(t *testing.T) {
 }
 
 // After a restart, pg_hba.conf rejects users for a while, with the same error as users who are never
-// admitted (doc/protocol.md K10).
+// admitted (protocol.md K10).
 func TestUsersRejectedAfterRestartAreHeld(t *testing.T) {
 	m := &fakeMaster{response: startingUp}
 	withMaster(t, m, func(h *holdWorld) {
@@ -484,7 +484,7 @@ func (w *world) connectWithHold(hold time.Duration) (client, server *net.TCPConn
 }
 
 // The clock is also checked before the startup packet and before the first response are forwarded
-// (doc/protocol.md P3).
+// (protocol.md P3).
 func TestHandshakeForwardsNothingAfterTheDeadline(t *testing.T) {
 	for _, late := range []string{"answer", "startup"} {
 		t.Run(late, func(t *testing.T) {
@@ -511,7 +511,7 @@ func TestHandshakeForwardsNothingAfterTheDeadline(t *testing.T) {
 	}
 }
 
-// Either the client was attached and is reset, or it stays held (doc/protocol.md P5).
+// Either the client was attached and is reset, or it stays held (protocol.md P5).
 func TestFenceRacingWithFirstResponse(t *testing.T) {
 	for range 20 {
 		w := newWorld(t, dialTCP)

@@ -99,7 +99,7 @@ func (c *pendingClient) connect() (*session, string) {
 }
 
 // awaitsLease reports whether a client that is never held tries again, because the lease is missing or may
-// have been renewed during the attempt. Each generation ends the lease for a moment (doc/protocol.md L3).
+// have been renewed during the attempt. Each generation ends the lease for a moment (protocol.md L3).
 func (c *pendingClient) awaitsLease(changed <-chan struct{}) bool {
 	r := c.relay
 	if r.opts.HoldTimeout > 0 || r.Target() == "" || c.holdTimeLeft() < -leaseWait {

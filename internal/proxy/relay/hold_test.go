@@ -168,7 +168,7 @@ func TestHeldClientRetriesTheSameTarget(t *testing.T) {
 	})
 }
 
-// The connection to the old master is discarded, and the client waits for the next one (doc/protocol.md
+// The connection to the old master is discarded, and the client waits for the next one (protocol.md
 // P5).
 func TestFenceDuringDialHoldsTheClient(t *testing.T) {
 	withHold(t, func(h *holdWorld) {

@@ -57,7 +57,7 @@ type serverOptions struct {
 //
 // A server that is starting or shutting down accepts connections but rejects every client (57P03).
 // A master that waits for its synchronous standbys rejects users through pg_hba.conf
-// (doc/protocol.md K10), which a probe can detect. Nothing here affects safety.
+// (protocol.md K10), which a probe can detect. Nothing here affects safety.
 type Server struct {
 	opts serverOptions
 
@@ -110,7 +110,7 @@ const (
 )
 
 // Status returns the server's fault, and how long ago it last accepted a connection or sent a byte: 0 if it has done
-// neither (doc/protocol.md F1).
+// neither (protocol.md F1).
 func (s *Server) Status() (fault Fault, sinceAlive time.Duration) {
 	lastAlive := max(mono.Time(s.lastDialed.Load()), mono.Time(s.lastReceived.Load()))
 	if !lastAlive.IsZero() {

@@ -25,7 +25,7 @@ const (
 type routeState int
 
 const (
-	// unconfirmed means that no check has enabled the route. Grants can't (doc/protocol.md C6).
+	// unconfirmed means that no check has enabled the route. Grants can't (protocol.md C6).
 	unconfirmed routeState = iota
 	// confirmed means that a check has enabled it, so that grants renew the lease too. It lasts until
 	// the master or its address changes, even if the proxy is removed from enabledProxies.

@@ -1,4 +1,4 @@
-// Package routing decides where a proxy forwards clients (Decide), and until when (Lease, doc/protocol.md L1 to L3).
+// Package routing decides where a proxy forwards clients (Decide), and until when (Lease, protocol.md L1 to L3).
 // It is pure, and tests/model checks the rules of the lease.
 //
 // Either a check of the store or the grants of all keepers renew the lease. Each has a beginning and a

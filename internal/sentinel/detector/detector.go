@@ -47,7 +47,7 @@ const (
 	Suspect
 	// Failed means that its timeout has expired, or that waiting for the timeout is pointless.
 	Failed
-	// Dead means that a keeper has not reported since its master was replaced for a suspicion (doc/protocol.md S3).
+	// Dead means that a keeper has not reported since its master was replaced for a suspicion (protocol.md S3).
 	Dead
 )
 
@@ -79,7 +79,7 @@ func (d *Detector) diedAfter(keeperUID, infoUID string) bool {
 	return stored != nil && infoUID != "" && stored.Status.DiedAfter == infoUID
 }
 
-// HeartbeatDeadline returns when the keeper fails without another heartbeat (doc/protocol.md S7).
+// HeartbeatDeadline returns when the keeper fails without another heartbeat (protocol.md S7).
 func (d *Detector) HeartbeatDeadline(uid string) mono.Time {
 	k := d.State.Keepers[uid]
 	sleep, fail := d.Settings.SleepInterval.Duration, d.Settings.FailInterval.Duration
@@ -105,7 +105,7 @@ func (d *Detector) KeeperSilent(k KeeperObservation) bool {
 }
 
 // Outlived reports whether k has kept reporting while the silent keeper has not. Otherwise the cause of
-// the silence may be common to both, and end for the silent one in a moment (doc/protocol.md F2).
+// the silence may be common to both, and end for the silent one in a moment (protocol.md F2).
 func (d *Detector) Outlived(k, silent KeeperObservation) bool {
 	if !d.Reporting(k) || k.HeartbeatAt <= silent.HeartbeatAt.Add(d.State.Store.MaxHeartbeatGap(&d.Settings)) {
 		return false

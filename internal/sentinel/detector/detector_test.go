@@ -218,7 +218,7 @@ func TestStoreRejectsWritesAfterAGap(t *testing.T) {
 	p.True("after the gap", fixture.StoreRejectsWrites, fixture.After(gap+1))
 }
 
-// doc/protocol.md S3
+// protocol.md S3
 func TestSuspected(t *testing.T) {
 	downtime := func(f *fixture.Cluster) { f.M.Heartbeat.Info.Downtime = "restart" }
 	suspected := func(f *fixture.Cluster) bool { return f.Detector().Suspected(f.M.DB) }

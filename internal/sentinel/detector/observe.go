@@ -15,7 +15,7 @@ const MaxCatchUpLag = 16 << 20
 // from the copy of a watch, which may be stale.
 //
 // After an outage of the store, and after a pause, all timeouts start again, because no process
-// could report or start PostgreSQL (doc/protocol.md S7).
+// could report or start PostgreSQL (protocol.md S7).
 func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
 	if v.Data == nil {
 		s.observeEmptyStore(now, linearizable)

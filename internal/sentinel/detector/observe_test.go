@@ -70,7 +70,7 @@ func (s *sentinel) read() DBObservation {
 	return s.DBs["db"]
 }
 
-// doc/protocol.md S7
+// protocol.md S7
 func TestGapBetweenReadsResetsTimeouts(t *testing.T) {
 	for _, tt := range []struct {
 		name         string
@@ -332,7 +332,7 @@ func TestFailingSince(t *testing.T) {
 	expect("recovered", false, s.now)
 }
 
-// doc/protocol.md S9
+// protocol.md S9
 func TestLastHealthyReportYieldsToALaterStoredPosition(t *testing.T) {
 	for _, tt := range []struct {
 		timeline uint64
@@ -393,7 +393,7 @@ func TestDiskDegradedSince(t *testing.T) {
 	}
 }
 
-// doc/protocol.md S4
+// protocol.md S4
 func TestProxyIsRememberedAfterItsKeyExpires(t *testing.T) {
 	s := newSentinel()
 	info := cluster.ProxyInfo{UID: "p", InfoUID: "1", ProxyTimeout: 15 * time.Second}

@@ -10,12 +10,12 @@ import (
 
 // LegacyProxyTimeout returns how long a silent proxy of 0.17 with that proxyTimeout may forward
 // clients. It reads the cluster data before it publishes, and its timeout starts at the end of its
-// check (doc/protocol.md S4).
+// check (protocol.md S4).
 func LegacyProxyTimeout(proxyTimeout time.Duration) time.Duration {
 	return max(2*proxyTimeout, proxyTimeout+10*time.Second)
 }
 
-// FenceDeadline returns when the lease of the proxy's last check has certainly expired (doc/protocol.md
+// FenceDeadline returns when the lease of the proxy's last check has certainly expired (protocol.md
 // S4, L1). The keepers wait for their own grants (L5).
 func (d *Detector) FenceDeadline(p ProxyObservation) mono.Time {
 	if lease := p.Info.Lease; lease > 0 && !p.IsLegacy() {

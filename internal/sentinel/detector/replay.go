@@ -6,7 +6,7 @@ import (
 )
 
 // ReplayObservation detects a loss of WAL. A DB's replay position never decreases, unless its disk
-// was restored from a snapshot or has lost flushed writes (doc/protocol.md S9).
+// was restored from a snapshot or has lost flushed writes (protocol.md S9).
 type ReplayObservation struct {
 	// Position is the highest replay position since the last loss.
 	Position wal.LSN

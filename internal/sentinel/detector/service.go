@@ -9,7 +9,7 @@ import (
 )
 
 // ServiceObservation is the evidence of how long the master may have served after its last report
-// (doc/protocol.md S22). Times are zero if they are unknown, and negative if they precede the origin of the clock.
+// (protocol.md S22). Times are zero if they are unknown, and negative if they precede the origin of the clock.
 type ServiceObservation struct {
 	DB string
 	// ReportedAt is when its keeper last reported its position, or when it was elected.
@@ -55,7 +55,7 @@ func (o *observer) observeService(storeRecovered bool) {
 	}
 	s.Fenced = cd.IsFenced()
 
-	// The first heartbeat after a silence may have been sent before it (doc/protocol.md C7).
+	// The first heartbeat after a silence may have been sent before it (protocol.md C7).
 	before, k := o.previous.Keepers[master.Spec.KeeperUID], o.next.Keepers[master.Spec.KeeperUID]
 	isNew := k.Info.InfoUID != before.Info.InfoUID
 	isPunctual := before.HeartbeatSeen && o.now.Sub(before.HeartbeatAt) <= cd.Cluster.Spec.Settings().MaxPositionAge()
@@ -93,7 +93,7 @@ func (o *observer) observeServedClients(up bool) {
 	}
 }
 
-// FinalPosition judges the master's last known position for the election of k's standby (doc/protocol.md S22). read is
+// FinalPosition judges the master's last known position for the election of k's standby (protocol.md S22). read is
 // the position that k has read from the master, or 0 if the master's own report is recent enough. known is false if the
 // master may have served for longer than proxyTimeout after both.
 func (d *Detector) FinalPosition(k KeeperObservation) (read wal.LSN, known bool) {

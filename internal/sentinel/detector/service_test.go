@@ -9,7 +9,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// See doc/protocol.md S22.
+// See protocol.md S22.
 func TestFinalPosition(t *testing.T) {
 	const (
 		now    = mono.Time(time.Hour)

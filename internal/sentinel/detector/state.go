@@ -9,7 +9,7 @@ import (
 )
 
 // State is the evidence that one sentinel has collected, with times from its own clock
-// (doc/protocol.md C2). Followers collect it too, so that a new leader doesn't restart every timeout.
+// (protocol.md C2). Followers collect it too, so that a new leader doesn't restart every timeout.
 //
 // State holds observations and no decisions, so nothing must be undone if a write fails. It can be
 // stored as JSON. Its methods replace maps and slices instead of modifying them, so a copy of a
@@ -77,7 +77,7 @@ type KeeperObservation struct {
 	DiskDegraded, DiskUnwritable Condition `json:",omitzero"`
 }
 
-// IsLegacy reports whether the keeper runs 0.17 (doc/protocol.md V1).
+// IsLegacy reports whether the keeper runs 0.17 (protocol.md V1).
 func (k KeeperObservation) IsLegacy() bool {
 	return k.Info.Protocol.IsLegacy()
 }
@@ -121,7 +121,7 @@ func (o *DBObservation) resetTimeouts(now mono.Time) {
 }
 
 // ProxyObservation is the evidence about a proxy. It is kept after the proxy's key has expired,
-// because a missing key doesn't prove that the proxy has fenced its clients (doc/protocol.md S4).
+// because a missing key doesn't prove that the proxy has fenced its clients (protocol.md S4).
 type ProxyObservation struct {
 	// Info is the proxy's last heartbeat. It is empty for an enabled proxy that was never observed.
 	Info cluster.ProxyInfo

@@ -8,12 +8,12 @@ import (
 	"stolon/internal/mono"
 )
 
-// A missing heartbeat is evidence only while the store works (doc/protocol.md S7). A store can
+// A missing heartbeat is evidence only while the store works (protocol.md S7). A store can
 // answer reads and reject writes: etcd does so when it is out of space, when its disk stalls, or
 // when a role was lost. A write by any process shows that writes work. If there is none, the
 // leading sentinel writes its own info.
 
-// The numbers of consecutive store calls for which timeouts allow (doc/protocol.md C9).
+// The numbers of consecutive store calls for which timeouts allow (protocol.md C9).
 const (
 	// gapCalls lie between two heartbeats or reads: a renewal, a write or a read, and one more after a conflict.
 	gapCalls = 3

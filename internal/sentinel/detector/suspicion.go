@@ -32,7 +32,7 @@ func (o *observer) observeSuspicion() {
 	}
 }
 
-// Suspected reports whether a confirmed suspicion counts against the master (doc/protocol.md S3). It doesn't during a
+// Suspected reports whether a confirmed suspicion counts against the master (protocol.md S3). It doesn't during a
 // pause (S18), or if its keeper has announced its shutdown or a restart. A downtime that is announced while the proxies
 // are fenced is that of a switchover, which has its own timeouts.
 func (d *Detector) Suspected(master *cluster.DB) bool {

@@ -35,7 +35,7 @@ type Cluster struct {
 	Master *Member
 	// Members has all DBs including the master, sorted by UID.
 	Members []*Member
-	// Record is the record of the master's election while it is valid, or nil (doc/protocol.md S11).
+	// Record is the record of the master's election while it is valid, or nil (protocol.md S11).
 	Record *cluster.ElectionRecord
 
 	Detector *detector.Detector
@@ -68,7 +68,7 @@ func New(in Input) *Cluster {
 
 // ValidRecord returns the record if it is about the master of cd in its stored generation, and nil
 // otherwise. A sentinel of 0.17 changes the synchronous standbys without updating the record
-// (doc/protocol.md V1). stored is the cluster data in the store, from which cd is derived.
+// (protocol.md V1). stored is the cluster data in the store, from which cd is derived.
 func ValidRecord(r *cluster.ElectionRecord, stored, cd *cluster.ClusterData) *cluster.ElectionRecord {
 	if r == nil || r.ClusterUID != cd.Cluster.UID || r.DB != cd.Cluster.Status.Master {
 		return nil
@@ -148,7 +148,7 @@ func (c *Cluster) hasReportingCandidate() bool {
 	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return c.Detector.Reporting(m.Keeper) })
 }
 
-// MasterSuspected reports whether the master has failed by a suspicion (doc/protocol.md S3). Without a
+// MasterSuspected reports whether the master has failed by a suspicion (protocol.md S3). Without a
 // candidate it has not: the remaining connections may be all that clients have.
 func (c *Cluster) MasterSuspected() bool {
 	return c.Detector.Suspected(c.Master.DB) && (c.hasReportingCandidate() || c.awaitsFirstStandbys())
@@ -165,7 +165,7 @@ func (c *Cluster) Routed() bool { return c.Data.IsMasterRouted() }
 func (c *Cluster) Fenced() bool { return c.Data.IsFenced() }
 
 // MasterServing reports whether the master runs in its role and has applied its current generation
-// (doc/protocol.md S12). Its role is primary, or standby in a standby cluster.
+// (protocol.md S12). Its role is primary, or standby in a standby cluster.
 func (c *Cluster) MasterServing() bool { return c.Master.Healthy && c.MasterReportedServing() }
 
 // MasterReportedServing is MasterServing according to the last report, however old that is.

@@ -135,7 +135,7 @@ func (c *Cluster) checkWAL(m *Member) (lineage, Reason) {
 // Without synchronous replication, a standby must have the master's history and an acceptable lag.
 //
 // With synchronous replication, it must have every acknowledged commit: the master had to wait for
-// it and it was known to be in sync (doc/protocol.md S9), or it followed the master onto its
+// it and it was known to be in sync (protocol.md S9), or it followed the master onto its
 // timeline (S11). In a standby cluster that was just promoted, the rule about lag applies to the
 // standbys that have every commit since the promotion.
 func (c *Cluster) checkHistory(m *Member) (lineage, Reason) {
@@ -206,7 +206,7 @@ func (c *Cluster) ReplayLag(m *Member) wal.LSN {
 // mayLackConfirmedCommits reports whether commits that were confirmed in the member's name may be
 // missing from its data.
 func (m *Member) mayLackConfirmedCommits() bool {
-	// 0.17 doesn't report whether its disk was restored or it still replays WAL (doc/protocol.md S9).
+	// 0.17 doesn't report whether its disk was restored or it still replays WAL (protocol.md S9).
 	legacyRegressed := m.Legacy && m.Report != nil && m.Position < m.Observed.Replay.Position
 	return m.Unverified || m.LostFrom != 0 || legacyRegressed
 }
@@ -231,7 +231,7 @@ func (c *Cluster) checkLag(m *Member) Reason {
 }
 
 // masterEnd returns the master's position from which the member's lag is measured. known is false if a failed master
-// may have served for longer than proxyTimeout after it (doc/protocol.md S22).
+// may have served for longer than proxyTimeout after it (protocol.md S22).
 func (c *Cluster) masterEnd(m *Member) (end wal.LSN, known bool) {
 	// Keepers of 0.17 neither grant leases nor read the master's position. One whose info has expired looks like them.
 	withLegacy := m.Legacy || (c.Master.Legacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero())

@@ -221,7 +221,7 @@ func TestHasAllCommitsSincePromotion(t *testing.T) {
 	p.False("after a failover", func(f *fixture.Cluster) { f.Records.Election.Previous = "before" })
 }
 
-// doc/protocol.md K7
+// protocol.md K7
 func TestMayHaveForked(t *testing.T) {
 	routed := func(f *fixture.Cluster) { f.Records.Election.Routed = true }
 

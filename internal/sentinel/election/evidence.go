@@ -40,7 +40,7 @@ type observation struct {
 	current bool
 }
 
-// evidence is what each process last observed of the master (doc/protocol.md F1). A process that has reported nothing
+// evidence is what each process last observed of the master (protocol.md F1). A process that has reported nothing
 // has no row.
 type evidence struct {
 	keeper   observation

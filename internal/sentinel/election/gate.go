@@ -13,10 +13,10 @@ import (
 // All timeouts count from the fence.
 const (
 	// receiverTimeout is how long an election waits for WAL receivers to end, so that the standbys'
-	// positions are final (doc/protocol.md S9).
+	// positions are final (protocol.md S9).
 	receiverTimeout = 300 * time.Millisecond
 	// silentStandbyTimeout is how long an election waits for a standby that may have died with a suspected
-	// master. If only its keeper is late, the elected standby still fetches its WAL (doc/protocol.md K17).
+	// master. If only its keeper is late, the elected standby still fetches its WAL (protocol.md K17).
 	silentStandbyTimeout = 500 * time.Millisecond
 	// lastWALTimeout is how long an election waits for the last WAL of a running master that an
 	// operator has failed.
@@ -188,7 +188,7 @@ func (c *Cluster) awaitsFollowers(best *Member) bool {
 }
 
 // awaitsLeases reports whether the keeper of best runs 0.17, and has started or joined less than a
-// lease ago. It would promote without waiting (doc/protocol.md L5).
+// lease ago. It would promote without waiting (protocol.md L5).
 func (c *Cluster) awaitsLeases(best *Member) bool {
 	since := best.Keeper.LegacySince
 	return !since.IsZero() && !c.Timer.Expired(since.Add(cluster.GrantWait))

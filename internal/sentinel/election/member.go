@@ -67,14 +67,14 @@ type Member struct {
 	ReportedSinceFence bool
 
 	// Forked is true if it may have created another timeline with the number of the master's
-	// (doc/protocol.md K7).
+	// (protocol.md K7).
 	Forked bool
 	// NeedsResync is true if its keeper reports that its data can't follow the master.
 	NeedsResync bool
 	// Diverged is true if it has WAL that is not in the master's history.
 	Diverged bool
 
-	// InSync is true if the master waits for it, and it was seen in sync since (doc/protocol.md S8).
+	// InSync is true if the master waits for it, and it was seen in sync since (protocol.md S8).
 	InSync bool
 	// Unverified is true if another WAL client may have confirmed commits in its name.
 	Unverified bool
@@ -180,7 +180,7 @@ func (m *Member) divergesFrom(master *cluster.DB) bool {
 	branch := branchOf(m.DB)
 	if last := m.Observed.LastHealthy; last != nil && !last.Primary && last.ReplayPos != 0 {
 		// WAL that was received but not replayed may be an incomplete record, which PostgreSQL
-		// discards, or may come from the previous master (doc/protocol.md S9).
+		// discards, or may come from the previous master (protocol.md S9).
 		branch.Position = min(branch.Position, last.ReplayPos)
 	}
 	return wal.Diverged(branchOf(master), branch)

@@ -74,7 +74,7 @@ func TestCanConfirmCommits(t *testing.T) {
 	p.False("another timeline", fixture.OnTimeline(2, "m"))
 }
 
-// doc/protocol.md S12
+// protocol.md S12
 func TestMasterServing(t *testing.T) {
 	notPrimary := func(f *fixture.Cluster) { f.M.Report.Primary = false }
 

@@ -16,7 +16,7 @@ import (
 //     close behind.
 //
 // None of these makes a standby electable that S9 excludes, or preferred to one with more WAL. Why: a preference would
-// lose commits. A switchover waits for its target's replay (doc/protocol.md W4), so it may choose the preferred one of
+// lose commits. A switchover waits for its target's replay (protocol.md W4), so it may choose the preferred one of
 // all that can take over.
 
 // SortByProgress sorts members by their WAL position, the most advanced first. Preferences only break ties.

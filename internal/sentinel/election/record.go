@@ -8,7 +8,7 @@ import (
 )
 
 // A master may fail before a sentinel has seen its new timeline, or its standbys in sync. The record
-// of its election then shows which DBs have every acknowledged commit (doc/protocol.md S11).
+// of its election then shows which DBs have every acknowledged commit (protocol.md S11).
 
 // wasListedAtElection reports whether the member was among the master's first synchronous standbys.
 func (c *Cluster) wasListedAtElection(m *Member) bool {
@@ -55,7 +55,7 @@ func (c *Cluster) isRestorablePreviousMaster(m *Member) bool {
 }
 
 // hasWALOfUnpromotableMaster reports whether the master can't be started or has lost WAL before it served clients, and
-// the member is a standby with all the WAL for which the master was elected (doc/protocol.md K22).
+// the member is a standby with all the WAL for which the master was elected (protocol.md K22).
 func (c *Cluster) hasWALOfUnpromotableMaster(m *Member) bool {
 	if !c.masterNeverRouted() || !c.Record.PositionFinal {
 		return false
@@ -104,7 +104,7 @@ func (c *Cluster) masterSeenPromoted() bool {
 }
 
 // MayHaveForked reports whether the master may have created a timeline whose number its successor
-// will use too (doc/protocol.md K7). That is possible if it was told to promote, and is replaced
+// will use too (protocol.md K7). That is possible if it was told to promote, and is replaced
 // before clients were routed to it, or by a DB that has not reached its timeline.
 func (c *Cluster) MayHaveForked(successor *Member) bool {
 	if c.Record == nil || c.Master.DB.Spec.Role != cluster.RoleMaster {

@@ -19,7 +19,7 @@ const (
 	awaitingCandidate = "not replacing the master yet: the keepers that could take over have been silent too"
 )
 
-// Verdict says whether the master is replaced (doc/protocol.md F2). The zero value keeps it. Its texts contain no
+// Verdict says whether the master is replaced (protocol.md F2). The zero value keeps it. Its texts contain no
 // times, so that they are the same in each pass.
 type Verdict struct {
 	// Failure is why a failover must replace the master, or "". Delay, unless "", is why it doesn't start yet.
@@ -202,7 +202,7 @@ func (c *Cluster) lacksStandbys(e evidence) bool {
 }
 
 // ServesBetterWithout reports whether clients could commit if the master continued without m, even if that is its last
-// standby. It requires that a proxy reaches the master, because m could no longer replace it (doc/protocol.md F3).
+// standby. It requires that a proxy reaches the master, because m could no longer replace it (protocol.md F3).
 func (c *Cluster) ServesBetterWithout(m *Member) bool {
 	reportedAt := c.Master.Keeper.HeartbeatAt
 	silentSince := reportedAt.Add(-m.Flush.Idle)

@@ -12,7 +12,7 @@ import (
 
 // failOver takes the next step to replace a failed master: fence the proxies, wait until all are
 // fenced, elect. The order is the same for every failure, because even a backend of a dead master may
-// still acknowledge a commit (doc/protocol.md S2).
+// still acknowledge a commit (protocol.md S2).
 func failOver(d *draft, c *election.Cluster, verdict election.Verdict) {
 	master, why := c.Master, verdict.Failure
 	switch {
@@ -43,7 +43,7 @@ func failOver(d *draft, c *election.Cluster, verdict election.Verdict) {
 	}
 }
 
-// restoreRoute ends a fence that no election can follow, if PostgreSQL may still serve (doc/protocol.md F2).
+// restoreRoute ends a fence that no election can follow, if PostgreSQL may still serve (protocol.md F2).
 func restoreRoute(d *draft, c *election.Cluster) {
 	onlySilent := c.Detector.Diagnose(c.Master.DB) == detector.KeeperSilent && !c.MasterLostCommits()
 	if c.Fenced() && wasLastRouted(d) && onlySilent && c.MasterReportedServing() {
@@ -107,7 +107,7 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 }
 
 // firstFollowers returns the standbys that follow a newly elected master at once. Those that are ahead
-// of it do so only if its keeper fetches their WAL before the promotion (doc/protocol.md K17). Otherwise
+// of it do so only if its keeper fetches their WAL before the promotion (protocol.md K17). Otherwise
 // they wait until it has a timeline to compare with: under a keeper of 0.17 they would confirm commits
 // that they don't have (K5).
 func firstFollowers(c *election.Cluster) []*election.Member {
@@ -122,7 +122,7 @@ func firstFollowers(c *election.Cluster) []*election.Member {
 }
 
 // preparePromotion gives a DB that is about to be promoted its first synchronous standbys, none of which is known
-// to be in sync yet (doc/protocol.md S10), and completes the record of its election.
+// to be in sync yet (protocol.md S10), and completes the record of its election.
 func preparePromotion(d *draft, c *election.Cluster, record *cluster.ElectionRecord, followers []*election.Member) {
 	master := c.Master.DB
 	if d.settings.Synchronous() {

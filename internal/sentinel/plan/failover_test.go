@@ -49,7 +49,7 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 	}
 }
 
-// All keepers were suspended, and the master's first report precedes its first new sample (doc/protocol.md F2).
+// All keepers were suspended, and the master's first report precedes its first new sample (protocol.md F2).
 // Its last report before that was a bad one too, so failInterval has passed.
 func TestStaleReportOfResumedMasterCausesNoFence(t *testing.T) {
 	w := newWorld(t)

@@ -8,7 +8,7 @@ import (
 )
 
 // The fence is the barrier between two masters: no DB is elected or routed while a proxy may still
-// forward clients to another primary (doc/protocol.md S2, S4).
+// forward clients to another primary (protocol.md S2, S4).
 
 // fence removes the route, so that the proxies disconnect all clients.
 func fence(d *draft) {
@@ -17,7 +17,7 @@ func fence(d *draft) {
 }
 
 // bumpRoute gives the route a generation that no proxy has applied. After a restore of older cluster
-// data, proxies may be ahead of the store (doc/protocol.md S4).
+// data, proxies may be ahead of the store (protocol.md S4).
 func bumpRoute(d *draft) {
 	proxy := d.data.Proxy
 	for _, p := range d.detector.State.Proxies {
@@ -67,7 +67,7 @@ func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
 // proxy with an older route reaches no other primary. That is so in two cases:
 //
 //   - The master is the one from before the fence, and no other one was elected since.
-//   - Its predecessor had been shut down before its election (doc/protocol.md S6). Another election
+//   - Its predecessor had been shut down before its election (protocol.md S6). Another election
 //     must still wait, because it could make the predecessor a primary again.
 func mayRouteUnfenced(d *draft, c *election.Cluster) bool {
 	return wasLastRouted(d) || (electedUnderCurrentRoute(c) && c.Record.PreviousDown)

@@ -33,7 +33,7 @@ func electedUnder(route int64, edit func(*cluster.ElectionRecord)) fixture.Edit 
 	})
 }
 
-// doc/protocol.md S4
+// protocol.md S4
 func TestUnfencedProxies(t *testing.T) {
 	acknowledged := func(f *fixture.Cluster) { f.Proxy().Info.Generation = 2 }
 	timeout := func(d time.Duration) fixture.Edit {

@@ -92,7 +92,7 @@ func dropObsoleteMarks(d *draft) {
 	})
 }
 
-// updateElectionRecord keeps the record of the last election for as long as it is true (doc/protocol.md S11).
+// updateElectionRecord keeps the record of the last election for as long as it is true (protocol.md S11).
 func updateElectionRecord(d *draft) {
 	current := d.elected
 	if current == nil {

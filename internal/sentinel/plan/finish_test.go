@@ -121,7 +121,7 @@ func TestGenerationIncreasesOnce(t *testing.T) {
 	p.False("a standby need not")
 }
 
-// doc/protocol.md S11
+// protocol.md S11
 func TestElectionRecordIsKeptWhileItIsTrue(t *testing.T) {
 	record := func(eval func(*cluster.ElectionRecord) bool) fixture.Predicate {
 		return check(t, func(d *draft) bool {

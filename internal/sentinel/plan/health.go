@@ -115,7 +115,7 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 	status := &db.Status
 	if report.Generation > db.Generation {
 		// The store was restored, and the master may have waited for other standbys since. So neither
-		// the standbys in sync (doc/protocol.md S8) nor the record of its election (S11) prove anything.
+		// the standbys in sync (protocol.md S8) nor the record of its election (S11) prove anything.
 		d.emit(dbEvent(event.GenerationAheadOfStore, db, fmt.Sprintf(
 			"generation %d reported, %d stored: was the store restored from a backup?", report.Generation, db.Generation)))
 		db.Generation = report.Generation + 1
@@ -138,7 +138,7 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 }
 
 // isBehindItsElection reports whether the DB is an elected standby that reports less WAL than is recorded. The record
-// stays, because its keeper must not promote it before that position (doc/protocol.md K22).
+// stays, because its keeper must not promote it before that position (protocol.md K22).
 func isBehindItsElection(d *draft, db *cluster.DB, report *cluster.PostgresState) bool {
 	isElected := db.UID == d.data.Cluster.Status.Master && db.Spec.Role == cluster.RoleMaster
 	isLegacy := d.detector.State.Keepers[db.Spec.KeeperUID].IsLegacy() // it never reports a primary

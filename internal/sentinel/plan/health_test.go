@@ -75,7 +75,7 @@ func TestKeeperInfoIsRecorded(t *testing.T) {
 	})
 }
 
-// doc/protocol.md S8
+// protocol.md S8
 func TestReportInvalidatesStandbysInSync(t *testing.T) {
 	restored := func(f *fixture.Cluster) { f.M.Report.Generation = 3 }
 	record := func(d *draft) *cluster.DB {

@@ -36,7 +36,7 @@ func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) str
 
 // reconcilePaused is reconcile for a paused cluster. No DB is elected, added or removed, and none changes
 // its role. Commits and clients stay protected: a route to another DB than the master is fenced, the
-// synchronous standbys are maintained, and losses of WAL are recorded (doc/protocol.md S18).
+// synchronous standbys are maintained, and losses of WAL are recorded (protocol.md S18).
 func reconcilePaused(d *draft) {
 	pause := d.in.Pause
 	if pause.Expired(d.timer.Wall) {

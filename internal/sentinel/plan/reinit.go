@@ -21,7 +21,7 @@ func pendingReinit(d *draft) *cluster.Operation {
 
 // reinit serves "stolonctl reinit". It waits until no commit waits for the standby and another one could
 // take over. Then, in one write, it replaces the standby by a new DB that must take a base backup
-// (doc/protocol.md S19).
+// (protocol.md S19).
 func reinit(d *draft, c *election.Cluster) {
 	request := pendingReinit(d)
 	m := c.MemberOf(request.Target.KeeperUID)
@@ -75,7 +75,7 @@ func reinitRefusal(c *election.Cluster, m *election.Member, request *cluster.Ope
 }
 
 // reinitDelay returns what must happen before the member is replaced, or "". If commits wait for it,
-// another standby takes its place first (doc/protocol.md S8).
+// another standby takes its place first (protocol.md S8).
 func reinitDelay(c *election.Cluster, m *election.Member) string {
 	master := c.Master.DB
 	listed := slices.Contains(master.Spec.SynchronousStandbys, m.UID) ||

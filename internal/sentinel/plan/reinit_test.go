@@ -60,7 +60,7 @@ func TestReinitIsRefused(t *testing.T) {
 	p.False("last standby, unusable", alone, fixture.NeedsResync("a"))
 }
 
-// doc/protocol.md S19
+// protocol.md S19
 func TestReinitWaitsForAReplacement(t *testing.T) {
 	replaced := removes("a", withMembers(reinit))
 

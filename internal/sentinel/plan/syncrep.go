@@ -12,7 +12,7 @@ import (
 	"stolon/internal/sentinel/syncrep"
 )
 
-// updateSyncStandbys moves the master's synchronous standbys one step (doc/protocol.md S8).
+// updateSyncStandbys moves the master's synchronous standbys one step (protocol.md S8).
 func updateSyncStandbys(d *draft, c *election.Cluster) {
 	master := c.Master.DB
 	if !d.settings.Synchronous() {

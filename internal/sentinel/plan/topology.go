@@ -57,7 +57,7 @@ func assignMasterRole(master *cluster.DB, role cluster.Role, settings *cluster.S
 
 // applyClusterRole applies the cluster's role and external primary to the master. It reports whether it
 // has promoted a standby cluster. That is like an election which the same DB wins: its standbys follow it
-// to a new timeline, and synchronous commits wait for them from the start (doc/protocol.md K5, S10).
+// to a new timeline, and synchronous commits wait for them from the start (protocol.md K5, S10).
 func applyClusterRole(d *draft, c *election.Cluster) (promoted bool) {
 	master, role := c.Master, d.settings.Role
 	if master.DB.Spec.Role == role {
@@ -116,7 +116,7 @@ func isAvailable(d *draft, k *cluster.Keeper) bool {
 }
 
 // retireOldMasters removes the DBs of former masters, so that their keepers can get standbys. Until the
-// new master is routed, the previous one may have to return (doc/protocol.md S11).
+// new master is routed, the previous one may have to return (protocol.md S11).
 func retireOldMasters(d *draft, c *election.Cluster) {
 	if !c.Routed() || awaitsFirstSyncStandby(c) {
 		return

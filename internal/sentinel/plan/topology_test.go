@@ -122,7 +122,7 @@ func TestSpareKeeperGetsAStandby(t *testing.T) {
 	p.False("draining", fixture.Draining("a"))
 }
 
-// A standby that is ahead of the master can't follow it to a new timeline (doc/protocol.md S10).
+// A standby that is ahead of the master can't follow it to a new timeline (protocol.md S10).
 func TestPromotionOfAStandbyCluster(t *testing.T) {
 	standbyCluster := func(f *fixture.Cluster) {
 		f.M.Spec.Role, f.M.Spec.FollowConfig = cluster.RoleStandby, &cluster.FollowConfig{Type: cluster.FollowExternal}

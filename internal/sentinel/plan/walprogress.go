@@ -13,7 +13,7 @@ import (
 
 // walProgress is the next cluster.ReplayedRecord. It lets a new leader, and a keeper whose disk was
 // restored, notice a loss of WAL. A standby's confirmations are void from such a loss until the master
-// has seen it in sync again (doc/protocol.md S9).
+// has seen it in sync again (protocol.md S9).
 type walProgress struct {
 	dbs map[string]cluster.Replayed
 	// urgent is true if dbs must be written now, and not only with the next change.
@@ -80,7 +80,7 @@ func recordAttested(d *draft, c *election.Cluster) {
 
 // replayedFromMaster returns how far the standbys have replayed the master's WAL. It omits those that
 // never streamed from the master, which may be on another timeline with the same number
-// (doc/protocol.md K7). It also applies while the master is down, because standbys report its last WAL only then.
+// (protocol.md K7). It also applies while the master is down, because standbys report its last WAL only then.
 func replayedFromMaster(c *election.Cluster) wal.LSN {
 	master := c.Master.Observed.LastHealthy
 	if master == nil || !master.Primary {

@@ -29,7 +29,7 @@ func afterWALProgress(eval func(*draft) bool) func(*draft) bool {
 	}
 }
 
-// doc/protocol.md S9
+// protocol.md S9
 func TestStandbyThatLostWALIsNoLongerInSync(t *testing.T) {
 	inSync := func(want ...string) func(*draft) bool {
 		return afterWALProgress(func(d *draft) bool {

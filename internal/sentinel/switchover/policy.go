@@ -15,7 +15,7 @@ import (
 
 // failkeeper and a graceful shutdown use the same steps. If the master's keeper doesn't answer within a second, the
 // master is replaced by S2 and S4, without S6. If it is still running, its successor gets another 5 s to receive what
-// was acknowledged before the fence. A standby that seems to lag is observed for two sleepInterval (doc/protocol.md
+// was acknowledged before the fence. A standby that seems to lag is observed for two sleepInterval (protocol.md
 // W4). Why: asynchronous commits would be lost needlessly.
 
 // unattendedTimeout limits the preparation of a switchover that no command waits for. The checkpoint
@@ -136,7 +136,7 @@ func isWanted(sw *cluster.Switchover, records cluster.Records, now time.Time) bo
 func isDue(s *cluster.ScheduledSwitchover, now time.Time) bool { return s != nil && !now.Before(s.At) }
 
 // NextMaster returns the standby that a switchover will promote, now or once it has every commit, or
-// nil. With synchronous replication, commits must wait for that standby first (doc/protocol.md W4).
+// nil. With synchronous replication, commits must wait for that standby first (protocol.md W4).
 func NextMaster(c *election.Cluster, records cluster.Records) *election.Member {
 	var named string
 	switch request := records.Operation(cluster.OpSwitchover); {

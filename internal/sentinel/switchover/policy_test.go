@@ -69,7 +69,7 @@ func TestSchedulePolicy(t *testing.T) {
 	p.False("overridden by a request", scheduledIn(0, ""), requested(""))
 }
 
-// With synchronous replication only a listed standby can be elected (doc/protocol.md W4).
+// With synchronous replication only a listed standby can be elected (protocol.md W4).
 func TestNextMaster(t *testing.T) {
 	named := fixture.All(fixture.Serving, requested("kb"))
 	inProgress := func(f *fixture.Cluster) { f.Records.Switchover = &cluster.Switchover{Target: "b"} }

@@ -1,5 +1,5 @@
 // Package switchover changes the master while it still runs, without losing an acknowledged commit
-// even under asynchronous replication (doc/protocol.md, "The switchover"). It is pure.
+// even under asynchronous replication (protocol.md, "The switchover"). It is pure.
 //
 // policy.go has the reasons for which a switchover starts, and target.go
 // checks whether one is possible. One state machine, [Advance], carries out all of them:
@@ -118,11 +118,11 @@ func (m *machine) advance() Action {
 	}
 
 	// An operator, or a sentinel of 0.17 that has not noticed its loss of leadership, may have routed
-	// clients to the old master again. No DB is elected while there is a route (doc/protocol.md S2).
+	// clients to the old master again. No DB is elected while there is a route (protocol.md S2).
 	if !c.Fenced() && sw.Stops() {
 		// The shutdown doesn't wait for the proxies: once the old master is down, one that is not fenced reaches
 		// nothing. Its keeper starts it as a primary again only if the leader says so or has lost its leadership, and in
-		// both cases this leader no longer elects the target (doc/protocol.md S6, W1).
+		// both cases this leader no longer elects the target (protocol.md S6, W1).
 		m.emit(c.Master.Event(event.SwitchoverFencedAgain, "another writer routed them to the old master again"))
 		return Fence
 	}

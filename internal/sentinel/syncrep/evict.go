@@ -10,7 +10,7 @@ import (
 
 // A listed standby that confirms nothing is replaced at once. The master's keeper reports that a standby's WAL sender
 // has ended or stalled: its flush position, sampled every 500 ms, is behind and has not moved for 2 s. Another
-// streaming standby is added, and once that is known to be in sync (doc/protocol.md S8) the first leaves the list. If
+// streaming standby is added, and once that is known to be in sync (protocol.md S8) the first leaves the list. If
 // all are listed already, the master continues without it; a disconnected one gets 300 ms, or a sleepInterval if it was
 // not in sync yet. The list never falls below the minimum; writes wait instead. Why: they would always wait for
 // failInterval or wal_sender_timeout.

@@ -13,7 +13,7 @@ import (
 const maxJoinLag = 1 << 20
 
 // Initial returns the sorted list of a new master: the most advanced of its followers that run, so
-// that it can acknowledge commits as soon as they stream from it (doc/protocol.md S10).
+// that it can acknowledge commits as soon as they stream from it (protocol.md S10).
 func Initial(c *election.Cluster, followers []*election.Member) []string {
 	followers = slices.Clone(followers)
 	election.SortByProgress(followers)
@@ -138,7 +138,7 @@ func addsZone(c *election.Cluster, m *election.Member, list []string) bool {
 }
 
 // includeNextMaster lists the target of a switchover in place of another standby, because only a
-// listed standby can be elected (doc/protocol.md W4).
+// listed standby can be elected (protocol.md W4).
 func includeNextMaster(c *election.Cluster, list []string, m *election.Member) []string {
 	if m == nil || len(list) == 0 || c.Master.Report == nil {
 		return list

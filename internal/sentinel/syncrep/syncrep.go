@@ -1,6 +1,6 @@
 // Package syncrep decides which standbys the master's commits wait for. It is pure.
 //
-// The master has two lists (doc/protocol.md S8). Its spec has the listed standbys, for which it must
+// The master has two lists (protocol.md S8). Its spec has the listed standbys, for which it must
 // wait. Its status has those of them that were since seen in sync. Only a standby in both can be
 // elected, so neither list may change in a way that lets such a standby lack an acknowledged commit.
 //

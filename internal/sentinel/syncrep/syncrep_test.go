@@ -39,7 +39,7 @@ func becomes(current, want []string) func(*election.Cluster) bool {
 	}
 }
 
-// doc/protocol.md S8
+// protocol.md S8
 func TestTransition(t *testing.T) {
 	for _, tt := range []struct {
 		name                   string
@@ -255,7 +255,7 @@ func TestDesiredSpreadsOverZones(t *testing.T) {
 	p.True("b is not listed twice")
 }
 
-// doc/protocol.md W4
+// protocol.md W4
 func TestDesiredIncludesTheNextMaster(t *testing.T) {
 	p := check(t, func(c *election.Cluster) bool { return slices.Equal(Desired(c, list("a"), c.Member("b")), list("b")) })
 	p.True("it replaces a")

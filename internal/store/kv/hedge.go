@@ -10,8 +10,8 @@ import (
 )
 
 // A silent member of the store delays nothing. Watches use all endpoints, and an unanswered request is repeated on the
-// next endpoint every 200 ms (doc/protocol.md C7). A slow store delays the first repetition, unless the request is a
-// refutation (doc/protocol.md D3), and the repetitions after all endpoints were tried. Why: the old master would be
+// next endpoint every 200 ms (protocol.md C7). A slow store delays the first repetition, unless the request is a
+// refutation (protocol.md D3), and the repetitions after all endpoints were tried. Why: the old master would be
 // replaced because its keeper uses an unreachable member.
 
 const (
@@ -103,7 +103,7 @@ func (e *UnansweredError) Unwrap() error { return context.DeadlineExceeded }
 // a dead leader doesn't forward it to the new one.
 //
 // It returns the first answer, context.Canceled or an *UnansweredError. lost reports that an attempt without an answer
-// may have been applied, or may yet be (doc/protocol.md C7).
+// may have been applied, or may yet be (protocol.md C7).
 func Hedge[T any](
 	ctx context.Context, h *Hedger, access Access, send func(context.Context, Attempt) (T, error),
 ) (value T, lost bool, err error) {

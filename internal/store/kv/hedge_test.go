@@ -249,7 +249,7 @@ func TestAttemptsSlowDownDuringOutage(t *testing.T) {
 	})
 }
 
-// The second attempt is refused. That is a conflict only if the first one has had no effect (doc/protocol.md C7).
+// The second attempt is refused. That is a conflict only if the first one has had no effect (protocol.md C7).
 func TestRefusalWaitsForEarlierAttempt(t *testing.T) {
 	const soon = HedgeDelay + 50*time.Millisecond
 	for name, tt := range map[string]struct {

@@ -71,7 +71,7 @@ type Change struct {
 type Lease interface {
 	// Renew extends the lease to its full TTL, counted from some moment between call and return. It returns ErrLeaseLost
 	// if the lease has ended. There is no keep-alive in the background, because a stuck process must fall silent
-	// (doc/protocol.md P6).
+	// (protocol.md P6).
 	Renew(ctx context.Context) error
 	// Revoke ends the lease and removes its keys. A lease that has ended
 	// already is no error.
@@ -87,7 +87,7 @@ type Candidacy interface {
 	// the candidacy ends with it. Renew also returns ErrLeaseLost once the candidate's key is known to be deleted.
 	Lease() Lease
 	// Leading returns the condition for each write of the leader, which keeps a leader that was suspended and replaced
-	// from acting (doc/protocol.md S1). Before Elected is closed it returns a condition that never holds, so call it again
+	// from acting (protocol.md S1). Before Elected is closed it returns a condition that never holds, so call it again
 	// for each write.
 	Leading() Condition
 	// Resign leaves the election at once; the next candidate leads.
@@ -96,7 +96,7 @@ type Candidacy interface {
 
 // Backend is a key-value store. All reads are linearizable. Every call returns at the latest when ctx ends or the
 // backend's request timeout has passed. A write that fails with an error other than ErrConflict or ErrLeaseLost may or
-// may not have happened (doc/protocol.md C7).
+// may not have happened (protocol.md C7).
 type Backend interface {
 	// Get returns the key, or nil when there is none.
 	Get(ctx context.Context, key string) (*Pair, error)

@@ -1,7 +1,7 @@
 // Package bugs holds the injected bugs, which test the simulator: it must catch each of them.
 //
 // The programs under test are not modified. A bug wraps their [world.Dependencies], so that a
-// correct process behaves like one that lacks a rule of doc/protocol.md. [All] is the table.
+// correct process behaves like one that lacks a rule of protocol.md. [All] is the table.
 package bugs
 
 import (
@@ -20,7 +20,7 @@ import (
 
 // A Bug is a deliberate violation of a rule.
 type Bug struct {
-	Name string // by which doc/protocol.md refers to it
+	Name string // by which protocol.md refers to it
 	// CaughtBy lists the invariants that it may break first.
 	CaughtBy []invariants.ID
 	// Conditions direct every seed toward the faults that expose it.

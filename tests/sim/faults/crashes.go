@@ -68,7 +68,7 @@ func overflowSnapshot(n *Nemesis) (func(), time.Duration) {
 	return n.OverflowSnapshot(master), 3 * n.AnyDuration()
 }
 
-// killMachine kills one process of each kind at once (doc/protocol.md S4).
+// killMachine kills one process of each kind at once (protocol.md S4).
 func killMachine(n *Nemesis) (func(), time.Duration) {
 	return sequence(
 		n.KillHost(n.Pick(world.Keeper)),
@@ -78,7 +78,7 @@ func killMachine(n *Nemesis) (func(), time.Duration) {
 }
 
 // partialCrash kills the master's keeper and postmaster, but its backends hang and later finish
-// their commits. Meanwhile a proxy that forwards to them is unreachable (doc/protocol.md S2).
+// their commits. Meanwhile a proxy that forwards to them is unreachable (protocol.md S2).
 func partialCrash(n *Nemesis) (func(), time.Duration) {
 	master, proxy := n.World.Master(), n.Pick(world.Proxy)
 	if master == nil || master.Dead() {

@@ -116,7 +116,7 @@ func isRepairable(w *world.World, uid string) bool {
 	case cd.Cluster.Spec.Settings().Role == cluster.RoleStandby:
 		return false
 	case !synchronous:
-		return false // after a store outage, doc/protocol.md S22 may leave the choice of its successor to an operator
+		return false // after a store outage, protocol.md S22 may leave the choice of its successor to an operator
 	}
 
 	for _, db := range cd.DBs {

@@ -58,7 +58,7 @@ func failDuringTransition(n *Nemesis) (func(), time.Duration) {
 }
 
 // failTwice kills the master, and its successor just after the election. The first one returns long
-// before the second (doc/protocol.md S11).
+// before the second (protocol.md S11).
 func failTwice(n *Nemesis) (func(), time.Duration) {
 	delay := n.RNG.Duration(time.Millisecond, 1500*time.Millisecond)
 	return n.killMasterThen(func(successor string) {
@@ -72,7 +72,7 @@ func failTwice(n *Nemesis) (func(), time.Duration) {
 }
 
 // hangPromotion kills the master and freezes its successor before the promotion, usually until the
-// first one is back and has been elected again (doc/protocol.md K7).
+// first one is back and has been elected again (protocol.md K7).
 func hangPromotion(n *Nemesis) (func(), time.Duration) {
 	timeout := n.World.Config.SilenceTimeout()
 	duration := n.RNG.Duration(timeout, 3*timeout)

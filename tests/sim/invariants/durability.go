@@ -70,12 +70,12 @@ type term struct {
 	start  time.Time
 	keeper string
 	// tookOver is when its promotion was requested, or else clients were routed to it; zero before.
-	// Until then the former master may serve clients on grants (doc/protocol.md L5).
+	// Until then the former master may serve clients on grants (protocol.md L5).
 	tookOver time.Time
 	// lossless is set if the election must keep every visible commit.
 	lossless bool
 	// mayLoseExternalData is the exception for a standby cluster whose promotion is incomplete
-	// (doc/protocol.md S11).
+	// (protocol.md S11).
 	mayLoseExternalData bool
 }
 
@@ -99,7 +99,7 @@ type durability struct {
 
 	// rolledBack holds the keepers whose disk was rolled back while they counted as in sync. I4
 	// doesn't apply to them, because they can't be elected until they have reported their position,
-	// which removes them from the standbys in sync (doc/protocol.md S9).
+	// which removes them from the standbys in sync (protocol.md S9).
 	rolledBack map[string]bool
 	// checkedInSync identifies the master and the standbys for which I4 was last checked.
 	checkedInSync string

@@ -98,7 +98,7 @@ func (c *Checker) checkElection(ch world.Change) {
 }
 
 // failoverJustified reports whether the run's faults may require a failover at this point. A crash justifies every
-// election until clients are routed again, because the first successor may be unable to commit (doc/protocol.md F2).
+// election until clients are routed again, because the first successor may be unable to commit (protocol.md F2).
 func (c *Checker) failoverJustified(master *cluster.DB) bool {
 	harmless := []world.Profile{world.Transient, world.NearMisses, world.Upgrade, world.Disturbances}
 	synchronous := master.Spec.SynchronousReplication

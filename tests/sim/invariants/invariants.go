@@ -1,4 +1,4 @@
-// Package invariants checks the guarantees of doc/protocol.md against what really happens in a
+// Package invariants checks the guarantees of protocol.md against what really happens in a
 // [world.World], not against what the processes believe.
 //
 // [All] lists the invariants, and the [Checker] receives the world's events and dispatches them.
@@ -6,7 +6,7 @@ package invariants
 
 import "fmt"
 
-// An ID names an invariant: a row or a rule of doc/protocol.md, or a word if it has none.
+// An ID names an invariant: a row or a rule of protocol.md, or a word if it has none.
 type ID string
 
 // The IDs of the invariants, which [All] describes.

@@ -33,7 +33,7 @@ func (c *Checker) PostgresCrashed(keeper string) {
 	c.service.crashes[keeper] = append(c.service.crashes[keeper], time.Now())
 }
 
-// MayMoveForCrashes reports whether the crashes of the keeper's instance justify another master (doc/protocol.md F2).
+// MayMoveForCrashes reports whether the crashes of the keeper's instance justify another master (protocol.md F2).
 func (c *Checker) MayMoveForCrashes(keeper string) bool {
 	synchronous := c.w.ClusterData().Cluster.Spec.Settings().Synchronous()
 	c.mu.Lock()

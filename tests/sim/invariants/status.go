@@ -26,7 +26,7 @@ func (c *Checker) WatchStatus() {
 		outage := c.outage()
 		delay = time.Second - outage%time.Second
 
-		// The status can't show a fault before a report of it is in the store (doc/protocol.md C9).
+		// The status can't show a fault before a report of it is in the store (protocol.md C9).
 		reportDelay := detector.ReportCalls * 2 * c.w.Store.Faults().Latency
 
 		switch {

@@ -15,7 +15,7 @@ const promotionTimeout = 5 * time.Second
 var requiresStandbyAhead = requires(ineligibleStandby, twoStandbys, candidate, fullReports)
 
 // standbyAhead is a cluster in which only a standby that can't be elected still receives the
-// master's WAL (doc/protocol.md K17).
+// master's WAL (protocol.md K17).
 type standbyAhead struct {
 	*faults.Nemesis
 	master  *world.Process

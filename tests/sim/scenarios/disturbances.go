@@ -34,7 +34,7 @@ type disturbance struct {
 type disturber struct {
 	*faults.Nemesis
 	// restartOrLink is held while the master restarts, and while its keeper may have no link to the store, without
-	// which it doesn't start a primary (doc/protocol.md K2). The failover would be necessary.
+	// which it doesn't start a primary (protocol.md K2). The failover would be necessary.
 	restartOrLink *semaphore.Weighted
 	severe        *severeFaults
 }
@@ -403,7 +403,7 @@ func restartProcess(n disturber) {
 	n.World.Sleep(world.MaxRecoveryTime + time.Second)
 }
 
-// restartPostgres kills an instance, which its keeper starts again. A master may be replaced for that (doc/protocol.md
+// restartPostgres kills an instance, which its keeper starts again. A master may be replaced for that (protocol.md
 // F2).
 func restartPostgres(n disturber) {
 	keeper := n.Pick(world.Keeper)

@@ -12,7 +12,7 @@ import (
 // running after the election. Only the deadlines of the proxies keep clients from it (I1 and I5).
 
 // silenceMaster disconnects the master's keeper from the store, and has it replaced when it counts as silent. Without
-// an operator it would stay, because it serves (doc/protocol.md F2).
+// an operator it would stay, because it serves (protocol.md F2).
 func silenceMaster(n *faults.Nemesis) (heal func()) {
 	w, master := n.World, n.World.Master()
 	reconnect := n.DisconnectFromStore(master)
@@ -29,7 +29,7 @@ func silenceMaster(n *faults.Nemesis) (heal func()) {
 }
 
 // proxyPartitioned partitions a proxy shortly before the master counts as failed. Its key may be
-// deleted too, which does not prove that it has stopped forwarding (doc/protocol.md S4).
+// deleted too, which does not prove that it has stopped forwarding (protocol.md S4).
 func proxyPartitioned(n *faults.Nemesis) {
 	w := n.World
 	master, proxy := w.Master(), n.Pick(world.Proxy)
@@ -49,14 +49,14 @@ func proxyPartitioned(n *faults.Nemesis) {
 }
 
 // proxyPausedInFailover resumes a proxy, with requests in its buffers, after the election
-// (doc/protocol.md P3 and C2).
+// (protocol.md P3 and C2).
 func proxyPausedInFailover(n *faults.Nemesis) {
 	defer allowFailover(n)()
 	resume := n.Pause(n.Pick(world.Proxy))
 	failOverRunningMaster(n, resume)
 }
 
-// proxySlowInFailover partitions the proxies after checks whose responses were slow (doc/protocol.md P1).
+// proxySlowInFailover partitions the proxies after checks whose responses were slow (protocol.md P1).
 func proxySlowInFailover(n *faults.Nemesis) {
 	w := n.World
 	defer allowFailover(n)()
@@ -69,7 +69,7 @@ func proxySlowInFailover(n *faults.Nemesis) {
 }
 
 // proxyDowngradedBeforeFailover is proxySlowInFailover with a proxy that has just been replaced by
-// one of 0.17, whose deadline is later (doc/protocol.md V1).
+// one of 0.17, whose deadline is later (protocol.md V1).
 func proxyDowngradedBeforeFailover(n *faults.Nemesis) {
 	w, name := n.World, n.Pick(world.Proxy).Name
 	replace := func(legacy bool) {
@@ -84,7 +84,7 @@ func proxyDowngradedBeforeFailover(n *faults.Nemesis) {
 }
 
 // proxyWatchesStallInFailover leaves the proxies to learn of the fencing from their checks
-// (doc/protocol.md P1).
+// (protocol.md P1).
 func proxyWatchesStallInFailover(n *faults.Nemesis) {
 	defer allowFailover(n)()
 	defer faults.SetStoreFault(n, func(f *world.StoreFaults) *bool { return &f.ProxyWatchesStall }, true)()

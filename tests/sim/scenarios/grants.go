@@ -12,7 +12,7 @@ import (
 )
 
 // In these near misses the proxies have lost only the store, and forward on grants. The sentinel no longer waits for
-// them, so only the keepers keep clients from the old master (doc/protocol.md L4 and L5).
+// them, so only the keepers keep clients from the old master (protocol.md L4 and L5).
 
 // forwardOnGrants partitions the proxies from the store, and returns when their checks have expired.
 func forwardOnGrants(n *faults.Nemesis) (heal func()) {

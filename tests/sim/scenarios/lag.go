@@ -14,7 +14,7 @@ var smallMaxLag = Requirement{
 }
 
 // standbysLagInStoreOutage lets the master serve on grants while neither the store nor a standby learns of its WAL, and
-// then kills it. It relies on I17 (doc/protocol.md S22).
+// then kills it. It relies on I17 (protocol.md S22).
 func standbysLagInStoreOutage(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	if !awaitGrants(n) {

@@ -52,7 +52,7 @@ func expectService(n *faults.Nemesis, id invariants.ID, maxPause time.Duration, 
 	}
 }
 
-// storeOutage outlasts proxyTimeout and the keys of the proxies (doc/protocol.md L3). The proxies may
+// storeOutage outlasts proxyTimeout and the keys of the proxies (protocol.md L3). The proxies may
 // reach the store last, when the sentinel has removed them from enabledProxies.
 func storeOutage(n *faults.Nemesis) {
 	w := n.World
@@ -73,7 +73,7 @@ func storeOutage(n *faults.Nemesis) {
 }
 
 // leaseExpiresBriefly keeps the store and a keeper from renewing the leases, for less than proxyTimeout
-// (doc/protocol.md L1).
+// (protocol.md L1).
 func leaseExpiresBriefly(n *faults.Nemesis) {
 	w := n.World
 	if !awaitGrants(n) {
@@ -88,7 +88,7 @@ func leaseExpiresBriefly(n *faults.Nemesis) {
 	w.Sleep(2 * time.Second)
 }
 
-// addressTaken gives the address of a dead master to a server of another cluster (doc/protocol.md P12).
+// addressTaken gives the address of a dead master to a server of another cluster (protocol.md P12).
 func addressTaken(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()

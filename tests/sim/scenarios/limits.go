@@ -7,7 +7,7 @@ import (
 	"stolon/tests/sim/world"
 )
 
-// The timeouts that doc/protocol.md states. They are repeated here on purpose: a liveness check
+// The timeouts that protocol.md states. They are repeated here on purpose: a liveness check
 // must fail if the code waits longer than the protocol says.
 const (
 	probeInterval        = 250 * time.Millisecond // D1

@@ -131,7 +131,7 @@ func canCommitWithout(w *world.World, keeper *world.Process) bool {
 }
 
 // detectionLimit returns the time from the master's death to its fencing, which is fast if a successor could commit,
-// and otherwise that of its keeper's silence (doc/protocol.md F2).
+// and otherwise that of its keeper's silence (protocol.md F2).
 func detectionLimit(w *world.World, fast time.Duration) time.Duration {
 	needsStandby := w.ClusterData().Cluster.Spec.Settings().MinSynchronousStandbys > 0
 	if needsStandby && !slices.ContainsFunc(candidates(w), func(p *world.Process) bool { return canCommitWithout(w, p) }) {
@@ -191,7 +191,7 @@ func masterGoesSilent(n *faults.Nemesis) {
 	expectWriteWithout(n, master)
 }
 
-// masterAndStandbyDie expects that the dead standby delays the election only briefly (doc/protocol.md S9).
+// masterAndStandbyDie expects that the dead standby delays the election only briefly (protocol.md S9).
 func masterAndStandbyDie(n *faults.Nemesis) {
 	master := n.World.Master()
 	_, standby := candidateAndOther(n.World)
@@ -205,7 +205,7 @@ func masterAndStandbyDie(n *faults.Nemesis) {
 }
 
 // masterAndSuccessorDie kills the successor between its election and its first writes. Depending on
-// what the others have received from it, no db may be eligible until it returns (doc/protocol.md S11).
+// what the others have received from it, no db may be eligible until it returns (protocol.md S11).
 func masterAndSuccessorDie(n *faults.Nemesis) {
 	w, first := n.World, n.World.Master()
 	n.KillHost(first)
@@ -232,7 +232,7 @@ func masterPostgresDies(n *faults.Nemesis) {
 }
 
 // masterRestartsWithoutLeader has the keeper wait for a leader to register it. That delay must not
-// count against the master (doc/protocol.md S7).
+// count against the master (protocol.md S7).
 func masterRestartsWithoutLeader(n *faults.Nemesis) {
 	w := n.World
 	master, leader := w.Master(), w.Store.Leader()

@@ -16,7 +16,7 @@ import (
 func NearMisses() []Scenario { return slices.Clone(nearMisses) }
 
 var nearMisses = []Scenario{
-	// The master seems dead, but isn't (doc/protocol.md S3).
+	// The master seems dead, but isn't (protocol.md S3).
 	{"only-clients-reach-master", onlyClientsReachMaster, requires(asynchronous)},
 	{"only-standbys-reach-master", onlyStandbysReachMaster, requires(fullReports)},
 	{"store-outage-during-start", storeOutageDuringStart, nil},
@@ -232,7 +232,7 @@ func masterPaused(n *faults.Nemesis) {
 	sleepBrieflyInSilence(n)
 }
 
-// allKeepersPaused expects no fence, in whatever order they resume (doc/protocol.md F2).
+// allKeepersPaused expects no fence, in whatever order they resume (protocol.md F2).
 func allKeepersPaused(n *faults.Nemesis) {
 	w := n.World
 	route := w.ClusterData().Proxy.Generation
@@ -312,7 +312,7 @@ func keeperKilledInContainer(n *faults.Nemesis) {
 }
 
 // postgresKilledDuringPause keeps the master down until the pause ends. Its keeper then starts it,
-// so no election is needed (doc/protocol.md S18).
+// so no election is needed (protocol.md S18).
 func postgresKilledDuringPause(n *faults.Nemesis) {
 	w := n.World
 	if !w.Operator.Pause(0) {
@@ -348,7 +348,7 @@ func maybeKillPostgres(n *faults.Nemesis, percent int) {
 	n.World.Sleep(n.RNG.Duration(500*time.Millisecond, 2*time.Second))
 }
 
-// storeReadOnly keeps all keepers from reporting, and the master's a little longer (doc/protocol.md S7).
+// storeReadOnly keeps all keepers from reporting, and the master's a little longer (protocol.md S7).
 func storeReadOnly(n *faults.Nemesis) {
 	repair := n.BreakStoreWrites(world.WritesFail)
 	n.World.Sleep(n.World.Config.SilenceTimeout() + n.RNG.Duration(time.Second, 5*time.Second))
@@ -370,7 +370,7 @@ func startFails(n *faults.Nemesis) {
 }
 
 // storeLostDuringLockout disconnects the master's keeper from the store when it has started PostgreSQL, which admits no
-// users yet. Without the store it never will, so the master must be replaced (doc/protocol.md F2, K10).
+// users yet. Without the store it never will, so the master must be replaced (protocol.md F2, K10).
 func storeLostDuringLockout(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()
@@ -427,7 +427,7 @@ func switchoverWithFrozenStandby(n *faults.Nemesis) {
 }
 
 // sentinelsDieInSwitchover expects the master to start again when the leader's session ends, long
-// before a sentinel of 0.17 would elect another (doc/protocol.md W1).
+// before a sentinel of 0.17 would elect another (protocol.md W1).
 func sentinelsDieInSwitchover(n *faults.Nemesis) {
 	const timeout = cluster.LeaderSessionTTL + 4*time.Second // and time to notice, and a slow start
 

@@ -8,7 +8,7 @@ import (
 )
 
 // syncReplicationToggled enables synchronous replication repeatedly, sometimes while the standbys
-// lag. None of them may count as in sync too early (doc/protocol.md S8, K5 and K8).
+// lag. None of them may count as in sync too early (protocol.md S8, K5 and K8).
 func syncReplicationToggled(n *faults.Nemesis) {
 	w := n.World
 	defer w.StartWriteProbes()()
@@ -30,7 +30,7 @@ func syncReplicationToggled(n *faults.Nemesis) {
 }
 
 // masterDiskRolledBack restarts the master from a snapshot before it can be replaced. It must not
-// serve without the commits that it has lost (doc/protocol.md K14).
+// serve without the commits that it has lost (protocol.md K14).
 func masterDiskRolledBack(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()
@@ -42,7 +42,7 @@ func masterDiskRolledBack(n *faults.Nemesis) {
 }
 
 // standbyDiskRolledBack restarts a synchronous standby from a snapshot just as the master dies. It
-// must not be elected without the commits that it has lost (doc/protocol.md K14 and S9).
+// must not be elected without the commits that it has lost (protocol.md K14 and S9).
 func standbyDiskRolledBack(n *faults.Nemesis) {
 	w := n.World
 	master, standby := w.Master(), candidates(w)[0]
@@ -60,7 +60,7 @@ func standbyDiskRolledBack(n *faults.Nemesis) {
 }
 
 // promotionNeverReported kills the master, and its successor at the instant of the promotion. The
-// next master creates another timeline with the same ID (doc/protocol.md K7). By the time that the
+// next master creates another timeline with the same ID (protocol.md K7). By the time that the
 // successor returns, a switchover has made that timeline history.
 func promotionNeverReported(n *faults.Nemesis) {
 	w := n.World
@@ -93,7 +93,7 @@ func promotionNeverReported(n *faults.Nemesis) {
 }
 
 // promotionCompletesLate lets a hung promotion complete after another standby has been elected. A
-// third one may receive the start of the wrong timeline just before it switches (doc/protocol.md K7).
+// third one may receive the start of the wrong timeline just before it switches (protocol.md K7).
 func promotionCompletesLate(n *faults.Nemesis) {
 	const latency = 200 * time.Millisecond
 
@@ -127,7 +127,7 @@ func promotionCompletesLate(n *faults.Nemesis) {
 }
 
 // masterDiesWithinRecord leaves the standbys with the first part of a WAL record, which the next
-// master discards. That must not count as lost WAL when it restarts (doc/protocol.md K14).
+// master discards. That must not count as lost WAL when it restarts (protocol.md K14).
 func masterDiesWithinRecord(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()

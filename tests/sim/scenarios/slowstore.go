@@ -18,7 +18,7 @@ var requiresSlowStore = requires(selected, candidate, twoStandbys, Requirement{
 })
 
 // withSlowStore returns a scenario that injects a fault while each call to the store takes up to nine tenths of its
-// timeout. Writes must resume while the store is still slow (doc/protocol.md C9).
+// timeout. Writes must resume while the store is still slow (protocol.md C9).
 func withSlowStore(inject func(*faults.Nemesis) (undo func())) func(*faults.Nemesis) {
 	return func(n *faults.Nemesis) {
 		awaitMasterPosition(n)
@@ -36,7 +36,7 @@ func withSlowStore(inject func(*faults.Nemesis) (undo func())) func(*faults.Neme
 }
 
 // awaitMasterPosition waits until the keeper of a standby has read the master's position, which a new one does after a
-// second. Without that, an asynchronous failover may need an operator while the store is slow (doc/protocol.md S22).
+// second. Without that, an asynchronous failover may need an operator while the store is slow (protocol.md S22).
 func awaitMasterPosition(n *faults.Nemesis) {
 	isPublished := func() bool {
 		for _, info := range n.World.Store.State().Keepers {

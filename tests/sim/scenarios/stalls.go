@@ -95,14 +95,14 @@ func promotionIsSlow(n *faults.Nemesis) {
 	}
 }
 
-// replayIsPaused pauses the replay of all standbys before the master dies (doc/protocol.md K21).
+// replayIsPaused pauses the replay of all standbys before the master dies (protocol.md K21).
 func replayIsPaused(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	defer allowFailover(n)()
 	for _, standby := range standbys(w) {
 		standby.Host.Instance.PauseReplay()
 	}
-	w.Sleep(2 * cluster.LeaseDuration) // a keeper that has just started delays its promotion (doc/protocol.md L5)
+	w.Sleep(2 * cluster.LeaseDuration) // a keeper that has just started delays its promotion (protocol.md L5)
 
 	defer n.KillHost(master)()
 	expectFailover(n, master, "it died", confirmationLimit+electionLimit)

@@ -23,7 +23,7 @@ var requiresDetector = requires(selected, candidate, fullReports, Requirement{
 	},
 })
 
-// With synchronous replication, a master that no standby reaches is replaced although it is alive (doc/protocol.md F2).
+// With synchronous replication, a master that no standby reaches is replaced although it is alive (protocol.md F2).
 var requiresAsyncDetector = append(requires(asynchronous), requiresDetector...)
 
 // hideMaster drops the packets between the master's instance and all other keepers and proxies. Replication continues.
@@ -31,7 +31,7 @@ func hideMaster(n *faults.Nemesis, master *world.Process) (heal func()) {
 	return n.World.Network.Partition(n.LinksToPostgres(master, world.Keeper, world.Proxy)...)
 }
 
-// onlyWALLeavesMaster leaves new WAL as the only sign of life (doc/protocol.md D1).
+// onlyWALLeavesMaster leaves new WAL as the only sign of life (protocol.md D1).
 func onlyWALLeavesMaster(n *faults.Nemesis) {
 	master := n.World.Master()
 	defer hideMaster(n, master)()
@@ -43,7 +43,7 @@ func onlyWALLeavesMaster(n *faults.Nemesis) {
 }
 
 // masterReconnectsLate hides the master during an outage of the store, to which its keeper returns later than
-// silenceTimeout after the others (doc/protocol.md D2).
+// silenceTimeout after the others (protocol.md D2).
 func masterReconnectsLate(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
 	startStore := n.StopStore()
@@ -57,14 +57,14 @@ func masterReconnectsLate(n *faults.Nemesis) {
 	w.Sleep(2 * time.Second)
 }
 
-// onlyKeeperKnowsMaster leaves the refutations of the master's keeper as the only sign of life (doc/protocol.md D3).
+// onlyKeeperKnowsMaster leaves the refutations of the master's keeper as the only sign of life (protocol.md D3).
 func onlyKeeperKnowsMaster(n *faults.Nemesis) {
 	defer n.World.Network.Partition(n.HostLinks(n.World.Master())...)()
 	n.World.Sleep(detectorFailInterval * 3 / 4)
 }
 
 // keeperReturnsToSuspicion stops the master's keeper until a suspicion is confirmed. Its next process is paused right
-// after its first heartbeat, which may precede its refutation (doc/protocol.md D4).
+// after its first heartbeat, which may precede its refutation (protocol.md D4).
 func keeperReturnsToSuspicion(n *faults.Nemesis) {
 	w, previous := n.World, n.World.Master()
 	restart := n.Terminate(previous)
@@ -86,7 +86,7 @@ func keeperReturnsToSuspicion(n *faults.Nemesis) {
 	}
 }
 
-// masterReachesOnlyStore requires that a master which nobody reaches is replaced (doc/protocol.md F2).
+// masterReachesOnlyStore requires that a master which nobody reaches is replaced (protocol.md F2).
 func masterReachesOnlyStore(n *faults.Nemesis) {
 	master := n.World.Master()
 	n.World.Sleep(detectorFailInterval / 2) // it must have been healthy for this long
@@ -95,7 +95,7 @@ func masterReachesOnlyStore(n *faults.Nemesis) {
 	expectFailover(n, master, "its port became unreachable", detectorFailInterval+5*time.Second)
 }
 
-// onlyProxiesReachMaster requires that a master which serves clients is not replaced (doc/protocol.md D3, F2).
+// onlyProxiesReachMaster requires that a master which serves clients is not replaced (protocol.md D3, F2).
 func onlyProxiesReachMaster(n *faults.Nemesis) {
 	master := n.World.Master()
 	links := append(n.LinksToPostgres(master, world.Keeper), n.ReplicationLinks(master)...)

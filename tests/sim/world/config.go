@@ -195,7 +195,7 @@ func (c *Config) SleepInterval() time.Duration { return c.Spec.Settings().SleepI
 func (c *Config) FailInterval() time.Duration { return c.Spec.Settings().FailInterval.Duration }
 
 // SilenceTimeout returns how long a keeper may be silent before it counts as failed
-// (doc/protocol.md S7).
+// (protocol.md S7).
 func (c *Config) SilenceTimeout() time.Duration {
 	return max(c.FailInterval(), 2*c.SleepInterval()+StoreTimeout)
 }

@@ -27,7 +27,7 @@ type Call struct {
 	Previous int64
 }
 
-// A Counter counts a keeper's suspicions up to cluster.ConfirmedCount (doc/protocol.md D2). It makes one Call at a
+// A Counter counts a keeper's suspicions up to cluster.ConfirmedCount (protocol.md D2). It makes one Call at a
 // time. The zero value is ready for use.
 type Counter struct {
 	loss Loss // that the last Call was about

@@ -53,7 +53,7 @@ type Loss struct {
 	RoundTrip time.Duration
 }
 
-// Evidence is what a keeper knows about one master under one keeper process (doc/protocol.md D1). The zero value is
+// Evidence is what a keeper knows about one master under one keeper process (protocol.md D1). The zero value is
 // ready for use.
 type Evidence struct {
 	lostSince mono.Time
@@ -150,7 +150,7 @@ func (e *Evidence) Closed() bool { return e.closed }
 // HeardAt returns a time at or after which the master was alive; zero if it has never answered.
 func (e *Evidence) HeardAt() mono.Time { return e.heardAt }
 
-// Unreachable reports whether the network keeps the keeper from the master's port (doc/protocol.md F1). A PostgreSQL
+// Unreachable reports whether the network keeps the keeper from the master's port (protocol.md F1). A PostgreSQL
 // that is only slow still has its connections accepted. New WAL doesn't count, because it also arrives if only the
 // packets to the master are dropped.
 func (e *Evidence) Unreachable(t Timing) bool {

@@ -30,7 +30,7 @@ type Knowledge struct {
 	HeardAt mono.Time
 }
 
-// A Refuter decides which suspicions of other keepers to delete (doc/protocol.md D3). The zero value is ready for
+// A Refuter decides which suspicions of other keepers to delete (protocol.md D3). The zero value is ready for
 // use.
 type Refuter struct {
 	seen    map[string]sighting // by the writer's UID

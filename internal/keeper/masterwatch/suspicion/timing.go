@@ -1,5 +1,5 @@
 // Package suspicion decides for a keeper's failure detector: when to probe the master, when to write which suspicion,
-// and which suspicions to refute (doc/protocol.md D1 to D4). Package masterwatch executes the decisions.
+// and which suspicions to refute (protocol.md D1 to D4). Package masterwatch executes the decisions.
 //
 // Start with Evidence, which turns the results of probes into a Loss. A Counter turns a Loss into suspicions, and a
 // Refuter deletes those of other keepers. Each has a method that returns what is due now and when to ask again; the

@@ -123,7 +123,7 @@ func (c *cache) readFailed() {
 }
 
 // remaining returns how much longer o must stay unchanged until it has done so for ttl by any
-// clock (doc/protocol.md C2). The count restarts after an outage, during which no holder could
+// clock (protocol.md C2). The count restarts after an outage, during which no holder could
 // renew anything.
 func (c *cache) remaining(o observation, ttl time.Duration) time.Duration {
 	c.mu.Lock()

@@ -103,7 +103,7 @@ func testFailed(err error) bool {
 // do sends a request and decodes the answer into out. Within the timeout it repeats the request while it is unanswered
 // or fails transiently (kv.Hedge).
 //
-// lost reports that an attempt may have been executed although it got no answer (doc/protocol.md C7).
+// lost reports that an attempt may have been executed although it got no answer (protocol.md C7).
 func (c *client) do(ctx context.Context, r request, out any) (lost bool, err error) {
 	access := kv.Read
 	if r.body != nil {

@@ -124,7 +124,7 @@ func (l *podLister) fetch(ctx context.Context) error {
 
 // unexpired returns the infos without those of proxies that have been unchanged for the TTL that
 // 0.17 gives them in etcd. A pod may outlive its process for days, as on a node that is down, and
-// every failover would wait for a proxy that has a key (doc/protocol.md S4).
+// every failover would wait for a proxy that has a key (protocol.md S4).
 func (l *podLister) unexpired(infos map[string][]byte) map[string][]byte {
 	now := l.cache.clock()
 	seen := map[string]observation{}
@@ -170,7 +170,7 @@ func legacyInfos(pods []object, ownPod string) map[string][]byte {
 
 // publishToPod writes the info of this daemon, if it is among ops, to its pod before t writes it
 // to the ConfigMap. It does so while 0.17 leads, and for the first info: a sentinel of 0.17 that
-// takes the lock later must find every proxy, to wait for it (doc/protocol.md P6). Otherwise a
+// takes the lock later must find every proxy, to wait for it (protocol.md P6). Otherwise a
 // proxy requires that the lock is unchanged, so that it extends no deadline unseen by the
 // leader. For other daemons it is early enough if their next info reaches the new leader.
 func (b *Backend) publishToPod(ctx context.Context, t *txn, ops []kv.Op) error {
@@ -215,7 +215,7 @@ func (p *ownPod) announces(info []byte) bool {
 }
 
 // publish writes info to the pod's annotation. The patch tests the previous annotation, so that
-// a delayed request replaces no later info (doc/protocol.md C7).
+// a delayed request replaces no later info (protocol.md C7).
 func (p *ownPod) publish(ctx context.Context, info []byte) error {
 	if err := p.writing.Acquire(ctx, 1); err != nil {
 		return fmt.Errorf("kubernetes: patch pods %s: %w", p.name, err)
