@@ -173,7 +173,7 @@ services:
       - sentinel-secrets:/secrets/sentinel
       - proxy-secrets:/secrets/proxy
       - pgbouncer-secrets:/secrets/pgbouncer
-  # Gives each program its user in etcd, with the permissions of doc/internals/store.md.
+  # Gives each program its user in etcd, with the permissions of doc/operations/store.md.
   permissions:
     <<: *setup
     command: [/examples/etcd/roles, stolon/cluster/main]

@@ -336,7 +336,7 @@ var specTable = []specRow{
 		path:         "leaseGrants",
 		defaultValue: true,
 		extension:    true,
-		page:         "internals/safety.md",
+		page:         "operations/proxy.md#while-the-store-is-down",
 		description: "Whether the keepers together may renew a proxy's lease, so that clients are served while " +
 			"the store is unreachable.",
 	},

@@ -66,7 +66,7 @@ var (
 )
 
 // etcdFixes has the releases 3.minor.patch that fixed a bug, the most serious bug first. doc/getting-started/install.md
-// and doc/internals/store.md recommend versions accordingly.
+// and doc/operations/store.md recommend versions accordingly.
 var etcdFixes = []struct {
 	minor, patch int
 	bug          etcdBug

@@ -21,7 +21,7 @@ import (
 	"stolon/tests/servers"
 )
 
-// storePage is the variable with the text of doc/internals/store.md.
+// storePage is the variable with the text of doc/operations/store.md.
 const storePage = "STOLON_TEST_STORE_PAGE"
 
 // testBase is the prefix of the keys of a harness.Cluster.
@@ -51,7 +51,7 @@ func (c credentials) open(t *testing.T, server *servers.Store, user string) kv.B
 	return closing(t, b)
 }
 
-// etcdWithDocumentedRoles starts an etcd whose users have the permissions in the table of doc/internals/store.md.
+// etcdWithDocumentedRoles starts an etcd whose users have the permissions in the table of doc/operations/store.md.
 func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 	t.Helper()
 	server := servers.StartEtcd(t)
@@ -84,7 +84,7 @@ func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 	return server, users
 }
 
-// consulWithDocumentedPolicies starts a Consul whose tokens have the policies of doc/internals/store.md.
+// consulWithDocumentedPolicies starts a Consul whose tokens have the policies of doc/operations/store.md.
 func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
 	t.Helper()
 	const root = "c9a1d2ab-1111-4222-8333-444455556666"
@@ -116,7 +116,7 @@ func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
 	return server, users
 }
 
-// The permissions of doc/internals/store.md suffice for each kind of change of master, and keep each program
+// The permissions of doc/operations/store.md suffice for each kind of change of master, and keep each program
 // from writing what another one is trusted for. A program that starts to use another key fails here
 // until the page lists it.
 func TestDocumentedStorePermissions(t *testing.T) {
@@ -129,7 +129,7 @@ func TestDocumentedStorePermissions(t *testing.T) {
 			t.Parallel()
 			server, users := start(t)
 			if len(users) != 4 {
-				t.Fatalf("doc/internals/store.md has permissions for %d users, want 4", len(users))
+				t.Fatalf("doc/operations/store.md has permissions for %d users, want 4", len(users))
 			}
 			wantPermissionsSuffice(t, server, users)
 			wantAbsenceConflicts(t, server, users)

@@ -44,7 +44,7 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	t.Cleanup(func() { _ = client.Process.Kill(); _ = client.Wait() })
 
 	standby.KillBoth()
-	// Commits are lost if the master dies before the client is detected (doc/internals/safety.md).
+	// Commits are lost if the master dies before the client is detected (doc/guarantees.md).
 	leader.AwaitLog(waitTimeout, 0, "in doubt")
 	mark := leader.Mark()
 	master.KillBoth()

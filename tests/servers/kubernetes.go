@@ -28,7 +28,7 @@ const (
 // A Role has the allowed verbs by resource.
 type Role map[string][]string
 
-// StolonRole returns the permissions that doc/internals/store.md lists, and no others.
+// StolonRole returns the permissions that doc/operations/store.md lists, and no others.
 func StolonRole() Role {
 	return Role{
 		"configmaps": {"get", "watch", "create", "patch"},

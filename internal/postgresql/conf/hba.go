@@ -49,7 +49,7 @@ type HBAInput struct {
 }
 
 // Prober is the user and the database with which a proxy probes whether the server accepts clients
-// (doc/internals/safety.md). Neither needs to exist, because the server's password request is the result. So
+// (doc/operations/proxy.md). Neither needs to exist, because the server's password request is the result. So
 // these entries admit no client.
 const Prober = "stolon-proxy"
 

@@ -62,7 +62,7 @@ func rollBackDisk(n *Nemesis) (func(), time.Duration) {
 //
 // rollBack kills the host and restarts it from the snapshot after the downtime, like a restored
 // volume or a disk that has lost flushed writes. It keeps the newer data where stolon could not
-// detect or repair the loss, which doc/internals/safety.md leaves to an operator.
+// detect or repair the loss, which doc/operations/runbook.md leaves to an operator.
 func (n *Nemesis) SnapshotDisk(h *world.Host) (rollBack func(downtime time.Duration)) {
 	w := n.World
 	withStateFiles := n.RNG.Chance(50)

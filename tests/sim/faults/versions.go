@@ -66,7 +66,7 @@ func FinishUpgrade(w *world.World) {
 // DiscardDataAhead does what a keeper asks an operator to do if its data is ahead of the master's.
 //
 // A master of 0.17 that is elected again continues without a new timeline. The data of the standby
-// that was promoted in between then looks newer, as after a restore of the store (doc/internals/safety.md).
+// that was promoted in between then looks newer, as after a restore of the store (doc/guarantees.md).
 func DiscardDataAhead(w *world.World) error {
 	for _, p := range w.Processes(world.Keeper) {
 		info := w.Store.State().Keepers[p.Name]

@@ -128,7 +128,7 @@ func withAdvice(err error) error {
 		return fmt.Errorf("%w: etcd requires authentication; set --store-username and --store-password-file", err)
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		return fmt.Errorf("%w: the user lacks a permission on the keys below --store-prefix "+
-			"(see doc/internals/store.md)", err)
+			"(see doc/operations/store.md)", err)
 	case !errors.As(err, new(rpctypes.EtcdError)) && status.Code(err) != codes.Unknown:
 		return errors.New(status.Convert(err).Message())
 	}
