@@ -71,7 +71,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.CanBeSynchronousReplica, "can-be-synchronous-replica", true,
 		"this keeper's db may become a synchronous standby")
 	fs.StringVar(&c.Zone, "zone", "", "name of the data centre, rack or host whose failure affects this machine; "+
-		"synchronous standbys are spread over zones if possible")
+		"synchronous standbys are spread over zones, and elections prefer the master's")
 	fs.IntVar(&c.Priority, "priority", cluster.DefaultPriority,
 		"among keepers with the same data, the one with the highest priority becomes master; 0 means never")
 

@@ -4,6 +4,7 @@ package event
 const (
 	NoSuccessor        Code = "no-successor"
 	NoSpareSyncStandby Code = "no-spare-sync-standby"
+	FailoverLeavesZone Code = "failover-leaves-zone"
 	StandbysLag        Code = "standbys-lag"
 	Asynchronous       Code = "asynchronous"
 	SpecConflict       Code = "spec-conflict"
@@ -61,6 +62,16 @@ var doctorProblems = []Definition{
 		Message: "If one more standby failed, every write would wait (minSynchronousStandbys: {required}, " +
 			"available standbys: {available}).",
 		Params: []string{"required", "available"},
+	},
+	{
+		Code: FailoverLeavesZone, Class: ClassProblem, Severity: Note,
+		Text:    "no keeper in the master's zone could take over",
+		Message: "Every failover would move the master out of zone {zone}, because only {keepers} could take over.",
+		Params:  []string{"zone", "keepers"},
+		Remedy: []Action{{
+			Do: "if clients need the master in that zone, run a standby there; " +
+				"with synchronous replication, raise maxSynchronousStandbys until commits wait for it too",
+		}},
 	},
 	{
 		Code: StandbysLag, Class: ClassProblem, Severity: Warning,

@@ -75,6 +75,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkPostgresVersions,
 	checkSpec,
 	checkDataLoss,
+	checkFailoverZone,
 	checkChecksums,
 	checkPasswords,
 }

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -63,4 +64,17 @@ func checkDataLoss(f Facts) []event.Problem {
 		return []event.Problem{event.StandbysLag.Problem(FormatBytes(failover.LossBytes), failover.Successor)}
 	}
 	return []event.Problem{event.Asynchronous.Problem()}
+}
+
+// checkFailoverZone reports that all candidates are known to be in other zones than the master.
+func checkFailoverZone(f Facts) []event.Problem {
+	zone, candidates := f.Report.Keeper(f.Report.Master).Zone, f.Report.Failover.Candidates
+	mayStay := slices.ContainsFunc(candidates, func(uid string) bool {
+		other := f.Report.Keeper(uid).Zone
+		return other == "" || other == zone
+	})
+	if zone == "" || len(candidates) == 0 || mayStay {
+		return nil
+	}
+	return []event.Problem{event.FailoverLeavesZone.Problem(zone, commaList(candidates))}
 }

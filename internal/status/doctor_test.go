@@ -150,6 +150,14 @@ func TestFindings(t *testing.T) {
 		{"no synchronous standby is required", func(f *facts) {
 			f.Report.Keepers[2].State, f.Data.Cluster.Spec.MinSynchronousStandbys = status.KeeperDead, ptr(uint16(0))
 		}, 0, "", ""},
+		{"every candidate is in another zone", func(f *facts) {
+			f.Report.Keepers[0].Zone, f.Report.Keepers[1].Zone, f.Report.Keepers[2].Zone = "a", "b", "a"
+			f.Report.Failover.Candidates = []string{"keeper1"}
+		}, event.Note, "failover-leaves-zone", "out of zone a, because only keeper1"},
+		{"a candidate is in the master's zone", func(f *facts) {
+			f.Report.Keepers[0].Zone, f.Report.Keepers[1].Zone, f.Report.Keepers[2].Zone = "a", "b", "a"
+			f.Report.Failover.Candidates = []string{"keeper1", "keeper2"}
+		}, 0, "", ""},
 		{"asynchronous", func(f *facts) {
 			f.Data.Cluster.Spec.SynchronousReplication, f.Report.Failover.Synchronous = nil, false
 		}, event.Note, "asynchronous", "loses the commits"},

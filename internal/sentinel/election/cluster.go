@@ -115,7 +115,7 @@ func (c *Cluster) Standbys(state State) []*Member {
 // Candidates returns the members that can replace the master, the best first.
 func (c *Cluster) Candidates() []*Member {
 	candidates := c.Select((*Member).Eligible)
-	SortByProgress(candidates)
+	sortByProgress(candidates, c.Master.Keeper.Info.Zone)
 	return candidates
 }
 

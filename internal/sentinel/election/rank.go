@@ -13,14 +13,18 @@ import (
 //   - --priority decides between standbys that have the same WAL, disks that have been healthy for an hour, and at most
 //     16 MiB to replay, or if none fulfils the last two conditions.
 //   - --zone decides which standby is listed as synchronous. The list changes by S8, and only to a standby that is
-//     close behind.
+//     close behind. Of the candidates with the same priority, one in the master's zone is preferred, because the
+//     clients are probably there too.
 //
 // None of these makes a standby electable that S9 excludes, or preferred to one with more WAL. Why: a preference would
 // lose commits. A switchover waits for its target's replay (protocol.md W4), so it may choose the preferred one of
 // all that can take over.
 
 // SortByProgress sorts members by their WAL position, the most advanced first. Preferences only break ties.
-func SortByProgress(members []*Member) {
+func SortByProgress(members []*Member) { sortByProgress(members, "") }
+
+// sortByProgress is SortByProgress with a preference for a zone, or "" for none.
+func sortByProgress(members []*Member, zone string) {
 	slices.SortFunc(members, func(a, b *Member) int {
 		return cmp.Or(
 			cmp.Compare(b.Position, a.Position),
@@ -29,6 +33,7 @@ func SortByProgress(members []*Member) {
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			trueFirst(a.promotesQuickly(), b.promotesQuickly()),
 			cmp.Compare(b.Priority(), a.Priority()),
+			trueFirst(a.isIn(zone), b.isIn(zone)),
 			cmp.Compare(b.ReplayPosition, a.ReplayPosition),
 			cmp.Compare(a.UID, b.UID), // so that all sentinels agree
 		)
@@ -36,16 +41,19 @@ func SortByProgress(members []*Member) {
 }
 
 // SortByPreference sorts members that can all take over without loss: those with the master's collations
-// first, then those with healthy disks, then by priority. It is stable.
-func SortByPreference(members []*Member) {
+// first, then those with healthy disks, then by priority, then those in the zone. It is stable.
+func SortByPreference(members []*Member, zone string) {
 	slices.SortStableFunc(members, func(a, b *Member) int {
 		return cmp.Or(
 			trueFirst(a.CollationsMatch, b.CollationsMatch),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			cmp.Compare(b.Priority(), a.Priority()),
+			trueFirst(a.isIn(zone), b.isIn(zone)),
 		)
 	})
 }
+
+func (m *Member) isIn(zone string) bool { return zone != "" && m.Keeper.Info.Zone == zone }
 
 // promotesQuickly reports whether the member has so little WAL to replay that clients won't notice
 // the delay. Keepers of 0.17 don't report this, but they are only compared with each other.

@@ -73,7 +73,7 @@ func chooseTarget(
 func targets(c *election.Cluster) []*election.Member {
 	// Progress doesn't matter: any target replays the last record before it is elected.
 	candidates := c.Candidates()
-	election.SortByPreference(candidates)
+	election.SortByPreference(candidates, c.Master.Keeper.Info.Zone)
 	return slices.DeleteFunc(candidates, func(m *election.Member) bool { return len(m.TargetDisqualifiers) > 0 })
 }
 
