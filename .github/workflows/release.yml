@@ -1,4 +1,5 @@
 # Publishes a release for a tag such as v0.19.0: the artifacts of "./build release", the images and the chart.
+# The packages and images get attestations of their provenance, which doc/getting-started/install.md verifies.
 name: release
 
 on:
@@ -27,6 +28,8 @@ jobs:
     permissions:
       contents: read
       packages: write
+      id-token: write
+      attestations: write
     strategy:
       matrix:
         include:
@@ -39,16 +42,26 @@ jobs:
       - uses: actions/checkout@v4
       - uses: docker/setup-qemu-action@v3
       - uses: docker/setup-buildx-action@v3
-      - env:
+      - id: image
+        env:
           TOKEN: ${{ github.token }}
           TARGET: ${{ matrix.target }}
           PGVERSION: ${{ matrix.postgres }}
-          IMAGE: ${{ matrix.image }}:${{ github.ref_name }}${{ matrix.suffix }}
+          IMAGE: ${{ matrix.image }}
+          TAG: ${{ github.ref_name }}${{ matrix.suffix }}
         run: |
+          name=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/$IMAGE
           echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           docker buildx build --push --platform linux/amd64,linux/arm64 --target "$TARGET" \
             --build-arg PGVERSION --build-arg VERSION="$GITHUB_REF_NAME" \
-            --tag "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/$IMAGE" .
+            --metadata-file "$RUNNER_TEMP/image.json" --tag "$name:$TAG" .
+          digest=$(jq -er '."containerimage.digest"' "$RUNNER_TEMP/image.json")
+          printf 'name=%s\ndigest=%s\n' "$name" "$digest" >>"$GITHUB_OUTPUT"
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-name: ${{ steps.image.outputs.name }}
+          subject-digest: ${{ steps.image.outputs.digest }}
+          push-to-registry: true
 
   publish:
     needs: images
@@ -57,6 +70,8 @@ jobs:
     permissions:
       contents: write
       packages: write
+      id-token: write
+      attestations: write
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-go@v5
@@ -64,6 +79,9 @@ jobs:
           go-version-file: go.mod
           cache: false
       - run: ./build release
+      - uses: actions/attest-build-provenance@v3
+        with:
+          subject-path: bin/packages/*
       - name: Publish the chart, with the released image as its default
         env:
           TOKEN: ${{ github.token }}
