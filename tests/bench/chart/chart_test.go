@@ -23,14 +23,14 @@ func TestChartAndTableShowTheResults(t *testing.T) {
 
 func TestParseResult(t *testing.T) {
 	for line, want := range map[string]result{
-		"patroni, silent-master, sync true: n 3, median 4.50 s, maximum 5.00 s, 3 failovers, 7 acknowledged rows lost, " +
+		"patroni, silent-master, sync true: n 3, median 4.50 s, maximum 5.00 s, 3 failovers, " +
 			"median of the store's election 1.00 s": {
-			scenario: scenario{faults["silent-master"], true}, system: "Patroni", runs: "3", lostRows: "7",
+			scenario: scenario{faults["silent-master"], true}, system: "Patroni", runs: "3",
 			median: 4500 * time.Millisecond, maximum: 5 * time.Second, storeElection: time.Second,
 		},
 		"kill-master, sync false, load rows: n 5, median 610ms, longest 1.2s, 0 failed connects, " +
 			"1 of 900 acknowledged rows lost; medians: elect 40ms": {
-			scenario: scenario{faults["kill-master"], false}, system: "stolon", runs: "5", lostRows: "1",
+			scenario: scenario{faults["kill-master"], false}, system: "stolon", runs: "5",
 			median: 610 * time.Millisecond, maximum: 1200 * time.Millisecond,
 		},
 	} {

@@ -41,7 +41,7 @@ func byScenario(results []result) [][]result {
 // table returns all results in Markdown, followed by the header.
 func table(header string, results []result) string {
 	var b strings.Builder
-	b.WriteString("| fault | system | median (s) | maximum (s) | runs | rows lost |\n|---|---|---|---|---|---|\n")
+	b.WriteString("| fault | system | median (s) | maximum (s) | runs |\n|---|---|---|---|---|\n")
 	for _, group := range byScenario(results) {
 		fault := group[0].fault
 		if !group[0].synchronous {
@@ -52,8 +52,7 @@ func table(header string, results []result) string {
 			if r.storeElection > 0 {
 				median += " (" + seconds(r.storeElection) + ")"
 			}
-			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n",
-				fault, r.system, median, seconds(r.maximum), r.runs, r.lostRows)
+			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", fault, r.system, median, seconds(r.maximum), r.runs)
 			fault = ""
 		}
 	}

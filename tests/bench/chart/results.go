@@ -19,15 +19,15 @@ type scenario struct {
 type result struct {
 	scenario
 	system          string
-	runs, lostRows  string
+	runs            string
 	median, maximum time.Duration
 	storeElection   time.Duration // median; 0 if the store kept its leader
 }
 
 // summaryLine matches the summaries of both commands. That of availability starts with the system.
 var summaryLine = regexp.MustCompile(`^(?:(?P<system>\S+), )?(?P<fault>\S+), sync (?P<sync>\w+)(?:, load rows)?: ` +
-	`n (?P<n>\d+), median (?P<median>[^,]+), (?:maximum|longest) (?P<maximum>[^,]+),.*? ` +
-	`(?P<lost>\d+)(?: of \d+)? acknowledged rows lost(?:, median of the store's election (?P<election>\S+ s))?`)
+	`n (?P<n>\d+), median (?P<median>[^,]+), (?:maximum|longest) (?P<maximum>[^,]+),.*?` +
+	`(?:median of the store's election (?P<election>\S+ s))?$`)
 
 // faults describes the values of the benchmarks' flag -fault.
 var faults = map[string]string{
@@ -86,7 +86,6 @@ func parseResult(line string) (result, error) {
 		scenario: scenario{fault: faults[fields["fault"]], synchronous: fields["sync"] == "true"},
 		system:   systems[cmp.Or(fields["system"], "stolon")],
 		runs:     fields["n"],
-		lostRows: fields["lost"],
 	}
 	if r.fault == "" || r.system == "" {
 		return result{}, fmt.Errorf("%q is not the summary of a fault and a system that results.go describes", line)
