@@ -56,7 +56,7 @@ func newSwitchoverCommand(e *env) *cobra.Command {
 		"how long the preparation may take, during which clients are served")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen, and what would be lost")
 	flags.BoolVar(&o.force, "force", false,
-		"switch over even if a proxy is silent or of 0.17; its clients then wait until it reads the store again")
+		"switch over even if a proxy is silent or runs 0.17; its clients then wait until it reads the store again")
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	completeFlag(cmd, "to", keeperNames(e, exceptMaster))
 	return cmd

@@ -159,7 +159,7 @@ var statusProblems = []Definition{
 	},
 	{
 		Code: StrayKey, Class: ClassProblem, Severity: Warning,
-		Text: "a key in the sentinels' election has no lease",
+		Text: "a key in the sentinels' election never expires",
 		Message: "key {key} has no lease and belongs to no candidate in the sentinels' election. Sentinels of 0.17 " +
 			"wait for it forever. Delete it",
 		Params: []string{"key"},
