@@ -5,6 +5,8 @@ type Peer struct {
 	Address string `json:"address"` // host:port; the host may be a name
 	// Fingerprint is the SHA-256 hash of the process's TLS certificate, in hexadecimal (protocol.md L4).
 	Fingerprint string `json:"fingerprint"`
+	// Token is a random secret of the process. Only who can read the store can obtain its grants (protocol.md L4).
+	Token string `json:"token,omitempty"`
 }
 
 // IsZero reports whether the keeper has no peer port.
@@ -12,6 +14,8 @@ func (p Peer) IsZero() bool { return p == Peer{} }
 
 // GrantRequest asks a keeper not to become a master for LeaseDuration (protocol.md L3).
 type GrantRequest struct {
+	// Token is that of the keeper's Peer.
+	Token      string `json:"token"`
 	ClusterUID string `json:"clusterUID"`
 	// Proxy and Epoch are the UID and the current Epoch of the proxy's ProxyInfo.
 	Proxy string `json:"proxy"`
@@ -20,6 +24,8 @@ type GrantRequest struct {
 	Master string `json:"master"`
 	// DBs has the UIDs of all DBs whose keepers the proxy asks, including Master.
 	DBs []string `json:"dbs"`
+	// Serving reports that the proxy has a lease, and that Master has admitted its last probe (protocol.md F1).
+	Serving bool `json:"serving,omitempty"`
 }
 
 // GrantResponse is a keeper's answer to a GrantRequest.
@@ -28,6 +34,6 @@ type GrantResponse struct {
 	// Refusal is why the request was not granted. It is informational.
 	Refusal string `json:"refusal,omitempty"`
 	// RunsMaster reports that the postmaster of the request's Master ran at the keeper's last inspection. A refusal
-	// has it too. No response names a DB, because clients are not authenticated.
+	// has it too. No response names a DB, because anybody gets one.
 	RunsMaster bool `json:"runsMaster,omitempty"`
 }

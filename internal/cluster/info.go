@@ -51,9 +51,9 @@ type KeeperInfo struct {
 	// Unreachable is the UID of the master if no connection to its PostgreSQL has been accepted or answered for 1.5
 	// silenceTimeout (protocol.md F1).
 	Unreachable string `json:"unreachable,omitempty"`
-	// Grantees has the UIDs of the proxies that hold a grant of this keeper. Anybody can request one, so it only shows
-	// which proxies can't be serving without the store (protocol.md F1).
-	Grantees []string `json:"grantees,omitempty"`
+	// ServingProxies has the UIDs of the proxies that hold a grant of this keeper, and have requested it as
+	// GrantRequest.Serving. It is the only evidence from a proxy that has lost the store (protocol.md F1).
+	ServingProxies []string `json:"servingProxies,omitempty"`
 	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.
 	Peer Peer `json:"peer,omitzero"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or

@@ -83,11 +83,11 @@ func (g *grantor) until(exempt string) mono.Time {
 	return g.ledger.UntilExcept(exempt)
 }
 
-// grantees returns grant.Ledger.Grantees.
-func (g *grantor) grantees() []string {
+// servingProxies returns grant.Ledger.ServingProxies.
+func (g *grantor) servingProxies() []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.ledger.Grantees(g.clock())
+	return g.ledger.ServingProxies(g.clock())
 }
 
 // releasableUntil returns grant.Ledger.ReleasableUntil.

@@ -36,7 +36,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		PostgresState:         k.postgresState(s, in),
 		MasterPosition:        masterPosition,
 		Unreachable:           k.masterWatch.Status().Unreachable,
-		Grantees:              k.grantor.grantees(),
+		ServingProxies:        k.grantor.servingProxies(),
 		Foreign:               foreignData(s, in),
 
 		Stopping:   s.shutdown.stopping,

@@ -26,11 +26,13 @@ type Client struct {
 // NewClient returns a Client that connects when it is first used.
 func NewClient(dial DialFunc, p cluster.Peer) *Client { return &Client{dial: dial, peer: p} }
 
-// RequestGrant returns the keeper's response, or an error if there is none before ctx ends.
+// RequestGrant sends the request with the peer's token. It returns the keeper's response, or an error if there is none
+// before ctx ends.
 //
 // It uses the connection of an earlier call. If that is broken, or another call still waits on it, it
 // opens a new one, so that a late response or TCP's backoff doesn't delay further requests.
 func (c *Client) RequestGrant(ctx context.Context, request cluster.GrantRequest) (cluster.GrantResponse, error) {
+	request.Token = c.peer.Token
 	if s := c.swapIdle(nil); s != nil {
 		response, err := c.exchange(ctx, s, request)
 		if err == nil || ctx.Err() != nil {

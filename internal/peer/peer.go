@@ -6,7 +6,7 @@
 // attributed to a later request. A connection may stay idle indefinitely.
 //
 // Serve and Client work on any transport that authenticates the server. ListenTLS and DialTLS are
-// that of the programs. Clients are not authenticated.
+// that of the programs. The Handler authenticates a client, by the token in its request.
 package peer
 
 import (

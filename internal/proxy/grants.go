@@ -27,7 +27,10 @@ func (p *Proxy) requestGrants(ctx context.Context) {
 
 	for {
 		p.mu.Lock()
-		request, ok := p.lease.BeginRequest(p.opts.Clock())
+		now := p.opts.Clock()
+		request, ok := p.lease.BeginRequest(now)
+		admitted := p.probe.DB == request.Master && p.probe.Result == cluster.ProbeAdmitted
+		request.Serving = admitted && now < p.lease.Permission(now).Expiry
 		interval := p.lease.RequestInterval()
 		p.mu.Unlock()
 

@@ -234,6 +234,48 @@ func TestSlowLoginIsAdmitted(t *testing.T) {
 	})
 }
 
+func TestFrozenMasterDoesNotDelayTheProbeOfItsSuccessor(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		const frozen = time.Minute
+		w.replaceServers(func(string) string {
+			time.Sleep(frozen)
+			return ""
+		})
+		w.advance(6 * time.Second) // a probe waits for the master
+
+		w.replaceServers(serverOf("db2"))
+		w.put(data(2, withPeers, routedTo("db2")))
+		w.advance(11 * time.Second) // for the next probe, and the check that publishes it
+		if got := w.info().Probe; got.DB != "db2" || got.Result != cluster.ProbeAdmitted {
+			w.t.Errorf("probe = %+v, want one that db2 has admitted", got)
+		}
+		w.advance(frozen) // until no server sleeps
+	})
+}
+
+func TestProxyTellsTheKeepersWhetherItServes(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		want := func(serving bool, situation string) {
+			w.advance(echoProbeTimeout + 20*time.Second)
+			if got := w.keepers.lastRequest().Serving; got != serving {
+				w.t.Errorf("%s: Serving = %t, want %t", situation, got, serving)
+			}
+		}
+		w.replaceServers(serverOf("db1"))
+		w.setHook(down)
+		want(true, "without the store")
+
+		w.keepers.freeze("db2")
+		want(false, "without a lease")
+
+		w.keepers.freeze()
+		want(true, "with all grants")
+
+		w.replaceServers(servers()["no entry"])
+		want(false, "while the master rejects its probes")
+	})
+}
+
 // The first master is started twice, and would log a fatal error for each probe during a start.
 func TestInitializingMasterIsNotProbed(t *testing.T) {
 	run(t, func(w *world) {

@@ -18,21 +18,24 @@ func (p *Proxy) runProbes(ctx context.Context) {
 	for p.probeDue.Wait(ctx, interval, nil) {
 		var master server
 		timeout := refutationTimeout
+		probeCtx, cancel := context.WithCancel(ctx)
 		p.locked(func() {
 			if cd := p.applied.data; cd != nil {
 				timeout = max(timeout, cd.Cluster.Spec.Settings().FailInterval.Duration)
 			}
 			master = p.electedMaster()
+			p.probing, p.cancelProbe = master.db, cancel
 			interval = max(p.lease.Terms().CheckInterval, refutationInterval)
 		})
 
 		var probe cluster.Probe
 		observedAt := p.opts.Clock()
 		if !master.keeper.IsZero() {
-			probeCtx, cancel := context.WithTimeout(ctx, timeout)
+			timer := time.AfterFunc(timeout, cancel)
 			probe = cluster.Probe{DB: master.db, Result: classifyProbe(p.identifyMaster(probeCtx, &master))}
-			cancel()
+			timer.Stop()
 		}
+		cancel()
 		if probe.Result != cluster.ProbeFailed {
 			observedAt = p.opts.Clock()
 		}

@@ -65,9 +65,11 @@ type Proxy struct {
 	resolver *resolver
 
 	suspicions   store.Suspicions
-	suspicionsAt mono.Time     // when they were read
-	probe        cluster.Probe // the latest one, without its age
-	probedAt     mono.Time     // when it was sent
+	suspicionsAt mono.Time          // when they were read
+	probe        cluster.Probe      // the latest one, without its age
+	probedAt     mono.Time          // when it was sent
+	probing      string             // the DB of the last probe that was started
+	cancelProbe  context.CancelFunc // ends that probe; nil before the first
 	switchover   switchoverState
 
 	shuttingDown    bool      // the ports stay closed
@@ -263,6 +265,9 @@ func (p *Proxy) enforce(ctx context.Context) {
 
 	target := ""
 	if permission.Forward {
+		if p.cancelProbe != nil && p.probing != p.route().DB {
+			p.cancelProbe() // a frozen master would delay the first probe of its successor
+		}
 		target = p.resolver.address
 		p.expectServer(server{db: p.route().DB, address: target, keeper: p.lease.Terms().MasterPeer})
 	}

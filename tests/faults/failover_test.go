@@ -59,6 +59,8 @@ func TestFailoverRule(t *testing.T) {
 		{"the standby loses the master and the proxy the store", 2, nil, loseStandbyAndProxy, 0},
 		{"the master loses the store while the spare is down", 3, synchronous, loseSpareAndStore, 0},
 		{"the master and the proxy lose the store while no client writes", 2, synchronous, loseStoreWhileIdle, 0},
+		{"only the standby reaches the store, and it has lost the master", 2, nil, loseStandbyAndStoreWhileIdle, 0},
+		{"a new sentinel has never seen the master's keeper", 2, nil, loseStoreWithoutSentinel, 0},
 		{"the master pauses and there is no spare", 2, synchronous, pauseMaster, 0},
 		{
 			"the last standby loses the master without a minimum", 2,
@@ -166,6 +168,35 @@ func loseStoreWhileIdle(s *site) time.Time {
 
 	s.writer = harness.StartWriterFrom(100_000_000, s.Proxies[0].SQL())
 	return time.Now()
+}
+
+// loseStandbyAndStoreWhileIdle leaves one piece of evidence: what the proxy tells the standby's keeper.
+func loseStandbyAndStoreWhileIdle(s *site) time.Time {
+	s.partition(s.Proxies[0].Name, "store")
+	s.awaitState("the proxy is silent", func(st *store.State) bool { return len(st.Data.Proxy.Spec.EnabledProxies) == 0 })
+	loseStandby(s)
+	s.writer.Stop()
+	s.partition(s.master.UID, "store")
+	harness.WantSameMaster(s.t, s.Cluster, beyondFailInterval)
+
+	s.writer = harness.StartWriterFrom(100_000_000, s.Proxies[0].SQL())
+	return time.Now()
+}
+
+func loseStoreWithoutSentinel(s *site) time.Time {
+	at := time.Now()
+	for _, sentinel := range s.Sentinels {
+		sentinel.Stop()
+	}
+	s.partition(s.master.UID, "store")
+	s.awaitState("the info of the master's keeper has expired", func(st *store.State) bool {
+		_, present := st.Keepers[s.master.UID]
+		return !present
+	})
+
+	s.Sentinels[0].Start()
+	harness.WantSameMaster(s.t, s.Cluster, beyondFailInterval)
+	return at
 }
 
 func pauseMaster(s *site) time.Time {

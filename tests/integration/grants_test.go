@@ -58,7 +58,7 @@ func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 	master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 }
 
-// Anybody can reach the peer port (protocol.md L4). The test runs alone, because its TLS handshakes
+// Anybody can reach the peer port, and a reader of the store gets grants (protocol.md L4). The test runs alone, because its TLS handshakes
 // need the whole machine to exceed the keepers' limits.
 func TestFloodOfPeerPortsNeitherCausesNorPreventsAFailover(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(harness.Spec{})})
@@ -76,6 +76,14 @@ func TestFloodOfPeerPortsNeitherCausesNorPreventsAFailover(t *testing.T) {
 	request := cluster.GrantRequest{ClusterUID: cd.Cluster.UID, Master: cd.RoutedDB(), DBs: cluster.SortedKeys(cd.DBs)}
 	var counts []*atomic.Int64
 	for _, k := range cd.Keepers {
+		withoutToken := k.Status.Peer
+		withoutToken.Token = ""
+		stranger := peer.NewClient(peer.DialTLS, withoutToken)
+		if response, err := stranger.RequestGrant(ctx, request); err != nil || response.Granted {
+			t.Errorf("without the token: got %+v and %v, want a refusal", response, err)
+		}
+		stranger.Close()
+
 		opened, granted := new(atomic.Int64), new(atomic.Int64)
 		counts = append(counts, opened, granted)
 		flood.Go(func() { openConnections(ctx, k.Status.Peer.Address, opened) })

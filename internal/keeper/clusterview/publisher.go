@@ -160,7 +160,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 		info.Checkup = &cluster.Checkup{Collations: info.Checkup.Collations}
 	}
 	info.MasterPosition = nil
-	info.Grantees = nil
+	info.ServingProxies = nil
 	if info.PostgresState == nil {
 		return info
 	}

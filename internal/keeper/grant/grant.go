@@ -5,6 +5,7 @@
 package grant
 
 import (
+	"crypto/subtle"
 	"slices"
 
 	"stolon/internal/cluster"
@@ -16,6 +17,7 @@ type Refusal string
 // The refusals, in the order in which they are checked.
 const (
 	NotRegistered  Refusal = "the keeper has no cluster data that names its process"
+	WrongToken     Refusal = "the request lacks the keeper's token"
 	OtherCluster   Refusal = "the keeper belongs to another cluster"
 	Disabled       Refusal = "leaseGrants is false"
 	OtherRoute     Refusal = "the route doesn't lead to that master"
@@ -43,6 +45,8 @@ func (k Keeper) Check(request cluster.GrantRequest) Refusal {
 	switch {
 	case !k.isRegistered():
 		return NotRegistered
+	case subtle.ConstantTimeCompare([]byte(request.Token), []byte(cd.Keepers[k.UID].Status.Peer.Token)) != 1:
+		return WrongToken
 	case request.ClusterUID != cd.Cluster.UID:
 		return OtherCluster
 	case !cd.Cluster.Spec.Settings().LeaseGrants:

@@ -1,6 +1,7 @@
 package grant
 
 import (
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -21,7 +22,9 @@ func TestKeeperGrantsOnlyWhatAgreesWithItsClusterData(t *testing.T) {
 		"no cluster data": {func(k *Keeper, _ *cluster.GrantRequest) { k.Data = nil }, NotRegistered},
 		"restarted":       {func(k *Keeper, _ *cluster.GrantRequest) { k.BootUUID = "later" }, NotRegistered},
 		"removed":         {func(k *Keeper, _ *cluster.GrantRequest) { k.UID = "other" }, NotRegistered},
-		"empty request":   {func(_ *Keeper, r *cluster.GrantRequest) { *r = cluster.GrantRequest{} }, OtherCluster},
+		"empty request":   {func(_ *Keeper, r *cluster.GrantRequest) { *r = cluster.GrantRequest{} }, WrongToken},
+		"stranger":        {func(_ *Keeper, r *cluster.GrantRequest) { r.Token = "guess" }, WrongToken},
+		"another cluster": {func(_ *Keeper, r *cluster.GrantRequest) { r.ClusterUID = "other" }, OtherCluster},
 		"turned off": {func(k *Keeper, _ *cluster.GrantRequest) {
 			k.Data.Cluster.Spec.LeaseGrants = new(false)
 		}, Disabled},
@@ -40,10 +43,10 @@ func TestKeeperGrantsOnlyWhatAgreesWithItsClusterData(t *testing.T) {
 		cd.Cluster.Status.Master, cd.Proxy.Spec.MasterDBUID = "m", "m"
 		for _, uid := range []string{"m", "s"} {
 			cd.DBs[uid] = &cluster.DB{UID: uid, Spec: &cluster.DBSpec{KeeperUID: "k" + uid}}
-			cd.Keepers["k"+uid] = &cluster.Keeper{Status: cluster.KeeperStatus{BootUUID: "boot"}}
+			cd.Keepers["k"+uid] = &cluster.Keeper{Status: cluster.KeeperStatus{BootUUID: "boot", Peer: cluster.Peer{Token: "t"}}}
 		}
 		k := Keeper{UID: "ks", BootUUID: "boot", Data: cd}
-		request := cluster.GrantRequest{ClusterUID: "c", Proxy: "p", Epoch: 1, Master: "m", DBs: []string{"m", "s"}}
+		request := cluster.GrantRequest{Token: "t", ClusterUID: "c", Proxy: "p", Epoch: 1, Master: "m", DBs: []string{"m", "s"}}
 
 		tt.edit(&k, &request)
 		if got := k.Check(request); got != tt.want {
@@ -133,12 +136,25 @@ func TestHoldersBeyondTheLimitShareADeadline(t *testing.T) {
 		l.Record(cluster.GrantRequest{Proxy: strconv.Itoa(i)}, start)
 		all.Withdrawn = append(all.Withdrawn, strconv.Itoa(i))
 	}
-	if len(l.expiries) != maxEntries {
-		t.Errorf("%d entries, want %d", len(l.expiries), maxEntries)
+	if len(l.entries) != maxEntries {
+		t.Errorf("%d entries, want %d", len(l.entries), maxEntries)
 	}
 
 	l.Release(all)
 	if got, want := l.Until(), start.Add(cluster.GrantWait); got != want {
 		t.Errorf("Until() = %s, want %s", got, want)
+	}
+}
+
+func TestOnlyServingProxiesWithAGrantAreReported(t *testing.T) {
+	var l Ledger
+	l.Record(cluster.GrantRequest{Proxy: "expired", Serving: true}, start)
+	later := start.Add(time.Second)
+	l.Record(cluster.GrantRequest{Proxy: "serving", Serving: true}, later)
+	l.Record(cluster.GrantRequest{Proxy: "no longer", Serving: true}, later)
+	l.Record(cluster.GrantRequest{Proxy: "no longer"}, later)
+
+	if got := l.ServingProxies(start.Add(cluster.GrantWait)); !slices.Equal(got, []string{"serving"}) {
+		t.Errorf("ServingProxies = %q, want only \"serving\"", got)
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"stolon/internal/mono"
 )
 
-// A Ledger and its Grantees are bounded, because anybody can send requests.
+// A Ledger and its ServingProxies are bounded, because any reader of the store can send requests.
 const (
 	maxEntries   = 1024
-	maxGrantees  = 128
+	maxServing   = 128
 	maxUIDLength = 40
 )
 
@@ -22,9 +22,15 @@ type holder struct {
 	epoch uint64
 }
 
+// entry is the last grant of a holder.
+type entry struct {
+	expiry  mono.Time
+	serving bool
+}
+
 // Ledger records the leases that keep a keeper from becoming the master. The zero value is empty.
 type Ledger struct {
-	expiries map[holder]mono.Time
+	entries map[holder]entry
 	// anonymous is when the leases end whose holders are unknown. Nothing releases them earlier.
 	anonymous mono.Time
 
@@ -43,18 +49,18 @@ func (l *Ledger) Record(request cluster.GrantRequest, now mono.Time) {
 	}
 
 	h := holder{request.Proxy, request.Epoch}
-	if _, known := l.expiries[h]; !known {
-		maps.DeleteFunc(l.expiries, func(_ holder, expiry mono.Time) bool { return expiry <= now })
-		if len(l.expiries) >= maxEntries {
+	if _, known := l.entries[h]; !known {
+		maps.DeleteFunc(l.entries, func(_ holder, e entry) bool { return e.expiry <= now })
+		if len(l.entries) >= maxEntries {
 			l.anonymous = now.Add(cluster.GrantWait) // unlike in RecordAnonymous, the master is known
 			return
 		}
 	}
 
-	if l.expiries == nil {
-		l.expiries = map[holder]mono.Time{}
+	if l.entries == nil {
+		l.entries = map[holder]entry{}
 	}
-	l.expiries[h] = now.Add(cluster.GrantWait)
+	l.entries[h] = entry{expiry: now.Add(cluster.GrantWait), serving: request.Serving}
 }
 
 // RecordAnonymous records that any proxy may have obtained a lease until now: from an earlier process of
@@ -67,29 +73,29 @@ func (l *Ledger) RecordAnonymous(now mono.Time) {
 // Release removes the grants of proxies that have published a later epoch, or have withdrawn (L5). The
 // view may be stale, because neither is ever undone. A missing info proves nothing.
 func (l *Ledger) Release(view cluster.View) {
-	maps.DeleteFunc(l.expiries, func(h holder, _ mono.Time) bool {
+	maps.DeleteFunc(l.entries, func(h holder, _ entry) bool {
 		return view.Proxies[h.proxy].Epoch > h.epoch || slices.Contains(view.Withdrawn, h.proxy)
 	})
 }
 
-// Grantees returns the sorted UIDs of the proxies whose grants have not expired.
-func (l *Ledger) Grantees(now mono.Time) []string {
+// ServingProxies returns cluster.KeeperInfo.ServingProxies, sorted.
+func (l *Ledger) ServingProxies(now mono.Time) []string {
 	var uids []string
-	for h, expiry := range l.expiries {
-		if expiry > now && len(h.proxy) <= maxUIDLength {
+	for h, e := range l.entries {
+		if e.serving && e.expiry > now && len(h.proxy) <= maxUIDLength {
 			uids = append(uids, h.proxy)
 		}
 	}
 	slices.Sort(uids)
 	uids = slices.Compact(uids)
-	return uids[:min(len(uids), maxGrantees)]
+	return uids[:min(len(uids), maxServing)]
 }
 
 // ReleasableUntil returns when the last of the grants expires that Release could remove.
 func (l *Ledger) ReleasableUntil() mono.Time {
 	var last mono.Time
-	for _, expiry := range l.expiries {
-		last = max(last, expiry)
+	for _, e := range l.entries {
+		last = max(last, e.expiry)
 	}
 	return last
 }

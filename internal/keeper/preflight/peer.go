@@ -3,6 +3,7 @@ package preflight
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"net"
 	"slices"
 	"strconv"
@@ -60,7 +61,7 @@ func (c *Config) ListenPeer(ctx context.Context, log *zap.Logger) (net.Listener,
 		log.Info("the peer port is in use or equals --pg-port, listening on another (--peer-port)", zap.Int("port", opened))
 	}
 	address := net.JoinHostPort(cmp.Or(c.PeerPort.AdvertiseAddress, c.AdvertiseAddress), port)
-	return l, cluster.Peer{Address: address, Fingerprint: fingerprint}
+	return l, cluster.Peer{Address: address, Fingerprint: fingerprint, Token: rand.Text()}
 }
 
 // peerListenHost returns the one address to listen on, or "" for all. Of several addresses of PostgreSQL it is the

@@ -84,7 +84,7 @@ func (d *Detector) HeartbeatDeadline(uid string) mono.Time {
 	k := d.State.Keepers[uid]
 	sleep, fail := d.Settings.SleepInterval.Duration, d.Settings.FailInterval.Duration
 	switch {
-	case k.IsLegacy():
+	case k.IsLegacy() && k.Info.InfoUID != "":
 		return k.HeartbeatAt.Add(sleep + fail) // 0.17 counts from the first missing heartbeat
 	case k.Info.Stopping:
 		return k.HeartbeatAt.Add(fail + d.slowStoreMargin(uid)) // no further heartbeat was due
@@ -127,6 +127,8 @@ func (d *Detector) DB(db *cluster.DB) Liveness {
 	case !obs.Failing.Active && d.State.Keepers[keeper.UID].HeartbeatSeen:
 		return Alive
 	case !obs.Failing.Active, d.StoreRejectsWrites(), d.onlyRefusesLogins(db):
+		return Unknown
+	case d.State.Keepers[keeper.UID].Info.InfoUID == "": // its info has expired, which says nothing about PostgreSQL
 		return Unknown
 	case d.masterFailsToStart(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db):
 		return Failed

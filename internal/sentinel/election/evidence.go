@@ -46,32 +46,40 @@ type evidence struct {
 	keeper   observation
 	standbys map[string]observation // by DB UID
 	proxies  []observation
-	// withoutStore is true if a proxy that doesn't report holds a grant, so that it may be serving clients.
+	// withoutStore is true if a proxy that doesn't report has told a keeper that it serves clients.
 	withoutStore bool
 }
 
 func (c *Cluster) gatherEvidence() evidence {
 	e := evidence{keeper: c.keeperRow(), standbys: map[string]observation{}}
-	silent := func(proxy string) bool { return !c.Detector.ProxyReporting(proxy) }
-	for _, m := range c.Members {
-		if c.Detector.Reporting(m.Keeper) && slices.ContainsFunc(m.Keeper.Info.Grantees, silent) {
-			e.withoutStore = true
-		}
-		if m != c.Master && m.Report != nil && m.Keeper.HeartbeatSeen {
-			e.standbys[m.UID] = c.standbyRow(m)
-		}
-	}
-
+	proxies := map[string]observation{}
 	findings := map[cluster.ProbeResult]finding{
 		cluster.ProbeAdmitted: admitted, cluster.ProbeRejected: rejected, cluster.ProbeFailed: unreachable,
 	}
-	for _, uid := range cluster.SortedKeys(c.Detector.State.Proxies) {
-		if p := c.Detector.State.Proxies[uid]; p.HeartbeatSeen && p.Info.Probe.DB == c.Master.UID {
-			e.proxies = append(e.proxies, observation{
+	for uid, p := range c.Detector.State.Proxies {
+		if p.HeartbeatSeen && p.Info.Probe.DB == c.Master.UID {
+			proxies[uid] = observation{
 				observer: "proxy " + uid, finding: findings[p.Info.Probe.Result],
 				since: p.Probe.Since, at: p.HeartbeatAt.Add(-p.Info.Probe.Age), current: !c.Detector.ProxySilent(p),
-			})
+			}
 		}
+	}
+
+	for _, m := range c.Members {
+		if m != c.Master && m.Report != nil && m.Keeper.HeartbeatSeen {
+			e.standbys[m.UID] = c.standbyRow(m)
+		}
+		for _, uid := range m.Keeper.Info.ServingProxies {
+			if c.Detector.Reporting(m.Keeper) && !c.Detector.ProxyReporting(uid) {
+				observer := "proxy " + uid + " through keeper " + m.KeeperUID
+				proxies[uid] = observation{observer: observer, finding: admitted, at: m.Keeper.HeartbeatAt, current: true}
+				e.withoutStore = true
+			}
+		}
+	}
+
+	for _, uid := range cluster.SortedKeys(proxies) {
+		e.proxies = append(e.proxies, proxies[uid])
 	}
 	return e
 }

@@ -38,11 +38,14 @@ type Verdict struct {
 func (c *Cluster) Judge() Verdict {
 	e, master := c.gatherEvidence(), c.Master
 
+	// A proxy without the store can't refute a suspicion. That matters where a needless failover loses commits.
+	refuted := e.withoutStore && !c.Synchronous()
+
 	var failure string
 	switch {
 	case !master.Healthy:
 		failure = "the master's " + string(c.Detector.Diagnose(master.DB))
-	case c.MasterSuspected() && (!c.Routed() || len(c.committingSuccessors()) > 0):
+	case c.MasterSuspected() && !refuted && (!c.Routed() || len(c.committingSuccessors()) > 0):
 		failure = detector.DescribeSuspicion(c.Detector.State.Suspicion.Cause)
 	case c.MasterLostCommits():
 		failure = "the master has lost WAL"
@@ -51,11 +54,11 @@ func (c *Cluster) Judge() Verdict {
 	default:
 		return c.judgeRunning(e)
 	}
-	return Verdict{Failure: failure, Delay: c.delay(e)}
+	return Verdict{Failure: failure, Delay: c.delay(e, c.Detector.Suspected(master.DB) && !refuted)}
 }
 
 // delay returns why the failover of a failed master doesn't start yet, or "".
-func (c *Cluster) delay(e evidence) string {
+func (c *Cluster) delay(e evidence, suspected bool) string {
 	d, master := c.Detector, c.Master
 	cause := d.Diagnose(master.DB)
 	outlived := func(m *Member) bool { return d.Outlived(m.Keeper, master.Keeper) }
@@ -66,7 +69,7 @@ func (c *Cluster) delay(e evidence) string {
 		min(resumedAt, master.Observed.Failing.Since).Add(c.Settings.FailInterval.Duration))
 
 	switch {
-	case master.Healthy || !c.Routed() || d.Suspected(master.DB) || c.MasterLostCommits():
+	case master.Healthy || !c.Routed() || suspected || c.MasterLostCommits():
 	case cause == detector.KeeperSilent && c.servesClients(e):
 		return awaitingKeeper
 	case cause == detector.KeeperSilent:
@@ -117,7 +120,7 @@ func (c *Cluster) judgeRunning(e evidence) Verdict {
 	}
 
 	noProxyReaches := settled && lasted(e.unreachableSince(), failInterval)
-	idle := !c.writesForProxies(e)
+	idle := !c.writesForProxies()
 	preparing := c.Detector.Records.Switchover != nil // its checkpoint writes WAL
 	candidates := c.Candidates()
 	reachesMaster := func(m *Member) bool { return !e.hasLostMaster(m.UID) }
@@ -150,8 +153,7 @@ func (c *Cluster) servesClients(e evidence) bool {
 	if !master.Converged && master.Report != nil { // the previous list may be in force
 		awaited = slices.Concat(awaited, master.Report.SynchronousStandbys)
 	}
-	successorCommits := len(c.committingSuccessors()) > 0
-	if !successorCommits { // a successor would certainly wait, and the master only may
+	if len(c.committingSuccessors()) == 0 { // a successor would certainly wait, and the master only may
 		awaited = nil
 	}
 	for _, uid := range awaited {
@@ -165,23 +167,18 @@ func (c *Cluster) servesClients(e evidence) bool {
 	admittedAt := c.Detector.State.Service.AdmittedAt
 	maxAge := max(failInterval, 2*c.Settings.ProxyCheckInterval.Duration+time.Second)
 	admits := !admittedAt.IsZero() && !c.Timer.Expired(admittedAt.Add(maxAge))
-
-	// The clients of a proxy without the store may only be reading. They would lose that to a failover.
-	streams := func(m *Member) bool { return e.standbys[m.UID].finding == streaming }
-	mayServeReads := e.withoutStore && slices.ContainsFunc(c.Standbys(Ready), streams)
-	helps := successorCommits && slices.ContainsFunc(c.Data.Proxy.Spec.EnabledProxies, c.Detector.ProxyReporting)
-	return admits || c.writesForProxies(e) || (mayServeReads && !helps)
+	return admits || e.withoutStore || c.writesForProxies()
 }
 
 // writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
 // is known not to reach it, the WAL is that of direct clients or background processes.
-func (c *Cluster) writesForProxies(e evidence) bool {
+func (c *Cluster) writesForProxies() bool {
 	failing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool {
 		servesSessions := p.Served > 0 && p.Served < c.Settings.FailInterval.Duration/2
 		return p.Probe.DB == c.Master.UID && p.Probe.Result == cluster.ProbeFailed && !servesSessions
 	})
 	allFail := len(failing) > 0 && cluster.SameSet(failing, c.Data.Proxy.Spec.EnabledProxies)
-	return c.writesWAL() && (e.withoutStore || !allFail)
+	return c.writesWAL() && !allFail
 }
 
 // writesWAL reports whether the master, or a standby that streams from it, has recently reported new WAL.

@@ -139,7 +139,7 @@ func reconcile(d *draft) {
 	}
 
 	if d.detector.Suspected(c.Master.DB) {
-		d.wait(c.Master.Notice(event.Warning, "master suspected, but no standby could take over and commit",
+		d.wait(c.Master.Notice(event.Warning, "master suspected, but a failover would not help",
 			detector.DescribeSuspicion(d.detector.State.Suspicion.Cause)))
 	}
 	maintain(d, c)

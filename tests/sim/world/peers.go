@@ -25,7 +25,7 @@ func (p *Process) listenPeer() (net.Listener, cluster.Peer) {
 		p.World.Trace.Printf("%s has no peer port: %v", p.ID, err)
 		return nil, cluster.Peer{}
 	}
-	return l, cluster.Peer{Address: peerAddress(p.Host.AdvertisedAddress()), Fingerprint: p.ID}
+	return l, cluster.Peer{Address: peerAddress(p.Host.AdvertisedAddress()), Fingerprint: p.ID, Token: "token-" + p.ID}
 }
 
 // DialPeer is the peer.DialFunc of a process.
