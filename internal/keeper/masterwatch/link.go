@@ -26,6 +26,7 @@ type target struct {
 	clusterUID, db   string
 	host, port       string
 	keeper, bootUUID string
+	peer             cluster.Peer // zero if the keeper has no peer port
 }
 
 // targetOf returns the master that the keeper has to probe, or the zero value. A keeper that is still getting its data
@@ -51,6 +52,7 @@ func targetOf(view clusterview.View) target {
 		port:       master.Status.Port,
 		keeper:     keeper.UID,
 		bootUUID:   keeper.Status.BootUUID,
+		peer:       keeper.Status.Peer,
 	}
 }
 
@@ -91,13 +93,10 @@ func (w *Watcher) retarget(ctx context.Context, view clusterview.View) {
 }
 
 // probe sends the probes that are due, and returns when the next ones are.
-func (w *Watcher) probe(now mono.Time, view clusterview.View, timing suspicion.Timing) mono.Time {
+func (w *Watcher) probe(now mono.Time, timing suspicion.Timing) mono.Time {
 	l := w.link
-	if l == nil {
+	if l == nil || (l.peer.IsZero() && !l.refutes) { // the latter runs 0.17
 		return suspicion.Never
-	}
-	if hasPeerPort := !view.Data.Keepers[l.keeper].Status.Peer.IsZero(); !hasPeerPort && !l.refutes {
-		return suspicion.Never // its keeper runs 0.17
 	}
 
 	probes, next := l.evidence.NextProbes(now, timing)
@@ -175,14 +174,16 @@ func (w *Watcher) runSession(ctx context.Context, l *link, sentAt mono.Time) {
 
 // holdKeeperConnection keeps an idle connection to the master's keeper until ctx ends.
 func (w *Watcher) holdKeeperConnection(ctx context.Context, l *link) {
-	if w.opts.DialPeer == nil {
+	if w.opts.DialPeer == nil || l.peer.IsZero() {
 		return
 	}
 	set := func(c suspicion.KeeperConnection) { w.deliver(func(mono.Time) { l.evidence.SetKeeperConnection(c) }) }
 
 	backoff := mono.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
 	for {
-		conn, err := w.dialKeeper(ctx, l.target)
+		dialCtx, cancel := context.WithTimeout(ctx, peerDialTimeout)
+		conn, err := w.opts.DialPeer(dialCtx, l.peer)
+		cancel()
 		switch {
 		case err == nil:
 			set(suspicion.Established)
@@ -197,17 +198,6 @@ func (w *Watcher) holdKeeperConnection(ctx context.Context, l *link) {
 			return
 		}
 	}
-}
-
-func (w *Watcher) dialKeeper(ctx context.Context, t target) (net.Conn, error) {
-	view := w.opts.Cluster.View()
-	if targetOf(view) != t || view.Data.Keepers[t.keeper].Status.Peer.IsZero() {
-		return nil, errors.New("the peer port of the master's keeper is unknown")
-	}
-
-	ctx, cancel := context.WithTimeout(ctx, peerDialTimeout)
-	defer cancel()
-	return w.opts.DialPeer(ctx, view.Data.Keepers[t.keeper].Status.Peer)
 }
 
 // closedByPeer waits until conn or ctx ends, closes conn, and reports whether the other end has sent a FIN.

@@ -36,9 +36,11 @@ func newMetrics() metrics {
 	return m
 }
 
-func (m metrics) register(r prometheus.Registerer) error {
+// Register registers the Watcher's metrics with r, which may be nil.
+func (w *Watcher) Register(r prometheus.Registerer) error {
 	if r == nil {
 		return nil
 	}
+	m := w.metrics
 	return errors.Join(r.Register(m.unreachable), r.Register(m.suspicions), r.Register(m.refutations))
 }

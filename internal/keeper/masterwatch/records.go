@@ -22,11 +22,10 @@ const (
 // suspect makes the call that is due on the keeper's own suspicion, and returns when the next one is.
 func (w *Watcher) suspect(ctx context.Context, now mono.Time, view clusterview.View, t suspicion.Timing) mono.Time {
 	var loss suspicion.Loss
-	if w.link != nil && w.link.refutes && view.Settings().FastFailover {
-		loss = w.loss()
-	}
-	s := cluster.Suspicion{BootUUID: view.BootUUID, Cause: loss.Cause, Lost: now.Sub(loss.Since)}
-	if l := w.link; l != nil {
+	s := cluster.Suspicion{BootUUID: view.BootUUID}
+	if l := w.link; l != nil && l.refutes && view.Settings().FastFailover {
+		loss = l.evidence.Loss()
+		s.Cause, s.Lost = loss.Cause, now.Sub(loss.Since)
 		s.ClusterUID, s.DB, s.MasterBootUUID = l.clusterUID, l.db, l.bootUUID
 		s.Generation = view.Data.Master().Generation
 	}
@@ -124,13 +123,11 @@ func (w *Watcher) watchSuspicions(ctx context.Context) {
 		ownWasStored = ownIsStored
 		delete(records, own)
 
-		// It is seen now, not when the loop last read its clock.
-		seenAt := w.clock()
-		w.deliver(func(mono.Time) {
+		w.deliver(func(now mono.Time) {
 			if ownDeleted {
-				w.counter.Deleted(seenAt)
+				w.counter.Deleted(now)
 			}
-			if w.refuter.Observe(seenAt, records) {
+			if w.refuter.Observe(now, records) {
 				w.probeNow()
 			}
 		})
@@ -145,14 +142,14 @@ func (w *Watcher) refute(ctx context.Context, now mono.Time, view clusterview.Vi
 	}
 
 	deletion, next := w.refuter.Next(now, known)
-	if len(deletion.Keepers) > 0 {
+	if keepers := cluster.SortedKeys(deletion); len(keepers) > 0 {
 		w.calls.Go(func() {
-			err := w.opts.Store.RefuteSuspicions(ctx, deletion.Keepers...)
+			err := w.opts.Store.RefuteSuspicions(ctx, keepers...)
 			w.deliver(func(now mono.Time) { w.refuter.Finish(now, deletion, err == nil) })
 			w.logStoreError(err)
 			if err == nil {
-				w.metrics.refutations.Add(float64(len(deletion.Keepers)))
-				w.opts.Transitions.Logger.Debug("refuted suspicions against the master", zap.Strings("keepers", deletion.Keepers))
+				w.metrics.refutations.Add(float64(len(keepers)))
+				w.opts.Transitions.Logger.Debug("refuted suspicions against the master", zap.Strings("keepers", keepers))
 			}
 		})
 	}

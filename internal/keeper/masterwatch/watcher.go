@@ -2,8 +2,8 @@
 // writes suspicions against it, and refutes those of other keepers. It depends neither on the reconciler nor on an
 // answer of the local PostgreSQL. Its probes also read the master's position (position.go).
 //
-// Start with Watcher.Run. Package suspicion makes the decisions. One goroutine owns their state; it starts another for
-// each call that may block, whose result returns to it through a queue.
+// Start with Watcher.Run. Package suspicion makes the decisions. Each call that may block runs in a goroutine of its own,
+// which records the result and wakes Run.
 package masterwatch
 
 import (
@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/clusterview"
@@ -76,10 +75,8 @@ type Watcher struct {
 
 	sharedPosition atomic.Pointer[positionTracker] // a copy of position
 
-	mu      sync.Mutex
-	results []result
-
-	// Only Run's goroutine uses these.
+	// mu guards the other fields. Nothing blocks while it is held.
+	mu          sync.Mutex
 	link        *link // nil while no master is probed
 	counter     suspicion.Counter
 	refuter     suspicion.Refuter
@@ -89,7 +86,7 @@ type Watcher struct {
 	savedAt     mono.Time
 }
 
-// A result records the outcome of a call, in Run's goroutine.
+// A result records the outcome of a call, while mu is held.
 type result func(now mono.Time)
 
 // New returns a Watcher that is not running yet.
@@ -99,9 +96,6 @@ func New(o Options) *Watcher {
 	w.sharedPosition.Store(&positionTracker{})
 	return w
 }
-
-// Register registers the Watcher's metrics with r, which may be nil.
-func (w *Watcher) Register(r prometheus.Registerer) error { return w.metrics.register(r) }
 
 // Status returns the latest status. It is safe for concurrent use.
 func (w *Watcher) Status() Status { return *w.status.Load() }
@@ -113,37 +107,28 @@ func (w *Watcher) Run(ctx context.Context) {
 
 	var delay time.Duration
 	for w.opts.Wake.Wait(ctx, delay, nil) {
+		w.mu.Lock()
 		now := w.clock()
-		for _, record := range w.takeResults() {
-			record(now)
-		}
-
 		view, observation := w.opts.Cluster.View(), w.opts.Monitor.Observation()
 		timing := suspicion.TimingOf(view.Settings())
 		w.retarget(ctx, view)
 		w.observeInstance(now, view, observation)
 
-		next := min(w.probe(now, view, timing), w.suspect(ctx, now, view, timing), w.refute(ctx, now, view))
+		next := min(w.probe(now, timing), w.suspect(ctx, now, view, timing), w.refute(ctx, now, view))
 		w.trackPosition(now, view, observation.Began)
 		w.updateStatus(now, timing)
+		w.mu.Unlock()
+
 		delay = min(next.Sub(now), view.Settings().SleepInterval.Duration)
 	}
 }
 
-// deliver queues a result for Run's goroutine.
-func (w *Watcher) deliver(r result) {
+// deliver records a result, and wakes Run.
+func (w *Watcher) deliver(record result) {
 	w.mu.Lock()
-	w.results = append(w.results, r)
+	record(w.clock())
 	w.mu.Unlock()
 	w.opts.Wake.Notify()
-}
-
-func (w *Watcher) takeResults() []result {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	results := w.results
-	w.results = nil
-	return results
 }
 
 // observeInstance records the latest sample of the keeper's own instance.

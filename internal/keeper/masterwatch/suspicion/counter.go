@@ -107,8 +107,10 @@ func (c *Counter) plan(generation int64, t Timing) (Call, mono.Time) {
 		return Call{}, Never
 	case c.count == cluster.ConfirmedCount:
 		return Call{Kind: Read}, c.gapFrom.Add(t.gap(cluster.CauseSilent)) // it may be refuted late
-	case next.Count == cluster.ConfirmedCount:
-		return next, max(c.gapFrom.Add(c.gap(t)), c.startedAt.Add(t.window(c.loss.Cause)))
+	case next.Count == cluster.ConfirmedCount && c.loss.Cause == cluster.CauseSilent:
+		// Silence is confirmed no earlier than silenceTimeout after the first write. The master can then refute after a
+		// shorter pause, even if a link has broken meanwhile, or the round trip has grown and no answer has shown that.
+		return next, max(c.gapFrom.Add(c.gap(t)), c.startedAt.Add(t.Silence))
 	default:
 		return next, c.gapFrom.Add(c.gap(t))
 	}
@@ -158,7 +160,7 @@ func (c *Counter) Stored(now mono.Time, count int, revision int64) {
 	}
 }
 
-// Deleted records that the watch has seen the deletion of the record. The window starts again, because a late
+// Deleted records that the watch has seen the deletion of the record. silenceTimeout counts again, because a late
 // repetition of the first write may restore the record, and then no Call shows the refutation.
 func (c *Counter) Deleted(now mono.Time) {
 	if !c.startedAt.IsZero() {

@@ -11,13 +11,11 @@ type Record struct {
 	Revision int64
 }
 
-// sighting is the latest suspicion that was seen of one keeper.
-type sighting struct {
+// observation is the stored suspicion of one keeper, as last observed.
+type observation struct {
 	Record
 	// firstSeenAt is when the first of its consecutive counts was seen.
 	firstSeenAt mono.Time
-	// gone reports that it has been deleted.
-	gone bool
 	// deleting reports that a Deletion of this revision is in progress.
 	deleting bool
 }
@@ -33,42 +31,30 @@ type Knowledge struct {
 // A Refuter decides which suspicions of other keepers to delete (protocol.md D3). The zero value is ready for
 // use.
 type Refuter struct {
-	seen    map[string]sighting // by the writer's UID
+	seen    map[string]observation // by the writer's UID
 	retryAt mono.Time
 }
 
-// A Deletion lists the keepers whose suspicions to delete.
-type Deletion struct {
-	Keepers []string
-
-	revisions map[string]int64 // by the writer's UID
-}
+// A Deletion has the revisions of the suspicions to delete, by the UID of their writer.
+type Deletion map[string]int64
 
 // Observe records all stored suspicions, and reports whether there is a new one.
 func (r *Refuter) Observe(now mono.Time, records map[string]Record) (added bool) {
-	if r.seen == nil {
-		r.seen = map[string]sighting{}
-	}
-	for uid, s := range r.seen {
-		if _, stored := records[uid]; !stored {
-			s.gone = true
-			r.seen[uid] = s
-		}
-	}
-
+	seen := map[string]observation{}
 	for uid, record := range records {
 		previous, known := r.seen[uid]
-		stands := known && !previous.gone
-		if stands && record == previous.Record {
+		switch {
+		case known && record == previous.Record:
+			seen[uid] = previous
 			continue
+		case known && record.Count > previous.Count:
+			seen[uid] = observation{Record: record, firstSeenAt: previous.firstSeenAt}
+		default:
+			seen[uid] = observation{Record: record, firstSeenAt: now}
 		}
-		next := sighting{Record: record, firstSeenAt: now}
-		if stands && record.Count > previous.Count {
-			next.firstSeenAt = previous.firstSeenAt
-		}
-		r.seen[uid] = next
 		added = true
 	}
+	r.seen = seen
 	return added
 }
 
@@ -82,11 +68,10 @@ func (r *Refuter) Next(now mono.Time, k Knowledge) (Deletion, mono.Time) {
 		return Deletion{}, r.retryAt
 	}
 
-	d := Deletion{revisions: map[string]int64{}}
-	for _, uid := range cluster.SortedKeys(r.seen) {
-		if s := r.seen[uid]; !s.gone && !s.deleting && k.refutes(uid, s) {
-			d.Keepers = append(d.Keepers, uid)
-			d.revisions[uid] = s.Revision
+	d := Deletion{}
+	for uid, s := range r.seen {
+		if !s.deleting && k.refutes(uid, s) {
+			d[uid] = s.Revision
 			s.deleting = true
 			r.seen[uid] = s
 		}
@@ -95,7 +80,7 @@ func (r *Refuter) Next(now mono.Time, k Knowledge) (Deletion, mono.Time) {
 }
 
 // refutes reports whether the keeper knows that a suspicion is wrong or has no writer any more.
-func (k Knowledge) refutes(writer string, s sighting) bool {
+func (k Knowledge) refutes(writer string, s observation) bool {
 	own := k.Data.DBOf(k.KeeperUID)
 	switch {
 	case own == nil || writer == k.KeeperUID:
@@ -114,10 +99,13 @@ func (r *Refuter) Finish(now mono.Time, d Deletion, deleted bool) {
 	if !deleted {
 		r.retryAt = now.Add(retryInterval)
 	}
-	for uid, revision := range d.revisions {
-		if s := r.seen[uid]; s.Revision == revision {
+	for uid, revision := range d {
+		switch s, known := r.seen[uid]; {
+		case !known || s.Revision != revision:
+		case deleted:
+			delete(r.seen, uid)
+		default:
 			s.deleting = false
-			s.gone = s.gone || deleted
 			r.seen[uid] = s
 		}
 	}

@@ -235,8 +235,8 @@ func TestRefutationDoesNotWaitForAnotherOne(t *testing.T) {
 	next := func(now time.Duration, want ...string) Deletion {
 		t.Helper()
 		got, _ := r.Next(at(now), master)
-		if !slices.Equal(got.Keepers, want) {
-			t.Errorf("at %v: got a deletion of %v, want %v", now, got.Keepers, want)
+		if !slices.Equal(cluster.SortedKeys(got), want) {
+			t.Errorf("at %v: got a deletion of %v, want %v", now, got, want)
 		}
 		return got
 	}
@@ -273,26 +273,26 @@ func TestRefuter(t *testing.T) {
 	for name, tt := range map[string]struct {
 		records map[string]Record
 		known   Knowledge
-		want    Deletion
+		want    []string
 	}{
-		"master":           {one, master, Deletion{Keepers: b}},
-		"all have lost it": {both, master, Deletion{Keepers: bc}},
-		"former master":    {map[string]Record{"kb": against("c", 0)}, master, Deletion{}},
-		"removed writer":   {map[string]Record{"kx": against("x", 0)}, master, Deletion{Keepers: []string{"kx"}}},
-		"heard before":     {one, Knowledge{KeeperUID: "kc", HeardAt: at(-ms)}, Deletion{}},
-		"heard after":      {one, Knowledge{KeeperUID: "kc", HeardAt: at(0)}, Deletion{Keepers: b}},
+		"master":           {one, master, b},
+		"all have lost it": {both, master, bc},
+		"former master":    {map[string]Record{"kb": against("c", 0)}, master, nil},
+		"removed writer":   {map[string]Record{"kx": against("x", 0)}, master, []string{"kx"}},
+		"heard before":     {one, Knowledge{KeeperUID: "kc", HeardAt: at(-ms)}, nil},
+		"heard after":      {one, Knowledge{KeeperUID: "kc", HeardAt: at(0)}, b},
 	} {
 		var r Refuter
 		tt.known.Data = cd
 		r.Observe(at(0), tt.records)
 		got, _ := r.Next(at(ms), tt.known)
-		if !slices.Equal(got.Keepers, tt.want.Keepers) {
+		if !slices.Equal(cluster.SortedKeys(got), tt.want) {
 			t.Errorf("%s: got %+v, want %+v", name, got, tt.want)
 		}
 
 		r.Finish(at(ms), got, true)
-		if again, _ := r.Next(at(ms), tt.known); len(again.Keepers) > 0 {
-			t.Errorf("%s: %v are deleted twice", name, again.Keepers)
+		if again, _ := r.Next(at(ms), tt.known); len(again) > 0 {
+			t.Errorf("%s: %v are deleted twice", name, again)
 		}
 	}
 }

@@ -51,16 +51,6 @@ func (t Timing) firstDelay(cause cluster.SuspicionCause) time.Duration {
 	return 0
 }
 
-// window is the least time from the first attempt to write a suspicion until its confirmation. For silence it is all
-// of silenceTimeout. The master can then refute after a shorter pause, even if a link has broken meanwhile, or the
-// round trip has grown and no answer has shown that yet.
-func (t Timing) window(cause cluster.SuspicionCause) time.Duration {
-	if cause == cluster.CauseSilent {
-		return t.Silence
-	}
-	return 0
-}
-
 // gap is the time that other processes have for refuting each suspicion.
 func (t Timing) gap(cause cluster.SuspicionCause) time.Duration {
 	switch cause {
