@@ -32,6 +32,22 @@ type MasterChange struct {
 	Entries History `json:"-"`
 }
 
+// DetectionTime returns the time from the failure of the old master to the fence, or 0 if that was alive or nothing is
+// known. If certain is false, it is counted from when the master was last known to be healthy, and is an upper bound.
+func (c MasterChange) DetectionTime() (d time.Duration, certain bool) {
+	since := func(t time.Time) time.Duration { return max(0, c.Fenced.Sub(t)) }
+	switch failure := c.Failure; {
+	case failure.Stopped:
+		return since(failure.LastHealthy), true
+	case c.Election.Complete && !c.Planned: // it was alive until an operator failed it
+	case !failure.Lost.IsZero():
+		return since(failure.Lost), true
+	case !failure.LastHealthy.IsZero():
+		return since(failure.LastHealthy), false
+	}
+	return 0, true
+}
+
 // ElectionTime returns the time from the fence to the election.
 func (c MasterChange) ElectionTime() time.Duration { return max(0, c.Elected.Sub(c.Fenced)) }
 
@@ -41,8 +57,19 @@ func (c MasterChange) PromotionTime() time.Duration { return max(0, c.Routed.Sub
 // SynchronizationTime returns how long commits waited after the route, or 0 until they no longer do.
 func (c MasterChange) SynchronizationTime() time.Duration { return max(0, c.Writable.Sub(c.Routed)) }
 
-// Outage returns the time from the fence until commits were acknowledged again, or 0 until then.
+// Outage returns the time from the fence until commits were acknowledged again, or 0 until then. For clients it began
+// DetectionTime earlier.
 func (c MasterChange) Outage() time.Duration { return max(0, c.Writable.Sub(c.Fenced)) }
+
+// DescribeOutage returns for how long clients could not commit, such as "1.2s" or "1.2s to 6s".
+func (c MasterChange) DescribeOutage(precision time.Duration) string {
+	undetected, certain := c.DetectionTime()
+	total := (undetected + c.Outage()).Round(precision).String()
+	if !certain {
+		return c.Outage().Round(precision).String() + " to " + total
+	}
+	return total
+}
 
 // Effect returns what the outage meant for clients, as the predicate of a sentence.
 func (c MasterChange) Effect() string {

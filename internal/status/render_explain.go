@@ -36,28 +36,24 @@ func RenderExplanation(c cluster.MasterChange, location *time.Location, s Style)
 	return text + "\nWhat may be lost:\n" + s.lines(describeLoss(c), "")
 }
 
-// detection returns how long before the fence the old master failed, and the event from which that is counted. If it
-// is not certain, the master may have failed later. It returns 0 if the master was alive, or nothing is known.
-func detection(c cluster.MasterChange) (d time.Duration, since string, certain bool) {
-	switch failure := c.Failure; {
-	case failure.Stopped:
-		return c.Fenced.Sub(failure.LastHealthy), c.From + " was stopped", true
-	case c.Election.Complete && !c.Planned: // it was alive until an operator failed it
-	case !failure.Lost.IsZero():
-		return c.Fenced.Sub(failure.Lost), "other processes lost " + c.From, true
-	case !failure.LastHealthy.IsZero():
-		return c.Fenced.Sub(failure.LastHealthy), c.From + " was last known to be healthy", false
+// describeFailure names the event from which cluster.MasterChange.DetectionTime is counted.
+func describeFailure(c cluster.MasterChange) string {
+	switch {
+	case c.Failure.Stopped:
+		return c.From + " was stopped"
+	case !c.Failure.Lost.IsZero():
+		return "other processes lost " + c.From
 	}
-	return 0, "", true
+	return c.From + " was last known to be healthy"
 }
 
 func describePhases(c cluster.MasterChange) []string {
 	var items []string
 	add := func(d time.Duration, text string) { items = append(items, formatPhase(d)+" "+text) }
 
-	undetected, since, certain := detection(c)
+	undetected, certain := c.DetectionTime()
 	if undetected > 0 {
-		add(undetected, "from when "+since+" until the sentinel declared it failed")
+		add(undetected, "from when "+describeFailure(c)+" until the sentinel declared it failed")
 	}
 	if why := c.Entries.Last(event.UncleanMasterShutdown).Why; why != "" {
 		items = append(items, c.From+" did not shut down normally, as it was told to: "+why)
@@ -80,9 +76,9 @@ func describePhases(c cluster.MasterChange) []string {
 		add(c.SynchronizationTime(), "until its synchronous standbys confirmed commits")
 	}
 
-	total := formatPhase(c.Outage() + max(0, undetected))
+	total := c.DescribeOutage(time.Millisecond)
 	if !certain {
-		total = fmt.Sprintf("%s to %s, depending on when %s failed", formatPhase(c.Outage()), total, c.From)
+		total += ", depending on when " + c.From + " failed"
 	}
 	return append(items, "in total, clients "+c.Effect()+" for "+total)
 }

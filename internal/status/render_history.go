@@ -25,7 +25,7 @@ func RenderHistory(h cluster.History, last int, location *time.Location, s Style
 		}
 		text := describeEntry(e)
 		if (e.What == event.ProxiesRouted || e.What == event.CommitsAcknowledged) && e.Time.Equal(change.Writable) {
-			text += " Clients " + change.Effect() + " for " + change.Outage().Round(10*time.Millisecond).String() + "."
+			text += " Clients " + change.Effect() + " for " + change.DescribeOutage(10*time.Millisecond) + "."
 		}
 
 		timestamp := e.Time.In(location).Format(timestampLayout) + "  "
