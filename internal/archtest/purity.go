@@ -18,8 +18,8 @@ var purePackages = regexp.MustCompile(`(?m)^internal/\S+`).FindAllString(pureLis
 
 // pureImports are the packages outside the repository that a pure package may import.
 var pureImports = []string{
-	"bytes", "cmp", "encoding/json", "errors", "fmt", "iter", "maps", "math", "math/bits", "net/netip", "reflect",
-	"regexp", "slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
+	"bytes", "cmp", "crypto/subtle", "encoding/json", "errors", "fmt", "iter", "maps", "math", "math/bits", "net/netip",
+	"reflect", "regexp", "slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
 	"github.com/evanphx/json-patch/v5", "go.yaml.in/yaml/v3",
 }
 
