@@ -53,6 +53,8 @@ type ClusterStatus struct {
 	Master            string `json:"master,omitempty"` // DB UID
 	// CooldownUntil is the end of the last Cooldown, by the wall clock. It is unknown to 0.17.
 	CooldownUntil time.Time `json:"cooldownUntil,omitzero"`
+	// Demotion is unknown to 0.17; see Cluster.Demoted.
+	Demotion *Demotion `json:"demotion,omitempty"`
 }
 
 // InCooldown reports whether a Cooldown lasts at now. One that ends too late was written with a wrong clock.

@@ -28,11 +28,14 @@ const (
 	OpRestart OperationKind = "restart"
 	// OpReload makes PostgreSQL reload its configuration.
 	OpReload OperationKind = "reload"
+	// OpVerifyToken asks the master of a standby cluster whether it may be promoted with Args.Token (protocol.md W6).
+	// It changes nothing. Its result is OperationStarted if another attempt may succeed.
+	OpVerifyToken OperationKind = "verify-token"
 )
 
 // OperationKinds returns all kinds.
 func OperationKinds() []OperationKind {
-	return []OperationKind{OpReinit, OpReload, OpRestart, OpSwitchover}
+	return []OperationKind{OpReinit, OpReload, OpRestart, OpSwitchover, OpVerifyToken}
 }
 
 // IsForLeader reports whether the leading sentinel executes this kind of operation. The others are for the keeper that
@@ -65,6 +68,10 @@ type OperationArgs struct {
 	Force bool `json:"force,omitempty"`
 	// By is who submitted an OpSwitchover, for the history.
 	By string `json:"by,omitempty"`
+	// Upstream makes an OpSwitchover a demotion, after which the cluster follows that site (protocol.md W5).
+	Upstream *StandbyConfig `json:"upstream,omitempty"`
+	// Token is that of an OpVerifyToken.
+	Token *Token `json:"token,omitempty"`
 	// LastStandby lets an OpReinit proceed although no other standby could take over from the master.
 	LastStandby bool `json:"lastStandby,omitempty"`
 }
@@ -72,7 +79,7 @@ type OperationArgs struct {
 // IsFor reports whether the keeper that self identifies must execute the operation.
 func (op Operation) IsFor(self OperationTarget) bool {
 	sameDB := op.Target.ClusterUID == self.ClusterUID && op.Target.DBUID == self.DBUID
-	return (op.Kind == OpRestart || op.Kind == OpReload) && sameDB
+	return (op.Kind == OpRestart || op.Kind == OpReload || op.Kind == OpVerifyToken) && sameDB
 }
 
 // Operations holds the existing operations by kind. It is never modified, only replaced.
@@ -100,6 +107,8 @@ type Result struct {
 	DBUID string `json:"dbUID,omitempty"`
 	// Losses is Switchover.Losses of an OpSwitchover that has succeeded.
 	Losses string `json:"losses,omitempty"`
+	// Token is that of a demotion that has succeeded.
+	Token *Token `json:"token,omitempty"`
 }
 
 // Results holds a keeper's last result of each kind. It is never modified, only replaced.

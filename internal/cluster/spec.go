@@ -156,3 +156,11 @@ type StandbySettings struct {
 	PrimarySlotName       string `json:"primarySlotName,omitempty"`
 	RecoveryMinApplyDelay string `json:"recoveryMinApplyDelay,omitempty"`
 }
+
+// Conninfo returns PrimaryConninfo, or "" if s is nil.
+func (s *StandbySettings) Conninfo() string {
+	if s == nil {
+		return ""
+	}
+	return s.PrimaryConninfo
+}

@@ -27,6 +27,9 @@ func (s *Spec) Validate() error { return s.validateChange(nil) }
 
 // UpdateSpec replaces the spec of valid cluster data, if next is valid and the change is allowed.
 func (c *ClusterData) UpdateSpec(next *Spec, now time.Time) error {
+	if c.Cluster.Demoted() != nil && next.Settings().Role == RoleMaster {
+		return errors.New(`role: the cluster was demoted, and another site may have taken over; use "stolonctl promote"`)
+	}
 	if err := next.validateChange(c.Cluster.Spec); err != nil {
 		return fmt.Errorf("invalid cluster spec: %w", err)
 	}

@@ -59,6 +59,8 @@ type Switchover struct {
 	// Scheduled reports that it fulfills a ScheduledSwitchover, and not a request.
 	Scheduled bool   `json:"scheduled,omitempty"`
 	Why       string `json:"reason,omitempty"` // of a rollback
+	// Upstream is set in a demotion (protocol.md W5), which elects no DB, and may have no Target.
+	Upstream *StandbyConfig `json:"upstream,omitempty"`
 }
 
 // MaxScheduleDelay is how late a scheduled switchover may start. Any later, the operator no longer
@@ -81,7 +83,9 @@ type SwitchoverProgress struct {
 	Prepared bool    `json:"prepared,omitempty"` // the checkpoint, whose record ends at or before Position
 	Stopped  bool    `json:"stopped,omitempty"`  // pg_control says so, at Position
 	Position wal.LSN `json:"position,omitempty"`
-	Failed   string  `json:"failed,omitempty"` // why it could not be stopped
+	Failed   string  `json:"failed,omitempty"` // why it could not be stopped, or a demotion not prepared
+	// Token is set with Stopped in a demotion.
+	Token *Token `json:"token,omitempty"`
 	// Inventory is that of the instance shortly before it was stopped; nil if none was taken.
 	Inventory *Inventory `json:"inventory,omitempty"`
 }

@@ -103,6 +103,7 @@ func newRootCommand(e *env) *cobra.Command {
 		newSwitchoverCommand(e),
 		newFailKeeperCommand(e),
 		newDrillCommand(e),
+		newDemoteCommand(e),
 		newPromoteCommand(e),
 	)
 	addSection(root, "Maintain it:",

@@ -1,54 +1,148 @@
 package ctl
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/mono"
 )
 
+// tokenPollInterval is how often promote repeats a verification whose outcome may still change.
+const tokenPollInterval = 100 * time.Millisecond
+
+type promoteOptions struct {
+	token   string
+	timeout time.Duration
+}
+
 func newPromoteCommand(e *env) *cobra.Command {
+	o := &promoteOptions{}
 	cmd := &cobra.Command{
 		Use:     "promote",
 		Short:   "turn a standby cluster into a cluster with its own master",
-		Example: examples("stolonctl promote"),
-		RunE:    e.withStore(0, runPromote),
+		Example: examples("stolonctl promote --token 7451230986532117654-1-0/3000028-5f0c21d7", "stolonctl promote"),
 	}
-	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesUsage)
+	cmd.RunE = e.withStore(0, func(e *env, _ []string) error {
+		if err := e.checkNotPaused(); err != nil {
+			return err
+		}
+		if cmd.Flags().Changed("token") { // a script may pass an empty one after a demotion has failed
+			return o.promoteWithToken(e)
+		}
+		return failOverToThisSite(e)
+	})
+	flags := cmd.Flags()
+	flags.StringVar(&o.token, "token", "", `what "stolonctl demote" has printed at the other site; `+
+		"without it, the promotion is a failover, which may lose commits")
+	flags.DurationVar(&o.timeout, "timeout", time.Minute,
+		"with --token, how long to wait for the other site's last WAL and its confirmation")
+	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
+	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	return cmd
 }
 
-func runPromote(e *env, _ []string) error {
-	if err := e.checkNotPaused(); err != nil {
-		return err
-	}
-	warnIfPrimaryLost(e)
-	return e.runPlan(actionPlan{prompt: promptAlways, apply: func() error { return promote(e) }})
-}
-
-// warnIfPrimaryLost warns that the cluster may be behind its primary. promote reports any error of the store.
-func warnIfPrimaryLost(e *env) {
-	s, _ := e.loadSnapshot()
+func failOverToThisSite(e *env) error {
+	s, _ := e.loadSnapshot() // promote reports any error of the store
 	for _, p := range s.Report.Problems {
 		if p.Code == event.PrimaryLost {
 			e.notef("Warning: %s The promoted cluster will lack whatever the primary has committed since.\n",
 				cluster.Printable(p.Text))
 		}
 	}
+
+	var effect string
+	if s.Report.StandbyCluster {
+		effect = "Without --token this is a failover: commits of the other site that this cluster has not received are " +
+			"lost. Make sure that the other site accepts no writes, and is not being promoted."
+	}
+	return e.runPlan(actionPlan{
+		preview: effect, prompt: promptAlways, question: effect, apply: func() error { return promote(e, nil, "") },
+	})
 }
 
-func promote(e *env) error {
+// promoteWithToken promotes the cluster if its master's keeper verifies the token (protocol.md W6). Nothing can be
+// lost then, so it doesn't ask.
+func (o *promoteOptions) promoteWithToken(e *env) error {
+	token, ok := cluster.ParseToken(o.token)
+	if !ok {
+		return errors.New(`--token is malformed; "stolonctl status" at the demoted site shows it`)
+	}
+	st, err := e.readState()
+	if err != nil {
+		return readError(err)
+	}
+	if err := e.checkUsable(st.Data); err != nil {
+		return err
+	}
+	switch legacy := st.Legacy(); {
+	case st.Data.Master() == nil || st.Data.Cluster.Spec.Settings().Role != cluster.RoleStandby:
+		return errors.New(`this is not a running standby cluster, so the token was not verified; see "stolonctl status"`)
+	case st.Data.UnusedToken() == o.token:
+		return errors.New("--token is that of this cluster's own demotion; run this command at the other site")
+	case len(legacy) > 0:
+		return fmt.Errorf("%s runs stolon 0.17, which doesn't support --token; upgrade it", legacy[0])
+	}
+
+	target := st.Data.TargetOf(st.Data.Master())
+	if err := o.verify(e, target, token); err != nil {
+		return fmt.Errorf(`not promoted: %w; without --token, "stolonctl promote" is a failover, which may lose commits`, err)
+	}
+	return e.runPlan(actionPlan{
+		summary: "This cluster has all commits of the other site, which is still demoted.",
+		prompt:  promptNever,
+		apply:   func() error { return promote(e, &target, "with the token "+o.token) },
+	})
+}
+
+// verify repeats the verification until its outcome is final, and prints what it waits for.
+func (o *promoteOptions) verify(e *env, target cluster.OperationTarget, token cluster.Token) error {
+	ctx, stop := e.Signals()
+	defer stop()
+	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	defer cancel()
+
+	waiting := "keeper " + target.KeeperUID + " has not answered"
+	for ; ctx.Err() == nil; mono.Sleep(ctx, tokenPollInterval) {
+		op := e.newOperation(cluster.OpVerifyToken, target)
+		op.Args.Token = &token
+		progress, err := e.executeContext(ctx, execution{op: op, timeout: o.timeout})
+		switch result := progress.Result; {
+		case ctx.Err() != nil:
+		case err != nil:
+			return fmt.Errorf("%v", err) // not an unknown outcome: the operation changes nothing
+		case result.State == cluster.OperationSucceeded:
+			return nil
+		case result.State == cluster.OperationFailed:
+			return errors.New(cluster.Printable(result.Reason))
+		case cluster.Printable(result.Reason) != waiting:
+			waiting = cluster.Printable(result.Reason)
+			e.notef("waiting: %s\n", waiting)
+		}
+	}
+	return errors.New(waiting)
+}
+
+// promote gives the cluster the role master. If verified is not nil, that must still be its master.
+func promote(e *env, verified *cluster.OperationTarget, why string) error {
 	var alreadyMaster bool
 	err := e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
-		entry := cluster.HistoryEntry{What: event.PromoteRequested}
+		entry := cluster.HistoryEntry{What: event.PromoteRequested, Why: why}
 		alreadyMaster = cd.Cluster.Spec.Settings().Role == cluster.RoleMaster
 		if alreadyMaster {
 			return entry, nil
 		}
-		role := cluster.RoleMaster
-		next := *cd.Cluster.Spec
-		next.Role = &role
-		return entry, setSpec(cd, &next, e.Now())
+		if verified != nil && cd.Cluster.Status.Master != verified.DBUID {
+			return entry, errors.New("the master has changed since the token was verified; try again")
+		}
+		cd.Cluster.Spec, cd.Cluster.Status.Demotion = cd.Cluster.PromotedSpec(), nil
+		cd.Cluster.ChangeTime = e.Now()
+		return entry, nil
 	})
 
 	if alreadyMaster {

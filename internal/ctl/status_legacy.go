@@ -123,6 +123,9 @@ func (s legacyStatus) text(cd *cluster.ClusterData) string {
 		b.WriteString("\n")
 	}
 
+	if token := cd.UnusedToken(); token != "" {
+		fmt.Fprintf(&b, "\n=== Demotion ===\n\nToken: %s\n", cluster.Printable(token))
+	}
 	if len(s.Problems) > 0 {
 		b.WriteString("\n=== Problems ===\n\n")
 		for _, problem := range s.Problems {

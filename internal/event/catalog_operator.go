@@ -5,6 +5,7 @@ const (
 	InitRequested         Code = "init-requested"
 	ClusterDataWritten    Code = "cluster-data-written"
 	SpecChanged           Code = "spec-changed"
+	DemoteRequested       Code = "demote-requested"
 	PromoteRequested      Code = "promote-requested"
 	FailkeeperRequested   Code = "failkeeper-requested"
 	RemovekeeperRequested Code = "removekeeper-requested"
@@ -20,6 +21,7 @@ var operatorEvents = []Definition{
 	{Code: InitRequested, Class: ClassHistory, Severity: Info, Text: "new cluster requested"},
 	{Code: ClusterDataWritten, Class: ClassHistory, Severity: Info, Text: "cluster data written"},
 	{Code: SpecChanged, Class: ClassHistory, Severity: Info, Text: "cluster spec changed"},
+	{Code: DemoteRequested, Class: ClassHistory, Severity: Info, Text: "demote requested"},
 	{Code: PromoteRequested, Class: ClassHistory, Severity: Info, Text: "promote requested"},
 	{Code: FailkeeperRequested, Class: ClassHistory, Severity: Info, Text: "failkeeper requested"},
 	{Code: RemovekeeperRequested, Class: ClassHistory, Severity: Info, Text: "removekeeper requested"},

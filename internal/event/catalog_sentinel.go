@@ -39,6 +39,7 @@ const (
 	ProxiesFenced          Code = "proxies-fenced"
 	ProxiesRouted          Code = "proxies-routed"
 	CommitsAcknowledged    Code = "commits-acknowledged"
+	ClusterDemoted         Code = "cluster-demoted"
 	StandbyClusterPromoted Code = "standby-cluster-promoted"
 	FenceOverdue           Code = "fence-overdue"
 	NoEligibleMasters      Code = "no-eligible-masters"
@@ -177,6 +178,7 @@ var sentinelEvents = []Definition{
 	{Code: ProxiesFenced, Class: ClassHistory, Severity: Warning, Fences: true, Text: "clients disconnected"},
 	{Code: ProxiesRouted, Class: ClassHistory, Severity: Info, Text: "clients forwarded to the master"},
 	{Code: CommitsAcknowledged, Class: ClassHistory, Severity: Info, Text: "commits are acknowledged again"},
+	{Code: ClusterDemoted, Class: ClassHistory, Severity: Info, Text: "demoted to a standby cluster"},
 	{Code: StandbyClusterPromoted, Class: ClassHistory, Severity: Info, Text: "promoting the standby cluster"},
 	{
 		Code: FenceOverdue, Class: ClassProblem, Severity: Error,

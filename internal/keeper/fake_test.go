@@ -660,3 +660,11 @@ func (f *memFiles) Save(name string, data []byte) error {
 	f.m[name] = data
 	return nil
 }
+
+func (f fakeClient) InspectUpstream(context.Context, string) (postgresql.UpstreamState, error) {
+	return postgresql.UpstreamState{}, errors.ErrUnsupported
+}
+
+func (f fakeDataDir) RecordAt(uint64, wal.LSN) (wal.Record, error) {
+	return wal.Record{}, errors.ErrUnsupported
+}

@@ -59,6 +59,7 @@ type Client interface {
 
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
+	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
 }
@@ -68,6 +69,7 @@ type DataDirectory interface {
 	monitor.DataDirectory
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
+	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
 	LastWrittenSegment() (wal.LSN, error)
 	RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error)
 	RemoveUserSlots(ctx context.Context) ([]string, error)

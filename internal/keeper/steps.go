@@ -43,6 +43,9 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 	case reconcile.Resync:
 		return r.resync(ctx, in, step)
 	case reconcile.Start:
+		if err := r.keepUnarchivedWAL(ctx, in); err != nil {
+			return err
+		}
 		return r.start(ctx, step.Run)
 	case reconcile.Promote:
 		return r.promote(ctx, in, step)
@@ -66,6 +69,11 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 		return r.saveForCluster(func(s *state.State) { s.DB.Generation, s.DB.Initializing = step.Generation, false })
 	case reconcile.PrepareSwitchover:
 		return r.prepareSwitchover(ctx, step.Switchover)
+	case reconcile.DisconnectExternal:
+		r.disconnectExternal(ctx, step)
+		return nil
+	case reconcile.VerifyToken:
+		return r.verifyToken(ctx, in, step)
 	default:
 		panic(fmt.Sprintf("keeper: unknown step %T", step))
 	}
@@ -199,7 +207,7 @@ func describe(step reconcile.Step) stepInfo {
 		return stepInfo{"register-timeline", "", failed, ""}
 	case reconcile.RecordGeneration:
 		return stepInfo{"record", "", failed, ""}
-	case reconcile.PrepareSwitchover:
+	case reconcile.PrepareSwitchover, reconcile.DisconnectExternal, reconcile.VerifyToken:
 		return stepInfo{"prepare", "", failed, ""}
 	case reconcile.StopForSwitchover:
 		return stepInfo{"handover", stopping, failed, ""}

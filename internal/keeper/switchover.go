@@ -55,6 +55,13 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 	}
 
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: end, Inventory: &inventory}
+	if sw.Upstream != nil {
+		if err := r.awaitOtherSite(ctx, sw.Upstream.StandbySettings.Conninfo(), end); ctx.Err() != nil {
+			return ctx.Err()
+		} else if err != nil {
+			progress = cluster.SwitchoverProgress{Attempt: sw.Attempt, Failed: err.Error()}
+		}
+	}
 	r.apply(reconcile.SwitchoverProgressed(progress, false))
 	return r.publisher.Publish(ctx)
 }
@@ -90,6 +97,9 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 		return err
 	})
 	r.resetInstance()
+	if err == nil && sw.Upstream != nil {
+		progress.Token, err = r.readToken(ctx, position)
+	}
 	if err != nil {
 		progress.Failed = err.Error()
 		r.log.Error("postgres could not be stopped for a switchover", zap.Error(err))

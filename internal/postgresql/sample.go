@@ -139,3 +139,13 @@ func SyncedSlots(slots []Slot) []string {
 	}
 	return names
 }
+
+// UpstreamState is what a replication connection shows of a server of another cluster.
+type UpstreamState struct {
+	Primary  bool
+	SystemID string
+	Timeline uint64
+	Position wal.LSN
+	// Token is the value of conf.TokenParameter, or "".
+	Token string
+}

@@ -52,7 +52,7 @@ func specProblems(in Input) []event.Problem {
 	for _, override := range spec.Overrides() {
 		problems = append(problems, event.SpecProblem.Problem(override+`; set another value with "stolonctl update --patch"`))
 	}
-	if why := spec.Settings().ArchiveOff(); why != "" {
+	if why := in.Data.Cluster.PromotedSpec().Settings().ArchiveOff(); why != "" {
 		problems = append(problems, event.NewProblem(event.NotArchiving, why))
 	}
 	if dropped := in.Data.Clone().Cluster.RestoreExtensions(in.SpecExtensions); len(dropped) > 0 {

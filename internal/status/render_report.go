@@ -50,6 +50,9 @@ func notes(rep Report) []string {
 	if rep.Verdicts != Current {
 		all = append(all, Sentence(rep.Verdicts.Explanation())+" A process whose SEEN is high may have failed.")
 	}
+	if rep.Token != "" {
+		all = append(all, "The cluster was demoted. At the other site, run: stolonctl promote --token "+rep.Token)
+	}
 	if rep.Scheduled != nil {
 		all = append(all, scheduledNote(*rep.Scheduled, rep.Time))
 	}

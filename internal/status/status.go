@@ -42,16 +42,18 @@ type Report struct {
 	Summary   string    `json:"summary"`
 	Master    string    `json:"master,omitempty"` // keeper UID
 	// StandbyCluster reports that the master is itself a standby of an external primary.
-	StandbyCluster bool                         `json:"standbyCluster,omitempty"`
-	Paused         *cluster.Pause               `json:"paused,omitempty"`
-	Scheduled      *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
-	CooldownUntil  time.Time                    `json:"cooldownUntil,omitzero"`
-	Keepers        []Keeper                     `json:"keepers"`
-	Sentinels      []Sentinel                   `json:"sentinels"`
-	Proxies        []Proxy                      `json:"proxies"`
-	Failover       Failover                     `json:"failover"`
-	Problems       []event.Problem              `json:"problems"`
-	Verdicts       Verdicts                     `json:"verdicts,omitempty"`
+	StandbyCluster bool `json:"standbyCluster,omitempty"`
+	// Token promotes the other site, after this cluster was demoted.
+	Token         string                       `json:"token,omitempty"`
+	Paused        *cluster.Pause               `json:"paused,omitempty"`
+	Scheduled     *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
+	CooldownUntil time.Time                    `json:"cooldownUntil,omitzero"`
+	Keepers       []Keeper                     `json:"keepers"`
+	Sentinels     []Sentinel                   `json:"sentinels"`
+	Proxies       []Proxy                      `json:"proxies"`
+	Failover      Failover                     `json:"failover"`
+	Problems      []event.Problem              `json:"problems"`
+	Verdicts      Verdicts                     `json:"verdicts,omitempty"`
 
 	// MayLackWrites is true if every heartbeat seems late, but the caller has not watched the store for long enough
 	// to know whether that is due to its clock.
@@ -172,6 +174,7 @@ func newBuilder(in Input) *builder {
 		rep.Master = b.master.Spec.KeeperUID
 		rep.StandbyCluster = b.master.Spec.Role == cluster.RoleStandby
 	}
+	rep.Token = cluster.Printable(in.Data.UnusedToken())
 	rep.Paused, rep.Scheduled = in.Pause, in.Scheduled
 	if stored := in.Data.Cluster.Status; stored.InCooldown(rep.Time) {
 		rep.CooldownUntil = stored.CooldownUntil

@@ -75,7 +75,9 @@ func summarizeInitialization(b *builder) (Condition, string) {
 
 func describeSwitchover(cd *cluster.ClusterData, s *cluster.Switchover) string {
 	target := "another keeper"
-	if db := cd.DBs[s.Target]; db != nil {
+	if s.Upstream != nil {
+		target = "another site"
+	} else if db := cd.DBs[s.Target]; db != nil {
 		target = db.Spec.KeeperUID
 	}
 	return fmt.Sprintf("A switchover to %s is in progress: %s.", target, switchoverPhases[s.Phase])

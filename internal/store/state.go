@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -169,4 +170,25 @@ func (c *Client) Dump(st *State) map[string][]byte {
 		values[strings.TrimPrefix(pair.Key, c.keys.Base())] = pair.Value
 	}
 	return values
+}
+
+// Legacy names the running keepers, sentinels and proxies of 0.17, such as "keeper k1".
+func (st *State) Legacy() []string {
+	var names []string
+	add := func(kind, uid string, protocol cluster.Protocol) {
+		if protocol.IsLegacy() {
+			names = append(names, kind+" "+cluster.Printable(uid))
+		}
+	}
+	for uid, info := range st.Keepers {
+		add("keeper", uid, info.Protocol)
+	}
+	for uid, info := range st.Sentinels {
+		add("sentinel", uid, info.Protocol)
+	}
+	for uid, info := range st.Proxies {
+		add("proxy", uid, info.Protocol)
+	}
+	slices.Sort(names)
+	return names
 }

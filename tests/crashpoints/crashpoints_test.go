@@ -25,6 +25,9 @@ func TestCrashPoints(t *testing.T) {
 	var results results
 	t.Cleanup(func() { results.report(t) })
 	for _, s := range scenarios() {
+		if *sampleSeed != "" && !s.isSampled() {
+			continue
+		}
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			for _, c := range selectCrashes(t, env, s) {

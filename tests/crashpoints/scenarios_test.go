@@ -42,8 +42,12 @@ func scenarios() []scenario {
 		{"adoption", adoption, "adopted-Promote-1"},
 		{"pitr", pointInTimeRecovery, "restored-Restore-1"},
 		{"standbycluster", standbyClusterPromotion, "master-Promote-1"},
+		{"demotion", demotion, "master-StopForSwitchover-1"},
 	}
 }
+
+// isSampled reports whether a sample has trials of the scenario. Those of a demotion need a second cluster.
+func (s scenario) isSampled() bool { return s.name != "demotion" }
 
 // The master is killed and stays down.
 func failover(tr *trial) outcome {
@@ -147,4 +151,42 @@ func standbyClusterPromotion(tr *trial) outcome {
 	servers.WriteFile(tr.t, complete, "")
 	tr.Ctl("promote", "--yes")
 	return outcome{dbs: 2, archivedRows: archivedRows}
+}
+
+// A crash may abort the demotion. If there is a token, the other site must accept it, and have every row. The demoted
+// site is then promoted again, so that the writer continues.
+func demotion(tr *trial) outcome {
+	tr.startWithNewMaster(2, nil)
+	login := func(c *harness.Cluster) string {
+		return fmt.Sprintf("host=127.0.0.1 port=%s user=%s password=%s",
+			c.Proxies[0].Port, harness.Replication, harness.ReplicationPassword)
+	}
+	following := func(c *harness.Cluster) harness.Spec {
+		return harness.Spec{"standbySettings": harness.Spec{"primaryConninfo": login(c)}}
+	}
+	backUp := fmt.Sprintf("%s -D %%d -c fast -d '%s'", filepath.Join(harness.PGBin(), "pg_basebackup"), login(tr.Cluster))
+	other := newTrial(tr.t, tr.env, crash{})
+	other.create(1, harness.Spec{
+		"initMode": "pitr", "pitrConfig": harness.Spec{"dataRestoreCommand": backUp},
+		"role": "standby", "standbyConfig": following(tr.Cluster),
+	})
+	other.startKeepers()
+	other.AwaitHealthy(timeout, 1)
+
+	tr.recordByRole()
+	ctl := tr.StartCtl("demote", "--yes", "--file", tr.WriteSpec(harness.Spec{"standbyConfig": following(other.Cluster)}))
+	return outcome{dbs: 2, hasHappened: func() bool {
+		if ctl.Running() {
+			return false
+		}
+		token := tr.Data().UnusedToken()
+		if token == "" {
+			return true
+		}
+		if _, _, code := other.RunCtl("", "promote", "--dry-run", "--timeout=3s", "--token", token); code == 0 {
+			tr.checkRows(other.Keepers[0], outcome{})
+			tr.Ctl("promote", "--yes")
+		}
+		return false
+	}}
 }

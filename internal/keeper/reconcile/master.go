@@ -77,6 +77,9 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 	if sw != nil && sw.Phase == cluster.Preparing && in.State.SwitchoverProgress.Attempt != sw.Attempt {
 		return PrepareSwitchover{Because("switchover to db %v", sw.Target), sw}
 	}
+	if sw != nil && sw.Phase == cluster.Draining && sw.Upstream != nil && in.State.DisconnectedAttempt != sw.Attempt {
+		return disconnectExternal(in, sw)
+	}
 
 	switch restartNeed(in, db) { // restartOrRecord has postponed it
 	case restartRequested:

@@ -23,6 +23,8 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	switch {
 	case observed.RunsAsPrimary():
 		return stop(in, Because("it runs as a primary and the cluster has another master"))
+	case mode == conf.Standby && in.EndsAtToken(): // protocol.md W5
+		return Start{Because("demoted"), Run{DB: db, Mode: mode, Config: config}}
 	case promotedManually(in):
 		return Refuse{Reason: Because("cannot move from master role to standby role"), Forked: true}
 	case wasMaster:
@@ -89,6 +91,9 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		return step
 	}
 	if step := restartOrRecord(in, db); step != nil {
+		return step
+	}
+	if step := verifyToken(in, db); step != nil {
 		return step
 	}
 	return restoreWALFirst(in, db, converged(in))

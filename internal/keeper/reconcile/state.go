@@ -61,6 +61,8 @@ type State struct {
 	Refusal       Refusal
 	// SwitchoverProgress is the progress of the last switchover in which this DB was the master.
 	SwitchoverProgress cluster.SwitchoverProgress
+	// DisconnectedAttempt is the last demotion for which there was a DisconnectExternal.
+	DisconnectedAttempt string
 	// AckedPauseID is the ID of the pause once the keeper has nothing left to finish, and otherwise "".
 	AckedPauseID string
 	// Results holds the results of the operations that are executed as steps.

@@ -16,6 +16,7 @@ import (
 //	RestoreWAL                                    gives a standby the WAL that it can't stream
 //	RegisterTimeline, RecordGeneration            record what was done
 //	PrepareSwitchover, StopForSwitchover          hand the master role over
+//	DisconnectExternal, VerifyToken               hand it over to another site (demotion.go)
 type Step interface {
 	// Why returns the reason for the step. It is the zero Reason if the step needs no explanation.
 	Why() Reason

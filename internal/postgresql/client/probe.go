@@ -116,7 +116,11 @@ func (c *Client) CheckUpstreamLogin(ctx context.Context, conninfo string) error 
 	if err != nil || len(config.Multi) > 0 || config.Runtime["channel_binding"] == "require" {
 		return nil // the error may quote a password, and libpq accepts more than lib/pq
 	}
+	return c.upstreamEndpoint(config).once(ctx, noQuery)
+}
 
+// upstreamEndpoint opens replication connections to the first host of a user's primary_conninfo.
+func (c *Client) upstreamEndpoint(config pq.Config) endpoint {
 	e := endpoint{
 		config:      config,
 		hosts:       func() []string { return []string{config.Host} },
@@ -138,5 +142,5 @@ func (c *Client) CheckUpstreamLogin(ctx context.Context, conninfo string) error 
 		}
 		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, port))
 	}
-	return e.once(ctx, noQuery)
+	return e
 }

@@ -58,8 +58,7 @@ func (r Renderer) userRestoreCommand() string {
 
 // streamsFromExternal reports whether db, which follows an external primary, has a connection string for it.
 func streamsFromExternal(db *cluster.DB) bool {
-	settings := db.Spec.FollowConfig.StandbySettings
-	return settings != nil && settings.PrimaryConninfo != ""
+	return db.Spec.FollowConfig.StandbySettings.Conninfo() != ""
 }
 
 // recovery returns the recovery settings for the mode, or nil for a primary.

@@ -114,6 +114,9 @@ type Renderer struct {
 	Rejected Rejected
 }
 
+// TokenParameter is the parameter by which the master of a demoted cluster confirms its token (protocol.md W6).
+const TokenParameter = "stolon.demotion_token"
+
 const processTitle = "update_process_title"
 
 // Render returns the configuration with which the instance starts in the given mode. The caller may modify it.
@@ -133,6 +136,9 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	}
 	if mode == Primary && r.isSwitchoverSource() && r.Instance.MajorVersion >= senderShutdownMajor {
 		params["wal_sender_shutdown_timeout"] = senderShutdownTimeout
+	}
+	if demotion := r.Data.Cluster.Demoted(); demotion != nil && FollowsExternal(r.DB) {
+		params[TokenParameter] = demotion.Token.String()
 	}
 	delete(params, RestoreCommand) // only Recovery sets it (protocol.md K21)
 	if r.syncsSlots() {

@@ -26,6 +26,7 @@ var unsupported = map[string]string{
 	"recovery_target_timeline": "the keeper decides",
 	"recovery_target_xid":      "the keeper decides",
 	"recovery_target_action":   "the keeper decides",
+	TokenParameter:             "the keeper decides",
 
 	"hba_file":             "the keeper writes pg_hba.conf; use pgHBA in the cluster spec",
 	"data_directory":       "it is a directory below the keeper's --data-dir",

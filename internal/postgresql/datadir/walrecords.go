@@ -50,6 +50,7 @@ type recordReader struct {
 	pageAddress wal.LSN
 	position    wal.LSN // of the next byte to read
 	previous    wal.LSN // the start of the last record that was read, or 0
+	checksum    uint32  // of that record
 }
 
 // scan calls found with the end of each valid record that begins in the segment of from, until that returns false.
@@ -159,6 +160,7 @@ func (r *recordReader) readRecord() (isLinked bool, err error) {
 	}
 	isLinked = r.previous != 0 || start-link <= r.segmentSize
 	r.previous = start
+	r.checksum = order.Uint32(header[recordCRCOffset:])
 	return isLinked, nil
 }
 

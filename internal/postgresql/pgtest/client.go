@@ -312,6 +312,11 @@ func (c Client) CheckLogin(ctx context.Context) error {
 // CheckUpstreamLogin always succeeds: there is no authentication.
 func (c Client) CheckUpstreamLogin(ctx context.Context, _ string) error { return ctx.Err() }
 
+// InspectUpstream always fails: demotions are not simulated.
+func (c Client) InspectUpstream(context.Context, string) (postgresql.UpstreamState, error) {
+	return postgresql.UpstreamState{}, errors.ErrUnsupported
+}
+
 // CheckReplicationLogin succeeds if the source accepts connections.
 func (c Client) CheckReplicationLogin(ctx context.Context, from postgresql.Source) error {
 	i := c.instance

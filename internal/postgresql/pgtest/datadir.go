@@ -64,6 +64,11 @@ func (dir DataDir) HasWALUpTo(ctx context.Context, position wal.LSN) (bool, erro
 	return max(i.data.received(), i.data.written) >= position, nil
 }
 
+// RecordAt always fails: demotions are not simulated.
+func (dir DataDir) RecordAt(uint64, wal.LSN) (wal.Record, error) {
+	return wal.Record{}, errors.ErrUnsupported
+}
+
 // LastRecord returns the timeline and the end of the last flushed record.
 func (dir DataDir) LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error) {
 	i := dir.instance

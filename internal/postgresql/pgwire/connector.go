@@ -82,3 +82,9 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 	d.last = conn
 	return &guard{Conn: conn, policy: d.Policy}, nil
 }
+
+// IsConninfo reports whether text is a well-formed connection string.
+func IsConninfo(text string) bool {
+	_, err := pq.NewConfig(text)
+	return err == nil
+}

@@ -155,6 +155,9 @@ func (k *fakeKeeper) followSwitchover(w *world, db *cluster.DB) {
 	default:
 		k.down = true
 		k.progress.Stopped, k.progress.Position = true, k.position
+		if sw.Upstream != nil {
+			k.progress.Token = &cluster.Token{SystemID: "system1", Timeline: k.timeline, Position: k.position}
+		}
 	}
 }
 

@@ -369,6 +369,13 @@ func (w *world) operatorCommands() commands {
 		// switchover [UID], force-switchover [UID], schedule D [UID]: to that keeper.
 		"switchover":       switchover(false),
 		"force-switchover": switchover(true),
+		"demote": func(arguments) {
+			upstream := &cluster.StandbyConfig{StandbySettings: &cluster.StandbySettings{PrimaryConninfo: "host=other"}}
+			submit(cluster.Operation{
+				ID: w.newUID("s"), Kind: cluster.OpSwitchover, Target: w.cd.TargetOf(w.cd.Master()),
+				Args: cluster.OperationArgs{Timeout: 10 * time.Second, Upstream: upstream},
+			})
+		},
 		"schedule": func(a arguments) {
 			w.records.Scheduled = &cluster.ScheduledSwitchover{
 				ClusterUID: w.cd.Cluster.UID, Master: w.cd.Cluster.Status.Master,

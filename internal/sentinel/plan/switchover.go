@@ -24,6 +24,8 @@ func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) 
 	case switchover.Elect:
 		elect(d, c, step.Target, step.Why)
 		d.elected.PreviousDown = true
+	case switchover.Demote:
+		demote(d, step)
 	}
 	return true
 }

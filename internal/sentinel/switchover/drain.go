@@ -1,6 +1,7 @@
 package switchover
 
 import (
+	"cmp"
 	"time"
 
 	"stolon/internal/cluster"
@@ -40,7 +41,7 @@ func (m *machine) repeat(why string) Action {
 	if m.sw.Scheduled {
 		return m.fail(m.sw.ID, why)
 	}
-	m.emit(m.target.Event(event.SwitchoverAborted, why))
+	m.emit(cmp.Or(m.target, m.c.Master).Event(event.SwitchoverAborted, why))
 	m.step.Records.Switchover = nil
 	return Continue
 }

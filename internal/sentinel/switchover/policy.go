@@ -61,7 +61,7 @@ func (m *machine) startRequested(r *cluster.Operation) Action {
 		return m.fail(r.ID, "the master has failed")
 	case obstacle == nil:
 		why := "requested by " + cmp.Or(r.Args.By, "an operator or keeper")
-		return m.begin(cluster.Switchover{ID: r.ID, Timeout: r.Args.Timeout}, target, why)
+		return m.begin(cluster.Switchover{ID: r.ID, Timeout: r.Args.Timeout, Upstream: r.Args.Upstream}, target, why)
 	case obstacle.Temporary && !m.phaseExpired(2*m.c.Settings.SleepInterval.Duration):
 		m.wait(m.c.Master.Notice(event.Info, "waiting for the target of a switchover", obstacle.Why))
 		return Continue
@@ -106,7 +106,9 @@ func (m *machine) begin(sw cluster.Switchover, target *election.Member, why stri
 	sw.ID = cmp.Or(sw.ID, sw.Attempt)
 	sw.ClusterUID = m.c.Data.Cluster.UID
 	sw.Master = master.UID
-	sw.Target = target.UID
+	if target != nil {
+		sw.Target = target.UID
+	}
 
 	if sw.Failed {
 		failed := master.Event(event.MasterFailed, why)
@@ -118,7 +120,11 @@ func (m *machine) begin(sw cluster.Switchover, target *election.Member, why stri
 		return Fence
 	}
 
-	m.emit(target.Event(event.SwitchoverStarted, "to replace keeper "+master.KeeperUID+"; "+why))
+	if sw.Upstream != nil {
+		m.emit(master.Event(event.SwitchoverStarted, "to demote the cluster; "+why))
+	} else {
+		m.emit(target.Event(event.SwitchoverStarted, "to replace keeper "+master.KeeperUID+"; "+why))
+	}
 	m.enter(sw, cluster.Preparing)
 	return Hold
 }

@@ -54,6 +54,8 @@ const (
 	Fence
 	// Elect means that Step.Target must be elected. The old master is down.
 	Elect
+	// Demote means that the cluster must become a standby cluster. Its master is down.
+	Demote
 )
 
 // Step is the result of Advance.
@@ -62,6 +64,9 @@ type Step struct {
 	// Target and Why are set for Elect.
 	Target *election.Member
 	Why    string
+	// Upstream and Token are set for Demote.
+	Upstream *cluster.StandbyConfig
+	Token    cluster.Token
 	// Records replace Input.Records.
 	Records cluster.Records
 	// Events describe the step, and Waiting what it waits for.
@@ -108,7 +113,7 @@ func (m *machine) advance() Action {
 		}
 		return Continue
 	}
-	if m.target == nil && sw.Phase != cluster.RollingBack {
+	if m.target == nil && sw.Target != "" && sw.Phase != cluster.RollingBack {
 		return m.rollBack("the target's db was removed")
 	}
 
@@ -180,12 +185,16 @@ func (m *machine) prepare() Action {
 		return m.awaitProxies()
 	}
 	if m.keepersLate(sw.Timeout) {
+		lagging := "the target"
+		if sw.Upstream != nil {
+			lagging = "the other site and a standby"
+		}
 		return m.fail(sw.ID, fmt.Sprintf(
-			"the preparation (a checkpoint, and the target catching up) took longer than %s (--timeout)", sw.Timeout))
+			"the preparation (a checkpoint, and %s catching up) took longer than %s (--timeout)", lagging, sw.Timeout))
 	}
 
 	if !m.prepared() {
-		m.wait(event.Event{Level: event.Debug, Message: "waiting for the switchover to be prepared", DB: m.target.UID})
+		m.wait(event.Event{Level: event.Debug, Message: "waiting for the switchover to be prepared", DB: sw.Target})
 		return Continue
 	}
 	if !c.Routed() {
@@ -196,7 +205,9 @@ func (m *machine) prepare() Action {
 
 // cancellation returns why the preparation should end regardless of its target, or "".
 func (m *machine) cancellation() string {
-	switch {
+	switch progress := m.c.Master.SwitchoverProgress(m.sw); {
+	case progress != nil && progress.Failed != "":
+		return progress.Failed
 	case m.in.Verdict.Failure != "":
 		return m.in.Verdict.Failure
 	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
@@ -214,6 +225,9 @@ func (m *machine) mayRetarget() bool {
 
 // targetLoss returns why waiting for the target is pointless, or "".
 func (m *machine) targetLoss() string {
+	if m.target == nil {
+		return ""
+	}
 	mayConverge := m.sw.Phase == cluster.Preparing && onlyAwaitsConvergence(m.target)
 	replaceable := m.mayRetarget() && len(targets(m.c)) > 0
 	awaited := mayConverge && !replaceable
@@ -235,12 +249,15 @@ func (m *machine) targetLoss() string {
 // target looks healthy for a while, and would delay the master's shutdown.
 func (m *machine) prepared() bool {
 	master, target := m.c.Master, m.target
-	if master.Report == nil || target.Report == nil {
+	h := master.SwitchoverProgress(m.sw)
+	if master.Report == nil || h == nil || !h.Prepared {
 		return false
 	}
+	if target == nil {
+		return true
+	}
 
-	h := master.SwitchoverProgress(m.sw)
-	replayedCheckpoint := h != nil && h.Prepared && target.ReplayPosition >= h.Position
+	replayedCheckpoint := target.Report != nil && target.ReplayPosition >= h.Position
 	return replayedCheckpoint && m.c.ReplayLag(target) <= maxCutoverLag && target.Eligible()
 }
 
@@ -288,10 +305,13 @@ func (m *machine) canElect(sw cluster.Switchover) bool {
 	if m.c.Settings.SynchronousReplication && !m.c.Synchronous() {
 		return false
 	}
-	return m.target.ReplayPosition > sw.Position && m.target.Eligible()
+	return m.target == nil || (m.target.ReplayPosition > sw.Position && m.target.Eligible())
 }
 
 func (m *machine) elect(sw cluster.Switchover) Action {
+	if sw.Upstream != nil {
+		return m.demote(sw)
+	}
 	if inventory := m.c.Master.SwitchoverProgress(&sw).Inventory; inventory != nil {
 		sw.Losses = strings.Join(inventory.Losses(m.target.Keeper.Info.SyncedSlots), "; ")
 	}

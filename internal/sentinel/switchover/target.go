@@ -58,6 +58,9 @@ func chooseTarget(
 	if all := targets(c); len(all) > 0 {
 		return all[0], nil
 	}
+	if args.Upstream != nil {
+		return nil, nil // a demotion needs no target
+	}
 
 	anyStays := slices.ContainsFunc(c.Members, func(m *election.Member) bool {
 		return m != c.Master && c.Data.Keepers[m.KeeperUID].Status.Healthy && !m.Leaving

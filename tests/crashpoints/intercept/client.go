@@ -15,6 +15,7 @@ type clientReader interface {
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
+	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
 	PendingRestart(ctx context.Context) (map[string]string, error)

@@ -1,0 +1,139 @@
+package ctl
+
+import (
+	"errors"
+	"fmt"
+	"reflect"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql/pgwire"
+)
+
+type demoteOptions struct {
+	file    string
+	timeout time.Duration
+	force   bool
+}
+
+func newDemoteCommand(e *env) *cobra.Command {
+	o := &demoteOptions{}
+	cmd := &cobra.Command{
+		Use:     "demote",
+		Short:   "turn the cluster into a standby cluster of another site, and print the token that promotes that",
+		Example: examples("stolonctl demote --file other-site.yaml --dry-run", "stolonctl demote --file other-site.yaml"),
+		RunE:    e.withStore(0, o.run),
+	}
+	flags := cmd.Flags()
+	flags.StringVarP(&o.file, "file", "f", "", `file with the standbyConfig for the other site, "-" for standard input`)
+	flags.DurationVar(&o.timeout, "timeout", defaultPrepareTimeout,
+		"how long the preparation may take, during which clients are served")
+	flags.BoolVar(&o.force, "force", false, "demote even if a proxy is silent; writes then pause until it is fenced")
+	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
+	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
+	return cmd
+}
+
+func (o *demoteOptions) run(e *env, _ []string) error {
+	if o.timeout <= 0 {
+		return fmt.Errorf("--timeout must be positive, not %s", o.timeout)
+	}
+	upstream, err := o.readUpstream(e)
+	if err != nil {
+		return err
+	}
+	op, err := newSwitchover(e, cluster.OperationArgs{Timeout: o.timeout, Force: o.force, Upstream: upstream})
+	if err != nil {
+		return err
+	}
+	if err := checkDemotion(e, upstream); err != nil {
+		return err
+	}
+
+	const effect = "Clients are disconnected, and the cluster becomes a read-only standby of the other site. " +
+		`No site accepts writes until you run "stolonctl promote --token" there.`
+	return e.runPlan(actionPlan{
+		preview:  effect + " The master's keeper first checks that the other site follows this one.\n" + unreplicatedWarning,
+		prompt:   promptAlways,
+		question: effect + "\n" + unreplicatedWarning,
+		apply:    func() error { return runDemotion(e, op) },
+	})
+}
+
+// readUpstream reads a spec that has only a standbyConfig. It comes from a file, because it may contain a password.
+func (o *demoteOptions) readUpstream(e *env) (*cluster.StandbyConfig, error) {
+	const usage = `--file must have only a standbyConfig, such as ` +
+		`"standbyConfig: {standbySettings: {primaryConninfo: host=proxy.other-site user=repluser}}"`
+	if o.file == "" {
+		return nil, errors.New(usage)
+	}
+	input, err := readSpecInput(e, nil, o.file)
+	if err != nil {
+		return nil, err
+	}
+	spec, err := parseSpecInput(input, nil, false)
+	if err != nil {
+		return nil, err
+	}
+
+	upstream := spec.StandbyConfig
+	hasOthers := len(cluster.UnknownFields(input)) > 0 || !reflect.DeepEqual(*spec, cluster.Spec{StandbyConfig: upstream})
+	if hasOthers || upstream == nil || upstream.StandbySettings.Conninfo() == "" {
+		return nil, errors.New(usage)
+	}
+	if !pgwire.IsConninfo(upstream.StandbySettings.PrimaryConninfo) {
+		return nil, errors.New("standbyConfig.standbySettings.primaryConninfo is malformed; " +
+			"write it as host=… port=… user=…, with single quotes around values that contain spaces")
+	}
+	return upstream, nil
+}
+
+// checkDemotion returns why the cluster can't be demoted now, or nil.
+func checkDemotion(e *env, upstream *cluster.StandbyConfig) error {
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return err
+	}
+	st := s.State
+	switch legacy := st.Legacy(); {
+	case st.Pause != nil:
+		return pausedError(st.Pause)
+	case st.Data.Cluster.Spec.Settings().Role != cluster.RoleMaster:
+		return errors.New(`this is a standby cluster already; if it was demoted, "stolonctl status" shows the token`)
+	case len(legacy) > 0:
+		return fmt.Errorf("%s runs stolon 0.17, which doesn't support a demotion; upgrade it", legacy[0])
+	}
+
+	spec := *st.Data.Cluster.Spec
+	spec.StandbyConfig = upstream
+	if err := setSpec(st.Data.Clone(), &spec, e.Now()); err != nil {
+		return err
+	}
+	return e.checkLeader()
+}
+
+// runDemotion submits the demotion, and prints its phases and then the token.
+func runDemotion(e *env, op cluster.Operation) error {
+	phases := newPhaseLog(e)
+	_, err := e.execute(execution{
+		op:         op,
+		history:    event.DemoteRequested,
+		timeout:    op.Args.Timeout + cutoverTimeout,
+		timeoutErr: errors.New("no sentinel reported its end in time"),
+		done:       phases.observe,
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf(`%w; "stolonctl status" shows the token if the cluster was demoted`, err)
+	case phases.result.Token == nil:
+		return fmt.Errorf("not demoted: %s", cluster.Printable(phases.result.Reason))
+	case phases.result.Losses != "":
+		e.warnf("not replicated to the other site: %s", cluster.Printable(phases.result.Losses))
+	}
+	e.printf("demoted in %.3f s; at the other site, run: stolonctl promote --token %s\n",
+		phases.total().Seconds(), cluster.Printable(phases.result.Token.String()))
+	return nil
+}

@@ -1,0 +1,100 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
+)
+
+// otherSitePollInterval is how often the preparation of a demotion reads the other site's position.
+const otherSitePollInterval = 100 * time.Millisecond
+
+// awaitOtherSite waits until the site that is to take over has this primary's WAL up to the position. It fails at once
+// if that site can't take over, so that clients are not disconnected.
+func (r *reconciler) awaitOtherSite(ctx context.Context, conninfo string, position wal.LSN) error {
+	own := r.monitor.Observation()
+	for {
+		other, err := r.sql.InspectUpstream(ctx, conninfo)
+		switch {
+		case err != nil:
+			return fmt.Errorf("connect to the other site (primaryConninfo): %w", err)
+		case other.Primary:
+			return errors.New("primaryConninfo leads to a primary; it must lead to a standby of this cluster")
+		case other.SystemID != own.SystemID || other.Timeline > own.TimelineID:
+			return fmt.Errorf("primaryConninfo leads to system %s on timeline %d, which is not a standby of this cluster",
+				other.SystemID, other.Timeline)
+		case other.Timeline == own.TimelineID && other.Position >= position:
+			return nil
+		case !mono.Sleep(ctx, otherSitePollInterval):
+			return ctx.Err()
+		}
+	}
+}
+
+// disconnectExternal executes reconcile.DisconnectExternal. A failure only prolongs the drain.
+func (r *reconciler) disconnectExternal(ctx context.Context, step reconcile.DisconnectExternal) {
+	r.apply(reconcile.ExternalDisconnected(step.Attempt))
+	for _, pid := range step.PIDs {
+		if err := r.sql.TerminateWALSender(ctx, pid); err != nil {
+			r.log.Debug("cannot disconnect a standby of another cluster", zap.Error(err))
+		}
+	}
+}
+
+// readToken returns the token of a primary that has written its shutdown checkpoint at the position.
+func (r *reconciler) readToken(ctx context.Context, position wal.LSN) (*cluster.Token, error) {
+	dir, err := r.dataDir.Inspect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	record, err := r.dataDir.RecordAt(dir.CheckpointTimeline, position)
+	if err != nil {
+		return nil, err
+	}
+	if dir.State != postgresql.ShutDown || record.End == 0 {
+		return nil, fmt.Errorf("the WAL has no shutdown checkpoint at %s", position)
+	}
+	return &cluster.Token{
+		SystemID: dir.SystemID, Timeline: dir.CheckpointTimeline, Position: position, Checksum: record.Checksum,
+	}, nil
+}
+
+// keepUnarchivedWAL keeps what a demoted master has not archived, which it would recycle as a standby (protocol.md
+// K18).
+func (r *reconciler) keepUnarchivedWAL(ctx context.Context, in reconcile.Input) error {
+	if !in.EndsAtToken() {
+		return nil
+	}
+	end := wal.Branch{Timeline: in.Observed.CheckpointTimeline, Position: in.Observed.Checkpoint}
+	return r.archiver.Keep(ctx, in.Data, wal.Fork{Master: end, OwnEnd: end.Position})
+}
+
+// verifyToken executes reconcile.VerifyToken.
+func (r *reconciler) verifyToken(ctx context.Context, in reconcile.Input, step reconcile.VerifyToken) error {
+	token := *step.Operation.Args.Token
+	record, err := r.dataDir.RecordAt(token.Timeline, token.Position)
+	result := reconcile.JudgeReplay(in, token, record)
+	if err != nil {
+		result = reconcile.Judged(cluster.OperationStarted, "the WAL can't be read: %v", err)
+	}
+
+	if result.State == cluster.OperationSucceeded {
+		other, err := r.sql.InspectUpstream(ctx, step.Conninfo)
+		result = reconcile.JudgeUpstream(token, other)
+		if err != nil {
+			result = reconcile.Judged(cluster.OperationStarted,
+				"this cluster has all WAL up to the token, but the other site doesn't confirm it: %v", err)
+		}
+	}
+	r.apply(reconcile.TokenJudged(step.Operation, result))
+	return r.publisher.Publish(ctx)
+}

@@ -1,0 +1,113 @@
+package reconcile
+
+import (
+	"fmt"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+// Steps with which two sites swap their roles (protocol.md W5, W6).
+type (
+	// DisconnectExternal terminates the WAL senders of other clusters while the proxies drain for a demotion. Their
+	// sessions are never idle, so the drain would last until its timeout. They get the rest of the WAL later.
+	DisconnectExternal struct {
+		Reason
+		Attempt string
+		PIDs    []int
+	}
+
+	// VerifyToken executes a cluster.OpVerifyToken.
+	VerifyToken struct {
+		Reason
+		Operation cluster.Operation
+		Conninfo  string // of the other site
+	}
+)
+
+// ExternalDisconnected means that a DisconnectExternal has been attempted.
+func ExternalDisconnected(attempt string) Result {
+	return func(s *State) { s.DisconnectedAttempt = attempt }
+}
+
+// TokenJudged is the outcome of a VerifyToken.
+func TokenJudged(op cluster.Operation, result cluster.Result) Result {
+	return func(s *State) { s.Results = s.Results.With(op, result) }
+}
+
+func disconnectExternal(in Input, sw *cluster.Switchover) Step {
+	step := DisconnectExternal{Reason: Because("demotion"), Attempt: sw.Attempt}
+	for _, sender := range in.Observed.Standbys {
+		if !isMember(in.Data, sender) && sender.State == "streaming" {
+			step.PIDs = append(step.PIDs, sender.PID)
+		}
+	}
+	return step
+}
+
+func isMember(cd *cluster.ClusterData, sender postgresql.ReplicationRow) bool {
+	uid, _ := conf.DBUID(sender.ApplicationName)
+	return cd.DBs[uid] != nil
+}
+
+func verifyToken(in Input, db *cluster.DB) Step {
+	op, pending := in.PendingOperation(cluster.OpVerifyToken)
+	if !pending || op.Args.Token == nil || !conf.FollowsExternal(db) {
+		return nil
+	}
+	return VerifyToken{Because("an operator requested a promotion"), op, db.Spec.FollowConfig.StandbySettings.Conninfo()}
+}
+
+// EndsAtToken reports whether the data is still that of a primary which was shut down for the cluster's demotion. Only
+// such data of a primary may become a standby's without a resync.
+func (in Input) EndsAtToken() bool {
+	demotion, dir := in.Data.Cluster.Demoted(), in.Observed
+	if demotion == nil || dir.Running || dir.State != postgresql.ShutDown {
+		return false
+	}
+	token := demotion.Token
+	return dir.SystemID == token.SystemID && dir.CheckpointTimeline == token.Timeline && dir.Checkpoint == token.Position
+}
+
+// JudgeReplay returns OperationSucceeded if the WAL of the standby cluster ends with the token's record, and
+// OperationStarted if it may still get there. record is what its master has at the token's timeline and position.
+func JudgeReplay(in Input, token cluster.Token, record wal.Record) cluster.Result {
+	own := in.Observed
+	members := slices.DeleteFunc(slices.Clone(own.Standbys), func(s postgresql.ReplicationRow) bool {
+		return !isMember(in.Data, s)
+	})
+	hasRecord := func(s postgresql.ReplicationRow) bool { return s.Flush >= record.End }
+
+	switch {
+	case own.SystemID != token.SystemID:
+		return Judged(cluster.OperationFailed, "the token is of system %s, this cluster of %s", token.SystemID, own.SystemID)
+	case own.TimelineID > token.Timeline:
+		return Judged(cluster.OperationFailed, "this cluster is on timeline %d, past the token's", own.TimelineID)
+	case own.TimelineID < token.Timeline || own.Replayed <= token.Position:
+		return Judged(cluster.OperationStarted, "this cluster has replayed only up to %s on timeline %d",
+			own.Replayed, own.TimelineID)
+	case record.End == 0 || record.Checksum != token.Checksum:
+		return Judged(cluster.OperationFailed, "this cluster has other WAL at %s than the token names", token.Position)
+	case own.Replayed > record.End:
+		return Judged(cluster.OperationFailed, "this cluster has WAL after the token's, up to %s", own.Replayed)
+	case len(members) > 0 && !slices.ContainsFunc(members, hasRecord): // one of them is elected if the master fails now
+		return Judged(cluster.OperationStarted, "no standby of this cluster has received the last WAL")
+	}
+	return cluster.Result{State: cluster.OperationSucceeded}
+}
+
+// JudgeUpstream returns OperationSucceeded if the other site is still demoted with the token.
+func JudgeUpstream(token cluster.Token, other postgresql.UpstreamState) cluster.Result {
+	if other.Primary || other.Timeline != token.Timeline || other.Token != token.String() {
+		return Judged(cluster.OperationFailed, "the other site is not demoted with this token, and may accept writes")
+	}
+	return cluster.Result{State: cluster.OperationSucceeded}
+}
+
+// Judged returns a result with a reason.
+func Judged(state cluster.OperationState, format string, args ...any) cluster.Result {
+	return cluster.Result{State: state, Reason: fmt.Sprintf(format, args...)}
+}

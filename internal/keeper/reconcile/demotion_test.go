@@ -1,0 +1,78 @@
+package reconcile
+
+import (
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+func testToken() cluster.Token {
+	return cluster.Token{SystemID: "7", Timeline: 2, Position: 1000, Checksum: 5}
+}
+
+// demoted returns the input of a master that has shut down for a demotion.
+func demoted(edit func(*Input)) Input {
+	return master(func(in *Input) {
+		down(in)
+		upstream := &cluster.StandbySettings{PrimaryConninfo: "host=other"}
+		in.Data.Cluster.Spec.InitMode = new(cluster.InitNew)
+		in.Data.Demote(&cluster.StandbyConfig{StandbySettings: upstream}, testToken())
+		spec := in.Data.Master().Spec
+		spec.Role = cluster.RoleStandby
+		spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: upstream}
+
+		dir := &in.Observed.DataDirStatus
+		dir.State, dir.SystemID, dir.CheckpointTimeline, dir.Checkpoint = postgresql.ShutDown, "7", 2, 1000
+		edit(in)
+	})
+}
+
+// See protocol.md W5.
+func TestDemotedMasterStartsOnlyAtItsToken(t *testing.T) {
+	follows := is(func(s Start) bool {
+		return s.Config.Recovery.PrimaryConninfo == "host=other" &&
+			s.Config.Parameters[conf.TokenParameter] == testToken().String()
+	})
+	checkNext(t, []nextCase{
+		{"at the token", demoted(func(*Input) {}), follows},
+		{"killed before it wrote standby.signal", demoted(func(in *Input) { in.Stored.Followed.Standby = true }), follows},
+		{"it has run since", demoted(func(in *Input) { in.Observed.Checkpoint = 2000 }), is[Refuse]()},
+		{"it has crashed since", demoted(func(in *Input) { in.Observed.State = postgresql.InProduction }), is[Refuse]()},
+		{"0.17 has dropped the token", demoted(func(in *Input) { in.Data.Cluster.Status.Demotion = nil }), is[Refuse]()},
+	})
+}
+
+// See protocol.md W6.
+func TestJudgeReplay(t *testing.T) {
+	type record = wal.Record
+	standbyAt := func(flush wal.LSN) []postgresql.ReplicationRow {
+		return []postgresql.ReplicationRow{{ApplicationName: db2Name, Flush: flush}}
+	}
+	for _, tt := range []struct {
+		name string
+		edit func(*postgresql.Observation, *record)
+		want cluster.OperationState
+	}{
+		{"replayed", func(*postgresql.Observation, *record) {}, cluster.OperationSucceeded},
+		{"only received", func(o *postgresql.Observation, _ *record) { o.Replayed = 1000 }, cluster.OperationStarted},
+		{"earlier timeline", func(o *postgresql.Observation, _ *record) { o.TimelineID = 1 }, cluster.OperationStarted},
+		{"its standby lags", func(o *postgresql.Observation, _ *record) { o.Standbys = standbyAt(1000) },
+			cluster.OperationStarted},
+		{"another system", func(o *postgresql.Observation, _ *record) { o.SystemID = "8" }, cluster.OperationFailed},
+		{"later timeline", func(o *postgresql.Observation, _ *record) { o.TimelineID = 3 }, cluster.OperationFailed},
+		{"another record there", func(_ *postgresql.Observation, r *record) { r.Checksum = 6 }, cluster.OperationFailed},
+		{"no record begins there", func(_ *postgresql.Observation, r *record) { *r = record{} }, cluster.OperationFailed},
+		{"WAL follows it", func(o *postgresql.Observation, _ *record) { o.Replayed = 2000 }, cluster.OperationFailed},
+	} {
+		in, found := masterInput(), record{End: 1120, Checksum: 5}
+		o := &in.Observed
+		o.SystemID, o.TimelineID, o.Replayed, o.Standbys = "7", 2, 1120, standbyAt(1120)
+		tt.edit(o, &found)
+		if got := JudgeReplay(in, testToken(), found); got.State != tt.want {
+			t.Errorf("%s: got %+v, want %s", tt.name, got, tt.want)
+		}
+	}
+}

@@ -1,0 +1,29 @@
+package switchover
+
+import (
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// A demotion is a switchover that ends in Demote instead of Elect (protocol.md W5). Its target is not promoted, but
+// keeps a second copy of the last WAL. If no standby could be a target, it has none.
+
+// demote ends the switchover of a master that is down. The write that demotes the cluster also deletes the record, so
+// the master's keeper never reads that it may start a primary.
+func (m *machine) demote(sw cluster.Switchover) Action {
+	progress := m.c.Master.SwitchoverProgress(&sw)
+	if progress.Token == nil {
+		return m.rollBack("the master's keeper has reported no token")
+	}
+	result := cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded, Token: progress.Token}
+	if progress.Inventory != nil {
+		result.Losses = strings.Join(progress.Inventory.Losses(nil), "; ")
+	}
+
+	m.step.Upstream, m.step.Token = sw.Upstream, *progress.Token
+	m.emit(m.c.Master.Event(event.ClusterDemoted, "its token is "+progress.Token.String()))
+	m.end(result)
+	return Demote
+}
