@@ -66,11 +66,14 @@ func (c *Cluster) Demoted() *Demotion {
 func (c *Cluster) PromotedSpec() *Spec {
 	spec := *c.Spec
 	spec.Role = new(RoleMaster)
-	if d := c.Demoted(); d != nil {
-		spec.InitMode, spec.StandbyConfig = new(d.InitMode), nil
-		if d.InitMode != InitExisting {
-			spec.ExistingConfig = nil
-		}
+	d := c.Demoted()
+	if d == nil {
+		return &spec
+	}
+
+	spec.StandbyConfig = nil
+	if d.InitMode == InitNew || (d.InitMode == InitPITR && spec.PITRConfig != nil) { // an update may have removed that
+		spec.InitMode, spec.ExistingConfig = new(d.InitMode), nil
 	}
 	return &spec
 }
