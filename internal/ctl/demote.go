@@ -10,6 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/log"
 	"stolon/internal/postgresql/pgwire"
 )
 
@@ -63,7 +64,8 @@ func (o *demoteOptions) run(e *env, _ []string) error {
 	})
 }
 
-// readUpstream reads a spec that has only a standbyConfig. It comes from a file, because it may contain a password.
+// readUpstream reads a spec that has only a standbyConfig. It comes from a file, because its commands may contain
+// secrets.
 func (o *demoteOptions) readUpstream(e *env) (*cluster.StandbyConfig, error) {
 	const usage = `--file must have only a standbyConfig, such as ` +
 		`"standbyConfig: {standbySettings: {primaryConninfo: host=proxy.other-site user=repluser}}"`
@@ -84,7 +86,11 @@ func (o *demoteOptions) readUpstream(e *env) (*cluster.StandbyConfig, error) {
 	if hasOthers || upstream == nil || upstream.StandbySettings.Conninfo() == "" {
 		return nil, errors.New(usage)
 	}
-	if !pgwire.IsConninfo(upstream.StandbySettings.PrimaryConninfo) {
+	switch conninfo := upstream.StandbySettings.PrimaryConninfo; {
+	case new(log.Redactor).Text(conninfo) != conninfo:
+		return nil, errors.New("standbyConfig.standbySettings.primaryConninfo contains a password, which PostgreSQL " +
+			"would log after a failover; put it in a file on each keeper's machine, and name that with passfile=")
+	case !pgwire.IsConninfo(conninfo):
 		return nil, errors.New("standbyConfig.standbySettings.primaryConninfo is malformed; " +
 			"write it as host=… port=… user=…, with single quotes around values that contain spaces")
 	}

@@ -157,24 +157,13 @@ func standbyClusterPromotion(tr *trial) outcome {
 // site is then promoted again, so that the writer continues.
 func demotion(tr *trial) outcome {
 	tr.startWithNewMaster(2, nil)
-	login := func(c *harness.Cluster) string {
-		return fmt.Sprintf("host=127.0.0.1 port=%s user=%s password=%s",
-			c.Proxies[0].Port, harness.Replication, harness.ReplicationPassword)
-	}
-	following := func(c *harness.Cluster) harness.Spec {
-		return harness.Spec{"standbySettings": harness.Spec{"primaryConninfo": login(c)}}
-	}
-	backUp := fmt.Sprintf("%s -D %%d -c fast -d '%s'", filepath.Join(harness.PGBin(), "pg_basebackup"), login(tr.Cluster))
 	other := newTrial(tr.t, tr.env, crash{})
-	other.create(1, harness.Spec{
-		"initMode": "pitr", "pitrConfig": harness.Spec{"dataRestoreCommand": backUp},
-		"role": "standby", "standbyConfig": following(tr.Cluster),
-	})
+	other.create(1, tr.StandbyClusterSpec())
 	other.startKeepers()
 	other.AwaitHealthy(timeout, 1)
 
 	tr.recordByRole()
-	ctl := tr.StartCtl("demote", "--yes", "--file", tr.WriteSpec(harness.Spec{"standbyConfig": following(other.Cluster)}))
+	ctl := tr.StartCtl("demote", "--yes", "--file", tr.WriteSpec(harness.Spec{"standbyConfig": other.StandbyConfig()}))
 	return outcome{dbs: 2, hasHappened: func() bool {
 		if ctl.Running() {
 			return false

@@ -5,6 +5,7 @@ package integration
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,26 +20,15 @@ import (
 
 var siteSwaps = flag.Int("site-swaps", 2, "how often TestSitesSwapRoles swaps the roles")
 
-// following returns the standbyConfig with which another cluster streams through the site's proxy.
-func following(site *harness.Cluster) harness.Spec {
-	return harness.Spec{"standbySettings": harness.Spec{"primaryConninfo": fmt.Sprintf(
-		"host=127.0.0.1 port=%s user=%s password=%s", site.Proxies[0].Port, harness.Replication, harness.ReplicationPassword)}}
-}
-
 // twoSites starts a cluster and a standby cluster of it, each with its own store.
 func twoSites(t *testing.T, keepers int, more harness.Spec) (a, b *harness.Cluster) {
 	spec := harness.FastSpec(harness.Spec{"failInterval": "20s", "silenceTimeout": "20s"})
-	for name, value := range more {
-		spec[name] = value
-	}
+	maps.Copy(spec, more)
 	options := harness.Options{Keepers: keepers, Proxies: 1, Spec: spec, Flags: []string{"--store-timeout=5s"}}
 	a = harness.Start(t, options)
 	a.Proxies[0].SQL().Query("create table written (n int primary key)")
 
-	spec["initMode"], spec["role"], spec["standbyConfig"] = "pitr", "standby", following(a)
-	spec["pitrConfig"] = harness.Spec{"dataRestoreCommand": fmt.Sprintf(
-		"PGPASSWORD=%s %s -D %%d -c fast -h 127.0.0.1 -p %s -U %s", harness.ReplicationPassword,
-		filepath.Join(harness.PGBin(), "pg_basebackup"), a.Proxies[0].Port, harness.Replication)}
+	maps.Copy(spec, a.StandbyClusterSpec())
 	return a, harness.Start(t, options)
 }
 
@@ -87,7 +77,7 @@ func TestSitesSwapRoles(t *testing.T) {
 		writers[from].AwaitRows(t, waitTimeout, 20)
 		// Without the archive, the demoted master shuts down with WAL that it has yet to archive.
 		archive.SetWritable(swap%2 == 0)
-		upstream := following(to)
+		upstream := to.StandbyConfig()
 		upstream["archiveRecoverySettings"] = harness.Spec{"restoreCommand": archive.RestoreCommand()}
 
 		began := time.Now()
@@ -131,7 +121,7 @@ func TestSitesSwapRoles(t *testing.T) {
 			texts += k.Log()
 		}
 		if strings.Contains(texts, harness.ReplicationPassword) {
-			t.Error("the password of primaryConninfo is in a log or in the history")
+			t.Error("the password is in a log or in the history")
 		}
 	}
 	restored := harness.Restore(t, backup)
@@ -144,10 +134,10 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	t.Parallel()
 	a, b := twoSites(t, 1, nil)
 	original := a.Ctl("spec")
-	wantRefusal(t, a, "leads to a primary", demoteArgs(a, following(a))...)
+	wantRefusal(t, a, "leads to a primary", demoteArgs(a, a.StandbyConfig())...)
 
-	a.Ctl(append(demoteArgs(a, following(b)), "--dry-run")...)
-	text := demote(t, a, following(b))
+	a.Ctl(append(demoteArgs(a, b.StandbyConfig()), "--dry-run")...)
+	text := demote(t, a, b.StandbyConfig())
 	for _, format := range []string{"text", "table", "yaml"} {
 		if out, _, _ := a.RunCtl("", "status", "--format", format); !strings.Contains(out, text) ||
 			strings.Contains(out, "another cluster") {
@@ -167,7 +157,7 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	wantRefusal(t, b, "other WAL", "promote", "--token", diverged.String())
 
 	a.Proxies[0].Stop()
-	wantRefusal(t, b, "doesn't confirm", "promote", "--token", text, "--yes", "--timeout=5s")
+	wantRefusal(t, b, "doesn't confirm", "promote", "--token", text, "--yes", "--timeout=8s")
 
 	// The demoted site takes over again, and the other one doesn't get its new WAL.
 	b.Keepers[0].SignalServer("startup", unix.SIGSTOP)
@@ -183,12 +173,12 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	b.Ctl("promote", "--yes")
 	b.Keepers[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 	b.Keepers[0].SQL().Query("create table diverged as select generate_series(1, 100000)")
-	wantRefusal(t, a, "leads to a primary", demoteArgs(a, following(b))...)
+	wantRefusal(t, a, "leads to a primary", demoteArgs(a, b.StandbyConfig())...)
 	wantRefusal(t, b, "not verified", "promote", "--token", text)
 	w.WantAll(t, a.Keepers[0].SQL())
 }
 
-// protocol.md W5. A suspended WAL writer holds the shutdown before its checkpoint.
+// protocol.md W5. A suspended background worker holds the shutdown before its checkpoint.
 func TestInterruptedDemotionPublishesNoToken(t *testing.T) {
 	t.Parallel()
 	a, b := twoSites(t, 1, nil)
@@ -201,8 +191,8 @@ func TestInterruptedDemotionPublishesNoToken(t *testing.T) {
 		w.AwaitRows(t, waitTimeout, 5)
 		a.AwaitHealthy(waitTimeout, 1)
 		mark := k.Mark()
-		k.SignalServer("walwriter", unix.SIGSTOP)
-		ctl := a.StartCtl(demoteArgs(a, following(b))...)
+		k.SignalServer("logical replication launcher", unix.SIGSTOP)
+		ctl := a.StartCtl(demoteArgs(a, b.StandbyConfig())...)
 		k.AwaitLog(waitTimeout, mark, "received fast shutdown request")
 		fault(ctl)
 		w.AwaitRows(t, waitTimeout, 5)
@@ -215,14 +205,15 @@ func TestInterruptedDemotionPublishesNoToken(t *testing.T) {
 	interrupt(func(ctl *harness.Process) {
 		ctl.Kill() // or the next leader would repeat the demotion
 		a.Sentinels[0].Kill()
-		k.SignalServer("walwriter", unix.SIGCONT)
+		k.SignalServer("logical replication launcher", unix.SIGCONT)
 		a.Sentinels[0].Start()
 	})
 
 	// After the demotion, a crash of everything changes neither the role nor the token.
 	a.AwaitHealthy(waitTimeout, 1)
-	token := demote(t, a, following(b))
-	k.KillBoth()
+	token := demote(t, a, b.StandbyConfig())
+	k.Kill()
+	k.KillAllOfPostgres()
 	k.Start()
 	b.Ctl("promote", "--token", token)
 	b.Keepers[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
