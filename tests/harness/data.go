@@ -184,7 +184,8 @@ func (c *Cluster) checkHealthy(n int, also func(*cluster.ClusterData) bool) (obs
 		return "the master's keeper is none of ours: " + observed, false
 	}
 	master := c.Keepers[i]
-	const senders = "select count(*) from pg_stat_replication where state = 'streaming'"
+	const senders = "select count(*) from pg_stat_replication where state = 'streaming' and application_name <> '" +
+		otherSite + "'"
 	if observed, ok := master.SQL().answers(senders, strconv.Itoa(n-1)); !ok {
 		return observed, false
 	}

@@ -6,6 +6,9 @@ import (
 	"path/filepath"
 )
 
+// otherSite is the application name of a standby cluster, which doesn't count as a standby of its upstream.
+const otherSite = "other-site"
+
 // StandbyConfig returns the standbyConfig with which another cluster streams through this one's first proxy.
 func (c *Cluster) StandbyConfig() Spec {
 	c.t.Helper()
@@ -31,5 +34,6 @@ func (c *Cluster) replicationConninfo() string {
 		}
 	}
 	proxy := c.Proxies[0]
-	return fmt.Sprintf("host=%s port=%s user=%s passfile=%s", proxy.place.Address, proxy.Port, Replication, passfile)
+	return fmt.Sprintf("host=%s port=%s user=%s passfile=%s application_name=%s",
+		proxy.place.Address, proxy.Port, Replication, passfile, otherSite)
 }
