@@ -87,6 +87,9 @@ func (r *reconciler) verifyToken(ctx context.Context, in reconcile.Input, step r
 		result = reconcile.Judged(cluster.OperationStarted, "the WAL can't be read: %v", err)
 	}
 
+	if result.State == cluster.OperationStarted && !in.Observed.ReceiverUp {
+		_ = r.process.WakeRecovery(ctx) // otherwise it reconnects after wal_retrieve_retry_interval
+	}
 	if result.State == cluster.OperationSucceeded {
 		other, err := r.sql.InspectUpstream(ctx, step.Conninfo)
 		result = reconcile.JudgeUpstream(token, other)
