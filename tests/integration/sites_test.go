@@ -106,7 +106,8 @@ func TestSitesSwapRoles(t *testing.T) {
 	writers[a].Stop()
 	writers[b].Stop()
 	segment := from.Proxies[0].SQL().Query("select pg_walfile_name(pg_switch_wal())")
-	from.Proxies[0].SQL().AwaitQuery(waitTimeout, "select last_archived_wal >= '"+segment+"' from pg_stat_archiver", "true")
+	from.Proxies[0].SQL().AwaitQuery(waitTimeout,
+		"select last_archived_wal >= '"+segment+"' from pg_stat_archiver", "true")
 	for _, site := range []*harness.Cluster{a, b} {
 		if now := cluster.SortedKeys(site.Data().DBs); !slices.Equal(now, dbs[site]) {
 			t.Errorf("a member was resynced: the dbs are %v, and were %v", now, dbs[site])

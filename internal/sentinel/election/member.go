@@ -183,7 +183,8 @@ func (m *Member) divergesFrom(master *cluster.DB) bool {
 		// discards, or may come from the previous master (protocol.md S9).
 		branch.Position = min(branch.Position, last.ReplayPos)
 	}
-	if master.Spec.Role == cluster.RoleStandby && branch.Timeline > master.Status.TimelineID {
+	left, hasLeft := branch.Left(master.Status.TimelineID)
+	if master.Spec.Role == cluster.RoleStandby && hasLeft && left >= master.Status.XLogPos {
 		return false // it has reported the external primary's new timeline before the master, from which it has that
 	}
 	return wal.Diverged(branchOf(master), branch)
