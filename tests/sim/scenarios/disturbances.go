@@ -410,6 +410,7 @@ func restartPostgres(n disturber) {
 	if keeper == n.World.Master() {
 		defer n.excludeRestart()()
 		defer n.Check.ExpectDisconnections()()
+		keeper = n.World.Master() // it may have been restarted meanwhile
 	}
 	_, end := n.beginSevere()
 	defer end()
