@@ -93,7 +93,7 @@ func (c *Cluster) delay(e evidence, suspected bool) string {
 func (c *Cluster) judgeRunning(e evidence) Verdict {
 	master, failInterval := c.Master, c.Settings.FailInterval.Duration
 	lasted := func(since mono.Time, d time.Duration) bool { return !since.IsZero() && c.Timer.Expired(since.Add(d)) }
-	successors := c.committingSuccessors()
+	successors := slices.DeleteFunc(c.committingSuccessors(), func(m *Member) bool { return !m.Running() })
 	fast := c.Settings.FastFailover && c.Synchronous() && len(successors) > 0
 	mayMove := !c.Data.Cluster.Status.InCooldown(c.Timer.Wall)
 
