@@ -125,7 +125,7 @@ func (w *Watcher) watchSuspicions(ctx context.Context) {
 
 		w.deliver(func(now mono.Time) {
 			if ownDeleted {
-				w.counter.Deleted(now)
+				w.counter.Deleted()
 			}
 			if w.refuter.Observe(now, records) {
 				w.probeNow()

@@ -49,7 +49,7 @@ type progress struct {
 	// refuted is the cause that the Loss had when it was last refuted; "" if it has not been.
 	refuted cluster.SuspicionCause
 
-	startedAt mono.Time     // of the first attempt to write the first count, or of the last deletion
+	startedAt mono.Time     // of the first attempt to write since the last deletion
 	triedAt   mono.Time     // of the first attempt to write the next count; zero if there was none
 	writeTime time.Duration // of the last count, including failed attempts
 	gapFrom   mono.Time     // when the first probe after that write was sent; zero if none was
@@ -160,13 +160,9 @@ func (c *Counter) Stored(now mono.Time, count int, revision int64) {
 	}
 }
 
-// Deleted records that the watch has seen the deletion of the record. silenceTimeout counts again, because a late
-// repetition of the first write may restore the record, and then no Call shows the refutation.
-func (c *Counter) Deleted(now mono.Time) {
-	if !c.startedAt.IsZero() {
-		c.startedAt = now
-	}
-}
+// Deleted records that the watch has seen the deletion of the record. silenceTimeout counts again from the next write,
+// because a late repetition of the first one may restore the record at any time, and then no Call shows the refutation.
+func (c *Counter) Deleted() { c.startedAt = 0 }
 
 // Withdrawn records that a Withdraw has succeeded.
 func (c *Counter) Withdrawn() { c.call, c.stored = Call{}, false }

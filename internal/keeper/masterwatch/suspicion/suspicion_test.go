@@ -106,7 +106,7 @@ func (r *counterRun) confirm() time.Duration {
 			r.count = 0
 		}
 		if d == r.deletedAt && d > 0 {
-			r.counter.Deleted(at(d))
+			r.counter.Deleted()
 			r.revision++
 		}
 		call, _ := r.counter.Next(at(d), Loss{Since: at(0), Cause: r.cause, RoundTrip: r.roundTrip}, 1, timing)
@@ -150,7 +150,7 @@ func TestCounter(t *testing.T) {
 		"refused":         {counterRun{cause: cluster.CauseRefused}, 500 * ms},
 		"silent":          {counterRun{cause: silent}, 3500 * ms},
 		"duplicate write": {counterRun{cause: silent, duplicate: true}, 3500 * ms},
-		"restored record": {counterRun{cause: silent, deletedAt: 1000 * ms}, 4000 * ms},
+		"restored record": {counterRun{cause: silent, deletedAt: 1000 * ms}, 4250 * ms},
 		"store election":  {counterRun{cause: silent, outage: 2000 * ms}, 3500 * ms},
 		"store outage":    {counterRun{cause: silent, outage: time.Minute}, time.Minute + 10750*ms},
 		"slow network":    {counterRun{cause: silent, roundTrip: time.Second}, 5000 * ms},
