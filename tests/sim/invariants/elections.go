@@ -102,7 +102,8 @@ func (c *Checker) checkElection(ch world.Change) {
 func (c *Checker) failoverJustified(master *cluster.DB) bool {
 	harmless := []world.Profile{world.Transient, world.NearMisses, world.Upgrade, world.Disturbances}
 	synchronous := master.Spec.SynchronousReplication
-	crashed := c.service.mayMove(master.Spec.KeeperUID, synchronous) || c.service.mayMove(c.fencedKeeper, synchronous)
+	mayMove := func(keeper string) bool { return c.service.mayMove(keeper, synchronous, c.durability.lastAck) }
+	crashed := mayMove(master.Spec.KeeperUID) || mayMove(c.fencedKeeper)
 	return !slices.Contains(harmless, c.w.Config.Profile) || c.expectations().electionAllowed || crashed
 }
 

@@ -7,6 +7,9 @@ import (
 	"stolon/tests/sim/world"
 )
 
+// inFlight is how long after a fault an earlier commit may still be acknowledged.
+const inFlight = 200 * time.Millisecond
+
 // service is what decides whether the master may be replaced (I9, I19).
 type service struct {
 	crashes map[string][]time.Time // of each keeper's instance
@@ -38,23 +41,28 @@ func (c *Checker) MayMoveForCrashes(keeper string) bool {
 	synchronous := c.w.ClusterData().Cluster.Spec.Settings().Synchronous()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.service.mayMove(keeper, synchronous)
+	return c.service.mayMove(keeper, synchronous, c.durability.lastAck)
 }
 
-func (s *service) mayMove(keeper string, synchronous bool) bool {
+// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2).
+func (s *service) mayMove(keeper string, synchronous bool, lastAck time.Time) bool {
 	const failoverTime = 20 * time.Second // in a slow store
 
 	crashes := s.crashes[keeper]
-	justCrashed := len(crashes) > 0 && time.Since(crashes[len(crashes)-1]) < failoverTime
+	if len(crashes) == 0 {
+		return false
+	}
+	last := crashes[len(crashes)-1]
+	justCrashed := time.Since(last) < failoverTime || lastAck.Sub(last) < inFlight
 	return len(crashes) >= cluster.RepeatedCrashes || (synchronous && justCrashed)
 }
 
 // checkFence checks a change of the cluster data that removes the route (I19). The caller holds mu.
 func (c *Checker) checkFence(ch world.Change) {
-	const inFlight, recent = 200 * time.Millisecond, time.Second
+	const recent = time.Second
 
 	master := ch.After.Master()
-	if master == nil || c.service.mayMove(master.Spec.KeeperUID, master.Spec.SynchronousReplication) {
+	if master == nil || c.service.mayMove(master.Spec.KeeperUID, master.Spec.SynchronousReplication, c.durability.lastAck) {
 		return
 	}
 

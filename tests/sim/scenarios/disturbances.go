@@ -42,11 +42,26 @@ type disturber struct {
 // severeFaults counts the disturbances of all lanes of which two at once may block commits.
 type severeFaults struct{ begun, ended atomic.Int64 }
 
-// beginSevere records the start of such a disturbance. alone is false once another one has overlapped with it.
+// beginSevere records the start of such a disturbance. alone is false once another one has overlapped with it. end
+// waits until the cluster has recovered, because a restarted keeper needs the store before it grants leases or starts a
+// primary (protocol.md L4, K2).
 func (n disturber) beginSevere() (alone func() bool, end func()) {
 	number := n.severe.begun.Add(1)
 	first := n.severe.ended.Load() == number-1
-	return func() bool { return first && n.severe.begun.Load() == number }, func() { n.severe.ended.Add(1) }
+	alone = func() bool { return first && n.severe.begun.Load() == number }
+	return alone, func() {
+		n.Check.Await(n.World.Config.RecoveryTimeout, func() bool { return n.masterInService() && n.keepersRegistered() })
+		n.World.Sleep(minGap / 2) // for the keepers and proxies to read the cluster data
+		n.severe.ended.Add(1)
+	}
+}
+
+// keepersRegistered reports whether the cluster data names the process of each keeper that runs.
+func (n disturber) keepersRegistered() bool {
+	keepers := n.World.ClusterData().Keepers
+	return !slices.ContainsFunc(n.World.Processes(world.Keeper), func(p *world.Process) bool {
+		return !p.Dead() && keepers[p.Name].Status.BootUUID != p.ID
+	})
 }
 
 // holdSevere keeps a fault for up to three times failInterval. If allowsCommits is true, and no other severe fault
