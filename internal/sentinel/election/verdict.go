@@ -114,12 +114,12 @@ func (c *Cluster) judgeRunning(e evidence) Verdict {
 	}
 
 	// Reports that a master can't be reached may be from before its restart.
-	settled := lasted(master.Observed.Failing.Since, c.Settings.EffectiveSilenceTimeout())
-	if fast && settled && c.lacksStandbys(e) {
+	healthySince := master.Observed.Failing.Since
+	if fast && lasted(healthySince, c.Settings.EffectiveSilenceTimeout()) && c.lacksStandbys(e) {
 		return Verdict{Failure: "the master's synchronous standbys can't reach it"}
 	}
 
-	noProxyReaches := settled && lasted(e.unreachableSince(), failInterval)
+	noProxyReaches := lasted(healthySince, failInterval) && lasted(e.unreachableSince(), failInterval)
 	idle := !c.writesForProxies()
 	preparing := c.Detector.Records.Switchover != nil // its checkpoint writes WAL
 	candidates := c.Candidates()
