@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"time"
 
 	"go.uber.org/zap"
@@ -50,7 +51,8 @@ func (r *reconciler) tryData(
 	}
 
 	err = errors.Join(r.stopAndReset(ctx), ctx.Err())
-	if err == nil && postgresql.IsHostFailure(dataErr, r.oldData.removeFirst) {
+	pgData := filepath.Join(r.oldData.parent, "postgres")
+	if err == nil && postgresql.IsHostFailure(dataErr, pgData, r.oldData.removeFirst) {
 		r.apply(reconcile.ParametersSuspected(run))
 		return nil, errors.New(stableMessage(dataErr))
 	}

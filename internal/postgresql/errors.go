@@ -22,15 +22,21 @@ var ErrStartFailed = errors.New("postgres exited unexpectedly")
 
 // PostgreSQL exits with the same status for every failure, so only its messages identify these.
 var (
-	hostFailure = regexp.MustCompile(`(?i)could not (create any|fork|load|access (file|private key))|private key file|` +
-		`shared memory|semaphores|\.s\.PGSQL|out of memory|cannot allocate memory|too many open files|` +
+	hostFailure = regexp.MustCompile(`(?i)could not (create any|fork|load|access file)|shared memory|semaphores|` +
+		`\.s\.PGSQL|out of memory|cannot allocate memory|too many open files|` +
 		`read-only file system|fork/exec|signal: killed`)
 	diskFull = regexp.MustCompile(`(?i)no space left|disk quota`)
+	tlsFile  = regexp.MustCompile(`(?:key|certificate|revocation list) file "([^"]*)"`)
 )
 
 // IsHostFailure reports whether a start has failed for lack of something other than intact data: a port, memory, a
-// library, a certificate or disk space. The last doesn't count if the data may be removed to make space.
-func IsHostFailure(err error, mayRemoveData bool) bool {
+// library, a certificate or disk space. The last doesn't count if the data may be removed to make space. A TLS file in
+// dataDir is part of the data: a base backup replaces it.
+func IsHostFailure(err error, dataDir string, mayRemoveData bool) bool {
+	if file := tlsFile.FindStringSubmatch(err.Error()); file != nil {
+		name := strings.TrimPrefix(file[1], dataDir+"/")
+		return strings.HasPrefix(name, "/") || strings.HasPrefix(name, "../")
+	}
 	return hostFailure.MatchString(err.Error()) || (!mayRemoveData && diskFull.MatchString(err.Error()))
 }
 

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/store/kv"
+	"stolon/tests/certs"
 	"stolon/tests/harness"
 )
 
@@ -131,6 +133,37 @@ func TestRejoinWaitsForOccupiedPort(t *testing.T) {
 	if old.Logged(mark, "failed to recover") || old.Logged(mark, "pg_basebackup") {
 		t.Error("the data was blamed for the failed start")
 	}
+}
+
+// A key in the data directory is part of the data, so a base backup repairs it.
+func TestRejoinReplacesDamagedKeyInDataDirectory(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"maxStandbyLag": 1 << 30})})
+	old, standbys := c.Roles()
+	cert, key := certs.New(t, t.TempDir(), "authority").Sign("server")
+	for _, k := range c.Keepers {
+		for name, source := range map[string]string{"server.crt": cert, "server.key": key} {
+			content, err := os.ReadFile(source)
+			if err := errors.Join(err, os.WriteFile(filepath.Join(k.PGDir(), name), content, 0o600)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	c.Patch(`{"pgParameters": {"ssl": "on"}}`)
+	for _, k := range c.Keepers {
+		k.SQL().AwaitQuery(waitTimeout, "show ssl", "on")
+	}
+	c.AwaitHealthy(waitTimeout, 2)
+	c.AwaitCaughtUp(waitTimeout, old, standbys[0])
+
+	old.KillBoth()
+	if err := os.WriteFile(filepath.Join(old.PGDir(), "server.key"), []byte("damaged"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c.AwaitMaster(2*waitTimeout, standbys[0])
+	old.Start()
+	c.AwaitHealthy(2*waitTimeout, 2)
+	old.WantLog("could not load private key file")
 }
 
 // An elected DB whose promotion hangs may still create the same timeline as the new master. Standbys

@@ -1,0 +1,23 @@
+package postgresql
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestIsHostFailure(t *testing.T) {
+	for message, want := range map[string]bool{
+		`could not load private key file "server.key": no start line`:                      false,
+		`could not load server certificate file "/data/postgres/tls/a.crt": no start line`: false,
+		`private key file "server.key" has group or world access`:                          false,
+		`could not load private key file "../server.key": no start line`:                   true,
+		`private key file "/etc/tls/server.key" has group or world access`:                 true,
+		`could not load root certificate file "/data/postgres.crt": No such file`:          true,
+		`could not access file "pg_cron": No such file or directory`:                       true,
+		`could not locate a valid checkpoint record`:                                       false,
+	} {
+		if got := IsHostFailure(errors.New(message), "/data/postgres", false); got != want {
+			t.Errorf("IsHostFailure(%s) = %t, want %t", message, got, want)
+		}
+	}
+}
