@@ -77,7 +77,7 @@ func (s *Sentinel) decideFromCache(cached *store.State) bool {
 		return false
 	}
 	s.recordWaiting(d)
-	s.updateVerdicts(cached, s.opts.Clock())
+	s.updateVerdicts(cached, s.opts.Clock(), false)
 	return true
 }
 
@@ -99,12 +99,12 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	}
 
 	d, in := s.decide(st, sent)
+	s.updateVerdicts(st, sent, d.Data != nil)
 	if d.Data != nil {
 		return s.commit(ctx, st, in, d)
 	}
 
 	s.recordWaiting(d)
-	s.updateVerdicts(st, sent)
 	s.metrics.recordCheck(s.opts.Wall())
 	s.saveReportedEvents(ctx, st)
 	return nil

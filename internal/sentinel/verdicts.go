@@ -10,15 +10,15 @@ import (
 	"stolon/internal/store"
 )
 
-// maxVerdictDelay is how long the verdicts stay as they are once a change of master has begun. Their publication would
-// delay the leader's next decision. If the change takes longer, the operator needs to know why.
+// maxVerdictDelay is how long the verdicts stay as they are while the leader writes, or once a change of master has
+// begun. Their publication would delay its next decision. If that takes longer, the operator needs to know why.
 const maxVerdictDelay = 5 * time.Second
 
-// updateVerdicts schedules a heartbeat if the leader's verdicts have changed. The leader must have nothing to write
-// for st.
-func (s *Sentinel) updateVerdicts(st *store.State, now mono.Time) {
+// updateVerdicts schedules a heartbeat if the leader's verdicts have changed. writes reports that it has a decision
+// to write for st. In a slow store that may always be so, because the positions are outdated once they are written.
+func (s *Sentinel) updateVerdicts(st *store.State, now mono.Time, writes bool) {
 	switch {
-	case !masterMayChange(st.View):
+	case !writes && !masterMayChange(st.View):
 		s.session.verdictsDueAt = 0
 	case s.session.verdictsDueAt.IsZero():
 		s.session.verdictsDueAt = now.Add(maxVerdictDelay)
@@ -26,6 +26,9 @@ func (s *Sentinel) updateVerdicts(st *store.State, now mono.Time) {
 	if now < s.session.verdictsDueAt {
 		s.reconcileAt = min(s.reconcileAt, s.session.verdictsDueAt)
 		return
+	}
+	if writes {
+		s.session.verdictsDueAt = 0
 	}
 
 	verdicts, wake := plan.Verdicts(s.input(st, now), s.evidence)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
+	"stolon/internal/store/kv/memory"
 )
 
 // startServingCluster runs two sentinels, of which s1 leads, for a cluster whose only keeper has just published.
@@ -74,5 +76,36 @@ func TestVerdictsWaitForAChangeOfMaster(t *testing.T) {
 		f.wantSilentKeepers()
 		time.Sleep(200 * time.Millisecond)
 		f.wantSilentKeepers("k")
+	})
+}
+
+// In a slow store the positions of a busy master are outdated as soon as they are written.
+func TestLeaderThatAlwaysWritesPublishesVerdicts(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.storeTimeout = 5 * time.Second
+		defer f.startServingCluster()()
+		time.Sleep(10 * time.Second)
+		f.wantSilentKeepers("k")
+
+		f.hangIf(func(r memory.Request) bool {
+			if r.Stage == memory.After {
+				time.Sleep(1900 * time.Millisecond)
+			}
+			return false
+		})
+		for i := range 60 {
+			if i == 30 {
+				f.put(f.raw.KeeperKey("new"), cluster.KeeperInfo{UID: "new", ClusterUID: "c", InfoUID: "1"})
+			}
+			f.put(f.raw.KeeperKey("k"), cluster.KeeperInfo{
+				UID: "k", ClusterUID: "c", InfoUID: strconv.Itoa(i), Protocol: cluster.CurrentProtocol,
+				PostgresState: &cluster.PostgresState{
+					UID: "db", Generation: 1, Healthy: true, Primary: true, XLogPos: wal.LSN(1000 + i),
+				},
+			})
+			time.Sleep(2 * time.Second)
+		}
+		f.wantSilentKeepers("new")
+		f.hangIf(nil)
 	})
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // Verdicts returns what the leader publishes for "stolonctl status", and when that may change although nothing else
-// does (zero for never). Its arguments are those of a call of Next that had nothing to write. The verdicts are nil
-// while the store rejects writes, because missing heartbeats are no evidence then.
+// does (zero for never). Its arguments are those of a call of Next. The verdicts are nil while the store rejects
+// writes, because missing heartbeats are no evidence then.
 func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Time) {
 	d := newDraft(in, state)
 	if d.detector.StoreRejectsWrites() {
