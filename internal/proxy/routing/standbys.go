@@ -18,12 +18,15 @@ type Standby struct {
 	// Streaming means that it may get new clients. One that isn't keeps its sessions, so that they outlast
 	// a change of master or a bulk load.
 	Streaming bool
-	// LaggingSince is since when its Lag has exceeded the limit; 0 if it doesn't.
-	LaggingSince mono.Time
+	// UnusableSince is since when it has lagged too much or not been reported as healthy, and FirstReport the InfoUID of its
+	// keeper at that time. Both are zero otherwise.
+	UnusableSince mono.Time
+	FirstReport   string
 }
 
 // Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. One of the
-// previous result may exceed that for failInterval. cd may be nil. keepers are the keepers' infos by UID.
+// previous result stays until a later report shows that it has been unusable for failInterval, or the sentinel says
+// that it has failed. cd may be nil. keepers are the keepers' infos by UID.
 func Standbys(
 	cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, maxLag uint64, previous []Standby, now mono.Time,
 ) []Standby {
@@ -38,8 +41,7 @@ func Standbys(
 		db := cd.DBs[uid]
 		isStandby := db != master && db.Spec.Role == cluster.RoleStandby
 		state := stateOf(db, keepers)
-		works := db.Status.Healthy && state.Healthy && !state.Primary && !state.AwaitsSnapshot
-		if !isStandby || !works {
+		if !isStandby || !db.Status.Healthy || state.Primary {
 			continue
 		}
 
@@ -56,14 +58,16 @@ func Standbys(
 			Lag:       uint64(end - min(replayed, end)),
 			Streaming: receives && follows(db, master) && !isLostBy(masterState, uid),
 		}
-		if standby.Lag > maxLag {
+		if standby.Lag > maxLag || !state.Healthy || state.AwaitsSnapshot {
 			i := slices.IndexFunc(previous, func(s Standby) bool { return s.Keeper == standby.Keeper })
 			if i < 0 {
 				continue
 			}
 			standby.Streaming = false
-			standby.LaggingSince = cmp.Or(previous[i].LaggingSince, now)
-			if now.Sub(standby.LaggingSince) >= cd.Cluster.Spec.Settings().FailInterval.Duration {
+			standby.UnusableSince = cmp.Or(previous[i].UnusableSince, now)
+			standby.FirstReport = cmp.Or(previous[i].FirstReport, info.InfoUID)
+			overdue := now.Sub(standby.UnusableSince) >= cd.Cluster.Spec.Settings().FailInterval.Duration
+			if overdue && info.InfoUID != standby.FirstReport {
 				continue
 			}
 		}

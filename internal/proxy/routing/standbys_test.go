@@ -98,9 +98,39 @@ func TestStandbyKeepsItsSessionsUnlessItsLagPersists(t *testing.T) {
 		{44, 100, true, true},
 	} {
 		p.standby.ReplayPos = p.master.XLogPos - step.lag
+		p.report(step.second.String())
 		standbys = Standbys(p.cd, p.keepers, 100, standbys, mono.Time(step.second*time.Second))
 		if kept := len(standbys) == 1; kept != step.sessions || (kept && standbys[0].Streaming != step.newly) {
 			t.Errorf("Standbys() = %+v, want %+v", standbys, step)
+		}
+	}
+}
+
+// report replaces the InfoUID of the standby's keeper.
+func (p pair) report(infoUID string) {
+	info := p.keepers["ks"]
+	info.InfoUID = infoUID
+	p.keepers["ks"] = info
+}
+
+func TestStandbyKeepsItsSessionsAfterOneBadReport(t *testing.T) {
+	for name, change := range map[string]func(pair){
+		"it lags":                  func(p pair) { p.standby.ReplayPos = 1 },
+		"a sample has timed out":   func(p pair) { p.standby.Healthy = false },
+		"its keeper has restarted": func(p pair) { p.keepers["ks"] = cluster.KeeperInfo{Protocol: cluster.CurrentProtocol} },
+	} {
+		p := newPair()
+		standbys := Standbys(p.cd, p.keepers, 100, nil, 1)
+		change(p)
+		p.report("first")
+		for _, now := range []mono.Time{2, mono.Time(time.Hour)} { // the store may have been down in between
+			if standbys = Standbys(p.cd, p.keepers, 100, standbys, now); len(standbys) != 1 || standbys[0].Streaming {
+				t.Errorf("%s: Standbys() = %+v, want one that only keeps its sessions", name, standbys)
+			}
+		}
+		p.report("second")
+		if standbys = Standbys(p.cd, p.keepers, 100, standbys, mono.Time(time.Hour)); len(standbys) != 0 {
+			t.Errorf("%s: after a second report Standbys() = %+v, want none", name, standbys)
 		}
 	}
 }
