@@ -16,8 +16,9 @@ import (
 )
 
 // Other standbys don't delay the shutdown. The keeper first terminates the WAL senders of lagging or silent standbys,
-// and after a second all but the target's. From PostgreSQL 19 on, wal_sender_shutdown_timeout ends the target's after
-// 5 s. The shutdown is complete when pg_control has the position. Why: a shutdown waits for every connected standby.
+// and all but the target's if they delay it for a second. From PostgreSQL 19 on, wal_sender_shutdown_timeout ends the
+// target's after 5 s. The shutdown is complete when pg_control has the position. Why: a shutdown waits for every
+// connected standby.
 
 const (
 	// killTimeout is how long an immediate shutdown may take before the postmaster is killed. By then
@@ -38,13 +39,15 @@ const (
 	// stopPollInterval is how often Stop checks what a shutdown is waiting for.
 	stopPollInterval = 500 * time.Millisecond
 
-	// senderTimeout is how long the shutdown of a switchover may take before the WAL senders of all
-	// standbys but the target are terminated. A server without sessions writes its checkpoint in a
-	// fraction of that. It also bounds the query for lagging senders.
+	// senderTimeout is how long the shutdown of a switchover may wait for WAL senders before all but the target's are
+	// terminated. It also bounds the query for lagging senders.
 	senderTimeout = time.Second
 	// controlPollInterval is how often pg_control is read during a switchover.
 	controlPollInterval = 5 * time.Millisecond
 )
+
+// page is the least I/O that counts as progress. An idle process reads and writes a few bytes for each signal.
+const page = 8 << 10
 
 // Stop shuts the server down and waits until the postmaster has exited. It is not an error if none is
 // running.
@@ -80,13 +83,13 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	poll := time.NewTicker(stopPollInterval)
 	defer poll.Stop()
 	archiver := archiverProgress{since: time.Now()}
-	senders := senderProgress{since: time.Now()}
+	senders := senderWait{since: time.Now()}
 	for {
 		select {
 		case <-poll.C:
 			p.terminatePendingLogins(process)
 			archiver = p.terminateStalledArchiver(archiver)
-			senders = p.terminateStalledSenders(senders, mode)
+			p.terminateStalledSenders(process, &senders, mode)
 		case <-process.Exited():
 			return nil
 		case <-ctx.Done():
@@ -141,33 +144,46 @@ func (p *Postmaster) terminatePendingLogins(postmaster *proc.Process) {
 	}
 }
 
-// senderProgress is how many bytes the WAL senders have read, and when they last advanced.
-type senderProgress struct {
-	read  uint64
-	since time.Time
+// senderWait tracks since when a shutdown has waited for nothing but WAL senders.
+type senderWait struct {
+	since   time.Time
+	written uint64 // bytes, by the checkpointer
+	read    uint64 // bytes, by the senders
 }
 
-// terminateStalledSenders terminates the WAL senders if a shutdown has waited for postgresql.SenderShutdownTimeout. An
-// unreachable standby would delay it for wal_sender_timeout, while no client is served. The time starts again during
-// the shutdown checkpoint, and in mode Fast while WAL is being sent. After the other modes the standbys get the rest
-// from the restarted instance, or have another master.
-func (p *Postmaster) terminateStalledSenders(previous senderProgress, mode postgresql.StopMode) senderProgress {
-	const page = 8 << 10 // an idle sender reads a few bytes for each signal
-	senders := p.tracker.WALSenders()
-	current := senderProgress{read: proc.BytesRead(senders), since: time.Now()}
-	advances := mode == postgresql.Fast && previous.read != 0 && current.read >= previous.read+page
-	if status, err := p.dir.ReadFiles(); advances || err != nil || status.State == postgresql.OtherControlState {
-		return current
+// awaitedSenders updates w, and returns for how long the shutdown has waited only for WAL senders. They can't finish
+// before the checkpoint, which follows the exit of most other processes.
+func (p *Postmaster) awaitedSenders(process *proc.Process, w *senderWait) time.Duration {
+	written := process.CheckpointerWrites()
+	status, err := p.dir.ReadFiles()
+	checkpointing := err != nil || status.State == postgresql.OtherControlState || written > w.written+page
+	if checkpointing || !process.HasOnlyLastChildren() {
+		w.since = time.Now()
 	}
-	if time.Since(previous.since) < postgresql.SenderShutdownTimeout {
-		return senderProgress{read: current.read, since: previous.since}
+	w.written = written
+	return time.Since(w.since)
+}
+
+// terminateStalledSenders terminates the WAL senders if a shutdown has waited for them for
+// postgresql.SenderShutdownTimeout. An unreachable standby would delay it for wal_sender_timeout, while no client is
+// served. In mode Fast the time starts again while WAL is being sent. After the other modes the standbys get the rest
+// from the restarted instance, or have another master.
+func (p *Postmaster) terminateStalledSenders(process *proc.Process, w *senderWait, mode postgresql.StopMode) {
+	senders := p.tracker.WALSenders()
+	read := proc.BytesRead(senders)
+	if mode == postgresql.Fast && w.read != 0 && read >= w.read+page {
+		w.since = time.Now()
+	}
+	w.read = read
+	if p.awaitedSenders(process, w) < postgresql.SenderShutdownTimeout {
+		return
 	}
 
 	for _, pid := range senders {
 		p.log.Warn("terminating a WAL sender whose standby delays the shutdown", zap.Int("pid", pid))
 		p.tracker.SignalChild(pid, unix.SIGTERM)
 	}
-	return current
+	w.since = time.Now()
 }
 
 // archiverProgress is the title of the archiver, which names its current file, and since when it has had that.
@@ -235,19 +251,22 @@ func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.
 	if err := p.requestFastShutdown(process); err != nil {
 		return 0, fmt.Errorf("stop for the switchover: %w", err)
 	}
-	// A sender that blocks from now on can no longer be terminated with SQL.
-	defer time.AfterFunc(senderTimeout, func() {
-		for _, pid := range others {
-			p.tracker.SignalChild(pid, unix.SIGTERM)
-		}
-	}).Stop()
 
-	for {
+	senders := senderWait{since: time.Now(), written: process.CheckpointerWrites()}
+	for inspectedAt := time.Now(); mono.Sleep(ctx, controlPollInterval); {
 		if status, err := p.dir.ReadFiles(); err == nil && status.State == postgresql.ShutDown {
 			return status.Checkpoint, nil
 		}
-		if !mono.Sleep(ctx, controlPollInterval) {
-			return 0, fmt.Errorf("postmaster %d has not shut down: %w", process.PID, ctx.Err())
+		if time.Since(inspectedAt) < stopPollInterval {
+			continue
+		}
+
+		inspectedAt = time.Now()
+		if p.awaitedSenders(process, &senders) >= senderTimeout {
+			for _, pid := range others { // they can no longer be terminated with SQL
+				p.tracker.SignalChild(pid, unix.SIGTERM)
+			}
 		}
 	}
+	return 0, fmt.Errorf("postmaster %d has not shut down: %w", process.PID, ctx.Err())
 }

@@ -133,13 +133,16 @@ func children(pid int) []int {
 }
 
 // IsZombie reports whether a process has exited but has not been reaped.
-func IsZombie(pid int) bool {
+func IsZombie(pid int) bool { return stateOf(pid) == "Z" }
+
+// stateOf returns the state of a process as in ps, or "".
+func stateOf(pid int) string {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
-		return false
+		return ""
 	}
-	stat, err := p.Stat()
-	return err == nil && stat.State == "Z"
+	stat, _ := p.Stat() // it may have exited
+	return stat.State
 }
 
 // A Server is a process of any PostgreSQL server on this host, which may run in a container. The

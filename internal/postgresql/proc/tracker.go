@@ -149,6 +149,16 @@ func (p *Process) CheckpointerWrites() uint64 {
 	return counters.WChar
 }
 
+// HasOnlyLastChildren reports whether a postmaster has no children but those that outlive its shutdown checkpoint,
+// and its checkpointer doesn't wait for a disk.
+func (p *Process) HasOnlyLastChildren() bool {
+	last := []string{"checkpointer", "walsender", "archiver", "logger", "stats collector", "io worker"}
+	return !slices.ContainsFunc(children(p.PID), func(pid int) bool {
+		isLast := slices.ContainsFunc(last, func(backendType string) bool { return hasType(pid, backendType) })
+		return (!isLast && Title(pid) != "") || (hasType(pid, "checkpointer") && stateOf(pid) == "D")
+	})
+}
+
 // BytesRead returns how many bytes the processes have read from files. Those that have exited don't count.
 func BytesRead(pids []int) (total uint64) {
 	for _, pid := range pids {
