@@ -20,6 +20,9 @@ const (
 	RollingBack SwitchoverPhase = "rollback"  // the old master serves again
 )
 
+// DefaultPrepareTimeout limits the preparation of a requested switchover. Clients are served meanwhile.
+const DefaultPrepareTimeout = time.Minute
+
 // The bounds of the phases in which a switchover waits for the proxies.
 const (
 	// DrainTimeout is how long the responses to forwarded requests are awaited.

@@ -36,3 +36,14 @@ const (
 
 // ClockMargin returns how much two clocks may diverge over d, with a reserve (protocol.md C2).
 func ClockMargin(d time.Duration) time.Duration { return max(minClockMargin, d/20) }
+
+// ConvergenceCalls is the number of consecutive store calls that a keeper needs to start, stop or promote its
+// instance, and to report that. Each of the steps begins with several reads.
+const ConvergenceCalls = 30
+
+// StoreDelay returns how much longer that many calls take at that latency than all timeouts allow for without a margin
+// (protocol.md C9).
+func StoreDelay(latency time.Duration, calls int) time.Duration {
+	const ordinaryLatency = 200 * time.Millisecond
+	return time.Duration(calls) * max(0, latency-ordinaryLatency)
+}

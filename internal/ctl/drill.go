@@ -75,7 +75,7 @@ func (o *drillOptions) validate(e *env, s live.Snapshot) (cluster.Operation, err
 	if failover.Impossible {
 		return cluster.Operation{}, fmt.Errorf("no other keeper could take over: %s", cluster.Printable(failover.Why))
 	}
-	op, err := newSwitchover(e, cluster.OperationArgs{To: o.to, Timeout: defaultPrepareTimeout})
+	op, err := newSwitchover(e, cluster.OperationArgs{To: o.to, Timeout: cluster.DefaultPrepareTimeout})
 	if err != nil {
 		return op, err
 	}

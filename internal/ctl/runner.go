@@ -162,15 +162,15 @@ func (e *env) executeContext(ctx context.Context, x execution) (last store.Progr
 		return x.done(p)
 	}
 
-	waitCtx, cancel := context.WithTimeoutCause(ctx, x.timeout, x.timeoutErr)
-	defer cancel()
-	err = e.store.Execute(waitCtx, x.op, done)
+	err = e.store.Execute(ctx, x.op, x.timeout, done)
 	unknown, ok := errors.AsType[*store.UnknownOutcomeError](err)
 	if !ok {
 		return last, err
 	}
 	if ctx.Err() != nil {
 		unknown.Cause = errors.New("interrupted")
+	} else if errors.Is(err, store.ErrNoProgress) {
+		unknown.Cause = x.timeoutErr
 	}
 	if !x.op.Kind.IsForLeader() {
 		return last, unknown

@@ -14,13 +14,8 @@ import (
 	"stolon/internal/store"
 )
 
-const (
-	// defaultPrepareTimeout is the default of --timeout.
-	defaultPrepareTimeout = time.Minute
-	// cutoverTimeout is the longest time that a switchover takes after its preparation: the sum of the timeouts of its
-	// phases, and the election of another leader.
-	cutoverTimeout = time.Minute
-)
+// switchoverProgressTimeout is how long a switchover may make no progress. Another sentinel may have to take over.
+const switchoverProgressTimeout = time.Minute
 
 // toUsage describes the flag --to.
 const toUsage = "keeper that takes over (default: the keeper of the best standby)"
@@ -52,7 +47,7 @@ func newSwitchoverCommand(e *env) *cobra.Command {
 	flags.StringVar(&o.at, "at", "", `schedule the switchover for this time, such as 03:00 or "2026-12-24 03:00"; `+
 		"it begins within 10 minutes of it, or not at all")
 	flags.BoolVar(&o.cancel, "cancel", false, "cancel the scheduled switchover")
-	flags.DurationVar(&o.timeout, "timeout", defaultPrepareTimeout,
+	flags.DurationVar(&o.timeout, "timeout", cluster.DefaultPrepareTimeout,
 		"how long the preparation may take, during which clients are served")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen, and what would be lost")
 	flags.BoolVar(&o.force, "force", false,
@@ -180,13 +175,11 @@ func newSwitchover(e *env, args cluster.OperationArgs) (cluster.Operation, error
 func runSwitchover(e *env, op cluster.Operation) error {
 	ctx, stop := e.Signals()
 	defer stop()
-	timeout := op.Args.Timeout + cutoverTimeout
-	deadline := time.Now().Add(timeout)
 
 	phases := newPhaseLog(e)
 	_, err := e.executeContext(ctx, execution{
 		op:         op,
-		timeout:    timeout,
+		timeout:    switchoverProgressTimeout,
 		timeoutErr: errors.New("no sentinel reported its end in time"),
 		done:       phases.observe,
 	})
@@ -197,7 +190,7 @@ func runSwitchover(e *env, op cluster.Operation) error {
 		return switchoverError(e, op, err)
 	}
 
-	ctx, cancel := context.WithDeadline(ctx, deadline)
+	ctx, cancel := context.WithTimeout(ctx, switchoverProgressTimeout)
 	defer cancel()
 	master := awaitCommits(ctx, e, phases)
 

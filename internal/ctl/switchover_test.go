@@ -90,7 +90,7 @@ func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 				ended := make(chan result, 1)
 				go func() { ended <- f.run("", "switchover", "--yes") }()
 
-				time.Sleep(100 * time.Second) // far longer than the lease of the request
+				time.Sleep(50 * time.Second) // far longer than the lease of the request
 				if !f.hasSwitchover() {
 					t.Fatal("the request is gone while stolonctl waits")
 				}
@@ -119,6 +119,23 @@ func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSwitchoverOutlastsSlowShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.load("async")
+		f.electSentinel()
+		ended := make(chan result, 1)
+		go func() { ended <- f.run("", "switchover", "--yes") }()
+		synctest.Wait()
+		f.put(f.store.Raw().ExtKey(store.ExtSwitchover), `{"id":"0badcafe","phase":"stopping"}`)
+		time.Sleep(time.Hour)
+		f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationSucceeded})
+		if r := <-ended; r.code != 0 {
+			t.Errorf("stolonctl switchover ended with %+v, want a success", r)
+		}
+	})
 }
 
 func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {

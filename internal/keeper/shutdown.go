@@ -18,12 +18,14 @@ import (
 )
 
 const (
-	// switchoverOnStopTimeout is how long a keeper that shuts down waits for the switchover of its master.
+	// switchoverOnStopTimeout is how long a keeper that shuts down waits for a switchover that makes no progress.
 	switchoverOnStopTimeout = 30 * time.Second
 	// switchoverRetryInterval is the time between two requests while another switchover is in progress.
 	switchoverRetryInterval = 500 * time.Millisecond
-	// drainTimeout is how long a keeper waits for the replacement of its synchronous standby before it stops it.
+	// drainTimeout is how long the replacement of a synchronous standby may make no progress before it is stopped.
 	drainTimeout = 3 * time.Second
+	// drainPollInterval is the time between two reads of the cluster data during that replacement.
+	drainPollInterval = 50 * time.Millisecond
 	// finalInspectionTimeout limits the inspection of a stopped master's data.
 	finalInspectionTimeout = 2 * time.Second
 	// announceRetryInterval is the delay after the announcement of a shutdown has failed.
@@ -56,49 +58,54 @@ func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
 	}
 	announce() // otherwise this keeper would be assigned a standby right after the switchover
 
-	ctx, cancel := context.WithTimeout(ctx, switchoverOnStopTimeout)
-	defer cancel()
 	op := cluster.Operation{
 		ID:     k.opts.NewUID(),
 		Kind:   cluster.OpSwitchover,
 		Target: s.cluster.Data.TargetOf(db),
 		Args: cluster.OperationArgs{
-			Timeout: switchoverOnStopTimeout / 2,
+			Timeout: cluster.DefaultPrepareTimeout,
 			By:      "keeper " + k.uid + ", which was being stopped",
 		},
 	}
-	var result *cluster.Result
-	finished := func(p store.Progress) bool {
-		result = p.Result
-		return result != nil
+	var last store.Progress
+	execute := func() error {
+		return k.opts.Store.Execute(ctx, op, switchoverOnStopTimeout, func(p store.Progress) bool {
+			last = p
+			return p.Result != nil || p.Phase == cluster.RollingBack // the instance must not start again
+		})
 	}
 
 	k.log.Info("handing the master over before stopping (--switchover-on-stop)")
-	err := k.opts.Store.Execute(ctx, op, finished)
-	for errors.Is(err, store.ErrInProgress) && mono.Sleep(ctx, switchoverRetryInterval) {
-		if cd := k.reader.View().Data; cd != nil && cd.Cluster.Status.Master != db.UID {
+	err := execute()
+	for since := k.opts.Clock(); errors.Is(err, store.ErrInProgress) && mono.Sleep(ctx, switchoverRetryInterval); {
+		switch view := k.reader.View(); {
+		case view.Data != nil && view.Data.Cluster.Status.Master != db.UID:
 			k.log.Info("another switchover has moved the master, stopping")
 			return
+		case view.Switchover.Stops():
+			since = k.opts.Clock()
 		}
-		err = k.opts.Store.Execute(ctx, op, finished)
+		if k.opts.Clock.Since(since) > switchoverOnStopTimeout {
+			break
+		}
+		err = execute()
 	}
 
-	_, withdrawn := errors.AsType[*store.UnknownOutcomeError](err)
 	switch {
-	case withdrawn:
-		k.log.Warn("switchover timed out, stopping anyway", zap.Error(err))
 	case err != nil:
-		k.log.Warn("cannot request a switchover, stopping anyway", zap.Error(err))
-	case result.State == cluster.OperationSucceeded:
+		k.log.Warn("switchover not completed, stopping anyway", zap.Error(err))
+	case last.Result == nil:
+		k.log.Warn("switchover aborted, stopping anyway")
+	case last.Result.State == cluster.OperationSucceeded:
 		k.log.Info("switchover completed, stopping")
 	default:
-		k.log.Warn("switchover failed, stopping anyway", zap.String("why", result.Reason))
+		k.log.Warn("switchover failed, stopping anyway", zap.String("why", last.Result.Reason))
 	}
 }
 
-// drainStandby waits until the master's commits no longer wait for the keeper's standby, or for drainTimeout. Stopping
-// it earlier would block every write. announce must publish the request to replace the standby; it is called only if
-// that is necessary and possible.
+// drainStandby waits until the master's commits no longer wait for the keeper's standby, or its replacement stalls.
+// Stopping it earlier would block every write. announce must publish the request to replace the standby; it is called
+// only if that is necessary and possible.
 func drainStandby(ctx context.Context, view clusterview.View, client *store.Client, log *zap.Logger, announce func()) {
 	db := view.DB()
 	if db == nil || !reconcile.BlocksCommits(view.Data, db.UID) {
@@ -110,14 +117,28 @@ func drainStandby(ctx context.Context, view clusterview.View, client *store.Clie
 		return
 	}
 
-	waitCtx, cancel := context.WithTimeout(ctx, drainTimeout)
-	defer cancel()
-	log.Info("waiting until the master no longer waits for this standby", zap.Duration("timeout", drainTimeout))
+	log.Info("waiting until the master no longer waits for this standby")
 	announce()
 
-	for data := range client.DataRecord().Watch(waitCtx) {
-		if data.Value != nil && !reconcile.BlocksCommits(data.Value, db.UID) {
+	// Unlike a watch, reads show how slow the store is, and so how long each step of the replacement may take.
+	var latency time.Duration
+	var step int64
+	for advancedAt := time.Now(); mono.Sleep(ctx, drainPollInterval); {
+		sent := time.Now()
+		data, err := client.DataRecord().Get(ctx)
+		if err != nil || data.Value == nil {
+			break
+		}
+		if !reconcile.BlocksCommits(data.Value, db.UID) {
 			return
+		}
+
+		latency = max(latency, time.Since(sent))
+		if master := data.Value.Master(); master.Generation+master.Status.CurrentGeneration > step {
+			step, advancedAt = master.Generation+master.Status.CurrentGeneration, sent
+		}
+		if sent.Sub(advancedAt) > drainTimeout+cluster.StoreDelay(latency, cluster.ConvergenceCalls) {
+			break
 		}
 	}
 	if ctx.Err() == nil {

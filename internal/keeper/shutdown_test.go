@@ -313,3 +313,22 @@ func TestShutdownWaitsForSwitchoverInProgress(t *testing.T) {
 		})
 	}
 }
+
+func TestDrainOutlastsItsTimeoutInASlowStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := listedStandby(t, true)
+		h.setHook(func(_ context.Context, r memory.Request) error {
+			if r.Stage == memory.Before {
+				time.Sleep(700 * time.Millisecond)
+			}
+			return nil
+		})
+		stopped := make(chan struct{})
+		go func() { h.stop(); close(stopped) }()
+		settle(4 * drainTimeout)
+		h.wantCalls("still listed")
+		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
+		<-stopped
+		h.wantCalls("no longer listed", "stop fast")
+	})
+}

@@ -30,6 +30,8 @@ var (
 		"stop it, so that a sentinel of this version leads (within 20 s)")
 	// ErrNoSentinel reports that no sentinel is running.
 	ErrNoSentinel = errors.New("no sentinel runs; start one")
+	// ErrNoProgress reports that the timeout of Execute has expired.
+	ErrNoProgress = errors.New("no progress in time")
 )
 
 // Requests is the part of the store that keepers follow: the operations and the pause.
@@ -86,18 +88,37 @@ type Progress struct {
 
 // Execute submits op, calls done whenever its progress may have changed, and withdraws op before it returns. It
 // returns nil once done reports true, an error of Submit, or an *UnknownOutcomeError.
-func (c *Client) Execute(ctx context.Context, op cluster.Operation, done func(Progress) bool) error {
+//
+// The timeout counts from the submission, and is longer in a slow store (protocol.md C9). In a switchover it starts
+// again with each phase, which also gets op.Args.Timeout. It doesn't apply to the master's shutdown, which its keeper
+// limits by time without progress.
+func (c *Client) Execute(
+	ctx context.Context, op cluster.Operation, timeout time.Duration, done func(Progress) bool,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
 	// The watch starts first, so that it sees the first phase of a switchover.
 	changes := c.backend.Watch(ctx, c.progressPrefix(op))
+	start := time.Now()
 	withdraw, err := c.submit(ctx, op, cancel)
 	if err != nil {
 		return err
 	}
 
-	finished := c.followOperation(changes, op, done)
+	timeout += cluster.StoreDelay(time.Since(start)/2, cluster.ConvergenceCalls) // submit makes at least two calls
+	timer := time.AfterFunc(timeout, func() { cancel(ErrNoProgress) })
+	defer timer.Stop()
+	var phase cluster.SwitchoverPhase
+	finished := c.followOperation(changes, op, func(p Progress) bool {
+		if p.Phase == cluster.Stopping {
+			timer.Stop()
+		} else if p.Phase != phase {
+			timer.Reset(timeout + op.Args.Timeout)
+		}
+		phase = p.Phase
+		return done(p)
+	})
 	cause := context.Cause(ctx)
 	err = withdraw()
 	if finished {

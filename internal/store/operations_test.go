@@ -33,7 +33,7 @@ func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 					defer cancel()
 					op := cluster.Operation{ID: "1", Kind: kind}
-					got := c.Execute(ctx, op, func(store.Progress) bool { return false })
+					got := c.Execute(ctx, op, time.Hour, func(store.Progress) bool { return false })
 					want := context.DeadlineExceeded
 					if needsLeader[kind] {
 						want = refusal

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -52,18 +53,23 @@ func slowRelay(t *testing.T, port string) string {
 	return strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
 }
 
-func TestShutdownWaitsForWALSenderThatAdvances(t *testing.T) {
-	t.Parallel()
-	n := newNode(t, "slow", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
-	n.initialise(cluster.NewConfig{})
+// receiveWAL starts pg_receivewal, which reaches the node at the port, and waits until it streams.
+func (n *node) receiveWAL(t *testing.T, port string) {
 	receiver := exec.Command(filepath.Join(harness.PGBin(), "pg_receivewal"), "--no-loop", "-D", t.TempDir(),
-		"-d", "host=127.0.0.1 sslmode=disable user=repl port="+slowRelay(t, n.options.Port))
+		"-d", "host=127.0.0.1 sslmode=disable user=repl port="+port)
 	n.must(receiver.Start())
-	defer func() { _, _ = receiver.Process.Kill(), receiver.Wait() }()
+	t.Cleanup(func() { _, _ = receiver.Process.Kill(), receiver.Wait() })
 	harness.Await(t, waitTimeout, "it streams", func() (string, bool) {
 		state := n.query("select state from pg_stat_replication")
 		return state, state == "streaming"
 	})
+}
+
+func TestShutdownWaitsForWALSenderThatAdvances(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "slow", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{})
+	n.receiveWAL(t, slowRelay(t, n.options.Port))
 
 	n.query("select pg_logical_emit_message(true, 'test', repeat('x', 60000000))")
 	const needed = 4e6 * 8 // more than can be sent within postgresql.SenderShutdownTimeout
@@ -73,6 +79,41 @@ func TestShutdownWaitsForWALSenderThatAdvances(t *testing.T) {
 	n.must(n.postmaster.Stop(short(t), postgresql.Fast))
 	if n.logs.FilterMessageSnippet("terminating a WAL sender").Len() > 0 {
 		t.Error("the WAL sender was terminated while it advanced")
+	}
+}
+
+// A WAL sender can't finish before the shutdown checkpoint, which begins when the other processes have exited.
+func TestShutdownKeepsWALSenderWhileItWaitsForOthers(t *testing.T) {
+	t.Parallel()
+	for name, stop := range map[string]func(*node) error{
+		"stop": func(n *node) error { return n.postmaster.Stop(short(t), postgresql.Fast) },
+		"switchover": func(n *node) error {
+			_, err := n.postmaster.StopForSwitchover(short(t), "target")
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := newNode(t, "slow", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+			n.initialise(cluster.NewConfig{})
+			n.receiveWAL(t, n.options.Port)
+			pids := n.query("select pid from pg_stat_activity where backend_type = 'background writer'")
+			writer, _ := strconv.Atoi(pids)
+			sender, _ := strconv.Atoi(n.query("select pid from pg_stat_replication"))
+			if writer == 0 || sender == 0 {
+				t.Fatalf("got the background writer %d and the WAL sender %d", writer, sender)
+			}
+
+			n.must(unix.Kill(writer, unix.SIGSTOP))
+			stopped := make(chan error, 1)
+			go func() { stopped <- stop(n) }()
+			time.Sleep(postgresql.SenderShutdownTimeout + 2*time.Second) // the duration of the fault
+			if unix.Kill(sender, 0) != nil {
+				t.Error("the WAL sender was terminated before the shutdown checkpoint")
+			}
+			n.must(unix.Kill(writer, unix.SIGCONT))
+			n.must(<-stopped)
+		})
 	}
 }
 
@@ -113,4 +154,37 @@ func TestKeeperThatStopsCompletesSlowSwitchover(t *testing.T) {
 
 	master.AwaitExit(waitTimeout)
 	master.WantLog("switchover completed, stopping")
+}
+
+// delayStore delays each response of the store to the daemons of a cluster with relays.
+func delayStore(c *harness.Cluster, delay time.Duration) {
+	for _, k := range c.Keepers {
+		k.Relay.DelayResponses(delay)
+	}
+	for _, s := range c.Sentinels {
+		s.Relay.DelayResponses(delay)
+	}
+	for _, p := range c.Proxies {
+		p.Relay.DelayResponses(delay)
+	}
+}
+
+func TestSynchronousStandbyIsReplacedBeforeItStopsWithSlowStore(t *testing.T) {
+	t.Parallel()
+	spec := defaults(harness.Spec{"synchronousReplication": true})
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: spec, Relays: true, Flags: []string{}})
+	c.AwaitSynchronous(waitTimeout)
+	standby := c.SyncStandby()
+	db := c.DB(standby).UID
+	writer := harness.StartWriter(c.Proxies[0].SQL())
+	writer.AwaitRows(t, waitTimeout, 5)
+
+	delayStore(c, 700*time.Millisecond)
+	start := time.Now()
+	standby.Stop()
+	if listed := c.Data().Master().Spec.SynchronousStandbys; slices.Contains(listed, db) {
+		t.Errorf("%s has stopped while commits wait for %v", db, listed)
+	}
+	writer.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 5)
+	t.Logf("%s without a commit", writer.Gap(start))
 }

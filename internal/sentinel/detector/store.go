@@ -19,17 +19,13 @@ const (
 	gapCalls = 3
 	// ReportCalls are needed by a keeper that has restarted or reconnected: two reads, a lease and the write.
 	ReportCalls = 4
-	// ConvergenceCalls are needed by a keeper to start, stop or promote its instance, and to report that. Each of the
-	// steps begins with several reads.
-	ConvergenceCalls = 30
+	// ConvergenceCalls are needed by a keeper to apply a change.
+	ConvergenceCalls = cluster.ConvergenceCalls
 )
-
-// ordinaryLatency is the duration of a call for which all timeouts allow without a margin.
-const ordinaryLatency = 200 * time.Millisecond
 
 // Delay returns how much longer than ordinary ones that many calls may take, judging by this sentinel's recent calls.
 func (o *StoreObservation) Delay(calls int) time.Duration {
-	return time.Duration(calls) * max(0, o.MaxLatency.Value-ordinaryLatency)
+	return cluster.StoreDelay(o.MaxLatency.Value, calls)
 }
 
 // MaxHeartbeatGap returns the longest interval between two heartbeats, or two reads of the store,
