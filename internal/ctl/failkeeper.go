@@ -43,6 +43,9 @@ func runFailKeeper(e *env, args []string) error {
 		return failKeeper(e, uid, "")
 	}
 
+	if s.Report.Verdicts == status.Leaderless {
+		failover = status.Failover{} // the next leader finds the mark, and decides
+	}
 	effect := cluster.Printable(failKeeperEffect(keeper, failover))
 	plan := actionPlan{preview: effect, prompt: promptNever}
 	warning := ""

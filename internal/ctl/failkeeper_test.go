@@ -58,6 +58,11 @@ func TestCommandsWarnIfNoSentinelRuns(t *testing.T) {
 		if r := f.run("", args...); r.code != 0 || !strings.HasPrefix(r.stderr, "WARNING: no sentinel is running") {
 			t.Errorf("stolonctl %q without a sentinel: %+v", args, r)
 		}
+		if args[0] == "failkeeper" {
+			if out := f.mustRun("", "failkeeper", "--dry-run", "keeper1"); !strings.Contains(out, "takes over") {
+				t.Errorf("failkeeper --dry-run of the master printed %q, want that it is replaced", out)
+			}
+		}
 	}
 }
 
