@@ -76,7 +76,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 		"among keepers with the same data, the one with the highest priority becomes master; 0 means never")
 
 	fs.BoolVar(&c.SwitchoverOnStop, "switchover-on-stop", false,
-		"before a normal stop, move the master to a standby; takes up to 30s")
+		"before a normal stop, move the master to a standby")
 	fs.StringVar(&o.roleHook, "role-hook", "",
 		"shell command to run when PostgreSQL's role has changed; $STOLON_ROLE is master, standby or stopped")
 	fs.DurationVar(&o.hookTimeout, "hook-timeout", hook.DefaultTimeout, "time after which --role-hook is killed")

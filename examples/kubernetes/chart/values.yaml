@@ -57,7 +57,7 @@ keeper:
   # How long a terminating keeper waits before it starts the switchover. In a drain, the other nodes first start the
   # replacements of the evicted pods, which would slow the switchover down. Keep it below the sentinels' delay.
   shutdownDelaySeconds: 3
-  # A switchover takes up to 30 s, and the shutdown of PostgreSQL up to 60 s.
+  # A switchover is prepared for up to 60 s, and the shutdown of PostgreSQL may stall for 60 s.
   terminationGracePeriodSeconds: 120
   # Set no CPU limit on any component: a throttled process misses its deadlines.
   resources:
