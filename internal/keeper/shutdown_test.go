@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
 )
@@ -330,5 +331,51 @@ func TestDrainOutlastsItsTimeoutInASlowStore(t *testing.T) {
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
 		<-stopped
 		h.wantCalls("no longer listed", "stop fast")
+	})
+}
+
+// Only the keeper's own step limits the shutdown of a switchover. A rollback would start the instance again.
+func TestStoppingKeeperWaitsForItsSwitchoverUntilItIsRolledBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.onStop = true
+		h.create(master(), func(cd *cluster.ClusterData) {
+			cd.Keepers["keeper2"] = &cluster.Keeper{UID: "keeper2"}
+			cd.DBs["db2"] = &cluster.DB{
+				UID: "db2", Generation: 1, Spec: &cluster.DBSpec{KeeperUID: "keeper2", Role: cluster.RoleStandby},
+			}
+		})
+		raw := h.client.Raw()
+		put := func(key string, value any) {
+			if _, err := raw.Commit(t.Context(), nil, []kv.Op{{Key: key, Value: store.Encode(value)}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		request := func() cluster.Operation {
+			requests, err := h.client.Requests(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			return requests.Operations[cluster.OpSwitchover]
+		}
+		put(raw.SentinelKey("s"), cluster.SentinelInfo{UID: "s"})
+		h.start()
+		settle(5 * time.Second)
+		stopped := make(chan struct{})
+		go func() { h.stop(); close(stopped) }()
+		settle(time.Second)
+
+		id := request().ID
+		put(raw.ExtKey(store.ExtSwitchover), cluster.Switchover{ID: id, Phase: cluster.Stopping})
+		settle(time.Hour)
+		if got := request().ID; got == "" {
+			t.Error("the request was withdrawn during the shutdown")
+		}
+		put(raw.ExtKey(store.ExtSwitchover), cluster.Switchover{ID: id, Phase: cluster.RollingBack})
+		settle(time.Second)
+		if got := request().ID; got != "" {
+			t.Error("the keeper waits for the rollback")
+		}
+		<-stopped
 	})
 }

@@ -18,8 +18,8 @@ type Standby struct {
 	// Streaming means that it may get new clients. One that isn't keeps its sessions, so that they outlast
 	// a change of master or a bulk load.
 	Streaming bool
-	// UnusableSince is since when it has lagged too much or not been reported as healthy, and FirstReport the InfoUID of its
-	// keeper at that time. Both are zero otherwise.
+	// UnusableSince is since when it has lagged too much or not been reported as healthy, and FirstReport the InfoUID
+	// of its keeper at that time. Both are zero otherwise.
 	UnusableSince mono.Time
 	FirstReport   string
 }
