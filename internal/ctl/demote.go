@@ -30,7 +30,7 @@ func newDemoteCommand(e *env) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&o.file, "file", "f", "", `file with the standbyConfig for the other site, "-" for standard input`)
-	flags.DurationVar(&o.timeout, "timeout", defaultPrepareTimeout,
+	flags.DurationVar(&o.timeout, "timeout", cluster.DefaultPrepareTimeout,
 		"how long the preparation may take, during which clients are served")
 	flags.BoolVar(&o.force, "force", false, "demote even if a proxy is silent; writes then pause until it is fenced")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
@@ -127,7 +127,7 @@ func runDemotion(e *env, op cluster.Operation) error {
 	_, err := e.execute(execution{
 		op:         op,
 		history:    event.DemoteRequested,
-		timeout:    op.Args.Timeout + cutoverTimeout,
+		timeout:    op.Args.Timeout + switchoverProgressTimeout,
 		timeoutErr: errors.New("no sentinel reported its end in time"),
 		done:       phases.observe,
 	})
