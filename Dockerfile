@@ -6,6 +6,7 @@
 #
 # DEBIAN is the Debian release of the keeper's image. If that release doesn't ship PGVERSION (13 to
 # 18), it comes from apt.postgresql.org or, if that is unreachable, from the release that ships it.
+# UPGRADE_PGVERSION adds a second, newer version to the images keeper and kubernetes, for "stolonctl upgrade".
 # VERSION is what --version prints; "./build version" prints that of this commit.
 # ./tests/setup/images builds the base images if no registry is reachable.
 ARG DEBIAN=bookworm
@@ -50,7 +51,10 @@ LABEL org.opencontainers.image.title="stolon" \
 
 FROM version AS postgres
 ARG PGVERSION
-RUN /tmp/install-postgres "$PGVERSION" && rm /tmp/install-postgres
+ARG UPGRADE_PGVERSION
+RUN for version in "$PGVERSION" $UPGRADE_PGVERSION; do /tmp/install-postgres "$version" || exit; done \
+ && rm /tmp/install-postgres
+ENV STKEEPER_PG_UPGRADE_BIN_PATH=${UPGRADE_PGVERSION:+/usr/lib/postgresql/$UPGRADE_PGVERSION/bin}
 
 FROM postgres AS keeper
 ARG PGVERSION

@@ -39,6 +39,8 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.DisableLocking, "disable-data-dir-locking", false,
 		"do not lock the data directory; only for file systems without locks")
 	fs.StringVar(&c.BinDir, "pg-bin-path", "", "directory with PostgreSQL's programs (default: found in $PATH)")
+	fs.StringVar(&c.UpgradeBinDir, "pg-upgrade-bin-path", "", "directory with the programs of another major version, "+
+		`for "stolonctl upgrade"; the keeper runs the programs that match its data`)
 
 	fs.StringVar(&c.ListenAddress, "pg-listen-address", "", "address that PostgreSQL listens on (required)")
 	fs.StringVar(&c.Port, "pg-port", "5432", "port that PostgreSQL listens on")

@@ -18,6 +18,7 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
+	"stolon/internal/postgresql/datadir"
 )
 
 func main() {
@@ -97,6 +98,9 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Prober = pg.client
 	k.Checkup = pg.client.Checkup
 	k.DataDirectory = pg.dataDir
+	k.Upgrader = &datadir.Upgrader{
+		Dir: pg.dataDir, Facts: pg.client.UpgradeFacts, Validate: pg.postmaster.ValidateParametersFor,
+	}
 	k.Disks = pg.dataDir.MeasureDisks
 	k.Backlog = pg.dataDir.NewBacklog()
 	k.Files = atomicfile.Dir(k.DataDir)

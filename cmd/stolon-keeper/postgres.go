@@ -26,6 +26,11 @@ func openPostgres(ctx context.Context, c *preflight.Config, log *zap.Logger) (pg
 	options := c.PostgresOptions(log)
 	tracker := proc.NewTracker(options.DataDir)
 	programs := proc.NewRunner(options.BinDir)
+	if c.UpgradeBinDir != "" {
+		if err := programs.AddInstallation(ctx, c.UpgradeBinDir); err != nil {
+			return pg, fmt.Errorf("%w (--pg-upgrade-bin-path)", err)
+		}
+	}
 	sql, err := client.New(options, tracker, programs)
 	if err != nil {
 		return pg, fmt.Errorf("cannot create keeper: %w", err)

@@ -15,11 +15,11 @@ import (
 const protocolPage = "doc/internals/protocol.md"
 
 var (
-	ruleHeading  = regexp.MustCompile(`(?m)^### ([CDFLPKSWV][0-9]+)\. `)
+	ruleHeading  = regexp.MustCompile(`(?m)^### ([CDFLPKSUWV][0-9]+)\. `)
 	invariantRow = regexp.MustCompile(`(?m)^\| (I[0-9]+) \|`)
 	// ruleCitation matches "protocol.md K5 and K8".
-	ruleCitation = regexp.MustCompile(`protocol\.md ((?:(?:, | and | to )?[CDFLPKSWVI][0-9]+)+)`)
-	ruleNumber   = regexp.MustCompile(`[CDFLPKSWVI][0-9]+`)
+	ruleCitation = regexp.MustCompile(`protocol\.md ((?:(?:, | and | to )?[CDFLPKSUWVI][0-9]+)+)`)
+	ruleNumber   = regexp.MustCompile(`[CDFLPKSUWVI][0-9]+`)
 	backquoted   = regexp.MustCompile("`([^`]+)`")
 	doubleQuoted = regexp.MustCompile(`"([^"]+)"`)
 )

@@ -55,6 +55,8 @@ type ClusterStatus struct {
 	CooldownUntil time.Time `json:"cooldownUntil,omitzero"`
 	// Demotion is unknown to 0.17; see Cluster.Demoted.
 	Demotion *Demotion `json:"demotion,omitempty"`
+	// Upgrade is the upgrade of PostgreSQL that has not been finished. It is unknown to 0.17.
+	Upgrade *Upgrade `json:"upgrade,omitempty"`
 }
 
 // InCooldown reports whether a Cooldown lasts at now. One that ends too late was written with a wrong clock.

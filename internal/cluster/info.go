@@ -91,6 +91,10 @@ type KeeperInfo struct {
 	LostDB string `json:"lostDB,omitempty"`
 	// SwitchoverProgress is the keeper's progress in the current or the last switchover.
 	SwitchoverProgress *SwitchoverProgress `json:"switchoverProgress,omitempty"`
+	// UpgradeProgress is the last part of an upgrade that the keeper has done.
+	UpgradeProgress *UpgradeProgress `json:"upgradeProgress,omitempty"`
+	// KeepsOldVersion reports that the keeper has usable data from before an upgrade.
+	KeepsOldVersion bool `json:"keepsOldVersion,omitempty"`
 	// Paused is the ID of the Pause that the keeper has acknowledged; "" for none. While it is set, the
 	// keeper neither starts nor stops PostgreSQL.
 	Paused string `json:"paused,omitempty"`

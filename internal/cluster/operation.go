@@ -31,16 +31,20 @@ const (
 	// OpVerifyToken asks the master of a standby cluster whether it may be promoted with Args.Token (protocol.md W6).
 	// It changes nothing. Its result is OperationStarted if another attempt may succeed.
 	OpVerifyToken OperationKind = "verify-token"
+	// OpUpgrade checks and begins an Upgrade. Its result is OperationStarted when the checks have passed.
+	OpUpgrade OperationKind = "upgrade"
 )
 
 // OperationKinds returns all kinds.
 func OperationKinds() []OperationKind {
-	return []OperationKind{OpReinit, OpReload, OpRestart, OpSwitchover, OpVerifyToken}
+	return []OperationKind{OpReinit, OpReload, OpRestart, OpSwitchover, OpUpgrade, OpVerifyToken}
 }
 
 // IsForLeader reports whether the leading sentinel executes this kind of operation. The others are for the keeper that
 // has the target's DB, which executes them again if it is restarted.
-func (k OperationKind) IsForLeader() bool { return k == OpSwitchover || k == OpReinit }
+func (k OperationKind) IsForLeader() bool {
+	return k == OpSwitchover || k == OpReinit || k == OpUpgrade
+}
 
 // OperationTarget identifies the object of an Operation as its submitter saw it. An operation whose target has been
 // replaced since then is never applied to the replacement.
@@ -74,6 +78,8 @@ type OperationArgs struct {
 	Token *Token `json:"token,omitempty"`
 	// LastStandby lets an OpReinit proceed although no other standby could take over from the master.
 	LastStandby bool `json:"lastStandby,omitempty"`
+	// Upgrade is the request of an OpUpgrade.
+	Upgrade *UpgradeRequest `json:"upgrade,omitempty"`
 }
 
 // IsFor reports whether the keeper that self identifies must execute the operation.

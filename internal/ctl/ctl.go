@@ -113,6 +113,7 @@ func newRootCommand(e *env) *cobra.Command {
 		newRestartCommand(e),
 		newReinitCommand(e),
 		newRemoveKeeperCommand(e),
+		newUpgradeCommand(e),
 	)
 	root.AddCommand(
 		newClusterDataCommand(e),

@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -28,6 +29,12 @@ func runRemoveKeeper(e *env, args []string) error {
 	}
 
 	return e.updateKeeper(uid, event.RemovekeeperRequested, func(cd *cluster.ClusterData) error {
+		if u := cd.Upgrade(); u != nil && u.Phase != cluster.UpgradeFinishing {
+			if uid == u.Fallback || (uid == u.Master.KeeperUID && u.HoldsMaster()) {
+				return fmt.Errorf(`keeper %s has data that the upgrade needs; run "stolonctl upgrade --finish" or `+
+					`"stolonctl upgrade --rollback" first`, uid)
+			}
+		}
 		if db := cd.DBOf(uid); db != nil {
 			if db.UID == cd.Cluster.Status.Master {
 				return errors.New("keeper assigned db is the current cluster master db. " + // as in 0.17

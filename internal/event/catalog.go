@@ -61,7 +61,7 @@ var definitions = indexByCode(Catalog())
 
 // Catalog returns all definitions. The caller must not modify the slices in them.
 func Catalog() []Definition {
-	return slices.Concat(sentinelEvents, keeperEvents, operatorEvents, statusProblems, doctorProblems)
+	return slices.Concat(sentinelEvents, keeperEvents, operatorEvents, upgradeEvents, statusProblems, doctorProblems)
 }
 
 func indexByCode(all []Definition) map[Code]Definition {

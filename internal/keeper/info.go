@@ -57,6 +57,8 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		SyncedSlots:   k.conditions.syncedSlots.get(),
 		DegradedDisks: k.disks.Degraded(),
 		Archive:       k.archiver.Status(),
+
+		KeepsOldVersion: s.instance.KeepsOldVersion,
 	}
 	if text := k.masterWatch.Status().Loss; text != "" {
 		info.Problems = append(info.Problems, event.NewProblem(event.KeeperLostMaster, text))
@@ -69,6 +71,9 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	}
 	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
 		info.SwitchoverProgress = &progress
+	}
+	if s.cluster.Data.Upgrade() != nil {
+		info.UpgradeProgress = k.conditions.upgrade.get()
 	}
 	if segment := s.instance.RecoverySegment; segment != "" && s.reconciler.IsStarting() {
 		info.Activity = "it is recovering, at WAL segment " + segment

@@ -62,6 +62,7 @@ type Keeper struct {
 	claimLost       mono.Signal
 	wakeReconciler  mono.Signal
 	wakeMasterWatch mono.Signal
+	wakeUpgrade     mono.Signal
 	sampled         mono.Signal // wakes the unblocker
 	statusChanged   mono.Signal // wakes the publisher
 }
@@ -88,6 +89,7 @@ func New(o Options) (*Keeper, error) {
 		claimLost:       mono.NewSignal(),
 		wakeReconciler:  mono.NewSignal(),
 		wakeMasterWatch: mono.NewSignal(),
+		wakeUpgrade:     mono.NewSignal(),
 		sampled:         mono.NewSignal(),
 		statusChanged:   mono.NewSignal(),
 	}
@@ -317,6 +319,9 @@ func (k *Keeper) loops() []func(context.Context) {
 	if k.opts.Checkup != nil {
 		loops = append(loops, k.runCheckups)
 	}
+	if k.opts.Upgrader != nil {
+		loops = append(loops, k.runUpgradeTasks)
+	}
 	if k.opts.RoleHook != nil {
 		loops = append(loops, k.roleHook.run)
 	}
@@ -329,6 +334,7 @@ func (k *Keeper) loops() []func(context.Context) {
 func (k *Keeper) onSample() {
 	k.wakeMasterWatch.Notify()
 	k.sampled.Notify()
+	k.wakeUpgrade.Notify()
 	k.reconciler.canceler.cancelIfObsolete()
 }
 
@@ -350,6 +356,7 @@ func (k *Keeper) onClusterSeen(changed, fenced bool) {
 	if changed {
 		k.grantor.viewChanged.Notify()
 		k.wakeReconciler.Notify()
+		k.wakeUpgrade.Notify()
 	}
 	if fenced {
 		k.monitor.RequestRefresh() // an election may be waiting for this instance's position

@@ -62,6 +62,8 @@ type Options struct {
 	Postmaster    Postmaster
 	Client        Client
 	DataDirectory DataDirectory
+	// Upgrader is required in a cluster that is upgraded.
+	Upgrader Upgrader
 	// Backlog keeps unarchived WAL through a resync. If it is nil, archiving is left to PostgreSQL.
 	Backlog archive.Backlog
 	// Checkup collects the facts for "stolonctl doctor", including the size of the data if size is true. It may be nil.

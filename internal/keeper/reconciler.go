@@ -48,11 +48,12 @@ type reconciler struct {
 	log         *zap.Logger
 	transitions *log.Transitions
 
-	process Postmaster
-	sql     Client
-	dataDir DataDirectory
-	slots   *slotManager
-	oldData *oldData
+	process  Postmaster
+	sql      Client
+	dataDir  DataDirectory
+	slots    *slotManager
+	oldData  *oldData
+	upgrader Upgrader
 
 	reader      *clusterview.Reader
 	monitor     *monitor.Monitor
@@ -88,9 +89,10 @@ func newReconciler(k *Keeper) *reconciler {
 		log:         k.log,
 		transitions: k.transitions,
 
-		process: o.Postmaster,
-		sql:     o.Client,
-		dataDir: o.DataDirectory,
+		process:  o.Postmaster,
+		sql:      o.Client,
+		dataDir:  o.DataDirectory,
+		upgrader: o.Upgrader,
 		slots: &slotManager{
 			client:      o.Client,
 			monitor:     k.monitor,

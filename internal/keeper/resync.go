@@ -37,9 +37,10 @@ func (r *reconciler) resync(ctx context.Context, in reconcile.Input, step reconc
 
 	followed := in.Data.DBs[step.FollowedDB]
 	from := r.credentials.AsReplication(postgresql.Source{
-		Host: followed.Status.ListenAddress,
-		Port: followed.Status.Port,
-		Slot: conf.SlotName(step.DB.UID),
+		Host:  followed.Status.ListenAddress,
+		Port:  followed.Status.Port,
+		Slot:  conf.SlotName(step.DB.UID),
+		Major: in.Data.Keepers[followed.Spec.KeeperUID].Status.PostgresBinaryVersion.Maj,
 		// Not the standby's name: pg_basebackup reports its flush position, and PostgreSQL would take
 		// that for a synchronous standby's confirmation.
 		ApplicationName: conf.CopyApplicationName(step.DB.UID),

@@ -40,6 +40,9 @@ type conditions struct {
 	// Set by the probes.
 	upstreamLogin latest[upstreamErrors]
 	checkup       latest[*cluster.Checkup]
+
+	// Set by whoever has a part in the current phase of an upgrade.
+	upgrade latest[*cluster.UpgradeProgress]
 }
 
 // shutdownPhase is how far the shutdown of the keeper has got. Run sets it.

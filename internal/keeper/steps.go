@@ -24,6 +24,8 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 		return r.stopForSwitchover(ctx, step)
 	case reconcile.Restart:
 		return r.restart(ctx, in, step) // its preparation is canceled
+	case reconcile.RunUpgrade:
+		return r.runUpgrade(ctx, in, step.Upgrade) // only the end of its phase cancels it
 	case reconcile.InitNew, reconcile.Adopt, reconcile.Restore:
 		r.apply(reconcile.OutageClosed) // it was that of other data
 	}
@@ -74,6 +76,10 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 		return nil
 	case reconcile.VerifyToken:
 		return r.verifyToken(ctx, in, step)
+	case reconcile.UndoUpgrade:
+		return r.undoUpgrade(ctx)
+	case reconcile.SwitchVersion:
+		return r.switchVersion(ctx, in, step)
 	default:
 		panic(fmt.Sprintf("keeper: unknown step %T", step))
 	}
@@ -211,6 +217,10 @@ func describe(step reconcile.Step) stepInfo {
 		return stepInfo{"prepare", "", failed, ""}
 	case reconcile.StopForSwitchover:
 		return stepInfo{"handover", stopping, failed, ""}
+	case reconcile.RunUpgrade:
+		return stepInfo{"upgrade", "pg_upgrade is running", "pg_upgrade has failed", ""}
+	case reconcile.UndoUpgrade, reconcile.SwitchVersion:
+		return stepInfo{"switch-version", "the data is being exchanged", failed, "the data can't be exchanged"}
 	default:
 		return stepInfo{"none", "", failed, ""}
 	}

@@ -41,6 +41,7 @@ type Source struct {
 	ApplicationName string
 	Slot            string // replication slot for a base backup, if any
 	MaxRate         uint32 // of a base backup, in MiB/s; 0 for no limit
+	Major           int    // its major version, which selects the programs; 0 if it is unknown
 	// Tablespaces are the locations of the source's tablespaces, as returned in Space.
 	Tablespaces []string
 }

@@ -13,6 +13,8 @@ type DataDirStatus struct {
 	Initialized bool
 	// Damaged is the reason why existing data is unreadable, or empty.
 	Damaged string
+	// KeepsOldVersion reports that data from before an upgrade is beside the data directory, and could be started.
+	KeepsOldVersion bool
 	// MajorVersion is the content of PG_VERSION, or 0 if the directory is not initialized.
 	MajorVersion int
 	SystemID     string

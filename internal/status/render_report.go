@@ -56,6 +56,9 @@ func notes(rep Report) []string {
 	if rep.Scheduled != nil {
 		all = append(all, scheduledNote(*rep.Scheduled, rep.Time))
 	}
+	if rep.Upgrade != "" {
+		all = append(all, rep.Upgrade)
+	}
 	if !rep.CooldownUntil.IsZero() {
 		all = append(all, fmt.Sprintf("Cooldown: for another %s, the master is not moved again for crashes or because "+
 			"proxies can't reach it. To move it: stolonctl switchover", FormatDuration(rep.CooldownUntil.Sub(rep.Time))))

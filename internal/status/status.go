@@ -48,6 +48,7 @@ type Report struct {
 	Paused        *cluster.Pause               `json:"paused,omitempty"`
 	Scheduled     *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
 	CooldownUntil time.Time                    `json:"cooldownUntil,omitzero"`
+	Upgrade       string                       `json:"upgrade,omitempty"` // see UpgradeNote
 	Keepers       []Keeper                     `json:"keepers"`
 	Sentinels     []Sentinel                   `json:"sentinels"`
 	Proxies       []Proxy                      `json:"proxies"`
@@ -98,10 +99,16 @@ func Build(in Input) Report {
 	rep := &b.report
 
 	rep.Failover = b.failover()
-	if rep.Verdicts == Unpublishable {
+	switch {
+	case rep.Verdicts == Unpublishable:
 		rep.Problems = append([]event.Problem{noStoreWrites(b)}, recordedProblems(b.Input)...)
 		rep.Condition, rep.Summary = summarizeNoStoreWrites(b)
-	} else {
+	case b.isInterruptedByUpgrade():
+		summarizeUpgrade(b)
+	default:
+		if u := in.Data.Upgrade(); u != nil {
+			rep.Upgrade = UpgradeNote(u)
+		}
 		rep.Problems = append(rep.Problems, findProblems(b)...)
 		rep.Condition, rep.Summary = summarize(b)
 	}

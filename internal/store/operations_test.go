@@ -21,6 +21,7 @@ func TestOnlyOperationsThatNeedALeaderDependOnIt(t *testing.T) {
 	needsLeader := map[cluster.OperationKind]bool{
 		cluster.OpSwitchover: true,
 		cluster.OpReinit:     true,
+		cluster.OpUpgrade:    true,
 	}
 	for _, kind := range cluster.OperationKinds() {
 		for leader, refusal := range map[string]error{"0.17": store.ErrOldLeader, "none": store.ErrNoSentinel} {

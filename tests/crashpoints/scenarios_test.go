@@ -43,11 +43,14 @@ func scenarios() []scenario {
 		{"pitr", pointInTimeRecovery, "restored-Restore-1"},
 		{"standbycluster", standbyClusterPromotion, "master-Promote-1"},
 		{"demotion", demotion, "master-StopForSwitchover-1"},
+		{"upgrade", upgrade, "master-UpgradeInstall-1"},
+		{"upgraderollback", upgradeRollback, "sync-UpgradeRestoreOld-1"},
 	}
 }
 
-// isSampled reports whether a sample has trials of the scenario. Those of a demotion need a second cluster.
-func (s scenario) isSampled() bool { return s.name != "demotion" }
+// isSampled reports whether a sample has trials of the scenario. Those of a demotion need a second cluster, and those
+// of an upgrade a second version of PostgreSQL.
+func (s scenario) isSampled() bool { return s.name != "demotion" && !strings.HasPrefix(s.name, "upgrade") }
 
 // The master is killed and stays down.
 func failover(tr *trial) outcome {

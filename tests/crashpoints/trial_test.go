@@ -64,7 +64,6 @@ func runTrial(t *testing.T, env *environment, s scenario, c crash) *trial {
 // awaitConvergence waits until the cluster is healthy, replicates synchronously, and has acknowledged a new row.
 // Meanwhile it starts a killed keeper again.
 func (tr *trial) awaitConvergence(o outcome) {
-	writer := tr.writers[len(tr.writers)-1]
 	acked := -1 // since it is healthy
 
 	harness.AwaitEvery(tr.t, pollInterval, timeout, "the cluster has converged", func() (string, bool) {
@@ -80,6 +79,7 @@ func (tr *trial) awaitConvergence(o outcome) {
 			return observed, false
 		}
 
+		writer := tr.writers[len(tr.writers)-1] // hasHappened may have started it
 		if acked < 0 {
 			acked = writer.Acked()
 		}

@@ -4,6 +4,8 @@ package integration
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"stolon/tests/harness"
@@ -40,4 +42,11 @@ func TestAccidentalInitIsUndone(t *testing.T) {
 		k.Start()
 	}
 	awaitRecovered(t, c, "1")
+}
+
+func rename(t *testing.T, dir, from, to string) {
+	t.Helper()
+	if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
+		t.Fatal(err)
+	}
 }

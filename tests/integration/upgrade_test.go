@@ -17,8 +17,6 @@ import (
 
 // The procedure in doc/operations/major_upgrade.md; internal/archtest compares them.
 var (
-	//go:embed testdata/upgrade.sh
-	upgradeScript string
 	//go:embed testdata/take.sh
 	takeScript string
 	//go:embed testdata/replicate.sh
@@ -46,88 +44,19 @@ func steps(t *testing.T, c *harness.Cluster, k *harness.Keeper, script string, m
 	t.Helper()
 	cmd := exec.Command("bash", "-c", script)
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(programs.ctl)+":"+os.Getenv("PATH"),
-		"old="+harness.PGBin(), "new="+os.Getenv("NEWER_PGBIN"), "uid="+k.UID, "keeper="+k.DataDir, "sockets=/tmp",
-		"su="+harness.Superuser, "repl="+harness.Replication, "su_passwordfile="+filepath.Join(c.Dir, "su.password"))
+		"new="+os.Getenv("NEWER_PGBIN"), "uid="+k.UID, "su="+harness.Superuser, "repl="+harness.Replication)
 	cmd.Env = append(append(cmd.Env, c.Environment()...), more...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s\n%s", err, script, out)
 	}
 }
 
-func rename(t *testing.T, dir, from, to string) {
-	t.Helper()
-	if err := os.Rename(filepath.Join(dir, from), filepath.Join(dir, to)); err != nil {
-		t.Fatal(err)
-	}
-}
-
 const majorVersion = "select current_setting('server_version_num')::int / 10000"
-
-// By pg_upgrade on the master, and back by the data of a standby. Clients wait at the
-// proxy and lose nothing.
-func TestMajorUpgradeByPgUpgrade(t *testing.T) {
-	newer := newerPostgres(t)
-	c := harness.Start(t, harness.Options{Keepers: 2, Spec: defaults(nil)})
-	p := c.AddProxy()
-	p.Flags = []string{"--hold-timeout=10m"}
-	p.Start()
-	master, standby := pair(c)
-	c.AwaitRoute(waitTimeout, master)
-	before := p.SQL().Query(majorVersion)
-	w := harness.StartWriter(p.SQL())
-	w.AwaitRows(t, waitTimeout, 20)
-
-	down := func() {
-		c.Sentinels[0].Stop()
-		for _, k := range []*harness.Keeper{master, standby} {
-			k.Stop()
-		}
-	}
-	up := func(first, second *harness.Keeper, bin string) {
-		c.Sentinels[0].Start()
-		for _, k := range []*harness.Keeper{first, second} {
-			k.Flags = []string{"--pg-bin-path=" + bin}
-			k.Start()
-		}
-	}
-	at := time.Now()
-	down()
-	steps(t, c, master, upgradeScript)
-	steps(t, c, master, takeScript)
-	rename(t, standby.DataDir, "postgres", "before-upgrade")
-	up(master, standby, newer)
-	w.AwaitRowsSince(t, 4*waitTimeout, at, 20)
-	t.Logf("by pg_upgrade clients waited for %s", w.Gap(at).Round(100*time.Millisecond))
-	if now := p.SQL().Query(majorVersion); now == before {
-		t.Errorf("PostgreSQL is %s, as before", now)
-	}
-	c.AwaitHealthy(4*waitTimeout, 2)
-	w.Stop()
-	w.WantAll(t, p.SQL())
-	upgraded := p.SQL().Query("select count(*) from written")
-
-	at = time.Now()
-	down()
-	rename(t, standby.DataDir, "postgres", "after-upgrade")
-	rename(t, standby.DataDir, "before-upgrade", "postgres")
-	steps(t, c, standby, takeScript)
-	up(standby, master, harness.PGBin())
-	c.AwaitHealthy(4*waitTimeout, 2)
-	t.Logf("back in %s", time.Since(at).Round(100*time.Millisecond))
-	if now := p.SQL().Query(majorVersion); now != before {
-		t.Errorf("back again PostgreSQL is %s, not %s", now, before)
-	}
-	if rows := p.SQL().Query(
-		"select count(*) from written",
-	); strings.TrimLeft(rows, "0") == "" ||
-		len(rows) > len(upgraded) {
-		t.Errorf("back again there are %s rows, of %s", rows, upgraded)
-	}
-}
 
 // By logical replication to a second cluster, whose keepers take the place of the first
 // one's, and back without losing what was written in between.
 func TestMajorUpgradeByLogicalReplication(t *testing.T) {
+	t.Parallel()
 	newer := newerPostgres(t)
 	logical := harness.Parameters(map[string]string{"wal_level": "logical"})
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: defaults(harness.Spec{"pgParameters": logical})})

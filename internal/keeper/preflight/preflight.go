@@ -36,6 +36,7 @@ type Config struct {
 	DisableLocking bool
 	WALDir         string
 	BinDir         string
+	UpgradeBinDir  string
 	SocketDirs     string // separated by commas
 	PeerPort       PeerConfig
 	// TLS has the mode and the CA certificates, which Run gives to both logins.

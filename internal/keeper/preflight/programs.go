@@ -48,6 +48,16 @@ func (c *Config) checkPrograms(ctx context.Context) error {
 	if err := conf.CheckVersion(major); err != nil {
 		return fmt.Errorf("%w (--pg-bin-path)", err)
 	}
+
+	if c.UpgradeBinDir == "" {
+		return nil
+	}
+	if major, _, err = proc.NewRunner(c.UpgradeBinDir).Version(ctx); err != nil {
+		return fmt.Errorf("--pg-upgrade-bin-path must name a directory with PostgreSQL's programs, not %s", c.UpgradeBinDir)
+	}
+	if err := conf.CheckVersion(major); err != nil {
+		return fmt.Errorf("%w (--pg-upgrade-bin-path)", err)
+	}
 	return nil
 }
 

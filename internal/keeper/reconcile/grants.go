@@ -8,9 +8,11 @@ import (
 // BecomesMaster reports whether the step makes the instance ready to serve as the master. No grant for another master
 // may be given while it runs (protocol.md L4).
 func BecomesMaster(in Input, step Step) bool {
-	switch step.(type) {
+	switch step := step.(type) {
 	case Promote, InitNew, Adopt, Restore:
 		return true
+	case SwitchVersion:
+		return step.Master != nil
 	case RecordGeneration: // the master of a standby cluster is not promoted, but is routed to afterwards
 		return conf.FollowsExternal(in.DB()) && in.Data.IsFenced()
 	default:

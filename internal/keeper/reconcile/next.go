@@ -44,6 +44,9 @@ func nextUnlessPaused(in Input) Step {
 	if keeper == nil {
 		return Idle{Because("our keeper data is not available, waiting for it to appear")}
 	}
+	if step := nextInUpgrade(in); step != nil && keeper.Status.BootUUID == in.Process.BootUUID {
+		return step
+	}
 	db := in.DB()
 	if db == nil {
 		return stopFirst(in, Because("no db assigned"), Idle{Because("no db assigned")})

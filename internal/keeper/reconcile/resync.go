@@ -114,6 +114,9 @@ func resync(in Input, db *cluster.DB) Step {
 func chooseMethod(in Input, step Resync, inPlace bool) Step {
 	followed, tried := in.Data.DBs[step.FollowedDB], in.State.Rejoin.of(step.DB)
 	source, commands := in.FollowedReport(followed), in.Data.Cluster.Spec.ResyncConfig
+	if in.Data.Upgrade().In(cluster.UpgradeServed) {
+		commands = nil // the backups are of the old version
+	}
 
 	// The followed DB creates the slot with the generation that lists the standby. One that connected earlier would
 	// fail, and the master would log an error.

@@ -17,6 +17,7 @@ import (
 //	RegisterTimeline, RecordGeneration            record what was done
 //	PrepareSwitchover, StopForSwitchover          hand the master role over
 //	DisconnectExternal, VerifyToken               hand it over to another site (demotion.go)
+//	RunUpgrade, UndoUpgrade, SwitchVersion        change the major version (upgrade.go)
 type Step interface {
 	// Why returns the reason for the step. It is the zero Reason if the step needs no explanation.
 	Why() Reason

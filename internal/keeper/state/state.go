@@ -25,6 +25,8 @@ type State struct {
 	// LockedOutDB is the UID of a primary that admits no users until its synchronous standbys have caught up, in case
 	// the keeper is killed meanwhile (protocol.md K10).
 	LockedOutDB string `json:"lockedOutDB,omitempty"`
+	// Upgrading is the ID of the upgrade for which pg_upgrade was begun, until its result is installed or undone.
+	Upgrading string `json:"upgrading,omitempty"`
 
 	Promotion       Promotion       `json:"promotion,omitzero"`
 	Followed        Followed        `json:"followed,omitzero"`

@@ -3,6 +3,7 @@ package conf
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // Applied is the configuration that the running instance was last given. A nil *Applied stands for an unknown one,
@@ -16,6 +17,11 @@ type Applied struct {
 // HasSyncList reports whether names is known to be in effect as synchronous_standby_names.
 func (a *Applied) HasSyncList(names string) bool {
 	return a != nil && a.ListState == ListActive && a.Parameters[SyncStandbyNames] == names
+}
+
+// AdmitsPgUpgrade reports whether pg_hba.conf is known to be that of HBAInput.Upgrading.
+func (a *Applied) AdmitsPgUpgrade() bool {
+	return a != nil && len(a.HBA) > 0 && strings.HasPrefix(a.HBA[0], "local all ")
 }
 
 // MayRestore reports whether the standby may have a restore_command.

@@ -36,6 +36,8 @@ type HBAInput struct {
 	Others []string
 	// SlotSync also admits the replication user to SyncDatabase, for the synchronization of logical slots.
 	SlotSync bool
+	// Upgrading admits the superuser to all databases through a socket, for pg_upgrade and vacuumdb.
+	Upgrading bool
 	// TLSOnly admits stolon's roles only with TLS.
 	TLSOnly bool
 	// UsersKeptOut admits no other role.
@@ -72,6 +74,9 @@ func proberLines(keptOut bool) []string {
 // HBA returns the lines of pg_hba.conf.
 func HBA(in HBAInput) []string {
 	lines := []string{localLine(in.Superuser, "postgres"), localLine(in.Replication, "replication")}
+	if in.Upgrading {
+		lines[0] = localLine(in.Superuser, "all")
+	}
 	addresses := []string{"0.0.0.0/0", "::0/0"}
 	if in.Strict {
 		addresses = nil

@@ -22,6 +22,7 @@ func (r Renderer) hba(access Access, params map[string]string) []string {
 		Users:        r.userHBA(),
 		UsersMethod:  r.userAuthMethod(params["password_encryption"]),
 		SlotSync:     r.syncsSlots(),
+		Upgrading:    r.Data.Upgrade() != nil,
 	})
 }
 

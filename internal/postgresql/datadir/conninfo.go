@@ -24,7 +24,7 @@ func commandFor(source postgresql.Source, name string) (proc.Command, error) {
 	// require_auth is set in the environment: a libpq before 16 ignores the variable, but would
 	// reject the keyword.
 	env := []string{"PGPASSFILE=" + proc.SecretPath, "PGREQUIREAUTH=" + conf.RequireAuth(source.Method)}
-	return proc.Command{Name: name, Secret: passfile, Env: env}, nil
+	return proc.Command{Name: name, Major: source.Major, Secret: passfile, Env: env}, nil
 }
 
 // conninfo returns the connection string for the source, without the password. A connection to a

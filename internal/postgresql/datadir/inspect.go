@@ -63,6 +63,9 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		return postgresql.DataDirStatus{}, err
 	}
 	status.HasAsides = len(asides) > 0
+	if old := d.layout.oldVersionDir(); exists(filepath.Join(old, controlFile)) {
+		status.KeepsOldVersion = d.programs.Has(majorOf(old))
+	}
 	status.Incomplete = d.layout.isIncomplete()
 
 	postmaster, err := d.tracker.Running()
@@ -107,7 +110,7 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 }
 
 // ReadFiles returns the part of the status that is stored in the data directory itself. Unlike
-// Inspect, it has no timeout and returns an error for damaged data.
+// Inspect, it has no timeout and returns an error for damaged data. It selects the programs of the data's version.
 func (d *Dir) ReadFiles() (postgresql.DataDirStatus, error) {
 	complete, err := isComplete(d.Path())
 	if err != nil || !complete {
@@ -123,6 +126,7 @@ func (d *Dir) ReadFiles() (postgresql.DataDirStatus, error) {
 	if err != nil {
 		return postgresql.DataDirStatus{}, fmt.Errorf("%s: %w: %w", versionFile, errDamaged, err)
 	}
+	d.programs.Select(major)
 	control, err := readControl(d.layout.path(controlFile))
 	if err != nil {
 		return postgresql.DataDirStatus{}, err

@@ -68,6 +68,10 @@ func (l layout) wal() WALDir { return WALDirOf(l.dataDir) }
 
 func (l layout) backupDir() string { return l.dataDir + backupSuffix }
 
+func (l layout) oldVersionDir() string { return l.dataDir + ".before-upgrade" }
+
+func (l layout) newVersionDir() string { return l.dataDir + ".upgrade" }
+
 func (l layout) externalList() string { return l.dataDir + externalListSuffix }
 
 func (l layout) incompleteMarker() string { return l.dataDir + incompleteSuffix }

@@ -135,7 +135,7 @@ func (e externalDirs) mayBeInUse(dir string) (bool, error) {
 	if err != nil {
 		return true, err
 	}
-	dataDirs := []string{e.layout.dataDir, e.layout.backupDir()}
+	dataDirs := []string{e.layout.dataDir, e.layout.backupDir(), e.layout.oldVersionDir()}
 	for _, name := range asides {
 		dataDirs = append(dataDirs, e.layout.sibling(name))
 	}

@@ -26,6 +26,9 @@ func (d *Dir) EstimateSpace(ctx context.Context, from postgresql.Source) (s post
 		return s, err
 	}
 
+	if !exists(d.Path()) {
+		d.programs.Select(from.Major) // the options of a connection depend on the version too
+	}
 	var sizes map[string]uint64
 	tablespaces, queryErr := d.client.PeerTablespaces(ctx, from)
 	if queryErr == nil {

@@ -105,7 +105,7 @@ func (p *Postmaster) launch(ctx context.Context, c conf.Config, firstStart bool,
 // spawn starts the server as a child in a session of its own. It doesn't get the signals that a
 // terminal sends to the keeper, and it survives if the keeper is killed.
 func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Process, error) {
-	path, err := p.programs.Path("postgres")
+	path, err := p.programs.For(major).Path("postgres")
 	if err != nil {
 		return nil, err
 	}

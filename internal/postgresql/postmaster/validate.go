@@ -38,6 +38,13 @@ var (
 func (p *Postmaster) ValidateParameters(
 	ctx context.Context, parameters map[string]string,
 ) (map[string]conf.Refusal, error) {
+	return p.ValidateParametersFor(ctx, 0, parameters)
+}
+
+// ValidateParametersFor is ValidateParameters for the programs that proc.Runner.For returns.
+func (p *Postmaster) ValidateParametersFor(
+	ctx context.Context, major int, parameters map[string]string,
+) (map[string]conf.Refusal, error) {
 	ctx, cancel := context.WithTimeout(ctx, validationTimeout)
 	defer cancel()
 	dir, err := os.MkdirTemp(filepath.Dir(p.dir.Path()), "postgresql.conf.check")
@@ -49,7 +56,7 @@ func (p *Postmaster) ValidateParameters(
 	rejected := map[string]conf.Refusal{}
 	remaining := maps.Clone(parameters)
 	for range maxValidationRounds {
-		lines, err := p.loadConfig(ctx, dir, remaining)
+		lines, err := p.loadConfig(ctx, major, dir, remaining)
 		if err == nil {
 			break
 		}
@@ -75,7 +82,9 @@ func (p *Postmaster) ValidateParameters(
 }
 
 // loadConfig makes postgres load a configuration with these parameters and exit. It returns the output.
-func (p *Postmaster) loadConfig(ctx context.Context, dir string, parameters map[string]string) ([]string, error) {
+func (p *Postmaster) loadConfig(
+	ctx context.Context, major int, dir string, parameters map[string]string,
+) ([]string, error) {
 	text := conf.File(conf.Config{Parameters: parameters})
 	if err := os.WriteFile(filepath.Join(dir, "postgresql.conf"), []byte(text), 0o600); err != nil {
 		return nil, err
@@ -83,7 +92,8 @@ func (p *Postmaster) loadConfig(ctx context.Context, dir string, parameters map[
 
 	var lines []string
 	err := p.programs.Run(ctx, proc.Command{
-		Name: "postgres",
+		Name:  "postgres",
+		Major: major,
 		// The file's own logging parameters must not hide or change the messages.
 		Args: []string{
 			"-D", dir, "-c", "lc_messages=C", "-c", "log_destination=stderr", "-c", "log_min_messages=warning",

@@ -1,6 +1,7 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,9 @@ const outputTimeout = 5 * time.Second
 type Command struct {
 	// Name is the name of one of PostgreSQL's programs, or an absolute path.
 	Name string
-	Args []string
+	// Major selects the programs, as in Runner.For.
+	Major int
+	Args  []string
 	// Secret is the content of the file SecretPath, which exists only in memory and only for this
 	// command.
 	Secret string
@@ -40,10 +43,14 @@ type Command struct {
 // Shell returns the command that runs a user's shell script.
 func Shell(script string) Command { return Command{Name: "/bin/sh", Args: []string{"-c", script}} }
 
-// Runner runs the programs of one PostgreSQL installation. Its methods may be called concurrently.
+// Runner runs the programs of a PostgreSQL installation, or of the selected one of two. Its methods
+// may be called concurrently.
 type Runner struct {
 	binDir  string
 	version atomic.Pointer[version] // nil until it is known
+
+	other    *Runner      // the second installation, or nil; its version is known
+	selected atomic.Int64 // the major version of the data
 }
 
 type version struct{ major, minor int }
@@ -51,11 +58,47 @@ type version struct{ major, minor int }
 // NewRunner returns a Runner for the programs in binDir, or in $PATH if binDir is empty.
 func NewRunner(binDir string) *Runner { return &Runner{binDir: binDir} }
 
+// AddInstallation makes the programs in binDir available to For and Select. It must precede all other calls.
+func (r *Runner) AddInstallation(ctx context.Context, binDir string) error {
+	other := NewRunner(binDir)
+	if _, _, err := other.Version(ctx); err != nil {
+		return err
+	}
+	_, _, err := r.Version(ctx)
+	r.other = other
+	return err
+}
+
+// Select makes all methods use the programs of the data's major version, if there are any.
+func (r *Runner) Select(major int) { r.selected.Store(int64(major)) }
+
+// For returns a Runner for the installation of a major version, or for the selected one if that is 0. If both
+// installations have that version, or neither has, it is the first one.
+func (r *Runner) For(major int) *Runner {
+	if r.other == nil {
+		return r
+	}
+	major = cmp.Or(major, int(r.selected.Load()))
+	if major == r.other.version.Load().major && major != r.version.Load().major {
+		return r.other
+	}
+	first := NewRunner(r.binDir)
+	first.version.Store(r.version.Load())
+	return first
+}
+
+// Has reports whether an installation is known to have that major version.
+func (r *Runner) Has(major int) bool {
+	v := r.For(major).version.Load()
+	return v != nil && v.major == major
+}
+
 // Path returns the path of one of PostgreSQL's programs. An absolute path is returned unchanged.
 func (r *Runner) Path(name string) (string, error) {
 	if filepath.IsAbs(name) {
 		return name, nil
 	}
+	r = r.For(0)
 	if r.binDir == "" {
 		path, err := exec.LookPath(name)
 		if err != nil {
@@ -73,7 +116,7 @@ func (r *Runner) Path(name string) (string, error) {
 
 // Version returns the version of the programs. The first successful result is cached.
 func (r *Runner) Version(ctx context.Context) (major, minor int, err error) {
-	if v := r.version.Load(); v != nil {
+	if v := r.For(0).version.Load(); v != nil {
 		return v.major, v.minor, nil
 	}
 
@@ -98,7 +141,7 @@ func (r *Runner) Version(ctx context.Context) (major, minor int, err error) {
 // Run runs a command and waits for it. The error includes the last lines of its output. When ctx
 // ends, the command's process group is killed. The command is also killed if the keeper dies.
 func (r *Runner) Run(ctx context.Context, c Command) error {
-	path, err := r.Path(c.Name)
+	path, err := r.For(c.Major).Path(c.Name)
 	if err != nil {
 		return err
 	}

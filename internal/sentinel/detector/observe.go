@@ -70,6 +70,8 @@ func (o *observer) observeRecords() {
 		stage = SwitchoverStage{ID: v.Switchover.Attempt, Phase: v.Switchover.Phase}
 	case request != nil:
 		stage = SwitchoverStage{ID: request.ID}
+	case v.Data.Upgrade().In(cluster.UpgradeStopping): // it stands for a request
+		stage = SwitchoverStage{ID: v.Data.Upgrade().ID}
 	}
 	s.Switchover.update(stage, o.now)
 }
@@ -182,7 +184,9 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	}
 
 	obs.Failing.update(true, o.now)
-	if sw := o.view.Switchover; sw.Stops() && sw.Master == db.UID {
+	u := o.view.Data.Upgrade()
+	upgrading := u.In(cluster.UpgradeRunning) && u.Master.DBUID == db.UID
+	if sw := o.view.Switchover; upgrading || (sw.Stops() && sw.Master == db.UID) {
 		obs.Failing.Since = o.now // it is down on purpose
 	}
 }

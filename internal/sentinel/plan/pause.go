@@ -18,6 +18,9 @@ func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) str
 	if v.Operation(cluster.OpSwitchover) != nil || v.Switchover != nil {
 		return "a switchover is in progress; wait for its end"
 	}
+	if u := v.Data.Upgrade(); u != nil && (u.HoldsMaster() || !u.In(cluster.UpgradeServed, cluster.UpgradeFinishing)) {
+		return "an upgrade is in progress; wait until the new version serves clients"
+	}
 
 	const unsupported = "%s %s runs a version without pauses, and would ignore this one; " +
 		"upgrade it, or stop it and wait 20 s"

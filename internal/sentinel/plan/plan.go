@@ -121,6 +121,9 @@ func reconcile(d *draft) {
 		d.wait(event.Event{Code: event.InconsistentClusterData, DB: d.data.Cluster.Status.Master, Why: why})
 		return
 	}
+	if advanceUpgrade(d) {
+		return
+	}
 
 	c, verdict := assess(d)
 	if advanceSwitchover(d, c, verdict) {

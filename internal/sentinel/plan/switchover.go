@@ -9,6 +9,10 @@ import (
 // advanceSwitchover applies the next step of a switchover. It reports whether the pass must change
 // nothing else.
 func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) bool {
+	if u := d.data.Upgrade(); u.In(cluster.UpgradeStopping) {
+		return stopForUpgrade(d, c, verdict, u)
+	}
+
 	step := switchover.Advance(switchover.Input{Cluster: c, Records: d.records, Verdict: verdict, NewUID: d.in.NewUID})
 	adoptStep(d, step)
 

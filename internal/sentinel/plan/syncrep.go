@@ -15,7 +15,7 @@ import (
 // updateSyncStandbys moves the master's synchronous standbys one step (protocol.md S8).
 func updateSyncStandbys(d *draft, c *election.Cluster) {
 	master := c.Master.DB
-	if !d.settings.Synchronous() {
+	if suspendsSyncReplication(d, c) || !d.settings.Synchronous() {
 		syncrep.Disable(master)
 		return
 	}

@@ -18,9 +18,9 @@ import (
 // was acknowledged before the fence. A standby that seems to lag is observed for two sleepInterval (protocol.md
 // W4). Why: asynchronous commits would be lost needlessly.
 
-// unattendedTimeout limits the preparation of a switchover that no command waits for. The checkpoint
+// UnattendedTimeout limits the preparation of a switchover that no command waits for. The checkpoint
 // takes long on a slow disk, and clients are served meanwhile.
-const unattendedTimeout = 5 * time.Minute
+const UnattendedTimeout = 5 * time.Minute
 
 // start begins a switchover if there is a reason for one. The reasons are in the order of their precedence.
 func (m *machine) start() Action {
@@ -33,7 +33,7 @@ func (m *machine) start() Action {
 	if why := m.in.Verdict.Move; why != "" && checkCluster(m.c, false) == nil {
 		for _, target := range targets(m.c) {
 			if m.c.CouldServe(target) {
-				return m.begin(cluster.Switchover{Automatic: true, Timeout: unattendedTimeout}, target, why)
+				return m.begin(cluster.Switchover{Automatic: true, Timeout: UnattendedTimeout}, target, why)
 			}
 		}
 	}
@@ -59,6 +59,8 @@ func (m *machine) startRequested(r *cluster.Operation) Action {
 	switch {
 	case m.in.Verdict.Failure != "":
 		return m.fail(r.ID, "the master has failed")
+	case r.Args.Upstream != nil && m.c.Data.Upgrade() != nil: // its rollback would give a standby cluster a primary
+		return m.fail(r.ID, `an upgrade has not been finished; run "stolonctl upgrade --finish" first`)
 	case obstacle == nil:
 		why := "requested by " + cmp.Or(r.Args.By, "an operator or keeper")
 		return m.begin(cluster.Switchover{ID: r.ID, Timeout: r.Args.Timeout, Upstream: r.Args.Upstream}, target, why)
@@ -95,7 +97,7 @@ func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 		m.wait(c.Master.Notice(event.Warning, "scheduled switchover can't start", obstacle.Why))
 		return Continue
 	}
-	return m.begin(cluster.Switchover{Scheduled: true, Timeout: unattendedTimeout}, target, "scheduled by "+s.By)
+	return m.begin(cluster.Switchover{Scheduled: true, Timeout: UnattendedTimeout}, target, "scheduled by "+s.By)
 }
 
 // begin completes sw and enters its first phase. The switchover of a failed master has no preparation. why is a clause

@@ -31,6 +31,7 @@ func NewKeeper(o keeper.Options) (*keeper.Keeper, error) {
 	o.Postmaster = postmaster{o.Postmaster, o.Postmaster, before}
 	o.Client = client{o.Client, o.Client, before}
 	o.DataDirectory = dataDirectory{o.DataDirectory, o.DataDirectory, before}
+	o.Upgrader = upgrader{o.Upgrader, before}
 	o.Backlog = backlog{o.Backlog, o.Backlog, before}
 	o.Files = files{o.Files, o.Files, before}
 	return keeper.New(o)

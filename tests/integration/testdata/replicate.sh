@@ -4,4 +4,4 @@ set -eu
 "$new/pg_dump" --schema-only --dbname "$from" | "$new/psql" -q -v ON_ERROR_STOP=1 "$to"
 # 2. The rows, and all that is written from now on.
 "$new/psql" -q "$from" -c "create publication there for all tables"
-"$new/psql" -q "$to" -c "create subscription there connection '$from' publication there"
+"$new/psql" -q "$to" -c "create subscription there connection '$from' publication there with (synchronous_commit = on)"

@@ -2,5 +2,5 @@ set -eu
 "$new/psql" -q -v ON_ERROR_STOP=1 "$from" >/dev/null <<SQL
 select pg_drop_replication_slot('there');
 drop publication there;
-create subscription back connection '$to' publication back with (copy_data = false, create_slot = false, slot_name = back);
+create subscription back connection '$to' publication back with (copy_data = false, create_slot = false, slot_name = back, synchronous_commit = on);
 SQL

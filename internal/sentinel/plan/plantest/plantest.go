@@ -62,6 +62,18 @@ func (c *Cluster) Pass() (plan.Decision, detector.State) {
 	return plan.Next(c.In, state), state
 }
 
+// Tick lets a second pass, in which each process sends a heartbeat and the sentinel writes all that it decides. edit
+// changes the keepers' heartbeats.
+func (c *Cluster) Tick(edit func(*cluster.KeeperInfo)) error {
+	c.In.Now, c.In.Wall = c.In.Now.Add(time.Second), c.In.Wall.Add(time.Second)
+	c.publish(len(c.In.Keepers))
+	for uid, info := range c.In.Keepers {
+		edit(&info)
+		c.In.Keepers[uid] = info
+	}
+	return c.converge()
+}
+
 // converge runs passes until there is nothing more to write.
 func (c *Cluster) converge() error {
 	for range 20 {

@@ -1,0 +1,125 @@
+package reconcile
+
+import (
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
+)
+
+// Steps of an upgrade to another major version (protocol.md, "The upgrade").
+type (
+	// RunUpgrade runs pg_upgrade on the master, once its shutdown is complete.
+	RunUpgrade struct {
+		Reason
+		Upgrade *cluster.Upgrade
+	}
+
+	// UndoUpgrade returns the master's data to its place after pg_upgrade, if the new version has never started.
+	UndoUpgrade struct{ Reason }
+
+	// SwitchVersion replaces the stopped data after the upgrade has replaced the cluster's DBs.
+	SwitchVersion struct {
+		Reason
+		Upgrade *cluster.Upgrade
+		Method  SwitchMethod
+		// Master is the keeper's DB if that is the master, and otherwise nil.
+		Master *cluster.DB
+	}
+)
+
+// SwitchMethod says what a SwitchVersion does with the data.
+type SwitchMethod int
+
+// The methods of a SwitchVersion.
+const (
+	// InstallUpgraded puts the result of pg_upgrade in place.
+	InstallUpgraded SwitchMethod = iota
+	// KeepOldVersion keeps a standby's data until the upgrade is finished.
+	KeepOldVersion
+	// RestoreOldVersion puts that data back.
+	RestoreOldVersion
+	// SetOldVersionAside keeps data that may be unique, until an operator removes it (protocol.md K9).
+	SetOldVersionAside
+)
+
+// nextInUpgrade returns the step that an upgrade requires before any other, or nil.
+func nextInUpgrade(in Input) Step {
+	u, db := in.Data.Upgrade(), in.DB()
+	upgrades := u != nil && u.Master.KeeperUID == in.Process.KeeperUID
+	began := in.Stored.Upgrading
+
+	switch {
+	case began != "" && !(upgrades && began == u.ID && u.In(cluster.UpgradeRunning, cluster.UpgradeStarting)):
+		return UndoUpgrade{Because("the upgrade was aborted")}
+	case upgrades && u.In(cluster.UpgradeRunning):
+		if began != "" || u.BootUUID != in.Process.BootUUID {
+			return Idle{Because("an upgrade of this master is in progress")}
+		}
+		return RunUpgrade{Because("upgrade to PostgreSQL %v", u.To), u}
+	case !hasOtherVersion(in):
+		return nil
+	}
+
+	step := SwitchVersion{Reason: Because("an upgrade has replaced the cluster's dbs"), Upgrade: u}
+	if db != nil && db == in.Data.Master() {
+		step.Master = db
+	}
+	switch {
+	case u.In(cluster.UpgradeReverting) && step.Master == nil:
+		return nil // its data is needed if the fallback is lost
+	case u.In(cluster.UpgradeReverting, cluster.UpgradeFinishing) && u.Abort != "":
+		step.Method = RestoreOldVersion
+	case step.Master != nil:
+		step.Method = InstallUpgraded
+	case slices.ContainsFunc(u.Standbys, in.Stored.DB.Holds):
+		step.Method = KeepOldVersion
+	default:
+		step.Method = SetOldVersionAside
+	}
+	if in.Observed.Running {
+		return Stop{step.Reason, StopWithoutArchiving}
+	}
+	return step
+}
+
+// hasOtherVersion reports whether the data is from before the upgrade last replaced the cluster's DBs.
+func hasOtherVersion(in Input) bool {
+	u := in.Data.Upgrade()
+	return u != nil && slices.Contains(u.ClusterUIDs, in.Stored.Origin.ClusterUID)
+}
+
+// An UpgradeTask is the part of an upgrade that leaves the instance alone, and so runs beside the steps. Its Phase says
+// what to do: check, analyze or remove the old data. Without a phase, it is to remove the data directory that a check
+// has created, unless KeepsPrepared is set.
+type UpgradeTask struct {
+	ID            string
+	Phase         cluster.UpgradePhase
+	KeepsPrepared bool
+}
+
+// NextUpgradeTask returns the task that is due. A task ends when another one is.
+func NextUpgradeTask(in Input) UpgradeTask {
+	u := in.Data.Upgrade()
+	upgrades := u != nil && u.Master.KeeperUID == in.Process.KeeperUID
+	switch {
+	case in.Data == nil, in.Stored.Upgrading != "", hasOtherVersion(in):
+		return UpgradeTask{KeepsPrepared: true}
+	case upgrades && u.In(cluster.UpgradeStopping, cluster.UpgradeRunning):
+		return UpgradeTask{KeepsPrepared: true}
+	case upgrades && u.In(cluster.UpgradeChecking) && !in.State.Applied.AdmitsPgUpgrade():
+		return UpgradeTask{KeepsPrepared: true}
+	case u.In(cluster.UpgradeChecking, cluster.UpgradeFinishing):
+		return UpgradeTask{ID: u.ID, Phase: u.Phase}
+	case u.In(cluster.UpgradeServed) && !u.Analyzed && in.DB() == in.Data.Master() && in.Data.IsMasterRouted():
+		return UpgradeTask{ID: u.ID, Phase: u.Phase}
+	}
+	return UpgradeTask{}
+}
+
+// VersionSwitched means that a SwitchVersion has replaced the data.
+func VersionSwitched(s *State) {
+	s.Outage, s.StartFailures, s.Crashes = Outage{}, StartFailures{}, Crashes{}
+	s.RegisteredTimeline = 0
+	s.Rejected, s.ParametersValidated = conf.Rejected{}, false
+}

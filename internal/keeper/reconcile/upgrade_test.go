@@ -1,0 +1,46 @@
+package reconcile
+
+import (
+	"testing"
+
+	"stolon/internal/cluster"
+)
+
+// See protocol.md U3.
+func TestNextInUpgrade(t *testing.T) {
+	at := func(phase cluster.UpgradePhase, edit func(*Input, *cluster.Upgrade)) func(*Input) {
+		return func(in *Input) {
+			u := &cluster.Upgrade{
+				ID: "u", Phase: phase, Master: in.Data.TargetOf(in.Data.Master()), BootUUID: in.Process.BootUUID,
+			}
+			in.Data.Cluster.Status.Upgrade = u
+			down(in)
+			edit(in, u)
+		}
+	}
+	nothing := func(*Input, *cluster.Upgrade) {}
+	begun := func(in *Input, _ *cluster.Upgrade) { in.Stored.Upgrading = "u" }
+	replaced := func(in *Input, u *cluster.Upgrade) {
+		in.Stored.Origin.ClusterUID, u.ClusterUIDs = "old", []string{"old"}
+	}
+	by := func(method SwitchMethod) func(SwitchVersion) bool {
+		return func(s SwitchVersion) bool { return s.Method == method }
+	}
+
+	checkNext(t, []nextCase{
+		{"the master runs pg_upgrade", master(at(cluster.UpgradeRunning, nothing)), is[RunUpgrade]()},
+		{"it does so only once", master(at(cluster.UpgradeRunning, begun)), is[Idle]()},
+		{"an abort undoes it", master(at(cluster.UpgradeStopping, begun)), is[UndoUpgrade]()},
+		{"so does the loss of the record", master(func(in *Input) { in.Stored.Upgrading = "u" }), is[UndoUpgrade]()},
+		{"the master installs the result", master(at(cluster.UpgradeStarting, replaced)), is(by(InstallUpgraded))},
+		{"a standby keeps its data", standby(at(cluster.UpgradeServed, func(in *Input, u *cluster.Upgrade) {
+			replaced(in, u)
+			u.Standbys = []string{in.Stored.DB.UID}
+		})), is(by(KeepOldVersion))},
+		{"other data is set aside", standby(at(cluster.UpgradeServed, replaced)), is(by(SetOldVersionAside))},
+		{"a rollback restores it", master(at(cluster.UpgradeReverting, func(in *Input, u *cluster.Upgrade) {
+			replaced(in, u)
+			u.Abort = "why"
+		})), is(by(RestoreOldVersion))},
+	})
+}

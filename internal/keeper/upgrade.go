@@ -1,0 +1,188 @@
+package keeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+)
+
+// upgradePollInterval is how soon a running part of an upgrade is canceled when it is no longer required.
+const upgradePollInterval = 100 * time.Millisecond
+
+// Upgrader changes the major version of the data directory. See datadir.Upgrader.
+type Upgrader interface {
+	Check(ctx context.Context, o postgresql.UpgradeOptions) []error
+	Run(ctx context.Context, o postgresql.UpgradeOptions) error
+	Undo(ctx context.Context) error
+	Install(ctx context.Context) error
+	KeepOld(ctx context.Context) error
+	RestoreOld(ctx context.Context, systemID string) (restored bool, err error)
+	Analyze(ctx context.Context, o postgresql.UpgradeOptions) error
+	RemovePrepared(ctx context.Context) error
+	RemoveOld(ctx context.Context) error
+}
+
+// runUpgradeTasks executes each reconcile.UpgradeTask once, and publishes its result, until ctx ends.
+func (k *Keeper) runUpgradeTasks(ctx context.Context) {
+	due := func() reconcile.UpgradeTask { return reconcile.NextUpgradeTask(k.status.load().input(0)) }
+	var last *reconcile.UpgradeTask
+	for k.wakeUpgrade.Wait(ctx, k.reader.View().Settings().SleepInterval.Duration, nil) {
+		in := k.status.load().input(0)
+		task := reconcile.NextUpgradeTask(in)
+		if last != nil && *last == task {
+			continue
+		}
+
+		var errs []error
+		completed := while(ctx, func() bool { return due() == task }, func(ctx context.Context) {
+			errs = k.runUpgradeTask(ctx, in, task)
+		})
+		if last = &task; !completed {
+			last = nil
+			k.wakeUpgrade.Notify()
+			continue
+		}
+		if err := errors.Join(errs...); err != nil {
+			k.log.Warn("a part of the upgrade has failed", zap.String("phase", string(task.Phase)), zap.Error(err))
+		}
+		if task.Phase != "" {
+			k.reconciler.reportUpgrade(in.Data.Upgrade(), errs...)
+		}
+	}
+}
+
+func (k *Keeper) runUpgradeTask(ctx context.Context, in reconcile.Input, task reconcile.UpgradeTask) []error {
+	upgrader := k.opts.Upgrader
+	switch {
+	case task.KeepsPrepared:
+		return nil
+	case task.Phase == cluster.UpgradeChecking:
+		return upgrader.Check(ctx, k.reconciler.upgradeOptions(in))
+	case task.Phase == cluster.UpgradeServed:
+		return []error{upgrader.Analyze(ctx, k.reconciler.upgradeOptions(in))}
+	case task.Phase == cluster.UpgradeFinishing:
+		for k.reader.ReadClusterData(ctx) != nil || !k.reader.View().Data.Upgrade().In(task.Phase) { // protocol.md C6
+			if !mono.Sleep(ctx, time.Second) {
+				return nil
+			}
+		}
+		return []error{upgrader.RemovePrepared(ctx), upgrader.RemoveOld(ctx)}
+	}
+	return []error{upgrader.RemovePrepared(ctx)}
+}
+
+// while calls do, and cancels it when the condition no longer holds. It returns false if do was canceled.
+func while(ctx context.Context, condition func() bool, do func(context.Context)) bool {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	watcher.Go(func() {
+		defer cancel()
+		for mono.Sleep(ctx, upgradePollInterval) {
+			if !condition() {
+				return
+			}
+		}
+	})
+	do(ctx)
+	return ctx.Err() == nil
+}
+
+func (r *reconciler) upgradeOptions(in reconcile.Input) postgresql.UpgradeOptions {
+	u, settings := in.Data.Upgrade(), in.Data.Cluster.Spec.Settings()
+	parameters, _ := conf.Parameters(conf.ParametersInput{
+		User: u.NewParameters(settings.PGParameters), Port: r.setup.Port, MaxStandbys: settings.MaxStandbys, Major: u.To,
+	})
+	return postgresql.UpgradeOptions{
+		InitDBOptions: r.credentials.InitDB(r.credentials.Passwords()),
+		To:            u.To,
+		Parameters:    parameters,
+		Master:        u.Master.KeeperUID == r.keeperUID,
+	}
+}
+
+// reportUpgrade publishes that the keeper has done its part in the upgrade's phase. Errors may be nil.
+func (r *reconciler) reportUpgrade(u *cluster.Upgrade, errs ...error) {
+	progress := &cluster.UpgradeProgress{ID: u.ID, Phase: u.Phase}
+	for _, err := range errs {
+		if err != nil {
+			progress.Errors = append(progress.Errors, err.Error())
+		}
+	}
+	r.conditions.upgrade.set(progress)
+	r.statusChanged.Notify()
+}
+
+// runUpgrade executes reconcile.RunUpgrade. The sentinel aborts the upgrade after a failure.
+func (r *reconciler) runUpgrade(ctx context.Context, in reconcile.Input, u *cluster.Upgrade) error {
+	err := r.stored.Update(func(s *state.State) { s.Upgrading = u.ID })
+	if err == nil {
+		err = r.stopAndReset(ctx) // the postmaster may still be archiving
+	}
+	if err == nil {
+		r.log.Info("running pg_upgrade", zap.Int("from", u.From), zap.Int("to", u.To))
+		began := r.clock()
+		required := func() bool { return r.reader.View().Data.Upgrade().In(cluster.UpgradeRunning) }
+		while(ctx, required, func(ctx context.Context) { err = r.upgrader.Run(ctx, r.upgradeOptions(in)) })
+		r.log.Info("pg_upgrade has ended", zap.Duration("duration", r.clock.Since(began)), zap.Error(err))
+	}
+	r.reportUpgrade(u, err)
+	return err
+}
+
+// undoUpgrade executes reconcile.UndoUpgrade.
+func (r *reconciler) undoUpgrade(ctx context.Context) error {
+	r.log.Info("undoing pg_upgrade")
+	if err := r.upgrader.Undo(ctx); err != nil {
+		return err
+	}
+	return r.stored.Update(func(s *state.State) { s.Upgrading = "" })
+}
+
+// switchVersion executes reconcile.SwitchVersion. It can be repeated until the state is saved.
+func (r *reconciler) switchVersion(ctx context.Context, in reconcile.Input, step reconcile.SwitchVersion) (err error) {
+	inPlace := true // whether the data directory is as required; otherwise it is set aside
+	switch step.Method {
+	case reconcile.InstallUpgraded:
+		err = r.upgrader.Install(ctx)
+	case reconcile.KeepOldVersion:
+		err = r.upgrader.KeepOld(ctx)
+	case reconcile.RestoreOldVersion:
+		inPlace, err = r.upgrader.RestoreOld(ctx, step.Upgrade.SystemID)
+	case reconcile.SetOldVersionAside:
+		inPlace = false
+	}
+	if err == nil && !inPlace {
+		if step.Master != nil {
+			return fmt.Errorf("the data of PostgreSQL %d is no longer in %s", step.Upgrade.From, r.oldData.parent)
+		}
+		err = r.oldData.setAside(ctx, "")
+	}
+	if err != nil {
+		return err
+	}
+
+	r.apply(reconcile.VersionSwitched)
+	r.monitor.SetWALEnd(postgresql.WALEnd{})
+	defer r.monitor.RequestRefresh()
+	return r.stored.Update(func(s *state.State) {
+		// Nothing that was recorded about the previous data applies.
+		*s = state.State{Keeper: s.Keeper, DataDirID: s.DataDirID, Origin: s.Origin.UsedIn(in.Data)}
+		if step.Master != nil {
+			s.DB.UID = step.Master.UID
+		}
+	})
+}

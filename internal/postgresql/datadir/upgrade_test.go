@@ -1,0 +1,32 @@
+package datadir
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"stolon/internal/postgresql/internal/testutil"
+)
+
+func TestLinkedDataIsNotRestoredAfterInstall(t *testing.T) {
+	const shutDown = 1
+	for _, installed := range []bool{false, true} {
+		d := newDir(t, testutil.Options(t))
+		u, old := &Upgrader{Dir: d}, d.layout.oldVersionDir()
+		testutil.Must(t, os.RemoveAll(d.Path()))
+		testutil.DataDir(t, old, shutDown)
+		testutil.DataDir(t, d.layout.newVersionDir(), shutDown)
+		testutil.Must(t, os.Rename(filepath.Join(old, controlFile), filepath.Join(old, disabledControlFile)))
+
+		if installed {
+			testutil.Must(t, u.Install(t.Context()))
+			testutil.Must(t, u.Install(t.Context()))
+			testutil.Must(t, os.RemoveAll(d.Path()))
+		}
+		testutil.Must(t, u.Undo(t.Context()))
+		restored, err := u.RestoreOld(t.Context(), "7654321098765432109")
+		if err != nil || restored == installed {
+			t.Errorf("installed %t: got restored %t, %v", installed, restored, err)
+		}
+	}
+}

@@ -1,0 +1,343 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/switchover"
+	"stolon/internal/sentinel/syncrep"
+)
+
+// This file moves an upgrade through the phases of cluster.UpgradePhase (protocol.md, "The upgrade").
+
+// advanceUpgrade takes the next step of an upgrade, or begins one. It reports whether the pass must change nothing
+// else. stopForUpgrade has the phase UpgradeStopping.
+func advanceUpgrade(d *draft) bool {
+	u, request := d.data.Upgrade(), d.records.Operation(cluster.OpUpgrade)
+	switch {
+	case request == nil, u != nil && u.ID == request.ID:
+	case u != nil, request.Args.Upgrade == nil:
+		answerUpgrade(d, request.ID, cluster.OperationFailed, "another upgrade has not been finished")
+	default:
+		d.data.Cluster.Status.Upgrade = &cluster.Upgrade{
+			ID: request.ID, UpgradeRequest: *request.Args.Upgrade, Phase: cluster.UpgradeChecking,
+			From: d.keeperOf(d.data.Master()).Status.PostgresBinaryVersion.Maj, By: request.Args.By, Master: request.Target,
+		}
+	}
+
+	holds := u.HoldsMaster()
+	switch {
+	case u.In(cluster.UpgradeChecking):
+		awaitUpgradeChecks(d, u, request)
+	case u.In(cluster.UpgradeRunning):
+		awaitPgUpgrade(d, u)
+	case u.In(cluster.UpgradeStarting, cluster.UpgradeServed) && u.Abort != "":
+		revertUpgrade(d, u)
+	case u.In(cluster.UpgradeStarting, cluster.UpgradeReverting):
+		awaitReplacedMaster(d, u)
+	case u.In(cluster.UpgradeServed):
+		if p := upgradeProgress(d, u, d.data.Master().Spec.KeeperUID); p != nil && !u.Analyzed {
+			u.Analyzed = true
+			d.emit(event.Event{Code: event.UpgradeAnalyzed, Why: strings.Join(p.Errors, "; ")})
+		}
+	case u.In(cluster.UpgradeFinishing) && !u.Asynchronous && len(pendingKeepers(d, u)) == 0:
+		if u.Abort == "" {
+			left := keeperFindings(d, u, "it is not running; delete its postgres.before-upgrade")
+			answerUpgrade(d, u.ID, cluster.OperationSucceeded, strings.Join(left, "; "))
+		}
+		d.data.Cluster.Status.Upgrade = nil
+	}
+	if holds {
+		clearForceFail(d, nil)
+	}
+	return holds
+}
+
+func upgradeProgress(d *draft, u *cluster.Upgrade, keeperUID string) *cluster.UpgradeProgress {
+	return u.Progress(d.detector.State.Keepers[keeperUID].Info)
+}
+
+// pendingKeepers returns the running keepers that have not done their part in the current phase.
+func pendingKeepers(d *draft, u *cluster.Upgrade) []string {
+	return slices.DeleteFunc(cluster.SortedKeys(d.data.Keepers), func(uid string) bool {
+		legacy := d.detector.State.Keepers[uid].Info.Protocol.IsLegacy()
+		return !isRunning(d, uid) || legacy || upgradeProgress(d, u, uid) != nil
+	})
+}
+
+func isRunning(d *draft, keeperUID string) bool {
+	k := d.data.Keepers[keeperUID]
+	return k != nil && k.Status.Healthy && k.Status.Ended != cluster.Stopped
+}
+
+func answerUpgrade(d *draft, id string, state cluster.OperationState, reason string) {
+	d.records.FinishOperation(cluster.OpUpgrade, cluster.Result{ID: id, State: state, Reason: reason})
+}
+
+// awaitUpgradeChecks collects the findings of all keepers. The check ends with its request, which has the timeout.
+func awaitUpgradeChecks(d *draft, u *cluster.Upgrade, request *cluster.Operation) {
+	if request == nil || request.ID != u.ID {
+		d.data.Cluster.Status.Upgrade = nil
+		return
+	}
+	if len(pendingKeepers(d, u)) > 0 {
+		return
+	}
+
+	findings := upgradeFindings(d, u)
+	switch {
+	case len(findings) > 0:
+		answerUpgrade(d, u.ID, cluster.OperationFailed, strings.Join(findings, "\n"))
+		d.data.Cluster.Status.Upgrade = nil
+	case u.DryRun:
+		answerUpgrade(d, u.ID, cluster.OperationSucceeded, "")
+		d.data.Cluster.Status.Upgrade = nil
+	default:
+		answerUpgrade(d, u.ID, cluster.OperationStarted, "")
+		u.Phase = cluster.UpgradeStopping
+		why := fmt.Sprintf("from PostgreSQL %d to %d; requested by %s", u.From, u.To, u.By)
+		d.emit(event.Event{Code: event.UpgradeStarted, Keeper: u.Master.KeeperUID, Why: why})
+	}
+}
+
+// upgradeFindings returns everything that prevents the upgrade.
+func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
+	var findings []string
+	c := d.members()
+	refusals, unforced := switchover.Refusals(c)
+	if !slices.ContainsFunc(c.Standbys(election.Ready), func(m *election.Member) bool { return m.CanBeMaster }) {
+		findings = append(findings, "no standby that can become master is ready to keep the old data; add or repair one")
+	} else if why := cmp.Or(refusals[""], unforced); why != "" {
+		findings = append(findings, "the master can't be stopped as for a switchover: "+why)
+	}
+
+	findings = append(findings, keeperFindings(d, u, `it is not running; start it, or use "stolonctl removekeeper"`)...)
+
+	before := d.settings.PGParameters
+	after := u.NewParameters(before)
+	archives := !slices.Contains([]string{"", "off", "false", "no", "0"}, strings.ToLower(after["archive_mode"]))
+	moved := slices.ContainsFunc(cluster.SortedKeys(after), func(name string) bool {
+		locates := name == "archive_command" || name == "archive_library" || strings.Contains(name, ".")
+		return locates && after[name] != before[name]
+	})
+	if archives && after["archive_command"]+after["archive_library"] != "" && !moved {
+		findings = append(findings, "the cluster archives its WAL, whose timeline returns to 1; "+
+			"name a new, empty location with --set archive_command=COMMAND, or with the parameter of your archive_library")
+	}
+	return findings
+}
+
+// keeperFindings returns the errors that the keepers have reported in the current phase, and absent for the others.
+func keeperFindings(d *draft, u *cluster.Upgrade, absent string) (findings []string) {
+	for _, uid := range cluster.SortedKeys(d.data.Keepers) {
+		found := []string{absent}
+		if p := upgradeProgress(d, u, uid); p != nil && isRunning(d, uid) {
+			found = p.Errors
+		}
+		for _, finding := range found {
+			findings = append(findings, "keeper "+uid+": "+finding)
+		}
+	}
+	return findings
+}
+
+// stopForUpgrade replaces advanceSwitchover in the phase UpgradeStopping. It runs a switchover to the best standby for
+// a request that exists only here, and has pg_upgrade run where that would elect its target (protocol.md U1).
+func stopForUpgrade(d *draft, c *election.Cluster, verdict election.Verdict, u *cluster.Upgrade) bool {
+	sw := d.records.Switchover
+	switch {
+	case sw != nil && sw.ID != u.ID, c.Master.ForceFailed:
+		endUpgrade(d, u, "the master is being replaced")
+		return advanceSwitchover(d, c, verdict)
+	case sw == nil && u.Abort != "":
+		endUpgrade(d, u, u.Abort)
+		return false
+	}
+
+	request := cluster.Operation{ID: u.ID, Kind: cluster.OpSwitchover, Target: u.Master}
+	request.Args.Timeout = switchover.UnattendedTimeout
+	records := cluster.Records{Switchover: sw, Operations: cluster.Operations{request.Kind: request}}
+	step := switchover.Advance(switchover.Input{Cluster: c, Records: records, Verdict: verdict, NewUID: d.in.NewUID})
+	d.records.Switchover = step.Records.Switchover
+	if result, ended := step.Records.Results.Of(request); ended {
+		endUpgrade(d, u, cmp.Or(u.Abort, "the master could not be stopped as for a switchover: "+result.Reason))
+	}
+
+	switch step.Action {
+	case switchover.Fence:
+		fence(d)
+		d.emit(c.Master.Event(event.UpgradeFenced, ""))
+	case switchover.Elect:
+		u.Phase, u.BootUUID = cluster.UpgradeRunning, c.Master.Keeper.Info.BootUUID
+		u.Fallback = step.Target.KeeperUID
+		u.SystemID, u.Timeline = c.Master.DB.Status.SystemID, step.Target.Timeline
+		u.Position = step.Records.Switchover.Position
+		u.Standbys = []string{step.Target.UID}
+		for _, m := range c.Standbys(election.Ready) {
+			if m != step.Target {
+				u.Standbys = append(u.Standbys, m.UID)
+			}
+		}
+		d.records.Switchover = nil
+	}
+	return step.Action != switchover.Continue
+}
+
+// endUpgrade ends an upgrade that has not replaced the cluster's DBs.
+func endUpgrade(d *draft, u *cluster.Upgrade, why string) {
+	answerUpgrade(d, u.ID, cluster.OperationFailed, why)
+	d.emit(event.Event{Code: event.UpgradeRolledBack, Why: why})
+	d.data.Cluster.Status.Upgrade = nil
+}
+
+// awaitPgUpgrade has the new version started once pg_upgrade has succeeded. After any failure the old master returns as
+// in the rollback of a switchover, or is replaced by a failover.
+func awaitPgUpgrade(d *draft, u *cluster.Upgrade) {
+	keeper, fallback := u.Master.KeeperUID, d.data.DBOf(u.Fallback)
+	switch p := upgradeProgress(d, u, keeper); {
+	case u.Abort != "":
+	case !isRunning(d, keeper) || d.data.Keepers[keeper].Status.BootUUID != u.BootUUID:
+		u.Abort = "keeper " + keeper + " stopped while it ran pg_upgrade"
+	case p == nil:
+		return
+	case len(p.Errors) > 0:
+		u.Abort = "keeper " + keeper + ": " + strings.Join(p.Errors, "; ")
+	case !isRunning(d, u.Fallback) || fallback == nil || fallback.UID != u.Standbys[0] || !fallback.Status.Healthy:
+		u.Abort = "the standby of keeper " + u.Fallback + ", which was to keep the old data, has failed"
+	default:
+		spec := d.data.Cluster.Spec
+		u.Phase, u.Replaced = cluster.UpgradeStarting, maps.Clone(spec.PGParameters)
+		maps.DeleteFunc(u.Replaced, func(name, _ string) bool { _, set := u.Parameters[name]; return !set })
+		replaceDBs(d, u, keeper, u.NewParameters(spec.PGParameters))
+		return
+	}
+
+	u.Phase = cluster.UpgradeStopping
+	d.emit(event.Event{Code: event.UpgradeAborted, Why: u.Abort})
+	d.records.Switchover = &cluster.Switchover{
+		ID: u.ID, Attempt: d.in.NewUID(), ClusterUID: u.Master.ClusterUID, Master: u.Master.DBUID, Target: u.Standbys[0],
+		Phase: cluster.RollingBack, Why: u.Abort,
+	}
+}
+
+// replaceDBs gives the cluster a new UID, and a new master as its only DB. No DB of the other version is left to be
+// elected, and no record of its timelines and positions is valid any more (protocol.md U2).
+func replaceDBs(d *draft, u *cluster.Upgrade, keeperUID string, parameters map[string]string) *cluster.DB {
+	c := d.data.Cluster
+	u.ClusterUIDs = append(u.ClusterUIDs, c.UID)
+	c.UID = d.in.NewUID()
+	c.Spec.PGParameters = parameters
+	*d.settings = c.Spec.Settings()
+
+	master := &cluster.DB{
+		UID:        d.in.NewUID(),
+		Generation: 1,
+		Spec:       &cluster.DBSpec{KeeperUID: keeperUID, InitMode: cluster.InitNone, Role: cluster.RoleMaster},
+	}
+	if d.settings.Synchronous() && !u.Asynchronous {
+		syncrep.Apply(master, []string{}, nil, d.settings)
+	}
+	d.data.DBs = map[string]*cluster.DB{master.UID: master}
+	c.Status.Master = master.UID
+	return master
+}
+
+// revertUpgrade fences the proxies, and then makes the fallback's old data the master.
+func revertUpgrade(d *draft, u *cluster.Upgrade) {
+	c := d.members()
+	switch {
+	case !c.Fenced():
+		fence(d)
+		d.emit(c.Master.Event(event.UpgradeFenced, "it is rolled back"))
+	case d.data.Keepers[u.Fallback] == nil:
+		reportLostFallback(d, u, "it has been removed")
+	case awaitFence(d, c):
+		parameters := maps.Clone(d.data.Cluster.Spec.PGParameters)
+		maps.DeleteFunc(parameters, func(name, _ string) bool { _, set := u.Parameters[name]; return set })
+		maps.Copy(parameters, u.Replaced)
+
+		u.Phase = cluster.UpgradeReverting
+		if c.Master.KeeperUID != u.Fallback {
+			u.Master.KeeperUID = c.Master.KeeperUID // for reportLostFallback
+		}
+		master := replaceDBs(d, u, u.Fallback, parameters)
+		master.Status.TimelineID, master.Status.XLogPos = u.Timeline, u.Position // protocol.md K22
+	}
+}
+
+// awaitReplacedMaster routes clients to the master that replaceDBs has created.
+func awaitReplacedMaster(d *draft, u *cluster.Upgrade) {
+	c := d.members()
+	master, failure := c.Master, ""
+	switch {
+	case !isRunning(d, master.KeeperUID):
+		failure = "its keeper is not running"
+	case master.Report != nil && master.Report.StartFailures >= cluster.MaxStartFailures:
+		failure = "PostgreSQL does not start: " + master.Report.StartError
+	case master.ConvergenceTimedOut, master.Converged && !master.Healthy:
+		failure = "PostgreSQL has not become ready"
+	}
+
+	switch {
+	case failure == "":
+		updateRoute(d, c)
+	case u.Phase == cluster.UpgradeReverting:
+		reportLostFallback(d, u, failure)
+	case isRunning(d, u.Fallback):
+		u.Abort = fmt.Sprintf("the new version failed on keeper %s: %s", master.KeeperUID, failure)
+		d.emit(event.Event{Code: event.UpgradeAborted, Why: u.Abort})
+	default:
+		blocked := master.Event(event.UpgradeBlocked, fmt.Sprintf(
+			"the new version has failed (%s), and keeper %s, which has the old data, is not running", failure, u.Fallback))
+		blocked.Remedy = []event.Action{{Do: "start or repair one of the two keepers"}}
+		d.wait(blocked)
+	}
+
+	switch {
+	case !d.data.IsMasterRouted():
+	case u.Phase == cluster.UpgradeStarting:
+		u.Phase, u.ServedAt = cluster.UpgradeServed, cluster.Published(d.timer.Wall)
+		why := fmt.Sprintf("PostgreSQL %d serves clients; keeper %s keeps the data of %d", u.To, u.Fallback, u.From)
+		if u.Asynchronous {
+			why += "; " + event.UpgradeAsynchronous.Text()
+		}
+		d.emit(master.Event(event.UpgradeDone, why))
+	default:
+		u.Phase = cluster.UpgradeFinishing
+		answerUpgrade(d, u.ID, cluster.OperationFailed, u.Abort)
+		d.emit(master.Event(event.UpgradeRolledBack, u.Abort))
+	}
+}
+
+func reportLostFallback(d *draft, u *cluster.Upgrade, why string) {
+	d.wait(event.Event{
+		Code: event.UpgradeBlocked, Keeper: u.Fallback,
+		Why: fmt.Sprintf("the rollback needs the old data of keeper %s, but %s", u.Fallback, why),
+		Remedy: []event.Action{{Do: "start or repair that keeper"}, {
+			Do:         "keep the new version instead (add the pgParameters of --set to the patch)",
+			Command:    event.AdoptCommand(u.Master.KeeperUID),
+			LastResort: true,
+		}},
+	})
+}
+
+// suspendsSyncReplication reports whether commits are asynchronous, as an operator has chosen for an upgrade. It ends
+// that once enough standbys are rebuilt (protocol.md U4).
+func suspendsSyncReplication(d *draft, c *election.Cluster) bool {
+	u := d.data.Upgrade()
+	if !u.In(cluster.UpgradeServed, cluster.UpgradeFinishing) || !u.Asynchronous {
+		return false
+	}
+	rebuilt := slices.DeleteFunc(c.Standbys(election.Ready), func(m *election.Member) bool { return !m.CanBeSynchronous })
+	u.Asynchronous = d.settings.Synchronous() && len(rebuilt) < max(1, int(d.settings.MinSynchronousStandbys))
+	if u.Asynchronous {
+		d.wait(event.Event{Code: event.UpgradeAsynchronous})
+	}
+	return u.Asynchronous
+}

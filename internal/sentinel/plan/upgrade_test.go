@@ -1,0 +1,134 @@
+package plan_test
+
+import (
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/sentinel/plan/plantest"
+)
+
+const shutdownPosition = 1000
+
+// upgrading is a cluster of three keepers that do their part of an upgrade at once, unless fault changes their reports.
+type upgrading struct {
+	*plantest.Cluster
+	t     *testing.T
+	fault func(*cluster.KeeperInfo)
+}
+
+func requestUpgrade(t *testing.T, synchronous bool, request cluster.UpgradeRequest) *upgrading {
+	idle, err := plantest.Idle(3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &upgrading{Cluster: idle, t: t, fault: func(*cluster.KeeperInfo) {}}
+	c.In.Data.Cluster.Spec.SynchronousReplication = &synchronous
+	c.tick(5)
+	c.In.Operations = cluster.Operations{cluster.OpUpgrade: {
+		ID: "op", Kind: cluster.OpUpgrade, Target: c.In.Data.TargetOf(c.In.Data.Master()),
+		Args: cluster.OperationArgs{Upgrade: &request},
+	}}
+	return c
+}
+
+func (c *upgrading) tick(seconds int) {
+	for range seconds {
+		if err := c.Tick(c.report); err != nil {
+			c.t.Fatal(err)
+		}
+	}
+}
+
+func (c *upgrading) report(info *cluster.KeeperInfo) {
+	u, sw, pg := c.In.Data.Upgrade(), c.In.Switchover, info.PostgresState
+	if u != nil {
+		info.UpgradeProgress = &cluster.UpgradeProgress{ID: u.ID, Phase: u.Phase}
+	}
+	switch {
+	case pg == nil:
+	case pg.Primary:
+		pg.SynchronousStandbys, pg.SyncGeneration = c.In.Data.DBs[pg.UID].Spec.SynchronousStandbys, pg.Generation
+		if sw != nil {
+			info.SwitchoverProgress = &cluster.SwitchoverProgress{
+				Attempt: sw.Attempt, Prepared: true, Stopped: sw.Stops(), Position: shutdownPosition,
+			}
+		}
+		pg.Healthy = !sw.Stops() && !u.In(cluster.UpgradeRunning)
+	case sw.Stops() || u.In(cluster.UpgradeRunning):
+		pg.XLogPos, pg.ReplayPos, pg.ReceiverUp = shutdownPosition+1, shutdownPosition+1, false
+	}
+	c.fault(info)
+}
+
+// reaches reports whether the upgrade is in the phase after any second of the next minute.
+func (c *upgrading) reaches(phase cluster.UpgradePhase) bool {
+	for range 60 {
+		if c.tick(1); c.In.Data.Upgrade().In(phase) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c *upgrading) advanceTo(phase cluster.UpgradePhase) *cluster.Upgrade {
+	c.t.Helper()
+	if !c.reaches(phase) {
+		c.t.Fatalf("got upgrade %+v and results %+v, want phase %s", c.In.Data.Upgrade(), c.In.Results, phase)
+	}
+	return c.In.Data.Upgrade()
+}
+
+func TestUpgradeAwaitsItsFallback(t *testing.T) {
+	c := requestUpgrade(t, false, cluster.UpgradeRequest{To: 17})
+	c.fault = func(info *cluster.KeeperInfo) { info.PostgresState.ReplayPos = shutdownPosition }
+	if c.reaches(cluster.UpgradeRunning) || !c.In.Data.IsMasterRouted() {
+		t.Error("without a standby that has replayed the shutdown checkpoint, pg_upgrade ran or clients stay fenced")
+	}
+
+	c = requestUpgrade(t, false, cluster.UpgradeRequest{To: 17})
+	fallback := c.advanceTo(cluster.UpgradeRunning).Fallback
+	c.fault = func(info *cluster.KeeperInfo) { info.Stopping = info.UID == fallback }
+	if c.reaches(cluster.UpgradeStarting) || !c.In.Data.IsMasterRouted() {
+		t.Error("without the fallback's keeper, the new version was started or clients stay fenced")
+	}
+}
+
+func TestUpgradeIsRolledBackOnlyUntilClientsAreRouted(t *testing.T) {
+	for _, phase := range []cluster.UpgradePhase{cluster.UpgradeStarting, cluster.UpgradeServed} {
+		rollsBack := phase == cluster.UpgradeStarting
+		c := requestUpgrade(t, false, cluster.UpgradeRequest{To: 17, Parameters: map[string]string{"work_mem": "1MB"}})
+		old := c.In.Data
+		u := c.advanceTo(phase)
+		for uid := range old.DBs {
+			if c.In.Data.DBs[uid] != nil || c.In.Data.Cluster.UID == old.Cluster.UID {
+				t.Errorf("%s: db %s or the cluster's uid is that of the old version", phase, uid)
+			}
+		}
+
+		c.fault = func(info *cluster.KeeperInfo) {
+			if pg := info.PostgresState; pg != nil && info.UID == u.Master.KeeperUID {
+				pg.Healthy, pg.Generation, pg.StartFailures = false, 0, cluster.MaxStartFailures
+			}
+		}
+		if got := c.reaches(cluster.UpgradeReverting); got != rollsBack {
+			t.Errorf("%s: rolled back: got %t, want %t", phase, got, rollsBack)
+		}
+		if _, isNew := c.In.Data.Cluster.Spec.PGParameters["work_mem"]; isNew == rollsBack {
+			t.Errorf("%s: got pgParameters %v", phase, c.In.Data.Cluster.Spec.PGParameters)
+		}
+	}
+}
+
+func TestUpgradeKeepsCommitsSynchronousUnlessChosen(t *testing.T) {
+	for _, chosen := range []bool{false, true} {
+		c := requestUpgrade(t, true, cluster.UpgradeRequest{To: 17, Asynchronous: chosen})
+		c.advanceTo(cluster.UpgradeServed)
+		if master := c.In.Data.Master().Spec; (len(master.ExternalSynchronousStandbys) == 0) != chosen {
+			t.Errorf("asynchronous %t: got the new master %+v", chosen, master)
+		}
+		c.tick(5)
+		if master := c.In.Data.Master().Spec; len(master.SynchronousStandbys) == 0 {
+			t.Errorf("asynchronous %t: with rebuilt standbys, got the master %+v", chosen, master)
+		}
+	}
+}

@@ -1,0 +1,61 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+var upgradePhases = map[cluster.UpgradePhase]string{
+	cluster.UpgradeChecking:  "the keepers are checking their hosts, and clients are served",
+	cluster.UpgradeStopping:  "the master is writing a checkpoint and shutting down",
+	cluster.UpgradeRunning:   "pg_upgrade is running; clients wait",
+	cluster.UpgradeStarting:  "the new version is starting; clients wait",
+	cluster.UpgradeServed:    "the new version serves clients; rebuilding the standbys, and analyzing",
+	cluster.UpgradeFinishing: "the keepers are removing data that is no longer needed",
+}
+
+// DescribeUpgrade says what an upgrade is doing, as a clause.
+func DescribeUpgrade(u *cluster.Upgrade) string {
+	if u.Abort != "" && u.Phase != cluster.UpgradeFinishing {
+		return fmt.Sprintf("returning to PostgreSQL %d; clients wait", u.From)
+	}
+	return upgradePhases[u.Phase]
+}
+
+// UpgradeNote describes an upgrade during which clients are served, and what the operator can do.
+func UpgradeNote(u *cluster.Upgrade) string {
+	if u.Phase != cluster.UpgradeServed {
+		return fmt.Sprintf("An upgrade to PostgreSQL %d is in progress: %s.", u.To, DescribeUpgrade(u))
+	}
+	return fmt.Sprintf("PostgreSQL was upgraded to %d, and %s keeps the data of %d. "+
+		"To delete that: stolonctl upgrade --finish. To return to it: stolonctl upgrade --rollback", u.To, u.Fallback, u.From)
+}
+
+// isInterruptedByUpgrade reports whether an upgrade has the master down on purpose.
+func (b *builder) isInterruptedByUpgrade() bool {
+	u := b.Data.Upgrade()
+	return u.HoldsMaster() || (u.In(cluster.UpgradeStopping) && b.Switchover != nil)
+}
+
+// summarizeUpgrade replaces findProblems and summarize meanwhile: the master is down and the standbys have lost it, but
+// neither is a problem.
+func summarizeUpgrade(b *builder) {
+	u, rep := b.Data.Upgrade(), &b.report
+	recorded := slices.DeleteFunc(recordedProblems(b.Input), func(p event.Problem) bool {
+		return p.Code == event.KeeperLostMaster
+	})
+	rep.Problems = append(rep.Problems, slices.Concat(leaderProblems(b), b.Sentinels[b.Leader].Problems, recorded)...)
+	if u.HoldsMaster() {
+		const why = "the master is not replaced during this phase of an upgrade"
+		rep.Failover = Failover{Impossible: true, Why: why, Text: Sentence(why), Synchronous: rep.Failover.Synchronous}
+	}
+
+	rep.Condition = Interrupted
+	if event.Contains(rep.Problems, event.UpgradeBlocked) {
+		rep.Condition = Down
+	}
+	rep.Summary = fmt.Sprintf("An upgrade to PostgreSQL %d is in progress: %s.", u.To, DescribeUpgrade(u))
+}
