@@ -69,6 +69,11 @@ func (n disturber) keepersRegistered() bool {
 func holdSevere(n disturber, allowsCommits bool, inject func() (undo func())) {
 	const limit = 2 * time.Minute // a degraded network or a slow disk lasts for up to one
 
+	// Repeated crashes move the master. Its successor needs the store until a standby is in sync (protocol.md K5, S11).
+	cd := n.World.ClusterData()
+	lacksStandby := n.World.Config.Synchronous() && len(cd.Master().Status.SynchronousStandbys) == 0
+	allowsCommits = allowsCommits && cd.IsMasterRouted() && !lacksStandby
+
 	alone, end := n.beginSevere()
 	defer end()
 	defer n.World.Sleep(minGap)
