@@ -164,6 +164,8 @@ func summarizeRunningMaster(rep Report) (Condition, string) {
 		return Down, fmt.Sprintf("%s is running, but no proxy forwards clients to it.", rep.Master)
 	case !rep.hasProxy(Forwarding):
 		return Interrupted, fmt.Sprintf("%s is running, but clients are not forwarded to it.", rep.Master)
+	case rep.hasProxy(NotEnabled) && rep.Verdicts != Current: // the proxies that seem to forward may have stopped
+		return Impaired, fmt.Sprintf("%s is running, but a proxy waits for a sentinel to enable it.", rep.Master)
 	}
 
 	text := fmt.Sprintf("Clients are served by %s.", rep.Master)
