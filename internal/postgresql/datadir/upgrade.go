@@ -366,6 +366,9 @@ func (u *Upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) err
 
 // RemovePrepared removes the data directory that Check has created, if there is one.
 func (u *Upgrader) RemovePrepared(ctx context.Context) error {
+	if !u.Dir.programs.HasSecond() {
+		return nil // a directory of that name is an operator's
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.remove(ctx, u.Dir.layout.newVersionDir())

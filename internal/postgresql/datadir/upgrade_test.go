@@ -30,3 +30,13 @@ func TestLinkedDataIsNotRestoredAfterInstall(t *testing.T) {
 		}
 	}
 }
+
+func TestKeeperWithOneInstallationKeepsAnOperatorsDirectory(t *testing.T) {
+	d := newDir(t, testutil.Options(t))
+	testutil.Must(t, os.Mkdir(d.layout.newVersionDir(), 0o700))
+
+	testutil.Must(t, (&Upgrader{Dir: d}).RemovePrepared(t.Context()))
+	if !exists(d.layout.newVersionDir()) {
+		t.Errorf("%s was removed, although no check can have created it", d.layout.newVersionDir())
+	}
+}

@@ -69,6 +69,9 @@ func (r *Runner) AddInstallation(ctx context.Context, binDir string) error {
 	return err
 }
 
+// HasSecond reports whether an installation has been added.
+func (r *Runner) HasSecond() bool { return r.other != nil }
+
 // Select makes all methods use the programs of the data's major version, if there are any.
 func (r *Runner) Select(major int) { r.selected.Store(int64(major)) }
 
