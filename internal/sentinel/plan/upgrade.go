@@ -123,8 +123,11 @@ func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 	after := u.NewParameters(before)
 	archives := !slices.Contains([]string{"", "off", "false", "no", "0"}, strings.ToLower(after["archive_mode"]))
 	moved := slices.ContainsFunc(cluster.SortedKeys(after), func(name string) bool {
-		locates := name == "archive_command" || name == "archive_library" || strings.Contains(name, ".")
-		return locates && after[name] != before[name]
+		locates := name == "archive_command"
+		if after["archive_library"] != "" { // it replaces the command, and has parameters of its own
+			locates = strings.Contains(name, ".")
+		}
+		return (locates || name == "archive_library") && after[name] != before[name]
 	})
 	if archives && after["archive_command"]+after["archive_library"] != "" && !moved {
 		findings = append(findings, "the cluster archives its WAL, whose timeline returns to 1; "+

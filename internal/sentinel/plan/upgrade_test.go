@@ -132,3 +132,21 @@ func TestUpgradeKeepsCommitsSynchronousUnlessChosen(t *testing.T) {
 		}
 	}
 }
+
+func TestUpgradeRequiresANewArchiveLocation(t *testing.T) {
+	for _, test := range []struct {
+		archiver, set string
+		accepted      bool
+	}{
+		{"archive_command", "archive_command", true},
+		{"archive_command", "auto_explain.log_format", false},
+		{"archive_library", "basic_archive.archive_directory", true},
+		{"archive_library", "archive_command", false},
+	} {
+		c := requestUpgrade(t, false, cluster.UpgradeRequest{To: 17, Parameters: map[string]string{test.set: "new"}})
+		c.In.Data.Cluster.Spec.PGParameters = map[string]string{"archive_mode": "on", test.archiver: "old"}
+		if got := c.reaches(cluster.UpgradeRunning); got != test.accepted {
+			t.Errorf("%s with a new %s: accepted: got %t, want %t", test.archiver, test.set, got, test.accepted)
+		}
+	}
+}
