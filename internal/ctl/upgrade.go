@@ -71,7 +71,7 @@ func (o *upgradeOptions) run(e *env, _ []string) error {
 	case u == nil && (o.finish || o.rollback):
 		return errors.New("there is no upgrade to finish or to roll back")
 	case o.finish:
-		return finishUpgrade(e, u)
+		return finishUpgrade(e, st.Data, u)
 	case o.rollback:
 		return o.rollBack(e, st, u)
 	case u == nil || u.In(cluster.UpgradeChecking):
@@ -88,23 +88,7 @@ func checkUpgradable(st *store.State) error {
 	if st.Pause != nil {
 		return pausedError(st.Pause)
 	}
-
-	var legacy []string
-	add := func(kind, uid string, protocol cluster.Protocol) {
-		if protocol.IsLegacy() {
-			legacy = append(legacy, kind+" "+cluster.Printable(uid))
-		}
-	}
-	for uid, info := range st.Keepers {
-		add("keeper", uid, info.Protocol)
-	}
-	for uid, info := range st.Sentinels {
-		add("sentinel", uid, info.Protocol)
-	}
-	for uid, info := range st.Proxies {
-		add("proxy", uid, info.Protocol)
-	}
-	if slices.Sort(legacy); len(legacy) > 0 {
+	if legacy := st.Legacy(); len(legacy) > 0 {
 		return fmt.Errorf("processes of stolon 0.17 can't take part in an upgrade of PostgreSQL; replace them first: %s",
 			strings.Join(legacy, ", "))
 	}
@@ -188,9 +172,13 @@ func (o *upgradeOptions) start(e *env, st *store.State) error {
 	return e.runPlan(actionPlan{summary: summary, apply: apply})
 }
 
-func finishUpgrade(e *env, u *cluster.Upgrade) error {
+func finishUpgrade(e *env, cd *cluster.ClusterData, u *cluster.Upgrade) error {
 	if u.Abort != "" || !u.In(cluster.UpgradeServed, cluster.UpgradeFinishing) {
 		return fmt.Errorf("the upgrade can't be finished now: %s", status.DescribeUpgrade(u))
+	}
+	if u.In(cluster.UpgradeServed) && !cd.Master().Status.Healthy {
+		return fmt.Errorf("the master has failed, so the data of PostgreSQL %d may be the only usable copy; "+
+			`repair the master, or use "stolonctl upgrade --rollback"`, u.From)
 	}
 	return e.runPlan(actionPlan{
 		summary: fmt.Sprintf("The keepers delete the data of PostgreSQL %d. No rollback is possible afterwards.", u.From),
@@ -267,8 +255,10 @@ func followUpgrade(e *env, upgrade *cluster.Upgrade, wantsRollback bool) error {
 		u, result := s.State.Data.Upgrade(), s.State.Results[cluster.OpUpgrade]
 		switch {
 		case u != nil && u.ID == upgrade.ID:
-		case result.ID != upgrade.ID || result.State != cluster.OperationFailed:
-			if result.ID == upgrade.ID && result.Reason != "" {
+		case result.ID != upgrade.ID || result.State == cluster.OperationStarted:
+			return errors.New(`the upgrade has no result, because the cluster data was replaced; see "stolonctl status"`)
+		case result.State == cluster.OperationSucceeded:
+			if result.Reason != "" {
 				e.warnf("%s", cluster.Printable(result.Reason))
 			}
 			e.printf("The upgrade is finished.\n")
