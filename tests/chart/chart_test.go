@@ -81,17 +81,17 @@ func TestValuesTakeEffect(t *testing.T) {
 		{
 			name:    "defaults",
 			present: []string{"kind: Job", "kind: PodDisruptionBudget", `"synchronousReplication": true`},
-			absent:  []string{"kind: NetworkPolicy", "kind: PodMonitor", "ssl"},
+			absent:  []string{"kind: NetworkPolicy", "kind: PodMonitor", "kind: CronJob", `"ssl"`, "stolon-role: "},
 		},
 		{
 			name:    "existing Secret",
-			values:  "auth.existingSecret=mine auth.superuserPasswordKey=su",
+			values:  "auth.existingSecret=mine auth.superuserPasswordKey=su application.existingSecret=app",
 			present: []string{`secretName: "mine"`, `key: "su"`},
-			absent:  []string{"kind: Job", "[secrets]"},
+			absent:  []string{"db-passwords", "[secrets]"},
 		},
 		{
 			name:    "TLS",
-			values:  "tls.secretName=cert tls.keeperSSLMode=verify-ca initialClusterSpec.pgParameters.work_mem=8MB",
+			values:  "tls.secretName=cert tls.keeperSSLMode=verify-ca clusterSpec.pgParameters.work_mem=8MB",
 			present: []string{`secretName: "cert"`, `"ssl": "on"`, `"work_mem": "8MB"`, "STKEEPER_PG_SSLROOTCERT"},
 		},
 		{
@@ -99,7 +99,7 @@ func TestValuesTakeEffect(t *testing.T) {
 			values: "store.backend=etcdv3 store.etcd.endpoints={https://a:2379,https://b:2379} auth.existingSecret=mine " +
 				"store.etcd.caSecretName=ca store.etcd.clientSecretName=client store.etcd.authSecretName=user",
 			present: []string{`"https://a:2379,https://b:2379"`, "STOLON_STORE_KEY", "projected:"},
-			absent:  []string{"kind: Role", "automountServiceAccountToken: true"},
+			absent:  []string{"stolon-cluster-db", "AdmissionPolicy", "automountServiceAccountToken: true"},
 		},
 		{
 			name: "optional objects",
@@ -121,9 +121,34 @@ func TestValuesTakeEffect(t *testing.T) {
 			present: []string{":9", "STKEEPER_LOG_LEVEL", "STKEEPER_DATA_DIR", "STPROXY_KUBE_RESOURCE_KIND"},
 			absent:  []string{":8080"},
 		},
+		{name: "disabled", values: "enabled=false", absent: []string{"kind:"}},
+		{name: "no cluster-wide objects", values: "store.protectConfigMap=false", absent: []string{"AdmissionPolicy"}},
+		{
+			name: "S3",
+			values: "backup.enabled=true backup.s3.bucket=b backup.s3.endpoint=s3.test backup.secretName=keys " +
+				"backup.options.process-max=4 backup.schedule.diff=",
+			present: []string{`REPO1_TYPE, value: "s3"`, `PROCESS_MAX, value: "4"`, `{name: "keys"}`, "db-backup-full"},
+			absent:  []string{"db-backup-diff", "claimName"},
+		},
+		{
+			name:    "PgBouncer with TLS",
+			values:  "pgbouncer.enabled=true pgbouncer.settings.default_pool_size=7 tls.secretName=cert",
+			present: []string{"--pause-hook", "default_pool_size = 7", "client_tls_sslmode = require"},
+		},
+		{
+			name: "extension points",
+			values: "keeper.sidecars[0].name=exporter proxy.initContainers[0].name=first sentinel.podLabels.team=a " +
+				"proxy.extraVolumes[0].name=more sentinel.extraVolumeMounts[0].mountPath=/more " +
+				"serviceAccount.annotations.iam=role proxy.service.loadBalancerSourceRanges={10.0.0.0/8} " +
+				"keeper.walStorage.size=5Gi",
+			present: []string{
+				"name: exporter", "name: first", `"team": "a"`, "name: more", "mountPath: /more", "iam: role",
+				`["10.0.0.0/8"]`, "STKEEPER_WAL_DIR", `"max_slot_wal_keep_size": "2048MB"`,
+			},
+		},
 		{
 			name:   "one keeper",
-			values: "keeper.replicas=1 initialClusterSpec.synchronousReplication=false",
+			values: "keeper.replicas=1 clusterSpec.synchronousReplication=false",
 			absent: []string{`"synchronousReplication": true`},
 		},
 	} {
@@ -160,9 +185,16 @@ func TestBadValuesAreRefusedByName(t *testing.T) {
 		"tls.keeperSSLMode=require": "secretName",
 		"clusterName=Prod_1":        "clusterName",
 
-		"initialClusterSpec.pgParameters.max_connections=200": "max_connections",
-		"initialClusterSpec.minSynchronousStandbys=3":         "keeper.replicas",
-		"auth.replicationUser=postgres":                       "auth.replicationUser",
+		"clusterSpec.pgParameters.max_connections=200":                 "max_connections",
+		"clusterSpec.minSynchronousStandbys=3":                         "keeper.replicas",
+		"application.user=postgres":                                    "application.user",
+		"keeper.podLabels.component=db":                                "keeper.podLabels",
+		"initialClusterSpec.initMode=new":                              "initialClusterSpec",
+		"backup.enabled=true":                                          "backup.existingClaim",
+		"restore.stanza=old backup.s3.bucket=b":                        "backup.s3.endpoint",
+		"restore.targetTime=yesterday":                                 "targetTime",
+		"restore.stanza=db backup.enabled=true backup.existingClaim=c": "backup.stanza",
+		"auth.replicationUser=postgres":                                "auth.replicationUser",
 	} {
 		out, err := helm(t, withValues(values, "template", "db", chart)...)
 		if err == nil {

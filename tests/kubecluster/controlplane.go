@@ -98,7 +98,7 @@ spec:
 `
 
 // volumesPerNode limits the claims over the cluster's lifetime, because no volume is recycled.
-const volumesPerNode = 16
+const volumesPerNode = 32
 
 func (c *Cluster) createVolumes(t testing.TB) {
 	var manifests strings.Builder

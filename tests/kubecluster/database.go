@@ -193,3 +193,27 @@ func (d *Database) Master() Pod {
 	}
 	return pods[i]
 }
+
+// sharedClaim takes a namespace and a name.
+const sharedClaim = `apiVersion: v1
+kind: PersistentVolume
+metadata: {name: %[1]s-%[2]s}
+spec: {capacity: {storage: 1Ti}, accessModes: [ReadWriteMany], hostPath: {path: /shared/%[2]s}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: %[2]s}
+spec:
+  volumeName: %[1]s-%[2]s
+  storageClassName: ""
+  accessModes: [ReadWriteMany]
+  resources: {requests: {storage: 1Gi}}
+`
+
+// CreateSharedClaim creates a claim that all nodes can write. Claims of the same name have the same files in all
+// namespaces.
+func (d *Database) CreateSharedClaim(name string) {
+	d.t.Helper()
+	d.Cluster.Nodes[0].Run(d.t, "install", "--directory", "--mode=777", "/shared/"+name)
+	RunWithInput(d.t, fmt.Sprintf(sharedClaim, d.Namespace, name), d.kubectl("create", "-f", "-")...)
+}

@@ -142,6 +142,7 @@ func (c *Cluster) startNode(t testing.TB, n *Node) {
 		"--volume", c.bin + ":/opt/kubernetes:ro",
 		"--volume", c.dir + ":" + c.dir + ":ro",
 		"--volume", c.path(n.Name) + ":/var/lib",
+		"--volume", c.path("shared") + ":/shared",
 		"--volume", logs + ":/var/log",
 		"--env", "KUBECONFIG",
 		"--env", "NODE_ADDRESS=" + n.address,

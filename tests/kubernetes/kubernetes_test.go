@@ -36,6 +36,11 @@ func TestKubernetes(t *testing.T) {
 	}{
 		{"WalkThrough", testWalkThrough},
 		{"MasterFaults", testMasterFaults},
+		{"RollingUpdate", testRollingUpdate},
+		{"DeletedObjects", testDeletedObjects},
+		{"SpecFromGit", testSpecFromGit},
+		{"PgBouncer", testPgBouncer},
+		{"Backups", testBackups},
 		{"APIServerOutages", testAPIServerOutages},
 		{"ReleaseLifecycle", testReleaseLifecycle},
 		{"PlainManifests", testPlainManifests},

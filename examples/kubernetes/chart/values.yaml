@@ -1,3 +1,6 @@
+# With false the chart creates nothing. A parent chart can use it as the condition of its dependency.
+enabled: true
+
 # The name of the stolon cluster. Default: the name of the release. Never change it for a cluster that has data.
 clusterName: ""
 
@@ -8,17 +11,83 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The cluster specification (doc/reference/cluster_spec.md) of a new cluster. It is ignored once the store has cluster data:
-# change it with "stolonctl update" from then on.
-initialClusterSpec:
+# The cluster specification (doc/reference/cluster_spec.md). A Job applies it at each upgrade, except for role,
+# standbyConfig and the settings of the initialization, which only a new cluster gets.
+clusterSpec:
   initMode: new
+  newConfig:
+    dataChecksums: true
   synchronousReplication: true
   usePgrewind: true
+  automaticPgRestart: true
+  # Values are strings. They replace those of the chart: max_slot_wal_keep_size (40 % of the volume with the WAL), and
+  # the parameters for TLS and backups.
+  pgParameters: {}
+
+# A database, and the role that owns it. Neither is ever dropped.
+application:
+  enabled: true
+  database: app
+  user: app
+  # A Secret with the key "password". Without one, a Job generates the Secret RELEASE-app unless it exists, with the
+  # keys uri, host, port, dbname, username and password. That Secret outlives the release.
+  existingSecret: ""
+  # Runs once, in one transaction, as that role. After RESET ROLE it runs as the superuser.
+  initSQL: ""
+
+# WAL archiving and base backups with pgBackRest. The repository is either existingClaim or s3.
+backup:
+  enabled: false
+  # The name of this cluster's backups in the repository, which no other cluster may have. Default: clusterName.
+  stanza: ""
+  # The CronJobs for full and differential backups; "" for none.
+  schedule:
+    full: "0 2 * * 0"
+    diff: "0 2 * * 1-6"
+  # How many full backups are kept, with their differential backups and WAL.
+  retention: 2
+  # A PersistentVolumeClaim that all keepers can write (ReadWriteMany).
+  existingClaim: ""
+  s3:
+    bucket: ""
+    # A host name, with an optional port. pgBackRest requires HTTPS.
+    endpoint: ""
+    region: us-east-1
+    path: /stolon
+    # host or path.
+    uriStyle: host
+  # A Secret with environment variables: PGBACKREST_REPO1_S3_KEY, PGBACKREST_REPO1_S3_KEY_SECRET, or any other.
+  secretName: ""
+  # Further options of pgBackRest, such as {process-max: 4, repo1-s3-key-type: web-id}.
+  options: {}
+
+# Starts a new cluster from the repository above. It is ignored once the store has cluster data.
+restore:
+  # The backup.stanza of the cluster that was backed up.
+  stanza: ""
+  # For example "2026-01-31 12:00:00+00". Default: the end of the archive.
+  targetTime: ""
+
+# PgBouncer in transaction mode beside each proxy, so that clients keep their connections in a switchover.
+pgbouncer:
+  enabled: false
+  # Any setting of the section [pgbouncer]. Each proxy has a pool for each user and database.
+  settings:
+    max_client_conn: 1000
+    default_pool_size: 20
+  resources:
+    requests: {cpu: 50m, memory: 32Mi}
+
+serviceAccount:
+  annotations: {}
 
 store:
   # kubernetes (a ConfigMap of this namespace) or etcdv3.
   # An upgrade doesn't move the state: never change the backend or the prefix of a cluster that has data.
   backend: kubernetes
+  # Refuses the deletion of that ConfigMap, on Kubernetes 1.30 or later. Set it to false if you may not create a
+  # ValidatingAdmissionPolicy, which belongs to no namespace.
+  protectConfigMap: true
   etcd:
     # For example ["https://etcd-0.etcd:2379", "https://etcd-1.etcd:2379", "https://etcd-2.etcd:2379"].
     endpoints: []
@@ -41,16 +110,20 @@ auth:
   replicationPasswordKey: replication
 
 tls:
-  # A Secret with tls.crt and tls.key, the certificate of PostgreSQL. It turns "ssl" on in a new cluster.
+  # A Secret with tls.crt and tls.key, the certificate of PostgreSQL. It turns "ssl" on.
   secretName: ""
   # How keepers connect to each other: prefer, require, or verify-ca, which needs ca.crt in the Secret.
   keeperSSLMode: prefer
 
 keeper:
   replicas: 3
-  # Kubernetes doesn't allow changing these two in an installed release.
+  # An upgrade alone can't change the volumes. README.md shows how to grow them.
   storage:
     size: 10Gi
+    className: ""
+  # With a size, each keeper has a second volume for its WAL.
+  walStorage:
+    size: ""
     className: ""
   # The size of /dev/shm, which parallel queries use. It counts towards the memory of the pod.
   sharedMemory: 256Mi
@@ -67,6 +140,9 @@ keeper:
   extraEnv: []
   extraVolumes: []
   extraVolumeMounts: []
+  initContainers: []
+  sidecars: []
+  podLabels: {}
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
@@ -82,6 +158,11 @@ sentinel:
   resources:
     requests: {cpu: 50m, memory: 64Mi}
   extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  initContainers: []
+  sidecars: []
+  podLabels: {}
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
@@ -98,10 +179,18 @@ proxy:
     port: 5432
     # Leads to the standbys; see doc/operations/proxy.md.
     replicaPort: 5433
+    # With PgBouncer, leads to the master without it.
+    directPort: 5434
+    loadBalancerSourceRanges: []
     annotations: {}
   resources:
     requests: {cpu: 50m, memory: 64Mi}
   extraEnv: []
+  extraVolumes: []
+  extraVolumeMounts: []
+  initContainers: []
+  sidecars: []
+  podLabels: {}
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []

@@ -1,30 +1,28 @@
-#!/bin/bash
-# Creates the Secret $SECRET_NAME with two random passwords. An existing Secret is never read or changed.
-# Neither the passwords nor the token appear in the arguments of a process.
+# shellcheck shell=bash
+# Creates the Secrets $SECRET_NAME and $APP_SECRET_NAME, if set, with random passwords. An existing Secret is never
+# read or changed. It runs after kubernetes.sh.
 set -euo pipefail
-account=/var/run/secrets/kubernetes.io/serviceaccount
-host=$KUBERNETES_SERVICE_HOST
-[[ $host != *:* ]] || host="[$host]"
-url=https://$host:$KUBERNETES_SERVICE_PORT/api/v1/namespaces/$(<$account/namespace)/secrets
 
 password() { od -An -N24 -tx1 /dev/urandom | tr -d ' \n'; }
-superuser=$(password)
-replication=$(password)
 
-secret() {
-  printf '{"metadata": {"name": "%s", "labels": {"stolon-cluster": "%s"}},' "$SECRET_NAME" "$CLUSTER_NAME"
-  printf '"stringData": {"%s": "%s", "%s": "%s"}}' "$SUPERUSER_KEY" "$superuser" "$REPLICATION_KEY" "$replication"
+# create NAME DATA creates a Secret. DATA is an expression of jq, in which each "input" is a new password.
+create() {
+  local response status
+  response=$(printf '"%s" ' "$(password)" "$(password)" |
+    jq -n --arg name "$1" '{metadata: {name: $name, labels: {"stolon-cluster": env.CLUSTER_NAME}}}'" | .stringData = ($2)" |
+    api POST api/v1 secrets --data-binary @- --write-out '%{http_code}')
+  status=${response: -3}
+  case $status in
+  2??) echo "created Secret $1" ;;
+  409) echo "Secret $1 exists and is kept" ;;
+  *)
+    echo "create Secret $1: HTTP status $status: $(grep -o '"message":.*' <<<"$response")" >&2
+    exit 1
+    ;;
+  esac
 }
 
-response=$(secret | curl --silent --show-error --max-time 30 --cacert $account/ca.crt \
-  --header @<(printf 'Authorization: Bearer %s\n' "$(<$account/token)") --header 'Content-Type: application/json' \
-  --data-binary @- --write-out '%{http_code}' "$url")
-status=${response: -3}
-case $status in
-2??) echo "created Secret $SECRET_NAME" ;;
-409) echo "Secret $SECRET_NAME exists and is kept" ;;
-*)
-  echo "create Secret $SECRET_NAME: HTTP status $status: $(grep -o '"message":.*' <<<"$response")" >&2
-  exit 1
-  ;;
-esac
+[[ -z ${SECRET_NAME:-} ]] || create "$SECRET_NAME" '{(env.SUPERUSER_KEY): input, (env.REPLICATION_KEY): input}'
+[[ -z ${APP_SECRET_NAME:-} ]] || create "$APP_SECRET_NAME" '
+  {username: env.APP_USER, password: input, host: env.APP_HOST, port: env.APP_PORT, dbname: env.APP_DATABASE}
+  | .uri = "postgresql://\(.username):\(.password)@\(.host):\(.port)/\(.dbname)"'

@@ -11,6 +11,19 @@ No object names its namespace, so that the generated manifests can be applied to
 {{ .Values.auth.existingSecret | default (printf "%s-passwords" .Release.Name) }}
 {{- end }}
 
+{{- define "stolon.applicationSecret" -}}
+{{ .Values.application.existingSecret | default (printf "%s-app" .Release.Name) }}
+{{- end }}
+
+{{- define "stolon.stanza" -}}
+{{ .Values.backup.stanza | default (include "stolon.clusterName" .) }}
+{{- end }}
+
+{{/* Ends the name of a Job. A Job is immutable, and "kubectl apply" runs one again only under another name. */}}
+{{- define "stolon.revision" -}}
+{{ list .Chart.Version .Values | toJson | sha256sum | trunc 7 }}
+{{- end }}
+
 {{- define "stolon.labels" -}}
 app.kubernetes.io/name: stolon
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -32,6 +45,13 @@ component: stolon-{{ .component }}
 {{- define "stolon.podMetadata" -}}
 labels:
   {{- include "stolon.componentLabels" . | nindent 2 }}
+  {{- $own := include "stolon.componentLabels" . | fromYaml }}
+  {{- range $name, $value := (get .root.Values .component).podLabels }}
+  {{- if hasKey $own $name }}
+  {{- fail (printf "%s.podLabels has %s, which the chart sets: use another name" $.component $name) }}
+  {{- end }}
+  {{ quote $name }}: {{ quote $value }}
+  {{- end }}
 {{- with (get .root.Values .component).podAnnotations }}
 annotations:
   {{- toYaml . | nindent 2 }}
@@ -69,6 +89,10 @@ a node that lacks the label of one of them.
 serviceAccountName: {{ .root.Release.Name | quote }}
 automountServiceAccountToken: {{ eq .root.Values.store.backend "kubernetes" }}
 {{ include "stolon.podSpec" (dict "root" .root "values" $values) }}
+{{- with $values.initContainers }}
+initContainers:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
 topologySpreadConstraints:
   {{- with $values.topologySpreadConstraints }}
   {{- toYaml . | nindent 2 }}
@@ -114,7 +138,9 @@ terminationMessagePolicy: FallbackToLogsOnError
 resources:
   {{- toYaml $values.resources | nindent 2 }}
 ports:
-  {{- if ne .component "sentinel" }}
+  {{- if and (eq .component "proxy") .root.Values.pgbouncer.enabled }}
+  - {name: direct, containerPort: 5432}
+  {{- else if ne .component "sentinel" }}
   - {name: postgresql, containerPort: 5432}
   {{- end }}
   {{- if eq .component "proxy" }}
@@ -138,7 +164,14 @@ readinessProbe:
   httpGet: {path: /readyz, port: metrics}
   periodSeconds: 2
   timeoutSeconds: 5
+  {{- if eq .component "keeper" }}
+  failureThreshold: 3
+  # A rolling update or a drain waits until the sentinel has seen a restarted standby, which may be the next master.
+  # With minReadySeconds instead, an update would delete all pods at once that have only just become ready.
+  successThreshold: 4
+  {{- else }}
   failureThreshold: 2
+  {{- end }}
 {{- with $values.shutdownDelaySeconds }}
 lifecycle:
   preStop:
@@ -224,23 +257,87 @@ because server-side apply refuses a name that appears twice.
 {{- end }}
 {{- end }}
 
-{{- define "stolon.storeVolume" -}}
-{{- with include "stolon.storeSecrets" . -}}
+{{/* The volumes that every component has, and its extra ones. */}}
+{{- define "stolon.volumes" -}}
+- name: tmp
+  emptyDir: {}
+{{ include "stolon.scriptsVolume" .root }}
+{{- with include "stolon.storeSecrets" .root }}
 - name: store
   projected:
     defaultMode: 288 # 0440
     sources:
       {{- trim . | nindent 6 }}
 {{- end }}
+{{- with (get .root.Values .component).extraVolumes }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
-{{- define "stolon.storeVolumeMount" -}}
-{{- if include "stolon.storeSecrets" . -}}
+{{- define "stolon.volumeMounts" -}}
+- {name: tmp, mountPath: /tmp}
+- {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
+{{- if include "stolon.storeSecrets" .root }}
 - {name: store, mountPath: /etc/stolon/store, readOnly: true}
 {{- end }}
+{{- with (get .root.Values .component).extraVolumeMounts }}
+{{ toYaml . }}
+{{- end }}
 {{- end }}
 
-{{/* The part of the cluster specification that makes PostgreSQL use the mounted certificate, JSON. */}}
-{{- define "stolon.tlsSpec" -}}
-{"pgParameters": {"ssl": "on", "ssl_cert_file": "/etc/stolon/tls/tls.crt", "ssl_key_file": "/etc/stolon/tls/tls.key"}}
+{{/* The remaining templates take the root. */}}
+{{- define "stolon.scriptsVolume" -}}
+- name: scripts
+  configMap:
+    name: {{ .Release.Name }}-scripts
+    defaultMode: 365 # 0555
+{{- end }}
+
+{{- define "stolon.passwordsVolume" -}}
+- name: passwords
+  secret:
+    secretName: {{ include "stolon.passwordSecret" . | quote }}
+    defaultMode: 288 # 0440
+    items:
+      - {key: {{ .Values.auth.superuserPasswordKey | quote }}, path: superuser}
+      - {key: {{ .Values.auth.replicationPasswordKey | quote }}, path: replication}
+{{- end }}
+
+{{- define "stolon.tlsVolume" -}}
+- name: tls
+  secret:
+    secretName: {{ .Values.tls.secretName | quote }}
+    defaultMode: 288 # 0440
+{{- end }}
+
+{{/* How a Job reaches the master as the superuser, without PgBouncer. */}}
+{{- define "stolon.clientEnv" -}}
+{{- $service := .Values.proxy.service -}}
+- {name: PGHOST, value: {{ .Release.Name }}-proxy}
+- {name: PGPORT, value: {{ ternary $service.directPort $service.port .Values.pgbouncer.enabled | quote }}}
+- {name: PGUSER, value: {{ .Values.auth.superuser | quote }}}
+- {name: PGDATABASE, value: postgres}
+- {name: PGCONNECT_TIMEOUT, value: "10"}
+{{- end }}
+
+{{/* The options of pgBackRest, as environment variables. */}}
+{{- define "stolon.pgbackrestEnv" -}}
+{{- $backup := .Values.backup }}
+{{- if eq (empty $backup.existingClaim) (empty $backup.s3.bucket) }}
+{{- fail "backups and restores need one repository: set either backup.existingClaim or backup.s3.bucket" }}
+{{- end }}
+{{- $options := dict "stanza" (include "stolon.stanza" .) "config" "/dev/null" "log-level-file" "off"
+  "pg1-path" "/stolon-data/postgres" "pg1-socket-path" "/tmp" "pg1-user" .Values.auth.superuser
+  "spool-path" "/tmp/pgbackrest-spool" "repo1-path" "/backup" "repo1-retention-full" $backup.retention
+  "start-fast" "y" "archive-copy" "y" "archive-mode-check" "n" "compress-type" "zst" }}
+{{- with $backup.s3 }}
+{{- if .bucket }}
+{{- $_ := mergeOverwrite $options (dict "repo1-type" "s3" "repo1-path" .path "repo1-s3-bucket" .bucket
+  "repo1-s3-endpoint" (required "backup.s3.bucket needs backup.s3.endpoint" .endpoint)
+  "repo1-s3-region" .region "repo1-s3-uri-style" .uriStyle) }}
+{{- end }}
+{{- end }}
+{{- range $name, $value := mergeOverwrite $options $backup.options }}
+- {name: PGBACKREST_{{ $name | upper | replace "-" "_" }}, value: {{ quote $value }}}
+{{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if .Values.enabled -}}
 {{- range $name := list "keeper" "sentinel" "proxy" }}
 {{- $component := dict "root" $ "component" $name }}
 ---
@@ -15,4 +16,5 @@ spec:
   selector:
     matchLabels:
       {{- include "stolon.selector" $component | nindent 6 }}
+{{- end }}
 {{- end }}

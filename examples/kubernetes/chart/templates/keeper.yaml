@@ -11,6 +11,20 @@
 - {name: STKEEPER_PG_REPL_USERNAME, value: {{ .Values.auth.replicationUser | quote }}}
 - {name: STKEEPER_PG_REPL_AUTH_METHOD, value: scram-sha-256}
 - {name: STKEEPER_PG_REPL_PASSWORDFILE, value: /etc/stolon/passwords/replication}
+- {name: PGHOST, value: /tmp}
+- {name: PGUSER, value: {{ .Values.auth.superuser | quote }}}
+- {name: PGDATABASE, value: postgres}
+- {name: PGPASSFILE, value: /tmp/pgpass}
+- {name: PSQL_HISTORY, value: /tmp/psql_history}
+{{- if eq .Values.store.backend "kubernetes" }}
+- {name: STKEEPER_ROLE_HOOK, value: nice /etc/stolon/scripts/label-role.sh}
+{{- end }}
+{{- if .Values.keeper.walStorage.size }}
+- {name: STKEEPER_WAL_DIR, value: /stolon-wal}
+{{- end }}
+{{- if or .Values.backup.enabled .Values.restore.stanza }}
+{{- include "stolon.pgbackrestEnv" . }}
+{{- end }}
 {{- if .Values.tls.secretName }}
 - {name: STKEEPER_PG_SSLMODE, value: {{ .Values.tls.keeperSSLMode }}}
 {{- if eq .Values.tls.keeperSSLMode "verify-ca" }}
@@ -19,6 +33,7 @@
 {{- end }}
 {{- end }}
 
+{{- if .Values.enabled }}
 {{- $keeper := dict "root" . "component" "keeper" -}}
 {{- if gt (len .Release.Name) 45 }}
 {{- fail "the name of the release is longer than 45 characters, too long for the labels of a StatefulSet" }}
@@ -27,7 +42,7 @@
 {{- $generatesTwo := and (not $auth.existingSecret) (ne $auth.superuserPasswordKey $auth.replicationPasswordKey) }}
 {{- if and $generatesTwo (eq $auth.superuser $auth.replicationUser) }}
 {{- fail "auth.replicationUser is the superuser, who can't have two passwords: name another user, or give auth.replicationPasswordKey the value of auth.superuserPasswordKey" }}
-{{- end -}}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -39,8 +54,6 @@ spec:
   serviceName: {{ .Release.Name }}-keeper
   # A standby is not ready without its master, so it must not hold up the start of the master's pod.
   podManagementPolicy: Parallel
-  # A rolling update waits until the sentinel has seen the restarted standby, which may be the next master.
-  minReadySeconds: 5
   selector:
     matchLabels:
       {{- include "stolon.selector" $keeper | nindent 6 }}
@@ -52,62 +65,60 @@ spec:
       terminationGracePeriodSeconds: {{ .Values.keeper.terminationGracePeriodSeconds }}
       containers:
         - name: keeper
-          # The keeper must be process 1 (doc/getting-started/containers.md). Its uid follows the ordinal of the pod.
-          command: [bash, -c, 'exec stolon-keeper --uid "keeper${POD_NAME##*-}"']
+          command: [/etc/stolon/scripts/keeper.sh]
           {{- include "stolon.daemonContainer" $keeper | nindent 10 }}
           env:
             {{- $env := include "stolon.keeperEnv" . }}
             {{- include "stolon.withExtraEnv" (dict "env" $env "extra" .Values.keeper.extraEnv) | nindent 12 }}
+          {{- with .Values.backup.secretName }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           volumeMounts:
+            {{- include "stolon.volumeMounts" $keeper | nindent 12 }}
             - {name: data, mountPath: /stolon-data}
-            - {name: tmp, mountPath: /tmp}
             - {name: shm, mountPath: /dev/shm}
             - {name: passwords, mountPath: /etc/stolon/passwords, readOnly: true}
+            {{- if .Values.keeper.walStorage.size }}
+            - {name: wal, mountPath: /stolon-wal}
+            {{- end }}
+            {{- if .Values.backup.existingClaim }}
+            - {name: backup, mountPath: /backup}
+            {{- end }}
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/stolon/tls, readOnly: true}
             {{- end }}
-            {{- with include "stolon.storeVolumeMount" . }}
-            {{- . | nindent 12 }}
-            {{- end }}
-            {{- with .Values.keeper.extraVolumeMounts }}
-            {{- toYaml . | nindent 12 }}
-            {{- end }}
+        {{- with .Values.keeper.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
-        - name: tmp
-          emptyDir: {}
+        {{- include "stolon.volumes" $keeper | nindent 8 }}
+        {{- include "stolon.passwordsVolume" . | nindent 8 }}
         - name: shm
           emptyDir: {medium: Memory, sizeLimit: {{ .Values.keeper.sharedMemory | quote }}}
-        - name: passwords
-          secret:
-            secretName: {{ include "stolon.passwordSecret" . | quote }}
-            defaultMode: 288 # 0440
-            items:
-              - {key: {{ .Values.auth.superuserPasswordKey | quote }}, path: superuser}
-              - {key: {{ .Values.auth.replicationPasswordKey | quote }}, path: replication}
-        {{- with .Values.tls.secretName }}
-        - name: tls
-          secret:
-            secretName: {{ . | quote }}
-            defaultMode: 288 # 0440
+        {{- with .Values.backup.existingClaim }}
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ quote . }}}
         {{- end }}
-        {{- with include "stolon.storeVolume" . }}
-        {{- . | nindent 8 }}
-        {{- end }}
-        {{- with .Values.keeper.extraVolumes }}
-        {{- toYaml . | nindent 8 }}
+        {{- if .Values.tls.secretName }}
+        {{- include "stolon.tlsVolume" . | nindent 8 }}
         {{- end }}
   # Kubernetes keeps these claims when the StatefulSet is scaled down or deleted.
   volumeClaimTemplates:
+    {{- range $name, $storage := dict "data" .Values.keeper.storage "wal" .Values.keeper.walStorage }}
+    {{- if $storage.size }}
     - metadata:
-        name: data
+        name: {{ $name }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.keeper.storage.className }}
+        {{- with $storage.className }}
         storageClassName: {{ . | quote }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.keeper.storage.size | quote }}
+            storage: {{ $storage.size | quote }}
+    {{- end }}
+    {{- end }}
 ---
 # Gives each keeper a DNS name. Clients that write must use the Service of the proxies.
 apiVersion: v1
@@ -122,3 +133,4 @@ spec:
     {{- include "stolon.selector" $keeper | nindent 4 }}
   ports:
     - {name: postgresql, port: 5432, targetPort: postgresql}
+{{- end }}

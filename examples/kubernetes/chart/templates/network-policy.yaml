@@ -1,3 +1,4 @@
+{{- if .Values.enabled -}}
 {{- if .Values.networkPolicy.enabled -}}
 {{- $cluster := include "stolon.clusterName" . | quote -}}
 apiVersion: networking.k8s.io/v1
@@ -14,7 +15,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {stolon-cluster: {{ $cluster }}}
-      ports: [{port: 5432}, {port: 5490}, {port: 8080}]
+      ports: [{port: 5432}, {port: 5490}, {port: 6432}, {port: 8080}]
     {{- with .Values.networkPolicy.monitoring }}
     - from:
         {{- toYaml . | nindent 8 }}
@@ -36,6 +37,7 @@ spec:
   ingress:
     - from:
         {{- toYaml . | nindent 8 }}
-      ports: [{port: 5432}, {port: 5433}]
+      ports: [{port: 5432}, {port: 5433}, {port: 6432}]
+{{- end }}
 {{- end }}
 {{- end }}

@@ -3,7 +3,7 @@ A Job generates the passwords, not a template: that works without Helm too, keep
 and leaves a Secret that no uninstall deletes.
 */}}
 {{- define "stolon.passwordsMetadata" -}}
-name: {{ .root.Release.Name }}-passwords
+name: {{ .root.Release.Name }}-passwords{{ with .revision }}-{{ . }}{{ end }}
 labels:
   {{- include "stolon.labels" .root | nindent 2 }}
 annotations:
@@ -11,7 +11,12 @@ annotations:
   helm.sh/hook-weight: {{ .weight | quote }}
   helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
-{{- if not .Values.auth.existingSecret -}}
+{{- $application := .Values.application }}
+{{- if and $application.enabled (has $application.user (list .Values.auth.superuser .Values.auth.replicationUser)) }}
+{{- fail "application.user is one of the keepers' roles, whose password it would change: name another user" }}
+{{- end }}
+{{- $generatesApplication := and $application.enabled (not $application.existingSecret) }}
+{{- if and .Values.enabled (or $generatesApplication (not .Values.auth.existingSecret)) -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -37,9 +42,8 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "stolon.passwordsMetadata" (dict "root" . "weight" 2) | nindent 2 }}
+  {{- include "stolon.passwordsMetadata" (dict "root" . "weight" 2 "revision" (include "stolon.revision" .)) | nindent 2 }}
 spec:
-  # A Job is immutable, so it has to be gone before "kubectl apply" changes the image.
   ttlSecondsAfterFinished: 10
   template:
     spec:
@@ -52,15 +56,26 @@ spec:
           resources:
             {{- toYaml .Values.sentinel.resources | nindent 12 }}
           env:
-            - {name: SECRET_NAME, value: {{ include "stolon.passwordSecret" . | quote }}}
             - {name: CLUSTER_NAME, value: {{ include "stolon.clusterName" . | quote }}}
+            {{- if not .Values.auth.existingSecret }}
+            - {name: SECRET_NAME, value: {{ include "stolon.passwordSecret" . | quote }}}
             - {name: SUPERUSER_KEY, value: {{ .Values.auth.superuserPasswordKey | quote }}}
             - {name: REPLICATION_KEY, value: {{ .Values.auth.replicationPasswordKey | quote }}}
+            {{- end }}
+            {{- if $generatesApplication }}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: APP_SECRET_NAME, value: {{ include "stolon.applicationSecret" . | quote }}}
+            - {name: APP_DATABASE, value: {{ $application.database | quote }}}
+            - {name: APP_USER, value: {{ $application.user | quote }}}
+            - {name: APP_HOST, value: {{ .Release.Name }}-proxy.$(POD_NAMESPACE).svc}
+            - {name: APP_PORT, value: {{ .Values.proxy.service.port | quote }}}
+            {{- end }}
           command:
             - bash
             - -c
             - |
-              {{- range .Files.Lines "files/create-passwords.sh" }}
+              {{- range concat (.Files.Lines "files/kubernetes.sh") (.Files.Lines "files/create-passwords.sh") }}
               {{- if . }}{{ . | nindent 14 }}{{ end }}
               {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if .Values.enabled -}}
 {{- if .Values.podMonitor.enabled -}}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -19,4 +20,5 @@ spec:
         - {sourceLabels: [__meta_kubernetes_pod_label_component], targetLabel: job}
         - {sourceLabels: [__meta_kubernetes_pod_label_stolon_cluster], targetLabel: cluster}
         - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+{{- end }}
 {{- end }}

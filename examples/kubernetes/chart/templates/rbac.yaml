@@ -1,9 +1,14 @@
+{{- if .Values.enabled -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ .Release.Name | quote }}
   labels:
     {{- include "stolon.labels" . | nindent 4 }}
+  {{- with .Values.serviceAccount.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
 {{- if eq .Values.store.backend "kubernetes" }}
 {{- $cluster := include "stolon.clusterName" . }}
 ---
@@ -36,4 +41,6 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .Release.Name | quote }}}
 subjects:
   - {kind: ServiceAccount, name: {{ .Release.Name | quote }}}
+  - {kind: ServiceAccount, name: {{ .Release.Name }}-setup}
+{{- end }}
 {{- end }}

@@ -1,0 +1,67 @@
+#!/bin/bash
+# Runs pgBackRest in a keeper's container, whose environment configures it.
+set -euo pipefail
+
+# archive PATH is the archive_command. The master creates the stanza with its first file.
+archive() {
+  local output status=0 stanza_missing=103
+  output=$(pgbackrest archive-push "$1" 2>&1) || status=$?
+  if [[ $status == "$stanza_missing" && ! -e standby.signal ]]; then
+    pgbackrest stanza-create --no-online
+    exec pgbackrest archive-push "$1"
+  fi
+  [[ -z $output ]] || echo "$output" >&2
+  return $status
+}
+
+# job full|diff|check is started by backup.sh. A check also starts the first backup, without waiting for it.
+job() {
+  trap 'echo "exit status $?"' EXIT
+  cd /tmp
+  find . -maxdepth 1 -name 'backup.*.log' -mtime +7 -delete
+  PGPASSWORD=$(</etc/stolon/passwords/superuser)
+  export PGPASSWORD
+  local backup=(flock /tmp/backup.lock pgbackrest backup --log-level-console=info)
+  if [[ $1 != check ]]; then
+    "${backup[@]}" --type="$1"
+    return
+  fi
+
+  if pgbackrest info --output=json | jq -e '.[0].backup == []' >/dev/null && flock --nonblock /tmp/backup.lock true; then
+    pgbackrest stanza-create
+    pgbackrest check
+    echo "starting the first backup, which logs to pod $POD_NAME"
+    "${backup[@]}" --type=full &>/proc/1/fd/2 &
+  else
+    pgbackrest check
+  fi
+}
+
+# restore DIRECTORY STANZA [TIME] is the dataRestoreCommand. It also recovers the data, and gives it the passwords of
+# this release: those of the backup may have been deleted with their Secret.
+restore() {
+  local data=$1 target=() private
+  [[ -z ${3:-} ]] || target=(--type=time --target="$3" --target-action=promote)
+  pgbackrest restore --stanza="$2" --pg1-path="$data" --log-level-console=info "${target[@]}"
+
+  private=$(mktemp -d)
+  echo "local all all trust" >"$private/hba"
+  postgres -D "$data" -k "$private" --hba_file="$private/hba" --listen_addresses= --ssl=off --archive_mode=off \
+    --hot_standby=off --synchronous_standby_names= --default_transaction_read_only=off &
+  trap 'kill -INT $! 2>/dev/null && wait $!' EXIT
+  until grep -qs '^ready' "$data/postmaster.pid"; do
+    kill -0 $! 2>/dev/null
+    sleep 1
+  done
+
+  set_password "$private" "$STKEEPER_PG_SU_USERNAME" "$(</etc/stolon/passwords/superuser)"
+  set_password "$private" "$STKEEPER_PG_REPL_USERNAME" "$(</etc/stolon/passwords/replication)"
+  rm "$data/postgresql.auto.conf" # it has the recovery target
+}
+
+# set_password HOST ROLE PASSWORD sends only the hash, so no log gets the password.
+set_password() {
+  printf '%s\n' "$3" "$3" | psql --no-psqlrc --host "$1" --command "\\password \"$2\"" 2>&1 | sed '/^Enter /d'
+}
+
+"$@"

@@ -1,0 +1,119 @@
+#!/bin/bash
+# Runs after each install and upgrade: applies the cluster specification, creates the application's database, and
+# checks the backups. Each step can be repeated. Exit status 10 fails the Job without a retry.
+set -euo pipefail
+trap 'exit 1' TERM
+umask 077
+# shellcheck source=/dev/null
+. "${0%/*}/kubernetes.sh"
+PGPASSWORD=$(</etc/stolon/passwords/superuser)
+export PGPASSWORD
+
+refuse() {
+  echo "$1" >&2
+  exit 10
+}
+
+# await WHAT COMMAND... repeats a command until it succeeds, and prints each new error.
+await() {
+  local error last=
+  echo "waiting until $1"
+  until error=$("${@:2}" 2>&1 >/dev/null); do
+    [[ -z $error || $error == "$last" ]] || echo "$error"
+    last=$error
+    sleep 2
+  done
+}
+
+sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 "$@"; }
+is_true() { [[ $(sql "${@:2}" <<<"$1") == t ]]; }
+is_initialized() { stolonctl clusterdata read | jq -e '.cluster.status.phase == "normal"'; }
+
+keepers_are_updated() {
+  api GET apis/apps/v1 "statefulsets/$RELEASE-keeper" --fail |
+    jq -e '.status.observedGeneration == .metadata.generation and (.status.updatedReplicas // 0) == .spec.replicas'
+}
+
+# validate_patch refuses what stolonctl refuses, and what it only warns about: unknown fields and rejected parameters.
+validate_patch() {
+  local output
+  if ! output=$(stolonctl update --patch --dry-run --file /tmp/patch.json 2>&1) || [[ $output == *"has no field"* ]]; then
+    is_initialized >/dev/null # otherwise the store has failed, and the Job is retried
+    refuse "clusterSpec is invalid, and was not applied: $output"
+  fi
+
+  jq -r --arg q "'" '.pgParameters // {} | to_entries[] | select(.value != null)
+    | .key + " = " + $q + (.value | gsub("(?<c>[\\\\\($q)])"; .c + .c)) + $q' /tmp/patch.json >/tmp/postgresql.conf
+  output=$(postgres -D /tmp -C port 2>&1) || refuse "clusterSpec.pgParameters is invalid, and was not applied: $output"
+}
+
+# apply_spec sets what the values have, and removes what only the previous values had. Other settings stay.
+apply_spec() {
+  local configmap=configmaps/$RELEASE-cluster-spec
+  jq 'del(.role, .standbyConfig, .initMode, .newConfig, .pitrConfig, .existingConfig, .mergePgParameters)' \
+    /etc/stolon/spec/cluster-spec.json >/tmp/spec.json
+  api GET api/v1 "$configmap" --fail | jq --slurpfile spec /tmp/spec.json '
+    .metadata.annotations["stolon-applied-spec"] // "{}" | fromjson
+    | with_entries(if .key == "pgParameters" then .value |= map_values(null) else .value = null end) * $spec[0]
+  ' >/tmp/patch.json
+
+  await "the cluster is initialized" is_initialized
+  validate_patch
+  # The settings may need files or libraries that only the new pods have.
+  await "all keepers' pods have the new revision" keepers_are_updated
+  stolonctl update --patch --file /tmp/patch.json
+  jq '{metadata: {annotations: {"stolon-applied-spec": tojson}}}' /tmp/spec.json |
+    api PATCH api/v1 "$configmap" --fail --data-binary @- --output /dev/null
+  echo "clusterSpec is applied"
+}
+
+create_application() {
+  local password names=(--set "user=$APP_USER" --set "database=$APP_DATABASE")
+  password=$(</etc/stolon/application/password)
+
+  # A new salt would lock out PgBouncer's clients, so a password that works is not set again.
+  if ! is_true "select true from pg_roles where rolname = :'user'" "${names[@]}" ||
+    ! PGUSER=$APP_USER PGDATABASE=$APP_DATABASE PGPASSWORD=$password is_true "select true" 2>/dev/null; then
+    sql "${names[@]}" <<<"select format('create role %I login', :'user')
+      where not exists (select from pg_roles where rolname = :'user') \\gexec"
+    # psql sends only the hash, so no log gets the password.
+    printf '%s\n' "$password" "$password" | sql --command "\\password \"$APP_USER\"" 2>&1 | sed '/^Enter /d'
+  fi
+
+  # Until the initial SQL has committed, the database belongs to the superuser and admits no other role.
+  sql "${names[@]}" <<'SQL'
+select format('create database %I connection limit 0', :'database')
+  where not exists (select from pg_database where datname = :'database') \gexec
+select datconnlimit = 0 and pg_get_userbyid(datdba) = current_user as incomplete
+  from pg_database where datname = :'database' \gset
+\if :incomplete
+  \connect :database
+  begin;
+  alter database :"database" owner to :"user";
+  alter database :"database" connection limit -1;
+  set role :"user";
+  \include /etc/stolon/spec/init.sql
+  commit;
+\endif
+SQL
+  echo "database $APP_DATABASE is ready"
+}
+
+# An earlier Job must not apply its values after this one, nor keep "kubectl apply" from returning to them.
+api DELETE apis/batch/v1 jobs --fail --get --output /dev/null --data propagationPolicy=Background \
+  --data-urlencode "labelSelector=app.kubernetes.io/instance=$RELEASE,app.kubernetes.io/component=setup" \
+  --data-urlencode "fieldSelector=metadata.name!=$JOB_NAME"
+
+apply_spec
+[[ -n ${APP_DATABASE:-}${BACKUP:-} ]] || exit 0
+
+await "the superuser can connect to $PGHOST" is_true "select true"
+if is_true "select pg_is_in_recovery()"; then
+  echo "a standby cluster gets neither a database nor backups"
+  exit 0
+fi
+[[ -z ${APP_DATABASE:-} ]] || create_application
+if [[ -n ${BACKUP:-} ]]; then
+  await "the master has restarted with archive_mode" is_true "select current_setting('archive_mode') <> 'off'"
+  "${0%/*}/backup.sh" check
+fi

@@ -1,0 +1,45 @@
+{{- if .Values.enabled -}}
+{{- $spec := deepCopy .Values.clusterSpec }}
+{{- $keepers := int .Values.keeper.replicas }}
+{{- $standbys := int (dig "minSynchronousStandbys" 1 $spec) }}
+{{- if and $spec.synchronousReplication (gt $keepers 0) (le $keepers $standbys) }}
+{{- fail (printf "keeper.replicas is %d, so no commit would ever be acknowledged: use at least %d, or set clusterSpec.synchronousReplication to false" $keepers (add1 $standbys)) }}
+{{- end }}
+
+{{- /* Replication slots may fill 40 % of the volume that has the WAL. */}}
+{{- $size := .Values.keeper.walStorage.size | default .Values.keeper.storage.size }}
+{{- $unit := get (dict "M" 1 "G" 1024 "T" 1048576 "P" 1073741824) (regexFind "[MGTP]" $size) }}
+{{- $parameters := dict "max_slot_wal_keep_size" (printf "%dMB" (mulf (regexFind "[0-9.]+" $size) $unit 0.4 | int)) }}
+
+{{- if .Values.tls.secretName }}
+{{- $_ := merge $parameters (dict "ssl" "on" "ssl_cert_file" "/etc/stolon/tls/tls.crt" "ssl_key_file" "/etc/stolon/tls/tls.key") }}
+{{- end }}
+{{- $pgbackrest := "/etc/stolon/scripts/pgbackrest.sh" }}
+{{- if .Values.backup.enabled }}
+{{- $_ := merge $parameters (dict "archive_mode" "always" "archive_timeout" "5min" "archive_command" (print $pgbackrest " archive %p")) }}
+{{- end }}
+{{- $_ := set $spec "pgParameters" (mergeOverwrite $parameters ($spec.pgParameters | default dict)) }}
+
+{{- with .Values.restore.stanza }}
+{{- if and $.Values.backup.enabled (eq . (include "stolon.stanza" $)) }}
+{{- fail "restore.stanza is also the stanza of this release's backups, whose timelines would conflict: give backup.stanza a new name" }}
+{{- end }}
+{{- $_ := set $spec "initMode" "pitr" }}
+{{- $_ := set $spec "pitrConfig" (dict "dataRestoreCommand" (printf "%s restore %%d %s '%s'" $pgbackrest . $.Values.restore.targetTime)) }}
+{{- else }}
+{{- if .Values.restore.targetTime }}
+{{- fail "restore.targetTime needs restore.stanza, the name of the backups" }}
+{{- end }}
+{{- end }}
+# The state of the cluster is in another ConfigMap, which the sentinels create and which outlives these objects.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-cluster-spec
+  labels:
+    {{- include "stolon.labels" . | nindent 4 }}
+data:
+  cluster-spec.json: |
+    {{- toPrettyJson $spec | nindent 4 }}
+  init.sql: {{ toJson .Values.application.initSQL }}
+{{- end }}

@@ -1,0 +1,262 @@
+//go:build integration
+
+package kubernetes
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"stolon/internal/mono"
+	"stolon/tests/harness"
+	"stolon/tests/kubecluster"
+)
+
+// testRollingUpdate checks that no working keeper is deleted together with another one.
+func testRollingUpdate(t *testing.T, c *kubecluster.Cluster) {
+	d := c.Install(t, "rollout")
+	w := d.StartWriter(0)
+
+	// The first pod to be replaced gets the master, so that both standbys have the old revision when it stops.
+	moveMaster(t, d, 2)
+	wantDelayed := delayShutdown(t, d, 10*time.Second) // longer than the readiness probe tolerates
+	wantOneAtATime(t, d, "", func() { survive(t, d, w, "rollout") })
+	wantDelayed()
+
+	moveMaster(t, d, 0)
+	master := d.Master()
+	wantOneAtATime(t, d, master.Metadata.Name, func() {
+		d.Kubectl("rollout", "restart", "statefulset/stolon-keeper")
+		c.KillContainer(t, master)
+		d.Kubectl("rollout", "status", "statefulset/stolon-keeper", "--timeout", timeout.String())
+	})
+	d.AwaitHealthy()
+	wantAllRows(t, d, w, "a crash of the master during a rolling update")
+
+	wantDelayed = delayShutdown(t, d, 6*time.Second)
+	survive(t, d, w, "drain")
+	wantDelayed()
+	history := stolonctl(t, d, "history")
+	last := history[max(0, strings.LastIndex(history, "switchover started")):]
+	if !strings.Contains(last, "switchover done") {
+		t.Errorf("the drain with a slow shutdown has not completed its switchover:\n%s", history)
+	}
+}
+
+func stolonctl(t *testing.T, d *kubecluster.Database, args ...string) string {
+	t.Helper()
+	out, err := d.Stolonctl(args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func moveMaster(t *testing.T, d *kubecluster.Database, ordinal int) {
+	t.Helper()
+	if d.Master().Metadata.Name != fmt.Sprint("stolon-keeper-", ordinal) {
+		stolonctl(t, d, "switchover", "--yes", "--to", fmt.Sprint("keeper", ordinal))
+		d.AwaitHealthy()
+	}
+}
+
+// delayShutdown prolongs the master's next shutdown, by suspending a process that it waits for. The result checks that
+// this has happened.
+func delayShutdown(t *testing.T, d *kubecluster.Database, delay time.Duration) (check func()) {
+	const script = `kill -STOP $0
+		(until grep -q ^stopping postgres/postmaster.pid; do sleep 0.2; done
+		sleep $1; touch delayed; kill -CONT $0) &>/dev/null &`
+	pod := d.Master().Metadata.Name
+	pid := d.Service.Query("select pid from pg_stat_activity where backend_type = 'logical replication launcher'")
+	d.Kubectl("exec", pod, "--", "bash", "-c", "cd /stolon-data; "+script, pid, fmt.Sprint(delay.Seconds()))
+	return func() {
+		t.Helper()
+		d.Kubectl("exec", pod, "--", "rm", "/stolon-data/delayed")
+	}
+}
+
+// wantOneAtATime fails the test if two keepers are missing or unready at once. The pod named failed doesn't count.
+func wantOneAtATime(t *testing.T, d *kubecluster.Database, failed string, during func()) {
+	var observer sync.WaitGroup
+	defer observer.Wait()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
+	observer.Go(func() {
+		for mono.Sleep(ctx, 500*time.Millisecond) {
+			pods, err := d.Cluster.Pods(d.Namespace)
+			down := []string{"stolon-keeper-0", "stolon-keeper-1", "stolon-keeper-2"}
+			down = slices.DeleteFunc(down, func(name string) bool {
+				isReady := func(p kubecluster.Pod) bool { return p.Metadata.Name == name && p.Ready() }
+				return name == failed || slices.ContainsFunc(pods, isReady)
+			})
+			if len(down) > 1 {
+				t.Errorf("unavailable at once: %v (error: %v)", down, err)
+				return
+			}
+		}
+	})
+	during()
+}
+
+// testDeletedObjects deletes a standby's claim, and then the ConfigMap with the cluster's state.
+func testDeletedObjects(t *testing.T, c *kubecluster.Cluster) {
+	d := c.Install(t, "deleted")
+	wantSafeDefaults(t, d)
+	w := d.StartWriter(0)
+
+	standby := d.Kubectl("get", "pods", "--selector=stolon-role=standby", "--output=jsonpath={.items[0].metadata.name}")
+	d.Kubectl("delete", "pvc/data-"+standby, "pod/"+standby)
+	d.AwaitHealthy()
+
+	const store = "configmap/stolon-cluster-stolon"
+	if _, err := kubecluster.Try("", "kubectl", "--namespace", d.Namespace, "delete", store); err == nil {
+		t.Fatal("the ConfigMap is not protected")
+	}
+	recoverFromDeletedStore(t, d)
+	w.AwaitRows(t, timeout, 20)
+	wantAllRows(t, d, w, "the deletion of the ConfigMap")
+}
+
+// recoverFromDeletedStore deletes the ConfigMap, and runs the first command that "stolonctl status" advises.
+func recoverFromDeletedStore(t *testing.T, d *kubecluster.Database) {
+	t.Helper()
+	master := strings.Replace(d.Master().Metadata.Name, "stolon-keeper-", "keeper", 1)
+	d.Kubectl("label", "configmap/stolon-cluster-stolon", "component-")
+	d.Kubectl("delete", "configmap/stolon-cluster-stolon")
+
+	var command string
+	harness.Await(t, timeout, "status advises to continue with "+master, func() (string, bool) {
+		status, err := d.Stolonctl("status", "--format", "table")
+		command = regexp.MustCompile(`stolonctl .*`).FindString(status)
+		return fmt.Sprint(status, err), strings.Contains(command, master) && !strings.Contains(status, "is new")
+	})
+	d.Kubectl("exec", "deployment/stolon-sentinel", "--", "sh", "-c", command+" --yes")
+	d.AwaitHealthy()
+}
+
+func wantSafeDefaults(t *testing.T, d *kubecluster.Database) {
+	t.Helper()
+	const settings = "select current_setting('data_checksums'), current_setting('max_slot_wal_keep_size')"
+	if got := d.Kubectl("exec", "stolon-keeper-0", "--", "psql", "-Atc", settings); got != "on|4GB" {
+		t.Errorf("%s: got %s, want on|4GB", settings, got)
+	}
+	harness.Await(t, timeout, "only the master has that label", func() (string, bool) {
+		got := d.Kubectl("get", "pods", "--selector=stolon-role=master", "--output=name")
+		return got, got == "pod/"+d.Master().Metadata.Name
+	})
+}
+
+// testSpecFromGit changes the values as Argo CD does, without Helm's hooks.
+func testSpecFromGit(t *testing.T, c *kubecluster.Cluster) {
+	d := c.NewDatabase(t, "git", "restricted")
+	apply := func(spec, wantCondition string) {
+		t.Helper()
+		manifests := kubecluster.Run(t, "helm", "template", "stolon", "examples/kubernetes/chart", "--namespace", "git",
+			"--set-json", "clusterSpec="+spec, "--set", "application.initSQL=create table once ()")
+		applied := kubecluster.RunWithInput(t, manifests, "kubectl", "--namespace", "git", "apply", "-f", "-")
+		job := regexp.MustCompile(`job.batch/stolon-setup-\w+`).FindString(applied)
+		d.Kubectl("wait", job, "--for=condition="+wantCondition, "--timeout", timeout.String())
+	}
+
+	apply(`{}`, "Complete")
+	d.Connect()
+	application(t, d).Query("insert into once default values")
+	stolonctl(t, d, "update", "--patch", `{"pgParameters": {"lock_timeout": "1h"}}`)
+	before := stolonctl(t, d, "spec")
+
+	apply(`{"failInterval": "21s", "pgParameters": {"work_mem": "9MB", "my.text": "it's \\"},
+		"role": "standby", "initMode": "pitr", "newConfig": {"locale": "C"}}`, "Complete")
+	d.Service.AwaitQuery(timeout, "show work_mem", "9MB")
+
+	for _, step := range []struct{ spec, condition string }{
+		{`{}`, "Complete"},
+		{`{"failIntervall": "30s", "pgParameters": {"work_mem": "7MB"}}`, "Failed"},
+		{`{"pgParameters": {"work_mem": "much"}}`, "Failed"},
+		{`{"failInterval": "soon"}`, "Failed"},
+	} {
+		apply(step.spec, step.condition)
+		if got := stolonctl(t, d, "spec"); got != before {
+			t.Errorf("after %s the spec is\n%s\nwant\n%s", step.spec, got, before)
+		}
+	}
+
+	d.Kubectl("delete", "pods", "--selector=component=stolon-sentinel") // they must start despite the invalid values
+	d.AwaitHealthy()
+}
+
+// application returns the Service for the application's role and database.
+func application(t *testing.T, d *kubecluster.Database) harness.Server {
+	t.Helper()
+	password := d.Kubectl("get", "secret", "stolon-app", "--output=go-template={{.data.password | base64decode}}")
+	return d.Service.As("app", password).With("dbname=app")
+}
+
+func testPgBouncer(t *testing.T, c *kubecluster.Cluster) {
+	d := c.Install(t, "pgbouncer", "--set", "pgbouncer.enabled=true")
+	harness.WantNoErrors(t, application(t, d), "app", timeout, func() {
+		d.Helm("upgrade", "--reuse-values", "--set-string", "keeper.podLabels.revision=2")
+		d.Kubectl("rollout", "status", "statefulset/stolon-keeper", "--timeout", timeout.String())
+	})
+	if history := stolonctl(t, d, "history"); !strings.Contains(history, "switchover done") {
+		t.Errorf("the rolling update has not moved the master:\n%s", history)
+	}
+}
+
+// testBackups restores into other namespaces, which have nothing of the first cluster but its repository.
+func testBackups(t *testing.T, c *kubecluster.Cluster) {
+	install := func(t *testing.T, namespace, values string) *kubecluster.Database {
+		d := c.NewDatabase(t, namespace, "restricted")
+		d.CreateSharedClaim("backups")
+		d.Helm("install", "--set", "backup.existingClaim=backups,"+values)
+		d.Connect()
+		return d
+	}
+	backUp := func(d *kubecluster.Database) {
+		d.Kubectl("create", "job", "backup", "--from=cronjob/stolon-backup-full")
+		d.Kubectl("wait", "job/backup", "--for=condition=Complete", "--timeout", timeout.String())
+	}
+
+	var beforeThirdRow string
+	backedUp := t.Run("BackUp", func(t *testing.T) {
+		d := install(t, "backup", "backup.enabled=true,backup.retention=1,keeper.walStorage.size=2Gi")
+		app := application(t, d)
+		app.Query("create table saved as select 1 as n")
+		backUp(d)
+		info := d.Kubectl("exec", "stolon-keeper-0", "--", "pgbackrest", "info")
+		if strings.Count(info, "full backup") != 1 {
+			t.Errorf("want one full backup:\n%s", info)
+		}
+
+		survive(t, d, d.StartWriter(0), "partition")
+		app.Query("insert into saved values (2)")
+		beforeThirdRow = app.Query("select now()::text")
+		app.Query("insert into saved values (3)")
+		d.Kubectl("exec", d.Master().Metadata.Name, "--", "pgbackrest", "check") // it waits for the archiver
+	})
+	if !backedUp {
+		return
+	}
+
+	t.Run("RestoreLatest", func(t *testing.T) {
+		d := install(t, "latest",
+			"restore.stanza=stolon,backup.enabled=true,backup.stanza=second,keeper.walStorage.size=2Gi")
+		application(t, d).AwaitQuery(timeout, "select count(*) from saved", "3")
+		d.Kubectl("exec", d.Master().Metadata.Name, "--", "test", "-L", "/stolon-data/postgres/pg_wal")
+		backUp(d)
+	})
+	t.Run("RestoreToTime", func(t *testing.T) {
+		d := install(t, "earlier", "restore.stanza=stolon,restore.targetTime="+beforeThirdRow)
+		app := application(t, d)
+		app.AwaitQuery(timeout, "select count(*) from saved", "2")
+
+		app.Query("insert into saved values (4)")
+		recoverFromDeletedStore(t, d) // that must not restore the backup again
+		app.AwaitQuery(timeout, "select max(n) from saved", "4")
+	})
+}
