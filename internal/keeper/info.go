@@ -37,7 +37,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		MasterPosition:        masterPosition,
 		Unreachable:           k.masterWatch.Status().Unreachable,
 		ServingProxies:        k.grantor.servingProxies(),
-		Foreign:               foreignData(s, in),
+		Foreign:               k.foreignData(s, in),
 
 		Stopping:   s.shutdown.stopping,
 		ShutDownAt: s.shutdown.checkpoint,
@@ -100,7 +100,7 @@ func (k *Keeper) binaryVersion() cluster.BinaryVersion {
 }
 
 // foreignData describes the local data if it doesn't belong to the cluster, and otherwise returns nil.
-func foreignData(s status, in reconcile.Input) *cluster.ForeignData {
+func (k *Keeper) foreignData(s status, in reconcile.Input) *cluster.ForeignData {
 	if !in.HasForeignData() {
 		return nil
 	}
@@ -112,6 +112,7 @@ func foreignData(s status, in reconcile.Input) *cluster.ForeignData {
 		TimelineID: dir.CheckpointTimeline,
 		Checkpoint: dir.Checkpoint,
 		Standby:    dir.StandbySignal,
+		InPod:      k.opts.InPod,
 	}
 }
 

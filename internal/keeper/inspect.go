@@ -21,6 +21,7 @@ func withRequestTimeout(ctx context.Context, view clusterview.View) (context.Con
 func (r *reconciler) input() reconcile.Input {
 	in := r.status.load().input(r.clock())
 	in.Process.Setup = r.setup
+	in.Process.InPod = r.inPod
 	in.Process.PasswordsVersion = r.credentials.Passwords().Version
 	return in
 }

@@ -43,6 +43,7 @@ const (
 type reconciler struct {
 	keeperUID   string
 	setup       conf.Setup
+	inPod       bool
 	store       *store.Client
 	clock       mono.Clock
 	log         *zap.Logger
@@ -84,6 +85,7 @@ func newReconciler(k *Keeper) *reconciler {
 	r := &reconciler{
 		keeperUID:   k.uid,
 		setup:       o.Setup,
+		inPod:       o.InPod,
 		store:       o.Store,
 		clock:       o.Clock,
 		log:         k.log,

@@ -65,7 +65,8 @@ func (p *Process) start(args ...string) {
 		args = append(args, "--metrics-listen-address="+p.metricsAddress)
 	}
 	p.cmd = p.place.Command(p.bin, args...)
-	p.cmd.Env = append(p.cmd.Environ(), p.Env...)
+	p.cmd.Env = append(p.cmd.Environ(), "KUBERNETES_SERVICE_HOST=") // the tests may run in a pod
+	p.cmd.Env = append(p.cmd.Env, p.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	if p.env != nil {
 		p.cmd.Env = append(p.cmd.Environ(), p.env()...)

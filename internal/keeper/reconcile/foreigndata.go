@@ -41,8 +41,9 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 	case cluster.InitNew:
 		return overInit, true
 	case cluster.InitExisting, cluster.InitPITR:
-		// Under another cluster UID these modes are an operator's explicit choice, which a wiped store can't produce.
-		return overInit, in.Stored.Origin.ClusterUID == clusterUID
+		// As in 0.17, these modes are meant for another cluster's data. But a pod's sentinel keeps its initial spec.
+		mayBeRepeated := db.Spec.InitMode == cluster.InitPITR && in.Process.InPod
+		return overInit, mayBeRepeated || in.Stored.Origin.ClusterUID == clusterUID
 	case cluster.InitResync:
 		followed := conf.Followed(in.Data, db)
 		if followed != nil && followed.Status.SystemID != in.Observed.SystemID {

@@ -38,6 +38,8 @@ type Process struct {
 	// ShuttingDown reports that the keeper only waits for a switchover, or for the replacement of its standby,
 	// before it exits.
 	ShuttingDown bool
+	// InPod reports that the keeper runs on Kubernetes.
+	InPod bool
 	// PasswordsVersion increases whenever the password files change.
 	PasswordsVersion int
 	Setup            conf.Setup

@@ -106,6 +106,12 @@ func TestNextInitializes(t *testing.T) {
 			master(func(in *Input) { assignInit(in); in.Data.DBs["db1"].Spec.InitMode = cluster.InitExisting }),
 			is[Adopt](),
 		},
+		{"another cluster's data is not replaced by a restore in a pod", master(func(in *Input) {
+			assignInit(in)
+			in.Process.InPod = true
+			in.Data.DBs["db1"].Spec.InitMode = cluster.InitPITR
+			in.Data.DBs["db1"].Spec.PITRConfig = &cluster.PITRConfig{DataRestoreCommand: "restore"}
+		}), is[Refuse]()},
 		{
 			"another cluster's data is replaced with an operator's permission",
 			master(func(in *Input) { assignInit(in); in.Records.DiscardAllowed = true }),

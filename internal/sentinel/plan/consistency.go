@@ -76,13 +76,17 @@ func freeze(d *draft) Decision {
 }
 
 // hasForeignData reports whether a keeper holds data that prevents the initialization, because no
-// operator has allowed it to be discarded. A spec that restores or adopts data can't come from a wiped
-// store. With such a spec only data of this cluster counts, because that has been in use.
+// operator has allowed it to be discarded. A spec that restores or adopts data is meant for another cluster's.
+// With such a spec only data of this cluster counts, because that has been in use; for a restore also that in a pod.
 func hasForeignData(d *draft, mode cluster.InitMode) bool {
 	clusterUID := d.data.Cluster.UID
 	holders := slices.DeleteFunc(liveKeepers(d), func(info cluster.KeeperInfo) bool {
 		f := info.Foreign
-		if f == nil || (mode != cluster.InitNew && f.ClusterUID != clusterUID) {
+		if f == nil {
+			return true
+		}
+		needsPermission := mode == cluster.InitNew || (mode == cluster.InitPITR && f.InPod)
+		if !needsPermission && f.ClusterUID != clusterUID {
 			return true
 		}
 		data := cluster.DataIdentity{KeeperUID: info.UID, ClusterUID: f.ClusterUID, SystemID: f.SystemID}
@@ -97,11 +101,32 @@ func hasForeignData(d *draft, mode cluster.InitMode) bool {
 		names = append(names, info.UID)
 	}
 	newest := slices.MaxFunc(holders, func(a, b cluster.KeeperInfo) int { return compareForeign(a.Foreign, b.Foreign) })
-	d.wait(event.Event{Code: event.ForeignData, Keeper: newest.UID, Why: fmt.Sprintf(
+	remedy := keepRoleOfData(newest, d.settings.Role)
+	d.wait(event.Event{Code: event.ForeignData, Keeper: newest.UID, Remedy: remedy, Why: fmt.Sprintf(
 		"so no new database is created. Was the store wiped or swapped? Keepers with data: %s; "+
 			"that of keeper %s looks newest, on timeline %d",
 		strings.Join(names, " "), newest.UID, newest.Foreign.TimelineID)})
 	return true
+}
+
+// keepRoleOfData returns what to do first if adopting the newest data with the spec's role would promote or demote it.
+func keepRoleOfData(newest cluster.KeeperInfo, role cluster.Role) []event.Action {
+	adoptWith := func(fields string) string {
+		return strings.TrimSuffix(event.AdoptCommand(newest.UID), "}'") + "," + fields + "}'"
+	}
+	switch {
+	case newest.Foreign.Standby && role == cluster.RoleMaster:
+		return []event.Action{
+			{Do: "start the keeper of the last master, because the newest data is a standby's"},
+			{
+				Do:      "if this was a standby cluster, fill in its standbyConfig so that it is not promoted",
+				Command: adoptWith(`"role":"standby","standbyConfig":{...}`),
+			},
+		}
+	case !newest.Foreign.Standby && role == cluster.RoleStandby:
+		return []event.Action{{Do: "continue as a primary cluster, as the data is", Command: adoptWith(`"role":"master"`)}}
+	}
+	return nil
 }
 
 // compareForeign orders data directories by age. At the same checkpoint, a primary's is the newer one.

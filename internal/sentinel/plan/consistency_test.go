@@ -1,9 +1,12 @@
 package plan
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/sentinel/fixture"
 )
 
@@ -66,6 +69,31 @@ func TestForeignDataPreventsInitialization(t *testing.T) {
 	p = check(t, prevents(cluster.InitPITR))
 	p.False("a restore replaces that of another cluster", other)
 	p.True("but not that of this cluster", foreign("a", cluster.ForeignData{ClusterUID: "c", SystemID: "9"}))
+	inPod := foreign("a", cluster.ForeignData{ClusterUID: "other", InPod: true})
+	p.True("nor that in a pod", inPod)
+	check(t, prevents(cluster.InitExisting)).False("which can be adopted", inPod)
+}
+
+// The initial spec has the role with which the cluster began.
+func TestAdviceAfterLostStoreKeepsTheRoleOfTheData(t *testing.T) {
+	namesRole := func(role string) func(*draft) bool {
+		return func(d *draft) bool {
+			hasForeignData(d, cluster.InitNew)
+			actions := d.out.Waiting[0].Actions()
+			first := slices.IndexFunc(actions, func(a event.Action) bool { return a.Command != "" })
+			return strings.Contains(actions[first].Command, `"role":"`+role)
+		}
+	}
+	primary := foreign("a", cluster.ForeignData{ClusterUID: "other"})
+	standby := foreign("b", cluster.ForeignData{ClusterUID: "other", Standby: true})
+
+	p := check(t, namesRole("standby"))
+	p.True("only a standby's data", standby)
+	p.False("also a primary's data", primary, standby)
+
+	p = check(t, namesRole("master"), func(f *fixture.Cluster) { f.Settings.Role = cluster.RoleStandby })
+	p.True("promoted since", primary, standby)
+	p.False("still a standby cluster", standby)
 }
 
 func TestNewestForeignDataIsNamed(t *testing.T) {
