@@ -81,13 +81,15 @@ LABEL org.opencontainers.image.title="stolon-keeper" \
 # The manifests of 0.17 start as root and run "gosu stolon" from bash. Their volumes belong
 # to user 1000, and their databases have the locale of the official PostgreSQL image.
 # libnss-unknown names any other user id, without which initdb and pg_rewind fail.
-# The chart creates its Secret with curl. The PgBouncer profile of Compose uses this image too.
+# The chart uses curl, jq, PgBouncer and pgBackRest, which must be as recent as PostgreSQL.
+# The PgBouncer profile of Compose uses this image too.
 FROM postgres AS kubernetes
 ARG PGVERSION
 RUN useradd --create-home --uid 1000 --user-group --shell /bin/bash stolon \
  && apt-get update -q \
  && DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends \
-    curl gosu libnss-unknown locales pgbouncer procps \
+    curl gosu jq libnss-unknown locales pgbouncer procps \
+    $(sed -En 's/^Pin: release n=(trixie|sid)/-t \1/p' /etc/apt/preferences.d/release 2>/dev/null) pgbackrest \
  && rm -rf /var/lib/apt/lists/* \
  && localedef -i en_US -f UTF-8 en_US.UTF-8
 ENV PATH=/usr/lib/postgresql/$PGVERSION/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LANG=en_US.utf8

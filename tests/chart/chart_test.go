@@ -121,6 +121,8 @@ func TestValuesTakeEffect(t *testing.T) {
 			present: []string{":9", "STKEEPER_LOG_LEVEL", "STKEEPER_DATA_DIR", "STPROXY_KUBE_RESOURCE_KIND"},
 			absent:  []string{":8080"},
 		},
+		{name: "a size in Ki", values: "keeper.storage.size=5242880Ki", present: []string{`_keep_size": "2048MB"`}},
+		{name: "a size in k", values: "keeper.storage.size=2621440k", present: []string{`_keep_size": "1000MB"`}},
 		{name: "disabled", values: "enabled=false", absent: []string{"kind:"}},
 		{name: "no cluster-wide objects", values: "store.protectConfigMap=false", absent: []string{"AdmissionPolicy"}},
 		{
@@ -186,6 +188,7 @@ func TestBadValuesAreRefusedByName(t *testing.T) {
 		"clusterName=Prod_1":        "clusterName",
 
 		"clusterSpec.pgParameters.max_connections=200":                 "max_connections",
+		"clusterSpec.initMode=existing":                                "initMode",
 		"clusterSpec.minSynchronousStandbys=3":                         "keeper.replicas",
 		"application.user=postgres":                                    "application.user",
 		"keeper.podLabels.component=db":                                "keeper.podLabels",

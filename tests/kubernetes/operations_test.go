@@ -27,6 +27,9 @@ func testRollingUpdate(t *testing.T, c *kubecluster.Cluster) {
 	wantDelayed := delayShutdown(t, d, 10*time.Second) // longer than the readiness probe tolerates
 	wantOneAtATime(t, d, "", func() { survive(t, d, w, "rollout") })
 	wantDelayed()
+	if got := d.Master().Metadata.Name; got != "stolon-keeper-2" {
+		t.Errorf("the master is %s, want it moved to the pod that was updated first:\n%s", got, stolonctl(t, d, "history"))
+	}
 
 	moveMaster(t, d, 0)
 	master := d.Master()
@@ -155,27 +158,31 @@ func wantSafeDefaults(t *testing.T, d *kubecluster.Database) {
 // testSpecFromGit changes the values as Argo CD does, without Helm's hooks.
 func testSpecFromGit(t *testing.T, c *kubecluster.Cluster) {
 	d := c.NewDatabase(t, "git", "restricted")
-	apply := func(spec, wantCondition string) {
+	apply := func(spec, wantCondition string) string {
 		t.Helper()
 		manifests := kubecluster.Run(t, "helm", "template", "stolon", "examples/kubernetes/chart", "--namespace", "git",
 			"--set-json", "clusterSpec="+spec, "--set", "application.initSQL=create table once ()")
 		applied := kubecluster.RunWithInput(t, manifests, "kubectl", "--namespace", "git", "apply", "-f", "-")
 		job := regexp.MustCompile(`job.batch/stolon-setup-\w+`).FindString(applied)
 		d.Kubectl("wait", job, "--for=condition="+wantCondition, "--timeout", timeout.String())
+		return job
 	}
 
-	apply(`{}`, "Complete")
+	const first = `{"pgParameters": {"archive_command": "old"}}`
+	firstJob := apply(first, "Complete")
 	d.Connect()
 	application(t, d).Query("insert into once default values")
-	stolonctl(t, d, "update", "--patch", `{"pgParameters": {"lock_timeout": "1h"}}`)
+	// As "stolonctl upgrade" does, this changes the archive's location.
+	stolonctl(t, d, "update", "--patch", `{"pgParameters": {"lock_timeout": "1h", "archive_command": "new"}}`)
 	before := stolonctl(t, d, "spec")
 
-	apply(`{"failInterval": "21s", "pgParameters": {"work_mem": "9MB", "my.text": "it's \\"},
+	apply(`{"failInterval": "21s", "pgParameters": {"archive_command": "old", "work_mem": "9MB", "my.text": "it's \\"},
 		"role": "standby", "initMode": "pitr", "newConfig": {"locale": "C"}}`, "Complete")
 	d.Service.AwaitQuery(timeout, "show work_mem", "9MB")
+	d.Kubectl("wait", firstJob, "--for=delete", "--timeout", timeout.String())
 
 	for _, step := range []struct{ spec, condition string }{
-		{`{}`, "Complete"},
+		{first, "Complete"},
 		{`{"failIntervall": "30s", "pgParameters": {"work_mem": "7MB"}}`, "Failed"},
 		{`{"pgParameters": {"work_mem": "much"}}`, "Failed"},
 		{`{"failInterval": "soon"}`, "Failed"},

@@ -44,6 +44,8 @@ backup:
   schedule:
     full: "0 2 * * 0"
     diff: "0 2 * * 1-6"
+  # The Job of a backup or a restore fails after this time. pgBackRest is not interrupted.
+  deadlineSeconds: 43200
   # How many full backups are kept, with their differential backups and WAL.
   retention: 2
   # A PersistentVolumeClaim that all keepers can write (ReadWriteMany).
@@ -61,7 +63,7 @@ backup:
   # Further options of pgBackRest, such as {process-max: 4, repo1-s3-key-type: web-id}.
   options: {}
 
-# Starts a new cluster from the repository above. It is ignored once the store has cluster data.
+# Starts a new cluster from the repository above. It is ignored if the store or the keepers have data.
 restore:
   # The backup.stanza of the cluster that was backed up.
   stanza: ""

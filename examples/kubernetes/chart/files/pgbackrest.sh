@@ -16,6 +16,7 @@ archive() {
 
 # job full|diff|check is started by backup.sh. A check also starts the first backup, without waiting for it.
 job() {
+  echo "process $$"
   trap 'echo "exit status $?"' EXIT
   cd /tmp
   find . -maxdepth 1 -name 'backup.*.log' -mtime +7 -delete
@@ -44,6 +45,7 @@ restore() {
   [[ -z ${3:-} ]] || target=(--type=time --target="$3" --target-action=promote)
   pgbackrest restore --stanza="$2" --pg1-path="$data" --log-level-console=info "${target[@]}"
 
+  PATH=/usr/lib/postgresql/$(<"$data/PG_VERSION")/bin:$PATH
   private=$(mktemp -d)
   echo "local all all trust" >"$private/hba"
   postgres -D "$data" -k "$private" --hba_file="$private/hba" --listen_addresses= --ssl=off --archive_mode=off \

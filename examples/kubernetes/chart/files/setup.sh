@@ -8,6 +8,7 @@ umask 077
 . "${0%/*}/kubernetes.sh"
 PGPASSWORD=$(</etc/stolon/passwords/superuser)
 export PGPASSWORD
+values=configmaps/$RELEASE-cluster-spec
 
 refuse() {
   echo "$1" >&2
@@ -34,36 +35,58 @@ keepers_are_updated() {
     jq -e '.status.observedGeneration == .metadata.generation and (.status.updatedReplicas // 0) == .spec.replicas'
 }
 
+# read_values gets the ConfigMap with the values. It ends a Job whose values have been replaced by later ones.
+read_values() {
+  api GET api/v1 "$values" --fail >/tmp/values.json
+  [[ $(jq -r .data.revision /tmp/values.json) != "$REVISION" ]] || return 0
+  echo "the values have changed again, and another Job applies them"
+  exit 0
+}
+
+# write_patch sets what the values have, and removes what only the previous values had. Other settings stay.
+# "stolonctl upgrade" gives the archive a new location, so that is only written if the values change it.
+write_patch() {
+  read_values
+  stolonctl spec >/tmp/stored.json
+  jq '.data["cluster-spec.json"] | fromjson
+    | del(.role, .standbyConfig, .initMode, .newConfig, .pitrConfig, .existingConfig, .mergePgParameters)
+  ' /tmp/values.json >/tmp/spec.json
+  jq --slurpfile spec /tmp/spec.json --slurpfile stored /tmp/stored.json '
+    (.metadata.annotations["stolon-applied-spec"] | values | fromjson) // null | . as $previous
+    | . // {} | with_entries(if .key == "pgParameters" then .value |= map_values(null) else .value = null end) * $spec[0]
+    | delpaths([["pgParameters", "archive_command"], ["pgParameters", "restore_command"], ["resyncConfig"] | . as $path
+      | select($stored[0] | getpath($path))
+      | select($previous == null or ($previous | getpath($path)) == ($spec[0] | getpath($path)))])
+  ' /tmp/values.json >/tmp/patch.json
+}
+
 # validate_patch refuses what stolonctl refuses, and what it only warns about: unknown fields and rejected parameters.
 validate_patch() {
-  local output
+  local output major
   if ! output=$(stolonctl update --patch --dry-run --file /tmp/patch.json 2>&1) || [[ $output == *"has no field"* ]]; then
     is_initialized >/dev/null # otherwise the store has failed, and the Job is retried
     refuse "clusterSpec is invalid, and was not applied: $output"
   fi
 
+  # The image may have several versions of PostgreSQL.
+  major=$(stolonctl clusterdata read | jq -e '.keepers[.dbs[.cluster.status.master].spec.keeperUID].status.postgresBinaryVersion.Maj')
   jq -r --arg q "'" '.pgParameters // {} | to_entries[] | select(.value != null)
     | .key + " = " + $q + (.value | gsub("(?<c>[\\\\\($q)])"; .c + .c)) + $q' /tmp/patch.json >/tmp/postgresql.conf
-  output=$(postgres -D /tmp -C port 2>&1) || refuse "clusterSpec.pgParameters is invalid, and was not applied: $output"
+  output=$(PATH=/usr/lib/postgresql/$major/bin:$PATH postgres -D /tmp -C port 2>&1) ||
+    refuse "clusterSpec.pgParameters is invalid, and was not applied: $output"
 }
 
-# apply_spec sets what the values have, and removes what only the previous values had. Other settings stay.
 apply_spec() {
-  local configmap=configmaps/$RELEASE-cluster-spec
-  jq 'del(.role, .standbyConfig, .initMode, .newConfig, .pitrConfig, .existingConfig, .mergePgParameters)' \
-    /etc/stolon/spec/cluster-spec.json >/tmp/spec.json
-  api GET api/v1 "$configmap" --fail | jq --slurpfile spec /tmp/spec.json '
-    .metadata.annotations["stolon-applied-spec"] // "{}" | fromjson
-    | with_entries(if .key == "pgParameters" then .value |= map_values(null) else .value = null end) * $spec[0]
-  ' >/tmp/patch.json
-
   await "the cluster is initialized" is_initialized
+  write_patch
   validate_patch
   # The settings may need files or libraries that only the new pods have.
   await "all keepers' pods have the new revision" keepers_are_updated
+
+  write_patch
   stolonctl update --patch --file /tmp/patch.json
   jq '{metadata: {annotations: {"stolon-applied-spec": tojson}}}' /tmp/spec.json |
-    api PATCH api/v1 "$configmap" --fail --data-binary @- --output /dev/null
+    api PATCH api/v1 "$values" --fail --data-binary @- --output /dev/null
   echo "clusterSpec is applied"
 }
 
@@ -99,11 +122,13 @@ SQL
   echo "database $APP_DATABASE is ready"
 }
 
-# An earlier Job must not apply its values after this one, nor keep "kubectl apply" from returning to them.
-api DELETE apis/batch/v1 jobs --fail --get --output /dev/null --data propagationPolicy=Background \
-  --data-urlencode "labelSelector=app.kubernetes.io/instance=$RELEASE,app.kubernetes.io/component=setup" \
-  --data-urlencode "fieldSelector=metadata.name!=$JOB_NAME"
+# set_ttl STATUS keeps a failed Job for an hour. The Role no longer allows that if there is a later Job.
+set_ttl() {
+  api PATCH apis/batch/v1 "jobs/$RELEASE-setup-$REVISION" --output /dev/null \
+    --data "{\"spec\": {\"ttlSecondsAfterFinished\": $(($1 == 0 ? 10 : 3600))}}" || true
+}
 
+trap 'set_ttl $?' EXIT
 apply_spec
 [[ -n ${APP_DATABASE:-}${BACKUP:-} ]] || exit 0
 

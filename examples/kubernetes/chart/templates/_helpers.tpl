@@ -172,12 +172,11 @@ readinessProbe:
   {{- else }}
   failureThreshold: 2
   {{- end }}
-{{- with $values.shutdownDelaySeconds }}
+{{- $canListPods := and (eq .component "keeper") (eq .root.Values.store.backend "kubernetes") }}
 lifecycle:
   preStop:
     exec:
-      command: [sleep, {{ . | quote }}]
-{{- end }}
+      command: [{{ ternary "/etc/stolon/scripts/pre-stop.sh" "sleep" $canListPods }}, {{ int $values.shutdownDelaySeconds | quote }}]
 {{- end }}
 
 {{/* The environment of a daemon. It also configures stolonctl, for "kubectl exec". */}}
@@ -338,6 +337,11 @@ because server-side apply refuses a name that appears twice.
 {{- end }}
 {{- end }}
 {{- range $name, $value := mergeOverwrite $options $backup.options }}
-- {name: PGBACKREST_{{ $name | upper | replace "-" "_" }}, value: {{ quote $value }}}
+- {name: PGBACKREST_{{ $name | upper | replace "-" "_" }}, value: {{ include "stolon.setting" $value | quote }}}
 {{- end }}
+{{- end }}
+
+{{/* Takes a string or a number. Helm would print 1000000 as 1e+06. */}}
+{{- define "stolon.setting" -}}
+{{ kindIs "string" . | ternary . (toJson .) }}
 {{- end }}

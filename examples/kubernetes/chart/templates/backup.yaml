@@ -13,6 +13,7 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
+      activeDeadlineSeconds: {{ int $.Values.backup.deadlineSeconds }}
       backoffLimit: 3
       template:
         metadata:

@@ -8,11 +8,17 @@
 
 {{- /* Replication slots may fill 40 % of the volume that has the WAL. */}}
 {{- $size := .Values.keeper.walStorage.size | default .Values.keeper.storage.size }}
-{{- $unit := get (dict "M" 1 "G" 1024 "T" 1048576 "P" 1073741824) (regexFind "[MGTP]" $size) }}
-{{- $parameters := dict "max_slot_wal_keep_size" (printf "%dMB" (mulf (regexFind "[0-9.]+" $size) $unit 0.4 | int)) }}
+{{- $bytes := regexFind "[0-9.]+" $size }}
+{{- range until (get (dict "K" 1 "M" 2 "G" 3 "T" 4 "P" 5) (regexFind "[KMGTP]" (upper $size))) }}
+{{- $bytes = mulf $bytes (ternary 1024 1000 (hasSuffix "i" $size)) }}
+{{- end }}
+{{- $parameters := dict "max_slot_wal_keep_size" (printf "%dMB" (divf (mulf $bytes 0.4) 1048576 | ceil | int)) }}
 
 {{- if .Values.tls.secretName }}
 {{- $_ := merge $parameters (dict "ssl" "on" "ssl_cert_file" "/etc/stolon/tls/tls.crt" "ssl_key_file" "/etc/stolon/tls/tls.key") }}
+{{- else if .Values.restore.stanza }}
+{{- /* The backup's own parameters may name a certificate that this release lacks. */}}
+{{- $_ := set $parameters "ssl" "off" }}
 {{- end }}
 {{- $pgbackrest := "/etc/stolon/scripts/pgbackrest.sh" }}
 {{- if .Values.backup.enabled }}
@@ -41,5 +47,6 @@ metadata:
 data:
   cluster-spec.json: |
     {{- toPrettyJson $spec | nindent 4 }}
+  revision: {{ include "stolon.revision" . | quote }}
   init.sql: {{ toJson .Values.application.initSQL }}
 {{- end }}

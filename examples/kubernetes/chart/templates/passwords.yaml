@@ -44,6 +44,7 @@ kind: Job
 metadata:
   {{- include "stolon.passwordsMetadata" (dict "root" . "weight" 2 "revision" (include "stolon.revision" .)) | nindent 2 }}
 spec:
+  activeDeadlineSeconds: 900
   ttlSecondsAfterFinished: 10
   template:
     spec:

@@ -62,7 +62,7 @@ spec:
                 client_tls_key_file = /etc/stolon/tls/tls.key
                 {{- end }}
                 {{- range $name, $value := .Values.pgbouncer.settings }}
-                {{ $name }} = {{ $value }}
+                {{ $name }} = {{ include "stolon.setting" $value }}
                 {{- end }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}

@@ -1,5 +1,6 @@
 {{- if .Values.enabled -}}
 {{- $name := printf "%s-setup" .Release.Name }}
+{{- $job := printf "%s-%s" $name (include "stolon.revision" .) }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -24,7 +25,8 @@ rules:
     verbs: [get]
   - apiGroups: [batch]
     resources: [jobs]
-    verbs: [deletecollection]
+    resourceNames: [{{ $job }}]
+    verbs: [patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -36,7 +38,6 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}}
 {{- if and .Values.keeper.replicas .Values.sentinel.replicas .Values.proxy.replicas }}
-{{- $job := printf "%s-%s" $name (include "stolon.revision" .) }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -49,7 +50,9 @@ metadata:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
-  ttlSecondsAfterFinished: 3600
+  activeDeadlineSeconds: {{ if .Values.restore.stanza }}{{ int .Values.backup.deadlineSeconds }}{{ else }}3600{{ end }}
+  # While the Job exists, "kubectl apply" can't return to its values. If it fails, it raises this time to keep its log.
+  ttlSecondsAfterFinished: 10
   backoffLimit: 3
   podFailurePolicy:
     rules:
@@ -74,7 +77,7 @@ spec:
             {{- include "stolon.withExtraEnv" (dict "env" $env "extra" .Values.sentinel.extraEnv) | nindent 12 }}
             {{- include "stolon.clientEnv" . | nindent 12 }}
             - {name: RELEASE, value: {{ .Release.Name | quote }}}
-            - {name: JOB_NAME, value: {{ $job }}}
+            - {name: REVISION, value: {{ include "stolon.revision" . | quote }}}
             {{- if .Values.application.enabled }}
             - {name: APP_DATABASE, value: {{ .Values.application.database | quote }}}
             - {name: APP_USER, value: {{ .Values.application.user | quote }}}
