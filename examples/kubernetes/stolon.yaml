@@ -70,25 +70,381 @@ metadata:
     stolon-cluster: "stolon"
 
 ---
-# Source: stolon/templates/sentinel.yaml
-# The state of the cluster is in another ConfigMap, which the sentinels create and which outlives these objects.
+# Source: stolon/templates/setup.yaml
 apiVersion: v1
-kind: ConfigMap
+kind: ServiceAccount
 metadata:
-  name: stolon-initial-cluster-spec
+  name: stolon-setup
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
     stolon-cluster: "stolon"
-    app.kubernetes.io/component: sentinel
-    component: stolon-sentinel
+
+---
+# Source: stolon/templates/cluster-spec.yaml
+# The state of the cluster is in another ConfigMap, which the sentinels create and which outlives these objects.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: stolon-cluster-spec
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
 data:
   cluster-spec.json: |
     {
+      "automaticPgRestart": true,
       "initMode": "new",
+      "newConfig": {
+        "dataChecksums": true
+      },
+      "pgParameters": {
+        "max_slot_wal_keep_size": "4096MB"
+      },
       "synchronousReplication": true,
       "usePgrewind": true
     }
+  revision: "d11e07f"
+  init.sql: ""
+
+---
+# Source: stolon/templates/scripts.yaml
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: stolon-scripts
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+data:
+  backup.sh: |
+    #!/bin/bash
+    # backup.sh full|diff|check runs "pgbackrest.sh job" in the master's container, and returns its output and status.
+    # PostgreSQL only starts it, because a statement that lasts as long as a backup would hold back vacuum.
+    set -euo pipefail
+    trap 'exit 1' TERM
+    PGPASSWORD=$(</etc/stolon/passwords/superuser)
+    export PGPASSWORD
+    log=/tmp/backup.$HOSTNAME.log
+    sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --command "$1"; }
+    fail() {
+      printf '%s\n' "$output" "$1" >&2
+      exit 1
+    }
+    started=$(sql "copy (select where false) to program 'setsid --fork ${0%/*}/pgbackrest.sh job $1 </dev/null >$log 2>&1';
+      select pg_postmaster_start_time()")
+    output='' failures=0
+    until [[ $output =~ exit\ status\ ([0-9]+)$ ]]; do
+      sleep 2
+      process=$(sed -n '1s/^process //p' <<<"$output")
+      # The process is checked first, so that the log of one that has ended is complete.
+      if ! reply=$(sql "select pg_postmaster_start_time() = '$started', (pg_stat_file('/proc/$process', true)).isdir,
+        pg_read_file('$log', 0, 100000000, true)"); then
+        ((++failures < 30)) || fail "the master is unreachable"
+        continue
+      fi
+      failures=0
+      [[ $reply == t\|* ]] || fail "the master has changed or restarted"
+      output=${reply#*|*|}
+      [[ $reply == t\|t\|* || $output =~ exit\ status\ [0-9]+$ ]] || fail "the backup was killed"
+    done
+    echo "$output"
+    exit "${BASH_REMATCH[1]}"
+  keeper.sh: |
+    #!/bin/bash
+    # Starts the keeper, which must be process 1 (doc/getting-started/containers.md). Its uid follows the pod's ordinal.
+    set -euo pipefail
+    # For "kubectl exec -- psql".
+    (umask 077 && printf '*:*:*:%s:%s\n' "$PGUSER" "$(sed 's/[\\:]/\\&/g' /etc/stolon/passwords/superuser)" >"$PGPASSFILE")
+    exec stolon-keeper --uid "keeper${POD_NAME##*-}"
+  kubernetes.sh: |
+    # shellcheck shell=bash
+    # api METHOD GROUP RESOURCE [ARGUMENT...] calls the Kubernetes API in the pod's namespace, and prints the response.
+    # The arguments are passed to curl. The token doesn't appear in those of any process.
+    api() {
+      local account=/var/run/secrets/kubernetes.io/serviceaccount host=$KUBERNETES_SERVICE_HOST type=json
+      [[ $host != *:* ]] || host="[$host]"
+      [[ $1 != PATCH ]] || type=merge-patch+json
+      curl --silent --show-error --max-time 30 --cacert $account/ca.crt --request "$1" \
+        --header @<(printf 'Authorization: Bearer %s\n' "$(<$account/token)") --header "Content-Type: application/$type" \
+        "${@:4}" "https://$host:$KUBERNETES_SERVICE_PORT/$2/namespaces/$(<$account/namespace)/$3"
+    }
+  label-role.sh: |
+    #!/bin/bash
+    # The keeper's --role-hook. The label is for people: it may be outdated, so nothing may route clients by it.
+    # shellcheck source=/dev/null
+    . "${0%/*}/kubernetes.sh"
+    api PATCH api/v1 "pods/$POD_NAME" --fail --retry 2 --retry-connrefused --output /dev/null \
+      --data '{"metadata": {"labels": {"stolon-role": "'"$STOLON_ROLE"'"}}}'
+  pgbackrest.sh: |
+    #!/bin/bash
+    # Runs pgBackRest in a keeper's container, whose environment configures it.
+    set -euo pipefail
+    # archive PATH is the archive_command. The master creates the stanza with its first file.
+    archive() {
+      local output status=0 stanza_missing=103
+      output=$(pgbackrest archive-push "$1" 2>&1) || status=$?
+      if [[ $status == "$stanza_missing" && ! -e standby.signal ]]; then
+        pgbackrest stanza-create --no-online
+        exec pgbackrest archive-push "$1"
+      fi
+      [[ -z $output ]] || echo "$output" >&2
+      return $status
+    }
+    # job full|diff|check is started by backup.sh. A check also starts the first backup, without waiting for it.
+    job() {
+      echo "process $$"
+      trap 'echo "exit status $?"' EXIT
+      cd /tmp
+      find . -maxdepth 1 -name 'backup.*.log' -mtime +7 -delete
+      PGPASSWORD=$(</etc/stolon/passwords/superuser)
+      export PGPASSWORD
+      local backup=(flock /tmp/backup.lock pgbackrest backup --log-level-console=info)
+      if [[ $1 != check ]]; then
+        "${backup[@]}" --type="$1"
+        return
+      fi
+      if pgbackrest info --output=json | jq -e '.[0].backup == []' >/dev/null && flock --nonblock /tmp/backup.lock true; then
+        pgbackrest stanza-create
+        pgbackrest check
+        echo "starting the first backup, which logs to pod $POD_NAME"
+        "${backup[@]}" --type=full &>/proc/1/fd/2 &
+      else
+        pgbackrest check
+      fi
+    }
+    # restore DIRECTORY STANZA [TIME] is the dataRestoreCommand. It also recovers the data, and gives it the passwords of
+    # this release: those of the backup may have been deleted with their Secret.
+    restore() {
+      local data=$1 target=() private
+      [[ -z ${3:-} ]] || target=(--type=time --target="$3" --target-action=promote)
+      pgbackrest restore --stanza="$2" --pg1-path="$data" --log-level-console=info "${target[@]}"
+      PATH=/usr/lib/postgresql/$(<"$data/PG_VERSION")/bin:$PATH
+      private=$(mktemp -d)
+      echo "local all all trust" >"$private/hba"
+      postgres -D "$data" -k "$private" --hba_file="$private/hba" --listen_addresses= --ssl=off --archive_mode=off \
+        --hot_standby=off --synchronous_standby_names= --default_transaction_read_only=off &
+      trap 'kill -INT $! 2>/dev/null && wait $!' EXIT
+      until grep -qs '^ready' "$data/postmaster.pid"; do
+        kill -0 $! 2>/dev/null
+        sleep 1
+      done
+      set_password "$private" "$STKEEPER_PG_SU_USERNAME" "$(</etc/stolon/passwords/superuser)"
+      set_password "$private" "$STKEEPER_PG_REPL_USERNAME" "$(</etc/stolon/passwords/replication)"
+      rm "$data/postgresql.auto.conf" # it has the recovery target
+    }
+    # set_password HOST ROLE PASSWORD sends only the hash, so no log gets the password.
+    set_password() {
+      printf '%s\n' "$3" "$3" | psql --no-psqlrc --host "$1" --command "\\password \"$2\"" 2>&1 | sed '/^Enter /d'
+    }
+    "$@"
+  pgbouncer.sh: |
+    #!/bin/bash
+    # Runs PgBouncer in front of a proxy, here and in examples/docker-compose. It looks up passwords as $SUPERUSER, whose
+    # own is in $PASSWORD_FILE. $SETTINGS are further lines of its configuration. The proxy's hooks use the socket in /tmp.
+    set -euo pipefail
+    umask 077
+    cd /dev/shm
+    # auth_query runs in the client's database, so it must not depend on the search_path.
+    cat >pgbouncer.ini <<INI
+    [databases]
+    * = host=${PROXY_HOST:-127.0.0.1} port=5432 auth_user=$SUPERUSER
+    [pgbouncer]
+    listen_addr = 0.0.0.0
+    listen_port = 6432
+    unix_socket_dir = /tmp
+    auth_type = scram-sha-256
+    auth_file = /dev/shm/userlist.txt
+    auth_query = select usename, case when valuntil operator(pg_catalog.<) pg_catalog.now() then null else passwd end from pg_catalog.pg_shadow where usename operator(pg_catalog.=) \$1
+    pool_mode = transaction
+    server_connect_timeout = 35
+    server_login_retry = 1
+    server_tls_sslmode = prefer
+    ignore_startup_parameters = extra_float_digits
+    log_connections = 0
+    log_disconnections = 0
+    log_stats = 0
+    ${SETTINGS:-}
+    INI
+    write_users() { printf '"%s" "%s"\n' "$SUPERUSER" "$(sed 's/"/""/g' "$PASSWORD_FILE")" >users && mv users userlist.txt; }
+    secrets() { cksum "$PASSWORD_FILE" /etc/stolon/tls/tls.crt 2>&1 || true; }
+    # Reload a changed password or certificate.
+    loaded=$(secrets)
+    write_users
+    while sleep 10; do
+      [[ $(secrets) != "$loaded" ]] || continue
+      loaded=$(secrets)
+      write_users
+      kill -HUP $$
+    done &
+    rm -f /tmp/.s.PGSQL.6432*
+    exec pgbouncer pgbouncer.ini
+  pre-stop.sh: |
+    #!/bin/bash
+    # pre-stop.sh SECONDS delays a keeper's shutdown. In a rolling update it then moves the master to a pod that is already
+    # updated, so that it moves only once. In any other case, or if this fails, the keeper does its own switchover.
+    set -euo pipefail
+    # shellcheck source=/dev/null
+    . "${0%/*}/kubernetes.sh"
+    sleep "$1"
+    [[ $(PGCONNECT_TIMEOUT=2 psql --no-psqlrc --no-password -Atc 'select pg_is_in_recovery()') == f ]] || exit 0
+    # Kubernetes updates the pods in descending order.
+    ordinal=$(api GET api/v1 "pods?labelSelector=component=stolon-keeper,stolon-cluster=$STOLON_CLUSTER_NAME" --fail --max-time 2 | jq -e '
+      def ordinal: .metadata.name | split("-") | last | tonumber;
+      def revision: .metadata.labels["controller-revision-hash"];
+      (.items[] | select(.metadata.name == env.POD_NAME)) as $self
+      | [.items[] | select(ordinal > ($self | ordinal) and revision != ($self | revision) and .metadata.deletionTimestamp == null)
+        | select(any(.status.conditions[]?; .type == "Ready" and .status == "True")) | ordinal] | max') || exit 0
+    timeout 25 stolonctl switchover --yes --timeout 10s --to "keeper$ordinal" &>/proc/1/fd/2 || true
+  sentinel.sh: |
+    #!/bin/bash
+    # Starts the sentinel with the specification for an empty store. No sentinel replaces cluster data with it, and no
+    # keeper replaces its data for it: after the loss of the store, "stolonctl status" says how to continue.
+    set -euo pipefail
+    trap 'exit 0' TERM
+    until spec=$(stolonctl spec 2>/tmp/error); do
+      if grep -q '^nil cluster data' /tmp/error; then
+        exec stolon-sentinel --initial-cluster-spec /etc/stolon/spec/cluster-spec.json
+      fi
+      cat /tmp/error >&2
+      sleep 1
+    done
+    # The values may be invalid after an upgrade, so an existing cluster keeps its own specification. It must not name a
+    # keeper to adopt, which may have become a standby since.
+    umask 077
+    jq 'if .initMode == "existing" then .initMode = "new" | del(.existingConfig, .role) else . end' <<<"$spec" >/tmp/cluster-spec.json
+    exec stolon-sentinel --initial-cluster-spec /tmp/cluster-spec.json
+  setup.sh: |
+    #!/bin/bash
+    # Runs after each install and upgrade: applies the cluster specification, creates the application's database, and
+    # checks the backups. Each step can be repeated. Exit status 10 fails the Job without a retry.
+    set -euo pipefail
+    trap 'exit 1' TERM
+    umask 077
+    # shellcheck source=/dev/null
+    . "${0%/*}/kubernetes.sh"
+    PGPASSWORD=$(</etc/stolon/passwords/superuser)
+    export PGPASSWORD
+    values=configmaps/$RELEASE-cluster-spec
+    refuse() {
+      echo "$1" >&2
+      exit 10
+    }
+    # await WHAT COMMAND... repeats a command until it succeeds, and prints each new error.
+    await() {
+      local error last=
+      echo "waiting until $1"
+      until error=$("${@:2}" 2>&1 >/dev/null); do
+        [[ -z $error || $error == "$last" ]] || echo "$error"
+        last=$error
+        sleep 2
+      done
+    }
+    sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 "$@"; }
+    is_true() { [[ $(sql "${@:2}" <<<"$1") == t ]]; }
+    is_initialized() { stolonctl clusterdata read | jq -e '.cluster.status.phase == "normal"'; }
+    keepers_are_updated() {
+      api GET apis/apps/v1 "statefulsets/$RELEASE-keeper" --fail |
+        jq -e '.status.observedGeneration == .metadata.generation and (.status.updatedReplicas // 0) == .spec.replicas'
+    }
+    # read_values gets the ConfigMap with the values. It ends a Job whose values have been replaced by later ones.
+    read_values() {
+      api GET api/v1 "$values" --fail >/tmp/values.json
+      [[ $(jq -r .data.revision /tmp/values.json) != "$REVISION" ]] || return 0
+      echo "the values have changed again, and another Job applies them"
+      exit 0
+    }
+    # write_patch sets what the values have, and removes what only the previous values had. Other settings stay.
+    # "stolonctl upgrade" gives the archive a new location, so that is only written if the values change it.
+    write_patch() {
+      read_values
+      stolonctl spec >/tmp/stored.json
+      jq '.data["cluster-spec.json"] | fromjson
+        | del(.role, .standbyConfig, .initMode, .newConfig, .pitrConfig, .existingConfig, .mergePgParameters)
+      ' /tmp/values.json >/tmp/spec.json
+      jq --slurpfile spec /tmp/spec.json --slurpfile stored /tmp/stored.json '
+        (.metadata.annotations["stolon-applied-spec"] | values | fromjson) // null | . as $previous
+        | . // {} | with_entries(if .key == "pgParameters" then .value |= map_values(null) else .value = null end) * $spec[0]
+        | delpaths([["pgParameters", "archive_command"], ["pgParameters", "restore_command"], ["resyncConfig"] | . as $path
+          | select($stored[0] | getpath($path))
+          | select($previous == null or ($previous | getpath($path)) == ($spec[0] | getpath($path)))])
+      ' /tmp/values.json >/tmp/patch.json
+    }
+    # validate_patch refuses what stolonctl refuses, and what it only warns about: unknown fields and rejected parameters.
+    validate_patch() {
+      local output major
+      if ! output=$(stolonctl update --patch --dry-run --file /tmp/patch.json 2>&1) || [[ $output == *"has no field"* ]]; then
+        is_initialized >/dev/null # otherwise the store has failed, and the Job is retried
+        refuse "clusterSpec is invalid, and was not applied: $output"
+      fi
+      # The image may have several versions of PostgreSQL.
+      major=$(stolonctl clusterdata read | jq -e '.keepers[.dbs[.cluster.status.master].spec.keeperUID].status.postgresBinaryVersion.Maj')
+      jq -r --arg q "'" '.pgParameters // {} | to_entries[] | select(.value != null)
+        | .key + " = " + $q + (.value | gsub("(?<c>[\\\\\($q)])"; .c + .c)) + $q' /tmp/patch.json >/tmp/postgresql.conf
+      output=$(PATH=/usr/lib/postgresql/$major/bin:$PATH postgres -D /tmp -C port 2>&1) ||
+        refuse "clusterSpec.pgParameters is invalid, and was not applied: $output"
+    }
+    apply_spec() {
+      await "the cluster is initialized" is_initialized
+      write_patch
+      validate_patch
+      # The settings may need files or libraries that only the new pods have.
+      await "all keepers' pods have the new revision" keepers_are_updated
+      write_patch
+      stolonctl update --patch --file /tmp/patch.json
+      jq '{metadata: {annotations: {"stolon-applied-spec": tojson}}}' /tmp/spec.json |
+        api PATCH api/v1 "$values" --fail --data-binary @- --output /dev/null
+      echo "clusterSpec is applied"
+    }
+    create_application() {
+      local password names=(--set "user=$APP_USER" --set "database=$APP_DATABASE")
+      password=$(</etc/stolon/application/password)
+      # A new salt would lock out PgBouncer's clients, so a password that works is not set again.
+      if ! is_true "select true from pg_roles where rolname = :'user'" "${names[@]}" ||
+        ! PGUSER=$APP_USER PGDATABASE=$APP_DATABASE PGPASSWORD=$password is_true "select true" 2>/dev/null; then
+        sql "${names[@]}" <<<"select format('create role %I login', :'user')
+          where not exists (select from pg_roles where rolname = :'user') \\gexec"
+        # psql sends only the hash, so no log gets the password.
+        printf '%s\n' "$password" "$password" | sql --command "\\password \"$APP_USER\"" 2>&1 | sed '/^Enter /d'
+      fi
+      # Until the initial SQL has committed, the database belongs to the superuser and admits no other role.
+      sql "${names[@]}" <<'SQL'
+    select format('create database %I connection limit 0', :'database')
+      where not exists (select from pg_database where datname = :'database') \gexec
+    select datconnlimit = 0 and pg_get_userbyid(datdba) = current_user as incomplete
+      from pg_database where datname = :'database' \gset
+    \if :incomplete
+      \connect :database
+      begin;
+      alter database :"database" owner to :"user";
+      alter database :"database" connection limit -1;
+      set role :"user";
+      \include /etc/stolon/spec/init.sql
+      commit;
+    \endif
+    SQL
+      echo "database $APP_DATABASE is ready"
+    }
+    # set_ttl STATUS keeps a failed Job for an hour. The Role no longer allows that if there is a later Job.
+    set_ttl() {
+      api PATCH apis/batch/v1 "jobs/$RELEASE-setup-$REVISION" --output /dev/null \
+        --data "{\"spec\": {\"ttlSecondsAfterFinished\": $(($1 == 0 ? 10 : 3600))}}" || true
+    }
+    trap 'set_ttl $?' EXIT
+    apply_spec
+    [[ -n ${APP_DATABASE:-}${BACKUP:-} ]] || exit 0
+    await "the superuser can connect to $PGHOST" is_true "select true"
+    if is_true "select pg_is_in_recovery()"; then
+      echo "a standby cluster gets neither a database nor backups"
+      exit 0
+    fi
+    [[ -z ${APP_DATABASE:-} ]] || create_application
+    if [[ -n ${BACKUP:-} ]]; then
+      await "the master has restarted with archive_mode" is_true "select current_setting('archive_mode') <> 'off'"
+      "${0%/*}/backup.sh" check
+    fi
 
 ---
 # Source: stolon/templates/rbac.yaml
@@ -115,6 +471,30 @@ rules:
     verbs: [get, list, patch]
 
 ---
+# Source: stolon/templates/setup.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: stolon-setup
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [stolon-cluster-spec]
+    verbs: [get, patch]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [stolon-keeper]
+    verbs: [get]
+  - apiGroups: [batch]
+    resources: [jobs]
+    resourceNames: [stolon-setup-d11e07f]
+    verbs: [patch]
+
+---
 # Source: stolon/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -127,6 +507,21 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "stolon"}
 subjects:
   - {kind: ServiceAccount, name: "stolon"}
+  - {kind: ServiceAccount, name: stolon-setup}
+
+---
+# Source: stolon/templates/setup.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: stolon-setup
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stolon-setup}
+subjects:
+  - {kind: ServiceAccount, name: stolon-setup}
 
 ---
 # Source: stolon/templates/keeper.yaml
@@ -282,6 +677,16 @@ spec:
             - {name: STOLON_STORE_BACKEND, value: kubernetes}
             - {name: STPROXY_KUBE_RESOURCE_KIND, value: configmap}
             - {name: STOLONCTL_KUBE_RESOURCE_KIND, value: configmap}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+        - name: scripts
+          configMap:
+            name: stolon-scripts
+            defaultMode: 365 # 0555
 
 ---
 # Source: stolon/templates/sentinel.yaml
@@ -345,7 +750,7 @@ spec:
       terminationGracePeriodSeconds: 33
       containers:
         - name: sentinel
-          command: [stolon-sentinel, --initial-cluster-spec=/etc/stolon/spec/cluster-spec.json]
+          command: [/etc/stolon/scripts/sentinel.sh]
           image: "stolon-kubernetes:pg15"
           imagePullPolicy: IfNotPresent
           securityContext:
@@ -393,11 +798,18 @@ spec:
             - {name: STSENTINEL_KUBE_RESOURCE_KIND, value: configmap}
             - {name: STOLONCTL_KUBE_RESOURCE_KIND, value: configmap}
           volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
             - {name: spec, mountPath: /etc/stolon/spec, readOnly: true}
       volumes:
-        - name: spec
+        - name: tmp
+          emptyDir: {}
+        - name: scripts
           configMap:
-            name: stolon-initial-cluster-spec
+            name: stolon-scripts
+            defaultMode: 365 # 0555
+        - name: spec
+          configMap: {name: stolon-cluster-spec}
 
 ---
 # Source: stolon/templates/keeper.yaml
@@ -416,8 +828,6 @@ spec:
   serviceName: stolon-keeper
   # A standby is not ready without its master, so it must not hold up the start of the master's pod.
   podManagementPolicy: Parallel
-  # A rolling update waits until the sentinel has seen the restarted standby, which may be the next master.
-  minReadySeconds: 5
   selector:
     matchLabels:
       component: stolon-keeper
@@ -463,8 +873,7 @@ spec:
       terminationGracePeriodSeconds: 120
       containers:
         - name: keeper
-          # The keeper must be process 1 (doc/getting-started/containers.md). Its uid follows the ordinal of the pod.
-          command: [bash, -c, 'exec stolon-keeper --uid "keeper${POD_NAME##*-}"']
+          command: [/etc/stolon/scripts/keeper.sh]
           image: "stolon-kubernetes:pg15"
           imagePullPolicy: IfNotPresent
           securityContext:
@@ -496,11 +905,14 @@ spec:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 5
-            failureThreshold: 2
+            failureThreshold: 3
+            # A rolling update or a drain waits until the sentinel has seen a restarted standby, which may be the next master.
+            # With minReadySeconds instead, an update would delete all pods at once that have only just become ready.
+            successThreshold: 4
           lifecycle:
             preStop:
               exec:
-                command: [sleep, "3"]
+                command: [/etc/stolon/scripts/pre-stop.sh, "3"]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -524,16 +936,25 @@ spec:
             - {name: STKEEPER_PG_REPL_USERNAME, value: "replication"}
             - {name: STKEEPER_PG_REPL_AUTH_METHOD, value: scram-sha-256}
             - {name: STKEEPER_PG_REPL_PASSWORDFILE, value: /etc/stolon/passwords/replication}
+            - {name: PGHOST, value: /tmp}
+            - {name: PGUSER, value: "postgres"}
+            - {name: PGDATABASE, value: postgres}
+            - {name: PGPASSFILE, value: /tmp/pgpass}
+            - {name: PSQL_HISTORY, value: /tmp/psql_history}
+            - {name: STKEEPER_ROLE_HOOK, value: nice /etc/stolon/scripts/label-role.sh}
           volumeMounts:
-            - {name: data, mountPath: /stolon-data}
             - {name: tmp, mountPath: /tmp}
+            - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
+            - {name: data, mountPath: /stolon-data}
             - {name: shm, mountPath: /dev/shm}
             - {name: passwords, mountPath: /etc/stolon/passwords, readOnly: true}
       volumes:
         - name: tmp
           emptyDir: {}
-        - name: shm
-          emptyDir: {medium: Memory, sizeLimit: "256Mi"}
+        - name: scripts
+          configMap:
+            name: stolon-scripts
+            defaultMode: 365 # 0555
         - name: passwords
           secret:
             secretName: "stolon-passwords"
@@ -541,6 +962,8 @@ spec:
             items:
               - {key: "superuser", path: superuser}
               - {key: "replication", path: replication}
+        - name: shm
+          emptyDir: {medium: Memory, sizeLimit: "256Mi"}
   # Kubernetes keeps these claims when the StatefulSet is scaled down or deleted.
   volumeClaimTemplates:
     - metadata:
@@ -550,6 +973,48 @@ spec:
         resources:
           requests:
             storage: "10Gi"
+
+---
+# Source: stolon/templates/store-protection.yaml
+# A finalizer would block the deletion of the namespace. The policy selects by label and not by namespace, so that the
+# generated manifests can be applied to any.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: stolon.default.stolon
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    objectSelector:
+      matchLabels:
+        component: stolon-store
+        stolon-cluster: "stolon"
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [configmaps], operations: [DELETE]}
+  validations:
+    - expression: namespaceObject.status.phase == "Terminating"
+      reason: Forbidden
+      message: >-
+        this ConfigMap has the state of a stolon cluster, which serves no clients without it.
+        To delete it anyway, first remove its label "component"
+
+---
+# Source: stolon/templates/store-protection.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: stolon.default.stolon
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+spec:
+  policyName: stolon.default.stolon
+  validationActions: [Deny]
 ---
 # Source: stolon/templates/passwords.yaml
 apiVersion: v1
@@ -607,7 +1072,7 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-passwords
+  name: stolon-passwords-d11e07f
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -617,7 +1082,7 @@ metadata:
     helm.sh/hook-weight: "2"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
-  # A Job is immutable, so it has to be gone before "kubectl apply" changes the image.
+  activeDeadlineSeconds: 900
   ttlSecondsAfterFinished: 10
   template:
     spec:
@@ -648,39 +1113,161 @@ spec:
               cpu: 50m
               memory: 64Mi
           env:
-            - {name: SECRET_NAME, value: "stolon-passwords"}
             - {name: CLUSTER_NAME, value: "stolon"}
+            - {name: SECRET_NAME, value: "stolon-passwords"}
             - {name: SUPERUSER_KEY, value: "superuser"}
             - {name: REPLICATION_KEY, value: "replication"}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: APP_SECRET_NAME, value: "stolon-app"}
+            - {name: APP_DATABASE, value: "app"}
+            - {name: APP_USER, value: "app"}
+            - {name: APP_HOST, value: stolon-proxy.$(POD_NAMESPACE).svc}
+            - {name: APP_PORT, value: "5432"}
           command:
             - bash
             - -c
             - |
-              #!/bin/bash
-              # Creates the Secret $SECRET_NAME with two random passwords. An existing Secret is never read or changed.
-              # Neither the passwords nor the token appear in the arguments of a process.
-              set -euo pipefail
-              account=/var/run/secrets/kubernetes.io/serviceaccount
-              host=$KUBERNETES_SERVICE_HOST
-              [[ $host != *:* ]] || host="[$host]"
-              url=https://$host:$KUBERNETES_SERVICE_PORT/api/v1/namespaces/$(<$account/namespace)/secrets
-              password() { od -An -N24 -tx1 /dev/urandom | tr -d ' \n'; }
-              superuser=$(password)
-              replication=$(password)
-              secret() {
-                printf '{"metadata": {"name": "%s", "labels": {"stolon-cluster": "%s"}},' "$SECRET_NAME" "$CLUSTER_NAME"
-                printf '"stringData": {"%s": "%s", "%s": "%s"}}' "$SUPERUSER_KEY" "$superuser" "$REPLICATION_KEY" "$replication"
+              # shellcheck shell=bash
+              # api METHOD GROUP RESOURCE [ARGUMENT...] calls the Kubernetes API in the pod's namespace, and prints the response.
+              # The arguments are passed to curl. The token doesn't appear in those of any process.
+              api() {
+                local account=/var/run/secrets/kubernetes.io/serviceaccount host=$KUBERNETES_SERVICE_HOST type=json
+                [[ $host != *:* ]] || host="[$host]"
+                [[ $1 != PATCH ]] || type=merge-patch+json
+                curl --silent --show-error --max-time 30 --cacert $account/ca.crt --request "$1" \
+                  --header @<(printf 'Authorization: Bearer %s\n' "$(<$account/token)") --header "Content-Type: application/$type" \
+                  "${@:4}" "https://$host:$KUBERNETES_SERVICE_PORT/$2/namespaces/$(<$account/namespace)/$3"
               }
-              response=$(secret | curl --silent --show-error --max-time 30 --cacert $account/ca.crt \
-                --header @<(printf 'Authorization: Bearer %s\n' "$(<$account/token)") --header 'Content-Type: application/json' \
-                --data-binary @- --write-out '%{http_code}' "$url")
-              status=${response: -3}
-              case $status in
-              2??) echo "created Secret $SECRET_NAME" ;;
-              409) echo "Secret $SECRET_NAME exists and is kept" ;;
-              *)
-                echo "create Secret $SECRET_NAME: HTTP status $status: $(grep -o '"message":.*' <<<"$response")" >&2
-                exit 1
-                ;;
-              esac
+              # shellcheck shell=bash
+              # Creates the Secrets $SECRET_NAME and $APP_SECRET_NAME, if set, with random passwords. An existing Secret is never
+              # read or changed. It runs after kubernetes.sh.
+              set -euo pipefail
+              password() { od -An -N24 -tx1 /dev/urandom | tr -d ' \n'; }
+              # create NAME DATA creates a Secret. DATA is an expression of jq, in which each "input" is a new password.
+              create() {
+                local response status
+                response=$(printf '"%s" ' "$(password)" "$(password)" |
+                  jq -n --arg name "$1" '{metadata: {name: $name, labels: {"stolon-cluster": env.CLUSTER_NAME}}}'" | .stringData = ($2)" |
+                  api POST api/v1 secrets --data-binary @- --write-out '%{http_code}')
+                status=${response: -3}
+                case $status in
+                2??) echo "created Secret $1" ;;
+                409) echo "Secret $1 exists and is kept" ;;
+                *)
+                  echo "create Secret $1: HTTP status $status: $(grep -o '"message":.*' <<<"$response")" >&2
+                  exit 1
+                  ;;
+                esac
+              }
+              [[ -z ${SECRET_NAME:-} ]] || create "$SECRET_NAME" '{(env.SUPERUSER_KEY): input, (env.REPLICATION_KEY): input}'
+              [[ -z ${APP_SECRET_NAME:-} ]] || create "$APP_SECRET_NAME" '
+                {username: env.APP_USER, password: input, host: env.APP_HOST, port: env.APP_PORT, dbname: env.APP_DATABASE}
+                | .uri = "postgresql://\(.username):\(.password)@\(.host):\(.port)/\(.dbname)"'
+
+---
+# Source: stolon/templates/setup.yaml
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: stolon-setup-d11e07f
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+    app.kubernetes.io/component: setup
+  annotations:
+    helm.sh/hook: post-install,post-upgrade,post-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  activeDeadlineSeconds: 3600
+  # While the Job exists, "kubectl apply" can't return to its values. If it fails, it raises this time to keep its log.
+  ttlSecondsAfterFinished: 10
+  backoffLimit: 3
+  podFailurePolicy:
+    rules:
+      - {action: FailJob, onExitCodes: {operator: In, values: [10]}}
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: stolon
+        app.kubernetes.io/instance: "stolon"
+        stolon-cluster: "stolon"
+        app.kubernetes.io/component: setup
+    spec:
+      serviceAccountName: stolon-setup
+      restartPolicy: Never
+      enableServiceLinks: false
+      securityContext:
+        fsGroup: 1000
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
+      containers:
+        - name: setup
+          command: [/etc/stolon/scripts/setup.sh]
+          image: "stolon-kubernetes:pg15"
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            requests:
+              cpu: 50m
+              memory: 64Mi
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - {name: STSENTINEL_METRICS_LISTEN_ADDRESS, value: ":8080"}
+            - {name: STOLON_CLUSTER_NAME, value: "stolon"}
+            - {name: STOLON_STORE_BACKEND, value: kubernetes}
+            - {name: STSENTINEL_KUBE_RESOURCE_KIND, value: configmap}
+            - {name: STOLONCTL_KUBE_RESOURCE_KIND, value: configmap}
+            - {name: PGHOST, value: stolon-proxy}
+            - {name: PGPORT, value: "5432"}
+            - {name: PGUSER, value: "postgres"}
+            - {name: PGDATABASE, value: postgres}
+            - {name: PGCONNECT_TIMEOUT, value: "10"}
+            - {name: RELEASE, value: "stolon"}
+            - {name: REVISION, value: "d11e07f"}
+            - {name: APP_DATABASE, value: "app"}
+            - {name: APP_USER, value: "app"}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
+            - {name: spec, mountPath: /etc/stolon/spec, readOnly: true}
+            - {name: passwords, mountPath: /etc/stolon/passwords, readOnly: true}
+            - {name: application, mountPath: /etc/stolon/application, readOnly: true}
+      volumes:
+        - name: tmp
+          emptyDir: {}
+        - name: scripts
+          configMap:
+            name: stolon-scripts
+            defaultMode: 365 # 0555
+        - name: passwords
+          secret:
+            secretName: "stolon-passwords"
+            defaultMode: 288 # 0440
+            items:
+              - {key: "superuser", path: superuser}
+              - {key: "replication", path: replication}
+        - name: spec
+          configMap: {name: stolon-cluster-spec}
+        - name: application
+          secret:
+            secretName: "stolon-app"
+            defaultMode: 288 # 0440
+            items: [{key: password, path: password}]
 
