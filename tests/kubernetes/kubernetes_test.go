@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"stolon/tests/certs"
 	"stolon/tests/harness"
 	"stolon/tests/kubecluster"
@@ -30,24 +32,38 @@ func TestMain(m *testing.M) {
 func TestKubernetes(t *testing.T) {
 	t.Chdir("../..")
 	c := kubecluster.Start(t)
-	for _, test := range []struct {
+	type part struct {
 		name string
 		run  func(*testing.T, *kubecluster.Cluster)
-	}{
+	}
+
+	// These mostly wait, and change nothing outside their namespace.
+	var concurrent errgroup.Group
+	concurrent.SetLimit(3)
+	for _, p := range []part{
 		{"WalkThrough", testWalkThrough},
-		{"MasterFaults", testMasterFaults},
-		{"RollingUpdate", testRollingUpdate},
 		{"DeletedObjects", testDeletedObjects},
 		{"SpecFromGit", testSpecFromGit},
 		{"PgBouncer", testPgBouncer},
-		{"Backups", testBackups},
-		{"APIServerOutages", testAPIServerOutages},
 		{"ReleaseLifecycle", testReleaseLifecycle},
 		{"PlainManifests", testPlainManifests},
-		{"EtcdStoreAndTLS", testEtcdStoreAndTLS},
 		{"ManifestsOf017", testManifestsOf017},
 	} {
-		t.Run(test.name, func(t *testing.T) { test.run(t, c) })
+		concurrent.Go(func() error {
+			t.Run(p.name, func(t *testing.T) { p.run(t, c) })
+			return nil
+		})
+	}
+	_ = concurrent.Wait() // failures are reported to t
+
+	for _, p := range []part{
+		{"Backups", testBackups},
+		{"RollingUpdate", testRollingUpdate},
+		{"MasterFaults", testMasterFaults},
+		{"APIServerOutages", testAPIServerOutages},
+		{"EtcdStoreAndTLS", testEtcdStoreAndTLS},
+	} {
+		t.Run(p.name, func(t *testing.T) { p.run(t, c) })
 	}
 }
 
