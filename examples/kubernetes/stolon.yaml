@@ -182,12 +182,15 @@ data:
     #!/bin/bash
     # Runs pgBackRest in a keeper's container, whose environment configures it.
     set -euo pipefail
-    # archive PATH is the archive_command. The master creates the stanza with its first file.
+    # archive PATH [upgraded-to-VERSION] is the archive_command. The master creates the stanza with its first file. Data of another
+    # version or system identifier is refused, unless it has that VERSION: it then gets a new directory in the stanza.
     archive() {
-      local output status=0 stanza_missing=103
+      local output status=0 command='' stanza_missing=103 stanza_mismatch=44
       output=$(pgbackrest archive-push "$1" 2>&1) || status=$?
-      if [[ $status == "$stanza_missing" && ! -e standby.signal ]]; then
-        pgbackrest stanza-create --no-online
+      [[ $status != "$stanza_missing" ]] || command=stanza-create
+      [[ $status != "$stanza_mismatch" || ${2:-} != "upgraded-to-$(<PG_VERSION)" ]] || command=stanza-upgrade
+      if [[ -n $command && ! -e standby.signal ]]; then
+        pgbackrest "$command" --no-online
         exec pgbackrest archive-push "$1"
       fi
       [[ -z $output ]] || echo "$output" >&2
@@ -345,6 +348,9 @@ data:
     sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 "$@"; }
     is_true() { [[ $(sql "${@:2}" <<<"$1") == t ]]; }
     is_initialized() { stolonctl clusterdata read | jq -e '.cluster.status.phase == "normal"'; }
+    is_not_upgrading() {
+      stolonctl clusterdata read | jq -e '.cluster.status.upgrade | . == null or (.phase == "served" and .abort == null) or .phase == "finishing"'
+    }
     keepers_are_updated() {
       api GET apis/apps/v1 "statefulsets/$RELEASE-keeper" --fail |
         jq -e '.status.observedGeneration == .metadata.generation and (.status.updatedReplicas // 0) == .spec.replicas'
@@ -357,17 +363,20 @@ data:
       exit 0
     }
     # write_patch sets what the values have, and removes what only the previous values had. Other settings stay.
-    # "stolonctl upgrade" gives the archive a new location, so that is only written if the values change it.
+    # "stolonctl upgrade" gives the archive a new location, so that is only written if the values change it. The same
+    # holds for the other parameters of an upgrade until it is finished.
     write_patch() {
       read_values
+      stolonctl clusterdata read >/tmp/data.json
       stolonctl spec >/tmp/stored.json
       jq '.data["cluster-spec.json"] | fromjson
         | del(.role, .standbyConfig, .initMode, .newConfig, .pitrConfig, .existingConfig, .mergePgParameters)
       ' /tmp/values.json >/tmp/spec.json
-      jq --slurpfile spec /tmp/spec.json --slurpfile stored /tmp/stored.json '
+      jq --slurpfile spec /tmp/spec.json --slurpfile stored /tmp/stored.json --slurpfile data /tmp/data.json '
+        (["archive_command", "restore_command"] + ($data[0].cluster.status.upgrade.pgParameters // {} | keys)) as $kept |
         (.metadata.annotations["stolon-applied-spec"] | values | fromjson) // null | . as $previous
         | . // {} | with_entries(if .key == "pgParameters" then .value |= map_values(null) else .value = null end) * $spec[0]
-        | delpaths([["pgParameters", "archive_command"], ["pgParameters", "restore_command"], ["resyncConfig"] | . as $path
+        | delpaths([($kept[] | ["pgParameters", .]) | . as $path
           | select($stored[0] | getpath($path))
           | select($previous == null or ($previous | getpath($path)) == ($spec[0] | getpath($path)))])
       ' /tmp/values.json >/tmp/patch.json
@@ -392,6 +401,7 @@ data:
       validate_patch
       # The settings may need files or libraries that only the new pods have.
       await "all keepers' pods have the new revision" keepers_are_updated
+      await "no upgrade of PostgreSQL is running" is_not_upgrading
       write_patch
       stolonctl update --patch --file /tmp/patch.json
       jq '{metadata: {annotations: {"stolon-applied-spec": tojson}}}' /tmp/spec.json |

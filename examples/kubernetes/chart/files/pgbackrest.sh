@@ -2,12 +2,15 @@
 # Runs pgBackRest in a keeper's container, whose environment configures it.
 set -euo pipefail
 
-# archive PATH is the archive_command. The master creates the stanza with its first file.
+# archive PATH [upgraded-to-VERSION] is the archive_command. The master creates the stanza with its first file. Data of another
+# version or system identifier is refused, unless it has that VERSION: it then gets a new directory in the stanza.
 archive() {
-  local output status=0 stanza_missing=103
+  local output status=0 command='' stanza_missing=103 stanza_mismatch=44
   output=$(pgbackrest archive-push "$1" 2>&1) || status=$?
-  if [[ $status == "$stanza_missing" && ! -e standby.signal ]]; then
-    pgbackrest stanza-create --no-online
+  [[ $status != "$stanza_missing" ]] || command=stanza-create
+  [[ $status != "$stanza_mismatch" || ${2:-} != "upgraded-to-$(<PG_VERSION)" ]] || command=stanza-upgrade
+  if [[ -n $command && ! -e standby.signal ]]; then
+    pgbackrest "$command" --no-online
     exec pgbackrest archive-push "$1"
   fi
   [[ -z $output ]] || echo "$output" >&2

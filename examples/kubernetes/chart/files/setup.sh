@@ -29,6 +29,9 @@ await() {
 sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 "$@"; }
 is_true() { [[ $(sql "${@:2}" <<<"$1") == t ]]; }
 is_initialized() { stolonctl clusterdata read | jq -e '.cluster.status.phase == "normal"'; }
+is_not_upgrading() {
+  stolonctl clusterdata read | jq -e '.cluster.status.upgrade | . == null or (.phase == "served" and .abort == null) or .phase == "finishing"'
+}
 
 keepers_are_updated() {
   api GET apis/apps/v1 "statefulsets/$RELEASE-keeper" --fail |
@@ -44,17 +47,20 @@ read_values() {
 }
 
 # write_patch sets what the values have, and removes what only the previous values had. Other settings stay.
-# "stolonctl upgrade" gives the archive a new location, so that is only written if the values change it.
+# "stolonctl upgrade" gives the archive a new location, so that is only written if the values change it. The same
+# holds for the other parameters of an upgrade until it is finished.
 write_patch() {
   read_values
+  stolonctl clusterdata read >/tmp/data.json
   stolonctl spec >/tmp/stored.json
   jq '.data["cluster-spec.json"] | fromjson
     | del(.role, .standbyConfig, .initMode, .newConfig, .pitrConfig, .existingConfig, .mergePgParameters)
   ' /tmp/values.json >/tmp/spec.json
-  jq --slurpfile spec /tmp/spec.json --slurpfile stored /tmp/stored.json '
+  jq --slurpfile spec /tmp/spec.json --slurpfile stored /tmp/stored.json --slurpfile data /tmp/data.json '
+    (["archive_command", "restore_command"] + ($data[0].cluster.status.upgrade.pgParameters // {} | keys)) as $kept |
     (.metadata.annotations["stolon-applied-spec"] | values | fromjson) // null | . as $previous
     | . // {} | with_entries(if .key == "pgParameters" then .value |= map_values(null) else .value = null end) * $spec[0]
-    | delpaths([["pgParameters", "archive_command"], ["pgParameters", "restore_command"], ["resyncConfig"] | . as $path
+    | delpaths([($kept[] | ["pgParameters", .]) | . as $path
       | select($stored[0] | getpath($path))
       | select($previous == null or ($previous | getpath($path)) == ($spec[0] | getpath($path)))])
   ' /tmp/values.json >/tmp/patch.json
@@ -82,6 +88,7 @@ apply_spec() {
   validate_patch
   # The settings may need files or libraries that only the new pods have.
   await "all keepers' pods have the new revision" keepers_are_updated
+  await "no upgrade of PostgreSQL is running" is_not_upgrading
 
   write_patch
   stolonctl update --patch --file /tmp/patch.json
