@@ -149,8 +149,8 @@ func wantSafeDefaults(t *testing.T, d *kubecluster.Database) {
 	if got := d.Kubectl("exec", "stolon-keeper-0", "--", "psql", "-Atc", settings); got != "on|4GB" {
 		t.Errorf("%s: got %s, want on|4GB", settings, got)
 	}
-	harness.Await(t, timeout, "only the master has that label", func() (string, bool) {
-		got := d.Kubectl("get", "pods", "--selector=stolon-role=master", "--output=name")
+	harness.Await(t, timeout, "all but the master have the label of a standby", func() (string, bool) {
+		got := d.Kubectl("get", "pods", "--selector=component=stolon-keeper,stolon-role!=standby", "--output=name")
 		return got, got == "pod/"+d.Master().Metadata.Name
 	})
 }

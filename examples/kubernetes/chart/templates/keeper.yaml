@@ -17,7 +17,8 @@
 - {name: PGPASSFILE, value: /tmp/pgpass}
 - {name: PSQL_HISTORY, value: /tmp/psql_history}
 {{- if eq .Values.store.backend "kubernetes" }}
-- {name: STKEEPER_ROLE_HOOK, value: nice /etc/stolon/scripts/label-role.sh}
+- {name: STKEEPER_ROLE_HOOK, value: /etc/stolon/scripts/label-role.sh}
+- {name: STKEEPER_HOOK_TIMEOUT, value: 15s}
 {{- end }}
 {{- if .Values.keeper.walStorage.size }}
 - {name: STKEEPER_WAL_DIR, value: /stolon-wal}
