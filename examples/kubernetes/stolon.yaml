@@ -951,7 +951,8 @@ spec:
             - {name: PGDATABASE, value: postgres}
             - {name: PGPASSFILE, value: /tmp/pgpass}
             - {name: PSQL_HISTORY, value: /tmp/psql_history}
-            - {name: STKEEPER_ROLE_HOOK, value: nice /etc/stolon/scripts/label-role.sh}
+            - {name: STKEEPER_ROLE_HOOK, value: /etc/stolon/scripts/label-role.sh}
+            - {name: STKEEPER_HOOK_TIMEOUT, value: 15s}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}

@@ -39,7 +39,7 @@ func TestKubernetes(t *testing.T) {
 
 	// These mostly wait, and change nothing outside their namespace.
 	var concurrent errgroup.Group
-	concurrent.SetLimit(3)
+	concurrent.SetLimit(2)
 	for _, p := range []part{
 		{"WalkThrough", testWalkThrough},
 		{"DeletedObjects", testDeletedObjects},
