@@ -185,12 +185,13 @@ data:
     # archive PATH [upgraded-to-VERSION] is the archive_command. The master creates the stanza with its first file. Data of another
     # version or system identifier is refused, unless it has that VERSION: it then gets a new directory in the stanza.
     archive() {
-      local output status=0 command='' stanza_missing=103 stanza_mismatch=44
+      local output status=0 no_matching_stanza=103
       output=$(pgbackrest archive-push "$1" 2>&1) || status=$?
-      [[ $status != "$stanza_missing" ]] || command=stanza-create
-      [[ $status != "$stanza_mismatch" || ${2:-} != "upgraded-to-$(<PG_VERSION)" ]] || command=stanza-upgrade
-      if [[ -n $command && ! -e standby.signal ]]; then
-        pgbackrest "$command" --no-online
+      if [[ $status == "$no_matching_stanza" && ! -e standby.signal ]]; then
+        if [[ ${2:-} == "upgraded-to-$(<PG_VERSION)" ]]; then
+          pgbackrest stanza-upgrade --no-online || true # the stanza may not exist
+        fi
+        pgbackrest stanza-create --no-online
         exec pgbackrest archive-push "$1"
       fi
       [[ -z $output ]] || echo "$output" >&2
