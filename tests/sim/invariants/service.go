@@ -13,6 +13,8 @@ const inFlight = 200 * time.Millisecond
 // service is what decides whether the master may be replaced (I9, I19).
 type service struct {
 	crashes map[string][]time.Time // of each keeper's instance
+	// stoppedAt is when the master was last shut down by its keeper, which only starts it again with the store (K2).
+	stoppedAt time.Time
 	// observable reports whether evidence of a master's service can reach the leader. It is nil if that is unknown.
 	observable func(master *world.Host) bool
 	faultAt    time.Time // of the latest fault, while observable is set
@@ -36,6 +38,13 @@ func (c *Checker) PostgresCrashed(keeper string) {
 	c.service.crashes[keeper] = append(c.service.crashes[keeper], time.Now())
 }
 
+// MasterStopped tells the checker that the master's keeper has shut its instance down and exited.
+func (c *Checker) MasterStopped() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.service.stoppedAt = time.Now()
+}
+
 // MayMoveForCrashes reports whether the crashes of the keeper's instance justify another master (protocol.md F2).
 func (c *Checker) MayMoveForCrashes(keeper string) bool {
 	synchronous := c.w.ClusterData().Cluster.Spec.Settings().Synchronous()
@@ -44,9 +53,14 @@ func (c *Checker) MayMoveForCrashes(keeper string) bool {
 	return c.service.mayMove(keeper, synchronous, c.durability.lastAck)
 }
 
-// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2).
+// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2). Any
+// master that stays down after a shutdown may be replaced too.
 func (s *service) mayMove(keeper string, synchronous bool, lastAck time.Time) bool {
 	const failoverTime = 20 * time.Second // in a slow store
+
+	if !s.stoppedAt.IsZero() && time.Since(s.stoppedAt) > failoverTime && lastAck.Sub(s.stoppedAt) < inFlight {
+		return true
+	}
 
 	crashes := s.crashes[keeper]
 	if len(crashes) == 0 {
