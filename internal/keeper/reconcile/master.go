@@ -112,12 +112,13 @@ func laggingSyncStandbys(in Input, db *cluster.DB) []string {
 
 // nextInSwitchover stops the master for a switchover, and keeps it down until the switchover's record
 // is deleted. From then on the switchover can elect no DB, and the elected master starts as usual
-// (protocol.md W1). The record expires with the leader's session, so that takes no new leader
-// (protocol.md W1).
+// (protocol.md W1). The record expires with the leader's session, so that takes no new leader.
+//
+// The step also applies to an instance that is down already: it fails, and the leader rolls back at once.
 func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 	progress := in.State.SwitchoverProgress
 	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")
-	if attempted || !in.Observed.Running || sw.Phase != cluster.Stopping {
+	if attempted || sw.Phase != cluster.Stopping {
 		return Idle{Because("a switchover of this master is in progress")}
 	}
 	return StopForSwitchover{Because("switchover to db %v", sw.Target), sw}

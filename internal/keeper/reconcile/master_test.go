@@ -97,7 +97,7 @@ func TestMasterStepsInSwitchover(t *testing.T) {
 		},
 		{"for each attempt", cluster.Stopping, done(cluster.SwitchoverProgress{Attempt: "a0", Stopped: true}),
 			is[StopForSwitchover]()},
-		{"it stays down", cluster.Stopping, down, is[Idle]()},
+		{"a crash before the shutdown is reported as its failure", cluster.Stopping, down, is[StopForSwitchover]()},
 		{"it stays down while WAL is shipped", cluster.Replaying, down, is[Idle]()},
 		{"it is not shut down while WAL is shipped", cluster.Replaying, nil, is[Idle]()},
 		{"it starts again after a rollback", cluster.RollingBack, down, is[Start]()},

@@ -20,7 +20,10 @@ import (
 // pollInterval is how often the server's state is checked while waiting for a change.
 const pollInterval = 10 * time.Millisecond
 
-var errNotRunning = errors.New("postgres is not running")
+var (
+	errNotRunning        = errors.New("postgres is not running")
+	errCrashedInShutdown = errors.New("postgres crashed before it had written its shutdown checkpoint")
+)
 
 // Client is the part of client.Client that a Postmaster uses.
 type Client interface {

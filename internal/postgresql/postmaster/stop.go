@@ -1,6 +1,7 @@
 package postmaster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -230,7 +231,7 @@ func (p *Postmaster) logRemainingProcesses() {
 }
 
 // StopForSwitchover begins a fast shutdown of a primary, waits until its last record, the shutdown checkpoint, is
-// written, and returns the position at which that begins.
+// written, and returns the position at which that begins. It fails at once if the server is down or crashes.
 //
 // The postmaster exits later: it waits for every standby, up to wal_sender_timeout, and for the
 // archiver. Standbys that lag are disconnected, except the one with the application name target.
@@ -254,8 +255,13 @@ func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.
 
 	senders := senderWait{since: time.Now(), written: process.CheckpointerWrites()}
 	for inspectedAt := time.Now(); mono.Sleep(ctx, controlPollInterval); {
-		if status, err := p.dir.ReadFiles(); err == nil && status.State == postgresql.ShutDown {
+		exited := !process.Alive() // before the read, because a complete shutdown also ends with an exit
+		status, err := p.dir.ReadFiles()
+		switch {
+		case err == nil && status.State == postgresql.ShutDown:
 			return status.Checkpoint, nil
+		case exited:
+			return 0, cmp.Or(err, errCrashedInShutdown)
 		}
 		if time.Since(inspectedAt) < stopPollInterval {
 			continue

@@ -1,6 +1,8 @@
 package postmaster
 
 import (
+	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,6 +42,48 @@ func TestSlowStopLogsRemainingProcesses(t *testing.T) {
 	}
 }
 
+// runShellAsPostmaster runs the script under the title, and returns when it has printed something.
+func runShellAsPostmaster(t *testing.T, o proc.Options, title, script string) *Postmaster {
+	t.Helper()
+	shell, err := os.ReadFile("/bin/sh")
+	testutil.Must(t, err)
+	program := filepath.Join(t.TempDir(), "postgres")
+	syscall.ForkLock.RLock() // a child that inherited the open file would make it busy
+	err = os.WriteFile(program, shell, 0o700)
+	syscall.ForkLock.RUnlock()
+	testutil.Must(t, err)
+
+	server := &exec.Cmd{
+		Path: program, Dir: o.DataDir, SysProcAttr: &syscall.SysProcAttr{Setpgid: true}, Args: []string{title, "-c", script},
+	}
+	started, err := server.StdoutPipe()
+	testutil.Must(t, err)
+	testutil.Must(t, server.Start())
+	t.Cleanup(func() { _ = server.Wait() })
+	_, err = started.Read(make([]byte, 1))
+	testutil.Must(t, err)
+	process, err := proc.Open(server.Process.Pid)
+	testutil.Must(t, err)
+
+	p := newPostmaster(t, o)
+	p.tracker.Track(process)
+	return p
+}
+
+// Clients wait until the switchover is rolled back.
+func TestStopForSwitchoverEndsWithACrash(t *testing.T) {
+	const inProduction = 6
+	o := testutil.Options(t)
+	testutil.DataDir(t, o.DataDir, inProduction)
+	p := runShellAsPostmaster(t, o, "postgres", "trap 'exit 1' INT; echo; for i in $(seq 300); do sleep 0.1; done")
+
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if _, err := p.StopForSwitchover(ctx, "target"); !errors.Is(err, errCrashedInShutdown) {
+		t.Errorf("got %v, want %v", err, errCrashedInShutdown)
+	}
+}
+
 func TestRestartLetsARunningArchiveCommandFinish(t *testing.T) {
 	for mode, want := range map[postgresql.StopMode]bool{
 		postgresql.FastAfterArchiveCommand: true,
@@ -49,30 +93,8 @@ func TestRestartLetsARunningArchiveCommandFinish(t *testing.T) {
 			t.Parallel()
 			o := testutil.Options(t)
 			testutil.Must(t, os.MkdirAll(o.DataDir, 0o700))
-			shell, err := os.ReadFile("/bin/sh")
-			testutil.Must(t, err)
-			program := filepath.Join(t.TempDir(), "postgres")
-			syscall.ForkLock.RLock() // a child that inherited the open file would make it busy
-			err = os.WriteFile(program, shell, 0o700)
-			syscall.ForkLock.RUnlock()
-			testutil.Must(t, err)
-
 			// One process stands for both the postmaster and its archiver.
-			server := &exec.Cmd{
-				Path: program, Dir: o.DataDir, SysProcAttr: &syscall.SysProcAttr{Setpgid: true},
-				Args: []string{"postgres: archiver", "-c", "trap : INT TERM; echo; sleep 4 && touch finished"},
-			}
-			started, err := server.StdoutPipe()
-			testutil.Must(t, err)
-			testutil.Must(t, server.Start())
-			defer func() { _ = server.Wait() }()
-			_, err = started.Read(make([]byte, 1))
-			testutil.Must(t, err)
-			process, err := proc.Open(server.Process.Pid)
-			testutil.Must(t, err)
-
-			p := newPostmaster(t, o)
-			p.tracker.Track(process)
+			p := runShellAsPostmaster(t, o, "postgres: archiver", "trap : INT TERM; echo; sleep 4 && touch finished")
 			testutil.Must(t, p.Stop(t.Context(), mode))
 			if got := testutil.Exists(filepath.Join(o.DataDir, "finished")); got != want {
 				t.Errorf("the command has finished: %t, want %t", got, want)
