@@ -93,7 +93,7 @@ func (c *Cluster) delay(e evidence, suspected bool) string {
 func (c *Cluster) judgeRunning(e evidence) Verdict {
 	master, failInterval := c.Master, c.Settings.FailInterval.Duration
 	lasted := func(since mono.Time, d time.Duration) bool { return !since.IsZero() && c.Timer.Expired(since.Add(d)) }
-	successors := slices.DeleteFunc(c.committingSuccessors(), func(m *Member) bool { return !m.Running() })
+	successors := c.runningSuccessors()
 	fast := c.Settings.FastFailover && c.Synchronous() && len(successors) > 0
 	mayMove := !c.Data.Cluster.Status.InCooldown(c.Timer.Wall)
 
@@ -153,7 +153,7 @@ func (c *Cluster) servesClients(e evidence) bool {
 	if !master.Converged && master.Report != nil { // the previous list may be in force
 		awaited = slices.Concat(awaited, master.Report.SynchronousStandbys)
 	}
-	if len(c.committingSuccessors()) == 0 { // a successor would certainly wait, and the master only may
+	if len(c.runningSuccessors()) == 0 { // a successor would certainly wait, and the master only may
 		awaited = nil
 	}
 	for _, uid := range awaited {
@@ -226,6 +226,12 @@ func (c *Cluster) committingSuccessors() []*Member {
 		wouldWait := c.Settings.Synchronous() && others < int(c.Settings.MinSynchronousStandbys)
 		return wouldWait || m.Keeper.DiskUnwritable.Active || !c.Detector.Reporting(m.Keeper)
 	})
+}
+
+// runningSuccessors returns the committingSuccessors that could be elected now. Only they can replace a master that
+// runs: a fence for one that is restarting would disconnect clients until it is back.
+func (c *Cluster) runningSuccessors() []*Member {
+	return slices.DeleteFunc(c.committingSuccessors(), func(m *Member) bool { return !m.Running() })
 }
 
 // possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.
