@@ -30,7 +30,8 @@ func (p *Proxy) requestGrants(ctx context.Context) {
 		now := p.opts.Clock()
 		request, ok := p.lease.BeginRequest(now)
 		admitted := p.probe.DB == request.Master && p.probe.Result == cluster.ProbeAdmitted
-		request.Serving = admitted && now < p.lease.Permission(now).Expiry
+		hasLease := now < p.lease.Permission(now).Expiry
+		request.Serving = admitted && hasLease // protocol.md F1
 		interval := p.lease.RequestInterval()
 		p.mu.Unlock()
 

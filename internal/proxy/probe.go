@@ -24,7 +24,7 @@ func (p *Proxy) runProbes(ctx context.Context) {
 				timeout = max(timeout, cd.Cluster.Spec.Settings().FailInterval.Duration)
 			}
 			master = p.electedMaster()
-			p.probing, p.cancelProbe = master.db, cancel
+			p.probingDB, p.cancelProbe = master.db, cancel
 			interval = max(p.lease.Terms().CheckInterval, refutationInterval)
 		})
 

@@ -68,7 +68,7 @@ type Proxy struct {
 	suspicionsAt mono.Time          // when they were read
 	probe        cluster.Probe      // the latest one, without its age
 	probedAt     mono.Time          // when it was sent
-	probing      string             // the DB of the last probe that was started
+	probingDB    string             // the DB of the last probe that was started
 	cancelProbe  context.CancelFunc // ends that probe; nil before the first
 	switchover   switchoverState
 
@@ -265,7 +265,7 @@ func (p *Proxy) enforce(ctx context.Context) {
 
 	target := ""
 	if permission.Forward {
-		if p.cancelProbe != nil && p.probing != p.route().DB {
+		if p.cancelProbe != nil && p.probingDB != p.route().DB {
 			p.cancelProbe() // a frozen master would delay the first probe of its successor
 		}
 		target = p.resolver.address

@@ -46,8 +46,8 @@ type evidence struct {
 	keeper   observation
 	standbys map[string]observation // by DB UID
 	proxies  []observation
-	// withoutStore is true if a proxy that doesn't report has told a keeper that it serves clients.
-	withoutStore bool
+	// servedWithoutStore is true if a proxy that doesn't report has told a keeper that it serves clients.
+	servedWithoutStore bool
 }
 
 func (c *Cluster) gatherEvidence() evidence {
@@ -69,11 +69,13 @@ func (c *Cluster) gatherEvidence() evidence {
 		if m != c.Master && m.Report != nil && m.Keeper.HeartbeatSeen {
 			e.standbys[m.UID] = c.standbyRow(m)
 		}
+
+		// What a proxy has told a keeper counts only if its own reports are overdue.
 		for _, uid := range m.Keeper.Info.ServingProxies {
 			if c.Detector.Reporting(m.Keeper) && !c.Detector.ProxyReporting(uid) {
 				observer := "proxy " + uid + " through keeper " + m.KeeperUID
 				proxies[uid] = observation{observer: observer, finding: admitted, at: m.Keeper.HeartbeatAt, current: true}
-				e.withoutStore = true
+				e.servedWithoutStore = true
 			}
 		}
 	}

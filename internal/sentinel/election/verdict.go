@@ -39,7 +39,7 @@ func (c *Cluster) Judge() Verdict {
 	e, master := c.gatherEvidence(), c.Master
 
 	// A proxy without the store can't refute a suspicion. That matters where a needless failover loses commits.
-	refuted := e.withoutStore && !c.Synchronous()
+	refuted := e.servedWithoutStore && !c.Synchronous()
 
 	var failure string
 	switch {
@@ -114,7 +114,7 @@ func (c *Cluster) judgeRunning(e evidence) Verdict {
 	}
 
 	// Reports that a master can't be reached may be from before its restart.
-	healthySince := master.Observed.Failing.Since
+	healthySince := master.Observed.Failing.Since // it is not failing, so this is when that ended
 	if fast && lasted(healthySince, c.Settings.EffectiveSilenceTimeout()) && c.lacksStandbys(e) {
 		return Verdict{Failure: "the master's synchronous standbys can't reach it"}
 	}
@@ -167,7 +167,7 @@ func (c *Cluster) servesClients(e evidence) bool {
 	admittedAt := c.Detector.State.Service.AdmittedAt
 	maxAge := max(failInterval, 2*c.Settings.ProxyCheckInterval.Duration+time.Second)
 	admits := !admittedAt.IsZero() && !c.Timer.Expired(admittedAt.Add(maxAge))
-	return admits || e.withoutStore || c.writesForProxies()
+	return admits || e.servedWithoutStore || c.writesForProxies()
 }
 
 // writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
