@@ -13,8 +13,9 @@ const inFlight = 200 * time.Millisecond
 // service is what decides whether the master may be replaced (I9, I19).
 type service struct {
 	crashes map[string][]time.Time // of each keeper's instance
-	// stoppedAt is when the master was last shut down by its keeper, which only starts it again with the store (K2).
-	stoppedAt time.Time
+	// downAtFence is true if the master of a run with disturbances had been down for long when it was last fenced. A
+	// restart can't be announced or completed without the store (K2).
+	downAtFence bool
 	// observable reports whether evidence of a master's service can reach the leader. It is nil if that is unknown.
 	observable func(master *world.Host) bool
 	faultAt    time.Time // of the latest fault, while observable is set
@@ -38,13 +39,6 @@ func (c *Checker) PostgresCrashed(keeper string) {
 	c.service.crashes[keeper] = append(c.service.crashes[keeper], time.Now())
 }
 
-// MasterStopped tells the checker that the master's keeper has shut its instance down and exited.
-func (c *Checker) MasterStopped() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.service.stoppedAt = time.Now()
-}
-
 // MayMoveForCrashes reports whether the crashes of the keeper's instance justify another master (protocol.md F2).
 func (c *Checker) MayMoveForCrashes(keeper string) bool {
 	synchronous := c.w.ClusterData().Cluster.Spec.Settings().Synchronous()
@@ -53,18 +47,13 @@ func (c *Checker) MayMoveForCrashes(keeper string) bool {
 	return c.service.mayMove(keeper, synchronous, c.durability.lastAck)
 }
 
-// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2). Any
-// master that stays down after a shutdown may be replaced too.
+// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2).
 func (s *service) mayMove(keeper string, synchronous bool, lastAck time.Time) bool {
 	const failoverTime = 20 * time.Second // in a slow store
 
-	if !s.stoppedAt.IsZero() && time.Since(s.stoppedAt) > failoverTime && lastAck.Sub(s.stoppedAt) < inFlight {
-		return true
-	}
-
 	crashes := s.crashes[keeper]
-	if len(crashes) == 0 {
-		return false
+	if len(crashes) == 0 || s.downAtFence {
+		return s.downAtFence
 	}
 	last := crashes[len(crashes)-1]
 	justCrashed := time.Since(last) < failoverTime || lastAck.Sub(last) < inFlight
@@ -73,14 +62,19 @@ func (s *service) mayMove(keeper string, synchronous bool, lastAck time.Time) bo
 
 // checkFence checks a change of the cluster data that removes the route (I19). The caller holds mu.
 func (c *Checker) checkFence(ch world.Change) {
-	const recent = time.Second
+	const recent, longestRestart = time.Second, 10 * time.Second
 
 	master := ch.After.Master()
-	if master == nil || c.service.mayMove(master.Spec.KeeperUID, master.Spec.SynchronousReplication, c.durability.lastAck) {
+	if master == nil {
+		return
+	}
+	keeper, lastAck := master.Spec.KeeperUID, c.durability.lastAck
+	c.service.downAtFence = c.w.Config.Profile == world.Disturbances &&
+		!c.w.Host(keeper).Instance.State().AdmitsUsers && time.Since(lastAck) > longestRestart
+	if c.service.mayMove(keeper, master.Spec.SynchronousReplication, lastAck) {
 		return
 	}
 
-	keeper, lastAck := master.Spec.KeeperUID, c.durability.lastAck
 	serves := time.Since(lastAck) < recent && lastAck.Sub(c.service.faultAt) > inFlight
 	switch {
 	case c.w.Config.Profile == world.Disturbances:

@@ -417,12 +417,8 @@ func restartProcess(n disturber) {
 	if p.Kind == world.Proxy || p == n.World.Master() {
 		defer n.Check.ExpectDisconnections()()
 	}
-	wasMaster := p == n.World.Master()
 	restart := rng.Pick(n.RNG, n.Kill, n.Terminate)(p)
 	p.Wait()
-	if wasMaster && !p.Host.Instance.State().AdmitsUsers {
-		n.Check.MasterStopped()
-	}
 	hold(n, 100*time.Millisecond, time.Second, restart)
 	n.World.Sleep(world.MaxRecoveryTime + time.Second)
 }
