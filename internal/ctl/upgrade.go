@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/status"
 	"stolon/internal/status/live"
 	"stolon/internal/store"
@@ -125,7 +127,7 @@ func (o *upgradeOptions) request(cd *cluster.ClusterData) (r cluster.UpgradeRequ
 	}
 	upgraded := cd.Clone()
 	upgraded.Cluster.Spec.PGParameters = r.NewParameters(settings.PGParameters)
-	return r, from, upgraded.Validate()
+	return r, from, cmp.Or(conf.CheckNames(r.Parameters, nil), upgraded.Validate())
 }
 
 func (o *upgradeOptions) start(e *env, st *store.State) error {
