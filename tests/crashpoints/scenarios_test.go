@@ -50,7 +50,9 @@ func scenarios() []scenario {
 
 // isSampled reports whether a sample has trials of the scenario. Those of a demotion need a second cluster, and those
 // of an upgrade a second version of PostgreSQL.
-func (s scenario) isSampled() bool { return s.name != "demotion" && !strings.HasPrefix(s.name, "upgrade") }
+func (s scenario) isSampled() bool {
+	return s.name != "demotion" && !strings.HasPrefix(s.name, "upgrade")
+}
 
 // The master is killed and stays down.
 func failover(tr *trial) outcome {

@@ -58,8 +58,8 @@ func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 	master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 }
 
-// Anybody can reach the peer port, and a reader of the store gets grants (protocol.md L4). The test runs alone, because its TLS handshakes
-// need the whole machine to exceed the keepers' limits.
+// Anybody can reach the peer port, and a reader of the store gets grants (protocol.md L4). The test runs alone,
+// because its TLS handshakes need the whole machine to exceed the keepers' limits.
 func TestFloodOfPeerPortsNeitherCausesNorPreventsAFailover(t *testing.T) {
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(harness.Spec{})})
 	master, standbys := c.Roles()

@@ -46,7 +46,9 @@ func TestKeeperGrantsOnlyWhatAgreesWithItsClusterData(t *testing.T) {
 			cd.Keepers["k"+uid] = &cluster.Keeper{Status: cluster.KeeperStatus{BootUUID: "boot", Peer: cluster.Peer{Token: "t"}}}
 		}
 		k := Keeper{UID: "ks", BootUUID: "boot", Data: cd}
-		request := cluster.GrantRequest{Token: "t", ClusterUID: "c", Proxy: "p", Epoch: 1, Master: "m", DBs: []string{"m", "s"}}
+		request := cluster.GrantRequest{
+			Token: "t", ClusterUID: "c", Proxy: "p", Epoch: 1, Master: "m", DBs: []string{"m", "s"},
+		}
 
 		tt.edit(&k, &request)
 		if got := k.Check(request); got != tt.want {

@@ -2,8 +2,8 @@
 // writes suspicions against it, and refutes those of other keepers. It depends neither on the reconciler nor on an
 // answer of the local PostgreSQL. Its probes also read the master's position (position.go).
 //
-// Start with Watcher.Run. Package suspicion makes the decisions. Each call that may block runs in a goroutine of its own,
-// which records the result and wakes Run.
+// Start with Watcher.Run. Package suspicion makes the decisions. Each call that may block runs in a goroutine of its
+// own, which records the result and wakes Run.
 package masterwatch
 
 import (
