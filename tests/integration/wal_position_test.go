@@ -55,7 +55,8 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 	var written, received, replayed postgresql.Sample
 	a.await("under load", func() bool {
 		written, received = a.sample(), b.sample()
-		return written.Replayed > start+1<<20 && received.Replayed > start+1<<20
+		confirmed := written.SlotPositions[conf.SlotName("b")] > start
+		return confirmed && written.Replayed > start+1<<20 && received.Replayed > start+1<<20
 	})
 	a.must(unix.Kill(a.look().PID, unix.SIGKILL))
 	stop()
@@ -67,10 +68,6 @@ func TestReplayedPositionsSurviveACrash(t *testing.T) {
 	})
 	t.Logf("the primary had flushed %s and reported %s; the standby had received %s, at last %s, and has replayed %s",
 		written.Position, written.Replayed, received.Position, b.query("select pg_last_wal_receive_lsn()"), replayed.Replayed)
-	slot := conf.SlotName("b")
-	if written.SlotPositions[slot] <= start {
-		t.Errorf("the primary knows that the standby has flushed %s, want more than %s", written.SlotPositions[slot], start)
-	}
 	// The highest position that the standby can have reported to the primary, possibly inside a record.
 	flushed, err := wal.ParseLSN(b.query("select pg_last_wal_receive_lsn()"))
 	b.must(err)
