@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync/atomic"
 	"time"
+
+	"stolon/internal/store/kv"
 )
 
 // trackedConn holds the current connection to one endpoint, because gRPC offers no way to close it.
@@ -45,7 +47,8 @@ func (t *trackedConn) received() traffic {
 }
 
 // supervise closes the connection if it is silent for a quarter of the timeout, and for twice its latency, before the
-// returned function is called at the end of a request.
+// returned function is called at the end of a request. That also applies to an attempt that was sent and then abandoned
+// for a later one, because the first may have been acknowledged just before the connection died.
 func (t *trackedConn) supervise(timeout time.Duration) (end func(answered bool)) {
 	began, before := time.Now(), t.received()
 	latency := cmp.Or(time.Duration(t.latency.Load()), timeout) // before the first answer it may be that long
@@ -55,7 +58,9 @@ func (t *trackedConn) supervise(timeout time.Duration) (end func(answered bool))
 		}
 	})
 	return func(answered bool) {
-		timer.Stop()
+		if answered || time.Since(began) < kv.HedgeDelay {
+			timer.Stop()
+		}
 		if answered {
 			t.latency.Store(int64(time.Since(began)))
 		}
