@@ -2,6 +2,7 @@ package pgtest
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"stolon/internal/postgresql"
@@ -101,6 +102,12 @@ func (dir DataDir) RestoreWAL(ctx context.Context, _ postgresql.MissingWAL) (seg
 			return segments, ctx.Err()
 		}
 		if !i.restoreFile() {
+			i.world.mu.Lock()
+			running := i.srv != nil
+			i.world.mu.Unlock()
+			if !running { // the model restores only into a server, so this is not the end of the archive
+				return segments, errors.New("restore WAL: postgres is not running")
+			}
 			return segments, nil
 		}
 		segments++

@@ -17,7 +17,9 @@ func pauseAsDelayBegins(n disturber) {
 	delay := n.RNG.Duration(300*time.Millisecond, 500*time.Millisecond)
 	undo := w.Network.Degrade(world.Degradation{A: master.Machine(), Delay: delay})
 
-	w.Sleep(n.RNG.Duration(0, time.Second))
+	// silenceTimeout counts from the first suspicion, 500 ms from now at the earliest. It must cover the pause, which is
+	// 1 s shorter, and the round trip of the refutation (protocol.md D2).
+	w.Sleep(n.RNG.Duration(0, 1450*time.Millisecond-2*delay))
 	pauseMachineOf(n, master, silenceTimeout(n)-time.Second)
 	hold(n, 5*time.Second, 10*time.Second, undo)
 }
