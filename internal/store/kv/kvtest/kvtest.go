@@ -4,6 +4,7 @@ package kvtest
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -43,7 +44,21 @@ func runWithBackend(t *testing.T, open Open, f func(*testing.T, kv.Backend)) {
 			t.Errorf("Close() = %v", err)
 		}
 	}()
-	f(t, b)
+	f(t, repeatingBackend{b})
+}
+
+// repeatingBackend repeats a commit whose outcome is unknown. A busy store can give that answer in place of any refusal
+// that the suite expects, because a slow request is sent twice (kv.Hedge).
+type repeatingBackend struct{ kv.Backend }
+
+func (b repeatingBackend) Commit(ctx context.Context, conditions []kv.Condition, ops []kv.Op) (int64, error) {
+	const maxAttempts = 5
+	for attempt := 1; ; attempt++ {
+		revision, err := b.Backend.Commit(ctx, conditions, ops)
+		if !errors.Is(err, kv.ErrOutcomeUnknown) || attempt == maxAttempts {
+			return revision, err
+		}
+	}
 }
 
 // ttl is the shortest TTL that every store grants unchanged.
