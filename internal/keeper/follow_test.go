@@ -147,9 +147,15 @@ func TestStandbyReconnectsAsSoonAsMasterReturns(t *testing.T) {
 		if n := wakeups(200 * time.Millisecond); n < 1 || n > 2 {
 			t.Errorf("when the master accepts connections again: recovery woken %d times, want once or twice", n)
 		}
+		h.pg.set(func() { h.dialed = 0 })
 		if n := wakeups(time.Second); n < 2 || n > 5 {
 			t.Errorf("in the next second: recovery woken %d times, want 2 to 5", n)
 		}
+		h.pg.set(func() {
+			if h.dialed > 4 { // each starts a backend, perhaps during the master's promotion
+				t.Errorf("in that second: %d connections to the master, want at most 4", h.dialed)
+			}
+		})
 		h.pg.set(func() { h.pg.sample.ReceiverUp = true })
 		settle(200 * time.Millisecond)
 		if n := wakeups(5 * time.Second); n != 0 {

@@ -58,6 +58,7 @@ type harness struct {
 	disks  func(func(string)) ([]postgresql.Disk, error)
 	health *health.Health
 	dials  error // the result of dialing another instance; nil accepts the connection
+	dialed int   // how often that was tried
 	end    context.CancelFunc
 	done   chan error
 }
@@ -115,7 +116,10 @@ func (h *harness) setHook(hook memory.Hook) { h.hook.Store(hook) }
 // dial connects the keeper to another instance, which sends nothing.
 func (h *harness) dial(context.Context, string) (net.Conn, error) {
 	var err error
-	h.pg.set(func() { err = h.dials })
+	h.pg.set(func() {
+		err = h.dials
+		h.dialed++
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -34,6 +34,7 @@ type unblocker struct {
 	sampled     mono.Signal
 
 	acceptingSince mono.Time // since when the lost upstream has accepted connections; zero if it doesn't
+	lastAccepted   mono.Time
 	lastReconnect  mono.Time
 	signaledAt     mono.Time // when signalSessions last had something to do
 }
@@ -85,14 +86,22 @@ func (u *unblocker) reconnect(ctx context.Context, address string) {
 	}
 }
 
+// accepts reports whether the upstream has accepted a connection within reconnectInterval. It starts a backend for each
+// one, which would slow down its promotion if that happened after every sample.
 func (u *unblocker) accepts(ctx context.Context, address string) bool {
+	if !u.acceptingSince.IsZero() && u.transitions.Clock.Since(u.lastAccepted) < reconnectInterval {
+		return true
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, upstreamDialTimeout)
 	defer cancel()
 	conn, err := u.dial(ctx, address)
-	if err == nil {
-		_ = conn.Close()
+	if err != nil {
+		return false
 	}
-	return err == nil
+	_ = conn.Close()
+	u.lastAccepted = u.transitions.Clock()
+	return true
 }
 
 // signalSessions executes the parts of the step that need SQL.
