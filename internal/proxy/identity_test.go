@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -250,6 +251,37 @@ func TestFrozenMasterDoesNotDelayTheProbeOfItsSuccessor(t *testing.T) {
 			w.t.Errorf("probe = %+v, want one that db2 has admitted", got)
 		}
 		w.advance(frozen) // until no server sleeps
+	})
+}
+
+func TestElectionCausesNoProbeOfTheSuccessor(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		w.replaceServers(serverOf("db2"))
+		w.advance(echoProbeTimeout + 20*time.Second)
+		w.suspect()
+		w.advance(time.Second) // the next periodic probe is due in 4 s
+		w.put(data(2, withPeers, routedTo(""), func(cd *cluster.ClusterData) {
+			cd.Cluster.Status.Phase, cd.Cluster.Status.Master = cluster.Normal, "db2"
+		}))
+		w.advance(time.Second)
+
+		var probes atomic.Int64
+		w.replaceServers(func(startup string) string {
+			probes.Add(1)
+			return serverOf("db2")(startup)
+		})
+		if err := w.admin.RefuteSuspicions(context.Background(), "keeper_of_db2"); err != nil {
+			w.t.Fatal(err)
+		}
+		w.advance(time.Second)
+		if n := probes.Load(); n != 0 {
+			w.t.Errorf("%d connections to the successor when the suspicion ended, want none", n)
+		}
+
+		w.advance(5 * time.Second)
+		if probes.Load() == 0 {
+			w.t.Error("the successor is not probed after proxyCheckInterval")
+		}
 	})
 }
 

@@ -34,9 +34,13 @@ func (p *Proxy) watchSuspicions(ctx context.Context) {
 		p.locked(func() {
 			p.suspicions = suspicions
 			p.suspicionsAt = p.opts.Clock()
+			// An election ends the suspicions too. Probes would then slow down the promotion.
+			isFenced := p.applied.data != nil && p.route().DB == ""
+			if _, keepers := p.refutable(); len(keepers) > 0 || !isFenced {
+				p.probeDue.Notify()
+			}
 		})
 		p.refutationDue.Notify()
-		p.probeDue.Notify()
 	}
 }
 
