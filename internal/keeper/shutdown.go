@@ -24,8 +24,6 @@ const (
 	switchoverRetryInterval = 500 * time.Millisecond
 	// drainTimeout is how long the replacement of a synchronous standby may make no progress before it is stopped.
 	drainTimeout = 3 * time.Second
-	// drainPollInterval is the time between two reads of the cluster data during that replacement.
-	drainPollInterval = 50 * time.Millisecond
 	// finalInspectionTimeout limits the inspection of a stopped master's data.
 	finalInspectionTimeout = 2 * time.Second
 	// announceRetryInterval is the delay after the announcement of a shutdown has failed.
@@ -120,25 +118,27 @@ func drainStandby(ctx context.Context, view clusterview.View, client *store.Clie
 	log.Info("waiting until the master no longer waits for this standby")
 	announce()
 
-	// Unlike a watch, reads show how slow the store is, and so how long each step of the replacement may take.
-	var latency time.Duration
+	// A read shows how slow the store is, and so how long each step of the replacement may take.
+	timeout, sent := drainTimeout, time.Now()
+	if _, err := client.DataRecord().Get(ctx); err == nil {
+		timeout += cluster.StoreDelay(time.Since(sent), cluster.ConvergenceCalls)
+	}
+	watchCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timer := time.AfterFunc(timeout, cancel)
+	defer timer.Stop()
+
 	var step int64
-	for advancedAt := time.Now(); mono.Sleep(ctx, drainPollInterval); {
-		sent := time.Now()
-		data, err := client.DataRecord().Get(ctx)
-		if err != nil || data.Value == nil {
+	for data := range client.DataRecord().Watch(watchCtx) {
+		if data.Value == nil {
 			break
 		}
 		if !reconcile.BlocksCommits(data.Value, db.UID) {
 			return
 		}
-
-		latency = max(latency, time.Since(sent))
 		if master := data.Value.Master(); master.Generation+master.Status.CurrentGeneration > step {
-			step, advancedAt = master.Generation+master.Status.CurrentGeneration, sent
-		}
-		if sent.Sub(advancedAt) > drainTimeout+cluster.StoreDelay(latency, cluster.ConvergenceCalls) {
-			break
+			step = master.Generation + master.Status.CurrentGeneration
+			timer.Reset(timeout)
 		}
 	}
 	if ctx.Err() == nil {
