@@ -127,7 +127,7 @@ func runDemotion(e *env, op cluster.Operation) error {
 	_, err := e.execute(execution{
 		op:         op,
 		history:    event.DemoteRequested,
-		timeout:    op.Args.Timeout + switchoverProgressTimeout,
+		timeout:    switchoverProgressTimeout,
 		timeoutErr: errors.New("no sentinel reported its end in time"),
 		done:       phases.observe,
 	})
