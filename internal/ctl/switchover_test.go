@@ -23,6 +23,17 @@ func (f *fixture) electSentinel() {
 	}
 }
 
+// startSwitchover loads a cluster, runs "stolonctl switchover", and returns once that waits for the sentinel.
+func (f *fixture) startSwitchover() <-chan result {
+	f.t.Helper()
+	f.load("async")
+	f.electSentinel()
+	ended := make(chan result, 1)
+	go func() { ended <- f.run("", "switchover", "--yes") }()
+	synctest.Wait()
+	return ended
+}
+
 func (f *fixture) hasSwitchover() bool {
 	f.t.Helper()
 	requests, err := f.store.Requests(f.t.Context())
@@ -47,8 +58,6 @@ func TestSwitchoverIsRejectedUnderLeaderOf017(t *testing.T) {
 func TestSwitchoverSucceedsEvenIfFinalReadFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		f.load("async")
-		f.electSentinel()
 		var unreachable atomic.Bool
 		f.hook = func(_ context.Context, r memory.Request) error {
 			if unreachable.Load() && r.Kind == memory.Get {
@@ -56,9 +65,7 @@ func TestSwitchoverSucceedsEvenIfFinalReadFails(t *testing.T) {
 			}
 			return nil
 		}
-		ended := make(chan result, 1)
-		go func() { ended <- f.run("", "switchover", "--yes") }()
-		synctest.Wait()
+		ended := f.startSwitchover()
 		unreachable.Store(true)
 		f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationSucceeded})
 		if r := <-ended; r.code != 0 || !strings.Contains(r.stdout, "switched over from keeper keeper1") {
@@ -83,12 +90,9 @@ func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
-				f.load("async")
-				f.electSentinel()
 				interrupted, interrupt := context.WithCancel(t.Context())
 				f.signals = func() (context.Context, func()) { return interrupted, func() {} }
-				ended := make(chan result, 1)
-				go func() { ended <- f.run("", "switchover", "--yes") }()
+				ended := f.startSwitchover()
 
 				time.Sleep(50 * time.Second) // far longer than the lease of the request
 				if !f.hasSwitchover() {
@@ -124,11 +128,7 @@ func TestSwitchoverIsWithdrawnWhenCommandEnds(t *testing.T) {
 func TestSwitchoverOutlastsSlowShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		f.load("async")
-		f.electSentinel()
-		ended := make(chan result, 1)
-		go func() { ended <- f.run("", "switchover", "--yes") }()
-		synctest.Wait()
+		ended := f.startSwitchover()
 		f.put(f.store.Raw().ExtKey(store.ExtSwitchover), `{"id":"0badcafe","phase":"stopping"}`)
 		time.Sleep(time.Hour)
 		f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationSucceeded})
@@ -149,8 +149,6 @@ func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
-				f.load("async")
-				f.electSentinel()
 				setCommitsWait := func(wait bool) {
 					err := f.store.Update(t.Context(), func(cd *cluster.ClusterData) error {
 						cd.Master().Status.CommitsWait = wait
@@ -160,9 +158,7 @@ func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				ended := make(chan result, 1)
-				go func() { ended <- f.run("", "switchover", "--yes") }()
-				synctest.Wait()
+				ended := f.startSwitchover()
 				setCommitsWait(true)
 				f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationSucceeded})
 				time.Sleep(tt.commitsWait)
@@ -179,11 +175,7 @@ func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 func TestSwitchoverIsNotReportedAsFailedIfTheMasterHasMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		f.load("async")
-		f.electSentinel()
-		ended := make(chan result, 1)
-		go func() { ended <- f.run("", "switchover", "--yes") }()
-		synctest.Wait()
+		ended := f.startSwitchover()
 		f.elect("keeper0")
 		f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationFailed})
 		if r := <-ended; r.code != exitUnknown || !strings.Contains(r.stderr, "keeper keeper0 has the master now") {
