@@ -111,7 +111,8 @@ type Result struct {
 
 	// DBUID is the DB that replaces the target of an OpReinit.
 	DBUID string `json:"dbUID,omitempty"`
-	// Losses is Switchover.Losses of an OpSwitchover that has succeeded.
+	// Losses is Switchover.Losses of an OpSwitchover that has succeeded. For an OpVerifyToken it is set if the other site
+	// doesn't answer, and says what a failover loses.
 	Losses string `json:"losses,omitempty"`
 	// Token is that of a demotion that has succeeded.
 	Token *Token `json:"token,omitempty"`

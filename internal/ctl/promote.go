@@ -11,6 +11,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
+	"stolon/internal/store"
 )
 
 // tokenPollInterval is how often promote repeats a verification whose outcome may still change.
@@ -35,11 +36,11 @@ func newPromoteCommand(e *env) *cobra.Command {
 		if cmd.Flags().Changed("token") { // a script may pass an empty one after a demotion has failed
 			return o.promoteWithToken(e)
 		}
-		return failOverToThisSite(e)
+		return failOverToThisSite(e, "the other site's commits that this cluster has not received")
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&o.token, "token", "", `what "stolonctl demote" has printed at the other site; `+
-		"without it, the promotion is a failover, which may lose commits")
+		"without it or that site's confirmation, the promotion is a failover, which may lose commits")
 	flags.DurationVar(&o.timeout, "timeout", time.Minute,
 		"with --token, how long to wait for the other site's last WAL and its confirmation")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
@@ -47,7 +48,8 @@ func newPromoteCommand(e *env) *cobra.Command {
 	return cmd
 }
 
-func failOverToThisSite(e *env) error {
+// failOverToThisSite promotes the cluster without a verified token, after it has said what may be lost.
+func failOverToThisSite(e *env, losses string) error {
 	s, _ := e.loadSnapshot() // promote reports any error of the store
 	for _, p := range s.Report.Problems {
 		if p.Code == event.PrimaryLost {
@@ -58,8 +60,8 @@ func failOverToThisSite(e *env) error {
 
 	var effect string
 	if s.Report.StandbyCluster {
-		effect = "Without --token this is a failover: commits of the other site that this cluster has not received are " +
-			"lost. Make sure that the other site accepts no writes, and is not being promoted."
+		effect = "Without a confirmed --token this is a failover, which loses " + losses +
+			". Make sure that the other site accepts no writes, and is not being promoted."
 	}
 	return e.runPlan(actionPlan{
 		preview: effect, prompt: promptAlways, question: effect, apply: func() error { return promote(e, nil, "") },
@@ -67,7 +69,7 @@ func failOverToThisSite(e *env) error {
 }
 
 // promoteWithToken promotes the cluster if its master's keeper verifies the token (protocol.md W6). Nothing can be
-// lost then, so it doesn't ask.
+// lost then, so it doesn't ask. If the other site doesn't answer, the promotion is a failover.
 func (o *promoteOptions) promoteWithToken(e *env) error {
 	token, ok := cluster.ParseToken(o.token)
 	if !ok {
@@ -90,8 +92,17 @@ func (o *promoteOptions) promoteWithToken(e *env) error {
 	}
 
 	target := st.Data.TargetOf(st.Data.Master())
-	if err := o.verify(e, target, token); err != nil {
-		return fmt.Errorf(`not promoted: %w; without --token, "stolonctl promote" is a failover, which may lose commits`, err)
+	result, err := o.verify(e, target, token)
+	if err != nil {
+		return fmt.Errorf("not promoted: %v", err) // not an unknown outcome: the verification changes nothing
+	}
+	if result.Losses != "" {
+		e.warnf("the other site has not confirmed the token within %s (--timeout)", o.timeout)
+		return failOverToThisSite(e, cluster.Printable(result.Losses))
+	}
+	if result.State != cluster.OperationSucceeded {
+		return fmt.Errorf(`not promoted: %s; without --token, "stolonctl promote" is a failover, which may lose commits`,
+			cluster.Printable(result.Reason))
 	}
 	return e.runPlan(actionPlan{
 		summary: "This cluster has all commits of the other site, which is still demoted.",
@@ -100,32 +111,37 @@ func (o *promoteOptions) promoteWithToken(e *env) error {
 	})
 }
 
-// verify repeats the verification until its outcome is final, and prints what it waits for.
-func (o *promoteOptions) verify(e *env, target cluster.OperationTarget, token cluster.Token) error {
-	ctx, stop := e.Signals()
+// verify repeats the verification until its outcome is final or --timeout has passed, and returns the last result. It
+// prints what it waits for.
+func (o *promoteOptions) verify(e *env, target cluster.OperationTarget, token cluster.Token) (cluster.Result, error) {
+	interrupted, stop := e.Signals()
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, o.timeout)
+	ctx, cancel := context.WithTimeout(interrupted, o.timeout)
 	defer cancel()
 
-	waiting := "keeper " + target.KeeperUID + " has not answered"
+	last := cluster.Result{Reason: "keeper " + target.KeeperUID + " has not answered"}
 	for ; ctx.Err() == nil; mono.Sleep(ctx, tokenPollInterval) {
 		op := e.newOperation(cluster.OpVerifyToken, target)
 		op.Args.Token = &token
 		progress, err := e.executeContext(ctx, execution{op: op, timeout: o.timeout})
-		switch result := progress.Result; {
+		result := progress.Result
+		switch {
 		case ctx.Err() != nil:
+			continue
+		case errors.Is(err, store.ErrInProgress): // that of a killed command expires soon
+			result = &cluster.Result{Reason: "another verification is in progress"}
 		case err != nil:
-			return fmt.Errorf("%v", err) // not an unknown outcome: the operation changes nothing
-		case result.State == cluster.OperationSucceeded:
-			return nil
-		case result.State == cluster.OperationFailed:
-			return errors.New(cluster.Printable(result.Reason))
-		case cluster.Printable(result.Reason) != waiting:
-			waiting = cluster.Printable(result.Reason)
-			e.notef("waiting: %s\n", waiting)
+			return last, err
+		case result.State != cluster.OperationStarted:
+			return *result, nil
 		}
+
+		if result.Reason != last.Reason {
+			e.notef("waiting: %s\n", cluster.Printable(result.Reason))
+		}
+		last = *result
 	}
-	return errors.New(waiting)
+	return last, context.Cause(interrupted)
 }
 
 // promote gives the cluster the role master. If verified is not nil, that must still be its master.
@@ -140,7 +156,7 @@ func promote(e *env, verified *cluster.OperationTarget, why string) error {
 		if verified != nil && cd.Cluster.Status.Master != verified.DBUID {
 			return entry, errors.New("the master has changed since the token was verified; try again")
 		}
-		cd.Cluster.Spec, cd.Cluster.Status.Demotion = cd.Cluster.PromotedSpec(), nil
+		cd.Cluster.Spec = cd.Cluster.PromotedSpec()
 		cd.Cluster.ChangeTime = e.Now()
 		return entry, nil
 	})

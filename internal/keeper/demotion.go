@@ -12,15 +12,24 @@ import (
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
 // otherSitePollInterval is how often the preparation of a demotion reads the other site's position.
 const otherSitePollInterval = 100 * time.Millisecond
 
-// awaitOtherSite waits until the site that is to take over has this primary's WAL up to the position. It fails at once
+// awaitOtherSite waits until the site that is to take over has replayed this primary's WAL up to the position. It fails
 // if that site can't take over, so that clients are not disconnected.
 func (r *reconciler) awaitOtherSite(ctx context.Context, conninfo string, position wal.LSN) error {
+	cd := r.reader.View().Data
+	err := r.monitor.Await(ctx, func(o postgresql.Observation) bool {
+		return !reconcile.OtherSiteLags(cd, o.Standbys, position)
+	})
+	if err != nil {
+		return err
+	}
+
 	own := r.monitor.Observation()
 	for {
 		other, err := r.sql.InspectUpstream(ctx, conninfo)
@@ -70,8 +79,8 @@ func (r *reconciler) readToken(ctx context.Context, position wal.LSN) (*cluster.
 
 // keepUnarchivedWAL keeps what a demoted master has not archived, which it would recycle as a standby (protocol.md
 // K18).
-func (r *reconciler) keepUnarchivedWAL(ctx context.Context, in reconcile.Input) error {
-	if !in.EndsAtToken() {
+func (r *reconciler) keepUnarchivedWAL(ctx context.Context, in reconcile.Input, mode conf.Mode) error {
+	if mode == conf.Primary || !in.EndsAtToken() {
 		return nil
 	}
 	end := wal.Branch{Timeline: in.Observed.CheckpointTimeline, Position: in.Observed.Checkpoint}
@@ -83,20 +92,14 @@ func (r *reconciler) verifyToken(ctx context.Context, in reconcile.Input, step r
 	token := *step.Operation.Args.Token
 	record, err := r.dataDir.RecordAt(token.Timeline, token.Position)
 	result := reconcile.JudgeReplay(in, token, record)
-	if err != nil {
-		result = reconcile.Judged(cluster.OperationStarted, "the WAL can't be read: %v", err)
-	}
-
 	if result.State == cluster.OperationStarted && !in.Observed.ReceiverUp {
 		_ = r.process.WakeRecovery(ctx) // otherwise it reconnects after wal_retrieve_retry_interval
 	}
-	if result.State == cluster.OperationSucceeded {
+	if result.State != cluster.OperationFailed {
 		other, err := r.sql.InspectUpstream(ctx, step.Conninfo)
-		result = reconcile.JudgeUpstream(token, other)
-		if err != nil {
-			result = reconcile.Judged(cluster.OperationStarted,
-				"this cluster has all WAL up to the token, but the other site doesn't confirm it: %v", err)
-		}
+		result = reconcile.JudgeUpstream(result, token, other, err)
+	} else if err != nil {
+		result = reconcile.Judged(cluster.OperationFailed, "%s; the WAL can't be read: %v", result.Reason, err)
 	}
 	r.apply(reconcile.TokenJudged(step.Operation, result))
 	return r.publisher.Publish(ctx)

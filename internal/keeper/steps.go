@@ -45,7 +45,7 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 	case reconcile.Resync:
 		return r.resync(ctx, in, step)
 	case reconcile.Start:
-		if err := r.keepUnarchivedWAL(ctx, in); err != nil {
+		if err := r.keepUnarchivedWAL(ctx, in, step.Mode); err != nil {
 			return err
 		}
 		return r.start(ctx, step.Run)

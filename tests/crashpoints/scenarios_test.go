@@ -177,7 +177,8 @@ func demotion(tr *trial) outcome {
 		if token == "" {
 			return true
 		}
-		if _, _, code := other.RunCtl("", "promote", "--dry-run", "--timeout=3s", "--token", token); code == 0 {
+		out, _, _ := other.RunCtl("", "promote", "--dry-run", "--timeout=3s", "--token", token)
+		if strings.Contains(out, "has all commits") {
 			tr.checkRows(other.Keepers[0], outcome{})
 			tr.Ctl("promote", "--yes")
 		}

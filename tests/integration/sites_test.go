@@ -137,6 +137,11 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	original := a.Ctl("spec")
 	wantRefusal(t, a, "leads to a primary", demoteArgs(a, a.StandbyConfig())...)
 
+	// Writes would pause until the other site's replay is resumed.
+	b.Keepers[0].SQL().Query("select pg_wal_replay_pause()")
+	wantRefusal(t, a, "took longer than", append(demoteArgs(a, b.StandbyConfig()), "--timeout=3s")...)
+	b.Keepers[0].SQL().Query("select pg_wal_replay_resume()")
+
 	a.Ctl(append(demoteArgs(a, b.StandbyConfig()), "--dry-run")...)
 	text := demote(t, a, b.StandbyConfig())
 	for _, format := range []string{"text", "table", "yaml"} {
@@ -157,8 +162,10 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	wantRefusal(t, b, "the token is of system 1", "promote", "--token", foreign.String())
 	wantRefusal(t, b, "other WAL", "promote", "--token", diverged.String())
 
+	// Without a confirmation it is a failover, whose question gets no answer here.
 	a.Proxies[0].Stop()
-	wantRefusal(t, b, "doesn't confirm", "promote", "--token", text, "--yes", "--timeout=8s")
+	wantRefusal(t, b, "this is a failover, which loses any commits", "promote", "--token", text, "--timeout=8s")
+	wantRefusal(t, b, "the token is of system 1", "promote", "--token", foreign.String(), "--yes")
 
 	// The demoted site takes over again, and the other one doesn't get its new WAL.
 	b.Keepers[0].SignalServer("startup", unix.SIGSTOP)

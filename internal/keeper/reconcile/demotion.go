@@ -48,6 +48,18 @@ func disconnectExternal(in Input, sw *cluster.Switchover) Step {
 	return step
 }
 
+// OtherSiteLags reports whether other clusters stream from the primary, and none has replayed up to the position. The
+// replay of the site that is to take over may be paused, delayed or blocked, and writes would wait for it.
+func OtherSiteLags(cd *cluster.ClusterData, senders []postgresql.ReplicationRow, position wal.LSN) bool {
+	var replayed wal.LSN // stays 0 for a client such as pg_receivewal
+	for _, sender := range senders {
+		if !isMember(cd, sender) {
+			replayed = max(replayed, sender.Replay)
+		}
+	}
+	return replayed != 0 && replayed < position
+}
+
 func isMember(cd *cluster.ClusterData, sender postgresql.ReplicationRow) bool {
 	uid, _ := conf.DBUID(sender.ApplicationName)
 	return cd.DBs[uid] != nil
@@ -61,10 +73,10 @@ func verifyToken(in Input, db *cluster.DB) Step {
 	return VerifyToken{Because("an operator requested a promotion"), op, db.Spec.FollowConfig.StandbySettings.Conninfo()}
 }
 
-// EndsAtToken reports whether the data is still that of a primary which was shut down for the cluster's demotion. Only
+// EndsAtToken reports whether the data is still that of a primary which was shut down for the last demotion. Only
 // such data of a primary may become a standby's without a resync.
 func (in Input) EndsAtToken() bool {
-	demotion, dir := in.Data.Cluster.Demoted(), in.Observed
+	demotion, dir := in.Data.Cluster.Status.Demotion, in.Observed
 	if demotion == nil || dir.Running || dir.State != postgresql.ShutDown {
 		return false
 	}
@@ -99,12 +111,23 @@ func JudgeReplay(in Input, token cluster.Token, record wal.Record) cluster.Resul
 	return cluster.Result{State: cluster.OperationSucceeded}
 }
 
-// JudgeUpstream returns OperationSucceeded if the other site is still demoted with the token.
-func JudgeUpstream(token cluster.Token, other postgresql.UpstreamState) cluster.Result {
+// JudgeUpstream returns replay, the result of JudgeReplay, if the other site is still demoted with the token. other is
+// that site's answer, and err the reason why there is none.
+func JudgeUpstream(
+	replay cluster.Result, token cluster.Token, other postgresql.UpstreamState, err error,
+) cluster.Result {
+	if err != nil {
+		result := Judged(cluster.OperationStarted, "the other site doesn't confirm the token: %v", err)
+		result.Losses = "any commits that the other site has made since its demotion"
+		if replay.State != cluster.OperationSucceeded {
+			result.Losses += ", and perhaps earlier ones: " + replay.Reason
+		}
+		return result
+	}
 	if other.Primary || other.Timeline != token.Timeline || other.Token != token.String() {
 		return Judged(cluster.OperationFailed, "the other site is not demoted with this token, and may accept writes")
 	}
-	return cluster.Result{State: cluster.OperationSucceeded}
+	return replay
 }
 
 // Judged returns a result with a reason.

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"errors"
 	"testing"
 
 	"stolon/internal/cluster"
@@ -39,6 +40,8 @@ func TestDemotedMasterStartsOnlyAtItsToken(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"at the token", demoted(func(*Input) {}), follows},
 		{"killed before it wrote standby.signal", demoted(func(in *Input) { in.Stored.Followed.Standby = true }), follows},
+		{"down until after the promotion", demoted(func(in *Input) { in.Data.Cluster.Spec = in.Data.Cluster.PromotedSpec() }),
+			is[Start]()},
 		{"it has run since", demoted(func(in *Input) { in.Observed.Checkpoint = 2000 }), is[Refuse]()},
 		{"it has crashed since", demoted(func(in *Input) { in.Observed.State = postgresql.InProduction }), is[Refuse]()},
 		{"0.17 has dropped the token", demoted(func(in *Input) { in.Data.Cluster.Status.Demotion = nil }), is[Refuse]()},
@@ -73,6 +76,32 @@ func TestJudgeReplay(t *testing.T) {
 		tt.edit(o, &found)
 		if got := JudgeReplay(in, testToken(), found); got.State != tt.want {
 			t.Errorf("%s: got %+v, want %s", tt.name, got, tt.want)
+		}
+	}
+}
+
+// See protocol.md W6.
+func TestJudgeUpstream(t *testing.T) {
+	type upstream = postgresql.UpstreamState
+	const started, succeeded, failed = cluster.OperationStarted, cluster.OperationSucceeded, cluster.OperationFailed
+	confirms, unreachable := upstream{Timeline: 2, Token: testToken().String()}, errors.New("unreachable")
+	for _, tt := range []struct {
+		name         string
+		other        upstream
+		err          error
+		replay, want cluster.OperationState
+	}{
+		{"confirmed", confirms, nil, succeeded, succeeded},
+		{"confirmed before the last WAL", confirms, nil, started, started},
+		{"promoted", upstream{Timeline: 3, Primary: true}, nil, succeeded, failed},
+		{"promoted before the last WAL", upstream{Timeline: 3, Primary: true}, nil, started, failed},
+		{"0.17 has dropped the token", upstream{Timeline: 2}, nil, succeeded, failed},
+		{"no answer", upstream{}, unreachable, succeeded, started},
+		{"no answer before the last WAL", upstream{}, unreachable, started, started},
+	} {
+		got := JudgeUpstream(cluster.Result{State: tt.replay}, testToken(), tt.other, tt.err)
+		if wantLosses := tt.err != nil; got.State != tt.want || (got.Losses != "") != wantLosses {
+			t.Errorf("%s: got %+v, want %s, with losses: %t", tt.name, got, tt.want, wantLosses)
 		}
 	}
 }
