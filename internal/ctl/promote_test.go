@@ -39,18 +39,9 @@ func TestPromote(t *testing.T) {
 // loadStandbyCluster fills the store with a standby cluster of this version.
 func (f *fixture) loadStandbyCluster() {
 	f.t.Helper()
-	f.load("async")
-	f.upgradeProcesses()
-	st, err := f.store.State(f.t.Context())
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	for uid, info := range st.Proxies {
-		info.Protocol = cluster.CurrentProtocol
-		f.put(f.store.Raw().ProxyKey(uid), string(store.Encode(info)))
-	}
-
+	f.loadUpgraded(true)
 	cd := f.data()
+	cd.Cluster.Status.Upgrade = nil
 	upstream := &cluster.StandbySettings{PrimaryConninfo: "host=other"}
 	cd.Demote(&cluster.StandbyConfig{StandbySettings: upstream}, cluster.Token{})
 	master := cd.Master().Spec
