@@ -31,6 +31,8 @@ const (
 	maxUpgradeLines = 30
 	// masterSpaceDivisor gives the part of the data's size that pg_upgrade --link may need, for the new catalogs.
 	masterSpaceDivisor = 20
+	// archiveLibraryMajor is the first version that has archive_library.
+	archiveLibraryMajor = 15
 	// keepsStatisticsMajor is the first version whose pg_upgrade keeps most statistics.
 	keepsStatisticsMajor = 18
 	// checksumsByDefaultMajor is the first version whose initdb has --no-data-checksums.
@@ -260,7 +262,11 @@ func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) error {
 	l := u.Dir.layout
 
 	// What the old server writes now is beyond the fallback's WAL, and must not reach the archive.
-	if err := u.pgUpgrade(ctx, o, l.oldVersionDir(), "--old-options", "-c archive_command="); err != nil {
+	options := "-c archive_command="
+	if majorOf(l.oldVersionDir()) >= archiveLibraryMajor {
+		options += " -c archive_library="
+	}
+	if err := u.pgUpgrade(ctx, o, l.oldVersionDir(), "--old-options", options); err != nil {
 		return err
 	}
 	for _, pattern := range []string{identConf, scramMarker, "*.crt", "*.key", "*.crl", "*.pem"} {
@@ -275,7 +281,8 @@ func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) error {
 	return atomicfile.SyncDir(l.newVersionDir())
 }
 
-// Undo returns the data to its place after Run. It does nothing once Install has begun.
+// Undo returns the data to its place after Run. Once Install has begun, only the new version is usable, so it completes
+// that instead.
 func (u *Upgrader) Undo(ctx context.Context) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -286,10 +293,13 @@ func (u *Upgrader) Undo(ctx context.Context) error {
 	if err := ignoreNotExist(os.Rename(old.path(disabledControlFile), old.path(controlFile))); err != nil {
 		return err
 	}
-	if !exists(old.path(controlFile)) {
-		return nil
+	switch {
+	case exists(old.path(controlFile)):
+		return errors.Join(atomicfile.SyncDir(old.path("global")), u.rename(old.dataDir, u.Dir.Path()))
+	case exists(old.dataDir) && !exists(u.Dir.Path()):
+		return ignoreNotExist(u.rename(u.Dir.layout.newVersionDir(), u.Dir.Path()))
 	}
-	return errors.Join(atomicfile.SyncDir(old.path("global")), u.rename(old.dataDir, u.Dir.Path()))
+	return nil
 }
 
 // Install puts the result of Run in place. The old data shares its files with that, so it first loses its pg_control.

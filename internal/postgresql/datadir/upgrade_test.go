@@ -31,6 +31,25 @@ func TestLinkedDataIsNotRestoredAfterInstall(t *testing.T) {
 	}
 }
 
+func TestUndoCompletesAnInterruptedInstall(t *testing.T) {
+	const shutDown = 1
+	for _, hasRun := range []bool{false, true} {
+		d := newDir(t, testutil.Options(t))
+		old := d.layout.oldVersionDir()
+		testutil.Must(t, os.RemoveAll(d.Path()))
+		testutil.DataDir(t, d.layout.newVersionDir(), shutDown)
+		if hasRun {
+			testutil.DataDir(t, old, shutDown)
+			testutil.Must(t, os.Remove(filepath.Join(old, controlFile)))
+		}
+
+		testutil.Must(t, (&Upgrader{Dir: d}).Undo(t.Context()))
+		if got := exists(d.Path()); got != hasRun {
+			t.Errorf("pg_upgrade has run: %t; the new version is in place: got %t, want %[1]t", hasRun, got)
+		}
+	}
+}
+
 func TestKeeperWithOneInstallationKeepsAnOperatorsDirectory(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	testutil.Must(t, os.Mkdir(d.layout.newVersionDir(), 0o700))
