@@ -359,3 +359,28 @@ func TestStandbyWithoutWALRequestsNoResync(t *testing.T) {
 		}
 	})
 }
+
+// The origin tells a keeper that its data is from before an upgrade (protocol.md U3).
+func TestDataKeepsItsOriginIfTheClusterIsReplacedDuringAStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		replaced := make(chan struct{})
+		h.pg.onBaseBackup = func() { <-replaced }
+		h.createResync()
+		h.start()
+		defer h.stop()
+		settle(10 * time.Second)
+		want := h.saved().Origin.ClusterUID
+
+		h.edit(func(cd *cluster.ClusterData) {
+			cd.Cluster.UID = "upgraded"
+			delete(cd.DBs, "db1")
+		})
+		settle(10 * time.Second)
+		close(replaced)
+		settle(time.Second)
+		if got := h.saved(); got.Origin.ClusterUID != want || want == "" || got.DB.Initializing {
+			t.Errorf("got %+v of cluster %q, want a complete backup of cluster %q", got.DB, got.Origin.ClusterUID, want)
+		}
+	})
+}

@@ -60,6 +60,7 @@ type fake struct {
 	staleShows          int     // how often a new session still sees no synchronous standbys after a reload
 	typo                string  // the suffix that makes a value of work_mem invalid
 	lastRecord          wal.LSN // the result of LastRecord
+	onBaseBackup        func()  // called when a base backup can no longer be canceled
 	onRestore           func()  // changes the data that RestoreStandby has placed
 	onReadWAL           func()  // called by HasWALUpTo
 	onStop              func()  // called when a shutdown has begun
@@ -507,6 +508,9 @@ func (f fakeDataDir) BaseBackup(
 	f.set(func() { f.rates = append(f.rates, from.MaxRate) })
 	if err := f.blocked(ctx); err != nil {
 		return err
+	}
+	if f.onBaseBackup != nil {
+		f.onBaseBackup()
 	}
 	f.set(func() { f.attempts++ })
 	return f.do("basebackup "+from.Host, func() {

@@ -209,12 +209,15 @@ func (r *reconciler) importParameters(ctx context.Context, run reconcile.Run) (m
 	return imported, nil
 }
 
-// saveForCluster edits the stored state, and records that the data now belongs to the current cluster.
+// saveForCluster edits the stored state, and records that the data now belongs to the current cluster. It doesn't if
+// that lacks the data's DB, because an upgrade or an operator may have replaced the cluster during the step.
 func (r *reconciler) saveForCluster(edit func(*state.State)) error {
 	cd := r.reader.View().Data
 	err := r.stored.Update(func(s *state.State) {
-		s.Origin = s.Origin.UsedIn(cd)
 		edit(s)
+		if cd != nil && cd.DBs[s.DB.UID] != nil {
+			s.Origin = s.Origin.UsedIn(cd)
+		}
 	})
 	r.monitor.RequestRefresh()
 	return err
