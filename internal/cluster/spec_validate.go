@@ -33,7 +33,7 @@ func (c *ClusterData) UpdateSpec(next *Spec, now time.Time) error {
 	if err := next.validateChange(c.Cluster.Spec); err != nil {
 		return fmt.Errorf("invalid cluster spec: %w", err)
 	}
-	if err := ValidateUpdate(c.Cluster.Spec, next); err != nil {
+	if err := cmp.Or(ValidateUpdate(c.Cluster.Spec, next), c.Upgrade().checkArchive(next.PGParameters)); err != nil {
 		return err
 	}
 

@@ -184,6 +184,25 @@ func TestUpdateSpec(t *testing.T) {
 	}
 }
 
+func TestUpdateSpecRefusesTheArchiveOfTheOldVersion(t *testing.T) {
+	for parameters, refused := range map[string]bool{
+		`"archive_command":"old"`:                    true,
+		`"archive_library":"a","a.directory":"old"`:  true,
+		`"archive_command":"third","work_mem":"1MB"`: false,
+	} {
+		cd := cluster.New("c", parse(t, `{"initMode":"new"}`), time.Time{})
+		u := &cluster.Upgrade{Phase: cluster.UpgradeServed, From: 15}
+		u.Parameters = map[string]string{"archive_command": "new", "a.directory": "new", "work_mem": "2MB"}
+		u.Replaced = map[string]string{"archive_command": "old", "a.directory": "old", "work_mem": "1MB"}
+		cd.Cluster.Status.Upgrade = u
+
+		next := parse(t, `{"initMode":"new","pgParameters":{`+parameters+`}}`)
+		if err := cd.UpdateSpec(next, time.Time{}); (err != nil) != refused {
+			t.Errorf("%s: got %v, want a refusal: %t", parameters, err, refused)
+		}
+	}
+}
+
 func TestMalformedClusterDataIsRejected(t *testing.T) {
 	good := func() *cluster.ClusterData {
 		return cluster.New("c", parse(t, `{"initMode":"new"}`), time.Time{})

@@ -1,8 +1,10 @@
 package cluster
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"stolon/internal/postgresql/wal"
@@ -104,4 +106,26 @@ func (r UpgradeRequest) NewParameters(old map[string]string) map[string]string {
 	parameters := cloneMap(old)
 	maps.Copy(parameters, r.Parameters)
 	return parameters
+}
+
+// LocatesArchive reports whether the parameter may say where an instance with these pgParameters archives its WAL.
+func LocatesArchive(name string, parameters map[string]string) bool {
+	if parameters["archive_library"] != "" { // it replaces the command, and has parameters of its own
+		return name == "archive_library" || strings.Contains(name, ".")
+	}
+	return name == "archive_library" || name == "archive_command"
+}
+
+// checkArchive returns an error if the pgParameters return the new version to the archive of the old one. u may be nil.
+func (u *Upgrade) checkArchive(parameters map[string]string) error {
+	if !u.In(UpgradeStarting, UpgradeServed) {
+		return nil
+	}
+	for _, name := range SortedKeys(u.Replaced) {
+		if old := u.Replaced[name]; LocatesArchive(name, parameters) && parameters[name] == old && u.Parameters[name] != old {
+			return fmt.Errorf(`pgParameters: %s names the archive of PostgreSQL %d; use the value of "stolonctl upgrade --set"`,
+				name, u.From)
+		}
+	}
+	return nil
 }

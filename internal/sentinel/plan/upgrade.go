@@ -123,11 +123,7 @@ func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 	after := u.NewParameters(before)
 	archives := !slices.Contains([]string{"", "off", "false", "no", "0"}, strings.ToLower(after["archive_mode"]))
 	moved := slices.ContainsFunc(cluster.SortedKeys(after), func(name string) bool {
-		locates := name == "archive_command"
-		if after["archive_library"] != "" { // it replaces the command, and has parameters of its own
-			locates = strings.Contains(name, ".")
-		}
-		return (locates || name == "archive_library") && after[name] != before[name]
+		return cluster.LocatesArchive(name, after) && after[name] != before[name]
 	})
 	if archives && after["archive_command"]+after["archive_library"] != "" && !moved {
 		findings = append(findings, "the cluster archives its WAL, whose timeline returns to 1; "+
@@ -213,6 +209,8 @@ func awaitPgUpgrade(d *draft, u *cluster.Upgrade) {
 		u.Abort = "keeper " + keeper + ": " + strings.Join(p.Errors, "; ")
 	case !isRunning(d, u.Fallback) || fallback == nil || fallback.UID != u.Standbys[0] || !fallback.Status.Healthy:
 		u.Abort = "the standby of keeper " + u.Fallback + ", which was to keep the old data, has failed"
+	case d.detector.State.DBs[fallback.UID].Failing.Active, !d.detector.Reporting(d.detector.State.Keepers[u.Fallback]):
+		return // it recovers, or counts as failed after failInterval
 	default:
 		spec := d.data.Cluster.Spec
 		u.Phase, u.Replaced = cluster.UpgradeStarting, maps.Clone(spec.PGParameters)

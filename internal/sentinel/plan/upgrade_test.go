@@ -91,6 +91,17 @@ func TestUpgradeAwaitsItsFallback(t *testing.T) {
 	if c.reaches(cluster.UpgradeStarting) || !c.In.Data.IsMasterRouted() {
 		t.Error("without the fallback's keeper, the new version was started or clients stay fenced")
 	}
+
+	c = requestUpgrade(t, false, cluster.UpgradeRequest{To: 17})
+	fallback = c.advanceTo(cluster.UpgradeRunning).Fallback
+	c.fault = func(info *cluster.KeeperInfo) {
+		if info.UID == fallback {
+			info.PostgresState.Healthy = false
+		}
+	}
+	if c.reaches(cluster.UpgradeStarting) || !c.In.Data.IsMasterRouted() {
+		t.Error("after the fallback's PostgreSQL had failed, the new version was started or clients stay fenced")
+	}
 }
 
 func TestUpgradeIsRolledBackOnlyUntilClientsAreRouted(t *testing.T) {
