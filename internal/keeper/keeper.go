@@ -334,8 +334,10 @@ func (k *Keeper) loops() []func(context.Context) {
 func (k *Keeper) onSample() {
 	k.wakeMasterWatch.Notify()
 	k.sampled.Notify()
-	k.wakeUpgrade.Notify()
 	k.reconciler.canceler.cancelIfObsolete()
+	if k.reader.View().Data.Upgrade() != nil {
+		k.wakeUpgrade.Notify()
+	}
 }
 
 // onClusterSeen is called after each read of the cluster data, a switchover or a pause.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path/filepath"
 	"time"
 
 	"go.uber.org/zap"
@@ -51,8 +50,7 @@ func (r *reconciler) tryData(
 	}
 
 	err = errors.Join(r.stopAndReset(ctx), ctx.Err())
-	pgData := filepath.Join(r.oldData.parent, "postgres")
-	if err == nil && postgresql.IsHostFailure(dataErr, pgData, r.oldData.removeFirst) {
+	if err == nil && postgresql.IsHostFailure(dataErr, r.oldData.path("postgres"), r.oldData.removeFirst) {
 		r.apply(reconcile.ParametersSuspected(run))
 		return nil, errors.New(stableMessage(dataErr))
 	}

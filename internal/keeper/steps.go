@@ -24,8 +24,6 @@ func (r *reconciler) execute(ctx context.Context, in reconcile.Input, step recon
 		return r.stopForSwitchover(ctx, step)
 	case reconcile.Restart:
 		return r.restart(ctx, in, step) // its preparation is canceled
-	case reconcile.RunUpgrade:
-		return r.runUpgrade(ctx, in, step.Upgrade) // only the end of its phase cancels it
 	case reconcile.InitNew, reconcile.Adopt, reconcile.Restore:
 		r.apply(reconcile.OutageClosed) // it was that of other data
 	}
@@ -76,6 +74,8 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 		return nil
 	case reconcile.VerifyToken:
 		return r.verifyToken(ctx, in, step)
+	case reconcile.RunUpgrade:
+		return r.runUpgrade(ctx, in, step.Upgrade)
 	case reconcile.UndoUpgrade:
 		return r.undoUpgrade(ctx)
 	case reconcile.SwitchVersion:

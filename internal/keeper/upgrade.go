@@ -17,9 +17,6 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// upgradePollInterval is how soon a running part of an upgrade is canceled when it is no longer required.
-const upgradePollInterval = 100 * time.Millisecond
-
 // Upgrader changes the major version of the data directory. See datadir.Upgrader.
 type Upgrader interface {
 	Check(ctx context.Context, o postgresql.UpgradeOptions) []error
@@ -33,72 +30,58 @@ type Upgrader interface {
 	RemoveOld(ctx context.Context) error
 }
 
-// runUpgradeTasks executes each reconcile.UpgradeTask once, and publishes its result, until ctx ends.
+// runUpgradeTasks executes each reconcile.UpgradeTask once, and cancels it when another one is due, until ctx ends.
 func (k *Keeper) runUpgradeTasks(ctx context.Context) {
-	due := func() reconcile.UpgradeTask { return reconcile.NextUpgradeTask(k.status.load().input(0)) }
-	var last *reconcile.UpgradeTask
+	var last reconcile.UpgradeTask
+	var worker sync.WaitGroup
+	defer worker.Wait()
+	cancel := func() {}
+
 	for k.wakeUpgrade.Wait(ctx, k.reader.View().Settings().SleepInterval.Duration, nil) {
 		in := k.status.load().input(0)
 		task := reconcile.NextUpgradeTask(in)
-		if last != nil && *last == task {
+		if task == last {
 			continue
 		}
 
-		var errs []error
-		completed := while(ctx, func() bool { return due() == task }, func(ctx context.Context) {
-			errs = k.runUpgradeTask(ctx, in, task)
-		})
-		if last = &task; !completed {
-			last = nil
-			k.wakeUpgrade.Notify()
-			continue
-		}
-		if err := errors.Join(errs...); err != nil {
-			k.log.Warn("a part of the upgrade has failed", zap.String("phase", string(task.Phase)), zap.Error(err))
-		}
-		if task.Phase != "" {
-			k.reconciler.reportUpgrade(in.Data.Upgrade(), errs...)
-		}
+		cancel()
+		worker.Wait()
+		taskCtx, cancelTask := context.WithCancel(ctx)
+		last, cancel = task, cancelTask
+		worker.Go(func() { k.runUpgradeTask(taskCtx, in, task) })
 	}
+	cancel()
 }
 
-func (k *Keeper) runUpgradeTask(ctx context.Context, in reconcile.Input, task reconcile.UpgradeTask) []error {
-	upgrader := k.opts.Upgrader
-	switch {
-	case task.KeepsPrepared:
-		return nil
-	case task.Phase == cluster.UpgradeChecking:
-		return upgrader.Check(ctx, k.reconciler.upgradeOptions(in))
-	case task.Phase == cluster.UpgradeServed:
-		return []error{upgrader.Analyze(ctx, k.reconciler.upgradeOptions(in))}
-	case task.Phase == cluster.UpgradeFinishing:
-		for k.reader.ReadClusterData(ctx) != nil || !k.reader.View().Data.Upgrade().In(task.Phase) { // protocol.md C6
-			if !mono.Sleep(ctx, time.Second) {
-				return nil
-			}
-		}
-		return []error{upgrader.RemovePrepared(ctx), upgrader.RemoveOld(ctx)}
-	}
-	return []error{upgrader.RemovePrepared(ctx)}
-}
-
-// while calls do, and cancels it when the condition no longer holds. It returns false if do was canceled.
-func while(ctx context.Context, condition func() bool, do func(context.Context)) bool {
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
-	watcher.Go(func() {
-		defer cancel()
-		for mono.Sleep(ctx, upgradePollInterval) {
-			if !condition() {
+// runUpgradeTask publishes the result, unless the task is canceled.
+func (k *Keeper) runUpgradeTask(ctx context.Context, in reconcile.Input, task reconcile.UpgradeTask) {
+	var errs []error
+	switch upgrader := k.opts.Upgrader; task.Kind {
+	case reconcile.KeepPrepared:
+	case reconcile.RemovePrepared:
+		errs = append(errs, upgrader.RemovePrepared(ctx))
+	case reconcile.CheckUpgrade:
+		errs = upgrader.Check(ctx, k.reconciler.upgradeOptions(in))
+	case reconcile.AnalyzeUpgraded:
+		errs = append(errs, upgrader.Analyze(ctx, k.reconciler.upgradeOptions(in)))
+	case reconcile.RemoveOldVersion:
+		for k.reader.ReadClusterData(ctx) != nil || !k.reader.View().Data.Upgrade().In(cluster.UpgradeFinishing) {
+			if !mono.Sleep(ctx, time.Second) { // only a quorum read allows the removal (protocol.md C6)
 				return
 			}
 		}
-	})
-	do(ctx)
-	return ctx.Err() == nil
+		errs = append(errs, upgrader.RemovePrepared(ctx), upgrader.RemoveOld(ctx))
+	}
+	if ctx.Err() != nil {
+		return
+	}
+
+	if err := errors.Join(errs...); err != nil {
+		k.log.Warn("a part of the upgrade has failed", zap.Error(err))
+	}
+	if task.ID != "" {
+		k.reconciler.reportUpgrade(in.Data.Upgrade(), errs...)
+	}
 }
 
 func (r *reconciler) upgradeOptions(in reconcile.Input) postgresql.UpgradeOptions {
@@ -135,8 +118,7 @@ func (r *reconciler) runUpgrade(ctx context.Context, in reconcile.Input, u *clus
 	if err == nil {
 		r.log.Info("running pg_upgrade", zap.Int("from", u.From), zap.Int("to", u.To))
 		began := r.clock()
-		required := func() bool { return r.reader.View().Data.Upgrade().In(cluster.UpgradeRunning) }
-		while(ctx, required, func(ctx context.Context) { err = r.upgrader.Run(ctx, r.upgradeOptions(in)) })
+		err = r.upgrader.Run(ctx, r.upgradeOptions(in))
 		r.log.Info("pg_upgrade has ended", zap.Duration("duration", r.clock.Since(began)), zap.Error(err))
 	}
 	r.reportUpgrade(u, err)

@@ -25,9 +25,9 @@ func DescribeUpgrade(u *cluster.Upgrade) string {
 	return upgradePhases[u.Phase]
 }
 
-// UpgradeNote describes an upgrade during which clients are served, and what the operator can do.
+// UpgradeNote describes an upgrade, and what the operator can do.
 func UpgradeNote(u *cluster.Upgrade) string {
-	if u.Phase != cluster.UpgradeServed {
+	if u.Phase != cluster.UpgradeServed || u.Abort != "" {
 		return fmt.Sprintf("An upgrade to PostgreSQL %d is in progress: %s.", u.To, DescribeUpgrade(u))
 	}
 	return fmt.Sprintf("PostgreSQL was upgraded to %d, and %s keeps the data of %d. "+
@@ -57,5 +57,5 @@ func summarizeUpgrade(b *builder) {
 	if event.Contains(rep.Problems, event.UpgradeBlocked) {
 		rep.Condition = Down
 	}
-	rep.Summary = fmt.Sprintf("An upgrade to PostgreSQL %d is in progress: %s.", u.To, DescribeUpgrade(u))
+	rep.Summary = UpgradeNote(u)
 }

@@ -96,6 +96,8 @@ type Assignment struct {
 	followed, address, port string
 	// switchover is the phase of a switchover away from this DB.
 	switchover cluster.SwitchoverPhase
+	// upgrading reports that pg_upgrade is to run on this DB. The view may still have the switchover that stopped it.
+	upgrading bool
 }
 
 // Assignment returns what the cluster currently assigns to this keeper.
@@ -106,7 +108,8 @@ func (v View) Assignment() Assignment {
 	}
 
 	a := Assignment{DB: db.UID, Role: db.Spec.Role, Master: v.Data.Cluster.Status.Master == db.UID}
-	if v.Switchover != nil && v.Switchover.Master == db.UID {
+	a.upgrading = a.Master && v.Data.Upgrade().In(cluster.UpgradeRunning)
+	if !a.upgrading && v.Switchover != nil && v.Switchover.Master == db.UID {
 		a.switchover = v.Switchover.Phase
 	}
 	if follow := db.Spec.FollowConfig; follow != nil {

@@ -89,32 +89,42 @@ func hasOtherVersion(in Input) bool {
 	return u != nil && slices.Contains(u.ClusterUIDs, in.Stored.Origin.ClusterUID)
 }
 
-// An UpgradeTask is the part of an upgrade that leaves the instance alone, and so runs beside the steps. Its Phase says
-// what to do: check, analyze or remove the old data. Without a phase, it is to remove the data directory that a check
-// has created, unless KeepsPrepared is set.
+// An UpgradeTask is the part of an upgrade that leaves the instance alone, and so runs beside the steps.
 type UpgradeTask struct {
-	ID            string
-	Phase         cluster.UpgradePhase
-	KeepsPrepared bool
+	Kind UpgradeTaskKind
+	// ID is that of the upgrade if the sentinel awaits the result.
+	ID string
 }
+
+// UpgradeTaskKind says what an UpgradeTask does.
+type UpgradeTaskKind int
+
+// The kinds of an UpgradeTask.
+const (
+	KeepPrepared     UpgradeTaskKind = iota // nothing, because the data directory of the new version may be needed
+	RemovePrepared                          // remove that directory
+	CheckUpgrade                            // check this host, and create that directory
+	AnalyzeUpgraded                         // collect the statistics of the new version
+	RemoveOldVersion                        // remove the data of the old version
+)
 
 // NextUpgradeTask returns the task that is due. A task ends when another one is.
 func NextUpgradeTask(in Input) UpgradeTask {
 	u := in.Data.Upgrade()
 	upgrades := u != nil && u.Master.KeeperUID == in.Process.KeeperUID
 	switch {
-	case in.Data == nil, in.Stored.Upgrading != "", hasOtherVersion(in):
-		return UpgradeTask{KeepsPrepared: true}
-	case upgrades && u.In(cluster.UpgradeStopping, cluster.UpgradeRunning):
-		return UpgradeTask{KeepsPrepared: true}
-	case upgrades && u.In(cluster.UpgradeChecking) && !in.State.Applied.AdmitsPgUpgrade():
-		return UpgradeTask{KeepsPrepared: true}
-	case u.In(cluster.UpgradeChecking, cluster.UpgradeFinishing):
-		return UpgradeTask{ID: u.ID, Phase: u.Phase}
+	case in.Data == nil, in.Stored.Upgrading != "", hasOtherVersion(in),
+		upgrades && u.In(cluster.UpgradeStopping, cluster.UpgradeRunning),
+		upgrades && u.In(cluster.UpgradeChecking) && !in.State.Applied.AdmitsPgUpgrade():
+		return UpgradeTask{Kind: KeepPrepared}
+	case u.In(cluster.UpgradeChecking):
+		return UpgradeTask{CheckUpgrade, u.ID}
 	case u.In(cluster.UpgradeServed) && !u.Analyzed && in.DB() == in.Data.Master() && in.Data.IsMasterRouted():
-		return UpgradeTask{ID: u.ID, Phase: u.Phase}
+		return UpgradeTask{AnalyzeUpgraded, u.ID}
+	case u.In(cluster.UpgradeFinishing):
+		return UpgradeTask{RemoveOldVersion, u.ID}
 	}
-	return UpgradeTask{}
+	return UpgradeTask{Kind: RemovePrepared}
 }
 
 // VersionSwitched means that a SwitchVersion has replaced the data.
