@@ -209,7 +209,8 @@ func (u *Upgrader) command(name string, o postgresql.UpgradeOptions) proc.Comman
 	return proc.Command{
 		Name: name, Major: o.To, Args: []string{"--username", o.Superuser},
 		Secret: conf.PassfileLine("*", "*", o.Superuser, o.Password),
-		Env:    append(u.marker(), "PGPASSFILE="+proc.SecretPath),
+		Env: append(u.marker(), "PGPASSFILE="+proc.SecretPath,
+			"PGOPTIONS=-c synchronous_commit=local -c statement_timeout=0"),
 	}
 }
 
@@ -365,7 +366,6 @@ func (u *Upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) err
 		return err
 	}
 	c := u.command("vacuumdb", o)
-	c.Env = append(c.Env, "PGOPTIONS=-c synchronous_commit=local -c statement_timeout=0")
 	c.Args = append(c.Args, "--all", "--analyze-in-stages", "--no-password",
 		"--host", absoluteSocketDir(file), "--port", file.Port)
 	if o.To >= keepsStatisticsMajor {
