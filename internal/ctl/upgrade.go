@@ -78,7 +78,7 @@ func (o *upgradeOptions) run(e *env, _ []string) error {
 		return o.rollBack(e, st, u)
 	case u == nil || u.In(cluster.UpgradeChecking):
 		return o.start(e, st)
-	case u.To != o.to:
+	case u.To != o.to || u.In(cluster.UpgradeFinishing):
 		return fmt.Errorf(`the upgrade to %d must end first; see "stolonctl status"`, u.To)
 	}
 	e.printf("The upgrade to PostgreSQL %d has begun already.\n", u.To)
@@ -255,8 +255,12 @@ func followUpgrade(e *env, upgrade *cluster.Upgrade, wantsRollback bool) error {
 			return &store.UnknownOutcomeError{Cause: err}
 		}
 		u, result := s.State.Data.Upgrade(), s.State.Results[cluster.OpUpgrade]
+		awaitsKeeper := u.In(cluster.UpgradeFinishing) && result.State != cluster.OperationStarted &&
+			slices.ContainsFunc(cluster.SortedKeys(s.State.Data.Keepers), func(uid string) bool {
+				return !s.State.Data.Keepers[uid].Status.Healthy
+			})
 		switch {
-		case u != nil && u.ID == upgrade.ID:
+		case u != nil && u.ID == upgrade.ID && !awaitsKeeper:
 		case result.ID != upgrade.ID || result.State == cluster.OperationStarted:
 			return errors.New(`the upgrade has no result, because the cluster data was replaced; see "stolonctl status"`)
 		case result.State == cluster.OperationSucceeded:

@@ -27,6 +27,10 @@ func DescribeUpgrade(u *cluster.Upgrade) string {
 
 // UpgradeNote describes an upgrade, and what the operator can do.
 func UpgradeNote(u *cluster.Upgrade) string {
+	if u.Phase == cluster.UpgradeFinishing {
+		return "An upgrade ends when each keeper has removed the data that is no longer needed. " +
+			"If one is down, start or remove it."
+	}
 	if u.Phase != cluster.UpgradeServed || u.Abort != "" {
 		return fmt.Sprintf("An upgrade to PostgreSQL %d is in progress: %s.", u.To, DescribeUpgrade(u))
 	}

@@ -177,6 +177,8 @@ func TestMajorUpgradeWithAsynchronousWrites(t *testing.T) {
 	for range megabytes / 50 {
 		u.sql.Query("insert into filler select repeat('x', 4000) from generate_series(1, 12800)")
 	}
+	// Debian's 17.12 gives each column the option pg_attver, on which the pg_upgrade of 18.6 fails.
+	u.sql.Query("update pg_attribute set attoptions = null where attrelid >= 16384")
 	u.run(1, u.args(), "--writes")
 
 	began := time.Now()
@@ -242,7 +244,11 @@ func TestMajorUpgradeWithWaitingWritesAndRollback(t *testing.T) {
 
 func TestMajorUpgradeListsAllFindings(t *testing.T) {
 	t.Parallel()
-	u := startUpgradable(t, 3, harness.Spec{"failInterval": "8s"})
+	u := startUpgradable(t, 3, harness.Spec{
+		"failInterval": "8s", "newConfig": harness.Spec{"locale": "C", "encoding": "LATIN1"},
+	})
+	u.sql.Query(`create database "ä\b"`)
+	u.sql.Query(`alter database "ä\b" set statement_timeout = 1`)
 	u.run(0, u.args("--dry-run"), "All checks have passed")
 	u.wantCleanedUp()
 
@@ -361,4 +367,23 @@ func TestMajorUpgradeLosesItsMaster(t *testing.T) {
 	master.Start()
 	u.wantServing(u.from)
 	u.wantCleanedUp()
+}
+
+// The operator goes back because the new master is lost. Writes wait until its keeper has returned as a standby.
+func TestMajorUpgradeIsRolledBackWithoutItsMaster(t *testing.T) {
+	t.Parallel()
+	u := startUpgradable(t, 2, harness.Spec{"synchronousReplication": true, "failInterval": "10s"})
+	master := u.master()
+	u.writer.Stop()
+	u.run(0, u.args("--writes=wait"))
+	master.KillBoth()
+
+	u.run(0, []string{"upgrade", "--rollback", "--yes"}, "runs PostgreSQL "+u.from+" again")
+	u.run(1, u.args("--writes=wait"), "must end first")
+	master.Start()
+	u.AwaitHealthy(upgradeTimeout, 2)
+	u.wantCleanedUp()
+	u.sql.AwaitQuery(upgradeTimeout, majorVersion, u.from)
+	u.sql.Query("insert into written values (-1)")
+	u.writer.WantAll(t, u.sql)
 }

@@ -47,16 +47,25 @@ func advanceUpgrade(d *draft) bool {
 			d.emit(event.Event{Code: event.UpgradeAnalyzed, Why: strings.Join(p.Errors, "; ")})
 		}
 	case u.In(cluster.UpgradeFinishing) && !u.Asynchronous && len(pendingKeepers(d, u)) == 0:
-		if u.Abort == "" {
-			left := keeperFindings(d, u, "it is not running; delete its postgres.before-upgrade")
-			answerUpgrade(d, u.ID, cluster.OperationSucceeded, strings.Join(left, "; "))
-		}
-		d.data.Cluster.Status.Upgrade = nil
+		finishUpgrade(d, u)
 	}
 	if holds {
 		clearForceFail(d, nil)
 	}
 	return holds
+}
+
+// finishUpgrade answers the operator. The record remains until each keeper has done its part, because one that returns
+// would otherwise take its data for another cluster's.
+func finishUpgrade(d *draft, u *cluster.Upgrade) {
+	if u.Abort == "" {
+		left := keeperFindings(d, u, "it is not running, and deletes its old data when it returns")
+		answerUpgrade(d, u.ID, cluster.OperationSucceeded, strings.Join(left, "; "))
+	}
+	isAwaited := func(uid string) bool { return upgradeProgress(d, u, uid) == nil }
+	if !slices.ContainsFunc(cluster.SortedKeys(d.data.Keepers), isAwaited) {
+		d.data.Cluster.Status.Upgrade = nil
+	}
 }
 
 func upgradeProgress(d *draft, u *cluster.Upgrade, keeperUID string) *cluster.UpgradeProgress {

@@ -130,6 +130,27 @@ func TestUpgradeIsRolledBackOnlyUntilClientsAreRouted(t *testing.T) {
 	}
 }
 
+// Without the record, a keeper that returns would take its data for another cluster's, and never become a standby.
+func TestUpgradeIsRecordedUntilEachKeeperHasFinished(t *testing.T) {
+	c := requestUpgrade(t, false, cluster.UpgradeRequest{To: 17})
+	absent := c.advanceTo(cluster.UpgradeServed).Fallback
+	c.fault = func(info *cluster.KeeperInfo) {
+		if info.UID == absent {
+			info.Stopping, info.UpgradeProgress = true, nil
+		}
+	}
+	c.In.Data.Upgrade().Phase = cluster.UpgradeFinishing
+	c.tick(60)
+	if got := c.In.Results[cluster.OpUpgrade]; c.In.Data.Upgrade() == nil || got.State != cluster.OperationSucceeded {
+		t.Fatalf("got upgrade %+v and result %+v, want the record and a success", c.In.Data.Upgrade(), got)
+	}
+
+	c.fault = func(*cluster.KeeperInfo) {}
+	if c.tick(5); c.In.Data.Upgrade() != nil {
+		t.Errorf("after the keeper's return: got %+v, want no upgrade", c.In.Data.Upgrade())
+	}
+}
+
 func TestUpgradeKeepsCommitsSynchronousUnlessChosen(t *testing.T) {
 	for _, chosen := range []bool{false, true} {
 		c := requestUpgrade(t, true, cluster.UpgradeRequest{To: 17, Asynchronous: chosen})
