@@ -160,11 +160,17 @@ func (r *reconciler) switchVersion(ctx context.Context, in reconcile.Input, step
 	r.apply(reconcile.VersionSwitched)
 	r.monitor.SetWALEnd(postgresql.WALEnd{})
 	defer r.monitor.RequestRefresh()
+
+	// The origin is the commit point of this step, and a single update would write it before the DB.
+	var db state.DB
+	if step.Master != nil {
+		db.UID = step.Master.UID
+	}
+	if err := r.stored.Update(func(s *state.State) { s.DB = db }); err != nil {
+		return err
+	}
 	return r.stored.Update(func(s *state.State) {
 		// Nothing that was recorded about the previous data applies.
-		*s = state.State{Keeper: s.Keeper, DataDirID: s.DataDirID, Origin: s.Origin.UsedIn(in.Data)}
-		if step.Master != nil {
-			s.DB.UID = step.Master.UID
-		}
+		*s = state.State{Keeper: s.Keeper, DB: db, DataDirID: s.DataDirID, Origin: s.Origin.UsedIn(in.Data)}
 	})
 }
