@@ -47,16 +47,25 @@ func advanceUpgrade(d *draft) bool {
 			d.emit(event.Event{Code: event.UpgradeAnalyzed, Why: strings.Join(p.Errors, "; ")})
 		}
 	case u.In(cluster.UpgradeFinishing) && !u.Asynchronous && len(pendingKeepers(d, u)) == 0:
-		if u.Abort == "" {
-			left := keeperFindings(d, u, "it is not running; delete its postgres.before-upgrade")
-			answerUpgrade(d, u.ID, cluster.OperationSucceeded, strings.Join(left, "; "))
-		}
-		d.data.Cluster.Status.Upgrade = nil
+		finishUpgrade(d, u)
 	}
 	if holds {
 		clearForceFail(d, nil)
 	}
 	return holds
+}
+
+// finishUpgrade answers the operator. The record remains until each keeper has done its part, because one that returns
+// would otherwise take its data for another cluster's.
+func finishUpgrade(d *draft, u *cluster.Upgrade) {
+	if u.Abort == "" {
+		left := keeperFindings(d, u, "it is not running, and deletes its old data when it returns")
+		answerUpgrade(d, u.ID, cluster.OperationSucceeded, strings.Join(left, "; "))
+	}
+	isAwaited := func(uid string) bool { return upgradeProgress(d, u, uid) == nil }
+	if !slices.ContainsFunc(cluster.SortedKeys(d.data.Keepers), isAwaited) {
+		d.data.Cluster.Status.Upgrade = nil
+	}
 }
 
 func upgradeProgress(d *draft, u *cluster.Upgrade, keeperUID string) *cluster.UpgradeProgress {
@@ -123,11 +132,7 @@ func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 	after := u.NewParameters(before)
 	archives := !slices.Contains([]string{"", "off", "false", "no", "0"}, strings.ToLower(after["archive_mode"]))
 	moved := slices.ContainsFunc(cluster.SortedKeys(after), func(name string) bool {
-		locates := name == "archive_command"
-		if after["archive_library"] != "" { // it replaces the command, and has parameters of its own
-			locates = strings.Contains(name, ".")
-		}
-		return (locates || name == "archive_library") && after[name] != before[name]
+		return cluster.LocatesArchive(name, after) && after[name] != before[name]
 	})
 	if archives && after["archive_command"]+after["archive_library"] != "" && !moved {
 		findings = append(findings, "the cluster archives its WAL, whose timeline returns to 1; "+
@@ -213,6 +218,8 @@ func awaitPgUpgrade(d *draft, u *cluster.Upgrade) {
 		u.Abort = "keeper " + keeper + ": " + strings.Join(p.Errors, "; ")
 	case !isRunning(d, u.Fallback) || fallback == nil || fallback.UID != u.Standbys[0] || !fallback.Status.Healthy:
 		u.Abort = "the standby of keeper " + u.Fallback + ", which was to keep the old data, has failed"
+	case d.detector.State.DBs[fallback.UID].Failing.Active, !d.detector.Reporting(d.detector.State.Keepers[u.Fallback]):
+		return // it recovers, or counts as failed after failInterval
 	default:
 		spec := d.data.Cluster.Spec
 		u.Phase, u.Replaced = cluster.UpgradeStarting, maps.Clone(spec.PGParameters)

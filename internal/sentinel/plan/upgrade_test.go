@@ -91,6 +91,17 @@ func TestUpgradeAwaitsItsFallback(t *testing.T) {
 	if c.reaches(cluster.UpgradeStarting) || !c.In.Data.IsMasterRouted() {
 		t.Error("without the fallback's keeper, the new version was started or clients stay fenced")
 	}
+
+	c = requestUpgrade(t, false, cluster.UpgradeRequest{To: 17})
+	fallback = c.advanceTo(cluster.UpgradeRunning).Fallback
+	c.fault = func(info *cluster.KeeperInfo) {
+		if info.UID == fallback {
+			info.PostgresState.Healthy = false
+		}
+	}
+	if c.reaches(cluster.UpgradeStarting) || !c.In.Data.IsMasterRouted() {
+		t.Error("after the fallback's PostgreSQL had failed, the new version was started or clients stay fenced")
+	}
 }
 
 func TestUpgradeIsRolledBackOnlyUntilClientsAreRouted(t *testing.T) {
@@ -116,6 +127,27 @@ func TestUpgradeIsRolledBackOnlyUntilClientsAreRouted(t *testing.T) {
 		if _, isNew := c.In.Data.Cluster.Spec.PGParameters["work_mem"]; isNew == rollsBack {
 			t.Errorf("%s: got pgParameters %v", phase, c.In.Data.Cluster.Spec.PGParameters)
 		}
+	}
+}
+
+// Without the record, a keeper that returns would take its data for another cluster's, and never become a standby.
+func TestUpgradeIsRecordedUntilEachKeeperHasFinished(t *testing.T) {
+	c := requestUpgrade(t, false, cluster.UpgradeRequest{To: 17})
+	absent := c.advanceTo(cluster.UpgradeServed).Fallback
+	c.fault = func(info *cluster.KeeperInfo) {
+		if info.UID == absent {
+			info.Stopping, info.UpgradeProgress = true, nil
+		}
+	}
+	c.In.Data.Upgrade().Phase = cluster.UpgradeFinishing
+	c.tick(60)
+	if got := c.In.Results[cluster.OpUpgrade]; c.In.Data.Upgrade() == nil || got.State != cluster.OperationSucceeded {
+		t.Fatalf("got upgrade %+v and result %+v, want the record and a success", c.In.Data.Upgrade(), got)
+	}
+
+	c.fault = func(*cluster.KeeperInfo) {}
+	if c.tick(5); c.In.Data.Upgrade() != nil {
+		t.Errorf("after the keeper's return: got %+v, want no upgrade", c.In.Data.Upgrade())
 	}
 }
 
