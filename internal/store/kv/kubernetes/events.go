@@ -2,6 +2,8 @@ package kubernetes
 
 import (
 	"context"
+	"fmt"
+	"net/http"
 	"time"
 
 	"go.uber.org/zap"
@@ -15,11 +17,13 @@ var _ kv.EventRecorder = (*Backend)(nil)
 // the Role need not allow them.
 func (b *Backend) RecordEvent(reason, message string) {
 	s, _ := b.cache.latest()
+	// The request may be repeated, so the server must not generate the name.
+	name := fmt.Sprintf("%s.%x", b.name, time.Now().UnixNano())
 	now := time.Now().UTC().Format(time.RFC3339)
 	event := map[string]any{
 		"apiVersion": "v1",
 		"kind":       "Event",
-		"metadata":   map[string]string{"generateName": b.name + "-"},
+		"metadata":   map[string]string{"name": name},
 		"involvedObject": map[string]string{
 			"apiVersion": "v1",
 			"kind":       "ConfigMap",
@@ -36,7 +40,8 @@ func (b *Backend) RecordEvent(reason, message string) {
 		"lastTimestamp":  now,
 	}
 	b.work.Go(context.Background(), func(ctx context.Context) {
-		if _, err := b.api.do(ctx, request{verb: "create", resource: "events", body: event}, &object{}); err != nil {
+		_, err := b.api.do(ctx, request{verb: "create", resource: "events", body: event}, &object{})
+		if err != nil && !hasStatus(err, http.StatusConflict) {
 			b.log.Info("cannot record a Kubernetes Event", zap.Error(err))
 		}
 	})

@@ -379,8 +379,21 @@ func missingPermission(t *testing.T, newNamespace func(*testing.T, servers.Role)
 	wantMessage(t, err, fmt.Sprintf("a Role in namespace %q must allow %q on %q", n.name, verb, resource))
 }
 
+// recordsEvents loses the first answer, so that the request is repeated.
 func recordsEvents(t *testing.T, n *namespace) {
-	b := n.open()
+	var lost, repeated atomic.Bool
+	b := n.open(n.through(func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		isEvent := strings.HasSuffix(r.URL.Path, "/events")
+		if isEvent && lost.CompareAndSwap(false, true) {
+			next.ServeHTTP(httptest.NewRecorder(), r)
+			http.Error(w, "timeout", http.StatusGatewayTimeout)
+			return
+		}
+		next.ServeHTTP(w, r)
+		if isEvent {
+			repeated.Store(true)
+		}
+	}))
 	kvtest.Put(t, b, clusterData, "1")
 	b.RecordEvent("MasterElected", "keeper k")
 	var events struct {
@@ -389,8 +402,8 @@ func recordsEvents(t *testing.T, n *namespace) {
 			InvolvedObject  struct{ Kind, Name string }
 		}
 	}
-	kvtest.Eventually(t, "the Event exists", func() bool {
-		return json.Unmarshal(n.admin(http.MethodGet, "events", nil), &events) == nil && len(events.Items) > 0
+	kvtest.Eventually(t, "the request is repeated", func() bool {
+		return repeated.Load() && json.Unmarshal(n.admin(http.MethodGet, "events", nil), &events) == nil
 	})
 	if got, want := fmt.Sprint(events.Items), "[{MasterElected keeper k {ConfigMap stolon-cluster-t}}]"; got != want {
 		t.Errorf("events = %s, want %s", got, want)

@@ -52,7 +52,7 @@ type event struct {
 // fields are those of an object that the server reads.
 type fields struct {
 	Metadata struct {
-		Name, GenerateName, UID, ResourceVersion string
+		Name, UID, ResourceVersion string
 		Labels, Annotations                      map[string]string
 	}
 	Data  map[string]string
@@ -240,11 +240,7 @@ func (s *Server) create(at location, object []byte) ([]byte, *status) {
 	if at.namespace != "" && s.objects[namespace] == nil {
 		return nil, notFound(namespace)
 	}
-	metadata := decode(object).Metadata
-	at.name = metadata.Name
-	if at.name == "" {
-		at.name = metadata.GenerateName + uuid.NewString()[:5]
-	}
+	at.name = decode(object).Metadata.Name
 	if s.objects[at] != nil {
 		return nil, failure(http.StatusConflict, "%s %q already exists", at.resource, at.name)
 	}
