@@ -133,6 +133,12 @@ func TestValuesTakeEffect(t *testing.T) {
 			absent:  []string{"db-backup-diff", "claimName"},
 		},
 		{
+			name:    "a restore without backups of its own",
+			values:  "restore.stanza=db backup.existingClaim=c",
+			present: []string{`"initMode": "pitr"`, `"archive_mode": "off"`},
+			absent:  []string{"archive_command\":", "kind: CronJob"},
+		},
+		{
 			name:    "PgBouncer with TLS",
 			values:  "pgbouncer.enabled=true pgbouncer.settings.default_pool_size=7 tls.secretName=cert",
 			present: []string{"--pause-hook", "default_pool_size = 7", "client_tls_sslmode = require"},

@@ -23,6 +23,9 @@
 {{- $pgbackrest := "/etc/stolon/scripts/pgbackrest.sh" }}
 {{- if .Values.backup.enabled }}
 {{- $_ := merge $parameters (dict "archive_mode" "always" "archive_timeout" "5min" "archive_command" (print $pgbackrest " archive %p")) }}
+{{- else if .Values.restore.stanza }}
+{{- /* Without this decision, "stolonctl status" reports a restored cluster as impaired. */}}
+{{- $_ := set $parameters "archive_mode" "off" }}
 {{- end }}
 {{- $_ := set $spec "pgParameters" (mergeOverwrite $parameters ($spec.pgParameters | default dict)) }}
 
