@@ -53,7 +53,7 @@ type event struct {
 type fields struct {
 	Metadata struct {
 		Name, UID, ResourceVersion string
-		Labels, Annotations                      map[string]string
+		Labels, Annotations        map[string]string
 	}
 	Data  map[string]string
 	Rules []struct{ Resources, Verbs []string }
