@@ -27,7 +27,8 @@ func (c *Checker) WatchStatus() {
 		delay = time.Second - outage%time.Second
 
 		// The status can't show a fault before a report of it is in the store (protocol.md C9).
-		reportDelay := detector.ReportCalls * 2 * c.w.Store.Faults().Latency
+		faults := c.w.Store.Faults()
+		reportDelay := detector.ReportCalls * 2 * (faults.Latency + faults.Jitter)
 
 		switch {
 		case outage < maxUnreportedOutage+reportDelay-clientRecovery || !c.isShownHealthy():
