@@ -124,27 +124,21 @@ func measure(ctx context.Context, f fault, onSite siteRunner) int {
 	if *inUse {
 		label += ", in use"
 	}
-	runsPerSite := *runs
-	if systems[*systemName].singleRun {
-		runsPerSite = 1
-	}
 
 	var results []result
-	lost := 0
-	for len(results) < *runs {
-		status := onSite(func(s *site) {
-			for range runsPerSite {
-				if ctx.Err() != nil {
-					s.t.Fatal("interrupted")
-				}
-				results = append(results, measureOnce(s, f))
-				printRun(fmt.Sprintf("%s, run %d", label, len(results)), f, results[len(results)-1])
+	var lost int
+	status := onSite(func(s *site) {
+		for n := range *runs {
+			if ctx.Err() != nil {
+				s.t.Fatal("interrupted")
 			}
-			lost += s.lostRows()
-		})
-		if status != 0 {
-			return status
+			results = append(results, measureOnce(s, f))
+			printRun(fmt.Sprintf("%s, run %d", label, n+1), f, results[n])
 		}
+		lost = s.lostRows()
+	})
+	if status != 0 {
+		return status
 	}
 
 	printSummary(label, f, results, lost)

@@ -31,18 +31,16 @@ type manager interface {
 type system struct {
 	store string
 	start func(*site, harness.Spec) manager
-	// singleRun gives each run a new cluster. Patroni's standbys didn't stream again after a silent host had returned.
-	singleRun bool
 }
 
 var systems = map[string]system{
 	"stolon":        {store: servers.Etcd, start: startStolon},
 	"stolon-consul": {store: servers.Consul, start: startStolon},
-	"patroni": {store: servers.Etcd, singleRun: true, start: func(s *site, spec harness.Spec) manager {
+	"patroni": {store: servers.Etcd, start: func(s *site, spec harness.Spec) manager {
 		return startPatroni(s, spec, map[string]any{}, patroni.DefaultChecks)
 	}},
 	// The smallest values that Patroni's documentation allows.
-	"patroni-fastest": {store: servers.Etcd, singleRun: true, start: func(s *site, spec harness.Spec) manager {
+	"patroni-fastest": {store: servers.Etcd, start: func(s *site, spec harness.Spec) manager {
 		dcs := map[string]any{"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "failsafe_mode": true}
 		return startPatroni(s, spec, dcs, "inter 500ms fall 3 rise 1")
 	}},
@@ -192,7 +190,7 @@ func (m patroniManager) kill(host int) func() {
 }
 
 func (m patroniManager) switchover() {
-	m.cluster.Ctl("switchover", patroni.Scope, "--master", m.cluster.Leader().Name, "--force")
+	m.cluster.Ctl("switchover", patroni.Scope, "--leader", m.cluster.Leader().Name, "--force")
 }
 
 func (m patroniManager) colocateLeaders() {

@@ -182,6 +182,19 @@ unpack_program() {
 	mv "$dir.new" "$dir"
 }
 
+# need_patroni puts the Patroni of Debian sid on the PATH. The installed package provides its dependencies.
+need_patroni() {
+	local dir=$root/.test/patroni
+	need patroni
+	begin_fetch
+	if [ ! -x "$dir/usr/bin/patroni" ]; then
+		say "fetching Patroni of Debian sid into .test/patroni (once, 1 MB)"
+		unpack_program patroni sid patroni || die "Patroni could not be fetched; the log is $dir.log"
+	fi
+	end_fetch
+	export PATH=$dir/usr/bin:$PATH PYTHONPATH=$dir/usr/lib/python3/dist-packages
+}
+
 # need_consul sets CONSUL_BIN: the consul that is installed, or that of Debian
 # bullseye, the last one with a consul, unpacked into .test/consul.
 need_consul() {

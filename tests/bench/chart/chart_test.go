@@ -24,13 +24,13 @@ func TestChartAndTableShowTheResults(t *testing.T) {
 func TestParseResult(t *testing.T) {
 	for line, want := range map[string]result{
 		"patroni, silent-master, sync true: n 3, median 4.50 s, maximum 5.00 s, 3 failovers, " +
-			"median of the store's election 1.00 s": {
-			scenario: scenario{faults["silent-master"], true}, system: "Patroni", runs: "3",
+			"median of the store's election 1.00 s, median of PostgreSQL's shutdown and promotion 0.10 s": {
+			scenario: scenario{fault: faults["silent-master"], synchronous: true}, system: "Patroni", runs: "3",
 			median: 4500 * time.Millisecond, maximum: 5 * time.Second, storeElection: time.Second,
 		},
-		"kill-master, sync false, load rows: n 5, median 610ms, longest 1.2s, 0 failed connects, " +
-			"1 of 900 acknowledged rows lost; medians: elect 40ms": {
-			scenario: scenario{faults["kill-master"], false}, system: "stolon", runs: "5",
+		"stolon, kill-master, sync false, in use: n 5, median 0.61 s, maximum 1.20 s, 5 failovers, " +
+			"1 acknowledged rows lost, median of PostgreSQL's shutdown and promotion 0.10 s": {
+			scenario: scenario{fault: faults["kill-master"], inUse: true}, system: "stolon", runs: "5",
 			median: 610 * time.Millisecond, maximum: 1200 * time.Millisecond,
 		},
 	} {

@@ -3,8 +3,8 @@
 //
 //	go run ./tests/bench/chart
 //
-// The file has the summary lines that the commands availability and failover print. Lines that start with "#" say
-// what was measured, and on which machine.
+// "./test bench" writes that file, with the summary lines of "./test measure". Lines that start with "#" say what was
+// measured, and on which machine.
 package main
 
 import (

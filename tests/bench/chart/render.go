@@ -47,6 +47,9 @@ func table(header string, results []result) string {
 		if !group[0].synchronous {
 			fault += ", asynchronous"
 		}
+		if group[0].inUse {
+			fault += ", cluster in use"
+		}
 		for _, r := range group {
 			median := seconds(r.median)
 			if r.storeElection > 0 {
@@ -73,12 +76,10 @@ const (
 // that the other bars remain readable.
 const chartRange = 45 * time.Second
 
-// chart returns an SVG bar chart, on a linear scale, of the scenarios in which Patroni was measured too, and of the
-// two most common changes of master.
+// chart returns an SVG bar chart, on a linear scale, of the scenarios in which Patroni was measured too.
 func chart(results []result) string {
-	common := []scenario{{faults["kill-master"], true}, {faults["switchover"], true}}
 	groups := slices.DeleteFunc(byScenario(results), func(group []result) bool {
-		return !slices.ContainsFunc(group, result.isPatroni) && !slices.Contains(common, group[0].scenario)
+		return !slices.ContainsFunc(group, result.isPatroni)
 	})
 	length := func(d time.Duration) int { return int(longestBar * min(d, chartRange) / chartRange) }
 

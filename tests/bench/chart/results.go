@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// A scenario is a fault in one mode of replication.
+// A scenario is a fault in one kind of cluster.
 type scenario struct {
 	fault       string // its description
 	synchronous bool
+	inUse       bool
 }
 
 // A result is the summary of the runs of one system in one scenario.
@@ -24,30 +25,24 @@ type result struct {
 	storeElection   time.Duration // median; 0 if the store kept its leader
 }
 
-// summaryLine matches the summaries of both commands. That of availability starts with the system.
-var summaryLine = regexp.MustCompile(`^(?:(?P<system>\S+), )?(?P<fault>\S+), sync (?P<sync>\w+)(?:, load rows)?: ` +
-	`n (?P<n>\d+), median (?P<median>[^,]+), (?:maximum|longest) (?P<maximum>[^,]+),.*?` +
-	`(?:median of the store's election (?P<election>\S+ s))?$`)
+// summaryLine matches the summaries that "./test measure" prints.
+var summaryLine = regexp.MustCompile(`^(?P<system>\S+), (?P<fault>\S+), sync (?P<sync>\w+)(?P<inUse>, in use)?: ` +
+	`n (?P<n>\d+), median (?P<median>[^,]+), maximum (?P<maximum>[^,]+),.*?` +
+	`(?:median of the store's election (?P<election>\S+ s).*)?$`)
 
-// faults describes the values of the benchmarks' flag -fault.
+// faults describes the values of the flag -fault that "./test bench" uses.
 var faults = map[string]string{
-	"kill-master":          "the master is killed",
-	"kill-master-postgres": "only the master's PostgreSQL is killed",
-	"switchover":           "switchover",
-	"silent-master":        "the master's host is silent",
-	"drop-master-port":     "the master's port is blocked",
-	"silent-sync-standby":  "the synchronous standby's host is silent",
-	"freeze-wal-receiver":  "the synchronous standby's WAL receiver is frozen",
-	"drop-replication":     "the synchronous standby's packets are dropped",
-	"freeze-store":         "the store is frozen",
-	"freeze-all-keepers":   "all keepers are frozen",
-	"saturate":             "CPUs and disk are saturated",
+	"kill-master":         "the master is killed",
+	"switchover":          "switchover",
+	"silent-master":       "the master's host is silent",
+	"drop-master-port":    "the master's port is blocked",
+	"silent-sync-standby": "the synchronous standby's host is silent",
+	"freeze-store":        "the store is frozen",
 }
 
 // systems describes the values of the flag -system.
 var systems = map[string]string{
 	"stolon":          "stolon",
-	"stolon-consul":   "stolon with Consul",
 	"patroni":         "Patroni",
 	"patroni-fastest": "Patroni, shortest timeouts",
 }
@@ -83,9 +78,13 @@ func parseResult(line string) (result, error) {
 	}
 
 	r := result{
-		scenario: scenario{fault: faults[fields["fault"]], synchronous: fields["sync"] == "true"},
-		system:   systems[cmp.Or(fields["system"], "stolon")],
-		runs:     fields["n"],
+		scenario: scenario{
+			fault:       faults[fields["fault"]],
+			synchronous: fields["sync"] == "true",
+			inUse:       fields["inUse"] != "",
+		},
+		system: systems[fields["system"]],
+		runs:   fields["n"],
 	}
 	if r.fault == "" || r.system == "" {
 		return result{}, fmt.Errorf("%q is not the summary of a fault and a system that results.go describes", line)
