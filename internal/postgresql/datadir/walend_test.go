@@ -132,6 +132,19 @@ func TestLastRecordEnd(t *testing.T) {
 			w.add(64)
 			return end
 		},
+		// After a timeline switch, PostgreSQL may recycle a segment of the old timeline under the same number.
+		"an old record of an abandoned timeline": func(w *testWAL) wal.LSN {
+			end := w.add(3 * testPage)
+			w.previous += 64
+			w.add(64)
+			return end
+		},
+		"an old record of an abandoned timeline, as the first of its segment": func(w *testWAL) wal.LSN {
+			end := w.add(testWALSegment)
+			w.previous = end - 64
+			w.add(64)
+			return end
+		},
 		"a recycled segment": func(w *testWAL) wal.LSN {
 			end := w.add(50)
 			w.bytes = append(w.bytes, make([]byte, 2*testWALSegment-end)...)
@@ -156,6 +169,18 @@ func TestLastRecordEnd(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A standby may have replayed a record that has been damaged since. The records after it still have to be replayed.
+func TestLastRecordEndAfterDamagedRecord(t *testing.T) {
+	d, w := WALDir(t.TempDir()), newTestWAL()
+	replayed := w.add(50)
+	w.bytes[replayed-16]++
+	want := w.add(50)
+	w.write(t, d)
+	if got, err := d.LastRecordEnd(1, replayed); got != want || err != nil {
+		t.Errorf("LastRecordEnd(1, %s) = %s, %v, want %s", replayed, got, err, want)
 	}
 }
 

@@ -95,9 +95,16 @@ func (r *recordReader) reaches(checkpoint, position wal.LSN) (bool, error) {
 	return true, nil
 }
 
-// seek moves to the first record that begins at or after from.
+// seek moves to the first record that begins at or after from, and finds the record to which that must link.
 func (r *recordReader) seek(from wal.LSN) error {
-	r.previous = 0
+	if err := r.move(from); err != nil {
+		return err
+	}
+	r.previous = r.precedingRecord()
+	return nil
+}
+
+func (r *recordReader) move(from wal.LSN) error {
 	if err := r.openSegment(from); err != nil {
 		return err
 	}
@@ -118,9 +125,46 @@ func (r *recordReader) seek(from wal.LSN) error {
 	return errEndOfWAL
 }
 
-// readRecord reads the next record. If it is valid, isLinked reports whether it is known to be part of the WAL: the
-// rest of a partly written page has the old records of a recycled segment, which link to a position that is more than
-// a segment earlier. After an error, the position is the end of what may belong to the record.
+// precedingRecord returns the start of the valid record that ends at the reader's position, or 0 if it can't be read.
+// The rest of a partly written page has the old records of a recycled segment. Their checksums are valid, so only their
+// links distinguish them from the next record.
+func (r *recordReader) precedingRecord() wal.LSN {
+	end, earlier := r.position, *r
+	earlier.file, earlier.previous = nil, 0
+	defer earlier.closeSegment()
+
+	// Find the last page on which a record begins before end.
+	for page := align(end, r.pageSize); earlier.position >= min(end, page+r.pageSize); {
+		page -= r.pageSize
+		if earlier.openSegment(page) != nil {
+			return 0
+		}
+		_, remaining, err := earlier.loadPage(page)
+		if err != nil {
+			return 0
+		}
+		earlier.position = align(earlier.position+remaining, recordAlignment)
+	}
+
+	for earlier.position < end {
+		if _, err := earlier.readRecord(); err != nil {
+			return 0
+		}
+		if earlier.position%r.pageSize == 0 { // the next record begins after the page header
+			if _, _, err := earlier.loadPage(earlier.position); err != nil {
+				return 0
+			}
+		}
+	}
+	if earlier.position != end {
+		return 0
+	}
+	return earlier.previous
+}
+
+// readRecord reads the next record. If it is valid, isLinked reports whether it is taken to be part of the WAL. If the
+// preceding record is unknown, it is unless it links to a position that is more than a segment earlier, as the old
+// records of a recycled segment do. After an error, the position is the end of what may belong to the record.
 func (r *recordReader) readRecord() (isLinked bool, err error) {
 	if r.position%r.pageSize == 0 {
 		if _, remaining, err := r.loadPage(r.position); err != nil {
