@@ -1,8 +1,8 @@
 # The images of stolon. Each is one target:
 #
-#   docker build --target keeper --build-arg PGVERSION=15 -t stolon-keeper .
+#   docker build --target keeper --build-arg PGVERSION=18 -t stolon-keeper .
 #   docker build --target stolon -t stolon .          (sentinel, proxy, stolonctl)
-#   docker build --target kubernetes -t stolon-kubernetes:pg15 .    (all four, and PostgreSQL)
+#   docker build --target kubernetes -t stolon-kubernetes:pg18 .    (all four, and PostgreSQL)
 #
 # DEBIAN is the Debian release of the keeper's image. If that release doesn't ship PGVERSION (13 to
 # 18), it comes from apt.postgresql.org or, if that is unreachable, from the release that ships it.
@@ -10,7 +10,7 @@
 # VERSION is what --version prints; "./build version" prints that of this commit.
 # ./tests/setup/images builds the base images if no registry is reachable.
 ARG DEBIAN=bookworm
-ARG PGVERSION=15
+ARG PGVERSION=18
 ARG VERSION=v0.19.0-dev
 
 # Fail early if PGVERSION is unavailable: Docker before 23 builds the stages sequentially, and would

@@ -32,12 +32,10 @@ jobs:
       attestations: write
     strategy:
       matrix:
+        target: [keeper, kubernetes]
+        postgres: [13, 14, 15, 16, 17, 18]
         include:
-          - {target: stolon, image: stolon, postgres: 15, suffix: ""}
-          - {target: keeper, image: stolon-keeper, postgres: 15, suffix: -pg15}
-          - {target: keeper, image: stolon-keeper, postgres: 17, suffix: -pg17}
-          - {target: kubernetes, image: stolon-kubernetes, postgres: 15, suffix: -pg15}
-          - {target: kubernetes, image: stolon-kubernetes, postgres: 17, suffix: -pg17}
+          - {target: stolon, postgres: 18}
     steps:
       - uses: actions/checkout@v4
       - uses: docker/setup-qemu-action@v3
@@ -47,14 +45,13 @@ jobs:
           TOKEN: ${{ github.token }}
           TARGET: ${{ matrix.target }}
           PGVERSION: ${{ matrix.postgres }}
-          IMAGE: ${{ matrix.image }}
-          TAG: ${{ github.ref_name }}${{ matrix.suffix }}
         run: |
-          name=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/$IMAGE
+          name=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/stolon tag=$GITHUB_REF_NAME
+          if [ "$TARGET" != stolon ]; then name+=-$TARGET tag+=-pg$PGVERSION; fi
           echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           docker buildx build --push --platform linux/amd64,linux/arm64 --target "$TARGET" \
             --build-arg PGVERSION --build-arg VERSION="$GITHUB_REF_NAME" \
-            --metadata-file "$RUNNER_TEMP/image.json" --tag "$name:$TAG" .
+            --metadata-file "$RUNNER_TEMP/image.json" --tag "$name:$tag" .
           digest=$(jq -er '."containerimage.digest"' "$RUNNER_TEMP/image.json")
           printf 'name=%s\ndigest=%s\n' "$name" "$digest" >>"$GITHUB_OUTPUT"
       - uses: actions/attest-build-provenance@v3
@@ -87,7 +84,7 @@ jobs:
           TOKEN: ${{ github.token }}
         run: |
           registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}
-          sed -i "s|^  repository: stolon-kubernetes|  repository: $registry/stolon-kubernetes|; s|^  tag: pg15|  tag: $GITHUB_REF_NAME-pg15|" \
+          sed -i "s|^  repository: stolon-kubernetes|  repository: $registry/stolon-kubernetes|; s|^  tag: pg18|  tag: $GITHUB_REF_NAME-pg18|" \
             examples/kubernetes/chart/values.yaml
           helm package examples/kubernetes/chart --version "${GITHUB_REF_NAME#v}" --app-version "$GITHUB_REF_NAME"
           echo "$TOKEN" | helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin

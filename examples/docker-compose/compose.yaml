@@ -73,7 +73,7 @@ x-keeper: &keeper
   build:
     context: ../..
     target: keeper
-    args: {PGVERSION: "${PGVERSION:-15}"}
+    args: {PGVERSION: "${PGVERSION:-18}"}
   depends_on: *needs-store
   mem_limit: ${KEEPER_MEMORY:-1g}
   # PostgreSQL's parallel queries need more shared memory than Docker's 64 MB.
@@ -137,7 +137,7 @@ x-pgbouncer: &pgbouncer
   build:
     context: ../..
     target: kubernetes
-    args: {PGVERSION: "${PGVERSION:-15}"}
+    args: {PGVERSION: "${PGVERSION:-18}"}
   user: "1500:1500"
 
 x-sentinel: &sentinel

@@ -640,7 +640,7 @@ spec:
       containers:
         - name: proxy
           command: [stolon-proxy, --listen-address=0.0.0.0, --replica-port=5433]
-          image: "stolon-kubernetes:pg15"
+          image: "stolon-kubernetes:pg18"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -762,7 +762,7 @@ spec:
       containers:
         - name: sentinel
           command: [/etc/stolon/scripts/sentinel.sh]
-          image: "stolon-kubernetes:pg15"
+          image: "stolon-kubernetes:pg18"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -885,7 +885,7 @@ spec:
       containers:
         - name: keeper
           command: [/etc/stolon/scripts/keeper.sh]
-          image: "stolon-kubernetes:pg15"
+          image: "stolon-kubernetes:pg18"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1111,7 +1111,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: create-passwords
-          image: "stolon-kubernetes:pg15"
+          image: "stolon-kubernetes:pg18"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
@@ -1221,7 +1221,7 @@ spec:
       containers:
         - name: setup
           command: [/etc/stolon/scripts/setup.sh]
-          image: "stolon-kubernetes:pg15"
+          image: "stolon-kubernetes:pg18"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

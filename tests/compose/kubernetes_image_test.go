@@ -29,7 +29,7 @@ func TestKubernetesImageKeepsDataAcrossRestarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it builds another image")
 	}
-	build(t, "kubernetes", kubernetesImage, "15")
+	build(t, "kubernetes", kubernetesImage, "18")
 
 	t.Run("manifests of 0.17", func(t *testing.T) {
 		c := startImageCluster(t, `{"initMode": "new"}`)

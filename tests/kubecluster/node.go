@@ -22,7 +22,7 @@ var nodeScript string
 const (
 	baseImage    = "debian:bookworm-slim"
 	sandboxImage = "stolon-test-sandbox:1"
-	chartImage   = "stolon-kubernetes:pg15"
+	chartImage   = "stolon-kubernetes:pg18"
 
 	// library is the prefix by which containerd knows Docker's images.
 	library = "docker.io/library/"

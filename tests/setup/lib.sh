@@ -195,8 +195,15 @@ need_patroni() {
 	export PATH=$dir/usr/bin:$PATH PYTHONPATH=$dir/usr/lib/python3/dist-packages
 }
 
-# need_consul sets CONSUL_BIN: the consul that is installed, or that of Debian
-# bullseye, the last one with a consul, unpacked into .test/consul.
+# need_current_consul builds Consul and sets CONSUL_BIN.
+need_current_consul() {
+	[ -z "${CONSUL_BIN:-}" ] || return 0
+	CONSUL_BIN=$root/.test/bin/consul
+	need_tool consul github.com/hashicorp/consul
+}
+
+# need_consul sets CONSUL_BIN without a build, which would take too long for each commit: to the consul that is
+# installed, or to that of Debian bullseye, the last one with a consul, unpacked into .test/consul.
 need_consul() {
 	[ -z "${CONSUL_BIN:-}" ] || return 0
 	if CONSUL_BIN=$(command -v consul); then return 0; fi

@@ -7,7 +7,7 @@ clusterName: ""
 # The target "kubernetes" of the Dockerfile. The major version of PostgreSQL must be that of the data.
 image:
   repository: stolon-kubernetes
-  tag: pg15
+  tag: pg18
   pullPolicy: IfNotPresent
   pullSecrets: []
 

@@ -39,7 +39,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: sentinel
-          image: stolon-kubernetes:pg15
+          image: stolon-kubernetes:pg18
           command:
             - /bin/bash
             - -ec
@@ -71,7 +71,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: proxy
-          image: stolon-kubernetes:pg15
+          image: stolon-kubernetes:pg18
           command:
             - /bin/bash
             - -ec
@@ -104,7 +104,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: keeper
-          image: stolon-kubernetes:pg15
+          image: stolon-kubernetes:pg18
           command:
             - /bin/bash
             - -ec
