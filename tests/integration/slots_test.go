@@ -200,9 +200,11 @@ func TestFormerMasterDropsItsSlots(t *testing.T) {
 // it has lost, in any database, and so does the history.
 func TestPlannedChangesListTheirLosses(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
+	latin1 := harness.FastSpec(harness.Spec{"newConfig": harness.Spec{"locale": "C", "encoding": "LATIN1"}})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: latin1})
 	master, standbys := c.Roles()
 
+	master.SQL().Query(`create database "ä"`) // its name is not UTF-8
 	master.SQL().Query(`create database "my app"`)
 	app, err := sql.Open("postgres", master.SQL().ConnInfo()+" dbname='my app'")
 	if err != nil {
@@ -221,6 +223,9 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 		listed := strings.Contains(out, "replication slots: "+slot) && strings.Contains(out, table)
 		if code != 0 || !listed || strings.Contains(out, "orders") || strings.Contains(out, "cache_id_seq") {
 			t.Errorf("stolonctl %v: exit code %d, want 0 and the slot %s and one table:\n%s", args, code, slot, out)
+		}
+		if strings.Contains(out, "not inspected") {
+			t.Errorf("stolonctl %v has not inspected every database:\n%s", args, out)
 		}
 	}
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)

@@ -9,10 +9,13 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
+// selectLoginNames selects the names of databases as bytes, which a login needs. As text they would be converted to
+// UTF-8.
+const selectLoginNames = `select replace(datname, E'\\', E'\\\\')::bytea from pg_database`
+
 // writableDatabasesQuery lists the databases that may have data in unlogged relations: none on a
 // standby. It leaves out those whose removal was interrupted (datconnlimit -2).
-const writableDatabasesQuery = `
-	select datname from pg_database
+const writableDatabasesQuery = selectLoginNames + `
 	where not pg_is_in_recovery() and (datallowconn or not datistemplate) and datconnlimit <> -2
 	order by datname`
 

@@ -16,9 +16,7 @@ const librariesQuery = "select distinct probin from pg_proc where prolang = 13 a
 func (c *Client) UpgradeFacts(ctx context.Context) (f postgresql.UpgradeFacts, err error) {
 	var databases []string
 	err = c.runCheck(ctx, c.local, func(ctx context.Context, conn *sql.Conn) error {
-		// A login needs the bytes of a name, which as text would be converted to UTF-8.
-		const connectable = `select replace(datname, E'\\', E'\\\\')::bytea from pg_database
-			where datallowconn and datconnlimit <> -2`
+		const connectable = selectLoginNames + " where datallowconn and datconnlimit <> -2"
 		if err := selectColumn(&databases, connectable)(ctx, conn); err != nil {
 			return err
 		}
