@@ -69,7 +69,8 @@ func failOverToThisSite(e *env, losses string) error {
 }
 
 // promoteWithToken promotes the cluster if its master's keeper verifies the token (protocol.md W6). Nothing can be
-// lost then, so it doesn't ask. If the other site doesn't answer, the promotion is a failover.
+// lost then, so it doesn't ask. If the other site doesn't answer, the promotion is a failover, to which only a person
+// can agree: a script with --yes would otherwise create two masters during a partition.
 func (o *promoteOptions) promoteWithToken(e *env) error {
 	token, ok := cluster.ParseToken(o.token)
 	if !ok {
@@ -96,7 +97,7 @@ func (o *promoteOptions) promoteWithToken(e *env) error {
 	if err != nil {
 		return fmt.Errorf("not promoted: %v", err) // not an unknown outcome: the verification changes nothing
 	}
-	if result.Losses != "" {
+	if result.Losses != "" && !e.yes {
 		e.warnf("the other site has not confirmed the token within %s (--timeout)", o.timeout)
 		return failOverToThisSite(e, cluster.Printable(result.Losses))
 	}

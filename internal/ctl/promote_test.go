@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"strings"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,6 +61,7 @@ func TestPromotionWithToken(t *testing.T) {
 		answer      string
 		afterKill   bool // of an earlier command, whose operation has yet to expire
 		interrupted bool
+		yes         bool
 		want        cluster.Role
 		stderr      string
 	}{
@@ -69,6 +71,7 @@ func TestPromotionWithToken(t *testing.T) {
 		"confirmed, not replayed":  {result: replaying, answer: "yes\n", want: cluster.RoleStandby, stderr: "not promoted"},
 		"unconfirmed and accepted": {result: unconfirmed, answer: "yes\n", want: cluster.RoleMaster, stderr: "last commits"},
 		"unconfirmed and declined": {result: unconfirmed, answer: "no\n", want: cluster.RoleStandby, stderr: "failover"},
+		"unconfirmed with --yes":   {result: unconfirmed, yes: true, want: cluster.RoleStandby, stderr: "not promoted"},
 		"unconfirmed and interrupted": {
 			result: unconfirmed, answer: "yes\n", interrupted: true, want: cluster.RoleStandby, stderr: "not promoted",
 		},
@@ -97,7 +100,8 @@ func TestPromotionWithToken(t *testing.T) {
 					}
 				}
 
-				r := f.run(tt.answer, "promote", "--timeout=10s", "--token", "7-1-0/3000028-5f0c21d7")
+				r := f.run(tt.answer, "promote", "--timeout=10s", "--token", "7-1-0/3000028-5f0c21d7",
+					"--yes="+strconv.FormatBool(tt.yes))
 				if got := f.data().Cluster.Spec.Settings().Role; got != tt.want || !containsAll(r.stderr, tt.stderr) {
 					t.Errorf("got role %s after %+v, want %s and %q", got, r, tt.want, tt.stderr)
 				}
