@@ -20,10 +20,13 @@ suite_of() {
 # need_postgres sets PGBIN to the programs of PostgreSQL $1: those installed,
 # or those in .test, which are fetched when they are missing.
 need_postgres() {
+	PGBIN=/usr/lib/postgresql/$1/bin
+	[ -x "$PGBIN/initdb" ] || need_unpacked_postgres "$1"
+}
+
+need_unpacked_postgres() {
 	local suite bin=usr/lib/postgresql/$1/bin
 	suite=$(suite_of "$1")
-	PGBIN=/$bin
-	[ ! -x "$PGBIN/initdb" ] || return 0
 	PGBIN=$root/.test/pg$1/$bin
 	[ ! -e "$root/.test/pg$1/ready" ] || return 0
 	say "fetching PostgreSQL $1 of Debian $suite into .test/pg$1 (once, about 30 MB)"
