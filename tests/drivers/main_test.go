@@ -5,7 +5,6 @@
 package drivers
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -27,7 +26,6 @@ const waitTimeout = 90 * time.Second
 const examplePrefix = "STOLON_TEST_PGBOUNCER_"
 
 func TestMain(m *testing.M) {
-	flag.Int("archive-changes", 0, `ignored; "./test integration" passes the flags of package integration here too`)
 	for name, file := range map[string]string{"INI": "pgbouncer.ini", "SH": "hook"} {
 		if text, err := os.ReadFile("../../examples/pgbouncer/" + file); err == nil {
 			os.Setenv(examplePrefix+name, string(text)) // the tests run elsewhere

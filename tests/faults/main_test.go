@@ -7,7 +7,6 @@
 package faults
 
 import (
-	"flag"
 	"os"
 	"testing"
 	"time"
@@ -22,7 +21,6 @@ const waitTimeout = 45 * time.Second
 const applicationsPage = "STOLON_TEST_APPLICATIONS_PAGE"
 
 func TestMain(m *testing.M) {
-	flag.Int("archive-changes", 0, `ignored; "./test integration" passes the flags of package integration here too`)
 	harness.SetDefaultParallelism(4)
 	if text, err := os.ReadFile("../../doc/getting-started/applications.md"); err == nil {
 		os.Setenv(applicationsPage, string(text)) // the tests run elsewhere

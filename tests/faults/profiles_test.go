@@ -19,9 +19,6 @@ import (
 // profileTimeout bounds each wait of TestProfiles.
 const profileTimeout = 5 * time.Minute
 
-// fullSize reports whether the profiles run at full size, which takes several minutes each.
-func fullSize() bool { return os.Getenv("STOLON_TEST_FULL_SIZE") != "" }
-
 // A profile is a kind of machine. It changes the options of a cluster, and returns what remains to be done once the
 // master serves. By default each is small enough for every run of the tests.
 type profile func(t *testing.T, o *harness.Options) (prepare func(*profiledCluster))
@@ -119,7 +116,7 @@ func (c *profiledCluster) failOverAndRejoin() {
 // inUse has large shared buffers, writers, many databases and idle sessions.
 func inUse(t *testing.T, o *harness.Options) func(*profiledCluster) {
 	usage := harness.Usage{SharedBuffers: "128MB", Scale: 1, Rate: 40, Databases: 3, IdleSessions: 20}
-	if fullSize() {
+	if harness.FullSize() {
 		usage = harness.FullUsage
 	}
 	o.Spec["pgParameters"] = usage.Parameters()
@@ -133,7 +130,7 @@ func inUse(t *testing.T, o *harness.Options) func(*profiledCluster) {
 // distant has a round trip of 50 ms between any two processes, and a slow store.
 func distant(t *testing.T, o *harness.Options) func(*profiledCluster) {
 	storeDelay := 25 * time.Millisecond
-	if fullSize() {
+	if harness.FullSize() {
 		storeDelay = 1950 * time.Millisecond
 	}
 	n := network.NewDistant(t, 50*time.Millisecond)

@@ -278,3 +278,6 @@ func PGBin() string {
 	}
 	return dirs[len(dirs)-1]
 }
+
+// FullSize reports whether $STOLON_TEST_FULL_SIZE asks for the long form of the tests that have one.
+func FullSize() bool { return os.Getenv("STOLON_TEST_FULL_SIZE") != "" }

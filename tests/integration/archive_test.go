@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,8 +18,6 @@ import (
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
 )
-
-var archiveChanges = flag.Int("archive-changes", 3, "changes of master in TestRestoreAfterChangesOfMaster")
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -75,7 +72,7 @@ func awaitArchived(t *testing.T, c *harness.Cluster, timeout time.Duration) {
 }
 
 // Each change of master happens under write load, while the old master has WAL that its slow archive
-// command has not stored. The long form is -archive-changes=20.
+// command has not stored.
 func TestRestoreAfterChangesOfMaster(t *testing.T) {
 	t.Parallel()
 	for tool, mode := range map[string]string{"plain": "on", "pgbackrest": "always"} {
@@ -117,7 +114,11 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 
 			must(t, os.WriteFile(a.Path("slow"), nil, 0o600))
 			w := harness.StartWriter(c.Proxies[0].SQL())
-			for i := range *archiveChanges {
+			changes := 3
+			if harness.FullSize() {
+				changes = 20
+			}
+			for i := range changes {
 				c.AwaitSynchronous(waitTimeout)
 				w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 				changeMasterWithBacklog(t, c, i, mode == "always" && i%8 == 3)
@@ -132,7 +133,7 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 			if got := restored.Query(countSegments); got != want {
 				t.Errorf("rows of %s segments are restored, want %s", got, want)
 			}
-			t.Logf("%d changes of master, %d acknowledged rows, %s segments", *archiveChanges, w.Acked(), want)
+			t.Logf("%d changes of master, %d acknowledged rows, %s segments", changes, w.Acked(), want)
 		})
 	}
 }

@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -17,8 +16,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/tests/harness"
 )
-
-var siteSwaps = flag.Int("site-swaps", 2, "how often TestSitesSwapRoles swaps the roles")
 
 // twoSites starts a cluster and a standby cluster of it, each with its own store.
 func twoSites(t *testing.T, keepers int, more harness.Spec) (a, b *harness.Cluster) {
@@ -72,7 +69,11 @@ func TestSitesSwapRoles(t *testing.T) {
 
 	from, to := a, b
 	var pauses []time.Duration
-	for swap := range *siteSwaps {
+	swaps := 2
+	if harness.FullSize() {
+		swaps = 10
+	}
+	for swap := range swaps {
 		from.AwaitSynchronous(waitTimeout)
 		writers[from].AwaitRows(t, waitTimeout, 20)
 		// Without the archive, the demoted master shuts down with WAL that it has yet to archive.
