@@ -3,8 +3,8 @@ package ctl
 import (
 	"bytes"
 	"context"
-	"strings"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
