@@ -59,10 +59,8 @@ func (c *Cluster) startControlPlane(t testing.TB) {
 }
 
 func (c *Cluster) startComponent(t testing.TB, name string, flags ...string) *servers.Program {
-	// Package servers gives each process one thread and, with autogroups, the CPU weight of one process. The API
-	// server would then miss the daemons' deadlines, so each component gets about the weight of a node.
-	const prepare = `[ ! -e /proc/self/autogroup ] || echo -6 >/proc/self/autogroup; GOMAXPROCS=$0 exec "$@"`
-	args := []string{"sh", "-c", prepare, fmt.Sprint(runtime.NumCPU()), filepath.Join(c.bin, name)}
+	// Package servers restricts its processes to one thread by default.
+	args := []string{"env", fmt.Sprint("GOMAXPROCS=", runtime.NumCPU()), filepath.Join(c.bin, name)}
 	return servers.StartProgram(t, filepath.Join(c.logs, name+".log"), append(args, flags...)...)
 }
 

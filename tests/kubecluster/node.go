@@ -149,13 +149,8 @@ func (c *Cluster) startNode(t testing.TB, n *Node) {
 		"--env", "POD_CIDR=" + n.podCIDR,
 		"--env", "DNS_ADDRESS=" + HostAddress,
 		"--env", "SANDBOX_IMAGE=" + library + sandboxImage,
+		baseImage, "bash", "-c", nodeScript, "node.sh",
 	}
-	// By default all containers together have the CPU weight of one process, so the control plane or any other
-	// load would starve the pods.
-	if Run(t, "docker", "info", "--format", "{{.CgroupDriver}}") == "cgroupfs" {
-		args = append(args, "--cgroup-parent", "/", "--cpu-shares", "4096")
-	}
-	args = append(args, baseImage, "bash", "-c", nodeScript, "node.sh")
 	cmd := exec.Command("docker", append(args, c.kubeProxyFlags(n)...)...)
 	cmd.Stderr = os.Stderr
 	// The node runs until its standard input is closed, which also happens if this process is killed.
