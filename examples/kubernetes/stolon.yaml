@@ -105,7 +105,7 @@ data:
       "synchronousReplication": true,
       "usePgrewind": true
     }
-  revision: "d11e07f"
+  revision: "6bfd8de"
   init.sql: ""
 
 ---
@@ -176,6 +176,8 @@ data:
     # The keeper's --role-hook. The label is for people: it may be outdated, so nothing may route clients by it.
     # shellcheck source=/dev/null
     . "${0%/*}/kubernetes.sh"
+    # The role changes while clients wait, and the label must not compete with the promotion for processor time.
+    sleep 2
     api PATCH api/v1 "pods/$POD_NAME" --fail --retry 2 --retry-connrefused --output /dev/null \
       --data '{"metadata": {"labels": {"stolon-role": "'"$STOLON_ROLE"'"}}}'
   pgbackrest.sh: |
@@ -502,7 +504,7 @@ rules:
     verbs: [get]
   - apiGroups: [batch]
     resources: [jobs]
-    resourceNames: [stolon-setup-d11e07f]
+    resourceNames: [stolon-setup-6bfd8de]
     verbs: [patch]
 
 ---
@@ -1084,7 +1086,7 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-passwords-d11e07f
+  name: stolon-passwords-6bfd8de
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1182,7 +1184,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-setup-d11e07f
+  name: stolon-setup-6bfd8de
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1252,7 +1254,7 @@ spec:
             - {name: PGDATABASE, value: postgres}
             - {name: PGCONNECT_TIMEOUT, value: "10"}
             - {name: RELEASE, value: "stolon"}
-            - {name: REVISION, value: "d11e07f"}
+            - {name: REVISION, value: "6bfd8de"}
             - {name: APP_DATABASE, value: "app"}
             - {name: APP_USER, value: "app"}
           volumeMounts:
