@@ -6,6 +6,7 @@
 #
 # DEBIAN is the Debian release of the keeper's image. If that release doesn't ship PGVERSION (13 to
 # 18), it comes from apt.postgresql.org or, if that is unreachable, from the release that ships it.
+# PGDG_ONLY=yes forbids the latter, which may replace glibc.
 # UPGRADE_PGVERSION adds a second, newer version to the images keeper and kubernetes, for "stolonctl upgrade".
 # VERSION is what --version prints; "./build version" prints that of this commit.
 # ./tests/setup/images builds the base images if no registry is reachable.
@@ -17,6 +18,7 @@ ARG VERSION=v0.19.0-dev
 # compile the programs first.
 FROM debian:${DEBIAN}-slim AS version
 ARG PGVERSION
+ARG PGDG_ONLY
 COPY tests/setup/install-postgres /tmp/
 RUN /tmp/install-postgres "$PGVERSION" check
 
@@ -51,6 +53,7 @@ LABEL org.opencontainers.image.title="stolon" \
 
 FROM version AS postgres
 ARG PGVERSION
+ARG PGDG_ONLY
 ARG UPGRADE_PGVERSION
 RUN for version in "$PGVERSION" $UPGRADE_PGVERSION; do /tmp/install-postgres "$version" || exit; done \
  && rm /tmp/install-postgres

@@ -31,6 +31,7 @@ jobs:
       id-token: write
       attestations: write
     strategy:
+      fail-fast: false
       matrix:
         target: [keeper, kubernetes]
         postgres: [13, 14, 15, 16, 17, 18]
@@ -50,7 +51,7 @@ jobs:
           if [ "$TARGET" != stolon ]; then name+=-$TARGET tag+=-pg$PGVERSION; fi
           echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           docker buildx build --push --platform linux/amd64,linux/arm64 --target "$TARGET" \
-            --build-arg PGVERSION --build-arg VERSION="$GITHUB_REF_NAME" \
+            --build-arg PGVERSION --build-arg PGDG_ONLY=yes --build-arg VERSION="$GITHUB_REF_NAME" \
             --metadata-file "$RUNNER_TEMP/image.json" --tag "$name:$tag" .
           digest=$(jq -er '."containerimage.digest"' "$RUNNER_TEMP/image.json")
           printf 'name=%s\ndigest=%s\n' "$name" "$digest" >>"$GITHUB_OUTPUT"
