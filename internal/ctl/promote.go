@@ -40,7 +40,8 @@ func newPromoteCommand(e *env) *cobra.Command {
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&o.token, "token", "", `what "stolonctl demote" has printed at the other site; `+
-		"without it or that site's confirmation, the promotion is a failover, which may lose commits")
+		"without it or that site's confirmation, the promotion is a failover, which may lose commits "+
+		"(--yes doesn't accept an unconfirmed token)")
 	flags.DurationVar(&o.timeout, "timeout", time.Minute,
 		"with --token, how long to wait for the other site's last WAL and its confirmation")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")

@@ -125,9 +125,9 @@ func (r *recordReader) move(from wal.LSN) error {
 	return errEndOfWAL
 }
 
-// precedingRecord returns the start of the valid record that ends at the reader's position, or 0 if it can't be read.
-// The rest of a partly written page has the old records of a recycled segment. Their checksums are valid, so only their
-// links distinguish them from the next record.
+// precedingRecord returns the start of the valid record that ends at the reader's position, or 0 if it can't be read
+// for any reason, so that the records after it still count. The rest of a partly written page has the old records of a
+// recycled segment. Their checksums are valid, so only their links distinguish them from the next record.
 func (r *recordReader) precedingRecord() wal.LSN {
 	end, earlier := r.position, *r
 	earlier.file, earlier.previous = nil, 0
