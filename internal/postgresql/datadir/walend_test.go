@@ -132,14 +132,14 @@ func TestLastRecordEnd(t *testing.T) {
 			w.add(64)
 			return end
 		},
-		// After a timeline switch, PostgreSQL may recycle a segment of the old timeline under the same number.
-		"an old record of an abandoned timeline": func(w *testWAL) wal.LSN {
+		// A promotion fills the rest of its segment with copies of the last page.
+		"a stale record that links to its own segment": func(w *testWAL) wal.LSN {
 			end := w.add(3 * testPage)
 			w.previous += 64
 			w.add(64)
 			return end
 		},
-		"an old record of an abandoned timeline, as the first of its segment": func(w *testWAL) wal.LSN {
+		"a stale record that is the first of its segment": func(w *testWAL) wal.LSN {
 			end := w.add(testWALSegment)
 			w.previous = end - 64
 			w.add(64)
@@ -272,5 +272,35 @@ func TestLastTimeline(t *testing.T) {
 				t.Errorf("LastTimeline = %d, %v, want %d", got, err, tt.want)
 			}
 		})
+	}
+}
+
+// A switch record that begins in the last 16 bytes of a segment ends the following segment.
+func TestSwitchRecordThatSpansSegments(t *testing.T) {
+	d, w, order := WALDir(t.TempDir()), newTestWAL(), binary.NativeEndian
+	for 2*testWALSegment-w.end() > 200 {
+		w.add(64)
+	}
+	w.add(2*testWALSegment - w.end() - 8)
+
+	record := make([]byte, recordHeaderSize)
+	order.PutUint32(record, recordHeaderSize)
+	order.PutUint64(record[8:], uint64(w.previous))
+	record[16] = xlogSwitch
+	order.PutUint32(record[recordCRCOffset:], crc32.Checksum(record[:recordCRCOffset], crc32.MakeTable(crc32.Castagnoli)))
+	w.previous = w.end()
+	w.bytes = append(w.bytes, record[:8]...)
+	w.addPageHeader(continuesRecord, len(record)-8)
+	w.bytes = append(w.bytes, record[8:]...)
+	w.bytes = append(w.bytes, make([]byte, 3*testWALSegment-w.end())...)
+
+	switched := w.end()
+	want := w.add(50)
+	w.write(t, d)
+	if got, err := d.HasWALUpTo(testWALSegment, switched); !got || err != nil {
+		t.Errorf("HasWALUpTo(%s) = %t, %v, want true", switched, got, err)
+	}
+	if got, err := d.LastRecordEnd(1, switched); got != want || err != nil {
+		t.Errorf("LastRecordEnd(1, %s) = %s, %v, want %s", switched, got, err, want)
 	}
 }

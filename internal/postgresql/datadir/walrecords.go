@@ -21,6 +21,9 @@ const (
 	recordCRCOffset    = 20
 	recordAlignment    = 8
 
+	// maxSwitchOverhang is by how much a link exceeds a segment after a switch record that spans two segments.
+	maxSwitchOverhang = longPageHeaderSize + recordHeaderSize
+
 	continuesRecord  = 0x1 // XLP_FIRST_IS_CONTRECORD
 	overwritesRecord = 0x8 // XLP_FIRST_IS_OVERWRITE_CONTRECORD
 
@@ -100,7 +103,12 @@ func (r *recordReader) seek(from wal.LSN) error {
 	if err := r.move(from); err != nil {
 		return err
 	}
-	r.previous = r.precedingRecord()
+	start, next := r.precedingRecord()
+	endsSegment := next != 0 && next%r.segmentSize == 0 // as the rest of a switch record does
+	r.previous = 0
+	if next == r.position || endsSegment {
+		r.previous, r.position = start, next
+	}
 	return nil
 }
 
@@ -125,41 +133,41 @@ func (r *recordReader) move(from wal.LSN) error {
 	return errEndOfWAL
 }
 
-// precedingRecord returns the start of the valid record that ends at the reader's position, or 0 if it can't be read
-// for any reason, so that the records after it still count. The rest of a partly written page has the old records of a
-// recycled segment. Their checksums are valid, so only their links distinguish them from the next record.
-func (r *recordReader) precedingRecord() wal.LSN {
-	end, earlier := r.position, *r
+// precedingRecord returns the start of the last record that begins before the reader's position, and the position that
+// follows it. Both are 0 if it can't be read for any reason, so that the records after it still count.
+//
+// The rest of a partly written page may have stale records: those of a recycled segment, or the copies of the last page
+// with which a promotion fills its segment. Their checksums are valid, so only their links distinguish them.
+func (r *recordReader) precedingRecord() (start, next wal.LSN) {
+	earlier := *r
 	earlier.file, earlier.previous = nil, 0
 	defer earlier.closeSegment()
 
-	// Find the last page on which a record begins before end.
-	for page := align(end, r.pageSize); earlier.position >= min(end, page+r.pageSize); {
+	// Find the last page on which a record begins before the position.
+	for page := align(r.position, r.pageSize); earlier.position >= min(r.position, page+r.pageSize); {
 		page -= r.pageSize
 		if earlier.openSegment(page) != nil {
-			return 0
+			return 0, 0
 		}
 		_, remaining, err := earlier.loadPage(page)
 		if err != nil {
-			return 0
+			return 0, 0
 		}
 		earlier.position = align(earlier.position+remaining, recordAlignment)
 	}
 
-	for earlier.position < end {
-		if _, err := earlier.readRecord(); err != nil {
-			return 0
+	for earlier.position < r.position {
+		var err error
+		if earlier.position%r.pageSize == 0 { // the position may be the end of this page's header
+			_, _, err = earlier.loadPage(earlier.position)
+		} else {
+			_, err = earlier.readRecord()
 		}
-		if earlier.position%r.pageSize == 0 { // the next record begins after the page header
-			if _, _, err := earlier.loadPage(earlier.position); err != nil {
-				return 0
-			}
+		if err != nil {
+			return 0, 0
 		}
 	}
-	if earlier.position != end {
-		return 0
-	}
-	return earlier.previous
+	return earlier.previous, earlier.position
 }
 
 // readRecord reads the next record. If it is valid, isLinked reports whether it is taken to be part of the WAL. If the
@@ -202,7 +210,7 @@ func (r *recordReader) readRecord() (isLinked bool, err error) {
 	if info, manager := header[16], header[17]; manager == xlogManager && info&0xF0 == xlogSwitch {
 		r.position = align(r.position, r.segmentSize)
 	}
-	isLinked = r.previous != 0 || start-link <= r.segmentSize
+	isLinked = r.previous != 0 || start-link <= r.segmentSize+maxSwitchOverhang
 	r.previous = start
 	r.checksum = order.Uint32(header[recordCRCOffset:])
 	return isLinked, nil
