@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"stolon/internal/event"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
@@ -124,9 +125,9 @@ func (c *imageCluster) restartKeeper(id, script string) {
 	c.client.Query("create table written as select 1 as n")
 
 	c.docker("stop", "-t", "120", id)
-	harness.Await(c.t, waitTimeout, "the status says how to start the container", func() (string, bool) {
+	harness.Await(c.t, waitTimeout, "the status reports the stopped keeper", func() (string, bool) {
 		status := c.docker("exec", c.sentinel, "stolonctl", "status", "-f", "json-v2")
-		return status, strings.Contains(status, "docker start "+id[:12])
+		return status, strings.Contains(status, string(event.MasterGone))
 	})
 	c.asRoot(script)
 
