@@ -118,6 +118,7 @@ var processFaults = []fault{
 	}},
 	{
 		name: "kill-store-member", target: "store", problem: event.StoreMemberSilent, keepsMaster: true,
+		lasts: 30 * time.Second, // the interval at which sentinels query the members
 		inject: func(s *site) func() {
 			s.storeLeader.Kill()
 			return s.storeLeader.Restart
