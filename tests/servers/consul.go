@@ -1,11 +1,13 @@
 package servers
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -104,6 +106,10 @@ func launchConsul(t testing.TB, at Place, more map[string]int, settings map[stri
 		"serf_wan": Port(t),
 		"dns":      -1,
 		"grpc":     -1,
+	}
+	// Consul 1.14 added a port that has a fixed default. Earlier releases reject its name.
+	if help, _ := exec.Command(bin, "agent", "-help").CombinedOutput(); bytes.Contains(help, []byte("-grpc-tls-port")) {
+		ports["grpc_tls"] = -1
 	}
 	maps.Copy(ports, more)
 	conf := map[string]any{
