@@ -61,7 +61,7 @@ func TestRewoundStandbyIsPromotedDespiteAStaleRecord(t *testing.T) {
 		t.Cleanup(func() { _ = unix.Kill(pid, unix.SIGCONT) }) // it then notices that its postmaster is dead
 	}
 	var end wal.LSN
-	harness.AwaitEvery(t, time.Millisecond, waitTimeout, "a stale record follows the standby's WAL", func() (string, bool) {
+	harness.AwaitEvery(t, time.Millisecond, waitTimeout, "a stale record follows the WAL", func() (string, bool) {
 		end = write(master)
 		rewound.SQL().AwaitQuery(waitTimeout, fmt.Sprintf("select pg_last_wal_replay_lsn() >= '%s'", end), "true")
 		link := linkAt(t, rewound, 2, end)
