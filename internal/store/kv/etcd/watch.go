@@ -33,7 +33,7 @@ var (
 )
 
 // Watch implements kv.Backend by a list and, through each endpoint, a stream from the following revision. An event is
-// passed on when the first stream delivers it, so a silent member delays none.
+// passed on when the first stream delivers it, so a silent member delays none once the streams are open.
 //
 // A stream that has failed (a dead connection, a member without a leader, a compacted revision) is never resumed,
 // because the store may have been restored to an earlier revision. The watch starts again with a list when no stream is

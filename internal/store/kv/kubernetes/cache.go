@@ -37,12 +37,13 @@ func (c *cache) latest() (*snapshot, <-chan struct{}) {
 	return c.current, c.changed
 }
 
-// advance applies a version of the ConfigMap that may be outdated. It reports false if o is
-// another object than the cached one: only a read can show which of them is the current one.
-func (c *cache) advance(o *object) bool {
+// advance applies a version of the ConfigMap that may be outdated; before was the current
+// snapshot when the request was sent. It reports false if o is another object than the cached one,
+// or may be of an earlier epoch: only a read can show which of them is the current one.
+func (c *cache) advance(o *object, before *snapshot) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if o.Metadata.UID != c.current.object.Metadata.UID {
+	if c.current.epoch != before.epoch || o.Metadata.UID != c.current.object.Metadata.UID {
 		return false
 	}
 	if o.version() > c.current.object.version() {

@@ -53,6 +53,20 @@ func TestCacheOrdersAnswersAndEvents(t *testing.T) {
 	}
 }
 
+// A process that was suspended during a restore can still have such a version in a socket buffer.
+func TestCacheIgnoresALateVersionFromBeforeARestore(t *testing.T) {
+	c := newCache("lock", func() mono.Time { return 1 })
+	before := c.confirm(configMap("a", 10), c.current)
+	restored := c.confirm(configMap("a", 5), before)
+
+	if c.advance(configMap("a", 11), before) || c.current != restored {
+		t.Errorf("got version %d after an answer from before the restore, want 5", c.current.object.version())
+	}
+	if !c.advance(configMap("a", 6), restored) || c.current.object.version() != 6 {
+		t.Errorf("got version %d after an answer from after the restore, want 6", c.current.object.version())
+	}
+}
+
 func TestLeaseWithoutIDOwnsNoKeys(t *testing.T) {
 	o := configMap("a", 10)
 	o.Metadata.Annotations = map[string]string{clusterDataAnnotation: "{}"}

@@ -120,7 +120,7 @@ func (c *client) do(ctx context.Context, r request, out any) (lost bool, err err
 		return lost, c.timeoutError(r, unanswered)
 	}
 	switch {
-	case errors.Is(err, context.Canceled):
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return lost, fmt.Errorf("kubernetes: %s: %w", r, err)
 	case err != nil:
 		return lost, c.explain(r, err)

@@ -243,12 +243,14 @@ func wantRestore(t *testing.T, n *namespace, backup func() (restore func())) {
 	old := kvtest.Put(t, b, clusterData, "old")
 	restore := backup()
 	leader := campaign(t, b, "a")
-	current := kvtest.Put(t, b, clusterData, "new")
+	// Without the condition, a repetition of the request (kv.Hedge) could be applied after the restore.
+	leading := []kv.Condition{leader.Leading()}
+	current := must(b.Commit(t.Context(), leading, []kv.Op{{Key: clusterData, Value: []byte("new")}}))(t)
 	m := follow(t, b)
 	restore()
 
 	kvtest.WantErr(t, "write on the lost cluster data", putIf(t, b, clusterData, current), kv.ErrConflict)
-	_, err := b.Commit(t.Context(), []kv.Condition{leader.Leading()}, []kv.Op{{Key: clusterData}})
+	_, err := b.Commit(t.Context(), leading, []kv.Op{{Key: clusterData}})
 	kvtest.WantErr(t, "write of the former leader", err, kv.ErrConflict)
 	m.awaitReset()
 	m.await(clusterData, "old")
@@ -427,6 +429,16 @@ func TestOpenErrorsNameTheSetting(t *testing.T) {
 		change(&config)
 		_, err := kubernetes.Open(config)
 		wantMessage(t, err, want)
+	}
+}
+
+func TestExpiredDeadlineDoesNotBlameTheSettings(t *testing.T) {
+	n := &namespace{t: t, server: servers.StartFakeKubernetes(t), name: "test"}
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	_, err := n.open().Get(ctx, "t/k")
+	if !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "kubeconfig") {
+		t.Errorf("got error %v, want an expired deadline without advice", err)
 	}
 }
 

@@ -276,6 +276,6 @@ func (b *Backend) apply(ctx context.Context, t *txn) (_ *object, lost bool, _ er
 	if err != nil {
 		return nil, lost, err
 	}
-	b.cache.advance(&written)
+	b.cache.advance(&written, t.snapshot)
 	return &written, lost, nil
 }

@@ -15,9 +15,9 @@ import (
 	"stolon/tests/servers"
 )
 
+// TestStandIn gives each case its own server, because a stand-in executes one request at a time.
 func TestStandIn(t *testing.T) {
-	t.Parallel()
-	runCases(t, servers.StartFakeKubernetes(t))
+	runCases(t, servers.StartFakeKubernetes)
 }
 
 // TestRealAPIServer shows that the stand-in is faithful: both pass the same cases.
@@ -26,17 +26,22 @@ func TestRealAPIServer(t *testing.T) {
 		t.Skip("KUBERNETES_BIN is not set; ./test apiserver builds kube-apiserver and runs this test")
 	}
 	t.Parallel()
-	runCases(t, servers.StartKubernetes(t, servers.Here))
+	runCases(t, servers.StartKubernetes(t, servers.Here).For)
 }
 
-func runCases(t *testing.T, server *servers.Store) {
+func runCases(t *testing.T, serverFor func(testing.TB) *servers.Store) {
 	var count atomic.Int64
 	newNamespace := func(t *testing.T, role servers.Role) *namespace {
-		n := &namespace{t: t, server: server.For(t), name: fmt.Sprint("test-", count.Add(1))}
+		n := &namespace{t: t, server: serverFor(t), name: fmt.Sprint("test-", count.Add(1))}
 		n.server.CreateNamespace(n.name, role)
 		return n
 	}
 
+	// This case runs alone. With the race detector it occupies the CPUs for seconds, so the requests of other
+	// cases would be repeated and their leases would expire.
+	t.Run("a size limit refuses the whole commit", func(t *testing.T) {
+		sizeLimits(t, newNamespace(t, servers.StolonRole()))
+	})
 	t.Run("kvtest", func(t *testing.T) {
 		t.Parallel()
 		kvtest.Run(t, func(t *testing.T) kv.Backend {
@@ -143,7 +148,6 @@ var cases = map[string]func(*testing.T, *namespace){
 	"a restore by creation is a reset":        restoreByCreation,
 	"a copy from another cluster works":       copyFromAnotherCluster,
 	"edits by hand are detected":              editsByHand,
-	"a size limit refuses the whole commit":   sizeLimits,
 	"a missing namespace is named":            missingNamespace,
 }
 

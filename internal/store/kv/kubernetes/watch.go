@@ -104,11 +104,12 @@ func (b *Backend) startStream() {
 	})
 }
 
-// stream feeds the cache until the watch request ends. It returns an error only if the API
-// server refuses that request. The request names no resourceVersion, so it begins with the
-// current state, and it doesn't matter which versions have been compacted.
+// stream feeds the cache until the watch request or the epoch ends. It returns an error only if
+// the API server refuses that request. The request names no resourceVersion, so it begins with
+// the current state, and it doesn't matter which versions have been compacted.
 func (b *Backend) stream(ctx context.Context) error {
-	if _, err := b.read(ctx); err != nil {
+	before, err := b.read(ctx)
+	if err != nil {
 		return nil // the owner's own requests report it
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -137,10 +138,10 @@ func (b *Backend) stream(ctx context.Context) error {
 			return nil
 		}
 		silence.Reset(streamIdleTimeout)
-		if event.Type != "DELETED" && b.cache.advance(&event.Object) {
+		if event.Type != "DELETED" && b.cache.advance(&event.Object, before) {
 			continue
 		}
-		if _, err := b.read(ctx); err != nil {
+		if s, err := b.read(ctx); err != nil || s.epoch != before.epoch {
 			return nil
 		}
 	}

@@ -149,6 +149,9 @@ func verbOf(r *http.Request, at location) string {
 func (s *Server) execute(r *http.Request, verb string, at location, body []byte) ([]byte, *status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if r.Context().Err() != nil {
+		return nil, failure(http.StatusGatewayTimeout, "the client has abandoned the request")
+	}
 	if failed := s.authorize(r, verb, at); failed != nil {
 		return nil, failed
 	}
