@@ -15,6 +15,8 @@ type View struct {
 	Data    *ClusterData
 	Keepers map[string]KeeperInfo // by UID
 	Proxies map[string]ProxyInfo  // by UID
+	// KeeperRevisions has the revision at which each keeper last published its info, by UID.
+	KeeperRevisions map[string]int64 `json:",omitempty"`
 	Records
 }
 

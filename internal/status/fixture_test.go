@@ -30,15 +30,15 @@ func newFixture() *fixture {
 	s := &fixture{
 		Input: status.Input{
 			View: cluster.View{
-				Data:    cd,
-				Keepers: map[string]cluster.KeeperInfo{},
-				Proxies: map[string]cluster.ProxyInfo{},
+				Data:            cd,
+				Keepers:         map[string]cluster.KeeperInfo{},
+				Proxies:         map[string]cluster.ProxyInfo{},
+				KeeperRevisions: map[string]int64{},
 			},
-			ClusterName:     "prod",
-			Sentinels:       map[string]cluster.SentinelInfo{},
-			Leader:          "db1-5a1c07de",
-			KeeperRevisions: map[string]int64{},
-			Now:             now,
+			ClusterName: "prod",
+			Sentinels:   map[string]cluster.SentinelInfo{},
+			Leader:      "db1-5a1c07de",
+			Now:         now,
 		},
 		verdicts: &cluster.Verdicts{Master: "db0", Candidates: []string{"keeper1"}},
 	}

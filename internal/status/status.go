@@ -25,8 +25,6 @@ type Input struct {
 	Leader      string   // UID of the leading sentinel; "" if there is none
 	StrayKeys   []string // keys in the leader election that have no lease
 	History     cluster.History
-	// KeeperRevisions has the store revision at which each keeper last published its info.
-	KeeperRevisions map[string]int64
 
 	Now time.Time
 	// SinceLastWrite is how long the caller has watched the store without seeing a write. It is 0 if

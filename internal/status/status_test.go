@@ -123,3 +123,29 @@ func TestDocumentationShowsCurrentReports(t *testing.T) {
 		}
 	}
 }
+
+// While the master's keeper is silent, the proxies tell whether its PostgreSQL serves clients.
+func TestFailedProbesOfSilentMaster(t *testing.T) {
+	for name, tc := range map[string]struct {
+		failing int // of two proxies
+		served  time.Duration
+		want    status.Condition
+	}{
+		"one proxy reaches it": {failing: 1, want: status.Impaired},
+		"sessions are served":  {failing: 2, served: time.Second, want: status.Impaired},
+		"sessions were served": {failing: 2, served: time.Minute, want: status.Interrupted},
+		"no proxy has had any": {failing: 2, want: status.Interrupted},
+	} {
+		s := newFixture()
+		s.silenceKeeper("keeper0", 8*time.Second)
+		for _, uid := range cluster.SortedKeys(s.Proxies)[:tc.failing] {
+			p := s.Proxies[uid]
+			p.Probe, p.Served = cluster.Probe{DB: "db0", Result: cluster.ProbeFailed}, tc.served
+			s.Proxies[uid] = p
+		}
+
+		if got := status.Build(s.Input).Condition; got != tc.want {
+			t.Errorf("%s: condition %q, want %q", name, got, tc.want)
+		}
+	}
+}

@@ -92,12 +92,20 @@ func summarizeAbsentMaster(b *builder, master Keeper) (Condition, string) {
 	}
 
 	switch {
-	case b.postgresMayRun(master) && rep.hasProxy(Forwarding) && !rep.hasProxy(Unreachable):
+	case b.postgresMayRun(master) && b.hasServingProxy() && !rep.hasProxy(Unreachable):
 		return Impaired, text + ". Clients are still forwarded to it."
 	case rep.Failover.Impossible:
 		return Down, text + "."
 	}
 	return Interrupted, text + ". Clients can't reach it."
+}
+
+// hasServingProxy reports whether a proxy forwards clients, and isn't known to fail. One without clients knows that
+// only from its probe.
+func (b *builder) hasServingProxy() bool {
+	return slices.ContainsFunc(b.report.Proxies, func(p Proxy) bool {
+		return p.State == Forwarding && !b.Proxies[p.UID].FailsToReach(b.master.UID, b.settings.FailInterval.Duration)
+	})
 }
 
 // summarizeNoStoreWrites handles a store that rejects writes, or a cluster in which no process runs.

@@ -92,6 +92,7 @@ func (c *Client) decode(snapshot kv.Snapshot) *State {
 		}
 	}
 
+	st.KeeperRevisions = st.InfoRevisions().Keepers
 	if !hasCandidates {
 		st.Strays = nil // no sentinel waits for them
 	}

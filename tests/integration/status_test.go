@@ -184,6 +184,21 @@ func TestStatusReportsSilentMaster(t *testing.T) {
 	awaitStatus(t, c, 2*waitTimeout, "healthy again", func(s status) bool { return s.Condition == "healthy" })
 }
 
+// A master without a keeper serves clients until its PostgreSQL dies. No client is needed to notice that.
+func TestStatusReportsOutageWithoutClients(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: defaults(nil)})
+	master, _ := c.Roles()
+
+	master.Kill()
+	awaitStatus(t, c, waitTimeout, "clients are served without the keeper", func(s status) bool {
+		return s.has("master-keeper-down") && s.Condition == "impaired"
+	})
+
+	master.KillAllOfPostgres()
+	awaitStatus(t, c, waitTimeout, "the cluster is down", func(s status) bool { return s.Condition == "down" })
+}
+
 // A standby whose PostgreSQL does not start is shown as unhealthy.
 func TestStatusReportsFailedStart(t *testing.T) {
 	t.Parallel()

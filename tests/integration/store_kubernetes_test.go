@@ -254,6 +254,17 @@ func TestKubernetesFailoverWaitsForAProxyOf017(t *testing.T) {
 	}
 }
 
+// backUpConfigMap returns the ConfigMap in a form that can replace any later version.
+func backUpConfigMap(t *testing.T, c *harness.Cluster) kubeObject {
+	t.Helper()
+	var backup kubeObject
+	if !(legacyClient{c.Server}).do(http.MethodGet, kubeConfigMap, nil, &backup) {
+		t.Fatal("cannot read the ConfigMap")
+	}
+	backup.Metadata.ResourceVersion = ""
+	return backup
+}
+
 // The sentinel has --initial-cluster-spec, so it creates another cluster in the empty store.
 func TestKubernetesDeletedConfigMapErasesNothing(t *testing.T) {
 	t.Parallel()
@@ -262,10 +273,7 @@ func TestKubernetesDeletedConfigMapErasesNothing(t *testing.T) {
 	client := c.Proxies[0].SQL()
 	w := harness.StartWriter(client)
 	w.AwaitRows(t, waitTimeout, 10)
-	var backup kubeObject
-	if !(legacyClient{c.Server}).do(http.MethodGet, kubeConfigMap, nil, &backup) {
-		t.Fatal("cannot read the ConfigMap")
-	}
+	backup := backUpConfigMap(t, c)
 	uid := c.Data().Cluster.UID
 
 	c.Server.Admin(http.MethodDelete, kubeConfigMap, nil)
@@ -277,9 +285,44 @@ func TestKubernetesDeletedConfigMapErasesNothing(t *testing.T) {
 		return harness.Summary(cd), cd.Cluster.Status.Master == ""
 	})
 
-	backup.Metadata.ResourceVersion = ""
 	c.Server.Admin(http.MethodPut, kubeConfigMap, backup)
 	c.AwaitRoute(2*waitTimeout, master)
 	w.AwaitRows(t, waitTimeout, 10)
+	w.WantAll(t, client)
+}
+
+// A backup has heartbeats with earlier replay positions. If they counted as new ones, every DB would seem
+// to have lost WAL, and none could be elected.
+func TestKubernetesRestoredHeartbeatsAreNoLossOfWAL(t *testing.T) {
+	t.Parallel()
+	c := startOnKubernetes(t, 2, true)
+	master, standbys := c.Roles()
+	client := c.Proxies[0].SQL()
+	w := harness.StartWriter(client)
+	w.AwaitRows(t, waitTimeout, 10)
+	backup := backUpConfigMap(t, c)
+	for range 2 { // the first may have been sampled before the backup
+		w.AwaitRows(t, waitTimeout, 10)
+		c.AwaitHeartbeats(waitTimeout, c.Keepers...)
+	}
+
+	// The keepers must not replace their heartbeats until the sentinel has decided on them.
+	for _, k := range c.Keepers {
+		k.Process.Freeze()
+	}
+	c.Server.Admin(http.MethodPut, kubeConfigMap, backup)
+	c.Patch(`{"pgParameters": {"work_mem": "5MB"}}`)
+	c.AwaitData(waitTimeout, "the sentinel has applied the parameter", func(cd *cluster.ClusterData) bool {
+		return cd.Master().Spec.PGParameters["work_mem"] == "5MB"
+	})
+	for _, k := range c.Keepers {
+		k.Process.Resume()
+	}
+	harness.Await(t, waitTimeout, "the standby is in sync", func() (string, bool) { return c.IsHealthyAndSynchronous(2) })
+
+	master.KillBoth()
+	c.AwaitMaster(waitTimeout, standbys[0])
+	master.Start()
+	w.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 10)
 	w.WantAll(t, client)
 }

@@ -107,6 +107,10 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 		k.Info, k.HeartbeatAt, k.LegacySince = info, o.now, 0
 		k.HeartbeatSeen = known || o.previous.Store.HasRead
 	}
+	if o.view.Newest < k.Revision {
+		k.Revision = 0 // the revisions may have been restored too, and then new heartbeats have lower ones
+	}
+	k.Revision = max(k.Revision, o.view.KeeperRevisions[uid])
 	if k.Info.InfoUID != "" && k.IsLegacy() {
 		k.LegacySince = before.LegacySince
 		if k.LegacySince.IsZero() || hasStartedOrJoined(before.Info, k.Info) {
@@ -228,9 +232,12 @@ func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
 		obs.Replay.Position = 0
 	}
 
-	// A report whose key has expired may be older than what another sentinel has recorded.
+	// A report whose key has expired may be older than what another sentinel has recorded. One that was
+	// restored from a backup is older than what this one has seen.
+	_, present := o.view.Keepers[db.Spec.KeeperUID]
+	restored := o.view.KeeperRevisions[db.Spec.KeeperUID] < o.next.Keepers[db.Spec.KeeperUID].Revision
 	stored := o.view.Replayed.DBs[db.UID]
-	if _, present := o.view.Keepers[db.Spec.KeeperUID]; healthy && present {
+	if healthy && present && !restored {
 		obs.LastHealthy = report
 		obs.Replay = obs.Replay.update(report, stored)
 		return

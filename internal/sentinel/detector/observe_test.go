@@ -485,3 +485,46 @@ func TestSlowestCallIsRememberedForOneHeartbeatGap(t *testing.T) {
 		}
 	}
 }
+
+// A restored store has older heartbeats, although its newest key may be newer. A disk may have been
+// restored at the same time (protocol.md S9).
+func TestOnlyANewHeartbeatShowsLostWAL(t *testing.T) {
+	s := newSentinel()
+	s.view.Newest = 5
+	s.view.KeeperRevisions = map[string]int64{"k": 5}
+	s.view.Replayed.DBs = map[string]cluster.Replayed{"db": {Position: 10}}
+	s.read()
+
+	for _, step := range []struct {
+		newest, revision int64
+		want             wal.LSN
+	}{
+		{7, 3, 0},
+		{9, 4, 0}, // another backup
+		{8, 4, 0}, // the newest key was deleted
+		{10, 10, 10},
+	} {
+		s.publish(func(_ *cluster.KeeperInfo, r *cluster.PostgresState) { r.ReplayPos = 9 })
+		s.view.Newest = step.newest
+		s.view.KeeperRevisions["k"] = step.revision
+		if got := s.read().Replay.LostFrom; got != step.want {
+			t.Errorf("the heartbeat at revision %d shows a loss from %d, want %d", step.revision, got, step.want)
+		}
+	}
+}
+
+// After a restore of etcd, new heartbeats have lower revisions than those before.
+func TestLostWALIsDetectedAfterTheRevisionsWentBack(t *testing.T) {
+	s := newSentinel()
+	for _, step := range []struct {
+		revision       int64
+		position, want wal.LSN
+	}{{50, 10, 0}, {3, 5, 0}, {4, 12, 0}, {5, 11, 12}} {
+		s.publish(func(_ *cluster.KeeperInfo, r *cluster.PostgresState) { r.ReplayPos = step.position })
+		s.view.Newest = step.revision
+		s.view.KeeperRevisions = map[string]int64{"k": step.revision}
+		if got := s.read().Replay.LostFrom; got != step.want {
+			t.Errorf("the heartbeat at revision %d shows a loss from %d, want %d", step.revision, got, step.want)
+		}
+	}
+}

@@ -60,6 +60,8 @@ type StoreObservation struct {
 type KeeperObservation struct {
 	// Info is the keeper's last heartbeat. It is kept after its key has expired.
 	Info cluster.KeeperInfo
+	// Revision is the highest revision of a heartbeat since the store's revisions last went back.
+	Revision int64 `json:",omitempty"`
 	// HeartbeatAt is when Info was first observed, or when the timeouts were last reset.
 	HeartbeatAt mono.Time
 	// HeartbeatSeen is true if Info was seen to change or to appear, so the keeper was alive at

@@ -174,8 +174,7 @@ func (c *Cluster) servesClients(e evidence) bool {
 // is known not to reach it, the WAL is that of direct clients or background processes.
 func (c *Cluster) writesForProxies() bool {
 	failing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool {
-		servesSessions := p.Served > 0 && p.Served < c.Settings.FailInterval.Duration/2
-		return p.Probe.DB == c.Master.UID && p.Probe.Result == cluster.ProbeFailed && !servesSessions
+		return p.FailsToReach(c.Master.UID, c.Settings.FailInterval.Duration)
 	})
 	allFail := len(failing) > 0 && cluster.SameSet(failing, c.Data.Proxy.Spec.EnabledProxies)
 	return c.writesWAL() && !allFail

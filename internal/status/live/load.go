@@ -75,15 +75,14 @@ func Load(ctx context.Context, election Election, state *store.State, opts LoadO
 	}
 
 	in := status.Input{
-		View:            state.View,
-		ClusterName:     opts.ClusterName,
-		Sentinels:       state.Sentinels,
-		Leader:          s.Leader,
-		StrayKeys:       state.Strays,
-		History:         state.History(),
-		KeeperRevisions: state.InfoRevisions().Keepers,
-		Now:             opts.Now,
-		SinceLastWrite:  opts.SinceLastWrite,
+		View:           state.View,
+		ClusterName:    opts.ClusterName,
+		Sentinels:      state.Sentinels,
+		Leader:         s.Leader,
+		StrayKeys:      state.Strays,
+		History:        state.History(),
+		Now:            opts.Now,
+		SinceLastWrite: opts.SinceLastWrite,
 	}
 	if s.Invalid != nil {
 		s.Report = status.BuildInvalid(in, invalidData(s.Invalid).Error())
