@@ -94,6 +94,11 @@ func TestDrainAwaitsTheAcknowledgementOfAResponse(t *testing.T) {
 		}
 		response := strings.Repeat("committed", 20_000)
 		send(t, server, response)
+		// Until then, a relay that is slow to read would look like a server that has finished its response.
+		s := w.relay.master.route.List()[0].(*session)
+		w.await("the client's window is full", func() bool {
+			return s.mayRespond() && s.sockets[clientSide].unacknowledged()
+		})
 
 		drained, abort := w.startDrain(t)
 		for range 20 {

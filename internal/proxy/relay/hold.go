@@ -67,6 +67,7 @@ func (c *pendingClient) connect() (*session, string) {
 	backoff := mono.Backoff{Min: minRetryBackoff, Max: maxRetryBackoff}
 	for {
 		changed := r.changed.next()
+		hadLease := r.HasLease()
 		s, result, reason := c.attemptInTurn(timeout)
 		switch {
 		case result == connected || result == clientGone:
@@ -75,7 +76,7 @@ func (c *pendingClient) connect() (*session, string) {
 			return nil, reasonExpired
 		case result == retryNow && !c.hasWaitedTooLong():
 			continue
-		case c.awaitsLease(changed):
+		case c.awaitsLease(hadLease, changed):
 			r.awaitChange(changed, minRetryBackoff)
 			continue
 		case c.wantsNoSession():
@@ -100,12 +101,13 @@ func (c *pendingClient) connect() (*session, string) {
 
 // awaitsLease reports whether a client that is never held tries again, because the lease is missing or may
 // have been renewed during the attempt. Each generation ends the lease for a moment (protocol.md L3).
-func (c *pendingClient) awaitsLease(changed <-chan struct{}) bool {
+// hadLease and changed are from before the attempt; a renewal closes changed only after it has taken effect.
+func (c *pendingClient) awaitsLease(hadLease bool, changed <-chan struct{}) bool {
 	r := c.relay
 	if r.opts.HoldTimeout > 0 || r.Target() == "" || c.holdTimeLeft() < -leaseWait {
 		return false
 	}
-	if !r.HasLease() {
+	if !hadLease || !r.HasLease() {
 		return true
 	}
 	select {
