@@ -55,8 +55,8 @@ func TestMasterThatLostWALIsNotStarted(t *testing.T) {
 					h.recordReplayed(tt.master, cluster.Replayed{Position: 20, Attested: tt.attested})
 					h.editSaved(func(s *state.State) { s.Reached = state.Reached{} })
 				}
-				h.pg.kill()
 				h.pg.set(func() { h.pg.sample.Position = tt.restored })
+				h.pg.kill()
 				if tt.files {
 					h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 					h.start()
@@ -123,8 +123,8 @@ func TestStandbyReportsLostWAL(t *testing.T) {
 		if got := h.saved().Reached; got.DB != "db1" || got.Position != 100 {
 			t.Fatalf("stored %+v, want db1 at 100", got)
 		}
-		h.pg.kill()
 		h.pg.set(func() { h.pg.sample.Position = 40 })
+		h.pg.kill()
 		settle(time.Second)
 		for _, what := range []string{"after the start", "after another start"} {
 			if s := h.info().PostgresState; !s.Healthy || s.LostWAL != 100 || s.ReplayPos != 40 {
@@ -149,8 +149,8 @@ func TestRecordedLossIsNotReportedAgain(t *testing.T) {
 		h := runningStandby(t, true)
 		defer h.stop()
 		settle(10 * time.Second)
-		h.pg.kill()
 		h.pg.set(func() { h.pg.sample.Position = 40 })
+		h.pg.kill()
 		settle(time.Second)
 		h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
 		h.recordReplayed("", cluster.Replayed{Position: 40, LostFrom: 100, Losses: 1})

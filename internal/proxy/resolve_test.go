@@ -87,7 +87,9 @@ func TestOtherAddressesAreTriedUntilOneWorks(t *testing.T) {
 		w.advance(2 * time.Second)
 		w.blackhole(m1) // before any client came
 		w.wantForwardedTo("")
-		w.advance(2 * time.Second)
+		// The failed dial also causes a check. If its lookup comes first, it still trusts the address, and
+		// the others are tried only at the next check.
+		w.advance(5 * time.Second)
 		w.wantForwardedTo(m2)
 	})
 }

@@ -258,24 +258,21 @@ func isAlive(pid int) bool {
 
 // DeleteSharedMemory deletes the instance's files in /dev/shm, as systemd's RemoveIPC does.
 func (k *Keeper) DeleteSharedMemory() {
-	for _, pid := range append(children(k.Postmaster()), k.Postmaster()) {
-		for _, name := range sharedMemory(pid) {
-			_ = os.Remove(name) // several processes map the same file
-		}
+	for _, name := range sharedMemory(k.Postmaster()) {
+		_ = os.Remove(name) // several processes map the same file
 	}
 }
 
-// sharedMemory lists the POSIX shared memory that the process has mapped. It leaks if the process is
-// killed.
-func sharedMemory(pid int) []string {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
-	if err != nil {
-		return nil
-	}
+// sharedMemory lists the POSIX shared memory that a postmaster and its children have mapped. It leaks if they are
+// killed. Only the children map that of the statistics.
+func sharedMemory(postmaster int) []string {
 	var out []string
-	for _, f := range strings.Fields(string(b)) {
-		if strings.HasPrefix(f, "/dev/shm/PostgreSQL.") {
-			out = append(out, f)
+	for _, pid := range append(children(postmaster), postmaster) {
+		maps, _ := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid)) // it may have ended
+		for _, f := range strings.Fields(string(maps)) {
+			if strings.HasPrefix(f, "/dev/shm/PostgreSQL.") {
+				out = append(out, f)
+			}
 		}
 	}
 	return out

@@ -254,7 +254,9 @@ func frozenMemberDelaysNothing(t *testing.T, members []*servers.Store, b kv.Back
 	for i, member := range members {
 		ctx, cancel := context.WithCancel(t.Context())
 		var m kv.Mirror
+		awaitWatchers(t, members, 0) // the previous round's have ended
 		w := b.Watch(ctx, "p/")
+		awaitWatchers(t, members, 1)
 		key := fmt.Sprint("p/", i)
 		mustPut(t, b, key, "1")
 		awaitKey(t, w, &m, key, "1")
@@ -276,6 +278,20 @@ func frozenMemberDelaysNothing(t *testing.T, members []*servers.Store, b kv.Back
 		member.Resume()
 		awaitMemberHealthy(t, member)
 	}
+}
+
+// awaitWatchers waits until each member has n watchers. An event doesn't show that all streams of a watch are open: it
+// needs at most one, while the others may still be authenticating.
+func awaitWatchers(t *testing.T, members []*servers.Store, n float64) {
+	t.Helper()
+	harness.Await(t, waitTimeout, fmt.Sprintf("each member has %v watchers", n), func() (string, bool) {
+		for _, member := range members {
+			if counts, err := member.Counts(); err != nil || counts.Watchers != n {
+				return fmt.Sprintf("%s has %v (error: %v)", member.Endpoint, counts.Watchers, err), false
+			}
+		}
+		return "", true
+	})
 }
 
 // awaitMemberHealthy waits until a member of etcd serves linearizable reads.

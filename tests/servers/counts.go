@@ -15,6 +15,7 @@ type Counts struct {
 	// stream of its own, the streams.
 	Requests      map[string]float64
 	Read, Written float64 // bytes that came from and went to clients
+	Watchers      float64 // that exist now
 }
 
 // Counts reads the counters from etcd.
@@ -44,6 +45,8 @@ func readCounts(metrics io.Reader) (Counts, error) {
 			to = &c.Read
 		case name == "etcd_network_client_grpc_sent_bytes_total":
 			to = &c.Written
+		case name == "etcd_debugging_mvcc_watcher_total":
+			to = &c.Watchers
 		default:
 			continue
 		}

@@ -87,6 +87,7 @@ func TestInspectTimesOutOnHungDisk(t *testing.T) {
 			t.Errorf("Inspect of a hung disk: %v", err)
 		}
 	}
+	d.inspectTimeout = time.Minute
 	canceled, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(10*time.Millisecond, cancel)
 	if _, err := d.Inspect(canceled); !errors.Is(err, context.Canceled) {
@@ -98,7 +99,6 @@ func TestInspectTimesOutOnHungDisk(t *testing.T) {
 	if err := errors.Join(os.Remove(hangs), os.WriteFile(hangs, []byte("none"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	d.inspectTimeout = time.Minute
 	if l, err := d.Inspect(t.Context()); err != nil || l.Damaged == "" {
 		t.Errorf("after the disk has recovered: %+v, %v", l, err)
 	}
