@@ -49,7 +49,11 @@ func (c *Client) State(ctx context.Context) (*State, error) {
 // decode returns the State of a snapshot of the cluster's keys.
 func (c *Client) decode(snapshot kv.Snapshot) *State {
 	st := &State{
-		View:        cluster.View{Keepers: map[string]cluster.KeeperInfo{}, Proxies: map[string]cluster.ProxyInfo{}},
+		View: cluster.View{
+			Keepers:         map[string]cluster.KeeperInfo{},
+			Proxies:         map[string]cluster.ProxyInfo{},
+			KeeperRevisions: map[string]int64{},
+		},
 		Sentinels:   map[string]cluster.SentinelInfo{},
 		Revision:    snapshot.Revision,
 		Undecodable: map[string]error{},
@@ -75,6 +79,7 @@ func (c *Client) decode(snapshot kv.Snapshot) *State {
 		var err error
 		switch name := strings.TrimPrefix(pair.Key, c.keys.Base()); {
 		case strings.HasPrefix(name, keepersDir):
+			st.KeeperRevisions[strings.TrimPrefix(name, keepersDir)] = pair.Revision
 			err = decodeInfo(c.cache, pair, st.Keepers, func(i cluster.KeeperInfo) string { return i.UID })
 		case strings.HasPrefix(name, sentinelsDir):
 			err = decodeInfo(c.cache, pair, st.Sentinels, func(i cluster.SentinelInfo) string { return i.UID })
@@ -92,7 +97,6 @@ func (c *Client) decode(snapshot kv.Snapshot) *State {
 		}
 	}
 
-	st.KeeperRevisions = st.InfoRevisions().Keepers
 	if !hasCandidates {
 		st.Strays = nil // no sentinel waits for them
 	}
