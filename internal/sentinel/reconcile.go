@@ -25,6 +25,7 @@ func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 		return
 	}
 	s.reporter.strayKeys(cached.Strays)
+	s.switchingOver.Store(s.session.leads() && (cached.Switchover.AwaitsProxies() || cached.Switchover.Stops()))
 
 	// A copy that is older than the last read would show old heartbeats as new ones.
 	stale := cached.Newest < s.newestRead

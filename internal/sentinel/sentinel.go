@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -27,6 +28,10 @@ const (
 	// maxCallsPerIteration counts the store calls of runDueTasks. The most are those of a follower that renews its
 	// session, publishes its heartbeat and deposes the leader.
 	maxCallsPerIteration = 8
+
+	// maxStopDelay is how long a switchover may delay the leader's shutdown. The systemd unit and the chart allow 25 s.
+	maxStopDelay     = 20 * time.Second
+	stopPollInterval = 10 * time.Millisecond
 )
 
 // Sentinel is a sentinel process.
@@ -47,6 +52,8 @@ type Sentinel struct {
 	overdue   overdueWrite
 	// renewals are the goroutines of keepSession.
 	renewals sync.WaitGroup
+	// switchingOver is true while this sentinel leads a switchover for which clients wait.
+	switchingOver atomic.Bool
 
 	// evidence has the observations from which package plan detects failures.
 	evidence    detector.State
@@ -81,12 +88,15 @@ func newStoreBackoff() mono.Backoff {
 	return mono.Backoff{Min: 50 * time.Millisecond, Max: time.Second, Immediate: true}
 }
 
-// Run campaigns and, while it leads, moves the cluster towards its spec. When ctx ends, it resigns and returns nil.
+// Run campaigns and, while it leads, moves the cluster towards its spec. When ctx ends, it completes a switchover
+// for which clients wait, resigns and returns nil.
 func (s *Sentinel) Run(ctx context.Context) error {
 	s.log.Info("sentinel uid", zap.String("uid", s.opts.UID))
-	s.watcher = s.opts.Store.NewWatcher(ctx)
 	defer s.shutdown()
 	defer s.renewals.Wait()
+	ctx, cancel := s.outlastSwitchover(ctx)
+	defer cancel()
+	s.watcher = s.opts.Store.NewWatcher(ctx)
 
 	liveness := s.opts.Health.Loop("watch and decide")
 	defer liveness.Suspend()
@@ -103,6 +113,34 @@ func (s *Sentinel) Run(ctx context.Context) error {
 		timer.Reset(delay)
 	}
 	return nil
+}
+
+// outlastSwitchover returns a context that ends after parent, when no switchover depends on this sentinel. Why: a
+// switchover ends with its leader's session. If the master's keeper is stopping too, as in the drain of a node, there
+// would be no master until failInterval has passed.
+func (s *Sentinel) outlastSwitchover(parent context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
+	var group sync.WaitGroup
+	group.Go(func() {
+		defer cancel()
+		select {
+		case <-parent.Done():
+		case <-ctx.Done():
+			return
+		}
+
+		if s.switchingOver.Load() {
+			s.log.Info("completing the switchover before stopping", zap.Duration("timeout", maxStopDelay))
+		}
+		deadline := s.opts.Clock().Add(maxStopDelay)
+		for s.switchingOver.Load() && s.opts.Clock() < deadline && ctx.Err() == nil {
+			mono.Sleep(ctx, stopPollInterval)
+		}
+	})
+	return ctx, func() {
+		cancel()
+		group.Wait()
+	}
 }
 
 // wait blocks until there may be something to do, and records what has arrived. It returns false if ctx has ended or

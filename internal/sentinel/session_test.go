@@ -1,6 +1,7 @@
 package sentinel
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
@@ -97,6 +98,25 @@ func TestLostSessionEndsLeadershipUntilReelection(t *testing.T) {
 		s.checkElected()
 		if !s.session.leads() {
 			t.Error("the sentinel was not elected again")
+		}
+	})
+}
+
+// A leader without the store never sees its switchover end.
+func TestSwitchoverDelaysTheShutdownOnlyUntilTheTimeout(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		s := f.newLeader("s1")
+		s.switchingOver.Store(true)
+		parent, cancel := context.WithCancel(t.Context())
+		ctx, stop := s.outlastSwitchover(parent)
+		defer stop()
+
+		time.Sleep(time.Minute)
+		start := time.Now()
+		cancel()
+		<-ctx.Done()
+		if got := time.Since(start); got != maxStopDelay {
+			t.Errorf("the sentinel has stopped after %s, want %s", got, maxStopDelay)
 		}
 	})
 }

@@ -139,21 +139,49 @@ func TestKeeperThatStopsCompletesSlowSwitchover(t *testing.T) {
 	master, standby := pair(c)
 	c.AwaitCaughtUp(waitTimeout, master, standby)
 
-	// The shutdown waits for this process.
+	resume := stopSlowly(t, master)
+	time.Sleep(cluster.SwitchoverShutdownTimeout + time.Second) // the duration of the fault
+	resume()
+
+	master.AwaitExit(waitTimeout)
+	master.WantLog("switchover completed, stopping")
+}
+
+// A drain of a node, or the shutdown of a host, stops both the master's keeper and the leading sentinel.
+func TestLeaderThatStopsCompletesItsSwitchover(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), Keeper: func(k *harness.Keeper) {
+		k.Flags = append(k.Flags, "--switchover-on-stop=true")
+	}})
+	master, standby := pair(c)
+	leader := c.Leader()
+	writer := harness.StartWriter(c.Proxies[0].SQL())
+	writer.AwaitRows(t, waitTimeout, 5)
+
+	resume := stopSlowly(t, master)
+	mark := leader.Mark()
+	must(t, unix.Kill(leader.PID(), unix.SIGTERM))
+	leader.AwaitLog(waitTimeout, mark, "completing the switchover before stopping")
+	resume()
+
+	leader.AwaitExit(waitTimeout) // no other sentinel runs
+	c.AwaitMaster(waitTimeout, standby)
+	writer.AwaitRowsSince(t, waitTimeout, time.Now(), 5)
+	writer.WantAll(t, standby.SQL())
+}
+
+// stopSlowly sends SIGTERM to the master's keeper, and returns when the shutdown of its switchover has begun. That
+// lasts until resume is called.
+func stopSlowly(t *testing.T, master *harness.Keeper) (resume func()) {
+	t.Helper()
 	frozen := master.SignalServer("background writer", unix.SIGSTOP)
 	if len(frozen) != 1 {
 		t.Fatalf("got the background writers %v, want one", frozen)
 	}
 	mark := master.Mark()
-	if err := unix.Kill(master.PID(), unix.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	must(t, unix.Kill(master.PID(), unix.SIGTERM))
 	master.AwaitLog(waitTimeout, mark, "stopping postgres for a switchover")
-	time.Sleep(cluster.SwitchoverShutdownTimeout + time.Second) // the duration of the fault
-	_ = unix.Kill(frozen[0], unix.SIGCONT)                      // it has been killed if the keeper gave up
-
-	master.AwaitExit(waitTimeout)
-	master.WantLog("switchover completed, stopping")
+	return func() { _ = unix.Kill(frozen[0], unix.SIGCONT) } // it has been killed if the keeper gave up
 }
 
 // delayStore delays each response of the store to the daemons of a cluster with relays.
