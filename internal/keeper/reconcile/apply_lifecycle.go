@@ -83,7 +83,7 @@ func Stopped(s *State) {
 	s.Applied = nil
 	s.SyncList.Active = false
 	s.Crashes.checkpointer = 0
-	s.Promotion.Target = nil
+	s.Promotion.Completed, s.Promotion.Target = 0, nil
 	s.UsersLockedOut = false
 	s.ArchivingSuspended = false
 }

@@ -104,7 +104,8 @@ func (in Input) MayLackLastWAL() bool {
 	return isElected && in.Observed.ReceiverUp && in.State.Promotion.of(db).Completed < AwaitLastWAL
 }
 
-// PromotionProgress is how far the promotion of a DB has got. A new generation of the DB begins it again.
+// PromotionProgress is how far the promotion of a DB has got. It begins again with a new generation of
+// the DB, and when the instance has stopped: it may have less WAL then.
 type PromotionProgress struct {
 	DB         string
 	Generation int64

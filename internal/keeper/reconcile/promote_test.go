@@ -235,6 +235,16 @@ func TestPhasesOfPromotion(t *testing.T) {
 	}
 }
 
+// A standby that crashes because it lacks a segment ends before its former position, so it must ask its peers again.
+func TestPromotionBeginsAgainAfterACrash(t *testing.T) {
+	in := standby(elect)
+	caughtUp := Apply(in.State, PromotionAdvanced(in.DB(), CatchUp, nil))
+	in.State.Promotion = Apply(caughtUp, Stopped).Promotion
+	if got, _ := Next(in).(Promote); got.Phase != CatchUp {
+		t.Errorf("got phase %d, want %d", got.Phase, CatchUp)
+	}
+}
+
 func TestStandbyThatAwaitsASnapshot(t *testing.T) {
 	awaiting := func(edit func(*Input)) Input {
 		return standby(func(in *Input) {
