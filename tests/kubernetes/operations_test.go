@@ -41,6 +41,8 @@ func testRollingUpdate(t *testing.T, c *kubecluster.Cluster) {
 	d.AwaitHealthy()
 	wantAllRows(t, d, w, "a crash of the master during a rolling update")
 
+	// The leader is evicted too, and gets its SIGTERM during this shutdown.
+	moveMaster(t, d, keeperBesideLeader(t, d))
 	wantDelayed = delayShutdown(t, d, 6*time.Second)
 	survive(t, d, w, "drain")
 	wantDelayed()
@@ -66,6 +68,32 @@ func moveMaster(t *testing.T, d *kubecluster.Database, ordinal int) {
 		stolonctl(t, d, "switchover", "--yes", "--to", fmt.Sprint("keeper", ordinal))
 		d.AwaitHealthy()
 	}
+}
+
+// keeperBesideLeader returns the ordinal of the keeper that shares its node with the leading sentinel.
+func keeperBesideLeader(t *testing.T, d *kubecluster.Database) int {
+	t.Helper()
+	pods := d.Pods()
+	leader := slices.IndexFunc(pods, func(p kubecluster.Pod) bool {
+		if p.Metadata.Labels["component"] != "stolon-sentinel" {
+			return false
+		}
+		log := d.Kubectl("logs", p.Metadata.Name)
+		return strings.LastIndex(log, "sentinel leadership acquired") > strings.LastIndex(log, "sentinel leadership lost")
+	})
+	if leader < 0 {
+		t.Fatal("no sentinel leads")
+	}
+
+	for _, p := range pods {
+		var ordinal int
+		_, err := fmt.Sscanf(p.Metadata.Name, "stolon-keeper-%d", &ordinal)
+		if err == nil && p.Spec.NodeName == pods[leader].Spec.NodeName {
+			return ordinal
+		}
+	}
+	t.Fatalf("no keeper runs on the leader's node %s", pods[leader].Spec.NodeName)
+	return 0
 }
 
 // delayShutdown prolongs the master's next shutdown, by suspending a process that it waits for. The result checks that
