@@ -50,7 +50,7 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 		return r.createTimeline(ctx, in, step.DB)
 	}
 
-	// No acknowledged commit depends on the first three phases, so each is attempted once and only logs its failures.
+	// No acknowledged commit depends on the first three phases, so they only log their failures.
 	if ctx.Err() == nil {
 		r.apply(reconcile.PromotionAdvanced(step.DB, step.Phase, nil))
 	}

@@ -139,6 +139,23 @@ func TestElectedStandbyFetchesMissingWAL(t *testing.T) {
 	})
 }
 
+// protocol.md K17. The WAL receiver panics if it can't write a segment, and PostgreSQL then exits.
+func TestFetchThatCrashesDoesNotPreventThePromotion(t *testing.T) {
+	t.Parallel()
+	c := startAheadCluster(t, harness.Spec{"synchronousReplication": true}, func(aheadCluster) {})
+	c.old.SQL().Query("select pg_switch_wal()")
+	c.old.SQL().Query("set synchronous_commit = local; " + insert(3))
+	segment := c.old.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
+	c.ahead.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
+	path := filepath.Join(c.elected.PGDir(), "pg_wal", segment)
+	must(t, os.RemoveAll(path)) // a recycled segment may have that name
+	must(t, os.Symlink("/dev/full", path))
+
+	c.killMaster()
+	c.AwaitMaster(2*waitTimeout, c.elected)
+	c.elected.WantLog("No space left on device")
+}
+
 // If the standby that is ahead doesn't respond, the promotion proceeds without it. Commits then wait
 // for its base backup, and the history counts that time as part of the outage.
 func TestOutageLastsUntilCommitsAreAcknowledged(t *testing.T) {

@@ -83,7 +83,7 @@ func Stopped(s *State) {
 	s.Applied = nil
 	s.SyncList.Active = false
 	s.Crashes.checkpointer = 0
-	s.Promotion.Completed, s.Promotion.Target = 0, nil
+	s.Promotion = s.Promotion.afterStop()
 	s.UsersLockedOut = false
 	s.ArchivingSuspended = false
 }

@@ -104,13 +104,14 @@ func (in Input) MayLackLastWAL() bool {
 	return isElected && in.Observed.ReceiverUp && in.State.Promotion.of(db).Completed < AwaitLastWAL
 }
 
-// PromotionProgress is how far the promotion of a DB has got. It begins again with a new generation of
-// the DB, and when the instance has stopped: it may have less WAL then.
+// PromotionProgress is how far the promotion of a DB has got. A new generation of the DB begins it again.
 type PromotionProgress struct {
 	DB         string
 	Generation int64
-	// Completed is the last of the phases that are executed only once, or 0.
+	// Completed is the last of the phases that are not repeated while the instance runs, or 0.
 	Completed PromotionPhase
+	// Repeated is true if the phases have begun again because the instance had stopped.
+	Repeated bool
 	// Target is how far the running instance must replay, or nil. It is determined once, because an old master that
 	// still runs may keep sending WAL.
 	Target *ReplayTarget
@@ -125,7 +126,17 @@ type PromotionProgress struct {
 func (p PromotionProgress) of(db *cluster.DB) PromotionProgress {
 	if p.DB != db.UID || p.Generation != db.Generation {
 		p.DB, p.Generation = db.UID, db.Generation
-		p.Completed, p.Target = 0, nil
+		p.Completed, p.Repeated, p.Target = 0, false, nil
+	}
+	return p
+}
+
+// afterStop returns the progress once the instance is down. It may have less WAL afterwards, so the phases begin again.
+// That happens only once, because the fetch of WAL may be what has stopped it, for example on a full volume.
+func (p PromotionProgress) afterStop() PromotionProgress {
+	p.Target = nil
+	if p.Completed >= CatchUp && !p.Repeated {
+		p.Completed, p.Repeated = 0, true
 	}
 	return p
 }

@@ -235,13 +235,15 @@ func TestPhasesOfPromotion(t *testing.T) {
 	}
 }
 
-// A standby that crashes because it lacks a segment ends before its former position, so it must ask its peers again.
-func TestPromotionBeginsAgainAfterACrash(t *testing.T) {
+// A standby that crashes because it lacks a segment must ask its peers again. One that crashes because of that must not.
+func TestCatchUpIsRepeatedAfterTheFirstCrash(t *testing.T) {
 	in := standby(elect)
-	caughtUp := Apply(in.State, PromotionAdvanced(in.DB(), CatchUp, nil))
-	in.State.Promotion = Apply(caughtUp, Stopped).Promotion
-	if got, _ := Next(in).(Promote); got.Phase != CatchUp {
-		t.Errorf("got phase %d, want %d", got.Phase, CatchUp)
+	for i, want := range []PromotionPhase{CatchUp, Replay} {
+		caughtUp := Apply(in.State, PromotionAdvanced(in.DB(), CatchUp, nil))
+		in.State.Promotion = Apply(caughtUp, Inspected{}.Record).Promotion // the instance is down
+		if got, _ := Next(in).(Promote); got.Phase != want {
+			t.Errorf("after crash %d: got phase %d, want %d", i+1, got.Phase, want)
+		}
 	}
 }
 
