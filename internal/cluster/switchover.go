@@ -98,6 +98,9 @@ func (s *Switchover) AwaitsProxies() bool {
 	return s != nil && (s.Phase == Pausing || s.Phase == Draining)
 }
 
+// HoldsClients reports whether clients wait for the switchover, and it is not being rolled back.
+func (s *Switchover) HoldsClients() bool { return s.AwaitsProxies() || s.Stops() }
+
 // AwaitsTarget reports whether db, which may be nil, is the target, and the switchover has neither elected it yet nor
 // is being rolled back.
 func (s *Switchover) AwaitsTarget(db *DB) bool {

@@ -25,7 +25,6 @@ func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 		return
 	}
 	s.reporter.strayKeys(cached.Strays)
-	s.switchingOver.Store(s.session.leads() && (cached.Switchover.AwaitsProxies() || cached.Switchover.Stops()))
 
 	// A copy that is older than the last read would show old heartbeats as new ones.
 	stale := cached.Newest < s.newestRead
@@ -141,10 +140,12 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 	return true
 }
 
-// decide returns the next decision and its input.
+// decide returns the next decision and its input, and updates s.switchingOver.
 func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, plan.Input) {
 	in := s.input(st, now)
-	return plan.Next(in, s.evidence).Validated(), in
+	d := plan.Next(in, s.evidence).Validated()
+	s.switchingOver.Store(s.session.leads() && (st.Switchover.HoldsClients() || d.Records.Switchover.HoldsClients()))
+	return d, in
 }
 
 func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {

@@ -29,7 +29,7 @@ const (
 	// session, publishes its heartbeat and deposes the leader.
 	maxCallsPerIteration = 8
 
-	// maxStopDelay is how long a switchover may delay the leader's shutdown. The systemd unit and the chart allow 25 s.
+	// maxStopDelay is how long a switchover may delay the leader's shutdown. The chart kills it after 25 s.
 	maxStopDelay     = 20 * time.Second
 	stopPollInterval = 10 * time.Millisecond
 )
@@ -52,7 +52,7 @@ type Sentinel struct {
 	overdue   overdueWrite
 	// renewals are the goroutines of keepSession.
 	renewals sync.WaitGroup
-	// switchingOver is true while this sentinel leads a switchover for which clients wait.
+	// switchingOver is true while this sentinel leads a switchover that holds clients, or is about to write one.
 	switchingOver atomic.Bool
 
 	// evidence has the observations from which package plan detects failures.

@@ -100,6 +100,7 @@ func (s *Sentinel) renewSession(ctx context.Context) {
 		}
 		s.session = session{role: noSession, renewAt: s.opts.Clock(), backoff: s.session.backoff}
 		s.problems = nil
+		s.switchingOver.Store(false)
 	case err != nil:
 		s.reporter.storeError("renew the session", err)
 		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())

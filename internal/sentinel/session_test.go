@@ -102,21 +102,22 @@ func TestLostSessionEndsLeadershipUntilReelection(t *testing.T) {
 	})
 }
 
-// A leader without the store never sees its switchover end.
-func TestSwitchoverDelaysTheShutdownOnlyUntilTheTimeout(t *testing.T) {
-	run(t, func(t *testing.T, f *fixture) {
-		s := f.newLeader("s1")
-		s.switchingOver.Store(true)
-		parent, cancel := context.WithCancel(t.Context())
-		ctx, stop := s.outlastSwitchover(parent)
-		defer stop()
+func TestSwitchoverDelaysTheShutdownUntilItsEndOrTheTimeout(t *testing.T) {
+	for _, duration := range []time.Duration{time.Second, time.Hour} {
+		run(t, func(t *testing.T, f *fixture) {
+			s := f.newLeader("s1")
+			s.switchingOver.Store(true)
+			defer time.AfterFunc(duration, func() { s.switchingOver.Store(false) }).Stop()
+			parent, cancel := context.WithCancel(t.Context())
+			ctx, stop := s.outlastSwitchover(parent)
+			defer stop()
 
-		time.Sleep(time.Minute)
-		start := time.Now()
-		cancel()
-		<-ctx.Done()
-		if got := time.Since(start); got != maxStopDelay {
-			t.Errorf("the sentinel has stopped after %s, want %s", got, maxStopDelay)
-		}
-	})
+			start := time.Now()
+			cancel()
+			<-ctx.Done()
+			if got, want := time.Since(start), min(duration, maxStopDelay); got < want || got > want+stopPollInterval {
+				t.Errorf("the sentinel has stopped after %s, want %s", got, want)
+			}
+		})
+	}
 }

@@ -147,7 +147,7 @@ func TestKeeperThatStopsCompletesSlowSwitchover(t *testing.T) {
 	master.WantLog("switchover completed, stopping")
 }
 
-// A drain of a node, or the shutdown of a host, stops both the master's keeper and the leading sentinel.
+// The drain of a node stops both the master's keeper and the leading sentinel.
 func TestLeaderThatStopsCompletesItsSwitchover(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), Keeper: func(k *harness.Keeper) {

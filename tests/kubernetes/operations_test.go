@@ -42,10 +42,19 @@ func testRollingUpdate(t *testing.T, c *kubecluster.Cluster) {
 	wantAllRows(t, d, w, "a crash of the master during a rolling update")
 
 	// The leader is evicted too, and gets its SIGTERM during this shutdown.
-	moveMaster(t, d, keeperBesideLeader(t, d))
-	wantDelayed = delayShutdown(t, d, 6*time.Second)
+	leader := leadingSentinel(t, d)
+	moveMaster(t, d, keeperOn(t, d, leader.Spec.NodeName))
+	leaderLog := make(chan string, 1)
+	go func() {
+		log, err := kubecluster.Try("", "kubectl", "--namespace", d.Namespace, "logs", "--follow", leader.Metadata.Name)
+		leaderLog <- fmt.Sprint(log, err)
+	}()
+	wantDelayed = delayShutdown(t, d, 10*time.Second)
 	survive(t, d, w, "drain")
 	wantDelayed()
+	if log := <-leaderLog; !strings.Contains(log, "completing the switchover before stopping") {
+		t.Errorf("the leader was not stopped during the switchover:\n%s", log)
+	}
 	history := stolonctl(t, d, "history")
 	last := history[max(0, strings.LastIndex(history, "switchover started")):]
 	if !strings.Contains(last, "switchover done") {
@@ -70,29 +79,31 @@ func moveMaster(t *testing.T, d *kubecluster.Database, ordinal int) {
 	}
 }
 
-// keeperBesideLeader returns the ordinal of the keeper that shares its node with the leading sentinel.
-func keeperBesideLeader(t *testing.T, d *kubecluster.Database) int {
+// leadingSentinel returns the pod of the leader.
+func leadingSentinel(t *testing.T, d *kubecluster.Database) kubecluster.Pod {
 	t.Helper()
-	pods := d.Pods()
-	leader := slices.IndexFunc(pods, func(p kubecluster.Pod) bool {
+	for _, p := range d.Pods() {
 		if p.Metadata.Labels["component"] != "stolon-sentinel" {
-			return false
+			continue
 		}
 		log := d.Kubectl("logs", p.Metadata.Name)
-		return strings.LastIndex(log, "sentinel leadership acquired") > strings.LastIndex(log, "sentinel leadership lost")
-	})
-	if leader < 0 {
-		t.Fatal("no sentinel leads")
+		if strings.LastIndex(log, "sentinel leadership acquired") > strings.LastIndex(log, "sentinel leadership lost") {
+			return p
+		}
 	}
+	t.Fatal("no sentinel leads")
+	return kubecluster.Pod{}
+}
 
-	for _, p := range pods {
-		var ordinal int
-		_, err := fmt.Sscanf(p.Metadata.Name, "stolon-keeper-%d", &ordinal)
-		if err == nil && p.Spec.NodeName == pods[leader].Spec.NodeName {
+// keeperOn returns the ordinal of the keeper on a node.
+func keeperOn(t *testing.T, d *kubecluster.Database, node string) (ordinal int) {
+	t.Helper()
+	for _, p := range d.Pods() {
+		if _, err := fmt.Sscanf(p.Metadata.Name, "stolon-keeper-%d", &ordinal); err == nil && p.Spec.NodeName == node {
 			return ordinal
 		}
 	}
-	t.Fatalf("no keeper runs on the leader's node %s", pods[leader].Spec.NodeName)
+	t.Fatalf("no keeper runs on %s", node)
 	return 0
 }
 

@@ -140,6 +140,8 @@ func newSentinel(p *Process, deps Dependencies) (func(context.Context) error, er
 	if err != nil {
 		return nil, err
 	}
+	// Otherwise a killed leader would take the end of its context for SIGTERM, and wait for its switchover.
+	context.AfterFunc(p.alive, func() { _ = p.storeClient.Close() })
 	return s.Run, nil
 }
 
