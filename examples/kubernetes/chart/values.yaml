@@ -155,7 +155,7 @@ keeper:
 
 sentinel:
   replicas: 2
-  # How long a terminating sentinel keeps running, so that it completes the switchover of a keeper that is evicted with it.
+  # How long a terminating sentinel keeps running, so that it leads the switchover of a keeper that is evicted with it.
   shutdownDelaySeconds: 8
   resources:
     requests: {cpu: 50m, memory: 64Mi}
