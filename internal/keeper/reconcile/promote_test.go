@@ -235,7 +235,7 @@ func TestPhasesOfPromotion(t *testing.T) {
 	}
 }
 
-// A standby that crashes because it lacks a segment must ask its peers again. One that crashes because of that must not.
+// A standby that crashes for lack of a segment must ask its peers again, but the fetch may also cause the crash.
 func TestCatchUpIsRepeatedAfterTheFirstCrash(t *testing.T) {
 	in := standby(elect)
 	for i, want := range []PromotionPhase{CatchUp, Replay} {
