@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -106,12 +104,9 @@ func (c *Cluster) showData() {
 	if err != nil {
 		return
 	}
-	if dir := os.Getenv("STOLON_TEST_LOGS"); dir != "" {
-		dir = filepath.Join(dir, filepath.FromSlash(c.t.Name()))
-		if os.MkdirAll(dir, 0o755) == nil && os.WriteFile(filepath.Join(dir, "clusterdata.json"), b, 0o644) == nil {
-			c.t.Logf("cluster data: %s", Summary(cd))
-			return
-		}
+	if keepFile(c.t, "clusterdata.json", b) != "" {
+		c.t.Logf("cluster data: %s", Summary(cd))
+		return
 	}
 	c.t.Logf("cluster data: %s\n%s", Summary(cd), b)
 }

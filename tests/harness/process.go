@@ -248,16 +248,29 @@ func (p *Process) showLog() {
 	if err != nil {
 		return
 	}
-	if dir := os.Getenv("STOLON_TEST_LOGS"); dir != "" {
-		dir = filepath.Join(dir, filepath.FromSlash(p.t.Name()))
-		if err := os.MkdirAll(dir, 0o755); err == nil {
-			if err := os.WriteFile(filepath.Join(dir, p.Name+".log"), b, 0o644); err == nil {
-				p.t.Logf("log of %s: %s", p.Name, filepath.Join(dir, p.Name+".log"))
-				return
-			}
-		}
+	if path := keepFile(p.t, p.Name+".log", b); path != "" {
+		p.t.Logf("log of %s: %s", p.Name, path)
+		return
 	}
 	lines := bytes.Split(bytes.TrimSpace(b), []byte("\n"))
 	p.t.Logf("log of %s, last of %d lines:\n%s", p.Name, len(lines),
 		bytes.Join(lines[max(0, len(lines)-60):], []byte("\n")))
+}
+
+// keepFile saves a file of a failed test below $STOLON_TEST_LOGS, and returns its path, or "" if that is not possible.
+// The name gets a number if another cluster of the test has used it.
+func keepFile(t testing.TB, name string, content []byte) string {
+	root := os.Getenv("STOLON_TEST_LOGS")
+	dir := filepath.Join(root, filepath.FromSlash(t.Name()))
+	if root == "" || os.MkdirAll(dir, 0o755) != nil {
+		return ""
+	}
+	if taken, _ := filepath.Glob(filepath.Join(dir, name+"*")); len(taken) > 0 {
+		name = fmt.Sprint(name, ".", len(taken)+1)
+	}
+	path := filepath.Join(dir, name)
+	if os.WriteFile(path, content, 0o644) != nil {
+		return ""
+	}
+	return path
 }
