@@ -183,6 +183,26 @@ func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
 }
 
+// protocol.md K21. The master's WAL sender has the incomplete segment open when the keeper replaces it.
+func TestRestoredSegmentReachesCascadingStandby(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	source := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()}),
+	})})
+	primary, config := source.Keepers[0], source.StandbyConfig()
+	config["archiveRecoverySettings"] = harness.Spec{"restoreCommand": a.RestoreCommand()}
+	master, standby := pair(standbyCluster(t, primary, 2, config, nil))
+	primary.SQL().Query("create table rows as select 1 as n")
+	standby.SQL().AwaitQuery(waitTimeout, allRows, "1")
+
+	source.Proxies[0].Stop()
+	primary.SQL().Query("insert into rows values (2)")
+	primary.SQL().Query("select pg_switch_wal()")
+	master.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+	standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+}
+
 // protocol.md K21 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow
 // afterwards. With synchronous replication the configuration is also reloaded before it.
 func TestStandbyClusterIsPromotedWithAllOfASlowArchive(t *testing.T) {

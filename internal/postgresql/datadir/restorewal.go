@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
@@ -78,7 +79,7 @@ func (d *Dir) restoreHistoryFiles(ctx context.Context, missing postgresql.Missin
 
 		// PostgreSQL reads the last of the consecutive files. So it needs the foreign ones too, but not first.
 		for _, name := range slices.Backward(fetched) {
-			if err := d.install(name); err != nil {
+			if err := d.install(name, false); err != nil {
 				return last, err
 			}
 		}
@@ -133,7 +134,7 @@ func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL
 		}
 		switch {
 		case rejection == nil, isLast && errors.Is(rejection, errPartialSegment):
-			if err := d.install(name); err != nil {
+			if err := d.install(name, start < missing.Position); err != nil {
 				return n, err
 			}
 		case isLast && errors.Is(rejection, errLacksLocalWAL):
@@ -203,13 +204,28 @@ func (d *Dir) fetch(ctx context.Context, command, name string) error {
 	return atomicfile.SyncDir(restored.Path(name)) // that syncs a file too
 }
 
-// install moves a fetched file into pg_wal.
-func (d *Dir) install(name string) error {
+// install moves a fetched file into pg_wal. If that replaces the segment that is being sent, it terminates the WAL
+// senders: they keep the old file open, and would send its zeros as soon as replay advances (protocol.md K21).
+func (d *Dir) install(name string, isBeingSent bool) error {
+	var senders []int
+	if isBeingSent {
+		senders = d.tracker.WALSenders() // beforehand, so that the signals follow the rename at once
+	}
 	pgWAL := d.layout.wal()
 	if err := os.Rename(d.restoredWAL().Path(name), pgWAL.Path(name)); err != nil {
 		return err
 	}
+	if isBeingSent {
+		d.terminate(senders)
+		d.terminate(d.tracker.WALSenders()) // those that have connected meanwhile
+	}
 	return errors.Join(d.layout.markArchived(name), atomicfile.SyncDir(string(pgWAL)))
+}
+
+func (d *Dir) terminate(pids []int) {
+	for _, pid := range pids {
+		d.tracker.SignalChild(pid, unix.SIGTERM)
+	}
 }
 
 // runRestoreCommand doesn't wait for a killed command, which can't exit while a network file system hangs.
