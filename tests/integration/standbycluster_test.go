@@ -198,9 +198,19 @@ func TestRestoredSegmentReachesCascadingStandby(t *testing.T) {
 
 	source.Proxies[0].Stop()
 	primary.SQL().Query("insert into rows values (2)")
-	primary.SQL().Query("select pg_switch_wal()")
+	// This record ends in a segment that is not archived, so the one before is restored repeatedly.
+	primary.SQL().Query("select pg_logical_emit_message(true, 'test', repeat('x', 16 << 20))")
 	master.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
 	standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+
+	const senders = "select string_agg(pid::text, ',') from pg_stat_replication"
+	before := master.SQL().Query(senders)
+	for range 2 {
+		master.AwaitLog(waitTimeout, master.Mark(), "restored WAL from the archive")
+	}
+	if after := master.SQL().Query(senders); after != before {
+		t.Errorf("the WAL senders are %q after further restores, want %q", after, before)
+	}
 }
 
 // protocol.md K21 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow

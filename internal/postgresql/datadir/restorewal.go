@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -79,7 +80,7 @@ func (d *Dir) restoreHistoryFiles(ctx context.Context, missing postgresql.Missin
 
 		// PostgreSQL reads the last of the consecutive files. So it needs the foreign ones too, but not first.
 		for _, name := range slices.Backward(fetched) {
-			if err := d.install(name, false); err != nil {
+			if err := d.install(name); err != nil {
 				return last, err
 			}
 		}
@@ -134,7 +135,11 @@ func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL
 		}
 		switch {
 		case rejection == nil, isLast && errors.Is(rejection, errPartialSegment):
-			if err := d.install(name, start < missing.Position); err != nil {
+			install := d.install
+			if start < missing.Position && !d.hasFetchedContent(name) {
+				install = d.replaceCurrentSegment
+			}
+			if err := install(name); err != nil {
 				return n, err
 			}
 		case isLast && errors.Is(rejection, errLacksLocalWAL):
@@ -204,28 +209,45 @@ func (d *Dir) fetch(ctx context.Context, command, name string) error {
 	return atomicfile.SyncDir(restored.Path(name)) // that syncs a file too
 }
 
-// install moves a fetched file into pg_wal. If that replaces the segment that is being sent, it terminates the WAL
-// senders: they keep the old file open, and would send its zeros as soon as replay advances (protocol.md K21).
-func (d *Dir) install(name string, isBeingSent bool) error {
-	var senders []int
-	if isBeingSent {
-		senders = d.tracker.WALSenders() // beforehand, so that the signals follow the rename at once
-	}
-	pgWAL := d.layout.wal()
-	if err := os.Rename(d.restoredWAL().Path(name), pgWAL.Path(name)); err != nil {
+// install moves a fetched file into pg_wal.
+func (d *Dir) install(name string) error {
+	if err := os.Rename(d.restoredWAL().Path(name), d.layout.wal().Path(name)); err != nil {
 		return err
 	}
-	if isBeingSent {
-		d.terminate(senders)
-		d.terminate(d.tracker.WALSenders()) // those that have connected meanwhile
-	}
-	return errors.Join(d.layout.markArchived(name), atomicfile.SyncDir(string(pgWAL)))
+	return d.completeInstall(name)
 }
 
-func (d *Dir) terminate(pids []int) {
-	for _, pid := range pids {
-		d.tracker.SignalChild(pid, unix.SIGTERM)
+func (d *Dir) completeInstall(name string) error {
+	return errors.Join(d.layout.markArchived(name), atomicfile.SyncDir(string(d.layout.wal())))
+}
+
+// hasFetchedContent reports whether the file in pg_wal equals the fetched one. A segment is fetched repeatedly while
+// the archive lacks the rest of its last record.
+func (d *Dir) hasFetchedContent(name string) bool {
+	local, localErr := os.ReadFile(d.layout.wal().Path(name))
+	fetched, err := os.ReadFile(d.restoredWAL().Path(name))
+	return localErr == nil && err == nil && bytes.Equal(local, fetched)
+}
+
+// replaceCurrentSegment is install for the segment that is being sent. It terminates the WAL senders: they keep the old
+// file open, and would send its zeros as soon as replay advances (protocol.md K21).
+func (d *Dir) replaceCurrentSegment(name string) error {
+	terminate := func(senders []int) {
+		for _, pid := range senders {
+			d.tracker.SignalChild(pid, unix.SIGTERM)
+		}
 	}
+
+	senders := d.tracker.WALSenders() // beforehand, so that the signals follow the rename at once
+	if err := os.Rename(d.restoredWAL().Path(name), d.layout.wal().Path(name)); err != nil {
+		return err
+	}
+	terminate(senders)
+	terminate(d.tracker.WALSenders()) // those that have connected meanwhile
+	if len(senders) > 0 {
+		d.log.Info("terminated the WAL senders of a restored segment", zap.String("file", name), zap.Ints("pids", senders))
+	}
+	return d.completeInstall(name)
 }
 
 // runRestoreCommand doesn't wait for a killed command, which can't exit while a network file system hangs.
