@@ -179,7 +179,8 @@ func (f *fake) stream(flush wal.LSN, dbs ...string) {
 		for i, db := range dbs {
 			f.sample.Standbys = append(f.sample.Standbys, postgresql.ReplicationRow{
 				ApplicationName: conf.ApplicationName(db), State: "streaming", SyncState: "sync", Sent: flush, Flush: flush,
-				PID: 1000 + i, Slot: conf.SlotName(db)})
+				Replay: flush,
+				PID:    1000 + i, Slot: conf.SlotName(db)})
 		}
 	})
 }
@@ -464,6 +465,10 @@ func (f fakeDataDir) Inspect(context.Context) (postgresql.DataDirStatus, error) 
 }
 
 func (f fakeDataDir) RestoreWAL(context.Context, postgresql.MissingWAL) (int, error) { return 0, nil }
+
+func (f fakeDataDir) RemoveIncompleteRecord(context.Context, []wal.HistoryEntry) (wal.LSN, error) {
+	return 0, nil
+}
 
 func (f fakeDataDir) LastRecord(context.Context, wal.LSN) (uint64, wal.LSN, error) {
 	f.mu.Lock()

@@ -103,6 +103,7 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 	if err != nil {
 		return err
 	}
+	r.removeIncompleteRecord(ctx, run.UpstreamHistory)
 	if err := r.process.Start(ctx, run.Config, false); err != nil {
 		return err
 	}
@@ -120,6 +121,20 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 		r.log.Debug("postgres does not accept connections yet", zap.Error(err))
 	}
 	return nil
+}
+
+// removeIncompleteRecord removes from a stopped standby the record that its upstream has abandoned at a fork
+// (protocol.md K25). It only logs a failure, because a standby that can't stream may still have to be elected.
+func (r *reconciler) removeIncompleteRecord(ctx context.Context, history []cluster.TimelineHistory) {
+	if len(history) == 0 {
+		return
+	}
+	switch position, err := r.dataDir.RemoveIncompleteRecord(ctx, history); {
+	case err != nil:
+		r.log.Warn("cannot remove an incomplete WAL record, the standby may be unable to stream", zap.Error(err))
+	case position != 0:
+		r.log.Info("removed an incomplete WAL record at which the timeline has ended", zap.Stringer("lsn", position))
+	}
 }
 
 // stop executes reconcile.Stop.

@@ -72,6 +72,7 @@ type DataDirectory interface {
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
 	LastWrittenSegment() (wal.LSN, error)
 	RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error)
+	RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryEntry) (wal.LSN, error)
 	RemoveUserSlots(ctx context.Context) ([]string, error)
 
 	InitDB(ctx context.Context, o postgresql.InitDBOptions) error

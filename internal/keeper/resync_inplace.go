@@ -178,7 +178,7 @@ func (r *reconciler) waitForWAL(ctx context.Context, position wal.LSN) error {
 			return false
 		}
 		samples++
-		return o.Position > position || samples > stableSamples
+		return o.Replayed > position || samples > stableSamples
 	}
 	err := r.monitor.WhileAdvancing(ctx, followTimeout, func(ctx context.Context) error {
 		return r.monitor.Await(ctx, streams)

@@ -15,8 +15,9 @@ type Sample struct {
 	CheckpointerPID int
 	// ServerSystemID is the system identifier according to the server, which has it even if its files are unreadable.
 	ServerSystemID string
-	TimelineID     uint64
-	History        []cluster.TimelineHistory // oldest first; empty on timeline 1
+	// TimelineID is the timeline that a primary writes, or the last one of which a standby has replayed a record.
+	TimelineID uint64
+	History    []cluster.TimelineHistory // oldest first; empty on timeline 1
 
 	// Position is the end of the flushed WAL. On a standby it is the greater of the received and
 	// the replayed position. It may be inside a record, except on a standby that has replayed all
@@ -32,6 +33,12 @@ type Sample struct {
 	AwaitsWAL bool
 	// AtEnd reports whether a standby has replayed all its WAL and has none of a later timeline.
 	AtEnd bool
+	// EndBoundary is the segment boundary at which a standby's WAL ends, if it has not replayed up to there. The WAL
+	// then probably ends inside a record (protocol.md K25). In all other cases EndBoundary is 0.
+	EndBoundary wal.LSN
+	// ReceivesLaterTimeline reports that a standby has received WAL of a later timeline than TimelineID. That lasts only
+	// until it has replayed the first record, and Position doesn't include this WAL.
+	ReceivesLaterTimeline bool
 	// AwaitsSnapshot reports that a consistent standby accepts no connections, because it doesn't know which
 	// transactions are running. The sample is then from its files and processes; see datadir.Dir.SampleRecovery.
 	AwaitsSnapshot bool

@@ -30,6 +30,9 @@ type DataDirStatus struct {
 	// LaterTimeline is the last timeline that the data has followed, if that is later than CheckpointTimeline and the
 	// server is not running. Otherwise it is 0. See datadir.WALDir.LastTimeline.
 	LaterTimeline uint64
+	// LaterHistory is the content of a standby's newest history file, if that is of a later timeline than
+	// CheckpointTimeline. The standby has got the file from its upstream, and may not have reached that timeline.
+	LaterHistory []cluster.TimelineHistory
 
 	StandbySignal  bool // standby.signal exists
 	RecoverySignal bool // recovery.signal exists

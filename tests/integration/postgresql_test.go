@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -252,7 +253,7 @@ func testLifecycle(t *testing.T, method string) {
 		a.user["password_encryption"] = "md5"
 	}
 
-	if l := a.look(); l != (postgresql.DataDirStatus{}) {
+	if l := a.look(); !reflect.DeepEqual(l, postgresql.DataDirStatus{}) {
 		t.Errorf("Inspect of nothing = %+v", l)
 	}
 	if a.postmaster.Exited() != nil {
@@ -720,7 +721,7 @@ func TestBaseBackupKeepsOldData(t *testing.T) {
 		!strings.Contains(err.Error(), "no_such_slot") {
 		t.Errorf("BaseBackup with a slot that isn't there = %v", err)
 	}
-	if l := b.look(); l != old {
+	if l := b.look(); !reflect.DeepEqual(l, old) {
 		t.Errorf("after a copy that failed: %+v, want %+v", l, old)
 	}
 	done, cancel := context.WithCancel(ctx)

@@ -48,8 +48,9 @@ func followersIn(r postgresql.Observation) postgresql.Followers {
 	f := postgresql.Followers{ReplayPositions: map[string]wal.LSN{}, Delays: map[string]cluster.Delay{}}
 	for uid, row := range standbys(r) {
 		// A standby on an earlier timeline is sent nothing beyond the switch point, and one that has diverged reports
-		// a position that was never sent to it.
-		if row.Sent > switchPoint && row.Flush <= row.Sent {
+		// positions that were never sent to it. One that has skipped the beginning of this timeline flushes what it is
+		// sent, but can't replay it (protocol.md K5).
+		if row.Sent > switchPoint && row.Flush <= row.Sent && row.Replay == row.Sent {
 			f.Joined = append(f.Joined, uid)
 		}
 		if row.Replay != 0 {
@@ -81,7 +82,10 @@ func differ(a, b postgresql.Observation) bool {
 	sameProcess := a.PID == b.PID && a.Running == b.Running && a.Sampled == b.Sampled && a.SampleLogin == b.SampleLogin
 	sameRole := a.Primary == b.Primary && a.TimelineID == b.TimelineID && a.ReceiverUp == b.ReceiverUp
 	sameNeeds := a.AwaitsSnapshot == b.AwaitsSnapshot && a.PendingRestart == b.PendingRestart &&
-		a.LimitsTooLow == b.LimitsTooLow
+		a.LimitsTooLow == b.LimitsTooLow && a.ReceivesLaterTimeline == b.ReceivesLaterTimeline
+	if !b.ReceiverUp { // a stream passes many boundaries
+		sameNeeds = sameNeeds && a.EndBoundary == b.EndBoundary
+	}
 	sameFollowers := slices.Equal(a.Joined, b.Joined) && slices.Equal(a.InSync, b.InSync) &&
 		slices.Equal(a.Disconnected, b.Disconnected) && len(a.Impostors) == len(b.Impostors)
 	return !sameProcess || !sameRole || !sameNeeds || !sameFollowers

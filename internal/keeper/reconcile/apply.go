@@ -113,6 +113,11 @@ func (r Inspected) applySample(s *State) {
 	} else if s.NoReceiverSince.IsZero() {
 		s.NoReceiverSince = r.Now
 	}
+	if !r.Observed.ReceivesLaterTimeline {
+		s.LaterTimelineSince = 0
+	} else if s.LaterTimelineSince.IsZero() {
+		s.LaterTimelineSince = r.Now
+	}
 }
 
 // DataUnreadable means that the instance is down, and can't be started because its data can't be read.

@@ -19,6 +19,7 @@ func Started(run Run, now mono.Time) Result {
 	return func(s *State) {
 		s.Lifecycle = Launched
 		s.StartedAt = now
+		s.StartedWithHistory = run.UpstreamHistory
 		s.StopCause = NotStopped
 		if s.Restart == RestartInProgress {
 			s.Restart = RestartComplete
@@ -84,6 +85,7 @@ func Stopped(s *State) {
 	s.SyncList.Active = false
 	s.Crashes.checkpointer = 0
 	s.Promotion = s.Promotion.afterStop()
+	s.LaterTimelineSince = 0
 	s.UsersLockedOut = false
 	s.ArchivingSuspended = false
 }

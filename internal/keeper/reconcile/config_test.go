@@ -314,6 +314,7 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 			setTimeline(in, 1)
 			in.Stored.Promotion = state.Promotion{DB: "db1", Created: 2}
 		}, conf.FakeStandby},
+		{"it has fallen behind since it was listed", func(in *Input, _ *cluster.DB) { setActiveList(in, db2Name) }, db2Name},
 		{"it was removed while it was listed", func(in *Input, _ *cluster.DB) {
 			delete(in.Data.DBs, "db2")
 			setActiveList(in, "2 (stolon_db9,stolon_db2)")
@@ -336,6 +337,7 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			in := masterInput()
 			setTimeline(&in, 2)
+			setActiveList(&in, conf.FakeStandby) // as after a promotion
 			in.Observed.Joined = nil
 			tt.edit(&in, in.Data.DBs["db2"])
 			if got := in.Renderer(in.Data.DBs["db1"]).Render(conf.Primary,

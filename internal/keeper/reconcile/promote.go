@@ -30,7 +30,8 @@ const (
 	// AwaitLastWAL waits briefly until the old master has stopped sending WAL. A sentinel of 0.17 elects while clients are
 	// still writing, and every DB that has their last commits would need a resync.
 	AwaitLastWAL PromotionPhase = iota + 1
-	// CreateSlots creates the slots of the other standbys, which connect at once.
+	// CreateSlots creates the slots of the other standbys, which connect at once. That is left to nextForPrimary if they
+	// would be sent an incomplete record that keeps them from following the new timeline (K25).
 	CreateSlots
 	// CatchUp fetches the WAL that only other standbys have, so that they can follow (K17).
 	CatchUp
@@ -74,7 +75,7 @@ func promote(in Input, db *cluster.DB) Step {
 	switch slots := changeSlots(in.Observed.Slots, db); {
 	case in.MayLackLastWAL() && in.Records.LeaderRuns017:
 		step.Phase = AwaitLastWAL
-	case progress.Completed < CreateSlots && !slots.IsEmpty():
+	case progress.Completed < CreateSlots && !slots.IsEmpty() && in.Observed.EndBoundary == 0:
 		step.Phase, step.Slots = CreateSlots, slots
 	case progress.Completed < CatchUp:
 		step.Phase, step.Peers = CatchUp, catchUpPeers(in, db)
@@ -180,8 +181,8 @@ func TimelineRegistered(timeline uint64) Result {
 }
 
 // ElectedTimeline returns the timeline of the position with which db was elected. The sentinel doesn't lower that
-// position until db is a primary (protocol.md K22). A standby reports a timeline as soon as it streams it, which
-// may be before it has any of its records.
+// position until db is a primary (protocol.md K22). pg_control may name a timeline before the standby has any of
+// its records, for example after a rewind.
 func ElectedTimeline(db *cluster.DB) uint64 {
 	for _, earlier := range db.Status.TimelinesHistory {
 		if db.Status.XLogPos <= earlier.SwitchPoint {

@@ -70,7 +70,7 @@ func resync(in Input, db *cluster.DB) Step {
 	config := in.Renderer(db).Render(conf.Standby, conf.AllUsers)
 	step := Resync{
 		Reason:     Because("db %v must be resynchronized from db %v", db.UID, followed.UID),
-		Run:        Run{DB: db, Mode: conf.Standby, Config: config},
+		Run:        Run{DB: db, Mode: conf.Standby, Config: config, UpstreamHistory: upstreamHistory(in, db)},
 		FollowedDB: followed.UID,
 		Method:     BaseBackup,
 	}

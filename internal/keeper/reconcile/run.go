@@ -16,6 +16,9 @@ type Run struct {
 	UsersLockedOut bool
 	// ForeignArchive reports that the data has the archive settings of another cluster, which are not inherited.
 	ForeignArchive bool
+	// UpstreamHistory is the timeline history of a standby's upstream. Before a start, the keeper removes an incomplete
+	// record that begins at one of its forks (protocol.md K25).
+	UpstreamHistory []cluster.TimelineHistory
 	// WithoutStore reports that the store has not answered; see WithoutStore.
 	WithoutStore bool
 }

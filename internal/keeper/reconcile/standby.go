@@ -29,7 +29,7 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		return Refuse{Reason: Because("cannot move from master role to standby role"), Forked: true}
 	case wasMaster:
 		return Refuse{Reason: Because("cannot move from master role to standby role")}
-	case followsDB && observed.Running && config.Recovery.PrimaryConninfo == "":
+	case followsDB && observed.Running && config.Recovery.PrimaryConninfo == "" && !awaitsFork(in, db):
 		return Refuse{Reason: Because("the db to follow is not in the cluster data or has no address")}
 	case followsDB && canDropMasterSlotsInPlace(in):
 		return dropMasterSlots(in)
@@ -42,7 +42,8 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	case !observed.Running && mode == conf.Parked && awaitsSuccessor(in):
 		return Idle{Because("waiting for the promotion of the new master")}
 	case !observed.Running:
-		return Start{Because("%v", mode), Run{DB: db, Mode: mode, Config: config}}
+		run := Run{DB: db, Mode: mode, Config: config, UpstreamHistory: upstreamHistory(in, db)}
+		return Start{Because("%v", mode), run}
 	case restartMayRepairLogins(in):
 		return restart(in, Because("every login failed with an error of the server"))
 	case listensElsewhere(in):
@@ -78,6 +79,9 @@ func WithoutStore(in Input, step Step) Step {
 }
 
 func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
+	if step := leaveIncompleteRecord(in, db); step != nil {
+		return step
+	}
 	if step := reload(in, db, mode, false); step != nil {
 		return step
 	}

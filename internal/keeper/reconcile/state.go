@@ -14,6 +14,8 @@ type State struct {
 	Lifecycle Lifecycle
 	// StartedAt is when this process last started the instance.
 	StartedAt mono.Time
+	// StartedWithHistory is the Run.UpstreamHistory of that start. Another start would remove nothing at these forks.
+	StartedWithHistory []cluster.TimelineHistory
 	// SwitchedOverAt is when a switchover last stopped it.
 	SwitchedOverAt mono.Time
 	StopCause      StopCause
@@ -42,6 +44,8 @@ type State struct {
 
 	// NoReceiverSince is since when a standby has had no WAL receiver. It is zero while there is one.
 	NoReceiverSince mono.Time
+	// LaterTimelineSince is since when postgresql.Sample.ReceivesLaterTimeline has been true, or zero.
+	LaterTimelineSince mono.Time
 	// ArchiveReadAt is when the last RestoreWAL ended.
 	ArchiveReadAt mono.Time
 	Rejoin        Rejoin

@@ -61,9 +61,10 @@ func (u Unblock) DependsOnSwitchover(in Input) bool {
 
 // replayNeededFor returns what waits for the replay of a standby that has a sample, or "" if nothing does.
 func replayNeededFor(in Input, db *cluster.DB) string {
-	// PostgreSQL starts a WAL receiver only when replay asks for more WAL.
+	// PostgreSQL starts a WAL receiver only when replay asks for more WAL. A new master lets the standby confirm commits
+	// only when it has replayed a record of the new timeline (protocol.md K5).
 	observed := in.Observed
-	delaysCommits := !observed.ReceiverUp
+	delaysCommits := !observed.ReceiverUp || observed.ReceivesLaterTimeline
 	if !delaysCommits && observed.FileParameters["synchronous_commit"] == "remote_apply" {
 		delaysCommits = observed.Stages.Get(cluster.StageReplay).State == cluster.Stalled
 	}

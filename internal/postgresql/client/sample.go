@@ -135,12 +135,24 @@ func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, se
 		s.Position = s.Replayed // anything received beyond that is an incomplete record
 	}
 
-	inFiles, err := m.walDir.TimelineAt(segments, s.Position)
+	// The WAL receiver's timeline and position are only those that it has requested, until it receives something. Even
+	// then it may have skipped the beginning of the timeline, so only replay shows that the standby is on it (K5).
+	inFiles, err := m.walDir.TimelineAt(segments, s.Replayed)
 	if err != nil {
 		return err
 	}
-	s.TimelineID = max(state.receivedTimeline, state.minRecoveryTimeline, state.checkpointTimeline, inFiles)
-	s.AtEnd = state.awaitsWAL && s.Replayed == s.Position && segments.NewestTimeline() <= s.TimelineID
+	s.TimelineID = max(state.minRecoveryTimeline, state.checkpointTimeline, inFiles)
+	hasBacklog := state.received.lsn > s.Replayed
+	if state.receivedTimeline > s.TimelineID {
+		s.Position = s.Replayed
+		s.ReceivesLaterTimeline = hasBacklog
+	}
+
+	hasLaterSegment := segments.NewestTimeline() > s.TimelineID
+	s.AtEnd = state.awaitsWAL && s.Replayed == s.Position && !hasLaterSegment
+	if hasBacklog && !hasLaterSegment && uint64(state.received.lsn)%s.SegmentSize == 0 {
+		s.EndBoundary = state.received.lsn
+	}
 	return nil
 }
 

@@ -77,6 +77,9 @@ func (r Renderer) recovery(mode Mode) *Recovery {
 	if followed == nil || followed.Status.ListenAddress == "" {
 		return recovery // without a host it would connect to itself
 	}
+	if r.AwaitsFork {
+		return recovery
+	}
 
 	primary := r.upstream(followed, ApplicationName(r.DB.UID))
 	if r.syncsSlots() {

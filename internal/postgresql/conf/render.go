@@ -103,6 +103,8 @@ type Renderer struct {
 	Timeline uint64
 	// Disconnected reports that a standby has had no WAL receiver for a long time.
 	Disconnected bool
+	// AwaitsFork reports that a standby must not connect to the followed DB before its promotion (protocol.md K25).
+	AwaitsFork bool
 	// PromotesFromArchive reports that the keeper restores the archive of a standby cluster before the DB's promotion.
 	PromotesFromArchive bool
 	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.

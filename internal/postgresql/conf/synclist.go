@@ -66,16 +66,17 @@ func (r Renderer) SyncNames(mode Mode) string {
 	return SyncNames(joined, others)
 }
 
-// hasJoined reports whether the standby is known to have reached this primary's timeline.
+// hasJoined reports whether the standby is known to have replayed a record of this primary's timeline, and so to have
+// its WAL from the fork on. Its WAL sender shows that, or its keeper: one of 0.17 also reports the replayed timeline.
 func (r Renderer) hasJoined(uid string) bool {
 	if r.Timeline <= 1 || slices.Contains(r.Instance.Joined, uid) {
 		return true
 	}
-	if standby := r.Data.DBs[uid]; standby != nil {
-		return standby.Status.TimelineID >= r.Timeline
+	if standby := r.Data.DBs[uid]; standby != nil && standby.Status.TimelineID >= r.Timeline {
+		return true
 	}
 
-	// The standby was removed, and the list is about to change. It had joined if it is listed.
+	// It had joined if it is listed. Since then it may have fallen behind, or its DB may have been removed.
 	if r.Applied == nil {
 		return false
 	}

@@ -67,6 +67,9 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		status.KeepsOldVersion = d.programs.Has(majorOf(old))
 	}
 	status.Incomplete = d.layout.isIncomplete()
+	if status.StandbySignal {
+		status.LaterHistory = d.layout.wal().laterHistory(status.CheckpointTimeline)
+	}
 
 	postmaster, err := d.tracker.Running()
 	if err != nil {

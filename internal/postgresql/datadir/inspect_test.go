@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -26,7 +27,7 @@ func TestInspect(t *testing.T) {
 		testutil.Must(t, err)
 		return l
 	}
-	if got := inspect(); got != (postgresql.DataDirStatus{}) {
+	if got := inspect(); !reflect.DeepEqual(got, postgresql.DataDirStatus{}) {
 		t.Errorf("Inspect of nothing = %+v", got)
 	}
 	testutil.DataDir(t, d.Path(), 2)
@@ -34,7 +35,7 @@ func TestInspect(t *testing.T) {
 	want := postgresql.DataDirStatus{Initialized: true, MajorVersion: 15, SystemID: "7654321098765432109",
 		State: postgresql.ShutDownInRecovery, StateTime: time.Unix(1700000000, 0),
 		Checkpoint: 0x2000028, CheckpointTimeline: 1, StandbySignal: true}
-	if got := inspect(); got != want {
+	if got := inspect(); !reflect.DeepEqual(got, want) {
 		t.Errorf("Inspect = %+v, want %+v", got, want)
 	}
 	// The number in a postmaster.pid that was left behind may belong to any process.
@@ -53,12 +54,13 @@ func TestInspect(t *testing.T) {
 		t.Errorf("Inspect with a zombie, %d = %+v", child.Process.Pid, got)
 	}
 	testutil.Must(t, child.Wait())
-	if got := inspect(); got != want {
+	if got := inspect(); !reflect.DeepEqual(got, want) {
 		t.Errorf("Inspect after that = %+v, want %+v", got, want)
 	}
 	control := filepath.Join(d.Path(), "global/pg_control")
 	testutil.Must(t, os.Truncate(control, 10))
-	if got := inspect(); got != (postgresql.DataDirStatus{Damaged: control + ": damaged: it is too short"}) {
+	want = postgresql.DataDirStatus{Damaged: control + ": damaged: it is too short"}
+	if got := inspect(); !reflect.DeepEqual(got, want) {
 		t.Errorf("Inspect of a damaged data directory = %+v", got)
 	}
 	testutil.Must(t, os.Remove(filepath.Join(d.Path(), "pg_xact")))

@@ -53,6 +53,9 @@ func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (
 	if !s.Recovering {
 		s.Replayed = s.Position
 		s.AwaitsWAL, s.AtEnd = true, true
+		if _, start, err := wal.ParseSegmentName(requested, s.SegmentSize); err == nil && start > s.Position {
+			s.EndBoundary = start
+		}
 	}
 	s.ReceiverUp = streaming
 	s.FileParameters, err = d.Config().parameters()

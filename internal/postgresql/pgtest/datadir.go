@@ -64,6 +64,11 @@ func (dir DataDir) HasWALUpTo(ctx context.Context, position wal.LSN) (bool, erro
 	return max(i.data.received(), i.data.written) >= position, nil
 }
 
+// RemoveIncompleteRecord finds none: a simulated start discards it.
+func (dir DataDir) RemoveIncompleteRecord(context.Context, []wal.HistoryEntry) (wal.LSN, error) {
+	return 0, nil
+}
+
 // RecordAt always fails: demotions are not simulated.
 func (dir DataDir) RecordAt(uint64, wal.LSN) (wal.Record, error) {
 	return wal.Record{}, errors.ErrUnsupported

@@ -32,6 +32,11 @@ type dataDirectory struct {
 	before func(name string)
 }
 
+func (d dataDirectory) RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryEntry) (wal.LSN, error) {
+	d.before("RemoveIncompleteRecord")
+	return d.next.RemoveIncompleteRecord(ctx, history)
+}
+
 func (d dataDirectory) InitDB(ctx context.Context, o postgresql.InitDBOptions) error {
 	d.before("InitDB")
 	return d.next.InitDB(ctx, o)

@@ -1,0 +1,97 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"stolon/internal/postgresql/wal"
+)
+
+// RemoveIncompleteRecord overwrites with zeros an incomplete record that begins exactly where the history left a
+// timeline, if that record is the end of the timeline in pg_wal (protocol.md K25). It returns the record's position, or
+// 0 if there is no such record. It is an error if a server is running.
+func (d *Dir) RemoveIncompleteRecord(_ context.Context, history []wal.HistoryEntry) (wal.LSN, error) {
+	if postmaster, err := d.tracker.Running(); err != nil {
+		return 0, err
+	} else if postmaster != nil {
+		return 0, errors.New("postgres is running")
+	}
+	control, err := readControl(d.layout.path(controlFile))
+	if err != nil {
+		return 0, err
+	}
+
+	pgWAL := d.layout.wal()
+	for _, fork := range history {
+		if fork.SwitchPoint <= control.checkpoint {
+			continue
+		}
+		segment, offset, length, err := pgWAL.incompleteRecordAt(fork.TimelineID, fork.SwitchPoint)
+		if err != nil {
+			return 0, fmt.Errorf("read the WAL at %s: %w", fork.SwitchPoint, err)
+		}
+		if length > 0 {
+			return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)
+		}
+	}
+	return 0, nil
+}
+
+// incompleteRecordAt returns the bytes that an incomplete record has in its first segment. length is 0 unless such a
+// record follows a valid one that ends at the position, and the timeline has no complete record after it.
+func (d WALDir) incompleteRecordAt(timeline uint64, position wal.LSN) (segment string, offset, length int64, err error) {
+	segments, err := d.sizedSegments()
+	if err != nil || segments.Size == 0 || position%recordAlignment != 0 {
+		return "", 0, 0, err
+	}
+	reader, err := d.newReader(timeline, segments.Size)
+	if err != nil {
+		return "", 0, 0, err
+	}
+	defer reader.closeSegment()
+
+	if err := reader.seek(position); err != nil || reader.previous == 0 {
+		return "", 0, 0, ignoreEndOfWAL(err)
+	}
+	start := reader.position // after the header of a page that begins at the position
+	if start != position && wal.RecordEnd(start) != position {
+		return "", 0, 0, nil
+	}
+	_, err = reader.readRecord()
+	lacksPage := errors.Is(err, errEndOfWAL) && !errors.Is(err, errChecksum) && reader.position > start
+	if !lacksPage {
+		return "", 0, 0, ignoreEndOfWAL(err)
+	}
+	if later, err := d.scanNewest(segments, timeline, position, false); later != 0 || err != nil {
+		return "", 0, 0, err
+	}
+
+	segmentStart := position - position%reader.segmentSize
+	end := min(reader.position, segmentStart+reader.segmentSize)
+	return wal.SegmentName(timeline, position, segments.Size), int64(position - segmentStart), int64(end - position), nil
+}
+
+// writeZeros overwrites a range of an existing file, and flushes it.
+func writeZeros(path string, offset, length int64) error {
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteAt(make([]byte, length), offset)
+	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// laterHistory returns the history of the newest timeline after the given one that has a history file, or nil. Like
+// PostgreSQL, it stops at the first timeline that has none.
+func (d WALDir) laterHistory(timeline uint64) (history []wal.HistoryEntry) {
+	for {
+		timeline = max(timeline, 1) + 1
+		next, err := d.History(timeline)
+		if err != nil {
+			return history
+		}
+		history = next
+	}
+}

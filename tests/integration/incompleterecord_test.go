@@ -1,0 +1,287 @@
+//go:build integration
+
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+	"stolon/tests/harness"
+)
+
+// bulkCluster is a cluster of three keepers whose master dies while it writes a large record. The spare can't be
+// master.
+type bulkCluster struct {
+	*harness.Cluster
+	old, elected, spare *harness.Keeper
+}
+
+func startBulkCluster(t *testing.T, synchronous bool) bulkCluster {
+	t.Helper()
+	c := bulkCluster{Cluster: harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1,
+		Spec: harness.FastSpec(harness.Spec{"synchronousReplication": synchronous, "maxStandbyLag": 1 << 30}),
+		Keeper: func(k *harness.Keeper) {
+			if k.UID == "keeper2" {
+				k.Flags = []string{"--can-be-master=false"}
+			}
+		},
+	})}
+	var standbys []*harness.Keeper
+	c.old, standbys = c.Roles()
+	c.elected, c.spare = standbys[0], standbys[1]
+	if c.elected.UID == "keeper2" {
+		c.elected, c.spare = c.spare, c.elected
+	}
+	if synchronous {
+		want := []string{c.DB(c.elected).UID}
+		c.AwaitData(waitTimeout, "only the electable standby is synchronous", func(cd *cluster.ClusterData) bool {
+			db := cd.Master()
+			return cluster.SameSet(db.Spec.SynchronousStandbys, want) && cluster.SameSet(db.Status.SynchronousStandbys, want)
+		})
+	}
+	c.old.SQL().Query("create table rows (n int)")
+	c.old.SQL().Query(insert(1))
+	c.AwaitCaughtUp(waitTimeout, c.old, standbys...)
+	c.old.AwaitProbed(waitTimeout, 2)
+	return c
+}
+
+func queryLSN(t *testing.T, k *harness.Keeper, expression string) wal.LSN {
+	t.Helper()
+	position, err := wal.ParseLSN(k.SQL().Query("select " + expression))
+	must(t, err)
+	return position
+}
+
+// writeMessage writes a record of about that many bytes, and doesn't flush it.
+func writeMessage(k *harness.Keeper, bytes wal.LSN) {
+	k.SQL().Query(fmt.Sprintf("select pg_logical_emit_message(false, 'test', repeat('x', %d))", bytes))
+}
+
+// flushIntoRecord makes a primary flush about length bytes of a larger record, so that its flushed WAL ends at a
+// segment boundary. It returns that boundary. PostgreSQL flushes each segment that it has filled; the processes that
+// would flush the rest of the record stay stopped, so the caller must kill the instance.
+func flushIntoRecord(t *testing.T, k *harness.Keeper, length wal.LSN) (boundary wal.LSN) {
+	t.Helper()
+	t.Cleanup(func() { k.KillAllOfPostgres() })
+	k.SignalServer("background writer", unix.SIGSTOP)
+	for {
+		start := queryLSN(t, k, "pg_current_wal_insert_lsn()")
+		boundary = (start + length + walSegmentSize - 1) / walSegmentSize * walSegmentSize
+		excess := boundary - start - length
+		if excess < 1000 {
+			break
+		}
+		writeMessage(k, excess*99/100-100) // the rest is taken by headers
+	}
+	k.SQL().Query("select pg_logical_emit_message(true, 'test', '')")
+
+	// A WAL writer that is stopped in the middle of a write would hold a lock.
+	harness.Await(t, waitTimeout, "the WAL writer is stopped while it is idle", func() (string, bool) {
+		k.SignalServer("walwriter", unix.SIGSTOP)
+		event := k.SQL().Query("select coalesce(wait_event, '') from pg_stat_activity where backend_type = 'walwriter'")
+		if event != "WalWriterMain" {
+			k.SignalServer("walwriter", unix.SIGCONT)
+		}
+		return event, event == "WalWriterMain"
+	})
+	writeMessage(k, length+2<<20) // more than wal_buffers
+	if flushed := queryLSN(t, k, "pg_current_wal_flush_lsn()"); flushed != boundary {
+		t.Fatalf("the WAL is flushed up to %s, want %s", flushed, boundary)
+	}
+	return boundary
+}
+
+// awaitIncompleteRecord waits until the standby has received the WAL up to the boundary, inside a record.
+func awaitIncompleteRecord(k *harness.Keeper, boundary wal.LSN) {
+	k.SQL().AwaitQuery(waitTimeout, fmt.Sprintf(
+		"select pg_last_wal_receive_lsn() = '%s' and pg_last_wal_replay_lsn() < '%[1]s'", boundary), "true")
+}
+
+// killAtBoundary kills a keeper and its primary on timeline 1, which loses the unflushed segment that begins at the boundary.
+func killAtBoundary(t *testing.T, k *harness.Keeper, boundary wal.LSN) {
+	t.Helper()
+	k.Kill()
+	k.KillAllOfPostgres()
+	err := os.Remove(filepath.Join(k.PGDir(), "pg_wal", wal.SegmentName(1, boundary, walSegmentSize)))
+	if !errors.Is(err, fs.ErrNotExist) {
+		must(t, err)
+	}
+}
+
+// wantFollowing checks that the standby gets the rows, and has neither been copied nor crashed since the mark.
+func wantFollowing(t *testing.T, k *harness.Keeper, mark int, rows string) {
+	t.Helper()
+	k.SQL().AwaitQuery(waitTimeout, "select string_agg(n::text, ',' order by n) from rows", rows)
+	for _, text := range []string{"PANIC", "pg_basebackup", "has lost WAL"} {
+		if k.Logged(mark, text) {
+			t.Errorf("%s has logged %q", k.UID, text)
+		}
+	}
+}
+
+// protocol.md K25.
+func TestStandbysFollowWhereverTheWALEnds(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		synchronous bool
+		// length is how much of the incomplete record is flushed. The new master soon writes past a short one.
+		length wal.LSN
+		// behind is true if the spare has little of the record, and could get the rest from the elected standby.
+		behind bool
+	}{
+		"synchronous": {synchronous: true, length: 1 << 20},
+		"asynchronous, and the new master passes the boundary": {length: 300},
+		"synchronous, a record of several segments, and a spare that is behind": {
+			synchronous: true, length: walSegmentSize + 1<<20, behind: true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startBulkCluster(t, tt.synchronous)
+			oldMark, spareMark, spareDB := c.old.Mark(), c.spare.Mark(), c.DB(c.spare).UID
+			if tt.behind {
+				c.spare.SignalServer("walreceiver", unix.SIGSTOP)
+			}
+			boundary := flushIntoRecord(t, c.old, tt.length)
+			awaitIncompleteRecord(c.elected, boundary)
+			if !tt.behind {
+				awaitIncompleteRecord(c.spare, boundary)
+			}
+			killAtBoundary(t, c.old, boundary)
+			c.spare.SignalServer("walreceiver", unix.SIGCONT)
+
+			c.AwaitMaster(waitTimeout, c.elected)
+			if !tt.synchronous {
+				writeMessage(c.elected, walPageSize)
+			}
+			c.AwaitRoute(waitTimeout, c.elected)
+			if _, err := c.Proxies[0].SQL().Try(waitTimeout, insert(2)); err != nil {
+				t.Fatalf("no commit while the former master is down: %v", err)
+			}
+			wantFollowing(t, c.spare, spareMark, "1,2")
+			if db := c.DB(c.spare).UID; db != spareDB {
+				t.Errorf("the spare has db %s, want its db %s", db, spareDB)
+			}
+
+			c.old.Start()
+			wantFollowing(t, c.old, oldMark, "1,2")
+		})
+	}
+}
+
+// protocol.md K25. Releases of PostgreSQL before February 2025, such as Debian's 13.16, also wait for the next page.
+func TestStandbyFollowsIfTheWALEndsWithAPage(t *testing.T) {
+	t.Parallel()
+	c := startBulkCluster(t, true)
+	mark := c.spare.Mark()
+	c.old.SignalServer("background writer", unix.SIGSTOP) // its next record would flush the last page
+	t.Cleanup(func() { c.old.KillAllOfPostgres() })
+
+	writeMessage(c.old, 1<<20)
+	end := queryLSN(t, c.old, "pg_current_wal_insert_lsn()")
+	awaitIncompleteRecord(c.elected, end-end%walPageSize)
+	awaitIncompleteRecord(c.spare, end-end%walPageSize)
+	c.old.Kill()
+	c.old.KillAllOfPostgres()
+
+	c.AwaitRoute(waitTimeout, c.elected)
+	if _, err := c.Proxies[0].SQL().Try(waitTimeout, insert(2)); err != nil {
+		t.Fatalf("no commit while the former master is down: %v", err)
+	}
+	wantFollowing(t, c.spare, mark, "1,2")
+}
+
+// protocol.md K25. The master of a standby cluster learns of the fork only from its upstream's history file.
+func TestStandbyClusterFollowsWhereverTheWALEnds(t *testing.T) {
+	t.Parallel()
+	c := startBulkCluster(t, true)
+	site := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(c.StandbyClusterSpec())})
+
+	boundary := flushIntoRecord(t, c.old, 1<<20)
+	for _, k := range append([]*harness.Keeper{c.elected}, site.Keepers...) {
+		awaitIncompleteRecord(k, boundary)
+	}
+	marks := []int{site.Keepers[0].Mark(), site.Keepers[1].Mark()}
+	killAtBoundary(t, c.old, boundary)
+	c.AwaitRoute(waitTimeout, c.elected)
+	c.Proxies[0].SQL().Query(insert(2))
+	for i, k := range site.Keepers {
+		wantFollowing(t, k, marks[i], "1,2")
+	}
+}
+
+// protocol.md K5. In a pause no keeper restarts PostgreSQL, so the spare keeps its incomplete record. It then asks the
+// new master for the WAL after the boundary, and confirms that without having the WAL between the fork and there.
+func TestStandbyThatSkipsTheForkConfirmsNothing(t *testing.T) {
+	t.Parallel()
+	c := startBulkCluster(t, true)
+	boundary := flushIntoRecord(t, c.old, 1<<20)
+	awaitIncompleteRecord(c.elected, boundary)
+	awaitIncompleteRecord(c.spare, boundary)
+
+	electedDB := c.DB(c.elected).UID
+	c.elected.SignalServer("startup", unix.SIGSTOP) // the promotion must follow the pause
+	killAtBoundary(t, c.old, boundary)
+	c.AwaitData(waitTimeout, "the election", func(cd *cluster.ClusterData) bool {
+		return cd.Cluster.Status.Master == electedDB
+	})
+	pause := c.StartCtl("pause", "--yes") // it waits for the promotion
+	harness.Await(t, waitTimeout, "the cluster is paused", func() (string, bool) {
+		status, _, _ := c.RunCtl("", "status")
+		return status, strings.Contains(status, "paused")
+	})
+	c.elected.SignalServer("startup", unix.SIGCONT)
+	if code := pause.AwaitExit(waitTimeout); code != 0 {
+		t.Fatalf("stolonctl pause: exit status %d", code)
+	}
+	c.AwaitMaster(waitTimeout, c.elected)
+
+	// The keeper doesn't connect such a standby, as one of 0.17 would.
+	upstream := c.elected.SQL().As(harness.Replication, harness.ReplicationPassword).ConnInfo() +
+		" application_name=" + conf.ApplicationName(c.DB(c.spare).UID)
+	settings, err := os.OpenFile(filepath.Join(c.spare.PGDir(), "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
+	must(t, err)
+	_, err = fmt.Fprintf(settings, "primary_conninfo = '%s'\n", strings.ReplaceAll(upstream, "'", "''"))
+	must(t, errors.Join(err, settings.Close()))
+	mark := c.spare.Mark()
+	c.spare.SQL().Query("select pg_reload_conf()")
+	c.spare.AwaitLog(waitTimeout, mark, "is ahead of the") // flush position
+
+	committed := make(chan error, 1)
+	go func() {
+		_, err := c.elected.SQL().Try(2*waitTimeout, insert(2))
+		committed <- err
+	}()
+	c.elected.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'SyncRep'", "1")
+	hasPlaceholder := func() (string, bool) {
+		names, timeline := c.elected.SQL().Query("show synchronous_standby_names"), c.DB(c.spare).Status.TimelineID
+		return fmt.Sprintf("the list is %q, the spare is recorded on timeline %d, and %d commits have ended",
+			names, timeline, len(committed)), names == conf.FakeStandby && timeline == 1 && len(committed) == 0
+	}
+	harness.Consistently(t, 3*time.Second, "commits wait before the master has passed the boundary", hasPlaceholder)
+
+	c.elected.SQL().Query("select pg_switch_wal()")
+	c.elected.SQL().Query("set synchronous_commit = local; create table past_the_boundary ()")
+	c.spare.AwaitLog(waitTimeout, mark, fmt.Sprintf("started streaming WAL from primary at %s on timeline 2", boundary))
+	harness.Consistently(t, time.Second, "commits wait while the spare lacks them", func() (string, bool) {
+		has, _ := c.spare.SQL().Try(time.Second, "select count(*) from rows where n = 2")
+		return "a commit was acknowledged", len(committed) == 0 || has == "1"
+	})
+
+	c.Ctl("resume", "--yes")
+	must(t, <-committed)
+	c.spare.SQL().AwaitQuery(waitTimeout, "select count(*) from rows where n = 2", "1")
+}
