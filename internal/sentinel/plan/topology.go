@@ -138,10 +138,13 @@ func retireOldMasters(d *draft, c *election.Cluster) {
 // awaitsFirstSyncStandby reports whether the master was elected within failInterval, and none of its
 // standbys is known to be in sync yet. The previous master may then be the only other DB with the last
 // commits, and an operator's last resort. After failInterval, its keeper is needed for a standby.
+//
+// After a switchover the previous master has no commit that its successor lacks, and keeps its data as a standby. It
+// can then confirm commits sooner than a standby that lags.
 func awaitsFirstSyncStandby(c *election.Cluster) bool {
 	master := c.Master
 	noneInSync := len(master.DB.Spec.SynchronousStandbys) > 0 && len(master.DB.Status.SynchronousStandbys) == 0
-	if !c.Synchronous() || !noneInSync || c.Record == nil {
+	if !c.Synchronous() || !noneInSync || c.Record == nil || c.Record.PreviousDown {
 		return false
 	}
 	electedAt := master.Observed.Generation.Since

@@ -107,7 +107,7 @@ func replacementUnnecessary(c *election.Cluster, listed, inSync []string) bool {
 // an unlisted one has caught up. A new master lists whatever standbys it has, and commits would wait
 // for as long as these take to catch up.
 func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []string) bool {
-	if !lagsBy(c, m, detector.MaxCatchUpLag) {
+	if !lagsBy(c, m, detector.MaxCatchUpLag) && !lagsBehindFork(c, m) {
 		return false
 	}
 	if connected, _ := partitionByConnection(c, inSync); len(connected) >= required(c) {
@@ -116,6 +116,15 @@ func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []strin
 	return slices.ContainsFunc(c.Standbys(election.Ready), func(other *election.Member) bool {
 		return !slices.Contains(listed, other.UID) && other.CanConfirmCommits && !lagsBy(c, other, maxJoinLag)
 	})
+}
+
+// lagsBehindFork reports whether the standby has much of an earlier timeline left to replay. Whatever it has received,
+// it confirms no commit until its replay has reached the master's timeline (protocol.md K5). A keeper of 0.17 reports no
+// replay position; for its standby it returns false.
+func lagsBehindFork(c *election.Cluster, m *election.Member) bool {
+	master := wal.Branch{Timeline: c.Master.Timeline, History: c.Master.DB.Status.TimelinesHistory}
+	fork, _ := master.Left(m.Timeline) // 0 unless the standby is on an earlier timeline
+	return !m.Legacy && m.ReplayPosition+maxJoinLag < fork
 }
 
 // lagsBy reports whether the standby lacks more than that many bytes of the master's WAL. It needs
