@@ -65,7 +65,7 @@ func queryLSN(t *testing.T, k *harness.Keeper, expression string) wal.LSN {
 	return position
 }
 
-// writeMessage writes a record of about that many bytes, and doesn't flush it.
+// writeMessage writes a record of about that many bytes, which the WAL writer flushes later.
 func writeMessage(k *harness.Keeper, bytes wal.LSN) {
 	k.SQL().Query(fmt.Sprintf("select pg_logical_emit_message(false, 'test', repeat('x', %d))", bytes))
 }
@@ -190,7 +190,8 @@ func TestStandbyFollowsIfTheWALEndsWithAPage(t *testing.T) {
 	c.old.SignalServer("background writer", unix.SIGSTOP) // its next record would flush the last page
 	t.Cleanup(func() { c.old.KillAllOfPostgres() })
 
-	writeMessage(c.old, 1<<20)
+	// Until the transaction ends, the WAL writer flushes only complete pages.
+	c.old.SQL().Hold("begin; select pg_logical_emit_message(false, 'test', repeat('x', 1000000))")
 	end := queryLSN(t, c.old, "pg_current_wal_insert_lsn()")
 	awaitIncompleteRecord(c.elected, end-end%walPageSize)
 	awaitIncompleteRecord(c.spare, end-end%walPageSize)
@@ -249,15 +250,11 @@ func TestStandbyThatSkipsTheForkConfirmsNothing(t *testing.T) {
 	}
 	c.AwaitMaster(waitTimeout, c.elected)
 
-	// The keeper doesn't connect such a standby, as one of 0.17 would.
+	// Its keeper doesn't connect such a standby, but one of 0.17 would.
 	upstream := c.elected.SQL().As(harness.Replication, harness.ReplicationPassword).ConnInfo() +
 		" application_name=" + conf.ApplicationName(c.DB(c.spare).UID)
-	settings, err := os.OpenFile(filepath.Join(c.spare.PGDir(), "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
-	must(t, err)
-	_, err = fmt.Fprintf(settings, "primary_conninfo = '%s'\n", strings.ReplaceAll(upstream, "'", "''"))
-	must(t, errors.Join(err, settings.Close()))
 	mark := c.spare.Mark()
-	c.spare.SQL().Query("select pg_reload_conf()")
+	setUpstream(t, c.spare, upstream)
 	c.spare.AwaitLog(waitTimeout, mark, "is ahead of the") // flush position
 
 	committed := make(chan error, 1)
@@ -266,22 +263,47 @@ func TestStandbyThatSkipsTheForkConfirmsNothing(t *testing.T) {
 		committed <- err
 	}()
 	c.elected.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'SyncRep'", "1")
-	hasPlaceholder := func() (string, bool) {
+	commitWaits := func() (string, bool) {
 		names, timeline := c.elected.SQL().Query("show synchronous_standby_names"), c.DB(c.spare).Status.TimelineID
 		return fmt.Sprintf("the list is %q, the spare is recorded on timeline %d, and %d commits have ended",
 			names, timeline, len(committed)), names == conf.FakeStandby && timeline == 1 && len(committed) == 0
 	}
-	harness.Consistently(t, 3*time.Second, "commits wait before the master has passed the boundary", hasPlaceholder)
+	harness.Consistently(t, 2*time.Second, "the commit waits while the spare requests WAL", commitWaits)
 
+	// The spare's startup process would panic at once. So it is stopped when it has started the WAL receiver, and
+	// before the master has answered that.
+	awaitReceivers := func(n int) {
+		harness.Await(t, waitTimeout, fmt.Sprintf("the spare has %d WAL receivers", n), func() (string, bool) {
+			return "", len(c.spare.SignalServer("walreceiver", 0)) == n
+		})
+	}
+	setUpstream(t, c.spare, "")
+	awaitReceivers(0)
 	c.elected.SQL().Query("select pg_switch_wal()")
 	c.elected.SQL().Query("set synchronous_commit = local; create table past_the_boundary ()")
-	c.spare.AwaitLog(waitTimeout, mark, fmt.Sprintf("started streaming WAL from primary at %s on timeline 2", boundary))
-	harness.Consistently(t, time.Second, "commits wait while the spare lacks them", func() (string, bool) {
-		has, _ := c.spare.SQL().Try(time.Second, "select count(*) from rows where n = 2")
-		return "a commit was acknowledged", len(committed) == 0 || has == "1"
-	})
+	must(t, unix.Kill(c.elected.Postmaster(), unix.SIGSTOP))
+	setUpstream(t, c.spare, upstream)
+	awaitReceivers(1)
+	c.spare.SignalServer("startup", unix.SIGSTOP)
+	must(t, unix.Kill(c.elected.Postmaster(), unix.SIGCONT))
+	c.spare.SQL().AwaitQuery(waitTimeout, fmt.Sprintf("select pg_last_wal_receive_lsn() > '%s'", boundary), "true")
+	harness.Consistently(t, 3*time.Second, "the commit waits while the spare streams later WAL", commitWaits)
+	c.elected.SQL().AwaitQuery(waitTimeout,
+		fmt.Sprintf("select flush_lsn > '%s' from pg_stat_replication", boundary), "true")
 
+	c.spare.SignalServer("startup", unix.SIGCONT)
 	c.Ctl("resume", "--yes")
 	must(t, <-committed)
 	c.spare.SQL().AwaitQuery(waitTimeout, "select count(*) from rows where n = 2", "1")
+}
+
+// setUpstream changes a standby's primary_conninfo without its keeper.
+func setUpstream(t *testing.T, k *harness.Keeper, conninfo string) {
+	t.Helper()
+	settings, err := os.OpenFile(filepath.Join(k.PGDir(), "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
+	must(t, err)
+	_, err = fmt.Fprintf(settings, "primary_conninfo = '%s'\n", strings.ReplaceAll(conninfo, "'", "''"))
+	must(t, errors.Join(err, settings.Close()))
+	k.SQL().Query("select pg_reload_conf()")
+	k.SQL().AwaitQuery(waitTimeout, "show primary_conninfo", conninfo)
 }
