@@ -101,6 +101,7 @@ func flushIntoRecord(t *testing.T, k *harness.Keeper, length wal.LSN) (boundary 
 	if flushed := queryLSN(t, k, "pg_current_wal_flush_lsn()"); flushed != boundary {
 		t.Fatalf("the WAL is flushed up to %s, want %s", flushed, boundary)
 	}
+	k.SignalServer("walsender", unix.SIGHUP) // this flush doesn't wake them
 	return boundary
 }
 
@@ -239,15 +240,12 @@ func TestStandbyThatSkipsTheForkConfirmsNothing(t *testing.T) {
 	c.AwaitData(waitTimeout, "the election", func(cd *cluster.ClusterData) bool {
 		return cd.Cluster.Status.Master == electedDB
 	})
-	pause := c.StartCtl("pause", "--yes") // it waits for the promotion
+	c.StartCtl("pause", "--yes") // it waits for all keepers, also for the dead one
 	harness.Await(t, waitTimeout, "the cluster is paused", func() (string, bool) {
 		status, _, _ := c.RunCtl("", "status")
 		return status, strings.Contains(status, "paused")
 	})
 	c.elected.SignalServer("startup", unix.SIGCONT)
-	if code := pause.AwaitExit(waitTimeout); code != 0 {
-		t.Fatalf("stolonctl pause: exit status %d", code)
-	}
 	c.AwaitMaster(waitTimeout, c.elected)
 
 	// Its keeper doesn't connect such a standby, but one of 0.17 would.
