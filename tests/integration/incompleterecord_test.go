@@ -206,6 +206,30 @@ func TestStandbyFollowsIfTheWALEndsWithAPage(t *testing.T) {
 	wantFollowing(t, c.spare, mark, "1,2")
 }
 
+// protocol.md K17, K25. A spare that awaits the fork must leave the former master, although its replay is paused.
+func TestStandbyThatAwaitsTheForkLeavesTheFormerMaster(t *testing.T) {
+	t.Parallel()
+	c := startBulkCluster(t, true)
+	c.old.SignalServer("background writer", unix.SIGSTOP) // its next record would follow the boundary
+	t.Cleanup(func() { c.old.KillAllOfPostgres() })
+	c.spare.SQL().Query("select pg_wal_replay_pause()")
+	c.old.SQL().Query(insert(2))
+	c.old.SQL().Query("select pg_switch_wal()")
+	awaitIncompleteRecord(c.spare, queryLSN(t, c.old, "pg_current_wal_flush_lsn()"))
+
+	electedMark, spareMark := c.elected.Mark(), c.spare.Mark()
+	c.old.Kill() // PostgreSQL keeps running, as if its machine had lost the store
+	c.Ctl("failkeeper", c.old.UID)
+	c.elected.AwaitLog(waitTimeout, electedMark, "received promote request")
+	c.old.SQL().Query("set synchronous_commit = local; " + insert(9))
+	c.AwaitRoute(waitTimeout, c.elected)
+	if _, err := c.Proxies[0].SQL().Try(waitTimeout, insert(3)); err != nil {
+		t.Fatal(err)
+	}
+	c.spare.SQL().Query("select pg_wal_replay_resume()")
+	wantFollowing(t, c.spare, spareMark, "1,2,3")
+}
+
 // protocol.md K25. The master of a standby cluster learns of the fork only from its upstream's history file.
 func TestStandbyClusterFollowsWhereverTheWALEnds(t *testing.T) {
 	t.Parallel()

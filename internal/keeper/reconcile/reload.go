@@ -93,7 +93,8 @@ func PlanReload(in Input, step Reload) ReloadPlan {
 	listsStandbys := names != "" && names != conf.FakeStandby
 
 	previous := in.Stored.Followed
-	leavesFollowed := previous.DB != "" && previous.DB != step.Followed(previous).DB
+	awaitsFork := step.Mode == conf.Standby && step.Config.Recovery.PrimaryConninfo == ""
+	leavesFollowed := previous.DB != "" && (awaitsFork || previous.DB != step.Followed(previous).DB)
 
 	plan := ReloadPlan{
 		Config:                step.Config,
