@@ -163,6 +163,8 @@ type ElectionRecord struct {
 	// PreviousDown reports that the previous master had been shut down, so a proxy that is not fenced yet reaches no
 	// primary. This holds only for this election, because the previous master could be elected next.
 	PreviousDown bool `json:"previousDown,omitempty"`
+	// PreviousKeeper is the keeper of the previous master if PreviousDown is true. That keeper gets another DB at once.
+	PreviousKeeper string `json:"previousKeeper,omitempty"`
 }
 
 // LastRoute is the master to which the proxies forwarded clients before they were fenced. While no other master has

@@ -3,12 +3,16 @@
 package integration
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/tests/harness"
 )
 
@@ -44,4 +48,39 @@ func TestFormerMasterReplacesLaggingSpareAfterSwitchover(t *testing.T) {
 			w.WantAll(t, c.Proxies[0].SQL())
 		})
 	}
+}
+
+// protocol.md S11. Nothing proves that the new master has acknowledged no commit, so an operator must decide. The
+// former master has the only surviving copy of the last commits, although its DB was replaced.
+func TestFormerMasterIsTheLastResortAfterSwitchover(t *testing.T) {
+	t.Parallel()
+	c := startBulkCluster(t, true)
+	c.spare.SignalServer("walreceiver", unix.SIGSTOP)
+	defer c.spare.SignalServer("walreceiver", unix.SIGCONT)
+	writeMessage(c.old, 2*walSegmentSize)
+	c.Proxies[0].SQL().Query(insert(2))
+
+	// The former master can't rejoin while it is frozen.
+	oldDB, electedDB := c.DB(c.old).UID, c.DB(c.elected).UID
+	c.StartCtl("switchover", "--yes", "--to", c.elected.UID)
+	harness.AwaitEvery(t, time.Millisecond, waitTimeout, "the election", func() (string, bool) {
+		return "", c.Data().Cluster.Status.Master == electedDB
+	})
+	c.old.Process.Freeze()
+	c.AwaitData(waitTimeout, "the former master has a new db", func(cd *cluster.ClusterData) bool {
+		db := cd.DBOf(c.old.UID)
+		return db != nil && db.UID != oldDB
+	})
+	c.elected.Kill()
+	c.elected.KillAllOfPostgres()
+	c.old.Process.Resume()
+
+	advice := event.AdoptCommand(c.old.UID)
+	harness.Await(t, waitTimeout, "status advises "+advice, func() (string, bool) {
+		status, _, _ := c.RunCtl("", "status")
+		return status, strings.Contains(status, advice)
+	})
+	c.Ctl("init", "--yes", fmt.Sprintf(`{"initMode": "existing", "existingConfig": {"keeperUID": %q}}`, c.old.UID))
+	c.AwaitMaster(waitTimeout, c.old)
+	c.old.SQL().AwaitQuery(waitTimeout, "select count(*) from rows where n = 2", "1")
 }

@@ -52,8 +52,9 @@ func (c *Cluster) holdsAllCommits(m *Member) bool {
 	if m.mayLackConfirmedCommits() {
 		return false
 	}
-	inRecord := c.wasListedAtElection(m) || (c.Record != nil && m.UID == c.Record.Previous)
-	return m == c.Master || m.InSync || inRecord
+	// A listed standby that runs, but has not followed the master onto its timeline, never will without the master.
+	mayHaveFollowed := c.wasListedAtElection(m) && (!m.Running() || m.Timeline > c.Record.Timeline)
+	return m == c.Master || m.InSync || mayHaveFollowed || (c.Record != nil && m.UID == c.Record.Previous)
 }
 
 // LastResort returns how an operator can continue without a candidate. loss is empty or a sentence,
@@ -72,23 +73,42 @@ func (c *Cluster) LastResort() (loss string, remedy []event.Action) {
 		hasData := m.DB.Status.CurrentGeneration != 0 && !m.NeedsResync && !m.Diverged
 		return hasData && m.Healthy && m.CanBeMaster
 	})
-	if len(usable) == 0 {
+	SortByProgress(usable)
+
+	var best *Member
+	switch former := c.rejoiningFormerMaster(); {
+	case former != nil && (len(usable) == 0 || usable[0].Timeline <= c.Record.Timeline):
+		best = former
+		loss = fmt.Sprintf(". The data of keeper %s has every commit from before the switchover", best.KeeperUID)
+	case len(usable) > 0:
+		best = usable[0]
+		loss = fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s",
+			best.KeeperUID, best.Position, c.LastKnownPosition())
+	default:
 		return "", nil
 	}
-	SortByProgress(usable)
-	best := usable[0]
 
 	condition := "if the master is gone for good"
 	if c.Synchronous() {
 		condition = "if none of these keepers can return"
 	}
-	loss = fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s",
-		best.KeeperUID, best.Position, c.LastKnownPosition())
 	return loss, []event.Action{{
 		Do:         "continue with this data and lose all later commits, " + condition,
 		Command:    event.AdoptCommand(best.KeeperUID),
 		LastResort: true,
 	}}
+}
+
+// rejoiningFormerMaster returns the new DB of the keeper from which a switchover has moved the master, while that DB
+// has not streamed yet. Its keeper then still has the former master's data. Otherwise it returns nil.
+func (c *Cluster) rejoiningFormerMaster() *Member {
+	for _, m := range c.Members {
+		wasMaster := c.Record != nil && m.KeeperUID == c.Record.PreviousKeeper
+		if wasMaster && m.DB.Status.CurrentGeneration == 0 && m.CanBeMaster {
+			return m
+		}
+	}
+	return nil
 }
 
 // lostCommitsRemedy returns the choices if the master lacks acknowledged commits. Until an operator

@@ -27,7 +27,7 @@ func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) 
 		}
 	case switchover.Elect:
 		elect(d, c, step.Target, step.Why)
-		d.elected.PreviousDown = true
+		d.elected.PreviousDown, d.elected.PreviousKeeper = true, c.Master.KeeperUID
 	case switchover.Demote:
 		demote(d, step)
 	}
