@@ -83,7 +83,29 @@ func (o *oldData) describe(ctx context.Context, dbUID string) (asideNote, error)
 		Exact:     status.State == postgresql.ShutDown,
 		Promotion: o.stored.State().Promotion,
 	}
+	if o.stored.State().IsRewound() {
+		return o.describeRewound(ctx, note, status), nil
+	}
 	return note.withEnd(o.monitor.Observation().WALEnd), nil
+}
+
+// describeRewound completes the note of rewound data. That data may never accept a connection, so the end of its WAL is
+// read from its files. The end stays unknown if that fails, or if an operator has taken the data out of recovery.
+func (o *oldData) describeRewound(ctx context.Context, note asideNote, status postgresql.DataDirStatus) asideNote {
+	note.Exact = false
+	if status.State != postgresql.InArchiveRecovery && status.State != postgresql.ShutDownInRecovery {
+		return note
+	}
+	timeline, end, err := o.dataDir.LastRecord(ctx, 0)
+	if err != nil {
+		o.log.Warn("cannot read the end of the rewound data's WAL", zap.Error(err))
+		return note
+	}
+
+	note.Timeline = timeline
+	note.Position = max(note.Position, end)
+	note.Exact = true
+	return note
 }
 
 // setAside sets the data aside before an initdb or a restore. It is kept until an operator removes it:
@@ -113,6 +135,8 @@ type lineage struct {
 	timeline uint64
 	position wal.LSN
 	history  []cluster.TimelineHistory
+	// segmentSize is in bytes. Only lineageOf sets it.
+	segmentSize uint64
 }
 
 // lineageOf returns the history of the DB that the step follows.
@@ -121,6 +145,7 @@ func lineageOf(in reconcile.Input, step reconcile.Resync) lineage {
 	r := in.FollowedReport(followed)
 	return lineage{
 		systemID: followed.Status.SystemID, timeline: r.TimelineID, position: r.XLogPos, history: r.TimelinesHistory,
+		segmentSize: in.Records.Followed.SegmentSize(),
 	}
 }
 

@@ -571,6 +571,7 @@ func (f fakeDataDir) PrepareRewind(context.Context, postgresql.Source) error {
 
 func (f fakeDataDir) Rewind(context.Context, postgresql.Source, func(string)) error {
 	return f.do("rewind", func() {
+		f.dataDir.State = postgresql.InArchiveRecovery
 		f.dataDir.CheckpointTimeline = 2
 		f.sample.TimelineID = 2
 		f.sample.Position = 100

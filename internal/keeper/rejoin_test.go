@@ -231,3 +231,48 @@ func TestRewindWaitsForItsSource(t *testing.T) {
 		h.wantCalls("source available, keeper restarted", "start", "stop fast", "prepare", "rewind", "start")
 	})
 }
+
+// protocol.md K9. The new data fits only in place of the old.
+func TestRewoundDataIsRemovedFirstOnlyIfRedundant(t *testing.T) {
+	for _, tt := range []struct {
+		name         string
+		otherStandby bool
+		lastRecord   wal.LSN
+		rewindErr    error
+		wantRemoved  bool
+	}{
+		{name: "another standby is healthy", otherStandby: true, lastRecord: 100, wantRemoved: true},
+		{name: "the master is the only other copy", lastRecord: 100},
+		{name: "it has WAL that the master lacks", otherStandby: true, lastRecord: 101},
+		{name: "pg_rewind has failed", otherStandby: true, lastRecord: 20, rewindErr: errors.New("broken")},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := returnedMaster(t, true, func(h *harness, cd *cluster.ClusterData) {
+					h.pg.set(func() {
+						h.pg.cannotStream = true
+						h.pg.free = 5
+						h.pg.lastRecord = tt.lastRecord
+						h.pg.fails["rewind"] = tt.rewindErr
+					})
+					cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
+					cd.DBs["db4"].Spec.UsePgrewind = true
+					if tt.otherStandby {
+						addHealthyStandby(cd)
+					}
+				}, `{"db2":""}`)
+				defer h.stop()
+				settle(2 * time.Minute)
+
+				calls := strings.Join(h.pg.takeCalls(), ",")
+				if tt.wantRemoved && !strings.HasSuffix(calls, "rewind,start,stop fast,aside,dropaside,basebackup host2,start") {
+					t.Errorf("calls %s, want the rewound data to be removed before a base backup", calls)
+				}
+				refuses := strings.Contains(problemTexts(h.info().Problems), "no space for a base backup")
+				if !tt.wantRemoved && (strings.Contains(calls, "aside") || !refuses) {
+					t.Errorf("calls %s, problems %v, want the data to be kept and a refusal", calls, h.info().Problems)
+				}
+			})
+		})
+	}
+}

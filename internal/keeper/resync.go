@@ -105,6 +105,9 @@ func (r *reconciler) beginResync(ctx context.Context, in reconcile.Input, step r
 		if isIntact := !s.DB.Initializing || s.Rejoin.DB == s.DB.UID; isIntact {
 			rejoin.DB = step.DB.UID
 		}
+		if s.IsRewound() {
+			rejoin.Rewound = step.DB.UID
+		}
 		s.Rejoin = rejoin
 		if s.IsRestoring() {
 			s.Restored.DB = step.DB.UID

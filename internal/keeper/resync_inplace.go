@@ -140,7 +140,7 @@ func (r *reconciler) rewind(
 		return false, err
 	}
 	end := r.monitor.Observation().WALEnd
-	r.monitor.InvalidateWALEnd()
+	r.monitor.RecordRewritten()
 	defer r.conditions.activity.setTransfer(nil)
 	if err := r.dataDir.Rewind(ctx, from, r.recordTransferProgress); err != nil {
 		r.log.Warn("pg_rewind failed, falling back to a base backup", zap.Error(err))
@@ -148,6 +148,9 @@ func (r *reconciler) rewind(
 	}
 	r.log.Warn("pg_rewind has discarded what this keeper had written after the timelines diverged",
 		zap.String("db", run.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
+	if err := r.stored.Update(func(s *state.State) { s.Rejoin.Rewound = run.DB.UID }); err != nil {
+		return false, err
+	}
 
 	// The source may have removed the WAL since the divergence. Unless it is known to have the DB's slot, only a WAL
 	// receiver that stays up shows that the DB has joined (protocol.md L5).

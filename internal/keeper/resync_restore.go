@@ -82,12 +82,13 @@ func (r *reconciler) fetchBackup(
 	restored := state.Restored{DB: step.DB.UID, BackupID: r.backups.newID(in.Process.BootUUID)}
 	err = r.stored.Update(func(s *state.State) {
 		s.Rejoin.DB = "" // the old data is no longer intact
+		s.Rejoin.Rewound = ""
 		s.Restored = restored
 	})
 	if err != nil {
 		return err
 	}
-	r.monitor.InvalidateWALEnd()
+	r.monitor.RecordRewritten()
 
 	r.conditions.activity.set("a backup is being restored")
 	command := step.Commands.DataRestoreCommand
@@ -230,7 +231,11 @@ func (r *reconciler) awaitRecovery(ctx context.Context, source lineage) error {
 }
 
 // recoveryProgress holds the highest positions that a recovery has reached.
-type recoveryProgress struct{ fetched, replayed wal.LSN }
+type recoveryProgress struct {
+	fetched, replayed wal.LSN
+	// advancedAt is Observation.AdvancedAt, which also shows the progress of an fsync, and within a segment.
+	advancedAt mono.Time
+}
 
 // measureRecovery returns reached, advanced to the present. There is no sample until the data is consistent.
 func (r *reconciler) measureRecovery(
@@ -238,9 +243,17 @@ func (r *reconciler) measureRecovery(
 ) recoveryProgress {
 	if o.HasSample() {
 		reached.replayed = max(reached.replayed, o.Replayed)
-	} else if segment, err := r.dataDir.LastWrittenSegment(); err == nil {
-		// A backup that ended after its timeline was left never becomes consistent, but keeps fetching WAL.
+		return reached
+	}
+
+	// A backup that ended after its timeline was left never becomes consistent, but keeps fetching and replaying WAL.
+	if segment, err := r.dataDir.LastWrittenSegment(); err == nil {
 		reached.fetched = max(reached.fetched, min(segment, source.position))
+	}
+	sourceSegment := wal.SegmentName(source.timeline, source.position, source.segmentSize)
+	replaysEarlier := o.RecoverySegment != "" && wal.WithoutTimeline(o.RecoverySegment) < wal.WithoutTimeline(sourceSegment)
+	if replaysEarlier || o.RecoveryScan != "" {
+		reached.advancedAt = o.AdvancedAt
 	}
 	return reached
 }

@@ -17,8 +17,8 @@ func (r *reconciler) estimateSpace(ctx context.Context, from postgresql.Source) 
 	return r.dataDir.EstimateSpace(ctx, r.credentials.AsSuperuser(from))
 }
 
-// ensureSpace makes space for a base backup beside the old data or, if the operator allows that, in
-// its place. If that is impossible it returns an error, before the base backup could fill the disk.
+// ensureSpace makes space for a base backup beside the old data or, if the operator allows that or the data is
+// disposable, in its place. If that is impossible it returns an error, before the base backup could fill the disk.
 func (r *reconciler) ensureSpace(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) (postgresql.Space, error) {
@@ -35,7 +35,12 @@ func (r *reconciler) ensureSpace(
 		}
 	}
 
-	removeFirst, err := planSpace(space, r.oldData.removeFirst && !r.stored.State().Rejoin.DiskRolledBack)
+	note, disposable, err := r.isDisposable(ctx, in, step)
+	if err != nil {
+		return space, err
+	}
+	operatorAllows := r.oldData.removeFirst && !r.stored.State().Rejoin.DiskRolledBack
+	removeFirst, err := planSpace(space, disposable || operatorAllows)
 	if err != nil {
 		r.apply(reconcile.StepBlocked(&event.Problem{Code: event.KeeperRefuses, Text: err.Error()}))
 		return space, err
@@ -45,9 +50,34 @@ func (r *reconciler) ensureSpace(
 		return space, nil
 	}
 
-	r.log.Warn("removing the old data directory before the base backup, as --resync-without-aside allows",
-		zap.Uint64("needed", space.Needed), zap.Uint64("free", space.Free), zap.Uint64("old", space.Current))
-	return space, r.removeData(ctx)
+	log := r.log.With(zap.Uint64("needed", space.Needed), zap.Uint64("free", space.Free), zap.Uint64("old", space.Current))
+	if !disposable {
+		log.Warn("removing the old data directory before the base backup, as --resync-without-aside allows")
+		return space, r.removeData(ctx)
+	}
+
+	// With its note, the directory is still removed if the keeper is interrupted in between.
+	log.Warn("removing the rewound data before the base backup: the cluster has all of its transactions")
+	if err := r.oldData.moveAside(ctx, note); err != nil {
+		return space, err
+	}
+	_, err = r.oldData.removeRedundant(ctx, in.Data.Cluster.UID, lineageOf(in, step), 0)
+	return space, err
+}
+
+// isDisposable reports whether the data was rewound, and may be removed before its replacement is complete
+// (protocol.md K9). If so, note describes the data.
+func (r *reconciler) isDisposable(
+	ctx context.Context, in reconcile.Input, step reconcile.Resync,
+) (note asideNote, disposable bool, err error) {
+	if !r.stored.State().IsRewound() {
+		return note, false, nil
+	}
+	if note, err = r.describeReplaced(ctx, step); err != nil {
+		return note, false, err
+	}
+	disposable, err = r.mayOverwrite(ctx, in, step, note)
+	return note, disposable, err
 }
 
 // planSpace reports whether the old data must be removed before a base backup, or returns why the

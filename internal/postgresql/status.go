@@ -45,6 +45,9 @@ type DataDirStatus struct {
 	// RecoverySegment is the name of the WAL segment that a server replays while it accepts no connections. It is
 	// empty if that is unknown.
 	RecoverySegment string
+	// RecoveryIO is the number of bytes that the startup process of such a server has read and written. It is 0 without
+	// a RecoverySegment.
+	RecoveryIO uint64
 	// RecoveryScan changes with each file while such a server passes over its directories, for example to fsync them.
 	// It is empty at other times.
 	RecoveryScan string

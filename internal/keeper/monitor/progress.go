@@ -19,8 +19,8 @@ import (
 // that keeps failing and starting again doesn't.
 type progressTracker struct {
 	dbUID    string
-	segment  string // the highest since the instance last accepted connections
-	written  uint64 // likewise, of DataDirStatus.CheckpointedMiB
+	segments segmentTracker // since the instance last accepted connections
+	written  uint64         // likewise, the highest DataDirStatus.CheckpointedMiB
 	replayed wal.LSN
 	scan     scanTracker
 
@@ -33,20 +33,18 @@ type progressTracker struct {
 func (p *progressTracker) observe(r postgresql.Observation) mono.Time {
 	if r.DBUID != p.dbUID {
 		p.dbUID = r.DBUID
-		p.segment, p.replayed = "", 0
-		p.written = 0
-		p.scan = scanTracker{}
+		p.forgetPositions()
 	}
 
 	// Recovery ends with a checkpoint. A restartpoint must not hide a restore_command that hangs.
 	checkpointing := r.CheckpointedMiB > p.written && !r.RunsRestoreCommand
 	scanning := p.scan.advances(r.DataDirStatus)
-	advanced := r.RecoverySegment > p.segment || checkpointing || scanning
+	replaying := p.segments.advances(r.DataDirStatus)
+	advanced := replaying || checkpointing || scanning
 	p.written = max(p.written, r.CheckpointedMiB)
-	p.segment = max(p.segment, r.RecoverySegment)
 	if r.HasSample() {
 		advanced = r.IsStandby() && r.Replayed > p.replayed
-		p.segment = ""
+		p.segments = segmentTracker{}
 		p.written = 0
 		p.scan = scanTracker{}
 		p.replayed = max(p.replayed, r.Replayed)
@@ -60,6 +58,46 @@ func (p *progressTracker) observe(r postgresql.Observation) mono.Time {
 		p.count++
 	}
 	return p.advancedAt
+}
+
+// forgetPositions is for other data, whose recovery may begin at any position.
+func (p *progressTracker) forgetPositions() {
+	p.segments = segmentTracker{}
+	p.written = 0
+	p.replayed = 0
+	p.scan = scanTracker{}
+}
+
+// segmentTracker follows the replay of a server that accepts no connections. The position within a segment is unknown,
+// so the tracker uses the I/O that the startup process does while that segment stays open.
+type segmentTracker struct {
+	previous postgresql.DataDirStatus
+	highest  string // of all segments
+	io       uint64 // bytes in that segment, of the current postmaster
+	maxPages uint64 // the most I/O in that segment, of any postmaster
+}
+
+// advances reports whether a replay has come further than all earlier ones.
+func (s *segmentTracker) advances(dir postgresql.DataDirStatus) bool {
+	const pageSize = 8192 // a process that is only woken reads a few bytes too
+
+	previous := s.previous
+	s.previous = dir
+	staysOpen := dir.RecoverySegment == s.highest && previous.RecoverySegment == s.highest
+	switch {
+	case dir.RecoverySegment > s.highest:
+		*s = segmentTracker{previous: dir, highest: dir.RecoverySegment}
+		return true
+	case dir.PID != previous.PID:
+		s.io = 0
+	case staysOpen && previous.RecoveryIO != 0 && dir.RecoveryIO > previous.RecoveryIO:
+		s.io += dir.RecoveryIO - previous.RecoveryIO
+	}
+
+	pages := s.io / pageSize
+	further := pages > s.maxPages
+	s.maxPages = max(s.maxPages, pages)
+	return further
 }
 
 // scanTracker orders the values of DataDirStatus.RecoveryScan, by counting how many each postmaster has shown.
@@ -106,6 +144,15 @@ func (m *Monitor) WhileAdvancing(ctx context.Context, timeout time.Duration, wai
 			return err
 		}
 	}
+}
+
+// RecordRewritten records that the data is being rewound or restored. Its WAL has no exact end any more, and its
+// recovery advances even at positions that the previous data had passed.
+func (m *Monitor) RecordRewritten() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.latest.WALEnd.Exact = false
+	m.progress.forgetPositions()
 }
 
 func (m *Monitor) addWaiters(n int) {

@@ -13,6 +13,9 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 	starting := func(segment string) observation {
 		return observation{DataDirStatus: postgresql.DataDirStatus{RecoverySegment: segment}}
 	}
+	reading := func(pid int, segment string, kiB uint64) observation {
+		return observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoverySegment: segment, RecoveryIO: kiB << 10}}
+	}
 	scanning := func(pid int, file string) observation {
 		return observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoveryScan: file}}
 	}
@@ -28,6 +31,18 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 	}{
 		{"crash recovery", 0, []observation{starting("1"), starting("1"), starting("2")}, 2},
 		{"recovery that starts again", 0, []observation{starting("2"), starting(""), starting("1"), starting("2")}, 1},
+		{"replay within a segment", 0, []observation{reading(1, "1", 8), reading(1, "1", 16), reading(1, "1", 24)}, 3},
+		{"replay that hangs", 0, []observation{reading(1, "1", 8), reading(1, "1", 8), reading(1, "1", 9)}, 1},
+		{"polling for WAL", 0, []observation{reading(1, "1", 8), reading(1, "", 0), reading(1, "1", 80)}, 1},
+		{
+			"replay that starts a segment again", 0,
+			[]observation{reading(1, "1", 8), reading(1, "1", 24), reading(2, "1", 8), reading(2, "1", 24)}, 2,
+		},
+		{
+			"replay that continues after a scan", 0,
+			[]observation{reading(1, "1", 8), reading(1, "1", 80), reading(1, "", 0), reading(1, "1", 88), reading(1, "1", 96)},
+			3,
+		},
 		{"fsync", 0, []observation{scanning(1, "b"), scanning(1, "a"), scanning(1, ""), scanning(1, "a")}, 2},
 		{"fsync that starts again", 0, []observation{scanning(1, "a"), scanning(2, "b"), scanning(3, "c")}, 1},
 		{"fsync after a later crash", 0, []observation{scanning(1, "a"), replayed(1), scanning(2, "a")}, 2},
@@ -59,5 +74,19 @@ func TestEndOfRecoveryCheckpointIsProgress(t *testing.T) {
 		if tracker.observe(observation{DataDirStatus: tt.dir}); tracker.count != tt.want {
 			t.Errorf("report %d: progress = %d, want %d", i, tracker.count, tt.want)
 		}
+	}
+}
+
+func TestRewrittenDataAdvancesBelowEarlierPositions(t *testing.T) {
+	var m Monitor
+	replay := func(position wal.LSN) uint64 {
+		m.progress.observe(observation{Sampled: true, Sample: postgresql.Sample{Replayed: position}})
+		return m.progress.count
+	}
+	m.addWaiters(1)
+	before := replay(100)
+	m.RecordRewritten()
+	if got := replay(50); got != before+1 {
+		t.Errorf("progress = %d, want %d", got, before+1)
 	}
 }

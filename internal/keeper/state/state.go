@@ -168,6 +168,8 @@ type Rejoin struct {
 	BackupID string `json:"backupID,omitempty"`
 	// BackupSource is the UID of the DB from which it is taken.
 	BackupSource string `json:"backupSource,omitempty"`
+	// Rewound is the UID of the DB that the data is to become, once pg_rewind has discarded its own transactions.
+	Rewound string `json:"rewound,omitempty"`
 	// DiskRolledBack reports that the disk of a former master was restored to an earlier state. What was written
 	// since may exist nowhere else.
 	DiskRolledBack bool `json:"diskRolledBack,omitempty"`
@@ -218,6 +220,11 @@ func (s State) HasMasterSlots() bool { return s.MasterSlots.Present && s.MasterS
 // IsCompleteBackup reports whether a data directory with that backup ID is the result of the resync in progress.
 func (s State) IsCompleteBackup(backupID string) bool {
 	return s.DB.Initializing && backupID != "" && backupID == s.Rejoin.BackupID
+}
+
+// IsRewound reports whether the resync in progress has rewound the data.
+func (s State) IsRewound() bool {
+	return s.DB.Initializing && s.Rejoin.Rewound != "" && s.Rejoin.Rewound == s.DB.UID
 }
 
 // IsRestoring reports whether the resync in progress has begun to restore a backup.

@@ -87,6 +87,7 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		if file.Status != proc.StatusReady {
 			position := postmaster.RecoveryPosition()
 			status.RecoverySegment = position.Segment
+			status.RecoveryIO = position.IO
 			status.RecoveryScan = position.Scan
 			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
 		}

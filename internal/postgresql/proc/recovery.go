@@ -10,13 +10,15 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// RecoveryPosition is what the open files of a startup process show. At most one field is set.
+// RecoveryPosition is what the open files of a startup process show. Segment and Scan are never both set.
 //
-// Open files are the only reliable sign of progress. The process title names the segment only if update_process_title
-// is on. CPU time and I/O counters also grow while the process merely polls for WAL.
+// The process title names the segment only if update_process_title is on. CPU time and I/O counters also grow while
+// the process merely polls for WAL, but then it keeps no segment open.
 type RecoveryPosition struct {
 	// Segment is the name of the WAL segment that is being replayed.
 	Segment string
+	// IO is the number of bytes that the process has read and written. It is set only together with Segment.
+	IO uint64
 	// Scan identifies the position in a pass over directories, such as the fsync of all files after a crash.
 	Scan string
 }
@@ -30,6 +32,11 @@ func (p *Process) RecoveryPosition() RecoveryPosition {
 	first, second := positionOf(startup), positionOf(startup)
 	if second.Scan != "" {
 		return second
+	}
+
+	if process, err := procfs.NewProc(startup); err == nil && first.Segment != "" {
+		counters, _ := process.IO() // it may have exited
+		first.IO = counters.RChar + counters.WChar
 	}
 	return first
 }

@@ -1,0 +1,117 @@
+//go:build integration
+
+package integration
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+
+	"stolon/tests/harness"
+)
+
+// rewoundReadyTimeout is the dbWaitReadyTimeout of a rewoundMaster.
+const rewoundReadyTimeout = 3 * time.Second
+
+// rewoundMaster is a former master that has just been rewound. Its startup process is suspended before it has reached a
+// consistent state.
+type rewoundMaster struct {
+	*harness.Keeper
+	cluster *harness.Cluster
+	mark    int // of the keeper's log, before the rewind
+	startup int // process ID
+}
+
+func startRewoundMaster(t *testing.T) rewoundMaster {
+	t.Helper()
+	spec := harness.FastSpec(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
+	old, successor := pair(c)
+	old.SQL().Query("create table rows (n int)")
+	c.AwaitCaughtUp(waitTimeout, old, successor)
+
+	senders := old.SignalServer("walsender", unix.SIGSTOP)
+	old.SQL().Query(insert(9))
+	old.KillBoth()
+	for _, pid := range senders {
+		_ = unix.Kill(pid, unix.SIGKILL) // it would send the row before it noticed that its postmaster has died
+	}
+	c.AwaitMaster(2*waitTimeout, successor)
+	successor.SQL().Query("insert into rows select 0 from generate_series(1, 800000)")
+	c.Patch(fmt.Sprintf(`{"dbWaitReadyTimeout": %q}`, rewoundReadyTimeout))
+
+	m := rewoundMaster{Keeper: old, cluster: c, mark: old.Mark()}
+	old.Start()
+	harness.AwaitEvery(t, time.Millisecond, 2*waitTimeout, "the rewound data is started", func() (string, bool) {
+		if !old.Logged(m.mark, "pg_rewind has discarded") {
+			return "it has not been rewound", false
+		}
+		for _, pid := range old.SignalServer("startup", unix.SIGSTOP) {
+			m.startup = pid
+		}
+		return "it has no startup process", m.startup != 0
+	})
+	t.Cleanup(m.resume)
+	return m
+}
+
+func (m rewoundMaster) resume() { m.SignalServer("startup", unix.SIGCONT) }
+
+// status returns the last line of postmaster.pid, such as "starting", or "".
+func (m rewoundMaster) status() string {
+	text, _ := os.ReadFile(filepath.Join(m.PGDir(), "postmaster.pid")) // the server may have exited
+	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
+	return strings.TrimSpace(lines[len(lines)-1])
+}
+
+// replayBriefly resumes the startup process until it has read a few pages, or has exited.
+func (m rewoundMaster) replayBriefly() {
+	process, err := procfs.NewProc(m.startup)
+	if err != nil {
+		return
+	}
+	before, err := process.IO()
+	_ = unix.Kill(m.startup, unix.SIGCONT)
+	deadline := time.Now().Add(time.Second)
+	for now := before; err == nil && now.RChar < before.RChar+64<<10 && time.Now().Before(deadline); {
+		now, err = process.IO()
+	}
+	_ = unix.Kill(m.startup, unix.SIGSTOP)
+}
+
+func TestSlowReplayAfterRewindIsAwaited(t *testing.T) {
+	t.Parallel()
+	m := startRewoundMaster(t)
+
+	for end := time.Now().Add(2*rewoundReadyTimeout + time.Second); time.Now().Before(end); { // the duration of the fault
+		m.replayBriefly()
+		time.Sleep(rewoundReadyTimeout / 6)
+	}
+	if status := m.status(); status != "starting" {
+		t.Fatalf("the server's status is %q, want that it is still starting", status)
+	}
+	m.resume()
+
+	m.AwaitLog(waitTimeout, m.mark, "pg_rewind succeeded")
+	m.SQL().AwaitQuery(waitTimeout, "select count(*) || ',' || max(n) from rows", "800000,0")
+}
+
+// protocol.md K9.
+func TestRewoundDataThatDoesNotAdvanceIsReplacedAndRemoved(t *testing.T) {
+	t.Parallel()
+	m := startRewoundMaster(t)
+
+	harness.Await(t, waitTimeout, "the keeper stops the server", func() (string, bool) {
+		return m.status(), m.status() == "stopping"
+	})
+	m.resume()
+
+	m.cluster.AwaitHistory(2*waitTimeout, m.UID+": became a standby from a base backup")
+	m.AwaitLog(waitTimeout, m.mark, "old data directory removed")
+}
