@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -122,6 +123,23 @@ func TestElectedStandbyFetchesMissingWAL(t *testing.T) {
 		c.killMaster()
 		c.wantKept(t)
 	})
+	t.Run("after a WAL switch whose padding has not arrived", func(t *testing.T) {
+		t.Parallel()
+		var writers []int
+		c := startAheadCluster(t, harness.Spec{"synchronousReplication": true}, func(c aheadCluster) {
+			writers = c.old.SignalServer("background writer", unix.SIGSTOP) // it would write a record after the switch
+			segment := c.old.SQL().Query("select pg_walfile_name(pg_switch_wal())")
+			c.elected.SQL().AwaitQuery(waitTimeout, replayIsAtSegmentBoundary, "true")
+			c.elected.SQL().AwaitQuery(waitTimeout, "select pg_last_wal_receive_lsn() = pg_last_wal_replay_lsn()", "true")
+			overwriteEnd(t, filepath.Join(c.elected.PGDir(), "pg_wal", segment))
+		})
+		c.elected.SQL().AwaitQuery(waitTimeout, replayIsAtSegmentBoundary, "true")
+		c.killMaster()
+		for _, pid := range writers {
+			_ = unix.Kill(pid, unix.SIGKILL)
+		}
+		c.wantKept(t)
+	})
 	t.Run("the old master keeps streaming to a paused standby", func(t *testing.T) {
 		t.Parallel()
 		c := startAheadCluster(t, harness.Spec{"synchronousReplication": true}, func(c aheadCluster) {
@@ -137,6 +155,21 @@ func TestElectedStandbyFetchesMissingWAL(t *testing.T) {
 		c.old.SQL().Query("checkpoint")
 		c.wantKept(t)
 	})
+}
+
+const replayIsAtSegmentBoundary = `select (pg_last_wal_replay_lsn() - '0/0') % bytes_per_wal_segment = 0
+	from pg_control_init()`
+
+// overwriteEnd gives the end of a segment other bytes, as a recycled file has them.
+func overwriteEnd(t *testing.T, path string) {
+	t.Helper()
+	const recycled = "the previous content"
+	info, err := os.Stat(path)
+	must(t, err)
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	must(t, err)
+	_, err = file.WriteAt([]byte(recycled), info.Size()-int64(len(recycled)))
+	must(t, errors.Join(err, file.Close()))
 }
 
 // protocol.md K17. The WAL receiver panics if it can't write a segment, and PostgreSQL then exits.

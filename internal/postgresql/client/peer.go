@@ -16,9 +16,6 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// maxComparedBytes is the most WAL that IsPrefixOf compares.
-const maxComparedBytes = 16 << 20
-
 // queryPeer runs f on a new connection to another instance.
 func (c *Client) queryPeer(ctx context.Context, peer postgresql.Source, f queryFunc) error {
 	e, err := c.peerEndpoint(peer)
@@ -116,29 +113,38 @@ func (c *Client) InspectPeer(ctx context.Context, peer postgresql.Source) (postg
 	return state, nil
 }
 
-// IsPrefixOf reports whether the WAL of this standby, up to own.Position, is a prefix of the
-// peer's, and the peer knows no later timeline. It connects as a superuser, and compares the
+// IsPrefixOf reports whether the complete records of this standby, up to own.Position, are a prefix of the
+// peer's WAL, and the peer knows no later timeline. It connects as a superuser, and compares the
 // content of the last segment, because two histories can have the same timeline number and
 // positions (protocol.md K7, K14). It reports false if the peer doesn't have that segment.
 func (c *Client) IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error) {
-	segment := wal.SegmentName(own.TimelineID, own.Position-1, own.SegmentSize)
-	end := int64(uint64(own.Position-1)%own.SegmentSize) + 1
-	length := min(end, maxComparedBytes)
-	ours, err := datadir.WALDirOf(c.dataDir).Hash(segment, end-length, length)
+	dir := datadir.WALDirOf(c.dataDir)
+	branch := wal.Branch{Timeline: own.TimelineID, Position: own.Position, History: own.History}
+	ranges, err := dir.Fingerprint(branch, own.Replayed)
 	if err != nil {
 		return false, fmt.Errorf("compare WAL: %w", err)
 	}
 
-	var theirs []byte
-	var laterTimeline bool
-	err = c.queryPeer(ctx, peer, func(ctx context.Context, conn *sql.Conn) error {
-		return conn.QueryRowContext(ctx, `
-			select sha256(pg_read_binary_file($1, $2, $3, true)),
-				exists (select 1 from pg_ls_dir('pg_wal') name where name like '%.history' and name collate "C" > $4)`,
-			"pg_wal/"+segment, end-length, length, wal.HistoryFileName(own.TimelineID)).Scan(&theirs, &laterTimeline)
-	})
-	if err != nil {
-		return false, fmt.Errorf("compare WAL: %w", err)
+	for _, r := range ranges {
+		ours, err := dir.Hash(r.Name, r.Offset, r.Length)
+		if err != nil {
+			return false, fmt.Errorf("compare WAL: %w", err)
+		}
+
+		var theirs []byte
+		var laterTimeline bool
+		err = c.queryPeer(ctx, peer, func(ctx context.Context, conn *sql.Conn) error {
+			return conn.QueryRowContext(ctx, `
+				select sha256(pg_read_binary_file($1, $2, $3, true)),
+					exists (select 1 from pg_ls_dir('pg_wal') name where name like '%.history' and name collate "C" > $4)`,
+				"pg_wal/"+r.Name, r.Offset, r.Length, wal.HistoryFileName(own.TimelineID)).Scan(&theirs, &laterTimeline)
+		})
+		if err != nil {
+			return false, fmt.Errorf("compare WAL: %w", err)
+		}
+		if !bytes.Equal(ours, theirs) || laterTimeline {
+			return false, nil
+		}
 	}
-	return bytes.Equal(ours, theirs) && !laterTimeline, nil
+	return true, nil
 }

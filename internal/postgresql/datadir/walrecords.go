@@ -54,6 +54,7 @@ type recordReader struct {
 	position    wal.LSN // of the next byte to read
 	previous    wal.LSN // the start of the last record that was read, or 0
 	checksum    uint32  // of that record
+	recordEnd   wal.LSN // of that record, without the padding of a WAL switch
 }
 
 // scan calls found with the end of each valid record that begins in the segment of from, until that returns false.
@@ -207,6 +208,7 @@ func (r *recordReader) readRecord() (isLinked bool, err error) {
 		return false, errChecksum
 	}
 
+	r.recordEnd = r.position
 	if info, manager := header[16], header[17]; manager == xlogManager && info&0xF0 == xlogSwitch {
 		r.position = align(r.position, r.segmentSize)
 	}
