@@ -85,6 +85,7 @@ type Sample struct {
 	// PendingRestart reports whether a changed parameter requires a restart.
 	PendingRestart bool
 
+	// If pg_wal has very many files, OldestWAL, Unarchived and ArchiveWait may be some seconds old.
 	OldestWAL   string // name of the oldest segment from which a standby can stream
 	SegmentSize uint64 // in bytes
 	// Unarchived is the number of WAL files that the instance has yet to archive, and ArchiveWait is how

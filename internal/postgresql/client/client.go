@@ -63,13 +63,14 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 	if err != nil {
 		return nil, err
 	}
+	walDir := datadir.WALDirOf(o.DataDir)
 	return &Client{
 		log:     o.Log,
 		dataDir: o.DataDir,
 		local:   local,
 		server:  server,
 		shared:  newSession(local),
-		sampler: &sampler{session: newSession(local), walDir: datadir.WALDirOf(o.DataDir)},
+		sampler: &sampler{session: newSession(local), walDir: walDir, files: walFiles{dir: walDir}},
 		checks:  semaphore.NewWeighted(maxChecks),
 	}, nil
 }
@@ -86,6 +87,9 @@ func (c *Client) Close() {
 	for _, s := range []*session{c.sampler.session, c.shared} {
 		_ = s.lock.Acquire(context.Background(), 1) // fails only if the context ends
 		s.disconnect()
+		if s == c.sampler.session {
+			c.sampler.files.listings.Wait()
+		}
 		s.lock.Release(1)
 	}
 }

@@ -4,13 +4,22 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"strings"
 	"time"
+
+	"github.com/lib/pq"
 
 	"stolon/internal/postgresql/conf"
 )
 
 // cancelTimeout is how long a transaction that blocks replay may outlive its cancellation.
 const cancelTimeout = 500 * time.Millisecond
+
+// isRecoveryConflict reports whether a wait event of the startup process means that a session blocks replay.
+// PostgreSQL 19 has renamed the wait for a buffer pin to BufferCleanup, of the type Buffer.
+func isRecoveryConflict(kind, name string) bool {
+	return strings.HasPrefix(name, "RecoveryConflict") || kind == "Lock" || kind == "BufferPin" || name == "BufferCleanup"
+}
 
 // InRecovery reports whether the server is in recovery.
 func (c *Client) InRecovery(ctx context.Context) (inRecovery bool, err error) {
@@ -44,13 +53,21 @@ func (c *Client) ResumeReplay(ctx context.Context) error {
 func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 	var signaled []bool
 	err := c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		var kind, name string
+		err := conn.QueryRowContext(ctx, `
+			select coalesce(min(wait_event_type), ''), coalesce(min(wait_event), '')
+			from pg_stat_activity where backend_type = 'startup'`).Scan(&kind, &name)
+		if err != nil || !isRecoveryConflict(kind, name) {
+			return err
+		}
+
 		began := time.Now()
 		var overdue time.Time // transactions from before have had time to end
 		if began.Sub(c.canceledAt) >= cancelTimeout {
 			overdue = c.canceledAt
 		}
 
-		err := selectColumn(&signaled, fmt.Sprintf(`
+		err = selectColumn(&signaled, fmt.Sprintf(`
 			select case when state like 'idle in transaction%%' or state = 'disabled'
 					or extract(epoch from xact_start) * 1e6 < %d
 				then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
@@ -58,9 +75,8 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 			where backend_type = 'client backend'
 				and (xact_start is not null or state = 'disabled' and pid in (select pid from pg_locks))
 				and pid <> pg_backend_pid() and (usename, application_name) <> (session_user, '%s')
-				and exists (select from pg_stat_activity where backend_type = 'startup'
-					and (wait_event like 'RecoveryConflict%%' or wait_event_type in ('Lock', 'BufferPin')))`,
-			overdue.UnixMicro(), conf.KeeperApplicationName))(ctx, conn)
+				and exists (select from pg_stat_activity where backend_type = 'startup' and wait_event = %s)`,
+			overdue.UnixMicro(), conf.KeeperApplicationName, pq.QuoteLiteral(name)))(ctx, conn)
 		if len(signaled) > 0 && overdue.Equal(c.canceledAt) {
 			c.canceledAt = began
 		}

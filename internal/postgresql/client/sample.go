@@ -47,6 +47,7 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 type sampler struct {
 	session *session
 	walDir  datadir.WALDir
+	files   walFiles
 
 	receiver   receiverWatch
 	senders    senderWatch
@@ -66,7 +67,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 		}
 	}
 
-	segments, err := m.walDir.Segments(s.SegmentSize)
+	segments, err := m.files.segments(&s, state)
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
@@ -78,8 +79,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
-	s.OldestWAL = segments.Oldest(s.Position)
-	if s.Unarchived, s.ArchiveWait, err = m.walDir.Unarchived(); err != nil {
+	if err := m.files.addSummary(&s, segments); err != nil {
 		return postgresql.Sample{}, err
 	}
 	if s.History, err = m.walDir.History(s.TimelineID); err != nil {
@@ -108,7 +108,7 @@ func classifyReplayWait(event string) cluster.StallCause {
 		return cluster.ReplayPaused
 	case name == "RecoveryApplyDelay":
 		return cluster.ReplayDelayed
-	case strings.HasPrefix(name, "RecoveryConflict"), kind == "Lock", kind == "BufferPin", name == "BufferCleanup":
+	case isRecoveryConflict(kind, name):
 		return cluster.ReplayConflict
 	case kind == "IO":
 		return cluster.WaitsForDisk

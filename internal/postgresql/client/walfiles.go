@@ -1,0 +1,130 @@
+package client
+
+import (
+	"os"
+	"sync"
+	"time"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/wal"
+)
+
+const (
+	// maxListedSegments is the number of segments beyond which a sample doesn't wait for a listing of pg_wal.
+	maxListedSegments = 1000
+	// listingInterval is the time between two listings in the background.
+	listingInterval = 5 * time.Second
+)
+
+// walFiles provides what a sample needs to know of pg_wal. A backlog of the archiver or of a slot can make a listing
+// take longer than a failover. Then the sample checks only the segments at its position, and reports the summary of an
+// earlier listing. The first sample of each server waits for a listing.
+type walFiles struct {
+	dir datadir.WALDir
+
+	checkpointer int // the process ID that identifies the server of summary
+	summary      walSummary
+	pending      chan walSummary // gets the result of the listing in the background; nil if there is none
+	listings     sync.WaitGroup
+}
+
+// walSummary is the result of listing pg_wal and archive_status.
+type walSummary struct {
+	at             time.Time
+	err            error
+	segments       int
+	newestTimeline uint64
+	oldest         string
+	unarchived     int
+	archiveWait    time.Duration
+}
+
+func summarize(dir datadir.WALDir, segments datadir.Segments, position wal.LSN) walSummary {
+	summary := walSummary{
+		segments:       len(segments.Names),
+		newestTimeline: segments.NewestTimeline(),
+		oldest:         segments.Oldest(position),
+	}
+	summary.unarchived, summary.archiveWait, summary.err = dir.Unarchived()
+	summary.at = time.Now()
+	return summary
+}
+
+func (f *walFiles) isLarge(s *postgresql.Sample) bool {
+	sameServer := s.CheckpointerPID != 0 && s.CheckpointerPID == f.checkpointer
+	return sameServer && f.summary.err == nil && f.summary.segments > maxListedSegments
+}
+
+// segments returns the current segments, or at least those from which a standby's timeline follows.
+func (f *walFiles) segments(s *postgresql.Sample, state serverState) (datadir.Segments, error) {
+	if !f.isLarge(s) {
+		return f.dir.Segments(s.SegmentSize)
+	}
+	found := datadir.Segments{Size: s.SegmentSize}
+	if s.Primary {
+		return found, nil
+	}
+
+	// PostgreSQL looks for new timelines in the same way.
+	newest := max(f.summary.newestTimeline, state.receivedTimeline, state.minRecoveryTimeline, state.checkpointTimeline)
+	for f.has(wal.HistoryFileName(newest + 1)) {
+		newest++
+	}
+	for timeline := state.checkpointTimeline; timeline <= newest; timeline++ {
+		for _, position := range []wal.LSN{state.replayed.lsn, state.received.lsn} {
+			if name := wal.SegmentName(timeline, position-1, s.SegmentSize); position != 0 && f.has(name) {
+				found.Names = append(found.Names, name)
+			}
+		}
+	}
+
+	// Whether a standby without a source is at the end of its WAL depends on all segments of later timelines.
+	if state.awaitsWAL && !s.ReceiverUp && found.NewestTimeline() < newest {
+		return f.dir.Segments(s.SegmentSize)
+	}
+	return found, nil
+}
+
+func (f *walFiles) has(name string) bool {
+	_, err := os.Stat(f.dir.Path(name))
+	return err == nil
+}
+
+// addSummary sets s.OldestWAL, s.Unarchived and s.ArchiveWait. segments is the result of that method for s.
+func (f *walFiles) addSummary(s *postgresql.Sample, segments datadir.Segments) error {
+	if f.isLarge(s) {
+		f.refreshInBackground(s.SegmentSize, s.Position)
+	} else {
+		f.checkpointer = s.CheckpointerPID
+		f.summary = summarize(f.dir, segments, s.Position)
+		f.pending = nil
+	}
+
+	s.OldestWAL = f.summary.oldest
+	s.Unarchived = f.summary.unarchived
+	s.ArchiveWait = f.summary.archiveWait
+	return f.summary.err
+}
+
+// refreshInBackground takes over the result of a completed listing, and begins the next one when that is due.
+func (f *walFiles) refreshInBackground(segmentSize uint64, position wal.LSN) {
+	select {
+	case f.summary = <-f.pending:
+		f.pending = nil
+	default:
+	}
+	if f.pending != nil || time.Since(f.summary.at) < listingInterval {
+		return
+	}
+
+	result := make(chan walSummary, 1)
+	f.pending = result
+	f.listings.Go(func() {
+		if segments, err := f.dir.Segments(segmentSize); err != nil {
+			result <- walSummary{at: time.Now(), err: err}
+		} else {
+			result <- summarize(f.dir, segments, position)
+		}
+	})
+}
