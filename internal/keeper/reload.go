@@ -36,7 +36,7 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 
 	r.compatLog.logReload(in.State.Applied, step, plan)
 	r.apply(reconcile.ReloadBegun(step.Run))
-	if err := r.stored.Update(func(s *state.State) { step.Record(s, in.Observed.StandbySignal) }); err != nil {
+	if err := r.stored.Update(func(s *state.State) { step.RecordBegun(s, in.Observed.StandbySignal) }); err != nil {
 		return err
 	}
 	if plan.ChangesSyncList {
@@ -81,6 +81,9 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 		}
 	}
 	if step.Checkpoint {
+		// Commits may come to wait for another list meanwhile. Its reload is followed by both checkpoints again.
+		r.canceler.require(func() bool { return !step.IsOutdated(r.input()) })
+
 		// The first checkpoint may have been about to begin at the reload. The checkpointer reads the changed
 		// settings before it begins the second.
 		for range 2 {

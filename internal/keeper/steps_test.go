@@ -45,7 +45,7 @@ func TestReplacedMasterAbandonsCheckpointOfReload(t *testing.T) {
 		h.hangIn("checkpoint")
 		h.edit(electDB1) // its first synchronous standby
 		settle(time.Minute)
-		h.wantCalls("the checkpoint hangs", "reload", "request feedback")
+		h.wantCalls("the checkpoint hangs", "slot stolon_db3", "reload", "request feedback")
 
 		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1"); cd.Cluster.Status.Master = "db2" })
 		settle(10 * time.Millisecond)

@@ -185,3 +185,88 @@ func TestCheckpointFollowsConfirmationOfSyncList(t *testing.T) {
 		h.wantCalls("synchronous", "reload", "request feedback", "checkpoint", "checkpoint")
 	})
 }
+
+// protocol.md K5.
+func TestChangedSyncListCancelsCheckpoints(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		h.pg.set(func() { h.pg.hangs = "checkpoint" })
+		h.goSynchronous()
+		settle(time.Second)
+		h.wantCalls("synchronous", "reload", "request feedback")
+
+		replace := func(standby string) {
+			h.edit(func(cd *cluster.ClusterData) {
+				db := cd.DBs["db1"]
+				db.Generation++
+				db.Spec.Followers = append(db.Spec.Followers, standby)
+				db.Spec.SynchronousStandbys = []string{standby}
+			})
+			h.pg.stream(20, standby)
+			settle(time.Second)
+		}
+		replace("db3")
+		h.wantCalls("the standby is replaced", "slot stolon_db3", "reload", "request feedback")
+		if s := h.info().PostgresState; s.Generation != 1 || len(s.SynchronousStandbys) > 0 {
+			t.Errorf("reported %+v before the checkpoints, want generation 1 and no standby in sync", s)
+		}
+
+		h.pg.set(func() { h.pg.hangs = "" })
+		replace("db4")
+		h.wantCalls("checkpoints complete", "slot stolon_db4", "reload", "request feedback", "checkpoint", "checkpoint")
+		h.wantReport("checkpoints complete", []string{"db4"}, nil)
+	})
+}
+
+// protocol.md K5.
+func TestRestartedKeeperRepeatsCheckpointsOnlyInDoubt(t *testing.T) {
+	setList := func(h *harness, standbys ...string) {
+		h.edit(func(cd *cluster.ClusterData) {
+			db := cd.DBs["db1"]
+			db.Generation++
+			db.Spec.SynchronousReplication = len(standbys) > 0
+			db.Spec.SynchronousStandbys = standbys
+		})
+		settle(time.Second)
+	}
+	for name, tt := range map[string]struct {
+		before func(*harness)
+		want   int
+	}{
+		"nothing has changed":  {func(*harness) {}, 0},
+		"the list has changed": {func(h *harness) { setList(h, "db2", "db3") }, 0},
+		"the checkpoints of a new list were interrupted": {func(h *harness) {
+			setList(h)
+			h.pg.set(func() { h.pg.hangs = "checkpoint" })
+			setList(h, "db2")
+		}, 2},
+		"another server runs":            {func(h *harness) { h.pg.set(func() { h.pg.sample.CheckpointerPID++ }) }, 2},
+		"the server shows an empty list": {func(h *harness) { h.pg.set(func() { h.pg.sample.SyncNames = "" }) }, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := running(t, nil)
+				defer func() { h.stop() }()
+				h.pg.set(func() { h.pg.sample.CheckpointerPID = 7 })
+				h.goSynchronous()
+				h.pg.stream(20, "db2")
+				settle(3 * time.Second)
+
+				tt.before(h)
+				h.crash()
+				h.pg.set(func() { h.pg.hangs = "" })
+				h.pg.takeCalls()
+				h.start()
+				h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
+				settle(5 * time.Second)
+
+				calls := h.pg.takeCalls()
+				if got := strings.Count(strings.Join(calls, ","), "checkpoint"); got != tt.want {
+					t.Errorf("calls %q, want %d checkpoints", calls, tt.want)
+				}
+				h.wantReport("restarted", []string{"db2"}, nil)
+			})
+		})
+	}
+}

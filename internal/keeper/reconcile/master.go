@@ -54,11 +54,15 @@ func startMaster(in Input, db *cluster.DB) Step {
 // nextForPrimary returns the next step for a master that runs as a primary.
 func nextForPrimary(in Input, db *cluster.DB) Step {
 	lagging := laggingSyncStandbys(in, db)
+	slots := changeSlots(in.Observed.Slots, db)
 	if step := reload(in, db, conf.Primary, in.State.UsersLockedOut && len(lagging) > 0); step != nil {
-		return step
+		// Checkpoints can take minutes, and commits may be waiting for a standby that needs its slot.
+		if reloads, _ := step.(Reload); !reloads.Checkpoint || slots.IsEmpty() {
+			return step
+		}
 	}
-	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {
-		return step
+	if !slots.IsEmpty() {
+		return slots
 	}
 
 	// This precedes RecordGeneration, after which the sentinel lets standbys follow. A keeper of 0.17 that

@@ -119,6 +119,9 @@ func converged(in Input) Done {
 func RecordConverged(stored *state.State, in Input) {
 	stored.Origin = stored.Origin.UsedIn(in.Data)
 	stored.LastGood = in.State.LastGood
+	if in.Observed.SyncNames != "" && hasSyncListInForce(in) {
+		stored.SyncListCheckpointer = in.Observed.CheckpointerPID
+	}
 }
 
 // DataIsUnusable reports whether nothing can be decided, because the instance is down and its data is unreadable. It

@@ -66,7 +66,7 @@ func promote(in Input, db *cluster.DB) Step {
 		return Reload{
 			Reason:     Because("before promotion"),
 			Run:        Run{DB: db, Mode: conf.Parked, Config: config},
-			Checkpoint: needsCheckpoint(applied, config),
+			Checkpoint: needsCheckpoint(in, config),
 		}
 	}
 

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -19,7 +20,7 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
 	applied := in.State.Applied
 	step := Reload{
 		Run:        Run{DB: db, Mode: mode, Config: desired, UsersLockedOut: lockOutUsers},
-		Checkpoint: needsCheckpoint(applied, desired),
+		Checkpoint: needsCheckpoint(in, desired),
 	}
 	if applied == nil {
 		step.Reason = Because("the active configuration is unknown")
@@ -66,8 +67,37 @@ func justPromoted(in Input, db *cluster.DB, mode conf.Mode) bool {
 
 // needsCheckpoint reports whether the list of synchronous standbys may go from empty to non-empty. Only after a
 // checkpoint has every backend noticed that it must wait (protocol.md K5).
-func needsCheckpoint(applied *conf.Applied, desired conf.Config) bool {
-	return desired.Parameters[conf.SyncStandbyNames] != "" && applied.MayHaveEmptySyncList()
+func needsCheckpoint(in Input, desired conf.Config) bool {
+	return desired.Parameters[conf.SyncStandbyNames] != "" && !hasSyncListInForce(in)
+}
+
+// hasSyncListInForce reports whether every backend is known to wait for some list of synchronous standbys. An earlier
+// keeper process may have established that.
+func hasSyncListInForce(in Input) bool {
+	recorded := in.Stored.SyncListCheckpointer
+	stillInForce := recorded != 0 && recorded == in.Observed.CheckpointerPID && in.Observed.SyncNames != ""
+	return stillInForce || !in.State.Applied.MayHaveEmptySyncList()
+}
+
+// RecordBegun updates what must be on disk before the instance is reloaded. standbySignal is as for Run.Record.
+func (r Reload) RecordBegun(stored *state.State, standbySignal bool) {
+	r.Record(stored, standbySignal)
+	if r.Checkpoint || r.Config.Parameters[conf.SyncStandbyNames] == "" {
+		stored.SyncListCheckpointer = 0
+	}
+}
+
+// IsOutdated reports whether the DB has another generation by now, or a primary needs another list of synchronous
+// standbys.
+func (r Reload) IsOutdated(in Input) bool {
+	db := in.DB()
+	if db == nil || db.UID != r.DB.UID || db.Generation != r.DB.Generation {
+		return true
+	}
+	if r.Mode != conf.Primary || !in.Observed.Sampled {
+		return false
+	}
+	return in.Renderer(db).SyncNames(r.Mode) != r.Config.Parameters[conf.SyncStandbyNames]
 }
 
 // ReloadPlan lists what a Reload involves at the moment of its execution.

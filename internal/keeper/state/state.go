@@ -25,6 +25,9 @@ type State struct {
 	// LockedOutDB is the UID of a primary that admits no users until its synchronous standbys have caught up, in case
 	// the keeper is killed meanwhile (protocol.md K10).
 	LockedOutDB string `json:"lockedOutDB,omitempty"`
+	// SyncListCheckpointer is the process ID of a checkpointer that has put a list of synchronous standbys into force,
+	// and has been given no empty one since; otherwise 0 (protocol.md K5).
+	SyncListCheckpointer int `json:"syncListCheckpointer,omitempty"`
 	// Upgrading is the ID of the upgrade for which pg_upgrade was begun, until its result is installed or undone.
 	Upgrading string `json:"upgrading,omitempty"`
 
