@@ -79,8 +79,7 @@ func (f *walFiles) segments(s *postgresql.Sample, state serverState) (datadir.Se
 		}
 	}
 
-	// Whether a standby without a source is at the end of its WAL depends on all segments of later timelines.
-	if state.awaitsWAL && !s.ReceiverUp && found.NewestTimeline() < newest {
+	if found.NewestTimeline() < newest { // that timeline may have a segment at another position
 		return f.dir.Segments(s.SegmentSize)
 	}
 	return found, nil
