@@ -69,7 +69,11 @@ func reconcilePaused(d *draft) {
 		d.wait(c.Master.Notice(event.Warning, "the master is not replaced while the cluster is paused",
 			verdict.Failure+`; after "stolonctl resume" its keeper starts it, or another master is elected`))
 	}
-	if updateRoute(d, c) || !c.MasterServing() {
+	if updateRoute(d, c) {
+		return
+	}
+	if !c.MasterServing() {
+		updateFirstSyncStandbys(d, c)
 		return
 	}
 

@@ -45,6 +45,24 @@ func updateSyncStandbys(d *draft, c *election.Cluster) {
 	syncrep.Apply(master, next, master.Status.SynchronousStandbys, d.settings)
 }
 
+// updateFirstSyncStandbys replaces a failed standby although the master has not applied its generation yet. The
+// checkpoints of its first list can take minutes, while commits already wait (protocol.md K5). As long as no standby is
+// known to be in sync and no election's record names one, the list makes no DB electable (protocol.md S8).
+func updateFirstSyncStandbys(d *draft, c *election.Cluster) {
+	master := c.Master
+	runsAsPrimary := master.Healthy && master.ReportedHealthy() && master.Report.Primary
+	applying := runsAsPrimary && master.Report.Generation < master.DB.Generation
+	unconfirmed := master.DB.Spec.SynchronousReplication && len(master.DB.Status.SynchronousStandbys) == 0
+	recorded := c.Record != nil && len(c.Record.SynchronousStandbys) > 0
+	if !c.Routed() || !applying || !unconfirmed || recorded {
+		return
+	}
+
+	if kept := syncrep.Confirm(c, d.wal.syncStandbyLost).Listed; len(kept) < len(master.DB.Spec.SynchronousStandbys) {
+		updateSyncStandbys(d, c)
+	}
+}
+
 // confirmSyncStandbys records which of the listed standbys are in sync.
 func confirmSyncStandbys(d *draft, c *election.Cluster) syncrep.Confirmation {
 	master := c.Master.DB

@@ -18,7 +18,11 @@ const stuckIntervals = 10
 // maintain routes clients to a working master, and gives it the standbys that the spec asks for. A
 // promotion and a change of the route are each written on their own.
 func maintain(d *draft, c *election.Cluster) {
-	if applyClusterRole(d, c) || updateRoute(d, c) || !c.MasterServing() {
+	if applyClusterRole(d, c) || updateRoute(d, c) {
+		return
+	}
+	if !c.MasterServing() {
+		updateFirstSyncStandbys(d, c)
 		return
 	}
 
