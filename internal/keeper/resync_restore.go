@@ -250,8 +250,8 @@ func (r *reconciler) measureRecovery(
 	if segment, err := r.dataDir.LastWrittenSegment(); err == nil {
 		reached.fetched = max(reached.fetched, min(segment, source.position))
 	}
-	sourceSegment := wal.SegmentName(source.timeline, source.position, source.segmentSize)
-	replaysEarlier := o.RecoverySegment != "" && wal.WithoutTimeline(o.RecoverySegment) < wal.WithoutTimeline(sourceSegment)
+	sourceSegment := wal.WithoutTimeline(wal.SegmentName(source.timeline, source.position, source.segmentSize))
+	replaysEarlier := o.RecoverySegment != "" && wal.WithoutTimeline(o.RecoverySegment) < sourceSegment
 	if replaysEarlier || o.RecoveryScan != "" {
 		reached.advancedAt = o.AdvancedAt
 	}

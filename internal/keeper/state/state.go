@@ -25,9 +25,6 @@ type State struct {
 	// LockedOutDB is the UID of a primary that admits no users until its synchronous standbys have caught up, in case
 	// the keeper is killed meanwhile (protocol.md K10).
 	LockedOutDB string `json:"lockedOutDB,omitempty"`
-	// SyncListCheckpointer is the process ID of a checkpointer that has put a list of synchronous standbys into force,
-	// and has been given no empty one since; otherwise 0 (protocol.md K5).
-	SyncListCheckpointer int `json:"syncListCheckpointer,omitempty"`
 	// Upgrading is the ID of the upgrade for which pg_upgrade was begun, until its result is installed or undone.
 	Upgrading string `json:"upgrading,omitempty"`
 
@@ -42,6 +39,9 @@ type State struct {
 	ExternalArchive ExternalArchive `json:"externalArchive,omitzero"`
 	// MasterPosition is zero unless the position is current.
 	MasterPosition MasterPosition `json:"masterPosition,omitzero"`
+	// SyncListCheckpointer is the process ID of a checkpointer that has put a list of synchronous standbys into force,
+	// and has been given no empty one since; otherwise 0 (protocol.md K5).
+	SyncListCheckpointer int `json:"syncListCheckpointer,omitempty"`
 }
 
 // Keeper identifies the keeper that owns the data directory. Its JSON format is that of 0.17.
