@@ -166,7 +166,11 @@ func checkStandbysAreRestored(t *testing.T, c *harness.Cluster) {
 	mark = k.Mark()
 	c.Ctl("reinit", "--yes", k.UID)
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3,4")
-	if asides, _ := filepath.Glob(k.PGDir() + ".*"); !k.Logged(mark, baseBackup) || len(asides) > 0 {
-		t.Errorf("after a failed restore: got the directories %v, want none, and a base backup", asides)
+	if !k.Logged(mark, baseBackup) {
+		t.Error("no base backup has followed the failed restore")
 	}
+	harness.Await(t, waitTimeout, "no directory is left beside the data", func() (string, bool) {
+		siblings, _ := filepath.Glob(k.PGDir() + ".*") // including the WAL backlog, until that is archived
+		return strings.Join(siblings, " "), len(siblings) == 0
+	})
 }
