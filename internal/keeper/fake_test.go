@@ -60,6 +60,7 @@ type fake struct {
 	staleShows          int     // how often a new session still sees no synchronous standbys after a reload
 	typo                string  // the suffix that makes a value of work_mem invalid
 	lastRecord          wal.LSN // the result of LastRecord
+	archivedRecord      wal.LSN // the end of the last record in the archive
 	onBaseBackup        func()  // called when a base backup can no longer be canceled
 	onRestore           func()  // changes the data that RestoreStandby has placed
 	onReadWAL           func()  // called by HasWALUpTo
@@ -464,7 +465,16 @@ func (f fakeDataDir) Inspect(context.Context) (postgresql.DataDirStatus, error) 
 	return f.dataDir, f.fails["inspect"]
 }
 
-func (f fakeDataDir) RestoreWAL(context.Context, postgresql.MissingWAL) (int, error) { return 0, nil }
+func (f fakeDataDir) FetchWAL(_ context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.archivedRecord <= missing.Position {
+		return postgresql.FetchedWAL{}, nil
+	}
+	return postgresql.FetchedWAL{Segments: 1, End: f.archivedRecord}, nil
+}
+
+func (f fakeDataDir) WithdrawWAL() error { return nil }
 
 func (f fakeDataDir) RemoveIncompleteRecord(context.Context, []wal.HistoryEntry) (wal.LSN, error) {
 	return 0, nil

@@ -71,8 +71,9 @@ type DataDirectory interface {
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
 	LastWrittenSegment() (wal.LSN, error)
-	RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error)
 	RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryEntry) (wal.LSN, error)
+	FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error)
+	WithdrawWAL() error
 	RemoveUserSlots(ctx context.Context) ([]string, error)
 
 	InitDB(ctx context.Context, o postgresql.InitDBOptions) error

@@ -115,7 +115,8 @@ func (r *reconciler) restoreArchive(ctx context.Context, in reconcile.Input, ste
 		return err
 	}
 
-	var segments int
+	var fetched postgresql.FetchedWAL
+	var replayed wal.LSN
 	err = r.monitor.WhileAdvancing(ctx, 0, func(ctx context.Context) error {
 		err := r.monitor.Await(ctx, func(o postgresql.Observation) bool {
 			in.Observed = o
@@ -126,15 +127,19 @@ func (r *reconciler) restoreArchive(ctx context.Context, in reconcile.Input, ste
 		}
 		missing := in.MissingWAL(in.ExternalArchive().RestoreCommand)
 		missing.Final = true
-		segments, err = r.restoreSegments(ctx, missing)
+		fetched, replayed, err = r.restoreSegments(ctx, missing)
 		return err
 	})
+	if errors.Is(err, errNotReplayed) { // replay ends early (protocol.md K22)
+		step.Target = &reconcile.ReplayTarget{Timeline: in.Observed.TimelineID, Position: fetched.End}
+		return r.replay(ctx, in, step)
+	}
 	if err != nil {
 		return fmt.Errorf("restore the rest of the archive: %w", err)
 	}
 
-	if segments >= postgresql.MaxRestoredSegments {
-		return r.replay(ctx, in, step)
+	if fetched.Segments >= postgresql.MaxRestoredSegments || replayed < fetched.End {
+		return nil // the phase is repeated
 	}
 	r.apply(reconcile.PromotionAdvanced(step.DB, step.Phase, nil))
 	return nil

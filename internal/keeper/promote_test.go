@@ -342,3 +342,35 @@ func TestPromotionWaitsForReplay(t *testing.T) {
 		})
 	}
 }
+
+// protocol.md K22, I18. The offered segments are not in pg_wal, so nothing else shows that replay has ended early.
+func TestStandbyClusterIsPromotedOnlyWithTheOfferedWAL(t *testing.T) {
+	for _, replays := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			h := runningStandby(t, true)
+			defer h.stop()
+			h.edit(func(cd *cluster.ClusterData) {
+				cd.Master().Spec.FollowConfig = &cluster.FollowConfig{
+					Type:                    cluster.FollowExternal,
+					ArchiveRecoverySettings: &cluster.ArchiveRecoverySettings{RestoreCommand: "fetch"},
+				}
+			})
+			settle(time.Second)
+			h.pg.set(func() { h.pg.archivedRecord, h.pg.sample.AwaitsWAL, h.pg.sample.ReceiverUp = 200, true, false })
+			h.elect()
+			settle(2 * time.Second)
+			if calls := h.pg.takeCalls(); slices.Contains(calls, "promote") {
+				t.Fatalf("calls before the replay = %q, want no promotion", calls)
+			}
+
+			if replays {
+				h.pg.set(func() { h.pg.sample.Position = 200 })
+			}
+			settle(time.Minute)
+			calls, refusal := h.pg.takeCalls(), h.info().Refuses
+			if slices.Contains(calls, "promote") != replays || (refusal == nil) != replays {
+				t.Errorf("replays = %t: got the calls %q and the refusal %v", replays, calls, refusal)
+			}
+		})
+	}
+}

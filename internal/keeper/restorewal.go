@@ -2,12 +2,30 @@ package keeper
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"time"
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
+
+const (
+	// fetchedWALInterval is how often a standby is observed while it is offered WAL, and is woken if it waits.
+	fetchedWALInterval = 250 * time.Millisecond
+	// fetchedWALAttempts is how often it is woken without advancing, before the WAL is withdrawn.
+	fetchedWALAttempts = int(replayStallTimeout / fetchedWALInterval)
+	// fetchedWALTimeout is when the WAL is withdrawn if replay doesn't advance for another reason, such as a pause.
+	fetchedWALTimeout = 5 * time.Minute
+)
+
+// errNotReplayed means that a standby has replayed none of the records that it was offered.
+var errNotReplayed = errors.New("PostgreSQL doesn't replay the WAL from the archive")
 
 // restoreWAL executes reconcile.RestoreWAL. It is canceled as soon as the keeper may have anything else to do, so that
 // a restore_command that hangs delays nothing (protocol.md K21).
@@ -15,20 +33,80 @@ func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) 
 	began := r.status.load()
 	r.canceler.require(func() bool { return r.status.load().stillAwaitsArchive(step, began) })
 
-	_, err := r.restoreSegments(ctx, step.Missing)
-	r.apply(reconcile.ArchiveRead(r.clock()))
+	fetched, replayed, err := r.restoreSegments(ctx, step.Missing)
+	if hasMore := fetched.Segments == postgresql.MaxRestoredSegments && replayed > step.Missing.Position; !hasMore {
+		r.apply(reconcile.ArchiveRead(r.clock()))
+	}
 	if ctx.Err() != nil {
 		return nil
 	}
 	return err
 }
 
-func (r *reconciler) restoreSegments(ctx context.Context, missing postgresql.MissingWAL) (int, error) {
-	segments, err := r.dataDir.RestoreWAL(ctx, missing)
-	if segments > 0 {
-		r.log.Info("restored WAL from the archive", zap.Int("segments", segments), zap.Stringer("from", missing.Position))
+// restoreSegments fetches segments, and offers them until the standby has replayed what it can (protocol.md K26).
+// It returns how far that is.
+func (r *reconciler) restoreSegments(
+	ctx context.Context, missing postgresql.MissingWAL,
+) (fetched postgresql.FetchedWAL, replayed wal.LSN, err error) {
+	defer func() { err = errors.Join(err, r.dataDir.WithdrawWAL()) }()
+
+	fetched, fetchErr := r.dataDir.FetchWAL(ctx, missing)
+	if fetched.Segments == 0 {
+		return fetched, missing.Position, fetchErr
 	}
-	return segments, err
+	r.log.Info("restored WAL from the archive",
+		zap.Int("segments", fetched.Segments), zap.Stringer("from", missing.Position))
+
+	err = r.monitor.WhileAdvancing(ctx, fetchedWALTimeout, func(ctx context.Context) (err error) {
+		replayed, err = r.awaitFetchedWAL(ctx, missing, fetched.End)
+		return err
+	})
+	switch {
+	case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+		err = nil // replay is paused or delayed, and the rest is fetched again when it needs that
+	case err != nil:
+		err = fmt.Errorf("replay the WAL from the archive up to %s: %w", fetched.End, err)
+	case replayed < fetched.End && replayed <= missing.Position && fetchErr == nil:
+		err = fmt.Errorf("%w after %s", errNotReplayed, replayed)
+	}
+	return fetched, replayed, errors.Join(fetchErr, err)
+}
+
+// awaitFetchedWAL returns the replay position when the standby has reached end, or doesn't advance although it is woken.
+func (r *reconciler) awaitFetchedWAL(ctx context.Context, missing postgresql.MissingWAL, end wal.LSN) (wal.LSN, error) {
+	// The standby needs the beginning of a record even if it can only stream the rest. No position shows that it has it.
+	endSuffices := end > missing.Position || missing.Final
+
+	tick := time.NewTicker(fetchedWALInterval)
+	defer tick.Stop()
+	var replayed wal.LSN
+	for attempts := 0; attempts < fetchedWALAttempts; {
+		var o postgresql.Observation
+		if err := r.monitor.Await(ctx, func(latest postgresql.Observation) bool { o = latest; return true }); err != nil {
+			return replayed, err
+		}
+		if o.Replayed > replayed {
+			replayed, attempts = o.Replayed, 0
+		}
+
+		switch {
+		case o.Primary, o.AwaitsWAL && replayed >= end && endSuffices:
+			return replayed, nil
+		case !o.AwaitsWAL, o.Connecting && replayed < end:
+		default:
+			attempts++
+			if err := r.process.WakeRecovery(ctx); err != nil {
+				r.log.Debug("cannot wake recovery for the WAL from the archive", zap.Error(err))
+			}
+		}
+
+		select {
+		case <-ctx.Done():
+			return replayed, ctx.Err()
+		case <-tick.C:
+		}
+	}
+	return replayed, nil
 }
 
 // stillAwaitsArchive reports whether the standby still can't stream, and nothing new is required of it.
@@ -41,7 +119,14 @@ func (s status) stillAwaitsArchive(step reconcile.RestoreWAL, began status) bool
 			return false
 		}
 	}
+	if !sameSpec || !samePause {
+		return false
+	}
+	// Replay may need another step: a restart with higher limits, or a reload without recovery_min_apply_delay.
+	if s.instance.LimitsTooLow || (s.instance.ReplayWait == cluster.ReplayDelayed && conf.CommitsNeed(s.cluster.Data, db)) {
+		return false
+	}
 	// A WAL receiver appears briefly at each attempt to stream WAL that the followed DB has removed.
 	streams := s.instance.ReceiverUp && s.instance.Position >= step.Missing.Until
-	return sameSpec && samePause && s.instance.IsStandby() && !streams
+	return s.instance.IsStandby() && !streams
 }

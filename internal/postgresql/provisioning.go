@@ -99,6 +99,13 @@ func ParseProgress(line string) (done, total int64, ok bool) {
 // MaxRestoredSegments is how many segments are restored at a time. It limits how far they get ahead of replay.
 const MaxRestoredSegments = 64
 
+// FetchedWAL describes the segments from the archive that a standby is offered.
+type FetchedWAL struct {
+	Segments int
+	// End is the end of their last complete record, or 0 if they have none.
+	End wal.LSN
+}
+
 // MissingWAL describes the WAL that a standby needs from the archive, because it can't stream it.
 type MissingWAL struct {
 	// Command is the user's restore_command.

@@ -31,6 +31,9 @@ type Sample struct {
 	// AwaitsWAL reports whether a standby has replayed all that it can and is waiting for WAL. At
 	// other times, such as during a pause or a recovery conflict, PostgreSQL starts no WAL receiver.
 	AwaitsWAL bool
+	// Connecting reports that a standby waits for a WAL receiver that doesn't stream yet. Until that attempt has failed,
+	// it looks for WAL nowhere else.
+	Connecting bool
 	// AtEnd reports whether a standby has replayed all its WAL and has none of a later timeline.
 	AtEnd bool
 	// EndBoundary is the segment boundary at which a standby's WAL ends, if it has not replayed up to there. The WAL

@@ -46,7 +46,8 @@ type conformanceServer struct {
 		SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)
 		InitDB(ctx context.Context, o postgresql.InitDBOptions) error
 		BaseBackup(ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string)) error
-		RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error)
+		FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error)
+		WithdrawWAL() error
 		PrepareRewind(ctx context.Context, from postgresql.Source) error
 		Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
 	}

@@ -334,19 +334,22 @@ func conformRestoreCommand(t *testing.T, newServer func() *conformanceServer) {
 	s.want("after the promotion", 2, 1, 2, 3, 4, 5)
 }
 
-// A standby replays the segments that the keeper puts into pg_wal while it runs.
+// A standby installs and replays the segments that the keeper offers while it runs.
 func conformRestoreWAL(t *testing.T, newServer func() *conformanceServer) {
 	_, s, fromArchive := behindArchive(newServer)
-	s.start(withoutSource("latest"))
+	recovery := withoutSource("latest")
+	recovery.InstallsFetchedWAL = true
+	s.start(recovery)
 	s.awaitEndOfWAL()
 	end := s.sample()
-	segments, err := s.dataDir.RestoreWAL(short(t), postgresql.MissingWAL{
+	fetched, err := s.dataDir.FetchWAL(short(t), postgresql.MissingWAL{
 		Command: fromArchive.RestoreCommand, SegmentSize: end.SegmentSize, Timeline: end.TimelineID, Position: end.Position,
 	})
-	if segments != 2 || err != nil {
-		t.Fatalf("got %d segments and the error %v, want 2", segments, err)
+	if fetched.Segments != 2 || fetched.End <= end.Position || err != nil {
+		t.Fatalf("got %+v and the error %v, want 2 segments that end after %s", fetched, err, end.Position)
 	}
-	s.await("the segments are replayed", func() bool { return len(s.rows()) >= 3 })
+	s.await("the segments are replayed", func() bool { return s.sample().Replayed >= fetched.End })
+	s.must(s.dataDir.WithdrawWAL())
 
 	s.kill()
 	s.start(withoutSource("latest"))

@@ -6,17 +6,20 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
 	"stolon/tests/harness"
 )
 
-// The tests in this file show protocol.md K21 for a restore_command in pgParameters.
+// The tests in this file show protocol.md K21 and K26 for a restore_command in pgParameters.
 
 const currentSegment = "select pg_walfile_name(pg_current_wal_lsn())"
 
@@ -115,6 +118,74 @@ func TestRestoredSegmentReplacesNoReceivedWAL(t *testing.T) {
 	}
 
 	must(t, os.WriteFile(a.Path("wal/"+segment), complete, 0o600))
+	wantCaughtUp(t, c, master, standby, db)
+}
+
+// A killed keeper leaves an offer that was valid for the standby's segment at that time, but is outdated now.
+func TestLeftoverSegmentReplacesNoReceivedWAL(t *testing.T) {
+	t.Parallel()
+	c := startRestoringCluster(t, harness.NewArchive(t), 2)
+	master, standby := pair(c)
+	master.SQL().Query("insert into segments default values")
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+	segment := master.SQL().Query(currentSegment)
+	local, fetched := filepath.Join(standby.PGDir(), "pg_wal", segment), filepath.Join(standby.PGDir(), conf.FetchedWALDir)
+	before, err := os.Stat(local)
+	must(t, err)
+
+	standby.Kill()
+	script := fmt.Sprintf(`mkdir %[1]s && cp pg_wal/%%f %[1]s && ln %[1]s/%%f "%[1]s/%%f.$(%s)"`,
+		conf.FetchedWALDir, conf.LocalChecksumCommand)
+	offer := exec.Command("sh", "-c", strings.ReplaceAll(script, "%f", segment))
+	offer.Dir = standby.PGDir()
+	must(t, offer.Run())
+	for range 2 { // recovery runs restore_command before it streams again
+		master.SQL().Query("insert into segments default values")
+		standby.SQL().AwaitQuery(waitTimeout, countSegments, master.SQL().Query(countSegments))
+		receiver := standby.SQL().Query("select pid from pg_stat_wal_receiver")
+		standby.SignalServer("walreceiver", unix.SIGTERM)
+		standby.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver where pid <> "+receiver, "1")
+	}
+	if got := standby.SQL().Query("show restore_command"); got != conf.FetchedWALCommand {
+		t.Fatalf("restore_command = %q, want the one that takes offers", got)
+	}
+	if after, err := os.Stat(local); err != nil || !os.SameFile(before, after) {
+		t.Fatalf("the standby's segment was replaced (error %v)", err)
+	}
+
+	standby.Start()
+	harness.Await(t, waitTimeout, "the leftover files are removed", func() (string, bool) {
+		_, err := os.Stat(fetched)
+		return fmt.Sprint(err), os.IsNotExist(err)
+	})
+}
+
+// PostgreSQL 13 can't reload restore_command, so its keeper restarts it, but only when it needs the archive.
+func TestRunningStandbyGetsARestoreCommand(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	parameters := archiveParameters(a)
+	delete(parameters, "restore_command")
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(parameters), "maxStandbyLag": 1 << 30,
+	})})
+	master, standby := pair(c)
+	fillSegments(master, 1)
+	db := c.DB(standby)
+
+	c.Patch(fmt.Sprintf(`{"pgParameters": {"restore_command": %q, "work_mem": "5MB"}}`, a.RestoreCommand()))
+	standby.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
+	if got := standby.SQL().Query("select count(*) from pg_file_settings where error is not null"); got != "0" {
+		t.Errorf("%s settings can't be applied, want none", got)
+	}
+
+	segment := master.SQL().Query(currentSegment)
+	standby.SignalServer("startup", unix.SIGSTOP) // it starts no other WAL receiver
+	standby.SignalServer("walreceiver", unix.SIGTERM)
+	standby.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver", "0")
+	fillSegments(master, 4)
+	awaitRemoval(t, c, master, segment)
+	standby.SignalServer("startup", unix.SIGCONT)
 	wantCaughtUp(t, c, master, standby, db)
 }
 

@@ -3,10 +3,15 @@
 package integration
 
 import (
+	"context"
 	"fmt"
+	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -183,7 +188,7 @@ func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3")
 }
 
-// protocol.md K21. The master's WAL sender has the incomplete segment open when the keeper replaces it.
+// protocol.md K26. The master's WAL sender has the incomplete segment open when that is replaced.
 func TestRestoredSegmentReachesCascadingStandby(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
@@ -191,26 +196,99 @@ func TestRestoredSegmentReachesCascadingStandby(t *testing.T) {
 		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()}),
 	})})
 	primary, config := source.Keepers[0], source.StandbyConfig()
-	config["archiveRecoverySettings"] = harness.Spec{"restoreCommand": a.RestoreCommand()}
+	config["archiveRecoverySettings"] = harness.Spec{
+		"restoreCommand": "echo %f >>" + a.Path("requests") + "; " + a.RestoreCommand(),
+	}
 	master, standby := pair(standbyCluster(t, primary, 2, config, nil))
 	primary.SQL().Query("create table rows as select 1 as n")
 	standby.SQL().AwaitQuery(waitTimeout, allRows, "1")
+	senders := master.SQL().Query(walSenders)
 
 	source.Proxies[0].Stop()
 	primary.SQL().Query("insert into rows values (2)")
-	// This record ends in a segment that is not archived, so the one before is restored repeatedly.
+	segment := primary.SQL().Query(currentSegment)
+	// This record ends in a segment that is not archived.
 	primary.SQL().Query("select pg_logical_emit_message(true, 'test', repeat('x', 16 << 20))")
 	master.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
 	standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
 
-	const senders = "select string_agg(pid::text, ',') from pg_stat_replication"
-	before := master.SQL().Query(senders)
-	for range 2 {
-		master.AwaitLog(waitTimeout, master.Mark(), "restored WAL from the archive")
+	if after := master.SQL().Query(walSenders); after != senders {
+		t.Errorf("the WAL senders are %q after the restore, want %q", after, senders)
 	}
-	if after := master.SQL().Query(senders); after != before {
-		t.Errorf("the WAL senders are %q after further restores, want %q", after, before)
+
+	must(t, os.WriteFile(a.Path("requests"), nil, 0o600))
+	next := primary.SQL().Query(currentSegment)
+	harness.Await(t, waitTimeout, next+" is requested twice", func() (string, bool) {
+		requests := string(readBytes(t, a.Path("requests")))
+		if strings.Contains(requests, segment) {
+			t.Fatalf("the unchanged segment %s is fetched again:\n%s", segment, requests)
+		}
+		return requests, strings.Count(requests, next) >= 2
+	})
+}
+
+const walSenders = "select string_agg(pid::text, ',') from pg_stat_replication"
+
+// relayUpTo forwards connections to a port until the server has sent limit bytes, and returns its own port. Afterwards
+// it closes all connections.
+func relayUpTo(t *testing.T, port string, limit int64) string {
+	listener, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(servers.Port(t)))
+	must(t, err)
+	var relays sync.WaitGroup
+	t.Cleanup(func() {
+		_ = listener.Close()
+		relays.Wait()
+	})
+
+	relay := func(client net.Conn) {
+		defer client.Close()
+		server, err := net.Dial("tcp", "127.0.0.1:"+port)
+		if err != nil {
+			return
+		}
+		defer server.Close()
+		defer context.AfterFunc(t.Context(), func() { _ = server.Close() })()
+		relays.Go(func() { _, _ = io.Copy(server, client) })
+		if _, err := io.CopyN(client, server, limit); err == nil {
+			_ = listener.Close()
+		}
 	}
+	relays.Go(func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			relays.Go(func() { relay(client) })
+		}
+	})
+	return strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
+}
+
+// protocol.md K26. The stream ends inside a record that has crossed into the next segment. The master's WAL sender has
+// that segment open, although the master's replay is still in the previous one.
+func TestRestoredRestOfARecordReachesCascadingStandby(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+	c := standbyCluster(t, primary, 2, harness.Spec{
+		"standbySettings": harness.Spec{"primaryConninfo": fmt.Sprintf(
+			"host=127.0.0.1 port=%s user=%s password=%s sslmode=disable",
+			relayUpTo(t, primary.Port, 20<<20), harness.Replication, harness.ReplicationPassword)},
+		"archiveRecoverySettings": harness.Spec{"restoreCommand": a.RestoreCommand()},
+	}, harness.Spec{"synchronousReplication": true})
+	master, standby := pair(c)
+	for _, k := range c.Keepers {
+		k.SQL().AwaitQuery(waitTimeout, "select status from pg_stat_wal_receiver", "streaming")
+	}
+
+	primary.SQL().Query("select pg_logical_emit_message(true, 'test', repeat('x', 24 << 20))")
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver", "0")
+	const segments = `select div(pg_last_wal_receive_lsn() - '0/1', 16 << 20) -
+		div(pg_last_wal_replay_lsn() - '0/0', 16 << 20)`
+	standby.SQL().AwaitQuery(waitTimeout, segments, "1")
+
+	archiveRow(primary, 2)
+	master.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+	standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+	promoted(t, c)
+	standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2,100")
 }
 
 // protocol.md K21 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow

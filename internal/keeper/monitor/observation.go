@@ -16,7 +16,8 @@ func walEndOf(s *postgresql.Sample, previous postgresql.WALEnd) postgresql.WALEn
 	end := postgresql.WALEnd{Timeline: s.TimelineID, Position: s.Position, History: s.History}
 
 	conninfo, isSet := s.FileParameters["primary_conninfo"]
-	hasNoSource := isSet && conninfo == "" && s.FileParameters[conf.RestoreCommand] == ""
+	command := s.FileParameters[conf.RestoreCommand]
+	hasNoSource := isSet && conninfo == "" && (command == "" || command == conf.FetchedWALCommand)
 	isIsolated := hasNoSource && !s.Primary && !s.ReceiverUp
 	stillExact := previous.Exact && previous.Timeline == end.Timeline && previous.Position == end.Position
 	end.Exact = isIsolated && (s.AtEnd || stillExact)

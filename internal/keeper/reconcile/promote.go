@@ -7,9 +7,6 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// restoreCommandReloadMajor is the first version in which a change of restore_command needs no restart.
-const restoreCommandReloadMajor = 14
-
 // Promote is one phase of the promotion of a running standby.
 type Promote struct {
 	Reason
@@ -38,7 +35,7 @@ const (
 	// SuspendArchiving empties archive_command. If the new primary fails before it has clients, its successor creates
 	// WAL files with the same names, which the archive would reject (K18).
 	SuspendArchiving
-	// RestoreArchive puts the rest of a standby cluster's archive into pg_wal (K22).
+	// RestoreArchive replays the rest of a standby cluster's archive (K22).
 	RestoreArchive
 	// Replay waits until all WAL has been replayed, because PostgreSQL promotes wherever replay ends (K22).
 	Replay
@@ -49,18 +46,18 @@ const (
 // promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
 // first be one that no standby can confirm, or empty with asynchronous replication (protocol.md K5). Its replay,
 // for which the promotion waits (K22), must not be delayed. While the keeper restores the archive of a standby cluster,
-// PostgreSQL must have no source of WAL but pg_wal.
+// PostgreSQL must have no source of WAL but pg_wal and the fetched segments.
 func promote(in Input, db *cluster.DB) Step {
 	renderer := in.Renderer(db)
 	applied, hasArchive := in.State.Applied, renderer.PromotesFromArchive
-	if hasArchive && applied.MayRestore() && in.Observed.MajorVersion < restoreCommandReloadMajor {
+	if hasArchive && needsRestartForFetchedWAL(in) {
 		return stop(in, Because("before promotion"))
 	}
 	hasSyncList := applied.HasSyncList(renderer.SyncNames(conf.Parked))
 	if !hasSyncList && in.Observed.AwaitsSnapshot { // no query can confirm a reload
 		return stop(in, Because("before promotion"))
 	}
-	hasOtherSource := hasArchive && (applied.MayRestore() || applied.Recovery.PrimaryConninfo != "")
+	hasOtherSource := hasArchive && (!applied.InstallsFetchedWAL() || applied.Recovery.PrimaryConninfo != "")
 	if hasOtherSource || !hasSyncList || applied.DelaysReplay() {
 		config := renderer.RenderForReload(conf.Parked, conf.AllUsers)
 		return Reload{

@@ -48,7 +48,7 @@ func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
 		return then
 	}
 	if conf.FollowsExternal(db) {
-		return RestoreWAL{DB: db, Missing: missing}
+		return restoreWAL(in, db, missing)
 	}
 
 	// The followed DB removes a segment only after archiving it. The archive's later ones may be a replaced master's.
@@ -61,5 +61,17 @@ func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
 	if missing.TargetTimeline == 0 || missing.Position >= missing.Until {
 		return then
 	}
+	return restoreWAL(in, db, missing)
+}
+
+func restoreWAL(in Input, db *cluster.DB, missing postgresql.MissingWAL) Step {
+	if needsRestartForFetchedWAL(in) && !in.paused() {
+		return stop(in, Because("restore_command needs a restart"))
+	}
 	return RestoreWAL{DB: db, Missing: missing}
+}
+
+// needsRestartForFetchedWAL reports whether the running standby lacks conf.FetchedWALCommand, and can't reload it.
+func needsRestartForFetchedWAL(in Input) bool {
+	return !in.State.Applied.InstallsFetchedWAL() && in.Observed.MajorVersion < conf.RestoreCommandReloadMajor
 }

@@ -35,6 +35,14 @@ func TestWALIsRestoredOnlyIfItCannotBeStreamed(t *testing.T) {
 		t.Errorf("a standby cluster restores %+v, want all of its archive", got)
 	}
 
+	in := starve(standbyInput())
+	in.Observed.MajorVersion = 13
+	in.Observed.FileParameters = map[string]string{"port": "5432"}
+	in.State.Applied.Recovery.InstallsFetchedWAL = false
+	if got, stops := Next(in).(Stop); !stops {
+		t.Errorf("got %+v for PostgreSQL 13 without the restore_command, want a restart", got)
+	}
+
 	for name, edit := range map[string]func(*Input){
 		"it streams":                func(in *Input) { in.Observed.ReceiverUp = true },
 		"it has WAL to replay":      func(in *Input) { in.Observed.AwaitsWAL = false },

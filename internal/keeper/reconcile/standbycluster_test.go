@@ -47,7 +47,7 @@ func TestExternalPrimaryIsFollowed(t *testing.T) {
 	got := start.Config.Recovery.Parameters()
 	for name, want := range map[string]string{"primary_conninfo": "host=outside", "primary_slot_name": "slot",
 		"recovery_min_apply_delay": "5s", "recovery_target_timeline": "latest",
-		"restore_command": ""} {
+		"restore_command": conf.FetchedWALCommand} {
 		if got[name] != want {
 			t.Errorf("%s = %q at the first start, want %q", name, got[name], want)
 		}

@@ -220,6 +220,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			s.ReceiverUp = s.ReceiverPID != 0
 			s.CommitWait = fromSeconds(commitWait)
 			s.ReplayWait = classifyReplayWait(replayWait)
+			s.Connecting = !s.ReceiverUp && strings.HasSuffix(replayWait, ":RecoveryWalStream")
 			return state, err
 		})
 	if err != nil {

@@ -24,9 +24,9 @@ func (a *Applied) AdmitsPgUpgrade() bool {
 	return a != nil && len(a.HBA) > 0 && strings.HasPrefix(a.HBA[0], "local all ")
 }
 
-// MayRestore reports whether the standby may have a restore_command.
-func (a *Applied) MayRestore() bool {
-	return a == nil || a.Recovery == nil || a.Recovery.RestoreCommand != ""
+// InstallsFetchedWAL reports whether restore_command is known to be FetchedWALCommand.
+func (a *Applied) InstallsFetchedWAL() bool {
+	return a != nil && a.Recovery != nil && a.Recovery.restoreCommand() == FetchedWALCommand
 }
 
 // DelaysReplay reports whether recovery_min_apply_delay is set. a must not be nil.
@@ -74,7 +74,7 @@ func Without(config Config, names ...string) Config {
 // WithoutRecovery returns a copy of config without the settings that a primary ignores.
 func WithoutRecovery(config Config) Config {
 	config.Recovery = nil
-	return Without(config, TargetTimeline, RetryInterval)
+	return Without(config, TargetTimeline, RetryInterval, RestoreCommand)
 }
 
 // Diff returns the names of the settings that differ between a and b, or nil if they are equal. It never returns

@@ -20,7 +20,9 @@ type Recovery struct {
 	PrimaryConninfo string
 	PrimarySlotName string
 	MinApplyDelay   string
-	RestoreCommand  string // empty for a standby that has an upstream (protocol.md K21)
+	RestoreCommand  string // the user's; empty for a standby that has an upstream (protocol.md K21)
+	// InstallsFetchedWAL selects FetchedWALCommand as restore_command, unless RestoreCommand is set.
+	InstallsFetchedWAL bool
 	// TargetTimeline is "latest", "current" or a number.
 	TargetTimeline string
 	// Target holds the recovery_target* parameters of a PITR by their full
@@ -39,8 +41,8 @@ func (r *Recovery) Parameters() map[string]string {
 	if r.MinApplyDelay != "" {
 		out["recovery_min_apply_delay"] = r.MinApplyDelay
 	}
-	if r.RestoreCommand != "" || r.PrimaryConninfo == "" {
-		out[RestoreCommand] = r.RestoreCommand
+	if command := r.restoreCommand(); command != "" || r.PrimaryConninfo == "" {
+		out[RestoreCommand] = command
 	}
 	if r.TargetTimeline != "" {
 		out["recovery_target_timeline"] = r.TargetTimeline
@@ -52,6 +54,13 @@ func (r *Recovery) Parameters() map[string]string {
 		}
 	}
 	return out
+}
+
+func (r *Recovery) restoreCommand() string {
+	if r.RestoreCommand == "" && r.InstallsFetchedWAL {
+		return FetchedWALCommand
+	}
+	return r.RestoreCommand
 }
 
 // namePrefix is the prefix of stolon's application names and slot names.

@@ -12,6 +12,22 @@ const (
 	RestoreCommand = "restore_command"
 	// NoArchive is the restore_command of an archive that has no files.
 	NoArchive = "false"
+	// RestoreCommandReloadMajor is the first version in which a change of restore_command needs no restart.
+	RestoreCommandReloadMajor = 14
+)
+
+// The keeper offers a segment that it has fetched and validated to PostgreSQL by a hard link in FetchedWALDir. The name
+// of the link ends with the checksum that the file in pg_wal had before the validation (protocol.md K26).
+const (
+	// FetchedWALDir is relative to the data directory. A base backup omits the subdirectories of pg_wal.
+	FetchedWALDir = "pg_wal/stolon-restored"
+	// LocalChecksumCommand is the shell command that prints that checksum for the segment %f.
+	LocalChecksumCommand = "test ! -e pg_wal/%f && echo none || cksum <pg_wal/%f"
+	// FetchedWALCommand is the restore_command that takes an offered segment. PostgreSQL runs it only while there is no
+	// WAL receiver, so the checksum stays valid until the segment is installed. Any failure has the status 1, because
+	// PostgreSQL would exit at a status above 125.
+	FetchedWALCommand = "test -e " + FetchedWALDir + "/%f && " +
+		`mv "` + FetchedWALDir + "/%f.$(" + LocalChecksumCommand + `)" %p 2>/dev/null || exit 1`
 )
 
 // Followed returns the DB that db follows, or nil if it follows none or that DB doesn't exist.
@@ -73,6 +89,7 @@ func (r Renderer) recovery(mode Mode) *Recovery {
 	}
 
 	recovery := &Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: SlotName(r.DB.UID)}
+	recovery.InstallsFetchedWAL = r.MissingWALCommand() != ""
 	followed := Followed(r.Data, r.DB)
 	if followed == nil || followed.Status.ListenAddress == "" {
 		return recovery // without a host it would connect to itself
@@ -94,7 +111,7 @@ func (r Renderer) recovery(mode Mode) *Recovery {
 // which only a history file is left over.
 func (r Renderer) parkedRecovery() *Recovery {
 	if r.PromotesFromArchive { // that may lead to later timelines (K22)
-		return &Recovery{Standby: true, TargetTimeline: "latest"}
+		return &Recovery{Standby: true, TargetTimeline: "latest", InstallsFetchedWAL: true}
 	}
 
 	recovery := &Recovery{Standby: true, TargetTimeline: "current"}
@@ -102,6 +119,27 @@ func (r Renderer) parkedRecovery() *Recovery {
 		recovery.TargetTimeline = strconv.FormatUint(later, 10)
 	}
 	return recovery
+}
+
+// keepFetchedWALCommand makes config neither add nor remove FetchedWALCommand, if that would require a restart.
+func (r Renderer) keepFetchedWALCommand(config Config) {
+	if major := r.Instance.MajorVersion; major == 0 || major >= RestoreCommandReloadMajor {
+		return
+	}
+
+	var current string
+	switch {
+	case len(r.Instance.FileParameters) > 0:
+		current = r.Instance.FileParameters[RestoreCommand]
+	case r.Applied != nil && r.Applied.Recovery != nil: // it accepts no connections yet
+		current = r.Applied.Recovery.restoreCommand()
+	}
+
+	if config.Recovery != nil {
+		config.Recovery.InstallsFetchedWAL = current == FetchedWALCommand
+	} else if current == FetchedWALCommand {
+		config.Parameters[RestoreCommand] = current
+	}
 }
 
 // upstream returns the connection over which the instance streams from another DB.
@@ -122,7 +160,7 @@ func (r Renderer) upstream(from *cluster.DB, applicationName string) Upstream {
 // connection string, and otherwise from its archive.
 func (r Renderer) externalRecovery() *Recovery {
 	follow := r.DB.Spec.FollowConfig
-	recovery := &Recovery{Standby: true, TargetTimeline: "latest"}
+	recovery := &Recovery{Standby: true, TargetTimeline: "latest", InstallsFetchedWAL: r.MissingWALCommand() != ""}
 	if s := follow.StandbySettings; s != nil {
 		recovery.PrimaryConninfo = s.PrimaryConninfo
 		recovery.PrimarySlotName = s.PrimarySlotName

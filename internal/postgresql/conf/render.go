@@ -151,9 +151,11 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 }
 
 // RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a
-// restart, and a primary ignores the parameter.
+// restart, and a primary ignores the parameter. The same holds for FetchedWALCommand in PostgreSQL 13.
 func (r Renderer) RenderForReload(mode Mode, access Access) Config {
 	config := r.Render(mode, access)
+	r.keepFetchedWALCommand(config)
+
 	target := r.Instance.FileParameters[TargetTimeline]
 	if target == "" && r.Applied != nil && r.Applied.Recovery != nil && mode == Parked {
 		target = r.Applied.Recovery.TargetTimeline // it accepts no connections yet

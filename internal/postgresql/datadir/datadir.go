@@ -107,6 +107,9 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	if err := d.cleanUpAfterCrash(ctx); err != nil {
 		return 0, err
 	}
+	if err := d.completeInstallation(); err != nil {
+		return 0, err
+	}
 	if c.Recovery != nil && c.Recovery.Standby && c.Recovery.TargetTimeline == "latest" {
 		err = d.removeUnusedHistoryFiles(status.CheckpointTimeline)
 	}

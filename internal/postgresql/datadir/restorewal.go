@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -13,16 +12,14 @@ import (
 	"time"
 
 	"go.uber.org/zap"
-	"golang.org/x/sys/unix"
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
 const (
-	// restoredWALDir is the subdirectory of pg_wal in which a restored file is checked.
-	restoredWALDir = "stolon-restored"
 	// maxLaterTimelines ends the search for history files if the command returns a file for any name.
 	maxLaterTimelines = 1000
 	// restoreCommandTimeout is after how long a restore_command is killed.
@@ -36,11 +33,14 @@ var (
 	errForeignHistory = errors.New("a history file is ignored")
 )
 
-// RestoreWAL puts the next segments that a standby lacks into pg_wal, where its recovery finds them, and returns their
-// number, at most postgresql.MaxRestoredSegments (protocol.md K21). It ends at the first that the archive doesn't
-// have, which is not an error, or that is rejected. The server may be running.
-func (d *Dir) RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (segments int, err error) {
-	defer func() { _ = os.RemoveAll(string(d.restoredWAL())) }()
+// FetchWAL offers a running standby the next segments that it lacks, at most postgresql.MaxRestoredSegments. Its
+// recovery installs them with conf.FetchedWALCommand (protocol.md K26). FetchWAL ends at the first segment that the
+// archive doesn't have, which is not an error, or that is rejected. The result is valid despite an error, and the
+// caller must call WithdrawWAL in any case.
+func (d *Dir) FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (fetched postgresql.FetchedWAL, err error) {
+	if err := d.WithdrawWAL(); err != nil {
+		return fetched, err
+	}
 
 	timeline := missing.TargetTimeline
 	var foreign error // it doesn't affect the earlier timelines
@@ -48,15 +48,18 @@ func (d *Dir) RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (se
 		switch timeline, err = d.restoreHistoryFiles(ctx, missing); {
 		case err == nil:
 		case !errors.Is(err, errForeignHistory):
-			return 0, err
+			return fetched, err
 		case missing.Final:
 			d.log.Warn("the promotion doesn't follow the last timeline of the archive", zap.Error(err))
 		default:
 			foreign = err
 		}
 	}
-	segments, err = d.restoreSegments(ctx, missing, timeline)
-	return segments, errors.Join(foreign, ignoreNotArchived(err))
+
+	offered, fetchErr := d.fetchSegments(ctx, missing, timeline)
+	fetched.Segments = len(offered)
+	fetched.End, err = d.lastOfferedRecordEnd(offered, missing.SegmentSize)
+	return fetched, errors.Join(foreign, ignoreNotArchived(fetchErr), err)
 }
 
 // restoreHistoryFiles returns the last timeline that continues the standby's WAL, and restores the history files up to
@@ -80,7 +83,7 @@ func (d *Dir) restoreHistoryFiles(ctx context.Context, missing postgresql.Missin
 
 		// PostgreSQL reads the last of the consecutive files. So it needs the foreign ones too, but not first.
 		for _, name := range slices.Backward(fetched) {
-			if err := d.install(name); err != nil {
+			if err := d.addHistoryFile(name); err != nil {
 				return last, err
 			}
 		}
@@ -90,17 +93,19 @@ func (d *Dir) restoreHistoryFiles(ctx context.Context, missing postgresql.Missin
 	return last, foreign
 }
 
-// restoreSegments restores the segments of a timeline's history. Before a promotion, the last one in the archive may be
-// incomplete or outdated, and the standby gets or keeps the version that has more WAL.
-func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL, timeline uint64) (int, error) {
+// fetchSegments offers the segments of a timeline's history, and returns their names. Before a promotion, the last one
+// in the archive may be incomplete or outdated, and the standby gets or keeps the version that has more WAL.
+func (d *Dir) fetchSegments(
+	ctx context.Context, missing postgresql.MissingWAL, timeline uint64,
+) (offered []string, err error) {
 	pgWAL, size := d.layout.wal(), wal.LSN(missing.SegmentSize)
 	branch, err := continuation(pgWAL, timeline, missing)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	control, err := readControl(d.layout.path(controlFile))
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 
 	// fetchSegment takes an earlier timeline's version of a segment, as PostgreSQL would, only before a promotion. That
@@ -117,14 +122,24 @@ func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL
 		}
 	}
 
-	for n := range postgresql.MaxRestoredSegments {
-		start := missing.Position - missing.Position%size + wal.LSN(n)*size
-		if missing.Until != 0 && start >= missing.Until {
-			return n, nil
+	// If only a later segment can complete the standby's last record, the earlier ones are not fetched in vain.
+	first := missing.Position - missing.Position%size
+	isNeeded := func(start wal.LSN) bool { return missing.Until == 0 || start < missing.Until }
+	end := pgWAL.incompleteRecordEnd(branch.TimelineAt(first+size-1), missing.Position, missing.SegmentSize)
+	if awaited := end - end%size; awaited > first && isNeeded(awaited) && !missing.Final {
+		if _, err := fetchSegment(awaited); err != nil {
+			return nil, err
 		}
+	}
+
+	for start := first; isNeeded(start) && len(offered) < postgresql.MaxRestoredSegments; start += size {
 		name, err := fetchSegment(start)
 		if err != nil {
-			return n, err
+			return offered, err
+		}
+		checksum, err := d.localChecksum(ctx, name) // first, so that it covers nothing that is received after the check
+		if err != nil {
+			return offered, err
 		}
 
 		rejection := pgWAL.CheckRestored(d.restoredWAL(), name, missing.SegmentSize, control.systemID)
@@ -135,21 +150,19 @@ func (d *Dir) restoreSegments(ctx context.Context, missing postgresql.MissingWAL
 		}
 		switch {
 		case rejection == nil, isLast && errors.Is(rejection, errPartialSegment):
-			install := d.install
-			if start < missing.Position && !d.hasFetchedContent(name) {
-				install = d.replaceCurrentSegment
+			if err := d.offer(name, checksum); err != nil {
+				return offered, err
 			}
-			if err := install(name); err != nil {
-				return n, err
-			}
+			offered = append(offered, name)
 		case isLast && errors.Is(rejection, errLacksLocalWAL):
-			return n, nil
+			return offered, removeFile(d.restoredWAL().Path(name))
 		default:
-			return n, fmt.Errorf("the archive's file %s is rejected: %w; repair it, or remove it to restore no further",
+			err := fmt.Errorf("the archive's file %s is rejected: %w; repair it, or remove it to restore no further",
 				name, rejection)
+			return offered, errors.Join(err, removeFile(d.restoredWAL().Path(name)))
 		}
 	}
-	return postgresql.MaxRestoredSegments, nil
+	return offered, nil
 }
 
 // continuation reads the history of a timeline, and returns an error unless that has all of the standby's WAL.
@@ -173,7 +186,7 @@ func continuation(dir WALDir, timeline uint64, standby postgresql.MissingWAL) (w
 
 // removeUnusedHistoryFiles removes the history files of timelines that are later than all of a stopped standby's WAL.
 // PostgreSQL would take the last one as its target, and exit or never stream if that is foreign. The standby fetches
-// those of its upstream again (protocol.md K21).
+// those of its upstream again (protocol.md K26).
 func (d *Dir) removeUnusedHistoryFiles(checkpointTimeline uint64) error {
 	pgWAL := d.layout.wal()
 	segments, err := pgWAL.Segments(0)
@@ -192,7 +205,7 @@ func (d *Dir) removeUnusedHistoryFiles(checkpointTimeline uint64) error {
 	return err
 }
 
-func (d *Dir) restoredWAL() WALDir { return WALDir(d.layout.wal().Path(restoredWALDir)) }
+func (d *Dir) restoredWAL() WALDir { return WALDir(d.layout.path(conf.FetchedWALDir)) }
 
 // fetch runs a restore_command that writes the file to restoredWAL.
 func (d *Dir) fetch(ctx context.Context, command, name string) error {
@@ -200,7 +213,7 @@ func (d *Dir) fetch(ctx context.Context, command, name string) error {
 	if err := errors.Join(os.MkdirAll(string(restored), 0o700), removeFile(restored.Path(name))); err != nil {
 		return err
 	}
-	if err := d.runRestoreCommand(ctx, command, filepath.Join("pg_wal", restoredWALDir, name)); err != nil {
+	if err := d.runRestoreCommand(ctx, command, filepath.Join(conf.FetchedWALDir, name)); err != nil {
 		return fmt.Errorf("restore_command for %s: %w", name, err)
 	}
 	if !exists(restored.Path(name)) {
@@ -209,45 +222,12 @@ func (d *Dir) fetch(ctx context.Context, command, name string) error {
 	return atomicfile.SyncDir(restored.Path(name)) // that syncs a file too
 }
 
-// install moves a fetched file into pg_wal.
-func (d *Dir) install(name string) error {
-	if err := os.Rename(d.restoredWAL().Path(name), d.layout.wal().Path(name)); err != nil {
+// addHistoryFile links a fetched history file into pg_wal. That fails if the WAL receiver has created one meanwhile.
+func (d *Dir) addHistoryFile(name string) error {
+	if err := os.Link(d.restoredWAL().Path(name), d.layout.wal().Path(name)); err != nil {
 		return err
 	}
-	return d.completeInstall(name)
-}
-
-func (d *Dir) completeInstall(name string) error {
 	return errors.Join(d.layout.markArchived(name), atomicfile.SyncDir(string(d.layout.wal())))
-}
-
-// hasFetchedContent reports whether the file in pg_wal equals the fetched one. A segment is fetched repeatedly while
-// the archive lacks the rest of its last record.
-func (d *Dir) hasFetchedContent(name string) bool {
-	local, localErr := os.ReadFile(d.layout.wal().Path(name))
-	fetched, err := os.ReadFile(d.restoredWAL().Path(name))
-	return localErr == nil && err == nil && bytes.Equal(local, fetched)
-}
-
-// replaceCurrentSegment is install for the segment that is being sent. It terminates the WAL senders: they keep the old
-// file open, and would send its zeros as soon as replay advances (protocol.md K21).
-func (d *Dir) replaceCurrentSegment(name string) error {
-	terminate := func(senders []int) {
-		for _, pid := range senders {
-			d.tracker.SignalChild(pid, unix.SIGTERM)
-		}
-	}
-
-	senders := d.tracker.WALSenders() // beforehand, so that the signals follow the rename at once
-	if err := os.Rename(d.restoredWAL().Path(name), d.layout.wal().Path(name)); err != nil {
-		return err
-	}
-	terminate(senders)
-	terminate(d.tracker.WALSenders()) // those that have connected meanwhile
-	if len(senders) > 0 {
-		d.log.Info("terminated the WAL senders of a restored segment", zap.String("file", name), zap.Ints("pids", senders))
-	}
-	return d.completeInstall(name)
 }
 
 // runRestoreCommand doesn't wait for a killed command, which can't exit while a network file system hangs.

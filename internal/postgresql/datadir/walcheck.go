@@ -20,9 +20,9 @@ var (
 	errPartialSegment = errors.New("it is incomplete or damaged")
 )
 
-// CheckRestored returns an error unless the segment with that name in the directory restored may be moved into d. It
+// CheckRestored returns an error unless the segment with that name in the directory restored may be installed in d. It
 // must be a complete, valid segment of the system, and contain all WAL of the file that it would replace, which may
-// be the only copy of a commit (protocol.md K21).
+// be the only copy of a commit (protocol.md K26).
 func (d WALDir) CheckRestored(restored WALDir, name string, segmentSize uint64, systemID string) error {
 	timeline, start, err := wal.ParseSegmentName(name, segmentSize)
 	if err != nil {
@@ -82,4 +82,21 @@ func (r *recordReader) validLength(start wal.LSN) (int, error) {
 		return true
 	})
 	return int(min(end-start, r.segmentSize)), err
+}
+
+// incompleteRecordEnd returns how far the pages of the record at position reach, if the rest of them is missing. It
+// returns 0 in any other case.
+func (d WALDir) incompleteRecordEnd(timeline uint64, position wal.LSN, segmentSize uint64) wal.LSN {
+	reader, err := d.newReader(timeline, segmentSize)
+	if err != nil {
+		return 0
+	}
+	defer reader.closeSegment()
+	if reader.seek(position) != nil {
+		return 0
+	}
+	if _, err := reader.readRecord(); !errors.Is(err, errEndOfWAL) || errors.Is(err, errChecksum) {
+		return 0
+	}
+	return reader.position
 }

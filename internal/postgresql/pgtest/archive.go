@@ -47,10 +47,10 @@ func (w *World) LastArchived() (last Commit, ok bool) {
 	return Commit{Index: n, Serial: records[n].serial, LSN: records[n].end}, true
 }
 
-// hasArchive reports whether the standby has a restore_command. World.mu must be held.
+// hasArchive reports whether the standby has a restore_command that reads the archive. World.mu must be held.
 func (srv *server) hasArchive() bool {
 	command := settings(srv.config)[restoreCommand]
-	return command != "" && command != "false"
+	return command != "" && command != conf.NoArchive && command != conf.FetchedWALCommand
 }
 
 // nextArchived returns the records that restore_command would add to the standby's WAL. World.mu must be held.
@@ -92,40 +92,45 @@ func (srv *server) restoreArchive(until <-chan struct{}) {
 	}
 }
 
-// RestoreWAL adds the archive's files to the WAL of a running standby, until that streams. A simulated upstream
-// removes no WAL, so it ignores the limits of the request.
-func (dir DataDir) RestoreWAL(ctx context.Context, _ postgresql.MissingWAL) (segments int, err error) {
+// FetchWAL adds the archive's files to the WAL of a running standby, until that streams. A simulated standby installs
+// each file at once, or never if it lacks conf.FetchedWALCommand. A simulated upstream removes no WAL, so FetchWAL
+// ignores the limits of the request.
+func (dir DataDir) FetchWAL(ctx context.Context, _ postgresql.MissingWAL) (fetched postgresql.FetchedWAL, err error) {
 	i := dir.instance
 	for {
 		duration := i.delay("restore_command", 100*time.Millisecond, 300*time.Millisecond)
 		if !i.world.sleep(duration, ctx.Done()) || !i.waitDiskWritable(ctx.Done()) {
-			return segments, ctx.Err()
+			return fetched, ctx.Err()
 		}
-		if !i.restoreFile() {
-			i.world.mu.Lock()
-			running := i.srv != nil
-			i.world.mu.Unlock()
-			if !running { // the model restores only into a server, so this is not the end of the archive
-				return segments, errors.New("restore WAL: postgres is not running")
-			}
-			return segments, nil
+		if installed, err := i.offerFile(&fetched); !installed {
+			return fetched, err
 		}
-		segments++
 	}
 }
 
-// restoreFile adds the next archived file to the standby's WAL, and reports whether it has.
-func (i *Instance) restoreFile() bool {
+// WithdrawWAL does nothing, because the model keeps no fetched files.
+func (DataDir) WithdrawWAL() error { return nil }
+
+// offerFile adds the next archived file to fetched, and reports whether the standby has installed it.
+func (i *Instance) offerFile(fetched *postgresql.FetchedWAL) (installed bool, err error) {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
 	srv := i.srv
-	if srv == nil || srv.receiverUp || srv.isDoneReceiving() {
-		return false
+	if srv == nil { // the model restores only into a server, so this is not the end of the archive
+		return false, errors.New("fetch WAL: postgres is not running")
+	}
+	if srv.receiverUp || srv.isDoneReceiving() {
+		return false, nil
+	}
+	records := srv.nextArchived()
+	if records == nil {
+		return false, nil
 	}
 
-	records := srv.nextArchived()
-	if records != nil {
+	fetched.Segments++
+	fetched.End = records[len(records)-1].end
+	if installed = settings(srv.config)[restoreCommand] == conf.FetchedWALCommand; installed {
 		srv.appendReceived(records, 0)
 	}
-	return records != nil
+	return installed, nil
 }

@@ -33,6 +33,10 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 		c = withSocketDirs(c, dirs)
 	}
 
+	// A keeper that was killed may have left segments, which it chose for the previous upstream (protocol.md K26).
+	if err := p.dir.WithdrawWAL(); err != nil {
+		return err
+	}
 	if err := p.dir.Config().Write(c); err != nil {
 		return err
 	}

@@ -89,9 +89,14 @@ func (d dataDirectory) RestoreStandby(ctx context.Context, command, id string, p
 	return d.next.RestoreStandby(ctx, command, id, progress)
 }
 
-func (d dataDirectory) RestoreWAL(ctx context.Context, missing postgresql.MissingWAL) (int, error) {
-	d.before("RestoreWAL")
-	return d.next.RestoreWAL(ctx, missing)
+func (d dataDirectory) FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error) {
+	d.before("FetchWAL")
+	return d.next.FetchWAL(ctx, missing)
+}
+
+func (d dataDirectory) WithdrawWAL() error {
+	d.before("WithdrawWAL")
+	return d.next.WithdrawWAL()
 }
 
 func (d dataDirectory) RemoveUserSlots(ctx context.Context) ([]string, error) {
