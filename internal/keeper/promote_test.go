@@ -349,13 +349,13 @@ func TestStandbyClusterIsPromotedOnlyWithTheOfferedWAL(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := runningStandby(t, true)
 			defer h.stop()
-			h.edit(func(cd *cluster.ClusterData) {
-				cd.Master().Spec.FollowConfig = &cluster.FollowConfig{
-					Type:                    cluster.FollowExternal,
-					ArchiveRecoverySettings: &cluster.ArchiveRecoverySettings{RestoreCommand: "fetch"},
-				}
+			h.crash()
+			h.editSaved(func(s *state.State) {
+				s.ExternalArchive = state.ExternalArchive{ClusterUID: "cluster1", RestoreCommand: "fetch"}
 			})
-			settle(time.Second)
+			h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
+			h.start()
+			settle(10 * time.Second)
 			h.pg.set(func() { h.pg.archivedRecord, h.pg.sample.AwaitsWAL, h.pg.sample.ReceiverUp = 200, true, false })
 			h.elect()
 			settle(2 * time.Second)
