@@ -72,7 +72,7 @@ func (r *reconciler) restoreSegments(
 	return fetched, replayed, errors.Join(fetchErr, err)
 }
 
-// awaitFetchedWAL returns the replay position when the standby has reached end, or doesn't advance although it is woken.
+// awaitFetchedWAL returns the replay position once the standby has reached end, or stalls although it is woken.
 func (r *reconciler) awaitFetchedWAL(ctx context.Context, missing postgresql.MissingWAL, end wal.LSN) (wal.LSN, error) {
 	// The standby needs the beginning of a record even if it can only stream the rest. No position shows that it has it.
 	endSuffices := end > missing.Position || missing.Final
@@ -123,7 +123,8 @@ func (s status) stillAwaitsArchive(step reconcile.RestoreWAL, began status) bool
 		return false
 	}
 	// Replay may need another step: a restart with higher limits, or a reload without recovery_min_apply_delay.
-	if s.instance.LimitsTooLow || (s.instance.ReplayWait == cluster.ReplayDelayed && conf.CommitsNeed(s.cluster.Data, db)) {
+	delaysCommits := s.instance.ReplayWait == cluster.ReplayDelayed && conf.CommitsNeed(s.cluster.Data, db)
+	if s.instance.LimitsTooLow || delaysCommits {
 		return false
 	}
 	// A WAL receiver appears briefly at each attempt to stream WAL that the followed DB has removed.

@@ -27,7 +27,7 @@ func (d *Dir) localChecksum(ctx context.Context, name string) (checksum string, 
 	return checksum, nil
 }
 
-// offer lets conf.FetchedWALCommand take a fetched segment once, provided that the file in pg_wal still has the checksum.
+// offer lets conf.FetchedWALCommand take a fetched segment once, if the file in pg_wal still has the checksum.
 func (d *Dir) offer(name, checksum string) error {
 	return os.Link(d.restoredWAL().Path(name), d.restoredWAL().Path(name+"."+checksum))
 }
