@@ -54,8 +54,9 @@ func (r *reconciler) restoreSegments(
 	if fetched.Segments == 0 {
 		return fetched, missing.Position, fetchErr
 	}
-	r.log.Info("restored WAL from the archive",
+	r.log.Info("fetched WAL from the archive",
 		zap.Int("segments", fetched.Segments), zap.Stringer("from", missing.Position))
+	r.apply(reconcile.WALFetched)
 
 	err = r.monitor.WhileAdvancing(ctx, fetchedWALTimeout, func(ctx context.Context) (err error) {
 		replayed, err = r.awaitFetchedWAL(ctx, missing, fetched.End)

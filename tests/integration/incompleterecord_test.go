@@ -111,7 +111,8 @@ func awaitIncompleteRecord(k *harness.Keeper, boundary wal.LSN) {
 		"select pg_last_wal_receive_lsn() = '%s' and pg_last_wal_replay_lsn() < '%[1]s'", boundary), "true")
 }
 
-// killAtBoundary kills a keeper and its primary on timeline 1, which loses the unflushed segment that begins at the boundary.
+// killAtBoundary kills a keeper and its primary on timeline 1. As in a power failure, the unflushed segment that begins
+// at the boundary is lost.
 func killAtBoundary(t *testing.T, k *harness.Keeper, boundary wal.LSN) {
 	t.Helper()
 	k.Kill()
@@ -247,6 +248,39 @@ func TestStandbyClusterFollowsWhereverTheWALEnds(t *testing.T) {
 	for i, k := range site.Keepers {
 		wantFollowing(t, k, marks[i], "1,2")
 	}
+}
+
+// protocol.md K25. The archive has the segment with the incomplete record, but no file of the new timeline yet.
+func TestIncompleteRecordFromTheArchiveIsRemovedAgain(t *testing.T) {
+	t.Parallel()
+	c := startBulkCluster(t, true)
+	archive, spec, config := harness.NewArchive(t), c.StandbyClusterSpec(), c.StandbyConfig()
+	config["archiveRecoverySettings"] = harness.Spec{"restoreCommand": archive.RestoreCommand()}
+	spec["standbyConfig"] = config
+	k := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(spec)}).Keepers[0]
+
+	boundary := flushIntoRecord(t, c.old, 1<<20)
+	awaitIncompleteRecord(c.elected, boundary)
+	awaitIncompleteRecord(k, boundary)
+	name := wal.SegmentName(1, boundary-1, walSegmentSize)
+	content, err := os.ReadFile(filepath.Join(c.old.PGDir(), "pg_wal", name))
+	must(t, err)
+	must(t, os.WriteFile(archive.Path("wal/"+name), content, 0o600))
+
+	// The link between the sites fails during the standby's restart, so its keeper turns to the archive.
+	mark := k.Mark()
+	killAtBoundary(t, c.old, boundary)
+	harness.AwaitEvery(t, time.Millisecond, waitTimeout, "the restart", func() (string, bool) {
+		return "", k.Logged(mark, "its WAL ends inside a record")
+	})
+	c.Proxies[0].Kill()
+	mark = k.Mark()
+	k.AwaitLog(waitTimeout, mark, "restored log file \""+name)
+	c.Proxies[0].Start()
+
+	c.AwaitRoute(waitTimeout, c.elected)
+	c.Proxies[0].SQL().Query(insert(2))
+	wantFollowing(t, k, mark, "1,2")
 }
 
 // protocol.md K5. In a pause no keeper restarts PostgreSQL, so the spare keeps its incomplete record. It then asks the

@@ -84,7 +84,7 @@ func wantCaughtUp(t *testing.T, c *harness.Cluster, master, standby *harness.Kee
 	if got := c.DB(standby).UID; got != db.UID {
 		t.Errorf("the standby is DB %s, want %s: it was resynced", got, db.UID)
 	}
-	standby.WantLog("restored WAL from the archive")
+	standby.WantLog("fetched WAL from the archive")
 }
 
 func readBytes(t *testing.T, path ...string) []byte {

@@ -20,7 +20,7 @@ const forkStallTimeout = time.Second
 func leaveIncompleteRecord(in Input, db *cluster.DB) Step {
 	observed := in.Observed
 	history := upstreamHistory(in, db)
-	i := slices.IndexFunc(history, func(fork cluster.TimelineHistory) bool { return fork.TimelineID == observed.TimelineID })
+	i := slices.IndexFunc(history, func(h cluster.TimelineHistory) bool { return h.TimelineID == observed.TimelineID })
 	if i < 0 || observed.Replayed > history[i].SwitchPoint || slices.Contains(in.State.StartedWithHistory, history[i]) {
 		return nil
 	}

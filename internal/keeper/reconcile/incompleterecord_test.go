@@ -17,6 +17,7 @@ func TestStandbyWithIncompleteRecord(t *testing.T) {
 	promoted := func(in *Input) {
 		in.Data.Master().Status.TimelineID, in.Data.Master().Status.TimelinesHistory = 2, history
 	}
+	paused := func(in *Input) { in.Observed.ReplayWait = cluster.ReplayPaused }
 	receivesFor := func(d time.Duration) func(*Input) {
 		return func(in *Input) { in.State.LaterTimelineSince = in.Now.Add(-d) }
 	}
@@ -43,8 +44,7 @@ func TestStandbyWithIncompleteRecord(t *testing.T) {
 		"about to replay the new timeline": {[]func(*Input){promoted, receivesFor(time.Millisecond)}, waits},
 		"not replaying the new timeline":   {[]func(*Input){promoted, receivesFor(2 * forkStallTimeout)}, stops},
 		"paused at the fork": {
-			[]func(*Input){promoted, receivesFor(time.Minute), func(in *Input) { in.Observed.ReplayWait = cluster.ReplayPaused }},
-			connected,
+			[]func(*Input){promoted, receivesFor(time.Minute), paused}, connected,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -41,7 +41,9 @@ func (d *Dir) RemoveIncompleteRecord(_ context.Context, history []wal.HistoryEnt
 
 // incompleteRecordAt returns the bytes that an incomplete record has in its first segment. length is 0 unless such a
 // record follows a valid one that ends at the position, and the timeline has no complete record after it.
-func (d WALDir) incompleteRecordAt(timeline uint64, position wal.LSN) (segment string, offset, length int64, err error) {
+func (d WALDir) incompleteRecordAt(
+	timeline uint64, position wal.LSN,
+) (segment string, offset, length int64, err error) {
 	segments, err := d.sizedSegments()
 	if err != nil || segments.Size == 0 || position%recordAlignment != 0 {
 		return "", 0, 0, err
