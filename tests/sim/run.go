@@ -206,6 +206,7 @@ func (r run) recover() {
 				r.check.Failed(err)
 			}
 		}
+		faults.AcceptLag(r.w)
 		return r.available(healed)
 	})
 	r.w.Trace.Printf("the cluster has recovered")
@@ -216,6 +217,7 @@ func (r run) recover() {
 		nemesis.InjectRandom()
 		nemesis.Heal()
 		r.check.Eventually(invariants.Recovery, "the last fault since the upgrade", func() error {
+			faults.AcceptLag(r.w)
 			return invariants.Healthy(r.w)
 		})
 	}

@@ -137,6 +137,18 @@ func TestLastingFaults(t *testing.T) {
 	runAndReport(t, jobs)
 }
 
+// TestAsynchronousMasterIsRolledBack requires a recovery without an operator, unless a store outage hides the lag of
+// the standbys (protocol.md S22).
+func TestAsynchronousMasterIsRolledBack(t *testing.T) {
+	var jobs []Job
+	for _, scenario := range []string{"async-master-rolled-back", "master-rolled-back-in-store-outage"} {
+		for n := range shortOr(1, 8) {
+			jobs = append(jobs, Job{Seed: *firstSeed + uint64(n), Scenario: scenario})
+		}
+	}
+	runAndReport(t, jobs)
+}
+
 func selectedSeeds(t *testing.T) []uint64 {
 	if *oneSeed != 0 {
 		return []uint64{*oneSeed}

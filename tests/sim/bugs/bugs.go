@@ -121,6 +121,9 @@ var table = []Bug{
 		"unreachable-master-kept", by(invariants.CommitsResume), when(scenario(scenarios.LastingFaults)),
 		editProxyInfos(func(info *cluster.ProxyInfo) { info.Probe.Result = cluster.ProbeAdmitted }),
 	},
+	{ // F2
+		"no-standby-is-eligible", by(invariants.CommitsResume), when(scenario(scenarios.LastingFaults)), forbidPromotions,
+	},
 	{
 		"announced-downtime-ignored", needlessFailover, when(scenario("keeper-paused-during-restart"), shortSilence),
 		editKeeperInfos(func(info *cluster.KeeperInfo) { info.Downtime = "" }),

@@ -110,6 +110,14 @@ func forgeStandbyHeartbeats(p *world.Process, deps *world.Dependencies) {
 	})(p, deps)
 }
 
+// forbidPromotions makes the keepers of standbys seem to have --can-be-master=false, so that the leader has no
+// candidate, and says so.
+var forbidPromotions = editKeeperInfos(func(info *cluster.KeeperInfo) {
+	if state := info.PostgresState; state != nil && state.Healthy && !state.Primary {
+		info.CanBeMaster = new(false)
+	}
+})
+
 // claimListedInSync makes the master report all listed standbys as in sync, in the latest generation.
 func claimListedInSync(all pairs) pairs {
 	cd := all.clusterData()

@@ -3,9 +3,11 @@ package faults
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/sim/invariants"
 	"stolon/tests/sim/rng"
@@ -87,6 +89,7 @@ func (n *Nemesis) SnapshotDisk(h *world.Host) (rollBack func(downtime time.Durat
 		sameDB := then.UID == now.UID && !then.Initializing && !now.Initializing
 		if sameDB && isRepairable(w, now.UID) && isDetectable(w, now.UID, position) {
 			w.Trace.Printf("fault: roll back the disk of %s", h.Keeper)
+			h.RolledBackFrom.Store(uint64(h.Instance.State().Position))
 			restore()
 			if withStateFiles {
 				h.RestoreStateFiles(files)
@@ -103,7 +106,36 @@ func isDetectable(w *world.World, db string, position wal.LSN) bool {
 	return max(recorded.Position, recorded.Attested) > position
 }
 
-// isRepairable reports whether the cluster recovers without an operator if the db has lost WAL.
+// AcceptLag acts as the operator whom protocol.md S22 requires if an asynchronous master has lost WAL, and the best
+// standby lags too much or by an unknown amount: it runs the command that the leader offers. It does nothing in any
+// other situation, and reports whether it has acted.
+func AcceptLag(w *world.World) bool {
+	const lagUnknown = "may have served long after its last known position"
+
+	cd := w.ClusterData()
+	master := cd.Master()
+	if master == nil || master.Spec.SynchronousReplication {
+		return false
+	}
+	lostEnd := wal.LSN(w.Host(master.Spec.KeeperUID).RolledBackFrom.Load())
+	if lostEnd == 0 {
+		return false
+	}
+
+	for _, p := range w.Store.State().Sentinels[w.Store.Leader()].Problems {
+		for _, h := range w.Hosts() {
+			adopts := func(a event.Action) bool { return a.Command == event.AdoptCommand(h.Keeper) }
+			lags := h.Instance.State().Position+wal.LSN(cd.Cluster.Spec.Settings().MaxStandbyLag) < lostEnd
+			if slices.ContainsFunc(p.Remedy, adopts) && (lags || strings.Contains(p.Text, lagUnknown)) {
+				w.Operator.Adopt(h.Keeper)
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isRepairable reports whether the cluster recovers if the db has lost WAL, with no other help than AcceptLag.
 func isRepairable(w *world.World, uid string) bool {
 	cd := w.ClusterData()
 	master := cd.Master()
@@ -115,15 +147,14 @@ func isRepairable(w *world.World, uid string) bool {
 		return true
 	case cd.Cluster.Spec.Settings().Role == cluster.RoleStandby:
 		return false
-	case !synchronous:
-		return false // after a store outage, protocol.md S22 may leave the choice of its successor to an operator
 	}
 
 	for _, db := range cd.DBs {
 		if db == master || db.Spec.KeeperUID == w.Config.NeverMaster {
 			continue
 		}
-		if slices.Contains(world.InSync(master), db.UID) {
+		hasData := db.Status.CurrentGeneration != 0 && db.Status.Healthy
+		if slices.Contains(world.InSync(master), db.UID) || (hasData && !synchronous) {
 			return true
 		}
 	}

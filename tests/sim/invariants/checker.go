@@ -31,6 +31,7 @@ type Checker struct {
 	promotion        clusterPromotion
 	service          service
 	proxyGenerations map[string]int64     // the last one published, by UID
+	mayResetProxy    map[string]bool      // the proxies whose generation may begin again, with a new cluster
 	registered       map[string]time.Time // since when the cluster data has each keeper's Process.ID
 	fencedKeeper     string               // the master's keeper at the last fence
 	stats            Stats
@@ -70,6 +71,7 @@ func NewChecker(w *world.World) *Checker {
 		maintenance:      maintenance{w: w, verdict: verdict, acked: map[string]string{}, expendable: map[string]bool{}},
 		service:          service{crashes: map[string][]time.Time{}},
 		proxyGenerations: map[string]int64{},
+		mayResetProxy:    map[string]bool{},
 		registered:       map[string]time.Time{},
 	}
 }
@@ -336,7 +338,10 @@ func (c *Checker) checkReports(ch world.Change) {
 		// A proxy of 0.17 writes unconditionally, so an old write may arrive late. That is harmless.
 		isLegacy := info.Protocol.IsLegacy()
 		if previous := c.proxyGenerations[info.UID]; info.Generation < previous && !isLegacy {
-			c.Failf(Monotonicity, "proxy %s published generation %d after %d", info.UID, info.Generation, previous)
+			if !c.mayResetProxy[info.UID] {
+				c.Failf(Monotonicity, "proxy %s published generation %d after %d", info.UID, info.Generation, previous)
+			}
+			delete(c.mayResetProxy, info.UID)
 		}
 		c.proxyGenerations[info.UID] = info.Generation
 	}

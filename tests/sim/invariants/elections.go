@@ -27,6 +27,11 @@ func (c *Checker) clusterDataChanged(ch world.Change) {
 		previous, previousRoute = ch.Before.Master(), ch.Before.Proxy.Spec.MasterDBUID
 		c.checkIdle(ch.Before, cd)
 	}
+	if ch.Before != nil && ch.Before.Cluster.UID != cd.Cluster.UID {
+		for uid := range c.proxyGenerations {
+			c.mayResetProxy[uid] = true
+		}
+	}
 
 	master, route := cd.Master(), cd.Proxy.Spec.MasterDBUID
 	if route == "" && previousRoute != "" {

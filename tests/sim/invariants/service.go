@@ -13,9 +13,11 @@ const inFlight = 200 * time.Millisecond
 // service is what decides whether the master may be replaced (I9, I19).
 type service struct {
 	crashes map[string][]time.Time // of each keeper's instance
-	// downAtFence is true if the master of a run with disturbances had been down for long when it was last fenced. A
-	// restart can't be announced or completed without the store (K2).
-	downAtFence bool
+	// restartDelayed reports whether the store has delayed the current restart of the master's keeper. It is nil
+	// outside of such a restart.
+	restartDelayed func() bool
+	// delayedAtFence is true if the master was down for that reason when it was last fenced.
+	delayedAtFence bool
 	// observable reports whether evidence of a master's service can reach the leader. It is nil if that is unknown.
 	observable func(master *world.Host) bool
 	faultAt    time.Time // of the latest fault, while observable is set
@@ -29,6 +31,18 @@ func (c *Checker) ExpectServiceKept(observable func(master *world.Host) bool) (e
 		c.service.observable, c.service.faultAt = observable, time.Now()
 	}
 	set(observable)
+	return func() { set(nil) }
+}
+
+// MasterRestarts tells the checker that the master's keeper restarts until end is called. The master may be replaced if
+// it is down and delayed returns true, because a restart can't be announced or completed without the store (K2).
+func (c *Checker) MasterRestarts(delayed func() bool) (end func()) {
+	set := func(delayed func() bool) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.service.restartDelayed = delayed
+	}
+	set(delayed)
 	return func() { set(nil) }
 }
 
@@ -52,8 +66,8 @@ func (s *service) mayMove(keeper string, synchronous bool, lastAck time.Time) bo
 	const failoverTime = 20 * time.Second // in a slow store
 
 	crashes := s.crashes[keeper]
-	if len(crashes) == 0 || s.downAtFence {
-		return s.downAtFence
+	if len(crashes) == 0 || s.delayedAtFence {
+		return s.delayedAtFence
 	}
 	last := crashes[len(crashes)-1]
 	justCrashed := time.Since(last) < failoverTime || lastAck.Sub(last) < inFlight
@@ -62,15 +76,15 @@ func (s *service) mayMove(keeper string, synchronous bool, lastAck time.Time) bo
 
 // checkFence checks a change of the cluster data that removes the route (I19). The caller holds mu.
 func (c *Checker) checkFence(ch world.Change) {
-	const recent, longestRestart = time.Second, 10 * time.Second
+	const recent = time.Second
 
 	master := ch.After.Master()
 	if master == nil {
 		return
 	}
 	keeper, lastAck := master.Spec.KeeperUID, c.durability.lastAck
-	c.service.downAtFence = c.w.Config.Profile == world.Disturbances &&
-		!c.w.Host(keeper).Instance.State().AdmitsUsers && time.Since(lastAck) > longestRestart
+	delayed := c.service.restartDelayed != nil && c.service.restartDelayed()
+	c.service.delayedAtFence = delayed && !c.w.Host(keeper).Instance.State().AdmitsUsers
 	if c.service.mayMove(keeper, master.Spec.SynchronousReplication, lastAck) {
 		return
 	}

@@ -36,13 +36,20 @@ type disturber struct {
 	// restartOrLink is held while the master restarts, and while its keeper may have no link to the store, without
 	// which it doesn't start a primary (protocol.md K2). The failover would be necessary.
 	restartOrLink *semaphore.Weighted
-	severe        *severeFaults
+	// severe counts the disturbances of all lanes of which two at once may block commits, and store those that stop or
+	// slow down the store.
+	severe, store *faultCounter
 }
 
-// severeFaults counts the disturbances of all lanes of which two at once may block commits.
-type severeFaults struct{ begun, ended atomic.Int64 }
+// A faultCounter shows whether disturbances have overlapped.
+type faultCounter struct{ begun, ended atomic.Int64 }
 
-// beginSevere records the start of such a disturbance. alone is false once another one has overlapped with it. end
+func (c *faultCounter) begin() (end func()) {
+	c.begun.Add(1)
+	return func() { c.ended.Add(1) }
+}
+
+// beginSevere records the start of a severe disturbance. alone is false once another one has overlapped with it. end
 // waits until the cluster has recovered, because a restarted keeper needs the store before it grants leases or starts a
 // primary (protocol.md L4, K2).
 func (n disturber) beginSevere() (alone func() bool, end func()) {
@@ -191,13 +198,13 @@ func RunDisturbances(n *faults.Nemesis) {
 
 	end := time.Now().Add(w.Config.FaultPeriod)
 	restartOrLink := semaphore.NewWeighted(1)
-	var severe severeFaults
+	var severe, store faultCounter
 	var lanes sync.WaitGroup
 	for _, lane := range cluster.SortedKeys(laneGaps) {
 		enabled := slices.DeleteFunc(slices.Clone(disturbances), func(d disturbance) bool {
 			return d.lane != lane || !slices.Contains(w.Config.OptionalFaults, d.name)
 		})
-		n := disturber{faults.NewNemesis(w, n.Check, lane), restartOrLink, &severe}
+		n := disturber{faults.NewNemesis(w, n.Check, lane), restartOrLink, &severe, &store}
 		lanes.Go(func() {
 			for len(enabled) > 0 && !n.Check.Violated() {
 				w.Sleep(min(n.RNG.Duration(minGap, laneGaps[lane]), time.Until(end)))
@@ -258,11 +265,14 @@ func keepStandbyDown(n disturber) {
 // other lanes add other faults.
 func stopStore(n disturber) {
 	holdSevere(n, true, func() func() {
-		heal := n.StopStore()
+		end, heal := n.store.begin(), n.StopStore()
 		if all := standbys(n.World); len(all) > 0 && n.RNG.Chance(50) {
 			n.KillPostgres(rng.Pick(n.RNG, all...), true)
 		}
-		return heal
+		return func() {
+			heal()
+			end()
+		}
 	})
 }
 
@@ -344,6 +354,7 @@ func slowDownStore(n disturber) {
 		storeWriteLatency,
 	)
 	latency := n.RNG.Duration(50*time.Millisecond, 2*time.Second)
+	defer n.store.begin()()
 	hold(n, 5*time.Second, time.Minute, faults.SetStoreFault(n.Nemesis, field, latency))
 }
 
@@ -408,6 +419,7 @@ func restartProcess(n disturber) {
 	if p == n.World.Master() {
 		defer n.excludeRestart()()
 		p = n.World.Master() // it may have been restarted meanwhile
+		defer n.Check.MasterRestarts(n.delayedByStore())()
 	}
 	if p.Dead() {
 		return // the keeper is down
@@ -421,6 +433,15 @@ func restartProcess(n disturber) {
 	p.Wait()
 	hold(n, 100*time.Millisecond, time.Second, restart)
 	n.World.Sleep(world.MaxRecoveryTime + time.Second)
+}
+
+// delayedByStore returns a function that reports whether a restart that begins now has taken longer than it does by
+// itself, and has overlapped with a disturbance of the store.
+func (n disturber) delayedByStore() func() bool {
+	const longestRestart = 10 * time.Second
+
+	start, ended := time.Now(), n.store.ended.Load()
+	return func() bool { return time.Since(start) > longestRestart && n.store.begun.Load() > ended }
 }
 
 // restartPostgres kills an instance, which its keeper starts again. A master may be replaced for that (protocol.md

@@ -37,3 +37,25 @@ func standbysLagInStoreOutage(n *faults.Nemesis) {
 	startStore()
 	awaitFailover(n, master, 3*w.Config.SilenceTimeout())
 }
+
+// masterRolledBackInStoreOutage is like standbysLagInStoreOutage, but the master returns from a snapshot, so that
+// neither it nor a standby may serve. The command that the leader then offers must restore the service.
+func masterRolledBackInStoreOutage(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	if !awaitGrants(n) {
+		return
+	}
+	defer allowFailover(n)()
+
+	rollBack := n.SnapshotDisk(master.Host)
+	w.Sleep(2*w.Config.SleepInterval() + time.Second) // until the store has a later position
+	startStore := n.StopStore()
+	reconnect := w.Network.Partition(n.ReplicationLinks(master)...)
+	w.Sleep(w.Config.Spec.Settings().ProxyTimeout.Duration + n.RNG.Duration(20*time.Second, 30*time.Second))
+
+	rollBack(n.RNG.Duration(time.Millisecond, 100*time.Millisecond))
+	reconnect()
+	startStore()
+	healed := time.Now()
+	n.Check.Await(w.Config.RecoveryTimeout, func() bool { return n.Check.AckedSince(healed) || faults.AcceptLag(w) })
+}

@@ -38,6 +38,10 @@ var smallDefaultCluster = Requirement{
 type damage struct {
 	*faults.Nemesis
 	proxies, keepers []*world.Process
+	firstMaster      string // the master's keeper before the faults
+	// firstCandidates could be elected before the fault, if there is only one. They still can afterwards, whatever the
+	// sentinel has recorded since. Between two faults, a standby may rightly cease to be a candidate.
+	firstCandidates []*world.Process
 
 	mu      sync.Mutex
 	links   map[world.Link]bool
@@ -56,8 +60,14 @@ func lastingFaults(n *faults.Nemesis) {
 	w.Sleep(n.RNG.Duration(5*time.Second, 10*time.Second))
 	defer allowFailover(n)()
 
+	count := 1 + n.RNG.IntN(2)
+	d.firstMaster = w.MasterKeeper()
+	if count == 1 {
+		d.firstCandidates = candidates(w)
+	}
+
 	var endCheck func()
-	for range 1 + n.RNG.IntN(2) {
+	for range count {
 		if endCheck != nil {
 			w.Sleep(n.RNG.Duration(time.Millisecond, 30*time.Second))
 		}
@@ -171,10 +181,10 @@ func (d *damage) allowsCommits() bool {
 	switch {
 	case commits(master) || needsNoKeeper:
 		return true
-	case invariants.LacksSuccessor(w), !cd.Cluster.Status.CooldownUntil.IsZero() && len(d.useless) == 0:
-		return false
+	case master.Name != d.firstMaster && !cd.Cluster.Status.CooldownUntil.IsZero() && len(d.useless) == 0:
+		return false // the master has moved, and may stay for the cooldown (protocol.md F2)
 	case d.hung[master.Name] && (!d.reports(master) || d.standbysOf(master, master) == 0):
 		return false // only its keeper can observe the disk, and the successor must have all of its WAL
 	}
-	return slices.ContainsFunc(candidates(w), commits)
+	return slices.ContainsFunc(slices.Concat(candidates(w), d.firstCandidates), commits)
 }

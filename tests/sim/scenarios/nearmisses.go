@@ -86,6 +86,7 @@ var nearMisses = []Scenario{
 	// A db has more or less WAL than it seems (replication.go).
 	{"sync-replication-toggled", syncReplicationToggled, requires(synchronous, fullReports)},
 	{"master-disk-rolled-back", masterDiskRolledBack, requires(synchronous, candidate, fullReports)},
+	{"async-master-rolled-back", masterDiskRolledBack, requires(selected, asynchronous, candidate, fullReports)},
 	{"standby-disk-rolled-back", standbyDiskRolledBack, requires(synchronous, candidate, fullReports)},
 	{"promotion-never-reported", promotionNeverReported, requires(asynchronous, twoStandbys, anyMaster, fullReports)},
 	{"promotion-completes-late", promotionCompletesLate, requires(selected, asynchronous, threeStandbys)},
@@ -97,6 +98,10 @@ var nearMisses = []Scenario{
 
 	// The store doesn't know how far the standbys are behind (lag.go).
 	{"standbys-lag-in-store-outage", standbysLagInStoreOutage, requires(selected, asynchronous, smallMaxLag)},
+	{
+		"master-rolled-back-in-store-outage", masterRolledBackInStoreOutage,
+		requires(selected, asynchronous, smallMaxLag, fullReports),
+	},
 
 	// All processes run and are connected, but commits wait (stalls.go).
 	{"sync-standby-stalls", syncStandbyStalls, requires(selected, synchronous, twoStandbys)},

@@ -20,6 +20,8 @@ type Host struct {
 	Instance *pgtest.Instance
 	// MayHaveLostWAL is set when a rollback of its disk begins.
 	MayHaveLostWAL atomic.Bool
+	// RolledBackFrom is where its WAL ended before the latest rollback of its disk; 0 if there was none.
+	RolledBackFrom atomic.Uint64
 
 	w      *World
 	number int

@@ -96,6 +96,22 @@ func (o *Operator) RemoveKeeper(name string) {
 	})
 }
 
+// Adopt runs event.AdoptCommand: it creates a new cluster with the same spec from the data of a keeper.
+func (o *Operator) Adopt(keeper string) {
+	o.w.Trace.Printf("operator: init with the data of %s", keeper)
+	client, disconnect := o.connect()
+	defer disconnect()
+
+	old := o.w.ClusterData()
+	spec := *old.Cluster.Spec
+	spec.InitMode = new(cluster.InitExisting)
+	spec.ExistingConfig = &cluster.ExistingConfig{KeeperUID: keeper}
+	o.check("init", client.Replace(context.Background(), store.Replacement{
+		Data: cluster.New(o.newID(), &spec, time.Now()), Old: old, OldExists: true, DiscardData: true,
+		Entry: cluster.HistoryEntry{What: event.InitRequested},
+	}))
+}
+
 // Promote promotes a standby cluster. It may be called once.
 func (o *Operator) Promote() {
 	o.UpdateSpec("promote", func(spec *cluster.Spec) { spec.Role = new(cluster.RoleMaster) })
