@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -86,8 +87,12 @@ func (m *fakeMaster) serve(conn net.Conn, response string, tls bool) {
 			m.session(conn, response)
 			return
 		case pgwire.ClassifyPacket(b) == pgwire.DirectTLS: // b is the beginning of a record
-			length := 5 + int(binary.BigEndian.Uint16(b[3:]))
-			if _, err := io.ReadFull(conn, make([]byte, length-len(b))); err == nil {
+			record := io.MultiReader(bytes.NewReader(b), conn)
+			header := make([]byte, 5)
+			if _, err := io.ReadFull(record, header); err != nil {
+				return
+			}
+			if _, err := io.CopyN(io.Discard, record, int64(binary.BigEndian.Uint16(header[3:]))); err == nil {
 				m.session(conn, tlsAlert)
 			}
 			return
