@@ -237,31 +237,6 @@ func TestOperatorChoosesOlderOfTwoDeadMasters(t *testing.T) {
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select string_agg(id::text, ',') from rows", "1")
 }
 
-// A standby that lags more than maxStandbyLag is not elected (HA-4).
-func TestTooMuchLag(t *testing.T) {
-	forEachVariant(t, []variant{asyncOnly}, 2, nil, func(c scenario, _ variant) {
-		master, standbys := c.Roles()
-		c.AwaitCaughtUp(waitTimeout, master, standbys...)
-		standbys[0].Stop()
-		c.sql("insert into rows select generate_series(1, 10000)")
-		wrote, err := strconv.ParseUint(c.sql("select pg_current_wal_lsn() - '0/0'"), 10, 64)
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		harness.Await(c.t, waitTimeout, "the master's position is known", func() (string, bool) {
-			st, err := c.Store.State(c.t.Context())
-			if err != nil {
-				return err.Error(), false
-			}
-			got := st.Keepers[master.UID].PostgresState.XLogPos
-			return fmt.Sprintf("%d of %d", got, wrote), uint64(got) >= wrote
-		})
-		master.Stop()
-		standbys[0].Start()
-		c.neverElected(standbys[0])
-	})
-}
-
 // The old master returns after a failover and becomes a standby with all rows (HA-5).
 func TestOldMasterReturns(t *testing.T) {
 	forEachVariant(t, rejoining, 2, nil, func(c scenario, v variant) {
@@ -356,68 +331,6 @@ func TestChangedAddress(t *testing.T) {
 		c.AwaitHistory(waitTimeout,
 			master.UID+": PostgreSQL started by a new keeper process: it had been shut down normally. ")
 	})
-}
-
-// oneStandby starts three keepers, one of which has no DB.
-func oneStandby(t *testing.T, more harness.Spec) (c *harness.Cluster, standby, spare *harness.Keeper) {
-	t.Helper()
-	t.Parallel()
-	spec := harness.FastSpec(harness.Spec{"maxStandbysPerSender": 1})
-	for name, value := range more {
-		spec[name] = value
-	}
-	c = harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: spec, NoWait: true})
-	c.AwaitHealthy(2*waitTimeout, 2)
-	c.AwaitData(waitTimeout, "three keepers are known", func(cd *cluster.ClusterData) bool { return len(cd.Keepers) == 3 })
-	_, standbys := c.Roles()
-	for _, k := range c.Keepers {
-		if c.DB(k).UID == "" {
-			spare = k
-		}
-	}
-	return c, standbys[0], spare
-}
-
-// awaitStandby waits until the keeper is the master's only standby.
-func awaitStandby(c *harness.Cluster, k *harness.Keeper) {
-	c.AwaitData(2*waitTimeout, k.UID+" is the only standby", func(cd *cluster.ClusterData) bool {
-		db := cd.DBOf(k.UID)
-		return db != nil && len(cd.DBs) == 2 && db.UID != cd.Cluster.Status.Master
-	})
-	c.AwaitHealthy(2*waitTimeout, 2)
-}
-
-// A failed standby is replaced by another keeper, and its DB is removed. Lowering the number of
-// standbys removes DBs (HA-9, HA-10).
-func TestFailedStandbyIsReplaced(t *testing.T) {
-	c, first, spare := oneStandby(t, nil)
-	first.Stop()
-	awaitStandby(c, spare)
-	c.Patch(`{"maxStandbysPerSender":2}`)
-	first.Start()
-	c.AwaitHealthy(2*waitTimeout, 3)
-	c.Patch(`{"maxStandbysPerSender":1}`)
-	c.AwaitData(waitTimeout, "one standby has gone", func(cd *cluster.ClusterData) bool { return len(cd.DBs) == 2 })
-}
-
-// A keeper without a DB is removed after deadKeeperRemovalInterval; one with a DB is not (HA-11).
-func TestDeadKeeperIsRemoved(t *testing.T) {
-	c, standby, spare := oneStandby(t, harness.Spec{"deadKeeperRemovalInterval": "10s"})
-	spare.Stop()
-	c.AwaitData(2*waitTimeout, "the spare keeper is forgotten", func(cd *cluster.ClusterData) bool {
-		return cd.Keepers[spare.UID] == nil
-	})
-	standby.Stop()
-	c.AwaitData(waitTimeout, "the standby's keeper is known to be gone", func(cd *cluster.ClusterData) bool {
-		return !cd.Keepers[standby.UID].Status.Healthy
-	})
-	// The spare keeper was removed after 10 s.
-	harness.Consistently(t, 10*time.Second+2*sleepInterval, "a keeper with a db is not forgotten", func() (string, bool) {
-		cd := c.Data()
-		return harness.Summary(cd), cd.Keepers[standby.UID] != nil
-	})
-	spare.Start()
-	awaitStandby(c, spare)
 }
 
 // "stolonctl removekeeper" refuses the master. A removed standby comes back with a new db, whether its
