@@ -116,6 +116,7 @@ type Cluster struct {
 	relays  bool
 	metrics bool
 	spec    string // its file
+	pgBin   string // replaces PGBin for the keepers, unless it is empty
 	place   func(name string) servers.Place
 }
 
@@ -244,6 +245,9 @@ func Start(t testing.TB, o Options) *Cluster {
 	}
 	c.spec, c.relays = c.WriteSpec(o.Spec), o.Relays
 	c.metrics = o.Metrics
+	if o.allowsTemplate() && claimTemplate(t) {
+		c.useTemplate()
+	}
 	if o.BeforeStart != nil {
 		o.BeforeStart(c)
 	}

@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -45,7 +46,7 @@ func (k *Keeper) Start() {
 
 func (k *Keeper) args() []string {
 	usual := append(k.c.storeFlags(k.Relay),
-		"--uid="+k.UID, "--data-dir="+k.DataDir, "--pg-bin-path="+PGBin(),
+		"--uid="+k.UID, "--data-dir="+k.DataDir, "--pg-bin-path="+cmp.Or(k.c.pgBin, PGBin()),
 		"--pg-listen-address="+k.place.Address, "--pg-port="+k.Port, "--peer-port="+k.peerPort,
 		"--pg-su-username="+Superuser, "--pg-su-passwordfile="+k.c.passwordFile("su"),
 		"--pg-repl-username="+Replication, "--pg-repl-passwordfile="+k.c.passwordFile("repl"))
