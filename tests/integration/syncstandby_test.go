@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 	"stolon/tests/harness"
 )
@@ -59,6 +60,45 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	master.Start()
 	w.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 20)
 	w.WantAll(t, c.Proxies[0].SQL())
+}
+
+// With two required synchronous standbys, each of them has every acknowledged commit. So the master and one of them
+// may fail together. The survivor's commits wait until two standbys are back.
+func TestTwoSynchronousStandbysLoseNothing(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"synchronousReplication": true, "minSynchronousStandbys": 2, "maxSynchronousStandbys": 2,
+	})})
+	c.AwaitSynchronous(waitTimeout)
+	master, standbys := c.Roles()
+	survivor, other := standbys[0], standbys[1]
+	client := c.Proxies[0].SQL()
+	w := harness.StartWriter(client)
+	w.AwaitRows(t, waitTimeout, 20)
+
+	// The other standby's confirmation is not enough, so that standby alone can't have an acknowledged commit.
+	receivers := survivor.SignalServer("walreceiver", unix.SIGSTOP)
+	if len(receivers) != 1 {
+		t.Fatalf("%s has %d WAL receivers, want 1", survivor.UID, len(receivers))
+	}
+	const waitsForOne = `select count(*) filter (where flush_lsn = pg_current_wal_flush_lsn()) = 1
+		and count(*) filter (where sync_state = 'sync') = 2
+		and exists (select from pg_stat_activity where wait_event = 'SyncRep') from pg_stat_replication`
+	master.SQL().AwaitQuery(waitTimeout, waitsForOne, "true")
+
+	other.KillBoth()
+	master.KillBoth()
+	survivor.SignalServer("walreceiver", unix.SIGCONT)
+	c.AwaitData(2*waitTimeout, survivor.UID+" is elected", func(cd *cluster.ClusterData) bool {
+		return cd.Master().Spec.KeeperUID == survivor.UID
+	})
+
+	master.Start()
+	other.Start()
+	w.AwaitRowsSince(t, 2*waitTimeout, time.Now(), 20)
+	c.AwaitHealthy(2*waitTimeout, 3)
+	survivor.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication where sync_state = 'sync'", "2")
+	w.WantAll(t, client)
 }
 
 // If there is a spare, a synchronous standby that dies, is stopped or confirms nothing doesn't block writes
