@@ -11,15 +11,7 @@ permissions:
 
 jobs:
   test:
-    runs-on: ubuntu-latest
-    container:
-      image: golang:1.26-bookworm
-      options: --init
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@v4
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: ./test
+    uses: ./.github/workflows/scheduled.yml
 
   images:
     needs: test

@@ -16,16 +16,19 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-latest
-    # The scripts fetch PostgreSQL, Consul and promtool from Debian.
+    # The scripts fetch packages from Debian. The fault runner needs network and mount namespaces.
     container:
       image: golang:1.26-bookworm
-      options: --init
-    timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        suite: [default, lint]
+      options: --init --privileged
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: ./test ${{ matrix.suite }}
+      - run: .ci/run
+      - name: Upload the logs of failed tests
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs
+          path: /tmp/stolon-*
+          if-no-files-found: ignore

@@ -69,7 +69,8 @@ func build(t *testing.T, target, image, version string) {
 		args = append(args, "--build-arg", "DEBIAN="+release)
 	}
 	out, err := exec.Command("docker", append(args, "../..")...).CombinedOutput()
-	if why := regexp.MustCompile(`PostgreSQL \d+ can't be had: .*`).Find(out); err != nil && why != nil {
+	inCI := os.Getenv("CI") != ""
+	if why := regexp.MustCompile(`PostgreSQL \d+ can't be had: .*`).Find(out); err != nil && why != nil && !inCI {
 		t.Skipf("%s", why)
 	}
 	if err != nil {

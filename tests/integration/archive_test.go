@@ -82,9 +82,7 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 			command := a.ArchiveCommand()
 			pgBackRest := configurePgBackRest(t, a)
 			if tool == "pgbackrest" {
-				if _, err := exec.LookPath(tool); err != nil {
-					t.Skip("pgBackRest is neither installed nor could ./test fetch it")
-				}
+				harness.RequireProgram(t, tool)
 				command = pgBackRest + ` --pg1-path="$(pwd -P)" archive-push %p` // the keepers share a host
 			}
 			slow := fmt.Sprintf("if [ -e %s ]; then sleep 2; fi; %s", a.Path("slow"), command)

@@ -28,9 +28,7 @@ var (
 // from the backup instead of the master.
 func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	t.Parallel()
-	if _, err := exec.LookPath("pgbackrest"); err != nil {
-		t.Skip("pgBackRest is neither installed nor could ./test fetch it")
-	}
+	harness.RequireProgram(t, "pgbackrest")
 	// The default directories are per user, so keep them apart from those of other tests.
 	for _, name := range []string{"PGBACKREST_LOCK_PATH", "PGBACKREST_LOG_PATH"} {
 		if err := os.Setenv(name, t.TempDir()); err != nil {

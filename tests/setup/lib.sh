@@ -6,6 +6,13 @@
 say() { echo "$self: $*"; }
 die() { echo "$self: $*" >&2; exit 1; }
 
+# skip reports that the check $1 is left out for the reason $2. CI must not skip a check, so there it
+# ends the script.
+skip() {
+	[ -z "${CI:-}" ] || die "$1: $2"
+	say "$1: skipped: $2"
+}
+
 # usage prints the comment at the top of the script $1.
 usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$1"; }
 
@@ -50,8 +57,8 @@ find_postgres() {
 }
 
 # need installs what is missing of: cc (a C compiler, which the race detector
-# needs), postgres, compose, debootstrap, jdbc, jq, openssl, network (iproute2 and nftables),
-# drivers (HikariCP, asyncpg, SQLAlchemy and PgBouncer),
+# needs), postgres, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
+# network (iproute2 and nftables), drivers (HikariCP, asyncpg, SQLAlchemy and PgBouncer),
 # patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
 need() {
@@ -72,7 +79,8 @@ need() {
 			[ -x /usr/sbin/pgbouncer ] || packages+=(pgbouncer)
 			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)
 			;;
-		debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
+		docker) command -v dockerd >/dev/null || packages+=(docker.io) ;;
+		chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)
 			command -v containerd >/dev/null || packages+=(containerd)
 			command -v iptables >/dev/null || packages+=(iptables)
@@ -110,6 +118,19 @@ need() {
 	rm -f "$log"
 	[[ " $* " != *" postgres "* ]] || find_postgres || die "apt-get installed no PostgreSQL of a supported version (13 to 19)"
 }
+
+# find_docker fails unless a Docker engine is reachable. In CI, where the tests run in a privileged
+# container without an engine, it installs and starts one.
+find_docker() {
+	! docker version >/dev/null 2>&1 || return 0
+	[ -n "${CI:-}" ] && as_root || return 1
+	need docker
+	say "starting a Docker engine; its log is /tmp/stolon-dockerd.log"
+	setsid dockerd </dev/null >/tmp/stolon-dockerd.log 2>&1 &
+	timeout 60 sh -c 'until docker version; do sleep 1; done' >/dev/null 2>&1
+}
+
+need_docker() { find_docker || die "the Docker engine is unreachable; check 'docker version'"; }
 
 # begin_fetch locks .test, which worktrees may share, and end_fetch unlocks it. Check again what is
 # missing after taking the lock.
@@ -218,15 +239,14 @@ need_consul() {
 }
 
 # need_debian_program puts program $1 into PATH: the installed one, or that of Debian bookworm's
-# package $2, unpacked into .test/$2. It fails if there is neither. CI must not skip a check, so
-# there it ends the script.
+# package $2, unpacked into .test/$2. It fails if there is neither.
 need_debian_program() {
 	! command -v "$1" >/dev/null || return 0
 	PATH=$PATH:$root/.test/$2/usr/bin
 	begin_fetch
 	if ! command -v "$1" >/dev/null; then
 		say "fetching $1 from Debian bookworm into .test/$2 (once)"
-		unpack_program "$2" bookworm "$2" || [ -z "${CI:-}" ] || die "cannot fetch $1; the log is $root/.test/$2.log"
+		unpack_program "$2" bookworm "$2" || say "cannot fetch $1; the log is $root/.test/$2.log"
 	fi
 	end_fetch
 	command -v "$1" >/dev/null

@@ -38,7 +38,7 @@ lint_scripts() {
 	if need_debian_program shellcheck shellcheck; then
 		shellcheck -x "${scripts[@]}"
 	else
-		say "shellcheck: skipped: it is not installed"
+		skip shellcheck "it is not installed"
 	fi
 }
 
@@ -54,6 +54,6 @@ lint_alert_rules() {
 		quiet promtool check config examples/monitoring/prometheus.yaml
 		quiet promtool test rules examples/monitoring/alerts_test.yaml
 	else
-		say "alert rules: skipped: promtool is not installed"
+		skip "alert rules" "promtool is not installed"
 	fi
 }

@@ -35,14 +35,14 @@ need_unpacked_postgres() {
 }
 
 # need_pgbackrest puts pgBackRest on the PATH, by default that of Debian sid, which
-# knows the newest PostgreSQL. Only one test needs it, which is skipped without.
+# knows the newest PostgreSQL. Outside CI, its tests are skipped without it.
 need_pgbackrest() {
 	command -v pgbackrest >/dev/null && return 0
 	PATH=$PATH:$root/.test/pgbackrest/usr/bin
 	[ ! -e "$root/.test/pgbackrest/ready" ] || return 0
 	say "fetching pgBackRest of Debian sid into .test/pgbackrest (once, about 20 MB)"
 	fetch_whole pgbackrest sid usr/bin pgbackrest ||
-		say "pgBackRest could not be fetched, its test is skipped; the log is $root/.test/pgbackrest.log"
+		skip "the tests with pgBackRest" "it could not be fetched; the log is $root/.test/pgbackrest.log"
 }
 
 # fetch_whole unpacks the packages $4... of the suites $2 into .test/$1, beside the

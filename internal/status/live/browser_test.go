@@ -1,3 +1,5 @@
+//go:build integration
+
 package live
 
 import (
@@ -27,12 +29,12 @@ type browser struct {
 	lastID    int
 }
 
-// openBrowser starts Chromium with an empty tab, or skips the test where there is none.
+// openBrowser starts Chromium with an empty tab.
 func openBrowser(t *testing.T) *browser {
 	t.Helper()
 	program, err := exec.LookPath("chromium")
 	if err != nil {
-		t.Skip("chromium is not installed")
+		t.Fatalf("%v; ./test browser installs it", err)
 	}
 	requestReader, requestWriter, err := os.Pipe()
 	if err != nil {

@@ -1,0 +1,48 @@
+# Every suite of ./test, each night and before a release. The jobs and their seeds are defined in ./test.
+name: scheduled
+
+on:
+  schedule:
+    - cron: "17 3 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-latest
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: echo "jobs=$(./test scheduled)" >>"$GITHUB_OUTPUT"
+
+  test:
+    needs: list
+    runs-on: ubuntu-latest
+    # The scripts fetch packages from Debian. Some suites create namespaces or start a Docker engine, whose
+    # storage can't be on the container's overlay file system.
+    container:
+      image: golang:1.26-bookworm
+      options: --init --privileged --volume /var/lib/docker
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        job: ${{ fromJSON(needs.list.outputs.jobs) }}
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: ./test scheduled ${{ matrix.job }}
+      - name: Upload the logs of failed tests, and the inputs of failed fuzz targets
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.job }}
+          path: |
+            /tmp/stolon-*
+            internal/**/testdata/fuzz
+          if-no-files-found: ignore
