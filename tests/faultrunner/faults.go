@@ -2,8 +2,12 @@ package main
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +21,9 @@ import (
 // A fault is a failure and its repair.
 type fault struct {
 	name string
+	// prepare, which may be nil, creates the situation for the fault before a measurement begins. The function that it
+	// returns is called after the repair.
+	prepare func(*site) (end func())
 	// inject starts the fault, and returns a function that ends it.
 	inject func(*site) (repair func())
 	// lasts is its duration. If that is 0, it lasts until clients commit again, and then for shortFault.
@@ -34,7 +41,7 @@ type fault struct {
 	electsStoreLeader bool
 	// anySystem means that it applies to Patroni too.
 	anySystem bool
-	// needsArchive limits it to the soak, and benchmarkOnly to measurements.
+	// needsArchive excludes it from measurements, and benchmarkOnly limits it to them.
 	needsArchive, benchmarkOnly bool
 }
 
@@ -49,6 +56,11 @@ const (
 )
 
 func noRepair() {}
+
+// restoreCommand returns a restore_command that obeys hangFile.
+func restoreCommand(archive harness.Archive) string {
+	return fmt.Sprintf("while test -e %s; do sleep 1; done; %s", archive.Path(hangFile), archive.RestoreCommand())
+}
 
 // processFaults kill, stop and freeze processes.
 var processFaults = []fault{
@@ -84,7 +96,7 @@ var processFaults = []fault{
 		return freeze(s.syncStandby())
 	}},
 	{name: "freeze-both-standbys", target: "standby", lasts: longFault, keepsMaster: true, inject: func(s *site) func() {
-		return freeze(s.syncStandby(), s.spare())
+		return freeze(s.standbys()...)
 	}},
 	{name: "freeze-wal-receiver", keepsMaster: true, inject: func(s *site) func() {
 		standby := s.syncStandby()
@@ -95,7 +107,11 @@ var processFaults = []fault{
 	}},
 	// It lasts less than failInterval.
 	{name: "freeze-all-keepers", lasts: 12 * time.Second, keepsMaster: true, inject: func(s *site) func() {
-		return freeze(s.Keepers[0].Process, s.Keepers[1].Process, s.Keepers[2].Process)
+		keepers := []*harness.Process{s.master().Process}
+		for _, k := range s.standbys() {
+			keepers = append(keepers, k.Process)
+		}
+		return freeze(keepers...)
 	}},
 	{name: "kill-sentinel-and-proxy", target: "sentinel", keepsMaster: true, inject: func(s *site) func() {
 		sentinel, proxy := s.leader, s.Proxies[longLived+1]
@@ -164,9 +180,10 @@ var serviceFaults = []fault{
 	}},
 	{name: "raise-max-connections", inject: raiseMaxConnections},
 	{name: "delete-shared-memory", inject: func(s *site) func() {
+		loginsNeedIt := strings.HasPrefix(s.master().SQL().Query("show server_version"), "15.")
 		s.master().DeleteSharedMemory()
-		if s.master().SQL().Connect(timeout) == nil {
-			s.t.Fatalf("a login works without the shared memory; this fault needs PostgreSQL 15")
+		if loginsNeedIt && s.master().SQL().Connect(timeout) == nil {
+			s.t.Fatalf("a login works without the shared memory")
 		}
 		s.Proxies[longLived].SQL().AwaitQuery(timeout, "select 1", "1")
 		return noRepair
@@ -184,8 +201,9 @@ var serviceFaults = []fault{
 		return both(kill(s.master()), func() { os.Remove(s.archive.Path(hangFile)) })
 	}},
 	{name: "backlog-kill-master", kills: (*site).master, inject: func(s *site) func() {
-		s.syncStandby().SQL().Query("select pg_wal_replay_pause()")
-		s.spare().SQL().Query("select pg_wal_replay_pause()")
+		for _, k := range s.standbys() {
+			k.SQL().Query("select pg_wal_replay_pause()")
+		}
 		for range 6 {
 			s.master().SQL().Query("select pg_logical_emit_message(true, 'soak', repeat('x', 16 << 20))")
 		}
@@ -204,6 +222,22 @@ var serviceFaults = []fault{
 	// The CPUs and the disk are saturated, and a client loads data in bulk. Set STOLON_TEST_SCRATCH to a directory on a
 	// disk.
 	{name: "saturate", lasts: longFault, anySystem: true, benchmarkOnly: true, inject: saturate},
+	{name: "bulk-kill-master", benchmarkOnly: true, prepare: startBulkLoad, inject: func(s *site) func() {
+		defer s.pauseWriters(false)
+		return kill(s.master())
+	}},
+	{
+		name: "lagging-switchover", benchmarkOnly: true,
+		prepare: func(s *site) func() {
+			undo := s.slowLink(s.spare())
+			s.writeWAL(s.master().SQL(), 80)
+			return undo
+		},
+		inject: func(s *site) func() {
+			s.manager.switchover()
+			return noRepair
+		},
+	},
 }
 
 // outlast waits until an injected fault is due for its repair.
@@ -259,6 +293,37 @@ func (s *site) blockReplay(standby *harness.Keeper) {
 	standby.SQL().AwaitQuery(timeout, startupWaitEvent, "relation")
 }
 
+// slowLink lets the standby receive 1 MB of WAL per second, from any instance.
+func (s *site) slowLink(standby *harness.Keeper) (undo func()) {
+	var ports []string
+	for _, k := range s.Keepers {
+		ports = append(ports, k.Port)
+	}
+	return s.hosts[slices.Index(s.Keepers, standby)].LimitRate(1, ports...)
+}
+
+// writeWAL writes that many MB of WAL, and no data.
+func (s *site) writeWAL(server harness.Server, megabytes int) {
+	const statement = "select count(pg_logical_emit_message(true, 'lag', repeat('x', 1 << 20))) from generate_series(1, %d)"
+	if _, err := server.Try(timeout, fmt.Sprintf(statement, megabytes)); err != nil {
+		s.t.Fatalf("write %d MB of WAL: %v", megabytes, err)
+	}
+}
+
+// startBulkLoad pauses the writers, so that no commit flushes the WAL, and returns at a random moment of a COPY.
+func startBulkLoad(s *site) (end func()) {
+	master := s.master().SQL()
+	master.Query("drop table if exists bulk; " + createBulkTable)
+	begin := master.Query("select pg_current_wal_lsn()")
+	s.pauseWriters(true)
+
+	var load sync.WaitGroup
+	load.Go(func() { _, _ = master.Try(timeout, copyRows(250_000)) }) // the fault ends it
+	hasWritten := fmt.Sprintf("select pg_current_wal_lsn() - '%s' > %d", begin, 8<<20+rand.N(32<<20))
+	master.AwaitQuery(timeout, hasWritten, "true")
+	return load.Wait
+}
+
 // raiseMaxConnections makes the master start with a limit above that of the standbys, which pauses their replay.
 func raiseMaxConnections(s *site) (repair func()) {
 	master := s.master()
@@ -272,7 +337,7 @@ func raiseMaxConnections(s *site) (repair func()) {
 	s.awaitCommits()
 	s.awaitHealthy()
 	s.recordRoles()
-	s.AwaitCaughtUp(timeout, s.master(), s.syncStandby(), s.spare())
+	s.AwaitCaughtUp(timeout, s.master(), s.standbys()...)
 
 	// After a failover the limit is still pending on the new master.
 	s.Ctl("restart", "--pending", "--yes")

@@ -66,6 +66,7 @@ type result struct {
 	clientGap    time.Duration // the longest of any single client
 	storeOutage  time.Duration // until the store accepted a write; 0 if not measured
 	postgres     time.Duration // of gap, what PostgreSQL took for its shutdown and promotion
+	firstCommit  time.Duration // from the end of the promotion to the next acknowledgement; 0 without one
 	disconnects  int
 	failedLogins int
 	failedOver   bool
@@ -92,7 +93,14 @@ func measureOnce(s *site, f fault) result {
 	})()
 	disconnects := s.disconnects()
 	timeline := s.timeline()
-	postgresTime := s.timePostgres()
+	marks := logMarks{}
+	if s.Cluster != nil {
+		marks = s.markLogs()
+	}
+	endPreparation := noRepair
+	if f.prepare != nil {
+		endPreparation = f.prepare(s)
+	}
 	start := time.Now()
 	repair := f.inject(s)
 
@@ -101,8 +109,10 @@ func measureOnce(s *site, f fault) result {
 		r.storeOutage = s.awaitStore(start, s.members[(s.masterHost+1)%hostCount])
 	}
 	s.outlast(f)
-	r.postgres = postgresTime()
+	r.postgres = s.postgresTime(marks)
+	r.firstCommit = s.timeToFirstCommit(marks)
 	repair()
+	endPreparation()
 	s.awaitHealthy()
 	if f.lasts > 0 {
 		time.Sleep(observation)
@@ -153,6 +163,9 @@ func printRun(label string, f fault, r result) {
 	if f.electsStoreLeader {
 		fmt.Printf(", store unavailable for %.2f s", r.storeOutage.Seconds())
 	}
+	if r.firstCommit > 0 {
+		fmt.Printf(", first commit %.2f s after the promotion", r.firstCommit.Seconds())
+	}
 	if f.lasts > 0 {
 		fmt.Printf(", %.2f s for the slowest client, %d sessions closed, %d logins failed",
 			r.clientGap.Seconds(), r.disconnects, r.failedLogins)
@@ -161,12 +174,13 @@ func printRun(label string, f fault, r result) {
 }
 
 func printSummary(label string, f fault, results []result, lostRows int) {
-	var gaps, storeOutages, postgresTimes []time.Duration
+	var gaps, storeOutages, postgresTimes, firstCommits []time.Duration
 	failovers := 0
 	for _, r := range results {
 		gaps = append(gaps, r.gap)
 		storeOutages = append(storeOutages, r.storeOutage)
 		postgresTimes = append(postgresTimes, r.postgres)
+		firstCommits = append(firstCommits, r.firstCommit)
 		if r.failedOver {
 			failovers++
 		}
@@ -179,6 +193,9 @@ func printSummary(label string, f fault, results []result, lostRows int) {
 	}
 	if share := harness.Median(postgresTimes); share > 0 {
 		fmt.Printf(", median of PostgreSQL's shutdown and promotion %.2f s", share.Seconds())
+	}
+	if longest := slices.Max(firstCommits); longest > 0 {
+		fmt.Printf(", first commit at most %.2f s after the promotion", longest.Seconds())
 	}
 	fmt.Println()
 }

@@ -3,8 +3,6 @@ package main
 import (
 	"regexp"
 	"time"
-
-	"stolon/tests/harness"
 )
 
 // The first and the last line that PostgreSQL logs about each of its parts in a change of master.
@@ -19,34 +17,36 @@ func between(first, last string) *regexp.Regexp {
 	return regexp.MustCompile(`(?ms)` + prefix + first + `.*?` + prefix + last)
 }
 
-// timePostgres returns a function that says how long PostgreSQL itself has taken since this call to shut the old master
-// down and to promote the new one, according to the logs. A part that did not occur counts as 0, as does Patroni.
-func (s *site) timePostgres() func() time.Duration {
-	marks := map[*harness.Keeper]int{}
-	if s.Cluster != nil {
-		for _, k := range s.Keepers {
-			marks[k] = k.Mark()
+// postgresTime returns how long PostgreSQL itself has taken since the marks to shut the old master down and to promote
+// the new one, according to the logs. A part that did not occur counts as 0, as does Patroni.
+func (s *site) postgresTime(marks logMarks) (total time.Duration) {
+	for p := range marks {
+		lines := promotionLines
+		if p == s.master().Process {
+			lines = shutdownLines
 		}
+		began, ended := loggedTimes(marks.since(p), lines)
+		total += ended.Sub(began)
 	}
-
-	return func() (total time.Duration) {
-		for k, mark := range marks {
-			lines := promotionLines
-			if k == s.master() {
-				lines = shutdownLines
-			}
-			total += loggedTime(k.Log()[mark:], lines)
-		}
-		return total
-	}
+	return total
 }
 
-func loggedTime(log string, lines *regexp.Regexp) time.Duration {
-	match := lines.FindStringSubmatch(log)
-	if match == nil {
-		return 0
+// timeToFirstCommit returns the time from the end of a promotion after the marks to the next acknowledgement, or 0.
+func (s *site) timeToFirstCommit(marks logMarks) time.Duration {
+	for p := range marks {
+		_, promoted := loggedTimes(marks.since(p), promotionLines)
+		if acks := since(acknowledgementTimes(s.writers), promoted); !promoted.IsZero() && len(acks) > 0 {
+			return acks[0].Sub(promoted)
+		}
 	}
-	began, _ := time.Parse(time.DateTime, match[1]) // the default log_line_prefix
-	ended, _ := time.Parse(time.DateTime, match[2])
-	return ended.Sub(began)
+	return 0
+}
+
+// loggedTimes returns zero times if the log lacks the lines.
+func loggedTimes(log string, lines *regexp.Regexp) (began, ended time.Time) {
+	if match := lines.FindStringSubmatch(log); match != nil {
+		began, _ = time.ParseInLocation(time.DateTime, match[1], time.Local) // the default log_line_prefix
+		ended, _ = time.ParseInLocation(time.DateTime, match[2], time.Local)
+	}
+	return began, ended
 }

@@ -29,7 +29,8 @@ const (
 )
 
 // A site is three hosts, each with a member of the store and the processes of an HA manager, and a client of each
-// host's proxy. Index i of each slice belongs to the same host.
+// host's proxy. Index i of each slice belongs to the same host. In chaos the third host may lack its keeper, or a
+// fourth one may have only a keeper.
 type site struct {
 	*harness.Cluster // nil with Patroni
 
@@ -39,8 +40,11 @@ type site struct {
 	places  []servers.Place
 	members []*servers.Store
 	manager manager
-	archive harness.Archive // only in the soak
+	archive harness.Archive // not in measurements
 	writers []*harness.Writer
+
+	keeperCount   int
+	prepareKeeper func(*harness.Keeper) // is called before the first start of each keeper
 
 	// The roles at the last call of recordRoles. Faults use these, because another fault may have stopped the store.
 	masterHost      int
@@ -49,20 +53,26 @@ type site struct {
 	storeLeader     *servers.Store
 }
 
-// newSite starts the system that -system names. Patroni takes only synchronousReplication from the spec.
-func newSite(t testing.TB, spec harness.Spec) *site {
-	s := &site{t: t, network: network.New(t)}
-	for i := range hostCount {
+// newHosts returns a site for that many keepers, on which only the store runs.
+func newHosts(t testing.TB, keepers int, store string) *site {
+	s := &site{t: t, network: network.New(t), keeperCount: keepers, prepareKeeper: func(*harness.Keeper) {}}
+	for i := range max(hostCount, keepers) {
 		s.hosts = append(s.hosts, s.network.Host(fmt.Sprint("host", i)))
 		s.places = append(s.places, s.hosts[i].Place())
 	}
 
-	system := systems[*systemName]
-	if system.store == servers.Consul {
-		s.members = servers.StartConsulClusterAt(t, s.places)
+	if store == servers.Consul {
+		s.members = servers.StartConsulClusterAt(t, s.places[:hostCount])
 	} else {
-		s.members = servers.StartEtcdClusterAt(t, s.places, "--auto-compaction-retention=5m")
+		s.members = servers.StartEtcdClusterAt(t, s.places[:hostCount], "--auto-compaction-retention=5m")
 	}
+	return s
+}
+
+// newSite starts the system that -system names. Patroni takes only synchronousReplication from the spec.
+func newSite(t testing.TB, spec harness.Spec) *site {
+	system := systems[*systemName]
+	s := newHosts(t, hostCount, system.store)
 	s.manager = system.start(s, spec)
 	s.manager.awaitHealthy()
 
@@ -91,10 +101,22 @@ func (s *site) recordRoles() {
 func (s *site) master() *harness.Keeper      { return s.Keepers[s.masterHost] }
 func (s *site) syncStandby() *harness.Keeper { return s.Keepers[s.syncStandbyHost] }
 
-// spare returns the third keeper.
+// standbys returns the running keepers other than the master's.
+func (s *site) standbys() []*harness.Keeper {
+	return slices.DeleteFunc(slices.Clone(s.Keepers), func(k *harness.Keeper) bool {
+		return k == s.master() || !k.Running()
+	})
+}
+
+// spare returns a standby for which commits don't wait. If there is none, it returns a synchronous standby.
 func (s *site) spare() *harness.Keeper {
-	isSpare := func(k *harness.Keeper) bool { return k != s.master() && k != s.syncStandby() }
-	return s.Keepers[slices.IndexFunc(s.Keepers, isSpare)]
+	listed := s.DB(s.master()).Spec.SynchronousStandbys
+	for _, k := range s.standbys() {
+		if k != s.syncStandby() && !slices.Contains(listed, s.DB(k).UID) {
+			return k
+		}
+	}
+	return s.syncStandby()
 }
 
 // awaitHealthy waits until all standbys stream and all writers commit.
@@ -120,6 +142,13 @@ func (s *site) awaitCommits() {
 	harness.Await(s.t, timeout, "a commit is acknowledged", func() (string, bool) {
 		return "none", slices.ContainsFunc(s.writers, func(w *harness.Writer) bool { return !w.FirstSince(since).IsZero() })
 	})
+}
+
+// pauseWriters makes the writers wait, with their sessions open, or lets them continue.
+func (s *site) pauseWriters(paused bool) {
+	for _, w := range s.writers {
+		w.SetPaused(paused)
+	}
 }
 
 // A statusReport is the part of the output of "stolonctl status" that is checked.

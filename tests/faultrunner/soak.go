@@ -5,8 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,10 +36,9 @@ func newSoak(t *recorder) *soak {
 	s.site = newSite(t, harness.Spec{
 		"synchronousReplication": true,
 		"pgParameters": map[string]string{
-			"archive_mode":    "always",
-			"archive_command": archive.ArchiveCommand(),
-			"restore_command": fmt.Sprintf("while test -e %s; do sleep 1; done; %s",
-				archive.Path(hangFile), archive.RestoreCommand()),
+			"archive_mode":                "always",
+			"archive_command":             archive.ArchiveCommand(),
+			"restore_command":             restoreCommand(archive),
 			"max_standby_streaming_delay": "1h",
 			"max_connections":             "40",
 			"max_wal_size":                "128MB",
@@ -101,7 +98,7 @@ func (s *soak) run(ctx context.Context, faults []fault) {
 			next := s.started.Add(*interval * time.Duration(len(s.rounds)))
 			mono.Sleep(ctx, time.Until(next))
 
-			finished := len(s.rounds) >= len(faults) && time.Since(s.started) >= *duration
+			finished := len(s.rounds) >= len(faults) && time.Since(s.started) >= cmp.Or(*duration, 90*time.Minute)
 			more = recovered && !finished && ctx.Err() == nil
 			if !more {
 				break
@@ -120,7 +117,7 @@ func (s *soak) run(ctx context.Context, faults []fault) {
 func (s *soak) inject(f fault) (recovered bool) {
 	r := round{fault: f.name}
 	violations := len(s.t.violations())
-	saveLogs := s.markLogs()
+	marks := s.markLogs()
 
 	var master *harness.Keeper
 	start := time.Now()
@@ -136,7 +133,7 @@ func (s *soak) inject(f fault) (recovered bool) {
 	recovered = s.t.step(f.name+", recovery", s.awaitRecovery)
 	r.recovery = time.Since(repaired)
 	if !recovered {
-		saveLogs(fmt.Sprintf("%d-%s-unhealthy", len(s.rounds)+1, f.name))
+		s.saveLogs(fmt.Sprintf("soak-%d-%s-unhealthy", len(s.rounds)+1, f.name), marks)
 		recovered = s.t.step(f.name+", restart of the keepers", s.restartKeepers)
 	}
 	r.gap = harness.Gap(start, s.writers...)
@@ -156,7 +153,7 @@ func (s *soak) inject(f fault) (recovered bool) {
 	fmt.Printf("%s %3d %-26s %5.2f s without a commit, healthy %4.1f s after the repair, new master: %t\n",
 		start.Format(time.TimeOnly), len(s.rounds), f.name, r.gap.Seconds(), r.recovery.Seconds(), r.newMaster)
 	if r.violations > 0 {
-		saveLogs(fmt.Sprintf("%d-%s", len(s.rounds), f.name))
+		s.saveLogs(fmt.Sprintf("soak-%d-%s", len(s.rounds), f.name), marks)
 	}
 	return recovered
 }
@@ -189,41 +186,4 @@ func (s *soak) restartKeepers() {
 		k.Restart()
 	}
 	s.awaitRecovery()
-}
-
-func (s *soak) processes() (all []*harness.Process) {
-	for i := range hostCount {
-		all = append(all, s.Keepers[i].Process, s.Sentinels[i].Process, s.Proxies[i].Process)
-	}
-	return all
-}
-
-// markLogs returns a function that saves the status, the history, and what the daemons have logged since.
-func (s *soak) markLogs() (save func(name string)) {
-	marks := map[*harness.Process]int{}
-	for _, p := range s.processes() {
-		marks[p] = p.Mark()
-	}
-
-	return func(name string) {
-		dir, err := os.MkdirTemp(cmp.Or(os.Getenv("STOLON_TEST_LOGS"), "/tmp"), "stolon-soak-"+name+"-")
-		if err != nil {
-			s.t.Logf("save the logs: %v", err)
-			return
-		}
-		files := map[string]string{}
-		for p, mark := range marks {
-			files[p.Name] = p.Log()[mark:]
-		}
-		for _, command := range []string{"status", "history"} {
-			stdout, stderr, _ := s.RunCtl("", command)
-			files[command] = stdout + stderr
-		}
-		for file, text := range files {
-			if err := os.WriteFile(filepath.Join(dir, file+".log"), []byte(text), 0o644); err != nil {
-				s.t.Logf("save the logs: %v", err)
-			}
-		}
-		s.t.Logf("the logs are in %s", dir)
-	}
 }

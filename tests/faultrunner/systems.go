@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -54,8 +55,9 @@ type stolonManager struct {
 }
 
 func startStolon(s *site, spec harness.Spec) manager {
-	spec["initMode"] = "new"
-	spec["usePgrewind"] = true
+	given := spec
+	spec = harness.Spec{"initMode": "new", "usePgrewind": true}
+	maps.Copy(spec, given)
 	if err := json.Unmarshal([]byte(*extraSpec), &spec); err != nil {
 		s.t.Fatalf("-spec: %v", err)
 	}
@@ -68,26 +70,34 @@ func startStolon(s *site, spec harness.Spec) manager {
 		// Processes are named by their kind and a digit.
 		Place: func(name string) servers.Place { return s.places[name[len(name)-1]-'0'] },
 	})
+	s.Cluster = c
 
-	for i, member := range s.members {
+	for i := range s.hosts {
 		var flags []string
-		if member.Backend == servers.Consul {
+		if member := s.members[i%hostCount]; member.Backend == servers.Consul {
 			flags = []string{"--store-endpoints=" + member.Endpoint} // the local agent
 		}
+		if i < s.keeperCount {
+			keeper := c.AddKeeper()
+			keeper.Flags = flags
+			s.prepareKeeper(keeper)
+			keeper.Start()
+		}
+		if i >= hostCount {
+			continue
+		}
+
 		if i > 0 {
 			sentinel := c.AddSentinel("")
 			sentinel.Flags = flags
 			sentinel.Start()
 		}
-		keeper := c.AddKeeper()
-		keeper.Flags = flags
-		keeper.Start()
 		proxy := c.AddProxy()
 		proxy.Flags = flags
 		proxy.Start()
 	}
-	s.Cluster = c
-	return stolonManager{Cluster: c, t: s.t, synchronous: spec["synchronousReplication"] == true}
+	synchronous := spec["synchronousReplication"] == true && spec["role"] != "standby"
+	return stolonManager{Cluster: c, t: s.t, synchronous: synchronous}
 }
 
 func (m stolonManager) proxies() (all []harness.Server) {
@@ -98,7 +108,7 @@ func (m stolonManager) proxies() (all []harness.Server) {
 }
 
 func (m stolonManager) awaitHealthy() {
-	m.AwaitHealthy(timeout, hostCount)
+	m.AwaitHealthy(timeout, len(m.Keepers))
 	if m.synchronous {
 		m.AwaitSynchronous(timeout)
 	}

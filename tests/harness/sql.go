@@ -277,6 +277,7 @@ type Writer struct {
 	stop    context.CancelFunc
 	done    chan struct{}
 	delay   atomic.Int64 // a time.Duration; see Throttle
+	paused  atomic.Bool
 
 	mu    sync.Mutex
 	acked []int       // numbers
@@ -321,6 +322,9 @@ func startWriter(first int, servers []Server) *Writer {
 // Throttle adds a delay after each row and before each reconnection.
 func (w *Writer) Throttle(delay time.Duration) { w.delay.Store(int64(delay)) }
 
+// SetPaused makes the writer wait after its next acknowledgement, with its session open, or lets it continue.
+func (w *Writer) SetPaused(paused bool) { w.paused.Store(paused) }
+
 // Stop stops the writer.
 func (w *Writer) Stop() {
 	w.stop()
@@ -342,6 +346,9 @@ func (w *Writer) run(ctx context.Context, n int) {
 			w.acked, w.times = append(w.acked, n), append(w.times, time.Now())
 			w.mu.Unlock()
 			time.Sleep(time.Duration(w.delay.Load()))
+			for w.paused.Load() && ctx.Err() == nil {
+				time.Sleep(reconnectInterval)
+			}
 		})
 		w.mu.Lock()
 		w.conns, w.last = w.conns+1, err
@@ -358,6 +365,13 @@ func (w *Writer) Acked() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.acked)
+}
+
+// Acknowledgements returns the acknowledged rows, and when each was acknowledged.
+func (w *Writer) Acknowledgements() (rows []int, times []time.Time) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clone(w.acked), slices.Clone(w.times)
 }
 
 // Connections returns the number of connections that have closed.

@@ -180,6 +180,13 @@ func runChild(cmd *exec.Cmd) (int, error) {
 	return code, nil
 }
 
+// UsePrograms selects the binaries in dir as those under test. Call it before RunUnprivileged or RunIsolated.
+func UsePrograms(dir string) {
+	for _, p := range programs {
+		os.Setenv(p.env, filepath.Join(dir, p.name))
+	}
+}
+
 // findBinaries sets the environment variable of every binary under test.
 func findBinaries() error {
 	built := false

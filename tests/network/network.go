@@ -61,7 +61,7 @@ func New(t testing.TB) *Network {
 
 func (n *Network) bridge() string { return fmt.Sprintf("switch%d", n.number) }
 
-func (n *Network) address(i int) string { return fmt.Sprintf("10.77.%d.%d", n.number, i) }
+func (n *Network) address(i int) string { return fmt.Sprintf("10.77.%d.%d", n.number%256, i) }
 
 // Here returns the test's own namespace as a place that the hosts can reach.
 func (n *Network) Here() servers.Place { return servers.Place{Address: n.address(1)} }
@@ -166,6 +166,16 @@ func (h *Host) Drop(port string) {
 func (h *Host) DropFrom(source *Host, port string) {
 	h.net.t.Helper()
 	h.rule("ip saddr %s tcp dport %s drop", source.Address, port)
+}
+
+// LimitRate drops the large packets that the host receives from the TCP ports beyond a rate, in MB/s. Small packets
+// pass, so that queries are answered while bulk transfers are slow. Heal doesn't undo it.
+func (h *Host) LimitRate(rate int, sourcePorts ...string) (undo func()) {
+	h.net.t.Helper()
+	h.run("nft", "add chain inet faults rates { type filter hook input priority filter; }")
+	h.run("nft", fmt.Sprintf("add rule inet faults rates iifname eth0 tcp sport { %s } meta length > 1400 "+
+		"limit rate over %d mbytes/second drop", strings.Join(sourcePorts, ", "), rate))
+	return func() { h.run("nft", "flush chain inet faults rates") }
 }
 
 // Heal undoes Partition, Reject, Drop and DropFrom.

@@ -1,0 +1,392 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"stolon/internal/status"
+	"stolon/tests/harness"
+)
+
+// A symptom is the kind of a finding. Its first word is the property that is violated.
+type symptom string
+
+const (
+	lostCommit    symptom = "safety, lost commit"
+	lostRead      symptom = "safety, lost row that was read"
+	differentRows symptom = "safety, instances differ"
+	corruption    symptom = "safety, amcheck"
+	outage        symptom = "liveness, outage"
+	noRecovery    symptom = "liveness, no recovery"
+	needlessCopy  symptom = "liveness, needless base backup"
+	crash         symptom = "liveness, crash"
+	requestFails  symptom = "liveness, request fails"
+	requestHangs  symptom = "liveness, request hangs"
+	needlessMove  symptom = "restraint, master replaced"
+	falseService  symptom = "truth, clients are not served"
+	falseOutage   symptom = "truth, clients are served"
+)
+
+// A finding is a violation of what the documentation promises.
+type finding struct {
+	symptom symptom
+	text    string
+	// duration is that of an outage.
+	duration time.Duration
+	// samples are the statuses that contradict the clients.
+	samples []statusSample
+}
+
+func (x *trial) report(f finding, format string, args ...any) {
+	f.text = fmt.Sprintf(format, args...)
+	x.findings = append(x.findings, f)
+	x.logf("%s: %s", f.symptom, f.text)
+}
+
+// checkData compares the instances with what the clients know, and with each other.
+func (x *trial) checkData() {
+	x.finishTransactions()
+	acknowledged, read := x.clients.rows()
+	x.awaitRecovery(time.Now())
+
+	written := map[int]bool{}
+	for value := range strings.FieldsSeq(x.mustRun(asAdmin(x.master().SQL()), "select n from written")) {
+		row, _ := strconv.Atoi(value) // the column is an integer
+		written[row] = true
+	}
+	x.checkSurvival(lostCommit, acknowledged, written)
+	x.checkSurvival(lostRead, read, written)
+
+	x.clients.setPaused(true)
+	defer x.clients.setPaused(false)
+	x.checkSameRows()
+	for _, k := range x.Keepers {
+		x.checkIndexes(k)
+	}
+}
+
+// checkSurvival reports the rows that were acknowledged or read, but are missing. An asynchronous failover may lose
+// those of the current trial.
+func (x *trial) checkSurvival(s symptom, rows map[int]time.Time, written map[int]bool) {
+	var missing []int
+	for row, at := range rows {
+		if written[row] || x.lostEarlier[row] {
+			continue
+		}
+		if at.Before(x.began) || !x.mayLoseCommits() {
+			missing = append(missing, row)
+		}
+		x.lostEarlier[row] = true
+	}
+	if len(missing) > 0 {
+		row := slices.Min(missing)
+		x.report(finding{symptom: s}, "%d rows are missing, such as %d of %s", len(missing), row,
+			rows[row].Format("15:04:05.000"))
+	}
+}
+
+// mayLoseCommits reports whether guarantee 3 applies to the trial, and neither guarantee 2 nor 4.
+func (x *trial) mayLoseCommits() bool {
+	if x.choices.isSynchronous() || x.primary != nil {
+		return false
+	}
+	isUnplanned := func(name string) bool {
+		isFailure := slices.Contains([]effect{masterCrashes, masterLost, masterUnreachable}, events[name].effect)
+		return isFailure && name != "failkeeper"
+	}
+	return len(x.masters) > 1 && (isUnplanned(x.choices[dimEvent]) || isUnplanned(x.choices[dimSecond]))
+}
+
+// checkSameRows compares all tables and prepared transactions. Writers may still commit their last rows.
+func (x *trial) checkSameRows() {
+	const tables = "select tablename from pg_tables where schemaname = 'public' order by 1"
+	digest := "select 'prepared', count(*), 0 from pg_prepared_xacts"
+	for table := range strings.FieldsSeq(x.mustRun(x.source(), tables)) {
+		digest += fmt.Sprintf(" union all select '%s', count(*), sum(hashtext(t::text)) from %[1]s t", table)
+	}
+	digest += " order by 1"
+
+	var difference string
+	isSame := poll(time.Now().Add(fastLimit), pollInterval, func() bool {
+		want := x.mustRun(x.source(), digest)
+		for _, k := range x.Keepers {
+			if got, err := asAdmin(k.SQL()).Try(recoveryLimit, digest); got != want {
+				difference = fmt.Sprintf("%s has %q (%v), want %q", k.UID, got, err, want)
+				return false
+			}
+		}
+		return true
+	})
+	if !isSame {
+		x.report(finding{symptom: differentRows}, "%s", difference)
+	}
+}
+
+// checkIndexes runs amcheck on the workloads' relations, and on the catalog that a workload rewrites.
+func (x *trial) checkIndexes(k *harness.Keeper) {
+	const tables = "(select oid from pg_class where relkind = 'r' and (relnamespace = 2200 or relname = 'pg_class'))"
+	queries := []string{"select 1 from pg_index where indrelid in " + tables +
+		" and bt_index_check(indexrelid, true)::text <> ''"}
+	if x.choices.number(dimPostgres) >= 14 {
+		queries = append(queries, "select t.oid::regclass, msg from "+tables+" t, verify_heapam(t.oid) limit 3")
+	}
+	for _, query := range queries {
+		if rows, err := asAdmin(k.SQL()).Try(recoveryLimit, query); err != nil || rows != "" {
+			x.report(finding{symptom: corruption}, "%s: %s %v", k.UID, rows, err)
+		}
+	}
+}
+
+// checkOutage judges the time from the first event until now. An outage that is still going on is awaited.
+func (x *trial) checkOutage() {
+	if x.limit == noLimit {
+		return
+	}
+	served := append([]time.Time{x.injected}, x.clients.servedSince(x.injected)...)
+	if last := served[len(served)-1]; time.Since(last) > faultTail {
+		x.clients.awaitService(last.Add(slowLimit + time.Second))
+	}
+
+	if gap := longestGap(x.injected, time.Now(), x.clients.servedSince(x.injected)); gap > x.limit {
+		x.report(finding{symptom: outage, duration: gap}, "no client was served for %.1f s, the limit is %s; status: %s",
+			gap.Seconds(), x.limit, x.status().Summary)
+	}
+}
+
+// longestGap returns the longest part of an interval that has none of the ordered times, which lie in it.
+func longestGap(from, to time.Time, times []time.Time) (gap time.Duration) {
+	for _, at := range times {
+		gap = max(gap, at.Sub(from))
+		from = at
+	}
+	return max(gap, to.Sub(from))
+}
+
+// awaitRecovery waits until every proxy leads to one master, clients are served, and every other instance streams and
+// has replayed the master's WAL. The documentation demands an operator after none of the events.
+func (x *trial) awaitRecovery(repaired time.Time) {
+	var missing string
+	isRecovered := poll(repaired.Add(recoveryLimit), pollInterval, func() bool {
+		missing = x.missingForRecovery()
+		if missing != "" {
+			x.releaseReplay()
+		}
+		return missing == ""
+	})
+	if !isRecovered {
+		x.t.Fatalf("%s: %s after the end of the faults, %s; status: %+v", noRecovery, recoveryLimit, missing, x.status())
+	}
+}
+
+// missingForRecovery returns why the cluster has not recovered, or "".
+func (x *trial) missingForRecovery() string {
+	if !x.clients.awaitService(time.Now().Add(time.Second)) || !x.observeMaster() {
+		return "no client is served"
+	}
+	position, err := x.source().Try(readTimeout, "select pg_current_wal_flush_lsn()")
+	if err != nil {
+		return fmt.Sprintf("the master's position is unknown: %v", err)
+	}
+
+	isCurrent := hasReplayed(position) + " and exists (select from pg_stat_wal_receiver where status = 'streaming')"
+	for _, k := range x.Keepers {
+		if k == x.master() && x.primary == nil {
+			continue
+		}
+		var answer string
+		if !poll(time.Now().Add(time.Second), pollInterval/2, func() bool {
+			answer, err = asAdmin(k.SQL()).Try(readTimeout, isCurrent)
+			return answer == "true"
+		}) {
+			return fmt.Sprintf("%s doesn't stream, or has not replayed up to %s (error: %v)", k.UID, position, err)
+		}
+	}
+
+	for _, p := range x.Proxies {
+		if port, err := asApp(p.SQL()).Try(readTimeout, "select inet_server_port()"); port != x.master().Port {
+			return fmt.Sprintf("%s doesn't lead to the master (error: %v)", p.Name, err)
+		}
+	}
+	return ""
+}
+
+// dataDirectories identifies the data of each keeper. A base backup replaces the directory.
+func (x *trial) dataDirectories() map[*harness.Keeper]os.FileInfo {
+	directories := map[*harness.Keeper]os.FileInfo{}
+	for _, k := range x.Keepers {
+		info, err := os.Stat(k.PGDir())
+		if err != nil {
+			x.t.Fatal(err)
+		}
+		directories[k] = info
+	}
+	return directories
+}
+
+// checkCopies reports the base backups that neither a request nor a rule of failover.md demands.
+func (x *trial) checkCopies(before map[*harness.Keeper]os.FileInfo, marks logMarks) {
+	canRewind := x.choices.isOn(dimRewind) && !x.choices.isStandbyCluster()
+	// The second successor may not have known the first one's timeline, and used its number again (protocol.md K7).
+	mayReuseTimeline := !x.choices.isSynchronous() && len(x.masters) > 2
+
+	for k, now := range x.dataDirectories() {
+		if os.SameFile(before[k], now) {
+			continue
+		}
+		switch {
+		case k == x.reinitialized:
+			x.notes = append(x.notes, k.UID+" copied on request")
+		case strings.Contains(marks.since(k.Process), "has already been removed"): // PostgreSQL's message
+			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
+		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
+			x.notes = append(x.notes, k.UID+" copied after it diverged")
+		default:
+			x.report(finding{symptom: needlessCopy}, "%s was copied; its old data has diverged: %t", k.UID, x.hasDiverged(k))
+		}
+	}
+}
+
+// hasDiverged reports whether the keeper's old data has a complete record beyond a fork in the master's history. The
+// keeper must have kept such data (guarantee 5).
+func (x *trial) hasDiverged(k *harness.Keeper) bool {
+	histories, _ := filepath.Glob(filepath.Join(x.master().PGDir(), "pg_wal", "*.history")) // a valid pattern
+	if len(histories) == 0 {
+		return false
+	}
+	history, err := os.ReadFile(slices.Max(histories))
+	if err != nil {
+		x.t.Fatal(err)
+	}
+
+	for _, fork := range regexp.MustCompile(`(?m)^(\d+)\t(\S+)`).FindAllStringSubmatch(string(history), -1) {
+		for _, dir := range asideDirectories(k) {
+			dump := exec.Command(filepath.Join(harness.PGBin(), "pg_waldump"),
+				"--path", dir, "--timeline", fork[1], "--start", fork[2], "--limit", "1")
+			if record, _ := dump.Output(); strings.Contains(string(record), "rmgr:") { // it fails without a record
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// crashLine matches a PANIC of PostgreSQL, a signal that no event sends (SIGABRT, SIGBUS, SIGSEGV), and a panic of Go.
+var crashLine = regexp.MustCompile(`(?m)^.*(PANIC:  |was terminated by signal (6|7|11):).*$|^(panic|fatal error): .*$`)
+
+// checkProcesses reports the crashes that no event has caused.
+func (x *trial) checkProcesses(marks logMarks) {
+	for _, p := range x.processes() {
+		if line := crashLine.FindString(marks.since(p)); line != "" {
+			x.report(finding{symptom: crash}, "%s: %s", p.Name, line)
+		}
+	}
+}
+
+// checkRestraint reports a change of master after events that have left clients a working master.
+func (x *trial) checkRestraint() {
+	if len(x.masters) == 1 {
+		return
+	}
+	first, second := x.choices[dimEvent], x.choices[dimSecond]
+	x.cooldowns = append(x.cooldowns, events[first].effect, events[second].effect)
+
+	sparesMaster := func(name string) bool {
+		if name == "kill-master-keeper" && x.primary != nil {
+			return false // failover.md keeps such a master only while clients commit
+		}
+		return slices.Contains([]effect{nothingLost, standbyLost, allStandbysLost, storeLost}, events[name].effect)
+	}
+	// After a second event that takes a standby, clients may be unable to commit.
+	secondSparesMaster := second == none || (sparesMaster(second) && events[second].effect == nothingLost)
+	if x.limit != noLimit && sparesMaster(first) && secondSparesMaster {
+		x.report(finding{symptom: needlessMove}, "%s has replaced %s", x.masters[1].UID, x.masters[0].UID)
+	}
+}
+
+// A statusSample is the output of one "stolonctl status".
+type statusSample struct {
+	statusReport
+	at time.Time // when the command ended
+}
+
+func (s statusSample) saysServed() bool {
+	return s.Condition == status.Healthy || s.Condition == status.Impaired
+}
+
+func (s statusSample) saysNotServed() bool {
+	return s.Condition == status.Interrupted || s.Condition == status.Down
+}
+
+// watchStatus samples the status once a second, until stop is called.
+func (x *trial) watchStatus() (stop func() []statusSample) {
+	var samples []statusSample
+	stopSampling := repeat(time.Second, func() {
+		report := x.status()
+		samples = append(samples, statusSample{report, time.Now()})
+	})
+	return func() []statusSample {
+		stopSampling()
+		for i, s := range samples {
+			if i == 0 || s.Summary != samples[i-1].Summary {
+				x.logf("status at %s: %s: %s", s.at.Format("15:04:05.000"), s.Condition, s.Summary)
+			}
+		}
+		return samples
+	}
+}
+
+// checkTruth compares the samples with the clients, and waits until the status admits the recovery.
+func (x *trial) checkTruth(samples []statusSample) {
+	samples = slices.DeleteFunc(samples, func(s statusSample) bool { return s.at.Before(x.injected) })
+	for _, f := range contradictions(samples, x.clients.servedSince(x.injected)) {
+		first, last := f.samples[0], f.samples[len(f.samples)-1]
+		x.report(f, "for %.0f s from %s the status was %s: %s", last.at.Sub(first.at).Seconds(),
+			first.at.Format(time.TimeOnly), last.Condition, last.Summary)
+	}
+
+	var last statusSample
+	if !poll(time.Now().Add(falseOutageDelay), time.Second, func() bool {
+		last = statusSample{x.status(), time.Now()}
+		return last.saysServed()
+	}) {
+		x.report(finding{symptom: falseOutage, samples: []statusSample{last}}, "after the recovery: %+v", last.statusReport)
+	}
+}
+
+// contradictions returns the series of samples that contradict the clients for longer than allowed. served has the
+// ordered times at which a client was served. A command that has failed says nothing.
+func contradictions(samples []statusSample, served []time.Time) (found []finding) {
+	// contradiction returns what is wrong with both of two consecutive samples, or "".
+	contradiction := func(a, b statusSample) symptom {
+		wereServed := len(since(served, a.at)) > len(since(served, b.at))
+		switch {
+		case a.saysServed() && b.saysServed() && !wereServed:
+			return falseService
+		case a.saysNotServed() && b.saysNotServed() && wereServed:
+			return falseOutage
+		default:
+			return ""
+		}
+	}
+
+	delays := map[symptom]time.Duration{falseService: falseServiceDelay, falseOutage: falseOutageDelay}
+	for first := 0; first < len(samples)-1; {
+		s := contradiction(samples[first], samples[first+1])
+		last := first + 1
+		for last < len(samples)-1 && contradiction(samples[last], samples[last+1]) == s {
+			last++
+		}
+		if s != "" && samples[last].at.Sub(samples[first].at) > delays[s] {
+			found = append(found, finding{symptom: s, samples: samples[first : last+1]})
+		}
+		first = last
+	}
+	return found
+}

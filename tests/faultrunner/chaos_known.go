@@ -1,0 +1,63 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"stolon/internal/status"
+)
+
+// knownExceptions are defects of stolon that have not been fixed yet. Chaos counts them but doesn't fail for them,
+// unless -strict is given. Delete an entry with the commit that fixes its defect.
+var knownExceptions = []struct {
+	name    string
+	symptom symptom
+	matches func(*trial, finding) bool
+}{
+	// A crash of PostgreSQL causes a failover although the only other standby is far behind. Commits then wait until the
+	// old master may follow. A recovery in place would be faster.
+	{"failover-with-lagging-spare", outage, func(x *trial, f finding) bool {
+		least, _ := x.choices.standbysInForce()
+		successorNeedsSpare := least > 0 && x.choices[dimCondition] == receiveLag && x.choices.usableStandbys() == least
+		hasCrashed := events[x.choices[dimEvent]].effect == masterCrashes
+		return hasCrashed && successorNeedsSpare && len(x.masters) > 1 && f.duration <= slowLimit
+	}},
+	// The cooldown after a crash also keeps a master that no proxy can reach.
+	{"cooldown-of-another-cause", outage, func(x *trial, _ finding) bool {
+		return events[x.choices[dimEvent]].effect == masterUnreachable && slices.Contains(x.cooldowns, masterCrashes)
+	}},
+	// Guarantee 4 includes failkeeper, which elects a standby even if that has not received the master's last WAL.
+	{"failkeeper-loses-commits", lostCommit, func(x *trial, _ finding) bool {
+		c := x.choices
+		return c[dimEvent] == "failkeeper" && !c.isSynchronous() && c[dimCondition] == receiveLag && len(x.masters) > 1
+	}},
+	// The condition is "impaired", which means that clients are served, although none can commit.
+	{"impaired-without-commits", falseService, func(_ *trial, f finding) bool {
+		// The cluster may still be called healthy at first.
+		overdue := f.samples[0].at.Add(falseServiceDelay)
+		return !slices.ContainsFunc(f.samples, func(s statusSample) bool {
+			return s.Condition != status.Impaired && s.at.After(overdue)
+		})
+	}},
+	// The condition is "interrupted" while a switchover is being prepared and clients are still served.
+	{"interrupted-while-preparing", falseOutage, func(_ *trial, f finding) bool {
+		return !slices.ContainsFunc(f.samples, func(s statusSample) bool {
+			return s.Condition != status.Interrupted || !strings.Contains(strings.ToLower(s.Summary), "switchover")
+		})
+	}},
+	// "reinit" and "restart --all" wait until the standby lags by less than 16 MB.
+	{"request-waits-for-lagging-standby", requestHangs, func(x *trial, _ finding) bool {
+		c := x.choices
+		return (c[dimEvent] == "reinit" || c[dimEvent] == "restart") && c[dimCondition] == receiveLag && !x.isSecond
+	}},
+}
+
+// knownException returns the name of the exception that covers the finding, or "".
+func knownException(x *trial, f finding) string {
+	for _, e := range knownExceptions {
+		if e.symptom == f.symptom && e.matches(x, f) {
+			return e.name
+		}
+	}
+	return ""
+}

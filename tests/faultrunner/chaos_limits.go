@@ -1,0 +1,108 @@
+package main
+
+import (
+	"slices"
+	"time"
+)
+
+// The limits that doc/internals/testing.md states. They derive from the default timeouts, and leave room for a loaded
+// machine. The benchmark measures the usual times.
+const (
+	// fastLimit bounds an outage for which no timeout needs to expire. It is less than failInterval.
+	fastLimit = 15 * time.Second
+	// slowLimit bounds an outage that may include failInterval and proxyTimeout.
+	slowLimit = 45 * time.Second
+	// recoveryLimit bounds the time from the end of all faults until clients commit and all standbys have caught up. It
+	// also bounds each command of stolonctl.
+	recoveryLimit = 60 * time.Second
+	// noLimit means that the spec or the safety rules may stop commits until the fault ends.
+	noLimit time.Duration = 0
+
+	// falseServiceDelay is how long the status may say that clients are served while none is (protocol.md I16).
+	falseServiceDelay = 20 * time.Second
+	// falseOutageDelay is how long the status may say that clients aren't served while they are.
+	falseOutageDelay = 10 * time.Second
+)
+
+// standbysInForce returns the numbers of synchronous standbys during the trial. A standby cluster has none until its
+// promotion.
+func (c choices) standbysInForce() (least, most int) {
+	if c.isStandbyCluster() && c[dimEvent] != "promote" {
+		return 0, 0
+	}
+	return c.synchronousStandbys()
+}
+
+func (c choices) isSynchronous() bool {
+	_, most := c.standbysInForce()
+	return most > 0
+}
+
+// listsAllStandbys reports whether commits normally wait for every standby.
+func (c choices) listsAllStandbys() bool {
+	_, most := c.standbysInForce()
+	return most == c.number(dimKeepers)-1
+}
+
+// usableStandbys returns how many standbys could confirm commits during the standing condition. One whose replay is
+// paused counts, because its keeper must resume the replay if commits need it (protocol.md K21).
+func (c choices) usableStandbys() int {
+	if c[dimCondition] == keeperDown || c[dimCondition] == receiveLag {
+		return c.number(dimKeepers) - 2
+	}
+	return c.number(dimKeepers) - 1
+}
+
+// conditionImpedesCommits reports whether the standing condition alone may stop commits, or slow them down.
+func (c choices) conditionImpedesCommits() bool {
+	least, _ := c.standbysInForce()
+	return c.usableStandbys() < least || (c[dimCondition] == receiveLag && c.listsAllStandbys())
+}
+
+// standbysMayLag reports whether even the standbys that no condition affects may be far behind.
+func (c choices) standbysMayLag() bool {
+	return workloads[c[dimWorkload]].bulk || c[dimEvent] == "backlog-kill-master"
+}
+
+// outageLimit returns for how long the first event may keep all clients from being served while it and the standing
+// condition last. cooldowns has the effects for which the master has moved before.
+func outageLimit(c choices, cooldowns []effect) time.Duration {
+	if c.conditionImpedesCommits() {
+		return noLimit
+	}
+
+	e := events[c[dimEvent]]
+	remaining := c.usableStandbys()
+	isSlow := e.slow
+	switch e.effect {
+	case masterLost, masterUnreachable:
+		mayBeIneligible := !c.isSynchronous() && c[dimMaxLag] == "default" && c.standbysMayLag()
+		isInCooldown := e.effect == masterUnreachable && slices.Contains(cooldowns, masterUnreachable)
+		if remaining == 0 || mayBeIneligible || isInCooldown {
+			return noLimit
+		}
+		remaining--
+		// The keeper that is down may have been killed a moment ago, so that its silence is not yet known.
+		isSlow = isSlow || c[dimCondition] == keeperDown
+	case standbyLost:
+		remaining = max(remaining-1, 0)
+	case allStandbysLost:
+		remaining = 0
+	case storeLost:
+		if c[dimCondition] == keeperDown { // only all keepers together renew the proxies' leases
+			return noLimit
+		}
+	}
+
+	least, _ := c.standbysInForce()
+	switch {
+	case remaining < least:
+		return noLimit
+	case c[dimEvent] == "restart" && c.usableStandbys() == least && least > 0:
+		return slowLimit // commits wait for each standby in turn
+	case isSlow, c.isSynchronous() && remaining == 0: // commits continue without a standby only after a timeout
+		return slowLimit
+	default:
+		return fastLimit
+	}
+}
