@@ -187,6 +187,11 @@ func (x *trial) awaitRecovery(repaired time.Time) {
 
 // missingForRecovery returns why the cluster has not recovered, or "".
 func (x *trial) missingForRecovery() string {
+	for _, p := range x.processes() {
+		if !p.Running() {
+			return p.Name + " has exited"
+		}
+	}
 	if !x.clients.awaitService(time.Now().Add(time.Second)) || !x.observeMaster() {
 		return "no client is served"
 	}
@@ -289,24 +294,38 @@ func (x *trial) checkProcesses(marks logMarks) {
 	}
 }
 
-// checkRestraint reports a change of master after events that have left clients a working master.
+// checkRestraint reports a master that has served clients and was replaced without an event that allows it.
 func (x *trial) checkRestraint() {
-	if len(x.masters) == 1 {
+	changes := len(x.masters) - 1
+	if changes == 0 {
 		return
 	}
 	first, second := x.choices[dimEvent], x.choices[dimSecond]
 	x.cooldowns = append(x.cooldowns, events[first].effect, events[second].effect)
 
-	sparesMaster := func(name string) bool {
-		if name == "kill-master-keeper" && x.primary != nil {
-			return false // failover.md keeps such a master only while clients commit
-		}
-		return slices.Contains([]effect{nothingLost, standbyLost, allStandbysLost, storeLost}, events[name].effect)
+	allowed := x.allowedChanges(first, x.limit != noLimit)
+	if x.isSecond {
+		allowed += x.allowedChanges(second, x.limit != noLimit && events[second].effect == nothingLost)
 	}
-	// After a second event that takes a standby, clients may be unable to commit.
-	secondSparesMaster := second == none || (sparesMaster(second) && events[second].effect == nothingLost)
-	if x.limit != noLimit && sparesMaster(first) && secondSparesMaster {
-		x.report(finding{symptom: needlessMove}, "%s has replaced %s", x.masters[1].UID, x.masters[0].UID)
+	if changes > allowed {
+		x.report(finding{symptom: needlessMove}, "the master has changed %d times, from %s to %s; the events allow %d",
+			changes, x.masters[0].UID, x.master().UID, allowed)
+	}
+}
+
+// allowedChanges returns how often an event may change the master. keepsStandbys means that enough standbys remain for
+// the commits of the current one.
+func (x *trial) allowedChanges(name string, keepsStandbys bool) int {
+	sparesMaster := slices.Contains([]effect{nothingLost, standbyLost, allStandbysLost, storeLost}, events[name].effect)
+	switch {
+	case name == "promote":
+		return 0
+	case name == "kill-master-keeper" && x.primary != nil:
+		return 1 // failover.md keeps such a master only while clients commit
+	case sparesMaster && keepsStandbys:
+		return 0
+	default:
+		return 1
 	}
 }
 

@@ -100,7 +100,8 @@ var events = map[string]chaosEvent{
 	"kill-store-member":       {weight: 1, secondWeight: 1},
 	"stall-logins":            {weight: 1},
 	"expire-certificate":      {weight: 1, needs: needs(lacksTLS)}, // it turns TLS on and off
-	"change-passwords":        {weight: 4, needs: needs(isPrimaryCluster, commitsFreely), inject: (*trial).changePasswords},
+
+	"change-passwords": {weight: 4, needs: needs(isPrimaryCluster, commitsFreely), inject: (*trial).changePasswords},
 }
 
 func (e chaosEvent) isPossible(c choices) bool {

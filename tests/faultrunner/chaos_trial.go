@@ -75,6 +75,12 @@ func (x *trial) run() {
 
 	stopWatching := sync.OnceValue(x.watchStatus())
 	defer stopWatching()
+	measureOutage := sync.OnceFunc(func() {
+		if !x.injected.IsZero() {
+			x.outage = longestGap(x.injected, time.Now(), x.clients.servedSince(x.injected))
+		}
+	})
+	defer measureOutage()
 	repair := x.runEvents(endCondition)
 	x.logf("end of the faults")
 	repair()
@@ -86,7 +92,7 @@ func (x *trial) run() {
 	x.clients.awaitService(repaired.Add(recoveryLimit))
 	running.stop()
 	x.awaitRecovery(repaired)
-	x.outage = longestGap(x.injected, time.Now(), x.clients.servedSince(x.injected))
+	measureOutage()
 
 	x.checkTruth(stopWatching())
 	x.checkRestraint()
@@ -129,6 +135,9 @@ func (x *trial) runEvents(endCondition func()) (repair func()) {
 	if second == none {
 		x.hold(first, x.injected)
 		x.checkOutage()
+		if isServed {
+			x.observeMaster()
+		}
 		return repair
 	}
 

@@ -304,7 +304,7 @@ func (s *site) slowLink(standby *harness.Keeper) (undo func()) {
 
 // writeWAL writes that many MB of WAL, and no data.
 func (s *site) writeWAL(server harness.Server, megabytes int) {
-	const statement = "select count(pg_logical_emit_message(true, 'lag', repeat('x', 1 << 20))) from generate_series(1, %d)"
+	const statement = "select pg_logical_emit_message(true, 'lag', repeat('x', 1 << 20)) from generate_series(1, %d)"
 	if _, err := server.Try(timeout, fmt.Sprintf(statement, megabytes)); err != nil {
 		s.t.Fatalf("write %d MB of WAL: %v", megabytes, err)
 	}
