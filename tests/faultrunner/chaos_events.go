@@ -58,7 +58,8 @@ func canBlockReplay(c choices) bool {
 
 // events has every fault of faults.go that isn't only for the benchmark, and the events that only chaos has.
 var events = map[string]chaosEvent{
-	"kill-master":              {weight: 40, secondWeight: 12, effect: masterLost},
+	"kill-master":              {weight: 22, secondWeight: 6, effect: masterLost},
+	"kill-master-host":         {weight: 22, secondWeight: 6, effect: masterLost, inject: (*trial).killMasterHost},
 	"stop-master":              {weight: 1, secondWeight: 1, effect: masterLost, slow: true},
 	"freeze-master":            {weight: 3, secondWeight: 1, effect: masterLost, slow: true},
 	"silent-master":            {weight: 4, secondWeight: 1, effect: masterLost, slow: true},
@@ -170,6 +171,16 @@ func (x *trial) failKeeper() (repair func()) {
 	return noRepair
 }
 
+// killMasterHost kills the keeper and all of PostgreSQL at once. With "kill-master", backends outlive the postmaster
+// and complete their statements, so the old master's WAL rarely ends inside a record.
+func (x *trial) killMasterHost() (repair func()) {
+	x.master().Kill()
+	if !x.master().KillAllOfPostgres() {
+		x.t.Fatalf("%s has no PostgreSQL to kill", x.master().UID)
+	}
+	return x.master().Start
+}
+
 // killBackend kills the backends of the application, as the kernel does when it runs out of memory.
 func (x *trial) killBackend() (repair func()) {
 	// A new master may not admit the application yet.
@@ -185,7 +196,11 @@ func (x *trial) killBackend() (repair func()) {
 // restartAll restarts the standbys, and then the master, in half of the trials without a switchover.
 func (x *trial) restartAll() (repair func()) {
 	inPlace := x.choices.number(dimMoment)%100 == 0 || x.choices.isStandbyCluster()
-	x.request("restart", "--all", "--yes", fmt.Sprint("--in-place=", inPlace))
+	args := []string{"restart", "--all", "--yes", fmt.Sprint("--in-place=", inPlace)}
+	if x.choices[dimCondition] == keeperDown {
+		args = append(args, "--timeout=10s") // the command may not know yet that the keeper is down, and wait for it
+	}
+	x.request(args...)
 	return noRepair
 }
 
