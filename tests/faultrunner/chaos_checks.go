@@ -270,16 +270,30 @@ func (x *trial) hasDiverged(k *harness.Keeper) bool {
 		x.t.Fatal(err)
 	}
 
-	for _, fork := range regexp.MustCompile(`(?m)^(\d+)\t(\S+)`).FindAllStringSubmatch(string(history), -1) {
-		for _, dir := range asideDirectories(k) {
-			dump := exec.Command(filepath.Join(harness.PGBin(), "pg_waldump"),
-				"--path", dir, "--timeline", fork[1], "--start", fork[2], "--limit", "1")
-			if record, _ := dump.Output(); strings.Contains(string(record), "rmgr:") { // it fails without a record
-				return true
-			}
+	return slices.ContainsFunc(asideDirectories(k), func(dir string) bool {
+		timeline := strconv.Itoa(lastTimeline(dir))
+		fork := regexp.MustCompile(`(?m)^` + timeline + `\t(\S+)`).FindSubmatch(history)
+		if fork == nil {
+			// The data ends on an abandoned timeline, or on the master's, whose number may have been used twice.
+			return lastTimeline(dir) != lastTimeline(x.master().PGDir()) || len(x.masters) > 2
 		}
+		dump := exec.Command(filepath.Join(harness.PGBin(), "pg_waldump"),
+			"--path", dir, "--timeline", timeline, "--start", string(fork[1]), "--limit", "1")
+		record, _ := dump.Output() // it fails without a record
+		return strings.Contains(string(record), "rmgr:")
+	})
+}
+
+// anySegment matches the names of WAL segments.
+const anySegment = "????????????????????????"
+
+// lastTimeline returns the highest timeline of which a data directory has a segment, or 0.
+func lastTimeline(dataDir string) (timeline int) {
+	segments, _ := filepath.Glob(filepath.Join(dataDir, "pg_wal", anySegment)) // a valid pattern
+	if len(segments) > 0 {
+		_, _ = fmt.Sscanf(filepath.Base(slices.Max(segments)), "%8X", &timeline) // it stays 0 for another file
 	}
-	return false
+	return timeline
 }
 
 // crashLine matches a PANIC of PostgreSQL, a signal that no event sends (SIGABRT, SIGBUS, SIGSEGV), and a panic of Go.

@@ -276,7 +276,7 @@ func (cl *chaosCluster) freeSpace(began time.Time) {
 		obsolete = append(obsolete, asideDirectories(k)...)
 	}
 	if cl.choices.isOn(dimArchive) {
-		segments, _ := filepath.Glob(cl.archive.Path("wal/" + strings.Repeat("?", 24))) // a valid pattern
+		segments, _ := filepath.Glob(cl.archive.Path("wal/" + anySegment)) // a valid pattern
 		for _, path := range segments {
 			if info, err := os.Stat(path); err == nil && info.ModTime().Before(began) {
 				obsolete = append(obsolete, path)
