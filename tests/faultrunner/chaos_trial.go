@@ -268,7 +268,7 @@ func (x *trial) mayRefuseRequest() bool {
 // outcome describes the trial's result in a few words.
 func (x *trial) outcome() string {
 	parts := []string{fmt.Sprintf("outage %.1f s", x.outage.Seconds())}
-	if x.limit != noLimit {
+	if x.limit != noLimit && !x.isSecond {
 		parts[0] += fmt.Sprintf(" (limit %.0f s)", x.limit.Seconds())
 	}
 	if len(x.masters) > 1 {
