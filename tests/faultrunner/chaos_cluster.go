@@ -215,11 +215,9 @@ func (cl *chaosCluster) startPrimary(parameters map[string]string) {
 
 	cl.primary = &externalPrimary{harness.ServerAt(cl.t, port, adminRole).As(adminRole, clientPassword), dir}
 	cl.primary.Host = at.Address
-	cl.t.Cleanup(func() {
-		if cl.primary != nil { // unlike a kill, this frees the shared memory
-			cl.runProgram("", "pg_ctl", "stop", "-D", dir, "-m", "immediate")
-		}
-	})
+	// Unlike a kill, this frees the shared memory. It fails if a promotion has stopped the primary.
+	stop := exec.Command(filepath.Join(harness.PGBin(), "pg_ctl"), "stop", "-D", dir, "-m", "immediate")
+	cl.t.Cleanup(func() { _ = stop.Run() })
 	cl.primary.AwaitQuery(timeout, "select 1", "1")
 }
 

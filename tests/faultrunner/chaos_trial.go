@@ -62,7 +62,7 @@ func (x *trial) run() {
 		x.mustRun(asApp(x.source()), load.setUp)
 		x.awaitRecovery(time.Now())
 	}
-	endCondition := sync.OnceFunc(conditions[x.choices[dimCondition]].begin(x))
+	endCondition := once(conditions[x.choices[dimCondition]].begin(x))
 	if !x.choices.conditionImpedesCommits() && !x.clients.awaitService(time.Now().Add(slowLimit)) {
 		x.t.Fatalf("%s: the standing condition has stopped clients for %s", outage, slowLimit)
 	}
@@ -127,7 +127,7 @@ func (x *trial) runEvents(endCondition func()) (repair func()) {
 		resume()
 	}
 	timer := time.AfterFunc(time.Second, resume)
-	repair = sync.OnceFunc(x.inject(first))
+	repair = once(x.inject(first))
 	timer.Stop()
 	resume()
 
@@ -163,6 +163,12 @@ func (x *trial) runEvents(endCondition func()) (repair func()) {
 	x.clients.awaitService(time.Now().Add(briefFault))
 	x.hold(second, injected)
 	return both(repairSecond, repair)
+}
+
+// once is like sync.OnceFunc, which would panic if a fatal error ended the goroutine in f.
+func once(f func()) func() {
+	var o sync.Once
+	return func() { o.Do(f) }
 }
 
 // awaitServiceDuringFault reports whether clients are served after the first event. It waits beyond the limit, to
