@@ -56,7 +56,6 @@ func (r *reconciler) restoreSegments(
 	}
 	r.log.Info("fetched WAL from the archive",
 		zap.Int("segments", fetched.Segments), zap.Stringer("from", missing.Position))
-	r.apply(reconcile.WALFetched)
 
 	err = r.monitor.WhileAdvancing(ctx, fetchedWALTimeout, func(ctx context.Context) (err error) {
 		replayed, err = r.awaitFetchedWAL(ctx, missing, fetched.End)
@@ -75,7 +74,8 @@ func (r *reconciler) restoreSegments(
 
 // awaitFetchedWAL returns the replay position once the standby has reached end, or stalls although it is woken.
 func (r *reconciler) awaitFetchedWAL(ctx context.Context, missing postgresql.MissingWAL, end wal.LSN) (wal.LSN, error) {
-	// The standby needs the beginning of a record even if it can only stream the rest. No position shows that it has it.
+	// If the offer has no new complete record, replay can't show that it was installed, so all attempts are made. The
+	// standby needs the beginning of that record even if it can only stream the rest.
 	endSuffices := end > missing.Position || missing.Final
 
 	tick := time.NewTicker(fetchedWALInterval)
@@ -90,11 +90,10 @@ func (r *reconciler) awaitFetchedWAL(ctx context.Context, missing postgresql.Mis
 			replayed, attempts = o.Replayed, 0
 		}
 
-		switch {
-		case o.Primary, o.AwaitsWAL && replayed >= end && endSuffices:
+		if replayedAll := o.AwaitsWAL && replayed >= end && endSuffices; replayedAll || o.Primary {
 			return replayed, nil
-		case !o.AwaitsWAL, o.Connecting && replayed < end:
-		default:
+		}
+		if isBusy := !o.AwaitsWAL || (o.Connecting && replayed < end); !isBusy {
 			attempts++
 			if err := r.process.WakeRecovery(ctx); err != nil {
 				r.log.Debug("cannot wake recovery for the WAL from the archive", zap.Error(err))

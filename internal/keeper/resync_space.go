@@ -35,9 +35,12 @@ func (r *reconciler) ensureSpace(
 		}
 	}
 
-	note, disposable, err := r.isDisposable(ctx, in, step)
-	if err != nil {
-		return space, err
+	var note asideNote
+	var disposable bool
+	if space.Needed > space.Free {
+		if note, disposable, err = r.isDisposable(ctx, in, step); err != nil {
+			return space, err
+		}
 	}
 	operatorAllows := r.oldData.removeFirst && !r.stored.State().Rejoin.DiskRolledBack
 	removeFirst, err := planSpace(space, disposable || operatorAllows)

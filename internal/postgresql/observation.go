@@ -47,8 +47,8 @@ type Observation struct {
 
 // Followers is what a primary knows about its standbys.
 type Followers struct {
-	// Joined lists the standbys that stream the primary's current timeline, and have replayed all that they were sent of
-	// it. A standby that is on the timeline but lags is not listed.
+	// Joined lists the standbys that stream the primary's current timeline, and have at some time on that connection
+	// replayed all that they were sent of it.
 	Joined []string
 	// InSync lists the standbys that have every acknowledged commit (protocol.md K8).
 	InSync []string

@@ -18,6 +18,26 @@ type followerTracker struct {
 
 	connected []string // followers that have streamed from it
 	reported  []string // followers that have reported a flush position
+	senders   []int    // process IDs of the WAL senders whose standbys have joined
+}
+
+// joined returns the standbys of r.Joined, and those whose WAL senders were in it earlier. Under load few samples show
+// that a standby has replayed all that it was sent.
+func (f *followerTracker) joined(r postgresql.Observation) (uids []string) {
+	if !r.Sampled {
+		return nil
+	}
+
+	var senders []int
+	for uid, row := range standbys(r) {
+		if slices.Contains(r.Joined, uid) || slices.Contains(f.senders, row.PID) {
+			uids = append(uids, uid)
+			senders = append(senders, row.PID)
+		}
+	}
+	f.senders = senders
+	slices.Sort(uids)
+	return uids
 }
 
 // disconnected returns the followers of db that have no WAL sender. Those that have not connected

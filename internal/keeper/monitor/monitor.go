@@ -207,6 +207,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	r.InSync = m.sync.observe(*r, list)
 	r.Unverified = m.sync.unverified
 	r.Disconnected = m.followers.disconnected(*r, view.DB(), view.Settings().SleepInterval.Duration)
+	r.Joined = m.followers.joined(*r)
 	r.FlushPositions = m.followers.flushed(&r.Sample)
 
 	r.AdvancedAt = m.progress.observe(*r)

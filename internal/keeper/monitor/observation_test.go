@@ -30,3 +30,24 @@ func TestJoinedNeedsReplay(t *testing.T) {
 		}
 	}
 }
+
+// A change of Joined wakes the reconciler, so it must not depend on the load.
+func TestStandbyStaysJoinedWhileItsSenderLasts(t *testing.T) {
+	var tracker followerTracker
+	for i, tt := range []struct {
+		row  postgresql.ReplicationRow
+		want bool
+	}{
+		{postgresql.ReplicationRow{PID: 1, Sent: 150, Flush: 150, Replay: 150}, true},
+		{postgresql.ReplicationRow{PID: 1, Sent: 250, Flush: 200, Replay: 150}, true},
+		{postgresql.ReplicationRow{PID: 2, Sent: 250, Flush: 200, Replay: 150}, false},
+	} {
+		tt.row.Slot = "stolon_db2"
+		o := postgresql.Observation{Sampled: true}
+		o.Sample = postgresql.Sample{Primary: true, Standbys: []postgresql.ReplicationRow{tt.row}}
+		o.Followers = followersIn(o)
+		if joined := tracker.joined(o); (len(joined) == 1) != tt.want {
+			t.Errorf("sample %d: joined = %v, want joined: %t", i, joined, tt.want)
+		}
+	}
+}

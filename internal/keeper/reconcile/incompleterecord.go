@@ -8,8 +8,13 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// forkStallTimeout is how long a standby may receive a new timeline without replaying its first record.
-const forkStallTimeout = time.Second
+const (
+	// forkStallTimeout is how long a standby may receive a new timeline without replaying its first record.
+	forkStallTimeout = time.Second
+	// forkRetryInterval is how long a standby runs before it is restarted again for the same fork. The removal may have
+	// failed, or the archive may have returned the record.
+	forkRetryInterval = 10 * time.Second
+)
 
 // leaveIncompleteRecord returns the step for a running standby that waits for the rest of a record which its upstream
 // has abandoned at a fork, and nil for any other (protocol.md K25).
@@ -21,7 +26,10 @@ func leaveIncompleteRecord(in Input, db *cluster.DB) Step {
 	observed := in.Observed
 	history := upstreamHistory(in, db)
 	i := slices.IndexFunc(history, func(h cluster.TimelineHistory) bool { return h.TimelineID == observed.TimelineID })
-	if i < 0 || observed.Replayed > history[i].SwitchPoint || slices.Contains(in.State.StartedWithHistory, history[i]) {
+	if i < 0 || observed.Replayed > history[i].SwitchPoint {
+		return nil
+	}
+	if slices.Contains(in.State.StartedWithHistory, history[i]) && in.Now.Sub(in.State.StartedAt) < forkRetryInterval {
 		return nil
 	}
 

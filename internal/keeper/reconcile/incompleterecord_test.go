@@ -18,6 +18,9 @@ func TestStandbyWithIncompleteRecord(t *testing.T) {
 		in.Data.Master().Status.TimelineID, in.Data.Master().Status.TimelinesHistory = 2, history
 	}
 	paused := func(in *Input) { in.Observed.ReplayWait = cluster.ReplayPaused }
+	restartedFor := func(d time.Duration) func(*Input) {
+		return func(in *Input) { in.State.StartedWithHistory, in.State.StartedAt = history, in.Now.Add(-d) }
+	}
 	receivesFor := func(d time.Duration) func(*Input) {
 		return func(in *Input) { in.State.LaterTimelineSince = in.Now.Add(-d) }
 	}
@@ -38,9 +41,8 @@ func TestStandbyWithIncompleteRecord(t *testing.T) {
 		"replayed past the fork": {
 			[]func(*Input){atBoundary, promoted, func(in *Input) { in.Observed.Replayed = 150 }}, connected,
 		},
-		"a start has removed nothing": {
-			[]func(*Input){atBoundary, promoted, func(in *Input) { in.State.StartedWithHistory = history }}, connected,
-		},
+		"just restarted for this fork":     {[]func(*Input){atBoundary, promoted, restartedFor(time.Second)}, connected},
+		"the restart has not helped":       {[]func(*Input){atBoundary, promoted, restartedFor(forkRetryInterval)}, stops},
 		"about to replay the new timeline": {[]func(*Input){promoted, receivesFor(time.Millisecond)}, waits},
 		"not replaying the new timeline":   {[]func(*Input){promoted, receivesFor(2 * forkStallTimeout)}, stops},
 		"paused at the fork": {

@@ -123,8 +123,8 @@ func PlanReload(in Input, step Reload) ReloadPlan {
 	listsStandbys := names != "" && names != conf.FakeStandby
 
 	previous := in.Stored.Followed
-	awaitsFork := step.Mode == conf.Standby && step.Config.Recovery.PrimaryConninfo == ""
-	leavesFollowed := previous.DB != "" && (awaitsFork || previous.DB != step.Followed(previous).DB)
+	hasNoUpstream := step.Mode == conf.Standby && step.Config.Recovery.PrimaryConninfo == ""
+	leavesFollowed := previous.DB != "" && (hasNoUpstream || previous.DB != step.Followed(previous).DB)
 
 	plan := ReloadPlan{
 		Config:                step.Config,

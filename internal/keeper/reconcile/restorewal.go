@@ -20,10 +20,6 @@ func ArchiveRead(now mono.Time) Result {
 	return func(s *State) { s.ArchiveReadAt = now }
 }
 
-// WALFetched means that the standby is offered segments from the archive. They may have an incomplete record that its
-// start has removed (protocol.md K25).
-func WALFetched(s *State) { s.StartedWithHistory = nil }
-
 // MissingWAL returns the request for all that a restore_command has beyond the WAL of the observed standby.
 func (in Input) MissingWAL(command string) postgresql.MissingWAL {
 	return postgresql.MissingWAL{

@@ -14,7 +14,7 @@ type State struct {
 	Lifecycle Lifecycle
 	// StartedAt is when this process last started the instance.
 	StartedAt mono.Time
-	// StartedWithHistory is the Run.UpstreamHistory of that start. Another start would remove nothing at these forks.
+	// StartedWithHistory is the Run.UpstreamHistory of that start.
 	StartedWithHistory []cluster.TimelineHistory
 	// SwitchedOverAt is when a switchover last stopped it.
 	SwitchedOverAt mono.Time

@@ -137,6 +137,8 @@ func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, se
 
 	// The WAL receiver's timeline and position are only those that it has requested, until it receives something. Even
 	// then it may have skipped the beginning of the timeline, so only replay shows that the standby is on it (K5).
+	// After a rewind or a base backup, pg_control names the timeline earlier. But there is no sample before the standby
+	// is consistent, which requires the replay up to that position.
 	inFiles, err := m.walDir.TimelineAt(segments, s.Replayed)
 	if err != nil {
 		return err

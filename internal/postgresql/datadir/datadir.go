@@ -107,19 +107,19 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	if err := d.cleanUpAfterCrash(ctx); err != nil {
 		return 0, err
 	}
-	if err := d.completeInstallation(); err != nil {
-		return 0, err
-	}
 	if c.Recovery != nil && c.Recovery.Standby && c.Recovery.TargetTimeline == "latest" {
 		err = d.removeUnusedHistoryFiles(status.CheckpointTimeline)
 	}
 	return status.MajorVersion, err
 }
 
-// cleanUpAfterCrash terminates the children of a dead postmaster and removes its postmaster.pid, if
-// that would prevent a start. No postmaster may be running.
+// cleanUpAfterCrash terminates the children of a dead postmaster, completes its installation of a segment, and removes
+// its postmaster.pid if that would prevent a start. No postmaster may be running.
 func (d *Dir) cleanUpAfterCrash(ctx context.Context) error {
 	if err := d.tracker.TerminateOrphans(ctx); err != nil {
+		return err
+	}
+	if err := d.completeInstallation(); err != nil {
 		return err
 	}
 	return proc.RemoveStaleLockFile(d.layout.path(proc.PIDFileName), d.log)

@@ -12,11 +12,14 @@ import (
 // RemoveIncompleteRecord overwrites with zeros an incomplete record that begins exactly where the history left a
 // timeline, if that record is the end of the timeline in pg_wal (protocol.md K25). It returns the record's position, or
 // 0 if there is no such record. It is an error if a server is running.
-func (d *Dir) RemoveIncompleteRecord(_ context.Context, history []wal.HistoryEntry) (wal.LSN, error) {
-	if postmaster, err := d.tracker.Running(); err != nil {
+//
+// The segment then differs from the one that the primary wrote, so it is not archived (K18).
+func (d *Dir) RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryEntry) (wal.LSN, error) {
+	if err := d.requireStopped("remove an incomplete record"); err != nil {
 		return 0, err
-	} else if postmaster != nil {
-		return 0, errors.New("postgres is running")
+	}
+	if err := d.cleanUpAfterCrash(ctx); err != nil {
+		return 0, err
 	}
 	control, err := readControl(d.layout.path(controlFile))
 	if err != nil {
@@ -32,9 +35,13 @@ func (d *Dir) RemoveIncompleteRecord(_ context.Context, history []wal.HistoryEnt
 		if err != nil {
 			return 0, fmt.Errorf("read the WAL at %s: %w", fork.SwitchPoint, err)
 		}
-		if length > 0 {
-			return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)
+		if length == 0 {
+			continue
 		}
+		if err := d.layout.markArchived(segment); err != nil {
+			return 0, err
+		}
+		return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)
 	}
 	return 0, nil
 }
@@ -61,9 +68,7 @@ func (d WALDir) incompleteRecordAt(
 	if start != position && wal.RecordEnd(start) != position {
 		return "", 0, 0, nil
 	}
-	_, err = reader.readRecord()
-	lacksPage := errors.Is(err, errEndOfWAL) && !errors.Is(err, errChecksum) && reader.position > start
-	if !lacksPage {
+	if _, err := reader.readRecord(); !lacksPage(err) || reader.position <= start {
 		return "", 0, 0, ignoreEndOfWAL(err)
 	}
 	if later, err := d.scanNewest(segments, timeline, position, false); later != 0 || err != nil {

@@ -122,7 +122,8 @@ func (d *Dir) fetchSegments(
 		}
 	}
 
-	// If only a later segment can complete the standby's last record, the earlier ones are not fetched in vain.
+	// If only a later segment can complete the standby's last record, that one is fetched first. Without it, the earlier
+	// ones are useless.
 	first := missing.Position - missing.Position%size
 	isNeeded := func(start wal.LSN) bool { return missing.Until == 0 || start < missing.Until }
 	end := pgWAL.incompleteRecordEnd(branch.TimelineAt(first+size-1), missing.Position, missing.SegmentSize)

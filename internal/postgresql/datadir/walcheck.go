@@ -95,7 +95,7 @@ func (d WALDir) incompleteRecordEnd(timeline uint64, position wal.LSN, segmentSi
 	if reader.seek(position) != nil {
 		return 0
 	}
-	if _, err := reader.readRecord(); !errors.Is(err, errEndOfWAL) || errors.Is(err, errChecksum) {
+	if _, err := reader.readRecord(); !lacksPage(err) {
 		return 0
 	}
 	return reader.position

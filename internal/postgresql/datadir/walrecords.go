@@ -315,6 +315,10 @@ func (r *recordReader) closeSegment() {
 // align rounds a position up to a multiple of size, which is a power of two.
 func align(position, size wal.LSN) wal.LSN { return (position + size - 1) &^ (size - 1) }
 
+// lacksPage reports whether readRecord has failed because the WAL ends before the record does. A record with a wrong
+// checksum has all of its pages.
+func lacksPage(err error) bool { return errors.Is(err, errEndOfWAL) && !errors.Is(err, errChecksum) }
+
 func ignoreEndOfWAL(err error) error {
 	if errors.Is(err, errEndOfWAL) {
 		return nil

@@ -100,11 +100,12 @@ func (c *Cluster) LastResort() (loss string, remedy []event.Action) {
 }
 
 // rejoiningFormerMaster returns the new DB of the keeper from which a switchover has moved the master, while that DB
-// has not streamed yet. Its keeper then still has the former master's data. Otherwise it returns nil.
+// has not streamed yet and the keeper is healthy. It then still has the former master's data. Otherwise it returns nil.
 func (c *Cluster) rejoiningFormerMaster() *Member {
 	for _, m := range c.Members {
 		wasMaster := c.Record != nil && m.KeeperUID == c.Record.PreviousKeeper
-		if wasMaster && m.DB.Status.CurrentGeneration == 0 && m.CanBeMaster {
+		isAvailable := m.CanBeMaster && c.Data.Keepers[m.KeeperUID].Status.Healthy
+		if wasMaster && isAvailable && m.DB.Status.CurrentGeneration == 0 {
 			return m
 		}
 	}
