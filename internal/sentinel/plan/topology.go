@@ -185,7 +185,8 @@ func removeStuckStandbys(d *draft) {
 	for _, uid := range cluster.SortedKeys(d.data.DBs) {
 		db, position := d.data.DBs[uid], d.detector.State.DBs[uid].Position
 		running := db.Generation != 1 && db.Status.Healthy && position.Value != 0
-		needsLostWAL := db.Status.XLogPos < oldest && db.Status.XLogPos != master.Status.XLogPos
+		needsRemovedWAL := db.Status.XLogPos < oldest && db.Status.XLogPos != master.Status.XLogPos
+		needsLostWAL := needsRemovedWAL || needsPartialSegment(db.Status, master.Status, wal.LSN(segmentSize))
 		if election.HasMasterRole(db) || !running || !needsLostWAL {
 			continue
 		}
@@ -193,6 +194,19 @@ func removeStuckStandbys(d *draft) {
 			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs")
 		}
 	}
+}
+
+// needsPartialSegment reports whether a standby is in the segment where its timeline ends, and the next timeline ends
+// there too. The master sends the end of a timeline from the next timeline's segment. But if it archives, the second
+// promotion has renamed that file to .partial.
+func needsPartialSegment(standby, master cluster.DBStatus, segmentSize wal.LSN) bool {
+	forks := 0
+	for _, fork := range master.TimelinesHistory {
+		if fork.TimelineID >= standby.TimelineID && fork.SwitchPoint/segmentSize == standby.XLogPos/segmentSize {
+			forks++
+		}
+	}
+	return forks > 1
 }
 
 // removeUnprovisionedStandbys removes standbys whose keeper has stopped before they had data, so that

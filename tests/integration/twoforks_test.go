@@ -1,0 +1,44 @@
+//go:build integration
+
+package integration
+
+import (
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/tests/harness"
+)
+
+// The second promotion renames the first segment of timeline 2 to .partial. The master would send the end of timeline 1
+// from that file.
+func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
+	t.Parallel()
+	parameters := harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": "true"})
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Spec: harness.FastSpec(harness.Spec{"sleepInterval": "1s", "pgParameters": parameters}),
+	})
+	first, standbys := c.Roles()
+	second, absent := standbys[0], standbys[1]
+	first.SQL().Query("create table rows (n int)")
+	first.AwaitProbed(waitTimeout, 2)
+	c.AwaitCaughtUp(waitTimeout, first, standbys...)
+	absent.Stop()
+
+	// A shutdown would switch to the next segment.
+	first.KillBoth()
+	c.AwaitMaster(waitTimeout, second)
+	first.Start()
+	c.AwaitData(waitTimeout, "the first master is a standby", func(cd *cluster.ClusterData) bool {
+		db := cd.DBOf(first.UID)
+		return db != nil && db.Spec.Role == cluster.RoleStandby && db.Spec.InitMode == cluster.InitNone
+	})
+	c.AwaitCaughtUp(waitTimeout, second, first)
+	second.KillBoth()
+	c.AwaitMaster(waitTimeout, first)
+	first.SQL().Query(insert(1))
+
+	mark := absent.Mark()
+	absent.Start()
+	absent.AwaitLog(waitTimeout, mark, "has already been removed")
+	absent.SQL().AwaitQuery(2*waitTimeout, "select count(*) from rows", "1")
+}
