@@ -22,7 +22,10 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
 	first.SQL().Query("create table rows (n int)")
 	first.AwaitProbed(waitTimeout, 2)
 	c.AwaitCaughtUp(waitTimeout, first, standbys...)
+	absentDB := c.DB(absent).UID
 	absent.Stop()
+	first.SQL().Query(insert(1))
+	c.AwaitCaughtUp(waitTimeout, first, second)
 
 	// A shutdown would switch to the next segment.
 	first.KillBoth()
@@ -35,10 +38,13 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
 	c.AwaitCaughtUp(waitTimeout, second, first)
 	second.KillBoth()
 	c.AwaitMaster(waitTimeout, first)
-	first.SQL().Query(insert(1))
+	first.SQL().Query(insert(2))
 
 	mark := absent.Mark()
 	absent.Start()
 	absent.AwaitLog(waitTimeout, mark, "has already been removed")
-	absent.SQL().AwaitQuery(2*waitTimeout, "select count(*) from rows", "1")
+	absent.SQL().AwaitQuery(2*waitTimeout, "select count(*) from rows", "2")
+	if c.DB(absent).UID == absentDB {
+		t.Error("the standby has followed without a resync, so the master has not lacked the segment")
+	}
 }
