@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/status"
 	"stolon/tests/harness"
 )
@@ -250,6 +251,8 @@ func (x *trial) checkCopies(before map[*harness.Keeper]os.FileInfo, marks logMar
 			x.notes = append(x.notes, k.UID+" copied on request")
 		case strings.Contains(marks.since(k.Process), "has already been removed"): // PostgreSQL's message
 			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
+		case len(x.masters) > 2 && strings.Contains(marks.since(k.Process), "pg_rewind: error:"):
+			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
 		default:
@@ -277,11 +280,29 @@ func (x *trial) hasDiverged(k *harness.Keeper) bool {
 			// The data ends on an abandoned timeline, or on the master's, whose number may have been used twice.
 			return lastTimeline(dir) != lastTimeline(x.master().PGDir()) || len(x.masters) > 2
 		}
-		dump := exec.Command(filepath.Join(harness.PGBin(), "pg_waldump"),
-			"--path", dir, "--timeline", timeline, "--start", string(fork[1]), "--limit", "1")
-		record, _ := dump.Output() // it fails without a record
-		return strings.Contains(string(record), "rmgr:")
+		return x.hasRecordAt(dir, string(fork[1]))
 	})
+}
+
+// hasRecordAt reports whether a complete record of a data directory's last timeline begins at the position.
+func (x *trial) hasRecordAt(dataDir, position string) bool {
+	start, err := wal.ParseLSN(position)
+	if err != nil {
+		x.t.Fatal(err)
+	}
+	megabytes, _ := strconv.ParseUint(x.choices[dimSegment], 10, 64) // each value is a number
+	first := wal.SegmentName(uint64(lastTimeline(dataDir)), start, megabytes<<20)
+	segments, _ := filepath.Glob(filepath.Join(dataDir, "pg_wal", anySegment)) // a valid pattern
+
+	// Without the names, pg_waldump takes the size of segments from any file, and fails if that is only preallocated.
+	dump := exec.Command(filepath.Join(harness.PGBin(), "pg_waldump"),
+		"--start", position, "--limit", "1", filepath.Join(dataDir, "pg_wal", first), slices.Max(segments))
+	output, _ := dump.CombinedOutput() // it fails without a record
+	found := strings.Contains(string(output), "rmgr:")
+	if !found {
+		x.t.Logf("no record at %s in %s: %s", position, dataDir, output)
+	}
+	return found
 }
 
 // anySegment matches the names of WAL segments.

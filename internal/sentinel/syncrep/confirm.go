@@ -119,8 +119,8 @@ func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []strin
 }
 
 // lagsBehindFork reports whether the standby has much of an earlier timeline left to replay. Whatever it has received,
-// it confirms no commit until its replay has reached the master's timeline (protocol.md K5). A keeper of 0.17 reports no
-// replay position; for its standby it returns false.
+// it confirms no commit until its replay has reached the master's timeline (protocol.md K5). A keeper of 0.17 reports
+// no replay position; for its standby it returns false.
 func lagsBehindFork(c *election.Cluster, m *election.Member) bool {
 	master := wal.Branch{Timeline: c.Master.Timeline, History: c.Master.DB.Status.TimelinesHistory}
 	fork, _ := master.Left(m.Timeline) // 0 unless the standby is on an earlier timeline
