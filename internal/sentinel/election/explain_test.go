@@ -20,7 +20,8 @@ func TestExplainNoCandidatesNamesKeepersThatMustReturn(t *testing.T) {
 		{func(f *fixture.Cluster) { f.A.Keeper.Status.CanBeMaster = new(true) }, "ka, kb, km"},
 		{fixture.NeverMaster("a"), "ka (restarted with --can-be-master), kb, km"},
 		{fixture.InSync("b"), "kb, km"},
-		{fixture.All(fixture.InSync(), fixture.Elected, listedAtElection("a")), "ka, km"},
+		{fixture.All(fixture.InSync(), fixture.Elected, listedAtElection("a")), "km"}, // it runs, and has not followed
+		{fixture.All(fixture.InSync(), fixture.Elected, listedAtElection("a"), fixture.ReportedUnhealthy("a")), "ka, km"},
 		{fixture.LostWAL(1, "a"), "kb, km"},
 		{fixture.Removed("a"), "kb, km"},
 	} {
