@@ -128,6 +128,11 @@ func (r *reconciler) restoreArchive(ctx context.Context, in reconcile.Input, ste
 		missing := in.MissingWAL(in.ExternalArchive().RestoreCommand)
 		missing.Final = true
 		fetched, replayed, err = r.restoreSegments(ctx, missing)
+		if errors.Is(err, errNotReplayed) {
+			// A restartpoint may have recycled a file under the name of the first segment, which has ended its offer
+			// (protocol.md K26). That happens only once for each name.
+			fetched, replayed, err = r.restoreSegments(ctx, missing)
+		}
 		return err
 	})
 	if errors.Is(err, errNotReplayed) { // replay ends early (protocol.md K22)
