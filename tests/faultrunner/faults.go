@@ -226,6 +226,12 @@ var serviceFaults = []fault{
 		defer s.pauseWriters(false)
 		return kill(s.master())
 	}},
+	{name: "boundary-kill-master", benchmarkOnly: true, prepare: loadUpToBoundary, inject: func(s *site) func() {
+		defer s.pauseWriters(false)
+		s.master().Kill()
+		s.master().KillAllOfPostgres()
+		return s.master().Start
+	}},
 	{
 		name: "lagging-switchover", benchmarkOnly: true,
 		prepare: func(s *site) func() {
@@ -322,6 +328,24 @@ func startBulkLoad(s *site) (end func()) {
 	hasWritten := fmt.Sprintf("select pg_current_wal_lsn() - '%s' > %d", begin, 8<<20+rand.N(32<<20))
 	master.AwaitQuery(timeout, hasWritten, "true")
 	return load.Wait
+}
+
+// loadUpToBoundary pauses the writers, and returns after a COPY, when the standbys' WAL ends at a segment boundary,
+// inside a record. That is the worst moment for a crash (protocol.md K25).
+func loadUpToBoundary(s *site) (end func()) {
+	master := s.master()
+	master.SQL().Query("drop table if exists bulk; " + createBulkTable)
+	s.pauseWriters(true)
+	if _, err := master.SQL().Try(timeout, copyRows(250_000)); err != nil {
+		s.t.Fatal(err)
+	}
+
+	boundary := master.FlushIntoRecord(timeout, 24<<20)
+	for _, k := range s.standbys() {
+		k.SQL().AwaitQuery(timeout, fmt.Sprintf(
+			"select pg_last_wal_receive_lsn() = '%s' and pg_last_wal_replay_lsn() < '%[1]s'", boundary), "true")
+	}
+	return noRepair
 }
 
 // raiseMaxConnections makes the master start with a limit above that of the standbys, which pauses their replay.

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql/wal"
 )
 
 // Names and passwords of the roles that every cluster has.
@@ -161,6 +163,35 @@ func (k *Keeper) SignalServer(kind string, s unix.Signal) (pids []int) {
 		}
 	}
 	return pids
+}
+
+// FlushIntoRecord makes a primary write a record of about that many bytes, and returns its flush position. That is the
+// last segment boundary that is more than wal_buffers before the record's end, because PostgreSQL flushes each segment
+// that it has filled. The processes that would flush the rest stay stopped, so call KillAllOfPostgres afterwards.
+func (k *Keeper) FlushIntoRecord(timeout time.Duration, bytes wal.LSN) wal.LSN {
+	k.t.Helper()
+	for kind, idle := range map[string][]string{
+		"walwriter":         {"WalWriterMain"},
+		"background writer": {"BgWriterMain", "BgWriterHibernate", "BgwriterMain", "BgwriterHibernate"},
+	} {
+		// A process that is stopped in the middle of a write would hold a lock.
+		Await(k.t, timeout, "the "+kind+" is stopped while it is idle", func() (string, bool) {
+			k.SignalServer(kind, unix.SIGSTOP)
+			event := k.SQL().Query("select coalesce(wait_event, '') from pg_stat_activity where backend_type = '" + kind + "'")
+			if !slices.Contains(idle, event) {
+				k.SignalServer(kind, unix.SIGCONT)
+			}
+			return event, slices.Contains(idle, event)
+		})
+	}
+
+	k.SQL().Query(fmt.Sprintf("select pg_logical_emit_message(false, 'test', repeat('x', %d))", bytes))
+	k.SignalServer("walsender", unix.SIGHUP) // such a flush doesn't wake them
+	flushed, err := wal.ParseLSN(k.SQL().Query("select pg_current_wal_flush_lsn()"))
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	return flushed
 }
 
 // StopPostgres stops the instance of a keeper that isn't running.

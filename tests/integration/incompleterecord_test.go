@@ -71,12 +71,10 @@ func writeMessage(k *harness.Keeper, bytes wal.LSN) {
 }
 
 // flushIntoRecord makes a primary flush about length bytes of a larger record, so that its flushed WAL ends at a
-// segment boundary. It returns that boundary. PostgreSQL flushes each segment that it has filled; the processes that
-// would flush the rest of the record stay stopped, so the caller must kill the instance.
+// segment boundary. It returns that boundary. The caller must kill the instance.
 func flushIntoRecord(t *testing.T, k *harness.Keeper, length wal.LSN) (boundary wal.LSN) {
 	t.Helper()
 	t.Cleanup(func() { k.KillAllOfPostgres() })
-	k.SignalServer("background writer", unix.SIGSTOP)
 	for {
 		start := queryLSN(t, k, "pg_current_wal_insert_lsn()")
 		boundary = (start + length + walSegmentSize - 1) / walSegmentSize * walSegmentSize
@@ -88,20 +86,9 @@ func flushIntoRecord(t *testing.T, k *harness.Keeper, length wal.LSN) (boundary 
 	}
 	k.SQL().Query("select pg_logical_emit_message(true, 'test', '')")
 
-	// A WAL writer that is stopped in the middle of a write would hold a lock.
-	harness.Await(t, waitTimeout, "the WAL writer is stopped while it is idle", func() (string, bool) {
-		k.SignalServer("walwriter", unix.SIGSTOP)
-		event := k.SQL().Query("select coalesce(wait_event, '') from pg_stat_activity where backend_type = 'walwriter'")
-		if event != "WalWriterMain" {
-			k.SignalServer("walwriter", unix.SIGCONT)
-		}
-		return event, event == "WalWriterMain"
-	})
-	writeMessage(k, length+2<<20) // more than wal_buffers
-	if flushed := queryLSN(t, k, "pg_current_wal_flush_lsn()"); flushed != boundary {
+	if flushed := k.FlushIntoRecord(waitTimeout, length+2<<20); flushed != boundary { // more than wal_buffers
 		t.Fatalf("the WAL is flushed up to %s, want %s", flushed, boundary)
 	}
-	k.SignalServer("walsender", unix.SIGHUP) // this flush doesn't wake them
 	return boundary
 }
 

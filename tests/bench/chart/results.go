@@ -32,14 +32,15 @@ var summaryLine = regexp.MustCompile(`^(?P<system>\S+), (?P<fault>\S+), sync (?P
 
 // faults describes the values of the flag -fault that "./test bench" uses.
 var faults = map[string]string{
-	"kill-master":         "the master is killed",
-	"switchover":          "switchover",
-	"bulk-kill-master":    "the master is killed during a bulk load",
-	"lagging-switchover":  "switchover while the spare standby lags by 80 MB",
-	"silent-master":       "the master's host is silent",
-	"drop-master-port":    "the master's port is blocked",
-	"silent-sync-standby": "the synchronous standby's host is silent",
-	"freeze-store":        "the store is frozen",
+	"kill-master":          "the master is killed",
+	"switchover":           "switchover",
+	"bulk-kill-master":     "the master is killed during a bulk load",
+	"boundary-kill-master": "the master is killed inside a WAL record, after a bulk load",
+	"lagging-switchover":   "switchover while the spare standby lags by 80 MB",
+	"silent-master":        "the master's host is silent",
+	"drop-master-port":     "the master's port is blocked",
+	"silent-sync-standby":  "the synchronous standby's host is silent",
+	"freeze-store":         "the store is frozen",
 }
 
 // systems describes the values of the flag -system.
