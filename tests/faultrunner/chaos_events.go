@@ -141,7 +141,7 @@ func (m trialManager) switchover() { m.trial.request("switchover", "--yes") }
 func (x *trial) request(args ...string) bool {
 	command := x.StartCtl(args...)
 	mark := x.ctlLogLength
-	ended := poll(time.Now().Add(recoveryLimit), 10*time.Millisecond, func() bool { return !command.Running() })
+	ended := poll(time.Now().Add(requestLimit), 10*time.Millisecond, func() bool { return !command.Running() })
 	command.Kill()
 	output := strings.TrimSpace(command.Log()[mark:])
 	x.ctlLogLength = command.Mark()
@@ -149,7 +149,7 @@ func (x *trial) request(args ...string) bool {
 
 	switch {
 	case !ended:
-		x.report(finding{symptom: requestHangs}, "stolonctl %s has not ended after %s", args[0], recoveryLimit)
+		x.report(finding{symptom: requestHangs}, "stolonctl %s has not ended after %s", args[0], requestLimit)
 	case command.AwaitExit(timeout) == 0:
 		return true
 	case x.mayRefuseRequest():

@@ -3,6 +3,8 @@ package main
 import (
 	"slices"
 	"time"
+
+	"stolon/internal/cluster"
 )
 
 // The limits that doc/internals/testing.md states. They derive from the default timeouts, and leave room for a loaded
@@ -15,6 +17,8 @@ const (
 	// recoveryLimit bounds the time from the end of all faults until clients commit and all standbys have caught up. It
 	// also bounds each command of stolonctl.
 	recoveryLimit = 60 * time.Second
+	// requestLimit bounds a command of stolonctl. A switchover gives up its preparation only after its default timeout.
+	requestLimit = cluster.DefaultPrepareTimeout + fastLimit
 	// noLimit means that the spec or the safety rules may stop commits until the fault ends.
 	noLimit time.Duration = 0
 
