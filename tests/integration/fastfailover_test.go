@@ -43,7 +43,8 @@ func TestFastFailoverOfKilledMaster(t *testing.T) {
 			leader := c.Leader()
 			at := time.Now()
 			master.KillBoth()
-			w.AwaitRowsSince(t, 15*time.Second, at, 20) // 0.7 s on an idle machine
+			c.AwaitNewMaster(15*time.Second, master) // 0.7 s on an idle machine
+			w.AwaitRowsSince(t, 15*time.Second, time.Now(), 20)
 			t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
 			leader.WantLog("the master is dead")
 			master.Start()
