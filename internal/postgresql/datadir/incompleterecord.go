@@ -27,23 +27,39 @@ func (d *Dir) RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryE
 	}
 
 	pgWAL := d.layout.wal()
-	for _, fork := range history {
-		if fork.SwitchPoint <= control.checkpoint {
-			continue
-		}
-		segment, offset, length, err := pgWAL.incompleteRecordAt(fork.TimelineID, fork.SwitchPoint)
-		if err != nil {
-			return 0, fmt.Errorf("read the WAL at %s: %w", fork.SwitchPoint, err)
-		}
-		if length == 0 {
-			continue
-		}
-		if err := d.layout.markArchived(segment); err != nil {
-			return 0, err
-		}
-		return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)
+	fork, err := pgWAL.nextFork(history, control.checkpoint)
+	if err != nil || fork.SwitchPoint == 0 {
+		return 0, err
 	}
-	return 0, nil
+	segment, offset, length, err := pgWAL.incompleteRecordAt(fork.TimelineID, fork.SwitchPoint)
+	if err != nil {
+		return 0, fmt.Errorf("read the WAL at %s: %w", fork.SwitchPoint, err)
+	}
+	if length == 0 {
+		return 0, nil
+	}
+
+	if err := d.layout.markArchived(segment); err != nil {
+		return 0, err
+	}
+	return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)
+}
+
+// nextFork returns the first fork of the history after the checkpoint for which no later timeline has a segment, or the
+// zero value. Recovery reads the others from that segment, so an incomplete record of the old timeline doesn't matter.
+func (d WALDir) nextFork(history []wal.HistoryEntry, checkpoint wal.LSN) (wal.HistoryEntry, error) {
+	segments, err := d.sizedSegments()
+	if err != nil || segments.Size == 0 {
+		return wal.HistoryEntry{}, err
+	}
+	for _, fork := range history {
+		timelines := segments.TimelinesAt(fork.SwitchPoint)
+		isPassed := len(timelines) > 0 && timelines[0] > fork.TimelineID
+		if fork.SwitchPoint > checkpoint && !isPassed {
+			return fork, nil
+		}
+	}
+	return wal.HistoryEntry{}, nil
 }
 
 // incompleteRecordAt returns the bytes that an incomplete record has in its first segment. length is 0 unless such a

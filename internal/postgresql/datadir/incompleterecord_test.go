@@ -106,6 +106,25 @@ func TestOnlyAnIncompleteRecordAtTheForkIsRemoved(t *testing.T) {
 	}
 }
 
+// An instance that was promoted keeps the incomplete record of the timeline before. That must not hide the next one.
+func TestNextForkSkipsThoseThatWerePassed(t *testing.T) {
+	d, first := WALDir(t.TempDir()), newTestWAL()
+	second := first.fork(t, d, 2)
+	history := []wal.HistoryEntry{{TimelineID: 1, SwitchPoint: first.end()}}
+	first.add(testWALSegment)
+	first.bytes = first.bytes[:2*testWALSegment]
+	first.write(t, d)
+	history = append(history, wal.HistoryEntry{TimelineID: 2, SwitchPoint: second.add(2 * testWALSegment)})
+
+	if got, err := d.nextFork(history, testWALSegment); got != history[0] || err != nil {
+		t.Errorf("on timeline 1: nextFork = %v, %v, want %v", got, err, history[0])
+	}
+	second.write(t, d)
+	if got, err := d.nextFork(history, testWALSegment); got != history[1] || err != nil {
+		t.Errorf("on timeline 2: nextFork = %v, %v, want %v", got, err, history[1])
+	}
+}
+
 // pageHeaderAt returns the size of the page header that begins at the position, or 0.
 func pageHeaderAt(position wal.LSN) wal.LSN {
 	switch {
