@@ -51,17 +51,27 @@ type ClusterStatus struct {
 	CurrentGeneration int64  `json:"currentGeneration,omitempty"` // unused; preserved if present
 	Phase             Phase  `json:"phase,omitempty"`
 	Master            string `json:"master,omitempty"` // DB UID
-	// CooldownUntil is the end of the last Cooldown, by the wall clock. It is unknown to 0.17.
-	CooldownUntil time.Time `json:"cooldownUntil,omitzero"`
+	// Cooldowns has the end of the last Cooldown of each cause, by the wall clock. It is unknown to 0.17.
+	Cooldowns map[CooldownCause]time.Time `json:"cooldowns,omitempty"`
 	// Demotion is unknown to 0.17; see Cluster.Demoted.
 	Demotion *Demotion `json:"demotion,omitempty"`
 	// Upgrade is the upgrade of PostgreSQL that has not been finished. It is unknown to 0.17.
 	Upgrade *Upgrade `json:"upgrade,omitempty"`
 }
 
-// InCooldown reports whether a Cooldown lasts at now. One that ends too late was written with a wrong clock.
-func (s ClusterStatus) InCooldown(now time.Time) bool {
-	remaining := s.CooldownUntil.Sub(now)
+// CooldownCause is a cause for a change of master that may follow the master to its successor (protocol.md F2).
+type CooldownCause string
+
+// The causes.
+const (
+	CooldownCrashes     CooldownCause = "crashes"     // a query may cause them
+	CooldownUnreachable CooldownCause = "unreachable" // the proxies may be at fault
+)
+
+// InCooldown reports whether the Cooldown of that cause lasts at now. One that ends too late was written with a wrong
+// clock.
+func (s ClusterStatus) InCooldown(cause CooldownCause, now time.Time) bool {
+	remaining := s.Cooldowns[cause].Sub(now)
 	return remaining > 0 && remaining <= 2*Cooldown
 }
 

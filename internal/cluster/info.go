@@ -51,6 +51,8 @@ type KeeperInfo struct {
 	// Unreachable is the UID of the master if no connection to its PostgreSQL has been accepted or answered for 1.5
 	// silenceTimeout (protocol.md F1).
 	Unreachable string `json:"unreachable,omitempty"`
+	// Refused reports that the address of the Unreachable master refuses connections, or has another server.
+	Refused bool `json:"refused,omitempty"`
 	// ServingProxies has the UIDs of the proxies that hold a grant of this keeper, and have requested it as
 	// GrantRequest.Serving. It is the only evidence from a proxy that has lost the store (protocol.md F1).
 	ServingProxies []string `json:"servingProxies,omitempty"`

@@ -59,6 +59,8 @@ type Switchover struct {
 	Failed bool `json:"failed,omitempty"`
 	// Automatic reports that the sentinel has started it by itself (protocol.md F2).
 	Automatic bool `json:"automatic,omitempty"`
+	// Cooldown, unless "", is the cause whose cooldown its fence starts.
+	Cooldown CooldownCause `json:"cooldown,omitempty"`
 	// Scheduled reports that it fulfills a ScheduledSwitchover, and not a request.
 	Scheduled bool   `json:"scheduled,omitempty"`
 	Why       string `json:"reason,omitempty"` // of a rollback

@@ -15,7 +15,7 @@ import (
 func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	masterPosition := k.masterWatch.MasterPosition() // before the standby's own position
 	s, activity := k.status.load(), k.conditions.activity.get()
-	in := s.input(k.opts.Clock())
+	in, watch := s.input(k.opts.Clock()), k.masterWatch.Status()
 	canBeMaster, canBeSync := k.opts.CanBeMaster, k.opts.CanBeSynchronousReplica
 
 	info = cluster.KeeperInfo{
@@ -35,7 +35,8 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		PostgresBinaryVersion: k.binaryVersion(),
 		PostgresState:         k.postgresState(s, in),
 		MasterPosition:        masterPosition,
-		Unreachable:           k.masterWatch.Status().Unreachable,
+		Unreachable:           watch.Unreachable,
+		Refused:               watch.Refused,
 		ServingProxies:        k.grantor.servingProxies(),
 		Foreign:               k.foreignData(s, in),
 

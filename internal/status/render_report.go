@@ -59,10 +59,7 @@ func notes(rep Report) []string {
 	if rep.Upgrade != "" {
 		all = append(all, rep.Upgrade)
 	}
-	if !rep.CooldownUntil.IsZero() {
-		all = append(all, fmt.Sprintf("Cooldown: for another %s, the master is not moved again for crashes or because "+
-			"proxies can't reach it. To move it: stolonctl switchover", FormatDuration(rep.CooldownUntil.Sub(rep.Time))))
-	}
+	all = append(all, rep.Cooldowns.notes(rep.Time)...)
 	if slices.ContainsFunc(rep.Keepers, func(k Keeper) bool { return k.RestartPending }) {
 		all = append(all, "* This PostgreSQL must be restarted to apply a changed parameter.")
 	}

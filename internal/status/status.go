@@ -42,17 +42,17 @@ type Report struct {
 	// StandbyCluster reports that the master is itself a standby of an external primary.
 	StandbyCluster bool `json:"standbyCluster,omitempty"`
 	// Token promotes the other site, after this cluster was demoted.
-	Token         string                       `json:"token,omitempty"`
-	Paused        *cluster.Pause               `json:"paused,omitempty"`
-	Scheduled     *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
-	CooldownUntil time.Time                    `json:"cooldownUntil,omitzero"`
-	Upgrade       string                       `json:"upgrade,omitempty"` // see UpgradeNote
-	Keepers       []Keeper                     `json:"keepers"`
-	Sentinels     []Sentinel                   `json:"sentinels"`
-	Proxies       []Proxy                      `json:"proxies"`
-	Failover      Failover                     `json:"failover"`
-	Problems      []event.Problem              `json:"problems"`
-	Verdicts      Verdicts                     `json:"verdicts,omitempty"`
+	Token     string                       `json:"token,omitempty"`
+	Paused    *cluster.Pause               `json:"paused,omitempty"`
+	Scheduled *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
+	Cooldowns Cooldowns                    `json:"cooldowns,omitempty"`
+	Upgrade   string                       `json:"upgrade,omitempty"` // see UpgradeNote
+	Keepers   []Keeper                     `json:"keepers"`
+	Sentinels []Sentinel                   `json:"sentinels"`
+	Proxies   []Proxy                      `json:"proxies"`
+	Failover  Failover                     `json:"failover"`
+	Problems  []event.Problem              `json:"problems"`
+	Verdicts  Verdicts                     `json:"verdicts,omitempty"`
 
 	// MayLackWrites is true if every heartbeat seems late, but the caller has not watched the store for long enough
 	// to know whether that is due to its clock.
@@ -181,9 +181,7 @@ func newBuilder(in Input) *builder {
 	}
 	rep.Token = cluster.Printable(in.Data.UnusedToken())
 	rep.Paused, rep.Scheduled = in.Pause, in.Scheduled
-	if stored := in.Data.Cluster.Status; stored.InCooldown(rep.Time) {
-		rep.CooldownUntil = stored.CooldownUntil
-	}
+	rep.Cooldowns = cooldownsOf(in.Data.Cluster.Status, rep.Time)
 
 	for _, uid := range cluster.SortedKeys(in.Data.Keepers) {
 		rep.Keepers = append(rep.Keepers, b.keeper(uid))

@@ -14,18 +14,6 @@ var knownExceptions = []struct {
 	symptom symptom
 	matches func(*trial, finding) bool
 }{
-	// A crash of PostgreSQL causes a failover although the only other standby is far behind. Commits then wait until the
-	// old master may follow. A recovery in place would be faster.
-	{"failover-with-lagging-spare", outage, func(x *trial, f finding) bool {
-		least, _ := x.choices.standbysInForce()
-		successorNeedsSpare := least > 0 && x.choices[dimCondition] == receiveLag && x.choices.usableStandbys() == least
-		hasCrashed := events[x.choices[dimEvent]].effect == masterCrashes
-		return hasCrashed && successorNeedsSpare && len(x.masters) > 1 && f.duration <= slowLimit
-	}},
-	// The cooldown after a crash also keeps a master that no proxy can reach.
-	{"cooldown-of-another-cause", outage, func(x *trial, _ finding) bool {
-		return events[x.choices[dimEvent]].effect == masterUnreachable && slices.Contains(x.cooldowns, masterCrashes)
-	}},
 	// Guarantee 4 includes failkeeper, which elects a standby even if that has not received the master's last WAL.
 	{"failkeeper-loses-commits", lostCommit, func(x *trial, _ finding) bool {
 		c := x.choices

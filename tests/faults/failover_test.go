@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,6 +16,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/peer"
+	"stolon/internal/sentinel/election"
 	"stolon/internal/store"
 	"stolon/tests/harness"
 	"stolon/tests/network"
@@ -34,6 +37,11 @@ type site struct {
 }
 
 func (s *site) partition(a, b string) { s.net.Partition(s.net.Host(a), s.net.Host(b)) }
+
+// spare returns the third keeper.
+func (s *site) spare() *harness.Keeper {
+	return s.Keepers[slices.IndexFunc(s.Keepers, func(k *harness.Keeper) bool { return k != s.master && k != s.standby })]
+}
 
 func (s *site) awaitState(what string, holds func(*store.State) bool) {
 	s.t.Helper()
@@ -70,6 +78,10 @@ func TestFailoverRule(t *testing.T) {
 		{"nothing reaches the port of the master", 3, synchronous, dropMasterPort, 1},
 		{"only the standby reaches the master", 2, nil, loseProxy, 1},
 		{"the master has a long crash recovery", 3, synchronous, crashAfterWrites, 1},
+		{"the master crashes, and no proxy reaches its successor", 3, synchronous, crashWithUnreachableStandby, 0},
+		{"the master crashes while the spare is far behind", 3, synchronous, crashWithLaggingSpare, 0},
+		{"the proxy loses the successor of a crashed master", 3, synchronous, loseProxyAfterCrash, 2},
+		{"the master is dead, and a reader of the store claims service", 2, nil, killDespiteForgedService, 1},
 		{"every master crashes repeatedly", 2, nil, crashRepeatedly, 1},
 		{"the disk of the master is full", 2, nil, fillMasterDisk, 1},
 	} {
@@ -142,8 +154,7 @@ func loseStandbyAndProxy(s *site) time.Time {
 }
 
 func loseSpareAndStore(s *site) time.Time {
-	spare := slices.IndexFunc(s.Keepers, func(k *harness.Keeper) bool { return k != s.master && k != s.standby })
-	s.Keepers[spare].KillBoth()
+	s.spare().KillBoth()
 	s.awaitState("the proxy has a long lease", func(st *store.State) bool {
 		return st.Proxies[s.Proxies[0].UID()].LeaseMode == cluster.LeaseNotGranted
 	})
@@ -234,12 +245,79 @@ func loseProxy(s *site) time.Time {
 	return time.Now()
 }
 
-func crashAfterWrites(s *site) time.Time {
+func crashAfterWrites(s *site) time.Time { return s.crashAfterWrites(s.standby, s.spare()) }
+
+// crashAfterWrites kills the master's PostgreSQL when it has much WAL to recover, and the standbys have that.
+func (s *site) crashAfterWrites(standbys ...*harness.Keeper) time.Time {
 	s.master.SQL().Query("create table big (n int primary key); insert into big select generate_series(1, 1000000)")
-	_, standbys := s.Roles()
 	s.AwaitCaughtUp(waitTimeout, s.master, standbys...)
 	at := time.Now()
 	s.master.KillPostgres()
+	return at
+}
+
+// awaitRecoveryInPlace waits until the crash has lasted long enough for a failover, and the sentinel has made none.
+func (s *site) awaitRecoveryInPlace() {
+	s.Sentinels[0].AwaitLog(waitTimeout, 0, string(election.NoBetterSuccessor))
+}
+
+func crashWithUnreachableStandby(s *site) time.Time {
+	s.partition(s.standby.UID, s.Proxies[0].Name)
+	s.awaitState("the proxy gets no grant from the standby", func(st *store.State) bool {
+		return slices.Contains(st.Proxies[s.Proxies[0].UID()].Withheld, s.standby.UID)
+	})
+	at := crashAfterWrites(s)
+	s.awaitRecoveryInPlace()
+	return at
+}
+
+func crashWithLaggingSpare(s *site) time.Time {
+	s.net.Host(s.spare().UID).LimitRate(1, s.master.Port, s.standby.Port)
+	at := s.crashAfterWrites(s.standby)
+	s.awaitRecoveryInPlace()
+	return at
+}
+
+// loseProxyAfterCrash makes the master unreachable during the cooldown that a crash has started.
+func loseProxyAfterCrash(s *site) time.Time {
+	crashAfterWrites(s)
+	s.master = s.AwaitNewMaster(waitTimeout, s.master)
+	s.AwaitHealthy(2*waitTimeout, 3)
+	s.AwaitSynchronous(waitTimeout)
+	if !s.Data().Cluster.Status.InCooldown(cluster.CooldownCrashes, time.Now()) {
+		s.t.Fatal("the crash has started no cooldown")
+	}
+
+	s.partition(s.master.UID, s.Proxies[0].Name)
+	return time.Now()
+}
+
+// killDespiteForgedService poses as a proxy that has lost the store and is served by the master, until the test ends.
+func killDespiteForgedService(s *site) time.Time {
+	cd := s.Data()
+	request := cluster.GrantRequest{
+		ClusterUID: cd.Cluster.UID, Proxy: "forged", Master: cd.RoutedDB(), DBs: cluster.SortedKeys(cd.DBs), Serving: true,
+	}
+	var forger sync.WaitGroup
+	s.t.Cleanup(forger.Wait)
+	forger.Go(func() {
+		client := peer.NewClient(peer.DialTLS, cd.Keepers[s.standby.UID].Status.Peer)
+		defer client.Close()
+		for ctx := s.t.Context(); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			_, _ = client.RequestGrant(ctx, request) // the keeper's report shows the result
+		}
+	})
+	s.awaitState("the standby's keeper reports the claim", func(st *store.State) bool {
+		return slices.Contains(st.Keepers[s.standby.UID].ServingProxies, request.Proxy)
+	})
+
+	s.writer.Stop() // the failover could lose an asynchronous commit
+	s.AwaitCaughtUp(waitTimeout, s.master, s.standby)
+	at := time.Now()
+	s.master.KillBoth()
+	s.AwaitNewMaster(waitTimeout, s.master)
+	s.writer.WantAll(s.t, s.Proxies[0].SQL())
+	s.writer = harness.StartWriterFrom(100_000_000, s.Proxies[0].SQL())
 	return at
 }
 
@@ -264,7 +342,7 @@ func crashRepeatedly(s *site) time.Time {
 	})
 
 	out, _, _ := s.RunCtl("", "status", "--format", "json-v2")
-	for _, want := range []string{string(event.RepeatedCrashes), "cooldownUntil"} {
+	for _, want := range []string{string(event.RepeatedCrashes), "cooldowns"} {
 		if !strings.Contains(out, want) {
 			s.t.Errorf("the status lacks %s: %s", want, out)
 		}

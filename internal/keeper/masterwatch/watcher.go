@@ -61,8 +61,9 @@ type Status struct {
 	SuspectedAt mono.Time
 	// Loss describes a lasting loss of the master; "" if there is none.
 	Loss string
-	// Unreachable is cluster.KeeperInfo.Unreachable.
+	// Unreachable and Refused are those of cluster.KeeperInfo.
 	Unreachable string
+	Refused     bool
 }
 
 // Watcher is the failure detector of one keeper.
@@ -165,6 +166,7 @@ func (w *Watcher) updateStatus(now mono.Time, timing suspicion.Timing) {
 	}
 	if w.link != nil && w.link.evidence.Unreachable(timing) {
 		status.Unreachable = w.link.db
+		status.Refused = w.link.evidence.IsRefused()
 	}
 	w.metrics.unreachable.Set(lost.Seconds())
 

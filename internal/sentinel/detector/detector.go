@@ -2,8 +2,8 @@
 // proxies and the store, and derives verdicts from it. It is pure, and decides no actions.
 //
 // [State] is the evidence; [State.Observe] and [State.RecordWrite] add to it. A [Detector] evaluates
-// a State at one instant: start with [Detector.Keeper] and [Detector.DB]. Deadlines are compared
-// through a [Timer], which wakes the sentinel when a verdict may change.
+// a State at one instant: start with [Detector.Keeper] and [Detector.DB]. [Detector.Deadlines] says when
+// a verdict may change without new evidence.
 package detector
 
 import (
@@ -23,7 +23,7 @@ import (
 // It may need an immediate shutdown and crash recovery.
 const rollbackTimeout = 10 * time.Second
 
-// Detector evaluates evidence at one instant. It modifies only its Timer.
+// Detector evaluates evidence at one instant. It modifies nothing.
 type Detector struct {
 	State State
 	// Data is the cluster data. It has no nil entries, and every DB has a keeper.
@@ -32,21 +32,51 @@ type Detector struct {
 	Records      *cluster.Records
 	Settings     cluster.Settings
 	StoreTimeout time.Duration
-	Timer        *Timer
+	Timer        Timer
 }
 
-// Liveness is the state of a keeper or a DB.
+// Deadlines returns the instants at which a verdict may change although nothing is observed. They may have passed.
+func (d *Detector) Deadlines() []mono.Time {
+	var deadlines []mono.Time
+	for _, uid := range cluster.SortedKeys(d.State.Keepers) {
+		k := d.State.Keepers[uid]
+		deadlines = append(deadlines, d.heartbeatDue(k), d.heartbeatDeadline(uid), k.diskRecoveryDeadline())
+	}
+	for _, uid := range cluster.SortedKeys(d.Data.DBs) {
+		db := d.Data.DBs[uid]
+		failing := d.State.DBs[uid].Failing
+		deadlines = append(deadlines, failing.Deadline(d.failInterval(db)), d.recoveryDeadline(db), d.convergenceDeadline(db))
+	}
+	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
+		p := d.State.Proxies[uid]
+		deadlines = append(deadlines, d.proxyReportExpiry(p), d.proxySilenceDeadline(p), d.ProxyTimeoutDeadline(p))
+		if d.Data.IsFenced() { // at other times a short lease expires between any two heartbeats
+			deadlines = append(deadlines, d.FenceDeadline(p))
+		}
+	}
+	return deadlines
+}
+
+// Liveness is the state of a keeper or a DB. The cluster data records only whether that is [Liveness.Healthy].
 type Liveness int
 
 const (
 	// Unknown means that there is no current evidence. The recorded health stays.
 	Unknown Liveness = iota
-	// Alive means that a recent heartbeat reports it as healthy.
+	// Alive means that a heartbeat reports it as healthy. For a keeper, the next one is not overdue.
 	Alive
-	// Suspect means that it is not reported as healthy, but its timeout has not expired.
+	// Presumed means that no heartbeat of a healthy keeper was due yet since this sentinel started, or since its
+	// timeouts were reset.
+	Presumed
+	// Suspect means that a keeper's heartbeat is overdue, or that a DB is not reported as healthy. Its timeout has not
+	// expired.
 	Suspect
+	// Stopped means that a keeper has announced its shutdown. Its timeout has not expired.
+	Stopped
 	// Failed means that its timeout has expired, or that waiting for the timeout is pointless.
 	Failed
+	// FailedEarlier means that a keeper is recorded as unhealthy, and this sentinel has no evidence of its own yet.
+	FailedEarlier
 	// Dead means that a keeper has not reported since its master was replaced for a suspicion (protocol.md S3).
 	Dead
 )
@@ -56,21 +86,42 @@ func (l Liveness) Healthy(recorded bool) bool {
 	if l == Unknown {
 		return recorded
 	}
-	return l == Alive || l == Suspect
+	return l != Failed && l != FailedEarlier && l != Dead
 }
 
-// Keeper returns the verdict about a keeper.
+// Reports reports whether a keeper can be expected to act, and its last heartbeat to be current.
+func (l Liveness) Reports() bool { return l == Alive || l == Presumed }
+
+// Keeper returns whether a keeper is alive. No other function compares the age of a keeper's heartbeat with a timeout.
 func (d *Detector) Keeper(uid string) Liveness {
-	k, expired := d.State.Keepers[uid], d.Timer.Expired(d.HeartbeatDeadline(uid))
+	k, stored := d.State.Keepers[uid], d.Data.Keepers[uid]
+	timedOut, overdue := d.Timer.Expired(d.heartbeatDeadline(uid)), d.Timer.Expired(d.heartbeatDue(k))
+	hasEvidence := k.HeartbeatSeen && !timedOut
+
 	switch {
 	case d.diedAfter(uid, k.Info.InfoUID):
 		return Dead
-	case expired && !d.StoreRejectsWrites():
+	case timedOut && !d.StoreRejectsWrites():
 		return Failed
-	case !expired && k.HeartbeatSeen:
+	case hasEvidence && k.Info.Stopping:
+		return Stopped
+	case hasEvidence && overdue:
+		return Suspect
+	case hasEvidence:
 		return Alive
+	case stored != nil && !stored.Status.Healthy:
+		return FailedEarlier
+	case overdue || k.Info.Stopping:
+		return Unknown
 	}
-	return Unknown
+	return Presumed
+}
+
+// heartbeatDue returns when the keeper's next heartbeat is overdue. It allows for a delay of one second however short
+// sleepInterval is.
+func (d *Detector) heartbeatDue(k KeeperObservation) mono.Time {
+	gap := max(d.State.Store.MaxHeartbeatGap(&d.Settings), d.Settings.SleepInterval.Duration+time.Second)
+	return k.HeartbeatAt.Add(gap)
 }
 
 // diedAfter reports whether the cluster data records that heartbeat as the last one of a dead keeper.
@@ -79,8 +130,8 @@ func (d *Detector) diedAfter(keeperUID, infoUID string) bool {
 	return stored != nil && infoUID != "" && stored.Status.DiedAfter == infoUID
 }
 
-// HeartbeatDeadline returns when the keeper fails without another heartbeat (protocol.md S7).
-func (d *Detector) HeartbeatDeadline(uid string) mono.Time {
+// heartbeatDeadline returns when the keeper fails without another heartbeat (protocol.md S7).
+func (d *Detector) heartbeatDeadline(uid string) mono.Time {
 	k := d.State.Keepers[uid]
 	sleep, fail := d.Settings.SleepInterval.Duration, d.Settings.FailInterval.Duration
 	switch {
@@ -90,27 +141,6 @@ func (d *Detector) HeartbeatDeadline(uid string) mono.Time {
 		return k.HeartbeatAt.Add(fail + d.slowStoreMargin(uid)) // no further heartbeat was due
 	}
 	return k.HeartbeatAt.Add(max(fail, d.ReportTimeout()) + d.slowStoreMargin(uid))
-}
-
-// Reporting reports whether the keeper's next heartbeat is not overdue.
-func (d *Detector) Reporting(k KeeperObservation) bool {
-	return !d.Timer.Expired(k.HeartbeatAt.Add(d.State.Store.MaxHeartbeatGap(&d.Settings)))
-}
-
-// KeeperSilent reports whether the keeper has missed a heartbeat by so much that an operator should know. Unlike
-// Reporting, it allows for a delay of one second however short sleepInterval is.
-func (d *Detector) KeeperSilent(k KeeperObservation) bool {
-	gap := max(d.State.Store.MaxHeartbeatGap(&d.Settings), d.Settings.SleepInterval.Duration+time.Second)
-	return d.Timer.Expired(k.HeartbeatAt.Add(gap))
-}
-
-// Outlived reports whether k has kept reporting while the silent keeper has not. Otherwise the cause of
-// the silence may be common to both, and end for the silent one in a moment (protocol.md F2).
-func (d *Detector) Outlived(k, silent KeeperObservation) bool {
-	if !d.Reporting(k) || k.HeartbeatAt <= silent.HeartbeatAt.Add(d.State.Store.MaxHeartbeatGap(&d.Settings)) {
-		return false
-	}
-	return k.ResumedAt <= silent.HeartbeatAt || d.Timer.Expired(k.ResumedAt.Add(d.Settings.FailInterval.Duration))
 }
 
 // ReportTimeout returns how long a running keeper may take to publish a current report.
@@ -154,8 +184,16 @@ func (d *Detector) awaitsRecovery(db *cluster.DB) bool {
 	if d.currentMasterReport(db) == nil || len(db.Status.SynchronousStandbys) > 0 {
 		return false
 	}
+	return !d.Timer.Expired(d.recoveryDeadline(db))
+}
+
+// recoveryDeadline returns when the DB will have made no progress for failInterval, or zero if it has never made any.
+func (d *Detector) recoveryDeadline(db *cluster.DB) mono.Time {
 	advancedAt := d.State.DBs[db.UID].Progress.Since
-	return !advancedAt.IsZero() && !d.Timer.Expired(advancedAt.Add(d.failInterval(db)))
+	if advancedAt.IsZero() {
+		return 0
+	}
+	return advancedAt.Add(d.failInterval(db))
 }
 
 // currentMasterReport returns the DB's report if it is the master and its keeper was seen alive.
@@ -223,10 +261,13 @@ func Converged(db *cluster.DB) bool { return db.Status.CurrentGeneration == db.G
 // ConvergenceTimedOut reports whether the DB has not applied its generation, and has made no progress toward that for
 // too long.
 func (d *Detector) ConvergenceTimedOut(db *cluster.DB) bool {
-	timeout, obs := d.convergenceTimeout(db), d.State.DBs[db.UID]
+	return !Converged(db) && d.convergenceTimeout(db) != 0 && d.Timer.Expired(d.convergenceDeadline(db))
+}
+
+func (d *Detector) convergenceDeadline(db *cluster.DB) mono.Time {
+	obs := d.State.DBs[db.UID]
 	lastProgress := max(obs.Generation.Since, obs.Progress.Since)
-	deadline := lastProgress.Add(timeout + d.State.Store.Delay(ConvergenceCalls))
-	return !Converged(db) && timeout != 0 && d.Timer.Expired(deadline)
+	return lastProgress.Add(d.convergenceTimeout(db) + d.State.Store.Delay(ConvergenceCalls))
 }
 
 // convergenceTimeout returns how long the DB may take to apply its generation, or 0 for no limit.
@@ -247,6 +288,14 @@ const DiskRecoveryInterval = time.Hour
 
 // DisksHealthy reports whether no disk of the keeper is degraded, or was within DiskRecoveryInterval.
 func (d *Detector) DisksHealthy(keeperUID string) bool {
-	degraded := d.State.Keepers[keeperUID].DiskDegraded
-	return !degraded.Active && (degraded.Since.IsZero() || d.Timer.Expired(degraded.Since.Add(DiskRecoveryInterval)))
+	k := d.State.Keepers[keeperUID]
+	return !k.DiskDegraded.Active && d.Timer.Expired(k.diskRecoveryDeadline())
+}
+
+// diskRecoveryDeadline is zero if no disk of the keeper was ever degraded.
+func (k KeeperObservation) diskRecoveryDeadline() mono.Time {
+	if k.DiskDegraded.Since.IsZero() {
+		return 0
+	}
+	return k.DiskDegraded.Since.Add(DiskRecoveryInterval)
 }

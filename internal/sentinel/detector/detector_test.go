@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/fixture"
 )
@@ -15,18 +16,15 @@ const (
 	failInterval  = 20 * time.Second
 )
 
-func TestTimerWakesAfterTheEarliestPendingDeadline(t *testing.T) {
+func TestNextExpiryFollowsTheEarliestPendingDeadline(t *testing.T) {
 	timer := detector.Timer{Now: 100}
-	if !timer.Expired(99) || !timer.Wake().IsZero() {
-		t.Errorf("a past deadline must be expired and schedule nothing; wake is %d", timer.Wake())
+	if got := timer.NextExpiry([]mono.Time{0, 99}); !got.IsZero() {
+		t.Errorf("the next expiry of past deadlines is %d, want none", got)
 	}
-	if timer.Expired(300) || timer.Expired(100) || timer.Expired(200) {
-		t.Error("a deadline that is not past is expired")
+	if got, want := timer.NextExpiry([]mono.Time{300, 99, 100, 200}), timer.Now.Add(time.Millisecond); got != want {
+		t.Errorf("the next expiry is %d, want %d", got, want)
 	}
-	if got, want := timer.Wake(), timer.Now.Add(time.Millisecond); got != want {
-		t.Errorf("wake is %d, want %d", got, want)
-	}
-	if (detector.Condition{Since: 1}).HeldFor(0, &timer) {
+	if (detector.Condition{Since: 1}).HeldFor(0, timer) {
 		t.Error("an inactive condition has held")
 	}
 }
@@ -38,7 +36,8 @@ func TestKeeperVerdict(t *testing.T) {
 		return func(f *fixture.Cluster) { f.State.Store.MaxLatency.Value = d }
 	}
 	slowStore := latency(1200 * time.Millisecond)
-	const reportTimeout = 2*sleepInterval + fixture.StoreTimeout
+	unseen, stopping := fixture.NoHeartbeat("a"), fixture.Stopping("a")
+	const reportTimeout, maxGap = 2*sleepInterval + fixture.StoreTimeout, sleepInterval * 3 / 2
 
 	for _, tt := range []struct {
 		name  string
@@ -46,25 +45,32 @@ func TestKeeperVerdict(t *testing.T) {
 		after time.Duration
 		want  detector.Liveness
 	}{
-		{"heartbeat", fixture.All(), failInterval, detector.Alive},
+		{"heartbeat", fixture.All(), maxGap, detector.Alive},
+		{"heartbeat just overdue", fixture.All(), maxGap + 1, detector.Suspect},
+		{"no heartbeat was due yet", unseen, maxGap, detector.Presumed},
+		{"no heartbeat was seen in time", unseen, maxGap + 1, detector.Unknown},
+		{"last heartbeat of unknown age", fixture.All(unseen, stopping), 0, detector.Unknown},
+		{"failed under another leader", fixture.All(unseen, fixture.KeeperUnhealthy("a")), 0, detector.FailedEarlier},
+		{"returned", fixture.KeeperUnhealthy("a"), 0, detector.Alive},
+		{"heartbeat overdue", fixture.All(), failInterval, detector.Suspect},
 		{"timeout", fixture.All(), failInterval + 1, detector.Failed},
 		{"confirmed death", dead, 0, detector.Dead},
 		{"info of unknown age", fixture.NoHeartbeat("a"), failInterval, detector.Unknown},
 		{"info of unknown age times out", fixture.NoHeartbeat("a"), failInterval + 1, detector.Failed},
-		{"heartbeat before a store outage", fixture.StoreRejectsWrites, failInterval, detector.Alive},
+		{"heartbeat before a store outage", fixture.StoreRejectsWrites, failInterval, detector.Suspect},
 		{"timeout in a store outage", fixture.StoreRejectsWrites, failInterval + 1, detector.Unknown},
-		{"0.17 gets another sleepInterval", fixture.Legacy("a"), failInterval + sleepInterval, detector.Alive},
+		{"0.17 gets another sleepInterval", fixture.Legacy("a"), failInterval + sleepInterval, detector.Suspect},
 		{"0.17 times out", fixture.Legacy("a"), failInterval + sleepInterval + 1, detector.Failed},
-		{"slow store", slowStore, failInterval + 4*time.Second, detector.Alive},
+		{"slow store", slowStore, failInterval + 4*time.Second, detector.Suspect},
 		{"slow store times out", slowStore, failInterval + 4*time.Second + 1, detector.Failed},
-		{"slow store, stopped", fixture.All(slowStore, fixture.Stopping("a")), failInterval + 4*time.Second, detector.Alive},
+		{"slow store, stopped", fixture.All(slowStore, stopping), failInterval + 4*time.Second, detector.Stopped},
 		{"slow store after failure", fixture.All(slowStore, fixture.KeeperUnhealthy("a")), failInterval + 1, detector.Failed},
 		{"very slow store", latency(time.Minute), 3 * time.Minute, detector.Alive},
 		{"ordinary store", latency(200 * time.Millisecond), failInterval + 1, detector.Failed},
-		{"short failInterval", shortFailInterval, reportTimeout, detector.Alive},
+		{"short failInterval", shortFailInterval, reportTimeout, detector.Suspect},
 		{"short failInterval times out", shortFailInterval, reportTimeout + 1, detector.Failed},
-		{"stopped", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second, detector.Alive},
-		{"stopped gets no margin", fixture.All(shortFailInterval, fixture.Stopping("a")), time.Second + 1, detector.Failed},
+		{"stopped", fixture.All(shortFailInterval, stopping), time.Second, detector.Stopped},
+		{"stopped gets no margin", fixture.All(shortFailInterval, stopping), time.Second + 1, detector.Failed},
 	} {
 		if got := fixture.New(tt.edit, fixture.After(tt.after)).Detector().Keeper("ka"); got != tt.want {
 			t.Errorf("%s: liveness is %d, want %d", tt.name, got, tt.want)

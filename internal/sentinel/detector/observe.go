@@ -296,5 +296,12 @@ func (o *observer) observeProxy(uid string, info cluster.ProxyInfo) ProxyObserva
 
 	seen := known || o.previous.Store.HasRead
 	before.Probe.update(cluster.Probe{DB: info.Probe.DB, Result: info.Probe.Result}, o.now.Add(-info.Probe.Age))
-	return ProxyObservation{Info: info, HeartbeatAt: o.now, HeartbeatSeen: seen, Present: true, Probe: before.Probe}
+	p := ProxyObservation{Info: info, HeartbeatAt: o.now, HeartbeatSeen: seen, Present: true, Probe: before.Probe}
+	switch {
+	case o.view.Data.IsFenced():
+		p.Withheld = before.Withheld
+	case info.LeaseMode != cluster.LeaseNoPeerPort: // in that mode it lists the keepers that it can't ask
+		p.Withheld = info.Withheld
+	}
+	return p
 }

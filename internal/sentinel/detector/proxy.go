@@ -39,7 +39,11 @@ func (d *Detector) ProxyTimeoutDeadline(p ProxyObservation) mono.Time {
 
 // ProxySilent reports whether the proxy has missed two heartbeats, with a margin of one second.
 func (d *Detector) ProxySilent(p ProxyObservation) bool {
-	return d.Timer.Expired(d.proxyReportExpiry(p).Add(time.Second))
+	return d.Timer.Expired(d.proxySilenceDeadline(p))
+}
+
+func (d *Detector) proxySilenceDeadline(p ProxyObservation) mono.Time {
+	return d.proxyReportExpiry(p).Add(time.Second)
 }
 
 // ProxyReporting reports whether the proxy is alive, and its info is current.
@@ -53,6 +57,14 @@ func (d *Detector) ProxiesReporting(match func(cluster.ProxyInfo) bool) []string
 	return slices.DeleteFunc(cluster.SortedKeys(d.State.Proxies), func(uid string) bool {
 		return !d.ProxyReporting(uid) || !match(d.State.Proxies[uid].Info)
 	})
+}
+
+// WithholdsGrants reports whether proxies report, and none of them gets a grant from the keeper. Either they can't
+// reach its host, or only its peer port is blocked (protocol.md F1).
+func (d *Detector) WithholdsGrants(keeperUID string) bool {
+	reporting := d.ProxiesReporting(func(cluster.ProxyInfo) bool { return true })
+	isGranted := func(uid string) bool { return !slices.Contains(d.State.Proxies[uid].Withheld, keeperUID) }
+	return len(reporting) > 0 && !slices.ContainsFunc(reporting, isGranted)
 }
 
 func (d *Detector) proxyReportExpiry(p ProxyObservation) mono.Time {

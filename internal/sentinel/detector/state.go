@@ -135,6 +135,9 @@ type ProxyObservation struct {
 	Present bool
 	// Probe is Info.Probe without its age.
 	Probe Tracked[cluster.Probe] `json:",omitzero"`
+	// Withheld has the keepers that it has asked for a grant without success. A fenced proxy asks none, so this stays as
+	// it was before the fence.
+	Withheld []string `json:",omitempty"`
 }
 
 // IsLegacy reports whether the proxy runs 0.17 or was never observed.

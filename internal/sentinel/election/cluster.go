@@ -4,8 +4,8 @@
 // Start with [New], which builds one [Member] for each DB. eligibility.go has the reasons that
 // disqualify a member. They are computed once, so failover, switchover, reinit and their
 // explanations can't disagree. rank.go orders the candidates, and gate.go delays the election until
-// their positions are final. evidence.go has what the processes observe of the master, and [Cluster.Judge] decides
-// on that.
+// their positions are final. evidence.go has what the processes observe of the master. verdict.go has the table of
+// triggers by which [Cluster.Judge] decides on that, and successor.go compares a successor with the master.
 package election
 
 import (
@@ -42,7 +42,7 @@ type Cluster struct {
 	// Data, Settings and Timer are those of Detector.
 	Data     *cluster.ClusterData
 	Settings *cluster.Settings
-	Timer    *detector.Timer
+	Timer    detector.Timer
 
 	// fencedAt is when the route last changed. If it is empty, the WAL receivers should have ended by
 	// receiverDeadline, and every running keeper must have reported by reportDeadline.
@@ -64,6 +64,13 @@ func New(in Input) *Cluster {
 
 	c.evaluateEligibility()
 	return c
+}
+
+// Deadlines returns the instants at which the verdict or the election may change although nothing is observed. They may
+// have passed.
+func (c *Cluster) Deadlines() []mono.Time {
+	e := c.gatherEvidence()
+	return slices.Concat(c.verdictDeadlines(e), c.serviceDeadlines(e), c.gateDeadlines())
 }
 
 // ValidRecord returns the record if it is about the master of cd in its stored generation, and nil
@@ -138,14 +145,14 @@ func (c *Cluster) Successors() []*Member {
 	failed.evaluateEligibility()
 
 	return slices.DeleteFunc(failed.Candidates(), func(m *Member) bool {
-		reports := m.Report != nil && !m.Keeper.Info.Stopping && !c.Detector.KeeperSilent(m.Keeper)
+		reports := m.Report != nil && m.Liveness.Reports()
 		return !reports || c.positionPending(c.Member(m.UID))
 	})
 }
 
 // hasReportingCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
 func (c *Cluster) hasReportingCandidate() bool {
-	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return c.Detector.Reporting(m.Keeper) })
+	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return m.Liveness.Reports() })
 }
 
 // MasterSuspected reports whether the master has failed by a suspicion (protocol.md S3). Without a

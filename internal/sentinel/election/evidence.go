@@ -9,6 +9,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
+	"stolon/internal/sentinel/detector"
 )
 
 // finding is what a process has observed of the master. Its value completes the sentence "it reported that".
@@ -28,6 +29,7 @@ const (
 	admitted     finding = "the master accepted new clients"
 	rejected     finding = "the master rejected new clients"
 	unreachable  finding = "it could not reach the master"
+	refused      finding = "the master's address refused its connections"
 )
 
 // observation is one row of the evidence.
@@ -69,10 +71,14 @@ func (c *Cluster) gatherEvidence() evidence {
 		if m != c.Master && m.Report != nil && m.Keeper.HeartbeatSeen {
 			e.standbys[m.UID] = c.standbyRow(m)
 		}
+	}
 
-		// What a proxy has told a keeper counts only if its own reports are overdue.
+	// What a proxy has told a keeper counts only if its own reports are overdue. Any reader of the store can forge it, so
+	// it doesn't count against standbys whose connections are refused.
+	credible := !c.refusesStandbys(e)
+	for _, m := range c.Members {
 		for _, uid := range m.Keeper.Info.ServingProxies {
-			if c.Detector.Reporting(m.Keeper) && !c.Detector.ProxyReporting(uid) {
+			if credible && m.Liveness.Reports() && !c.Detector.ProxyReporting(uid) {
 				observer := "proxy " + uid + " through keeper " + m.KeeperUID
 				proxies[uid] = observation{observer: observer, finding: admitted, at: m.Keeper.HeartbeatAt, current: true}
 				e.servedWithoutStore = true
@@ -104,10 +110,13 @@ func (c *Cluster) keeperRow() observation {
 
 func (c *Cluster) standbyRow(m *Member) observation {
 	row := observation{observer: "standby " + m.KeeperUID, finding: streaming, at: m.Keeper.HeartbeatAt}
-	row.current = c.Detector.Reporting(m.Keeper)
+	row.current = m.Liveness.Reports()
 	switch {
 	case m.Keeper.Info.Unreachable == c.Master.UID:
 		row.finding = unreachable
+		if m.Keeper.Info.Refused {
+			row.finding = refused
+		}
 	case !m.Streaming:
 		row.finding, row.since = disconnected, max(m.Observed.Disconnected.Since, m.Observed.Failing.Since)
 	}
@@ -116,21 +125,39 @@ func (c *Cluster) standbyRow(m *Member) observation {
 
 // hasLostMaster reports whether the keeper of that standby currently can't reach the master.
 func (e evidence) hasLostMaster(uid string) bool {
-	return e.standbys[uid].current && e.standbys[uid].finding == unreachable
+	return e.standbys[uid].current && e.standbys[uid].isLost()
 }
 
-// unreachableSince returns since when no proxy that reports has reached the master. It is zero if one does, or if none
-// reports.
-func (e evidence) unreachableSince() (since mono.Time) {
-	for _, p := range e.proxies {
-		if p.current && p.finding != unreachable {
-			return 0
-		}
-		if p.current {
-			since = max(since, p.since)
-		}
+func (o observation) isLost() bool { return o.finding == unreachable || o.finding == refused }
+
+// refusesStandbys reports whether no PostgreSQL listens at the master's address, as far as the standbys can tell.
+func (c *Cluster) refusesStandbys(e evidence) bool {
+	if c.Detector.Suspected(c.Master.DB) && c.Detector.State.Suspicion.Cause != cluster.CauseSilent {
+		return true
 	}
-	return since
+
+	anyFinds := func(f finding) bool {
+		return slices.ContainsFunc(c.Members, func(m *Member) bool {
+			return e.standbys[m.UID].current && e.standbys[m.UID].finding == f
+		})
+	}
+	return anyFinds(refused) && !anyFinds(streaming)
+}
+
+// currentProxies returns the rows of the proxies that report.
+func (e evidence) currentProxies() []observation {
+	return slices.DeleteFunc(slices.Clone(e.proxies), func(p observation) bool { return !p.current })
+}
+
+// noProxyReaches returns the condition that proxies report, and none of them reaches the master.
+func (e evidence) noProxyReaches() (condition detector.Condition) {
+	for _, p := range e.currentProxies() {
+		if p.finding != unreachable {
+			return detector.Condition{}
+		}
+		condition = detector.Condition{Active: true, Since: max(condition.Since, p.since)}
+	}
+	return condition
 }
 
 // FailureEvidence returns the evidence about a failed master for the history.

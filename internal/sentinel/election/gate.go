@@ -7,6 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -44,8 +45,6 @@ func (c *Cluster) Choose(v Verdict) (winner *Member, waiting []event.Event) {
 
 	reported := c.comparableCandidates(candidates)
 	if len(reported) == 0 {
-		c.Timer.WakeAfter(c.receiverDeadline)
-		c.Timer.WakeAfter(c.reportDeadline)
 		return nil, append(waiting, event.Event{Level: event.Debug, Message: "waiting for the standbys' final WAL positions"})
 	}
 
@@ -147,10 +146,12 @@ func (c *Cluster) awaitsLastWAL(best *Member, lossless bool) bool {
 	if !best.Report.ReceiverUp || (master.Report.Healthy && best.Position >= master.Position) {
 		return false
 	}
+	return !c.Timer.Expired(c.lastWALDeadline())
+}
 
+func (c *Cluster) lastWALDeadline() mono.Time {
 	// A graceful shutdown may have been tried since the fence.
-	since := max(c.fencedAt, c.Detector.State.Switchover.Since)
-	return !c.Timer.Expired(since.Add(lastWALTimeout))
+	return max(c.fencedAt, c.Detector.State.Switchover.Since).Add(lastWALTimeout)
 }
 
 // masterReportedAfterProxies reports whether the master's position was observed no earlier than the evidence that each
@@ -198,11 +199,29 @@ func (c *Cluster) awaitsLeases(best *Member) bool {
 // has just failed the master, and a standby only seems to lag. Under load, every standby seems to
 // lag until it has reported after the master.
 func (c *Cluster) AwaitsCatchUp() bool {
-	forced := c.Master.Keeper.ForceFailed
-	if !forced.Active || c.Synchronous() || forced.HeldFor(2*c.Settings.SleepInterval.Duration, c.Timer) {
+	if c.Synchronous() || c.Timer.Expired(c.catchUpDeadline()) {
 		return false
 	}
 	return slices.ContainsFunc(c.Standbys(Ready), func(m *Member) bool {
 		return m.Promotable() && m.Timeline == c.Master.Timeline && !m.Forked
 	})
+}
+
+// catchUpDeadline is zero unless an operator has failed the master.
+func (c *Cluster) catchUpDeadline() mono.Time {
+	return c.Master.Keeper.ForceFailed.Deadline(2 * c.Settings.SleepInterval.Duration)
+}
+
+// gateDeadlines returns the deadlines of this file.
+func (c *Cluster) gateDeadlines() []mono.Time {
+	deadlines := []mono.Time{c.catchUpDeadline(), c.reportDeadline}
+	if !c.Fenced() {
+		return deadlines
+	}
+
+	for _, m := range c.Members {
+		deadlines = append(deadlines, m.Keeper.LegacySince.Add(cluster.GrantWait))
+	}
+	return append(deadlines,
+		c.receiverDeadline, c.lastWALDeadline(), c.fencedAt.Add(silentStandbyTimeout), c.fencedAt.Add(followerTimeout))
 }

@@ -34,6 +34,8 @@ type Member struct {
 	Report   *cluster.PostgresState
 	Keeper   detector.KeeperObservation
 	Observed detector.DBObservation
+	// Liveness says whether its keeper is alive.
+	Liveness detector.Liveness
 
 	State State
 	// IsStandby is false for the master and for former masters.
@@ -54,6 +56,8 @@ type Member struct {
 	DisksHealthy        bool
 	CanBeMaster         bool
 	CanBeSynchronous    bool
+	// WithholdsGrants is true if no proxy gets a grant from its keeper, so that clients may be unable to reach it.
+	WithholdsGrants bool
 	// CollationsMatch is false if it is known to have another version of a collation library than the master.
 	CollationsMatch bool
 	// Legacy is true if its keeper runs 0.17, which reports less and doesn't guard its promotion.
@@ -104,6 +108,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 		Report:    report,
 		Keeper:    obs,
 		Observed:  d.State.DBs[db.UID],
+		Liveness:  d.Keeper(db.Spec.KeeperUID),
 		IsStandby: db != master && !HasMasterRole(db),
 
 		Timeline: db.Status.TimelineID,
@@ -117,6 +122,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 		DisksHealthy:        d.DisksHealthy(db.Spec.KeeperUID),
 		CanBeMaster:         CanBeMaster(keeper),
 		CanBeSynchronous:    keeper.Status.CanBeSynchronousReplica == nil || *keeper.Status.CanBeSynchronousReplica,
+		WithholdsGrants:     d.WithholdsGrants(db.Spec.KeeperUID),
 		Legacy:              obs.IsLegacy(),
 		Leaving:             obs.Info.Draining || obs.Info.Stopping || reinitializing,
 		Streaming:           obs.IsLegacy(),

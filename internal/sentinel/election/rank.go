@@ -8,6 +8,7 @@ import (
 )
 
 // Preferences only decide between equal standbys.
+//   - A standby that proxies reach is preferred to one with the same WAL whose keeper gives none of them a grant.
 //   - A standby whose collation libraries have the master's versions is preferred to one with the same WAL whose
 //     libraries don't.
 //   - --priority decides between standbys that have the same WAL, disks that have been healthy for an hour, and at most
@@ -29,6 +30,7 @@ func sortByProgress(members []*Member, zone string) {
 		return cmp.Or(
 			cmp.Compare(b.Position, a.Position),
 			trueFirst(!a.Legacy, !b.Legacy), // 0.17 doesn't guard its promotion
+			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			trueFirst(a.CollationsMatch, b.CollationsMatch),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			trueFirst(a.promotesQuickly(), b.promotesQuickly()),
@@ -40,11 +42,13 @@ func sortByProgress(members []*Member, zone string) {
 	})
 }
 
-// SortByPreference sorts members that can all take over without loss: those with the master's collations
-// first, then those with healthy disks, then by priority, then those in the zone. It is stable.
+// SortByPreference sorts members that can all take over without loss: those that proxies reach first, then
+// those with the master's collations, then those with healthy disks, then by priority, then those in the zone. It is
+// stable.
 func SortByPreference(members []*Member, zone string) {
 	slices.SortStableFunc(members, func(a, b *Member) int {
 		return cmp.Or(
+			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			trueFirst(a.CollationsMatch, b.CollationsMatch),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			cmp.Compare(b.Priority(), a.Priority()),

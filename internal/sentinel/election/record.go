@@ -40,7 +40,7 @@ func (c *Cluster) followedBeforeSeenInSync(m *Member) bool {
 // fence. It is no candidate until then, and routing back to the master would void that report too.
 func (c *Cluster) awaitsFirstStandbys() bool {
 	return c.Fenced() && slices.ContainsFunc(c.Members, func(m *Member) bool {
-		return c.wasListedAtElection(m) && !m.ReportedSinceFence && c.Detector.Reporting(m.Keeper)
+		return c.wasListedAtElection(m) && !m.ReportedSinceFence && m.Liveness.Reports()
 	})
 }
 

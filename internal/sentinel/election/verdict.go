@@ -12,243 +12,300 @@ import (
 // crashRecoveryTimeout is how long a crash recovery is awaited if a failover loses nothing. That takes about as long.
 const crashRecoveryTimeout = 500 * time.Millisecond
 
-// The values of Verdict.Delay.
+// Cause is a reason to replace the master. Its value is its description.
+type Cause string
+
+// The causes, besides those of an unhealthy or suspected master, which package detector describes.
 const (
-	awaitingKeeper    = "not replacing the master: it serves clients, although its keeper is silent"
-	awaitingRecovery  = "not replacing the master yet: its PostgreSQL has failInterval to answer again"
-	awaitingCandidate = "not replacing the master yet: the keepers that could take over have been silent too"
+	LostWAL         Cause = "the master has lost WAL"
+	NotPromoted     Cause = "the master has not become a primary in time"
+	Crashed         Cause = "the master's PostgreSQL has crashed"
+	DiskUnwritable  Cause = "a disk of the master can't be written"
+	LostByStandbys  Cause = "the master's synchronous standbys can't reach it"
+	LostByAll       Cause = "no proxy and no candidate can reach the master"
+	LostByProxies   Cause = "no proxy can reach the master"
+	RepeatedCrashes Cause = "the master's PostgreSQL crashes repeatedly"
 )
 
-// Verdict says whether the master is replaced (protocol.md F2). The zero value keeps it. Its texts contain no
-// times, so that they are the same in each pass.
+// Delay is a reason why the master is not replaced now, despite a Cause. Its value is its description.
+type Delay string
+
+// The values of Verdict.Delay.
+const (
+	ServesWithoutKeeper Delay = "not replacing the master: it serves clients, although its keeper is silent"
+	AwaitingRecovery    Delay = "not replacing the master yet: its PostgreSQL has failInterval to answer again"
+	AwaitingCandidate   Delay = "not replacing the master yet: the keepers that could take over have been silent too"
+)
+
+// The values of Verdict.WhyTolerated.
+const (
+	NoBetterSuccessor Delay = "not replacing the master: no standby would serve clients sooner"
+	InCooldown        Delay = "not replacing the master: it was recently moved for the same cause"
+)
+
+// Verdict says whether the master is replaced (protocol.md F2). At most one of Failure, Move and Tolerated is set, and
+// the zero value keeps the master. Its texts contain no times, so that they are the same in each pass.
 type Verdict struct {
-	// Failure is why a failover must replace the master, or "". Delay, unless "", is why it doesn't start yet.
-	Failure, Delay string
+	// Failure is why a failover must replace the master. Delay, unless "", is why it doesn't start yet.
+	Failure Cause
+	Delay   Delay
 	// Successors, unless nil, are the only candidates whose election helps. The master could continue, so the winner
 	// must have all its commits.
 	Successors []*Member
-	// Cooldown is true if the cause may follow the master to its successor.
-	Cooldown bool
 
-	// Move is why a switchover should replace the master, or "". Its target must pass [Cluster.CouldServe].
-	Move string
+	// Move is why a switchover should replace the master. Its target must pass [Cluster.CouldServe].
+	Move Cause
+
+	// Cooldown, unless "", is the cooldown that the failover or the switchover starts.
+	Cooldown cluster.CooldownCause
+
+	// Tolerated is a cause for which the master stays, and WhyTolerated the reason for that.
+	Tolerated    Cause
+	WhyTolerated Delay
 }
 
-// Judge decides whether the master is replaced: only if clients can't commit, and only if that helps.
-func (c *Cluster) Judge() Verdict {
-	e, master := c.gatherEvidence(), c.Master
+// method is how a trigger replaces the master.
+type method int
 
-	// A proxy without the store can't refute a suspicion. That matters where a needless failover loses commits.
-	refuted := e.servedWithoutStore && !c.Synchronous()
+const (
+	// byFailover elects the best candidate.
+	byFailover method = iota
+	// byLosslessFailover is for a master that could continue. Its successor must be no worse: it gets all of the WAL,
+	// and has no degraded disk.
+	byLosslessFailover
+	// bySwitchover is for a master that can be shut down, and then follows its successor.
+	bySwitchover
+)
 
-	var failure string
-	switch {
-	case !master.Healthy:
-		failure = "the master's " + string(c.Detector.Diagnose(master.DB))
-	case c.MasterSuspected() && !refuted && (!c.Routed() || len(c.committingSuccessors()) > 0):
-		failure = detector.DescribeSuspicion(c.Detector.State.Suspicion.Cause)
-	case c.MasterLostCommits():
-		failure = "the master has lost WAL"
-	case master.ConvergenceTimedOut && (!c.Routed() || master.DB.Status.CurrentGeneration == 0):
-		failure = "the master has not become a primary in time"
-	default:
-		return c.judgeRunning(e)
+// trigger is one rule for replacing the master. It applies when its symptom has lasted for its delay.
+type trigger struct {
+	cause   Cause
+	symptom detector.Condition
+	delay   time.Duration
+	// outage is what clients must expect if the master stays. A successor must do better, unless it is unconditional.
+	outage   outage
+	method   method
+	cooldown cluster.CooldownCause
+}
+
+// triggers returns the rules for replacing the master, in the order of their precedence (protocol.md F2).
+func (c *Cluster) triggers(e evidence) []trigger {
+	master, failInterval := c.Master, c.Settings.FailInterval.Duration
+	suspicion := Cause(detector.DescribeSuspicion(c.Detector.State.Suspicion.Cause))
+	fast := c.Settings.FastFailover && c.Synchronous()
+
+	// Reports that a master can't be reached may be from before its restart, so they count from healthySince.
+	up := master.ReportedHealthy() && master.Keeper.Info.Downtime == ""
+	healthySince := master.Observed.Failing.Since // if it is up, this is when its last failure ended
+	noProxyReaches := up && e.noProxyReaches().Active
+	unreachableSince := max(healthySince, e.noProxyReaches().Since)
+	idle := !c.writesForProxies()
+	preparing := c.Detector.Records.Switchover != nil // its checkpoint writes WAL
+
+	return []trigger{
+		{
+			cause:   Cause("the master's " + c.Detector.Diagnose(master.DB)),
+			symptom: when(!master.Healthy), // the detector has applied failInterval
+			outage:  unconditional,
+		},
+		{
+			cause:   suspicion,
+			symptom: when(!c.Routed() && c.MasterSuspected()),
+			outage:  unconditional,
+		},
+		{
+			cause:   suspicion,
+			symptom: when(c.suspicionStands(e)),
+			outage:  noCommits,
+		},
+		{
+			cause:   LostWAL,
+			symptom: when(c.MasterLostCommits()),
+			outage:  unconditional,
+		},
+		{
+			cause:   NotPromoted,
+			symptom: when(master.ConvergenceTimedOut && (!c.Routed() || master.DB.Status.CurrentGeneration == 0)),
+			outage:  unconditional,
+		},
+		{
+			cause:    Crashed,
+			symptom:  since(e.keeper.since, fast && e.keeper.finding == crashed),
+			delay:    crashRecoveryTimeout,
+			outage:   crashRecovery,
+			method:   byLosslessFailover,
+			cooldown: cluster.CooldownCrashes,
+		},
+		{
+			cause:   DiskUnwritable,
+			symptom: since(e.keeper.since, up && e.keeper.finding == unwritable && !c.diskIsOnlySlow()),
+			delay:   failInterval / 3,
+			outage:  noCommits,
+			method:  byLosslessFailover,
+		},
+		{
+			cause:   LostByStandbys,
+			symptom: since(healthySince, up && fast && c.lacksStandbys(e)),
+			delay:   c.Settings.EffectiveSilenceTimeout(),
+			outage:  noCommits,
+		},
+		{
+			cause:   LostByAll,
+			symptom: since(unreachableSince, noProxyReaches && idle && c.allCandidatesLostMaster(e)),
+			delay:   failInterval,
+			outage:  noService,
+		},
+		{
+			cause:    LostByProxies,
+			symptom:  since(unreachableSince, noProxyReaches && (idle || preparing)),
+			delay:    failInterval,
+			outage:   uncertain,
+			method:   bySwitchover,
+			cooldown: cluster.CooldownUnreachable,
+		},
+		{
+			cause:    RepeatedCrashes,
+			symptom:  when(up && master.Report.Crashes >= cluster.RepeatedCrashes),
+			outage:   uncertain,
+			method:   bySwitchover,
+			cooldown: cluster.CooldownCrashes,
+		},
 	}
-	return Verdict{Failure: failure, Delay: c.delay(e, c.Detector.Suspected(master.DB) && !refuted)}
 }
 
-// delay returns why the failover of a failed master doesn't start yet, or "".
-func (c *Cluster) delay(e evidence, suspected bool) string {
-	d, master := c.Detector, c.Master
-	cause := d.Diagnose(master.DB)
-	outlived := func(m *Member) bool { return d.Outlived(m.Keeper, master.Keeper) }
+// when returns the symptom of a trigger without a delay.
+func when(present bool) detector.Condition { return detector.Condition{Active: present} }
 
-	// A keeper that was suspended reports an unhealthy instance until it has taken a new sample.
-	resumedAt := master.Keeper.ResumedAt
-	recoveryDeadline := max(resumedAt.Add(c.Detector.State.Store.MaxHeartbeatGap(c.Settings)),
-		min(resumedAt, master.Observed.Failing.Since).Add(c.Settings.FailInterval.Duration))
+// since returns a symptom that, if it is present, began at start.
+func since(start mono.Time, present bool) detector.Condition {
+	return detector.Condition{Active: present, Since: start}
+}
+
+// Judge decides whether the master is replaced: by the first trigger that applies, if that helps.
+func (c *Cluster) Judge() Verdict {
+	e := c.gatherEvidence()
+
+	var kept Verdict
+	for _, t := range c.triggers(e) {
+		if !t.symptom.HeldFor(t.delay, c.Timer) {
+			continue
+		}
+
+		v := c.apply(e, t)
+		if v.Tolerated == "" {
+			return v
+		}
+		if kept.Tolerated == "" {
+			kept = v
+		}
+	}
+	return kept
+}
+
+// apply returns the verdict of a trigger that applies.
+func (c *Cluster) apply(e evidence, t trigger) Verdict {
+	successors := slices.DeleteFunc(c.contenders(t.method), func(m *Member) bool {
+		return c.outageWith(e, m, t.method) >= t.outage
+	})
 
 	switch {
-	case master.Healthy || !c.Routed() || suspected || c.MasterLostCommits():
+	case t.outage == unconditional:
+		return Verdict{Failure: t.cause, Delay: c.delay(e)}
+	case c.Data.Cluster.Status.InCooldown(t.cooldown, c.Timer.Wall):
+		return Verdict{Tolerated: t.cause, WhyTolerated: InCooldown}
+	case len(successors) == 0:
+		return Verdict{Tolerated: t.cause, WhyTolerated: NoBetterSuccessor}
+	case t.method == bySwitchover:
+		return Verdict{Move: t.cause, Cooldown: t.cooldown}
+	case t.method == byLosslessFailover:
+		return Verdict{Failure: t.cause, Successors: successors, Cooldown: t.cooldown}
+	}
+	return Verdict{Failure: t.cause, Cooldown: t.cooldown}
+}
+
+// delay returns why an unconditional failover doesn't start yet, or "".
+func (c *Cluster) delay(e evidence) Delay {
+	master := c.Master
+	cause := c.Detector.Diagnose(master.DB)
+
+	switch {
+	case !c.Routed() || c.suspicionStands(e) || c.MasterLostCommits(): // it serves no clients
 	case cause == detector.KeeperSilent && c.servesClients(e):
-		return awaitingKeeper
+		return ServesWithoutKeeper
 	case cause == detector.KeeperSilent:
-		// If the verdict is unknown, another leader has timed the silence, and may have had evidence of service.
-		if d.Keeper(master.KeeperUID) == detector.Unknown || !slices.ContainsFunc(c.Candidates(), outlived) {
-			return awaitingCandidate
+		// Another leader that has timed the silence may have had evidence of service.
+		if master.Liveness == detector.FailedEarlier || !slices.ContainsFunc(c.Candidates(), c.outlivedMaster) {
+			return AwaitingCandidate
 		}
 	case cause == detector.Unresponsive || cause == detector.ConnectionsStall:
-		if !resumedAt.IsZero() && !c.Timer.Expired(recoveryDeadline) {
-			return awaitingRecovery
+		if !c.Timer.Expired(c.newSampleDeadline()) {
+			return AwaitingRecovery
 		}
 	}
 
 	if !c.hasReportingCandidate() {
-		return awaitingCandidate
+		return AwaitingCandidate
 	}
 	return ""
 }
 
-// judgeRunning decides about a master that is recorded as healthy.
-func (c *Cluster) judgeRunning(e evidence) Verdict {
-	master, failInterval := c.Master, c.Settings.FailInterval.Duration
-	lasted := func(since mono.Time, d time.Duration) bool { return !since.IsZero() && c.Timer.Expired(since.Add(d)) }
-	successors := c.runningSuccessors()
-	fast := c.Settings.FastFailover && c.Synchronous() && len(successors) > 0
-	mayMove := !c.Data.Cluster.Status.InCooldown(c.Timer.Wall)
-
-	if e.keeper.finding == crashed && fast && mayMove && lasted(e.keeper.since, crashRecoveryTimeout) {
-		return Verdict{Failure: "the master's PostgreSQL has crashed", Successors: successors, Cooldown: true}
+// verdictDeadlines returns the deadlines of this file.
+func (c *Cluster) verdictDeadlines(e evidence) []mono.Time {
+	deadlines := []mono.Time{c.newSampleDeadline()}
+	for _, t := range c.triggers(e) {
+		deadlines = append(deadlines, t.symptom.Deadline(t.delay))
 	}
-	if !master.ReportedHealthy() || master.Keeper.Info.Downtime != "" {
-		return Verdict{}
+	for _, m := range c.Members {
+		deadlines = append(deadlines, c.commonSilenceDeadline(m))
 	}
-
-	withHealthyDisks := c.Select(func(m *Member) bool {
-		getsAllWAL := c.Synchronous() || (m.Streaming && !m.Observed.Missing.Active && m.Flush.State != cluster.Stalled)
-		return slices.Contains(successors, m) && len(m.Keeper.Info.DegradedDisks) == 0 && getsAllWAL
-	})
-	diskFailed := e.keeper.finding == unwritable && lasted(e.keeper.since, failInterval/3)
-	if diskFailed && len(withHealthyDisks) > 0 && !(master.diskHangs() && c.writesWAL()) {
-		return Verdict{Failure: "a disk of the master can't be written", Successors: withHealthyDisks}
-	}
-
-	// Reports that a master can't be reached may be from before its restart.
-	healthySince := master.Observed.Failing.Since // it is not failing, so this is when that ended
-	if fast && lasted(healthySince, c.Settings.EffectiveSilenceTimeout()) && c.lacksStandbys(e) {
-		return Verdict{Failure: "the master's synchronous standbys can't reach it"}
-	}
-
-	noProxyReaches := lasted(healthySince, failInterval) && lasted(e.unreachableSince(), failInterval)
-	idle := !c.writesForProxies()
-	preparing := c.Detector.Records.Switchover != nil // its checkpoint writes WAL
-	candidates := c.Candidates()
-	reachesMaster := func(m *Member) bool { return !e.hasLostMaster(m.UID) }
-	switch {
-	case noProxyReaches && idle && len(candidates) > 0 && !slices.ContainsFunc(candidates, reachesMaster):
-		return Verdict{Failure: "no proxy and no candidate can reach the master"}
-	case mayMove && noProxyReaches && (idle || preparing):
-		return Verdict{Move: "no proxy can reach the master"}
-	case mayMove && master.Report.Crashes >= cluster.RepeatedCrashes:
-		return Verdict{Move: "the master's PostgreSQL crashes repeatedly"}
-	}
-	return Verdict{}
+	return deadlines
 }
 
-// CouldServe reports whether a switchover to m helps: it reaches the master, a proxy reaches it, and it can write.
-func (c *Cluster) CouldServe(m *Member) bool {
-	e := c.gatherEvidence()
-	lacksGrants := func(p cluster.ProxyInfo) bool { return slices.Contains(p.Withheld, m.KeeperUID) }
-	reachable := len(c.Detector.ProxiesReporting(lacksGrants)) < max(1, len(e.proxies))
-	return reachable && !e.hasLostMaster(m.UID) && !m.Keeper.DiskUnwritable.Active
+// suspicionStands reports whether the master is suspected, and no proxy without the store claims to be served. Such a
+// proxy can't refute the suspicion. That matters where a needless failover loses commits.
+func (c *Cluster) suspicionStands(e evidence) bool {
+	return c.Detector.Suspected(c.Master.DB) && (c.Synchronous() || !e.servedWithoutStore)
 }
 
-// servesClients reports whether clients can commit although the master's keeper is silent.
-func (c *Cluster) servesClients(e evidence) bool {
-	master, failInterval := c.Master, c.Settings.FailInterval.Duration
-	awaited := master.DB.Spec.SynchronousStandbys
-	if !master.Converged && c.Record != nil && master.Timeline <= c.Record.Timeline {
-		return false // without the store, its keeper doesn't complete the promotion
-	}
-	if !master.Converged && master.Report != nil { // the previous list may be in force
-		awaited = slices.Concat(awaited, master.Report.SynchronousStandbys)
-	}
-	if len(c.runningSuccessors()) == 0 { // a successor would certainly wait, and the master only may
-		awaited = nil
-	}
-	for _, uid := range awaited {
-		m, row := c.Member(uid), e.standbys[uid]
-		outlastsRestart := row.finding == disconnected && c.Timer.Expired(row.since.Add(failInterval/2))
-		if m == nil || !m.Healthy || row.finding == unreachable || outlastsRestart || m.cannotConfirm() {
-			return false
-		}
-	}
-
-	admittedAt := c.Detector.State.Service.AdmittedAt
-	maxAge := max(failInterval, 2*c.Settings.ProxyCheckInterval.Duration+time.Second)
-	admits := !admittedAt.IsZero() && !c.Timer.Expired(admittedAt.Add(maxAge))
-	return admits || e.servedWithoutStore || c.writesForProxies()
-}
-
-// writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
-// is known not to reach it, the WAL is that of direct clients or background processes.
-func (c *Cluster) writesForProxies() bool {
-	failing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool {
-		return p.FailsToReach(c.Master.UID, c.Settings.FailInterval.Duration)
-	})
-	allFail := len(failing) > 0 && cluster.SameSet(failing, c.Data.Proxy.Spec.EnabledProxies)
-	return c.writesWAL() && !allFail
-}
-
-// writesWAL reports whether the master, or a standby that streams from it, has recently reported new WAL.
-func (c *Cluster) writesWAL() bool {
-	maxAge := max(c.Settings.FailInterval.Duration/2, c.Detector.State.Store.MaxHeartbeatGap(c.Settings))
-	return slices.ContainsFunc(c.Members, func(m *Member) bool {
-		fromMaster := m.ReportedHealthy() && (m == c.Master || m.Report.ReceiverUp)
-		return fromMaster && !c.Timer.Expired(m.Observed.Position.Since.Add(maxAge))
-	})
+// diskIsOnlySlow reports whether a write to a disk of the master doesn't return, but new WAL is still written.
+func (c *Cluster) diskIsOnlySlow() bool {
+	hangs := func(disk cluster.DegradedDisk) bool { return disk.State == cluster.DiskStalled }
+	return slices.ContainsFunc(c.Master.Keeper.Info.DegradedDisks, hangs) && c.writesWAL()
 }
 
 // lacksStandbys reports whether commits wait for a standby that has lost the master, and no change of the list helps.
 func (c *Cluster) lacksStandbys(e evidence) bool {
 	remaining := len(slices.DeleteFunc(c.possibleSyncStandbys(), func(m *Member) bool { return e.hasLostMaster(m.UID) }))
-	isolated := remaining == 0 && !e.unreachableSince().IsZero()
+	isolated := remaining == 0 && e.noProxyReaches().Active
 	tooFew := remaining < int(c.Settings.MinSynchronousStandbys)
 	return (tooFew || isolated) && slices.ContainsFunc(c.Master.DB.Spec.SynchronousStandbys, e.hasLostMaster)
 }
 
-// ServesBetterWithout reports whether clients could commit if the master continued without m, even if that is its last
-// standby. It requires that a proxy reaches the master, because m could no longer replace it (protocol.md F3).
-func (c *Cluster) ServesBetterWithout(m *Member) bool {
-	reportedAt := c.Master.Keeper.HeartbeatAt
-	silentSince := reportedAt.Add(-m.Flush.Idle)
-	if m.Observed.Missing.Active {
-		silentSince = m.Observed.Missing.Since
+// allCandidatesLostMaster reports whether no candidate could be the target of a switchover.
+func (c *Cluster) allCandidatesLostMaster(e evidence) bool {
+	return !slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return !e.hasLostMaster(m.UID) })
+}
+
+// outlivedMaster reports whether the keeper of m has kept reporting while that of the master has not. Otherwise the
+// cause of the silence may be common to both, and end for the master's keeper in a moment.
+func (c *Cluster) outlivedMaster(m *Member) bool {
+	silentSince := c.Master.Keeper.HeartbeatAt
+	reportedSince := m.Keeper.HeartbeatAt.Sub(silentSince) > c.Detector.State.Store.MaxHeartbeatGap(c.Settings)
+	wasSilentToo := m.Keeper.ResumedAt > silentSince && !c.Timer.Expired(c.commonSilenceDeadline(m))
+	return m.Liveness.Reports() && reportedSince && !wasSilentToo
+}
+
+func (c *Cluster) commonSilenceDeadline(m *Member) mono.Time {
+	return m.Keeper.ResumedAt.Add(c.Settings.FailInterval.Duration)
+}
+
+// newSampleDeadline returns until when the master's keeper may report an unhealthy instance only because it was
+// suspended, and has not taken a new sample yet. It is zero if the keeper has never been silent.
+func (c *Cluster) newSampleDeadline() mono.Time {
+	resumedAt := c.Master.Keeper.ResumedAt
+	if resumedAt.IsZero() {
+		return 0
 	}
-	if c.Settings.MinSynchronousStandbys > 0 || reportedAt.Sub(silentSince) < c.Settings.EffectiveSilenceTimeout() {
-		return false
-	}
-
-	proxies := slices.DeleteFunc(c.gatherEvidence().proxies, func(p observation) bool { return !p.current })
-	reached := func(p observation) bool { return p.finding != unreachable && p.at > silentSince }
-	return len(proxies) == 0 || slices.ContainsFunc(proxies, reached)
-}
-
-// committingSuccessors returns the candidates that report, can write, and would have enough standbys to commit.
-func (c *Cluster) committingSuccessors() []*Member {
-	standbys := c.possibleSyncStandbys()
-	return slices.DeleteFunc(c.Candidates(), func(m *Member) bool {
-		others := len(standbys)
-		if slices.Contains(standbys, m) {
-			others--
-		}
-		wouldWait := c.Settings.Synchronous() && others < int(c.Settings.MinSynchronousStandbys)
-		return wouldWait || m.Keeper.DiskUnwritable.Active || !c.Detector.Reporting(m.Keeper)
-	})
-}
-
-// runningSuccessors returns the committingSuccessors that could be elected now. Only they can replace a master that
-// runs: a fence for one that is restarting would disconnect clients until it is back.
-func (c *Cluster) runningSuccessors() []*Member {
-	return slices.DeleteFunc(c.committingSuccessors(), func(m *Member) bool { return !m.Running() })
-}
-
-// possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.
-func (c *Cluster) possibleSyncStandbys() []*Member {
-	return c.Select(func(m *Member) bool {
-		hasData := m.IsStandby && (m.State == Ready || m.State == Converging)
-		return hasData && m.CanBeSynchronous && m.Running() && c.Detector.Reporting(m.Keeper)
-	})
-}
-
-// cannotConfirm reports whether the standby has a WAL receiver that hangs, or a disk that can't be written.
-func (m *Member) cannotConfirm() bool {
-	hangs := m.Streaming && m.Report != nil && m.Report.Stages.Get(cluster.StageReceive).State == cluster.Stalled
-	return hangs || m.Keeper.DiskUnwritable.Active
-}
-
-// diskHangs reports whether a write to a disk of its keeper doesn't return. The disk may only be slow.
-func (m *Member) diskHangs() bool {
-	hangs := func(disk cluster.DegradedDisk) bool { return disk.State == cluster.DiskStalled }
-	return slices.ContainsFunc(m.Keeper.Info.DegradedDisks, hangs)
+	return max(resumedAt.Add(c.Detector.State.Store.MaxHeartbeatGap(c.Settings)),
+		min(resumedAt, c.Master.Observed.Failing.Since).Add(c.Settings.FailInterval.Duration))
 }

@@ -8,6 +8,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/sentinel/detector"
 )
 
 // The store may have been wiped, swapped or restored from a backup. The checks in this file compare it
@@ -18,8 +19,8 @@ func liveKeepers(d *draft) []cluster.KeeperInfo {
 	var infos []cluster.KeeperInfo
 	observed := d.detector.State.Keepers
 	for _, uid := range cluster.SortedKeys(observed) {
-		if k := observed[uid]; k.HeartbeatSeen && !k.Info.Stopping && d.timer.Now <= d.detector.HeartbeatDeadline(uid) {
-			infos = append(infos, k.Info)
+		if l := d.detector.Keeper(uid); l == detector.Alive || l == detector.Suspect {
+			infos = append(infos, observed[uid].Info)
 		}
 	}
 	return infos
@@ -61,7 +62,7 @@ func isNewerPrimary(report *cluster.PostgresState, master *cluster.DB, stored *c
 // freeze discards the draft and only fences the proxies. The master that the store names would accept
 // writes beside the real one.
 func freeze(d *draft) Decision {
-	decision := Decision{Waiting: d.out.Waiting, Wake: d.timer.Wake()}
+	decision := Decision{Waiting: d.out.Waiting, Wake: nextWake(d)}
 	if d.in.Data.IsFenced() {
 		return decision
 	}

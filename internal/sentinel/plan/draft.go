@@ -25,7 +25,7 @@ type draft struct {
 	// detector evaluates data. settings and timer are those of the detector.
 	detector *detector.Detector
 	settings *cluster.Settings
-	timer    *detector.Timer
+	timer    detector.Timer
 }
 
 func newDraft(in Input, state detector.State) *draft {
@@ -34,7 +34,7 @@ func newDraft(in Input, state detector.State) *draft {
 		data:    in.Data.Clone(),
 		records: in.Records.Clone(),
 		wal:     walProgress{dbs: in.Replayed.ValidUnder(in.Data.Cluster.Status.Master)},
-		timer:   &detector.Timer{Now: in.Now, Wall: in.Wall},
+		timer:   detector.Timer{Now: in.Now, Wall: in.Wall},
 	}
 	restoreSpecFields(d)
 	normalize(d)

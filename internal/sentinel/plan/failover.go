@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -14,14 +15,14 @@ import (
 // fenced, elect. The order is the same for every failure, because even a backend of a dead master may
 // still acknowledge a commit (protocol.md S2).
 func failOver(d *draft, c *election.Cluster, verdict election.Verdict) {
-	master, why := c.Master, verdict.Failure
+	master, why := c.Master, string(verdict.Failure)
 	switch {
 	case len(c.Candidates()) == 0:
 		reportNoCandidates(d, c, why)
 		restoreRoute(d, c)
 
 	case verdict.Delay != "":
-		d.wait(master.Notice(event.Warning, verdict.Delay, why))
+		d.wait(master.Notice(event.Warning, string(verdict.Delay), why))
 		restoreRoute(d, c)
 
 	case !c.Fenced():
@@ -36,11 +37,26 @@ func failOver(d *draft, c *election.Cluster, verdict election.Verdict) {
 		if winner != nil {
 			recordMasterDeath(d, master)
 			elect(d, c, winner, why)
-			if verdict.Cooldown {
-				d.data.Cluster.Status.CooldownUntil = d.timer.Wall.Add(cluster.Cooldown)
-			}
+			recordCooldowns(d, verdict.Cooldown)
 		}
 	}
+}
+
+// recordCooldowns records that the master is being changed. cause is "" unless that starts a cooldown.
+//
+// The cooldown for an unreachable master ends with any other change: it may elect a DB that no proxy reaches, while the
+// previous one served (protocol.md F2).
+func recordCooldowns(d *draft, cause cluster.CooldownCause) {
+	status := &d.data.Cluster.Status
+	delete(status.Cooldowns, cluster.CooldownUnreachable)
+	if cause == "" {
+		return
+	}
+
+	if status.Cooldowns == nil {
+		status.Cooldowns = map[cluster.CooldownCause]time.Time{}
+	}
+	status.Cooldowns[cause] = d.timer.Wall.Add(cluster.Cooldown)
 }
 
 // restoreRoute ends a fence that no election can follow, if PostgreSQL may still serve (protocol.md F2).

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/fixture"
 )
 
@@ -30,7 +31,7 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 
 	for _, tt := range []struct {
 		edit fixture.Edit
-		want string
+		want election.Cause
 	}{
 		{fixture.ForceFailed("m"), "the master's keeper was failed by an operator"},
 		{fixture.KeeperUnhealthy("m"), "the master's keeper is silent"},

@@ -276,6 +276,8 @@ type fakeProxy struct {
 	legacy, silent  bool
 	probe           cluster.ProbeResult
 	staleGeneration int64
+	withheld        []string
+	leaseMode       cluster.LeaseMode
 
 	route       string // the DB of the route that it has applied
 	publishedAt mono.Time
@@ -297,6 +299,10 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 	}
 	if p.probe != "" {
 		info.Probe = cluster.Probe{DB: w.cd.Cluster.Status.Master, Result: p.probe}
+	}
+
+	if !w.cd.IsFenced() {
+		info.Withheld, info.LeaseMode = p.withheld, p.leaseMode
 	}
 
 	if info.Generation == w.cd.Proxy.Generation {

@@ -28,7 +28,7 @@ func finish(d *draft) Decision {
 		setChangeTimes(d.data, d.in.Data, d.timer.Wall)
 		d.out.Data, d.out.Records = d.data, d.records
 	}
-	d.out.Wake = d.timer.Wake()
+	d.out.Wake = nextWake(d)
 	return d.out
 }
 

@@ -22,13 +22,9 @@ func recordKeepers(d *draft) {
 		d.wait(event.Event{Level: event.Warning, Message: StoreRejectsWrites})
 	}
 
-	observed := d.detector.State.Keepers
-	for _, uid := range cluster.SortedKeys(observed) {
+	for _, uid := range cluster.SortedKeys(d.detector.State.Keepers) {
 		// A keeper that was removed after it had stopped or died must stay removed.
-		k := observed[uid]
-		recent := d.timer.Now <= k.HeartbeatAt.Add(d.detector.State.Store.MaxHeartbeatGap(d.settings))
-		running := k.HeartbeatSeen && !k.Info.Stopping && recent
-		if !running || d.data.Keepers[uid] != nil {
+		if d.data.Keepers[uid] != nil || d.detector.Keeper(uid) != detector.Alive {
 			continue
 		}
 

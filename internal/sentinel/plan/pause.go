@@ -50,9 +50,6 @@ func reconcilePaused(d *draft) {
 		d.emit(event.Event{Code: event.Resumed, Why: "the pause was set to end at " + until + " UTC"})
 		return
 	}
-	if !pause.Until.IsZero() {
-		d.timer.WakeAfter(d.timer.Now.Add(pause.Until.Sub(d.timer.Wall)))
-	}
 
 	if d.records.Operation(cluster.OpSwitchover) != nil {
 		adoptStep(d, switchover.Refuse(d.records, cluster.PausedBy(pause.By)))
@@ -67,7 +64,7 @@ func reconcilePaused(d *draft) {
 	c, verdict := assess(d)
 	if verdict.Failure != "" {
 		d.wait(c.Master.Notice(event.Warning, "the master is not replaced while the cluster is paused",
-			verdict.Failure+`; after "stolonctl resume" its keeper starts it, or another master is elected`))
+			string(verdict.Failure)+`; after "stolonctl resume" its keeper starts it, or another master is elected`))
 	}
 	if updateRoute(d, c) {
 		return

@@ -141,9 +141,8 @@ func reconcile(d *draft) {
 		return
 	}
 
-	if d.detector.Suspected(c.Master.DB) {
-		d.wait(c.Master.Notice(event.Warning, "master suspected, but a failover would not help",
-			detector.DescribeSuspicion(d.detector.State.Suspicion.Cause)))
+	if verdict.Tolerated != "" {
+		d.wait(c.Master.Notice(event.Warning, string(verdict.WhyTolerated), string(verdict.Tolerated)))
 	}
 	maintain(d, c)
 	clearForceFail(d, nil)

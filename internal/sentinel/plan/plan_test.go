@@ -120,3 +120,13 @@ func TestSpecFieldsOfALaterVersionAreKept(t *testing.T) {
 	p.False("of another cluster", func(f *fixture.Cluster) { f.Records.SpecExtensions.ClusterUID = "old" })
 	p.False("none stored", func(f *fixture.Cluster) { f.Records.SpecExtensions = nil })
 }
+
+func TestIdleSentinelWakesNoEarlierThanItsRegularPass(t *testing.T) {
+	w := newWorld(t)
+	w.run(syncCluster + "\nprobe admitted p1\ntick 120s")
+	for range 120 {
+		if w.run("tick 1s"); !w.wake.IsZero() && w.wake.Sub(w.now) < sleepInterval {
+			t.Fatalf("at %s the sentinel wakes after %s", w.now.Sub(start), w.wake.Sub(w.now))
+		}
+	}
+}

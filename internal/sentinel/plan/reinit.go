@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/mono"
 	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/syncrep"
 )
@@ -92,10 +93,14 @@ func reinitDelay(c *election.Cluster, m *election.Member) string {
 
 // isUsable reports whether the standby may be needed if the master fails: it works, or did until recently.
 func isUsable(c *election.Cluster, m *election.Member) bool {
-	if m.Observed.Missing.HeldFor(c.Settings.FailInterval.Duration, c.Timer) {
+	if m.Observed.Missing.Active && c.Timer.Expired(unusableDeadline(c, m)) {
 		return false
 	}
 	return m.State == election.Ready || m.State == election.Converging
+}
+
+func unusableDeadline(c *election.Cluster, m *election.Member) mono.Time {
+	return m.Observed.Missing.Deadline(c.Settings.FailInterval.Duration)
 }
 
 // isReplaceable reports whether another standby can take the place of m, now or once it is in sync.

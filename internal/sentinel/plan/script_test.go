@@ -150,6 +150,12 @@ func (w *world) timeCommands() commands {
 				w.decide()
 			}
 		},
+		// busy D UID...: like tick, while the positions of these keepers advance.
+		"busy": func(a arguments) {
+			for range w.duration(a[0]) / time.Second {
+				w.run("write 10 " + strings.Join(a[1:], " ") + "\ntick 1s")
+			}
+		},
 		// step D: D passes in tenths of a second, and the sentinel also decides at its wake-up times.
 		"step": func(a arguments) {
 			const interval = 100 * time.Millisecond
@@ -328,6 +334,10 @@ func (w *world) proxyFaults() commands {
 	return commands{
 		// probe RESULT UID...: the result of their probes of the master.
 		"probe": func(a arguments) { w.eachProxy(func(p *fakeProxy) { p.probe = cluster.ProbeResult(a[0]) })(a[1:]) },
+		// withheld PROXY [UID...]: these keepers don't answer its requests for grants.
+		"withheld": func(a arguments) { w.proxies[a[0]].withheld = a[1:] },
+		// lease MODE UID...: the mode of their leases.
+		"lease": func(a arguments) { w.eachProxy(func(p *fakeProxy) { p.leaseMode = cluster.LeaseMode(a[0]) })(a[1:]) },
 		// served: the master has just answered one of their clients.
 		"served": w.eachProxy(func(p *fakeProxy) { p.servedAt = w.now }),
 		// stale-route: they keep publishing the previous generation of the route.
@@ -464,6 +474,10 @@ func (w *world) storeCommands() commands {
 
 func (w *world) outputCommands() commands {
 	return commands{
+		// forget drops the transcript so far, such as that of the initialization.
+		"forget": func(arguments) { w.transcript.Reset() },
+		// note TEXT prints the text, so that the transcript shows which part of the script has caused an event.
+		"note": func(a arguments) { w.printf("      # %s\n", strings.Join(a, " ")) },
 		// show prints a summary of the cluster, and data all that the sentinel has stored.
 		"show": func(arguments) { w.printSummary() },
 		"data": func(arguments) { w.printStore() },

@@ -22,9 +22,7 @@ func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) 
 	case switchover.Hold:
 	case switchover.Fence:
 		fence(d)
-		if step.Records.Switchover.Automatic {
-			d.data.Cluster.Status.CooldownUntil = d.timer.Wall.Add(cluster.Cooldown)
-		}
+		recordCooldowns(d, step.Records.Switchover.Cooldown)
 	case switchover.Elect:
 		elect(d, c, step.Target, step.Why)
 		d.elected.PreviousDown, d.elected.PreviousKeeper = true, c.Master.KeeperUID

@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/syncrep"
@@ -151,8 +152,12 @@ func awaitsFirstSyncStandby(c *election.Cluster) bool {
 	if !c.Synchronous() || !noneInSync || c.Record == nil || c.Record.PreviousDown {
 		return false
 	}
-	electedAt := master.Observed.Generation.Since
-	return !c.Timer.Expired(electedAt.Add(c.Settings.FailInterval.Duration))
+	return !c.Timer.Expired(firstSyncStandbyDeadline(c))
+}
+
+func firstSyncStandbyDeadline(c *election.Cluster) mono.Time {
+	electedAt := c.Master.Observed.Generation.Since
+	return electedAt.Add(c.Settings.FailInterval.Duration)
 }
 
 // removeInvalidStandbys removes standbys whose data can't follow the master.
@@ -190,10 +195,15 @@ func removeStuckStandbys(d *draft) {
 		if election.HasMasterRole(db) || !running || !needsLostWAL {
 			continue
 		}
-		if d.timer.Expired(position.Since.Add(stuckIntervals * d.settings.SleepInterval.Duration)) {
+		if d.timer.Expired(stuckDeadline(d, uid)) {
 			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs")
 		}
 	}
+}
+
+// stuckDeadline returns when the DB counts as stuck unless its position advances.
+func stuckDeadline(d *draft, uid string) mono.Time {
+	return d.detector.State.DBs[uid].Position.Since.Add(stuckIntervals * d.settings.SleepInterval.Duration)
 }
 
 // needsPartialSegment reports whether a standby is in the segment where its timeline ends, and the next timeline ends

@@ -19,7 +19,7 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 
 	v := &cluster.Verdicts{}
 	for _, uid := range cluster.SortedKeys(d.data.Keepers) {
-		if d.detector.KeeperSilent(state.Keepers[uid]) {
+		if !d.detector.Keeper(uid).Reports() {
 			v.SilentKeepers = append(v.SilentKeepers, uid)
 		}
 	}
@@ -34,7 +34,7 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 		v.Candidates, v.WhyNoCandidate = successors(d)
 		v.SwitchoverRefusals, v.UnforcedRefusal = switchover.Refusals(d.members())
 	}
-	return v, d.timer.Wake()
+	return v, nextWake(d)
 }
 
 // successors returns the keepers that could replace the master, the best first, or why there are none.

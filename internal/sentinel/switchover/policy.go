@@ -30,10 +30,11 @@ func (m *machine) start() Action {
 	if request := m.in.Records.Operation(cluster.OpSwitchover); request != nil {
 		return m.startRequested(request)
 	}
-	if why := m.in.Verdict.Move; why != "" && checkCluster(m.c, false) == nil {
+	if v := m.in.Verdict; v.Move != "" && checkCluster(m.c, false) == nil {
 		for _, target := range targets(m.c) {
 			if m.c.CouldServe(target) {
-				return m.begin(cluster.Switchover{Automatic: true, Timeout: UnattendedTimeout}, target, why)
+				sw := cluster.Switchover{Automatic: true, Cooldown: v.Cooldown, Timeout: UnattendedTimeout}
+				return m.begin(sw, target, string(v.Move))
 			}
 		}
 	}
@@ -64,7 +65,7 @@ func (m *machine) startRequested(r *cluster.Operation) Action {
 	case obstacle == nil:
 		why := "requested by " + cmp.Or(r.Args.By, "an operator or keeper")
 		return m.begin(cluster.Switchover{ID: r.ID, Timeout: r.Args.Timeout, Upstream: r.Args.Upstream}, target, why)
-	case obstacle.Temporary && !m.phaseExpired(2*m.c.Settings.SleepInterval.Duration):
+	case obstacle.Temporary && !m.phaseExpired(obstacleTimeout(m.c)):
 		m.wait(m.c.Master.Notice(event.Info, "waiting for the target of a switchover", obstacle.Why))
 		return Continue
 	}
@@ -72,23 +73,21 @@ func (m *machine) startRequested(r *cluster.Operation) Action {
 	return m.fail(r.ID, obstacle.Why)
 }
 
+// obstacleTimeout returns how long a request waits for the end of a temporary obstacle.
+func obstacleTimeout(c *election.Cluster) time.Duration { return 2 * c.Settings.SleepInterval.Duration }
+
 // startScheduled serves "stolonctl switchover --at". An obstacle is temporary for MaxScheduleDelay. The record stays
 // until the proxies are fenced, so the next leader resumes an interrupted attempt.
 func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
-	if s == nil {
-		return Continue
-	}
 	c := m.c
-	due := c.Timer.Now.Add(s.At.Sub(c.Timer.Wall))
 	if !isDue(s, c.Timer.Wall) {
-		c.Timer.WakeAfter(due)
 		return Continue
 	}
 
 	master := cluster.OperationTarget{ClusterUID: s.ClusterUID, DBUID: s.Master}
 	target, obstacle := chooseTarget(c, master, cluster.OperationArgs{To: s.Target})
 	switch {
-	case s.Master != c.Master.UID || c.Timer.Expired(due.Add(cluster.MaxScheduleDelay)):
+	case s.Master != c.Master.UID || c.Timer.Expired(c.Timer.InstantOf(s.At).Add(cluster.MaxScheduleDelay)):
 		late := permanent("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay)
 		m.emit(c.Master.Event(event.ScheduledSwitchoverDropped, cmp.Or(obstacle, late).Why))
 		m.step.Records.Scheduled = nil

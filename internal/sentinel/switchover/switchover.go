@@ -20,6 +20,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 )
@@ -83,6 +84,27 @@ func Advance(in Input) Step {
 		m.step.Action = m.advance()
 	}
 	return m.step
+}
+
+// Deadlines returns the instants at which Advance may take a step although nothing is observed. They may have passed.
+func Deadlines(c *election.Cluster, records cluster.Records) []mono.Time {
+	var deadlines []mono.Time
+	if s := records.Scheduled; s != nil {
+		due := c.Timer.InstantOf(s.At)
+		deadlines = append(deadlines, due, due.Add(cluster.MaxScheduleDelay))
+	}
+
+	timeouts := []time.Duration{obstacleTimeout(c)}
+	if sw, margin := records.Switchover, keepersMargin(c); sw != nil {
+		timeouts = []time.Duration{
+			sw.Timeout + margin, sw.Timeout + sw.Margin, responseTimeout, responseTimeout + margin,
+			cluster.SwitchoverShutdownTimeout + margin, replayTimeout + margin,
+		}
+	}
+	for _, timeout := range timeouts {
+		deadlines = append(deadlines, c.Detector.State.Switchover.Since.Add(timeout))
+	}
+	return deadlines
 }
 
 // Refuse ends the pending request with the reason, and the switchover in progress if there is one.
@@ -209,9 +231,11 @@ func (m *machine) cancellation() string {
 	case progress != nil && progress.Failed != "":
 		return progress.Failed
 	case m.in.Verdict.Failure != "":
-		return m.in.Verdict.Failure
+		return string(m.in.Verdict.Failure)
 	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
 		return "the request was withdrawn"
+	case m.sw.Automatic && !m.c.CouldServe(m.target):
+		return "the target could not serve clients"
 	case m.sw.Automatic && m.in.Verdict.Move == "" && m.c.Master.ReportedHealthy():
 		return "the master serves clients again"
 	}
@@ -235,8 +259,6 @@ func (m *machine) targetLoss() string {
 	switch {
 	case !m.target.Promotable() && !awaited:
 		return "the target can't be elected any more"
-	case m.sw.Automatic && !m.c.CouldServe(m.target):
-		return "the target could not serve clients"
 	case m.target.Leaving:
 		return "the target's keeper is stopping"
 	case m.c.Synchronous() && !slices.Contains(m.c.Master.DB.Spec.SynchronousStandbys, m.target.UID):
@@ -273,7 +295,7 @@ func (m *machine) awaitShutdown() Action {
 			return m.elect(stopped)
 		}
 		m.enter(stopped, cluster.Replaying)
-	case h != nil && m.c.Master.Keeper.Info.Downtime != "" && !m.c.Detector.KeeperSilent(m.c.Master.Keeper):
+	case h != nil && m.c.Master.Keeper.Info.Downtime != "" && m.c.Master.Liveness.Reports():
 		// Only the keeper sees whether the shutdown advances, and it reports one that doesn't.
 	case m.keepersLate(cluster.SwitchoverShutdownTimeout):
 		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
@@ -377,7 +399,11 @@ func (m *machine) phaseExpired(timeout time.Duration) bool {
 
 // keepersLate is phaseExpired for a phase that waits for keepers. Their calls to the store don't count.
 func (m *machine) keepersLate(timeout time.Duration) bool {
-	return m.phaseExpired(timeout + m.c.Detector.State.Store.Delay(detector.ConvergenceCalls))
+	return m.phaseExpired(timeout + keepersMargin(m.c))
+}
+
+func keepersMargin(c *election.Cluster) time.Duration {
+	return c.Detector.State.Store.Delay(detector.ConvergenceCalls)
 }
 
 func (m *machine) emit(e event.Event) { m.step.Events = append(m.step.Events, e) }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/sentinel/election"
 )
 
@@ -47,12 +48,27 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 // isDisconnected reports whether the standby has had no WAL sender for longer than it takes to reconnect, or no WAL
 // receiver for failInterval. If no other one is connected, the master may be at fault, and it must stay electable.
 func isDisconnected(c *election.Cluster, m *election.Member) bool {
-	timeout := c.Settings.SleepInterval.Duration
-	if slices.Contains(c.Master.DB.Status.SynchronousStandbys, m.UID) {
-		timeout = reconnectTimeout
-	}
-	return m.Observed.Missing.HeldFor(timeout, c.Timer) ||
+	return m.Observed.Missing.HeldFor(senderTimeout(c, m), c.Timer) ||
 		(!m.Streaming && m.Observed.Disconnected.HeldFor(c.Settings.FailInterval.Duration, c.Timer))
+}
+
+// senderTimeout returns how long the standby may have no WAL sender.
+func senderTimeout(c *election.Cluster, m *election.Member) time.Duration {
+	if slices.Contains(c.Master.DB.Status.SynchronousStandbys, m.UID) {
+		return reconnectTimeout
+	}
+	return c.Settings.SleepInterval.Duration
+}
+
+// Deadlines returns the instants at which the list may change although nothing is observed. They may have passed.
+func Deadlines(c *election.Cluster) []mono.Time {
+	var deadlines []mono.Time
+	for _, m := range c.Members {
+		deadlines = append(deadlines,
+			m.Observed.Missing.Deadline(senderTimeout(c, m)),
+			m.Observed.Disconnected.Deadline(c.Settings.FailInterval.Duration))
+	}
+	return deadlines
 }
 
 // isOutpaced reports whether the standby has stalled, while enough others do better: they have more WAL and

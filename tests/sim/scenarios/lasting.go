@@ -177,11 +177,12 @@ func (d *damage) allowsCommits() bool {
 		return d.reports(p) && !d.useless[p.Name] && d.proxyReaches(p) && d.standbysOf(p, master) >= required
 	}
 
+	_, hasCooldown := cd.Cluster.Status.Cooldowns[cluster.CooldownUnreachable]
 	needsNoKeeper := !synchronous && cd.IsMasterRouted() && !d.useless[master.Name] && d.proxyReaches(master)
 	switch {
 	case commits(master) || needsNoKeeper:
 		return true
-	case master.Name != d.firstMaster && !cd.Cluster.Status.CooldownUntil.IsZero() && len(d.useless) == 0:
+	case master.Name != d.firstMaster && hasCooldown && len(d.useless) == 0:
 		return false // the master has moved, and may stay for the cooldown (protocol.md F2)
 	case d.hung[master.Name] && (!d.reports(master) || d.standbysOf(master, master) == 0):
 		return false // only its keeper can observe the disk, and the successor must have all of its WAL

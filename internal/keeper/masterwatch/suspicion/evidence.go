@@ -65,6 +65,8 @@ type Evidence struct {
 	roundTrip time.Duration
 	// closed reports that the session has ended or a connection was refused, and none was accepted since.
 	closed bool
+	// refused is like closed, but the end of a session doesn't count, because a partition can cause that.
+	refused bool
 	// foreign reports that the last login has reached another server.
 	foreign bool
 	keeper  KeeperConnection
@@ -147,6 +149,10 @@ func (e *Evidence) cause() cluster.SuspicionCause {
 // Closed reports whether the master's address refuses connections, or has another server.
 func (e *Evidence) Closed() bool { return e.closed }
 
+// IsRefused reports whether the last connection that the master's address has responded to was refused, or has reached
+// another server.
+func (e *Evidence) IsRefused() bool { return e.refused || e.foreign }
+
 // HeardAt returns a time at or after which the master was alive; zero if it has never answered.
 func (e *Evidence) HeardAt() mono.Time { return e.heardAt }
 
@@ -162,7 +168,7 @@ func (e *Evidence) ProbeNow() { e.urgent = true }
 
 func (e *Evidence) heard(sentAt mono.Time) {
 	e.heardAt = max(e.heardAt, sentAt)
-	e.lostSince, e.closed = 0, false
+	e.lostSince, e.closed, e.refused = 0, false, false
 }
 
 func (e *Evidence) answered(sentAt mono.Time) {
@@ -184,7 +190,7 @@ func (e *Evidence) SessionEnded(closed bool) {
 
 // Accepted records that the master's address has accepted a connection, which may never be answered.
 func (e *Evidence) Accepted() {
-	e.closed = e.foreign
+	e.closed, e.refused = e.foreign, false
 	if !e.foreign {
 		e.unaccepted = 0
 	}
@@ -192,7 +198,7 @@ func (e *Evidence) Accepted() {
 
 // Refused records that no PostgreSQL listens at the master's address.
 func (e *Evidence) Refused() {
-	e.closed, e.foreign = true, false
+	e.closed, e.refused, e.foreign = true, true, false
 	e.loginAt, e.loginFailures = 0, 0
 }
 

@@ -1,0 +1,106 @@
+package election
+
+import (
+	"slices"
+
+	"stolon/internal/cluster"
+	"stolon/internal/sentinel/detector"
+)
+
+// outage is what clients must expect from a master that stays, or from its successor. A change of master helps if the
+// successor's outage is less than the master's (protocol.md F2).
+type outage int
+
+// The outages, from the least to the worst.
+const (
+	// promotion lasts about a second.
+	promotion outage = iota
+	// crashRecovery lasts until the master has replayed its own WAL.
+	crashRecovery
+	// catchUp lasts until a standby that is far behind has received and replayed its backlog.
+	catchUp
+	// uncertain may last until the master changes again: it keeps crashing, or no proxy is known to reach it.
+	uncertain
+	// noCommits lasts until a process returns or an operator repairs something. Clients may be able to read.
+	noCommits
+	// noService is like noCommits, but no client can connect.
+	noService
+	// unconditional is that of a master for which no alternative to an election exists.
+	unconditional
+)
+
+// outageWith returns what clients must expect if m replaces the master by that method.
+func (c *Cluster) outageWith(e evidence, m *Member, by method) outage {
+	standbys := slices.DeleteFunc(c.possibleSyncStandbys(), func(other *Member) bool { return other == m })
+	if by == bySwitchover && c.Master.CanBeSynchronous {
+		standbys = append(standbys, c.Master)
+	}
+	caughtUp := slices.DeleteFunc(slices.Clone(standbys), func(other *Member) bool { return other.isFarBehind(m) })
+
+	// A new master lists the standbys that it has, even if there is no minimum (protocol.md S10).
+	var required, awaited int
+	if c.Settings.Synchronous() {
+		required = int(c.Settings.MinSynchronousStandbys)
+		awaited = max(required, min(1, len(standbys)))
+	}
+
+	switch {
+	case !m.Liveness.Reports() || !m.Running() || c.proxiesReachNoStandby():
+		return noService
+	case by == bySwitchover && e.hasLostMaster(m.UID): // it would not get the last WAL
+		return noService
+	case m.Keeper.DiskUnwritable.Active || len(standbys) < required:
+		return noCommits
+	case m.WithholdsGrants:
+		return uncertain
+	case m.isFarBehind(m) || len(caughtUp) < awaited:
+		return catchUp
+	}
+	return promotion
+}
+
+// CouldServe reports whether m would serve clients sooner than the master for which the verdict has a Move.
+func (c *Cluster) CouldServe(m *Member) bool {
+	return c.outageWith(c.gatherEvidence(), m, bySwitchover) < uncertain
+}
+
+// contenders returns the members that could replace the master by that method.
+func (c *Cluster) contenders(by method) []*Member {
+	switch by {
+	case bySwitchover:
+		// A target need not be eligible yet, because the switchover waits for its replay.
+		return c.Select(func(m *Member) bool { return m.IsStandby && m.CanBeMaster && (m.InSync || !c.Synchronous()) })
+	case byLosslessFailover:
+		return slices.DeleteFunc(c.Candidates(), func(m *Member) bool {
+			receivesWAL := m.Streaming && !m.Observed.Missing.Active && m.Flush.State != cluster.Stalled
+			return m.Keeper.DiskDegraded.Active || (!c.Synchronous() && !receivesWAL)
+		})
+	}
+	return c.Candidates()
+}
+
+// possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.
+func (c *Cluster) possibleSyncStandbys() []*Member {
+	return slices.DeleteFunc(slices.Concat(c.Standbys(Ready), c.Standbys(Converging)), func(m *Member) bool {
+		return !m.CanBeSynchronous || !m.Liveness.Reports() || !m.Running() || m.Keeper.DiskUnwritable.Active
+	})
+}
+
+// isFarBehind reports whether m must receive or replay much WAL until it has replayed all that successor has. Before
+// that it can neither be promoted, nor confirm a commit on the next timeline (protocol.md K5).
+func (m *Member) isFarBehind(successor *Member) bool {
+	replayed := m.ReplayPosition
+	if m.Legacy { // it reports no other position
+		replayed = m.Position
+	}
+	return replayed+detector.MaxCatchUpLag < successor.Position
+}
+
+// proxiesReachNoStandby reports whether no further change of master could serve clients either. Missing grants prove
+// that only if the peer ports are known to be open: the master's keeper grants, or all keepers did within a minute.
+func (c *Cluster) proxiesReachNoStandby() bool {
+	hasShortLease := func(p cluster.ProxyInfo) bool { return p.LeaseMode == cluster.LeaseShort }
+	portsAreOpen := !c.Master.WithholdsGrants || len(c.Detector.ProxiesReporting(hasShortLease)) > 0
+	isReached := func(m *Member) bool { return m != c.Master && !m.WithholdsGrants }
+	return portsAreOpen && !slices.ContainsFunc(c.Members, isReached)
+}

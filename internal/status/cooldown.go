@@ -1,0 +1,33 @@
+package status
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+)
+
+// Cooldowns has the end of each cooldown that lasts.
+type Cooldowns map[cluster.CooldownCause]time.Time
+
+func cooldownsOf(stored cluster.ClusterStatus, now time.Time) Cooldowns {
+	lasting := maps.Clone(stored.Cooldowns)
+	maps.DeleteFunc(lasting, func(cause cluster.CooldownCause, _ time.Time) bool { return !stored.InCooldown(cause, now) })
+	return lasting
+}
+
+// notes returns a line of the report for each cooldown.
+func (c Cooldowns) notes(now time.Time) []string {
+	var notes []string
+	for _, cause := range slices.Sorted(maps.Keys(c)) {
+		why := "for crashes"
+		if cause == cluster.CooldownUnreachable {
+			why = "because proxies can't reach it"
+		}
+		notes = append(notes, fmt.Sprintf("Cooldown: for another %s, the master is not moved again %s. "+
+			"To move it: stolonctl switchover", FormatDuration(c[cause].Sub(now)), why))
+	}
+	return notes
+}
