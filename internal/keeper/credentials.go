@@ -2,11 +2,14 @@ package keeper
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"sync"
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -18,6 +21,7 @@ import (
 type credentials struct {
 	opts        Options
 	transitions *log.Transitions
+	written     string // the content of the password file; only run uses it after newCredentials
 
 	mu        sync.Mutex
 	passwords passwordSet
@@ -43,24 +47,21 @@ func (c *credentials) Passwords() passwordSet {
 
 // AsReplication returns the source with the replication role's login.
 func (c *credentials) AsReplication(source postgresql.Source) postgresql.Source {
-	p := c.Passwords()
-	return withLogin(source, c.opts.Replication, p.replication.pick(p.usePrevious))
+	return withLogin(source, c.opts.Replication, c.Passwords().replication.inUse())
 }
 
 // AsSuperuser returns the source with the superuser's login, and without a slot.
 func (c *credentials) AsSuperuser(source postgresql.Source) postgresql.Source {
-	p := c.Passwords()
 	source.Slot = ""
-	return withLogin(source, c.opts.Superuser, p.superuser.pick(p.usePrevious))
+	return withLogin(source, c.opts.Superuser, c.Passwords().superuser.inUse())
 }
 
-// ReplicationLogins returns the source once for each password that the replication role may have,
-// beginning with that of AsReplication.
+// ReplicationLogins returns the source once for each password that the replication role may have.
 func (c *credentials) ReplicationLogins(source postgresql.Source) []postgresql.Source {
-	p := c.Passwords()
-	sources := []postgresql.Source{withLogin(source, c.opts.Replication, p.replication.pick(p.usePrevious))}
-	if p.replication.previous != "" {
-		sources = append(sources, withLogin(source, c.opts.Replication, p.replication.pick(!p.usePrevious)))
+	p := c.Passwords().replication
+	sources := []postgresql.Source{withLogin(source, c.opts.Replication, p.current)}
+	if p.state != passwordAccepted {
+		sources = append(sources, withLogin(source, c.opts.Replication, p.previous))
 	}
 	return sources
 }
@@ -100,15 +101,18 @@ func (c *credentials) run(ctx context.Context, status statusSource, changed mono
 
 	var previous [2]string
 	for mono.Sleep(ctx, status.load().cluster.Settings().SleepInterval.Duration) {
+		next := c.Passwords()
 		superuser, replication, err := c.opts.Passwords()
 		if err == nil {
 			// A file may be partly written, so only a value that was read twice counts.
 			read := [2]string{superuser, replication}
 			if read == previous {
-				err = c.update(superuser, replication, status.load().streamsIfStandby(), changed)
+				next.superuser = next.superuser.updated(superuser)
+				next.replication = next.replication.updated(replication)
 			}
 			previous = read
 		}
+		err = errors.Join(err, c.adopt(c.checkAtUpstream(ctx, status.load(), next), changed))
 
 		if err != nil {
 			c.transitions.LogTransition("passwords", err.Error(), zap.ErrorLevel,
@@ -119,74 +123,127 @@ func (c *credentials) run(ctx context.Context, status statusSource, changed mono
 	}
 }
 
-// update adopts changed passwords, or alternates between the current and the previous ones.
-func (c *credentials) update(superuser, replication string, streaming bool, notify mono.Signal) error {
-	old := c.Passwords()
-	next := old
-	next.superuser = old.superuser.updated(superuser)
-	next.replication = old.replication.updated(replication)
+// checkAtUpstream tries the passwords that the server which the keeper's DB follows has not accepted yet.
+func (c *credentials) checkAtUpstream(ctx context.Context, s status, p passwordSet) passwordSet {
+	ctx, cancel := withRequestTimeout(ctx, s.cluster)
+	defer cancel()
 
-	changed := next != old
-	switch {
-	case changed:
+	var asSuperuser, asReplication loginFunc
+	switch db, sample := s.cluster.DB(), s.sample(); {
+	case db == nil:
+		return p
+	case followsMember(db):
+		followed := conf.Followed(s.cluster.Data, db)
+		if followed == nil || followed.Status.ListenAddress == "" {
+			return p
+		}
+		source := loginSource(db, followed)
+		asSuperuser = func(password string) error {
+			_, err := c.opts.Client.InspectPeer(ctx, withLogin(source, c.opts.Superuser, password))
+			return err
+		}
+		asReplication = func(password string) error {
+			return c.opts.Client.CheckReplicationLogin(ctx, withLogin(source, c.opts.Replication, password))
+		}
+	case conf.FollowsExternal(db):
+		if conninfo := db.Spec.FollowConfig.StandbySettings.Conninfo(); usesKeepersPassfile(conninfo) {
+			asReplication = func(password string) error {
+				_, err := c.opts.Client.InspectUpstream(ctx, conninfo+" "+conf.Conninfo(map[string]string{"password": password}))
+				return err
+			}
+		}
+	case sample == nil || !sample.Primary:
+		return p // before its promotion, it may have to fetch WAL from a standby
+	}
+
+	p.superuser = p.superuser.checked(asSuperuser)
+	p.replication = p.replication.checked(asReplication)
+	return p
+}
+
+// usesKeepersPassfile reports whether a user's primary_conninfo names the file of writePassfile. It returns false for
+// a URI, to which no password can be appended.
+func usesKeepersPassfile(conninfo string) bool {
+	return strings.Contains(conninfo, "/"+conf.PassfileName) && !strings.Contains(conninfo, "://")
+}
+
+// adopt makes next the passwords of all connections.
+func (c *credentials) adopt(next passwordSet, changed mono.Signal) error {
+	old := c.Passwords()
+	superuserChanged := next.superuser.current != old.superuser.current
+	replicationChanged := next.replication.current != old.replication.current
+	if superuserChanged || replicationChanged {
 		next.Version++
-		next.usePrevious = false
 		c.opts.Client.SetPassword(next.superuser.current, next.superuser.previous)
-		c.transitions.Logger.Info("passwords have changed",
-			zap.Bool("superuser", next.superuser != old.superuser),
-			zap.Bool("replication", next.replication != old.replication))
-	case old.Version > 0 && !streaming:
-		next.usePrevious = !old.usePrevious
-	default:
-		return nil
+		defer changed.Notify()
 	}
 
 	c.mu.Lock()
 	c.passwords = next
 	c.mu.Unlock()
-	if changed {
-		notify.Notify()
+	err := c.writePassfile()
+
+	if next.Version != old.Version {
+		c.transitions.Logger.Info("passwords have changed",
+			zap.Bool("superuser", superuserChanged), zap.Bool("replication", replicationChanged))
 	}
-	return c.writePassfile()
+	return err
 }
 
-// writePassfile writes the replication password to a file that only the keeper's user can read.
+// writePassfile writes the replication password to a file that only the keeper's user can read, unless that has it.
 func (c *credentials) writePassfile() error {
-	if c.opts.Passfile() == "" {
+	line := conf.PassfileLine("*", "*", c.opts.Replication.User, c.Passwords().replication.inUse())
+	if c.opts.Passfile() == "" || line == c.written {
 		return nil
 	}
-	p := c.Passwords()
-	line := conf.PassfileLine("*", "*", c.opts.Replication.User, p.replication.pick(p.usePrevious))
 
-	err := c.opts.Files.Save(conf.PassfileName, []byte(line))
-	if err == nil {
-		return nil
+	if err := c.opts.Files.Save(conf.PassfileName, []byte(line)); err != nil {
+		// A full disk must not keep the keeper from managing a running PostgreSQL.
+		if existing, loadErr := c.opts.Files.Load(conf.PassfileName); loadErr != nil || string(existing) != line {
+			return fmt.Errorf("save %s: %w", conf.PassfileName, err)
+		}
 	}
-	if existing, loadErr := c.opts.Files.Load(conf.PassfileName); loadErr == nil && string(existing) == line {
-		return nil // a full disk must not keep the keeper from managing a running PostgreSQL
-	}
-	return fmt.Errorf("save %s: %w", conf.PassfileName, err)
+	c.written = line
+	return nil
 }
 
 // passwordSet is a snapshot of the passwords of stolon's roles.
-//
-// An operator changes the password files one keeper at a time, but PostgreSQL knows only one password
-// per role: the one that the master's keeper has read last. So a keeper whose passwords have changed
-// alternates between the current and the previous ones for as long as its standby isn't streaming.
 type passwordSet struct {
 	// Version counts the changes.
 	Version int
 
 	superuser, replication password
-	usePrevious            bool
 }
 
 // password is a role's current password, and the previous one if it has changed.
-type password struct{ current, previous string }
+//
+// An operator changes the password files one keeper at a time, but PostgreSQL knows only one password per role: the
+// one that the master's keeper has read last. So a keeper asks its upstream which one to use. A lost connection says
+// nothing about that.
+type password struct {
+	current, previous string
+	state             passwordState
+}
 
-// pick returns the password to try.
-func (p password) pick(usePrevious bool) string {
-	if usePrevious && p.previous != "" {
+// passwordState is what the upstream has answered since a password has changed.
+type passwordState int
+
+const (
+	// passwordAccepted means that the upstream has accepted the current password, or that this has never changed. The
+	// previous one is retired, and is sent to no other instance.
+	passwordAccepted passwordState = iota
+	// passwordUntried means that no upstream has accepted either password. The current one is used.
+	passwordUntried
+	// passwordEarly means that the upstream rejects the current password, and accepts the previous one, which is used.
+	passwordEarly
+)
+
+// A loginFunc logs in at the upstream with a password.
+type loginFunc func(password string) error
+
+// inUse returns the password for connections to other instances.
+func (p password) inUse() string {
+	if p.state == passwordEarly {
 		return p.previous
 	}
 	return p.current
@@ -197,5 +254,24 @@ func (p password) updated(current string) password {
 	if current == p.current {
 		return p
 	}
-	return password{current: current, previous: p.current}
+	return password{current: current, previous: p.inUse(), state: passwordUntried}
+}
+
+// checked returns p after an attempt to log in. login is nil if the role logs in nowhere at present.
+func (p password) checked(login loginFunc) password {
+	if p.state == passwordAccepted {
+		return p
+	}
+	if login == nil {
+		p.state = passwordUntried
+		return p
+	}
+
+	switch err := login(p.current); {
+	case err == nil:
+		p.state = passwordAccepted
+	case postgresql.LoginOf(err).Failure == cluster.LoginRejected && login(p.previous) == nil:
+		p.state = passwordEarly
+	}
+	return p
 }

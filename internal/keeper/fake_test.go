@@ -21,6 +21,9 @@ import (
 
 // fake is the state of a PostgreSQL instance, in memory.
 type fake struct {
+	invalidHBA       string // a line of pg_hba.conf that PostgreSQL rejects
+	upstreamPassword string // of the replication role at the followed DB; "" accepts any
+
 	mu sync.Mutex
 
 	dataDir  postgresql.DataDirStatus
@@ -323,9 +326,12 @@ func (f fakeClient) ResumeReplay(context.Context) error { return nil }
 
 func (f fakeClient) CheckUpstreamLogin(context.Context, string) error { return nil }
 
-func (f fakeClient) CheckReplicationLogin(context.Context, postgresql.Source) error {
+func (f fakeClient) CheckReplicationLogin(_ context.Context, from postgresql.Source) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.upstreamPassword != "" && from.Password != f.upstreamPassword {
+		return loginError(cluster.LoginRejected, "password authentication failed")
+	}
 	return f.fails["replication login"]
 }
 
@@ -335,11 +341,11 @@ func (f fakeClient) PendingRestart(context.Context) (map[string]string, error) {
 	return maps.Clone(f.pending), nil
 }
 
-// HBAFileError rejects a line that begins with "wrong".
+// HBAFileError rejects a line that begins with "wrong", or is invalidHBA.
 func (f fakeClient) HBAFileError(context.Context) (int, string, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	n := slices.IndexFunc(f.config.HBA, func(l string) bool { return strings.HasPrefix(l, "wrong") })
+	n := slices.IndexFunc(f.config.HBA, func(l string) bool { return strings.HasPrefix(l, "wrong") || l == f.invalidHBA })
 	return n + 1, "invalid connection type \"wrong\"", nil
 }
 

@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -52,6 +53,8 @@ type harness struct {
 	compat bool // --log-compat
 	gauges *prometheus.Registry
 	onStop bool // --switchover-on-stop
+	// replicationPassword is the content of that role's password file, once it has changed.
+	replicationPassword latest[string]
 	// checkup is Options.Checkup.
 	checkup func(context.Context, bool) (cluster.Checkup, error)
 	// disks is Options.Disks.
@@ -85,6 +88,9 @@ func (h *harness) start() {
 			AdvertiseAddress: "host1", AdvertisePort: "5432",
 			Superuser:   postgresql.Login{User: "postgres", Password: passwordPrefix + "1", Method: postgresql.MD5},
 			Replication: postgresql.Login{User: "repl", Password: passwordPrefix + "2", Method: postgresql.MD5},
+		},
+		Passwords: func() (string, string, error) {
+			return passwordPrefix + "1", cmp.Or(h.replicationPassword.get(), passwordPrefix+"2"), nil
 		},
 		CanBeMaster: true, CanBeSynchronousReplica: true,
 		Store: store.NewClient(h.server.Client("keeper1", func(ctx context.Context, r memory.Request) error {

@@ -94,12 +94,7 @@ func (p upstreamProbe) probeMember(ctx context.Context, db, followed *cluster.DB
 		return ""
 	}
 
-	source := postgresql.Source{
-		Host:            followed.Status.ListenAddress,
-		Port:            followed.Status.Port,
-		ApplicationName: conf.LoginApplicationName(db.UID),
-	}
-	for _, withPassword := range p.credentials.ReplicationLogins(source) {
+	for _, withPassword := range p.credentials.ReplicationLogins(loginSource(db, followed)) {
 		login := postgresql.LoginOf(p.client.CheckReplicationLogin(ctx, withPassword))
 		if login.Failure != cluster.LoginRejected {
 			return ""
@@ -107,6 +102,15 @@ func (p upstreamProbe) probeMember(ctx context.Context, db, followed *cluster.DB
 		rejection = login.Error
 	}
 	return rejection
+}
+
+// loginSource returns where db tests its logins at the followed DB.
+func loginSource(db, followed *cluster.DB) postgresql.Source {
+	return postgresql.Source{
+		Host:            followed.Status.ListenAddress,
+		Port:            followed.Status.Port,
+		ApplicationName: conf.LoginApplicationName(db.UID),
+	}
 }
 
 // withReceiveError returns a copy of the stages in which the receive stage, if any, has that Error.

@@ -131,14 +131,6 @@ func (s status) hasPrimaryData() bool {
 	return s.stored.DB.UID != "" && !s.stored.DB.Initializing && !isStandby
 }
 
-// streamsIfStandby reports whether the instance streams from its source, or needs none.
-func (s status) streamsIfStandby() bool {
-	if db := s.cluster.DB(); db == nil || db.Spec.Role != cluster.RoleStandby {
-		return true
-	}
-	return s.sample() != nil && s.sample().ReceiverUp
-}
-
 // branch returns the history of the running instance, or the zero value if it didn't answer.
 func (s status) branch() wal.Branch {
 	sample := s.sample()
