@@ -239,3 +239,23 @@ func TestFailedStartRevertsParameters(t *testing.T) {
 		}
 	})
 }
+
+func TestRejectedLineOfTheKeeperIsNotTakenForTheUsers(t *testing.T) {
+	for _, hba := range [][]string{{}, {"host a a 10.0.0.0/8 md5"}} {
+		synctest.Test(t, func(t *testing.T) {
+			h := running(t, nil)
+			defer h.stop()
+			h.pg.set(func() { h.pg.invalidHBA = "local postgres postgres md5" })
+			h.edit(func(cd *cluster.ClusterData) {
+				cd.DBs["db1"].Generation++
+				cd.DBs["db1"].Spec.PGHBA = hba
+			})
+			settle(10 * time.Second)
+
+			const want = `the keeper's own line "local postgres postgres md5"`
+			if p := h.info().Problems; len(p) != 1 || !strings.Contains(p[0].Text, want) {
+				t.Errorf("pgHBA %q: problems = %q, want one with %s", hba, p, want)
+			}
+		})
+	}
+}

@@ -94,7 +94,13 @@ func rejectedSettings(s status) []string {
 			strings.Join(cluster.SortedKeys(reverted), ", ")))
 	}
 
-	if lines := db.Spec.PGHBA; rejected.IsHBA(lines) {
+	switch lines := db.Spec.PGHBA; {
+	case !rejected.IsHBA(lines):
+	case rejected.OwnHBALine != "":
+		texts = append(texts, `pg_hba.conf: PostgreSQL refuses the keeper's own line "`+rejected.OwnHBALine+`": `+
+			rejected.HBAReason+"; pgHBA is not applied. Correct the keepers' roles, methods or addresses, "+
+			"and restart this keeper")
+	default:
 		line := hbaSecret.ReplaceAllString(strings.TrimSpace(lines[min(rejected.HBAIndex, len(lines)-1)]), "$1=...")
 		fallback := "only the lines before it are in effect"
 		if good.HasHBA {

@@ -92,10 +92,14 @@ func HBAChecked(run Run, invalidLine int, message string) Result {
 			return
 		}
 
-		ownLines := conf.UserHBAStart(run.Config.HBA, lines)
 		s.Rejected.HBA = lines
-		s.Rejected.HBAIndex = max(invalidLine-1-ownLines, 0)
 		s.Rejected.HBAReason = message
+		s.Rejected.HBAIndex = invalidLine - 1 - conf.UserHBAStart(run.Config.HBA, lines)
+		s.Rejected.OwnHBALine = ""
+		if s.Rejected.HBAIndex < 0 || len(lines) == 0 {
+			s.Rejected.HBAIndex = 0
+			s.Rejected.OwnHBALine = run.Config.HBA[min(invalidLine, len(run.Config.HBA))-1]
+		}
 
 		if s.Applied != nil { // the next step finds that the file differs, and writes the fallback
 			applied := *s.Applied

@@ -33,6 +33,8 @@ type Rejected struct {
 	HBA       []string
 	HBAIndex  int
 	HBAReason string
+	// OwnHBALine is set if the invalid line is one of the keeper's own. HBAIndex is then 0.
+	OwnHBALine string
 }
 
 // Parameter returns why PostgreSQL has rejected that value, if it has.
