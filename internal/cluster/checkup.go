@@ -41,11 +41,13 @@ type Checkup struct {
 	// Collations has the versions of the instance's collation libraries, by "libc" and "ICU".
 	Collations map[string]string `json:"collations,omitempty"`
 	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local.
-	AsyncCommits []AsyncCommit `json:"asyncCommits,omitempty"`
+	AsyncCommits []CommitSetting `json:"asyncCommits,omitempty"`
+	// RemoteApply are up to five whose synchronous_commit is remote_apply.
+	RemoteApply []CommitSetting `json:"remoteApply,omitempty"`
 }
 
-// AsyncCommit is an object whose commits wait for no standby.
-type AsyncCommit struct {
+// CommitSetting is an object that has its own value of synchronous_commit.
+type CommitSetting struct {
 	Object string `json:"object"` // such as "role app in database shop"
 	Remedy string `json:"remedy"` // an SQL statement
 }

@@ -30,6 +30,7 @@ const (
 	SlotHoldsWAL          Code = "slot-holds-wal"
 	UnsafeParameter       Code = "unsafe-parameter"
 	AsyncCommits          Code = "asynchronous-commits"
+	PartialRemoteApply    Code = "partial-remote-apply"
 	CollationMismatch     Code = "collation-mismatch"
 	ReadOnlyDatabase      Code = "read-only-database"
 	StandbyHasLowerLimits Code = "standby-has-lower-limits"
@@ -215,6 +216,13 @@ var doctorProblems = []Definition{
 		Text:    "a subscription, role or database of a synchronous cluster has synchronous_commit off or local",
 		Message: "Because of its synchronous_commit, the commits of {object} wait for no standby. A failover may lose them.",
 		Params:  []string{"object"},
+	},
+	{
+		Code: PartialRemoteApply, Class: ClassProblem, Severity: Warning,
+		Text: "a subscription, role or database has synchronous_commit remote_apply, but pgParameters doesn't",
+		Message: "The commits of {object} wait for a standby's replay (synchronous_commit is remote_apply). " +
+			"The keepers know that only from pgParameters, so a query that blocks the replay blocks these commits.",
+		Params: []string{"object"},
 	},
 	{
 		Code: CollationMismatch, Class: ClassProblem, Severity: Warning,

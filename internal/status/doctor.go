@@ -61,6 +61,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkInactiveSlots,
 	checkUnsafeParameters,
 	checkAsyncCommits,
+	checkRemoteApply,
 	checkCollations,
 	checkReadOnlyDatabases,
 	checkStandbyLimits,

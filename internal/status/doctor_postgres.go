@@ -136,6 +136,23 @@ func checkAsyncCommits(f Facts) []event.Problem {
 	return problems
 }
 
+// checkRemoteApply finds subscriptions, roles and databases whose commits wait for replay, although the standbys'
+// keepers don't keep that going (protocol.md K21).
+func checkRemoteApply(f Facts) []event.Problem {
+	settings := f.settings()
+	if !settings.Synchronous() || strings.EqualFold(settings.PGParameters["synchronous_commit"], "remote_apply") {
+		return nil
+	}
+
+	forAll := patchSpec("set it for the whole cluster", `{"pgParameters": {"synchronous_commit": "remote_apply"}}`)
+	var problems []event.Problem
+	for _, c := range f.checkup(f.Report.Master).RemoteApply {
+		remove := event.Action{Do: "or remove the setting, with SQL in that database", Command: c.Remedy}
+		problems = append(problems, event.PartialRemoteApply.Problem(c.Object).With(forAll, remove))
+	}
+	return problems
+}
+
 // checkCollations finds standbys that may sort text in another order than the master.
 func checkCollations(f Facts) []event.Problem {
 	return CollationProblems(f.Keepers, f.Report.Master, cluster.SortedKeys(f.Keepers)...)

@@ -330,6 +330,10 @@ func TestFindings(t *testing.T) {
 			f.Report.Keepers[1].PostgreSQL = "17.4"
 		}, event.Note, "versions-differ", "17.2 (keeper0, keeper2); 17.4 (keeper1)"},
 
+		{"remote_apply of a role", func(f *facts) {
+			f.Data.Cluster.Spec.SynchronousReplication = ptr(true)
+			f.Keepers["keeper0"].Checkup.RemoteApply = []cluster.CommitSetting{{Object: "role app"}}
+		}, event.Warning, event.PartialRemoteApply, "commits of role app wait for a standby's replay"},
 		{"synchronous_commit is local", func(f *facts) {
 			f.Data.Cluster.Spec.PGParameters = map[string]string{"synchronous_commit": "local"}
 		}, event.Warning, event.SpecConflict, "no commit waits"},

@@ -59,7 +59,7 @@ func TestConsulReportsMembers(t *testing.T) {
 }
 
 // The queries of "stolonctl doctor" work with every supported version of PostgreSQL.
-func TestDoctorNamesCommitsThatWaitForNoStandby(t *testing.T) {
+func TestDoctorNamesSettingsOfSynchronousCommit(t *testing.T) {
 	t.Parallel()
 	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true})
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
@@ -85,7 +85,7 @@ func TestDoctorNamesCommitsThatWaitForNoStandby(t *testing.T) {
 		})
 		return remedies
 	}
-	for _, remedy := range awaitRemedies(5) {
+	for _, remedy := range awaitRemedies(6) {
 		master.SQL().Query(remedy)
 	}
 	awaitRemedies(0)

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"net"
+	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
@@ -65,7 +66,8 @@ func replayNeededFor(in Input, db *cluster.DB) string {
 	// only when it has replayed a record of the new timeline (protocol.md K5).
 	observed := in.Observed
 	delaysCommits := !observed.ReceiverUp || observed.ReceivesLaterTimeline
-	if !delaysCommits && observed.FileParameters["synchronous_commit"] == "remote_apply" {
+	// The setting of a role, a database or a session is not known here. "stolonctl doctor" names the first two.
+	if !delaysCommits && strings.EqualFold(observed.FileParameters["synchronous_commit"], "remote_apply") {
 		delaysCommits = observed.Stages.Get(cluster.StageReplay).State == cluster.Stalled
 	}
 

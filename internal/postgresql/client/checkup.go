@@ -31,8 +31,10 @@ const (
 	databaseCollationVersions = 15
 )
 
-// asyncCommitsQuery returns Checkup.AsyncCommits. The default of a subscription is off.
-const asyncCommitsQuery = `
+// commitSettingsQuery returns a query for the cluster.CommitSettings with one of the values, which is a list in SQL.
+// The default of a subscription is off.
+func commitSettingsQuery(values string) string {
+	return `
 	select coalesce(json_agg(found), '[]') from (select object, remedy from (
 		select format('subscription %I in database %I', subname, datname), subsynccommit,
 			format('alter subscription %I set (synchronous_commit = on)', subname)
@@ -44,7 +46,8 @@ const asyncCommitsQuery = `
 			coalesce(nullif(concat_ws(' in ', 'role ' || quote_ident(rolname), 'database ' || quote_ident(datname)), ''),
 				'role all') as object
 		where setting like 'synchronous_commit=%') as s (object, value, remedy)
-	where lower(value) in ('off', 'local', 'false', 'no', '0') order by object limit 5) as found`
+	where lower(value) in (` + values + `) order by object limit 5) as found`
+}
 
 // readOnlyDatabasesQuery lists the databases in which default_transaction_read_only is on, unless a role overrides it.
 // The keeper's sessions override it too, so the server's value is read from its configuration files.
@@ -91,7 +94,7 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Che
 		ofDatabases = databaseCollationQuery
 	}
 
-	var settings, slots, collations, asyncCommits []byte
+	var settings, slots, collations, asyncCommits, remoteApply []byte
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
 			not pg_is_in_recovery() and current_setting('archive_mode') <> 'off'
@@ -103,12 +106,14 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Che
 					restart_lsn)::bigint as held
 				from pg_replication_slots where not active and restart_lsn is not null
 				order by held desc limit 3) as s where held >= $2), '[]'),
-			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`), (`+asyncCommitsQuery+`)`,
+			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`),
+			(`+commitSettingsQuery("'off', 'local', 'false', 'no', '0'")+`), (`+commitSettingsQuery("'remote_apply'")+`)`,
 		pq.Array(cluster.CheckupSettings()), cluster.MinRetainedWAL).
-		Scan(&settings, &c.NoArchiving, &c.MD5Passwords, &slots, &collations, &asyncCommits)
+		Scan(&settings, &c.NoArchiving, &c.MD5Passwords, &slots, &collations, &asyncCommits, &remoteApply)
 	if err != nil {
 		return err
 	}
 	return errors.Join(json.Unmarshal(settings, &c.Settings), json.Unmarshal(slots, &c.InactiveSlots),
-		json.Unmarshal(collations, &c.Collations), json.Unmarshal(asyncCommits, &c.AsyncCommits))
+		json.Unmarshal(collations, &c.Collations), json.Unmarshal(asyncCommits, &c.AsyncCommits),
+		json.Unmarshal(remoteApply, &c.RemoteApply))
 }
