@@ -295,6 +295,8 @@ data:
     # shellcheck source=/dev/null
     . "${0%/*}/kubernetes.sh"
     sleep "$1"
+    PGPASSWORD=$(</etc/stolon/passwords/superuser) # it may have changed since the pod started
+    export PGPASSWORD
     [[ $(PGCONNECT_TIMEOUT=2 psql --no-psqlrc --no-password -Atc 'select pg_is_in_recovery()') == f ]] || exit 0
     # Kubernetes updates the pods in descending order.
     ordinal=$(api GET api/v1 "pods?labelSelector=component=stolon-keeper,stolon-cluster=$STOLON_CLUSTER_NAME" --fail --max-time 2 | jq -e '

@@ -37,7 +37,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	}
 	const hba = "host all all 127.0.0.1/32 md5"
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"pgHBA": []string{hba}})})
-	master, standby := pair(c)
+	master, _ := pair(c)
 	master.SQL().Query("create table rows as select 1 as n")
 	repo, config := filepath.Join(c.Dir, "repo"), filepath.Join(c.Dir, "pgbackrest.conf")
 	if err := os.Mkdir(repo, 0o700); err != nil {
@@ -60,7 +60,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	}
 	pgbackrest := func(args ...string) string {
 		t.Helper()
-		return run(env(c), "pgbackrest", append([]string{"--config=" + config, "--stanza=main"}, args...)...)
+		return run(env(c), filepath.Join(c.Dir, "pgbackrest-on-master"), args...)
 	}
 
 	run(env(c, "keeper="+master.DataDir, "port="+master.Port, "sockets=/tmp", "su="+harness.Superuser,
@@ -74,13 +74,6 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	c.AwaitHealthy(2*waitTimeout, 2)
 	pgbackrest("check")
 	pgbackrest("backup")
-	onStandby := exec.Command("pgbackrest", "--config="+config, "--stanza=main", "--pg1-path="+standby.PGDir(),
-		"--pg1-port="+standby.Port, "backup")
-	onStandby.Env = env(c)
-	if out, err := onStandby.CombinedOutput(); err == nil ||
-		!strings.Contains(string(out), "unable to find primary cluster") {
-		t.Errorf("backup on a standby's host: %v\n%s", err, out)
-	}
 
 	// pgBackRest records the end of a backup in whole seconds, and restores only to a later time.
 	done := master.SQL().Query("select (date_trunc('second', clock_timestamp()) + interval '2 s')::text")

@@ -14,11 +14,19 @@ pg1-port=$port
 pg1-socket-path=$sockets
 pg1-user=$su
 CONF
-# 2. Store the superuser's password, with colons and backslashes escaped.
-umask 077
-echo "*:$port:*:$su:$(sed 's/[\\:]/\\&/g' "$su_passwordfile")" >>~/.pgpass
+# 2. A script that runs pgBackRest on the master's host only, with the password in the keeper's file.
+cat >~/pgbackrest-on-master <<SCRIPT
+#!/bin/sh
+set -eu
+PGPASSWORD=\$(cat "$su_passwordfile")
+export PGPASSWORD
+standby=\$(psql -XAtw -h "$sockets" -p $port -U "$su" -d postgres -c 'select pg_is_in_recovery()')
+[ "\$standby" = f ] || { echo "this host has a standby, nothing to do"; exit 0; }
+exec pgbackrest --config="$config" --stanza="$stanza" "\$@"
+SCRIPT
+chmod +x ~/pgbackrest-on-master
 # 3. Once, on the master's host: create the repository, and turn archiving on.
-pgbackrest --config="$config" --stanza="$stanza" stanza-create
+~/pgbackrest-on-master stanza-create
 stolonctl update --patch --file - <<JSON
 {
   "automaticPgRestart": true,

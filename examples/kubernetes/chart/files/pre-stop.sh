@@ -6,6 +6,8 @@ set -euo pipefail
 . "${0%/*}/kubernetes.sh"
 
 sleep "$1"
+PGPASSWORD=$(</etc/stolon/passwords/superuser) # it may have changed since the pod started
+export PGPASSWORD
 [[ $(PGCONNECT_TIMEOUT=2 psql --no-psqlrc --no-password -Atc 'select pg_is_in_recovery()') == f ]] || exit 0
 
 # Kubernetes updates the pods in descending order.
