@@ -239,8 +239,11 @@ type ProxySpec struct {
 	EnabledProxies []string `json:"enabledProxies,omitempty"`
 }
 
-// ProxyStatus is empty; the object exists in the stored form.
-type ProxyStatus struct{}
+// ProxyStatus is empty in 0.17.
+type ProxyStatus struct {
+	// FenceReason says why no client is forwarded, for the proxies' logs. A write by 0.17 removes it.
+	FenceReason string `json:"fenceReason,omitempty"`
+}
 
 // New returns the data of a cluster that is still to be initialised.
 func New(uid string, spec *Spec, now time.Time) *ClusterData {
@@ -272,6 +275,22 @@ func (c *ClusterData) HasSpec() bool {
 
 // Master returns the elected master's DB, or nil.
 func (c *ClusterData) Master() *DB { return c.DBs[c.Cluster.Status.Master] }
+
+// KeeperOf returns the UID of the DB's keeper, or "" if there is no such DB. c may be nil.
+func (c *ClusterData) KeeperOf(dbUID string) string {
+	if c == nil || c.DBs[dbUID] == nil || c.DBs[dbUID].Spec == nil {
+		return ""
+	}
+	return c.DBs[dbUID].Spec.KeeperUID
+}
+
+// NameOf names a DB in a message. Operators know it by its keeper, unless it has been removed.
+func (c *ClusterData) NameOf(dbUID string) string {
+	if keeperUID := c.KeeperOf(dbUID); keeperUID != "" {
+		return "keeper " + keeperUID
+	}
+	return "db " + dbUID
+}
 
 // DBOf returns the DB assigned to the keeper, or nil.
 func (c *ClusterData) DBOf(keeperUID string) *DB {

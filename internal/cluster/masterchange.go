@@ -105,6 +105,12 @@ func (h History) Record(e HistoryEntry, evidence *event.Evidence) History {
 	switch e.What {
 	case event.SwitchoverFenced:
 		c.Planned, c.Why, c.Failure = true, h.Last(event.SwitchoverStarted).Why, *evidence
+	case event.DemotionFenced:
+		c.Planned, c.Why = true, e.Why
+	case event.DemotionFailed:
+		if awaitsElection {
+			c.Planned, c.Why = false, "a demotion was in progress, and failed: "+e.Why
+		}
 	case event.SwitchoverFailed:
 		if awaitsElection {
 			c.Planned, c.Why = false, "a switchover was in progress, and failed: "+e.Why

@@ -66,6 +66,32 @@ type Switchover struct {
 	Why       string `json:"reason,omitempty"` // of a rollback
 	// Upstream is set in a demotion (protocol.md W5), which elects no DB, and may have no Target.
 	Upstream *StandbyConfig `json:"upstream,omitempty"`
+	// Cause says who or what has started it, such as "requested by root@db1". It is only for people.
+	Cause string `json:"cause,omitempty"`
+}
+
+// Purpose is the operation for which the steps of a switchover stop the master, as messages name it.
+type Purpose string
+
+// The purposes of a switchover.
+const (
+	ForSwitchover Purpose = "a switchover"
+	ForFailover   Purpose = "a failover" // by "stolonctl failkeeper"
+	ForDemotion   Purpose = "a demotion"
+	ForUpgrade    Purpose = "an upgrade"
+)
+
+// Purpose returns what the switchover is a part of, in the cluster with that data.
+func (s *Switchover) Purpose(cd *ClusterData) Purpose {
+	switch u := cd.Upgrade(); {
+	case u != nil && u.ID == s.ID:
+		return ForUpgrade
+	case s.Upstream != nil:
+		return ForDemotion
+	case s.Failed:
+		return ForFailover
+	}
+	return ForSwitchover
 }
 
 // MaxScheduleDelay is how late a scheduled switchover may start. Any later, the operator no longer

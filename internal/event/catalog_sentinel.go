@@ -72,6 +72,15 @@ const (
 	ScheduledSwitchoverDropped Code = "scheduled-switchover-dropped"
 )
 
+// Events of the sentinel: demotion. It ends with ClusterDemoted if it succeeds.
+const (
+	DemotionStarted Code = "demotion-started"
+	DemotionFenced  Code = "demotion-fenced"
+	DemotionRefused Code = "demotion-refused"
+	DemotionAborted Code = "demotion-aborted"
+	DemotionFailed  Code = "demotion-failed"
+)
+
 // Events of the sentinel: operator requests.
 const (
 	FailkeeperRefused Code = "failkeeper-refused"
@@ -229,6 +238,12 @@ var sentinelEvents = []Definition{
 		Text: "the failed master did not shut down normally",
 	},
 	{Code: ScheduledSwitchoverDropped, Class: ClassHistory, Severity: Warning, Text: "scheduled switchover dropped"},
+
+	{Code: DemotionStarted, Class: ClassHistory, Severity: Info, Text: "demotion started"},
+	{Code: DemotionFenced, Class: ClassHistory, Severity: Info, Fences: true, Text: "clients disconnected for a demotion"},
+	{Code: DemotionRefused, Class: ClassHistory, Severity: Warning, Text: "demotion refused"},
+	{Code: DemotionAborted, Class: ClassHistory, Severity: Warning, Text: "demotion aborted"},
+	{Code: DemotionFailed, Class: ClassHistory, Severity: Warning, Text: "demotion failed"},
 
 	{Code: FailkeeperRefused, Class: ClassHistory, Severity: Warning, Text: "failkeeper refused"},
 	{Code: ReinitRefused, Class: ClassHistory, Severity: Warning, Text: "reinit refused"},

@@ -26,8 +26,8 @@ type compatLogger struct {
 	logged []stateLine
 }
 
-// stateLine is one of these lines, which may have one field.
-type stateLine struct{ message, key, value string }
+// stateLine is one of these lines, which may have one field of 0.17. keeper is that of the DB in the field.
+type stateLine struct{ message, key, value, keeper string }
 
 const parametersUnchanged = "postgres parameters not changed"
 
@@ -48,12 +48,13 @@ func stateLines(s status, bootUUID string) []stateLine {
 		return []stateLine{{message: "no db assigned"}}
 	case keeper.Status.BootUUID != bootUUID:
 		const message = "our db boot UID is different than the cluster data one, waiting for it to be updated"
-		return []stateLine{{message, "bootUUID", bootUUID}}
+		return []stateLine{{message: message, key: "bootUUID", value: bootUUID}}
 	}
 
 	var lines []stateLine
 	if db.UID != s.stored.DB.UID {
-		lines = append(lines, stateLine{"current db UID different than cluster data db UID", "cdDB", db.UID})
+		const message = "current db UID different than cluster data db UID"
+		lines = append(lines, stateLine{message: message, key: "cdDB", value: db.UID})
 	}
 
 	// A replaced master keeps its role in the cluster data until its DB is removed. It runs as a standby, and scripts
@@ -62,7 +63,8 @@ func stateLines(s status, bootUUID string) []stateLine {
 	requested := stateLine{message: "our db requested role is master"}
 	reached := stateLine{message: "already master"}
 	if !isMaster {
-		requested = stateLine{"our db requested role is standby", "followedDB", followedUID(db)}
+		followed := followedUID(db)
+		requested = stateLine{"our db requested role is standby", "followedDB", followed, cd.KeeperOf(followed)}
 		reached = stateLine{message: "already standby"}
 	}
 	lines = append(lines, requested)
@@ -115,11 +117,14 @@ func (c *compatLogger) swapLogged(lines []stateLine) (previous []stateLine) {
 }
 
 func (c *compatLogger) write(line stateLine) {
-	if line.value == "" {
-		c.log.Info(line.message)
-		return
+	var fields []zap.Field
+	if line.value != "" {
+		fields = append(fields, zap.String(line.key, line.value))
 	}
-	c.log.Info(line.message, zap.String(line.key, line.value))
+	if line.keeper != "" {
+		fields = append(fields, zap.String("keeper", line.keeper))
+	}
+	c.log.Info(line.message, fields...)
 }
 
 // logReload logs a reload that is about to begin.

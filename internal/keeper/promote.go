@@ -37,7 +37,7 @@ func (r *reconciler) promote(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.CreateSlots:
 		slotsCtx, cancel := context.WithTimeout(ctx, promotionSlotsTimeout)
 		defer cancel()
-		r.slots.change(slotsCtx, step.Slots)
+		r.slots.change(slotsCtx, step.Slots, in.Data)
 	case reconcile.CatchUp:
 		r.catchUp(ctx, in, step)
 	case reconcile.SuspendArchiving:

@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
@@ -14,6 +15,7 @@ import (
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 // slotManager lists and changes the replication slots of the running instance. A failure never blocks another step:
@@ -45,12 +47,13 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 }
 
 // change executes reconcile.ChangeSlots.
-func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots) {
+func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd *cluster.ClusterData) {
 	repeated := !m.failedAt.IsZero()
 	m.failedAt = 0
 	fail := func(name string, level zapcore.Level, message string, err error) {
 		if !errors.Is(ctx.Err(), context.Canceled) { // after an election, the promotion needs to know the slots
-			m.transitions.LogTransition("slot "+name, err.Error(), level, message, zap.String("slot", name), zap.Error(err))
+			m.transitions.LogTransition("slot "+name, err.Error(), level, message,
+				append(slotFields(name, cd), zap.Error(err))...)
 			m.failedAt = m.transitions.Clock()
 			if repeated {
 				m.conditions.slotError.set(message + " " + name + ", retrying: " + err.Error())
@@ -64,7 +67,7 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots) {
 			continue
 		}
 		m.monitor.RecordSlotDropped(name)
-		m.transitions.Logger.Info("replication slot dropped", zap.String("slot", name))
+		m.transitions.Logger.Info("replication slot dropped", slotFields(name, cd)...)
 	}
 
 	for _, name := range step.Create {
@@ -72,8 +75,17 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots) {
 			fail(name, zap.ErrorLevel, "cannot create replication slot", err)
 			continue
 		}
-		m.transitions.Logger.Info("replication slot created", zap.String("slot", name))
+		m.transitions.Logger.Info("replication slot created", slotFields(name, cd)...)
 	}
+}
+
+// slotFields returns the fields with which a slot is logged: its name, and the keeper whose standby uses it, if any.
+func slotFields(name string, cd *cluster.ClusterData) []zap.Field {
+	fields := []zap.Field{zap.String("slot", name)}
+	if dbUID, isOurs := conf.DBUID(name); isOurs && cd.KeeperOf(dbUID) != "" {
+		fields = append(fields, zap.String("keeper", cd.KeeperOf(dbUID)))
+	}
+	return fields
 }
 
 // dropMasterSlots executes reconcile.DropMasterSlots.

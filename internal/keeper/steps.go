@@ -59,7 +59,7 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 	case reconcile.RestoreWAL:
 		return r.restoreWAL(ctx, step)
 	case reconcile.ChangeSlots:
-		r.slots.change(ctx, step)
+		r.slots.change(ctx, step, in.Data)
 		return ctx.Err()
 	case reconcile.DropMasterSlots:
 		return r.dropMasterSlots(ctx, step)

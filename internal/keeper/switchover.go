@@ -27,7 +27,8 @@ const (
 
 // prepareSwitchover executes reconcile.PrepareSwitchover.
 func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchover) error {
-	r.log.Info("preparing a switchover: checkpoint", zap.String("target", sw.Target))
+	cd := r.reader.View().Data
+	r.log.Info("preparing "+string(sw.Purpose(cd))+": checkpoint", switchoverFields(sw, cd)...)
 	timeout := min(r.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
 	if sw.Automatic {
 		timeout = urgentInventoryTimeout
@@ -69,7 +70,8 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 // stopForSwitchover executes reconcile.StopForSwitchover. It announces the shutdown beforehand, and reports the
 // position only once the shutdown checkpoint is written (protocol.md S6).
 func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopForSwitchover) error {
-	sw := step.Switchover
+	sw, cd := step.Switchover, r.reader.View().Data
+	purpose := string(sw.Purpose(cd))
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true}
 	if prepared := r.state.get().SwitchoverProgress; prepared.Attempt == sw.Attempt {
 		progress.Inventory = prepared.Inventory
@@ -78,14 +80,14 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	r.apply(reconcile.SwitchoverProgressed(progress, true))
 	if err := r.publisher.Publish(ctx); err != nil {
 		r.apply(reconcile.SwitchoverProgressed(cluster.SwitchoverProgress{}, false))
-		return fmt.Errorf("switchover: announce the shutdown: %w", err)
+		return fmt.Errorf("announce the shutdown: %w", err)
 	}
 	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
 		inventory := r.takeInventory(ctx, urgentInventoryTimeout)
 		progress.Inventory = &inventory
 	}
 
-	r.log.Info("stopping postgres for a switchover", zap.String("target", sw.Target))
+	r.log.Info("stopping postgres for "+purpose, switchoverFields(sw, cd)...)
 	r.apply(reconcile.StopBegun(step, time.Time{}))
 	timeout := cluster.ShutdownCheckpointTimeout
 	if r.status.load().shutdown.draining { // a keeper that must stop has nothing to roll back to
@@ -102,10 +104,10 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	}
 	if err != nil {
 		progress.Failed = err.Error()
-		r.log.Error("postgres could not be stopped for a switchover", zap.Error(err))
+		r.log.Error("postgres could not be stopped for "+purpose, zap.Error(err))
 	} else {
 		progress.Stopped, progress.Position = true, position
-		r.log.Info("postgres has shut down for a switchover", zap.Stringer("lsn", position))
+		r.log.Info("postgres has shut down for "+purpose, zap.Stringer("lsn", position))
 	}
 
 	r.monitor.RecordStopped() // before the outcome can be published
@@ -113,6 +115,16 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 	r.apply(reconcile.SwitchoverProgressed(progress, true))
 	defer r.apply(reconcile.SwitchoverProgressed(progress, false))
 	return r.publisher.Publish(ctx)
+}
+
+// switchoverFields returns the fields with which the master's keeper logs a switchover. In an upgrade or a demotion,
+// the target only keeps a copy of the master's last WAL.
+func switchoverFields(sw *cluster.Switchover, cd *cluster.ClusterData) []zap.Field {
+	fields := []zap.Field{zap.String("why", sw.Cause)}
+	if purpose := sw.Purpose(cd); purpose == cluster.ForSwitchover || purpose == cluster.ForFailover {
+		fields = append(fields, zap.String("target", cd.KeeperOf(sw.Target)))
+	}
+	return fields
 }
 
 // takeInventory returns what was found within the timeout.

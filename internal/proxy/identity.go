@@ -74,7 +74,7 @@ func (p *Proxy) expectServer(s server) {
 			dial:     p.dialer.Dial,
 			client:   peer.NewClient(p.opts.DialPeer, s.keeperAtSameIP()),
 			clock:    p.opts.Clock,
-			log:      p.log,
+			log:      p.log.With(zap.String("keeper", p.applied.data.KeeperOf(s.db))),
 			turn:     make(chan struct{}, 1),
 			cooldown: mono.Backoff{Min: minCooldown, Max: maxCooldown},
 		}

@@ -298,8 +298,9 @@ func (p *Proxy) expire() {
 	p.relay.SetTarget("", relay.Until(0))
 
 	p.lastLoggedRoute = ""
-	p.log.Warn("check timeout timer fired")
-	p.opts.Health.SetWaiting("neither the store nor the keepers have renewed the lease within proxyTimeout")
+	const why = "neither the store nor the keepers have renewed the lease within proxyTimeout"
+	p.log.Warn("check timeout timer fired", zap.String("why", why))
+	p.opts.Health.SetWaiting(why)
 	if p.opts.StopListening {
 		p.closePorts()
 	}
@@ -376,6 +377,13 @@ func (p *Proxy) logRoute(level zapcore.Level, message string, fields ...zap.Fiel
 		return
 	}
 	p.lastLoggedRoute = key
-	logger := p.log.With(zap.String("db", route.DB), zap.String("address", route.Address))
-	logger.Log(level, message, fields...)
+
+	switch cd := p.applied.data; {
+	case route.DB != "":
+		fields = append(fields,
+			zap.String("db", route.DB), zap.String("keeper", cd.KeeperOf(route.DB)), zap.String("address", route.Address))
+	case cd != nil && cd.Proxy != nil && cd.Proxy.Status.FenceReason != "":
+		fields = append(fields, zap.String("why", cd.Proxy.Status.FenceReason))
+	}
+	p.log.Log(level, message, fields...)
 }

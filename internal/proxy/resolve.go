@@ -192,8 +192,9 @@ func (p *Proxy) applyLookup(result lookupResult) {
 
 func (p *Proxy) setAddress(ip, port string) {
 	p.resolver.address = net.JoinHostPort(ip, port)
+	db := p.route().DB
 	p.log.Info("master address",
-		zap.String("db", p.route().DB), zap.String("address", p.resolver.address))
+		zap.String("db", db), zap.String("keeper", p.applied.data.KeeperOf(db)), zap.String("address", p.resolver.address))
 }
 
 func isIP(host string) bool {

@@ -204,7 +204,7 @@ func (p *Proxy) pause(ctx context.Context, done func()) {
 		return
 	}
 	if err := p.opts.Hooks.Pause(ctx); err != nil {
-		p.log.Warn("--pause-hook has failed; the switchover doesn't depend on it", zap.Error(err))
+		p.log.Warn("--pause-hook has failed, continuing without it", zap.Error(err))
 	}
 }
 

@@ -25,8 +25,9 @@ func (s *Sentinel) nextHistory(st *store.State, events []event.Event, at time.Ti
 		if !e.Code.IsHistory() {
 			continue
 		}
+		e = withKeeper(e, st.Data)
 		entry := cluster.HistoryEntry{
-			Time: at, What: e.Code, Keeper: keeperOf(st.Data, e), DB: e.DB, Why: e.Explanation(), By: "sentinel " + s.opts.UID,
+			Time: at, What: e.Code, Keeper: e.Keeper, DB: e.DB, Why: e.Explanation(), By: "sentinel " + s.opts.UID,
 		}
 		history, changed = history.Record(entry, e.Evidence), true
 	}
@@ -85,7 +86,7 @@ func (s *Sentinel) saveReportedEvents(ctx context.Context, st *store.State) {
 // the cluster data that was written with them.
 func publishMasterChanges(client *store.Client, cd *cluster.ClusterData, events []event.Event) {
 	for _, e := range events {
-		message := e.Code.Text() + ": keeper " + keeperOf(cd, e)
+		message := e.Code.Text() + ": keeper " + withKeeper(e, cd).Keeper
 		if e.Why != "" {
 			message += ": " + e.Why
 		}
@@ -97,12 +98,4 @@ func publishMasterChanges(client *store.Client, cd *cluster.ClusterData, events 
 			client.RecordEvent("MasterFenced", message)
 		}
 	}
-}
-
-// keeperOf returns the keeper that an event is about.
-func keeperOf(cd *cluster.ClusterData, e event.Event) string {
-	if db := cd.DBs[e.DB]; e.Keeper == "" && db != nil {
-		return db.Spec.KeeperUID
-	}
-	return e.Keeper
 }

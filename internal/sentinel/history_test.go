@@ -13,8 +13,8 @@ import (
 // "stolonctl status" shows no DB UIDs, so an operator can't look one up.
 func TestHistoryNamesKeeperOfDB(t *testing.T) {
 	cd := &cluster.ClusterData{DBs: map[string]*cluster.DB{"db1": {Spec: &cluster.DBSpec{KeeperUID: "keeper0"}}}}
-	if got := keeperOf(cd, event.Event{Code: event.SyncStandbysChanged, DB: "db1"}); got != "keeper0" {
-		t.Errorf("keeperOf() = %q, want keeper0", got)
+	if got := withKeeper(event.Event{Code: event.SyncStandbysChanged, DB: "db1"}, cd).Keeper; got != "keeper0" {
+		t.Errorf("the keeper is %q, want keeper0", got)
 	}
 }
 

@@ -1,6 +1,7 @@
 package sentinel
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -18,6 +19,8 @@ type reporter struct {
 	log    *zap.Logger
 	clock  mono.Clock
 	compat bool // see Options.LogCompat
+	// data is the cluster data of the latest decision, or nil.
+	data *cluster.ClusterData
 
 	waits       map[waitKey]*log.Throttle // of the last decision
 	storeOutage *log.Throttle             // nil while the store works
@@ -34,8 +37,14 @@ type waitKey struct {
 // events logs the events of a decision that was written.
 func (r *reporter) events(events []event.Event) {
 	for _, e := range events {
-		log.Event(r.log, e)
+		log.Event(r.log, withKeeper(e, r.data))
 	}
+}
+
+// withKeeper adds the keeper to an event that names only a DB, because "stolonctl status" shows only keepers.
+func withKeeper(e event.Event, cd *cluster.ClusterData) event.Event {
+	e.Keeper = cmp.Or(e.Keeper, cd.KeeperOf(e.DB))
+	return e
 }
 
 // waiting logs what the cluster waits for. Whatever is not among events has ended.
@@ -53,7 +62,7 @@ func (r *reporter) waiting(events []event.Event, settings cluster.Settings) {
 		waits[key] = throttle
 
 		if throttle.Due(r.clock()) {
-			log.Event(r.log, e)
+			log.Event(r.log, withKeeper(e, r.data))
 		}
 	}
 	r.waits = waits

@@ -2,7 +2,6 @@ package sentinel
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 
@@ -10,7 +9,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
@@ -107,6 +105,7 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	s.recordWaiting(d)
 	s.metrics.recordCheck(s.opts.Wall())
 	s.saveReportedEvents(ctx, st)
+	s.saveElectionInput(ctx, st)
 	return nil
 }
 
@@ -143,6 +142,7 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 // decide returns the next decision and its input, and updates s.switchingOver.
 func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, plan.Input) {
 	in := s.input(st, now)
+	s.reporter.data = st.Data
 	d := plan.Next(in, s.evidence).Validated()
 	s.switchingOver.Store(s.session.leads() && (st.Switchover.HoldsClients() || d.Records.Switchover.HoldsClients()))
 	return d, in
@@ -178,20 +178,11 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 	s.metrics.recordMasterChange(history, in.Wall)
 	s.metrics.recordCheck(s.opts.Wall())
 	if slices.ContainsFunc(d.Events, func(e event.Event) bool { return e.Code == event.MasterElected }) {
-		s.logElectionInput(in)
+		s.recordElectionInput(in, d)
 	}
 	s.recordWaiting(d)
 	s.reconcileAt = s.opts.Clock() // the next step may be possible at once
 	return nil
-}
-
-// logElectionInput logs, without secrets, everything on which an election was decided.
-func (s *Sentinel) logElectionInput(in plan.Input) {
-	redactor := log.Redactor{KeepSingleWords: true}
-	field := func(name string, value any) zap.Field {
-		return zap.Reflect(name, json.RawMessage(redactor.JSON(store.Encode(value))))
-	}
-	s.log.Info("input of the election", field("input", in), field("evidence", s.evidence))
 }
 
 // recordWaiting reports what a decision is waiting for, and schedules the reconciliation that it asks for.

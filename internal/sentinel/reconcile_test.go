@@ -3,17 +3,11 @@ package sentinel
 import (
 	"errors"
 	"reflect"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
-
-	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
@@ -137,20 +131,4 @@ func TestHeartbeatShowsThatStoreAcceptsWrites(t *testing.T) {
 			t.Errorf("the next write is due at %s, want later than %s", due, now)
 		}
 	})
-}
-
-func TestLoggedElectionInputHasNoSecrets(t *testing.T) {
-	core, logs := observer.New(zap.InfoLevel)
-	spec := &cluster.Spec{
-		PGParameters: map[string]string{"archive_command": "put --key hunter2", "work_mem": "4MB"},
-		PGHBA:        []string{"host all all ::/0 ldap ldapbindpasswd=hunter2"},
-	}
-
-	s := &Sentinel{log: zap.New(core)}
-	s.logElectionInput(plan.Input{View: cluster.View{Data: cluster.New("cluster1", spec, time.Time{})}})
-
-	logged := string(store.Encode(logs.All()[0].ContextMap()))
-	if strings.Contains(logged, "hunter2") || !strings.Contains(logged, "4MB") {
-		t.Errorf("logged %s, want work_mem and no secret", logged)
-	}
 }

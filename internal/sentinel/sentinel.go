@@ -62,6 +62,8 @@ type Sentinel struct {
 	reconcileBackoff mono.Backoff
 
 	problems []event.Problem // that an operator must fix, as of the last decision
+	// unsavedElection is the input of the last election until the store has it, and otherwise nil.
+	unsavedElection *electionInput
 }
 
 // New returns a Sentinel, or an error if the options are incomplete.
@@ -130,7 +132,7 @@ func (s *Sentinel) outlastSwitchover(parent context.Context) (_ context.Context,
 		}
 
 		if s.switchingOver.Load() {
-			s.log.Info("completing the switchover before stopping", zap.Duration("timeout", maxStopDelay))
+			s.log.Info("clients wait, completing the operation before stopping", zap.Duration("timeout", maxStopDelay))
 		}
 		deadline := s.opts.Clock().Add(maxStopDelay)
 		for s.switchingOver.Load() && s.opts.Clock() < deadline && ctx.Err() == nil {

@@ -18,6 +18,7 @@ const (
 	ExtSuspicions     = "suspicions/"
 	ExtTimelines      = "timelines/"
 	ExtHistory        = "history"
+	ExtElections      = "elections/"
 	ExtPause          = "requests/pause"
 	ExtOperations     = "requests/"
 	ExtSwitchover     = "switchover/state"

@@ -49,8 +49,8 @@ func TestFastFailoverOfKilledMaster(t *testing.T) {
 			leader.WantLog("the master is dead")
 			master.Start()
 			c.AwaitHealthy(2*waitTimeout, 3)
-			c.Leader().WantLog("input of the election")
 			now, _ := c.Roles()
+			wantFailoverLogged(t, c, master, now)
 			loss := map[bool]string{false: "because replication was asynchronous", true: "No acknowledged commit."}[sync]
 			c.WantExplained(
 				t,

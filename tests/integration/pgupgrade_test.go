@@ -186,6 +186,7 @@ func TestMajorUpgradeWithAsynchronousWrites(t *testing.T) {
 	u.wantServing(u.to)
 	t.Logf("clients waited for %s; %s", u.writer.Gap(began),
 		regexp.MustCompile("pg_upgrade has ended.*").FindString(master.Log()))
+	wantLoggedAs(t, u.Cluster, "an upgrade")
 	u.AwaitHistory(waitTimeout, "commits are asynchronous until")
 	u.AwaitSynchronous(upgradeTimeout)
 	u.sql.AwaitQuery(waitTimeout,

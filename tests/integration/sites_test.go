@@ -113,6 +113,7 @@ func TestSitesSwapRoles(t *testing.T) {
 		if now := cluster.SortedKeys(site.Data().DBs); !slices.Equal(now, dbs[site]) {
 			t.Errorf("a member was resynced: the dbs are %v, and were %v", now, dbs[site])
 		}
+		wantLoggedAs(t, site, "a demotion")
 		texts := site.Ctl("history") + site.Sentinels[0].Log() + site.Proxies[0].Log()
 		for _, k := range site.Keepers {
 			harness.Await(t, waitTimeout, k.UID+" has all rows and no backlog", func() (string, bool) {

@@ -161,7 +161,7 @@ func TestLeaderThatStopsCompletesItsSwitchover(t *testing.T) {
 	resume := stopSlowly(t, master)
 	mark := leader.Mark()
 	must(t, unix.Kill(leader.PID(), unix.SIGTERM))
-	leader.AwaitLog(waitTimeout, mark, "completing the switchover before stopping")
+	leader.AwaitLog(waitTimeout, mark, "completing the operation before stopping")
 	resume()
 
 	leader.AwaitExit(waitTimeout) // no other sentinel runs

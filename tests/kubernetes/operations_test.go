@@ -52,7 +52,7 @@ func testRollingUpdate(t *testing.T, c *kubecluster.Cluster) {
 	wantDelayed = delayShutdown(t, d, 10*time.Second)
 	survive(t, d, w, "drain")
 	wantDelayed()
-	if log := <-leaderLog; !strings.Contains(log, "completing the switchover before stopping") {
+	if log := <-leaderLog; !strings.Contains(log, "completing the operation before stopping") {
 		t.Errorf("the leader was not stopped during the switchover:\n%s", log)
 	}
 	history := stolonctl(t, d, "history")

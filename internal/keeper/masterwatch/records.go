@@ -97,7 +97,8 @@ func (w *Watcher) advanced(now mono.Time, loss suspicion.Loss, s cluster.Suspici
 	}
 	if s.Count > 1 { // each restart of the master causes a first one
 		w.opts.Transitions.LogTransition(suspicionTopic, string(s.Cause), zap.WarnLevel, "suspecting the master",
-			zap.String("db", s.DB), zap.String("cause", string(s.Cause)))
+			zap.String("db", s.DB), zap.String("keeper", w.opts.Cluster.View().Data.KeeperOf(s.DB)),
+			zap.String("cause", string(s.Cause)))
 	}
 }
 

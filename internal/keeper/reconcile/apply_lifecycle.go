@@ -122,7 +122,7 @@ func SwitchoverProgressed(progress cluster.SwitchoverProgress, shuttingDown bool
 		s.SwitchoverProgress = progress
 		s.Downtime.Reason = ""
 		if shuttingDown {
-			s.Downtime.Reason = "switchover"
+			s.Downtime.Reason = "planned shutdown of the master"
 		}
 	}
 }

@@ -47,8 +47,7 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 	case cluster.InitResync:
 		followed := conf.Followed(in.Data, db)
 		if followed != nil && followed.Status.SystemID != in.Observed.SystemID {
-			followedUID := db.Spec.FollowConfig.DBUID
-			return resyncOverForeignData(dataOwner(in), clusterUID, followedUID, dataDir), true
+			return resyncOverForeignData(dataOwner(in), clusterUID, in.Data.NameOf(followed.UID), dataDir), true
 		}
 	}
 	return Reason{}, false
@@ -100,6 +99,6 @@ func checkPrimaryIsNewer(in Input) (why Reason, isNewer bool) {
 	if db := in.Data.DBs[local.UID]; db != nil {
 		isNewer = local.Generation > db.Generation
 	}
-	why = primaryNewer(observed.Timeline(), master.UID, master.Status.TimelineID, in.Process.KeeperUID)
+	why = primaryNewer(observed.Timeline(), in.Data.NameOf(master.UID), master.Status.TimelineID, in.Process.KeeperUID)
 	return why, isNewer
 }

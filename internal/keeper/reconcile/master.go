@@ -19,7 +19,7 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 	case !observed.Running:
 		return startMaster(in, db)
 	case in.State.StopCause == StoppedForSwitchover:
-		return stop(in, Because("the switchover was aborted during the shutdown; it is started again"))
+		return stop(in, Because("the operation that was shutting it down was aborted; it is started again"))
 	case restartMayRepairLogins(in):
 		return restart(in, Because("every login failed with an error of the server"))
 	case listensElsewhere(in):
@@ -79,7 +79,7 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 
 	sw := in.switchoverOf(db)
 	if sw != nil && sw.Phase == cluster.Preparing && in.State.SwitchoverProgress.Attempt != sw.Attempt {
-		return PrepareSwitchover{Because("switchover to db %v", sw.Target), sw}
+		return PrepareSwitchover{switchoverReason(in, sw), sw}
 	}
 	if sw != nil && sw.Phase == cluster.Draining && sw.Upstream != nil && in.State.DisconnectedAttempt != sw.Attempt {
 		return disconnectExternal(in, sw)
@@ -95,7 +95,7 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 	}
 }
 
-// laggingSyncStandbys names the synchronous standbys that are not known to be in sync, with their keepers.
+// laggingSyncStandbys names the synchronous standbys that are not known to be in sync.
 func laggingSyncStandbys(in Input, db *cluster.DB) []string {
 	if !db.Spec.SynchronousReplication {
 		return nil
@@ -106,10 +106,7 @@ func laggingSyncStandbys(in Input, db *cluster.DB) []string {
 		if slices.Contains(in.Observed.InSync, uid) {
 			continue
 		}
-		if standby := in.Data.DBs[uid]; standby != nil {
-			uid += " of " + standby.Spec.KeeperUID
-		}
-		names = append(names, uid)
+		names = append(names, in.Data.NameOf(uid))
 	}
 	return names
 }
@@ -123,7 +120,14 @@ func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 	progress := in.State.SwitchoverProgress
 	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")
 	if attempted || sw.Phase != cluster.Stopping {
-		return Idle{Because("a switchover of this master is in progress")}
+		return Idle{Because("the master stays down for %s", sw.Purpose(in.Data))}
 	}
-	return StopForSwitchover{Because("switchover to db %v", sw.Target), sw}
+	return StopForSwitchover{switchoverReason(in, sw), sw}
+}
+
+func switchoverReason(in Input, sw *cluster.Switchover) Reason {
+	if purpose := sw.Purpose(in.Data); purpose != cluster.ForSwitchover {
+		return Because("%s", purpose)
+	}
+	return Because("switchover to %s", in.Data.NameOf(sw.Target))
 }

@@ -211,7 +211,7 @@ func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
 // FetchFrom returns the step that makes the elected db stream from a peer until its promotion.
 func FetchFrom(in Input, db, peer *cluster.DB) Reload {
 	run := Run{DB: db, Mode: conf.Parked, Config: in.Renderer(db).RenderForCatchUp(peer)}
-	return Reload{Reason: Because("to fetch WAL from db %v before the promotion", peer.UID), Run: run}
+	return Reload{Reason: Because("to fetch WAL from keeper %v before the promotion", peer.Spec.KeeperUID), Run: run}
 }
 
 // awaitsRoute reports whether the keeper's DB is the elected master, but clients are not routed to it yet.

@@ -73,7 +73,7 @@ func storeOlder(stored int64, db string, applied int64) Reason {
 }
 
 func primaryNewer(timeline uint64, master string, masterTimeline uint64, keeper string) Reason {
-	return Because("the local primary, on timeline %d, is newer than the master that the store names (db %s, "+
+	return Because("the local primary, on timeline %d, is newer than the master that the store names (%s, "+
 		"timeline %d): was the store restored or swapped? It is left running, but no client is forwarded to it",
 		timeline, master, masterTimeline).
 		with(restoreClusterData("newest cluster data"), adoptData(keeper))
@@ -100,7 +100,7 @@ func ReplayEndsEarly(replayed wal.LSN, replayedTimeline uint64, end wal.LSN, tim
 }
 
 func dataAhead(timeline uint64, position wal.LSN, followed, dataDir string) Reason {
-	return Because("the local data (timeline %d, at least %s) is ahead of db %s, whose base backup would replace it: "+
+	return Because("the local data (timeline %d, at least %s) is ahead of %s, whose base backup would replace it: "+
 		"was the store restored or swapped?", timeline, position, followed).
 		with(moveDataAway(dataDir))
 }
@@ -126,7 +126,7 @@ func initOverForeignData(owner, cluster, keeper, dataDir string) Reason {
 }
 
 func resyncOverForeignData(owner, cluster, followed, dataDir string) Reason {
-	return Because("the local data belongs to %s, not to cluster %s, whose db %s would replace it: "+
+	return Because("the local data belongs to %s, not to cluster %s, whose data on %s would replace it: "+
 		"was the store swapped? The data is left untouched", owner, cluster, followed).
 		with(moveDataAway(dataDir))
 }
@@ -148,6 +148,6 @@ func requestNeedsSyncStandbys(standbys string) Reason {
 }
 
 func timelineAmbiguous(followed string, timeline uint64) Reason {
-	return Because("not following db %s: two dbs may have created timeline %d, a new base backup is needed",
+	return Because("not following %s: two dbs may have created timeline %d, a new base backup is needed",
 		followed, timeline)
 }

@@ -134,7 +134,7 @@ func TestNextRestartsForParameters(t *testing.T) {
 			setApplied(in, conf.Primary, false)
 			on := true
 			in.Data.Cluster.Spec.AutomaticPgRestart = &on
-		}), is(func(s Refuse) bool { return strings.HasSuffix(s.String(), ": db2 of keeper2, gone") })},
+		}), is(func(s Refuse) bool { return strings.HasSuffix(s.String(), ": keeper keeper2, db gone") })},
 		{"a postponed restart doesn't block the generation", master(func(in *Input) {
 			in.Observed.PendingRestart = true
 			in.Observed.InSync = nil

@@ -69,7 +69,7 @@ func resync(in Input, db *cluster.DB) Step {
 
 	config := in.Renderer(db).Render(conf.Standby, conf.AllUsers)
 	step := Resync{
-		Reason:     Because("db %v must be resynchronized from db %v", db.UID, followed.UID),
+		Reason:     Because("db %v must be resynchronized from keeper %v", db.UID, followed.Spec.KeeperUID),
 		Run:        Run{DB: db, Mode: conf.Standby, Config: config, UpstreamHistory: upstreamHistory(in, db)},
 		FollowedDB: followed.UID,
 		Method:     BaseBackup,
@@ -94,7 +94,7 @@ func resync(in Input, db *cluster.DB) Step {
 	switch timeline, position := in.Observed.MinimumEnd(); {
 	case sameHistory && isAhead(timeline, position, source):
 		// The store doesn't reflect the current state of this cluster (protocol.md K9).
-		return Refuse{Reason: dataAhead(timeline, position, followed.UID, in.Process.Setup.DataDir)}
+		return Refuse{Reason: dataAhead(timeline, position, in.Data.NameOf(followed.UID), in.Process.Setup.DataDir)}
 	case reusable && seeksWALEnd(in, db):
 		return findWALEnd(in, db)
 	case sameSystem && in.Stored.HasMasterSlots():

@@ -122,15 +122,15 @@ func changesFollowedDB(in Input, db *cluster.DB) bool {
 // first DB's timeline. So it is stopped, and then runs without a source until its last timeline is known. Meanwhile it
 // reports its position, because it may be elected.
 func isolate(in Input, db *cluster.DB, config conf.Config) Step {
-	followed := db.Spec.FollowConfig.DBUID
+	followed := in.Data.NameOf(db.Spec.FollowConfig.DBUID)
 	switch {
 	case !in.Observed.Running:
 		config.Recovery.PrimaryConninfo = ""
-		why := Because("to determine its timeline before it follows db %v", followed)
+		why := Because("to determine its timeline before it follows %v", followed)
 		return Start{why, Run{DB: db, Mode: conf.Standby, Config: config}}
 	case !in.State.runsIsolated():
-		return stop(in, Because("db %v, which it has followed, may create a timeline with the same ID as db %v, "+
-			"which it must follow now", in.Stored.Followed.DB, followed))
+		return stop(in, Because("%v, which it has followed, may create a timeline with the same ID as %v, "+
+			"which it must follow now", in.Data.NameOf(in.Stored.Followed.DB), followed))
 	case seeksWALEnd(in, db):
 		return Wait{Because("waiting for local recovery to finish, to determine the timeline")}
 	default:

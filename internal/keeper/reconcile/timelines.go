@@ -105,8 +105,8 @@ func (c comparison) forNewUpstream() (ambiguous bool, undecided *Reason) {
 		}
 		// It was elected before it learned of this timeline, and will create another one with the same
 		// number. Both will then be in the list.
-		return false, new(Because("waiting for the followed db's timeline: db %v is on timeline %v, this db on %v",
-			c.followed, c.theirs, c.own))
+		return false, new(Because("waiting for the followed db's timeline: %v is on timeline %v, this db on %v",
+			c.in.Data.NameOf(c.followed), c.theirs, c.own))
 	}
 
 	if !c.in.Observed.WALEnd.Exact {
@@ -140,8 +140,8 @@ func (c comparison) ownTimeline() (ambiguous bool, undecided *Reason) {
 		}
 	}
 	if !c.followedIsRouted() {
-		return false, new(Because("waiting for the followed db's timeline: db %v may have been on another timeline %v",
-			c.followed, c.own))
+		return false, new(Because("waiting for the followed db's timeline: %v may have been on another timeline %v",
+			c.in.Data.NameOf(c.followed), c.own))
 	}
 	return true, nil
 }

@@ -73,7 +73,8 @@ func replayNeededFor(in Input, db *cluster.DB) string {
 
 	switch {
 	case in.Switchover.AwaitsTarget(db):
-		return "switchover"
+		_, noun, _ := strings.Cut(string(in.Switchover.Purpose(in.Data)), " ")
+		return noun
 	case db.UID != observed.DBUID:
 		return ""
 	case conf.ModeOf(in.Data, db) == conf.Primary:

@@ -178,7 +178,7 @@ func (p Postmaster) StopForSwitchover(ctx context.Context, _ string) (wal.LSN, e
 	srv := i.srv
 	if srv == nil {
 		i.world.mu.Unlock()
-		return 0, errors.New("stop for the switchover: postgres is not running")
+		return 0, errors.New("shut the master down: postgres is not running")
 	}
 	if !srv.stopping {
 		srv.stopping = true
@@ -195,7 +195,7 @@ func (p Postmaster) StopForSwitchover(ctx context.Context, _ string) (wal.LSN, e
 		case down:
 			return end - 1, nil
 		case exited:
-			return 0, errors.New("stop for the switchover: postgres crashed")
+			return 0, errors.New("shut the master down: postgres crashed")
 		}
 		if err := i.elapse(ctx, "shutting down", 4*time.Millisecond, 6*time.Millisecond); err != nil {
 			return 0, err

@@ -236,7 +236,7 @@ func (p *Postmaster) logRemainingProcesses() {
 // The postmaster exits later: it waits for every standby, up to wal_sender_timeout, and for the
 // archiver. Standbys that lag are disconnected, except the one with the application name target.
 func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.LSN, error) {
-	process, err := p.requireRunning("stop for the switchover")
+	process, err := p.requireRunning("shut the master down")
 	if err != nil {
 		return 0, err
 	}
@@ -250,7 +250,7 @@ func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.
 		p.log.Warn("cannot terminate the WAL senders of lagging standbys", zap.Error(err))
 	}
 	if err := p.requestFastShutdown(process); err != nil {
-		return 0, fmt.Errorf("stop for the switchover: %w", err)
+		return 0, fmt.Errorf("shut the master down: %w", err)
 	}
 
 	senders := senderWait{since: time.Now(), written: process.CheckpointerWrites()}

@@ -67,12 +67,13 @@ func freeze(d *draft) Decision {
 		return decision
 	}
 
+	const why = "store and data contradict each other"
 	d.data = d.in.Data.Clone()
-	fence(d)
+	fence(d, why)
 	setChangeTimes(d.data, d.in.Data, d.timer.Wall)
 
 	decision.Data, decision.Records = d.data, d.in.Records.Clone()
-	decision.Events = []event.Event{{Code: event.ProxiesFenced, Why: "store and data contradict each other"}}
+	decision.Events = []event.Event{{Code: event.ProxiesFenced, Why: why}}
 	return decision
 }
 

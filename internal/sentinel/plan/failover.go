@@ -26,7 +26,7 @@ func failOver(d *draft, c *election.Cluster, verdict election.Verdict) {
 		restoreRoute(d, c)
 
 	case !c.Fenced():
-		fence(d)
+		fence(d, "the master on keeper "+master.KeeperUID+" has failed: "+why)
 		failed := master.Event(event.MasterFailed, why)
 		failed.Evidence = c.FailureEvidence()
 		d.emit(failed)
@@ -63,8 +63,7 @@ func recordCooldowns(d *draft, cause cluster.CooldownCause) {
 func restoreRoute(d *draft, c *election.Cluster) {
 	onlySilent := c.Detector.Diagnose(c.Master.DB) == detector.KeeperSilent && !c.MasterLostCommits()
 	if c.Fenced() && wasLastRouted(d) && onlySilent && c.MasterReportedServing() {
-		d.data.Proxy.Spec.MasterDBUID = c.Master.UID
-		bumpRoute(d)
+		endFence(d, c.Master)
 		d.emit(c.Master.Event(event.ProxiesRouted, "no standby can replace it"))
 	}
 }

@@ -10,9 +10,17 @@ import (
 // The fence is the barrier between two masters: no DB is elected or routed while a proxy may still
 // forward clients to another primary (protocol.md S2, S4).
 
-// fence removes the route, so that the proxies disconnect all clients.
-func fence(d *draft) {
+// fence removes the route, so that the proxies disconnect all clients. They log why.
+func fence(d *draft, why string) {
 	d.data.Proxy.Spec.MasterDBUID = ""
+	d.data.Proxy.Status.FenceReason = why
+	bumpRoute(d)
+}
+
+// endFence makes the proxies forward clients to the master.
+func endFence(d *draft, master *election.Member) {
+	d.data.Proxy.Spec.MasterDBUID = master.UID
+	d.data.Proxy.Status.FenceReason = ""
 	bumpRoute(d)
 }
 

@@ -126,7 +126,7 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 	if unverified := cluster.Intersect(status.SynchronousStandbys, report.UnverifiedStandbys); len(unverified) > 0 {
 		status.SynchronousStandbys = without(status.SynchronousStandbys, unverified...)
 		d.emit(dbEvent(event.SyncStandbysInDoubt, db,
-			"another WAL client has confirmed commits in the names of "+strings.Join(unverified, ", ")))
+			"another WAL client has confirmed commits in the names of "+strings.Join(keeperUIDs(d, unverified), ", ")))
 	}
 
 	status.ListenAddress, status.Port = report.ListenAddress, report.Port

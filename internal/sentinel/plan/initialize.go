@@ -21,7 +21,7 @@ func initialize(d *draft) {
 		d.data.DBs = map[string]*cluster.DB{}
 		status.Master = ""
 		if !d.data.IsFenced() { // only an operator's edit leads here
-			fence(d)
+			fence(d, event.InitTimedOut.Text())
 		}
 
 	default:

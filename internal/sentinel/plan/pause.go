@@ -15,7 +15,10 @@ func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) str
 	if v.Data.Cluster.Status.Phase != cluster.Normal || v.Data.Master() == nil {
 		return "the cluster has no master yet"
 	}
-	if v.Operation(cluster.OpSwitchover) != nil || v.Switchover != nil {
+	if v.Switchover != nil {
+		return string(v.Switchover.Purpose(v.Data)) + " is in progress; wait for its end"
+	}
+	if v.Operation(cluster.OpSwitchover) != nil {
 		return "a switchover is in progress; wait for its end"
 	}
 	if u := v.Data.Upgrade(); u != nil && (u.HoldsMaster() || !u.In(cluster.UpgradeServed, cluster.UpgradeFinishing)) {

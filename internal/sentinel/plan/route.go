@@ -21,8 +21,9 @@ func updateRoute(d *draft, c *election.Cluster) bool {
 		return routeToMaster(d, c)
 	}
 
-	fence(d)
-	d.emit(c.Master.Event(event.ProxiesFenced, "they forward clients to another db than the elected master"))
+	const why = "they forward clients to another db than the elected master"
+	fence(d, why)
+	d.emit(c.Master.Event(event.ProxiesFenced, why))
 	return true
 }
 
@@ -36,8 +37,7 @@ func routeToMaster(d *draft, c *election.Cluster) bool {
 		return false
 	}
 
-	d.data.Proxy.Spec.MasterDBUID = master.UID
-	bumpRoute(d)
+	endFence(d, master)
 
 	// The outage lasts until commits are acknowledged again, which may need a base backup.
 	routed := master.Event(event.ProxiesRouted, "")

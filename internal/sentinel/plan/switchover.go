@@ -21,7 +21,7 @@ func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) 
 		return false
 	case switchover.Hold:
 	case switchover.Fence:
-		fence(d)
+		fence(d, step.Why)
 		recordCooldowns(d, step.Records.Switchover.Cooldown)
 	case switchover.Elect:
 		elect(d, c, step.Target, step.Why)

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -39,7 +40,7 @@ func updateSyncStandbys(d *draft, c *election.Cluster) {
 		d.emit(event.Event{
 			Code: event.SyncStandbysChanged,
 			DB:   master.UID,
-			Why:  fmt.Sprintf("%v -> %v", keeperUIDs(c, before), keeperUIDs(c, next)),
+			Why:  fmt.Sprintf("%v -> %v", keeperUIDs(d, before), keeperUIDs(d, next)),
 		})
 	}
 	syncrep.Apply(master, next, master.Status.SynchronousStandbys, d.settings)
@@ -84,19 +85,19 @@ func confirmSyncStandbys(d *draft, c *election.Cluster) syncrep.Confirmation {
 			Level:   event.Info,
 			Message: "waiting for new defined synchronous standbys to be in sync",
 			DB:      master.UID,
-			Why:     fmt.Sprintf("listed %v, in sync %v", confirmation.Listed, confirmation.InSync),
+			Why: fmt.Sprintf("listed %v, in sync %v",
+				keeperUIDs(d, confirmation.Listed), keeperUIDs(d, confirmation.InSync)),
 		})
 	}
 	return confirmation
 }
 
-// keeperUIDs maps DB UIDs to keeper UIDs, which are what operators know. A removed DB keeps its UID.
-func keeperUIDs(c *election.Cluster, dbUIDs []string) []string {
+// keeperUIDs maps DB UIDs to keeper UIDs, which are what operators know. A DB that was removed in an earlier pass
+// keeps its UID.
+func keeperUIDs(d *draft, dbUIDs []string) []string {
 	names := slices.Clone(dbUIDs)
 	for i, uid := range dbUIDs {
-		if m := c.Member(uid); m != nil {
-			names[i] = m.KeeperUID
-		}
+		names[i] = cmp.Or(d.data.KeeperOf(uid), d.in.Data.KeeperOf(uid), uid)
 	}
 	return names
 }

@@ -123,7 +123,7 @@ func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 	if !slices.ContainsFunc(c.Standbys(election.Ready), func(m *election.Member) bool { return m.CanBeMaster }) {
 		findings = append(findings, "no standby that can become master is ready to keep the old data; add or repair one")
 	} else if why := cmp.Or(refusals[""], unforced); why != "" {
-		findings = append(findings, "the master can't be stopped as for a switchover: "+why)
+		findings = append(findings, "the master can't be stopped: "+why)
 	}
 
 	findings = append(findings, keeperFindings(d, u, `it is not running; start it, or use "stolonctl removekeeper"`)...)
@@ -170,17 +170,18 @@ func stopForUpgrade(d *draft, c *election.Cluster, verdict election.Verdict, u *
 
 	request := cluster.Operation{ID: u.ID, Kind: cluster.OpSwitchover, Target: u.Master}
 	request.Args.Timeout = switchover.UnattendedTimeout
+	request.Args.By = u.By
 	records := cluster.Records{Switchover: sw, Operations: cluster.Operations{request.Kind: request}}
 	step := switchover.Advance(switchover.Input{Cluster: c, Records: records, Verdict: verdict, NewUID: d.in.NewUID})
 	d.records.Switchover = step.Records.Switchover
 	if result, ended := step.Records.Results.Of(request); ended {
-		endUpgrade(d, u, cmp.Or(u.Abort, "the master could not be stopped as for a switchover: "+result.Reason))
+		endUpgrade(d, u, cmp.Or(u.Abort, "the master could not be stopped: "+result.Reason))
 	}
 
 	switch step.Action {
 	case switchover.Fence:
-		fence(d)
-		d.emit(c.Master.Event(event.UpgradeFenced, ""))
+		fence(d, step.Why)
+		d.emit(c.Master.Event(event.UpgradeFenced, step.Records.Switchover.Cause))
 	case switchover.Elect:
 		u.Phase, u.BootUUID = cluster.UpgradeRunning, c.Master.Keeper.Info.BootUUID
 		u.Fallback = step.Target.KeeperUID
@@ -263,7 +264,7 @@ func revertUpgrade(d *draft, u *cluster.Upgrade) {
 	c := d.members()
 	switch {
 	case !c.Fenced():
-		fence(d)
+		fence(d, "the upgrade is rolled back: "+u.Abort)
 		d.emit(c.Master.Event(event.UpgradeFenced, "it is rolled back"))
 	case d.data.Keepers[u.Fallback] == nil:
 		reportLostFallback(d, u, "it has been removed")

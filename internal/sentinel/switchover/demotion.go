@@ -27,3 +27,29 @@ func (m *machine) demote(sw cluster.Switchover) Action {
 	m.end(result)
 	return Demote
 }
+
+// isDemotion reports whether the switchover in progress, or else the requested one, is a demotion.
+func (m *machine) isDemotion() bool {
+	if m.sw != nil {
+		return m.sw.Upstream != nil
+	}
+	request := m.in.Records.Operation(cluster.OpSwitchover)
+	return request != nil && request.Args.Upstream != nil
+}
+
+// demotionCode returns the code that an event of a switchover has in a demotion.
+func demotionCode(code event.Code) event.Code {
+	switch code {
+	case event.SwitchoverStarted:
+		return event.DemotionStarted
+	case event.SwitchoverFenced, event.SwitchoverFencedAgain:
+		return event.DemotionFenced
+	case event.SwitchoverRefused:
+		return event.DemotionRefused
+	case event.SwitchoverAborted, event.SwitchoverRetargeted:
+		return event.DemotionAborted
+	case event.SwitchoverFailed:
+		return event.DemotionFailed
+	}
+	return code
+}

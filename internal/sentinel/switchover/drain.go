@@ -65,7 +65,7 @@ func (m *machine) approachFence() Action {
 		return Hold
 	}
 
-	fenced := m.c.Master.Event(event.SwitchoverFenced, "")
+	fenced := m.c.Master.Event(event.SwitchoverFenced, sw.Cause)
 	if m.sw.Automatic {
 		fenced.Evidence = m.c.FailureEvidence()
 	}
@@ -74,7 +74,7 @@ func (m *machine) approachFence() Action {
 	if m.sw.Scheduled {
 		m.step.Records.Scheduled = nil // clients are disconnected for it only once
 	}
-	return Fence
+	return m.fence(&sw)
 }
 
 // awaitedProxies returns the live proxies that have a part in the phase and have not done it.

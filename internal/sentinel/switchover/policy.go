@@ -66,7 +66,7 @@ func (m *machine) startRequested(r *cluster.Operation) Action {
 		why := "requested by " + cmp.Or(r.Args.By, "an operator or keeper")
 		return m.begin(cluster.Switchover{ID: r.ID, Timeout: r.Args.Timeout, Upstream: r.Args.Upstream}, target, why)
 	case obstacle.Temporary && !m.phaseExpired(obstacleTimeout(m.c)):
-		m.wait(m.c.Master.Notice(event.Info, "waiting for the target of a switchover", obstacle.Why))
+		m.wait(m.c.Master.Notice(event.Info, "waiting for a standby that could take over", obstacle.Why))
 		return Continue
 	}
 	m.emit(m.c.Master.Event(event.SwitchoverRefused, obstacle.Why))
@@ -107,6 +107,7 @@ func (m *machine) begin(sw cluster.Switchover, target *election.Member, why stri
 	sw.ID = cmp.Or(sw.ID, sw.Attempt)
 	sw.ClusterUID = m.c.Data.Cluster.UID
 	sw.Master = master.UID
+	sw.Cause = why
 	if target != nil {
 		sw.Target = target.UID
 	}
@@ -118,11 +119,11 @@ func (m *machine) begin(sw cluster.Switchover, target *election.Member, why stri
 			"its keeper answers, so it was asked to shut PostgreSQL down normally")
 		m.emit(failed)
 		m.enter(sw, cluster.Stopping)
-		return Fence
+		return m.fence(&sw)
 	}
 
 	if sw.Upstream != nil {
-		m.emit(master.Event(event.SwitchoverStarted, "to demote the cluster; "+why))
+		m.emit(master.Event(event.SwitchoverStarted, why))
 	} else {
 		m.emit(target.Event(event.SwitchoverStarted, "to replace keeper "+master.KeeperUID+"; "+why))
 	}

@@ -62,7 +62,7 @@ const (
 // Step is the result of Advance.
 type Step struct {
 	Action Action
-	// Target and Why are set for Elect.
+	// Target is set for Elect, and Why for Elect and Fence.
 	Target *election.Member
 	Why    string
 	// Upstream and Token are set for Demote.
@@ -76,7 +76,7 @@ type Step struct {
 
 // Advance takes the next step of the switchover in progress, or starts one if a policy asks for it.
 func Advance(in Input) Step {
-	m := machine{in: in, c: in.Cluster, sw: in.Records.Switchover, step: Step{Records: in.Records}}
+	m := newMachine(in)
 	if m.sw == nil {
 		m.step.Action = m.start()
 	} else {
@@ -109,7 +109,7 @@ func Deadlines(c *election.Cluster, records cluster.Records) []mono.Time {
 
 // Refuse ends the pending request with the reason, and the switchover in progress if there is one.
 func Refuse(records cluster.Records, why string) Step {
-	m := machine{sw: records.Switchover, step: Step{Records: records}}
+	m := newMachine(Input{Records: records})
 	m.emit(event.Event{Code: event.SwitchoverRefused, Why: why})
 	m.fail(records.Operation(cluster.OpSwitchover).ID, why)
 	return m.step
@@ -122,6 +122,10 @@ type machine struct {
 	sw     *cluster.Switchover // the switchover in progress, or nil
 	target *election.Member    // its target, or nil
 	step   Step
+}
+
+func newMachine(in Input) *machine {
+	return &machine{in: in, c: in.Cluster, sw: in.Records.Switchover, step: Step{Records: in.Records}}
 }
 
 func (m *machine) advance() Action {
@@ -151,7 +155,7 @@ func (m *machine) advance() Action {
 		// nothing. Its keeper starts it as a primary again only if the leader says so or has lost its leadership, and in
 		// both cases this leader no longer elects the target (protocol.md S6, W1).
 		m.emit(c.Master.Event(event.SwitchoverFencedAgain, "another writer routed them to the old master again"))
-		return Fence
+		return m.fence(sw)
 	}
 
 	switch sw.Phase {
@@ -381,11 +385,19 @@ func (m *machine) end(result cluster.Result) {
 	}
 
 	records.FinishOperation(cluster.OpSwitchover, result)
-	if result.State == cluster.OperationSucceeded {
-		m.emit(event.Event{Code: event.SwitchoverDone})
-	} else {
+	switch {
+	case result.State != cluster.OperationSucceeded:
 		m.emit(event.Event{Code: event.SwitchoverFailed, Why: result.Reason})
+	case !m.isDemotion():
+		m.emit(event.Event{Code: event.SwitchoverDone})
 	}
+}
+
+// fence returns Fence, and gives the step its reason.
+func (m *machine) fence(sw *cluster.Switchover) Action {
+	m.step.Why = fmt.Sprintf("the master on keeper %s is stopped for %s; %s",
+		m.c.Master.KeeperUID, sw.Purpose(m.c.Data), sw.Cause)
+	return Fence
 }
 
 func (m *machine) enter(sw cluster.Switchover, phase cluster.SwitchoverPhase) {
@@ -406,6 +418,12 @@ func keepersMargin(c *election.Cluster) time.Duration {
 	return c.Detector.State.Store.Delay(detector.ConvergenceCalls)
 }
 
-func (m *machine) emit(e event.Event) { m.step.Events = append(m.step.Events, e) }
+// emit adds an event. Callers use the codes of a switchover in a demotion too.
+func (m *machine) emit(e event.Event) {
+	if m.isDemotion() {
+		e.Code = demotionCode(e.Code)
+	}
+	m.step.Events = append(m.step.Events, e)
+}
 
 func (m *machine) wait(e event.Event) { m.step.Waiting = append(m.step.Waiting, e) }

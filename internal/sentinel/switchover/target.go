@@ -101,7 +101,7 @@ func checkCluster(c *election.Cluster, force bool) *Obstacle {
 	}
 	if uid := slowProxy(c); uid != "" && !force {
 		return permanent("proxy %s is silent or runs 0.17: its clients would wait until it reads the store again; "+
-			"use --force to switch over anyway", uid)
+			"use --force to continue anyway", uid)
 	}
 	return nil
 }
