@@ -65,7 +65,7 @@ func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 	site := c.Sibling("site")
 	remote := site.AddKeeper()
 	useOwnFiles(remote)
-	conninfo := fmt.Sprintf("host=127.0.0.1 port=%s user=%s passfile=%s/replication.pgpass",
+	conninfo := fmt.Sprintf("host=127.0.0.1 port=%s user=%s passfile=%s/replication.pgpass application_name=other-site",
 		c.Proxies[0].Port, harness.Replication, remote.DataDir)
 	site.AddSentinel(site.WriteSpec(harness.FastSpec(harness.Spec{
 		"initMode": "pitr", "role": "standby",
