@@ -22,6 +22,9 @@ type OperationKind string
 const (
 	// OpSwitchover moves the master, Target.DBUID, to another keeper (protocol.md, the switchover).
 	OpSwitchover OperationKind = "switchover"
+	// OpPreview asks the master's keeper what a switchover would lose and, with Args.Upstream, whether that site could
+	// take over. It changes nothing.
+	OpPreview OperationKind = "preview"
 	// OpReinit replaces a standby's data with a new base backup (protocol.md S19).
 	OpReinit OperationKind = "reinit"
 	// OpRestart restarts PostgreSQL. Its result is OperationStarted from just before the shutdown.
@@ -37,7 +40,7 @@ const (
 
 // OperationKinds returns all kinds.
 func OperationKinds() []OperationKind {
-	return []OperationKind{OpReinit, OpReload, OpRestart, OpSwitchover, OpUpgrade, OpVerifyToken}
+	return []OperationKind{OpPreview, OpReinit, OpReload, OpRestart, OpSwitchover, OpUpgrade, OpVerifyToken}
 }
 
 // IsForLeader reports whether the leading sentinel executes this kind of operation. The others are for the keeper that
@@ -64,7 +67,8 @@ func (c *ClusterData) TargetOf(db *DB) OperationTarget {
 
 // OperationArgs holds the arguments of all kinds. Each field names the kinds that use it.
 type OperationArgs struct {
-	// Timeout limits the preparation of an OpSwitchover, during which clients are served. It is in nanoseconds in JSON.
+	// Timeout limits an OpPreview, and the preparation of an OpSwitchover, during which clients are served. It is in
+	// nanoseconds in JSON.
 	Timeout time.Duration `json:"timeout,omitempty"`
 	// To is the UID of the keeper that takes over in an OpSwitchover; "" selects the best standby.
 	To string `json:"to,omitempty"`
@@ -72,7 +76,8 @@ type OperationArgs struct {
 	Force bool `json:"force,omitempty"`
 	// By is who submitted an OpSwitchover, for the history.
 	By string `json:"by,omitempty"`
-	// Upstream makes an OpSwitchover a demotion, after which the cluster follows that site (protocol.md W5).
+	// Upstream makes an OpSwitchover a demotion, after which the cluster follows that site (protocol.md W5). An
+	// OpPreview checks that site.
 	Upstream *StandbyConfig `json:"upstream,omitempty"`
 	// Token is that of an OpVerifyToken.
 	Token *Token `json:"token,omitempty"`
@@ -85,7 +90,7 @@ type OperationArgs struct {
 // IsFor reports whether the keeper that self identifies must execute the operation.
 func (op Operation) IsFor(self OperationTarget) bool {
 	sameDB := op.Target.ClusterUID == self.ClusterUID && op.Target.DBUID == self.DBUID
-	return (op.Kind == OpRestart || op.Kind == OpReload || op.Kind == OpVerifyToken) && sameDB
+	return !op.Kind.IsForLeader() && sameDB
 }
 
 // Operations holds the existing operations by kind. It is never modified, only replaced.
@@ -114,6 +119,8 @@ type Result struct {
 	// Losses is Switchover.Losses of an OpSwitchover that has succeeded. For an OpVerifyToken it is set if the other site
 	// doesn't answer, and says what a failover loses.
 	Losses string `json:"losses,omitempty"`
+	// Inventory is the master's, for an OpPreview that has succeeded.
+	Inventory *Inventory `json:"inventory,omitempty"`
 	// Token is that of a demotion that has succeeded.
 	Token *Token `json:"token,omitempty"`
 }

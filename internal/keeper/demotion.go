@@ -32,21 +32,35 @@ func (r *reconciler) awaitOtherSite(ctx context.Context, conninfo string, positi
 
 	own := r.monitor.Observation()
 	for {
-		other, err := r.sql.InspectUpstream(ctx, conninfo)
+		other, err := inspectOtherSite(ctx, r.sql, conninfo, own)
 		switch {
 		case err != nil:
-			return fmt.Errorf("connect to the other site (primaryConninfo): %w", err)
-		case other.Primary:
-			return errors.New("primaryConninfo leads to a primary; it must lead to a standby of this cluster")
-		case other.SystemID != own.SystemID || other.Timeline > own.TimelineID:
-			return fmt.Errorf("primaryConninfo leads to system %s on timeline %d, which is not a standby of this cluster",
-				other.SystemID, other.Timeline)
+			return err
 		case other.Timeline == own.TimelineID && other.Position >= position:
 			return nil
 		case !mono.Sleep(ctx, otherSitePollInterval):
 			return ctx.Err()
 		}
 	}
+}
+
+// inspectOtherSite returns the state of the site that is to take over from the primary own. It fails unless that site
+// is a standby of the primary.
+func inspectOtherSite(
+	ctx context.Context, sql Client, conninfo string, own postgresql.Observation,
+) (postgresql.UpstreamState, error) {
+	other, err := sql.InspectUpstream(ctx, conninfo)
+	switch {
+	case err != nil:
+		return other, fmt.Errorf("connect to the other site (primaryConninfo): %w", err)
+	case other.Primary:
+		return other, errors.New("primaryConninfo leads to a primary; it must lead to a standby of this cluster")
+	case other.SystemID != own.SystemID || other.Timeline > own.TimelineID:
+		return other, fmt.Errorf(
+			"primaryConninfo leads to system %s on timeline %d, which is not a standby of this cluster",
+			other.SystemID, other.Timeline)
+	}
+	return other, nil
 }
 
 // disconnectExternal executes reconcile.DisconnectExternal. A failure only prolongs the drain.

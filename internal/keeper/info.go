@@ -2,6 +2,7 @@ package keeper
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"stolon/internal/cluster"
@@ -46,7 +47,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Downtime:   s.reconciler.Downtime.Reason,
 		Refuses:    s.reconciler.Refusal.Problem,
 		Paused:     s.reconciler.AckedPauseID,
-		Results:    s.reconciler.Results.For(s.cluster.Requests.Operations),
+		Results:    k.results(s),
 
 		Activity:      activity.description,
 		ActivitySince: activity.since,
@@ -86,6 +87,14 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		info.Activity = "every login fails: " + login.Error
 	}
 	return info, s.instance.Began
+}
+
+// results returns the results of the operations that still exist.
+func (k *Keeper) results(s status) cluster.Results {
+	results := cluster.Results{}
+	maps.Copy(results, s.reconciler.Results)
+	maps.Copy(results, k.conditions.preview.get())
+	return results.For(s.cluster.Requests.Operations)
 }
 
 // binaryVersion returns the version of PostgreSQL's programs, or the zero value if it is unknown.

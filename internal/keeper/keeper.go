@@ -63,6 +63,7 @@ type Keeper struct {
 	wakeReconciler  mono.Signal
 	wakeMasterWatch mono.Signal
 	wakeUpgrade     mono.Signal
+	wakePreview     mono.Signal
 	sampled         mono.Signal // wakes the unblocker
 	statusChanged   mono.Signal // wakes the publisher
 }
@@ -90,6 +91,7 @@ func New(o Options) (*Keeper, error) {
 		wakeReconciler:  mono.NewSignal(),
 		wakeMasterWatch: mono.NewSignal(),
 		wakeUpgrade:     mono.NewSignal(),
+		wakePreview:     mono.NewSignal(),
 		sampled:         mono.NewSignal(),
 		statusChanged:   mono.NewSignal(),
 	}
@@ -157,7 +159,7 @@ func (k *Keeper) createComponents() (err error) {
 		BootUUID:         o.BootUUID,
 		Timeout:          o.StoreTimeout,
 		Updated:          k.onClusterSeen,
-		OperationChanged: k.wakeReconciler.Notify,
+		OperationChanged: k.onOperationChanged,
 	})
 	k.monitor = monitor.New(monitor.Options{
 		Transitions:   k.transitions,
@@ -309,7 +311,7 @@ func (k *Keeper) loops() []func(context.Context) {
 	}
 	loops := []func(context.Context){
 		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run, k.masterWatch.Run,
-		k.lostWAL.Run, k.disks.Run, k.grantor.run, logins.run, unblocker.run,
+		k.lostWAL.Run, k.disks.Run, k.grantor.run, logins.run, unblocker.run, k.runPreviews,
 		func(ctx context.Context) { k.credentials.run(ctx, k.status, k.wakeReconciler) },
 	}
 
@@ -338,6 +340,11 @@ func (k *Keeper) onSample() {
 	if k.reader.View().Data.Upgrade() != nil {
 		k.wakeUpgrade.Notify()
 	}
+}
+
+func (k *Keeper) onOperationChanged() {
+	k.wakeReconciler.Notify()
+	k.wakePreview.Notify()
 }
 
 // onClusterSeen is called after each read of the cluster data, a switchover or a pause.

@@ -40,6 +40,7 @@ type conditions struct {
 	// Set by the probes.
 	upstreamLogin latest[upstreamErrors]
 	checkup       latest[*cluster.Checkup]
+	preview       latest[cluster.Results]
 
 	// Set by whoever has a part in the current phase of an upgrade.
 	upgrade latest[*cluster.UpgradeProgress]
