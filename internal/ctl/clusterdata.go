@@ -108,6 +108,9 @@ func (o *clusterDataWriteOptions) run(e *env, _ []string) error {
 		e.warnf("cluster spec: %s", override)
 	}
 	e.printf("%s", old.removalWarning())
+	if old.hasCluster() {
+		e.notef("This replaces the data of %s with that of %s.\n", e.describeCluster(old.data), e.describeCluster(cd))
+	}
 
 	// Without DiscardData: that "stolonctl init" let keepers discard their data doesn't apply to a restored cluster.
 	err = e.replaceData(old, store.Replacement{Data: cd, Entry: cluster.HistoryEntry{What: event.ClusterDataWritten}})

@@ -48,6 +48,7 @@ func TestErrorsWithoutClusterDataMatch017(t *testing.T) {
 		{"update -p {}", none, noSpec, format, invalid},
 		{`update {"initMode":"new"}`, none, noSpec, format, invalid},
 		{"promote -y", none, noSpec, format, invalid},
+		{"promote --dry-run", none, noSpec, format, invalid},
 		{
 			"failkeeper k", "cannot get cluster data: " + none, noSpec, "cannot get cluster data: " + format,
 			"cannot get cluster data: " + invalid,

@@ -8,6 +8,7 @@
 // prints, confirms and applies; if that takes a cluster.Operation, execute submits it and waits (runner.go).
 //
 // Scripts that were written for stolon 0.17 parse some messages. Those are marked "as in 0.17" and must not change.
+// The commands that 0.17 had print nothing else to standard output, so their effects and results go to standard error.
 package ctl
 
 import (

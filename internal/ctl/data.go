@@ -3,6 +3,7 @@ package ctl
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -155,6 +156,28 @@ type existingData struct {
 }
 
 func (d existingData) exists() bool { return d.data != nil || d.decodeErr != nil }
+
+// hasCluster reports whether the data describes a cluster, or may have done so before it was corrupted.
+func (d existingData) hasCluster() bool {
+	return d.decodeErr != nil || (d.data != nil && d.data.Cluster != nil)
+}
+
+// describeCluster names a cluster, with what tells it apart from another of that name. cd may be nil or invalid.
+func (e *env) describeCluster(cd *cluster.ClusterData) string {
+	name := fmt.Sprintf("cluster %q", e.flags.ClusterName)
+	if cd == nil || cd.Cluster == nil {
+		return name
+	}
+
+	details := "uid " + cd.Cluster.UID
+	if master := cd.DBs[cd.Cluster.Status.Master]; master != nil && master.Spec != nil {
+		details += "; master " + master.Spec.KeeperUID
+	}
+	if len(cd.Keepers) > 0 {
+		details += "; keepers " + strings.Join(cluster.SortedKeys(cd.Keepers), ", ")
+	}
+	return name + " (" + cluster.Printable(details) + ")"
+}
 
 // removalWarning returns the lines that warn about the replacement; "" if nothing exists.
 func (d existingData) removalWarning() string {

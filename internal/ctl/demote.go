@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -12,6 +13,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/log"
 	"stolon/internal/postgresql/pgwire"
+	"stolon/internal/status/live"
 )
 
 type demoteOptions struct {
@@ -50,18 +52,48 @@ func (o *demoteOptions) run(e *env, _ []string) error {
 	if err != nil {
 		return err
 	}
-	if err := checkDemotion(e, upstream); err != nil {
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return err
+	}
+	if err := checkDemotion(e, s, upstream); err != nil {
+		return err
+	}
+	inventory, err := previewDemotion(e, s, op.Args)
+	if err != nil {
 		return err
 	}
 
-	const effect = "Clients are disconnected, and the cluster becomes a read-only standby of the other site. " +
-		`No site accepts writes until you run "stolonctl promote --token" there.`
+	effect := "Clients are disconnected, and the cluster becomes a read-only standby of the other site. " +
+		`No site accepts writes until you run "stolonctl promote --token" there. ` + describeLosses(inventory, nil)
 	return e.runPlan(actionPlan{
-		preview:  effect + " The master's keeper first checks that the other site follows this one.\n" + unreplicatedWarning,
-		prompt:   promptAlways,
-		question: effect + "\n" + unreplicatedWarning,
-		apply:    func() error { return runDemotion(e, op) },
+		effect: strings.TrimSpace(effect),
+		prompt: promptAlways,
+		apply:  func() error { return runDemotion(e, op) },
 	})
+}
+
+// previewDemotion has the master's keeper check the other site, and returns the master's inventory. Only a dry run
+// fails for want of an answer, because the demotion itself makes the same checks. The inventory is nil then.
+func previewDemotion(e *env, s live.Snapshot, args cluster.OperationArgs) (*cluster.Inventory, error) {
+	refused := "not demoted"
+	if e.dryRun {
+		refused = "would not be demoted"
+		if err := predictSwitchover(s, args); errors.Is(err, errNoVerdict) {
+			return nil, err
+		} else if err != nil {
+			return nil, fmt.Errorf("%s: %w", refused, err)
+		}
+	}
+
+	result, err := e.preview(s, args.Upstream, previewTimeout)
+	if err != nil && e.dryRun {
+		return nil, fmt.Errorf("can't tell whether the other site could take over: %w", err)
+	}
+	if result.State == cluster.OperationFailed {
+		return nil, fmt.Errorf("%s: %s", refused, cluster.Printable(result.Reason))
+	}
+	return result.Inventory, nil
 }
 
 // readUpstream reads a spec that has only a standbyConfig. It comes from a file, because its commands may contain
@@ -98,11 +130,7 @@ func (o *demoteOptions) readUpstream(e *env) (*cluster.StandbyConfig, error) {
 }
 
 // checkDemotion returns why the cluster can't be demoted now, or nil.
-func checkDemotion(e *env, upstream *cluster.StandbyConfig) error {
-	s, err := e.loadSnapshot()
-	if err != nil {
-		return err
-	}
+func checkDemotion(e *env, s live.Snapshot, upstream *cluster.StandbyConfig) error {
 	st := s.State
 	switch legacy := st.Legacy(); {
 	case st.Pause != nil:
@@ -111,6 +139,8 @@ func checkDemotion(e *env, upstream *cluster.StandbyConfig) error {
 		return errors.New(`this is a standby cluster already; if it was demoted, "stolonctl status" shows the token`)
 	case len(legacy) > 0:
 		return fmt.Errorf("%s runs stolon 0.17, which doesn't support a demotion; upgrade it", legacy[0])
+	case st.Data.Upgrade() != nil:
+		return errors.New(`an upgrade has not been finished; run "stolonctl upgrade --finish" first`)
 	}
 
 	spec := *st.Data.Cluster.Spec

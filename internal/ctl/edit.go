@@ -59,11 +59,15 @@ func runEdit(e *env, _ []string) error {
 	var saveErr error
 	err = e.runPlan(actionPlan{prompt: promptAlways, apply: func() error {
 		saveErr = saveEditedSpec(e, before, next)
+		if saveErr != nil {
+			return saveErr
+		}
 		after := next.Settings()
-		if saveErr == nil && !hasPostgresConfig(before.Settings(), after.PGParameters, after.PGHBA) {
+		reportSpecChange(e, before.Settings(), after)
+		if !hasPostgresConfig(before.Settings(), after.PGParameters, after.PGHBA) {
 			awaitRollout(e, after)
 		}
-		return saveErr
+		return nil
 	}})
 	if saveErr != nil {
 		return fmt.Errorf("%w; your text is still in %s", saveErr, file)

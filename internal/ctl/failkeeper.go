@@ -9,6 +9,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/status"
+	"stolon/internal/status/live"
 )
 
 func newFailKeeperCommand(e *env) *cobra.Command {
@@ -40,34 +41,33 @@ func runFailKeeper(e *env, args []string) error {
 		return fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
 	}
 	if keeper.UID == "" {
-		return failKeeper(e, uid, "")
+		return failKeeper(e, uid)
 	}
 
 	if s.Report.Verdicts == status.Leaderless {
 		failover = status.Failover{} // the next leader finds the mark, and decides
 	}
-	effect := cluster.Printable(failKeeperEffect(keeper, failover))
-	plan := actionPlan{preview: effect, prompt: promptNever}
-	warning := ""
+	plan := actionPlan{
+		effect: failKeeperEffect(keeper, failover),
+		prompt: promptNever,
+		apply:  func() error { return failKeeper(e, uid) },
+	}
 	if keeper.Role == status.Master {
 		plan.prompt = promptOnTerminal
-		plan.question = effect
-		if !keeper.IsAbsent() {
-			plan.question += "\nIf the master is healthy, use \"stolonctl switchover\" instead. " +
-				"It first makes sure that the other keeper can take over."
-		}
-
-		plan.movesMaster = !failover.Impossible
-		if failover.Impossible && !e.prompts(plan.prompt) {
-			warning = effect
-		}
 	}
-	plan.apply = func() error { return failKeeper(e, uid, warning) }
+	if keeper.Role == status.Master && !failover.Impossible {
+		plan.effect += " " + failKeeperRisk(s)
+		plan.movesMaster = true
+		plan.urgent = true
+	}
+	if e.dryRun {
+		e.warnIfNoSentinel()
+	}
 	return e.runPlan(plan)
 }
 
-// failKeeper marks the keeper as failed. Afterwards it prints the warning, if there is one and a sentinel is running.
-func failKeeper(e *env, uid, warning string) error {
+// failKeeper marks the keeper as failed. As in 0.17, it doesn't wait until the leading sentinel has acted on that.
+func failKeeper(e *env, uid string) error {
 	err := e.updateKeeper(uid, event.FailkeeperRequested, func(cd *cluster.ClusterData) error {
 		cd.Keepers[uid].Status.ForceFail = true
 		return nil
@@ -75,10 +75,27 @@ func failKeeper(e *env, uid, warning string) error {
 	if err != nil {
 		return err
 	}
-	if !e.warnIfNoSentinel() && warning != "" {
-		e.warnf("%s", warning)
-	}
+	e.notef("keeper %s is marked as failed; \"stolonctl status\" shows the outcome\n", uid)
+	e.warnIfNoSentinel()
 	return nil
+}
+
+// failKeeperRisk says whether the replacement of the master may lose commits, and names the safer command.
+func failKeeperRisk(s live.Snapshot) string {
+	switch {
+	case s.Report.StandbyCluster:
+		return "This is a standby cluster, so it has no commits of its own to lose."
+	case s.State.Data.Master().Spec.SynchronousReplication:
+		return `No acknowledged commit is lost. If the master works, use "stolonctl switchover" instead, ` +
+			"which first makes sure that the other keeper can take over."
+	}
+
+	risk := "Replication is asynchronous, so ACKNOWLEDGED COMMITS MAY BE LOST: the other keeper takes over even if " +
+		"it doesn't receive the master's last WAL."
+	if lacking := s.Report.Failover.LossBytes; lacking > 0 {
+		risk += " By the last reports it lacks " + status.FormatBytes(lacking) + "."
+	}
+	return risk + ` If the master works, use "stolonctl switchover" instead, which loses no commit.`
 }
 
 // failKeeperEffect describes what happens if the keeper is marked as failed.

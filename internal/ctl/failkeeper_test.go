@@ -55,12 +55,13 @@ func TestCommandsWarnIfNoSentinelRuns(t *testing.T) {
 				}
 			}
 		}
-		if r := f.run("", args...); r.code != 0 || !strings.HasPrefix(r.stderr, "WARNING: no sentinel is running") {
+		if r := f.run("", args...); r.code != 0 || !strings.Contains(r.stderr, "WARNING: no sentinel is running") {
 			t.Errorf("stolonctl %q without a sentinel: %+v", args, r)
 		}
 		if args[0] == "failkeeper" {
-			if out := f.mustRun("", "failkeeper", "--dry-run", "keeper1"); !strings.Contains(out, "takes over") {
-				t.Errorf("failkeeper --dry-run of the master printed %q, want that it is replaced", out)
+			r := f.run("", "failkeeper", "--dry-run", "keeper1")
+			if !strings.Contains(r.stdout, "takes over") || !strings.Contains(r.stderr, "no sentinel is running") {
+				t.Errorf("failkeeper --dry-run of the master: %+v, want that it is replaced, and the warning", r)
 			}
 		}
 	}
@@ -109,5 +110,36 @@ func TestFailKeeperWithAFailIntervalOfAYear(t *testing.T) {
 	f.mustRun("", "failkeeper", "keeper1")
 	if !f.data().Keepers["keeper1"].Status.ForceFail {
 		t.Error("the master's keeper is not marked as failed")
+	}
+}
+
+func TestFailkeeperSaysWhenCommitsMayBeLost(t *testing.T) {
+	for name, wantRisk := range map[string]bool{"async": true, "sync": false} {
+		for _, flag := range []string{"--dry-run", "--yes", "--yes=false"} {
+			f := newFixture(t)
+			f.load(name)
+			r := f.run("", "failkeeper", flag, f.data().Master().Spec.KeeperUID)
+			text := r.stdout + r.stderr
+			if r.code != 0 || strings.Contains(text, "MAY BE LOST") != wantRisk || !containsAll(text, "stolonctl switchover") {
+				t.Errorf("%s: failkeeper %s: %+v, want the switchover, and the risk: %t", name, flag, r, wantRisk)
+			}
+			if flag != "--dry-run" && r.stdout != "" {
+				t.Errorf("%s: failkeeper %s printed %q to stdout, where 0.17 prints nothing", name, flag, r.stdout)
+			}
+		}
+	}
+}
+
+func TestRemovekeeperWarnsIfTheClusterDependsOnTheStandby(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	f.mustRun("", "update", "-p", `{"synchronousReplication":true,"minSynchronousStandbys":2,"maxSynchronousStandbys":2}`)
+	f.publishCandidates("keeper0")
+	f.markStopping("keeper1")
+
+	r := f.run("", "removekeeper", "keeper0")
+	if r.code != 0 || r.stdout != "" || !containsAll(r.stderr, "the only one that could take over",
+		"commits that no other standby has", "ALL WRITES WAIT", "registers again", "removed keeper keeper0") {
+		t.Errorf("removekeeper: %+v", r)
 	}
 }

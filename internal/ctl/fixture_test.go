@@ -99,11 +99,18 @@ func (f *fixture) system(stdin io.Reader, stdout, stderr io.Writer) System {
 	}
 }
 
-// mustRun requires success and an empty stderr, and returns stdout.
+// announcingCommands print their effects or results to stderr.
+var announcingCommands = []string{
+	"clusterdata", "edit", "failkeeper", "init", "pause", "promote", "removekeeper", "resume", "switchover", "update",
+}
+
+// mustRun requires success and an empty stderr, and returns stdout. The stderr of announcingCommands must only be free
+// of warnings.
 func (f *fixture) mustRun(stdin string, args ...string) string {
 	f.t.Helper()
 	r := f.run(stdin, args...)
-	if r.code != 0 || r.stderr != "" {
+	announces := len(args) > 0 && slices.Contains(announcingCommands, args[0]) && !strings.Contains(r.stderr, "WARNING")
+	if r.code != 0 || (r.stderr != "" && !announces) {
 		f.t.Fatalf("stolonctl %q: exit code %d, stderr %q", args, r.code, r.stderr)
 	}
 	return r.stdout

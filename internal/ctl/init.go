@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -18,8 +19,9 @@ import (
 const defaultInitSpec = `{"initMode":"new"}`
 
 type initOptions struct {
-	file  string
-	patch bool
+	file        string
+	patch       bool
+	ifNotExists bool
 }
 
 func newInitCommand(e *env) *cobra.Command {
@@ -28,18 +30,23 @@ func newInitCommand(e *env) *cobra.Command {
 		Use:   "init [cluster spec as JSON or YAML]",
 		Short: "create a new cluster, which replaces an existing one",
 		Long: "Create a new cluster from a cluster spec, by default " + defaultInitSpec + ". " +
-			"It replaces an existing cluster.\nDepending on the spec, the keepers' databases will be overwritten.",
-		Example: examples(`stolonctl init '{"initMode": "new"}'`, "stolonctl init --yes --file spec.json"),
+			"It replaces an existing cluster.\nDepending on the spec, the keepers' databases will be overwritten. " +
+			"If the store has no cluster, initMode new leaves them as they are.",
+		Example: examples(`stolonctl init '{"initMode": "new"}'`, "stolonctl init --yes --if-not-exists --file spec.json"),
 		RunE:    e.withStore(1, o.run),
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec, "-" for standard input`)
 	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the given fields into the present cluster's spec (RFC 7386)")
+	flags.BoolVar(&o.ifNotExists, "if-not-exists", false, "change nothing, and succeed, if the store has a cluster")
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	return cmd
 }
 
 func (o *initOptions) run(e *env, args []string) error {
+	if o.patch && o.ifNotExists {
+		return errors.New("--patch can't be combined with --if-not-exists, because it needs an existing cluster")
+	}
 	old, err := e.readExistingData()
 	if err != nil {
 		return err
@@ -48,23 +55,90 @@ func (o *initOptions) run(e *env, args []string) error {
 	if err != nil {
 		return err
 	}
+	if o.ifNotExists && old.exists() {
+		return keepExistingCluster(e)
+	}
+	if reason := spec.Settings().ArchiveOff(); reason != "" {
+		e.warnf("%s", reason)
+	}
 
+	// The store may have lost the cluster, and a job may run this command whenever it is empty (protocol.md K9).
+	discardData := old.hasCluster() || *spec.InitMode != cluster.InitNew
+	replacement := store.Replacement{
+		Data:        cluster.New(e.NewUID(), spec, e.Now()),
+		DiscardData: discardData,
+		Entry:       cluster.HistoryEntry{What: event.InitRequested},
+	}
 	return e.runPlan(actionPlan{
 		summary: old.removalWarning() + // as in 0.17
 			"WARNING: The databases managed by the keepers will be overwritten depending on the provided cluster spec." +
 			e.unreachableKeepersWarning(old.data),
+		effect: initEffect(e, old, replacement),
 		prompt: promptAlways,
-		apply: func() error {
-			err := e.replaceData(old, store.Replacement{
-				Data:        cluster.New(e.NewUID(), spec, e.Now()),
-				DiscardData: true,
-				Entry:       cluster.HistoryEntry{What: event.InitRequested},
-			})
-			if err != nil {
-				return fmt.Errorf("cannot update cluster data: %w", err)
-			}
-			return nil
-		},
+		apply:  func() error { return o.create(e, old, replacement) },
+	})
+}
+
+// create writes the new cluster. It doesn't wait until the keepers have initialized it.
+func (o *initOptions) create(e *env, old existingData, r store.Replacement) error {
+	err := e.replaceData(old, r)
+	if o.ifNotExists && errors.Is(err, store.ErrReplaced) {
+		return keepExistingCluster(e)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot update cluster data: %w", err)
+	}
+	e.notef("created %s; \"stolonctl wait\" waits until it is healthy\n", e.describeCluster(r.Data))
+	return nil
+}
+
+// keepExistingCluster ends "init --if-not-exists". It fails if the cluster data that it keeps is unusable.
+func keepExistingCluster(e *env) error {
+	cd, err := e.readData()
+	if err != nil {
+		return fmt.Errorf("--if-not-exists doesn't replace the cluster data, although it can't be used: %w", err)
+	}
+	e.notef("%s exists already; nothing was changed\n", e.describeCluster(cd))
+	return nil
+}
+
+// initEffect names the cluster that is replaced, and says what becomes of the keepers' data.
+func initEffect(e *env, old existingData, r store.Replacement) string {
+	if !r.DiscardData {
+		return "The store has no cluster to replace, so no keeper's data is discarded. If a keeper has data, no " +
+			`database is created, and "stolonctl status" says how to continue.`
+	}
+
+	var sentences []string
+	if old.hasCluster() {
+		sentences = append(sentences, fmt.Sprintf("This replaces %s, and disconnects its clients.",
+			e.describeCluster(old.data)))
+	}
+	if holders := foreignDataHolders(e); len(holders) > 0 {
+		sentences = append(sentences, "These keepers hold data of an earlier cluster: "+strings.Join(holders, ", ")+".")
+	}
+
+	switch settings := r.Data.Cluster.Spec.Settings(); *settings.InitMode {
+	case cluster.InitNew:
+		sentences = append(sentences, "THE NEW CLUSTER IS EMPTY: each keeper sets its data aside, as postgres.aside.")
+	case cluster.InitPITR:
+		sentences = append(sentences, "The new cluster has only what the backup restores: each keeper sets any data "+
+			"that it has aside, as postgres.aside.")
+	case cluster.InitExisting:
+		sentences = append(sentences, fmt.Sprintf("The new cluster has the data of keeper %s, without any commits "+
+			"that only other keepers have. These are resynchronized with it.", settings.ExistingConfig.KeeperUID))
+	}
+	return strings.Join(sentences, " ")
+}
+
+// foreignDataHolders returns the keepers that are known to have data of another cluster than the one in the store.
+func foreignDataHolders(e *env) []string {
+	state, err := e.readState()
+	if err != nil {
+		return nil // the write reports the error
+	}
+	return slices.DeleteFunc(cluster.SortedKeys(state.Keepers), func(uid string) bool {
+		return state.Keepers[uid].Foreign == nil
 	})
 }
 
@@ -124,8 +198,5 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 
 	warnUnknownFields(e, input)
 	warnShortFailInterval(e, spec.Settings())
-	if reason := spec.Settings().ArchiveOff(); reason != "" {
-		e.warnf("%s", reason)
-	}
 	return spec, nil
 }

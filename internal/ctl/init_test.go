@@ -107,6 +107,47 @@ func TestInitFailsIfClusterIsCreatedConcurrently(t *testing.T) {
 	}
 }
 
+// See protocol.md K9.
+func TestInitAllowsDiscardingOnlyIfItReplacesOrBringsData(t *testing.T) {
+	const pitr = `{"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x"}}`
+	const existing = `{"initMode":"existing","existingConfig":{"keeperUID":"k"}}`
+	for name, tt := range map[string]struct {
+		stored, spec string
+		want         bool
+	}{
+		"new in an empty store":      {"", defaultInitSpec, false},
+		"new over data of nothing":   {`{"formatVersion":1}`, defaultInitSpec, false},
+		"new over a cluster":         {`{"formatVersion":1,"cluster":{"uid":"old"}}`, defaultInitSpec, true},
+		"new over corrupt data":      {"{", defaultInitSpec, true},
+		"pitr in an empty store":     {"", pitr, true},
+		"existing in an empty store": {"", existing, true},
+	} {
+		f := newFixture(t)
+		if tt.stored != "" {
+			f.put(f.store.Raw().ClusterDataKey(), tt.stored)
+		}
+		r := f.run("", "init", "--yes", tt.spec)
+		record, err := f.store.InitRecord().Get(t.Context())
+		if r.code != 0 || err != nil {
+			t.Fatalf("%s: %+v, %v", name, r, err)
+		}
+		if got := record.Value != nil; got != tt.want || got == strings.Contains(r.stderr, "no keeper's data is discarded") {
+			t.Errorf("%s: allowed: %t, want %t; init printed %q", name, got, tt.want, r.stderr)
+		}
+	}
+}
+
+func TestInitIfNotExistsKeepsAConcurrentlyCreatedCluster(t *testing.T) {
+	f := newFixture(t)
+	f.stdin = yesAfter(func() { f.load("async") })
+	if r := f.run("", "init", "--if-not-exists"); r.code != 0 || f.data().Cluster.UID == "0badcafe" {
+		t.Errorf("init --if-not-exists at the same time as another: %+v, cluster %s", r, f.data().Cluster.UID)
+	}
+
+	f.put(f.store.Raw().ClusterDataKey(), "{")
+	f.mustFail("--if-not-exists doesn't replace the cluster data", "", "init", "--yes", "--if-not-exists")
+}
+
 // The operator has agreed to replace the cluster that was there when the question was asked.
 func TestInitReplacesOnlyTheConfirmedCluster(t *testing.T) {
 	f := newFixture(t)

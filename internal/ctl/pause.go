@@ -47,9 +47,9 @@ func (o *pauseOptions) run(e *env, _ []string) error {
 		return err
 	}
 	return e.runPlan(actionPlan{
-		prompt:   promptOnTerminal,
-		question: fmt.Sprintf("No failed master is replaced, and no stopped PostgreSQL is restarted, %s.", o.period()),
-		apply:    func() error { return o.pause(e) },
+		prompt: promptOnTerminal,
+		effect: fmt.Sprintf("No failed master is replaced, and no stopped PostgreSQL is restarted, %s.", o.period()),
+		apply:  func() error { return o.pause(e) },
 	})
 }
 

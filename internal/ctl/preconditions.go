@@ -1,12 +1,10 @@
 package ctl
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 
 	"stolon/internal/cluster"
-	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -25,19 +23,6 @@ func (e *env) warnIfNoSentinel() bool {
 	}
 	e.warnf("no sentinel is running, so this takes effect when one is started")
 	return true
-}
-
-// warnOfCollations warns if the keeper that takes over, "" for the best one, may sort text in another order than the
-// master.
-func (e *env) warnOfCollations(successor string) {
-	s, err := e.loadSnapshot()
-	if err != nil {
-		return // the command's next request reports it
-	}
-	successor = cmp.Or(successor, s.Report.Failover.Successor)
-	for _, p := range status.CollationProblems(s.State.Keepers, s.Report.Master, successor) {
-		e.warnf("%s", cluster.Printable(p.String()))
-	}
 }
 
 // checkNotPaused returns an error if the cluster is paused, because no sentinel would act on a change. If the store

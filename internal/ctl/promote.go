@@ -17,6 +17,9 @@ import (
 // tokenPollInterval is how often promote repeats a verification whose outcome may still change.
 const tokenPollInterval = 100 * time.Millisecond
 
+// unreceivedCommits is what a promotion without a token loses.
+const unreceivedCommits = "the other site's commits that this cluster has not received"
+
 type promoteOptions struct {
 	token   string
 	timeout time.Duration
@@ -36,7 +39,7 @@ func newPromoteCommand(e *env) *cobra.Command {
 		if cmd.Flags().Changed("token") { // a script may pass an empty one after a demotion has failed
 			return o.promoteWithToken(e)
 		}
-		return failOverToThisSite(e, "the other site's commits that this cluster has not received")
+		return failOverToThisSite(e, unreceivedCommits)
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&o.token, "token", "", `what "stolonctl demote" has printed at the other site; `+
@@ -51,22 +54,48 @@ func newPromoteCommand(e *env) *cobra.Command {
 
 // failOverToThisSite promotes the cluster without a verified token, after it has said what may be lost.
 func failOverToThisSite(e *env, losses string) error {
-	s, _ := e.loadSnapshot() // promote reports any error of the store
-	for _, p := range s.Report.Problems {
-		if p.Code == event.PrimaryLost {
-			e.notef("Warning: %s The promoted cluster will lack whatever the primary has committed since.\n",
-				cluster.Printable(p.Text))
-		}
+	cd, err := e.readData()
+	if err != nil {
+		return err
 	}
 
-	var effect string
-	if s.Report.StandbyCluster {
-		effect = "Without a confirmed --token this is a failover, which loses " + losses +
-			". Make sure that the other site accepts no writes, and is not being promoted."
+	plan := actionPlan{prompt: promptAlways, apply: func() error { return promote(e, nil, "") }}
+	if cd.Cluster.Spec.Settings().Role == cluster.RoleStandby {
+		warnOfOtherSite(e)
+		plan.effect = failoverEffect(losses)
+	} else if e.dryRun {
+		plan.effect = "This is not a standby cluster, so nothing will change."
 	}
-	return e.runPlan(actionPlan{
-		preview: effect, prompt: promptAlways, question: effect, apply: func() error { return promote(e, nil, "") },
-	})
+	if e.dryRun {
+		e.warnIfNoSentinel()
+	}
+	return e.runPlan(plan)
+}
+
+// failoverEffect describes a promotion without a verified token.
+func failoverEffect(losses string) string {
+	return "Without a confirmed --token this is a failover, which loses " + losses +
+		". Make sure that the other site accepts no writes, and is not being promoted."
+}
+
+// warnOfOtherSite warns if a standby cluster that is about to be promoted still streams from its upstream, or has
+// lost it.
+func warnOfOtherSite(e *env) {
+	s, err := e.loadSnapshot()
+	if err != nil {
+		return // the promotion reports any error of the store
+	}
+	for _, p := range s.Report.Problems {
+		if p.Code == event.PrimaryLost {
+			e.warnf("%s The promoted cluster will lack whatever the primary has committed since.", cluster.Printable(p.Text))
+			return
+		}
+	}
+	if instance := s.State.Keepers[s.Report.Master].PostgresState; instance != nil && instance.ReceiverUp {
+		e.warnf("the other site is running, and streams to this cluster. Unless it was demoted, BOTH SITES ACCEPT " +
+			`WRITES after the promotion, and their data diverges. Stop its primary, or swap the sites with "stolonctl ` +
+			`demote" there and --token here.`)
+	}
 }
 
 // promoteWithToken promotes the cluster if its master's keeper verifies the token (protocol.md W6). Nothing can be
@@ -166,6 +195,8 @@ func promote(e *env, verified *cluster.OperationTarget, why string) error {
 	if alreadyMaster {
 		e.notef("cluster spec role already set to master\n") // as in 0.17
 	} else if err == nil {
+		e.notef("promoted: the cluster has the role master and stops following the other site; it accepts writes " +
+			"when its master has replayed all received WAL, which \"stolonctl status\" shows\n")
 		e.warnIfNoSentinel()
 	}
 	return err

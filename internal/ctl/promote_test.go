@@ -37,6 +37,26 @@ func TestPromote(t *testing.T) {
 	}
 }
 
+// 0.17 promotes in both ways without looking at the other site, and its scripts rely on that.
+func TestPromotionBesideStreamingPrimaryWarns(t *testing.T) {
+	for _, args := range [][]string{{"promote", "--yes"}, {"update", "--patch", `{"role":"master"}`}} {
+		f := newFixture(t)
+		f.loadStandbyCluster()
+		cd := f.data()
+		cd.Cluster.Status.Demotion = nil
+		f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
+		f.markStreaming(cd.Master().Spec.KeeperUID)
+
+		for _, dryRun := range []bool{true, false} {
+			r := f.run("", append(args, "--dry-run="+strconv.FormatBool(dryRun))...)
+			promoted := f.data().Cluster.Spec.Settings().Role == cluster.RoleMaster
+			if promoted == dryRun || !containsAll(r.stderr, "BOTH SITES ACCEPT WRITES") || (promoted && r.stdout != "") {
+				t.Errorf("stolonctl %q, dry run %t: %+v, promoted: %t", args, dryRun, r, promoted)
+			}
+		}
+	}
+}
+
 // loadStandbyCluster fills the store with a standby cluster of this version.
 func (f *fixture) loadStandbyCluster() {
 	f.t.Helper()

@@ -63,7 +63,8 @@ func (o *reinitOptions) run(e *env, args []string) error {
 		size = status.FormatBytes(bytes)
 	}
 	summary := fmt.Sprintf("%s: PostgreSQL stops and gets a new copy of the data of %s (%s). The old data is kept until "+
-		"the standby streams, or longer if it may have commits that the cluster lacks.", uid, s.Report.Master, size)
+		"the standby streams, or longer if it may have commits that the cluster lacks. Replication slots that you "+
+		"have created on this standby are lost.", uid, s.Report.Master, size)
 	if o.lastStandby {
 		summary += lastStandbyWarning(s, uid)
 	}
@@ -153,15 +154,16 @@ func reinit(e *env, op cluster.Operation) error {
 		return fmt.Errorf("not copied: %s", cluster.Printable(result.Reason))
 	}
 
-	if err := followBaseBackup(e, op.Target.KeeperUID, result.DBUID); err != nil {
+	k, err := followBaseBackup(e, op.Target.KeeperUID, result.DBUID)
+	if err != nil {
 		return err
 	}
-	e.printf("%s: copied in %.1f s\n", op.Target.KeeperUID, e.Now().Sub(start).Seconds())
+	e.printf("%s: copied in %.1f s%s\n", op.Target.KeeperUID, e.Now().Sub(start).Seconds(), lagNote(k))
 	return nil
 }
 
-// followBaseBackup prints the keeper's progress until its new DB streams.
-func followBaseBackup(e *env, uid, dbUID string) error {
+// followBaseBackup prints the keeper's progress until its new DB streams, and returns its state then.
+func followBaseBackup(e *env, uid, dbUID string) (status.Keeper, error) {
 	ctx, stop := e.Signals()
 	defer stop()
 
@@ -173,15 +175,15 @@ func followBaseBackup(e *env, uid, dbUID string) error {
 			continue
 		}
 		if s.State.Data.DBs[dbUID] == nil {
-			return fmt.Errorf(`the copy was abandoned, because keeper %s was given another task; see "stolonctl status"`,
-				uid)
+			return status.Keeper{}, fmt.Errorf(
+				`the copy was abandoned, because keeper %s was given another task; see "stolonctl status"`, uid)
 		}
 		k := s.Report.Keeper(uid)
 		if k.UID == "" {
 			continue
 		}
 		if isServing(k) {
-			return nil
+			return k, nil
 		}
 
 		detailDue := k.Detail != "" && time.Since(printedAt) > progressInterval
@@ -190,5 +192,5 @@ func followBaseBackup(e *env, uid, dbUID string) error {
 			e.notef("%s\n", strings.TrimSpace(fmt.Sprintf("%s: %s %s", uid, k.State, cluster.Printable(k.Detail))))
 		}
 	}
-	return errors.New(`interrupted; the copy continues, and "stolonctl status" shows its progress`)
+	return status.Keeper{}, errors.New(`interrupted; the copy continues, and "stolonctl status" shows its progress`)
 }

@@ -11,8 +11,13 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/status"
+	"stolon/internal/status/live"
 	"stolon/internal/store"
 )
+
+// catchUpTimeout is how long a rolling restart waits for a restarted standby that is far behind. It then continues,
+// because the lag may never end.
+const catchUpTimeout = 30 * time.Second
 
 type restartOptions struct {
 	all     bool
@@ -80,7 +85,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 	}
 	last := steps[len(steps)-1] // the master, if it is restarted
 	if last.Switchover {
-		if err := e.checkLeader(); err != nil {
+		if err := checkRestartBySwitchover(e, s); err != nil {
 			return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
 				last.Keeper, err)
 		}
@@ -101,7 +106,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 		prompt:      promptOnTerminal,
 		apply: func() error {
 			for _, step := range steps {
-				if err := o.restart(e, step); err != nil {
+				if err := o.restart(e, step, isFarBehind(s.Report.Keeper(step.Keeper))); err != nil {
 					return fmt.Errorf("%s: %w; the remaining PostgreSQL instances are not restarted", step.Keeper, err)
 				}
 			}
@@ -110,8 +115,21 @@ func (o *restartOptions) run(e *env, args []string) error {
 	})
 }
 
-// restart restarts the PostgreSQL of one keeper and returns when it works again.
-func (o *restartOptions) restart(e *env, step status.RestartStep) error {
+// checkRestartBySwitchover returns why the switchover that restarts the master would be refused, so that no standby is
+// restarted before that is found.
+func checkRestartBySwitchover(e *env, s live.Snapshot) error {
+	if err := e.checkLeader(); err != nil {
+		return err
+	}
+	if err := predictSwitchover(s, cluster.OperationArgs{}); !errors.Is(err, errNoVerdict) {
+		return err
+	}
+	return nil // the leader decides when it is asked
+}
+
+// restart restarts the PostgreSQL of one keeper and returns when it works again. Unless a standby was far behind
+// before, it gets time to catch up, because the next step may depend on it.
+func (o *restartOptions) restart(e *env, step status.RestartStep, wasFarBehind bool) error {
 	start := e.Now()
 	cd, err := e.readData()
 	if err != nil {
@@ -132,27 +150,50 @@ func (o *restartOptions) restart(e *env, step status.RestartStep) error {
 	}
 
 	op := e.newOperation(cluster.OpRestart, cd.TargetOf(db))
+	var restarted status.Keeper
 	_, err = e.execute(execution{
 		op:         op,
 		history:    event.RestartRequested,
 		timeout:    o.timeout,
 		timeoutErr: fmt.Errorf("PostgreSQL on %s has not returned within %s (--timeout)", step.Keeper, o.timeout),
-		done:       func(store.Progress) bool { return hasRestarted(e, op) },
+		done: func(store.Progress) (ok bool) {
+			restarted, ok = hasRestarted(e, op)
+			return ok
+		},
 	})
 	if err != nil {
 		return err
 	}
-	e.printf("%s: restarted in %.1f s\n", step.Keeper, e.Now().Sub(start).Seconds())
+
+	if !step.Master && !wasFarBehind {
+		restarted = awaitCatchUp(e, restarted)
+	}
+	e.printf("%s: restarted in %.1f s%s\n", step.Keeper, e.Now().Sub(start).Seconds(), lagNote(restarted))
 	return nil
 }
 
-// hasRestarted reports whether the instance works again after the restart op.
-func hasRestarted(e *env, op cluster.Operation) bool {
+// hasRestarted reports whether the instance works again after the restart op, and returns its keeper's state.
+func hasRestarted(e *env, op cluster.Operation) (status.Keeper, bool) {
 	s, err := e.loadSnapshot()
 	if err != nil {
-		return false
+		return status.Keeper{}, false
 	}
+	info, k := s.State.Keepers[op.Target.KeeperUID], s.Report.Keeper(op.Target.KeeperUID)
+
+	// A standby connects to the master only when it has replayed the WAL that it had at its start, which may take hours.
+	replaysOwnWAL := k.State == status.NotStreaming && info.PostgresState.ReplayPos == 0
 	// The keeper publishes the result, together with Downtime, while the instance is still healthy.
-	info := s.State.Keepers[op.Target.KeeperUID]
-	return info.Results.Has(op) && info.Downtime == "" && isServing(s.Report.Keeper(op.Target.KeeperUID))
+	return k, info.Results.Has(op) && info.Downtime == "" && (isServing(k) || replaysOwnWAL)
+}
+
+// awaitCatchUp waits until the standby k streams with little lag, for at most catchUpTimeout. It returns its last
+// state.
+func awaitCatchUp(e *env, k status.Keeper) status.Keeper {
+	for start := time.Now(); k.State != status.Streaming && time.Since(start) < catchUpTimeout; {
+		time.Sleep(healthPollInterval)
+		if s, err := e.loadSnapshot(); err == nil && s.Report.Keeper(k.UID).Role == status.Standby {
+			k = s.Report.Keeper(k.UID)
+		}
+	}
+	return k
 }

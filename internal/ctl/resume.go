@@ -30,7 +30,7 @@ func runResume(e *env, _ []string) error {
 			return fmt.Errorf("not resumed: %s; use --yes to resume anyway", risk)
 		}
 		plan.prompt = promptAlways
-		plan.question = strings.ToUpper(risk[:1]) + risk[1:] + "."
+		plan.effect = strings.ToUpper(risk[:1]) + risk[1:] + "."
 	}
 	return e.runPlan(plan)
 }

@@ -17,16 +17,16 @@ import (
 type actionPlan struct {
 	// summary is always printed first.
 	summary string
-	// preview is printed after it, with --dry-run only.
-	preview string
-	// movesMaster adds unreplicatedWarning to the preview and to the prompt.
+	// effect says what the change destroys or interrupts. It is printed next, also with --yes: see announce.
+	effect string
+	// movesMaster adds what is lost with the master to the effect.
 	movesMaster bool
 	// successor is the keeper that takes over then; "" for the best one.
 	successor string
+	// urgent shortens the wait for the master's keeper to list what is lost, because the master may have failed.
+	urgent bool
 
 	prompt promptPolicy
-	// question is printed to standard error before a prompt.
-	question string
 
 	apply func() error
 }
@@ -46,37 +46,37 @@ const (
 	yesOnTerminalUsage = yesUsage + " (asked only on a terminal)"
 )
 
-// unreplicatedWarning precedes a change of master. What was lost is known only once the master's keeper has listed it.
-const unreplicatedWarning = "PostgreSQL doesn't replicate unlogged tables or your own replication slots. " +
-	"If there are any, they will be lost with the master."
-
 // runPlan prints the plan, asks for confirmation, and applies it. It returns nil if the user declines.
 func (e *env) runPlan(plan actionPlan) error {
 	if plan.summary != "" {
 		e.printf("%s\n", plan.summary)
 	}
-	if e.dryRun && plan.preview != "" {
-		e.printf("%s\n", plan.preview)
-	}
-	if plan.movesMaster && (e.dryRun || e.prompts(plan.prompt)) {
-		e.printf("%s\n", unreplicatedWarning)
-	}
+	e.announce(plan.effect)
 	if plan.movesMaster {
-		e.warnOfCollations(plan.successor)
+		e.announceMove(plan)
 	}
 	if e.dryRun {
 		return nil
 	}
 
 	if e.prompts(plan.prompt) {
-		if plan.question != "" {
-			e.notef("%s\n", plan.question)
-		}
 		if ok, err := e.confirm(); err != nil || !ok {
 			return err
 		}
 	}
 	return plan.apply()
+}
+
+// announce prints a line about what a change will do, unless it is empty. That is the output of a dry run, and
+// otherwise goes to standard error.
+func (e *env) announce(effect string) {
+	switch {
+	case effect == "":
+	case e.dryRun:
+		e.printf("%s\n", cluster.Printable(effect))
+	default:
+		e.notef("%s\n", cluster.Printable(effect))
+	}
 }
 
 // prompts reports whether runPlan asks for confirmation.

@@ -71,8 +71,23 @@ func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite ti
 	}
 }
 
-// isServing reports whether the keeper's PostgreSQL works, as a standby or as the master.
-func isServing(k status.Keeper) bool { return k.State == status.Streaming || k.State == status.Running }
+// isServing reports whether the keeper's PostgreSQL works, as a standby or as the master. A standby's lag doesn't
+// count, because it may never end.
+func isServing(k status.Keeper) bool { return receivesWAL(k) || k.State == status.Running }
+
+// isFarBehind reports whether the keeper has a standby with much WAL to receive or to replay.
+func isFarBehind(k status.Keeper) bool { return receivesWAL(k) && k.State != status.Streaming }
+
+// lagNote returns a clause about a standby that is far behind or doesn't stream, and "" for any other keeper.
+func lagNote(k status.Keeper) string {
+	switch {
+	case isFarBehind(k):
+		return "; it is " + k.Detail + " behind the master"
+	case !isServing(k):
+		return `; it is behind the master, and doesn't stream yet; see "stolonctl status"`
+	}
+	return ""
+}
 
 // receivesWAL reports whether the keeper has a standby that receives WAL, even with lag.
 func receivesWAL(k status.Keeper) bool {

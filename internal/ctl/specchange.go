@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -100,6 +101,14 @@ func changedParameters(before, after cluster.Settings) map[string]string {
 	return changed
 }
 
+// removedParameters returns the sorted names of the pgParameters that after lacks.
+func removedParameters(before, after cluster.Settings) []string {
+	return slices.DeleteFunc(cluster.SortedKeys(before.PGParameters), func(name string) bool {
+		_, kept := after.PGParameters[name]
+		return kept
+	})
+}
+
 // ignoredParameters returns the changed pgParameters that stolon doesn't pass on to PostgreSQL.
 func ignoredParameters(before, after cluster.Settings) []conf.Warning {
 	_, ignored := conf.Parameters(conf.ParametersInput{User: changedParameters(before, after)})
@@ -137,16 +146,61 @@ func warnShortFailInterval(e *env, settings cluster.Settings) {
 	}
 }
 
-// warnBlockedWrites warns if a change makes all writes wait, because the cluster has too few standbys.
-func warnBlockedWrites(e *env, cd *cluster.ClusterData, before, after cluster.Settings) {
-	unchanged := before.Synchronous() && before.MinSynchronousStandbys == after.MinSynchronousStandbys
-	if unchanged || !after.Synchronous() || cd.Master() == nil {
-		return
+// warnOfSpecChange warns about what a change of the spec in cd interrupts, destroys or puts at risk. Commands call it
+// before they write, and in a dry run.
+func warnOfSpecChange(e *env, cd *cluster.ClusterData, after cluster.Settings) {
+	before := cd.Cluster.Spec.Settings()
+
+	warnIgnoredParameters(e, before, after)
+	if before.FailInterval != after.FailInterval || before.SleepInterval != after.SleepInterval {
+		warnShortFailInterval(e, after)
 	}
 
-	standbys := cd.CountSynchronousCandidates()
-	if standbys < int(after.MinSynchronousStandbys) {
-		e.warnf("ALL WRITES WAIT with this change, until there are more standbys: minSynchronousStandbys is %d, and "+
-			"the number of healthy standbys that can be synchronous is %d", after.MinSynchronousStandbys, standbys)
+	sameMinimum := before.Synchronous() && before.MinSynchronousStandbys == after.MinSynchronousStandbys
+	if shortage := standbyShortage(cd, after); shortage != "" && !sameMinimum {
+		e.warnf("ALL WRITES WAIT with this change, %s", shortage)
 	}
+	switch {
+	case before.SynchronousReplication && !after.SynchronousReplication:
+		e.warnf("this turns synchronousReplication off, so a failover may lose acknowledged commits")
+	case after.Synchronous() && before.MinSynchronousStandbys > 0 && after.MinSynchronousStandbys == 0:
+		e.warnf("with minSynchronousStandbys 0, commits that are made without a standby are lost if the master is lost")
+	}
+
+	if len(before.PGHBA) > 0 && after.PGHBA == nil {
+		e.warnf("this removes pgHBA, and its default accepts passwords from every address")
+	}
+	for _, slot := range before.AdditionalMasterReplicationSlots {
+		if !slices.Contains(after.AdditionalMasterReplicationSlots, slot) {
+			e.warnf("additionalMasterReplicationSlots: the master drops the slot for %q, and the WAL that it keeps", slot)
+		}
+	}
+	if before.Role == cluster.RoleStandby && after.Role == cluster.RoleMaster {
+		e.warnf("the role master promotes this standby cluster. %s", failoverEffect(unreceivedCommits))
+		warnOfOtherSite(e)
+	}
+}
+
+// standbyShortage says until when writes wait if the cluster has too few standbys for the settings, and is otherwise
+// "".
+func standbyShortage(cd *cluster.ClusterData, settings cluster.Settings) string {
+	if !settings.Synchronous() || cd.Master() == nil {
+		return ""
+	}
+	standbys := cd.CountSynchronousCandidates()
+	if standbys >= int(settings.MinSynchronousStandbys) {
+		return ""
+	}
+	return fmt.Sprintf("until there are more standbys: minSynchronousStandbys is %d, and the number of healthy "+
+		"standbys that can be synchronous is %d", settings.MinSynchronousStandbys, standbys)
+}
+
+// reportSpecChange prints which settings have been changed. As in the history, values that may be secret are left out.
+func reportSpecChange(e *env, before, after cluster.Settings) {
+	changes := before.Changes(after)
+	if len(changes) == 0 {
+		e.notef("no setting of the cluster spec has changed\n")
+		return
+	}
+	e.notef("changed the cluster spec: %s\n", cluster.Printable(strings.Join(changes, ", ")))
 }

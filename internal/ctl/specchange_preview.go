@@ -28,9 +28,10 @@ func previewSpecChange(e *env, cd *cluster.ClusterData, next *cluster.Spec) {
 			e.printf("\n%s", describeRestarts(cd, names, after.AutomaticPgRestart))
 		}
 	}
-
-	warnIgnoredParameters(e, before, after)
-	warnBlockedWrites(e, cd, before, after)
+	if e.dryRun && !hasPostgresConfig(before, after.PGParameters, after.PGHBA) {
+		e.printf("PostgreSQL checks the values in pgParameters and pgHBA only when they are applied.\n")
+	}
+	warnOfSpecChange(e, cd, after)
 }
 
 // printSpecDiff prints the removed and added values, and reports whether there are any.

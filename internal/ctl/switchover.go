@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
-	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -96,48 +94,26 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 		return err
 	}
 	if e.dryRun {
-		if err := o.predict(e); err != nil {
+		s, err := e.loadSnapshot()
+		if err != nil {
 			return err
+		}
+		if err := predictSwitchover(s, op.Args); errors.Is(err, errNoVerdict) {
+			return err
+		} else if err != nil {
+			return fmt.Errorf("would not be switched over: %w", err)
 		}
 	}
 
 	effect := fmt.Sprintf("The master moves from keeper %s to %s; clients are disconnected and wait for a moment.",
 		op.Target.KeeperUID, describeSuccessor(o.to))
 	return e.runPlan(actionPlan{
-		preview:     effect,
+		effect:      effect,
 		movesMaster: true,
 		successor:   o.to,
 		prompt:      promptAlways,
-		question:    effect,
 		apply:       func() error { return runSwitchover(e, op) },
 	})
-}
-
-// predict returns an error if the leading sentinel would refuse the switchover in the present state.
-func (o *switchoverOptions) predict(e *env) error {
-	s, err := e.loadSnapshot()
-	if err != nil {
-		return err
-	}
-	if s.Report.Verdicts != status.Current {
-		return fmt.Errorf("can't tell whether the switchover would be refused: %s", s.Report.Verdicts.Explanation())
-	}
-
-	verdicts := s.State.Sentinels[s.Leader].Verdicts
-	why := verdicts.SwitchoverRefusals[o.to]
-	if target := s.Report.Keeper(o.to); target.UID != "" && !receivesWAL(target) {
-		why = cmp.Or(why, fmt.Sprintf("keeper %s doesn't stream from the master (%s)", o.to, target.State))
-	}
-	if o.to == "" && s.Report.Failover.Impossible {
-		why = cmp.Or(why, s.Report.Failover.Why)
-	}
-	if !o.force {
-		why = cmp.Or(why, verdicts.UnforcedRefusal)
-	}
-	if why != "" {
-		return fmt.Errorf("would not be switched over: %s", cluster.Printable(why))
-	}
-	return nil
 }
 
 func describeSuccessor(keeper string) string {

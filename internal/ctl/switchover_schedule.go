@@ -31,23 +31,31 @@ func (o *switchoverOptions) schedule(e *env) error {
 	scheduled := cluster.ScheduledSwitchover{
 		ClusterUID: op.Target.ClusterUID, Master: op.Target.DBUID, Target: o.to, At: at, By: e.User(),
 	}
-	effect := fmt.Sprintf("the master moves from keeper %s to %s at %s",
+	move := fmt.Sprintf("the master moves from keeper %s to %s at %s",
 		op.Target.KeeperUID, describeSuccessor(o.to), at.Format(minuteLayout))
+	effect := fmt.Sprintf("In %s %s; clients are disconnected and wait for a moment.",
+		status.FormatDuration(at.Sub(e.Now())), move)
+	if earlier := s.Report.Scheduled; earlier != nil {
+		effect += fmt.Sprintf(" This replaces the switchover that %s has scheduled for %s.",
+			earlier.By, earlier.At.In(at.Location()).Format(minuteLayout))
+	}
+	if err := predictSwitchover(s, op.Args); err != nil && !errors.Is(err, errNoVerdict) {
+		e.warnf("at present this switchover would be refused: %v", err)
+	}
+
 	return e.runPlan(actionPlan{
-		preview:     "would be scheduled: " + effect,
+		effect:      effect,
 		movesMaster: true,
 		successor:   o.to,
 		prompt:      promptAlways,
-		question: fmt.Sprintf("In %s %s; clients are disconnected and wait for a moment.",
-			status.FormatDuration(at.Sub(e.Now())), effect),
 		apply: func() error {
 			ctx, cancel := e.requestContext()
 			defer cancel()
-			entry := e.signed(cluster.HistoryEntry{What: event.SwitchoverScheduled, Why: effect})
+			entry := e.signed(cluster.HistoryEntry{What: event.SwitchoverScheduled, Why: move})
 			if err := e.store.Schedule(ctx, scheduled, entry); err != nil {
 				return fmt.Errorf("not scheduled: %w", err)
 			}
-			e.printf("scheduled: %s\n", effect)
+			e.printf("scheduled: %s\n", move)
 			return nil
 		},
 	})

@@ -18,6 +18,7 @@ func TestScheduleAndCancelSwitchover(t *testing.T) {
 		f.mustFail("not scheduled: no sentinel is leading, or its version doesn't support this", "", "switchover",
 			"--at=3099-01-01T03:00:00Z", "--yes")
 		f.upgradeProcesses()
+		f.markStreaming("keeper0")
 		f.mustFail("--force can't be combined with --at", "", "switchover", "--at=03:00", "--force")
 		f.mustFail("keeper keeper1 already has the master (--to)", "", "switchover", "--at=3099-01-01T03:00:00Z",
 			"--to=keeper1", "--yes")

@@ -12,6 +12,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
 
@@ -55,32 +56,47 @@ func (o *updateOptions) run(e *env, args []string) error {
 	if err != nil {
 		return err
 	}
+	cd, err := e.readDataWithFullSpec()
+	if err != nil {
+		return err
+	}
+	updated := cd.Clone()
+	if err := o.apply(e, updated, input); err != nil {
+		return err
+	}
+	warnUnknownFields(e, input)
 	if e.dryRun {
-		return o.preview(e, input)
+		previewSpecChange(e, cd, updated.Cluster.Spec)
+		return nil
 	}
 
-	var before, after cluster.Settings
-	var updated *cluster.ClusterData
+	before, after := cd.Cluster.Spec.Settings(), updated.Cluster.Spec.Settings()
+	warnOfSpecChange(e, cd, after)
+	if removed := removedParameters(before, after); len(removed) > 0 && !o.patch {
+		e.announce("Without --patch, these pgParameters are removed: " + strings.Join(removed, ", ") + ".")
+	}
+	if names := conf.Restarts(before, after); len(names) > 0 && after.AutomaticPgRestart {
+		e.notef("%s", describeRestarts(cd, names, true))
+	}
+
+	// The input is applied again, because another user may have changed the spec since it was read.
 	err = e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
 		before = cd.Cluster.Spec.Settings()
 		if err := o.apply(e, cd, input); err != nil {
 			return cluster.HistoryEntry{}, err
 		}
-		updated, after = cd, cd.Cluster.Spec.Settings()
+		after = cd.Cluster.Spec.Settings()
 		return specChangeEntry(before, after), nil
 	})
 	if err != nil {
 		return err
 	}
 
-	warnUnknownFields(e, input)
-	warnBlockedWrites(e, updated, before, after)
-	if before.FailInterval != after.FailInterval || before.SleepInterval != after.SleepInterval {
-		warnShortFailInterval(e, after)
-	}
+	reportSpecChange(e, before, after)
 	if !o.noWait && !hasPostgresConfig(before, after.PGParameters, after.PGHBA) {
-		warnIgnoredParameters(e, before, after)
 		awaitRollout(e, after)
+	} else if names := conf.Restarts(before, after); len(names) > 0 && !after.AutomaticPgRestart {
+		e.notef("%s", describeRestarts(cd, names, false))
 	}
 	return nil
 }
@@ -92,23 +108,6 @@ func (o *updateOptions) apply(e *env, cd *cluster.ClusterData, input []byte) err
 		return err
 	}
 	return setSpec(cd, next, e.Now())
-}
-
-// preview prints what the update would do, or returns the error with which it would fail.
-func (o *updateOptions) preview(e *env, input []byte) error {
-	cd, err := e.readDataWithFullSpec()
-	if err != nil {
-		return err
-	}
-	updated := cd.Clone()
-	if err := o.apply(e, updated, input); err != nil {
-		return err
-	}
-
-	previewSpecChange(e, cd, updated.Cluster.Spec)
-	warnUnknownFields(e, input)
-	warnShortFailInterval(e, updated.Cluster.Spec.Settings())
-	return nil
 }
 
 // hasPostgresConfig reports whether settings has exactly these pgParameters and pgHBA.

@@ -109,7 +109,10 @@ func TestUpdateWarnsAboutRejectedParameters(t *testing.T) {
 	if strings.Count(out, "keepers keeper0, keeper1, keeper2: pgParameters: PostgreSQL refuses wrok_mem") != 1 {
 		t.Errorf("status:\n%s", out)
 	}
-	f.mustRun("", "update", "--no-wait", "-p", `{"pgParameters":{"hba_file":"/y"}}`)
+	r = f.run("", "update", "--no-wait", "-p", `{"pgParameters":{"hba_file":"/y"}}`)
+	if r.code != 0 || !strings.Contains(r.stderr, "hba_file is ignored: ") || strings.Contains(r.stderr, "refuses") {
+		t.Errorf("update --no-wait: %+v", r)
+	}
 	f.mustRun("", "update", "-p", `{"pgParameters":{"wrok_mem":null}}`)
 }
 

@@ -87,7 +87,7 @@ func (rep Report) planMasterRestart(k Keeper, pending, inPlace bool) (RestartSte
 func (rep Report) planStandbyRestart(k Keeper) RestartStep {
 	canReplace := func(other Keeper) bool {
 		eligible := other.Sync == SyncStandby || other.Sync == Potential
-		return other.UID != k.UID && eligible && other.isServing()
+		return other.UID != k.UID && eligible && other.isServing() && other.State != CatchingUp
 	}
 	if k.Sync == SyncStandby && !slices.ContainsFunc(rep.Keepers, canReplace) {
 		return RestartStep{Keeper: k.UID, Impact: "writes wait until it is back"}

@@ -13,6 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/cluster"
 	"stolon/tests/harness"
 )
 
@@ -61,6 +64,48 @@ func TestRollingRestart(t *testing.T) {
 	reinit(t, c)
 	w.Stop()
 	w.WantAll(t, c.Proxies[0].SQL())
+}
+
+// The standby delays its replay, so its lag never ends.
+func TestRestartAndReinitEndWithLaggingStandby(t *testing.T) {
+	t.Parallel()
+	delay := harness.Parameters(map[string]string{"recovery_min_apply_delay": "1h"})
+	spec := harness.FastSpec(harness.Spec{"pgParameters": delay})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
+	master, standbys := c.Roles()
+	standby := standbys[0]
+	createLag := func() {
+		master.SQL().Query("select txid_current()") // the replay waits at this commit
+		writeMessage(master, 2*walSegmentSize)
+		master.SQL().Query("select txid_current(), pg_switch_wal()")
+		awaitStatus(t, c, waitTimeout, "the standby is far behind", func(s status) bool {
+			return s.Keepers[0].State == "replaying" || s.Keepers[1].State == "replaying"
+		})
+	}
+
+	createLag()
+	wantRefusal(t, c, "--in-place", "restart", "--all", "--dry-run")
+	out := c.Ctl("restart", "--all", "--in-place")
+	if strings.Count(out, "restarted in") != 2 || !strings.Contains(out, "behind the master") {
+		t.Errorf("stolonctl restart printed %q, want two restarts and the lag", out)
+	}
+
+	// The command is frozen until the new standby lags too. Its base backup waits for the checkpointer meanwhile.
+	oldDB := c.DB(standby).UID
+	master.SignalServer("checkpointer", unix.SIGSTOP)
+	ctl := c.StartCtl("reinit", "--last-standby", standby.UID)
+	c.AwaitData(waitTimeout, "the standby has a new db", func(cd *cluster.ClusterData) bool {
+		return cd.DBOf(standby.UID).UID != oldDB
+	})
+	ctl.AwaitLog(waitTimeout, 0, standby.UID+": joining")
+	ctl.Freeze()
+	master.SignalServer("checkpointer", unix.SIGCONT)
+	c.AwaitHealthy(waitTimeout, 2)
+	createLag()
+	ctl.Resume()
+	if code := ctl.AwaitExit(waitTimeout); code != 0 || !ctl.Logged(0, "behind the master") {
+		t.Errorf("stolonctl reinit: exit status %d, %q, want success and the lag", code, ctl.Log())
+	}
 }
 
 // inSync returns the synchronous standbys.

@@ -139,6 +139,12 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	original := a.Ctl("spec")
 	wantRefusal(t, a, "leads to a primary", demoteArgs(a, a.StandbyConfig())...)
 
+	// A dry run makes the same checks.
+	awaitStatus(t, a, waitTimeout, "healthy", func(s status) bool { return s.Condition == "healthy" })
+	nowhere := harness.Spec{"standbySettings": harness.Spec{"primaryConninfo": "host=127.0.0.1 port=1 user=repl"}}
+	wantRefusal(t, a, "connect to the other site", append(demoteArgs(a, nowhere), "--dry-run")...)
+	wantRefusal(t, a, "leads to a primary", append(demoteArgs(a, a.StandbyConfig()), "--dry-run")...)
+
 	// Writes would pause until the other site's replay is resumed.
 	b.Keepers[0].SQL().Query("select pg_wal_replay_pause()")
 	wantRefusal(t, a, "took longer than", append(demoteArgs(a, b.StandbyConfig()), "--timeout=3s")...)
@@ -180,7 +186,14 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	a.Ctl("update", original)
 
 	// The other site is promoted too, and writes past the position of the next token, which there must not be.
-	b.Ctl("promote", "--yes")
+	harness.Await(t, waitTimeout, "promote warns that the other site streams", func() (string, bool) {
+		_, stderr, _ := b.RunCtl("", "promote", "--dry-run")
+		return stderr, strings.Contains(stderr, "BOTH SITES ACCEPT WRITES")
+	})
+	_, stderr, code := b.RunCtl("", "promote", "--yes")
+	if code != 0 || !strings.Contains(stderr, "BOTH SITES ACCEPT WRITES") || !strings.Contains(stderr, "promoted: ") {
+		t.Fatalf("promote beside a primary that streams: exit status %d and %q, want a warning and a result", code, stderr)
+	}
 	b.Keepers[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 	b.Keepers[0].SQL().Query("create table diverged as select generate_series(1, 100000)")
 	wantRefusal(t, a, "leads to a primary", demoteArgs(a, b.StandbyConfig())...)

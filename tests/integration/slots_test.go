@@ -196,8 +196,8 @@ func TestFormerMasterDropsItsSlots(t *testing.T) {
 	wantSlots(bystander, "backup")
 }
 
-// Each command that moves the master warns of slots and unlogged tables. A switchover names those that
-// it has lost, in any database, and so does the history.
+// Each command that moves the master names the slots and unlogged tables beforehand, in any database. A switchover
+// also names those that it has lost, and so does the history.
 func TestPlannedChangesListTheirLosses(t *testing.T) {
 	t.Parallel()
 	latin1 := harness.FastSpec(harness.Spec{"newConfig": harness.Spec{"locale": "C", "encoding": "LATIN1"}})
@@ -216,7 +216,7 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 	}
 	master.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	const table = `sequences: "my app".public.cache`
-	wantLosses := func(slot string, args ...string) {
+	wantLosses := func(slot string, args ...string) string {
 		t.Helper()
 		stdout, stderr, code := c.RunCtl("", args...)
 		out := strings.Join(strings.Fields(stdout+stderr), " ")
@@ -227,27 +227,32 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 		if strings.Contains(out, "not inspected") {
 			t.Errorf("stolonctl %v has not inspected every database:\n%s", args, out)
 		}
+		return out
 	}
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 	awaitStatus(t, c, waitTimeout, "a successor", func(s status) bool { return s.Failover.Successor != "" })
 	for _, args := range [][]string{
 		{"switchover"}, {"switchover", "--at", "03:00"}, {"failkeeper", master.UID}, {"restart", master.UID},
 	} {
-		if out := c.Ctl(append(args, "--dry-run")...); !strings.Contains(out, "unlogged tables") {
-			t.Errorf("stolonctl %v --dry-run doesn't warn:\n%s", args, out)
-		}
+		wantLosses("backup", append(args, "--dry-run")...)
 	}
 	if now, _ := c.Roles(); now != master {
 		t.Fatalf("a dry run moved the master to %s", now.UID)
 	}
 
-	wantLosses("backup", "switchover", "--yes")
+	out := wantLosses("backup", "switchover", "--yes")
+	if !strings.Contains(out, "will be lost with the master") || strings.Count(out, table) != 2 {
+		t.Errorf("switchover --yes doesn't name the table both beforehand and afterwards:\n%s", out)
+	}
 	wantLosses("backup", "history", "--explain", "1")
 
 	c.AwaitHealthy(2*waitTimeout, 2)
 	awaitStatus(t, c, waitTimeout, "a successor", func(s status) bool { return s.Failover.Successor != "" })
 	standbys[0].SQL().Query("select pg_create_physical_replication_slot('archive', true)")
-	c.Ctl("failkeeper", standbys[0].UID)
+	_, stderr, code := c.RunCtl("", "failkeeper", standbys[0].UID)
+	if code != 0 || !strings.Contains(stderr, "COMMITS MAY BE LOST") || !strings.Contains(stderr, "stolonctl switchover") {
+		t.Errorf("failkeeper with asynchronous replication: exit code %d, %q", code, stderr)
+	}
 	c.AwaitMaster(waitTimeout, master)
 	c.AwaitHistory(waitTimeout, "replication slots: archive")
 }

@@ -196,6 +196,43 @@ func TestWipedStore(t *testing.T) {
 	}
 }
 
+// protocol.md K9. The store comes back empty, and a job runs "stolonctl init --yes", as those of 0.17's charts do.
+func TestInitOnEmptiedStoreKeepsTheData(t *testing.T) {
+	t.Parallel()
+	c, master := contradicted(t)
+	c.Sentinels[0].Stop()
+	c.Sentinels[0].InitialSpec = ""
+	c.Sentinels[0].Start()
+	c.Leader()
+	spec := c.WriteSpec(harness.FastSpec(nil))
+
+	wipe(t, c)
+	_, stderr, code := c.RunCtl("", "init", "--yes", "--file", spec)
+	if code != 0 || !strings.Contains(stderr, "no keeper's data is discarded") {
+		t.Errorf("init: exit code %d, %q", code, stderr)
+	}
+	awaitProblem(t, c, "keepers hold data of another cluster", "Keepers with data: "+c.Keepers[0].UID+" "+c.Keepers[1].UID,
+		event.AdoptCommand(master.UID))
+
+	// The job runs again, and an operator declines a second init, which would discard the data.
+	uid := c.Data().Cluster.UID
+	c.Ctl("init", "--yes", "--if-not-exists", "--file", spec)
+	if _, stderr, _ := c.RunCtl("no\n", "init"); !strings.Contains(stderr, uid) || !strings.Contains(stderr, "hold data") {
+		t.Errorf("a second init names neither cluster %s nor the keepers with data: %q", uid, stderr)
+	}
+	harness.Consistently(t, 3*time.Second, "no database is created", func() (string, bool) {
+		cd := c.Data()
+		return harness.Summary(cd), cd.Cluster.UID == uid && len(cd.DBs) == 0
+	})
+	untouched(t, c)
+
+	advice := strings.Fields(strings.ReplaceAll(event.AdoptCommand(master.UID), "'", ""))
+	if _, stderr, code := c.RunCtl("yes\n", advice[1:]...); code != 0 {
+		t.Fatalf("%s: exit code %d, %q", advice, code, stderr)
+	}
+	awaitRecovered(t, c, "1")
+}
+
 // The store is wiped and no cluster is initialised. Clients are disconnected, PostgreSQL keeps
 // running, and restoring the cluster data recovers the cluster.
 func TestWipedStoreWithoutInitialSpec(t *testing.T) {

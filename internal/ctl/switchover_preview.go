@@ -1,0 +1,110 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/status"
+	"stolon/internal/status/live"
+)
+
+// This file has what the commands that move the master find out beforehand: whether the leading sentinel would refuse,
+// and what would be lost.
+
+const (
+	// previewTimeout is how long a command waits for a cluster.OpPreview. The keeper works on it for half of that time,
+	// and then answers with what it has found.
+	previewTimeout = 10 * time.Second
+	// urgentPreviewTimeout replaces it for an urgent actionPlan that nobody reads before it is applied.
+	urgentPreviewTimeout = time.Second
+)
+
+// errNoVerdict reports that a dry run can't predict the decision of the leading sentinel.
+var errNoVerdict = errors.New("can't tell whether the switchover would be refused")
+
+// predictSwitchover returns why a switchover or a demotion would be refused in the present state, or errNoVerdict.
+func predictSwitchover(s live.Snapshot, args cluster.OperationArgs) error {
+	if s.State.Operation(cluster.OpSwitchover) != nil {
+		return errors.New("another switchover is in progress; try again when it has finished")
+	}
+	if s.Report.Verdicts != status.Current {
+		return fmt.Errorf("%w: %s", errNoVerdict, s.Report.Verdicts.Explanation())
+	}
+
+	verdicts := s.State.Sentinels[s.Leader].Verdicts
+	why := verdicts.SwitchoverRefusals[args.To]
+	switch target := s.Report.Keeper(args.To); {
+	case args.Upstream != nil:
+		// A demotion needs no target. A refusal that concerns the whole cluster is the same without --force.
+		if why != verdicts.UnforcedRefusal {
+			why = ""
+		}
+	case target.UID != "" && !receivesWAL(target):
+		why = cmp.Or(why, fmt.Sprintf("keeper %s doesn't stream from the master (%s)", args.To, target.State))
+	case args.To == "" && s.Report.Failover.Impossible:
+		why = cmp.Or(why, s.Report.Failover.Why)
+	}
+	if !args.Force {
+		why = cmp.Or(why, verdicts.UnforcedRefusal)
+	}
+	if why != "" {
+		return errors.New(cluster.Printable(why))
+	}
+	return nil
+}
+
+// announceMove prints what is lost with the master, and warns if its successor may sort text in another order.
+func (e *env) announceMove(plan actionPlan) {
+	s, err := e.loadSnapshot()
+	if err != nil {
+		e.announce(describeLosses(nil, nil)) // the command's next request reports the error
+		return
+	}
+	successor := cmp.Or(plan.successor, s.Report.Failover.Successor)
+	timeout := previewTimeout
+	if plan.urgent && !e.dryRun && !e.prompts(plan.prompt) {
+		timeout = urgentPreviewTimeout
+	}
+
+	result, _ := e.preview(s, nil, timeout) // without an answer the losses are described in general
+	e.announce(describeLosses(result.Inventory, s.State.Keepers[successor].SyncedSlots))
+	for _, p := range status.CollationProblems(s.State.Keepers, s.Report.Master, successor) {
+		e.warnf("%s", cluster.Printable(p.String()))
+	}
+}
+
+// preview executes a cluster.OpPreview; upstream is nil except for a demotion. An error means that the master's keeper
+// has not answered.
+func (e *env) preview(s live.Snapshot, upstream *cluster.StandbyConfig, timeout time.Duration) (cluster.Result, error) {
+	master := s.Report.Keeper(s.Report.Master)
+	if master.State != status.Running || s.State.Keepers[master.UID].Protocol.IsLegacy() {
+		return cluster.Result{}, errors.New(`the master is not ready, or its keeper runs 0.17; see "stolonctl status"`)
+	}
+
+	op := e.newOperation(cluster.OpPreview, s.State.Data.TargetOf(s.State.Data.Master()))
+	op.Args = cluster.OperationArgs{Timeout: timeout / 2, Upstream: upstream}
+	progress, err := e.executeContext(context.Background(), execution{op: op, timeout: timeout})
+	if err != nil {
+		return cluster.Result{}, errors.New(err.Error()) // not an unknown outcome: a preview changes nothing
+	}
+	return *progress.Result, nil
+}
+
+// describeLosses says what is lost if a standby with these synchronised slots replaces the master. The inventory is nil
+// if it is unknown. The text is "" if nothing is lost.
+func describeLosses(inventory *cluster.Inventory, syncedSlots []string) string {
+	if inventory == nil {
+		return "PostgreSQL doesn't replicate unlogged tables or your own replication slots. The master's keeper has " +
+			"not listed them; if there are any, they will be lost with the master."
+	}
+	losses := inventory.Losses(syncedSlots)
+	if len(losses) == 0 {
+		return ""
+	}
+	return "This is not replicated, and will be lost with the master: " + strings.Join(losses, "; ") + "."
+}
