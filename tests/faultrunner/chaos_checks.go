@@ -99,8 +99,10 @@ func (x *trial) mayLoseCommits() bool {
 		return false
 	}
 	isUnplanned := func(name string) bool {
-		isFailure := slices.Contains([]effect{masterCrashes, masterLost, masterUnreachable}, events[name].effect)
-		return isFailure && name != "failkeeper"
+		if name == "failkeeper" { // it loses commits only if its successor can't receive the master's last WAL in time
+			return slices.Contains(x.masters[1:], x.slowed)
+		}
+		return slices.Contains([]effect{masterCrashes, masterLost, masterUnreachable}, events[name].effect)
 	}
 	return len(x.masters) > 1 && (isUnplanned(x.choices[dimEvent]) || isUnplanned(x.choices[dimSecond]))
 }

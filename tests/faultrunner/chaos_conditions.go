@@ -21,7 +21,8 @@ const lagMegabytes = 40
 var conditions = map[string]condition{
 	none: {weight: 8, begin: func(*trial) func() { return noRepair }},
 	receiveLag: {weight: 3, begin: func(x *trial) func() {
-		undo := x.slowLink(x.spare())
+		x.slowed = x.spare()
+		undo := x.slowLink(x.slowed)
 		x.createLag()
 		return undo
 	}},

@@ -14,11 +14,6 @@ var knownExceptions = []struct {
 	symptom symptom
 	matches func(*trial, finding) bool
 }{
-	// Guarantee 4 includes failkeeper, which elects a standby even if that has not received the master's last WAL.
-	{"failkeeper-loses-commits", lostCommit, func(x *trial, _ finding) bool {
-		c := x.choices
-		return c[dimEvent] == "failkeeper" && !c.isSynchronous() && c[dimCondition] == receiveLag && len(x.masters) > 1
-	}},
 	// The condition is "impaired", which means that clients are served, although none can commit.
 	{"impaired-without-commits", falseService, func(_ *trial, f finding) bool {
 		// The cluster may still be called healthy at first.
@@ -32,11 +27,6 @@ var knownExceptions = []struct {
 		return !slices.ContainsFunc(f.samples, func(s statusSample) bool {
 			return s.Condition != status.Interrupted || !strings.Contains(strings.ToLower(s.Summary), "switchover")
 		})
-	}},
-	// "reinit" and "restart --all" wait until the standby lags by less than 16 MB.
-	{"request-waits-for-lagging-standby", requestHangs, func(x *trial, _ finding) bool {
-		c := x.choices
-		return (c[dimEvent] == "reinit" || c[dimEvent] == "restart") && c[dimCondition] == receiveLag && !x.isSecond
 	}},
 }
 

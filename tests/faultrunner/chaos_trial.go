@@ -35,6 +35,7 @@ type trial struct {
 	// masters has the keepers through which clients were served, in order.
 	masters       []*harness.Keeper
 	reinitialized *harness.Keeper // the keeper for which a base backup was requested
+	slowed        *harness.Keeper // the standby whose link to the master is slow
 
 	findings []finding
 	notes    []string
