@@ -25,6 +25,16 @@ func contradicted(t *testing.T) (c *harness.Cluster, master *harness.Keeper) {
 	return c, master
 }
 
+// withoutInitialSpec is contradicted with a sentinel that creates no cluster in an empty store.
+func withoutInitialSpec(t *testing.T) (c *harness.Cluster, master *harness.Keeper) {
+	c, master = contradicted(t)
+	c.Sentinels[0].Stop()
+	c.Sentinels[0].InitialSpec = ""
+	c.Sentinels[0].Start()
+	c.Leader()
+	return c, master
+}
+
 // awaitProblem waits until "stolonctl status" reports the problem.
 func awaitProblem(t *testing.T, c *harness.Cluster, texts ...string) {
 	t.Helper()
@@ -199,11 +209,7 @@ func TestWipedStore(t *testing.T) {
 // protocol.md K9. The store comes back empty, and a job runs "stolonctl init --yes", as those of 0.17's charts do.
 func TestInitOnEmptiedStoreKeepsTheData(t *testing.T) {
 	t.Parallel()
-	c, master := contradicted(t)
-	c.Sentinels[0].Stop()
-	c.Sentinels[0].InitialSpec = ""
-	c.Sentinels[0].Start()
-	c.Leader()
+	c, master := withoutInitialSpec(t)
 	spec := c.WriteSpec(harness.FastSpec(nil))
 
 	wipe(t, c)
@@ -237,11 +243,7 @@ func TestInitOnEmptiedStoreKeepsTheData(t *testing.T) {
 // running, and restoring the cluster data recovers the cluster.
 func TestWipedStoreWithoutInitialSpec(t *testing.T) {
 	t.Parallel()
-	c, master := contradicted(t)
-	c.Sentinels[0].Stop()
-	c.Sentinels[0].InitialSpec = ""
-	c.Sentinels[0].Start()
-	c.Leader()
+	c, master := withoutInitialSpec(t)
 	data := c.Ctl("clusterdata", "read")
 	pids := map[*harness.Keeper]int{}
 	for _, k := range c.Keepers {
