@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -90,7 +91,7 @@ type OperationArgs struct {
 // IsFor reports whether the keeper that self identifies must execute the operation.
 func (op Operation) IsFor(self OperationTarget) bool {
 	sameDB := op.Target.ClusterUID == self.ClusterUID && op.Target.DBUID == self.DBUID
-	return !op.Kind.IsForLeader() && sameDB
+	return slices.Contains(OperationKinds(), op.Kind) && !op.Kind.IsForLeader() && sameDB
 }
 
 // Operations holds the existing operations by kind. It is never modified, only replaced.
