@@ -87,7 +87,7 @@ func (n *Nemesis) SnapshotDisk(h *world.Host) (rollBack func(downtime time.Durat
 
 		then, now := world.ParseDBState(files[world.DBStateFile]), world.ParseDBState(h.StateFiles()[world.DBStateFile])
 		sameDB := then.UID == now.UID && !then.Initializing && !now.Initializing
-		if sameDB && isRepairable(w, now.UID) && isDetectable(w, now.UID, position) {
+		if sameDB && isRepairable(w, now.UID) && IsDetectable(w, now.UID, position) {
 			w.Trace.Printf("fault: roll back the disk of %s", h.Keeper)
 			h.RolledBackFrom.Store(uint64(h.Instance.State().Position))
 			restore()
@@ -100,8 +100,8 @@ func (n *Nemesis) SnapshotDisk(h *world.Host) (rollBack func(downtime time.Durat
 	}
 }
 
-// isDetectable reports whether the store records that the db has been beyond a position.
-func isDetectable(w *world.World, db string, position wal.LSN) bool {
+// IsDetectable reports whether the store records that the db has been beyond a position.
+func IsDetectable(w *world.World, db string, position wal.LSN) bool {
 	recorded := w.Store.State().Replayed.ValidUnder(w.ClusterData().Cluster.Status.Master)[db]
 	return max(recorded.Position, recorded.Attested) > position
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"stolon/tests/sim/faults"
+	"stolon/tests/sim/invariants"
 	"stolon/tests/sim/world"
 )
 
@@ -47,8 +48,12 @@ func masterRolledBackInStoreOutage(n *faults.Nemesis) {
 	}
 	defer allowFailover(n)()
 
+	// A disk is rolled back only if the store has a later position. Sentinels that record none must not escape by that.
 	rollBack := n.SnapshotDisk(master.Host)
-	w.Sleep(2*w.Config.SleepInterval() + time.Second) // until the store has a later position
+	db, position := w.ClusterData().Master().UID, master.Host.Instance.State().Position
+	if !n.Check.Await(w.Config.RecoveryTimeout, func() bool { return faults.IsDetectable(w, db, position) }) {
+		n.Check.Failf(invariants.Recovery, "the store records no position of the master beyond %s (K14)", position)
+	}
 	startStore := n.StopStore()
 	reconnect := w.Network.Partition(n.ReplicationLinks(master)...)
 	w.Sleep(w.Config.Spec.Settings().ProxyTimeout.Duration + n.RNG.Duration(20*time.Second, 30*time.Second))
