@@ -108,6 +108,14 @@ func (r UpgradeRequest) NewParameters(old map[string]string) map[string]string {
 	return parameters
 }
 
+// OldParameters returns the pgParameters for a return to the old version, given the present ones, which may be nil.
+func (u *Upgrade) OldParameters(present map[string]string) map[string]string {
+	parameters := cloneMap(present)
+	maps.DeleteFunc(parameters, func(name, _ string) bool { _, set := u.Parameters[name]; return set })
+	maps.Copy(parameters, u.Replaced)
+	return parameters
+}
+
 // LocatesArchive reports whether the parameter may say where an instance with these pgParameters archives its WAL.
 func LocatesArchive(name string, parameters map[string]string) bool {
 	if parameters["archive_library"] != "" { // it replaces the command, and has parameters of its own

@@ -269,15 +269,11 @@ func revertUpgrade(d *draft, u *cluster.Upgrade) {
 	case d.data.Keepers[u.Fallback] == nil:
 		reportLostFallback(d, u, "it has been removed")
 	case awaitFence(d, c):
-		parameters := maps.Clone(d.data.Cluster.Spec.PGParameters)
-		maps.DeleteFunc(parameters, func(name, _ string) bool { _, set := u.Parameters[name]; return set })
-		maps.Copy(parameters, u.Replaced)
-
 		u.Phase = cluster.UpgradeReverting
 		if c.Master.KeeperUID != u.Fallback {
 			u.Master.KeeperUID = c.Master.KeeperUID // for reportLostFallback
 		}
-		master := replaceDBs(d, u, u.Fallback, parameters)
+		master := replaceDBs(d, u, u.Fallback, u.OldParameters(d.data.Cluster.Spec.PGParameters))
 		master.Status.TimelineID, master.Status.XLogPos = u.Timeline, u.Position // protocol.md K22
 	}
 }

@@ -16,7 +16,7 @@ type upgrading struct {
 	fault func(*cluster.KeeperInfo)
 }
 
-func requestUpgrade(t *testing.T, synchronous bool, request cluster.UpgradeRequest) *upgrading {
+func newUpgrading(t *testing.T, synchronous bool) *upgrading {
 	idle, err := plantest.Idle(3)
 	if err != nil {
 		t.Fatal(err)
@@ -24,6 +24,11 @@ func requestUpgrade(t *testing.T, synchronous bool, request cluster.UpgradeReque
 	c := &upgrading{Cluster: idle, t: t, fault: func(*cluster.KeeperInfo) {}}
 	c.In.Data.Cluster.Spec.SynchronousReplication = &synchronous
 	c.tick(5)
+	return c
+}
+
+func requestUpgrade(t *testing.T, synchronous bool, request cluster.UpgradeRequest) *upgrading {
+	c := newUpgrading(t, synchronous)
 	c.In.Operations = cluster.Operations{cluster.OpUpgrade: {
 		ID: "op", Kind: cluster.OpUpgrade, Target: c.In.Data.TargetOf(c.In.Data.Master()),
 		Args: cluster.OperationArgs{Upgrade: &request},

@@ -18,6 +18,8 @@ import (
 type Cluster struct {
 	In    plan.Input
 	State detector.State
+	// OnPass, unless nil, is called with each decision of Tick, before In has changed.
+	OnPass func(plan.Decision)
 
 	heartbeats int
 }
@@ -78,7 +80,10 @@ func (c *Cluster) Tick(edit func(*cluster.KeeperInfo)) error {
 func (c *Cluster) converge() error {
 	for range 20 {
 		var d plan.Decision
-		if d, c.State = c.Pass(); d.Data == nil {
+		if d, c.State = c.Pass(); c.OnPass != nil {
+			c.OnPass(d)
+		}
+		if d.Data == nil {
 			return nil
 		}
 		c.In.Data, c.In.Records = d.Data, d.Records
