@@ -340,6 +340,9 @@ type ProxyInfo struct {
 // FailsToReach reports whether the proxy's latest probe of the master has failed, and the master has answered none of
 // its sessions for half of failInterval.
 func (p ProxyInfo) FailsToReach(masterDB string, failInterval time.Duration) bool {
-	servesSessions := p.Served > 0 && p.Served < failInterval/2
-	return p.Probe.DB == masterDB && p.Probe.Result == ProbeFailed && !servesSessions
+	return p.Probe.DB == masterDB && p.Probe.Result == ProbeFailed && !p.servesSessions(failInterval)
+}
+
+func (p ProxyInfo) servesSessions(failInterval time.Duration) bool {
+	return p.Served > 0 && p.Served < failInterval/2
 }

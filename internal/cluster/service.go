@@ -36,6 +36,9 @@ func (l Login) IsFatal() bool { return l.Failure == LoginBroken || l.Failure == 
 // IsRefused reports whether logins fail although the postmaster answers.
 func (l Login) IsRefused() bool { return l.Failure != "" && !l.IsFatal() }
 
+// ExcludesClients reports whether the logins of other roles fail too, although the postmaster answers.
+func (l Login) ExcludesClients() bool { return l.Failure == LoginFull || l.Failure == LoginBlocked }
+
 // ShowsServing reports whether the failure is that of a working server, which may serve other clients.
 func (l Login) ShowsServing() bool {
 	return l.Failure == LoginRejected || l.Failure == LoginNoSocket || l.Failure == LoginFull

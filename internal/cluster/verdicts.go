@@ -7,8 +7,22 @@ type Verdicts struct {
 	SilentKeepers []string `json:"silentKeepers,omitempty"`
 	SilentProxies []string `json:"silentProxies,omitempty"`
 
-	// Master is the UID of the DB that Candidates could replace; "" while the cluster is initializing.
+	// Master is the UID of the DB that the following fields are about; "" while the cluster is initializing.
 	Master string `json:"master,omitempty"`
+	// ReportedOutage is the result of View.ReportedOutage when the verdicts were reached. They are outdated as soon as
+	// the store has another result. If the leader hangs, that lasts until it is replaced.
+	ReportedOutage Outage `json:"reportedOutage,omitempty"`
+	// Outage says why no client is served. NeedsOperator is true if no process can end that.
+	Outage        Outage `json:"outage,omitempty"`
+	NeedsOperator bool   `json:"needsOperator,omitempty"`
+
+	// Cause is why the master should be replaced, or "". Waiting, unless "", is why it stays for now. They disregard a
+	// pause.
+	Cause   string `json:"cause,omitempty"`
+	Waiting string `json:"waiting,omitempty"`
+	// KeptWithoutKeeper is true if the master's keeper is silent, but the master stays for as long as it serves clients.
+	KeptWithoutKeeper bool `json:"keptWithoutKeeper,omitempty"`
+
 	// Candidates has the UIDs of the keepers that could take over if the master failed now, the best first. It
 	// disregards a pause.
 	Candidates []string `json:"candidates,omitempty"`

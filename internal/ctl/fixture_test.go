@@ -243,15 +243,23 @@ func (f *fixture) upgradeProcesses() {
 // publishCandidates makes the sentinels publish that these keepers could replace the master.
 func (f *fixture) publishCandidates(keepers ...string) {
 	f.t.Helper()
+	verdicts := &cluster.Verdicts{Master: f.data().Cluster.Status.Master, Candidates: keepers}
+	if len(keepers) == 0 {
+		verdicts.WhyNoCandidate = "no other healthy standby is close enough to it"
+	}
+	f.publishVerdicts(verdicts)
+}
+
+// publishVerdicts makes the sentinels publish these verdicts on the present heartbeats.
+func (f *fixture) publishVerdicts(verdicts *cluster.Verdicts) {
+	f.t.Helper()
 	st, err := f.store.State(f.t.Context())
 	if err != nil {
 		f.t.Fatal(err)
 	}
 
-	verdicts := &cluster.Verdicts{Master: st.Data.Cluster.Status.Master, Candidates: keepers}
-	if len(keepers) == 0 {
-		verdicts.WhyNoCandidate = "no other healthy standby is close enough to it"
-	}
+	verdicts.ReportedOutage = st.ReportedOutage(verdicts.SilentKeepers, verdicts.SilentProxies)
+	verdicts.Outage = verdicts.ReportedOutage
 	for uid, info := range st.Sentinels {
 		info.Protocol, info.Verdicts = cluster.CurrentProtocol, verdicts
 		f.put(f.store.Raw().SentinelKey(uid), string(store.Encode(info)))

@@ -104,6 +104,40 @@ func TestResumeIsRejectedIfItWouldCauseFailover(t *testing.T) {
 	})
 }
 
+// Whether the master is replaced after the pause is the leader's verdict.
+func TestResumeFollowsTheVerdict(t *testing.T) {
+	for name, tt := range map[string]struct {
+		edit    func(*cluster.Verdicts)
+		refusal string
+	}{
+		"replaced":     {func(*cluster.Verdicts) {}, "keeper keeper0 takes over"},
+		"kept":         {func(v *cluster.Verdicts) { v.KeptWithoutKeeper = true }, ""},
+		"no candidate": {func(v *cluster.Verdicts) { v.Candidates = nil }, ""},
+		"outdated":     {func(v *cluster.Verdicts) { v.KeptWithoutKeeper, v.Master = true, "former" }, "is unknown"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				f.load("async")
+				f.upgradeProcesses()
+				f.run("", "pause")
+				master := f.data().Master()
+				verdicts := &cluster.Verdicts{
+					SilentKeepers: []string{master.Spec.KeeperUID}, Master: master.UID, Candidates: []string{"keeper0"},
+				}
+				tt.edit(verdicts)
+				f.publishVerdicts(verdicts)
+
+				if tt.refusal == "" {
+					f.mustRun("", "resume")
+				} else if r := f.run("", "resume"); r.code != 1 || !strings.Contains(r.stderr, tt.refusal) {
+					t.Errorf("got %+v, want code 1 and %q", r, tt.refusal)
+				}
+			})
+		})
+	}
+}
+
 // A sentinel whose clock is past the end of the pause ends it at once. The operator must not believe that the cluster
 // is paused.
 func TestPauseFailsIfItExpiresImmediately(t *testing.T) {

@@ -35,20 +35,29 @@ func runResume(e *env, _ []string) error {
 	return e.runPlan(plan)
 }
 
-// failoverRisk returns a warning if the end of the pause would cause a failover, and "" otherwise. If the master's
-// keeper isn't running, the master is replaced although its PostgreSQL may be serving clients.
+// failoverRisk returns a warning if the end of the pause may cause a failover, and "" otherwise. A master whose keeper
+// isn't running may be replaced although its PostgreSQL is serving clients.
 func failoverRisk(e *env) string {
 	s, err := e.loadSnapshot()
 	if err != nil || s.Report.Paused == nil {
 		return "" // resume reports both
 	}
-	for _, k := range s.Report.Keepers {
-		if k.Role == status.Master && k.IsAbsent() {
-			return fmt.Sprintf("the master's keeper, %s, is not running (%s): if it isn't started within failInterval, "+
-				"another keeper takes over", k.UID, k.State)
-		}
+	master := s.Report.Keeper(s.Report.Master)
+	if !master.IsAbsent() {
+		return ""
 	}
-	return ""
+
+	absence := fmt.Sprintf("the master's keeper, %s, is not running (%s)", master.UID, master.State)
+	if s.Report.Verdicts != status.Current {
+		return fmt.Sprintf("%s, and whether another keeper would take over is unknown, because %s",
+			absence, s.Report.Verdicts.Explanation())
+	}
+	verdicts := s.State.Sentinels[s.Leader].Verdicts
+	if verdicts.KeptWithoutKeeper || len(verdicts.Candidates) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s: if it isn't started within failInterval, keeper %s takes over",
+		absence, cluster.Printable(verdicts.Candidates[0]))
 }
 
 func resume(e *env) error {

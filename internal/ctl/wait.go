@@ -75,6 +75,9 @@ func checkSettled(rep status.Report) error {
 	if rep.Condition != status.Healthy {
 		return fmt.Errorf("it is %s", rep.Condition)
 	}
+	if rep.Switchover != "" {
+		return errors.New("a switchover is in progress")
+	}
 	if rep.Verdicts == status.Pending {
 		return errors.New(rep.Verdicts.Explanation())
 	}

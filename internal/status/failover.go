@@ -14,6 +14,11 @@ type Failover struct {
 	// Impossible is true if no keeper could take over. If neither it nor Successor is set, that is unknown.
 	Impossible bool   `json:"impossible,omitempty"`
 	Why        string `json:"reason,omitempty"` // why there is no Successor
+	// Cause is why the leading sentinel would replace the master now, or "". Waiting, unless "", is why it doesn't.
+	Cause   string `json:"cause,omitempty"`
+	Waiting string `json:"waiting,omitempty"`
+	// KeptWithoutKeeper is true if the master's keeper is silent, but the master stays for as long as it serves clients.
+	KeptWithoutKeeper bool `json:"keptWithoutKeeper,omitempty"`
 	// LossBytes is how much of the master's WAL the successor lacked according to the last reports.
 	// With synchronous replication, that WAL contains no acknowledged commit.
 	LossBytes   uint64 `json:"lossBytes"`
@@ -21,7 +26,7 @@ type Failover struct {
 	Text        string `json:"text"`
 }
 
-// failover describes the leader's candidates.
+// failover describes the leader's verdict and its candidates.
 func (b *builder) failover() Failover {
 	if !b.isInitialized() {
 		const why = "the cluster has no master yet"
@@ -29,7 +34,13 @@ func (b *builder) failover() Failover {
 	}
 
 	verdicts := b.report.Verdicts
-	f := Failover{Synchronous: b.master.Spec.SynchronousReplication, Why: verdicts.Explanation()}
+	f := Failover{
+		Why:               verdicts.Explanation(),
+		Cause:             b.verdicts.Cause,
+		Waiting:           b.verdicts.Waiting,
+		KeptWithoutKeeper: b.verdicts.KeptWithoutKeeper,
+		Synchronous:       b.master.Spec.SynchronousReplication,
+	}
 	switch {
 	case b.Pause != nil:
 		f.Why = "the cluster is paused"
@@ -51,12 +62,27 @@ func (b *builder) failover() Failover {
 	return f
 }
 
-func (b *builder) describeFailover(f Failover) string {
-	condition := "fails"
-	if master, _ := b.report.masterKeeper(); master.IsAbsent() || master.isPostgresDown() {
-		condition = "does not recover"
+// describeVerdict says when the successor takes over.
+func (b *builder) describeVerdict(f Failover) string {
+	master, _ := b.report.masterKeeper()
+	isKept := f.KeptWithoutKeeper && b.verdicts.Outage == cluster.NoOutage
+	switch {
+	case isKept && b.report.StandbyCluster:
+		return fmt.Sprintf("The master is kept while it serves clients. If it stops, %s takes over.", f.Successor)
+	case isKept:
+		return fmt.Sprintf("The master is kept while clients commit. If they can't, %s takes over.", f.Successor)
+	case f.Waiting != "":
+		return fmt.Sprintf("Although %s, the sentinel is %s. The next master would be %s.", f.Cause, f.Waiting, f.Successor)
+	case f.Cause != "":
+		return fmt.Sprintf("The master is being replaced, because %s. The best candidate is %s.", f.Cause, f.Successor)
+	case master.IsAbsent() || master.isPostgresDown():
+		return fmt.Sprintf("If the master does not recover, %s takes over.", f.Successor)
 	}
-	text := fmt.Sprintf("If the master %s, %s takes over. ", condition, f.Successor)
+	return fmt.Sprintf("If the master fails, %s takes over.", f.Successor)
+}
+
+func (b *builder) describeFailover(f Failover) string {
+	text := b.describeVerdict(f) + " "
 
 	switch {
 	case f.Synchronous:

@@ -1,6 +1,7 @@
 package status_test
 
 import (
+	"cmp"
 	"time"
 
 	"stolon/internal/cluster"
@@ -13,8 +14,9 @@ import (
 // two proxies. Its methods inject faults.
 type fixture struct {
 	status.Input
-	revision int64
-	verdicts *cluster.Verdicts // of the leader
+	revision    int64
+	verdicts    *cluster.Verdicts // of the leader
+	leaderHangs bool              // so its verdicts stay those on the healthy cluster
 }
 
 var now = time.Date(2026, 12, 24, 3, 0, 0, 0, time.UTC)
@@ -149,6 +151,16 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 		},
 	}
 	s.recordWrite(uid)
+}
+
+// build returns the report after the leader has judged the heartbeats. Unless a scenario says otherwise, its verdict
+// is the outage that they state.
+func (s *fixture) build() status.Report {
+	if v := s.verdicts; s.Data.Master() != nil && !s.leaderHangs {
+		v.ReportedOutage = s.ReportedOutage(v.SilentKeepers, v.SilentProxies)
+		v.Outage = cmp.Or(v.Outage, v.ReportedOutage)
+	}
+	return status.Build(s.Input)
 }
 
 // postgres returns the state that a keeper reports, for modification.

@@ -51,7 +51,15 @@ func findProblems(b *builder) []event.Problem {
 			problems = append(problems, p)
 		}
 	}
-	return append(problems, recordedProblems(b.Input)...)
+
+	master, _ := b.report.masterKeeper()
+	for _, p := range recordedProblems(b.Input) {
+		if p.Code == event.NoLogin && b.reportOf(master).Login.Failure == cluster.LoginRejected {
+			p = b.withMasterMove(p, master)
+		}
+		problems = append(problems, p)
+	}
+	return problems
 }
 
 func masterProblems(b *builder) []event.Problem {

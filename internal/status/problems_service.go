@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"stolon/internal/cluster"
@@ -30,7 +31,7 @@ func (b *builder) stall(k Keeper, kind cluster.StageKind) (cluster.Stage, bool) 
 }
 
 // loginProblems reports the instances that are alive but admit no new clients. If the keeper's own role is
-// rejected, it publishes a problem itself.
+// rejected, it publishes a problem itself, to which withMasterMove adds.
 func loginProblems(b *builder) []event.Problem {
 	var problems []event.Problem
 	for _, k := range b.report.Keepers {
@@ -41,7 +42,7 @@ func loginProblems(b *builder) []event.Problem {
 				event.Action{Do: "find the clients that hold its connection slots, in pg_stat_activity or with ss -tnp"},
 				event.Action{Do: "use a connection pool, or raise max_connections"})
 		case cluster.LoginBlocked:
-			p = event.LoginsFail.Problem(k.UID, login.Error).With(k.readLog())
+			p = b.withMasterMove(event.LoginsFail.Problem(k.UID, login.Error).With(k.readLog()), k)
 		default:
 			continue
 		}
@@ -51,6 +52,19 @@ func loginProblems(b *builder) []event.Problem {
 		problems = append(problems, p)
 	}
 	return problems
+}
+
+// withMasterMove adds the command that replaces the master to a problem of its logins, if k has the master. The
+// sentinel keeps such a master, because the cause may be replicated. A switchover would fail, since its checkpoint
+// needs a new session.
+func (b *builder) withMasterMove(p event.Problem, k Keeper) event.Problem {
+	if k.Role != Master || b.report.Failover.Impossible {
+		return p
+	}
+	move := replaceMaster(b, k)
+	move.Do = "move the master, if it rejects all clients and the standbys don't"
+	p.Remedy = append(slices.Clone(p.Remedy), move)
+	return p
 }
 
 // stalledStages reports the stalls that neither blockedWrites nor standbyProblems covers.

@@ -21,7 +21,8 @@ func blockedWrites(b *builder) []event.Problem {
 	spec := b.master.Spec
 	state := b.healthyState(b.master)
 	master, _ := b.report.masterKeeper()
-	if state == nil || !spec.SynchronousReplication || !b.postgresMayRun(master) {
+	mayWait := b.verdicts.Outage != cluster.NoOutage && !master.IsAbsent()
+	if state == nil || !spec.SynchronousReplication || !(mayWait || b.verdicts.Outage == cluster.OutageCommitsWait) {
 		return nil
 	}
 
@@ -43,7 +44,8 @@ func blockedWrites(b *builder) []event.Problem {
 			continue
 		}
 		db := b.Data.DBOf(k.UID).UID
-		missing := slices.Contains(spec.SynchronousStandbys, db) && slices.Contains(state.Missing, db)
+		disconnected := slices.Contains(state.Missing, db) || (master.IsAbsent() && !k.isServing())
+		missing := slices.Contains(spec.SynchronousStandbys, db) && disconnected
 		switch {
 		case !missing && !waitsForPlaceholder:
 		case k.IsAbsent():
@@ -62,7 +64,10 @@ func blockedWrites(b *builder) []event.Problem {
 	}
 
 	remedy := []event.Action{{Do: action}}
-	if required > 0 && !isMasterNew(b) { // otherwise a standby will connect shortly
+	switch {
+	case master.IsAbsent():
+		remedy[0].Do = "repair that standby, or start the master's keeper, without which no other standby can replace it"
+	case required > 0 && !isMasterNew(b): // otherwise a standby will connect shortly
 		remedy = append(remedy, allowWritesWithoutStandby)
 	}
 	text := event.WritesBlocked.Text() + ": " + commaList(causes) + "."

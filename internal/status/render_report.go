@@ -47,8 +47,8 @@ func headline(rep Report, s Style) string {
 // notes returns what the table of keepers has no room for.
 func notes(rep Report) []string {
 	var all []string
-	if rep.Verdicts != Current {
-		all = append(all, Sentence(rep.Verdicts.Explanation())+" A process whose SEEN is high may have failed.")
+	if note := rep.Verdicts.Note(); note != "" {
+		all = append(all, note)
 	}
 	if rep.Token != "" {
 		all = append(all, "The cluster was demoted. At the other site, run: stolonctl promote --token "+rep.Token)

@@ -17,8 +17,37 @@ var scenarios = []struct {
 }{
 	{"healthy", status.Healthy, func(*fixture) {}},
 	{"asynchronous", status.Healthy, (*fixture).asynchronous},
-	// The keeper was killed with kill -9; the sentinel waits for it.
-	{"master_silent", status.Impaired, func(s *fixture) { s.silenceKeeper("keeper0", 8*time.Second) }},
+	// The keeper was killed with kill -9, and its PostgreSQL serves clients.
+	{"master_silent", status.Impaired, func(s *fixture) {
+		s.silenceKeeper("keeper0", 8*time.Second)
+		s.verdicts.KeptWithoutKeeper = true
+	}},
+	// The same, and its synchronous standby has died since, which no heartbeat states.
+	{"master_silent_commits_wait", status.Down, func(s *fixture) {
+		s.silenceKeeper("keeper0", 40*time.Second)
+		s.silenceKeeper("keeper1", 12*time.Second)
+		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageCommitsWait, true
+	}},
+	// The leader hangs, and has not judged that the proxies have lost the master.
+	{"verdicts_outdated", status.Interrupted, func(s *fixture) {
+		s.leaderHangs = true
+		for uid, p := range s.Proxies {
+			p.Refused, p.Clients = "db0", 0
+			s.Proxies[uid] = p
+		}
+	}},
+	{"master_rejects_logins", status.Down, func(s *fixture) {
+		s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginBlocked, Error: `could not access file "absent"`}
+		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageLoginsFail, true
+	}},
+	{"switchover_prepares", status.Healthy, func(s *fixture) {
+		s.Switchover = &cluster.Switchover{Master: "db0", Target: "db1", Phase: cluster.Preparing}
+	}},
+	{"no_sentinel_commits_wait", status.Down, func(s *fixture) {
+		s.Sentinels, s.Leader = nil, ""
+		s.disconnect("db1")
+		s.recordWrite("keeper0")
+	}},
 	{"master_without_key", status.Impaired, func(s *fixture) { delete(s.Keepers, "keeper0") }},
 	{"master_killed", status.Interrupted, func(s *fixture) {
 		s.silenceKeeper("keeper0", 3*time.Second)
@@ -34,13 +63,14 @@ var scenarios = []struct {
 		p.Waiting = 41
 		s.Proxies["db1-0c2e9b1f"] = p
 	}},
-	{"standbys_killed", status.Impaired, func(s *fixture) {
+	{"standbys_killed", status.Down, func(s *fixture) {
+		s.verdicts.NeedsOperator = true
 		s.silenceKeeper("keeper1", 12*time.Second)
 		s.silenceKeeper("keeper2", 9*time.Second)
 		s.disconnect("db1", "db2")
 	}},
 	// The master was elected while neither standby could follow it, and waits for a placeholder.
-	{"no_sync_standby", status.Impaired, func(s *fixture) {
+	{"no_sync_standby", status.Interrupted, func(s *fixture) {
 		m := s.Data.Master()
 		m.Spec.SynchronousStandbys = []string{}
 		m.Status.SynchronousStandbys = nil
@@ -52,7 +82,7 @@ var scenarios = []struct {
 		s.editInfo("keeper2", func(k *cluster.KeeperInfo) { k.PostgresState = nil })
 	}},
 	// It was elected a moment ago, and the other standby is joining.
-	{"no_sync_standby_yet", status.Impaired, func(s *fixture) {
+	{"no_sync_standby_yet", status.Interrupted, func(s *fixture) {
 		m := s.Data.Master()
 		m.Spec.SynchronousStandbys = []string{}
 		m.Status.SynchronousStandbys = nil
@@ -69,6 +99,7 @@ var scenarios = []struct {
 	}},
 	// Both were killed, and the other standby was not in sync yet.
 	{"master_and_sync_standby_killed", status.Down, func(s *fixture) {
+		s.verdicts.NeedsOperator = true
 		s.silenceKeeper("keeper0", 6*time.Second)
 		s.Data.Keepers["keeper0"].Status.Healthy, s.Data.Keepers["keeper0"].Status.Ended = false, cluster.Died
 		s.silenceKeeper("keeper1", 11*time.Second)
@@ -106,10 +137,11 @@ var scenarios = []struct {
 	{"master_full", status.Impaired, func(s *fixture) {
 		s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFull, Error: "sorry, too many clients already"}
 	}},
-	{"master_disk_waits", status.Impaired, func(s *fixture) {
+	{"master_disk_waits", status.Down, func(s *fixture) {
+		s.verdicts.NeedsOperator = true
 		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk})
 	}},
-	{"sync_standby_stalls", status.Impaired, func(s *fixture) {
+	{"sync_standby_stalls", status.Interrupted, func(s *fixture) {
 		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
 		s.stall("keeper0", cluster.Stage{Kind: cluster.StageFlush, DB: "db1", Backlog: 4000})
 	}},
@@ -136,7 +168,7 @@ var scenarios = []struct {
 		})
 	}},
 	// The replication role's password was changed.
-	{"standbys_refused", status.Impaired, func(s *fixture) {
+	{"standbys_refused", status.Interrupted, func(s *fixture) {
 		s.disconnect("db1", "db2")
 		for _, standby := range []string{"keeper1", "keeper2"} {
 			s.postgres(standby).ReceiverUp = false
@@ -148,7 +180,7 @@ var scenarios = []struct {
 		}
 	}},
 	// It was killed a moment ago, and the master has noticed.
-	{"sync_standby_just_killed", status.Impaired, func(s *fixture) {
+	{"sync_standby_just_killed", status.Interrupted, func(s *fixture) {
 		s.disconnect("db1")
 		s.recordWrite("keeper0")
 	}},
@@ -220,11 +252,12 @@ var scenarios = []struct {
 			s.postgres(standby).ReceiverUp = false
 		}
 	}},
-	// The machine refuses connections, which one proxy has noticed; the other has no client.
+	// The machine refuses connections, which the proxy without clients knows only from its probe.
 	{"silent_master_refuses", status.Interrupted, func(s *fixture) {
 		s.silenceKeeper("keeper0", 9*time.Second)
 		for uid, p := range s.Proxies {
 			p.MasterSeen, p.Clients = 0, 0
+			p.Probe = cluster.Probe{DB: "db0", Result: cluster.ProbeFailed}
 			if uid == "db2-d81b6a33" {
 				p.Refused = "db0"
 			}
@@ -325,7 +358,7 @@ var scenarios = []struct {
 	}},
 	// The leader's candidates are those of the previous master.
 	{"verdicts_pending", status.Healthy, func(s *fixture) { s.verdicts.Master = "db1" }},
-	{"no_proxy", status.Down, func(s *fixture) { s.Proxies = nil }},
+	{"no_proxy", status.Down, func(s *fixture) { s.Proxies, s.verdicts.NeedsOperator = nil, true }},
 	{"postgresql_hangs", status.Interrupted, func(s *fixture) {
 		*s.postgres("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
 		s.editInfo("keeper0", func(k *cluster.KeeperInfo) { k.Activity = "it does not answer new connections" })
@@ -372,6 +405,7 @@ var scenarios = []struct {
 		s.editInfo("keeper0", func(k *cluster.KeeperInfo) { k.Stopping = true })
 	}},
 	{"paused_master_down", status.Down, func(s *fixture) {
+		s.verdicts.NeedsOperator = true
 		s.pause()
 		*s.postgres("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
 		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {

@@ -1,7 +1,7 @@
 // Package status describes a cluster from one read of the store: the role and state of each process, which keeper
 // would take over if the master died now, and each problem with its remedy. It is pure. It detects no failures and
-// ranks no candidates, but shows the verdicts of the leading sentinel. Ages, which depend on the clocks of different
-// machines, are only displayed.
+// ranks no candidates, but shows the verdicts of the leading sentinel, which also say whether clients are served. Ages,
+// which depend on the clocks of different machines, are only displayed.
 //
 // Start with Build, which returns the Report of "stolonctl status". Examine adds the checks of
 // "stolonctl doctor". Both describe what they find as an event.Problem. Package live reads the input.
@@ -38,7 +38,11 @@ type Report struct {
 	Time      time.Time `json:"time"`
 	Condition Condition `json:"condition"`
 	Summary   string    `json:"summary"`
-	Master    string    `json:"master,omitempty"` // keeper UID
+	// Outage says why no client is served, unless the cluster is being initialized or upgraded.
+	Outage cluster.Outage `json:"outage,omitempty"`
+	Master string         `json:"master,omitempty"` // keeper UID
+	// Switchover is the phase of the switchover in progress.
+	Switchover cluster.SwitchoverPhase `json:"switchover,omitempty"`
 	// StandbyCluster reports that the master is itself a standby of an external primary.
 	StandbyCluster bool `json:"standbyCluster,omitempty"`
 	// Token promotes the other site, after this cluster was demoted.
@@ -66,7 +70,7 @@ type Condition string
 const (
 	Healthy     Condition = "healthy"
 	Impaired    Condition = "impaired"    // clients are served, but there is a problem
-	Interrupted Condition = "interrupted" // clients wait, and the cluster will recover by itself
+	Interrupted Condition = "interrupted" // clients are not served, and the cluster is expected to recover
 	Down        Condition = "down"        // clients are not served until an operator acts
 )
 
@@ -158,7 +162,7 @@ type builder struct {
 	Input
 	settings cluster.Settings
 	master   *cluster.DB      // nil if there is none
-	verdicts cluster.Verdicts // of the leader; zero if it has published none
+	verdicts cluster.Verdicts // see readVerdicts
 	report   Report
 }
 
@@ -168,12 +172,16 @@ func newBuilder(in Input) *builder {
 		Input:    in,
 		settings: in.Data.Cluster.Spec.Settings(),
 		master:   in.Data.Master(),
-		verdicts: valueOrZero(in.Sentinels[in.Leader].Verdicts),
 		report:   emptyReport(in),
 	}
 
+	b.readVerdicts()
+
 	rep := &b.report
-	rep.Verdicts = b.stateOfVerdicts()
+	rep.Outage = b.verdicts.Outage
+	if in.Switchover != nil {
+		rep.Switchover = in.Switchover.Phase
+	}
 	rep.MayLackWrites = b.isOverdue(b.newestHeartbeatAge()) && rep.Verdicts != Unpublishable
 	if b.master != nil {
 		rep.Master = b.master.Spec.KeeperUID

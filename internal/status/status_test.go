@@ -33,7 +33,7 @@ func TestBuildToleratesMissingData(t *testing.T) {
 				s := newFixture()
 				sc.setup(s)
 				drop(s)
-				if rep := status.Build(s.Input); rep.Summary == "" || rep.Failover.Text == "" {
+				if rep := s.build(); rep.Summary == "" || rep.Failover.Text == "" {
 					t.Errorf("%s without the %s of %s: %+v", sc.name, name, uid, rep)
 				}
 			}
@@ -47,7 +47,7 @@ func TestReports(t *testing.T) {
 		t.Run(sc.name, func(t *testing.T) {
 			s := newFixture()
 			sc.setup(s)
-			rep := status.Build(s.Input)
+			rep := s.build()
 			got := status.RenderReport(rep, status.Style{Width: 80})
 			compareGolden(t, sc.name+".txt", got)
 			for line := range strings.Lines(got) {
@@ -144,7 +144,7 @@ func TestFailedProbesOfSilentMaster(t *testing.T) {
 			s.Proxies[uid] = p
 		}
 
-		if got := status.Build(s.Input).Condition; got != tc.want {
+		if got := s.build().Condition; got != tc.want {
 			t.Errorf("%s: condition %q, want %q", name, got, tc.want)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 var switchoverPhases = map[cluster.SwitchoverPhase]string{
-	cluster.Preparing:   "the master is writing a checkpoint, and still serves clients",
+	cluster.Preparing:   "the master is writing a checkpoint, and the target is catching up",
 	cluster.Pausing:     "the proxies are running their hooks",
 	cluster.Draining:    "the proxies are waiting for the responses to the last requests",
 	cluster.Stopping:    "the old master is shutting down",
@@ -22,37 +22,46 @@ var switchoverPhases = map[cluster.SwitchoverPhase]string{
 // summarize returns the condition of the cluster and its explanation. The report must already have its
 // failover and its problems.
 func summarize(b *builder) (Condition, string) {
-	condition, text := summarizeService(b)
-	if b.Pause == nil {
-		return condition, text
+	if !b.isInitialized() {
+		return summarizeInitialization(b)
+	}
+	master, hasKeeper := b.report.masterKeeper()
+	if !hasKeeper {
+		return Down, "The cluster data names a master that has no keeper."
 	}
 
-	// Nothing recovers by itself during a pause, except that a promotion finishes.
-	if master, ok := b.report.masterKeeper(); ok && condition == Interrupted && master.State != Promoting {
-		condition = Down
+	text := describeService(b.report, master, b.reportOf(master).Login)
+	if b.verdicts.Outage != cluster.NoOutage {
+		text = describeOutage(b, master)
 	}
-	return condition, text + " The cluster is paused."
+	if sw := b.Switchover; sw != nil && sw.Phase == cluster.Preparing && !b.Data.Upgrade().In(cluster.UpgradeStopping) {
+		text += " " + describeSwitchover(b.Data, sw)
+	}
+	if b.Pause != nil {
+		text += " The cluster is paused."
+	}
+	return b.condition(), text
 }
 
-func summarizeService(b *builder) (Condition, string) {
-	master, hasKeeper := b.report.masterKeeper()
-	switch {
-	case !b.isInitialized():
-		return summarizeInitialization(b)
-	case !hasKeeper:
-		return Down, "The cluster data names a master that has no keeper."
-	case b.Switchover != nil && switchoverPhases[b.Switchover.Phase] != "":
-		return Interrupted, describeSwitchover(b.Data, b.Switchover)
-	case b.Data.IsFenced() && !(master.IsAbsent() && b.report.Failover.Impossible):
-		return Interrupted, describeMasterChange(b, master)
-	case master.IsAbsent():
-		return summarizeAbsentMaster(b, master)
-	case b.reportOf(master).Login.IsRefused():
-		return summarizeRefusedLogins(master, b.reportOf(master).Login)
-	case master.State != Running:
-		return Interrupted, describeWait(master)
+// condition returns the condition of an initialized cluster.
+func (b *builder) condition() Condition {
+	rep := b.report
+	needsOperator := b.verdicts.NeedsOperator
+	if rep.Verdicts != Current {
+		needsOperator = rep.Verdicts == Leaderless || b.Pause != nil || rep.Outage == cluster.OutageNoProxy
 	}
-	return summarizeRunningMaster(b.report)
+
+	switch {
+	case rep.Outage != cluster.NoOutage && needsOperator:
+		return Down
+	case rep.Outage != cluster.NoOutage:
+		return Interrupted
+	case slices.ContainsFunc(rep.Problems, impairs):
+		return Impaired
+	case rep.Verdicts != Current && rep.hasProxy(NotEnabled): // the proxies that seem to forward may have stopped
+		return Impaired
+	}
+	return Healthy
 }
 
 func summarizeInitialization(b *builder) (Condition, string) {
@@ -83,35 +92,12 @@ func describeSwitchover(cd *cluster.ClusterData, s *cluster.Switchover) string {
 	return fmt.Sprintf("A switchover to %s is in progress: %s.", target, switchoverPhases[s.Phase])
 }
 
-// summarizeAbsentMaster handles a master whose keeper doesn't report. Its PostgreSQL may still serve clients.
-func summarizeAbsentMaster(b *builder, master Keeper) (Condition, string) {
-	rep := b.report
-	text := fmt.Sprintf("The master %s is %s", master.UID, master.State)
-	if rep.Failover.Impossible {
-		text += ", and no keeper can take over"
-	}
-
-	switch {
-	case b.postgresMayRun(master) && b.hasServingProxy() && !rep.hasProxy(Unreachable):
-		return Impaired, text + ". Clients are still forwarded to it."
-	case rep.Failover.Impossible:
-		return Down, text + "."
-	}
-	return Interrupted, text + ". Clients can't reach it."
-}
-
-// hasServingProxy reports whether a proxy forwards clients, and isn't known to fail. One without clients knows that
-// only from its probe.
-func (b *builder) hasServingProxy() bool {
-	return slices.ContainsFunc(b.report.Proxies, func(p Proxy) bool {
-		return p.State == Forwarding && !b.Proxies[p.UID].FailsToReach(b.master.UID, b.settings.FailInterval.Duration)
-	})
-}
-
 // summarizeNoStoreWrites handles a store that rejects writes, or a cluster in which no process runs.
 func summarizeNoStoreWrites(b *builder) (Condition, string) {
 	const text = "No process writes to the store"
 	switch {
+	case b.verdicts.Outage != cluster.NoOutage:
+		return Down, text + ", and the last heartbeats show that no client is served."
 	case b.report.hasGrantedLease():
 		return Impaired, text + ". Proxies that run serve clients as long as every keeper answers them."
 	case b.newestHeartbeatAge() < b.settings.ProxyTimeout.Duration:
@@ -120,19 +106,49 @@ func summarizeNoStoreWrites(b *builder) (Condition, string) {
 	return Down, text + ", so the proxies have disconnected all clients."
 }
 
-// postgresMayRun reports whether the keeper's PostgreSQL can still be running. A keeper that stops
-// during a pause leaves it running.
-func (b *builder) postgresMayRun(k Keeper) bool {
-	if k.State == KeeperStopped {
-		return b.Pause != nil
+// describeOutage says why no client is served.
+func describeOutage(b *builder, master Keeper) string {
+	switch b.verdicts.Outage {
+	case cluster.OutageFenced:
+		return describeMasterChange(b, master)
+	case cluster.OutageNotReady:
+		return describeWait(b, master)
+	case cluster.OutageNoProxy:
+		return fmt.Sprintf("No proxy forwards clients to the master %s.", master.UID)
+	case cluster.OutageNotEnabled:
+		return fmt.Sprintf("Clients are not forwarded to the master %s yet.", master.UID)
+	case cluster.OutageUnreachable:
+		if master.IsAbsent() {
+			return describeAbsence(b.report, master) + " Clients can't reach it."
+		}
+		return fmt.Sprintf("%s is running, but no proxy reaches it.", master.UID)
+	case cluster.OutageCommitsWait:
+		return fmt.Sprintf("Clients of %s can read, but every write waits.", master.UID)
+	case cluster.OutageCommitsFail:
+		return fmt.Sprintf("Clients of %s can't commit.", master.UID)
+	case cluster.OutageLoginsFail:
+		return fmt.Sprintf("New clients can't log in to the master %s, and no session commits.", master.UID)
 	}
-	return k.State != KeeperDead
+	return fmt.Sprintf("Clients of %s are not served (%s).", master.UID, b.verdicts.Outage) // of a later version
 }
 
-// describeMasterChange says how far a change of master has come while the proxies are fenced.
+func describeAbsence(rep Report, master Keeper) string {
+	if rep.Failover.Impossible {
+		return fmt.Sprintf("The master %s is %s, and no keeper can take over.", master.UID, master.State)
+	}
+	return fmt.Sprintf("The master %s is %s.", master.UID, master.State)
+}
+
+// describeMasterChange says how far a change of master has come while the proxies hold clients.
 func describeMasterChange(b *builder, master Keeper) string {
-	if b.master.Status.Healthy && !master.IsAbsent() {
-		return describeWait(master)
+	hasFailed := b.verdicts.Cause != "" || !b.master.Status.Healthy || master.IsAbsent()
+	switch sw := b.Switchover; {
+	case sw != nil && sw.Phase != cluster.Preparing && switchoverPhases[sw.Phase] != "":
+		return describeSwitchover(b.Data, sw)
+	case !hasFailed:
+		return describeWait(b, master)
+	case b.report.Failover.Impossible:
+		return fmt.Sprintf("The master %s has failed, and no keeper can take over.", master.UID)
 	}
 
 	successor := cmp.Or(b.report.Failover.Successor, "another keeper")
@@ -140,43 +156,33 @@ func describeMasterChange(b *builder, master Keeper) string {
 }
 
 // describeWait says what clients wait for.
-func describeWait(master Keeper) string {
-	switch master.State {
-	case Promoting:
+func describeWait(b *builder, master Keeper) string {
+	switch {
+	case b.reportOf(master).Login.Failure == cluster.LoginClosed:
+		return fmt.Sprintf(
+			"The master %s was restarted, and admits clients when its synchronous standbys have caught up.", master.UID)
+	case master.State == Promoting:
 		return fmt.Sprintf("%s was elected and is becoming the master; clients wait.", master.UID)
-	case Running:
-		return fmt.Sprintf("Clients are about to be forwarded to the master %s.", master.UID)
+	case master.State == Running && b.Data.IsFenced():
+		return fmt.Sprintf("The proxies hold clients until a sentinel forwards them to %s, or to a successor.", master.UID)
 	}
 	return fmt.Sprintf("PostgreSQL on the master %s is not ready; new clients wait.", master.UID)
 }
 
-// summarizeRefusedLogins handles a routed master that is alive, but refuses new logins.
-func summarizeRefusedLogins(master Keeper, login cluster.Login) (Condition, string) {
-	switch login.Failure {
-	case cluster.LoginRejected, cluster.LoginNoSocket:
-		return Impaired, fmt.Sprintf("Clients are served by %s, but its keeper can't log in to PostgreSQL.", master.UID)
-	case cluster.LoginClosed:
-		return Interrupted, fmt.Sprintf(
-			"The master %s was restarted, and admits clients when its synchronous standbys have caught up.", master.UID)
-	}
-	return Impaired, fmt.Sprintf("New clients can't log in to the master %s.", master.UID)
-}
-
-func summarizeRunningMaster(rep Report) (Condition, string) {
+// describeService says how clients are served.
+func describeService(rep Report, master Keeper, login cluster.Login) string {
 	switch {
-	case event.Contains(rep.Problems, event.WritesBlocked):
-		return Impaired, fmt.Sprintf("Clients of %s can read, but every write waits.", rep.Master)
-	case event.Contains(rep.Problems, event.CommitsFail):
-		return Impaired, fmt.Sprintf("Clients of %s can't commit.", rep.Master)
-	case event.Contains(rep.Problems, event.NoProxy):
-		return Down, fmt.Sprintf("%s is running, but no proxy forwards clients to it.", rep.Master)
-	case !rep.hasProxy(Forwarding):
-		return Interrupted, fmt.Sprintf("%s is running, but clients are not forwarded to it.", rep.Master)
-	case rep.hasProxy(NotEnabled) && rep.Verdicts != Current: // the proxies that seem to forward may have stopped
-		return Impaired, fmt.Sprintf("%s is running, but a proxy waits for a sentinel to enable it.", rep.Master)
+	case master.IsAbsent():
+		return describeAbsence(rep, master) + " Clients are still forwarded to it."
+	case login.ExcludesClients():
+		return fmt.Sprintf("New clients can't log in to the master %s. Existing sessions are served.", master.UID)
+	case login.IsRefused():
+		return fmt.Sprintf("Clients are forwarded to %s, but its keeper can't log in to PostgreSQL.", master.UID)
+	case rep.Verdicts != Current && rep.hasProxy(NotEnabled):
+		return fmt.Sprintf("%s is running, but a proxy waits for a sentinel to enable it.", master.UID)
 	}
 
-	text := fmt.Sprintf("Clients are served by %s.", rep.Master)
+	text := fmt.Sprintf("Clients are served by %s.", master.UID)
 	switch {
 	case event.Contains(rep.Problems, event.PrimaryLost):
 		text += " This is a standby cluster, and it receives no WAL from its primary."
@@ -188,10 +194,7 @@ func summarizeRunningMaster(rep Report) (Condition, string) {
 			text += fmt.Sprintf(" %s is taking a base backup.", k.UID)
 		}
 	}
-	if slices.ContainsFunc(rep.Problems, impairs) {
-		return Impaired, text
-	}
-	return Healthy, text
+	return text
 }
 
 // impairs reports whether the problem affects the cluster now. Otherwise it is advice about the future.

@@ -41,7 +41,8 @@ func UpgradeNote(u *cluster.Upgrade) string {
 // isInterruptedByUpgrade reports whether an upgrade has the master down on purpose.
 func (b *builder) isInterruptedByUpgrade() bool {
 	u := b.Data.Upgrade()
-	return u.HoldsMaster() || (u.In(cluster.UpgradeStopping) && b.Switchover != nil)
+	isStopping := u.In(cluster.UpgradeStopping) && b.Switchover != nil && b.Switchover.Phase != cluster.Preparing
+	return u.HoldsMaster() || isStopping
 }
 
 // summarizeUpgrade replaces findProblems and summarize meanwhile: the master is down and the standbys have lost it, but

@@ -3,16 +3,18 @@ package status
 import (
 	"slices"
 	"time"
+
+	"stolon/internal/cluster"
 )
 
-// Verdicts says whether a report has the verdicts of the leading sentinel. Without them it names no successor, and a
-// process is silent only if its info has expired or the cluster data says so.
+// Verdicts says whether a report has the verdicts of the leading sentinel. Without them it names no successor, its
+// condition is what the heartbeats state, and a process is silent only if its info has expired or the leader says so.
 type Verdicts string
 
 // The values of Verdicts.
 const (
 	Current       Verdicts = "current"
-	Pending       Verdicts = "pending"     // the leader or the master has just changed
+	Pending       Verdicts = "pending"     // the leader, the master or its service has just changed
 	Unsupported   Verdicts = "unsupported" // the leader runs 0.17
 	Leaderless    Verdicts = "missing"     // no sentinel is leading
 	Unpublishable Verdicts = "outdated"    // the store accepts no writes
@@ -33,19 +35,39 @@ func (v Verdicts) Explanation() string {
 	return ""
 }
 
-func (b *builder) stateOfVerdicts() Verdicts {
-	leader, published := b.Sentinels[b.Leader]
-	switch {
-	case b.isOverdue(b.SinceLastWrite) && b.isOverdue(b.newestHeartbeatAge()):
-		return Unpublishable
-	case b.Leader == "":
-		return Leaderless
-	case published && leader.Protocol.IsLegacy():
-		return Unsupported
-	case leader.Verdicts == nil, b.isInitialized() && leader.Verdicts.Master != b.master.UID:
-		return Pending
+// Note warns the reader of a report without current verdicts. It returns "" if they are current.
+func (v Verdicts) Note() string {
+	if v == Current || v == "" {
+		return ""
 	}
-	return Current
+	return "There is no current verdict: " + v.Explanation() + ". This is what the last heartbeats show, " +
+		"so a process that was last seen long ago may have failed."
+}
+
+// readVerdicts sets b.verdicts to those of the leader if they are current, and otherwise to what the heartbeats state.
+func (b *builder) readVerdicts() {
+	published := valueOrZero(b.Sentinels[b.Leader].Verdicts)
+
+	// The silence of a process is not about a master, so it holds until the leader publishes again.
+	b.verdicts = cluster.Verdicts{SilentKeepers: published.SilentKeepers, SilentProxies: published.SilentProxies}
+	if b.isInitialized() {
+		outage := b.ReportedOutage(published.SilentKeepers, published.SilentProxies)
+		b.verdicts.Master, b.verdicts.ReportedOutage, b.verdicts.Outage = b.master.UID, outage, outage
+	}
+	isOutdated := published.Master != b.verdicts.Master || published.ReportedOutage != b.verdicts.ReportedOutage
+
+	switch leader, hasInfo := b.Sentinels[b.Leader]; {
+	case b.isOverdue(b.SinceLastWrite) && b.isOverdue(b.newestHeartbeatAge()):
+		b.report.Verdicts = Unpublishable
+	case b.Leader == "":
+		b.report.Verdicts = Leaderless
+	case hasInfo && leader.Protocol.IsLegacy():
+		b.report.Verdicts = Unsupported
+	case leader.Verdicts == nil, b.isInitialized() && isOutdated:
+		b.report.Verdicts = Pending
+	default:
+		b.report.Verdicts, b.verdicts = Current, published
+	}
 }
 
 // isOverdue reports whether the store should have had a write within that time. The leader writes if no other process

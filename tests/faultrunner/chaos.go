@@ -5,10 +5,8 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"maps"
 	"math"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -18,13 +16,12 @@ import (
 // Chaos draws a cluster from each seed, and a series of trials for it (chaos_draw.go). A trial (chaos_trial.go) is one
 // event (chaos_events.go) during a workload (chaos_workloads.go) and a standing condition (chaos_conditions.go). What
 // the clients have observed (chaos_clients.go) and what the instances contain is then checked (chaos_checks.go) against
-// stated limits (chaos_limits.go). Some findings are known exceptions (chaos_known.go).
+// stated limits (chaos_limits.go).
 
 var (
 	seedCount  = flag.Int("seeds", 0, "chaos: number of consecutive seeds (default 1, or any number with -duration)")
 	firstEvent = flag.Int("first", 1, "chaos: the number of the first event of each seed; it skips the earlier ones")
 	keepGoing  = flag.Bool("continue", false, "chaos: continue after a finding, with a new cluster")
-	strict     = flag.Bool("strict", false, "chaos: count the known exceptions as findings")
 	dryRun     = flag.Bool("dry-run", false, "chaos: only print the choices")
 
 	fixedDimensions = restrictions{}
@@ -37,8 +34,6 @@ type campaign struct {
 	events  int
 	// failures has a description of each event with a finding.
 	failures []string
-	// exceptions counts the findings that are known exceptions, by name.
-	exceptions map[string]int
 }
 
 // runChaos runs the events of consecutive seeds, and prints a line for each event and a summary.
@@ -55,7 +50,7 @@ func runChaos(ctx context.Context, _ []fault) int {
 		defer cancel()
 	}
 
-	c := &campaign{started: time.Now(), exceptions: map[string]int{}}
+	c := &campaign{started: time.Now()}
 	for ; c.seeds < seeds && c.continues(ctx); c.seeds++ {
 		seed := *seed + uint64(c.seeds)
 		trials, err := draw(seed, *runs, fixedDimensions)
@@ -111,16 +106,11 @@ func (c *campaign) runCluster(ctx context.Context, seed uint64, trials []choices
 	return next
 }
 
-// runTrial reports the trial's findings as violations, unless they are known exceptions.
+// runTrial reports the trial's findings as violations.
 func (c *campaign) runTrial(x *trial) {
 	defer func() { // a fatal error ends the trial, but its earlier findings count
 		for _, f := range x.findings {
-			if name := knownException(x, f); name != "" && !*strict {
-				c.exceptions[name]++
-				fmt.Printf("known exception %s: %s\n", name, f.text)
-			} else {
-				x.t.Errorf("%s: %s", f.symptom, f.text)
-			}
+			x.t.Errorf("%s: %s", f.symptom, f.text)
 		}
 	}()
 	x.run()
@@ -145,7 +135,7 @@ func (c *campaign) recordFailure(cl *chaosCluster, seed uint64, first, last int)
 func repeatCommand(seed uint64, first, last int) string {
 	command := fmt.Sprintf("./test chaos -seed %d -first %d -n %d", seed, first, last)
 	flag.Visit(func(f *flag.Flag) {
-		if fixedDimensions[f.Name] != nil || f.Name == "bin" || f.Name == "strict" {
+		if fixedDimensions[f.Name] != nil || f.Name == "bin" {
 			command += fmt.Sprintf(" -%s=%s", f.Name, f.Value)
 		}
 	})
@@ -158,9 +148,6 @@ func repeatCommand(seed uint64, first, last int) string {
 func (c *campaign) printSummary() {
 	fmt.Printf("\n%d events of %d seeds in %s; %d with findings, which is %.1f per 100 events\n", c.events, c.seeds,
 		time.Since(c.started).Round(time.Second), len(c.failures), 100*float64(len(c.failures))/float64(max(c.events, 1)))
-	for _, name := range slices.Sorted(maps.Keys(c.exceptions)) {
-		fmt.Printf("known exception %s: %d times\n", name, c.exceptions[name])
-	}
 	for _, report := range c.failures {
 		fmt.Printf("- %s\n", report)
 	}

@@ -39,8 +39,6 @@ const (
 type finding struct {
 	symptom symptom
 	text    string
-	// duration is that of an outage.
-	duration time.Duration
 	// samples are the statuses that contradict the clients.
 	samples []statusSample
 }
@@ -158,7 +156,7 @@ func (x *trial) checkOutage() {
 	}
 
 	if gap := longestGap(x.injected, time.Now(), x.clients.servedSince(x.injected)); gap > x.limit {
-		x.report(finding{symptom: outage, duration: gap}, "no client was served for %.1f s, the limit is %s; status: %s",
+		x.report(finding{symptom: outage}, "no client was served for %.1f s, the limit is %s; status: %s",
 			gap.Seconds(), x.limit, x.status().Summary)
 	}
 }

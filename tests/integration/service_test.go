@@ -4,9 +4,14 @@ package integration
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"stolon/tests/certs"
 	"stolon/tests/harness"
@@ -96,6 +101,97 @@ func TestStatusAgreesWithClients(t *testing.T) {
 		if master.Postmaster() != postmaster {
 			t.Error("the master was restarted for a missing library")
 		}
+	})
+}
+
+// The condition says whether clients are served, and the prediction is what the leader then does.
+func TestConditionAgreesWithClients(t *testing.T) {
+	t.Parallel()
+	start := func(t *testing.T, keepers int, spec harness.Spec) (*harness.Cluster, *harness.Keeper, []*harness.Keeper) {
+		t.Parallel()
+		c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: harness.FastSpec(spec)})
+		awaitStatus(t, c, waitTimeout, "a successor", func(s status) bool {
+			return s.Condition == "healthy" && s.Failover.Successor != ""
+		})
+		master, standbys := c.Roles()
+		return c, master, standbys
+	}
+	awaitCondition := func(t *testing.T, c *harness.Cluster, condition, outage, verdicts string) {
+		t.Helper()
+		awaitStatus(t, c, waitTimeout, condition+" "+outage, func(s status) bool {
+			return s.Condition == condition && s.Outage == outage && s.Verdicts == verdicts
+		})
+	}
+
+	t.Run("the master is kept without its keeper until commits wait", func(t *testing.T) {
+		c, master, standbys := start(t, 2, harness.Spec{"synchronousReplication": true, "minSynchronousStandbys": 0})
+		c.AwaitSynchronous(waitTimeout)
+		w := harness.StartWriter(c.Proxies[0].SQL())
+		w.AwaitRows(t, waitTimeout, 5)
+
+		master.Kill()
+		awaitStatus(t, c, waitTimeout, "the leader keeps the master", func(s status) bool {
+			isKept := strings.Contains(s.Failover.Text, "kept while clients commit")
+			return s.Condition == "impaired" && isKept && s.Failover.Waiting != ""
+		})
+		c.Ctl("pause")
+		c.Ctl("resume") // it needs no --yes
+		w.AwaitRowsSince(t, waitTimeout, time.Now(), 5)
+
+		standbys[0].KillBoth()
+		awaitCondition(t, c, "down", "commitsWait", "current")
+		master.Start()
+		standbys[0].Start()
+		awaitHealthyStatus(t, c)
+	})
+
+	t.Run("a preparation interrupts nothing, unlike a lack of standbys or proxies", func(t *testing.T) {
+		c, master, standbys := start(t, 2, harness.Spec{"synchronousReplication": true})
+		if len(master.SignalServer("checkpointer", unix.SIGSTOP)) == 0 {
+			t.Fatal("the master has no checkpointer")
+		}
+		switchover := c.StartCtl("switchover", "--yes")
+		awaitStatus(t, c, waitTimeout, "clients are served during the preparation", func(s status) bool {
+			return s.Switchover == "preparing" && (s.Condition == "healthy" || s.Condition == "impaired")
+		})
+		master.SignalServer("checkpointer", unix.SIGCONT)
+		if code := switchover.AwaitExit(waitTimeout); code != 0 {
+			t.Fatalf("the switchover exits with %d: %s", code, switchover.Log())
+		}
+		c.AwaitSynchronous(waitTimeout)
+		awaitHealthyStatus(t, c)
+
+		master.KillBoth() // it is the standby now
+		awaitCondition(t, c, "down", "commitsWait", "current")
+		c.Sentinels[0].Stop()
+		awaitCondition(t, c, "down", "commitsWait", "missing")
+		c.Sentinels[0].Start()
+		c.Proxies[0].Kill()
+		awaitCondition(t, c, "down", "noProxy", "current")
+		if got := readStatus(t, c).Master; got != standbys[0].UID {
+			t.Errorf("the master is %s, want %s", got, standbys[0].UID)
+		}
+	})
+
+	t.Run("the command that status offers moves a master that rejects all logins", func(t *testing.T) {
+		c, master, standbys := start(t, 2, nil)
+		master.SQL().Query("create table kept as select 1 as n")
+
+		// Sessions load a library that only the standby's machine has. The path is relative to the data directory.
+		library := master.SQL().Query("select setting || '/plpgsql.so' from pg_config where name = 'PKGLIBDIR'")
+		if err := os.Symlink(library, filepath.Join(standbys[0].PGDir(), "preloaded.so")); err != nil {
+			t.Fatal(err)
+		}
+		c.Patch(`{"pgParameters": {"session_preload_libraries": "./preloaded.so"}}`)
+		awaitCondition(t, c, "down", "loginsFail", "current")
+
+		table := c.Ctl("status", "-f", "table")
+		command := regexp.MustCompile(`stolonctl (failkeeper|switchover).*`).FindString(table)
+		if command == "" {
+			t.Fatalf("no command moves the master:\n%s", table)
+		}
+		c.Ctl(strings.Fields(command)[1:]...)
+		c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select current_setting('port') from kept", standbys[0].Port)
 	})
 }
 

@@ -18,13 +18,16 @@ import (
 
 // status has the fields of "stolonctl status -f json-v2" that these tests use.
 type status struct {
-	Condition string
-	Master    string
-	Keepers   []struct{ UID, Role, State, Detail string }
-	Sentinels []struct{ UID, State string }
-	Proxies   []struct{ UID, State string }
-	Failover  struct{ Successor string }
-	Problems  []struct{ Code, Text string }
+	Condition  string
+	Outage     string
+	Verdicts   string
+	Switchover string
+	Master     string
+	Keepers    []struct{ UID, Role, State, Detail string }
+	Sentinels  []struct{ UID, State string }
+	Proxies    []struct{ UID, State string }
+	Failover   struct{ Successor, Waiting, Text string }
+	Problems   []struct{ Code, Text string }
 }
 
 func readStatus(t *testing.T, c *harness.Cluster) status {
@@ -118,7 +121,7 @@ func TestStatusReportsFailedProcesses(t *testing.T) {
 		}
 	}
 	awaitStatus(t, c, waitTimeout, "writes wait", func(s status) bool {
-		return s.has("writes-blocked") && s.Failover.Successor == ""
+		return s.has("writes-blocked") && s.Failover.Successor == "" && s.Condition == "down"
 	})
 	harness.Consistently(t, 25*time.Second, "dead remains dead", func() (string, bool) {
 		s := readStatus(t, c)

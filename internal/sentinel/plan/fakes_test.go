@@ -295,7 +295,7 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 		info.Generation = p.staleGeneration
 	}
 	if !p.servedAt.IsZero() {
-		info.Served = max(w.now.Sub(p.servedAt), 1)
+		info.Clients, info.Served = 1, max(w.now.Sub(p.servedAt), 1)
 	}
 	if p.probe != "" {
 		info.Probe = cluster.Probe{DB: w.cd.Cluster.Status.Master, Result: p.probe}

@@ -1,6 +1,7 @@
 package plan_test
 
 import (
+	"math/rand/v2"
 	"slices"
 	"strconv"
 	"testing"
@@ -11,8 +12,11 @@ import (
 	"stolon/internal/sentinel/plan"
 )
 
-// maxFuzzedActions limits the length of one run, so that the fuzzer tries many.
-const maxFuzzedActions = 16
+const (
+	// maxFuzzedActions limits the length of one run, so that the fuzzer tries many.
+	maxFuzzedActions = 16
+	randomSeeds      = 60
+)
 
 // FuzzOperations applies a sequence of operators' commands and keepers' faults to a cluster of three keepers. Each pair
 // of bytes selects one of fuzzedActions and its argument. Every sentinel plans, so a panic would end all of them. The
@@ -28,6 +32,16 @@ func FuzzOperations(f *testing.F) {
 	for i, a := range fuzzedActions {
 		f.Add(i%2 == 0, slices.Concat(step(a.name, byte(i)), step("wait", 30)))
 		f.Add(i%2 != 0, slices.Concat(upgraded, step(a.name, byte(i)), step("rollback", 0), step("wait", 9)))
+	}
+	// The fuzzer changes few bytes at a time, so it rarely invents a long sequence.
+	random := rand.NewChaCha8([32]byte{})
+	for i := range randomSeeds {
+		actions := make([]byte, 2*maxFuzzedActions)
+		_, _ = random.Read(actions) // it never fails
+		if i%3 == 0 {
+			copy(actions, upgraded)
+		}
+		f.Add(i%2 == 0, actions)
 	}
 
 	f.Fuzz(func(t *testing.T, synchronous bool, actions []byte) {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -481,6 +482,8 @@ func (w *world) outputCommands() commands {
 		// show prints a summary of the cluster, and data all that the sentinel has stored.
 		"show": func(arguments) { w.printSummary() },
 		"data": func(arguments) { w.printStore() },
+		// verdict prints what the leader publishes about the master and its clients.
+		"verdict": func(arguments) { w.printVerdict() },
 		// problems prints the leader's problems, as "stolonctl status" would list them.
 		"problems": func(arguments) {
 			for _, e := range Next(w.input(), w.state).Waiting {
@@ -519,6 +522,19 @@ func describe(e event.Event) string {
 		text += ": " + why
 	}
 	return text
+}
+
+func (w *world) printVerdict() {
+	v, _ := Verdicts(w.input(), w.state)
+	parts := []string{cmp.Or(string(v.Outage), "served")}
+	if v.NeedsOperator {
+		parts = append(parts, "needs an operator")
+	}
+	if v.KeptWithoutKeeper {
+		parts = append(parts, "kept without its keeper")
+	}
+	parts = slices.DeleteFunc(append(parts, v.Cause, v.Waiting), func(part string) bool { return part == "" })
+	w.printf("%4ds verdict: %s\n", w.now.Sub(start)/time.Second, strings.Join(parts, "; "))
 }
 
 func (w *world) printSummary() {

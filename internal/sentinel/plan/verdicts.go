@@ -1,9 +1,13 @@
 package plan
 
 import (
+	"cmp"
+	"slices"
+
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/switchover"
 )
 
@@ -33,8 +37,30 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 		v.Master = master.UID
 		v.Candidates, v.WhyNoCandidate = successors(d)
 		v.SwitchoverRefusals, v.UnforcedRefusal = switchover.Refusals(d.members())
+		v.ReportedOutage = in.ReportedOutage(v.SilentKeepers, v.SilentProxies)
+		addJudgement(v, d)
+		v.KeptWithoutKeeper = slices.Contains(v.SilentKeepers, master.Spec.KeeperUID) && isKeptWithoutKeeper(in, state)
 	}
 	return v, nextWake(d)
+}
+
+// addJudgement adds the decision about the master, and whether clients are served.
+func addJudgement(v *cluster.Verdicts, d *draft) {
+	c := d.members()
+	verdict := c.Judge()
+	v.Cause = string(cmp.Or(verdict.Failure, verdict.Move, verdict.Tolerated))
+	v.Waiting = string(cmp.Or(verdict.Delay, verdict.WhyTolerated))
+	v.Outage = c.Outage(v.ReportedOutage)
+	v.NeedsOperator = c.NeedsOperator(v.Outage, verdict) || (v.Outage != cluster.NoOutage && storeContradicted(d))
+}
+
+// isKeptWithoutKeeper reports whether the master would stay if its keeper had been silent for failInterval.
+func isKeptWithoutKeeper(in Input, state detector.State) bool {
+	d := newDraft(in, state)
+	recordKeepers(d)
+	d.keeperOf(d.data.Master()).Status.Healthy = false
+	recordDBs(d)
+	return d.members().Judge().Delay == election.ServesWithoutKeeper
 }
 
 // successors returns the keepers that could replace the master, the best first, or why there are none.

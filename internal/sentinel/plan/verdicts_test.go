@@ -116,6 +116,7 @@ func TestVerdictsNameSilentProcesses(t *testing.T) {
 	want := &cluster.Verdicts{
 		SilentKeepers: []string{"keeper0"}, SilentProxies: []string{"proxy1", "proxy2"},
 		Master: got.Master, Candidates: []string{"keeper1"},
+		ReportedOutage: cluster.OutageNoProxy, Outage: cluster.OutageNoProxy, NeedsOperator: true,
 	}
 	want.SwitchoverRefusals, want.UnforcedRefusal = got.SwitchoverRefusals, got.UnforcedRefusal
 	if !reflect.DeepEqual(got, want) {

@@ -1,7 +1,8 @@
 cluster: "prod"
 time: "2026-12-24T03:00:00Z"
-condition: "impaired"
+condition: "down"
 summary: "Clients of keeper0 can read, but every write waits."
+outage: "commitsWait"
 master: "keeper0"
 keepers:
   - uid: "keeper0"

@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+)
+
+// Outage says why no client is served (protocol.md F4). Clients are served if one can commit through a proxy or, in a
+// standby cluster, read through one.
+type Outage string
+
+// The outages, in the order in which they are checked.
+const (
+	NoOutage          Outage = ""
+	OutageFenced      Outage = "fenced"      // the proxies hold all clients for a change of master
+	OutageNotReady    Outage = "notReady"    // the master's PostgreSQL is down or starting, or doesn't answer
+	OutageNoProxy     Outage = "noProxy"     // no proxy reports
+	OutageNotEnabled  Outage = "notEnabled"  // no proxy forwards clients to the master yet
+	OutageUnreachable Outage = "unreachable" // no proxy reaches the master
+	OutageCommitsWait Outage = "commitsWait" // for a synchronous standby
+	OutageCommitsFail Outage = "commitsFail" // for another cause, such as the master's disk
+	OutageLoginsFail  Outage = "loginsFail"  // the master admits no new clients, and serves no existing ones
+)
+
+// maxProbeDelay is how long a proxy's probe may be unanswered before new clients count as waiting too.
+const maxProbeDelay = 5 * time.Second
+
+// ReportedOutage returns the outage that the cluster data and the heartbeats state by themselves. It detects no
+// failures, but ignores the heartbeats of the silent processes. The leading sentinel's verdict starts from it, and it
+// is all that is known without a verdict. The cluster must have a master.
+func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
+	if !v.Data.IsMasterRouted() || v.Switchover.AwaitsProxies() {
+		return OutageFenced
+	}
+
+	var proxies []ProxyInfo
+	for _, uid := range SortedKeys(v.Proxies) {
+		if !slices.Contains(silentProxies, uid) {
+			proxies = append(proxies, v.Proxies[uid])
+		}
+	}
+
+	// PostgreSQL may outlive its keeper, and then only the proxies know whether it runs.
+	master := v.Data.Master()
+	info, present := v.Keepers[master.Spec.KeeperUID]
+	if !present || info.Stopping || slices.Contains(silentKeepers, master.Spec.KeeperUID) {
+		return v.outageOfProxies(proxies)
+	}
+
+	if !info.runsAsMaster(master) {
+		return OutageNotReady
+	}
+	if outage := v.outageOfProxies(proxies); outage != NoOutage {
+		return outage
+	}
+	if outage := info.PostgresState.OutageOfCommits(master); outage != NoOutage {
+		return outage
+	}
+
+	hasSessions := slices.ContainsFunc(proxies, func(p ProxyInfo) bool { return p.Clients > 0 })
+	if info.PostgresState.Login.ExcludesClients() && !hasSessions {
+		return OutageLoginsFail
+	}
+	return NoOutage
+}
+
+// runsAsMaster reports whether the keeper's PostgreSQL runs in the role of that DB, and is open to users.
+func (k KeeperInfo) runsAsMaster(master *DB) bool {
+	report := k.PostgresState
+	switch {
+	case report == nil || report.UID != master.UID:
+		return false
+	case !report.Healthy:
+		return report.Login.ShowsServing()
+	case report.AwaitsSnapshot || report.Login.Failure == LoginClosed:
+		return false
+	}
+	return report.Primary || master.Spec.Role == RoleStandby || k.Protocol.IsLegacy() // 0.17 doesn't report its role
+}
+
+func (v View) outageOfProxies(proxies []ProxyInfo) Outage {
+	if len(proxies) == 0 {
+		return OutageNoProxy
+	}
+
+	route, settings := v.Data.Proxy, v.Data.Cluster.Spec.Settings()
+	outage := OutageNotEnabled
+	for _, p := range proxies {
+		// A new generation of the route may only have enabled another proxy.
+		hasRoute := !p.Provisional && (p.Generation == route.Generation || p.Clients > 0)
+		switch {
+		case !hasRoute || !slices.Contains(route.Spec.EnabledProxies, p.UID):
+		case p.failsClients(route.Spec.MasterDBUID, &settings):
+			outage = OutageUnreachable
+		default:
+			return NoOutage
+		}
+	}
+	return outage
+}
+
+// failsClients reports whether neither new clients of the proxy nor its sessions reach the master.
+func (p ProxyInfo) failsClients(masterDB string, settings *Settings) bool {
+	if p.Clients > 0 && p.servesSessions(settings.FailInterval.Duration) {
+		return false
+	}
+
+	nextProbeHangs := p.Probe.Age > settings.ProxyCheckInterval.Duration+maxProbeDelay
+	probeFails := p.Probe.DB == masterDB && (p.Probe.Result == ProbeFailed || nextProbeHangs)
+	connectionsFail := slices.Contains([]string{p.Refused, p.Unreachable, p.Unanswered}, masterDB)
+	return probeFails || connectionsFail || (p.Waiting > 0 && p.Clients == 0)
+}
+
+// OutageOfCommits returns why the master, whose report s is, acknowledges no commit, or NoOutage.
+func (s *PostgresState) OutageOfCommits(master *DB) Outage {
+	commits := s.Stages.Get(StageCommit)
+	if commits.State == Stalled && commits.Cause != WaitsForStandby {
+		return OutageCommitsFail
+	}
+
+	// The external standby is a placeholder, which never confirms a commit.
+	spec := master.Spec
+	missing := Intersect(spec.SynchronousStandbys, s.Missing)
+	lacksStandby := len(missing) > 0 || len(spec.ExternalSynchronousStandbys) > 0
+	if commits.State == Stalled || (spec.SynchronousReplication && lacksStandby) {
+		return OutageCommitsWait
+	}
+	return NoOutage
+}
