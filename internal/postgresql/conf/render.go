@@ -133,7 +133,8 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	if r.hasNoWALSource(mode) {
 		params[RetryInterval] = SlowRetry
 	}
-	if awaitsPromotion := mode == Parked && ModeOf(r.Data, r.DB) == Primary; awaitsPromotion || r.blocksCommits() {
+	// A promotion, and the search for the end of the WAL before a resync, wait until all WAL is replayed.
+	if awaitsEndOfWAL := mode == Parked && ModeOf(r.Data, r.DB) != Parked; awaitsEndOfWAL || r.blocksCommits() {
 		disableApplyDelay(params)
 	}
 	if mode == Primary && r.isSwitchoverSource() && r.Instance.MajorVersion >= senderShutdownMajor {
