@@ -7,8 +7,8 @@ import (
 	"stolon/internal/event"
 )
 
-// MasterChange is the leader's record of one failover or switchover. It is stored in the history entry with which the
-// change began. "stolonctl history --explain", the status page and the metrics are all derived from it.
+// MasterChange is the leader's record of one failover, switchover or upgrade. It is stored in the history entry with
+// which the change began. "stolonctl history --explain", the status page and the metrics are all derived from it.
 type MasterChange struct {
 	// From and To are keeper UIDs. To is "" until the election, and stays so if clients get the same master again.
 	From string `json:"from,omitempty"`
@@ -42,7 +42,7 @@ func (c MasterChange) DetectionTime() (d time.Duration, certain bool) {
 	case c.Election.Complete && !c.Planned: // it was alive until an operator failed it
 	case !failure.Lost.IsZero():
 		return since(failure.Lost), true
-	case !failure.LastHealthy.IsZero():
+	case !failure.LastHealthy.IsZero() && !failure.LastHealthy.After(c.Fenced):
 		return since(failure.LastHealthy), false
 	}
 	return 0, true
@@ -111,6 +111,8 @@ func (h History) Record(e HistoryEntry, evidence *event.Evidence) History {
 		if awaitsElection {
 			c.Planned, c.Why = false, "a demotion was in progress, and failed: "+e.Why
 		}
+	case event.UpgradeFenced:
+		c.Why = "it failed during an upgrade" // otherwise no master is elected
 	case event.SwitchoverFailed:
 		if awaitsElection {
 			c.Planned, c.Why = false, "a switchover was in progress, and failed: "+e.Why

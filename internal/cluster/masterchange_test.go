@@ -36,8 +36,11 @@ func TestRecordDerivesTheChangesOfMaster(t *testing.T) {
 		steps []step
 		want  []MasterChange
 	}{
-		"failover":           {[]step{failed, elected, routed}, []MasterChange{change("dead", 1, 2, 3, 3)}},
-		"switchover":         {[]step{started, planned, elected, routed}, []MasterChange{change("requested", 2, 3, 4, 4)}},
+		"failover":   {[]step{failed, elected, routed}, []MasterChange{change("dead", 1, 2, 3, 3)}},
+		"switchover": {[]step{started, planned, elected, routed}, []MasterChange{change("requested", 2, 3, 4, 4)}},
+		"failed upgrade": {
+			[]step{{event.UpgradeFenced, "k1", ""}, failed, elected, routed}, []MasterChange{change("dead", 1, 3, 4, 4)},
+		},
 		"commits still wait": {[]step{failed, elected, blocked}, []MasterChange{change("dead", 1, 2, 3)}},
 		"commits waited":     {[]step{failed, elected, blocked, confirms}, []MasterChange{change("dead", 1, 2, 3, 4)}},
 		"same master again":  {[]step{failed, routed}, nil},

@@ -16,7 +16,7 @@ const (
 
 var upgradeEvents = []Definition{
 	{Code: UpgradeStarted, Class: ClassHistory, Severity: Info, Text: "upgrade started"},
-	{Code: UpgradeFenced, Class: ClassHistory, Severity: Info, Text: "clients disconnected for an upgrade"},
+	{Code: UpgradeFenced, Class: ClassHistory, Severity: Info, Fences: true, Text: "clients disconnected for an upgrade"},
 	{Code: UpgradeDone, Class: ClassHistory, Severity: Info, Text: "upgrade done"},
 	{Code: UpgradeAnalyzed, Class: ClassHistory, Severity: Info, Text: "analysis after the upgrade ended"},
 	{Code: UpgradeFinished, Class: ClassHistory, Severity: Info, Text: "upgrade finished, removing the old data"},

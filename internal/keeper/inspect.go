@@ -56,7 +56,9 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	}
 	if observed.Sampled {
 		observed.Slots = r.slots.list(ctx, view)
-		r.closeOutage(observed.Primary)
+		// During an upgrade, clients have waited since the fence, and the sentinel records for how long.
+		fencedForUpgrade := view.Data.Upgrade() != nil && view.Data.IsFenced()
+		r.closeOutage(observed.Primary && !fencedForUpgrade)
 		r.listPendingRestart(ctx, observed.PendingRestart)
 	}
 
