@@ -8,6 +8,7 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 // Result records something that the reconciler has observed or done. A step can have several, because its progress is
@@ -50,6 +51,10 @@ func (r Inspected) Record(s *State) {
 	observed := r.Observed
 	if pid := observed.ZombiePID; pid != s.Zombie.PID {
 		s.Zombie = Zombie{PID: pid, Since: r.Now}
+	}
+	if observed.MajorVersion != s.DataMajor {
+		s.DataMajor = observed.MajorVersion
+		s.Rejected, s.ParametersValidated = conf.Rejected{}, false
 	}
 
 	switch {

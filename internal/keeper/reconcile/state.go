@@ -39,6 +39,9 @@ type State struct {
 	Rejected conf.Rejected
 	// ParametersValidated reports that PostgreSQL has accepted the user's parameters since the process started.
 	ParametersValidated bool
+	// DataMajor is the major version of the data, or 0 without data. It selects the programs, so Rejected and
+	// ParametersValidated hold only until it changes.
+	DataMajor int
 	// PasswordsVersion is the Process.PasswordsVersion that the roles have.
 	PasswordsVersion int
 

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 // Steps of an upgrade to another major version (protocol.md, "The upgrade").
@@ -131,5 +130,4 @@ func NextUpgradeTask(in Input) UpgradeTask {
 func VersionSwitched(s *State) {
 	s.Outage, s.StartFailures, s.Crashes = Outage{}, StartFailures{}, Crashes{}
 	s.RegisteredTimeline = 0
-	s.Rejected, s.ParametersValidated = conf.Rejected{}, false
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
 )
 
 // See protocol.md U3.
@@ -43,4 +44,17 @@ func TestNextInUpgrade(t *testing.T) {
 			u.Abort = "why"
 		})), is(by(RestoreOldVersion))},
 	})
+}
+
+func TestRejectedParametersAreTriedAgainWithAnotherVersion(t *testing.T) {
+	for major, want := range map[int]bool{17: true, 15: false} {
+		s := State{DataMajor: 17}
+		ParametersChecked(nil, map[string]conf.Refusal{"vacuum_defer_cleanup_age": {Value: "0"}})(&s)
+		var inspected Inspected
+		inspected.Observed.MajorVersion = major
+		inspected.Record(&s)
+		if _, got := s.Rejected.Parameter("vacuum_defer_cleanup_age", "0"); got != want {
+			t.Errorf("with data of version %d: rejected: got %t, want %t", major, got, want)
+		}
+	}
 }

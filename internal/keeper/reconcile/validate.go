@@ -14,6 +14,9 @@ func ValidationBefore(in Input, step Step) (params map[string]string, needed boo
 	if !configures {
 		return nil, false
 	}
+	if resync, ok := step.(Resync); ok && resync.Method == BaseBackup {
+		return nil, false // it starts no instance, and its data may select the programs of another version
+	}
 
 	params = map[string]string{}
 	for _, source := range []map[string]string{in.Stored.DB.InitPGParameters, run.DB.Spec.PGParameters} {
