@@ -99,7 +99,10 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Checkup = pg.client.Checkup
 	k.DataDirectory = pg.dataDir
 	k.Upgrader = &datadir.Upgrader{
-		Dir: pg.dataDir, Facts: pg.client.UpgradeFacts, Validate: pg.postmaster.ValidateParametersFor,
+		Dir:       pg.dataDir,
+		Databases: pg.client.Databases,
+		Facts:     pg.client.UpgradeFacts,
+		Validate:  pg.postmaster.ValidateParametersFor,
 	}
 	k.Disks = pg.dataDir.MeasureDisks
 	k.Backlog = pg.dataDir.NewBacklog()

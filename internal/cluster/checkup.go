@@ -44,6 +44,8 @@ type Checkup struct {
 	AsyncCommits []CommitSetting `json:"asyncCommits,omitempty"`
 	// RemoteApply are up to five whose synchronous_commit is remote_apply.
 	RemoteApply []CommitSetting `json:"remoteApply,omitempty"`
+	// StoppedSubscriptions are a primary's subscriptions that replicate no table, such as "orders in database shop".
+	StoppedSubscriptions []string `json:"stoppedSubscriptions,omitempty"`
 }
 
 // CommitSetting is an object that has its own value of synchronous_commit.

@@ -118,7 +118,8 @@ type Result struct {
 	// DBUID is the DB that replaces the target of an OpReinit.
 	DBUID string `json:"dbUID,omitempty"`
 	// Losses is Switchover.Losses of an OpSwitchover that has succeeded. For an OpVerifyToken it is set if the other site
-	// doesn't answer, and says what a failover loses.
+	// doesn't answer, and says what a failover loses. For the checks of an OpUpgrade it has a line for each of the
+	// keepers' UpgradeProgress.Notes.
 	Losses string `json:"losses,omitempty"`
 	// Inventory is the master's, for an OpPreview that has succeeded.
 	Inventory *Inventory `json:"inventory,omitempty"`

@@ -33,6 +33,7 @@ type UpgradeRequest struct {
 	// Parameters are added to pgParameters for the new version.
 	Parameters map[string]string `json:"pgParameters,omitempty"`
 	// Asynchronous suspends synchronous replication until enough standbys are rebuilt. The sentinel then clears it.
+	// A rollback replaces it with its own choice.
 	Asynchronous bool `json:"asynchronous,omitempty"`
 	DryRun       bool `json:"dryRun,omitempty"`
 }
@@ -62,7 +63,11 @@ type Upgrade struct {
 	Replaced map[string]string `json:"replacedPgParameters,omitempty"`
 	// ServedAt is when clients were routed to the new version, by the wall clock. It is informational.
 	ServedAt time.Time `json:"servedAt,omitzero"`
-	Analyzed bool      `json:"analyzed,omitempty"`
+	// Notes are those of the keepers' checks and of pg_upgrade.
+	Notes []string `json:"notes,omitempty"`
+	// Analyzed reports that ANALYZE has been tried in all databases. AnalyzeErrors says where it has failed.
+	Analyzed      bool     `json:"analyzed,omitempty"`
+	AnalyzeErrors []string `json:"analyzeErrors,omitempty"`
 	// Abort is why the cluster returns to the old version; "" if it doesn't.
 	Abort string `json:"abort,omitempty"`
 }
@@ -73,6 +78,8 @@ type UpgradeProgress struct {
 	Phase UpgradePhase `json:"phase"`
 	// Errors is empty if it has succeeded.
 	Errors []string `json:"errors,omitempty"`
+	// Notes say what the upgrade destroys on this host, or leaves for the operator to do. They don't prevent it.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Upgrade returns the upgrade in progress, or nil. c may be nil.

@@ -23,6 +23,9 @@ import (
 // upgradePollInterval is how often the progress of an upgrade is read.
 const upgradePollInterval = 200 * time.Millisecond
 
+// analyzeCommand collects the statistics that a database lacks after an upgrade.
+const analyzeCommand = "vacuumdb --analyze-in-stages"
+
 type upgradeOptions struct {
 	to               int
 	set              []string
@@ -37,13 +40,13 @@ func newUpgradeCommand(e *env) *cobra.Command {
 		Use:   "upgrade",
 		Short: "upgrade PostgreSQL to another major version with pg_upgrade, or go back",
 		Example: examples("stolonctl upgrade --to 17 --writes wait --dry-run", "stolonctl upgrade --to 17 --writes wait",
-			"stolonctl upgrade --finish"),
+			"stolonctl upgrade --finish", "stolonctl upgrade --rollback --writes wait"),
 		RunE: e.withStore(0, o.run),
 	}
 	flags := cmd.Flags()
 	flags.IntVar(&o.to, "to", 0, "the new major version; each keeper needs it in --pg-upgrade-bin-path")
 	flags.StringVar(&o.writes, "writes", "", "with synchronous replication, until a standby is rebuilt: "+
-		"wait or asynchronous; required with --to")
+		"wait or asynchronous; required with --to and with --rollback")
 	flags.StringArrayVar(&o.set, "set", nil, "NAME=VALUE of pgParameters for the new version, such as archive_command")
 	flags.DurationVar(&o.timeout, "timeout", 10*time.Minute, "how long the checks may take")
 	flags.BoolVar(&o.finish, "finish", false, "delete the old version's data, which rules out a rollback")
@@ -97,7 +100,36 @@ func checkUpgradable(st *store.State) error {
 	return nil
 }
 
-// request validates the flags against the cluster.
+// checkWrites returns an error unless --writes says what commits do while the master has no synchronous standby.
+func (o *upgradeOptions) checkWrites(settings cluster.Settings) error {
+	switch {
+	case !settings.Synchronous():
+	case o.writes == "":
+		return errors.New("replication is synchronous, and the master may lack a standby until a base backup is complete; " +
+			"choose --writes wait, or --writes asynchronous, with which a failure of the master can lose commits meanwhile")
+	case o.writes == "wait" && settings.MinSynchronousStandbys == 0:
+		return errors.New("with minSynchronousStandbys 0 writes never wait; raise it, or use --writes asynchronous")
+	}
+	return nil
+}
+
+// isAsynchronous reports whether --writes suspends synchronous replication.
+func (o *upgradeOptions) isAsynchronous(settings cluster.Settings) bool {
+	return settings.Synchronous() && o.writes == "asynchronous"
+}
+
+// describeWrites returns what --writes means, as a sentence with a leading space, or "" if it means nothing.
+func (o *upgradeOptions) describeWrites(settings cluster.Settings) string {
+	switch {
+	case o.isAsynchronous(settings):
+		return " Until then commits are asynchronous."
+	case settings.Synchronous() && o.writes == "wait":
+		return " Until then writes wait."
+	}
+	return ""
+}
+
+// request validates the flags against the cluster, except --writes.
 func (o *upgradeOptions) request(cd *cluster.ClusterData) (r cluster.UpgradeRequest, from int, err error) {
 	settings, master := cd.Cluster.Spec.Settings(), cd.Master()
 	if master == nil || cd.Cluster.Status.Phase != cluster.Normal {
@@ -109,15 +141,10 @@ func (o *upgradeOptions) request(cd *cluster.ClusterData) (r cluster.UpgradeRequ
 		return r, 0, errors.New("a standby cluster can't be upgraded; upgrade its primary, and create it again")
 	case o.to <= from:
 		return r, 0, fmt.Errorf("--to must be higher than %d, the version that the master runs", from)
-	case settings.Synchronous() && o.writes == "":
-		return r, 0, errors.New("replication is synchronous, and no standby exists until its base backup is complete; " +
-			"choose --writes wait, or --writes asynchronous, with which a failure of the master can lose commits meanwhile")
-	case settings.Synchronous() && o.writes == "wait" && settings.MinSynchronousStandbys == 0:
-		return r, 0, errors.New("with minSynchronousStandbys 0 writes never wait; raise it, or use --writes asynchronous")
 	}
 
 	r = cluster.UpgradeRequest{To: o.to, Parameters: map[string]string{}}
-	r.Asynchronous = settings.Synchronous() && o.writes == "asynchronous"
+	r.Asynchronous = o.isAsynchronous(settings)
 	for _, assignment := range o.set {
 		name, value, ok := strings.Cut(assignment, "=")
 		if !ok {
@@ -131,47 +158,90 @@ func (o *upgradeOptions) request(cd *cluster.ClusterData) (r cluster.UpgradeRequ
 }
 
 func (o *upgradeOptions) start(e *env, st *store.State) error {
+	settings := st.Data.Cluster.Spec.Settings()
 	request, from, err := o.request(st.Data)
-	if err != nil {
-		return err
-	}
-	master := st.Data.Master()
-	summary := fmt.Sprintf("Upgrade from PostgreSQL %d to %d. Clients wait while pg_upgrade runs on %s. "+
-		"Each standby keeps its old data, and takes a base backup.", from, o.to, master.Spec.KeeperUID)
-	if request.Asynchronous {
-		summary += " Until then commits are asynchronous."
-	} else if master.Spec.SynchronousReplication {
-		summary += " Until then writes wait."
+	writesErr := o.checkWrites(settings)
+	if err != nil || (writesErr != nil && !e.dryRun) {
+		return errors.Join(err, writesErr)
 	}
 
-	request.DryRun = e.dryRun
-	op := e.newOperation(cluster.OpUpgrade, st.Data.TargetOf(master))
-	op.Args = cluster.OperationArgs{Upgrade: &request, By: e.User()}
-	apply := func() error {
-		e.notef("%s\n", status.DescribeUpgrade(&cluster.Upgrade{Phase: cluster.UpgradeChecking}))
-		timedOut := fmt.Errorf("the checks took longer than %s (--timeout); nothing has changed", o.timeout)
-		progress, err := e.execute(execution{op: op, timeout: o.timeout, timeoutErr: timedOut})
-		switch {
-		case err != nil:
+	master := st.Data.TargetOf(st.Data.Master())
+	e.printf("Upgrade from PostgreSQL %d to %d. Clients wait while pg_upgrade runs on %s. "+
+		"Each standby keeps its old data, and takes a base backup.%s\n",
+		from, o.to, master.KeeperUID, o.describeWrites(settings))
+	e.printf("Afterwards you must take a new base backup, and create any standby cluster again.\n")
+
+	checks := upgradeChecks{env: e, master: master, request: request, timeout: o.timeout}
+	if writesErr != nil {
+		checks.findings = []string{writesErr.Error()}
+	}
+	if e.dryRun || e.prompts(promptAlways) { // the operator must see the warnings before the question
+		if _, err := checks.run(true); err != nil {
 			return err
-		case progress.Result.State == cluster.OperationFailed:
-			findings := strings.Split(progress.Result.Reason, "\n")
-			for i, finding := range findings {
-				findings[i] = cluster.Printable(finding)
-			}
-			return errors.New("not upgraded, and nothing has changed:\n- " + strings.Join(findings, "\n- "))
-		case e.dryRun:
-			e.printf("All checks have passed. Nothing has changed.\n")
-			return nil
 		}
-		return followUpgrade(e, &cluster.Upgrade{ID: op.ID, From: from}, false)
+	}
+	if e.dryRun {
+		caveat := ""
+		if len(checks.warned) > 0 {
+			caveat = ", but read the warnings above"
+		}
+		e.printf("All checks have passed%s. Nothing has changed.\n", caveat)
+		return nil
 	}
 
-	if e.dryRun { // runPlan would not run the checks
-		e.printf("%s\n", summary)
-		return apply()
+	return e.runPlan(actionPlan{apply: func() error {
+		id, err := checks.run(false)
+		if err != nil {
+			return err
+		}
+		return followUpgrade(e, &cluster.Upgrade{ID: id, From: from, Master: master}, false)
+	}})
+}
+
+// upgradeChecks has the keepers check their hosts for an upgrade.
+type upgradeChecks struct {
+	env     *env
+	master  cluster.OperationTarget
+	request cluster.UpgradeRequest
+	timeout time.Duration
+	// findings are those of this command, which are listed with the keepers'.
+	findings []string
+	// warned has the keepers' notes that have been printed.
+	warned []string
+}
+
+// run submits the request, prints what the upgrade destroys, and returns an error with everything that prevents it.
+// If there is nothing and dryRun is false, the upgrade with the returned ID has begun.
+func (c *upgradeChecks) run(dryRun bool) (id string, err error) {
+	e, request := c.env, c.request
+	request.DryRun = dryRun
+	op := e.newOperation(cluster.OpUpgrade, c.master)
+	op.Args = cluster.OperationArgs{Upgrade: &request, By: e.User()}
+
+	e.notef("%s\n", status.DescribeUpgrade(&cluster.Upgrade{Phase: cluster.UpgradeChecking}))
+	timedOut := fmt.Errorf("the checks took longer than %s (--timeout); nothing has changed", c.timeout)
+	progress, err := e.execute(execution{op: op, timeout: c.timeout, timeoutErr: timedOut})
+	if err != nil {
+		return "", err
 	}
-	return e.runPlan(actionPlan{summary: summary, apply: apply})
+
+	for _, note := range printableLines(progress.Result.Losses) {
+		if !slices.Contains(c.warned, note) {
+			c.warned = append(c.warned, note)
+			e.warnf("%s", note)
+		}
+	}
+	if findings := slices.Concat(c.findings, printableLines(progress.Result.Reason)); len(findings) > 0 {
+		return "", errors.New("not upgraded, and nothing has changed:\n- " + strings.Join(findings, "\n- "))
+	}
+	return op.ID, nil
+}
+
+func printableLines(text string) (lines []string) {
+	for line := range strings.Lines(text) {
+		lines = append(lines, cluster.Printable(strings.TrimSuffix(line, "\n")))
+	}
+	return lines
 }
 
 func finishUpgrade(e *env, cd *cluster.ClusterData, u *cluster.Upgrade) error {
@@ -180,10 +250,15 @@ func finishUpgrade(e *env, cd *cluster.ClusterData, u *cluster.Upgrade) error {
 	}
 	if u.In(cluster.UpgradeServed) && !cd.Master().Status.Healthy {
 		return fmt.Errorf("the master has failed, so the data of PostgreSQL %d may be the only usable copy; "+
-			`repair the master, or use "stolonctl upgrade --rollback"`, u.From)
+			`repair the master, or use "stolonctl upgrade --rollback --writes wait"`, u.From)
+	}
+
+	summary := fmt.Sprintf("The keepers delete the data of PostgreSQL %d. No rollback is possible afterwards.", u.From)
+	if !u.Analyzed {
+		summary += " ANALYZE has not finished, and is canceled; run " + analyzeCommand + " --all yourself."
 	}
 	return e.runPlan(actionPlan{
-		summary: fmt.Sprintf("The keepers delete the data of PostgreSQL %d. No rollback is possible afterwards.", u.From),
+		summary: summary,
 		apply: func() error {
 			return changeUpgrade(e, u, event.UpgradeFinished, func(u *cluster.Upgrade) { u.Phase = cluster.UpgradeFinishing })
 		},
@@ -191,6 +266,7 @@ func finishUpgrade(e *env, cd *cluster.ClusterData, u *cluster.Upgrade) error {
 }
 
 func (o *upgradeOptions) rollBack(e *env, st *store.State, u *cluster.Upgrade) error {
+	settings := st.Data.Cluster.Spec.Settings()
 	summary := fmt.Sprintf("The cluster returns to PostgreSQL %d. No client has used the new version.", u.From)
 	switch keeper := st.Data.Keepers[u.Fallback]; {
 	case u.Abort != "":
@@ -198,7 +274,7 @@ func (o *upgradeOptions) rollBack(e *env, st *store.State, u *cluster.Upgrade) e
 	case !u.In(cluster.UpgradeRunning, cluster.UpgradeStarting, cluster.UpgradeServed):
 		return fmt.Errorf("the upgrade can't be rolled back now: %s", status.DescribeUpgrade(u))
 	case u.In(cluster.UpgradeRunning):
-	case st.Data.Cluster.Spec.Settings().Role != cluster.RoleMaster:
+	case settings.Role != cluster.RoleMaster:
 		return errors.New("this is a standby cluster now, and a rollback would give it a primary; promote it first")
 	case keeper == nil || !keeper.Status.Healthy || st.Keepers[u.Fallback].Stopping:
 		return fmt.Errorf("keeper %s has the old data, and is not running; start it", u.Fallback)
@@ -207,16 +283,41 @@ func (o *upgradeOptions) rollBack(e *env, st *store.State, u *cluster.Upgrade) e
 			u.Fallback, u.From)
 	case u.In(cluster.UpgradeServed):
 		summary = fmt.Sprintf("Clients are disconnected, and the data of PostgreSQL %d on %s becomes the master. "+
-			"Everything written since %s is lost, and so are unlogged tables. The keepers set the data of %d aside.",
+			"Everything written since %s is lost, and subscriptions don't receive it again. "+
+			"Standby clusters and backups of %d can't be used with %[1]d. The keepers set the data of %[4]d aside.",
 			u.From, u.Fallback, u.ServedAt.UTC().Format(time.DateTime+" MST"), u.To)
+	}
+	if err := o.checkWrites(settings); err != nil {
+		return err
+	}
+	if !u.In(cluster.UpgradeRunning) {
+		summary += " " + fallbackLosses + " " + describeReturnOfStandbys(st, u) + o.describeWrites(settings)
 	}
 
 	abort := func(u *cluster.Upgrade) {
 		u.Abort = "requested by " + e.User()
-		u.Asynchronous = o.writes == "asynchronous"
+		u.Asynchronous = o.isAsynchronous(settings)
 	}
 	apply := func() error { return changeUpgrade(e, u, event.UpgradeRollbackRequested, abort) }
 	return e.runPlan(actionPlan{summary: summary, apply: apply})
+}
+
+// fallbackLosses is what the cluster lacks when it has returned to the old data of a standby.
+const fallbackLosses = "Unlogged tables are emptied, and your own replication slots are lost."
+
+// describeReturnOfStandbys says when the master of a rollback has a standby again. The data that pg_upgrade has linked
+// can't be used, unlike that of the other standbys.
+func describeReturnOfStandbys(st *store.State, u *cluster.Upgrade) string {
+	required, keepOldData := max(1, int(st.Data.Cluster.Spec.Settings().MinSynchronousStandbys)), 0
+	for uid, k := range st.Data.Keepers {
+		if uid != u.Fallback && k.Status.Healthy && st.Keepers[uid].KeepsOldVersion {
+			keepOldData++
+		}
+	}
+	if keepOldData < required {
+		return "The master lacks a standby until another keeper has taken a whole base backup."
+	}
+	return "The master lacks a standby until another keeper has started its old data."
 }
 
 // changeUpgrade edits the upgrade if it is still as the operator has seen it, and waits for the effect.
@@ -255,10 +356,11 @@ func followUpgrade(e *env, upgrade *cluster.Upgrade, wantsRollback bool) error {
 			return &store.UnknownOutcomeError{Cause: err}
 		}
 		u, result := s.State.Data.Upgrade(), s.State.Results[cluster.OpUpgrade]
+		// After its result, the record may remain for a keeper that is down, or for a base backup.
 		awaitsKeeper := u.In(cluster.UpgradeFinishing) && result.State != cluster.OperationStarted &&
-			slices.ContainsFunc(cluster.SortedKeys(s.State.Data.Keepers), func(uid string) bool {
+			(u.Asynchronous || slices.ContainsFunc(cluster.SortedKeys(s.State.Data.Keepers), func(uid string) bool {
 				return !s.State.Data.Keepers[uid].Status.Healthy
-			})
+			}))
 		switch {
 		case u != nil && u.ID == upgrade.ID && !awaitsKeeper:
 		case result.ID != upgrade.ID || result.State == cluster.OperationStarted:
@@ -271,21 +373,57 @@ func followUpgrade(e *env, upgrade *cluster.Upgrade, wantsRollback bool) error {
 			return nil
 		case wantsRollback:
 			e.printf("The cluster runs PostgreSQL %d again.\n", upgrade.From)
+			warnAfterRollback(e, s.State.Data, upgrade)
 			return nil
 		default:
+			warnAfterRollback(e, s.State.Data, upgrade)
 			return fmt.Errorf("the upgrade has failed, and the cluster stays on PostgreSQL %d: %s",
 				upgrade.From, cluster.Printable(result.Reason))
 		}
 
 		if u.In(cluster.UpgradeServed) && u.Abort == "" && u.Analyzed && isRebuilt(s.State.Data) {
-			e.printf("%s\n", status.UpgradeNote(u))
-			return nil
+			return reportUpgraded(e, u)
 		}
 		if err := noteUpgrade(s, note); err != nil {
 			return err
 		}
 	}
 	return &store.UnknownOutcomeError{Cause: fmt.Errorf("%w, but the upgrade goes on", context.Cause(ctx))}
+}
+
+// reportUpgraded says what is left to do once the new version has its standbys. It returns an error if a database
+// lacks statistics.
+func reportUpgraded(e *env, u *cluster.Upgrade) error {
+	e.printf("%s\n", status.UpgradeNote(u))
+	e.printf("Take a new base backup now: no earlier one can restore what is written to PostgreSQL %d.\n", u.To)
+	for _, note := range u.Notes {
+		e.warnf("%s", cluster.Printable(note))
+	}
+	if len(u.AnalyzeErrors) == 0 {
+		return nil
+	}
+	return fmt.Errorf("PostgreSQL %d serves clients, but ANALYZE has failed, so queries may be slow; "+
+		"remove the cause, and run %s in these databases:\n- %s",
+		u.To, analyzeCommand, strings.Join(printableLines(strings.Join(u.AnalyzeErrors, "\n")), "\n- "))
+}
+
+// warnAfterRollback says how the cluster differs from the one before the upgrade.
+func warnAfterRollback(e *env, cd *cluster.ClusterData, upgrade *cluster.Upgrade) {
+	master := cd.Master()
+	if master == nil {
+		return
+	}
+	if master.UID != upgrade.Master.DBUID {
+		e.warnf("the master is now the former standby on %s. %s", master.Spec.KeeperUID, fallbackLosses)
+	}
+
+	switch u := cd.Upgrade(); {
+	case u != nil && u.Asynchronous:
+		e.warnf("%s", event.UpgradeAsynchronous.Text())
+	case master.Status.CommitsWait:
+		e.warnf(`writes wait until a synchronous standby has caught up, which may need a base backup; ` +
+			`"stolonctl status" shows the progress`)
+	}
 }
 
 // noteUpgrade calls note with what the upgrade is doing and what hinders it. It returns an error if that needs an

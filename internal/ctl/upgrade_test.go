@@ -20,13 +20,15 @@ func TestUpgradeRequestIsValidated(t *testing.T) {
 
 	for want, o := range map[string]upgradeOptions{
 		"--to must be higher than 15": {to: 15, writes: "wait"},
-		"choose --writes wait":        {to: 17},
 		"--set takes NAME=VALUE":      {to: 17, writes: "wait", set: []string{"archive_command"}},
 		"a b":                         {to: 17, writes: "wait", set: []string{"a b=c"}},
 	} {
 		if _, _, err := o.request(cd); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v, want %q", o, err, want)
 		}
+	}
+	if err := (&upgradeOptions{}).checkWrites(spec.Settings()); err == nil {
+		t.Error("with synchronous replication, --writes is not required")
 	}
 }
 

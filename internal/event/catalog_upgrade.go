@@ -12,6 +12,7 @@ const (
 	UpgradeRolledBack        Code = "upgrade-rolled-back"
 	UpgradeBlocked           Code = "upgrade-blocked"
 	UpgradeAsynchronous      Code = "upgrade-asynchronous"
+	SubscriptionStopped      Code = "subscription-stopped"
 )
 
 var upgradeEvents = []Definition{
@@ -28,5 +29,15 @@ var upgradeEvents = []Definition{
 		Code: UpgradeAsynchronous, Class: ClassProblem, Severity: Warning,
 		Text:   "commits are asynchronous until the standbys are rebuilt",
 		Detail: "that was chosen for the upgrade",
+	},
+	{
+		Code: SubscriptionStopped, Class: ClassProblem, Severity: Warning,
+		Text: "a subscription replicates no table, as after an upgrade from PostgreSQL 16 or earlier",
+		Message: "Subscription {subscription} replicates no table, as after an upgrade of PostgreSQL. " +
+			"While it is disabled, its publisher retains WAL. While it is enabled, it discards all changes.",
+		Params: []string{"subscription"},
+		Remedy: []Action{{
+			Do: "repair it as in doc/operations/major_upgrade.md#subscriptions, because enabling it first skips rows",
+		}},
 	},
 }

@@ -53,6 +53,7 @@ func referencePage() string {
 		{"In status and doctor", "These are derived from the store.", statusProblems},
 		{"Published by the leading sentinel", "Both commands list them too.", sentinelEvents},
 		{"Published by keepers", "Both commands list them too.", keeperEvents},
+		{"Of a major upgrade", "Both commands list them too.", upgradeEvents},
 		{"Only in doctor", "See [status.md](../operations/status.md).", doctorProblems},
 	} {
 		heading("### "+section.title, section.introduction)

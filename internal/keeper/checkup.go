@@ -12,7 +12,8 @@ import (
 
 const (
 	checkupInterval = time.Minute
-	// checkupRetryInterval follows a checkup that the instance didn't answer.
+	// checkupRetryInterval follows a checkup that the instance didn't answer, or that has found a problem whose repair
+	// "stolonctl status" should show at once.
 	checkupRetryInterval = 5 * time.Second
 	// checkupPollInterval is how soon a new postmaster gets a checkup. It may have loaded other collation libraries.
 	checkupPollInterval = time.Second
@@ -59,6 +60,9 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 			checkup.DataSize = dataSize
 			collations = checkup.Collations
 			dueAt = now.Add(checkupInterval)
+			if len(checkup.StoppedSubscriptions) > 0 {
+				dueAt = now.Add(checkupRetryInterval)
+			}
 		}
 
 		checkup.Time, checkup.Volumes = cluster.Published(time.Now()), k.disks.Volumes()

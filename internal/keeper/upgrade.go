@@ -19,13 +19,13 @@ import (
 
 // Upgrader changes the major version of the data directory. See datadir.Upgrader.
 type Upgrader interface {
-	Check(ctx context.Context, o postgresql.UpgradeOptions) []error
-	Run(ctx context.Context, o postgresql.UpgradeOptions) error
+	Check(ctx context.Context, o postgresql.UpgradeOptions) (notes []string, findings []error)
+	Run(ctx context.Context, o postgresql.UpgradeOptions) (notes []string, err error)
 	Undo(ctx context.Context) error
 	Install(ctx context.Context) error
 	KeepOld(ctx context.Context) error
 	RestoreOld(ctx context.Context, systemID string) (restored bool, err error)
-	Analyze(ctx context.Context, o postgresql.UpgradeOptions) error
+	Analyze(ctx context.Context, o postgresql.UpgradeOptions) []error
 	RemovePrepared(ctx context.Context) error
 	RemoveOld(ctx context.Context) error
 }
@@ -55,15 +55,16 @@ func (k *Keeper) runUpgradeTasks(ctx context.Context) {
 
 // runUpgradeTask publishes the result, unless the task is canceled.
 func (k *Keeper) runUpgradeTask(ctx context.Context, in reconcile.Input, task reconcile.UpgradeTask) {
+	var notes []string
 	var errs []error
 	switch upgrader := k.opts.Upgrader; task.Kind {
 	case reconcile.KeepPrepared:
 	case reconcile.RemovePrepared:
 		errs = append(errs, upgrader.RemovePrepared(ctx))
 	case reconcile.CheckUpgrade:
-		errs = upgrader.Check(ctx, k.reconciler.upgradeOptions(in))
+		notes, errs = upgrader.Check(ctx, k.reconciler.upgradeOptions(in))
 	case reconcile.AnalyzeUpgraded:
-		errs = append(errs, upgrader.Analyze(ctx, k.reconciler.upgradeOptions(in)))
+		errs = upgrader.Analyze(ctx, k.reconciler.upgradeOptions(in))
 	case reconcile.RemoveOldVersion:
 		for k.reader.ReadClusterData(ctx) != nil || !k.reader.View().Data.Upgrade().In(cluster.UpgradeFinishing) {
 			if !mono.Sleep(ctx, time.Second) { // only a quorum read allows the removal (protocol.md C6)
@@ -80,7 +81,7 @@ func (k *Keeper) runUpgradeTask(ctx context.Context, in reconcile.Input, task re
 		k.log.Warn("a part of the upgrade has failed", zap.Error(err))
 	}
 	if task.ID != "" {
-		k.reconciler.reportUpgrade(in.Data.Upgrade(), errs...)
+		k.reconciler.reportUpgrade(in.Data.Upgrade(), notes, errs...)
 	}
 }
 
@@ -91,15 +92,17 @@ func (r *reconciler) upgradeOptions(in reconcile.Input) postgresql.UpgradeOption
 	})
 	return postgresql.UpgradeOptions{
 		InitDBOptions: r.credentials.InitDB(r.credentials.Passwords()),
+		From:          u.From,
 		To:            u.To,
 		Parameters:    parameters,
 		Master:        u.Master.KeeperUID == r.keeperUID,
+		DBs:           cluster.SortedKeys(in.Data.DBs),
 	}
 }
 
 // reportUpgrade publishes that the keeper has done its part in the upgrade's phase. Errors may be nil.
-func (r *reconciler) reportUpgrade(u *cluster.Upgrade, errs ...error) {
-	progress := &cluster.UpgradeProgress{ID: u.ID, Phase: u.Phase}
+func (r *reconciler) reportUpgrade(u *cluster.Upgrade, notes []string, errs ...error) {
+	progress := &cluster.UpgradeProgress{ID: u.ID, Phase: u.Phase, Notes: notes}
 	for _, err := range errs {
 		if err != nil {
 			progress.Errors = append(progress.Errors, err.Error())
@@ -111,6 +114,7 @@ func (r *reconciler) reportUpgrade(u *cluster.Upgrade, errs ...error) {
 
 // runUpgrade executes reconcile.RunUpgrade. The sentinel aborts the upgrade after a failure.
 func (r *reconciler) runUpgrade(ctx context.Context, in reconcile.Input, u *cluster.Upgrade) error {
+	var notes []string
 	err := r.stored.Update(func(s *state.State) { s.Upgrading = u.ID })
 	if err == nil {
 		err = r.stopAndReset(ctx) // the postmaster may still be archiving
@@ -118,10 +122,10 @@ func (r *reconciler) runUpgrade(ctx context.Context, in reconcile.Input, u *clus
 	if err == nil {
 		r.log.Info("running pg_upgrade", zap.Int("from", u.From), zap.Int("to", u.To))
 		began := r.clock()
-		err = r.upgrader.Run(ctx, r.upgradeOptions(in))
+		notes, err = r.upgrader.Run(ctx, r.upgradeOptions(in))
 		r.log.Info("pg_upgrade has ended", zap.Duration("duration", r.clock.Since(began)), zap.Error(err))
 	}
-	r.reportUpgrade(u, err)
+	r.reportUpgrade(u, notes, err)
 	return err
 }
 

@@ -28,6 +28,7 @@ var statusChecks = []func(*builder) []event.Problem{
 	leaderProblems,
 	stalledProvisioning,
 	archiveProblems,
+	subscriptionProblems,
 	storeMemberProblems,
 	certificateProblems,
 }

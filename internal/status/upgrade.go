@@ -35,7 +35,8 @@ func UpgradeNote(u *cluster.Upgrade) string {
 		return fmt.Sprintf("An upgrade to PostgreSQL %d is in progress: %s.", u.To, DescribeUpgrade(u))
 	}
 	return fmt.Sprintf("PostgreSQL was upgraded to %d, and %s keeps the data of %d. "+
-		"To delete that: stolonctl upgrade --finish. To return to it: stolonctl upgrade --rollback", u.To, u.Fallback, u.From)
+		"To delete that: stolonctl upgrade --finish. To return to it: stolonctl upgrade --rollback --writes wait",
+		u.To, u.Fallback, u.From)
 }
 
 // isInterruptedByUpgrade reports whether an upgrade has the master down on purpose.
@@ -63,4 +64,17 @@ func summarizeUpgrade(b *builder) {
 		rep.Condition = Down
 	}
 	rep.Summary = UpgradeNote(u)
+}
+
+// subscriptionProblems reports the subscriptions that an upgrade has stopped, until they are repaired.
+func subscriptionProblems(b *builder) []event.Problem {
+	checkup := b.Keepers[b.master.Spec.KeeperUID].Checkup
+	if checkup == nil {
+		return nil
+	}
+	var problems []event.Problem
+	for _, name := range checkup.StoppedSubscriptions {
+		problems = append(problems, event.SubscriptionStopped.Problem(name))
+	}
+	return problems
 }

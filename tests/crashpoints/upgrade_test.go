@@ -48,7 +48,7 @@ func upgradeRollback(tr *trial) outcome {
 	tr.awaitHealthy()
 
 	tr.recordByRole()
-	tr.StartCtl("upgrade", "--yes", "--rollback")
+	tr.StartCtl("upgrade", "--yes", "--rollback", "--writes=wait")
 	writing := false
 	return outcome{dbs: 2, hasHappened: func() bool {
 		cd, err := tr.TryData()

@@ -123,13 +123,13 @@ func (u *upgradable) awaitFile(path string, present bool) {
 	})
 }
 
-// run runs stolonctl, and checks its exit code and that its output has the texts.
-func (u *upgradable) run(code int, args []string, texts ...string) {
+// run runs stolonctl, and checks its exit code and that its output has the texts. It returns the output.
+func (u *upgradable) run(code int, args []string, texts ...string) string {
 	u.t.Helper()
-	u.want(u.StartCtl(args...), code, texts...)
+	return u.want(u.StartCtl(args...), code, texts...)
 }
 
-func (u *upgradable) want(ctl *harness.Process, code int, texts ...string) {
+func (u *upgradable) want(ctl *harness.Process, code int, texts ...string) string {
 	u.t.Helper()
 	got := ctl.AwaitExit(upgradeTimeout)
 	output := ctl.Log()[u.logged:] // all runs share the log
@@ -138,6 +138,39 @@ func (u *upgradable) want(ctl *harness.Process, code int, texts ...string) {
 	if got != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(output, text) }) {
 		u.t.Fatalf("got exit code %d, want %d and the texts %q", got, code, texts)
 	}
+	return output
+}
+
+// status returns the output of "stolonctl status" without its line breaks.
+func (u *upgradable) status() string {
+	status, _, _ := u.RunCtl("", "status", "--format=table")
+	return strings.Join(strings.Fields(status), " ")
+}
+
+// wantParametersAccepted checks that no keeper has let the wrong version judge pgParameters.
+func (u *upgradable) wantParametersAccepted() {
+	u.t.Helper()
+	if status := u.status(); strings.Contains(status, "PostgreSQL refuses") {
+		u.t.Errorf("a parameter is refused: %s", status)
+	}
+}
+
+// wantOutageRecorded checks that the last outage in the history spans the time from the upgrade's fence to the route.
+func (u *upgradable) wantOutageRecorded() {
+	u.t.Helper()
+	last := regexp.MustCompile(`.* (\S+ \S+) \S+ clients disconnected for an upgrade` +
+		`.* (\d{4}-\S+ \S+) .*? Clients (?:had no master|could not commit) for (\S+)\.`)
+	harness.Await(u.t, waitTimeout, "the history has the whole outage", func() (string, bool) {
+		history := strings.Join(strings.Fields(u.Ctl("history", "--last=0")), " ")
+		found := last.FindStringSubmatch(history)
+		if found == nil {
+			return history, false
+		}
+		fenced, _ := time.Parse(time.DateTime, found[1])
+		ended, _ := time.Parse(time.DateTime, found[2])
+		outage, err := time.ParseDuration(found[3])
+		return history, err == nil && (ended.Sub(fenced)-outage).Abs() < 100*time.Millisecond
+	})
 }
 
 // wantServing waits until all keepers run that version, and checks that no acknowledged row is lost.
@@ -182,7 +215,7 @@ func TestMajorUpgradeWithAsynchronousWrites(t *testing.T) {
 	u.run(1, u.args(), "--writes")
 
 	began := time.Now()
-	u.run(0, u.args("--writes=asynchronous"), "pg_upgrade is running", "--finish")
+	u.run(0, u.args("--writes=asynchronous"), "pg_upgrade is running", "--finish", "Take a new base backup")
 	u.wantServing(u.to)
 	t.Logf("clients waited for %s; %s", u.writer.Gap(began),
 		regexp.MustCompile("pg_upgrade has ended.*").FindString(master.Log()))
@@ -208,13 +241,20 @@ func TestMajorUpgradeWithWaitingWritesAndRollback(t *testing.T) {
 		"archive_mode": "on", "archive_command": archive.ArchiveCommand(),
 	})
 	u := startUpgradable(t, 3, spec)
+	flags := []string{"--writes=wait", "--set=archive_command=" + newArchive.ArchiveCommand()}
+	if u.from < "16" && u.to >= "17" { // each of these parameters exists in only one of the versions
+		u.Patch(`{"pgParameters": {"vacuum_defer_cleanup_age": "0"}}`)
+		flags = append(flags, "--set=transaction_timeout=0")
+	}
 	u.sql.Query("create extension pgcrypto")
 	u.Ctl("switchover", "--yes")
 	u.AwaitHealthy(upgradeTimeout, 3)
 
 	began := time.Now()
-	u.run(0, u.args("--writes=wait", "--set=archive_command="+newArchive.ArchiveCommand()))
+	u.run(0, u.args(flags...))
 	u.wantServing(u.to)
+	u.wantParametersAccepted()
+	u.wantOutageRecorded()
 	u.AwaitHistory(waitTimeout, "commits wait for a synchronous standby")
 	segment := u.sql.Query("select pg_walfile_name(pg_switch_wal())")
 	u.awaitFile(newArchive.Path("wal/"+segment), true)
@@ -227,9 +267,12 @@ func TestMajorUpgradeWithWaitingWritesAndRollback(t *testing.T) {
 	u.wantServing(u.to)
 
 	u.writer.Stop()
-	u.run(0, []string{"upgrade", "--rollback", "--yes"}, "Everything written since")
+	u.run(1, []string{"upgrade", "--rollback", "--yes"}, "choose --writes")
+	u.run(0, []string{"upgrade", "--rollback", "--yes", "--writes=wait"},
+		"Everything written since", "has started its old data. Until then writes wait")
 	u.AwaitHealthy(upgradeTimeout, 3)
 	u.wantCleanedUp()
+	u.wantParametersAccepted()
 	got := u.sql.Query(majorVersion + " || current_setting('archive_command')")
 	if got != u.from+archive.ArchiveCommand() {
 		t.Errorf("got %s, want the old version and its archive", got)
@@ -247,15 +290,29 @@ func TestMajorUpgradeListsAllFindings(t *testing.T) {
 	t.Parallel()
 	u := startUpgradable(t, 3, harness.Spec{
 		"failInterval": "8s", "newConfig": harness.Spec{"locale": "C", "encoding": "LATIN1"},
+		"pgParameters": harness.Parameters(map[string]string{"max_prepared_transactions": "1"}),
 	})
 	u.sql.Query(`create database "ä\b"`)
 	u.sql.Query(`alter database "ä\b" set statement_timeout = 1`)
 	u.run(0, u.args("--dry-run"), "All checks have passed")
 	u.wantCleanedUp()
 
-	u.sql.Query("create table unsupported (a regproc)")
+	// pg_upgrade --check ends at the first of these.
+	var ofVersion []string
+	if u.from == "13" {
+		u.sql.Query("create operator !!! (leftarg = bigint, function = numeric_fac)")
+		u.sql.Query("create aggregate collect(anyelement) (sfunc = array_append, stype = anyarray)")
+		ofVersion = []string{"postfix operators: public.!!!", "have changed: public.collect"}
+	}
+	u.sql.Query("create database closed allow_connections false")
+	u.sql.Query("begin; prepare transaction 'forgotten'")
+	u.sql.Query("create domain nested as regproc[]; create table unsupported (a nested, b pg_class)")
 	u.sql.Query("create extension pgcrypto; update pg_proc set probin = '$libdir/gone' where proname = 'armor'")
-	u.Patch(`{"pgParameters":{"archive_mode":"on","archive_command":"true"}}`)
+	u.Patch(`{"synchronousReplication":true,"pgParameters":{"archive_mode":"on","archive_command":"true"}}`)
+	leftover := u.master().PGDir() + ".before-upgrade"
+	if err := os.Mkdir(leftover, 0o700); err != nil {
+		t.Fatal(err)
+	}
 	_, standbys := u.Roles()
 	standbys[0].Env = nil
 	standbys[0].Restart()
@@ -263,10 +320,22 @@ func TestMajorUpgradeListsAllFindings(t *testing.T) {
 	standbys[1].Freeze()
 	defer standbys[1].Resume()
 
-	u.run(1, u.args("--timeout=1s"), "took longer than 1s")
-	u.run(1, u.args("--set=work_mem=much"), "nothing has changed", "--set archive_command", "work_mem", "$libdir/gone",
-		"reg* data types", standbys[0].UID+": it lacks PostgreSQL", standbys[1].UID+": it is not running")
+	u.run(1, u.args("--writes=wait", "--timeout=1s"), "took longer than 1s")
+	flags := []string{"--set=work_mem=much", "--set=shared_preload_libraries=absent1,pg_stat_statements,absent2"}
+	findings := []string{
+		"nothing has changed", "--set archive_command", "work_mem", "$libdir/gone", "install absent1", "install absent2",
+		"pg_upgrade: ", "drop them: closed", "'forgotten'", "reg* data types: public.unsupported.a\n",
+		"composite types: public.unsupported.b\n", "left from an earlier upgrade",
+		standbys[0].UID + ": it lacks PostgreSQL", standbys[1].UID + ": it is not running",
+	}
+	findings = append(findings, ofVersion...)
+	u.run(1, u.args(append(flags, "--dry-run")...), append(findings, "choose --writes")...)
+	output := u.run(1, u.args(append(flags, "--writes=wait")...), findings...)
+	if strings.Contains(output, "has failed") {
+		t.Error("a part of the check has failed")
+	}
 	standbys[1].Resume()
+	_ = os.Remove(leftover)
 	u.wantCleanedUp()
 	u.wantServing(u.from)
 }
@@ -299,10 +368,14 @@ func TestMajorUpgradeRollsBackByItself(t *testing.T) {
 	u.wantServing(u.from)
 	u.wantCleanedUp()
 	u.AwaitMaster(waitTimeout, master)
+	u.wantOutageRecorded()
 
 	u.afterPgUpgrade("")
-	u.run(1, u.args("--writes=wait", "--set=ssl=on"), "PostgreSQL does not start") // there is no certificate
+	u.run(1, u.args("--writes=asynchronous", "--set=ssl=on"), // there is no certificate
+		"PostgreSQL does not start", "replication slots are lost")
 	u.wantServing(u.from)
+	u.wantOutageRecorded()
+	u.AwaitHistory(waitTimeout, "commits wait for a synchronous standby")
 	u.wantCleanedUp()
 	u.AwaitMaster(waitTimeout, standby)
 
@@ -365,6 +438,7 @@ func TestMajorUpgradeLosesItsMaster(t *testing.T) {
 	master.Kill()
 	u.want(ctl, 1, "stopped while it ran pg_upgrade")
 	u.AwaitNewMaster(upgradeTimeout, master)
+	u.wantOutageRecorded()
 	master.Start()
 	u.wantServing(u.from)
 	u.wantCleanedUp()
@@ -379,7 +453,8 @@ func TestMajorUpgradeIsRolledBackWithoutItsMaster(t *testing.T) {
 	u.run(0, u.args("--writes=wait"))
 	master.KillBoth()
 
-	u.run(0, []string{"upgrade", "--rollback", "--yes"}, "runs PostgreSQL "+u.from+" again")
+	u.run(0, []string{"upgrade", "--rollback", "--yes", "--writes=wait"},
+		"whole base backup. Until then writes wait", "runs PostgreSQL "+u.from+" again", "WARNING: writes wait until")
 	u.run(1, u.args("--writes=wait"), "must end first")
 	master.Start()
 	u.AwaitHealthy(upgradeTimeout, 2)

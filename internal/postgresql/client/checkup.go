@@ -73,8 +73,12 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 		return checkup, fmt.Errorf("checkup: %w", err)
 	}
 
+	var subscriptions []subscription
 	err = c.runCheck(ctx, c.local, func(ctx context.Context, conn *sql.Conn) error {
 		if err := selectColumn(&checkup.ReadOnlyDatabases, readOnlyDatabasesQuery)(ctx, conn); err != nil {
+			return err
+		}
+		if err := selectSubscriptions(&subscriptions)(ctx, conn); err != nil {
 			return err
 		}
 		if err := queryCheckup(ctx, conn, major, &checkup); err != nil || !withSize {
@@ -85,6 +89,7 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 	if err != nil {
 		return cluster.Checkup{}, fmt.Errorf("checkup: %w", err)
 	}
+	checkup.StoppedSubscriptions = c.stoppedSubscriptions(ctx, subscriptions)
 	return checkup, nil
 }
 

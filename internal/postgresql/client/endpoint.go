@@ -107,6 +107,12 @@ func (c *Client) peerEndpoint(peer postgresql.Source) (endpoint, error) {
 	return e, nil
 }
 
+// in returns an endpoint that connects only to the database.
+func (e endpoint) in(database string) endpoint {
+	e.databases = []string{database}
+	return e
+}
+
 // once runs f on a new connection, and closes it.
 func (e endpoint) once(ctx context.Context, f queryFunc) error {
 	s := newSession(e)

@@ -53,10 +53,8 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 
 	var failures []error
 	for _, database := range databases {
-		e := c.local
-		e.databases = []string{database}
 		var relations []string
-		if err := c.runCheck(ctx, e, selectColumn(&relations, unloggedRelationsQuery)); err != nil {
+		if err := c.runCheck(ctx, c.local.in(database), selectColumn(&relations, unloggedRelationsQuery)); err != nil {
 			failures = append(failures, fmt.Errorf("database %q: %w", database, err))
 		}
 		inv.UnloggedCount += len(relations)

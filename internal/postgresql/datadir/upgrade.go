@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,8 +13,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"stolon/internal/atomicfile"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
@@ -37,6 +38,10 @@ const (
 	keepsStatisticsMajor = 18
 	// checksumsByDefaultMajor is the first version whose initdb has --no-data-checksums.
 	checksumsByDefaultMajor = 18
+	// extensionsScript is what pg_upgrade leaves in upgradeWorkDir if extensions have newer versions.
+	extensionsScript = "update_extensions.sql"
+	// maxAnalyzeErrors limits the errors of Analyze, which are published.
+	maxAnalyzeErrors = 10
 )
 
 // schemaParameters are the user's parameters on which the restore of a schema may depend, apart from those of
@@ -54,81 +59,129 @@ var schemaParameters = strings.Fields(`shared_preload_libraries dynamic_library_
 // other, except for Analyze.
 type Upgrader struct {
 	Dir *Dir
-	// Facts is client.Client.UpgradeFacts, and Validate is postmaster.Postmaster.ValidateParametersFor.
-	Facts    func(context.Context) (postgresql.UpgradeFacts, error)
-	Validate func(ctx context.Context, major int, parameters map[string]string) (map[string]conf.Refusal, error)
+	// Databases and Facts are client.Client's Databases and UpgradeFacts, and Validate is
+	// postmaster.Postmaster.ValidateParametersFor.
+	Databases func(context.Context) ([]string, error)
+	Facts     func(ctx context.Context, from, to int) (postgresql.UpgradeFacts, error)
+	Validate  func(ctx context.Context, major int, parameters map[string]string) (map[string]conf.Refusal, error)
 
 	mu sync.Mutex
 }
 
-// Check returns everything that prevents the upgrade on this host. It doesn't change the data, which is in use.
-func (u *Upgrader) Check(ctx context.Context, o postgresql.UpgradeOptions) (findings []error) {
+// Check returns everything that prevents the upgrade on this host, and notes on what it destroys there. No finding
+// ends the check unless the remaining ones depend on it. Check doesn't change the data, which is in use.
+func (u *Upgrader) Check(ctx context.Context, o postgresql.UpgradeOptions) (notes []string, findings []error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	d := u.Dir
-	if !d.programs.Has(o.To) {
-		return []error{fmt.Errorf("it lacks PostgreSQL %d; install that, and restart the keeper with "+
-			"--pg-upgrade-bin-path", o.To)}
-	}
+	findings = []error{requireMovable(d.Path()), u.checkSpace(ctx, o)}
 	if exists(d.layout.oldVersionDir()) {
-		return []error{fmt.Errorf("%s is left from an earlier upgrade; remove it", d.layout.oldVersionDir())}
+		findings = append(findings, fmt.Errorf("%s is left from an earlier upgrade; remove it", d.layout.oldVersionDir()))
 	}
 
+	installed := d.programs.Has(o.To)
+	if installed {
+		var rejections []error
+		o.Parameters, rejections = u.checkParameters(ctx, o)
+		findings = append(findings, rejections...)
+	} else {
+		findings = append(findings, fmt.Errorf("it lacks PostgreSQL %d; install that, and restart the keeper with "+
+			"--pg-upgrade-bin-path", o.To))
+	}
+	if !exists(d.Path()) && !o.Master {
+		return nil, findings // a spare keeper
+	}
+
+	facts, err := u.Facts(ctx, o.From, o.To)
+	if err != nil {
+		return nil, append(findings, fmt.Errorf("its PostgreSQL must be running, and can't be queried: %w", err))
+	}
+	accepted := false
+	if installed {
+		var more []error
+		accepted, more = u.checkNewVersion(ctx, o, facts)
+		findings = append(findings, more...)
+	}
+	if !accepted { // pg_upgrade has the last word, but names only the first obstacle that it finds
+		for _, obstacle := range facts.Obstacles {
+			findings = append(findings, errors.New(obstacle))
+		}
+	}
+	return upgradeNotes(o, facts), findings
+}
+
+// checkParameters returns the parameters that the new version accepts, and an error for each of the others.
+func (u *Upgrader) checkParameters(ctx context.Context, o postgresql.UpgradeOptions) (map[string]string, []error) {
 	rejected, err := u.Validate(ctx, o.To, o.Parameters)
-	findings = append(findings, err, requireMovable(d.Path()), u.checkSpace(ctx, o))
+	accepted, findings := maps.Clone(o.Parameters), []error{err}
 	for _, name := range slices.Sorted(maps.Keys(rejected)) {
+		delete(accepted, name)
 		findings = append(findings, fmt.Errorf("PostgreSQL %d rejects pgParameters: %s; change that, or use --set",
 			o.To, rejected[name].Reason))
 	}
-	if !exists(d.Path()) && !o.Master {
-		return findings // a spare keeper
-	}
-
-	facts, err := u.Facts(ctx)
-	if err != nil {
-		return append(findings, fmt.Errorf("its PostgreSQL must be running, and can't be queried: %w", err))
-	}
-	if err := u.prepare(ctx, o, facts); err != nil {
-		return append(findings, err)
-	}
-
-	missing, preloadable := u.checkLibraries(ctx, o, facts.Libraries)
-	findings = append(findings, missing...)
-	if o.Master && preloadable {
-		parameters := maps.Clone(o.Parameters)
-		maps.DeleteFunc(parameters, func(name, _ string) bool {
-			_, isRejected := rejected[name]
-			return isRejected || (!slices.Contains(schemaParameters, name) && !strings.Contains(name, "."))
-		})
-		err := writeFile(filepath.Join(d.layout.newVersionDir(), mainConf), conf.File(conf.Config{Parameters: parameters}))
-		findings = append(findings, err, u.checkRunning(ctx, o))
-	}
-	return findings
+	return accepted, findings
 }
 
-// checkLibraries makes the new version load shared_preload_libraries, and then each of the functions' libraries.
+// checkNewVersion creates the data directory of the new version, and checks the libraries with it. On the master it
+// then reports whether pg_upgrade --check accepts the data.
+func (u *Upgrader) checkNewVersion(
+	ctx context.Context, o postgresql.UpgradeOptions, facts postgresql.UpgradeFacts,
+) (accepted bool, findings []error) {
+	if err := u.prepare(ctx, o, facts); err != nil {
+		return false, []error{err}
+	}
+	preloadable, findings := u.checkLibraries(ctx, o, facts.Libraries)
+	if !o.Master {
+		return false, findings
+	}
+
+	parameters := maps.Clone(o.Parameters)
+	maps.DeleteFunc(parameters, func(name, _ string) bool {
+		return !slices.Contains(schemaParameters, name) && !strings.Contains(name, ".")
+	})
+	parameters["shared_preload_libraries"] = preloadable
+	err := writeFile(filepath.Join(u.Dir.layout.newVersionDir(), mainConf), conf.File(conf.Config{Parameters: parameters}))
+	if err == nil {
+		err = u.checkRunning(ctx, o)
+	}
+	return err == nil, append(findings, err)
+}
+
+// checkLibraries makes the new version load each library that the parameters or the functions name. It returns the
+// part of shared_preload_libraries that can be loaded.
 func (u *Upgrader) checkLibraries(
-	ctx context.Context, o postgresql.UpgradeOptions, libraries []string,
-) (findings []error, preloadable bool) {
-	load := func(shared, session string) error {
+	ctx context.Context, o postgresql.UpgradeOptions, ofFunctions []string,
+) (preloadable string, findings []error) {
+	loads := func(library, shared, session string) bool {
 		err := u.Dir.programs.Run(ctx, proc.Command{Name: "postgres", Major: o.To, Args: []string{
 			"--single", "-D", u.Dir.layout.newVersionDir(), "-c", "log_line_prefix=", "-c", "log_checkpoints=off",
 			"-c", "shared_preload_libraries=" + shared, "-c", "session_preload_libraries=" + session, "template1",
 		}})
 		if err != nil {
-			findings = append(findings, fmt.Errorf("install %s for PostgreSQL %d: %w", cmp.Or(session, shared), o.To, err))
+			findings = append(findings, fmt.Errorf("install %s for PostgreSQL %d: %w", library, o.To, err))
 		}
-		return err
+		return err == nil
 	}
 
-	shared := o.Parameters["shared_preload_libraries"]
-	if preloadable = shared == "" || load(shared, "") == nil; !preloadable {
-		shared = ""
+	for _, library := range splitLibraries(o.Parameters["shared_preload_libraries"]) {
+		// A library may depend on those before it.
+		if list := strings.TrimPrefix(preloadable+","+library, ","); loads(library, list, "") {
+			preloadable = list
+		}
 	}
-	for _, library := range libraries {
-		_ = load(shared, library) // it is among the findings
+	for _, library := range append(splitLibraries(o.Parameters["session_preload_libraries"]), ofFunctions...) {
+		loads(library, preloadable, library)
 	}
-	return findings, preloadable
+	return preloadable, findings
+}
+
+func splitLibraries(list string) (libraries []string) {
+	for library := range strings.SplitSeq(list, ",") {
+		if library = strings.TrimSpace(library); library != "" {
+			libraries = append(libraries, library)
+		}
+	}
+	return libraries
 }
 
 // checkRunning runs pg_upgrade --check, which finds the running server by postmaster.pid. It would take a relative
@@ -253,33 +306,38 @@ func (u *Upgrader) pgUpgrade(ctx context.Context, o postgresql.UpgradeOptions, o
 }
 
 // Run runs pg_upgrade on the stopped data, after Check. It first moves the data away, so that the keeper doesn't take
-// pg_upgrade's server for its instance.
-func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) error {
+// pg_upgrade's server for its instance. The notes say what pg_upgrade has left for the operator to do.
+func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) (notes []string, err error) {
 	if err := u.KeepOld(ctx); err != nil {
-		return err
+		return nil, err
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	l := u.Dir.layout
 
-	// What the old server writes now is beyond the fallback's WAL, and must not reach the archive.
-	options := "-c archive_command="
+	// What the old server writes now is beyond the fallback's WAL, and must not reach the archive. Nor may it
+	// confirm changes to a publisher.
+	options := "-c max_logical_replication_workers=0 -c archive_command="
 	if majorOf(l.oldVersionDir()) >= archiveLibraryMajor {
 		options += " -c archive_library="
 	}
 	if err := u.pgUpgrade(ctx, o, l.oldVersionDir(), "--old-options", options); err != nil {
-		return err
+		return nil, err
 	}
 	for _, pattern := range []string{identConf, scramMarker, "*.crt", "*.key", "*.crl", "*.pem"} {
 		names, _ := fs.Glob(os.DirFS(l.oldVersionDir()), pattern) // the patterns are valid
 		for _, name := range names {
 			from, to := filepath.Join(l.oldVersionDir(), name), filepath.Join(l.newVersionDir(), name)
 			if err := errors.Join(removeFile(to), os.Link(from, to)); err != nil {
-				return err
+				return nil, err
 			}
 		}
 	}
-	return atomicfile.SyncDir(l.newVersionDir())
+
+	if script := filepath.Join(l.sibling(upgradeWorkDir), extensionsScript); exists(script) {
+		notes = append(notes, "extensions have newer versions; to update them, run "+script+" with psql on the master")
+	}
+	return notes, atomicfile.SyncDir(l.newVersionDir())
 }
 
 // Undo returns the data to its place after Run. Once Install has begun, only the new version is usable, so it completes
@@ -359,14 +417,45 @@ func (u *Upgrader) RestoreOld(ctx context.Context, systemID string) (restored bo
 	return status.SystemID == systemID, err
 }
 
-// Analyze collects the statistics that pg_upgrade has not kept. The instance must be running.
-func (u *Upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) error {
+// Analyze collects the statistics that pg_upgrade has not kept, and returns an error for each database in which that
+// fails. It waits while the instance is down.
+func (u *Upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) (failures []error) {
+	// This gives all databases rough statistics first, but it ends at the first error.
+	if u.analyze(ctx, o, "--all") == nil {
+		return nil
+	}
+
+	escape := strings.NewReplacer(`\`, `\\`, `'`, `\'`)
+	for _, database := range u.awaitDatabases(ctx) {
+		if err := u.analyze(ctx, o, "--dbname=dbname='"+escape.Replace(database)+"'"); err != nil {
+			failures = append(failures, fmt.Errorf("database %q: %w", database, err))
+			u.awaitDatabases(ctx) // the server may have crashed
+		}
+	}
+	if more := len(failures) - maxAnalyzeErrors; more > 0 {
+		return append(failures[:maxAnalyzeErrors], fmt.Errorf("%d more databases", more))
+	}
+	return failures
+}
+
+// awaitDatabases lists the databases as soon as the instance answers. It returns nil if ctx ends before.
+func (u *Upgrader) awaitDatabases(ctx context.Context) []string {
+	for ok := true; ok; ok = mono.Sleep(ctx, time.Second) {
+		if databases, err := u.Databases(ctx); err == nil {
+			return databases
+		}
+	}
+	return nil
+}
+
+// analyze runs vacuumdb with an option that selects the databases.
+func (u *Upgrader) analyze(ctx context.Context, o postgresql.UpgradeOptions, databases string) error {
 	file, err := proc.ReadPIDFile(u.Dir.Path())
 	if err != nil {
 		return err
 	}
 	c := u.command("vacuumdb", o)
-	c.Args = append(c.Args, "--all", "--analyze-in-stages", "--no-password",
+	c.Args = append(c.Args, databases, "--analyze-in-stages", "--quiet", "--no-password",
 		"--host", absoluteSocketDir(file), "--port", file.Port)
 	if o.To >= keepsStatisticsMajor {
 		c.Args = append(c.Args, "--missing-stats-only")

@@ -43,7 +43,7 @@ func advanceUpgrade(d *draft) bool {
 		awaitReplacedMaster(d, u)
 	case u.In(cluster.UpgradeServed):
 		if p := upgradeProgress(d, u, d.data.Master().Spec.KeeperUID); p != nil && !u.Analyzed {
-			u.Analyzed = true
+			u.Analyzed, u.AnalyzeErrors = true, p.Errors
 			d.emit(event.Event{Code: event.UpgradeAnalyzed, Why: strings.Join(p.Errors, "; ")})
 		}
 	case u.In(cluster.UpgradeFinishing) && !u.Asynchronous && len(pendingKeepers(d, u)) == 0:
@@ -99,20 +99,22 @@ func awaitUpgradeChecks(d *draft, u *cluster.Upgrade, request *cluster.Operation
 		return
 	}
 
-	findings := upgradeFindings(d, u)
-	switch {
+	u.Notes = keeperNotes(d, u)
+	result := cluster.Result{ID: u.ID, Losses: strings.Join(u.Notes, "\n")}
+	switch findings := upgradeFindings(d, u); {
 	case len(findings) > 0:
-		answerUpgrade(d, u.ID, cluster.OperationFailed, strings.Join(findings, "\n"))
+		result.State, result.Reason = cluster.OperationFailed, strings.Join(findings, "\n")
 		d.data.Cluster.Status.Upgrade = nil
 	case u.DryRun:
-		answerUpgrade(d, u.ID, cluster.OperationSucceeded, "")
+		result.State = cluster.OperationSucceeded
 		d.data.Cluster.Status.Upgrade = nil
 	default:
-		answerUpgrade(d, u.ID, cluster.OperationStarted, "")
+		result.State = cluster.OperationStarted
 		u.Phase = cluster.UpgradeStopping
 		why := fmt.Sprintf("from PostgreSQL %d to %d; requested by %s", u.From, u.To, u.By)
 		d.emit(event.Event{Code: event.UpgradeStarted, Keeper: u.Master.KeeperUID, Why: why})
 	}
+	d.records.FinishOperation(cluster.OpUpgrade, result)
 }
 
 // upgradeFindings returns everything that prevents the upgrade.
@@ -153,6 +155,18 @@ func keeperFindings(d *draft, u *cluster.Upgrade, absent string) (findings []str
 		}
 	}
 	return findings
+}
+
+// keeperNotes returns the notes that the keepers have reported in the current phase.
+func keeperNotes(d *draft, u *cluster.Upgrade) (notes []string) {
+	for _, uid := range cluster.SortedKeys(d.data.Keepers) {
+		if p := upgradeProgress(d, u, uid); p != nil {
+			for _, note := range p.Notes {
+				notes = append(notes, "keeper "+uid+": "+note)
+			}
+		}
+	}
+	return notes
 }
 
 // stopForUpgrade replaces advanceSwitchover in the phase UpgradeStopping. It runs a switchover to the best standby for
@@ -223,6 +237,7 @@ func awaitPgUpgrade(d *draft, u *cluster.Upgrade) {
 		return // it recovers, or counts as failed after failInterval
 	default:
 		spec := d.data.Cluster.Spec
+		u.Notes = slices.Concat(u.Notes, keeperNotes(d, u))
 		u.Phase, u.Replaced = cluster.UpgradeStarting, maps.Clone(spec.PGParameters)
 		maps.DeleteFunc(u.Replaced, func(name, _ string) bool { _, set := u.Parameters[name]; return !set })
 		replaceDBs(d, u, keeper, u.NewParameters(spec.PGParameters))
@@ -298,6 +313,7 @@ func awaitReplacedMaster(d *draft, u *cluster.Upgrade) {
 		reportLostFallback(d, u, failure)
 	case isRunning(d, u.Fallback):
 		u.Abort = fmt.Sprintf("the new version failed on keeper %s: %s", master.KeeperUID, failure)
+		u.Asynchronous = false // the operator has chosen that for the new version only (protocol.md U4)
 		d.emit(event.Event{Code: event.UpgradeAborted, Why: u.Abort})
 	default:
 		blocked := master.Event(event.UpgradeBlocked, fmt.Sprintf(
@@ -314,7 +330,7 @@ func awaitReplacedMaster(d *draft, u *cluster.Upgrade) {
 		if u.Asynchronous {
 			why += "; " + event.UpgradeAsynchronous.Text()
 		}
-		d.emit(master.Event(event.UpgradeDone, why))
+		d.emit(master.Event(event.UpgradeDone, strings.Join(append([]string{why}, u.Notes...), "; ")))
 	default:
 		u.Phase = cluster.UpgradeFinishing
 		answerUpgrade(d, u.ID, cluster.OperationFailed, u.Abort)

@@ -170,6 +170,20 @@ func TestUpgradeKeepsCommitsSynchronousUnlessChosen(t *testing.T) {
 	}
 }
 
+func TestAutomaticRollbackKeepsCommitsSynchronous(t *testing.T) {
+	c := requestUpgrade(t, true, cluster.UpgradeRequest{To: 17, Asynchronous: true})
+	u := c.advanceTo(cluster.UpgradeStarting)
+	c.fault = func(info *cluster.KeeperInfo) {
+		if pg := info.PostgresState; pg != nil && info.UID == u.Master.KeeperUID {
+			pg.Healthy, pg.Generation, pg.StartFailures = false, 0, cluster.MaxStartFailures
+		}
+	}
+	c.advanceTo(cluster.UpgradeReverting)
+	if master := c.In.Data.Master().Spec; len(master.ExternalSynchronousStandbys) == 0 {
+		t.Errorf("got the master %+v, want one whose commits wait", master)
+	}
+}
+
 func TestUpgradeRequiresANewArchiveLocation(t *testing.T) {
 	for _, test := range []struct {
 		archiver, set string

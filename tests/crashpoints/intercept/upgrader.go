@@ -12,12 +12,12 @@ type upgrader struct {
 	before func(name string)
 }
 
-func (u upgrader) Check(ctx context.Context, o postgresql.UpgradeOptions) []error {
+func (u upgrader) Check(ctx context.Context, o postgresql.UpgradeOptions) ([]string, []error) {
 	u.before("UpgradeCheck")
 	return u.next.Check(ctx, o)
 }
 
-func (u upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) error {
+func (u upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) ([]string, error) {
 	u.before("UpgradeRun")
 	return u.next.Run(ctx, o)
 }
@@ -42,7 +42,7 @@ func (u upgrader) RestoreOld(ctx context.Context, systemID string) (bool, error)
 	return u.next.RestoreOld(ctx, systemID)
 }
 
-func (u upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) error {
+func (u upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) []error {
 	u.before("UpgradeAnalyze")
 	return u.next.Analyze(ctx, o)
 }
