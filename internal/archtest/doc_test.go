@@ -99,6 +99,10 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		"settle.sh":    "operations/major_upgrade.md",
 		"return.sh":    "operations/major_upgrade.md",
 
+		"subscription_stop.sh":   "operations/major_upgrade.md",
+		"subscription_repair.sh": "operations/major_upgrade.md",
+		"upgrade_pgbackrest.sh":  "operations/major_upgrade.md",
+
 		"../../harness/testdata/archive-wal.sh": "operations/pitr.md",
 
 		"patroni_spec.sh":   "getting-started/patroni.md",

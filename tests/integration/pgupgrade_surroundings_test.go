@@ -1,0 +1,169 @@
+//go:build integration
+
+package integration
+
+import (
+	_ "embed"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/tests/harness"
+)
+
+// The procedures in doc/operations/major_upgrade.md; internal/archtest compares them.
+var (
+	//go:embed testdata/subscription_stop.sh
+	stopSubscriptionScript string
+	//go:embed testdata/subscription_repair.sh
+	repairSubscriptionScript string
+	//go:embed testdata/upgrade_pgbackrest.sh
+	upgradePgBackRestScript string
+)
+
+// shell runs a script as an operator of the cluster would, and returns its output.
+func (u *upgradable) shell(script string, env ...string) string {
+	u.t.Helper()
+	cmd := exec.CommandContext(u.t.Context(), "bash", "-c", script)
+	cmd.Env = append(os.Environ(), "HOME="+u.Dir,
+		"PATH="+filepath.Dir(programs.ctl)+":"+harness.PGBin()+":"+os.Getenv("PATH"))
+	cmd.Env = append(append(cmd.Env, u.Environment()...), env...)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		u.t.Fatalf("%v\n%s\n%s", err, script, out)
+	}
+	return string(out)
+}
+
+// awaitStoppedSubscriptions waits until the status reports exactly these subscriptions.
+func (u *upgradable) awaitStoppedSubscriptions(want string) {
+	u.t.Helper()
+	harness.Await(u.t, waitTimeout, "the status reports the subscriptions "+want, func() (string, bool) {
+		status := u.status()
+		var names []string
+		for _, match := range regexp.MustCompile(`Subscription (\w+) in database app`).FindAllStringSubmatch(status, -1) {
+			names = append(names, match[1])
+		}
+		return status, strings.Join(names, " ") == want
+	})
+}
+
+// The cluster has slots, subscriptions, a standby cluster, an extension with a newer version, and a database in which
+// ANALYZE fails.
+func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
+	t.Parallel()
+	logical := map[string]string{"wal_level": "logical"}
+	u := startUpgradable(t, 2, harness.Spec{"pgParameters": harness.Parameters(logical)})
+	if u.from >= "17" {
+		t.Skip("pg_upgrade keeps logical slots and subscriptions")
+	}
+	harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(u.StandbyClusterSpec())})
+	u.sql.AwaitQuery(waitTimeout,
+		"select state from pg_stat_replication where application_name = 'other-site'", "streaming")
+
+	for _, database := range []string{`"a'=\"`, "app"} {
+		u.sql.Query("create database " + database)
+	}
+	u.sql.With(`dbname='a\'=\\'`).Query(`create table broken as select 1 as n;
+		create function f(int) returns int immutable language plpgsql as 'begin return 1; end';
+		create index on broken (f(n));
+		create or replace function f(int) returns int immutable language plpgsql as 'begin raise ''planted''; end'`)
+	app := u.sql.With("dbname=app")
+	app.Query(`create extension pg_stat_statements version '1.8'; create table rows (n int); create table written (n int)`)
+	app.Query("select pg_create_logical_replication_slot('consumer', 'pgoutput')")
+	app.Query("select pg_create_physical_replication_slot('other_site')")
+
+	publisher := externalPrimary(t, logical).SQL()
+	writer := harness.StartWriter(publisher)
+	writer.Throttle(10 * time.Millisecond)
+	for sub, table := range map[string]string{"busy": "written", "idle": "rows"} {
+		publisher.Query("create publication " + sub + " for table " + table)
+		app.Query("create subscription " + sub + " connection $$" + publisher.ConnInfo() + "$$ publication " + sub)
+	}
+	app.AwaitQuery(waitTimeout, "select count(*) from pg_subscription_rel where srsubstate = 'r'", "2")
+	writer.AwaitRows(t, waitTimeout, 20)
+
+	warnings := []string{
+		"logical slots", "consumer in database app", "physical slots: other_site",
+		"busy in database app, idle in database app", "created again: other-site from 127.0.0.1\n",
+	}
+	u.run(0, u.args("--dry-run"), append(warnings, "read the warnings")...)
+	stdout, stderr, _ := u.RunCtl("no\n", "upgrade", "--to="+u.to)
+	if !strings.Contains(stdout, "Are you sure") || !strings.Contains(stderr, "consumer in database app") {
+		t.Errorf("the question doesn't follow the warnings:\n%s%s", stdout, stderr)
+	}
+
+	// The operator stops only one subscription beforehand.
+	db := "db=" + app.ConnInfo()
+	export := u.shell(stopSubscriptionScript, db, "sub=busy")
+	u.run(1, u.args(), append(warnings, "update_extensions.sql", "Take a new base backup", "ANALYZE has failed",
+		`database "a'=\\": vacuumdb`, "planted")...)
+	u.wantServing(u.to)
+	app.AwaitQuery(waitTimeout, "select count(last_analyze) from pg_stat_user_tables", "2")
+	u.shell(`psql -X -v ON_ERROR_STOP=1 -f "$script" "$db"`, "db="+u.sql.ConnInfo(),
+		"script="+filepath.Join(u.master().DataDir, "pg_upgrade", "update_extensions.sql"))
+
+	u.run(0, []string{"upgrade", "--finish", "--yes"})
+	u.awaitStoppedSubscriptions("busy idle")
+	publisher.Query("insert into rows values (2)")
+	u.shell(export+repairSubscriptionScript, db, "sub=busy")
+	u.awaitStoppedSubscriptions("idle")
+	u.shell(repairSubscriptionScript, db, "sub=idle", "slot=idle", "position=0/0")
+	u.awaitStoppedSubscriptions("")
+
+	// The subscriber's table has no key, so a change that was applied twice would be counted.
+	writer.Stop()
+	const written = "select count(*), sum(n) from written"
+	app.AwaitQuery(waitTimeout, written, publisher.Query(written))
+	app.AwaitQuery(waitTimeout, allRows, "1,2")
+}
+
+// A cluster that archives as in doc/operations/pitr.md is upgraded, and goes back.
+func TestMajorUpgradeWithPgBackRest(t *testing.T) {
+	t.Parallel()
+	harness.RequireProgram(t, "pgbackrest")
+	// The default directories are per user, so keep them apart from those of other tests.
+	env := []string{"PGBACKREST_LOCK_PATH=" + t.TempDir(), "PGBACKREST_LOG_PATH=" + t.TempDir()}
+	u := startUpgradable(t, 2, synchronously(), func(k *harness.Keeper) {
+		// The keepers share one configuration file here, which names the first master's data directory.
+		k.Env = append(append(k.Env, env...), "PGBACKREST_PG1_PATH="+k.PGDir())
+	})
+	master, standby := pair(u.Cluster)
+	repo := t.TempDir()
+	env = append(env, "config="+filepath.Join(u.Dir, "pgbackrest.conf"), "repo="+repo, "stanza=main", "new_stanza=next",
+		"version="+u.to, "keeper="+master.DataDir, "port="+master.Port, "sockets=/tmp", "su="+harness.Superuser,
+		"su_passwordfile="+filepath.Join(u.Dir, "su.password"))
+	wantFiles := func(pattern string) {
+		t.Helper()
+		if files, _ := filepath.Glob(filepath.Join(repo, pattern)); len(files) == 0 {
+			t.Errorf("the repository has no %s", pattern)
+		}
+	}
+
+	u.shell(backupScript, env...)
+	for _, k := range u.Keepers {
+		k.SQL().AwaitQuery(upgradeTimeout, "show archive_mode", "always")
+	}
+	u.wantServing(u.from)
+	u.AwaitSynchronous(upgradeTimeout)
+
+	u.shell(upgradePgBackRestScript, env...)
+	u.wantServing(u.to)
+	archiveAll(master)
+	wantFiles("archive/next/" + u.to + "-1/*/000000010*")
+	wantFiles("backup/next/*F/backup.manifest")
+
+	// With two keepers, the former master needs a base backup. The writes don't wait for it.
+	u.writer.Stop()
+	u.run(0, []string{"upgrade", "--rollback", "--yes", "--writes=asynchronous"},
+		"whole base backup. Until then commits are asynchronous")
+	u.AwaitHealthy(upgradeTimeout, 2)
+	u.AwaitSynchronous(upgradeTimeout)
+	u.shell(`PGPASSWORD=$(cat "$su_passwordfile") pgbackrest --config="$config" --stanza="$stanza" backup --type=full`,
+		append(env, "PGBACKREST_PG1_PATH="+standby.PGDir(), "PGBACKREST_PG1_PORT="+standby.Port)...)
+	wantFiles("backup/main/*F/backup.manifest")
+}
