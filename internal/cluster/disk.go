@@ -4,7 +4,7 @@ import "time"
 
 // Volume describes a file system. Sizes are in bytes.
 type Volume struct {
-	Path  string `json:"path"` // the data, WAL or tablespace directory on it
+	Path  string `json:"path"` // the data, WAL, tablespace or log directory on it
 	Free  uint64 `json:"free"` // for ordinary users
 	Total uint64 `json:"total"`
 	// Fsync is the latest latency of writing and syncing one block; 0 if that failed.
@@ -23,8 +23,9 @@ const (
 
 // DegradedDisk is a disk that impairs a master, or soon will.
 type DegradedDisk struct {
-	Path  string    `json:"path"` // the data, WAL or tablespace directory on it
+	Path  string    `json:"path"` // the data, WAL, tablespace or log directory on it
 	State DiskState `json:"state"`
-	// Unwritable reports that the latest write has failed, or has not returned.
+	// Unwritable reports that the latest write has failed, or has not returned, and that the instance can't work
+	// like this. A full tablespace, for example, is only degraded (protocol.md F1).
 	Unwritable bool `json:"unwritable,omitempty"`
 }

@@ -206,7 +206,7 @@ type PostgresState struct {
 	StartError string `json:"startError,omitempty"`
 	// Crashes counts the crashes of the instance that each came within Cooldown of the next one, or of now.
 	Crashes int `json:"crashes,omitempty"`
-	// Crashed reports that the postmaster has exited in the last of them, and the instance has not answered since.
+	// Crashed reports that the instance has not answered since the last of them.
 	Crashed bool `json:"crashed,omitempty"`
 	// RestartDue reports that a changed parameter waits for a restart of the healthy
 	// instance.

@@ -28,10 +28,13 @@ const (
 const (
 	LoginBroken     LoginFailure = "broken"     // a system error or an internal error; the keeper restarts it once
 	LoginUnanswered LoginFailure = "unanswered" // the postmaster hangs or can't fork
+	LoginNoFiles    LoginFailure = "noFiles"    // the files of the database are gone, which no restart repairs
 )
 
 // IsFatal reports whether the failure makes the instance unhealthy.
-func (l Login) IsFatal() bool { return l.Failure == LoginBroken || l.Failure == LoginUnanswered }
+func (l Login) IsFatal() bool {
+	return l.Failure == LoginBroken || l.Failure == LoginUnanswered || l.Failure == LoginNoFiles
+}
 
 // IsRefused reports whether logins fail although the postmaster answers.
 func (l Login) IsRefused() bool { return l.Failure != "" && !l.IsFatal() }

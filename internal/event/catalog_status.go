@@ -200,7 +200,7 @@ var statusProblems = []Definition{
 	{
 		Code: DiskNearlyFull, Class: ClassProblem, Severity: Critical,
 		Text:    "a keeper's disk has less free space than minFreeDiskSpace",
-		Message: "The disk of keeper {keeper} at {path} has less than {percent} % free. PostgreSQL stops when it is full.",
+		Message: "The disk of keeper {keeper} at {path} has less than {percent} % free. PostgreSQL may stop when it is full.",
 		Params:  []string{"keeper", "path", "percent"},
 	},
 

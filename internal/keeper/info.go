@@ -57,7 +57,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Events:        k.conditions.history.get(),
 		Checkup:       k.conditions.checkup.get(),
 		SyncedSlots:   k.conditions.syncedSlots.get(),
-		DegradedDisks: k.disks.Degraded(),
+		DegradedDisks: k.disks.Degraded(s.servesWrites()),
 		Archive:       k.archiver.Status(),
 
 		KeepsOldVersion: s.instance.KeepsOldVersion,
@@ -83,7 +83,7 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	switch login := s.instance.Login(); login.Failure {
 	case cluster.LoginUnanswered:
 		info.Activity = "it does not answer new connections"
-	case cluster.LoginBroken:
+	case cluster.LoginBroken, cluster.LoginNoFiles:
 		info.Activity = "every login fails: " + login.Error
 	}
 	return info, s.instance.Began

@@ -46,6 +46,9 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	if before.Applied != nil && !observed.Running {
 		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
 	}
+	if observed.HasCrashedSince(before.Answered.Incarnation) {
+		r.log.Warn("a process of postgres has crashed, and postgres recovers", zap.String("db", stored.DB.UID))
+	}
 	if pid := after.Zombie.PID; pid != 0 && pid != before.Zombie.PID {
 		r.log.Info("waiting for the postmaster to be reaped by its parent process", zap.Int("pid", pid))
 	}

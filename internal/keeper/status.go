@@ -122,6 +122,11 @@ func (s status) login() cluster.Login {
 	return login
 }
 
+// servesWrites reports whether the instance is a primary on which neither logins nor write transactions keep failing.
+func (s status) servesWrites() bool {
+	return s.instance.Primary && !s.instance.WritesAbort && s.instance.Login().Failure != cluster.LoginBlocked
+}
+
 // masterDB returns the keeper's DB if it is the elected master, and otherwise nil.
 func (s status) masterDB() *cluster.DB { return s.cluster.MasterDB() }
 

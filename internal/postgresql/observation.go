@@ -22,10 +22,10 @@ type Observation struct {
 	Sample
 
 	// SampleLogin is why there is no sample, if the server has ended the keeper's login. ProbeLogin is the established
-	// result of the test logins to the same postmaster. Login combines them.
+	// result of the test logins to the same Incarnation. Login combines them.
 	SampleLogin, ProbeLogin cluster.Login
 
-	// Recovered reports whether the instance has replayed the WAL that it had at startup.
+	// Recovered reports whether the instance has replayed the WAL that it had when its Incarnation began.
 	Recovered bool
 	// AdvancedAt is when recovery last got further than before; zero if it never has.
 	AdvancedAt mono.Time

@@ -7,8 +7,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Sample is the state of a running instance. It is always complete: if any query fails, there is
-// no sample.
+// Sample is the state of a running instance. If a query fails there is no sample, unless its fields are marked as
+// optional. These then keep their previous values.
 type Sample struct {
 	Primary bool // not in recovery
 	// CheckpointerPID changes if the postmaster recovers from a crash of another process.
@@ -77,8 +77,11 @@ type Sample struct {
 	CommitWait time.Duration
 	// AwaitsDisk reports whether a process is waiting for WAL to be written or flushed.
 	AwaitsDisk bool
-	// Wraparound reports that a primary assigns no more transaction IDs, to prevent their wraparound.
+	// Wraparound reports that a primary assigns no more transaction IDs, to prevent their wraparound. It is optional.
 	Wraparound bool
+	// WritesAbort reports that a primary's write transactions have aborted in the last seconds, and that none has
+	// committed since. It is optional.
+	WritesAbort bool
 
 	// FileParameters are the effective settings of the configuration files.
 	FileParameters map[string]string
@@ -96,6 +99,7 @@ type Sample struct {
 	Unarchived  int
 	ArchiveWait time.Duration
 	// Archived counts the files that the archiver has stored. ArchivingFails reports that its last attempt failed.
+	// Both are optional, and are zero while no file waits for the archiver.
 	Archived       uint64
 	ArchivingFails bool
 	// ArchiveMode is the current archive_mode: "off", "on" or "always".

@@ -40,6 +40,8 @@ type DataDirStatus struct {
 	// Running reports whether a postmaster owns the data directory, and PID is its process ID.
 	Running bool
 	PID     int
+	// SharedMemory identifies the postmaster's shared memory. It is empty if that is unknown. See Incarnation.
+	SharedMemory string
 	// Address and Port are the postmaster's first listen address. They are empty until it listens.
 	Address, Port string
 	// RecoverySegment is the name of the WAL segment that a server replays while it accepts no connections. It is
@@ -64,12 +66,29 @@ type DataDirStatus struct {
 
 	// Incomplete reports that an initdb or a restore has begun to write the directory, and has not finished.
 	Incomplete bool
-	// HasAsides reports whether older data directories are kept beside this one.
+	// HasAsides reports whether older data directories may be kept beside this one.
 	HasAsides bool
 	// Scram reports whether the data was initialized by a keeper that uses scram-sha-256.
 	Scram bool
 	// BackupID is BackupMetadata.ID of the base backup that created the directory, or empty.
 	BackupID string
+}
+
+// Incarnation identifies a server from the beginning of its recovery until it stops or crashes. The postmaster's
+// process ID doesn't: with restart_after_crash, the postmaster survives the crash of another process, creates new
+// shared memory, and recovers from the last checkpoint. The zero value means that no server runs.
+type Incarnation struct {
+	PID          int
+	SharedMemory string
+}
+
+// Incarnation returns the incarnation of the running server.
+func (s DataDirStatus) Incarnation() Incarnation { return Incarnation{s.PID, s.SharedMemory} }
+
+// HasCrashedSince reports whether the postmaster of an earlier incarnation still runs, and has begun another one.
+func (s DataDirStatus) HasCrashedSince(earlier Incarnation) bool {
+	isKnown := s.SharedMemory != "" && earlier.SharedMemory != ""
+	return isKnown && s.PID == earlier.PID && s.SharedMemory != earlier.SharedMemory
 }
 
 // InRecovery reports whether pg_control shows the state of a standby.
@@ -99,9 +118,20 @@ const (
 	OtherControlState  ControlState = "other"
 )
 
-// Disk is a measurement of a file system that holds the data directory, the WAL or a tablespace.
+// DiskUse is the most important thing that an instance keeps on a file system.
+type DiskUse int
+
+// The uses of a file system.
+const (
+	HoldsData       DiskUse = iota // the data directory or the WAL
+	HoldsTablespace                // which may have only temporary files
+	HoldsLog                       // the files of the logging collector
+)
+
+// Disk is a measurement of a file system that the instance uses.
 type Disk struct {
 	cluster.Volume
+	Use DiskUse
 	// WriteFailure is DiskFailing or DiskFull if the test write failed with Err, and empty otherwise.
 	WriteFailure cluster.DiskState
 	Err          error

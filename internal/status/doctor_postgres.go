@@ -21,8 +21,8 @@ func checkDiskSpace(f Facts) []event.Problem {
 	for _, k := range f.Report.presentKeepers() {
 		for _, v := range f.checkup(k.UID).Volumes {
 			free := float64(v.Free) / float64(max(v.Total, 1))
-			full := cluster.DegradedDisk{Path: v.Path, State: cluster.DiskFull}
-			reported := slices.Contains(f.Keepers[k.UID].DegradedDisks, full)
+			isFull := func(d cluster.DegradedDisk) bool { return d.Path == v.Path && d.State == cluster.DiskFull }
+			reported := slices.ContainsFunc(f.Keepers[k.UID].DegradedDisks, isFull)
 			if reported || free >= warningFreeFraction {
 				continue
 			}

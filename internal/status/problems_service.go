@@ -41,6 +41,10 @@ func loginProblems(b *builder) []event.Problem {
 			p = event.LoginsFail.Problem(k.UID, login.Error).With(
 				event.Action{Do: "find the clients that hold its connection slots, in pg_stat_activity or with ss -tnp"},
 				event.Action{Do: "use a connection pool, or raise max_connections"})
+		case cluster.LoginNoFiles:
+			p = event.LoginsFail.Problem(k.UID, login.Error).With(event.Action{
+				Do: "replace the data that has lost its files, once it is a standby", Command: "stolonctl reinit " + k.UID,
+			})
 		case cluster.LoginBlocked:
 			p = b.withMasterMove(event.LoginsFail.Problem(k.UID, login.Error).With(k.readLog()), k)
 		default:

@@ -1,6 +1,9 @@
 package monitor
 
-import "stolon/internal/cluster"
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
+)
 
 // A disk is degraded after failureThreshold consecutive bad measurements, and healthy again after successThreshold
 // good ones. So a disk that is intermittently degraded is reported once.
@@ -12,10 +15,11 @@ const (
 // diskHealth is the state of a disk according to all of its measurements. The zero value is a healthy disk.
 type diskHealth struct {
 	State cluster.DiskState
-	// Unwritable reports that the write of the latest measurement has failed, or has not returned.
-	Unwritable bool
-	failures   int
-	successes  int
+	use   postgresql.DiskUse
+	// writeFailed reports that the write of the latest measurement has failed, or has not returned.
+	writeFailed bool
+	failures    int
+	successes   int
 }
 
 // Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades
@@ -36,6 +40,22 @@ func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 		h.State = measured
 	}
 	return h
+}
+
+// disablesInstance returns cluster.DegradedDisk.Unwritable. servesWrites is as for Disks.Degraded.
+//
+// Any user can fill a tablespace or the data volume, on every master, so a full disk counts only if it has the data or
+// the WAL, and clients fail. PostgreSQL ignores errors of its log, but waits for a write to it.
+func (h diskHealth) disablesInstance(servesWrites bool) bool {
+	switch {
+	case !h.writeFailed:
+		return false
+	case h.State == cluster.DiskFull:
+		return h.use == postgresql.HoldsData && !servesWrites
+	case h.State == cluster.DiskFailing:
+		return h.use != postgresql.HoldsLog
+	}
+	return true
 }
 
 // classifyDisk returns the result of one measurement whose write succeeded; "" is a good one.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 )
 
 func TestDiskIsDegradedByConsecutiveBadMeasurements(t *testing.T) {
@@ -53,6 +54,27 @@ func TestClassify(t *testing.T) {
 	for _, tt := range tests {
 		if got := classifyDisk(tt.volume, tt.settings); got != tt.want {
 			t.Errorf("%s: Classify = %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestWhichFailedWritesDisableTheInstance(t *testing.T) {
+	for name, tt := range map[string]struct {
+		use                postgresql.DiskUse
+		state              cluster.DiskState
+		servesWrites, want bool
+	}{
+		"full data volume, clients fail":   {postgresql.HoldsData, cluster.DiskFull, false, true},
+		"full data volume, clients commit": {postgresql.HoldsData, cluster.DiskFull, true, false},
+		"full tablespace":                  {postgresql.HoldsTablespace, cluster.DiskFull, false, false},
+		"full log volume":                  {postgresql.HoldsLog, cluster.DiskFull, false, false},
+		"failing tablespace":               {postgresql.HoldsTablespace, cluster.DiskFailing, true, true},
+		"failing log volume":               {postgresql.HoldsLog, cluster.DiskFailing, false, false},
+		"hanging log volume":               {postgresql.HoldsLog, cluster.DiskStalled, true, true},
+	} {
+		disk := diskHealth{State: tt.state, use: tt.use, writeFailed: true}
+		if got := disk.disablesInstance(tt.servesWrites); got != tt.want {
+			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}
 }

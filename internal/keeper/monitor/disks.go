@@ -52,11 +52,12 @@ func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure MeasureFun
 	return &Disks{transitions: t, reader: reader, measure: measure, changed: changed, metrics: newDiskMetrics()}
 }
 
-// Degraded lists the disks that are not healthy.
-func (d *Disks) Degraded() []cluster.DegradedDisk {
+// Degraded lists the disks that are not healthy. servesWrites reports that the instance is a primary whose clients
+// can log in and commit.
+func (d *Disks) Degraded(servesWrites bool) []cluster.DegradedDisk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return degradedDisks(d.health)
+	return degradedDisks(d.health, servesWrites)
 }
 
 // Volumes returns the latest measurements.
@@ -133,7 +134,8 @@ func (d *Disks) recordMeasurement(m measurement) {
 			d.metrics.fsync.WithLabelValues(disk.Path).Observe(disk.Fsync.Seconds())
 		}
 		next := d.health[disk.Path].Next(state)
-		next.Unwritable = disk.WriteFailure != ""
+		next.use = disk.Use
+		next.writeFailed = disk.WriteFailure != ""
 		health[disk.Path] = next
 		volumes = append(volumes, disk.Volume)
 		d.metrics.free.WithLabelValues(disk.Path).Set(float64(disk.Free))
@@ -155,7 +157,7 @@ func (d *Disks) detectHang() {
 	health := map[string]diskHealth{}
 	maps.Copy(health, d.health)
 	next := health[path].Next(cluster.DiskStalled)
-	next.Unwritable = true
+	next.writeFailed = true
 	health[path] = next
 	d.update(health, d.volumes)
 }
@@ -179,16 +181,17 @@ func (d *Disks) update(health map[string]diskHealth, volumes []cluster.Volume) {
 		d.transitions.LogTransition(topic, state, zap.WarnLevel, "a disk is degraded",
 			zap.String("path", path), zap.String("state", state))
 	}
-	if !slices.Equal(degradedDisks(previous), degradedDisks(health)) {
+	if !slices.Equal(degradedDisks(previous, false), degradedDisks(health, false)) {
 		d.changed.Notify()
 	}
 }
 
-func degradedDisks(health map[string]diskHealth) []cluster.DegradedDisk {
+func degradedDisks(health map[string]diskHealth, servesWrites bool) []cluster.DegradedDisk {
 	var degraded []cluster.DegradedDisk
 	for _, path := range slices.Sorted(maps.Keys(health)) {
-		if state := health[path].State; state != "" {
-			degraded = append(degraded, cluster.DegradedDisk{Path: path, State: state, Unwritable: health[path].Unwritable})
+		if disk := health[path]; disk.State != "" {
+			unwritable := disk.disablesInstance(servesWrites)
+			degraded = append(degraded, cluster.DegradedDisk{Path: path, State: disk.State, Unwritable: unwritable})
 		}
 	}
 	return degraded
@@ -206,9 +209,9 @@ func newDiskMetrics() diskMetrics {
 	}
 	return diskMetrics{
 		free: gauge("stolon_keeper_disk_free_bytes",
-			"Free space of a disk that holds the instance's data, WAL or a tablespace.", "path"),
+			"Free space of a disk that holds the instance's data, WAL, log or a tablespace.", "path"),
 		size: gauge("stolon_keeper_disk_size_bytes",
-			"Size of a disk that holds the instance's data, WAL or a tablespace.", "path"),
+			"Size of a disk that holds the instance's data, WAL, log or a tablespace.", "path"),
 		degraded: gauge("stolon_keeper_disk_degraded",
 			"1 while the disk is in this state: full, fails or hangs.", "path", "state"),
 		fsync: prometheus.NewHistogramVec(prometheus.HistogramOpts{

@@ -11,10 +11,10 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// followerTracker remembers which followers have connected to the running postmaster.
+// followerTracker remembers which followers have connected to the running server.
 type followerTracker struct {
-	pid   int       // of the postmaster
-	since mono.Time // when that was first seen
+	server postgresql.Incarnation
+	since  mono.Time // when that was first seen
 
 	connected []string // followers that have streamed from it
 	reported  []string // followers that have reported a flush position
@@ -43,8 +43,8 @@ func (f *followerTracker) joined(r postgresql.Observation) (uids []string) {
 // disconnected returns the followers of db that have no WAL sender. Those that have not connected
 // since the instance was started are listed only after gracePeriod.
 func (f *followerTracker) disconnected(r postgresql.Observation, db *cluster.DB, gracePeriod time.Duration) []string {
-	if f.pid != r.PID {
-		*f = followerTracker{pid: r.PID, since: r.At}
+	if f.server != r.Incarnation() {
+		*f = followerTracker{server: r.Incarnation(), since: r.At}
 	}
 	if !r.Primary || db == nil {
 		return nil

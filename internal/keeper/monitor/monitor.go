@@ -201,7 +201,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	view := m.opts.Cluster.View()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	samePostmaster := m.latest.PID == r.PID
+	sameServer := m.latest.Incarnation() == r.Incarnation()
 
 	list.Active = list.Active && list == m.opts.SyncList()
 	r.InSync = m.sync.observe(*r, list)
@@ -214,7 +214,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	r.Progress = m.progress.count
 
 	r.WALEnd = m.latest.WALEnd
-	if samePostmaster {
+	if sameServer {
 		r.Recovered = m.latest.Recovered
 		r.ProbeLogin = m.latest.ProbeLogin
 	} else {
@@ -230,7 +230,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 }
 
 // Await refreshes until an observation that has a sample satisfies done. It returns ErrExited if the
-// instance is not running.
+// instance is not running, and another error if missing files rule out a sample.
 func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) bool) error {
 	tick := time.NewTicker(fastPollInterval)
 	defer tick.Stop()
@@ -241,6 +241,9 @@ func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) b
 		}
 		if err == nil && !r.Running {
 			return ErrExited
+		}
+		if r.SampleLogin.Failure == cluster.LoginNoFiles {
+			return errors.New(r.SampleLogin.Error)
 		}
 
 		select {

@@ -14,8 +14,9 @@ import (
 
 // Service is measured, and only acted on where that helps. The keeper logs in every 5 s, and reports which stages of
 // the WAL have stalled (doc/operations/status.md). A master that is full or rejects the keeper is alive. One whose
-// logins fail with a system error is restarted once, and is unhealthy until they work. Why: passwords and load would
-// follow a failover, and a second restart repairs nothing that the first didn't.
+// logins fail with a system error is restarted once, and is unhealthy until they work. One that has lost the
+// files of the keeper's database is unhealthy without a restart, which would only end the remaining sessions. Why:
+// passwords and load would follow a failover, and a second restart repairs nothing that the first didn't.
 
 const (
 	// loginInterval is the time between two test logins. By default a failure is reported within 15 s.
@@ -71,7 +72,7 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 		return
 	case login.Failure == "":
 		p.failures = 0
-	case after.PID != before.PID || (!after.HasSample() && !after.SampleLogin.IsFatal()):
+	case after.Incarnation() != before.Incarnation() || (!after.HasSample() && !after.SampleLogin.IsFatal()):
 		p.failures = 0
 		return
 	case m.clock.Since(start) > 2*m.probeTimeout():
@@ -83,7 +84,7 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 	default:
 		p.failures = 0
 	}
-	m.recordProbe(after.PID, login)
+	m.recordProbe(after.Incarnation(), login)
 }
 
 // probeTimeout returns how long the instance may take to respond to a new connection, and to complete a login.
@@ -122,10 +123,10 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 	return login, false
 }
 
-// recordProbe records the established result of the probes of the postmaster with that process ID.
-func (m *Monitor) recordProbe(pid int, login cluster.Login) {
+// recordProbe records the established result of the probes of that server.
+func (m *Monitor) recordProbe(server postgresql.Incarnation, login cluster.Login) {
 	m.mu.Lock()
-	changed := m.latest.PID == pid && m.latest.ProbeLogin != login
+	changed := m.latest.Incarnation() == server && m.latest.ProbeLogin != login
 	if changed {
 		m.latest.ProbeLogin = login
 	}
@@ -144,7 +145,7 @@ func (m *Monitor) recordProbe(pid int, login cluster.Login) {
 	}
 	m.opts.Transitions.LogTransition("accept", string(login.Failure), level, message, fields...)
 
-	m.opts.OnProbe() // even without a change, because an earlier postmaster may have failed
+	m.opts.OnProbe() // even without a change, because an earlier server may have failed
 	if changed {
 		m.opts.Publish.Notify()
 		m.opts.Changed.Notify()

@@ -73,8 +73,8 @@ func (p *progressTracker) forgetPositions() {
 type segmentTracker struct {
 	previous postgresql.DataDirStatus
 	highest  string // of all segments
-	io       uint64 // bytes in that segment, of the current postmaster
-	maxPages uint64 // the most I/O in that segment, of any postmaster
+	io       uint64 // bytes in that segment, of the current incarnation
+	maxPages uint64 // the most I/O in that segment, of any incarnation
 }
 
 // advances reports whether a replay has come further than all earlier ones.
@@ -88,7 +88,7 @@ func (s *segmentTracker) advances(dir postgresql.DataDirStatus) bool {
 	case dir.RecoverySegment > s.highest:
 		*s = segmentTracker{previous: dir, highest: dir.RecoverySegment}
 		return true
-	case dir.PID != previous.PID:
+	case dir.Incarnation() != previous.Incarnation():
 		s.io = 0
 	case staysOpen && previous.RecoveryIO != 0 && dir.RecoveryIO > previous.RecoveryIO:
 		s.io += dir.RecoveryIO - previous.RecoveryIO
@@ -100,18 +100,18 @@ func (s *segmentTracker) advances(dir postgresql.DataDirStatus) bool {
 	return further
 }
 
-// scanTracker orders the values of DataDirStatus.RecoveryScan, by counting how many each postmaster has shown.
+// scanTracker orders the values of DataDirStatus.RecoveryScan, by counting how many each incarnation has shown.
 type scanTracker struct {
-	pid              int
+	server           postgresql.Incarnation
 	position         string
-	positionsSeen    int // of that postmaster
-	maxPositionsSeen int // of any postmaster
+	positionsSeen    int // of that incarnation
+	maxPositionsSeen int // of any incarnation
 }
 
 // advances reports whether a scan has come further than all earlier ones.
 func (s *scanTracker) advances(dir postgresql.DataDirStatus) bool {
-	if dir.PID != s.pid {
-		*s = scanTracker{pid: dir.PID, maxPositionsSeen: s.maxPositionsSeen}
+	if dir.Incarnation() != s.server {
+		*s = scanTracker{server: dir.Incarnation(), maxPositionsSeen: s.maxPositionsSeen}
 	}
 	if dir.RecoveryScan == "" || dir.RecoveryScan == s.position {
 		return false

@@ -19,6 +19,10 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 	scanning := func(pid int, file string) observation {
 		return observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoveryScan: file}}
 	}
+	afterCrash := func(r observation) observation {
+		r.SharedMemory = "new"
+		return r
+	}
 	replayed := func(position wal.LSN) observation {
 		return observation{Sampled: true, Sample: postgresql.Sample{Replayed: position}}
 	}
@@ -45,6 +49,7 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 		},
 		{"fsync", 0, []observation{scanning(1, "b"), scanning(1, "a"), scanning(1, ""), scanning(1, "a")}, 2},
 		{"fsync that starts again", 0, []observation{scanning(1, "a"), scanning(2, "b"), scanning(3, "c")}, 1},
+		{"fsync that the same postmaster starts again", 0, []observation{scanning(1, "a"), afterCrash(scanning(1, "b"))}, 1},
 		{"fsync after a later crash", 0, []observation{scanning(1, "a"), replayed(1), scanning(2, "a")}, 2},
 		{"promotion", 1, []observation{replayed(1), replayed(2), replayed(2)}, 2},
 		{"standby in service", 0, []observation{replayed(1), replayed(2)}, 0},

@@ -2,7 +2,7 @@ package monitor
 
 import (
 	"context"
-	"strconv"
+	"fmt"
 	"time"
 
 	"go.uber.org/zap"
@@ -26,9 +26,9 @@ import (
 // awaiting a snapshot.
 const snapshotDelay = time.Second
 
-// snapshotWait is the state of a postmaster that seems to await a snapshot.
+// snapshotWait is the state of a server that seems to await a snapshot.
 type snapshotWait struct {
-	pid    int
+	server postgresql.Incarnation
 	since  mono.Time
 	sample *postgresql.Sample
 }
@@ -37,8 +37,8 @@ type snapshotWait struct {
 // Refresh.
 func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.DataDirStatus) postgresql.Sample {
 	w := &m.snapshotWait
-	if w.pid != dir.PID || w.sample == nil {
-		*w = snapshotWait{pid: dir.PID, since: m.clock()}
+	if w.server != dir.Incarnation() || w.sample == nil {
+		*w = snapshotWait{server: dir.Incarnation(), since: m.clock()}
 	}
 
 	sample, err := m.opts.DataDirectory.SampleRecovery(ctx, w.sample)
@@ -50,7 +50,7 @@ func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.Da
 	if sample == nil || m.clock.Since(w.since) < snapshotDelay {
 		return postgresql.Sample{}
 	}
-	m.opts.Transitions.LogTransition("snapshot", strconv.Itoa(dir.PID), zap.WarnLevel,
+	m.opts.Transitions.LogTransition("snapshot", fmt.Sprint(w.server), zap.WarnLevel,
 		"standby awaits a snapshot, reporting its position from its files")
 	return *sample
 }

@@ -8,7 +8,7 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// stageTracker measures the stages through which the WAL of one postmaster passes: the backlog of each, when it last
+// stageTracker measures the stages through which the WAL of one server passes: the backlog of each, when it last
 // advanced, and what it waits for. stageReadings says what work and progress are for each. The zero value has seen no
 // sample.
 type stageTracker struct {

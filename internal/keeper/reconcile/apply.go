@@ -56,6 +56,9 @@ func (r Inspected) Record(s *State) {
 		s.DataMajor = observed.MajorVersion
 		s.Rejected, s.ParametersValidated = conf.Rejected{}, false
 	}
+	if observed.HasCrashedSince(s.Answered.Incarnation) {
+		r.applyCrash(s)
+	}
 
 	switch {
 	case !observed.Running:
@@ -69,6 +72,23 @@ func (r Inspected) Record(s *State) {
 	}
 }
 
+// applyCrash records a crash that the postmaster has survived. Its configuration stays in effect.
+func (r Inspected) applyCrash(s *State) {
+	outage := Outage{Code: event.PostgresStartedAgain, Cause: "one of its processes had crashed"}
+	if !r.Observed.Sampled { // otherwise its recovery has ended already
+		outage.Since = r.WallTime
+	}
+	s.beginOutage(outage)
+
+	if s.Answered.Primary {
+		s.Crashes.add(r.Now)
+	}
+	s.Answered = AnsweringServer{}
+	s.Lifecycle = Starting
+	s.Promotion = s.Promotion.afterStop()
+	s.LaterTimelineSince = 0
+}
+
 func (r Inspected) applyDown(s *State) {
 	db := r.Stored.DB
 	hasData := r.Observed.Initialized && db.UID != "" && !db.Initializing
@@ -79,11 +99,10 @@ func (r Inspected) applyDown(s *State) {
 		s.beginOutage(outageAtStartup(r.Observed.DataDirStatus))
 	}
 
-	if s.Crashes.checkpointer != 0 && !r.Observed.WasShutDown() {
+	if s.Answered.Primary && !r.Observed.WasShutDown() {
 		s.Crashes.add(r.Now)
-		s.Crashes.Recovering = true
 	}
-	s.Crashes.checkpointer = 0
+	s.Answered = AnsweringServer{}
 
 	if s.IsStarting() {
 		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: r.StartError}
@@ -94,7 +113,7 @@ func (r Inspected) applyDown(s *State) {
 	s.Lifecycle = Down
 }
 
-// IsStarting reports whether the keeper has started the instance, and not yet seen it accept a connection.
+// IsStarting reports whether the instance has accepted no connection since the keeper started it, or since a crash.
 func (s State) IsStarting() bool { return s.Lifecycle == Launched || s.Lifecycle == Starting }
 
 func (r Inspected) applySample(s *State) {
@@ -102,15 +121,10 @@ func (r Inspected) applySample(s *State) {
 	s.StartFailures = StartFailures{}
 	s.RestartedForLogins = s.RestartedForLogins && r.Observed.LoginsBroken()
 
-	switch previous := s.Crashes.checkpointer; {
-	case !r.Observed.Primary:
+	s.Answered = AnsweringServer{r.Observed.Incarnation(), r.Observed.Primary}
+	s.Crashes.Recovering = false
+	if !r.Observed.Primary {
 		s.Crashes = Crashes{}
-	case r.Observed.CheckpointerPID == 0: // it has just exited
-	case previous != 0 && previous != r.Observed.CheckpointerPID:
-		s.Crashes.add(r.Now)
-		fallthrough
-	default:
-		s.Crashes.checkpointer, s.Crashes.Recovering = r.Observed.CheckpointerPID, false
 	}
 
 	if r.Observed.ReceiverUp || r.Observed.Primary {

@@ -83,7 +83,7 @@ func Stopped(s *State) {
 	s.Lifecycle = Down
 	s.Applied = nil
 	s.SyncList.Active = false
-	s.Crashes.checkpointer = 0
+	s.Answered = AnsweringServer{}
 	s.Promotion = s.Promotion.afterStop()
 	s.LaterTimelineSince = 0
 	s.UsersLockedOut = false

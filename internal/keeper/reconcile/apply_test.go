@@ -3,6 +3,7 @@ package reconcile
 import (
 	"reflect"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -282,11 +283,13 @@ func TestTimeouts(t *testing.T) {
 }
 
 func TestCrashesOfAPrimaryAreCounted(t *testing.T) {
-	primary := func(checkpointer int) Result {
-		observed := running(true)
-		observed.Primary, observed.CheckpointerPID = true, checkpointer
+	incarnation := func(n int, answers bool) Result {
+		observed := running(answers)
+		observed.Primary, observed.SharedMemory = answers, strconv.Itoa(n)
 		return inspected(observed).Record
 	}
+	primary := func(n int) Result { return incarnation(n, true) }
+	recovering := func(n int) Result { return incarnation(n, false) }
 	standby, killed := inspected(running(true)).Record, inspected(postgresql.Observation{}).Record
 	clean := postgresql.DataDirStatus{State: postgresql.ShutDown}
 	shutDown := inspected(postgresql.Observation{DataDirStatus: clean}).Record
@@ -299,6 +302,9 @@ func TestCrashesOfAPrimaryAreCounted(t *testing.T) {
 		"killed":                {[]Result{primary(1), killed, killed}, 1, true},
 		"started again":         {[]Result{primary(1), killed, primary(2)}, 1, false},
 		"restarted by itself":   {[]Result{primary(1), primary(1), primary(2), primary(3)}, 2, false},
+		"recovers by itself":    {[]Result{primary(1), recovering(2), recovering(2)}, 1, true},
+		"that recovery fails":   {[]Result{primary(1), recovering(2), killed}, 1, true},
+		"does not answer":       {[]Result{primary(1), recovering(1)}, 0, false},
 		"shut down":             {[]Result{primary(1), shutDown, primary(2)}, 0, false},
 		"stopped by the keeper": {[]Result{primary(1), Stopped, killed}, 0, false},
 		"standby":               {[]Result{standby, killed}, 0, false},

@@ -26,6 +26,11 @@ func TestNextStartsInstance(t *testing.T) {
 			master(func(in *Input) { down(in); in.Observed.Initialized = false }),
 			is[Refuse](),
 		},
+		{
+			"a replaced master with incomplete data is stopped",
+			master(func(in *Input) { in.Observed.Initialized, in.Data.Cluster.Status.Master = false, "db9" }),
+			is[Stop](),
+		},
 		{"another db's data starts nothing", master(func(in *Input) { down(in); in.Stored.DB.UID = "db9" }), is[Refuse]()},
 		{"another db's running instance is stopped", master(func(in *Input) { in.Stored.DB.UID = "db9" }), is[Stop]()},
 		{"connections are waited for", master(func(in *Input) { in.Observed.Sampled = false }), is[Wait]()},

@@ -66,11 +66,15 @@ func nextUnlessPaused(in Input) Step {
 	if !stored.Holds(db.UID) {
 		return provision(in, db)
 	}
-	if !in.Observed.Initialized {
-		return Refuse{Reason: dataMissing(db.UID, in.Process.KeeperUID)}
-	}
 
 	mode := conf.ModeOf(in.Data, db)
+	if !in.Observed.Initialized {
+		refuse := Refuse{Reason: dataMissing(db.UID, in.Process.KeeperUID)}
+		if mode == conf.Parked { // its sessions outlive its files
+			return stopFirst(in, Because("its data is incomplete and the cluster has another master"), refuse)
+		}
+		return refuse
+	}
 	if mode == conf.Primary {
 		return nextForMaster(in, db)
 	}

@@ -5,6 +5,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -12,6 +13,8 @@ import (
 // Apply changes it. Whatever it refers to is never modified, so a copy is an immutable snapshot.
 type State struct {
 	Lifecycle Lifecycle
+	// Answered is the server that has last answered a query. It is zero once that server has stopped or crashed.
+	Answered AnsweringServer
 	// StartedAt is when this process last started the instance.
 	StartedAt mono.Time
 	// StartedWithHistory is the Run.UpstreamHistory of that start.
@@ -92,11 +95,18 @@ func (s State) runsIsolated() bool {
 	return s.Applied != nil && s.Applied.Recovery != nil && s.Applied.Recovery.PrimaryConninfo == ""
 }
 
+// AnsweringServer is a server that has answered a query, and its role at that time.
+type AnsweringServer struct {
+	postgresql.Incarnation
+	Primary bool
+}
+
 // Lifecycle is the state of the postmaster.
 //
 //	Uninspected -> Down | Running                     the first inspection
 //	Down -> Launched -> Starting -> Running           a start; an inspection may skip a state
 //	Down -> Running                                   someone else has started it
+//	Running -> Starting                               another process has crashed, and the postmaster recovers
 //	Launched | Starting | Running -> Down             it was stopped, or has exited
 //
 // An exit from Launched or Starting counts as a failed start. An exit from Starting or Running is an Outage.
@@ -108,7 +118,7 @@ const (
 	Down
 	// Launched means that this process has started it, and has not inspected it since.
 	Launched
-	// Starting means that this process has started it, and that it runs but has not answered a query yet.
+	// Starting means that it runs, but has not answered a query since this process started it or since a crash.
 	Starting
 	Running
 )
@@ -156,11 +166,8 @@ type StartFailures struct {
 type Crashes struct {
 	series int // since the last interval of cluster.Cooldown without one
 	lastAt mono.Time
-	// Recovering reports that the postmaster has exited in the last one, and the instance has not answered since.
+	// Recovering reports that the instance has not answered since the last one.
 	Recovering bool
-	// checkpointer is the process ID of the running instance's checkpointer, or 0. It changes if the postmaster
-	// recovers from a crash by itself.
-	checkpointer int
 }
 
 // Recent returns cluster.PostgresState.Crashes.
@@ -174,6 +181,7 @@ func (c Crashes) Recent(now mono.Time) int {
 func (c *Crashes) add(now mono.Time) {
 	c.series = c.Recent(now) + 1
 	c.lastAt = now
+	c.Recovering = true
 }
 
 // Downtime announces a planned stop, so that the sentinel doesn't take it for a failure.

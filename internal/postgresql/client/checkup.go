@@ -64,7 +64,7 @@ const readOnlyDatabasesQuery = `
 // waits for it.
 func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, error) {
 	var checkup cluster.Checkup
-	if file, err := proc.ReadPIDFile(c.dataDir); err != nil || file.Status != proc.StatusReady {
+	if file, err := proc.ReadPIDFile(c.dataDir); err != nil || !c.server.tracker.IsReady(file) {
 		return checkup, errNotReady
 	}
 

@@ -70,8 +70,13 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 		local:   local,
 		server:  server,
 		shared:  newSession(local),
-		sampler: &sampler{session: newSession(local), walDir: walDir, files: walFiles{dir: walDir}},
-		checks:  semaphore.NewWeighted(maxChecks),
+		sampler: &sampler{
+			session: newSession(local),
+			config:  datadir.ConfigOf(o.DataDir),
+			walDir:  walDir,
+			files:   walFiles{dir: walDir},
+		},
+		checks: semaphore.NewWeighted(maxChecks),
 	}, nil
 }
 
@@ -128,7 +133,7 @@ func (c *Client) runCheck(ctx context.Context, e endpoint, f queryFunc) error {
 		return err
 	}
 	defer c.checks.Release(1)
-	if file, err := proc.ReadPIDFile(c.dataDir); err == nil && file.PID != 0 && file.Status != proc.StatusReady {
+	if file, err := proc.ReadPIDFile(c.dataDir); err == nil && file.PID != 0 && !c.server.tracker.IsReady(file) {
 		return errNotReady
 	}
 

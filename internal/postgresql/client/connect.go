@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -36,6 +37,9 @@ func (e endpoint) connect(ctx context.Context) (*connection, error) {
 			c, err := e.login(ctx, host, database)
 			if err == nil {
 				return c, nil
+			}
+			if postgresql.LoginOf(err).Failure == cluster.LoginNoFiles {
+				return nil, err // another database would hide the damage
 			}
 			if result == nil || (isRejected(err) && !isRejected(result)) || (isFull(err) && isUnreachable(result)) {
 				result = err
@@ -87,6 +91,8 @@ func classifyLoginError(err error) cluster.LoginFailure {
 	switch reply, ok := errors.AsType[*pq.Error](err); {
 	case !ok || reply.Code == "57P03" || reply.Code == "57P01" || reply.Code == "57P02":
 		return ""
+	case lacksDatabaseFiles(reply):
+		return cluster.LoginNoFiles
 	case isAuthenticationFailure(err) || isDatabaseUnavailable(err):
 		return cluster.LoginRejected
 	case reply.Code == "53300": // too_many_connections
@@ -199,6 +205,19 @@ func isDatabaseUnavailable(err error) bool {
 		return false
 	}
 	return reply.Code == "3D000" || reply.Code == "55000" || reply.Code == "42501"
+}
+
+// lacksDatabaseFiles reports whether a login has failed because the directory of an existing database is missing, or
+// its PG_VERSION is missing or damaged. Both SQLSTATEs have other causes too, and the messages may be translated.
+func lacksDatabaseFiles(reply *pq.Error) bool {
+	namesDirectory := strings.Contains(reply.Detail, "base/") || strings.Contains(reply.Detail, "pg_tblspc/")
+	return (reply.Code == "3D000" && namesDirectory) || (reply.Code == "22023" && reply.Routine == "ValidatePgVersion")
+}
+
+// acceptsNoConnections reports whether the server is starting, stopping or recovering from a crash.
+func acceptsNoConnections(err error) bool {
+	reply, ok := errors.AsType[*pq.Error](err)
+	return ok && reply.Code == "57P03"
 }
 
 // isUnreachable reports whether no server was listening.

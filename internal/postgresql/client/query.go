@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 )
@@ -66,6 +67,17 @@ func queryRows[T any](
 		return nil, err
 	}
 	return values, nil
+}
+
+// queryRow returns the first row of a query.
+func queryRow[T any](
+	ctx context.Context, q querier, query string, scan func(*sql.Rows) (T, error), args ...any,
+) (value T, err error) {
+	values, err := queryRows(ctx, q, query, scan, args...)
+	if len(values) == 0 {
+		return value, cmp.Or(err, sql.ErrNoRows)
+	}
+	return values[0], nil
 }
 
 // queryMap returns the rows of a query with a key and a value column. Later rows override earlier

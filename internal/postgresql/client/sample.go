@@ -24,6 +24,9 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	if err == nil && file.PID != 0 && file.Status != proc.StatusReady {
 		return postgresql.Sample{}, errNotReady
 	}
+	if !c.server.tracker.IsReady(file) && c.isInCrashRecovery() {
+		return postgresql.Sample{}, errNotReady
+	}
 
 	var sample postgresql.Sample
 	takeWith := func(s *session) error {
@@ -37,21 +40,54 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 		err = takeWith(c.shared)
 		lock.Release(1)
 	}
+	c.server.tracker.RecordRefusal(file, acceptsNoConnections(err))
 	if err != nil {
 		return postgresql.Sample{}, fmt.Errorf("sample: %w", err)
 	}
 	return sample, nil
 }
 
+// isInCrashRecovery reports whether a primary is recovering. Unlike a standby, it accepts no connections before its
+// startup process has exited.
+func (c *Client) isInCrashRecovery() bool {
+	postmaster, config := c.server.tracker.Latest(), c.sampler.config
+	return postmaster != nil && postmaster.StartupPID() != 0 && !config.HasStandbySignal() && !config.HasRecoverySignal()
+}
+
 // A sampler holds the state that is carried from one sample to the next. The session's lock guards it.
+//
+// An instance without a sample is unhealthy, so a sample must succeed while clients are served (protocol.md K21). Its
+// required queries read only shared memory and pg_control. They use the functions behind pg_stat_activity,
+// pg_stat_replication and pg_replication_slots, because these views wait for locks on pg_authid and pg_database, and
+// the one behind pg_settings, which any user can lock. All other queries are in optional.go.
 type sampler struct {
 	session *session
+	config  datadir.Config
 	walDir  datadir.WALDir
 	files   walFiles
 
 	receiver   receiverWatch
 	senders    senderWatch
 	boundaries recordBoundaries
+	history    timelineHistory
+	optional   optionalParts
+}
+
+// timelineHistory is the last history that was read. A running server doesn't need the file of its own timeline.
+type timelineHistory struct {
+	checkpointer int // the process ID that identifies the server
+	timeline     uint64
+	entries      []cluster.TimelineHistory
+}
+
+func (h *timelineHistory) read(dir datadir.WALDir, s *postgresql.Sample) ([]cluster.TimelineHistory, error) {
+	entries, err := dir.History(s.TimelineID)
+	if err == nil {
+		*h = timelineHistory{s.CheckpointerPID, s.TimelineID, entries}
+	} else if h.checkpointer != s.CheckpointerPID || h.timeline != s.TimelineID {
+		return nil, err
+	}
+	return h.entries, nil
 }
 
 func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample, error) {
@@ -79,10 +115,8 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
-	if err := m.files.addSummary(&s, segments); err != nil {
-		return postgresql.Sample{}, err
-	}
-	if s.History, err = m.walDir.History(s.TimelineID); err != nil {
+	m.files.addSummary(&s, segments)
+	if s.History, err = m.history.read(m.walDir, &s); err != nil {
 		return postgresql.Sample{}, err
 	}
 
@@ -94,10 +128,10 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	}
 	s.SendersExhausted = len(s.Standbys) >= max(state.maxSenders, 1)
 	s.SenderExited = m.senders.anyExited(s.Standbys)
-	err = addFileParameters(ctx, conn, &s)
-	if err == nil && s.Primary {
-		s.Wraparound, err = queryWraparound(ctx, conn)
+	if err := addFileParameters(ctx, conn, m.config, &s); err != nil {
+		return postgresql.Sample{}, err
 	}
+	err = m.optional.addTo(ctx, conn, &s)
 	return s, err
 }
 
@@ -182,12 +216,12 @@ const startupAwaitsWAL = `backend_type = 'startup' and (wait_event = 'RecoveryRe
 // queryState fills in s. It relies on the order of its columns: if there is no receiver, and then replay is
 // waiting, the replayed position that is read afterwards is the end of the WAL.
 func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverState, error) {
-	rows, err := queryRows(ctx, q, `
+	return queryRow(ctx, q, `
 		select not pg_is_in_recovery(),
 			(select system_identifier::text from pg_control_system()),
 			(select bytes_per_wal_segment from pg_control_init()),
 			coalesce((select pid from pg_stat_wal_receiver where status = 'streaming'), 0),
-			exists (select 1 from pg_stat_activity where `+startupAwaitsWAL+`),
+			exists (select 1 from pg_stat_get_activity(null) where `+startupAwaitsWAL+`),
 			case when not pg_is_in_recovery() then pg_current_wal_insert_lsn()::text end,
 			case when not pg_is_in_recovery() then pg_current_wal_flush_lsn()::text end,
 			case when not pg_is_in_recovery() then pg_walfile_name(pg_current_wal_flush_lsn()) end,
@@ -199,18 +233,16 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			current_setting('synchronous_standby_names'),
 			current_setting('archive_mode'),
 			current_setting('max_wal_senders')::int,
-			coalesce((select min(pid) from pg_stat_activity where backend_type = 'checkpointer'), 0),
-			exists (select 1 from pg_settings where pending_restart),
+			coalesce((select min(pid) from pg_stat_get_activity(null) where backend_type = 'checkpointer'), 0),
+			exists (select 1 from pg_show_all_settings() where pending_restart),
 			coalesce((select extract(epoch from clock_timestamp() - min(state_change))
-				from pg_stat_activity where wait_event = 'SyncRep'), 0),
-			exists (select 1 from pg_stat_activity where lower(wait_event) in
+				from pg_stat_get_activity(null) where wait_event = 'SyncRep'), 0),
+			exists (select 1 from pg_stat_get_activity(null) where lower(wait_event) in
 				('walwrite', 'walsync', 'walinitwrite', 'walinitsync', 'walinsert', 'walbufmapping')),
 			coalesce((select clock_timestamp() - last_msg_receipt_time >
 				nullif(current_setting('wal_receiver_timeout')::interval, '0') from pg_stat_wal_receiver), false),
-			coalesce((select min(wait_event_type || ':' || wait_event) from pg_stat_activity
-				where backend_type = 'startup'), ''),
-			archived_count, coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false)
-		from pg_stat_archiver`,
+			coalesce((select min(wait_event_type || ':' || wait_event) from pg_stat_get_activity(null)
+				where backend_type = 'startup'), '')`,
 		func(rows *sql.Rows) (state serverState, err error) {
 			var commitWait float64
 			var replayWait string
@@ -218,26 +250,22 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 				&state.inserted, &state.flushed, &state.segment, &state.received, &state.replayed,
 				&state.receivedTimeline, &state.minRecoveryTimeline, &state.checkpointTimeline,
 				&s.SyncNames, &s.ArchiveMode, &state.maxSenders, &s.CheckpointerPID, &s.PendingRestart, &commitWait,
-				&s.AwaitsDisk, &s.ReceiverSilent, &replayWait, &s.Archived, &s.ArchivingFails)
+				&s.AwaitsDisk, &s.ReceiverSilent, &replayWait)
 			s.ReceiverUp = s.ReceiverPID != 0
 			s.CommitWait = fromSeconds(commitWait)
 			s.ReplayWait = classifyReplayWait(replayWait)
 			s.Connecting = !s.ReceiverUp && strings.HasSuffix(replayWait, ":RecoveryWalStream")
 			return state, err
 		})
-	if err != nil {
-		return serverState{}, err
-	}
-	return rows[0], nil // pg_stat_archiver has one row
 }
 
 func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow, error) {
 	return queryRows(ctx, q, `
-		select coalesce(application_name, ''), coalesce(state, ''), coalesce(sync_state, ''),
+		select coalesce(application_name, ''), coalesce(sender.state, ''), coalesce(sync_state, ''),
 			sent_lsn::text, flush_lsn::text, replay_lsn::text,
 			coalesce(extract(epoch from flush_lag), 0)::float8, coalesce(extract(epoch from replay_lag), 0)::float8, pid,
-			coalesce((select min(slot_name) from pg_replication_slots where active_pid = pid and not temporary), '')
-		from pg_stat_replication order by 1, pid`,
+			coalesce((select min(slot_name) from pg_get_replication_slots() where active_pid = pid and not temporary), '')
+		from pg_stat_get_activity(null) join pg_stat_get_wal_senders() as sender using (pid) order by 1, pid`,
 		func(rows *sql.Rows) (r postgresql.ReplicationRow, err error) {
 			var sent, flush, replay nullLSN
 			var flushLag, replayLag float64
@@ -252,30 +280,9 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 		})
 }
 
-// addFileParameters sets s.FileParameters and s.InvalidExtensionParameters. A parameter that is pending a restart has
-// an error too, although its value is valid.
-func addFileParameters(ctx context.Context, q querier, s *postgresql.Sample) error {
-	s.FileParameters = map[string]string{}
-	_, err := queryRows(ctx, q, `
-		select name, setting, error is not null and name like '%.%' and
-			lower(name) not in (select lower(name) from pg_settings where pending_restart)
-		from pg_file_settings where name is not null and setting is not null order by seqno`,
-		func(rows *sql.Rows) (name string, err error) {
-			var value string
-			var invalid bool
-			err = rows.Scan(&name, &value, &invalid)
-			s.FileParameters[name] = value
-			if invalid {
-				s.InvalidExtensionParameters = append(s.InvalidExtensionParameters, strings.ToLower(name))
-			}
-			return name, err
-		})
-	return err
-}
-
 // queryLimits returns Sample.Limits.
 func queryLimits(ctx context.Context, q querier) (map[string]int, error) {
-	settings, err := queryMap(ctx, q, "select name, setting from pg_settings where name like 'max%'")
+	settings, err := queryMap(ctx, q, "select name, setting from pg_show_all_settings() where name like 'max%'")
 	if err != nil {
 		return nil, err
 	}
@@ -294,7 +301,7 @@ func queryLimits(ctx context.Context, q querier) (map[string]int, error) {
 func querySlotPositions(ctx context.Context, q querier) (map[string]wal.LSN, error) {
 	slots, err := queryMap(ctx, q, `
 		select slot_name, case when restart_lsn <= pg_current_wal_flush_lsn() then restart_lsn::text else '0/0' end
-		from pg_replication_slots
+		from pg_get_replication_slots()
 		where slot_type = 'physical' and not temporary and restart_lsn is not null and not pg_is_in_recovery()`)
 	if err != nil {
 		return nil, err

@@ -27,6 +27,8 @@ var sessionSettings = []string{
 	"lock_timeout=0",
 	"idle_in_transaction_session_timeout=0",
 	"temp_file_limit=-1",
+	// The results of the system views need no temporary files, for which a volume may have no space.
+	"work_mem=64MB",
 	// Results are parsed in the default formats.
 	"IntervalStyle=postgres",
 	"TimeZone=UTC",

@@ -90,8 +90,9 @@ func (f *walFiles) has(name string) bool {
 	return err == nil
 }
 
-// addSummary sets s.OldestWAL, s.Unarchived and s.ArchiveWait. segments is the result of that method for s.
-func (f *walFiles) addSummary(s *postgresql.Sample, segments datadir.Segments) error {
+// addSummary sets s.OldestWAL, s.Unarchived and s.ArchiveWait. segments is the result of that method for s. What
+// can't be listed stays zero.
+func (f *walFiles) addSummary(s *postgresql.Sample, segments datadir.Segments) {
 	if f.isLarge(s) {
 		f.refreshInBackground(s.SegmentSize, s.Position)
 	} else {
@@ -103,7 +104,6 @@ func (f *walFiles) addSummary(s *postgresql.Sample, segments datadir.Segments) e
 	s.OldestWAL = f.summary.oldest
 	s.Unarchived = f.summary.unarchived
 	s.ArchiveWait = f.summary.archiveWait
-	return f.summary.err
 }
 
 // refreshInBackground takes over the result of a completed listing, and begins the next one when that is due.

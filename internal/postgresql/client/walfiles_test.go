@@ -50,7 +50,7 @@ func (b *backlog) sample() postgresql.Sample {
 	segments, err := b.sampler.files.segments(&s, state)
 	testutil.Must(b.t, err)
 	testutil.Must(b.t, b.sampler.addStandbyPosition(&s, state, segments))
-	testutil.Must(b.t, b.sampler.files.addSummary(&s, segments))
+	b.sampler.files.addSummary(&s, segments)
 	return s
 }
 

@@ -10,19 +10,15 @@ import (
 func queryWraparound(ctx context.Context, q querier) (bool, error) {
 	// PostgreSQL stops 3 million transaction IDs before wraparound, or 1 million before version 14. It ignores
 	// databases whose DROP was interrupted (datconnlimit -2).
-	remaining, err := queryRows(ctx, q, `
+	return queryRow(ctx, q, `
 		select max(age(datfrozenxid)),
 			case when current_setting('server_version_num')::int < 140000 then 1000000 else 3000000 end
 		from pg_database where datconnlimit <> -2`,
-		func(rows *sql.Rows) (int64, error) {
+		func(rows *sql.Rows) (bool, error) {
 			var age, margin int64
 			err := rows.Scan(&age, &margin)
-			return math.MaxInt32 - margin - age, err
+			return math.MaxInt32-margin-age <= reservedXIDs, err
 		})
-	if err != nil {
-		return false, err
-	}
-	return remaining[0] <= reservedXIDs, nil
 }
 
 // reservedXIDs is the number of special transaction IDs, by which the stop limit can be off.

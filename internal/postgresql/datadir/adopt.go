@@ -158,7 +158,7 @@ func (d *Dir) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, er
 
 // standbyConfig returns the configuration of a keeper's standby without a query.
 func (d *Dir) standbyConfig() (postgresql.ExistingConfig, error) {
-	parameters, err := d.Config().parameters()
+	parameters, err := d.Config().Parameters()
 	if err != nil {
 		return postgresql.ExistingConfig{}, err
 	}

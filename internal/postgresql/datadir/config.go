@@ -13,6 +13,9 @@ type Config struct{ layout layout }
 // Config returns the configuration files of the data directory.
 func (d *Dir) Config() Config { return Config{d.layout} }
 
+// ConfigOf returns the configuration files of a data directory.
+func ConfigOf(dataDir string) Config { return Config{layout{dataDir: dataDir}} }
+
 // ALTER SYSTEM would make the instances differ. Since PostgreSQL 17 it can be disabled. Earlier
 // versions get a postgresql.auto.conf that is a link to /dev/null, so that the command fails as it
 // does under stolon 0.17. A base backup of such data logs that it skipped a special file.
@@ -94,14 +97,17 @@ func (f Config) Lookup(name string) (value string, ok bool) {
 	return conf.Lookup(string(text), name)
 }
 
-// parameters returns the content of a postgresql.conf that a keeper has written.
-func (f Config) parameters() (map[string]string, error) {
+// Parameters returns the content of a postgresql.conf that a keeper has written.
+func (f Config) Parameters() (map[string]string, error) {
 	text, err := readOptional(f.layout.path(mainConf))
 	return conf.Parse(text), err
 }
 
 // HasStandbySignal reports whether standby.signal exists.
 func (f Config) HasStandbySignal() bool { return exists(f.layout.path(standbySignal)) }
+
+// HasRecoverySignal reports whether recovery.signal exists.
+func (f Config) HasRecoverySignal() bool { return exists(f.layout.path(recoverySignal)) }
 
 // WritePromoteSignal creates the file that makes a standby promote at the next SIGUSR1.
 func (f Config) WritePromoteSignal() error { return f.setSignal("promote", true) }

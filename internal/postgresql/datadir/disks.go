@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -26,14 +27,14 @@ func (d *Dir) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
 	var errs []error
 	seen := map[uint64]bool{} // by device
 	for _, dir := range storageDirs(d.layout) {
-		path, err := filepath.EvalSymlinks(dir)
+		path, err := filepath.EvalSymlinks(dir.path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		var file unix.Stat_t
 		var usage unix.Statfs_t
 		if err = errors.Join(err, unix.Stat(path, &file), unix.Statfs(path, &usage)); err != nil {
-			errs = append(errs, fmt.Errorf("free space of %s: %w", dir, err))
+			errs = append(errs, fmt.Errorf("free space of %s: %w", dir.path, err))
 			continue
 		}
 		if seen[file.Dev] {
@@ -45,6 +46,7 @@ func (d *Dir) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
 		blockSize := uint64(usage.Bsize)
 		disk := postgresql.Disk{
 			Volume: cluster.Volume{Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize},
+			Use:    dir.use,
 		}
 		disk.Fsync, err = timeFsync(path)
 		if disk.WriteFailure = classifyWriteError(err); disk.WriteFailure != "" {
@@ -57,14 +59,33 @@ func (d *Dir) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
 	return disks, errors.Join(errs...)
 }
 
-// storageDirs returns the data directory, or its parent if it is missing, pg_wal and the tablespaces.
-func storageDirs(l layout) []string {
-	dirs := []string{l.dataDir, string(l.wal())}
+// storageDir is a directory to which the server writes.
+type storageDir struct {
+	path string
+	use  postgresql.DiskUse
+}
+
+// storageDirs returns the data directory, or its parent if it is missing, pg_wal, the tablespaces and the directory of
+// the log, in that order.
+func storageDirs(l layout) []storageDir {
+	dirs := []storageDir{{l.dataDir, postgresql.HoldsData}, {string(l.wal()), postgresql.HoldsData}}
 	if _, err := os.Stat(l.dataDir); err != nil {
-		dirs[0] = l.parent()
+		dirs[0].path = l.parent()
 	}
 	tablespaces, _ := filepath.Glob(l.path("pg_tblspc/*")) // fails only for a "[" in the path
-	return append(dirs, tablespaces...)
+	for _, path := range tablespaces {
+		dirs = append(dirs, storageDir{path, postgresql.HoldsTablespace})
+	}
+
+	logs, _ := os.ReadFile(l.path("current_logfiles")) // it exists only with logging_collector
+	line, _, _ := strings.Cut(string(logs), "\n")
+	if _, file, found := strings.Cut(line, " "); found {
+		if !filepath.IsAbs(file) {
+			file = l.path(file)
+		}
+		dirs = append(dirs, storageDir{filepath.Dir(file), postgresql.HoldsLog})
+	}
+	return dirs
 }
 
 // timeFsync returns how long it takes to write a new block in dir and fsync it.

@@ -59,10 +59,7 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 	}
 
 	asides, err := d.layout.asidesAndRemains()
-	if err != nil {
-		return postgresql.DataDirStatus{}, err
-	}
-	status.HasAsides = len(asides) > 0
+	status.HasAsides = len(asides) > 0 || err != nil // the error recurs when they are needed
 	if old := d.layout.oldVersionDir(); exists(filepath.Join(old, controlFile)) {
 		status.KeepsOldVersion = d.programs.Has(majorOf(old))
 	}
@@ -83,8 +80,9 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		status.Running, status.PID = true, postmaster.PID
 		if file.PID == postmaster.PID {
 			status.Address, status.Port = file.Address, file.Port
+			status.SharedMemory = file.SharedMemory
 		}
-		if file.Status != proc.StatusReady {
+		if !d.tracker.IsReady(file) {
 			position := postmaster.RecoveryPosition()
 			status.RecoverySegment = position.Segment
 			status.RecoveryIO = position.IO

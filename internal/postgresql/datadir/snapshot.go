@@ -25,7 +25,7 @@ func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (
 		return nil, err
 	}
 	file, err := proc.ReadPIDFile(d.Path())
-	if err != nil || file.Status == proc.StatusReady || file.Status == proc.StatusStopping {
+	if err != nil || d.tracker.IsReady(file) || file.Status == proc.StatusStopping {
 		return nil, err
 	}
 
@@ -58,7 +58,7 @@ func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (
 		}
 	}
 	s.ReceiverUp = streaming
-	s.FileParameters, err = d.Config().parameters()
+	s.FileParameters, err = d.Config().Parameters()
 	return s, err
 }
 

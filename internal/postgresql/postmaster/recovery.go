@@ -83,7 +83,7 @@ func (p *Postmaster) WakeRecovery(ctx context.Context) error {
 }
 
 func (p *Postmaster) startupPID(ctx context.Context) (int, error) {
-	if file, err := proc.ReadPIDFile(p.dir.Path()); err != nil || file.Status == proc.StatusReady {
+	if file, err := proc.ReadPIDFile(p.dir.Path()); err != nil || p.tracker.IsReady(file) {
 		return p.client.StartupPID(ctx)
 	}
 

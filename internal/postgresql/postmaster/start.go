@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
@@ -181,7 +182,7 @@ func abort(process *proc.Process) {
 
 // WaitReady waits until the server accepts connections. It returns postgresql.ErrLoginRejected if a
 // primary rejects the keeper's login, which only an operator can fix. A standby is waited for: it may
-// yet replay a password change that happened while it was down.
+// yet replay a password change that happened while it was down. Missing files of the database end the wait too.
 func (p *Postmaster) WaitReady(ctx context.Context) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -208,6 +209,9 @@ func (p *Postmaster) WaitReady(ctx context.Context) error {
 				return nil
 			}
 			if errors.Is(loginErr, postgresql.ErrLoginRejected) && !p.dir.Config().HasStandbySignal() {
+				return loginErr
+			}
+			if postgresql.LoginOf(loginErr).Failure == cluster.LoginNoFiles {
 				return loginErr
 			}
 		}

@@ -28,7 +28,10 @@ type PIDFile struct {
 	PID           int    // 0 if there is no file; negative for a single-user server
 	Address, Port string // the first listen address
 	SocketDir     string // the first of unix_socket_directories
-	Status        string
+	// Status stays StatusReady while the postmaster recovers from the crash of another process. See Tracker.IsReady.
+	Status string
+	// SharedMemory identifies the shared memory segment, which the postmaster replaces after such a crash.
+	SharedMemory string
 }
 
 // ReadPIDFile reads the postmaster.pid of a data directory. It returns the zero value if the file
@@ -59,6 +62,8 @@ func parsePIDFile(text string) PIDFile {
 		SocketDir: lines[4],
 		Address:   strings.TrimSpace(lines[5]),
 		Status:    strings.TrimSpace(lines[7]),
+
+		SharedMemory: strings.TrimSpace(lines[6]),
 	}
 }
 

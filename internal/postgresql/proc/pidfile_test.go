@@ -8,7 +8,7 @@ func TestParsePIDFile(t *testing.T) {
 		name, text string
 		want       PIDFile
 	}{
-		{"complete", complete, PIDFile{4711, "127.0.0.1", "5432", "/tmp", "ready"}},
+		{"complete", complete, PIDFile{4711, "127.0.0.1", "5432", "/tmp", "ready", "1234 5"}},
 		{"before it listens", "4711\n/data\n1700000000\n5432\n/tmp\n", PIDFile{PID: 4711}},
 		{"partly written", "47", PIDFile{}},
 		{"empty", "", PIDFile{}},

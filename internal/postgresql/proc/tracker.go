@@ -1,6 +1,7 @@
 package proc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ type Tracker struct {
 
 	mu         sync.Mutex // never held across I/O or a wait
 	postmaster *Process   // the latest one, which may have exited
+	refusing   PIDFile    // see RecordRefusal
 }
 
 // NewTracker returns the tracker of a data directory. It does no I/O.
@@ -57,6 +59,24 @@ func (t *Tracker) Running() (*Process, error) {
 	}
 	t.postmaster = watch(pid, pidfd, nil)
 	return t.postmaster, nil
+}
+
+// RecordRefusal records whether the server with that postmaster.pid has refused the latest login because it accepts no
+// connections. With restart_after_crash, nothing else shows when a standby recovers from a crash.
+func (t *Tracker) RecordRefusal(file PIDFile, refused bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.refusing = PIDFile{}
+	if refused {
+		t.refusing = file
+	}
+}
+
+// IsReady reports whether the server with that postmaster.pid accepts connections, as far as that is known.
+func (t *Tracker) IsReady(file PIDFile) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return file.Status == StatusReady && file != t.refusing
 }
 
 // findPostmaster returns the postmaster that owns a data directory, or pid 0. It opens the process
@@ -140,8 +160,9 @@ func (p *Process) ArchiveCommandAge() time.Duration {
 }
 
 // CheckpointerWrites returns how many bytes the checkpointer of a postmaster has written, or 0 if that is unknown.
+// Before PostgreSQL 15, crash recovery has no checkpointer, and the startup process writes the checkpoint.
 func (p *Process) CheckpointerWrites() uint64 {
-	process, err := procfs.NewProc(p.childOfType("checkpointer"))
+	process, err := procfs.NewProc(cmp.Or(p.childOfType("checkpointer"), p.StartupPID()))
 	if err != nil {
 		return 0
 	}

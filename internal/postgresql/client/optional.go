@@ -1,0 +1,157 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"math"
+	"strings"
+	"time"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/datadir"
+)
+
+const (
+	// optionalTimeout is how long an optional query may delay a sample.
+	optionalTimeout = 500 * time.Millisecond
+	// optionalRetryInterval is how long an optional query is left out after it has failed.
+	optionalRetryInterval = 10 * time.Second
+	// abortWindow is how long an aborted transaction counts for Sample.WritesAbort. It spans two samples.
+	abortWindow = 5 * time.Second
+)
+
+// optionalParts are the parts of a sample that can fail or wait while the server serves its clients.
+type optionalParts struct {
+	// archiver waits for the statistics collector before PostgreSQL 15.
+	archiver optional[archiverState]
+	// wraparound waits for locks on pg_database.
+	wraparound optional[bool]
+	// outcomes reads pg_xact.
+	outcomes optional[transactionOutcomes]
+}
+
+// addTo completes s. It fails only if the connection is lost.
+func (o *optionalParts) addTo(ctx context.Context, conn *connection, s *postgresql.Sample) error {
+	archives := s.ArchiveMode == "always" || (s.Primary && s.ArchiveMode == "on")
+	if archives && s.Unarchived > 0 {
+		if err := o.archiver.refresh(ctx, conn, queryArchiver); err != nil {
+			return err
+		}
+		s.Archived, s.ArchivingFails = o.archiver.value.archived, o.archiver.value.fails
+	}
+	if !s.Primary {
+		o.wraparound.value, o.outcomes.value = false, transactionOutcomes{}
+		return nil
+	}
+
+	if err := o.wraparound.refresh(ctx, conn, queryWraparound); err != nil {
+		return err
+	}
+	if err := o.outcomes.refresh(ctx, conn, o.outcomes.value.next); err != nil {
+		return err
+	}
+	s.Wraparound = o.wraparound.value
+	s.WritesAbort = time.Since(o.outcomes.value.abortedAt) < abortWindow
+	return nil
+}
+
+// optional is the last result of a query that may fail.
+type optional[T any] struct {
+	value   T
+	retryAt time.Time
+}
+
+// refresh replaces the value, unless the query fails, times out or has recently done so. It returns an error only if
+// the connection is lost.
+func (o *optional[T]) refresh(
+	ctx context.Context, conn *connection, query func(context.Context, querier) (T, error),
+) error {
+	if time.Now().Before(o.retryAt) {
+		return nil
+	}
+	// The rollback restores the session's timeout.
+	if _, err := conn.conn.ExecContext(ctx, "begin; "+setStatementTimeout(optionalTimeout)); err != nil {
+		return err
+	}
+
+	if value, err := query(ctx, conn); err == nil {
+		o.value = value
+	} else {
+		o.retryAt = time.Now().Add(optionalRetryInterval)
+	}
+	_, err := conn.conn.ExecContext(ctx, "rollback")
+	return err
+}
+
+// archiverState is Sample.Archived and Sample.ArchivingFails.
+type archiverState struct {
+	archived uint64
+	fails    bool
+}
+
+func queryArchiver(ctx context.Context, q querier) (archiverState, error) {
+	return queryRow(ctx, q, `
+		select archived_count, coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false)
+		from pg_stat_archiver`,
+		func(rows *sql.Rows) (state archiverState, err error) {
+			err = rows.Scan(&state.archived, &state.fails)
+			return state, err
+		})
+}
+
+// transactionOutcomes follows how a primary's write transactions end. WAL doesn't show that, because an abort writes
+// WAL too.
+type transactionOutcomes struct {
+	// nextXID follows the highest ID of a transaction that has ended. It is 0 before the first query.
+	nextXID int64
+	// abortedAt is when an abort was last seen. A commit resets it.
+	abortedAt time.Time
+}
+
+// next returns the outcomes after the transactions that have ended since, of which it checks the latest 10,000.
+func (t transactionOutcomes) next(ctx context.Context, q querier) (transactionOutcomes, error) {
+	first := cmp.Or(t.nextXID, math.MaxInt64)
+	var committed bool
+	_, err := queryRow(ctx, q, `
+		select next_xid, exists (
+			select 1 from (select generate_series(next_xid - 1, greatest($1::bigint, next_xid - 10000), -1)) as ended (id)
+			where pg_xact_status(id::text::xid8) = 'committed')
+		from (select pg_snapshot_xmax(pg_current_snapshot())::text::bigint) as snapshot (next_xid)`,
+		func(rows *sql.Rows) (struct{}, error) { return struct{}{}, rows.Scan(&t.nextXID, &committed) }, first)
+
+	if committed {
+		t.abortedAt = time.Time{}
+	} else if t.nextXID > first {
+		t.abortedAt = time.Now()
+	}
+	return t, err
+}
+
+// addFileParameters sets s.FileParameters and s.InvalidExtensionParameters. If the server can't report them, for
+// example because of a value in another encoding, it reads postgresql.conf itself. Previous values would be unsafe,
+// because they may hide a source of WAL.
+func addFileParameters(ctx context.Context, q querier, files datadir.Config, s *postgresql.Sample) error {
+	// A parameter that is pending a restart has an error too, although its value is valid.
+	s.FileParameters = map[string]string{}
+	_, err := queryRows(ctx, q, `
+		select name, setting, error is not null and name like '%.%' and
+			lower(name) not in (select lower(name) from pg_show_all_settings() where pending_restart)
+		from pg_file_settings where name is not null and setting is not null order by seqno`,
+		func(rows *sql.Rows) (name string, err error) {
+			var value string
+			var invalid bool
+			err = rows.Scan(&name, &value, &invalid)
+			s.FileParameters[name] = value
+			if invalid {
+				s.InvalidExtensionParameters = append(s.InvalidExtensionParameters, strings.ToLower(name))
+			}
+			return name, err
+		})
+	if err == nil || breaksConnection(err) {
+		return err
+	}
+
+	s.FileParameters, _ = files.Parameters() // none are known if the file is unreadable
+	return nil
+}
