@@ -66,6 +66,8 @@ type CooldownCause string
 const (
 	CooldownCrashes     CooldownCause = "crashes"     // a query may cause them
 	CooldownUnreachable CooldownCause = "unreachable" // the proxies may be at fault
+	// CooldownRollback replaces CooldownCrashes if the switchover is rolled back. It only prevents another switchover.
+	CooldownRollback CooldownCause = "rollback"
 )
 
 // InCooldown reports whether the Cooldown of that cause lasts at now. One that ends too late was written with a wrong

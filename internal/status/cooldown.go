@@ -23,8 +23,11 @@ func (c Cooldowns) notes(now time.Time) []string {
 	var notes []string
 	for _, cause := range slices.Sorted(maps.Keys(c)) {
 		why := "for crashes"
-		if cause == cluster.CooldownUnreachable {
+		switch cause {
+		case cluster.CooldownUnreachable:
 			why = "because proxies can't reach it"
+		case cluster.CooldownRollback:
+			why = "unless it crashes once more"
 		}
 		notes = append(notes, fmt.Sprintf("Cooldown: for another %s, the master is not moved again %s. "+
 			"To move it: stolonctl switchover", FormatDuration(c[cause].Sub(now)), why))

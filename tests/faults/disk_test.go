@@ -4,6 +4,7 @@ package faults
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -161,6 +162,76 @@ func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.AwaitHealthy(2*waitTimeout, 2)
+}
+
+// awaitFullDisks waits until status reports each of the directories as full.
+func awaitFullDisks(t *testing.T, c *harness.Cluster, dirs ...string) {
+	t.Helper()
+	harness.Await(t, waitTimeout, "status reports the full disks", func() (string, bool) {
+		out, _, _ := c.RunCtl("", "status", "--format", "json-v2")
+		return out, !slices.ContainsFunc(dirs, func(dir string) bool { return !strings.Contains(out, dir+" has less") })
+	})
+}
+
+func TestMasterStaysWithFullTablespaceAndLogVolume(t *testing.T) {
+	t.Parallel()
+	network.Require(t)
+	parameters := harness.Parameters(map[string]string{"allow_in_place_tablespaces": "on", "logging_collector": "on"})
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": parameters}),
+	})
+	master, _ := c.Roles()
+
+	// Only the master's tablespace gets a small volume.
+	master.SQL().Query("create tablespace scratch location ''")
+	versionDirs, _ := filepath.Glob(filepath.Join(master.PGDir(), "pg_tblspc/*/PG_*"))
+	space, logs := filepath.Dir(versionDirs[0]), filepath.Join(master.PGDir(), "log")
+	mountDiskOfSize(t, space, "4m")
+	if err := os.Mkdir(versionDirs[0], 0o700); err != nil {
+		t.Fatal(err)
+	}
+	mountDiskOfSize(t, logs, "1m")
+	fill(t, filepath.Join(logs, "ballast"))
+	master.SQL().Query("select pg_rotate_logfile()")
+
+	master.SQL().Query("create role ordinary; grant create on tablespace scratch to ordinary")
+	master.SQL().Hold(`set role ordinary; create temporary table hog (n int) tablespace scratch;
+		do $$ begin insert into hog select generate_series(1, 1000000); exception when disk_full then null; end $$`)
+	awaitFullDisks(t, c, space, logs)
+
+	harness.WantSameMaster(t, c, 5*time.Second) // even without a client
+	harness.StartWriter(c.Proxies[0].SQL()).AwaitRows(t, waitTimeout, 20)
+	c.AwaitMaster(waitTimeout, master)
+}
+
+// Temporary files can fill the data volume too. PostgreSQL continues with the WAL segments that it has.
+func TestMasterWithFullDataVolumeStaysUntilWritesFail(t *testing.T) {
+	t.Parallel()
+	network.Require(t)
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1")})
+	master, _ := c.Roles()
+	client := c.Proxies[0].SQL()
+	client.Query("create table counter as select 0 as n; create table empty (n int)")
+	client.Query("vacuum counter")
+	fill(t, filepath.Join(master.PGDir(), "base", "pgsql_tmp_ballast"))
+	awaitFullDisks(t, c, master.PGDir())
+
+	// A new row needs a new page, and an update doesn't.
+	const insert = "insert into empty values (1)"
+	harness.Consistently(t, 8*time.Second, "the master stays while some clients commit", func() (string, bool) {
+		_, insertErr := client.Try(waitTimeout, insert)
+		port, err := client.Try(waitTimeout, "update counter set n = n + 1 returning inet_server_port()")
+		time.Sleep(200 * time.Millisecond)
+		return fmt.Sprint(port, err, insertErr), port == master.Port && insertErr != nil
+	})
+	updates := client.Query("select n from counter")
+
+	harness.Await(t, waitTimeout, "a new master accepts the row", func() (string, bool) {
+		_, err := client.Try(waitTimeout, insert)
+		return fmt.Sprint(err), err == nil
+	})
+	c.AwaitHistory(waitTimeout, "a disk of the master can't be written")
+	client.AwaitQuery(waitTimeout, "select n from counter", updates)
 }
 
 // A synchronous standby with a full disk is replaced, and rejoins automatically when space is

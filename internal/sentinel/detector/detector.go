@@ -160,7 +160,7 @@ func (d *Detector) DB(db *cluster.DB) Liveness {
 		return Unknown
 	case d.State.Keepers[keeper.UID].Info.InfoUID == "": // its info has expired, which says nothing about PostgreSQL
 		return Unknown
-	case d.masterFailsToStart(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db):
+	case d.masterIsBeyondRepair(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db):
 		return Failed
 	case db.Status.Healthy, db.Status.CurrentGeneration == 0: // a DB that is being started gets failInterval too
 		return Suspect
@@ -204,11 +204,14 @@ func (d *Detector) currentMasterReport(db *cluster.DB) *cluster.PostgresState {
 	return d.State.Report(db)
 }
 
-// masterFailsToStart reports whether the failing DB is a master that its keeper can't start. There is no point in
-// waiting for failInterval then.
-func (d *Detector) masterFailsToStart(db *cluster.DB) bool {
+// masterIsBeyondRepair reports whether the failing DB is a master that its keeper can't start, or that has lost the
+// files of a database. There is no point in waiting for failInterval then.
+func (d *Detector) masterIsBeyondRepair(db *cluster.DB) bool {
 	report := d.currentMasterReport(db)
-	return report != nil && report.StartFailures >= cluster.MaxStartFailures
+	if report == nil {
+		return false
+	}
+	return report.StartFailures >= cluster.MaxStartFailures || report.Login.Failure == cluster.LoginNoFiles
 }
 
 // onlyRefusesLogins reports whether the failing DB is a master that is alive, but is full or rejects its keeper's
@@ -228,6 +231,7 @@ const (
 	KeeperStopped    Cause = "keeper was stopped"
 	KeeperSilent     Cause = "keeper is silent"
 	StartFailed      Cause = "PostgreSQL does not start"
+	FilesLost        Cause = "PostgreSQL has lost the files of a database"
 	LoginRejected    Cause = "keeper can't log in to PostgreSQL"
 	ConnectionsStall Cause = "PostgreSQL answers no new connections"
 	Unresponsive     Cause = "PostgreSQL does not answer"
@@ -247,6 +251,8 @@ func (d *Detector) Diagnose(db *cluster.DB) Cause {
 		return Unresponsive
 	case report.StartFailures >= cluster.MaxStartFailures:
 		return StartFailed
+	case report.Login.Failure == cluster.LoginNoFiles:
+		return FilesLost
 	case report.Login.ShowsServing():
 		return LoginRejected
 	case report.Login.IsFatal():

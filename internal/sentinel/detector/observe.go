@@ -184,6 +184,9 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	}
 	if report != nil && report.Healthy {
 		obs.Failing.update(false, o.now)
+		if k := o.next.Keepers[db.Spec.KeeperUID]; k.HeartbeatSeen {
+			obs.HealthyAt = k.HeartbeatAt
+		}
 		return
 	}
 

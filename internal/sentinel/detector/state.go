@@ -98,6 +98,8 @@ type DBObservation struct {
 
 	// LastHealthy is its last healthy report, or nil.
 	LastHealthy *cluster.PostgresState
+	// HealthyAt is when a heartbeat that reports it as healthy was last seen to arrive, or zero.
+	HealthyAt mono.Time `json:",omitempty"`
 
 	// Generation is the generation of its spec.
 	Generation Tracked[int64]

@@ -137,7 +137,9 @@ func (m *Member) hasFinalPosition() bool {
 func (c *Cluster) awaitsLastWAL(best *Member, lossless bool) bool {
 	master := c.Master
 	if lossless && !c.Synchronous() {
-		final := master.ReportedSinceFence && (!c.writesWAL() || c.masterReportedAfterProxies())
+		// A master that is recovering from a crash may have more WAL than it has last reported.
+		idle := master.ReportedHealthy() && !c.writesWAL()
+		final := master.Observed.HealthyAt >= c.fencedAt && (idle || c.masterReportedAfterProxies())
 		return !final || best.Position < master.Position
 	}
 	if !master.ForceFailed || c.Synchronous() || !master.ReportedSinceFence {
@@ -162,7 +164,7 @@ func (c *Cluster) masterReportedAfterProxies() bool {
 		if p.Info.Generation != c.Data.Proxy.Generation {
 			fencedAt = c.Detector.FenceDeadline(p)
 		}
-		if c.Master.Keeper.HeartbeatAt < fencedAt {
+		if c.Master.Observed.HealthyAt < fencedAt {
 			return false
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
 )
 
@@ -72,11 +73,24 @@ func (c *Cluster) contenders(by method) []*Member {
 		return c.Select(func(m *Member) bool { return m.IsStandby && m.CanBeMaster && (m.InSync || !c.Synchronous()) })
 	case byLosslessFailover:
 		return slices.DeleteFunc(c.Candidates(), func(m *Member) bool {
-			receivesWAL := m.Streaming && !m.Observed.Missing.Active && m.Flush.State != cluster.Stalled
-			return m.Keeper.DiskDegraded.Active || (!c.Synchronous() && !receivesWAL)
+			return m.Keeper.DiskDegraded.Active || (!c.Synchronous() && !c.receivesWAL(m))
 		})
 	}
 	return c.Candidates()
+}
+
+// receivesWAL reports whether m can be expected to get the rest of the master's WAL. A master that keeps crashing has
+// no lasting connections, but each of its recoveries writes WAL.
+func (c *Cluster) receivesWAL(m *Member) bool {
+	if c.crashedDespiteSwitchover() {
+		return !c.Timer.Expired(c.reconnectExpiry(m))
+	}
+	return m.Streaming && !m.Observed.Missing.Active && m.Flush.State != cluster.Stalled
+}
+
+// reconnectExpiry returns until when the last WAL that m has received shows that it reconnects between crashes.
+func (c *Cluster) reconnectExpiry(m *Member) mono.Time {
+	return m.Observed.Position.Since.Add(c.Settings.FailInterval.Duration)
 }
 
 // possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.

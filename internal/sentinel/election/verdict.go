@@ -25,6 +25,7 @@ const (
 	LostByAll       Cause = "no proxy and no candidate can reach the master"
 	LostByProxies   Cause = "no proxy can reach the master"
 	RepeatedCrashes Cause = "the master's PostgreSQL crashes repeatedly"
+	CrashLoop       Cause = "the master's PostgreSQL crashes too often for a switchover"
 )
 
 // Delay is a reason why the master is not replaced now, despite a Cause. Its value is its description.
@@ -101,6 +102,7 @@ func (c *Cluster) triggers(e evidence) []trigger {
 	unreachableSince := max(healthySince, e.noProxyReaches().Since)
 	idle := !c.writesForProxies()
 	preparing := c.Detector.Records.Switchover != nil // its checkpoint writes WAL
+	rolledBack := c.Data.Cluster.Status.InCooldown(cluster.CooldownRollback, c.Timer.Wall)
 
 	return []trigger{
 		{
@@ -164,8 +166,15 @@ func (c *Cluster) triggers(e evidence) []trigger {
 			cooldown: cluster.CooldownUnreachable,
 		},
 		{
+			cause:    CrashLoop,
+			symptom:  when(c.crashedDespiteSwitchover()),
+			outage:   uncertain,
+			method:   byLosslessFailover,
+			cooldown: cluster.CooldownCrashes,
+		},
+		{
 			cause:    RepeatedCrashes,
-			symptom:  when(up && master.Report.Crashes >= cluster.RepeatedCrashes),
+			symptom:  when(up && master.Report.Crashes >= cluster.RepeatedCrashes && !rolledBack),
 			outage:   uncertain,
 			method:   bySwitchover,
 			cooldown: cluster.CooldownCrashes,
@@ -251,12 +260,12 @@ func (c *Cluster) delay(e evidence) Delay {
 
 // verdictDeadlines returns the deadlines of this file.
 func (c *Cluster) verdictDeadlines(e evidence) []mono.Time {
-	deadlines := []mono.Time{c.newSampleDeadline()}
+	deadlines := []mono.Time{c.newSampleDeadline(), c.crashExpiry()}
 	for _, t := range c.triggers(e) {
 		deadlines = append(deadlines, t.symptom.Deadline(t.delay))
 	}
 	for _, m := range c.Members {
-		deadlines = append(deadlines, c.commonSilenceDeadline(m))
+		deadlines = append(deadlines, c.commonSilenceDeadline(m), c.reconnectExpiry(m))
 	}
 	return deadlines
 }
@@ -265,6 +274,19 @@ func (c *Cluster) verdictDeadlines(e evidence) []mono.Time {
 // proxy can't refute the suspicion. That matters where a needless failover loses commits.
 func (c *Cluster) suspicionStands(e evidence) bool {
 	return c.Detector.Suspected(c.Master.DB) && (c.Synchronous() || !e.servedWithoutStore)
+}
+
+// crashedDespiteSwitchover reports whether the master has just crashed again, although a switchover was due for its
+// earlier crashes. A switchover needs a master that stays up from its checkpoint until its shutdown.
+func (c *Cluster) crashedDespiteSwitchover() bool {
+	crashes := c.Master.Observed.Crashes
+	wasInCooldown := c.Data.Cluster.Status.InCooldown(cluster.CooldownCrashes, c.Timer.WallAt(crashes.Since))
+	return crashes.Value > cluster.RepeatedCrashes && !wasInCooldown && !c.Timer.Expired(c.crashExpiry())
+}
+
+// crashExpiry returns until when the master's last crash counts as recent.
+func (c *Cluster) crashExpiry() mono.Time {
+	return c.Master.Observed.Crashes.Since.Add(c.Settings.FailInterval.Duration)
 }
 
 // diskIsOnlySlow reports whether a write to a disk of the master doesn't return, but new WAL is still written.

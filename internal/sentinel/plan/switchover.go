@@ -20,6 +20,11 @@ func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) 
 	case switchover.Continue:
 		return false
 	case switchover.Hold:
+		sw := step.Records.Switchover
+		if sw.Phase == cluster.RollingBack && sw.Cooldown == cluster.CooldownCrashes {
+			delete(d.data.Cluster.Status.Cooldowns, cluster.CooldownCrashes) // the master has not moved
+			recordCooldowns(d, cluster.CooldownRollback)
+		}
 	case switchover.Fence:
 		fence(d, step.Why)
 		recordCooldowns(d, step.Records.Switchover.Cooldown)
