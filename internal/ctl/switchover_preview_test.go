@@ -28,6 +28,7 @@ func (f *fixture) loadRunningCluster(preview *cluster.Result) {
 			info.Results = info.Results.With(cluster.Operation{ID: "0badcafe", Kind: cluster.OpPreview}, *preview)
 		}
 	})
+	f.publishCandidates("keeper0", "keeper2")
 }
 
 func TestDryRunsAskTheMastersKeeper(t *testing.T) {

@@ -4,6 +4,7 @@ package integration
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -213,6 +214,11 @@ func TestInitOnEmptiedStoreKeepsTheData(t *testing.T) {
 	spec := c.WriteSpec(harness.FastSpec(nil))
 
 	wipe(t, c)
+	// The permission of an init covers the data of the keepers that report.
+	harness.Await(t, waitTimeout, "both keepers report to the empty store", func() (string, bool) {
+		st, err := c.Store.State(t.Context())
+		return fmt.Sprint(err), err == nil && len(st.Keepers) == 2
+	})
 	_, stderr, code := c.RunCtl("", "init", "--yes", "--file", spec)
 	if code != 0 || !strings.Contains(stderr, "no keeper's data is discarded") {
 		t.Errorf("init: exit code %d, %q", code, stderr)
