@@ -68,7 +68,7 @@ func (c *Cluster) gatherEvidence() evidence {
 	}
 
 	for _, m := range c.Members {
-		if m != c.Master && m.Report != nil && m.Keeper.HeartbeatSeen {
+		if m != c.Master && m.Keeper.HeartbeatSeen {
 			e.standbys[m.UID] = c.standbyRow(m)
 		}
 	}
@@ -123,12 +123,10 @@ func (c *Cluster) standbyRow(m *Member) observation {
 	return row
 }
 
-// hasLostMaster reports whether the keeper of that standby currently can't reach the master.
+// hasLostMaster reports whether the keeper of that standby could not reach the master when it last reported.
 func (e evidence) hasLostMaster(uid string) bool {
-	return e.standbys[uid].current && e.standbys[uid].isLost()
+	return e.standbys[uid].finding == unreachable || e.standbys[uid].finding == refused
 }
-
-func (o observation) isLost() bool { return o.finding == unreachable || o.finding == refused }
 
 // refusesStandbys reports whether no PostgreSQL listens at the master's address, as far as the standbys can tell.
 func (c *Cluster) refusesStandbys(e evidence) bool {
@@ -199,7 +197,9 @@ func (c *Cluster) FailureEvidence() *event.Evidence {
 		addRow(p)
 	}
 	for _, uid := range cluster.SortedKeys(e.standbys) {
-		addRow(e.standbys[uid])
+		if c.Member(uid).Report != nil {
+			addRow(e.standbys[uid])
+		}
 	}
 	return result.Bounded()
 }

@@ -10,10 +10,8 @@ import (
 
 // The functions in this file judge whether the master serves clients (protocol.md F1, F2).
 
-// ServesClients reports whether there is evidence that clients can commit, other than a report of the master's keeper.
+// servesClients reports whether there is evidence that clients can commit, other than a report of the master's keeper.
 // It is meant for a routed master whose keeper doesn't report.
-func (c *Cluster) ServesClients() bool { return c.servesClients(c.gatherEvidence()) }
-
 func (c *Cluster) servesClients(e evidence) bool {
 	master := c.Master
 	if !master.Converged && c.Record != nil && master.Timeline <= c.Record.Timeline {
@@ -39,7 +37,7 @@ func (c *Cluster) commitsMayWait(e evidence) bool {
 	return slices.ContainsFunc(awaited, func(uid string) bool {
 		m, row := c.Member(uid), e.standbys[uid]
 		outlastsRestart := row.finding == disconnected && c.Timer.Expired(c.restartDeadline(row))
-		return m == nil || !m.Healthy || row.isLost() || outlastsRestart || m.cannotConfirm()
+		return m == nil || !m.Healthy || e.hasLostMaster(uid) || outlastsRestart || m.cannotConfirm()
 	})
 }
 

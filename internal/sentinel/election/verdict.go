@@ -42,6 +42,7 @@ const (
 const (
 	NoBetterSuccessor Delay = "not replacing the master: no standby would serve clients sooner"
 	InCooldown        Delay = "not replacing the master: it was recently moved for the same cause"
+	ServiceClaimed    Delay = "not replacing the master: a proxy without the store claims to be served by it"
 )
 
 // Verdict says whether the master is replaced (protocol.md F2). At most one of Failure, Move and Tolerated is set, and
@@ -92,7 +93,6 @@ type trigger struct {
 // triggers returns the rules for replacing the master, in the order of their precedence (protocol.md F2).
 func (c *Cluster) triggers(e evidence) []trigger {
 	master, failInterval := c.Master, c.Settings.FailInterval.Duration
-	suspicion := Cause(detector.DescribeSuspicion(c.Detector.State.Suspicion.Cause))
 	fast := c.Settings.FastFailover && c.Synchronous()
 
 	// Reports that a master can't be reached may be from before its restart, so they count from healthySince.
@@ -111,12 +111,12 @@ func (c *Cluster) triggers(e evidence) []trigger {
 			outage:  unconditional,
 		},
 		{
-			cause:   suspicion,
+			cause:   c.suspicion(),
 			symptom: when(!c.Routed() && c.MasterSuspected()),
 			outage:  unconditional,
 		},
 		{
-			cause:   suspicion,
+			cause:   c.suspicion(),
 			symptom: when(c.suspicionStands(e)),
 			outage:  noCommits,
 		},
@@ -195,6 +195,9 @@ func (c *Cluster) Judge() Verdict {
 	e := c.gatherEvidence()
 
 	var kept Verdict
+	if c.Detector.Suspected(c.Master.DB) && !c.suspicionStands(e) {
+		kept = Verdict{Tolerated: c.suspicion(), WhyTolerated: ServiceClaimed}
+	}
 	for _, t := range c.triggers(e) {
 		if !t.symptom.HeldFor(t.delay, c.Timer) {
 			continue
@@ -238,6 +241,7 @@ func (c *Cluster) delay(e evidence) Delay {
 	cause := c.Detector.Diagnose(master.DB)
 
 	switch {
+	case master.Healthy: // it has no diagnosis
 	case !c.Routed() || c.suspicionStands(e) || c.MasterLostCommits(): // it serves no clients
 	case cause == detector.KeeperSilent && c.servesClients(e):
 		return ServesWithoutKeeper
@@ -268,6 +272,11 @@ func (c *Cluster) verdictDeadlines(e evidence) []mono.Time {
 		deadlines = append(deadlines, c.commonSilenceDeadline(m), c.reconnectExpiry(m))
 	}
 	return deadlines
+}
+
+// suspicion returns the cause of a master that is suspected.
+func (c *Cluster) suspicion() Cause {
+	return Cause(detector.DescribeSuspicion(c.Detector.State.Suspicion.Cause))
 }
 
 // suspicionStands reports whether the master is suspected, and no proxy without the store claims to be served. Such a
@@ -313,11 +322,15 @@ func (c *Cluster) allCandidatesLostMaster(e evidence) bool {
 func (c *Cluster) outlivedMaster(m *Member) bool {
 	silentSince := c.Master.Keeper.HeartbeatAt
 	reportedSince := m.Keeper.HeartbeatAt.Sub(silentSince) > c.Detector.State.Store.MaxHeartbeatGap(c.Settings)
-	wasSilentToo := m.Keeper.ResumedAt > silentSince && !c.Timer.Expired(c.commonSilenceDeadline(m))
-	return m.Liveness.Reports() && reportedSince && !wasSilentToo
+	return m.Liveness.Reports() && reportedSince && c.Timer.Expired(c.commonSilenceDeadline(m))
 }
 
+// commonSilenceDeadline returns when the keeper of m will have reported for failInterval since a silence of its own. It
+// is zero if there was none.
 func (c *Cluster) commonSilenceDeadline(m *Member) mono.Time {
+	if m.Keeper.ResumedAt.IsZero() {
+		return 0
+	}
 	return m.Keeper.ResumedAt.Add(c.Settings.FailInterval.Duration)
 }
 
