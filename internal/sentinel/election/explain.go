@@ -23,6 +23,8 @@ func (c *Cluster) ExplainNoCandidates() string {
 		return "no other healthy standby is close enough to it"
 	case c.MasterLostCommits():
 		return "it may lack acknowledged commits, so its data replaces no other data"
+	case c.masterRuns():
+		return c.explainNoStandbyInSync()
 	}
 
 	holders := "its synchronous standbys hold"
@@ -43,6 +45,26 @@ func (c *Cluster) ExplainNoCandidates() string {
 	}
 	return fmt.Sprintf("only %s every acknowledged commit: one of these keepers must return: %s",
 		holders, strings.Join(keepers, ", "))
+}
+
+// masterRuns reports whether nothing suggests that the master or its keeper has failed.
+func (c *Cluster) masterRuns() bool {
+	m := c.Master
+	return m.Healthy && m.Running() && !c.Detector.Suspected(m.DB) && c.Detector.Keeper(m.KeeperUID).Reports()
+}
+
+// explainNoStandbyInSync returns why a running master has no successor. Any standby that catches up can become one.
+func (c *Cluster) explainNoStandbyInSync() string {
+	var obstacles []string
+	for _, m := range c.Members {
+		if m.InSync && !m.Eligible() {
+			obstacles = append(obstacles, m.KeeperUID+" can't be elected: "+c.Describe(m, m.Disqualifiers[0]))
+		}
+	}
+	if len(obstacles) == 0 {
+		obstacles = []string{"there is none yet"}
+	}
+	return "only a standby that is in sync holds every acknowledged commit, and " + strings.Join(obstacles, "; ")
 }
 
 func (m *Member) lagIsUnknown() bool { return m.Disqualifiers.Has(LagUnknown) }

@@ -25,9 +25,24 @@ func TestExplainNoCandidatesNamesKeepersThatMustReturn(t *testing.T) {
 		{fixture.LostWAL(1, "a"), "kb, km"},
 		{fixture.Removed("a"), "kb, km"},
 	} {
-		got := build(fixture.New(fixture.Synchronous, tt.edit)).ExplainNoCandidates()
+		got := build(fixture.New(fixture.Synchronous, fixture.Unhealthy("m"), tt.edit)).ExplainNoCandidates()
 		if !strings.HasSuffix(got, "must return: "+tt.want) {
 			t.Errorf("got %q, want the keepers %q", got, tt.want)
+		}
+	}
+}
+
+func TestRunningMasterIsNotAskedToReturn(t *testing.T) {
+	for _, tt := range []struct {
+		edit fixture.Edit
+		want string
+	}{
+		{fixture.InSync(), "there is none yet"},
+		{fixture.All(fixture.InSync("a"), fixture.Unhealthy("a")), "ka can't be elected: " + string(Unhealthy)},
+	} {
+		got := build(fixture.New(fixture.Synchronous, tt.edit)).ExplainNoCandidates()
+		if !strings.HasSuffix(got, tt.want) || strings.Contains(got, "km") {
+			t.Errorf("got %q, want it to end with %q", got, tt.want)
 		}
 	}
 }
