@@ -97,6 +97,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Client = pg.client
 	k.Prober = pg.client
 	k.Checkup = pg.client.Checkup
+	k.AsideSize = pg.dataDir.AsideSize
 	k.DataDirectory = pg.dataDir
 	k.Upgrader = &datadir.Upgrader{
 		Dir:       pg.dataDir,

@@ -23,8 +23,25 @@ func (s Settings) ArchiveOff() string {
 	if _, configured := s.PGParameters["archive_mode"]; configured || !hasForeignOrigin {
 		return ""
 	}
-	return "this cluster does not archive its WAL, because the archive settings in its data belong to another cluster: " +
+	return "this cluster does not archive its WAL, because it inherits no archive settings from another cluster: " +
 		`set archive_mode and archive_command in pgParameters, with a separate archive, or set archive_mode to "off"`
+}
+
+// RestoresFromArchive reports whether the spec has a command that reads WAL from an archive.
+func (s Settings) RestoresFromArchive() bool {
+	var archives []*ArchiveRecoverySettings
+	if s.PITRConfig != nil {
+		archives = append(archives, s.PITRConfig.ArchiveRecoverySettings)
+	}
+	if s.StandbyConfig != nil {
+		archives = append(archives, s.StandbyConfig.ArchiveRecoverySettings)
+	}
+	for _, archive := range archives {
+		if archive != nil && archive.RestoreCommand != "" {
+			return true
+		}
+	}
+	return s.PGParameters["restore_command"] != ""
 }
 
 // ArchiveStatus is a keeper's report on the WAL that its instance had not archived when it rejoined.

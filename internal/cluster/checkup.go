@@ -1,6 +1,10 @@
 package cluster
 
-import "time"
+import (
+	"time"
+
+	"stolon/internal/postgresql/wal"
+)
 
 // Program identifies the binary that a process runs, and its host. It is informational.
 type Program struct {
@@ -16,8 +20,13 @@ type Program struct {
 // them; no decision depends on them, except that an election prefers matching Collations.
 type Checkup struct {
 	Time time.Time `json:"time"`
-	// Volumes are the file systems that hold the data, its WAL and its tablespaces.
+	// Volumes are the file systems that hold the data, its WAL and its tablespaces. Each heartbeat updates them.
 	Volumes []Volume `json:"volumes,omitempty"`
+	// RetainingSlots are the replication slots that fill the disk, or are inactive and retain much WAL. The largest is
+	// first. Each heartbeat updates them.
+	RetainingSlots []RetainingSlot `json:"retainingSlots,omitempty"`
+	// Asides are the old data directories, oldest first.
+	Asides []Aside `json:"asides,omitempty"`
 	// SuperuserAuth is the method by which pg_hba.conf admits the superuser from other hosts.
 	SuperuserAuth string `json:"superuserAuth,omitempty"`
 	// ReplicationAuth is the same for the replication user.
@@ -33,9 +42,6 @@ type Checkup struct {
 	NoArchiving bool `json:"noArchiving,omitempty"`
 	// ReadOnlyDatabases names up to ten databases whose transactions are read-only by default.
 	ReadOnlyDatabases []string `json:"readOnlyDatabases,omitempty"`
-	// InactiveSlots are the replication slots that are inactive and retain the most WAL: up to three, each
-	// with at least MinRetainedWAL.
-	InactiveSlots []InactiveSlot `json:"idleSlots,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.
 	MD5Passwords int `json:"md5Passwords,omitempty"`
 	// Collations has the versions of the instance's collation libraries, by "libc" and "ICU".
@@ -68,13 +74,24 @@ func (c *Checkup) CollationMismatch(master *Checkup) string {
 	return ""
 }
 
-// MinRetainedWAL is the amount of WAL, in bytes, from which an inactive slot is reported.
-const MinRetainedWAL = 256 << 20
-
-// InactiveSlot is a replication slot without a consumer.
-type InactiveSlot struct {
+// RetainingSlot is a replication slot that keeps PostgreSQL from removing WAL.
+type RetainingSlot struct {
 	Name     string `json:"name"`
-	Retained int64  `json:"retained"` // WAL, in bytes
+	Active   bool   `json:"active,omitempty"`
+	Retained uint64 `json:"retained"` // WAL, in bytes
+	// FillsDisk reports that this WAL is much in relation to the free space, and that max_slot_wal_keep_size would not
+	// end its growth in time.
+	FillsDisk bool `json:"fillsDisk,omitempty"`
+}
+
+// Aside is a data directory that a keeper has set aside and keeps (protocol.md K9).
+type Aside struct {
+	Path string `json:"path"`
+	// Size is in bytes, without the directories that it links to.
+	Size uint64 `json:"size"`
+	// Timeline and Position are how far its WAL reaches at least; 0 if that is unknown.
+	Timeline uint64  `json:"timeline,omitempty"`
+	Position wal.LSN `json:"position,omitempty"`
 }
 
 // StandbyMinimums are the parameters that a standby may not have lower than its primary.

@@ -7,9 +7,24 @@ type Volume struct {
 	Path  string `json:"path"` // the data, WAL, tablespace or log directory on it
 	Free  uint64 `json:"free"` // for ordinary users
 	Total uint64 `json:"total"`
+	// HoldsWAL reports that pg_wal is on this file system.
+	HoldsWAL bool `json:"holdsWAL,omitempty"`
 	// Fsync is the latest latency of writing and syncing one block; 0 if that failed.
 	Fsync time.Duration `json:"fsync,omitempty"` // nanoseconds in JSON
 }
+
+// WALVolume returns the volume that holds the WAL, or the zero value if that is unknown.
+func WALVolume(volumes []Volume) Volume {
+	for _, v := range volumes {
+		if v.HoldsWAL {
+			return v
+		}
+	}
+	return Volume{}
+}
+
+// IsFull reports whether less than that percentage of the volume is free.
+func (v Volume) IsFull(minFreePercent uint64) bool { return v.Free < v.Total/100*minFreePercent }
 
 // DiskState is the way in which a disk is degraded; "" means healthy.
 type DiskState string

@@ -188,6 +188,8 @@ type PostgresState struct {
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a
 	// standby whose receiver has lost its master is final.
 	ReceiverUp bool `json:"receiverUp,omitempty"`
+	// Upstream is zero unless the instance follows an external primary.
+	Upstream Upstream `json:"upstream,omitzero"`
 	// AwaitsSnapshot reports that a healthy standby accepts no connections. It can still be promoted.
 	AwaitsSnapshot bool `json:"awaitsSnapshot,omitempty"`
 	// ReplayPos is the end of the last record that a standby has replayed, or that a primary has flushed.

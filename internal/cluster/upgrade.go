@@ -144,3 +144,12 @@ func (u *Upgrade) checkArchive(parameters map[string]string) error {
 	}
 	return nil
 }
+
+// NeedsKeeper reports whether the keeper has data without which the upgrade could be neither continued nor rolled back.
+// u may be nil.
+func (u *Upgrade) NeedsKeeper(uid string) bool {
+	if u == nil || u.Phase == UpgradeFinishing {
+		return false
+	}
+	return uid == u.Fallback || (uid == u.Master.KeeperUID && u.HoldsMaster())
+}

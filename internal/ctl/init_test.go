@@ -78,7 +78,8 @@ func TestInit(t *testing.T) {
 func TestRestoredClusterWarnsThatArchivingIsOff(t *testing.T) {
 	const off = "this cluster does not archive its WAL"
 	f := newFixture(t)
-	r := f.run("", "init", "-y", `{"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x"}}`)
+	r := f.run("", "init", "-y",
+		`{"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x","archiveRecoverySettings":{"restoreCommand":"y"}}}`)
 	if r.code != 0 || !strings.Contains(r.stderr, "WARNING: "+off) {
 		t.Errorf("init: %+v", r)
 	}

@@ -85,6 +85,9 @@ func warnOfOtherSite(e *env) {
 	if err != nil {
 		return // the promotion reports any error of the store
 	}
+	if upstream := s.Report.Upstream; upstream != nil { // it may have been cut off too recently for a problem
+		e.notef("%s\n", cluster.Printable(upstream.Text))
+	}
 	for _, p := range s.Report.Problems {
 		if p.Code == event.PrimaryLost {
 			e.warnf("%s The promoted cluster will lack whatever the primary has committed since.", cluster.Printable(p.Text))

@@ -88,11 +88,9 @@ func removeKeeper(e *env, uid string) error {
 
 // checkRemovable returns why the keeper must stay in the cluster, or nil.
 func checkRemovable(cd *cluster.ClusterData, uid string) error {
-	if u := cd.Upgrade(); u != nil && u.Phase != cluster.UpgradeFinishing {
-		if uid == u.Fallback || (uid == u.Master.KeeperUID && u.HoldsMaster()) {
-			return fmt.Errorf(`keeper %s has data that the upgrade needs; run "stolonctl upgrade --finish" or `+
-				`"stolonctl upgrade --rollback" first`, uid)
-		}
+	if cd.Upgrade().NeedsKeeper(uid) {
+		return fmt.Errorf(`keeper %s has data that the upgrade needs; run "stolonctl upgrade --finish" or `+
+			`"stolonctl upgrade --rollback" first`, uid)
 	}
 	if db := cd.DBOf(uid); db != nil && db.UID == cd.Cluster.Status.Master {
 		return errors.New("keeper assigned db is the current cluster master db. " + // as in 0.17

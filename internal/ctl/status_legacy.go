@@ -17,6 +17,8 @@ type legacyStatus struct {
 	Proxies   []legacyProxy    `json:"proxies"`
 	Keepers   []legacyKeeper   `json:"keepers"`
 	Cluster   legacyCluster    `json:"cluster"`
+	// Upstream describes the primary of a standby cluster. 0.17 has no such field.
+	Upstream string `json:"upstream,omitempty"`
 	// Problems has one line for each problem. 0.17 has no such list.
 	Problems []string `json:"problems,omitempty"`
 }
@@ -65,6 +67,9 @@ func newLegacyStatus(s live.Snapshot) legacyStatus {
 		}
 	}
 
+	if upstream := s.Report.Upstream; upstream != nil {
+		out.Upstream = upstream.Text
+	}
 	out.Cluster.Available = cd.DBs != nil
 	if master := cd.Master(); master != nil {
 		out.Cluster.MasterDBUID = cd.Cluster.Status.Master
@@ -123,6 +128,9 @@ func (s legacyStatus) text(cd *cluster.ClusterData) string {
 		b.WriteString("\n")
 	}
 
+	if s.Upstream != "" {
+		fmt.Fprintf(&b, "\n=== Standby cluster ===\n\n%s\n", cluster.Printable(s.Upstream))
+	}
 	if token := cd.UnusedToken(); token != "" {
 		fmt.Fprintf(&b, "\n=== Demotion ===\n\nToken: %s\n", cluster.Printable(token))
 	}

@@ -52,6 +52,12 @@ type Definition struct {
 // adoptCommand creates a cluster from the data of a keeper, and keeps the rest of the cluster spec.
 const adoptCommand = `stolonctl init --patch '{"initMode":"existing","existingConfig":{"keeperUID":"{keeper}"}}'`
 
+// RestoreCommand replaces the cluster data with a copy that "stolonctl clusterdata read" has printed.
+const RestoreCommand = "stolonctl clusterdata write --yes --file COPY.json"
+
+// InitWithSpecCommand creates a cluster with a spec that the operator has written.
+const InitWithSpecCommand = "stolonctl init --file SPEC.json"
+
 // AdoptCommand returns the command that creates a cluster from the data of the keeper.
 func AdoptCommand(keeperUID string) string {
 	return Event{Keeper: keeperUID}.expand(adoptCommand)

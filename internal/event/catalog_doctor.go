@@ -28,6 +28,7 @@ const (
 	NoArchive             Code = "no-archive"
 	UnlimitedSlots        Code = "unlimited-slots"
 	SlotHoldsWAL          Code = "slot-holds-wal"
+	OldDataKept           Code = "old-data-kept"
 	UnsafeParameter       Code = "unsafe-parameter"
 	AsyncCommits          Code = "asynchronous-commits"
 	PartialRemoteApply    Code = "partial-remote-apply"
@@ -140,8 +141,8 @@ var doctorProblems = []Definition{
 		Params: []string{"member", "size", "quota"},
 		Remedy: []Action{
 			{
-				Do:      "start etcd with --auto-compaction-retention 1h, then defragment one member after the other",
-				Command: "etcdctl defrag",
+				Do:      "defragment the members, after they have run with --auto-compaction-retention 1h",
+				Command: "etcdctl defrag --cluster",
 			},
 		},
 	},
@@ -159,12 +160,6 @@ var doctorProblems = []Definition{
 		Text:    "a disk has under 10 % free; critical under 3 %",
 		Message: "Keeper {keeper} has only {free} of {total} free at {path}. PostgreSQL stops when it is full.",
 		Params:  []string{"keeper", "free", "total", "path"},
-		Remedy: []Action{
-			{
-				Do:      "see what uses the space, such as WAL that can't be archived or that a replication slot retains",
-				Command: "du -xh --max-depth=2 {path}",
-			},
-		},
 	},
 	{
 		Code: LowSpaceForBaseBackup, Class: ClassProblem, Severity: Warning,
@@ -191,10 +186,6 @@ var doctorProblems = []Definition{
 		Text: "max_slot_wal_keep_size is not set",
 		Message: "Without max_slot_wal_keep_size, the replication slot of a standby that is down retains WAL " +
 			"until the master's disk is full.",
-		Remedy: []Action{{
-			Do:      "limit it to what the disk can spare; a standby that falls further behind is rebuilt",
-			Command: `stolonctl update --patch '{"pgParameters": {"max_slot_wal_keep_size": "10GB"}}'`,
-		}},
 	},
 	{
 		Code: SlotHoldsWAL, Class: ClassProblem, Severity: Warning,
@@ -203,13 +194,18 @@ var doctorProblems = []Definition{
 		Params:  []string{"slot", "keeper", "size"},
 	},
 	{
+		Code: OldDataKept, Class: ClassProblem, Severity: Note,
+		Text: "a keeper keeps a data directory that it has set aside",
+		Message: "Keeper {keeper} has set old data aside in {path} ({details}). It may hold commits that the cluster " +
+			"lacks, and then it stays until you remove it.",
+		Params: []string{"keeper", "path", "details"},
+		Remedy: []Action{{Do: "if rows are missing, look for them there (doc/operations/failover.md, \"Old data\")"}},
+	},
+	{
 		Code: UnsafeParameter, Class: ClassProblem, Severity: Critical,
 		Text:    "fsync or full_page_writes is off",
 		Message: "{parameter} is off ({keepers}): {consequence}.",
 		Params:  []string{"parameter", "keepers", "consequence"},
-		Remedy: []Action{
-			{Do: "turn it on", Command: `stolonctl update --patch '{"pgParameters": {"{parameter}": null}}'`},
-		},
 	},
 	{
 		Code: AsyncCommits, Class: ClassProblem, Severity: Warning,
@@ -255,12 +251,6 @@ var doctorProblems = []Definition{
 		Message: "A changed parameter waits for a restart of PostgreSQL ({keepers}). It will take effect at the " +
 			"next restart, such as after a crash.",
 		Params: []string{"keepers"},
-		Remedy: []Action{
-			{
-				Do:      "let keepers restart PostgreSQL when a parameter requires it",
-				Command: `stolonctl update --patch '{"automaticPgRestart": true}'`,
-			},
-		},
 	},
 	{
 		Code: RewindImpossible, Class: ClassProblem, Severity: Warning,
@@ -276,7 +266,7 @@ var doctorProblems = []Definition{
 		Message: "The data has no checksums ({keepers}). Corruption by a disk goes unnoticed and gets into backups.",
 		Params:  []string{"keepers"},
 		Remedy: []Action{
-			{Do: "enable them for the next new cluster, such as at a major upgrade (newConfig.dataChecksums)"},
+			{Do: "enable them when you next create a cluster (newConfig.dataChecksums)"},
 		},
 	},
 	{

@@ -118,7 +118,7 @@ var sentinelEvents = []Definition{
 		Code: StoreContradictsData, Class: ClassProblem, Severity: Error,
 		Text: "store and data contradict each other",
 		Remedy: []Action{
-			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
+			{Do: "restore the newest cluster data", Command: RestoreCommand},
 			{Do: "create a cluster from the data of keeper {keeper}", Command: adoptCommand, LastResort: true},
 		},
 	},
@@ -127,7 +127,7 @@ var sentinelEvents = []Definition{
 		Text: "keepers hold data of another cluster",
 		Remedy: []Action{
 			{Do: "continue with the data of keeper {keeper}, if that was the last master", Command: adoptCommand},
-			{Do: "restore a current copy of the cluster data instead", Command: "stolonctl clusterdata write"},
+			{Do: "restore a current copy of the cluster data instead", Command: RestoreCommand},
 			{Do: "start with an empty database", Command: "stolonctl init", LastResort: true},
 		},
 	},
@@ -135,8 +135,8 @@ var sentinelEvents = []Definition{
 		Code: InconsistentClusterData, Class: ClassProblem, Severity: Error,
 		Text: "cluster data is inconsistent",
 		Remedy: []Action{
-			{Do: "restore the newest cluster data", Command: "stolonctl clusterdata write"},
-			{Do: "initialize the cluster again", Command: "stolonctl init", LastResort: true},
+			{Do: "restore the newest cluster data", Command: RestoreCommand},
+			{Do: "initialize the cluster again", Command: InitWithSpecCommand, LastResort: true},
 		},
 	},
 	{

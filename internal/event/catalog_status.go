@@ -30,6 +30,7 @@ const (
 	ArchiveGap         Code = "archive-gap"
 	DiskFails          Code = "disk-fails"
 	DiskNearlyFull     Code = "disk-nearly-full"
+	SlotFillsDisk      Code = "slot-fills-disk"
 )
 
 var statusProblems = []Definition{
@@ -101,7 +102,9 @@ var statusProblems = []Definition{
 		Text:    "a standby cluster receives no WAL from its primary",
 		Message: "This standby cluster has received no WAL from its primary for {duration}{cause}.",
 		Params:  []string{"duration", "cause"},
-		Remedy:  []Action{{Do: "check standbyConfig in the cluster spec, and its role and slot on the primary"}},
+		Remedy: []Action{
+			{Do: "check the network to the primary, standbyConfig in the cluster spec, and its role and slot there"},
+		},
 	},
 	{
 		Code: ArchivingFails, Class: ClassProblem, Severity: Warning,
@@ -123,7 +126,6 @@ var statusProblems = []Definition{
 		Params:  []string{"proxies", "keeper", "address"},
 		Remedy: []Action{
 			{Do: "check the network between them, such as firewalls, and whether max_connections is reached"},
-			{Do: "replace the master now, if its machine is unreachable", Command: "stolonctl failkeeper {keeper}"},
 		},
 	},
 	{
@@ -202,6 +204,13 @@ var statusProblems = []Definition{
 		Text:    "a keeper's disk has less free space than minFreeDiskSpace",
 		Message: "The disk of keeper {keeper} at {path} has less than {percent} % free. PostgreSQL may stop when it is full.",
 		Params:  []string{"keeper", "path", "percent"},
+	},
+	{
+		Code: SlotFillsDisk, Class: ClassProblem, Severity: Warning,
+		Text: "a replication slot retains WAL of a quarter of the free space or more, or much WAL for a keeper that is down",
+		Message: "Replication slot {slot} on keeper {keeper} retains {size} of WAL, because {cause}. " +
+			"It fills the disk{free}.",
+		Params: []string{"slot", "keeper", "size", "cause", "free"},
 	},
 
 	{

@@ -40,7 +40,7 @@ func TestCommandsAreDataAndNotPartOfTheText(t *testing.T) {
 	}
 	want := []string{
 		"stolonctl status",
-		"stolonctl clusterdata write",
+		RestoreCommand,
 		`stolonctl init --patch '{"initMode":"existing","existingConfig":{"keeperUID":"k2"}}'`,
 	}
 	if !slices.Equal(got, want) {

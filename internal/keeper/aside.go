@@ -65,6 +65,15 @@ func (n asideNote) encode() string {
 	return string(b)
 }
 
+// decodeAsideNote returns the zero value, which says nothing about the data, if the text is malformed.
+func decodeAsideNote(text string) asideNote {
+	var note asideNote
+	if json.Unmarshal([]byte(text), &note) != nil {
+		return asideNote{}
+	}
+	return note
+}
+
 // describe returns the note for the current data, which the DB's data is about to replace.
 func (o *oldData) describe(ctx context.Context, dbUID string) (asideNote, error) {
 	status, err := o.dataDir.Inspect(ctx)
@@ -185,10 +194,7 @@ func (o *oldData) removeRedundant(
 
 	kept = map[string]asideNote{}
 	for _, aside := range asides {
-		var note asideNote
-		if json.Unmarshal([]byte(aside.Note), &note) != nil {
-			note = asideNote{} // nothing is known about it
-		}
+		note := decodeAsideNote(aside.Note)
 		redundant, err := o.isRedundant(ctx, clusterUID, note, l)
 		if err != nil {
 			return nil, err

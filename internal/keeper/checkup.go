@@ -2,6 +2,8 @@ package keeper
 
 import (
 	"context"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -26,6 +28,8 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 	var measuredAt mono.Time
 	var dueAt mono.Time
 	var checkedPID int
+	var asides []cluster.Aside
+	var hadAsides bool
 	var collations map[string]string // an election needs those of a master that has failed
 
 	for mono.Sleep(ctx, checkupPollInterval) {
@@ -34,7 +38,7 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 		restarted := report.Sampled && report.PID != checkedPID
 		if restarted {
 			checkedPID = report.PID
-		} else if now < dueAt {
+		} else if now < dueAt && report.HasAsides == hadAsides {
 			continue
 		}
 		measure := measuredAt.IsZero() || now.Sub(measuredAt) >= dataSizeInterval
@@ -65,10 +69,58 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 			}
 		}
 
-		checkup.Time, checkup.Volumes = cluster.Published(time.Now()), k.disks.Volumes()
+		if hadAsides = report.HasAsides; hadAsides {
+			checkup.Asides = k.describeAsides(ctx, asides)
+		}
+		asides = checkup.Asides
+
+		checkup.Time = cluster.Published(time.Now())
 		checkup.SuperuserAuth = string(k.opts.Superuser.Method)
 		checkup.ReplicationAuth = string(k.opts.Replication.Method)
 		k.conditions.checkup.set(&checkup)
 		k.statusChanged.Notify()
 	}
+}
+
+// currentCheckup returns the latest checkup with the current volumes and slots, or nil before the first.
+func (k *Keeper) currentCheckup(s status) *cluster.Checkup {
+	latest := k.conditions.checkup.get()
+	if latest == nil {
+		return nil
+	}
+
+	checkup := *latest
+	checkup.Volumes = k.disks.Volumes()
+	if s.instance.Sampled {
+		checkup.RetainingSlots = k.retention.report(k.conditions.slots.get())
+	}
+	return &checkup
+}
+
+// describeAsides returns the directories that were set aside. It measures only those that are not in its previous
+// result, because they don't change.
+func (k *Keeper) describeAsides(ctx context.Context, previous []cluster.Aside) []cluster.Aside {
+	found, err := k.opts.DataDirectory.Asides(ctx)
+	if err != nil {
+		k.log.Debug("cannot list the old data directories", zap.Error(err))
+		return previous
+	}
+
+	var asides []cluster.Aside
+	for _, dir := range found {
+		if dir.PartlyRemoved {
+			continue
+		}
+		note := decodeAsideNote(dir.Note)
+		path := filepath.Join(k.opts.DataDir, dir.Name)
+		aside := cluster.Aside{Path: path, Timeline: note.Timeline, Position: note.Position}
+		isSame := func(a cluster.Aside) bool { return a.Path == path && a.Position == aside.Position }
+		if i := slices.IndexFunc(previous, isSame); i >= 0 {
+			aside.Size = previous[i].Size
+		} else if aside.Size, err = k.opts.AsideSize(ctx, dir.Name); err != nil {
+			return previous // the keeper is stopping
+		}
+		asides = append(asides, aside)
+	}
+	return asides
 }

@@ -9,6 +9,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -55,8 +56,8 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		BaseBackup:    activity.transfer,
 		Problems:      problems(s, &k.conditions),
 		Events:        k.conditions.history.get(),
-		Checkup:       k.conditions.checkup.get(),
-		SyncedSlots:   k.conditions.syncedSlots.get(),
+		Checkup:       k.currentCheckup(s),
+		SyncedSlots:   postgresql.SyncedSlots(k.conditions.slots.get()),
 		DegradedDisks: k.disks.Degraded(s.servesWrites()),
 		Archive:       k.archiver.Status(),
 
@@ -79,6 +80,9 @@ func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	}
 	if segment := s.instance.RecoverySegment; segment != "" && s.reconciler.IsStarting() {
 		info.Activity = "it is recovering, at WAL segment " + segment
+	}
+	if s.instance.LacksWAL {
+		info.Activity = "it can't become consistent, because it lacks WAL that no source delivers"
 	}
 	switch login := s.instance.Login(); login.Failure {
 	case cluster.LoginUnanswered:
@@ -149,6 +153,9 @@ func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresSt
 	if hasPublishableSample(s, in.Now) {
 		st.Healthy = true
 		addSample(st, s)
+		if st.Upstream != (cluster.Upstream{}) {
+			st.Upstream.Silence += in.Now.Sub(report.At)
+		}
 		st.Stages = withReceiveError(report.Stages, k.conditions.upstreamLogin.get().external)
 	}
 	return st
@@ -184,6 +191,7 @@ func addSample(st *cluster.PostgresState, s status) {
 	st.SystemID = sample.ServerSystemID
 	st.Primary = sample.Primary
 	st.ReceiverUp = sample.ReceiverUp
+	st.Upstream = report.Upstream
 	st.AwaitsSnapshot = sample.AwaitsSnapshot
 	st.TimelineID = sample.TimelineID
 	st.TimelinesHistory = relevantHistory(sample.History, s.cluster.Data)

@@ -42,6 +42,7 @@ type Keeper struct {
 	reader      *clusterview.Reader
 	monitor     *monitor.Monitor
 	disks       *monitor.Disks
+	retention   *walRetention
 	masterWatch *masterwatch.Watcher
 	publisher   *clusterview.Publisher
 	credentials *credentials
@@ -217,6 +218,7 @@ func (k *Keeper) createComponents() (err error) {
 	k.timelines = newTimelineRegistry(o.Store, k.reader, k.stored)
 	k.archiver = k.newArchiver()
 	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
+	k.retention = &walRetention{client: o.Client, disks: k.disks, log: k.log, released: mono.NewSignal()}
 
 	k.compatLog = &compatLogger{log: k.log, bootUUID: o.BootUUID}
 	k.grantor = newGrantor(o, stored)
@@ -311,7 +313,7 @@ func (k *Keeper) loops() []func(context.Context) {
 	}
 	loops := []func(context.Context){
 		k.reader.Run, k.reconciler.run, k.monitor.Run, k.publisher.Run, k.masterWatch.Run,
-		k.lostWAL.Run, k.disks.Run, k.grantor.run, logins.run, unblocker.run, k.runPreviews,
+		k.lostWAL.Run, k.disks.Run, k.retention.run, k.grantor.run, logins.run, unblocker.run, k.runPreviews,
 		func(ctx context.Context) { k.credentials.run(ctx, k.status, k.wakeReconciler) },
 	}
 

@@ -68,6 +68,8 @@ type Options struct {
 	Backlog archive.Backlog
 	// Checkup collects the facts for "stolonctl doctor", including the size of the data if size is true. It may be nil.
 	Checkup func(ctx context.Context, size bool) (cluster.Checkup, error)
+	// AsideSize returns the size of a directory that was set aside. It must be set if Checkup is.
+	AsideSize func(ctx context.Context, name string) (uint64, error)
 	// Disks measures the instance's disks, and may never return. It may be nil.
 	Disks func(begin func(path string)) ([]postgresql.Disk, error)
 	// Files are those in DataDir.

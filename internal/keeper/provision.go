@@ -253,8 +253,12 @@ func (r *reconciler) waitStarted(ctx context.Context) error {
 			return err
 		}
 
-		if report, err := r.monitor.Refresh(ctx); err == nil && report.AwaitsSnapshot && !report.Recovering {
+		switch report, err := r.monitor.Refresh(ctx); {
+		case err != nil:
+		case report.AwaitsSnapshot && !report.Recovering:
 			return nil
+		case r.state.get().CannotRecover(report):
+			return errors.New("it lacks WAL that it needs to become consistent")
 		}
 	}
 }

@@ -100,6 +100,7 @@ func newReconciler(k *Keeper) *reconciler {
 			monitor:     k.monitor,
 			transitions: k.transitions,
 			conditions:  &k.conditions,
+			retention:   k.retention,
 		},
 		oldData: &oldData{
 			dataDir:     o.DataDirectory,

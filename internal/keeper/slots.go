@@ -25,6 +25,7 @@ type slotManager struct {
 	monitor     *monitor.Monitor
 	transitions *log.Transitions
 	conditions  *conditions
+	retention   *walRetention
 
 	failedAt mono.Time // zero if the last change succeeded
 }
@@ -42,7 +43,8 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 		m.transitions.Logger.Debug("cannot list the replication slots", zap.Error(err))
 		return nil
 	}
-	m.conditions.syncedSlots.set(postgresql.SyncedSlots(found))
+	m.retention.observe(m.conditions.slots.get(), found)
+	m.conditions.slots.set(found)
 	return append([]postgresql.Slot{}, found...)
 }
 

@@ -35,7 +35,7 @@ type conditions struct {
 	certificateError latest[string]
 	slotError        latest[string]
 	passwordError    latest[string]
-	syncedSlots      latest[[]string]
+	slots            latest[[]postgresql.Slot]
 
 	// Set by the probes.
 	upstreamLogin latest[upstreamErrors]

@@ -31,11 +31,15 @@ type Observation struct {
 	AdvancedAt mono.Time
 	// Progress increases when a recovery advances for which the keeper waits.
 	Progress uint64
+	// LacksWAL reports that a standby has waited for some seconds for WAL without which it can't become consistent.
+	LacksWAL bool
 	// LimitsTooLow reports that replay has paused because the primary has a higher max_connections or the like.
 	LimitsTooLow bool
 	WALEnd       WALEnd
 	// Stages has the stages of the WAL that have work or have stalled.
 	Stages cluster.Stages
+	// Upstream is zero unless the instance follows an external primary, and there is a sample.
+	Upstream cluster.Upstream
 
 	Followers
 

@@ -58,6 +58,13 @@ type Sample struct {
 	ReceiverPID int
 	// ReceiverSilent reports that it has received nothing for wal_receiver_timeout and has not exited.
 	ReceiverSilent bool
+	// ReceiverHeard reports that the upstream has sent it a message, and ReceiverSilence is the age of the last one.
+	ReceiverHeard   bool
+	ReceiverSilence time.Duration
+	// ReceiverTimeout is wal_receiver_timeout. After half of it without a message, the WAL receiver requests one.
+	ReceiverTimeout time.Duration
+	// LastCommit is when the last replayed transaction ended, by the primary's clock. It is zero if there was none.
+	LastCommit time.Time
 	// ReceiverExited is closed when that WAL receiver exits. It is nil if there is none.
 	ReceiverExited <-chan struct{}
 
@@ -142,6 +149,12 @@ type Slot struct {
 	// Synced reports whether this logical slot was synchronized from a primary (PostgreSQL 17 and
 	// later). It stays set after a promotion.
 	Synced bool
+	// Retained is the WAL, in bytes, that the slot retains. It is 0 if wal_keep_size retains as much, and for a copy that
+	// a standby synchronizes, which follows the primary's slot.
+	Retained uint64
+	// Limited reports that max_slot_wal_keep_size is set. The slot is then invalidated after another SafeSize bytes.
+	Limited  bool
+	SafeSize uint64
 }
 
 // SyncedSlots returns the names of the valid slots that were synchronized from a primary.

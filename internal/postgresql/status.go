@@ -57,6 +57,9 @@ type DataDirStatus struct {
 	CheckpointedMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
 	RunsRestoreCommand bool
+	// RecoveryWaits reports that the recovery of a server that accepts no connections has asked for a WAL segment, and
+	// now neither reads one nor runs a command.
+	RecoveryWaits bool
 	// ExitStatus describes how the last postmaster that this process started has exited, for example
 	// "signal: killed". It is empty if that is unknown or a postmaster is running.
 	ExitStatus string

@@ -19,7 +19,7 @@ func cooldownsOf(stored cluster.ClusterStatus, now time.Time) Cooldowns {
 }
 
 // notes returns a line of the report for each cooldown.
-func (c Cooldowns) notes(now time.Time) []string {
+func (c Cooldowns) notes(now time.Time, moveCommand string) []string {
 	var notes []string
 	for _, cause := range slices.Sorted(maps.Keys(c)) {
 		why := "for crashes"
@@ -30,7 +30,7 @@ func (c Cooldowns) notes(now time.Time) []string {
 			why = "unless it crashes once more"
 		}
 		notes = append(notes, fmt.Sprintf("Cooldown: for another %s, the master is not moved again %s. "+
-			"To move it: stolonctl switchover", FormatDuration(c[cause].Sub(now)), why))
+			"To move it: %s", FormatDuration(c[cause].Sub(now)), why, moveCommand))
 	}
 	return notes
 }

@@ -59,6 +59,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkArchiving,
 	checkSlotLimit,
 	checkInactiveSlots,
+	checkAsides,
 	checkUnsafeParameters,
 	checkAsyncCommits,
 	checkRemoteApply,

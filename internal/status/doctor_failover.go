@@ -30,9 +30,12 @@ func checkSuccessor(f Facts) []event.Problem {
 		return []event.Problem{event.NewProblem(event.NoSuccessor, failover.Text)}
 	}
 
-	addKeeper := event.Action{Do: "add a keeper on another machine; it can take over once it streams from the master"}
-	why := strings.TrimSuffix(failover.Why, ".")
-	return []event.Problem{event.NoSuccessor.Problem(f.Report.Master, why).With(addKeeper)}
+	p := event.NoSuccessor.Problem(f.Report.Master, strings.TrimSuffix(failover.Why, "."))
+	if f.Report.Verdicts == Leaderless || f.Report.Verdicts == Unpublishable { // another keeper would not help
+		return []event.Problem{p}
+	}
+	const add = "repair a standby, or add a keeper on another machine; it can take over once it streams from the master"
+	return []event.Problem{p.With(event.Action{Do: add})}
 }
 
 // checkSpareSyncStandby reports that writes would block if one more standby failed.

@@ -31,7 +31,7 @@ func checkDiskSpace(f Facts) []event.Problem {
 			if free < criticalFreeFraction {
 				p.Severity = event.Critical
 			}
-			problems = append(problems, p)
+			problems = append(problems, p.With(freeSpace(f.checkup(k.UID), v.Path)...))
 		}
 	}
 	return problems
@@ -74,37 +74,54 @@ func checkSlotLimit(f Facts) []event.Problem {
 	hasSlots := len(f.Data.DBs) > 1 || len(f.Data.Cluster.Spec.AdditionalMasterReplicationSlots) > 0
 	chosen := f.settings().PGParameters["max_slot_wal_keep_size"] == "-1"
 	if hasSlots && !chosen && f.checkup(f.Report.Master).Settings["max_slot_wal_keep_size"] == "-1" {
-		return []event.Problem{event.UnlimitedSlots.Problem()}
+		const limit = "limit it to what the disk can spare; a standby that falls further behind is rebuilt"
+		size := suggestSlotLimit(cluster.WALVolume(f.checkup(f.Report.Master).Volumes))
+		remedy := setParameter(f.Data.Cluster.Spec, limit, "max_slot_wal_keep_size", size)
+		return []event.Problem{event.UnlimitedSlots.Problem().With(remedy)}
 	}
 	return nil
 }
 
-// checkInactiveSlots finds unused replication slots that retain WAL.
+// suggestSlotLimit returns a max_slot_wal_keep_size that leaves half of the free space, and is at most 10 GB. disk is
+// zero if it is unknown.
+func suggestSlotLimit(disk cluster.Volume) string {
+	const highest = 10 << 30
+	if disk.Total == 0 || disk.Free/2 >= highest {
+		return "10GB"
+	}
+	return fmt.Sprintf("%dMB", max(disk.Free/2, cluster.DefaultSegmentSize)>>20)
+}
+
+// checkInactiveSlots finds unused replication slots that retain WAL, but don't threaten the disk yet.
 func checkInactiveSlots(f Facts) []event.Problem {
 	var problems []event.Problem
 	for _, k := range f.Report.presentKeepers() {
-		for _, slot := range f.checkup(k.UID).InactiveSlots {
-			retained := FormatBytes(uint64(max(slot.Retained, 0)))
-			p := event.SlotHoldsWAL.Problem(slot.Name, k.UID, retained)
-			problems = append(problems, p.With(dropSlot(f.Data, slot.Name)))
+		for _, slot := range f.checkup(k.UID).RetainingSlots {
+			if !threatensDisk(f.Data, f.Report, slot) {
+				_, remedy := explainSlot(f.Data, f.Report, k, slot)
+				p := event.SlotHoldsWAL.Problem(slot.Name, k.UID, FormatBytes(slot.Retained))
+				problems = append(problems, p.With(remedy...))
+			}
 		}
 	}
 	return problems
 }
 
-// dropSlot returns how to get rid of a slot. That of a standby is dropped when its keeper is removed.
-func dropSlot(cd *cluster.ClusterData, slot string) event.Action {
-	if db := cd.DBs[strings.TrimPrefix(slot, "stolon_")]; db != nil {
-		return event.Action{
-			Do:      "remove keeper " + db.Spec.KeeperUID + ", which uses the slot, if it is permanently lost",
-			Command: "stolonctl removekeeper " + db.Spec.KeeperUID,
+// checkAsides lists the data directories that keepers have set aside.
+func checkAsides(f Facts) []event.Problem {
+	var problems []event.Problem
+	for _, k := range f.Report.presentKeepers() {
+		for _, aside := range f.checkup(k.UID).Asides {
+			details := FormatBytes(aside.Size)
+			if aside.Timeline != 0 {
+				details += fmt.Sprintf(", with WAL up to at least %s on timeline %d", aside.Position, aside.Timeline)
+			}
+			remove := k.onHost("remove it, but not the targets of its links pg_wal and pg_tblspc,")
+			remove.Command, remove.LastResort = "rm -r "+shellWord(aside.Path), true
+			problems = append(problems, event.OldDataKept.Problem(k.UID, aside.Path, details).With(remove))
 		}
 	}
-	return event.Action{
-		Do:         "drop the slot on that instance, if its client no longer exists",
-		Command:    "select pg_drop_replication_slot('" + strings.ReplaceAll(slot, "'", "''") + "')",
-		LastResort: true,
-	}
+	return problems
 }
 
 var unsafeParameters = []struct{ name, consequence string }{
@@ -117,7 +134,8 @@ func checkUnsafeParameters(f Facts) []event.Problem {
 	var problems []event.Problem
 	for _, p := range unsafeParameters {
 		if keepers := f.keepersWithOff(p.name); len(keepers) > 0 {
-			problems = append(problems, event.UnsafeParameter.Problem(p.name, commaList(keepers), p.consequence))
+			problem := event.UnsafeParameter.Problem(p.name, commaList(keepers), p.consequence)
+			problems = append(problems, problem.With(setParameter(f.Data.Cluster.Spec, "turn it on", p.name, "on")))
 		}
 	}
 	return problems
@@ -196,7 +214,20 @@ func checkStandbyLimits(f Facts) []event.Problem {
 
 // checkPendingRestarts finds changed parameters that take effect at the next restart.
 func checkPendingRestarts(f Facts) []event.Problem {
-	return problemOfAll(event.RestartPending, f.keepersWhere(func(k Keeper) bool { return k.RestartPending }))
+	keepers := f.keepersWhere(func(k Keeper) bool { return k.RestartPending })
+	if len(keepers) == 0 {
+		return nil
+	}
+
+	p := event.RestartPending.Problem(commaList(keepers))
+	if _, err := f.Report.PlanRestart("", true, false); err == nil {
+		p = p.With(event.Action{Do: "restart them, one after the other", Command: "stolonctl restart --pending"})
+	} else if _, err := f.Report.PlanRestart("", true, true); err == nil {
+		p = p.With(event.Action{
+			Do: "restart them, the master without a switchover", Command: "stolonctl restart --pending --in-place",
+		})
+	}
+	return []event.Problem{p}
 }
 
 // checkRewind finds keepers on which pg_rewind can't work, although the cluster spec enables it.
@@ -231,7 +262,7 @@ func checkPasswords(f Facts) []event.Problem {
 
 	p := event.MD5Passwords.Problem(subject)
 	if md5IsDefault {
-		p = p.With(patchSpec("store new passwords as SCRAM", `{"pgParameters": {"password_encryption": "scram-sha-256"}}`))
+		p = p.With(setParameter(f.Data.Cluster.Spec, "store new passwords as SCRAM", "password_encryption", "scram-sha-256"))
 	}
 	return []event.Problem{p}
 }

@@ -34,7 +34,7 @@ func replicationConflicts(f Facts) []event.Problem {
 		problems = append(problems, specConflict(event.Warning,
 			"synchronousReplication is set, but with synchronous_commit "+commit+" no commit waits for a standby. "+
 				"A failover may lose acknowledged commits.",
-			patchSpec("make commits wait for a standby", `{"pgParameters": {"synchronous_commit": null}}`)))
+			setParameter(f.Data.Cluster.Spec, "make commits wait for a standby", "synchronous_commit", "")))
 	}
 
 	if settings.SynchronousReplication && settings.Role == cluster.RoleStandby {

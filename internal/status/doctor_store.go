@@ -148,7 +148,7 @@ func etcdAlarm(member, alarm string) event.Problem {
 
 	p.Text += " Until it is disarmed, the store accepts no writes, so a failed master is not replaced."
 	return p.With(event.Action{
-		Do:      "compact the store and defragment each member, then disarm the alarm",
+		Do:      "disarm the alarm, after you have freed space as doc/operations/troubleshooting.md shows",
 		Command: "etcdctl alarm disarm",
 	})
 }

@@ -2,6 +2,7 @@ package status_test
 
 import (
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -256,8 +257,12 @@ func TestFindings(t *testing.T) {
 			f.Keepers["keeper0"].Checkup.ReadOnlyDatabases = []string{"shop"}
 		}, event.Warning, "read-only-database", "these databases: shop"},
 		{"an inactive slot", func(f *facts) {
-			f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "old", Retained: 5e9}}
+			f.Keepers["keeper0"].Checkup.RetainingSlots = []cluster.RetainingSlot{{Name: "old", Retained: 5e9}}
 		}, event.Warning, "slot-holds-wal", "slot old on keeper keeper0 is unused, but retains 5.0 GB"},
+		{"old data", func(f *facts) {
+			aside := cluster.Aside{Path: "/d/postgres.aside", Size: 2e9, Timeline: 1, Position: 16}
+			f.Keepers["keeper1"].Checkup.Asides = []cluster.Aside{aside}
+		}, event.Note, event.OldDataKept, "/d/postgres.aside (2.0 GB, with WAL up to at least 0/10 on timeline 1)"},
 		{"a lower limit on a standby", func(f *facts) {
 			f.set("keeper2", "max_connections", "50")
 		}, event.Warning, "standby-has-lower-limits",
@@ -380,6 +385,7 @@ func TestFindings(t *testing.T) {
 			if got := found[0]; got.Severity != tt.severity || got.Code != tt.code || !strings.Contains(got.Text, tt.text) {
 				t.Errorf("found %+v, want %s %s with %q", got, tt.severity, tt.code, tt.text)
 			}
+			wantValidPatches(t, f.Data.Cluster.Spec, found)
 		})
 	}
 }
@@ -425,12 +431,36 @@ func TestPgRewindNeedsHintsOrChecksums(t *testing.T) {
 	}
 }
 
-// The slot of a standby is dropped when its keeper is removed.
-func TestRemedyForSlotOfStandbyNamesItsKeeper(t *testing.T) {
+// wantValidPatches fails the test if a remedy patches the spec into one that is invalid, or doesn't change it.
+func wantValidPatches(t *testing.T, spec *cluster.Spec, problems []event.Problem) {
+	t.Helper()
+	base := *spec
+	base.InitMode = ptr(cluster.InitNew)
+	base.Role = nil
+	for _, p := range problems {
+		for _, action := range p.Remedy {
+			patch, isPatch := strings.CutPrefix(action.Command, "stolonctl update --patch ")
+			if !isPatch {
+				continue
+			}
+			patched, err := base.Patch([]byte(strings.Trim(patch, "'")))
+			if err == nil {
+				err = patched.Validate()
+			}
+			if err != nil || reflect.DeepEqual(patched, &base) {
+				t.Errorf("%s: got %v, want a valid spec that has changed", action.Command, err)
+			}
+		}
+	}
+}
+
+func TestSuggestedSlotLimitFitsTheDisk(t *testing.T) {
 	f := healthy()
-	f.Keepers["keeper0"].Checkup.InactiveSlots = []cluster.InactiveSlot{{Name: "stolon_db2", Retained: 5e9}}
-	if found := f.examine(); len(found) != 1 || found[0].Remedy[0].Command != "stolonctl removekeeper keeper2" {
-		t.Errorf("found %+v", found)
+	f.set("keeper0", "max_slot_wal_keep_size", "-1")
+	checkup := f.Keepers["keeper0"].Checkup
+	checkup.Volumes = append(checkup.Volumes, cluster.Volume{Path: "/wal", Free: 4 << 30, Total: 5 << 30, HoldsWAL: true})
+	if found := f.examine(); len(found) != 1 || !strings.Contains(found[0].Remedy[0].Command, `"2048MB"`) {
+		t.Errorf("found %+v, want a limit of 2048MB", found)
 	}
 }
 

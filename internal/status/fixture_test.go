@@ -179,15 +179,37 @@ func (s *fixture) silenceKeeper(uid string, age time.Duration) {
 	s.KeeperRevisions[uid] = -int64(age)
 	s.verdicts.SilentKeepers = append(s.verdicts.SilentKeepers, uid)
 	if uid == "keeper1" {
-		s.noCandidate("keeper1, keeper0")
+		s.noCandidate("keeper1 can't be elected: unhealthy")
 	}
 }
 
-// noCandidate makes the leader publish that only these keepers have all commits.
-func (s *fixture) noCandidate(keepers string) {
+// noCandidate makes the leader publish why a running master has no successor.
+func (s *fixture) noCandidate(obstacle string) {
 	s.verdicts.Candidates = nil
-	s.verdicts.WhyNoCandidate = "only its synchronous standbys hold every acknowledged commit: " +
-		"one of these keepers must return: " + keepers
+	s.verdicts.WhyNoCandidate = "only a standby that is in sync holds every acknowledged commit, and " + obstacle
+}
+
+// standbyCluster makes the master follow an external primary, as a spec without archive settings says.
+func (s *fixture) standbyCluster(upstream cluster.Upstream) {
+	s.asynchronous()
+	settings := &cluster.StandbySettings{PrimaryConninfo: "host=proxy.site-b user=repl password=secret"}
+	spec := s.Data.Cluster.Spec
+	spec.Role, spec.StandbyConfig = new(cluster.RoleStandby), &cluster.StandbyConfig{StandbySettings: settings}
+	s.Data.Master().Spec.Role = cluster.RoleStandby
+	s.Data.Master().Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal, StandbySettings: settings}
+	master := s.postgres("keeper0")
+	master.Primary, master.ReceiverUp, master.Upstream = false, true, upstream
+}
+
+// retainWAL makes the master report the slots, and that much free space of 10 GB.
+func (s *fixture) retainWAL(free uint64, slots ...cluster.RetainingSlot) {
+	s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+		disk := cluster.Volume{Path: "/data/postgres", Free: free, Total: 10e9, HoldsWAL: true}
+		k.Checkup = &cluster.Checkup{Volumes: []cluster.Volume{disk}, RetainingSlots: slots}
+		if disk.IsFull(5) {
+			k.DegradedDisks = []cluster.DegradedDisk{{Path: disk.Path, State: cluster.DiskFull}}
+		}
+	})
 }
 
 // silenceProxy sets the age of a proxy's last report, and the leader's verdict.

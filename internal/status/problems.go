@@ -22,7 +22,9 @@ var statusChecks = []func(*builder) []event.Problem{
 	masterProblems,
 	loginProblems,
 	blockedWrites,
+	upstreamProblems,
 	standbyProblems,
+	slotProblems,
 	stalledStages,
 	proxyProblems,
 	leaderProblems,
@@ -54,7 +56,7 @@ func findProblems(b *builder) []event.Problem {
 	}
 
 	master, _ := b.report.masterKeeper()
-	for _, p := range recordedProblems(b.Input) {
+	for _, p := range recordedProblems(b) {
 		if p.Code == event.NoLogin && b.reportOf(master).Login.Failure == cluster.LoginRejected {
 			p = b.withMasterMove(p, master)
 		}
@@ -70,8 +72,8 @@ func masterProblems(b *builder) []event.Problem {
 		return nil
 	case master.IsAbsent():
 		remedy := []event.Action{master.recoveryAction()}
-		if b.report.Failover.Successor != "" && master.State != KeeperDead {
-			remedy = append(remedy, replaceMaster(b, master))
+		if master.State != KeeperDead {
+			remedy = append(remedy, b.failMaster("replace it now")...)
 		}
 		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence()).With(remedy...)}
 	case master.isPostgresDown():
@@ -91,15 +93,9 @@ func masterProblems(b *builder) []event.Problem {
 		return nil
 	}
 	proxies := plural(len(failing), "Proxy ", "Proxies ") + commaList(failing)
-	return []event.Problem{event.MasterUnreachable.Problem(proxies, master.UID, master.Address)}
-}
-
-func replaceMaster(b *builder, master Keeper) event.Action {
-	return event.Action{
-		Do:         "replace it now",
-		Command:    "stolonctl failkeeper " + master.UID,
-		LastResort: !b.report.Failover.Synchronous,
-	}
+	p := event.MasterUnreachable.Problem(proxies, master.UID, master.Address)
+	p.Remedy = append(p.Remedy, b.failMaster("replace the master now, if its machine is unreachable")...)
+	return []event.Problem{p}
 }
 
 // hasJustHappened reports whether the history has such an entry from within startGracePeriod.
@@ -121,11 +117,10 @@ func (k Keeper) recoveryAction() event.Action {
 	return k.onHost("start it")
 }
 
-// postgresDownProblems reports that a keeper's PostgreSQL isn't running, unless the keeper publishes
-// a problem itself.
+// postgresDownProblems reports that a keeper's PostgreSQL isn't running, unless the keeper publishes why.
 func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 	starting := k.State == NotReady && k.Since != nil && k.Since.Duration() < startGracePeriod
-	if starting || len(b.Keepers[k.UID].Problems) > 0 {
+	if starting || event.Contains(b.Keepers[k.UID].Problems, event.StepFails) {
 		return nil
 	}
 
@@ -136,18 +131,16 @@ func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 	if k.Detail != "" {
 		state += ": " + k.Detail
 	}
+	return []event.Problem{event.PostgresDown.Problem(k.UID, state).With(postgresDownRemedy(b, k)...)}
+}
 
+func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 	remedy := []event.Action{k.readLog()}
-	if k.Role == Master && k.State == NotReady && b.report.Failover.Successor != "" {
-		remedy = append(remedy, replaceMaster(b, k))
+	if k.Role == Master && k.State == NotReady {
+		return append(remedy, b.failMaster("replace it now")...)
 	}
-	if k.Role == Standby && k.State == StartFailing {
-		remedy = append(remedy, event.Action{
-			Do:      "replace its data with a new base backup, if it is damaged",
-			Command: "stolonctl reinit " + k.UID,
-		})
-	}
-	return []event.Problem{event.PostgresDown.Problem(k.UID, state).With(remedy...)}
+	replace := event.Action{Do: "replace the data of " + k.UID + " with a new base backup, if it is damaged or lacks WAL"}
+	return append(remedy, b.reinit(k, replace)...)
 }
 
 func standbyProblems(b *builder) []event.Problem {
@@ -171,10 +164,7 @@ func standbyProblems(b *builder) []event.Problem {
 			remedy := []event.Action{k.recoveryAction()}
 			// Without a master or a successor, it may be the only keeper that has every commit.
 			if !master.IsAbsent() || b.report.Failover.Successor != "" {
-				remedy = append(remedy, event.Action{
-					Do:      "remove it, if it is permanently lost",
-					Command: "stolonctl removekeeper " + k.UID,
-				})
+				remedy = append(remedy, removeKeeper(b.Data, k.UID, "remove it, if it is permanently lost")...)
 			}
 			problems = append(problems, event.KeeperGone.Problem(k.UID, k.absence()).With(remedy...))
 		case k.isPostgresDown():

@@ -1,49 +1,100 @@
 package status
 
 import (
+	"fmt"
+	"slices"
+
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 )
 
-// diskProblems returns a problem for each degraded disk.
-func diskProblems(in Input) []event.Problem {
+// diskProblems returns a problem for each degraded disk. It ignores states that a later version has added.
+func diskProblems(b *builder) []event.Problem {
 	var problems []event.Problem
-	master := in.Data.Master()
-	for _, uid := range cluster.SortedKeys(in.Keepers) {
-		for _, disk := range in.Keepers[uid].DegradedDisks {
-			p, known := diskProblem(in, uid, disk)
-			if !known {
-				continue
+	for _, uid := range cluster.SortedKeys(b.Keepers) {
+		for _, disk := range b.Keepers[uid].DegradedDisks {
+			switch disk.State {
+			case cluster.DiskStalled:
+				problems = append(problems, failedDisk(b, uid, disk.Path, "hangs: writes never return"))
+			case cluster.DiskFailing:
+				problems = append(problems, failedDisk(b, uid, disk.Path, "fails: it refuses writes"))
+			case cluster.DiskFull:
+				problems = append(problems, fullDisk(b, uid, disk))
 			}
-			if master != nil && master.Spec.KeeperUID == uid {
-				p.Remedy = append(p.Remedy, moveMaster(uid, disk.State))
-			}
-			problems = append(problems, p)
 		}
 	}
 	return problems
 }
 
-// diskProblem returns false for a state that a later version has added.
-func diskProblem(in Input, keeper string, disk cluster.DegradedDisk) (event.Problem, bool) {
-	settings := in.Data.Cluster.Spec.Settings()
-	switch disk.State {
-	case cluster.DiskStalled:
-		return event.DiskFails.Problem(keeper, disk.Path, "hangs: writes never return"), true
-	case cluster.DiskFailing:
-		return event.DiskFails.Problem(keeper, disk.Path, "fails: it refuses writes"), true
-	case cluster.DiskFull:
-		showUsage := event.Action{Do: "see what uses the space on its machine", Command: "du -xh --max-depth=2 " + disk.Path}
-		return event.DiskNearlyFull.Problem(keeper, disk.Path, settings.MinFreeDiskSpace).With(showUsage), true
+// failedDisk offers no switchover, which needs a clean shutdown.
+func failedDisk(b *builder, keeper, path, symptom string) event.Problem {
+	p := event.DiskFails.Problem(keeper, path, symptom)
+	if keeper == b.report.Master {
+		p.Remedy = append(p.Remedy, b.failMaster("replace the master")...)
 	}
-	return event.Problem{}, false
+	return p
 }
 
-// moveMaster returns how to move the master off a degraded disk. A switchover needs a clean shutdown,
-// which is impossible if the disk hangs or fails.
-func moveMaster(keeper string, state cluster.DiskState) event.Action {
-	if state == cluster.DiskStalled || state == cluster.DiskFailing {
-		return event.Action{Do: "replace the master", Command: "stolonctl failkeeper " + keeper}
+// fullDisk offers to move the master only if the successor's disk is healthy, and would not fill up likewise.
+func fullDisk(b *builder, keeper string, disk cluster.DegradedDisk) event.Problem {
+	minFree := b.Data.Cluster.Spec.Settings().MinFreeDiskSpace
+	checkup := valueOrZero(b.Keepers[keeper].Checkup)
+	hasRecovered := func(v cluster.Volume) bool {
+		isWritable := v.Fsync > 0 // a quota may be exhausted although the file system has space
+		return v.Path == disk.Path && isWritable && !v.IsFull(uint64(minFree))
 	}
-	return event.Action{Do: "move the master to another keeper", Command: "stolonctl switchover"}
+	if slices.ContainsFunc(checkup.Volumes, hasRecovered) {
+		p := event.NewProblem(event.DiskNearlyFull, fmt.Sprintf(
+			"The disk of keeper %s at %s was nearly full, and counts as healthy again after a minute with enough space.",
+			keeper, disk.Path))
+		p.Severity = event.Warning
+		return p
+	}
+
+	p := event.DiskNearlyFull.Problem(keeper, disk.Path, minFree)
+	if cause, remedy := retainedWAL(b, keeper); cause != "" && cluster.WALVolume(checkup.Volumes).Path == disk.Path {
+		p.Text += " " + cause
+		return p.With(remedy...)
+	}
+
+	p = p.With(freeSpace(checkup, disk.Path)...)
+	if keeper == b.report.Master && len(b.Keepers[b.report.Failover.Successor].DegradedDisks) == 0 {
+		p.Remedy = append(p.Remedy, b.moveMaster()...)
+	}
+	return p
+}
+
+// retainedWAL returns a sentence on why the keeper's instance can't remove its WAL, or "", and what to do about that.
+func retainedWAL(b *builder, keeper string) (cause string, remedy []event.Action) {
+	k := b.report.Keeper(keeper)
+	if k.UID == "" || k.IsAbsent() {
+		return "", nil
+	}
+	if slots := valueOrZero(b.Keepers[keeper].Checkup).RetainingSlots; len(slots) > 0 {
+		_, remedy := explainSlot(b.Data, b.report, k, slots[0])
+		return fmt.Sprintf("Replication slot %s retains %s there.", slots[0].Name, FormatBytes(slots[0].Retained)), remedy
+	}
+	if s, stalled := b.stall(k, cluster.StageArchive); stalled {
+		repair := event.Action{Do: "repair the archiving; the next checkpoint then removes that WAL"}
+		return fmt.Sprintf("%s of WAL wait there to be archived.", FormatBytes(s.Backlog)), []event.Action{repair}
+	}
+	return "", nil
+}
+
+// freeSpace returns how to find what takes the space of a keeper's disk.
+func freeSpace(checkup cluster.Checkup, path string) []event.Action {
+	remedy := []event.Action{
+		{Do: "see what uses the space on its machine", Command: "du -xh --max-depth=2 " + shellWord(path)},
+	}
+
+	var setAside uint64
+	for _, aside := range checkup.Asides {
+		setAside += aside.Size
+	}
+	if isDataDisk := len(checkup.Volumes) > 0 && checkup.Volumes[0].Path == path; isDataDisk && setAside > 0 {
+		remedy = append(remedy, event.Action{
+			Do: "list the old data that takes " + FormatBytes(setAside) + " beside it", Command: "stolonctl doctor",
+		})
+	}
+	return remedy
 }

@@ -11,9 +11,10 @@ import (
 
 // recordedProblems returns the problems that keepers have published, and those of the stored data.
 // They hold whether or not the processes are alive.
-func recordedProblems(in Input) []event.Problem {
+func recordedProblems(b *builder) []event.Problem {
+	in := b.Input
 	return slices.Concat(
-		keeperRefusals(in), duplicateKeepers(in), strayKeys(in), specProblems(in), diskProblems(in), keeperProblems(in))
+		keeperRefusals(in), duplicateKeepers(in), strayKeys(in), specProblems(in), diskProblems(b), keeperProblems(b))
 }
 
 func keeperRefusals(in Input) []event.Problem {
@@ -52,8 +53,11 @@ func specProblems(in Input) []event.Problem {
 	for _, override := range spec.Overrides() {
 		problems = append(problems, event.SpecProblem.Problem(override+`; set another value with "stolonctl update --patch"`))
 	}
-	if why := in.Data.Cluster.PromotedSpec().Settings().ArchiveOff(); why != "" {
-		problems = append(problems, event.NewProblem(event.NotArchiving, why))
+	// The primary of a standby cluster archives the same WAL. If nothing shows that the data ever had an archive, this is
+	// a cluster without backups like any other, which "stolonctl doctor" reports.
+	if s := spec.Settings(); s.ArchiveOff() != "" && s.Role == cluster.RoleMaster && s.RestoresFromArchive() {
+		accept := setParameter(spec, "run without an archive", "archive_mode", "off")
+		problems = append(problems, event.NewProblem(event.NotArchiving, s.ArchiveOff(), accept))
 	}
 	if dropped := in.Data.Clone().Cluster.RestoreExtensions(in.SpecExtensions); len(dropped) > 0 {
 		why := "a program of 0.17 has removed " + commaList(dropped) +
@@ -64,11 +68,11 @@ func specProblems(in Input) []event.Problem {
 }
 
 // keeperProblems returns each problem that keepers have published once, with all keepers that have it.
-func keeperProblems(in Input) []event.Problem {
+func keeperProblems(b *builder) []event.Problem {
 	var distinct []event.Problem
 	keepersByText := map[string][]string{}
-	for _, uid := range cluster.SortedKeys(in.Keepers) {
-		for _, p := range in.Keepers[uid].Problems {
+	for _, uid := range cluster.SortedKeys(b.Keepers) {
+		for _, p := range b.Keepers[uid].Problems {
 			if keepersByText[p.Text] == nil {
 				distinct = append(distinct, p)
 			}
@@ -82,6 +86,11 @@ func keeperProblems(in Input) []event.Problem {
 		keepers := plural(len(uids), "keeper ", "keepers ") + commaList(uids)
 		p.Text = keepers + ": " + p.Text
 		p.Severity = max(p.Severity, event.Warning)
+		for _, uid := range uids {
+			if k := b.report.Keeper(uid); p.Code == event.StepFails && k.isPostgresDown() {
+				p = p.With(postgresDownRemedy(b, k)...)
+			}
+		}
 		problems = append(problems, p)
 	}
 	return problems

@@ -62,12 +62,9 @@ func loginProblems(b *builder) []event.Problem {
 // sentinel keeps such a master, because the cause may be replicated. A switchover would fail, since its checkpoint
 // needs a new session.
 func (b *builder) withMasterMove(p event.Problem, k Keeper) event.Problem {
-	if k.Role != Master || b.report.Failover.Impossible {
-		return p
+	if k.Role == Master {
+		p.Remedy = slices.Concat(p.Remedy, b.failMaster("move the master, if it rejects all clients and the standbys don't"))
 	}
-	move := replaceMaster(b, k)
-	move.Do = "move the master, if it rejects all clients and the standbys don't"
-	p.Remedy = append(slices.Clone(p.Remedy), move)
 	return p
 }
 
@@ -81,9 +78,6 @@ func stalledStages(b *builder) []event.Problem {
 
 	if s, stalled := b.stall(master, cluster.StageCommit); stalled && s.Cause != cluster.WaitsForStandby {
 		add(event.CommitsFail.Problem(master.UID, FormatDuration(s.Idle), because(s)), master, s)
-	}
-	if s, stalled := b.stall(master, cluster.StageReceive); stalled && b.report.StandbyCluster {
-		add(event.PrimaryLost.Problem(FormatDuration(s.Idle), because(s)), master, s)
 	}
 
 	for _, k := range b.report.Keepers {
@@ -129,11 +123,10 @@ func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 	if s.Cause == "" || s.Cause == cluster.WaitsForUpstream {
 		return p.With(k.readLog(),
 			event.Action{Do: "check the network between the two machines, such as firewalls"},
-			event.Action{
-				Do:         "replace its data with a new base backup, after a dump if the master may have lost commits",
-				Command:    "stolonctl reinit " + k.UID,
-				LastResort: true,
-			})
+		).With(b.reinit(k, event.Action{
+			Do:         "replace its data with a new base backup, after a dump if the master may have lost commits",
+			LastResort: true,
+		})...)
 	}
 	p.Text = fmt.Sprintf("Standby %s receives no WAL from the master%s.", k.UID, because(s))
 	return p.With(stallRemedy(k, s))

@@ -50,6 +50,9 @@ func notes(rep Report) []string {
 	if note := rep.Verdicts.Note(); note != "" {
 		all = append(all, note)
 	}
+	if rep.Upstream != nil {
+		all = append(all, rep.Upstream.Text)
+	}
 	if rep.Token != "" {
 		all = append(all, "The cluster was demoted. At the other site, run: stolonctl promote --token "+rep.Token)
 	}
@@ -59,7 +62,7 @@ func notes(rep Report) []string {
 	if rep.Upgrade != "" {
 		all = append(all, rep.Upgrade)
 	}
-	all = append(all, rep.Cooldowns.notes(rep.Time)...)
+	all = append(all, rep.Cooldowns.notes(rep.Time, rep.moveCommand())...)
 	if slices.ContainsFunc(rep.Keepers, func(k Keeper) bool { return k.RestartPending }) {
 		all = append(all, "* This PostgreSQL must be restarted to apply a changed parameter.")
 	}

@@ -75,7 +75,7 @@ var scenarios = []struct {
 		m.Spec.SynchronousStandbys = []string{}
 		m.Status.SynchronousStandbys = nil
 		m.Spec.ExternalSynchronousStandbys = []string{"stolonfakestandby"}
-		s.noCandidate("keeper0")
+		s.noCandidate("there is none yet")
 		s.postgres("keeper1").ReceiverUp = false
 		db := s.Data.DBs["db2"]
 		reprovision(db, cluster.InitResync)
@@ -87,7 +87,7 @@ var scenarios = []struct {
 		m.Spec.SynchronousStandbys = []string{}
 		m.Status.SynchronousStandbys = nil
 		m.Spec.ExternalSynchronousStandbys = []string{"stolonfakestandby"}
-		s.noCandidate("keeper0")
+		s.noCandidate("there is none yet")
 		for _, uid := range []string{"db1", "db2"} {
 			db := s.Data.DBs[uid]
 			reprovision(db, cluster.InitResync)
@@ -103,6 +103,8 @@ var scenarios = []struct {
 		s.silenceKeeper("keeper0", 6*time.Second)
 		s.Data.Keepers["keeper0"].Status.Healthy, s.Data.Keepers["keeper0"].Status.Ended = false, cluster.Died
 		s.silenceKeeper("keeper1", 11*time.Second)
+		s.verdicts.WhyNoCandidate = "only its synchronous standbys hold every acknowledged commit: " +
+			"one of these keepers must return: keeper1, keeper0"
 		s.disconnect("db1", "db2")
 		s.postgres("keeper2").ReceiverUp = false
 		m := s.Data.Master()
@@ -158,11 +160,50 @@ var scenarios = []struct {
 	{"successor_replays", status.Healthy, func(s *fixture) {
 		s.postgres("keeper1").Stages = cluster.Stages{{Kind: cluster.StageReplay, Backlog: 96e6, Rate: 2e6}}
 	}},
+	{"standby_cluster", status.Healthy, func(s *fixture) {
+		s.standbyCluster(cluster.Upstream{Silence: time.Second, Heard: true, LastCommit: now.Add(-time.Minute)})
+	}},
+	// The network drops all packets, and the WAL receiver has not timed out yet.
+	{"standby_cluster_cut_off", status.Impaired, func(s *fixture) {
+		s.standbyCluster(cluster.Upstream{Silence: 13 * time.Second, Heard: true, Overdue: true})
+	}},
+	{"restored_without_archive", status.Impaired, func(s *fixture) {
+		s.Data.Cluster.Spec.StandbyConfig = &cluster.StandbyConfig{
+			ArchiveRecoverySettings: &cluster.ArchiveRecoverySettings{RestoreCommand: "cp /archive/%f %p"},
+		}
+	}},
+	{"slot_of_dead_standby", status.Impaired, func(s *fixture) {
+		s.silenceKeeper("keeper2", time.Hour)
+		s.retainWAL(400e6, cluster.RetainingSlot{Name: "stolon_db2", Retained: 7e9, FillsDisk: true})
+	}},
+	{"slots_of_clients", status.Impaired, func(s *fixture) {
+		s.Data.Cluster.Spec.AdditionalMasterReplicationSlots = []string{"backup", "other"}
+		s.retainWAL(4e9,
+			cluster.RetainingSlot{Name: "debezium", Retained: 3e9, FillsDisk: true},
+			cluster.RetainingSlot{Name: "stolon_backup", Retained: 2e9, FillsDisk: true},
+			cluster.RetainingSlot{Name: "slow", Active: true, Retained: 2e9, FillsDisk: true},
+			cluster.RetainingSlot{Name: "small", Retained: 3e8})
+	}},
+	{"disk_full_of_unarchived_wal", status.Impaired, func(s *fixture) {
+		s.retainWAL(400e6)
+		s.stall("keeper0", cluster.Stage{
+			Kind: cluster.StageArchive, Backlog: 7e9, Cause: cluster.CommandFails, Command: "archive_command",
+		})
+	}},
+	{"disk_full_of_data", status.Impaired, func(s *fixture) {
+		s.retainWAL(400e6)
+		s.Keepers["keeper0"].Checkup.Asides = []cluster.Aside{{Path: "/data/postgres.aside", Size: 4e9}}
+	}},
+	{"standby_lacks_wal", status.Impaired, func(s *fixture) {
+		*s.postgres("keeper2") = cluster.PostgresState{UID: "db2", Generation: 2}
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+			k.Activity = "it can't become consistent, because it lacks WAL that no source delivers"
+			k.ActivitySince = now.Add(-time.Minute)
+		})
+	}},
 	{"standby_cluster_without_primary", status.Impaired, func(s *fixture) {
-		s.asynchronous()
-		s.Data.Master().Spec.Role = cluster.RoleStandby
-		s.Data.Master().Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowExternal}
-		s.postgres("keeper0").Primary = false
+		s.standbyCluster(cluster.Upstream{Silence: 40 * time.Second, Overdue: true})
+		s.postgres("keeper0").ReceiverUp = false
 		s.stall("keeper0", cluster.Stage{
 			Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream, Error: `role "repl" is not permitted to log in`,
 		})
@@ -420,7 +461,7 @@ var scenarios = []struct {
 	{"postgresql_does_not_start", status.Impaired, func(s *fixture) {
 		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
 			k.PostgresState = &cluster.PostgresState{UID: "db2", Generation: 2, StartFailures: 4}
-			k.Problems = []event.Problem{{Text: "PostgreSQL does not start (its log tells why), trying again: exit status 1"}}
+			k.Problems = []event.Problem{{Code: event.StepFails, Text: "PostgreSQL does not start, retrying: exit status 1"}}
 		})
 	}},
 }

@@ -45,6 +45,8 @@ type Report struct {
 	Switchover cluster.SwitchoverPhase `json:"switchover,omitempty"`
 	// StandbyCluster reports that the master is itself a standby of an external primary.
 	StandbyCluster bool `json:"standbyCluster,omitempty"`
+	// Upstream is nil unless this is a standby cluster.
+	Upstream *Upstream `json:"upstream,omitempty"`
 	// Token promotes the other site, after this cluster was demoted.
 	Token     string                       `json:"token,omitempty"`
 	Paused    *cluster.Pause               `json:"paused,omitempty"`
@@ -101,9 +103,10 @@ func Build(in Input) Report {
 	rep := &b.report
 
 	rep.Failover = b.failover()
+	rep.Upstream = b.upstream()
 	switch {
 	case rep.Verdicts == Unpublishable:
-		rep.Problems = append([]event.Problem{noStoreWrites(b)}, recordedProblems(b.Input)...)
+		rep.Problems = append([]event.Problem{noStoreWrites(b)}, recordedProblems(b)...)
 		rep.Condition, rep.Summary = summarizeNoStoreWrites(b)
 	case b.isInterruptedByUpgrade():
 		summarizeUpgrade(b)
@@ -122,7 +125,7 @@ func BuildInvalid(in Input, why string) Report {
 	rep := emptyReport(in)
 	rep.Condition = Down
 	rep.Summary = "The cluster data is invalid. Every process ignores it and continues as before."
-	rep.Problems = append(recordedProblems(in), event.NewProblem(event.ClusterDataInvalid, why))
+	rep.Problems = append(recordedProblems(&builder{Input: in}), event.NewProblem(event.ClusterDataInvalid, why))
 	return rep
 }
 

@@ -50,6 +50,7 @@ func TestReports(t *testing.T) {
 			rep := s.build()
 			got := status.RenderReport(rep, status.Style{Width: 80})
 			compareGolden(t, sc.name+".txt", got)
+			wantValidPatches(t, s.Data.Cluster.Spec, rep.Problems)
 			for line := range strings.Lines(got) {
 				if len([]rune(line)) > 81 && !strings.Contains(line, "stolonctl") {
 					t.Errorf("longer than 80 columns: %q", line)

@@ -50,7 +50,7 @@ func (b *builder) isInterruptedByUpgrade() bool {
 // neither is a problem.
 func summarizeUpgrade(b *builder) {
 	u, rep := b.Data.Upgrade(), &b.report
-	recorded := slices.DeleteFunc(recordedProblems(b.Input), func(p event.Problem) bool {
+	recorded := slices.DeleteFunc(recordedProblems(b), func(p event.Problem) bool {
 		return p.Code == event.KeeperLostMaster
 	})
 	rep.Problems = append(rep.Problems, slices.Concat(leaderProblems(b), b.Sentinels[b.Leader].Problems, recorded)...)

@@ -149,12 +149,8 @@ func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 	if file, err := os.Stat(ballast); err != nil || os.Truncate(ballast, file.Size()-free) != nil {
 		t.Fatalf("make some room: %v", err)
 	}
-	harness.Await(t, waitTimeout, "status reports the full disk", func() (string, bool) {
-		out, _, _ := c.RunCtl("", "status", "--format", "json-v2")
-		return out, strings.Contains(out, string(event.DiskNearlyFull))
-	})
 
-	c.Ctl("switchover", "--yes")
+	c.Paste(waitTimeout, c.AwaitRemedy(waitTimeout, "status", "stolonctl switchover"))
 	c.AwaitNewMaster(waitTimeout, master)
 	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	w.WantAll(t, c.Proxies[0].SQL())
@@ -232,6 +228,51 @@ func TestMasterWithFullDataVolumeStaysUntilWritesFail(t *testing.T) {
 	})
 	c.AwaitHistory(waitTimeout, "a disk of the master can't be written")
 	client.AwaitQuery(waitTimeout, "select n from counter", updates)
+}
+
+// Status names a slot that fills the master's disk while most of that is still free. Its command frees the space,
+// although no checkpoint is due.
+func TestSlotThatFillsTheDiskIsReportedAndDropped(t *testing.T) {
+	t.Parallel()
+	network.Require(t)
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1,
+		Spec: harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(map[string]string{
+			"wal_level": "logical", "wal_keep_size": "16MB", "min_wal_size": "32MB", "max_wal_size": "32MB",
+			"checkpoint_timeout": "1h",
+		})}),
+		BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1"),
+	})
+	master, standbys := c.Roles()
+	const walIsLarge = "select sum(size) > 100e6 from pg_ls_waldir()"
+	retainAndDrop := func(command string, run func(string)) {
+		t.Helper()
+		for range 8 {
+			master.SQL().Query("select pg_logical_emit_message(false, 'test', ''), pg_switch_wal()")
+		}
+		master.SQL().Query("checkpoint") // it completes the one that this WAL has caused
+		master.SQL().AwaitQuery(waitTimeout, walIsLarge, "true")
+
+		suggested := c.AwaitRemedy(waitTimeout, "status", command)
+		harness.Await(t, waitTimeout, "status names the slot", func() (string, bool) {
+			problems := c.Problems("status")
+			return fmt.Sprint(problems), event.Contains(problems, event.SlotFillsDisk)
+		})
+		run(suggested)
+		master.SQL().AwaitQuery(waitTimeout, walIsLarge, "false")
+		c.AwaitResolved(waitTimeout, "status", event.SlotFillsDisk)
+	}
+	paste := func(line string) { c.Paste(waitTimeout, line) }
+
+	master.SQL().Query("select pg_create_logical_replication_slot('forgotten', 'pgoutput')")
+	retainAndDrop("pg_drop_replication_slot", func(sql string) { master.SQL().Query(sql) })
+
+	c.Patch(`{"additionalMasterReplicationSlots": ["backup"]}`)
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_replication_slots", "2")
+	retainAndDrop("additionalMasterReplicationSlots", paste)
+
+	standbys[0].KillBoth()
+	retainAndDrop("stolonctl removekeeper", paste)
 }
 
 // A synchronous standby with a full disk is replaced, and rejoins automatically when space is

@@ -121,7 +121,6 @@ func TestCheckup(t *testing.T) {
 	if err != nil || c.Settings["max_connections"] != "37" || c.Settings["data_checksums"] != "on" ||
 		len(c.Settings) != len(cluster.CheckupSettings()) ||
 		!c.NoArchiving || c.DataSize < 1e6 ||
-		len(c.InactiveSlots) != 0 ||
 		c.MD5Passwords != 1 {
 		t.Errorf("found %+v, %v", c, err)
 	}

@@ -168,6 +168,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	state := *info.PostgresState
 	state.OlderWalFile = ""
 	state.Delays = nil
+	state.Upstream = cluster.Upstream{Overdue: state.Upstream.Overdue}
 	state.Stages = state.Stages.States()
 	if !keepPositions {
 		state.XLogPos, state.ReplayPos = 0, 0

@@ -60,7 +60,7 @@ func (h diskHealth) disablesInstance(servesWrites bool) bool {
 
 // classifyDisk returns the result of one measurement whose write succeeded; "" is a good one.
 func classifyDisk(v cluster.Volume, settings cluster.Settings) cluster.DiskState {
-	if v.Free < v.Total/100*uint64(settings.MinFreeDiskSpace) {
+	if v.IsFull(uint64(settings.MinFreeDiskSpace)) {
 		return cluster.DiskFull
 	}
 	return ""

@@ -96,6 +96,7 @@ type Monitor struct {
 	followers followerTracker
 	stages    stageTracker
 	progress  progressTracker
+	upstream  upstreamTracker
 	// expectedTimeline is the timeline that the running instance may have been requested to create, or 0.
 	// It may still do so even if that is no longer wanted, so until then its WAL has no exact end.
 	expectedTimeline uint64
@@ -212,6 +213,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 
 	r.AdvancedAt = m.progress.observe(*r)
 	r.Progress = m.progress.count
+	r.LacksWAL = m.progress.lacksWAL(*r)
 
 	r.WALEnd = m.latest.WALEnd
 	if sameServer {
@@ -226,6 +228,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 		r.WALEnd = walEndOf(&r.Sample, r.WALEnd)
 		r.WALEnd.Exact = r.WALEnd.Exact && r.TimelineID >= m.expectedTimeline
 	}
+	r.Upstream = m.upstream.observe(*r, view.DB())
 	m.latest = *r
 }
 

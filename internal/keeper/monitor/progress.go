@@ -25,8 +25,9 @@ type progressTracker struct {
 	scan     scanTracker
 
 	advancedAt mono.Time
-	waiters    int    // calls of WhileAdvancing
-	count      uint64 // Observation.Progress
+	waitsSince mono.Time // see lacksWAL; zero if recovery doesn't wait
+	waiters    int       // calls of WhileAdvancing
+	count      uint64    // Observation.Progress
 }
 
 // observe returns Observation.AdvancedAt.
@@ -58,6 +59,22 @@ func (p *progressTracker) observe(r postgresql.Observation) mono.Time {
 		p.count++
 	}
 	return p.advancedAt
+}
+
+// lackOfWALDelay is how long a recovery must wait for WAL before that is reported. A standby that is consistent has a
+// sample much earlier, even if it awaits a snapshot.
+const lackOfWALDelay = 5 * time.Second
+
+// lacksWAL returns Observation.LacksWAL. It follows observe.
+func (p *progressTracker) lacksWAL(r postgresql.Observation) bool {
+	if !r.RecoveryWaits || !r.StandbySignal || r.HasSample() {
+		p.waitsSince = 0
+		return false
+	}
+	if p.waitsSince.IsZero() {
+		p.waitsSince = r.At
+	}
+	return r.At.Sub(max(p.waitsSince, p.advancedAt)) >= lackOfWALDelay
 }
 
 // forgetPositions is for other data, whose recovery may begin at any position.

@@ -42,7 +42,7 @@ func addressChanged(address, port string) Reason {
 // The rest of this file words the longer refusals. They need an operator, or a new base backup.
 
 func restoreClusterData(which string) event.Action {
-	return event.Action{Do: "restore the " + which, Command: "stolonctl clusterdata write"}
+	return event.Action{Do: "restore the " + which, Command: event.RestoreCommand}
 }
 
 func adoptData(keeper string) event.Action {
@@ -132,7 +132,7 @@ func resyncOverForeignData(owner, cluster, followed, dataDir string) Reason {
 }
 
 func noExistingData(dataDir string) Reason {
-	startOver := lastResort("initialize the cluster with another spec", "stolonctl init")
+	startOver := lastResort("initialize the cluster with another spec", event.InitWithSpecCommand)
 	return Because(`%s/postgres holds no complete data directory, which initMode "existing" requires`, dataDir).
 		with(event.Action{Do: "put the data there"}, startOver)
 }

@@ -143,5 +143,6 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 func seeksWALEnd(in Input, db *cluster.DB) bool {
 	lastProgress := max(in.State.StartedAt, in.Observed.AdvancedAt)
 	timedOut := in.State.runsIsolated() && in.Now.Sub(lastProgress) > LocalRecoveryTimeout
-	return !in.Observed.WALEnd.Exact && !in.State.Rejoin.of(db).EndNotFound && !timedOut
+	abandoned := in.State.Rejoin.of(db).EndNotFound || timedOut || in.State.CannotRecover(in.Observed)
+	return !in.Observed.WALEnd.Exact && !abandoned
 }

@@ -95,6 +95,11 @@ func (s State) runsIsolated() bool {
 	return s.Applied != nil && s.Applied.Recovery != nil && s.Applied.Recovery.PrimaryConninfo == ""
 }
 
+// CannotRecover reports whether the instance needs more WAL to become consistent, and has no source of WAL.
+func (s State) CannotRecover(observed postgresql.Observation) bool {
+	return observed.LacksWAL && s.runsIsolated() && s.Applied.Recovery.RestoreCommand == ""
+}
+
 // AnsweringServer is a server that has answered a query, and its role at that time.
 type AnsweringServer struct {
 	postgresql.Incarnation

@@ -99,26 +99,20 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Che
 		ofDatabases = databaseCollationQuery
 	}
 
-	var settings, slots, collations, asyncCommits, remoteApply []byte
+	var settings, collations, asyncCommits, remoteApply []byte
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
 			not pg_is_in_recovery() and current_setting('archive_mode') <> 'off'
 				and current_setting('archive_command') = '' and coalesce(current_setting('archive_library', true), '') = '',
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
-			coalesce((select json_agg(json_build_object('name', slot_name, 'retained', held)) from (
-				select slot_name, pg_wal_lsn_diff(
-					case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end,
-					restart_lsn)::bigint as held
-				from pg_replication_slots where not active and restart_lsn is not null
-				order by held desc limit 3) as s where held >= $2), '[]'),
 			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`),
 			(`+commitSettingsQuery("'off', 'local', 'false', 'no', '0'")+`), (`+commitSettingsQuery("'remote_apply'")+`)`,
-		pq.Array(cluster.CheckupSettings()), cluster.MinRetainedWAL).
-		Scan(&settings, &c.NoArchiving, &c.MD5Passwords, &slots, &collations, &asyncCommits, &remoteApply)
+		pq.Array(cluster.CheckupSettings())).
+		Scan(&settings, &c.NoArchiving, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
 	if err != nil {
 		return err
 	}
-	return errors.Join(json.Unmarshal(settings, &c.Settings), json.Unmarshal(slots, &c.InactiveSlots),
+	return errors.Join(json.Unmarshal(settings, &c.Settings),
 		json.Unmarshal(collations, &c.Collations), json.Unmarshal(asyncCommits, &c.AsyncCommits),
 		json.Unmarshal(remoteApply, &c.RemoteApply))
 }

@@ -103,12 +103,18 @@ func scanPID(rows *sql.Rows) (pid int, err error) {
 func (c *Client) Slots(ctx context.Context) (slots []postgresql.Slot, err error) {
 	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		slots, err = queryRows(ctx, conn, `
-			select slot_name, active, slot_type = 'logical', coalesce(wal_status = 'lost', false),
-				coalesce((to_jsonb(s)->>'synced')::bool, false) -- since 17
-			from pg_replication_slots s
+			select slot_name, active, slot_type = 'logical', coalesce(wal_status = 'lost', false), is_synced,
+				case when retained > kept and not (is_synced and pg_is_in_recovery()) then retained else 0 end,
+				safe_wal_size is not null, greatest(safe_wal_size, 0)
+			from pg_replication_slots s, lateral (select
+				coalesce((to_jsonb(s)->>'synced')::bool, false), -- since 17
+				(case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end
+					- restart_lsn)::bigint,
+				pg_size_bytes(current_setting('wal_keep_size')) + pg_size_bytes(current_setting('wal_segment_size'))
+			) as derived (is_synced, retained, kept)
 			where not temporary order by slot_name`,
 			func(rows *sql.Rows) (s postgresql.Slot, err error) {
-				err = rows.Scan(&s.Name, &s.Active, &s.Logical, &s.Lost, &s.Synced)
+				err = rows.Scan(&s.Name, &s.Active, &s.Logical, &s.Lost, &s.Synced, &s.Retained, &s.Limited, &s.SafeSize)
 				return s, err
 			})
 		return err

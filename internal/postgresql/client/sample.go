@@ -110,7 +110,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if s.Primary {
 		err = m.addPrimaryPosition(&s, state, conn)
 	} else {
-		err = m.addStandbyPosition(&s, state, segments)
+		err = errors.Join(m.addStandbyPosition(&s, state, segments), addUpstream(ctx, conn, &s))
 	}
 	if err != nil {
 		return postgresql.Sample{}, err
@@ -257,6 +257,29 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			s.Connecting = !s.ReceiverUp && strings.HasSuffix(replayWait, ":RecoveryWalStream")
 			return state, err
 		})
+}
+
+// addUpstream sets what a standby knows about its upstream. A new WAL receiver has its start time in both columns of
+// the last message.
+func addUpstream(ctx context.Context, q querier, s *postgresql.Sample) error {
+	_, err := queryRows(ctx, q, `
+		select (select extract(epoch from clock_timestamp() - last_msg_receipt_time)::float8 from pg_stat_wal_receiver
+				where last_msg_receipt_time <> last_msg_send_time),
+			extract(epoch from current_setting('wal_receiver_timeout')::interval)::float8,
+			extract(epoch from pg_last_xact_replay_timestamp())::float8`,
+		func(rows *sql.Rows) (struct{}, error) {
+			var silence, lastCommit sql.NullFloat64
+			var timeout float64
+			err := rows.Scan(&silence, &timeout, &lastCommit)
+			s.ReceiverHeard = silence.Valid
+			s.ReceiverSilence = fromSeconds(max(silence.Float64, 0))
+			s.ReceiverTimeout = fromSeconds(timeout)
+			if lastCommit.Valid {
+				s.LastCommit = time.Unix(int64(lastCommit.Float64), 0).UTC()
+			}
+			return struct{}{}, err
+		})
+	return err
 }
 
 func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow, error) {

@@ -39,7 +39,7 @@ func Existing(params map[string]string) (imported map[string]string, skipped []W
 func DropDefaults(params map[string]string) {
 	for name, value := range map[string]string{
 		"wal_keep_size": DefaultKeepSize, "wal_retrieve_retry_interval": retryInterval, "wal_log_hints": "on",
-		"restart_after_crash": "off",
+		"restart_after_crash": "off", "wal_receiver_timeout": externalReceiverTimeout,
 	} {
 		if params[name] == value {
 			delete(params, name)

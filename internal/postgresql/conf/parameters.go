@@ -91,6 +91,11 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 // resolving the name of a killed container can't be promoted until the lookup times out.
 const retryInterval = "2s"
 
+// externalReceiverTimeout is the default wal_receiver_timeout toward an external primary. An idle primary sends
+// nothing until the WAL receiver asks, after half of this time. With PostgreSQL's 60 s, a network that drops all
+// packets would look like an idle primary for 30 s.
+const externalReceiverTimeout = "15s"
+
 // DefaultKeepSize is the default wal_keep_size in MB, equal to the wal_keep_segments of 0.17.
 const DefaultKeepSize = "128"
 
@@ -115,6 +120,7 @@ var removed = map[string]struct {
 var defaulted = map[string]bool{
 	"wal_keep_size": true, "wal_log_hints": true, "recovery_min_apply_delay": true, "restore_command": true,
 	"restart_after_crash": true, "wal_retrieve_retry_interval": true, "synchronized_standby_slots": true,
+	"wal_receiver_timeout": true,
 }
 
 // Managed reports whether the keeper sets the parameter itself or ignores it.

@@ -130,6 +130,9 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	if _, isSet := params[processTitle]; isSet && mode != Primary && !r.Instance.Sampled {
 		params[processTitle] = "on" // it shows whether recovery has exhausted the local WAL
 	}
+	if _, isSet := params["wal_receiver_timeout"]; !isSet && mode == Standby && FollowsExternal(r.DB) {
+		params["wal_receiver_timeout"] = externalReceiverTimeout
+	}
 	if r.hasNoWALSource(mode) {
 		params[RetryInterval] = SlowRetry
 	}

@@ -74,6 +74,11 @@ func (d *Dir) Asides(ctx context.Context) ([]postgresql.Aside, error) {
 	return asides, ctx.Err()
 }
 
+// AsideSize returns the bytes that a directory that was set aside takes, without its external directories.
+func (d *Dir) AsideSize(ctx context.Context, name string) (uint64, error) {
+	return diskUsage(ctx, d.layout.sibling(name))
+}
+
 // DropAside removes a directory that was set aside, with its external WAL and tablespaces. If it is interrupted, Asides
 // lists what is left under another name.
 func (d *Dir) DropAside(ctx context.Context, name string) error {

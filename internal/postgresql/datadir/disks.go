@@ -26,6 +26,8 @@ func (d *Dir) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
 	var disks []postgresql.Disk
 	var errs []error
 	seen := map[uint64]bool{} // by device
+	var walFile unix.Stat_t
+	hasWAL := unix.Stat(string(d.layout.wal()), &walFile) == nil
 	for _, dir := range storageDirs(d.layout) {
 		path, err := filepath.EvalSymlinks(dir.path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -48,6 +50,7 @@ func (d *Dir) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
 			Volume: cluster.Volume{Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize},
 			Use:    dir.use,
 		}
+		disk.HoldsWAL = hasWAL && file.Dev == walFile.Dev
 		disk.Fsync, err = timeFsync(path)
 		if disk.WriteFailure = classifyWriteError(err); disk.WriteFailure != "" {
 			disk.Err = err

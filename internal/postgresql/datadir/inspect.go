@@ -92,6 +92,8 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 		if status.StandbySignal || status.State != postgresql.InProduction {
 			status.RunsRestoreCommand = postmaster.StartupRunsCommand()
 		}
+		isBusy := status.RecoverySegment != "" || status.RecoveryScan != "" || status.RunsRestoreCommand
+		status.RecoveryWaits = !d.tracker.IsReady(file) && !isBusy && postmaster.RequestedSegment() != ""
 		return status, nil
 	}
 

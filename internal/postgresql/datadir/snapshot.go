@@ -32,8 +32,7 @@ func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (
 	// Recovery has no segment open while it waits for a source of WAL.
 	requested := postmaster.RequestedSegment()
 	streaming := status.RecoverySegment != "" && postmaster.HasWALReceiver()
-	waiting := status.RecoverySegment == "" && status.RecoveryScan == "" && !status.RunsRestoreCommand
-	if requested == "" || (previous == nil && !streaming && !waiting) {
+	if requested == "" || (previous == nil && !streaming && !status.RecoveryWaits) {
 		return nil, nil
 	}
 

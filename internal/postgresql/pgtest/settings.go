@@ -50,6 +50,7 @@ var parameters = map[string]parameter{
 	"work_mem":                    {}, // there are no queries
 	"lc_messages":                 {}, // there is no log
 	"restart_after_crash":         {}, // a backend never crashes alone
+	"wal_receiver_timeout":        {}, // only an external primary gets another one than replicationTimeout
 	"wal_retrieve_retry_interval": {}, // a standby retries as often as if its keeper woke it
 }
 

@@ -55,7 +55,7 @@ func awaitInitialMaster(d *draft, master *cluster.DB) {
 func waitForKeeper(d *draft, keeper, why string) {
 	d.wait(event.Event{Code: event.NoInitialMaster, Keeper: keeper, Why: why, Remedy: []event.Action{
 		{Do: "start that keeper"},
-		{Do: "initialize the cluster with another spec", Command: "stolonctl init", LastResort: true},
+		{Do: "initialize the cluster with another spec", Command: event.InitWithSpecCommand, LastResort: true},
 	}})
 }
 

@@ -52,10 +52,10 @@ proxies:
     lastSeenSeconds: 0.9
 failover:
   impossible: true
-  reason: "only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0"
+  reason: "only a standby that is in sync holds every acknowledged commit, and keeper1 can't be elected: unhealthy"
   lossBytes: 0
   synchronous: true
-  text: "No keeper can take over from the master. Only its synchronous standbys hold every acknowledged commit: one of these keepers must return: keeper1, keeper0."
+  text: "No keeper can take over from the master. Only a standby that is in sync holds every acknowledged commit, and keeper1 can't be elected: unhealthy."
 problems:
   - severity: "critical"
     code: "writes-blocked"

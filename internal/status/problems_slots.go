@@ -1,0 +1,88 @@
+package status
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+)
+
+// slotPrefix begins the names of the replication slots that keepers create.
+const slotPrefix = "stolon_"
+
+// slotProblems reports the replication slots that threaten a disk. checkInactiveSlots has the others.
+func slotProblems(b *builder) []event.Problem {
+	var problems []event.Problem
+	for _, k := range b.report.presentKeepers() {
+		checkup := valueOrZero(b.Keepers[k.UID].Checkup)
+		free := ""
+		if disk := cluster.WALVolume(checkup.Volumes); disk.Total > 0 {
+			free = fmt.Sprintf(" at %s, which has %s free", disk.Path, FormatBytes(disk.Free))
+		}
+
+		for _, slot := range checkup.RetainingSlots {
+			if threatensDisk(b.Data, b.report, slot) {
+				cause, remedy := explainSlot(b.Data, b.report, k, slot)
+				p := event.SlotFillsDisk.Problem(slot.Name, k.UID, FormatBytes(slot.Retained), cause, free)
+				problems = append(problems, p.With(remedy...))
+			}
+		}
+	}
+	return problems
+}
+
+// threatensDisk reports whether status shows the slot. That of a keeper that is down is a part of that failure, so it
+// is shown however much space is left.
+func threatensDisk(cd *cluster.ClusterData, rep Report, slot cluster.RetainingSlot) bool {
+	return slot.FillsDisk || slotUser(cd, rep, slot.Name).IsAbsent()
+}
+
+// slotUser returns the keeper whose standby has the slot, or the zero value.
+func slotUser(cd *cluster.ClusterData, rep Report, slot string) Keeper {
+	if uid, isOurs := strings.CutPrefix(slot, slotPrefix); isOurs && cd.DBs[uid] != nil {
+		return rep.Keeper(cd.DBs[uid].Spec.KeeperUID)
+	}
+	return Keeper{}
+}
+
+// explainSlot returns why a slot on the instance of the keeper host retains WAL, as a clause, and how to end that. A
+// keeper would create its own slots again, so SQL drops only the others.
+func explainSlot(
+	cd *cluster.ClusterData, rep Report, host Keeper, slot cluster.RetainingSlot,
+) (cause string, remedy []event.Action) {
+	user := slotUser(cd, rep, slot.Name)
+	additional := cd.Cluster.Spec.AdditionalMasterReplicationSlots
+	others := slices.DeleteFunc(append([]string{}, additional...), func(name string) bool {
+		return slotPrefix+name == slot.Name
+	})
+
+	switch {
+	case user.IsAbsent():
+		const drop = "free the space, remove that keeper; if it returns, it may need a base backup"
+		remedy = append([]event.Action{user.onHost("start that keeper again")}, removeKeeper(cd, user.UID, drop)...)
+		return fmt.Sprintf("keeper %s is %s", user.UID, user.State), remedy
+	case user.UID != "":
+		return fmt.Sprintf("the standby of keeper %s has not received that WAL", user.UID), []event.Action{
+			{Do: "let that standby catch up; if it can't, stop its keeper, and status then shows how to remove it"},
+		}
+	case slot.Active:
+		return "its client has not confirmed that WAL", []event.Action{
+			{Do: "let that client catch up; if it can't, stop it, and status then shows how to drop the slot"},
+		}
+	}
+
+	drop := event.Action{
+		Do:      "drop the slot if its client no longer needs that WAL, run this SQL on keeper " + host.UID,
+		Command: "select pg_drop_replication_slot('" + strings.ReplaceAll(slot.Name, "'", "''") + "')",
+	}
+	if len(others) < len(additional) {
+		list, _ := json.Marshal(others) // can't fail for strings
+		drop = patchSpec("drop the slot, if its client no longer needs that WAL",
+			fmt.Sprintf(`{"additionalMasterReplicationSlots": %s}`, list))
+	}
+	drop.LastResort = true
+	return "no client uses it", []event.Action{{Do: "start its client"}, drop}
+}

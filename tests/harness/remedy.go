@@ -1,0 +1,72 @@
+package harness
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"stolon/internal/event"
+)
+
+// Problems returns what "stolonctl status" or "stolonctl doctor" reports; command is one of these words.
+func (c *Cluster) Problems(command string) []event.Problem {
+	c.t.Helper()
+	format := map[string]string{"status": "json-v2", "doctor": "json"}[command]
+	out, stderr, _ := c.RunCtl("", command, "--format", format)
+
+	var report struct{ Problems, Findings []event.Problem }
+	if err := json.Unmarshal([]byte(out), &report); err != nil {
+		c.t.Fatalf("stolonctl %s printed %s%s: %v", command, out, stderr, err)
+	}
+	return slices.Concat(report.Problems, report.Findings)
+}
+
+// AwaitRemedy waits until "stolonctl status" or "stolonctl doctor" suggests a command that contains the text, and
+// returns that command.
+func (c *Cluster) AwaitRemedy(timeout time.Duration, command, text string) (suggested string) {
+	c.t.Helper()
+	AwaitEvery(c.t, 500*time.Millisecond, timeout, command+" suggests "+text, func() (string, bool) {
+		problems := c.Problems(command)
+		for _, p := range problems {
+			for _, action := range p.Remedy {
+				if strings.Contains(action.Command, text) {
+					c.t.Logf("%s: %s", command, p)
+					suggested = action.Command
+					return "", true
+				}
+			}
+		}
+		return fmt.Sprint(problems), false
+	})
+	return suggested
+}
+
+// AwaitResolved waits until "stolonctl status" or "stolonctl doctor" has no problem with the code.
+func (c *Cluster) AwaitResolved(timeout time.Duration, command string, code event.Code) {
+	c.t.Helper()
+	AwaitEvery(c.t, 500*time.Millisecond, timeout, command+" no longer reports "+string(code), func() (string, bool) {
+		problems := c.Problems(command)
+		return fmt.Sprint(problems), !event.Contains(problems, code)
+	})
+}
+
+// Paste runs a command line in a shell, answers its question with yes, and returns its output. It must succeed.
+func (c *Cluster) Paste(timeout time.Duration, line string) string {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+
+	cmd := exec.CommandContext(ctx, "sh", "-c", `stolonctl() { exec "$STCTL_BIN" "$@"; }; `+line)
+	cmd.Env = append(cmd.Environ(), c.Environment()...)
+	cmd.Stdin = strings.NewReader("yes\n")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		c.t.Fatalf("%s: %v\n%s", line, err, out)
+	}
+	c.t.Logf("$ %s\n%s", line, out)
+	return string(out)
+}
