@@ -92,9 +92,10 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 		"busy in database app, idle in database app", "created again: other-site from 127.0.0.1\n",
 	}
 	u.run(0, u.args("--dry-run"), append(warnings, "read the warnings")...)
-	stdout, stderr, _ := u.RunCtl("no\n", "upgrade", "--to="+u.to)
-	if !strings.Contains(stdout, "Are you sure") || !strings.Contains(stderr, "consumer in database app") {
-		t.Errorf("the question doesn't follow the warnings:\n%s%s", stdout, stderr)
+	// The question gets no answer.
+	output := u.run(1, []string{"upgrade", "--to=" + u.to}, "Are you sure")
+	if before, _, _ := strings.Cut(output, "Are you sure"); !strings.Contains(before, "consumer in database app") {
+		t.Error("the warnings don't precede the question")
 	}
 
 	// The operator stops only one subscription beforehand.

@@ -60,7 +60,10 @@ func startUpgradable(t *testing.T, keepers int, spec harness.Spec, prepare ...fu
 	u.to = regexp.MustCompile(`\d+`).FindString(string(version))
 
 	u.Cluster = harness.Start(t, harness.Options{Spec: defaults(spec), NoWait: true})
-	for range keepers {
+	for i := range keepers {
+		if i == 1 && len(prepare) > 0 {
+			u.AwaitHealthy(upgradeTimeout, 1) // prepare may query the master, which restarts during its initialization
+		}
 		k := u.AddKeeper()
 		k.Env = []string{"STKEEPER_PG_UPGRADE_BIN_PATH=" + u.bin}
 		for _, f := range prepare {
