@@ -179,10 +179,10 @@ func TestConditionAgreesWithClients(t *testing.T) {
 
 		// Sessions load a library that only the standby's machine has. The path is relative to the data directory.
 		library := master.SQL().Query("select setting || '/plpgsql.so' from pg_config where name = 'PKGLIBDIR'")
-		if err := os.Symlink(library, filepath.Join(standbys[0].PGDir(), "preloaded.so")); err != nil {
+		if err := os.Symlink(library, filepath.Join(standbys[0].PGDir(), "global", "preloaded.so")); err != nil {
 			t.Fatal(err)
 		}
-		c.Patch(`{"pgParameters": {"session_preload_libraries": "./preloaded.so"}}`)
+		c.Patch(`{"pgParameters": {"session_preload_libraries": "global/preloaded.so"}}`)
 		awaitCondition(t, c, "down", "loginsFail", "current")
 
 		table := c.Ctl("status", "-f", "table")
