@@ -49,7 +49,7 @@ func (c *Cluster) awaitsLostStandby(e evidence) bool {
 	listed := c.Select(func(m *Member) bool { return slices.Contains(spec.SynchronousStandbys, m.UID) })
 	isLeftRunning := func(m *Member) bool { return c.Detector.State.Paused && m.Keeper.Info.Stopping }
 	isSilent := func(m *Member) bool {
-		return !m.Liveness.Reports() && c.Timer.Expired(c.restartDeadline(observation{since: m.Keeper.HeartbeatAt}))
+		return !m.Liveness.Reports() && c.Timer.Expired(c.restartDeadline(m.Keeper.HeartbeatAt))
 	}
 
 	switch {

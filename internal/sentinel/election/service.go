@@ -36,7 +36,7 @@ func (c *Cluster) commitsMayWait(e evidence) bool {
 
 	return slices.ContainsFunc(awaited, func(uid string) bool {
 		m, row := c.Member(uid), e.standbys[uid]
-		outlastsRestart := row.finding == disconnected && c.Timer.Expired(c.restartDeadline(row))
+		outlastsRestart := row.finding == disconnected && c.Timer.Expired(c.restartDeadline(row.since))
 		return m == nil || !m.Healthy || e.hasLostMaster(uid) || outlastsRestart || m.cannotConfirm()
 	})
 }
@@ -82,11 +82,12 @@ func (c *Cluster) ServesBetterWithout(m *Member) bool {
 	return len(proxies) == 0 || slices.ContainsFunc(proxies, reached)
 }
 
-// serviceDeadlines returns the deadlines of this file.
+// serviceDeadlines returns the deadlines of this file and of outage.go.
 func (c *Cluster) serviceDeadlines(e evidence) []mono.Time {
 	deadlines := []mono.Time{c.admissionExpiry()}
 	for _, m := range c.Members {
-		deadlines = append(deadlines, c.newWALExpiry(m), c.restartDeadline(e.standbys[m.UID]))
+		deadlines = append(deadlines,
+			c.newWALExpiry(m), c.restartDeadline(e.standbys[m.UID].since), c.restartDeadline(m.Keeper.HeartbeatAt))
 	}
 	return deadlines
 }
@@ -107,7 +108,7 @@ func (c *Cluster) newWALExpiry(m *Member) mono.Time {
 	return m.Observed.Position.Since.Add(maxAge)
 }
 
-// restartDeadline returns until when a disconnected standby may only be restarting.
-func (c *Cluster) restartDeadline(standby observation) mono.Time {
-	return standby.since.Add(c.Settings.FailInterval.Duration / 2)
+// restartDeadline returns until when a standby that is gone since that time may only be restarting.
+func (c *Cluster) restartDeadline(goneSince mono.Time) mono.Time {
+	return goneSince.Add(c.Settings.FailInterval.Duration / 2)
 }
