@@ -21,7 +21,7 @@ func newFailKeeperCommand(e *env) *cobra.Command {
 		ValidArgsFunction: keeperNames(e, allKeepers),
 		RunE:              e.withStore(1, runFailKeeper),
 	}
-	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, yesUsage+" (asked only on a terminal, and only for the master)")
+	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, "no effect: as in 0.17, the command asks for no confirmation")
 	cmd.Flags().BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
 	return cmd
 }
@@ -51,9 +51,6 @@ func runFailKeeper(e *env, args []string) error {
 		effect: failKeeperEffect(keeper, failover),
 		prompt: promptNever,
 		apply:  func() error { return failKeeper(e, uid) },
-	}
-	if keeper.Role == status.Master {
-		plan.prompt = promptOnTerminal
 	}
 	if keeper.Role == status.Master && !failover.Impossible {
 		plan.effect += " " + failKeeperRisk(s)

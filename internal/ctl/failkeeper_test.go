@@ -84,20 +84,15 @@ func TestFailkeeperDryRunChangesNothing(t *testing.T) {
 	}
 }
 
-// For the master, failkeeper explains its effect and recommends a switchover.
-func TestFailkeeperPromptsOnTerminal(t *testing.T) {
+// Scripts of 0.17 may run on a terminal, as with "kubectl exec -it", and nobody would answer.
+func TestFailkeeperWarnsWithoutPromptOnTerminal(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
 	f.columns = 80
-	r := f.run("no\n", "failkeeper", "keeper1")
-	if r.code != 0 || f.data().Keepers["keeper1"].Status.ForceFail ||
+	r := f.run("", "failkeeper", "keeper1")
+	if r.code != 0 || !f.data().Keepers["keeper1"].Status.ForceFail ||
 		!containsAll(r.stderr, "takes over", "stolonctl switchover") {
-		t.Errorf("failkeeper of the master, declined: %+v", r)
-	}
-	f.mustRun("", "failkeeper", "keeper0")
-	f.mustRun("", "failkeeper", "-y", "keeper1")
-	if !f.data().Keepers["keeper1"].Status.ForceFail {
-		t.Error("failkeeper -y did nothing")
+		t.Errorf("failkeeper of the master: %+v; want a warning, and the keeper marked as failed", r)
 	}
 }
 
