@@ -104,18 +104,31 @@ func keepExistingCluster(e *env) error {
 
 // initEffect names the cluster that is replaced, and says what becomes of the keepers' data.
 func initEffect(e *env, old existingData, r store.Replacement) string {
-	if !r.DiscardData {
-		return "The store has no cluster to replace, so no keeper's data is discarded. If a keeper has data, no " +
-			`database is created, and "stolonctl status" says how to continue.`
+	var keepers map[string]cluster.KeeperInfo
+	if state, err := e.readState(); err == nil { // otherwise the write reports the error
+		keepers = state.Keepers
 	}
 
+	effect := "The store has no cluster to replace, so no keeper's data is discarded. If a keeper has data, no " +
+		`database is created, and "stolonctl status" says how to continue.`
+	if r.DiscardData {
+		effect = discardEffect(e, old, r, keepers)
+	}
+	if legacy := keepersWhere(keepers, func(k cluster.KeeperInfo) bool { return k.Protocol.IsLegacy() }); legacy != "" {
+		effect += " But these keepers run stolon 0.17, which DELETES the data that it replaces: " + legacy + "."
+	}
+	return effect
+}
+
+// discardEffect is the effect of a replacement that allows the keepers to set their data aside.
+func discardEffect(e *env, old existingData, r store.Replacement, keepers map[string]cluster.KeeperInfo) string {
 	var sentences []string
 	if old.hasCluster() {
 		sentences = append(sentences, fmt.Sprintf("This replaces %s, and disconnects its clients.",
 			e.describeCluster(old.data)))
 	}
-	if holders := foreignDataHolders(e); len(holders) > 0 {
-		sentences = append(sentences, "These keepers hold data of an earlier cluster: "+strings.Join(holders, ", ")+".")
+	if holders := keepersWhere(keepers, func(k cluster.KeeperInfo) bool { return k.Foreign != nil }); holders != "" {
+		sentences = append(sentences, "These keepers hold data of an earlier cluster: "+holders+".")
 	}
 
 	switch settings := r.Data.Cluster.Spec.Settings(); *settings.InitMode {
@@ -126,20 +139,15 @@ func initEffect(e *env, old existingData, r store.Replacement) string {
 			"that it has aside, as postgres.aside.")
 	case cluster.InitExisting:
 		sentences = append(sentences, fmt.Sprintf("The new cluster has the data of keeper %s, without any commits "+
-			"that only other keepers have. These are resynchronized with it.", settings.ExistingConfig.KeeperUID))
+			"that only other keepers have. The others are resynchronized with it.", settings.ExistingConfig.KeeperUID))
 	}
 	return strings.Join(sentences, " ")
 }
 
-// foreignDataHolders returns the keepers that are known to have data of another cluster than the one in the store.
-func foreignDataHolders(e *env) []string {
-	state, err := e.readState()
-	if err != nil {
-		return nil // the write reports the error
-	}
-	return slices.DeleteFunc(cluster.SortedKeys(state.Keepers), func(uid string) bool {
-		return state.Keepers[uid].Foreign == nil
-	})
+// keepersWhere lists the keepers whose info satisfies the condition, separated by commas.
+func keepersWhere(keepers map[string]cluster.KeeperInfo, condition func(cluster.KeeperInfo) bool) string {
+	uids := slices.DeleteFunc(cluster.SortedKeys(keepers), func(uid string) bool { return !condition(keepers[uid]) })
+	return strings.Join(uids, ", ")
 }
 
 // unreachableKeepersWarning returns a further line of warning if keepers of the old cluster, which may be nil or
