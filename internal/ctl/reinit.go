@@ -62,9 +62,12 @@ func (o *reinitOptions) run(e *env, args []string) error {
 	if bytes := masterDataSize(s); bytes > 0 {
 		size = status.FormatBytes(bytes)
 	}
-	summary := fmt.Sprintf("%s: PostgreSQL stops and gets a new copy of the data of %s (%s). The old data is kept until "+
-		"the standby streams, or longer if it may have commits that the cluster lacks. Replication slots that you "+
-		"have created on this standby are lost.", uid, s.Report.Master, size)
+	oldData := "The old data is kept until the standby streams, or longer if it may have commits that the cluster lacks."
+	if o.force {
+		oldData += " But if there is no space for both, a keeper with --resync-without-aside DELETES IT FIRST."
+	}
+	summary := fmt.Sprintf("%s: PostgreSQL stops and gets a new copy of the data of %s (%s). %s Replication slots that "+
+		"you have created on this standby are lost.", uid, s.Report.Master, size, oldData)
 	if o.lastStandby {
 		summary += lastStandbyWarning(s, uid)
 	}

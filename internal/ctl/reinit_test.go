@@ -105,6 +105,19 @@ func TestReinitFollowsBaseBackup(t *testing.T) {
 	})
 }
 
+func TestForcedReinitSaysThatTheOldDataMayBeDeletedFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.load("async")
+		f.upgradeProcesses()
+		f.setDiskUsage(30e9, 10e9)
+		f.daemons.Go(func() { f.executeReinit("") })
+		if r := f.run("", "reinit", "--force", "keeper0"); r.code != 0 || !strings.Contains(r.stdout, "DELETES IT FIRST") {
+			t.Errorf("reinit --force: %+v, want success and a warning", r)
+		}
+	})
+}
+
 func TestReinitReportsRejectionAndTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
