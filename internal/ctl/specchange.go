@@ -167,7 +167,17 @@ func warnOfSpecChange(e *env, cd *cluster.ClusterData, after cluster.Settings) {
 		e.warnf("with minSynchronousStandbys 0, commits that are made without a standby are lost if the master is lost")
 	}
 
-	if len(before.PGHBA) > 0 && after.PGHBA == nil {
+	surplus := len(cd.DBs) - 1 - int(after.MaxStandbysPerSender)
+	if surplus > 0 && after.MaxStandbysPerSender < before.MaxStandbysPerSender {
+		e.warnf("with maxStandbysPerSender %d, up to %d of the standbys are stopped and removed from the cluster",
+			after.MaxStandbysPerSender, surplus)
+	}
+	if due := keepersWithRestartDue(cd); len(due) > 0 && after.AutomaticPgRestart && !before.AutomaticPgRestart {
+		e.warnf("with automaticPgRestart, these keepers restart PostgreSQL now for an earlier change: %s",
+			strings.Join(due, ", "))
+	}
+
+	if before.PGHBA != nil && after.PGHBA == nil { // an empty list admits no client
 		e.warnf("this removes pgHBA, and its default accepts passwords from every address")
 	}
 	for _, slot := range before.AdditionalMasterReplicationSlots {
@@ -179,6 +189,11 @@ func warnOfSpecChange(e *env, cd *cluster.ClusterData, after cluster.Settings) {
 		e.warnf("the role master promotes this standby cluster. %s", failoverEffect(unreceivedCommits))
 		warnOfOtherSite(e)
 	}
+}
+
+// keepersWithRestartDue returns the sorted UIDs of the keepers whose PostgreSQL has a parameter that needs a restart.
+func keepersWithRestartDue(cd *cluster.ClusterData) []string {
+	return slices.DeleteFunc(keepersWithDB(cd), func(uid string) bool { return !cd.DBOf(uid).Status.RestartDue })
 }
 
 // standbyShortage says until when writes wait if the cluster has too few standbys for the settings, and is otherwise

@@ -149,3 +149,16 @@ func TestUpdateDryRun(t *testing.T) {
 		t.Error("update --dry-run wrote")
 	}
 }
+
+func TestUpdateWarnsOfRestartsThatItEnables(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	cd := f.data()
+	cd.Master().Status.RestartDue = true
+	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
+
+	r := f.run("", "update", "--patch", `{"automaticPgRestart": true}`)
+	if want := "restart PostgreSQL now for an earlier change: keeper1\n"; !strings.Contains(r.stderr, want) {
+		t.Errorf("got %+v, want %q", r, want)
+	}
+}
