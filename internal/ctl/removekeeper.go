@@ -89,8 +89,8 @@ func removeKeeper(e *env, uid string) error {
 // checkRemovable returns why the keeper must stay in the cluster, or nil.
 func checkRemovable(cd *cluster.ClusterData, uid string) error {
 	if cd.Upgrade().NeedsKeeper(uid) {
-		return fmt.Errorf(`keeper %s has data that the upgrade needs; run "stolonctl upgrade --finish" or `+
-			`"stolonctl upgrade --rollback" first`, uid)
+		return fmt.Errorf(`keeper %s has data that the upgrade needs; run "stolonctl upgrade --finish" or %q first`,
+			uid, status.RollbackCommand(cd))
 	}
 	if db := cd.DBOf(uid); db != nil && db.UID == cd.Cluster.Status.Master {
 		return errors.New("keeper assigned db is the current cluster master db. " + // as in 0.17

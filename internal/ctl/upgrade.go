@@ -250,7 +250,7 @@ func finishUpgrade(e *env, cd *cluster.ClusterData, u *cluster.Upgrade) error {
 	}
 	if u.In(cluster.UpgradeServed) && !cd.Master().Status.Healthy {
 		return fmt.Errorf("the master has failed, so the data of PostgreSQL %d may be the only usable copy; "+
-			`repair the master, or use "stolonctl upgrade --rollback --writes wait"`, u.From)
+			"repair the master, or use %q", u.From, status.RollbackCommand(cd))
 	}
 
 	summary := fmt.Sprintf("The keepers delete the data of PostgreSQL %d. No rollback is possible afterwards.", u.From)
@@ -308,7 +308,8 @@ const fallbackLosses = "Unlogged tables are emptied, and your own replication sl
 // describeReturnOfStandbys says when the master of a rollback has a standby again. The data that pg_upgrade has linked
 // can't be used, unlike that of the other standbys.
 func describeReturnOfStandbys(st *store.State, u *cluster.Upgrade) string {
-	required, keepOldData := max(1, int(st.Data.Cluster.Spec.Settings().MinSynchronousStandbys)), 0
+	required := max(1, int(st.Data.Cluster.Spec.Settings().MinSynchronousStandbys))
+	keepOldData := 0
 	for uid, k := range st.Data.Keepers {
 		if uid != u.Fallback && k.Status.Healthy && st.Keepers[uid].KeepsOldVersion {
 			keepOldData++
@@ -382,7 +383,7 @@ func followUpgrade(e *env, upgrade *cluster.Upgrade, wantsRollback bool) error {
 		}
 
 		if u.In(cluster.UpgradeServed) && u.Abort == "" && u.Analyzed && isRebuilt(s.State.Data) {
-			return reportUpgraded(e, u)
+			return reportUpgraded(e, s.State.Data)
 		}
 		if err := noteUpgrade(s, note); err != nil {
 			return err
@@ -393,8 +394,9 @@ func followUpgrade(e *env, upgrade *cluster.Upgrade, wantsRollback bool) error {
 
 // reportUpgraded says what is left to do once the new version has its standbys. It returns an error if a database
 // lacks statistics.
-func reportUpgraded(e *env, u *cluster.Upgrade) error {
-	e.printf("%s\n", status.UpgradeNote(u))
+func reportUpgraded(e *env, cd *cluster.ClusterData) error {
+	u := cd.Upgrade()
+	e.printf("%s\n", status.UpgradeNote(cd))
 	e.printf("Take a new base backup now: no earlier one can restore what is written to PostgreSQL %d.\n", u.To)
 	for _, note := range u.Notes {
 		e.warnf("%s", cluster.Printable(note))

@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/status"
 	"stolon/internal/store"
 )
 
@@ -29,6 +30,20 @@ func TestUpgradeRequestIsValidated(t *testing.T) {
 	}
 	if err := (&upgradeOptions{}).checkWrites(spec.Settings()); err == nil {
 		t.Error("with synchronous replication, --writes is not required")
+	}
+}
+
+func TestSuggestedRollbackIsAccepted(t *testing.T) {
+	for _, spec := range []*cluster.Spec{
+		{},
+		{SynchronousReplication: new(true)},
+		{SynchronousReplication: new(true), MinSynchronousStandbys: new(uint16(0))},
+	} {
+		command := status.RollbackCommand(&cluster.ClusterData{Cluster: &cluster.Cluster{Spec: spec}})
+		_, writes, _ := strings.Cut(command, "--writes ")
+		if err := (&upgradeOptions{writes: writes}).checkWrites(spec.Settings()); err != nil {
+			t.Errorf("%q is refused: %v", command, err)
+		}
 	}
 }
 

@@ -111,8 +111,8 @@ func Build(in Input) Report {
 	case b.isInterruptedByUpgrade():
 		summarizeUpgrade(b)
 	default:
-		if u := in.Data.Upgrade(); u != nil {
-			rep.Upgrade = UpgradeNote(u)
+		if in.Data.Upgrade() != nil {
+			rep.Upgrade = UpgradeNote(in.Data)
 		}
 		rep.Problems = append(rep.Problems, findProblems(b)...)
 		rep.Condition, rep.Summary = summarize(b)

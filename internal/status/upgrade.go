@@ -25,8 +25,9 @@ func DescribeUpgrade(u *cluster.Upgrade) string {
 	return upgradePhases[u.Phase]
 }
 
-// UpgradeNote describes an upgrade, and what the operator can do.
-func UpgradeNote(u *cluster.Upgrade) string {
+// UpgradeNote describes the upgrade that the cluster must have, and what the operator can do.
+func UpgradeNote(cd *cluster.ClusterData) string {
+	u := cd.Upgrade()
 	if u.Phase == cluster.UpgradeFinishing {
 		return "An upgrade ends when each keeper has removed the data that is no longer needed. " +
 			"If one is down, start or remove it."
@@ -35,8 +36,20 @@ func UpgradeNote(u *cluster.Upgrade) string {
 		return fmt.Sprintf("An upgrade to PostgreSQL %d is in progress: %s.", u.To, DescribeUpgrade(u))
 	}
 	return fmt.Sprintf("PostgreSQL was upgraded to %d, and %s keeps the data of %d. "+
-		"To delete that: stolonctl upgrade --finish. To return to it: stolonctl upgrade --rollback --writes wait",
-		u.To, u.Fallback, u.From)
+		"To delete that: stolonctl upgrade --finish. To return to it: %s",
+		u.To, u.Fallback, u.From, RollbackCommand(cd))
+}
+
+// RollbackCommand returns the command that rolls an upgrade back, with the safest --writes that the spec allows.
+func RollbackCommand(cd *cluster.ClusterData) string {
+	const command = "stolonctl upgrade --rollback"
+	switch settings := cd.Cluster.Spec.Settings(); {
+	case !settings.Synchronous():
+		return command
+	case settings.MinSynchronousStandbys == 0:
+		return command + " --writes asynchronous"
+	}
+	return command + " --writes wait"
 }
 
 // isInterruptedByUpgrade reports whether an upgrade has the master down on purpose.
@@ -63,7 +76,7 @@ func summarizeUpgrade(b *builder) {
 	if event.Contains(rep.Problems, event.UpgradeBlocked) {
 		rep.Condition = Down
 	}
-	rep.Summary = UpgradeNote(u)
+	rep.Summary = UpgradeNote(b.Data)
 }
 
 // subscriptionProblems reports the subscriptions that an upgrade has stopped, until they are repaired.
