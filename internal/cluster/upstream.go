@@ -38,6 +38,9 @@ func (s *StandbySettings) PrimaryAddress() string {
 		values[match[1]] = strings.Trim(match[2], "'")
 	}
 	host := cmp.Or(values["host"], values["hostaddr"])
+	if strings.Contains(host+values["port"], "=") {
+		return "" // after an empty value, libpq takes the next setting for the value, and that may be a password
+	}
 	if host == "" || values["port"] == "" {
 		return host
 	}

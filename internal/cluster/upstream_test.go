@@ -10,6 +10,8 @@ func TestPrimaryAddressHasNoSecrets(t *testing.T) {
 		"hostaddr = '::1' port=6432":             "::1 port 6432",
 		`host=a password='x \' host=secret'`:     "a",
 		`host=a password=x\ host=secret`:         "a",
+		"host= password=secret":                  "",
+		"host=a port= password=secret":           "",
 		"postgresql://repl:secret@a:6432/?x=y":   "a:6432",
 		"postgres://repl:sec/ret@a?sslmode=none": "",
 	} {
