@@ -55,7 +55,7 @@ func (rep Report) PlanRestart(only string, pending, inPlace bool) ([]RestartStep
 			}
 			steps = append(steps, step)
 		default:
-			steps = append(steps, rep.planStandbyRestart(k))
+			steps = append(steps, rep.planStandbyRestart(k, steps))
 		}
 	}
 	return steps, nil
@@ -84,10 +84,14 @@ func (rep Report) planMasterRestart(k Keeper, pending, inPlace bool) (RestartSte
 	return step, nil
 }
 
-func (rep Report) planStandbyRestart(k Keeper) RestartStep {
+// planStandbyRestart returns the step that follows the earlier ones.
+func (rep Report) planStandbyRestart(k Keeper, earlier []RestartStep) RestartStep {
 	canReplace := func(other Keeper) bool {
 		eligible := other.Sync == SyncStandby || other.Sync == Potential
-		return other.UID != k.UID && eligible && other.isServing() && other.State != CatchingUp
+		// After a restart, a standby receives nothing until it has replayed its backlog.
+		isRestarted := slices.ContainsFunc(earlier, func(step RestartStep) bool { return step.Keeper == other.UID })
+		confirmsCommits := other.State == Streaming || (other.State == Replaying && !isRestarted)
+		return other.UID != k.UID && eligible && confirmsCommits
 	}
 	if k.Sync == SyncStandby && !slices.ContainsFunc(rep.Keepers, canReplace) {
 		return RestartStep{Keeper: k.UID, Impact: "writes wait until it is back"}

@@ -61,3 +61,16 @@ func TestPlanRestart(t *testing.T) {
 		}
 	}
 }
+
+func TestRestartedStandbyWithBacklogDoesNotConfirmCommits(t *testing.T) {
+	rep := status.Report{Keepers: []status.Keeper{
+		{UID: "backlog", Role: status.Standby, Sync: status.Potential, State: status.Replaying},
+		{UID: "sync", Role: status.Standby, Sync: status.SyncStandby, State: status.Streaming},
+	}}
+	for only, want := range map[string]string{"": "writes wait until it is back", "sync": "no client notices"} {
+		plan, err := rep.PlanRestart(only, false, false)
+		if err != nil || plan[len(plan)-1].Impact != want {
+			t.Errorf("restart of %q: got %+v, %v, want %q for the last step", only, plan, err, want)
+		}
+	}
+}
