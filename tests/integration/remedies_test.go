@@ -124,3 +124,24 @@ func TestDoctorsCommandsChangeParameters(t *testing.T) {
 		k.SQL().AwaitQuery(waitTimeout, "show max_files_per_process", "900")
 	}
 }
+
+// A logical upgrade creates a subscription in each database, also in one without tables.
+func TestSubscriptionInEmptyDatabaseIsNoProblem(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(nil)})
+	c.AwaitHealthy(waitTimeout, 1)
+	c.Keepers[0].SQL().Query("create database empty")
+	sql := c.Keepers[0].SQL().With("dbname=empty")
+	awaitReport := func() {
+		t.Helper()
+		c.Ctl("restart", "--yes", "--all") // a new postmaster gets a checkup at once
+		awaitProblem(t, c, "Subscription s in database empty")
+	}
+
+	sql.Query("create subscription s connection 'host=/nonexistent' publication p with (connect = false)")
+	awaitReport()
+	sql.Query("alter subscription s enable")
+	c.AwaitResolved(waitTimeout, "status", event.SubscriptionStopped)
+	sql.Query("create table t (n int)")
+	awaitReport()
+}

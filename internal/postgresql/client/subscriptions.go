@@ -30,13 +30,16 @@ func selectSubscriptions(dest *[]subscription) queryFunc {
 }
 
 // stoppedSubscriptions names the subscriptions that have no table, which is how pg_upgrade leaves them. Enabling one
-// doesn't change that, and one that an operator has disabled keeps its tables. Only a subscription's own database
-// knows its tables; if that can't be queried, the subscription counts as stopped while it is disabled.
+// doesn't change that, and one that an operator has disabled keeps its tables. An enabled one in a database without
+// tables has nothing to miss. Only a subscription's own database knows its tables; if that can't be queried, the
+// subscription counts as stopped while it is disabled.
 func (c *Client) stoppedSubscriptions(ctx context.Context, subscriptions []subscription) (names []string) {
-	const query = "select not exists (select from pg_subscription_rel where srsubid = $1)"
+	const query = `
+		select not exists (select from pg_subscription_rel where srsubid = $1) and (not $2::bool
+			or exists (select from pg_class where oid >= 16384 and relkind in ('r', 'p') and relpersistence <> 't'))`
 	for _, s := range subscriptions {
 		var stopped bool
-		if err := c.runCheck(ctx, c.local.in(s.database), selectValue(&stopped, query, s.oid)); err != nil {
+		if err := c.runCheck(ctx, c.local.in(s.database), selectValue(&stopped, query, s.oid, s.enabled)); err != nil {
 			stopped = !s.enabled
 		}
 		if stopped {
