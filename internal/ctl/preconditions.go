@@ -16,13 +16,11 @@ func (e *env) checkLeader() error {
 	return e.store.CheckLeader(ctx)
 }
 
-// warnIfNoSentinel warns if no sentinel is running that could act on a change, and reports whether it has.
-func (e *env) warnIfNoSentinel() bool {
-	if !errors.Is(e.checkLeader(), store.ErrNoSentinel) {
-		return false
+// warnIfNoSentinel warns if no sentinel is running that could act on a change.
+func (e *env) warnIfNoSentinel() {
+	if errors.Is(e.checkLeader(), store.ErrNoSentinel) {
+		e.warnf("no sentinel is running, so this takes effect when one is started")
 	}
-	e.warnf("no sentinel is running, so this takes effect when one is started")
-	return true
 }
 
 // checkNotPaused returns an error if the cluster is paused, because no sentinel would act on a change. If the store
