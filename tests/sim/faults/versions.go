@@ -70,7 +70,7 @@ func FinishUpgrade(w *world.World) {
 func DiscardDataAhead(w *world.World) error {
 	for _, p := range w.Processes(world.Keeper) {
 		info := w.Store.State().Keepers[p.Name]
-		isAhead := info.Refuses != nil && strings.Contains(info.Refuses.Text, "is ahead of db")
+		isAhead := info.Refuses != nil && strings.Contains(info.Refuses.Text, "is ahead of keeper")
 		if !isAhead || info.BootUUID != p.ID || p.Dead() {
 			continue
 		}
