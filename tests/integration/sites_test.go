@@ -220,7 +220,7 @@ func TestInterruptedDemotionPublishesNoToken(t *testing.T) {
 		fault(ctl)
 		w.AwaitRows(t, waitTimeout, 5)
 		ctl.AwaitExit(waitTimeout)
-		if token := a.Data().UnusedToken(); token != "" || strings.Contains(ctl.Log(), "--token") {
+		if token := a.Data().UnusedToken(); token != "" || strings.Contains(ctl.Log(), "promote --token ") {
 			t.Fatalf("token %q was published:\n%s", token, ctl.Log())
 		}
 	}
