@@ -73,7 +73,7 @@ func reportOf(c *harness.Cluster, k *harness.Keeper) cluster.PostgresState {
 
 func TestCrashRecoveryIsAwaitedWhileItAdvances(t *testing.T) {
 	t.Parallel()
-	c, master, _ := startWithWALToReplay(t)
+	c, master, standby := startWithWALToReplay(t)
 	postmaster, db := master.Postmaster(), c.DB(master).UID
 
 	startup := crashAndStopRecovery(t, master)
@@ -90,7 +90,9 @@ func TestCrashRecoveryIsAwaitedWhileItAdvances(t *testing.T) {
 	c.AwaitHistory(waitTimeout, master.UID+": PostgreSQL started again: one of its processes had crashed")
 	c.AwaitHealthy(waitTimeout, 2)
 
-	// A recovery that stalls is not awaited.
+	// A recovery that stalls is not awaited. Without WAL to replay, it might end before it is stopped.
+	master.SQL().Query("insert into bulk select generate_series(1, 1000000)")
+	c.AwaitCaughtUp(waitTimeout, master, standby)
 	stalled := crashAndStopRecovery(t, master)
 	c.AwaitNewMaster(waitTimeout, master)
 	_ = unix.Kill(stalled, unix.SIGCONT) // it may have been terminated

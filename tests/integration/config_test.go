@@ -53,9 +53,9 @@ func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 			t.Errorf("%s: PostgreSQL was started with what it refuses", k.UID)
 		}
 	}
-	if _, output, _ := c.RunCtl("", "update", "-p", `{"pgParameters":null,"pgHBA":null}`); strings.Contains(output,
-		"WARNING") {
-		t.Errorf("update still complains when all is taken back: %s", output)
+	_, output, _ := c.RunCtl("", "update", "-p", `{"pgParameters":null,"pgHBA":null}`)
+	if strings.Count(output, "WARNING") != 1 || !strings.Contains(output, "WARNING: this removes pgHBA") {
+		t.Errorf("update removes the rejected settings; want only the warning about the default pgHBA: %s", output)
 	}
 	noProblems := func() {
 		t.Helper()
