@@ -174,7 +174,7 @@ func (c *credentials) adopt(next passwordSet, changed mono.Signal) error {
 	replicationChanged := next.replication.current != old.replication.current
 	if superuserChanged || replicationChanged {
 		next.Version++
-		c.opts.Client.SetPassword(next.superuser.current, next.superuser.previous)
+		c.opts.Client.SetPassword(next.superuser.current)
 		defer changed.Notify()
 	}
 

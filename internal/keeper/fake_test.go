@@ -431,7 +431,7 @@ func (f fakeClient) RequestStandbyFeedback(context.Context) error {
 
 func (f fakeClient) SetRequestTimeout(time.Duration) {}
 
-func (f fakeClient) SetPassword(string, string) {}
+func (f fakeClient) SetPassword(string) {}
 
 func (f fakeClient) SetRoles(context.Context, postgresql.Roles) error {
 	return f.do("roles", func() {})

@@ -41,7 +41,7 @@ type Client interface {
 	Checkpoint(ctx context.Context, unlogged bool) error
 
 	SetRequestTimeout(timeout time.Duration)
-	SetPassword(current, previous string)
+	SetPassword(password string)
 	SetRoles(ctx context.Context, r postgresql.Roles) error
 
 	Show(ctx context.Context, name string) (string, error)

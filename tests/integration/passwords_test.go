@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"stolon/internal/postgresql/conf"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
 )
@@ -86,11 +87,18 @@ func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 		master.SQL().AwaitQuery(waitTimeout, fmt.Sprintf(streaming, now), "2")
 	}
 
-	// Step 1.
+	// Step 1, with a mistake that the operator corrects. Each keeper can still log in to its own instance.
 	for _, k := range []*harness.Keeper{standby, remote} {
-		mark := k.Mark()
-		writePasswords(k, newSuperuser, newReplication)
-		k.AwaitLog(waitTimeout, mark, "passwords have changed")
+		for _, suffix := range []string{"mistyped", ""} {
+			mark := k.Mark()
+			writePasswords(k, newSuperuser+suffix, newReplication+suffix)
+			k.AwaitLog(waitTimeout, mark, "passwords have changed")
+		}
+
+		sessions := "from pg_stat_activity where application_name = '" + conf.KeeperApplicationName + "'"
+		now := k.SQL().Query("select now()::text")
+		k.SQL().Query("select pg_terminate_backend(pid) " + sessions)
+		k.SQL().AwaitQuery(waitTimeout, "select count(*) > 0 "+sessions+" and backend_start > '"+now+"'", "true")
 	}
 	wantBothReconnect()
 	if out, err := onHost(standby, "~/pgbackrest-on-master backup"); err == nil {

@@ -80,9 +80,9 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 	}, nil
 }
 
-// SetPassword sets the superuser's password for new connections. previous is tried if current is
-// rejected.
-func (c *Client) SetPassword(current, previous string) { c.server.setPasswords(current, previous) }
+// SetPassword sets the superuser's password for new local connections. If it is rejected, the last few are tried: a
+// standby's roles change only with its primary's, and an operator may correct a password before that.
+func (c *Client) SetPassword(password string) { c.server.addPassword(password) }
 
 // SetRequestTimeout sets the timeout of each query, unless Options.RequestTimeout is higher.
 func (c *Client) SetRequestTimeout(timeout time.Duration) { c.server.specTimeout.Store(int64(timeout)) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -120,6 +121,9 @@ func (e endpoint) once(ctx context.Context, f queryFunc) error {
 	return s.run(ctx, f)
 }
 
+// maxEarlierPasswords limits the failed logins of one connection to the local server.
+const maxEarlierPasswords = 5
+
 // localServer connects to the local postmaster, and holds the superuser's current passwords.
 type localServer struct {
 	dataDir string
@@ -131,17 +135,18 @@ type localServer struct {
 	specTimeout atomic.Int64
 
 	mu        sync.Mutex
-	passwords []string
+	passwords []string // the newest first
 }
 
 func (l *localServer) requestTimeout() time.Duration {
 	return max(l.minTimeout, time.Duration(l.specTimeout.Load()))
 }
 
-func (l *localServer) setPasswords(passwords ...string) {
+func (l *localServer) addPassword(password string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.passwords = passwords
+	others := slices.DeleteFunc(slices.Clone(l.passwords), func(other string) bool { return other == password })
+	l.passwords = append([]string{password}, others[:min(len(others), maxEarlierPasswords)]...)
 }
 
 func (l *localServer) currentPasswords() []string {

@@ -251,7 +251,7 @@ func (c Client) CancelRecoveryConflicts(ctx context.Context) (int, error) { retu
 func (c Client) SetRequestTimeout(time.Duration) {}
 
 // SetPassword does nothing: there is no authentication.
-func (c Client) SetPassword(_, _ string) {}
+func (c Client) SetPassword(string) {}
 
 // SetRoles writes a WAL record, and fails on a standby.
 func (c Client) SetRoles(ctx context.Context, _ postgresql.Roles) error {

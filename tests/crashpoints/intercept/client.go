@@ -21,7 +21,7 @@ type clientReader interface {
 	PendingRestart(ctx context.Context) (map[string]string, error)
 	ProbeConnection(ctx context.Context) error
 	Sample(ctx context.Context) (postgresql.Sample, error)
-	SetPassword(current, previous string)
+	SetPassword(password string)
 	SetRequestTimeout(timeout time.Duration)
 	Show(ctx context.Context, name string) (string, error)
 	Slots(ctx context.Context) ([]postgresql.Slot, error)
