@@ -28,6 +28,7 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 	var measuredAt mono.Time
 	var dueAt mono.Time
 	var checkedPID int
+	var checkedPrimary bool
 	var asides []cluster.Aside
 	var hadAsides bool
 	var collations map[string]string // an election needs those of a master that has failed
@@ -36,8 +37,9 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 		now := k.opts.Clock()
 		report := k.status.load().instance
 		restarted := report.Sampled && report.PID != checkedPID
-		if restarted {
-			checkedPID = report.PID
+		promoted := report.Sampled && report.Primary && !checkedPrimary // some facts exist only on a primary
+		if restarted || promoted {
+			checkedPID, checkedPrimary = report.PID, report.Primary
 		} else if now < dueAt && report.HasAsides == hadAsides {
 			continue
 		}

@@ -77,6 +77,13 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 	app.Query("select pg_create_logical_replication_slot('consumer', 'pgoutput')")
 	app.Query("select pg_create_physical_replication_slot('other_site')")
 
+	// The owner of a database can shadow a function, and choose the role of all sessions.
+	app.Query(`create function format(text, name, pg_lsn) returns text language sql as $$select 'exit 1'$$`)
+	u.sql.Query("create role owner")
+	u.sql.Query("create database owned owner owner")
+	owned := u.sql.With("dbname=owned")
+	owned.Query("create table of_superuser as select 1 as n; set role owner; alter database owned set role = owner")
+
 	publisher := externalPrimary(t, logical).SQL()
 	writer := harness.StartWriter(publisher)
 	writer.Throttle(10 * time.Millisecond)
@@ -105,10 +112,14 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 		`database "a'=\\": vacuumdb`, "planted")...)
 	u.wantServing(u.to)
 	app.AwaitQuery(waitTimeout, "select count(last_analyze) from pg_stat_user_tables", "2")
+	owned.AwaitQuery(waitTimeout, "select count(last_analyze) from pg_stat_user_tables", "1")
 	u.shell(`psql -X -v ON_ERROR_STOP=1 -f "$script" "$db"`, "db="+u.sql.ConnInfo(),
 		"script="+filepath.Join(u.master().DataDir, "pg_upgrade", "update_extensions.sql"))
 
 	u.run(0, []string{"upgrade", "--finish", "--yes"})
+	u.awaitStoppedSubscriptions("busy idle")
+	u.AwaitHealthy(upgradeTimeout, 2)
+	u.run(0, []string{"switchover", "--yes"})
 	u.awaitStoppedSubscriptions("busy idle")
 	publisher.Query("insert into rows values (2)")
 	u.shell(export+repairSubscriptionScript, db, "sub=busy")

@@ -44,6 +44,10 @@ const (
 	maxAnalyzeErrors = 10
 )
 
+// upgradeSessionOptions override what the owner of a database may have set for all of its sessions. With another role,
+// pg_upgrade would fail after its check has passed, and vacuumdb would skip tables without an error.
+const upgradeSessionOptions = "-c synchronous_commit=local -c statement_timeout=0 -c lock_timeout=0 -c role=none"
+
 // schemaParameters are the user's parameters on which the restore of a schema may depend, apart from those of
 // extensions. Others, such as shared_buffers or statement_timeout, could only harm pg_upgrade.
 var schemaParameters = strings.Fields(`shared_preload_libraries dynamic_library_path extension_control_path wal_level
@@ -262,8 +266,7 @@ func (u *Upgrader) command(name string, o postgresql.UpgradeOptions) proc.Comman
 	return proc.Command{
 		Name: name, Major: o.To, Args: []string{"--username", o.Superuser},
 		Secret: conf.PassfileLine("*", "*", o.Superuser, o.Password),
-		Env: append(u.marker(), "PGPASSFILE="+proc.SecretPath,
-			"PGOPTIONS=-c synchronous_commit=local -c statement_timeout=0"),
+		Env:    append(u.marker(), "PGPASSFILE="+proc.SecretPath, "PGOPTIONS="+upgradeSessionOptions),
 	}
 }
 

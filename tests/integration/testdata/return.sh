@@ -1,4 +1,5 @@
 set -eu
+export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 "$new/psql" -q -v ON_ERROR_STOP=1 "$from" >/dev/null <<SQL
 select pg_drop_replication_slot('there');
 drop publication there;

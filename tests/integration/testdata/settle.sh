@@ -1,4 +1,5 @@
 set -eu
+export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 # The old server is down, so its slot can't be dropped. A new slot retains later
 # changes for it.
 "$new/psql" -XAtq -v ON_ERROR_STOP=1 "$to" >/dev/null <<'SQL'

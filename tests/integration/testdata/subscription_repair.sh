@@ -1,4 +1,5 @@
 set -eu
+export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 psql -XAtq -v ON_ERROR_STOP=1 -v sub="$sub" -v slot="$slot" -v position="$position" "$db" >/dev/null <<'SQL'
 -- Continue after the last change that the old version has applied.
 select 'pg_' || s.oid as origin from pg_subscription s join pg_database d on d.oid = subdbid

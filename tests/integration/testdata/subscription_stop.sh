@@ -1,4 +1,5 @@
 set -eu
+export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 sql() { psql -XAtq -v ON_ERROR_STOP=1 -v sub="$sub" "$db"; }
 oid=$(sql <<<"select s.oid from pg_subscription s join pg_database d on d.oid = subdbid
 	where subname = :'sub' and datname = current_database()")
