@@ -109,8 +109,8 @@ func initEffect(e *env, old existingData, r store.Replacement) string {
 		keepers = state.Keepers
 	}
 
-	effect := "The store has no cluster to replace, so no keeper's data is discarded. If a keeper has data, no " +
-		`database is created, and "stolonctl status" says how to continue.`
+	effect := "The store has no cluster to replace, so no keeper's data is discarded. If a running keeper has data, " +
+		`no database is created, and "stolonctl status" says how to continue.`
 	if r.DiscardData {
 		effect = discardEffect(e, old, r, keepers)
 	}

@@ -245,6 +245,30 @@ func TestInitOnEmptiedStoreKeepsTheData(t *testing.T) {
 	awaitRecovered(t, c, "1")
 }
 
+// A new keeper is the only one that runs when a job initializes the emptied store, so it creates an empty database. The
+// others keep their data, and status shows how to return to it.
+func TestKeepersThatMissTheInitKeepTheirData(t *testing.T) {
+	t.Parallel()
+	c, _ := withoutInitialSpec(t)
+	master, standby := pair(c)
+	master.KillBoth()
+	standby.KillBoth()
+	wipe(t, c)
+
+	empty := c.AddKeeper()
+	empty.Start()
+	c.Ctl("init", "--yes", "--if-not-exists", "--file", c.WriteSpec(harness.FastSpec(nil)))
+	c.AwaitMaster(waitTimeout, empty)
+
+	master.Start()
+	standby.Start()
+	adopt := c.AwaitRemedy(waitTimeout, "status", event.AdoptCommand(master.UID))
+	untouched(t, c)
+	c.Paste(waitTimeout, adopt)
+	c.AwaitHealthy(2*waitTimeout, 3)
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, allRows, "1")
+}
+
 // The store is wiped and no cluster is initialised. Clients are disconnected, PostgreSQL keeps
 // running, and restoring the cluster data recovers the cluster.
 func TestWipedStoreWithoutInitialSpec(t *testing.T) {

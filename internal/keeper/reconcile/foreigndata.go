@@ -47,7 +47,8 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 	case cluster.InitResync:
 		followed := conf.Followed(in.Data, db)
 		if followed != nil && followed.Status.SystemID != in.Observed.SystemID {
-			return resyncOverForeignData(dataOwner(in), clusterUID, in.Data.NameOf(followed.UID), dataDir), true
+			source := in.Data.NameOf(followed.UID)
+			return resyncOverForeignData(dataOwner(in), clusterUID, source, in.Process.KeeperUID, dataDir), true
 		}
 	}
 	return Reason{}, false

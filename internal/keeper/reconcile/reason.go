@@ -125,10 +125,12 @@ func initOverForeignData(owner, cluster, keeper, dataDir string) Reason {
 		with(restoreClusterData("cluster data that belongs to this data"), adoptData(keeper), startOver)
 }
 
-func resyncOverForeignData(owner, cluster, followed, dataDir string) Reason {
+func resyncOverForeignData(owner, cluster, followed, keeper, dataDir string) Reason {
+	adopt := lastResort("replace the cluster with the data of this keeper, if that was the last master",
+		event.AdoptCommand(keeper))
 	return Because("the local data belongs to %s, not to cluster %s, whose data on %s would replace it: "+
-		"was the store swapped? The data is left untouched", owner, cluster, followed).
-		with(moveDataAway(dataDir))
+		"was the store wiped or swapped? The data is left untouched", owner, cluster, followed).
+		with(restoreClusterData("cluster data that belongs to this data"), adopt, moveDataAway(dataDir))
 }
 
 func noExistingData(dataDir string) Reason {

@@ -121,7 +121,7 @@ func keepRoleOfData(newest cluster.KeeperInfo, role cluster.Role) []event.Action
 		return []event.Action{
 			{Do: "start the keeper of the last master, because the newest data is a standby's"},
 			{
-				Do:      "if this was a standby cluster, fill in its standbyConfig so that it is not promoted",
+				Do:      "continue as a standby cluster, if this was one, fill in its standbyConfig",
 				Command: adoptWith(`"role":"standby","standbyConfig":{...}`),
 			},
 		}
