@@ -73,7 +73,8 @@ func (c *Cluster) contenders(by method) []*Member {
 		return c.Select(func(m *Member) bool { return m.IsStandby && m.CanBeMaster && (m.InSync || !c.Synchronous()) })
 	case byLosslessFailover:
 		return slices.DeleteFunc(c.Candidates(), func(m *Member) bool {
-			return m.Keeper.DiskDegraded.Active || (!c.Synchronous() && !c.receivesWAL(m))
+			mayFailLikeMaster := c.Master.Keeper.DiskUnwritable.Active && m.Keeper.DiskDegraded.Active
+			return mayFailLikeMaster || (!c.Synchronous() && !c.receivesWAL(m))
 		})
 	}
 	return c.Candidates()

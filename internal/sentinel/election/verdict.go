@@ -72,8 +72,8 @@ type method int
 const (
 	// byFailover elects the best candidate.
 	byFailover method = iota
-	// byLosslessFailover is for a master that could continue. Its successor must be no worse: it gets all of the WAL,
-	// and has no degraded disk.
+	// byLosslessFailover is for a master that could continue. Its successor must be no worse: it gets all of the WAL
+	// and, if a disk of the master can't be written, has no degraded disk.
 	byLosslessFailover
 	// bySwitchover is for a master that can be shut down, and then follows its successor.
 	bySwitchover
