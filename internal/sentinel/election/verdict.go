@@ -36,6 +36,7 @@ const (
 	ServesWithoutKeeper Delay = "not replacing the master: it serves clients, although its keeper is silent"
 	AwaitingRecovery    Delay = "not replacing the master yet: its PostgreSQL has failInterval to answer again"
 	AwaitingCandidate   Delay = "not replacing the master yet: the keepers that could take over have been silent too"
+	NoCandidate         Delay = "not replacing the master: no standby can be elected"
 )
 
 // The values of Verdict.WhyTolerated.
@@ -248,7 +249,7 @@ func (c *Cluster) delay(e evidence) Delay {
 	case cause == detector.KeeperSilent:
 		// Another leader that has timed the silence may have had evidence of service.
 		if master.Liveness == detector.FailedEarlier || !slices.ContainsFunc(c.Candidates(), c.outlivedMaster) {
-			return AwaitingCandidate
+			return c.lackOfCandidate()
 		}
 	case cause == detector.Unresponsive || cause == detector.ConnectionsStall:
 		if !c.Timer.Expired(c.newSampleDeadline()) {
@@ -257,9 +258,17 @@ func (c *Cluster) delay(e evidence) Delay {
 	}
 
 	if !c.hasReportingCandidate() {
-		return AwaitingCandidate
+		return c.lackOfCandidate()
 	}
 	return ""
+}
+
+// lackOfCandidate returns the delay of a failover for which no candidate is available.
+func (c *Cluster) lackOfCandidate() Delay {
+	if len(c.Candidates()) == 0 {
+		return NoCandidate
+	}
+	return AwaitingCandidate
 }
 
 // verdictDeadlines returns the deadlines of this file.
