@@ -39,7 +39,11 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 		v.SwitchoverRefusals, v.UnforcedRefusal = switchover.Refusals(d.members())
 		v.ReportedOutage = in.ReportedOutage(v.SilentKeepers, v.SilentProxies)
 		addJudgement(v, d)
-		v.KeptWithoutKeeper = slices.Contains(v.SilentKeepers, master.Spec.KeeperUID) && isKeptWithoutKeeper(in, state)
+
+		// The last evidence of service outlasts the master's PostgreSQL by up to failInterval.
+		isDown := v.Outage == cluster.OutageUnreachable || v.Outage == cluster.OutageNotReady
+		isSilent := slices.Contains(v.SilentKeepers, master.Spec.KeeperUID)
+		v.KeptWithoutKeeper = isSilent && !isDown && isKeptWithoutKeeper(in, state)
 	}
 	return v, nextWake(d)
 }
