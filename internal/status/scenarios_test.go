@@ -63,6 +63,13 @@ var scenarios = []struct {
 		p.Waiting = 41
 		s.Proxies["db1-0c2e9b1f"] = p
 	}},
+	// The proxies were fenced for a failover, but its successor has stopped being the faster way.
+	{"fenced_but_kept", status.Interrupted, func(s *fixture) {
+		s.verdicts.Cause = "the master's PostgreSQL has crashed"
+		s.verdicts.Waiting = "not replacing the master: no standby would serve clients sooner"
+		s.Data.Proxy.Spec.MasterDBUID, s.Data.Proxy.Generation = "", 5
+		*s.postgres("keeper0") = cluster.PostgresState{UID: "db0", Generation: 2}
+	}},
 	{"standbys_killed", status.Down, func(s *fixture) {
 		s.verdicts.NeedsOperator = true
 		s.silenceKeeper("keeper1", 12*time.Second)

@@ -149,6 +149,8 @@ func describeMasterChange(b *builder, master Keeper) string {
 		return describeWait(b, master)
 	case b.report.Failover.Impossible:
 		return fmt.Sprintf("The master %s has failed, and no keeper can take over.", master.UID)
+	case b.verdicts.Waiting != "":
+		return describeWait(b, master)
 	}
 
 	successor := cmp.Or(b.report.Failover.Successor, "another keeper")
