@@ -65,6 +65,7 @@ func (c *Cluster) awaitsLostStandby(e evidence) bool {
 func (c *Cluster) NeedsOperator(o cluster.Outage, v Verdict) bool {
 	reports := c.Master.Liveness.Reports()
 	isAboutToBeRouted := o == cluster.OutageFenced && reports && c.Master.ReportedHealthy() && v.Failure == ""
+	recoversInPlace := o == cluster.OutageNotReady || v.Tolerated == RepeatedCrashes
 
 	switch {
 	case o == cluster.NoOutage, o == cluster.OutageNotEnabled, isAboutToBeRouted:
@@ -79,7 +80,7 @@ func (c *Cluster) NeedsOperator(o cluster.Outage, v Verdict) bool {
 		return true
 	case v.Failure != "":
 		return len(c.Candidates()) == 0 && !c.AwaitsCatchUp()
-	case v.Tolerated != "" && o != cluster.OutageNotReady: // a master that has crashed recovers in place
+	case v.Tolerated != "" && !recoversInPlace:
 		return true
 	case !reports, o == cluster.OutageUnreachable: // the master is replaced if this lasts
 		return len(c.Successors()) == 0

@@ -44,6 +44,7 @@ const (
 	NoBetterSuccessor Delay = "not replacing the master: no standby would serve clients sooner"
 	InCooldown        Delay = "not replacing the master: it was recently moved for the same cause"
 	ServiceClaimed    Delay = "not replacing the master: a proxy without the store claims to be served by it"
+	NoSwitchover      Delay = "not replacing the master: no switchover can start (see stolonctl switchover --dry-run)"
 )
 
 // Verdict says whether the master is replaced (protocol.md F2). At most one of Failure, Move and Tolerated is set, and

@@ -154,7 +154,7 @@ func assess(d *draft) (*election.Cluster, election.Verdict) {
 	reportProxyProblems(d)
 
 	c := d.members()
-	verdict := c.Judge()
+	verdict := judge(d, c)
 	if verdict.Failure == "" && c.Master.ConvergenceTimedOut {
 		d.wait(c.Master.Event(event.MasterNotConverged, ""))
 	}

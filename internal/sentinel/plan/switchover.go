@@ -6,6 +6,16 @@ import (
 	"stolon/internal/sentinel/switchover"
 )
 
+// judge returns the verdict about the master. It has a Move only if a switchover is in progress or can start, so that
+// the leader announces no change of master that it doesn't make (protocol.md F4).
+func judge(d *draft, c *election.Cluster) election.Verdict {
+	verdict := c.Judge()
+	if verdict.Move != "" && d.records.Switchover == nil && switchover.AutomaticTarget(c) == nil {
+		return election.Verdict{Tolerated: verdict.Move, WhyTolerated: election.NoSwitchover}
+	}
+	return verdict
+}
+
 // advanceSwitchover applies the next step of a switchover. It reports whether the pass must change
 // nothing else.
 func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) bool {

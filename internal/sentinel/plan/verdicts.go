@@ -51,7 +51,7 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 // addJudgement adds the decision about the master, and whether clients are served.
 func addJudgement(v *cluster.Verdicts, d *draft) {
 	c := d.members()
-	verdict := c.Judge()
+	verdict := judge(d, c)
 	v.Cause = string(cmp.Or(verdict.Failure, verdict.Move, verdict.Tolerated))
 	v.Waiting = string(cmp.Or(verdict.Delay, verdict.WhyTolerated))
 	v.Outage = c.Outage(v.ReportedOutage)

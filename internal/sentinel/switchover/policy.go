@@ -30,12 +30,10 @@ func (m *machine) start() Action {
 	if request := m.in.Records.Operation(cluster.OpSwitchover); request != nil {
 		return m.startRequested(request)
 	}
-	if v := m.in.Verdict; v.Move != "" && checkCluster(m.c, false) == nil {
-		for _, target := range targets(m.c) {
-			if m.c.CouldServe(target) {
-				sw := cluster.Switchover{Automatic: true, Cooldown: v.Cooldown, Timeout: UnattendedTimeout}
-				return m.begin(sw, target, string(v.Move))
-			}
+	if v := m.in.Verdict; v.Move != "" {
+		if target := AutomaticTarget(m.c); target != nil {
+			sw := cluster.Switchover{Automatic: true, Cooldown: v.Cooldown, Timeout: UnattendedTimeout}
+			return m.begin(sw, target, string(v.Move))
 		}
 	}
 	return m.startScheduled(m.in.Records.Scheduled)

@@ -72,6 +72,19 @@ func chooseTarget(
 	return nil, temporary("no standby can take over; %s", event.WithRemedy(c.ExplainNoCandidates()+loss, remedy))
 }
 
+// AutomaticTarget returns the target of the switchover for a verdict's Move, or nil if none can start now.
+func AutomaticTarget(c *election.Cluster) *election.Member {
+	if checkCluster(c, false) != nil {
+		return nil
+	}
+	for _, target := range targets(c) {
+		if c.CouldServe(target) {
+			return target
+		}
+	}
+	return nil
+}
+
 // targets returns the standbys that can take over, the preferred one first.
 func targets(c *election.Cluster) []*election.Member {
 	// Progress doesn't matter: any target replays the last record before it is elected.
