@@ -92,7 +92,7 @@ func (l Liveness) Healthy(recorded bool) bool {
 // Reports reports whether a keeper can be expected to act, and its last heartbeat to be current.
 func (l Liveness) Reports() bool { return l == Alive || l == Presumed }
 
-// Keeper returns whether a keeper is alive. No other function compares the age of a keeper's heartbeat with a timeout.
+// Keeper returns whether a keeper is alive. No other function decides that from the age of its heartbeat.
 func (d *Detector) Keeper(uid string) Liveness {
 	k, stored := d.State.Keepers[uid], d.Data.Keepers[uid]
 	timedOut, overdue := d.Timer.Expired(d.heartbeatDeadline(uid)), d.Timer.Expired(d.heartbeatDue(k))

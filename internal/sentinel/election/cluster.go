@@ -6,6 +6,7 @@
 // explanations can't disagree. rank.go orders the candidates, and gate.go delays the election until
 // their positions are final. evidence.go has what the processes observe of the master. verdict.go has the table of
 // triggers by which [Cluster.Judge] decides on that, and successor.go compares a successor with the master.
+// service.go judges whether a master serves without its keeper, and outage.go describes the service for operators.
 package election
 
 import (

@@ -121,7 +121,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 		ForceFailed:         keeper.Status.ForceFail,
 		DisksHealthy:        d.DisksHealthy(db.Spec.KeeperUID),
 		CanBeMaster:         CanBeMaster(keeper),
-		CanBeSynchronous:    keeper.Status.CanBeSynchronousReplica == nil || *keeper.Status.CanBeSynchronousReplica,
+		CanBeSynchronous:    canBeSynchronous(keeper),
 		WithholdsGrants:     d.WithholdsGrants(db.Spec.KeeperUID),
 		Legacy:              obs.IsLegacy(),
 		Leaving:             obs.Info.Draining || obs.Info.Stopping || reinitializing,
@@ -250,4 +250,9 @@ func HasMasterRole(db *cluster.DB) bool {
 // CanBeMaster reports whether the keeper's flags allow it to run the master.
 func CanBeMaster(k *cluster.Keeper) bool {
 	return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster
+}
+
+// canBeSynchronous reports whether the keeper's flags allow it to run a synchronous standby.
+func canBeSynchronous(k *cluster.Keeper) bool {
+	return k.Status.CanBeSynchronousReplica == nil || *k.Status.CanBeSynchronousReplica
 }

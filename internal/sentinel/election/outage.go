@@ -98,8 +98,7 @@ func (c *Cluster) expectsSyncStandbys() bool {
 
 	var running int
 	for uid, k := range c.Data.Keepers {
-		allowed := k.Status.CanBeSynchronousReplica == nil || *k.Status.CanBeSynchronousReplica
-		if uid != c.Master.KeeperUID && allowed && c.Detector.Keeper(uid).Reports() {
+		if uid != c.Master.KeeperUID && canBeSynchronous(k) && c.Detector.Keeper(uid).Reports() {
 			running++
 		}
 	}

@@ -8,14 +8,14 @@ import (
 	"stolon/internal/sentinel/detector"
 )
 
-// outage is what clients must expect from a master that stays, or from its successor. A change of master helps if the
-// successor's outage is less than the master's (protocol.md F2).
-type outage int
+// expectedOutage is what clients must expect from a master that stays, or from its successor. A change of master helps
+// if the successor's outage is less than the master's (protocol.md F2).
+type expectedOutage int
 
 // The outages, from the least to the worst.
 const (
 	// promotion lasts about a second.
-	promotion outage = iota
+	promotion expectedOutage = iota
 	// crashRecovery lasts until the master has replayed its own WAL.
 	crashRecovery
 	// catchUp lasts until a standby that is far behind has received and replayed its backlog.
@@ -31,7 +31,7 @@ const (
 )
 
 // outageWith returns what clients must expect if m replaces the master by that method.
-func (c *Cluster) outageWith(e evidence, m *Member, by method) outage {
+func (c *Cluster) outageWith(e evidence, m *Member, by method) expectedOutage {
 	standbys := slices.DeleteFunc(c.possibleSyncStandbys(), func(other *Member) bool { return other == m })
 	if by == bySwitchover && c.Master.CanBeSynchronous {
 		standbys = append(standbys, c.Master)

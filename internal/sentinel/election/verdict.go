@@ -87,7 +87,7 @@ type trigger struct {
 	symptom detector.Condition
 	delay   time.Duration
 	// outage is what clients must expect if the master stays. A successor must do better, unless it is unconditional.
-	outage   outage
+	outage   expectedOutage
 	method   method
 	cooldown cluster.CooldownCause
 }
