@@ -181,6 +181,7 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	report := o.next.Report(db)
 	if report != nil {
 		obs.Crashes.update(report.Crashes, o.now)
+		obs.Recovering.update(report.Crashed, o.now)
 	}
 	if report != nil && report.Healthy {
 		obs.Failing.update(false, o.now)

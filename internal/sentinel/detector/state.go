@@ -95,6 +95,8 @@ type DBObservation struct {
 
 	// Crashes is its PostgresState.Crashes.
 	Crashes Tracked[int] `json:",omitzero"`
+	// Recovering holds while it has not answered since the last of them.
+	Recovering Condition `json:",omitzero"`
 
 	// LastHealthy is its last healthy report, or nil.
 	LastHealthy *cluster.PostgresState

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
-	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
 )
 
@@ -84,14 +83,9 @@ func (c *Cluster) contenders(by method) []*Member {
 // no lasting connections, but each of its recoveries writes WAL.
 func (c *Cluster) receivesWAL(m *Member) bool {
 	if c.crashedDespiteSwitchover() {
-		return !c.Timer.Expired(c.reconnectExpiry(m))
+		return c.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= c.Settings.FailInterval.Duration
 	}
 	return m.Streaming && !m.Observed.Missing.Active && m.Flush.State != cluster.Stalled
-}
-
-// reconnectExpiry returns until when the last WAL that m has received shows that it reconnects between crashes.
-func (c *Cluster) reconnectExpiry(m *Member) mono.Time {
-	return m.Observed.Position.Since.Add(c.Settings.FailInterval.Duration)
 }
 
 // possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.

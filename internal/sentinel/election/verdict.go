@@ -279,7 +279,7 @@ func (c *Cluster) verdictDeadlines(e evidence) []mono.Time {
 		deadlines = append(deadlines, t.symptom.Deadline(t.delay))
 	}
 	for _, m := range c.Members {
-		deadlines = append(deadlines, c.commonSilenceDeadline(m), c.reconnectExpiry(m))
+		deadlines = append(deadlines, c.commonSilenceDeadline(m))
 	}
 	return deadlines
 }
@@ -300,12 +300,14 @@ func (c *Cluster) suspicionStands(e evidence) bool {
 func (c *Cluster) crashedDespiteSwitchover() bool {
 	crashes := c.Master.Observed.Crashes
 	wasInCooldown := c.Data.Cluster.Status.InCooldown(cluster.CooldownCrashes, c.Timer.WallAt(crashes.Since))
-	return crashes.Value > cluster.RepeatedCrashes && !wasInCooldown && !c.Timer.Expired(c.crashExpiry())
+	isRecent := c.Master.Observed.Recovering.Active || !c.Timer.Expired(c.crashExpiry())
+	return crashes.Value > cluster.RepeatedCrashes && !wasInCooldown && isRecent
 }
 
-// crashExpiry returns until when the master's last crash counts as recent.
+// crashExpiry returns until when the master's last crash counts as recent, once it has recovered.
 func (c *Cluster) crashExpiry() mono.Time {
-	return c.Master.Observed.Crashes.Since.Add(c.Settings.FailInterval.Duration)
+	observed := c.Master.Observed
+	return max(observed.Crashes.Since, observed.Recovering.Since).Add(c.Settings.FailInterval.Duration)
 }
 
 // diskIsOnlySlow reports whether a write to a disk of the master doesn't return, but new WAL is still written.
