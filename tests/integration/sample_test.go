@@ -72,6 +72,12 @@ func TestSampleNeedsNothingOptional(t *testing.T) {
 		exec("rollback")
 	}
 
+	// The reconciler asks for these before each step, also before a promotion.
+	exec("begin; lock pg_settings")
+	_, err := n.client.PendingRestart(short(t))
+	n.must(err)
+	exec("rollback")
+
 	status := filepath.Join(n.options.DataDir, "pg_wal", "archive_status")
 	n.must(os.Chmod(status, 0o300))
 	wantSample("archive_status can't be listed")

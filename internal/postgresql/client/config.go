@@ -36,7 +36,9 @@ func (c *Client) ConfigLoadedBefore(ctx context.Context, t time.Time) (before bo
 
 // PendingRestart returns the current values of the parameters whose change is waiting for a restart.
 func (c *Client) PendingRestart(ctx context.Context) (current map[string]string, err error) {
-	err = c.shared.run(ctx, selectMap(&current, "select name, setting from pg_settings where pending_restart"))
+	// Any user can lock the view pg_settings, and a standby keeps that lock until its promotion (protocol.md K21).
+	const query = "select name, setting from pg_show_all_settings() where pending_restart"
+	err = c.shared.run(ctx, selectMap(&current, query))
 	if err != nil {
 		return nil, fmt.Errorf("list the parameters that are pending a restart: %w", err)
 	}
