@@ -98,6 +98,24 @@ func TestCrashRecoveryIsAwaitedWhileItAdvances(t *testing.T) {
 	_ = unix.Kill(stalled, unix.SIGCONT) // it may have been terminated
 }
 
+// PostgreSQL's own recovery hangs like this if a fast shutdown coincides with its beginning.
+func TestOldMasterIsStoppedDespiteAHangingCrashRecovery(t *testing.T) {
+	t.Parallel()
+	c, master, _ := startWithWALToReplay(t)
+	mark := master.Mark()
+	startup := crashAndStopRecovery(t, master)
+	harness.AwaitEvery(t, 10*time.Millisecond, waitTimeout, "replay begins", func() (string, bool) {
+		runBriefly(startup)
+		return "", master.Logged(mark, "redo starts at")
+	})
+
+	c.AwaitNewMaster(waitTimeout, master)
+	c.AwaitHealthy(2*waitTimeout, 2)
+	if master.Logged(mark, "postgres did not stop in time") {
+		t.Error("the old master was stopped only after the keeper's timeout")
+	}
+}
+
 // A standby accepts connections before it has replayed its WAL again. A lower position would be a loss of WAL.
 func TestStandbyReportsNoEarlierPositionAfterACrash(t *testing.T) {
 	t.Parallel()

@@ -88,6 +88,7 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	for {
 		select {
 		case <-poll.C:
+			p.abortCrashRecovery(process)
 			p.terminatePendingLogins(process)
 			archiver = p.terminateStalledArchiver(archiver)
 			p.terminateStalledSenders(process, &senders, mode)
@@ -128,6 +129,15 @@ func (p *Postmaster) requestFastShutdown(process *proc.Process) error {
 		}
 	}
 	return nil
+}
+
+// abortCrashRecovery turns a shutdown during crash recovery, which can't be a clean one, into an immediate one. If the
+// postmaster gets a fast shutdown request just as it restarts after a crash, it starts no checkpointer, and the startup
+// process waits forever for the checkpoint that ends recovery.
+func (p *Postmaster) abortCrashRecovery(process *proc.Process) {
+	if status, err := p.dir.ReadFiles(); err == nil && status.State == postgresql.InCrashRecovery {
+		_ = process.Signal(unix.SIGQUIT) // it may have exited
+	}
 }
 
 // signalArchivers sends SIGTERM to the archiver, but not to its running command.
