@@ -173,6 +173,18 @@ func TestConditionAgreesWithClients(t *testing.T) {
 		}
 	})
 
+	t.Run("logins that may not read the files fail for every role", func(t *testing.T) {
+		c, master, _ := start(t, 2, nil)
+		base := filepath.Join(master.PGDir(), "base")
+		if err := os.Chmod(base, 0); err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = os.Chmod(base, 0o700) }() // the test's directory can't be removed otherwise
+
+		awaitCondition(t, c, "down", "loginsFail", "current")
+		c.AwaitRemedy(waitTimeout, "status", "stolonctl failkeeper")
+	})
+
 	t.Run("the command that status offers moves a master that rejects all logins", func(t *testing.T) {
 		c, master, standbys := start(t, 2, nil)
 		master.SQL().Query("create table kept as select 1 as n")

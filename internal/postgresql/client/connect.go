@@ -93,6 +93,8 @@ func classifyLoginError(err error) cluster.LoginFailure {
 		return ""
 	case lacksDatabaseFiles(reply):
 		return cluster.LoginNoFiles
+	case reply.Code == "42501" && namesDataFile(reply.Message): // a permission of the file system, not of the role
+		return cluster.LoginBlocked
 	case isAuthenticationFailure(err) || isDatabaseUnavailable(err):
 		return cluster.LoginRejected
 	case reply.Code == "53300": // too_many_connections
@@ -210,8 +212,13 @@ func isDatabaseUnavailable(err error) bool {
 // lacksDatabaseFiles reports whether a login has failed because the directory of an existing database is missing, or
 // its PG_VERSION is missing or damaged. Both SQLSTATEs have other causes too, and the messages may be translated.
 func lacksDatabaseFiles(reply *pq.Error) bool {
-	namesDirectory := strings.Contains(reply.Detail, "base/") || strings.Contains(reply.Detail, "pg_tblspc/")
-	return (reply.Code == "3D000" && namesDirectory) || (reply.Code == "22023" && reply.Routine == "ValidatePgVersion")
+	lacksDirectory := reply.Code == "3D000" && namesDataFile(reply.Detail)
+	return lacksDirectory || (reply.Code == "22023" && reply.Routine == "ValidatePgVersion")
+}
+
+// namesDataFile reports whether a text of the server has the path of a database's files, or of the shared catalogs.
+func namesDataFile(text string) bool {
+	return strings.Contains(text, "base/") || strings.Contains(text, "pg_tblspc/") || strings.Contains(text, "global/")
 }
 
 // acceptsNoConnections reports whether the server is starting, stopping or recovering from a crash.
