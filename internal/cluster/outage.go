@@ -56,6 +56,9 @@ func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
 	if outage := info.PostgresState.OutageOfCommits(master); outage != NoOutage {
 		return outage
 	}
+	if info.abortsWritesForLackOfSpace() {
+		return OutageCommitsFail
+	}
 
 	hasSessions := slices.ContainsFunc(proxies, func(p ProxyInfo) bool { return p.Clients > 0 })
 	if info.PostgresState.Login.ExcludesClients() && !hasSessions {
@@ -76,6 +79,14 @@ func (k KeeperInfo) runsAsMaster(master *DB) bool {
 		return false
 	}
 	return report.Primary || master.Spec.Role == RoleStandby || k.Protocol.IsLegacy() // 0.17 doesn't report its role
+}
+
+// abortsWritesForLackOfSpace reports whether the write transactions of the keeper's instance abort on a full disk, and
+// none commits. The full disk of a primary is unwritable only then, or if logins fail (protocol.md F1).
+func (k KeeperInfo) abortsWritesForLackOfSpace() bool {
+	isExhausted := func(disk DegradedDisk) bool { return disk.State == DiskFull && disk.Unwritable }
+	report := k.PostgresState
+	return report.Primary && report.Login.Failure != LoginBlocked && slices.ContainsFunc(k.DegradedDisks, isExhausted)
 }
 
 func (v View) outageOfProxies(proxies []ProxyInfo) Outage {

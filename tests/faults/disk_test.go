@@ -230,6 +230,30 @@ func TestMasterWithFullDataVolumeStaysUntilWritesFail(t *testing.T) {
 	client.AwaitQuery(waitTimeout, "select n from counter", updates)
 }
 
+func TestStatusIsDownWhileAllWritesFailOnAFullVolume(t *testing.T) {
+	t.Parallel()
+	network.Require(t)
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, BeforeStart: mountKeeperDisks(t, "keeper0")})
+	client := c.Proxies[0].SQL()
+	client.Query("create table empty (n int)")
+	ballast := filepath.Join(c.Keepers[0].PGDir(), "base", "pgsql_tmp_ballast")
+	awaitSummary := func(want string, wantCommit bool) {
+		t.Helper()
+		harness.Await(t, waitTimeout, "status says: "+want, func() (string, bool) {
+			_, err := client.Try(waitTimeout, "insert into empty values (1)")
+			out := c.Ctl("status", "--format", "table")
+			return fmt.Sprint(err, out), (err == nil) == wantCommit && strings.Contains(out, want)
+		})
+	}
+
+	fill(t, ballast)
+	awaitSummary("down. Clients of keeper0 can't commit.", false)
+	if err := os.Remove(ballast); err != nil {
+		t.Fatal(err)
+	}
+	awaitSummary("Clients are served by keeper0.", true)
+}
+
 // Status names a slot that fills the master's disk while most of that is still free. Its command frees the space,
 // although no checkpoint is due.
 func TestSlotThatFillsTheDiskIsReportedAndDropped(t *testing.T) {

@@ -84,6 +84,8 @@ func (c *Cluster) NeedsOperator(o cluster.Outage, v Verdict) bool {
 		return true
 	case !reports, o == cluster.OutageUnreachable: // the master is replaced if this lasts
 		return len(c.Successors()) == 0
+	case o == cluster.OutageCommitsFail && c.Master.Keeper.DiskUnwritable.Active: // the trigger's delay has not ended
+		return false
 	}
 	return o != cluster.OutageFenced && o != cluster.OutageNotReady
 }
