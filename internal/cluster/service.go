@@ -47,6 +47,10 @@ func (l Login) ShowsServing() bool {
 	return l.Failure == LoginRejected || l.Failure == LoginNoSocket || l.Failure == LoginFull
 }
 
+// SparesSessions reports whether the failure is fatal, and yet existing sessions continue. The keeper ends them only
+// for LoginBroken.
+func (l Login) SparesSessions() bool { return l.IsFatal() && l.Failure != LoginBroken }
+
 // StageKind names a stage through which WAL passes.
 type StageKind string
 

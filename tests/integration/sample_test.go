@@ -144,3 +144,37 @@ func TestMasterWithoutDatabaseFilesIsReplaced(t *testing.T) {
 		})
 	}
 }
+
+// A master that lacks only the keeper's database still serves the others, but reports no position. A standby that was
+// away meanwhile may lack any number of commits.
+func TestStandbyIsNotElectedAfterLongServiceWithoutFiles(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
+	master, standbys := c.Roles()
+	master.SQL().Query("create database application")
+	client := c.Proxies[0].SQL().With("dbname=application")
+	w := harness.StartWriter(client)
+	w.Throttle(50 * time.Millisecond)
+	w.AwaitRows(t, waitTimeout, 20)
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+
+	standbys[0].KillBoth()
+	c.AwaitData(waitTimeout, "the standby has failed", func(cd *cluster.ClusterData) bool {
+		return !cd.DBOf(standbys[0].UID).Status.Healthy
+	})
+	directory := master.SQL().Query("select 'base/' || oid from pg_database where datname = 'postgres'")
+	if err := os.RemoveAll(filepath.Join(master.PGDir(), directory)); err != nil {
+		t.Fatal(err)
+	}
+	c.AwaitHistory(waitTimeout, "has lost the files of a database")
+
+	client.Query("alter role " + harness.Replication + " nologin") // as if the standby caught up slowly
+	client.Query("create table bulk as select generate_series(1, 100000)")
+	w.AwaitRows(t, waitTimeout, 200) // which takes twice proxyTimeout
+	standbys[0].Start()
+	c.AwaitData(waitTimeout, "the standby has returned", func(cd *cluster.ClusterData) bool {
+		return cd.DBOf(standbys[0].UID).Status.Healthy
+	})
+	harness.WantSameMaster(t, c, 5*time.Second)
+	w.WantAll(t, client)
+}

@@ -65,7 +65,8 @@ func (o *observer) observeService(storeRecovered bool) {
 	}
 
 	// A server that its keeper reports as down may still answer clients, with an error.
-	o.observeServedClients(report == nil || report.Healthy || report.Login.ShowsServing())
+	up := report == nil || report.Healthy || report.Login.ShowsServing() || report.Login.SparesSessions()
+	o.observeServedClients(up)
 }
 
 // observeServedClients records when the proxies last had a probe admitted and, if the master is up, served a client.
