@@ -138,14 +138,15 @@ func cancelled(t *testing.T, b kv.Backend) {
 
 func jsonNull(t *testing.T, b kv.Backend) {
 	c := store.NewClient(b, "t", "c")
+	// The write has no condition, so a slow store may apply its repetition too, at a later revision (protocol.md C7).
 	rev := Put(t, b, c.Raw().ClusterDataKey(), "null")
 	cd, got, err := c.ClusterData(t.Context())
-	if cd != nil || got != rev || err != nil {
-		t.Errorf("ClusterData() = %v, %d, %v, want nil, %d, nil", cd, got, err, rev)
+	if cd != nil || got < rev || err != nil {
+		t.Errorf("ClusterData() = %v, %d, %v, want nil, at least %d, nil", cd, got, err, rev)
 	}
 	st, err := c.State(t.Context())
-	if err != nil || st.HasData() || st.DataRevision != rev {
-		t.Errorf("State() = %+v, %v, want no data at %d", st, err, rev)
+	if err != nil || st.HasData() || st.DataRevision < rev {
+		t.Errorf("State() = %+v, %v, want no data at %d or later", st, err, rev)
 	}
 }
 
