@@ -22,10 +22,12 @@ lint_go() {
 	GOOS=darwin GOARCH=arm64 go build -o /dev/null ./cmd/stolonctl
 }
 
-# shell_scripts prints the files that have a shebang for a shell, or a directive that names one.
+# shell_scripts prints the files that have a shebang for a shell, or a directive that names one. A shebang
+# after the first line belongs to a script that the file writes.
 shell_scripts() {
-	grep -rlE '^#!.*\b(ba)?sh$|^# shellcheck shell=' build test .ci examples tests \
-		--exclude='*.go' --exclude='*.md' --exclude='*.yaml' --exclude-dir=data
+	grep -rnE '^#!.*\b(ba)?sh$|^# shellcheck shell=' build test .ci examples tests \
+		--exclude='*.go' --exclude='*.md' --exclude='*.yaml' --exclude-dir=data |
+		sed -nE 's/:(1:#!|[0-9]+:# shellcheck ).*//p' | sort -u
 }
 
 lint_scripts() {
