@@ -35,7 +35,7 @@ var nearMisses = []Scenario{
 
 	// The rules of the failure detector (suspicions.go).
 	{"only-wal-leaves-master", onlyWALLeavesMaster, requiresAsyncDetector},
-	{"master-reconnects-late", masterReconnectsLate, requiresAsyncDetector},
+	{"master-reconnects-late", masterReconnectsLate, append(requires(longProxyTimeout), requiresAsyncDetector...)},
 	{"only-keeper-knows-master", onlyKeeperKnowsMaster, requiresAsyncDetector},
 	{"keeper-returns-to-suspicion", keeperReturnsToSuspicion, requiresDetector},
 	{"master-reaches-only-store", masterReachesOnlyStore, requiresDetector},

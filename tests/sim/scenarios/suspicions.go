@@ -43,9 +43,11 @@ func onlyWALLeavesMaster(n *faults.Nemesis) {
 }
 
 // masterReconnectsLate hides the master during an outage of the store, to which its keeper returns later than
-// silenceTimeout after the others (protocol.md D2).
+// silenceTimeout after the others (protocol.md D2). proxyTimeout must outlast the outage: otherwise no standby is
+// eligible after it (S22), and a wrong suspicion causes no election.
 func masterReconnectsLate(n *faults.Nemesis) {
 	w, master := n.World, n.World.Master()
+	w.Sleep(2 * time.Second) // a keeper that begins to probe only after the outage has observed no stall of the store
 	startStore := n.StopStore()
 	reconnect := n.DisconnectFromStore(master)
 	defer w.Network.Partition(n.HostLinks(master)...)()
