@@ -27,7 +27,7 @@ func (c Cooldowns) notes(now time.Time, moveCommand string) []string {
 		case cluster.CooldownUnreachable:
 			why = "because proxies can't reach it"
 		case cluster.CooldownRollback:
-			why = "unless it crashes once more"
+			why = "by a switchover for crashes, because the last one was rolled back"
 		}
 		notes = append(notes, fmt.Sprintf("Cooldown: for another %s, the master is not moved again %s. "+
 			"To move it: %s", FormatDuration(c[cause].Sub(now)), why, moveCommand))
