@@ -405,6 +405,9 @@ func storeLostDuringLockout(n *faults.Nemesis) {
 func postmasterHangs(n *faults.Nemesis) {
 	const detectionTimeout = 15 * time.Second
 
+	// Its sessions still commit, so an asynchronous standby's keeper needs one to read its position (protocol.md S22).
+	n.World.Sleep(2 * time.Second)
+
 	master := n.World.Master()
 	defer n.Check.AllowElection()()
 	defer n.HangPostmaster(master)()
