@@ -47,6 +47,9 @@ func (c *CommonFlags) Add(fs *pflag.FlagSet) {
 		"host:port on which to serve Prometheus metrics and the daemon's health; empty for neither")
 	fs.StringVar(&c.ResourceKind, "kube-resource-kind", "",
 		"kind of the object that holds the cluster's state: configmap (required with --store-backend kubernetes)")
+	fs.BoolVar(&c.NoPodAnnotations, "kube-no-pod-annotations", false,
+		"neither write nor read the annotations of pods by which stolon 0.17 finds daemons, so that no access to pods "+
+			"is needed; only for a cluster in which 0.17 never runs")
 	fs.StringVar(&c.LogLevel, "log-level", "info", "debug, info, warn or error")
 }
 

@@ -32,14 +32,15 @@ type StoreConfig struct {
 	Password      kv.Password   // --store-password-file or the environment
 
 	// Only for Kubernetes.
-	ResourceKind string // --kube-resource-kind
-	Kubeconfig   string // --kubeconfig
-	KubeContext  string // --kube-context
-	Namespace    string // --kube-namespace
-	ClusterName  string // --cluster-name
-	Component    string // "keeper", "sentinel" or "proxy"; "" for other programs
-	Pod          string // $POD_NAME
-	Log          *zap.Logger
+	ResourceKind     string // --kube-resource-kind
+	NoPodAnnotations bool   // --kube-no-pod-annotations
+	Kubeconfig       string // --kubeconfig
+	KubeContext      string // --kube-context
+	Namespace        string // --kube-namespace
+	ClusterName      string // --cluster-name
+	Component        string // "keeper", "sentinel" or "proxy"; "" for other programs
+	Pod              string // $POD_NAME
+	Log              *zap.Logger
 }
 
 func (c StoreConfig) kubernetesAccess() kubernetes.Access {
@@ -107,7 +108,7 @@ func OpenBackend(c StoreConfig) (kv.Backend, error) {
 	case "kubernetes":
 		b, err = kubernetes.Open(kubernetes.Config{
 			Access: c.kubernetesAccess(), Cluster: c.ClusterName, Component: c.Component, Pod: c.Pod,
-			Timeout: timeout, Log: c.Log,
+			NoPodAnnotations: c.NoPodAnnotations, Timeout: timeout, Log: c.Log,
 		})
 		if err != nil {
 			return nil, fmt.Errorf("cannot create kubernetes store: %w", err)

@@ -222,6 +222,25 @@ func publishesToPod(t *testing.T, n *namespace) {
 	kvtest.WantValue(t, b, proxyKey, last)
 }
 
+// worksWithoutPods runs in a namespace whose Role allows nothing on pods.
+func worksWithoutPods(t *testing.T, n *namespace) {
+	n.server.CreatePod(n.name, "p", "proxy", "t")
+	first := proxyInfo(1, time.Second)
+	wantMessage(t, tryPut(t, n.open(asProxy("p")), proxyKey, first), `must allow "get" on "pods"`)
+
+	b := n.open(asProxy(""), func(c *kubernetes.Config) { c.NoPodAnnotations = true })
+	if pair := kvtest.Get(t, b, proxyKey); pair != nil {
+		t.Fatalf("a proxy that can't annotate its pod has written the info %s", pair.Value)
+	}
+	m := follow(t, b)
+	kvtest.Put(t, b, proxyKey, first)
+	m.await(proxyKey, first)
+
+	n.annotate(configMap, lockAnnotation, legacyLock("old"))
+	wantMessage(t, tryPut(t, b, proxyKey, proxyInfo(2, time.Second)), "0.17", "--kube-no-pod-annotations")
+	kvtest.WantValue(t, b, proxyKey, first)
+}
+
 // watchesLegacyInfos replaces a keeper by one of 0.17 while the info of the first one remains.
 func watchesLegacyInfos(t *testing.T, n *namespace) {
 	const key = "t/keepers/info/k"

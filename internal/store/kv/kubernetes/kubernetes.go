@@ -32,7 +32,7 @@ func (b *Backend) Get(ctx context.Context, key string) (*kv.Pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, stored := s.entries[name]; !stored && b.coversInfos(key) {
+	if _, stored := s.entries[name]; !stored && b.needsPods(key) {
 		if s, err = b.pods.refresh(ctx); err != nil {
 			return nil, err
 		}
@@ -58,7 +58,7 @@ func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) 
 
 func (b *Backend) readPrefix(ctx context.Context, prefix string) (*snapshot, error) {
 	s, err := b.read(ctx)
-	if err != nil || !b.coversInfos(prefix) {
+	if err != nil || !b.needsPods(prefix) {
 		return s, err
 	}
 	return b.pods.refresh(ctx)

@@ -36,8 +36,11 @@ type Config struct {
 	// Component is "keeper", "sentinel" or "proxy" for a daemon, and Pod the name of its
 	// pod. Both are empty for other programs.
 	Component, Pod string
-	Timeout        time.Duration // of one call
-	Log            *zap.Logger   // for failures of background work; nil discards them
+	// NoPodAnnotations turns off the exchange of infos with processes of 0.17, and with it every
+	// request about pods. It is safe only in a cluster in which no process of 0.17 ever runs.
+	NoPodAnnotations bool
+	Timeout          time.Duration // of one call
+	Log              *zap.Logger   // for failures of background work; nil discards them
 }
 
 // A Backend is the store of one stolon cluster.
@@ -51,8 +54,8 @@ type Backend struct {
 	log       *zap.Logger
 
 	cache  *cache
-	ownPod *ownPod // nil unless this is a daemon
-	pods   *podLister
+	ownPod *ownPod    // nil unless this is a daemon that annotates its pod
+	pods   *podLister // nil with Config.NoPodAnnotations
 
 	work                             kv.Background
 	streaming, expiring, pollingPods sync.Once
@@ -71,7 +74,8 @@ func Open(c Config) (*Backend, error) {
 	if c.Timeout <= 0 {
 		return nil, fmt.Errorf("--store-timeout must be positive, not %s", c.Timeout)
 	}
-	if c.Component != "" && c.Pod == "" {
+	annotatesPod := c.Component != "" && !c.NoPodAnnotations
+	if annotatesPod && c.Pod == "" {
 		return nil, errors.New("missing required env variable \"POD_NAME\"; set it from the pod's metadata.name")
 	}
 
@@ -85,8 +89,11 @@ func Open(c Config) (*Backend, error) {
 	}
 
 	b := newBackend(c, api, name)
-	if c.Component != "" {
-		b.ownPod = newOwnPod(api, c.Pod, c.Component)
+	if !c.NoPodAnnotations {
+		b.pods = newPodLister(api, b.cache, c.Cluster, c.Pod)
+	}
+	if annotatesPod {
+		b.ownPod = newOwnPod(api, c.Pod)
 	}
 	return b, nil
 }
@@ -104,7 +111,6 @@ func newBackend(c Config, api *client, name string) *Backend {
 		timeout:   c.Timeout,
 		log:       cmp.Or(c.Log, zap.NewNop()),
 		cache:     cache,
-		pods:      newPodLister(api, cache, c.Cluster, c.Pod),
 	}
 }
 

@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -32,8 +33,11 @@ func infoDirectory(component string) string {
 	return ""
 }
 
-// coversInfos reports whether an info key may begin with prefix.
-func (b *Backend) coversInfos(prefix string) bool {
+// needsPods reports whether a key that begins with prefix may be an info in a pod's annotation.
+func (b *Backend) needsPods(prefix string) bool {
+	if b.pods == nil {
+		return false
+	}
 	for _, component := range []string{"keeper", "sentinel", "proxy"} {
 		directory := b.root + infoDirectory(component)
 		if strings.HasPrefix(directory, prefix) || strings.HasPrefix(prefix, directory) {
@@ -168,20 +172,29 @@ func legacyInfos(pods []object, ownPod string) map[string][]byte {
 	return infos
 }
 
+var errLeaderNeedsAnnotations = errors.New("kubernetes: the leading sentinel runs 0.17, which finds daemons only by " +
+	"the annotations of their pods; stop that sentinel, or remove --kube-no-pod-annotations")
+
 // publishToPod writes the info of this daemon, if it is among ops, to its pod before t writes it
 // to the ConfigMap. It does so while 0.17 leads, and for the first info: a sentinel of 0.17 that
 // takes the lock later must find every proxy, to wait for it (protocol.md P6). Otherwise a
 // proxy requires that the lock is unchanged, so that it extends no deadline unseen by the
 // leader. For other daemons it is early enough if their next info reaches the new leader.
+//
+// With Config.NoPodAnnotations a leader of 0.17 can't find this daemon, so the info is refused
+// while there is one, and a proxy stops forwarding.
 func (b *Backend) publishToPod(ctx context.Context, t *txn, ops []kv.Op) error {
-	if b.ownPod == nil {
+	if b.component == "" {
 		return nil
 	}
 	for _, op := range ops {
-		if op.Delete || !strings.HasPrefix(op.Key, b.root+b.ownPod.directory) {
+		if op.Delete || !strings.HasPrefix(op.Key, b.root+infoDirectory(b.component)) {
 			continue
 		}
-		if t.lock.legacy() || !b.ownPod.announces(op.Value) {
+		if b.ownPod == nil && t.lock.legacy() {
+			return errLeaderNeedsAnnotations
+		}
+		if b.ownPod != nil && (t.lock.legacy() || !b.ownPod.announces(op.Value)) {
 			return b.ownPod.publish(ctx, op.Value)
 		}
 		if b.component == "proxy" {
@@ -193,17 +206,16 @@ func (b *Backend) publishToPod(ctx context.Context, t *txn, ops []kv.Op) error {
 
 // ownPod is the pod of this daemon.
 type ownPod struct {
-	api       *client
-	name      string
-	directory string // of the daemon's info
+	api  *client
+	name string
 
 	writing   *semaphore.Weighted // guards object
 	object    *object             // as last seen; nil before the first read
 	published atomic.Pointer[infoFields]
 }
 
-func newOwnPod(api *client, name, component string) *ownPod {
-	return &ownPod{api: api, name: name, directory: infoDirectory(component), writing: semaphore.NewWeighted(1)}
+func newOwnPod(api *client, name string) *ownPod {
+	return &ownPod{api: api, name: name, writing: semaphore.NewWeighted(1)}
 }
 
 // announces reports whether the pod has an info of this process that makes 0.17 wait as long

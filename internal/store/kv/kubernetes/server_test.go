@@ -56,6 +56,12 @@ func runCases(t *testing.T, serverFor func(testing.TB) *servers.Store) {
 			})
 		}
 	}
+	t.Run("pods are only needed for annotations", func(t *testing.T) {
+		t.Parallel()
+		role := servers.StolonRole()
+		delete(role, "pods")
+		worksWithoutPods(t, newNamespace(t, role))
+	})
 	for name, run := range cases {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

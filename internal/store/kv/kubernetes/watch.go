@@ -29,7 +29,7 @@ const (
 // an interrupted stream loses nothing, and only another epoch causes a Reset.
 func (b *Backend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 	b.startStream()
-	if b.coversInfos(prefix) {
+	if b.needsPods(prefix) {
 		b.pollingPods.Do(func() { b.work.Go(context.Background(), b.pods.poll) })
 	}
 	var refusal log.Condition
