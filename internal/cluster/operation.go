@@ -117,10 +117,14 @@ type Result struct {
 
 	// DBUID is the DB that replaces the target of an OpReinit.
 	DBUID string `json:"dbUID,omitempty"`
-	// Losses is Switchover.Losses of an OpSwitchover that has succeeded. For an OpVerifyToken it is set if the other site
-	// doesn't answer, and says what a failover loses. For the checks of an OpUpgrade it has a line for each of the
-	// keepers' UpgradeProgress.Notes.
+	// Losses lists the unreplicated data that was lost with the master, for an OpSwitchover that has succeeded.
 	Losses string `json:"losses,omitempty"`
+	// Unconfirmed is true if the other site doesn't answer during an OpVerifyToken. CommitsAtRisk then says what a
+	// promotion without that site's confirmation may lose.
+	Unconfirmed   bool   `json:"unconfirmed,omitempty"`
+	CommitsAtRisk string `json:"commitsAtRisk,omitempty"`
+	// Notes has a line for each of the keepers' UpgradeProgress.Notes, for the checks of an OpUpgrade.
+	Notes string `json:"notes,omitempty"`
 	// Inventory is the master's, for an OpPreview that has succeeded.
 	Inventory *Inventory `json:"inventory,omitempty"`
 	// Token is that of a demotion that has succeeded.

@@ -130,9 +130,9 @@ func (o *promoteOptions) promoteWithToken(e *env) error {
 	if err != nil {
 		return fmt.Errorf("not promoted: %v", err) // not an unknown outcome: the verification changes nothing
 	}
-	if result.Losses != "" && !e.yes {
+	if result.Unconfirmed && !e.yes {
 		e.warnf("the other site has not confirmed the token within %s (--timeout)", o.timeout)
-		return failOverToThisSite(e, cluster.Printable(result.Losses))
+		return failOverToThisSite(e, cluster.Printable(result.CommitsAtRisk))
 	}
 	if result.State != cluster.OperationSucceeded {
 		return fmt.Errorf(`not promoted: %s; without --token, "stolonctl promote" is a failover, which may lose commits`,

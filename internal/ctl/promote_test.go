@@ -75,7 +75,9 @@ func TestPromotionWithToken(t *testing.T) {
 	verified := cluster.Result{State: cluster.OperationSucceeded}
 	refused := cluster.Result{State: cluster.OperationFailed, Reason: "foreign"}
 	replaying := cluster.Result{State: cluster.OperationStarted, Reason: "replaying"}
-	unconfirmed := cluster.Result{State: cluster.OperationStarted, Reason: "no answer", Losses: "the last commits"}
+	unconfirmed := cluster.Result{
+		State: cluster.OperationStarted, Reason: "no answer", Unconfirmed: true, CommitsAtRisk: "the last commits",
+	}
 	for name, tt := range map[string]struct {
 		result      cluster.Result
 		answer      string

@@ -225,7 +225,7 @@ func (c *upgradeChecks) run(dryRun bool) (id string, err error) {
 		return "", err
 	}
 
-	for _, note := range printableLines(progress.Result.Losses) {
+	for _, note := range printableLines(progress.Result.Notes) {
 		if !slices.Contains(c.warned, note) {
 			c.warned = append(c.warned, note)
 			e.warnf("%s", note)

@@ -118,9 +118,10 @@ func JudgeUpstream(
 ) cluster.Result {
 	if err != nil {
 		result := Judged(cluster.OperationStarted, "the other site doesn't confirm the token: %v", err)
-		result.Losses = "any commits that the other site has made since its demotion"
+		result.Unconfirmed = true
+		result.CommitsAtRisk = "any commits that the other site has made since its demotion"
 		if replay.State != cluster.OperationSucceeded {
-			result.Losses += ", and perhaps earlier ones: " + replay.Reason
+			result.CommitsAtRisk += ", and perhaps earlier ones: " + replay.Reason
 		}
 		return result
 	}

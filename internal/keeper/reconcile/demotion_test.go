@@ -100,8 +100,9 @@ func TestJudgeUpstream(t *testing.T) {
 		{"no answer before the last WAL", upstream{}, unreachable, started, started},
 	} {
 		got := JudgeUpstream(cluster.Result{State: tt.replay}, testToken(), tt.other, tt.err)
-		if wantLosses := tt.err != nil; got.State != tt.want || (got.Losses != "") != wantLosses {
-			t.Errorf("%s: got %+v, want %s, with losses: %t", tt.name, got, tt.want, wantLosses)
+		unconfirmed := tt.err != nil
+		if got.State != tt.want || got.Unconfirmed != unconfirmed || (got.CommitsAtRisk != "") != unconfirmed {
+			t.Errorf("%s: got %+v, want %s, unconfirmed: %t", tt.name, got, tt.want, unconfirmed)
 		}
 	}
 }

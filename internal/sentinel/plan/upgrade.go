@@ -100,7 +100,7 @@ func awaitUpgradeChecks(d *draft, u *cluster.Upgrade, request *cluster.Operation
 	}
 
 	u.Notes = keeperNotes(d, u)
-	result := cluster.Result{ID: u.ID, Losses: strings.Join(u.Notes, "\n")}
+	result := cluster.Result{ID: u.ID, Notes: strings.Join(u.Notes, "\n")}
 	switch findings := upgradeFindings(d, u); {
 	case len(findings) > 0:
 		result.State, result.Reason = cluster.OperationFailed, strings.Join(findings, "\n")
