@@ -36,26 +36,30 @@ func predictSwitchover(s live.Snapshot, args cluster.OperationArgs) error {
 		return fmt.Errorf("%w: %s", errNoVerdict, s.Report.Verdicts.Explanation())
 	}
 
-	verdicts := s.State.Sentinels[s.Leader].Verdicts
-	why := verdicts.SwitchoverRefusals[args.To]
-	switch target := s.Report.Keeper(args.To); {
-	case args.Upstream != nil:
-		// A demotion needs no target. A refusal that concerns the whole cluster is the same without --force.
-		if why != verdicts.UnforcedRefusal {
-			why = ""
-		}
-	case target.UID != "" && !receivesWAL(target):
-		why = cmp.Or(why, fmt.Sprintf("keeper %s doesn't stream from the master (%s)", args.To, target.State))
-	case args.To == "" && s.Report.Failover.Impossible:
-		why = cmp.Or(why, s.Report.Failover.Why)
+	refusals := s.State.Sentinels[s.Leader].Verdicts.SwitchoverRefusals
+	why := refusals.All
+	if args.Upstream == nil { // a demotion needs no target
+		why = cmp.Or(why, refusals.ByTarget[args.To], targetObstacle(s.Report, args.To))
 	}
 	if !args.Force {
-		why = cmp.Or(why, verdicts.UnforcedRefusal)
+		why = cmp.Or(why, refusals.Unforced)
 	}
 	if why != "" {
 		return errors.New(cluster.Printable(why))
 	}
 	return nil
+}
+
+// targetObstacle returns why the keeper, or any keeper if to is "", can't take over now, and otherwise "". The leading
+// sentinel doesn't refuse a switchover at once for these reasons, but waits for them to pass until the timeout.
+func targetObstacle(rep status.Report, to string) string {
+	switch target := rep.Keeper(to); {
+	case target.UID != "" && !receivesWAL(target):
+		return fmt.Sprintf("keeper %s doesn't stream from the master (%s)", to, target.State)
+	case to == "" && rep.Failover.Impossible:
+		return rep.Failover.Why
+	}
+	return ""
 }
 
 // announceMove prints what is lost with the master, and warns if its successor may sort text in another order.

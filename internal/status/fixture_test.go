@@ -42,7 +42,11 @@ func newFixture() *fixture {
 			Leader:      "db1-5a1c07de",
 			Now:         now,
 		},
-		verdicts: &cluster.Verdicts{Master: "db0", Candidates: []string{"keeper1"}},
+		verdicts: &cluster.Verdicts{
+			Master:     "db0",
+			Candidates: []string{"keeper1"},
+			Reinit:     map[string]cluster.ReinitVerdict{"keeper1": cluster.ReinitAccepted, "keeper2": cluster.ReinitAccepted},
+		},
 	}
 
 	s.Sentinels["db1-5a1c07de"] = cluster.SentinelInfo{

@@ -27,7 +27,7 @@ func (b *builder) failMaster(do string) []event.Action {
 
 // moveMaster returns how to replace a master that still works.
 func (b *builder) moveMaster() []event.Action {
-	isRefused := b.verdicts.SwitchoverRefusals[""] != "" || b.verdicts.UnforcedRefusal != ""
+	isRefused := b.verdicts.SwitchoverRefusals.WithoutFlags() != ""
 	if b.report.Failover.Successor == "" || (isRefused && !b.report.StandbyCluster) {
 		return nil
 	}
@@ -42,38 +42,23 @@ func (rep Report) moveCommand() string {
 	return "stolonctl switchover"
 }
 
-// reinit returns the action with the command that gives the keeper's standby a new base backup.
+// reinit returns the action with the command that gives the keeper's standby a new base backup. It returns no action
+// unless the master is running and the leading sentinel would accept the command.
 func (b *builder) reinit(k Keeper, action event.Action) []event.Action {
 	master, _ := b.report.masterKeeper()
-	leaderCan := b.Pause == nil && b.report.Verdicts == Current && master.State == Running
-	if !leaderCan || k.Role != Standby || b.Keepers[k.UID].Protocol.IsLegacy() {
-		return nil
-	}
-	db := b.Data.DBOf(k.UID)
-	if db.Spec.Role == cluster.RoleMaster || db.Status.CurrentGeneration == 0 { // it gets new data anyway
+	if b.Pause != nil || master.State != Running {
 		return nil
 	}
 
-	action.Command = "stolonctl reinit " + k.UID
-	if db.Status.Healthy && !b.hasOtherStandbys(k) { // the leader may still count on it
+	switch b.verdicts.Reinit[k.UID] {
+	case cluster.ReinitAccepted:
+		action.Command = "stolonctl reinit " + k.UID
+	case cluster.ReinitOfLastStandby:
 		action.Command = "stolonctl reinit --last-standby " + k.UID
+	default:
+		return nil
 	}
 	return []event.Action{action}
-}
-
-// hasOtherStandbys reports whether enough standbys work to take the place of the keeper's.
-func (b *builder) hasOtherStandbys(k Keeper) bool {
-	needed := 1
-	if b.settings.Synchronous() {
-		needed = max(needed, int(b.settings.MinSynchronousStandbys))
-	}
-	for _, other := range b.report.Keepers {
-		mayConfirm := !b.settings.Synchronous() || other.Sync != Async
-		if other.UID != k.UID && other.Role == Standby && other.State == Streaming && other.Priority > 0 && mayConfirm {
-			needed--
-		}
-	}
-	return needed <= 0
 }
 
 // removeKeeper returns how to remove a keeper that is not the master's.

@@ -83,6 +83,7 @@ var scenarios = []struct {
 		m.Status.SynchronousStandbys = nil
 		m.Spec.ExternalSynchronousStandbys = []string{"stolonfakestandby"}
 		s.noCandidate("there is none yet")
+		s.verdicts.Reinit["keeper1"], s.verdicts.Reinit["keeper2"] = cluster.ReinitOfLastStandby, cluster.ReinitImpossible
 		s.postgres("keeper1").ReceiverUp = false
 		db := s.Data.DBs["db2"]
 		reprovision(db, cluster.InitResync)

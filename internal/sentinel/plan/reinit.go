@@ -75,6 +75,26 @@ func reinitRefusal(c *election.Cluster, m *election.Member, request *cluster.Ope
 	return fmt.Sprintf(format, request.Target.KeeperUID)
 }
 
+// reinitVerdicts returns how a request for each standby would be answered now, by the UID of its keeper.
+func reinitVerdicts(c *election.Cluster) map[string]cluster.ReinitVerdict {
+	verdicts := map[string]cluster.ReinitVerdict{}
+	for _, m := range c.Members {
+		accepts := func(args cluster.OperationArgs) bool {
+			return reinitRefusal(c, m, &cluster.Operation{Target: c.Data.TargetOf(m.DB), Args: args}) == ""
+		}
+		switch {
+		case m == c.Master:
+		case accepts(cluster.OperationArgs{}):
+			verdicts[m.KeeperUID] = cluster.ReinitAccepted
+		case accepts(cluster.OperationArgs{LastStandby: true}):
+			verdicts[m.KeeperUID] = cluster.ReinitOfLastStandby
+		default:
+			verdicts[m.KeeperUID] = cluster.ReinitImpossible
+		}
+	}
+	return verdicts
+}
+
 // reinitDelay returns what must happen before the member is replaced, or "". If commits wait for it,
 // another standby takes its place first (protocol.md S8).
 func reinitDelay(c *election.Cluster, m *election.Member) string {

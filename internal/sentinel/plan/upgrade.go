@@ -121,10 +121,9 @@ func awaitUpgradeChecks(d *draft, u *cluster.Upgrade, request *cluster.Operation
 func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 	var findings []string
 	c := d.members()
-	refusals, unforced := switchover.Refusals(c)
 	if !slices.ContainsFunc(c.Standbys(election.Ready), func(m *election.Member) bool { return m.CanBeMaster }) {
 		findings = append(findings, "no standby that can become master is ready to keep the old data; add or repair one")
-	} else if why := cmp.Or(refusals[""], unforced); why != "" {
+	} else if why := switchover.Refusals(c).WithoutFlags(); why != "" {
 		findings = append(findings, "the master can't be stopped: "+why)
 	}
 

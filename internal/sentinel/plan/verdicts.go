@@ -36,7 +36,8 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 	if master := d.data.Master(); master != nil && d.data.Cluster.Status.Phase == cluster.Normal {
 		v.Master = master.UID
 		v.Candidates, v.WhyNoCandidate = successors(d)
-		v.SwitchoverRefusals, v.UnforcedRefusal = switchover.Refusals(d.members())
+		v.SwitchoverRefusals = switchover.Refusals(d.members())
+		v.Reinit = reinitVerdicts(d.members())
 		v.ReportedOutage = in.ReportedOutage(v.SilentKeepers, v.SilentProxies)
 		addJudgement(v, d)
 

@@ -118,7 +118,7 @@ func TestVerdictsNameSilentProcesses(t *testing.T) {
 		Master: got.Master, Candidates: []string{"keeper1"},
 		ReportedOutage: cluster.OutageNoProxy, Outage: cluster.OutageNoProxy, NeedsOperator: true,
 	}
-	want.SwitchoverRefusals, want.UnforcedRefusal = got.SwitchoverRefusals, got.UnforcedRefusal
+	want.SwitchoverRefusals, want.Reinit = got.SwitchoverRefusals, got.Reinit
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -126,8 +126,21 @@ func TestVerdictsNameSilentProcesses(t *testing.T) {
 
 func TestVerdictsSayWhichSwitchoversWouldBeRefused(t *testing.T) {
 	got := verdicts(t, 3, heartbeat(func(info *cluster.KeeperInfo) { info.Stopping = true }, "keeper1"))
-	if refused := cluster.SortedKeys(got.SwitchoverRefusals); !slices.Equal(refused, []string{"keeper1"}) {
+	if refused := cluster.SortedKeys(got.SwitchoverRefusals.ByTarget); !slices.Equal(refused, []string{"keeper1"}) {
 		t.Errorf("got %+v, want a refusal only for keeper1", got)
+	}
+}
+
+func TestVerdictsSayWhichReinitsWouldBeAccepted(t *testing.T) {
+	stopping := heartbeat(func(info *cluster.KeeperInfo) { info.Stopping = true }, "keeper1")
+	for want, got := range map[cluster.ReinitVerdict]*cluster.Verdicts{
+		cluster.ReinitAccepted:      verdicts(t, 3),
+		cluster.ReinitOfLastStandby: verdicts(t, 2),
+		cluster.ReinitImpossible:    verdicts(t, 3, stopping),
+	} {
+		if got.Reinit["keeper1"] != want {
+			t.Errorf("got %v, want %s for keeper1", got.Reinit, want)
+		}
 	}
 }
 

@@ -18,20 +18,28 @@ type Obstacle struct {
 	Temporary bool
 }
 
-// Refusals returns why a forced switchover would be refused at once, by the keeper that it names or "" for none, and
-// why only one without force would be.
-func Refusals(c *election.Cluster) (byKeeper map[string]string, unforced string) {
-	byKeeper = map[string]string{}
+// Refusals returns the reasons for which a switchover that is requested now would be refused at once.
+func Refusals(c *election.Cluster) cluster.SwitchoverRefusals {
+	if obstacle := checkCluster(c, true); obstacle != nil {
+		return cluster.SwitchoverRefusals{All: obstacle.refusal()}
+	}
+
+	byTarget := map[string]string{}
 	for _, to := range append(cluster.SortedKeys(c.Data.Keepers), "") {
 		_, obstacle := chooseTarget(c, c.Data.TargetOf(c.Master.DB), cluster.OperationArgs{To: to, Force: true})
-		if obstacle != nil && !obstacle.Temporary && to != c.Master.KeeperUID {
-			byKeeper[to] = obstacle.Why
+		if why := obstacle.refusal(); why != "" && to != c.Master.KeeperUID {
+			byTarget[to] = why
 		}
 	}
-	if obstacle := checkCluster(c, false); obstacle != nil && !obstacle.Temporary {
-		unforced = obstacle.Why
+	return cluster.SwitchoverRefusals{ByTarget: byTarget, Unforced: checkCluster(c, false).refusal()}
+}
+
+// refusal returns Why if the obstacle is permanent, and "" if it is temporary or nil.
+func (o *Obstacle) refusal() string {
+	if o == nil || o.Temporary {
+		return ""
 	}
-	return byKeeper, unforced
+	return o.Why
 }
 
 func permanent(format string, args ...any) *Obstacle {
