@@ -2,9 +2,9 @@
 // Code. Programs, including stolon itself, act on codes and never on text, so any text can be reworded here.
 // What is only logged has no code.
 //
-// Start with Definition, then Event and Problem. To add an event, add a constant and a Definition to
-// the catalog_*.go file of the component that produces it, and regenerate doc/reference/events.md with
-// "go test ./internal/event -update".
+// Start with Definition, then read Event and Problem. To add an event, add a Definition to the catalog_*.go file of the
+// component that produces the event, and run "go test ./internal/event -update". That command generates the constants
+// in codes.go and the page doc/reference/events.md from the catalog.
 package event
 
 import "slices"
@@ -28,17 +28,19 @@ const (
 // Detail, Message and Remedy are templates. They may contain {keeper}, {db} and {proxy} for the
 // subject of the event, and {name} for each name in Params.
 type Definition struct {
+	// Name is the name of the constant for Code in codes.go.
+	Name     string
 	Code     Code
 	Class    Class
 	Severity Severity
 	// Fences is true if the proxies disconnect all clients because of the event.
 	Fences bool
 
-	// Text says what happened. It is the log message, so it has no placeholders.
+	// Text says what happened. It is also the log message, so it must not contain placeholders.
 	Text string
 	// Detail is the part of the explanation that is the same for every occurrence.
 	Detail string
-	// Message is the text of a Problem, if it is not made of Text and the explanation.
+	// Message is the text of a Problem. If Message is empty, that text consists of Text and Event.Explanation.
 	Message string
 	// Params names the elements of Event.Args.
 	Params []string

@@ -1,121 +1,44 @@
 package event
 
-// Events of the sentinel: cluster initialization.
-const (
-	ClusterInitializing Code = "cluster-initializing"
-	ClusterInitialized  Code = "cluster-initialized"
-	InitTimedOut        Code = "init-timed-out"
-	NoInitialMaster     Code = "no-initial-master"
-)
-
-// Events of the sentinel: cluster data and the store.
-const (
-	SpecFieldsRestored      Code = "spec-fields-restored"
-	GenerationAheadOfStore  Code = "generation-ahead-of-store"
-	StoreContradictsData    Code = "store-data-mismatch"
-	ForeignData             Code = "foreign-data"
-	InconsistentClusterData Code = "cluster-data-inconsistent"
-	InvalidRoleChange       Code = "invalid-role-change"
-	InvalidDecision         Code = "invalid-decision"
-)
-
-// Events of the sentinel: health.
-const (
-	KeeperRegistered   Code = "keeper-registered"
-	KeeperHealthy      Code = "keeper-healthy"
-	KeeperUnhealthy    Code = "keeper-unhealthy"
-	DeadKeeperRemoved  Code = "dead-keeper-removed"
-	DBHealthy          Code = "db-healthy"
-	DBUnhealthy        Code = "db-unhealthy"
-	DBLostWAL          Code = "db-lost-wal"
-	MasterNotConverged Code = "master-not-converged"
-	ProxySilent        Code = "proxy-delays-failover"
-)
-
-// Events of the sentinel: failover and routing.
-const (
-	MasterFailed           Code = "master-failed"
-	MasterElected          Code = "master-elected"
-	ProxiesFenced          Code = "proxies-fenced"
-	ProxiesRouted          Code = "proxies-routed"
-	CommitsAcknowledged    Code = "commits-acknowledged"
-	ClusterDemoted         Code = "cluster-demoted"
-	StandbyClusterPromoted Code = "standby-cluster-promoted"
-	FenceOverdue           Code = "fence-overdue"
-	NoEligibleMasters      Code = "no-eligible-masters"
-)
-
-// Events of the sentinel: standbys and synchronous replication.
-const (
-	StandbyAdded          Code = "standby-added"
-	DBRemoved             Code = "db-removed"
-	OldMasterRemoved      Code = "old-master-removed"
-	OldMasterDemoted      Code = "old-master-demoted"
-	SyncStandbysChanged   Code = "sync-standbys-changed"
-	SyncStandbysInDoubt   Code = "sync-standbys-in-doubt"
-	SyncStandbyIneligible Code = "sync-standby-ineligible"
-	WritesBlocked         Code = "writes-blocked"
-)
-
-// Events of the sentinel: switchover.
-const (
-	SwitchoverStarted          Code = "switchover-started"
-	SwitchoverRetargeted       Code = "switchover-retargeted"
-	SwitchoverFenced           Code = "switchover-fenced"
-	SwitchoverFencedAgain      Code = "switchover-fenced-again"
-	SwitchoverDone             Code = "switchover-done"
-	SwitchoverRefused          Code = "switchover-refused"
-	SwitchoverAborted          Code = "switchover-aborted"
-	SwitchoverFailed           Code = "switchover-failed"
-	UnreplicatedDataLost       Code = "unreplicated-data-lost"
-	UncleanMasterShutdown      Code = "unclean-master-shutdown"
-	ScheduledSwitchoverDropped Code = "scheduled-switchover-dropped"
-)
-
-// Events of the sentinel: demotion. It ends with ClusterDemoted if it succeeds.
-const (
-	DemotionStarted Code = "demotion-started"
-	DemotionFenced  Code = "demotion-fenced"
-	DemotionRefused Code = "demotion-refused"
-	DemotionAborted Code = "demotion-aborted"
-	DemotionFailed  Code = "demotion-failed"
-)
-
-// Events of the sentinel: operator requests.
-const (
-	FailkeeperRefused Code = "failkeeper-refused"
-	ReinitRefused     Code = "reinit-refused"
-)
-
+// Log lines of 0.17 that belong to several events.
 const (
 	legacyMasterFailed  = "master db is failed"
 	legacyFindingMaster = "trying to find a new master to replace failed master"
 )
 
+// sentinelEvents has the events that the leading sentinel records in the history, and the problems that it publishes.
 var sentinelEvents = []Definition{
+	// Cluster initialization.
 	{
-		Code: ClusterInitializing, Class: ClassHistory, Severity: Info,
+		Name: "ClusterInitializing", Code: "cluster-initializing", Class: ClassHistory, Severity: Info,
 		Text:      "initializing cluster",
 		LegacyLog: []string{"trying to find initial master", "initializing cluster"},
 	},
 	{
-		Code: ClusterInitialized, Class: ClassHistory, Severity: Info,
+		Name: "ClusterInitialized", Code: "cluster-initialized", Class: ClassHistory, Severity: Info,
 		Text:      "cluster initialized",
 		LegacyLog: []string{"db initialized"},
 	},
-	{Code: InitTimedOut, Class: ClassHistory, Severity: Error, Text: "initial master timed out, choosing another keeper"},
 	{
-		Code: NoInitialMaster, Class: ClassProblem, Severity: Error,
+		Name: "InitTimedOut", Code: "init-timed-out", Class: ClassHistory, Severity: Error,
+		Text: "initial master timed out, choosing another keeper",
+	},
+	{
+		Name: "NoInitialMaster", Code: "no-initial-master", Class: ClassProblem, Severity: Error,
 		Text: "cannot choose initial master",
 	},
 
-	{Code: SpecFieldsRestored, Class: ClassHistory, Severity: Warning, Text: "cluster spec fields restored"},
+	// Cluster data and the store.
 	{
-		Code: GenerationAheadOfStore, Class: ClassHistory, Severity: Error,
+		Name: "SpecFieldsRestored", Code: "spec-fields-restored", Class: ClassHistory, Severity: Warning,
+		Text: "cluster spec fields restored",
+	},
+	{
+		Name: "GenerationAheadOfStore", Code: "generation-ahead-of-store", Class: ClassHistory, Severity: Error,
 		Text: "keeper has applied a later generation than the store holds",
 	},
 	{
-		Code: StoreContradictsData, Class: ClassProblem, Severity: Error,
+		Name: "StoreContradictsData", Code: "store-data-mismatch", Class: ClassProblem, Severity: Error,
 		Text: "store and data contradict each other",
 		Remedy: []Action{
 			{Do: "restore the newest cluster data", Command: RestoreCommand},
@@ -123,7 +46,7 @@ var sentinelEvents = []Definition{
 		},
 	},
 	{
-		Code: ForeignData, Class: ClassProblem, Severity: Error,
+		Name: "ForeignData", Code: "foreign-data", Class: ClassProblem, Severity: Error,
 		Text: "keepers hold data of another cluster",
 		Remedy: []Action{
 			{Do: "continue with the data of keeper {keeper}, if that was the last master", Command: adoptCommand},
@@ -132,7 +55,7 @@ var sentinelEvents = []Definition{
 		},
 	},
 	{
-		Code: InconsistentClusterData, Class: ClassProblem, Severity: Error,
+		Name: "InconsistentClusterData", Code: "cluster-data-inconsistent", Class: ClassProblem, Severity: Error,
 		Text: "cluster data is inconsistent",
 		Remedy: []Action{
 			{Do: "restore the newest cluster data", Command: RestoreCommand},
@@ -140,11 +63,11 @@ var sentinelEvents = []Definition{
 		},
 	},
 	{
-		Code: InvalidRoleChange, Class: ClassProblem, Severity: Error,
+		Name: "InvalidRoleChange", Code: "invalid-role-change", Class: ClassProblem, Severity: Error,
 		Text: "a cluster with a master can't become a standby cluster",
 	},
 	{
-		Code: InvalidDecision, Class: ClassProblem, Severity: Error,
+		Name: "InvalidDecision", Code: "invalid-decision", Class: ClassProblem, Severity: Error,
 		Text:   "sentinel computed invalid cluster data",
 		Detail: "Nothing was written. This is a bug in stolon",
 		Remedy: []Action{
@@ -152,99 +75,198 @@ var sentinelEvents = []Definition{
 		},
 	},
 
-	{Code: KeeperRegistered, Class: ClassHistory, Severity: Info, Text: "keeper registered"},
-	{Code: KeeperHealthy, Class: ClassHistory, Severity: Info, Text: "keeper healthy"},
+	// Health.
 	{
-		Code: KeeperUnhealthy, Class: ClassHistory, Severity: Warning,
+		Name: "KeeperRegistered", Code: "keeper-registered", Class: ClassHistory, Severity: Info,
+		Text: "keeper registered",
+	},
+	{
+		Name: "KeeperHealthy", Code: "keeper-healthy", Class: ClassHistory, Severity: Info,
+		Text: "keeper healthy",
+	},
+	{
+		Name: "KeeperUnhealthy", Code: "keeper-unhealthy", Class: ClassHistory, Severity: Warning,
 		Text:      "keeper unhealthy",
 		LegacyLog: []string{"no keeper info available", "keeper unhealthy"},
 	},
 	{
-		Code: DeadKeeperRemoved, Class: ClassHistory, Severity: Info,
+		Name: "DeadKeeperRemoved", Code: "dead-keeper-removed", Class: ClassHistory, Severity: Info,
 		Text:      "dead keeper removed",
 		LegacyLog: []string{"removing old dead keeper"},
 	},
-	{Code: DBHealthy, Class: ClassHistory, Severity: Info, Text: "db healthy"},
-	{Code: DBUnhealthy, Class: ClassHistory, Severity: Warning, Text: "db unhealthy"},
-	{Code: DBLostWAL, Class: ClassHistory, Severity: Error, Text: "db has lost WAL"},
 	{
-		Code: MasterNotConverged, Class: ClassProblem, Severity: Error,
+		Name: "DBHealthy", Code: "db-healthy", Class: ClassHistory, Severity: Info,
+		Text: "db healthy",
+	},
+	{
+		Name: "DBUnhealthy", Code: "db-unhealthy", Class: ClassHistory, Severity: Warning,
+		Text: "db unhealthy",
+	},
+	{
+		Name: "DBLostWAL", Code: "db-lost-wal", Class: ClassHistory, Severity: Error,
+		Text: "db has lost WAL",
+	},
+	{
+		Name: "MasterNotConverged", Code: "master-not-converged", Class: ClassProblem, Severity: Error,
 		Text:   "master has not applied its configuration in time",
 		Remedy: []Action{{Do: "see the log of keeper {keeper}"}},
 	},
-	{Code: ProxySilent, Class: ClassProblem, Severity: Debug, Text: "a proxy is silent"},
-
 	{
-		Code: MasterFailed, Class: ClassHistory, Severity: Warning, Fences: true,
+		Name: "ProxySilent", Code: "proxy-delays-failover", Class: ClassProblem, Severity: Debug,
+		Text: "a proxy is silent",
+	},
+
+	// Failover and routing.
+	{
+		Name: "MasterFailed", Code: "master-failed", Class: ClassHistory, Severity: Warning, Fences: true,
 		Text:      "master failed, clients disconnected",
 		LegacyLog: []string{legacyMasterFailed, legacyFindingMaster + ": disconnecting clients first"},
 	},
 	{
-		Code: MasterElected, Class: ClassHistory, Severity: Warning,
+		Name: "MasterElected", Code: "master-elected", Class: ClassHistory, Severity: Warning,
 		Text:      "master elected",
 		LegacyLog: []string{"electing db as the new master"},
 	},
-	{Code: ProxiesFenced, Class: ClassHistory, Severity: Warning, Fences: true, Text: "clients disconnected"},
-	{Code: ProxiesRouted, Class: ClassHistory, Severity: Info, Text: "clients forwarded to the master"},
-	{Code: CommitsAcknowledged, Class: ClassHistory, Severity: Info, Text: "commits are acknowledged again"},
-	{Code: ClusterDemoted, Class: ClassHistory, Severity: Info, Text: "demoted to a standby cluster"},
-	{Code: StandbyClusterPromoted, Class: ClassHistory, Severity: Info, Text: "promoting the standby cluster"},
 	{
-		Code: FenceOverdue, Class: ClassProblem, Severity: Error,
+		Name: "ProxiesFenced", Code: "proxies-fenced", Class: ClassHistory, Severity: Warning, Fences: true,
+		Text: "clients disconnected",
+	},
+	{
+		Name: "ProxiesRouted", Code: "proxies-routed", Class: ClassHistory, Severity: Info,
+		Text: "clients forwarded to the master",
+	},
+	{
+		Name: "CommitsAcknowledged", Code: "commits-acknowledged", Class: ClassHistory, Severity: Info,
+		Text: "commits are acknowledged again",
+	},
+	{
+		Name: "ClusterDemoted", Code: "cluster-demoted", Class: ClassHistory, Severity: Info,
+		Text: "demoted to a standby cluster",
+	},
+	{
+		Name: "StandbyClusterPromoted", Code: "standby-cluster-promoted", Class: ClassHistory, Severity: Info,
+		Text: "promoting the standby cluster",
+	},
+	{
+		Name: "FenceOverdue", Code: "fence-overdue", Class: ClassProblem, Severity: Error,
 		Text:   "proxy has not disconnected its clients in time",
 		Detail: "it has not confirmed the current generation, and may still forward clients to the old master",
 	},
 	{
-		Code: NoEligibleMasters, Class: ClassProblem, Severity: Critical,
+		Name: "NoEligibleMasters", Code: "no-eligible-masters", Class: ClassProblem, Severity: Critical,
 		Text:      "no eligible masters",
 		LegacyLog: []string{legacyMasterFailed, legacyFindingMaster, "no eligible masters"},
 	},
 
-	{Code: StandbyAdded, Class: ClassHistory, Severity: Info, Text: "adding standby db"},
-	{Code: DBRemoved, Class: ClassHistory, Severity: Info, Text: "removing db"},
-	{Code: OldMasterRemoved, Class: ClassHistory, Severity: Info, Text: "removing old master db"},
+	// Standbys and synchronous replication.
 	{
-		Code: OldMasterDemoted, Class: ClassHistory, Severity: Info,
+		Name: "StandbyAdded", Code: "standby-added", Class: ClassHistory, Severity: Info,
+		Text: "adding standby db",
+	},
+	{
+		Name: "DBRemoved", Code: "db-removed", Class: ClassHistory, Severity: Info,
+		Text: "removing db",
+	},
+	{
+		Name: "OldMasterRemoved", Code: "old-master-removed", Class: ClassHistory, Severity: Info,
+		Text: "removing old master db",
+	},
+	{
+		Name: "OldMasterDemoted", Code: "old-master-demoted", Class: ClassHistory, Severity: Info,
 		Text: "old master of the standby cluster becomes a standby",
 	},
 	{
-		Code: SyncStandbysChanged, Class: ClassHistory, Severity: Info,
+		Name: "SyncStandbysChanged", Code: "sync-standbys-changed", Class: ClassHistory, Severity: Info,
 		Text: "synchronous standbys changed",
 	},
 	{
-		Code: SyncStandbysInDoubt, Class: ClassHistory, Severity: Error,
+		Name: "SyncStandbysInDoubt", Code: "sync-standbys-in-doubt", Class: ClassHistory, Severity: Error,
 		Text: "synchronous standbys are in doubt",
 	},
-	{Code: SyncStandbyIneligible, Class: ClassProblem, Severity: Error, Text: "synchronous standby can't be elected"},
-	{Code: WritesBlocked, Class: ClassProblem, Severity: Critical, Text: "writes wait for a synchronous standby"},
-
-	{Code: SwitchoverStarted, Class: ClassHistory, Severity: Info, Text: "switchover started"},
-	{Code: SwitchoverRetargeted, Class: ClassHistory, Severity: Info, Text: "choosing another target for a switchover"},
 	{
-		Code: SwitchoverFenced, Class: ClassHistory, Severity: Info, Fences: true,
+		Name: "SyncStandbyIneligible", Code: "sync-standby-ineligible", Class: ClassProblem, Severity: Error,
+		Text: "synchronous standby can't be elected",
+	},
+	{
+		Name: "WritesBlocked", Code: "writes-blocked", Class: ClassProblem, Severity: Critical,
+		Text: "writes wait for a synchronous standby",
+	},
+
+	// Switchover.
+	{
+		Name: "SwitchoverStarted", Code: "switchover-started", Class: ClassHistory, Severity: Info,
+		Text: "switchover started",
+	},
+	{
+		Name: "SwitchoverRetargeted", Code: "switchover-retargeted", Class: ClassHistory, Severity: Info,
+		Text: "choosing another target for a switchover",
+	},
+	{
+		Name: "SwitchoverFenced", Code: "switchover-fenced", Class: ClassHistory, Severity: Info, Fences: true,
 		Text: "clients disconnected for a switchover",
 	},
 	{
-		Code: SwitchoverFencedAgain, Class: ClassHistory, Severity: Warning, Fences: true,
+		Name: "SwitchoverFencedAgain", Code: "switchover-fenced-again", Class: ClassHistory, Severity: Warning, Fences: true,
 		Text: "clients disconnected again for a switchover",
 	},
-	{Code: SwitchoverDone, Class: ClassHistory, Severity: Info, Text: "switchover done"},
-	{Code: SwitchoverRefused, Class: ClassHistory, Severity: Warning, Text: "switchover refused"},
-	{Code: SwitchoverAborted, Class: ClassHistory, Severity: Warning, Text: "switchover aborted"},
-	{Code: SwitchoverFailed, Class: ClassHistory, Severity: Warning, Text: "switchover failed"},
-	{Code: UnreplicatedDataLost, Class: ClassHistory, Severity: Warning, Text: "lost with the old master"},
 	{
-		Code: UncleanMasterShutdown, Class: ClassHistory, Severity: Warning,
+		Name: "SwitchoverDone", Code: "switchover-done", Class: ClassHistory, Severity: Info,
+		Text: "switchover done",
+	},
+	{
+		Name: "SwitchoverRefused", Code: "switchover-refused", Class: ClassHistory, Severity: Warning,
+		Text: "switchover refused",
+	},
+	{
+		Name: "SwitchoverAborted", Code: "switchover-aborted", Class: ClassHistory, Severity: Warning,
+		Text: "switchover aborted",
+	},
+	{
+		Name: "SwitchoverFailed", Code: "switchover-failed", Class: ClassHistory, Severity: Warning,
+		Text: "switchover failed",
+	},
+	{
+		Name: "UnreplicatedDataLost", Code: "unreplicated-data-lost", Class: ClassHistory, Severity: Warning,
+		Text: "lost with the old master",
+	},
+	{
+		Name: "UncleanMasterShutdown", Code: "unclean-master-shutdown", Class: ClassHistory, Severity: Warning,
 		Text: "the failed master did not shut down normally",
 	},
-	{Code: ScheduledSwitchoverDropped, Class: ClassHistory, Severity: Warning, Text: "scheduled switchover dropped"},
+	{
+		Name: "ScheduledSwitchoverDropped", Code: "scheduled-switchover-dropped", Class: ClassHistory, Severity: Warning,
+		Text: "scheduled switchover dropped",
+	},
 
-	{Code: DemotionStarted, Class: ClassHistory, Severity: Info, Text: "demotion started"},
-	{Code: DemotionFenced, Class: ClassHistory, Severity: Info, Fences: true, Text: "clients disconnected for a demotion"},
-	{Code: DemotionRefused, Class: ClassHistory, Severity: Warning, Text: "demotion refused"},
-	{Code: DemotionAborted, Class: ClassHistory, Severity: Warning, Text: "demotion aborted"},
-	{Code: DemotionFailed, Class: ClassHistory, Severity: Warning, Text: "demotion failed"},
+	// Demotion. A demotion that succeeds ends with ClusterDemoted.
+	{
+		Name: "DemotionStarted", Code: "demotion-started", Class: ClassHistory, Severity: Info,
+		Text: "demotion started",
+	},
+	{
+		Name: "DemotionFenced", Code: "demotion-fenced", Class: ClassHistory, Severity: Info, Fences: true,
+		Text: "clients disconnected for a demotion",
+	},
+	{
+		Name: "DemotionRefused", Code: "demotion-refused", Class: ClassHistory, Severity: Warning,
+		Text: "demotion refused",
+	},
+	{
+		Name: "DemotionAborted", Code: "demotion-aborted", Class: ClassHistory, Severity: Warning,
+		Text: "demotion aborted",
+	},
+	{
+		Name: "DemotionFailed", Code: "demotion-failed", Class: ClassHistory, Severity: Warning,
+		Text: "demotion failed",
+	},
 
-	{Code: FailkeeperRefused, Class: ClassHistory, Severity: Warning, Text: "failkeeper refused"},
-	{Code: ReinitRefused, Class: ClassHistory, Severity: Warning, Text: "reinit refused"},
+	// Operator requests.
+	{
+		Name: "FailkeeperRefused", Code: "failkeeper-refused", Class: ClassHistory, Severity: Warning,
+		Text: "failkeeper refused",
+	},
+	{
+		Name: "ReinitRefused", Code: "reinit-refused", Class: ClassHistory, Severity: Warning,
+		Text: "reinit refused",
+	},
 }

@@ -1,41 +1,9 @@
 package event
 
-// Problems that "stolonctl status" derives from the store.
-const (
-	ClusterPaused      Code = "paused"
-	PauseIgnored       Code = "pause-ignored"
-	MasterGone         Code = "master-keeper-down"
-	KeeperGone         Code = "keeper-down"
-	PostgresDown       Code = "postgresql-down"
-	StandbyWithoutWAL  Code = "standby-without-wal"
-	CertificateExpires Code = "certificate-expires"
-	LoginsFail         Code = "logins-fail"
-	CommitsFail        Code = "commits-fail"
-	ReplayStalled      Code = "replay-stalled"
-	PrimaryLost        Code = "primary-lost"
-	ArchivingFails     Code = "archiving-fails"
-	NoProgress         Code = "no-progress"
-	MasterUnreachable  Code = "master-unreachable"
-	NoProxy            Code = "no-proxy"
-	ProxyGone          Code = "proxy-down"
-	NoLeader           Code = "no-leader"
-	NoStoreWrites      Code = "no-store-writes"
-	KeeperRefuses      Code = "keeper-refuses"
-	DuplicateKeeper    Code = "duplicate-keeper"
-	StrayKey           Code = "stray-key"
-	ClusterDataInvalid Code = "cluster-data-invalid"
-	SpecProblem        Code = "cluster-spec"
-	NotArchiving       Code = "not-archiving"
-	ArchiveBacklog     Code = "archive-backlog"
-	ArchiveGap         Code = "archive-gap"
-	DiskFails          Code = "disk-fails"
-	DiskNearlyFull     Code = "disk-nearly-full"
-	SlotFillsDisk      Code = "slot-fills-disk"
-)
-
+// statusProblems has the problems that "stolonctl status" derives from the store.
 var statusProblems = []Definition{
 	{
-		Code: ClusterPaused, Class: ClassProblem, Severity: Warning,
+		Name: "ClusterPaused", Code: "paused", Class: ClassProblem, Severity: Warning,
 		Text: "the cluster is paused",
 		Message: "The cluster was paused {age} ago by {by}{remaining}: no master is replaced, and keepers neither " +
 			"start nor stop PostgreSQL.",
@@ -43,62 +11,62 @@ var statusProblems = []Definition{
 		Remedy: []Action{{Do: "end the pause", Command: "stolonctl resume"}},
 	},
 	{
-		Code: PauseIgnored, Class: ClassProblem, Severity: Warning,
+		Name: "PauseIgnored", Code: "pause-ignored", Class: ClassProblem, Severity: Warning,
 		Text:    "a process of 0.17 ignores the pause",
 		Message: "The pause has no effect on {processes}, which {run} a version without pauses.",
 		Params:  []string{"processes", "run"},
 	},
 	{
-		Code: MasterGone, Class: ClassProblem, Severity: Critical,
+		Name: "MasterGone", Code: "master-keeper-down", Class: ClassProblem, Severity: Critical,
 		Text:    "the master's keeper is stopped, dead or silent",
 		Message: "The master's keeper, {keeper}, {absence}.",
 		Params:  []string{"keeper", "absence"},
 	},
 	{
-		Code: KeeperGone, Class: ClassProblem, Severity: Warning,
+		Name: "KeeperGone", Code: "keeper-down", Class: ClassProblem, Severity: Warning,
 		Text:    "another keeper is stopped, dead or silent",
 		Message: "Keeper {keeper} {absence}.",
 		Params:  []string{"keeper", "absence"},
 	},
 	{
-		Code: PostgresDown, Class: ClassProblem, Severity: Critical,
+		Name: "PostgresDown", Code: "postgresql-down", Class: ClassProblem, Severity: Critical,
 		Text:    "a keeper is running, but its PostgreSQL is not ready",
 		Message: "PostgreSQL on keeper {keeper} {state}.",
 		Params:  []string{"keeper", "state"},
 	},
 	{
-		Code: StandbyWithoutWAL, Class: ClassProblem, Severity: Warning,
+		Name: "StandbyWithoutWAL", Code: "standby-without-wal", Class: ClassProblem, Severity: Warning,
 		Text:    "a standby receives no WAL from the master",
 		Message: "Standby {keeper} receives no WAL from the master.",
 		Params:  []string{"keeper"},
 	},
 	{
-		Code: CertificateExpires, Class: ClassProblem, Severity: Warning,
+		Name: "CertificateExpires", Code: "certificate-expires", Class: ClassProblem, Severity: Warning,
 		Text:    "a certificate has less than 30 days and a fifth of its lifetime left; critical once it has expired",
 		Message: "The certificate in {source} of {processes} {expiry}. Whoever verifies it rejects it from then on.",
 		Params:  []string{"source", "processes", "expiry"},
 		Remedy:  []Action{{Do: "replace the file with a renewed certificate"}},
 	},
 	{
-		Code: LoginsFail, Class: ClassProblem, Severity: Warning,
+		Name: "LoginsFail", Code: "logins-fail", Class: ClassProblem, Severity: Warning,
 		Text:    "new clients can't log in to a running PostgreSQL; critical on the master",
 		Message: "New clients can't log in to PostgreSQL on keeper {keeper}: {reason}.",
 		Params:  []string{"keeper", "reason"},
 	},
 	{
-		Code: CommitsFail, Class: ClassProblem, Severity: Critical,
+		Name: "CommitsFail", Code: "commits-fail", Class: ClassProblem, Severity: Critical,
 		Text:    "the master commits nothing, for another reason than a synchronous standby",
 		Message: "The master {keeper} has committed nothing for {duration}{cause}.",
 		Params:  []string{"keeper", "duration", "cause"},
 	},
 	{
-		Code: ReplayStalled, Class: ClassProblem, Severity: Warning,
+		Name: "ReplayStalled", Code: "replay-stalled", Class: ClassProblem, Severity: Warning,
 		Text:    "a standby has WAL that it doesn't replay",
 		Message: "Keeper {keeper} has replayed no WAL for {duration}, and {backlog} wait{cause}.",
 		Params:  []string{"keeper", "duration", "backlog", "cause"},
 	},
 	{
-		Code: PrimaryLost, Class: ClassProblem, Severity: Critical,
+		Name: "PrimaryLost", Code: "primary-lost", Class: ClassProblem, Severity: Critical,
 		Text:    "a standby cluster receives no WAL from its primary",
 		Message: "This standby cluster has received no WAL from its primary for {duration}{cause}.",
 		Params:  []string{"duration", "cause"},
@@ -107,20 +75,20 @@ var statusProblems = []Definition{
 		},
 	},
 	{
-		Code: ArchivingFails, Class: ClassProblem, Severity: Warning,
+		Name: "ArchivingFails", Code: "archiving-fails", Class: ClassProblem, Severity: Warning,
 		Text: "an instance's archiver fails, hangs or is too slow",
 		Message: "Keeper {keeper} has not archived {backlog} of WAL for {duration}{cause}. That WAL fills its disk, " +
 			"and may be missing from backups.",
 		Params: []string{"keeper", "backlog", "duration", "cause"},
 	},
 	{
-		Code: NoProgress, Class: ClassProblem, Severity: Warning,
+		Name: "NoProgress", Code: "no-progress", Class: ClassProblem, Severity: Warning,
 		Text:    "a resync or a restore makes no progress",
 		Message: "Keeper {keeper} is {activity}, but has shown no progress for {duration}. It may hang, or just be slow.",
 		Params:  []string{"keeper", "activity", "duration"},
 	},
 	{
-		Code: MasterUnreachable, Class: ClassProblem, Severity: Critical,
+		Name: "MasterUnreachable", Code: "master-unreachable", Class: ClassProblem, Severity: Critical,
 		Text:    "proxies can't reach the master",
 		Message: "{proxies} can't reach the master {keeper} at {address}, so clients fail.",
 		Params:  []string{"proxies", "keeper", "address"},
@@ -129,30 +97,30 @@ var statusProblems = []Definition{
 		},
 	},
 	{
-		Code: NoProxy, Class: ClassProblem, Severity: Warning,
+		Name: "NoProxy", Code: "no-proxy", Class: ClassProblem, Severity: Warning,
 		Text:    "no proxy reports; critical if there are silent proxies",
 		Message: "No proxy reports, so clients can't connect.",
 	},
 	{
-		Code: ProxyGone, Class: ClassProblem, Severity: Warning,
+		Name: "ProxyGone", Code: "proxy-down", Class: ClassProblem, Severity: Warning,
 		Text:    "a proxy is silent",
 		Message: "Proxy {proxy} is silent. Its clients may fail, and a change of master may have to wait for it.",
 		Params:  []string{"proxy"},
 	},
 	{
-		Code: NoLeader, Class: ClassProblem, Severity: Critical,
+		Name: "NoLeader", Code: "no-leader", Class: ClassProblem, Severity: Critical,
 		Text:    "no sentinel is leading",
 		Message: "No sentinel is leading, so a master that fails now is not replaced.",
 	},
 	{
-		Code: NoStoreWrites, Class: ClassProblem, Severity: Critical,
+		Name: "NoStoreWrites", Code: "no-store-writes", Class: ClassProblem, Severity: Critical,
 		Text: "no process writes to the store",
 		Message: "No process has written to the store for {duration}. Either the store accepts no writes, or all " +
 			"processes are down or can't reach it.",
 		Params: []string{"duration"},
 	},
 	{
-		Code: DuplicateKeeper, Class: ClassProblem, Severity: Warning,
+		Name: "DuplicateKeeper", Code: "duplicate-keeper", Class: ClassProblem, Severity: Warning,
 		Text: "a second keeper was started with the uid of a running one",
 		Message: "keeper {uid} runs at {running}. Another one with its uid was started at {refused}, and has exited. " +
 			"Was the machine cloned?",
@@ -160,29 +128,32 @@ var statusProblems = []Definition{
 		Remedy: []Action{{Do: "give the second one an empty data directory and a uid of its own"}},
 	},
 	{
-		Code: StrayKey, Class: ClassProblem, Severity: Warning,
+		Name: "StrayKey", Code: "stray-key", Class: ClassProblem, Severity: Warning,
 		Text: "a key in the sentinels' election never expires",
 		Message: "key {key} has no lease and belongs to no candidate in the sentinels' election. Sentinels of 0.17 " +
 			"wait for it forever. Delete it",
 		Params: []string{"key"},
 	},
-	{Code: ClusterDataInvalid, Class: ClassProblem, Severity: Critical, Text: "the cluster data is invalid"},
 	{
-		Code: SpecProblem, Class: ClassProblem, Severity: Warning,
+		Name: "ClusterDataInvalid", Code: "cluster-data-invalid", Class: ClassProblem, Severity: Critical,
+		Text: "the cluster data is invalid",
+	},
+	{
+		Name: "SpecProblem", Code: "cluster-spec", Class: ClassProblem, Severity: Warning,
 		Text:    "a value of the cluster spec is not in effect",
 		Message: "cluster spec: {reason}",
 		Params:  []string{"reason"},
 	},
 	{
-		Code: NotArchiving, Class: ClassProblem, Severity: Warning,
+		Name: "NotArchiving", Code: "not-archiving", Class: ClassProblem, Severity: Warning,
 		Text: "WAL is not archived, although archive_mode or archive_command is set",
 	},
 	{
-		Code: ArchiveBacklog, Class: ClassProblem, Severity: Warning,
+		Name: "ArchiveBacklog", Code: "archive-backlog", Class: ClassProblem, Severity: Warning,
 		Text: "WAL is not archived yet, but a running keeper has it",
 	},
 	{
-		Code: ArchiveGap, Class: ClassProblem, Severity: Warning,
+		Name: "ArchiveGap", Code: "archive-gap", Class: ClassProblem, Severity: Warning,
 		Text: "the archive may lack WAL of a former master that has not rejoined",
 		Message: "The former master {keeper} has not rejoined. If it had unarchived WAL, the archive has a gap, " +
 			"and a restore ends there.",
@@ -193,20 +164,20 @@ var statusProblems = []Definition{
 		},
 	},
 	{
-		Code: DiskFails, Class: ClassProblem, Severity: Critical,
+		Name: "DiskFails", Code: "disk-fails", Class: ClassProblem, Severity: Critical,
 		Text:    "writes to a keeper's disk fail or never return",
 		Message: "The disk of keeper {keeper} at {path} {symptom}.",
 		Params:  []string{"keeper", "path", "symptom"},
 		Remedy:  []Action{{Do: "see the kernel's messages about it on its machine", Command: "dmesg"}},
 	},
 	{
-		Code: DiskNearlyFull, Class: ClassProblem, Severity: Critical,
+		Name: "DiskNearlyFull", Code: "disk-nearly-full", Class: ClassProblem, Severity: Critical,
 		Text:    "a keeper's disk has less free space than minFreeDiskSpace",
 		Message: "The disk of keeper {keeper} at {path} has less than {percent} % free. PostgreSQL may stop when it is full.",
 		Params:  []string{"keeper", "path", "percent"},
 	},
 	{
-		Code: SlotFillsDisk, Class: ClassProblem, Severity: Warning,
+		Name: "SlotFillsDisk", Code: "slot-fills-disk", Class: ClassProblem, Severity: Warning,
 		Text: "a replication slot retains WAL of a quarter of the free space or more, or much WAL for a keeper that is down",
 		Message: "Replication slot {slot} on keeper {keeper} retains {size} of WAL, because {cause}. " +
 			"It fills the disk{free}.",
@@ -214,7 +185,7 @@ var statusProblems = []Definition{
 	},
 
 	{
-		Code: KeeperRefuses, Class: ClassProblem, Severity: Warning,
+		Name: "KeeperRefuses", Code: "keeper-refuses", Class: ClassProblem, Severity: Warning,
 		Text:    "a keeper refuses to apply the cluster data",
 		Message: "keeper {keeper}: {reason}",
 		Params:  []string{"keeper", "reason"},

@@ -1,10 +1,12 @@
 package event
 
 import (
-	"os"
-	"path/filepath"
+	"fmt"
+	"go/format"
+	"go/token"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -21,35 +23,27 @@ func TestCodesAreUniqueAndWellFormed(t *testing.T) {
 		}
 		seen[d.Code] = true
 
-		if d.Class == "" || d.Text == "" {
-			t.Errorf("%s has no class or no text", d.Code)
+		if !token.IsExported(d.Name) || d.Class == "" || d.Text == "" {
+			t.Errorf("%s has no exported name, no class or no text", d.Code)
 		}
 	}
 }
 
-func TestEveryCodeConstantIsDefined(t *testing.T) {
-	files, err := filepath.Glob("catalog_*.go")
-	if err != nil {
-		t.Fatal(err)
+func TestConstantsAreCurrent(t *testing.T) {
+	var b strings.Builder
+	b.WriteString(`// Code generated from catalog_*.go by "go test ./internal/event -update". DO NOT EDIT.` + "\n\n")
+	b.WriteString("package event\n\n")
+	b.WriteString("// The codes of the catalog. To find the Definition of one, search for its value.\nconst (\n")
+	for _, d := range Catalog() {
+		fmt.Fprintf(&b, "%s Code = %q\n", d.Name, d.Code)
 	}
+	b.WriteString(")\n")
 
-	constant := regexp.MustCompile(`(?m)^(?:const)?\s+\w+\s+Code = "(.*)"$`)
-	count := 0
-	for _, file := range files {
-		source, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, match := range constant.FindAllSubmatch(source, -1) {
-			count++
-			if _, ok := definitions[Code(match[1])]; !ok {
-				t.Errorf("%s: code %s has no definition", file, match[1])
-			}
-		}
+	source, err := format.Source([]byte(b.String()))
+	if err != nil {
+		t.Fatalf("a definition has no valid Name: %v", err)
 	}
-	if want := len(Catalog()); count != want {
-		t.Errorf("found %d constants, want %d", count, want)
-	}
+	compareGenerated(t, "codes.go", string(source))
 }
 
 func TestTemplatesUseOnlyDeclaredParameters(t *testing.T) {

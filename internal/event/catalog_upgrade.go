@@ -1,37 +1,50 @@
 package event
 
-// Events of an upgrade to another major version of PostgreSQL.
-const (
-	UpgradeStarted           Code = "upgrade-started"
-	UpgradeFenced            Code = "upgrade-fenced"
-	UpgradeDone              Code = "upgrade-done"
-	UpgradeAnalyzed          Code = "upgrade-analyzed"
-	UpgradeFinished          Code = "upgrade-finished"
-	UpgradeRollbackRequested Code = "upgrade-rollback-requested"
-	UpgradeAborted           Code = "upgrade-aborted"
-	UpgradeRolledBack        Code = "upgrade-rolled-back"
-	UpgradeBlocked           Code = "upgrade-blocked"
-	UpgradeAsynchronous      Code = "upgrade-asynchronous"
-	SubscriptionStopped      Code = "subscription-stopped"
-)
-
+// upgradeEvents has the events and problems of an upgrade to another major version of PostgreSQL.
 var upgradeEvents = []Definition{
-	{Code: UpgradeStarted, Class: ClassHistory, Severity: Info, Text: "upgrade started"},
-	{Code: UpgradeFenced, Class: ClassHistory, Severity: Info, Fences: true, Text: "clients disconnected for an upgrade"},
-	{Code: UpgradeDone, Class: ClassHistory, Severity: Info, Text: "upgrade done"},
-	{Code: UpgradeAnalyzed, Class: ClassHistory, Severity: Info, Text: "analysis after the upgrade ended"},
-	{Code: UpgradeFinished, Class: ClassHistory, Severity: Info, Text: "upgrade finished, removing the old data"},
-	{Code: UpgradeRollbackRequested, Class: ClassHistory, Severity: Info, Text: "rollback of the upgrade requested"},
-	{Code: UpgradeAborted, Class: ClassHistory, Severity: Warning, Text: "upgrade aborted"},
-	{Code: UpgradeRolledBack, Class: ClassHistory, Severity: Warning, Text: "upgrade rolled back"},
-	{Code: UpgradeBlocked, Class: ClassProblem, Severity: Critical, Text: "the upgrade can't go on"},
 	{
-		Code: UpgradeAsynchronous, Class: ClassProblem, Severity: Warning,
+		Name: "UpgradeStarted", Code: "upgrade-started", Class: ClassHistory, Severity: Info,
+		Text: "upgrade started",
+	},
+	{
+		Name: "UpgradeFenced", Code: "upgrade-fenced", Class: ClassHistory, Severity: Info, Fences: true,
+		Text: "clients disconnected for an upgrade",
+	},
+	{
+		Name: "UpgradeDone", Code: "upgrade-done", Class: ClassHistory, Severity: Info,
+		Text: "upgrade done",
+	},
+	{
+		Name: "UpgradeAnalyzed", Code: "upgrade-analyzed", Class: ClassHistory, Severity: Info,
+		Text: "analysis after the upgrade ended",
+	},
+	{
+		Name: "UpgradeFinished", Code: "upgrade-finished", Class: ClassHistory, Severity: Info,
+		Text: "upgrade finished, removing the old data",
+	},
+	{
+		Name: "UpgradeRollbackRequested", Code: "upgrade-rollback-requested", Class: ClassHistory, Severity: Info,
+		Text: "rollback of the upgrade requested",
+	},
+	{
+		Name: "UpgradeAborted", Code: "upgrade-aborted", Class: ClassHistory, Severity: Warning,
+		Text: "upgrade aborted",
+	},
+	{
+		Name: "UpgradeRolledBack", Code: "upgrade-rolled-back", Class: ClassHistory, Severity: Warning,
+		Text: "upgrade rolled back",
+	},
+	{
+		Name: "UpgradeBlocked", Code: "upgrade-blocked", Class: ClassProblem, Severity: Critical,
+		Text: "the upgrade can't go on",
+	},
+	{
+		Name: "UpgradeAsynchronous", Code: "upgrade-asynchronous", Class: ClassProblem, Severity: Warning,
 		Text:   "commits are asynchronous until the standbys are rebuilt",
 		Detail: "that was chosen for the upgrade",
 	},
 	{
-		Code: SubscriptionStopped, Class: ClassProblem, Severity: Warning,
+		Name: "SubscriptionStopped", Code: "subscription-stopped", Class: ClassProblem, Severity: Warning,
 		Text: "a subscription replicates no table, as after an upgrade from PostgreSQL 16 or earlier",
 		Message: "Subscription {subscription} replicates no table, as after an upgrade of PostgreSQL. " +
 			"While it is disabled, its publisher retains WAL. While it is enabled, it discards all changes.",

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "regenerate the reference page")
+var update = flag.Bool("update", false, "regenerate codes.go and the reference page")
 
 const referencePath = "../../doc/reference/events.md"
 
@@ -23,20 +23,23 @@ const problemIntroduction = `A **critical** problem affects clients now, or will
 means that the next failure would do more harm than necessary. A **note** may describe what you intend. The remedy that
 is printed can have further steps, which depend on the state of the cluster and on how it is deployed.`
 
-func TestReferencePageIsCurrent(t *testing.T) {
-	want := referencePage()
+func TestReferencePageIsCurrent(t *testing.T) { compareGenerated(t, referencePath, referencePage()) }
+
+// compareGenerated checks the content of a generated file. With -update it writes the file first.
+func compareGenerated(t *testing.T, path, want string) {
+	t.Helper()
 	if *update {
-		if err := os.WriteFile(referencePath, []byte(want), 0o644); err != nil {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	got, err := os.ReadFile(referencePath)
+	got, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if string(got) != want {
-		t.Errorf(`%s is out of date: run "go test ./internal/event -update"`, referencePath)
+		t.Errorf(`%s is out of date: run "go test ./internal/event -update"`, path)
 	}
 }
 
