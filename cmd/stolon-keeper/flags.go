@@ -63,11 +63,13 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	superuser, replication := c.Roles()
 	addLoginFlags(fs, replication, "required")
 	addLoginFlags(fs, superuser, "default the user that runs the keeper")
-	fs.StringVar(&c.TLS.Mode, "pg-sslmode", "prefer",
+	fs.StringVar(&c.TLS.Mode, "pg-sslmode", "",
 		"sslmode of this keeper's connections to other instances, as in libpq: "+preflight.SSLModes+
-			"; with require or stricter, pg_hba.conf accepts the superuser and the replication user only over TLS")
+			"; with require or stricter, pg_hba.conf accepts the superuser and the replication user only over TLS "+
+			"(default: prefer, or require if a user has the auth method cert)")
 	fs.StringVar(&c.TLS.RootCert, "pg-sslrootcert", "",
-		"file with CA certificates, PEM, to verify the certificates of other instances")
+		"file with CA certificates, PEM, to verify the certificates of other instances "+
+			"(default if a user has the auth method cert: ~/.postgresql/root.crt, if it exists)")
 
 	fs.BoolVar(&c.CanBeMaster, "can-be-master", true, "this keeper's db may become master")
 	fs.BoolVar(&c.CanBeSynchronousReplica, "can-be-synchronous-replica", true,
@@ -99,6 +101,8 @@ func addLoginFlags(fs *pflag.FlagSet, l preflight.Role, userDefault string) {
 	fs.StringVar(&l.PasswordFile, flag("passwordfile"), "",
 		"file with the password of the "+role+"; a changed password is applied automatically")
 	fs.StringVar(&l.TLS.Cert, flag("sslcert"), "", "file with the certificate, PEM, with which this keeper logs in "+
-		"to other instances as the "+role+"; its common name must be the user name")
-	fs.StringVar(&l.TLS.Key, flag("sslkey"), "", "file with the key of --"+flag("sslcert")+", PEM, mode 0600")
+		"to other instances as the "+role+"; its common name must be the user name "+
+		"(default with the auth method cert: ~/.postgresql/postgresql.crt)")
+	fs.StringVar(&l.TLS.Key, flag("sslkey"), "", "file with the key of --"+flag("sslcert")+", PEM, mode 0600 "+
+		"(default with the auth method cert: ~/.postgresql/postgresql.key)")
 }

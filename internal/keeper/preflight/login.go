@@ -73,6 +73,8 @@ func (c *Config) checkLogins(log *zap.Logger) error {
 			return err
 		}
 	}
+	su.warnIfCertNamesAnother(log)
+	repl.warnIfCertNamesAnother(log)
 
 	if su.User != repl.User {
 		return nil

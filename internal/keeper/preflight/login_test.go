@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -241,6 +242,36 @@ func TestCheckTLS(t *testing.T) {
 	} {
 		if err := (&Config{TLS: tt.in}).checkTLS(); !errorMatches(err, tt.err) {
 			t.Errorf("check of %+v = %v, want %q", tt.in, err, tt.err)
+		}
+	}
+}
+
+func TestOnlyCertDefaultsToTheFilesOfLibpq(t *testing.T) {
+	home := t.TempDir()
+	t.Setenv("HOME", home)
+	dir := filepath.Join(home, ".postgresql")
+	root, cert, key := dir+"/root.crt", dir+"/postgresql.crt", dir+"/postgresql.key"
+	err := errors.Join(os.Mkdir(dir, 0o700),
+		os.WriteFile(root, nil, 0o600), os.WriteFile(cert, nil, 0o600), os.WriteFile(key, nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for _, tt := range []struct {
+		method, mode       string
+		shared, replicator postgresql.TLS
+	}{
+		{"md5", "", postgresql.TLS{Mode: "prefer"}, postgresql.TLS{}},
+		{"md5", "require", postgresql.TLS{Mode: "require"}, postgresql.TLS{}},
+		{"cert", "", postgresql.TLS{Mode: "require", RootCert: root}, postgresql.TLS{Cert: cert, Key: key}},
+		{"cert", "verify-full", postgresql.TLS{Mode: "verify-full", RootCert: root}, postgresql.TLS{Cert: cert, Key: key}},
+	} {
+		c := Config{TLS: postgresql.TLS{Mode: tt.mode}}
+		c.Superuser.Method, c.Replication.Method = "md5", tt.method
+		err := c.checkTLS()
+		if err != nil || c.TLS != tt.shared || c.Replication.TLS != tt.replicator || c.Superuser.TLS.Cert != "" {
+			t.Errorf("%s, sslmode %q: got %v, %+v, superuser %+v, replication %+v; want %+v, none, %+v", tt.method, tt.mode,
+				err, c.TLS, c.Superuser.TLS, c.Replication.TLS, tt.shared, tt.replicator)
 		}
 	}
 }

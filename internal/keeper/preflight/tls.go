@@ -2,8 +2,12 @@ package preflight
 
 import (
 	"cmp"
+	"crypto/tls"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,7 +23,43 @@ const SSLModes = "disable, allow, prefer, require, verify-ca, verify-full"
 
 func verifiesServer(t postgresql.TLS) bool { return strings.HasPrefix(t.Mode, "verify-") }
 
+// applyTLSDefaults completes the TLS flags. Only with the method cert does it use libpq's default files, and it
+// then requires TLS, without which that method can't work.
+func (c *Config) applyTLSDefaults() {
+	su, repl := c.Roles()
+	for _, l := range []Role{su, repl} {
+		if l.Method != postgresql.Cert {
+			continue
+		}
+		l.TLS.Cert = cmp.Or(l.TLS.Cert, libpqFile("postgresql.crt"))
+		l.TLS.Key = cmp.Or(l.TLS.Key, libpqFile("postgresql.key"))
+		c.TLS.RootCert = cmp.Or(c.TLS.RootCert, libpqFile("root.crt"))
+		c.TLS.Mode = cmp.Or(c.TLS.Mode, "require")
+	}
+	c.TLS.Mode = cmp.Or(c.TLS.Mode, "prefer")
+}
+
+// libpqFile returns the path of a file in ~/.postgresql, or "" if it doesn't exist.
+func libpqFile(name string) string {
+	home := os.Getenv("HOME")
+	if home == "" {
+		current, err := user.Current()
+		if err != nil {
+			return ""
+		}
+		home = current.HomeDir
+	}
+
+	path := filepath.Join(home, ".postgresql", name)
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return ""
+	}
+	return path
+}
+
 func (c *Config) checkTLS() error {
+	c.applyTLSDefaults()
+
 	t := &c.TLS
 	if !slices.Contains(strings.Split(SSLModes, ", "), t.Mode) {
 		return fmt.Errorf("--pg-sslmode must be one of: %s", SSLModes)
@@ -42,7 +82,8 @@ func (l Role) checkCert(t postgresql.TLS) error {
 	case (l.TLS.Cert == "") != (l.TLS.Key == ""):
 		return fmt.Errorf("%s and %s must be given together", certFlag, keyFlag)
 	case l.Method == postgresql.Cert && l.TLS.Cert == "":
-		return fmt.Errorf("%s cert needs %s and %s", l.flag("auth-method"), certFlag, keyFlag)
+		return fmt.Errorf("%s cert needs %s and %s, or postgresql.crt and postgresql.key in ~/.postgresql",
+			l.flag("auth-method"), certFlag, keyFlag)
 	case l.TLS.Cert == "":
 		return nil
 	case !t.Required():
@@ -57,6 +98,20 @@ func (l Role) checkCert(t postgresql.TLS) error {
 		return fmt.Errorf("%s %s has mode %v, which others can read; chmod 0600 it", keyFlag, l.TLS.Key, info.Mode().Perm())
 	}
 	return nil
+}
+
+// warnIfCertNamesAnother logs a warning if other instances will reject the role's certificate because of its common
+// name. That is easily overlooked if both roles use the default file.
+func (l Role) warnIfCertNamesAnother(log *zap.Logger) {
+	if l.Method != postgresql.Cert {
+		return
+	}
+	pair, err := tls.LoadX509KeyPair(l.TLS.Cert, l.TLS.Key)
+	if err == nil && pair.Leaf.Subject.CommonName != l.User {
+		log.Warn("the certificate's common name is not the user name, so other instances will reject the login; "+
+			"give this user its own certificate", zap.String("flag", l.flag("sslcert")), zap.String("file", l.TLS.Cert),
+			zap.String("commonName", pair.Leaf.Subject.CommonName), zap.String("user", l.User))
+	}
 }
 
 // resolveFile verifies that the file is readable, and makes its path absolute because PostgreSQL
