@@ -180,6 +180,12 @@ type DBSpec struct {
 	IncludePreviousConfig       bool              `json:"includePreviousConfig,omitempty"`
 	SynchronousStandbys         []string          `json:"synchronousStandbys"`         // sorted UIDs; nil if async
 	ExternalSynchronousStandbys []string          `json:"externalSynchronousStandbys"` // verbatim names; nil likewise
+
+	// Extensions: 0.17 drops these fields when it writes the cluster data.
+
+	PGIdent []string `json:"pgIdent,omitzero"`
+	// PGIdentRemoved distinguishes a pgIdent that the operator has removed from one that 0.17 has dropped.
+	PGIdentRemoved bool `json:"pgIdentRemoved,omitempty"`
 }
 
 // FollowType is the kind of a standby's upstream.

@@ -44,6 +44,7 @@ type Spec struct {
 	MinFreeDiskSpace  *uint16       `json:"minFreeDiskSpace,omitempty"`
 	MaxBaseBackupRate *uint32       `json:"maxBaseBackupRate,omitempty"`
 	ResyncConfig      *ResyncConfig `json:"resyncConfig,omitempty"`
+	PGIdent           []string      `json:"pgIdent,omitzero"` // nil: the operator's file; empty: no maps
 }
 
 // Settings is a Spec with its defaults applied. It has the same fields in the same order; those
@@ -86,6 +87,7 @@ type Settings struct {
 	MinFreeDiskSpace                 uint16   // percent
 	MaxBaseBackupRate                uint32   // MiB/s; 0: no limit
 	ResyncConfig                     *ResyncConfig
+	PGIdent                          []string
 }
 
 // Synchronous reports whether synchronous replication is in effect. A standby cluster ignores

@@ -380,4 +380,10 @@ var specTable = []specRow{
 		path:        "resyncConfig.restoreCommand",
 		description: "PostgreSQL's restore_command, which applies until the restored standby streams.",
 	},
+	{
+		path:        "pgIdent",
+		extension:   true,
+		page:        "reference/cluster_spec.md#user-name-maps",
+		description: "The lines of pg_ident.conf; if unset, that file is the operator's.",
+	},
 }

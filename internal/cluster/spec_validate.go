@@ -119,7 +119,7 @@ func (s Settings) validateExtensions() error {
 	if c := s.ResyncConfig; c != nil && (c.DataRestoreCommand == "" || c.RestoreCommand == "") {
 		return errors.New("resyncConfig needs both dataRestoreCommand and restoreCommand")
 	}
-	return nil
+	return s.validateIdent()
 }
 
 func (s Settings) validateHBA() error {

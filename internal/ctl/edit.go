@@ -64,7 +64,7 @@ func runEdit(e *env, _ []string) error {
 		}
 		after := next.Settings()
 		reportSpecChange(e, before.Settings(), after)
-		if !hasPostgresConfig(before.Settings(), after.PGParameters, after.PGHBA) {
+		if !hasPostgresConfig(before.Settings(), after.PGParameters, after.PGHBA, after.PGIdent) {
 			awaitRollout(e, after)
 		}
 		return nil

@@ -28,8 +28,8 @@ func previewSpecChange(e *env, cd *cluster.ClusterData, next *cluster.Spec) {
 			e.printf("\n%s", describeRestarts(cd, names, after.AutomaticPgRestart))
 		}
 	}
-	if e.dryRun && !hasPostgresConfig(before, after.PGParameters, after.PGHBA) {
-		e.printf("PostgreSQL checks the values in pgParameters and pgHBA only when they are applied.\n")
+	if e.dryRun && !hasPostgresConfig(before, after.PGParameters, after.PGHBA, after.PGIdent) {
+		e.printf("PostgreSQL checks the values in pgParameters, pgHBA and pgIdent only when they are applied.\n")
 	}
 	warnOfSpecChange(e, cd, after)
 }

@@ -46,7 +46,8 @@ func newUpdateCommand(e *env) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec or patch, "-" for standard input`)
 	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the fields into the spec (RFC 7386) instead of replacing it")
-	flags.BoolVar(&o.noWait, "no-wait", false, "do not wait until PostgreSQL has accepted changed pgParameters and pgHBA")
+	flags.BoolVar(&o.noWait, "no-wait", false,
+		"do not wait until PostgreSQL has accepted changed pgParameters, pgHBA and pgIdent")
 	flags.BoolVar(&e.dryRun, "dry-run", false, specDryRunUsage)
 	return cmd
 }
@@ -93,7 +94,7 @@ func (o *updateOptions) run(e *env, args []string) error {
 	}
 
 	reportSpecChange(e, before, after)
-	if !o.noWait && !hasPostgresConfig(before, after.PGParameters, after.PGHBA) {
+	if !o.noWait && !hasPostgresConfig(before, after.PGParameters, after.PGHBA, after.PGIdent) {
 		awaitRollout(e, after)
 	} else if names := conf.Restarts(before, after); len(names) > 0 && !after.AutomaticPgRestart {
 		e.notef("%s", describeRestarts(cd, names, false))
@@ -110,12 +111,13 @@ func (o *updateOptions) apply(e *env, cd *cluster.ClusterData, input []byte) err
 	return setSpec(cd, next, e.Now())
 }
 
-// hasPostgresConfig reports whether settings has exactly these pgParameters and pgHBA.
-func hasPostgresConfig(settings cluster.Settings, parameters map[string]string, hba []string) bool {
-	return maps.Equal(settings.PGParameters, parameters) && slices.Equal(settings.PGHBA, hba)
+// hasPostgresConfig reports whether settings has exactly these pgParameters, pgHBA and pgIdent.
+func hasPostgresConfig(settings cluster.Settings, parameters map[string]string, hba, ident []string) bool {
+	sameIdent := (settings.PGIdent == nil) == (ident == nil) && slices.Equal(settings.PGIdent, ident)
+	return maps.Equal(settings.PGParameters, parameters) && slices.Equal(settings.PGHBA, hba) && sameIdent
 }
 
-// awaitRollout waits until the keepers have applied pgParameters and pgHBA, and prints what PostgreSQL rejects or
+// awaitRollout waits until the keepers have applied the settings, and prints what PostgreSQL rejects or
 // applies only after a restart. It prints nothing if that isn't known within rolloutTimeout.
 func awaitRollout(e *env, settings cluster.Settings) {
 	ctx, cancel := context.WithTimeout(context.Background(), rolloutTimeout)
@@ -161,7 +163,7 @@ func rolloutOf(st *store.State, settings cluster.Settings) rollout {
 
 		postgres := info.PostgresState
 		applied := postgres != nil && postgres.UID == db.UID && postgres.Generation == db.Generation
-		if !applied || !hasPostgresConfig(settings, db.Spec.PGParameters, db.Spec.PGHBA) {
+		if !applied || !hasPostgresConfig(settings, db.Spec.PGParameters, db.Spec.PGHBA, db.Spec.PGIdent) {
 			r.pending = true
 			continue
 		}

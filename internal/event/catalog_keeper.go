@@ -100,6 +100,6 @@ var keeperEvents = []Definition{
 	},
 	{
 		Name: "RefusedSetting", Code: "refused-setting", Class: ClassProblem, Severity: Error,
-		Text: "PostgreSQL rejects a part of pgParameters or pgHBA",
+		Text: "PostgreSQL rejects a part of pgParameters, pgHBA or pgIdent",
 	},
 }

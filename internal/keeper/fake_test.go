@@ -341,6 +341,14 @@ func (f fakeClient) PendingRestart(context.Context) (map[string]string, error) {
 	return maps.Clone(f.pending), nil
 }
 
+// RegexpError rejects a pattern that begins with "(".
+func (f fakeClient) RegexpError(_ context.Context, pattern string) (string, error) {
+	if strings.HasPrefix(pattern, "(") {
+		return "parentheses () not balanced", nil
+	}
+	return "", nil
+}
+
 // HBAFileError rejects a line that begins with "wrong", or is invalidHBA.
 func (f fakeClient) HBAFileError(context.Context) (int, string, error) {
 	f.mu.Lock()

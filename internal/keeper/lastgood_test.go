@@ -259,3 +259,44 @@ func TestRejectedLineOfTheKeeperIsNotTakenForTheUsers(t *testing.T) {
 		})
 	}
 }
+
+// pg_ident.conf gets only lines that PostgreSQL accepts, and is restored only if the operator has removed pgIdent.
+func TestPgIdentChangesTheFileOnlyIfValidOrRemoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		for _, tt := range []struct {
+			name             string
+			lines            []string
+			removed          bool
+			written, refused bool
+		}{
+			{name: "invalid from the start", lines: []string{"m /( app"}, refused: true},
+			{name: "valid", lines: []string{"m /^web app"}, written: true},
+			{name: "invalid after a valid one", lines: []string{"m batch app", "m /(web app"}, refused: true},
+			{name: "empty", lines: []string{}, written: true},
+			{name: "dropped by 0.17"},
+			{name: "removed", removed: true},
+		} {
+			h.edit(func(cd *cluster.ClusterData) {
+				db := cd.DBs["db1"]
+				db.Generation++
+				db.Spec.PGIdent, db.Spec.PGIdentRemoved = tt.lines, tt.removed
+			})
+			settle(time.Second)
+
+			h.pg.set(func() {
+				got := h.pg.config.Ident
+				written := got.Text != "" && strings.Contains(got.Text, strings.Join(tt.lines, "\n"))
+				if written != tt.written || got.Restore != tt.removed {
+					t.Errorf("%s: got %+v, want written %t, restored %t", tt.name, got, tt.written, tt.removed)
+				}
+			})
+			info := h.info()
+			if refused := len(info.Problems) > 0; refused != tt.refused || !info.PostgresState.Healthy {
+				t.Errorf("%s: got problems %q and state %+v, want refused %t", tt.name, info.Problems, info.PostgresState,
+					tt.refused)
+			}
+		}
+	})
+}

@@ -47,6 +47,7 @@ type Client interface {
 	Show(ctx context.Context, name string) (string, error)
 	PendingRestart(ctx context.Context) (map[string]string, error)
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
+	RegexpError(ctx context.Context, pattern string) (reason string, err error)
 
 	Slots(ctx context.Context) ([]postgresql.Slot, error)
 	CreateSlot(ctx context.Context, name string) error

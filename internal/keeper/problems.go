@@ -94,6 +94,10 @@ func rejectedSettings(s status) []string {
 			strings.Join(cluster.SortedKeys(reverted), ", ")))
 	}
 
+	if line, reason := s.reconciler.IdentErrors.FirstInvalid(db.Spec.PGIdent); reason != "" {
+		texts = append(texts, `pgIdent: PostgreSQL refuses "`+line+`": `+reason+"; pg_ident.conf stays as it was")
+	}
+
 	switch lines := db.Spec.PGHBA; {
 	case !rejected.IsHBA(lines):
 	case rejected.OwnHBALine != "":

@@ -158,6 +158,18 @@ func (r *reconciler) checkReloadedHBA(ctx context.Context, run reconcile.Run) (a
 	return line == 0
 }
 
+// checkIdentPatterns asks the instance whether it can compile the regular expressions of pgIdent.
+func (r *reconciler) checkIdentPatterns(ctx context.Context, patterns []string) error {
+	for _, pattern := range patterns {
+		reason, err := r.sql.RegexpError(ctx, pattern)
+		if err != nil {
+			return fmt.Errorf("pgIdent: %w", err)
+		}
+		r.apply(reconcile.IdentPatternChecked(pattern, reason))
+	}
+	return nil
+}
+
 // logIgnoredSettings logs the user's settings that db's instance doesn't get.
 func logIgnoredSettings(transitions *log.Transitions, in reconcile.Input, db *cluster.DB) {
 	if in.Data == nil || db == nil {

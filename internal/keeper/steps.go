@@ -52,10 +52,13 @@ func (r *reconciler) executeCancelable(ctx context.Context, in reconcile.Input, 
 	case reconcile.Reload:
 		op, requested := in.PendingOperation(cluster.OpReload)
 		err := r.reload(ctx, step, in.Observed.Sampled)
-		if err == nil && requested {
+		if err != nil {
+			return err
+		}
+		if requested {
 			r.apply(reconcile.OperationExecuted(op, cluster.OperationSucceeded))
 		}
-		return err
+		return r.checkIdentPatterns(ctx, reconcile.UncheckedIdentPatterns(in, step.DB))
 	case reconcile.RestoreWAL:
 		return r.restoreWAL(ctx, step)
 	case reconcile.ChangeSlots:

@@ -109,6 +109,16 @@ func HBAChecked(run Run, invalidLine int, message string) Result {
 	}
 }
 
+// IdentPatternChecked is PostgreSQL's verdict on a regular expression of pgIdent. reason is "" for a valid one.
+func IdentPatternChecked(pattern, reason string) Result {
+	return func(s *State) {
+		all := conf.PatternErrors{}
+		maps.Copy(all, s.IdentErrors)
+		all[pattern] = reason
+		s.IdentErrors = all
+	}
+}
+
 // PendingRestartListed has the current values of the parameters that wait for a restart of the DB's instance.
 func PendingRestartListed(db *cluster.DB, inEffect map[string]string) Result {
 	return func(s *State) { s.LastGood = s.LastGood.AfterStart(db, inEffect) }

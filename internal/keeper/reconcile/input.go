@@ -132,6 +132,7 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Applied:        in.State.Applied,
 		LastGood:       in.State.LastGood,
 		Rejected:       in.State.Rejected,
+		IdentErrors:    in.State.IdentErrors,
 	}
 	r.PromotesFromArchive = in.ExternalArchive().RestoreCommand != "" && conf.ModeOf(in.Data, db) == conf.Primary
 	if promotion := in.Stored.Promotion; promotion.DB == in.Stored.DB.UID {

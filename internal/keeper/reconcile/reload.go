@@ -30,24 +30,29 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
 	current := applied.Confirmed()
 	sameAccess := in.State.UsersLockedOut == lockOutUsers
 	requested := in.isRequested(cluster.OpReload)
+	checksIdent := len(UncheckedIdentPatterns(in, db)) > 0
 	if applied.ListState == conf.ListUnknown && !in.Observed.Sampled {
 		// The list can't be confirmed until the instance accepts connections.
 		if conf.Equal(current, conf.Without(desired, conf.SyncStandbyNames)) {
 			return nil
 		}
 	} else if sameAccess && conf.Equal(current, desired) {
-		if !requested || !in.Observed.Sampled {
+		switch {
+		case requested && in.Observed.Sampled:
+			step.Reason = Because("an operator requested a reload")
+			step.Requested = true
+		case checksIdent:
+			step.Reason = Because("pgIdent must be checked")
+		default:
 			return nil
 		}
-		step.Reason = Because("an operator requested a reload")
-		step.Requested = true
 		return step
 	}
 
 	// After a promotion, neither clients nor the list of synchronous standbys should wait for the removal of the
 	// recovery settings. It is combined with the next change.
 	onlyRecoveryDiffers := conf.Equal(conf.WithoutRecovery(current), conf.WithoutRecovery(desired))
-	postponable := sameAccess && onlyRecoveryDiffers && !requested
+	postponable := sameAccess && onlyRecoveryDiffers && !requested && !checksIdent
 	if postponable && justPromoted(in, db, mode) {
 		return nil
 	}

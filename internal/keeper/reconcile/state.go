@@ -40,6 +40,8 @@ type State struct {
 	// LastGood is saved as state.State.LastGood, but a failure to do so blocks no step.
 	LastGood conf.LastGood
 	Rejected conf.Rejected
+	// IdentErrors has PostgreSQL's verdicts on the regular expressions of pgIdent.
+	IdentErrors conf.PatternErrors
 	// ParametersValidated reports that PostgreSQL has accepted the user's parameters since the process started.
 	ParametersValidated bool
 	// DataMajor is the major version of the data, or 0 without data. It selects the programs, so Rejected and

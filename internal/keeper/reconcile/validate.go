@@ -3,6 +3,7 @@ package reconcile
 import (
 	"maps"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -40,4 +41,13 @@ func HasUnvalidatedHBA(s State, run Run) bool {
 		return false
 	}
 	return conf.ContainsUserHBA(run.Config, lines)
+}
+
+// UncheckedIdentPatterns returns the regular expressions in db's pgIdent that the instance must compile before
+// pg_ident.conf gets them. It returns none while the instance accepts no connections.
+func UncheckedIdentPatterns(in Input, db *cluster.DB) []string {
+	if !in.Observed.Sampled {
+		return nil
+	}
+	return in.State.IdentErrors.Unchecked(db.Spec.PGIdent)
 }

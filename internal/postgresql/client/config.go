@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lib/pq"
+
 	"stolon/internal/postgresql"
 )
 
@@ -62,6 +64,20 @@ func (c *Client) HBAFileError(ctx context.Context) (line int, reason string, err
 		return 0, "", fmt.Errorf("check pg_hba.conf: %w", err)
 	}
 	return line, reason, nil
+}
+
+// RegexpError returns why the server can't compile a regular expression, or "" if it can.
+func (c *Client) RegexpError(ctx context.Context, pattern string) (reason string, err error) {
+	const dataException = "22"
+	var matches bool
+	err = c.shared.run(ctx, selectValue(&matches, "select '' ~ $1::text", pattern))
+	if reply, ok := errors.AsType[*pq.Error](err); ok && reply.Code.Class() == dataException {
+		return reply.Message, nil
+	}
+	if err != nil {
+		return "", fmt.Errorf("check a regular expression: %w", err)
+	}
+	return "", nil
 }
 
 // ConfigOutside returns the configuration that comes from all files except the one with the base

@@ -84,6 +84,9 @@ func Diff(a, b Config) []string {
 	if !slices.Equal(a.HBA, b.HBA) {
 		names = append(names, "pg_hba")
 	}
+	if a.Ident != b.Ident {
+		names = append(names, "pg_ident")
+	}
 
 	switch {
 	case (a.Recovery == nil) != (b.Recovery == nil):
@@ -96,7 +99,7 @@ func Diff(a, b Config) []string {
 
 // Equal reports whether a and b configure an instance in the same way.
 func Equal(a, b Config) bool {
-	if !maps.Equal(a.Parameters, b.Parameters) || !slices.Equal(a.HBA, b.HBA) {
+	if !maps.Equal(a.Parameters, b.Parameters) || !slices.Equal(a.HBA, b.HBA) || a.Ident != b.Ident {
 		return false
 	}
 	if a.Recovery == nil || b.Recovery == nil {

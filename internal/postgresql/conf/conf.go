@@ -9,7 +9,8 @@ package conf
 type Config struct {
 	Parameters map[string]string // of postgresql.conf, values unquoted
 	HBA        []string          // lines of pg_hba.conf
-	Recovery   *Recovery         // nil: a primary
+	Ident      Ident
+	Recovery   *Recovery // nil: a primary
 }
 
 // Recovery makes an instance a standby, or lets it recover from an archive.

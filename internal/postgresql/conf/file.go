@@ -26,9 +26,11 @@ func File(c Config) string {
 }
 
 // HBAFile returns the text of pg_hba.conf.
-func HBAFile(c Config) string {
+func HBAFile(c Config) string { return joinLines(c.HBA) }
+
+func joinLines(lines []string) string {
 	var b strings.Builder
-	for _, l := range c.HBA {
+	for _, l := range lines {
 		b.WriteString(l + "\n")
 	}
 	return b.String()

@@ -114,6 +114,8 @@ type Renderer struct {
 	Applied  *Applied
 	LastGood LastGood
 	Rejected Rejected
+	// IdentErrors has PostgreSQL's verdicts on the regular expressions of pgIdent.
+	IdentErrors PatternErrors
 }
 
 // TokenParameter is the parameter by which the master of a demoted cluster confirms its token (protocol.md W6).
@@ -151,7 +153,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 		r.addSlotSync(params, mode)
 	}
 
-	return Config{Parameters: params, HBA: r.hba(access, params), Recovery: r.recovery(mode)}
+	return Config{Parameters: params, HBA: r.hba(access, params), Ident: r.ident(), Recovery: r.recovery(mode)}
 }
 
 // RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"os"
 
 	"stolon/internal/atomicfile"
@@ -56,9 +57,34 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
 	return f.write(firstStartConf, includes+conf.File(c), firstStartHBA, conf.HBAFile(c))
 }
 
-// Write writes postgresql.conf and pg_hba.conf. It leaves the signal files alone.
+// Write writes postgresql.conf, pg_hba.conf and, if c says so, pg_ident.conf. It leaves the signal files alone.
 func (f Config) Write(c conf.Config) error {
+	if err := f.writeIdent(c.Ident); err != nil {
+		return err
+	}
 	return f.write(mainConf, conf.File(c), hbaConf, conf.HBAFile(c))
+}
+
+// writeIdent replaces or restores pg_ident.conf. The first replacement saves the operator's file.
+func (f Config) writeIdent(ident conf.Ident) error {
+	current, original := f.layout.path(identConf), f.layout.path(originalIdent)
+	if ident.Restore {
+		return ignoreNotExist(os.Rename(original, current))
+	}
+	if ident.Text == "" {
+		return nil
+	}
+
+	if !exists(original) {
+		text, err := readOptional(current)
+		if err != nil {
+			return err
+		}
+		if err := cmp.Or(writeFile(original, text), atomicfile.SyncDir(f.layout.dataDir)); err != nil {
+			return err
+		}
+	}
+	return writeFile(current, ident.Text)
 }
 
 func (f Config) write(confName, confText, hbaName, hbaText string) error {

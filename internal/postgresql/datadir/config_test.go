@@ -80,3 +80,27 @@ func TestWriteForStartWritesTheFilesOf017(t *testing.T) {
 		t.Errorf("left behind: %v", left)
 	}
 }
+
+func TestPgIdentReplacesAndRestoresTheOperatorsFile(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "pg_ident.conf")
+	testutil.Must(t, os.WriteFile(path, []byte("own"), 0o600))
+	testutil.Must(t, ConfigOf(dir).WriteForStart(conf.Config{Ident: conf.Ident{Text: "during an adoption"}}, true, 15))
+
+	for _, tt := range []struct {
+		ident conf.Ident
+		want  string
+	}{
+		{conf.Ident{}, "own"},
+		{conf.Ident{Text: "first"}, "first"},
+		{conf.Ident{Text: "second"}, "second"},
+		{conf.Ident{}, "second"},
+		{conf.Ident{Restore: true}, "own"},
+		{conf.Ident{Restore: true}, "own"},
+	} {
+		testutil.Must(t, ConfigOf(dir).Write(conf.Config{Ident: tt.ident}))
+		if got, err := readOptional(path); got != tt.want {
+			t.Errorf("after %+v: got %q, %v, want %q", tt.ident, got, err, tt.want)
+		}
+	}
+}

@@ -35,6 +35,8 @@ const (
 	// interrupted adoption got.
 	adoptingDir = "stolon-adopting"
 	originalDir = "stolon-original-config"
+	// originalIdent is the operator's pg_ident.conf. It exists while pgIdent of the cluster spec replaces that file.
+	originalIdent = "stolon-original-pg_ident.conf"
 
 	asideNoteFile = "stolon-aside.json" // postgresql.Aside.Note
 	backupIDFile  = "stolon-copy"       // postgresql.BackupMetadata.ID

@@ -327,7 +327,7 @@ func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) (notes 
 	if err := u.pgUpgrade(ctx, o, l.oldVersionDir(), "--old-options", options); err != nil {
 		return nil, err
 	}
-	for _, pattern := range []string{identConf, scramMarker, "*.crt", "*.key", "*.crl", "*.pem"} {
+	for _, pattern := range []string{identConf, originalIdent, scramMarker, "*.crt", "*.key", "*.crl", "*.pem"} {
 		names, _ := fs.Glob(os.DirFS(l.oldVersionDir()), pattern) // the patterns are valid
 		for _, name := range names {
 			from, to := filepath.Join(l.oldVersionDir(), name), filepath.Join(l.newVersionDir(), name)

@@ -201,6 +201,11 @@ func (c Client) HBAFileError(ctx context.Context) (line int, why string, err err
 	return 0, "", ctx.Err()
 }
 
+// RegexpError finds none.
+func (c Client) RegexpError(ctx context.Context, _ string) (reason string, err error) {
+	return "", ctx.Err()
+}
+
 // Checkpoint performs a checkpoint, which blocks while the disk hangs.
 func (c Client) Checkpoint(ctx context.Context, _ bool) error {
 	i := c.instance

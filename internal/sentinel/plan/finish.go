@@ -34,6 +34,11 @@ func finish(d *draft) Decision {
 
 // copySettings copies the cluster's settings to the spec of each DB.
 func copySettings(d *draft) {
+	hadIdent := false
+	for _, db := range d.data.DBs {
+		hadIdent = hadIdent || db.Spec.PGIdent != nil || db.Spec.PGIdentRemoved
+	}
+
 	for _, db := range d.data.DBs {
 		spec := db.Spec
 		spec.RequestTimeout = d.settings.RequestTimeout
@@ -41,6 +46,8 @@ func copySettings(d *draft) {
 		spec.UsePgrewind = d.settings.UsePgrewind
 		spec.PGParameters = d.settings.PGParameters
 		spec.PGHBA = d.settings.PGHBA
+		spec.PGIdent = d.settings.PGIdent
+		spec.PGIdentRemoved = hadIdent && d.settings.PGIdent == nil
 		spec.AdditionalWalSenders = d.settings.AdditionalWalSenders
 		spec.AdditionalReplicationSlots = nil
 		if election.HasMasterRole(db) {

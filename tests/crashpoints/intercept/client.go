@@ -20,6 +20,7 @@ type clientReader interface {
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
 	PendingRestart(ctx context.Context) (map[string]string, error)
 	ProbeConnection(ctx context.Context) error
+	RegexpError(ctx context.Context, pattern string) (reason string, err error)
 	Sample(ctx context.Context) (postgresql.Sample, error)
 	SetPassword(password string)
 	SetRequestTimeout(timeout time.Duration)
