@@ -18,7 +18,6 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
-	"stolon/internal/postgresql/datadir"
 )
 
 func main() {
@@ -99,14 +98,9 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Checkup = pg.client.Checkup
 	k.AsideSize = pg.dataDir.AsideSize
 	k.DataDirectory = pg.dataDir
-	k.Upgrader = &datadir.Upgrader{
-		Dir:       pg.dataDir,
-		Databases: pg.client.Databases,
-		Facts:     pg.client.UpgradeFacts,
-		Validate:  pg.postmaster.ValidateParametersFor,
-	}
+	k.Upgrader = pg.upgrader
 	k.Disks = pg.dataDir.MeasureDisks
-	k.Backlog = pg.dataDir.NewBacklog()
+	k.Backlog = pg.backlog
 	k.Files = atomicfile.Dir(k.DataDir)
 
 	k.Store = s.Store

@@ -9,15 +9,27 @@ import (
 	"stolon/internal/keeper/preflight"
 	"stolon/internal/postgresql/client"
 	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/postmaster"
 	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/provision"
+	"stolon/internal/postgresql/upgrade"
 )
 
 // postgres holds the components through which a keeper manages its instance.
 type postgres struct {
 	postmaster *postmaster.Postmaster
 	client     *client.Client
-	dataDir    *datadir.Dir
+	dataDir    dataDirectory
+	backlog    *pgwal.Backlog
+	upgrader   *upgrade.Upgrader
+}
+
+// dataDirectory combines the types that implement keeper.DataDirectory.
+type dataDirectory struct {
+	*datadir.Dir
+	*pgwal.Fetcher
+	*provision.Provisioner
 }
 
 // openPostgres creates the components and verifies that the instance can be managed.
@@ -41,8 +53,17 @@ func openPostgres(ctx context.Context, c *preflight.Config, log *zap.Logger) (pg
 		}
 	}()
 	pg.client = sql
-	pg.dataDir = datadir.New(options, tracker, programs, sql)
-	pg.postmaster = postmaster.New(options, tracker, programs, pg.dataDir, sql)
+	dir := datadir.New(options, tracker, programs, sql)
+	provisioner := provision.New(options, tracker, programs, dir, sql)
+	pg.dataDir = dataDirectory{dir, pgwal.NewFetcher(options, programs), provisioner}
+	pg.postmaster = postmaster.New(options, tracker, programs, dir, sql)
+	pg.backlog = pgwal.NewBacklog(options.DataDir, programs)
+	pg.upgrader = upgrade.New(options, tracker, programs, upgrade.Instance{
+		Databases: sql.Databases,
+		Facts:     sql.UpgradeFacts,
+		Validate:  pg.postmaster.ValidateParametersFor,
+		SetAside:  provisioner.SetAside,
+	})
 
 	if err := pg.dataDir.TerminateRestore(ctx); err != nil {
 		return pg, err

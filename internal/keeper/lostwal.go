@@ -23,7 +23,7 @@ type lostWALOptions struct {
 	Saved       *stateStore
 	Publisher   *clusterview.Publisher
 	Published   mono.Signal // notified after each publication
-	// HasWALUpTo is datadir.Dir.HasWALUpTo.
+	// HasWALUpTo is datadir.Reader.HasWALUpTo.
 	HasWALUpTo func(ctx context.Context, position wal.LSN) (bool, error)
 }
 

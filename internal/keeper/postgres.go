@@ -65,7 +65,7 @@ type Client interface {
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
 }
 
-// DataDirectory reads and changes the server's files. See datadir.Dir.
+// DataDirectory reads and changes the server's files. See datadir.Dir, pgwal.Fetcher and provision.Provisioner.
 type DataDirectory interface {
 	monitor.DataDirectory
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)

@@ -17,7 +17,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// Upgrader changes the major version of the data directory. See datadir.Upgrader.
+// Upgrader changes the major version of the data directory. See upgrade.Upgrader.
 type Upgrader interface {
 	Check(ctx context.Context, o postgresql.UpgradeOptions) (notes []string, findings []error)
 	Run(ctx context.Context, o postgresql.UpgradeOptions) (notes []string, err error)

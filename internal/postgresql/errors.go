@@ -14,6 +14,9 @@ import (
 // that the server is unhealthy.
 var ErrLoginRejected = errors.New("PostgreSQL runs, but the keeper can't log in")
 
+// ErrDamaged marks a file whose content PostgreSQL can't have written.
+var ErrDamaged = errors.New("damaged")
+
 // ErrCannotRewind means that the data directory doesn't meet the requirements of pg_rewind.
 var ErrCannotRewind = errors.New("cannot be rewound")
 

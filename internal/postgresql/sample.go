@@ -43,7 +43,7 @@ type Sample struct {
 	// until it has replayed the first record, and Position doesn't include this WAL.
 	ReceivesLaterTimeline bool
 	// AwaitsSnapshot reports that a consistent standby accepts no connections, because it doesn't know which
-	// transactions are running. The sample is then from its files and processes; see datadir.Dir.SampleRecovery.
+	// transactions are running. The sample is then from its files and processes; see datadir.Reader.SampleRecovery.
 	AwaitsSnapshot bool
 	// ReplayWait is what a standby's replay waits for, other than WAL. ReplayCommand names the parameter
 	// if that is a command; the monitor adds that from DataDirStatus.RunsRestoreCommand.

@@ -28,7 +28,7 @@ type DataDirStatus struct {
 	Checkpoint         wal.LSN
 	CheckpointTimeline uint64
 	// LaterTimeline is the last timeline that the data has followed, if that is later than CheckpointTimeline and the
-	// server is not running. Otherwise it is 0. See datadir.WALDir.LastTimeline.
+	// server is not running. Otherwise it is 0. See pgwal.Dir.LastTimeline.
 	LaterTimeline uint64
 	// LaterHistory is the content of a standby's newest history file, if that is of a later timeline than
 	// CheckpointTimeline. The standby has got the file from its upstream, and may not have reached that timeline.

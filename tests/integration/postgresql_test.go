@@ -29,8 +29,10 @@ import (
 	pgclient "stolon/internal/postgresql/client"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/postmaster"
 	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/provision"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
 	"stolon/tests/servers"
@@ -87,14 +89,27 @@ func (n *node) another() instance {
 	}
 	n.t.Cleanup(sql.Close)
 	dir := datadir.New(n.options, tracker, programs, sql)
-	return instance{postmaster: postmaster.New(n.options, tracker, programs, dir, sql), client: sql, dataDir: dir}
+	return instance{
+		postmaster: postmaster.New(n.options, tracker, programs, dir, sql),
+		client:     sql,
+		dataDir: dataDirectory{
+			dir, pgwal.NewFetcher(n.options, programs), provision.New(n.options, tracker, programs, dir, sql),
+		},
+	}
+}
+
+// dataDirectory combines the types that implement keeper.DataDirectory.
+type dataDirectory struct {
+	*datadir.Dir
+	*pgwal.Fetcher
+	*provision.Provisioner
 }
 
 // instance is one keeper process's access to a node.
 type instance struct {
 	postmaster *postmaster.Postmaster
 	client     *pgclient.Client
-	dataDir    *datadir.Dir
+	dataDir    dataDirectory
 }
 
 func (n *node) config(r *conf.Recovery) conf.Config {

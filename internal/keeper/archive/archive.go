@@ -35,7 +35,7 @@ var (
 	errNoCommand    = errors.New("archive_command is empty")
 )
 
-// Backlog stores the unarchived files of each cluster; see datadir.Backlog.
+// Backlog stores the unarchived files of each cluster; see pgwal.Backlog.
 type Backlog interface {
 	Keep(ctx context.Context, clusterUID string, fork wal.Fork, keepSize uint64) error
 	List(clusterUID string) ([]string, error)

@@ -26,7 +26,7 @@ const (
 	diskHangTimeout = 2*diskInterval - time.Second
 )
 
-// MeasureFunc measures the disks of an instance. See datadir.Dir.MeasureDisks.
+// MeasureFunc measures the disks of an instance. See datadir.Reader.MeasureDisks.
 type MeasureFunc = func(begin func(path string)) ([]postgresql.Disk, error)
 
 // Disks monitors the free space and the fsync latency of the instance's disks. A write to a hung disk

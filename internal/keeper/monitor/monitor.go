@@ -42,7 +42,7 @@ const (
 // ErrExited is returned by Await if the instance is not running.
 var ErrExited = errors.New("postgres is not running any more")
 
-// DataDirectory is the part of datadir.Dir that a Monitor uses.
+// DataDirectory is the part of datadir.Reader that a Monitor uses.
 type DataDirectory interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	StandbyMinimums(ctx context.Context) (map[string]int, error)

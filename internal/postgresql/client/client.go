@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
 )
 
@@ -63,7 +64,7 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 	if err != nil {
 		return nil, err
 	}
-	walDir := datadir.WALDirOf(o.DataDir)
+	walDir := pgwal.Of(o.DataDir)
 	return &Client{
 		log:     o.Log,
 		dataDir: o.DataDir,

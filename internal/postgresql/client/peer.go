@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -118,7 +118,7 @@ func (c *Client) InspectPeer(ctx context.Context, peer postgresql.Source) (postg
 // content of the last segment, because two histories can have the same timeline number and
 // positions (protocol.md K7, K14). It reports false if the peer doesn't have that segment.
 func (c *Client) IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error) {
-	dir := datadir.WALDirOf(c.dataDir)
+	dir := pgwal.Of(c.dataDir)
 	branch := wal.Branch{Timeline: own.TimelineID, Position: own.Position, History: own.History}
 	ranges, err := dir.Fingerprint(branch, own.Replayed)
 	if err != nil {

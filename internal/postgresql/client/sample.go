@@ -12,6 +12,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
 )
@@ -63,7 +64,7 @@ func (c *Client) isInCrashRecovery() bool {
 type sampler struct {
 	session *session
 	config  datadir.Config
-	walDir  datadir.WALDir
+	walDir  pgwal.Dir
 	files   walFiles
 
 	receiver   receiverWatch
@@ -80,7 +81,7 @@ type timelineHistory struct {
 	entries      []cluster.TimelineHistory
 }
 
-func (h *timelineHistory) read(dir datadir.WALDir, s *postgresql.Sample) ([]cluster.TimelineHistory, error) {
+func (h *timelineHistory) read(dir pgwal.Dir, s *postgresql.Sample) ([]cluster.TimelineHistory, error) {
 	entries, err := dir.History(s.TimelineID)
 	if err == nil {
 		*h = timelineHistory{s.CheckpointerPID, s.TimelineID, entries}
@@ -160,7 +161,7 @@ func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, co
 	return err
 }
 
-func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, segments datadir.Segments) error {
+func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, segments pgwal.Segments) error {
 	s.Replayed = state.replayed.lsn
 	s.AwaitsWAL = state.awaitsWAL
 	s.Recovering = !state.received.valid && !state.awaitsWAL

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -21,7 +21,7 @@ const (
 // take longer than a failover. Then the sample checks only the segments at its position, and reports the summary of an
 // earlier listing. The first sample of each server waits for a listing.
 type walFiles struct {
-	dir datadir.WALDir
+	dir pgwal.Dir
 
 	checkpointer int // the process ID that identifies the server of summary
 	summary      walSummary
@@ -40,7 +40,7 @@ type walSummary struct {
 	archiveWait    time.Duration
 }
 
-func summarize(dir datadir.WALDir, segments datadir.Segments, position wal.LSN) walSummary {
+func summarize(dir pgwal.Dir, segments pgwal.Segments, position wal.LSN) walSummary {
 	summary := walSummary{
 		segments:       len(segments.Names),
 		newestTimeline: segments.NewestTimeline(),
@@ -57,11 +57,11 @@ func (f *walFiles) isLarge(s *postgresql.Sample) bool {
 }
 
 // segments returns the current segments, or at least those from which a standby's timeline follows.
-func (f *walFiles) segments(s *postgresql.Sample, state serverState) (datadir.Segments, error) {
+func (f *walFiles) segments(s *postgresql.Sample, state serverState) (pgwal.Segments, error) {
 	if !f.isLarge(s) {
 		return f.dir.Segments(s.SegmentSize)
 	}
-	found := datadir.Segments{Size: s.SegmentSize}
+	found := pgwal.Segments{Size: s.SegmentSize}
 	if s.Primary {
 		return found, nil
 	}
@@ -92,7 +92,7 @@ func (f *walFiles) has(name string) bool {
 
 // addSummary sets s.OldestWAL, s.Unarchived and s.ArchiveWait. segments is the result of that method for s. What
 // can't be listed stays zero.
-func (f *walFiles) addSummary(s *postgresql.Sample, segments datadir.Segments) {
+func (f *walFiles) addSummary(s *postgresql.Sample, segments pgwal.Segments) {
 	if f.isLarge(s) {
 		f.refreshInBackground(s.SegmentSize, s.Position)
 	} else {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/internal/testutil"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -23,7 +23,7 @@ type backlog struct {
 }
 
 func newBacklog(t *testing.T, segments int) *backlog {
-	dir := datadir.WALDir(t.TempDir())
+	dir := pgwal.Dir(t.TempDir())
 	testutil.Must(t, os.Mkdir(dir.StatusDir(), 0o700))
 	b := &backlog{t: t, sampler: &sampler{walDir: dir, files: walFiles{dir: dir}}, position: 100, checkpointer: 1}
 	for range segments {

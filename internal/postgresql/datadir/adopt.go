@@ -11,21 +11,23 @@ import (
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
 )
 
-// overridesFile, in adoptingDir, has the settings of ALTER SYSTEM and of the last command line.
+// overridesFile, in layout.AdoptingDir, has the settings of ALTER SYSTEM and of the last command line.
 const overridesFile = "alters.conf"
 
-// beginAdoption copies the data's own configuration files to adoptingDir. It does nothing if that
+// beginAdoption copies the data's own configuration files to layout.AdoptingDir. It does nothing if that
 // was done already or the data is a keeper's. In both cases postgresql.auto.conf has been reset, or
 // is missing because a base backup skipped the link.
 func (f Config) beginAdoption() error {
-	saved := f.layout.path(adoptingDir)
+	saved := f.layout.Path(layout.AdoptingDir)
 	if reset, err := f.isAutoConfReset(); reset || err != nil {
 		return err
 	}
-	startedByKeeper := exists(saved) || exists(f.layout.path(firstStartConf))
-	if startedByKeeper && !exists(f.layout.path(autoConf)) {
+	startedByKeeper := fileutil.Exists(saved) || fileutil.Exists(f.layout.Path(layout.FirstStartConf))
+	if startedByKeeper && !fileutil.Exists(f.layout.Path(layout.AutoConf)) {
 		return nil
 	}
 
@@ -33,26 +35,29 @@ func (f Config) beginAdoption() error {
 	if err := errors.Join(os.RemoveAll(tmp), os.Mkdir(tmp, 0o700)); err != nil {
 		return err
 	}
-	for _, name := range []string{mainConf, autoConf, hbaConf, identConf, optsFile, standbySignal, recoverySignal} {
-		if err := ignoreNotExist(copySmallFile(f.layout.path(name), filepath.Join(tmp, name))); err != nil {
+	for _, name := range []string{
+		layout.MainConf, layout.AutoConf, layout.HBAConf, layout.IdentConf, layout.OptsFile,
+		layout.StandbySignal, layout.RecoverySignal,
+	} {
+		if err := fileutil.IgnoreNotExist(fileutil.CopySmallFile(f.layout.Path(name), filepath.Join(tmp, name))); err != nil {
 			return err
 		}
 	}
 	overrides, err := overridesIn(tmp)
 	if err == nil && overrides != "" {
-		err = writeFile(filepath.Join(tmp, overridesFile), overrides)
+		err = fileutil.WriteFile(filepath.Join(tmp, overridesFile), overrides)
 	}
 
 	if err := errors.Join(err, atomicfile.SyncDir(tmp), os.RemoveAll(saved)); err != nil {
 		return err
 	}
-	return errors.Join(os.Rename(tmp, saved), atomicfile.SyncDir(f.layout.dataDir))
+	return errors.Join(os.Rename(tmp, saved), atomicfile.SyncDir(f.layout.DataDir))
 }
 
 // finishAdoption records that the data's own configuration is no longer in effect.
 func (f Config) finishAdoption() error {
-	saved, original := f.layout.path(adoptingDir), f.layout.path(originalDir)
-	if !exists(saved) {
+	saved, original := f.layout.Path(layout.AdoptingDir), f.layout.Path(layout.OriginalDir)
+	if !fileutil.Exists(saved) {
 		return nil
 	}
 	return errors.Join(os.RemoveAll(original), os.Rename(saved, original))
@@ -60,7 +65,7 @@ func (f Config) finishAdoption() error {
 
 // overridesIn returns the content of overridesFile for the files in a directory.
 func overridesIn(dir string) (string, error) {
-	auto, err := readOptional(filepath.Join(dir, autoConf))
+	auto, err := fileutil.ReadOptional(filepath.Join(dir, layout.AutoConf))
 	if err != nil {
 		return "", err
 	}
@@ -75,12 +80,12 @@ func overridesIn(dir string) (string, error) {
 // commandLineOptions returns the parameters in the postmaster.opts of a directory, unless they come
 // from a first start by a keeper.
 func commandLineOptions(dir string) (map[string]string, error) {
-	opts, err := os.ReadFile(filepath.Join(dir, optsFile))
+	opts, err := os.ReadFile(filepath.Join(dir, layout.OptsFile))
 	if err != nil {
-		return nil, ignoreNotExist(err)
+		return nil, fileutil.IgnoreNotExist(err)
 	}
 	options := conf.ParsePostmasterOpts(string(opts))
-	if filepath.Base(options["config_file"]) == firstStartConf {
+	if filepath.Base(options["config_file"]) == layout.FirstStartConf {
 		return nil, nil
 	}
 	return options, nil
@@ -97,7 +102,7 @@ func (f Config) originalIncludes() (string, error) {
 	if path != "" {
 		text = conf.Include(path)
 	}
-	if overrides := adoptingDir + "/" + overridesFile; exists(f.layout.path(overrides)) {
+	if overrides := layout.AdoptingDir + "/" + overridesFile; fileutil.Exists(f.layout.Path(overrides)) {
 		text += conf.Include(overrides)
 	}
 	return text, nil
@@ -106,10 +111,10 @@ func (f Config) originalIncludes() (string, error) {
 // originalConfigFile returns the data's own postgresql.conf, or "" if it has none. Debian keeps the
 // file outside of the data directory, and names it on the command line.
 func (f Config) originalConfigFile() (string, error) {
-	if exists(f.layout.path(mainConf)) {
-		return mainConf, nil
+	if fileutil.Exists(f.layout.Path(layout.MainConf)) {
+		return layout.MainConf, nil
 	}
-	options, err := commandLineOptions(f.layout.path(adoptingDir))
+	options, err := commandLineOptions(f.layout.Path(layout.AdoptingDir))
 	path := options["config_file"]
 	if err != nil || path == "" {
 		return "", err
@@ -118,7 +123,7 @@ func (f Config) originalConfigFile() (string, error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return "", fmt.Errorf("the data was last started with a configuration file that can't be read: %w; "+
-			"put a copy in %s/postgresql.conf, or an empty file to continue without it", err, f.layout.dataDir)
+			"put a copy in %s/postgresql.conf, or an empty file to continue without it", err, f.layout.DataDir)
 	}
 	return path, file.Close()
 }
@@ -127,29 +132,30 @@ func (f Config) originalConfigFile() (string, error) {
 // start. Configuration files outside of the data directory are copied into it, so that standbys get
 // them too.
 func (d *Dir) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error) {
-	saved := d.layout.path(adoptingDir)
-	config, err := d.client.ConfigOutside(ctx, firstStartConf)
-	if err != nil && !exists(saved) && d.Config().HasStandbySignal() {
+	saved := d.layout.Path(layout.AdoptingDir)
+	config, err := d.client.ConfigOutside(ctx, layout.FirstStartConf)
+	if err != nil && !fileutil.Exists(saved) && d.Config().HasStandbySignal() {
 		config, err = d.standbyConfig() // it may await a snapshot
 	}
 	if err != nil {
 		return postgresql.ExistingConfig{}, err
 	}
-	if !exists(saved) {
+	if !fileutil.Exists(saved) {
 		conf.DropDefaults(config.Parameters)
 		return config, nil
 	}
 
-	config.SavedIn = d.layout.path(originalDir)
+	config.SavedIn = d.layout.Path(layout.OriginalDir)
 	for _, file := range []struct{ from, toDir, name string }{
-		{config.Parameters["hba_file"], saved, hbaConf},
-		{config.IdentFile, saved, identConf},
-		{config.IdentFile, d.Path(), identConf},
+		{config.Parameters["hba_file"], saved, layout.HBAConf},
+		{config.IdentFile, saved, layout.IdentConf},
+		{config.IdentFile, d.Path(), layout.IdentConf},
 	} {
-		if file.from == "" || file.from == d.layout.path(file.name) {
+		if file.from == "" || file.from == d.layout.Path(file.name) {
 			continue
 		}
-		if err := ignoreNotExist(copySmallFile(file.from, filepath.Join(file.toDir, file.name))); err != nil {
+		err := fileutil.CopySmallFile(file.from, filepath.Join(file.toDir, file.name))
+		if fileutil.IgnoreNotExist(err) != nil {
 			return postgresql.ExistingConfig{}, fmt.Errorf("copy the existing configuration: %w", err)
 		}
 	}
@@ -162,38 +168,40 @@ func (d *Dir) standbyConfig() (postgresql.ExistingConfig, error) {
 	if err != nil {
 		return postgresql.ExistingConfig{}, err
 	}
-	prepared, err := os.ReadDir(d.layout.path("pg_twophase"))
+	prepared, err := os.ReadDir(d.layout.Path("pg_twophase"))
 	return postgresql.ExistingConfig{Parameters: parameters, Prepared: len(prepared)}, err
 }
 
 // RollbackAdoption undoes the changes of a first start to the configuration files, so that the data
 // can be started again as it was before.
 func (d *Dir) RollbackAdoption(context.Context) error {
-	saved := d.layout.path(adoptingDir)
-	if !exists(saved) {
+	saved := d.layout.Path(layout.AdoptingDir)
+	if !fileutil.Exists(saved) {
 		return nil
 	}
-	restore := func(name string) error { return copySmallFile(filepath.Join(saved, name), d.layout.path(name)) }
+	restore := func(name string) error {
+		return fileutil.CopySmallFile(filepath.Join(saved, name), d.layout.Path(name))
+	}
 
 	// Without its signal file, a standby's data would start as a primary.
-	for _, name := range []string{standbySignal, recoverySignal} {
+	for _, name := range []string{layout.StandbySignal, layout.RecoverySignal} {
 		err := restore(name)
 		if errors.Is(err, fs.ErrNotExist) {
-			err = removeFile(d.layout.path(name))
+			err = fileutil.RemoveFile(d.layout.Path(name))
 		}
 		if err != nil {
 			return err
 		}
 	}
 	// postgresql.auto.conf comes last, because it makes beginAdoption save the files again.
-	for _, name := range []string{optsFile, autoConf} {
-		if err := ignoreNotExist(restore(name)); err != nil {
+	for _, name := range []string{layout.OptsFile, layout.AutoConf} {
+		if err := fileutil.IgnoreNotExist(restore(name)); err != nil {
 			return err
 		}
 	}
 
-	for _, name := range []string{firstStartConf, firstStartHBA} {
-		if err := removeFile(d.layout.path(name)); err != nil {
+	for _, name := range []string{layout.FirstStartConf, layout.FirstStartHBA} {
+		if err := fileutil.RemoveFile(d.layout.Path(name)); err != nil {
 			return err
 		}
 	}

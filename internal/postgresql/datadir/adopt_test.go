@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/internal/testutil"
 )
 
@@ -47,7 +49,7 @@ func testAdoptionSavesOriginalConfig(t *testing.T, major int) {
 		t.Helper()
 		testutil.Must(t, d.Config().WriteForStart(c, true, major))
 		want := "include '" + outside + "'\ninclude 'stolon-adopting/alters.conf'\nport = '5432'\n"
-		if got := read(firstStartConf); got != want {
+		if got := read(layout.FirstStartConf); got != want {
 			t.Errorf("%s: configuration = %q, want %q", when, got, want)
 		}
 		got, want := read("stolon-adopting/alters.conf"), "max_prepared_transactions = '5'\nwork_mem = '8MB'\n"
@@ -58,7 +60,7 @@ func testAdoptionSavesOriginalConfig(t *testing.T, major int) {
 			t.Errorf("%s: pg_hba.conf is %q already", when, got)
 		}
 		// as PostgreSQL does
-		put("postmaster.opts", `postgres "-c" "config_file=`+filepath.Join(d.Path(), firstStartConf)+`"`+"\n")
+		put("postmaster.opts", `postgres "-c" "config_file=`+filepath.Join(d.Path(), layout.FirstStartConf)+`"`+"\n")
 	}
 	first("first start")
 	first("after an interruption")
@@ -75,18 +77,18 @@ func testAdoptionSavesOriginalConfig(t *testing.T, major int) {
 	}
 	// Adopted again, it is data of our own.
 	testutil.Must(t, d.Config().WriteForStart(c, true, major))
-	if got, want := read(firstStartConf), "include 'postgresql.conf'\nport = '5432'\n"; got != want {
+	if got, want := read(layout.FirstStartConf), "include 'postgresql.conf'\nport = '5432'\n"; got != want {
 		t.Errorf("configuration of our own data = %q, want %q", got, want)
 	}
 }
 
 // After a failed adoption the data has its old role: standby, archive recovery or primary.
 func TestRollbackRestoresSignalFiles(t *testing.T) {
-	for _, was := range []string{standbySignal, recoverySignal, ""} {
+	for _, was := range []string{layout.StandbySignal, layout.RecoverySignal, ""} {
 		for _, standby := range []bool{true, false} {
 			d := newDir(t, testutil.Options(t))
 			testutil.DataDir(t, d.Path(), 1)
-			testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), autoConf), nil, 0o600))
+			testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), layout.AutoConf), nil, 0o600))
 			if was != "" {
 				testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), was), nil, 0o600))
 			}
@@ -96,8 +98,8 @@ func TestRollbackRestoresSignalFiles(t *testing.T) {
 			}
 			testutil.Must(t, d.Config().WriteForStart(c, true, 15))
 			testutil.Must(t, d.RollbackAdoption(t.Context()))
-			for _, name := range []string{standbySignal, recoverySignal} {
-				if there := exists(filepath.Join(d.Path(), name)); there != (name == was) {
+			for _, name := range []string{layout.StandbySignal, layout.RecoverySignal} {
+				if there := fileutil.Exists(filepath.Join(d.Path(), name)); there != (name == was) {
 					t.Errorf("data with %q, started as a standby: %t: after the rollback it has %s: %t", was, standby, name, there)
 				}
 			}
@@ -109,9 +111,9 @@ func TestRollbackRestoresSignalFiles(t *testing.T) {
 func TestAdoptionSkipsBackupOfKeeperData(t *testing.T) {
 	d := newDir(t, testutil.Options(t))
 	testutil.DataDir(t, d.Path(), 1)
-	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), firstStartConf), nil, 0o600))
+	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), layout.FirstStartConf), nil, 0o600))
 	testutil.Must(t, d.Config().WriteForStart(conf.Config{}, true, 15))
-	if exists(filepath.Join(d.Path(), adoptingDir)) {
+	if fileutil.Exists(filepath.Join(d.Path(), layout.AdoptingDir)) {
 		t.Error("a keeper's data was treated as foreign data")
 	}
 }

@@ -6,16 +6,18 @@ import (
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
 )
 
 // Config is the configuration files and signal files of a data directory.
-type Config struct{ layout layout }
+type Config struct{ layout layout.Layout }
 
 // Config returns the configuration files of the data directory.
 func (d *Dir) Config() Config { return Config{d.layout} }
 
 // ConfigOf returns the configuration files of a data directory.
-func ConfigOf(dataDir string) Config { return Config{layout{dataDir: dataDir}} }
+func ConfigOf(dataDir string) Config { return Config{layout.Layout{DataDir: dataDir}} }
 
 // ALTER SYSTEM would make the instances differ. Since PostgreSQL 17 it can be disabled. Earlier
 // versions get a postgresql.auto.conf that is a link to /dev/null, so that the command fails as it
@@ -40,10 +42,10 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
 		return err
 	}
 
-	if err := f.setSignal(standbySignal, c.Recovery != nil && c.Recovery.Standby); err != nil {
+	if err := f.setSignal(layout.StandbySignal, c.Recovery != nil && c.Recovery.Standby); err != nil {
 		return err
 	}
-	if err := f.setSignal(recoverySignal, c.Recovery != nil && !c.Recovery.Standby); err != nil {
+	if err := f.setSignal(layout.RecoverySignal, c.Recovery != nil && !c.Recovery.Standby); err != nil {
 		return err
 	}
 
@@ -54,7 +56,7 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
 	if err != nil {
 		return err
 	}
-	return f.write(firstStartConf, includes+conf.File(c), firstStartHBA, conf.HBAFile(c))
+	return f.write(layout.FirstStartConf, includes+conf.File(c), layout.FirstStartHBA, conf.HBAFile(c))
 }
 
 // Write writes postgresql.conf, pg_hba.conf and, if c says so, pg_ident.conf. It leaves the signal files alone.
@@ -62,61 +64,61 @@ func (f Config) Write(c conf.Config) error {
 	if err := f.writeIdent(c.Ident); err != nil {
 		return err
 	}
-	return f.write(mainConf, conf.File(c), hbaConf, conf.HBAFile(c))
+	return f.write(layout.MainConf, conf.File(c), layout.HBAConf, conf.HBAFile(c))
 }
 
 // writeIdent replaces or restores pg_ident.conf. The first replacement saves the operator's file.
 func (f Config) writeIdent(ident conf.Ident) error {
-	current, original := f.layout.path(identConf), f.layout.path(originalIdent)
+	current, original := f.layout.Path(layout.IdentConf), f.layout.Path(layout.OriginalIdent)
 	if ident.Restore {
-		return ignoreNotExist(os.Rename(original, current))
+		return fileutil.IgnoreNotExist(os.Rename(original, current))
 	}
 	if ident.Text == "" {
 		return nil
 	}
 
-	if !exists(original) {
-		text, err := readOptional(current)
+	if !fileutil.Exists(original) {
+		text, err := fileutil.ReadOptional(current)
 		if err != nil {
 			return err
 		}
-		if err := cmp.Or(writeFile(original, text), atomicfile.SyncDir(f.layout.dataDir)); err != nil {
+		if err := cmp.Or(fileutil.WriteFile(original, text), atomicfile.SyncDir(f.layout.DataDir)); err != nil {
 			return err
 		}
 	}
-	return writeFile(current, ident.Text)
+	return fileutil.WriteFile(current, ident.Text)
 }
 
 func (f Config) write(confName, confText, hbaName, hbaText string) error {
-	if err := writeFile(f.layout.path(confName), confText); err != nil {
+	if err := fileutil.WriteFile(f.layout.Path(confName), confText); err != nil {
 		return err
 	}
-	if err := writeFile(f.layout.path(hbaName), hbaText); err != nil {
+	if err := fileutil.WriteFile(f.layout.Path(hbaName), hbaText); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(f.layout.dataDir)
+	return atomicfile.SyncDir(f.layout.DataDir)
 }
 
 // ServerArgs returns the arguments of postgres that select the files of WriteForStart. They override
 // the files themselves, which at a first start include the user's and may name other locations.
 func (f Config) ServerArgs(firstStart bool, major int) []string {
-	hba := hbaConf
+	hba := layout.HBAConf
 	if firstStart {
-		hba = firstStartHBA
+		hba = layout.FirstStartHBA
 	}
-	args := []string{"-c", "data_directory=" + f.layout.dataDir, "-c", "hba_file=" + f.layout.path(hba)}
+	args := []string{"-c", "data_directory=" + f.layout.DataDir, "-c", "hba_file=" + f.layout.Path(hba)}
 	if major >= allowAlterSystemMajor {
 		args = append(args, "-c", "allow_alter_system=off")
 	}
 	if firstStart {
-		args = append(args, "-c", "config_file="+f.layout.path(firstStartConf))
+		args = append(args, "-c", "config_file="+f.layout.Path(layout.FirstStartConf))
 	}
 	return args
 }
 
 // Lookup returns the value of a parameter in postgresql.conf.
 func (f Config) Lookup(name string) (value string, ok bool) {
-	text, err := os.ReadFile(f.layout.path(mainConf))
+	text, err := os.ReadFile(f.layout.Path(layout.MainConf))
 	if err != nil {
 		return "", false
 	}
@@ -125,55 +127,42 @@ func (f Config) Lookup(name string) (value string, ok bool) {
 
 // Parameters returns the content of a postgresql.conf that a keeper has written.
 func (f Config) Parameters() (map[string]string, error) {
-	text, err := readOptional(f.layout.path(mainConf))
+	text, err := fileutil.ReadOptional(f.layout.Path(layout.MainConf))
 	return conf.Parse(text), err
 }
 
 // HasStandbySignal reports whether standby.signal exists.
-func (f Config) HasStandbySignal() bool { return exists(f.layout.path(standbySignal)) }
+func (f Config) HasStandbySignal() bool { return fileutil.Exists(f.layout.Path(layout.StandbySignal)) }
 
 // HasRecoverySignal reports whether recovery.signal exists.
-func (f Config) HasRecoverySignal() bool { return exists(f.layout.path(recoverySignal)) }
+func (f Config) HasRecoverySignal() bool {
+	return fileutil.Exists(f.layout.Path(layout.RecoverySignal))
+}
 
 // WritePromoteSignal creates the file that makes a standby promote at the next SIGUSR1.
 func (f Config) WritePromoteSignal() error { return f.setSignal("promote", true) }
 
 func (f Config) setSignal(name string, present bool) error {
 	if present {
-		return writeFile(f.layout.path(name), "")
+		return fileutil.WriteFile(f.layout.Path(name), "")
 	}
-	return removeFile(f.layout.path(name))
+	return fileutil.RemoveFile(f.layout.Path(name))
 }
 
 // resetAutoConf discards the settings of ALTER SYSTEM.
 func (f Config) resetAutoConf(major int) error {
 	if major < allowAlterSystemMajor {
-		return linkToDevNull(f.layout.path(autoConf))
+		return fileutil.LinkToDevNull(f.layout.Path(layout.AutoConf))
 	}
-	return writeFile(f.layout.path(autoConf), emptyAutoConf)
+	return fileutil.WriteFile(f.layout.Path(layout.AutoConf), emptyAutoConf)
 }
 
 // isAutoConfReset reports whether postgresql.auto.conf is as resetAutoConf leaves it.
 func (f Config) isAutoConfReset() (bool, error) {
-	path := f.layout.path(autoConf)
-	if isDevNullLink(path) {
+	path := f.layout.Path(layout.AutoConf)
+	if fileutil.IsDevNullLink(path) {
 		return true, nil
 	}
-	text, err := readOptional(path)
+	text, err := fileutil.ReadOptional(path)
 	return text == emptyAutoConf, err
-}
-
-func isDevNullLink(path string) bool {
-	target, err := os.Readlink(path)
-	return err == nil && target == os.DevNull
-}
-
-func linkToDevNull(path string) error {
-	if isDevNullLink(path) {
-		return nil
-	}
-	if err := removeFile(path); err != nil {
-		return err
-	}
-	return os.Symlink(os.DevNull, path)
 }

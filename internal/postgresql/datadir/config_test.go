@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/internal/testutil"
 )
 
@@ -52,12 +54,12 @@ func TestWriteForStartWritesTheFilesOf017(t *testing.T) {
 		return string(b)
 	}
 	testutil.Must(t, d.Config().WriteForStart(c, true, 15))
-	if got, want := read(firstStartConf), "port = '5432'\n"; got != want {
+	if got, want := read(layout.FirstStartConf), "port = '5432'\n"; got != want {
 		t.Errorf("first configuration without another = %q, want %q", got, want)
 	}
 	testutil.Must(t, d.Config().WriteForStart(c, false, 15))
 	testutil.Must(t, d.Config().WriteForStart(c, true, 15))
-	if got, want := read(firstStartConf), "include 'postgresql.conf'\nport = '5432'\n"; got != want {
+	if got, want := read(layout.FirstStartConf), "include 'postgresql.conf'\nport = '5432'\n"; got != want {
 		t.Errorf("first configuration = %q, want %q", got, want)
 	}
 	if got, want := read("postgresql.conf"), "port = '5432'\n"; got != want {
@@ -99,7 +101,7 @@ func TestPgIdentReplacesAndRestoresTheOperatorsFile(t *testing.T) {
 		{conf.Ident{Restore: true}, "own"},
 	} {
 		testutil.Must(t, ConfigOf(dir).Write(conf.Config{Ident: tt.ident}))
-		if got, err := readOptional(path); got != tt.want {
+		if got, err := fileutil.ReadOptional(path); got != tt.want {
 			t.Errorf("after %+v: got %q, %v, want %q", tt.ident, got, err, tt.want)
 		}
 	}

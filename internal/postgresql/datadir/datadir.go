@@ -1,76 +1,51 @@
-// Package datadir reads and changes the files of a PostgreSQL instance: it inspects the data
-// directory, creates it with initdb, a restore command or a base backup, rewinds it, writes its
-// configuration and gives access to its WAL. Data that is replaced is set aside, not deleted.
+// Package datadir reads an existing data directory, and prepares it for the server.
 //
-// Start with Dir. layout.go lists the files and directories that stolon adds.
+// Start with Reader, which changes nothing, and then Dir, which does. Packages provision and upgrade create and
+// replace the directory, and package pgwal handles its WAL.
+//
+//   - inspect.go derives the status from the files and the process table. snapshot.go, limits.go and wal.go answer
+//     the other questions about the data, and disks.go measures its file systems.
+//   - config.go writes the configuration files, and adopt.go preserves those that the data had before.
+//   - slots.go removes replication slots, and permissions.go corrects the modes of files.
 package datadir
 
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"go.uber.org/zap"
-	"golang.org/x/sync/semaphore"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/external"
+	"stolon/internal/postgresql/internal/pgcontrol"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/wal"
 )
 
 // Client is the part of client.Client that a Dir uses.
 type Client interface {
 	ConfigOutside(ctx context.Context, ownFile string) (postgresql.ExistingConfig, error)
-	CheckPeerLogin(ctx context.Context, peer postgresql.Source) error
-	CheckReplicationLogin(ctx context.Context, peer postgresql.Source) error
-	CheckpointPeer(ctx context.Context, peer postgresql.Source) error
-	PeerTablespaces(ctx context.Context, peer postgresql.Source) (locations []string, err error)
-	PeerSizes(ctx context.Context, peer postgresql.Source) (map[string]uint64, error)
 }
 
-// Dir is the data directory of an instance. The methods that only read may be called concurrently
-// with any other method; those that write must be called by one goroutine at a time.
+// Dir changes the files in the data directory of an instance. Its own methods must be called by one goroutine at a
+// time; those of its Reader may be called concurrently with them.
 type Dir struct {
-	layout   layout
-	external externalDirs
-	tracker  *proc.Tracker
-	programs *proc.Runner
+	*Reader
+	external external.Dirs
 	client   Client
 	log      *zap.Logger
-
-	inspectTimeout time.Duration
-	inspecting     *semaphore.Weighted // held while Inspect reads the files
 }
 
 // New returns the data directory o.DataDir, which need not exist. It does no I/O.
 func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner, client Client) *Dir {
-	o = o.WithDefaults()
-	l := layout{dataDir: o.DataDir}
 	return &Dir{
-		layout:         l,
-		external:       externalDirs{layout: l, walParent: o.WALDir, programs: programs, log: o.Log},
-		tracker:        tracker,
-		programs:       programs,
-		client:         client,
-		log:            o.Log,
-		inspectTimeout: o.RequestTimeout,
-		inspecting:     semaphore.NewWeighted(1),
+		Reader:   NewReader(o, tracker, programs),
+		external: external.New(o, programs),
+		client:   client,
+		log:      o.WithDefaults().Log,
 	}
-}
-
-// Path returns the absolute path of the data directory.
-func (d *Dir) Path() string { return d.layout.dataDir }
-
-// requireStopped returns an error that names the operation if a postmaster is running.
-func (d *Dir) requireStopped(operation string) error {
-	postmaster, err := d.tracker.Running()
-	if err != nil {
-		return err
-	}
-	if postmaster != nil {
-		return fmt.Errorf("%s: postmaster %d is running", operation, postmaster.PID)
-	}
-	return nil
 }
 
 // PrepareStart checks that the stopped data directory can be started with c, cleans up after a
@@ -87,11 +62,11 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		return 0, fmt.Errorf("%s is not a complete data directory", d.Path())
 	}
 	// Kubernetes applies fsGroup again whenever it mounts the volume. A failed start would be blamed on the data.
-	if err := RestrictPermissions(d.layout.parent(), d.log); err != nil {
+	if err := RestrictPermissions(d.layout.Parent(), d.log); err != nil {
 		return 0, err
 	}
 	// An operator may have completed a restore that was interrupted.
-	if err := d.layout.markComplete(); err != nil {
+	if err := d.layout.MarkComplete(); err != nil {
 		return 0, err
 	}
 
@@ -100,27 +75,43 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		return 0, fmt.Errorf("%s belongs to a standby (%s): start it as one and promote it", d.Path(), status.State)
 	}
 	if firstStart {
-		if err := d.external.checkNotShared(); err != nil {
+		if err := d.external.CheckNotShared(); err != nil {
 			return 0, err
 		}
 	}
-	if err := d.cleanUpAfterCrash(ctx); err != nil {
+	if err := d.CleanUpAfterCrash(ctx); err != nil {
 		return 0, err
 	}
 	if c.Recovery != nil && c.Recovery.Standby && c.Recovery.TargetTimeline == "latest" {
-		err = d.removeUnusedHistoryFiles(status.CheckpointTimeline)
+		err = pgwal.RemoveUnusedHistoryFiles(d.pgWAL, status.CheckpointTimeline, d.log)
 	}
 	return status.MajorVersion, err
 }
 
-// cleanUpAfterCrash terminates the children of a dead postmaster, completes its installation of a segment, and removes
+// CleanUpAfterCrash terminates the children of a dead postmaster, completes its installation of a segment, and removes
 // its postmaster.pid if that would prevent a start. No postmaster may be running.
-func (d *Dir) cleanUpAfterCrash(ctx context.Context) error {
+func (d *Dir) CleanUpAfterCrash(ctx context.Context) error {
 	if err := d.tracker.TerminateOrphans(ctx); err != nil {
 		return err
 	}
-	if err := d.completeInstallation(); err != nil {
+	if err := pgwal.OffersIn(d.Path()).CompleteInstallation(); err != nil {
 		return err
 	}
-	return proc.RemoveStaleLockFile(d.layout.path(proc.PIDFileName), d.log)
+	return proc.RemoveStaleLockFile(d.layout.Path(proc.PIDFileName), d.log)
+}
+
+// RemoveIncompleteRecord calls pgwal.RemoveIncompleteRecord for the data directory. It is an error if a server is
+// running.
+func (d *Dir) RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryEntry) (wal.LSN, error) {
+	if err := d.tracker.RequireStopped("remove an incomplete record"); err != nil {
+		return 0, err
+	}
+	if err := d.CleanUpAfterCrash(ctx); err != nil {
+		return 0, err
+	}
+	control, err := pgcontrol.Read(d.layout.DataDir)
+	if err != nil {
+		return 0, err
+	}
+	return pgwal.RemoveIncompleteRecord(d.pgWAL, history, control.Checkpoint)
 }

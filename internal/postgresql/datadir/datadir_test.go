@@ -1,67 +1,12 @@
 package datadir
 
 import (
-	"context"
-	"os"
-	"path/filepath"
-	"strings"
-	"syscall"
 	"testing"
 
-	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/proc"
 )
 
 func newDir(t *testing.T, o proc.Options) *Dir {
 	t.Helper()
-	return New(o, proc.NewTracker(o.DataDir), proc.NewRunner(o.BinDir), unreachablePeers{})
-}
-
-// unreachablePeers is the Client of a Dir whose source is down.
-type unreachablePeers struct{ Client }
-
-func (unreachablePeers) PeerTablespaces(context.Context, postgresql.Source) ([]string, error) {
-	return nil, syscall.ECONNREFUSED
-}
-
-// awaitNextTick returns when a new file would be newer than path.
-func awaitNextTick(t *testing.T, path string) {
-	t.Helper()
-	then, err := os.Stat(path)
-	testutil.Must(t, err)
-	for now := then; !now.ModTime().After(then.ModTime()); {
-		probe := filepath.Join(t.TempDir(), "probe")
-		testutil.Must(t, os.WriteFile(probe, nil, 0o600))
-		now, err = os.Stat(probe)
-		testutil.Must(t, err)
-	}
-}
-
-func TestInitDBRejectsNonEmptyDirectory(t *testing.T) {
-	d := newDir(t, testutil.Options(t))
-	testutil.Must(t, os.MkdirAll(filepath.Join(d.Path(), "base"), 0o700))
-	err := d.InitDB(t.Context(), postgresql.InitDBOptions{Superuser: "su"})
-	if err == nil || !strings.Contains(err.Error(), "not empty") {
-		t.Errorf("InitDB = %v", err)
-	}
-	if !exists(filepath.Join(d.Path(), "base")) {
-		t.Error("InitDB removed what was there")
-	}
-}
-
-func TestSourceCredentials(t *testing.T) {
-	if _, err := commandFor(postgresql.Source{Login: postgresql.Login{User: "u", Password: "a\nb"}}, "p"); err == nil {
-		t.Error("commandFor accepts a password with a line break")
-	}
-	got, err := commandFor(postgresql.Source{Host: "h", Port: "1",
-		Login: postgresql.Login{User: "u", Password: `a:\`}}, "p")
-	if err != nil || got.Secret != `h:1:*:u:a\:\\`+"\n" {
-		t.Errorf("passfile = %q, %v", got.Secret, err)
-	}
-	c := conninfo(postgresql.Source{Host: "h", Port: "1",
-		Login: postgresql.Login{User: "u", Password: "s3cret"}}, "postgres")
-	if strings.Contains(c, "s3cret") {
-		t.Errorf("conninfo = %q", c)
-	}
+	return New(o, proc.NewTracker(o.DataDir), proc.NewRunner(o.BinDir), nil)
 }

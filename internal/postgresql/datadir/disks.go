@@ -1,6 +1,8 @@
 package datadir
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +16,9 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+	"stolon/internal/postgresql/pgwal"
 )
 
 // MeasureDisks measures the free space of each file system that the instance uses, and the time that
@@ -21,14 +26,14 @@ import (
 //
 // A hung disk blocks the call indefinitely, so it needs a goroutine of its own. The error is about
 // failures that are not the fault of a disk.
-func (d *Dir) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
-	begin(d.Path())
+func (r *Reader) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
+	begin(r.Path())
 	var disks []postgresql.Disk
 	var errs []error
 	seen := map[uint64]bool{} // by device
 	var walFile unix.Stat_t
-	hasWAL := unix.Stat(string(d.layout.wal()), &walFile) == nil
-	for _, dir := range storageDirs(d.layout) {
+	hasWAL := unix.Stat(string(r.pgWAL), &walFile) == nil
+	for _, dir := range storageDirs(r.layout) {
 		path, err := filepath.EvalSymlinks(dir.path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -70,21 +75,21 @@ type storageDir struct {
 
 // storageDirs returns the data directory, or its parent if it is missing, pg_wal, the tablespaces and the directory of
 // the log, in that order.
-func storageDirs(l layout) []storageDir {
-	dirs := []storageDir{{l.dataDir, postgresql.HoldsData}, {string(l.wal()), postgresql.HoldsData}}
-	if _, err := os.Stat(l.dataDir); err != nil {
-		dirs[0].path = l.parent()
+func storageDirs(l layout.Layout) []storageDir {
+	dirs := []storageDir{{l.DataDir, postgresql.HoldsData}, {string(pgwal.Of(l.DataDir)), postgresql.HoldsData}}
+	if _, err := os.Stat(l.DataDir); err != nil {
+		dirs[0].path = l.Parent()
 	}
-	tablespaces, _ := filepath.Glob(l.path("pg_tblspc/*")) // fails only for a "[" in the path
+	tablespaces, _ := filepath.Glob(l.Path("pg_tblspc/*")) // fails only for a "[" in the path
 	for _, path := range tablespaces {
 		dirs = append(dirs, storageDir{path, postgresql.HoldsTablespace})
 	}
 
-	logs, _ := os.ReadFile(l.path("current_logfiles")) // it exists only with logging_collector
+	logs, _ := os.ReadFile(l.Path("current_logfiles")) // it exists only with logging_collector
 	line, _, _ := strings.Cut(string(logs), "\n")
 	if _, file, found := strings.Cut(line, " "); found {
 		if !filepath.IsAbs(file) {
-			file = l.path(file)
+			file = l.Path(file)
 		}
 		dirs = append(dirs, storageDir{filepath.Dir(file), postgresql.HoldsLog})
 	}
@@ -138,4 +143,36 @@ func classifyWriteError(err error) cluster.DiskState {
 		return cluster.DiskFailing
 	}
 	return ""
+}
+
+// SpaceAt returns the space on the file system of path, for a source with the given result of PeerSizes.
+func (r *Reader) SpaceAt(ctx context.Context, path string, sizes map[string]uint64) (postgresql.Space, error) {
+	path, device := fileutil.Locate(path)
+	var st unix.Statfs_t
+	if err := unix.Statfs(path, &st); err != nil {
+		return postgresql.Space{}, fmt.Errorf("free space of %s: %w", path, err)
+	}
+	s := postgresql.Space{Path: path, Free: st.Bavail * uint64(st.Bsize)}
+
+	for location, size := range sizes {
+		if _, other := fileutil.Locate(cmp.Or(location, r.layout.Parent())); other == device {
+			s.Needed += size
+		}
+	}
+	old, _ := fs.Glob(os.DirFS(r.Path()), "pg_tblspc/*/PG_*") // the pattern is valid
+	for _, name := range append(old, ".") {
+		if _, other := fileutil.Locate(r.layout.Path(name)); other == device {
+			size, err := fileutil.DiskUsage(ctx, r.layout.Path(name))
+			if err != nil {
+				return s, err
+			}
+			s.Current += size
+		}
+	}
+	return s, nil
+}
+
+// AsideSize returns the bytes that a directory that was set aside takes, without its external directories.
+func (r *Reader) AsideSize(ctx context.Context, name string) (uint64, error) {
+	return fileutil.DiskUsage(ctx, r.layout.Sibling(name))
 }

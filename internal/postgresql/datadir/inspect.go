@@ -6,29 +6,59 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+	"stolon/internal/postgresql/internal/pgcontrol"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
 )
 
-// errDamaged marks a file whose content PostgreSQL can't have written.
-var errDamaged = errors.New("damaged")
+// Reader reads the data directory of an instance. It changes neither the files nor the server, and its methods may be
+// called concurrently.
+type Reader struct {
+	layout   layout.Layout
+	pgWAL    pgwal.Dir
+	tracker  *proc.Tracker
+	programs *proc.Runner
+
+	inspectTimeout time.Duration
+	inspecting     *semaphore.Weighted // held while Inspect reads the files
+}
+
+// NewReader returns a Reader of the data directory o.DataDir, which need not exist. It does no I/O.
+func NewReader(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) *Reader {
+	return &Reader{
+		layout:         layout.Layout{DataDir: o.DataDir},
+		pgWAL:          pgwal.Of(o.DataDir),
+		tracker:        tracker,
+		programs:       programs,
+		inspectTimeout: o.WithDefaults().RequestTimeout,
+		inspecting:     semaphore.NewWeighted(1),
+	}
+}
+
+// Path returns the absolute path of the data directory.
+func (r *Reader) Path() string { return r.layout.DataDir }
 
 // Inspect returns the state of the data directory according to its files and the process table. It
 // runs no program and no query.
 //
 // A read from a hung disk, such as an NFS mount whose server is gone, can't be interrupted. Inspect
 // then returns an error after Options.RequestTimeout, and leaves at most one goroutine behind.
-func (d *Dir) Inspect(ctx context.Context) (postgresql.DataDirStatus, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, d.inspectTimeout, fmt.Errorf("the disk of %s does not respond", d.Path()))
+func (r *Reader) Inspect(ctx context.Context) (postgresql.DataDirStatus, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, r.inspectTimeout, fmt.Errorf("the disk of %s does not respond", r.Path()))
 	defer cancel()
 	if ctx.Err() != nil {
 		return postgresql.DataDirStatus{}, ctx.Err()
 	}
-	if d.inspecting.Acquire(ctx, 1) != nil {
+	if r.inspecting.Acquire(ctx, 1) != nil {
 		return postgresql.DataDirStatus{}, context.Cause(ctx)
 	}
 
@@ -38,41 +68,41 @@ func (d *Dir) Inspect(ctx context.Context) (postgresql.DataDirStatus, error) {
 	}
 	done := make(chan result, 1)
 	go func() {
-		status, err := d.inspect()
-		d.inspecting.Release(1)
+		status, err := r.inspect()
+		r.inspecting.Release(1)
 		done <- result{status, err}
 	}()
 	select {
-	case r := <-done:
-		return r.status, r.err
+	case inspected := <-done:
+		return inspected.status, inspected.err
 	case <-ctx.Done():
 		return postgresql.DataDirStatus{}, context.Cause(ctx)
 	}
 }
 
-func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
-	status, err := d.ReadFiles()
-	if isPermanent := errors.Is(err, errDamaged) || errors.Is(err, unix.EIO); isPermanent {
+func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
+	status, err := r.ReadFiles()
+	if isPermanent := errors.Is(err, postgresql.ErrDamaged) || errors.Is(err, unix.EIO); isPermanent {
 		status = postgresql.DataDirStatus{Damaged: err.Error()}
 	} else if err != nil {
 		return postgresql.DataDirStatus{}, err
 	}
 
-	asides, err := d.layout.asidesAndRemains()
+	asides, err := r.layout.AsidesAndRemains()
 	status.HasAsides = len(asides) > 0 || err != nil // the error recurs when they are needed
-	if old := d.layout.oldVersionDir(); exists(filepath.Join(old, controlFile)) {
-		status.KeepsOldVersion = d.programs.Has(majorOf(old))
+	if old := r.layout.OldVersionDir(); fileutil.Exists(filepath.Join(old, layout.ControlFile)) {
+		status.KeepsOldVersion = r.programs.Has(layout.MajorOf(old))
 	}
-	status.Incomplete = d.layout.isIncomplete()
+	status.Incomplete = r.layout.IsIncomplete()
 	if status.StandbySignal {
-		status.LaterHistory = d.layout.wal().laterHistory(status.CheckpointTimeline)
+		status.LaterHistory = r.pgWAL.LaterHistory(status.CheckpointTimeline)
 	}
 
-	postmaster, err := d.tracker.Running()
+	postmaster, err := r.tracker.Running()
 	if err != nil {
 		return postgresql.DataDirStatus{}, err
 	}
-	file, err := proc.ReadPIDFile(d.Path())
+	file, err := proc.ReadPIDFile(r.Path())
 	if err != nil {
 		return postgresql.DataDirStatus{}, err
 	}
@@ -82,7 +112,7 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 			status.Address, status.Port = file.Address, file.Port
 			status.SharedMemory = file.SharedMemory
 		}
-		if !d.tracker.IsReady(file) {
+		if !r.tracker.IsReady(file) {
 			position := postmaster.RecoveryPosition()
 			status.RecoverySegment = position.Segment
 			status.RecoveryIO = position.IO
@@ -93,13 +123,13 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 			status.RunsRestoreCommand = postmaster.StartupRunsCommand()
 		}
 		isBusy := status.RecoverySegment != "" || status.RecoveryScan != "" || status.RunsRestoreCommand
-		status.RecoveryWaits = !d.tracker.IsReady(file) && !isBusy && postmaster.RequestedSegment() != ""
+		status.RecoveryWaits = !r.tracker.IsReady(file) && !isBusy && postmaster.RequestedSegment() != ""
 		return status, nil
 	}
 
 	if status.Initialized {
 		// WAL that can't be read fails the start, or the check before a promotion. It must not prevent a resync.
-		last, err := d.layout.wal().LastTimeline(status.CheckpointTimeline, status.Checkpoint)
+		last, err := r.pgWAL.LastTimeline(status.CheckpointTimeline, status.Checkpoint)
 		if err == nil && last > status.CheckpointTimeline {
 			status.LaterTimeline = last
 		}
@@ -107,7 +137,7 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 	if pid := max(file.PID, -file.PID); proc.IsZombie(pid) {
 		status.ZombiePID = pid
 	}
-	if latest := d.tracker.Latest(); latest != nil {
+	if latest := r.tracker.Latest(); latest != nil {
 		status.ExitStatus = latest.ExitStatus()
 	}
 	return status, nil
@@ -115,27 +145,27 @@ func (d *Dir) inspect() (postgresql.DataDirStatus, error) {
 
 // ReadFiles returns the part of the status that is stored in the data directory itself. Unlike
 // Inspect, it has no timeout and returns an error for damaged data. It selects the programs of the data's version.
-func (d *Dir) ReadFiles() (postgresql.DataDirStatus, error) {
-	complete, err := isComplete(d.Path())
+func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
+	complete, err := layout.IsComplete(r.Path())
 	if err != nil || !complete {
 		return postgresql.DataDirStatus{}, err
 	}
 
-	versionFile := d.layout.path("PG_VERSION")
+	versionFile := r.layout.Path("PG_VERSION")
 	text, err := os.ReadFile(versionFile)
 	if err != nil {
 		return postgresql.DataDirStatus{}, err
 	}
 	major, _, err := conf.ParseVersion(string(text))
 	if err != nil {
-		return postgresql.DataDirStatus{}, fmt.Errorf("%s: %w: %w", versionFile, errDamaged, err)
+		return postgresql.DataDirStatus{}, fmt.Errorf("%s: %w: %w", versionFile, postgresql.ErrDamaged, err)
 	}
-	d.programs.Select(major)
-	control, err := readControl(d.layout.path(controlFile))
+	r.programs.Select(major)
+	control, err := pgcontrol.Read(r.layout.DataDir)
 	if err != nil {
 		return postgresql.DataDirStatus{}, err
 	}
-	backupID, err := readOptional(d.layout.path(backupIDFile))
+	backupID, err := fileutil.ReadOptional(r.layout.Path(layout.BackupIDFile))
 	if err != nil {
 		return postgresql.DataDirStatus{}, err
 	}
@@ -143,32 +173,14 @@ func (d *Dir) ReadFiles() (postgresql.DataDirStatus, error) {
 	return postgresql.DataDirStatus{
 		Initialized:        true,
 		BackupID:           backupID,
-		Scram:              exists(d.layout.path(scramMarker)),
+		Scram:              fileutil.Exists(r.layout.Path(layout.ScramMarker)),
 		MajorVersion:       major,
-		SystemID:           control.systemID,
-		State:              control.state,
-		StateTime:          control.written,
-		Checkpoint:         control.checkpoint,
-		CheckpointTimeline: control.checkpointTimeline,
-		StandbySignal:      exists(d.layout.path(standbySignal)),
-		RecoverySignal:     exists(d.layout.path(recoverySignal)),
+		SystemID:           control.SystemID,
+		State:              control.State,
+		StateTime:          control.Written,
+		Checkpoint:         control.Checkpoint,
+		CheckpointTimeline: control.CheckpointTimeline,
+		StandbySignal:      fileutil.Exists(r.layout.Path(layout.StandbySignal)),
+		RecoverySignal:     fileutil.Exists(r.layout.Path(layout.RecoverySignal)),
 	}, nil
-}
-
-// requiredEntries exist in every complete data directory.
-var requiredEntries = []string{
-	"PG_VERSION", "base", "global", controlFile, "pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify",
-	"pg_replslot", "pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans", "pg_tblspc", "pg_twophase",
-	"pg_wal", "pg_xact",
-}
-
-// isComplete reports whether dir is a complete data directory. An entry that can't be examined is an
-// error: if it counted as missing, the directory would be replaced.
-func isComplete(dir string) (bool, error) {
-	for _, name := range requiredEntries {
-		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
-			return false, ignoreNotExist(err)
-		}
-	}
-	return true, nil
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/internal/testutil"
 )
 
@@ -72,7 +73,7 @@ func TestInspect(t *testing.T) {
 // A hung disk must not block callers, and must be read again once it responds.
 func TestInspectTimesOutOnHungDisk(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "postgres")
-	for _, part := range requiredEntries {
+	for _, part := range layout.RequiredEntries {
 		if err := os.MkdirAll(filepath.Join(dir, part), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -104,33 +105,4 @@ func TestInspectTimesOutOnHungDisk(t *testing.T) {
 	if l, err := d.Inspect(t.Context()); err != nil || l.Damaged == "" {
 		t.Errorf("after the disk has recovered: %+v, %v", l, err)
 	}
-}
-
-func TestParseControl(t *testing.T) {
-	for n, want := range map[uint32]postgresql.ControlState{
-		0: postgresql.OtherControlState, 1: postgresql.ShutDown, 2: postgresql.ShutDownInRecovery,
-		3: postgresql.OtherControlState,
-		4: postgresql.InCrashRecovery, 5: postgresql.InArchiveRecovery, 6: postgresql.InProduction,
-		7: postgresql.OtherControlState,
-	} {
-		got, err := parseControl(testutil.ControlFile(1300, n, 0x16B374D848, 3))
-		want := (control{"7654321098765432109", want, time.Unix(1700000000, 0), 0x16B374D848, 3, 0x16B374D000})
-		if err != nil || got != want {
-			t.Errorf("parseControl of state %d = %+v, %v, want %+v", n, got, err, want)
-		}
-	}
-	for _, version := range []uint32{0, 1201, 2000} {
-		if got, err := parseControl(testutil.ControlFile(version, 1, 0, 1)); err == nil {
-			t.Errorf("parseControl of version %d = %+v, want an error", version, got)
-		}
-	}
-}
-
-func FuzzParseControl(f *testing.F) {
-	f.Add(testutil.ControlFile(1300, 1, 1, 1)[:100])
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if c, err := parseControl(b); err == nil && c.systemID == "" {
-			t.Errorf("parseControl(%x) = %+v", b, c)
-		}
-	})
 }

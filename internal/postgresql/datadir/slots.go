@@ -12,6 +12,7 @@ import (
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/fileutil"
 )
 
 // The layout of pg_replslot/<name>/state: ReplicationSlotOnDisk in PostgreSQL's replication/slot.h.
@@ -32,10 +33,10 @@ const (
 // SQL would need a running instance, on which a client could hold a slot, or create another one
 // of the same name.
 func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error) {
-	if err := d.requireStopped("remove replication slots"); err != nil {
+	if err := d.tracker.RequireStopped("remove replication slots"); err != nil {
 		return nil, err
 	}
-	dir := d.layout.path("pg_replslot")
+	dir := d.layout.Path("pg_replslot")
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("list replication slots: %w", err)
@@ -65,7 +66,7 @@ func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error)
 // removeSlotDir renames a slot before it removes it, as PostgreSQL does: a partial one prevents a start.
 func removeSlotDir(ctx context.Context, path string) error {
 	trash := path + slotTrashSuffix
-	if err := removeAll(ctx, trash); err != nil {
+	if err := fileutil.RemoveAll(ctx, trash); err != nil {
 		return err
 	}
 	if err := os.Rename(path, trash); err != nil {
@@ -74,7 +75,7 @@ func removeSlotDir(ctx context.Context, path string) error {
 	if err := atomicfile.SyncDir(filepath.Dir(path)); err != nil {
 		return err
 	}
-	return removeAll(ctx, trash)
+	return fileutil.RemoveAll(ctx, trash)
 }
 
 // isUserSlot reports whether the slot with this state file is known to be neither stolon's nor

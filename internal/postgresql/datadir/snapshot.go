@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/pgcontrol"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
 )
@@ -15,17 +16,17 @@ import (
 // Such a standby is consistent and has exhausted its local WAL, but accepts no connections. A transaction with more
 // than 64 subtransactions was open at its last restartpoint, and no later record lists all running transactions. Every
 // standby is in this state for a moment before it accepts connections.
-func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error) {
-	status, err := d.Inspect(ctx)
+func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error) {
+	status, err := r.Inspect(ctx)
 	if err != nil || !status.StandbySignal || status.State != postgresql.InArchiveRecovery {
 		return nil, err
 	}
-	postmaster, err := d.tracker.Running()
+	postmaster, err := r.tracker.Running()
 	if err != nil || postmaster == nil {
 		return nil, err
 	}
-	file, err := proc.ReadPIDFile(d.Path())
-	if err != nil || d.tracker.IsReady(file) || file.Status == proc.StatusStopping {
+	file, err := proc.ReadPIDFile(r.Path())
+	if err != nil || r.tracker.IsReady(file) || file.Status == proc.StatusStopping {
 		return nil, err
 	}
 
@@ -36,12 +37,12 @@ func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (
 		return nil, nil
 	}
 
-	s, err := d.sampleWAL(status, previous)
+	s, err := r.sampleWAL(status, previous)
 	if err != nil || s.Position == 0 {
 		return nil, err
 	}
 	if previous == nil {
-		if consistent, err := d.isConsistentAt(ctx, s.Position); !consistent {
+		if consistent, err := r.isConsistentAt(ctx, s.Position); !consistent {
 			return nil, err
 		}
 	}
@@ -57,13 +58,13 @@ func (d *Dir) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (
 		}
 	}
 	s.ReceiverUp = streaming
-	s.FileParameters, err = d.Config().Parameters()
+	s.FileParameters, err = ConfigOf(r.Path()).Parameters()
 	return s, err
 }
 
 // sampleWAL returns a sample with the end of the WAL on disk. Its Position is 0 if there is no valid record.
-func (d *Dir) sampleWAL(status postgresql.DataDirStatus, previous *postgresql.Sample) (*postgresql.Sample, error) {
-	dir := d.layout.wal()
+func (r *Reader) sampleWAL(status postgresql.DataDirStatus, previous *postgresql.Sample) (*postgresql.Sample, error) {
+	dir := r.pgWAL
 	timeline, err := dir.LastTimeline(status.CheckpointTimeline, status.Checkpoint)
 	if err != nil {
 		return nil, err
@@ -99,8 +100,8 @@ func (d *Dir) sampleWAL(status postgresql.DataDirStatus, previous *postgresql.Sa
 
 // isConsistentAt reports whether recovery reaches a consistent state at that position. Otherwise the standby can't be
 // promoted, and needs more WAL rather than a snapshot.
-func (d *Dir) isConsistentAt(ctx context.Context, position wal.LSN) (bool, error) {
-	data, err := runControlData(ctx, d.programs, d.Path())
+func (r *Reader) isConsistentAt(ctx context.Context, position wal.LSN) (bool, error) {
+	data, err := pgcontrol.RunControlData(ctx, r.programs, r.Path())
 	if err != nil {
 		return false, err
 	}

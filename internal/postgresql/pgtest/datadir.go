@@ -13,7 +13,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// DataDir simulates datadir.Dir. Its methods have the same contracts.
+// DataDir simulates datadir.Dir, pgwal.Fetcher and provision.Provisioner. Its methods have the same contracts.
 type DataDir struct{ instance *Instance }
 
 // DataDir returns the instance's data directory.

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
 )
 
@@ -34,7 +35,7 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	}
 
 	// A keeper that was killed may have left segments, which it chose for the previous upstream (protocol.md K26).
-	if err := p.dir.WithdrawWAL(); err != nil {
+	if err := pgwal.OffersIn(p.dir.Path()).Withdraw(); err != nil {
 		return err
 	}
 	if err := p.dir.Config().Write(c); err != nil {

@@ -61,6 +61,18 @@ func (t *Tracker) Running() (*Process, error) {
 	return t.postmaster, nil
 }
 
+// RequireStopped returns an error that names the operation if a postmaster is running.
+func (t *Tracker) RequireStopped(operation string) error {
+	postmaster, err := t.Running()
+	if err != nil {
+		return err
+	}
+	if postmaster != nil {
+		return fmt.Errorf("%s: postmaster %d is running", operation, postmaster.PID)
+	}
+	return nil
+}
+
 // RecordRefusal records whether the server with that postmaster.pid has refused the latest login because it accepts no
 // connections. With restart_after_crash, nothing else shows when a standby recovers from a crash.
 func (t *Tracker) RecordRefusal(file PIDFile, refused bool) {

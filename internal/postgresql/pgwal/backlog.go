@@ -1,0 +1,282 @@
+package pgwal
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/atomicfile"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+	"stolon/internal/postgresql/internal/pgcontrol"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/wal"
+)
+
+// backlogReserve is the free space in bytes that copies into a backlog leave for the resync.
+const backlogReserve = 64 << 20
+
+// Backlog holds the WAL files that an instance had not archived when its data was resynced (protocol.md K18).
+//
+// Each cluster's backlog is a sibling of the data directory, so that no rewind or base backup affects it. If pg_wal
+// is a symbolic link, so is the backlog, to a sibling of that link's target. It is safe for concurrent use.
+type Backlog struct {
+	layout   layout.Layout
+	pgWAL    Dir
+	programs *proc.Runner
+
+	mu sync.Mutex // held while files enter a backlog, and while an empty one is removed
+}
+
+// NewBacklog returns the backlog of the data directory.
+func NewBacklog(dataDir string, programs *proc.Runner) *Backlog {
+	return &Backlog{layout: layout.Layout{DataDir: dataDir}, pgWAL: Of(dataDir), programs: programs}
+}
+
+func backlogName(clusterUID string) string {
+	return layout.BacklogSuffix + "." + url.QueryEscape(clusterUID)
+}
+
+func (b *Backlog) dir(clusterUID string) Dir {
+	return Dir(b.layout.DataDir + backlogName(clusterUID))
+}
+
+// Keep puts the stopped instance's unarchived files that precede its fork from the master into the backlog, and takes
+// them from its archiver. After an error it can be called again.
+func (b *Backlog) Keep(ctx context.Context, clusterUID string, fork wal.Fork, keepSize uint64) error {
+	control, err := pgcontrol.Read(b.layout.DataDir)
+	if err != nil {
+		return err
+	}
+	return b.keep(ctx, clusterUID, fork, control.Redo, keepSize)
+}
+
+func (b *Backlog) keep(ctx context.Context, clusterUID string, fork wal.Fork, redo wal.LSN, keepSize uint64) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	pgWAL := b.pgWAL
+	entries, err := pgWAL.Entries()
+	if err != nil {
+		return fileutil.IgnoreNotExist(err)
+	}
+
+	for _, e := range entries {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		// A power failure may have lost the status of a complete segment.
+		unmarked := e.Status == "" && e.Kind == wal.Segment && e.End <= fork.OwnEnd && hasOwnAddress(pgWAL, e.File)
+		if unarchived := e.Status == wal.Ready || unmarked; !unarchived || !fork.Master.Contains(e.File) {
+			continue
+		}
+		if err := b.create(clusterUID); err != nil {
+			return err
+		}
+		if err := transfer(e.File, pgWAL, b.dir(clusterUID), redo, keepSize); err != nil {
+			return err
+		}
+		if err := errors.Join(atomicfile.SyncDir(string(b.dir(clusterUID))), markArchived(b.pgWAL, e.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hasOwnAddress reports whether a segment has the WAL that its name says, and is not a recycled or preallocated one.
+func hasOwnAddress(dir Dir, segment wal.File) bool {
+	file, err := os.Open(dir.Path(segment.Name))
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+
+	var header [16]byte // XLogPageHeaderData up to xlp_pageaddr
+	_, err = io.ReadFull(file, header[:])
+	return err == nil && wal.LSN(binary.NativeEndian.Uint64(header[8:])) == segment.Start
+}
+
+// create creates the backlog on the file system of pg_wal, unless it exists.
+func (b *Backlog) create(clusterUID string) error {
+	dir := string(b.dir(clusterUID))
+	if fileutil.Exists(dir) {
+		return nil
+	}
+	if err := fileutil.RemoveFile(dir); err != nil { // a link whose target is gone
+		return err
+	}
+
+	if _, err := os.Readlink(string(b.pgWAL)); err == nil {
+		pgWAL, err := filepath.EvalSymlinks(string(b.pgWAL))
+		if err != nil {
+			return err
+		}
+		// That fails if pg_wal is a mount point in a directory of root. The files are then copied to the data's volume.
+		if target := pgWAL + backlogName(clusterUID); os.MkdirAll(target, 0o700) == nil {
+			return errors.Join(atomicfile.SyncDir(filepath.Dir(target)),
+				os.Symlink(target, dir), atomicfile.SyncDir(b.layout.Parent()))
+		}
+	}
+	return errors.Join(os.Mkdir(dir, 0o700), atomicfile.SyncDir(b.layout.Parent()))
+}
+
+// transfer moves or copies a file. It makes no hard link, because PostgreSQL and pg_rewind overwrite segments in place.
+//
+// Recovery needs the segments from redo on. pg_rewind may read the keepSize bytes before, which PostgreSQL would have
+// retained in any case, so those are moved only if there is no room for a copy.
+func transfer(f wal.File, from, to Dir, redo wal.LSN, keepSize uint64) error {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(string(to), &stat); err != nil {
+		return fmt.Errorf("measure free space of %s: %w", to, err)
+	}
+	hasRoom := stat.Bavail*uint64(stat.Bsize) >= uint64(f.End-f.Start)+backlogReserve
+
+	forRecovery := f.Kind != wal.Segment || f.End > redo
+	forRewind := f.End+wal.LSN(keepSize) >= redo && hasRoom
+	if !forRecovery && !forRewind {
+		if err := os.Rename(from.Path(f.Name), to.Path(f.Name)); !errors.Is(err, unix.EXDEV) {
+			return err
+		}
+	}
+	if !hasRoom {
+		return fmt.Errorf("%s has no room for a copy of %s: repair archiving, or free some space", to, f.Name)
+	}
+	return copyLargeFile(from.Path(f.Name), to.Path(f.Name))
+}
+
+// copyLargeFile copies a file atomically. The copy is durable once its directory is synced.
+func copyLargeFile(from, to string) error {
+	source, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+
+	// The name is fixed, so the next copy replaces an interrupted one.
+	temporary := filepath.Join(filepath.Dir(to), "stolon-copy.tmp")
+	target, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(target, source)
+	if err := errors.Join(err, target.Sync(), target.Close()); err != nil {
+		return errors.Join(err, os.Remove(temporary))
+	}
+	return os.Rename(temporary, to)
+}
+
+// markArchived makes the instance's archiver ignore a file.
+func markArchived(pgWAL Dir, name string) error {
+	if fileutil.Exists(pgWAL.Path(name)) {
+		if err := os.WriteFile(pgWAL.StatusPath(name, wal.Done), nil, 0o600); err != nil {
+			return err
+		}
+	}
+	return fileutil.RemoveFile(pgWAL.StatusPath(name, wal.Ready))
+}
+
+// SkipPastFork makes the running instance's archiver ignore the segments that its history has left before their end.
+func (b *Backlog) SkipPastFork(own wal.Branch) error {
+	entries, err := b.pgWAL.Entries()
+	for _, e := range entries {
+		if left, known := own.Left(e.Timeline); e.Kind == wal.Segment && e.Status != wal.Done && known && left < e.End {
+			err = errors.Join(err, markArchived(b.pgWAL, e.Name))
+		}
+	}
+	return fileutil.IgnoreNotExist(err)
+}
+
+// List returns the names of the files in the backlog, oldest first.
+func (b *Backlog) List(clusterUID string) ([]string, error) {
+	entries, err := os.ReadDir(string(b.dir(clusterUID)))
+	var names []string
+	for _, e := range entries {
+		if wal.IsArchivable(e.Name()) {
+			names = append(names, e.Name())
+		}
+	}
+	return names, fileutil.IgnoreNotExist(err)
+}
+
+// RemoveIfEmpty removes a backlog without files, so that the next one is created where pg_wal is then.
+func (b *Backlog) RemoveIfEmpty(clusterUID string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	if names, err := b.List(clusterUID); err != nil || len(names) > 0 {
+		return err
+	}
+	dir := string(b.dir(clusterUID))
+	target, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		return fileutil.IgnoreNotExist(err)
+	}
+	return errors.Join(os.RemoveAll(target), fileutil.RemoveFile(dir))
+}
+
+// Archive runs an archive_command for a file of the backlog, and removes the file if that succeeds.
+func (b *Backlog) Archive(ctx context.Context, clusterUID, name, command string) error {
+	// pgBackRest's asynchronous mode and WAL-G read the status beside the file that they get.
+	dir := b.dir(clusterUID)
+	if err := os.Mkdir(dir.StatusDir(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if err := os.WriteFile(dir.StatusPath(name, wal.Ready), nil, 0o600); err != nil {
+		return err
+	}
+
+	if err := b.runCommand(ctx, command, filepath.Join(filepath.Base(string(dir)), name)); err != nil {
+		return err
+	}
+	return errors.Join(fileutil.RemoveFile(dir.StatusPath(name, wal.Ready)), fileutil.RemoveFile(dir.Path(name)))
+}
+
+// runCommand runs an archive_command with a relative path for %p, as PostgreSQL would. path is relative to the data
+// directory's parent.
+func (b *Backlog) runCommand(ctx context.Context, command, path string) error {
+	dataDir, err := filepath.EvalSymlinks(b.layout.DataDir)
+	if err != nil {
+		return err
+	}
+	parent, err := filepath.EvalSymlinks(b.layout.Parent())
+	if err != nil {
+		return err
+	}
+	if path, err = filepath.Rel(dataDir, filepath.Join(parent, path)); err != nil {
+		return err
+	}
+
+	if err := runWALCommand(ctx, b.programs, dataDir, command, path); err != nil {
+		return fmt.Errorf("archive_command: %w", err)
+	}
+	return nil
+}
+
+// runWALCommand runs an archive_command or a restore_command for the file at path as PostgreSQL would: in the data
+// directory, and with its output on standard error. That output may contain secrets, so it is neither logged nor part
+// of the error.
+func runWALCommand(ctx context.Context, programs *proc.Runner, dataDir, command, path string) error {
+	const restartPoint = "000000000000000000000000" // with which the command removes nothing from the archive
+	placeholders := strings.NewReplacer("%%", "%", "%p", path, "%f", filepath.Base(path), "%r", restartPoint)
+	c := proc.Shell(placeholders.Replace(command))
+	c.Dir = dataDir
+	c.OnLine = func(line string) { fmt.Fprintln(os.Stderr, line) }
+
+	err := programs.Run(ctx, c)
+	if errors.Is(err, exec.ErrWaitDelay) { // a background process may keep the output open
+		return nil
+	}
+	return cmp.Or(errors.Unwrap(err), err)
+}

@@ -1,0 +1,107 @@
+package pgwal
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"stolon/internal/postgresql/wal"
+)
+
+// RemoveIncompleteRecord overwrites with zeros an incomplete record that begins exactly where the history left a
+// timeline, if that record is the end of the timeline in pg_wal (protocol.md K25). It returns the record's position, or
+// 0 if there is no such record. The server must be stopped.
+//
+// The segment then differs from the one that the primary wrote, so it is not archived (K18).
+func RemoveIncompleteRecord(pgWAL Dir, history []wal.HistoryEntry, checkpoint wal.LSN) (wal.LSN, error) {
+	fork, err := pgWAL.nextFork(history, checkpoint)
+	if err != nil || fork.SwitchPoint == 0 {
+		return 0, err
+	}
+	segment, offset, length, err := pgWAL.incompleteRecordAt(fork.TimelineID, fork.SwitchPoint)
+	if err != nil {
+		return 0, fmt.Errorf("read the WAL at %s: %w", fork.SwitchPoint, err)
+	}
+	if length == 0 {
+		return 0, nil
+	}
+
+	if err := markArchived(pgWAL, segment); err != nil {
+		return 0, err
+	}
+	return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)
+}
+
+// nextFork returns the first fork of the history after the checkpoint for which no later timeline has a segment, or the
+// zero value. Recovery reads the others from that segment, so an incomplete record of the old timeline doesn't matter.
+func (d Dir) nextFork(history []wal.HistoryEntry, checkpoint wal.LSN) (wal.HistoryEntry, error) {
+	segments, err := d.sizedSegments()
+	if err != nil || segments.Size == 0 {
+		return wal.HistoryEntry{}, err
+	}
+	for _, fork := range history {
+		timelines := segments.TimelinesAt(fork.SwitchPoint)
+		isPassed := len(timelines) > 0 && timelines[0] > fork.TimelineID
+		if fork.SwitchPoint > checkpoint && !isPassed {
+			return fork, nil
+		}
+	}
+	return wal.HistoryEntry{}, nil
+}
+
+// incompleteRecordAt returns the bytes that an incomplete record has in its first segment. length is 0 unless such a
+// record follows a valid one that ends at the position, and the timeline has no complete record after it.
+func (d Dir) incompleteRecordAt(
+	timeline uint64, position wal.LSN,
+) (segment string, offset, length int64, err error) {
+	segments, err := d.sizedSegments()
+	if err != nil || segments.Size == 0 || position%recordAlignment != 0 {
+		return "", 0, 0, err
+	}
+	reader, err := d.newReader(timeline, segments.Size)
+	if err != nil {
+		return "", 0, 0, err
+	}
+	defer reader.closeSegment()
+
+	if err := reader.seek(position); err != nil || reader.previous == 0 {
+		return "", 0, 0, ignoreEndOfWAL(err)
+	}
+	start := reader.position // after the header of a page that begins at the position
+	if start != position && wal.RecordEnd(start) != position {
+		return "", 0, 0, nil
+	}
+	if _, err := reader.readRecord(); !lacksPage(err) || reader.position <= start {
+		return "", 0, 0, ignoreEndOfWAL(err)
+	}
+	if later, err := d.scanNewest(segments, timeline, position, false); later != 0 || err != nil {
+		return "", 0, 0, err
+	}
+
+	segmentStart := position - position%reader.segmentSize
+	end := min(reader.position, segmentStart+reader.segmentSize)
+	return wal.SegmentName(timeline, position, segments.Size), int64(position - segmentStart), int64(end - position), nil
+}
+
+// writeZeros overwrites a range of an existing file, and flushes it.
+func writeZeros(path string, offset, length int64) error {
+	file, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = file.WriteAt(make([]byte, length), offset)
+	return errors.Join(err, file.Sync(), file.Close())
+}
+
+// LaterHistory returns the history of the newest timeline after the given one that has a history file, or nil. Like
+// PostgreSQL, it stops at the first timeline that has none.
+func (d Dir) LaterHistory(timeline uint64) (history []wal.HistoryEntry) {
+	for {
+		timeline = max(timeline, 1) + 1
+		next, err := d.History(timeline)
+		if err != nil {
+			return history
+		}
+		history = next
+	}
+}

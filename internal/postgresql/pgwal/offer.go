@@ -1,0 +1,78 @@
+package pgwal
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/wal"
+)
+
+// recoveryXLog is the file in pg_wal to which restore_command writes a segment.
+const recoveryXLog = "RECOVERYXLOG"
+
+// Offers is the directory of the fetched segments that a standby's recovery may install in pg_wal.
+type Offers struct{ dir, pgWAL Dir }
+
+// OffersIn returns the offers in a data directory.
+func OffersIn(dataDir string) Offers {
+	return Offers{dir: Dir(filepath.Join(dataDir, conf.FetchedWALDir)), pgWAL: Of(dataDir)}
+}
+
+// add lets conf.FetchedWALCommand take a fetched segment once, if the file in pg_wal still has the checksum.
+func (o Offers) add(name, checksum string) error {
+	return os.Link(o.dir.Path(name), o.dir.Path(name+"."+checksum))
+}
+
+// Withdraw removes the files of FetchWAL, so that the standby installs no more of them. The server may be running.
+// A segment that it is installing remains for CompleteInstallation.
+func (o Offers) Withdraw() error {
+	restored := o.dir
+	entries, err := os.ReadDir(string(restored))
+	if err != nil {
+		return fileutil.IgnoreNotExist(err)
+	}
+
+	isEmpty := true
+	for _, e := range slices.Backward(entries) { // each offer before its segment
+		if o.isBeingInstalled(e.Name()) {
+			isEmpty = false
+		} else {
+			err = errors.Join(err, os.RemoveAll(restored.Path(e.Name())))
+		}
+	}
+	if isEmpty {
+		_ = os.Remove(string(restored)) // a killed command may still write to it, but can't make an offer
+	}
+	return err
+}
+
+// isBeingInstalled reports whether PostgreSQL has taken a fetched segment, but has not given it its name yet.
+func (o Offers) isBeingInstalled(name string) bool {
+	taken, takenErr := os.Stat(o.pgWAL.Path(recoveryXLog))
+	fetched, err := os.Stat(o.dir.Path(name))
+	return wal.IsSegmentName(name) && takenErr == nil && err == nil && os.SameFile(taken, fetched)
+}
+
+// CompleteInstallation withdraws the fetched segments of a stopped server. PostgreSQL removes a segment before it
+// renames the replacement. If it has crashed in between, the replacement gets the name now, because the WAL would have
+// a gap (protocol.md K26).
+func (o Offers) CompleteInstallation() error {
+	entries, err := os.ReadDir(string(o.dir))
+	if err != nil {
+		return fileutil.IgnoreNotExist(err)
+	}
+
+	pgWAL := o.pgWAL
+	for _, e := range entries {
+		if o.isBeingInstalled(e.Name()) && !fileutil.Exists(pgWAL.Path(e.Name())) {
+			if err := os.Rename(pgWAL.Path(recoveryXLog), pgWAL.Path(e.Name())); err != nil {
+				return err
+			}
+		}
+	}
+	return os.RemoveAll(string(o.dir))
+}

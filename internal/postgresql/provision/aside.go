@@ -1,0 +1,89 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"stolon/internal/atomicfile"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+)
+
+// SetAside renames the stopped data directory and returns its new name: "postgres.aside", then
+// "postgres.aside.2", and so on. It never replaces an earlier one. note describes the content, so
+// that the caller can decide later whether to keep it.
+//
+// The name is empty if there was nothing to keep. The remains of an interrupted initdb or restore
+// are removed.
+func (p *Provisioner) SetAside(ctx context.Context, note string) (name string, err error) {
+	if err := p.tracker.RequireStopped("set aside"); err != nil {
+		return "", err
+	}
+	if !fileutil.Exists(p.dir.Path()) {
+		return "", p.external.FinishRemoval(ctx, p.dir.Path()+layout.RemovedSuffix) // left by a canceled restore
+	}
+	if err := p.tracker.TerminateOrphans(ctx); err != nil {
+		return "", err
+	}
+
+	empty := fileutil.RequireEmpty(p.dir.Path()) == nil
+	if err := fileutil.RequireMovable(p.dir.Path()); err != nil {
+		if empty {
+			return "", nil // an empty mount point can be filled in place
+		}
+		return "", err
+	}
+	if empty || p.layout.IsIncomplete() {
+		return "", errors.Join(p.external.RemoveDataDir(ctx, p.dir.Path()), fileutil.RemoveFile(p.layout.IncompleteMarker()))
+	}
+
+	existing, err := p.layout.Asides()
+	if err != nil {
+		return "", err
+	}
+	number := 1
+	if len(existing) > 0 {
+		number = p.layout.AsideNumber(existing[len(existing)-1]) + 1
+	}
+	name = p.layout.AsideName(number)
+	if err := fileutil.WriteFile(p.layout.Path(layout.AsideNoteFile), note); err != nil {
+		return "", err
+	}
+	if err := os.Rename(p.dir.Path(), p.layout.Sibling(name)); err != nil {
+		return "", err
+	}
+	return name, atomicfile.SyncDir(p.layout.Parent())
+}
+
+// Asides returns the directories that were set aside, oldest first.
+func (p *Provisioner) Asides(ctx context.Context) ([]postgresql.Aside, error) {
+	names, err := p.layout.AsidesAndRemains()
+	if err != nil {
+		return nil, err
+	}
+	var asides []postgresql.Aside
+	for _, name := range names {
+		note, err := fileutil.ReadOptional(filepath.Join(p.layout.Sibling(name), layout.AsideNoteFile))
+		if err != nil {
+			return nil, err
+		}
+		asides = append(asides, postgresql.Aside{Name: name, Note: note, PartlyRemoved: p.layout.AsideNumber(name) == 0})
+	}
+	return asides, ctx.Err()
+}
+
+// DropAside removes a directory that was set aside, with its external WAL and tablespaces. If it is interrupted, Asides
+// lists what is left under another name.
+func (p *Provisioner) DropAside(ctx context.Context, name string) error {
+	if original, renamed := strings.CutSuffix(name, layout.RemovedSuffix); renamed && p.layout.AsideNumber(original) > 0 {
+		return p.external.FinishRemoval(ctx, p.layout.Sibling(name))
+	}
+	if p.layout.AsideNumber(name) == 0 {
+		return errors.New(name + " is not a directory that was set aside")
+	}
+	return p.external.RemoveDataDir(ctx, p.layout.Sibling(name))
+}

@@ -1,0 +1,61 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+	"stolon/internal/postgresql/proc"
+)
+
+// InitDB creates a new data directory with initdb. The directory must be missing or empty.
+func (p *Provisioner) InitDB(ctx context.Context, o postgresql.InitDBOptions) error {
+	if err := fileutil.RequireEmpty(p.dir.Path()); err != nil {
+		return err
+	}
+	command, err := initdbCommand(p.dir.Path(), o)
+	if err != nil {
+		return err
+	}
+
+	if err := p.layout.MarkIncomplete(); err != nil {
+		return err
+	}
+	if err := p.external.RunInitdb(ctx, command); err != nil {
+		return errors.Join(err, p.external.RemoveDataDir(context.WithoutCancel(ctx), p.dir.Path()), p.layout.MarkComplete())
+	}
+
+	// New data has no configuration that beginAdoption should save.
+	err = fileutil.LinkToDevNull(p.layout.Path(layout.AutoConf))
+	if o.Scram {
+		err = errors.Join(err, fileutil.WriteFile(p.layout.Path(layout.ScramMarker), ""))
+	}
+	return errors.Join(err, p.layout.MarkComplete())
+}
+
+func initdbCommand(dataDir string, o postgresql.InitDBOptions) (proc.Command, error) {
+	c := proc.Command{Name: "initdb", Args: []string{"-D", dataDir, "-U", o.Superuser}}
+	if o.Password != "" {
+		if strings.ContainsAny(o.Password, "\r\n") {
+			return proc.Command{}, errors.New("the superuser's password contains a line break")
+		}
+		c.Args = append(c.Args, "--pwfile", proc.SecretPath)
+		c.Secret = o.Password + "\n"
+	}
+	if o.Scram {
+		c.Args = append(c.Args, "--auth=scram-sha-256") // the resulting pg_hba.conf is replaced anyway
+	}
+	if o.Config.Locale != "" {
+		c.Args = append(c.Args, "--locale", o.Config.Locale)
+	}
+	if o.Config.Encoding != "" {
+		c.Args = append(c.Args, "--encoding", o.Config.Encoding)
+	}
+	if o.Config.DataChecksums {
+		c.Args = append(c.Args, "--data-checksums")
+	}
+	return c, nil
+}

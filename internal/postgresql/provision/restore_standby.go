@@ -1,0 +1,122 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/atomicfile"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+)
+
+// CheckRestore returns an error if a restore command could overwrite the tablespaces of data that must
+// be kept. Unlike pg_basebackup, it can't be given other locations. tablespaces are those of the
+// source, and inPlace reports that the current data need not be kept.
+func (p *Provisioner) CheckRestore(tablespaces []string, inPlace bool) error {
+	asides, err := p.layout.Asides()
+	if err != nil {
+		return err
+	}
+	var kept []string
+	for _, name := range asides {
+		kept = append(kept, p.layout.Sibling(name))
+	}
+	if !inPlace {
+		kept = append(kept, p.dir.Path())
+	}
+
+	for _, dir := range kept {
+		links, err := os.ReadDir(filepath.Join(dir, "pg_tblspc"))
+		if fileutil.IgnoreNotExist(err) != nil {
+			return err
+		}
+		if len(links) > 0 {
+			return fmt.Errorf("it could overwrite the tablespaces of %s, which must be kept", dir)
+		}
+	}
+	for _, location := range tablespaces {
+		other, err := p.external.OtherUser(location)
+		if err != nil {
+			return err
+		}
+		if other != "" {
+			return fmt.Errorf("it could overwrite the tablespace %s of the running server %s", location, other)
+		}
+	}
+	return nil
+}
+
+// RestoreStandby runs a restore command like Restore, but over the content of the data directory,
+// which is lost. The result is a standby's data with the backup ID id. Until then, and after an error,
+// the directory is DataDirStatus.Incomplete. The instance must be stopped.
+//
+// A command that fails on existing files, or leaves some of them in place, is run again on an empty
+// directory.
+func (p *Provisioner) RestoreStandby(ctx context.Context, command, id string, progress func(string)) error {
+	if err := p.tracker.RequireStopped("restore"); err != nil {
+		return err
+	}
+	if err := errors.Join(p.tracker.TerminateOrphans(ctx), p.external.RemoveInterrupted(ctx)); err != nil {
+		return err
+	}
+	if err := errors.Join(p.layout.MarkIncomplete(), atomicfile.SyncDir(p.layout.Parent())); err != nil {
+		return err
+	}
+
+	restored := false
+	if fileutil.RequireEmpty(p.dir.Path()) != nil {
+		err := p.restoreInPlace(ctx, command, progress)
+		if ctx.Err() != nil {
+			return ctx.Err() // the next attempt reuses what has been restored
+		}
+		if restored = err == nil; !restored {
+			p.log.Warn("the restore over the old data failed, repeating it in an empty directory", zap.Error(err))
+		}
+	}
+	if !restored {
+		if err := p.restoreIntoEmpty(ctx, command, progress); err != nil {
+			return err
+		}
+	}
+
+	if err := errors.Join(p.external.CheckNotShared(), p.external.MoveWAL(ctx)); err != nil {
+		return err
+	}
+	if err := sealStandby(p.dir.Path(), id); err != nil {
+		return err
+	}
+	return p.layout.MarkComplete()
+}
+
+// restoreInPlace fails unless the command removes the files that the backup doesn't have. PostgreSQL
+// would read a leftover segment or visibility map as part of its relation.
+func (p *Provisioner) restoreInPlace(ctx context.Context, command string, progress func(string)) error {
+	if err := errors.Join(discardSavedWAL(ctx, p.layout), p.external.RemoveWAL(ctx)); err != nil {
+		return err
+	}
+	if err := fileutil.WriteFile(p.layout.Path(layout.StaleMarker), ""); err != nil {
+		return err
+	}
+	if err := p.runRestore(ctx, command, progress); err != nil {
+		return err
+	}
+	if fileutil.Exists(p.layout.Path(layout.StaleMarker)) {
+		return errors.New("the command doesn't remove the files that are not in the backup")
+	}
+	return nil
+}
+
+func (p *Provisioner) restoreIntoEmpty(ctx context.Context, command string, progress func(string)) error {
+	if err := p.external.RemoveDataDir(ctx, p.dir.Path()); err != nil {
+		return err
+	}
+	if err := p.layout.MarkIncomplete(); err != nil {
+		return err
+	}
+	return p.runRestore(ctx, command, progress)
+}

@@ -1,0 +1,225 @@
+package provision
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/atomicfile"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+	"stolon/internal/postgresql/internal/pgcontrol"
+	"stolon/internal/postgresql/pgwal"
+	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/wal"
+)
+
+// PrepareRewind checks that the stopped data directory can be rewound; if not, the error wraps
+// postgresql.ErrCannotRewind. It then runs a checkpoint on the source. Without one, a newly promoted
+// source still shows its old timeline, and pg_rewind finds nothing to do.
+func (p *Provisioner) PrepareRewind(ctx context.Context, from postgresql.Source) error {
+	if err := p.tracker.RequireStopped("rewind"); err != nil {
+		return err
+	}
+	status, err := p.dir.ReadFiles()
+	if err != nil {
+		return err
+	}
+	if !status.Initialized {
+		return fmt.Errorf("%w: %s is not a complete data directory", postgresql.ErrCannotRewind, p.dir.Path())
+	}
+
+	// pg_rewind requires that every change of a block was logged in the WAL.
+	control, err := pgcontrol.RunControlData(ctx, p.programs, p.dir.Path())
+	if err != nil {
+		return fmt.Errorf("%w: %w", postgresql.ErrCannotRewind, err)
+	}
+	if control["wal_log_hints setting"] != "on" && control["Data page checksum version"] == "0" {
+		return fmt.Errorf("%w: it was written with neither data checksums nor wal_log_hints; "+
+			"usePgrewind sets the latter, which takes effect at the next restart of the instance", postgresql.ErrCannotRewind)
+	}
+	return p.client.CheckpointPeer(ctx, from)
+}
+
+// Rewind runs pg_rewind on the stopped data directory. The source must be a primary, and
+// PrepareRewind must have succeeded. progress gets each progress report of pg_rewind.
+func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progress func(string)) (err error) {
+	if err := p.tracker.RequireStopped("rewind"); err != nil {
+		return err
+	}
+	status, err := p.dir.ReadFiles()
+	if err != nil {
+		return err
+	}
+	if err := p.dir.CleanUpAfterCrash(ctx); err != nil {
+		return err
+	}
+	command, err := commandFor(from, "pg_rewind")
+	if err != nil {
+		return err
+	}
+	// pg_rewind rejects a symbolic link where the source has a file.
+	if err := fileutil.RemoveFile(p.layout.Path(layout.AutoConf)); err != nil {
+		return err
+	}
+
+	if status.StandbySignal {
+		defer func() {
+			if err != nil { // it is still a standby's data, and must not look like a primary's
+				signal := p.layout.Path(layout.StandbySignal)
+				err = errors.Join(err, fileutil.WriteFile(signal, ""), atomicfile.SyncDir(p.dir.Path()))
+			}
+		}()
+		if err := p.prepareStandbyForRewind(ctx, status.State); err != nil {
+			return err
+		}
+	}
+
+	saved, saveErr := saveWAL(ctx, p.layout)
+	if saveErr != nil { // pg_wal may be a file system of its own
+		p.log.Warn("cannot save the WAL that pg_rewind may remove; if it is needed, a base backup follows",
+			zap.Error(saveErr))
+	}
+	divergence, err := p.runRewind(ctx, command, from, progress)
+	if err == nil && saveErr == nil {
+		err = p.restoreSavedWAL(ctx, saved, divergence)
+	}
+	if saved == "" {
+		return err
+	}
+	return errors.Join(err, fileutil.RemoveAll(context.WithoutCancel(ctx), string(saved)))
+}
+
+// runRewind runs pg_rewind and returns the position at which the servers diverged, or 0.
+func (p *Provisioner) runRewind(
+	ctx context.Context, c proc.Command, from postgresql.Source, progress func(string),
+) (divergence wal.LSN, err error) {
+	if err := checkAuthMethod(ctx, from, p.client.CheckPeerLogin); err != nil {
+		return 0, err
+	}
+
+	c.Args = []string{"--progress", "-D", p.dir.Path(), "--source-server=" + conninfo(from, "postgres")}
+	c.Env = append(c.Env, "LC_ALL=C")
+	c.OnLine = func(line string) {
+		p.log.Debug("pg_rewind", zap.String("line", line))
+		if _, _, ok := postgresql.ParseProgress(line); ok {
+			progress(line)
+		}
+		if _, rest, ok := strings.Cut(line, "servers diverged at WAL location "); ok {
+			position, _, _ := strings.Cut(rest, " ")
+			divergence, _ = wal.ParseLSN(position) // with 0, no saved segment is restored
+		}
+	}
+	err = p.programs.Run(ctx, c)
+	return divergence, err
+}
+
+// prepareStandbyForRewind handles two cases that need a single-user server, which refuses to run
+// with a standby.signal.
+//
+// After a crash, pg_rewind itself runs such a server for the recovery. And before PostgreSQL 16,
+// pg_rewind reads only the timeline of the last checkpoint, which is an earlier one if the standby
+// had just followed a timeline switch. A single-user server writes a checkpoint on the current
+// timeline; that WAL is beyond the point of divergence.
+func (p *Provisioner) prepareStandbyForRewind(ctx context.Context, state postgresql.ControlState) error {
+	control, err := pgcontrol.RunControlData(ctx, p.programs, p.dir.Path())
+	if err != nil {
+		return err
+	}
+	if crashed := state != postgresql.ShutDown && state != postgresql.ShutDownInRecovery; crashed {
+		return fileutil.RemoveFile(p.layout.Path(layout.StandbySignal))
+	}
+	if control.Timeline("Min recovery ending loc's timeline") <= control.Timeline("Latest checkpoint's TimeLineID") {
+		return nil
+	}
+
+	if err := fileutil.RemoveFile(p.layout.Path(layout.StandbySignal)); err != nil {
+		return err
+	}
+	return p.programs.Run(ctx, proc.Command{Name: "postgres", Args: []string{"--single", "-D", p.dir.Path(), "template1"}})
+}
+
+// saveWAL makes hard links to all WAL segments and returns their directory. Before PostgreSQL 17,
+// pg_rewind removes the segments that the source no longer has, although recovery starts at the last
+// checkpoint before the divergence and may need them. pg_rewind overwrites other segments through
+// the links, but those are not restored.
+func saveWAL(ctx context.Context, l layout.Layout) (saved pgwal.Dir, err error) {
+	source, saved, err := savedWALDir(l)
+	if err != nil {
+		return "", err
+	}
+	if err := fileutil.RemoveAll(ctx, string(saved)); err != nil { // left by an interrupted attempt
+		return "", err
+	}
+	if err := os.Mkdir(string(saved), 0o700); err != nil {
+		return "", err
+	}
+
+	segments, err := source.Segments(0)
+	for _, name := range segments.Names {
+		err = errors.Join(err, os.Link(source.Path(name), saved.Path(name)))
+	}
+	return saved, err
+}
+
+// savedWALDir returns the real path of pg_wal, and a directory on the same file system for saveWAL.
+func savedWALDir(l layout.Layout) (source, saved pgwal.Dir, err error) {
+	path, err := filepath.EvalSymlinks(string(pgwal.Of(l.DataDir)))
+	if err != nil {
+		return "", "", err
+	}
+	dataDir, err := filepath.EvalSymlinks(l.DataDir)
+	if err != nil {
+		return "", "", err
+	}
+	if filepath.Dir(path) != dataDir {
+		return pgwal.Dir(path), pgwal.Dir(path + ".kept"), nil
+	}
+	return pgwal.Dir(path), pgwal.Dir(dataDir + layout.SavedWALSuffix), nil // pg_rewind would remove it from the data
+}
+
+// discardSavedWAL removes the segments that an interrupted rewind has saved.
+func discardSavedWAL(ctx context.Context, l layout.Layout) error {
+	_, saved, err := savedWALDir(l)
+	if err != nil {
+		return fileutil.IgnoreNotExist(err)
+	}
+	return fileutil.RemoveAll(ctx, string(saved))
+}
+
+// restoreSavedWAL puts back the missing segments that precede the divergence, and so are part of the
+// source's history too. Recovery could mistake later ones for the source's.
+func (p *Provisioner) restoreSavedWAL(ctx context.Context, saved pgwal.Dir, divergence wal.LSN) error {
+	control, err := pgcontrol.RunControlData(ctx, p.programs, p.dir.Path())
+	if err != nil {
+		return err
+	}
+	size, err := strconv.ParseUint(control["Bytes per WAL segment"], 10, 64)
+	if err != nil {
+		return fmt.Errorf("parse the WAL segment size: %w", err)
+	}
+	segments, err := saved.Segments(size)
+	if err != nil {
+		return err
+	}
+
+	walDir := pgwal.Of(p.dir.Path())
+	firstDiverged := wal.WithoutTimeline(wal.SegmentName(1, divergence, size))
+	for _, name := range segments.Names {
+		if wal.WithoutTimeline(name) >= firstDiverged || fileutil.Exists(walDir.Path(name)) {
+			continue
+		}
+		if err := os.Rename(saved.Path(name), walDir.Path(name)); err != nil {
+			return err
+		}
+		p.log.Debug("WAL segment restored after the rewind", zap.String("segment", name))
+	}
+	return atomicfile.SyncDir(string(walDir))
+}
