@@ -65,7 +65,7 @@ type fake struct {
 	lastRecord          wal.LSN // the result of LastRecord
 	archivedRecord      wal.LSN // the end of the last record in the archive
 	onBaseBackup        func()  // called when a base backup can no longer be canceled
-	onRestore           func()  // changes the data that RestoreStandby has placed
+	onRestore           func()  // changes the data that ResyncFromBackup has placed
 	onReadWAL           func()  // called by HasWALUpTo
 	onStop              func()  // called when a shutdown has begun
 }
@@ -521,7 +521,7 @@ func (f fakeDataDir) InitDB(context.Context, postgresql.InitDBOptions) error {
 	})
 }
 
-func (f fakeDataDir) Restore(context.Context, string, func(string)) error {
+func (f fakeDataDir) RestoreBackup(context.Context, string, func(string)) error {
 	return f.do("restore", func() {
 		f.dataDir = postgresql.DataDirStatus{
 			Initialized: true, SystemID: "7", Checkpoint: 10, CheckpointTimeline: 1, State: postgresql.InProduction,
@@ -549,11 +549,11 @@ func (f fakeDataDir) BaseBackup(
 	})
 }
 
-func (f fakeDataDir) CheckRestore([]string, bool) error { return nil }
+func (f fakeDataDir) CheckResyncFromBackup([]string, bool) error { return nil }
 
 func (f fakeDataDir) LastWrittenSegment() (wal.LSN, error) { return 0, nil }
 
-func (f fakeDataDir) RestoreStandby(ctx context.Context, _, id string, _ func(string)) error {
+func (f fakeDataDir) ResyncFromBackup(ctx context.Context, _, id string, _ func(string)) error {
 	f.set(func() {
 		f.restores++
 		f.dataDir = postgresql.DataDirStatus{Incomplete: true, HasAsides: len(f.asides) > 0}

@@ -78,14 +78,14 @@ type DataDirectory interface {
 	RemoveUserSlots(ctx context.Context) ([]string, error)
 
 	InitDB(ctx context.Context, o postgresql.InitDBOptions) error
-	Restore(ctx context.Context, command string, progress func(string)) error
+	RestoreBackup(ctx context.Context, command string, progress func(string)) error
 	ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error)
 	RollbackAdoption(ctx context.Context) error
 
 	PrepareRewind(ctx context.Context, from postgresql.Source) error
 	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
-	CheckRestore(tablespaces []string, inPlace bool) error
-	RestoreStandby(ctx context.Context, command, id string, progress func(string)) error
+	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
+	ResyncFromBackup(ctx context.Context, command, id string, progress func(string)) error
 	EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error)
 	BaseBackup(ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string)) error
 	FinishBaseBackup(id string) (bool, error)

@@ -143,7 +143,7 @@ func (r *reconciler) restoreArchive(ctx context.Context, in reconcile.Input, ste
 		return fmt.Errorf("restore the rest of the archive: %w", err)
 	}
 
-	if fetched.Segments >= postgresql.MaxRestoredSegments || replayed < fetched.End {
+	if fetched.Segments >= postgresql.MaxFetchedSegments || replayed < fetched.End {
 		return nil // the phase is repeated
 	}
 	r.apply(reconcile.PromotionAdvanced(step.DB, step.Phase, nil))

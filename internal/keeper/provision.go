@@ -111,7 +111,7 @@ func (r *reconciler) restore(ctx context.Context, run reconcile.Run) error {
 	hasData := progress.Data && status.Initialized && !status.Incomplete
 	switch {
 	case !hasData, reachedTarget && !checkpointed:
-		if err := r.dataDir.Restore(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, r.logRestoreOutput); err != nil {
+		if err := r.dataDir.RestoreBackup(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, r.logRestoreOutput); err != nil {
 			return fmt.Errorf("data restore command: %w", err)
 		}
 		if err := r.stored.Update(func(s *state.State) { s.Restored.Data = true }); err != nil {

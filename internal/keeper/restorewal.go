@@ -34,7 +34,7 @@ func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) 
 	r.canceler.require(func() bool { return r.status.load().stillAwaitsArchive(step, began) })
 
 	fetched, replayed, err := r.restoreSegments(ctx, step.Missing)
-	if hasMore := fetched.Segments == postgresql.MaxRestoredSegments && replayed > step.Missing.Position; !hasMore {
+	if hasMore := fetched.Segments == postgresql.MaxFetchedSegments && replayed > step.Missing.Position; !hasMore {
 		r.apply(reconcile.ArchiveRead(r.clock()))
 	}
 	if ctx.Err() != nil {

@@ -92,7 +92,7 @@ func (r *reconciler) fetchBackup(
 
 	r.conditions.activity.set("a backup is being restored")
 	command := step.Commands.DataRestoreCommand
-	if err := r.dataDir.RestoreStandby(ctx, command, restored.BackupID, r.logRestoreOutput); err != nil {
+	if err := r.dataDir.ResyncFromBackup(ctx, command, restored.BackupID, r.logRestoreOutput); err != nil {
 		return unusableBackupError{fmt.Errorf("resyncConfig.dataRestoreCommand: %w", err)}
 	}
 	return nil
@@ -118,7 +118,7 @@ func (r *reconciler) prepareRestore(
 	if err != nil {
 		return err
 	}
-	if err := r.dataDir.CheckRestore(space.Tablespaces, inPlace); err != nil {
+	if err := r.dataDir.CheckResyncFromBackup(space.Tablespaces, inPlace); err != nil {
 		return unusableBackupError{err}
 	}
 

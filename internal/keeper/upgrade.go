@@ -24,7 +24,7 @@ type Upgrader interface {
 	Undo(ctx context.Context) error
 	Install(ctx context.Context) error
 	KeepOld(ctx context.Context) error
-	RestoreOld(ctx context.Context, systemID string) (restored bool, err error)
+	RevertToOld(ctx context.Context, systemID string) (restored bool, err error)
 	Analyze(ctx context.Context, o postgresql.UpgradeOptions) []error
 	RemovePrepared(ctx context.Context) error
 	RemoveOld(ctx context.Context) error
@@ -147,7 +147,7 @@ func (r *reconciler) switchVersion(ctx context.Context, in reconcile.Input, step
 	case reconcile.KeepOldVersion:
 		err = r.upgrader.KeepOld(ctx)
 	case reconcile.RestoreOldVersion:
-		inPlace, err = r.upgrader.RestoreOld(ctx, step.Upgrade.SystemID)
+		inPlace, err = r.upgrader.RevertToOld(ctx, step.Upgrade.SystemID)
 	case reconcile.SetOldVersionAside:
 		inPlace = false
 	}

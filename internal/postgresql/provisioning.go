@@ -96,8 +96,8 @@ func ParseProgress(line string) (done, total int64, ok bool) {
 	return done << 10, total << 10, doneErr == nil && totalErr == nil
 }
 
-// MaxRestoredSegments is how many segments are restored at a time. It limits how far they get ahead of replay.
-const MaxRestoredSegments = 64
+// MaxFetchedSegments is how many segments are fetched at a time. It limits how far fetching gets ahead of replay.
+const MaxFetchedSegments = 64
 
 // FetchedWAL describes the segments from the archive that a standby is offered.
 type FetchedWAL struct {

@@ -40,11 +40,11 @@ func scenarios() []scenario {
 		{"rewind", rejoinByRewind, "old-Rewind-1"},
 		{"basebackup", rejoinByBaseBackup, "old-BaseBackup-1"},
 		{"adoption", adoption, "adopted-Promote-1"},
-		{"pitr", pointInTimeRecovery, "restored-Restore-1"},
+		{"pitr", pointInTimeRecovery, "restored-RestoreBackup-1"},
 		{"standbycluster", standbyClusterPromotion, "master-Promote-1"},
 		{"demotion", demotion, "master-StopForSwitchover-1"},
 		{"upgrade", upgrade, "master-UpgradeInstall-1"},
-		{"upgraderollback", upgradeRollback, "sync-UpgradeRestoreOld-1"},
+		{"upgraderollback", upgradeRollback, "sync-UpgradeRevertToOld-1"},
 	}
 }
 

@@ -179,13 +179,13 @@ func (d *Dir) RollbackAdoption(context.Context) error {
 	if !fileutil.Exists(saved) {
 		return nil
 	}
-	restore := func(name string) error {
+	copyBack := func(name string) error {
 		return fileutil.CopySmallFile(filepath.Join(saved, name), d.layout.Path(name))
 	}
 
 	// Without its signal file, a standby's data would start as a primary.
 	for _, name := range []string{layout.StandbySignal, layout.RecoverySignal} {
-		err := restore(name)
+		err := copyBack(name)
 		if errors.Is(err, fs.ErrNotExist) {
 			err = fileutil.RemoveFile(d.layout.Path(name))
 		}
@@ -195,7 +195,7 @@ func (d *Dir) RollbackAdoption(context.Context) error {
 	}
 	// postgresql.auto.conf comes last, because it makes beginAdoption save the files again.
 	for _, name := range []string{layout.OptsFile, layout.AutoConf} {
-		if err := fileutil.IgnoreNotExist(restore(name)); err != nil {
+		if err := fileutil.IgnoreNotExist(copyBack(name)); err != nil {
 			return err
 		}
 	}

@@ -183,8 +183,8 @@ func (dir DataDir) InitDB(ctx context.Context, _ postgresql.InitDBOptions) error
 	return nil
 }
 
-// Restore restores the current data of a primary. The command is its address, as host:port.
-func (dir DataDir) Restore(ctx context.Context, command string, progress func(string)) error {
+// RestoreBackup restores the current data of a primary. The command is its address, as host:port.
+func (dir DataDir) RestoreBackup(ctx context.Context, command string, progress func(string)) error {
 	i := dir.instance
 	host, port, err := net.SplitHostPort(command)
 	if err != nil {
@@ -277,11 +277,11 @@ func (dir DataDir) BaseBackup(
 	return nil
 }
 
-// CheckRestore finds nothing at risk: simulated data has no tablespaces.
-func (dir DataDir) CheckRestore([]string, bool) error { return nil }
+// CheckResyncFromBackup finds nothing at risk: simulated data has no tablespaces.
+func (dir DataDir) CheckResyncFromBackup([]string, bool) error { return nil }
 
-// RestoreStandby overwrites the data with a base backup of the server at the address command.
-func (dir DataDir) RestoreStandby(ctx context.Context, command, id string, progress func(string)) error {
+// ResyncFromBackup overwrites the data with a base backup of the server at the address command.
+func (dir DataDir) ResyncFromBackup(ctx context.Context, command, id string, progress func(string)) error {
 	host, port, err := net.SplitHostPort(command)
 	if err != nil {
 		return fmt.Errorf("restore: %w", err)

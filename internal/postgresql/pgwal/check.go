@@ -14,21 +14,21 @@ import (
 // systemIDOffset is that of xlp_sysid in the header of a segment's first page.
 const systemIDOffset = 24
 
-// The errors of CheckRestored for a segment of the right system. errLacksLocalWAL takes precedence.
+// The errors of CheckFetched for a segment of the right system. errLacksLocalWAL takes precedence.
 var (
 	errLacksLocalWAL  = errors.New("it lacks WAL that this standby has received")
 	errPartialSegment = errors.New("it is incomplete or damaged")
 )
 
-// CheckRestored returns an error unless the segment with that name in the directory restored may be installed in d. It
+// CheckFetched returns an error unless the segment with that name in the directory fetched may be installed in d. It
 // must be a complete, valid segment of the system, and contain all WAL of the file that it would replace, which may
 // be the only copy of a commit (protocol.md K26).
-func (d Dir) CheckRestored(restored Dir, name string, segmentSize uint64, systemID string) error {
+func (d Dir) CheckFetched(fetched Dir, name string, segmentSize uint64, systemID string) error {
 	timeline, start, err := wal.ParseSegmentName(name, segmentSize)
 	if err != nil {
 		return err
 	}
-	content, err := os.ReadFile(restored.Path(name))
+	content, err := os.ReadFile(fetched.Path(name))
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (d Dir) CheckRestored(restored Dir, name string, segmentSize uint64, system
 		return err
 	}
 	archived := *local
-	archived.dir = restored
+	archived.dir = fetched
 	if _, err := archived.validLength(start); err != nil {
 		return err
 	}

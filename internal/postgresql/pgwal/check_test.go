@@ -47,13 +47,13 @@ func TestSegmentMustContinueTheLocalOne(t *testing.T) {
 		{"zeros", bytes.Repeat([]byte{0}, int(testWALSegment)), nil, false},
 		{"empty", nil, nil, false},
 	} {
-		d, restored := Dir(t.TempDir()), Dir(t.TempDir())
+		d, fetched := Dir(t.TempDir()), Dir(t.TempDir())
 		name := wal.SegmentName(1, testWALSegment, uint64(testWALSegment))
-		mustSucceed(t, os.WriteFile(restored.Path(name), tt.archived, 0o600))
+		mustSucceed(t, os.WriteFile(fetched.Path(name), tt.archived, 0o600))
 		if tt.local != nil {
 			mustSucceed(t, os.WriteFile(d.Path(name), tt.local, 0o600))
 		}
-		if err := d.CheckRestored(restored, name, uint64(testWALSegment), "0"); (err == nil) != tt.accepted {
+		if err := d.CheckFetched(fetched, name, uint64(testWALSegment), "0"); (err == nil) != tt.accepted {
 			t.Errorf("%s: error = %v, want accepted = %t", tt.name, err, tt.accepted)
 		}
 	}

@@ -61,7 +61,7 @@ func NewFetcher(o proc.Options, programs *proc.Runner) *Fetcher {
 // WithdrawWAL withdraws the offers of FetchWAL; see Offers.Withdraw.
 func (f *Fetcher) WithdrawWAL() error { return f.offers.Withdraw() }
 
-// FetchWAL offers a running standby the next segments that it lacks, at most postgresql.MaxRestoredSegments. Its
+// FetchWAL offers a running standby the next segments that it lacks, at most postgresql.MaxFetchedSegments. Its
 // recovery installs them with conf.FetchedWALCommand (protocol.md K26). FetchWAL ends at the first segment that the
 // archive doesn't have, which is not an error, or that is rejected. The result is valid despite an error, and the
 // caller must call WithdrawWAL in any case.
@@ -75,7 +75,7 @@ func (f *Fetcher) FetchWAL(
 	timeline := missing.TargetTimeline
 	var foreign error // it doesn't affect the earlier timelines
 	if timeline == 0 {
-		switch timeline, err = f.restoreHistoryFiles(ctx, missing); {
+		switch timeline, err = f.fetchHistoryFiles(ctx, missing); {
 		case err == nil:
 		case !errors.Is(err, errForeignHistory):
 			return fetched, err
@@ -92,9 +92,9 @@ func (f *Fetcher) FetchWAL(
 	return fetched, errors.Join(foreign, ignoreNotArchived(fetchErr), err)
 }
 
-// restoreHistoryFiles returns the last timeline that continues the standby's WAL, and restores the history files up to
+// fetchHistoryFiles returns the last timeline that continues the standby's WAL, and fetches the history files up to
 // that. The error is errForeignHistory if there is a later one.
-func (f *Fetcher) restoreHistoryFiles(ctx context.Context, missing postgresql.MissingWAL) (last uint64, foreign error) {
+func (f *Fetcher) fetchHistoryFiles(ctx context.Context, missing postgresql.MissingWAL) (last uint64, foreign error) {
 	last = missing.Timeline
 	var fetched []string
 	for timeline := last + 1; timeline <= missing.Timeline+maxLaterTimelines; timeline++ {
@@ -163,7 +163,7 @@ func (f *Fetcher) fetchSegments(
 		}
 	}
 
-	for start := first; isNeeded(start) && len(offered) < postgresql.MaxRestoredSegments; start += size {
+	for start := first; isNeeded(start) && len(offered) < postgresql.MaxFetchedSegments; start += size {
 		name, err := fetchSegment(start)
 		if err != nil {
 			return offered, err
@@ -173,7 +173,7 @@ func (f *Fetcher) fetchSegments(
 			return offered, err
 		}
 
-		rejection := pgWAL.CheckRestored(f.offers.dir, name, missing.SegmentSize, control.SystemID)
+		rejection := pgWAL.CheckFetched(f.offers.dir, name, missing.SegmentSize, control.SystemID)
 		isLast := false
 		if rejection != nil && missing.Final {
 			_, err := fetchSegment(start + size)
@@ -235,19 +235,19 @@ func RemoveUnusedHistoryFiles(pgWAL Dir, checkpointTimeline uint64, log *zap.Log
 	return err
 }
 
-// fetch runs a restore_command that writes the file to restoredWAL.
+// fetch runs a restore_command that writes the file to the directory of the offers.
 func (f *Fetcher) fetch(ctx context.Context, command, name string) error {
-	restored := f.offers.dir
-	if err := errors.Join(os.MkdirAll(string(restored), 0o700), fileutil.RemoveFile(restored.Path(name))); err != nil {
+	fetched := f.offers.dir
+	if err := errors.Join(os.MkdirAll(string(fetched), 0o700), fileutil.RemoveFile(fetched.Path(name))); err != nil {
 		return err
 	}
 	if err := f.runRestoreCommand(ctx, command, filepath.Join(conf.FetchedWALDir, name)); err != nil {
 		return fmt.Errorf("restore_command for %s: %w", name, err)
 	}
-	if !fileutil.Exists(restored.Path(name)) {
+	if !fileutil.Exists(fetched.Path(name)) {
 		return errNotArchived // as for PostgreSQL
 	}
-	return atomicfile.SyncDir(restored.Path(name)) // that syncs a file too
+	return atomicfile.SyncDir(fetched.Path(name)) // that syncs a file too
 }
 
 // addHistoryFile links a fetched history file into pg_wal. That fails if the WAL receiver has created one meanwhile.

@@ -15,7 +15,7 @@ func newFetcher(t *testing.T) *Fetcher {
 	return NewFetcher(o, proc.NewRunner(o.BinDir))
 }
 
-func TestOnlyHistoryFilesThatContinueTheStandbyAreRestored(t *testing.T) {
+func TestOnlyHistoryFilesThatContinueTheStandbyAreFetched(t *testing.T) {
 	for command, want := range map[string]struct {
 		timeline uint64
 		reported bool
@@ -30,7 +30,7 @@ func TestOnlyHistoryFilesThatContinueTheStandbyAreRestored(t *testing.T) {
 	} {
 		d := newFetcher(t)
 		testutil.Must(t, os.MkdirAll(d.pgWAL.StatusDir(), 0o700))
-		timeline, err := d.restoreHistoryFiles(t.Context(), postgresql.MissingWAL{
+		timeline, err := d.fetchHistoryFiles(t.Context(), postgresql.MissingWAL{
 			Command: "test %f = 00000002.history && " + command, Timeline: 1, Position: 0x3000000,
 		})
 		restored := fileutil.Exists(d.pgWAL.Path("00000002.history"))
@@ -43,7 +43,7 @@ func TestOnlyHistoryFilesThatContinueTheStandbyAreRestored(t *testing.T) {
 func TestForeignHistoryFileHidesNoLaterTimeline(t *testing.T) {
 	d := newFetcher(t)
 	testutil.Must(t, os.MkdirAll(d.pgWAL.StatusDir(), 0o700))
-	timeline, err := d.restoreHistoryFiles(t.Context(), postgresql.MissingWAL{
+	timeline, err := d.fetchHistoryFiles(t.Context(), postgresql.MissingWAL{
 		Command:  "case %f in *2.history) echo 1 0/100 > %p;; *3.history) echo 1 0/3000000 > %p;; esac",
 		Timeline: 1, Position: 0x3000000,
 	})

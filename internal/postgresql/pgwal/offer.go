@@ -30,8 +30,7 @@ func (o Offers) add(name, checksum string) error {
 // Withdraw removes the files of FetchWAL, so that the standby installs no more of them. The server may be running.
 // A segment that it is installing remains for CompleteInstallation.
 func (o Offers) Withdraw() error {
-	restored := o.dir
-	entries, err := os.ReadDir(string(restored))
+	entries, err := os.ReadDir(string(o.dir))
 	if err != nil {
 		return fileutil.IgnoreNotExist(err)
 	}
@@ -41,11 +40,11 @@ func (o Offers) Withdraw() error {
 		if o.isBeingInstalled(e.Name()) {
 			isEmpty = false
 		} else {
-			err = errors.Join(err, os.RemoveAll(restored.Path(e.Name())))
+			err = errors.Join(err, os.RemoveAll(o.dir.Path(e.Name())))
 		}
 	}
 	if isEmpty {
-		_ = os.Remove(string(restored)) // a killed command may still write to it, but can't make an offer
+		_ = os.Remove(string(o.dir)) // a killed command may still write to it, but can't make an offer
 	}
 	return err
 }

@@ -5,7 +5,7 @@
 //
 //   - initdb.go creates an empty database cluster.
 //   - restore.go restores a backup with the user's command, for a point-in-time recovery or a standby cluster.
-//   - basebackup.go, rewind.go and restore_standby.go resync a standby: with pg_basebackup, with pg_rewind, or from a
+//   - basebackup.go, rewind.go and frombackup.go resync a standby: with pg_basebackup, with pg_rewind, or from a
 //     backup. space.go estimates the disk space for that.
 //   - aside.go sets old data aside, and removes it later.
 package provision

@@ -20,7 +20,7 @@ import (
 // identifies all processes that the command starts.
 const restoreVariable = "STOLON_RESTORES"
 
-// Restore runs a shell command that restores a backup into the data directory. In the command, %d
+// RestoreBackup runs a shell command that restores a backup into the data directory. In the command, %d
 // stands for the data directory and %% for %. progress gets a line of output from time to time.
 //
 // The remains of an interrupted attempt are removed. Any other data was put there by an operator,
@@ -28,7 +28,7 @@ const restoreVariable = "STOLON_RESTORES"
 //
 // The result has a recovery.signal, which PostgreSQL removes at the end of its recovery. So the data
 // itself shows whether that has finished, whenever the keeper is killed.
-func (p *Provisioner) Restore(ctx context.Context, command string, progress func(string)) error {
+func (p *Provisioner) RestoreBackup(ctx context.Context, command string, progress func(string)) error {
 	name, err := p.SetAside(ctx, "")
 	if err != nil {
 		return err

@@ -21,8 +21,8 @@ import (
 func TestOperatorDataIsKeptAfterFailedRestore(t *testing.T) {
 	ctx := t.Context()
 	p := newProvisioner(t, testutil.Options(t))
-	if err := p.Restore(ctx, "mkdir %d/base; exit 1", nil); err == nil || fileutil.Exists(p.layout.IncompleteMarker()) {
-		t.Fatalf("Restore = %v; marked as incomplete: %t", err, fileutil.Exists(p.layout.IncompleteMarker()))
+	if err := p.RestoreBackup(ctx, "mkdir %d/base; exit 1", nil); err == nil || fileutil.Exists(p.layout.IncompleteMarker()) {
+		t.Fatalf("RestoreBackup = %v; marked as incomplete: %t", err, fileutil.Exists(p.layout.IncompleteMarker()))
 	}
 	testutil.DataDir(t, p.dir.Path(), 1)
 	if name, err := p.SetAside(ctx, "failed"); name != "postgres.aside" || err != nil {
@@ -52,8 +52,8 @@ func TestRestoreSetsExistingDataAside(t *testing.T) {
 	ctx := t.Context()
 	p := newProvisioner(t, testutil.Options(t))
 	for n := range 2 {
-		if err := p.Restore(ctx, "exit 1", nil); err == nil {
-			t.Fatal("Restore succeeds")
+		if err := p.RestoreBackup(ctx, "exit 1", nil); err == nil {
+			t.Fatal("RestoreBackup succeeds")
 		}
 		asides, err := p.Asides(ctx)
 		if err != nil || len(asides) != n {
@@ -68,7 +68,7 @@ func TestRestoredDataHasRecoverySignal(t *testing.T) {
 	p := newProvisioner(t, testutil.Options(t))
 	backup := filepath.Join(t.TempDir(), "backup")
 	testutil.DataDir(t, backup, 1)
-	if err := p.Restore(t.Context(), "cp -a "+backup+"/. %d", nil); err != nil {
+	if err := p.RestoreBackup(t.Context(), "cp -a "+backup+"/. %d", nil); err != nil {
 		t.Fatal(err)
 	}
 	if status, err := p.dir.ReadFiles(); err != nil || !status.RecoverySignal {
@@ -80,9 +80,9 @@ func TestCanceledRestoreIsCleanedUp(t *testing.T) {
 	p := newProvisioner(t, testutil.Options(t))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	err := p.Restore(ctx, "echo 1 >%d/file; echo begun; exec sleep 600", func(string) { cancel() })
+	err := p.RestoreBackup(ctx, "echo 1 >%d/file; echo begun; exec sleep 600", func(string) { cancel() })
 	if !errors.Is(err, context.Canceled) {
-		t.Fatalf("Restore = %v", err)
+		t.Fatalf("RestoreBackup = %v", err)
 	}
 	if name, err := p.SetAside(t.Context(), ""); name != "" || err != nil {
 		t.Errorf("SetAside = %q, %v", name, err)
@@ -98,7 +98,7 @@ func TestTerminateRestoreKillsOrphans(t *testing.T) {
 	const variable = "STOLON_TEST_RESTORE_TO"
 	if dir := os.Getenv(variable); dir != "" { // this is the keeper
 		p := newProvisioner(t, proc.Options{DataDir: dir, Superuser: "su", Port: "5432"})
-		t.Fatal(p.Restore(t.Context(), "sleep 1000 & touch %d/begun; wait", nil))
+		t.Fatal(p.RestoreBackup(t.Context(), "sleep 1000 & touch %d/begun; wait", nil))
 	}
 	dir := filepath.Join(t.TempDir(), "postgres")
 	p := newProvisioner(t, proc.Options{DataDir: dir, Superuser: "su", Port: "5432"})

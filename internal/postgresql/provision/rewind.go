@@ -89,7 +89,7 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 	}
 	divergence, err := p.runRewind(ctx, command, from, progress)
 	if err == nil && saveErr == nil {
-		err = p.restoreSavedWAL(ctx, saved, divergence)
+		err = p.reinstateSavedWAL(ctx, saved, divergence)
 	}
 	if saved == "" {
 		return err
@@ -194,9 +194,9 @@ func discardSavedWAL(ctx context.Context, l layout.Layout) error {
 	return fileutil.RemoveAll(ctx, string(saved))
 }
 
-// restoreSavedWAL puts back the missing segments that precede the divergence, and so are part of the
+// reinstateSavedWAL puts back the missing segments that precede the divergence, and so are part of the
 // source's history too. Recovery could mistake later ones for the source's.
-func (p *Provisioner) restoreSavedWAL(ctx context.Context, saved pgwal.Dir, divergence wal.LSN) error {
+func (p *Provisioner) reinstateSavedWAL(ctx context.Context, saved pgwal.Dir, divergence wal.LSN) error {
 	control, err := pgcontrol.RunControlData(ctx, p.programs, p.dir.Path())
 	if err != nil {
 		return err

@@ -244,8 +244,8 @@ func (u *Upgrader) KeepOld(ctx context.Context) error {
 	return u.rename(u.dir.Path(), u.layout.OldVersionDir())
 }
 
-// RestoreOld undoes KeepOld, and sets the present data aside. It reports whether the data has the system identifier.
-func (u *Upgrader) RestoreOld(ctx context.Context, systemID string) (restored bool, err error) {
+// RevertToOld undoes KeepOld, and sets the present data aside. It reports whether the data has the system identifier.
+func (u *Upgrader) RevertToOld(ctx context.Context, systemID string) (restored bool, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if kept, err := pgcontrol.Read(u.layout.OldVersionDir()); err == nil &&

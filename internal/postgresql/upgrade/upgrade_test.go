@@ -36,7 +36,7 @@ func TestLinkedDataIsNotRestoredAfterInstall(t *testing.T) {
 			testutil.Must(t, os.RemoveAll(u.dir.Path()))
 		}
 		testutil.Must(t, u.Undo(t.Context()))
-		restored, err := u.RestoreOld(t.Context(), "7654321098765432109")
+		restored, err := u.RevertToOld(t.Context(), "7654321098765432109")
 		if err != nil || restored == installed {
 			t.Errorf("installed %t: got restored %t, %v", installed, restored, err)
 		}

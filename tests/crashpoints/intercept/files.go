@@ -16,7 +16,7 @@ import (
 
 type dataDirectoryReader interface {
 	Asides(ctx context.Context) ([]postgresql.Aside, error)
-	CheckRestore(tablespaces []string, inPlace bool) error
+	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
@@ -42,9 +42,9 @@ func (d dataDirectory) InitDB(ctx context.Context, o postgresql.InitDBOptions) e
 	return d.next.InitDB(ctx, o)
 }
 
-func (d dataDirectory) Restore(ctx context.Context, command string, progress func(string)) error {
-	d.before("Restore")
-	return d.next.Restore(ctx, command, progress)
+func (d dataDirectory) RestoreBackup(ctx context.Context, command string, progress func(string)) error {
+	d.before("RestoreBackup")
+	return d.next.RestoreBackup(ctx, command, progress)
 }
 
 func (d dataDirectory) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error) {
@@ -84,9 +84,9 @@ func (d dataDirectory) Rewind(ctx context.Context, from postgresql.Source, progr
 	return d.next.Rewind(ctx, from, progress)
 }
 
-func (d dataDirectory) RestoreStandby(ctx context.Context, command, id string, progress func(string)) error {
-	d.before("RestoreStandby")
-	return d.next.RestoreStandby(ctx, command, id, progress)
+func (d dataDirectory) ResyncFromBackup(ctx context.Context, command, id string, progress func(string)) error {
+	d.before("ResyncFromBackup")
+	return d.next.ResyncFromBackup(ctx, command, id, progress)
 }
 
 func (d dataDirectory) FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error) {

@@ -37,9 +37,9 @@ func (u upgrader) KeepOld(ctx context.Context) error {
 	return u.next.KeepOld(ctx)
 }
 
-func (u upgrader) RestoreOld(ctx context.Context, systemID string) (bool, error) {
-	u.before("UpgradeRestoreOld")
-	return u.next.RestoreOld(ctx, systemID)
+func (u upgrader) RevertToOld(ctx context.Context, systemID string) (bool, error) {
+	u.before("UpgradeRevertToOld")
+	return u.next.RevertToOld(ctx, systemID)
 }
 
 func (u upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) []error {

@@ -9,7 +9,7 @@ import (
 	"stolon/internal/postgresql/internal/testutil"
 )
 
-func TestRestoreStandbyLeavesNoOldFiles(t *testing.T) {
+func TestResyncFromBackupLeavesNoOldFiles(t *testing.T) {
 	for name, c := range map[string]struct{ before, wantRuns string }{
 		"a delta restore":               {"find %d -mindepth 1 -delete", "x"},
 		"a command that only adds":      {"true", "xx"},
@@ -25,7 +25,7 @@ func TestRestoreStandbyLeavesNoOldFiles(t *testing.T) {
 			testutil.Must(t, fileutil.WriteFile(p.layout.Path("base/1.1"), "a segment that was truncated since"))
 
 			command := "printf x >>" + runs + "; " + c.before + " && cp -R " + backup + "/. %d"
-			testutil.Must(t, p.RestoreStandby(t.Context(), command, "id", nil))
+			testutil.Must(t, p.ResyncFromBackup(t.Context(), command, "id", nil))
 
 			status, err := p.dir.Inspect(t.Context())
 			if err != nil || status.Incomplete || status.BackupID != "id" || !status.StandbySignal {
@@ -46,7 +46,7 @@ func TestFailedStandbyRestoreIsIncomplete(t *testing.T) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	testutil.DataDir(t, backup, 6)
 
-	restoreErr := p.RestoreStandby(t.Context(), "cp -R "+backup+"/. %d; exit 1", "id", nil)
+	restoreErr := p.ResyncFromBackup(t.Context(), "cp -R "+backup+"/. %d; exit 1", "id", nil)
 	if status, err := p.dir.Inspect(t.Context()); restoreErr == nil || err != nil || !status.Incomplete {
 		t.Errorf("after the error %v: got %+v, %v, want incomplete data", restoreErr, status, err)
 	}
@@ -57,13 +57,13 @@ func TestRestoreMustNotOverwriteKeptTablespaces(t *testing.T) {
 	testutil.DataDir(t, p.dir.Path(), 1)
 	testutil.Must(t, os.Symlink(t.TempDir(), p.layout.Path("pg_tblspc/16400")))
 
-	testutil.Must(t, p.CheckRestore(nil, true))
-	if p.CheckRestore(nil, false) == nil {
+	testutil.Must(t, p.CheckResyncFromBackup(nil, true))
+	if p.CheckResyncFromBackup(nil, false) == nil {
 		t.Error("a restore is allowed although the data that is to be set aside has a tablespace")
 	}
 	_, err := p.SetAside(t.Context(), "")
 	testutil.Must(t, err)
-	if p.CheckRestore(nil, true) == nil {
+	if p.CheckResyncFromBackup(nil, true) == nil {
 		t.Error("a restore is allowed although data that was set aside has a tablespace")
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"stolon/internal/postgresql/internal/layout"
 )
 
-// CheckRestore returns an error if a restore command could overwrite the tablespaces of data that must
+// CheckResyncFromBackup returns an error if a restore command could overwrite the tablespaces of data that must
 // be kept. Unlike pg_basebackup, it can't be given other locations. tablespaces are those of the
 // source, and inPlace reports that the current data need not be kept.
-func (p *Provisioner) CheckRestore(tablespaces []string, inPlace bool) error {
+func (p *Provisioner) CheckResyncFromBackup(tablespaces []string, inPlace bool) error {
 	asides, err := p.layout.Asides()
 	if err != nil {
 		return err
@@ -51,13 +51,13 @@ func (p *Provisioner) CheckRestore(tablespaces []string, inPlace bool) error {
 	return nil
 }
 
-// RestoreStandby runs a restore command like Restore, but over the content of the data directory,
+// ResyncFromBackup runs a restore command like RestoreBackup, but over the content of the data directory,
 // which is lost. The result is a standby's data with the backup ID id. Until then, and after an error,
 // the directory is DataDirStatus.Incomplete. The instance must be stopped.
 //
 // A command that fails on existing files, or leaves some of them in place, is run again on an empty
 // directory.
-func (p *Provisioner) RestoreStandby(ctx context.Context, command, id string, progress func(string)) error {
+func (p *Provisioner) ResyncFromBackup(ctx context.Context, command, id string, progress func(string)) error {
 	if err := p.tracker.RequireStopped("restore"); err != nil {
 		return err
 	}
