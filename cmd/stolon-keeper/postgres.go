@@ -77,5 +77,6 @@ func openPostgres(ctx context.Context, c *preflight.Config, log *zap.Logger) (pg
 		return pg, fmt.Errorf("%w (--pg-bin-path)", err)
 	}
 	c.WarnIfPasswordExposed(log)
+	pg.postmaster.SelectVersion(dir.MajorVersion()) // before the first heartbeat reports the version
 	return pg, nil
 }

@@ -194,6 +194,8 @@ type fakePostmaster struct{ *fake }
 
 func (f fakePostmaster) Version(context.Context) (int, int, error) { return 15, 3, nil }
 
+func (f fakePostmaster) SelectVersion(int) {}
+
 func (f fakePostmaster) Exited() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()

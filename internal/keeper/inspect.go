@@ -33,6 +33,7 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 	if err != nil {
 		return reconcile.Input{}, err
 	}
+	r.process.SelectVersion(observed.MajorVersion) // a step or an operator may have replaced the data
 
 	stored := r.stored.State()
 	inspected := reconcile.Inspected{Now: r.clock(), WallTime: time.Now(), Observed: observed, Stored: stored}

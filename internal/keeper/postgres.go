@@ -17,6 +17,7 @@ import (
 // Postmaster controls the server process. See postmaster.Postmaster.
 type Postmaster interface {
 	Version(ctx context.Context) (major, minor int, err error)
+	SelectVersion(major int)
 
 	Start(ctx context.Context, c conf.Config, firstStart bool) error
 	WaitReady(ctx context.Context) error

@@ -143,8 +143,11 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 	return status, nil
 }
 
+// MajorVersion returns the content of PG_VERSION, or 0 if that file is missing or invalid.
+func (r *Reader) MajorVersion() int { return layout.MajorOf(r.Path()) }
+
 // ReadFiles returns the part of the status that is stored in the data directory itself. Unlike
-// Inspect, it has no timeout and returns an error for damaged data. It selects the programs of the data's version.
+// Inspect, it has no timeout and returns an error for damaged data.
 func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
 	complete, err := layout.IsComplete(r.Path())
 	if err != nil || !complete {
@@ -160,7 +163,6 @@ func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
 	if err != nil {
 		return postgresql.DataDirStatus{}, fmt.Errorf("%s: %w: %w", versionFile, postgresql.ErrDamaged, err)
 	}
-	r.programs.Select(major)
 	control, err := pgcontrol.Read(r.layout.DataDir)
 	if err != nil {
 		return postgresql.DataDirStatus{}, err

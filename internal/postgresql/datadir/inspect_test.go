@@ -17,6 +17,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/internal/testutil"
+	"stolon/internal/postgresql/proc"
 )
 
 func TestInspect(t *testing.T) {
@@ -105,4 +106,26 @@ func TestInspectTimesOutOnHungDisk(t *testing.T) {
 	if l, err := d.Inspect(t.Context()); err != nil || l.Damaged == "" {
 		t.Errorf("after the disk has recovered: %+v, %v", l, err)
 	}
+}
+
+func TestReadingSelectsNoVersion(t *testing.T) {
+	o, second := testutil.Options(t), testutil.Options(t)
+	testutil.Script(t, o.BinDir, "postgres", "echo 'postgres (PostgreSQL) 14.1'")
+	programs := proc.NewRunner(o.BinDir)
+	testutil.Must(t, programs.AddInstallation(t.Context(), second.BinDir))
+	testutil.DataDir(t, o.DataDir, 1)
+	requireVersion := func(when string, want int) {
+		t.Helper()
+		if got, _, err := programs.Version(t.Context()); got != want || err != nil {
+			t.Errorf("%s: the programs have version %d, %v, want %d", when, got, err, want)
+		}
+	}
+
+	status, err := NewReader(o, proc.NewTracker(o.DataDir), programs).Inspect(t.Context())
+	testutil.Must(t, err)
+	requireVersion("after Inspect", 14)
+	programs.Select(status.MajorVersion)
+	requireVersion("after Select", 15)
+	programs.Select(0)
+	requireVersion("without data", 15)
 }

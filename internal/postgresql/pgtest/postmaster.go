@@ -37,6 +37,9 @@ func (p Postmaster) ValidateParameters(ctx context.Context, _ map[string]string)
 // WakeRecovery does nothing: a simulated standby reconnects often enough.
 func (p Postmaster) WakeRecovery(ctx context.Context) error { return ctx.Err() }
 
+// SelectVersion does nothing: a simulated host has one installation.
+func (p Postmaster) SelectVersion(int) {}
+
 // Version always returns 15.4.
 func (p Postmaster) Version(ctx context.Context) (major, minor int, err error) {
 	return 15, 4, ctx.Err()

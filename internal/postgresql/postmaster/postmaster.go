@@ -70,7 +70,11 @@ func New(
 	}
 }
 
-// Version returns the version of the server program.
+// SelectVersion selects the programs of the data's major version, if the keeper has two installations. The selection
+// applies to everything that shares the proc.Runner. See proc.Runner.Select.
+func (p *Postmaster) SelectVersion(major int) { p.programs.Select(major) }
+
+// Version returns the version of the selected server program. Once that is known, Version does no I/O.
 func (p *Postmaster) Version(ctx context.Context) (major, minor int, err error) {
 	return p.programs.Version(ctx)
 }

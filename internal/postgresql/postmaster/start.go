@@ -48,6 +48,7 @@ func (p *Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) 
 	if err != nil {
 		return err
 	}
+	p.SelectVersion(major) // the caller may have replaced the data since it last selected a version
 	p.sockets.RemoveStaleLockFiles()
 
 	plan := p.sockets.Plan()

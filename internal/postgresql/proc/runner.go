@@ -72,8 +72,13 @@ func (r *Runner) AddInstallation(ctx context.Context, binDir string) error {
 // HasSecond reports whether an installation has been added.
 func (r *Runner) HasSecond() bool { return r.other != nil }
 
-// Select makes all methods use the programs of the data's major version, if there are any.
-func (r *Runner) Select(major int) { r.selected.Store(int64(major)) }
+// Select makes all methods use the programs of the data's major version, if they are installed. The version 0 leaves
+// the selection unchanged, so that it remains in effect while the data directory is being replaced.
+func (r *Runner) Select(major int) {
+	if major != 0 {
+		r.selected.Store(int64(major))
+	}
+}
 
 // For returns a Runner for the installation of a major version, or for the selected one if that is 0. If both
 // installations have that version, or neither has, it is the first one.
