@@ -1,11 +1,10 @@
 package keeper
 
 import (
-	"cmp"
 	"path/filepath"
-	"slices"
 
 	"stolon/internal/health"
+	"stolon/internal/postgresql/tlsfile"
 )
 
 // certificateFiles returns the certificates of the keeper's roles, and those of the running instance.
@@ -16,18 +15,14 @@ func (k *Keeper) certificateFiles() []health.CertificateFile {
 		{Source: "--pg-repl-sslcert", Path: k.opts.Replication.TLS.Cert},
 	}
 	sample := k.status.load().sample()
-	if sample == nil || slices.Contains([]string{"", "off", "false", "no", "0"}, sample.FileParameters["ssl"]) {
+	if sample == nil {
 		return files
 	}
-
-	path := func(parameter, fallback string) string {
-		name := cmp.Or(sample.FileParameters[parameter], fallback)
-		if name == "" || filepath.IsAbs(name) {
-			return name
-		}
-		return filepath.Join(k.opts.DataDir, "postgres", name)
+	server := tlsfile.Server{DataDir: filepath.Join(k.opts.DataDir, "postgres"), Parameters: sample.FileParameters}
+	if !server.Enabled() {
+		return files
 	}
 	return append(files,
-		health.CertificateFile{Source: "ssl_cert_file", Path: path("ssl_cert_file", "server.crt")},
-		health.CertificateFile{Source: "ssl_ca_file", Path: path("ssl_ca_file", ""), Authorities: true})
+		health.CertificateFile{Source: "ssl_cert_file", Path: server.Path("ssl_cert_file")},
+		health.CertificateFile{Source: "ssl_ca_file", Path: server.Path("ssl_ca_file"), Authorities: true})
 }

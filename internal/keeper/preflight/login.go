@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/tlsfile"
 )
 
 // maxIdentifierLength is the number of bytes at which PostgreSQL truncates a name.
@@ -172,7 +173,7 @@ func (l Role) readPasswordFile(log *zap.Logger) error {
 	if err != nil {
 		return fmt.Errorf("cannot read pg %s password: %w", l.Name, err)
 	}
-	if secretTooOpen(ownerOf(info), info.Mode()) {
+	if tlsfile.KeyTooOpen(ownerOf(info), info.Mode()) {
 		log.Warn("password file permissions are too open: chmod 0600 it",
 			zap.String("file", l.PasswordFile), zap.Stringer("mode", info.Mode().Perm()))
 	}

@@ -10,25 +10,6 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-func TestSecretMayBeGroupReadableOnlyIfRootOwnsIt(t *testing.T) {
-	for _, test := range []struct {
-		owner int
-		mode  fs.FileMode
-		want  bool
-	}{
-		{1000, 0o600, false},
-		{1000, 0o640, true},
-		{0, 0o440, false},
-		{0, 0o640, false},
-		{0, 0o660, true},
-		{0, 0o644, true},
-	} {
-		if got := secretTooOpen(test.owner, test.mode); got != test.want {
-			t.Errorf("secretTooOpen(%d, %#o) = %t, want %t", test.owner, test.mode, got, test.want)
-		}
-	}
-}
-
 func TestDataDirIsUsableAfterFSGroupWasApplied(t *testing.T) {
 	const sharedDir = fs.ModeSetgid | 0o770
 	volume := t.TempDir()

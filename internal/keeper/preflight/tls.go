@@ -16,6 +16,7 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/tlsfile"
 )
 
 // SSLModes lists the values of --pg-sslmode, for help and error messages.
@@ -94,7 +95,7 @@ func (l Role) checkCert(t postgresql.TLS) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", keyFlag, err)
 	}
-	if secretTooOpen(ownerOf(info), info.Mode()) {
+	if tlsfile.KeyTooOpen(ownerOf(info), info.Mode()) {
 		return fmt.Errorf("%s %s has mode %v, which others can read; chmod 0600 it", keyFlag, l.TLS.Key, info.Mode().Perm())
 	}
 	return nil

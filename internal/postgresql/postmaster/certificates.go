@@ -6,26 +6,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql/tlsfile"
 )
 
 // timestampGranularity is how far a file's timestamp may lag behind the clock.
 const timestampGranularity = 20 * time.Millisecond
-
-// tlsFileDefaults has the parameters that name the server's TLS files, with their defaults.
-var tlsFileDefaults = map[string]string{
-	"ssl_cert_file":      "server.crt",
-	"ssl_key_file":       "server.key",
-	"ssl_ca_file":        "",
-	"ssl_crl_file":       "",
-	"ssl_crl_dir":        "",
-	"ssl_dh_params_file": "",
-}
 
 // certificateState is what ReloadCertificates remembers between calls. The times are those of the
 // latest change to any TLS file.
@@ -42,11 +32,11 @@ type certificateState struct {
 // It acts on a change only when a second call finds no newer one: a certificate and its key are
 // replaced one after the other, and PostgreSQL accepts only a matching pair.
 func (p *Postmaster) ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error) {
-	if slices.Contains([]string{"", "off", "false", "no", "0"}, parameters["ssl"]) {
+	files := tlsfile.Server{DataDir: p.dir.Path(), Parameters: parameters}
+	if !files.Enabled() {
 		return false, nil
 	}
-	files := tlsFiles{dataDir: p.dir.Path(), parameters: parameters}
-	changed, err := files.lastChange()
+	changed, err := lastChange(files)
 	if err != nil {
 		return false, err
 	}
@@ -75,39 +65,17 @@ func (p *Postmaster) ReloadCertificates(ctx context.Context, parameters map[stri
 	}
 
 	state.loaded, state.err = changed, nil
-	if err := files.check(); err != nil {
+	if err := checkKeyPair(files); err != nil {
 		state.err = fmt.Errorf("PostgreSQL would not start again with the current ssl_cert_file and ssl_key_file: %w", err)
 	}
 	return outdated, state.err
 }
 
-// tlsFiles are the TLS files that a configuration names.
-type tlsFiles struct {
-	dataDir    string
-	parameters map[string]string
-}
-
-// path returns the file that a parameter names, or "".
-func (f tlsFiles) path(parameter string) string {
-	path, set := f.parameters[parameter]
-	if !set {
-		path = tlsFileDefaults[parameter]
-	}
-	if path == "" || filepath.IsAbs(path) {
-		return path
-	}
-	return filepath.Join(f.dataDir, path)
-}
-
 // lastChange returns the latest change time of the files and of the links to them. It ignores missing
 // files, which may be in the middle of being replaced.
-func (f tlsFiles) lastChange() (time.Time, error) {
+func lastChange(files tlsfile.Server) (time.Time, error) {
 	var last time.Time
-	for parameter := range tlsFileDefaults {
-		path := f.path(parameter)
-		if path == "" {
-			continue
-		}
+	for _, path := range files.Paths() {
 		for _, stat := range []func(string, *unix.Stat_t) error{unix.Lstat, unix.Stat} {
 			var st unix.Stat_t
 			if err := stat(path, &st); errors.Is(err, fs.ErrNotExist) {
@@ -123,15 +91,15 @@ func (f tlsFiles) lastChange() (time.Time, error) {
 	return last, nil
 }
 
-// check returns why PostgreSQL would not start with the certificate and key. A running server keeps
+// checkKeyPair returns why PostgreSQL would not start with the certificate and key. A running server keeps
 // using those that it loaded earlier.
-func (f tlsFiles) check() error {
-	if f.parameters["ssl_passphrase_command"] != "" {
+func checkKeyPair(files tlsfile.Server) error {
+	if files.Parameters["ssl_passphrase_command"] != "" {
 		return nil // only the server can decrypt the key
 	}
 
-	key := f.path("ssl_key_file")
-	_, err := tls.LoadX509KeyPair(f.path("ssl_cert_file"), key)
+	key := files.Path("ssl_key_file")
+	_, err := tls.LoadX509KeyPair(files.Path("ssl_cert_file"), key)
 	// Errors of package x509 are ignored: OpenSSL supports more curves than Go, and is less strict.
 	if err != nil && !strings.HasPrefix(err.Error(), "x509: ") {
 		return err
@@ -141,11 +109,7 @@ func (f tlsFiles) check() error {
 	if err := unix.Stat(key, &st); err != nil {
 		return err
 	}
-	forbidden := uint32(0o077)
-	if st.Uid == 0 {
-		forbidden = 0o037 // PostgreSQL's group may read root's key
-	}
-	if st.Mode&forbidden != 0 {
+	if tlsfile.KeyTooOpen(int(st.Uid), fs.FileMode(st.Mode)) {
 		return fmt.Errorf("%s: others may read it (mode %#o)", key, st.Mode&0o777)
 	}
 	return nil

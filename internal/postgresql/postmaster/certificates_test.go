@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"stolon/internal/postgresql/internal/testutil"
+	"stolon/internal/postgresql/tlsfile"
 	"stolon/tests/certs"
 )
 
@@ -34,7 +35,7 @@ func TestUnusableCertificateIsReported(t *testing.T) {
 			0o600, ""},
 	} {
 		testutil.Must(t, os.Chmod(key, tt.mode))
-		err := tlsFiles{dataDir: o.DataDir, parameters: tt.parameters}.check()
+		err := checkKeyPair(tlsfile.Server{DataDir: o.DataDir, Parameters: tt.parameters})
 		if (err == nil) != (tt.want == "") || (err != nil && !strings.Contains(err.Error(), tt.want)) {
 			t.Errorf("%s: check = %v, want %q", tt.name, err, tt.want)
 		}

@@ -159,7 +159,8 @@ func TestFailedRestoreRemovesOnlyWhatItCreated(t *testing.T) {
 		testutil.Must(t, os.MkdirAll(filepath.Join(disk, dir), 0o700))
 	}
 	awaitNextTick(t, filepath.Join(disk, "restored/lost+found"))
-	err := p.RestoreBackup(ctx, "mkdir %d/pg_tblspc "+disk+"/restored/PG_15_1 && ln -s "+disk+"/wal/stolon_1 %d/pg_wal && "+
+	err := p.RestoreBackup(ctx, "mkdir %d/pg_tblspc "+disk+"/restored/PG_15_1 && "+
+		"ln -s "+disk+"/wal/stolon_1 %d/pg_wal && "+
 		"ln -s "+disk+"/backup %d/pg_tblspc/1 && ln -s "+disk+"/stolon_1 %d/pg_tblspc/2 && ln -s "+disk+"/restored "+
 		"%d/pg_tblspc/3; exit 1", nil)
 	if err == nil {

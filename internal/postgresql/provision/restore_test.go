@@ -21,7 +21,8 @@ import (
 func TestOperatorDataIsKeptAfterFailedRestore(t *testing.T) {
 	ctx := t.Context()
 	p := newProvisioner(t, testutil.Options(t))
-	if err := p.RestoreBackup(ctx, "mkdir %d/base; exit 1", nil); err == nil || fileutil.Exists(p.layout.IncompleteMarker()) {
+	err := p.RestoreBackup(ctx, "mkdir %d/base; exit 1", nil)
+	if err == nil || fileutil.Exists(p.layout.IncompleteMarker()) {
 		t.Fatalf("RestoreBackup = %v; marked as incomplete: %t", err, fileutil.Exists(p.layout.IncompleteMarker()))
 	}
 	testutil.DataDir(t, p.dir.Path(), 1)
@@ -30,7 +31,7 @@ func TestOperatorDataIsKeptAfterFailedRestore(t *testing.T) {
 	}
 	testutil.Must(t, p.layout.MarkIncomplete())
 	testutil.DataDir(t, p.dir.Path(), 1)
-	_, err := p.dir.PrepareStart(ctx, conf.Config{}, true)
+	_, err = p.dir.PrepareStart(ctx, conf.Config{}, true)
 	testutil.Must(t, err)
 	if name, err := p.SetAside(ctx, "interrupted"); name != "postgres.aside.2" || err != nil {
 		t.Errorf("after a start SetAside = %q, %v", name, err)
