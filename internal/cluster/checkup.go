@@ -94,14 +94,6 @@ type Aside struct {
 	Position wal.LSN `json:"position,omitempty"`
 }
 
-// StandbyMinimums are the parameters that a standby may not have lower than its primary.
-func StandbyMinimums() []string {
-	return []string{
-		"max_connections", "max_locks_per_transaction", "max_prepared_transactions",
-		"max_wal_senders", "max_worker_processes",
-	}
-}
-
 // CheckupSettings are the parameters whose values are in a Checkup.
 func CheckupSettings() []string {
 	return append(StandbyMinimums(),

@@ -8,20 +8,10 @@ import (
 	"stolon/internal/cluster"
 )
 
-// limitDefaults holds PostgreSQL's defaults of the parameters that must not be lower on a standby than on its
-// primary. Otherwise the standby refuses to start.
-var limitDefaults = map[string]int{
-	"max_connections":           100,
-	"max_worker_processes":      8,
-	"max_wal_senders":           10,
-	"max_prepared_transactions": 0,
-	"max_locks_per_transaction": 64,
-}
-
 // raiseToStandbyMinimums keeps a standby's limits at the values that its data requires. They follow the primary's
 // down once the standby has replayed that change.
 func (r Renderer) raiseToStandbyMinimums(params map[string]string) {
-	for name := range limitDefaults {
+	for _, name := range cluster.StandbyMinimums() {
 		minimum, known := r.Instance.StandbyMinimums[name]
 		if !known && r.Applied != nil {
 			minimum, _ = limitValue(r.Applied.Parameters, name)
@@ -40,7 +30,7 @@ func (r Renderer) MayLowerLimits() bool {
 	}
 
 	params, _ := r.baseParameters("")
-	for name := range limitDefaults {
+	for _, name := range cluster.StandbyMinimums() {
 		desired, valid := limitValue(params, name)
 		if applied, _ := limitValue(r.Applied.Parameters, name); valid && desired < applied {
 			return true
@@ -53,7 +43,7 @@ func (r Renderer) MayLowerLimits() bool {
 func limitValue(params map[string]string, name string) (int, bool) {
 	text, isSet := params[name]
 	if !isSet {
-		return limitDefaults[name], true
+		return limitDefault(name), true
 	}
 
 	n, err := strconv.Atoi(text)
@@ -61,6 +51,16 @@ func limitValue(params map[string]string, name string) (int, bool) {
 		return 0, false
 	}
 	return n, true
+}
+
+// limitDefault returns PostgreSQL's default for one of cluster.StandbyLimits.
+func limitDefault(name string) int {
+	for _, limit := range cluster.StandbyLimits() {
+		if limit.Name == name {
+			return limit.Default
+		}
+	}
+	return 0
 }
 
 // CheckPreparedTransactions returns an error if data with that many prepared transactions would not start with the

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
@@ -91,8 +92,11 @@ func (dir DataDir) LastRecord(ctx context.Context, replayed wal.LSN) (timeline u
 
 // StandbyMinimums returns zeros: a simulated standby starts with any settings.
 func (dir DataDir) StandbyMinimums(ctx context.Context) (map[string]int, error) {
-	return map[string]int{"max_connections": 0, "max_worker_processes": 0, "max_wal_senders": 0,
-		"max_prepared_transactions": 0, "max_locks_per_transaction": 0}, ctx.Err()
+	minimums := map[string]int{}
+	for _, name := range cluster.StandbyMinimums() {
+		minimums[name] = 0
+	}
+	return minimums, ctx.Err()
 }
 
 // SampleRecovery returns the state of a standby that has replayed its WAL without finding a complete snapshot.
