@@ -95,4 +95,4 @@ func (p *Postmaster) startupPID(ctx context.Context) (int, error) {
 }
 
 // TerminateWALReceiver terminates the WAL receiver with this process ID, if it is still running.
-func (p *Postmaster) TerminateWALReceiver(pid int) { p.tracker.SignalChild(pid, unix.SIGTERM) }
+func (p *Postmaster) TerminateWALReceiver(pid int) { p.tracker.TerminateChildren(pid) }

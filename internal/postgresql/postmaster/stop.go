@@ -64,15 +64,17 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 		err = process.Signal(unix.SIGQUIT)
 		kill = time.After(killTimeout)
 	case postgresql.FastWithoutArchiver, postgresql.FastAfterArchiveCommand:
-		// After SIGTERM an archiver starts no further command.
-		p.signalArchivers() // before the shutdown completes the last segment
+		// After SIGTERM an archiver completes its running command, but starts no further one. The first signal precedes
+		// the shutdown, which completes the last segment. The second one reaches the archiver with which the postmaster
+		// may have replaced the first.
+		p.tracker.TerminateChildren(p.tracker.Archivers()...)
 		err = p.requestFastShutdown(process)
-		p.signalArchivers() // the postmaster replaces an archiver that exits before the shutdown
+		p.tracker.TerminateChildren(p.tracker.Archivers()...)
 		timeout := archiveCommandTimeout
 		if mode == postgresql.FastAfterArchiveCommand {
 			timeout = archiveCommandGracePeriod(process.ArchiveCommandAge())
 		}
-		defer time.AfterFunc(timeout, p.terminateArchiveCommand).Stop()
+		defer time.AfterFunc(timeout, p.tracker.TerminateArchiveCommand).Stop()
 	default:
 		err = p.requestFastShutdown(process)
 	}
@@ -89,7 +91,9 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 		select {
 		case <-poll.C:
 			p.abortCrashRecovery(process)
-			p.terminatePendingLogins(process)
+			// The postmaster doesn't signal the processes that it has started only to refuse a client, and would wait
+			// for them until authentication_timeout.
+			p.tracker.TerminateChildren(process.PendingLogins()...)
 			archiver = p.terminateStalledArchiver(archiver)
 			p.terminateStalledSenders(process, &senders, mode)
 		case <-process.Exited():
@@ -140,21 +144,6 @@ func (p *Postmaster) abortCrashRecovery(process *proc.Process) {
 	}
 }
 
-// signalArchivers sends SIGTERM to the archiver, but not to its running command.
-func (p *Postmaster) signalArchivers() {
-	for _, pid := range p.tracker.Archivers() {
-		p.tracker.SignalChild(pid, unix.SIGTERM)
-	}
-}
-
-// terminatePendingLogins terminates the processes that wait for a client's startup packet. The postmaster doesn't
-// signal those that it started only to refuse a client, and would wait for them until authentication_timeout.
-func (p *Postmaster) terminatePendingLogins(postmaster *proc.Process) {
-	for _, pid := range postmaster.PendingLogins() {
-		p.tracker.SignalChild(pid, unix.SIGTERM)
-	}
-}
-
 // senderWait tracks since when a shutdown has waited for nothing but WAL senders.
 type senderWait struct {
 	since   time.Time
@@ -192,8 +181,8 @@ func (p *Postmaster) terminateStalledSenders(process *proc.Process, w *senderWai
 
 	for _, pid := range senders {
 		p.log.Warn("terminating a WAL sender whose standby delays the shutdown", zap.Int("pid", pid))
-		p.tracker.SignalChild(pid, unix.SIGTERM)
 	}
+	p.tracker.TerminateChildren(senders...)
 	w.since = time.Now()
 }
 
@@ -218,15 +207,8 @@ func (p *Postmaster) terminateStalledArchiver(previous archiverProgress) archive
 	}
 
 	p.log.Warn("terminating an archive_command that delays the shutdown")
-	p.terminateArchiveCommand()
+	p.tracker.TerminateArchiveCommand()
 	return archiverProgress{}
-}
-
-// terminateArchiveCommand terminates the archiver's process group, which includes its running command.
-func (p *Postmaster) terminateArchiveCommand() {
-	for _, pid := range p.tracker.Archivers() {
-		_ = unix.Kill(-pid, unix.SIGTERM) // it may have exited
-	}
 }
 
 // logRemainingProcesses logs the titles of the processes that a shutdown is waiting for.
@@ -279,9 +261,7 @@ func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.
 
 		inspectedAt = time.Now()
 		if p.awaitedSenders(process, &senders) >= senderTimeout {
-			for _, pid := range others { // they can no longer be terminated with SQL
-				p.tracker.SignalChild(pid, unix.SIGTERM)
-			}
+			p.tracker.TerminateChildren(others...) // the server no longer accepts SQL
 		}
 	}
 	return 0, fmt.Errorf("postmaster %d has not shut down: %w", process.PID, ctx.Err())

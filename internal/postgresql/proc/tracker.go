@@ -118,6 +118,20 @@ func findPostmaster(dataDir string) (pid, pidfd int, err error) {
 // SignalChild sends a signal to a process if it belongs to the server.
 func (t *Tracker) SignalChild(pid int, signal unix.Signal) { ServerIn(t.dataDir).Signal(pid, signal) }
 
+// TerminateChildren sends SIGTERM to those of the processes that still belong to the server. It doesn't wait for them.
+func (t *Tracker) TerminateChildren(pids ...int) {
+	for _, pid := range pids {
+		t.SignalChild(pid, unix.SIGTERM)
+	}
+}
+
+// TerminateArchiveCommand sends SIGTERM to the archiver's process group, which includes its running command.
+func (t *Tracker) TerminateArchiveCommand() {
+	for _, pid := range t.Archivers() {
+		_ = unix.Kill(-pid, unix.SIGTERM) // the archiver may have exited
+	}
+}
+
 // Children returns the titles of the postmaster's children, ordered as in /proc.
 func (t *Tracker) Children() ([]string, error) {
 	pids, err := ServerIn(t.dataDir).List()
