@@ -282,3 +282,16 @@ func (d Dir) LastWrittenSegment() (wal.LSN, error) {
 	_, start, err := wal.ParseSegmentName(last.Name(), size)
 	return start, err
 }
+
+// LaterHistory returns the history of the newest timeline after the given one that has a history file, or nil. Like
+// PostgreSQL, it stops at the first timeline that has none.
+func (d Dir) LaterHistory(timeline uint64) (history []wal.HistoryEntry) {
+	for {
+		timeline = max(timeline, 1) + 1
+		next, err := d.History(timeline)
+		if err != nil {
+			return history
+		}
+		history = next
+	}
+}

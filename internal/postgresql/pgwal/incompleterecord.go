@@ -14,11 +14,15 @@ import (
 //
 // The segment then differs from the one that the primary wrote, so it is not archived (K18).
 func RemoveIncompleteRecord(pgWAL Dir, history []wal.HistoryEntry, checkpoint wal.LSN) (wal.LSN, error) {
-	fork, err := pgWAL.nextFork(history, checkpoint)
-	if err != nil || fork.SwitchPoint == 0 {
+	segments, err := pgWAL.sizedSegments()
+	if err != nil || segments.Size == 0 {
 		return 0, err
 	}
-	segment, offset, length, err := pgWAL.incompleteRecordAt(fork.TimelineID, fork.SwitchPoint)
+	fork := segments.nextFork(history, checkpoint)
+	if fork.SwitchPoint == 0 {
+		return 0, nil
+	}
+	segment, offset, length, err := pgWAL.incompleteRecordAt(segments, fork.TimelineID, fork.SwitchPoint)
 	if err != nil {
 		return 0, fmt.Errorf("read the WAL at %s: %w", fork.SwitchPoint, err)
 	}
@@ -34,29 +38,24 @@ func RemoveIncompleteRecord(pgWAL Dir, history []wal.HistoryEntry, checkpoint wa
 
 // nextFork returns the first fork of the history after the checkpoint for which no later timeline has a segment, or the
 // zero value. Recovery reads the others from that segment, so an incomplete record of the old timeline doesn't matter.
-func (d Dir) nextFork(history []wal.HistoryEntry, checkpoint wal.LSN) (wal.HistoryEntry, error) {
-	segments, err := d.sizedSegments()
-	if err != nil || segments.Size == 0 {
-		return wal.HistoryEntry{}, err
-	}
+func (s Segments) nextFork(history []wal.HistoryEntry, checkpoint wal.LSN) wal.HistoryEntry {
 	for _, fork := range history {
-		timelines := segments.TimelinesAt(fork.SwitchPoint)
+		timelines := s.TimelinesAt(fork.SwitchPoint)
 		isPassed := len(timelines) > 0 && timelines[0] > fork.TimelineID
 		if fork.SwitchPoint > checkpoint && !isPassed {
-			return fork, nil
+			return fork
 		}
 	}
-	return wal.HistoryEntry{}, nil
+	return wal.HistoryEntry{}
 }
 
 // incompleteRecordAt returns the bytes that an incomplete record has in its first segment. length is 0 unless such a
 // record follows a valid one that ends at the position, and the timeline has no complete record after it.
 func (d Dir) incompleteRecordAt(
-	timeline uint64, position wal.LSN,
+	segments Segments, timeline uint64, position wal.LSN,
 ) (segment string, offset, length int64, err error) {
-	segments, err := d.sizedSegments()
-	if err != nil || segments.Size == 0 || position%recordAlignment != 0 {
-		return "", 0, 0, err
+	if position%recordAlignment != 0 {
+		return "", 0, 0, nil
 	}
 	reader, err := d.newReader(timeline, segments.Size)
 	if err != nil {
@@ -91,17 +90,4 @@ func writeZeros(path string, offset, length int64) error {
 	}
 	_, err = file.WriteAt(make([]byte, length), offset)
 	return errors.Join(err, file.Sync(), file.Close())
-}
-
-// LaterHistory returns the history of the newest timeline after the given one that has a history file, or nil. Like
-// PostgreSQL, it stops at the first timeline that has none.
-func (d Dir) LaterHistory(timeline uint64) (history []wal.HistoryEntry) {
-	for {
-		timeline = max(timeline, 1) + 1
-		next, err := d.History(timeline)
-		if err != nil {
-			return history
-		}
-		history = next
-	}
 }

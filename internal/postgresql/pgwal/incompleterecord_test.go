@@ -87,7 +87,7 @@ func TestOnlyAnIncompleteRecordAtTheForkIsRemoved(t *testing.T) {
 			fork := tt.extend(w)
 			w.write(t, d)
 
-			segment, offset, length, err := d.incompleteRecordAt(1, fork)
+			segment, offset, length, err := d.incompleteRecordAt(listSegments(t, d), 1, fork)
 			if got := length > 0; got != tt.removed || err != nil {
 				t.Fatalf("incompleteRecordAt(1, %s) has length %d, %v; want a record: %t", fork, length, err, tt.removed)
 			}
@@ -99,7 +99,7 @@ func TestOnlyAnIncompleteRecordAtTheForkIsRemoved(t *testing.T) {
 			if end, err := d.LastRecordEnd(1, 0); end != fork || err != nil {
 				t.Errorf("afterwards the last record ends at %s, %v, want %s", end, err, fork)
 			}
-			if _, _, length, err := d.incompleteRecordAt(1, fork); length != 0 || err != nil {
+			if _, _, length, err := d.incompleteRecordAt(listSegments(t, d), 1, fork); length != 0 || err != nil {
 				t.Errorf("afterwards %d bytes are left, %v", length, err)
 			}
 		})
@@ -116,12 +116,12 @@ func TestNextForkSkipsThoseThatWerePassed(t *testing.T) {
 	first.write(t, d)
 	history = append(history, wal.HistoryEntry{TimelineID: 2, SwitchPoint: second.add(2 * testWALSegment)})
 
-	if got, err := d.nextFork(history, testWALSegment); got != history[0] || err != nil {
-		t.Errorf("on timeline 1: nextFork = %v, %v, want %v", got, err, history[0])
+	if got := listSegments(t, d).nextFork(history, testWALSegment); got != history[0] {
+		t.Errorf("on timeline 1: nextFork = %v, want %v", got, history[0])
 	}
 	second.write(t, d)
-	if got, err := d.nextFork(history, testWALSegment); got != history[1] || err != nil {
-		t.Errorf("on timeline 2: nextFork = %v, %v, want %v", got, err, history[1])
+	if got := listSegments(t, d).nextFork(history, testWALSegment); got != history[1] {
+		t.Errorf("on timeline 2: nextFork = %v, want %v", got, history[1])
 	}
 }
 
@@ -134,4 +134,11 @@ func pageHeaderAt(position wal.LSN) wal.LSN {
 		return pageHeaderSize
 	}
 	return 0
+}
+
+func listSegments(t *testing.T, d Dir) Segments {
+	t.Helper()
+	segments, err := d.sizedSegments()
+	mustSucceed(t, err)
+	return segments
 }
