@@ -20,6 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"stolon/internal/cluster"
 	"stolon/internal/daemon"
 	"stolon/internal/store"
 )
@@ -35,6 +36,7 @@ func Run(args []string, sys System) int {
 
 	root := newRootCommand(e)
 	daemon.PrepareCommand(root, envPrefix, args, e.Stdout, e.Stderr)
+	warnAboutUnknownVariables(e, root)
 	err := daemon.FlagsFromEnv(root.PersistentFlags(), envPrefix, e.Getenv)
 	if err == nil {
 		err = root.Execute()
@@ -51,6 +53,16 @@ func Run(args []string, sys System) int {
 		e.notef("%v\n", exit.err)
 	}
 	return exit.code
+}
+
+// warnAboutUnknownVariables prints the names of the variables with envPrefix that stolonctl doesn't read.
+func warnAboutUnknownVariables(e *env, root *cobra.Command) {
+	names := daemon.UnknownVariables(root.PersistentFlags(), envPrefix, e.Environ)
+	names = slices.DeleteFunc(names, func(name string) bool { return name == statusFormatVariable })
+	if len(names) > 0 {
+		e.warnf("unknown environment variables are ignored: %s; only the global flags can be set in the environment",
+			cluster.Printable(strings.Join(names, ", ")))
+	}
 }
 
 // exitUnknown is the exit code of a command that has submitted a change, and can't tell whether it takes effect.

@@ -143,3 +143,17 @@ func TestEachCommandHasExamples(t *testing.T) {
 	}
 	check(newRootCommand(&env{}))
 }
+
+func TestUnknownVariablesAreNamedWithoutTheirValues(t *testing.T) {
+	var stdout, stderr strings.Builder
+	sys := newFixture(t).system(strings.NewReader(""), &stdout, &stderr)
+	sys.Environ = []string{
+		"STOLONCTL_YES=s3cret", "STOLONCTL_STORE_PASSWORD=s3cret", statusFormatVariable + "=json", "STKEEPER_UID=a",
+	}
+
+	code := Run([]string{"version"}, sys)
+	const want = "WARNING: unknown environment variables are ignored: STOLONCTL_YES;"
+	if code != 0 || !strings.HasPrefix(stderr.String(), want) || strings.Contains(stderr.String(), "s3cret") {
+		t.Errorf("got exit code %d and %q, want 0 and %q", code, stderr.String(), want)
+	}
+}

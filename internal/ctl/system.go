@@ -22,6 +22,8 @@ type System struct {
 	// Terminal returns the width of the terminal on Stdout, and whether there is one.
 	Terminal func() (width int, ok bool)
 	Getenv   func(name string) string
+	// Environ has all environment variables, as NAME=value.
+	Environ []string
 	// Edit opens the file in the user's editor and waits until that exits.
 	Edit func(file string) error
 	// User returns who runs the command and where, for the history.
@@ -44,6 +46,7 @@ func HostSystem() System {
 			return width, err == nil
 		},
 		Getenv:    os.Getenv,
+		Environ:   os.Environ(),
 		Edit:      func(file string) error { return runEditor(os.Getenv, file) },
 		User:      userAndHost,
 		Now:       time.Now,

@@ -14,11 +14,15 @@ import (
 // argsKey is the context key of a command's unparsed arguments.
 type argsKey struct{}
 
+// prefixAnnotation is the annotation of a root command that has the prefix of its environment variables.
+const prefixAnnotation = "envPrefix"
+
 // PrepareCommand configures a root command to behave like those of 0.17. prefix is that of its
 // environment variables.
 func PrepareCommand(cmd *cobra.Command, prefix string, args []string, stdout, stderr io.Writer) {
 	cmd.Long = fmt.Sprintf("%s\n\nEach flag can be set in the environment too: --store-backend by %s.",
 		cmd.Short, EnvName(prefix, "store-backend"))
+	cmd.Annotations = map[string]string{prefixAnnotation: prefix}
 	cmd.SilenceUsage = true
 	cmd.SilenceErrors = true
 	cmd.CompletionOptions.DisableDefaultCmd = true
@@ -35,6 +39,14 @@ func PrepareCommand(cmd *cobra.Command, prefix string, args []string, stdout, st
 func AddVersion(cmd *cobra.Command) {
 	cmd.Version = Version()
 	cmd.Flags().Bool("version", false, "print the version")
+}
+
+// warnAboutUnknownVariables logs the names of the command's UnknownVariables in one line.
+func warnAboutUnknownVariables(log *zap.Logger, cmd *cobra.Command, environ []string) {
+	root := cmd.Root()
+	if names := UnknownVariables(root.PersistentFlags(), root.Annotations[prefixAnnotation], environ); len(names) > 0 {
+		log.Warn("unknown environment variables are ignored; --help lists the settings", zap.Strings("variables", names))
+	}
 }
 
 // warnAboutPositionalArgs logs each argument that belongs to no flag. The daemons ignore them, as

@@ -66,6 +66,7 @@ func (f *Flags) Main(cmd *cobra.Command, component string, run func(context.Cont
 		notifier:  systemdFromEnv(),
 	}
 	warnAboutPositionalArgs(d.Log, cmd)
+	warnAboutUnknownVariables(d.Log, cmd, os.Environ())
 
 	restoreSIGHUP := handleSIGHUP(func() {
 		d.Log.Info("SIGHUP ignored: passwords and certificates are reloaded automatically, other settings need a restart")

@@ -92,3 +92,21 @@ func TestTooOpenSecretFilesAreLogged(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownVariablesAreLoggedWithoutTheirValues(t *testing.T) {
+	for _, name := range []string{"X_TYPO", "X_SERVICE_HOST", "X_STORE_PASSWORD", "X_CLUSTER_NAME", "XY_OTHER"} {
+		t.Setenv(name, "s3cret")
+	}
+	var flags Flags
+	cmd := &cobra.Command{RunE: func(cmd *cobra.Command, _ []string) error {
+		return flags.Main(cmd, "keeper", func(context.Context, *Daemon) error { return nil })
+	}}
+	flags.Add(cmd.PersistentFlags())
+
+	var out strings.Builder
+	code := Execute(cmd, "X", nil, os.Getenv, io.Discard, &out)
+	const want = `{"variables": ["X_SERVICE_HOST", "X_TYPO"]}`
+	if code != 0 || !strings.Contains(out.String(), want) || strings.Contains(out.String(), "s3cret") {
+		t.Errorf("got exit status %d and %q, want 0 and %s", code, out.String(), want)
+	}
+}

@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -46,6 +47,29 @@ func FlagsFromEnv(fs *pflag.FlagSet, prefix string, getenv func(string) string) 
 		f.Deprecated = notice
 	})
 	return lastErr
+}
+
+// UnknownVariables returns the sorted names of the variables in environ that have the prefix, but that FlagsFromEnv
+// doesn't read. Such a variable may be a misspelled setting, or one of another version. It is no error, because
+// Kubernetes and users' scripts set variables with these prefixes too. Its value may be a secret.
+func UnknownVariables(fs *pflag.FlagSet, prefix string, environ []string) []string {
+	known := map[string]bool{}
+	fs.VisitAll(func(f *pflag.Flag) {
+		name := EnvName(prefix, f.Name)
+		known[name] = InEnv(f.Name)
+		if _, isSecret := f.Value.(*secretFile); isSecret {
+			known[secretVariable(name)] = true
+		}
+	})
+
+	var unknown []string
+	for _, variable := range environ {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, prefix+"_") && !known[name] {
+			unknown = append(unknown, name)
+		}
+	}
+	slices.Sort(unknown)
+	return unknown
 }
 
 // variableFor returns the variable to read for a flag: the program's own, unless only the shared one is set.

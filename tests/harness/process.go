@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -65,7 +66,8 @@ func (p *Process) start(args ...string) {
 		args = append(args, "--metrics-listen-address="+p.metricsAddress)
 	}
 	p.cmd = p.place.Command(p.bin, args...)
-	p.cmd.Env = append(p.cmd.Environ(), "KUBERNETES_SERVICE_HOST=") // the tests may run in a pod
+	p.cmd.Env = slices.DeleteFunc(p.cmd.Environ(), namesProgram)
+	p.cmd.Env = append(p.cmd.Env, "KUBERNETES_SERVICE_HOST=") // the tests may run in a pod
 	p.cmd.Env = append(p.cmd.Env, p.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	if p.env != nil {
@@ -82,6 +84,16 @@ func (p *Process) start(args ...string) {
 		defer close(done)
 		_ = cmd.Wait() // the exit status is in ProcessState
 	}()
+}
+
+// namesProgram reports whether an environment variable selects a program under test. The program would warn about it.
+func namesProgram(variable string) bool {
+	for _, program := range programs {
+		if strings.HasPrefix(variable, program.env+"=") {
+			return true
+		}
+	}
+	return false
 }
 
 // Running reports whether the process runs, or is frozen.
