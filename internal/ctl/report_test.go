@@ -74,6 +74,9 @@ func TestReportContainsNoSecrets(t *testing.T) {
 		db.Spec.PGHBA = hba
 		db.Spec.PITRConfig = spec.PITRConfig
 	}
+	cd.Cluster.Status.Upgrade = &cluster.Upgrade{
+		ID: "u", Phase: cluster.UpgradeServed, Replaced: map[string]string{"pgaudit.key": secretMarker + "replaced"},
+	}
 	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	f.put(f.store.Raw().KeeperKey("keeper0"), string(store.Encode(cluster.KeeperInfo{

@@ -49,6 +49,12 @@ var secretPatterns = []struct {
 	{regexp.MustCompile(`(://[^/\s:@]*:)[^/\s@]+@`), "${1}" + Placeholder + "@"},
 }
 
+// parameterMaps matches the names of objects with PostgreSQL's parameters, such as replacedPgParameters.
+var parameterMaps = regexp.MustCompile(`(?i)(parameters|settings)$`)
+
+// stringMember matches the name and the value of a JSON member with a string, which may be truncated.
+var stringMember = regexp.MustCompile(`"([^"]+)"\s*:\s*"((?:[^"\\]|\\.)*)`)
+
 // hbaOption matches an option of a line in pg_hba.conf, such as ldapbindpasswd=x.
 var hbaOption = regexp.MustCompile(`([a-z_]+)=("[^"]*"|\S+)`)
 
@@ -58,7 +64,7 @@ func (r *Redactor) JSON(value []byte) json.RawMessage {
 	d := json.NewDecoder(bytes.NewReader(value))
 	d.UseNumber() // positions have more digits than a float
 	if d.Decode(&tree) != nil || d.More() {
-		tree = string(value)
+		tree = r.hideMembers(string(value))
 	}
 	out, err := json.Marshal(r.walk("", tree))
 	if err != nil {
@@ -67,12 +73,29 @@ func (r *Redactor) JSON(value []byte) json.RawMessage {
 	return out
 }
 
+// hideMembers removes the secrets from the members of damaged JSON, in which their context is unknown.
+func (r *Redactor) hideMembers(text string) string {
+	return stringMember.ReplaceAllStringFunc(text, func(member string) string {
+		parts := stringMember.FindStringSubmatch(member)
+		if name, value := parts[1], parts[2]; isExtensionParameter(name) || isSecretName(name) {
+			return strings.TrimSuffix(member, value) + r.hide(value)
+		}
+		return member
+	})
+}
+
+// isExtensionParameter reports whether a parameter is an extension's. Such a parameter may contain anything.
+func isExtensionParameter(name string) bool { return strings.Contains(name, ".") }
+
+func isSecretName(name string) bool {
+	return secretNames.MatchString(name) && name != "password_encryption"
+}
+
 func (r *Redactor) walk(name string, v any) any {
 	switch v := v.(type) {
 	case map[string]any:
 		for _, key := range cluster.SortedKeys(v) {
-			// Parameters of extensions may contain anything.
-			if text, ok := v[key].(string); ok && name == "pgParameters" && strings.Contains(key, ".") {
+			if text, ok := v[key].(string); ok && parameterMaps.MatchString(name) && isExtensionParameter(key) {
 				v[key] = r.hide(text)
 				continue
 			}
@@ -84,12 +107,12 @@ func (r *Redactor) walk(name string, v any) any {
 		}
 	case string:
 		switch {
-		case name == "pgHBA":
+		case strings.EqualFold(name, "pgHBA"):
 			return hbaOption.ReplaceAllStringFunc(v, func(option string) string {
 				key, value, _ := strings.Cut(option, "=")
 				return key + "=" + r.hide(strings.Trim(value, `"`))
 			})
-		case secretNames.MatchString(name) && name != "password_encryption":
+		case isSecretName(name):
 			return r.hide(v)
 		}
 		if r.KeepSingleWords && !strings.Contains(v, " ") {

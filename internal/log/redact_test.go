@@ -34,6 +34,14 @@ func TestRedactJSON(t *testing.T) {
 			`{"pgParameters":{"password_encryption":"scram-sha-256"}}`,
 		},
 		{
+			`{"replacedPgParameters":{"my.key":"replaced","work_mem":"4MB"}}`,
+			`{"replacedPgParameters":{"my.key":"***","work_mem":"4MB"}}`,
+		},
+		{
+			`{"pgParameters":{"archive_command":"upload abcd","work_mem":"4MB","my.key":"trunc`,
+			`"{\"pgParameters\":{\"archive_command\":\"***\",\"work_mem\":\"4MB\",\"my.key\":\"***"`,
+		},
+		{
 			`5a1c07de`,
 			`"5a1c07de"`,
 		},
