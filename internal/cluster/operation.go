@@ -94,6 +94,13 @@ func (op Operation) IsFor(self OperationTarget) bool {
 	return slices.Contains(OperationKinds(), op.Kind) && !op.Kind.IsForLeader() && sameDB
 }
 
+// NeedsAuthorization reports whether op is a switchover that asks for more than a move of the master, such as a
+// demotion, which changes the spec. Keepers may write the key of a switchover, but must not be able to request that.
+func (op Operation) NeedsAuthorization() bool {
+	ordinary := OperationArgs{Timeout: op.Args.Timeout, To: op.Args.To, By: op.Args.By}
+	return op.Kind == OpSwitchover && op.Args != ordinary
+}
+
 // Operations holds the existing operations by kind. It is never modified, only replaced.
 type Operations map[OperationKind]Operation
 

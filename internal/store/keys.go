@@ -21,6 +21,7 @@ const (
 	ExtElections      = "elections/"
 	ExtPause          = "requests/pause"
 	ExtOperations     = "requests/"
+	ExtAuthorization  = "requests/authorization"
 	ExtSwitchover     = "switchover/state"
 	ExtScheduled      = "switchover/scheduled"
 )

@@ -237,7 +237,11 @@ func (c *Client) grantOperationLease(ctx context.Context) (kv.Lease, time.Durati
 // createOperation writes op, or returns ErrConflict if there is another operation of its kind.
 func (c *Client) createOperation(ctx context.Context, op cluster.Operation, lease kv.Lease) error {
 	put := kv.Op{Key: c.keys.OperationKey(op.Kind), Value: Encode(op), Lease: lease}
-	_, err := c.backend.Commit(ctx, []kv.Condition{{Key: put.Key}}, []kv.Op{put})
+	writes := []kv.Op{put}
+	if op.NeedsAuthorization() {
+		writes = append(writes, kv.Op{Key: c.keys.ExtKey(ExtAuthorization), Value: put.Value, Lease: lease})
+	}
+	_, err := c.backend.Commit(ctx, []kv.Condition{{Key: put.Key}}, writes)
 	if !errors.Is(err, ErrOutcomeUnknown) {
 		return err
 	}

@@ -173,6 +173,46 @@ func TestOperationUnderTheKeyOfAnotherKindIsIgnored(t *testing.T) {
 	}
 }
 
+// Nor may the key of a switchover let a keeper demote the cluster, which changes the spec, or force a switchover.
+func TestSwitchoverWithFurtherArgumentsNeedsAuthorization(t *testing.T) {
+	upstream := func(command string) *cluster.StandbyConfig {
+		return &cluster.StandbyConfig{ArchiveRecoverySettings: &cluster.ArchiveRecoverySettings{RestoreCommand: command}}
+	}
+	for _, args := range []cluster.OperationArgs{{Upstream: upstream("restore")}, {Force: true}} {
+		c := client(nil)
+		put(t, c, c.Raw().SentinelKey("s"), string(store.Encode(cluster.SentinelInfo{UID: "s"})))
+		key := c.Raw().OperationKey(cluster.OpSwitchover)
+		wantRequest := func(when string, want bool) {
+			t.Helper()
+			st, err := c.State(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := st.Operation(cluster.OpSwitchover) != nil; got != want {
+				t.Errorf("%+v, %s: request is valid: %t, want %t", args, when, got, want)
+			}
+		}
+
+		op := cluster.Operation{ID: "1", Kind: cluster.OpSwitchover, Args: args}
+		withdraw, err := c.Submit(t.Context(), op)
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantRequest("submitted", true)
+
+		forged := op
+		forged.Args.Upstream = upstream("other")
+		put(t, c, key, string(store.Encode(forged)))
+		wantRequest("replaced", false)
+
+		if err := withdraw(); err != nil {
+			t.Fatal(err)
+		}
+		put(t, c, key, string(store.Encode(op)))
+		wantRequest("written again after its withdrawal", false)
+	}
+}
+
 func leadAs017(t *testing.T, c *store.Client) {
 	t.Helper()
 	if _, err := c.Raw().Campaign(t.Context(), c.Raw().ElectionKey(), "old", time.Minute); err != nil {

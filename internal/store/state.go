@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"path"
@@ -100,7 +101,20 @@ func (c *Client) decode(snapshot kv.Snapshot) *State {
 	if !hasCandidates {
 		st.Strays = nil // no sentinel waits for them
 	}
+	st.dropUnauthorizedSwitchover()
 	return st
+}
+
+// dropUnauthorizedSwitchover ignores a request that needs an authorization and lacks it. The authorization is a copy of
+// the request under a key that keepers can't write.
+func (st *State) dropUnauthorizedSwitchover() {
+	if !st.Operations[cluster.OpSwitchover].NeedsAuthorization() {
+		return
+	}
+	request := st.pair(st.keys.OperationKey(cluster.OpSwitchover))
+	if !bytes.Equal(request.Value, st.pair(st.keys.ExtKey(ExtAuthorization)).Value) {
+		delete(st.Operations, cluster.OpSwitchover)
+	}
 }
 
 // decodeInfo adds an info to infos. Its UID must be that of its key, or one process could report for another.

@@ -229,7 +229,10 @@ func isDenial(text string) bool {
 }
 
 func wantWritesDenied(t *testing.T, server *servers.Store, users credentials) {
-	decisions := []string{"clusterdata", "ext/spec", "ext/init", "ext/state", "ext/requests/pause", "sentinel-leader/0"}
+	decisions := []string{
+		"clusterdata", "ext/spec", "ext/init", "ext/state", "ext/requests/pause", "ext/requests/authorization",
+		"sentinel-leader/0",
+	}
 	for user, keys := range map[string][]string{
 		"stolon-proxy":    append([]string{"keepers/info/keeper0", "ext/requests/switchover"}, decisions...),
 		"stolon-keeper":   append([]string{"proxies/info/p", "ext/withdrawn/p", "ext/switchover/state"}, decisions...),
