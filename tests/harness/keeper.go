@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/daemon"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -31,6 +32,8 @@ type Keeper struct {
 	DataDir string
 	// Flags replace or follow the usual ones at the next Start.
 	Flags []string
+	// FlagsInEnv passes all flags as STKEEPER_* variables.
+	FlagsInEnv bool
 
 	c *Cluster
 	// peerPort is reserved for this keeper. With the default, a keeper of another test could take it over after a kill,
@@ -43,7 +46,16 @@ type Keeper struct {
 // Start starts the keeper.
 func (k *Keeper) Start() {
 	k.t.Helper()
-	k.start(k.args()...)
+	if !k.FlagsInEnv {
+		k.start(k.args()...)
+		return
+	}
+
+	for _, flag := range k.args() {
+		name, value, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
+		k.Env = append(k.Env, daemon.EnvName("STKEEPER", name)+"="+value)
+	}
+	k.start()
 }
 
 func (k *Keeper) args() []string {
