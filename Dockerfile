@@ -9,10 +9,11 @@
 # PGDG_ONLY=yes forbids the latter, which may replace glibc.
 # UPGRADE_PGVERSION adds a second, newer version to the images keeper and kubernetes, for "stolonctl upgrade".
 # VERSION is what --version prints; "./build version" prints that of this commit.
+# Add --pull to get the newest patch release of Go and the updates of Debian.
 # ./tests/setup/images builds the base images if no registry is reachable.
 ARG DEBIAN=bookworm
 ARG PGVERSION=18
-ARG VERSION=v0.19.0-dev
+ARG VERSION=v1.0.0-rc.1
 
 # Fail early if PGVERSION is unavailable: Docker before 23 builds the stages sequentially, and would
 # compile the programs first.

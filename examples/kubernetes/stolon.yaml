@@ -105,7 +105,7 @@ data:
       "synchronousReplication": true,
       "usePgrewind": true
     }
-  revision: "6bfd8de"
+  revision: "41676fb"
   init.sql: ""
 
 ---
@@ -506,7 +506,7 @@ rules:
     verbs: [get]
   - apiGroups: [batch]
     resources: [jobs]
-    resourceNames: [stolon-setup-6bfd8de]
+    resourceNames: [stolon-setup-41676fb]
     verbs: [patch]
 
 ---
@@ -1088,7 +1088,7 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-passwords-6bfd8de
+  name: stolon-passwords-41676fb
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1186,7 +1186,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-setup-6bfd8de
+  name: stolon-setup-41676fb
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1256,7 +1256,7 @@ spec:
             - {name: PGDATABASE, value: postgres}
             - {name: PGCONNECT_TIMEOUT, value: "10"}
             - {name: RELEASE, value: "stolon"}
-            - {name: REVISION, value: "6bfd8de"}
+            - {name: REVISION, value: "41676fb"}
             - {name: APP_DATABASE, value: "app"}
             - {name: APP_USER, value: "app"}
           volumeMounts:

@@ -31,6 +31,7 @@ build_packages() {
 	v[0-9]* | [0-9]*) ;;
 	*) die "VERSION=$version is not a valid package version: it must begin with a digit, after an optional 'v'" ;;
 	esac
+	use_newest_go
 	need_tool nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm
 	need_tool go-md2man github.com/cpuguy83/go-md2man/v2
 	need_tool cyclonedx-gomod github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod
@@ -98,12 +99,29 @@ commit_time() {
 	fi
 }
 
-# package_version prints the version in a form that dpkg and rpm sort correctly: a development version
-# comes before its release, and after older development versions.
+# package_version prints the version in a form that dpkg and rpm sort correctly: a release candidate comes
+# before its release. The build of a commit without a tag, whose version ends with "+" and the commit,
+# comes before that version, and after the builds of older commits.
 package_version() {
 	local v=${version#v}
+	v=${v//-/\~}
 	case $v in
-	*-dev*) echo "${v%%-dev*}~dev$(date -u -d "@$(commit_time)" +%Y%m%d%H%M%S)${v#*-dev}" ;;
-	*) echo "${v/-/\~}" ;;
+	*+*) echo "${v%%+*}~dev$(date -u -d "@$(commit_time)" +%Y%m%d%H%M%S)+${v#*+}" ;;
+	*) echo "$v" ;;
 	esac
+}
+
+# use_newest_go selects the newest patch release of the Go release in go.mod, which has its security
+# fixes. If GOTOOLCHAIN selects a version, it only warns.
+use_newest_go() {
+	local release newest have
+	release=$(sed -En 's/^go ([0-9]+\.[0-9]+).*/\1/p' "$root/go.mod")
+	have=$(go env GOVERSION)
+	if ! newest=$(go list -m -f 'go{{.Version}}' "go@$release" 2>/dev/null); then
+		say "warning: building with $have; the module proxy can't say whether there is a newer patch release"
+	elif [ "$(go env GOTOOLCHAIN)" = auto ]; then
+		export GOTOOLCHAIN=$newest
+	elif [ "$have" != "$newest" ]; then
+		say "warning: building with $have; for the security fixes of $newest, set GOTOOLCHAIN=auto"
+	fi
 }

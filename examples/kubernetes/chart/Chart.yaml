@@ -2,6 +2,6 @@ apiVersion: v2
 name: stolon
 description: A highly available PostgreSQL cluster, managed by stolon
 type: application
-version: 0.19.0-dev
-appVersion: v0.19.0-dev
+version: 1.0.0-rc.1
+appVersion: v1.0.0-rc.1
 keywords: [postgresql, high-availability]
