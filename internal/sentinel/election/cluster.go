@@ -15,6 +15,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
 )
 
@@ -65,13 +66,6 @@ func New(in Input) *Cluster {
 
 	c.evaluateEligibility()
 	return c
-}
-
-// Deadlines returns the instants at which the verdict or the election may change although nothing is observed. They may
-// have passed.
-func (c *Cluster) Deadlines() []mono.Time {
-	e := c.gatherEvidence()
-	return slices.Concat(c.verdictDeadlines(e), c.serviceDeadlines(e), c.gateDeadlines())
 }
 
 // ValidRecord returns the record if it is about the master of cd in its stored generation, and nil
@@ -151,15 +145,15 @@ func (c *Cluster) Successors() []*Member {
 	})
 }
 
-// hasReportingCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
-func (c *Cluster) hasReportingCandidate() bool {
+// HasReportingCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
+func (c *Cluster) HasReportingCandidate() bool {
 	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return m.Liveness.Reports() })
 }
 
 // MasterSuspected reports whether the master has failed by a suspicion (protocol.md S3). Without a
 // candidate it has not: the remaining connections may be all that clients have.
 func (c *Cluster) MasterSuspected() bool {
-	return c.Detector.Suspected(c.Master.DB) && (c.hasReportingCandidate() || c.awaitsFirstStandbys())
+	return c.Detector.Suspected(c.Master.DB) && (c.HasReportingCandidate() || c.awaitsFirstStandbys())
 }
 
 // Synchronous reports whether the master's own spec has synchronous replication. The cluster spec
@@ -184,4 +178,43 @@ func (c *Cluster) MasterReportedServing() bool {
 	}
 	inRole := m.Legacy || m.Report.Primary == (m.DB.Spec.Role == cluster.RoleMaster) // 0.17 doesn't report its role
 	return inRole && m.Report.Generation == m.DB.Generation
+}
+
+// MasterLostCommits reports whether the master has lost WAL that a synchronous standby may have
+// confirmed.
+func (c *Cluster) MasterLostCommits() bool { return c.Synchronous() && c.Master.LostFrom != 0 }
+
+// LastKnownPosition returns the highest position that the master has reported, or that a keeper has read from it.
+func (c *Cluster) LastKnownPosition() wal.LSN {
+	position := c.Master.Position
+	for _, m := range c.Members {
+		if read := m.Keeper.Info.MasterPosition; read != nil && read.DB == c.Master.UID {
+			position = max(position, read.Position)
+		}
+	}
+	return position
+}
+
+// WritesWAL reports whether the master, or a standby that streams from it, has recently reported new WAL.
+func (c *Cluster) WritesWAL() bool {
+	return slices.ContainsFunc(c.Members, func(m *Member) bool {
+		fromMaster := m.ReportedHealthy() && (m == c.Master || m.Report.ReceiverUp)
+		return fromMaster && !c.Timer.Expired(c.newWALExpiry(m))
+	})
+}
+
+// newWALExpiry returns until when the last change of the member's position counts as recent.
+func (c *Cluster) newWALExpiry(m *Member) mono.Time {
+	maxAge := max(c.Settings.FailInterval.Duration/2, c.Detector.State.Store.MaxHeartbeatGap(c.Settings))
+	return m.Observed.Position.Since.Add(maxAge)
+}
+
+// positionPending reports whether the member is down or still replays the WAL from before its
+// start. Its earlier position proves little, because its disk may have been restored. Without
+// synchronous replication, a running member is accepted after the report deadline.
+func (c *Cluster) positionPending(m *Member) bool {
+	if m.Legacy || m.Report == nil || m.ReplayPosition != 0 {
+		return false
+	}
+	return c.Synchronous() || c.Timer.Now <= c.reportDeadline || !m.Report.Healthy
 }

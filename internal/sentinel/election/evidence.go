@@ -52,8 +52,8 @@ type evidence struct {
 	servedWithoutStore bool
 }
 
-func (c *Cluster) gatherEvidence() evidence {
-	e := evidence{keeper: c.keeperRow(), standbys: map[string]observation{}}
+func gatherEvidence(c *Cluster) evidence {
+	e := evidence{keeper: keeperRow(c), standbys: map[string]observation{}}
 	proxies := map[string]observation{}
 	findings := map[cluster.ProbeResult]finding{
 		cluster.ProbeAdmitted: admitted, cluster.ProbeRejected: rejected, cluster.ProbeFailed: unreachable,
@@ -69,13 +69,13 @@ func (c *Cluster) gatherEvidence() evidence {
 
 	for _, m := range c.Members {
 		if m != c.Master && m.Keeper.HeartbeatSeen {
-			e.standbys[m.UID] = c.standbyRow(m)
+			e.standbys[m.UID] = standbyRow(c, m)
 		}
 	}
 
 	// What a proxy has told a keeper counts only if its own reports are overdue. Any reader of the store can forge it, so
 	// it doesn't count against standbys whose connections are refused.
-	credible := !c.refusesStandbys(e)
+	credible := !refusesStandbys(c, e)
 	for _, m := range c.Members {
 		for _, uid := range m.Keeper.Info.ServingProxies {
 			if credible && m.Liveness.Reports() && !c.Detector.ProxyReporting(uid) {
@@ -92,7 +92,7 @@ func (c *Cluster) gatherEvidence() evidence {
 	return e
 }
 
-func (c *Cluster) keeperRow() observation {
+func keeperRow(c *Cluster) observation {
 	m := c.Master
 	row := observation{observer: "its keeper", finding: running, since: m.Observed.Failing.Since, at: m.Keeper.HeartbeatAt}
 	switch {
@@ -108,7 +108,7 @@ func (c *Cluster) keeperRow() observation {
 	return row
 }
 
-func (c *Cluster) standbyRow(m *Member) observation {
+func standbyRow(c *Cluster, m *Member) observation {
 	row := observation{observer: "standby " + m.KeeperUID, finding: streaming, at: m.Keeper.HeartbeatAt}
 	row.current = m.Liveness.Reports()
 	switch {
@@ -129,7 +129,7 @@ func (e evidence) hasLostMaster(uid string) bool {
 }
 
 // refusesStandbys reports whether no PostgreSQL listens at the master's address, as far as the standbys can tell.
-func (c *Cluster) refusesStandbys(e evidence) bool {
+func refusesStandbys(c *Cluster, e evidence) bool {
 	if c.Detector.Suspected(c.Master.DB) && c.Detector.State.Suspicion.Cause != cluster.CauseSilent {
 		return true
 	}
@@ -159,46 +159,46 @@ func (e evidence) noProxyReaches() (condition detector.Condition) {
 }
 
 // FailureEvidence returns the evidence about a failed master for the history.
-func (c *Cluster) FailureEvidence() *event.Evidence {
-	e, master := c.gatherEvidence(), c.Master
-	result := &event.Evidence{Stopped: e.keeper.finding == stopped && master.Keeper.HeartbeatSeen}
+func (j *Judge) FailureEvidence() *event.Evidence {
+	master := j.Master
+	result := &event.Evidence{Stopped: j.evidence.keeper.finding == stopped && master.Keeper.HeartbeatSeen}
 	add := func(format string, args ...any) { result.Facts = append(result.Facts, fmt.Sprintf(format, args...)) }
-	age := func(t mono.Time) time.Duration { return max(0, c.Timer.Now.Sub(t)).Round(time.Millisecond) }
+	age := func(t mono.Time) time.Duration { return max(0, j.Timer.Now.Sub(t)).Round(time.Millisecond) }
 	addRow := func(o observation) { add("%s reported %s earlier that %s", o.observer, age(o.at), o.finding) }
 
 	var blocked bool
 	if master.Keeper.HeartbeatSeen {
 		var servedUntil mono.Time
-		servedUntil, blocked = c.servedUntil(e.keeper)
-		result.LastHealthy = c.Timer.WallAt(servedUntil)
-		addRow(e.keeper)
+		servedUntil, blocked = j.servedUntil(j.evidence.keeper)
+		result.LastHealthy = j.Timer.WallAt(servedUntil)
+		addRow(j.evidence.keeper)
 	} else { // it may have died long before this sentinel started
-		times := []time.Time{master.Keeper.Info.Published, c.Data.Keepers[master.KeeperUID].Status.LastHealthyTime}
+		times := []time.Time{master.Keeper.Info.Published, j.Data.Keepers[master.KeeperUID].Status.LastHealthyTime}
 		result.LastHealthy = slices.MaxFunc(times, time.Time.Compare)
-		add("its keeper had not reported for at least %s", age(e.keeper.at))
+		add("its keeper had not reported for at least %s", age(j.evidence.keeper.at))
 	}
 	if r := master.Report; r != nil && r.StartFailures > 0 {
 		add("PostgreSQL had failed to start %d times: %s", r.StartFailures, cmp.Or(r.StartError, "see its log"))
 	}
 
-	if s := c.Detector.State.Suspicion; c.Detector.Suspected(master.DB) {
+	if s := j.Detector.State.Suspicion; j.Detector.Suspected(master.DB) {
 		lostAt := s.ConfirmedAt.Add(-s.Lost)
 		add("keeper %s had lost it %s earlier (%s), and no process refuted its %d suspicions",
 			s.Keeper, age(lostAt), s.Cause, s.Count)
 
 		// After a power failure, a keeper only knows that the master has been down since its own start.
-		read := c.Detector.State.Keepers[s.Keeper].Info.MasterPosition
+		read := j.Detector.State.Keepers[s.Keeper].Info.MasterPosition
 		if !blocked && (master.Keeper.HeartbeatSeen || (read != nil && !read.Inherited)) {
-			result.Lost = c.Timer.WallAt(lostAt)
+			result.Lost = j.Timer.WallAt(lostAt)
 		}
 	}
 
-	for _, p := range e.proxies {
+	for _, p := range j.evidence.proxies {
 		addRow(p)
 	}
-	for _, uid := range cluster.SortedKeys(e.standbys) {
-		if c.Member(uid).Report != nil {
-			addRow(e.standbys[uid])
+	for _, uid := range cluster.SortedKeys(j.evidence.standbys) {
+		if j.Member(uid).Report != nil {
+			addRow(j.evidence.standbys[uid])
 		}
 	}
 	return result.Bounded()
@@ -206,8 +206,8 @@ func (c *Cluster) FailureEvidence() *event.Evidence {
 
 // servedUntil returns until when clients are known to have been able to commit. blocked reports that commits have been
 // waiting since.
-func (c *Cluster) servedUntil(keeper observation) (until mono.Time, blocked bool) {
-	if report := c.Master.Report; report != nil {
+func (j *Judge) servedUntil(keeper observation) (until mono.Time, blocked bool) {
+	if report := j.Master.Report; report != nil {
 		if commit := report.Stages.Get(cluster.StageCommit); commit.State == cluster.Stalled {
 			return keeper.at.Add(-commit.Idle), true
 		}
@@ -215,6 +215,6 @@ func (c *Cluster) servedUntil(keeper observation) (until mono.Time, blocked bool
 	if keeper.finding != running {
 		return min(keeper.at, keeper.since), false
 	}
-	service := c.Detector.State.Service
+	service := j.Detector.State.Service
 	return cmp.Or(max(service.AdmittedAt, service.ServedAt), keeper.at), false
 }

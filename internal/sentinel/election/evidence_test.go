@@ -14,7 +14,7 @@ import (
 
 func withWallClock(f *fixture.Cluster) { f.Wall = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
 
-func judged(f *fixture.Cluster) *Cluster { return New(Input{Detector: f.Detector()}) }
+func judged(f *fixture.Cluster) *Judge { return NewJudge(New(Input{Detector: f.Detector()})) }
 
 func TestFailureEvidenceFacts(t *testing.T) {
 	down := fixture.ReportedUnhealthy("m")

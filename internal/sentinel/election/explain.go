@@ -10,12 +10,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// MasterLostCommits reports whether the master has lost WAL that a synchronous standby may have
-// confirmed.
-func (c *Cluster) MasterLostCommits() bool { return c.Synchronous() && c.Master.LostFrom != 0 }
-
 // ExplainNoCandidates returns why there is no candidate, and which keepers must return.
-func (c *Cluster) ExplainNoCandidates() string {
+func ExplainNoCandidates(c *Cluster) string {
 	switch {
 	case !c.Synchronous() && slices.ContainsFunc(c.Members, (*Member).lagIsUnknown):
 		return "it may have served long after its last known position, and no standby is known to have streamed until the end"
@@ -23,8 +19,8 @@ func (c *Cluster) ExplainNoCandidates() string {
 		return "no other healthy standby is close enough to it"
 	case c.MasterLostCommits():
 		return "it may lack acknowledged commits, so its data replaces no other data"
-	case c.masterRuns():
-		return c.explainNoStandbyInSync()
+	case masterRuns(c):
+		return explainNoStandbyInSync(c)
 	}
 
 	holders := "its synchronous standbys hold"
@@ -36,7 +32,7 @@ func (c *Cluster) ExplainNoCandidates() string {
 	var keepers []string
 	for _, uid := range uids {
 		switch m := c.Member(uid); {
-		case m == nil || !c.holdsAllCommits(m):
+		case m == nil || !holdsAllCommits(c, m):
 		case m.CanBeMaster:
 			keepers = append(keepers, m.KeeperUID)
 		default:
@@ -48,13 +44,13 @@ func (c *Cluster) ExplainNoCandidates() string {
 }
 
 // masterRuns reports whether nothing suggests that the master or its keeper has failed.
-func (c *Cluster) masterRuns() bool {
+func masterRuns(c *Cluster) bool {
 	m := c.Master
 	return m.Healthy && m.Running() && !c.Detector.Suspected(m.DB) && c.Detector.Keeper(m.KeeperUID).Reports()
 }
 
 // explainNoStandbyInSync returns why a running master has no successor. Any standby that catches up can become one.
-func (c *Cluster) explainNoStandbyInSync() string {
+func explainNoStandbyInSync(c *Cluster) string {
 	var obstacles []string
 	for _, m := range c.Members {
 		if m.InSync && !m.Eligible() {
@@ -70,7 +66,7 @@ func (c *Cluster) explainNoStandbyInSync() string {
 func (m *Member) lagIsUnknown() bool { return m.Disqualifiers.Has(LagUnknown) }
 
 // holdsAllCommits reports whether the member may turn out to have every acknowledged commit when it returns.
-func (c *Cluster) holdsAllCommits(m *Member) bool {
+func holdsAllCommits(c *Cluster, m *Member) bool {
 	if m.mayLackConfirmedCommits() {
 		return false
 	}
@@ -82,10 +78,10 @@ func (c *Cluster) holdsAllCommits(m *Member) bool {
 // LastResort returns how an operator can continue without a candidate. loss is empty or a sentence,
 // with a leading full stop, about the WAL that this would lose. There is no last resort while the
 // master runs, or for a standby cluster, whose data exists elsewhere.
-func (c *Cluster) LastResort() (loss string, remedy []event.Action) {
+func LastResort(c *Cluster) (loss string, remedy []event.Action) {
 	master := c.Master
 	if c.MasterLostCommits() {
-		return "", c.lostCommitsRemedy()
+		return "", lostCommitsRemedy(c)
 	}
 	if master.Healthy || master.ForceFailed || c.Settings.Role != cluster.RoleMaster {
 		return "", nil
@@ -98,7 +94,7 @@ func (c *Cluster) LastResort() (loss string, remedy []event.Action) {
 	SortByProgress(usable)
 
 	var best *Member
-	switch former := c.rejoiningFormerMaster(); {
+	switch former := rejoiningFormerMaster(c); {
 	case former != nil && (len(usable) == 0 || usable[0].Timeline <= c.Record.Timeline):
 		best = former
 		loss = fmt.Sprintf(". The data of keeper %s has every commit from before the switchover", best.KeeperUID)
@@ -123,7 +119,7 @@ func (c *Cluster) LastResort() (loss string, remedy []event.Action) {
 
 // rejoiningFormerMaster returns the new DB of the keeper from which a switchover has moved the master, while that DB
 // has not streamed yet and the keeper is healthy. It then still has the former master's data. Otherwise it returns nil.
-func (c *Cluster) rejoiningFormerMaster() *Member {
+func rejoiningFormerMaster(c *Cluster) *Member {
 	for _, m := range c.Members {
 		wasMaster := c.Record != nil && m.KeeperUID == c.Record.PreviousKeeper
 		isAvailable := m.CanBeMaster && c.Data.Keepers[m.KeeperUID].Status.Healthy
@@ -136,7 +132,7 @@ func (c *Cluster) rejoiningFormerMaster() *Member {
 
 // lostCommitsRemedy returns the choices if the master lacks acknowledged commits. Until an operator
 // chooses, no data is replaced by a base backup, because it may be the only data with these commits.
-func (c *Cluster) lostCommitsRemedy() []event.Action {
+func lostCommitsRemedy(c *Cluster) []event.Action {
 	remedy := []event.Action{
 		{Do: "continue without these commits", Command: event.AdoptCommand(c.Master.KeeperUID), LastResort: true},
 	}
@@ -154,14 +150,14 @@ func (c *Cluster) lostCommitsRemedy() []event.Action {
 	})
 }
 
-// Evidence summarizes the election of winner for the history.
-func (c *Cluster) Evidence(winner *Member) *event.Evidence {
+// Summarize summarizes the election of winner for the history.
+func Summarize(c *Cluster, winner *Member) *event.Evidence {
 	evidence := &event.Evidence{
 		Facts:       []string{fmt.Sprintf("%s had WAL up to %s and was elected", winner.KeeperUID, winner.Position)},
 		Synchronous: c.Synchronous(),
 		Behind:      uint64(max(c.LastKnownPosition(), winner.Position) - winner.Position),
 	}
-	if shutdown := c.shutdownPosition(); shutdown != 0 {
+	if shutdown := shutdownPosition(c); shutdown != 0 {
 		evidence.Complete = winner.ReplayPosition > shutdown
 	}
 
@@ -184,20 +180,9 @@ func (c *Cluster) Evidence(winner *Member) *event.Evidence {
 	return evidence.Bounded()
 }
 
-// LastKnownPosition returns the highest position that the master has reported, or that a keeper has read from it.
-func (c *Cluster) LastKnownPosition() wal.LSN {
-	position := c.Master.Position
-	for _, m := range c.Members {
-		if read := m.Keeper.Info.MasterPosition; read != nil && read.DB == c.Master.UID {
-			position = max(position, read.Position)
-		}
-	}
-	return position
-}
-
 // shutdownPosition returns the start of the master's shutdown checkpoint, or 0 if it is not known
 // to have shut down cleanly.
-func (c *Cluster) shutdownPosition() wal.LSN {
+func shutdownPosition(c *Cluster) wal.LSN {
 	if sw := c.Detector.Records.Switchover; sw != nil && sw.Master == c.Master.UID {
 		if h := c.Master.SwitchoverProgress(sw); h != nil && h.Stopped {
 			return h.Position

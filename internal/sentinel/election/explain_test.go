@@ -25,7 +25,7 @@ func TestExplainNoCandidatesNamesKeepersThatMustReturn(t *testing.T) {
 		{fixture.LostWAL(1, "a"), "kb, km"},
 		{fixture.Removed("a"), "kb, km"},
 	} {
-		got := build(fixture.New(fixture.Synchronous, fixture.Unhealthy("m"), tt.edit)).ExplainNoCandidates()
+		got := ExplainNoCandidates(build(fixture.New(fixture.Synchronous, fixture.Unhealthy("m"), tt.edit)))
 		if !strings.HasSuffix(got, "must return: "+tt.want) {
 			t.Errorf("got %q, want the keepers %q", got, tt.want)
 		}
@@ -40,7 +40,7 @@ func TestRunningMasterIsNotAskedToReturn(t *testing.T) {
 		{fixture.InSync(), "there is none yet"},
 		{fixture.All(fixture.InSync("a"), fixture.Unhealthy("a")), "ka can't be elected: " + string(Unhealthy)},
 	} {
-		got := build(fixture.New(fixture.Synchronous, tt.edit)).ExplainNoCandidates()
+		got := ExplainNoCandidates(build(fixture.New(fixture.Synchronous, tt.edit)))
 		if !strings.HasSuffix(got, tt.want) || strings.Contains(got, "km") {
 			t.Errorf("got %q, want it to end with %q", got, tt.want)
 		}
@@ -49,7 +49,7 @@ func TestRunningMasterIsNotAskedToReturn(t *testing.T) {
 
 func TestLastResort(t *testing.T) {
 	offered := func(f *fixture.Cluster) bool {
-		loss, remedy := build(f).LastResort()
+		loss, remedy := LastResort(build(f))
 		return loss != "" && len(remedy) == 1
 	}
 
@@ -69,7 +69,7 @@ func TestLastResort(t *testing.T) {
 
 func TestLastResortAfterTheMasterLostCommits(t *testing.T) {
 	offersA := func(f *fixture.Cluster) bool {
-		_, remedy := build(f).LastResort()
+		_, remedy := LastResort(build(f))
 		return slices.ContainsFunc(remedy, func(a event.Action) bool { return a.Command == event.AdoptCommand("ka") })
 	}
 
@@ -91,7 +91,7 @@ func TestEvidenceDescribesTheOtherMembers(t *testing.T) {
 		{fixture.All(fixture.Synchronous, fixture.InSync("a")), "could not be elected: " + string(NotInSync)},
 	} {
 		c := build(fixture.New(tt.edit))
-		got := c.Evidence(c.Member("a"))
+		got := Summarize(c, c.Member("a"))
 		want := []string{
 			"ka had WAL up to " + c.Member("a").Position.String() + " and was elected",
 			"kb had WAL up to 0/3E8 and " + tt.want,
@@ -105,14 +105,14 @@ func TestEvidenceDescribesTheOtherMembers(t *testing.T) {
 func TestEvidenceHasTheLag(t *testing.T) {
 	for master, want := range map[wal.LSN]uint64{1500: 500, 1000: 0, 900: 0} {
 		c := build(fixture.New(fixture.AtPosition(master, "m")))
-		if got := c.Evidence(c.Member("a")).Behind; got != want {
+		if got := Summarize(c, c.Member("a")).Behind; got != want {
 			t.Errorf("winner at 1000, master at %d: behind by %d, want %d", master, got, want)
 		}
 	}
 }
 
 func TestEvidenceIsCompleteAfterACleanShutdown(t *testing.T) {
-	complete := about("a", func(c *Cluster, winner *Member) bool { return c.Evidence(winner).Complete })
+	complete := about("a", func(c *Cluster, winner *Member) bool { return Summarize(c, winner).Complete })
 	shutDownAt := func(position wal.LSN) fixture.Edit {
 		return func(f *fixture.Cluster) { f.M.Heartbeat.Info.ShutDownAt = position }
 	}

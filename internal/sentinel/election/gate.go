@@ -29,13 +29,9 @@ const (
 
 // Choose returns the winner of the election, or nil while the election waits, and what to report about that. The
 // proxies must be fenced.
-func (c *Cluster) Choose(v Verdict) (winner *Member, waiting []event.Event) {
-	lossless := v.Successors != nil
-	candidates := slices.DeleteFunc(c.Candidates(), func(m *Member) bool {
-		return lossless && !slices.Contains(v.Successors, m)
-	})
+func Choose(c *Cluster, candidates []*Member, lossless bool) (winner *Member, waiting []event.Event) {
 	for _, m := range candidates {
-		if c.Timer.Now > c.reportDeadline && !c.positionPending(m) && c.isImpersonated(m) {
+		if c.Timer.Now > c.reportDeadline && !c.positionPending(m) && isImpersonated(c, m) {
 			waiting = append(waiting, m.Event(event.SyncStandbyIneligible, fmt.Sprintf(
 				"it has replayed up to %s, but another client has confirmed %s in its name: is a copy of its machine running? "+
 					"Only the master and that copy have the commits in between",
@@ -43,16 +39,16 @@ func (c *Cluster) Choose(v Verdict) (winner *Member, waiting []event.Event) {
 		}
 	}
 
-	reported := c.comparableCandidates(candidates)
+	reported := comparableCandidates(c, candidates)
 	if len(reported) == 0 {
 		return nil, append(waiting, event.Event{Level: event.Debug, Message: "waiting for the standbys' final WAL positions"})
 	}
 
 	best := reported[0]
-	if c.awaitsLastWAL(best, lossless) {
+	if awaitsLastWAL(c, best, lossless) {
 		return nil, append(waiting, best.Notice(event.Info, "waiting for the last WAL of the failed master", ""))
 	}
-	if c.awaitsFollowers(best) || c.awaitsLeases(best) {
+	if awaitsFollowers(c, best) || awaitsLeases(c, best) {
 		return nil, waiting // too short to be worth a log line
 	}
 	return best, waiting
@@ -60,7 +56,7 @@ func (c *Cluster) Choose(v Verdict) (winner *Member, waiting []event.Event) {
 
 // comparableCandidates returns the candidates that have reported since the fence. It returns nil
 // while waiting may produce a better one.
-func (c *Cluster) comparableCandidates(candidates []*Member) []*Member {
+func comparableCandidates(c *Cluster, candidates []*Member) []*Member {
 	var (
 		reported      []*Member
 		pending       wal.LSN // the highest earlier position of those whose current one is unknown
@@ -69,13 +65,13 @@ func (c *Cluster) comparableCandidates(candidates []*Member) []*Member {
 	)
 	for _, m := range candidates {
 		switch {
-		case c.positionPending(m) || c.isImpersonated(m):
+		case c.positionPending(m) || isImpersonated(c, m):
 			pending = max(pending, m.Observed.Replay.Position)
 		case m.ReportedSinceFence:
 			reported = append(reported, m)
-			allFinal = allFinal && m.hasFinalPosition()
+			allFinal = allFinal && hasEndedReplay(m)
 		default:
-			silentAreDead = silentAreDead && c.diedWithMaster(m)
+			silentAreDead = silentAreDead && diedWithMaster(c, m)
 		}
 	}
 
@@ -100,46 +96,36 @@ func (c *Cluster) comparableCandidates(candidates []*Member) []*Member {
 
 // diedWithMaster reports whether a member that has not reported since the fence is no longer awaited. One
 // whose keeper has written a suspicion has outlived the master.
-func (c *Cluster) diedWithMaster(m *Member) bool {
+func diedWithMaster(c *Cluster, m *Member) bool {
 	if !c.Detector.Suspected(c.Master.DB) || c.Detector.Suspects(m.KeeperUID) {
 		return false
 	}
 	return c.Timer.Expired(c.fencedAt.Add(silentStandbyTimeout))
 }
 
-// positionPending reports whether the member is down or still replays the WAL from before its
-// start. Its earlier position proves little, because its disk may have been restored. Without
-// synchronous replication, a running member is accepted after the report deadline.
-func (c *Cluster) positionPending(m *Member) bool {
-	if m.Legacy || m.Report == nil || m.ReplayPosition != 0 {
-		return false
-	}
-	return c.Synchronous() || c.Timer.Now <= c.reportDeadline || !m.Report.Healthy
-}
-
 // isImpersonated reports whether a synchronous standby has replayed less than was confirmed in its
 // name. Unless it is still replaying, a clone with its replication slot has confirmed commits that
 // it lacks.
-func (c *Cluster) isImpersonated(m *Member) bool {
+func isImpersonated(c *Cluster, m *Member) bool {
 	if !c.Synchronous() || c.Master.Report == nil {
 		return false
 	}
 	return !m.Legacy && m.ReportedSinceFence && m.ReplayPosition < c.Master.Report.Replayed[m.UID]
 }
 
-// hasFinalPosition reports whether the member receives no WAL and has replayed what it has.
-func (m *Member) hasFinalPosition() bool {
+// hasEndedReplay reports whether the member receives no WAL and has replayed what it has.
+func hasEndedReplay(m *Member) bool {
 	return !m.Report.ReceiverUp && (m.Legacy || m.ReplayPosition >= m.Report.XLogPos)
 }
 
 // awaitsLastWAL reports whether best still receives commits that a running master acknowledged before the fence. A
 // synchronous standby already has them. If an operator has failed the master, the wait is bounded.
-func (c *Cluster) awaitsLastWAL(best *Member, lossless bool) bool {
+func awaitsLastWAL(c *Cluster, best *Member, lossless bool) bool {
 	master := c.Master
 	if lossless && !c.Synchronous() {
 		// A master that is recovering from a crash may have more WAL than it has last reported.
-		idle := master.ReportedHealthy() && !c.writesWAL()
-		final := master.Observed.HealthyAt >= c.fencedAt && (idle || c.masterReportedAfterProxies())
+		idle := master.ReportedHealthy() && !c.WritesWAL()
+		final := master.Observed.HealthyAt >= c.fencedAt && (idle || masterReportedAfterProxies(c))
 		return !final || best.Position < master.Position
 	}
 	if !master.ForceFailed || c.Synchronous() || !master.ReportedSinceFence {
@@ -148,17 +134,17 @@ func (c *Cluster) awaitsLastWAL(best *Member, lossless bool) bool {
 	if !best.Report.ReceiverUp || (master.Report.Healthy && best.Position >= master.Position) {
 		return false
 	}
-	return !c.Timer.Expired(c.lastWALDeadline())
+	return !c.Timer.Expired(lastWALDeadline(c))
 }
 
-func (c *Cluster) lastWALDeadline() mono.Time {
+func lastWALDeadline(c *Cluster) mono.Time {
 	// A graceful shutdown may have been tried since the fence.
 	return max(c.fencedAt, c.Detector.State.Switchover.Since).Add(lastWALTimeout)
 }
 
 // masterReportedAfterProxies reports whether the master's position was observed no earlier than the evidence that each
 // proxy is fenced. Until then a proxy may have acknowledged further commits.
-func (c *Cluster) masterReportedAfterProxies() bool {
+func masterReportedAfterProxies(c *Cluster) bool {
 	for _, p := range c.Detector.State.Proxies {
 		fencedAt := p.HeartbeatAt
 		if p.Info.Generation != c.Data.Proxy.Generation {
@@ -174,7 +160,7 @@ func (c *Cluster) masterReportedAfterProxies() bool {
 // awaitsFollowers reports whether a standby that is needed to confirm the commits of best has not
 // reported since the fence. If best were elected without it, no commit would be acknowledged, and
 // no DB could replace best, until another list of synchronous standbys is in force.
-func (c *Cluster) awaitsFollowers(best *Member) bool {
+func awaitsFollowers(c *Cluster, best *Member) bool {
 	missing, running := 0, 0
 	for _, m := range c.Standbys(Ready) {
 		switch {
@@ -192,7 +178,7 @@ func (c *Cluster) awaitsFollowers(best *Member) bool {
 
 // awaitsLeases reports whether the keeper of best runs 0.17, and has started or joined less than a
 // lease ago. It would promote without waiting (protocol.md L5).
-func (c *Cluster) awaitsLeases(best *Member) bool {
+func awaitsLeases(c *Cluster, best *Member) bool {
 	since := best.Keeper.LegacySince
 	return !since.IsZero() && !c.Timer.Expired(since.Add(cluster.GrantWait))
 }
@@ -200,8 +186,8 @@ func (c *Cluster) awaitsLeases(best *Member) bool {
 // AwaitsCatchUp reports whether a candidate may appear soon, although there is none now: an operator
 // has just failed the master, and a standby only seems to lag. Under load, every standby seems to
 // lag until it has reported after the master.
-func (c *Cluster) AwaitsCatchUp() bool {
-	if c.Synchronous() || c.Timer.Expired(c.catchUpDeadline()) {
+func AwaitsCatchUp(c *Cluster) bool {
+	if c.Synchronous() || c.Timer.Expired(catchUpDeadline(c)) {
 		return false
 	}
 	return slices.ContainsFunc(c.Standbys(Ready), func(m *Member) bool {
@@ -210,13 +196,16 @@ func (c *Cluster) AwaitsCatchUp() bool {
 }
 
 // catchUpDeadline is zero unless an operator has failed the master.
-func (c *Cluster) catchUpDeadline() mono.Time {
+func catchUpDeadline(c *Cluster) mono.Time {
 	return c.Master.Keeper.ForceFailed.Deadline(2 * c.Settings.SleepInterval.Duration)
 }
 
-// gateDeadlines returns the deadlines of this file.
-func (c *Cluster) gateDeadlines() []mono.Time {
-	deadlines := []mono.Time{c.catchUpDeadline(), c.reportDeadline}
+// Deadlines returns the instants at which the election may change although nothing is observed. They may have passed.
+func Deadlines(c *Cluster) []mono.Time {
+	deadlines := []mono.Time{catchUpDeadline(c), c.reportDeadline}
+	for _, m := range c.Members {
+		deadlines = append(deadlines, c.newWALExpiry(m))
+	}
 	if !c.Fenced() {
 		return deadlines
 	}
@@ -225,5 +214,5 @@ func (c *Cluster) gateDeadlines() []mono.Time {
 		deadlines = append(deadlines, m.Keeper.LegacySince.Add(cluster.GrantWait))
 	}
 	return append(deadlines,
-		c.receiverDeadline, c.lastWALDeadline(), c.fencedAt.Add(silentStandbyTimeout), c.fencedAt.Add(followerTimeout))
+		c.receiverDeadline, lastWALDeadline(c), c.fencedAt.Add(silentStandbyTimeout), c.fencedAt.Add(followerTimeout))
 }

@@ -16,7 +16,7 @@ func compares(want ...string) func(*fixture.Cluster) bool {
 	return func(f *fixture.Cluster) bool {
 		c := build(f)
 		var got []string
-		for _, m := range c.comparableCandidates(c.Select(func(m *Member) bool { return m.IsStandby })) {
+		for _, m := range comparableCandidates(c, c.Select(func(m *Member) bool { return m.IsStandby })) {
 			got = append(got, m.UID)
 		}
 		return slices.Equal(got, want)
@@ -104,7 +104,8 @@ func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 	p.False("0.17", fixture.Legacy("b"))
 
 	reported := func(f *fixture.Cluster) bool {
-		_, waiting := build(f).Choose(Verdict{})
+		c := build(f)
+		_, waiting := Choose(c, c.Candidates(), false)
 		return len(waiting) > 0 && waiting[0].Code == event.SyncStandbyIneligible
 	}
 	p = fixture.Check(t, reported, fixture.Synchronous, confirmed(1002), fixture.After(reportTimeout+1))
@@ -115,7 +116,7 @@ func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 }
 
 func TestElectionWaitsForLastWALOfARunningMaster(t *testing.T) {
-	p := fixture.Check(t, about("a", func(c *Cluster, m *Member) bool { return c.awaitsLastWAL(m, false) }),
+	p := fixture.Check(t, about("a", func(c *Cluster, m *Member) bool { return awaitsLastWAL(c, m, false) }),
 		fixture.ForceFailed("m"), fixture.Streaming("a"), fixture.AtPosition(1001, "m"))
 	p.True("until the deadline", fixture.After(lastWALTimeout))
 	p.False("after the deadline", fixture.After(lastWALTimeout+1))
@@ -131,7 +132,7 @@ func TestElectionWaitsForLastWALOfARunningMaster(t *testing.T) {
 }
 
 func TestElectionWaitsForLeasesInPlaceOfAKeeperOf017(t *testing.T) {
-	p := fixture.Check(t, about("a", (*Cluster).awaitsLeases), func(f *fixture.Cluster) {
+	p := fixture.Check(t, about("a", awaitsLeases), func(f *fixture.Cluster) {
 		f.A.Heartbeat.LegacySince = fixture.FencedAt
 	})
 	p.True("until the deadline", fixture.After(cluster.GrantWait))
@@ -142,7 +143,7 @@ func TestElectionWaitsForLeasesInPlaceOfAKeeperOf017(t *testing.T) {
 func TestElectionWaitsForFollowers(t *testing.T) {
 	third := func(f *fixture.Cluster) { f.Add("c") }
 
-	p := fixture.Check(t, about("a", (*Cluster).awaitsFollowers), fixture.Synchronous, fixture.ReportBeforeFence("b"))
+	p := fixture.Check(t, about("a", awaitsFollowers), fixture.Synchronous, fixture.ReportBeforeFence("b"))
 	p.True("until the deadline", fixture.After(followerTimeout))
 	p.False("after the deadline", fixture.After(followerTimeout+1))
 	p.False("it has reported", func(f *fixture.Cluster) { f.B.Heartbeat.HeartbeatAt = fixture.FencedAt })
@@ -152,12 +153,12 @@ func TestElectionWaitsForFollowers(t *testing.T) {
 	p.False("another one runs", third)
 	p.True("another one is down", third, fixture.ReportedUnhealthy("c"))
 
-	p = fixture.Check(t, about("b", (*Cluster).awaitsFollowers), fixture.Synchronous, fixture.ReportBeforeFence("b"))
+	p = fixture.Check(t, about("b", awaitsFollowers), fixture.Synchronous, fixture.ReportBeforeFence("b"))
 	p.False("it is the winner itself", fixture.Unhealthy("a"))
 }
 
 func TestAwaitsCatchUp(t *testing.T) {
-	awaits := func(f *fixture.Cluster) bool { return build(f).AwaitsCatchUp() }
+	awaits := func(f *fixture.Cluster) bool { return AwaitsCatchUp(build(f)) }
 	fixture.Check(t, awaits).False("no failkeeper")
 
 	p := fixture.Check(t, awaits, fixture.ForceFailed("m"))

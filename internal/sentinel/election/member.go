@@ -121,7 +121,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 		ForceFailed:         keeper.Status.ForceFail,
 		DisksHealthy:        d.DisksHealthy(db.Spec.KeeperUID),
 		CanBeMaster:         CanBeMaster(keeper),
-		CanBeSynchronous:    canBeSynchronous(keeper),
+		CanBeSynchronous:    CanBeSynchronous(keeper),
 		WithholdsGrants:     d.WithholdsGrants(db.Spec.KeeperUID),
 		Legacy:              obs.IsLegacy(),
 		Leaving:             obs.Info.Draining || obs.Info.Stopping || reinitializing,
@@ -252,7 +252,7 @@ func CanBeMaster(k *cluster.Keeper) bool {
 	return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster
 }
 
-// canBeSynchronous reports whether the keeper's flags allow it to run a synchronous standby.
-func canBeSynchronous(k *cluster.Keeper) bool {
+// CanBeSynchronous reports whether the keeper's flags allow it to run a synchronous standby.
+func CanBeSynchronous(k *cluster.Keeper) bool {
 	return k.Status.CanBeSynchronousReplica == nil || *k.Status.CanBeSynchronousReplica
 }

@@ -10,33 +10,33 @@ import (
 
 // Outage returns why no client is served. reported is what the heartbeats state by themselves, which the evidence that
 // this sentinel has collected over time may correct.
-func (c *Cluster) Outage(reported cluster.Outage) cluster.Outage {
-	e, master := c.gatherEvidence(), c.Master
+func (j *Judge) Outage(reported cluster.Outage) cluster.Outage {
+	master := j.Master
 	byProxies := []cluster.Outage{cluster.OutageNoProxy, cluster.OutageNotEnabled, cluster.OutageUnreachable}
-	if reported != cluster.NoOutage && !(e.servedWithoutStore && slices.Contains(byProxies, reported)) {
+	if reported != cluster.NoOutage && !(j.evidence.servedWithoutStore && slices.Contains(byProxies, reported)) {
 		return reported
 	}
 	if !master.Liveness.Reports() || master.Report == nil {
-		return c.outageWithoutKeeper(e)
+		return j.outageWithoutKeeper()
 	}
 
 	// Clients whose logins fail count as sessions of a proxy for a moment, so only new WAL proves that there are others.
 	isPrimary := master.DB.Spec.Role == cluster.RoleMaster
-	if master.Report.Login.Failure == cluster.LoginBlocked && isPrimary && !c.writesWAL() {
+	if master.Report.Login.Failure == cluster.LoginBlocked && isPrimary && !j.WritesWAL() {
 		return cluster.OutageLoginsFail
 	}
 	return master.Report.OutageOfCommits(master.DB)
 }
 
 // outageWithoutKeeper returns the outage of a master whose keeper doesn't report, and that a proxy may reach.
-func (c *Cluster) outageWithoutKeeper(e evidence) cluster.Outage {
+func (j *Judge) outageWithoutKeeper() cluster.Outage {
 	isRejected := func(p observation) bool { return p.finding == rejected }
 	switch {
-	case c.suspicionStands(e):
+	case j.suspicionStands():
 		return cluster.OutageUnreachable
-	case c.awaitsLostStandby(e):
+	case j.awaitsLostStandby():
 		return cluster.OutageCommitsWait
-	case slices.ContainsFunc(e.currentProxies(), isRejected) && !c.servesClients(e):
+	case slices.ContainsFunc(j.evidence.currentProxies(), isRejected) && !j.servesClients():
 		return cluster.OutageNotReady
 	}
 	return cluster.NoOutage
@@ -44,47 +44,51 @@ func (c *Cluster) outageWithoutKeeper(e evidence) cluster.Outage {
 
 // awaitsLostStandby reports whether commits wait for a standby, as far as that is known without the master's keeper. A
 // standby whose keeper is silent too has as long as one that restarts.
-func (c *Cluster) awaitsLostStandby(e evidence) bool {
-	spec := c.Master.DB.Spec
-	listed := c.Select(func(m *Member) bool { return slices.Contains(spec.SynchronousStandbys, m.UID) })
-	isLeftRunning := func(m *Member) bool { return c.Detector.State.Paused && m.Keeper.Info.Stopping }
+func (j *Judge) awaitsLostStandby() bool {
+	spec := j.Master.DB.Spec
+	listed := j.Select(func(m *Member) bool { return slices.Contains(spec.SynchronousStandbys, m.UID) })
+	isLeftRunning := func(m *Member) bool { return j.Detector.State.Paused && m.Keeper.Info.Stopping }
 	isSilent := func(m *Member) bool {
-		return !m.Liveness.Reports() && c.Timer.Expired(c.restartDeadline(m.Keeper.HeartbeatAt))
+		return !m.Liveness.Reports() && j.Timer.Expired(j.restartDeadline(m.Keeper.HeartbeatAt))
 	}
 
 	switch {
-	case !c.Synchronous(), slices.ContainsFunc(listed, isLeftRunning):
+	case !j.Synchronous(), slices.ContainsFunc(listed, isLeftRunning):
 		return false
 	case len(spec.ExternalSynchronousStandbys) > 0:
 		return true
 	}
-	return c.commitsMayWait(e) || slices.ContainsFunc(listed, isSilent)
+	return j.commitsMayWait() || slices.ContainsFunc(listed, isSilent)
 }
 
-// NeedsOperator reports whether no process can end the outage. v is the result of Judge.
-func (c *Cluster) NeedsOperator(o cluster.Outage, v Verdict) bool {
-	reports := c.Master.Liveness.Reports()
-	isAboutToBeRouted := o == cluster.OutageFenced && reports && c.Master.ReportedHealthy() && v.Failure == ""
+// NeedsOperator reports whether no process can end the outage. v is the result of [Judge.Verdict].
+func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
+	reports := j.Master.Liveness.Reports()
+	isAboutToBeRouted := o == cluster.OutageFenced && reports && j.Master.ReportedHealthy() && v.Failure == ""
 	recoversInPlace := o == cluster.OutageNotReady || v.Tolerated == RepeatedCrashes
+
+	// These outages end when the delay of their trigger has passed.
+	awaitsReachabilityTrigger := o == cluster.OutageUnreachable && (j.isOn(LostByAll) || j.isOn(LostByProxies))
+	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Keeper.DiskUnwritable.Active && j.isOn(DiskUnwritable)
 
 	switch {
 	case o == cluster.NoOutage, o == cluster.OutageNotEnabled, isAboutToBeRouted:
 		return false
-	case o == cluster.OutageCommitsWait && reports && c.expectsSyncStandbys():
+	case o == cluster.OutageCommitsWait && reports && j.expectsSyncStandbys():
 		return false
-	case o == cluster.OutageNoProxy, c.Detector.State.Paused:
+	case o == cluster.OutageNoProxy, j.Detector.State.Paused:
 		return true
-	case v.Move != "", c.Detector.Records.Switchover.HoldsClients():
+	case v.Move != "", j.Detector.Records.Switchover.HoldsClients():
 		return false
 	case o == cluster.OutageCommitsWait && v.Delay == ServesWithoutKeeper: // no successor could commit either
 		return true
 	case v.Failure != "":
-		return len(c.Candidates()) == 0 && !c.AwaitsCatchUp()
+		return len(j.Candidates()) == 0 && !AwaitsCatchUp(j.Cluster)
 	case v.Tolerated != "" && !recoversInPlace:
 		return true
-	case !reports, o == cluster.OutageUnreachable: // the master is replaced if this lasts
-		return len(c.Successors()) == 0
-	case o == cluster.OutageCommitsFail && c.Master.Keeper.DiskUnwritable.Active: // the trigger's delay has not ended
+	case !reports, awaitsReachabilityTrigger: // the master is replaced if this lasts
+		return len(j.Successors()) == 0
+	case awaitsDiskTrigger:
 		return false
 	}
 	return o != cluster.OutageFenced && o != cluster.OutageNotReady
@@ -92,15 +96,15 @@ func (c *Cluster) NeedsOperator(o cluster.Outage, v Verdict) bool {
 
 // expectsSyncStandbys reports whether enough keepers run for minSynchronousStandbys. During a pause they start no
 // standby, and get no new one.
-func (c *Cluster) expectsSyncStandbys() bool {
-	required := int(c.Settings.MinSynchronousStandbys)
-	if c.Detector.State.Paused {
-		return len(c.possibleSyncStandbys()) >= required
+func (j *Judge) expectsSyncStandbys() bool {
+	required := int(j.Settings.MinSynchronousStandbys)
+	if j.Detector.State.Paused {
+		return len(j.possibleSyncStandbys()) >= required
 	}
 
 	var running int
-	for uid, k := range c.Data.Keepers {
-		if uid != c.Master.KeeperUID && canBeSynchronous(k) && c.Detector.Keeper(uid).Reports() {
+	for uid, k := range j.Data.Keepers {
+		if uid != j.Master.KeeperUID && CanBeSynchronous(k) && j.Detector.Keeper(uid).Reports() {
 			running++
 		}
 	}

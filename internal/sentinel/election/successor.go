@@ -30,74 +30,74 @@ const (
 )
 
 // outageWith returns what clients must expect if m replaces the master by that method.
-func (c *Cluster) outageWith(e evidence, m *Member, by method) expectedOutage {
-	standbys := slices.DeleteFunc(c.possibleSyncStandbys(), func(other *Member) bool { return other == m })
-	if by == bySwitchover && c.Master.CanBeSynchronous {
-		standbys = append(standbys, c.Master)
+func (j *Judge) outageWith(m *Member, by method) expectedOutage {
+	standbys := slices.DeleteFunc(j.possibleSyncStandbys(), func(other *Member) bool { return other == m })
+	if by == bySwitchover && j.Master.CanBeSynchronous {
+		standbys = append(standbys, j.Master)
 	}
-	caughtUp := slices.DeleteFunc(slices.Clone(standbys), func(other *Member) bool { return other.isFarBehind(m) })
+	caughtUp := slices.DeleteFunc(slices.Clone(standbys), func(other *Member) bool { return isFarBehind(other, m) })
 
 	// A new master lists the standbys that it has, even if there is no minimum (protocol.md S10).
 	var required, awaited int
-	if c.Settings.Synchronous() {
-		required = int(c.Settings.MinSynchronousStandbys)
+	if j.Settings.Synchronous() {
+		required = int(j.Settings.MinSynchronousStandbys)
 		awaited = max(required, min(1, len(standbys)))
 	}
 
 	switch {
-	case !m.Liveness.Reports() || !m.Running() || c.proxiesReachNoStandby():
+	case !m.Liveness.Reports() || !m.Running() || j.proxiesReachNoStandby():
 		return noService
-	case by == bySwitchover && e.hasLostMaster(m.UID): // it would not get the last WAL
+	case by == bySwitchover && j.evidence.hasLostMaster(m.UID): // it would not get the last WAL
 		return noService
 	case m.Keeper.DiskUnwritable.Active || len(standbys) < required:
 		return noCommits
 	case m.WithholdsGrants:
 		return uncertain
-	case m.isFarBehind(m) || len(caughtUp) < awaited:
+	case isFarBehind(m, m) || len(caughtUp) < awaited:
 		return catchUp
 	}
 	return promotion
 }
 
 // CouldServe reports whether m would serve clients sooner than the master for which the verdict has a Move.
-func (c *Cluster) CouldServe(m *Member) bool {
-	return c.outageWith(c.gatherEvidence(), m, bySwitchover) < uncertain
+func (j *Judge) CouldServe(m *Member) bool {
+	return j.outageWith(m, bySwitchover) < uncertain
 }
 
 // contenders returns the members that could replace the master by that method.
-func (c *Cluster) contenders(by method) []*Member {
+func (j *Judge) contenders(by method) []*Member {
 	switch by {
 	case bySwitchover:
 		// A target need not be eligible yet, because the switchover waits for its replay.
-		return c.Select(func(m *Member) bool { return m.IsStandby && m.CanBeMaster && (m.InSync || !c.Synchronous()) })
+		return j.Select(func(m *Member) bool { return m.IsStandby && m.CanBeMaster && (m.InSync || !j.Synchronous()) })
 	case byLosslessFailover:
-		return slices.DeleteFunc(c.Candidates(), func(m *Member) bool {
-			mayFailLikeMaster := c.Master.Keeper.DiskUnwritable.Active && m.Keeper.DiskDegraded.Active
-			return mayFailLikeMaster || (!c.Synchronous() && !c.receivesWAL(m))
+		return slices.DeleteFunc(j.Candidates(), func(m *Member) bool {
+			mayFailLikeMaster := j.Master.Keeper.DiskUnwritable.Active && m.Keeper.DiskDegraded.Active
+			return mayFailLikeMaster || (!j.Synchronous() && !j.receivesWAL(m))
 		})
 	}
-	return c.Candidates()
+	return j.Candidates()
 }
 
 // receivesWAL reports whether m can be expected to get the rest of the master's WAL. A master that keeps crashing has
 // no lasting connections, but each of its recoveries writes WAL.
-func (c *Cluster) receivesWAL(m *Member) bool {
-	if c.crashedDespiteSwitchover() {
-		return c.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= c.Settings.FailInterval.Duration
+func (j *Judge) receivesWAL(m *Member) bool {
+	if j.crashedDespiteSwitchover() {
+		return j.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= j.Settings.FailInterval.Duration
 	}
 	return m.Streaming && !m.Observed.Missing.Active && m.Flush.State != cluster.Stalled
 }
 
 // possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.
-func (c *Cluster) possibleSyncStandbys() []*Member {
-	return slices.DeleteFunc(slices.Concat(c.Standbys(Ready), c.Standbys(Converging)), func(m *Member) bool {
+func (j *Judge) possibleSyncStandbys() []*Member {
+	return slices.DeleteFunc(slices.Concat(j.Standbys(Ready), j.Standbys(Converging)), func(m *Member) bool {
 		return !m.CanBeSynchronous || !m.Liveness.Reports() || !m.Running() || m.Keeper.DiskUnwritable.Active
 	})
 }
 
 // isFarBehind reports whether m must receive or replay much WAL until it has replayed all that successor has. Before
 // that it can neither be promoted, nor confirm a commit on the next timeline (protocol.md K5).
-func (m *Member) isFarBehind(successor *Member) bool {
+func isFarBehind(m, successor *Member) bool {
 	replayed := m.ReplayPosition
 	if m.Legacy { // it reports no other position
 		replayed = m.Position
@@ -107,9 +107,9 @@ func (m *Member) isFarBehind(successor *Member) bool {
 
 // proxiesReachNoStandby reports whether no further change of master could serve clients either. Missing grants prove
 // that only if the peer ports are known to be open: the master's keeper grants, or all keepers did within a minute.
-func (c *Cluster) proxiesReachNoStandby() bool {
+func (j *Judge) proxiesReachNoStandby() bool {
 	hasShortLease := func(p cluster.ProxyInfo) bool { return p.LeaseMode == cluster.LeaseShort }
-	portsAreOpen := !c.Master.WithholdsGrants || len(c.Detector.ProxiesReporting(hasShortLease)) > 0
-	isReached := func(m *Member) bool { return m != c.Master && !m.WithholdsGrants }
-	return portsAreOpen && !slices.ContainsFunc(c.Members, isReached)
+	portsAreOpen := !j.Master.WithholdsGrants || len(j.Detector.ProxiesReporting(hasShortLease)) > 0
+	isReached := func(m *Member) bool { return m != j.Master && !m.WithholdsGrants }
+	return portsAreOpen && !slices.ContainsFunc(j.Members, isReached)
 }

@@ -53,11 +53,12 @@ type Verdict struct {
 	// Failure is why a failover must replace the master. Delay, unless "", is why it doesn't start yet.
 	Failure Cause
 	Delay   Delay
-	// Successors, unless nil, are the only candidates whose election helps. The master could continue, so the winner
-	// must have all its commits.
-	Successors []*Member
+	// Candidates are the members that the failover may elect, the best first.
+	Candidates []*Member
+	// Lossless is true if the master could continue, so the winner must have all of its commits.
+	Lossless bool
 
-	// Move is why a switchover should replace the master. Its target must pass [Cluster.CouldServe].
+	// Move is why a switchover should replace the master. Its target must pass [Judge.CouldServe].
 	Move Cause
 
 	// Cooldown, unless "", is the cooldown that the failover or the switchover starts.
@@ -83,7 +84,9 @@ const (
 
 // trigger is one rule for replacing the master. It applies when its symptom has lasted for its delay.
 type trigger struct {
-	cause   Cause
+	cause Cause
+	// off is true if the cluster spec turns the trigger off.
+	off     bool
 	symptom detector.Condition
 	delay   time.Duration
 	// outage is what clients must expect if the master stays. A successor must do better, unless it is unconditional.
@@ -92,49 +95,50 @@ type trigger struct {
 	cooldown cluster.CooldownCause
 }
 
-// triggers returns the rules for replacing the master, in the order of their precedence (protocol.md F2).
-func (c *Cluster) triggers(e evidence) []trigger {
-	master, failInterval := c.Master, c.Settings.FailInterval.Duration
-	fast := c.Settings.FastFailover && c.Synchronous()
+// triggerTable returns the rules for replacing the master, in the order of their precedence (protocol.md F2).
+func (j *Judge) triggerTable() []trigger {
+	master, failInterval := j.Master, j.Settings.FailInterval.Duration
+	fast := j.Settings.FastFailover && j.Synchronous()
 
 	// Reports that a master can't be reached may be from before its restart, so they count from healthySince.
 	up := master.ReportedHealthy() && master.Keeper.Info.Downtime == ""
 	healthySince := master.Observed.Failing.Since // if it is up, this is when its last failure ended
-	noProxyReaches := up && e.noProxyReaches().Active
-	unreachableSince := max(healthySince, e.noProxyReaches().Since)
-	idle := !c.writesForProxies()
-	preparing := c.Detector.Records.Switchover != nil // its checkpoint writes WAL
-	rolledBack := c.Data.Cluster.Status.InCooldown(cluster.CooldownRollback, c.Timer.Wall)
+	noProxyReaches := up && j.evidence.noProxyReaches().Active
+	unreachableSince := max(healthySince, j.evidence.noProxyReaches().Since)
+	idle := !j.writesForProxies()
+	preparing := j.Detector.Records.Switchover != nil // its checkpoint writes WAL
+	rolledBack := j.Data.Cluster.Status.InCooldown(cluster.CooldownRollback, j.Timer.Wall)
 
 	return []trigger{
 		{
-			cause:   Cause("the master's " + c.Detector.Diagnose(master.DB)),
+			cause:   Cause("the master's " + j.Detector.Diagnose(master.DB)),
 			symptom: when(!master.Healthy), // the detector has applied failInterval
 			outage:  unconditional,
 		},
 		{
-			cause:   c.suspicion(),
-			symptom: when(!c.Routed() && c.MasterSuspected()),
+			cause:   j.suspicion(),
+			symptom: when(!j.Routed() && j.MasterSuspected()),
 			outage:  unconditional,
 		},
 		{
-			cause:   c.suspicion(),
-			symptom: when(c.suspicionStands(e)),
+			cause:   j.suspicion(),
+			symptom: when(j.suspicionStands()),
 			outage:  noCommits,
 		},
 		{
 			cause:   LostWAL,
-			symptom: when(c.MasterLostCommits()),
+			symptom: when(j.MasterLostCommits()),
 			outage:  unconditional,
 		},
 		{
 			cause:   NotPromoted,
-			symptom: when(master.ConvergenceTimedOut && (!c.Routed() || master.DB.Status.CurrentGeneration == 0)),
+			symptom: when(master.ConvergenceTimedOut && (!j.Routed() || master.DB.Status.CurrentGeneration == 0)),
 			outage:  unconditional,
 		},
 		{
 			cause:    Crashed,
-			symptom:  since(e.keeper.since, fast && e.keeper.finding == crashed),
+			off:      !fast,
+			symptom:  since(j.evidence.keeper.since, j.evidence.keeper.finding == crashed),
 			delay:    crashRecoveryTimeout,
 			outage:   crashRecovery,
 			method:   byLosslessFailover,
@@ -142,20 +146,21 @@ func (c *Cluster) triggers(e evidence) []trigger {
 		},
 		{
 			cause:   DiskUnwritable,
-			symptom: since(e.keeper.since, up && e.keeper.finding == unwritable && !c.diskIsOnlySlow()),
+			symptom: since(j.evidence.keeper.since, up && j.evidence.keeper.finding == unwritable && !j.diskIsOnlySlow()),
 			delay:   failInterval / 3,
 			outage:  noCommits,
 			method:  byLosslessFailover,
 		},
 		{
 			cause:   LostByStandbys,
-			symptom: since(healthySince, up && fast && c.lacksStandbys(e)),
-			delay:   c.Settings.EffectiveSilenceTimeout(),
+			off:     !fast,
+			symptom: since(healthySince, up && j.lacksStandbys()),
+			delay:   j.Settings.EffectiveSilenceTimeout(),
 			outage:  noCommits,
 		},
 		{
 			cause:   LostByAll,
-			symptom: since(unreachableSince, noProxyReaches && idle && c.allCandidatesLostMaster(e)),
+			symptom: since(unreachableSince, noProxyReaches && idle && j.allCandidatesLostMaster()),
 			delay:   failInterval,
 			outage:  noService,
 		},
@@ -169,7 +174,7 @@ func (c *Cluster) triggers(e evidence) []trigger {
 		},
 		{
 			cause:    CrashLoop,
-			symptom:  when(c.crashedDespiteSwitchover()),
+			symptom:  when(j.crashedDespiteSwitchover()),
 			outage:   uncertain,
 			method:   byLosslessFailover,
 			cooldown: cluster.CooldownCrashes,
@@ -184,6 +189,11 @@ func (c *Cluster) triggers(e evidence) []trigger {
 	}
 }
 
+// isOn reports whether the cluster spec leaves a trigger with that cause on.
+func (j *Judge) isOn(cause Cause) bool {
+	return slices.ContainsFunc(j.triggers, func(t trigger) bool { return t.cause == cause })
+}
+
 // when returns the symptom of a trigger without a delay.
 func when(present bool) detector.Condition { return detector.Condition{Active: present} }
 
@@ -192,20 +202,18 @@ func since(start mono.Time, present bool) detector.Condition {
 	return detector.Condition{Active: present, Since: start}
 }
 
-// Judge decides whether the master is replaced: by the first trigger that applies, if that helps.
-func (c *Cluster) Judge() Verdict {
-	e := c.gatherEvidence()
-
+// Verdict decides whether the master is replaced: by the first trigger that applies, if that helps.
+func (j *Judge) Verdict() Verdict {
 	var kept Verdict
-	if c.Detector.Suspected(c.Master.DB) && !c.suspicionStands(e) {
-		kept = Verdict{Tolerated: c.suspicion(), WhyTolerated: ServiceClaimed}
+	if j.Detector.Suspected(j.Master.DB) && !j.suspicionStands() {
+		kept = Verdict{Tolerated: j.suspicion(), WhyTolerated: ServiceClaimed}
 	}
-	for _, t := range c.triggers(e) {
-		if !t.symptom.HeldFor(t.delay, c.Timer) {
+	for _, t := range j.triggers {
+		if !t.symptom.HeldFor(t.delay, j.Timer) {
 			continue
 		}
 
-		v := c.apply(e, t)
+		v := j.apply(t)
 		if v.Tolerated == "" {
 			return v
 		}
@@ -217,142 +225,142 @@ func (c *Cluster) Judge() Verdict {
 }
 
 // apply returns the verdict of a trigger that applies.
-func (c *Cluster) apply(e evidence, t trigger) Verdict {
-	successors := slices.DeleteFunc(c.contenders(t.method), func(m *Member) bool {
-		return c.outageWith(e, m, t.method) >= t.outage
+func (j *Judge) apply(t trigger) Verdict {
+	successors := slices.DeleteFunc(j.contenders(t.method), func(m *Member) bool {
+		return j.outageWith(m, t.method) >= t.outage
 	})
 
 	switch {
 	case t.outage == unconditional:
-		return Verdict{Failure: t.cause, Delay: c.delay(e)}
-	case c.Data.Cluster.Status.InCooldown(t.cooldown, c.Timer.Wall):
+		return Verdict{Failure: t.cause, Delay: j.delay(), Candidates: j.Candidates()}
+	case j.Data.Cluster.Status.InCooldown(t.cooldown, j.Timer.Wall):
 		return Verdict{Tolerated: t.cause, WhyTolerated: InCooldown}
 	case len(successors) == 0:
 		return Verdict{Tolerated: t.cause, WhyTolerated: NoBetterSuccessor}
 	case t.method == bySwitchover:
 		return Verdict{Move: t.cause, Cooldown: t.cooldown}
 	case t.method == byLosslessFailover:
-		return Verdict{Failure: t.cause, Successors: successors, Cooldown: t.cooldown}
+		return Verdict{Failure: t.cause, Candidates: successors, Lossless: true, Cooldown: t.cooldown}
 	}
-	return Verdict{Failure: t.cause, Cooldown: t.cooldown}
+	return Verdict{Failure: t.cause, Candidates: j.Candidates(), Cooldown: t.cooldown}
 }
 
 // delay returns why an unconditional failover doesn't start yet, or "".
-func (c *Cluster) delay(e evidence) Delay {
-	master := c.Master
-	cause := c.Detector.Diagnose(master.DB)
+func (j *Judge) delay() Delay {
+	master := j.Master
+	cause := j.Detector.Diagnose(master.DB)
 
 	switch {
 	case master.Healthy: // it has no diagnosis
-	case !c.Routed() || c.suspicionStands(e) || c.MasterLostCommits(): // it serves no clients
-	case cause == detector.KeeperSilent && c.servesClients(e):
+	case !j.Routed() || j.suspicionStands() || j.MasterLostCommits(): // it serves no clients
+	case cause == detector.KeeperSilent && j.servesClients():
 		return ServesWithoutKeeper
 	case cause == detector.KeeperSilent:
 		// Another leader that has timed the silence may have had evidence of service.
-		if master.Liveness == detector.FailedEarlier || !slices.ContainsFunc(c.Candidates(), c.outlivedMaster) {
-			return c.lackOfCandidate()
+		if master.Liveness == detector.FailedEarlier || !slices.ContainsFunc(j.Candidates(), j.outlivedMaster) {
+			return j.lackOfCandidate()
 		}
 	case cause == detector.Unresponsive || cause == detector.ConnectionsStall:
-		if !c.Timer.Expired(c.newSampleDeadline()) {
+		if !j.Timer.Expired(j.newSampleDeadline()) {
 			return AwaitingRecovery
 		}
 	}
 
-	if !c.hasReportingCandidate() {
-		return c.lackOfCandidate()
+	if !j.HasReportingCandidate() {
+		return j.lackOfCandidate()
 	}
 	return ""
 }
 
 // lackOfCandidate returns the delay of a failover for which no candidate is available.
-func (c *Cluster) lackOfCandidate() Delay {
-	if len(c.Candidates()) == 0 {
+func (j *Judge) lackOfCandidate() Delay {
+	if len(j.Candidates()) == 0 {
 		return NoCandidate
 	}
 	return AwaitingCandidate
 }
 
 // verdictDeadlines returns the deadlines of this file.
-func (c *Cluster) verdictDeadlines(e evidence) []mono.Time {
-	deadlines := []mono.Time{c.newSampleDeadline(), c.crashExpiry()}
-	for _, t := range c.triggers(e) {
+func (j *Judge) verdictDeadlines() []mono.Time {
+	deadlines := []mono.Time{j.newSampleDeadline(), j.crashExpiry()}
+	for _, t := range j.triggers {
 		deadlines = append(deadlines, t.symptom.Deadline(t.delay))
 	}
-	for _, m := range c.Members {
-		deadlines = append(deadlines, c.commonSilenceDeadline(m))
+	for _, m := range j.Members {
+		deadlines = append(deadlines, j.commonSilenceDeadline(m))
 	}
 	return deadlines
 }
 
 // suspicion returns the cause of a master that is suspected.
-func (c *Cluster) suspicion() Cause {
-	return Cause(detector.DescribeSuspicion(c.Detector.State.Suspicion.Cause))
+func (j *Judge) suspicion() Cause {
+	return Cause(detector.DescribeSuspicion(j.Detector.State.Suspicion.Cause))
 }
 
 // suspicionStands reports whether the master is suspected, and no proxy without the store claims to be served. Such a
 // proxy can't refute the suspicion. That matters where a needless failover loses commits.
-func (c *Cluster) suspicionStands(e evidence) bool {
-	return c.Detector.Suspected(c.Master.DB) && (c.Synchronous() || !e.servedWithoutStore)
+func (j *Judge) suspicionStands() bool {
+	return j.Detector.Suspected(j.Master.DB) && (j.Synchronous() || !j.evidence.servedWithoutStore)
 }
 
 // crashedDespiteSwitchover reports whether the master has just crashed again, although a switchover was due for its
 // earlier crashes. A switchover needs a master that stays up from its checkpoint until its shutdown.
-func (c *Cluster) crashedDespiteSwitchover() bool {
-	crashes := c.Master.Observed.Crashes
-	wasInCooldown := c.Data.Cluster.Status.InCooldown(cluster.CooldownCrashes, c.Timer.WallAt(crashes.Since))
-	isRecent := c.Master.Observed.Recovering.Active || !c.Timer.Expired(c.crashExpiry())
+func (j *Judge) crashedDespiteSwitchover() bool {
+	crashes := j.Master.Observed.Crashes
+	wasInCooldown := j.Data.Cluster.Status.InCooldown(cluster.CooldownCrashes, j.Timer.WallAt(crashes.Since))
+	isRecent := j.Master.Observed.Recovering.Active || !j.Timer.Expired(j.crashExpiry())
 	return crashes.Value > cluster.RepeatedCrashes && !wasInCooldown && isRecent
 }
 
 // crashExpiry returns until when the master's last crash counts as recent, once it has recovered.
-func (c *Cluster) crashExpiry() mono.Time {
-	observed := c.Master.Observed
-	return max(observed.Crashes.Since, observed.Recovering.Since).Add(c.Settings.FailInterval.Duration)
+func (j *Judge) crashExpiry() mono.Time {
+	observed := j.Master.Observed
+	return max(observed.Crashes.Since, observed.Recovering.Since).Add(j.Settings.FailInterval.Duration)
 }
 
 // diskIsOnlySlow reports whether a write to a disk of the master doesn't return, but new WAL is still written.
-func (c *Cluster) diskIsOnlySlow() bool {
+func (j *Judge) diskIsOnlySlow() bool {
 	hangs := func(disk cluster.DegradedDisk) bool { return disk.State == cluster.DiskStalled }
-	return slices.ContainsFunc(c.Master.Keeper.Info.DegradedDisks, hangs) && c.writesWAL()
+	return slices.ContainsFunc(j.Master.Keeper.Info.DegradedDisks, hangs) && j.WritesWAL()
 }
 
 // lacksStandbys reports whether commits wait for a standby that has lost the master, and no change of the list helps.
-func (c *Cluster) lacksStandbys(e evidence) bool {
-	remaining := len(slices.DeleteFunc(c.possibleSyncStandbys(), func(m *Member) bool { return e.hasLostMaster(m.UID) }))
-	isolated := remaining == 0 && e.noProxyReaches().Active
-	tooFew := remaining < int(c.Settings.MinSynchronousStandbys)
-	return (tooFew || isolated) && slices.ContainsFunc(c.Master.DB.Spec.SynchronousStandbys, e.hasLostMaster)
+func (j *Judge) lacksStandbys() bool {
+	remaining := len(slices.DeleteFunc(j.possibleSyncStandbys(), func(m *Member) bool { return j.evidence.hasLostMaster(m.UID) }))
+	isolated := remaining == 0 && j.evidence.noProxyReaches().Active
+	tooFew := remaining < int(j.Settings.MinSynchronousStandbys)
+	return (tooFew || isolated) && slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.hasLostMaster)
 }
 
 // allCandidatesLostMaster reports whether no candidate could be the target of a switchover.
-func (c *Cluster) allCandidatesLostMaster(e evidence) bool {
-	return !slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return !e.hasLostMaster(m.UID) })
+func (j *Judge) allCandidatesLostMaster() bool {
+	return !slices.ContainsFunc(j.Candidates(), func(m *Member) bool { return !j.evidence.hasLostMaster(m.UID) })
 }
 
 // outlivedMaster reports whether the keeper of m has kept reporting while that of the master has not. Otherwise the
 // cause of the silence may be common to both, and end for the master's keeper in a moment.
-func (c *Cluster) outlivedMaster(m *Member) bool {
-	silentSince := c.Master.Keeper.HeartbeatAt
-	reportedSince := m.Keeper.HeartbeatAt.Sub(silentSince) > c.Detector.State.Store.MaxHeartbeatGap(c.Settings)
-	return m.Liveness.Reports() && reportedSince && c.Timer.Expired(c.commonSilenceDeadline(m))
+func (j *Judge) outlivedMaster(m *Member) bool {
+	silentSince := j.Master.Keeper.HeartbeatAt
+	reportedSince := m.Keeper.HeartbeatAt.Sub(silentSince) > j.Detector.State.Store.MaxHeartbeatGap(j.Settings)
+	return m.Liveness.Reports() && reportedSince && j.Timer.Expired(j.commonSilenceDeadline(m))
 }
 
 // commonSilenceDeadline returns when the keeper of m will have reported for failInterval since a silence of its own. It
 // is zero if there was none.
-func (c *Cluster) commonSilenceDeadline(m *Member) mono.Time {
+func (j *Judge) commonSilenceDeadline(m *Member) mono.Time {
 	if m.Keeper.ResumedAt.IsZero() {
 		return 0
 	}
-	return m.Keeper.ResumedAt.Add(c.Settings.FailInterval.Duration)
+	return m.Keeper.ResumedAt.Add(j.Settings.FailInterval.Duration)
 }
 
 // newSampleDeadline returns until when the master's keeper may report an unhealthy instance only because it was
 // suspended, and has not taken a new sample yet. It is zero if the keeper has never been silent.
-func (c *Cluster) newSampleDeadline() mono.Time {
-	resumedAt := c.Master.Keeper.ResumedAt
+func (j *Judge) newSampleDeadline() mono.Time {
+	resumedAt := j.Master.Keeper.ResumedAt
 	if resumedAt.IsZero() {
 		return 0
 	}
-	return max(resumedAt.Add(c.Detector.State.Store.MaxHeartbeatGap(c.Settings)),
-		min(resumedAt, c.Master.Observed.Failing.Since).Add(c.Settings.FailInterval.Duration))
+	return max(resumedAt.Add(j.Detector.State.Store.MaxHeartbeatGap(j.Settings)),
+		min(resumedAt, j.Master.Observed.Failing.Since).Add(j.Settings.FailInterval.Duration))
 }

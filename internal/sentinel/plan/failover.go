@@ -14,7 +14,8 @@ import (
 // failOver takes the next step to replace a failed master: fence the proxies, wait until all are
 // fenced, elect. The order is the same for every failure, because even a backend of a dead master may
 // still acknowledge a commit (protocol.md S2).
-func failOver(d *draft, c *election.Cluster, verdict election.Verdict) {
+func failOver(d *draft, j *election.Judge, verdict election.Verdict) {
+	c := j.Cluster
 	master, why := c.Master, string(verdict.Failure)
 	switch {
 	case len(c.Candidates()) == 0:
@@ -28,11 +29,11 @@ func failOver(d *draft, c *election.Cluster, verdict election.Verdict) {
 	case !c.Fenced():
 		fence(d, "the master on keeper "+master.KeeperUID+" has failed: "+why)
 		failed := master.Event(event.MasterFailed, why)
-		failed.Evidence = c.FailureEvidence()
+		failed.Evidence = j.FailureEvidence()
 		d.emit(failed)
 
 	case awaitFence(d, c):
-		winner, waiting := c.Choose(verdict)
+		winner, waiting := election.Choose(c, verdict.Candidates, verdict.Lossless)
 		d.wait(waiting...)
 		if winner != nil {
 			recordMasterDeath(d, master)
@@ -69,14 +70,14 @@ func restoreRoute(d *draft, c *election.Cluster) {
 }
 
 func reportNoCandidates(d *draft, c *election.Cluster, why string) {
-	if c.AwaitsCatchUp() {
+	if election.AwaitsCatchUp(c) {
 		d.wait(c.Master.Notice(event.Info, "waiting for a standby to catch up with the failed master", why))
 		return
 	}
 
 	d.irreplaceable = true
-	loss, remedy := c.LastResort()
-	problem := c.Master.Event(event.NoEligibleMasters, why+"; "+c.ExplainNoCandidates()+loss)
+	loss, remedy := election.LastResort(c)
+	problem := c.Master.Event(event.NoEligibleMasters, why+"; "+election.ExplainNoCandidates(c)+loss)
 	problem.Remedy = remedy
 	d.wait(problem)
 }
@@ -87,7 +88,7 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 	elected := winner.Event(event.MasterElected, fmt.Sprintf(
 		"replaces keeper %s (%s); position %s, the old master's last known position %s",
 		old.KeeperUID, why, winner.Position, c.LastKnownPosition()))
-	elected.Evidence = c.Evidence(winner)
+	elected.Evidence = election.Summarize(c, winner)
 	d.emit(elected)
 
 	record := &cluster.ElectionRecord{

@@ -9,10 +9,12 @@ import (
 	"stolon/internal/sentinel/fixture"
 )
 
+func verdictOf(d *draft) election.Verdict { return election.NewJudge(d.members()).Verdict() }
+
 func TestMasterFailure(t *testing.T) {
 	notApplied := fixture.All(fixture.Converging("m"), fixture.After(10*time.Hour), fixture.RoutedTo("m"))
 
-	p := check(t, func(d *draft) bool { return d.members().Judge().Failure != "" })
+	p := check(t, func(d *draft) bool { return verdictOf(d).Failure != "" })
 	p.False("healthy")
 	p.True("unhealthy", fixture.Unhealthy("m"))
 	p.True("suspected", fixture.Suspected("m"))
@@ -44,7 +46,7 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 		{stopped, "the master's PostgreSQL does not answer"},
 		{fixture.NoReport("m"), "the master's PostgreSQL does not answer"},
 	} {
-		if got := draftOf(fixture.New(fixture.Unhealthy("m"), tt.edit)).members().Judge().Failure; got != tt.want {
+		if got := verdictOf(draftOf(fixture.New(fixture.Unhealthy("m"), tt.edit))).Failure; got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
 	}

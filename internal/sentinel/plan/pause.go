@@ -64,7 +64,8 @@ func reconcilePaused(d *draft) {
 		return
 	}
 
-	c, verdict := assess(d)
+	j, verdict := assess(d)
+	c := j.Cluster
 	if verdict.Failure != "" {
 		d.wait(c.Master.Notice(event.Warning, "the master is not replaced while the cluster is paused",
 			string(verdict.Failure)+`; after "stolonctl resume" its keeper starts it, or another master is elected`))

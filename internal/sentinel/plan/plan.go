@@ -125,15 +125,16 @@ func reconcile(d *draft) {
 		return
 	}
 
-	c, verdict := assess(d)
-	if advanceSwitchover(d, c, verdict) {
+	j, verdict := assess(d)
+	c := j.Cluster
+	if advanceSwitchover(d, j, verdict) {
 		clearForceFail(d, c.Master.DB)
 		return
 	}
 
 	if verdict.Failure != "" {
 		wasRouted := c.Routed() // one write changes the route only once
-		failOver(d, c, verdict)
+		failOver(d, j, verdict)
 		if wasRouted && d.data.IsMasterRouted() {
 			updateEnabledProxies(d) // PostgreSQL may still serve, also the clients of a new proxy
 		}
@@ -149,14 +150,14 @@ func reconcile(d *draft) {
 }
 
 // assess records the WAL positions, judges the master, and reports the problems that no step resolves.
-func assess(d *draft) (*election.Cluster, election.Verdict) {
+func assess(d *draft) (*election.Judge, election.Verdict) {
 	recordWALProgress(d)
 	reportProxyProblems(d)
 
-	c := d.members()
-	verdict := judge(d, c)
-	if verdict.Failure == "" && c.Master.ConvergenceTimedOut {
-		d.wait(c.Master.Event(event.MasterNotConverged, ""))
+	j := election.NewJudge(d.members())
+	verdict := feasibleVerdict(d, j)
+	if verdict.Failure == "" && j.Master.ConvergenceTimedOut {
+		d.wait(j.Master.Event(event.MasterNotConverged, ""))
 	}
-	return c, verdict
+	return j, verdict
 }

@@ -6,11 +6,11 @@ import (
 	"stolon/internal/sentinel/switchover"
 )
 
-// judge returns the verdict about the master. It has a Move only if a switchover is in progress or can start, so that
-// the leader announces no change of master that it doesn't make (protocol.md F4).
-func judge(d *draft, c *election.Cluster) election.Verdict {
-	verdict := c.Judge()
-	if verdict.Move != "" && d.records.Switchover == nil && switchover.AutomaticTarget(c) == nil {
+// feasibleVerdict returns the verdict about the master. It has a Move only if a switchover is in progress or can start,
+// so that the leader announces no change of master that it doesn't make (protocol.md F4).
+func feasibleVerdict(d *draft, j *election.Judge) election.Verdict {
+	verdict := j.Verdict()
+	if verdict.Move != "" && d.records.Switchover == nil && switchover.AutomaticTarget(j) == nil {
 		return election.Verdict{Tolerated: verdict.Move, WhyTolerated: election.NoSwitchover}
 	}
 	return verdict
@@ -18,12 +18,13 @@ func judge(d *draft, c *election.Cluster) election.Verdict {
 
 // advanceSwitchover applies the next step of a switchover. It reports whether the pass must change
 // nothing else.
-func advanceSwitchover(d *draft, c *election.Cluster, verdict election.Verdict) bool {
+func advanceSwitchover(d *draft, j *election.Judge, verdict election.Verdict) bool {
+	c := j.Cluster
 	if u := d.data.Upgrade(); u.In(cluster.UpgradeStopping) {
-		return stopForUpgrade(d, c, verdict, u)
+		return stopForUpgrade(d, j, verdict, u)
 	}
 
-	step := switchover.Advance(switchover.Input{Cluster: c, Records: d.records, Verdict: verdict, NewUID: d.in.NewUID})
+	step := switchover.Advance(switchover.Input{Judge: j, Records: d.records, Verdict: verdict, NewUID: d.in.NewUID})
 	adoptStep(d, step)
 
 	switch step.Action {

@@ -170,12 +170,12 @@ func keeperNotes(d *draft, u *cluster.Upgrade) (notes []string) {
 
 // stopForUpgrade replaces advanceSwitchover in the phase UpgradeStopping. It runs a switchover to the best standby for
 // a request that exists only here, and has pg_upgrade run where that would elect its target (protocol.md U1).
-func stopForUpgrade(d *draft, c *election.Cluster, verdict election.Verdict, u *cluster.Upgrade) bool {
-	sw := d.records.Switchover
+func stopForUpgrade(d *draft, j *election.Judge, verdict election.Verdict, u *cluster.Upgrade) bool {
+	c, sw := j.Cluster, d.records.Switchover
 	switch {
 	case sw != nil && sw.ID != u.ID, c.Master.ForceFailed:
 		endUpgrade(d, u, "the master is being replaced")
-		return advanceSwitchover(d, c, verdict)
+		return advanceSwitchover(d, j, verdict)
 	case sw == nil && u.Abort != "":
 		endUpgrade(d, u, u.Abort)
 		return false
@@ -185,7 +185,7 @@ func stopForUpgrade(d *draft, c *election.Cluster, verdict election.Verdict, u *
 	request.Args.Timeout = switchover.UnattendedTimeout
 	request.Args.By = u.By
 	records := cluster.Records{Switchover: sw, Operations: cluster.Operations{request.Kind: request}}
-	step := switchover.Advance(switchover.Input{Cluster: c, Records: records, Verdict: verdict, NewUID: d.in.NewUID})
+	step := switchover.Advance(switchover.Input{Judge: j, Records: records, Verdict: verdict, NewUID: d.in.NewUID})
 	d.records.Switchover = step.Records.Switchover
 	if result, ended := step.Records.Results.Of(request); ended {
 		endUpgrade(d, u, cmp.Or(u.Abort, "the master could not be stopped: "+result.Reason))

@@ -35,11 +35,12 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 
 	if master := d.data.Master(); master != nil && d.data.Cluster.Status.Phase == cluster.Normal {
 		v.Master = master.UID
-		v.Candidates, v.WhyNoCandidate = successors(d)
-		v.SwitchoverRefusals = switchover.Refusals(d.members())
-		v.Reinit = reinitVerdicts(d.members())
+		c := d.members()
+		v.Candidates, v.WhyNoCandidate = successors(d, c)
+		v.SwitchoverRefusals = switchover.Refusals(c)
+		v.Reinit = reinitVerdicts(c)
 		v.ReportedOutage = in.ReportedOutage(v.SilentKeepers, v.SilentProxies)
-		addJudgement(v, d)
+		addJudgement(v, d, election.NewJudge(c))
 
 		// The last evidence of service outlasts the master's PostgreSQL by up to failInterval.
 		isDown := v.Outage == cluster.OutageUnreachable || v.Outage == cluster.OutageNotReady
@@ -50,13 +51,12 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 }
 
 // addJudgement adds the decision about the master, and whether clients are served.
-func addJudgement(v *cluster.Verdicts, d *draft) {
-	c := d.members()
-	verdict := judge(d, c)
+func addJudgement(v *cluster.Verdicts, d *draft, j *election.Judge) {
+	verdict := feasibleVerdict(d, j)
 	v.Cause = string(cmp.Or(verdict.Failure, verdict.Move, verdict.Tolerated))
 	v.Waiting = string(cmp.Or(verdict.Delay, verdict.WhyTolerated))
-	v.Outage = c.Outage(v.ReportedOutage)
-	v.NeedsOperator = c.NeedsOperator(v.Outage, verdict) || (v.Outage != cluster.NoOutage && storeContradicted(d))
+	v.Outage = j.Outage(v.ReportedOutage)
+	v.NeedsOperator = j.NeedsOperator(v.Outage, verdict) || (v.Outage != cluster.NoOutage && storeContradicted(d))
 }
 
 // isKeptWithoutKeeper reports whether the master would stay if its keeper had been silent for failInterval.
@@ -65,11 +65,11 @@ func isKeptWithoutKeeper(in Input, state detector.State) bool {
 	recordKeepers(d)
 	d.keeperOf(d.data.Master()).Status.Healthy = false
 	recordDBs(d)
-	return d.members().Judge().Delay == election.ServesWithoutKeeper
+	return election.NewJudge(d.members()).Verdict().Delay == election.ServesWithoutKeeper
 }
 
 // successors returns the keepers that could replace the master, the best first, or why there are none.
-func successors(d *draft) (keepers []string, whyNone string) {
+func successors(d *draft, c *election.Cluster) (keepers []string, whyNone string) {
 	switch {
 	case storeContradicted(d):
 		return nil, "store and data contradict each other"
@@ -77,12 +77,11 @@ func successors(d *draft) (keepers []string, whyNone string) {
 		return nil, "it is the only keeper"
 	}
 
-	c := d.members()
 	for _, m := range c.Successors() {
 		keepers = append(keepers, m.KeeperUID)
 	}
 	if len(keepers) == 0 {
-		return nil, c.ExplainNoCandidates()
+		return nil, election.ExplainNoCandidates(c)
 	}
 	return keepers, ""
 }

@@ -5,6 +5,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/switchover"
 	"stolon/internal/sentinel/syncrep"
 )
@@ -26,6 +27,7 @@ func nextWake(d *draft) mono.Time {
 	for _, m := range c.Members {
 		deadlines = append(deadlines, stuckDeadline(d, m.UID), unusableDeadline(c, m))
 	}
-	deadlines = slices.Concat(deadlines, c.Deadlines(), syncrep.Deadlines(c), switchover.Deadlines(c, d.records))
+	deadlines = slices.Concat(deadlines,
+		election.Deadlines(c), election.NewJudge(c).Deadlines(), syncrep.Deadlines(c), switchover.Deadlines(c, d.records))
 	return d.timer.NextExpiry(deadlines)
 }

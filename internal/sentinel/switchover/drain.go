@@ -67,7 +67,7 @@ func (m *machine) approachFence() Action {
 
 	fenced := m.c.Master.Event(event.SwitchoverFenced, sw.Cause)
 	if m.sw.Automatic {
-		fenced.Evidence = m.c.FailureEvidence()
+		fenced.Evidence = m.in.Judge.FailureEvidence()
 	}
 	m.emit(fenced)
 	m.enter(sw, cluster.Stopping)

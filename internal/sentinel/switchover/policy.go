@@ -31,7 +31,7 @@ func (m *machine) start() Action {
 		return m.startRequested(request)
 	}
 	if v := m.in.Verdict; v.Move != "" {
-		if target := AutomaticTarget(m.c); target != nil {
+		if target := AutomaticTarget(m.in.Judge); target != nil {
 			sw := cluster.Switchover{Automatic: true, Cooldown: v.Cooldown, Timeout: UnattendedTimeout}
 			return m.begin(sw, target, string(v.Move))
 		}
@@ -112,7 +112,7 @@ func (m *machine) begin(sw cluster.Switchover, target *election.Member, why stri
 
 	if sw.Failed {
 		failed := master.Event(event.MasterFailed, why)
-		failed.Evidence = m.c.FailureEvidence()
+		failed.Evidence = m.in.Judge.FailureEvidence()
 		failed.Evidence.Facts = append(failed.Evidence.Facts,
 			"its keeper answers, so it was asked to shut PostgreSQL down normally")
 		m.emit(failed)

@@ -35,7 +35,7 @@ const (
 
 // Input is the input of Advance.
 type Input struct {
-	Cluster *election.Cluster
+	Judge *election.Judge
 	// Records are the records as the pass has edited them so far. Advance doesn't modify them.
 	Records cluster.Records
 	Verdict election.Verdict
@@ -77,6 +77,7 @@ type Step struct {
 // Advance takes the next step of the switchover in progress, or starts one if a policy asks for it.
 func Advance(in Input) Step {
 	m := newMachine(in)
+	m.c = in.Judge.Cluster
 	if m.sw == nil {
 		m.step.Action = m.start()
 	} else {
@@ -125,7 +126,7 @@ type machine struct {
 }
 
 func newMachine(in Input) *machine {
-	return &machine{in: in, c: in.Cluster, sw: in.Records.Switchover, step: Step{Records: in.Records}}
+	return &machine{in: in, sw: in.Records.Switchover, step: Step{Records: in.Records}}
 }
 
 func (m *machine) advance() Action {
@@ -238,7 +239,7 @@ func (m *machine) cancellation() string {
 		return string(m.in.Verdict.Failure)
 	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
 		return "the request was withdrawn"
-	case m.sw.Automatic && !m.c.CouldServe(m.target):
+	case m.sw.Automatic && !m.in.Judge.CouldServe(m.target):
 		return "the target could not serve clients"
 	case m.sw.Automatic && m.in.Verdict.Move == "" && m.c.Master.ReportedHealthy():
 		return "the master serves clients again"

@@ -76,17 +76,17 @@ func chooseTarget(
 	if !anyStays {
 		return nil, permanent("the keepers of all standbys have stopped or are stopping")
 	}
-	loss, remedy := c.LastResort()
-	return nil, temporary("no standby can take over; %s", event.WithRemedy(c.ExplainNoCandidates()+loss, remedy))
+	loss, remedy := election.LastResort(c)
+	return nil, temporary("no standby can take over; %s", event.WithRemedy(election.ExplainNoCandidates(c)+loss, remedy))
 }
 
 // AutomaticTarget returns the target of the switchover for a verdict's Move, or nil if none can start now.
-func AutomaticTarget(c *election.Cluster) *election.Member {
-	if checkCluster(c, false) != nil {
+func AutomaticTarget(j *election.Judge) *election.Member {
+	if checkCluster(j.Cluster, false) != nil {
 		return nil
 	}
-	for _, target := range targets(c) {
-		if c.CouldServe(target) {
+	for _, target := range targets(j.Cluster) {
+		if j.CouldServe(target) {
 			return target
 		}
 	}

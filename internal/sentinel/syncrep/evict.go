@@ -39,7 +39,7 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 		return true
 	case m.State == election.Failed || m.State == election.Invalid:
 		return true
-	case (isDisconnected(c, m) && alternatives(c, m) > 0) || isOutpaced(c, m) || c.ServesBetterWithout(m):
+	case (isDisconnected(c, m) && alternatives(c, m) > 0) || isOutpaced(c, m) || election.ServesBetterWithout(c, m):
 		return true
 	}
 	return (m.Leaving || m.Unverified) && EnoughWithout(c, m)
