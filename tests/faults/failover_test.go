@@ -17,7 +17,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/peer"
-	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 	"stolon/internal/store"
 	"stolon/tests/harness"
 	"stolon/tests/network"
@@ -258,7 +258,7 @@ func (s *site) crashAfterWrites(standbys ...*harness.Keeper) time.Time {
 
 // awaitRecoveryInPlace waits until the crash has lasted long enough for a failover, and the sentinel has made none.
 func (s *site) awaitRecoveryInPlace() {
-	s.Sentinels[0].AwaitLog(waitTimeout, 0, string(election.NoBetterSuccessor))
+	s.Sentinels[0].AwaitLog(waitTimeout, 0, string(judge.NoBetterSuccessor))
 }
 
 func crashWithUnreachableStandby(s *site) time.Time {

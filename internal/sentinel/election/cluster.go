@@ -1,12 +1,14 @@
-// Package election decides whether the master is replaced, which DB can replace it, which one is the best, and when
-// the election may take place. It is pure.
+// Package election decides which DB can replace the master, which one is the best, and when the election may take
+// place. Whether the master must be replaced is decided by package judge. This package is pure.
 //
-// Start with [New], which builds one [Member] for each DB. eligibility.go has the reasons that
-// disqualify a member. They are computed once, so failover, switchover, reinit and their
-// explanations can't disagree. rank.go orders the candidates, and gate.go delays the election until
-// their positions are final. evidence.go has what the processes observe of the master. verdict.go has the table of
-// triggers by which [Cluster.Judge] decides on that, and successor.go compares a successor with the master.
-// service.go judges whether a master serves without its keeper, and outage.go describes the service for operators.
+// Start with [New], which builds a [Cluster] with one [Member] for each DB, and then read [Choose].
+//
+//   - eligibility.go has the reasons that disqualify a member. They are computed once, so that failover, switchover,
+//     reinit and their explanations can't disagree.
+//   - record.go has the cases in which the master fails before its standbys are known to be in sync.
+//   - rank.go orders the candidates.
+//   - gate.go delays the election until the candidates' positions are final.
+//   - explain.go describes an election, or the lack of a candidate, for operators.
 package election
 
 import (

@@ -8,13 +8,14 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 	"stolon/internal/sentinel/syncrep"
 )
 
 // failOver takes the next step to replace a failed master: fence the proxies, wait until all are
 // fenced, elect. The order is the same for every failure, because even a backend of a dead master may
 // still acknowledge a commit (protocol.md S2).
-func failOver(d *draft, j *election.Judge, verdict election.Verdict) {
+func failOver(d *draft, j *judge.Judge, verdict judge.Verdict) {
 	c := j.Cluster
 	master, why := c.Master, string(verdict.Failure)
 	switch {

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/fixture"
+	"stolon/internal/sentinel/judge"
 )
 
-func verdictOf(d *draft) election.Verdict { return election.NewJudge(d.members()).Verdict() }
+func verdictOf(d *draft) judge.Verdict { return judge.New(d.members()).Verdict() }
 
 func TestMasterFailure(t *testing.T) {
 	notApplied := fixture.All(fixture.Converging("m"), fixture.After(10*time.Hour), fixture.RoutedTo("m"))
@@ -33,7 +33,7 @@ func TestMasterFailureNamesTheCause(t *testing.T) {
 
 	for _, tt := range []struct {
 		edit fixture.Edit
-		want election.Cause
+		want judge.Cause
 	}{
 		{fixture.ForceFailed("m"), "the master's keeper was failed by an operator"},
 		{fixture.KeeperUnhealthy("m"), "the master's keeper is silent"},

@@ -16,7 +16,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
-	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 )
 
 // Input is the input of a pass.
@@ -150,11 +150,11 @@ func reconcile(d *draft) {
 }
 
 // assess records the WAL positions, judges the master, and reports the problems that no step resolves.
-func assess(d *draft) (*election.Judge, election.Verdict) {
+func assess(d *draft) (*judge.Judge, judge.Verdict) {
 	recordWALProgress(d)
 	reportProxyProblems(d)
 
-	j := election.NewJudge(d.members())
+	j := judge.New(d.members())
 	verdict := feasibleVerdict(d, j)
 	if verdict.Failure == "" && j.Master.ConvergenceTimedOut {
 		d.wait(j.Master.Event(event.MasterNotConverged, ""))

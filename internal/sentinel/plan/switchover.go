@@ -2,23 +2,23 @@ package plan
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 	"stolon/internal/sentinel/switchover"
 )
 
 // feasibleVerdict returns the verdict about the master. It has a Move only if a switchover is in progress or can start,
 // so that the leader announces no change of master that it doesn't make (protocol.md F4).
-func feasibleVerdict(d *draft, j *election.Judge) election.Verdict {
+func feasibleVerdict(d *draft, j *judge.Judge) judge.Verdict {
 	verdict := j.Verdict()
 	if verdict.Move != "" && d.records.Switchover == nil && switchover.AutomaticTarget(j) == nil {
-		return election.Verdict{Tolerated: verdict.Move, WhyTolerated: election.NoSwitchover}
+		return judge.Verdict{Tolerated: verdict.Move, WhyTolerated: judge.NoSwitchover}
 	}
 	return verdict
 }
 
 // advanceSwitchover applies the next step of a switchover. It reports whether the pass must change
 // nothing else.
-func advanceSwitchover(d *draft, j *election.Judge, verdict election.Verdict) bool {
+func advanceSwitchover(d *draft, j *judge.Judge, verdict judge.Verdict) bool {
 	c := j.Cluster
 	if u := d.data.Upgrade(); u.In(cluster.UpgradeStopping) {
 		return stopForUpgrade(d, j, verdict, u)

@@ -10,6 +10,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 	"stolon/internal/sentinel/switchover"
 	"stolon/internal/sentinel/syncrep"
 )
@@ -170,7 +171,7 @@ func keeperNotes(d *draft, u *cluster.Upgrade) (notes []string) {
 
 // stopForUpgrade replaces advanceSwitchover in the phase UpgradeStopping. It runs a switchover to the best standby for
 // a request that exists only here, and has pg_upgrade run where that would elect its target (protocol.md U1).
-func stopForUpgrade(d *draft, j *election.Judge, verdict election.Verdict, u *cluster.Upgrade) bool {
+func stopForUpgrade(d *draft, j *judge.Judge, verdict judge.Verdict, u *cluster.Upgrade) bool {
 	c, sw := j.Cluster, d.records.Switchover
 	switch {
 	case sw != nil && sw.ID != u.ID, c.Master.ForceFailed:

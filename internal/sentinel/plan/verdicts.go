@@ -8,6 +8,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 	"stolon/internal/sentinel/switchover"
 )
 
@@ -40,7 +41,7 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 		v.SwitchoverRefusals = switchover.Refusals(c)
 		v.Reinit = reinitVerdicts(c)
 		v.ReportedOutage = in.ReportedOutage(v.SilentKeepers, v.SilentProxies)
-		addJudgement(v, d, election.NewJudge(c))
+		addJudgement(v, d, judge.New(c))
 
 		// The last evidence of service outlasts the master's PostgreSQL by up to failInterval.
 		isDown := v.Outage == cluster.OutageUnreachable || v.Outage == cluster.OutageNotReady
@@ -51,7 +52,7 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 }
 
 // addJudgement adds the decision about the master, and whether clients are served.
-func addJudgement(v *cluster.Verdicts, d *draft, j *election.Judge) {
+func addJudgement(v *cluster.Verdicts, d *draft, j *judge.Judge) {
 	verdict := feasibleVerdict(d, j)
 	v.Cause = string(cmp.Or(verdict.Failure, verdict.Move, verdict.Tolerated))
 	v.Waiting = string(cmp.Or(verdict.Delay, verdict.WhyTolerated))
@@ -65,7 +66,7 @@ func isKeptWithoutKeeper(in Input, state detector.State) bool {
 	recordKeepers(d)
 	d.keeperOf(d.data.Master()).Status.Healthy = false
 	recordDBs(d)
-	return election.NewJudge(d.members()).Verdict().Delay == election.ServesWithoutKeeper
+	return judge.New(d.members()).Verdict().Delay == judge.ServesWithoutKeeper
 }
 
 // successors returns the keepers that could replace the master, the best first, or why there are none.

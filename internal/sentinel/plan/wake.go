@@ -6,6 +6,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 	"stolon/internal/sentinel/switchover"
 	"stolon/internal/sentinel/syncrep"
 )
@@ -28,6 +29,6 @@ func nextWake(d *draft) mono.Time {
 		deadlines = append(deadlines, stuckDeadline(d, m.UID), unusableDeadline(c, m))
 	}
 	deadlines = slices.Concat(deadlines,
-		election.Deadlines(c), election.NewJudge(c).Deadlines(), syncrep.Deadlines(c), switchover.Deadlines(c, d.records))
+		election.Deadlines(c), judge.New(c).Deadlines(), syncrep.Deadlines(c), switchover.Deadlines(c, d.records))
 	return d.timer.NextExpiry(deadlines)
 }

@@ -23,6 +23,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 )
 
 const (
@@ -35,10 +36,10 @@ const (
 
 // Input is the input of Advance.
 type Input struct {
-	Judge *election.Judge
+	Judge *judge.Judge
 	// Records are the records as the pass has edited them so far. Advance doesn't modify them.
 	Records cluster.Records
-	Verdict election.Verdict
+	Verdict judge.Verdict
 	NewUID  func() string
 }
 

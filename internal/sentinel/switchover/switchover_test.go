@@ -10,6 +10,7 @@ import (
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/fixture"
+	"stolon/internal/sentinel/judge"
 )
 
 func build(f *fixture.Cluster) *election.Cluster {
@@ -18,7 +19,7 @@ func build(f *fixture.Cluster) *election.Cluster {
 
 func advance(f *fixture.Cluster) Step {
 	newUID := func() string { return "new" }
-	return Advance(Input{Judge: election.NewJudge(build(f)), Records: f.Records, NewUID: newUID})
+	return Advance(Input{Judge: judge.New(build(f)), Records: f.Records, NewUID: newUID})
 }
 
 // enters reports whether the switchover is in that phase after the step. "" means that there is none.

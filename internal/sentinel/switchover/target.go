@@ -8,6 +8,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 )
 
 // Obstacle is the reason why a switchover is not possible.
@@ -81,7 +82,7 @@ func chooseTarget(
 }
 
 // AutomaticTarget returns the target of the switchover for a verdict's Move, or nil if none can start now.
-func AutomaticTarget(j *election.Judge) *election.Member {
+func AutomaticTarget(j *judge.Judge) *election.Member {
 	if checkCluster(j.Cluster, false) != nil {
 		return nil
 	}

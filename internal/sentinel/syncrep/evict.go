@@ -7,6 +7,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/election"
+	"stolon/internal/sentinel/judge"
 )
 
 // A listed standby that confirms nothing is replaced at once. The master's keeper reports that a standby's WAL sender
@@ -39,7 +40,7 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 		return true
 	case m.State == election.Failed || m.State == election.Invalid:
 		return true
-	case (isDisconnected(c, m) && alternatives(c, m) > 0) || isOutpaced(c, m) || election.ServesBetterWithout(c, m):
+	case (isDisconnected(c, m) && alternatives(c, m) > 0) || isOutpaced(c, m) || judge.ServesBetterWithout(c, m):
 		return true
 	}
 	return (m.Leaving || m.Unverified) && EnoughWithout(c, m)

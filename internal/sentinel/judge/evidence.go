@@ -1,4 +1,4 @@
-package election
+package judge
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
 )
 
 // finding is what a process has observed of the master. Its value completes the sentence "it reported that".
@@ -52,7 +53,7 @@ type evidence struct {
 	servedWithoutStore bool
 }
 
-func gatherEvidence(c *Cluster) evidence {
+func gatherEvidence(c *election.Cluster) evidence {
 	e := evidence{keeper: keeperRow(c), standbys: map[string]observation{}}
 	proxies := map[string]observation{}
 	findings := map[cluster.ProbeResult]finding{
@@ -92,7 +93,7 @@ func gatherEvidence(c *Cluster) evidence {
 	return e
 }
 
-func keeperRow(c *Cluster) observation {
+func keeperRow(c *election.Cluster) observation {
 	m := c.Master
 	row := observation{observer: "its keeper", finding: running, since: m.Observed.Failing.Since, at: m.Keeper.HeartbeatAt}
 	switch {
@@ -108,7 +109,7 @@ func keeperRow(c *Cluster) observation {
 	return row
 }
 
-func standbyRow(c *Cluster, m *Member) observation {
+func standbyRow(c *election.Cluster, m *election.Member) observation {
 	row := observation{observer: "standby " + m.KeeperUID, finding: streaming, at: m.Keeper.HeartbeatAt}
 	row.current = m.Liveness.Reports()
 	switch {
@@ -129,13 +130,13 @@ func (e evidence) hasLostMaster(uid string) bool {
 }
 
 // refusesStandbys reports whether no PostgreSQL listens at the master's address, as far as the standbys can tell.
-func refusesStandbys(c *Cluster, e evidence) bool {
+func refusesStandbys(c *election.Cluster, e evidence) bool {
 	if c.Detector.Suspected(c.Master.DB) && c.Detector.State.Suspicion.Cause != cluster.CauseSilent {
 		return true
 	}
 
 	anyFinds := func(f finding) bool {
-		return slices.ContainsFunc(c.Members, func(m *Member) bool {
+		return slices.ContainsFunc(c.Members, func(m *election.Member) bool {
 			return e.standbys[m.UID].current && e.standbys[m.UID].finding == f
 		})
 	}

@@ -1,4 +1,4 @@
-package election
+package judge
 
 import (
 	"slices"
@@ -7,6 +7,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
 )
 
 // crashRecoveryTimeout is how long a crash recovery is awaited if a failover loses nothing. That takes about as long.
@@ -54,7 +55,7 @@ type Verdict struct {
 	Failure Cause
 	Delay   Delay
 	// Candidates are the members that the failover may elect, the best first.
-	Candidates []*Member
+	Candidates []*election.Member
 	// Lossless is true if the master could continue, so the winner must have all of its commits.
 	Lossless bool
 
@@ -226,7 +227,7 @@ func (j *Judge) Verdict() Verdict {
 
 // apply returns the verdict of a trigger that applies.
 func (j *Judge) apply(t trigger) Verdict {
-	successors := slices.DeleteFunc(j.contenders(t.method), func(m *Member) bool {
+	successors := slices.DeleteFunc(j.contenders(t.method), func(m *election.Member) bool {
 		return j.outageWith(m, t.method) >= t.outage
 	})
 
@@ -326,7 +327,8 @@ func (j *Judge) diskIsOnlySlow() bool {
 
 // lacksStandbys reports whether commits wait for a standby that has lost the master, and no change of the list helps.
 func (j *Judge) lacksStandbys() bool {
-	remaining := len(slices.DeleteFunc(j.possibleSyncStandbys(), func(m *Member) bool { return j.evidence.hasLostMaster(m.UID) }))
+	hasLostMaster := func(m *election.Member) bool { return j.evidence.hasLostMaster(m.UID) }
+	remaining := len(slices.DeleteFunc(j.possibleSyncStandbys(), hasLostMaster))
 	isolated := remaining == 0 && j.evidence.noProxyReaches().Active
 	tooFew := remaining < int(j.Settings.MinSynchronousStandbys)
 	return (tooFew || isolated) && slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.hasLostMaster)
@@ -334,12 +336,12 @@ func (j *Judge) lacksStandbys() bool {
 
 // allCandidatesLostMaster reports whether no candidate could be the target of a switchover.
 func (j *Judge) allCandidatesLostMaster() bool {
-	return !slices.ContainsFunc(j.Candidates(), func(m *Member) bool { return !j.evidence.hasLostMaster(m.UID) })
+	return !slices.ContainsFunc(j.Candidates(), func(m *election.Member) bool { return !j.evidence.hasLostMaster(m.UID) })
 }
 
 // outlivedMaster reports whether the keeper of m has kept reporting while that of the master has not. Otherwise the
 // cause of the silence may be common to both, and end for the master's keeper in a moment.
-func (j *Judge) outlivedMaster(m *Member) bool {
+func (j *Judge) outlivedMaster(m *election.Member) bool {
 	silentSince := j.Master.Keeper.HeartbeatAt
 	reportedSince := m.Keeper.HeartbeatAt.Sub(silentSince) > j.Detector.State.Store.MaxHeartbeatGap(j.Settings)
 	return m.Liveness.Reports() && reportedSince && j.Timer.Expired(j.commonSilenceDeadline(m))
@@ -347,7 +349,7 @@ func (j *Judge) outlivedMaster(m *Member) bool {
 
 // commonSilenceDeadline returns when the keeper of m will have reported for failInterval since a silence of its own. It
 // is zero if there was none.
-func (j *Judge) commonSilenceDeadline(m *Member) mono.Time {
+func (j *Judge) commonSilenceDeadline(m *election.Member) mono.Time {
 	if m.Keeper.ResumedAt.IsZero() {
 		return 0
 	}

@@ -1,4 +1,4 @@
-package election
+package judge
 
 import (
 	"slices"
@@ -9,12 +9,15 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/fixture"
 )
 
 func withWallClock(f *fixture.Cluster) { f.Wall = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
 
-func judged(f *fixture.Cluster) *Judge { return NewJudge(New(Input{Detector: f.Detector()})) }
+func judged(f *fixture.Cluster) *Judge {
+	return New(election.New(election.Input{Detector: f.Detector()}))
+}
 
 func TestFailureEvidenceFacts(t *testing.T) {
 	down := fixture.ReportedUnhealthy("m")

@@ -1,9 +1,10 @@
-package election
+package judge
 
 import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/sentinel/election"
 )
 
 // The functions in this file describe the present outage for operators (protocol.md F4). No decision depends on them.
@@ -46,9 +47,9 @@ func (j *Judge) outageWithoutKeeper() cluster.Outage {
 // standby whose keeper is silent too has as long as one that restarts.
 func (j *Judge) awaitsLostStandby() bool {
 	spec := j.Master.DB.Spec
-	listed := j.Select(func(m *Member) bool { return slices.Contains(spec.SynchronousStandbys, m.UID) })
-	isLeftRunning := func(m *Member) bool { return j.Detector.State.Paused && m.Keeper.Info.Stopping }
-	isSilent := func(m *Member) bool {
+	listed := j.Select(func(m *election.Member) bool { return slices.Contains(spec.SynchronousStandbys, m.UID) })
+	isLeftRunning := func(m *election.Member) bool { return j.Detector.State.Paused && m.Keeper.Info.Stopping }
+	isSilent := func(m *election.Member) bool {
 		return !m.Liveness.Reports() && j.Timer.Expired(j.restartDeadline(m.Keeper.HeartbeatAt))
 	}
 
@@ -83,7 +84,7 @@ func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
 	case o == cluster.OutageCommitsWait && v.Delay == ServesWithoutKeeper: // no successor could commit either
 		return true
 	case v.Failure != "":
-		return len(j.Candidates()) == 0 && !AwaitsCatchUp(j.Cluster)
+		return len(j.Candidates()) == 0 && !election.AwaitsCatchUp(j.Cluster)
 	case v.Tolerated != "" && !recoversInPlace:
 		return true
 	case !reports, awaitsReachabilityTrigger: // the master is replaced if this lasts
@@ -104,7 +105,7 @@ func (j *Judge) expectsSyncStandbys() bool {
 
 	var running int
 	for uid, k := range j.Data.Keepers {
-		if uid != j.Master.KeeperUID && CanBeSynchronous(k) && j.Detector.Keeper(uid).Reports() {
+		if uid != j.Master.KeeperUID && election.CanBeSynchronous(k) && j.Detector.Keeper(uid).Reports() {
 			running++
 		}
 	}

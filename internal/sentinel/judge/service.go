@@ -1,4 +1,4 @@
-package election
+package judge
 
 import (
 	"slices"
@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/sentinel/election"
 )
 
 // The functions in this file judge whether the master serves clients (protocol.md F1, F2).
@@ -19,7 +20,7 @@ func (j *Judge) servesClients() bool {
 	}
 
 	// Commits only may wait for a standby that seems unable to confirm them, so a successor must certainly commit.
-	commits := func(m *Member) bool { return j.outageWith(m, byFailover) < noCommits }
+	commits := func(m *election.Member) bool { return j.outageWith(m, byFailover) < noCommits }
 	if j.commitsMayWait() && slices.ContainsFunc(j.Candidates(), commits) {
 		return false
 	}
@@ -42,7 +43,7 @@ func (j *Judge) commitsMayWait() bool {
 }
 
 // cannotConfirm reports whether the standby has a WAL receiver that hangs, or a disk that can't be written.
-func cannotConfirm(m *Member) bool {
+func cannotConfirm(m *election.Member) bool {
 	hangs := m.Report != nil && m.Streaming && m.Report.Stages.Get(cluster.StageReceive).State == cluster.Stalled
 	return hangs || m.Keeper.DiskUnwritable.Active
 }
@@ -59,7 +60,7 @@ func (j *Judge) writesForProxies() bool {
 
 // ServesBetterWithout reports whether clients could commit if the master continued without m, even if that is its last
 // standby. It requires that a proxy reaches the master, because m could no longer replace it (protocol.md F3).
-func ServesBetterWithout(c *Cluster, m *Member) bool {
+func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	reportedAt := c.Master.Keeper.HeartbeatAt
 	silentSince := reportedAt.Add(-m.Flush.Idle)
 	if m.Observed.Missing.Active {

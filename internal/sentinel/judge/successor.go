@@ -1,10 +1,11 @@
-package election
+package judge
 
 import (
 	"slices"
 
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel/detector"
+	"stolon/internal/sentinel/election"
 )
 
 // expectedOutage is what clients must expect from a master that stays, or from its successor. A change of master helps
@@ -30,12 +31,13 @@ const (
 )
 
 // outageWith returns what clients must expect if m replaces the master by that method.
-func (j *Judge) outageWith(m *Member, by method) expectedOutage {
-	standbys := slices.DeleteFunc(j.possibleSyncStandbys(), func(other *Member) bool { return other == m })
+func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
+	standbys := slices.DeleteFunc(j.possibleSyncStandbys(), func(other *election.Member) bool { return other == m })
 	if by == bySwitchover && j.Master.CanBeSynchronous {
 		standbys = append(standbys, j.Master)
 	}
-	caughtUp := slices.DeleteFunc(slices.Clone(standbys), func(other *Member) bool { return isFarBehind(other, m) })
+	lags := func(other *election.Member) bool { return isFarBehind(other, m) }
+	caughtUp := slices.DeleteFunc(slices.Clone(standbys), lags)
 
 	// A new master lists the standbys that it has, even if there is no minimum (protocol.md S10).
 	var required, awaited int
@@ -60,18 +62,20 @@ func (j *Judge) outageWith(m *Member, by method) expectedOutage {
 }
 
 // CouldServe reports whether m would serve clients sooner than the master for which the verdict has a Move.
-func (j *Judge) CouldServe(m *Member) bool {
+func (j *Judge) CouldServe(m *election.Member) bool {
 	return j.outageWith(m, bySwitchover) < uncertain
 }
 
 // contenders returns the members that could replace the master by that method.
-func (j *Judge) contenders(by method) []*Member {
+func (j *Judge) contenders(by method) []*election.Member {
 	switch by {
 	case bySwitchover:
 		// A target need not be eligible yet, because the switchover waits for its replay.
-		return j.Select(func(m *Member) bool { return m.IsStandby && m.CanBeMaster && (m.InSync || !j.Synchronous()) })
+		return j.Select(func(m *election.Member) bool {
+			return m.IsStandby && m.CanBeMaster && (m.InSync || !j.Synchronous())
+		})
 	case byLosslessFailover:
-		return slices.DeleteFunc(j.Candidates(), func(m *Member) bool {
+		return slices.DeleteFunc(j.Candidates(), func(m *election.Member) bool {
 			mayFailLikeMaster := j.Master.Keeper.DiskUnwritable.Active && m.Keeper.DiskDegraded.Active
 			return mayFailLikeMaster || (!j.Synchronous() && !j.receivesWAL(m))
 		})
@@ -81,7 +85,7 @@ func (j *Judge) contenders(by method) []*Member {
 
 // receivesWAL reports whether m can be expected to get the rest of the master's WAL. A master that keeps crashing has
 // no lasting connections, but each of its recoveries writes WAL.
-func (j *Judge) receivesWAL(m *Member) bool {
+func (j *Judge) receivesWAL(m *election.Member) bool {
 	if j.crashedDespiteSwitchover() {
 		return j.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= j.Settings.FailInterval.Duration
 	}
@@ -89,15 +93,16 @@ func (j *Judge) receivesWAL(m *Member) bool {
 }
 
 // possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.
-func (j *Judge) possibleSyncStandbys() []*Member {
-	return slices.DeleteFunc(slices.Concat(j.Standbys(Ready), j.Standbys(Converging)), func(m *Member) bool {
+func (j *Judge) possibleSyncStandbys() []*election.Member {
+	standbys := slices.Concat(j.Standbys(election.Ready), j.Standbys(election.Converging))
+	return slices.DeleteFunc(standbys, func(m *election.Member) bool {
 		return !m.CanBeSynchronous || !m.Liveness.Reports() || !m.Running() || m.Keeper.DiskUnwritable.Active
 	})
 }
 
 // isFarBehind reports whether m must receive or replay much WAL until it has replayed all that successor has. Before
 // that it can neither be promoted, nor confirm a commit on the next timeline (protocol.md K5).
-func isFarBehind(m, successor *Member) bool {
+func isFarBehind(m, successor *election.Member) bool {
 	replayed := m.ReplayPosition
 	if m.Legacy { // it reports no other position
 		replayed = m.Position
@@ -110,6 +115,6 @@ func isFarBehind(m, successor *Member) bool {
 func (j *Judge) proxiesReachNoStandby() bool {
 	hasShortLease := func(p cluster.ProxyInfo) bool { return p.LeaseMode == cluster.LeaseShort }
 	portsAreOpen := !j.Master.WithholdsGrants || len(j.Detector.ProxiesReporting(hasShortLease)) > 0
-	isReached := func(m *Member) bool { return m != j.Master && !m.WithholdsGrants }
+	isReached := func(m *election.Member) bool { return m != j.Master && !m.WithholdsGrants }
 	return portsAreOpen && !slices.ContainsFunc(j.Members, isReached)
 }
