@@ -2,13 +2,17 @@
 // packages below it are the only code that runs PostgreSQL's programs, sends it SQL or writes into its data
 // directory. They execute and report; they never decide a role.
 //
-// The keeper works with three of them:
+// The keeper works with these packages:
 //
 //   - postmaster controls the server process: start, stop, reload and promotion.
 //   - client runs SQL on the local server and on its peers.
-//   - datadir owns the files: control data, configuration, initdb, base backup, rewind and WAL.
+//   - datadir reads the data directory, and writes its configuration files.
+//   - provision creates or replaces the data directory: with initdb, a restore, a base backup or pg_rewind.
+//   - pgwal reads pg_wal, fetches segments from the archive, and keeps the backlog of unarchived segments.
+//   - upgrade changes the major version of the data.
 //
-// These build on proc (processes, utilities and sockets) and pgwire (the startup phase and
-// authentication methods). conf and wal are pure and implement PostgreSQL's formats.
-// pgtest simulates the three for tests.
+// Those packages build on proc (processes, utilities and sockets) and pgwire (the startup phase of the protocol, and
+// the authentication methods). conf, wal and tlsfile do no I/O, and implement PostgreSQL's formats and rules.
+// internal/layout lists all files and directories that stolon adds to the data directory and beside it. pgtest
+// simulates an instance for tests.
 package postgresql

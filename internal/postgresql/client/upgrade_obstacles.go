@@ -8,16 +8,16 @@ import (
 	"strings"
 )
 
-// "pg_upgrade --check" ends at the first of its checks that fails. The queries in this file repeat those checks, so
-// that one dry run names all objects. They never decide whether an upgrade is possible.
-
 const (
 	// maxObstacleNames limits the objects that are named for one obstacle, and maxObstacles the obstacles.
 	maxObstacleNames = 10
 	maxObstacles     = 30
 )
 
-// An obstacle is a kind of object for which pg_upgrade refuses.
+// An obstacle is a kind of object for which pg_upgrade refuses to run.
+//
+// "pg_upgrade --check" stops at the first of its checks that fails. The queries of the obstacles repeat those checks,
+// so that one dry run names all objects. The queries never decide whether an upgrade is possible.
 type obstacle struct {
 	applies bool
 	text    string

@@ -14,6 +14,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
+// A backend serves one client. World.mu guards its fields.
+//
 // The client protocol is PostgreSQL's startup without a password, followed by one-line requests and
 // replies:
 //
@@ -23,8 +25,6 @@ import (
 //	          E <why>                 failed
 //
 // If the connection closes without a reply, the outcome is unknown.
-
-// A backend serves one client. Guarded by World.mu.
 type backend struct {
 	instance *Instance
 	name     string

@@ -16,11 +16,6 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Other standbys don't delay the shutdown. The keeper first terminates the WAL senders of lagging or silent standbys,
-// and all but the target's if they delay it for a second. From PostgreSQL 19 on, wal_sender_shutdown_timeout ends the
-// target's after 5 s. The shutdown is complete when pg_control has the position. Why: a shutdown waits for every
-// connected standby.
-
 const (
 	// killTimeout is how long an immediate shutdown may take before the postmaster is killed. By then
 	// it would have killed its own children, unless it is frozen.

@@ -11,6 +11,13 @@ import (
 	"stolon/internal/postgresql/proc"
 )
 
+const (
+	// keepsStatisticsMajor is the first version whose pg_upgrade keeps most statistics.
+	keepsStatisticsMajor = 18
+	// maxAnalyzeErrors limits the errors of Analyze, which are published.
+	maxAnalyzeErrors = 10
+)
+
 // Analyze collects the statistics that pg_upgrade has not kept, and returns an error for each database in which that
 // fails. It waits while the instance is down.
 func (u *Upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) (failures []error) {

@@ -19,6 +19,13 @@ import (
 	"stolon/internal/postgresql/proc"
 )
 
+const (
+	// masterSpaceDivisor gives the part of the data's size that pg_upgrade --link may need, for the new catalogs.
+	masterSpaceDivisor = 20
+	// checksumsByDefaultMajor is the first version whose initdb has --no-data-checksums.
+	checksumsByDefaultMajor = 18
+)
+
 // schemaParameters are the user's parameters on which the restore of a schema may depend, apart from those of
 // extensions. Others, such as shared_buffers or statement_timeout, could only harm pg_upgrade.
 var schemaParameters = strings.Fields(`shared_preload_libraries dynamic_library_path extension_control_path wal_level

@@ -35,18 +35,10 @@ const (
 	upgradeLogDir  = "pg_upgrade_output.d"
 	// maxUpgradeLines limits the output of pg_upgrade in an error, which is published.
 	maxUpgradeLines = 30
-	// masterSpaceDivisor gives the part of the data's size that pg_upgrade --link may need, for the new catalogs.
-	masterSpaceDivisor = 20
 	// archiveLibraryMajor is the first version that has archive_library.
 	archiveLibraryMajor = 15
-	// keepsStatisticsMajor is the first version whose pg_upgrade keeps most statistics.
-	keepsStatisticsMajor = 18
-	// checksumsByDefaultMajor is the first version whose initdb has --no-data-checksums.
-	checksumsByDefaultMajor = 18
 	// extensionsScript is what pg_upgrade leaves in upgradeWorkDir if extensions have newer versions.
 	extensionsScript = "update_extensions.sql"
-	// maxAnalyzeErrors limits the errors of Analyze, which are published.
-	maxAnalyzeErrors = 10
 )
 
 // upgradeSessionOptions override what the owner of a database may have set for all of its sessions. With another role,
