@@ -23,7 +23,7 @@ var ErrCannotRewind = errors.New("cannot be rewound")
 // ErrStartFailed means that the postmaster has exited before it accepted connections.
 var ErrStartFailed = errors.New("postgres exited unexpectedly")
 
-// PostgreSQL exits with the same status for every failure, so only its messages identify these.
+// PostgreSQL exits with the same status for every failure, so the cause of a failed start is recognized by its message.
 var (
 	hostFailure = regexp.MustCompile(`(?i)could not (create any|fork|load|access file)|shared memory|semaphores|` +
 		`\.s\.PGSQL|out of memory|cannot allocate memory|too many open files|` +
@@ -33,8 +33,8 @@ var (
 )
 
 // IsHostFailure reports whether a start has failed for lack of something other than intact data: a port, memory, a
-// library, a certificate or disk space. The last doesn't count if the data may be removed to make space. A TLS file in
-// dataDir is part of the data: a base backup replaces it.
+// library, a certificate or disk space. A lack of disk space doesn't count if mayRemoveData is set, because removing
+// the data would free space. Neither does an unusable TLS file in dataDir, because a base backup replaces that file.
 func IsHostFailure(err error, dataDir string, mayRemoveData bool) bool {
 	if file := tlsFile.FindStringSubmatch(err.Error()); file != nil {
 		name := strings.TrimPrefix(file[1], dataDir+"/")

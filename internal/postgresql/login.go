@@ -16,7 +16,8 @@ type Login struct {
 	User string
 	// Method is the role's authentication method in pg_hba.conf. A client accepts no weaker one (conf.RequireAuth).
 	Method string
-	// Password is empty with Trust, and optional with Cert. PasswordFile is where it was read from, if anywhere.
+	// Password is empty with Trust, and optional with Cert. PasswordFile is the file from which Password was read, or
+	// "".
 	Password, PasswordFile string
 	// TLS secures the connections to other instances.
 	TLS TLS

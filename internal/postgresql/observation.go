@@ -6,9 +6,9 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Observation is everything that a keeper has observed of its instance. The keeper's monitor produces it; steps are
-// decided, configurations rendered and heartbeats built from it. Standbys are identified by their DB UIDs. Its slices
-// and maps are never modified.
+// Observation is everything that a keeper has observed of its instance. The keeper's monitor produces it. The keeper
+// decides its steps, renders configurations and builds heartbeats from an Observation. Standbys are identified by their
+// DB UIDs. The slices and maps are never modified.
 type Observation struct {
 	Began, At mono.Time // when the inspection began and ended
 	// DBUID and Generation are those of the data directory when the inspection began.
@@ -21,15 +21,15 @@ type Observation struct {
 	// Sample is zero unless HasSample is true.
 	Sample
 
-	// SampleLogin is why there is no sample, if the server has ended the keeper's login. ProbeLogin is the established
-	// result of the test logins to the same Incarnation. Login combines them.
+	// SampleLogin is the reason why there is no sample, if the server has refused the keeper's login. ProbeLogin is the
+	// result that repeated test logins to the same Incarnation have established. The method Login combines the two.
 	SampleLogin, ProbeLogin cluster.Login
 
 	// Recovered reports whether the instance has replayed the WAL that it had when its Incarnation began.
 	Recovered bool
 	// AdvancedAt is when recovery last got further than before; zero if it never has.
 	AdvancedAt mono.Time
-	// Progress increases when a recovery advances for which the keeper waits.
+	// Progress increases whenever a recovery that the keeper waits for advances.
 	Progress uint64
 	// LacksWAL reports that a standby has waited for some seconds for WAL without which it can't become consistent.
 	LacksWAL bool
@@ -43,16 +43,16 @@ type Observation struct {
 
 	Followers
 
-	// Slots and StandbyMinimums are queried only for a decision, and are nil if they are unknown. The latter holds the
-	// parameter values that the data requires to start as a standby.
+	// Slots and StandbyMinimums are queried only when the keeper decides a step, and are nil if they are unknown.
+	// StandbyMinimums holds the parameter values that the data requires to start as a standby.
 	Slots           []Slot
 	StandbyMinimums map[string]int
 }
 
 // Followers is what a primary knows about its standbys.
 type Followers struct {
-	// Joined lists the standbys that stream the primary's current timeline, and have at some time on that connection
-	// replayed all that they were sent of it.
+	// Joined lists the standbys that stream the primary's current timeline, and that have at least once during their
+	// connection replayed all WAL of that timeline that they were sent.
 	Joined []string
 	// InSync lists the standbys that have every acknowledged commit (protocol.md K8).
 	InSync []string
@@ -63,8 +63,8 @@ type Followers struct {
 	// Unverified lists the standbys in whose name an impostor may have confirmed commits, and that have not been proven
 	// to be in sync since.
 	Unverified []string
-	// FlushPositions and ReplayPositions are what each has last reported. If a standby later reports less, it was
-	// replaced by a clone that uses its slot and name.
+	// FlushPositions and ReplayPositions are the positions that each standby has last reported. A standby that later
+	// reports a lower position has been replaced by a clone that uses its slot and name.
 	FlushPositions, ReplayPositions map[string]wal.LSN
 	// Delays has the replication lag of the standbys that have one.
 	Delays map[string]cluster.Delay
@@ -87,7 +87,8 @@ func (o Observation) HasSample() bool { return o.Sampled || o.AwaitsSnapshot }
 // IsStandby reports whether the sample is that of a standby.
 func (o Observation) IsStandby() bool { return o.HasSample() && !o.Primary }
 
-// RunsAsPrimary reports whether a primary is running. Without an answer, the data directory decides.
+// RunsAsPrimary reports whether a primary is running. Without a sample, a server counts as a primary unless it has a
+// standby.signal.
 func (o Observation) RunsAsPrimary() bool {
 	if o.Sampled {
 		return o.Running && o.Primary
@@ -95,7 +96,8 @@ func (o Observation) RunsAsPrimary() bool {
 	return o.Running && !o.StandbySignal
 }
 
-// Timeline returns the current timeline. Without a sample it is that of the checkpoint, which may be an earlier one.
+// Timeline returns the current timeline. Without a sample it returns the timeline of the latest checkpoint, which may
+// be an earlier timeline.
 func (o Observation) Timeline() uint64 {
 	if o.HasSample() {
 		return o.TimelineID
@@ -103,7 +105,7 @@ func (o Observation) Timeline() uint64 {
 	return o.CheckpointTimeline
 }
 
-// MinimumEnd returns how far the data reaches: exactly if its end is known, and otherwise at least.
+// MinimumEnd returns the end of the WAL if that is known exactly, and otherwise a lower bound: the latest checkpoint.
 func (o Observation) MinimumEnd() (timeline uint64, position wal.LSN) {
 	if o.WALEnd.Exact {
 		return o.WALEnd.Timeline, o.WALEnd.Position

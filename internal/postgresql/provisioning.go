@@ -56,7 +56,7 @@ type BackupMetadata struct {
 type Aside struct {
 	Name string // of the directory, which is a sibling of the data directory
 	Note string // the caller's description of its content, if any
-	// PartlyRemoved reports that its removal was interrupted. What is left is of no use.
+	// PartlyRemoved reports that the removal of the directory was interrupted, so that its remaining files are useless.
 	PartlyRemoved bool
 }
 
@@ -102,7 +102,7 @@ const MaxFetchedSegments = 64
 // FetchedWAL describes the segments from the archive that a standby is offered.
 type FetchedWAL struct {
 	Segments int
-	// End is the end of their last complete record, or 0 if they have none.
+	// End is the end of the last complete record in the segments, or 0 if they have no such record.
 	End wal.LSN
 }
 
@@ -114,10 +114,10 @@ type MissingWAL struct {
 	// Timeline and Position are the end of the standby's WAL.
 	Timeline uint64
 	Position wal.LSN
-	// TargetTimeline is the upstream's, whose history file the standby has received. If it is 0, the standby follows
-	// the history files of the archive.
+	// TargetTimeline is the upstream's timeline, whose history file the standby has received. If TargetTimeline is 0,
+	// the standby follows the history files of the archive.
 	TargetTimeline uint64
-	// Until is the start of the first segment that is not needed, or 0 if all are.
+	// Until is the start of the first segment that is not needed, or 0 if all segments are needed.
 	Until wal.LSN
 	// Final reports that a promotion follows, so that the standby can't wait for the archive to get better files.
 	Final bool

@@ -7,8 +7,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Sample is the state of a running instance. If a query fails there is no sample, unless its fields are marked as
-// optional. These then keep their previous values.
+// Sample is the state of a running instance. If a query fails, there is no sample. The exception is a query for fields
+// that are marked as optional: those fields then keep their previous values.
 type Sample struct {
 	Primary bool // not in recovery
 	// CheckpointerPID changes if the postmaster recovers from a crash of another process.
@@ -31,22 +31,24 @@ type Sample struct {
 	// AwaitsWAL reports whether a standby has replayed all that it can and is waiting for WAL. At
 	// other times, such as during a pause or a recovery conflict, PostgreSQL starts no WAL receiver.
 	AwaitsWAL bool
-	// Connecting reports that a standby waits for a WAL receiver that doesn't stream yet. Until that attempt has failed,
-	// it looks for WAL nowhere else.
+	// Connecting reports that a standby waits for a WAL receiver that doesn't stream yet. The standby tries no other
+	// source of WAL until that connection attempt has failed.
 	Connecting bool
 	// AtEnd reports whether a standby has replayed all its WAL and has none of a later timeline.
 	AtEnd bool
 	// EndBoundary is the segment boundary at which a standby's WAL ends, if it has not replayed up to there. The WAL
 	// then probably ends inside a record (protocol.md K25). In all other cases EndBoundary is 0.
 	EndBoundary wal.LSN
-	// ReceivesLaterTimeline reports that a standby has received WAL of a later timeline than TimelineID. That lasts only
-	// until it has replayed the first record, and Position doesn't include this WAL.
+	// ReceivesLaterTimeline reports that a standby has received WAL of a later timeline than TimelineID. The field is
+	// set only until the standby has replayed the first record of that timeline. Position doesn't include the WAL of
+	// that timeline.
 	ReceivesLaterTimeline bool
 	// AwaitsSnapshot reports that a consistent standby accepts no connections, because it doesn't know which
 	// transactions are running. The sample is then from its files and processes; see datadir.Reader.SampleRecovery.
 	AwaitsSnapshot bool
-	// ReplayWait is what a standby's replay waits for, other than WAL. ReplayCommand names the parameter
-	// if that is a command; the monitor adds that from DataDirStatus.RunsRestoreCommand.
+	// ReplayWait is what a standby's replay waits for, other than WAL. If replay waits for a command, ReplayCommand
+	// names the parameter that has the command. The monitor derives ReplayCommand from
+	// DataDirStatus.RunsRestoreCommand.
 	ReplayWait    cluster.StallCause
 	ReplayCommand string
 	// Limits has the values in effect of cluster.StandbyMinimums. It is nil unless replay is paused.
@@ -56,24 +58,26 @@ type Sample struct {
 	// process ID.
 	ReceiverUp  bool
 	ReceiverPID int
-	// ReceiverSilent reports that it has received nothing for wal_receiver_timeout and has not exited.
+	// ReceiverSilent reports that the WAL receiver has received nothing for wal_receiver_timeout and has not exited.
 	ReceiverSilent bool
-	// ReceiverHeard reports that the upstream has sent it a message, and ReceiverSilence is the age of the last one.
+	// ReceiverHeard reports that the upstream has sent a message to the WAL receiver, and ReceiverSilence is the age of
+	// the last message.
 	ReceiverHeard   bool
 	ReceiverSilence time.Duration
-	// ReceiverTimeout is wal_receiver_timeout. After half of it without a message, the WAL receiver requests one.
+	// ReceiverTimeout is wal_receiver_timeout. After half of that time without a message, the WAL receiver requests a
+	// reply.
 	ReceiverTimeout time.Duration
 	// LastCommit is when the last replayed transaction ended, by the primary's clock. It is zero if there was none.
 	LastCommit time.Time
-	// ReceiverExited is closed when that WAL receiver exits. It is nil if there is none.
+	// ReceiverExited is closed when the process ReceiverPID exits. It is nil if no WAL receiver is streaming.
 	ReceiverExited <-chan struct{}
 
 	// Standbys are the rows of pg_stat_replication.
 	Standbys []ReplicationRow
-	// SendersExhausted reports that there are max_wal_senders of them, so that no standby can connect.
+	// SendersExhausted reports that there are max_wal_senders WAL senders, so that no further standby can connect.
 	SendersExhausted bool
-	// SlotPositions has the flush position that each physical replication slot of a primary has recorded,
-	// or 0 if that is beyond the primary's own position. It outlives the standby's connection.
+	// SlotPositions has the flush position that each physical replication slot of a primary has recorded, or 0 if that
+	// is beyond the primary's own position. A slot keeps its position after the standby has disconnected.
 	SlotPositions map[string]wal.LSN
 	// SenderExited is closed when the WAL sender of any standby exits. It is nil if there is none.
 	SenderExited <-chan struct{}
@@ -92,8 +96,8 @@ type Sample struct {
 
 	// FileParameters are the effective settings of the configuration files.
 	FileParameters map[string]string
-	// InvalidExtensionParameters names those of them that a loaded extension rejects, in lower case. No validation
-	// beforehand finds these.
+	// InvalidExtensionParameters has the names, in lower case, of the FileParameters that a loaded extension rejects.
+	// Validating the parameters before a reload doesn't detect these errors.
 	InvalidExtensionParameters []string
 	// PendingRestart reports whether a changed parameter requires a restart.
 	PendingRestart bool
@@ -149,8 +153,8 @@ type Slot struct {
 	// Synced reports whether this logical slot was synchronized from a primary (PostgreSQL 17 and
 	// later). It stays set after a promotion.
 	Synced bool
-	// Retained is the WAL, in bytes, that the slot retains. It is 0 if wal_keep_size retains as much, and for a copy that
-	// a standby synchronizes, which follows the primary's slot.
+	// Retained is the WAL, in bytes, that the slot retains. It is 0 if wal_keep_size retains at least as much. It is
+	// also 0 for a synchronized slot on a standby, because that slot follows the primary's.
 	Retained uint64
 	// Limited reports that max_slot_wal_keep_size is set. The slot is then invalidated after another SafeSize bytes.
 	Limited  bool

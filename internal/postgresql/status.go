@@ -47,13 +47,13 @@ type DataDirStatus struct {
 	// RecoverySegment is the name of the WAL segment that a server replays while it accepts no connections. It is
 	// empty if that is unknown.
 	RecoverySegment string
-	// RecoveryIO is the number of bytes that the startup process of such a server has read and written. It is 0 without
-	// a RecoverySegment.
+	// RecoveryIO is the number of bytes that the startup process has read and written, while the server accepts no
+	// connections. It is 0 without a RecoverySegment.
 	RecoveryIO uint64
-	// RecoveryScan changes with each file while such a server passes over its directories, for example to fsync them.
-	// It is empty at other times.
+	// RecoveryScan changes with each file while a server that accepts no connections scans its directories, for example
+	// to fsync them. It is empty at other times.
 	RecoveryScan string
-	// CheckpointedMiB is how much the checkpointer of such a server has written.
+	// CheckpointedMiB is how much the checkpointer has written, while the server accepts no connections.
 	CheckpointedMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
 	RunsRestoreCommand bool
@@ -78,8 +78,8 @@ type DataDirStatus struct {
 }
 
 // Incarnation identifies a server from the beginning of its recovery until it stops or crashes. The postmaster's
-// process ID doesn't: with restart_after_crash, the postmaster survives the crash of another process, creates new
-// shared memory, and recovers from the last checkpoint. The zero value means that no server runs.
+// process ID is not enough for that: with restart_after_crash, the postmaster survives the crash of another process,
+// creates new shared memory, and recovers from the last checkpoint. The zero value means that no server runs.
 type Incarnation struct {
 	PID          int
 	SharedMemory string
@@ -88,7 +88,7 @@ type Incarnation struct {
 // Incarnation returns the incarnation of the running server.
 func (s DataDirStatus) Incarnation() Incarnation { return Incarnation{s.PID, s.SharedMemory} }
 
-// HasCrashedSince reports whether the postmaster of an earlier incarnation still runs, and has begun another one.
+// HasCrashedSince reports whether the postmaster of an earlier incarnation still runs, and has begun a new incarnation.
 func (s DataDirStatus) HasCrashedSince(earlier Incarnation) bool {
 	isKnown := s.SharedMemory != "" && earlier.SharedMemory != ""
 	return isKnown && s.PID == earlier.PID && s.SharedMemory != earlier.SharedMemory

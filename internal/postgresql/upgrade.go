@@ -14,11 +14,12 @@ type UpgradeOptions struct {
 
 // UpgradeFacts is what an upgrade must know about a running instance.
 type UpgradeFacts struct {
-	// The new version must have the same values as these.
+	// The data directory of the new version must be initialized with the same encoding, locale, checksums and segment
+	// size.
 	Encoding, Collate, CType string // of template0
 	Checksums                bool
 	SegmentMiB               int
-	// Libraries are those that the functions of any database load.
+	// Libraries are the shared libraries that the functions of any database load.
 	Libraries []string
 
 	// Obstacles describes the objects for which pg_upgrade is expected to refuse. It is empty for a standby.

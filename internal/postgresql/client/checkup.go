@@ -17,7 +17,7 @@ import (
 const databaseSizeQuery = "select (select sum(pg_database_size(oid)) from pg_database)::bigint"
 
 // collationsQuery returns Checkup.Collations. All collations of a library have its version, except C and its variants.
-// The argument adds those of the databases, which need not be in pg_collation.
+// The format's argument is a query for the collations of the databases, which need not be in pg_collation.
 const collationsQuery = `
 	select json_strip_nulls(json_build_object(
 		'ICU', (select min(pg_collation_actual_version(oid)) from pg_collation where collname = 'und-x-icu'),
@@ -50,7 +50,7 @@ func commitSettingsQuery(values string) string {
 }
 
 // readOnlyDatabasesQuery lists the databases in which default_transaction_read_only is on, unless a role overrides it.
-// The keeper's sessions override it too, so the server's value is read from its configuration files.
+// The keeper's sessions override the parameter too, so the server's value is read from its configuration files.
 const readOnlyDatabasesQuery = `
 	select datname from pg_database d where datallowconn and not datistemplate and coalesce(
 		(select split_part(s, '=', 2) from pg_db_role_setting, unnest(setconfig) s
@@ -59,9 +59,9 @@ const readOnlyDatabasesQuery = `
 		(select setting from pg_file_settings where lower(name) = 'default_transaction_read_only' and applied))::bool
 	order by 1 limit 10`
 
-// Checkup collects the facts that "stolonctl doctor" evaluates. The size of the databases is
-// expensive to compute, and is included only if withSize is set. It uses a connection of its own, so that no step
-// waits for it.
+// Checkup collects the facts that "stolonctl doctor" evaluates. The size of the databases is expensive to compute, and
+// is included only if withSize is set. It uses a connection of its own, so that no step of the keeper waits for a
+// checkup.
 func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, error) {
 	var checkup cluster.Checkup
 	if file, err := proc.ReadPIDFile(c.dataDir); err != nil || !c.server.tracker.IsReady(file) {

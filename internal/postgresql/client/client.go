@@ -39,10 +39,10 @@ type Client struct {
 
 	shared  *session // for everything else, and for Sample on a full server
 	sampler *sampler // has its own session, so that no other query delays a sample
-	// checks counts the connections of runCheck. Suspend acquires all of it.
+	// checks counts the connections of runCheck. Suspend acquires its whole capacity.
 	checks *semaphore.Weighted
 
-	// canceledAt is when CancelRecoveryConflicts last began to cancel statements. The lock of shared guards it.
+	// canceledAt is when CancelRecoveryConflicts last began to cancel statements. It is guarded by shared.lock.
 	canceledAt time.Time
 }
 
@@ -81,8 +81,9 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 	}, nil
 }
 
-// SetPassword sets the superuser's password for new local connections. If it is rejected, the last few are tried: a
-// standby's roles change only with its primary's, and an operator may correct a password before that.
+// SetPassword sets the superuser's password for new local connections. If the server rejects that password, the last
+// few passwords are tried. A standby's roles change only when it replays the primary's change, and an operator may
+// correct a password before then.
 func (c *Client) SetPassword(password string) { c.server.addPassword(password) }
 
 // SetRequestTimeout sets the timeout of each query, unless Options.RequestTimeout is higher.
@@ -100,9 +101,9 @@ func (c *Client) Close() {
 	}
 }
 
-// Suspend closes the persistent connections gracefully, waits for those of running checks, and opens neither kind
-// until resume is called. Use it around a shutdown request: the server logs a fatal error for each connection that
-// it terminates or rejects. A connection that stays busy is left open.
+// Suspend closes the persistent connections gracefully, waits for those of running checks, and opens no connection for
+// sessions or checks until resume is called. Use Suspend around a shutdown request: the server logs a fatal error for
+// each connection that it terminates or rejects. A connection that stays busy is left open.
 func (c *Client) Suspend() (resume func()) {
 	var releases []func()
 	acquire := func(lock *semaphore.Weighted, n int64) bool {

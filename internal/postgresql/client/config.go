@@ -20,8 +20,8 @@ func (c *Client) Show(ctx context.Context, name string) (value string, err error
 	return value, nil
 }
 
-// inNewSession runs f in a new connection. If the server is full it uses the shared one, so that clients can't keep
-// the keeper from controlling the instance (protocol.md K21).
+// inNewSession runs f in a new connection. If the server has no free connection slot, inNewSession uses the shared
+// session, so that clients can't keep the keeper from controlling the instance (protocol.md K21).
 func (c *Client) inNewSession(ctx context.Context, f queryFunc) error {
 	if err := c.local.once(ctx, f); !isFull(err) {
 		return err
@@ -84,7 +84,7 @@ func (c *Client) RegexpError(ctx context.Context, pattern string) (reason string
 // name ownFile. SavedIn is not set.
 func (c *Client) ConfigOutside(ctx context.Context, ownFile string) (config postgresql.ExistingConfig, err error) {
 	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
-		// Rows with an error count too: a setting that the command line overrides has one.
+		// Rows with an error count too: a setting that the command line overrides has an error.
 		config.Parameters, err = queryMap(ctx, conn, `
 			select lower(name), setting from pg_file_settings
 			where name is not null and setting is not null and sourcefile not like $1 order by seqno`, "%/"+ownFile)

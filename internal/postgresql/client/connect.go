@@ -168,8 +168,8 @@ func (c *connection) QueryContext(ctx context.Context, query string, args ...any
 	return statement.QueryContext(ctx, args...)
 }
 
-// terminate sends a Terminate message and waits until the backend has exited, which closes the
-// socket. It does nothing on a TCP connection, which may be encrypted.
+// terminate sends a Terminate message and waits until the backend's exit has closed the socket. It does nothing on a
+// TCP connection, which may be encrypted.
 func (c *connection) terminate() {
 	if c.raw.RemoteAddr().Network() != "unix" {
 		return

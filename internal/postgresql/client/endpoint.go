@@ -30,7 +30,7 @@ type endpoint struct {
 	dial      func(ctx context.Context, host string) (net.Conn, error)
 	// requireAuth lists the accepted authentication methods, like libpq's require_auth.
 	requireAuth string
-	// testLogin leaves out the settings noLibraries.
+	// testLogin makes the session load the configured libraries, as a client's session does. See noLibraries.
 	testLogin bool
 	// isStopping reports whether the server is known to be shutting down.
 	isStopping func() bool
@@ -130,7 +130,7 @@ type localServer struct {
 	sockets proc.SocketLayout
 	tracker *proc.Tracker
 
-	// The timeout of a query is the higher of these.
+	// The timeout of a query is the higher of minTimeout and specTimeout.
 	minTimeout  time.Duration
 	specTimeout atomic.Int64
 
@@ -174,8 +174,8 @@ func (l *localServer) dial(ctx context.Context, host string) (conn net.Conn, err
 	return conn, err
 }
 
-// hasLostSockets reports whether all socket files of the server have been removed. The server doesn't notice that,
-// and removes them itself only after it has announced its shutdown in postmaster.pid.
+// hasLostSockets reports whether all socket files of the server have been removed. The server doesn't notice the
+// removal. It removes the files itself only after it has announced its shutdown in postmaster.pid.
 func (l *localServer) hasLostSockets() bool {
 	for _, dir := range l.sockets.Dirs() {
 		if _, err := os.Lstat(l.sockets.Path(dir)); !errors.Is(err, os.ErrNotExist) {

@@ -23,11 +23,11 @@ const (
 
 // optionalParts are the parts of a sample that can fail or wait while the server serves its clients.
 type optionalParts struct {
-	// archiver waits for the statistics collector before PostgreSQL 15.
+	// The query for archiver waits for the statistics collector before PostgreSQL 15.
 	archiver optional[archiverState]
-	// wraparound waits for locks on pg_database.
+	// The query for wraparound waits for locks on pg_database.
 	wraparound optional[bool]
-	// outcomes reads pg_xact.
+	// The query for outcomes reads pg_xact.
 	outcomes optional[transactionOutcomes]
 }
 
@@ -62,8 +62,8 @@ type optional[T any] struct {
 	retryAt time.Time
 }
 
-// refresh replaces the value, unless the query fails, times out or has recently done so. It returns an error only if
-// the connection is lost.
+// refresh replaces the value, unless the query fails, times out, or has failed within optionalRetryInterval. It returns
+// an error only if the connection is lost.
 func (o *optional[T]) refresh(
 	ctx context.Context, conn *connection, query func(context.Context, querier) (T, error),
 ) error {
@@ -109,7 +109,8 @@ type transactionOutcomes struct {
 	abortedAt time.Time
 }
 
-// next returns the outcomes after the transactions that have ended since, of which it checks the latest 10,000.
+// next returns the outcomes after the transactions that have ended since t was queried. Only the latest 10,000 of those
+// transactions are checked.
 func (t transactionOutcomes) next(ctx context.Context, q querier) (transactionOutcomes, error) {
 	first := cmp.Or(t.nextXID, math.MaxInt64)
 	var committed bool
@@ -129,8 +130,8 @@ func (t transactionOutcomes) next(ctx context.Context, q querier) (transactionOu
 }
 
 // addFileParameters sets s.FileParameters and s.InvalidExtensionParameters. If the server can't report them, for
-// example because of a value in another encoding, it reads postgresql.conf itself. Previous values would be unsafe,
-// because they may hide a source of WAL.
+// example because of a value in another encoding, addFileParameters reads postgresql.conf itself. Keeping the values of
+// the previous sample would be unsafe, because they may hide a source of WAL.
 func addFileParameters(ctx context.Context, q querier, files datadir.Config, s *postgresql.Sample) error {
 	// A parameter that is pending a restart has an error too, although its value is valid.
 	s.FileParameters = map[string]string{}

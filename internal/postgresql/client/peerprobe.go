@@ -40,20 +40,21 @@ func (c *Client) ProbePeer(ctx context.Context, peer postgresql.Source, accepted
 		return ctx.Err()
 	case err != nil:
 		return errors.Join(postgresql.ErrNotListening, err)
-	case reply[0] == 'G', reply[0] == 'N', reply[0] == 'E': // yes, no, or it can't fork
+	case reply[0] == 'G', reply[0] == 'N', reply[0] == 'E': // accepted, refused, or the postmaster can't fork
 		return nil
 	}
 	return fmt.Errorf("%w: the response begins with %q", postgresql.ErrNotListening, reply[0])
 }
 
-// usesReservedSlot is the query whether the session has one of the slots that the server's own keeper and operators
-// need when it is full.
+// usesReservedSlot queries whether the session occupies a connection slot that is reserved for superusers. When a
+// server is full, its own keeper and its operators need those slots.
 const usesReservedSlot = `
 	select count(*) > current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
 	from pg_stat_activity where backend_type = 'client backend'`
 
 // OpenPeerSession logs in to the instance of a DB as a superuser. The error is postgresql.ErrOtherServer if the server
-// is known to be another one, which then gets no credentials. It also fails if the server is full.
+// is known not to hold the DB; no credentials are sent to such a server. OpenPeerSession also fails if the server is
+// full.
 func (c *Client) OpenPeerSession(
 	ctx context.Context, peer postgresql.Source, dbUID string,
 ) (pgwire.PeerSession, error) {
@@ -66,7 +67,8 @@ func (c *Client) OpenPeerSession(
 	defer cancel()
 	dial := func(ctx context.Context) (net.Conn, error) { return e.dial(ctx, e.config.Host) }
 	err = pgwire.VerifyIdentity(probeCtx, dial, dbUID)
-	// A master that admits no users admits the superuser, whose login refuses to send a cleartext password.
+	// An ambiguous result may come from a master that admits no users, but still admits the superuser. Logging in is
+	// safe, because the login never sends a cleartext password.
 	if err != nil && !errors.Is(err, pgwire.ErrAmbiguous) {
 		return nil, fmt.Errorf("identify the server: %w", err)
 	}

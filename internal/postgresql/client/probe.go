@@ -83,7 +83,7 @@ func (c *Client) testLogin(ctx context.Context, f queryFunc) error {
 	err := c.runCheck(ctx, asClient, f)
 
 	if failed, ok := errors.AsType[*postgresql.LoginError](err); ok && failed.Failure == cluster.LoginBroken {
-		// If it works with noLibraries, the configuration is at fault, and a restart wouldn't help.
+		// If a login with noLibraries succeeds, the configuration is at fault, and a restart wouldn't help.
 		if c.runCheck(ctx, c.local, noQuery) == nil {
 			failed.Failure = cluster.LoginBlocked
 		}
@@ -94,7 +94,7 @@ func (c *Client) testLogin(ctx context.Context, f queryFunc) error {
 // loginState is what a test login reads.
 type loginState struct {
 	known bool
-	// slots is the number of connection slots that are not reserved. usedSlots doesn't count the session's own.
+	// slots is the number of connection slots that are not reserved. usedSlots doesn't count the test login itself.
 	slots, usedSlots int
 }
 
@@ -109,8 +109,8 @@ func (s *loginState) query(ctx context.Context, conn *sql.Conn) error {
 	return nil
 }
 
-// CheckUpstreamLogin opens a replication connection with a primary_conninfo that a user has written, and closes
-// it. It returns nil without a test if lib/pq can't connect as the WAL receiver does.
+// CheckUpstreamLogin opens a replication connection with a primary_conninfo that a user has written, and closes it. It
+// returns nil without connecting if lib/pq can't connect as the WAL receiver does.
 func (c *Client) CheckUpstreamLogin(ctx context.Context, conninfo string) error {
 	config, err := pq.NewConfig(conninfo)
 	if err != nil || len(config.Multi) > 0 || config.Runtime["channel_binding"] == "require" {

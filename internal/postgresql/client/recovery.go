@@ -42,14 +42,14 @@ func (c *Client) ResumeReplay(ctx context.Context) error {
 	return nil
 }
 
-// CancelRecoveryConflicts aborts the transactions that block a standby's replay, as PostgreSQL does
-// after max_standby_streaming_delay, and returns their number. It cancels running statements and
-// terminates sessions that are idle in a transaction. A later call terminates those that have ignored
-// the cancellation, for example because their clients read no results. With track_activities off,
-// only its locks show that a session is in a transaction. It may be idle, so it is terminated.
+// CancelRecoveryConflicts aborts the transactions that block a standby's replay, as PostgreSQL does after
+// max_standby_streaming_delay, and returns their number. It cancels running statements and terminates sessions that are
+// idle in a transaction. A later call terminates those that have ignored the cancellation, for example because their
+// clients read no results. With track_activities off, only a session's locks show that the session is in a transaction.
+// Such a session may be idle, so it is terminated.
 //
-// PostgreSQL doesn't always show which session blocks replay, so all client transactions are
-// aborted. Reloading a shorter delay would not help: replay doesn't read it while it is waiting.
+// PostgreSQL doesn't always show which session blocks replay, so all client transactions are aborted. Reloading a
+// shorter delay would not help: the startup process doesn't reload its configuration while it is waiting.
 func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 	var signaled []bool
 	err := c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
@@ -62,7 +62,7 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 		}
 
 		began := time.Now()
-		var overdue time.Time // transactions from before have had time to end
+		var overdue time.Time // transactions that began before this time have had time to end
 		if began.Sub(c.canceledAt) >= cancelTimeout {
 			overdue = c.canceledAt
 		}

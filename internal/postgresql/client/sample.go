@@ -48,8 +48,8 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	return sample, nil
 }
 
-// isInCrashRecovery reports whether a primary is recovering. Unlike a standby, it accepts no connections before its
-// startup process has exited.
+// isInCrashRecovery reports whether a primary is recovering. Unlike a standby, a primary accepts no connections before
+// its startup process has exited.
 func (c *Client) isInCrashRecovery() bool {
 	postmaster, config := c.server.tracker.Latest(), c.sampler.config
 	return postmaster != nil && postmaster.StartupPID() != 0 && !config.HasStandbySignal() && !config.HasRecoverySignal()
@@ -58,9 +58,9 @@ func (c *Client) isInCrashRecovery() bool {
 // A sampler holds the state that is carried from one sample to the next. The session's lock guards it.
 //
 // An instance without a sample is unhealthy, so a sample must succeed while clients are served (protocol.md K21). Its
-// required queries read only shared memory and pg_control. They use the functions behind pg_stat_activity,
-// pg_stat_replication and pg_replication_slots, because these views wait for locks on pg_authid and pg_database, and
-// the one behind pg_settings, which any user can lock. All other queries are in optional.go.
+// required queries read only shared memory and pg_control. They call the functions behind pg_stat_activity,
+// pg_stat_replication and pg_replication_slots, because those views wait for locks on pg_authid and pg_database. They
+// also avoid the view pg_settings, which any user can lock. All other queries are in optional.go.
 type sampler struct {
 	session *session
 	config  datadir.Config
@@ -74,7 +74,8 @@ type sampler struct {
 	optional   optionalParts
 }
 
-// timelineHistory is the last history that was read. A running server doesn't need the file of its own timeline.
+// timelineHistory is the last history that was read. It is used if the history file becomes unreadable, because a
+// running server works without the file of its own timeline.
 type timelineHistory struct {
 	checkpointer int // the process ID that identifies the server
 	timeline     uint64
@@ -170,10 +171,11 @@ func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, se
 		s.Position = s.Replayed // anything received beyond that is an incomplete record
 	}
 
-	// The WAL receiver's timeline and position are only those that it has requested, until it receives something. Even
-	// then it may have skipped the beginning of the timeline, so only replay shows that the standby is on it (K5).
-	// After a rewind or a base backup, pg_control names the timeline earlier. But there is no sample before the standby
-	// is consistent, which requires the replay up to that position.
+	// Until the WAL receiver has received something, its timeline and position are only those that it has requested.
+	// Even afterwards the receiver may have skipped the beginning of the timeline, so only replay shows that the
+	// standby is on a timeline (protocol.md K5). After a rewind or a base backup, pg_control names a timeline before
+	// replay has reached it. That is harmless: there is no sample until the standby is consistent, and by then replay
+	// has reached that timeline.
 	inFiles, err := m.walDir.TimelineAt(segments, s.Replayed)
 	if err != nil {
 		return err
@@ -210,7 +212,8 @@ type serverState struct {
 }
 
 // startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL. A startup process that is frozen while it
-// waits for the WAL receiver keeps its wait event, so that doesn't count with a backlog of more than 1 MiB.
+// waits for the WAL receiver keeps its wait event, so that wait event is ignored if more than 1 MiB of received WAL has
+// not been replayed.
 const startupAwaitsWAL = `backend_type = 'startup' and (wait_event = 'RecoveryRetrieveRetryInterval'
 	or wait_event = 'RecoveryWalStream' and coalesce(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn(), 0) <= 1048576)`
 
@@ -260,8 +263,8 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 		})
 }
 
-// addUpstream sets what a standby knows about its upstream. A new WAL receiver has its start time in both columns of
-// the last message.
+// addUpstream sets what a standby knows about its upstream. A WAL receiver that has received no message yet shows its
+// start time as both last_msg_send_time and last_msg_receipt_time.
 func addUpstream(ctx context.Context, q querier, s *postgresql.Sample) error {
 	_, err := queryRows(ctx, q, `
 		select (select extract(epoch from clock_timestamp() - last_msg_receipt_time)::float8 from pg_stat_wal_receiver

@@ -59,7 +59,8 @@ var sessionSettings = []string{
 	"debug_print_plan=off",
 }
 
-// noLibraries are added except for a test login, because a missing library would reject the keeper.
+// noLibraries are the settings that keep a session from loading libraries, so that a missing library doesn't lock the
+// keeper out. Only a test login omits these settings.
 var noLibraries = []string{"session_preload_libraries=", "local_preload_libraries="}
 
 // startupOptions returns the "options" parameter of the startup packet for a major version.

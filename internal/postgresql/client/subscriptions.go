@@ -29,10 +29,11 @@ func selectSubscriptions(dest *[]subscription) queryFunc {
 	}
 }
 
-// stoppedSubscriptions names the subscriptions that have no table, which is how pg_upgrade leaves them. Enabling one
-// doesn't change that, and one that an operator has disabled keeps its tables. An enabled one in a database without
-// tables has nothing to miss. Only a subscription's own database knows its tables; if that can't be queried, the
-// subscription counts as stopped while it is disabled.
+// stoppedSubscriptions names the subscriptions that have no table, which is how pg_upgrade leaves them. Enabling such a
+// subscription doesn't add its tables again, whereas a subscription that an operator has disabled keeps its tables. An
+// enabled subscription is not named if its database has no tables to replicate. Only a subscription's own database
+// lists the subscription's tables. If that database can't be queried, the subscription counts as stopped while it is
+// disabled.
 func (c *Client) stoppedSubscriptions(ctx context.Context, subscriptions []subscription) (names []string) {
 	const query = `
 		select not exists (select from pg_subscription_rel where srsubid = $1) and (not $2::bool

@@ -87,7 +87,7 @@ func databaseObstacles(from, to int) []obstacle {
 	}
 }
 
-// upgradeObstacles returns UpgradeFacts.Obstacles. A search that fails is among them.
+// upgradeObstacles returns UpgradeFacts.Obstacles. A search that fails is reported as an obstacle.
 func (c *Client) upgradeObstacles(ctx context.Context, databases []string, from, to int) []string {
 	found := c.findObstacles(ctx, c.local, "", instanceObstacles(from))
 	for _, database := range databases {

@@ -56,7 +56,7 @@ func (f *walFiles) isLarge(s *postgresql.Sample) bool {
 	return sameServer && f.summary.err == nil && f.summary.segments > maxListedSegments
 }
 
-// segments returns the current segments, or at least those from which a standby's timeline follows.
+// segments returns the current segments, or at least those from which a standby's timeline can be derived.
 func (f *walFiles) segments(s *postgresql.Sample, state serverState) (pgwal.Segments, error) {
 	if !f.isLarge(s) {
 		return f.dir.Segments(s.SegmentSize)
@@ -90,8 +90,8 @@ func (f *walFiles) has(name string) bool {
 	return err == nil
 }
 
-// addSummary sets s.OldestWAL, s.Unarchived and s.ArchiveWait. segments is the result of that method for s. What
-// can't be listed stays zero.
+// addSummary sets s.OldestWAL, s.Unarchived and s.ArchiveWait. segments is the result of f.segments for s. A field
+// stays zero if its directory can't be listed.
 func (f *walFiles) addSummary(s *postgresql.Sample, segments pgwal.Segments) {
 	if f.isLarge(s) {
 		f.refreshInBackground(s.SegmentSize, s.Position)

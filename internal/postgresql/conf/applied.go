@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// Applied is the configuration that the running instance was last given. A nil *Applied stands for an unknown one,
-// as that of an instance that is older than the keeper process. It is never modified, only replaced.
+// Applied is the configuration that the running instance was last given. A nil *Applied means that the configuration is
+// unknown, as it is if the instance was started before the keeper process. An Applied is never modified, only replaced.
 type Applied struct {
 	Config
 	// ListState says whether the list of synchronous standbys in Config is in effect.
@@ -54,7 +54,8 @@ func (a *Applied) WhileChangingSyncList(names string) *Applied {
 	return &Applied{Config: a.Config, ListState: ListNotEmpty}
 }
 
-// Confirmed returns the configuration, without the list of synchronous standbys unless that is in effect.
+// Confirmed returns the configuration, and omits the list of synchronous standbys unless that list is known to be in
+// effect.
 func (a *Applied) Confirmed() Config {
 	if a.ListState == ListActive {
 		return a.Config

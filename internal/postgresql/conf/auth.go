@@ -26,9 +26,9 @@ func RequireAuth(method string) string {
 	return AnyButCleartext
 }
 
-// ChannelBinding returns libpq's channel_binding for a role with the given method: "require" where
-// every connection uses SCRAM over TLS, else "". It keeps an impostor from relaying the exchange to
-// a real server, and makes a libpq without require_auth refuse all other methods.
+// ChannelBinding returns libpq's channel_binding for a role with the given method: "require" where every connection
+// uses SCRAM over TLS, else "". Channel binding keeps an impostor from relaying the exchange to a real server, and
+// makes a libpq without require_auth refuse all other methods.
 func ChannelBinding(method string, tls postgresql.TLS) string {
 	if method == "scram-sha-256" && tls.Required() {
 		return "require"
@@ -38,14 +38,14 @@ func ChannelBinding(method string, tls postgresql.TLS) string {
 
 // Libpq describes the client library that the WAL receiver uses.
 type Libpq struct {
-	// HasRequireAuth reports that it knows require_auth, as libpq 16 and later do with any server.
+	// HasRequireAuth reports that the library knows require_auth, as libpq 16 and later do with any server.
 	HasRequireAuth bool
 	// Variables are the names of the PG* variables in the postmaster's environment.
 	Variables []string
 }
 
-// overrides returns the connection settings that neutralize l.Variables. Users set these for their
-// own connections; within the cluster PGPASSWORD, for example, would override the password file.
+// overrides returns the connection settings that neutralize l.Variables. Users set those variables for their own
+// connections. In a connection within the cluster, PGPASSWORD, for example, would override the password file.
 func (l Libpq) overrides() map[string]string {
 	byVariable := map[string]map[string]string{
 		"PGCHANNELBINDING":     {"channel_binding": "prefer"},

@@ -74,7 +74,7 @@ const FakeStandby = "stolonfakestandby"
 // synchronous_standby_names lists it.
 func ApplicationName(dbUID string) string { return namePrefix + dbUID }
 
-// The application names of stolon's other connections. No list of synchronous standbys has them.
+// The application names of stolon's other connections. These names never appear in synchronous_standby_names.
 const (
 	// KeeperApplicationName identifies the keeper's own sessions.
 	KeeperApplicationName = "stolon keeper"

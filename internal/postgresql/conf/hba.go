@@ -40,10 +40,10 @@ type HBAInput struct {
 	Upgrading bool
 	// TLSOnly admits stolon's roles only with TLS.
 	TLSOnly bool
-	// UsersKeptOut admits no other role.
+	// UsersKeptOut admits only stolon's own roles.
 	UsersKeptOut bool
-	// Users are the pgHBA lines of the cluster spec; nil admits every role by
-	// password, an empty list no user.
+	// Users are the pgHBA lines of the cluster spec; nil admits every role by password, and an empty list admits no
+	// user.
 	Users []string
 	// UsersMethod is the authentication method if Users is nil. The default is md5, which also accepts
 	// passwords that are stored as SCRAM.
@@ -51,17 +51,17 @@ type HBAInput struct {
 }
 
 // Prober is the user and the database with which a proxy probes whether the server accepts clients
-// (doc/operations/proxy.md). Neither needs to exist, because the server's password request is the result. So
-// these entries admit no client.
+// (doc/operations/proxy.md). Neither the user nor the database needs to exist, because the probe ends at the server's
+// request for a password. So the entries for Prober admit no client.
 const Prober = "stolon-proxy"
 
-// IdentityDatabase returns the database for which only the server of a DB asks Prober for a cleartext
-// password (protocol.md P12). It doesn't exist.
+// IdentityDatabase returns the database for which only the server of a DB asks Prober for a cleartext password
+// (protocol.md P12). No database of that name exists.
 func IdentityDatabase(dbUID string) string { return "stolon-db-" + dbUID }
 
-// proberLines returns the entries for the probes. Without them, the server could log a rejection for
-// each probe. While users are kept out, they request a cleartext password, which the proxy recognizes
-// and never sends.
+// proberLines returns the entries for the probes. Without these entries, the server could log a rejection for each
+// probe. While users are kept out, the entries request a cleartext password. The proxy recognizes that request, and
+// never sends a password.
 func proberLines(keptOut bool) []string {
 	method := "scram-sha-256"
 	if keptOut {
@@ -101,7 +101,8 @@ func HBA(in HBAInput) []string {
 		}
 	}
 	if in.Superuser.Method == "cert" && !in.UsersKeptOut {
-		// The users' lines would admit it by its password: without TLS, or from an address that isn't listed.
+		// The users' lines would admit the superuser by its password: without TLS, or from an address that isn't
+		// listed.
 		rejected := postgresql.Login{User: in.Superuser.User, Method: "reject"}
 		lines = append(lines, hbaLine(rejected, "all", "all", false))
 	}

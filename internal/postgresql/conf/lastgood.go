@@ -7,9 +7,9 @@ import (
 	"stolon/internal/cluster"
 )
 
-// LastGood is the part of users' settings that PostgreSQL has last accepted. It replaces what PostgreSQL rejects, so
-// that a mistake in the cluster spec doesn't take the instance down. It outlives the keeper process. Its maps and
-// slices are never modified, only replaced.
+// LastGood is the part of users' settings that PostgreSQL has last accepted. These settings replace those that
+// PostgreSQL rejects, so that a mistake in the cluster spec doesn't take the instance down. LastGood is stored on disk.
+// Its maps and slices are never modified, only replaced.
 type LastGood struct {
 	// ClusterUID is the cluster whose settings Parameters and HBA are.
 	ClusterUID string            `json:"clusterUID"`
@@ -18,10 +18,12 @@ type LastGood struct {
 	HBA    []string `json:"hba"`
 	HasHBA bool     `json:"hasHBA,omitempty"`
 
-	// InEffect has the running instance's values of the parameters that wait for a restart. Only a start shows whether
-	// a valid value works, as with too large a shared_buffers, and that start may be the one after a crash.
+	// InEffect has the running instance's values of the parameters that wait for a restart. A valid value can still
+	// prevent a start, as too large a shared_buffers does. The next start may be an unplanned one after a crash, so the
+	// values that are known to work are kept.
 	InEffect map[string]string `json:"inEffect,omitempty"`
-	// FailedStart has the spec's values of those parameters when a start has failed; "" for one that it had removed.
+	// FailedStart has the values that the spec had for the parameters in InEffect when a start failed. The value is ""
+	// for a parameter that the spec didn't set.
 	FailedStart map[string]string `json:"failedStart,omitempty"`
 }
 
@@ -66,8 +68,8 @@ func (g LastGood) ForCluster(clusterUID string) LastGood {
 	return LastGood{ClusterUID: clusterUID, InEffect: g.InEffect, FailedStart: g.FailedStart}
 }
 
-// Reverted returns the values that replace those with which db failed to start. It isn't known which parameter was
-// at fault, so all are tried again as soon as one of them is changed.
+// Reverted returns the values that replace those with which db failed to start. It isn't known which parameter was at
+// fault, so all of the spec's values are tried again as soon as one of them is changed.
 func (g LastGood) Reverted(db *cluster.DB) map[string]string {
 	reverted := map[string]string{}
 	for name, value := range g.FailedStart {
@@ -92,7 +94,8 @@ func (g LastGood) AfterStart(db *cluster.DB, inEffect map[string]string) LastGoo
 }
 
 // AfterFailedStart records that db failed to start with config, and so reverts the values that it had never started
-// with. If config had the good values already, they were not the cause, and the desired ones are tried again.
+// with. If config already had the reverted values, the parameters were not the cause, and the spec's values are tried
+// again.
 func (g LastGood) AfterFailedStart(db *cluster.DB, config Config) LastGood {
 	g.FailedStart = map[string]string{}
 	for name, value := range g.InEffect {
@@ -125,8 +128,8 @@ func (r Renderer) userParameters() (map[string]string, []Warning) {
 // userHBA returns the user's lines for pg_hba.conf; nil selects the default lines.
 //
 // One invalid line keeps PostgreSQL from starting, and makes a reload ignore the whole file. So untried lines are
-// omitted from a start, and applied once the instance runs. If they are rejected and there are no good ones to fall
-// back to, the lines before the invalid one are used: they mean the same without the rest.
+// omitted from a start, and applied once the instance runs. If the lines are rejected and no earlier lines are known to
+// be good, the lines before the invalid one are used. Their meaning doesn't depend on the lines that follow.
 func (r Renderer) userHBA() []string {
 	desired := r.DB.Spec.PGHBA
 	rejected := r.Rejected.IsHBA(desired)

@@ -8,8 +8,8 @@ import (
 	"stolon/internal/cluster"
 )
 
-// raiseToStandbyMinimums keeps a standby's limits at the values that its data requires. They follow the primary's
-// down once the standby has replayed that change.
+// raiseToStandbyMinimums keeps a standby's limits at the values that its data requires. If the primary lowers a limit,
+// the standby's limit is lowered once the standby has replayed that change.
 func (r Renderer) raiseToStandbyMinimums(params map[string]string) {
 	for _, name := range cluster.StandbyMinimums() {
 		minimum, known := r.Instance.StandbyMinimums[name]
@@ -22,7 +22,7 @@ func (r Renderer) raiseToStandbyMinimums(params map[string]string) {
 	}
 }
 
-// MayLowerLimits reports whether a limit is to become lower than the applied one, or the applied ones are unknown.
+// MayLowerLimits reports whether a limit is to become lower than its applied value, or the applied values are unknown.
 // The configuration of a standby then depends on Instance.StandbyMinimums.
 func (r Renderer) MayLowerLimits() bool {
 	if r.Applied == nil {

@@ -24,12 +24,11 @@ type ParametersInput struct {
 	MaxStandbys          uint16
 	AdditionalWalSenders uint16
 	UsePgrewind          bool
-	// Synchronous is whether synchronous replication holds for the cluster:
-	// then PostgreSQL must not restart itself after a crash, because the
-	// keeper has to keep users out until the standbys have caught up.
+	// Synchronous reports that the cluster uses synchronous replication. PostgreSQL must then not restart itself after
+	// a crash, because the keeper has to keep users out until the standbys have caught up.
 	Synchronous bool
 	SyncNames   string // synchronous_standby_names, see SyncNames
-	Major       int    // version of PostgreSQL; 0: not known
+	Major       int    // version of PostgreSQL, or 0 if it is unknown
 }
 
 // A Refusal is a value of a parameter that PostgreSQL rejects, and the reason.
@@ -128,9 +127,9 @@ func Managed(name string) bool {
 	return defaulted[name] || keeperOwned[name] != "" || unsupported[name] != ""
 }
 
-// Reported returns the settings of the configuration files that a keeper publishes: those that are not
-// managed. It adds the managed ones in asked, the DB's own parameters, that a user may set, such as
-// restore_command. They must survive the merge at the end of an initialization.
+// Reported returns the settings of the configuration files that a keeper publishes: those that are not managed. asked
+// has the DB's own parameters. Those of them that are managed, but that a user may set, such as restore_command, are
+// added to the result, because they must survive the merge at the end of an initialization.
 func Reported(file, asked map[string]string) map[string]string {
 	out := map[string]string{}
 	for name, value := range file {

@@ -44,8 +44,8 @@ func FollowsExternal(db *cluster.DB) bool {
 	return follow != nil && follow.Type == cluster.FollowExternal
 }
 
-// ServesStandbyCluster reports whether db follows the external primary of a cluster that is not to be promoted. It is
-// then of no use unless it accepts connections.
+// ServesStandbyCluster reports whether db follows the external primary of a cluster that is not to be promoted. Such a
+// DB is useless unless it accepts connections.
 func ServesStandbyCluster(cd *cluster.ClusterData, db *cluster.DB) bool {
 	return FollowsExternal(db) && cd.Cluster.Spec.Settings().Role == cluster.RoleStandby
 }
@@ -92,7 +92,7 @@ func (r Renderer) recovery(mode Mode) *Recovery {
 	recovery.InstallsFetchedWAL = r.MissingWALCommand() != ""
 	followed := Followed(r.Data, r.DB)
 	if followed == nil || followed.Status.ListenAddress == "" {
-		return recovery // without a host it would connect to itself
+		return recovery // without a host, the standby would connect to itself
 	}
 	if r.AwaitsFork {
 		return recovery
@@ -110,7 +110,7 @@ func (r Renderer) recovery(mode Mode) *Recovery {
 // (protocol.md K4). "current" is the timeline in pg_control, which may be an earlier one. "latest" may be one of
 // which only a history file is left over.
 func (r Renderer) parkedRecovery() *Recovery {
-	if r.PromotesFromArchive { // that may lead to later timelines (K22)
+	if r.PromotesFromArchive { // the archive may have later timelines (protocol.md K22)
 		return &Recovery{Standby: true, TargetTimeline: "latest", InstallsFetchedWAL: true}
 	}
 
@@ -131,7 +131,7 @@ func (r Renderer) keepFetchedWALCommand(config Config) {
 	switch {
 	case len(r.Instance.FileParameters) > 0:
 		current = r.Instance.FileParameters[RestoreCommand]
-	case r.Applied != nil && r.Applied.Recovery != nil: // it accepts no connections yet
+	case r.Applied != nil && r.Applied.Recovery != nil: // the instance accepts no connections yet
 		current = r.Applied.Recovery.restoreCommand()
 	}
 
@@ -173,16 +173,16 @@ func (r Renderer) externalRecovery() *Recovery {
 }
 
 // RenderForCatchUp returns the configuration with which an elected standby streams from peer until its promotion. It
-// uses no replication slot, because the peer has none for it.
+// uses no replication slot, because the peer has no slot for this standby.
 func (r Renderer) RenderForCatchUp(peer *cluster.DB) Config {
 	config := r.RenderForReload(Parked, AllUsers)
 	config.Recovery.PrimaryConninfo = r.upstream(peer, CatchUpApplicationName).Conninfo()
 	return config
 }
 
-// RenderForResync returns the configuration with which a standby that was restored as resyncConfig says recovers up
-// to the followed DB, which is on that timeline. The data is not verified yet, so it admits no users and can't confirm
-// commits.
+// RenderForResync returns the configuration for a standby that was restored from a backup, as resyncConfig specifies.
+// With it, the standby recovers up to the followed DB, which is on the given timeline. The data is not verified yet, so
+// the standby admits no users and can't confirm commits.
 func (r Renderer) RenderForResync(timeline uint64) Config {
 	config := r.Render(Standby, InternalOnly)
 	config.Recovery.PrimaryConninfo = r.upstream(Followed(r.Data, r.DB), CatchUpApplicationName).Conninfo()

@@ -19,12 +19,12 @@ const (
 )
 
 const (
-	// SlowRetry is the RetryInterval of an instance that has no source of WAL. PostgreSQL logs each attempt to
-	// retrieve some. A reload or a promotion interrupts the wait.
+	// SlowRetry is the RetryInterval of an instance that has no source of WAL. PostgreSQL logs each attempt to retrieve
+	// WAL. A reload or a promotion interrupts the wait.
 	SlowRetry = "10s"
 
-	// senderShutdownTimeout is how long an instance that is stopped for a switchover waits for its standbys: no longer
-	// than the leading sentinel does.
+	// senderShutdownTimeout is how long an instance that is stopped for a switchover waits for its standbys. The
+	// instance should not wait longer than the leading sentinel does.
 	senderShutdownTimeout = "5s"
 	// senderShutdownMajor is the first version that has wal_sender_shutdown_timeout.
 	senderShutdownMajor = 19
@@ -130,7 +130,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 		r.raiseToStandbyMinimums(params)
 	}
 	if _, isSet := params[processTitle]; isSet && mode != Primary && !r.Instance.Sampled {
-		params[processTitle] = "on" // it shows whether recovery has exhausted the local WAL
+		params[processTitle] = "on" // the title shows whether recovery has exhausted the local WAL
 	}
 	if _, isSet := params["wal_receiver_timeout"]; !isSet && mode == Standby && FollowsExternal(r.DB) {
 		params["wal_receiver_timeout"] = externalReceiverTimeout
@@ -156,15 +156,16 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	return Config{Parameters: params, HBA: r.hba(access, params), Ident: r.ident(), Recovery: r.recovery(mode)}
 }
 
-// RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a
-// restart, and a primary ignores the parameter. The same holds for FetchedWALCommand in PostgreSQL 13.
+// RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a restart,
+// and a primary ignores the parameter. For the same reason, FetchedWALCommand is neither added nor removed in
+// PostgreSQL 13.
 func (r Renderer) RenderForReload(mode Mode, access Access) Config {
 	config := r.Render(mode, access)
 	r.keepFetchedWALCommand(config)
 
 	target := r.Instance.FileParameters[TargetTimeline]
 	if target == "" && r.Applied != nil && r.Applied.Recovery != nil && mode == Parked {
-		target = r.Applied.Recovery.TargetTimeline // it accepts no connections yet
+		target = r.Applied.Recovery.TargetTimeline // the instance accepts no connections yet
 	}
 	switch {
 	case target == "":
@@ -230,7 +231,7 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 		return false
 	}
 	if mode != ModeOf(r.Data, r.DB) {
-		return false // it is about to be promoted, or is being provisioned
+		return false // the DB is about to be promoted, or is being provisioned
 	}
 
 	switch mode {
@@ -244,14 +245,14 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 	}
 }
 
-// blocksCommits reports whether commits or an election wait for the DB's replay. Until that has reached the end of the
-// local WAL, a standby neither starts to stream nor reports whether its data is complete (protocol.md K21).
+// blocksCommits reports whether commits or an election wait for the DB's replay. Until replay has reached the end of
+// the local WAL, a standby neither starts to stream nor reports whether its data is complete (protocol.md K21).
 func (r Renderer) blocksCommits() bool {
 	receiverDown := r.Instance.Sampled && !r.Instance.Primary && !r.Instance.ReceiverUp
 	return (r.Instance.Recovering || receiverDown) && CommitsNeed(r.Data, r.DB)
 }
 
-// CommitsNeed reports whether db is a synchronous standby, or the master has too few of them that are healthy.
+// CommitsNeed reports whether db is a synchronous standby, or the master has too few healthy synchronous standbys.
 func CommitsNeed(cd *cluster.ClusterData, db *cluster.DB) bool {
 	master := cd.Master()
 	if master == nil {

@@ -26,8 +26,9 @@ func (r Renderer) hba(access Access, params map[string]string) []string {
 	})
 }
 
-// peerAddresses returns the sorted addresses of the DBs that may have to connect to this one. They connect to a
-// master, and to any standby while the master is being replaced: the elected standby may have to fetch WAL from it.
+// peerAddresses returns the sorted addresses of the DBs that may have to connect to this one. Other DBs connect to a
+// master. While the master is being replaced they also connect to any standby, because the elected standby may have to
+// fetch WAL from another standby.
 func (r Renderer) peerAddresses() []string {
 	isSource := r.DB.Spec.Role == cluster.RoleMaster || FollowsExternal(r.DB)
 	fenced := r.Data.Proxy != nil && r.Data.IsFenced()

@@ -66,8 +66,8 @@ var parameterName = regexp.MustCompile(`^` + identifier + `(\.` + identifier + `
 
 const identifier = `[A-Za-z_\x{80}-\x{10ffff}][A-Za-z0-9_\x{80}-\x{10ffff}]*`
 
-// CheckNames returns an error for the first user parameter with a syntactically invalid name. A name
-// that is already in before is only ignored.
+// CheckNames returns an error for the first user parameter with a syntactically invalid name. An invalid name that is
+// already in before causes no error; the keeper ignores that parameter.
 func CheckNames(user, before map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(user)) {
 		if _, there := before[name]; !there && !parameterName.MatchString(name) {

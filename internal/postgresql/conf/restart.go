@@ -44,6 +44,6 @@ func Restarts(before, after cluster.Settings) []string {
 	}
 	changed := Changed(parameters(before), parameters(after))
 	return slices.DeleteFunc(changed, func(name string) bool {
-		return !NeedsRestart(name) || name == RestoreCommand // the keeper runs that one
+		return !NeedsRestart(name) || name == RestoreCommand // the keeper runs restore_command itself
 	})
 }

@@ -7,7 +7,8 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// SyncList is a list of synchronous standbys that is known to be in effect on a primary, or has Active false.
+// SyncList is the list of synchronous standbys on a primary. Names is valid only if Active reports that the list is
+// known to be in effect.
 type SyncList struct {
 	Active bool
 	Names  string // synchronous_standby_names
@@ -67,7 +68,8 @@ func (r Renderer) SyncNames(mode Mode) string {
 }
 
 // hasJoined reports whether the standby is known to have replayed a record of this primary's timeline, and so to have
-// its WAL from the fork on. Its WAL sender shows that, or its keeper: one of 0.17 also reports the replayed timeline.
+// its WAL from the fork on. The evidence is either the standby's WAL sender or the timeline that the standby's keeper
+// reports. A keeper that runs 0.17 also reports the replayed timeline.
 func (r Renderer) hasJoined(uid string) bool {
 	if r.Timeline <= 1 || slices.Contains(r.Instance.Joined, uid) {
 		return true
@@ -76,7 +78,8 @@ func (r Renderer) hasJoined(uid string) bool {
 		return true
 	}
 
-	// It had joined if it is listed. Since then it may have fallen behind, or its DB may have been removed.
+	// A standby that is in the applied list had joined when it was added. Since then the standby may have fallen
+	// behind, or its DB may have been removed.
 	if r.Applied == nil {
 		return false
 	}

@@ -18,9 +18,9 @@ import (
 // overridesFile, in layout.AdoptingDir, has the settings of ALTER SYSTEM and of the last command line.
 const overridesFile = "alters.conf"
 
-// beginAdoption copies the data's own configuration files to layout.AdoptingDir. It does nothing if that
-// was done already or the data is a keeper's. In both cases postgresql.auto.conf has been reset, or
-// is missing because a base backup skipped the link.
+// beginAdoption copies the data's own configuration files to layout.AdoptingDir. It does nothing if the files have been
+// copied already, or if a keeper has created the data. Both cases are recognized by postgresql.auto.conf: a keeper has
+// reset that file, or it is missing because a base backup skipped the link to /dev/null.
 func (f Config) beginAdoption() error {
 	saved := f.layout.Path(layout.AdoptingDir)
 	if reset, err := f.isAutoConfReset(); reset || err != nil {
@@ -135,7 +135,7 @@ func (d *Dir) ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, er
 	saved := d.layout.Path(layout.AdoptingDir)
 	config, err := d.client.ConfigOutside(ctx, layout.FirstStartConf)
 	if err != nil && !fileutil.Exists(saved) && d.Config().HasStandbySignal() {
-		config, err = d.standbyConfig() // it may await a snapshot
+		config, err = d.standbyConfig() // a standby that awaits a snapshot answers no query
 	}
 	if err != nil {
 		return postgresql.ExistingConfig{}, err
@@ -172,8 +172,8 @@ func (d *Dir) standbyConfig() (postgresql.ExistingConfig, error) {
 	return postgresql.ExistingConfig{Parameters: parameters, Prepared: len(prepared)}, err
 }
 
-// RollbackAdoption undoes the changes of a first start to the configuration files, so that the data
-// can be started again as it was before.
+// RollbackAdoption undoes the changes of a first start to the configuration files, so that the data can be started
+// again with its own configuration.
 func (d *Dir) RollbackAdoption(context.Context) error {
 	saved := d.layout.Path(layout.AdoptingDir)
 	if !fileutil.Exists(saved) {
@@ -193,7 +193,7 @@ func (d *Dir) RollbackAdoption(context.Context) error {
 			return err
 		}
 	}
-	// postgresql.auto.conf comes last, because it makes beginAdoption save the files again.
+	// postgresql.auto.conf is copied last: once it has its original content, beginAdoption saves all files again.
 	for _, name := range []string{layout.OptsFile, layout.AutoConf} {
 		if err := fileutil.IgnoreNotExist(copyBack(name)); err != nil {
 			return err

@@ -99,8 +99,9 @@ func (f Config) write(confName, confText, hbaName, hbaText string) error {
 	return atomicfile.SyncDir(f.layout.DataDir)
 }
 
-// ServerArgs returns the arguments of postgres that select the files of WriteForStart. They override
-// the files themselves, which at a first start include the user's and may name other locations.
+// ServerArgs returns the arguments of postgres that select the files of WriteForStart. Arguments take precedence over
+// configuration files. That is necessary at a first start, because the data's own configuration is then included, and
+// may name other locations.
 func (f Config) ServerArgs(firstStart bool, major int) []string {
 	hba := layout.HBAConf
 	if firstStart {

@@ -51,8 +51,8 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner, client Cl
 // PrepareStart checks that the stopped data directory can be started with c, cleans up after a
 // crashed postmaster, and returns the major version of the data.
 //
-// It refuses to start a standby's data as a primary: without a promotion it would continue the
-// timeline of its former primary.
+// It refuses to start a standby's data as a primary, because without a promotion the server would continue the timeline
+// of its former primary.
 func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) (major int, err error) {
 	status, err := d.ReadFiles()
 	if err != nil {
@@ -61,7 +61,8 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	if !status.Initialized {
 		return 0, fmt.Errorf("%s is not a complete data directory", d.Path())
 	}
-	// Kubernetes applies fsGroup again whenever it mounts the volume. A failed start would be blamed on the data.
+	// Kubernetes makes the volume group-writable (fsGroup) whenever it mounts the volume. PostgreSQL would then refuse
+	// to start, and the keeper would attribute that failure to the data.
 	if err := RestrictPermissions(d.layout.Parent(), d.log); err != nil {
 		return 0, err
 	}
@@ -88,8 +89,8 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	return status.MajorVersion, err
 }
 
-// CleanUpAfterCrash terminates the children of a dead postmaster, completes its installation of a segment, and removes
-// its postmaster.pid if that would prevent a start. No postmaster may be running.
+// CleanUpAfterCrash terminates the children of a dead postmaster, completes an interrupted installation of a fetched
+// segment, and removes postmaster.pid if that file would prevent a start. No postmaster may be running.
 func (d *Dir) CleanUpAfterCrash(ctx context.Context) error {
 	if err := d.tracker.TerminateOrphans(ctx); err != nil {
 		return err

@@ -21,11 +21,12 @@ import (
 	"stolon/internal/postgresql/pgwal"
 )
 
-// MeasureDisks measures the free space of each file system that the instance uses, and the time that
-// it takes to write and fsync a block. begin is called before each one.
+// MeasureDisks measures the free space of each file system that the instance uses, and the time that it takes to write
+// and fsync a block. begin is called with the path of each file system before that is measured. The block is written to
+// an unnamed temporary file.
 //
-// A hung disk blocks the call indefinitely, so it needs a goroutine of its own. The error is about
-// failures that are not the fault of a disk.
+// A hung disk blocks the call indefinitely, so the caller must run it in a goroutine of its own. The failure of a disk
+// is reported in its Disk; the error reports all other failures.
 func (r *Reader) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
 	begin(r.Path())
 	var disks []postgresql.Disk
@@ -145,7 +146,8 @@ func classifyWriteError(err error) cluster.DiskState {
 	return ""
 }
 
-// SpaceAt returns the space on the file system of path, for a source with the given result of PeerSizes.
+// SpaceAt returns the free space on the file system of path, and how much of that file system the data uses. sizes is
+// nil, or the result of client.Client.PeerSizes, from which Space.Needed is computed.
 func (r *Reader) SpaceAt(ctx context.Context, path string, sizes map[string]uint64) (postgresql.Space, error) {
 	path, device := fileutil.Locate(path)
 	var st unix.Statfs_t

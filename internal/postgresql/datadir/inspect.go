@@ -20,7 +20,7 @@ import (
 	"stolon/internal/postgresql/proc"
 )
 
-// Reader reads the data directory of an instance. It changes neither the files nor the server, and its methods may be
+// Reader reads the data directory of an instance. It changes neither the data nor the server, and its methods may be
 // called concurrently.
 type Reader struct {
 	layout   layout.Layout
@@ -89,7 +89,8 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 	}
 
 	asides, err := r.layout.AsidesAndRemains()
-	status.HasAsides = len(asides) > 0 || err != nil // the error recurs when they are needed
+	// The caller that lists the directories gets the error.
+	status.HasAsides = len(asides) > 0 || err != nil
 	if old := r.layout.OldVersionDir(); fileutil.Exists(filepath.Join(old, layout.ControlFile)) {
 		status.KeepsOldVersion = r.programs.Has(layout.MajorOf(old))
 	}
@@ -128,7 +129,8 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 	}
 
 	if status.Initialized {
-		// WAL that can't be read fails the start, or the check before a promotion. It must not prevent a resync.
+		// An error is ignored, because unreadable WAL must not prevent a resync. A start, or the check before a
+		// promotion, fails on such WAL instead.
 		last, err := r.pgWAL.LastTimeline(status.CheckpointTimeline, status.Checkpoint)
 		if err == nil && last > status.CheckpointTimeline {
 			status.LaterTimeline = last

@@ -9,8 +9,8 @@ import (
 	"stolon/internal/postgresql/internal/pgcontrol"
 )
 
-// StandbyMinimums returns the lowest values of max_connections and similar parameters with which
-// this data starts as a hot standby: those of its primary, as of the WAL that it has replayed.
+// StandbyMinimums returns the lowest values of max_connections and similar parameters with which this data starts as a
+// hot standby: the values that its primary had, according to the WAL that has been replayed.
 func (r *Reader) StandbyMinimums(ctx context.Context) (map[string]int, error) {
 	data, err := pgcontrol.RunControlData(ctx, r.programs, r.Path())
 	if err != nil {

@@ -51,8 +51,9 @@ func RestrictPermissions(dataDir string, log *zap.Logger) error {
 	return nil
 }
 
-// restrictTree includes the files in dir, because PostgreSQL also refuses a server.key that is too
-// open. It follows no link in dir, and changes dir last, so that an interrupted run is repeated.
+// restrictTree revokes the access of group and others from dir and from everything in it. The files are included
+// because PostgreSQL also refuses a server.key that is too open. Symbolic links are not followed. dir is changed last,
+// so that RestrictPermissions repeats an interrupted run.
 func restrictTree(dir string, mode fs.FileMode) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -30,8 +30,8 @@ const (
 // those that were synchronized from a primary. It returns their names, also with an error. It can
 // be repeated after a crash.
 //
-// SQL would need a running instance, on which a client could hold a slot, or create another one
-// of the same name.
+// The files are removed directly, because SQL would need a running instance. A client could then keep a slot active, or
+// create a new slot of the same name.
 func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error) {
 	if err := d.tracker.RequireStopped("remove replication slots"); err != nil {
 		return nil, err
@@ -63,7 +63,8 @@ func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error)
 	return removed, atomicfile.SyncDir(dir)
 }
 
-// removeSlotDir renames a slot before it removes it, as PostgreSQL does: a partial one prevents a start.
+// removeSlotDir renames a slot's directory before removing it, as PostgreSQL does, because a partly removed slot would
+// prevent a start.
 func removeSlotDir(ctx context.Context, path string) error {
 	trash := path + slotTrashSuffix
 	if err := fileutil.RemoveAll(ctx, trash); err != nil {

@@ -47,7 +47,8 @@ func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample
 		}
 	}
 
-	// Recovery doesn't get to the last segment if an earlier one is damaged.
+	// Recovery is incomplete until it has requested the last segment. It never does so if an earlier segment is
+	// damaged.
 	last := wal.SegmentName(s.TimelineID, s.Position-1, s.SegmentSize)
 	s.Recovering = requested < last || wal.WithoutTimeline(requested) < wal.WithoutTimeline(last)
 	if !s.Recovering {

@@ -18,7 +18,7 @@ func (r *Reader) HasWALUpTo(_ context.Context, position wal.LSN) (bool, error) {
 }
 
 // LastRecord returns the last timeline that the data has followed, and the end of its last complete, valid record.
-// That end is 0 unless it is beyond replayed, which is the end of a record. The server may be running.
+// replayed must be the end of a record. If no record ends after replayed, end is 0. The server may be running.
 func (r *Reader) LastRecord(_ context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error) {
 	control, err := pgcontrol.Read(r.layout.DataDir)
 	if err != nil {

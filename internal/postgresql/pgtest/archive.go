@@ -16,7 +16,7 @@ type archivedFile struct {
 	first int      // the index of the file's first record
 }
 
-// SwitchWAL is pg_switch_wal() on a running primary. If that archives, the file is in the archive at once.
+// SwitchWAL is pg_switch_wal() on a running primary. If the primary archives, the file is in the archive at once.
 func (i *Instance) SwitchWAL() {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()
@@ -34,7 +34,7 @@ func (i *Instance) SwitchWAL() {
 	}
 }
 
-// LastArchived returns the last record in the archive. ok is false if that is empty.
+// LastArchived returns the last record in the archive. ok is false if the archive is empty.
 func (w *World) LastArchived() (last Commit, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -92,9 +92,9 @@ func (srv *server) restoreArchive(until <-chan struct{}) {
 	}
 }
 
-// FetchWAL adds the archive's files to the WAL of a running standby, until that streams. A simulated standby installs
-// each file at once, or never if it lacks conf.FetchedWALCommand. A simulated upstream removes no WAL, so FetchWAL
-// ignores the limits of the request.
+// FetchWAL adds the archive's files to the WAL of a running standby, until the standby streams. A simulated standby
+// installs each file at once, or never if it lacks conf.FetchedWALCommand. A simulated upstream removes no WAL, so
+// FetchWAL ignores the limits of the request.
 func (dir DataDir) FetchWAL(ctx context.Context, _ postgresql.MissingWAL) (fetched postgresql.FetchedWAL, err error) {
 	i := dir.instance
 	for {

@@ -11,8 +11,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// A timeline is one history of WAL. Two with the same number are the same timeline only if they are the
-// same pointer; PostgreSQL sees only the number (protocol.md K7).
+// A timeline is one history of WAL. Two timelines with the same number are the same timeline only if they are the same
+// pointer; PostgreSQL sees only the number (protocol.md K7).
 type timeline struct {
 	id          uint64
 	creator     string

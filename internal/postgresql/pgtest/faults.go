@@ -80,8 +80,8 @@ func (i *Instance) waitFaultCleared(fault *chan struct{}, until, changed <-chan 
 	return false
 }
 
-// Snapshot returns a function that restores the data directory to its current state. The server must be
-// stopped when that is called.
+// Snapshot returns a function that restores the data directory to its current state. The server must be stopped when
+// restore is called.
 func (i *Instance) Snapshot() (restore func()) {
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()

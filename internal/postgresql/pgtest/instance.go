@@ -91,7 +91,7 @@ type State struct {
 	SyncNames                          string
 	Waiting                            int
 	AdmitsUsers                        bool
-	// Commits reports whether it is a primary that can still commit. One that has written its shutdown
+	// Commits reports whether the instance is a primary that can still commit. A primary that has written its shutdown
 	// checkpoint can't, although it keeps running until its WAL senders have finished.
 	Commits bool
 }

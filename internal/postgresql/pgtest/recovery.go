@@ -16,8 +16,9 @@ const latestTimeline = math.MaxUint64
 type control struct {
 	// checkpoint is the record at which recovery begins. On a standby it is that of the last restartpoint.
 	checkpoint record
-	// minRecovery is the record up to which a standby replays before it accepts connections. Its timeline is the
-	// "current" one. Replay alone doesn't advance it, so after a crash it may be on an earlier timeline than the WAL.
+	// minRecovery is the record up to which a standby replays before it accepts connections. The timeline of that
+	// record is the recovery target "current". Replay alone doesn't advance minRecovery, so after a crash the record
+	// may be on an earlier timeline than the WAL.
 	minRecovery record
 }
 
@@ -121,7 +122,7 @@ func (d *data) appendReceived(records []record, partial int) {
 		d.wal = append(d.wal, records...)
 		d.flushed = len(d.wal)
 		d.timeline = records[len(records)-1].timeline
-		d.unreplayed = nil // it doesn't continue these records
+		d.unreplayed = nil // the unreplayed WAL doesn't continue the new records
 	}
 	d.partial = partial
 	d.addHistoryFile(d.timeline)

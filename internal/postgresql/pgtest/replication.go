@@ -148,7 +148,7 @@ func (i *Instance) waitNetworkDelay(to string, until ...<-chan struct{}) bool {
 	return d == 0 || i.world.sleep(d, until...)
 }
 
-// conninfo parses the output of conf.Primary.Conninfo, without support for escapes.
+// conninfo parses the output of conf.Upstream.Conninfo, without support for escapes.
 func conninfo(text string) map[string]string {
 	out := map[string]string{}
 	for _, pair := range strings.Fields(text) {
@@ -231,7 +231,7 @@ func (srv *server) connect(upstream *Instance, s *sender) (*server, *timeline, s
 		return nil, nil, "replication slot is active"
 	}
 	if srv.data.systemID == remote.data.systemID {
-		srv.data.addHistoryFile(remote.data.timeline) // even if it can't follow that timeline
+		srv.data.addHistoryFile(remote.data.timeline) // even if the standby can't follow that timeline
 	}
 	if ok, why := canStream(srv.data, remote.data); !ok {
 		if why == divergedEarlier && remote.primary && i.world.opts.DivergedStandbysConfirm {
@@ -261,10 +261,10 @@ func (srv *server) isAtEndOfTarget(upstream *data) bool {
 	return next < upstream.flushed && upstream.wal[next].timeline.id > srv.target
 }
 
-// confirmDiverged reproduces what PostgreSQL does with a standby that is beyond the upstream's switch
-// point on the old timeline. It sends the old timeline's WAL from the start of the standby's segment up
-// to that point. Meanwhile it takes the position that the standby reports as a confirmation of the new
-// timeline's WAL. World.mu must be held.
+// confirmDiverged reproduces what PostgreSQL does with a standby that is beyond the upstream's switch point on the old
+// timeline. The upstream sends the old timeline's WAL from the start of the standby's segment up to that point.
+// Meanwhile the upstream takes the position that the standby reports as a confirmation of the new timeline's WAL.
+// World.mu must be held.
 func (srv *server) confirmDiverged(upstream *Instance, remote *server, s *sender) {
 	i := srv.instance
 	left, _ := remote.data.timeline.ancestor(srv.data.timeline.id)

@@ -158,8 +158,8 @@ func (srv *server) boot() {
 	d := srv.data
 	srv.booted = true
 	if d.standbySignal {
-		// It accepts connections once its data is consistent, which is before it has
-		// replayed all the WAL that it has.
+		// The server accepts connections once its data is consistent, which is before it has replayed all the WAL that
+		// it has.
 		srv.replaying = d.state != postgresql.ShutDown && d.end() > d.minRecovery.end
 		d.state = postgresql.InArchiveRecovery
 		srv.ready = d.hasCompleteSnapshot()
@@ -359,7 +359,7 @@ func (srv *server) promote() {
 	i.world.mu.Unlock()
 	i.logEvent("promoted at %s to timeline %d", at, id)
 	i.world.opts.Watcher.BecamePrimary(i.host, true)
-	// Until then pg_control shows the old timeline.
+	// Until the first checkpoint, pg_control shows the old timeline.
 	if srv.sleep(i.delay("first checkpoint", 100*time.Millisecond, 2*time.Second)) && i.waitDiskWritable(srv.exited) {
 		srv.writeCheckpoint()
 	}

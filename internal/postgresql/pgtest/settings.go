@@ -38,7 +38,7 @@ var parameters = map[string]parameter{
 	"hot_standby":       {restartOnly: true, defaultValue: "on", values: regexp.MustCompile(`^on$`)},
 	"wal_level":         {restartOnly: true, values: regexp.MustCompile(`^(replica|logical)$`)},
 
-	// These affect only what the model lacks.
+	// These parameters affect only features that the model lacks.
 	"listen_addresses":            {restartOnly: true}, // an instance has one address
 	"port":                        {restartOnly: true},
 	conf.SocketDirs:               {},

@@ -30,8 +30,9 @@ const backlogReserve = 64 << 20
 
 // Backlog holds the WAL files that an instance had not archived when its data was resynced (protocol.md K18).
 //
-// Each cluster's backlog is a sibling of the data directory, so that no rewind or base backup affects it. If pg_wal
-// is a symbolic link, so is the backlog, to a sibling of that link's target. It is safe for concurrent use.
+// Each cluster's backlog is a sibling of the data directory, so that no rewind or base backup affects it. If pg_wal is
+// a symbolic link, the backlog is a link too, and leads to a sibling of pg_wal's target. A Backlog is safe for
+// concurrent use.
 type Backlog struct {
 	layout   layout.Layout
 	pgWAL    Dir
@@ -53,8 +54,9 @@ func (b *Backlog) dir(clusterUID string) Dir {
 	return Dir(b.layout.DataDir + backlogName(clusterUID))
 }
 
-// Keep puts the stopped instance's unarchived files that precede its fork from the master into the backlog, and takes
-// them from its archiver. After an error it can be called again.
+// Keep adds to the backlog those files of the stopped instance that are not archived yet and precede its fork from the
+// master. It marks them as archived in pg_wal, so that the instance's archiver ignores them. Keep can be called again
+// after an error. keepSize is wal_keep_size in bytes.
 func (b *Backlog) Keep(ctx context.Context, clusterUID string, fork wal.Fork, keepSize uint64) error {
 	control, err := pgcontrol.Read(b.layout.DataDir)
 	if err != nil {
@@ -123,7 +125,8 @@ func (b *Backlog) create(clusterUID string) error {
 		if err != nil {
 			return err
 		}
-		// That fails if pg_wal is a mount point in a directory of root. The files are then copied to the data's volume.
+		// Creating the target fails if pg_wal is a mount point in a directory that root owns. The files are then copied
+		// to the data's volume.
 		if target := pgWAL + backlogName(clusterUID); os.MkdirAll(target, 0o700) == nil {
 			return errors.Join(atomicfile.SyncDir(filepath.Dir(target)),
 				os.Symlink(target, dir), atomicfile.SyncDir(b.layout.Parent()))
@@ -134,8 +137,9 @@ func (b *Backlog) create(clusterUID string) error {
 
 // transfer moves or copies a file. It makes no hard link, because PostgreSQL and pg_rewind overwrite segments in place.
 //
-// Recovery needs the segments from redo on. pg_rewind may read the keepSize bytes before, which PostgreSQL would have
-// retained in any case, so those are moved only if there is no room for a copy.
+// Recovery needs the segments from redo on. Those segments are copied. pg_rewind may also read the keepSize bytes
+// before redo, which PostgreSQL would have retained in any case. Those segments are copied if there is room, and moved
+// otherwise. All earlier segments are moved.
 func transfer(f wal.File, from, to Dir, redo wal.LSN, keepSize uint64) error {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(string(to), &stat); err != nil {
@@ -187,7 +191,8 @@ func markArchived(pgWAL Dir, name string) error {
 	return fileutil.RemoveFile(pgWAL.StatusPath(name, wal.Ready))
 }
 
-// SkipPastFork makes the running instance's archiver ignore the segments that its history has left before their end.
+// SkipPastFork makes the running instance's archiver ignore each segment of an earlier timeline that extends past the
+// point at which the instance's history left that timeline.
 func (b *Backlog) SkipPastFork(own wal.Branch) error {
 	entries, err := b.pgWAL.Entries()
 	for _, e := range entries {
@@ -210,7 +215,8 @@ func (b *Backlog) List(clusterUID string) ([]string, error) {
 	return names, fileutil.IgnoreNotExist(err)
 }
 
-// RemoveIfEmpty removes a backlog without files, so that the next one is created where pg_wal is then.
+// RemoveIfEmpty removes a backlog without files, so that the next backlog is created beside pg_wal even if pg_wal has
+// moved.
 func (b *Backlog) RemoveIfEmpty(clusterUID string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -228,7 +234,7 @@ func (b *Backlog) RemoveIfEmpty(clusterUID string) error {
 
 // Archive runs an archive_command for a file of the backlog, and removes the file if that succeeds.
 func (b *Backlog) Archive(ctx context.Context, clusterUID, name, command string) error {
-	// pgBackRest's asynchronous mode and WAL-G read the status beside the file that they get.
+	// pgBackRest's asynchronous mode and WAL-G read the archive_status directory beside the file that they archive.
 	dir := b.dir(clusterUID)
 	if err := os.Mkdir(dir.StatusDir(), 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -268,7 +274,7 @@ func (b *Backlog) runCommand(ctx context.Context, command, path string) error {
 // directory, and with its output on standard error. That output may contain secrets, so it is neither logged nor part
 // of the error.
 func runWALCommand(ctx context.Context, programs *proc.Runner, dataDir, command, path string) error {
-	const restartPoint = "000000000000000000000000" // with which the command removes nothing from the archive
+	const restartPoint = "000000000000000000000000" // the value of %r with which no file is removed from the archive
 	placeholders := strings.NewReplacer("%%", "%", "%p", path, "%f", filepath.Base(path), "%r", restartPoint)
 	c := proc.Shell(placeholders.Replace(command))
 	c.Dir = dataDir

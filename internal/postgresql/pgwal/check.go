@@ -14,15 +14,16 @@ import (
 // systemIDOffset is that of xlp_sysid in the header of a segment's first page.
 const systemIDOffset = 24
 
-// The errors of CheckFetched for a segment of the right system. errLacksLocalWAL takes precedence.
+// CheckFetched returns these errors for a segment that belongs to the right database system. errLacksLocalWAL takes
+// precedence.
 var (
 	errLacksLocalWAL  = errors.New("it lacks WAL that this standby has received")
 	errPartialSegment = errors.New("it is incomplete or damaged")
 )
 
-// CheckFetched returns an error unless the segment with that name in the directory fetched may be installed in d. It
-// must be a complete, valid segment of the system, and contain all WAL of the file that it would replace, which may
-// be the only copy of a commit (protocol.md K26).
+// CheckFetched returns an error unless the segment with that name in the directory fetched may be installed in d. The
+// segment must be a complete, valid segment of the system, and contain all WAL of the file that it would replace, which
+// may be the only copy of a commit (protocol.md K26).
 func (d Dir) CheckFetched(fetched Dir, name string, segmentSize uint64, systemID string) error {
 	timeline, start, err := wal.ParseSegmentName(name, segmentSize)
 	if err != nil {
@@ -68,8 +69,8 @@ func (d Dir) CheckFetched(fetched Dir, name string, segmentSize uint64, systemID
 	return nil
 }
 
-// validLength returns how many bytes at the start of a segment belong to complete records. Afterwards the position is
-// the end of what may belong to the next record.
+// validLength returns how many bytes at the start of a segment belong to complete records. Afterwards r.position is the
+// end of the bytes that may belong to the next record.
 func (r *recordReader) validLength(start wal.LSN) (int, error) {
 	defer r.closeSegment()
 	if err := r.seek(start); err != nil {
@@ -84,8 +85,8 @@ func (r *recordReader) validLength(start wal.LSN) (int, error) {
 	return int(min(end-start, r.segmentSize)), err
 }
 
-// incompleteRecordEnd returns how far the pages of the record at position reach, if the rest of them is missing. It
-// returns 0 in any other case.
+// incompleteRecordEnd returns the end of the existing pages of the record that begins at position, if the record's
+// remaining pages are missing. It returns 0 in any other case.
 func (d Dir) incompleteRecordEnd(timeline uint64, position wal.LSN, segmentSize uint64) wal.LSN {
 	reader, err := d.newReader(timeline, segmentSize)
 	if err != nil {

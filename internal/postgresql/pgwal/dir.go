@@ -43,7 +43,7 @@ func (d Dir) Path(name string) string { return filepath.Join(string(d), name) }
 // StatusDir returns the path of archive_status.
 func (d Dir) StatusDir() string { return d.Path("archive_status") }
 
-// StatusPath returns the path of the file that gives the named one that status.
+// StatusPath returns the path of the file in archive_status that marks the named WAL file with the status.
 func (d Dir) StatusPath(name string, status wal.ArchiveStatus) string {
 	return filepath.Join(d.StatusDir(), name+"."+string(status))
 }
@@ -180,7 +180,7 @@ func (d Dir) Unarchived() (n int, waited time.Duration, err error) {
 		if n++; n > 1 {
 			continue
 		}
-		if info, err := e.Info(); err == nil { // otherwise it has just been archived
+		if info, err := e.Info(); err == nil { // otherwise the file has just been archived
 			waited = time.Since(info.ModTime())
 		}
 	}
@@ -209,7 +209,8 @@ type Segments struct {
 }
 
 // Oldest returns the name of the first of the consecutive segments that lead up to a position, or "" if there is none.
-// An earlier one that only waits for the archiver doesn't count, because no standby could stream on from there.
+// A segment before a gap, which remains only because it is not archived yet, doesn't count: a standby that streams from
+// there would stop at the gap.
 func (s Segments) Oldest(position wal.LSN) string {
 	names := map[string]string{} // of the earliest timeline at each position
 	for _, name := range slices.Backward(s.Names) {
@@ -254,8 +255,8 @@ func (s Segments) TimelinesAt(position wal.LSN) []uint64 {
 
 func timelineOf(segment string) (uint64, error) { return strconv.ParseUint(segment[:8], 16, 32) }
 
-// LastWrittenSegment returns the start of the WAL segment that was modified last, or 0 if there is
-// none. It shows how far a recovery has fetched WAL, even before the instance accepts connections.
+// LastWrittenSegment returns the start of the WAL segment that was modified last, or 0 if there is none. The result
+// shows how far a recovery has fetched WAL, even before the instance accepts connections.
 func (d Dir) LastWrittenSegment() (wal.LSN, error) {
 	segments, err := d.Segments(0)
 	if err != nil {
@@ -266,7 +267,7 @@ func (d Dir) LastWrittenSegment() (wal.LSN, error) {
 	for _, name := range slices.Backward(segments.Names) {
 		info, err := os.Stat(d.Path(name))
 		if err != nil {
-			continue // it has just been recycled
+			continue // the segment has just been recycled
 		}
 		if last == nil || info.ModTime().After(last.ModTime()) {
 			last = info

@@ -11,8 +11,9 @@ import (
 // LastTimeline returns the last timeline that the data has followed since a checkpoint on the given timeline: the
 // highest that has the checkpoint in its history, and a valid record of its own in the directory.
 //
-// A history file alone proves nothing: a standby fetches it before it knows whether it can follow. Nor does a segment:
-// a standby receives the first one of a timeline from its start, and may not have reached the switch point yet.
+// A history file alone is no proof, because a standby fetches the file before it knows whether it can follow that
+// timeline. A segment is no proof either, because a standby receives a timeline's first segment from the beginning, and
+// may not have reached the switch point yet.
 func (d Dir) LastTimeline(timeline uint64, checkpoint wal.LSN) (uint64, error) {
 	segments, err := d.sizedSegments()
 	if err != nil {
@@ -44,8 +45,9 @@ func (d Dir) LastTimeline(timeline uint64, checkpoint wal.LSN) (uint64, error) {
 // LastRecordEnd returns the end of the last complete, valid record of a timeline, or 0 if there is none after the
 // given position, which is 0 or the end of a record.
 //
-// An invalid record ends its segment, because a crash may have interrupted the writes to it. The records of later
-// segments count, although recovery can't reach them: PostgreSQL flushes a segment before it writes the next one.
+// The search in a segment ends at an invalid record, because a crash may have interrupted the writes to that segment.
+// The records of later segments count, although recovery can't reach them: PostgreSQL flushes a segment before it
+// writes the next one.
 func (d Dir) LastRecordEnd(timeline uint64, after wal.LSN) (wal.LSN, error) {
 	segments, err := d.sizedSegments()
 	if err != nil {
@@ -90,7 +92,8 @@ func (d Dir) newReader(timeline, segmentSize uint64) (*recordReader, error) {
 }
 
 // scanNewest finds the newest segment of a timeline in which one of its records begins after the given position. It
-// returns the end of the first such record in that segment, or of the last one, or 0 if there is none.
+// returns the end of the first such record in that segment, or of the last such record if last is set. It returns 0 if
+// there is no such segment.
 func (d Dir) scanNewest(segments Segments, timeline uint64, after wal.LSN, last bool) (end wal.LSN, err error) {
 	reader, err := d.newReader(timeline, segments.Size)
 	if err != nil {

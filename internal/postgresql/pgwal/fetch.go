@@ -62,9 +62,9 @@ func NewFetcher(o proc.Options, programs *proc.Runner) *Fetcher {
 func (f *Fetcher) WithdrawWAL() error { return f.offers.Withdraw() }
 
 // FetchWAL offers a running standby the next segments that it lacks, at most postgresql.MaxFetchedSegments. Its
-// recovery installs them with conf.FetchedWALCommand (protocol.md K26). FetchWAL ends at the first segment that the
-// archive doesn't have, which is not an error, or that is rejected. The result is valid despite an error, and the
-// caller must call WithdrawWAL in any case.
+// recovery installs them with conf.FetchedWALCommand (protocol.md K26). FetchWAL stops at the first segment that is
+// rejected, or that the archive doesn't have; a missing segment is not an error. The result is valid despite an error,
+// and the caller must call WithdrawWAL in any case.
 func (f *Fetcher) FetchWAL(
 	ctx context.Context, missing postgresql.MissingWAL,
 ) (fetched postgresql.FetchedWAL, err error) {
@@ -73,7 +73,7 @@ func (f *Fetcher) FetchWAL(
 	}
 
 	timeline := missing.TargetTimeline
-	var foreign error // it doesn't affect the earlier timelines
+	var foreign error // reported at the end, because the earlier timelines can still be fetched
 	if timeline == 0 {
 		switch timeline, err = f.fetchHistoryFiles(ctx, missing); {
 		case err == nil:
@@ -93,7 +93,8 @@ func (f *Fetcher) FetchWAL(
 }
 
 // fetchHistoryFiles returns the last timeline that continues the standby's WAL, and fetches the history files up to
-// that. The error is errForeignHistory if there is a later one.
+// that timeline. The error wraps errForeignHistory if the archive also has a later timeline that doesn't continue the
+// standby's WAL.
 func (f *Fetcher) fetchHistoryFiles(ctx context.Context, missing postgresql.MissingWAL) (last uint64, foreign error) {
 	last = missing.Timeline
 	var fetched []string
@@ -111,7 +112,9 @@ func (f *Fetcher) fetchHistoryFiles(ctx context.Context, missing postgresql.Miss
 			continue
 		}
 
-		// PostgreSQL reads the last of the consecutive files. So it needs the foreign ones too, but not first.
+		// PostgreSQL looks for history files with consecutive numbers, and follows the last one that it finds. So the
+		// foreign files in between must exist too. They are added after the valid file, so that none of them is ever
+		// the last.
 		for _, name := range slices.Backward(fetched) {
 			if err := f.addHistoryFile(name); err != nil {
 				return last, err
@@ -123,8 +126,9 @@ func (f *Fetcher) fetchHistoryFiles(ctx context.Context, missing postgresql.Miss
 	return last, foreign
 }
 
-// fetchSegments offers the segments of a timeline's history, and returns their names. Before a promotion, the last one
-// in the archive may be incomplete or outdated, and the standby gets or keeps the version that has more WAL.
+// fetchSegments offers the segments of a timeline's history, and returns their names. Before a promotion, the last
+// segment in the archive may be incomplete or outdated. The standby then uses the archived or the local version of that
+// segment, whichever has more WAL.
 func (f *Fetcher) fetchSegments(
 	ctx context.Context, missing postgresql.MissingWAL, timeline uint64,
 ) (offered []string, err error) {
@@ -138,8 +142,9 @@ func (f *Fetcher) fetchSegments(
 		return nil, err
 	}
 
-	// fetchSegment takes an earlier timeline's version of a segment, as PostgreSQL would, only before a promotion. That
-	// version has WAL past the fork, after which the standby can't follow the later timeline.
+	// If the archive lacks a segment, PostgreSQL would fall back to an earlier timeline's version of it. fetchSegment
+	// does so only before a promotion, because that version has WAL past the fork. A standby that has replayed such WAL
+	// can no longer follow the later timeline.
 	reached := missing.Timeline
 	fetchSegment := func(start wal.LSN) (name string, err error) {
 		for timeline := branch.TimelineAt(start + size - 1); ; timeline = branch.Parent(timeline) {
@@ -152,8 +157,8 @@ func (f *Fetcher) fetchSegments(
 		}
 	}
 
-	// If only a later segment can complete the standby's last record, that one is fetched first. Without it, the earlier
-	// ones are useless.
+	// If only a later segment can complete the standby's last record, that segment is fetched first: while the archive
+	// lacks it, the earlier segments are useless.
 	first := missing.Position - missing.Position%size
 	isNeeded := func(start wal.LSN) bool { return missing.Until == 0 || start < missing.Until }
 	end := pgWAL.incompleteRecordEnd(branch.TimelineAt(first+size-1), missing.Position, missing.SegmentSize)
@@ -168,7 +173,9 @@ func (f *Fetcher) fetchSegments(
 		if err != nil {
 			return offered, err
 		}
-		checksum, err := f.localChecksum(ctx, name) // first, so that it covers nothing that is received after the check
+		// The checksum is computed before CheckFetched runs. Any WAL that the standby receives after the check
+		// therefore invalidates the offer.
+		checksum, err := f.localChecksum(ctx, name)
 		if err != nil {
 			return offered, err
 		}
@@ -216,8 +223,8 @@ func continuation(dir Dir, timeline uint64, standby postgresql.MissingWAL) (wal.
 }
 
 // RemoveUnusedHistoryFiles removes the history files of timelines that are later than all of a stopped standby's WAL.
-// PostgreSQL would take the last one as its target, and exit or never stream if that is foreign. The standby fetches
-// those of its upstream again (protocol.md K26).
+// PostgreSQL would take the last of those timelines as its target. If that timeline belongs to another history, the
+// server would exit or never stream. The standby fetches its upstream's history files again (protocol.md K26).
 func RemoveUnusedHistoryFiles(pgWAL Dir, checkpointTimeline uint64, log *zap.Logger) error {
 	segments, err := pgWAL.Segments(0)
 	if err != nil {
@@ -247,10 +254,11 @@ func (f *Fetcher) fetch(ctx context.Context, command, name string) error {
 	if !fileutil.Exists(fetched.Path(name)) {
 		return errNotArchived // as for PostgreSQL
 	}
-	return atomicfile.SyncDir(fetched.Path(name)) // that syncs a file too
+	return atomicfile.SyncDir(fetched.Path(name)) // SyncDir works on a regular file too
 }
 
-// addHistoryFile links a fetched history file into pg_wal. That fails if the WAL receiver has created one meanwhile.
+// addHistoryFile links a fetched history file into pg_wal. It fails if the WAL receiver has created that file
+// meanwhile.
 func (f *Fetcher) addHistoryFile(name string) error {
 	if err := os.Link(f.offers.dir.Path(name), f.pgWAL.Path(name)); err != nil {
 		return err
@@ -258,7 +266,8 @@ func (f *Fetcher) addHistoryFile(name string) error {
 	return errors.Join(markArchived(f.pgWAL, name), atomicfile.SyncDir(string(f.pgWAL)))
 }
 
-// runRestoreCommand doesn't wait for a killed command, which can't exit while a network file system hangs.
+// runRestoreCommand runs a restore_command, and returns errNotArchived for an ordinary failure. It doesn't wait for a
+// command that it has killed, because a process can't exit while a network file system hangs.
 func (f *Fetcher) runRestoreCommand(ctx context.Context, command, path string) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreCommandTimeout)
 	defer cancel()

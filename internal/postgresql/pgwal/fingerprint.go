@@ -8,7 +8,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// maxFingerprintBytes is the most WAL in a fingerprint.
+// maxFingerprintBytes is the maximum length of the WAL in a fingerprint.
 const maxFingerprintBytes = 16 << 20
 
 // A FileRange is a part of a file in pg_wal.
@@ -21,10 +21,10 @@ type FileRange struct {
 // (protocol.md K17): the segment in which its last complete record ends, up to that end. replayed is the end of a
 // record, or 0.
 //
-// What lies between that record and own.Position may differ. Replay skips the padding after a WAL switch, which may not
-// have arrived in the recycled file, and a primary that has crashed may have overwritten an incomplete record. Until a
-// timeline has a complete record, its first segment may be missing or partly received. The fingerprint then consists
-// of its history file and the segment of the earlier timeline.
+// The bytes between that record and own.Position may differ between such instances. Replay skips the padding after a
+// WAL switch, which may not have arrived in the recycled file, and a primary that has crashed may have overwritten an
+// incomplete record. Until a timeline has a complete record, its first segment may be missing or partly received. The
+// fingerprint then consists of its history file and the segment of the earlier timeline.
 func (d Dir) Fingerprint(own wal.Branch, replayed wal.LSN) ([]FileRange, error) {
 	segments, err := d.sizedSegments()
 	if err != nil {
@@ -50,8 +50,8 @@ func (d Dir) Fingerprint(own wal.Branch, replayed wal.LSN) ([]FileRange, error) 
 	return append(ranges, FileRange{Name: name, Length: info.Size()}), nil
 }
 
-// lastCompleteRecord returns the timeline and the last byte's end of the branch's last complete record. It fails if an
-// invalid record may hide later ones.
+// lastCompleteRecord returns the timeline and the end of the branch's last complete record, without the padding of a
+// WAL switch. It fails if an invalid record may hide later records.
 func (d Dir) lastCompleteRecord(
 	segments Segments, own wal.Branch, replayed wal.LSN,
 ) (timeline uint64, end wal.LSN, err error) {
@@ -88,12 +88,12 @@ func (d Dir) lastCompleteRecord(
 	return 0, 0, fmt.Errorf("the WAL before %s is missing or invalid", own.Position)
 }
 
-// lastEnd returns the end of the last record of the reader's timeline that begins in the segment at start and ends at
-// or before limit, without the padding of a WAL switch, or 0. It need not read the records up to known, which is 0 or
-// the position after a record.
+// lastEnd returns the end of the last record of the reader's timeline that begins in the segment at start, and ends at
+// or before limit. The end excludes the padding of a WAL switch, and is 0 if there is no such record. known is 0 or the
+// position after a record; the records before known need not be read.
 func (r *recordReader) lastEnd(start, limit, known wal.LSN) (end wal.LSN, err error) {
 	from, next := max(start, r.switchPoint), start+r.segmentSize
-	if from < known && known < next && known <= limit { // at the next segment, it may follow the padding
+	if from < known && known < next && known <= limit { // if known is next, it may include padding
 		from, end = known, known
 	}
 	if from >= min(next, limit) {

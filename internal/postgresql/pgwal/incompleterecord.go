@@ -36,8 +36,9 @@ func RemoveIncompleteRecord(pgWAL Dir, history []wal.HistoryEntry, checkpoint wa
 	return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)
 }
 
-// nextFork returns the first fork of the history after the checkpoint for which no later timeline has a segment, or the
-// zero value. Recovery reads the others from that segment, so an incomplete record of the old timeline doesn't matter.
+// nextFork returns the first fork after the checkpoint at which no later timeline has a segment, or the zero value if
+// there is none. Where a later timeline has a segment, recovery reads that segment, so an incomplete record on the
+// earlier timeline is harmless.
 func (s Segments) nextFork(history []wal.HistoryEntry, checkpoint wal.LSN) wal.HistoryEntry {
 	for _, fork := range history {
 		timelines := s.TimelinesAt(fork.SwitchPoint)

@@ -22,13 +22,14 @@ func OffersIn(dataDir string) Offers {
 	return Offers{dir: Dir(filepath.Join(dataDir, conf.FetchedWALDir)), pgWAL: Of(dataDir)}
 }
 
-// add lets conf.FetchedWALCommand take a fetched segment once, if the file in pg_wal still has the checksum.
+// add offers a fetched segment. conf.FetchedWALCommand can take the offer once, and only while the segment of the same
+// name in pg_wal has the given checksum.
 func (o Offers) add(name, checksum string) error {
 	return os.Link(o.dir.Path(name), o.dir.Path(name+"."+checksum))
 }
 
-// Withdraw removes the files of FetchWAL, so that the standby installs no more of them. The server may be running.
-// A segment that it is installing remains for CompleteInstallation.
+// Withdraw removes the files of FetchWAL, so that the standby installs no more of them. The server may be running. A
+// segment that the server is installing remains for CompleteInstallation.
 func (o Offers) Withdraw() error {
 	entries, err := os.ReadDir(string(o.dir))
 	if err != nil {
@@ -36,7 +37,7 @@ func (o Offers) Withdraw() error {
 	}
 
 	isEmpty := true
-	for _, e := range slices.Backward(entries) { // each offer before its segment
+	for _, e := range slices.Backward(entries) { // in this order, an offer is removed before its segment
 		if o.isBeingInstalled(e.Name()) {
 			isEmpty = false
 		} else {
@@ -49,16 +50,17 @@ func (o Offers) Withdraw() error {
 	return err
 }
 
-// isBeingInstalled reports whether PostgreSQL has taken a fetched segment, but has not given it its name yet.
+// isBeingInstalled reports whether PostgreSQL has taken a fetched segment, but has not yet renamed it from
+// RECOVERYXLOG.
 func (o Offers) isBeingInstalled(name string) bool {
 	taken, takenErr := os.Stat(o.pgWAL.Path(recoveryXLog))
 	fetched, err := os.Stat(o.dir.Path(name))
 	return wal.IsSegmentName(name) && takenErr == nil && err == nil && os.SameFile(taken, fetched)
 }
 
-// CompleteInstallation withdraws the fetched segments of a stopped server. PostgreSQL removes a segment before it
-// renames the replacement. If it has crashed in between, the replacement gets the name now, because the WAL would have
-// a gap (protocol.md K26).
+// CompleteInstallation withdraws the fetched segments of a stopped server. PostgreSQL removes the local segment before
+// it renames RECOVERYXLOG to that segment's name. If the server has crashed between the two steps, CompleteInstallation
+// does the renaming, because the WAL would otherwise have a gap (protocol.md K26).
 func (o Offers) CompleteInstallation() error {
 	entries, err := os.ReadDir(string(o.dir))
 	if err != nil {

@@ -21,7 +21,8 @@ const (
 	recordCRCOffset    = 20
 	recordAlignment    = 8
 
-	// maxSwitchOverhang is by how much a link exceeds a segment after a switch record that spans two segments.
+	// maxSwitchOverhang is the most by which the distance to the preceding record can exceed a segment. That happens
+	// after a WAL switch whose record spans two segments.
 	maxSwitchOverhang = longPageHeaderSize + recordHeaderSize
 
 	continuesRecord  = 0x1 // XLP_FIRST_IS_CONTRECORD
@@ -73,7 +74,7 @@ func (r *recordReader) scan(from wal.LSN, found func(end wal.LSN) bool) error {
 	return ignoreEndOfWAL(err)
 }
 
-// reaches reports whether there is every record that ends at or before position. It begins in the last segment in
+// reaches reports whether every record that ends at or before position exists. Reading begins in the last segment in
 // which a record begins before position, but not before the segment of the checkpoint.
 func (r *recordReader) reaches(checkpoint, position wal.LSN) (bool, error) {
 	defer r.closeSegment()
@@ -99,7 +100,8 @@ func (r *recordReader) reaches(checkpoint, position wal.LSN) (bool, error) {
 	return true, nil
 }
 
-// seek moves to the first record that begins at or after from, and finds the record to which that must link.
+// seek moves to the first record that begins at or after from, and finds the preceding record, to which the first
+// record must link.
 func (r *recordReader) seek(from wal.LSN) error {
 	if err := r.move(from); err != nil {
 		return err
@@ -135,7 +137,8 @@ func (r *recordReader) move(from wal.LSN) error {
 }
 
 // precedingRecord returns the start of the last record that begins before the reader's position, and the position that
-// follows it. Both are 0 if it can't be read for any reason, so that the records after it still count.
+// follows it. Both results are 0 if that record can't be read for any reason, so that the records after an unreadable
+// one still count.
 //
 // The rest of a partly written page may have stale records: those of a recycled segment, or the copies of the last page
 // with which a promotion fills its segment. Their checksums are valid, so only their links distinguish them.
@@ -171,9 +174,10 @@ func (r *recordReader) precedingRecord() (start, next wal.LSN) {
 	return earlier.previous, earlier.position
 }
 
-// readRecord reads the next record. If it is valid, isLinked reports whether it is taken to be part of the WAL. If the
-// preceding record is unknown, it is unless it links to a position that is more than a segment earlier, as the old
-// records of a recycled segment do. After an error, the position is the end of what may belong to the record.
+// readRecord reads the next record. isLinked reports whether a valid record counts as part of the WAL. If the preceding
+// record is known, the record must link to it. Otherwise any link is accepted that reaches back at most a segment; the
+// stale records in a recycled segment link to earlier positions. After an error, r.position is the end of the bytes
+// that may belong to the record.
 func (r *recordReader) readRecord() (isLinked bool, err error) {
 	if r.position%r.pageSize == 0 {
 		if _, remaining, err := r.loadPage(r.position); err != nil {
@@ -218,7 +222,8 @@ func (r *recordReader) readRecord() (isLinked bool, err error) {
 	return isLinked, nil
 }
 
-// read passes the next n bytes of a record to use, page by page. remaining is how many the record has left.
+// read passes the next n bytes of a record to use, page by page. remaining is the number of bytes of the record that
+// have not been read yet.
 func (r *recordReader) read(n, remaining wal.LSN, use func(part []byte)) error {
 	for n > 0 {
 		if r.position%r.pageSize == 0 {

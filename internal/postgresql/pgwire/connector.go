@@ -22,7 +22,8 @@ type Connector struct {
 // Driver returns lib/pq's driver.
 func (c Connector) Driver() driver.Driver { return &pq.Driver{} }
 
-// Connect logs in. An empty sslmode means prefer, as in libpq. As in lib/pq, ctx ends only dialing.
+// Connect logs in. An empty sslmode means prefer, as in libpq. As in lib/pq, ctx can cancel only the dialing, not the
+// login.
 func (c Connector) Connect(ctx context.Context) (driver.Conn, error) {
 	if c.Config.SSLMode != pq.SSLModeAllow {
 		return c.login(ctx)

@@ -17,14 +17,15 @@ var (
 	ErrNotAccepting = errors.New("the server accepts no connections")
 	// ErrFull is the ErrNotAccepting of a server that has too many clients.
 	ErrFull = fmt.Errorf("%w", ErrNotAccepting)
-	// ErrAmbiguous means that the server asks both probes for a cleartext password. The DB's does that while it
-	// admits no users (protocol.md K10), and so does any server that uses LDAP for all.
+	// ErrAmbiguous means that the server asks both probes for a cleartext password. The DB's own server does that while
+	// it admits no users (protocol.md K10), and so does any server that uses LDAP for all databases.
 	ErrAmbiguous = errors.New("the server admits no users, or is another one")
 )
 
-// VerifyIdentity returns nil if the server that dial connects to has the pg_hba.conf of the DB: it asks a probe for a
-// cleartext password for the DB's conf.IdentityDatabase, but not a control probe for another database. The server
-// logs neither. The error is postgresql.ErrOtherServer only if it is certainly another one.
+// VerifyIdentity returns nil if the server that dial connects to has the pg_hba.conf of the DB. It sends two probes.
+// The DB's server requests a cleartext password from the probe for conf.IdentityDatabase, but not from the control
+// probe, which names another database. The server logs neither probe. The error is postgresql.ErrOtherServer only if
+// the server certainly doesn't hold the DB.
 func VerifyIdentity(ctx context.Context, dial func(context.Context) (net.Conn, error), dbUID string) error {
 	var control error
 	var probes sync.WaitGroup
@@ -41,8 +42,8 @@ func VerifyIdentity(ctx context.Context, dial func(context.Context) (net.Conn, e
 	return control
 }
 
-// probeIdentity sends a startup packet, and returns nil if the server begins an authentication that is, or is not, by
-// a cleartext password.
+// probeIdentity sends a startup packet, and returns nil if the server begins the expected authentication: by a
+// cleartext password if cleartext is set, and by any other method otherwise.
 func probeIdentity(
 	ctx context.Context, dial func(context.Context) (net.Conn, error), database string, cleartext bool,
 ) error {

@@ -1,11 +1,11 @@
-// Package pgwire implements the startup phase of PostgreSQL's protocol, which is all that the proxy and the probes
-// know of it. Its input comes from anybody, so every parser has a fuzz test.
+// Package pgwire implements the startup phase of PostgreSQL's protocol, which is the only part that the proxy and the
+// probes need. The input is untrusted, so every parser has a fuzz test.
 //
 // VerifyIdentity checks without credentials that a server holds a given DB (protocol.md P12).
 //
-// Connector adds libpq's require_auth to lib/pq, which answers any authentication request and accepts a server
-// that makes none. A guard below the driver checks the server's messages before the driver sees them. The guard
-// must sit above TLS, so this package negotiates that too.
+// Connector adds libpq's require_auth to lib/pq, which answers any authentication request and accepts a server that
+// makes none. A guard below the driver checks the server's messages before the driver sees them. The guard must sit
+// above TLS, so this package also negotiates TLS.
 package pgwire
 
 import (

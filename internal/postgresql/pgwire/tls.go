@@ -77,10 +77,10 @@ func serverName(c pq.Config, address string) string {
 	return dialed
 }
 
-// tlsConfig reads the certificates, and verifies the server as libpq does: the chain from verify-ca
-// on, or whenever there is a root certificate, and the name with verify-full.
+// tlsConfig reads the certificates, and verifies the server as libpq does: the chain is verified with verify-ca and
+// verify-full, and whenever there is a root certificate; the host name is verified with verify-full.
 func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
-	config := &tls.Config{ServerName: host, InsecureSkipVerify: true} // VerifyConnection does it
+	config := &tls.Config{ServerName: host, InsecureSkipVerify: true} // see VerifyConnection below
 	if c.SSLMinProtocolVersion == pq.SSLProtocolVersionTLS13 {
 		config.MinVersion = tls.VersionTLS13
 	}
@@ -90,7 +90,8 @@ func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read the client certificate: %w", err)
 		}
-		// Unlike Certificates, this sends it whichever issuers the server names.
+		// Unlike the field Certificates, this callback sends the certificate regardless of the issuers that the server
+		// names.
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &cert, nil }
 	}
 
@@ -124,9 +125,9 @@ func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
 	return config, nil
 }
 
-// verifyName checks that a verified chain is for host. Like libpq, and unlike crypto/x509, it uses
-// the common name if the certificate has no alternative name of the host's type. It doesn't under
-// name constraints, which crypto/x509 has checked only for the alternative names.
+// verifyName checks that a verified chain is for host. Like libpq, and unlike crypto/x509, it uses the common name if
+// the certificate has no alternative name of the host's type. The common name is not used if the chain has name
+// constraints, because crypto/x509 has checked those only against the alternative names.
 func verifyName(chain []*x509.Certificate, host string) error {
 	leaf := *chain[0]
 	if slices.ContainsFunc(chain, hasNameConstraints) {

@@ -25,12 +25,12 @@ type certificateState struct {
 	err    error     // why the files as of loaded are unusable, or nil
 }
 
-// ReloadCertificates makes the running server reload its TLS files if they have changed, and reports
-// whether it did. parameters are the settings of its configuration files. It returns an error for as
-// long as PostgreSQL can't use the current files.
+// ReloadCertificates makes the running server reload its TLS files if they have changed, and reports whether it did.
+// parameters are the settings of its configuration files. ReloadCertificates returns an error for as long as PostgreSQL
+// can't use the current files.
 //
-// It acts on a change only when a second call finds no newer one: a certificate and its key are
-// replaced one after the other, and PostgreSQL accepts only a matching pair.
+// A change is acted on only when a second call finds no newer change: a certificate and its key are replaced one after
+// the other, and PostgreSQL accepts only a matching pair.
 func (p *Postmaster) ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error) {
 	files := tlsfile.Server{DataDir: p.dir.Path(), Parameters: parameters}
 	if !files.Enabled() {
@@ -91,8 +91,8 @@ func lastChange(files tlsfile.Server) (time.Time, error) {
 	return last, nil
 }
 
-// checkKeyPair returns why PostgreSQL would not start with the certificate and key. A running server keeps
-// using those that it loaded earlier.
+// checkKeyPair returns why PostgreSQL would not start with the certificate and key. A running server keeps using the
+// certificate and key that it loaded earlier.
 func checkKeyPair(files tlsfile.Server) error {
 	if files.Parameters["ssl_passphrase_command"] != "" {
 		return nil // only the server can decrypt the key

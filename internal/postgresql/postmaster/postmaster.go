@@ -50,8 +50,8 @@ type Postmaster struct {
 	stderr atomic.Pointer[stderrTail]
 	// startPending is set from a start until the server is seen to accept connections.
 	startPending atomic.Bool
-	// skipSharedSockets is set if the last start had a socket in a shared directory and timed out, as
-	// it does if the lock file there is a FIFO.
+	// skipSharedSockets is set if the last start had a socket in a shared directory and timed out, as a start does if
+	// the lock file in that directory is a FIFO.
 	skipSharedSockets atomic.Bool
 	certificates      certificateState
 }

@@ -42,8 +42,8 @@ func (p *Postmaster) Promote(ctx context.Context) error {
 		case <-ctx.Done():
 			return errors.Join(fmt.Errorf("promote: %w", ctx.Err()), err)
 		case <-wake.C:
-			// If the request arrives just before recovery starts to wait for its lost primary, it waits for
-			// the whole wal_retrieve_retry_interval.
+			// If the request arrives just before recovery starts to wait for its lost primary, recovery sleeps for the
+			// whole wal_retrieve_retry_interval.
 			if err := p.WakeRecovery(ctx); err != nil {
 				p.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
 			}
@@ -58,7 +58,7 @@ func (p *Postmaster) requestPromotion(process *proc.Process) error {
 		return err
 	}
 	if !status.StandbySignal {
-		return nil // it has been promoted already
+		return nil // the server has been promoted already
 	}
 	if err := p.dir.Config().WritePromoteSignal(); err != nil {
 		return err
@@ -69,8 +69,8 @@ func (p *Postmaster) requestPromotion(process *proc.Process) error {
 // WakeRecovery makes a standby that has lost its primary reconnect now, instead of after
 // wal_retrieve_retry_interval.
 //
-// Only the startup process is signaled. If the others reloaded their configuration too, a change that
-// is still being written would appear to be in effect (protocol.md K5).
+// Only the startup process is signaled. If the other processes reloaded their configuration too, a change that is still
+// being written would appear to be in effect (protocol.md K5).
 func (p *Postmaster) WakeRecovery(ctx context.Context) error {
 	pid, err := p.startupPID(ctx)
 	if err != nil {

@@ -15,9 +15,9 @@ import (
 // reloadTimeout is how long Reload waits for the server to load the configuration.
 const reloadTimeout = time.Second
 
-// Reload writes the configuration and makes the server load it. It returns when that has happened, so
-// that the next sample shows what needs a restart, or after a short timeout: an invalid file never
-// counts as loaded. The signal files are not changed.
+// Reload writes the configuration and makes the server load it. It returns when the server has loaded the files, so
+// that the next sample shows which parameters need a restart. It also returns after reloadTimeout, because the server
+// never reports an invalid file as loaded. The signal files are not changed.
 //
 // Once the server has been signaled, the end of ctx only ends the wait and is no error, because the caller must
 // record that the server has this configuration.
@@ -29,12 +29,13 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	if err != nil {
 		return err
 	}
-	// Any other value would only leave a restart pending.
+	// The socket directories are kept as they are, because a different value would only leave a restart pending.
 	if dirs, ok := p.currentSocketDirs(process); ok {
 		c = withSocketDirs(c, dirs)
 	}
 
-	// A keeper that was killed may have left segments, which it chose for the previous upstream (protocol.md K26).
+	// A keeper that was killed may have left offers of fetched segments. They were chosen for the previous upstream,
+	// and must not be installed under the new configuration (protocol.md K26).
 	if err := pgwal.OffersIn(p.dir.Path()).Withdraw(); err != nil {
 		return err
 	}
@@ -63,8 +64,8 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	}
 }
 
-// currentSocketDirs returns the unix_socket_directories of the running postmaster. Keepers of all
-// versions pass it as an argument; a server that an operator has started got it from postgresql.conf.
+// currentSocketDirs returns the unix_socket_directories of the running postmaster. Keepers of all versions pass the
+// parameter as an argument. A server that an operator has started got the parameter from postgresql.conf.
 func (p *Postmaster) currentSocketDirs(process *proc.Process) (dirs string, ok bool) {
 	for _, arg := range proc.CommandLine(process.PID) {
 		if dirs, ok := strings.CutPrefix(arg, conf.SocketDirs+"="); ok {

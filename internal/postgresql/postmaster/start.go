@@ -30,11 +30,11 @@ const (
 	abortTimeout = 5 * time.Second
 )
 
-// Start writes the configuration and starts the postmaster. It returns once that owns the data
-// directory and listens, which is before it accepts connections. If it fails, nothing is left running.
+// Start writes the configuration and starts the postmaster. It returns once the postmaster owns the data directory and
+// listens, which is before the server accepts connections. If Start fails, nothing is left running.
 //
-// With firstStart, the data's own configuration stays in effect except where c overrides it. Then,
-// and after a start that has failed, the server's fatal messages are included in errors.
+// With firstStart, the data's own configuration stays in effect except where c overrides it. At a first start, and at a
+// start that follows a failed one, the server's fatal messages are included in errors.
 func (p *Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) error {
 	running, err := p.tracker.Running()
 	if err != nil {
@@ -104,7 +104,7 @@ func (p *Postmaster) launch(ctx context.Context, c conf.Config, firstStart bool,
 	return nil
 }
 
-// spawn starts the server as a child in a session of its own. It doesn't get the signals that a
+// spawn starts the server as a child in a session of its own. The server therefore doesn't get the signals that a
 // terminal sends to the keeper, and it survives if the keeper is killed.
 func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Process, error) {
 	path, err := p.programs.For(major).Path("postgres")
@@ -121,7 +121,7 @@ func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Pro
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 
-	// Capturing takes another process, so it is left out while starts succeed.
+	// Capturing the log needs an additional process, so the log is not captured as long as starts succeed.
 	var tail *stderrTail
 	if retries := p.startPending.Swap(true); retries || (firstStart && c.Recovery == nil) {
 		var output *os.File
@@ -140,7 +140,7 @@ func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Pro
 	if tail != nil {
 		tail.process = process
 		p.stderr.Store(tail)
-		time.AfterFunc(captureTimeout, func() { _ = tail.pipe.Close() }) // the caller may not wait until it is ready
+		time.AfterFunc(captureTimeout, func() { _ = tail.pipe.Close() }) // the caller may never call WaitReady
 	}
 	p.tracker.Track(process)
 	return process, nil
@@ -181,9 +181,10 @@ func abort(process *proc.Process) {
 	}
 }
 
-// WaitReady waits until the server accepts connections. It returns postgresql.ErrLoginRejected if a
-// primary rejects the keeper's login, which only an operator can fix. A standby is waited for: it may
-// yet replay a password change that happened while it was down. Missing files of the database end the wait too.
+// WaitReady waits until the server accepts connections. It returns postgresql.ErrLoginRejected if a primary rejects the
+// keeper's login, which only an operator can fix. If a standby rejects the login, the wait continues, because the
+// standby may yet replay a password change that happened while it was down. WaitReady also returns an error if the
+// files of the database are missing.
 func (p *Postmaster) WaitReady(ctx context.Context) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -239,7 +240,7 @@ func (p *Postmaster) ExitError() error {
 func (p *Postmaster) stopCapturing() {
 	p.startPending.Store(false)
 	if tail := p.stderr.Swap(nil); tail != nil {
-		_ = tail.pipe.Close() // it is only read
+		_ = tail.pipe.Close() // the keeper only reads the pipe
 	}
 }
 

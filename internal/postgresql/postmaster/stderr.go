@@ -26,15 +26,15 @@ type stderrTail struct {
 	mu        sync.Mutex
 	fatal     []string  // the last FATAL or PANIC message, with its DETAIL and HINT
 	bindError []string  // likewise for the last "could not bind" message
-	current   *[]string // the one to which a following DETAIL or HINT belongs, or nil
+	current   *[]string // the message to which a following DETAIL or HINT belongs, or nil
 }
 
-// teeScript copies its input to its output, and to descriptor 3 for as long as that is read. It ends only with
-// its input, so that the server and its commands can log even if the keeper has exited.
+// teeScript copies its input to its output, and to descriptor 3 for as long as that descriptor has a reader. The script
+// exits only when its input is closed, so that the server and its commands can log even if the keeper has exited.
 const teeScript = `trap '' HUP INT PIPE TERM; exec "$0" /dev/fd/3`
 
-// captureStderr returns a file for a server's output, which the caller closes once the server has it. The output
-// goes to standard error, and to the tail until that is closed.
+// captureStderr returns a file for a server's output, which the caller closes once the server has it. The output is
+// copied to standard error, and to the stderrTail until its pipe is closed.
 func captureStderr() (*stderrTail, *os.File, error) {
 	tee, err := exec.LookPath("tee")
 	if err != nil {
@@ -64,7 +64,7 @@ func captureStderr() (*stderrTail, *os.File, error) {
 	go func() {
 		defer close(t.eof)
 		defer pipe.Close()
-		_, _ = io.Copy(&proc.LineWriter{OnLine: t.record}, pipe) // it ends with the server, or when it is closed
+		_, _ = io.Copy(&proc.LineWriter{OnLine: t.record}, pipe) // until the server exits or the pipe is closed
 	}()
 	return t, output, nil
 }

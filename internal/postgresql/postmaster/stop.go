@@ -17,17 +17,17 @@ import (
 )
 
 const (
-	// killTimeout is how long an immediate shutdown may take before the postmaster is killed. By then
-	// it would have killed its own children, unless it is frozen.
+	// killTimeout is how long an immediate shutdown may take before the postmaster is killed. By then a postmaster that
+	// isn't frozen has killed its own children.
 	killTimeout = 10 * time.Second
 	// slowStopTimeout is how long a shutdown may take before the remaining processes are logged.
 	slowStopTimeout = 3 * time.Second
 	// archiveCommandTimeout is how long FastWithoutArchiver waits for a running archive_command. A
 	// plain cp that is terminated leaves an incomplete file in the archive.
 	archiveCommandTimeout = time.Second
-	// archiverTimeout is how long any other shutdown waits for an archiver that doesn't proceed to another file.
+	// archiverTimeout is how long any other shutdown waits for an archiver that remains at the same file.
 	archiverTimeout = 10 * time.Second
-	// hungArchiveCommandAge is after how long a running archive_command is not expected to finish any more.
+	// hungArchiveCommandAge is the time after which a running archive_command is not expected to finish any more.
 	hungArchiveCommandAge = 30 * time.Second
 	// acknowledgeTimeout bounds the wait for the postmaster to acknowledge a shutdown request.
 	acknowledgeTimeout = 100 * time.Millisecond
@@ -107,8 +107,9 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	}
 }
 
-// archiveCommandGracePeriod returns how long a restart waits for an archive_command that has been running for age. One
-// that may only be slow gets all of archiverTimeout, because it could leave an incomplete file in the archive.
+// archiveCommandGracePeriod returns how long a restart waits for an archive_command that has been running for age. A
+// command that may merely be slow gets all of archiverTimeout, because terminating it could leave an incomplete file in
+// the archive.
 func archiveCommandGracePeriod(age time.Duration) time.Duration {
 	return min(max(hungArchiveCommandAge-age, archiveCommandTimeout), archiverTimeout)
 }
@@ -135,7 +136,7 @@ func (p *Postmaster) requestFastShutdown(process *proc.Process) error {
 // process waits forever for the checkpoint that ends recovery.
 func (p *Postmaster) abortCrashRecovery(process *proc.Process) {
 	if status, err := p.dir.ReadFiles(); err == nil && status.State == postgresql.InCrashRecovery {
-		_ = process.Signal(unix.SIGQUIT) // it may have exited
+		_ = process.Signal(unix.SIGQUIT) // the postmaster may have exited
 	}
 }
 
@@ -146,8 +147,8 @@ type senderWait struct {
 	read    uint64 // bytes, by the senders
 }
 
-// awaitedSenders updates w, and returns for how long the shutdown has waited only for WAL senders. They can't finish
-// before the checkpoint, which follows the exit of most other processes.
+// awaitedSenders updates w, and returns for how long the shutdown has waited only for WAL senders. The senders can't
+// finish before the checkpoint, which follows the exit of most other processes.
 func (p *Postmaster) awaitedSenders(process *proc.Process, w *senderWait) time.Duration {
 	written := process.CheckpointerWrites()
 	status, err := p.dir.ReadFiles()
@@ -161,8 +162,8 @@ func (p *Postmaster) awaitedSenders(process *proc.Process, w *senderWait) time.D
 
 // terminateStalledSenders terminates the WAL senders if a shutdown has waited for them for
 // postgresql.SenderShutdownTimeout. An unreachable standby would delay it for wal_sender_timeout, while no client is
-// served. In mode Fast the time starts again while WAL is being sent. After the other modes the standbys get the rest
-// from the restarted instance, or have another master.
+// served. In mode Fast, the timeout restarts as long as WAL is being sent. The other modes don't wait for that, because
+// afterwards the standbys get the remaining WAL from the restarted instance, or follow another master.
 func (p *Postmaster) terminateStalledSenders(process *proc.Process, w *senderWait, mode postgresql.StopMode) {
 	senders := p.tracker.WALSenders()
 	read := proc.BytesRead(senders)
@@ -181,7 +182,8 @@ func (p *Postmaster) terminateStalledSenders(process *proc.Process, w *senderWai
 	w.since = time.Now()
 }
 
-// archiverProgress is the title of the archiver, which names its current file, and since when it has had that.
+// archiverProgress is the title of the archiver, which names its current file, and the time since which the title has
+// been unchanged.
 type archiverProgress struct {
 	title string
 	since time.Time
@@ -217,19 +219,23 @@ func (p *Postmaster) logRemainingProcesses() {
 	}
 }
 
-// StopForSwitchover begins a fast shutdown of a primary, waits until its last record, the shutdown checkpoint, is
-// written, and returns the position at which that begins. It fails at once if the server is down or crashes.
+// StopForSwitchover begins a fast shutdown of a primary, and waits until pg_control shows the shutdown checkpoint,
+// which is the last WAL record. It returns the position at which that record begins. It fails at once if the server is
+// down or crashes.
 //
-// The postmaster exits later: it waits for every standby, up to wal_sender_timeout, and for the
-// archiver. Standbys that lag are disconnected, except the one with the application name target.
+// A shutdown waits for every connected standby, but only the standby with the application name target may delay a
+// switchover. So the WAL senders of lagging or silent standbys are terminated first, and all senders but the target's
+// if they delay the shutdown for senderTimeout. The postmaster may exit after StopForSwitchover has returned, because
+// it waits for the archiver, and for the remaining standbys up to wal_sender_timeout. From PostgreSQL 19 on,
+// wal_sender_shutdown_timeout limits the wait for the target to 5 s.
 func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.LSN, error) {
 	process, err := p.requireRunning("shut the master down")
 	if err != nil {
 		return 0, err
 	}
 
-	// The checkpoint waits until every WAL sender has noticed the shutdown, and one that is blocked on
-	// a full socket doesn't.
+	// The checkpoint waits until every WAL sender has noticed the shutdown, and a sender that is blocked on a full
+	// socket doesn't notice it.
 	queryCtx, cancel := context.WithTimeout(ctx, senderTimeout)
 	others, err := p.client.TerminateLaggingWALSenders(queryCtx, target)
 	cancel()

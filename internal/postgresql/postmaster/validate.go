@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// maxValidationRounds bounds how often postgres is run. It reports unknown names first, and
-	// invalid values only when those are gone.
+	// maxValidationRounds bounds how often postgres is run. postgres reports unknown names first, and invalid values
+	// only when no unknown name is left.
 	maxValidationRounds = 5
-	// validationTimeout covers all rounds. Each takes milliseconds, but seconds on an overloaded host.
+	// validationTimeout covers all rounds. Each round takes milliseconds, but seconds on an overloaded host.
 	validationTimeout = time.Minute
 )
 

@@ -74,9 +74,9 @@ func LogEnvironment(log *zap.Logger) {
 	}
 }
 
-// Libpq inspects the client library that PostgreSQL's programs load. It may be newer than they are,
-// and none of them prints its version, so pg_isready is given a connection string to parse. If that
-// can't be run, require_auth counts as unsupported: an unknown keyword would stop replication.
+// Libpq inspects the client library that PostgreSQL's programs load. The library may be newer than the programs, and no
+// program prints the library's version. So pg_isready is given a connection string with require_auth to parse. If
+// pg_isready can't be run, require_auth counts as unsupported: an unknown keyword would stop replication.
 func (r *Runner) Libpq(ctx context.Context) (conf.Libpq, error) {
 	const (
 		requireAuthMajor = 16

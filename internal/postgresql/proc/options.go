@@ -20,8 +20,8 @@ type Options struct {
 	WALDir string
 	// BinDir contains PostgreSQL's programs. If it is empty, they are looked up in $PATH.
 	BinDir string
-	// SocketDir is a comma-separated list of directories with a socket for clients. The keeper has
-	// its own socket in a private directory beside DataDir.
+	// SocketDir is a comma-separated list of directories with a socket for clients. The keeper uses a separate socket
+	// in a private directory beside DataDir.
 	SocketDir string
 	Port      string
 

@@ -43,7 +43,7 @@ func (w *LineWriter) buffer(b []byte) {
 func (w *LineWriter) flush() {
 	line := strings.TrimSpace(string(w.partial))
 	w.partial = w.partial[:0]
-	if line == "" || strings.Contains(line, "STATEMENT:") { // initdb echoes the one that sets the password
+	if line == "" || strings.Contains(line, "STATEMENT:") { // initdb echoes the statement that sets the password
 		return
 	}
 

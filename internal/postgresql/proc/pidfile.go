@@ -83,7 +83,7 @@ func RemoveStaleLockFile(path string, log *zap.Logger) error {
 
 	lines := strings.SplitN(text, "\n", 3)
 	pid, err := strconv.Atoi(strings.TrimSpace(lines[0]))
-	pid = max(pid, -pid) // a single-user server writes a negative one
+	pid = max(pid, -pid) // a single-user server writes its negated process ID
 	if isComplete := err == nil && pid != 0 && len(lines) > 1; isComplete {
 		isGone := unix.Kill(pid, 0) != nil
 		if isGone || ServerIn(strings.TrimSpace(lines[1])).Matches(pid) {

@@ -12,8 +12,9 @@ import (
 
 // RecoveryPosition is what the open files of a startup process show. Segment and Scan are never both set.
 //
-// The process title names the segment only if update_process_title is on. CPU time and I/O counters also grow while
-// the process merely polls for WAL, but then it keeps no segment open.
+// The process title names the segment only if update_process_title is on. CPU time and I/O counters alone don't show
+// progress either, because they also grow while the process merely polls for WAL. A process that polls keeps no segment
+// open.
 type RecoveryPosition struct {
 	// Segment is the name of the WAL segment that is being replayed.
 	Segment string
@@ -27,8 +28,9 @@ type RecoveryPosition struct {
 func (p *Process) RecoveryPosition() RecoveryPosition {
 	startup := p.StartupPID()
 
-	// A scan also opens the preallocated segments in pg_wal. If it begins while the descriptors are being listed, that
-	// read can show such a segment without the directory, as if it were being replayed. A second read shows the scan.
+	// A scan also opens the preallocated segments in pg_wal. If a scan begins while the descriptors are being listed,
+	// the listing can show such a segment without the directory, as if it were being replayed. A second listing shows
+	// the scan.
 	first, second := positionOf(startup), positionOf(startup)
 	if second.Scan != "" {
 		return second

@@ -49,7 +49,7 @@ type Runner struct {
 	binDir  string
 	version atomic.Pointer[version] // nil until it is known
 
-	other    *Runner      // the second installation, or nil; its version is known
+	other    *Runner      // the second installation, whose version is always known, or nil
 	selected atomic.Int64 // the major version of the data
 }
 
@@ -80,8 +80,8 @@ func (r *Runner) Select(major int) {
 	}
 }
 
-// For returns a Runner for the installation of a major version, or for the selected one if that is 0. If both
-// installations have that version, or neither has, it is the first one.
+// For returns a Runner for the installation of a major version. If major is 0, the selected version applies. If both
+// installations have the version, or neither has, For returns the first installation.
 func (r *Runner) For(major int) *Runner {
 	if r.other == nil {
 		return r

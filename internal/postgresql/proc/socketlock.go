@@ -18,7 +18,7 @@ func (l SocketLayout) RemoveStaleLockFiles() {
 			continue // Plan leaves the directory out
 		}
 		if mayBeListening(socket) {
-			continue // PostgreSQL will report who owns it
+			continue // PostgreSQL will report which process owns the socket
 		}
 		if err := RemoveStaleLockFile(socket+lockSuffix, l.log); err != nil {
 			l.log.Warn("cannot remove a stale lock file", zap.String("socket", socket), zap.Error(err))

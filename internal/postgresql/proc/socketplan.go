@@ -12,16 +12,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SocketPlan lists the socket directories for one start. PostgreSQL doesn't start unless it can create a
-// lock file in each of them, so they are chosen again every time.
+// SocketPlan lists the socket directories for one start. PostgreSQL doesn't start unless it can create a lock file in
+// each directory, so the directories are chosen again for every start.
 type SocketPlan struct {
 	All []string
 	// Exclusive is the subset of All in which no other user can create files.
 	Exclusive []string
 }
 
-// Plan creates the private directory and returns the directories in which PostgreSQL can create a
-// socket now. It logs why any other is left out.
+// Plan creates the private directory and returns the directories in which PostgreSQL can create a socket now. It logs
+// why any other directory is left out.
 func (l SocketLayout) Plan() SocketPlan {
 	var plan SocketPlan
 	if dir, err := l.createPrivateDir(); err != nil {

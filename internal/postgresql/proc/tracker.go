@@ -20,7 +20,7 @@ type Tracker struct {
 	dataDir string
 
 	mu         sync.Mutex // never held across I/O or a wait
-	postmaster *Process   // the latest one, which may have exited
+	postmaster *Process   // the latest postmaster, which may have exited
 	refusing   PIDFile    // see RecordRefusal
 }
 
@@ -41,7 +41,7 @@ func (t *Tracker) Latest() *Process {
 	return t.postmaster
 }
 
-// Running returns the running postmaster, or nil. It adopts one that another process has started.
+// Running returns the running postmaster, or nil. It adopts a postmaster that another process has started.
 func (t *Tracker) Running() (*Process, error) {
 	if p := t.Latest(); p != nil && p.Alive() {
 		return p, nil
@@ -53,7 +53,7 @@ func (t *Tracker) Running() (*Process, error) {
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.postmaster != nil && t.postmaster.Alive() { // a concurrent call has found it
+	if t.postmaster != nil && t.postmaster.Alive() { // a concurrent call has found the postmaster
 		_ = unix.Close(pidfd)
 		return t.postmaster, nil
 	}
@@ -232,9 +232,9 @@ func hasType(pid int, backendType string) bool {
 	return strings.HasPrefix(title, backendType) || strings.Contains(title, ": "+backendType)
 }
 
-// TerminateOrphans terminates the children of a dead postmaster. They notice its death only between
-// statements. Until then they hold the shared memory, which prevents a new postmaster from
-// starting, and could still acknowledge a commit.
+// TerminateOrphans terminates the children of a dead postmaster. A backend notices the postmaster's death only between
+// statements. Until then the orphans hold the shared memory, which prevents a new postmaster from starting, and could
+// still acknowledge a commit.
 func (t *Tracker) TerminateOrphans(ctx context.Context) error {
 	return ServerIn(t.dataDir).Terminate(ctx)
 }

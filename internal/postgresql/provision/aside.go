@@ -13,9 +13,9 @@ import (
 	"stolon/internal/postgresql/internal/layout"
 )
 
-// SetAside renames the stopped data directory and returns its new name: "postgres.aside", then
-// "postgres.aside.2", and so on. It never replaces an earlier one. note describes the content, so
-// that the caller can decide later whether to keep it.
+// SetAside renames the stopped data directory and returns its new name: "postgres.aside", then "postgres.aside.2", and
+// so on. It never replaces a directory that was set aside earlier. note describes the content, so that the caller can
+// decide later whether to keep it.
 //
 // The name is empty if there was nothing to keep. The remains of an interrupted initdb or restore
 // are removed.
@@ -76,8 +76,8 @@ func (p *Provisioner) Asides(ctx context.Context) ([]postgresql.Aside, error) {
 	return asides, ctx.Err()
 }
 
-// DropAside removes a directory that was set aside, with its external WAL and tablespaces. If it is interrupted, Asides
-// lists what is left under another name.
+// DropAside removes a directory that was set aside, with its external WAL and tablespaces. If the removal is
+// interrupted, Asides lists the remains under another name, as PartlyRemoved.
 func (p *Provisioner) DropAside(ctx context.Context, name string) error {
 	if original, renamed := strings.CutSuffix(name, layout.RemovedSuffix); renamed && p.layout.AsideNumber(original) > 0 {
 		return p.external.FinishRemoval(ctx, p.layout.Sibling(name))

@@ -21,9 +21,9 @@ const (
 	progressInterval = 5 * time.Second
 )
 
-// BaseBackup takes a base backup of the source into a sibling of the data directory. Only when that
-// is complete does it set the old data aside and install the backup, as a standby's data. progress
-// gets a line of pg_basebackup's output from time to time. The instance must be stopped.
+// BaseBackup takes a base backup of the source into a sibling of the data directory. Only when the backup is complete
+// is the old data set aside, and the backup installed as a standby's data. progress gets a line of pg_basebackup's
+// output from time to time. The instance must be stopped.
 func (p *Provisioner) BaseBackup(
 	ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string),
 ) error {
@@ -52,7 +52,8 @@ func (p *Provisioner) BaseBackup(
 
 // sealStandby makes the complete backup in dir a standby's data, and gives it an ID.
 func sealStandby(dir, id string) error {
-	// A snapshot of the disk may be taken before the first start, and restored later.
+	// The backup gets standby.signal before its first start. Otherwise a snapshot of the disk that is taken now, and
+	// restored later, would look like a primary's data.
 	if err := fileutil.WriteFile(filepath.Join(dir, layout.StandbySignal), ""); err != nil {
 		return err
 	}
@@ -102,9 +103,9 @@ func (p *Provisioner) runBaseBackup(ctx context.Context, from postgresql.Source,
 	return nil
 }
 
-// FinishBaseBackup installs the base backup with this ID if BaseBackup was interrupted after it had
-// set the old data aside, and reports whether that was the case. The source may be gone by now, and
-// the next BaseBackup would begin by removing this one.
+// FinishBaseBackup installs the base backup with this ID if BaseBackup was interrupted after it had set the old data
+// aside, and reports whether that was the case. BaseBackup must not be repeated instead, because it begins by removing
+// the complete backup, and the source may be gone by now.
 func (p *Provisioner) FinishBaseBackup(id string) (bool, error) {
 	if fileutil.Exists(p.dir.Path()) {
 		return false, nil

@@ -14,9 +14,9 @@ import (
 	"stolon/internal/postgresql/internal/layout"
 )
 
-// CheckResyncFromBackup returns an error if a restore command could overwrite the tablespaces of data that must
-// be kept. Unlike pg_basebackup, it can't be given other locations. tablespaces are those of the
-// source, and inPlace reports that the current data need not be kept.
+// CheckResyncFromBackup returns an error if a restore command could overwrite the tablespaces of data that must be
+// kept. Unlike pg_basebackup, a restore command can't be told to put the tablespaces elsewhere. tablespaces are the
+// locations of the source's tablespaces, and inPlace reports that the current data need not be kept.
 func (p *Provisioner) CheckResyncFromBackup(tablespaces []string, inPlace bool) error {
 	asides, err := p.layout.Asides()
 	if err != nil {
@@ -51,9 +51,9 @@ func (p *Provisioner) CheckResyncFromBackup(tablespaces []string, inPlace bool) 
 	return nil
 }
 
-// ResyncFromBackup runs a restore command like RestoreBackup, but over the content of the data directory,
-// which is lost. The result is a standby's data with the backup ID id. Until then, and after an error,
-// the directory is DataDirStatus.Incomplete. The instance must be stopped.
+// ResyncFromBackup runs a restore command like RestoreBackup, but over the content of the data directory, which is
+// lost. The result is a standby's data with the backup ID id. Until the restore is complete, and after an error, the
+// directory is DataDirStatus.Incomplete. The instance must be stopped.
 //
 // A command that fails on existing files, or leaves some of them in place, is run again on an empty
 // directory.
@@ -93,8 +93,8 @@ func (p *Provisioner) ResyncFromBackup(ctx context.Context, command, id string, 
 	return p.layout.MarkComplete()
 }
 
-// restoreInPlace fails unless the command removes the files that the backup doesn't have. PostgreSQL
-// would read a leftover segment or visibility map as part of its relation.
+// restoreInPlace runs the command over the existing files. It fails unless the command removes the files that the
+// backup doesn't have. PostgreSQL would read a leftover segment or visibility map as part of its relation.
 func (p *Provisioner) restoreInPlace(ctx context.Context, command string, progress func(string)) error {
 	if err := errors.Join(discardSavedWAL(ctx, p.layout), p.external.RemoveWAL(ctx)); err != nil {
 		return err

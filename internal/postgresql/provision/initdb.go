@@ -28,7 +28,8 @@ func (p *Provisioner) InitDB(ctx context.Context, o postgresql.InitDBOptions) er
 		return errors.Join(err, p.external.RemoveDataDir(context.WithoutCancel(ctx), p.dir.Path()), p.layout.MarkComplete())
 	}
 
-	// New data has no configuration that beginAdoption should save.
+	// The link marks the data as a keeper's, so that the first start doesn't save its configuration as if it were
+	// adopted.
 	err = fileutil.LinkToDevNull(p.layout.Path(layout.AutoConf))
 	if o.Scram {
 		err = errors.Join(err, fileutil.WriteFile(p.layout.Path(layout.ScramMarker), ""))

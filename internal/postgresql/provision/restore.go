@@ -16,8 +16,8 @@ import (
 	"stolon/internal/postgresql/proc"
 )
 
-// restoreVariable is set to the data directory in the environment of a restore command. It
-// identifies all processes that the command starts.
+// restoreVariable is set to the data directory in the environment of a restore command. The variable identifies all
+// processes that the command starts.
 const restoreVariable = "STOLON_RESTORES"
 
 // RestoreBackup runs a shell command that restores a backup into the data directory. In the command, %d
@@ -26,8 +26,8 @@ const restoreVariable = "STOLON_RESTORES"
 // The remains of an interrupted attempt are removed. Any other data was put there by an operator,
 // and is set aside.
 //
-// The result has a recovery.signal, which PostgreSQL removes at the end of its recovery. So the data
-// itself shows whether that has finished, whenever the keeper is killed.
+// The result has a recovery.signal, which PostgreSQL removes at the end of its recovery. So the data itself shows
+// whether recovery has finished, even if the keeper is killed.
 func (p *Provisioner) RestoreBackup(ctx context.Context, command string, progress func(string)) error {
 	name, err := p.SetAside(ctx, "")
 	if err != nil {
@@ -84,9 +84,9 @@ func (p *Provisioner) runRestore(ctx context.Context, command string, progress f
 
 func restoreEnv(dataDir string) string { return restoreVariable + "=" + dataDir }
 
-// TerminateRestore terminates the processes of a restore command whose keeper was killed. The shell
-// dies with the keeper, but its children would continue to write into the next data directory. Call it
-// before any other method that writes.
+// TerminateRestore terminates the processes of a restore command whose keeper was killed. The shell dies with the
+// keeper, but its children would continue to write into the next data directory. Call TerminateRestore before any other
+// method that writes.
 func (p *Provisioner) TerminateRestore(ctx context.Context) error {
 	if !fileutil.Exists(p.layout.IncompleteMarker()) {
 		return nil // no restore was interrupted

@@ -22,8 +22,8 @@ import (
 )
 
 // PrepareRewind checks that the stopped data directory can be rewound; if not, the error wraps
-// postgresql.ErrCannotRewind. It then runs a checkpoint on the source. Without one, a newly promoted
-// source still shows its old timeline, and pg_rewind finds nothing to do.
+// postgresql.ErrCannotRewind. It then runs a checkpoint on the source. Without a checkpoint, a newly promoted source
+// still shows its old timeline, and pg_rewind finds nothing to do.
 func (p *Provisioner) PrepareRewind(ctx context.Context, from postgresql.Source) error {
 	if err := p.tracker.RequireStopped("rewind"); err != nil {
 		return err
@@ -72,7 +72,7 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 
 	if status.StandbySignal {
 		defer func() {
-			if err != nil { // it is still a standby's data, and must not look like a primary's
+			if err != nil { // the data is still a standby's, and must not look like a primary's
 				signal := p.layout.Path(layout.StandbySignal)
 				err = errors.Join(err, fileutil.WriteFile(signal, ""), atomicfile.SyncDir(p.dir.Path()))
 			}
@@ -114,7 +114,7 @@ func (p *Provisioner) runRewind(
 		}
 		if _, rest, ok := strings.Cut(line, "servers diverged at WAL location "); ok {
 			position, _, _ := strings.Cut(rest, " ")
-			divergence, _ = wal.ParseLSN(position) // with 0, no saved segment is restored
+			divergence, _ = wal.ParseLSN(position) // with 0, no saved segment is reinstated
 		}
 	}
 	err = p.programs.Run(ctx, c)
@@ -146,10 +146,10 @@ func (p *Provisioner) prepareStandbyForRewind(ctx context.Context, state postgre
 	return p.programs.Run(ctx, proc.Command{Name: "postgres", Args: []string{"--single", "-D", p.dir.Path(), "template1"}})
 }
 
-// saveWAL makes hard links to all WAL segments and returns their directory. Before PostgreSQL 17,
-// pg_rewind removes the segments that the source no longer has, although recovery starts at the last
-// checkpoint before the divergence and may need them. pg_rewind overwrites other segments through
-// the links, but those are not restored.
+// saveWAL makes hard links to all WAL segments and returns their directory. Before PostgreSQL 17, pg_rewind removes the
+// segments that the source no longer has, although recovery starts at the last checkpoint before the divergence and may
+// need them. pg_rewind overwrites some other segments in place, which changes their saved links too. Those segments
+// still exist in pg_wal, so they are not reinstated.
 func saveWAL(ctx context.Context, l layout.Layout) (saved pgwal.Dir, err error) {
 	source, saved, err := savedWALDir(l)
 	if err != nil {
@@ -182,7 +182,8 @@ func savedWALDir(l layout.Layout) (source, saved pgwal.Dir, err error) {
 	if filepath.Dir(path) != dataDir {
 		return pgwal.Dir(path), pgwal.Dir(path + ".kept"), nil
 	}
-	return pgwal.Dir(path), pgwal.Dir(dataDir + layout.SavedWALSuffix), nil // pg_rewind would remove it from the data
+	// The directory is a sibling of the data directory, because pg_rewind would remove one inside it.
+	return pgwal.Dir(path), pgwal.Dir(dataDir + layout.SavedWALSuffix), nil
 }
 
 // discardSavedWAL removes the segments that an interrupted rewind has saved.
@@ -194,8 +195,8 @@ func discardSavedWAL(ctx context.Context, l layout.Layout) error {
 	return fileutil.RemoveAll(ctx, string(saved))
 }
 
-// reinstateSavedWAL puts back the missing segments that precede the divergence, and so are part of the
-// source's history too. Recovery could mistake later ones for the source's.
+// reinstateSavedWAL puts back the missing segments that precede the divergence, and so are part of the source's history
+// too. Later segments are not put back, because recovery could mistake them for the source's WAL.
 func (p *Provisioner) reinstateSavedWAL(ctx context.Context, saved pgwal.Dir, divergence wal.LSN) error {
 	control, err := pgcontrol.RunControlData(ctx, p.programs, p.dir.Path())
 	if err != nil {

@@ -10,10 +10,11 @@ import (
 	"stolon/internal/postgresql/internal/layout"
 )
 
-// EstimateSpace compares the size of the source, which it queries as a superuser, with the free space on each file
-// system that gets a part of it. It returns one that is too small, preferably even without the old data, or else that
-// of the data directory. It first removes the remains of an interrupted base backup. It fails if the data directory
-// can't be replaced at all.
+// EstimateSpace compares the size of the source with the free space on each file system that would get a part of a base
+// backup. It queries the source as a superuser. If a file system is too small, the result describes that file system;
+// one that is too small even without the old data takes precedence. Otherwise the result describes the file system of
+// the data directory. EstimateSpace first removes the remains of an interrupted base backup. It fails if the data
+// directory is a mount point.
 func (p *Provisioner) EstimateSpace(ctx context.Context, from postgresql.Source) (s postgresql.Space, err error) {
 	if err := fileutil.RequireMovable(p.dir.Path()); err != nil {
 		return s, err
@@ -23,7 +24,8 @@ func (p *Provisioner) EstimateSpace(ctx context.Context, from postgresql.Source)
 	}
 
 	if !fileutil.Exists(p.dir.Path()) {
-		p.programs.Select(from.Major) // the options of a connection depend on the version too
+		// Without local data, the source's version selects the programs and the options of a connection.
+		p.programs.Select(from.Major)
 	}
 	var sizes map[string]uint64
 	tablespaces, queryErr := p.client.PeerTablespaces(ctx, from)

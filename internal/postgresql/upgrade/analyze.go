@@ -19,9 +19,10 @@ const (
 )
 
 // Analyze collects the statistics that pg_upgrade has not kept, and returns an error for each database in which that
-// fails. It waits while the instance is down.
+// fails. Analyze waits while the instance is down.
 func (u *Upgrader) Analyze(ctx context.Context, o postgresql.UpgradeOptions) (failures []error) {
-	// This gives all databases rough statistics first, but it ends at the first error.
+	// With --all, vacuumdb gives all databases rough statistics before it refines any. But it stops at the first error,
+	// so the databases are then analyzed one by one.
 	if u.analyze(ctx, o, "--all") == nil {
 		return nil
 	}

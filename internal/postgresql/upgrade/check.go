@@ -20,20 +20,22 @@ import (
 )
 
 const (
-	// masterSpaceDivisor gives the part of the data's size that pg_upgrade --link may need, for the new catalogs.
+	// masterSpaceDivisor estimates the space that pg_upgrade --link needs for the new catalogs: the size of the data,
+	// divided by this number.
 	masterSpaceDivisor = 20
 	// checksumsByDefaultMajor is the first version whose initdb has --no-data-checksums.
 	checksumsByDefaultMajor = 18
 )
 
 // schemaParameters are the user's parameters on which the restore of a schema may depend, apart from those of
-// extensions. Others, such as shared_buffers or statement_timeout, could only harm pg_upgrade.
+// extensions. Other parameters, such as shared_buffers or statement_timeout, could only harm pg_upgrade.
 var schemaParameters = strings.Fields(`shared_preload_libraries dynamic_library_path extension_control_path wal_level
 	max_locks_per_transaction max_prepared_transactions max_replication_slots max_worker_processes
 	dynamic_shared_memory_type`)
 
-// Check returns everything that prevents the upgrade on this host, and notes on what it destroys there. No finding
-// ends the check unless the remaining ones depend on it. Check doesn't change the data, which is in use.
+// Check returns everything that prevents the upgrade on this host, and notes on what the upgrade destroys there. The
+// check continues after a finding, unless the remaining checks depend on the one that failed. Check doesn't change the
+// data, which is in use.
 func (u *Upgrader) Check(ctx context.Context, o postgresql.UpgradeOptions) (notes []string, findings []error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -65,7 +67,8 @@ func (u *Upgrader) Check(ctx context.Context, o postgresql.UpgradeOptions) (note
 		accepted, more = u.checkNewVersion(ctx, o, facts)
 		findings = append(findings, more...)
 	}
-	if !accepted { // pg_upgrade has the last word, but names only the first obstacle that it finds
+	// pg_upgrade --check decides whether the upgrade is possible, but names only the first obstacle that it finds.
+	if !accepted {
 		for _, obstacle := range facts.Obstacles {
 			findings = append(findings, errors.New(obstacle))
 		}
@@ -148,8 +151,9 @@ func splitLibraries(list string) (libraries []string) {
 	return libraries
 }
 
-// checkRunning runs pg_upgrade --check, which finds the running server by postmaster.pid. It would take a relative
-// socket directory for a host name, so it gets links to the data, and a postmaster.pid of its own.
+// checkRunning runs pg_upgrade --check against the running server. pg_upgrade reads the socket directory from
+// postmaster.pid, and would take a relative path for a host name. So pg_upgrade is given a substitute data directory,
+// which has links to the real files, and a postmaster.pid with an absolute path.
 func (u *Upgrader) checkRunning(ctx context.Context, o postgresql.UpgradeOptions) error {
 	l := u.layout
 	workDir := l.Sibling(upgradeWorkDir)
@@ -167,7 +171,8 @@ func (u *Upgrader) checkRunning(ctx context.Context, o postgresql.UpgradeOptions
 	if err := errors.Join(err, readErr, fileutil.WriteFile(filepath.Join(links, proc.PIDFileName), text)); err != nil {
 		return err
 	}
-	// It takes a server for running if it can't start another. The invalid option makes sure that it never can.
+	// pg_upgrade tests whether the old server is running by trying to start a second postmaster. The invalid port
+	// ensures that this start fails, so that two postmasters never use the same files.
 	return u.pgUpgrade(ctx, o, links, "--check", "--old-options", "-c port=invalid")
 }
 

@@ -50,8 +50,8 @@ const upgradeSessionOptions = "-c synchronous_commit=local -c statement_timeout=
 //	postgres.upgrade          the new version: empty after Check, complete after Run, in place after Install
 //	postgres.before-upgrade   the old version, after Run or KeepOld
 //
-// Each method can be repeated after an interruption, except Run, which only Undo may follow then. They wait for each
-// other, except for Analyze.
+// Each method except Run can be repeated after an interruption. An interrupted Run must be followed by Undo. The
+// methods exclude each other, except for Analyze.
 type Upgrader struct {
 	dir      *datadir.Reader
 	layout   layout.Layout
@@ -93,7 +93,8 @@ func absoluteSocketDir(file proc.PIDFile) string {
 	return fmt.Sprintf("/proc/%d/cwd/%s", file.PID, file.SocketDir)
 }
 
-// marker returns the environment by which terminate finds the programs that an earlier keeper has left.
+// marker returns an environment variable for the programs of an upgrade. By that variable, terminate finds the programs
+// that a killed keeper has left running.
 func (u *Upgrader) marker() []string { return []string{"STOLON_UPGRADE=" + u.dir.Path()} }
 
 // command returns a command of the new version that can log in to the local servers.
@@ -126,7 +127,7 @@ func (u *Upgrader) pgUpgrade(ctx context.Context, o postgresql.UpgradeOptions, o
 		"--old-bindir", filepath.Dir(oldServer), "--old-datadir", oldDir,
 		"--new-bindir", filepath.Dir(newServer), "--new-datadir", l.NewVersionDir())
 	c.Args = append(c.Args, args...)
-	var lines []string // since the last step that has succeeded
+	var lines []string // the output after pg_upgrade's last successful step
 	c.OnLine = func(line string) {
 		if lines = append(lines, strings.ReplaceAll(line, l.NewVersionDir(), workDir)); strings.HasSuffix(line, " ok") {
 			lines = nil
@@ -153,8 +154,8 @@ func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) (notes 
 	defer u.mu.Unlock()
 	l := u.layout
 
-	// What the old server writes now is beyond the fallback's WAL, and must not reach the archive. Nor may it
-	// confirm changes to a publisher.
+	// pg_upgrade starts the old server, which then writes WAL that the fallback standby doesn't have. That WAL must not
+	// reach the archive. The old server must not confirm changes to a publisher either.
 	options := "-c max_logical_replication_workers=0 -c archive_command="
 	if layout.MajorOf(l.OldVersionDir()) >= archiveLibraryMajor {
 		options += " -c archive_library="
@@ -180,8 +181,8 @@ func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) (notes 
 	return notes, atomicfile.SyncDir(l.NewVersionDir())
 }
 
-// Undo returns the data to its place after Run. Once Install has begun, only the new version is usable, so it completes
-// that instead.
+// Undo moves the old data back to the data directory after Run. Once Install has begun, only the new version is usable,
+// so Undo then completes the installation instead.
 func (u *Upgrader) Undo(ctx context.Context) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -201,7 +202,8 @@ func (u *Upgrader) Undo(ctx context.Context) error {
 	return nil
 }
 
-// Install puts the result of Run in place. The old data shares its files with that, so it first loses its pg_control.
+// Install renames the result of Run to the data directory. The old data shares its files with the new data and must
+// never start again, so Install first removes the old pg_control.
 func (u *Upgrader) Install(context.Context) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -220,7 +222,7 @@ func (u *Upgrader) Install(context.Context) error {
 	return u.rename(l.NewVersionDir(), l.DataDir)
 }
 
-// KeepOld moves the stopped data to where nothing replaces it.
+// KeepOld renames the stopped data directory to postgres.before-upgrade, where no resync replaces it.
 func (u *Upgrader) KeepOld(ctx context.Context) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -236,7 +238,8 @@ func (u *Upgrader) KeepOld(ctx context.Context) error {
 	return u.rename(u.dir.Path(), u.layout.OldVersionDir())
 }
 
-// RevertToOld undoes KeepOld, and sets the present data aside. It reports whether the data has the system identifier.
+// RevertToOld undoes KeepOld if the old data has the system identifier systemID; the present data is then set aside. It
+// reports whether the data directory has that system identifier afterwards.
 func (u *Upgrader) RevertToOld(ctx context.Context, systemID string) (restored bool, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -259,7 +262,7 @@ func (u *Upgrader) RevertToOld(ctx context.Context, systemID string) (restored b
 // RemovePrepared removes the data directory that Check has created, if there is one.
 func (u *Upgrader) RemovePrepared(ctx context.Context) error {
 	if !u.programs.HasSecond() {
-		return nil // a directory of that name is an operator's
+		return nil // Check can't have run, so an operator has created any such directory
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -273,8 +276,9 @@ func (u *Upgrader) RemoveOld(ctx context.Context) error {
 	return u.remove(ctx, u.layout.OldVersionDir())
 }
 
-// remove removes one of the two siblings. It shares its tablespaces with the data directory, so their subdirectories
-// for its version are removed too, unless the data has that version.
+// remove removes postgres.upgrade or postgres.before-upgrade. That directory shares its tablespaces with the data
+// directory, so the tablespaces' subdirectories for its version are removed too, unless the data directory has the same
+// version.
 func (u *Upgrader) remove(ctx context.Context, dir string) error {
 	if !fileutil.Exists(dir) && !fileutil.Exists(dir+layout.RemovedSuffix) {
 		return nil
@@ -293,7 +297,7 @@ func (u *Upgrader) remove(ctx context.Context, dir string) error {
 	return u.external.RemoveDataDir(ctx, dir)
 }
 
-// terminate ends what an interrupted pg_upgrade has left running.
+// terminate terminates the processes that an interrupted pg_upgrade has left running.
 func (u *Upgrader) terminate(ctx context.Context) error {
 	l := u.layout
 	return errors.Join(proc.WithEnv(u.marker()[0]).Terminate(ctx),

@@ -26,7 +26,7 @@ type File struct {
 func ParseFile(name string, segmentSize uint64) (File, bool) {
 	stem, suffix, _ := strings.Cut(name, ".")
 	if suffix == "history" {
-		timeline, _ := parseHex32(stem) // after an error the names differ
+		timeline, _ := parseHex32(stem) // after an error, the comparison below fails
 		if name != HistoryFileName(timeline) {
 			return File{}, false
 		}
@@ -65,8 +65,8 @@ type ArchiveStatus string
 const (
 	// Ready means that the file waits for the archiver.
 	Ready ArchiveStatus = "ready"
-	// Done means that the archiver ignores the file. Only on the primary that wrote the file does it mean that
-	// the file is archived: a standby marks all that it receives.
+	// Done means that the archiver ignores the file. Done implies that the file is archived only on the primary that
+	// wrote the file, because a standby marks every file that it receives as done.
 	Done ArchiveStatus = "done"
 )
 
@@ -84,7 +84,8 @@ type Fork struct {
 }
 
 // Contains reports whether a file of an instance with the same timelines belongs to the branch. If the history doesn't
-// reach back to the file's timeline it is assumed to, because a restore ignores a superfluous file.
+// reach back to the file's timeline, the file is assumed to belong to the branch, because a restore ignores a
+// superfluous file.
 func (b Branch) Contains(f File) bool {
 	if f.Timeline >= b.Timeline {
 		return f.Timeline == b.Timeline && f.End <= b.Position
@@ -95,7 +96,7 @@ func (b Branch) Contains(f File) bool {
 		return true
 	case f.Kind == Segment:
 		return f.End <= left
-	case f.Kind == Partial: // each attempt at a promotion makes its own, and a restore reads none
+	case f.Kind == Partial: // each promotion writes its own partial segment, and no restore reads one
 		return false
 	default:
 		return f.Start < left

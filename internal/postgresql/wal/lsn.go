@@ -40,7 +40,7 @@ func RecordEnd(l LSN) LSN {
 // parseHex32 accepts only hexadecimal digits: no sign, space or underscore.
 func parseHex32(s string) (uint64, error) { return strconv.ParseUint(s, 16, 32) }
 
-// Record describes a valid WAL record. The zero value is none.
+// Record describes a valid WAL record. The zero value means that there is no record.
 type Record struct {
 	End      LSN
 	Checksum uint32

@@ -60,9 +60,9 @@ func createManagedDir(parent string) (string, error) {
 	}
 }
 
-// PrepareBackup creates the external directories for a base backup of a source with these
-// tablespaces, and returns the corresponding arguments of pg_basebackup. The directories are recorded
-// in a list, because nothing links to them until the backup is complete.
+// PrepareBackup creates the external directories for a base backup of a source with these tablespaces, and returns the
+// corresponding arguments of pg_basebackup. The directories are recorded in a list, because no data directory links to
+// them until the backup is complete.
 func (e Dirs) PrepareBackup(ctx context.Context, tablespaces []string) (args []string, err error) {
 	if err := e.removeListed(ctx); err != nil {
 		return nil, err
@@ -74,7 +74,8 @@ func (e Dirs) PrepareBackup(ctx context.Context, tablespaces []string) (args []s
 	return args, errors.Join(err, fileutil.WriteFile(e.layout.ExternalList(), strings.Join(dirs, "\n")))
 }
 
-// createForBackup returns the directories that it has chosen even if it fails.
+// createForBackup creates the directories for PrepareBackup. Even after an error, dirs lists the directories that have
+// been chosen so far.
 func (e Dirs) createForBackup(tablespaces []string) (dirs, args []string, err error) {
 	if e.walParent != "" {
 		dir, err := createManagedDir(e.walParent)
@@ -106,7 +107,7 @@ func placeTablespace(location string, all []string) (string, error) {
 	if isManaged(location) {
 		parent := filepath.Dir(location)
 		isSibling := func(other string) bool { return other != location && filepath.Dir(other) == parent }
-		if slices.ContainsFunc(all, isSibling) { // they can't all move up to the parent
+		if slices.ContainsFunc(all, isSibling) { // several tablespaces can't share the parent
 			if err := os.MkdirAll(parent, 0o700); err != nil {
 				return "", err
 			}

@@ -70,9 +70,9 @@ func (e Dirs) removeListed(ctx context.Context) error {
 
 // removeLinked removes the external directories of a data directory that is being removed.
 //
-// A pg_wal link that the keeper didn't create is not followed. Other links may have been copied: in a
-// backup they lead to the tablespaces of its server, or to its own. So anything that is older than
-// the data directory was not created for it, and is kept.
+// A pg_wal link that the keeper didn't create is not followed. The links to tablespaces may have been copied with the
+// data: in a restored backup, they can lead to the tablespaces of the original server, or to the backup's copies of
+// them. A file that is older than the data directory can't have been created for that directory, so it is kept.
 func (e Dirs) removeLinked(ctx context.Context, dataDir string) error {
 	created, _, err := fileutil.FileTimes(dataDir)
 	if err != nil {
@@ -96,8 +96,8 @@ func (e Dirs) removeLinked(ctx context.Context, dataDir string) error {
 	return nil
 }
 
-// removeExternal removes PostgreSQL's files from an external directory, unless the directory is in
-// use. Files that were created before since are kept; the zero time keeps none.
+// removeExternal removes PostgreSQL's files from an external directory, unless the directory is in use. Files that were
+// created before since are kept; if since is zero, no file is kept.
 func (e Dirs) removeExternal(ctx context.Context, dir string, since time.Time) error {
 	if inUse, err := e.mayBeInUse(dir); inUse || err != nil {
 		return err
@@ -115,8 +115,8 @@ func (e Dirs) removeExternal(ctx context.Context, dir string, since time.Time) e
 		return errors.Join(err, fileutil.RemoveAll(ctx, dir))
 	}
 
-	// In a user's tablespace directory, only the subdirectory for this major version is ours. The
-	// others belong to another cluster, or are what pg_upgrade has left for a rollback.
+	// In a user's tablespace directory, only the subdirectory for this major version belongs to the data. The other
+	// subdirectories belong to another cluster, or are what pg_upgrade has left for a rollback.
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), "PG_") {
 			continue
@@ -132,7 +132,7 @@ func (e Dirs) removeExternal(ctx context.Context, dir string, since time.Time) e
 	return err
 }
 
-// mayBeInUse reports whether one of our data directories, or another server, may use dir.
+// mayBeInUse reports whether one of this keeper's data directories, or another server, may use dir.
 func (e Dirs) mayBeInUse(dir string) (bool, error) {
 	asides, err := e.layout.Asides()
 	if err != nil {

@@ -101,8 +101,9 @@ func RequireMovable(dir string) error {
 	return nil
 }
 
-// DirectoryID distinguishes a directory from any that replaces it. File systems reuse inode numbers
-// quickly, so it includes the creation time, which a few of them (some NFS servers) don't provide.
+// DirectoryID returns a value that distinguishes a directory from one that later replaces it. File systems reuse inode
+// numbers quickly, so the value includes the creation time. A few file systems, such as some NFS servers, don't provide
+// that time.
 func DirectoryID(dir string) (string, error) {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, dir, 0, unix.STATX_INO|unix.STATX_BTIME, &st); err != nil {

@@ -30,8 +30,8 @@ const (
 
 // Stolon's files in the data directory. They move together with the data that they describe.
 const (
-	// FirstStartConf and FirstStartHBA configure a first start, so that the data's own files stay
-	// unchanged until it is adopted. The former has the same name in stolon 0.17.
+	// FirstStartConf and FirstStartHBA configure a first start, so that the data's own files stay unchanged until the
+	// adoption is complete. FirstStartConf has the same name in stolon 0.17.
 	FirstStartConf = "stolon-temp-postgresql.conf"
 	FirstStartHBA  = "stolon-temp-pg_hba.conf"
 	// AdoptingDir holds copies of the data's own configuration from before the first start. The
@@ -44,7 +44,7 @@ const (
 
 	AsideNoteFile = "stolon-aside.json" // postgresql.Aside.Note
 	BackupIDFile  = "stolon-copy"       // postgresql.BackupMetadata.ID
-	StaleMarker   = "stolon-stale"      // in no backup, so a restore in place must remove it
+	StaleMarker   = "stolon-stale"      // shows whether a restore command removes files that its backup lacks
 	ScramMarker   = "stolon-scram"      // see postgresql.DataDirStatus.Scram
 )
 
@@ -129,8 +129,8 @@ func (l Layout) AsideNumber(name string) int {
 	return n
 }
 
-// MarkIncomplete creates the data directory if necessary, and records that it is about to be
-// filled. What an interrupted initdb or restore leaves in it is not worth keeping.
+// MarkIncomplete creates the data directory if necessary, and records that initdb or a restore is about to fill it. If
+// that is interrupted, the directory is removed instead of being set aside.
 func (l Layout) MarkIncomplete() error {
 	if err := os.Mkdir(l.DataDir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
@@ -168,8 +168,8 @@ var RequiredEntries = []string{
 	"pg_wal", "pg_xact",
 }
 
-// IsComplete reports whether dir is a complete data directory. An entry that can't be examined is an
-// error: if it counted as missing, the directory would be replaced.
+// IsComplete reports whether dir is a complete data directory. An entry that can't be examined is an error: if the
+// entry counted as missing, the directory would be replaced.
 func IsComplete(dir string) (bool, error) {
 	for _, name := range RequiredEntries {
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
