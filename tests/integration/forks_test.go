@@ -19,7 +19,7 @@ import (
 
 // The keepers are configured as doc/getting-started/upgrade.md describes for users of forks: only by variables, with
 // the method cert for both users, the certificates in ~/.postgresql, and no password. Clients log in through a user
-// name map, which survives an invalid successor, a failover and a rejoin.
+// name map, which survives an invalid successor, a failover, a rejoin and a base backup.
 func TestCertificatesFromHomeWithUserNameMap(t *testing.T) {
 	t.Parallel()
 	c, ca := startWithCertificatesInHome(t)
@@ -69,6 +69,15 @@ func TestCertificatesFromHomeWithUserNameMap(t *testing.T) {
 	master.SQL().AwaitQuery(waitTimeout, "select sum(n) from t", "3")
 	next.SQL().AwaitQuery(waitTimeout,
 		"select count(*) from pg_stat_replication join pg_stat_ssl using (pid) where client_dn is not null", "2")
+	awaitLogin(master.SQL(), "web4", true)
+
+	// The base backup has both the last valid map and the operator's file.
+	before := c.DB(master).UID
+	c.Ctl("reinit", master.UID, "--yes")
+	c.AwaitHealthy(2*waitTimeout, 3)
+	if c.DB(master).UID == before {
+		t.Fatalf("%s still has DB %s after its reinit", master.UID, before)
+	}
 	awaitLogin(master.SQL(), "web4", true)
 
 	c.Patch(`{"pgIdent":null}`)
