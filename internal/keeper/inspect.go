@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
 )
@@ -86,7 +87,7 @@ func (r *reconciler) inspectionFailed(err error) {
 	r.transitions.LogTransition("inspect", err.Error(), zap.ErrorLevel, message, zap.Error(err))
 
 	if r.process.Exited() == nil {
-		r.monitor.RecordUnreadable() // otherwise its exit would keep waking the loop
+		r.monitor.Record(monitor.Unreadable{}) // otherwise its exit would keep waking the loop
 		r.apply(reconcile.DataUnreadable(r.reader.View().PauseID() != ""))
 		r.statusChanged.Notify()
 	}

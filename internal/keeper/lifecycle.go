@@ -15,6 +15,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -93,7 +94,7 @@ func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
 	}()
 	r.resetInstance()
 	r.apply(reconcile.StartBegun(run))
-	r.monitor.ExpectTimeline(0)
+	r.monitor.Record(monitor.Starting{})
 
 	standbySignal := r.monitor.Observation().StandbySignal
 	err := r.stored.Update(func(s *state.State) {

@@ -11,6 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -268,7 +269,7 @@ func (r *reconciler) createTimeline(ctx context.Context, in reconcile.Input, db 
 
 	r.log.Info("promoting to master",
 		zap.String("db", p.DB), zap.Stringer("lsn", p.Position), zap.Uint64("timeline", p.Timeline))
-	r.monitor.ExpectTimeline(p.Created)
+	r.monitor.Record(monitor.Promoting{Timeline: p.Created})
 	timeout := r.reader.View().Settings().ConvergenceTimeout.Duration
 	if err := r.monitor.WhileAdvancing(ctx, timeout, r.process.Promote); err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
@@ -238,7 +239,7 @@ func TestInstanceWithoutSampleIsNotPromoted(t *testing.T) {
 		h := runningStandby(t, false)
 		defer h.stop()
 		data := h.keeper.reader.View().Data
-		h.keeper.monitor.RecordStopped()
+		h.keeper.monitor.Record(monitor.Stopped{})
 		step := reconcile.Promote{DB: data.DBs["db1"], Phase: reconcile.CreateTimeline}
 		if err := h.keeper.reconciler.promote(t.Context(), reconcile.Input{Data: data}, step); err == nil {
 			t.Error("promote succeeded, want an error")
@@ -261,7 +262,7 @@ func TestEndOfWALIsUnknownWhilePromotionMayHappen(t *testing.T) {
 			h.pg.sample.FileParameters = map[string]string{"primary_conninfo": ""}
 		})
 		for expected, want := range map[uint64]bool{0: true, 2: true, 3: false} { // it is on timeline 2
-			o.ExpectTimeline(expected)
+			o.Record(monitor.Promoting{Timeline: expected})
 			if r, err := o.Refresh(t.Context()); err != nil || r.WALEnd.Exact != want {
 				t.Errorf("expected timeline %d: end known = %t, %v, want %t", expected, r.WALEnd.Exact, err, want)
 			}

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
@@ -167,7 +168,7 @@ func (r *reconciler) firstStart(
 
 // recordNewData records that the data directory is db's, and has no history in this cluster.
 func (r *reconciler) recordNewData(db *cluster.DB, parameters map[string]string) error {
-	r.monitor.SetWALEnd(postgresql.WALEnd{})
+	r.monitor.Record(monitor.DataReplaced{})
 	return r.saveForCluster(func(s *state.State) {
 		s.Promotion = state.Promotion{}
 		s.Followed = state.Followed{}

@@ -43,7 +43,7 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 		r.apply(reconcile.SyncListChanging(step.Config.Parameters[conf.SyncStandbyNames]))
 	}
 	if recovery := step.Config.Recovery; recovery != nil && recovery.PrimaryConninfo != "" {
-		r.monitor.InvalidateWALEnd() // even if it answers no further query
+		r.monitor.Record(monitor.Following{}) // even if it answers no further query
 	}
 
 	if err := r.process.Reload(ctx, plan.Config); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -119,7 +120,7 @@ func (r *reconciler) beginResync(ctx context.Context, in reconcile.Input, step r
 // finishResync records that the data directory is now a standby's data of the DB.
 func (r *reconciler) finishResync(run reconcile.Run) error {
 	r.oldData.checked = false
-	r.monitor.SetWALEnd(postgresql.WALEnd{})
+	r.monitor.Record(monitor.DataReplaced{})
 	err := r.saveForCluster(func(s *state.State) {
 		s.Promotion = state.Promotion{}
 		s.Followed = run.Followed(s.Followed)

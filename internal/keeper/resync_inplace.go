@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
@@ -114,7 +115,7 @@ func (r *reconciler) follow(ctx context.Context, run reconcile.Run) (bool, error
 	if status, err := r.dataDir.Inspect(ctx); err != nil || !status.StandbySignal {
 		return false, errors.Join(followErr, cmp.Or(err, errPromotedExternally))
 	}
-	r.monitor.SetWALEnd(end) // any WAL that it has received since is the cluster's
+	r.monitor.Record(monitor.FollowFailed{End: end})
 	r.log.Warn("the local data has not diverged, but does not stream", zap.Error(followErr))
 	return false, nil
 }
@@ -140,7 +141,7 @@ func (r *reconciler) rewind(
 		return false, err
 	}
 	end := r.monitor.Observation().WALEnd
-	r.monitor.RecordRewritten()
+	r.monitor.Record(monitor.Rewriting{})
 	defer r.conditions.activity.setTransfer(nil)
 	if err := r.dataDir.Rewind(ctx, from, r.recordTransferProgress); err != nil {
 		r.log.Warn("pg_rewind failed, falling back to a base backup", zap.Error(err))

@@ -88,7 +88,7 @@ func (r *reconciler) fetchBackup(
 	if err != nil {
 		return err
 	}
-	r.monitor.RecordRewritten()
+	r.monitor.Record(monitor.Rewriting{})
 
 	r.conditions.activity.set("a backup is being restored")
 	command := step.Commands.DataRestoreCommand

@@ -11,6 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -213,7 +214,7 @@ func (k *Keeper) publishShutdownCheckpoint(ctx context.Context) {
 		return
 	}
 
-	k.monitor.RecordStopped()
+	k.monitor.Record(monitor.Stopped{})
 	s.shutdown.checkpoint = dir.Checkpoint
 	k.shutdown.set(s.shutdown)
 	if err := k.publisher.Publish(ctx); err != nil {

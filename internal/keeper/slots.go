@@ -68,7 +68,7 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd
 			fail(name, zap.WarnLevel, "cannot drop replication slot", err)
 			continue
 		}
-		m.monitor.RecordSlotDropped(name)
+		m.monitor.Record(monitor.SlotDropped{Name: name})
 		m.transitions.Logger.Info("replication slot dropped", slotFields(name, cd)...)
 	}
 

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -110,7 +111,7 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 		r.log.Info("postgres has shut down for "+purpose, zap.Stringer("lsn", position))
 	}
 
-	r.monitor.RecordStopped() // before the outcome can be published
+	r.monitor.Record(monitor.Stopped{}) // before the outcome can be published
 	r.apply(reconcile.SwitchedOver(r.clock()))
 	r.apply(reconcile.SwitchoverProgressed(progress, true))
 	defer r.apply(reconcile.SwitchoverProgressed(progress, false))

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -162,7 +163,7 @@ func (r *reconciler) switchVersion(ctx context.Context, in reconcile.Input, step
 	}
 
 	r.apply(reconcile.VersionSwitched)
-	r.monitor.SetWALEnd(postgresql.WALEnd{})
+	r.monitor.Record(monitor.DataReplaced{})
 	defer r.monitor.RequestRefresh()
 
 	// The origin is the commit point of this step, and a single update would write it before the DB.

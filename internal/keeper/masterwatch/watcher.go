@@ -16,7 +16,6 @@ import (
 
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/masterwatch/suspicion"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/mono"
@@ -32,11 +31,17 @@ type Prober interface {
 	OpenPeerSession(ctx context.Context, peer postgresql.Source, dbUID string) (pgwire.PeerSession, error)
 }
 
+// Monitor observes the keeper's own instance. See monitor.Monitor.
+type Monitor interface {
+	Observation() postgresql.Observation
+	RequestRefresh()
+}
+
 // Options configures a Watcher.
 type Options struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
-	Monitor     *monitor.Monitor
+	Monitor     Monitor
 	Store       *store.Client
 	// Stored returns the durable state, and UpdateStored changes it.
 	Stored       func() state.State

@@ -103,7 +103,7 @@ type Monitor struct {
 }
 
 // New returns a Monitor without an observation. expectedTimeline is the timeline of the last
-// promotion that was requested, as for ExpectTimeline.
+// promotion that was requested, as in Promoting.
 func New(o Options, expectedTimeline uint64) *Monitor {
 	return &Monitor{
 		opts:             o,
@@ -255,58 +255,4 @@ func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) b
 		case <-tick.C:
 		}
 	}
-}
-
-// RecordSlotDropped records that a replication slot was dropped.
-func (m *Monitor) RecordSlotDropped(name string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.followers.forgetSlot(name)
-}
-
-// RecordStopped records that the instance was stopped, which invalidates its last sample.
-func (m *Monitor) RecordStopped() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.discardSample()
-}
-
-// RecordUnreadable records that the data directory is unreadable and the instance is down.
-func (m *Monitor) RecordUnreadable() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.discardSample()
-	m.latest.Running = false
-}
-
-// discardSample removes the latest sample, and what steps would conclude from it. The caller holds mu.
-func (m *Monitor) discardSample() {
-	m.latest.Sampled = false
-	m.latest.Sample = postgresql.Sample{}
-	m.latest.Followers = postgresql.Followers{Unverified: m.latest.Unverified}
-	m.latest.LimitsTooLow = false
-	m.latest.Stages = nil
-}
-
-// InvalidateWALEnd records that the data may get more WAL, so that its end is no longer exact.
-func (m *Monitor) InvalidateWALEnd() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.latest.WALEnd.Exact = false
-}
-
-// ExpectTimeline records that the instance was started or its promotion requested, and the timeline that it
-// may create, or 0. It implies InvalidateWALEnd.
-func (m *Monitor) ExpectTimeline(timeline uint64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.latest.WALEnd.Exact = false
-	m.expectedTimeline = timeline
-}
-
-// SetWALEnd records the end of the WAL after the data was replaced. The zero value means unknown.
-func (m *Monitor) SetWALEnd(end postgresql.WALEnd) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.latest.WALEnd = end
 }

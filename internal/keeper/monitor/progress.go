@@ -163,15 +163,6 @@ func (m *Monitor) WhileAdvancing(ctx context.Context, timeout time.Duration, wai
 	}
 }
 
-// RecordRewritten records that the data is being rewound or restored. Its WAL has no exact end any more, and its
-// recovery advances even at positions that the previous data had passed.
-func (m *Monitor) RecordRewritten() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.latest.WALEnd.Exact = false
-	m.progress.forgetPositions()
-}
-
 func (m *Monitor) addWaiters(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -90,7 +90,7 @@ func TestRewrittenDataAdvancesBelowEarlierPositions(t *testing.T) {
 	}
 	m.addWaiters(1)
 	before := replay(100)
-	m.RecordRewritten()
+	m.Record(Rewriting{})
 	if got := replay(50); got != before+1 {
 		t.Errorf("progress = %d, want %d", got, before+1)
 	}
