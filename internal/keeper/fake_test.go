@@ -309,7 +309,10 @@ func (f fakePostmaster) WakeRecovery(context.Context) error {
 // fakeClient implements Client on the state of a fake.
 type fakeClient struct{ *fake }
 
-func (f fakeClient) CheckLogin(context.Context) error {
+func (f fakeClient) CheckLogin(ctx context.Context) error {
+	if err := f.ProbeConnection(ctx); err != nil {
+		return err
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.fails["log in"]

@@ -12,17 +12,13 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// Service is measured, and only acted on where that helps. The keeper logs in every 5 s, and reports which stages of
-// the WAL have stalled (doc/operations/status.md). A master that is full or rejects the keeper is alive. One whose
-// logins fail with a system error is restarted once, and is unhealthy until they work. One that has lost the
-// files of the keeper's database is unhealthy without a restart, which would only end the remaining sessions. Why:
-// passwords and load would follow a failover, and a second restart repairs nothing that the first didn't.
-
 const (
 	// loginInterval is the time between two test logins. By default a failure is reported within 15 s.
 	loginInterval = 5 * time.Second
-	// minProbeTimeout applies with the default requestTimeout, or a lower one.
+	// minProbeTimeout is the timeout of a probe with the default requestTimeout, or with a lower one.
 	minProbeTimeout = 5 * time.Second
+	// slowLoginDelay is how long a test login may take before the postmaster is tested on a second connection.
+	slowLoginDelay = 200 * time.Millisecond
 	// probeRetryInterval is the time between a failed probe and the next one.
 	probeRetryInterval = time.Second
 	// maxProbeFailures is the number of consecutive fatal failures that make the instance unhealthy.
@@ -31,11 +27,22 @@ const (
 
 // prober is the state of probeLoop.
 type prober struct {
-	failures   int       // consecutive fatal ones
+	failures   int       // the number of consecutive fatal failures
 	loggedInAt mono.Time // when a login last succeeded
 }
 
-// probeLoop tests whether the instance admits new connections, which the sampling session can't detect.
+// probeLoop tests whether the keeper's own instance admits new connections, which the sampling session can't detect.
+// The result is Observation.ProbeLogin, on which the keeper acts only where that helps:
+//
+//   - An instance that is full or rejects the keeper's password stays healthy, because the load and the password would
+//     follow a failover.
+//   - An instance whose logins fail with a system error is unhealthy until they work. It is restarted only once,
+//     because a second restart repairs nothing that the first didn't.
+//   - An instance that has lost the files of the keeper's database is unhealthy, but is not restarted, because that
+//     would only end the remaining sessions.
+//
+// This is the keeper's only probe of its own instance. The others test another server, and can't share a connection
+// with it or with each other; doc/internals/architecture.md compares them.
 func (m *Monitor) probeLoop(ctx context.Context) {
 	defer m.opts.Accepting.Suspend()
 	var p prober
@@ -55,8 +62,8 @@ func (m *Monitor) probeLoop(ctx context.Context) {
 }
 
 // probe makes one test and records its result. A fatal failure counts after maxProbeFailures in a row, or after
-// one timeout. An instance that doesn't respond to the sampling session is not tested: it is unhealthy anyway, and
-// may be starting.
+// one timeout. An instance that doesn't respond to the sampling session is not tested, because it is unhealthy anyway,
+// and may be starting.
 func (m *Monitor) probe(ctx context.Context, p *prober) {
 	before := m.Observation()
 	if before.AwaitsSnapshot || (!before.HasSample() && !before.SampleLogin.IsFatal()) {
@@ -92,38 +99,74 @@ func (m *Monitor) probeTimeout() time.Duration {
 	return max(minProbeTimeout, m.opts.Cluster.View().Settings().RequestTimeout.Duration/2)
 }
 
-// tryLogin tests the postmaster, and logs in unless that has succeeded within loginInterval.
+// tryLogin logs in. If a login has succeeded within loginInterval, it only tests that the postmaster answers a new
+// connection. timedOut reports that the postmaster has not answered within the timeout.
 func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login, timedOut bool) {
 	timeout := m.probeTimeout()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	start := m.clock()
 
-	if err := m.opts.Client.ProbeConnection(ctx); err != nil {
+	var loginErr, connectErr error
+	loginIsDue := p.loggedInAt.IsZero() || start.Sub(p.loggedInAt) >= loginInterval
+	if loginIsDue {
+		loginErr, connectErr = logInOrConnect(ctx, m.opts.Client)
+	} else {
+		connectErr = m.opts.Client.ProbeConnection(ctx)
+	}
+
+	if connectErr != nil {
 		p.loggedInAt = 0
-		if login := postgresql.LoginOf(err); login.Failure == cluster.LoginNoSocket {
+		if login := postgresql.LoginOf(connectErr); login.Failure == cluster.LoginNoSocket {
 			return login, false
 		}
-		return cluster.Login{Failure: cluster.LoginUnanswered, Error: err.Error()}, errors.Is(err, context.DeadlineExceeded)
+		timedOut = errors.Is(connectErr, context.DeadlineExceeded)
+		return cluster.Login{Failure: cluster.LoginUnanswered, Error: connectErr.Error()}, timedOut
 	}
-	if !p.loggedInAt.IsZero() && start.Sub(p.loggedInAt) < loginInterval {
+	if !loginIsDue {
 		return cluster.Login{}, false
 	}
 
-	err := m.opts.Client.CheckLogin(ctx)
-	login = postgresql.LoginOf(err)
+	login = postgresql.LoginOf(loginErr)
 	switch {
-	case err == nil:
+	case loginErr == nil:
 		p.loggedInAt = start
 	case login.Failure == "" && ctx.Err() != nil:
 		login = cluster.Login{Failure: cluster.LoginBlocked, Error: "a login takes longer than " + timeout.String()}
 	case login.Failure == "":
-		login = cluster.Login{Failure: cluster.LoginBlocked, Error: err.Error()}
+		login = cluster.Login{Failure: cluster.LoginBlocked, Error: loginErr.Error()}
 	}
 	return login, false
 }
 
-// recordProbe records the established result of the probes of that server.
+// logInOrConnect logs in, which needs one connection and proves that the postmaster works. Only if the login fails or
+// is slow does a second connection show whether the postmaster is the cause. Both end with ctx, so a postmaster that
+// hangs is detected after one timeout. loginErr is meaningless if connectErr is not nil.
+func logInOrConnect(ctx context.Context, client Client) (loginErr, connectErr error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	loginEnded := make(chan struct{})
+	go func() {
+		defer close(loginEnded)
+		loginErr = client.CheckLogin(ctx)
+	}()
+
+	select {
+	case <-loginEnded:
+		if loginErr == nil {
+			return nil, nil
+		}
+	case <-time.After(slowLoginDelay):
+	}
+
+	if connectErr = client.ProbeConnection(ctx); connectErr != nil {
+		cancel()
+	}
+	<-loginEnded
+	return loginErr, connectErr
+}
+
+// recordProbe records the result of the probes, unless the instance is no longer the server that was probed.
 func (m *Monitor) recordProbe(server postgresql.Incarnation, login cluster.Login) {
 	m.mu.Lock()
 	changed := m.latest.Incarnation() == server && m.latest.ProbeLogin != login

@@ -308,10 +308,12 @@ func (c Client) DropSlot(ctx context.Context, name string) error {
 // Inventory is empty: simulated users have neither slots nor unlogged tables.
 func (c Client) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
-// CheckLogin always succeeds.
+// CheckLogin succeeds if the postmaster accepts a connection: there is no authentication.
 func (c Client) CheckLogin(ctx context.Context) error {
-	i := c.instance
-	return i.elapse(ctx, "log in", 5*time.Millisecond, 30*time.Millisecond)
+	if err := c.ProbeConnection(ctx); err != nil {
+		return err
+	}
+	return c.instance.elapse(ctx, "log in", 5*time.Millisecond, 30*time.Millisecond)
 }
 
 // CheckUpstreamLogin always succeeds: there is no authentication.

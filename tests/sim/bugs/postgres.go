@@ -173,6 +173,7 @@ func (completeWAL) HasWALUpTo(context.Context, wal.LSN) (bool, error) { return t
 type alwaysAccepting struct{ world.Instance }
 
 func (alwaysAccepting) ProbeConnection(context.Context) error { return nil }
+func (alwaysAccepting) CheckLogin(context.Context) error      { return nil }
 
 // plainShutdown uses an ordinary fast shutdown for a switchover, which waits for all standbys.
 type plainShutdown struct{ world.Instance }
