@@ -20,9 +20,3 @@ type MasterPosition struct {
 	// process ended. Age then counts from when this process could first grant a lease.
 	Inherited bool `json:"inherited,omitempty"`
 }
-
-// MaxPositionAge returns for how long a master may have served after a position from which a lag is measured. That is
-// proxyTimeout, unless positions are reported less often.
-func (s Settings) MaxPositionAge() time.Duration {
-	return max(s.ProxyTimeout.Duration, 2*s.SleepInterval.Duration)
-}

@@ -72,24 +72,3 @@ func (v View) countsAgainstMaster(s Suspicion) bool {
 	sameProcess := s.MasterBootUUID == "" || s.MasterBootUUID == info.BootUUID
 	return !published || (sameProcess && !info.Protocol.IsLegacy())
 }
-
-// The defaults of silenceTimeout. A needless failover can lose commits only with asynchronous replication.
-const (
-	synchronousSilenceTimeout  = 3 * time.Second
-	asynchronousSilenceTimeout = 8 * time.Second
-)
-
-// EffectiveSilenceTimeout returns silenceTimeout, or its default if it is 0. An operator who has raised failInterval
-// has asked for a slower failover, so that is the default then.
-func (s Settings) EffectiveSilenceTimeout() time.Duration {
-	switch {
-	case s.SilenceTimeout.Duration != 0:
-		return s.SilenceTimeout.Duration
-	case s.FailInterval.Duration > defaultFailInterval:
-		return s.FailInterval.Duration
-	case s.SynchronousReplication:
-		return synchronousSilenceTimeout
-	default:
-		return asynchronousSilenceTimeout
-	}
-}

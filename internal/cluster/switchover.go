@@ -23,14 +23,6 @@ const (
 // DefaultPrepareTimeout limits the preparation of a requested switchover. Clients are served meanwhile.
 const DefaultPrepareTimeout = time.Minute
 
-// The bounds of the phases in which a switchover waits for the proxies.
-const (
-	// DrainTimeout is how long the responses to forwarded requests are awaited.
-	DrainTimeout = time.Second
-	// MaxHookTimeout is the longest time for which a proxy's hook is awaited.
-	MaxHookTimeout = 20 * time.Second
-)
-
 // ProxyProgress names the last phase of a switchover in which a proxy has done its part.
 type ProxyProgress struct {
 	Attempt string          `json:"attempt"`

@@ -233,7 +233,7 @@ func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) 
 	termsChanged := func() bool { return !reflect.DeepEqual(terms, p.lease.Terms()) }
 	check := p.lease.PlanCheck(p.opts.Clock())
 
-	ttl := max(2*check.Timeout, cluster.MinInfoTTL)
+	ttl := cluster.ProxyInfoTTL(check.Timeout)
 	// A sentinel may assume that a proxy whose key has expired is gone. A tenth allows for clock drift.
 	earliestKeyExpiry := p.opts.Clock().Add(ttl - ttl/10)
 	err = c.call(ctx, func(ctx context.Context) error { return c.publisher.renew(ctx, ttl, check.IsShort()) })

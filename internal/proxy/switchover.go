@@ -13,13 +13,6 @@ import (
 )
 
 const (
-	// leaderDelay is how long after the timeout of a phase the proxy still expects the leader's next step.
-	leaderDelay = time.Second
-	// leaderMargins is how often a slow store adds the switchover's Margin to that: while the leader reads its own
-	// write, waits for the proxies, and writes the next step.
-	leaderMargins = 3
-	// maxMargin limits the Margin, because requests are held meanwhile.
-	maxMargin = 20 * time.Second
 	// maxRouteWait is how long after the fence the resume hook runs even without a route.
 	maxRouteWait = 30 * time.Second
 	// resumeAttempts is how often a failing resume hook is run, with resumeRetryInterval in between.
@@ -88,7 +81,7 @@ func (p *Proxy) drain(ctx context.Context, sw *cluster.Switchover) {
 	})
 	if next.Stops() {
 		// The fence is in the same write, but arrives by another watch.
-		p.awaitSwitchover(ctx, p.wakeDrain, leaderDelay, func(now *cluster.Switchover) bool {
+		p.awaitSwitchover(ctx, p.wakeDrain, cluster.LeaderStepDelay, func(now *cluster.Switchover) bool {
 			return !now.Stops() || p.route().DB != sw.Master
 		})
 	}
@@ -150,7 +143,7 @@ func (p *Proxy) runPhase(
 	var running sync.WaitGroup
 	running.Go(func() { part(partCtx, done) })
 
-	timeout := min(sw.Timeout, cluster.MaxHookTimeout) + leaderDelay + leaderMargins*min(sw.Margin, maxMargin)
+	timeout := sw.ProxyPhaseTimeout()
 	next, ended = p.awaitSwitchover(ctx, wake, timeout, func(now *cluster.Switchover) bool {
 		return now == nil || now.Attempt != sw.Attempt || now.Phase != sw.Phase
 	})

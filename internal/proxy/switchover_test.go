@@ -27,7 +27,7 @@ func TestProxyReportsThatItsDrainHasTimedOut(t *testing.T) {
 		}
 
 		want.Resumed = true
-		w.advance(leaderDelay + time.Millisecond)
+		w.advance(cluster.LeaderStepDelay + time.Millisecond)
 		if got := w.info().SwitchoverProgress; got != want {
 			w.t.Errorf("without a fence: progress = %+v, want %+v", got, want)
 		}

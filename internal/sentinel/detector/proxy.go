@@ -8,13 +8,6 @@ import (
 	"stolon/internal/mono"
 )
 
-// LegacyProxyTimeout returns how long a silent proxy of 0.17 with that proxyTimeout may forward
-// clients. It reads the cluster data before it publishes, and its timeout starts at the end of its
-// check (protocol.md S4).
-func LegacyProxyTimeout(proxyTimeout time.Duration) time.Duration {
-	return max(2*proxyTimeout, proxyTimeout+10*time.Second)
-}
-
 // FenceDeadline returns when the lease of the proxy's last check has certainly expired (protocol.md
 // S4, L1). The keepers wait for their own grants (L5).
 func (d *Detector) FenceDeadline(p ProxyObservation) mono.Time {
@@ -34,7 +27,7 @@ func (d *Detector) ProxyTimeoutDeadline(p ProxyObservation) mono.Time {
 	case !p.IsLegacy():
 		return p.HeartbeatAt.Add(timeout + cluster.ClockMargin(timeout))
 	}
-	return max(p.HeartbeatAt, d.State.Route.Since).Add(LegacyProxyTimeout(timeout))
+	return max(p.HeartbeatAt, d.State.Route.Since).Add(cluster.LegacyProxyTimeout(timeout))
 }
 
 // ProxySilent reports whether the proxy has missed two heartbeats, with a margin of one second.

@@ -38,7 +38,7 @@ func bumpRoute(d *draft) {
 // indefinitely for a running proxy that doesn't apply the route.
 func awaitFence(d *draft, c *election.Cluster) bool {
 	waiting := event.Event{Level: event.Info, Message: "waiting for a proxy to disconnect its clients"}
-	if d.timer.Now.Sub(d.detector.State.Route.Since) > detector.LegacyProxyTimeout(d.settings.ProxyTimeout.Duration) {
+	if d.timer.Now.Sub(d.detector.State.Route.Since) > cluster.LegacyProxyTimeout(d.settings.ProxyTimeout.Duration) {
 		waiting = event.Event{Code: event.FenceOverdue}
 	}
 

@@ -6,7 +6,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/syncrep"
 )
@@ -85,7 +84,7 @@ func liveProxies(d *draft) []string {
 	for _, uid := range cluster.SortedKeys(proxies) {
 		p := proxies[uid]
 		// A proxy of 0.17 that was removed from the list may still have a key.
-		recent := d.timer.Now <= p.HeartbeatAt.Add(detector.LegacyProxyTimeout(p.Info.ProxyTimeout))
+		recent := d.timer.Now <= p.HeartbeatAt.Add(cluster.LegacyProxyTimeout(p.Info.ProxyTimeout))
 		alive := p.HeartbeatSeen && p.Present && recent
 
 		enabled := slices.Contains(d.data.Proxy.Spec.EnabledProxies, uid)

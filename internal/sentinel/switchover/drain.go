@@ -30,7 +30,7 @@ func (m *machine) awaitProxies() Action {
 	if len(resumed) > 0 {
 		return m.repeat("the leading sentinel was too slow, and proxy " + resumed[0] + " forwards requests again")
 	}
-	if len(m.awaitedProxies(m.sw.Phase)) > 0 && !m.phaseExpired(m.sw.Timeout+m.sw.Margin) {
+	if len(m.awaitedProxies(m.sw.Phase)) > 0 && !m.phaseExpired(m.sw.LeaderPhaseTimeout()) {
 		return Continue
 	}
 	return m.approachFence()

@@ -19,7 +19,7 @@ const Never = mono.Time(math.MaxInt64)
 
 const (
 	// exitedGap and refusedGap are the times between two suspicions with these causes.
-	exitedGap  = 50 * time.Millisecond
+	exitedGap  = cluster.MinSuspicionGap
 	refusedGap = 250 * time.Millisecond
 	// maxFirstDelay bounds the silence before the first suspicion.
 	maxFirstDelay = 500 * time.Millisecond

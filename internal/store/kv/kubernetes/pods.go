@@ -137,7 +137,7 @@ func (l *podLister) unexpired(infos map[string][]byte) map[string][]byte {
 		seen[name] = l.seen[name].next(string(value), now)
 		var info infoFields
 		expires := strings.HasPrefix(name, infoDirectory("proxy")) && json.Unmarshal(value, &info) == nil
-		if !expires || now.Sub(seen[name].since) <= max(2*info.ProxyTimeout, cluster.MinInfoTTL) {
+		if !expires || now.Sub(seen[name].since) <= cluster.ProxyInfoTTL(info.ProxyTimeout) {
 			current[name] = value
 		}
 	}
