@@ -10,6 +10,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/peer"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/pgwire"
 )
@@ -17,16 +20,46 @@ import (
 var errOwnAddress = errors.New("the master's address is this proxy's own; " +
 	"see --pg-advertise-address and --pg-advertise-port of its keeper")
 
-// masterDialer dials the master, and prevents a forwarding loop. It is safe for concurrent use.
+// masterDialer opens all connections to PostgreSQL. It verifies the master for each client (protocol.md P12), and
+// prevents a forwarding loop. It is safe for concurrent use.
 type masterDialer struct {
-	dial     func(ctx context.Context, address string) (net.Conn, error)
-	listener *listener
-	log      *zap.Logger
+	dial       dialFunc
+	dialPeer   peer.DialFunc
+	ownAddress *atomic.Pointer[net.Addr] // the address of the proxy's port; nil until that is first opened
+	clock      mono.Clock
+	log        *zap.Logger
+
 	logOnce  sync.Once
-	verifier atomic.Pointer[verifier] // nil if there is no master, or if its keeper is of 0.17
+	verifier atomic.Pointer[verifier] // nil if there is no master, or if its keeper runs 0.17
 }
 
-// DialForClient is Dial, but fails for the master's address unless the master has it.
+// expect makes DialForClient verify that connections to the master's address reach that master, which is a DB of cd.
+// The zero server ends the verification. Calls must not overlap.
+func (d *masterDialer) expect(master server, cd *cluster.ClusterData) {
+	current := d.verifier.Load()
+	if current != nil && current.server == master {
+		return
+	}
+
+	var next *verifier
+	if master.address != "" && !master.keeper.IsZero() {
+		next = &verifier{
+			server:   master,
+			dial:     d.Dial,
+			client:   peer.NewClient(d.dialPeer, master.keeperAtSameIP()),
+			clock:    d.clock,
+			log:      d.log.With(zap.String("keeper", cd.KeeperOf(master.db))),
+			turn:     make(chan struct{}, 1),
+			cooldown: mono.Backoff{Min: minCooldown, Max: maxCooldown},
+		}
+	}
+	d.verifier.Store(next)
+	if current != nil {
+		current.client.Close()
+	}
+}
+
+// DialForClient is like Dial. For the master's address, it also fails unless the server there is the master.
 func (d *masterDialer) DialForClient(ctx context.Context, address string) (net.Conn, error) {
 	v := d.verifier.Load()
 	conn, err := d.Dial(ctx, address)
@@ -36,20 +69,20 @@ func (d *masterDialer) DialForClient(ctx context.Context, address string) (net.C
 	if err := v.verify(ctx); err != nil {
 		_ = conn.Close()
 		if errors.Is(err, postgresql.ErrOtherServer) || errors.Is(err, pgwire.ErrNotAccepting) {
-			err = errors.Join(err, syscall.ECONNREFUSED) // for the relay the master is down
+			err = errors.Join(err, syscall.ECONNREFUSED) // the relay then treats the master as down
 		}
 		return nil, err
 	}
 	return conn, nil
 }
 
-// Dial returns errOwnAddress if address is that of this proxy.
+// Dial connects to a server. It returns errOwnAddress if the address is that of this proxy.
 func (d *masterDialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := d.dial(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	if own := d.listener.addr.Load(); own != nil && isConnectedTo(conn, *own) {
+	if own := d.ownAddress.Load(); own != nil && isConnectedTo(conn, *own) {
 		_ = conn.Close()
 		d.logOnce.Do(func() { d.log.Error("clients can't be forwarded: " + errOwnAddress.Error()) })
 		return nil, errOwnAddress

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/proxy/routing"
 )
@@ -17,37 +18,52 @@ import (
 // grantTimeout bounds a request for grants. A later response would leave little of the lease.
 const grantTimeout = 2 * time.Second
 
-// requestGrants renews the lease by the grants of all keepers, until ctx ends (protocol.md L3).
-// Requests overlap, so that a lost one doesn't delay the next.
-func (p *Proxy) requestGrants(ctx context.Context) {
-	peers := peerClients{dial: p.opts.DialPeer}
+// grantRequester renews the lease by the grants of all keepers (protocol.md L3).
+type grantRequester struct {
+	router    *router
+	checks    *checkSchedule
+	lastProbe func() (cluster.Probe, mono.Time)
+	dialPeer  peer.DialFunc
+	clock     mono.Clock
+	log       *zap.Logger
+}
+
+// run requests grants until ctx ends. Requests overlap, so that a lost request doesn't delay the next.
+func (g *grantRequester) run(ctx context.Context) {
+	peers := peerClients{dial: g.dialPeer}
 	defer peers.connect(nil)
 	var requests sync.WaitGroup
 	defer requests.Wait()
 
 	for {
-		p.mu.Lock()
-		now := p.opts.Clock()
-		request, ok := p.lease.BeginRequest(now)
-		admitted := p.probe.DB == request.Master && p.probe.Result == cluster.ProbeAdmitted
-		hasLease := now < p.lease.Permission(now).Expiry
-		request.Serving = admitted && hasLease // protocol.md F1
-		interval := p.lease.RequestInterval()
-		p.mu.Unlock()
-
+		request, ok, interval := g.beginRequest()
 		if ok {
 			clients := peers.connect(request.Grantors)
-			requests.Go(func() { p.completeRequest(ctx, request, p.collectGrants(ctx, request, clients)) })
+			requests.Go(func() { g.completeRequest(ctx, request, g.collectGrants(ctx, request, clients)) })
 		}
-		if !p.requestDue.Wait(ctx, interval, nil) {
+		if !g.router.grantsDue.Wait(ctx, interval, nil) {
 			return
 		}
 	}
 }
 
+// beginRequest returns the request to send now, whether there is one, and the time until the next.
+func (g *grantRequester) beginRequest() (request routing.Request, ok bool, interval time.Duration) {
+	g.router.mu.Lock()
+	defer g.router.mu.Unlock()
+
+	lease, now := g.router.lease, g.clock()
+	request, ok = lease.BeginRequest(now)
+	probe, _ := g.lastProbe()
+	admitted := probe.DB == request.Master && probe.Result == cluster.ProbeAdmitted
+	hasLease := now < lease.Permission(now).Expiry
+	request.Serving = admitted && hasLease // protocol.md F1
+	return request, ok, lease.RequestInterval()
+}
+
 // collectGrants sends the request to the client of each of its grantors, and returns the keepers that
 // have not granted it.
-func (p *Proxy) collectGrants(
+func (g *grantRequester) collectGrants(
 	ctx context.Context, request routing.Request, clients []*peer.Client,
 ) (withheld []string) {
 	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
@@ -66,26 +82,26 @@ func (p *Proxy) collectGrants(
 	}
 	calls.Wait()
 
-	for i, g := range request.Grantors {
+	for i, grantor := range request.Grantors {
 		if errs[i] != nil {
-			withheld = append(withheld, g.Keeper)
-			p.log.Debug("no grant", zap.String("keeper", g.Keeper), zap.Error(errs[i]))
+			withheld = append(withheld, grantor.Keeper)
+			g.log.Debug("no grant", zap.String("keeper", grantor.Keeper), zap.Error(errs[i]))
 		}
 	}
 	slices.Sort(withheld)
 	return withheld
 }
 
-func (p *Proxy) completeRequest(ctx context.Context, request routing.Request, withheld []string) {
+// completeRequest renews the lease, unless a keeper has withheld its grant.
+func (g *grantRequester) completeRequest(ctx context.Context, request routing.Request, withheld []string) {
 	if ctx.Err() != nil {
 		return
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	p.lease.CompleteRequest(request, withheld)
-	p.enforce(ctx)
-	p.checker.wake.Notify() // the mode may have changed
+	g.router.locked(func() {
+		g.router.lease.CompleteRequest(request, withheld)
+		g.router.enforce(ctx)
+	})
+	g.checks.wake.Notify() // the lease's mode may have changed, which makes a check due earlier
 }
 
 // peerClients keeps a client for each keeper process.
@@ -94,7 +110,7 @@ type peerClients struct {
 	clients map[cluster.Peer]*peer.Client
 }
 
-// connect returns the clients of the grantors, in their order, and closes all others.
+// connect returns the clients of the grantors, in their order, and closes all other clients.
 func (c *peerClients) connect(grantors []routing.Grantor) []*peer.Client {
 	previous := c.clients
 	c.clients = make(map[cluster.Peer]*peer.Client, len(grantors))

@@ -35,15 +35,16 @@ type server struct {
 	keeper  cluster.Peer // zero for a keeper of 0.17
 }
 
-// keeperAtSameIP returns the keeper's peer port at the server's IP address, even if its name has another one by now.
+// keeperAtSameIP returns the keeper's peer port at the server's IP address, to which the keeper's host name may no
+// longer resolve.
 func (s server) keeperAtSameIP() cluster.Peer {
 	ip, _, _ := net.SplitHostPort(s.address)
-	_, port, _ := net.SplitHostPort(s.keeper.Address) // the dial fails if it is invalid
+	_, port, _ := net.SplitHostPort(s.keeper.Address) // an invalid address fails when it is dialed
 	return cluster.Peer{Address: net.JoinHostPort(ip, port), Fingerprint: s.keeper.Fingerprint}
 }
 
-// verifier checks that the server at the master's address is the master (protocol.md P12). It is
-// safe for concurrent use.
+// verifier checks that the server at the master's address is the master (protocol.md P12). It can't use the
+// prober's latest result, because another server may have taken the address since. It is safe for concurrent use.
 type verifier struct {
 	server
 	dial   dialFunc
@@ -51,42 +52,17 @@ type verifier struct {
 	clock  mono.Clock
 	log    *zap.Logger
 
-	started atomic.Uint64 // the number of verifications
-	turn    chan struct{} // held during one; guards the fields below
+	started atomic.Uint64 // the number of verifications that have begun
+	turn    chan struct{} // held during a verification; guards the fields below
 
-	last        uint64 // the number of the last one that was completed
+	last        uint64 // the number of the last completed verification
 	lastErr     error
 	askKeeperAt mono.Time
 	cooldown    mono.Backoff
 }
 
-// expectServer makes the dialer verify the connections to the master. The caller holds mu.
-func (p *Proxy) expectServer(s server) {
-	current := p.dialer.verifier.Load()
-	if current != nil && current.server == s {
-		return
-	}
-
-	var next *verifier
-	if s.address != "" && !s.keeper.IsZero() {
-		next = &verifier{
-			server:   s,
-			dial:     p.dialer.Dial,
-			client:   peer.NewClient(p.opts.DialPeer, s.keeperAtSameIP()),
-			clock:    p.opts.Clock,
-			log:      p.log.With(zap.String("keeper", p.applied.data.KeeperOf(s.db))),
-			turn:     make(chan struct{}, 1),
-			cooldown: mono.Backoff{Min: minCooldown, Max: maxCooldown},
-		}
-	}
-	p.dialer.verifier.Store(next)
-	if current != nil {
-		current.client.Close()
-	}
-}
-
-// verify returns nil if the master had the address at some time after the call. So a connection that
-// was established before it leads to the master. Concurrent calls share their requests.
+// verify returns nil if the master had the address at some time after the call began. A connection that was established
+// before the call then leads to the master. Concurrent calls share their requests.
 func (v *verifier) verify(ctx context.Context) error {
 	startedBefore := v.started.Load()
 	select {
@@ -102,10 +78,11 @@ func (v *verifier) verify(ctx context.Context) error {
 	number := v.started.Add(1)
 	var err error
 	if !v.keeperConfirms(ctx) {
-		err = identify(ctx, v.dial, v.address, v.db)
+		dial := func(ctx context.Context) (net.Conn, error) { return v.dial(ctx, v.address) }
+		err = pgwire.VerifyIdentity(ctx, dial, v.db)
 	}
 	if ctx.Err() != nil {
-		return ctx.Err() // the others may have more time
+		return ctx.Err() // the result is not recorded, because the waiting calls may have more time
 	}
 
 	if errors.Is(err, postgresql.ErrOtherServer) && !errors.Is(v.lastErr, postgresql.ErrOtherServer) {
@@ -125,7 +102,8 @@ func (v *verifier) keeperConfirms(ctx context.Context) bool {
 	requestCtx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 
-	response, err := v.client.RequestGrant(requestCtx, cluster.GrantRequest{Master: v.db}) // it is refused
+	// The keeper grants no request without a cluster UID, but its refusal says which DB it runs.
+	response, err := v.client.RequestGrant(requestCtx, cluster.GrantRequest{Master: v.db})
 	if err != nil {
 		if ctx.Err() == nil {
 			v.askKeeperAt = v.clock().Add(v.cooldown.Next())
@@ -134,9 +112,4 @@ func (v *verifier) keeperConfirms(ctx context.Context) bool {
 	}
 	v.cooldown.Reset()
 	return response.RunsMaster
-}
-
-// identify is pgwire.VerifyIdentity for the server at address.
-func identify(ctx context.Context, dial dialFunc, address, db string) error {
-	return pgwire.VerifyIdentity(ctx, func(ctx context.Context) (net.Conn, error) { return dial(ctx, address) }, db)
 }

@@ -220,7 +220,7 @@ func TestProbesOfTheMasterArePublished(t *testing.T) {
 
 func TestSlowLoginIsAdmitted(t *testing.T) {
 	runWithGrants(t, func(w *world, _ *client) {
-		const delay = 2 * refutationTimeout
+		const delay = 2 * probeDialTimeout
 		w.replaceServers(func(startup string) string {
 			time.Sleep(delay)
 			return serverOf("db1")(startup)

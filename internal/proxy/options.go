@@ -22,7 +22,8 @@ import (
 type Options struct {
 	UID     string          // different at each start
 	Program cluster.Program // published in the ProxyInfo
-	// Surroundings is published too. It may be nil.
+	// Surroundings watches the proxy's certificates and the store's members, whose state is published in the ProxyInfo.
+	// It may be nil.
 	Surroundings *health.DependencyWatcher
 
 	ListenAddress string
@@ -33,7 +34,7 @@ type Options struct {
 	EventLoops    int                 // see relay.Options
 
 	Replicas ReplicaOptions
-	// Access limits the clients. MaxClients is at most, and by default, what the limit of open files allows.
+	// Access limits the clients. Its MaxClients defaults to what the limit of open files allows, and can't exceed that.
 	Access          relay.AccessPolicy
 	LogConnections  bool
 	ShutdownTimeout time.Duration // how long clients may stay once the context of Run has ended

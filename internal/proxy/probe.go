@@ -4,49 +4,131 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/pgwire"
 )
 
-// runProbes tests whether a new client would reach the master, every proxyCheckInterval and after each suspicion, until
-// ctx ends (protocol.md F1). A master of 0.17 can't be identified, so it is not probed. A server that has
-// accepted the connection may only be slow, so it has failInterval to answer.
-func (p *Proxy) runProbes(ctx context.Context) {
+const (
+	// probeDialTimeout bounds the lookup of the master's name and the dials of one probe.
+	probeDialTimeout = 5 * time.Second
+	// minProbeInterval applies if proxyCheckInterval is shorter.
+	minProbeInterval = 250 * time.Millisecond
+)
+
+// prober tests whether the master would admit a new client, and keeps the latest result for the ProxyInfo (protocol.md
+// F1). It is safe for concurrent use.
+//
+// A probe needs two connections, and neither can be omitted: one shows that the server is this DB, and the other that
+// it admits users (pgwire.VerifyIdentity). A confirmation by the master's keeper can't replace the first, because the
+// keeper doesn't see which server answers at its advertised address.
+//
+// The refuter and the verifier send the same probe, but can't use the prober's result, because each needs a probe that
+// was sent after an event of its own. The relay's probe has another purpose; see Server.probe in package relay.
+type prober struct {
+	view          func() routeView
+	routeEnforced mono.Signal // the view may have changed
+	checks        *checkSchedule
+	dial          dialFunc
+	resolve       func(ctx context.Context, host string) ([]string, error)
+	clock         mono.Clock
+	due           mono.Signal // requests a probe before the interval has passed
+
+	mu         sync.Mutex    // guards the fields below; the clock is not read while it is held
+	result     cluster.Probe // without its Age
+	observedAt mono.Time     // when the answer arrived, or when a failed probe was sent
+}
+
+// latest returns the result of the latest probe, without its Age, and the time from which that age counts. The result
+// is the zero value if there is no master to probe.
+func (p *prober) latest() (cluster.Probe, mono.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.result, p.observedAt
+}
+
+// run probes the master every proxyCheckInterval and on request, until ctx ends. A master whose keeper runs 0.17 can't
+// be identified, so it is not probed.
+func (p *prober) run(ctx context.Context) {
 	interval := time.Second
-	for p.probeDue.Wait(ctx, interval, nil) {
-		var master server
-		timeout := refutationTimeout
-		probeCtx, cancel := context.WithCancel(ctx)
-		p.locked(func() {
-			if cd := p.applied.data; cd != nil {
-				timeout = max(timeout, cd.Cluster.Spec.Settings().FailInterval.Duration)
-			}
-			master = p.electedMaster()
-			p.probingDB, p.cancelProbe = master.db, cancel
-			interval = max(p.lease.Terms().CheckInterval, refutationInterval)
-		})
+	for p.due.Wait(ctx, interval, nil) {
+		view := p.view()
+		master := view.electedMaster()
+		interval = max(view.checkInterval, minProbeInterval)
 
-		var probe cluster.Probe
-		observedAt := p.opts.Clock()
+		var result cluster.Probe
+		observedAt := p.clock()
 		if !master.keeper.IsZero() {
-			timer := time.AfterFunc(timeout, cancel)
-			probe = cluster.Probe{DB: master.db, Result: classifyProbe(p.identifyMaster(probeCtx, &master))}
-			timer.Stop()
+			// A server that has accepted the connection may only be slow, so it has failInterval to answer.
+			timeout := max(probeDialTimeout, view.data.Cluster.Spec.Settings().FailInterval.Duration)
+			result = cluster.Probe{DB: master.db, Result: classifyProbe(p.probeUntilReplaced(ctx, master, timeout))}
 		}
-		cancel()
-		if probe.Result != cluster.ProbeFailed {
-			observedAt = p.opts.Clock()
+		if result.Result != cluster.ProbeFailed {
+			observedAt = p.clock()
 		}
-
-		p.locked(func() {
-			if (probe.Result == cluster.ProbeFailed) != (p.probe.Result == cluster.ProbeFailed) {
-				p.checker.scheduleStatusCheck()
-			}
-			p.probe, p.probedAt = probe, observedAt
-		})
+		p.record(result, observedAt)
 	}
+}
+
+// probeUntilReplaced is like probe, but gives up after the timeout, or when clients are forwarded to another DB. A
+// frozen master would otherwise delay the first probe of its successor.
+func (p *prober) probeUntilReplaced(ctx context.Context, master server, timeout time.Duration) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer time.AfterFunc(timeout, cancel).Stop()
+	result := make(chan error, 1)
+	go func() {
+		_, err := p.probe(ctx, master)
+		result <- err
+	}()
+
+	for {
+		select {
+		case err := <-result:
+			return err
+		case <-p.routeEnforced:
+			if view := p.view(); view.target != "" && view.routedDB != master.db {
+				cancel()
+			}
+		}
+	}
+}
+
+// record makes a result the latest, and requests a check if the probes have begun or ceased to fail.
+func (p *prober) record(result cluster.Probe, observedAt mono.Time) {
+	p.mu.Lock()
+	changed := (result.Result == cluster.ProbeFailed) != (p.result.Result == cluster.ProbeFailed)
+	p.result = result
+	p.observedAt = observedAt
+	p.mu.Unlock()
+
+	if changed {
+		p.checks.requestForStatus()
+	}
+}
+
+// probe identifies the master by new connections, with the errors of pgwire.VerifyIdentity. If the master's address has
+// a host name, the returned server has the IP address that was probed.
+func (p *prober) probe(ctx context.Context, master server) (server, error) {
+	dialCtx, cancel := context.WithTimeout(ctx, probeDialTimeout)
+	defer cancel()
+
+	host, port, err := net.SplitHostPort(master.address)
+	if err != nil {
+		return master, err
+	}
+	if !isIP(host) {
+		ips, err := p.resolve(dialCtx, host)
+		if err != nil || len(ips) == 0 {
+			return master, errors.Join(errors.New("the master's name has no address"), err)
+		}
+		master.address = net.JoinHostPort(ips[0], port)
+	}
+	dial := func(context.Context) (net.Conn, error) { return p.dial(dialCtx, master.address) }
+	return master, pgwire.VerifyIdentity(ctx, dial, master.db)
 }
 
 func classifyProbe(err error) cluster.ProbeResult {
@@ -58,25 +140,4 @@ func classifyProbe(err error) cluster.ProbeResult {
 	default:
 		return cluster.ProbeFailed
 	}
-}
-
-// identifyMaster is identify for a master whose address may have a name, which it replaces by an IP address. The
-// connections must be established within refutationTimeout.
-func (p *Proxy) identifyMaster(ctx context.Context, master *server) error {
-	dialCtx, cancel := context.WithTimeout(ctx, refutationTimeout)
-	defer cancel()
-
-	host, port, err := net.SplitHostPort(master.address)
-	if err != nil {
-		return err
-	}
-	if !isIP(host) {
-		ips, err := p.opts.Resolve(dialCtx, host)
-		if err != nil || len(ips) == 0 {
-			return errors.Join(errors.New("the master's name has no address"), err)
-		}
-		master.address = net.JoinHostPort(ips[0], port)
-	}
-	dial := func(context.Context) (net.Conn, error) { return p.dialer.Dial(dialCtx, master.address) }
-	return pgwire.VerifyIdentity(ctx, dial, master.db)
 }

@@ -1,91 +1,56 @@
-// Package proxy is the main loop of stolon-proxy. It reads the cluster data, lets the packages routing
-// and lease decide where and until when clients are forwarded, applies that to the relay, and publishes
-// what it has applied in its ProxyInfo.
+// Package proxy is the main loop of stolon-proxy. It reads the cluster data, lets package routing decide where and
+// until when clients are forwarded, applies that decision to the relay, and publishes what it has applied in its
+// ProxyInfo.
 //
-// The cluster's safety depends on one guarantee: a proxy forwards nothing without a lease. Only a check (check.go) or
-// the grants of all keepers (grants.go) renew it. Everything else in this package can only revoke it
-// (protocol.md P1, L1 to L3).
+// The cluster's safety depends on one guarantee: a proxy forwards nothing without a lease. The lease is a deadline on
+// the proxy's own clock, which keeps running while the process or its machine is suspended. The relay compares the two
+// after it has read any data and before it writes that data (session.forward in relay/flow.go). While a proxy is
+// silent, no standby replaces a master that may still run until that deadline has passed (cluster/timing.go). So a
+// proxy that was frozen during a failover can't forward a buffered acknowledgement from the old master when it resumes,
+// even if none of its timers has fired yet (protocol.md P3, S4, L5).
 //
-// Start with Proxy.Run and Proxy.enforce.
+// Start with New, which connects the following parts, and then read router.enforce.
+//
+//	router.go      router has the lease and the applied cluster data, and enforces them
+//	check.go       checker renews the lease by checks of the store (P1)
+//	grants.go      grantRequester renews the lease by the grants of all keepers (L3)
+//	dial.go        masterDialer connects clients only to an identified master (P12, identity.go)
+//	probe.go       prober tests whether the master admits new clients (F1)
+//	refute.go      refuter deletes the suspicions against a master that answers (D3)
+//	switchover.go  drainer holds requests before a switchover, and hookRunner (hooks.go) runs the user's hooks
+//
+// Of these parts only checker and grantRequester have the router, so no other can renew the lease. The others read a
+// routeView.
 package proxy
 
 import (
 	"context"
-	"fmt"
-	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
-	"go.uber.org/zap/zapcore"
 
-	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/proxy/relay"
-	"stolon/internal/proxy/routing"
-	"stolon/internal/store"
 )
 
-// neverChecked is the value of Proxy.lastSuccess before the first successful check.
-const neverChecked = math.MinInt64
+// clientPollInterval is how often a proxy that is shutting down counts its clients.
+const clientPollInterval = 50 * time.Millisecond
 
-// storedData is one version of the cluster data.
-type storedData = store.Versioned[*cluster.ClusterData]
-
-// Proxy is one proxy process.
+// Proxy is one proxy process. It starts and stops the parts that do the work.
 type Proxy struct {
-	opts    Options
-	log     *zap.Logger
-	relay   *relay.Relay
-	checker *checker
-	dialer  *masterDialer
+	opts Options
 
-	statusChanged mono.Signal // the relay has observed something new about the master
-	dialFailed    mono.Signal // the relay couldn't dial the master
-	leaseChanged  mono.Signal // wakes supervise
-	requestDue    mono.Signal // wakes requestGrants
-	refutationDue mono.Signal // wakes refuteSuspicions
-	probeDue      mono.Signal // wakes runProbes
-	wakeDrain     mono.Signal // wakes runDrains
-	wakeHooks     mono.Signal // wakes runHooks
-
-	lastSuccess atomic.Int64                  // the mono.Time at which the last successful check was sent
-	published   atomic.Pointer[routing.Check] // by that check; nil before the first
-
-	// mu guards the fields below. No goroutine holds it while it waits for the network, so a fence waits
-	// for nothing (protocol.md P5). The clock is read while it is held, and the simulator suspends a
-	// process by blocking in its clock.
-	mu       mono.Mutex
-	lease    *routing.Lease
-	applied  appliedData
-	listener *listener
-	replicas replicas
-	resolver *resolver
-
-	suspicions   store.Suspicions
-	suspicionsAt mono.Time          // when they were read
-	probe        cluster.Probe      // the latest one, without its age
-	probedAt     mono.Time          // when it was sent
-	probingDB    string             // the DB of the last probe that was started
-	cancelProbe  context.CancelFunc // ends that probe; nil before the first
-	switchover   switchoverState
-
-	shuttingDown    bool      // the ports stay closed
-	expired         bool      // clients have been disconnected, or no check has succeeded yet
-	expiredAt       time.Time // zero until that has first happened
-	events          []cluster.HistoryEntry
-	lastLoggedRoute string
-}
-
-// appliedData is the version of the cluster data from which the lease has its terms.
-type appliedData struct {
-	revision int64
-	data     *cluster.ClusterData // nil unless the terms are routing.DataValid
-	unusable error                // why the terms are routing.DataUnusable
-	// current is false if the next check must read the cluster data first.
-	current bool
+	relay       *relay.Relay
+	dialer      *masterDialer
+	router      *router
+	checker     *checker
+	grants      *grantRequester
+	prober      *prober
+	refuter     *refuter
+	switchovers *switchoverWatcher
+	drainer     *drainer
+	hooks       *hookRunner
 }
 
 // New returns a Proxy, or an error if the options are invalid.
@@ -95,60 +60,47 @@ func New(o Options) (*Proxy, error) {
 	}
 	o.setDefaults()
 
-	p := &Proxy{
-		opts:          o,
-		log:           o.Log,
-		statusChanged: mono.NewSignal(),
-		dialFailed:    mono.NewSignal(),
-		leaseChanged:  mono.NewSignal(),
-		refutationDue: mono.NewSignal(),
-		probeDue:      mono.NewSignal(),
-		wakeDrain:     mono.NewSignal(),
-		wakeHooks:     mono.NewSignal(),
-		requestDue:    mono.NewSignal(),
-		mu:            mono.NewMutex(),
-		lease:         routing.NewLease(o.UID),
-		listener:      &listener{listen: o.Listen, host: o.ListenAddress, port: o.Port, flag: "--port", log: o.Log},
-		expired:       true,
+	p := &Proxy{opts: o}
+	checks, stats := newCheckSchedule(o.Clock), newCheckStats()
+	ports := newPorts(o)
+	p.dialer = &masterDialer{
+		dial: o.Dial, dialPeer: o.DialPeer, ownAddress: &ports.master.addr, clock: o.Clock, log: o.Log,
 	}
-	if o.Replicas.Port != "" {
-		p.replicas.listener = &listener{
-			listen: o.Listen, host: o.ListenAddress, port: o.Replicas.Port, flag: "--replica-port", log: o.Log,
-		}
-	}
-	p.lastSuccess.Store(neverChecked)
-	p.checker = newChecker(p)
+	p.router = newRouter(o, ports, p.dialer, checks)
+	p.relay = p.router.relay
 
-	p.dialer = &masterDialer{dial: o.Dial, listener: p.listener, log: o.Log}
-	p.relay = relay.New(relay.Options{
-		Clock:            o.Clock,
-		Dial:             p.dialer.DialForClient,
-		KeepAlive:        o.KeepAlive,
-		HoldTimeout:      o.HoldTimeout,
-		Access:           o.accessPolicy(),
-		LogConnections:   o.LogConnections,
-		DialStandby:      p.dialer.Dial,
-		FallBackToMaster: o.Replicas.Fallback,
-		EventLoops:       o.EventLoops,
-		OnStatusChange:   p.statusChanged.Notify,
-		OnDialError:      p.dialFailed.Notify,
-		Log:              o.Log,
-	})
-	p.resolver = &resolver{
-		resolve: o.Resolve,
-		dial:    p.dialer.Dial,
-		clock:   o.Clock,
-		timeout: o.StoreTimeout,
-		results: make(chan lookupResult),
+	p.prober = &prober{
+		view: p.router.view, routeEnforced: p.router.subscribe(), checks: checks,
+		dial: p.dialer.Dial, resolve: o.Resolve, clock: o.Clock, due: mono.NewSignal(),
 	}
-	p.registerMetrics(o.Metrics)
+	p.refuter = &refuter{
+		view: p.router.view, prober: p.prober, lastAnswered: p.relay.LastAnswered, dialPeer: o.DialPeer,
+		store: o.Store, clock: o.Clock, log: o.Log, due: p.router.dataApplied,
+	}
+
+	p.switchovers = &switchoverWatcher{store: o.Store, checks: checks, stats: stats}
+	p.drainer = &drainer{phases: p.switchovers.newFollower(p.router.view, p.router.subscribe()), hold: p.relay.Drain}
+	p.hooks = &hookRunner{
+		phases: p.switchovers.newFollower(p.router.view, p.router.subscribe()), hooks: o.Hooks, log: o.Log,
+	}
+
+	p.grants = &grantRequester{
+		router: p.router, checks: checks, lastProbe: p.prober.latest, dialPeer: o.DialPeer, clock: o.Clock, log: o.Log,
+	}
+	p.checker = &checker{
+		router: p.router, schedule: checks, stats: stats, store: o.Store, publisher: newPublisher(o.Store),
+		info: newInfoSource(o, p.prober, p.switchovers), uid: o.UID, storeTimeout: o.StoreTimeout,
+		health: o.Health, clock: o.Clock, log: o.Log,
+	}
+
+	registerMetrics(o.Metrics, p.relay, stats, o.Clock)
 	return p, nil
 }
 
 // Run forwards clients until ctx ends, and then for up to ShutdownTimeout, or until the store is closed. It returns
 // nil after it has closed every connection and withdrawn the proxy from the store.
 func (p *Proxy) Run(ctx context.Context) error {
-	p.log.Info("proxy uid", zap.String("uid", p.opts.UID))
+	p.opts.Log.Info("proxy uid", zap.String("uid", p.opts.UID))
 
 	stopping := ctx.Done()
 	if p.opts.ShutdownTimeout > 0 {
@@ -162,18 +114,22 @@ func (p *Proxy) Run(ctx context.Context) error {
 	loops.Go(func() {
 		defer stop()
 		for event := range events {
-			p.applyWatched(ctx, event.Versioned)
+			p.router.applyWatched(ctx, event.Versioned)
 		}
 	})
 	loops.Go(func() { p.checker.run(ctx) })
-	loops.Go(func() { p.requestGrants(ctx) })
-	loops.Go(func() { p.watchSuspicions(ctx) })
-	loops.Go(func() { p.refuteSuspicions(ctx) })
-	loops.Go(func() { p.runProbes(ctx) })
-	loops.Go(func() { p.watchSwitchover(ctx) })
-	loops.Go(func() { p.runDrains(ctx) })
-	if p.replicas.listener != nil {
-		loops.Go(func() { p.watchStandbys(ctx) })
+	loops.Go(func() { p.grants.run(ctx) })
+	loops.Go(func() { p.refuter.watch(ctx) })
+	loops.Go(func() { p.refuter.run(ctx) })
+	loops.Go(func() { p.prober.run(ctx) })
+	loops.Go(func() { p.switchovers.run(ctx) })
+	loops.Go(func() { p.drainer.run(ctx) })
+	if p.opts.Replicas.Port != "" {
+		loops.Go(func() {
+			for keepers := range p.opts.Store.WatchKeepers(ctx) {
+				p.router.applyKeepers(keepers)
+			}
+		})
 	}
 	if p.opts.ShutdownTimeout > 0 {
 		loops.Go(func() {
@@ -185,205 +141,42 @@ func (p *Proxy) Run(ctx context.Context) error {
 			}
 		})
 	}
-	var hooks sync.WaitGroup // the fence doesn't wait for them
+	var hooks sync.WaitGroup // separate from loops, because the last fence must not wait for a hook
 	var resumeDue bool
 	if p.opts.Hooks.Resume != nil {
-		hooks.Go(func() { resumeDue = p.runHooks(ctx) })
+		hooks.Go(func() { resumeDue = p.hooks.run(ctx) })
 	}
-	p.supervise(ctx)
+	p.router.run(ctx)
 
 	loops.Wait()
-	p.resolver.lookups.Wait()
 	p.shutDown()
 
 	hooks.Wait()
 	if resumeDue {
-		p.resume(ctx)
+		p.hooks.resume(ctx)
 	}
 	return nil
 }
 
-// supervise handles what must not wait for the store, until ctx ends: the end of the permission, name
-// resolution, and the relay's notifications.
-func (p *Proxy) supervise(ctx context.Context) {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
+// awaitLastClient makes the proxy unready and closes its ports. It returns when the last client has gone, after
+// ShutdownTimeout, or when ctx ends. Checks and fences continue meanwhile.
+func (p *Proxy) awaitLastClient(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, p.opts.ShutdownTimeout)
+	defer cancel()
 
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-p.leaseChanged:
-		case <-p.statusChanged:
-			p.locked(p.checker.scheduleStatusCheck)
-		case <-p.dialFailed:
-			p.locked(func() {
-				p.resolver.verified = false
-				p.resolveMaster(ctx)
-			})
-		case result := <-p.resolver.results:
-			p.locked(func() {
-				p.applyLookup(result)
-				p.enforce(ctx)
-			})
-		case <-timer.C:
-			p.locked(func() { p.enforce(ctx) })
-		}
-
-		p.locked(func() {
-			if p.expired {
-				timer.Stop()
-				return
-			}
-			timer.Reset(p.opts.Clock.Until(p.relay.Deadline()))
-		})
+	p.router.stopAccepting()
+	p.opts.Log.Info("shutting down when the last client has disconnected",
+		zap.Int("clients", p.relay.Stats().Clients), zap.Duration("timeout", p.opts.ShutdownTimeout))
+	for p.relay.Stats().Clients > 0 && ctx.Err() == nil {
+		mono.Sleep(ctx, clientPollInterval)
 	}
 }
 
-// locked calls f while it holds mu.
-func (p *Proxy) locked(f func()) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	f()
-}
-
-// route returns the applied route. The caller holds mu.
-func (p *Proxy) route() routing.Route { return p.lease.Terms().Route }
-
-// enforce applies the lease's permission to the relay, the listener and the readiness. It must follow
-// every change of the lease, before mu is released.
-func (p *Proxy) enforce(ctx context.Context) {
-	defer p.leaseChanged.Notify()
-	defer p.notifySwitchover()
-
-	now := p.opts.Clock()
-	permission := p.lease.Permission(now)
-	if now >= permission.Disconnect {
-		p.expire()
-		return
-	}
-
-	target := ""
-	if permission.Forward {
-		if p.cancelProbe != nil && p.probingDB != p.route().DB {
-			p.cancelProbe() // a frozen master would delay the first probe of its successor
-		}
-		target = p.resolver.address
-		p.expectServer(server{db: p.route().DB, address: target, keeper: p.lease.Terms().MasterPeer})
-	}
-	p.relay.SetTarget(target, relay.Deadlines{Lease: permission.Expiry, Disconnect: permission.Disconnect})
-
-	if p.expired && !p.expiredAt.IsZero() {
-		p.events = []cluster.HistoryEntry{p.timeoutEvent()}
-	}
-	p.expired = false
-	if p.shuttingDown {
-		return
-	}
-	if err := p.openPorts(ctx); err != nil {
-		p.opts.Health.SetWaiting(err.Error()) // the check logs it
-		return
-	}
-	p.opts.Health.SetWaiting("")
-}
-
-// expire disconnects all clients, and closes the listener so that load balancers stop using this proxy.
-// The relay enforces its deadlines by itself too.
-func (p *Proxy) expire() {
-	if p.expired {
-		return
-	}
-	p.expired = true
-	p.expiredAt = time.Now()
-	p.relay.SetTarget("", relay.Until(0))
-
-	p.lastLoggedRoute = ""
-	const why = "neither the store nor the keepers have renewed the lease within proxyTimeout"
-	p.log.Warn("check timeout timer fired", zap.String("why", why))
-	p.opts.Health.SetWaiting(why)
-	if p.opts.StopListening {
-		p.closePorts()
-	}
-}
-
-// timeoutEvent describes the outage that has just ended, for the cluster's history.
-func (p *Proxy) timeoutEvent() cluster.HistoryEntry {
-	return cluster.HistoryEntry{
-		Time: cluster.Published(p.expiredAt),
-		What: event.ProxyTimedOut,
-		By:   "proxy " + p.opts.UID,
-		Why: fmt.Sprintf("proxy %s had not reached the store for %s, and served clients again %s later. "+
-			"Other proxies may have done the same",
-			p.opts.UID, p.lease.Timeout(), time.Since(p.expiredAt).Round(time.Second)),
-	}
-}
-
-// applyWatched applies a change from the watch and schedules an immediate check. It enables no route
-// and extends no lease (protocol.md C6). Deleted cluster data is only read again: no other master
-// can be elected without it.
-func (p *Proxy) applyWatched(ctx context.Context, data storedData) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	switch {
-	case data.Revision > p.applied.revision:
-		before := p.lease.Epoch()
-		p.applyClusterData(ctx, data)
-		if p.lease.Epoch() != before {
-			p.checker.abandon()
-		}
-		p.checker.schedule(p.opts.Clock())
-	case !data.Exists() && p.applied.revision > 0:
-		p.applied.current = false
-		p.checker.schedule(p.opts.Clock())
-	}
-}
-
-// applyClusterData applies a version of the cluster data, which may be absent. If the route changes,
-// the old one is fenced when it returns. The caller holds mu.
-func (p *Proxy) applyClusterData(ctx context.Context, data storedData) {
-	p.applied.current = true
-	p.applied.revision = data.Revision
-
-	before, terms := p.lease.Terms(), routing.TermsOf(data.Value, data.Unusable, p.opts.UID)
-	if terms.Data == routing.DataUnusable && before.Data == routing.DataValid {
-		// No process acts on unusable data, so the route stays valid. Checks keep publishing the
-		// applied generation, on condition that the data is unchanged. So a sentinel that elects
-		// another master after a repair waits for this proxy (protocol.md S4).
-		p.log.Error("cluster data can't be used, forwarding clients as before",
-			zap.Error(data.Unusable), zap.String("repair", cluster.Repair(data.Unusable)))
-		return
-	}
-
-	if !terms.SameMaster(before) {
-		p.resolver.address = ""
-	}
-	p.applied.data = data.Value
-	p.applied.unusable = data.Unusable
-	p.applyStandbys() // before any route is enabled with this data
-	p.lease.Apply(terms)
-	p.enforce(ctx)
-	p.refutationDue.Notify()
-	if terms.Generation != before.Generation {
-		p.requestDue.Notify()
-	}
-}
-
-// logRoute logs a message about the route, unless it would repeat the previous one. The caller holds mu.
-func (p *Proxy) logRoute(level zapcore.Level, message string, fields ...zap.Field) {
-	route := p.route()
-	key := fmt.Sprint(message, route)
-	if key == p.lastLoggedRoute {
-		return
-	}
-	p.lastLoggedRoute = key
-
-	switch cd := p.applied.data; {
-	case route.DB != "":
-		fields = append(fields,
-			zap.String("db", route.DB), zap.String("keeper", cd.KeeperOf(route.DB)), zap.String("address", route.Address))
-	case cd != nil && cd.Proxy != nil && cd.Proxy.Status.FenceReason != "":
-		fields = append(fields, zap.String("why", cd.Proxy.Status.FenceReason))
-	}
-	p.log.Log(level, message, fields...)
+// shutDown fences the clients before it withdraws the proxy from the store, because neither the sentinel nor the
+// keepers wait for a withdrawn proxy. The held clients are rejected last, which can take a second. All loops must have
+// ended.
+func (p *Proxy) shutDown() {
+	p.router.endLease()
+	p.checker.withdraw(context.Background())
+	p.router.close()
 }

@@ -122,7 +122,7 @@ func TestStatusChangesArePublishedAtALimitedRate(t *testing.T) {
 		w.advanceTo(time.Second)
 		last, published := w.info().InfoUID, 0
 		for w.now() < 11*time.Second {
-			w.proxy.statusChanged.Notify()
+			w.proxy.router.statusChanged.Notify()
 			w.advance(10 * time.Millisecond)
 			if now := w.info().InfoUID; now != last {
 				last = now
@@ -230,8 +230,7 @@ func TestNothingFlowsPastTheDeadline(t *testing.T) {
 
 func TestWithoutStopListeningOnlyTheListenerStays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.proxy.opts.StopListening = false
+		w := newWorld(t, func(o *Options) { o.StopListening = false })
 		w.startProxy()
 		w.put(data(1))
 		c := w.wantForwardedTo(m1)

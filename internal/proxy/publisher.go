@@ -9,19 +9,21 @@ import (
 	"stolon/internal/store"
 )
 
-// errSuperseded means that an earlier write may have replaced the published info. No further one can.
+// errSuperseded means that a delayed earlier write may have replaced the info that was just published. No such write
+// can be applied any more, so publishing once more suffices.
 var errSuperseded = errors.New("the info must be published again")
 
 // publisher writes the ProxyInfo, so that a late write never announces a shorter lease than the proxy
 // has (protocol.md L1).
 //
 // A write may be applied after later ones (C7), and a proxy isn't allowed to read its key, so it can't
-// compare revisions. Instead, infos with a short lease are written under a lease of the store that is
-// revoked before a longer one counts. It is not safe for concurrent use.
+// compare revisions. Instead, the infos that announce a short lease are written under a store.Heartbeat of their
+// own. The publisher revokes that heartbeat, which makes its pending writes fail, before the proxy takes a longer
+// lease. A publisher is not safe for concurrent use.
 type publisher struct {
 	client    *store.Client
 	heartbeat *store.Heartbeat
-	// shortTTL is the TTL of heartbeat if it may have written a short lease, and otherwise 0.
+	// shortTTL is the TTL of heartbeat if that may have announced a short lease, and otherwise 0.
 	shortTTL time.Duration
 	retired  []*store.Heartbeat
 }
@@ -30,8 +32,8 @@ func newPublisher(client *store.Client) *publisher {
 	return &publisher{client: client, heartbeat: client.NewHeartbeat()}
 }
 
-// renew extends the key's lease to ttl from now, for an info with a short lease or not. Nothing renews
-// it in the background, because the key of a stuck proxy must expire (protocol.md P6).
+// renew makes the key last for ttl from now. short says whether the next info announces a short lease. Nothing renews
+// the key in the background, because the key of a stuck proxy must expire (protocol.md P6).
 func (p *publisher) renew(ctx context.Context, ttl time.Duration, short bool) error {
 	var shortTTL time.Duration
 	if short {
@@ -48,7 +50,7 @@ func (p *publisher) renew(ctx context.Context, ttl time.Duration, short bool) er
 // publish writes info if the cluster data has that revision. It returns errSuperseded if the caller
 // must publish again, and the errors of store.Heartbeat.PublishProxy.
 func (p *publisher) publish(ctx context.Context, info cluster.ProxyInfo, revision int64) error {
-	// This comes first, so that the key doesn't disappear with a retired lease.
+	// The write precedes the revocations, which would otherwise delete the key.
 	if err := p.heartbeat.PublishProxy(ctx, info, revision); err != nil || !p.mustRepeat() {
 		return err
 	}

@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"errors"
-	"net"
 	"sync"
 	"time"
 
@@ -12,7 +11,9 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/peer"
 	"stolon/internal/postgresql/pgwire"
+	"stolon/internal/store"
 )
 
 const (
@@ -23,96 +24,101 @@ const (
 	// reprobeInterval separates the probes of one attempt. A new connection notices the end of an outage earlier than
 	// TCP's retransmissions do.
 	reprobeInterval = time.Second
-	// trafficPollInterval is how soon data on a session is noticed. It is below the shortest gap between
-	// two suspicions.
-	trafficPollInterval = 20 * time.Millisecond
+	// trafficPollInterval is how soon data on a session is noticed.
+	trafficPollInterval = cluster.MinSuspicionGap * 2 / 5
 )
 
-// watchSuspicions records the suspicions in the store, until ctx ends.
-func (p *Proxy) watchSuspicions(ctx context.Context) {
-	for suspicions := range p.opts.Store.WatchSuspicions(ctx) {
-		p.locked(func() {
-			p.suspicions = suspicions
-			p.suspicionsAt = p.opts.Clock()
-			// An election ends the suspicions too. Probes would then slow down the promotion.
-			isFenced := p.applied.data != nil && p.route().DB == ""
-			if _, keepers := p.refutable(); len(keepers) > 0 || !isFenced {
-				p.probeDue.Notify()
-			}
-		})
-		p.refutationDue.Notify()
+// refuter deletes the suspicions against a master that answers the proxy (protocol.md D3).
+//
+// It sends the prober's probe on a schedule of its own. An answer counts only if the probe was sent after the suspicion
+// was seen, and must arrive before the keeper writes its third suspicion. So the refuter's probes overlap and time out
+// early, whereas the prober waits failInterval for one answer before it reports a failure.
+type refuter struct {
+	view         func() routeView
+	prober       *prober
+	lastAnswered func() mono.Time // see relay.Relay.LastAnswered
+	dialPeer     peer.DialFunc
+	store        *store.Client
+	clock        mono.Clock
+	log          *zap.Logger
+	due          mono.Signal // wakes run; notified when the suspicions or the cluster data have changed
+
+	mu         sync.Mutex // guards the fields below; the clock is not read while it is held
+	suspicions store.Suspicions
+	seenAt     mono.Time // when the suspicions were read
+}
+
+// refutation is what the proxy may do if the master answers.
+type refutation struct {
+	master  server
+	keepers []string  // the keepers whose suspicions concern the master
+	seenAt  mono.Time // when those suspicions were read
+}
+
+// watch records the suspicions in the store, and has the master probed after each change, until ctx ends.
+func (r *refuter) watch(ctx context.Context) {
+	for suspicions := range r.store.WatchSuspicions(ctx) {
+		now := r.clock()
+		r.mu.Lock()
+		r.suspicions = suspicions
+		r.seenAt = now
+		r.mu.Unlock()
+
+		// An election also ends the suspicions. A probe at that time would slow down the promotion.
+		view := r.view()
+		isFenced := view.data != nil && view.routedDB == ""
+		if !isFenced || len(r.pending(view).keepers) > 0 {
+			r.prober.due.Notify()
+		}
+		r.due.Notify()
 	}
 }
 
-// refuteSuspicions deletes the suspicions against a master that answers after the proxy has seen them,
-// until ctx ends (protocol.md D3).
-func (p *Proxy) refuteSuspicions(ctx context.Context) {
+// run refutes suspicions until ctx ends.
+func (r *refuter) run(ctx context.Context) {
 	var failing log.Throttle
-	for p.refutationDue.Wait(ctx, time.Hour, nil) {
-		var master server
-		var keepers []string
-		var seen mono.Time
-		p.locked(func() {
-			master, keepers = p.refutable()
-			seen = p.suspicionsAt
-		})
-		if len(keepers) == 0 {
+	for r.due.Wait(ctx, time.Hour, nil) {
+		pending := r.pending(r.view())
+		if len(pending.keepers) == 0 {
 			continue
 		}
 
-		if p.masterAnswers(ctx, master, seen) {
-			err := p.opts.Store.RefuteSuspicions(ctx, keepers...)
+		if r.masterAnswers(ctx, pending.master, pending.seenAt) {
+			err := r.store.RefuteSuspicions(ctx, pending.keepers...)
 			if err == nil {
-				continue // the watch reports what follows
+				continue // the watch reports the deletion, and any further suspicion
 			}
-			if ctx.Err() == nil && failing.Due(p.opts.Clock()) {
-				p.log.Warn("cannot refute a suspicion against the master", zap.Error(err))
+			if ctx.Err() == nil && failing.Due(r.clock()) {
+				r.log.Warn("cannot refute a suspicion against the master", zap.Error(err))
 			}
 			mono.Sleep(ctx, refutationInterval)
 		}
-		p.refutationDue.Notify()
+		r.due.Notify()
 	}
 }
 
-// refutable returns the master and the keepers whose suspicions the proxy refutes if it reaches it.
-// The caller holds mu.
-func (p *Proxy) refutable() (master server, keepers []string) {
-	cd := p.applied.data
-	for _, uid := range cluster.SortedKeys(p.suspicions) {
-		if p.suspicions[uid].Value.Concerns(cd) {
+// pending returns the refutation of the suspicions against the view's master, or the zero value if there are none.
+func (r *refuter) pending(view routeView) refutation {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	var keepers []string
+	for _, uid := range cluster.SortedKeys(r.suspicions) {
+		if r.suspicions[uid].Value.Concerns(view.data) {
 			keepers = append(keepers, uid)
 		}
 	}
 	if len(keepers) == 0 {
-		return server{}, nil
+		return refutation{}
 	}
-	return p.electedMaster(), keepers
-}
-
-// electedMaster returns the master of the applied cluster data, or the zero value until the cluster is initialized. Its
-// address has a name if it is not resolved, as while the proxies are fenced. The caller holds mu.
-func (p *Proxy) electedMaster() server {
-	cd := p.applied.data
-	if cd == nil || cd.Master() == nil || cd.Cluster.Status.Phase == cluster.Initializing {
-		return server{}
-	}
-
-	db := cd.Master()
-	master := server{db: db.UID, address: net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)}
-	if keeper := cd.Keepers[db.Spec.KeeperUID]; keeper != nil {
-		master.keeper = keeper.Status.Peer
-	}
-	if p.route().DB == db.UID && p.resolver.address != "" {
-		master.address = p.resolver.address
-	}
-	return master
+	return refutation{master: view.electedMaster(), keepers: keepers, seenAt: r.seenAt}
 }
 
 // masterAnswers reports whether the master responds to a probe, or to data that a client has sent after
-// seen. Otherwise it takes at least refutationInterval. Other data from the master proves nothing: sockets
-// buffer megabytes for a slow client.
-func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time) bool {
-	start := p.opts.Clock()
+// seen. If the master doesn't, the call takes at least refutationInterval. Other data from the master proves nothing,
+// because sockets buffer megabytes for a slow client.
+func (r *refuter) masterAnswers(ctx context.Context, master server, seen mono.Time) bool {
+	start := r.clock()
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	ctx, cancel := context.WithTimeout(ctx, refutationTimeout)
@@ -121,7 +127,7 @@ func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time
 	results := make(chan error)
 	probe := func() {
 		select {
-		case results <- p.probeMaster(ctx, master):
+		case results <- r.probeMaster(ctx, master):
 		case <-ctx.Done():
 		}
 	}
@@ -130,7 +136,7 @@ func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time
 	defer poll.Stop()
 	defer reprobe.Stop()
 
-	for probed := false; !probed || p.opts.Clock.Since(start) < refutationInterval; {
+	for probed := false; !probed || r.clock.Since(start) < refutationInterval; {
 		select {
 		case <-ctx.Done():
 			return false
@@ -140,12 +146,12 @@ func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time
 			}
 			probed = true
 		case <-reprobe.C:
-			if !p.isRefutable(master) {
+			if r.pending(r.view()).master != master {
 				return false
 			}
 			probes.Go(probe)
 		case <-poll.C:
-			if p.relay.Target() == master.address && p.relay.LastAnswered() > seen {
+			if r.view().target == master.address && r.lastAnswered() > seen {
 				return true
 			}
 		}
@@ -153,21 +159,14 @@ func (p *Proxy) masterAnswers(ctx context.Context, master server, seen mono.Time
 	return false
 }
 
-// isRefutable reports whether there still is a suspicion to refute against that master.
-func (p *Proxy) isRefutable(master server) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	current, _ := p.refutable()
-	return current == master
-}
-
-// probeMaster is like identify, but also recognizes a master that admits no users, by its keeper.
-func (p *Proxy) probeMaster(ctx context.Context, master server) error {
-	err := p.identifyMaster(ctx, &master)
+// probeMaster is like prober.probe, but also recognizes a master that admits no users: its keeper's peer port is at the
+// same IP address.
+func (r *refuter) probeMaster(ctx context.Context, master server) error {
+	master, err := r.prober.probe(ctx, master)
 	if !errors.Is(err, pgwire.ErrAmbiguous) || master.keeper.IsZero() {
 		return err
 	}
-	conn, err := p.opts.DialPeer(ctx, master.keeperAtSameIP())
+	conn, err := r.dialPeer(ctx, master.keeperAtSameIP())
 	if err != nil {
 		return err
 	}

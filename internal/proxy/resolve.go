@@ -23,7 +23,7 @@ const (
 )
 
 // resolver holds the master's IP address, and looks up its name in the background.
-// Proxy.mu guards it, and the callers of the methods in this file hold that.
+// router.mu guards it, and the callers of the router's methods in this file hold that mutex.
 type resolver struct {
 	resolve func(ctx context.Context, host string) ([]string, error)
 	dial    func(ctx context.Context, address string) (net.Conn, error)
@@ -105,22 +105,22 @@ func (r *resolver) ip() string {
 }
 
 // isResolving reports whether the applied route has an address that isn't resolved yet.
-func (p *Proxy) isResolving() bool {
-	return p.route().Address != "" && p.resolver.address == ""
+func (r *router) isResolving() bool {
+	return r.route().Address != "" && r.resolver.address == ""
 }
 
 // useAddressIfIP resolves the master's address immediately if it is advertised as an IP address.
-func (p *Proxy) useAddressIfIP() {
-	host, port, _ := net.SplitHostPort(p.route().Address) // both are "" if it is invalid
-	if p.isResolving() && isIP(host) && port != "" {
-		p.setAddress(host, port)
+func (r *router) useAddressIfIP() {
+	host, port, _ := net.SplitHostPort(r.route().Address) // both are "" if it is invalid
+	if r.isResolving() && isIP(host) && port != "" {
+		r.setAddress(host, port)
 	}
 }
 
 // resolveMaster starts a lookup of the master's name; applyLookup gets the result. It is called after
 // each check and each failed dial, because the master may have restarted with another IP address.
-func (p *Proxy) resolveMaster(ctx context.Context) {
-	advertised := p.route().Address
+func (r *router) resolveMaster(ctx context.Context) {
+	advertised := r.route().Address
 	if advertised == "" {
 		return
 	}
@@ -129,7 +129,7 @@ func (p *Proxy) resolveMaster(ctx context.Context) {
 		err = errors.New("its keeper has not reported its address")
 	}
 	if err != nil {
-		p.applyLookup(lookupResult{advertised: advertised, err: err})
+		r.applyLookup(lookupResult{advertised: advertised, err: err})
 		return
 	}
 	if isIP(host) {
@@ -137,64 +137,64 @@ func (p *Proxy) resolveMaster(ctx context.Context) {
 	}
 
 	workingIP := ""
-	if p.addressWorks() {
-		workingIP = p.resolver.ip()
+	if r.addressWorks() {
+		workingIP = r.resolver.ip()
 	}
-	p.resolver.start(ctx, advertised, workingIP)
+	r.resolver.start(ctx, advertised, workingIP)
 }
 
-// addressWorks reports whether the resolved address accepted a connection: when it was chosen, or from
-// the relay. The relay's sessions may still be working even if new dials fail.
-func (p *Proxy) addressWorks() bool {
-	_, sinceAlive := p.relay.TargetStatus()
-	return p.resolver.address != "" && (p.resolver.verified || sinceAlive != 0)
+// addressWorks reports whether the resolved address accepted a connection, either from the lookup that chose it or
+// from the relay. The relay's sessions may still be working even if new dials fail.
+func (r *router) addressWorks() bool {
+	_, sinceAlive := r.relay.TargetStatus()
+	return r.resolver.address != "" && (r.resolver.verified || sinceAlive != 0)
 }
 
 // applyLookup applies the result of a lookup.
 //
-// The current address is kept if the lookup failed. It is also kept while the name still has it,
-// unless it has never worked and another one does. Another address is another route: the old one is
-// fenced before the new one is used (protocol.md P12).
-func (p *Proxy) applyLookup(result lookupResult) {
-	r := p.resolver
-	if r.last == result.advertised {
-		r.lastPending = false
+// The current address is kept if the lookup failed. It is also kept while the name resolves to it,
+// unless it has never worked and another address of the name does. Another address is another route, so the
+// sessions with the old address are fenced before the new one is used (protocol.md P12).
+func (r *router) applyLookup(result lookupResult) {
+	res := r.resolver
+	if res.last == result.advertised {
+		res.lastPending = false
 	}
-	if result.advertised != p.route().Address {
+	if result.advertised != r.route().Address {
 		return
 	}
 	if result.err != nil {
-		if r.address == "" {
-			p.logRoute(zap.ErrorLevel, "cannot resolve db address", zap.Error(result.err))
+		if res.address == "" {
+			r.logRoute(zap.ErrorLevel, "cannot resolve db address", zap.Error(result.err))
 		}
 		return
 	}
 
-	current := r.ip()
+	current := res.ip()
 	if slices.Contains(result.ips, current) {
 		otherIsReachable := result.reachable != "" && result.reachable != current
-		if !otherIsReachable || p.addressWorks() {
-			r.verified = r.verified || result.reachable == current
+		if !otherIsReachable || r.addressWorks() {
+			res.verified = res.verified || result.reachable == current
 			return
 		}
 	}
 
-	if r.address != "" {
-		p.log.Warn("the master's name resolves to another address, closing the connections to the old one",
-			zap.String("address", r.address))
-		p.relay.Fence()
+	if res.address != "" {
+		r.log.Warn("the master's name resolves to another address, closing the connections to the old one",
+			zap.String("address", res.address))
+		r.relay.Fence()
 	}
 	_, port, _ := net.SplitHostPort(result.advertised) // validated by resolveMaster
-	p.setAddress(cmp.Or(result.reachable, result.ips[0]), port)
-	r.verified = result.reachable != ""
-	p.checker.schedule(p.opts.Clock())
+	r.setAddress(cmp.Or(result.reachable, result.ips[0]), port)
+	res.verified = result.reachable != ""
+	r.checks.requestNow()
 }
 
-func (p *Proxy) setAddress(ip, port string) {
-	p.resolver.address = net.JoinHostPort(ip, port)
-	db := p.route().DB
-	p.log.Info("master address",
-		zap.String("db", db), zap.String("keeper", p.applied.data.KeeperOf(db)), zap.String("address", p.resolver.address))
+func (r *router) setAddress(ip, port string) {
+	r.resolver.address = net.JoinHostPort(ip, port)
+	db := r.route().DB
+	r.log.Info("master address",
+		zap.String("db", db), zap.String("keeper", r.applied.data.KeeperOf(db)), zap.String("address", r.resolver.address))
 }
 
 func isIP(host string) bool {
