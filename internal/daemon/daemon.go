@@ -5,7 +5,8 @@
 // HTTP port, and runs the main loop.
 //
 // stolonctl shares the flags that identify a cluster and open its store (CommonFlags), so this package must not depend
-// on Linux. What does is in pid1. It is the only package that imports every backend of the store.
+// on Linux. The code that does is in package pid1. Package daemon is the only package that imports every backend of the
+// store.
 package daemon
 
 import (
@@ -145,7 +146,7 @@ func (d *Daemon) openStore(metrics prometheus.Registerer) (*store.Client, error)
 }
 
 // warnIfTooOpen logs a warning for each secret file that other users can access or its group can write.
-// The group may read it, so that it can belong to root.
+// The group may read the file, so that root can own it.
 func warnIfTooOpen(log *zap.Logger, files ...string) {
 	for _, file := range files {
 		if info, err := os.Stat(file); err == nil && info.Mode().Perm()&0o027 != 0 {

@@ -14,15 +14,15 @@ const healthCheckFlag = "healthcheck"
 // sharedPrefix is the prefix of the environment variables that all programs read.
 const sharedPrefix = "STOLON"
 
-// InEnv reports whether the flag can be set in the environment. Flags that replace the
-// program's normal work can't, because all programs in a container share its environment.
+// InEnv reports whether the flag can be set in the environment. A flag that replaces the program's normal work, such as
+// --version, can't be set there, because all programs in a container share its environment.
 func InEnv(flag string) bool { return flag != "help" && flag != "version" && flag != healthCheckFlag }
 
 // FlagsFromEnv sets flags from the environment: with prefix STKEEPER, --pg-port from STKEEPER_PG_PORT.
 // The flags that identify the cluster can also be set for all programs at once, as in
 // STOLON_CLUSTER_NAME; a program's own variable takes precedence. Empty variables are ignored.
 //
-// Call it before parsing the command line, which overrides both.
+// Call it before parsing the command line, which overrides the environment.
 func FlagsFromEnv(fs *pflag.FlagSet, prefix string, getenv func(string) string) error {
 	var lastErr error
 	fs.VisitAll(func(f *pflag.Flag) {
@@ -91,6 +91,6 @@ func EnvName(prefix, flag string) string {
 	return prefix + "_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// isShared reports whether the flag can be set for all programs at once. Few can, because
+// isShared reports whether the flag can be set for all programs at once. Only few flags can, because
 // Kubernetes sets variables such as STOLON_PORT in every pod if there is a service "stolon".
 func isShared(flag string) bool { return flag == "cluster-name" || strings.HasPrefix(flag, "store-") }

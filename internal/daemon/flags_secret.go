@@ -8,8 +8,8 @@ import (
 )
 
 // secretFile is the value of a flag that ends with -file and names a file with a secret.
-// The secret itself can be given in the flag's environment variable without _FILE. There is no
-// flag for it, because every user of a machine can see a process's arguments.
+// The secret itself can be given in the flag's environment variable without _FILE. There is no flag for the secret,
+// because every user of a machine can see a process's arguments.
 type secretFile kv.Password
 
 // String, Set and Type implement pflag.Value.

@@ -25,7 +25,7 @@ func Context(force func()) (ctx context.Context, stop func()) {
 }
 
 // handleSIGHUP calls handler for each SIGHUP instead of terminating, until stop is called: many programs
-// reload their configuration on SIGHUP, so its sender expects it to be harmless. A process with a
+// reload their configuration on SIGHUP, so the sender expects the signal to be harmless. A process with a
 // controlling terminal keeps the default, because there the signal means that the terminal is gone.
 func handleSIGHUP(handler func()) (stop func()) {
 	if tty, err := os.Open("/dev/tty"); err == nil {

@@ -22,7 +22,7 @@ const defaultStoreTimeout = 5 * time.Second
 type StoreConfig struct {
 	Backend       string        // --store-backend
 	Endpoints     string        // --store-endpoints, comma separated; "" is the backend's default
-	Timeout       time.Duration // --store-timeout, of one request; 0 is DefaultTimeout
+	Timeout       time.Duration // --store-timeout, of one request; 0 is defaultStoreTimeout
 	CertFile      string        // --store-cert-file
 	KeyFile       string        // --store-key
 	CAFile        string        // --store-ca-file; "" is the system's roots

@@ -11,7 +11,7 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// instrumentedBackend is a store whose requests are measured, except those of candidates.
+// instrumentedBackend is a store whose requests are measured, except those of a candidate in the leader election.
 type instrumentedBackend struct {
 	kv.Backend
 	seconds       *prometheus.HistogramVec
@@ -90,7 +90,7 @@ func (b instrumentedBackend) Grant(ctx context.Context, ttl time.Duration) (kv.L
 	return &instrumentedLease{granted, b}, nil
 }
 
-// instrumentedLease measures renewals. While the store is unreachable, they are the only requests
+// instrumentedLease measures renewals. While the store is unreachable, renewals are the only requests
 // of keepers and proxies.
 type instrumentedLease struct {
 	kv.Lease
@@ -130,7 +130,7 @@ func (b instrumentedBackend) RecordEvent(reason, message string) {
 	}
 }
 
-// Watch counts the resets after the first one.
+// Watch counts the resets of the watch, except the one with which every watch begins.
 func (b instrumentedBackend) Watch(ctx context.Context, prefix string) <-chan kv.Change {
 	changes, out := b.Backend.Watch(ctx, prefix), make(chan kv.Change, 1)
 	go func() {

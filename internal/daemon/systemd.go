@@ -31,8 +31,8 @@ type systemdNotifier struct {
 	watchdog time.Duration // 0 if disabled
 }
 
-// systemdFromEnv returns the Notifier that the environment describes. It unsets those variables,
-// or PostgreSQL would inherit them and send notifications in the keeper's name.
+// systemdFromEnv returns the notifier that the environment describes. It unsets those variables, because PostgreSQL
+// would otherwise inherit them and send notifications in the keeper's name.
 func systemdFromEnv() systemdNotifier {
 	n := systemdNotifier{socket: os.Getenv("NOTIFY_SOCKET")}
 	if pid := os.Getenv("WATCHDOG_PID"); pid == "" || pid == strconv.Itoa(os.Getpid()) {

@@ -26,15 +26,18 @@ const (
 	maxRenewalPeriod     = 30 * 24 * time.Hour
 )
 
-// CertificateFile is a PEM file with certificates. One without a Path, or without a readable certificate, is ignored.
+// CertificateFile is a PEM file with certificates. A file without a Path, or without a readable certificate, is
+// ignored.
 type CertificateFile struct {
 	Source string // the flag or parameter that names it
 	Path   string
-	// Authorities is true if any of its certificates is enough. Otherwise they are a chain.
+	// Authorities is true if the file has CA certificates, of which one valid certificate suffices. Otherwise the file
+	// has a chain, in which all must be valid.
 	Authorities bool
 }
 
-// DependencyWatcher keeps the latest cluster.Surroundings. It is safe for concurrent use.
+// DependencyWatcher watches a daemon's certificates and the members of the store, and keeps the latest result. It is
+// safe for concurrent use.
 type DependencyWatcher struct {
 	expiry, renewal, members *prometheus.GaugeVec
 
@@ -43,7 +46,7 @@ type DependencyWatcher struct {
 	current cluster.Surroundings
 }
 
-// NewDependencyWatcher returns a Watcher whose metrics are registered with r, which may be nil.
+// NewDependencyWatcher returns a watcher whose metrics are registered with r, which may be nil.
 func NewDependencyWatcher(r prometheus.Registerer) *DependencyWatcher {
 	gauge := func(name, help, label string) *prometheus.GaugeVec {
 		return promauto.With(r).NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, []string{label})
@@ -55,7 +58,7 @@ func NewDependencyWatcher(r prometheus.Registerer) *DependencyWatcher {
 	}
 }
 
-// Current returns the latest result. A nil Watcher has none.
+// Current returns the latest result. A nil watcher returns the zero value.
 func (w *DependencyWatcher) Current() cluster.Surroundings {
 	if w == nil {
 		return cluster.Surroundings{}
@@ -65,7 +68,7 @@ func (w *DependencyWatcher) Current() cluster.Surroundings {
 	return w.current
 }
 
-// AddFiles adds a function that returns files to watch. It does nothing on a nil Watcher.
+// AddFiles adds a function that returns files to watch. It does nothing on a nil watcher.
 func (w *DependencyWatcher) AddFiles(list func() []CertificateFile) {
 	if w == nil {
 		return
@@ -111,7 +114,7 @@ func (w *DependencyWatcher) readCertificates() {
 	w.current.Certificates = found
 }
 
-// read returns the certificate with which the file becomes unusable.
+// read returns the certificate whose expiry makes the file unusable.
 func (f CertificateFile) read() (cluster.Certificate, bool) {
 	content, _ := os.ReadFile(f.Path) // the code that uses the file reports that it is unreadable
 	var all []cluster.Certificate
@@ -157,7 +160,8 @@ func (w *DependencyWatcher) recordMembers(members []store.Member) {
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	// A majority has just answered for the list. So it is this process that may not query the members.
+	// The store has just returned the list, so a majority of its members works. If no majority answers, this process
+	// can't reach the members directly, which says nothing about their health.
 	if 2*len(unreachable) >= voters {
 		w.current.StoreVoters, w.current.UnreachableVoters = 0, nil
 		w.members.Reset()

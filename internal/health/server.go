@@ -20,7 +20,7 @@ const (
 	Readiness Probe = "/readyz"  // the daemon is live, and can do its work
 )
 
-// AnyLag is the limit of a request for /replica that has none.
+// AnyLag is the maximum lag of a request for /replica without the parameter "lag".
 const AnyLag uint64 = math.MaxUint64
 
 // Serve registers the probes on mux. They accept any method, because HAProxy uses OPTIONS by default.

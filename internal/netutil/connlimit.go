@@ -1,5 +1,5 @@
 // Package netutil limits the connections to a port that anybody can reach (ConnLimiter), and opens TCP
-// connections for callers to which a refusal is evidence (Dial).
+// connections for callers that take a refused connection as evidence of a failure (Dial).
 package netutil
 
 import (
@@ -33,7 +33,7 @@ func NewConnLimiter(limit int, evict func(net.Conn)) *ConnLimiter {
 }
 
 // Add tracks a new connection, which starts as idle. At the limit it first evicts the oldest idle
-// connection of the peer that has the most. Busy connections are evicted only if none is idle.
+// connection of the IP address that has the most connections. Busy connections are evicted only if none is idle.
 func (l *ConnLimiter) Add(conn net.Conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -11,7 +11,7 @@ import (
 
 // Dial opens a TCP connection. For a name with several addresses it reports a refusal only if all of
 // them refuse. Package net returns the first error even if another address timed out, and a timeout
-// is no evidence of death (protocol.md D2).
+// is no evidence that the server has exited (protocol.md D2).
 func Dial(ctx context.Context, address string) (net.Conn, error) {
 	conn, err := dialAddress(ctx, address)
 	host, port, splitErr := net.SplitHostPort(address)

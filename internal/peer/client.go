@@ -29,8 +29,8 @@ func NewClient(dial DialFunc, p cluster.Peer) *Client { return &Client{dial: dia
 // RequestGrant sends the request with the peer's token. It returns the keeper's response, or an error if there is none
 // before ctx ends.
 //
-// It uses the connection of an earlier call. If that is broken, or another call still waits on it, it
-// opens a new one, so that a late response or TCP's backoff doesn't delay further requests.
+// It uses the connection of an earlier call. If that connection is broken, or another call still waits on it,
+// RequestGrant opens a new connection, so that a late response or TCP's backoff doesn't delay further requests.
 func (c *Client) RequestGrant(ctx context.Context, request cluster.GrantRequest) (cluster.GrantResponse, error) {
 	request.Token = c.peer.Token
 	if s := c.swapIdle(nil); s != nil {
@@ -47,7 +47,7 @@ func (c *Client) RequestGrant(ctx context.Context, request cluster.GrantRequest)
 	return c.exchange(ctx, newStream(conn), request)
 }
 
-// exchange takes ownership of s.
+// exchange sends one request on s and reads the response. It then keeps s for the next call, or closes it.
 func (c *Client) exchange(ctx context.Context, s *stream, request cluster.GrantRequest) (cluster.GrantResponse, error) {
 	stop := context.AfterFunc(ctx, s.close)
 	var response cluster.GrantResponse
@@ -82,7 +82,7 @@ func (c *Client) swapIdle(s *stream) *stream {
 	return previous
 }
 
-// Close closes the idle connection. Calls in progress close theirs when they return.
+// Close closes the idle connection. Calls in progress close their connections when they return.
 func (c *Client) Close() {
 	c.mu.Lock()
 	c.closed = true

@@ -5,8 +5,8 @@
 // connection, and a connection whose request was abandoned is closed, so a response can't be
 // attributed to a later request. A connection may stay idle indefinitely.
 //
-// Serve and Client work on any transport that authenticates the server. ListenTLS and DialTLS are
-// that of the programs. The Handler authenticates a client, by the token in its request.
+// Start with Serve and Client. They work on any transport that authenticates the server; the programs use ListenTLS and
+// DialTLS. The Handler authenticates a client, by the token in its request.
 package peer
 
 import (

@@ -20,9 +20,9 @@ const (
 	maxConnections = 512
 	// acceptInterval is the minimum time between two handshakes.
 	acceptInterval = 2 * time.Millisecond
-	// All connections together get one response in each requestInterval, and requestBurst after a pause. They take
-	// turns, so in a flood a proxy waits for maxConnections intervals. It may send one request for each client that
-	// connects (protocol.md P12).
+	// All connections together get one response in each requestInterval, and requestBurst after a pause. The
+	// connections take turns, so in a flood a proxy waits for maxConnections intervals. A proxy may send one request
+	// for each client that connects (protocol.md P12).
 	requestInterval = 400 * time.Microsecond
 	requestBurst    = 100
 	// acceptBackoff is the delay after an accept error such as EMFILE.
@@ -34,8 +34,8 @@ type Handler func(cluster.GrantRequest) cluster.GrantResponse
 
 // Serve answers requests until ctx ends. Then it closes l and all connections, and returns.
 //
-// At the connection limit it resets an old connection, preferably one whose last request was not
-// granted. It also resets them when ctx ends. So a FIN on an idle connection shows that the process has
+// At the connection limit it resets an old connection, preferably a connection whose last request was not
+// granted. It also resets all connections when ctx ends. So a FIN on an idle connection shows that the process has
 // crashed (protocol.md D2).
 func Serve(ctx context.Context, l net.Listener, handle Handler) {
 	var g sync.WaitGroup

@@ -82,7 +82,7 @@ func supervise(argv []string, log io.Writer) (status int) {
 }
 
 // crashed reports whether the process was killed or panicked. Go exits with status 2 after a
-// panic, and the keeper never does otherwise.
+// panic, and the keeper uses that status for nothing else.
 func crashed(exit unix.WaitStatus) bool { return exit.Signaled() || exit.ExitStatus() == 2 }
 
 func describe(exit unix.WaitStatus) string {
@@ -105,8 +105,8 @@ func newChild() *child {
 	return &child{stopRequested: make(chan struct{})}
 }
 
-// start starts the child in its own process group. Otherwise it would receive a terminal's signals
-// twice, and a second signal makes it exit immediately.
+// start starts the child in its own process group. Otherwise the child would receive a terminal's signals twice, and
+// the second signal would make it exit immediately.
 func (c *child) start(argv []string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -121,7 +121,7 @@ func (c *child) start(argv []string) error {
 	c.process = p
 
 	if c.stopSignal != nil {
-		_ = p.Signal(c.stopSignal) // it arrived while no child was running
+		_ = p.Signal(c.stopSignal) // the signal arrived while no child was running
 	}
 	return nil
 }

@@ -96,7 +96,7 @@ func (p *Publisher) Run(ctx context.Context) {
 
 	var (
 		last       cluster.KeeperInfo
-		sentAt     mono.Time // of the last publication; zero if that has failed
+		sentAt     mono.Time // when the last publication was sent; zero if it has failed
 		dueAt      mono.Time
 		delay      time.Duration
 		lastFailed bool // whether the last publication failed
@@ -110,7 +110,8 @@ func (p *Publisher) Run(ctx context.Context) {
 			dueAt = min(dueAt, sentAt.Add(interval))
 		}
 
-		// An election waits for a sample from after the first suspicion and the fencing, even if that is unchanged.
+		// An election waits for a sample from after the first suspicion and the fencing, even if that sample shows no
+		// change.
 		awaitedSince := view.FencedAt
 		if p.opts.SuspectedAt != nil {
 			awaitedSince = max(awaitedSince, p.opts.SuspectedAt())
@@ -179,15 +180,16 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 }
 
 // Publish writes the info on condition that the view's cluster data is current. Otherwise it updates the view and tries
-// again. So each heartbeat makes up for an event that the watch has missed, without a read of its own. Before there is
+// again. So each heartbeat detects an event that the watch has missed, without a read of its own. Before there is
 // a cluster it writes nothing.
 //
 // After conflictTimeout the master's keeper retries without that condition. In a slow store every attempt could overlap
-// with a write of the leader, and it would count as silent (protocol.md S7). Other keepers keep the condition,
+// with a write of the leader, and the keeper would count as silent (protocol.md S7). Other keepers keep the condition,
 // because an election compares the reports that they have written since the fence.
 func (p *Publisher) Publish(ctx context.Context) error { return p.publish(ctx, true) }
 
-// publish implements Publish. Without requireCurrentData, it omits the data's revision until a conflict.
+// publish implements Publish. Without requireCurrentData, the write is not conditional on the revision of the cluster
+// data, until there is a conflict.
 func (p *Publisher) publish(ctx context.Context, requireCurrentData bool) error {
 	if err := p.publishing.Acquire(ctx, 1); err != nil {
 		return err
@@ -206,7 +208,7 @@ func (p *Publisher) publish(ctx context.Context, requireCurrentData bool) error 
 		}
 
 		switch err := p.write(ctx, requireCurrentData); {
-		case errors.Is(err, store.ErrLeaseLost): // the next attempt grants a new one
+		case errors.Is(err, store.ErrLeaseLost): // the next attempt gets a new lease
 		case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
 			requireCurrentData = p.log.Clock.Since(start) < conflictTimeout || p.opts.Cluster.View().MasterDB() == nil
 			// If the watch has delivered a change meanwhile, the first repetition doesn't wait for the reads.
@@ -225,7 +227,7 @@ func (p *Publisher) publish(ctx context.Context, requireCurrentData bool) error 
 
 // write makes one attempt to publish the current info.
 func (p *Publisher) write(ctx context.Context, requireCurrentData bool) error {
-	view := p.opts.Cluster.View() // before the info, which may reflect later cluster data
+	view := p.opts.Cluster.View() // read first, so that the info is at least as new as this revision
 	ttl := max(view.Settings().SleepInterval.Duration, cluster.MinInfoTTL)
 	if err := p.heartbeat.RenewIfOld(ctx, ttl, p.log.Clock()); err != nil {
 		return fmt.Errorf("renew the lease of the keeper info: %w", err)

@@ -23,8 +23,8 @@ type Options struct {
 	BootUUID   string
 	ClusterUID string // of the keeper's previous run; "" if there was none
 
-	// Updated is called after each update of the view, except for operations. changed reports that it differs from the one
-	// before, and positionsNeeded that the proxies were fenced or the switchover has changed.
+	// Updated is called after each update of the view, except for operations. changed reports that the view differs
+	// from the previous one, and positionsNeeded reports that the proxies were fenced or the switchover has changed.
 	Updated func(changed, positionsNeeded bool)
 	// OperationChanged is called when an operation for keepers has been submitted or withdrawn.
 	OperationChanged func()
@@ -36,7 +36,8 @@ type Reader struct {
 	log   *log.Transitions
 	store *store.Client
 
-	// reading serializes the reads of the cluster data, so that the later one wins.
+	// reading serializes the reads of the cluster data, so that an earlier read never overwrites the result of a later
+	// one.
 	reading *semaphore.Weighted
 
 	mu   sync.Mutex
@@ -61,11 +62,11 @@ func (r *Reader) View() View {
 	return r.view
 }
 
-// Store returns a client that repeats a read that hangs, so that it delays a heartbeat by less than its interval.
+// Store returns the client through which the Reader reads.
 func (r *Reader) Store() *store.Client { return r.store }
 
-// MaxIterationTime returns the longest time that one iteration of a keeper's loop may take. It makes a few requests to
-// PostgreSQL and to the store, and may wait for another loop that does.
+// MaxIterationTime returns the longest time that one iteration of a keeper's loop may take. An iteration makes a few
+// requests to PostgreSQL and to the store, and may wait for another loop that does.
 func (r *Reader) MaxIterationTime() time.Duration {
 	return 3*r.View().Settings().RequestTimeout.Duration + 3*r.opts.Timeout
 }
@@ -139,8 +140,8 @@ func (r *Reader) watchSwitchover(ctx context.Context) {
 	}
 }
 
-// ReadSwitchover reads the switchover in progress linearizably; it is nil if there is none. A switchover that has ended
-// before the cluster data is read can no longer change it (protocol.md W1).
+// ReadSwitchover reads the switchover in progress linearizably, and returns nil if there is none. A switchover that has
+// ended before the cluster data is read can no longer change that data (protocol.md W1).
 func (r *Reader) ReadSwitchover(ctx context.Context) (*cluster.Switchover, error) {
 	switchover, err := r.store.SwitchoverRecord().Get(ctx)
 	return switchover.Value, err

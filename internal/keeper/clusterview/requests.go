@@ -40,7 +40,8 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 	after := r.view
 	r.mu.Unlock()
 
-	// Only changes are reported: the reconciler calls ReadRequests itself, so waking it each time would busy-loop.
+	// Only changes are reported: the reconciler calls ReadRequests itself, so a report after each read would cause a
+	// busy loop.
 	for _, kind := range cluster.OperationKinds() {
 		was, is := before.Requests.Operations[kind], next.Operations[kind]
 		changed := was.ID != is.ID || was.Target != is.Target
@@ -60,8 +61,8 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 	r.opts.Updated(true, false)
 }
 
-// IsPaused reads whether the cluster is paused, in which case PostgreSQL must outlive this keeper: the next one
-// adopts it (protocol.md K3, S18). If the store is unreachable, it returns the last known state.
+// IsPaused reads whether the cluster is paused, in which case PostgreSQL must outlive this keeper: the keeper's next
+// process adopts the instance (protocol.md K3, S18). If the store is unreachable, it returns the last known state.
 func (r *Reader) IsPaused(ctx context.Context) bool {
 	if err := r.ReadRequests(ctx); err != nil {
 		r.log.Logger.Debug("cannot read whether the cluster is paused", zap.Error(err))

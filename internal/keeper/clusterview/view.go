@@ -22,13 +22,13 @@ type View struct {
 
 	// Data is nil if the cluster data is absent or unusable, or has not been read yet.
 	Data *cluster.ClusterData
-	// Revision is that of the cluster data.
+	// Revision is the revision of the cluster data.
 	Revision int64
 	// Absent reports that the store is known to have no cluster data.
 	Absent bool
-	// ClusterUID is that of the last usable cluster data.
+	// ClusterUID is the UID in the last usable cluster data.
 	ClusterUID string
-	// Registered reports that the cluster data has contained BootUUID.
+	// Registered reports that the cluster data has named this process, by BootUUID, at some time.
 	Registered bool
 	// FencedAt is when the proxies were last seen to become fenced.
 	FencedAt mono.Time
@@ -85,8 +85,8 @@ func ProxiesFenced(cd *cluster.ClusterData) bool {
 	return cd.Cluster.Status.Phase == cluster.Normal && cd.IsFenced()
 }
 
-// Assignment is the part of the view on which a long-running step depends. It is comparable; if it changes, the step is
-// obsolete.
+// Assignment is the part of the view on which a long-running step depends. Assignments are comparable. If the
+// Assignment changes, the step is obsolete.
 type Assignment struct {
 	DB     string // UID; "" if the keeper has none
 	Role   cluster.Role
@@ -96,7 +96,8 @@ type Assignment struct {
 	followed, address, port string
 	// switchover is the phase of a switchover away from this DB.
 	switchover cluster.SwitchoverPhase
-	// upgrading reports that pg_upgrade is to run on this DB. The view may still have the switchover that stopped it.
+	// upgrading reports that pg_upgrade is to run on this DB. The view may still have the switchover that stopped the
+	// instance.
 	upgrading bool
 }
 

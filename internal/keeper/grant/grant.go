@@ -30,12 +30,12 @@ const (
 type Keeper struct {
 	UID      string
 	BootUUID string
-	// Data is the newest cluster data that it knows, or nil.
+	// Data is the newest cluster data that the keeper knows, or nil.
 	Data *cluster.ClusterData
-	// Primary reports that it could serve as the master without waiting for its grants: its data is a
-	// primary's, or is becoming one.
+	// Primary reports that the keeper's instance could serve as the master without waiting for the grants to end,
+	// because the instance is a primary or is becoming one.
 	Primary bool
-	// UsersLockedOut reports that its primary admits no users (K10).
+	// UsersLockedOut reports that the keeper's primary admits no users (K10).
 	UsersLockedOut bool
 }
 

@@ -15,7 +15,7 @@ const (
 	maxUIDLength = 40
 )
 
-// holder identifies whom a grant was given to. Each epoch has its own entry, so that a forged request
+// holder identifies the recipient of a grant. Each epoch has its own entry, so that a forged request
 // with a high epoch has no effect after it has expired.
 type holder struct {
 	proxy string
@@ -67,18 +67,20 @@ func (l *Ledger) Record(request cluster.GrantRequest, now mono.Time) {
 // the keeper, or without asking a DB that has only just joined (L5).
 func (l *Ledger) RecordAnonymous(now mono.Time) {
 	l.anonymous = now.Add(cluster.GrantWait)
-	l.earlierUntil = l.anonymous // they may be for any master
+	l.earlierUntil = l.anonymous // those leases may be for any master
 }
 
 // Release removes the grants of proxies that have published a later epoch, or have withdrawn (L5). The
-// view may be stale, because neither is ever undone. A missing info proves nothing.
+// view may be stale, because a proxy never lowers its epoch or returns after a withdrawal. A missing info proves
+// nothing.
 func (l *Ledger) Release(view cluster.View) {
 	maps.DeleteFunc(l.entries, func(h holder, _ entry) bool {
 		return view.Proxies[h.proxy].Epoch > h.epoch || slices.Contains(view.Withdrawn, h.proxy)
 	})
 }
 
-// ServingProxies returns cluster.KeeperInfo.ServingProxies, sorted.
+// ServingProxies returns the sorted UIDs of the proxies that have stated, in a grant that has not expired, that they
+// serve clients (protocol.md F1).
 func (l *Ledger) ServingProxies(now mono.Time) []string {
 	var uids []string
 	for h, e := range l.entries {
@@ -100,7 +102,7 @@ func (l *Ledger) ReleasableUntil() mono.Time {
 	return last
 }
 
-// Until returns from when on the keeper may become the master. That may be in the past.
+// Until returns the time from which the keeper may become the master. That time may be in the past.
 func (l *Ledger) Until() mono.Time { return max(l.anonymous, l.ReleasableUntil()) }
 
 // UntilExcept is like Until, but ignores the grants for the DB with the UID master since the last grant for another
@@ -109,5 +111,5 @@ func (l *Ledger) UntilExcept(master string) mono.Time {
 	if master == "" || master != l.lastMaster {
 		return l.Until()
 	}
-	return min(l.earlierUntil, l.Until()) // Release may have ended them sooner
+	return min(l.earlierUntil, l.Until()) // Release may have ended the earlier grants sooner
 }

@@ -30,7 +30,7 @@ type target struct {
 }
 
 // targetOf returns the master that the keeper has to probe, or the zero value. A keeper that is still getting its data
-// has none.
+// probes no master.
 func targetOf(view clusterview.View) target {
 	own := view.DB()
 	if own == nil || own.Spec.InitMode != cluster.InitNone {
@@ -92,17 +92,17 @@ func (w *Watcher) retarget(ctx context.Context, view clusterview.View) {
 	})
 }
 
-// probe sends the probes that are due, and returns when the next ones are.
+// probe sends the probes that are due, and returns when the next probes are due.
 func (w *Watcher) probe(now mono.Time, timing suspicion.Timing) mono.Time {
 	l := w.link
-	if l == nil || (l.peer.IsZero() && !l.refutes) { // the latter runs 0.17
+	if l == nil || (l.peer.IsZero() && !l.refutes) { // the master's keeper may run 0.17
 		return suspicion.Never
 	}
 
 	probes, next := l.evidence.NextProbes(now, timing)
 	timeout := timing.ProbeTimeout()
 	if probes.Ping {
-		l.ping <- timeout // the previous one has been answered, so there is room
+		l.ping <- timeout // the previous ping has been answered, so the channel has room
 	}
 	if probes.Connect {
 		l.start(func(ctx context.Context) { w.connect(ctx, l, now, timeout) })
@@ -135,7 +135,9 @@ func (w *Watcher) connect(ctx context.Context, l *link, sentAt mono.Time, timeou
 	}
 }
 
-// runSession logs in to the master, and sends pings on request until one fails.
+// runSession logs in to the master, and sends pings on request until one fails. The session is used for nothing else,
+// and the keeper's other probes can't replace it: a ping must not wait behind other work, and any answer is a sign of
+// life, even one that rejects a login (protocol.md D1).
 func (w *Watcher) runSession(ctx context.Context, l *link, sentAt mono.Time) {
 	session, err := w.opts.Prober.OpenPeerSession(ctx, w.opts.AsSuperuser(l.source()), l.db)
 	if err != nil {
@@ -172,7 +174,8 @@ func (w *Watcher) runSession(ctx context.Context, l *link, sentAt mono.Time) {
 	}
 }
 
-// holdKeeperConnection keeps an idle connection to the master's keeper until ctx ends.
+// holdKeeperConnection keeps an idle connection to the master's keeper until ctx ends. A FIN on that connection shows
+// that the keeper's process has exited, which shortens the gaps between suspicions.
 func (w *Watcher) holdKeeperConnection(ctx context.Context, l *link) {
 	if w.opts.DialPeer == nil || l.peer.IsZero() {
 		return

@@ -16,17 +16,18 @@ import (
 type reading struct {
 	position  wal.LSN
 	at        mono.Time
-	inherited bool
+	inherited bool // an earlier process of the keeper has read the position
 }
 
-// positionTracker has what the keeper knows of one master's position. It outlives a link, which ends when the master's
-// keeper is restarted.
+// positionTracker has what the keeper knows of one master's position. The tracker outlives a link, which ends when the
+// master's keeper is restarted.
 type positionTracker struct {
 	db string
-	// published is the latest reading that a sample of the standby has followed. Compared with a later one, the standby
-	// of a busy master would always seem to lag.
+	// published is the latest reading that a sample of the standby has followed. Compared with a later reading, the
+	// standby of a busy master would always seem to lag.
 	latest, published reading
-	// downSince is since when the master has refused connections, or a suspicion has been in the store; otherwise zero.
+	// downSince is the time since which the master has refused connections, or a suspicion has been in the store. It is
+	// zero if neither is the case.
 	downSince mono.Time
 	// confirmedDown is false until such a suspicion is confirmed.
 	confirmedDown bool
@@ -47,12 +48,12 @@ func (t positionTracker) report(now mono.Time) *cluster.MasterPosition {
 }
 
 // MasterPosition returns the position that the keeper last read from the master, or nil. It is safe for concurrent
-// use. The standby's own position must be fetched afterwards.
+// use. The standby's own position must be fetched afterwards, so that its lag is not overstated.
 func (w *Watcher) MasterPosition() *cluster.MasterPosition {
 	return w.sharedPosition.Load().report(w.clock())
 }
 
-// trackPosition updates the published position. sampleBegan is that of the standby's latest sample.
+// trackPosition updates the published position. sampleBegan is when the standby's latest sample began.
 func (w *Watcher) trackPosition(now mono.Time, view clusterview.View, sampleBegan mono.Time) {
 	if view.Data == nil || view.Data.Master() == nil {
 		return

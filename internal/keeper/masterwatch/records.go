@@ -19,7 +19,7 @@ const (
 	storeTopic     = "suspicion store"
 )
 
-// suspect makes the call that is due on the keeper's own suspicion, and returns when the next one is.
+// suspect starts the store call that is due on the keeper's own suspicion, and returns when the next call is due.
 func (w *Watcher) suspect(ctx context.Context, now mono.Time, view clusterview.View, t suspicion.Timing) mono.Time {
 	var loss suspicion.Loss
 	s := cluster.Suspicion{BootUUID: view.BootUUID}
@@ -58,7 +58,7 @@ func (w *Watcher) suspect(ctx context.Context, now mono.Time, view clusterview.V
 	return next
 }
 
-// call makes a call of the counter in a new goroutine. Its result applies only if there is no error.
+// call makes a store call for the counter in a new goroutine. The result of do is recorded only if there is no error.
 func (w *Watcher) call(do func() (result, error)) {
 	w.calls.Go(func() {
 		succeeded, err := do()
@@ -95,7 +95,7 @@ func (w *Watcher) advanced(now mono.Time, loss suspicion.Loss, s cluster.Suspici
 		w.suspectedAt = now
 		w.opts.Monitor.RequestRefresh()
 	}
-	if s.Count > 1 { // each restart of the master causes a first one
+	if s.Count > 1 { // each restart of the master causes a first suspicion
 		w.opts.Transitions.LogTransition(suspicionTopic, string(s.Cause), zap.WarnLevel, "suspecting the master",
 			zap.String("db", s.DB), zap.String("keeper", w.opts.Cluster.View().Data.KeeperOf(s.DB)),
 			zap.String("cause", string(s.Cause)))

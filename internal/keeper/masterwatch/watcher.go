@@ -1,5 +1,5 @@
 // Package masterwatch is a keeper's part of the failure detector (protocol.md D1 to D4). It probes the master,
-// writes suspicions against it, and refutes those of other keepers. It depends neither on the reconciler nor on an
+// writes suspicions against it, and refutes those of other keepers. It depends neither on the keeper's steps nor on an
 // answer of the local PostgreSQL. Its probes also read the master's position (position.go).
 //
 // Start with Watcher.Run. Package suspicion makes the decisions. Each call that may block runs in a goroutine of its
@@ -51,7 +51,7 @@ type Options struct {
 	Prober Prober
 	// AsSuperuser adds the superuser's login to a source.
 	AsSuperuser func(postgresql.Source) postgresql.Source
-	// DialPeer may be nil, which is like a blocked peer port.
+	// DialPeer may be nil. The master's peer port then counts as blocked.
 	DialPeer peer.DialFunc
 
 	// Wake must be notified when the view of the cluster has changed, and after each sample.
@@ -66,7 +66,8 @@ type Status struct {
 	SuspectedAt mono.Time
 	// Loss describes a lasting loss of the master; "" if there is none.
 	Loss string
-	// Unreachable and Refused are those of cluster.KeeperInfo.
+	// Unreachable is the UID of the master if the keeper can't reach it, and Refused reports that the master's address
+	// refuses connections. Both are published in cluster.KeeperInfo.
 	Unreachable string
 	Refused     bool
 }
@@ -88,7 +89,7 @@ type Watcher struct {
 	refuter     suspicion.Refuter
 	suspectedAt mono.Time
 	position    positionTracker
-	saving      bool // the position
+	saving      bool // the position is being written to disk
 	savedAt     mono.Time
 }
 
@@ -184,8 +185,8 @@ func (w *Watcher) updateStatus(now mono.Time, timing suspicion.Timing) {
 	}
 }
 
-// canBeSuspected reports whether the keeper of a master refutes suspicions, which one of 0.17 doesn't. It waits until
-// that is known, and returns false if ctx ends first.
+// canBeSuspected reports whether the keeper of a master refutes suspicions, which a keeper of 0.17 doesn't. It waits
+// until that is known, and returns false if ctx ends first.
 func (w *Watcher) canBeSuspected(ctx context.Context, keeperUID string) bool {
 	backoff := mono.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
 	for {

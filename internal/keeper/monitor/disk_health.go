@@ -22,8 +22,8 @@ type diskHealth struct {
 	successes   int
 }
 
-// Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades
-// the disk at once, because it has already lasted long, and only until a write returns.
+// Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades the
+// disk at once, because the write has already lasted long. That state ends as soon as a write returns.
 func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	if measured == "" {
 		h.failures = 0
@@ -42,10 +42,11 @@ func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	return h
 }
 
-// disablesInstance returns cluster.DegradedDisk.Unwritable. servesWrites is as for Disks.Degraded.
+// disablesInstance reports whether the disk keeps the instance from serving (protocol.md F1). servesWrites is as for
+// Disks.Degraded.
 //
 // Any user can fill a tablespace or the data volume, on every master, so a full disk counts only if it has the data or
-// the WAL, and clients fail. PostgreSQL ignores errors of its log, but waits for a write to it.
+// the WAL, and clients fail. PostgreSQL ignores errors of its log, but waits for a write to the log that hangs.
 func (h diskHealth) disablesInstance(servesWrites bool) bool {
 	switch {
 	case !h.writeFailed:

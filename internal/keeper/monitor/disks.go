@@ -21,8 +21,8 @@ import (
 const (
 	// diskInterval is the time between two measurements of the disks.
 	diskInterval = 5 * time.Second
-	// diskHangTimeout is how long a write may take before its disk is considered hung. It ends just before the second
-	// interval after the write.
+	// diskHangTimeout is how long a write may take before its disk is considered hung. The timeout ends just before the
+	// second tick after the write, so that this tick detects it.
 	diskHangTimeout = 2*diskInterval - time.Second
 )
 
@@ -30,8 +30,8 @@ const (
 type MeasureFunc = func(begin func(path string)) ([]postgresql.Disk, error)
 
 // Disks monitors the free space and the fsync latency of the instance's disks. A write to a hung disk
-// can't be interrupted, so measurements run in a goroutine that nothing waits for. There is at most
-// one. Degraded and Volumes may be called concurrently with Run.
+// can't be interrupted, so measurements run in a goroutine that nothing waits for. There is at most one such goroutine.
+// Degraded and Volumes may be called concurrently with Run.
 type Disks struct {
 	transitions *log.Transitions
 	reader      *clusterview.Reader

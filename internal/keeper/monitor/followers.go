@@ -14,15 +14,15 @@ import (
 // followerTracker remembers which followers have connected to the running server.
 type followerTracker struct {
 	server postgresql.Incarnation
-	since  mono.Time // when that was first seen
+	since  mono.Time // when that server was first seen
 
-	connected []string // followers that have streamed from it
+	connected []string // followers that have streamed from that server
 	reported  []string // followers that have reported a flush position
 	senders   []int    // process IDs of the WAL senders whose standbys have joined
 }
 
-// joined returns the standbys of r.Joined, and those whose WAL senders were in it earlier. Under load few samples show
-// that a standby has replayed all that it was sent.
+// joined returns the standbys of r.Joined, and those that have joined earlier through the same WAL sender. Under load
+// few samples show that a standby has replayed all that it was sent.
 func (f *followerTracker) joined(r postgresql.Observation) (uids []string) {
 	if !r.Sampled {
 		return nil
@@ -40,8 +40,8 @@ func (f *followerTracker) joined(r postgresql.Observation) (uids []string) {
 	return uids
 }
 
-// disconnected returns the followers of db that have no WAL sender. Those that have not connected
-// since the instance was started are listed only after gracePeriod.
+// disconnected returns the followers of db that have no WAL sender. Followers that have not connected since the
+// instance was started are listed only after gracePeriod.
 func (f *followerTracker) disconnected(r postgresql.Observation, db *cluster.DB, gracePeriod time.Duration) []string {
 	if f.server != r.Incarnation() {
 		*f = followerTracker{server: r.Incarnation(), since: r.At}

@@ -9,13 +9,8 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// PostgreSQL considers a commit confirmed when WAL senders with the listed application names say so,
-// whichever client is behind them: a pg_receivewal, or a machine with a copied primary_conninfo. The
-// real standby is the one that holds its replication slot. An impostor is a WAL sender that has a
-// standby's name but not its slot.
-
 // sample adds a sample to r, with its followers and impostors. A WAL sender that is exiting can look like an
-// impostor, so only those that are still there in a second sample count.
+// impostor, so an impostor counts only if a second sample still shows it.
 func (m *Monitor) sample(ctx context.Context, r *postgresql.Observation) error {
 	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().RequestTimeout.Duration)
 	defer cancel()
@@ -36,6 +31,9 @@ func (m *Monitor) sample(ctx context.Context, r *postgresql.Observation) error {
 	return nil
 }
 
+// findImpostors returns the WAL senders that have a standby's application name, but not its replication slot
+// (protocol.md K8). PostgreSQL accepts a confirmation from any client with a listed name, such as a pg_receivewal or a
+// machine with a copied primary_conninfo. Only the slot identifies the real standby.
 func findImpostors(s *postgresql.Sample) []postgresql.ReplicationRow {
 	if !s.Primary {
 		return nil

@@ -18,8 +18,8 @@ const unverifiedTimeout = time.Minute
 // syncTracker determines which standbys have every acknowledged commit (protocol.md K8).
 //
 // A standby is unverified from when an impostor (impostors.go) was seen until it has flushed a
-// position that was read after the last impostor had gone. Whatever impostors have confirmed is below
-// that position.
+// position that was read after the last impostor had gone. Everything that the impostors have confirmed precedes that
+// position.
 type syncTracker struct {
 	// required is a position of the primary that was read after list had taken effect and generation was recorded, or
 	// 0. A standby that has flushed it has every commit that was acknowledged without it.
@@ -34,7 +34,7 @@ type syncTracker struct {
 }
 
 // observe updates the tracker with an observation, and returns the standbys that it proves to be in sync.
-// list must be active only if it was so throughout the sample.
+// list.Active must be true only if the list was in force throughout the sample.
 func (t *syncTracker) observe(r postgresql.Observation, list conf.SyncList) (inSync []string) {
 	if !r.Primary {
 		return nil
@@ -56,8 +56,8 @@ func (t *syncTracker) observe(r postgresql.Observation, list conf.SyncList) (inS
 	if !list.Active || r.SyncNames != list.Names {
 		return nil
 	}
-	// A new generation may ask again which standbys are in sync. What a standby has flushed earlier proves nothing if
-	// its disk was restored since.
+	// A new generation may ask again which standbys are in sync. What a standby has flushed earlier proves nothing,
+	// because the standby's disk may have been restored since.
 	if list != t.list || r.Generation != t.generation {
 		t.list, t.generation = list, r.Generation
 		t.required = 0
@@ -80,7 +80,7 @@ func (t *syncTracker) observe(r postgresql.Observation, list conf.SyncList) (inS
 }
 
 // standbysInSync returns the standbys for which commits wait now, and that have flushed required: all
-// that was acknowledged before commits waited for them. sync_state alone doesn't imply the latter.
+// that was acknowledged before commits waited for them. sync_state alone doesn't show that a standby has those commits.
 func standbysInSync(r postgresql.Observation, required wal.LSN) []string {
 	inSync := []string{}
 	for uid, row := range standbys(r) {

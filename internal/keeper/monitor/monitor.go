@@ -1,9 +1,12 @@
 // Package monitor observes the PostgreSQL instance of a keeper: its state and WAL position, which
 // standbys are in sync, whether it accepts connections, and the health of its disks.
 //
-// It changes nothing: its interfaces have only methods that read.
+// The monitor changes nothing: its interfaces have only methods that read. Disks writes only its own test files.
 //
-// Start with Monitor, and with postgresql.Observation for its results. Disks is independent of both.
+// Start with Monitor.Refresh, and with postgresql.Observation for its result. Each sample passes through trackers that
+// remember what earlier samples have shown: insync.go, followers.go, progress.go, stages.go and upstream.go. probe.go
+// tests new connections, and change.go has what the keeper's steps report to the monitor. Disks is independent of the
+// Monitor.
 package monitor
 
 import (
@@ -33,7 +36,7 @@ const (
 	// urgentPollInterval is the sampling interval while clients are waiting for a standby: the target
 	// of a switchover, or a synchronous standby that is switching timelines.
 	urgentPollInterval = 20 * time.Millisecond
-	// promotionPollTimeout is for how long after a promotion its standbys are expected at any moment.
+	// promotionPollTimeout is for how long after a promotion the standbys are expected to connect at any moment.
 	promotionPollTimeout = 2 * time.Second
 	// syncPollInterval is the sampling interval of a primary with synchronous standbys, any of which may stall.
 	syncPollInterval = 500 * time.Millisecond
@@ -75,7 +78,7 @@ type Options struct {
 	Publish mono.Signal
 	// OnSample is called after each Refresh.
 	OnSample func()
-	// OnProbe is called after each established result of a connection probe.
+	// OnProbe is called after each probe whose result is conclusive.
 	OnProbe func()
 }
 
@@ -98,7 +101,7 @@ type Monitor struct {
 	progress  progressTracker
 	upstream  upstreamTracker
 	// expectedTimeline is the timeline that the running instance may have been requested to create, or 0.
-	// It may still do so even if that is no longer wanted, so until then its WAL has no exact end.
+	// The instance may create it even after its DB was replaced, so until then the WAL has no exact end.
 	expectedTimeline uint64
 }
 
@@ -130,7 +133,7 @@ func (m *Monitor) Observation() postgresql.Observation {
 	return m.latest
 }
 
-// RequestRefresh makes the sampling loop take a sample now, or another one if it is taking one.
+// RequestRefresh makes the sampling loop take a sample now. If a sample is in progress, another one follows.
 func (m *Monitor) RequestRefresh() { m.refreshRequested.Notify() }
 
 // Refresh inspects and samples the instance, and records the result. Calls are serialized. It is not
@@ -156,7 +159,7 @@ func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 	return r, nil
 }
 
-// collect returns the part of an observation that doesn't depend on earlier ones.
+// collect returns the part of an observation that doesn't depend on earlier observations.
 func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err error) {
 	db := m.opts.Stored().DB
 	r = postgresql.Observation{Began: m.clock(), Generation: db.Generation, DBUID: db.UID}
@@ -180,7 +183,8 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 	return r, nil
 }
 
-// limitsTooLow returns Observation.LimitsTooLow for Sample.Limits.
+// limitsTooLow reports whether one of a standby's limits, such as max_connections, is below the minimum that its data
+// requires.
 func (m *Monitor) limitsTooLow(ctx context.Context, limits map[string]int) bool {
 	if limits == nil {
 		return false
@@ -197,7 +201,8 @@ func (m *Monitor) limitsTooLow(ctx context.Context, limits map[string]int) bool 
 	return false
 }
 
-// record completes an observation and makes it the latest. list is from before its sample was taken.
+// record completes an observation and makes it the latest. list is the list of synchronous standbys from before the
+// sample was taken.
 func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	view := m.opts.Cluster.View()
 	m.mu.Lock()

@@ -48,9 +48,9 @@ func followersIn(r postgresql.Observation) postgresql.Followers {
 
 	f := postgresql.Followers{ReplayPositions: map[string]wal.LSN{}, Delays: map[string]cluster.Delay{}}
 	for uid, row := range standbys(r) {
-		// A standby on an earlier timeline is sent nothing beyond the switch point, and one that has diverged reports
-		// positions that were never sent to it. One that has skipped the beginning of this timeline flushes what it is
-		// sent, but can't replay it (protocol.md K5).
+		// A standby on an earlier timeline is sent nothing beyond the switch point, and a standby that has diverged
+		// reports positions that were never sent to it. A standby that has skipped the beginning of this timeline
+		// flushes what it is sent, but can't replay it (protocol.md K5).
 		if row.Sent > switchPoint && row.Flush <= row.Sent && row.Replay == row.Sent {
 			f.Joined = append(f.Joined, uid)
 		}
@@ -85,7 +85,7 @@ func differ(a, b postgresql.Observation) bool {
 	sameRole := a.Primary == b.Primary && a.TimelineID == b.TimelineID && a.ReceiverUp == b.ReceiverUp
 	sameNeeds := a.AwaitsSnapshot == b.AwaitsSnapshot && a.PendingRestart == b.PendingRestart &&
 		a.LimitsTooLow == b.LimitsTooLow && a.ReceivesLaterTimeline == b.ReceivesLaterTimeline
-	if !b.ReceiverUp { // a stream passes many boundaries
+	if !b.ReceiverUp { // a streaming standby passes many boundaries, which are no change
 		sameNeeds = sameNeeds && a.EndBoundary == b.EndBoundary
 	}
 	sameFollowers := slices.Equal(a.Joined, b.Joined) && slices.Equal(a.InSync, b.InSync) &&

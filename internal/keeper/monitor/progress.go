@@ -9,28 +9,22 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Timeouts count time without progress. convergenceTimeout, initTimeout, syncTimeout and dbWaitReadyTimeout start again
-// when a base backup, restore, recovery (with its initial fsync, file by file, and its final checkpoint) or promotion
-// advances. So does the failInterval of a recovering master, unless a standby is in sync: a failover then loses
-// nothing, and is faster. Progress extends no lease, drain, switchover or other failInterval. Why: the next attempt
-// would have more to do.
-
-// progressTracker detects that recovery advances. Only a position beyond all earlier ones counts, so that a recovery
-// that keeps failing and starting again doesn't.
+// progressTracker detects that recovery advances. Only a position beyond all earlier positions counts, so a recovery
+// that keeps failing and starting again makes no progress.
 type progressTracker struct {
 	dbUID    string
-	segments segmentTracker // since the instance last accepted connections
-	written  uint64         // likewise, the highest DataDirStatus.CheckpointedMiB
+	segments segmentTracker // the replay since the instance last accepted connections
+	written  uint64         // the highest DataDirStatus.CheckpointedMiB since then
 	replayed wal.LSN
 	scan     scanTracker
 
 	advancedAt mono.Time
 	waitsSince mono.Time // see lacksWAL; zero if recovery doesn't wait
-	waiters    int       // calls of WhileAdvancing
+	waiters    int       // the number of calls of WhileAdvancing in progress
 	count      uint64    // Observation.Progress
 }
 
-// observe returns Observation.AdvancedAt.
+// observe records an observation, and returns when recovery last advanced.
 func (p *progressTracker) observe(r postgresql.Observation) mono.Time {
 	if r.DBUID != p.dbUID {
 		p.dbUID = r.DBUID
@@ -65,7 +59,8 @@ func (p *progressTracker) observe(r postgresql.Observation) mono.Time {
 // sample much earlier, even if it awaits a snapshot.
 const lackOfWALDelay = 5 * time.Second
 
-// lacksWAL returns Observation.LacksWAL. It follows observe.
+// lacksWAL reports whether a recovery that accepts no connections has waited for WAL for lackOfWALDelay. The
+// observation must have been passed to observe.
 func (p *progressTracker) lacksWAL(r postgresql.Observation) bool {
 	if !r.RecoveryWaits || !r.StandbySignal || r.HasSample() {
 		p.waitsSince = 0
@@ -77,7 +72,8 @@ func (p *progressTracker) lacksWAL(r postgresql.Observation) bool {
 	return r.At.Sub(max(p.waitsSince, p.advancedAt)) >= lackOfWALDelay
 }
 
-// forgetPositions is for other data, whose recovery may begin at any position.
+// forgetPositions must be called when the data is replaced, because the recovery of the new data may begin at any
+// position.
 func (p *progressTracker) forgetPositions() {
 	p.segments = segmentTracker{}
 	p.written = 0
@@ -89,9 +85,9 @@ func (p *progressTracker) forgetPositions() {
 // so the tracker uses the I/O that the startup process does while that segment stays open.
 type segmentTracker struct {
 	previous postgresql.DataDirStatus
-	highest  string // of all segments
-	io       uint64 // bytes in that segment, of the current incarnation
-	maxPages uint64 // the most I/O in that segment, of any incarnation
+	highest  string // the highest segment that has been open
+	io       uint64 // the bytes of I/O of the current incarnation in that segment
+	maxPages uint64 // the most pages of I/O of any incarnation in that segment
 }
 
 // advances reports whether a replay has come further than all earlier ones.
@@ -121,8 +117,8 @@ func (s *segmentTracker) advances(dir postgresql.DataDirStatus) bool {
 type scanTracker struct {
 	server           postgresql.Incarnation
 	position         string
-	positionsSeen    int // of that incarnation
-	maxPositionsSeen int // of any incarnation
+	positionsSeen    int // by that incarnation
+	maxPositionsSeen int // by any incarnation
 }
 
 // advances reports whether a scan has come further than all earlier ones.
@@ -143,6 +139,12 @@ func (s *scanTracker) advances(dir postgresql.DataDirStatus) bool {
 
 // WhileAdvancing calls wait with a context that ends after the timeout, and calls it again as long as recovery has
 // advanced within the last timeout. It returns the result of the last call. A timeout of 0 means no limit.
+//
+// So the timeout counts time without progress. A recovery that was aborted while it advanced would have at least as
+// much to do in its next attempt. Progress includes the initial fsync of the files, and the final checkpoint. The
+// sentinel extends its own timeouts likewise, by Observation.Progress: convergenceTimeout, initTimeout, syncTimeout,
+// and the failInterval of a recovering master without a standby that is in sync. Progress never extends a lease, a
+// drain or a switchover.
 func (m *Monitor) WhileAdvancing(ctx context.Context, timeout time.Duration, wait func(context.Context) error) error {
 	m.addWaiters(1)
 	defer m.addWaiters(-1)

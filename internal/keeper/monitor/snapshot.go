@@ -11,17 +11,6 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// A standby that awaits a snapshot is reported from its files. A standby that is consistent and has exhausted its local
-// WAL, but has accepted no connections for 1 s, is reported as healthy, with the end of the last valid record on its
-// disk. That counts as replayed only if its startup process has asked for the last segment, so update_process_title is
-// on until it accepts connections. It can be elected, adopted and rejoined. Why: after an overflowed snapshot only a
-// primary can end that state, so without one there would never be a master.
-//
-// If its list of synchronous standbys is not known to be in force (protocol.md K5), it is restarted before its
-// promotion. It fetches no WAL from other standbys (protocol.md K17). The master of a standby cluster is unhealthy
-// in this state, because it has to serve clients, until the cluster is to be promoted: the sentinel promotes only a
-// healthy master.
-
 // snapshotDelay is how long a standby must have exhausted its WAL without accepting connections before it counts as
 // awaiting a snapshot.
 const snapshotDelay = time.Second
@@ -33,8 +22,19 @@ type snapshotWait struct {
 	sample *postgresql.Sample
 }
 
-// sampleWithoutConnection returns the sample of a standby that awaits a snapshot, or the zero value. The caller is
-// Refresh.
+// sampleWithoutConnection returns the sample of a standby that awaits a snapshot, read from its files, or the zero
+// value. Only Refresh calls it.
+//
+// Such a standby is consistent and has exhausted its local WAL, but accepts no connections because its last snapshot of
+// running transactions has overflowed. Only a primary can end that state, so the standby must be able to become the
+// master: it is reported as healthy, and can be elected, adopted and rejoined. Its position is the end of the last
+// valid record on its disk. That record counts as replayed only if the startup process has asked for the last segment,
+// which is why update_process_title is on until the standby accepts connections.
+//
+// Without a session, the standby fetches no WAL from other standbys (protocol.md K17), and it is restarted before its
+// promotion unless its list of synchronous standbys is known to be in force (protocol.md K5). The master of a standby
+// cluster has to serve clients, so it is unhealthy in this state. That ends when the cluster is to be promoted, because
+// the sentinel promotes only a healthy master.
 func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.DataDirStatus) postgresql.Sample {
 	w := &m.snapshotWait
 	if w.server != dir.Incarnation() || w.sample == nil {

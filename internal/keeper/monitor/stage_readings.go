@@ -14,7 +14,7 @@ import (
 // because the end of a record has not arrived.
 const maxPartialRecord = 1 << 20
 
-// A reading is what one sample shows of a stage.
+// A stageReading is what one sample shows of a stage.
 type stageReading struct {
 	stage     cluster.Stage // without State and Rate
 	senderPID int           // of a StageFlush
@@ -89,8 +89,8 @@ func flushStage(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRo
 	}
 }
 
-// receiveStage is busy while the standby should be streaming and isn't, or waits for restore_command. Its backlog is
-// unknown then.
+// receiveStage is busy while the standby should be streaming and isn't, or waits for restore_command. The backlog of
+// this stage is unknown.
 func receiveStage(s *postgresql.Sample) stageReading {
 	expectsWAL := s.FileParameters["primary_conninfo"] != "" || s.ReplayWait == cluster.WaitsForCommand
 	waits := expectsWAL && !s.ReceiverUp

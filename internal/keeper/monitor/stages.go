@@ -8,8 +8,8 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// stageTracker measures the stages through which the WAL of one server passes: the backlog of each, when it last
-// advanced, and what it waits for. stageReadings says what work and progress are for each. The zero value has seen no
+// stageTracker measures the stages through which the WAL of one server passes: the backlog of each, when the stage last
+// advanced, and what it waits for. stageReadings defines work and progress for each stage. The zero value has seen no
 // sample.
 type stageTracker struct {
 	at      mono.Time // of the last sample
@@ -29,10 +29,10 @@ type stageID struct {
 type stageHistory struct {
 	position   uint64
 	busy       bool
-	advancedAt mono.Time // or when the stage got work
+	advancedAt mono.Time // when the stage last advanced or got work
 	stalledAt  mono.Time // when it was last seen stalled; zero if never
 
-	// busySince is when it got work, and busyFrom its position then.
+	// busySince is when the stage got work, and busyFrom its position at that time.
 	busySince mono.Time
 	busyFrom  uint64
 }
@@ -58,7 +58,7 @@ func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker
 }
 
 // update returns the history after a reading, and the measurement. Time counts from the first sample that
-// shows work, because the work may have arrived just before it.
+// shows work, because the work may have arrived just before that sample.
 func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, cluster.Stage) {
 	if !h.busy || r.position < h.position {
 		h.busySince, h.busyFrom = now, r.position

@@ -14,13 +14,15 @@ import (
 const replyTimeout = 5 * time.Second
 
 // upstreamTracker records when the master of a standby cluster last received anything from the external primary.
-// PostgreSQL forgets that when its WAL receiver exits, so the tracker outlives both that and the postmaster.
+// PostgreSQL forgets that when its WAL receiver exits, so the tracker outlives both the WAL receiver and the
+// postmaster.
 type upstreamTracker struct {
 	dbUID, conninfo string
 
 	heard   bool
-	heardAt mono.Time // or when the tracking began, unless heard
-	// position is the highest one so far. It is 0 until the instance has replayed the WAL that it had at its start.
+	heardAt mono.Time // when the last message arrived; until heard is set, when the tracking began
+	// position is the highest WAL position so far. It is 0 until the instance has replayed the WAL that it had at its
+	// start.
 	position wal.LSN
 }
 
@@ -31,7 +33,7 @@ func (t *upstreamTracker) observe(r postgresql.Observation, db *cluster.DB) clus
 		return cluster.Upstream{}
 	}
 	conninfo := db.Spec.FollowConfig.StandbySettings.Conninfo()
-	if !r.IsStandby() || r.FileParameters["primary_conninfo"] != conninfo { // it may still follow the previous master
+	if !r.IsStandby() || r.FileParameters["primary_conninfo"] != conninfo { // the upstream may be outdated
 		return cluster.Upstream{}
 	}
 	if t.dbUID != db.UID || t.conninfo != conninfo {

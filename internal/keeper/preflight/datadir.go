@@ -16,7 +16,7 @@ import (
 
 // makeDataDir creates --data-dir and verifies that the keeper can use it. Only its subdirectory
 // postgres must be private. Container volumes often belong to another user or are world-writable,
-// so that is only a warning.
+// so such a --data-dir only causes a warning.
 func (c *Config) makeDataDir(log *zap.Logger) error {
 	abs, err := filepath.Abs(c.DataDir)
 	if err != nil {
@@ -38,7 +38,7 @@ func (c *Config) makeDataDir(log *zap.Logger) error {
 			"and user %d, who runs the keeper, must be able to read and write it; chown it, or chmod 0700 it",
 			c.DataDir, owner, mode, os.Geteuid())
 	}
-	// The owner and the mode of a pod's volume are those of its provisioner.
+	// In a pod the volume's provisioner sets the owner and the mode, so a warning would not help.
 	if replaceable := mode&0o002 != 0 || (!owned && owner != 0); replaceable && !c.InPod {
 		log.Warn("other users of this machine can replace PostgreSQL's data: "+
 			"let the data dir belong to the user who runs the keeper, with mode 0700",
@@ -48,7 +48,7 @@ func (c *Config) makeDataDir(log *zap.Logger) error {
 }
 
 // preparePostgresDir verifies the owner and mode of PostgreSQL's data directory, if it exists.
-// An empty one is repaired.
+// If the directory is empty, it is repaired instead of rejected.
 func (c *Config) preparePostgresDir(log *zap.Logger) error {
 	if err := datadir.RestrictPermissions(c.DataDir, log); err != nil {
 		return fmt.Errorf("data dir (--data-dir): %w", err)

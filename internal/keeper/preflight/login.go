@@ -25,7 +25,7 @@ type Role struct {
 	infix string // of its flags
 }
 
-// Roles returns the roles, which refer to c.
+// Roles returns the two roles. They point into c, so a change of a role changes c.
 func (c *Config) Roles() (superuser, replication Role) {
 	return Role{&c.Superuser, "superuser", "su"}, Role{&c.Replication, "replication user", "repl"}
 }
@@ -153,7 +153,7 @@ func (l Role) checkPasswordGiven() error {
 }
 
 // checkPeerLogin verifies that a superuser with a certificate and no password can log in at the Unix
-// socket. That uses peer authentication, so it must have the name of the operating system user.
+// socket. That login uses peer authentication, so the role must have the name of the operating system user.
 func (l Role) checkPeerLogin() error {
 	if l.Method != postgresql.Cert || l.hasPassword() {
 		return nil

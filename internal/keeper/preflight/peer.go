@@ -37,8 +37,8 @@ func (p *PeerConfig) check() error {
 	return err
 }
 
-// ListenPeer opens the peer port after Run, and returns how other processes reach it. A keeper works without one, so
-// a failure is only logged; the listener is then nil.
+// ListenPeer opens the peer port after Run, and returns how other processes reach it. A keeper works without a peer
+// port, so a failure is only logged; the listener is then nil.
 func (c *Config) ListenPeer(ctx context.Context, log *zap.Logger) (net.Listener, cluster.Peer) {
 	const noPeerPort = "no peer port: clients are not served during a store outage (--peer-listen-address, --peer-port)"
 	wanted, _ := strconv.Atoi(c.PeerPort.Port) // both were validated
@@ -64,8 +64,8 @@ func (c *Config) ListenPeer(ctx context.Context, log *zap.Logger) (net.Listener,
 	return l, cluster.Peer{Address: address, Fingerprint: fingerprint, Token: rand.Text()}
 }
 
-// peerListenHost returns the one address to listen on, or "" for all. Of several addresses of PostgreSQL it is the
-// advertised one, or else the first.
+// peerListenHost returns the one address to listen on, or "" for all. If PostgreSQL listens on several addresses, that
+// is the advertised address, or else the first.
 func (c *Config) peerListenHost() string {
 	hosts := strings.Split(strings.ReplaceAll(cmp.Or(c.PeerPort.ListenAddress, c.ListenAddress), " ", ""), ",")
 	switch {

@@ -99,7 +99,7 @@ func logIfDiskHangs(log *zap.Logger, dir string, timeout time.Duration) (cancel 
 	return func() { t.Stop() }
 }
 
-// checkNotRoot rejects root. PostgreSQL does too, but later and with a less helpful message.
+// checkNotRoot rejects root. PostgreSQL rejects root too, but later and with a less helpful message.
 func checkNotRoot() error {
 	if os.Geteuid() == 0 {
 		return errors.New("the keeper must not run as root, PostgreSQL refuses that: " +

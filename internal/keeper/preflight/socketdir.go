@@ -19,7 +19,7 @@ func (c *Config) makeSocketDirs() error {
 		c.SocketDirs = ""
 		return nil
 	case conf.DefaultSocketDir:
-		return nil // PostgreSQL is started without it if it is missing
+		return nil // if the default directory is missing, PostgreSQL is started without it
 	}
 
 	var dirs []string

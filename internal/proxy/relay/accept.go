@@ -18,8 +18,8 @@ const (
 	// minAcceptBackoff and maxAcceptBackoff bound the delay after an accept error such as EMFILE.
 	minAcceptBackoff = 5 * time.Millisecond
 	maxAcceptBackoff = time.Second
-	// maxRefusing bounds the refused clients that are still connected. Each needs a file descriptor, and for a
-	// cancel request one more for each server.
+	// maxRefusing bounds the refused clients that are still connected. Each such client needs a file descriptor, and a
+	// cancel request needs one more for each server.
 	maxRefusing = 24
 	// readOnlyStartupTimeout is how long a client of the read-only port may take to send its first packet.
 	readOnlyStartupTimeout = 10 * time.Second
@@ -40,7 +40,7 @@ const (
 // It retries after accept errors, because giving up would also end the existing sessions.
 func (r *Relay) Serve(ctx context.Context, l net.Listener) { r.serve(ctx, l, MasterPort) }
 
-// ServeReadOnly is Serve for clients that want a standby.
+// ServeReadOnly is like Serve, for clients that want a standby.
 func (r *Relay) ServeReadOnly(ctx context.Context, l net.Listener) { r.serve(ctx, l, ReadOnlyPort) }
 
 func (r *Relay) serve(ctx context.Context, l net.Listener, p Port) {
@@ -101,7 +101,7 @@ func (c *pendingClient) serve() {
 		_ = conn.SetKeepAliveConfig(c.relay.opts.KeepAlive) // if the client is gone, the first read fails too
 	}
 
-	// Only the first packet tells whether the client needs one standby or, to cancel a query, all.
+	// Only the first packet shows whether the client needs one standby or, to cancel a query, all.
 	if c.port == ReadOnlyPort && !c.awaitSessionRequest() {
 		return
 	}
@@ -114,7 +114,7 @@ func (c *pendingClient) serve() {
 	s.establish(c)
 }
 
-// releaseAdmission frees the client's slot, unless that has happened or its session has taken it over.
+// releaseAdmission frees the client's slot, unless the slot is free already or belongs to the session.
 func (c *pendingClient) releaseAdmission() {
 	if c.admitted.Swap(false) {
 		c.relay.access.Release(c.source)
@@ -122,7 +122,8 @@ func (c *pendingClient) releaseAdmission() {
 }
 
 // refuse sends the client the error for verdict, and closes its connection. It doesn't block.
-// Beyond maxRefusing, the oldest refused client of the source that has the most gets its error early.
+// Beyond maxRefusing, the oldest refused client of the source with the most such clients gets its error without waiting
+// for its startup packet.
 func (c *pendingClient) refuse(verdict AccessVerdict) {
 	r := c.relay
 	sqlstate, reason := pgwire.TooManyConnections, "too many clients (--max-connections, or the limit of open files)"

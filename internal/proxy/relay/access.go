@@ -36,7 +36,7 @@ type Counter struct {
 	bySource map[netip.Addr]int
 }
 
-// Add counts a connection, unless its source has limit already. A limit of 0 means none.
+// Add counts a connection, unless its source already has limit connections. A limit of 0 means no limit.
 func (c *Counter) Add(source netip.Addr, limit int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +71,7 @@ type AccessController struct {
 	bySource Counter
 }
 
-// NewAccessController returns a Controller without clients.
+// NewAccessController returns an AccessController without clients.
 func NewAccessController(p AccessPolicy) *AccessController {
 	return &AccessController{policy: p}
 }
@@ -86,7 +86,7 @@ func Source(conn net.Conn) netip.Addr {
 	return remote.AddrPort().Addr().Unmap().WithZone("")
 }
 
-// Admit decides on a new client. If it is Admitted, the caller must call Release when it has gone.
+// Admit decides on a new client. If the verdict is Admitted, the caller must call Release when the client has gone.
 func (c *AccessController) Admit(source netip.Addr) AccessVerdict {
 	p := c.policy
 	if !p.Allows(source) {

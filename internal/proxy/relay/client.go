@@ -19,23 +19,23 @@ const rejectTimeout = time.Second
 // pendingClient is a client until the server's first response to its startup packet.
 //
 // Before that response the client has no state on any server, so it can be connected to one server
-// after another. Each gets the same startup packet, and nothing else is ever sent twice. Packets are
+// after another. Each server gets the same startup packet, and nothing else is ever sent twice. Packets are
 // read ahead one at a time; whatever follows them stays in the socket.
 //
-// Only the client's goroutine uses it, except for the fields queue and admitted.
+// Only the client's goroutine uses a pendingClient, except for the fields queue and admitted.
 type pendingClient struct {
 	relay    *Relay
 	conn     net.Conn
 	port     Port
 	source   netip.Addr
-	admitted atomic.Bool // it has a slot of Relay.access
+	admitted atomic.Bool // the client has a slot of Relay.access
 	startup  *readAhead  // the current packet; nil if its read hasn't started
 
 	heldSince      time.Time
 	timerRestarted bool  // heldSince is the arrival of the first packet
 	queue          queue // guarded by Relay.mu
 	wasHeld        bool
-	hasSlot        bool // of Relay.connecting
+	hasSlot        bool // the client has a slot of Relay.connecting
 
 	// These belong to the current attempt.
 	server        net.Conn
@@ -77,13 +77,13 @@ func (c *pendingClient) wantsEncryption() bool {
 }
 
 // wantsNoSession reports whether the client is known to want something other than a session,
-// such as to cancel a query. That would be pointless on another master.
+// such as to cancel a query. Such a request would be pointless on another master.
 func (c *pendingClient) wantsNoSession() bool {
 	return c.startupReceived() && pgwire.ClassifyPacket(c.startup.data) == pgwire.UnknownPacket
 }
 
 // holdTimeLeft returns how much longer the client may be held.
-// The time that it took to send its first packet doesn't count.
+// The time that the client took to send its first packet doesn't count.
 func (c *pendingClient) holdTimeLeft() time.Duration {
 	if c.startupReceived() && !c.timerRestarted {
 		c.timerRestarted = true
@@ -105,7 +105,8 @@ func (c *pendingClient) disconnected() bool {
 // speak the protocol is only disconnected. A cancel request is delivered: a source whose connections are all
 // busy must still be able to cancel their queries.
 //
-// If ctx ends before the startup packet, the error is sent at once. Clients that ask for encryption don't show it then.
+// If ctx ends before the startup packet, the error is sent at once. A client that asks for encryption then doesn't
+// display the error.
 func (c *pendingClient) reject(ctx context.Context, sqlstate, reason string) {
 	defer c.conn.Close()
 	timer := time.AfterFunc(rejectTimeout, func() { _ = c.conn.Close() })

@@ -20,8 +20,9 @@ const (
 	quietTime = 10 * time.Millisecond
 	// lockWaitTime is how long a drain waits before it assumes that a request waits for a lock.
 	lockWaitTime = 30 * time.Millisecond
-	// A session that was last used more than dormantTime before a drain is spared for dormantLockWaitTime instead. It
-	// rarely has locks, and the exit of hundreds of backends would take the CPUs from the processes that fence.
+	// A session that was last used more than dormantTime before a drain is spared for dormantLockWaitTime instead. Such
+	// a session rarely has locks, and the exit of hundreds of backends would take the CPUs from the processes that
+	// fence.
 	dormantTime         = time.Second
 	dormantLockWaitTime = cluster.DrainTimeout / 2
 	// drainPollInterval is how often a drain inspects the sessions.
@@ -34,7 +35,7 @@ type drainStage int32
 const (
 	notDraining     drainStage = iota
 	holdingLogins              // new clients are held
-	holdingRequests            // so is the data of all clients
+	holdingRequests            // the data of all clients is held too
 )
 
 func (t *target) drainStage() drainStage { return drainStage(t.drain.Load()) }
@@ -67,7 +68,7 @@ func (t *turn) beginRequest(to *target) bool {
 	return !held
 }
 
-// deliverInTurn is deliver, but records the turn, and holds a request during a drain. A cancel
+// deliverInTurn is like deliver, but records the turn, and holds a request during a drain. A cancel
 // request passes, because it ends a query for which the drain waits.
 func (s *session) deliverInTurn(from side, data []byte, now mono.Time) (rest []byte) {
 	switch {
@@ -89,8 +90,8 @@ func (s *session) deliverInTurn(from side, data []byte, now mono.Time) (rest []b
 	return rest
 }
 
-// respondedBy reports whether the last request has a response, of which nothing has followed after at, and
-// which the client's host has acknowledged. The session must have been established.
+// respondedBy reports whether the server has responded to the last request, has sent nothing since the time at, and the
+// client's host has acknowledged the response. The session must have been established.
 func (s *session) respondedBy(at mono.Time) bool {
 	return mono.Time(s.turn.respondedAt.Load()) <= at && !s.sockets[clientSide].unacknowledged()
 }
@@ -147,7 +148,8 @@ func (r *Relay) awaitResponses(ctx context.Context, t *target, drained func()) {
 			return
 		}
 
-		// A request that waits for a lock, perhaps through another proxy, would get it at the fence and might commit.
+		// A request that waits for a lock, perhaps through another proxy, would get the lock at the fence and might
+		// commit.
 		if now.Sub(start) >= lockWaitTime {
 			resetIdle(sessions, start, now)
 		}
@@ -155,7 +157,8 @@ func (r *Relay) awaitResponses(ctx context.Context, t *target, drained func()) {
 	}
 }
 
-// resetIdle resets the sessions whose clients have their responses. A further request shows that.
+// resetIdle resets the sessions whose clients have their responses. A response counts as complete after lockWaitTime,
+// or when the client has sent its next request.
 func resetIdle(sessions []*session, start, now mono.Time) {
 	for _, s := range sessions {
 		if now.Sub(start) < dormantLockWaitTime && s.respondedBy(start.Add(-dormantTime)) {

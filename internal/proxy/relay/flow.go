@@ -27,11 +27,11 @@ const (
 // flow is one direction of an established session. One goroutine at a time uses it.
 type flow struct {
 	state   flowState
-	used    bool   // it has carried data
+	used    bool   // the flow has carried data
 	pending []byte // read but not written; only while writing or holding
 	readErr error  // follows pending; io.EOF at the end of the stream
 
-	terminated atomic.Bool // its last data was a Terminate message; the other direction reads this
+	terminated atomic.Bool // the last data was a Terminate message; the other direction reads this field
 }
 
 // transfer advances one direction by at most one read into buf and one write.
@@ -42,7 +42,7 @@ func (s *session) transfer(from side, buf []byte) {
 }
 
 // receive returns the pending data of a direction, or else reads into buf. It returns false if there is
-// neither data nor the end of the stream. Otherwise forward must follow.
+// neither data nor the end of the stream. Otherwise the caller must pass the data to forward.
 func (s *session) receive(from side, buf []byte) (data []byte, ok bool) {
 	f := &s.flows[from]
 	if f.state != reading {
@@ -56,8 +56,9 @@ func (s *session) receive(from side, buf []byte) (data []byte, ok bool) {
 // forward writes, holds or discards the result of receive, and retains no part of its buffer. All data of
 // established sessions passes through here, in event loops and in the simulator.
 //
-// The fence must have been read after the data (protocol.md P3). That rules out splice(2), and io.Copy,
-// which uses it.
+// The caller must have taken the Reading after it has read the data (protocol.md P3). If the process was frozen past
+// the end of its lease before the Reading, the data is not written. If the process freezes after the Reading, the data
+// had arrived while the lease was still valid. This order rules out splice(2), and io.Copy, which uses it.
 func (s *session) forward(from side, data []byte, at fence.Reading) {
 	f := &s.flows[from]
 	fresh := f.state == reading
@@ -135,7 +136,8 @@ func (s *session) copyBlocking(from side) {
 			renewed = nil
 			continue
 		}
-		// It waits only on a channel that it had before the check, so it misses no renewal.
+		// The goroutine waits only on a channel that it obtained before the last check of the fence, so it misses no
+		// renewal.
 		if renewed != nil {
 			<-renewed
 		}

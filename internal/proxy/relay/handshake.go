@@ -85,7 +85,7 @@ func (c *pendingClient) sendsFirst() bool {
 }
 
 // exchange sends the client's current packet and awaits the response. The client is detached
-// meanwhile, so that a fence spares it. It is attached again unless it is to be held.
+// meanwhile, so that a fence spares it. The client is attached again unless it is to be held.
 func (s *session) exchange(c *pendingClient) (outcome, string) {
 	if !s.detachClient() {
 		return clientGone, ""
@@ -144,7 +144,7 @@ func (s *session) reasonToHold(c *pendingClient) string {
 
 	server := s.target.server
 	// After a reset the server has not read the startup packet, so any number of retries is safe.
-	// After a FIN there is only one, because the packet may have crashed the backend.
+	// After a FIN there is only one retry, because the packet may have crashed the backend.
 	closedAgain := c.serverClosedOnce && errors.Is(c.response.err, io.EOF)
 	if len(c.response.data) == 0 && !closedAgain {
 		c.serverClosedOnce = true

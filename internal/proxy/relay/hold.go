@@ -11,20 +11,15 @@ import (
 	"stolon/internal/mono"
 )
 
-// Clients wait only while the route is known to be empty. proxyTimeout after its last renewal a proxy can't know the
-// route, so clients get SQLSTATE 57P03 instead of waiting. The proxy reads only the startup packet of a waiting client.
-// If a fence, a closed connection or 57P03 precedes the server's response, the client waits again and that packet is
-// resent. Nothing else is ever sent twice. Why: a statement could run twice.
-
 const (
 	// maxHeld bounds the held clients that have sent a startup packet. Each needs a file descriptor.
 	maxHeld          = 1000
 	maxHeldPerSource = 900
-	// maxSilent bounds those that haven't. Such connections are cheap to open, and must not
+	// maxSilent bounds the held clients that have sent nothing. Such connections are cheap to open, and must not
 	// displace real clients.
 	maxSilent = 1000
 	// maxConnecting bounds the previously held clients that await the master's first response at the
-	// same time. A master that has just started would reject most of a thousand.
+	// same time. A master that has just started would reject most of a thousand simultaneous clients.
 	maxConnecting = 16
 
 	// minRetryBackoff and maxRetryBackoff bound the delay between a held client's attempts.
@@ -52,13 +47,17 @@ const (
 	connected  outcome = iota
 	retryLater         // after a backoff
 	retryNow
-	clientGone // it has disconnected, or was fenced
+	clientGone // the client has disconnected, or was fenced
 )
 
 // connect connects the client to the master, or returns nil and the reason to give the client.
 //
 // While there is no master, or it is unreachable or rejects clients, a client that wants a session is held: for up to
 // HoldTimeout, and only until the deadline. Whatever it has sent after its startup packet stays in its socket.
+// After the deadline the proxy can't know whether there is a master, so clients get SQLSTATE 57P03 instead of waiting.
+//
+// If a fence, a closed connection or 57P03 precedes the server's first response, the client is held again, and its
+// startup packet is sent again later. Nothing else is ever sent twice, because a statement could then run twice.
 func (c *pendingClient) connect() (*session, string) {
 	defer c.dequeue()
 
@@ -138,7 +137,7 @@ func (r *Relay) awaitChange(changed <-chan struct{}, timeout time.Duration) bool
 	return false
 }
 
-// attemptInTurn is attempt, but a client that was held first waits for one of maxConnecting slots.
+// attemptInTurn is like attempt, but a client that was held first waits for one of maxConnecting slots.
 func (c *pendingClient) attemptInTurn(timeout time.Duration) (*session, outcome, string) {
 	if !c.wasHeld {
 		return c.attempt(timeout)
@@ -165,7 +164,7 @@ func (c *pendingClient) attemptInTurn(timeout time.Duration) (*session, outcome,
 }
 
 // releaseSlot lets the next held client connect, if this one has a slot. Call it before anything
-// that waits for the client, so that a slow one doesn't delay the others.
+// that waits for the client, so that a slow client doesn't delay the others.
 func (c *pendingClient) releaseSlot() {
 	if c.hasSlot {
 		c.hasSlot = false
@@ -173,7 +172,7 @@ func (c *pendingClient) releaseSlot() {
 	}
 }
 
-// attempt tries once to connect the client to a server. It may wait for data from either.
+// attempt tries once to connect the client to a server. It may wait for data from the client or the server.
 func (c *pendingClient) attempt(timeout time.Duration) (*session, outcome, string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -193,7 +192,7 @@ func (c *pendingClient) attempt(timeout time.Duration) (*session, outcome, strin
 
 	s.close()
 	if result == retryLater && s.target.role == standbyRole && !s.target.server.Healthy() {
-		return nil, retryNow, reason // with another one
+		return nil, retryNow, reason // the next attempt chooses another standby
 	}
 	return nil, result, reason
 }
@@ -208,7 +207,7 @@ func (c *pendingClient) dial(ctx context.Context, s *session, timeout time.Durat
 	c.response = nil
 	c.serverAccepts = server.KnownToAccept()
 	if c.wantsEncryption() && !c.serverAccepts && c.relay.opts.HoldTimeout > 0 {
-		// A rejection would be encrypted, so only a probe can find out.
+		// A rejection would be encrypted, so only a probe can show whether the server accepts clients.
 		if reason := server.CheckAccepting(timeout); reason != "" {
 			return reason
 		}

@@ -26,7 +26,7 @@ const (
 
 // loop is an event loop: one goroutine that transfers the data of many established sessions with one buffer.
 // Polling is level-triggered, and each socket gets one read in each round. The writes follow all
-// reads of the round, so that these share one reading of the clock, which is a system call.
+// reads of the round, so that the reads share one reading of the clock, which is a system call.
 type loop struct {
 	gate  *fence.Gate
 	epoll int
@@ -93,7 +93,7 @@ func (l *loop) close() {
 func (l *loop) wake() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_, _ = unix.Write(l.wakeup, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // if this fails, it is awake or closed
+	_, _ = unix.Write(l.wakeup, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // if this fails, the loop is awake or closed
 }
 
 // leastBusyLoop returns the loop with the fewest sessions, or nil if there is none.
@@ -143,7 +143,7 @@ func (l *loop) start(s *session) {
 			s.transfer(side(from), nil)
 		}
 		if f.state == holding {
-			f.state = writing // so that the loop gets an event, and finds out for itself
+			f.state = writing // the loop then gets an event, and checks the fence itself
 		}
 	}
 
@@ -199,7 +199,7 @@ func (l *loop) run(stop <-chan struct{}) {
 
 // wait waits for events, and returns their number, which may be 0.
 //
-// A busy loop waits without telling the runtime's scheduler, whose thread switches take more CPU time than a query's
+// A busy loop waits without involving the runtime's scheduler, whose thread switches take more CPU time than a query's
 // system calls. But the runtime's monitor thread polls at a high rate whenever a processor has just become active, so
 // for a short burst, such as a login, it is cheaper to park.
 func (l *loop) wait(events []unix.EpollEvent) int {
@@ -213,7 +213,7 @@ func (l *loop) wait(events []unix.EpollEvent) int {
 		return n
 	}
 
-	if l.polled != nil { // each event would wake another thread
+	if l.polled != nil { // in the runtime's poller, each event would wake another thread
 		_ = l.polled.Close()
 		l.polled = nil
 	}
@@ -251,8 +251,8 @@ func (l *loop) poll(events []unix.EpollEvent, timeout time.Duration) int {
 	return int(n)
 }
 
-// handle advances the directions that wait for the event. It may be that of an earlier socket with the
-// same number, which only costs a system call.
+// handle advances the directions that wait for the event. The event may belong to an earlier socket with the same
+// number, which only costs a system call.
 func (l *loop) handle(event unix.EpollEvent) {
 	l.mu.Lock()
 	socket := l.sockets[event.Fd]
@@ -317,7 +317,8 @@ func (l *loop) update(s *session) {
 	}
 }
 
-// updatePolling fails only if the kernel is out of memory.
+// updatePolling registers both sockets for the events that the flows wait for. It fails only if the kernel is out of
+// memory.
 func (s *session) updatePolling() error {
 	for _, end := range [...]side{clientSide, serverSide} {
 		var events uint32

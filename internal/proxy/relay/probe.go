@@ -61,8 +61,11 @@ func (s *Server) continueProbing() bool {
 	return s.probing
 }
 
-// probe sends the server a startup packet and records the response. It returns why clients
-// should be held, or "".
+// probe sends the server a startup packet and records the response. It returns why clients should be held, or "".
+//
+// Unlike the periodic probe of package proxy, this probe is sent only while the server is not known to accept clients,
+// and then many times a second, because clients wait for its result. It also serves standbys and masters of 0.17, which
+// can't be identified. Server.Dial identifies any other master (protocol.md P12).
 func (s *Server) probe(timeout time.Duration) (reason string) {
 	if s.isDone() {
 		return s.NotReachable()

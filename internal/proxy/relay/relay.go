@@ -7,7 +7,7 @@
 //	access.go     the limits by address and by number of connections
 //	client.go     a client before the server's first response, which has a goroutine
 //	target.go     choosing a server
-//	server.go     whether a server accepts clients; probe.go asks one that didn't
+//	server.go     whether a server accepts clients; probe.go tests a server that didn't
 //	hold.go       holding clients while there is no usable server
 //	handshake.go  the startup packet and the first response
 //	session.go    the states of a session
@@ -39,13 +39,13 @@ type Options struct {
 	KeepAlive         net.KeepAliveConfig // for client connections
 	// HoldTimeout is how long a client waits for a usable server. 0 disables holding.
 	HoldTimeout time.Duration
-	// Access applies to the clients of all ports together. Each needs two file descriptors.
+	// Access applies to the clients of all ports together. Each client needs two file descriptors.
 	Access AccessPolicy
 	// LogConnections logs each session with the source address that its server sees.
 	LogConnections bool
 	// FallBackToMaster sends the clients of the read-only port to the master while no standby is usable.
 	FallBackToMaster bool
-	// EventLoops is the number of event loops. A busy one keeps one of the runtime's GOMAXPROCS to itself.
+	// EventLoops is the number of event loops. A busy loop occupies one of the runtime's GOMAXPROCS.
 	// With 0, and for connections other than TCP sockets, each session has two goroutines instead.
 	EventLoops int
 
@@ -69,7 +69,7 @@ type Relay struct {
 	group      sync.WaitGroup       // every goroutine
 	closing    chan struct{}        // closed by Close
 	connecting chan struct{}        // a semaphore of maxConnecting slots
-	refusing   *netutil.ConnLimiter // of refusedConns
+	refusing   *netutil.ConnLimiter // limits the refusedConns
 	refusalLog *zap.Logger
 
 	changed broadcast // wakes held clients: a server or its health has changed
@@ -84,8 +84,8 @@ type Relay struct {
 	standbys    []*target
 	wanted      []Standby        // the argument of SetStandbys
 	held        int              // held clients that have sent a startup packet
-	heldSources Counter          // of those
-	silent      []*pendingClient // held clients that haven't, oldest first
+	heldSources Counter          // counts those clients by their source
+	silent      []*pendingClient // held clients that have sent nothing, oldest first
 }
 
 // New returns a Relay without a target.
@@ -155,7 +155,7 @@ func (r *Relay) Stats() Stats {
 // wait. At Disconnect all sessions are reset.
 type Deadlines = fence.Deadlines
 
-// Until returns deadlines that hold no data: both are t.
+// Until returns deadlines without a period in which data is held: both are t.
 func Until(t mono.Time) Deadlines { return Deadlines{Lease: t, Disconnect: t} }
 
 // Target returns the address of the master to which new clients are forwarded, or "".

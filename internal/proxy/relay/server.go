@@ -18,8 +18,8 @@ import (
 const (
 	// DialTimeout bounds one attempt to connect to a server.
 	DialTimeout = 5 * time.Second
-	// acceptingTTL is how long a response proves that the server accepts clients, if no session with
-	// it is open. No server restarts that quickly.
+	// acceptingTTL is how long a response proves that the server accepts clients, if the server has no open session. No
+	// server restarts that quickly.
 	acceptingTTL = 20 * time.Millisecond
 	// receivedResolution spares event loops from writing to the same memory for every packet.
 	receivedResolution = time.Millisecond
@@ -66,7 +66,7 @@ type Server struct {
 	lastDialed   atomic.Int64 // the mono.Time of the last successful dial; 0 for never
 	lastReceived atomic.Int64 // a mono.Time; 0 for never
 	lastAnswered atomic.Int64 // a mono.Time; 0 for never
-	sessions     atomic.Int64 // established ones, whose end would reveal that of the server
+	sessions     atomic.Int64 // the established sessions, whose end would reveal that of the server
 
 	mu sync.Mutex
 	// unavailable is the reason why all clients are held, or "".
@@ -79,12 +79,12 @@ type Server struct {
 	probed        bool // a probe got a response, and the server hasn't been down since
 	probeAdmitted bool
 
-	accepting   bool // it accepted a client, and nothing has contradicted that since
+	accepting   bool // the server accepted a client, and nothing has contradicted that since
 	acceptingAt mono.Time
-	unanswered  bool // it accepted a connection but didn't respond in time
+	unanswered  bool // the server accepted a connection but didn't respond in time
 
-	down bool      // it refused or rejected everybody, and hasn't been seen to accept since
-	upAt mono.Time // when it was first seen to accept after being down; 0 for never
+	down bool      // the server refused or rejected every client, and hasn't been seen to accept since
+	upAt mono.Time // when the server was first seen to accept after being down; 0 for never
 }
 
 // newServer returns a Server of which nothing is known.
@@ -105,7 +105,7 @@ type Fault string
 const (
 	NoFault     Fault = ""
 	Refused     Fault = "refused"     // the last conclusive dial was refused
-	Unanswered  Fault = "unanswered"  // it accepted a connection, and has not responded to a startup packet since
+	Unanswered  Fault = "unanswered"  // the server accepted a connection, and has not responded to a startup packet since
 	Unreachable Fault = "unreachable" // the last dial has failed for another reason, such as a timeout
 )
 
@@ -135,8 +135,9 @@ func (s *Server) Fault() Fault {
 	return NoFault
 }
 
-// LastAnswered returns when the latest data was sent to the server that was followed by data from it on the
-// same session, or 0 for never. It may be too early by a millisecond.
+// LastAnswered returns when the latest request was sent that the server has answered, or 0 for never. A request is any
+// data to the server, and its answer any later data from the server on the same session. The result may be too early by
+// a millisecond.
 func (s *Server) LastAnswered() mono.Time { return mono.Time(s.lastAnswered.Load()) }
 
 // Unavailable returns why the server is known to reject every client, or "".
@@ -232,7 +233,7 @@ func (s *Server) RecordReceived(askedAt, now mono.Time) {
 	advance(&s.lastReceived, now)
 	advance(&s.lastAnswered, askedAt)
 	if s.refuses.Load() {
-		s.opts.OnStatusChange() // it refuses connections, but is alive
+		s.opts.OnStatusChange() // the server refuses connections, but is alive
 	}
 }
 
@@ -250,7 +251,7 @@ func (s *Server) RecordClosed() {
 	s.accepting = false
 }
 
-// RecordSessionLost is RecordClosed for an established session. It also probes the server.
+// RecordSessionLost is like RecordClosed, for an established session. It also probes the server.
 func (s *Server) RecordSessionLost() {
 	s.RecordClosed()
 	s.startProbing()

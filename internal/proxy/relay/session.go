@@ -15,7 +15,7 @@ import (
 // Linux keeps such a socket for the same time.
 const halfCloseTimeout = time.Minute
 
-// state is the stage of a session. From each of them it can become closed.
+// state is the stage of a session. A session can be closed in any state.
 //
 //	dialing --> attached --> established --> clientFinished or serverFinished --> closed
 //	             |    ^
@@ -28,7 +28,8 @@ const (
 	dialing state = iota
 	// attached means that both sides are connected, and no packet awaits its response. A fence resets both.
 	attached
-	// awaitingResponse means that the server has a packet that another one may get again. A fence spares the client.
+	// awaitingResponse means that the server has a startup packet that may be sent again to another server. A fence
+	// spares the client.
 	awaitingResponse
 	// established means that data flows in both directions.
 	established
@@ -50,7 +51,7 @@ const (
 
 func (s side) other() side { return 1 - s }
 
-// session is a connection to a server, with the client that it is for. It is all that an idle client costs.
+// session is a connection to a server, with the client that it is for. An idle client needs no other memory.
 type session struct {
 	relay  *Relay
 	target *target
@@ -108,7 +109,7 @@ func (s *session) attach(client, server net.Conn) bool {
 	return true
 }
 
-// detachClient protects the client from a fence. It returns false if one has closed it already.
+// detachClient protects the client from a fence. It returns false if a fence has closed the session already.
 func (s *session) detachClient() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -153,7 +154,8 @@ func (s *session) establish(c *pendingClient) {
 	s.copyBlocking(serverSide)
 }
 
-// finish records that a side has closed its connection, and that the other one has been told.
+// finish records that a side has closed its connection, and that the end of the stream has been passed to the other
+// side.
 func (s *session) finish(from side) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,8 +171,8 @@ func (s *session) finish(from side) {
 	case s.flows[clientSide].used:
 		s.state = clientFinished
 	default:
-		// It expects no response. That is common in a connection storm, when the server may be
-		// too busy to accept and close the connection for minutes.
+		// The client has sent nothing, and expects no response. That is common in a connection storm, when the server
+		// may be too busy to accept and close the connection for minutes.
 		s.closeLocked(socket.close)
 	}
 }

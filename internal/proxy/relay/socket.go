@@ -58,7 +58,7 @@ func (c connSocket) reset() {
 	c.close()
 }
 
-// control calls f with the file descriptor of a TCP connection. It fails if this process has closed that, and
+// control calls f with the file descriptor of a TCP connection. It fails if this process has closed the connection, and
 // with errors.ErrUnsupported for another kind of connection.
 func control(conn net.Conn, f func(fd int)) error {
 	tcp, ok := conn.(*net.TCPConn)
@@ -153,7 +153,7 @@ func (l *loopSocket) close() {
 
 	if !l.closed {
 		l.closed = true
-		_ = unix.Close(int(l.fd)) // this also removes it from the epoll instance
+		_ = unix.Close(int(l.fd)) // this also removes the socket from the epoll instance
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"stolon/internal/proxy/fence"
 )
 
-// standbyDialTimeout bounds a client's attempt to connect to one standby. It covers one retransmission.
+// standbyDialTimeout bounds a client's attempt to connect to one standby. It allows for one retransmission of the SYN.
 const standbyDialTimeout = 1500 * time.Millisecond
 
 // target is a server to which clients are forwarded, until its route is fenced.
@@ -39,7 +39,7 @@ type Preference int
 const (
 	Local  Preference = iota
 	Remote            // while no Local one is healthy
-	Never             // it only keeps its sessions
+	Never             // the standby only keeps its sessions
 )
 
 func (r *Relay) newTarget(route *fence.Route, role serverRole) *target {
@@ -191,7 +191,7 @@ func (r *Relay) targetsOf(p Port) (targets []*target) {
 }
 
 // deliverCancelRequest sends the packet, and waits until the server has acted on it and closed the
-// connection. Clients rely on that, so as not to cancel their next query.
+// connection. Clients wait for that before their next query, which the request could otherwise cancel.
 func (t *target) deliverCancelRequest(ctx context.Context, packet []byte) {
 	ctx, cancel := context.WithTimeout(ctx, cancelTimeout)
 	defer cancel()

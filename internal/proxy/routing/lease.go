@@ -21,18 +21,18 @@ const (
 	minInterval = 10 * time.Millisecond
 )
 
-// routeState is how far the proxy has come with the master of the applied terms.
+// routeState says whether a check has enabled the route of the applied terms.
 type routeState int
 
 const (
-	// unconfirmed means that no check has enabled the route. Grants can't (protocol.md C6).
+	// unconfirmed means that no check has enabled the route. Grants can't enable a route (protocol.md C6).
 	unconfirmed routeState = iota
-	// confirmed means that a check has enabled it, so that grants renew the lease too. It lasts until
+	// confirmed means that a check has enabled the route, so that grants renew the lease too. This state lasts until
 	// the master or its address changes, even if the proxy is removed from enabledProxies.
 	confirmed
 )
 
-// Lease is a proxy's permission to forward clients. Create one with New.
+// Lease is a proxy's permission to forward clients. Create one with NewLease.
 type Lease struct {
 	proxyUID string
 	terms    Terms
@@ -52,7 +52,7 @@ type Lease struct {
 
 	shortUntil mono.Time // fallbackDelay after the last request that all keepers granted
 	lastAnswer mono.Time // when the request that withheld describes was sent
-	withheld   []string  // the keepers that didn't grant it
+	withheld   []string  // the keepers that didn't grant that request
 }
 
 // NewLease returns the lease of a proxy that has not read the store.
@@ -64,8 +64,8 @@ func NewLease(proxyUID string) *Lease {
 // Terms returns the applied terms.
 func (l *Lease) Terms() Terms { return l.terms }
 
-// Apply replaces the terms. It never extends the lease. Another generation or master ends it and begins
-// a new epoch, so the caller must enforce the Permission before it publishes that (L3, L5).
+// Apply replaces the terms. It never extends the lease. Another generation or master ends the lease and begins a new
+// epoch, so the caller must enforce the Permission before it publishes that epoch (L3, L5).
 func (l *Lease) Apply(t Terms) {
 	sameMaster := t.SameMaster(l.terms)
 	if !sameMaster {
@@ -93,7 +93,7 @@ func (l *Lease) Suspend() { l.suspended = true }
 type Permission struct {
 	// Forward is false if clients can only wait for a master.
 	Forward bool
-	// Expiry is when the data of clients is held. Disconnect is when they are disconnected, and the
+	// From Expiry on, the data of clients is held. At Disconnect the clients are disconnected, and the
 	// proxy stops being ready (L1).
 	Expiry     mono.Time
 	Disconnect mono.Time
@@ -113,10 +113,10 @@ type Check struct {
 	Mode  cluster.LeaseMode
 	// Withheld has the keepers that don't grant the lease.
 	Withheld []string
-	// Length is that of the lease that the check gives. It is at most Timeout.
+	// Length is the length of the lease that the check gives. It is at most Timeout.
 	Length time.Duration
-	// Timeout is proxyTimeout. After a change it is the longer of the two, so that no sentinel assumes a
-	// shorter one than the proxy applies (P1).
+	// Timeout is proxyTimeout. After a change it is the longer of the old and the new value, so that no sentinel
+	// assumes a shorter timeout than the proxy applies (P1).
 	Timeout time.Duration
 }
 
@@ -148,7 +148,7 @@ func (l *Lease) modeAt(now mono.Time) cluster.LeaseMode {
 }
 
 // BeginCheck shortens the lease to what c gives. The caller must enforce the Permission before it sends
-// the write, which the sentinel relies on even if its response is lost (L1).
+// the write, because the sentinel relies on the published length even if the response to that write is lost (L1).
 func (l *Lease) BeginCheck(c Check, sent mono.Time) {
 	l.expiry = min(l.expiry, sent.Add(c.Length))
 	l.disconnect = min(l.disconnect, sent.Add(c.Timeout))
@@ -186,7 +186,7 @@ func (l *Lease) renew(expiry, disconnect mono.Time) {
 // Timeout returns the proxyTimeout in force.
 func (l *Lease) Timeout() time.Duration { return l.timeout }
 
-// NextCheck returns when a check is due if the last one began at last: after proxyCheckInterval, or
+// NextCheck returns when a check is due if the previous check began at the time last: after proxyCheckInterval, or
 // earlier if the mode has changed or grants don't renew a short lease.
 func (l *Lease) NextCheck(last, now mono.Time) mono.Time {
 	regular := last.Add(max(l.interval, minInterval))

@@ -1,8 +1,8 @@
 // Package routing decides where a proxy forwards clients (Decide), and until when (Lease, protocol.md L1 to L3).
 // It is pure, and tests/model checks the rules of the lease.
 //
-// Either a check of the store or the grants of all keepers renew the lease. Each has a beginning and a
-// completion, because the time counts from when it was sent.
+// Start with Lease. Either a check of the store or the grants of all keepers renew it. Each renewal has a method for
+// its beginning and one for its completion, because the lease counts from when the request was sent.
 package routing
 
 import (
@@ -25,7 +25,7 @@ const (
 // Route is the master according to the cluster data, and whether this proxy may forward clients to it.
 // A connection never outlives its route.
 type Route struct {
-	DB      string // its UID; "" if there is no master
+	DB      string // the master's UID; "" if there is no master
 	Address string // host:port as advertised, not resolved; "" if the DB is unknown
 	Enabled bool   // clients are forwarded; implies an Address
 }
@@ -34,7 +34,7 @@ type Route struct {
 type DataState int
 
 const (
-	// DataUnusable means that it can't be decoded or is invalid. Checks fail.
+	// DataUnusable means that the data can't be decoded or is invalid. Checks fail.
 	DataUnusable DataState = iota
 	// DataAbsent means that the cluster doesn't exist yet. Checks succeed, but publish nothing.
 	DataAbsent
@@ -54,8 +54,8 @@ type Decision struct {
 	Reason string
 }
 
-// PublishedTimeout returns the ProxyTimeout to publish while current is in force. It is the longer of
-// the two, so that no sentinel assumes a shorter timeout than the proxy applies.
+// PublishedTimeout returns the ProxyTimeout to publish while the timeout current is in force. That is the longer of
+// current and the decision's Timeout, so that no sentinel assumes a shorter timeout than the proxy applies.
 func (d Decision) PublishedTimeout(current time.Duration) time.Duration {
 	return max(current, d.Timeout)
 }

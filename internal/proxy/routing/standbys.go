@@ -15,17 +15,17 @@ type Standby struct {
 	Address string // host:port as advertised
 	Zone    string
 	Lag     uint64 // bytes of the master's WAL that it has not replayed
-	// Streaming means that it may get new clients. One that isn't keeps its sessions, so that they outlast
-	// a change of master or a bulk load.
+	// Streaming means that the standby may get new clients. A standby that isn't streaming keeps its sessions, so that
+	// the sessions outlast a change of master or a bulk load.
 	Streaming bool
-	// UnusableSince is since when it has lagged too much or not been reported as healthy, and FirstReport the InfoUID
-	// of its keeper at that time. Both are zero otherwise.
+	// UnusableSince is the time since which the standby has lagged too much or not been reported as healthy, and
+	// FirstReport the InfoUID of its keeper at that time. Both are zero otherwise.
 	UnusableSince mono.Time
 	FirstReport   string
 }
 
-// Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. One of the
-// previous result stays until a later report shows that it has been unusable for failInterval, or the sentinel says
+// Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. A standby of
+// the previous result stays until a later report shows that it has been unusable for failInterval, or the sentinel says
 // that it has failed. cd may be nil. keepers are the keepers' infos by UID.
 func Standbys(
 	cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, maxLag uint64, previous []Standby, now mono.Time,

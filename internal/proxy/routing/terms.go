@@ -6,7 +6,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-// maxShortenedTimeout is the default of proxyTimeout. An operator who sets a longer one has asked for
+// maxShortenedTimeout is the default of proxyTimeout. An operator who sets a longer timeout has asked for
 // a longer lease.
 const maxShortenedTimeout = 15 * time.Second
 
@@ -16,8 +16,8 @@ type Terms struct {
 	ClusterUID string
 	// MasterPeer is the peer port of the routed DB's keeper. It is zero for a keeper of 0.17.
 	MasterPeer cluster.Peer
-	// Grantors are the keepers that have a DB, in the order of their DBs' UIDs. It is empty if they
-	// can't renew the lease.
+	// Grantors are the keepers that have a DB, in the order of their DBs' UIDs. The list is empty if grants can't renew
+	// the lease.
 	Grantors []Grantor
 	// Mode is cluster.LeaseShort if the cluster data allows a short lease, and otherwise the reason.
 	Mode cluster.LeaseMode
@@ -32,7 +32,7 @@ type Grantor struct {
 	Peer   cluster.Peer
 }
 
-// TermsOf returns the terms for a proxy. The arguments are those of routing.Decide.
+// TermsOf returns the terms for a proxy. The arguments are those of Decide.
 func TermsOf(cd *cluster.ClusterData, unusable error, proxyUID string) Terms {
 	t := Terms{Decision: Decide(cd, unusable, proxyUID), Mode: cluster.LeaseGrantsOff}
 	if t.Data != DataValid {

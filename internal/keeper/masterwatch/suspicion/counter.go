@@ -11,7 +11,7 @@ import (
 // A CallKind is an operation on the keeper's own suspicion.
 type CallKind int
 
-// The operations, each with the method of Counter that takes its result. Any of them can end in Failed.
+// The operations, each with the method of Counter that records its success. Counter.Failed records any failure.
 const (
 	NoCall   CallKind = iota
 	Advance           // Advanced
@@ -30,8 +30,8 @@ type Call struct {
 // A Counter counts a keeper's suspicions up to cluster.ConfirmedCount (protocol.md D2). It makes one Call at a
 // time. The zero value is ready for use.
 type Counter struct {
-	loss Loss // that the last Call was about
-	call Call // in progress
+	loss Loss // the Loss that the last Call was about
+	call Call // the Call in progress
 	// stored reports that the store may have a record of this keeper.
 	stored  bool
 	retryAt mono.Time
@@ -43,15 +43,15 @@ type Counter struct {
 type progress struct {
 	count      int
 	revision   int64
-	generation int64 // of the master in the last write
+	generation int64 // the master's generation in the last write
 	// uncertain reports that the record must be read, because a write has failed.
 	uncertain bool
 	// refuted is the cause that the Loss had when it was last refuted; "" if it has not been.
 	refuted cluster.SuspicionCause
 
-	startedAt mono.Time     // of the first attempt to write since the last deletion
-	triedAt   mono.Time     // of the first attempt to write the next count; zero if there was none
-	writeTime time.Duration // of the last count, including failed attempts
+	startedAt mono.Time     // the first attempt to write since the last deletion
+	triedAt   mono.Time     // the first attempt to write the next count; zero if there was none
+	writeTime time.Duration // how long the last count took to write, including failed attempts
 	gapFrom   mono.Time     // when the first probe after that write was sent; zero if none was
 }
 
@@ -106,7 +106,7 @@ func (c *Counter) plan(generation int64, t Timing) (Call, mono.Time) {
 	case c.gapFrom.IsZero():
 		return Call{}, Never
 	case c.count == cluster.ConfirmedCount:
-		return Call{Kind: Read}, c.gapFrom.Add(t.gap(cluster.CauseSilent)) // it may be refuted late
+		return Call{Kind: Read}, c.gapFrom.Add(t.gap(cluster.CauseSilent)) // it may still be refuted
 	case next.Count == cluster.ConfirmedCount && c.loss.Cause == cluster.CauseSilent:
 		// Silence is confirmed no earlier than silenceTimeout after the first write. The master can then refute after a
 		// shorter pause, even if a link has broken meanwhile, or the round trip has grown and no answer has shown that.
@@ -121,13 +121,14 @@ func (c *Counter) roundTrip(t Timing) time.Duration { return min(c.loss.RoundTri
 
 // gap returns how long the current count must stand.
 func (c *Counter) gap(t Timing) time.Duration {
-	// After a refutation the Loss says little about the master, unless its keeper has exited since.
+	// After a refutation the Loss says little about the master, unless the master's keeper has exited since.
 	exitedSince := c.loss.Cause == cluster.CauseExited && c.refuted != cluster.CauseExited
 	if c.refuted != "" && !exitedSince {
 		return t.slowGap()
 	}
 
-	// A store that was slow or down for this keeper may still be so for those who would refute it.
+	// A store that was slow or down for this keeper may still be slow or down for the processes that would refute the
+	// suspicion.
 	return max(t.gap(c.loss.Cause), min(c.writeTime/2, 2*t.slowGap())) + c.roundTrip(t)
 }
 
@@ -167,7 +168,8 @@ func (c *Counter) Deleted() { c.startedAt = 0 }
 // Withdrawn records that a Withdraw has succeeded.
 func (c *Counter) Withdrawn() { c.call, c.stored = Call{}, false }
 
-// Failed records that the Call has failed. conflict reports that the store has answered.
+// Failed records that the Call has failed. conflict reports that the store has answered, so that the next Call need not
+// be delayed.
 func (c *Counter) Failed(now mono.Time, conflict bool) {
 	// The first write is unconditional, and is simply repeated.
 	c.uncertain = c.uncertain || (c.call.Kind == Advance && c.count > 0)

@@ -10,7 +10,7 @@ import (
 )
 
 // The delay before a login doubles from minLoginDelay to maxLoginDelay while logins fail, because the server logs each
-// failure. Even the first one waits, so that it doesn't reach a server that is shutting down or being promoted.
+// failure. Even the first login is delayed, so that it doesn't reach a server that is shutting down or being promoted.
 const (
 	minLoginDelay = time.Second
 	maxLoginDelay = time.Minute
@@ -57,15 +57,15 @@ type Loss struct {
 // ready for use.
 type Evidence struct {
 	lostSince mono.Time
-	// unaccepted is for how long probes have been sent since one was last accepted or answered. It is counted in
-	// intervals between probes, so a pause of this process adds nothing.
+	// unaccepted is the time for which probes have been sent since one was last accepted or answered. That time is
+	// counted in intervals between probes, so a pause of this process adds nothing.
 	unaccepted time.Duration
 
 	heardAt   mono.Time // when the latest answered probe was sent
 	roundTrip time.Duration
 	// closed reports that the session has ended or a connection was refused, and none was accepted since.
 	closed bool
-	// refused is like closed, but the end of a session doesn't count, because a partition can cause that.
+	// refused is like closed, but the end of a session doesn't count, because a partition can end a session too.
 	refused bool
 	// foreign reports that the last login has reached another server.
 	foreign bool
@@ -122,17 +122,18 @@ func (e *Evidence) NextProbes(now mono.Time, t Timing) (Probes, mono.Time) {
 	return p, now.Add(interval)
 }
 
-// Loss returns the current Loss. A probe that is still on its way begins one.
+// Loss returns the current Loss. A Loss begins as soon as a probe is sent, and ends with its answer.
 func (e *Evidence) Loss() Loss {
-	// A host that refuses new connections but keeps the replication connection has a firewall, and a master.
+	// If the host refuses new connections but keeps the replication connection, a firewall is the cause, and the master
+	// is alive.
 	if e.lostSince.IsZero() || (e.closed && e.standby.Streaming) {
 		return Loss{}
 	}
 	return Loss{Since: e.lostSince, Cause: e.cause(), RoundTrip: e.roundTrip}
 }
 
-// cause returns CauseSilent unless the master has crashed by all appearances. In particular, a keeper that is still
-// connected restarts its PostgreSQL, and a master that has never answered may be starting.
+// cause returns CauseSilent unless all evidence indicates that the master has crashed. In particular, a keeper that is
+// still connected restarts its PostgreSQL, and a master that has never answered may be starting.
 func (e *Evidence) cause() cluster.SuspicionCause {
 	switch {
 	case !e.closed:
@@ -182,7 +183,7 @@ func (e *Evidence) PingAnswered(now mono.Time) {
 	e.answered(e.pingedAt)
 }
 
-// SessionEnded records that a Ping has failed. closed is false if it has timed out.
+// SessionEnded records that a Ping has failed. closed is false if the ping has timed out.
 func (e *Evidence) SessionEnded(closed bool) {
 	e.session, e.urgent = noSession, true
 	e.closed = e.closed || closed
@@ -202,8 +203,8 @@ func (e *Evidence) Refused() {
 	e.loginAt, e.loginFailures = 0, 0
 }
 
-// ConnectAnswered records that PostgreSQL has responded to a Connect. It does so also while it starts up, has too many
-// clients or rejects logins.
+// ConnectAnswered records that PostgreSQL has responded to a Connect. PostgreSQL responds even while it starts up, has
+// too many clients or rejects logins.
 func (e *Evidence) ConnectAnswered(sentAt, now mono.Time) {
 	if e.session == noSession && e.loginAt.IsZero() {
 		backoff := mono.Backoff{Min: minLoginDelay, Max: maxLoginDelay}

@@ -20,7 +20,7 @@ type observation struct {
 	deleting bool
 }
 
-// Knowledge is what a keeper can hold against a suspicion.
+// Knowledge is the evidence by which a keeper refutes suspicions.
 type Knowledge struct {
 	KeeperUID string
 	Data      *cluster.ClusterData // nil if there is none
@@ -38,7 +38,7 @@ type Refuter struct {
 // A Deletion has the revisions of the suspicions to delete, by the UID of their writer.
 type Deletion map[string]int64
 
-// Observe records all stored suspicions, and reports whether there is a new one.
+// Observe records all stored suspicions, and reports whether a suspicion is new or has changed.
 func (r *Refuter) Observe(now mono.Time, records map[string]Record) (added bool) {
 	seen := map[string]observation{}
 	for uid, record := range records {
@@ -59,7 +59,8 @@ func (r *Refuter) Observe(now mono.Time, records map[string]Record) (added bool)
 }
 
 // Next returns the Deletion to make now, if any, and when to call it again. Finish must follow each Deletion.
-// Deletions may overlap: in a slow store, a suspicion could be confirmed while its refutation waits for another one.
+// Deletions may overlap: in a slow store, a suspicion could be confirmed while its refutation waits for an earlier
+// Deletion.
 func (r *Refuter) Next(now mono.Time, k Knowledge) (Deletion, mono.Time) {
 	if k.Data == nil {
 		return Deletion{}, Never

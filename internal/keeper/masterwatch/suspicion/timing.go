@@ -63,7 +63,7 @@ func (t Timing) gap(cause cluster.SuspicionCause) time.Duration {
 	}
 }
 
-// slowGap is the gap of a keeper that has been refuted.
+// slowGap is the gap of a keeper whose suspicion has been refuted.
 func (t Timing) slowGap() time.Duration { return max(t.Silence, t.FailInterval) / 4 }
 
 // Lasting is the duration after which a Loss is no longer attributed to a restart or a short outage.
