@@ -3,9 +3,9 @@
 //
 //	go run ./tests/bench/idle -for 60s
 //
-// Requests and bytes are etcd's own counts. Connections are the sessions that
-// the three PostgreSQL have begun, forks those of the whole machine
-// (/proc/stat), so run it alone; PostgreSQL forks for each session and its own
+// Requests and bytes are etcd's own counts. Connections are those that the
+// three instances have logged, including the probes that never log in. Forks are those of the whole machine
+// (/proc/stat), so run it alone; PostgreSQL forks for each connection and its own
 // background work too. A daemon's CPU time is without its children. With
 // STOLON_TEST_STORE_BACKEND=kubernetes it counts the writes of the ConfigMap and their size instead.
 //
@@ -36,8 +36,9 @@ func main() {
 }
 
 func measure(t *harness.Script) {
+	parameters := harness.Parameters(map[string]string{"log_connections": "on"})
 	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Flags: []string{"--store-timeout=5s"},
-		Spec: harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}})
+		Spec: harness.Spec{"initMode": "new", "pgParameters": parameters}})
 	c.AwaitData(time.Minute, "two proxies are enabled", func(cd *cluster.ClusterData) bool {
 		return len(cd.Proxy.Spec.EnabledProxies) == 2
 	})
@@ -57,9 +58,7 @@ func measure(t *harness.Script) {
 	fmt.Printf("%-30s %9.2f/s\n", "writes", at.Writes()/seconds)
 	fmt.Printf("%-30s %9.0f/s\n", "bytes to the store", at.Read/seconds)
 	fmt.Printf("%-30s %9.0f/s\n", "bytes from the store", at.Written/seconds)
-	// Subtract the session that the measurement itself opens on each instance.
-	connections := after.connections - before.connections - float64(len(c.Keepers))
-	fmt.Printf("%-30s %9.2f/s\n", "connections to PostgreSQL", connections/seconds)
+	fmt.Printf("%-30s %9.2f/s\n", "connections to PostgreSQL", (after.connections-before.connections)/seconds)
 	fmt.Printf("%-30s %9.2f/s\n", "forks on the machine", (after.forks-before.forks)/seconds)
 	for _, name := range cluster.SortedKeys(after.cpu) {
 		fmt.Printf("%-30s %9.2f %% of a core\n", "CPU of "+name, 100*(after.cpu[name]-before.cpu[name]).Seconds()/seconds)
@@ -95,7 +94,7 @@ type counts struct {
 	cpu                map[string]time.Duration // by the name of the daemon
 }
 
-// count reads every counter. Reading costs one session of each PostgreSQL.
+// count reads every counter.
 func count(t *harness.Script, c *harness.Cluster) counts {
 	t.Helper()
 	got := counts{cpu: map[string]time.Duration{}}
@@ -104,7 +103,7 @@ func count(t *harness.Script, c *harness.Cluster) counts {
 		t.Fatal(err)
 	}
 	for _, k := range c.Keepers {
-		got.connections += number(t, k.SQL().Query("select sum(sessions) from pg_stat_database"))
+		got.connections += float64(strings.Count(k.Log(), "connection received:"))
 		got.cpu[k.Name] = harness.CPUTime(t, k.PID())
 	}
 	for _, s := range c.Sentinels {
