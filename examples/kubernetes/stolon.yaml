@@ -63,11 +63,39 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: "stolon"
+  name: stolon-keeper
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
     stolon-cluster: "stolon"
+    app.kubernetes.io/component: keeper
+    component: stolon-keeper
+
+---
+# Source: stolon/templates/rbac.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: stolon-sentinel
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+    app.kubernetes.io/component: sentinel
+    component: stolon-sentinel
+
+---
+# Source: stolon/templates/rbac.yaml
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: stolon-proxy
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+    app.kubernetes.io/component: proxy
+    component: stolon-proxy
 
 ---
 # Source: stolon/templates/setup.yaml
@@ -105,7 +133,7 @@ data:
       "synchronousReplication": true,
       "usePgrewind": true
     }
-  revision: "41676fb"
+  revision: "f236638"
   init.sql: ""
 
 ---
@@ -298,12 +326,16 @@ data:
     PGPASSWORD=$(</etc/stolon/passwords/superuser) # it may have changed since the pod started
     export PGPASSWORD
     [[ $(PGCONNECT_TIMEOUT=2 psql --no-psqlrc --no-password -Atc 'select pg_is_in_recovery()') == f ]] || exit 0
-    # Kubernetes updates the pods in descending order.
-    ordinal=$(api GET api/v1 "pods?labelSelector=component=stolon-keeper,stolon-cluster=$STOLON_CLUSTER_NAME" --fail --max-time 2 | jq -e '
+    # pods prints this pod and those with higher ordinals, which Kubernetes updates first. The Role allows no list.
+    pods() {
+      local n=${POD_NAME##*-}
+      while api GET api/v1 "pods/${POD_NAME%-*}-$n" --fail --max-time 2 2>/dev/null; do n=$((n + 1)); done
+    }
+    ordinal=$(pods | jq --slurp -e '
       def ordinal: .metadata.name | split("-") | last | tonumber;
       def revision: .metadata.labels["controller-revision-hash"];
-      (.items[] | select(.metadata.name == env.POD_NAME)) as $self
-      | [.items[] | select(ordinal > ($self | ordinal) and revision != ($self | revision) and .metadata.deletionTimestamp == null)
+      .[0] as $self
+      | [.[1:][] | select(revision != ($self | revision) and .metadata.deletionTimestamp == null)
         | select(any(.status.conditions[]?; .type == "Ready" and .status == "True")) | ordinal] | max') || exit 0
     timeout 25 stolonctl switchover --yes --timeout 10s --to "keeper$ordinal" &>/proc/1/fd/2 || true
   sentinel.sh: |
@@ -466,24 +498,66 @@ data:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: "stolon"
+  name: stolon-keeper
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
     stolon-cluster: "stolon"
+    app.kubernetes.io/component: keeper
+    component: stolon-keeper
 rules:
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [stolon-cluster-stolon]
     verbs: [get, watch, patch]
-  # Kubernetes can't restrict "create" to a name.
+  # For label-role.sh and pre-stop.sh.
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames:
+      - stolon-keeper-0
+      - stolon-keeper-1
+      - stolon-keeper-2
+    verbs: [get, patch]
+
+---
+# Source: stolon/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: stolon-sentinel
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+    app.kubernetes.io/component: sentinel
+    component: stolon-sentinel
+rules:
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [stolon-cluster-stolon]
+    verbs: [get, watch, patch]
+  # Kubernetes can't restrict "create" to a name, so the other daemons wait until a sentinel has created the ConfigMap.
   - apiGroups: [""]
     resources: [configmaps, events]
     verbs: [create]
-  # Each daemon annotates its own pod. A Role can't name the pods of a Deployment.
+
+---
+# Source: stolon/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: stolon-proxy
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+    app.kubernetes.io/component: proxy
+    component: stolon-proxy
+rules:
   - apiGroups: [""]
-    resources: [pods]
-    verbs: [get, list, patch]
+    resources: [configmaps]
+    resourceNames: [stolon-cluster-stolon]
+    verbs: [get, watch, patch]
 
 ---
 # Source: stolon/templates/setup.yaml
@@ -498,6 +572,10 @@ metadata:
 rules:
   - apiGroups: [""]
     resources: [configmaps]
+    resourceNames: [stolon-cluster-stolon]
+    verbs: [get, patch]
+  - apiGroups: [""]
+    resources: [configmaps]
     resourceNames: [stolon-cluster-spec]
     verbs: [get, patch]
   - apiGroups: [apps]
@@ -506,7 +584,7 @@ rules:
     verbs: [get]
   - apiGroups: [batch]
     resources: [jobs]
-    resourceNames: [stolon-setup-41676fb]
+    resourceNames: [stolon-setup-f236638]
     verbs: [patch]
 
 ---
@@ -514,15 +592,48 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: "stolon"
+  name: stolon-keeper
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
     stolon-cluster: "stolon"
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "stolon"}
+    app.kubernetes.io/component: keeper
+    component: stolon-keeper
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stolon-keeper}
 subjects:
-  - {kind: ServiceAccount, name: "stolon"}
-  - {kind: ServiceAccount, name: stolon-setup}
+  - {kind: ServiceAccount, name: stolon-keeper}
+
+---
+# Source: stolon/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: stolon-sentinel
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+    app.kubernetes.io/component: sentinel
+    component: stolon-sentinel
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stolon-sentinel}
+subjects:
+  - {kind: ServiceAccount, name: stolon-sentinel}
+
+---
+# Source: stolon/templates/rbac.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: stolon-proxy
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+    app.kubernetes.io/component: proxy
+    component: stolon-proxy
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: stolon-proxy}
+subjects:
+  - {kind: ServiceAccount, name: stolon-proxy}
 
 ---
 # Source: stolon/templates/setup.yaml
@@ -610,7 +721,7 @@ spec:
         app.kubernetes.io/component: proxy
         component: stolon-proxy
     spec:
-      serviceAccountName: "stolon"
+      serviceAccountName: stolon-proxy
       automountServiceAccountToken: true
       enableServiceLinks: false
       securityContext:
@@ -692,6 +803,8 @@ spec:
             - {name: STOLON_STORE_BACKEND, value: kubernetes}
             - {name: STPROXY_KUBE_RESOURCE_KIND, value: configmap}
             - {name: STOLONCTL_KUBE_RESOURCE_KIND, value: configmap}
+            - {name: STPROXY_KUBE_NO_POD_ANNOTATIONS, value: "true"}
+            - {name: STOLONCTL_KUBE_NO_POD_ANNOTATIONS, value: "true"}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
@@ -732,7 +845,7 @@ spec:
         app.kubernetes.io/component: sentinel
         component: stolon-sentinel
     spec:
-      serviceAccountName: "stolon"
+      serviceAccountName: stolon-sentinel
       automountServiceAccountToken: true
       enableServiceLinks: false
       securityContext:
@@ -812,6 +925,8 @@ spec:
             - {name: STOLON_STORE_BACKEND, value: kubernetes}
             - {name: STSENTINEL_KUBE_RESOURCE_KIND, value: configmap}
             - {name: STOLONCTL_KUBE_RESOURCE_KIND, value: configmap}
+            - {name: STSENTINEL_KUBE_NO_POD_ANNOTATIONS, value: "true"}
+            - {name: STOLONCTL_KUBE_NO_POD_ANNOTATIONS, value: "true"}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
@@ -856,7 +971,7 @@ spec:
         app.kubernetes.io/component: keeper
         component: stolon-keeper
     spec:
-      serviceAccountName: "stolon"
+      serviceAccountName: stolon-keeper
       automountServiceAccountToken: true
       enableServiceLinks: false
       securityContext:
@@ -940,6 +1055,8 @@ spec:
             - {name: STOLON_STORE_BACKEND, value: kubernetes}
             - {name: STKEEPER_KUBE_RESOURCE_KIND, value: configmap}
             - {name: STOLONCTL_KUBE_RESOURCE_KIND, value: configmap}
+            - {name: STKEEPER_KUBE_NO_POD_ANNOTATIONS, value: "true"}
+            - {name: STOLONCTL_KUBE_NO_POD_ANNOTATIONS, value: "true"}
             # The locale of a new cluster. Its sort order is the same in every version of the image.
             - {name: LANG, value: C.UTF-8}
             - {name: STKEEPER_DATA_DIR, value: /stolon-data}
@@ -1088,7 +1205,7 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-passwords-41676fb
+  name: stolon-passwords-f236638
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1101,6 +1218,12 @@ spec:
   activeDeadlineSeconds: 900
   ttlSecondsAfterFinished: 10
   template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: stolon
+        app.kubernetes.io/instance: "stolon"
+        stolon-cluster: "stolon"
+        app.kubernetes.io/component: passwords
     spec:
       serviceAccountName: stolon-passwords
       restartPolicy: OnFailure
@@ -1186,7 +1309,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-setup-41676fb
+  name: stolon-setup-f236638
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1250,13 +1373,15 @@ spec:
             - {name: STOLON_STORE_BACKEND, value: kubernetes}
             - {name: STSENTINEL_KUBE_RESOURCE_KIND, value: configmap}
             - {name: STOLONCTL_KUBE_RESOURCE_KIND, value: configmap}
+            - {name: STSENTINEL_KUBE_NO_POD_ANNOTATIONS, value: "true"}
+            - {name: STOLONCTL_KUBE_NO_POD_ANNOTATIONS, value: "true"}
             - {name: PGHOST, value: stolon-proxy}
             - {name: PGPORT, value: "5432"}
             - {name: PGUSER, value: "postgres"}
             - {name: PGDATABASE, value: postgres}
             - {name: PGCONNECT_TIMEOUT, value: "10"}
             - {name: RELEASE, value: "stolon"}
-            - {name: REVISION, value: "41676fb"}
+            - {name: REVISION, value: "f236638"}
             - {name: APP_DATABASE, value: "app"}
             - {name: APP_USER, value: "app"}
           volumeMounts:

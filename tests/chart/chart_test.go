@@ -19,7 +19,7 @@ const (
 	header    = "# Generated from the chart with its default values. Don't edit: see README.md.\n"
 )
 
-var update = flag.Bool("update", false, "write examples/kubernetes/stolon.yaml")
+var update = flag.Bool("update", false, "write the generated files in examples/kubernetes")
 
 // helm runs the Helm that "./test kubernetes" has built, or else the one in $PATH, and returns its output.
 func helm(t *testing.T, args ...string) (string, error) {
@@ -46,25 +46,32 @@ func withValues(values string, args ...string) []string {
 	return args
 }
 
+// wantGenerated checks the content of a generated file. With -update it first writes the file.
+func wantGenerated(t *testing.T, file, want string) {
+	t.Helper()
+	if *update {
+		if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	got, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Errorf("%s is outdated; run go test -tags integration ./tests/chart -update", file)
+	}
+}
+
 func TestManifestsAreGeneratedFromTheChart(t *testing.T) {
 	out, err := helm(t, "template", "stolon", chart)
 	if err != nil {
 		t.Fatalf("helm template: %v\n%s", err, out)
 	}
 	want := header + out
-	if *update {
-		if err := os.WriteFile(manifests, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
+	wantGenerated(t, manifests, want)
 
-	got, err := os.ReadFile(manifests)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(got) != want {
-		t.Errorf("%s differs from the chart; run go test -tags integration ./tests/chart -update", manifests)
-	}
 	// A Secret would be committed or deleted with the release, and a namespace would defeat "kubectl apply -n".
 	for _, forbidden := range []string{"kind: Secret\n", " namespace: "} {
 		if strings.Contains(want, forbidden) {
@@ -155,6 +162,24 @@ func TestValuesTakeEffect(t *testing.T) {
 			},
 		},
 		{
+			name: "metadata of Jobs",
+			values: "jobs.podLabels.mesh=off jobs.podAnnotations.inject=never " +
+				"backup.enabled=true backup.existingClaim=c",
+			present: []string{
+				"component: passwords\n        \"mesh\": \"off\"\n      annotations:\n        inject: never\n",
+				"component: setup\n        \"mesh\": \"off\"\n      annotations:\n        inject: never\n",
+				"component: backup\n            \"mesh\": \"off\"\n          annotations:\n            inject: never\n",
+			},
+		},
+		{
+			name:    "alerts without backups",
+			values:  "podMonitor.enabled=true prometheusRule.enabled=true prometheusRule.labels.release=prometheus",
+			present: []string{"kind: PrometheusRule", "release: prometheus", "StolonNoMaster"},
+			absent:  []string{"StolonBackupOverdue"},
+		},
+		// A rule without names would apply to all pods.
+		{name: "no keepers", values: "keeper.replicas=0", absent: []string{"[pods]"}},
+		{
 			name:   "one keeper",
 			values: "keeper.replicas=1 clusterSpec.synchronousReplication=false",
 			absent: []string{`"synchronousReplication": true`},
@@ -198,6 +223,8 @@ func TestBadValuesAreRefusedByName(t *testing.T) {
 		"clusterSpec.minSynchronousStandbys=3":                         "keeper.replicas",
 		"application.user=postgres":                                    "application.user",
 		"keeper.podLabels.component=db":                                "keeper.podLabels",
+		"jobs.podLabels.component=stolon-proxy":                        "jobs.podLabels",
+		"prometheusRule.enabled=true":                                  "podMonitor.enabled",
 		"initialClusterSpec.initMode=new":                              "initialClusterSpec",
 		"backup.enabled=true":                                          "backup.existingClaim",
 		"restore.stanza=old backup.s3.bucket=b":                        "backup.s3.endpoint",

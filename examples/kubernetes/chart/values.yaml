@@ -81,7 +81,16 @@ pgbouncer:
     requests: {cpu: 50m, memory: 32Mi}
 
 serviceAccount:
+  # Only the keepers' ServiceAccount, RELEASE-keeper, gets these, such as a cloud identity for the repository of the
+  # backups. pgBackRest runs in the keepers' containers, and the backup Jobs only start it.
   annotations: {}
+
+# The pods of the Jobs that generate the passwords, apply the values and start backups. Their resources and their
+# placement are those of the sentinels.
+jobs:
+  # For example {sidecar.istio.io/inject: "false"}, because a Job doesn't end while an injected container runs.
+  podLabels: {}
+  podAnnotations: {}
 
 store:
   # kubernetes (a ConfigMap of this namespace) or etcdv3.
@@ -217,7 +226,8 @@ securityContext:
 # Admits only the pods of this cluster and the peers below. An empty list admits no other peer.
 networkPolicy:
   enabled: false
-  # Who may connect to the proxies. Default: all pods of the namespace.
+  # Who may connect to the proxies. Default: all pods of the namespace. For the namespace "shop":
+  # [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}]
   clients:
     - podSelector: {}
   # Who may read the metrics.
@@ -228,3 +238,10 @@ podMonitor:
   enabled: false
   interval: 15s
   labels: {}
+
+# The alert rules of examples/monitoring, for this cluster. Requires the Prometheus Operator, and podMonitor.enabled.
+prometheusRule:
+  enabled: false
+  labels: {}
+  # With scheduled backups, an alert fires when none has succeeded for this long. It requires kube-state-metrics.
+  backupMaxAgeHours: 36

@@ -10,11 +10,16 @@ PGPASSWORD=$(</etc/stolon/passwords/superuser) # it may have changed since the p
 export PGPASSWORD
 [[ $(PGCONNECT_TIMEOUT=2 psql --no-psqlrc --no-password -Atc 'select pg_is_in_recovery()') == f ]] || exit 0
 
-# Kubernetes updates the pods in descending order.
-ordinal=$(api GET api/v1 "pods?labelSelector=component=stolon-keeper,stolon-cluster=$STOLON_CLUSTER_NAME" --fail --max-time 2 | jq -e '
+# pods prints this pod and those with higher ordinals, which Kubernetes updates first. The Role allows no list.
+pods() {
+  local n=${POD_NAME##*-}
+  while api GET api/v1 "pods/${POD_NAME%-*}-$n" --fail --max-time 2 2>/dev/null; do n=$((n + 1)); done
+}
+
+ordinal=$(pods | jq --slurp -e '
   def ordinal: .metadata.name | split("-") | last | tonumber;
   def revision: .metadata.labels["controller-revision-hash"];
-  (.items[] | select(.metadata.name == env.POD_NAME)) as $self
-  | [.items[] | select(ordinal > ($self | ordinal) and revision != ($self | revision) and .metadata.deletionTimestamp == null)
+  .[0] as $self
+  | [.[1:][] | select(revision != ($self | revision) and .metadata.deletionTimestamp == null)
     | select(any(.status.conditions[]?; .type == "Ready" and .status == "True")) | ordinal] | max') || exit 0
 timeout 25 stolonctl switchover --yes --timeout 10s --to "keeper$ordinal" &>/proc/1/fd/2 || true

@@ -42,20 +42,30 @@ app.kubernetes.io/component: {{ .component }}
 component: stolon-{{ .component }}
 {{- end }}
 
+{{/* The labels and annotations of a pod. Takes the root, the chart's own "labels", and the "key" of the pod's values. */}}
 {{- define "stolon.podMetadata" -}}
+{{- $values := get .root.Values .key -}}
 labels:
-  {{- include "stolon.componentLabels" . | nindent 2 }}
-  {{- $own := include "stolon.componentLabels" . | fromYaml }}
-  {{- range $name, $value := (get .root.Values .component).podLabels }}
-  {{- if hasKey $own $name }}
-  {{- fail (printf "%s.podLabels has %s, which the chart sets: use another name" $.component $name) }}
+  {{- .labels | nindent 2 }}
+  {{- range $name, $value := $values.podLabels }}
+  {{- if or (hasKey (fromYaml $.labels) $name) (eq $name "component") }}
+  {{- fail (printf "%s.podLabels has %s, which the chart uses: choose another name" $.key $name) }}
   {{- end }}
   {{ quote $name }}: {{ quote $value }}
   {{- end }}
-{{- with (get .root.Values .component).podAnnotations }}
+{{- with $values.podAnnotations }}
 annotations:
   {{- toYaml . | nindent 2 }}
 {{- end }}
+{{- end }}
+
+{{- define "stolon.daemonPodMetadata" -}}
+{{ include "stolon.podMetadata" (dict "root" .root "key" .component "labels" (include "stolon.componentLabels" .)) }}
+{{- end }}
+
+{{- define "stolon.jobPodMetadata" -}}
+{{- $labels := printf "%s\napp.kubernetes.io/component: %s" (include "stolon.labels" .root) .component -}}
+{{ include "stolon.podMetadata" (dict "root" .root "key" "jobs" "labels" $labels) }}
 {{- end }}
 
 {{/* The fields that every pod has. Takes the root and the values of a component, as "values". */}}
@@ -86,7 +96,7 @@ a node that lacks the label of one of them.
 */}}
 {{- define "stolon.daemonPodSpec" -}}
 {{- $values := get .root.Values .component -}}
-serviceAccountName: {{ .root.Release.Name | quote }}
+serviceAccountName: {{ .root.Release.Name }}-{{ .component }}
 automountServiceAccountToken: {{ eq .root.Values.store.backend "kubernetes" }}
 {{ include "stolon.podSpec" (dict "root" .root "values" $values) }}
 {{- with $values.initContainers }}
@@ -172,11 +182,11 @@ readinessProbe:
   {{- else }}
   failureThreshold: 2
   {{- end }}
-{{- $canListPods := and (eq .component "keeper") (eq .root.Values.store.backend "kubernetes") }}
+{{- $canReadPods := and (eq .component "keeper") (eq .root.Values.store.backend "kubernetes") }}
 lifecycle:
   preStop:
     exec:
-      command: [{{ ternary "/etc/stolon/scripts/pre-stop.sh" "sleep" $canListPods }}, {{ int $values.shutdownDelaySeconds | quote }}]
+      command: [{{ ternary "/etc/stolon/scripts/pre-stop.sh" "sleep" $canReadPods }}, {{ int $values.shutdownDelaySeconds | quote }}]
 {{- end }}
 
 {{/* The environment of a daemon. It also configures stolonctl, for "kubectl exec". */}}
@@ -195,6 +205,9 @@ lifecycle:
 {{- if eq $store.backend "kubernetes" }}
 - {name: {{ $prefix }}_KUBE_RESOURCE_KIND, value: configmap}
 - {name: STOLONCTL_KUBE_RESOURCE_KIND, value: configmap}
+{{- /* Only stolon 0.17 needs the annotations, and this chart never runs it. */}}
+- {name: {{ $prefix }}_KUBE_NO_POD_ANNOTATIONS, value: "true"}
+- {name: STOLONCTL_KUBE_NO_POD_ANNOTATIONS, value: "true"}
 {{- else }}
 - {name: STOLON_STORE_ENDPOINTS, value: {{ join "," $store.etcd.endpoints | quote }}}
 - {name: STOLON_STORE_PREFIX, value: {{ $store.etcd.prefix | default "stolon/$(POD_NAMESPACE)" | quote }}}

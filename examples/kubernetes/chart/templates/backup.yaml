@@ -1,6 +1,13 @@
-{{- if .Values.enabled -}}
+{{- if and .Values.enabled .Values.backup.enabled -}}
+# It has no Role. It only keeps the Jobs from inheriting the cloud identity of the namespace's default ServiceAccount.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .Release.Name }}-backup
+  labels:
+    {{- include "stolon.labels" . | nindent 4 }}
 {{- range $type, $schedule := .Values.backup.schedule }}
-{{- if and $.Values.backup.enabled $schedule }}
+{{- if $schedule }}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -17,10 +24,9 @@ spec:
       backoffLimit: 3
       template:
         metadata:
-          labels:
-            {{- include "stolon.labels" $ | nindent 12 }}
-            app.kubernetes.io/component: backup
+          {{- include "stolon.jobPodMetadata" (dict "root" $ "component" "backup") | nindent 10 }}
         spec:
+          serviceAccountName: {{ $.Release.Name }}-backup
           automountServiceAccountToken: false
           restartPolicy: Never
           {{- include "stolon.podSpec" (dict "root" $ "values" $.Values.sentinel) | nindent 10 }}

@@ -60,7 +60,7 @@ spec:
       {{- include "stolon.selector" $keeper | nindent 6 }}
   template:
     metadata:
-      {{- include "stolon.podMetadata" $keeper | nindent 6 }}
+      {{- include "stolon.daemonPodMetadata" $keeper | nindent 6 }}
     spec:
       {{- include "stolon.daemonPodSpec" $keeper | nindent 6 }}
       terminationGracePeriodSeconds: {{ .Values.keeper.terminationGracePeriodSeconds }}

@@ -47,6 +47,8 @@ spec:
   activeDeadlineSeconds: 900
   ttlSecondsAfterFinished: 10
   template:
+    metadata:
+      {{- include "stolon.jobPodMetadata" (dict "root" . "component" "passwords") | nindent 6 }}
     spec:
       serviceAccountName: {{ .Release.Name }}-passwords
       restartPolicy: OnFailure

@@ -15,7 +15,7 @@ spec:
       {{- include "stolon.selector" $proxy | nindent 6 }}
   template:
     metadata:
-      {{- include "stolon.podMetadata" $proxy | nindent 6 }}
+      {{- include "stolon.daemonPodMetadata" $proxy | nindent 6 }}
     spec:
       {{- include "stolon.daemonPodSpec" $proxy | nindent 6 }}
       terminationGracePeriodSeconds: {{ add .Values.proxy.shutdownDelaySeconds 25 }}

@@ -15,7 +15,7 @@ spec:
       {{- include "stolon.selector" $sentinel | nindent 6 }}
   template:
     metadata:
-      {{- include "stolon.podMetadata" $sentinel | nindent 6 }}
+      {{- include "stolon.daemonPodMetadata" $sentinel | nindent 6 }}
     spec:
       {{- include "stolon.daemonPodSpec" $sentinel | nindent 6 }}
       terminationGracePeriodSeconds: {{ add .Values.sentinel.shutdownDelaySeconds 25 }}

@@ -15,6 +15,12 @@ metadata:
   labels:
     {{- include "stolon.labels" . | nindent 4 }}
 rules:
+  {{- if eq .Values.store.backend "kubernetes" }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    resourceNames: [stolon-cluster-{{ include "stolon.clusterName" . }}]
+    verbs: [get, patch]
+  {{- end }}
   - apiGroups: [""]
     resources: [configmaps]
     resourceNames: [{{ .Release.Name }}-cluster-spec]
@@ -59,9 +65,7 @@ spec:
       - {action: FailJob, onExitCodes: {operator: In, values: [10]}}
   template:
     metadata:
-      labels:
-        {{- include "stolon.labels" . | nindent 8 }}
-        app.kubernetes.io/component: setup
+      {{- include "stolon.jobPodMetadata" (dict "root" . "component" "setup") | nindent 6 }}
     spec:
       serviceAccountName: {{ $name }}
       restartPolicy: Never
