@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -33,25 +34,43 @@ func newAPIClient(t testing.TB, certFile, token string) *apiClient {
 	return &apiClient{http: &http.Client{Transport: transport, Timeout: time.Minute}, token: token}
 }
 
-// Request sends a request without a body as the administrator, and returns the response's body. Any
-// status but 200 is an error.
-func (c *Cluster) Request(method, path string) ([]byte, error) {
+// do sends a request without a body, with the administrator's token.
+func (a *apiClient) do(method, path string, header http.Header) (status int, body []byte, err error) {
 	req, err := http.NewRequest(method, apiServerURL+path, nil)
 	if err != nil {
-		return nil, err
+		return 0, nil, err
 	}
-	req.Header.Set("Authorization", "Bearer "+c.api.token)
-	resp, err := c.api.http.Do(req)
+	maps.Copy(req.Header, header)
+	req.Header.Set("Authorization", "Bearer "+a.token)
+	resp, err := a.http.Do(req)
 	if err != nil {
-		return nil, err
+		return 0, nil, err
 	}
 	defer resp.Body.Close()
 
-	body, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, body)
+	body, err = io.ReadAll(resp.Body)
+	return resp.StatusCode, body, err
+}
+
+// Request sends a request without a body as the administrator, and returns the response's body. Any
+// status but 200 is an error.
+func (c *Cluster) Request(method, path string) ([]byte, error) {
+	status, body, err := c.api.do(method, path, nil)
+	if err == nil && status != http.StatusOK {
+		err = fmt.Errorf("%s %s: status %d: %s", method, path, status, body)
 	}
 	return body, err
+}
+
+// Authorizes reports whether the API server allows the user to make a request. The request is a dry run without a
+// body, so it changes nothing.
+func (c *Cluster) Authorizes(t testing.TB, user, method, path string) bool {
+	t.Helper()
+	status, body, err := c.api.do(method, path+"?dryRun=All", http.Header{"Impersonate-User": {user}})
+	if err != nil || status == http.StatusUnauthorized || status >= http.StatusInternalServerError {
+		t.Fatalf("%s %s as %s: status %d, error %v: %s", method, path, user, status, err, body)
+	}
+	return status != http.StatusForbidden
 }
 
 // Get reads an API path and decodes the JSON response into v, unless v is nil.

@@ -90,8 +90,14 @@ func (c *Cluster) startNodes(t testing.TB) {
 func (c *Cluster) loadImages(t testing.TB, image string) {
 	dockerfile := "FROM " + baseImage + "\nENTRYPOINT [\"sleep\", \"infinity\"]\n"
 	RunWithInput(t, dockerfile, "docker", "build", "--quiet", "--tag", sandboxImage, "-")
-	archive := c.path("images.tar")
-	Run(t, "docker", "save", "--output", archive, image, sandboxImage)
+	c.LoadImage(t, sandboxImage, sandboxImage)
+	c.LoadImage(t, image, chartImage)
+}
+
+// LoadImage copies an image from Docker to every node, where it gets the given name too.
+func (c *Cluster) LoadImage(t testing.TB, image, name string) {
+	archive := c.path("image.tar")
+	Run(t, "docker", "save", "--output", archive, image)
 
 	var imports errgroup.Group
 	for _, n := range c.Nodes {
@@ -105,7 +111,7 @@ func (c *Cluster) loadImages(t testing.TB, image string) {
 	}
 	os.Remove(archive)
 	for _, n := range c.Nodes {
-		n.Run(t, "ctr", "--namespace", "k8s.io", "images", "tag", "--force", library+image, library+chartImage)
+		n.Run(t, "ctr", "--namespace", "k8s.io", "images", "tag", "--force", library+image, library+name)
 	}
 
 	// The end of a container flushes the file system. With these gigabytes unwritten, that would stall

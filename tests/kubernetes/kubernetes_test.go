@@ -42,6 +42,7 @@ func TestKubernetes(t *testing.T) {
 	concurrent.SetLimit(2)
 	for _, p := range []part{
 		{"WalkThrough", testWalkThrough},
+		{"Permissions", testPermissions},
 		{"DeletedObjects", testDeletedObjects},
 		{"SpecFromGit", testSpecFromGit},
 		{"PgBouncer", testPgBouncer},
@@ -58,6 +59,7 @@ func TestKubernetes(t *testing.T) {
 
 	for _, p := range []part{
 		{"Backups", testBackups},
+		{"MajorUpgrade", testMajorUpgrade},
 		{"RollingUpdate", testRollingUpdate},
 		{"MasterFaults", testMasterFaults},
 		{"APIServerOutages", testAPIServerOutages},
@@ -82,6 +84,7 @@ func testWalkThrough(t *testing.T, c *kubecluster.Cluster) {
 	}
 
 	c.CleanUpNamespace(t, "demo")
+	c.CleanUpNamespace(t, "shop")
 	t.Log(kubecluster.Run(t, "bash", "-eux", "-o", "pipefail", "-c", script.String()))
 }
 
@@ -255,4 +258,10 @@ func testManifestsOf017(t *testing.T, c *kubecluster.Cluster) {
 	}
 	d.Connect()
 	survive(t, d, d.StartWriter(0), "kill", "delete")
+
+	// A sentinel of 0.17 fences only the proxies that have this annotation.
+	const annotations = "--output=jsonpath={.items[*].metadata.annotations.stolon-status}"
+	if d.Kubectl("get", "pods", "--selector=component=stolon-proxy", annotations) == "" {
+		t.Error("the proxies have not annotated their pods")
+	}
 }

@@ -194,14 +194,21 @@ func wantSafeDefaults(t *testing.T, d *kubecluster.Database) {
 	})
 }
 
+// applyTemplate runs "helm template | kubectl apply", and returns the output.
+func applyTemplate(t *testing.T, d *kubecluster.Database, flags ...string) string {
+	t.Helper()
+	helm := []string{"helm", "template", "stolon", "examples/kubernetes/chart", "--namespace", d.Namespace}
+	manifests := kubecluster.Run(t, append(helm, flags...)...)
+	return kubecluster.RunWithInput(t, manifests, "kubectl", "--namespace", d.Namespace, "apply", "-f", "-")
+}
+
 // testSpecFromGit changes the values as Argo CD does, without Helm's hooks.
 func testSpecFromGit(t *testing.T, c *kubecluster.Cluster) {
 	d := c.NewDatabase(t, "git", "restricted")
 	apply := func(spec, wantCondition string) string {
 		t.Helper()
-		manifests := kubecluster.Run(t, "helm", "template", "stolon", "examples/kubernetes/chart", "--namespace", "git",
+		applied := applyTemplate(t, d,
 			"--set-json", "clusterSpec="+spec, "--set", "application.initSQL=create table once ()")
-		applied := kubecluster.RunWithInput(t, manifests, "kubectl", "--namespace", "git", "apply", "-f", "-")
 		job := regexp.MustCompile(`job.batch/stolon-setup-\w+`).FindString(applied)
 		d.Kubectl("wait", job, "--for=condition="+wantCondition, "--timeout", timeout.String())
 		return job
@@ -254,6 +261,19 @@ func testPgBouncer(t *testing.T, c *kubecluster.Cluster) {
 	}
 }
 
+// backUp takes a full backup by a Job of the given name. The CronJob must record the success, for the alert rule.
+func backUp(d *kubecluster.Database, job string) {
+	const cronJob = "cronjob/stolon-backup-full"
+	d.Kubectl("create", "job", job, "--from="+cronJob)
+	d.Kubectl("wait", "job/"+job, "--for=condition=Complete", "--timeout", timeout.String())
+	d.Kubectl("wait", cronJob, "--for=jsonpath={.status.lastSuccessfulTime}", "--timeout", timeout.String())
+}
+
+// pgbackrest runs a command of pgBackRest in the master's pod, and returns its output.
+func pgbackrest(d *kubecluster.Database, command string) string {
+	return d.Kubectl("exec", d.Master().Metadata.Name, "--", "pgbackrest", command)
+}
+
 // testBackups restores into other namespaces, which have nothing of the first cluster but its repository.
 func testBackups(t *testing.T, c *kubecluster.Cluster) {
 	install := func(t *testing.T, namespace, values string) *kubecluster.Database {
@@ -263,17 +283,13 @@ func testBackups(t *testing.T, c *kubecluster.Cluster) {
 		d.Connect()
 		return d
 	}
-	backUp := func(d *kubecluster.Database) {
-		d.Kubectl("create", "job", "backup", "--from=cronjob/stolon-backup-full")
-		d.Kubectl("wait", "job/backup", "--for=condition=Complete", "--timeout", timeout.String())
-	}
 
 	var beforeThirdRow string
 	backedUp := t.Run("BackUp", func(t *testing.T) {
 		d := install(t, "backup", "backup.enabled=true,backup.retention=1,keeper.walStorage.size=2Gi")
 		app := application(t, d)
 		app.Query("create table saved as select 1 as n")
-		backUp(d)
+		backUp(d, "backup")
 		info := d.Kubectl("exec", "stolon-keeper-0", "--", "pgbackrest", "info")
 		if strings.Count(info, "full backup") != 1 {
 			t.Errorf("want one full backup:\n%s", info)
@@ -283,7 +299,7 @@ func testBackups(t *testing.T, c *kubecluster.Cluster) {
 		app.Query("insert into saved values (2)")
 		beforeThirdRow = app.Query("select now()::text")
 		app.Query("insert into saved values (3)")
-		d.Kubectl("exec", d.Master().Metadata.Name, "--", "pgbackrest", "check") // it waits for the archiver
+		pgbackrest(d, "check") // it waits for the archiver
 	})
 	if !backedUp {
 		return
@@ -294,7 +310,7 @@ func testBackups(t *testing.T, c *kubecluster.Cluster) {
 			"restore.stanza=stolon,backup.enabled=true,backup.stanza=second,keeper.walStorage.size=2Gi")
 		application(t, d).AwaitQuery(timeout, "select count(*) from saved", "3")
 		d.Kubectl("exec", d.Master().Metadata.Name, "--", "test", "-L", "/stolon-data/postgres/pg_wal")
-		backUp(d)
+		backUp(d, "backup")
 	})
 	t.Run("RestoreToTime", func(t *testing.T) {
 		d := install(t, "earlier", "restore.stanza=stolon,restore.targetTime="+beforeThirdRow)
