@@ -10,7 +10,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -154,7 +153,7 @@ func (o *promoteOptions) verify(e *env, target cluster.OperationTarget, token cl
 	defer cancel()
 
 	last := cluster.Result{Reason: "keeper " + target.KeeperUID + " has not answered"}
-	for ; ctx.Err() == nil; mono.Sleep(ctx, tokenPollInterval) {
+	for range poll(ctx, tokenPollInterval) {
 		op := e.newOperation(cluster.OpVerifyToken, target)
 		op.Args.Token = &token
 		progress, err := e.executeContext(ctx, execution{op: op, timeout: o.timeout})

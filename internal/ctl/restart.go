@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -186,13 +187,21 @@ func hasRestarted(e *env, op cluster.Operation) (status.Keeper, bool) {
 	return k, info.Results.Has(op) && info.Downtime == "" && (isServing(k) || replaysOwnWAL)
 }
 
-// awaitCatchUp waits until the standby k streams with little lag, for at most catchUpTimeout. It returns its last
-// state.
+// awaitCatchUp waits until the standby of keeper k streams with little lag, for at most catchUpTimeout. It returns the
+// last known state of the keeper.
 func awaitCatchUp(e *env, k status.Keeper) status.Keeper {
-	for start := time.Now(); k.State != status.Streaming && time.Since(start) < catchUpTimeout; {
-		time.Sleep(healthPollInterval)
+	if k.State == status.Streaming {
+		return k
+	}
+
+	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
+	defer cancel()
+	for range poll(ctx, snapshotPollInterval) {
 		if s, err := e.loadSnapshot(); err == nil && s.Report.Keeper(k.UID).Role == status.Standby {
 			k = s.Report.Keeper(k.UID)
+		}
+		if k.State == status.Streaming {
+			break
 		}
 	}
 	return k

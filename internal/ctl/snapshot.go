@@ -12,8 +12,8 @@ import (
 	"stolon/internal/store"
 )
 
-// writePollInterval is how often loadVerifiedSnapshot checks whether a process has written.
-const writePollInterval = 250 * time.Millisecond
+// snapshotPollInterval is how often a command reads the whole cluster while it waits for a condition.
+const snapshotPollInterval = 250 * time.Millisecond
 
 // loadSnapshot reads the cluster once.
 func (e *env) loadSnapshot() (live.Snapshot, error) {
@@ -24,25 +24,27 @@ func (e *env) loadSnapshot() (live.Snapshot, error) {
 	return e.snapshotOf(context.Background(), st, 0)
 }
 
-// loadVerifiedSnapshot is loadSnapshot for display. If every heartbeat seems to be late, either this machine's clock is
-// ahead or the store accepts no writes. To distinguish these, it reads again until a process has written or should
-// have.
-func (e *env) loadVerifiedSnapshot() (live.Snapshot, error) {
+// loadVerifiedSnapshot is like loadSnapshot, for commands that display the status. If every heartbeat seems to be late,
+// either this machine's clock is ahead or the store accepts no writes. To distinguish these cases, the function reads
+// again until a process has written, or until a write is overdue.
+func (e *env) loadVerifiedSnapshot() (s live.Snapshot, err error) {
 	var writes live.WriteTimer
-	for first := true; ; first = false {
-		st, err := e.readState()
-		if err != nil {
-			return live.Snapshot{}, storeDownError(err)
+	isRepeated := false
+	for range poll(context.Background(), snapshotPollInterval) {
+		st, readErr := e.readState()
+		if readErr != nil {
+			return live.Snapshot{}, storeDownError(readErr)
 		}
 
 		sinceLastWrite := writes.Observe(st)
-		s, err := e.snapshotOf(context.Background(), st, sinceLastWrite)
-		written := !first && sinceLastWrite == 0
+		s, err = e.snapshotOf(context.Background(), st, sinceLastWrite)
+		written := isRepeated && sinceLastWrite == 0
 		if err != nil || written || !s.Report.MayLackWrites {
-			return s, err
+			break
 		}
-		time.Sleep(writePollInterval)
+		isRepeated = true
 	}
+	return s, err
 }
 
 // storeDownError describes a failed read, with advice if the store has not answered at all.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
@@ -71,15 +70,15 @@ func (l *phaseLog) total() time.Duration { return l.since.Sub(l.start) }
 func awaitCommits(ctx context.Context, e *env, phases *phaseLog) (master *cluster.DB) {
 	defer phases.enter(phaseEnded)
 
-	// The interval grows slowly, because it limits the precision of the printed duration.
-	for interval := 20 * time.Millisecond; ; interval = min(interval*5/4, time.Second) {
+	// The first intervals are short, because they limit the precision of the printed duration.
+	for range pollWithBackoff(ctx, 20*time.Millisecond, time.Second) {
 		if cd, err := e.readRawData(); err == nil && cd != nil {
 			master = cd.Master()
 		}
-		if master == nil || !master.Status.CommitsWait || ctx.Err() != nil {
-			return master
+		if master == nil || !master.Status.CommitsWait {
+			break
 		}
 		phases.current = phaseSynchronizing
-		mono.Sleep(ctx, interval)
 	}
+	return master
 }

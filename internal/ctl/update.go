@@ -11,7 +11,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
@@ -123,20 +122,20 @@ func awaitRollout(e *env, settings cluster.Settings) {
 	ctx, cancel := context.WithTimeout(context.Background(), rolloutTimeout)
 	defer cancel()
 
-	var r rollout
-	for {
+	for range poll(ctx, rolloutPollInterval) {
 		st, err := e.store.State(ctx)
 		if err != nil || st.Data == nil {
 			return
 		}
-		if r = rolloutOf(st, settings); !r.pending || len(r.problems) > 0 {
-			break
-		}
-		if !mono.Sleep(ctx, rolloutPollInterval) {
+		if r := rolloutOf(st, settings); !r.pending || len(r.problems) > 0 {
+			reportRollout(e, r, settings)
 			return
 		}
 	}
+}
 
+// reportRollout prints the settings that PostgreSQL has rejected, and the restarts that the operator must request.
+func reportRollout(e *env, r rollout, settings cluster.Settings) {
 	for _, problem := range r.problems {
 		e.warnf("%s", cluster.Printable(problem))
 	}

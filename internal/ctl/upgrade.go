@@ -13,7 +13,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/status"
 	"stolon/internal/status/live"
@@ -351,7 +350,7 @@ func followUpgrade(e *env, upgrade *cluster.Upgrade, wantsRollback bool) error {
 		}
 	}
 
-	for ok := true; ok; ok = mono.Sleep(ctx, upgradePollInterval) {
+	for range poll(ctx, upgradePollInterval) {
 		s, err := e.loadSnapshot()
 		if err != nil {
 			return &store.UnknownOutcomeError{Cause: err}

@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -10,10 +11,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/status"
+	"stolon/internal/status/live"
 )
-
-// healthPollInterval is how often "wait" reads the cluster.
-const healthPollInterval = 250 * time.Millisecond
 
 type waitOptions struct {
 	timeout time.Duration
@@ -45,28 +44,26 @@ func (o *waitOptions) run(e *env, _ []string) error {
 	// The cluster must be settled in two consecutive reads, because the leader's verdicts follow the keepers' reports
 	// with a short delay, and the script's next command may need them.
 	start := time.Now()
+	var s live.Snapshot
+	var loadErr, unsettled error
 	wasSettled := false
-	for {
-		s, err := e.loadVerifiedSnapshot()
-		loaded := err == nil
-		if loaded {
-			err = checkSettled(s.Report)
+	for range poll(ctx, snapshotPollInterval) {
+		s, loadErr = e.loadVerifiedSnapshot()
+		unsettled = cmp.Or(loadErr, checkSettled(s.Report))
+		if unsettled == nil && wasSettled {
+			break
 		}
-		settled := err == nil
-		if !(settled && wasSettled) && mono.Sleep(ctx, healthPollInterval) {
-			wasSettled = settled
-			continue
-		}
-
-		if settled {
-			e.printf("The cluster is healthy. %s\n", cluster.Printable(s.Report.Summary))
-			return nil
-		}
-		if loaded {
-			e.notef("%s\n", status.RenderReport(s.Report, e.style()))
-		}
-		return fmt.Errorf("the cluster is not healthy after %s: %w", time.Since(start).Round(time.Second), err)
+		wasSettled = unsettled == nil
 	}
+
+	if unsettled == nil {
+		e.printf("The cluster is healthy. %s\n", cluster.Printable(s.Report.Summary))
+		return nil
+	}
+	if loadErr == nil {
+		e.notef("%s\n", status.RenderReport(s.Report, e.style()))
+	}
+	return fmt.Errorf("the cluster is not healthy after %s: %w", time.Since(start).Round(time.Second), unsettled)
 }
 
 // checkSettled returns why a script should not continue yet, or nil. A standby that is joining is not a problem of
