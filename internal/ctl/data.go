@@ -170,8 +170,8 @@ func (e *env) describeCluster(cd *cluster.ClusterData) string {
 	}
 
 	details := "uid " + cd.Cluster.UID
-	if master := cd.DBs[cd.Cluster.Status.Master]; master != nil && master.Spec != nil {
-		details += "; master " + master.Spec.KeeperUID
+	if master := cd.KeeperOf(cd.Cluster.Status.Master); master != "" {
+		details += "; master " + master
 	}
 	if len(cd.Keepers) > 0 {
 		details += "; keepers " + strings.Join(cluster.SortedKeys(cd.Keepers), ", ")

@@ -154,13 +154,9 @@ func checkDemotion(e *env, s live.Snapshot, upstream *cluster.StandbyConfig) err
 // runDemotion submits the demotion, and prints its phases and then the token.
 func runDemotion(e *env, op cluster.Operation) error {
 	phases := newPhaseLog(e)
-	_, err := e.execute(execution{
-		op:         op,
-		history:    event.DemoteRequested,
-		timeout:    switchoverProgressTimeout,
-		timeoutErr: errors.New("no sentinel reported its end in time"),
-		done:       phases.observe,
-	})
+	x := phases.execution(op)
+	x.history = event.DemoteRequested
+	_, err := e.execute(x)
 	switch {
 	case err != nil:
 		return fmt.Errorf(`%w; "stolonctl status" shows the token if the cluster was demoted`, err)

@@ -59,10 +59,9 @@ func (o *drillOptions) run(e *env, _ []string) error {
 		summary: fmt.Sprintf("This command creates the table %s in the database of --connect and writes rows to it. "+
 			"Then the master moves from keeper %s to another keeper, so all clients are disconnected and wait for a "+
 			"moment. At the end it drops the table.", drill.Table, switchover.Target.KeeperUID),
-		movesMaster: true,
-		successor:   o.to,
-		prompt:      promptOnTerminal,
-		apply:       func() error { return runDrill(e, o.connInfo, switchover) },
+		move:   &masterMove{snapshot: s, successor: o.to},
+		prompt: promptOnTerminal,
+		apply:  func() error { return runDrill(e, o.connInfo, switchover) },
 	})
 }
 

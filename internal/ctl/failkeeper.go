@@ -54,8 +54,7 @@ func runFailKeeper(e *env, args []string) error {
 	}
 	if keeper.Role == status.Master && !failover.Impossible {
 		plan.effect += " " + failKeeperRisk(s)
-		plan.movesMaster = true
-		plan.urgent = true
+		plan.move = &masterMove{snapshot: s, urgent: true}
 	}
 	if e.dryRun {
 		e.warnIfNoSentinel()

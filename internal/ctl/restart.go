@@ -85,11 +85,13 @@ func (o *restartOptions) run(e *env, args []string) error {
 		return nil
 	}
 	last := steps[len(steps)-1] // the master, if it is restarted
+	var move *masterMove
 	if last.Switchover {
 		if err := checkRestartBySwitchover(e, s); err != nil {
 			return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
 				last.Keeper, err)
 		}
+		move = &masterMove{snapshot: s}
 	}
 
 	var summary []string
@@ -102,9 +104,9 @@ func (o *restartOptions) run(e *env, args []string) error {
 	}
 
 	return e.runPlan(actionPlan{
-		summary:     strings.Join(summary, "\n"),
-		movesMaster: last.Switchover,
-		prompt:      promptOnTerminal,
+		summary: strings.Join(summary, "\n"),
+		move:    move,
+		prompt:  promptOnTerminal,
 		apply: func() error {
 			for _, step := range steps {
 				if err := o.restart(e, step, isFarBehind(s.Report.Keeper(step.Keeper))); err != nil {

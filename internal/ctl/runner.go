@@ -19,12 +19,8 @@ type actionPlan struct {
 	summary string
 	// effect says what the change destroys or interrupts. It is printed next, also with --yes: see announce.
 	effect string
-	// movesMaster adds what is lost with the master to the effect.
-	movesMaster bool
-	// successor is the keeper that takes over then; "" for the best one.
-	successor string
-	// urgent shortens the wait for the master's keeper to list what is lost, because the master may have failed.
-	urgent bool
+	// move is nil unless the change moves the master. runPlan then also prints what is lost with the master.
+	move *masterMove
 
 	prompt promptPolicy
 
@@ -52,8 +48,8 @@ func (e *env) runPlan(plan actionPlan) error {
 		e.printf("%s\n", plan.summary)
 	}
 	e.announce(plan.effect)
-	if plan.movesMaster {
-		e.announceMove(plan)
+	if plan.move != nil {
+		e.announceMove(*plan.move, e.prompts(plan.prompt))
 	}
 	if e.dryRun {
 		return nil

@@ -93,8 +93,8 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	if err := e.store.CheckExecutor(ctx, op.Kind); err != nil {
 		return err
 	}
+	s, err := e.loadSnapshot() // a real run needs it only to list the losses
 	if e.dryRun {
-		s, err := e.loadSnapshot()
 		if err != nil {
 			return err
 		}
@@ -108,11 +108,10 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	effect := fmt.Sprintf("The master moves from keeper %s to %s; clients are disconnected and wait for a moment.",
 		op.Target.KeeperUID, describeSuccessor(o.to))
 	return e.runPlan(actionPlan{
-		effect:      effect,
-		movesMaster: true,
-		successor:   o.to,
-		prompt:      promptAlways,
-		apply:       func() error { return runSwitchover(e, op) },
+		effect: effect,
+		move:   &masterMove{snapshot: s, successor: o.to},
+		prompt: promptAlways,
+		apply:  func() error { return runSwitchover(e, op) },
 	})
 }
 
@@ -153,12 +152,7 @@ func runSwitchover(e *env, op cluster.Operation) error {
 	defer stop()
 
 	phases := newPhaseLog(e)
-	_, err := e.executeContext(ctx, execution{
-		op:         op,
-		timeout:    switchoverProgressTimeout,
-		timeoutErr: errors.New("no sentinel reported its end in time"),
-		done:       phases.observe,
-	})
+	_, err := e.executeContext(ctx, phases.execution(op))
 	if err == nil && phases.result.State != cluster.OperationSucceeded {
 		err = errors.New(cluster.Printable(phases.result.Reason))
 	}

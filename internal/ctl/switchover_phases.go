@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"stolon/internal/cluster"
@@ -40,6 +41,16 @@ type phaseLog struct {
 func newPhaseLog(e *env) *phaseLog {
 	now := e.Now()
 	return &phaseLog{env: e, start: now, current: phaseSubmitted, since: now}
+}
+
+// execution returns how to execute a switchover or a demotion so that l prints its phases.
+func (l *phaseLog) execution(op cluster.Operation) execution {
+	return execution{
+		op:         op,
+		timeout:    switchoverProgressTimeout,
+		timeoutErr: errors.New("no sentinel reported its end in time"),
+		done:       l.observe,
+	}
 }
 
 // observe records the progress, and reports whether the switchover has ended.

@@ -62,16 +62,27 @@ func targetObstacle(rep status.Report, to string) string {
 	return ""
 }
 
-// announceMove prints what is lost with the master, and warns if its successor may sort text in another order.
-func (e *env) announceMove(plan actionPlan) {
-	s, err := e.loadSnapshot()
-	if err != nil {
-		e.announce(describeLosses(nil, nil)) // the command's next request reports the error
+// A masterMove describes the part of an actionPlan that moves the master to another keeper.
+type masterMove struct {
+	// snapshot is the state against which the command has validated the plan. It has no report if the read has failed.
+	snapshot live.Snapshot
+	// successor is the UID of the keeper that takes over, or "" for the best candidate.
+	successor string
+	// urgent shortens the wait for the master's keeper to list what is lost, because the master may have failed.
+	urgent bool
+}
+
+// announceMove prints what is lost with the master, and warns if the successor may sort text in another order.
+// willPrompt says whether the user is asked for confirmation afterwards.
+func (e *env) announceMove(move masterMove, willPrompt bool) {
+	s := move.snapshot
+	if s.Report.Master == "" {
+		e.announce(describeLosses(nil, nil)) // the command's next request reports the cause
 		return
 	}
-	successor := cmp.Or(plan.successor, s.Report.Failover.Successor)
+	successor := cmp.Or(move.successor, s.Report.Failover.Successor)
 	timeout := previewTimeout
-	if plan.urgent && !e.dryRun && !e.prompts(plan.prompt) {
+	if move.urgent && !e.dryRun && !willPrompt {
 		timeout = urgentPreviewTimeout
 	}
 

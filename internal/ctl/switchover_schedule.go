@@ -44,10 +44,9 @@ func (o *switchoverOptions) schedule(e *env) error {
 	}
 
 	return e.runPlan(actionPlan{
-		effect:      effect,
-		movesMaster: true,
-		successor:   o.to,
-		prompt:      promptAlways,
+		effect: effect,
+		move:   &masterMove{snapshot: s, successor: o.to},
+		prompt: promptAlways,
 		apply: func() error {
 			ctx, cancel := e.requestContext()
 			defer cancel()
