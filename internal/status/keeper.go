@@ -207,7 +207,6 @@ func (b *builder) describeDB(k *Keeper, db *cluster.DB) {
 
 func (b *builder) syncOf(db *cluster.DB) Sync {
 	listed := slices.Contains(b.master.Spec.SynchronousStandbys, db.UID)
-	allowed := b.Data.Keepers[db.Spec.KeeperUID].Status.CanBeSynchronousReplica
 	switch {
 	case !b.master.Spec.SynchronousReplication:
 		return Async
@@ -215,7 +214,7 @@ func (b *builder) syncOf(db *cluster.DB) Sync {
 		return SyncStandby
 	case listed:
 		return Awaited
-	case allowed != nil && !*allowed:
+	case !b.Data.MayBeSynchronous(db):
 		return Async
 	}
 	return Potential
@@ -320,7 +319,7 @@ func (b *builder) isDetailInProblem(k Keeper) bool {
 	switch {
 	case k.State == Parked && info.Refuses != nil:
 		return true
-	case k.isPostgresDown() && len(postgresDownProblems(b, k)) > 0:
+	case k.isPostgresDown() && !k.isStarting():
 		return true
 	case k.State == LoginRejected:
 		return true

@@ -1,55 +1,192 @@
 package status
 
 import (
-	"stolon/internal/cluster"
+	"slices"
+
 	"stolon/internal/event"
 )
 
-// statusChecks find the problems of an initialized cluster, the most serious first.
-var statusChecks = []func(*builder) []event.Problem{
-	pauseProblems,
-	masterProblems,
-	loginProblems,
-	blockedWrites,
-	upstreamProblems,
-	standbyProblems,
-	slotProblems,
-	stalledStages,
-	proxyProblems,
-	leaderProblems,
-	stalledProvisioning,
-	archiveProblems,
-	subscriptionProblems,
-	storeMemberProblems,
-	certificateProblems,
-}
-
-// findProblems returns all problems of the cluster.
+// findProblems returns the problems that "stolonctl status" lists. It runs the checks that apply in the cluster's
+// situation, and then removes the findings that match a suppression. The result is never nil.
 func findProblems(b *builder) []event.Problem {
-	var problems []event.Problem
-	if b.isInitialized() {
-		for _, check := range statusChecks {
-			problems = append(problems, check(b)...)
+	var findings []finding
+	for _, c := range checks {
+		if !c.in.includes(b.situation) {
+			continue
 		}
-	} else {
-		problems = stalledProvisioning(b)
-	}
-
-	for _, p := range b.Sentinels[b.Leader].Problems {
-		// blockedWrites has the master's latest report.
-		duplicate := p.Code == event.WritesBlocked || event.Contains(problems, p.Code)
-		if !duplicate {
-			p.Severity = max(p.Severity, event.Warning)
-			problems = append(problems, p)
+		for _, f := range c.find(b) {
+			f.source = c.source
+			findings = append(findings, f)
 		}
 	}
 
-	master, _ := b.report.masterKeeper()
-	for _, p := range recordedProblems(b) {
-		if p.Code == event.NoLogin && b.reportOf(master).Login.Failure == cluster.LoginRejected {
-			p = b.withMasterMove(p, master)
+	for _, s := range suppressions {
+		if s.in.includes(b.situation) {
+			findings = s.apply(findings)
 		}
-		problems = append(problems, p)
+	}
+
+	problems := []event.Problem{}
+	for _, f := range findings {
+		problems = append(problems, f.Problem)
 	}
 	return problems
+}
+
+// checks has every check of "stolonctl status", in the order in which their problems are listed. The functions are in
+// the files problems_*.go. A check reports whatever it finds; suppressions resolves the overlaps between checks.
+var checks = []check{
+	{storeWithoutWrites, fromState, ofCluster(noStoreWrites)},
+	{normal, fromState, ofCluster(pauseProblems)},
+	{normal, fromState, ofMaster(masterProblems)},
+	{normal, fromState, ofEachKeeper(loginProblems)},
+	{normal, fromState, ofMaster(blockedWrites)},
+	{normal, fromStages, ofMaster(upstreamProblems)},
+	{normal, fromState, ofCluster(allStandbysDisconnected)},
+	{normal, fromState, ofEachKeeper(standbyProblems)},
+	{normal, fromState, ofEachKeeper(slotProblems)},
+	{normal, fromStages, ofMaster(stalledCommits)},
+	{normal, fromStages, ofEachKeeper(stalledStages)},
+	{normal, fromState, ofCluster(proxyProblems)},
+	{normal | upgrading, fromState, ofCluster(noLeader)},
+	{normal | initializing, fromState, ofEachKeeper(stalledProvisioning)},
+	{normal, fromState, ofEachKeeper(archiveProblems)},
+	{normal, fromState, ofMaster(subscriptionProblems)},
+	{normal, fromState, ofCluster(storeMemberProblems)},
+	{normal, fromState, ofCluster(certificateProblems)},
+
+	{normal | initializing | upgrading, fromLeader, ofCluster(publishedByLeader)},
+
+	// These problems are recorded in the store, so they hold whether or not the processes are running.
+	{always, fromKeepers, ofCluster(keeperRefusals)},
+	{always, fromState, ofCluster(duplicateKeepers)},
+	{always, fromState, ofCluster(strayKeys)},
+	{always, fromState, ofCluster(specProblems)},
+	{always, fromState, ofCluster(diskProblems)},
+	{always, fromKeepers, publishedByKeepers},
+}
+
+// suppressions has the rules by which a finding is not listed. They apply in this order, so a finding that one rule
+// has removed suppresses nothing by a later rule.
+var suppressions = []suppression{
+	// The keeper's own problem names the cause. publishedByKeepers adds the remedy for a PostgreSQL that is down.
+	{in: always, source: fromState, code: event.PostgresDown, when: keeperPublishes(event.StepFails)},
+	// The keeper's own problem says that the master rejects the standby's login, and how to repair that.
+	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: keeperPublishes(event.NoReplication)},
+	// The problem of allStandbysDisconnected replaces those of the single standbys.
+	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: isRepetition},
+
+	// blockedWrites uses the master's latest report, which may be newer than the leader's problem.
+	{in: normal | initializing, source: fromLeader, code: event.WritesBlocked},
+	// Any other problem of the leader is listed once, and only if no check has derived it from newer reports.
+	{in: normal | initializing, source: fromLeader, when: isRepetition},
+
+	// The upgrade has stopped the master on purpose.
+	{in: upgrading, source: fromKeepers, code: event.KeeperLostMaster},
+}
+
+// source says where a finding comes from.
+type source int
+
+const (
+	fromState   source = iota // derived here from the cluster data and the states of the processes
+	fromStages                // derived here from the keepers' measurements of the WAL's progress (cluster.Stage)
+	fromLeader                // published by the leading sentinel
+	fromKeepers               // published by keepers
+)
+
+// A finding is a problem, together with what the suppressions need to know about it.
+type finding struct {
+	event.Problem
+	source source
+	// keepers has the UIDs of the keepers that have the problem. It is empty for a problem of the whole cluster.
+	keepers []string
+}
+
+// overlaps reports whether two findings concern a common keeper. A problem of the whole cluster concerns all keepers.
+func (f finding) overlaps(other finding) bool {
+	if len(f.keepers) == 0 || len(other.keepers) == 0 {
+		return true
+	}
+	return slices.ContainsFunc(f.keepers, func(uid string) bool { return slices.Contains(other.keepers, uid) })
+}
+
+// A check finds one group of problems.
+type check struct {
+	in     situation // the situations in which the check runs
+	source source
+	find   func(*builder) []finding
+}
+
+// ofCluster adapts a function that finds problems of the whole cluster.
+func ofCluster(find func(*builder) []event.Problem) func(*builder) []finding {
+	return func(b *builder) []finding { return findingsOf(find(b)) }
+}
+
+// ofEachKeeper adapts a function that finds the problems of one keeper. The function is called for each keeper in the
+// cluster data, including spares and absent keepers.
+func ofEachKeeper(find func(*builder, Keeper) []event.Problem) func(*builder) []finding {
+	return func(b *builder) []finding {
+		var findings []finding
+		for _, k := range b.report.Keepers {
+			findings = append(findings, findingsOf(find(b, k), k.UID)...)
+		}
+		return findings
+	}
+}
+
+// ofMaster is like ofEachKeeper, but calls the function only for the master's keeper.
+func ofMaster(find func(*builder, Keeper) []event.Problem) func(*builder) []finding {
+	return ofEachKeeper(func(b *builder, k Keeper) []event.Problem {
+		if k.Role != Master {
+			return nil
+		}
+		return find(b, k)
+	})
+}
+
+func findingsOf(problems []event.Problem, keepers ...string) []finding {
+	var findings []finding
+	for _, p := range problems {
+		findings = append(findings, finding{Problem: p, keepers: keepers})
+	}
+	return findings
+}
+
+// A suppression removes the findings that have its source and its code.
+type suppression struct {
+	in     situation // the situations in which the rule applies
+	source source
+	code   event.Code // "" matches every code
+	// when restricts the rule to the findings all[i] for which it returns true. If it is nil, there is no restriction.
+	when func(all []finding, i int) bool
+}
+
+// apply returns the findings that the rule doesn't remove.
+func (s suppression) apply(all []finding) []finding {
+	var kept []finding
+	for i, f := range all {
+		matches := f.source == s.source && (s.code == "" || f.Code == s.code)
+		isSuppressed := matches && (s.when == nil || s.when(all, i))
+		if !isSuppressed {
+			kept = append(kept, f)
+		}
+	}
+	return kept
+}
+
+// keeperPublishes returns the condition that a keeper which the finding concerns has published a problem with the code.
+func keeperPublishes(code event.Code) func([]finding, int) bool {
+	return func(all []finding, i int) bool {
+		return slices.ContainsFunc(all, func(other finding) bool {
+			return other.source == fromKeepers && other.Code == code && other.overlaps(all[i])
+		})
+	}
+}
+
+// isRepetition reports whether an earlier finding has the same code as all[i], and concerns a common keeper.
+func isRepetition(all []finding, i int) bool {
+	return slices.ContainsFunc(all[:i], func(other finding) bool {
+		return other.Code == all[i].Code && other.overlaps(all[i])
+	})
 }

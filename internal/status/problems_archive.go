@@ -6,30 +6,27 @@ import (
 	"stolon/internal/event"
 )
 
-// archiveProblems returns the reasons why a restore to the latest state may end early.
-func archiveProblems(b *builder) []event.Problem {
+// archiveProblems reports that the keeper has, or may have, WAL of a former master that the archive lacks. A restore to
+// the latest state would end early without that WAL.
+func archiveProblems(b *builder, k Keeper) []event.Problem {
 	var problems []event.Problem
-	for _, k := range b.report.Keepers {
-		cannotRejoin := k.IsAbsent() || b.Data.DBOf(k.UID) == nil
-		if cannotRejoin && b.settings.ArchiveMode() == "on" && b.isFormerMaster(k) {
-			problems = append(problems, event.ArchiveGap.Problem(k.UID))
-		}
-
-		archive := b.Keepers[k.UID].Archive
-		if archive.Backlog == 0 {
-			continue
-		}
-		files := fmt.Sprint(archive.Backlog, " WAL ", plural(archive.Backlog, "file", "files"))
-		text := fmt.Sprintf("Keeper %s has yet to archive %s of a former master. Until then, a restore may end early.",
-			k.UID, files)
-		if archive.Failure == "" {
-			problems = append(problems, event.NewProblem(event.ArchiveBacklog, text))
-			continue
-		}
-		text += fmt.Sprintf(" Its last attempt failed (%s).", archive.Failure)
-		problems = append(problems, event.NewProblem(event.ArchiveBacklog, text, k.readLog()))
+	cannotRejoin := k.IsAbsent() || b.Data.DBOf(k.UID) == nil
+	if cannotRejoin && b.settings.ArchiveMode() == "on" && b.isFormerMaster(k) {
+		problems = append(problems, event.ArchiveGap.Problem(k.UID))
 	}
-	return problems
+
+	archive := b.Keepers[k.UID].Archive
+	if archive.Backlog == 0 {
+		return problems
+	}
+	files := fmt.Sprint(archive.Backlog, " WAL ", plural(archive.Backlog, "file", "files"))
+	text := fmt.Sprintf("Keeper %s has yet to archive %s of a former master. Until then, a restore may end early.",
+		k.UID, files)
+	if archive.Failure == "" {
+		return append(problems, event.NewProblem(event.ArchiveBacklog, text))
+	}
+	text += fmt.Sprintf(" Its last attempt failed (%s).", archive.Failure)
+	return append(problems, event.NewProblem(event.ArchiveBacklog, text, k.readLog()))
 }
 
 // isFormerMaster reports whether the history shows that the keeper was replaced as master, and has not rejoined since.

@@ -16,11 +16,10 @@ const (
 	progressTimeout = 5 * time.Minute
 )
 
-func masterProblems(b *builder) []event.Problem {
-	master, ok := b.report.masterKeeper()
+// masterProblems reports that the master's keeper is absent, that its PostgreSQL is down, or that proxies can't reach
+// the master.
+func masterProblems(b *builder, master Keeper) []event.Problem {
 	switch {
-	case !ok:
-		return nil
 	case master.IsAbsent():
 		remedy := []event.Action{master.recoveryAction()}
 		if master.State != KeeperDead {
@@ -68,10 +67,14 @@ func (k Keeper) recoveryAction() event.Action {
 	return k.onHost("start it")
 }
 
-// postgresDownProblems reports that a keeper's PostgreSQL isn't running, unless the keeper publishes why.
+// isStarting reports whether the keeper's PostgreSQL is not ready, but is still within startGracePeriod.
+func (k Keeper) isStarting() bool {
+	return k.State == NotReady && k.Since != nil && k.Since.Duration() < startGracePeriod
+}
+
+// postgresDownProblems returns the problem of a keeper whose PostgreSQL is down, unless PostgreSQL is just starting.
 func postgresDownProblems(b *builder, k Keeper) []event.Problem {
-	starting := k.State == NotReady && k.Since != nil && k.Since.Duration() < startGracePeriod
-	if starting || event.Contains(b.Keepers[k.UID].Problems, event.StepFails) {
+	if k.isStarting() {
 		return nil
 	}
 
@@ -94,54 +97,35 @@ func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 	return append(remedy, b.reinit(k, replace)...)
 }
 
-func standbyProblems(b *builder) []event.Problem {
+// expectsStreaming reports whether the standbys should be connected to the master by now.
+func expectsStreaming(b *builder) bool {
 	master, _ := b.report.masterKeeper()
-	expectStreaming := master.State == Running && !b.Data.IsFenced() && !isMasterNew(b)
-
-	var problems []event.Problem
-	if expectStreaming && allStandbysDisconnected(b) {
-		expectStreaming = false // one problem stands for all of them
-		text := fmt.Sprintf("No standby receives WAL from the master %s anymore. The master may just have failed.",
-			master.UID)
-		wait := event.Action{Do: "check again in a few seconds; if this has not changed, " +
-			"check the network between the machines, such as firewalls"}
-		problems = append(problems, event.NewProblem(event.StandbyWithoutWAL, text, wait, master.readLog()))
-	}
-
-	for _, k := range b.report.Keepers {
-		switch {
-		case k.Role == Master:
-		case k.IsAbsent():
-			remedy := []event.Action{k.recoveryAction()}
-			// Without a master or a successor, it may be the only keeper that has every commit.
-			if !master.IsAbsent() || b.report.Failover.Successor != "" {
-				remedy = append(remedy, removeKeeper(b.Data, k.UID, "remove it, if it is permanently lost")...)
-			}
-			problems = append(problems, event.KeeperGone.Problem(k.UID, k.absence()).With(remedy...))
-		case k.isPostgresDown():
-			problems = append(problems, postgresDownProblems(b, k)...)
-		case k.State == NotStreaming && expectStreaming && !isReplicationRejected(b.Keepers[k.UID]):
-			problems = append(problems, standbyWithoutWAL(b, k))
-		}
-	}
-	return problems
+	return master.State == Running && !b.Data.IsFenced() && !isMasterNew(b)
 }
 
-// isReplicationRejected reports whether the master rejects the login of the keeper's standby. The keeper
-// then publishes the reason and the remedy itself.
-func isReplicationRejected(info cluster.KeeperInfo) bool {
-	return event.Contains(info.Problems, event.NoReplication)
+// standbyProblems reports that a keeper other than the master's is absent, that its PostgreSQL is down, or that its
+// standby doesn't stream.
+func standbyProblems(b *builder, k Keeper) []event.Problem {
+	switch {
+	case k.Role == Master:
+	case k.IsAbsent():
+		remedy := []event.Action{k.recoveryAction()}
+		// If there is neither a master nor a successor, this keeper may be the only one that has every commit.
+		if master, _ := b.report.masterKeeper(); !master.IsAbsent() || b.report.Failover.Successor != "" {
+			remedy = append(remedy, removeKeeper(b.Data, k.UID, "remove it, if it is permanently lost")...)
+		}
+		return []event.Problem{event.KeeperGone.Problem(k.UID, k.absence()).With(remedy...)}
+	case k.isPostgresDown():
+		return postgresDownProblems(b, k)
+	case k.State == NotStreaming && expectsStreaming(b):
+		return []event.Problem{standbyWithoutWAL(b, k)}
+	}
+	return nil
 }
 
-// allStandbysDisconnected reports whether several standbys have lost the master for no known reason,
-// and none streams. The master is then the likely cause: it may have died since its last report.
-func allStandbysDisconnected(b *builder) bool {
-	for _, info := range b.Keepers {
-		if isReplicationRejected(info) {
-			return false
-		}
-	}
-
+// allStandbysDisconnected reports that several standbys have lost the master, and none streams. The master is then the
+// likely cause, because it may have died since its last report.
+func allStandbysDisconnected(b *builder) []event.Problem {
 	disconnected := 0
 	for _, k := range b.report.Keepers {
 		switch {
@@ -149,10 +133,18 @@ func allStandbysDisconnected(b *builder) bool {
 		case k.State == NotStreaming:
 			disconnected++
 		case k.isServing():
-			return false
+			return nil
 		}
 	}
-	return disconnected >= 2
+	if disconnected < 2 || !expectsStreaming(b) {
+		return nil
+	}
+
+	master, _ := b.report.masterKeeper()
+	text := fmt.Sprintf("No standby receives WAL from the master %s anymore. The master may just have failed.", master.UID)
+	wait := event.Action{Do: "check again in a few seconds; if this has not changed, " +
+		"check the network between the machines, such as firewalls"}
+	return []event.Problem{event.NewProblem(event.StandbyWithoutWAL, text, wait, master.readLog())}
 }
 
 func proxyProblems(b *builder) []event.Problem {
@@ -175,17 +167,19 @@ func proxyProblems(b *builder) []event.Problem {
 	return problems
 }
 
-func leaderProblems(b *builder) []event.Problem {
+// noLeader reports that no sentinel is leading.
+func noLeader(b *builder) []event.Problem {
 	if b.Leader != "" {
 		return nil
 	}
 	return []event.Problem{event.NoLeader.Problem().With(restartAny(KindSentinel))}
 }
 
-func noStoreWrites(b *builder) event.Problem {
-	return event.NoStoreWrites.Problem(FormatDuration(b.newestHeartbeatAge())).With(
+// noStoreWrites returns the problem that describes the situation storeWithoutWrites.
+func noStoreWrites(b *builder) []event.Problem {
+	return []event.Problem{event.NoStoreWrites.Problem(FormatDuration(b.newestHeartbeatAge())).With(
 		event.Action{Do: "see whether the processes are running, and whether they log that the store refuses writes"},
-		event.Action{Do: "see whether etcd, if that is the store, is out of space", Command: "etcdctl alarm list"})
+		event.Action{Do: "see whether etcd, if that is the store, is out of space", Command: "etcdctl alarm list"})}
 }
 
 var provisioningActivities = map[KeeperState]string{
@@ -194,15 +188,12 @@ var provisioningActivities = map[KeeperState]string{
 	Joining:   "becoming a standby",
 }
 
-// stalledProvisioning reports resyncs and restores that may hang.
-func stalledProvisioning(b *builder) []event.Problem {
-	var problems []event.Problem
-	for _, k := range b.report.Keepers {
-		activity, provisioning := provisioningActivities[k.State]
-		if provisioning && k.Since.Duration() >= progressTimeout {
-			problem := event.NoProgress.Problem(k.UID, activity, FormatDuration(k.Since.Duration()))
-			problems = append(problems, problem.With(k.listProcesses(), k.readLog()))
-		}
+// stalledProvisioning reports a resync or a restore that has made no progress for progressTimeout.
+func stalledProvisioning(_ *builder, k Keeper) []event.Problem {
+	activity, provisioning := provisioningActivities[k.State]
+	if !provisioning || k.Since.Duration() < progressTimeout {
+		return nil
 	}
-	return problems
+	problem := event.NoProgress.Problem(k.UID, activity, FormatDuration(k.Since.Duration()))
+	return []event.Problem{problem.With(k.listProcesses(), k.readLog())}
 }

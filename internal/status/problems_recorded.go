@@ -9,28 +9,72 @@ import (
 	"stolon/internal/event"
 )
 
-// recordedProblems returns the problems that keepers have published, and those of the stored data.
-// They hold whether or not the processes are alive.
-func recordedProblems(b *builder) []event.Problem {
-	in := b.Input
-	return slices.Concat(
-		keeperRefusals(in), duplicateKeepers(in), strayKeys(in), specProblems(in), diskProblems(b), keeperProblems(b))
+// publishedByLeader returns the problems that the leading sentinel has published.
+func publishedByLeader(b *builder) []event.Problem {
+	var problems []event.Problem
+	for _, p := range b.Sentinels[b.Leader].Problems {
+		p.Severity = max(p.Severity, event.Warning)
+		problems = append(problems, p)
+	}
+	return problems
 }
 
-func keeperRefusals(in Input) []event.Problem {
+// publishedByKeepers returns the problems that keepers have published. Problems with the same text become one finding
+// that names all their keepers.
+func publishedByKeepers(b *builder) []finding {
+	var findings []finding
+	for _, uid := range cluster.SortedKeys(b.Keepers) {
+		for _, p := range b.Keepers[uid].Problems {
+			if i := slices.IndexFunc(findings, func(f finding) bool { return f.Text == p.Text }); i >= 0 {
+				findings[i].keepers = append(findings[i].keepers, uid)
+			} else {
+				findings = append(findings, finding{Problem: p, keepers: []string{uid}})
+			}
+		}
+	}
+
+	for i := range findings {
+		f := &findings[i]
+		f.Problem = withClusterRemedy(b, f.Problem, f.keepers)
+		f.Text = plural(len(f.keepers), "keeper ", "keepers ") + commaList(f.keepers) + ": " + f.Text
+		f.Severity = max(f.Severity, event.Warning)
+	}
+	return findings
+}
+
+// withClusterRemedy adds to a problem of the keepers those actions that depend on the state of the whole cluster, which
+// a keeper doesn't know.
+func withClusterRemedy(b *builder, p event.Problem, keepers []string) event.Problem {
+	switch p.Code {
+	case event.StepFails:
+		for _, uid := range keepers {
+			if k := b.report.Keeper(uid); k.isPostgresDown() {
+				p = p.With(postgresDownRemedy(b, k)...)
+			}
+		}
+	case event.NoLogin:
+		master, ok := b.report.masterKeeper()
+		if ok && b.situation == normal && b.reportOf(master).Login.Failure == cluster.LoginRejected {
+			p = b.withMasterMove(p, master)
+		}
+	}
+	return p
+}
+
+func keeperRefusals(b *builder) []event.Problem {
 	var problems []event.Problem
-	for _, uid := range cluster.SortedKeys(in.Keepers) {
-		if refusal := in.Keepers[uid].Refuses; refusal != nil {
+	for _, uid := range cluster.SortedKeys(b.Keepers) {
+		if refusal := b.Keepers[uid].Refuses; refusal != nil {
 			problems = append(problems, event.KeeperRefuses.Problem(uid, refusal.Text).With(refusal.Remedy...))
 		}
 	}
 	return problems
 }
 
-func duplicateKeepers(in Input) []event.Problem {
+func duplicateKeepers(b *builder) []event.Problem {
 	var problems []event.Problem
-	for _, uid := range cluster.SortedKeys(in.Duplicates) {
-		d, report := in.Duplicates[uid], in.Keepers[uid].PostgresState
+	for _, uid := range cluster.SortedKeys(b.Duplicates) {
+		d, report := b.Duplicates[uid], b.Keepers[uid].PostgresState
 		hasMoved := report != nil && net.JoinHostPort(report.ListenAddress, report.Port) != d.Running
 		if !hasMoved {
 			problems = append(problems, event.DuplicateKeeper.Problem(uid, d.Running, d.Refused))
@@ -39,17 +83,17 @@ func duplicateKeepers(in Input) []event.Problem {
 	return problems
 }
 
-func strayKeys(in Input) []event.Problem {
+func strayKeys(b *builder) []event.Problem {
 	var problems []event.Problem
-	for _, key := range in.StrayKeys {
+	for _, key := range b.StrayKeys {
 		problems = append(problems, event.StrayKey.Problem(strconv.Quote(key)))
 	}
 	return problems
 }
 
-func specProblems(in Input) []event.Problem {
+func specProblems(b *builder) []event.Problem {
 	var problems []event.Problem
-	spec := in.Data.Cluster.Spec
+	spec := b.Data.Cluster.Spec
 	for _, override := range spec.Overrides() {
 		problems = append(problems, event.SpecProblem.Problem(override+`; set another value with "stolonctl update --patch"`))
 	}
@@ -59,39 +103,10 @@ func specProblems(in Input) []event.Problem {
 		accept := setParameter(spec, "run without an archive", "archive_mode", "off")
 		problems = append(problems, event.NewProblem(event.NotArchiving, s.ArchiveOff(), accept))
 	}
-	if dropped := in.Data.Clone().Cluster.RestoreExtensions(in.SpecExtensions); len(dropped) > 0 {
+	if dropped := b.Data.Clone().Cluster.RestoreExtensions(b.SpecExtensions); len(dropped) > 0 {
 		why := "a program of 0.17 has removed " + commaList(dropped) +
 			". It applies again once a sentinel of this version leads"
 		problems = append(problems, event.SpecProblem.Problem(why))
-	}
-	return problems
-}
-
-// keeperProblems returns each problem that keepers have published once, with all keepers that have it.
-func keeperProblems(b *builder) []event.Problem {
-	var distinct []event.Problem
-	keepersByText := map[string][]string{}
-	for _, uid := range cluster.SortedKeys(b.Keepers) {
-		for _, p := range b.Keepers[uid].Problems {
-			if keepersByText[p.Text] == nil {
-				distinct = append(distinct, p)
-			}
-			keepersByText[p.Text] = append(keepersByText[p.Text], uid)
-		}
-	}
-
-	var problems []event.Problem
-	for _, p := range distinct {
-		uids := keepersByText[p.Text]
-		keepers := plural(len(uids), "keeper ", "keepers ") + commaList(uids)
-		p.Text = keepers + ": " + p.Text
-		p.Severity = max(p.Severity, event.Warning)
-		for _, uid := range uids {
-			if k := b.report.Keeper(uid); p.Code == event.StepFails && k.isPostgresDown() {
-				p = p.With(postgresDownRemedy(b, k)...)
-			}
-		}
-		problems = append(problems, p)
 	}
 	return problems
 }

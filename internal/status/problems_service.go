@@ -9,8 +9,6 @@ import (
 	"stolon/internal/event"
 )
 
-// The problems in this file derive from what keepers measure: new logins and the stages of the WAL.
-
 // minReportedFlushStall is how long a standby may confirm nothing before that is a problem. Commits don't wait
 // for it that long unless another problem says so.
 const minReportedFlushStall = 10 * time.Second
@@ -30,32 +28,30 @@ func (b *builder) stall(k Keeper, kind cluster.StageKind) (cluster.Stage, bool) 
 	return stage, stage.State == cluster.Stalled
 }
 
-// loginProblems reports the instances that are alive but admit no new clients. If the keeper's own role is
-// rejected, it publishes a problem itself, to which withMasterMove adds.
-func loginProblems(b *builder) []event.Problem {
-	var problems []event.Problem
-	for _, k := range b.report.Keepers {
-		var p event.Problem
-		switch login := b.reportOf(k).Login; login.Failure {
-		case cluster.LoginFull:
-			p = event.LoginsFail.Problem(k.UID, login.Error).With(
-				event.Action{Do: "find the clients that hold its connection slots, in pg_stat_activity or with ss -tnp"},
-				event.Action{Do: "use a connection pool, or raise max_connections"})
-		case cluster.LoginNoFiles:
-			p = event.LoginsFail.Problem(k.UID, login.Error).With(event.Action{
-				Do: "replace the data that has lost its files, once it is a standby", Command: "stolonctl reinit " + k.UID,
-			})
-		case cluster.LoginBlocked:
-			p = b.withMasterMove(event.LoginsFail.Problem(k.UID, login.Error).With(k.readLog()), k)
-		default:
-			continue
-		}
-		if k.Role == Master {
-			p.Severity = event.Critical
-		}
-		problems = append(problems, p)
+// loginProblems reports that the keeper's instance is running, but admits no new clients. If PostgreSQL rejects only
+// the keeper's own role, the keeper publishes event.NoLogin instead.
+func loginProblems(b *builder, k Keeper) []event.Problem {
+	login := b.reportOf(k).Login
+	p := event.LoginsFail.Problem(k.UID, login.Error)
+	switch login.Failure {
+	case cluster.LoginFull:
+		p = p.With(
+			event.Action{Do: "find the clients that hold its connection slots, in pg_stat_activity or with ss -tnp"},
+			event.Action{Do: "use a connection pool, or raise max_connections"})
+	case cluster.LoginNoFiles:
+		p = p.With(event.Action{
+			Do: "replace the data that has lost its files, once it is a standby", Command: "stolonctl reinit " + k.UID,
+		})
+	case cluster.LoginBlocked:
+		p = b.withMasterMove(p.With(k.readLog()), k)
+	default:
+		return nil
 	}
-	return problems
+
+	if k.Role == Master {
+		p.Severity = event.Critical
+	}
+	return []event.Problem{p}
 }
 
 // withMasterMove adds the command that replaces the master to a problem of its logins, if k has the master. The
@@ -68,34 +64,39 @@ func (b *builder) withMasterMove(p event.Problem, k Keeper) event.Problem {
 	return p
 }
 
-// stalledStages reports the stalls that neither blockedWrites nor standbyProblems covers.
-func stalledStages(b *builder) []event.Problem {
-	master, _ := b.report.masterKeeper()
+// stalledCommits reports that the master commits nothing. If the commits wait for a standby, blockedWrites reports
+// that instead.
+func stalledCommits(b *builder, master Keeper) []event.Problem {
+	s, stalled := b.stall(master, cluster.StageCommit)
+	if !stalled || s.Cause == cluster.WaitsForStandby {
+		return nil
+	}
+	p := event.CommitsFail.Problem(master.UID, FormatDuration(s.Idle), because(s))
+	return []event.Problem{p.With(stallRemedy(master, s))}
+}
+
+// stalledStages reports that the keeper's instance has stopped archiving WAL, replaying WAL, or confirming WAL to the
+// master.
+func stalledStages(b *builder, k Keeper) []event.Problem {
 	var problems []event.Problem
-	add := func(p event.Problem, k Keeper, s cluster.Stage) {
+	if s, stalled := b.stall(k, cluster.StageArchive); stalled {
+		p := event.ArchivingFails.Problem(k.UID, FormatBytes(s.Backlog), FormatDuration(s.Idle), because(s))
 		problems = append(problems, p.With(stallRemedy(k, s)))
 	}
-
-	if s, stalled := b.stall(master, cluster.StageCommit); stalled && s.Cause != cluster.WaitsForStandby {
-		add(event.CommitsFail.Problem(master.UID, FormatDuration(s.Idle), because(s)), master, s)
+	if s, stalled := b.stall(k, cluster.StageReplay); stalled {
+		p := event.ReplayStalled.Problem(k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog), because(s))
+		problems = append(problems, p.With(stallRemedy(k, s)))
+	}
+	if k.Role != Standby || !k.isServing() {
+		return problems
 	}
 
-	for _, k := range b.report.Keepers {
-		if s, stalled := b.stall(k, cluster.StageArchive); stalled {
-			add(event.ArchivingFails.Problem(k.UID, FormatBytes(s.Backlog), FormatDuration(s.Idle), because(s)), k, s)
-		}
-		if s, stalled := b.stall(k, cluster.StageReplay); stalled {
-			add(event.ReplayStalled.Problem(k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog), because(s)), k, s)
-		}
-		if k.Role != Standby || !k.isServing() {
-			continue
-		}
-		if s := b.reportOf(master).Stages.Flush(b.Data.DBOf(k.UID).UID); s.Idle >= minReportedFlushStall {
-			text := fmt.Sprintf("Standby %s is connected to the master, but has confirmed no WAL for %s, and %s wait.",
-				k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog))
-			check := event.Action{Do: "check its disk, its WAL receiver, and the network between the two machines"}
-			problems = append(problems, event.NewProblem(event.StandbyWithoutWAL, text, check))
-		}
+	master, _ := b.report.masterKeeper()
+	if s := b.reportOf(master).Stages.Flush(b.Data.DBOf(k.UID).UID); s.Idle >= minReportedFlushStall {
+		text := fmt.Sprintf("Standby %s is connected to the master, but has confirmed no WAL for %s, and %s wait.",
+			k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog))
+		inspect := event.Action{Do: "check its disk, its WAL receiver, and the network between the two machines"}
+		problems = append(problems, event.NewProblem(event.StandbyWithoutWAL, text, inspect))
 	}
 	return problems
 }

@@ -13,22 +13,24 @@ import (
 // slotPrefix begins the names of the replication slots that keepers create.
 const slotPrefix = "stolon_"
 
-// slotProblems reports the replication slots that threaten a disk. checkInactiveSlots has the others.
-func slotProblems(b *builder) []event.Problem {
-	var problems []event.Problem
-	for _, k := range b.report.presentKeepers() {
-		checkup := valueOrZero(b.Keepers[k.UID].Checkup)
-		free := ""
-		if disk := cluster.WALVolume(checkup.Volumes); disk.Total > 0 {
-			free = fmt.Sprintf(" at %s, which has %s free", disk.Path, FormatBytes(disk.Free))
-		}
+// slotProblems reports the replication slots that threaten to fill the keeper's disk. "stolonctl doctor" reports the
+// other slots that retain WAL, in checkInactiveSlots.
+func slotProblems(b *builder, k Keeper) []event.Problem {
+	if k.IsAbsent() {
+		return nil
+	}
+	checkup := valueOrZero(b.Keepers[k.UID].Checkup)
+	free := ""
+	if disk := cluster.WALVolume(checkup.Volumes); disk.Total > 0 {
+		free = fmt.Sprintf(" at %s, which has %s free", disk.Path, FormatBytes(disk.Free))
+	}
 
-		for _, slot := range checkup.RetainingSlots {
-			if threatensDisk(b.Data, b.report, slot) {
-				cause, remedy := explainSlot(b.Data, b.report, k, slot)
-				p := event.SlotFillsDisk.Problem(slot.Name, k.UID, FormatBytes(slot.Retained), cause, free)
-				problems = append(problems, p.With(remedy...))
-			}
+	var problems []event.Problem
+	for _, slot := range checkup.RetainingSlots {
+		if threatensDisk(b.Data, b.report, slot) {
+			cause, remedy := explainSlot(b.Data, b.report, k, slot)
+			p := event.SlotFillsDisk.Problem(slot.Name, k.UID, FormatBytes(slot.Retained), cause, free)
+			problems = append(problems, p.With(remedy...))
 		}
 	}
 	return problems
@@ -42,8 +44,8 @@ func threatensDisk(cd *cluster.ClusterData, rep Report, slot cluster.RetainingSl
 
 // slotUser returns the keeper whose standby has the slot, or the zero value.
 func slotUser(cd *cluster.ClusterData, rep Report, slot string) Keeper {
-	if uid, isOurs := strings.CutPrefix(slot, slotPrefix); isOurs && cd.DBs[uid] != nil {
-		return rep.Keeper(cd.DBs[uid].Spec.KeeperUID)
+	if uid, isOurs := strings.CutPrefix(slot, slotPrefix); isOurs {
+		return rep.Keeper(cd.KeeperOf(uid))
 	}
 	return Keeper{}
 }

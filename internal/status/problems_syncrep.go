@@ -17,10 +17,9 @@ var allowWritesWithoutStandby = event.Action{
 
 // blockedWrites reports that commits wait for a standby that is not connected to the master or confirms
 // nothing, or for the placeholder in synchronous_standby_names, which never confirms a commit.
-func blockedWrites(b *builder) []event.Problem {
+func blockedWrites(b *builder, master Keeper) []event.Problem {
 	spec := b.master.Spec
 	state := b.healthyState(b.master)
-	master, _ := b.report.masterKeeper()
 	mayWait := b.verdicts.Outage != cluster.NoOutage && !master.IsAbsent()
 	if state == nil || !spec.SynchronousReplication || !(mayWait || b.verdicts.Outage == cluster.OutageCommitsWait) {
 		return nil
@@ -77,8 +76,8 @@ func blockedWrites(b *builder) []event.Problem {
 // describeSlowConfirmation describes a stalled commit stage whose standbys are all connected.
 func (b *builder) describeSlowConfirmation(commits cluster.Stage) string {
 	text := "commits have waited for " + FormatDuration(commits.Idle)
-	if db := b.Data.DBs[commits.DB]; db != nil {
-		text += ", and " + db.Spec.KeeperUID + " has not confirmed them"
+	if keeper := b.Data.KeeperOf(commits.DB); keeper != "" {
+		text += ", and " + keeper + " has not confirmed them"
 	}
 	return text
 }

@@ -10,20 +10,21 @@ import (
 	"stolon/internal/event"
 )
 
-// A remedy names a command only if it would be accepted. So the functions that return a list of actions return none
-// if it would be refused; another problem then says why.
-
-// failMaster returns how to replace the master at once.
+// failMaster returns the action that replaces the master at once. Like the other functions that return a list of
+// actions, it returns none if the command would be refused; another problem then says why.
 func (b *builder) failMaster(do string) []event.Action {
 	if b.report.Failover.Impossible { // also during a pause, and without a leader
 		return nil
 	}
 	return []event.Action{{
 		Do:         do,
-		Command:    "stolonctl failkeeper " + b.report.Master,
+		Command:    b.report.failMasterCommand(),
 		LastResort: !b.report.Failover.Synchronous && !b.report.StandbyCluster,
 	}}
 }
+
+// failMasterCommand returns the command that marks the master's keeper as failed.
+func (rep Report) failMasterCommand() string { return "stolonctl failkeeper " + rep.Master }
 
 // moveMaster returns how to replace a master that still works.
 func (b *builder) moveMaster() []event.Action {
@@ -37,7 +38,7 @@ func (b *builder) moveMaster() []event.Action {
 // moveCommand returns the command that replaces a master that still works. A standby cluster has no switchover.
 func (rep Report) moveCommand() string {
 	if rep.StandbyCluster {
-		return "stolonctl failkeeper " + rep.Master
+		return rep.failMasterCommand()
 	}
 	return "stolonctl switchover"
 }
@@ -94,9 +95,8 @@ func shellWord(path string) string {
 	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
-// The remaining actions say what to do with a process, but have no command, which would depend on how it is deployed.
-
-// onHost returns an action that is to be taken on the keeper's machine.
+// onHost returns an action that is to be taken on the keeper's machine. The action has no command, because the command
+// would depend on how the keeper is deployed.
 func (k Keeper) onHost(do string) event.Action {
 	host := k.Address[:max(strings.LastIndex(k.Address, ":"), 0)]
 	if host == "" {

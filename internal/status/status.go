@@ -1,11 +1,19 @@
 // Package status describes a cluster from one read of the store: the role and state of each process, which keeper
-// would take over if the master died now, and each problem with its remedy. It is pure. It detects no failures and
-// ranks no candidates, but shows the verdicts of the leading sentinel, which also say whether clients are served. Ages,
-// which depend on the clocks of different machines, are only displayed.
+// would take over if the master died now, and each problem with its remedy.
 //
-// Start with Build, which returns the Report of "stolonctl status". Examine adds the checks of
-// "stolonctl doctor". Both describe what they find as an event.Problem. Package live reads the input.
-// The Render functions format the results for terminals, and escape control sequences in text from the store.
+// The package is pure; package live reads its input. It detects no failures and ranks no candidates. Instead it shows
+// the verdicts of the leading sentinel, which also say whether clients are served (protocol.md F4).
+//
+// Start with Build, which returns the Report of "stolonctl status". Its parts come from these files:
+//
+//   - verdicts.go decides whether the leader's verdicts are current.
+//   - keeper.go, process.go and failover.go describe the processes, and what would happen if the master failed.
+//   - problems.go has the table of checks and the table of suppressions. The checks are in problems_*.go, and the
+//     actions that they suggest are in remedy.go.
+//   - summary.go computes the condition and the summary, which are the first line of "stolonctl status".
+//
+// Examine (doctor.go) adds the checks of "stolonctl doctor" to a Report. The Render functions (render_*.go) format the
+// results for terminals, and escape control sequences in text from the store.
 package status
 
 import (
@@ -97,36 +105,35 @@ func (c Condition) Health() Health {
 	return Degraded
 }
 
-// Build returns the report for a cluster whose data has passed cluster.ClusterData.Validate.
+// Build returns the report for a cluster whose data has passed cluster.ClusterData.Validate. Each step uses the parts
+// of the report that the earlier steps have filled in.
 func Build(in Input) Report {
 	b := newBuilder(in)
 	rep := &b.report
 
 	rep.Failover = b.failover()
 	rep.Upstream = b.upstream()
-	switch {
-	case rep.Verdicts == Unpublishable:
-		rep.Problems = append([]event.Problem{noStoreWrites(b)}, recordedProblems(b)...)
-		rep.Condition, rep.Summary = summarizeNoStoreWrites(b)
-	case b.isInterruptedByUpgrade():
-		summarizeUpgrade(b)
-	default:
-		if in.Data.Upgrade() != nil {
-			rep.Upgrade = UpgradeNote(in.Data)
-		}
-		rep.Problems = append(rep.Problems, findProblems(b)...)
-		rep.Condition, rep.Summary = summarize(b)
+	rep.Problems = findProblems(b)
+	rep.Condition, rep.Summary = summarize(b)
+
+	switch u := in.Data.Upgrade(); {
+	case b.situation == upgrading && u.HoldsMaster():
+		const why = "the master is not replaced during this phase of an upgrade"
+		rep.Failover = Failover{Impossible: true, Why: why, Text: Sentence(why), Synchronous: rep.Failover.Synchronous}
+	case (normal | initializing).includes(b.situation) && u != nil:
+		rep.Upgrade = UpgradeNote(in.Data)
 	}
 	return *rep
 }
 
-// BuildInvalid returns the report for a cluster whose data no process can use.
+// BuildInvalid returns the report for a cluster whose data no process can use. why says what is wrong with the data.
 func BuildInvalid(in Input, why string) Report {
-	rep := emptyReport(in)
-	rep.Condition = Down
-	rep.Summary = "The cluster data is invalid. Every process ignores it and continues as before."
-	rep.Problems = append(recordedProblems(&builder{Input: in}), event.NewProblem(event.ClusterDataInvalid, why))
-	return rep
+	b := &builder{Input: in, situation: dataInvalid, report: emptyReport(in)}
+	rep := &b.report
+
+	rep.Problems = append(findProblems(b), event.NewProblem(event.ClusterDataInvalid, why))
+	rep.Condition, rep.Summary = summarize(b)
+	return *rep
 }
 
 // emptyReport returns a report whose lists are [] rather than null in JSON.
@@ -163,10 +170,11 @@ func (rep Report) presentKeepers() []Keeper {
 // builder holds the input of Build, the values derived from it, and the report so far.
 type builder struct {
 	Input
-	settings cluster.Settings
-	master   *cluster.DB      // nil if there is none
-	verdicts cluster.Verdicts // see readVerdicts
-	report   Report
+	settings  cluster.Settings
+	master    *cluster.DB      // nil if there is none
+	verdicts  cluster.Verdicts // see readVerdicts
+	situation situation
+	report    Report
 }
 
 // newBuilder returns a builder whose report describes the processes, but has no conclusions yet.
@@ -179,6 +187,7 @@ func newBuilder(in Input) *builder {
 	}
 
 	b.readVerdicts()
+	b.situation = b.classify()
 
 	rep := &b.report
 	rep.Outage = b.verdicts.Outage
@@ -204,6 +213,36 @@ func newBuilder(in Input) *builder {
 		rep.Proxies = append(rep.Proxies, b.proxy(in.Proxies[uid]))
 	}
 	return b
+}
+
+// A situation decides which problems are looked for, and how the cluster is summarized. A cluster is in exactly one
+// situation. The values are bits, so that the tables in problems.go can name sets of them.
+type situation uint8
+
+const (
+	normal             situation = 1 << iota // none of the following
+	initializing                             // the cluster has not had its first master
+	upgrading                                // an upgrade has stopped the master on purpose
+	storeWithoutWrites                       // no process writes to the store, so all heartbeats are outdated
+	dataInvalid                              // no process can use the cluster data
+
+	always = normal | initializing | upgrading | storeWithoutWrites | dataInvalid
+)
+
+// includes reports whether the set s contains the situation.
+func (s situation) includes(one situation) bool { return s&one != 0 }
+
+// classify returns the situation of a cluster whose data is valid.
+func (b *builder) classify() situation {
+	switch {
+	case b.report.Verdicts == Unpublishable:
+		return storeWithoutWrites
+	case b.isInterruptedByUpgrade():
+		return upgrading
+	case !b.isInitialized():
+		return initializing
+	}
+	return normal
 }
 
 // isInitialized reports whether the cluster has had its first master.

@@ -19,12 +19,26 @@ var switchoverPhases = map[cluster.SwitchoverPhase]string{
 	cluster.RollingBack: "it was aborted, and the old master is starting again",
 }
 
-// summarize returns the condition of the cluster and its explanation. The report must already have its
-// failover and its problems.
+// summarize returns the condition of the cluster and the sentences that explain it. headline (render_report.go) prints
+// both as the first line of "stolonctl status". The report must already have its failover and its problems.
 func summarize(b *builder) (Condition, string) {
-	if !b.isInitialized() {
+	switch b.situation {
+	case dataInvalid:
+		return Down, "The cluster data is invalid. Every process ignores it and continues as before."
+	case storeWithoutWrites:
+		return summarizeNoStoreWrites(b)
+	case upgrading:
+		return summarizeUpgrade(b)
+	case initializing:
 		return summarizeInitialization(b)
 	}
+	return summarizeService(b)
+}
+
+// summarizeService says whether the clients of an initialized cluster are served. The answer is b.verdicts.Outage. The
+// leading sentinel computes it in plan.Verdicts and publishes it in its heartbeat. If the leader's verdicts are not
+// current, readVerdicts has replaced it with the outage that the heartbeats state by themselves.
+func summarizeService(b *builder) (Condition, string) {
 	master, hasKeeper := b.report.masterKeeper()
 	if !hasKeeper {
 		return Down, "The cluster data names a master that has no keeper."
@@ -64,6 +78,15 @@ func (b *builder) condition() Condition {
 	return Healthy
 }
 
+// summarizeUpgrade describes a cluster whose master an upgrade has stopped.
+func summarizeUpgrade(b *builder) (Condition, string) {
+	if event.Contains(b.report.Problems, event.UpgradeBlocked) {
+		return Down, UpgradeNote(b.Data)
+	}
+	return Interrupted, UpgradeNote(b.Data)
+}
+
+// summarizeInitialization describes a cluster that has not had its first master.
 func summarizeInitialization(b *builder) (Condition, string) {
 	if len(b.report.Keepers) == 0 {
 		return Down, "The cluster is new. No keeper has registered yet."
@@ -83,11 +106,9 @@ func summarizeInitialization(b *builder) (Condition, string) {
 }
 
 func describeSwitchover(cd *cluster.ClusterData, s *cluster.Switchover) string {
-	target := "another keeper"
+	target := cmp.Or(cd.KeeperOf(s.Target), "another keeper")
 	if s.Upstream != nil {
 		target = "another site"
-	} else if db := cd.DBs[s.Target]; db != nil {
-		target = db.Spec.KeeperUID
 	}
 	return fmt.Sprintf("A switchover to %s is in progress: %s.", target, switchoverPhases[s.Phase])
 }

@@ -2,7 +2,6 @@ package status
 
 import (
 	"fmt"
-	"slices"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -59,29 +58,9 @@ func (b *builder) isInterruptedByUpgrade() bool {
 	return u.HoldsMaster() || isStopping
 }
 
-// summarizeUpgrade replaces findProblems and summarize meanwhile: the master is down and the standbys have lost it, but
-// neither is a problem.
-func summarizeUpgrade(b *builder) {
-	u, rep := b.Data.Upgrade(), &b.report
-	recorded := slices.DeleteFunc(recordedProblems(b), func(p event.Problem) bool {
-		return p.Code == event.KeeperLostMaster
-	})
-	rep.Problems = append(rep.Problems, slices.Concat(leaderProblems(b), b.Sentinels[b.Leader].Problems, recorded)...)
-	if u.HoldsMaster() {
-		const why = "the master is not replaced during this phase of an upgrade"
-		rep.Failover = Failover{Impossible: true, Why: why, Text: Sentence(why), Synchronous: rep.Failover.Synchronous}
-	}
-
-	rep.Condition = Interrupted
-	if event.Contains(rep.Problems, event.UpgradeBlocked) {
-		rep.Condition = Down
-	}
-	rep.Summary = UpgradeNote(b.Data)
-}
-
 // subscriptionProblems reports the subscriptions that an upgrade has stopped, until they are repaired.
-func subscriptionProblems(b *builder) []event.Problem {
-	checkup := b.Keepers[b.master.Spec.KeeperUID].Checkup
+func subscriptionProblems(b *builder, master Keeper) []event.Problem {
+	checkup := b.Keepers[master.UID].Checkup
 	if checkup == nil {
 		return nil
 	}

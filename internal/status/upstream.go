@@ -76,8 +76,7 @@ func (b *builder) upstreamSilence(master Keeper) time.Duration {
 }
 
 // upstreamProblems reports that a standby cluster is cut off from its primary.
-func upstreamProblems(b *builder) []event.Problem {
-	master, _ := b.report.masterKeeper()
+func upstreamProblems(b *builder, master Keeper) []event.Problem {
 	upstream := b.reportOf(master).Upstream
 	stage, stalled := b.stall(master, cluster.StageReceive)
 	if !b.report.StandbyCluster || (!stalled && !upstream.Overdue) {
