@@ -185,7 +185,7 @@ func followBaseBackup(e *env, uid, dbUID string) (status.Keeper, error) {
 		if k.UID == "" {
 			continue
 		}
-		if isServing(k) {
+		if k.IsServing() {
 			return k, nil
 		}
 

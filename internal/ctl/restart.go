@@ -186,7 +186,7 @@ func hasRestarted(e *env, op cluster.Operation) (status.Keeper, bool) {
 	// A standby connects to the master only when it has replayed the WAL that it had at its start, which may take hours.
 	replaysOwnWAL := k.State == status.NotStreaming && info.PostgresState.ReplayPos == 0
 	// The keeper publishes the result, together with Downtime, while the instance is still healthy.
-	return k, info.Results.Has(op) && info.Downtime == "" && (isServing(k) || replaysOwnWAL)
+	return k, info.Results.Has(op) && info.Downtime == "" && (k.IsServing() || replaysOwnWAL)
 }
 
 // awaitCatchUp waits until the standby of keeper k streams with little lag, for at most catchUpTimeout. It returns the

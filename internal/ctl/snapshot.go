@@ -73,10 +73,6 @@ func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite ti
 	}
 }
 
-// isServing reports whether the keeper's PostgreSQL works, as a standby or as the master. A standby's lag doesn't
-// count, because it may never end.
-func isServing(k status.Keeper) bool { return receivesWAL(k) || k.State == status.Running }
-
 // isFarBehind reports whether the keeper has a standby with much WAL to receive or to replay.
 func isFarBehind(k status.Keeper) bool { return receivesWAL(k) && k.State != status.Streaming }
 
@@ -85,7 +81,7 @@ func lagNote(k status.Keeper) string {
 	switch {
 	case isFarBehind(k):
 		return "; it is " + k.Detail + " behind the master"
-	case !isServing(k):
+	case !k.IsServing():
 		return `; it is behind the master, and doesn't stream yet; see "stolonctl status"`
 	}
 	return ""

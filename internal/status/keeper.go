@@ -121,8 +121,9 @@ func (k Keeper) IsAbsent() bool {
 // isPostgresDown reports whether the keeper is running, but its PostgreSQL isn't ready.
 func (k Keeper) isPostgresDown() bool { return k.State == StartFailing || k.State == NotReady }
 
-// isServing reports whether the keeper's PostgreSQL works as intended.
-func (k Keeper) isServing() bool {
+// IsServing reports whether the keeper's PostgreSQL works, as the master or as a standby. A standby's lag doesn't
+// count, because the standby may never catch up.
+func (k Keeper) IsServing() bool {
 	return slices.Contains([]KeeperState{Running, Streaming, CatchingUp, Replaying}, k.State)
 }
 
@@ -230,7 +231,7 @@ func (b *builder) describeInstance(k *Keeper, db *cluster.DB, info cluster.Keepe
 	}
 
 	k.State, k.Detail = b.instanceState(*k, db, info)
-	if info.Refuses != nil && !k.isServing() {
+	if info.Refuses != nil && !k.IsServing() {
 		k.State = Parked
 		k.Detail = info.Refuses.String()
 	}

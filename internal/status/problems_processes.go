@@ -132,7 +132,7 @@ func allStandbysDisconnected(b *builder) []event.Problem {
 		case k.Role == Master:
 		case k.State == NotStreaming:
 			disconnected++
-		case k.isServing():
+		case k.IsServing():
 			return nil
 		}
 	}

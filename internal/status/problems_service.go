@@ -87,7 +87,7 @@ func stalledStages(b *builder, k Keeper) []event.Problem {
 		p := event.ReplayStalled.Problem(k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog), because(s))
 		problems = append(problems, p.With(stallRemedy(k, s)))
 	}
-	if k.Role != Standby || !k.isServing() {
+	if k.Role != Standby || !k.IsServing() {
 		return problems
 	}
 

@@ -45,7 +45,7 @@ func (rep Report) PlanRestart(only string, pending, inPlace bool) ([]RestartStep
 		case k.Role == Spare && only == "", pending && !k.RestartPending:
 		case k.Role == Spare:
 			return nil, fmt.Errorf("keeper %s has no PostgreSQL to restart", k.UID)
-		case !k.isServing():
+		case !k.IsServing():
 			return nil, fmt.Errorf("keeper %s is not working normally (%s), and no keeper is restarted until it is; "+
 				`"stolonctl status" says more`, k.UID, k.State)
 		case k.Role == Master:
