@@ -112,7 +112,8 @@ func (o *clusterDataWriteOptions) run(e *env, _ []string) error {
 		e.notef("This replaces the data of %s with that of %s.\n", e.describeCluster(old.data), e.describeCluster(cd))
 	}
 
-	// Without DiscardData: that "stolonctl init" let keepers discard their data doesn't apply to a restored cluster.
+	// DiscardData is not set: the permission to discard data that "stolonctl init" once gave to the keepers must not apply
+	// to a restored cluster.
 	err = e.replaceData(old, store.Replacement{Data: cd, Entry: cluster.HistoryEntry{What: event.ClusterDataWritten}})
 	if err != nil {
 		return fmt.Errorf("failed to write cluster data into new store: %w", err)
@@ -129,7 +130,7 @@ func (o *clusterDataWriteOptions) readInput(e *env) (*cluster.ClusterData, error
 		if err != nil {
 			return nil, fmt.Errorf("cannot read file: %w", err)
 		}
-		defer func() { _ = f.Close() }() // it is only read
+		defer func() { _ = f.Close() }() // the file is only read
 		in = f
 	}
 	data, err := io.ReadAll(in)

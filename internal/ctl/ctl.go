@@ -1,11 +1,12 @@
-// Package ctl implements stolonctl. It shows what the store holds, and writes the operator's changes and operations
-// there, which the leading sentinel and the keepers execute.
+// Package ctl implements stolonctl. Its commands show what the store holds, and write the operator's changes and
+// operations to the store. The leading sentinel and the keepers execute them.
 //
 // Start with Run. Each command has a file of its name, with a constructor and a run function; files with
 // that name as a prefix belong to it. To add a command, write such a file and list it in newRootCommand.
 //
-// Commands share an env (env.go). One that changes the cluster describes the change as an actionPlan, which runPlan
-// prints, confirms and applies; if that takes a cluster.Operation, execute submits it and waits (runner.go).
+// Commands share an env (env.go). A command that changes the cluster describes the change as an actionPlan, which
+// runPlan prints, confirms and applies. If a daemon must make the change, execute submits a cluster.Operation and waits
+// for its result (runner.go). A command that waits for any other condition uses poll or a watch.
 //
 // Scripts that were written for stolon 0.17 parse some messages. Those are marked "as in 0.17" and must not change.
 // The commands that 0.17 had print nothing else to standard output, so their effects and results go to standard error.
@@ -73,7 +74,7 @@ func exitOf(err error) *exitError {
 	if exit, ok := errors.AsType[*exitError](err); ok {
 		return exit
 	}
-	// The errors that wrap it would say that the command has failed.
+	// Only the inner error is printed, because the errors that wrap it would say that the command has failed.
 	if unknown, ok := errors.AsType[*store.UnknownOutcomeError](err); ok {
 		return &exitError{code: exitUnknown, err: fmt.Errorf("the outcome is unknown: %w\n"+
 			`The change may take effect, or have done so. See "stolonctl status" before you repeat the command`, unknown)}

@@ -10,8 +10,8 @@ import (
 	"stolon/internal/store"
 )
 
-// unusableError reports that the store has no usable cluster data. Its text begins as in 0.17, because scripts decide
-// by that whether to run "stolonctl init".
+// unusableError reports that the store has no usable cluster data. Its text begins as in 0.17, because scripts use that
+// text to decide whether to run "stolonctl init".
 type unusableError struct{ error }
 
 func (e *unusableError) Unwrap() error { return e.error }
@@ -81,8 +81,8 @@ func (e *env) readData() (*cluster.ClusterData, error) {
 	return cd, nil
 }
 
-// readDataWithFullSpec is readData, and restores the fields of the spec that a program of 0.17 has dropped, as the
-// leading sentinel will.
+// readDataWithFullSpec is like readData, but also restores the fields of the spec that a program of 0.17 has dropped.
+// The leading sentinel restores the same fields in the store.
 func (e *env) readDataWithFullSpec() (*cluster.ClusterData, error) {
 	cd, err := e.readData()
 	if err != nil {
@@ -133,7 +133,7 @@ func (e *env) updateData(edit func(*cluster.ClusterData) (cluster.HistoryEntry, 
 	}
 }
 
-// updateKeeper is updateData for a change that concerns one keeper, which must exist. Its errors are as in 0.17.
+// updateKeeper is like updateData, for a change that concerns one keeper, which must exist. Its errors are as in 0.17.
 func (e *env) updateKeeper(uid string, history event.Code, edit func(*cluster.ClusterData) error) error {
 	err := e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
 		entry := cluster.HistoryEntry{What: history, Keeper: uid}
@@ -148,8 +148,8 @@ func (e *env) updateKeeper(uid string, history event.Code, edit func(*cluster.Cl
 	return err
 }
 
-// existingData is the cluster data that a command is about to replace. It may be corrupt, because replacing it is the
-// repair.
+// existingData is the cluster data that a command is about to replace. Corrupt data is accepted, because the
+// replacement is how an operator repairs it.
 type existingData struct {
 	data      *cluster.ClusterData // nil if it is absent or undecodable
 	decodeErr error
@@ -162,7 +162,8 @@ func (d existingData) hasCluster() bool {
 	return d.decodeErr != nil || (d.data != nil && d.data.Cluster != nil)
 }
 
-// describeCluster names a cluster, with what tells it apart from another of that name. cd may be nil or invalid.
+// describeCluster names a cluster, with the details that distinguish it from another cluster of the same name. cd may
+// be nil or invalid.
 func (e *env) describeCluster(cd *cluster.ClusterData) string {
 	name := fmt.Sprintf("cluster %q", e.flags.ClusterName)
 	if cd == nil || cd.Cluster == nil {
@@ -202,7 +203,7 @@ func (e *env) readExistingData() (existingData, error) {
 	return existingData{data: cd, decodeErr: err}, nil
 }
 
-// replaceData writes r in the place of old. It fails if the store holds another cluster by now.
+// replaceData replaces the existing data with r. It fails if the store has got another cluster since old was read.
 func (e *env) replaceData(old existingData, r store.Replacement) error {
 	r.Old = old.data
 	r.OldExists = old.exists()

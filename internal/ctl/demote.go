@@ -73,8 +73,9 @@ func (o *demoteOptions) run(e *env, _ []string) error {
 	})
 }
 
-// previewDemotion has the master's keeper check the other site, and returns the master's inventory. Only a dry run
-// fails for want of an answer, because the demotion itself makes the same checks. The inventory is nil then.
+// previewDemotion asks the master's keeper to check the other site, and returns the master's inventory. If the keeper
+// doesn't answer, a dry run fails. A real run continues with a nil inventory, because the demotion makes the same
+// checks.
 func previewDemotion(e *env, s live.Snapshot, args cluster.OperationArgs) (*cluster.Inventory, error) {
 	refused := "not demoted"
 	if e.dryRun {
@@ -96,8 +97,8 @@ func previewDemotion(e *env, s live.Snapshot, args cluster.OperationArgs) (*clus
 	return result.Inventory, nil
 }
 
-// readUpstream reads a spec that has only a standbyConfig. It comes from a file, because its commands may contain
-// secrets.
+// readUpstream reads a spec that has only a standbyConfig. The spec must come from a file instead of an argument,
+// because the commands in it may contain secrets.
 func (o *demoteOptions) readUpstream(e *env) (*cluster.StandbyConfig, error) {
 	const usage = `--file must have only a standbyConfig, such as ` +
 		`"standbyConfig: {standbySettings: {primaryConninfo: host=proxy.other-site user=repluser}}"`

@@ -148,7 +148,7 @@ func compareClocks(e *env, leader string, timeout time.Duration) status.Clocks {
 		current := heartbeats(watcher.State())
 		for process, h := range current {
 			switch {
-			case change.Reset && process.UID != leader: // of unknown age
+			case change.Reset && process.UID != leader: // the first read has heartbeats of unknown age
 				awaited[process] = true
 			case !change.Reset && h.revision != previous[process].revision:
 				offsets[process] = h.published.Sub(e.Now())
@@ -169,7 +169,7 @@ type heartbeat struct {
 	published time.Time // by the clock of the process
 }
 
-// heartbeats returns the heartbeats that have a time. Those of 0.17 have none.
+// heartbeats returns the heartbeats that have a time of publication. Processes of 0.17 publish no time.
 func heartbeats(st *store.State) map[status.Process]heartbeat {
 	all := map[status.Process]heartbeat{}
 	add := func(kind status.ProcessKind, uid string, revision int64, published time.Time) {

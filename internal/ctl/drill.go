@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// baselineRows is the number of rows that are written before and after the change of master, within
-	// baselineTimeout.
+	// baselineRows is the number of rows that must be acknowledged before the change of master, and again after it.
+	// baselineTimeout limits each of the two waits.
 	baselineRows    = 100
 	baselineTimeout = time.Minute
 )

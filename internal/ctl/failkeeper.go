@@ -35,7 +35,7 @@ func runFailKeeper(e *env, args []string) error {
 		return err
 	}
 
-	s, _ := e.loadSnapshot() // without it the keeper is unknown, and the update reports the error as 0.17 did
+	s, _ := e.loadSnapshot() // after an error the keeper is unknown, and failKeeper reports the error as in 0.17
 	keeper, failover := s.Report.Keeper(uid), s.Report.Failover
 	if keeper.UID == "" && e.dryRun {
 		return fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
@@ -62,7 +62,8 @@ func runFailKeeper(e *env, args []string) error {
 	return e.runPlan(plan)
 }
 
-// failKeeper marks the keeper as failed. As in 0.17, it doesn't wait until the leading sentinel has acted on that.
+// failKeeper marks the keeper as failed. As in 0.17, the command doesn't wait until the leading sentinel has acted on
+// the mark.
 func failKeeper(e *env, uid string) error {
 	err := e.updateKeeper(uid, event.FailkeeperRequested, func(cd *cluster.ClusterData) error {
 		cd.Keepers[uid].Status.ForceFail = true

@@ -78,7 +78,7 @@ func (o *historyOptions) run(e *env, _ []string) error {
 	return nil
 }
 
-// readHistory returns the history, which is not nil, so that JSON has an empty list.
+// readHistory returns the history. The result is never nil, so that an empty history is [] in JSON.
 func readHistory(e *env) (cluster.History, error) {
 	ctx, cancel := e.requestContext()
 	defer cancel()

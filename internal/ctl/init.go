@@ -62,7 +62,8 @@ func (o *initOptions) run(e *env, args []string) error {
 		e.warnf("%s", reason)
 	}
 
-	// The store may have lost the cluster, and a job may run this command whenever it is empty (protocol.md K9).
+	// A job may run this command whenever the store is empty, including after the store has lost the cluster. So initMode
+	// new discards the keepers' data only if it replaces a cluster (protocol.md K9).
 	discardData := old.hasCluster() || *spec.InitMode != cluster.InitNew
 	replacement := store.Replacement{
 		Data:        cluster.New(e.NewUID(), spec, e.Now()),
@@ -120,7 +121,7 @@ func initEffect(e *env, old existingData, r store.Replacement) string {
 	return effect
 }
 
-// discardEffect is the effect of a replacement that allows the keepers to set their data aside.
+// discardEffect describes a replacement that allows the keepers to set their data aside.
 func discardEffect(e *env, old existingData, r store.Replacement, keepers map[string]cluster.KeeperInfo) string {
 	var sentences []string
 	if old.hasCluster() {
@@ -150,14 +151,15 @@ func keepersWhere(keepers map[string]cluster.KeeperInfo, condition func(cluster.
 	return strings.Join(uids, ", ")
 }
 
-// unreachableKeepersWarning returns a further line of warning if keepers of the old cluster, which may be nil or
-// invalid, could miss its replacement. Together they would renew the proxies' leases indefinitely.
+// unreachableKeepersWarning returns an additional line of warning if keepers of the old cluster might not learn of its
+// replacement, and otherwise "". If no keeper learns of it, they renew the proxies' leases indefinitely. old may be nil
+// or invalid.
 func (e *env) unreachableKeepersWarning(old *cluster.ClusterData) string {
 	if !old.HasSpec() || old.Validate() != nil || !old.Cluster.Spec.Settings().LeaseGrants {
 		return ""
 	}
 	var infos map[string]cluster.KeeperInfo
-	if state, err := e.readState(); err == nil { // otherwise none is known to be reachable
+	if state, err := e.readState(); err == nil { // otherwise no keeper is known to reach the store
 		infos = state.Keepers
 	}
 
@@ -165,7 +167,7 @@ func (e *env) unreachableKeepersWarning(old *cluster.ClusterData) string {
 	for _, uid := range keepersWithDB(old) {
 		status := old.Keepers[uid].Status
 		if status.Peer.IsZero() || status.Ended == cluster.Stopped {
-			return "" // it grants nothing, so no lease is renewed
+			return "" // this keeper grants nothing, so no lease is renewed
 		}
 		if _, reports := infos[uid]; !reports || !status.Healthy {
 			unreachable = append(unreachable, uid)

@@ -15,8 +15,8 @@ import (
 	"stolon/internal/store"
 )
 
-// pauseAckTimeout is how long "pause" waits until the keepers acknowledge it. A keeper that is taking a base backup
-// does so afterwards.
+// pauseAckTimeout is how long "pause" waits until the keepers acknowledge the pause. A keeper that is taking a base
+// backup acknowledges it only after the backup.
 const pauseAckTimeout = 15 * time.Second
 
 // minuteLayout formats the times of pauses and scheduled switchovers.
@@ -99,7 +99,8 @@ func pauseHasEnded(e *env, id string) bool {
 	return err == nil && (st.Pause == nil || st.Pause.ID != id)
 }
 
-// awaitPauseAcks waits until every running keeper has acknowledged the pause. It returns what the others are doing.
+// awaitPauseAcks waits until every running keeper has acknowledged the pause, for at most pauseAckTimeout. It returns
+// the activity of each keeper that has not acknowledged it.
 func awaitPauseAcks(e *env, id string) (busy []string) {
 	ctx, stop := e.Signals()
 	defer stop()

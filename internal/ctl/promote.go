@@ -51,7 +51,8 @@ func newPromoteCommand(e *env) *cobra.Command {
 	return cmd
 }
 
-// failOverToThisSite promotes the cluster without a verified token, after it has said what may be lost.
+// failOverToThisSite promotes the cluster without a verified token. It first prints losses, which says what may be
+// lost.
 func failOverToThisSite(e *env, losses string) error {
 	cd, err := e.readData()
 	if err != nil {
@@ -84,7 +85,7 @@ func warnOfOtherSite(e *env) {
 	if err != nil {
 		return // the promotion reports any error of the store
 	}
-	if upstream := s.Report.Upstream; upstream != nil { // it may have been cut off too recently for a problem
+	if upstream := s.Report.Upstream; upstream != nil { // a recent disconnection is not a problem yet
 		e.notef("%s\n", cluster.Printable(upstream.Text))
 	}
 	for _, p := range s.Report.Problems {
@@ -100,9 +101,9 @@ func warnOfOtherSite(e *env) {
 	}
 }
 
-// promoteWithToken promotes the cluster if its master's keeper verifies the token (protocol.md W6). Nothing can be
-// lost then, so it doesn't ask. If the other site doesn't answer, the promotion is a failover, to which only a person
-// can agree: a script with --yes would otherwise create two masters during a partition.
+// promoteWithToken promotes the cluster if the master's keeper verifies the token (protocol.md W6). No commit can be
+// lost then, so the command asks for no confirmation. If the other site doesn't answer, the promotion is a failover,
+// which only a person can confirm: a script with --yes would otherwise create two masters during a partition.
 func (o *promoteOptions) promoteWithToken(e *env) error {
 	token, ok := cluster.ParseToken(o.token)
 	if !ok {
@@ -161,7 +162,7 @@ func (o *promoteOptions) verify(e *env, target cluster.OperationTarget, token cl
 		switch {
 		case ctx.Err() != nil:
 			continue
-		case errors.Is(err, store.ErrInProgress): // that of a killed command expires soon
+		case errors.Is(err, store.ErrInProgress): // the operation of a killed command expires soon
 			result = &cluster.Result{Reason: "another verification is in progress"}
 		case err != nil:
 			return last, err
@@ -177,7 +178,7 @@ func (o *promoteOptions) verify(e *env, target cluster.OperationTarget, token cl
 	return last, context.Cause(interrupted)
 }
 
-// promote gives the cluster the role master. If verified is not nil, that must still be its master.
+// promote gives the cluster the role master. If verified is not nil, promote fails unless that DB is still the master.
 func promote(e *env, verified *cluster.OperationTarget, why string) error {
 	var alreadyMaster bool
 	err := e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {

@@ -66,7 +66,7 @@ func (o *registerOptions) run(ctx context.Context, e *env, d *daemon.Daemon) err
 	if err != nil {
 		return err
 	}
-	defer func() { _ = client.Close() }() // it has only read
+	defer func() { _ = client.Close() }() // the client has written nothing
 
 	register.Run(ctx, register.Options{
 		ClusterName:    e.flags.ClusterName,

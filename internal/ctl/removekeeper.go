@@ -31,7 +31,7 @@ func runRemoveKeeper(e *env, args []string) error {
 		return err
 	}
 
-	s, _ := e.loadSnapshot() // the update reports any error as 0.17 did
+	s, _ := e.loadSnapshot() // removeKeeper reports any error as in 0.17
 	plan := actionPlan{prompt: promptNever, apply: func() error { return removeKeeper(e, uid) }}
 	if k := s.Report.Keeper(uid); k.Role == status.Standby && checkRemovable(s.State.Data, uid) == nil {
 		plan.effect = removalEffect(k)

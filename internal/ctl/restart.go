@@ -16,8 +16,8 @@ import (
 	"stolon/internal/store"
 )
 
-// catchUpTimeout is how long a rolling restart waits for a restarted standby that is far behind. It then continues,
-// because the lag may never end.
+// catchUpTimeout is how long a rolling restart waits for a restarted standby that is far behind. The restart then
+// continues, because the standby may never catch up.
 const catchUpTimeout = 30 * time.Second
 
 type restartOptions struct {
@@ -118,8 +118,8 @@ func (o *restartOptions) run(e *env, args []string) error {
 	})
 }
 
-// checkRestartBySwitchover returns why the switchover that restarts the master would be refused, so that no standby is
-// restarted before that is found.
+// checkRestartBySwitchover returns why the switchover that restarts the master would be refused, or nil. The command
+// checks this before it restarts any standby.
 func checkRestartBySwitchover(e *env, s live.Snapshot) error {
 	if err := e.checkLeader(); err != nil {
 		return err
@@ -130,8 +130,8 @@ func checkRestartBySwitchover(e *env, s live.Snapshot) error {
 	return nil // the leader decides when it is asked
 }
 
-// restart restarts the PostgreSQL of one keeper and returns when it works again. Unless a standby was far behind
-// before, it gets time to catch up, because the next step may depend on it.
+// restart restarts the PostgreSQL of one keeper, and returns when PostgreSQL works again. The next step may depend on a
+// restarted standby, so restart also waits for the standby to catch up, unless it was far behind before.
 func (o *restartOptions) restart(e *env, step status.RestartStep, wasFarBehind bool) error {
 	start := e.Now()
 	cd, err := e.readData()

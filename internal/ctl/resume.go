@@ -40,7 +40,7 @@ func runResume(e *env, _ []string) error {
 func failoverRisk(e *env) string {
 	s, err := e.loadSnapshot()
 	if err != nil || s.Report.Paused == nil {
-		return "" // resume reports both
+		return "" // resume reports an error of the store, and that there is no pause
 	}
 	master := s.Report.Keeper(s.Report.Master)
 	if !master.IsAbsent() {

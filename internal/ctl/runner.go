@@ -17,7 +17,7 @@ import (
 type actionPlan struct {
 	// summary is always printed first.
 	summary string
-	// effect says what the change destroys or interrupts. It is printed next, also with --yes: see announce.
+	// effect says what the change destroys or interrupts. announce prints it after the summary, even with --yes.
 	effect string
 	// move is nil unless the change moves the master. runPlan then also prints what is lost with the master.
 	move *masterMove
@@ -63,8 +63,8 @@ func (e *env) runPlan(plan actionPlan) error {
 	return plan.apply()
 }
 
-// announce prints a line about what a change will do, unless it is empty. That is the output of a dry run, and
-// otherwise goes to standard error.
+// announce prints a line about what a change will do, unless effect is empty. The line goes to standard output in a dry
+// run, and to standard error otherwise.
 func (e *env) announce(effect string) {
 	switch {
 	case effect == "":
@@ -104,7 +104,7 @@ func (e *env) confirm() (bool, error) {
 }
 
 // keeperTimeout is how long a keeper may take to execute an operation. A keeper that is busy, for example with a base
-// backup, finishes that first.
+// backup, executes the operation only afterwards.
 const keeperTimeout = 30 * time.Second
 
 // withdrawnTimeout is how long a command waits for the end of an operation that it has withdrawn.
@@ -129,7 +129,7 @@ func (e *env) newOperation(kind cluster.OperationKind, target cluster.OperationT
 }
 
 // execute submits an operation, waits for it, and withdraws it. It returns the last progress that it has seen, even
-// with an error. That is a *store.UnknownOutcomeError unless the operation is known to have no effect.
+// with an error. The error is a *store.UnknownOutcomeError unless the operation is known to have no effect.
 func (e *env) execute(x execution) (store.Progress, error) {
 	if x.history != "" {
 		entry := cluster.HistoryEntry{What: x.history, Keeper: x.op.Target.KeeperUID}
@@ -143,8 +143,8 @@ func (e *env) execute(x execution) (store.Progress, error) {
 	return e.executeContext(ctx, x)
 }
 
-// executeContext is execute for a caller that handles signals itself, or lets them end the process. It records no
-// history.
+// executeContext is like execute, for a caller that handles signals itself or lets them end the process. It ignores
+// x.history.
 func (e *env) executeContext(ctx context.Context, x execution) (last store.Progress, err error) {
 	if x.timeoutErr == nil {
 		x.timeoutErr = fmt.Errorf("keeper %s has not answered within %s", x.op.Target.KeeperUID, x.timeout)
@@ -172,7 +172,8 @@ func (e *env) executeContext(ctx context.Context, x execution) (last store.Progr
 		return last, unknown
 	}
 
-	// The leader completes or aborts what it has begun, and begins nothing that has been withdrawn.
+	// The leader completes or aborts an operation that it has begun, and doesn't begin one that has been withdrawn. So a
+	// further wait can still establish the outcome.
 	ended := func(p store.Progress) bool { return done(p) || (unknown.Withdrawn && p.Phase == "") }
 	endCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawnTimeout+e.flags.Timeout)
 	defer cancel()

@@ -15,7 +15,7 @@ import (
 // snapshotPollInterval is how often a command reads the whole cluster while it waits for a condition.
 const snapshotPollInterval = 250 * time.Millisecond
 
-// loadSnapshot reads the cluster once.
+// loadSnapshot reads the store once, and builds the status report from the result.
 func (e *env) loadSnapshot() (live.Snapshot, error) {
 	st, err := e.readState()
 	if err != nil {
@@ -57,7 +57,7 @@ func storeDownError(err error) error {
 	return fmt.Errorf("cannot get cluster data: %w", err)
 }
 
-// snapshotOf computes the status of a state. sinceLastWrite is as in status.Input.
+// snapshotOf builds the status report for a state of the store. status.Input describes sinceLastWrite.
 func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite time.Duration) (live.Snapshot, error) {
 	opts := live.LoadOptions{ClusterName: e.flags.ClusterName, Now: e.Now(), SinceLastWrite: sinceLastWrite}
 	ctx, cancel := context.WithTimeout(ctx, e.requestTimeout())

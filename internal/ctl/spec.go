@@ -24,7 +24,7 @@ func newSpecCommand(e *env) *cobra.Command {
 		Short:      "print the cluster spec",
 		Example:    examples("stolonctl spec", "stolonctl spec --defaults", "stolonctl spec --explain failInterval"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch { // the first two need no cluster
+			switch { // --explain and --schema need no cluster
 			case o.explain != "":
 				return explainField(e, o.explain)
 			case o.schema:

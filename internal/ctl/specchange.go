@@ -16,11 +16,8 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// This file has what init, update, edit and promote share: reading a spec, applying it, and warnings about it. Its
-// errors are as in 0.17.
-
-// readSpecInput returns the spec or patch that is the command's argument, or the content of file, as JSON. The file
-// "-" is standard input.
+// readSpecInput returns the spec or patch that is the command's argument, or the content of file, as JSON. The file "-"
+// is standard input. The errors of this function, parseSpecInput and setSpec are as in 0.17.
 func readSpecInput(e *env, args []string, file string) ([]byte, error) {
 	text, err := readSpecText(e, args, file)
 	if err != nil {
@@ -136,8 +133,8 @@ func fieldHint(path string) string {
 	return `"stolonctl spec --explain all" lists all fields`
 }
 
-// warnShortFailInterval warns if failInterval is so short that sentinels use a longer one, because a keeper might not
-// have had the time to report.
+// warnShortFailInterval warns if failInterval is too short for a keeper to report within it. The sentinels then use a
+// longer interval.
 func warnShortFailInterval(e *env, settings cluster.Settings) {
 	minimum := 2*settings.SleepInterval.Duration + e.flags.Timeout
 	if settings.FailInterval.Duration < minimum {
@@ -196,8 +193,8 @@ func keepersWithRestartDue(cd *cluster.ClusterData) []string {
 	return slices.DeleteFunc(keepersWithDB(cd), func(uid string) bool { return !cd.DBOf(uid).Status.RestartDue })
 }
 
-// standbyShortage says until when writes wait if the cluster has too few standbys for the settings, and is otherwise
-// "".
+// standbyShortage returns a clause that says until when writes wait, if the cluster has too few standbys for the
+// settings. Otherwise it returns "".
 func standbyShortage(cd *cluster.ClusterData, settings cluster.Settings) string {
 	if !settings.Synchronous() || cd.Master() == nil {
 		return ""

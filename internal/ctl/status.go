@@ -59,7 +59,7 @@ func (o *statusOptions) run(e *env, _ []string) error {
 
 	s, err := e.loadVerifiedSnapshot()
 	if format == "json" && s.State != nil && !s.State.HasData() {
-		e.printf("{}\n") // scripts for 0.17 take this, with exit code 0, for "no cluster yet"
+		e.printf("{}\n") // with exit code 0, this means "no cluster yet" to scripts for 0.17
 		return nil
 	}
 	if err != nil {
@@ -73,7 +73,8 @@ func (o *statusOptions) run(e *env, _ []string) error {
 	return nil
 }
 
-// renderStatus returns the status in one of statusFormats.
+// renderStatus returns the status in one of statusFormats. Package status builds the report and renders the table;
+// status_legacy.go has the formats of 0.17.
 func renderStatus(s live.Snapshot, format string, style status.Style) (string, error) {
 	switch {
 	case format == "json":

@@ -61,7 +61,8 @@ func newLegacyStatus(s live.Snapshot) legacyStatus {
 		out.Keepers = append(out.Keepers, newLegacyKeeper(cd, uid))
 	}
 	for _, problem := range s.Report.Problems {
-		// Some clusters have no proxies on purpose. Monitoring should not alert on that forever.
+		// Some clusters have no proxies on purpose. Monitoring that alerts on this list should not alert permanently for
+		// them.
 		if problem.Code != event.NoProxy || len(st.Proxies) > 0 {
 			out.Problems = append(out.Problems, problem.String())
 		}
@@ -144,8 +145,8 @@ func (s legacyStatus) text(cd *cluster.ClusterData) string {
 	return b.String()
 }
 
-// writeLegacyTable writes a table, or the text ifEmpty. 0.17 flushes after each row, which aligns the header with the
-// first row only; scripts split at tabs.
+// writeLegacyTable writes a table, or the text ifEmpty if there are no rows. Like 0.17 it flushes after each row, which
+// aligns the header with the first row only. Scripts split the rows at the tabs.
 func writeLegacyTable(b *strings.Builder, header string, rows []string, ifEmpty string) {
 	if len(rows) == 0 {
 		b.WriteString(ifEmpty)

@@ -157,7 +157,7 @@ func (d *terminalDisplay) showError(err error) {
 	}
 }
 
-// transitionLog keeps the last states of the cluster, because those of a failover pass too fast to be read in place.
+// transitionLog keeps the last states of the cluster, because the states of a failover are redrawn too fast to be read.
 type transitionLog struct {
 	last    string
 	reports []status.Report
@@ -171,7 +171,7 @@ func (l *transitionLog) record(r status.Report) {
 	}
 }
 
-// text lists the states; "" until there has been a transition.
+// text lists the recorded states. It returns "" until there has been a transition.
 func (l *transitionLog) text(style status.Style) string {
 	if len(l.reports) < 2 {
 		return ""

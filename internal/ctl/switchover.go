@@ -12,7 +12,8 @@ import (
 	"stolon/internal/store"
 )
 
-// switchoverProgressTimeout is how long a switchover may make no progress. Another sentinel may have to take over.
+// switchoverProgressTimeout is how long a switchover may make no progress. That includes the time that another sentinel
+// needs to take over from a failed leader.
 const switchoverProgressTimeout = time.Minute
 
 // toUsage describes the flag --to.
@@ -180,8 +181,8 @@ func runSwitchover(e *env, op cluster.Operation) error {
 	return nil
 }
 
-// switchoverError describes a switchover that was not seen to succeed. The master may have moved all the same: in a
-// failover, or because the leader died between the election and its result.
+// switchoverError describes a switchover that was not seen to succeed. The master may still have moved, either in a
+// failover, or because the leader died after the election and before it stored the result.
 func switchoverError(e *env, op cluster.Operation, err error) error {
 	if _, ok := errors.AsType[*store.UnknownOutcomeError](err); ok {
 		return err

@@ -64,6 +64,7 @@ func (l *phaseLog) observe(p store.Progress) bool {
 	return l.result != nil
 }
 
+// enter prints the duration of the current phase and begins the next one, unless both are the same.
 func (l *phaseLog) enter(next cluster.SwitchoverPhase) {
 	if next == l.current {
 		return

@@ -13,21 +13,19 @@ import (
 	"stolon/internal/status/live"
 )
 
-// This file has what the commands that move the master find out beforehand: whether the leading sentinel would refuse,
-// and what would be lost.
-
 const (
-	// previewTimeout is how long a command waits for a cluster.OpPreview. The keeper works on it for half of that time,
-	// and then answers with what it has found.
+	// previewTimeout is how long a command waits for a cluster.OpPreview. The keeper works on the preview for half of that
+	// time, and then answers with what it has found.
 	previewTimeout = 10 * time.Second
-	// urgentPreviewTimeout replaces it for an urgent actionPlan that nobody reads before it is applied.
+	// urgentPreviewTimeout replaces previewTimeout for an urgent move that is applied without a prompt.
 	urgentPreviewTimeout = time.Second
 )
 
 // errNoVerdict reports that a dry run can't predict the decision of the leading sentinel.
 var errNoVerdict = errors.New("can't tell whether the switchover would be refused")
 
-// predictSwitchover returns why a switchover or a demotion would be refused in the present state, or errNoVerdict.
+// predictSwitchover returns why a switchover or a demotion would be refused in the present state, or nil if it would be
+// accepted. The error is errNoVerdict if the leading sentinel's verdicts are not current.
 func predictSwitchover(s live.Snapshot, args cluster.OperationArgs) error {
 	if s.State.Operation(cluster.OpSwitchover) != nil {
 		return errors.New("another switchover is in progress; try again when it has finished")
@@ -110,8 +108,8 @@ func (e *env) preview(s live.Snapshot, upstream *cluster.StandbyConfig, timeout 
 	return *progress.Result, nil
 }
 
-// describeLosses says what is lost if a standby with these synchronised slots replaces the master. The inventory is nil
-// if it is unknown. The text is "" if nothing is lost.
+// describeLosses says what is lost if a standby that has syncedSlots replaces the master, or returns "" if nothing is
+// lost. inventory is the master's, or nil if it is unknown.
 func describeLosses(inventory *cluster.Inventory, syncedSlots []string) string {
 	if inventory == nil {
 		return "PostgreSQL doesn't replicate unlogged tables or your own replication slots. The master's keeper has " +

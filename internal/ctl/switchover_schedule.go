@@ -87,7 +87,8 @@ func parseFutureTime(text string, now time.Time) (time.Time, error) {
 	return at, nil
 }
 
-// parseTime parses a time. Without a zone it is local, and without a date it is the next such time of day.
+// parseTime parses a time. A time without a zone is local, and a time without a date is the next occurrence of that
+// time of day.
 func parseTime(text string, now time.Time) (time.Time, bool) {
 	if at, err := time.Parse(time.RFC3339, text); err == nil {
 		return at, true

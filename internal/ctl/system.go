@@ -31,7 +31,8 @@ type System struct {
 	Now       func() time.Time
 	NewUID    func() string
 	OpenStore func(*daemon.CommonFlags) (*store.Client, error)
-	// Signals returns a context that SIGINT and SIGTERM cancel. Outside of Signals and stop, they end the process.
+	// Signals returns a context that SIGINT and SIGTERM cancel. Before the call and after stop, these signals end the
+	// process.
 	Signals func() (ctx context.Context, stop func())
 }
 

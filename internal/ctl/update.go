@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	// rolloutTimeout is how long a command waits until the keepers report whether PostgreSQL accepts a change. That
-	// normally takes a fraction of a second.
+	// rolloutTimeout is how long a command waits until the keepers report whether PostgreSQL accepts a change. The keepers
+	// normally need a fraction of a second.
 	rolloutTimeout = 3 * time.Second
-	// rolloutPollInterval is how often it checks.
+	// rolloutPollInterval is how often the command reads the keepers' reports meanwhile.
 	rolloutPollInterval = 50 * time.Millisecond
 )
 
@@ -147,7 +147,7 @@ func reportRollout(e *env, r rollout, settings cluster.Settings) {
 
 // rollout is what the keepers have reported about new settings.
 type rollout struct {
-	pending      bool     // some keepers have not applied them yet
+	pending      bool     // some keepers have not applied the settings yet
 	problems     []string // about settings that PostgreSQL has rejected
 	needsRestart []string // keepers whose PostgreSQL must be restarted
 }
@@ -157,7 +157,7 @@ func rolloutOf(st *store.State, settings cluster.Settings) rollout {
 	for _, uid := range cluster.SortedKeys(st.Keepers) {
 		info, db := st.Keepers[uid], st.Data.DBOf(uid)
 		if db == nil || !db.Status.Healthy || info.Protocol.IsLegacy() {
-			continue // it has no DB, is down, or runs 0.17, which doesn't report this
+			continue // the keeper has no DB, is down, or runs 0.17, which doesn't report rejected settings
 		}
 
 		postgres := info.PostgresState

@@ -117,7 +117,7 @@ func (o *upgradeOptions) isAsynchronous(settings cluster.Settings) bool {
 	return settings.Synchronous() && o.writes == "asynchronous"
 }
 
-// describeWrites returns what --writes means, as a sentence with a leading space, or "" if it means nothing.
+// describeWrites returns the effect of --writes as a sentence with a leading space, or "" if the flag has no effect.
 func (o *upgradeOptions) describeWrites(settings cluster.Settings) string {
 	switch {
 	case o.isAsynchronous(settings):
@@ -197,20 +197,20 @@ func (o *upgradeOptions) start(e *env, st *store.State) error {
 	}})
 }
 
-// upgradeChecks has the keepers check their hosts for an upgrade.
+// upgradeChecks asks the keepers to check their hosts for an upgrade.
 type upgradeChecks struct {
 	env     *env
 	master  cluster.OperationTarget
 	request cluster.UpgradeRequest
 	timeout time.Duration
-	// findings are those of this command, which are listed with the keepers'.
+	// findings has the obstacles that this command has found itself. They are listed together with the keepers' findings.
 	findings []string
 	// warned has the keepers' notes that have been printed.
 	warned []string
 }
 
-// run submits the request, prints what the upgrade destroys, and returns an error with everything that prevents it.
-// If there is nothing and dryRun is false, the upgrade with the returned ID has begun.
+// run submits the request, prints what the upgrade destroys, and returns an error with everything that prevents it. If
+// nothing prevents it and dryRun is false, the upgrade with the returned ID has begun.
 func (c *upgradeChecks) run(dryRun bool) (id string, err error) {
 	e, request := c.env, c.request
 	request.DryRun = dryRun
@@ -304,8 +304,8 @@ func (o *upgradeOptions) rollBack(e *env, st *store.State, u *cluster.Upgrade) e
 // fallbackLosses is what the cluster lacks when it has returned to the old data of a standby.
 const fallbackLosses = "Unlogged tables are emptied, and your own replication slots are lost."
 
-// describeReturnOfStandbys says when the master of a rollback has a standby again. The data that pg_upgrade has linked
-// can't be used, unlike that of the other standbys.
+// describeReturnOfStandbys says when the master of a rollback has a standby again. The upgraded master's old data can't
+// be used, because pg_upgrade has linked its files. Only the other standbys can start their old data.
 func describeReturnOfStandbys(st *store.State, u *cluster.Upgrade) string {
 	required := max(1, int(st.Data.Cluster.Spec.Settings().MinSynchronousStandbys))
 	keepOldData := 0
@@ -356,7 +356,8 @@ func followUpgrade(e *env, upgrade *cluster.Upgrade, wantsRollback bool) error {
 			return &store.UnknownOutcomeError{Cause: err}
 		}
 		u, result := s.State.Data.Upgrade(), s.State.Results[cluster.OpUpgrade]
-		// After its result, the record may remain for a keeper that is down, or for a base backup.
+		// The upgrade may stay in the cluster data after it has a result, while it waits for a keeper that is down or for a
+		// base backup.
 		awaitsKeeper := u.In(cluster.UpgradeFinishing) && result.State != cluster.OperationStarted &&
 			(u.Asynchronous || slices.ContainsFunc(cluster.SortedKeys(s.State.Data.Keepers), func(uid string) bool {
 				return !s.State.Data.Keepers[uid].Status.Healthy
@@ -427,8 +428,8 @@ func warnAfterRollback(e *env, cd *cluster.ClusterData, upgrade *cluster.Upgrade
 	}
 }
 
-// noteUpgrade calls note with what the upgrade is doing and what hinders it. It returns an error if that needs an
-// operator.
+// noteUpgrade calls note with what the upgrade is doing, and with each problem that delays the upgrade. It returns an
+// error if the upgrade can't continue without an operator.
 func noteUpgrade(s live.Snapshot, note func(string)) error {
 	note(status.DescribeUpgrade(s.State.Data.Upgrade()))
 	for _, p := range s.Report.Problems {
@@ -441,7 +442,7 @@ func noteUpgrade(s live.Snapshot, note func(string)) error {
 	}
 	for _, uid := range cluster.SortedKeys(s.State.Keepers) {
 		for _, p := range s.State.Keepers[uid].Problems {
-			if p.Code != event.KeeperLostMaster { // it is down on purpose
+			if p.Code != event.KeeperLostMaster { // the master is down on purpose
 				note("keeper " + uid + ": " + p.Text)
 			}
 		}

@@ -66,8 +66,9 @@ func (o *waitOptions) run(e *env, _ []string) error {
 	return fmt.Errorf("the cluster is not healthy after %s: %w", time.Since(start).Round(time.Second), unsettled)
 }
 
-// checkSettled returns why a script should not continue yet, or nil. A standby that is joining is not a problem of
-// the cluster, but it can't take over. Lag doesn't count, because it may never end, as with recovery_min_apply_delay.
+// checkSettled returns why a script should not continue yet, or nil. A joining standby doesn't impair the cluster, but
+// is awaited because it can't take over yet. A lagging standby is not awaited, because it may never catch up, as with
+// recovery_min_apply_delay.
 func checkSettled(rep status.Report) error {
 	if rep.Condition != status.Healthy {
 		return fmt.Errorf("it is %s", rep.Condition)

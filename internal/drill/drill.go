@@ -1,5 +1,6 @@
-// Package drill writes rows to a cluster while its master changes, as an application would, and
-// measures the effect. Start with Start.
+// Package drill writes rows to a cluster while its master changes, as an application would, and measures the effect. It
+// implements the client of "stolonctl drill". Start with Start, which returns a Writer; Writer.Finish returns the
+// measurement.
 package drill
 
 import (
@@ -51,7 +52,7 @@ type Writer struct {
 type Result struct {
 	Rows       int           // acknowledged rows
 	LongestGap time.Duration // the longest time without an acknowledgement
-	Missing    []int         // acknowledged rows that are gone
+	Missing    []int         // numbers of the acknowledged rows that the table lacks
 }
 
 // Start creates the table and starts to write to it. It returns an error if the table exists or
@@ -147,6 +148,7 @@ func longestGap(times []time.Time) (gap time.Duration) {
 	return gap
 }
 
+// run writes rows until ctx ends, and connects again whenever a connection fails.
 func (w *Writer) run(ctx context.Context) {
 	defer close(w.done)
 	for n := 0; ctx.Err() == nil; mono.Sleep(ctx, writeInterval) {
@@ -162,9 +164,9 @@ func (w *Writer) run(ctx context.Context) {
 	}
 }
 
-// Write inserts rows over one connection until that fails or ctx ends, and calls acked after each
-// acknowledged row. *n is the number of the last row. A row without an acknowledgement may exist,
-// so its number is not used again. connected reports whether there was a connection.
+// Write inserts rows over one connection until an insert fails or ctx ends, and calls acked after each acknowledged
+// row. *n is the number of the last row. A row without an acknowledgement may exist, so its number is not used again.
+// connected reports whether there was a connection.
 func Write(ctx context.Context, connInfo, table string, n *int, acked func()) (connected bool, err error) {
 	err = withConnection(connInfo, func(conn *sql.Conn, dial *deadlineDialer) error {
 		connected = true
@@ -186,9 +188,9 @@ func Write(ctx context.Context, connInfo, table string, n *int, acked func()) (c
 	return connected, err
 }
 
-// connector reads the connection string as libpq does, which by default uses TLS if the server
-// supports it. The user's authentication method isn't known here, so without require_auth
-// any is accepted that doesn't send the password in cleartext.
+// connector reads the connection string as libpq does, which by default uses TLS if the server supports it. The user's
+// authentication method isn't known here, so without require_auth the connector accepts every method that doesn't send
+// the password in cleartext.
 func connector(connInfo string) (pgwire.Connector, error) {
 	c, err := pq.NewConfig(connInfo)
 	if err != nil {
@@ -204,7 +206,7 @@ func connector(connInfo string) (pgwire.Connector, error) {
 func withConnection(connInfo string, use func(*sql.Conn, *deadlineDialer) error) error {
 	c, err := connector(connInfo)
 	tcp, tcpErr := takeTCPOptions(c.Config.Runtime)
-	if err != nil || tcpErr != nil { // its text may contain part of the password
+	if err != nil || tcpErr != nil { // these errors are not shown, as they may quote the password
 		return errors.New(`invalid connection string; use a form such as "host=db port=5432 user=app dbname=app"`)
 	}
 	dial := &deadlineDialer{tcp: tcp}
@@ -221,9 +223,9 @@ func withConnection(connInfo string, use func(*sql.Conn, *deadlineDialer) error)
 	return use(conn, dial)
 }
 
-// deadlineDialer sets a deadline for the connection, which each statement extends. With a context
-// instead, lib/pq would send a cancel request. That ends a wait for synchronous replication, so
-// the row would be acknowledged without it.
+// deadlineDialer sets a deadline for the connection, which each statement extends. If a context limited the statement
+// instead, lib/pq would send a cancel request. A cancel request ends the wait for synchronous replication, so the row
+// would be acknowledged before a standby has it.
 type deadlineDialer struct {
 	tcp          net.Dialer
 	conn         net.Conn

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// takeTCPOptions removes libpq's TCP keywords from parameters, and returns a dialer that applies them.
-// lib/pq would send them to the server, which refuses the login.
+// takeTCPOptions removes libpq's TCP keywords from parameters, and returns a dialer that applies them. lib/pq would
+// send these keywords to the server as parameters, and the server would refuse the login.
 func takeTCPOptions(parameters map[string]string) (net.Dialer, error) {
 	var invalid error
 	take := func(keyword, fallback string) int {

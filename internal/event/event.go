@@ -9,7 +9,7 @@ import (
 
 // Event is one occurrence of an entry of the catalog, or a log line that a pure package returns.
 type Event struct {
-	// Code is "" if the event is only logged. It then has a Level and a constant Message.
+	// Code is "" if the event is only logged. Such an event has a Level and a constant Message instead.
 	Code    Code
 	Level   Severity
 	Message string
@@ -19,7 +19,7 @@ type Event struct {
 	Keeper string
 	Proxy  string
 
-	// Why is the cause of this occurrence. It is only for people.
+	// Why is the cause of this occurrence. It is text for people, on which no program may depend.
 	Why string
 	// Args are the values of the definition's Params, in the same order.
 	Args []any

@@ -20,8 +20,8 @@ type Evidence struct {
 	// Stopped is true if the failed master's keeper was shut down gracefully. LastHealthy is then the time
 	// of its final report.
 	Stopped bool `json:"stopped,omitempty"`
-	// Lost is when another process first reported that the failed master had closed its connections
-	// and refused new ones. It is zero if none did.
+	// Lost is when another process first reported that the failed master had closed its connections and refused new ones.
+	// Lost is zero if no process reported that.
 	Lost time.Time `json:"lost,omitzero"`
 
 	// Synchronous is true if the elected standby was a synchronous standby.

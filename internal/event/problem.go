@@ -28,7 +28,7 @@ type Action struct {
 // LastResortWarning precedes an action that is a last resort.
 const LastResortWarning = "Last resort, may lose data."
 
-// lastResortsLast moves the last resorts to the end of the actions, and returns these.
+// lastResortsLast sorts the actions in place so that the last resorts come last, and returns the slice.
 func lastResortsLast(actions []Action) []Action {
 	slices.SortStableFunc(actions, func(a, b Action) int {
 		switch {
@@ -59,7 +59,7 @@ func (p Problem) With(actions ...Action) Problem {
 	return p
 }
 
-// Problems returns those of the events that are problems.
+// Problems returns the events whose class is ClassProblem, as problems.
 func Problems(events []Event) []Problem {
 	var problems []Problem
 	for _, e := range events {
@@ -84,7 +84,8 @@ func (p Problem) Equal(other Problem) bool {
 // String returns the text and the remedy in one line.
 func (p Problem) String() string { return WithRemedy(p.Text, p.Remedy) }
 
-// String returns the action as a sentence. It has no full stop, which would be copied with the command.
+// String returns the action as a sentence. The sentence has no full stop, which an operator would copy with the
+// command.
 func (a Action) String() string {
 	if a.LastResort {
 		a.LastResort = false

@@ -9,7 +9,7 @@ type Severity int
 const (
 	Debug Severity = iota
 	Info
-	// Note is worth knowing, but may be intended. It is logged at info level.
+	// Note marks a condition that is worth knowing, but may be intended. It is logged at info level.
 	Note
 	// Warning means that the next failure would do more harm than necessary.
 	Warning

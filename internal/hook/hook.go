@@ -1,4 +1,4 @@
-// Package hook runs the commands that operators attach to events with flags.
+// Package hook runs the shell commands that operators attach to events with flags. Start with Command.
 package hook
 
 import (
@@ -13,9 +13,10 @@ import (
 )
 
 const (
-	// DefaultTimeout is the default of the flags that bound a hook.
+	// DefaultTimeout is the default of --hook-timeout.
 	DefaultTimeout = 5 * time.Second
-	// outputTimeout is how long the output is read after the shell has exited. A child may keep the pipe open.
+	// outputTimeout is how long the output is read after the shell has exited. Without this limit, a child of the shell
+	// that keeps the pipe open would block the hook.
 	outputTimeout = 100 * time.Millisecond
 	// maxOutput is how many bytes of the output an error contains.
 	maxOutput = 1024
@@ -24,7 +25,7 @@ const (
 // Func runs a hook with additional environment variables, each NAME=value, and waits for it.
 type Func func(ctx context.Context, env ...string) error
 
-// Command returns a Func that runs line with /bin/sh, or nil if line is "". At the timeout, or when its context
+// Command returns a Func that runs line with /bin/sh, or nil if line is "". At the timeout, or when the Func's context
 // ends, the command's process group is killed. The error contains the beginning of the output.
 func Command(line string, timeout time.Duration) Func {
 	if line == "" {

@@ -12,13 +12,13 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Redactor removes secrets from data that leaves the cluster. It also removes each secret that it
-// has found from all later texts, such as an error that quotes a command. So redact the values
-// before the texts.
+// Redactor removes secrets from data that leaves the cluster. It remembers each secret that JSON has found, and removes
+// that secret from all later texts too, such as an error that quotes a command. So call JSON for the store's values
+// before you call Text.
 type Redactor struct {
 	secrets []string
-	// KeepSingleWords keeps values of a single word, such as UIDs and addresses, unless their names
-	// suggest a secret. So references between values stay intact.
+	// KeepSingleWords keeps values of a single word, such as UIDs and addresses, unless their names suggest a secret.
+	// References between values then stay intact.
 	KeepSingleWords bool
 }
 
@@ -145,7 +145,7 @@ func (r *Redactor) hide(secret string) string {
 			word = strings.ReplaceAll(word, `\`, `\\`)
 		}
 	}
-	// The longest first, so that no part of a secret is left.
+	// The longest secrets are replaced first, so that no part of a secret is left.
 	slices.SortStableFunc(r.secrets, func(a, b string) int { return len(b) - len(a) })
 	return Placeholder
 }

@@ -18,11 +18,12 @@ type Throttle struct {
 	// Every, unless 0, replaces the growing intervals with a fixed one.
 	Every time.Duration
 
-	count int // of the times that Due returned true
+	count int // how often Due has returned true
 	next  mono.Time
 }
 
-// Due reports whether to log the condition now. If so, it assumes that the caller does.
+// Due reports whether to log the condition now. If so, the caller must log it, because Due then starts the next
+// interval.
 func (t *Throttle) Due(now mono.Time) bool {
 	if t.count > 0 && now < t.next {
 		return false
@@ -37,8 +38,8 @@ func (t *Throttle) Due(now mono.Time) bool {
 	return true
 }
 
-// Condition is a Throttle for a condition with several states. Each change of state resets it.
-// The zero value is in the healthy state "".
+// Condition is a Throttle for a condition with several states. Each change of state resets the throttle. The zero value
+// is in the healthy state "".
 type Condition struct {
 	state    string
 	throttle Throttle

@@ -14,8 +14,8 @@ import (
 // CheckInterval is how often Consul tries to connect to a service.
 const CheckInterval = "10s"
 
-// ConsulConfig says how to connect to an agent. The token and other settings of Consul's clients come
-// from their own environment, such as CONSUL_HTTP_TOKEN.
+// ConsulConfig says how to connect to an agent. Consul's library reads the token and other settings from its own
+// environment variables, such as CONSUL_HTTP_TOKEN.
 type ConsulConfig struct {
 	Endpoint              string // one URL, of http or https
 	CertFile, KeyFile, CA string
@@ -44,7 +44,7 @@ func (c ConsulConfig) client() (*api.Config, error) {
 	return out, nil
 }
 
-// ConsulAgent is a Consul agent as a catalog.
+// ConsulAgent implements Catalog with a Consul agent.
 type ConsulAgent struct{ c *api.Client }
 
 // NewConsulAgent validates the configuration. It opens no connection.
@@ -96,7 +96,7 @@ func servicesOf(entries []*api.CatalogService, node string) []Service {
 	return out
 }
 
-// Register registers the service with a check that connects to it.
+// Register registers the service with a health check that opens a TCP connection to the service.
 func (a *ConsulAgent) Register(ctx context.Context, s Service) error {
 	return a.c.Agent().ServiceRegisterOpts(registration(s), api.ServiceRegisterOpts{}.WithContext(ctx))
 }

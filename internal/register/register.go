@@ -1,7 +1,8 @@
-// Package register mirrors the healthy DBs of a cluster into a service catalog, for clients that only read. The catalog
-// is a ConsulAgent. It never writes to the cluster's store.
+// Package register mirrors the healthy DBs of a cluster into a service catalog, for clients that only read. It
+// implements "stolonctl register", whose catalog is a ConsulAgent. The package never writes to the cluster's store.
 //
-// Start with Run. Desired and Compare are pure. Messages are as in stolon 0.17.
+// Start with Run, which repeatedly computes the services that should exist (Desired) and the difference from the
+// catalog (Compare). The log messages are as in stolon 0.17.
 package register
 
 import (
@@ -23,7 +24,7 @@ import (
 // A Service is one DB as clients discover it.
 type Service struct {
 	ID      string // UID of the DB
-	Name    string // of the cluster
+	Name    string // name of the cluster
 	Address string
 	Port    int
 	Tags    []string
@@ -63,7 +64,7 @@ type Catalog interface {
 // Tags splits a list at its commas without trimming, as 0.17 does: "" is one empty tag.
 func Tags(list string) []string { return strings.Split(list, ",") }
 
-// NewService returns the DB as a service. It fails if its port is not a number.
+// NewService returns the DB as a service. It fails if the DB's port is not a number.
 func NewService(clusterName string, db *cluster.DB, tags []string, master bool) (Service, error) {
 	port, err := strconv.ParseUint(db.Status.Port, 10, 16)
 	if err != nil {
@@ -100,7 +101,7 @@ func (o Options) Desired(cd *cluster.ClusterData) ([]Service, error) {
 }
 
 // Compare returns what to remove and what to add to get from the registered services to the desired ones. A service
-// that differs is in both lists. One that another agent has registered is left to that agent.
+// that differs is in both lists. A service that another agent has registered is left to that agent.
 func Compare(registered, desired []Service) (remove, add []Service) {
 	for _, r := range registered {
 		if !r.Foreign && !slices.ContainsFunc(desired, r.Equal) {
@@ -155,6 +156,7 @@ func (s *syncer) logThrottled(condition *log.Condition, err error) {
 	}
 }
 
+// sync reads the catalog and the cluster data once, and registers or deregisters the services that differ.
 func (s *syncer) sync(ctx context.Context) error {
 	registered, err := s.Catalog.Services(ctx, s.ClusterName)
 	if err != nil {

@@ -9,9 +9,11 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Cooldowns has the end of each cooldown that lasts.
+// Cooldowns has the end time of each cooldown that is in effect. During a cooldown, the leading sentinel doesn't move
+// the master again for the same cause.
 type Cooldowns map[cluster.CooldownCause]time.Time
 
+// cooldownsOf returns the stored cooldowns that have not ended by now.
 func cooldownsOf(stored cluster.ClusterStatus, now time.Time) Cooldowns {
 	lasting := maps.Clone(stored.Cooldowns)
 	maps.DeleteFunc(lasting, func(cause cluster.CooldownCause, _ time.Time) bool { return !stored.InCooldown(cause, now) })

@@ -18,7 +18,7 @@ type Facts struct {
 	Proxies   map[string]cluster.ProxyInfo
 	Store     Store
 	Clocks    Clocks
-	// StoreTimeout is the caller's --store-timeout, and most likely that of the sentinels.
+	// StoreTimeout is the caller's --store-timeout. The checks assume that the sentinels use the same value.
 	StoreTimeout time.Duration
 }
 
@@ -38,12 +38,12 @@ type Store struct {
 // Member is one server of the store.
 type Member struct {
 	Name    string
-	Error   string // why it is unreachable; "" if it answered
+	Error   string // why the member is unreachable; "" if it answered
 	Version string // "" if unknown
-	Learner bool   // it has no vote
+	Learner bool   // a learner has no vote
 	Alarms  []string
-	Size    int64 // of its database in bytes; 0 if unknown
-	Quota   int64 // for Size; 0 if unknown
+	Size    int64 // size of the member's database in bytes; 0 if unknown
+	Quota   int64 // limit for Size; 0 if unknown
 }
 
 // doctorChecks are the checks of Examine. Problems of equal severity are listed in this order.
@@ -82,8 +82,8 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkPasswords,
 }
 
-// Examine returns the problems of the report, and those that would only do harm at the next failure of
-// the master, a machine or the store. The most serious come first.
+// Examine returns the problems of "stolonctl doctor": those of the report, and those that would only do harm at the
+// next failure of the master, a machine or the store. The most serious problems come first.
 func Examine(f Facts) []event.Problem {
 	problems := append([]event.Problem{}, f.Report.Problems...)
 	if len(f.Store.Members) > 0 { // checkStoreQuorum has newer facts than the sentinel
@@ -112,7 +112,7 @@ func ExitCode(problems []event.Problem) int {
 
 func (f Facts) settings() cluster.Settings { return f.Data.Cluster.Spec.Settings() }
 
-// checkup returns the result of a keeper's last self-check. It is empty if the keeper has reported none.
+// checkup returns the result of a keeper's last self-check, or the zero value if the keeper has reported none.
 func (f Facts) checkup(keeper string) cluster.Checkup { return valueOrZero(f.Keepers[keeper].Checkup) }
 
 // keepersWhere returns the UIDs of the present keepers that satisfy match.

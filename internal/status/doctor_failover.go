@@ -11,8 +11,8 @@ import (
 // maxAcceptableLoss is the WAL, in bytes, that an asynchronous failover may lose without a warning.
 const maxAcceptableLoss = 16 << 20
 
-// isMasterAbsent reports whether the master's keeper has stopped reporting. A failover is then no
-// longer hypothetical.
+// isMasterAbsent reports whether the master's keeper has stopped reporting. The checks then omit their advice about a
+// future failure of the master.
 func (f Facts) isMasterAbsent() bool {
 	master, ok := f.Report.masterKeeper()
 	return ok && master.IsAbsent()
@@ -48,7 +48,7 @@ func checkSpareSyncStandby(f Facts) []event.Problem {
 	required := int(settings.MinSynchronousStandbys)
 	available := len(f.keepersWhere(func(k Keeper) bool { return k.Sync != "" && k.Sync != Async }))
 	if available == 0 || available > required {
-		return nil // without any, blocked writes are reported already
+		return nil // without any standby, the report already says that writes are blocked
 	}
 	addKeeper := event.Action{Do: "add a keeper on another machine"}
 	problem := event.NoSpareSyncStandby.Problem(required, available)

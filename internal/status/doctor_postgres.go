@@ -15,7 +15,7 @@ const (
 	criticalFreeFraction = 0.03
 )
 
-// checkDiskSpace finds disks that are nearly full.
+// checkDiskSpace finds disks that are nearly full. It omits those that the report already lists as full.
 func checkDiskSpace(f Facts) []event.Problem {
 	var problems []event.Problem
 	for _, k := range f.Report.presentKeepers() {
@@ -37,8 +37,8 @@ func checkDiskSpace(f Facts) []event.Problem {
 	return problems
 }
 
-// checkBaseBackupSpace finds keepers without space for a base backup next to their old data, which is
-// kept until the backup is complete.
+// checkBaseBackupSpace finds keepers without space for a base backup next to their old data. A keeper needs space for
+// both, because it keeps the old data until the backup is complete.
 func checkBaseBackupSpace(f Facts) []event.Problem {
 	needed := uint64(f.checkup(f.Report.Master).DataSize)
 	var keepers []string
@@ -53,7 +53,7 @@ func checkBaseBackupSpace(f Facts) []event.Problem {
 	return []event.Problem{event.LowSpaceForBaseBackup.Problem(FormatBytes(needed), commaList(keepers))}
 }
 
-// checkArchiving reports that the master doesn't archive its WAL, unless the operator has chosen that.
+// checkArchiving reports that the master doesn't archive its WAL, unless the cluster spec turns archive_mode off.
 func checkArchiving(f Facts) []event.Problem {
 	settings := f.settings()
 	chosen := settings.PGParameters["archive_mode"] == "off"
@@ -68,8 +68,8 @@ func checkArchiving(f Facts) []event.Problem {
 	return nil
 }
 
-// checkSlotLimit reports that the master's replication slots may retain any amount of WAL, unless the
-// operator has chosen that.
+// checkSlotLimit reports that the master's replication slots may retain any amount of WAL, unless the cluster spec
+// explicitly sets max_slot_wal_keep_size to -1.
 func checkSlotLimit(f Facts) []event.Problem {
 	hasSlots := len(f.Data.DBs) > 1 || len(f.Data.Cluster.Spec.AdditionalMasterReplicationSlots) > 0
 	chosen := f.settings().PGParameters["max_slot_wal_keep_size"] == "-1"
@@ -154,8 +154,9 @@ func checkAsyncCommits(f Facts) []event.Problem {
 	return problems
 }
 
-// checkRemoteApply finds subscriptions, roles and databases whose commits wait for replay, although the standbys'
-// keepers don't keep that going (protocol.md K21).
+// checkRemoteApply finds subscriptions, roles and databases that set synchronous_commit to remote_apply although
+// pgParameters doesn't. Their commits wait for a standby's replay, but the keepers protect the replay from blocking
+// queries only if pgParameters has that setting (protocol.md K21).
 func checkRemoteApply(f Facts) []event.Problem {
 	settings := f.settings()
 	if !settings.Synchronous() || strings.EqualFold(settings.PGParameters["synchronous_commit"], "remote_apply") {
@@ -176,7 +177,8 @@ func checkCollations(f Facts) []event.Problem {
 	return CollationProblems(f.Keepers, f.Report.Master, cluster.SortedKeys(f.Keepers)...)
 }
 
-// CollationProblems reports those of the keepers that have another version of a collation library than the master's.
+// CollationProblems returns a problem for each of the keepers whose collation libraries have other versions than those
+// of the keeper master.
 func CollationProblems(infos map[string]cluster.KeeperInfo, master string, keepers ...string) []event.Problem {
 	var problems []event.Problem
 	for _, uid := range keepers {
@@ -243,7 +245,7 @@ func checkChecksums(f Facts) []event.Problem {
 	return problemOfAll(event.NoDataChecksums, f.keepersWithOff("data_checksums"))
 }
 
-// checkPasswords finds passwords that are stored as MD5. All supported versions have SCRAM.
+// checkPasswords finds passwords that are stored as MD5, although all supported versions of PostgreSQL have SCRAM.
 func checkPasswords(f Facts) []event.Problem {
 	c := f.checkup(f.Report.Master)
 	md5IsDefault := c.Settings["password_encryption"] == "md5"

@@ -49,7 +49,8 @@ type processGroup struct {
 
 func (g processGroup) String() string { return g.key + " (" + commaList(g.uids) + ")" }
 
-// groupProcesses returns the largest group first. It leaves out processes whose key is "".
+// groupProcesses groups the processes by their keys, and returns the largest group first. It leaves out processes whose
+// key is "".
 func groupProcesses(all []liveProcess, keyOf func(liveProcess) string) []processGroup {
 	byKey := map[string][]string{}
 	for _, p := range all {
@@ -71,8 +72,8 @@ func sortedGroups(uidsByKey map[string][]string) []processGroup {
 	return groups
 }
 
-// checkSharedMachines finds processes that would fail together, because they share a machine. Two
-// keepers on one machine are a problem; sentinels and proxies only if all of them are.
+// checkSharedMachines finds processes that would fail together, because they share a machine. Any two keepers on one
+// machine are a problem. Sentinels or proxies are a problem only if all of them share a machine.
 func checkSharedMachines(f Facts) []event.Problem {
 	var problems []event.Problem
 	for _, c := range []struct {
@@ -97,8 +98,9 @@ func checkSharedMachines(f Facts) []event.Problem {
 	return problems
 }
 
-// checkStrictAccess finds proxies that defeat the strict access mode: PostgreSQL sees their clients at the address
-// of a keeper, from which it admits the superuser and the replication user. Only a certificate then tells them apart.
+// checkStrictAccess finds proxies that defeat the strict access mode by running on a keeper's host. PostgreSQL sees the
+// clients of such a proxy at a keeper's address, from which it admits the superuser and the replication user. Only
+// certificate authentication then distinguishes these clients from a keeper.
 func checkStrictAccess(f Facts) []event.Problem {
 	if f.settings().DefaultSUReplAccessMode != cluster.AccessStrict {
 		return nil
@@ -138,7 +140,7 @@ func (f Facts) admitsWithoutCertificate(methodOf func(cluster.Checkup) string) b
 	return len(keepers) > 0
 }
 
-// checkRedundancy reports that there is only one sentinel or one proxy. checkSuccessor covers keepers.
+// checkRedundancy reports that there is only one sentinel or only one proxy. checkSuccessor does the same for keepers.
 func checkRedundancy(f Facts) []event.Problem {
 	var problems []event.Problem
 	check := func(kind ProcessKind, consequence string) {
@@ -164,12 +166,14 @@ func checkProxiesEnabled(f Facts) []event.Problem {
 	return problems
 }
 
-// maxClockSkew is generous, because the measurement includes the latency of the store.
+// maxClockSkew is the offset from which a clock is reported. It is large because the measured offset includes the
+// latency of the store.
 const maxClockSkew = time.Second
 
 var kindOrder = []ProcessKind{KindKeeper, KindSentinel, KindProxy}
 
-// checkClocks finds clocks that differ from the median.
+// checkClocks finds the processes whose clocks differ from the median of all processes, and reports separately if the
+// caller's own clock does.
 func checkClocks(f Facts) []event.Problem {
 	if len(f.Clocks) == 0 {
 		return nil

@@ -21,6 +21,8 @@ func specConflict(severity event.Severity, text string, remedy event.Action) eve
 	return p
 }
 
+// patchSpec returns the action that applies a JSON patch to the cluster spec. The patch must not contain a single
+// quote.
 func patchSpec(purpose, patch string) event.Action {
 	return event.Action{Do: purpose, Command: "stolonctl update --patch '" + patch + "'"}
 }

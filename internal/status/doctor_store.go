@@ -9,7 +9,8 @@ import (
 	"stolon/internal/event"
 )
 
-// checkStoreQuorum reports unreachable members, and a store that can't afford to lose one.
+// checkStoreQuorum reports unreachable members of the store, and a store that would lose its quorum with any one
+// member.
 func checkStoreQuorum(f Facts) []event.Problem {
 	if f.Store.Unknown != "" {
 		return []event.Problem{event.StoreUnknown.Problem(f.Store.Unknown)}
@@ -37,6 +38,8 @@ func checkStoreQuorum(f Facts) []event.Problem {
 	return problems
 }
 
+// unreachableMembers returns the problem of a store with unreachable voting members. The problem is critical if the
+// store tolerates no further failure.
 func unreachableMembers(voters int, unreachable []string) event.Problem {
 	describe := func(consequence string) event.Problem {
 		return event.StoreMemberSilent.Problem(len(unreachable), voters, commaList(unreachable), consequence)
@@ -153,7 +156,7 @@ func etcdAlarm(member, alarm string) event.Problem {
 	})
 }
 
-// The write latencies from which the store is reported.
+// checkStoreLatency reports a store whose writes take at least this long.
 const (
 	warningWriteLatency  = 100 * time.Millisecond
 	criticalWriteLatency = time.Second

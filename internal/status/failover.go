@@ -8,13 +8,16 @@ import (
 
 // Failover says what would happen if the master died now or, if it has already failed, what will happen.
 type Failover struct {
-	// Candidates has the UIDs of the keepers that could take over, the best first. Successor is that one, or "".
+	// Candidates has the UIDs of the keepers that could take over, the best first. Successor is the first candidate, or
+	// "".
 	Candidates []string `json:"candidates,omitempty"`
 	Successor  string   `json:"successor,omitempty"`
-	// Impossible is true if no keeper could take over. If neither it nor Successor is set, that is unknown.
+	// Impossible is true if no keeper could take over. If neither Impossible nor Successor is set, it is unknown whether a
+	// keeper could.
 	Impossible bool   `json:"impossible,omitempty"`
 	Why        string `json:"reason,omitempty"` // why there is no Successor
-	// Cause is why the leading sentinel would replace the master now, or "". Waiting, unless "", is why it doesn't.
+	// Cause is why the leading sentinel would replace the master now, or "". Waiting is why the sentinel has not done so
+	// yet, or "".
 	Cause   string `json:"cause,omitempty"`
 	Waiting string `json:"waiting,omitempty"`
 	// KeptWithoutKeeper is true if the master's keeper is silent, but the master stays for as long as it serves clients.
@@ -26,7 +29,7 @@ type Failover struct {
 	Text        string `json:"text"`
 }
 
-// failover describes the leader's verdict and its candidates.
+// failover returns the report's Failover. It only words the leader's verdicts and candidates.
 func (b *builder) failover() Failover {
 	if !b.isInitialized() {
 		const why = "the cluster has no master yet"
@@ -81,6 +84,8 @@ func (b *builder) describeVerdict(f Failover) string {
 	return fmt.Sprintf("If the master fails, %s takes over.", f.Successor)
 }
 
+// describeFailover says when the successor takes over, what is lost then, and how much WAL the successor must replay
+// first.
 func (b *builder) describeFailover(f Failover) string {
 	text := b.describeVerdict(f) + " "
 

@@ -19,7 +19,7 @@ type Keeper struct {
 	State  KeeperState `json:"state"`
 	Detail string      `json:"detail,omitempty"` // the reason, size or percentage that belongs to State
 	Sync   Sync        `json:"sync,omitempty"`   // only for standbys
-	// Timeline is that of its data; 0 if unknown.
+	// Timeline is the timeline of the keeper's data, or 0 if it is unknown.
 	Timeline uint64 `json:"timeline,omitempty"`
 	// ReceiveLag and ReplayLag are the bytes of WAL that a standby had not received and not replayed at
 	// the master's last report.
@@ -32,7 +32,8 @@ type Keeper struct {
 	// Since is the duration of the activity in Detail. For a base backup or a restore, it is the time
 	// since the last progress.
 	Since *Seconds `json:"sinceSeconds,omitempty"`
-	// LastSeen is how long ago the keeper last reported. It is wrong by the difference of the clocks.
+	// LastSeen is how long ago the keeper last reported. The value includes any offset between the keeper's clock and the
+	// caller's.
 	LastSeen       *Seconds `json:"lastSeenSeconds,omitempty"`
 	PostgreSQL     string   `json:"postgresql,omitempty"` // version of the installed binaries
 	RestartPending bool     `json:"restartPending,omitempty"`
@@ -62,10 +63,10 @@ type Sync string
 
 // The values of Sync.
 const (
-	SyncStandby Sync = "sync"      // commits wait for it, and it may be elected
-	Awaited     Sync = "awaited"   // commits wait for it, but it may lack earlier ones
-	Potential   Sync = "potential" // it can replace a synchronous standby
-	Async       Sync = "async"     // no commit waits for it
+	SyncStandby Sync = "sync"      // commits wait for the standby, and it may be elected
+	Awaited     Sync = "awaited"   // commits wait for the standby, but it may lack earlier commits
+	Potential   Sync = "potential" // the standby can replace a synchronous standby
+	Async       Sync = "async"     // no commit waits for the standby
 )
 
 // KeeperState is the state of a keeper's PostgreSQL instance, or of the keeper if that has stopped
@@ -79,8 +80,8 @@ const (
 	CatchingUp     KeeperState = "catching up" // a standby with much WAL to receive
 	Replaying      KeeperState = "replaying"   // a standby with much WAL to replay
 	NotStreaming   KeeperState = "no WAL"      // a standby that receives nothing from the master
-	Joining        KeeperState = "joining"     // it is being resynchronized as a standby
-	Copying        KeeperState = "copying"     // it is taking a base backup
+	Joining        KeeperState = "joining"     // the instance is being resynchronized as a standby
+	Copying        KeeperState = "copying"     // the keeper is taking a base backup
 	Restoring      KeeperState = "restoring"
 	Initializing   KeeperState = "initializing"
 	Promoting      KeeperState = "promoting"
@@ -88,15 +89,15 @@ const (
 	NotReady       KeeperState = "not ready"       // PostgreSQL is starting or unresponsive
 	LoginRejected  KeeperState = "no login"        // PostgreSQL answers, but its keeper can't log in
 	AwaitsSnapshot KeeperState = "awaits snapshot" // a standby that accepts no connections
-	Parked         KeeperState = "parked"          // the keeper leaves it as it is
+	Parked         KeeperState = "parked"          // the keeper leaves the instance unchanged
 	Idle           KeeperState = "idle"            // a spare
 )
 
 // States of a keeper that has stopped reporting.
 const (
-	KeeperStopped KeeperState = "stopped" // it was shut down gracefully
-	KeeperDead    KeeperState = "dead"    // its master had closed its connections, and was replaced
-	KeeperSilent  KeeperState = "silent"  // it has missed a heartbeat
+	KeeperStopped KeeperState = "stopped" // the keeper was shut down gracefully
+	KeeperDead    KeeperState = "dead"    // the keeper's master instance closed its connections, and was replaced
+	KeeperSilent  KeeperState = "silent"  // the keeper has missed a heartbeat
 )
 
 // Health rates the state.
@@ -135,6 +136,7 @@ func (k Keeper) absence() string {
 	return fmt.Sprintf("is %s (last seen %s ago)", k.State, FormatDuration(k.LastSeen.Duration()))
 }
 
+// keeper describes the keeper with that UID, which must be in the cluster data.
 func (b *builder) keeper(uid string) Keeper {
 	info := b.Keepers[uid]
 	recorded := b.Data.Keepers[uid].Status
@@ -162,7 +164,7 @@ func (b *builder) keeper(uid string) Keeper {
 
 	switch {
 	case absence != "":
-		k.State = absence // its last report is outdated
+		k.State = absence // the keeper's last report about its instance is outdated
 	case db != nil:
 		b.describeInstance(&k, db, info)
 	}
@@ -206,6 +208,7 @@ func (b *builder) describeDB(k *Keeper, db *cluster.DB) {
 	k.mustRestartFirst = lowersStandbyLimit(b.settings, b.Keepers[k.UID].Checkup)
 }
 
+// syncOf returns the part that a standby has in synchronous replication. The cluster must have a master.
 func (b *builder) syncOf(db *cluster.DB) Sync {
 	listed := slices.Contains(b.master.Spec.SynchronousStandbys, db.UID)
 	switch {
@@ -237,8 +240,8 @@ func (b *builder) describeInstance(k *Keeper, db *cluster.DB, info cluster.Keepe
 	}
 }
 
-// describeLag sets how far a standby is behind the master. It prefers the master's view of its
-// standbys, which is from one moment, to a comparison of two reports.
+// describeLag sets how far a standby is behind the master. The standby's own report may be older than the master's,
+// which would overstate the lag, so the positions that the master reports for the standby count too.
 func (b *builder) describeLag(k *Keeper, db *cluster.DB) {
 	standby := b.healthyState(db)
 	master := b.healthyState(b.master)
@@ -314,7 +317,7 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 	return Streaming, ""
 }
 
-// isDetailInProblem reports whether a problem will repeat the detail of the keeper's state.
+// isDetailInProblem reports whether one of the report's problems will repeat the keeper's Detail.
 func (b *builder) isDetailInProblem(k Keeper) bool {
 	info := b.Keepers[k.UID]
 	switch {

@@ -12,13 +12,13 @@ import (
 type Lease struct {
 	Mode   cluster.LeaseMode `json:"mode"`
 	Length Seconds           `json:"lengthSeconds"`
-	// Withheld has the keepers that don't grant it.
+	// Withheld has the UIDs of the keepers that don't grant the lease.
 	Withheld []string `json:"keepersNotGranting,omitempty"`
 	// Text explains the length, and what a store outage would cost.
 	Text string `json:"text"`
 }
 
-// leaseOf returns nil for a proxy of 0.17.
+// leaseOf describes the lease of a proxy. It returns nil for a proxy of 0.17, which publishes none.
 func leaseOf(info cluster.ProxyInfo) *Lease {
 	if info.LeaseMode == "" {
 		return nil

@@ -26,7 +26,8 @@ func diskProblems(b *builder) []event.Problem {
 	return problems
 }
 
-// failedDisk offers no switchover, which needs a clean shutdown.
+// failedDisk returns the problem of a disk whose writes fail or hang. For the master, the remedy is a failover, because
+// a switchover needs a clean shutdown.
 func failedDisk(b *builder, keeper, path, symptom string) event.Problem {
 	p := event.DiskFails.Problem(keeper, path, symptom)
 	if keeper == b.report.Master {
@@ -35,7 +36,8 @@ func failedDisk(b *builder, keeper, path, symptom string) event.Problem {
 	return p
 }
 
-// fullDisk offers to move the master only if the successor's disk is healthy, and would not fill up likewise.
+// fullDisk returns the problem of a disk that is nearly full. The remedy offers to move the master only if the
+// successor's disks are healthy, and if the cause is not retained WAL, which would fill those disks too.
 func fullDisk(b *builder, keeper string, disk cluster.DegradedDisk) event.Problem {
 	minFree := b.Data.Cluster.Spec.Settings().MinFreeDiskSpace
 	checkup := valueOrZero(b.Keepers[keeper].Checkup)
@@ -64,7 +66,8 @@ func fullDisk(b *builder, keeper string, disk cluster.DegradedDisk) event.Proble
 	return p
 }
 
-// retainedWAL returns a sentence on why the keeper's instance can't remove its WAL, or "", and what to do about that.
+// retainedWAL returns a sentence that says why the keeper's instance can't remove its WAL, and the remedy. cause is ""
+// if no reason is known.
 func retainedWAL(b *builder, keeper string) (cause string, remedy []event.Action) {
 	k := b.report.Keeper(keeper)
 	if k.UID == "" || k.IsAbsent() {
@@ -81,7 +84,7 @@ func retainedWAL(b *builder, keeper string) (cause string, remedy []event.Action
 	return "", nil
 }
 
-// freeSpace returns how to find what takes the space of a keeper's disk.
+// freeSpace returns the actions that show what uses the space of a keeper's disk.
 func freeSpace(checkup cluster.Checkup, path string) []event.Action {
 	remedy := []event.Action{
 		{Do: "see what uses the space on its machine", Command: "du -xh --max-depth=2 " + shellWord(path)},

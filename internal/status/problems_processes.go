@@ -29,7 +29,7 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	case master.isPostgresDown():
 		return postgresDownProblems(b, master)
 	case master.State != Running, b.hasJustHappened(event.Resumed):
-		return nil // the proxies may have tried to reach it before it was started
+		return nil // the proxies may have tried to reach the master before it was started
 	}
 
 	var failing []string
@@ -48,18 +48,18 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	return []event.Problem{p}
 }
 
-// hasJustHappened reports whether the history has such an entry from within startGracePeriod.
+// hasJustHappened reports whether the history has an entry with the code that is younger than startGracePeriod.
 func (b *builder) hasJustHappened(what event.Code) bool {
 	return slices.ContainsFunc(b.History, func(e cluster.HistoryEntry) bool {
 		return e.What == what && b.Now.Sub(e.Time).Abs() < startGracePeriod
 	})
 }
 
-// isMasterNew reports whether clients were routed to the master so recently that they and its standbys may
+// isMasterNew reports whether the proxies were routed to the master so recently that the clients and the standbys may
 // still be connecting.
 func isMasterNew(b *builder) bool { return b.hasJustHappened(event.ProxiesRouted) }
 
-// recoveryAction returns the first thing to do about an absent keeper.
+// recoveryAction returns the first action to take for an absent keeper.
 func (k Keeper) recoveryAction() event.Action {
 	if k.State == KeeperSilent {
 		return k.onHost("see whether it is running")
@@ -88,6 +88,8 @@ func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 	return []event.Problem{event.PostgresDown.Problem(k.UID, state).With(postgresDownRemedy(b, k)...)}
 }
 
+// postgresDownRemedy returns the actions for a keeper whose PostgreSQL is down: to read its log, and then to replace
+// the master or the standby's data.
 func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 	remedy := []event.Action{k.readLog()}
 	if k.Role == Master && k.State == NotReady {
@@ -147,6 +149,7 @@ func allStandbysDisconnected(b *builder) []event.Problem {
 	return []event.Problem{event.NewProblem(event.StandbyWithoutWAL, text, wait, master.readLog())}
 }
 
+// proxyProblems reports each silent proxy, or that no proxy reports at all.
 func proxyProblems(b *builder) []event.Problem {
 	rep := b.report
 	if !slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State != ProxySilent }) {

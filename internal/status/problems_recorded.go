@@ -61,6 +61,7 @@ func withClusterRemedy(b *builder, p event.Problem, keepers []string) event.Prob
 	return p
 }
 
+// keeperRefusals reports the keepers that refuse to apply the cluster data.
 func keeperRefusals(b *builder) []event.Problem {
 	var problems []event.Problem
 	for _, uid := range cluster.SortedKeys(b.Keepers) {
@@ -71,6 +72,8 @@ func keeperRefusals(b *builder) []event.Problem {
 	return problems
 }
 
+// duplicateKeepers reports that a second keeper was started with the UID of a running keeper. The record of that is
+// ignored once the UID is in use at another address.
 func duplicateKeepers(b *builder) []event.Problem {
 	var problems []event.Problem
 	for _, uid := range cluster.SortedKeys(b.Duplicates) {
@@ -83,6 +86,7 @@ func duplicateKeepers(b *builder) []event.Problem {
 	return problems
 }
 
+// strayKeys reports the keys in the sentinels' election that never expire.
 func strayKeys(b *builder) []event.Problem {
 	var problems []event.Problem
 	for _, key := range b.StrayKeys {
@@ -91,14 +95,15 @@ func strayKeys(b *builder) []event.Problem {
 	return problems
 }
 
+// specProblems reports the values of the cluster spec that are not in effect.
 func specProblems(b *builder) []event.Problem {
 	var problems []event.Problem
 	spec := b.Data.Cluster.Spec
 	for _, override := range spec.Overrides() {
 		problems = append(problems, event.SpecProblem.Problem(override+`; set another value with "stolonctl update --patch"`))
 	}
-	// The primary of a standby cluster archives the same WAL. If nothing shows that the data ever had an archive, this is
-	// a cluster without backups like any other, which "stolonctl doctor" reports.
+	// Disabled archiving is a problem only for a cluster that was restored from an archive; "stolonctl doctor" reports it
+	// for other clusters. A standby cluster is exempt, because its primary archives the same WAL.
 	if s := spec.Settings(); s.ArchiveOff() != "" && s.Role == cluster.RoleMaster && s.RestoresFromArchive() {
 		accept := setParameter(spec, "run without an archive", "archive_mode", "off")
 		problems = append(problems, event.NewProblem(event.NotArchiving, s.ArchiveOff(), accept))

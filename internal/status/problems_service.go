@@ -9,11 +9,11 @@ import (
 	"stolon/internal/event"
 )
 
-// minReportedFlushStall is how long a standby may confirm nothing before that is a problem. Commits don't wait
-// for it that long unless another problem says so.
+// minReportedFlushStall is how long a standby may confirm no WAL before that is a problem. If commits wait for the
+// standby, blockedWrites reports the stall sooner.
 const minReportedFlushStall = 10 * time.Second
 
-// reportOf returns the last report of a keeper that is present, or the zero value.
+// reportOf returns the keeper's last report about its instance, or the zero value if the keeper is absent or has no DB.
 func (b *builder) reportOf(k Keeper) cluster.PostgresState {
 	db := b.Data.DBOf(k.UID)
 	if db == nil || k.IsAbsent() {
@@ -54,9 +54,9 @@ func loginProblems(b *builder, k Keeper) []event.Problem {
 	return []event.Problem{p}
 }
 
-// withMasterMove adds the command that replaces the master to a problem of its logins, if k has the master. The
-// sentinel keeps such a master, because the cause may be replicated. A switchover would fail, since its checkpoint
-// needs a new session.
+// withMasterMove adds the command that replaces the master to a problem with logins, if k is the master's keeper. The
+// sentinel doesn't replace such a master by itself, because the standbys may have replicated the cause. The command is
+// failkeeper, because the checkpoint of a switchover needs a new session.
 func (b *builder) withMasterMove(p event.Problem, k Keeper) event.Problem {
 	if k.Role == Master {
 		p.Remedy = slices.Concat(p.Remedy, b.failMaster("move the master, if it rejects all clients and the standbys don't"))
@@ -101,8 +101,8 @@ func stalledStages(b *builder, k Keeper) []event.Problem {
 	return problems
 }
 
-// standbyWithoutWAL describes a standby that doesn't stream. PostgreSQL starts no WAL receiver while replay waits
-// for something else, so the network is suspected only if it doesn't.
+// standbyWithoutWAL returns the problem of a standby that doesn't stream. PostgreSQL starts no WAL receiver while
+// replay waits for something else, so the remedy names the network only if no other cause is known.
 func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 	p := event.StandbyWithoutWAL.Problem(k.UID)
 	master, _ := b.report.masterKeeper()
@@ -157,6 +157,7 @@ func because(s cluster.Stage) string {
 	return ""
 }
 
+// stallRemedy returns the first action to take for a stalled stage of the keeper's instance.
 func stallRemedy(k Keeper, s cluster.Stage) event.Action {
 	switch s.Cause {
 	case cluster.WaitsForDisk:

@@ -36,13 +36,13 @@ func slotProblems(b *builder, k Keeper) []event.Problem {
 	return problems
 }
 
-// threatensDisk reports whether status shows the slot. That of a keeper that is down is a part of that failure, so it
-// is shown however much space is left.
+// threatensDisk reports whether "stolonctl status" lists the slot. The slot of an absent keeper is a consequence of
+// that keeper's failure, so it is listed however much space is left.
 func threatensDisk(cd *cluster.ClusterData, rep Report, slot cluster.RetainingSlot) bool {
 	return slot.FillsDisk || slotUser(cd, rep, slot.Name).IsAbsent()
 }
 
-// slotUser returns the keeper whose standby has the slot, or the zero value.
+// slotUser returns the keeper whose standby uses the slot, or the zero value if the slot belongs to no standby.
 func slotUser(cd *cluster.ClusterData, rep Report, slot string) Keeper {
 	if uid, isOurs := strings.CutPrefix(slot, slotPrefix); isOurs {
 		return rep.Keeper(cd.KeeperOf(uid))
@@ -50,8 +50,8 @@ func slotUser(cd *cluster.ClusterData, rep Report, slot string) Keeper {
 	return Keeper{}
 }
 
-// explainSlot returns why a slot on the instance of the keeper host retains WAL, as a clause, and how to end that. A
-// keeper would create its own slots again, so SQL drops only the others.
+// explainSlot returns why a slot on the instance of the keeper host retains WAL, as a clause, and the remedy. The
+// remedy uses SQL only for slots that stolon doesn't manage, because the keeper would create the others again.
 func explainSlot(
 	cd *cluster.ClusterData, rep Report, host Keeper, slot cluster.RetainingSlot,
 ) (cause string, remedy []event.Action) {

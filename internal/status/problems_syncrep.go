@@ -8,7 +8,7 @@ import (
 	"stolon/internal/event"
 )
 
-// allowWritesWithoutStandby gives up durability.
+// allowWritesWithoutStandby is the action that restores writes at the cost of durability.
 var allowWritesWithoutStandby = event.Action{
 	Do:         "accept writes without a standby, at the risk of losing commits",
 	Command:    `stolonctl update --patch '{"minSynchronousStandbys": 0}'`,

@@ -53,12 +53,12 @@ const (
 
 // States of a proxy.
 const (
-	Forwarding  ProcessState = "forwarding"  // it forwards clients to the master
+	Forwarding  ProcessState = "forwarding"  // the proxy forwards clients to the master
 	Holding     ProcessState = "holding"     // clients wait for a master, or for the master to answer
-	Outdated    ProcessState = "outdated"    // it has not applied the current route yet
-	NotEnabled  ProcessState = "not enabled" // no sentinel has allowed it to forward clients yet
-	Unreachable ProcessState = "can't reach" // the master refuses its connections, or doesn't answer
-	ProxySilent ProcessState = "silent"      // it has missed two heartbeats
+	Outdated    ProcessState = "outdated"    // the proxy has not applied the current route yet
+	NotEnabled  ProcessState = "not enabled" // no sentinel has allowed the proxy to forward clients yet
+	Unreachable ProcessState = "can't reach" // the master refuses the proxy's connections, or doesn't answer
+	ProxySilent ProcessState = "silent"      // the proxy has missed two heartbeats
 )
 
 // Health rates the state.
@@ -74,7 +74,7 @@ func (s ProcessState) Health() Health {
 
 func (b *builder) sentinel(uid string) Sentinel {
 	if uid == b.Leader {
-		return Sentinel{UID: uid, State: Leading} // it rarely publishes, but its lease proves that it is alive
+		return Sentinel{UID: uid, State: Leading} // the leader rarely publishes, but its lease proves it alive
 	}
 	return Sentinel{UID: uid, State: StandingBy, LastSeen: b.age(b.Sentinels[uid].Published)}
 }

@@ -26,7 +26,7 @@ func (b *builder) failMaster(do string) []event.Action {
 // failMasterCommand returns the command that marks the master's keeper as failed.
 func (rep Report) failMasterCommand() string { return "stolonctl failkeeper " + rep.Master }
 
-// moveMaster returns how to replace a master that still works.
+// moveMaster returns the action that replaces a master that still works.
 func (b *builder) moveMaster() []event.Action {
 	isRefused := b.verdicts.SwitchoverRefusals.WithoutFlags() != ""
 	if b.report.Failover.Successor == "" || (isRefused && !b.report.StandbyCluster) {
@@ -62,7 +62,8 @@ func (b *builder) reinit(k Keeper, action event.Action) []event.Action {
 	return []event.Action{action}
 }
 
-// removeKeeper returns how to remove a keeper that is not the master's.
+// removeKeeper returns the action that removes a keeper other than the master's, or none if an upgrade needs the
+// keeper.
 func removeKeeper(cd *cluster.ClusterData, uid, do string) []event.Action {
 	if cd.Upgrade().NeedsKeeper(uid) {
 		return nil
@@ -70,8 +71,8 @@ func removeKeeper(cd *cluster.ClusterData, uid, do string) []event.Action {
 	return []event.Action{{Do: do, Command: "stolonctl removekeeper " + uid}}
 }
 
-// setParameter returns how to set a parameter in pgParameters, or to remove it if value is "". PostgreSQL ignores the
-// case of a name, but a patch doesn't, so it uses the spec's spelling.
+// setParameter returns the action that sets a parameter in pgParameters, or removes the parameter if value is "".
+// PostgreSQL ignores the case of a name, but a patch doesn't, so the patch uses the spelling in the spec.
 func setParameter(spec *cluster.Spec, do, name, value string) event.Action {
 	for _, written := range cluster.SortedKeys(spec.PGParameters) {
 		if strings.EqualFold(written, name) {
@@ -109,7 +110,7 @@ func (k Keeper) readLog() event.Action { return k.onHost("read its log") }
 
 func (k Keeper) listProcesses() event.Action { return k.onHost("see which programs it is running") }
 
-// restartAny returns what to do if no process of a kind works.
+// restartAny returns the action to take if no process of a kind works.
 func restartAny(kind ProcessKind) event.Action {
 	return event.Action{Do: "start stolon-" + string(kind) + "; if one hangs, terminate it first"}
 }

@@ -73,7 +73,7 @@ func problemItem(p event.Problem, s Style) string {
 	return item
 }
 
-// actionLines never wraps a command, so that it can be copied.
+// actionLines formats one action of a remedy. A command is never wrapped, so that the operator can copy it.
 func actionLines(a event.Action, s Style) string {
 	if a.LastResort {
 		a.LastResort = false

@@ -47,6 +47,7 @@ func describeFailure(c cluster.MasterChange) string {
 	return c.From + " was last known to be healthy"
 }
 
+// describePhases returns an item for each phase of the change of master, with its duration.
 func describePhases(c cluster.MasterChange) []string {
 	var items []string
 	add := func(d time.Duration, text string) { items = append(items, formatPhase(d)+" "+text) }

@@ -10,8 +10,8 @@ import (
 
 const timestampLayout = "2006-01-02 15:04:05.000"
 
-// RenderHistory returns the last entries of a history, or all if last is 0, the oldest first. An entry that
-// ends an outage also has its duration.
+// RenderHistory returns the newest entries of a history, the oldest of them first. last is their number, or 0 for all.
+// An entry that ends an outage also shows the duration of the outage.
 func RenderHistory(h cluster.History, last int, location *time.Location, s Style) string {
 	if len(h) == 0 {
 		return "Nothing has been recorded yet.\n"

@@ -11,7 +11,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-// RenderReport returns the output of "stolonctl status".
+// RenderReport returns the output of "stolonctl status" in the format "table".
 func RenderReport(rep Report, s Style) string {
 	var b strings.Builder
 	b.WriteString(headline(rep, s) + "\n")
@@ -34,6 +34,7 @@ func RenderReport(rep Report, s Style) string {
 	return b.String()
 }
 
+// headline returns the first line of the report. summarize (summary.go) computes its condition and its summary.
 func headline(rep Report, s Style) string {
 	name := "Cluster " + rep.Cluster + ":"
 	condition := string(rep.Condition)
@@ -44,7 +45,7 @@ func headline(rep Report, s Style) string {
 	return text[:start] + s.colorize(rep.Condition.Health(), condition) + text[start+len(condition):]
 }
 
-// notes returns what the table of keepers has no room for.
+// notes returns the lines below the table of keepers, with the facts that don't fit in its columns.
 func notes(rep Report) []string {
 	var all []string
 	if note := rep.Verdicts.Note(); note != "" {
@@ -89,7 +90,8 @@ func hasQuantity(k Keeper) bool {
 	return k.State == CatchingUp || k.State == Replaying || k.State == Copying
 }
 
-// keeperColumns includes zones and priorities only if the cluster uses them.
+// keeperColumns returns the columns of the table of keepers. Zones and priorities are included only if the cluster uses
+// them.
 func keeperColumns(keepers []Keeper) []column[Keeper] {
 	type keeper = Keeper
 	columns := []column[keeper]{
@@ -157,7 +159,7 @@ var proxyColumns = []column[Proxy]{
 	{title: "GENERATION", alignRight: true, value: func(p Proxy) string { return fmt.Sprint(p.Generation) }},
 }
 
-// proxyColumnsFor includes the read-only ports only if a proxy has one.
+// proxyColumnsFor returns the columns of the table of proxies. Read-only ports are included only if a proxy has one.
 func proxyColumnsFor(proxies []Proxy) []column[Proxy] {
 	if !slices.ContainsFunc(proxies, func(p Proxy) bool { return p.Replicas != nil }) {
 		return proxyColumns
@@ -196,7 +198,7 @@ func postgresVersion(k Keeper) string {
 	return k.PostgreSQL
 }
 
-// lag returns the size, followed by the delay if that is a second or more.
+// lag formats a lag in bytes, followed by the delay if the delay is a second or more.
 func lag(bytes *uint64, delay *Seconds) string {
 	switch {
 	case bytes == nil:

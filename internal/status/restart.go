@@ -20,14 +20,14 @@ type RestartStep struct {
 	Impact string
 }
 
-// restartOrder has the standbys that commits depend on last.
+// restartOrder is the order in which standbys are restarted. The standbys that commits depend on come last.
 var restartOrder = []Sync{Async, Potential, Awaited, SyncStandby}
 
 // PlanRestart returns the steps of a rolling restart: the standbys one by one, then the master.
 //
-// only restricts it to one keeper, unless it is "". pending restricts it to instances with a parameter
-// that waits for a restart. inPlace restarts the master without a switchover. PlanRestart returns an
-// error if an instance is not working normally, or if the master has no successor.
+// If only is not "", the plan has only the keeper with that UID. pending restricts the plan to instances with a
+// parameter that waits for a restart. inPlace restarts the master without a switchover. PlanRestart returns an error if
+// an instance is not working normally, or if the master has no successor.
 func (rep Report) PlanRestart(only string, pending, inPlace bool) ([]RestartStep, error) {
 	if rep.Paused != nil {
 		return nil, errors.New(cluster.PausedBy(rep.Paused.By))
@@ -68,6 +68,7 @@ func (k Keeper) restartRank() int {
 	return slices.Index(restartOrder, k.Sync)
 }
 
+// planMasterRestart returns the step that restarts the master, by a switchover if possible.
 func (rep Report) planMasterRestart(k Keeper, pending, inPlace bool) (RestartStep, error) {
 	step := RestartStep{Keeper: k.UID, Master: true, Impact: "clients are disconnected and wait until it is back"}
 	switch {
@@ -84,7 +85,7 @@ func (rep Report) planMasterRestart(k Keeper, pending, inPlace bool) (RestartSte
 	return step, nil
 }
 
-// planStandbyRestart returns the step that follows the earlier ones.
+// planStandbyRestart returns the step that restarts a standby after the earlier steps.
 func (rep Report) planStandbyRestart(k Keeper, earlier []RestartStep) RestartStep {
 	canReplace := func(other Keeper) bool {
 		eligible := other.Sync == SyncStandby || other.Sync == Potential

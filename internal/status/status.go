@@ -55,7 +55,7 @@ type Report struct {
 	StandbyCluster bool `json:"standbyCluster,omitempty"`
 	// Upstream is nil unless this is a standby cluster.
 	Upstream *Upstream `json:"upstream,omitempty"`
-	// Token promotes the other site, after this cluster was demoted.
+	// Token is the token with which the other site is promoted, after this cluster was demoted.
 	Token     string                       `json:"token,omitempty"`
 	Paused    *cluster.Pause               `json:"paused,omitempty"`
 	Scheduled *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
@@ -68,8 +68,8 @@ type Report struct {
 	Problems  []event.Problem              `json:"problems"`
 	Verdicts  Verdicts                     `json:"verdicts,omitempty"`
 
-	// MayLackWrites is true if every heartbeat seems late, but the caller has not watched the store for long enough
-	// to know whether that is due to its clock.
+	// MayLackWrites is true if every heartbeat seems late, but the caller has not watched the store for long enough to
+	// know whether the cause is its own clock.
 	MayLackWrites bool `json:"-"`
 }
 

@@ -57,7 +57,8 @@ func summarizeService(b *builder) (Condition, string) {
 	return b.condition(), text
 }
 
-// condition returns the condition of an initialized cluster.
+// condition returns the condition of an initialized cluster. An outage makes the cluster Down or Interrupted; without
+// an outage, any problem that impairs the cluster makes it Impaired.
 func (b *builder) condition() Condition {
 	rep := b.report
 	needsOperator := b.verdicts.NeedsOperator
@@ -113,7 +114,7 @@ func describeSwitchover(cd *cluster.ClusterData, s *cluster.Switchover) string {
 	return fmt.Sprintf("A switchover to %s is in progress: %s.", target, switchoverPhases[s.Phase])
 }
 
-// summarizeNoStoreWrites handles a store that rejects writes, or a cluster in which no process runs.
+// summarizeNoStoreWrites describes a cluster whose store rejects writes, or in which no process runs.
 func summarizeNoStoreWrites(b *builder) (Condition, string) {
 	const text = "No process writes to the store"
 	switch {
@@ -150,7 +151,7 @@ func describeOutage(b *builder, master Keeper) string {
 	case cluster.OutageLoginsFail:
 		return fmt.Sprintf("New clients can't log in to the master %s, and no session commits.", master.UID)
 	}
-	return fmt.Sprintf("Clients of %s are not served (%s).", master.UID, b.verdicts.Outage) // of a later version
+	return fmt.Sprintf("Clients of %s are not served (%s).", master.UID, b.verdicts.Outage) // a later version's outage
 }
 
 func describeAbsence(rep Report, master Keeper) string {
@@ -220,7 +221,7 @@ func describeService(rep Report, master Keeper, login cluster.Login) string {
 	return text
 }
 
-// impairs reports whether the problem affects the cluster now. Otherwise it is advice about the future.
+// impairs reports whether the problem affects the cluster now, as opposed to being advice about the future.
 func impairs(p event.Problem) bool {
 	return p.Code != event.CertificateExpires || p.Severity == event.Critical
 }

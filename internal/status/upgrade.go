@@ -24,7 +24,7 @@ func DescribeUpgrade(u *cluster.Upgrade) string {
 	return upgradePhases[u.Phase]
 }
 
-// UpgradeNote describes the upgrade that the cluster must have, and what the operator can do.
+// UpgradeNote describes the cluster's upgrade, and what the operator can do next. cd.Upgrade() must not be nil.
 func UpgradeNote(cd *cluster.ClusterData) string {
 	u := cd.Upgrade()
 	if u.Phase == cluster.UpgradeFinishing {
@@ -51,7 +51,7 @@ func RollbackCommand(cd *cluster.ClusterData) string {
 	return command + " --writes wait"
 }
 
-// isInterruptedByUpgrade reports whether an upgrade has the master down on purpose.
+// isInterruptedByUpgrade reports whether an upgrade has stopped the master on purpose, or is stopping it.
 func (b *builder) isInterruptedByUpgrade() bool {
 	u := b.Data.Upgrade()
 	isStopping := u.In(cluster.UpgradeStopping) && b.Switchover != nil && b.Switchover.Phase != cluster.Preparing

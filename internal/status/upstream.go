@@ -11,20 +11,21 @@ import (
 
 // Upstream describes the external primary of a standby cluster.
 type Upstream struct {
-	// Address has the hosts and ports of primaryConninfo. It is "" if that names none, or there is only an archive.
+	// Address has the hosts and ports of primaryConninfo. Address is "" if primaryConninfo names no host, or if the
+	// cluster follows only an archive.
 	Address string `json:"address,omitempty"`
-	// Streaming reports that the master is connected to the primary, and that no message of it is overdue.
+	// Streaming reports that the master is connected to the primary, and that no message from the primary is overdue.
 	Streaming bool `json:"streaming"`
 	// LastHeard is how long ago the master last got a message from the primary, or WAL from its archive. It is nil if
 	// the master doesn't report, or its keeper has seen nothing arrive since it was started or elected.
 	LastHeard *Seconds `json:"lastHeardSeconds,omitempty"`
 	// LastCommit is when the last transaction that the master has replayed ended, by the primary's clock.
 	LastCommit time.Time `json:"lastCommit,omitzero"`
-	// Text says all that in sentences.
+	// Text describes the other fields in sentences.
 	Text string `json:"text"`
 }
 
-// upstream returns nil unless the master follows an external primary.
+// upstream describes the external primary. It returns nil unless the master follows one.
 func (b *builder) upstream() *Upstream {
 	if !b.report.StandbyCluster || b.master.Spec.FollowConfig == nil {
 		return nil
@@ -70,12 +71,12 @@ func (b *builder) upstream() *Upstream {
 	return u
 }
 
-// upstreamSilence returns for how long the master is not known to have received anything from the external primary.
+// upstreamSilence returns the time since the master is last known to have received anything from the external primary.
 func (b *builder) upstreamSilence(master Keeper) time.Duration {
 	return b.reportOf(master).Upstream.Silence + master.LastSeen.Duration()
 }
 
-// upstreamProblems reports that a standby cluster is cut off from its primary.
+// upstreamProblems reports that a standby cluster receives no WAL from its primary.
 func upstreamProblems(b *builder, master Keeper) []event.Problem {
 	upstream := b.reportOf(master).Upstream
 	stage, stalled := b.stall(master, cluster.StageReceive)

@@ -7,8 +7,9 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Verdicts says whether a report has the verdicts of the leading sentinel. Without them it names no successor, its
-// condition is what the heartbeats state, and a process is silent only if its info has expired or the leader says so.
+// Verdicts says whether a report has the current verdicts of the leading sentinel, or why it doesn't. A report without
+// them names no successor, and its condition is what the heartbeats state. A process then counts as silent only if its
+// info has expired, or if the leader's last verdicts say so.
 type Verdicts string
 
 // The values of Verdicts.
@@ -44,11 +45,13 @@ func (v Verdicts) Note() string {
 		"so a process that was last seen long ago may have failed."
 }
 
-// readVerdicts sets b.verdicts to those of the leader if they are current, and otherwise to what the heartbeats state.
+// readVerdicts sets b.verdicts to the verdicts in the leader's heartbeat if they are current, and otherwise to what the
+// heartbeats of all processes state (protocol.md F4). It records the choice in the report.
 func (b *builder) readVerdicts() {
 	published := valueOrZero(b.Sentinels[b.Leader].Verdicts)
 
-	// The silence of a process is not about a master, so it holds until the leader publishes again.
+	// Which processes are silent doesn't depend on the master, so these lists are used even if the other verdicts are
+	// outdated.
 	b.verdicts = cluster.Verdicts{SilentKeepers: published.SilentKeepers, SilentProxies: published.SilentProxies}
 	if b.isInitialized() {
 		outage := b.ReportedOutage(published.SilentKeepers, published.SilentProxies)
@@ -70,8 +73,8 @@ func (b *builder) readVerdicts() {
 	}
 }
 
-// isOverdue reports whether the store should have had a write within that time. The leader writes if no other process
-// does.
+// isOverdue reports whether a working store would have had a write within age. The leader writes once per sleepInterval
+// if no other process does.
 func (b *builder) isOverdue(age time.Duration) bool {
 	interval := b.settings.SleepInterval.Duration
 	return age > interval+max(time.Second, interval/5)
@@ -96,7 +99,8 @@ func (b *builder) newestHeartbeatAge() time.Duration {
 	return b.age(slices.MaxFunc(times, time.Time.Compare)).Duration()
 }
 
-// age returns the time since an instant on another machine's clock, or nil if that is zero.
+// age returns the time since t, or nil if t is zero. Because t is from another machine's clock, the result is
+// approximate.
 func (b *builder) age(t time.Time) *Seconds {
 	if t.IsZero() {
 		return nil

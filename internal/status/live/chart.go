@@ -22,7 +22,8 @@ type changeBar struct {
 	ElectionEnd, PromotionEnd, End float64
 }
 
-// Duration returns for how long clients could not commit. Unlike the bar, it includes the detection of the failure.
+// Duration returns for how long clients could not commit. Unlike the bar, the duration includes the detection of the
+// failure.
 func (b changeBar) Duration() string { return b.DescribeOutage(10 * time.Millisecond) }
 
 // chart returns the bars for the latest changes of master.

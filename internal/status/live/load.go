@@ -22,20 +22,21 @@ type Election interface {
 	LeaderUID(ctx context.Context) (string, error)
 }
 
-// LoadOptions are the parts of a status.Input that don't come from the store. They are described there.
+// LoadOptions are the fields of a status.Input that don't come from the store. See status.Input for their meaning.
 type LoadOptions struct {
 	ClusterName    string
 	Now            time.Time
 	SinceLastWrite time.Duration
 }
 
-// WriteTimer measures Options.SinceLastWrite for a caller that reads the store repeatedly. Its zero value is ready.
+// WriteTimer measures LoadOptions.SinceLastWrite for a caller that reads the store repeatedly. The zero value is ready
+// for use.
 type WriteTimer struct {
 	newest int64
 	since  time.Time
 }
 
-// Observe returns for how long the states that it was given have had no write.
+// Observe records a state of the store, and returns the time since a call of Observe last saw a new write.
 func (t *WriteTimer) Observe(state *store.State) time.Duration {
 	if t.since.IsZero() || state.Newest != t.newest {
 		*t = WriteTimer{newest: state.Newest, since: time.Now()}
@@ -48,7 +49,8 @@ func (t *WriteTimer) Observe(state *store.State) time.Duration {
 type Snapshot struct {
 	State  *store.State
 	Leader string // UID of the leading sentinel; "" if there is none
-	// Invalid is not nil if a field of the cluster data is invalid. The report then only says so.
+	// Invalid is not nil if a field of the cluster data is invalid. The report then has only that error and the problems
+	// that are recorded in the store.
 	Invalid *cluster.FieldError
 	Report  status.Report
 }

@@ -47,7 +47,7 @@ type Page struct {
 	mu         sync.Mutex // held while the store is read, so that concurrent requests share the result
 	rendered   template.HTML
 	renderedAt time.Time
-	known      content // of the last successful read
+	known      content // the content of the last successful read
 	knownAt    time.Time
 	writes     WriteTimer
 }
@@ -133,7 +133,7 @@ type content struct {
 	Report  status.Report
 	Changes []changeBar
 	Error   string // why there is no current report
-	Age     string // of Report and Changes if there is an Error; "" if they are current or missing
+	Age     string // age of Report and Changes if there is an Error; "" if they are current or missing
 }
 
 // renderCluster returns the content of the page, which is at most refreshInterval old.
@@ -144,7 +144,7 @@ func (p *Page) renderCluster(ctx context.Context) template.HTML {
 		return p.rendered
 	}
 
-	// Other requests use the result too, so this one must not cancel the read.
+	// Other requests use the result too, so the cancellation of this request must not cancel the read.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.storeTimeout)
 	defer cancel()
 	data, err := p.load(ctx)
