@@ -35,6 +35,7 @@ type ProxyProgress struct {
 type Switchover struct {
 	ID         string          `json:"id"` // of the request
 	Attempt    string          `json:"attempt"`
+	Purpose    Purpose         `json:"purpose"`
 	ClusterUID string          `json:"clusterUID"`
 	Master     string          `json:"master"` // DB UIDs
 	Target     string          `json:"target"`
@@ -47,8 +48,6 @@ type Switchover struct {
 	Position wal.LSN `json:"position,omitempty"`
 	// Losses describes what the target lacks because PostgreSQL doesn't replicate it; known from Electing on.
 	Losses string `json:"losses,omitempty"`
-	// Failed reports that an operator failed the master's keeper, which rules out a rollback.
-	Failed bool `json:"failed,omitempty"`
 	// Automatic reports that the sentinel has started it by itself (protocol.md F2).
 	Automatic bool `json:"automatic,omitempty"`
 	// Cooldown, unless "", is the cause whose cooldown its fence starts.
@@ -56,35 +55,29 @@ type Switchover struct {
 	// Scheduled reports that it fulfills a ScheduledSwitchover, and not a request.
 	Scheduled bool   `json:"scheduled,omitempty"`
 	Why       string `json:"reason,omitempty"` // of a rollback
-	// Upstream is set in a demotion (protocol.md W5), which elects no DB, and may have no Target.
+	// Upstream is the site that the cluster will follow. It is set if and only if the purpose is ForDemotion.
 	Upstream *StandbyConfig `json:"upstream,omitempty"`
 	// Cause says who or what has started it, such as "requested by root@db1". It is only for people.
 	Cause string `json:"cause,omitempty"`
 }
 
-// Purpose is the operation for which the steps of a switchover stop the master, as messages name it.
+// Purpose says why a Switchover stops the master, and so what happens once the target has replayed the master's last
+// record. The phases before that are the same for all purposes. Its value names the operation in messages.
 type Purpose string
 
 // The purposes of a switchover.
 const (
+	// ForSwitchover elects the target.
 	ForSwitchover Purpose = "a switchover"
-	ForFailover   Purpose = "a failover" // by "stolonctl failkeeper"
-	ForDemotion   Purpose = "a demotion"
-	ForUpgrade    Purpose = "an upgrade"
+	// ForFailover elects the target after "stolonctl failkeeper". It has no preparation, and the old master never
+	// returns: an ordinary failover takes the place of a rollback.
+	ForFailover Purpose = "a failover"
+	// ForDemotion makes the cluster a standby cluster with the same master (protocol.md W5). The target only keeps a
+	// second copy of the last WAL, and there is none if no standby is suitable.
+	ForDemotion Purpose = "a demotion"
+	// ForUpgrade lets pg_upgrade run on the master. The target keeps the data of the old version (protocol.md U1).
+	ForUpgrade Purpose = "an upgrade"
 )
-
-// Purpose returns what the switchover is a part of, in the cluster with that data.
-func (s *Switchover) Purpose(cd *ClusterData) Purpose {
-	switch u := cd.Upgrade(); {
-	case u != nil && u.ID == s.ID:
-		return ForUpgrade
-	case s.Upstream != nil:
-		return ForDemotion
-	case s.Failed:
-		return ForFailover
-	}
-	return ForSwitchover
-}
 
 // MaxScheduleDelay is how late a scheduled switchover may start. Any later, the operator no longer
 // expects it.

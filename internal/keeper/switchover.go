@@ -29,7 +29,7 @@ const (
 // prepareSwitchover executes reconcile.PrepareSwitchover.
 func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchover) error {
 	cd := r.reader.View().Data
-	r.log.Info("preparing "+string(sw.Purpose(cd))+": checkpoint", switchoverFields(sw, cd)...)
+	r.log.Info("preparing "+string(sw.Purpose)+": checkpoint", switchoverFields(sw, cd)...)
 	timeout := min(r.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
 	if sw.Automatic {
 		timeout = urgentInventoryTimeout
@@ -72,7 +72,7 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 // position only once the shutdown checkpoint is written (protocol.md S6).
 func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopForSwitchover) error {
 	sw, cd := step.Switchover, r.reader.View().Data
-	purpose := string(sw.Purpose(cd))
+	purpose := string(sw.Purpose)
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true}
 	if prepared := r.state.get().SwitchoverProgress; prepared.Attempt == sw.Attempt {
 		progress.Inventory = prepared.Inventory
@@ -122,7 +122,7 @@ func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopF
 // the target only keeps a copy of the master's last WAL.
 func switchoverFields(sw *cluster.Switchover, cd *cluster.ClusterData) []zap.Field {
 	fields := []zap.Field{zap.String("why", sw.Cause)}
-	if purpose := sw.Purpose(cd); purpose == cluster.ForSwitchover || purpose == cluster.ForFailover {
+	if purpose := sw.Purpose; purpose == cluster.ForSwitchover || purpose == cluster.ForFailover {
 		fields = append(fields, zap.String("target", cd.KeeperOf(sw.Target)))
 	}
 	return fields

@@ -49,7 +49,10 @@ func TestRecoveryConflictsAreCanceledOnlyForSwitchover(t *testing.T) {
 		h.pg.set(func() { h.pg.sample.Replayed = h.pg.sample.Position - 10 })
 		settle(30 * time.Second)
 		h.wantCalls("no switchover")
-		st := cluster.Switchover{ID: "s", ClusterUID: "cluster1", Master: "db2", Target: "db1", Phase: cluster.Replaying}
+		st := cluster.Switchover{
+			ID: "s", Purpose: cluster.ForSwitchover, ClusterUID: "cluster1", Master: "db2", Target: "db1",
+			Phase: cluster.Replaying,
+		}
 		if _, err := h.client.Raw().Commit(context.Background(), nil,
 			[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)
@@ -64,7 +67,10 @@ func TestQueriesAreNotCanceledForSwitchoverThatCannotBeRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, false)
 		defer h.stop()
-		st := cluster.Switchover{ID: "s", ClusterUID: "cluster1", Master: "db2", Target: "db1", Phase: cluster.Replaying}
+		st := cluster.Switchover{
+			ID: "s", Purpose: cluster.ForSwitchover, ClusterUID: "cluster1", Master: "db2", Target: "db1",
+			Phase: cluster.Replaying,
+		}
 		h.put(h.client.Raw().ExtKey(store.ExtSwitchover), string(store.Encode(st)))
 		settle(time.Second)
 

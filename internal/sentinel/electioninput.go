@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/cluster"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/plan"
@@ -33,7 +34,7 @@ func (s *Sentinel) recordElectionInput(in plan.Input, d plan.Decision) {
 		at:      in.Now,
 		encoded: store.Encode(map[string]any{"input": in, "evidence": s.evidence}),
 	}
-	if sw := d.Records.Switchover; sw != nil && !sw.Failed {
+	if sw := d.Records.Switchover; sw != nil && sw.Purpose != cluster.ForFailover {
 		e.kind = store.SwitchoverElection
 	}
 	s.unsavedElection = e

@@ -120,13 +120,13 @@ func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 	progress := in.State.SwitchoverProgress
 	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")
 	if attempted || sw.Phase != cluster.Stopping {
-		return Idle{Because("the master stays down for %s", sw.Purpose(in.Data))}
+		return Idle{Because("the master stays down for %s", sw.Purpose)}
 	}
 	return StopForSwitchover{switchoverReason(in, sw), sw}
 }
 
 func switchoverReason(in Input, sw *cluster.Switchover) Reason {
-	if purpose := sw.Purpose(in.Data); purpose != cluster.ForSwitchover {
+	if purpose := sw.Purpose; purpose != cluster.ForSwitchover {
 		return Because("%s", purpose)
 	}
 	return Because("switchover to %s", in.Data.NameOf(sw.Target))

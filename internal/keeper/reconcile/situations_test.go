@@ -324,7 +324,9 @@ func followedReport(uid string, healthy bool) *cluster.PostgresState {
 }
 
 func handingOver(db *cluster.DB, phase cluster.SwitchoverPhase) *cluster.Switchover {
-	return &cluster.Switchover{Attempt: "a1", ClusterUID: "c", Master: db.UID, Target: "db3", Phase: phase}
+	return &cluster.Switchover{
+		Attempt: "a1", Purpose: cluster.ForSwitchover, ClusterUID: "c", Master: db.UID, Target: "db3", Phase: phase,
+	}
 }
 
 // stepNames are the names in testdata/situations.txt that differ from the lower-case type names.

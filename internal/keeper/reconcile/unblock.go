@@ -73,7 +73,7 @@ func replayNeededFor(in Input, db *cluster.DB) string {
 
 	switch {
 	case in.Switchover.AwaitsTarget(db):
-		_, noun, _ := strings.Cut(string(in.Switchover.Purpose(in.Data)), " ")
+		_, noun, _ := strings.Cut(string(in.Switchover.Purpose), " ")
 		return noun
 	case db.UID != observed.DBUID:
 		return ""

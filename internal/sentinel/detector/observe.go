@@ -70,7 +70,7 @@ func (o *observer) observeRecords() {
 		stage = SwitchoverStage{ID: v.Switchover.Attempt, Phase: v.Switchover.Phase}
 	case request != nil:
 		stage = SwitchoverStage{ID: request.ID}
-	case v.Data.Upgrade().In(cluster.UpgradeStopping): // it stands for a request
+	case v.Data.Upgrade().In(cluster.UpgradeStopping): // the upgrade requests a switchover
 		stage = SwitchoverStage{ID: v.Data.Upgrade().ID}
 	}
 	s.Switchover.update(stage, o.now)

@@ -16,7 +16,7 @@ func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) str
 		return "the cluster has no master yet"
 	}
 	if v.Switchover != nil {
-		return string(v.Switchover.Purpose(v.Data)) + " is in progress; wait for its end"
+		return string(v.Switchover.Purpose) + " is in progress; wait for its end"
 	}
 	if v.Operation(cluster.OpSwitchover) != nil {
 		return "a switchover is in progress; wait for its end"

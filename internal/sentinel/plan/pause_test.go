@@ -28,7 +28,10 @@ func TestWhyNotPausable(t *testing.T) {
 			"switchover requested", func(s *state) { s.Operations = cluster.Operations{cluster.OpSwitchover: {}} },
 			"a switchover is in progress",
 		},
-		{"switchover started", func(s *state) { s.Switchover = &cluster.Switchover{} }, "a switchover is in progress"},
+		{
+			"upgrade stops the master", func(s *state) { s.Switchover = &cluster.Switchover{Purpose: cluster.ForUpgrade} },
+			"an upgrade is in progress",
+		},
 		{"old sentinel", func(s *state) { s.sentinels["s2"] = cluster.SentinelInfo{} }, "sentinel s2 runs a version"},
 		{"old keeper", func(s *state) { s.Keepers["k2"] = cluster.KeeperInfo{} }, "keeper k2 runs a version"},
 		{"old keeper has stopped", func(s *state) { s.Keepers["k2"] = cluster.KeeperInfo{Stopping: true} }, ""},

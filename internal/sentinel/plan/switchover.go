@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"cmp"
+
 	"stolon/internal/cluster"
 	"stolon/internal/sentinel/judge"
 	"stolon/internal/sentinel/switchover"
@@ -19,33 +21,43 @@ func feasibleVerdict(d *draft, j *judge.Judge) judge.Verdict {
 // advanceSwitchover applies the next step of a switchover. It reports whether the pass must change
 // nothing else.
 func advanceSwitchover(d *draft, j *judge.Judge, verdict judge.Verdict) bool {
-	c := j.Cluster
-	if u := d.data.Upgrade(); u.In(cluster.UpgradeStopping) {
-		return stopForUpgrade(d, j, verdict, u)
-	}
-
 	step := switchover.Advance(switchover.Input{Judge: j, Records: d.records, Verdict: verdict, NewUID: d.in.NewUID})
 	adoptStep(d, step)
+	if step.UpgradeFailure != "" {
+		u := d.data.Upgrade()
+		endUpgrade(d, u, cmp.Or(u.Abort, "the master could not be stopped: "+step.UpgradeFailure))
+	}
 
-	switch step.Action {
+	switch c, sw := j.Cluster, step.Records.Switchover; step.Action {
 	case switchover.Continue:
 		return false
 	case switchover.Hold:
-		sw := step.Records.Switchover
-		if sw.Phase == cluster.RollingBack && sw.Cooldown == cluster.CooldownCrashes {
-			delete(d.data.Cluster.Status.Cooldowns, cluster.CooldownCrashes) // the master has not moved
-			recordCooldowns(d, cluster.CooldownRollback)
-		}
 	case switchover.Fence:
 		fence(d, step.Why)
-		recordCooldowns(d, step.Records.Switchover.Cooldown)
+		if sw.Purpose != cluster.ForUpgrade { // an upgrade is no change of master
+			recordCooldowns(d, sw.Cooldown)
+		}
+	case switchover.RollBack:
+		narrowCooldown(d, sw.Cooldown)
 	case switchover.Elect:
 		elect(d, c, step.Target, step.Why)
 		d.elected.PreviousDown, d.elected.PreviousKeeper = true, c.Master.KeeperUID
 	case switchover.Demote:
 		demote(d, step)
+	case switchover.Upgrade:
+		runPgUpgrade(d.data.Upgrade(), c, step)
 	}
 	return true
+}
+
+// narrowCooldown corrects the cooldown that the fence of a switchover has started, once the switchover is rolled back.
+// The crashing master has not moved, so a failover may still replace it. Only another switchover must wait, because it
+// would disconnect the clients again, and probably fail again (protocol.md F2).
+func narrowCooldown(d *draft, started cluster.CooldownCause) {
+	if started == cluster.CooldownCrashes {
+		delete(d.data.Cluster.Status.Cooldowns, cluster.CooldownCrashes)
+		recordCooldowns(d, cluster.CooldownRollback)
+	}
 }
 
 func adoptStep(d *draft, step switchover.Step) {

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,18 +9,51 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/sentinel/election"
-	"stolon/internal/sentinel/judge"
 	"stolon/internal/sentinel/switchover"
 	"stolon/internal/sentinel/syncrep"
 )
 
-// This file moves an upgrade through the phases of cluster.UpgradePhase (protocol.md, "The upgrade").
-
-// advanceUpgrade takes the next step of an upgrade, or begins one. It reports whether the pass must change nothing
-// else. stopForUpgrade has the phase UpgradeStopping.
+// advanceUpgrade takes the next step of an upgrade through the phases of [cluster.UpgradePhase], or begins an upgrade
+// (protocol.md, "The upgrade"). It reports whether the pass must change nothing else.
 func advanceUpgrade(d *draft) bool {
 	u, request := d.data.Upgrade(), d.records.Operation(cluster.OpUpgrade)
-	switch {
+	acceptUpgrade(d, request)
+	if u == nil {
+		return false
+	}
+
+	holdsMaster := u.HoldsMaster()
+	switch u.Phase {
+	case cluster.UpgradeChecking:
+		awaitUpgradeChecks(d, u, request)
+	case cluster.UpgradeStopping:
+		superviseSwitchover(d, u)
+	case cluster.UpgradeRunning:
+		awaitPgUpgrade(d, u)
+	case cluster.UpgradeStarting, cluster.UpgradeServed:
+		switch {
+		case u.Abort != "":
+			revertUpgrade(d, u)
+		case u.Phase == cluster.UpgradeStarting:
+			awaitReplacedMaster(d, u)
+		default:
+			recordAnalysis(d, u)
+		}
+	case cluster.UpgradeReverting:
+		awaitReplacedMaster(d, u)
+	case cluster.UpgradeFinishing:
+		finishUpgrade(d, u)
+	}
+
+	if holdsMaster {
+		clearForceFail(d, nil)
+	}
+	return holdsMaster
+}
+
+// acceptUpgrade creates the record for a new request, which may be nil, or refuses the request.
+func acceptUpgrade(d *draft, request *cluster.Operation) {
+	switch u := d.data.Upgrade(); {
 	case request == nil, u != nil && u.ID == request.ID:
 	case u != nil, request.Args.Upgrade == nil:
 		answerUpgrade(d, request.ID, cluster.OperationFailed, "another upgrade has not been finished")
@@ -31,34 +63,22 @@ func advanceUpgrade(d *draft) bool {
 			From: d.keeperOf(d.data.Master()).Status.PostgresBinaryVersion.Maj, By: request.Args.By, Master: request.Target,
 		}
 	}
+}
 
-	holds := u.HoldsMaster()
-	switch {
-	case u.In(cluster.UpgradeChecking):
-		awaitUpgradeChecks(d, u, request)
-	case u.In(cluster.UpgradeRunning):
-		awaitPgUpgrade(d, u)
-	case u.In(cluster.UpgradeStarting, cluster.UpgradeServed) && u.Abort != "":
-		revertUpgrade(d, u)
-	case u.In(cluster.UpgradeStarting, cluster.UpgradeReverting):
-		awaitReplacedMaster(d, u)
-	case u.In(cluster.UpgradeServed):
-		if p := upgradeProgress(d, u, d.data.Master().Spec.KeeperUID); p != nil && !u.Analyzed {
-			u.Analyzed, u.AnalyzeErrors = true, p.Errors
-			d.emit(event.Event{Code: event.UpgradeAnalyzed, Why: strings.Join(p.Errors, "; ")})
-		}
-	case u.In(cluster.UpgradeFinishing) && !u.Asynchronous && len(pendingKeepers(d, u)) == 0:
-		finishUpgrade(d, u)
+// recordAnalysis records the result of the ANALYZE that the master's keeper runs on the new version.
+func recordAnalysis(d *draft, u *cluster.Upgrade) {
+	if p := upgradeProgress(d, u, d.data.Master().Spec.KeeperUID); p != nil && !u.Analyzed {
+		u.Analyzed, u.AnalyzeErrors = true, p.Errors
+		d.emit(event.Event{Code: event.UpgradeAnalyzed, Why: strings.Join(p.Errors, "; ")})
 	}
-	if holds {
-		clearForceFail(d, nil)
-	}
-	return holds
 }
 
 // finishUpgrade answers the operator. The record remains until each keeper has done its part, because one that returns
 // would otherwise take its data for another cluster's.
 func finishUpgrade(d *draft, u *cluster.Upgrade) {
+	if u.Asynchronous || len(pendingKeepers(d, u)) > 0 {
+		return
+	}
 	if u.Abort == "" {
 		left := keeperFindings(d, u, "it is not running, and deletes its old data when it returns")
 		answerUpgrade(d, u.ID, cluster.OperationSucceeded, strings.Join(left, "; "))
@@ -116,6 +136,10 @@ func awaitUpgradeChecks(d *draft, u *cluster.Upgrade, request *cluster.Operation
 		d.emit(event.Event{Code: event.UpgradeStarted, Keeper: u.Master.KeeperUID, Why: why})
 	}
 	d.records.FinishOperation(cluster.OpUpgrade, result)
+
+	if u.Phase == cluster.UpgradeStopping {
+		superviseSwitchover(d, u) // the switchover begins in this pass
+	}
 }
 
 // upgradeFindings returns everything that prevents the upgrade.
@@ -169,47 +193,33 @@ func keeperNotes(d *draft, u *cluster.Upgrade) (notes []string) {
 	return notes
 }
 
-// stopForUpgrade replaces advanceSwitchover in the phase UpgradeStopping. It runs a switchover to the best standby for
-// a request that exists only here, and has pg_upgrade run where that would elect its target (protocol.md U1).
-func stopForUpgrade(d *draft, j *judge.Judge, verdict judge.Verdict, u *cluster.Upgrade) bool {
-	c, sw := j.Cluster, d.records.Switchover
-	switch {
-	case sw != nil && sw.ID != u.ID, c.Master.ForceFailed:
+// superviseSwitchover ends an upgrade whose switchover can't take place. Otherwise package switchover stops the master,
+// and its step leads to runPgUpgrade or to endUpgrade.
+func superviseSwitchover(d *draft, u *cluster.Upgrade) {
+	switch sw := d.records.Switchover; {
+	case sw != nil && sw.ID != u.ID, d.keeperOf(d.data.Master()).Status.ForceFail:
 		endUpgrade(d, u, "the master is being replaced")
-		return advanceSwitchover(d, j, verdict)
-	case sw == nil && u.Abort != "":
+	case sw == nil && u.Abort != "": // the record of the rollback has expired with the previous leader's session
 		endUpgrade(d, u, u.Abort)
-		return false
 	}
+}
 
-	request := cluster.Operation{ID: u.ID, Kind: cluster.OpSwitchover, Target: u.Master}
-	request.Args.Timeout = switchover.UnattendedTimeout
-	request.Args.By = u.By
-	records := cluster.Records{Switchover: sw, Operations: cluster.Operations{request.Kind: request}}
-	step := switchover.Advance(switchover.Input{Judge: j, Records: records, Verdict: verdict, NewUID: d.in.NewUID})
-	d.records.Switchover = step.Records.Switchover
-	if result, ended := step.Records.Results.Of(request); ended {
-		endUpgrade(d, u, cmp.Or(u.Abort, "the master could not be stopped: "+result.Reason))
-	}
+// runPgUpgrade has the master's keeper run pg_upgrade, and records what a rollback needs. The target of the switchover
+// becomes the fallback (protocol.md U1).
+func runPgUpgrade(u *cluster.Upgrade, c *election.Cluster, step switchover.Step) {
+	u.Phase = cluster.UpgradeRunning
+	u.BootUUID = c.Master.Keeper.Info.BootUUID
+	u.SystemID = c.Master.DB.Status.SystemID
+	u.Fallback = step.Target.KeeperUID
+	u.Timeline = step.Target.Timeline
+	u.Position = step.Position
 
-	switch step.Action {
-	case switchover.Fence:
-		fence(d, step.Why)
-		d.emit(c.Master.Event(event.UpgradeFenced, step.Records.Switchover.Cause))
-	case switchover.Elect:
-		u.Phase, u.BootUUID = cluster.UpgradeRunning, c.Master.Keeper.Info.BootUUID
-		u.Fallback = step.Target.KeeperUID
-		u.SystemID, u.Timeline = c.Master.DB.Status.SystemID, step.Target.Timeline
-		u.Position = step.Records.Switchover.Position
-		u.Standbys = []string{step.Target.UID}
-		for _, m := range c.Standbys(election.Ready) {
-			if m != step.Target {
-				u.Standbys = append(u.Standbys, m.UID)
-			}
+	u.Standbys = []string{step.Target.UID}
+	for _, m := range c.Standbys(election.Ready) {
+		if m != step.Target {
+			u.Standbys = append(u.Standbys, m.UID)
 		}
-		d.records.Switchover = nil
 	}
-	return step.Action != switchover.Continue
 }
 
 // endUpgrade ends an upgrade that has not replaced the cluster's DBs.
@@ -246,10 +256,7 @@ func awaitPgUpgrade(d *draft, u *cluster.Upgrade) {
 
 	u.Phase = cluster.UpgradeStopping
 	d.emit(event.Event{Code: event.UpgradeAborted, Why: u.Abort})
-	d.records.Switchover = &cluster.Switchover{
-		ID: u.ID, Attempt: d.in.NewUID(), ClusterUID: u.Master.ClusterUID, Master: u.Master.DBUID, Target: u.Standbys[0],
-		Phase: cluster.RollingBack, Why: u.Abort,
-	}
+	d.records.Switchover = switchover.RollBackUpgrade(u, d.in.NewUID())
 }
 
 // replaceDBs gives the cluster a new UID, and a new master as its only DB. No DB of the other version is left to be

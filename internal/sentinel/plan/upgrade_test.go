@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
+	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/plan/plantest"
 )
 
@@ -106,6 +107,64 @@ func TestUpgradeAwaitsItsFallback(t *testing.T) {
 	}
 	if c.reaches(cluster.UpgradeStarting) || !c.In.Data.IsMasterRouted() {
 		t.Error("after the fallback's PostgreSQL had failed, the new version was started or clients stay fenced")
+	}
+}
+
+// advanceSwitchoverTo lets time pass until the upgrade's switchover is in the phase.
+func (c *upgrading) advanceSwitchoverTo(phase cluster.SwitchoverPhase) {
+	c.t.Helper()
+	for range 60 {
+		if c.tick(1); c.In.Switchover != nil && c.In.Switchover.Phase == phase {
+			return
+		}
+	}
+	c.t.Fatalf("got the switchover %+v, want phase %s", c.In.Switchover, phase)
+}
+
+func TestUpgradeSurvivesItsLeaderBeforeTheFence(t *testing.T) {
+	c := requestUpgrade(t, false, cluster.UpgradeRequest{To: 17})
+	c.advanceSwitchoverTo(cluster.Preparing)
+	if got := c.In.Switchover.Purpose; got != cluster.ForUpgrade {
+		t.Errorf("got the purpose %q, want %q", got, cluster.ForUpgrade)
+	}
+
+	c.State, c.In.Switchover = detector.State{}, nil
+	c.advanceTo(cluster.UpgradeServed)
+}
+
+func TestInterruptedUpgradeKeepsTheOldVersion(t *testing.T) {
+	newLeader := func(c *upgrading) { c.State, c.In.Switchover = detector.State{}, nil }
+	dropRecord := func(c *upgrading) { c.In.Data.Cluster.Status.Upgrade = nil } // as a program of 0.17 does
+	failMaster := func(c *upgrading) { c.In.Data.Keepers[c.In.Data.Master().Spec.KeeperUID].Status.ForceFail = true }
+
+	for _, tt := range []struct {
+		name        string
+		phase       cluster.SwitchoverPhase
+		interrupt   func(*upgrading)
+		movesMaster bool
+	}{
+		{"new leader after the fence", cluster.Stopping, newLeader, false},
+		{"record dropped before the fence", cluster.Preparing, dropRecord, false},
+		{"record dropped after the fence", cluster.Stopping, dropRecord, false},
+		{"failkeeper before the fence", cluster.Preparing, failMaster, true},
+	} {
+		c := requestUpgrade(t, false, cluster.UpgradeRequest{To: 17})
+		c.advanceSwitchoverTo(tt.phase)
+		before := c.In.Data.Clone()
+		tt.interrupt(c)
+		c.tick(60)
+
+		cd := c.In.Data
+		if cd.Upgrade() != nil || c.In.Switchover != nil || cd.Cluster.UID != before.Cluster.UID || !cd.IsMasterRouted() {
+			t.Errorf("%s: got the upgrade %+v, the switchover %+v and the route %q, want only a route to the old version",
+				tt.name, cd.Upgrade(), c.In.Switchover, cd.RoutedDB())
+		}
+		if moved := cd.Master().UID != before.Master().UID; moved != tt.movesMaster {
+			t.Errorf("%s: master moved: got %t, want %t", tt.name, moved, tt.movesMaster)
+		}
+		if result, ok := c.In.Results[cluster.OpSwitchover]; ok {
+			t.Errorf("%s: got the result %+v of a switchover that was never requested", tt.name, result)
+		}
 	}
 }
 

@@ -273,7 +273,13 @@ var ofSwitchover = []variation[cluster.Switchover]{
 	{"shipping", func(s *cluster.Switchover) { s.Phase = cluster.Replaying }},
 	{"electing", func(s *cluster.Switchover) { s.Phase = cluster.Electing }},
 	{"rolling back", func(s *cluster.Switchover) { s.Phase = cluster.RollingBack }},
-	{"of a failed master or not", func(s *cluster.Switchover) { s.Failed = !s.Failed }},
+	{"of a failed master or not", func(s *cluster.Switchover) {
+		if s.Purpose == cluster.ForFailover {
+			s.Purpose = cluster.ForSwitchover
+		} else {
+			s.Purpose = cluster.ForFailover
+		}
+	}},
 	{"at another position", func(s *cluster.Switchover) { s.Position++ }},
 	{"at a later position", func(s *cluster.Switchover) { s.Position += farLag }},
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/sentinel/detector"
 )
 
@@ -41,7 +40,7 @@ func (m *machine) repeat(why string) Action {
 	if m.sw.Scheduled {
 		return m.fail(m.sw.ID, why)
 	}
-	m.emit(cmp.Or(m.target, m.c.Master).Event(event.SwitchoverAborted, why))
+	m.emit(cmp.Or(m.target, m.c.Master).Event(m.codes().aborted, why))
 	m.step.Records.Switchover = nil
 	return Continue
 }
@@ -65,7 +64,7 @@ func (m *machine) approachFence() Action {
 		return Hold
 	}
 
-	fenced := m.c.Master.Event(event.SwitchoverFenced, sw.Cause)
+	fenced := m.c.Master.Event(m.codes().fenced, sw.Cause)
 	if m.sw.Automatic {
 		fenced.Evidence = m.in.Judge.FailureEvidence()
 	}

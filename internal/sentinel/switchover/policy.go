@@ -18,21 +18,26 @@ import (
 // was acknowledged before the fence. A standby that seems to lag is observed for two sleepInterval (protocol.md
 // W4). Why: asynchronous commits would be lost needlessly.
 
-// UnattendedTimeout limits the preparation of a switchover that no command waits for. The checkpoint
+// unattendedTimeout limits the preparation of a switchover that no command waits for. The checkpoint
 // takes long on a slow disk, and clients are served meanwhile.
-const UnattendedTimeout = 5 * time.Minute
+const unattendedTimeout = 5 * time.Minute
 
 // start begins a switchover if there is a reason for one. The reasons are in the order of their precedence.
 func (m *machine) start() Action {
 	if m.c.Master.ForceFailed {
 		return m.startForFailkeeper()
 	}
+	if u := m.c.Data.Upgrade(); u.In(cluster.UpgradeStopping) {
+		return m.startForUpgrade(u)
+	}
 	if request := m.in.Records.Operation(cluster.OpSwitchover); request != nil {
 		return m.startRequested(request)
 	}
 	if v := m.in.Verdict; v.Move != "" {
 		if target := AutomaticTarget(m.in.Judge); target != nil {
-			sw := cluster.Switchover{Automatic: true, Cooldown: v.Cooldown, Timeout: UnattendedTimeout}
+			sw := cluster.Switchover{
+				Purpose: cluster.ForSwitchover, Automatic: true, Cooldown: v.Cooldown, Timeout: unattendedTimeout,
+			}
 			return m.begin(sw, target, string(v.Move))
 		}
 	}
@@ -49,26 +54,42 @@ func (m *machine) startForFailkeeper() Action {
 	if !hasTarget || !canShutDown || attempted || c.Settings.Role != cluster.RoleMaster {
 		return Continue
 	}
-	return m.begin(cluster.Switchover{Failed: true}, candidates[0], "the master was failed by an operator")
+	return m.begin(cluster.Switchover{Purpose: cluster.ForFailover}, candidates[0], "the master was failed by an operator")
 }
 
-// startRequested serves "stolonctl switchover", and a master's keeper that is shutting down.
+// startForUpgrade stops the master for an upgrade whose checks have passed. Any standby will do as the target.
+func (m *machine) startForUpgrade(u *cluster.Upgrade) Action {
+	sw := cluster.Switchover{ID: u.ID, Purpose: cluster.ForUpgrade, Timeout: unattendedTimeout}
+	return m.beginOrRefuse(sw, u.Master, cluster.OperationArgs{By: u.By})
+}
+
+// startRequested serves "stolonctl switchover", "stolonctl demote", and a master's keeper that is shutting down.
 func (m *machine) startRequested(r *cluster.Operation) Action {
-	target, obstacle := chooseTarget(m.c, r.Target, r.Args)
+	sw := cluster.Switchover{ID: r.ID, Purpose: purposeOf(r), Timeout: r.Args.Timeout, Upstream: r.Args.Upstream}
+	return m.beginOrRefuse(sw, r.Target, r.Args)
+}
+
+// beginOrRefuse begins a switchover whose result is awaited. It waits briefly for the end of a temporary obstacle, and
+// otherwise fails. master is the master as the requester has seen it.
+func (m *machine) beginOrRefuse(
+	sw cluster.Switchover, master cluster.OperationTarget, args cluster.OperationArgs,
+) Action {
+	m.purpose = sw.Purpose
+	target, obstacle := chooseTarget(m.c, master, args)
 	switch {
 	case m.in.Verdict.Failure != "":
-		return m.fail(r.ID, "the master has failed")
-	case r.Args.Upstream != nil && m.c.Data.Upgrade() != nil: // its rollback would give a standby cluster a primary
-		return m.fail(r.ID, `an upgrade has not been finished; run "stolonctl upgrade --finish" first`)
+		return m.fail(sw.ID, "the master has failed")
+	case sw.Purpose == cluster.ForDemotion && m.c.Data.Upgrade() != nil:
+		// A rollback of the upgrade would give the standby cluster a primary.
+		return m.fail(sw.ID, `an upgrade has not been finished; run "stolonctl upgrade --finish" first`)
 	case obstacle == nil:
-		why := "requested by " + cmp.Or(r.Args.By, "an operator or keeper")
-		return m.begin(cluster.Switchover{ID: r.ID, Timeout: r.Args.Timeout, Upstream: r.Args.Upstream}, target, why)
+		return m.begin(sw, target, "requested by "+cmp.Or(args.By, "an operator or keeper"))
 	case obstacle.Temporary && !m.phaseExpired(obstacleTimeout(m.c)):
 		m.wait(m.c.Master.Notice(event.Info, "waiting for a standby that could take over", obstacle.Why))
 		return Continue
 	}
-	m.emit(m.c.Master.Event(event.SwitchoverRefused, obstacle.Why))
-	return m.fail(r.ID, obstacle.Why)
+	m.emit(m.c.Master.Event(m.codes().refused, obstacle.Why))
+	return m.fail(sw.ID, obstacle.Why)
 }
 
 // obstacleTimeout returns how long a request waits for the end of a temporary obstacle.
@@ -94,13 +115,15 @@ func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 		m.wait(c.Master.Notice(event.Warning, "scheduled switchover can't start", obstacle.Why))
 		return Continue
 	}
-	return m.begin(cluster.Switchover{Scheduled: true, Timeout: UnattendedTimeout}, target, "scheduled by "+s.By)
+	sw := cluster.Switchover{Purpose: cluster.ForSwitchover, Scheduled: true, Timeout: unattendedTimeout}
+	return m.begin(sw, target, "scheduled by "+s.By)
 }
 
 // begin completes sw and enters its first phase. The switchover of a failed master has no preparation. why is a clause
 // for the history.
 func (m *machine) begin(sw cluster.Switchover, target *election.Member, why string) Action {
 	master := m.c.Master
+	m.purpose = sw.Purpose
 	sw.Attempt = m.in.NewUID()
 	sw.ID = cmp.Or(sw.ID, sw.Attempt)
 	sw.ClusterUID = m.c.Data.Cluster.UID
@@ -110,7 +133,7 @@ func (m *machine) begin(sw cluster.Switchover, target *election.Member, why stri
 		sw.Target = target.UID
 	}
 
-	if sw.Failed {
+	if sw.Purpose == cluster.ForFailover {
 		failed := master.Event(event.MasterFailed, why)
 		failed.Evidence = m.in.Judge.FailureEvidence()
 		failed.Evidence.Facts = append(failed.Evidence.Facts,
@@ -120,21 +143,26 @@ func (m *machine) begin(sw cluster.Switchover, target *election.Member, why stri
 		return m.fence(&sw)
 	}
 
-	if sw.Upstream != nil {
-		m.emit(master.Event(event.SwitchoverStarted, why))
+	if sw.Purpose == cluster.ForDemotion {
+		m.emit(master.Event(m.codes().started, why))
 	} else {
-		m.emit(target.Event(event.SwitchoverStarted, "to replace keeper "+master.KeeperUID+"; "+why))
+		m.emit(target.Event(m.codes().started, "to replace keeper "+master.KeeperUID+"; "+why))
 	}
 	m.enter(sw, cluster.Preparing)
 	return Hold
 }
 
-// isWanted reports whether the request or schedule of a switchover in preparation still exists. A request
-// takes precedence over the others.
-func isWanted(sw *cluster.Switchover, records cluster.Records, now time.Time) bool {
+// isWanted reports whether the upgrade, the schedule or the request of a switchover in preparation still exists. A
+// request takes precedence over an automatic or a scheduled switchover.
+func isWanted(sw *cluster.Switchover, c *election.Cluster, records cluster.Records) bool {
 	request := records.Operation(cluster.OpSwitchover)
-	if sw.Scheduled || sw.Automatic {
-		return request == nil && (sw.Automatic || isDue(records.Scheduled, now))
+	switch {
+	case sw.Purpose == cluster.ForUpgrade:
+		return awaitsSwitchover(c.Data.Upgrade(), sw.ID)
+	case sw.Automatic:
+		return request == nil
+	case sw.Scheduled:
+		return request == nil && isDue(records.Scheduled, c.Timer.Wall)
 	}
 	return request != nil && request.ID == sw.ID
 }

@@ -60,7 +60,7 @@ func TestSchedulePolicy(t *testing.T) {
 		func(f *fixture.Cluster) { f.Records.Scheduled.Master = "a" })
 
 	wanted := func(f *fixture.Cluster) bool {
-		return isWanted(&cluster.Switchover{Scheduled: true}, f.Records, f.Wall)
+		return isWanted(&cluster.Switchover{Scheduled: true}, build(f), f.Records)
 	}
 	p = fixture.Check(t, wanted)
 	p.True("still scheduled", scheduledIn(0, ""))

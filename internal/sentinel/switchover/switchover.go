@@ -1,26 +1,42 @@
-// Package switchover changes the master while it still runs, without losing an acknowledged commit
-// even under asynchronous replication (protocol.md, "The switchover"). It is pure.
+// Package switchover stops a running master so that a standby has all of its WAL, even under asynchronous replication
+// (protocol.md, "The switchover"). It is pure.
 //
-// policy.go has the reasons for which a switchover starts, and target.go
-// checks whether one is possible. One state machine, [Advance], carries out all of them:
+// Start with [Advance], which is one state machine:
 //
 //	Preparing -> Pausing -> Draining -> Stopping -> Replaying -> Electing
 //	                                        \___________\_____> RollingBack
 //
-// The master makes a checkpoint, the proxies run their hooks, drain and are fenced, the master shuts down
-// and so sends all its WAL, the target replays the last record, and only then is it elected. Until the
-// election the old master can take over again, and does so if a phase fails or times out.
+// The master makes a checkpoint. The proxies run their hooks, drain and are fenced. The master shuts down, and so sends
+// all its WAL, and the target replays the last record. Until then the old master can take over again, and does so if a
+// phase fails or times out. What follows depends on the [cluster.Purpose]: the election of the target, the demotion of
+// the cluster, or pg_upgrade.
+//
+// policy.go has the reasons for which a switchover starts, target.go checks whether one is possible, and drain.go has
+// the phases of the proxies. purpose.go has the outcome and the events of each purpose.
+//
+// # If the leader dies
+//
+// A new leader never continues a switchover, because the store deletes the record with the session of the leader that
+// wrote it. The new leader acts on the cluster data that it finds:
+//
+//   - Before the fence, the proxies forward requests again and the master has not stopped. A request, a schedule or an
+//     upgrade outlives the leader, so the new leader begins another attempt, with a new Attempt ID.
+//   - After the fence and before the election, the master's keeper starts its instance again when it reads that the
+//     record is gone and that its DB is still the master (protocol.md W1). The new leader refuses the request, because
+//     the master is not ready, and routes clients back to that master. If the master doesn't return, a failover follows.
+//   - After the election, the target is the master. The new leader routes clients to it once it is promoted, as after
+//     a failover. The request is refused because the master has changed, and stolonctl reports who has the master now.
 package switchover
 
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/judge"
@@ -54,18 +70,27 @@ const (
 	Hold
 	// Fence means that the proxies must be fenced.
 	Fence
+	// RollBack means that the old master must take over again, which its keeper reads in the record.
+	RollBack
 	// Elect means that Step.Target must be elected. The old master is down.
 	Elect
 	// Demote means that the cluster must become a standby cluster. Its master is down.
 	Demote
+	// Upgrade means that pg_upgrade may run. The master is down, and Step.Target has all of its WAL.
+	Upgrade
 )
 
 // Step is the result of Advance.
 type Step struct {
 	Action Action
-	// Target is set for Elect, and Why for Elect and Fence.
+	// Target is set for Elect and Upgrade.
 	Target *election.Member
-	Why    string
+	// Why is set for Elect and Fence.
+	Why string
+	// Position is where the master's last record begins. It is set for Upgrade.
+	Position wal.LSN
+	// UpgradeFailure is why the master could not be stopped for the upgrade, which must then end; otherwise "".
+	UpgradeFailure string
 	// Upstream and Token are set for Demote.
 	Upstream *cluster.StandbyConfig
 	Token    cluster.Token
@@ -111,9 +136,10 @@ func Deadlines(c *election.Cluster, records cluster.Records) []mono.Time {
 
 // Refuse ends the pending request with the reason, and the switchover in progress if there is one.
 func Refuse(records cluster.Records, why string) Step {
-	m := newMachine(Input{Records: records})
-	m.emit(event.Event{Code: event.SwitchoverRefused, Why: why})
-	m.fail(records.Operation(cluster.OpSwitchover).ID, why)
+	m, request := newMachine(Input{Records: records}), records.Operation(cluster.OpSwitchover)
+	m.purpose = purposeOf(request)
+	m.emit(event.Event{Code: m.codes().refused, Why: why})
+	m.fail(request.ID, why)
 	return m.step
 }
 
@@ -123,11 +149,17 @@ type machine struct {
 	c      *election.Cluster
 	sw     *cluster.Switchover // the switchover in progress, or nil
 	target *election.Member    // its target, or nil
-	step   Step
+	// purpose is that of sw, or of the request that is being served.
+	purpose cluster.Purpose
+	step    Step
 }
 
 func newMachine(in Input) *machine {
-	return &machine{in: in, sw: in.Records.Switchover, step: Step{Records: in.Records}}
+	m := &machine{in: in, sw: in.Records.Switchover, step: Step{Records: in.Records}}
+	if m.sw != nil {
+		m.purpose = m.sw.Purpose
+	}
+	return m
 }
 
 func (m *machine) advance() Action {
@@ -137,6 +169,7 @@ func (m *machine) advance() Action {
 	}
 	if m.target == c.Master {
 		if c.Routed() {
+			m.emit(event.Event{Code: m.codes().done})
 			m.end(cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded, Losses: sw.Losses})
 		}
 		return Continue
@@ -156,7 +189,7 @@ func (m *machine) advance() Action {
 		// The shutdown doesn't wait for the proxies: once the old master is down, one that is not fenced reaches
 		// nothing. Its keeper starts it as a primary again only if the leader says so or has lost its leadership, and in
 		// both cases this leader no longer elects the target (protocol.md S6, W1).
-		m.emit(c.Master.Event(event.SwitchoverFencedAgain, "another writer routed them to the old master again"))
+		m.emit(c.Master.Event(m.codes().fencedAgain, "another writer routed them to the old master again"))
 		return m.fence(sw)
 	}
 
@@ -188,7 +221,7 @@ func (m *machine) superseded() string {
 		return sw.Why + "; then the old master failed, and the target was elected in a failover"
 	case sw.Master != master.UID || sw.Phase == cluster.Electing:
 		return "another master was elected in the meantime"
-	case !m.c.Data.Keepers[master.KeeperUID].Status.Healthy || master.ForceFailed != sw.Failed:
+	case !m.c.Data.Keepers[master.KeeperUID].Status.Healthy || master.ForceFailed != (sw.Purpose == cluster.ForFailover):
 		return "the old master failed in the meantime"
 	}
 	return ""
@@ -205,7 +238,7 @@ func (m *machine) prepare() Action {
 		if !m.mayRetarget() {
 			return m.fail(sw.ID, why)
 		}
-		m.emit(m.target.Event(event.SwitchoverRetargeted, why))
+		m.emit(m.target.Event(m.codes().retargeted, why))
 		m.step.Records.Switchover = nil // the request stays, and starts another attempt
 		return Continue
 	}
@@ -214,7 +247,7 @@ func (m *machine) prepare() Action {
 	}
 	if m.keepersLate(sw.Timeout) {
 		lagging := "the target"
-		if sw.Upstream != nil {
+		if sw.Purpose == cluster.ForDemotion {
 			lagging = "the other site and a standby"
 		}
 		return m.fail(sw.ID, fmt.Sprintf(
@@ -238,7 +271,7 @@ func (m *machine) cancellation() string {
 		return progress.Failed
 	case m.in.Verdict.Failure != "":
 		return string(m.in.Verdict.Failure)
-	case !isWanted(m.sw, m.in.Records, m.c.Timer.Wall):
+	case !isWanted(m.sw, m.c, m.in.Records):
 		return "the request was withdrawn"
 	case m.sw.Automatic && !m.in.Judge.CouldServe(m.target):
 		return "the target could not serve clients"
@@ -250,6 +283,9 @@ func (m *machine) cancellation() string {
 
 // mayRetarget reports whether the switchover was requested without a target, so that any standby will do.
 func (m *machine) mayRetarget() bool {
+	if m.purpose == cluster.ForUpgrade {
+		return true
+	}
 	return !m.sw.Scheduled && !m.sw.Automatic && m.in.Records.Operation(cluster.OpSwitchover).Args.To == ""
 }
 
@@ -297,15 +333,15 @@ func (m *machine) awaitShutdown() Action {
 	case h != nil && h.Stopped:
 		stopped := *m.sw
 		stopped.Position = h.Position
-		if m.canElect(stopped) {
-			return m.elect(stopped)
+		if m.isShutdownReplayed(stopped) {
+			return m.complete(stopped)
 		}
 		m.enter(stopped, cluster.Replaying)
 	case h != nil && m.c.Master.Keeper.Info.Downtime != "" && m.c.Master.Liveness.Reports():
 		// Only the keeper sees whether the shutdown advances, and it reports one that doesn't.
 	case m.keepersLate(cluster.SwitchoverShutdownTimeout):
 		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
-	case m.keepersLate(responseTimeout) && m.sw.Failed && h == nil:
+	case m.keepersLate(responseTimeout) && m.purpose == cluster.ForFailover && h == nil:
 		return m.rollBack("the keeper of the failed master does not answer")
 	}
 	return Hold
@@ -313,17 +349,17 @@ func (m *machine) awaitShutdown() Action {
 
 func (m *machine) awaitReplay() Action {
 	switch {
-	case m.canElect(*m.sw):
-		return m.elect(*m.sw)
+	case m.isShutdownReplayed(*m.sw):
+		return m.complete(*m.sw)
 	case m.keepersLate(replayTimeout):
 		return m.rollBack(fmt.Sprintf("the target did not replay the old master's last record within %s", replayTimeout))
 	}
 	return Hold
 }
 
-// canElect reports whether the target has replayed the old master's last record, and the old master's
+// isShutdownReplayed reports whether the target has replayed the old master's last record, and the old master's
 // keeper still reports that it is down. Another process of that keeper, perhaps of 0.17, would start it.
-func (m *machine) canElect(sw cluster.Switchover) bool {
+func (m *machine) isShutdownReplayed(sw cluster.Switchover) bool {
 	master := m.c.Master
 	h := master.SwitchoverProgress(&sw)
 	stopped := h != nil && h.Stopped && h.Position == sw.Position
@@ -336,69 +372,31 @@ func (m *machine) canElect(sw cluster.Switchover) bool {
 	return m.target == nil || (m.target.ReplayPosition > sw.Position && m.target.Eligible())
 }
 
-func (m *machine) elect(sw cluster.Switchover) Action {
-	if sw.Upstream != nil {
-		return m.demote(sw)
-	}
-	if inventory := m.c.Master.SwitchoverProgress(&sw).Inventory; inventory != nil {
-		sw.Losses = strings.Join(inventory.Losses(m.target.Keeper.Info.SyncedSlots), "; ")
-	}
-	if sw.Losses != "" {
-		m.emit(m.c.Master.Event(event.UnreplicatedDataLost, sw.Losses))
-	}
-
-	m.step.Target = m.target
-	m.step.Why = fmt.Sprintf("the old master was shut down at %s", sw.Position)
-	m.enter(sw, cluster.Electing)
-	return Elect
-}
-
 // rollBack lets the old master serve again. A master that was failed on purpose is replaced by a
 // failover instead.
 func (m *machine) rollBack(why string) Action {
-	if m.sw.Failed {
+	if m.purpose == cluster.ForFailover {
 		return m.fail(m.sw.ID, why)
 	}
 
-	m.emit(event.Event{Code: event.SwitchoverAborted, DB: m.sw.Target, Why: why})
+	m.emit(event.Event{Code: m.codes().aborted, DB: m.sw.Target, Why: why})
 	aborted := *m.sw
 	aborted.Why = why
 	m.enter(aborted, cluster.RollingBack)
-	return Hold
+	return RollBack
 }
 
 // fail ends the switchover or the request with that ID without success.
 func (m *machine) fail(id, why string) Action {
+	m.emit(event.Event{Code: m.codes().failed, Why: why})
 	m.end(cluster.Result{ID: id, State: cluster.OperationFailed, Reason: why})
 	return Continue
-}
-
-// end deletes the switchover and its request, and records the result.
-func (m *machine) end(result cluster.Result) {
-	records := &m.step.Records
-	records.Switchover = nil
-
-	if m.sw != nil && m.sw.Failed { // no command waits for the result
-		records.DeleteOperation(cluster.OpSwitchover, result.ID)
-		if result.State == cluster.OperationFailed {
-			m.emit(event.Event{Code: event.UncleanMasterShutdown, Why: result.Reason})
-		}
-		return
-	}
-
-	records.FinishOperation(cluster.OpSwitchover, result)
-	switch {
-	case result.State != cluster.OperationSucceeded:
-		m.emit(event.Event{Code: event.SwitchoverFailed, Why: result.Reason})
-	case !m.isDemotion():
-		m.emit(event.Event{Code: event.SwitchoverDone})
-	}
 }
 
 // fence returns Fence, and gives the step its reason.
 func (m *machine) fence(sw *cluster.Switchover) Action {
 	m.step.Why = fmt.Sprintf("the master on keeper %s is stopped for %s; %s",
-		m.c.Master.KeeperUID, sw.Purpose(m.c.Data), sw.Cause)
+		m.c.Master.KeeperUID, sw.Purpose, sw.Cause)
 	return Fence
 }
 
@@ -420,12 +418,11 @@ func keepersMargin(c *election.Cluster) time.Duration {
 	return c.Detector.State.Store.Delay(detector.ConvergenceCalls)
 }
 
-// emit adds an event. Callers use the codes of a switchover in a demotion too.
+// emit adds an event, unless the purpose has no code for it.
 func (m *machine) emit(e event.Event) {
-	if m.isDemotion() {
-		e.Code = demotionCode(e.Code)
+	if e.Code != "" {
+		m.step.Events = append(m.step.Events, e)
 	}
-	m.step.Events = append(m.step.Events, e)
 }
 
 func (m *machine) wait(e event.Event) { m.step.Waiting = append(m.step.Waiting, e) }

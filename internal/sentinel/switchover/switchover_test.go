@@ -44,7 +44,7 @@ func inPhase(phase cluster.SwitchoverPhase, h cluster.SwitchoverProgress) fixtur
 		fixture.Streaming("a", "b")(f)
 		submitRequest(f, "")
 		f.Records.Switchover = &cluster.Switchover{
-			ID: "r", Attempt: "t", ClusterUID: "c", Master: "m", Target: "a",
+			ID: "r", Attempt: "t", Purpose: cluster.ForSwitchover, ClusterUID: "c", Master: "m", Target: "a",
 			Phase: phase, Timeout: time.Minute, Position: h.Position,
 		}
 		f.State.Switchover.Since = fixture.FencedAt
@@ -234,7 +234,7 @@ func TestFailoverTakesOver(t *testing.T) {
 	stopping := inPhase(cluster.Stopping, cluster.SwitchoverProgress{})
 
 	p := fixture.Check(t, enters(""), stopping, fixture.ForceFailed("m"), func(f *fixture.Cluster) {
-		f.Records.Switchover.Failed = true
+		f.Records.Switchover.Purpose = cluster.ForFailover
 	})
 	p.True("failed master doesn't respond", noHandover, fixture.After(responseTimeout+1))
 	p.False("it may still respond", noHandover, fixture.After(responseTimeout))
