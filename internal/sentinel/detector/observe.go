@@ -11,17 +11,12 @@ import (
 // MaxCatchUpLag is the largest lag, in bytes, that a standby can make up in a moment.
 const MaxCatchUpLag = 16 << 20
 
-// Observe adds a view of the store to the evidence. linearizable distinguishes a read of the store
-// from the copy of a watch, which may be stale.
+// Observe adds a view of the store to the evidence. The view must have valid cluster data. linearizable distinguishes a
+// read of the store from the copy of a watch, which may be stale.
 //
 // After an outage of the store, and after a pause, all timeouts start again, because no process
 // could report or start PostgreSQL (protocol.md S7).
 func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
-	if v.Data == nil {
-		s.observeEmptyStore(now, linearizable)
-		return
-	}
-
 	o := observer{previous: *s, next: s, view: v, now: now}
 	storeRecovered := s.Store.observe(v, now, linearizable)
 	resumed := s.Paused && v.Pause == nil
@@ -33,14 +28,6 @@ func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
 	o.observeDBs()
 	o.observeProxies()
 	o.observeService(storeRecovered)
-}
-
-// observeEmptyStore forgets the cluster. Proxies may still have clients, so they are kept.
-func (s *State) observeEmptyStore(now mono.Time, linearizable bool) {
-	*s = State{Store: s.Store, Proxies: s.Proxies, Route: s.Route}
-	if linearizable {
-		s.Store.HasRead, s.Store.LastResponse = true, now
-	}
 }
 
 // observer derives the next State from the previous one and a view.
