@@ -48,6 +48,7 @@ func (s Settings) RestoresFromArchive() bool {
 type ArchiveStatus struct {
 	// Backlog counts the files that the keeper has yet to archive.
 	Backlog int `json:"backlog,omitempty"`
-	// Failure is why its last attempt failed. It contains neither the command nor its output.
+	// Failure is why the keeper's last attempt to archive a file failed. It contains neither the command nor the
+	// command's output.
 	Failure string `json:"failure,omitempty"`
 }

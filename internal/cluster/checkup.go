@@ -29,7 +29,7 @@ type Checkup struct {
 	Asides []Aside `json:"asides,omitempty"`
 	// SuperuserAuth is the method by which pg_hba.conf admits the superuser from other hosts.
 	SuperuserAuth string `json:"superuserAuth,omitempty"`
-	// ReplicationAuth is the same for the replication user.
+	// ReplicationAuth is the method by which pg_hba.conf admits the replication user from other hosts.
 	ReplicationAuth string `json:"replicationAuth,omitempty"`
 
 	// The remaining fields are set only if the instance responds; otherwise Settings is nil.
@@ -48,7 +48,7 @@ type Checkup struct {
 	Collations map[string]string `json:"collations,omitempty"`
 	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local.
 	AsyncCommits []CommitSetting `json:"asyncCommits,omitempty"`
-	// RemoteApply are up to five whose synchronous_commit is remote_apply.
+	// RemoteApply are up to five subscriptions, roles and databases whose synchronous_commit is remote_apply.
 	RemoteApply []CommitSetting `json:"remoteApply,omitempty"`
 	// StoppedSubscriptions are a primary's subscriptions that replicate no table, such as "orders in database shop".
 	StoppedSubscriptions []string `json:"stoppedSubscriptions,omitempty"`
@@ -79,8 +79,8 @@ type RetainingSlot struct {
 	Name     string `json:"name"`
 	Active   bool   `json:"active,omitempty"`
 	Retained uint64 `json:"retained"` // WAL, in bytes
-	// FillsDisk reports that this WAL is much in relation to the free space, and that max_slot_wal_keep_size would not
-	// end its growth in time.
+	// FillsDisk reports that the retained WAL is large in relation to the free space, and that max_slot_wal_keep_size
+	// would not end its growth in time.
 	FillsDisk bool `json:"fillsDisk,omitempty"`
 }
 
@@ -89,7 +89,7 @@ type Aside struct {
 	Path string `json:"path"`
 	// Size is in bytes, without the directories that it links to.
 	Size uint64 `json:"size"`
-	// Timeline and Position are how far its WAL reaches at least; 0 if that is unknown.
+	// Timeline and Position are how far the directory's WAL reaches at least; 0 if that is unknown.
 	Timeline uint64  `json:"timeline,omitempty"`
 	Position wal.LSN `json:"position,omitempty"`
 }

@@ -1,10 +1,14 @@
-// Package cluster defines the data that stolon keeps in the store. The JSON is that of stolon 0.17,
-// field by field, because old and new processes share one store; see doc/internals/store.md. The package makes
-// no decisions and does no I/O.
+// Package cluster defines the data that stolon keeps in the store. The JSON is that of stolon 0.17, field by field,
+// because old and new processes share one store; see doc/internals/store.md. The package makes no decisions and does no
+// I/O.
 //
-// Start with ClusterData, which the leading sentinel writes and every other process follows. Spec
-// (spec.go, spec_table.go) is the part that users write. KeeperInfo, SentinelInfo and ProxyInfo
-// (info.go) are the heartbeats.
+// Start with ClusterData, which the leading sentinel writes and every other process follows.
+//
+//   - Spec (spec.go, spec_table.go) is the part of the cluster data that users write.
+//   - KeeperInfo, SentinelInfo and ProxyInfo (info.go) are the heartbeats.
+//   - Records (records.go) is the state that is stored beside the cluster data, such as a Switchover.
+//   - An Operation (operation.go) asks a daemon to do something once.
+//   - timing.go has the timeouts on which several processes must agree.
 package cluster
 
 import (
@@ -64,14 +68,15 @@ type CooldownCause string
 
 // The causes.
 const (
-	CooldownCrashes     CooldownCause = "crashes"     // a query may cause them
+	CooldownCrashes     CooldownCause = "crashes"     // a query may crash each master in turn
 	CooldownUnreachable CooldownCause = "unreachable" // the proxies may be at fault
-	// CooldownRollback replaces CooldownCrashes if the switchover is rolled back. It only prevents another switchover.
+	// CooldownRollback replaces CooldownCrashes if a switchover for crashes is rolled back. It prevents another such
+	// switchover, but no failover.
 	CooldownRollback CooldownCause = "rollback"
 )
 
-// InCooldown reports whether the Cooldown of that cause lasts at now. One that ends too late was written with a wrong
-// clock.
+// InCooldown reports whether the Cooldown of that cause lasts at now. A cooldown that ends too far in the future was
+// written with a wrong clock, and is ignored.
 func (s ClusterStatus) InCooldown(cause CooldownCause, now time.Time) bool {
 	remaining := s.Cooldowns[cause].Sub(now)
 	return remaining > 0 && remaining <= 2*Cooldown
@@ -98,8 +103,8 @@ type KeeperStatus struct {
 	ForceFail               bool          `json:"forceFail,omitempty"`
 	CanBeMaster             *bool         `json:"canBeMaster,omitempty"`
 	CanBeSynchronousReplica *bool         `json:"canBeSynchronousReplica,omitempty"`
-	// Peer is that of the keeper's last heartbeat. It changes with every start of the keeper. It is zero
-	// for a keeper of 0.17, and after a program of 0.17 has written the cluster data.
+	// Peer is the peer port in the keeper's last heartbeat. It changes with every start of the keeper. It is zero for a
+	// keeper of 0.17, and after a program of 0.17 has written the cluster data.
 	Peer Peer `json:"peer,omitzero"`
 	// Ended is how the keeper's process terminated. The next heartbeat clears it. Unknown to 0.17.
 	Ended End `json:"ended,omitempty"`
@@ -116,9 +121,9 @@ type End string
 
 // Ways in which a process terminates.
 const (
-	Died    End = "died"    // its master had closed its connections, and was replaced (protocol.md S3)
-	Lost    End = "lost"    // its master was replaced for its silence, so both may still be running
-	Stopped End = "stopped" // it shut down gracefully
+	Died    End = "died"    // the keeper's master closed its connections, and was replaced (protocol.md S3)
+	Lost    End = "lost"    // the keeper's master was replaced for its silence, so both may still be running
+	Stopped End = "stopped" // the keeper shut down gracefully
 )
 
 // BinaryVersion is the version of the PostgreSQL programs; 0.0 is unknown.
@@ -132,7 +137,7 @@ type InitMode string
 
 // Init modes. A Spec accepts only new, existing and pitr.
 const (
-	InitNone     InitMode = "none"     // it is already provisioned
+	InitNone     InitMode = "none"     // the directory is already provisioned
 	InitNew      InitMode = "new"      // initdb
 	InitExisting InitMode = "existing" // adopt the existing data directory
 	InitPITR     InitMode = "pitr"     // restore a backup
@@ -194,7 +199,7 @@ type FollowType string
 // Kinds of upstream.
 const (
 	FollowInternal FollowType = "internal" // a DB of this cluster
-	FollowExternal FollowType = "external" // a primary outside of it
+	FollowExternal FollowType = "external" // a primary outside of this cluster
 )
 
 // FollowConfig describes a standby's upstream.

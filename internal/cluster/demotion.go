@@ -33,8 +33,8 @@ func ParseToken(text string) (t Token, ok bool) {
 	return t, err == nil && t.String() == text
 }
 
-// Demotion records that a cluster became a standby cluster by "stolonctl demote". It is in force until the promotion,
-// and is kept after that for a former master that has been down ever since.
+// Demotion records that a cluster became a standby cluster by "stolonctl demote". The demotion is in force until the
+// promotion. The record is kept after the promotion, for a former master that has been down ever since.
 type Demotion struct {
 	Token Token `json:"token"`
 	// InitMode is that of the spec before the demotion.

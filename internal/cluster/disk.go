@@ -40,7 +40,7 @@ const (
 type DegradedDisk struct {
 	Path  string    `json:"path"` // the data, WAL, tablespace or log directory on it
 	State DiskState `json:"state"`
-	// Unwritable reports that the latest write has failed, or has not returned, and that the instance can't work
-	// like this. A full tablespace, for example, is only degraded (protocol.md F1).
+	// Unwritable reports that the keeper's latest test write has failed or has not returned, and that the instance can't
+	// work without this disk. A full tablespace, for example, is only degraded (protocol.md F1).
 	Unwritable bool `json:"unwritable,omitempty"`
 }

@@ -5,7 +5,8 @@ type Peer struct {
 	Address string `json:"address"` // host:port; the host may be a name
 	// Fingerprint is the SHA-256 hash of the process's TLS certificate, in hexadecimal (protocol.md L4).
 	Fingerprint string `json:"fingerprint"`
-	// Token is a random secret of the process. Only who can read the store can obtain its grants (protocol.md L4).
+	// Token is a random secret of the keeper process. Only a client that can read the store can obtain the keeper's
+	// grants (protocol.md L4).
 	Token string `json:"token,omitempty"`
 }
 
@@ -33,7 +34,7 @@ type GrantResponse struct {
 	Granted bool `json:"granted,omitempty"`
 	// Refusal is why the request was not granted. It is informational.
 	Refusal string `json:"refusal,omitempty"`
-	// RunsMaster reports that the postmaster of the request's Master ran at the keeper's last inspection. A refusal
-	// has it too. No response names a DB, because anybody gets one.
+	// RunsMaster reports that the postmaster of the request's Master ran at the keeper's last inspection. The field is
+	// also set in a refusal. A response never names a DB, because any client gets a response.
 	RunsMaster bool `json:"runsMaster,omitempty"`
 }

@@ -68,8 +68,8 @@ type KeeperInfo struct {
 	DataDirectory string `json:"dataDirectory,omitempty"`
 	// Stopping is set in the last heartbeat before a graceful shutdown.
 	Stopping bool `json:"stopping,omitempty"`
-	// ShutDownAt is the position of the primary's shutdown checkpoint after such a shutdown. A standby
-	// that has replayed past it has all WAL. It is informational.
+	// ShutDownAt is the position of the primary's shutdown checkpoint after a graceful shutdown of the keeper. A standby
+	// that has replayed past that position has all WAL. The field is informational.
 	ShutDownAt wal.LSN `json:"shutDownAt,omitempty"`
 	// Draining asks the sentinel to remove the instance from the synchronous standbys, because the keeper
 	// is about to stop it. A draining keeper gets no new DB.
@@ -89,7 +89,7 @@ type KeeperInfo struct {
 	Archive ArchiveStatus `json:"archive,omitzero"`
 	// Foreign describes the keeper's data if it belongs to another cluster.
 	Foreign *ForeignData `json:"foreign,omitempty"`
-	// LostDB is the UID of the keeper's DB if its volume is mounted, but empty.
+	// LostDB is the UID of the keeper's DB if the DB's volume is mounted, but empty.
 	LostDB string `json:"lostDB,omitempty"`
 	// SwitchoverProgress is the keeper's progress in the current or the last switchover.
 	SwitchoverProgress *SwitchoverProgress `json:"switchoverProgress,omitempty"`
@@ -199,16 +199,17 @@ type PostgresState struct {
 	// LostWAL, unless 0, is a previously published replay position that the data directory no longer
 	// reached at its last start.
 	LostWAL wal.LSN `json:"lostWAL,omitempty"`
-	// Login says why new logins to the running instance fail. Unless that is fatal, the instance can be Healthy
-	// meanwhile, through an existing connection.
+	// Login says why new logins to the running instance fail. Unless the failure is fatal, the instance can be Healthy
+	// meanwhile, because the keeper uses an existing connection.
 	Login Login `json:"login,omitzero"`
 	// StartFailures counts consecutive failed starts; see MaxStartFailures.
 	StartFailures int `json:"failedStart,omitempty"`
-	// StartError is the reason for the last of them, if known. It is informational.
+	// StartError is the reason for the last failed start, if known. It is informational.
 	StartError string `json:"startError,omitempty"`
-	// Crashes counts the crashes of the instance that each came within Cooldown of the next one, or of now.
+	// Crashes counts the instance's recent crashes: the last crash was within Cooldown of now, and each earlier crash
+	// within Cooldown of the next.
 	Crashes int `json:"crashes,omitempty"`
-	// Crashed reports that the instance has not answered since the last of them.
+	// Crashed reports that the instance has not answered since its last crash.
 	Crashed bool `json:"crashed,omitempty"`
 	// RestartDue reports that a changed parameter waits for a restart of the healthy
 	// instance.
@@ -249,7 +250,7 @@ type SentinelInfo struct {
 	// Published is as in KeeperInfo. The leading sentinel publishes only after a change, or if no other
 	// process has written.
 	Published time.Time `json:"published,omitzero"`
-	// Verdicts is nil unless it is the leader, and until it has reached any.
+	// Verdicts is nil unless this sentinel is the leader and has reached its first verdicts.
 	Verdicts *Verdicts `json:"verdicts,omitempty"`
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"problems,omitempty"`
@@ -268,7 +269,7 @@ type ReplicaPort struct {
 type Probe struct {
 	DB     string      `json:"db"`
 	Result ProbeResult `json:"result"`
-	// Age is how long before the heartbeat it was answered or, if it has failed, sent.
+	// Age is how long before the heartbeat the probe was answered or, if the probe has failed, sent.
 	Age time.Duration `json:"age,omitempty"` // nanoseconds in JSON
 }
 
@@ -299,8 +300,8 @@ type ProxyInfo struct {
 	// Lease is how long the proxy forwards after this check, unless it is renewed; 0 means ProxyTimeout
 	// (protocol.md L1).
 	Lease time.Duration `json:"lease,omitempty"` // nanoseconds in JSON
-	// Epoch increases whenever the process applies another generation, and when it stops forwarding for
-	// good. It releases the grants for all lower epochs (protocol.md L5).
+	// Epoch increases whenever the process applies another generation, and when it stops forwarding for good. Publishing
+	// an epoch releases the grants for all lower epochs (protocol.md L5).
 	Epoch uint64 `json:"epoch,omitempty"`
 	// LeaseMode explains Lease. Withheld has the keepers that don't grant the lease.
 	LeaseMode LeaseMode `json:"leaseMode,omitempty"`

@@ -32,14 +32,15 @@ type MasterChange struct {
 	Entries History `json:"-"`
 }
 
-// DetectionTime returns the time from the failure of the old master to the fence, or 0 if that was alive or nothing is
-// known. If certain is false, it is counted from when the master was last known to be healthy, and is an upper bound.
+// DetectionTime returns the time from the failure of the old master to the fence, or 0 if the old master was alive or
+// nothing is known. If certain is false, the time is counted from when the master was last known to be healthy, and is
+// an upper bound.
 func (c MasterChange) DetectionTime() (d time.Duration, certain bool) {
 	since := func(t time.Time) time.Duration { return max(0, c.Fenced.Sub(t)) }
 	switch failure := c.Failure; {
 	case failure.Stopped:
 		return since(failure.LastHealthy), true
-	case c.Election.Complete && !c.Planned: // it was alive until an operator failed it
+	case c.Election.Complete && !c.Planned: // the master was alive until an operator failed it
 	case !failure.Lost.IsZero():
 		return since(failure.Lost), true
 	case !failure.LastHealthy.IsZero() && !failure.LastHealthy.After(c.Fenced):
@@ -79,8 +80,8 @@ func (c MasterChange) Effect() string {
 	return "could not commit"
 }
 
-// Record returns the history followed by an entry of the leader, and advances the MasterChange to which that belongs.
-// evidence is that of the entry's event, or nil. Record doesn't modify h.
+// Record returns the history followed by an entry of the leader, and advances the MasterChange to which the entry
+// belongs. evidence is that of the entry's event, or nil. Record doesn't modify h.
 func (h History) Record(e HistoryEntry, evidence *event.Evidence) History {
 	if evidence == nil {
 		evidence = &event.Evidence{}

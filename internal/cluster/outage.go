@@ -26,8 +26,8 @@ const (
 const maxProbeDelay = 5 * time.Second
 
 // ReportedOutage returns the outage that the cluster data and the heartbeats state by themselves. It detects no
-// failures, but ignores the heartbeats of the silent processes. The leading sentinel's verdict starts from it, and it
-// is all that is known without a verdict. The cluster must have a master.
+// failures, but ignores the heartbeats of the silent processes. The leading sentinel's verdict starts from this outage,
+// and without a verdict nothing more is known. The cluster must have a master.
 func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
 	if !v.Data.IsMasterRouted() || v.Switchover.AwaitsProxies() {
 		return OutageFenced
@@ -40,7 +40,7 @@ func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
 		}
 	}
 
-	// PostgreSQL may outlive its keeper, and then only the proxies know whether it runs.
+	// PostgreSQL may outlive its keeper, and then only the proxies know whether PostgreSQL runs.
 	master := v.Data.Master()
 	info, present := v.Keepers[master.Spec.KeeperUID]
 	if !present || info.Stopping || slices.Contains(silentKeepers, master.Spec.KeeperUID) {
@@ -122,7 +122,7 @@ func (p ProxyInfo) failsClients(masterDB string, settings *Settings) bool {
 	return probeFails || connectionsFail || (p.Waiting > 0 && p.Clients == 0)
 }
 
-// OutageOfCommits returns why the master, whose report s is, acknowledges no commit, or NoOutage.
+// OutageOfCommits returns why the master acknowledges no commit, or NoOutage. s is the master's report.
 func (s *PostgresState) OutageOfCommits(master *DB) Outage {
 	commits := s.Stages.Get(StageCommit)
 	if commits.State == Stalled && commits.Cause != WaitsForStandby {

@@ -11,8 +11,8 @@ type Pause struct {
 	ID         string    `json:"id"`
 	ClusterUID string    `json:"clusterUID"`
 	Since      time.Time `json:"since"` // by the requester's clock
-	// Until is when the leading sentinel ends the pause, by its wall clock. If zero, only an operator
-	// does.
+	// Until is when the leading sentinel ends the pause, by its wall clock. If Until is zero, only an operator ends the
+	// pause.
 	Until time.Time `json:"until,omitzero"`
 	By    string    `json:"by"` // the requesting user and host
 }
@@ -25,8 +25,8 @@ func PausedBy(who string) string {
 // Expired reports whether Until is set and before now.
 func (p *Pause) Expired(now time.Time) bool { return !p.Until.IsZero() && now.After(p.Until) }
 
-// ResetMasterHealth marks the master as healthy, so that it fails only after another failInterval. It
-// is used at the end of a pause, during which its keeper could not restart it.
+// ResetMasterHealth marks the master as healthy, so that the master fails only after another failInterval. It is called
+// at the end of a pause, during which the keeper could not restart the master.
 func (c *ClusterData) ResetMasterHealth() {
 	master := c.Master()
 	if master == nil {

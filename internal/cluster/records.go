@@ -52,8 +52,9 @@ type Records struct {
 	Scheduled *ScheduledSwitchover `json:",omitempty"`
 }
 
-// LeaderState is what the leading sentinel adds to the cluster data, and writes only together with that. A sentinel of
-// 0.17 changes the cluster data without it, so each part names what it is valid for.
+// LeaderState is what the leading sentinel adds to the cluster data, and writes only together with the cluster data. A
+// sentinel of 0.17 changes the cluster data without updating this state, so each part names the cluster and the DB for
+// which it is valid.
 type LeaderState struct {
 	// Election is the record of the last election (protocol.md S11).
 	Election *ElectionRecord `json:"election,omitempty"`
@@ -80,7 +81,7 @@ type ForceResync struct {
 // DuplicateKeeper describes two keepers with one UID (protocol.md K24), by the host:port of their instances.
 type DuplicateKeeper struct {
 	Running string `json:"running"`
-	Refused string `json:"refused"` // it has exited
+	Refused string `json:"refused"` // the refused keeper has exited
 }
 
 // Clone returns records that can be edited without affecting r. None of their map fields is nil.
@@ -141,29 +142,31 @@ func cloneMap[M ~map[K]V, K comparable, V any](m M) M {
 type ElectionRecord struct {
 	ClusterUID string `json:"clusterUID"`
 	DB         string `json:"db"` // the elected DB
-	// Generation is the DB's generation. It is kept current while the standbys are those of the election.
+	// Generation is the elected DB's generation. It is kept current while the DB's synchronous standbys are those of the
+	// election.
 	Generation          int64    `json:"generation"`
 	SynchronousStandbys []string `json:"synchronousStandbys"`
 	Timeline            uint64   `json:"timeline"`         // the timeline before the promotion
 	Previous            string   `json:"previous"`         // the master before the election
 	Routed              bool     `json:"routed,omitempty"` // clients were routed to the elected DB
-	// PositionFinal reports that the DB had all the WAL that it would get from the previous master, so that no
-	// commit that it has confirmed lies beyond its recorded position.
+	// PositionFinal reports that the elected DB had all the WAL that it would get from the previous master, so no commit
+	// that the DB has confirmed lies beyond its recorded position.
 	PositionFinal bool `json:"positionFinal,omitempty"`
-	// AlwaysWaited reports that each commit since the election had to wait for a standby on the master's timeline,
-	// or for the placeholder. An operator may have let the master continue alone in between, and a keeper of 0.17
-	// counts a standby that is still on the previous timeline (protocol.md K5).
+	// AlwaysWaited reports that each commit since the election had to wait for a standby on the master's timeline, or for
+	// the placeholder. It becomes false if an operator lets the master continue without a standby, or if the master's
+	// keeper runs 0.17, which also counts a standby that is still on the previous timeline (protocol.md K5).
 	AlwaysWaited bool `json:"alwaysWaited,omitempty"`
 
-	// Route is the proxies' generation at the election. Its route is empty.
+	// Route is the proxies' generation at the election. The route of that generation is empty.
 	Route int64 `json:"route,omitempty"`
-	// AllFenced reports that every proxy had published that generation, had passed its deadline or had exited. This
+	// AllFenced reports that every proxy had published the generation Route, had passed its deadline or had exited. This
 	// also holds for later elections, until the route changes.
 	AllFenced bool `json:"allFenced,omitempty"`
 	// PreviousDown reports that the previous master had been shut down, so a proxy that is not fenced yet reaches no
 	// primary. This holds only for this election, because the previous master could be elected next.
 	PreviousDown bool `json:"previousDown,omitempty"`
-	// PreviousKeeper is the keeper of the previous master if PreviousDown is true. That keeper gets another DB at once.
+	// PreviousKeeper is the keeper of the previous master. It is set if and only if PreviousDown is true, because only
+	// then does that keeper get another DB at once, so that Previous no longer leads to the keeper.
 	PreviousKeeper string `json:"previousKeeper,omitempty"`
 }
 
@@ -177,6 +180,6 @@ type LastRoute struct {
 	Generation   int64  `json:"generation"`   // the proxies' generation that fenced them
 }
 
-// TimelineCreators has the DBs that may have created one timeline (protocol.md K7). The value of each is the DB
-// that it had followed until then, or "" if that is unknown.
+// TimelineCreators has the DBs that may have created one timeline (protocol.md K7). It maps each of them to the DB that
+// it had followed until its promotion, or to "" if that DB is unknown.
 type TimelineCreators map[string]string

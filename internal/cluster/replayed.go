@@ -27,13 +27,13 @@ func (r ReplayedRecord) ValidUnder(master string) map[string]Replayed {
 
 // Replayed holds the highest observed WAL positions of one DB.
 type Replayed struct {
-	// Position is the highest replay position that its keeper has reported. It is reset when the DB loses WAL.
+	// Position is the highest replay position that the DB's keeper has reported. It is reset when the DB loses WAL.
 	Position wal.LSN `json:"position"`
-	// Attested is the flush position that other instances report for it: the current master for a standby,
-	// the standbys for the master. It may lie inside a record.
+	// Attested is the flush position that other instances report for the DB: the current master for a standby, and the
+	// standbys for the master. The position may lie inside a record.
 	Attested wal.LSN `json:"attested,omitempty"`
-	// LostFrom is the position that it had before it lost WAL, until it is observed in sync again; otherwise 0.
+	// LostFrom is the position that the DB had before it lost WAL, until the DB is observed in sync again; otherwise 0.
 	LostFrom wal.LSN `json:"lostFrom,omitempty"`
-	// Losses counts how often it lost WAL.
+	// Losses counts how often the DB has lost WAL.
 	Losses int `json:"losses,omitempty"`
 }

@@ -88,8 +88,8 @@ type StageState string
 // The states. A stage goes from Steady to Stalled to Resumed, and from there to either of the others.
 const (
 	Steady  StageState = ""
-	Stalled StageState = "stalled" // it has had work for its StallTimeout without advancing
-	Resumed StageState = "resumed" // it was Stalled less than SteadyAfter ago
+	Stalled StageState = "stalled" // the stage has had work for its StallTimeout without advancing
+	Resumed StageState = "resumed" // the stage was Stalled less than SteadyAfter ago
 )
 
 // StallCause is what a stage waits for. It is "" if that is unknown.
@@ -99,7 +99,7 @@ type StallCause string
 const (
 	WaitsForStandby  StallCause = "standby"    // Stage.DB, or any standby if that is ""
 	WaitsForDisk     StallCause = "disk"       // the write or fsync of WAL
-	WaitsForUpstream StallCause = "upstream"   // the connection to it is closed or silent
+	WaitsForUpstream StallCause = "upstream"   // the connection to the upstream is closed or silent
 	WaitsForCommand  StallCause = "command"    // Stage.Command runs
 	CommandFails     StallCause = "failure"    // Stage.Command failed at its last attempt
 	ReplayPaused     StallCause = "paused"     // by pg_wal_replay_pause, a recovery target or a parameter that is too low
@@ -131,12 +131,12 @@ type Stage struct {
 // Stages lists the stages of an instance that have work or are not Steady.
 type Stages []Stage
 
-// Get returns the stage of that kind, which is not StageFlush. It is zero if it is not listed.
+// Get returns the stage of that kind, which must not be StageFlush. The result is zero if the stage is not listed.
 func (s Stages) Get(kind StageKind) Stage {
 	return s.find(func(stage Stage) bool { return stage.Kind == kind })
 }
 
-// Flush returns the StageFlush of a standby. It is zero if it is not listed.
+// Flush returns the StageFlush of a standby. The result is zero if that stage is not listed.
 func (s Stages) Flush(dbUID string) Stage {
 	return s.find(func(stage Stage) bool { return stage.Kind == StageFlush && stage.DB == dbUID })
 }

@@ -2,7 +2,8 @@ package cluster
 
 import "time"
 
-// Surroundings is what a daemon has found out about the things that it depends on. No decision uses it.
+// Surroundings is what a daemon has found out about the store's members and about its certificates. It is only reported
+// to operators, and no decision uses it.
 type Surroundings struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// StoreVoters counts the voting members of the store, and UnreachableVoters names those that don't answer.
@@ -15,6 +16,6 @@ type Surroundings struct {
 type Certificate struct {
 	Source  string    `json:"source"` // the flag or parameter that names the file
 	Expires time.Time `json:"expires"`
-	// RenewalDue is from when the expiry is reported.
+	// RenewalDue is the time from which the coming expiry is reported as a problem.
 	RenewalDue time.Time `json:"renewalDue"`
 }

@@ -26,14 +26,16 @@ type Suspicion struct {
 	// that was replaced and elected again.
 	DB         string `json:"db"`
 	Generation int64  `json:"generation"`
-	// BootUUID identifies the keeper process that wrote the record. No other would withdraw it.
+	// BootUUID identifies the keeper process that wrote the record. A later process of that keeper would not withdraw the
+	// record, so the record counts only while its writer runs.
 	BootUUID string `json:"bootUUID"`
-	// MasterBootUUID, unless "", identifies the process of the master's keeper. Another one has had no time to refute.
+	// MasterBootUUID, unless "", identifies the process of the master's keeper. The record doesn't count against a later
+	// process, which has had no time to refute it.
 	MasterBootUUID string `json:"masterBootUUID,omitempty"`
 	// Count is the number of consecutive writes without a refutation, from 1 to ConfirmedCount.
 	Count int            `json:"count"`
 	Cause SuspicionCause `json:"cause"`
-	// Lost is for how long the writer had seen no sign of life.
+	// Lost is for how long the writer had seen no sign of life from the master.
 	Lost time.Duration `json:"lost,omitempty"` // nanoseconds in JSON
 }
 
@@ -61,8 +63,8 @@ func (v View) ConfirmedSuspicion() (s Suspicion, keeperUID string, ok bool) {
 	return Suspicion{}, "", false
 }
 
-// countsAgainstMaster reports whether the keeper of the master, which s concerns, would have refuted s. If its info
-// has expired, the writer of s has seen its protocol number.
+// countsAgainstMaster reports whether the master's keeper would have refuted s if it were alive. s must concern the
+// master. If the info of the master's keeper has expired, the writer of s has checked that keeper's protocol number.
 func (v View) countsAgainstMaster(s Suspicion) bool {
 	master := v.Data.Master()
 	if master.Spec == nil || !v.Data.Cluster.Spec.Settings().FastFailover {

@@ -31,9 +31,11 @@ type ProxyProgress struct {
 	Resumed bool `json:"resumed,omitempty"`
 }
 
-// Switchover is the leading sentinel's record of the switchover in progress.
+// Switchover is the leading sentinel's record of a clean shutdown of the master, after which a standby has all of the
+// master's WAL. Purpose says what the shutdown is for. The record is deleted with the session of the leader that wrote
+// it.
 type Switchover struct {
-	ID         string          `json:"id"` // of the request
+	ID         string          `json:"id"` // of the request or the upgrade
 	Attempt    string          `json:"attempt"`
 	Purpose    Purpose         `json:"purpose"`
 	ClusterUID string          `json:"clusterUID"`
@@ -48,16 +50,16 @@ type Switchover struct {
 	Position wal.LSN `json:"position,omitempty"`
 	// Losses describes what the target lacks because PostgreSQL doesn't replicate it; known from Electing on.
 	Losses string `json:"losses,omitempty"`
-	// Automatic reports that the sentinel has started it by itself (protocol.md F2).
+	// Automatic reports that the sentinel has started the switchover by itself (protocol.md F2).
 	Automatic bool `json:"automatic,omitempty"`
-	// Cooldown, unless "", is the cause whose cooldown its fence starts.
+	// Cooldown, unless "", is the cause whose cooldown starts with the fence.
 	Cooldown CooldownCause `json:"cooldown,omitempty"`
-	// Scheduled reports that it fulfills a ScheduledSwitchover, and not a request.
+	// Scheduled reports that the switchover fulfills a ScheduledSwitchover, and not a request.
 	Scheduled bool   `json:"scheduled,omitempty"`
 	Why       string `json:"reason,omitempty"` // of a rollback
 	// Upstream is the site that the cluster will follow. It is set if and only if the purpose is ForDemotion.
 	Upstream *StandbyConfig `json:"upstream,omitempty"`
-	// Cause says who or what has started it, such as "requested by root@db1". It is only for people.
+	// Cause says who or what has started the switchover, such as "requested by root@db1". It is only shown to operators.
 	Cause string `json:"cause,omitempty"`
 }
 
@@ -99,7 +101,7 @@ type SwitchoverProgress struct {
 	Prepared bool    `json:"prepared,omitempty"` // the checkpoint, whose record ends at or before Position
 	Stopped  bool    `json:"stopped,omitempty"`  // pg_control says so, at Position
 	Position wal.LSN `json:"position,omitempty"`
-	Failed   string  `json:"failed,omitempty"` // why it could not be stopped, or a demotion not prepared
+	Failed   string  `json:"failed,omitempty"` // why the shutdown, or the preparation of a demotion, failed
 	// Token is set with Stopped in a demotion.
 	Token *Token `json:"token,omitempty"`
 	// Inventory is that of the instance shortly before it was stopped; nil if none was taken.
@@ -114,8 +116,8 @@ func (s *Switchover) AwaitsProxies() bool {
 // HoldsClients reports whether clients wait for the switchover, and it is not being rolled back.
 func (s *Switchover) HoldsClients() bool { return s.AwaitsProxies() || s.Stops() }
 
-// AwaitsTarget reports whether db, which may be nil, is the target, and the switchover has neither elected it yet nor
-// is being rolled back.
+// AwaitsTarget reports whether db, which may be nil, is the target, and the switchover has neither elected the target
+// yet nor is being rolled back.
 func (s *Switchover) AwaitsTarget(db *DB) bool {
 	return s != nil && db != nil && s.Target == db.UID && s.Phase != RollingBack && s.Phase != Electing
 }

@@ -112,16 +112,16 @@ func (s Settings) EffectiveSilenceTimeout() time.Duration {
 	}
 }
 
-// Cooldown is how long the master stays after it was moved for a cause that may follow it, and how long a crash
-// counts toward the next one (protocol.md F2).
+// Cooldown is how long the master stays after it was moved for a cause that may recur on its successor, and how long a
+// crash counts toward the next crash (protocol.md F2).
 const Cooldown = 10 * time.Minute
 
 // ConvergenceCalls is the number of consecutive store calls that a keeper needs to start, stop or promote its
 // instance, and to report that. Each of the steps begins with several reads.
 const ConvergenceCalls = 30
 
-// StoreDelay returns how much longer that many calls take at that latency than all timeouts allow for without a margin
-// (protocol.md C9).
+// StoreDelay returns the margin by which a timeout must grow if so many consecutive store calls each take that latency.
+// An ordinary latency needs no margin (protocol.md C9).
 func StoreDelay(latency time.Duration, calls int) time.Duration {
 	const ordinaryLatency = 200 * time.Millisecond
 	return time.Duration(calls) * max(0, latency-ordinaryLatency)

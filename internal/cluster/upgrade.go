@@ -19,7 +19,7 @@ type UpgradePhase string
 // Phases of an upgrade.
 const (
 	UpgradeChecking  UpgradePhase = "checking"  // each keeper checks its host while clients are served
-	UpgradeStopping  UpgradePhase = "stopping"  // a switchover that elects no DB stops the master, or restarts it
+	UpgradeStopping  UpgradePhase = "stopping"  // a Switchover with the purpose ForUpgrade runs, or is rolled back
 	UpgradeRunning   UpgradePhase = "running"   // pg_upgrade runs
 	UpgradeStarting  UpgradePhase = "starting"  // the new version starts, so the master's old data is unusable
 	UpgradeServed    UpgradePhase = "served"    // clients use the new version, and the old data is kept
@@ -32,8 +32,8 @@ type UpgradeRequest struct {
 	To int `json:"to"` // the major version
 	// Parameters are added to pgParameters for the new version.
 	Parameters map[string]string `json:"pgParameters,omitempty"`
-	// Asynchronous suspends synchronous replication until enough standbys are rebuilt. The sentinel then clears it.
-	// A rollback replaces it with its own choice.
+	// Asynchronous suspends synchronous replication until enough standbys are rebuilt. The sentinel then clears the
+	// field. A rollback overwrites the field with the choice that was made for the rollback.
 	Asynchronous bool `json:"asynchronous,omitempty"`
 	DryRun       bool `json:"dryRun,omitempty"`
 }
@@ -49,8 +49,9 @@ type Upgrade struct {
 	Master   OperationTarget `json:"master"`
 	BootUUID string          `json:"bootUUID,omitempty"`
 
-	// Fallback is the keeper whose standby has replayed the old version's shutdown checkpoint, which begins at
-	// Position. Standbys are the DBs that had nothing beyond it. All are known from UpgradeRunning on.
+	// Fallback is the keeper whose standby has replayed the old version's shutdown checkpoint, which begins at Position.
+	// Standbys are the DBs that had no WAL beyond that checkpoint, the fallback's DB first. All these fields are set from
+	// UpgradeRunning on.
 	Fallback string   `json:"fallback,omitempty"`
 	Standbys []string `json:"standbys,omitempty"`
 	SystemID string   `json:"systemID,omitempty"`
@@ -76,9 +77,9 @@ type Upgrade struct {
 type UpgradeProgress struct {
 	ID    string       `json:"id"`
 	Phase UpgradePhase `json:"phase"`
-	// Errors is empty if it has succeeded.
+	// Errors is empty if the keeper's part has succeeded.
 	Errors []string `json:"errors,omitempty"`
-	// Notes say what the upgrade destroys on this host, or leaves for the operator to do. They don't prevent it.
+	// Notes say what the upgrade destroys on this host, or leaves for the operator to do. They don't prevent the upgrade.
 	Notes []string `json:"notes,omitempty"`
 }
 

@@ -45,7 +45,7 @@ func (c *ClusterData) Validate() error {
 	if err := c.Cluster.Spec.ValidateStored(); err != nil {
 		return fmt.Errorf("clusterdata validation failed: %w", err)
 	}
-	// Every writer sets these, and every reader relies on them.
+	// Every writer sets the following fields, and every reader relies on them.
 	for _, uid := range SortedKeys(c.Keepers) {
 		if c.Keepers[uid] == nil {
 			return fmt.Errorf("clusterdata validation failed: keeper %q is null", uid)
@@ -117,7 +117,7 @@ func (c *ClusterData) validateMaster() error {
 	case master == nil:
 		return fieldErrorf(field, "is %q, which is none of the dbs", status.Master)
 	case status.Phase == Initializing && (len(c.DBs) > 1 || master.Spec.InitMode == InitNone):
-		// Initialising it again would replace its data.
+		// Initialising the master again would replace its data.
 		return fieldErrorf("cluster.status.phase", "is %q, but the master has been initialised", status.Phase)
 	case master.Spec.Role == RoleStandby && master.Spec.FollowConfig.Type != FollowExternal:
 		return fieldErrorf(field, "is %q, which is a standby of this cluster", status.Master)

@@ -11,15 +11,15 @@ type Verdicts struct {
 
 	// Master is the UID of the DB that the following fields are about; "" while the cluster is initializing.
 	Master string `json:"master,omitempty"`
-	// ReportedOutage is the result of View.ReportedOutage when the verdicts were reached. They are outdated as soon as
-	// the store has another result. If the leader hangs, that lasts until it is replaced.
+	// ReportedOutage is the result of View.ReportedOutage when the verdicts were reached. The verdicts are outdated as
+	// soon as the store yields another result. If the leader hangs, they stay outdated until another sentinel leads.
 	ReportedOutage Outage `json:"reportedOutage,omitempty"`
-	// Outage says why no client is served. NeedsOperator is true if no process can end that.
+	// Outage says why no client is served. NeedsOperator is true if no process can end the outage.
 	Outage        Outage `json:"outage,omitempty"`
 	NeedsOperator bool   `json:"needsOperator,omitempty"`
 
-	// Cause is why the master should be replaced, or "". Waiting, unless "", is why it stays for now. They disregard a
-	// pause.
+	// Cause is why the master should be replaced, or "". Waiting, unless "", is why the master stays for now. Both
+	// disregard a pause.
 	Cause   string `json:"cause,omitempty"`
 	Waiting string `json:"waiting,omitempty"`
 	// KeptWithoutKeeper is true if the master's keeper is silent, but the master stays for as long as it serves clients.

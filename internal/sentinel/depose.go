@@ -11,20 +11,13 @@ import (
 	"stolon/internal/store"
 )
 
-// A leader that doesn't act is deposed. Followers decide too, without writing. If a change of the route, the master or
-// the synchronous list has been due for 300 ms (in a switchover 1 s) under one leader and one revision, a follower
-// writes its heartbeat, confirms that by a quorum read, and revokes the leader's session. The time doubles with each
-// leader until one has written. Leaders of 0.17 aren't deposed. S1 makes a mistake harmless.
-//
-// Why: the session of a leader that dies with the old master lasts 5 s, and up to 20 s with Consul.
-
-// A leader that has died keeps its session for seconds. So followers decide too, without writing, and depose a leader
-// that leaves an urgent decision unwritten. A mistake costs only a leader election (S1).
+// The intervals at which a follower checks a leader that has left an urgent decision unwritten; see superviseLeader.
 const (
-	// leaderCheckInterval is the first interval between checks of the leader. The first check identifies it, and the
-	// second deposes it.
+	// leaderCheckInterval is the initial interval between two checks. The first check identifies the leader, and the
+	// second check deposes it.
 	leaderCheckInterval = 150 * time.Millisecond
-	// switchoverCheckInterval replaces it during a switchover, which ends with the leader's session.
+	// switchoverCheckInterval replaces leaderCheckInterval during a switchover, because deposing the leader would end the
+	// switchover.
 	switchoverCheckInterval = 500 * time.Millisecond
 	// maxLeaderCheckInterval limits the interval, which doubles with each leader that doesn't write.
 	maxLeaderCheckInterval = time.Minute
@@ -38,7 +31,13 @@ type overdueWrite struct {
 	leader   string    // at the last check; "" before the first
 }
 
-// superviseLeader deposes the leader if it has not acted on the watcher's copy in time.
+// superviseLeader deposes a leader that doesn't act. The session of a leader that has died together with the master
+// would otherwise delay the failover by 5 s, and by up to 20 s with Consul.
+//
+// A follower decides as the leader would, but doesn't write. If a decision for which clients wait (see [plan.Urgent])
+// has been due for two check intervals under the same leader and the same revision of the cluster data, the follower
+// revokes the leader's session. A mistake costs only a leader election, because a deposed leader can't write
+// (protocol.md S1).
 func (s *Sentinel) superviseLeader(ctx context.Context, cached *store.State) {
 	if s.session.role != follower || !s.urgentWriteDue(cached, s.opts.Clock()) {
 		return
@@ -82,8 +81,9 @@ func (s *Sentinel) urgentWriteDue(st *store.State, now mono.Time) bool {
 	return urgent
 }
 
-// checkLeader deposes the leader if it led at the last check too, and the decision is still due. Before that it makes
-// the calls that the leader needs, a read and a write, so that a slow store gives the leader more time.
+// checkLeader deposes the leader if the same sentinel led at the last check, and the decision is still due. First the
+// follower makes the calls that the leader needs too, a write and a read, so that a slow store gives the leader more
+// time.
 func (s *Sentinel) checkLeader(ctx context.Context) error {
 	uid, err := s.opts.Store.LeaderUID(ctx)
 	if err != nil {
@@ -112,7 +112,8 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 	}
 
 	if st.Sentinels[uid].Protocol.IsLegacy() {
-		// It may be of 0.17, which decides only once per sleepInterval, and would continue without its session.
+		// A leader of 0.17 is never deposed. It decides only once per sleepInterval, and would continue without its
+		// session.
 		s.overdue.interval = min(2*s.overdue.interval, maxLeaderCheckInterval)
 		return nil
 	}

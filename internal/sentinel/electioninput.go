@@ -44,8 +44,9 @@ func (s *Sentinel) recordElectionInput(in plan.Input, d plan.Decision) {
 	}
 }
 
-// saveElectionInput writes the input of the last election to the store, unless that has it. Clients wait for the
-// decisions that follow an election, so it waits for the route, or for a sleepInterval if that doesn't come.
+// saveElectionInput writes the input of the last election to the store, unless that has been done. Clients wait for the
+// decisions that follow an election, so the write is postponed until clients are routed, but at most for a
+// sleepInterval.
 func (s *Sentinel) saveElectionInput(ctx context.Context, st *store.State) {
 	e := s.unsavedElection
 	if e == nil || (st.Data.IsFenced() && s.opts.Clock.Since(e.at) < s.settings.SleepInterval.Duration) {

@@ -14,8 +14,8 @@ import (
 // heartbeat is the state of the publication of the sentinel's info.
 type heartbeat struct {
 	publisher *store.Heartbeat
-	published cluster.SentinelInfo // the last one
-	sentAt    mono.Time            // when its write was sent
+	published cluster.SentinelInfo // the info that was written last
+	sentAt    mono.Time            // when the write of published was sent
 
 	dueAt   mono.Time
 	retryAt mono.Time // after a failure, nothing is written just to test the store before this
@@ -92,8 +92,8 @@ func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
 		slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
 }
 
-// writeDueAt returns when the info must be written even if it is unchanged. For the leader that is when no process has
-// written to the store for too long.
+// writeDueAt returns when the info must be written even if it is unchanged. The leader writes an unchanged info only to
+// test the store, when no process has written for too long.
 func (s *Sentinel) writeDueAt() mono.Time {
 	if !s.session.leads() {
 		return s.heartbeat.dueAt

@@ -12,8 +12,8 @@ import (
 	"stolon/internal/store"
 )
 
-// historyTimeout is how much longer than other calls a write of the history alone may take. The next decision waits
-// for it.
+// historyTimeout is the time, beyond the store's present delay, that an optional write may take. It is short because
+// the next decision waits for that write.
 const historyTimeout = 200 * time.Millisecond
 
 // nextHistory returns the history of st with the events that keepers and proxies have reported, and then those events
@@ -65,7 +65,7 @@ func proxyEvents(proxies map[string]cluster.ProxyInfo, history cluster.History) 
 }
 
 // saveReportedEvents adds the events of keepers and proxies to the history when there is no decision to write them
-// with. If another writer overwrites them, the next reconciliation adds them again.
+// with. If another writer overwrites the history, the next reconciliation adds the events again.
 func (s *Sentinel) saveReportedEvents(ctx context.Context, st *store.State) {
 	if st.Data.IsFenced() {
 		return // clients are waiting for the next decision

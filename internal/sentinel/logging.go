@@ -68,8 +68,8 @@ func (r *reporter) waiting(events []event.Event, settings cluster.Settings) {
 	r.waits = waits
 }
 
-// commitFailed logs that the store rejects writes, if a decision that could not be written says so. Its other events
-// describe cluster data that the store doesn't have.
+// commitFailed logs that the store rejects writes, if a decision that could not be written says so. The decision's
+// other events are not logged, because they describe cluster data that the store doesn't have.
 func (r *reporter) commitFailed(waiting []event.Event, settings cluster.Settings) {
 	rejects := func(e event.Event) bool { return e.Message == plan.StoreRejectsWrites }
 	if i := slices.IndexFunc(waiting, rejects); i >= 0 {

@@ -20,7 +20,8 @@ type Options struct {
 	InitialSpec *cluster.Spec
 
 	Program cluster.Program // published in the sentinel's info
-	// Surroundings is published too. It may be nil.
+	// Surroundings watches the store's members and the expiry of certificates. Its findings are published in the
+	// sentinel's info. It may be nil.
 	Surroundings *health.DependencyWatcher
 
 	Store  *store.Client

@@ -64,7 +64,8 @@ func (s *Sentinel) follow(ctx context.Context, cached *store.State) {
 	s.reconcileBackoff.Reset() // what failed while this sentinel led is not retried
 }
 
-// decideFromCache decides on the watcher's copy, and reports whether that has sufficed because nothing must be written.
+// decideFromCache decides on the watcher's copy of the store. It reports whether the decision writes nothing, in which
+// case no linearizable read is needed.
 func (s *Sentinel) decideFromCache(cached *store.State) bool {
 	if !s.observe(cached, false) {
 		return false
@@ -109,7 +110,8 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	return nil
 }
 
-// read reads the store linearizably, and returns the result of observe.
+// read reads the store linearizably, and records the reports for failure detection. usable is false if the store has no
+// usable cluster data.
 func (s *Sentinel) read(ctx context.Context) (st *store.State, usable bool, err error) {
 	sent := s.opts.Clock()
 	st, err = s.opts.Store.State(ctx)
@@ -119,7 +121,8 @@ func (s *Sentinel) read(ctx context.Context) (st *store.State, usable bool, err 
 
 	s.newestRead = st.Newest
 	usable = s.observe(st, true)
-	// This comes last, or the call that ends an outage would make that look like a slow store.
+	// The latency is recorded after the observation. Otherwise the long call that ends an outage would raise the timeouts
+	// first, and the outage would be taken for a slow store.
 	s.evidence.RecordLatency(s.settings, sent, s.opts.Clock())
 	return st, usable, nil
 }
@@ -148,6 +151,7 @@ func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, plan.I
 	return d, in
 }
 
+// input returns the argument of plan.Next for st.
 func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
 	return plan.Input{
 		View:         st.View,

@@ -29,7 +29,8 @@ const (
 	// session, publishes its heartbeat and deposes the leader.
 	maxCallsPerIteration = 8
 
-	// maxStopDelay is how long a switchover may delay the leader's shutdown. The chart kills it after 25 s.
+	// maxStopDelay is how long a switchover may delay the leader's shutdown. The Helm chart has the sentinel killed after
+	// 25 s.
 	maxStopDelay     = 20 * time.Second
 	stopPollInterval = 10 * time.Millisecond
 )
@@ -61,7 +62,7 @@ type Sentinel struct {
 	// Each kind of store call has its own backoff, because reads may succeed while writes fail.
 	reconcileBackoff mono.Backoff
 
-	problems []event.Problem // that an operator must fix, as of the last decision
+	problems []event.Problem // what an operator must fix, as of the last decision
 	// unsavedElection is the input of the last election until the store has it, and otherwise nil.
 	unsavedElection *electionInput
 }
@@ -117,9 +118,9 @@ func (s *Sentinel) Run(ctx context.Context) error {
 	return nil
 }
 
-// outlastSwitchover returns a context that ends after parent, when no switchover depends on this sentinel. Why: a
-// switchover ends with its leader's session. If the master's keeper is stopping too, as in the drain of a node, there
-// would be no master until failInterval has passed.
+// outlastSwitchover returns a context that ends once parent has ended and no switchover depends on this sentinel. A
+// switchover ends with its leader's session. If the master's keeper is stopping too, as in the drain of a node, an
+// immediate exit would leave the cluster without a master until failInterval has passed.
 func (s *Sentinel) outlastSwitchover(parent context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	var group sync.WaitGroup
@@ -195,6 +196,7 @@ func settingsOf(cd *cluster.ClusterData) cluster.Settings {
 	return cd.Cluster.Spec.Settings()
 }
 
+// runDueTasks runs those of the three periodic tasks that are due: the session, the heartbeat and the reconciliation.
 func (s *Sentinel) runDueTasks(ctx context.Context) {
 	if s.opts.Clock() >= s.session.renewAt {
 		s.maintainSession(ctx)
@@ -204,7 +206,7 @@ func (s *Sentinel) runDueTasks(ctx context.Context) {
 
 	heartbeatDue := s.opts.Clock() >= min(s.heartbeat.dueAt, s.writeDueAt())
 	if heartbeatDue {
-		_ = s.publishHeartbeat(ctx) // it is reported and retried
+		_ = s.publishHeartbeat(ctx) // publishHeartbeat reports the error and retries
 	}
 
 	if now := s.opts.Clock(); heartbeatDue || now >= s.reconcileAt {
@@ -242,7 +244,7 @@ func (s *Sentinel) shutdown() {
 	if s.session.role != noSession {
 		if err := s.session.candidate.Resign(ctx); err != nil {
 			s.log.Warn("cannot resign, the session will expire", zap.Error(err))
-			return // and so will the info
+			return // the info will expire too
 		}
 	}
 	if err := s.heartbeat.publisher.Revoke(ctx); err != nil {

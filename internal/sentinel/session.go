@@ -18,9 +18,9 @@ const renewInterval = cluster.LeaderSessionTTL / 3
 type role int
 
 const (
-	noSession role = iota // it has not joined the election
-	follower              // it waits to be elected
-	newLeader             // it is elected, and has not written a decision yet
+	noSession role = iota // the sentinel has not joined the election
+	follower              // the sentinel waits to be elected
+	newLeader             // the sentinel is elected, and has not written a decision yet
 	leader
 )
 
@@ -29,8 +29,8 @@ type session struct {
 	role      role
 	candidate *store.Candidate // nil with noSession
 
-	verdicts      *cluster.Verdicts // nil unless it leads
-	verdictsDueAt mono.Time         // they are not updated before this
+	verdicts      *cluster.Verdicts // nil unless this sentinel leads
+	verdictsDueAt mono.Time         // the verdicts are not updated before this time
 
 	renewAt   mono.Time
 	renewedAt mono.Time // when the last successful renewal was sent
@@ -44,8 +44,9 @@ func (s *Sentinel) sessionTTL() time.Duration {
 	return max(cluster.LeaderSessionTTL, s.opts.StoreTimeout)
 }
 
-// keepSession renews the session until stop is called, because the calls of one iteration together may take longer
-// than its TTL. It ends when they must have returned, so a leader that is stuck still loses its session.
+// keepSession renews the session until stop is called, because the store calls of one iteration of the main loop may
+// together take longer than the session's TTL. The renewals end when all those calls must have returned, so a leader
+// that is stuck still loses its session.
 func (s *Sentinel) keepSession(ctx context.Context) (stop func()) {
 	candidate := s.session.candidate
 	if candidate == nil {

@@ -10,12 +10,14 @@ import (
 	"stolon/internal/store"
 )
 
-// maxVerdictDelay is how long the verdicts stay as they are while the leader writes, or once a change of master has
-// begun. Their publication would delay its next decision. If that takes longer, the operator needs to know why.
+// maxVerdictDelay is how long the leader postpones new verdicts while it has decisions to write, or once a change of
+// master has begun. Publishing the verdicts would delay the next decision. After this delay the operator needs to know
+// what the leader waits for.
 const maxVerdictDelay = 5 * time.Second
 
-// updateVerdicts schedules a heartbeat if the leader's verdicts have changed. writes reports that it has a decision
-// to write for st. In a slow store that may always be so, because the positions are outdated once they are written.
+// updateVerdicts schedules a heartbeat if the leader's verdicts have changed. writes is true if the leader has a
+// decision to write for st. In a slow store it may always have one, because the positions are outdated by the time they
+// are written.
 func (s *Sentinel) updateVerdicts(st *store.State, now mono.Time, writes bool) {
 	switch {
 	case !writes && !masterMayChange(st.View):

@@ -38,8 +38,8 @@ type TimeoutError = kv.TimeoutError
 // UnknownOutcomeError reports that an operator's change or an operation has been sent, but not seen to succeed or fail.
 type UnknownOutcomeError struct {
 	Cause error
-	// Withdrawn reports that the operation has been deleted. Its executor may still complete it if it has started.
-	// Otherwise the operation expires within seconds.
+	// Withdrawn reports that the operation has been deleted. An executor that has already started may still complete the
+	// operation. If Withdrawn is false, the operation expires within seconds.
 	Withdrawn bool
 }
 

@@ -22,7 +22,7 @@ func Encode(v any) []byte {
 	return b
 }
 
-// decodeJSON returns the zero value of T with an error.
+// decodeJSON decodes a value. If that fails, it returns the zero value of T with the error.
 func decodeJSON[T any](value []byte) (T, error) {
 	var v T
 	if err := json.Unmarshal(value, &v); err != nil {

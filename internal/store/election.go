@@ -68,7 +68,7 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 	changed := changedRecords(st.Records, d.Records)
 	for _, name := range cluster.SortedKeys(changed) {
 		ops = append(ops, c.recordOp(name, changed[name]))
-		if key := keys.ExtKey(name); strings.HasPrefix(name, ExtOperations) { // its submitter may have replaced it
+		if key := keys.ExtKey(name); strings.HasPrefix(name, ExtOperations) { // the submitter may have replaced the operation
 			conds = append(conds, kv.Condition{Key: key, Revision: st.pair(key).Revision})
 		}
 	}
@@ -80,8 +80,9 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 	return err
 }
 
-// SaveHistory replaces the history of st, if neither it nor the cluster data has changed since. The cluster data keeps
-// its revision, so another writer may overwrite the new entries: use it only for entries that can be added again.
+// SaveHistory replaces the history of st, if neither the history nor the cluster data has changed since st was read.
+// The cluster data keeps its revision, so another writer may overwrite the new entries: use SaveHistory only for
+// entries that can be added again.
 func (c *Candidate) SaveHistory(ctx context.Context, st *State, history cluster.History) error {
 	key := c.client.keys.ExtKey(ExtHistory)
 	return c.write(ctx, kv.Op{Key: key, Value: Encode(history)},
@@ -91,7 +92,7 @@ func (c *Candidate) SaveHistory(ctx context.Context, st *State, history cluster.
 // recordOp returns the write of a key below ext/. A nil value deletes it.
 func (c *Candidate) recordOp(name string, value []byte) kv.Op {
 	op := kv.Op{Key: c.client.keys.ExtKey(name), Value: value, Delete: value == nil}
-	if name == ExtSwitchover && !op.Delete { // it ends with the session of its leader
+	if name == ExtSwitchover && !op.Delete { // a switchover ends with the session of its leader
 		op.Lease = c.candidacy.Lease()
 	}
 	return op

@@ -11,12 +11,13 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// withdrawnTTL is how long the store holds that a proxy has shut down. The leading sentinel removes
-// the proxy from the enabled ones at once. A later leader that still finds it there waits for its
-// deadline, as for any silent proxy.
+// withdrawnTTL is how long the store keeps the record that a proxy has shut down. The leading sentinel removes the
+// proxy from the enabled proxies at once. A later leader that still finds the proxy enabled waits for its deadline, as
+// for any silent proxy.
 const withdrawnTTL = 10 * time.Minute
 
-// duplicateTTL is how long the store holds that a keeper was refused. It spans a reboot of the running one.
+// duplicateTTL is how long the store keeps the record that a keeper was refused. The time spans a reboot of the keeper
+// that holds the UID.
 const duplicateTTL = 5 * time.Minute
 
 // A Heartbeat publishes the info of one process under a lease. Call Renew or RenewIfOld before each
@@ -131,7 +132,7 @@ func (h *Heartbeat) publish(ctx context.Context, key string, info any, conds ...
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
-	case h.lease != lease: // it was replaced during the call
+	case h.lease != lease: // the lease was replaced during the call
 	case err == nil:
 		h.revision = revision
 	case errors.Is(err, ErrLeaseLost):

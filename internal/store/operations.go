@@ -39,7 +39,7 @@ type Requests struct {
 	Operations cluster.Operations
 	// Pause is the zero value if there is none. It may be that of another cluster.
 	Pause cluster.Pause
-	// Revision is that of the store when it held them.
+	// Revision is the revision of the store at which the requests were read.
 	Revision int64
 }
 
@@ -86,12 +86,12 @@ type Progress struct {
 	Keepers map[string]cluster.KeeperInfo
 }
 
-// Execute submits op, calls done whenever its progress may have changed, and withdraws op before it returns. It
-// returns nil once done reports true, an error of Submit, or an *UnknownOutcomeError.
+// Execute submits op, calls done whenever the operation's progress may have changed, and withdraws op before it
+// returns. It returns nil once done reports true, an error of Submit, or an *UnknownOutcomeError.
 //
-// The timeout counts from the submission, and is longer in a slow store (protocol.md C9). In a switchover it starts
-// again with each phase, which also gets op.Args.Timeout. It doesn't apply to the master's shutdown, which its keeper
-// limits by time without progress.
+// The timeout counts from the submission, and is longer in a slow store (protocol.md C9). In a switchover the timeout
+// starts again with each phase, and is extended by op.Args.Timeout. The timeout doesn't apply to the master's shutdown,
+// which the master's keeper limits by time without progress.
 func (c *Client) Execute(
 	ctx context.Context, op cluster.Operation, timeout time.Duration, done func(Progress) bool,
 ) error {
@@ -174,13 +174,13 @@ func (st *State) progress(op cluster.Operation) Progress {
 }
 
 // Submit stores op, and keeps it until ctx ends, the store is unreachable for seconds, or CheckExecutor fails. The
-// caller must call withdraw in any case. That deletes the operation; if it fails, this expires within seconds.
-// Submit returns the errors of CheckExecutor, and ErrInProgress.
+// caller must call withdraw in any case, which deletes the operation. If the deletion fails, the operation expires
+// within seconds. Submit returns the errors of CheckExecutor, and ErrInProgress.
 func (c *Client) Submit(ctx context.Context, op cluster.Operation) (withdraw func() error, err error) {
 	return c.submit(ctx, op, func(error) {})
 }
 
-// submit is Submit. It calls abandoned with the reason if it stops keeping the operation before ctx ends.
+// submit implements Submit. It calls abandoned with the reason if it stops keeping the operation before ctx ends.
 func (c *Client) submit(ctx context.Context, op cluster.Operation, abandoned func(error)) (func() error, error) {
 	if err := c.CheckExecutor(ctx, op.Kind); err != nil {
 		return nil, err
@@ -266,8 +266,8 @@ func (c *Client) createOperation(ctx context.Context, op cluster.Operation, leas
 	}
 }
 
-// keepLease renews the lease until ctx ends, and calls lost when it must have expired. The renewals wait for no other
-// call, not even for each other (protocol.md C9).
+// keepLease renews the lease until ctx ends, and calls lost when the lease must have expired. The renewals wait for no
+// other call, not even for each other (protocol.md C9).
 func keepLease(ctx context.Context, lease kv.Lease, ttl time.Duration, lost func(error)) {
 	var renewals sync.WaitGroup
 	defer renewals.Wait()

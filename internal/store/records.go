@@ -8,8 +8,9 @@ import (
 	"stolon/internal/cluster"
 )
 
-// decodeRecord adds the value of a key below ext/ to r, unless it is undecodable or invalid. clusterUID is that of the
-// cluster data, or "" if there is none. Whoever uses a record checks the rest of what it is valid for.
+// decodeRecord adds the value of a key below ext/ to r, unless the value is undecodable or invalid. clusterUID is that
+// of the cluster data, or "" if there is none. The code that uses a record checks its further conditions, such as the
+// DB that the record names.
 func decodeRecord(r *cluster.Records, name string, value []byte, clusterUID string) {
 	switch name {
 	case ExtState:

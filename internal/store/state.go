@@ -28,7 +28,7 @@ type State struct {
 	// Unusable is DataErr, or why Data is invalid.
 	Unusable error
 
-	// Strays are keys among the candidates of the leader election that have no lease. They are not candidates, but
+	// Strays are keys among the candidates of the leader election that have no lease. Such keys are no candidates, but
 	// sentinels of 0.17 wait for them forever.
 	Strays []string
 	// Undecodable has the errors of the infos that were left out, by key.
@@ -117,7 +117,8 @@ func (st *State) dropUnauthorizedSwitchover() {
 	}
 }
 
-// decodeInfo adds an info to infos. Its UID must be that of its key, or one process could report for another.
+// decodeInfo adds an info to infos. The UID in the info must be that of its key, or one process could report for
+// another.
 func decodeInfo[T any](cache *decodeCache, pair kv.Pair, infos map[string]T, uidOf func(T) string) error {
 	info, err := decodeCached(cache, pair.Key, pair.Value, decodeJSON[T])
 	if err != nil {

@@ -39,9 +39,9 @@ func (c *Client) WatchSuspicions(ctx context.Context) iter.Seq[Suspicions] {
 	}
 }
 
-// AdvanceSuspicion writes a keeper's suspicion if the stored one has the revision previous, and returns the new
-// revision. Otherwise it has been refuted, and the error is ErrConflict. If previous is 0, the write is unconditional:
-// a first suspicion replaces whatever is stored.
+// AdvanceSuspicion writes a keeper's suspicion if the stored suspicion has the revision previous, and returns the new
+// revision. Otherwise the suspicion has been refuted, and the error is ErrConflict. If previous is 0, the write is
+// unconditional: a first suspicion replaces whatever is stored.
 func (c *Client) AdvanceSuspicion(
 	ctx context.Context, keeperUID string, s cluster.Suspicion, previous int64,
 ) (int64, error) {

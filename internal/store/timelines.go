@@ -72,7 +72,7 @@ func (c *Client) PutCreators(
 
 	ops := []kv.Op{{Key: key, Value: Encode(creators)}}
 	for _, old := range slices.Sorted(maps.Keys(read.records)) {
-		// An absent record stands for one creator, so one with several must stay.
+		// An absent record stands for a single creator, so a record with several creators must stay.
 		if isExpired(old, timeline) && len(read.Creators(old)) <= 1 && len(ops) <= maxTimelineDeletions {
 			pair := read.records[old]
 			conds = append(conds, kv.Condition{Key: pair.Key, Revision: pair.Revision})

@@ -11,10 +11,6 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// This file has the changes that operators make. Each is one transaction that writes the cluster data, even if that is
-// unchanged. So a sentinel can't commit a decision that is based on the state before (protocol.md S18), and no
-// entry of the history is lost.
-
 // ErrReplaced reports that Replace found other cluster data than the caller had seen.
 var ErrReplaced = errors.New("the cluster data was created or replaced in the meantime; nothing was written")
 
@@ -28,9 +24,12 @@ type transaction struct {
 	history []cluster.HistoryEntry
 }
 
-// compareAndSwap reads the state and writes the transaction that build returns for it. It starts again if the cluster
-// data has changed in between, until ctx ends. If build returns errNoChange, it returns nil. If the write gets no
-// answer, it returns an *UnknownOutcomeError.
+// compareAndSwap makes one change of an operator. It reads the state, and writes the transaction that build returns for
+// that state. It starts again if the cluster data has changed in between, until ctx ends. If build returns errNoChange,
+// compareAndSwap returns nil. If the write gets no answer, it returns an *UnknownOutcomeError.
+//
+// Each transaction writes the cluster data, even if the data is unchanged. So a sentinel can't commit a decision that
+// is based on the earlier state (protocol.md S18), and no entry of the history is lost.
 func (c *Client) compareAndSwap(ctx context.Context, build func(*State) (transaction, error)) error {
 	for {
 		st, err := c.State(ctx)
@@ -59,8 +58,9 @@ func (c *Client) compareAndSwap(ctx context.Context, build func(*State) (transac
 	}
 }
 
-// modify is compareAndSwap for an edit of the existing cluster data. edit gets a transaction with a copy of it, which
-// is nil if there is none. The fields of the spec that 0.17 has dropped are restored before, and recorded afterwards.
+// modify is compareAndSwap for an edit of the existing cluster data. edit gets a transaction with a copy of the cluster
+// data, or with nil if there is none. The fields of the spec that 0.17 has dropped are restored before the edit, and
+// recorded after it.
 func (c *Client) modify(ctx context.Context, edit func(*State, *transaction) error) error {
 	return c.compareAndSwap(ctx, func(st *State) (tx transaction, err error) {
 		if st.HasData() {
@@ -105,9 +105,9 @@ func extensionsChanged(stored *cluster.SpecExtensions, next cluster.SpecExtensio
 	return !bytes.Equal(Encode(stored), Encode(next))
 }
 
-// Update changes the cluster data with edit, which is called again after each conflict. Its argument is nil if there is
-// no cluster data, and has not been validated. After edit, each function of entries returns an entry for the history;
-// one without What is left out.
+// Update changes the cluster data with edit, which is called again after each conflict. The argument of edit is nil if
+// there is no cluster data, and has not been validated. After edit, each function of entries returns an entry for the
+// history. An entry without What is left out.
 func (c *Client) Update(
 	ctx context.Context, edit func(*cluster.ClusterData) error, entries ...func() cluster.HistoryEntry,
 ) error {

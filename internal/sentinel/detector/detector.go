@@ -13,12 +13,6 @@ import (
 	"stolon/internal/mono"
 )
 
-// A master that can't be started is replaced at once. If a running keeper reports two failed starts and there is a
-// candidate, the sentinel doesn't wait for failInterval.
-//
-// An elected DB that doesn't become a primary in time is replaced too. A primary that serves clients but can't apply a
-// change is only reported. Why: replacing it would cause an outage.
-
 // rollbackTimeout is how long the old master may take to serve again after an aborted switchover.
 // It may need an immediate shutdown and crash recovery.
 const rollbackTimeout = 10 * time.Second
@@ -63,17 +57,18 @@ type Liveness int
 const (
 	// Unknown means that there is no current evidence. The recorded health stays.
 	Unknown Liveness = iota
-	// Alive means that a heartbeat reports it as healthy. For a keeper, the next one is not overdue.
+	// Alive means that a heartbeat reports the keeper or the DB as healthy. For a keeper, the next heartbeat is not
+	// overdue.
 	Alive
-	// Presumed means that no heartbeat of a healthy keeper was due yet since this sentinel started, or since its
-	// timeouts were reset.
+	// Presumed means that a keeper is recorded as healthy, and that no heartbeat has been due since this sentinel started
+	// or reset its timeouts.
 	Presumed
 	// Suspect means that a keeper's heartbeat is overdue, or that a DB is not reported as healthy. Its timeout has not
 	// expired.
 	Suspect
 	// Stopped means that a keeper has announced its shutdown. Its timeout has not expired.
 	Stopped
-	// Failed means that its timeout has expired, or that waiting for the timeout is pointless.
+	// Failed means that the timeout has expired, or that waiting for the timeout is pointless.
 	Failed
 	// FailedEarlier means that a keeper is recorded as unhealthy, and this sentinel has no evidence of its own yet.
 	FailedEarlier
@@ -158,7 +153,7 @@ func (d *Detector) DB(db *cluster.DB) Liveness {
 		return Alive
 	case !obs.Failing.Active, d.StoreRejectsWrites(), d.onlyRefusesLogins(db):
 		return Unknown
-	case d.State.Keepers[keeper.UID].Info.InfoUID == "": // its info has expired, which says nothing about PostgreSQL
+	case d.State.Keepers[keeper.UID].Info.InfoUID == "": // an expired info says nothing about PostgreSQL
 		return Unknown
 	case d.masterIsBeyondRepair(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db):
 		return Failed
@@ -205,7 +200,7 @@ func (d *Detector) currentMasterReport(db *cluster.DB) *cluster.PostgresState {
 }
 
 // masterIsBeyondRepair reports whether the failing DB is a master that its keeper can't start, or that has lost the
-// files of a database. There is no point in waiting for failInterval then.
+// files of a database. Such a master fails at once, because waiting for failInterval would only prolong the outage.
 func (d *Detector) masterIsBeyondRepair(db *cluster.DB) bool {
 	report := d.currentMasterReport(db)
 	if report == nil {
@@ -214,9 +209,9 @@ func (d *Detector) masterIsBeyondRepair(db *cluster.DB) bool {
 	return report.StartFailures >= cluster.MaxStartFailures || report.Login.Failure == cluster.LoginNoFiles
 }
 
-// onlyRefusesLogins reports whether the failing DB is a master that is alive, but is full or rejects its keeper's
-// login. Roles and passwords are replicated, and clients follow the master, so a failover would disconnect them without
-// solving the problem.
+// onlyRefusesLogins reports whether the failing DB is a master that is alive, but has no free connection slot or
+// rejects its keeper's login. Roles and passwords are replicated, and clients follow the master, so a failover would
+// disconnect the clients without solving the problem.
 func (d *Detector) onlyRefusesLogins(db *cluster.DB) bool {
 	report := d.currentMasterReport(db)
 	return report != nil && report.Login.ShowsServing() && db.Status.Healthy

@@ -150,9 +150,9 @@ func (o *observer) observeDBs() {
 	}
 }
 
-// extendTimeoutsUntilRegistered restarts the timeouts while a restarted keeper waits for a leader to record its
-// process, because it can't start PostgreSQL before. That applies to one process per failure, or a crash loop would
-// never end.
+// extendTimeoutsUntilRegistered restarts the DB's timeouts while a restarted keeper waits for a leader to record its
+// process, because the keeper can't start PostgreSQL before that. Only the first new process after a failure gets this
+// extension. Otherwise a DB whose keeper keeps crashing would never fail.
 func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster.DB) {
 	stored, k := o.view.Data.Keepers[db.Spec.KeeperUID], o.next.Keepers[db.Spec.KeeperUID]
 	if !obs.Failing.Active {
@@ -182,7 +182,7 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	u := o.view.Data.Upgrade()
 	upgrading := u.In(cluster.UpgradeRunning) && u.Master.DBUID == db.UID
 	if sw := o.view.Switchover; upgrading || (sw.Stops() && sw.Master == db.UID) {
-		obs.Failing.Since = o.now // it is down on purpose
+		obs.Failing.Since = o.now // the DB is down on purpose
 	}
 }
 
@@ -223,8 +223,8 @@ func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
 		obs.Replay.Position = 0
 	}
 
-	// A report whose key has expired may be older than what another sentinel has recorded. One that was
-	// restored from a backup is older than what this one has seen.
+	// Two kinds of report may be outdated. A report whose key has expired may be older than what another sentinel has
+	// recorded. A report that was restored from a backup of the store is older than what this sentinel has seen.
 	_, present := o.view.Keepers[db.Spec.KeeperUID]
 	restored := o.view.KeeperRevisions[db.Spec.KeeperUID] < o.next.Keepers[db.Spec.KeeperUID].Revision
 	stored := o.view.Replayed.DBs[db.UID]
@@ -239,9 +239,9 @@ func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
 	obs.Replay = obs.Replay.update(nil, stored)
 }
 
-// hasLaterPosition reports whether the cluster data has a later position of the DB than the report,
-// because a previous leader has observed a later one. With a report from before the DB's promotion,
-// none of its standbys would seem to be on its timeline, and no DB could be elected.
+// hasLaterPosition reports whether the cluster data has a later position of the DB than the report, because a previous
+// leader has observed that position. The report must then be dropped. If it were from before the DB's promotion, none
+// of the standbys would seem to be on the DB's timeline, and no DB could be elected.
 func hasLaterPosition(db *cluster.DB, report *cluster.PostgresState) bool {
 	return cmp.Or(
 		cmp.Compare(db.Status.TimelineID, report.TimelineID),
@@ -291,7 +291,7 @@ func (o *observer) observeProxy(uid string, info cluster.ProxyInfo) ProxyObserva
 	switch {
 	case o.view.Data.IsFenced():
 		p.Withheld = before.Withheld
-	case info.LeaseMode != cluster.LeaseNoPeerPort: // in that mode it lists the keepers that it can't ask
+	case info.LeaseMode != cluster.LeaseNoPeerPort: // in that mode Withheld has keepers that were not asked
 		p.Withheld = info.Withheld
 	}
 	return p

@@ -17,13 +17,14 @@ func (d *Detector) FenceDeadline(p ProxyObservation) mono.Time {
 	return d.ProxyTimeoutDeadline(p)
 }
 
-// ProxyTimeoutDeadline returns when the proxy has certainly not made a check for its proxyTimeout,
-// unless it sends another heartbeat. A healthy proxy may pass its FenceDeadline, but not this one.
+// ProxyTimeoutDeadline returns when the proxy has certainly made no check for its proxyTimeout, unless it sends another
+// heartbeat. A healthy proxy with a short lease may pass its FenceDeadline between two heartbeats, but never this
+// deadline.
 func (d *Detector) ProxyTimeoutDeadline(p ProxyObservation) mono.Time {
 	timeout := p.Info.ProxyTimeout
 	switch {
 	case p.Info.InfoUID == "":
-		timeout = d.Settings.ProxyTimeout.Duration // it is enabled, but was never observed
+		timeout = d.Settings.ProxyTimeout.Duration // the proxy is enabled, but was never observed
 	case !p.IsLegacy():
 		return p.HeartbeatAt.Add(timeout + cluster.ClockMargin(timeout))
 	}
@@ -52,8 +53,8 @@ func (d *Detector) ProxiesReporting(match func(cluster.ProxyInfo) bool) []string
 	})
 }
 
-// WithholdsGrants reports whether proxies report, and none of them gets a grant from the keeper. Either they can't
-// reach its host, or only its peer port is blocked (protocol.md F1).
+// WithholdsGrants reports whether there are reporting proxies, and none of them gets a grant from the keeper. Either
+// the proxies can't reach the keeper's host, or only the keeper's peer port is blocked (protocol.md F1).
 func (d *Detector) WithholdsGrants(keeperUID string) bool {
 	reporting := d.ProxiesReporting(func(cluster.ProxyInfo) bool { return true })
 	isGranted := func(uid string) bool { return !slices.Contains(d.State.Proxies[uid].Withheld, keeperUID) }

@@ -14,10 +14,10 @@ type ReplayObservation struct {
 	LostFrom wal.LSN `json:",omitempty"`
 	// StoredLosses is the number of losses that the store had recorded when LostFrom was set.
 	StoredLosses int `json:",omitempty"`
-	// StoredAsLacking is true if, since LostFrom was set, the store has said that the DB lacks WAL. It never says
-	// so with asynchronous replication, where every loss counts as such.
+	// StoredAsLacking is true if, since LostFrom was set, the store has said that the DB lacks WAL. With asynchronous
+	// replication the store never says so, and the field is set for every loss.
 	StoredAsLacking bool `json:",omitempty"`
-	// ReportedLoss is the last PostgresState.LostWAL of its keeper.
+	// ReportedLoss is the last PostgresState.LostWAL that the DB's keeper has reported.
 	ReportedLoss wal.LSN `json:",omitempty"`
 }
 
@@ -46,9 +46,9 @@ func (o ReplayObservation) update(report *cluster.PostgresState, stored cluster.
 	return o
 }
 
-// reconcile forgets a loss that a leader has handled. A sentinel that starts late can't distinguish
-// a new loss from a recorded one. It forgets the loss when the leader has seen the DB in sync again.
-// Otherwise the DB could not be elected once this sentinel leads.
+// reconcile forgets a loss that a leader has handled. A sentinel that starts late can't distinguish a new loss from a
+// recorded one, so it also forgets a loss once the leader has seen the DB in sync again. Otherwise the DB could not be
+// elected when this sentinel becomes the leader.
 func (o ReplayObservation) reconcile(stored cluster.Replayed) ReplayObservation {
 	o.StoredAsLacking = o.LostFrom != 0 && (o.StoredAsLacking || stored.LostFrom != 0)
 	switch {

@@ -12,15 +12,17 @@ import (
 // (protocol.md S22). Times are zero if they are unknown, and negative if they precede the origin of the clock.
 type ServiceObservation struct {
 	DB string
-	// ReportedAt is when its keeper last reported its position, or when it was elected.
+	// ReportedAt is when the master's keeper last reported the master's position, or when the master was elected.
 	ReportedAt mono.Time `json:",omitempty"`
-	// ServedAt is when it last answered a client, and AdmittedAt when it last admitted a probe, according to the proxies.
+	// ServedAt is when the master last answered a client, and AdmittedAt when it last admitted a probe, according to the
+	// proxies.
 	ServedAt, AdmittedAt mono.Time `json:",omitempty"`
 
-	// GapEnd is when this sentinel started, or when its last store outage ended. The master may have served until then.
-	// It becomes zero when all of Unheard have reported.
+	// GapEnd is when this sentinel started, or when its last store outage ended. The master may have served unobserved
+	// until then. GapEnd becomes zero when all proxies in Unheard have reported.
 	GapEnd mono.Time `json:",omitempty"`
-	// Unheard has the proxies that were enabled at GapEnd, and have not reported since when they last served a client.
+	// Unheard has the proxies that were enabled at GapEnd, and have not yet reported the time at which they last served a
+	// client.
 	Unheard []string `json:",omitempty"`
 	// Enabled has the proxies that were enabled, and Fenced whether they were fenced, at the last observation.
 	Enabled []string `json:",omitempty"`
@@ -94,9 +96,9 @@ func (o *observer) observeServedClients(up bool) {
 	}
 }
 
-// FinalPosition judges the master's last known position for the election of k's standby (protocol.md S22). read is
-// the position that k has read from the master, or 0 if the master's own report is recent enough. known is false if the
-// master may have served for longer than proxyTimeout after both.
+// FinalPosition returns the master's last known position for the election of k's standby (protocol.md S22). read is the
+// position that the keeper k has read from the master, or 0 if the master's own report is recent enough. known is false
+// if the master may have served for longer than proxyTimeout after both the report and the read.
 func (d *Detector) FinalPosition(k KeeperObservation) (read wal.LSN, known bool) {
 	s, maxAge := d.State.Service, d.Settings.MaxPositionAge()
 	// covers reports whether a position from one time is recent enough for service until another.
@@ -115,7 +117,8 @@ func (d *Detector) FinalPosition(k KeeperObservation) (read wal.LSN, known bool)
 	}
 
 	gapIsCovered := covers(s.ReportedAt, s.GapEnd) || covers(readAt, s.GapEnd) || p.Age-p.DownFor <= maxAge
-	// While a keeper is down no lease is granted, but the store may renew it.
+	// An inherited position is from before the keeper was down. No lease is granted while a keeper is down, but the store
+	// may have renewed the proxies' leases, so that position says nothing about the service that proxies report.
 	serviceIsCovered := covers(s.ReportedAt, s.ServedAt) || (!p.Inherited && covers(readAt, s.ServedAt))
 	return p.Position, gapIsCovered && serviceIsCovered
 }

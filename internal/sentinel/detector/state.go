@@ -67,7 +67,7 @@ type KeeperObservation struct {
 	// HeartbeatSeen is true if Info was seen to change or to appear, so the keeper was alive at
 	// HeartbeatAt. Otherwise Info may have been left by a dead process.
 	HeartbeatSeen bool
-	// ResumedAt is when it last sent a heartbeat after it had been silent or recorded as unhealthy.
+	// ResumedAt is when the keeper last sent a heartbeat after it had been silent or recorded as unhealthy.
 	ResumedAt mono.Time `json:",omitempty"`
 	// LegacySince is when a keeper of 0.17 was first observed with its present process, and with the data of
 	// its present DB. It is zero for other keepers.
@@ -86,34 +86,34 @@ func (k KeeperObservation) IsLegacy() bool {
 
 // DBObservation is the evidence about a DB.
 type DBObservation struct {
-	// Failing holds while its keeper doesn't report it as healthy.
+	// Failing holds while the DB's keeper doesn't report the DB as healthy.
 	Failing Condition
-	// Missing holds while the master reports that it has no WAL sender for it.
+	// Missing holds while the master reports that it has no WAL sender for the DB.
 	Missing Condition
-	// Disconnected holds while it is a healthy standby without a WAL receiver.
+	// Disconnected holds while the DB is a healthy standby without a WAL receiver.
 	Disconnected Condition
 
-	// Crashes is its PostgresState.Crashes.
+	// Crashes is the reported PostgresState.Crashes.
 	Crashes Tracked[int] `json:",omitzero"`
-	// Recovering holds while it has not answered since the last of them.
+	// Recovering holds while the instance has not answered since its last crash.
 	Recovering Condition `json:",omitzero"`
 
-	// LastHealthy is its last healthy report, or nil.
+	// LastHealthy is the last report in which the DB was healthy, or nil.
 	LastHealthy *cluster.PostgresState
-	// HealthyAt is when a heartbeat that reports it as healthy was last seen to arrive, or zero.
+	// HealthyAt is when the last heartbeat that reports the DB as healthy was seen to arrive, or zero.
 	HealthyAt mono.Time `json:",omitempty"`
 
-	// Generation is the generation of its spec.
+	// Generation is the generation of the DB's spec.
 	Generation Tracked[int64]
-	// Progress is its keeper's KeeperInfo.Progress, and when that last increased.
+	// Progress is the keeper's KeeperInfo.Progress, and when that counter last increased.
 	Progress Tracked[uint64] `json:",omitzero"`
-	// GenerationStart is its WAL position in the first report of that generation, or 0 before that.
+	// GenerationStart is the DB's WAL position in the first report of the current generation, or 0 before that report.
 	GenerationStart wal.LSN
-	// Position is its WAL position.
+	// Position is the DB's WAL position.
 	Position Tracked[wal.LSN]
 	Replay   ReplayObservation
 
-	// FirstProcess is the BootUUID of the first keeper process that has started while it is Failing, or "".
+	// FirstProcess is the BootUUID of the first keeper process that has started while Failing holds, or "".
 	FirstProcess string `json:",omitempty"`
 }
 
@@ -139,8 +139,8 @@ type ProxyObservation struct {
 	Present bool
 	// Probe is Info.Probe without its age.
 	Probe Tracked[cluster.Probe] `json:",omitzero"`
-	// Withheld has the keepers that it has asked for a grant without success. A fenced proxy asks none, so this stays as
-	// it was before the fence.
+	// Withheld has the keepers that the proxy has asked for a grant without success. A fenced proxy asks for no grants,
+	// so the list stays as it was before the fence.
 	Withheld []string `json:",omitempty"`
 }
 

@@ -8,14 +8,10 @@ import (
 	"stolon/internal/mono"
 )
 
-// A missing heartbeat is evidence only while the store works (protocol.md S7). A store can
-// answer reads and reject writes: etcd does so when it is out of space, when its disk stalls, or
-// when a role was lost. A write by any process shows that writes work. If there is none, the
-// leading sentinel writes its own info.
-
 // The numbers of consecutive store calls for which timeouts allow (protocol.md C9).
 const (
-	// gapCalls lie between two heartbeats or reads: a renewal, a write or a read, and one more after a conflict.
+	// gapCalls are the calls between two heartbeats or reads: a renewal, a write or a read, and one more after a
+	// conflict.
 	gapCalls = 3
 	// ReportCalls are needed by a keeper that has restarted or reconnected: two reads, a lease and the write.
 	ReportCalls = 4
@@ -23,7 +19,8 @@ const (
 	ConvergenceCalls = cluster.ConvergenceCalls
 )
 
-// Delay returns how much longer than ordinary ones that many calls may take, judging by this sentinel's recent calls.
+// Delay returns the extra time that so many calls may take because the store is slow, judging by this sentinel's recent
+// calls.
 func (o *StoreObservation) Delay(calls int) time.Duration {
 	return cluster.StoreDelay(o.MaxLatency.Value, calls)
 }
@@ -34,8 +31,8 @@ func (o *StoreObservation) MaxHeartbeatGap(settings *cluster.Settings) time.Dura
 	return settings.SleepInterval.Duration*3/2 + o.Delay(gapCalls)
 }
 
-// WriteDue returns when the leading sentinel must write, unless it observes another write before.
-// In a healthy cluster it always does.
+// WriteDue returns when the leading sentinel must write to test the store, unless it observes another write before. In
+// a healthy cluster the keepers' heartbeats always come first.
 func (s *State) WriteDue(settings cluster.Settings) mono.Time {
 	return s.Store.LastWrite.Add(settings.SleepInterval.Duration * 11 / 10)
 }
@@ -60,7 +57,7 @@ func (s *State) RecordLatency(settings cluster.Settings, sent, now mono.Time) {
 }
 
 // slowStoreMargin returns how long the store may take for the heartbeat of a keeper that has restarted or reconnected.
-// A keeper that has failed gets none, or a slow call would make it healthy again.
+// A keeper that has already failed gets no margin, because a slow call would otherwise make it healthy again.
 func (d *Detector) slowStoreMargin(keeperUID string) time.Duration {
 	if stored := d.Data.Keepers[keeperUID]; stored == nil || !stored.Status.Healthy {
 		return 0
@@ -104,8 +101,12 @@ func (o *StoreObservation) writeOverdue(settings *cluster.Settings, now mono.Tim
 	return !o.LastWrite.IsZero() && now.Sub(o.LastWrite) > o.MaxHeartbeatGap(settings)
 }
 
-// StoreRejectsWrites reports whether no write was observed for so long that missing heartbeats
-// are no evidence.
+// StoreRejectsWrites reports whether no write was observed for so long that missing heartbeats are no evidence
+// (protocol.md S7).
+//
+// A store can answer reads and reject writes: etcd does so when it is out of space, when its disk stalls, or when a
+// role was lost. A write by any process shows that writes work. If no process writes, the leading sentinel writes its
+// own info; see [State.WriteDue].
 func (d *Detector) StoreRejectsWrites() bool {
 	return d.State.Store.writeOverdue(&d.Settings, d.Timer.Now)
 }

@@ -5,20 +5,12 @@ import (
 	"stolon/internal/mono"
 )
 
-// A planned restart is announced. Before the keeper stops a healthy instance, it publishes that and waits until the
-// store has it. Why: the restart would cause a failover.
-
-// A keeper that was shut down gracefully is expected back. failInterval counts from the report that announced the stop,
-// and no suspicion counts against it. The keeper waits until that report is written or a call has failed, and retries
-// while PostgreSQL stops. Until it is back it gets no new DB, and a standby that it had not created yet is removed.
-// Why: a restart would cause a failover, and an unused slot would retain WAL.
-
 // SuspicionObservation is a confirmed suspicion that stands in the store. The zero value means none.
 type SuspicionObservation struct {
 	cluster.Suspicion
-	// Keeper has written it.
+	// Keeper is the UID of the keeper that has written the suspicion.
 	Keeper string
-	// ConfirmedAt is when it was first observed.
+	// ConfirmedAt is when the confirmed suspicion was first observed.
 	ConfirmedAt mono.Time
 }
 
@@ -32,9 +24,13 @@ func (o *observer) observeSuspicion() {
 	}
 }
 
-// Suspected reports whether a confirmed suspicion counts against the master (protocol.md S3). It doesn't during a
-// pause (S18), or if its keeper has announced its shutdown or a restart. A downtime that is announced while the proxies
-// are fenced is that of a switchover, which has its own timeouts.
+// Suspected reports whether a confirmed suspicion counts against the master (protocol.md S3). No suspicion counts in
+// these cases:
+//   - The cluster is paused (S18), or fastFailover is off.
+//   - The master's keeper has announced its graceful shutdown. The keeper is expected back within failInterval.
+//   - The master's keeper has announced a planned restart of PostgreSQL, which it publishes before it stops the
+//     instance. A downtime that is announced while the proxies are fenced is that of a switchover, and is no such
+//     exception.
 func (d *Detector) Suspected(master *cluster.DB) bool {
 	// The settings differ from the stored ones if a program of 0.17 has just dropped fastFailover.
 	if d.State.Suspicion.DB != master.UID || d.State.Paused || !d.Settings.FastFailover {

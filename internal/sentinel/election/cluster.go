@@ -33,8 +33,8 @@ type Input struct {
 	Reinit *cluster.Operation
 }
 
-// Cluster is a snapshot of the DBs in relation to the master. It must be built again after the
-// cluster data has changed.
+// Cluster is a snapshot of the DBs in relation to the master. Its methods return facts and decide nothing. It must be
+// built again after the cluster data has changed.
 type Cluster struct {
 	Master *Member
 	// Members has all DBs including the master, sorted by UID.
@@ -48,7 +48,7 @@ type Cluster struct {
 	Settings *cluster.Settings
 	Timer    detector.Timer
 
-	// fencedAt is when the route last changed. If it is empty, the WAL receivers should have ended by
+	// fencedAt is when the route last changed. If the route is empty, the standbys' WAL receivers should have ended by
 	// receiverDeadline, and every running keeper must have reported by reportDeadline.
 	fencedAt, receiverDeadline, reportDeadline mono.Time
 }
@@ -125,8 +125,9 @@ func (c *Cluster) Candidates() []*Member {
 
 // Successors returns the candidates that an election would compare if the master failed now, the best first.
 //
-// An election waits for final positions, but the standbys' current reports are from different moments, so that under
-// load each of them would seem to lag. Therefore a streaming standby has the positions that the master has reported.
+// An election waits for final positions. The standbys' current reports, however, are from different moments, so under
+// load every standby would seem to lag. A streaming standby is therefore judged by the positions that the master has
+// reported for it.
 func (c *Cluster) Successors() []*Member {
 	failed := *c
 	failed.Members = nil
@@ -152,8 +153,8 @@ func (c *Cluster) HasReportingCandidate() bool {
 	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return m.Liveness.Reports() })
 }
 
-// MasterSuspected reports whether the master has failed by a suspicion (protocol.md S3). Without a
-// candidate it has not: the remaining connections may be all that clients have.
+// MasterSuspected reports whether the master has failed by a suspicion (protocol.md S3). A suspicion doesn't fail a
+// master that has no candidate, because the master's remaining connections may be all that clients have.
 func (c *Cluster) MasterSuspected() bool {
 	return c.Detector.Suspected(c.Master.DB) && (c.HasReportingCandidate() || c.awaitsFirstStandbys())
 }
@@ -211,9 +212,9 @@ func (c *Cluster) newWALExpiry(m *Member) mono.Time {
 	return m.Observed.Position.Since.Add(maxAge)
 }
 
-// positionPending reports whether the member is down or still replays the WAL from before its
-// start. Its earlier position proves little, because its disk may have been restored. Without
-// synchronous replication, a running member is accepted after the report deadline.
+// positionPending reports whether the member is down or still replays the WAL from before its start. The position that
+// it reported earlier proves little, because its disk may have been restored. Without synchronous replication, a
+// running member is accepted after the report deadline.
 func (c *Cluster) positionPending(m *Member) bool {
 	if m.Legacy || m.Report == nil || m.ReplayPosition != 0 {
 		return false

@@ -22,7 +22,7 @@ const (
 	CannotBeMaster Reason = "started with --can-be-master=false"
 )
 
-// Reasons that concern its WAL; see checkWAL.
+// Reasons that concern the member's WAL; see checkWAL.
 const (
 	IsMaster      Reason = "already the master"
 	Forked        Reason = "timeline may differ from the master's despite the same number"
@@ -34,7 +34,7 @@ const (
 	Superseded    Reason = "another standby is on a later timeline"
 )
 
-// Reasons that only prevent a switchover to it; see targetDisqualifiers.
+// Reasons that only prevent a switchover to the member; see targetDisqualifiers.
 const (
 	Leaving             Reason = "keeper has stopped or is stopping"
 	NoSwitchoverSupport Reason = "keeper doesn't support switchovers (does it run 0.17?)"
@@ -78,14 +78,14 @@ func (m *Member) InstanceDisqualifiers() Reasons {
 	return reasons
 }
 
-// lineage says how a member's timeline relates to the master's. Only the members with the best
-// lineage are candidates, because the others lack what these have.
+// lineage says how a member's timeline relates to the master's. Only the members with the highest lineage are
+// candidates, because members with a lower one lack WAL that these have.
 type lineage int
 
 const (
-	previousTimeline lineage = iota // it had not followed the master onto its timeline
-	masterTimeline                  // it is on the master's recorded timeline, or may return as the previous master
-	unseenTimeline                  // it followed the master onto a timeline that no sentinel saw the master on
+	previousTimeline lineage = iota // the member had not followed the master onto its timeline
+	masterTimeline                  // the member is on the master's recorded timeline, or is the previous master
+	unseenTimeline                  // the member is on a timeline of the master that no sentinel has seen
 )
 
 // evaluateEligibility sets the disqualifiers of all members.
@@ -134,10 +134,10 @@ func (c *Cluster) checkWAL(m *Member) (lineage, Reason) {
 //
 // Without synchronous replication, a standby must have the master's history and an acceptable lag.
 //
-// With synchronous replication, it must have every acknowledged commit: the master had to wait for
-// it and it was known to be in sync (protocol.md S9), or it followed the master onto its
-// timeline (S11). In a standby cluster that was just promoted, the rule about lag applies to the
-// standbys that have every commit since the promotion.
+// With synchronous replication, a standby must have every acknowledged commit. Either the master had to wait for the
+// standby and the standby was known to be in sync (protocol.md S9), or the standby has followed the master onto its
+// timeline (S11). In a standby cluster that was just promoted, the rule about lag applies to the standbys that have
+// every commit since the promotion.
 func (c *Cluster) checkHistory(m *Member) (lineage, Reason) {
 	sync := c.Synchronous()
 	lagDecides := !sync || c.hasAllCommitsSincePromotion(m)
@@ -206,13 +206,15 @@ func (c *Cluster) ReplayLag(m *Member) wal.LSN {
 // mayLackConfirmedCommits reports whether commits that were confirmed in the member's name may be
 // missing from its data.
 func (m *Member) mayLackConfirmedCommits() bool {
-	// 0.17 doesn't report whether its disk was restored or it still replays WAL (protocol.md S9).
+	// A keeper of 0.17 doesn't report whether its disk was restored or its standby still replays WAL, so a position that
+	// has decreased counts as a loss (protocol.md S9).
 	legacyRegressed := m.Legacy && m.Report != nil && m.Position < m.Observed.Replay.Position
 	return m.Unverified || m.LostFrom != 0 || legacyRegressed
 }
 
-// checkLag returns "" if electing the member would lose at most maxStandbyLag, and otherwise the reason. After
-// the fence the master's report may be newer than the member's, which then gets time to report.
+// checkLag returns "" if electing the member would lose at most maxStandbyLag, and otherwise the reason. After the
+// fence the master's report may be newer than the member's, so the member stays a candidate until it has had time to
+// report.
 func (c *Cluster) checkLag(m *Member) Reason {
 	if c.Fenced() && c.Timer.Now <= c.reportDeadline {
 		if !m.ReportedSinceFence || (m.Report.ReceiverUp && c.Timer.Now <= c.receiverDeadline) {
@@ -231,9 +233,10 @@ func (c *Cluster) checkLag(m *Member) Reason {
 }
 
 // masterEnd returns the master's position from which the member's lag is measured. known is false if a failed master
-// may have served for longer than proxyTimeout after it (protocol.md S22).
+// may have served for longer than proxyTimeout after that position (protocol.md S22).
 func (c *Cluster) masterEnd(m *Member) (end wal.LSN, known bool) {
-	// Keepers of 0.17 neither grant leases nor read the master's position. One whose info has expired looks like them.
+	// Keepers of 0.17 neither grant leases nor read the master's position. A current keeper whose info has expired also
+	// appears as Legacy, but the cluster data still has its peer port.
 	withLegacy := m.Legacy || (c.Master.Legacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero())
 	neverRouted := c.Record != nil && !c.Record.Routed && c.Record.Route == c.Data.Proxy.Generation
 	failed := !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)

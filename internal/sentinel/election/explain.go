@@ -70,7 +70,7 @@ func holdsAllCommits(c *Cluster, m *Member) bool {
 	if m.mayLackConfirmedCommits() {
 		return false
 	}
-	// A listed standby that runs, but has not followed the master onto its timeline, never will without the master.
+	// A listed standby that runs, but has not followed the master onto its timeline, can't do so once the master is gone.
 	mayHaveFollowed := c.wasListedAtElection(m) && (!m.Running() || m.Timeline > c.Record.Timeline)
 	return m == c.Master || m.InSync || mayHaveFollowed || (c.Record != nil && m.UID == c.Record.Previous)
 }
@@ -117,8 +117,9 @@ func LastResort(c *Cluster) (loss string, remedy []event.Action) {
 	}}
 }
 
-// rejoiningFormerMaster returns the new DB of the keeper from which a switchover has moved the master, while that DB
-// has not streamed yet and the keeper is healthy. It then still has the former master's data. Otherwise it returns nil.
+// rejoiningFormerMaster returns the new DB of the keeper from which a switchover has moved the master, provided that
+// the keeper is healthy and the new DB has not streamed yet. Such a DB still has the former master's data. Otherwise
+// the result is nil.
 func rejoiningFormerMaster(c *Cluster) *Member {
 	for _, m := range c.Members {
 		wasMaster := c.Record != nil && m.KeeperUID == c.Record.PreviousKeeper
@@ -180,8 +181,8 @@ func Summarize(c *Cluster, winner *Member) *event.Evidence {
 	return evidence.Bounded()
 }
 
-// shutdownPosition returns the start of the master's shutdown checkpoint, or 0 if it is not known
-// to have shut down cleanly.
+// shutdownPosition returns the start of the master's shutdown checkpoint, or 0 if the master is not known to have shut
+// down cleanly.
 func shutdownPosition(c *Cluster) wal.LSN {
 	if sw := c.Detector.Records.Switchover; sw != nil && sw.Master == c.Master.UID {
 		if h := c.Master.SwitchoverProgress(sw); h != nil && h.Stopped {

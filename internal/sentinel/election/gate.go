@@ -16,8 +16,8 @@ const (
 	// receiverTimeout is how long an election waits for WAL receivers to end, so that the standbys'
 	// positions are final (protocol.md S9).
 	receiverTimeout = 300 * time.Millisecond
-	// silentStandbyTimeout is how long an election waits for a standby that may have died with a suspected
-	// master. If only its keeper is late, the elected standby still fetches its WAL (protocol.md K17).
+	// silentStandbyTimeout is how long an election waits for a standby that may have died with a suspected master. If the
+	// standby runs and only its keeper is late, the elected standby still fetches that standby's WAL (protocol.md K17).
 	silentStandbyTimeout = 500 * time.Millisecond
 	// lastWALTimeout is how long an election waits for the last WAL of a running master that an
 	// operator has failed.
@@ -27,8 +27,9 @@ const (
 	followerTimeout = 100 * time.Millisecond
 )
 
-// Choose returns the winner of the election, or nil while the election waits, and what to report about that. The
-// proxies must be fenced.
+// Choose returns the winner among the candidates, which must be sorted with the best first. While the election must
+// wait, it returns nil and the events to report. If lossless is true, the winner must first receive all of the master's
+// WAL. The proxies must be fenced.
 func Choose(c *Cluster, candidates []*Member, lossless bool) (winner *Member, waiting []event.Event) {
 	for _, m := range candidates {
 		if c.Timer.Now > c.reportDeadline && !c.positionPending(m) && isImpersonated(c, m) {
@@ -54,12 +55,23 @@ func Choose(c *Cluster, candidates []*Member, lossless bool) (winner *Member, wa
 	return best, waiting
 }
 
-// comparableCandidates returns the candidates that have reported since the fence. It returns nil
-// while waiting may produce a better one.
+// comparableCandidates returns the candidates that have reported since the fence. It returns nil while waiting may
+// produce a better candidate.
+//
+// For example, with asynchronous replication, let a be recorded at position 900 and b at 800:
+//   - Both have reported, and have ended their replay. The result is [a, b] at once.
+//   - Only a has reported. The result is [a] after receiverTimeout, because a was ahead anyway.
+//   - Only b has reported. The result is nil, because a probably has more WAL. It becomes [b] at the report deadline,
+//     or earlier if a seems to have died with the master.
+//   - a is restarting and has no position yet, and b reports 950. The result is [b] after receiverTimeout, because b is
+//     ahead of the last position of a.
+//
+// With synchronous replication every candidate has all acknowledged commits, so the election waits for the missing ones
+// only until receiverTimeout.
 func comparableCandidates(c *Cluster, candidates []*Member) []*Member {
 	var (
 		reported      []*Member
-		pending       wal.LSN // the highest earlier position of those whose current one is unknown
+		pending       wal.LSN // the highest earlier position of the candidates whose current one is unknown
 		allFinal      = true
 		silentAreDead = true
 	)
@@ -83,7 +95,7 @@ func comparableCandidates(c *Cluster, candidates []*Member) []*Member {
 	case c.Timer.Now <= c.receiverDeadline:
 		return nil
 	case c.Synchronous():
-		return reported // each has every acknowledged commit
+		return reported // each candidate has every acknowledged commit
 	}
 
 	best := reported[0]
@@ -94,8 +106,8 @@ func comparableCandidates(c *Cluster, candidates []*Member) []*Member {
 	return nil
 }
 
-// diedWithMaster reports whether a member that has not reported since the fence is no longer awaited. One
-// whose keeper has written a suspicion has outlived the master.
+// diedWithMaster reports whether a member that has not reported since the fence is presumed dead, and no longer
+// awaited. A member whose keeper has written a suspicion has outlived the master, and is still awaited.
 func diedWithMaster(c *Cluster, m *Member) bool {
 	if !c.Detector.Suspected(c.Master.DB) || c.Detector.Suspects(m.KeeperUID) {
 		return false
@@ -103,9 +115,8 @@ func diedWithMaster(c *Cluster, m *Member) bool {
 	return c.Timer.Expired(c.fencedAt.Add(silentStandbyTimeout))
 }
 
-// isImpersonated reports whether a synchronous standby has replayed less than was confirmed in its
-// name. Unless it is still replaying, a clone with its replication slot has confirmed commits that
-// it lacks.
+// isImpersonated reports whether a synchronous standby has replayed less than was confirmed in its name. Unless the
+// standby is still replaying, a clone with the same replication slot has confirmed commits that the standby lacks.
 func isImpersonated(c *Cluster, m *Member) bool {
 	if !c.Synchronous() || c.Master.Report == nil {
 		return false
@@ -113,13 +124,14 @@ func isImpersonated(c *Cluster, m *Member) bool {
 	return !m.Legacy && m.ReportedSinceFence && m.ReplayPosition < c.Master.Report.Replayed[m.UID]
 }
 
-// hasEndedReplay reports whether the member receives no WAL and has replayed what it has.
+// hasEndedReplay reports whether the member has no WAL receiver and has replayed all the WAL that it has received. The
+// member must have a report.
 func hasEndedReplay(m *Member) bool {
 	return !m.Report.ReceiverUp && (m.Legacy || m.ReplayPosition >= m.Report.XLogPos)
 }
 
-// awaitsLastWAL reports whether best still receives commits that a running master acknowledged before the fence. A
-// synchronous standby already has them. If an operator has failed the master, the wait is bounded.
+// awaitsLastWAL reports whether best has yet to receive commits that a running master acknowledged before the fence. A
+// synchronous standby already has those commits. If an operator has failed the master, the wait is bounded.
 func awaitsLastWAL(c *Cluster, best *Member, lossless bool) bool {
 	master := c.Master
 	if lossless && !c.Synchronous() {
@@ -157,9 +169,9 @@ func masterReportedAfterProxies(c *Cluster) bool {
 	return true
 }
 
-// awaitsFollowers reports whether a standby that is needed to confirm the commits of best has not
-// reported since the fence. If best were elected without it, no commit would be acknowledged, and
-// no DB could replace best, until another list of synchronous standbys is in force.
+// awaitsFollowers reports whether a standby that is needed to confirm the commits of best has not reported since the
+// fence. If best were elected without that standby, no commit would be acknowledged, and no DB could replace best,
+// until another list of synchronous standbys is in force.
 func awaitsFollowers(c *Cluster, best *Member) bool {
 	missing, running := 0, 0
 	for _, m := range c.Standbys(Ready) {
@@ -176,16 +188,16 @@ func awaitsFollowers(c *Cluster, best *Member) bool {
 	return needed && missing > 0 && !c.Timer.Expired(c.fencedAt.Add(followerTimeout))
 }
 
-// awaitsLeases reports whether the keeper of best runs 0.17, and has started or joined less than a
-// lease ago. It would promote without waiting (protocol.md L5).
+// awaitsLeases reports whether the keeper of best runs 0.17, and has started or joined less than a lease ago. Such a
+// keeper would promote without waiting for the proxies' leases to end, so the election waits instead (protocol.md L5).
 func awaitsLeases(c *Cluster, best *Member) bool {
 	since := best.Keeper.LegacySince
 	return !since.IsZero() && !c.Timer.Expired(since.Add(cluster.GrantWait))
 }
 
-// AwaitsCatchUp reports whether a candidate may appear soon, although there is none now: an operator
-// has just failed the master, and a standby only seems to lag. Under load, every standby seems to
-// lag until it has reported after the master.
+// AwaitsCatchUp reports whether a candidate may appear soon, although there is none now: an operator has just failed
+// the master, and a standby may only seem to lag. Under load, every standby seems to lag until it has reported after
+// the master.
 func AwaitsCatchUp(c *Cluster) bool {
 	if c.Synchronous() || c.Timer.Expired(catchUpDeadline(c)) {
 		return false
@@ -195,7 +207,7 @@ func AwaitsCatchUp(c *Cluster) bool {
 	})
 }
 
-// catchUpDeadline is zero unless an operator has failed the master.
+// catchUpDeadline returns until when AwaitsCatchUp waits. It is zero unless an operator has failed the master.
 func catchUpDeadline(c *Cluster) mono.Time {
 	return c.Master.Keeper.ForceFailed.Deadline(2 * c.Settings.SleepInterval.Duration)
 }

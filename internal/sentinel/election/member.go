@@ -13,15 +13,15 @@ import (
 type State int
 
 const (
-	// Ready means that it is healthy and has applied its generation.
+	// Ready means that the DB is healthy and has applied its generation.
 	Ready State = iota
-	// Converging means that it has not applied its generation yet, and still has time to.
+	// Converging means that the DB has not applied its generation yet, and still has time to.
 	Converging
-	// Failed means that it is unhealthy, or has not applied its generation in time.
+	// Failed means that the DB is unhealthy, or has not applied its generation in time.
 	Failed
-	// Initializing means that it has not applied its first generation, so its data is unknown.
+	// Initializing means that the DB has not applied its first generation, so its data is unknown.
 	Initializing
-	// Invalid means that its data can't follow the master.
+	// Invalid means that the DB's data can't follow the master.
 	Invalid
 )
 
@@ -34,19 +34,19 @@ type Member struct {
 	Report   *cluster.PostgresState
 	Keeper   detector.KeeperObservation
 	Observed detector.DBObservation
-	// Liveness says whether its keeper is alive.
+	// Liveness says whether the keeper is alive.
 	Liveness detector.Liveness
 
 	State State
 	// IsStandby is false for the master and for former masters.
 	IsStandby bool
 
-	// Timeline and Position are where its WAL ended in its last healthy report.
+	// Timeline and Position are where the DB's WAL ended in its last healthy report.
 	Timeline uint64
 	Position wal.LSN
 	// ReplayPosition is from Report. It is 0 for 0.17, and until the WAL from before a start is replayed.
 	ReplayPosition wal.LSN
-	// LostFrom is the position before a loss of WAL, until it is known to be in sync again; otherwise 0.
+	// LostFrom is the DB's position before a loss of WAL, until the DB is known to be in sync again; otherwise 0.
 	LostFrom wal.LSN
 
 	Healthy             bool
@@ -56,41 +56,42 @@ type Member struct {
 	DisksHealthy        bool
 	CanBeMaster         bool
 	CanBeSynchronous    bool
-	// WithholdsGrants is true if no proxy gets a grant from its keeper, so that clients may be unable to reach it.
+	// WithholdsGrants is true if no proxy gets a grant from the keeper, so clients may be unable to reach the DB.
 	WithholdsGrants bool
-	// CollationsMatch is false if it is known to have another version of a collation library than the master.
+	// CollationsMatch is false if the DB is known to have another version of a collation library than the master.
 	CollationsMatch bool
-	// Legacy is true if its keeper runs 0.17, which reports less and doesn't guard its promotion.
+	// Legacy is true if the keeper runs 0.17, which reports less and doesn't guard its promotion.
 	Legacy bool
-	// Leaving is true if its keeper is stopping or has stopped, or an operator wants the DB replaced.
+	// Leaving is true if the keeper is stopping or has stopped, or an operator wants the DB replaced.
 	Leaving bool
-	// Streaming is true if its WAL receiver is connected. That is assumed for 0.17.
+	// Streaming is true if the DB's WAL receiver is connected. A keeper of 0.17 doesn't report that, so its DB always
+	// counts as streaming.
 	Streaming bool
-	// ReportedSinceFence is true if its keeper has reported this DB since the route last changed. Its
-	// disk may have been swapped since an earlier report.
+	// ReportedSinceFence is true if the keeper has reported this DB since the route last changed. An earlier report
+	// proves nothing, because the disk may have been replaced since.
 	ReportedSinceFence bool
 
-	// Forked is true if it may have created another timeline with the number of the master's
-	// (protocol.md K7).
+	// Forked is true if the DB may have created another timeline with the same number as the master's (protocol.md K7).
 	Forked bool
-	// NeedsResync is true if its keeper reports that its data can't follow the master.
+	// NeedsResync is true if the keeper reports that the DB's data can't follow the master.
 	NeedsResync bool
-	// Diverged is true if it has WAL that is not in the master's history.
+	// Diverged is true if the DB has WAL that is not in the master's history.
 	Diverged bool
 
-	// InSync is true if the master waits for it, and it was seen in sync since (protocol.md S8).
+	// InSync is true if the master's commits wait for the DB, and the DB was seen in sync since it was listed
+	// (protocol.md S8).
 	InSync bool
-	// Unverified is true if another WAL client may have confirmed commits in its name.
+	// Unverified is true if another WAL client may have confirmed commits in the DB's name.
 	Unverified bool
-	// Flush is how it confirms the master's WAL, according to the master's report.
+	// Flush says whether the DB's confirmations of the master's WAL advance, according to the master's report.
 	Flush cluster.Stage
-	// CanConfirmCommits is true if commits could wait for it without blocking. A listed standby that has
-	// stalled counts, because it may only be slow; package syncrep compares it with the others.
+	// CanConfirmCommits is true if commits could wait for the DB without blocking. A listed standby that has stalled
+	// counts, because it may only be slow; package syncrep compares such a standby with the others.
 	CanConfirmCommits bool
 
-	// Disqualifiers has the reasons why it can't be elected, the most fundamental first.
+	// Disqualifiers has the reasons why the DB can't be elected, the most fundamental first.
 	Disqualifiers Reasons
-	// TargetDisqualifiers has the additional reasons why it can't be the target of a switchover.
+	// TargetDisqualifiers has the additional reasons why the DB can't be the target of a switchover.
 	TargetDisqualifiers Reasons
 }
 
@@ -191,7 +192,7 @@ func (m *Member) divergesFrom(master *cluster.DB) bool {
 	}
 	left, hasLeft := branch.Left(master.Status.TimelineID)
 	if master.Spec.Role == cluster.RoleStandby && hasLeft && left >= master.Status.XLogPos {
-		return false // it has reported the external primary's new timeline before the master, from which it has that
+		return false // the standby has only reported the external primary's new timeline earlier than the master
 	}
 	return wal.Diverged(branchOf(master), branch)
 }
@@ -204,7 +205,8 @@ func branchOf(db *cluster.DB) wal.Branch {
 // doesn't allow for failInterval.
 func (m *Member) ReportedHealthy() bool { return m.Report != nil && m.Report.Healthy }
 
-// HasFinalPosition reports whether, according to its last report, it has no upstream and has read all of its WAL.
+// HasFinalPosition reports whether, according to its last report, the member will get no more WAL: it has no upstream,
+// and has read the WAL that it had at its start. Its replay may still lag behind that position.
 func (m *Member) HasFinalPosition() bool {
 	return m.ReportedHealthy() && !m.Streaming && m.ReplayPosition != 0
 }
@@ -215,15 +217,15 @@ func (m *Member) Running() bool {
 	return m.Report != nil && (m.Report.Healthy || m.Report.Login.ShowsServing())
 }
 
-// Priority returns how much operators prefer its keeper as the master.
+// Priority returns how much operators prefer the member's keeper as the master.
 func (m *Member) Priority() int { return m.Keeper.Info.EffectivePriority() }
 
-// SupportsSwitchover reports whether its keeper is known to run and to support switchovers.
+// SupportsSwitchover reports whether the member's keeper is known to run and to support switchovers.
 func (m *Member) SupportsSwitchover() bool {
 	return m.Keeper.HeartbeatSeen && !m.Keeper.Info.Stopping && !m.Keeper.Info.Protocol.IsLegacy()
 }
 
-// SwitchoverProgress returns what its keeper has done for this attempt of the switchover, or nil.
+// SwitchoverProgress returns what the member's keeper has done for this attempt of the switchover, or nil.
 func (m *Member) SwitchoverProgress(sw *cluster.Switchover) *cluster.SwitchoverProgress {
 	if h := m.Keeper.Info.SwitchoverProgress; h != nil && h.Attempt == sw.Attempt {
 		return h

@@ -7,24 +7,20 @@ import (
 	"stolon/internal/sentinel/detector"
 )
 
-// Preferences only decide between equal standbys.
-//   - A standby that proxies reach is preferred to one with the same WAL whose keeper gives none of them a grant.
-//   - A standby whose collation libraries have the master's versions is preferred to one with the same WAL whose
-//     libraries don't.
-//   - --priority decides between standbys that have the same WAL, disks that have been healthy for an hour, and at most
-//     16 MiB to replay, or if none fulfils the last two conditions.
-//   - --zone decides which standby is listed as synchronous. The list changes by S8, and only to a standby that is
-//     close behind. Of the candidates with the same priority, one in the master's zone is preferred, because the
-//     clients are probably there too.
-//
-// None of these makes a standby electable that S9 excludes, or preferred to one with more WAL. Why: a preference would
-// lose commits. A switchover waits for its target's replay (protocol.md W4), so it may choose the preferred one of
-// all that can take over.
-
 // SortByProgress sorts members by their WAL position, the most advanced first. Preferences only break ties.
 func SortByProgress(members []*Member) { sortByProgress(members, "") }
 
 // sortByProgress is SortByProgress with a preference for a zone, or "" for none.
+//
+// The position comes first, because a preference must never cost commits (protocol.md S9). Among members with the same
+// WAL, the preferred one has these properties, in the order of their weight:
+//   - Its keeper doesn't run 0.17.
+//   - Proxies get grants from its keeper, so clients can probably reach it.
+//   - Its collation libraries have the master's versions.
+//   - Its disks have been healthy for an hour.
+//   - It has at most 16 MiB to replay.
+//   - Its keeper has the higher --priority.
+//   - It is in the zone, which is the master's, because the clients are probably there too.
 func sortByProgress(members []*Member, zone string) {
 	slices.SortFunc(members, func(a, b *Member) int {
 		return cmp.Or(
@@ -42,9 +38,9 @@ func sortByProgress(members []*Member, zone string) {
 	})
 }
 
-// SortByPreference sorts members that can all take over without loss: those that proxies reach first, then
-// those with the master's collations, then those with healthy disks, then by priority, then those in the zone. It is
-// stable.
+// SortByPreference sorts the possible targets of a switchover. It ignores their positions, because a switchover waits
+// for its target's replay (protocol.md W4). Members that proxies reach come first, then those with the master's
+// collations, those with healthy disks, those with a higher priority, and those in the zone. The sort is stable.
 func SortByPreference(members []*Member, zone string) {
 	slices.SortStableFunc(members, func(a, b *Member) int {
 		return cmp.Or(
@@ -59,8 +55,8 @@ func SortByPreference(members []*Member, zone string) {
 
 func (m *Member) isIn(zone string) bool { return zone != "" && m.Keeper.Info.Zone == zone }
 
-// promotesQuickly reports whether the member has so little WAL to replay that clients won't notice
-// the delay. Keepers of 0.17 don't report this, but they are only compared with each other.
+// promotesQuickly reports whether the member has so little WAL to replay that clients won't notice the delay. Keepers
+// of 0.17 report no replay position, but their members are only compared with each other.
 func (m *Member) promotesQuickly() bool {
 	return m.Position <= m.ReplayPosition+detector.MaxCatchUpLag
 }

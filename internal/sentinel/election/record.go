@@ -7,16 +7,15 @@ import (
 	"stolon/internal/sentinel/detector"
 )
 
-// A master may fail before a sentinel has seen its new timeline, or its standbys in sync. The record
-// of its election then shows which DBs have every acknowledged commit (protocol.md S11).
-
-// wasListedAtElection reports whether the member was among the master's first synchronous standbys.
+// wasListedAtElection reports whether the member was among the master's first synchronous standbys. A master may fail
+// before a sentinel has seen its new timeline, or its standbys in sync. The record of its election then shows which DBs
+// have every acknowledged commit (protocol.md S11).
 func (c *Cluster) wasListedAtElection(m *Member) bool {
 	return c.Record != nil && slices.Contains(c.Record.SynchronousStandbys, m.UID)
 }
 
-// followedUnseenPromotion reports whether the member has WAL of the master's new timeline, although
-// the master was never seen on it.
+// followedUnseenPromotion reports whether the member has WAL of the master's new timeline, although no sentinel has
+// seen the master on that timeline.
 func (c *Cluster) followedUnseenPromotion(m *Member) bool {
 	if c.Record == nil || !m.ReportedSinceFence || c.Master.Timeline > c.Record.Timeline {
 		return false
@@ -30,23 +29,23 @@ func (c *Cluster) followedUnseenPromotion(m *Member) bool {
 	return last.TimelineID == c.Record.Timeline && m.Report.XLogPos > last.SwitchPoint
 }
 
-// followedBeforeSeenInSync reports whether the member is one of the master's first synchronous
-// standbys, and has followed it onto its timeline.
+// followedBeforeSeenInSync reports whether the member is one of the master's first synchronous standbys, and has
+// followed the master onto its timeline.
 func (c *Cluster) followedBeforeSeenInSync(m *Member) bool {
 	return c.wasListedAtElection(m) && m.ReportedSinceFence && m.Timeline > c.Record.Timeline
 }
 
-// awaitsFirstStandbys reports whether one of the master's first synchronous standbys has yet to report since the
-// fence. It is no candidate until then, and routing back to the master would void that report too.
+// awaitsFirstStandbys reports whether one of the master's first synchronous standbys has yet to report since the fence.
+// That standby is no candidate without such a report. The fence must stay, because routing clients back to the master
+// would make the standby's next report outdated too.
 func (c *Cluster) awaitsFirstStandbys() bool {
 	return c.Fenced() && slices.ContainsFunc(c.Members, func(m *Member) bool {
 		return c.wasListedAtElection(m) && !m.ReportedSinceFence && m.Liveness.Reports()
 	})
 }
 
-// isRestorablePreviousMaster reports whether the member is the previous master, and its successor
-// can't have acknowledged anything. WAL beyond the start of the successor's timeline is not
-// divergent then.
+// isRestorablePreviousMaster reports whether the member is the previous master, and its successor can't have
+// acknowledged anything. The member's WAL beyond the start of the successor's timeline then doesn't count as divergent.
 func (c *Cluster) isRestorablePreviousMaster(m *Member) bool {
 	if !c.masterNeverRouted() || m.UID != c.Record.Previous {
 		return false
@@ -87,9 +86,9 @@ func (c *Cluster) hasAllCommitsSincePromotion(m *Member) bool {
 	return len(r.SynchronousStandbys) == 0 || c.wasListedAtElection(m)
 }
 
-// isOnPreviousTimeline reports whether the member is a standby on the timeline that the master
-// left. One on an even earlier timeline is no candidate: its new timeline would have a lower number
-// than the master's, which is how a restored store is recognized.
+// isOnPreviousTimeline reports whether the member is a standby on the timeline that the master left. A standby on an
+// even earlier timeline is no candidate. Its promotion would create a timeline with a lower number than the master's,
+// and the sentinel would take that for a restored store.
 func (c *Cluster) isOnPreviousTimeline(m *Member) bool {
 	return m.IsStandby && m.Timeline+1 == c.Master.Timeline && c.masterSeenPromoted()
 }
@@ -103,9 +102,9 @@ func (c *Cluster) masterSeenPromoted() bool {
 	return last != nil && last.Primary
 }
 
-// MayHaveForked reports whether the master may have created a timeline whose number its successor
-// will use too (protocol.md K7). That is possible if it was told to promote, and is replaced
-// before clients were routed to it, or by a DB that has not reached its timeline.
+// MayHaveForked reports whether the master may have created a timeline whose number its successor will use too
+// (protocol.md K7). That is possible if the master was asked to promote, and is replaced either before clients were
+// routed to it, or by a DB that has not reached its timeline.
 func (c *Cluster) MayHaveForked(successor *Member) bool {
 	if c.Record == nil || c.Master.DB.Spec.Role != cluster.RoleMaster {
 		return false

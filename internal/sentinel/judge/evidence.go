@@ -13,7 +13,7 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// finding is what a process has observed of the master. Its value completes the sentence "it reported that".
+// finding is what a process has observed of the master. Its value completes the sentence "The observer reported that".
 type finding string
 
 const (
@@ -37,7 +37,8 @@ const (
 type observation struct {
 	observer string
 	finding  finding
-	// since is when the finding was first reported, or zero if that is not tracked. at is when it was last observed.
+	// since is when the finding was first reported, or zero if that time is not tracked. at is when the finding was last
+	// observed.
 	since, at mono.Time
 	// current is false if the observer's next heartbeat is overdue.
 	current bool
@@ -49,10 +50,12 @@ type evidence struct {
 	keeper   observation
 	standbys map[string]observation // by DB UID
 	proxies  []observation
-	// servedWithoutStore is true if a proxy that doesn't report has told a keeper that it serves clients.
+	// servedWithoutStore is true if a proxy that doesn't report to the store has stated, in a request for a grant, that
+	// it serves clients.
 	servedWithoutStore bool
 }
 
+// gatherEvidence returns the observations of the master's keeper, the standbys' keepers and the proxies.
 func gatherEvidence(c *election.Cluster) evidence {
 	e := evidence{keeper: keeperRow(c), standbys: map[string]observation{}}
 	proxies := map[string]observation{}
@@ -74,8 +77,9 @@ func gatherEvidence(c *election.Cluster) evidence {
 		}
 	}
 
-	// What a proxy has told a keeper counts only if its own reports are overdue. Any reader of the store can forge it, so
-	// it doesn't count against standbys whose connections are refused.
+	// A proxy also states in its requests for grants that it serves clients. That claim counts only if the proxy's own
+	// heartbeats are overdue. Any reader of the store can forge the claim, so it is ignored while the master's address
+	// refuses the standbys' connections.
 	credible := !refusesStandbys(c, e)
 	for _, m := range c.Members {
 		for _, uid := range m.Keeper.Info.ServingProxies {
@@ -93,6 +97,7 @@ func gatherEvidence(c *election.Cluster) evidence {
 	return e
 }
 
+// keeperRow returns what the master's keeper has last reported.
 func keeperRow(c *election.Cluster) observation {
 	m := c.Master
 	row := observation{observer: "its keeper", finding: running, since: m.Observed.Failing.Since, at: m.Keeper.HeartbeatAt}
@@ -109,6 +114,7 @@ func keeperRow(c *election.Cluster) observation {
 	return row
 }
 
+// standbyRow returns what the keeper of m has last reported about its connection to the master.
 func standbyRow(c *election.Cluster, m *election.Member) observation {
 	row := observation{observer: "standby " + m.KeeperUID, finding: streaming, at: m.Keeper.HeartbeatAt}
 	row.current = m.Liveness.Reports()
@@ -129,7 +135,7 @@ func (e evidence) hasLostMaster(uid string) bool {
 	return e.standbys[uid].finding == unreachable || e.standbys[uid].finding == refused
 }
 
-// refusesStandbys reports whether no PostgreSQL listens at the master's address, as far as the standbys can tell.
+// refusesStandbys reports whether no PostgreSQL listens at the master's address, according to the standbys' keepers.
 func refusesStandbys(c *election.Cluster, e evidence) bool {
 	if c.Detector.Suspected(c.Master.DB) && c.Detector.State.Suspicion.Cause != cluster.CauseSilent {
 		return true
@@ -173,7 +179,7 @@ func (j *Judge) FailureEvidence() *event.Evidence {
 		servedUntil, blocked = j.servedUntil(j.evidence.keeper)
 		result.LastHealthy = j.Timer.WallAt(servedUntil)
 		addRow(j.evidence.keeper)
-	} else { // it may have died long before this sentinel started
+	} else { // the keeper may have died long before this sentinel started
 		times := []time.Time{master.Keeper.Info.Published, j.Data.Keepers[master.KeeperUID].Status.LastHealthyTime}
 		result.LastHealthy = slices.MaxFunc(times, time.Time.Compare)
 		add("its keeper had not reported for at least %s", age(j.evidence.keeper.at))
@@ -205,8 +211,8 @@ func (j *Judge) FailureEvidence() *event.Evidence {
 	return result.Bounded()
 }
 
-// servedUntil returns until when clients are known to have been able to commit. blocked reports that commits have been
-// waiting since.
+// servedUntil returns until when clients are known to have been able to commit. blocked is true if commits have been
+// waiting since that time.
 func (j *Judge) servedUntil(keeper observation) (until mono.Time, blocked bool) {
 	if report := j.Master.Report; report != nil {
 		if commit := report.Stages.Get(cluster.StageCommit); commit.State == cluster.Stalled {

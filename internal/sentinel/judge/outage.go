@@ -7,10 +7,9 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// The functions in this file describe the present outage for operators (protocol.md F4). No decision depends on them.
-
-// Outage returns why no client is served. reported is what the heartbeats state by themselves, which the evidence that
-// this sentinel has collected over time may correct.
+// Outage returns why no client is served (protocol.md F4). reported is the outage that the heartbeats state by
+// themselves. Outage corrects it with the evidence that this sentinel has collected over time. The result is only shown
+// to operators.
 func (j *Judge) Outage(reported cluster.Outage) cluster.Outage {
 	master := j.Master
 	byProxies := []cluster.Outage{cluster.OutageNoProxy, cluster.OutageNotEnabled, cluster.OutageUnreachable}
@@ -29,7 +28,8 @@ func (j *Judge) Outage(reported cluster.Outage) cluster.Outage {
 	return master.Report.OutageOfCommits(master.DB)
 }
 
-// outageWithoutKeeper returns the outage of a master whose keeper doesn't report, and that a proxy may reach.
+// outageWithoutKeeper returns the outage of a master whose keeper doesn't report, although a proxy may reach the
+// master.
 func (j *Judge) outageWithoutKeeper() cluster.Outage {
 	isRejected := func(p observation) bool { return p.finding == rejected }
 	switch {
@@ -44,7 +44,7 @@ func (j *Judge) outageWithoutKeeper() cluster.Outage {
 }
 
 // awaitsLostStandby reports whether commits wait for a standby, as far as that is known without the master's keeper. A
-// standby whose keeper is silent too has as long as one that restarts.
+// standby whose keeper is silent too counts as lost only after the time that a restart may take.
 func (j *Judge) awaitsLostStandby() bool {
 	spec := j.Master.DB.Spec
 	listed := j.Select(func(m *election.Member) bool { return slices.Contains(spec.SynchronousStandbys, m.UID) })
@@ -95,8 +95,8 @@ func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
 	return o != cluster.OutageFenced && o != cluster.OutageNotReady
 }
 
-// expectsSyncStandbys reports whether enough keepers run for minSynchronousStandbys. During a pause they start no
-// standby, and get no new one.
+// expectsSyncStandbys reports whether enough keepers run for minSynchronousStandbys. During a pause only running
+// standbys count, because keepers start no instance and get no new DB.
 func (j *Judge) expectsSyncStandbys() bool {
 	required := int(j.Settings.MinSynchronousStandbys)
 	if j.Detector.State.Paused {

@@ -9,17 +9,16 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// The functions in this file judge whether the master serves clients (protocol.md F1, F2).
-
-// servesClients reports whether there is evidence that clients can commit, other than a report of the master's keeper.
-// It is meant for a routed master whose keeper doesn't report.
+// servesClients reports whether there is evidence that clients can commit, other than a report of the master's keeper
+// (protocol.md F2). It is meant for a routed master whose keeper doesn't report.
 func (j *Judge) servesClients() bool {
 	master := j.Master
 	if !master.Converged && j.Record != nil && master.Timeline <= j.Record.Timeline {
-		return false // without the store, its keeper doesn't complete the promotion
+		return false // without the store, the master's keeper doesn't complete the promotion
 	}
 
-	// Commits only may wait for a standby that seems unable to confirm them, so a successor must certainly commit.
+	// It is not certain that commits wait for a standby that seems unable to confirm them. So that doubt counts against
+	// the master only if a successor could certainly commit.
 	commits := func(m *election.Member) bool { return j.outageWith(m, byFailover) < noCommits }
 	if j.commitsMayWait() && slices.ContainsFunc(j.Candidates(), commits) {
 		return false
@@ -49,7 +48,7 @@ func cannotConfirm(m *election.Member) bool {
 }
 
 // writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
-// is known not to reach it, the WAL is that of direct clients or background processes.
+// is known not to reach the master, the WAL is that of direct clients or background processes.
 func (j *Judge) writesForProxies() bool {
 	failing := j.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool {
 		return p.FailsToReach(j.Master.UID, j.Settings.FailInterval.Duration)
@@ -58,8 +57,9 @@ func (j *Judge) writesForProxies() bool {
 	return j.WritesWAL() && !allFail
 }
 
-// ServesBetterWithout reports whether clients could commit if the master continued without m, even if that is its last
-// standby. It requires that a proxy reaches the master, because m could no longer replace it (protocol.md F3).
+// ServesBetterWithout reports whether clients could commit if the master continued without m, even if m is its last
+// standby. A proxy must have reached the master since m fell silent, because m can no longer replace the master once it
+// has left the list (protocol.md F3).
 func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	reportedAt := c.Master.Keeper.HeartbeatAt
 	silentSince := reportedAt.Add(-m.Flush.Idle)
@@ -85,8 +85,8 @@ func (j *Judge) serviceDeadlines() []mono.Time {
 	return deadlines
 }
 
-// admissionExpiry returns until when the last probe that the master has admitted is evidence of service. It is zero if
-// there was none.
+// admissionExpiry returns until when the last probe that the master has admitted is evidence of service. The result is
+// zero if the master has admitted no probe.
 func (j *Judge) admissionExpiry() mono.Time {
 	admittedAt := j.Detector.State.Service.AdmittedAt
 	if admittedAt.IsZero() {

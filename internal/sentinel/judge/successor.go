@@ -20,13 +20,13 @@ const (
 	crashRecovery
 	// catchUp lasts until a standby that is far behind has received and replayed its backlog.
 	catchUp
-	// uncertain may last until the master changes again: it keeps crashing, or no proxy is known to reach it.
+	// uncertain may last until the master changes again: the master keeps crashing, or no proxy is known to reach it.
 	uncertain
 	// noCommits lasts until a process returns or an operator repairs something. Clients may be able to read.
 	noCommits
 	// noService is like noCommits, but no client can connect.
 	noService
-	// unconditional is that of a master for which no alternative to an election exists.
+	// unconditional is the outage of a master that must be replaced by any candidate, without a comparison.
 	unconditional
 )
 
@@ -49,7 +49,7 @@ func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
 	switch {
 	case !m.Liveness.Reports() || !m.Running() || j.proxiesReachNoStandby():
 		return noService
-	case by == bySwitchover && j.evidence.hasLostMaster(m.UID): // it would not get the last WAL
+	case by == bySwitchover && j.evidence.hasLostMaster(m.UID): // the target would not get the last WAL
 		return noService
 	case m.Keeper.DiskUnwritable.Active || len(standbys) < required:
 		return noCommits
@@ -61,7 +61,8 @@ func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
 	return promotion
 }
 
-// CouldServe reports whether m would serve clients sooner than the master for which the verdict has a Move.
+// CouldServe reports whether m, as the target of a switchover, would serve clients sooner than a master whose verdict
+// has a Move.
 func (j *Judge) CouldServe(m *election.Member) bool {
 	return j.outageWith(m, bySwitchover) < uncertain
 }
@@ -84,7 +85,7 @@ func (j *Judge) contenders(by method) []*election.Member {
 }
 
 // receivesWAL reports whether m can be expected to get the rest of the master's WAL. A master that keeps crashing has
-// no lasting connections, but each of its recoveries writes WAL.
+// no lasting connections. But each of its recoveries writes WAL, so a standby that reaches it has recently advanced.
 func (j *Judge) receivesWAL(m *election.Member) bool {
 	if j.crashedDespiteSwitchover() {
 		return j.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= j.Settings.FailInterval.Duration
@@ -100,11 +101,11 @@ func (j *Judge) possibleSyncStandbys() []*election.Member {
 	})
 }
 
-// isFarBehind reports whether m must receive or replay much WAL until it has replayed all that successor has. Before
-// that it can neither be promoted, nor confirm a commit on the next timeline (protocol.md K5).
+// isFarBehind reports whether m must receive or replay much WAL until it has replayed all that successor has. Until
+// then m can neither be promoted, nor confirm a commit on the next timeline (protocol.md K5).
 func isFarBehind(m, successor *election.Member) bool {
 	replayed := m.ReplayPosition
-	if m.Legacy { // it reports no other position
+	if m.Legacy { // a keeper of 0.17 reports no replay position
 		replayed = m.Position
 	}
 	return replayed+detector.MaxCatchUpLag < successor.Position

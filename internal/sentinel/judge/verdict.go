@@ -10,7 +10,8 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// crashRecoveryTimeout is how long a crash recovery is awaited if a failover loses nothing. That takes about as long.
+// crashRecoveryTimeout is how long a crash recovery is awaited if a failover would lose nothing. The failover itself
+// takes about as long.
 const crashRecoveryTimeout = 500 * time.Millisecond
 
 // Cause is a reason to replace the master. Its value is its description.
@@ -51,7 +52,7 @@ const (
 // Verdict says whether the master is replaced (protocol.md F2). At most one of Failure, Move and Tolerated is set, and
 // the zero value keeps the master. Its texts contain no times, so that they are the same in each pass.
 type Verdict struct {
-	// Failure is why a failover must replace the master. Delay, unless "", is why it doesn't start yet.
+	// Failure is why a failover must replace the master. Delay, unless "", is why the failover doesn't start yet.
 	Failure Cause
 	Delay   Delay
 	// Candidates are the members that the failover may elect, the best first.
@@ -76,8 +77,8 @@ type method int
 const (
 	// byFailover elects the best candidate.
 	byFailover method = iota
-	// byLosslessFailover is for a master that could continue. Its successor must be no worse: it gets all of the WAL
-	// and, if a disk of the master can't be written, has no degraded disk.
+	// byLosslessFailover is for a master that could continue. The successor must be no worse than that master: the
+	// successor gets all of the WAL and, if a disk of the master can't be written, has no degraded disk.
 	byLosslessFailover
 	// bySwitchover is for a master that can be shut down, and then follows its successor.
 	bySwitchover
@@ -86,28 +87,31 @@ const (
 // trigger is one rule for replacing the master. It applies when its symptom has lasted for its delay.
 type trigger struct {
 	cause Cause
-	// off is true if the cluster spec turns the trigger off.
+	// off is true if the cluster spec turns the trigger off. No other code needs to know the setting.
 	off     bool
 	symptom detector.Condition
 	delay   time.Duration
-	// outage is what clients must expect if the master stays. A successor must do better, unless it is unconditional.
+	// outage is what clients must expect if the master stays. A successor must do better, unless the outage is
+	// unconditional.
 	outage   expectedOutage
 	method   method
 	cooldown cluster.CooldownCause
 }
 
 // triggerTable returns the rules for replacing the master, in the order of their precedence (protocol.md F2).
+//
+// Without fastFailover no master is suspected, so the two triggers for suspicions have no symptom.
 func (j *Judge) triggerTable() []trigger {
 	master, failInterval := j.Master, j.Settings.FailInterval.Duration
 	fast := j.Settings.FastFailover && j.Synchronous()
 
 	// Reports that a master can't be reached may be from before its restart, so they count from healthySince.
 	up := master.ReportedHealthy() && master.Keeper.Info.Downtime == ""
-	healthySince := master.Observed.Failing.Since // if it is up, this is when its last failure ended
+	healthySince := master.Observed.Failing.Since // while the master is up, this is when its last failure ended
 	noProxyReaches := up && j.evidence.noProxyReaches().Active
 	unreachableSince := max(healthySince, j.evidence.noProxyReaches().Since)
 	idle := !j.writesForProxies()
-	preparing := j.Detector.Records.Switchover != nil // its checkpoint writes WAL
+	preparing := j.Detector.Records.Switchover != nil // the checkpoint of a switchover writes WAL
 	rolledBack := j.Data.Cluster.Status.InCooldown(cluster.CooldownRollback, j.Timer.Wall)
 
 	return []trigger{
@@ -132,6 +136,8 @@ func (j *Judge) triggerTable() []trigger {
 			outage:  unconditional,
 		},
 		{
+			// A primary that serves clients but can't apply a change is only reported, because replacing it would cause
+			// an outage.
 			cause:   NotPromoted,
 			symptom: when(master.ConvergenceTimedOut && (!j.Routed() || master.DB.Status.CurrentGeneration == 0)),
 			outage:  unconditional,
@@ -252,12 +258,13 @@ func (j *Judge) delay() Delay {
 	cause := j.Detector.Diagnose(master.DB)
 
 	switch {
-	case master.Healthy: // it has no diagnosis
-	case !j.Routed() || j.suspicionStands() || j.MasterLostCommits(): // it serves no clients
+	case master.Healthy: // Diagnose applies only to an unhealthy master
+	case !j.Routed() || j.suspicionStands() || j.MasterLostCommits(): // no client is served
 	case cause == detector.KeeperSilent && j.servesClients():
 		return ServesWithoutKeeper
 	case cause == detector.KeeperSilent:
-		// Another leader that has timed the silence may have had evidence of service.
+		// If the keeper failed under another leader, that leader may have kept the master on evidence of service that this
+		// sentinel lacks. So this sentinel first times the silence itself.
 		if master.Liveness == detector.FailedEarlier || !slices.ContainsFunc(j.Candidates(), j.outlivedMaster) {
 			return j.lackOfCandidate()
 		}
@@ -298,8 +305,9 @@ func (j *Judge) suspicion() Cause {
 	return Cause(detector.DescribeSuspicion(j.Detector.State.Suspicion.Cause))
 }
 
-// suspicionStands reports whether the master is suspected, and no proxy without the store claims to be served. Such a
-// proxy can't refute the suspicion. That matters where a needless failover loses commits.
+// suspicionStands reports whether the master is suspected, and the suspicion counts. A proxy that has lost the store
+// can't refute a suspicion, so its claim to be served overrides the suspicion. That applies only to asynchronous
+// replication, where a needless failover loses commits.
 func (j *Judge) suspicionStands() bool {
 	return j.Detector.Suspected(j.Master.DB) && (j.Synchronous() || !j.evidence.servedWithoutStore)
 }
@@ -313,7 +321,7 @@ func (j *Judge) crashedDespiteSwitchover() bool {
 	return crashes.Value > cluster.RepeatedCrashes && !wasInCooldown && isRecent
 }
 
-// crashExpiry returns until when the master's last crash counts as recent, once it has recovered.
+// crashExpiry returns until when the master's last crash counts as recent, once the master has recovered.
 func (j *Judge) crashExpiry() mono.Time {
 	observed := j.Master.Observed
 	return max(observed.Crashes.Since, observed.Recovering.Since).Add(j.Settings.FailInterval.Duration)
@@ -325,7 +333,8 @@ func (j *Judge) diskIsOnlySlow() bool {
 	return slices.ContainsFunc(j.Master.Keeper.Info.DegradedDisks, hangs) && j.WritesWAL()
 }
 
-// lacksStandbys reports whether commits wait for a standby that has lost the master, and no change of the list helps.
+// lacksStandbys reports whether commits wait for a standby that has lost the master, and no change of the synchronous
+// standbys would help.
 func (j *Judge) lacksStandbys() bool {
 	hasLostMaster := func(m *election.Member) bool { return j.evidence.hasLostMaster(m.UID) }
 	remaining := len(slices.DeleteFunc(j.possibleSyncStandbys(), hasLostMaster))
@@ -339,16 +348,16 @@ func (j *Judge) allCandidatesLostMaster() bool {
 	return !slices.ContainsFunc(j.Candidates(), func(m *election.Member) bool { return !j.evidence.hasLostMaster(m.UID) })
 }
 
-// outlivedMaster reports whether the keeper of m has kept reporting while that of the master has not. Otherwise the
-// cause of the silence may be common to both, and end for the master's keeper in a moment.
+// outlivedMaster reports whether the keeper of m has kept reporting while the master's keeper has not. Otherwise the
+// silence may have a cause that is common to both keepers, and the master's keeper may report again in a moment.
 func (j *Judge) outlivedMaster(m *election.Member) bool {
 	silentSince := j.Master.Keeper.HeartbeatAt
 	reportedSince := m.Keeper.HeartbeatAt.Sub(silentSince) > j.Detector.State.Store.MaxHeartbeatGap(j.Settings)
 	return m.Liveness.Reports() && reportedSince && j.Timer.Expired(j.commonSilenceDeadline(m))
 }
 
-// commonSilenceDeadline returns when the keeper of m will have reported for failInterval since a silence of its own. It
-// is zero if there was none.
+// commonSilenceDeadline returns when the keeper of m will have reported for failInterval since a silence of its own.
+// The result is zero if that keeper was never silent.
 func (j *Judge) commonSilenceDeadline(m *election.Member) mono.Time {
 	if m.Keeper.ResumedAt.IsZero() {
 		return 0

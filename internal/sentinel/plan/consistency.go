@@ -11,9 +11,6 @@ import (
 	"stolon/internal/sentinel/detector"
 )
 
-// The store may have been wiped, swapped or restored from a backup. The checks in this file compare it
-// with the keepers' data, so that the sentinel destroys nothing on the basis of wrong cluster data.
-
 // liveKeepers returns the infos of the keepers that are known to run, sorted by UID.
 func liveKeepers(d *draft) []cluster.KeeperInfo {
 	var infos []cluster.KeeperInfo
@@ -26,8 +23,9 @@ func liveKeepers(d *draft) []cluster.KeeperInfo {
 	return infos
 }
 
-// storeContradicted reports whether a keeper runs a primary that was elected after the cluster data was
-// written. To continue would stop the real master and elect one with older data.
+// storeContradicted reports whether a keeper runs a primary that was elected after the cluster data was written, which
+// means that the store was restored from a backup or swapped. Acting on such cluster data would stop the real master
+// and elect a DB with older data.
 func storeContradicted(d *draft) bool {
 	master := d.data.Master()
 	if d.data.Cluster.Status.Phase != cluster.Normal || master == nil {
@@ -59,8 +57,8 @@ func isNewerPrimary(report *cluster.PostgresState, master *cluster.DB, stored *c
 	return report.TimelineID > master.Status.TimelineID
 }
 
-// freeze discards the draft and only fences the proxies. The master that the store names would accept
-// writes beside the real one.
+// freeze discards the draft and only fences the proxies. The master that the store names would otherwise accept writes
+// beside the real master.
 func freeze(d *draft) Decision {
 	decision := Decision{Waiting: d.out.Waiting, Wake: nextWake(d)}
 	if d.in.Data.IsFenced() {
@@ -77,9 +75,12 @@ func freeze(d *draft) Decision {
 	return decision
 }
 
-// hasForeignData reports whether a keeper holds data that prevents the initialization, because no
-// operator has allowed it to be discarded. A spec that restores or adopts data is meant for another cluster's.
-// With such a spec only data of this cluster counts, because that has been in use; for a restore also that in a pod.
+// hasForeignData reports whether a keeper holds data that prevents the initialization, because no operator has allowed
+// that data to be discarded. The store may have been wiped.
+//
+// With initMode "new", any data counts. A spec that restores or adopts data is meant to replace or use another
+// cluster's data, so then only the data of this cluster counts, which has been in use. For a restore, data in a pod
+// counts too (protocol.md K9).
 func hasForeignData(d *draft, mode cluster.InitMode) bool {
 	clusterUID := d.data.Cluster.UID
 	holders := slices.DeleteFunc(liveKeepers(d), func(info cluster.KeeperInfo) bool {

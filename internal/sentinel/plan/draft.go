@@ -22,7 +22,7 @@ type draft struct {
 	irreplaceable bool
 	out           Decision
 
-	// detector evaluates data. settings and timer are those of the detector.
+	// detector evaluates the draft's data. settings and timer are those of the detector.
 	detector *detector.Detector
 	settings *cluster.Settings
 	timer    detector.Timer
@@ -97,7 +97,7 @@ func restoreSpecFields(d *draft) {
 	if stored != nil && stored.ClusterUID == current.ClusterUID {
 		for name, value := range stored.Fields {
 			if _, ok := current.Fields[name]; !ok {
-				current.Fields[name] = value // it is from a later version, or can't be restored now
+				current.Fields[name] = value // the field is from a later version, or can't be restored now
 			}
 		}
 	}

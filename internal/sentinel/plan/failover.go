@@ -44,10 +44,10 @@ func failOver(d *draft, j *judge.Judge, verdict judge.Verdict) {
 	}
 }
 
-// recordCooldowns records that the master is being changed. cause is "" unless that starts a cooldown.
+// recordCooldowns records that the master is being changed. cause is "" unless the change starts a cooldown.
 //
-// The cooldown for an unreachable master ends with any other change: it may elect a DB that no proxy reaches, while the
-// previous one served (protocol.md F2).
+// Any other change of master ends the cooldown for an unreachable master. That change may elect a DB that no proxy
+// reaches, and the cooldown would then forbid the repair (protocol.md F2).
 func recordCooldowns(d *draft, cause cluster.CooldownCause) {
 	status := &d.data.Cluster.Status
 	delete(status.Cooldowns, cluster.CooldownUnreachable)
@@ -123,10 +123,10 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 	preparePromotion(d, c, record, followers)
 }
 
-// firstFollowers returns the standbys that follow a newly elected master at once. Those that are ahead
-// of it do so only if its keeper fetches their WAL before the promotion (protocol.md K17). Otherwise
-// they wait until it has a timeline to compare with: under a keeper of 0.17 they would confirm commits
-// that they don't have (K5).
+// firstFollowers returns the standbys that follow a newly elected master at once. A standby that is ahead of the master
+// follows only if the master's keeper fetches the missing WAL before the promotion (protocol.md K17). Otherwise that
+// standby waits until the master has a new timeline to compare with, because under a keeper of 0.17 the standby would
+// confirm commits that it doesn't have (K5).
 func firstFollowers(c *election.Cluster) []*election.Member {
 	master := c.Master
 	fetchesWAL := master.DB.Spec.Role == cluster.RoleMaster && !master.Legacy

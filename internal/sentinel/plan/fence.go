@@ -7,10 +7,8 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// The fence is the barrier between two masters: no DB is elected or routed while a proxy may still
-// forward clients to another primary (protocol.md S2, S4).
-
-// fence removes the route, so that the proxies disconnect all clients. They log why.
+// fence removes the route, so that the proxies disconnect all clients and log why. The fence is the barrier between two
+// masters: no DB is elected or routed while a proxy may still forward clients to another primary (protocol.md S2, S4).
 func fence(d *draft, why string) {
 	d.data.Proxy.Spec.MasterDBUID = ""
 	d.data.Proxy.Status.FenceReason = why
@@ -67,16 +65,16 @@ func unfencedProxies(c *election.Cluster) []string {
 
 // isHarmless reports whether the proxy can't reach an old primary, whatever it does.
 func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
-	// It was fenced at the last election, under the same route. Unlike 0.17, it never returns to an older one.
+	// The proxy was fenced at the last election, under the same route. Only a proxy of 0.17 can return to an older route.
 	return electedUnderCurrentRoute(c) && c.Record.AllFenced && !p.IsLegacy()
 }
 
-// mayRouteUnfenced reports whether the master can be routed without waiting for the fence, because a
-// proxy with an older route reaches no other primary. That is so in two cases:
+// mayRouteUnfenced reports whether the master can be routed without waiting for the fence, because a proxy with an
+// older route reaches no other primary. That is so in two cases:
 //
-//   - The master is the one from before the fence, and no other one was elected since.
-//   - Its predecessor had been shut down before its election (protocol.md S6). Another election
-//     must still wait, because it could make the predecessor a primary again.
+//   - The master is the one from before the fence, and no other master was elected since.
+//   - The master's predecessor had been shut down before the election (protocol.md S6). Another election must still
+//     wait for the fence, because it could make the predecessor a primary again.
 func mayRouteUnfenced(d *draft, c *election.Cluster) bool {
 	return wasLastRouted(d) || (electedUnderCurrentRoute(c) && c.Record.PreviousDown)
 }

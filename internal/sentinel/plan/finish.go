@@ -73,8 +73,8 @@ func updateFollowers(cd *cluster.ClusterData) {
 	}
 }
 
-// bumpGenerations increases the generation of every DB whose spec has changed. An elected DB always gets
-// a new one: a former master may have the same spec as before, but must show that it is a primary again.
+// bumpGenerations increases the generation of every DB whose spec has changed. An elected DB always gets a new
+// generation: a former master may have the same spec as before, but must show that it is a primary again.
 func bumpGenerations(d *draft) {
 	for uid, db := range d.data.DBs {
 		stored := d.in.Data.DBs[uid]
@@ -188,7 +188,8 @@ func withoutVolatile(cd *cluster.ClusterData) *cluster.ClusterData {
 		if keeper != nil {
 			k := *keeper
 			k.ChangeTime, k.Status.LastHealthyTime = time.Time{}, time.Time{}
-			// A death is written with the decision that it causes. A shutdown may cause none before the info expires.
+			// A keeper's death is written with the decision that it causes. A graceful shutdown needs a write of its own,
+			// because the keeper's info may expire before any decision is due.
 			if k.Status.Ended != cluster.Stopped {
 				k.Status.Ended, k.Status.DiedAfter = "", ""
 			}

@@ -133,11 +133,11 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 	status.CurrentGeneration = report.Generation
 }
 
-// isBehindItsElection reports whether the DB is an elected standby that reports less WAL than is recorded. The record
-// stays, because its keeper must not promote it before that position (protocol.md K22).
+// isBehindItsElection reports whether the DB is an elected standby that reports less WAL than is recorded. The recorded
+// position must stay, because the keeper must not promote the DB before that position (protocol.md K22).
 func isBehindItsElection(d *draft, db *cluster.DB, report *cluster.PostgresState) bool {
 	isElected := db.UID == d.data.Cluster.Status.Master && db.Spec.Role == cluster.RoleMaster
-	isLegacy := d.detector.State.Keepers[db.Spec.KeeperUID].IsLegacy() // it never reports a primary
+	isLegacy := d.detector.State.Keepers[db.Spec.KeeperUID].IsLegacy() // 0.17 never reports a primary
 	if !isElected || isLegacy || report.Primary {
 		return false
 	}
@@ -155,8 +155,8 @@ func recordPosition(status *cluster.DBStatus, report *cluster.PostgresState) {
 	status.Reverted = report.Reverted
 }
 
-// recordMasterDeath records the keeper of a suspected master as dead until its next heartbeat, so that it gets
-// no new DB. That is done at the election, because until then a refutation must leave the master healthy.
+// recordMasterDeath records the keeper of a suspected master as dead until its next heartbeat, so that the keeper gets
+// no new DB. This is done only at the election, because until then a refutation must leave the master healthy.
 func recordMasterDeath(d *draft, master *election.Member) {
 	if !d.detector.Suspected(master.DB) || master.Keeper.HeartbeatAt > d.detector.State.Suspicion.ConfirmedAt {
 		return

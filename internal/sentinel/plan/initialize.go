@@ -61,7 +61,7 @@ func waitForKeeper(d *draft, keeper, why string) {
 
 func chooseInitialMaster(d *draft) {
 	if len(d.data.DBs) > 0 {
-		// There are no DBs before the initial master. An initdb could destroy their data.
+		// Valid cluster data has no DBs before the initial master is chosen. An initdb could destroy the data of these DBs.
 		const why = `its phase is "initializing" and it has no master, but it has dbs. Was it edited?`
 		d.wait(event.Event{Code: event.InconsistentClusterData, Why: why})
 		return

@@ -1,10 +1,10 @@
-// Package plan makes the leading sentinel's decisions: from the content of the store and the
-// evidence of the failure detector, it derives the next cluster data. It is pure. The caller reads
-// the store and the clocks, and writes the result.
+// Package plan makes the leading sentinel's decisions: from the content of the store and the evidence of the failure
+// detector, it derives the next cluster data. It is pure. The caller reads the store and the clocks, and writes the
+// result.
 //
-// Start with [Next], which lists the steps of a pass in their order. The steps apply what the
-// packages detector, election, syncrep and switchover decide. This package itself decides about the
-// proxies' route and their fence, the number of standbys, and the initialization of a cluster.
+// Start with [Next], which lists the steps of a pass in their order. The steps apply what the packages detector, judge,
+// election, syncrep and switchover decide. This package itself decides about the proxies' route and their fence, the
+// number of standbys, and the initialization of a cluster.
 package plan
 
 import (

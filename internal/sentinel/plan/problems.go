@@ -9,8 +9,6 @@ import (
 	"stolon/internal/event"
 )
 
-// The functions in this file report conditions that the sentinel can't resolve. They change nothing.
-
 // reportRefusals reports the keepers that refuse to apply the cluster data.
 func reportRefusals(d *draft) {
 	for _, info := range liveKeepers(d) {
@@ -23,6 +21,7 @@ func reportRefusals(d *draft) {
 	}
 }
 
+// reportProxyProblems reports the silent proxies for which a failover would wait, or a switchover would be refused.
 func reportProxyProblems(d *draft) {
 	// A proxy of 0.17 also falls silent when it is stopped normally.
 	proxies := d.detector.State.Proxies
@@ -30,7 +29,7 @@ func reportProxyProblems(d *draft) {
 		p := proxies[uid]
 		until := d.detector.ProxyTimeoutDeadline(p)
 		if p.Info.InfoUID != "" && p.IsLegacy() {
-			until = p.RetainUntil() // each change of the route postpones its deadline
+			until = p.RetainUntil() // each change of the route would postpone ProxyTimeoutDeadline
 		}
 		if d.timer.Now > until || !d.detector.ProxySilent(p) {
 			continue

@@ -11,7 +11,7 @@ import (
 	"stolon/internal/sentinel/syncrep"
 )
 
-// pendingReinit returns the operation of "stolonctl reinit", or nil. One for another cluster is ignored.
+// pendingReinit returns the operation of "stolonctl reinit", or nil. An operation for another cluster is ignored.
 func pendingReinit(d *draft) *cluster.Operation {
 	op := d.records.Operation(cluster.OpReinit)
 	if op == nil || op.Target.ClusterUID != d.data.Cluster.UID {
@@ -20,9 +20,8 @@ func pendingReinit(d *draft) *cluster.Operation {
 	return op
 }
 
-// reinit serves "stolonctl reinit". It waits until no commit waits for the standby and another one could
-// take over. Then, in one write, it replaces the standby by a new DB that must take a base backup
-// (protocol.md S19).
+// reinit serves "stolonctl reinit". It waits until no commit waits for the standby, and another standby could take over
+// from the master. Then one write replaces the standby by a new DB that must take a base backup (protocol.md S19).
 func reinit(d *draft, c *election.Cluster) {
 	request := pendingReinit(d)
 	m := c.MemberOf(request.Target.KeeperUID)
@@ -95,8 +94,8 @@ func reinitVerdicts(c *election.Cluster) map[string]cluster.ReinitVerdict {
 	return verdicts
 }
 
-// reinitDelay returns what must happen before the member is replaced, or "". If commits wait for it,
-// another standby takes its place first (protocol.md S8).
+// reinitDelay returns what must happen before the member is replaced, or "". If commits wait for the member, another
+// standby takes its place first (protocol.md S8).
 func reinitDelay(c *election.Cluster, m *election.Member) string {
 	master := c.Master.DB
 	listed := slices.Contains(master.Spec.SynchronousStandbys, m.UID) ||

@@ -60,9 +60,9 @@ func assignMasterRole(master *cluster.DB, role cluster.Role, settings *cluster.S
 	}
 }
 
-// applyClusterRole applies the cluster's role and external primary to the master. It reports whether it
-// has promoted a standby cluster. That is like an election which the same DB wins: its standbys follow it
-// to a new timeline, and synchronous commits wait for them from the start (protocol.md K5, S10).
+// applyClusterRole applies the cluster's role and external primary to the master. It reports whether it has promoted a
+// standby cluster. Such a promotion is like an election that the present master wins: the standbys follow the master to
+// a new timeline, and synchronous commits wait for them from the start (protocol.md K5, S10).
 func applyClusterRole(d *draft, c *election.Cluster) (promoted bool) {
 	master, role := c.Master, d.settings.Role
 	if master.DB.Spec.Role == role {
@@ -114,8 +114,8 @@ func unassignedKeepers(cd *cluster.ClusterData) []*cluster.Keeper {
 	return keepers
 }
 
-// isAvailable reports whether the keeper can be given a DB. One that is stopping or has stopped may still count as
-// healthy, but would never use the DB's replication slot.
+// isAvailable reports whether the keeper can be given a DB. A keeper that is stopping or has stopped may still count as
+// healthy, but the new DB's replication slot would only retain WAL.
 func isAvailable(d *draft, k *cluster.Keeper) bool {
 	return k.Status.Healthy && k.Status.Ended != cluster.Stopped && !d.detector.State.Keepers[k.UID].Info.Draining
 }
@@ -140,12 +140,12 @@ func retireOldMasters(d *draft, c *election.Cluster) {
 	}
 }
 
-// awaitsFirstSyncStandby reports whether the master was elected within failInterval, and none of its
-// standbys is known to be in sync yet. The previous master may then be the only other DB with the last
-// commits, and an operator's last resort. After failInterval, its keeper is needed for a standby.
+// awaitsFirstSyncStandby reports whether the master was elected within failInterval, and none of its standbys is known
+// to be in sync yet. The previous master may then be the only other DB with the last commits, and an operator's last
+// resort. After failInterval, the previous master's keeper is needed for a standby.
 //
-// After a switchover the previous master has no commit that its successor lacks, and keeps its data as a standby. It
-// can then confirm commits sooner than a standby that lags.
+// There is no such wait after a switchover. The previous master then has no commit that its successor lacks, keeps its
+// data as a standby, and can confirm commits sooner than a standby that lags.
 func awaitsFirstSyncStandby(c *election.Cluster) bool {
 	master := c.Master
 	noneInSync := len(master.DB.Spec.SynchronousStandbys) > 0 && len(master.DB.Status.SynchronousStandbys) == 0
@@ -207,8 +207,8 @@ func stuckDeadline(d *draft, uid string) mono.Time {
 }
 
 // needsPartialSegment reports whether a standby is in the segment where its timeline ends, and the next timeline ends
-// there too. The master sends the end of a timeline from the next timeline's segment. But if it archives, the second
-// promotion has renamed that file to .partial.
+// in the same segment. The master sends the end of a timeline from the next timeline's segment. But if the master
+// archives its WAL, the second promotion has renamed that file to .partial, and the standby can never get it.
 func needsPartialSegment(standby, master cluster.DBStatus, segmentSize wal.LSN) bool {
 	forks := 0
 	for _, fork := range master.TimelinesHistory {
@@ -219,8 +219,8 @@ func needsPartialSegment(standby, master cluster.DBStatus, segmentSize wal.LSN) 
 	return forks > 1
 }
 
-// removeUnprovisionedStandbys removes standbys whose keeper has stopped before they had data, so that
-// their replication slots retain no WAL. One with a forced resync stays, or that order would be lost.
+// removeUnprovisionedStandbys removes standbys whose keeper has stopped before they had data, so that their replication
+// slots retain no WAL. A standby with a forced resync stays, because the operator's request would otherwise be lost.
 func removeUnprovisionedStandbys(d *draft) {
 	listed := d.data.Master().Spec.SynchronousStandbys
 	for _, uid := range cluster.SortedKeys(d.data.DBs) {
@@ -234,8 +234,8 @@ func removeUnprovisionedStandbys(d *draft) {
 	}
 }
 
-// completeProvisioning records which standbys have their data. They are never resynchronized again under
-// the same UID, so that the loss of a data directory is noticed.
+// completeProvisioning records which standbys have their data. Such a standby is never resynchronized again under the
+// same UID, so that the loss of a data directory is noticed.
 func completeProvisioning(c *election.Cluster) {
 	for _, m := range c.Standbys(election.Ready) {
 		m.DB.Spec.InitMode = cluster.InitNone
@@ -250,7 +250,7 @@ func adjustStandbyCount(d *draft, c *election.Cluster) {
 		return
 	}
 
-	// Without counting those in progress, each pass would add more until their first reports arrive.
+	// Standbys that are being created count too. Otherwise each pass would add more until their first reports arrive.
 	missing -= len(c.Standbys(election.Converging)) + len(c.Standbys(election.Initializing))
 	for _, k := range unassignedKeepers(d.data) {
 		if missing > 0 && isAvailable(d, k) && !k.Status.ForceFail {

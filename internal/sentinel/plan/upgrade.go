@@ -73,8 +73,8 @@ func recordAnalysis(d *draft, u *cluster.Upgrade) {
 	}
 }
 
-// finishUpgrade answers the operator. The record remains until each keeper has done its part, because one that returns
-// would otherwise take its data for another cluster's.
+// finishUpgrade answers the operator once the running keepers have removed their old data. The record remains until
+// every keeper has done so, because a keeper that returns later would otherwise take its data for another cluster's.
 func finishUpgrade(d *draft, u *cluster.Upgrade) {
 	if u.Asynchronous || len(pendingKeepers(d, u)) > 0 {
 		return
@@ -110,7 +110,8 @@ func answerUpgrade(d *draft, id string, state cluster.OperationState, reason str
 	d.records.FinishOperation(cluster.OpUpgrade, cluster.Result{ID: id, State: state, Reason: reason})
 }
 
-// awaitUpgradeChecks collects the findings of all keepers. The check ends with its request, which has the timeout.
+// awaitUpgradeChecks collects the findings of all keepers, and then ends the upgrade or lets it stop the master. The
+// phase has no timeout of its own: it ends when stolonctl withdraws the request.
 func awaitUpgradeChecks(d *draft, u *cluster.Upgrade, request *cluster.Operation) {
 	if request == nil || request.ID != u.ID {
 		d.data.Cluster.Status.Upgrade = nil
@@ -167,7 +168,8 @@ func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 	return findings
 }
 
-// keeperFindings returns the errors that the keepers have reported in the current phase, and absent for the others.
+// keeperFindings returns the errors that the keepers have reported in the current phase. For a keeper that has not
+// reported, or is not running, the finding is the text absent.
 func keeperFindings(d *draft, u *cluster.Upgrade, absent string) (findings []string) {
 	for _, uid := range cluster.SortedKeys(d.data.Keepers) {
 		found := []string{absent}
@@ -320,7 +322,7 @@ func awaitReplacedMaster(d *draft, u *cluster.Upgrade) {
 		reportLostFallback(d, u, failure)
 	case isRunning(d, u.Fallback):
 		u.Abort = fmt.Sprintf("the new version failed on keeper %s: %s", master.KeeperUID, failure)
-		u.Asynchronous = false // the operator has chosen that for the new version only (protocol.md U4)
+		u.Asynchronous = false // the operator has chosen asynchronous commits for the new version only (protocol.md U4)
 		d.emit(event.Event{Code: event.UpgradeAborted, Why: u.Abort})
 	default:
 		blocked := master.Event(event.UpgradeBlocked, fmt.Sprintf(
@@ -358,7 +360,7 @@ func reportLostFallback(d *draft, u *cluster.Upgrade, why string) {
 }
 
 // suspendsSyncReplication reports whether commits are asynchronous, as an operator has chosen for an upgrade. It ends
-// that once enough standbys are rebuilt (protocol.md U4).
+// the suspension once enough standbys are rebuilt (protocol.md U4).
 func suspendsSyncReplication(d *draft, c *election.Cluster) bool {
 	u := d.data.Upgrade()
 	if !u.In(cluster.UpgradeServed, cluster.UpgradeFinishing) || !u.Asynchronous {

@@ -11,9 +11,9 @@ import (
 	"stolon/internal/sentinel/syncrep"
 )
 
-// nextWake returns when a pass may decide differently although nothing is observed, or zero for never. It doesn't
-// depend on which conditions the pass has evaluated. A deadline that is missing here takes effect up to one
-// sleepInterval late, for which the scripts in testdata fail.
+// nextWake returns when a pass may decide differently although nothing is observed, or zero for never. The result
+// doesn't depend on which conditions the pass has evaluated. A deadline that is missing here takes effect up to one
+// sleepInterval late, which makes the scripts in testdata fail.
 func nextWake(d *draft) mono.Time {
 	deadlines := d.detector.Deadlines()
 	if pause := d.in.Pause; pause != nil && !pause.Until.IsZero() {

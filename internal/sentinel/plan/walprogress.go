@@ -61,26 +61,26 @@ func recordWALProgress(d *draft) {
 			recordLoss(d, c, m)
 		}
 		if !c.Synchronous() {
-			d.wal.markIntact(m.UID) // it confirms no commits, so its position says everything
+			d.wal.markIntact(m.UID) // no commit was confirmed, so the position alone decides the election
 		}
 	}
 }
 
-// recordAttested records each DB's position according to others, because a restored disk has also lost
-// what its own keeper knew. The master attests its standbys, and they attest the master.
+// recordAttested records each DB's position according to other DBs, because a restored disk has also lost what its own
+// keeper knew. The master attests the positions of its standbys, and the standbys attest the master's.
 func recordAttested(d *draft, c *election.Cluster) {
 	for _, m := range c.Members {
 		if m == c.Master {
 			d.wal.attest(m.UID, replayedFromMaster(c))
 		} else if d.wal.attest(m.UID, c.Master.Report.Flushed[m.UID]) && m.Observed.Missing.Active {
-			d.wal.urgent = true // it is down, and may be started before the next write
+			d.wal.urgent = true // the standby is down, and may be started before the next write
 		}
 	}
 }
 
-// replayedFromMaster returns how far the standbys have replayed the master's WAL. It omits those that
-// never streamed from the master, which may be on another timeline with the same number
-// (protocol.md K7). It also applies while the master is down, because standbys report its last WAL only then.
+// replayedFromMaster returns how far the standbys have replayed the master's WAL. It omits standbys that never streamed
+// from the master, because they may be on another timeline with the same number (protocol.md K7). The result also
+// counts while the master is down, because the standbys report the master's last WAL only then.
 func replayedFromMaster(c *election.Cluster) wal.LSN {
 	master := c.Master.Observed.LastHealthy
 	if master == nil || !master.Primary {

@@ -8,17 +8,16 @@ import (
 	"stolon/internal/sentinel/detector"
 )
 
-// The proxies drain before a planned fence. A proxy holds new clients, then requests, and reports when the master has
-// responded to all others and the clients' hosts have acknowledged that. After 30 ms it resets idle sessions, which may
-// have locks; after 500 ms if they have not been used in the last second. The leader waits at most 1 s, and not if the
-// master fails. The hold ends with the route, the attempt or a timeout, which the proxy reports; the leader then ends
-// the attempt. Why: a transaction could commit while its client gets an error, and be repeated. No other rule depends
-// on this.
-
 // hookReportTimeout is how long a proxy may take to start its hook and to report its end.
 const hookReportTimeout = 500 * time.Millisecond
 
-// awaitProxies waits until the proxies have done their part of the phase, or until its timeout.
+// awaitProxies waits until the proxies have done their part of the phase Pausing or Draining, or until the phase's
+// timeout.
+//
+// The proxies drain before the fence, because a transaction could otherwise commit while its client gets an error, and
+// then be repeated. A draining proxy holds new clients and new requests, and reports when the responses to all earlier
+// requests have been delivered. If the leader is too slow, the proxy forwards requests again, and the attempt ends. No
+// safety rule depends on the drain.
 func (m *machine) awaitProxies() Action {
 	if !m.c.Routed() {
 		return m.fail(m.sw.ID, "the proxies were fenced in the meantime")
@@ -35,7 +34,7 @@ func (m *machine) awaitProxies() Action {
 	return m.approachFence()
 }
 
-// repeat ends the attempt before the fence. A request stays, and starts another one.
+// repeat ends the attempt before the fence. A request or an upgrade stays, and starts another attempt.
 func (m *machine) repeat(why string) Action {
 	if m.sw.Scheduled {
 		return m.fail(m.sw.ID, why)
@@ -76,7 +75,7 @@ func (m *machine) approachFence() Action {
 	return m.fence(&sw)
 }
 
-// awaitedProxies returns the live proxies that have a part in the phase and have not done it.
+// awaitedProxies returns the reporting proxies that have a part in the phase and have not done that part.
 func (m *machine) awaitedProxies(phase cluster.SwitchoverPhase) []string {
 	done := cluster.ProxyProgress{Attempt: m.sw.Attempt, Phase: phase}
 	return m.c.Detector.ProxiesReporting(func(info cluster.ProxyInfo) bool {

@@ -9,15 +9,6 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// A scheduled switchover disconnects clients at most once. ext/switchover/scheduled names the time and the only master
-// that may be moved. It can be cancelled, and survives the leader, until the write that disconnects clients removes it.
-// If blocked for 10 min, it is dropped. Why: the master would move when the operator no longer expects it.
-
-// failkeeper and a graceful shutdown use the same steps. If the master's keeper doesn't answer within a second, the
-// master is replaced by S2 and S4, without S6. If it is still running, its successor gets another 5 s to receive what
-// was acknowledged before the fence. A standby that seems to lag is observed for two sleepInterval (protocol.md
-// W4). Why: asynchronous commits would be lost needlessly.
-
 // unattendedTimeout limits the preparation of a switchover that no command waits for. The checkpoint
 // takes long on a slow disk, and clients are served meanwhile.
 const unattendedTimeout = 5 * time.Minute
@@ -44,8 +35,9 @@ func (m *machine) start() Action {
 	return m.startScheduled(m.in.Records.Scheduled)
 }
 
-// startForFailkeeper shuts a failed master down cleanly if its keeper still answers, so that nothing is lost. Otherwise
-// it leaves the master to the failover.
+// startForFailkeeper shuts a failed master down cleanly if its keeper still answers, so that no asynchronous commit is
+// lost. Otherwise, or if the keeper doesn't respond within responseTimeout, an ordinary failover replaces the master
+// (protocol.md S2, S4).
 func (m *machine) startForFailkeeper() Action {
 	c, master, candidates := m.c, m.c.Master, m.c.Candidates()
 	hasTarget := len(candidates) > 0 && candidates[0].SupportsSwitchover()
@@ -95,8 +87,12 @@ func (m *machine) beginOrRefuse(
 // obstacleTimeout returns how long a request waits for the end of a temporary obstacle.
 func obstacleTimeout(c *election.Cluster) time.Duration { return 2 * c.Settings.SleepInterval.Duration }
 
-// startScheduled serves "stolonctl switchover --at". An obstacle is temporary for MaxScheduleDelay. The record stays
-// until the proxies are fenced, so the next leader resumes an interrupted attempt.
+// startScheduled serves "stolonctl switchover --at". The schedule stays in the store until the write that fences the
+// proxies. So it can be cancelled until then, the next leader repeats an interrupted attempt, and clients are
+// disconnected for it at most once.
+//
+// A schedule that is blocked for MaxScheduleDelay is dropped, because the master would move when the operator no longer
+// expects it.
 func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 	c := m.c
 	if !isDue(s, c.Timer.Wall) {

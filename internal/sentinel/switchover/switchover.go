@@ -23,7 +23,7 @@
 //     upgrade outlives the leader, so the new leader begins another attempt, with a new Attempt ID.
 //   - After the fence and before the election, the master's keeper starts its instance again when it reads that the
 //     record is gone and that its DB is still the master (protocol.md W1). The new leader refuses the request, because
-//     the master is not ready, and routes clients back to that master. If the master doesn't return, a failover follows.
+//     the master is not ready, and routes clients back to that master. If it doesn't return, a failover follows.
 //   - After the election, the target is the master. The new leader routes clients to it once it is promoted, as after
 //     a failover. The request is refused because the master has changed, and stolonctl reports who has the master now.
 package switchover
@@ -162,6 +162,7 @@ func newMachine(in Input) *machine {
 	return m
 }
 
+// advance takes the next step of the switchover in progress.
 func (m *machine) advance() Action {
 	sw, c := m.sw, m.c
 	if why := m.superseded(); why != "" {
@@ -178,7 +179,8 @@ func (m *machine) advance() Action {
 		return m.rollBack("the target's db was removed")
 	}
 
-	// A clean shutdown is faster than responseTimeout, so a suspicion counts only if it is late.
+	// A clean shutdown also causes suspicions, but is faster than responseTimeout. So a suspicion counts only after that
+	// time.
 	if sw.Stops() && c.MasterSuspected() && m.phaseExpired(responseTimeout) {
 		return m.fail(sw.ID, "the old master died in the meantime")
 	}
@@ -186,9 +188,9 @@ func (m *machine) advance() Action {
 	// An operator, or a sentinel of 0.17 that has not noticed its loss of leadership, may have routed
 	// clients to the old master again. No DB is elected while there is a route (protocol.md S2).
 	if !c.Fenced() && sw.Stops() {
-		// The shutdown doesn't wait for the proxies: once the old master is down, one that is not fenced reaches
-		// nothing. Its keeper starts it as a primary again only if the leader says so or has lost its leadership, and in
-		// both cases this leader no longer elects the target (protocol.md S6, W1).
+		// The shutdown doesn't wait for the proxies, because a proxy that is not fenced reaches nothing once the old master
+		// is down. The master's keeper starts a primary again only if the leader rolls back or has lost its leadership, and
+		// in both cases this leader no longer elects the target (protocol.md S6, W1).
 		m.emit(c.Master.Event(m.codes().fencedAgain, "another writer routed them to the old master again"))
 		return m.fence(sw)
 	}
@@ -239,7 +241,7 @@ func (m *machine) prepare() Action {
 			return m.fail(sw.ID, why)
 		}
 		m.emit(m.target.Event(m.codes().retargeted, why))
-		m.step.Records.Switchover = nil // the request stays, and starts another attempt
+		m.step.Records.Switchover = nil // the request or the upgrade stays, and starts another attempt
 		return Continue
 	}
 	if sw.AwaitsProxies() {
@@ -281,7 +283,7 @@ func (m *machine) cancellation() string {
 	return ""
 }
 
-// mayRetarget reports whether the switchover was requested without a target, so that any standby will do.
+// mayRetarget reports whether any standby will do as the target, because an upgrade or a request has named none.
 func (m *machine) mayRetarget() bool {
 	if m.purpose == cluster.ForUpgrade {
 		return true
@@ -325,6 +327,7 @@ func (m *machine) prepared() bool {
 	return replayedCheckpoint && m.c.ReplayLag(target) <= maxCutoverLag && target.Eligible()
 }
 
+// awaitShutdown waits until the master's keeper reports the position of the shutdown checkpoint.
 func (m *machine) awaitShutdown() Action {
 	h := m.c.Master.SwitchoverProgress(m.sw)
 	switch {
@@ -338,7 +341,8 @@ func (m *machine) awaitShutdown() Action {
 		}
 		m.enter(stopped, cluster.Replaying)
 	case h != nil && m.c.Master.Keeper.Info.Downtime != "" && m.c.Master.Liveness.Reports():
-		// Only the keeper sees whether the shutdown advances, and it reports one that doesn't.
+		// There is no timeout here. Only the keeper sees whether the shutdown advances, and it reports a failure if the
+		// shutdown stalls.
 	case m.keepersLate(cluster.SwitchoverShutdownTimeout):
 		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
 	case m.keepersLate(responseTimeout) && m.purpose == cluster.ForFailover && h == nil:
@@ -347,6 +351,7 @@ func (m *machine) awaitShutdown() Action {
 	return Hold
 }
 
+// awaitReplay waits until the target has replayed the shutdown checkpoint (protocol.md W4).
 func (m *machine) awaitReplay() Action {
 	switch {
 	case m.isShutdownReplayed(*m.sw):
@@ -357,8 +362,9 @@ func (m *machine) awaitReplay() Action {
 	return Hold
 }
 
-// isShutdownReplayed reports whether the target has replayed the old master's last record, and the old master's
-// keeper still reports that it is down. Another process of that keeper, perhaps of 0.17, would start it.
+// isShutdownReplayed reports whether the target has replayed the old master's last record, and the old master's keeper
+// still reports that the master is down. Another process of that keeper, perhaps of 0.17, would have started the master
+// again.
 func (m *machine) isShutdownReplayed(sw cluster.Switchover) bool {
 	master := m.c.Master
 	h := master.SwitchoverProgress(&sw)
@@ -409,7 +415,8 @@ func (m *machine) phaseExpired(timeout time.Duration) bool {
 	return m.c.Timer.Expired(m.c.Detector.State.Switchover.Since.Add(timeout))
 }
 
-// keepersLate is phaseExpired for a phase that waits for keepers. Their calls to the store don't count.
+// keepersLate is phaseExpired for a phase that waits for keepers. The timeout is extended by the time that a slow store
+// adds to the keepers' calls.
 func (m *machine) keepersLate(timeout time.Duration) bool {
 	return m.phaseExpired(timeout + keepersMargin(m.c))
 }

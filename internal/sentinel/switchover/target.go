@@ -14,8 +14,8 @@ import (
 // Obstacle is the reason why a switchover is not possible.
 type Obstacle struct {
 	Why string
-	// Temporary is true if waiting may remove it. For example, a standby seems to lag while its
-	// report is older than the master's.
+	// Temporary is true if waiting may remove the obstacle. For example, a standby seems to lag while its report is older
+	// than the master's.
 	Temporary bool
 }
 
@@ -164,7 +164,7 @@ func checkKeeper(c *election.Cluster, keeperUID string) *Obstacle {
 	case needsSync && !m.CanBeSynchronous:
 		return disqualified("started with --can-be-synchronous-replica=false, "+
 			"and only synchronous standbys have every commit", false)
-	case needsSync: // NextMaster has it listed
+	case needsSync: // the standby is being listed; see NextMaster
 		return temporary("commits don't wait for the db of keeper %s yet, so it may lack some", m.KeeperUID)
 	case !m.Eligible():
 		return disqualified(m.Disqualifiers.String(), true)

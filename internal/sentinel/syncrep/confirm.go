@@ -22,9 +22,9 @@ type Confirmation struct {
 // Complete reports whether the next change may begin.
 func (c Confirmation) Complete() bool { return cluster.SameSet(c.InSync, c.Listed) }
 
-// Confirm checks which of the listed standbys the master's report proves to be in sync, and whether
-// the others are worth waiting for. lossPending is true if a listed standby has lost WAL, and the
-// master has not been told yet: its report may then be from before the loss.
+// Confirm checks which of the listed standbys the master's report proves to be in sync, and whether the others are
+// worth waiting for. lossPending is true if a listed standby has lost WAL, and the master has no new generation for
+// that yet. The master's report may then be from before the loss.
 func Confirm(c *election.Cluster, lossPending bool) Confirmation {
 	listed := c.Master.DB.Spec.SynchronousStandbys
 	result := Confirmation{InSync: cluster.Intersect(c.Master.DB.Status.SynchronousStandbys, listed), Listed: listed}
@@ -52,10 +52,10 @@ func provenInSync(c *election.Cluster, uid string) bool {
 		return false
 	}
 	if standby != nil && !standby.Streaming {
-		return false // another client uses its name
+		return false // another client uses the standby's name
 	}
 	if !master.Legacy {
-		return master.Report.SyncGeneration == master.DB.Generation // the keeper has checked it
+		return master.Report.SyncGeneration == master.DB.Generation // the keeper has checked the flush position
 	}
 
 	// 0.17 doesn't check, so the standby must have reached the master's position at the start of
@@ -88,8 +88,8 @@ func shouldAbandon(c *election.Cluster, listed, inSync []string) bool {
 	})
 }
 
-// replacementUnnecessary reports whether the list is full without the new standbys, because the one
-// that they were to replace has recovered.
+// replacementUnnecessary reports whether the list is full without the new standbys, because the standby that they were
+// to replace has recovered.
 func replacementUnnecessary(c *election.Cluster, listed, inSync []string) bool {
 	successorIsClose := slices.ContainsFunc(listed, func(uid string) bool {
 		m := c.Member(uid)
@@ -103,9 +103,9 @@ func replacementUnnecessary(c *election.Cluster, listed, inSync []string) bool {
 	return len(connected) >= int(c.Settings.MaxSynchronousStandbys)
 }
 
-// isOvertaken reports whether a listed standby is far behind, while enough others are in sync, or
-// an unlisted one has caught up. A new master lists whatever standbys it has, and commits would wait
-// for as long as these take to catch up.
+// isOvertaken reports whether a listed standby is far behind, while enough other standbys are in sync, or an unlisted
+// standby has caught up. A new master lists whatever standbys it has, and commits would otherwise wait until all of
+// them have caught up.
 func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []string) bool {
 	if !lagsBy(c, m, detector.MaxCatchUpLag) && !lagsBehindFork(c, m) {
 		return false
@@ -118,17 +118,17 @@ func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []strin
 	})
 }
 
-// lagsBehindFork reports whether the standby has much of an earlier timeline left to replay. Whatever it has received,
-// it confirms no commit until its replay has reached the master's timeline (protocol.md K5). A keeper of 0.17 reports
-// no replay position; for its standby it returns false.
+// lagsBehindFork reports whether the standby has much of an earlier timeline left to replay. Whatever the standby has
+// received, it confirms no commit until its replay has reached the master's timeline (protocol.md K5). The result is
+// false for a keeper of 0.17, which reports no replay position.
 func lagsBehindFork(c *election.Cluster, m *election.Member) bool {
 	master := wal.Branch{Timeline: c.Master.Timeline, History: c.Master.DB.Status.TimelinesHistory}
 	fork, _ := master.Left(m.Timeline) // 0 unless the standby is on an earlier timeline
 	return !m.Legacy && m.ReplayPosition+maxJoinLag < fork
 }
 
-// lagsBy reports whether the standby lacks more than that many bytes of the master's WAL. It needs
-// both positions from the same moment, which a master of 0.17 doesn't report; then it returns false.
+// lagsBy reports whether the standby lacks more than that many bytes of the master's WAL. Both positions must be from
+// the same moment. A master of 0.17 doesn't report its standbys' positions, so the result is false under such a master.
 func lagsBy(c *election.Cluster, m *election.Member, bytes wal.LSN) bool {
 	report := c.Master.Report
 	return report != nil && !c.Master.Legacy && max(m.Position, report.Flushed[m.UID])+bytes < report.XLogPos

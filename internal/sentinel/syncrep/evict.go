@@ -10,29 +10,17 @@ import (
 	"stolon/internal/sentinel/judge"
 )
 
-// A listed standby that confirms nothing is replaced at once. The master's keeper reports that a standby's WAL sender
-// has ended or stalled: its flush position, sampled every 500 ms, is behind and has not moved for 2 s. Another
-// streaming standby is added, and once that is known to be in sync (protocol.md S8) the first leaves the list. If
-// all are listed already, the master continues without it; a disconnected one gets 300 ms, or a sleepInterval if it was
-// not in sync yet. The list never falls below the minimum; writes wait instead. Why: they would always wait for
-// failInterval or wal_sender_timeout.
-//
-//   - A stalled standby is never added. For failInterval it is replaced only by one that has more WAL and has not
-//     stalled for 10 s, so that slow standbys don't keep replacing each other.
-//   - If there are enough others, a standby that lags far behind is added only when it has caught up. In a new master's
-//     first list it leaves when enough others are in sync, or is replaced by one that has caught up.
-//   - A failed, diverged or removed standby leaves the list. One that is applying a change stays.
-
-// While a listed standby confirms nothing, every commit waits, whether the standby has died, hangs or is partitioned.
-// The master's keeper sees that its WAL sender has ended, or that its flush position has stalled. So another streaming
-// standby replaces it before failInterval has passed. That is safe whatever the first one does, because the replacement
-// goes through Transition.
-
 // reconnectTimeout is how long a standby that is in sync may have no WAL sender. Other standbys get
 // one sleepInterval, because after an election they must connect to their new master first.
 const reconnectTimeout = 300 * time.Millisecond
 
 // shouldEvict reports whether the standby can't be in sync, or should be replaced by another one.
+//
+// While a listed standby confirms nothing, every commit waits, whether the standby has died, hangs or is partitioned.
+// The master's keeper reports that the standby's WAL sender has ended, or that its flush position has stalled, so
+// another standby can replace it long before failInterval or wal_sender_timeout has passed. The replacement is safe
+// whatever the evicted standby does, because it goes through Transition. Desired never lets the list fall below
+// minSynchronousStandbys; commits wait instead.
 func shouldEvict(c *election.Cluster, uid string) bool {
 	m := c.Member(uid)
 	switch {
@@ -47,7 +35,8 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 }
 
 // isDisconnected reports whether the standby has had no WAL sender for longer than it takes to reconnect, or no WAL
-// receiver for failInterval. If no other one is connected, the master may be at fault, and it must stay electable.
+// receiver for failInterval. Such a standby is evicted only if another one is connected. Otherwise the master may be at
+// fault, and the standby must stay electable.
 func isDisconnected(c *election.Cluster, m *election.Member) bool {
 	return m.Observed.Missing.HeldFor(senderTimeout(c, m), c.Timer) ||
 		(!m.Streaming && m.Observed.Disconnected.HeldFor(c.Settings.FailInterval.Duration, c.Timer))
@@ -72,9 +61,9 @@ func Deadlines(c *election.Cluster) []mono.Time {
 	return deadlines
 }
 
-// isOutpaced reports whether the standby has stalled, while enough others do better: they have more WAL and
-// have not stalled lately. If all standbys are slow, none does, and the list stays. After failInterval
-// any standby that advances at all does better.
+// isOutpaced reports whether the standby has stalled, while enough other standbys do better: they have more WAL and
+// have not stalled lately. If all standbys are slow, none does better, so slow standbys don't keep replacing each
+// other. After failInterval, any standby that advances at all does better.
 func isOutpaced(c *election.Cluster, m *election.Member) bool {
 	if m.Flush.State != cluster.Stalled {
 		return false

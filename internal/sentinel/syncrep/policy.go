@@ -8,12 +8,12 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// maxJoinLag is the largest lag, in bytes, of a standby that replaces one that works. Commits wait
-// until it has caught up.
+// maxJoinLag is the largest lag, in bytes, of a standby that replaces a working one. Commits wait until the new standby
+// has caught up.
 const maxJoinLag = 1 << 20
 
-// Initial returns the sorted list of a new master: the most advanced of its followers that run, so
-// that it can acknowledge commits as soon as they stream from it (protocol.md S10).
+// Initial returns the sorted list of a new master: the most advanced of its followers that run. The master can then
+// acknowledge commits as soon as these followers stream from it (protocol.md S10).
 func Initial(c *election.Cluster, followers []*election.Member) []string {
 	followers = slices.Clone(followers)
 	election.SortByProgress(followers)
@@ -87,8 +87,8 @@ func availableStandbys(c *election.Cluster) []*election.Member {
 	return available
 }
 
-// successorToList returns a standby that can be master if none of the list can, and otherwise nil.
-// Without one, no DB could be elected after the master's death.
+// successorToList returns a standby that can be master if no listed standby can, and otherwise nil. Without such a
+// standby in the list, no DB could be elected after the master's death.
 func successorToList(c *election.Cluster, list []string, available []*election.Member) *election.Member {
 	if anyCanBeMaster(c, list) {
 		return nil

@@ -76,7 +76,7 @@ func (q *QueueCandidacy) Follow(changes <-chan Change) {
 		m.Apply(ch)
 		snap := m.Snapshot()
 		if snap.Revision < q.revision {
-			continue // it predates the candidate's key
+			continue // the change predates the candidate's key
 		}
 
 		queued, older := false, false
@@ -106,7 +106,8 @@ func (q *QueueCandidacy) Lease() Lease { return q.session }
 func (q *QueueCandidacy) Leading() Condition {
 	select {
 	case <-q.elected:
-		// Revisions are not reused and no older candidate can join, so the candidate leads while its key has this one.
+		// Revisions are not reused and no older candidate can join, so the candidate leads for as long as its key has this
+		// revision.
 		return Condition{Key: q.session.key, Revision: q.revision}
 	default:
 		return Condition{Key: q.session.key, Revision: -1} // never holds

@@ -9,11 +9,6 @@ import (
 	"time"
 )
 
-// A silent member of the store delays nothing. Watches use all endpoints, and an unanswered request is repeated on the
-// next endpoint every 200 ms (protocol.md C7). A slow store delays the first repetition, unless the request is a
-// refutation (protocol.md D3), and the repetitions after all endpoints were tried. Why: the old master would be
-// replaced because its keeper uses an unreachable member.
-
 const (
 	// HedgeDelay is how long a request may be unanswered before it is sent again, unless the store is known to be slow.
 	HedgeDelay = 200 * time.Millisecond
@@ -24,11 +19,12 @@ const (
 
 	// maxOpenAttempts limits the attempts of one request that wait for a response: the first one and the latest.
 	maxOpenAttempts = 4
-	// silenceDivisor slows down the attempts during an outage: their distance is at least this fraction of its length.
+	// silenceDivisor slows down the attempts during an outage: the interval between two attempts is at least this
+	// fraction of the outage's length.
 	silenceDivisor = 8
 )
 
-// Access says whether a request goes through the store's log. Those that do may be much slower than the others.
+// Access says whether a request goes through the store's log. Requests that do may be much slower than the others.
 type Access int
 
 // The kinds of access.
@@ -62,8 +58,13 @@ func WithUrgency(ctx context.Context) context.Context {
 	return context.WithValue(ctx, urgentKey{}, true)
 }
 
-// A Hedger sends the requests of one backend so that a silent member or a dead connection delays none of them by more
-// than HedgeDelay. It is safe for concurrent use, and must not be copied.
+// A Hedger sends the requests of one backend so that a silent member or a dead connection delays no request by more
+// than HedgeDelay. Without it, a working master would be replaced because its keeper uses an unreachable member of the
+// store.
+//
+// A Hedger repeats an unanswered request on the next endpoint, so a write may be applied twice (protocol.md C7). If the
+// store has been slow, the first repetition comes later, unless the request is urgent, as a refutation is (protocol.md
+// D3). A Hedger is safe for concurrent use, and must not be copied.
 type Hedger struct {
 	Endpoints int           // at least 1
 	Timeout   time.Duration // of a request with all its attempts
@@ -138,8 +139,8 @@ type hedgedRequest[T any] struct {
 	sent     int            // number of attempts
 	open     []*openAttempt // oldest first
 	failures int            // number of transient errors
-	cause    error          // the last of them that isn't a timeout
-	refusal  error          // it is returned once the open attempts have had time to answer
+	cause    error          // the last transient error that isn't a timeout
+	refusal  error          // the refusal is returned once the open attempts have had time to answer
 	lost     bool
 }
 
@@ -290,8 +291,9 @@ func (r *hedgedRequest[T]) giveUp(ctx context.Context) error {
 	h, elapsed := r.hedger, time.Since(r.start)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	// A single timeout of all endpoints says nothing against the one that answered last. But in a slow store only
-	// the first attempt has time for an answer, so each endpoint must get its turn.
+	// If all endpoints have timed out only once, the endpoint that answered last stays the preferred one. After further
+	// timeouts the preference moves on: in a slow store only the first attempt has time for an answer, so each endpoint
+	// must get its turn.
 	singleTimeoutOfAll := r.sent >= h.Endpoints && h.pace[r.access].silence == 0
 	if !singleTimeoutOfAll && h.preferred == r.first {
 		h.preferred = (r.first + 1) % h.Endpoints

@@ -50,9 +50,9 @@ func (c TLS) Config(endpoint string) (*tls.Config, error) {
 	return conf, nil
 }
 
-// reloading returns a function that calls read each time, so that renewed files need no restart. While they are being
-// replaced they may be empty or not match; it then returns the last valid result. reloading reads them once, so that a
-// mistake is reported when the process starts.
+// reloading returns a function that calls read each time, so that renewed files need no restart. While the files are
+// being replaced they may be empty or not match, and the function then returns the last valid result. reloading itself
+// reads the files once, so that a mistake is reported when the process starts.
 func reloading[T any](read func() (*T, error)) (func() *T, error) {
 	first, err := read()
 	if err != nil {

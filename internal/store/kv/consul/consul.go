@@ -53,7 +53,8 @@ func (b *Backend) List(ctx context.Context, prefix string) (kv.Snapshot, error) 
 }
 
 // listReadable lists the keys below prefix, and fails if the token may not read them all. Consul omits such keys, and
-// reports that only since 1.11. So an empty result is verified by reading one key, which would be denied.
+// reports the omission only since version 1.11. So an empty result is verified by reading one key, which Consul would
+// deny.
 func (b *Backend) listReadable(prefix string, q *api.QueryOptions) (kv.Snapshot, error) {
 	pairs, meta, err := b.client.KV().List(prefix, q)
 	if err == nil && len(pairs) == 0 {

@@ -11,8 +11,8 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// blockingQueryTimeout is how long a query waits for a change. It is short because only its end shows that the query
-// was not forwarded to a server that has fallen silent.
+// blockingQueryTimeout is how long a query waits for a change. The timeout is short because only the end of a query
+// shows that the query was not forwarded to a server that has fallen silent.
 const blockingQueryTimeout = 2 * time.Second
 
 // Watch implements kv.Backend by blocking queries. Each returns everything below the prefix, so only the index can hide

@@ -13,8 +13,8 @@ import (
 // trackedConn holds the current connection to one endpoint, because gRPC offers no way to close it.
 type trackedConn struct {
 	conn atomic.Pointer[net.TCPConn]
-	// latency is the time.Duration that the last answered request took. After a connection was closed as silent, it is
-	// the whole timeout, so that the next one is kept if the round trip has merely grown.
+	// latency is the time.Duration that the last answered request took. After a connection was closed as silent, latency
+	// is the whole timeout, so that the next connection is kept if the round trip has merely grown.
 	latency atomic.Int64
 }
 
@@ -46,9 +46,10 @@ func (t *trackedConn) received() traffic {
 	return counted
 }
 
-// supervise closes the connection if it is silent for a quarter of the timeout, and for twice its latency, before the
-// returned function is called at the end of a request. That also applies to an attempt that was sent and then abandoned
-// for a later one, because the first may have been acknowledged just before the connection died.
+// supervise watches the connection during one request. The caller calls the returned function at the end of the
+// request. If the connection is silent before that, for a quarter of the timeout and for twice its latency, supervise
+// closes it. An attempt that was sent and then abandoned for a later one is supervised too, because the server may have
+// acknowledged that attempt just before the connection died.
 func (t *trackedConn) supervise(timeout time.Duration) (end func(answered bool)) {
 	began, before := time.Now(), t.received()
 	latency := cmp.Or(time.Duration(t.latency.Load()), timeout) // before the first answer it may be that long

@@ -57,9 +57,9 @@ func (b *Backend) read(
 
 // Commit implements kv.Backend.
 //
-// A commit without a response is repeated. With a condition on a key that it writes it can't be applied twice, and
-// without one it writes the same values again. A conflict or a lost lease may then be the effect of another attempt, so
-// it is reported as ErrOutcomeUnknown.
+// A commit without a response is repeated. A commit with a condition on a key that it writes can't be applied twice,
+// and any other commit only writes the same values again. A conflict or a lost lease may then be the effect of another
+// attempt, so it is reported as ErrOutcomeUnknown.
 func (b *Backend) Commit(ctx context.Context, conds []kv.Condition, ops []kv.Op) (int64, error) {
 	what := "commit"
 	if len(ops) > 0 {

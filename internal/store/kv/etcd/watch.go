@@ -96,8 +96,8 @@ func (w *watch) follow(ctx context.Context, member int) error {
 	}
 }
 
-// publish sends the events that no other stream has delivered yet. Each stream is complete from the list on, so they
-// leave no gap.
+// publish sends the events that no other stream has delivered yet. Each stream is complete from the list on, so the
+// merged events have no gap.
 func (w *watch) publish(events []*mvccpb.Event) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -108,8 +108,8 @@ func (w *watch) publish(events []*mvccpb.Event) error {
 	return nil
 }
 
-// stream watches a member from a revision, or from its present one if that is 0. It calls handle for each response,
-// until that or the stream fails.
+// stream watches a member from a revision, or from the member's present revision if from is 0. It calls handle for each
+// response, until handle or the stream fails.
 func (w *watch) stream(ctx context.Context, member int, from int64, handle func([]*mvccpb.Event) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // ends the stream

@@ -37,9 +37,9 @@ func (c *cache) latest() (*snapshot, <-chan struct{}) {
 	return c.current, c.changed
 }
 
-// advance applies a version of the ConfigMap that may be outdated; before was the current
-// snapshot when the request was sent. It reports false if o is another object than the cached one,
-// or may be of an earlier epoch: only a read can show which of them is the current one.
+// advance applies a version of the ConfigMap that may be outdated. before is the snapshot that was current when the
+// request was sent. advance reports false if o is another object than the cached one, or may be of an earlier epoch,
+// because only a read can show which of the two objects is current.
 func (c *cache) advance(o *object, before *snapshot) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -123,9 +123,8 @@ func (c *cache) readFailed() {
 	c.unreachable = true
 }
 
-// remaining returns how much longer o must stay unchanged until it has done so for ttl by any
-// clock (protocol.md C2). The count restarts after an outage, during which no holder could
-// renew anything.
+// remaining returns how much longer o must stay unchanged until it has been unchanged for ttl by any clock (protocol.md
+// C2). The count restarts after an outage, during which no holder could renew anything.
 func (c *cache) remaining(o observation, ttl time.Duration) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -206,10 +206,10 @@ func (b *Backend) planCommit(t *txn, conds []kv.Condition, ops []kv.Op) error {
 // A planner adds a write to t, or reports why it is refused in t's snapshot.
 type planner func(ctx context.Context, t *txn) error
 
-// update applies the patch that plan makes for a snapshot, and returns the resulting ConfigMap.
-// The first plan is for the cached snapshot. If a test of the patch fails, update reads the
-// ConfigMap and plans again. That plan fails or writes nothing is final only for a snapshot
-// that was read during the call.
+// update applies the patch that plan makes for a snapshot, and returns the resulting ConfigMap. The first plan is for
+// the cached snapshot. If a test of the patch fails, update reads the ConfigMap and plans again. If plan fails or
+// writes nothing for the cached snapshot, update also reads the ConfigMap and plans again, because the cache may be
+// outdated.
 //
 // lost reports that a patch may have been applied although it seemed to fail.
 func (b *Backend) update(ctx context.Context, plan planner) (_ *object, lost bool, _ error) {
@@ -267,7 +267,8 @@ func (b *Backend) create(ctx context.Context) error {
 func (b *Backend) apply(ctx context.Context, t *txn) (_ *object, lost bool, _ error) {
 	ops := t.operations()
 	if len(t.object.Metadata.ManagedFields) > 0 {
-		// They would list every field again. Once they are cleared, the API server keeps none.
+		// The managed fields would list every field of the ConfigMap a second time. Once they are cleared, the API server
+		// no longer keeps them.
 		ops = append(ops, operation{Op: "add", Path: "/metadata/managedFields", Value: []struct{}{{}}})
 	}
 	var written object

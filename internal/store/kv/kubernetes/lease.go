@@ -19,8 +19,8 @@ import (
 type lease struct {
 	b  *Backend
 	id string // the lifetime in seconds, a hyphen, and random characters
-	// reserve is by how much the lifetime exceeds the TTL. For so long after a put or a renewal
-	// the lease still lasts a whole TTL, and Renew needs no request.
+	// reserve is by how much the lifetime exceeds the TTL. Within that time after a put or a renewal, the lease still
+	// lasts a whole TTL, so Renew needs no request.
 	reserve time.Duration
 	renewed atomic.Int64 // when the last successful put or renewal was sent, by the cache's clock
 }
@@ -43,7 +43,7 @@ func lifetime(id string) time.Duration {
 	prefix, _, _ := strings.Cut(id, "-")
 	seconds, err := strconv.ParseUint(prefix, 10, 31)
 	if err != nil {
-		return cluster.MinInfoTTL // it was made by hand
+		return cluster.MinInfoTTL // the lease was created by hand
 	}
 	return time.Duration(seconds) * time.Second
 }
@@ -99,8 +99,8 @@ func (l *lease) Revoke(ctx context.Context) error {
 	return err
 }
 
-// startExpiry makes this process one of those that remove expired leases. Every holder of a
-// lease is, so that a keeper sees the lock released when the last sentinel has died.
+// startExpiry makes this process remove expired leases. Every process that holds a lease does that, so a keeper sees
+// the lock released even when the last sentinel has died.
 func (b *Backend) startExpiry() {
 	b.startStream()
 	b.expiring.Do(func() { b.work.Go(context.Background(), b.expireLeases) })

@@ -175,14 +175,14 @@ func legacyInfos(pods []object, ownPod string) map[string][]byte {
 var errLeaderNeedsAnnotations = errors.New("kubernetes: the leading sentinel runs 0.17, which finds daemons only by " +
 	"the annotations of their pods; stop that sentinel, or remove --kube-no-pod-annotations")
 
-// publishToPod writes the info of this daemon, if it is among ops, to its pod before t writes it
-// to the ConfigMap. It does so while 0.17 leads, and for the first info: a sentinel of 0.17 that
-// takes the lock later must find every proxy, to wait for it (protocol.md P6). Otherwise a
-// proxy requires that the lock is unchanged, so that it extends no deadline unseen by the
-// leader. For other daemons it is early enough if their next info reaches the new leader.
+// publishToPod writes the info of this daemon, if the info is among ops, to the daemon's pod before t writes it to the
+// ConfigMap. The pod is written while a sentinel of 0.17 leads. It is also written for the first info, because a
+// sentinel of 0.17 that takes the lock later must find every proxy, to wait for it (protocol.md P6). At other times a
+// proxy's write requires that the lock is unchanged, so that the proxy extends no deadline that the leader doesn't see.
+// For the other daemons it suffices that their next info reaches the new leader.
 //
-// With Config.NoPodAnnotations a leader of 0.17 can't find this daemon, so the info is refused
-// while there is one, and a proxy stops forwarding.
+// With Config.NoPodAnnotations a leader of 0.17 can't find this daemon. So the info is refused while such a leader
+// exists, and a proxy stops forwarding.
 func (b *Backend) publishToPod(ctx context.Context, t *txn, ops []kv.Op) error {
 	if b.component == "" {
 		return nil

@@ -157,8 +157,8 @@ func (s *snapshot) withPodInfos(infos map[string][]byte) *snapshot {
 	return &n
 }
 
-// lookup returns the entry of a name. If a keeper was replaced by one of the other version, both
-// may have an info for a while; the one that changed last counts.
+// lookup returns the entry of a name. If a keeper of 0.17 was replaced by a keeper of this version, or the reverse,
+// both may have an info for a while. The info that changed last counts.
 func (s *snapshot) lookup(name string) (entry, bool) {
 	e, ok := s.entries[name]
 	if info, inPod := s.podInfos[name]; inPod && info.revision >= e.revision {

@@ -84,8 +84,8 @@ func difference(from, to []kv.Pair) kv.Change {
 	return change
 }
 
-// startStream keeps the cache up to date until Close, by the one watch request of this process.
-// If the Role doesn't allow that request, the reads between the attempts do it.
+// startStream keeps the cache up to date until Close, by the one watch request of this process. If the Role doesn't
+// allow that request, the reads between the attempts update the cache.
 func (b *Backend) startStream() {
 	b.streaming.Do(func() {
 		b.work.Go(context.Background(), func(ctx context.Context) {
