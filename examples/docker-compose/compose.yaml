@@ -239,17 +239,35 @@ services:
     <<: *proxy
     scale: ${STOLON_MORE_PROXIES:-0}
 
-  # PgBouncer with a proxy of its own, which pauses it during a switchover. "./run pgbouncer" starts both.
+  # PgBouncer with a proxy of its own, which pauses it during a switchover. "./run pgbouncer" starts them.
   pgbouncer:
     <<: [*pgbouncer, *stolon]
-    command: [/pgbouncer.sh]
-    environment: {PROXY_HOST: pgbouncer-proxy, SUPERUSER: postgres, PASSWORD_FILE: /run/secrets/superuser}
+    command: [/scripts/pgbouncer.sh]
+    environment: {PROXY_HOST: pgbouncer-proxy, PASSWORD_FILE: /run/secrets/password}
+    healthcheck:
+      test: [CMD, test, -e, /dev/shm/ready]
+      interval: 10s
     volumes:
-      - ../kubernetes/chart/files/pgbouncer.sh:/pgbouncer.sh:ro
+      - ../kubernetes/chart/files:/scripts:ro
       - pgbouncer-secrets:/run/secrets:ro
       - pgbouncer-socket:/tmp
     networks: [private, clients]
     ports: ["127.0.0.1:${PGBOUNCER_PORT:-26432}:6432"]
+  # Creates the role with which PgBouncer looks up verifiers, and exits.
+  pgbouncer-role:
+    <<: [*pgbouncer, *stolon]
+    restart: "no"
+    command:
+      - bash
+      - -c
+      - |
+        until pg_isready --quiet; do sleep 1; done
+        PGPASSWORD=$$(</run/secrets/superuser) exec /scripts/pgbouncer-role.sh /run/pgbouncer/password
+    environment: {PGHOST: proxy, PGUSER: postgres, PGDATABASE: postgres}
+    volumes:
+      - ../kubernetes/chart/files:/scripts:ro
+      - keeper-secrets:/run/secrets:ro
+      - pgbouncer-secrets:/run/pgbouncer:ro
   pgbouncer-proxy:
     <<: [*pgbouncer, *proxy]
     hostname: pgbouncer-proxy

@@ -133,7 +133,7 @@ data:
       "synchronousReplication": true,
       "usePgrewind": true
     }
-  revision: "f236638"
+  revision: "31d3a16"
   init.sql: ""
 
 ---
@@ -153,23 +153,24 @@ data:
     # PostgreSQL only starts it, because a statement that lasts as long as a backup would hold back vacuum.
     set -euo pipefail
     trap 'exit 1' TERM
+    # shellcheck source=/dev/null
+    . "${0%/*}/sql.sh"
     PGPASSWORD=$(</etc/stolon/passwords/superuser)
     export PGPASSWORD
     log=/tmp/backup.$HOSTNAME.log
-    sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --command "$1"; }
     fail() {
       printf '%s\n' "$output" "$1" >&2
       exit 1
     }
-    started=$(sql "copy (select where false) to program 'setsid --fork ${0%/*}/pgbackrest.sh job $1 </dev/null >$log 2>&1';
+    started=$(sql --command "copy (select where false) to program 'setsid --fork ${0%/*}/pgbackrest.sh job $1 </dev/null >$log 2>&1';
       select pg_postmaster_start_time()")
     output='' failures=0
     until [[ $output =~ exit\ status\ ([0-9]+)$ ]]; do
       sleep 2
       process=$(sed -n '1s/^process //p' <<<"$output")
       # The process is checked first, so that the log of one that has ended is complete.
-      if ! reply=$(sql "select pg_postmaster_start_time() = '$started', (pg_stat_file('/proc/$process', true)).isdir,
-        pg_read_file('$log', 0, 100000000, true)"); then
+      if ! reply=$(sql --command "select pg_postmaster_start_time() = '$started',
+        (pg_stat_file('/proc/$process', true)).isdir, pg_read_file('$log', 0, 100000000, true)"); then
         ((++failures < 30)) || fail "the master is unreachable"
         continue
       fi
@@ -212,6 +213,8 @@ data:
     #!/bin/bash
     # Runs pgBackRest in a keeper's container, whose environment configures it.
     set -euo pipefail
+    # shellcheck source=/dev/null
+    . "${0%/*}/sql.sh"
     # archive PATH [upgraded-to-VERSION] is the archive_command. The master creates the stanza with its first file. Data of another
     # version or system identifier is refused, unless it has that VERSION: it then gets a new directory in the stanza.
     archive() {
@@ -265,55 +268,119 @@ data:
         kill -0 $! 2>/dev/null
         sleep 1
       done
-      set_password "$private" "$STKEEPER_PG_SU_USERNAME" "$(</etc/stolon/passwords/superuser)"
-      set_password "$private" "$STKEEPER_PG_REPL_USERNAME" "$(</etc/stolon/passwords/replication)"
+      export PGHOST=$private PGREQUIREAUTH=none PGCHANNELBINDING=disable
+      set_password "$STKEEPER_PG_SU_USERNAME" /etc/stolon/passwords/superuser
+      set_password "$STKEEPER_PG_REPL_USERNAME" /etc/stolon/passwords/replication
       rm "$data/postgresql.auto.conf" # it has the recovery target
     }
-    # set_password HOST ROLE PASSWORD sends only the hash, so no log gets the password.
-    set_password() {
-      printf '%s\n' "$3" "$3" | psql --no-psqlrc --host "$1" --command "\\password \"$2\"" 2>&1 | sed '/^Enter /d'
-    }
     "$@"
+  pgbouncer-role.sh: |
+    #!/bin/bash
+    # pgbouncer-role.sh PASSWORD_FILE creates the role with which pgbouncer.sh looks up verifiers, and the function that it
+    # calls. libpq's variables must lead to the master's database postgres, as the superuser. It can be repeated.
+    set -euo pipefail
+    # shellcheck source=/dev/null
+    . "${0%/*}/sql.sh"
+    sql <<'SQL'
+    set client_min_messages = warning;
+    begin;
+    select 'create role stolon_pgbouncer login' where to_regrole('stolon_pgbouncer') is null \gexec
+    grant connect on database postgres to stolon_pgbouncer;
+    -- Another role may have created a schema of this name, and could then replace the function.
+    drop schema if exists stolon_pgbouncer cascade;
+    create schema stolon_pgbouncer;
+    create function stolon_pgbouncer.verifiers(out role name, out verifier text) returns setof record
+    language sql security definer set search_path = pg_catalog, pg_temp as $$
+      select r.rolname, r.rolpassword from pg_authid r
+      where r.rolcanlogin and r.rolpassword is not null and coalesce(r.rolvaliduntil > now(), true)
+        and r.rolname <> 'stolon_pgbouncer'
+        -- Omit the roles that can become a superuser or read the server's files, and their members.
+        and not exists (
+          select from pg_authid privileged
+          where (privileged.rolsuper or privileged.rolreplication
+              or privileged.rolcreaterole and current_setting('server_version_num')::int < 160000
+              or privileged.rolname in ('pg_read_server_files', 'pg_write_server_files', 'pg_execute_server_program'))
+            and pg_has_role(r.oid, privileged.oid, 'member'))
+    $$;
+    revoke all on function stolon_pgbouncer.verifiers from public;
+    grant usage on schema stolon_pgbouncer to stolon_pgbouncer;
+    grant execute on function stolon_pgbouncer.verifiers to stolon_pgbouncer;
+    commit;
+    SQL
+    set_password stolon_pgbouncer "$1"
+    echo "role stolon_pgbouncer is ready"
   pgbouncer.sh: |
     #!/bin/bash
-    # Runs PgBouncer in front of a proxy, here and in examples/docker-compose. It looks up passwords as $SUPERUSER, whose
-    # own is in $PASSWORD_FILE. $SETTINGS are further lines of its configuration. The proxy's hooks use the socket in /tmp.
+    # Runs PgBouncer in front of a proxy, here and in examples/docker-compose. $PASSWORD_FILE has the password of the role
+    # that pgbouncer-role.sh creates. $PGSSLMODE and $PGSSLROOTCERT apply to all connections to PostgreSQL. $SETTINGS are
+    # further lines of the configuration. The proxy's hooks use the socket in /tmp.
+    #
+    # psql copies the verifiers into auth_file. With auth_query, PgBouncer would give the lookup role's password to any
+    # server that asks for it. Before 1.19 it would also keep a session in each database that a stranger names.
     set -euo pipefail
     umask 077
+    export PGHOST=${PROXY_HOST:-127.0.0.1} PGPORT=5432 PGUSER=stolon_pgbouncer PGDATABASE=postgres PGCONNECT_TIMEOUT=10
+    # shellcheck source=/dev/null
+    . "${0%/*}/sql.sh"
+    socket=/tmp/.s.PGSQL.6432
+    unknown_password=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')
     cd /dev/shm
-    # auth_query runs in the client's database, so it must not depend on the search_path.
     cat >pgbouncer.ini <<INI
     [databases]
-    * = host=${PROXY_HOST:-127.0.0.1} port=5432 auth_user=$SUPERUSER
+    * = host=$PGHOST port=$PGPORT
     [pgbouncer]
     listen_addr = 0.0.0.0
     listen_port = 6432
     unix_socket_dir = /tmp
     auth_type = scram-sha-256
     auth_file = /dev/shm/userlist.txt
-    auth_query = select usename, case when valuntil operator(pg_catalog.<) pg_catalog.now() then null else passwd end from pg_catalog.pg_shadow where usename operator(pg_catalog.=) \$1
     pool_mode = transaction
     server_connect_timeout = 35
     server_login_retry = 1
-    server_tls_sslmode = prefer
+    server_tls_sslmode = ${PGSSLMODE:-prefer}
+    ${PGSSLROOTCERT:+server_tls_ca_file = $PGSSLROOTCERT}
     ignore_startup_parameters = extra_float_digits
     log_connections = 0
     log_disconnections = 0
     log_stats = 0
     ${SETTINGS:-}
     INI
-    write_users() { printf '"%s" "%s"\n' "$SUPERUSER" "$(sed 's/"/""/g' "$PASSWORD_FILE")" >users && mv users userlist.txt; }
-    secrets() { cksum "$PASSWORD_FILE" /etc/stolon/tls/tls.crt 2>&1 || true; }
-    # Reload a changed password or certificate.
-    loaded=$(secrets)
-    write_users
-    while sleep 10; do
-      [[ $(secrets) != "$loaded" ]] || continue
-      loaded=$(secrets)
-      write_users
-      kill -HUP $$
-    done &
-    rm -f /tmp/.s.PGSQL.6432*
+    # write_users replaces auth_file, unless the lookup fails. PgBouncer stops reading at a line that it can't parse, so a
+    # role with an unusual name or verifier is omitted.
+    write_users() {
+      PGPASSWORD=$(<"$PASSWORD_FILE") sql >users <<'SQL' || return
+    select format('"%s" "%s"', replace(role, '"', '""'), verifier) from stolon_pgbouncer.verifiers()
+    where role !~ '[[:cntrl:]]' and verifier ~ '^[-A-Za-z0-9+/=:$]{1,255}$' order by role
+    SQL
+      # PgBouncer 1.18 accepts an empty password for a role that was removed from the file, and may still have sessions of
+      # that role. So the role stays, with a password that nobody knows.
+      UNKNOWN_PASSWORD=$unknown_password awk '
+        { role = $0; sub(/ "[^"]*"$/, "", role) }
+        FILENAME == "users" { current[role]; print; next }
+        !(role in current) { printf "%s \"%s\"\n", role, ENVIRON["UNKNOWN_PASSWORD"] }
+      ' users userlist.txt >merged && mv merged userlist.txt
+    }
+    checksums() { cksum userlist.txt /etc/stolon/tls/*.crt 2>&1 || true; }
+    # refresh makes PgBouncer reload changed verifiers and certificates, and prints each new error. The file "ready" exists
+    # once PostgreSQL has answered a lookup. A refusal counts, because the role is only created when the pods are ready.
+    refresh() {
+      local loaded='' current error last_error=''
+      until [[ -S $socket ]]; do sleep 0.1; done
+      until pg_isready --quiet; do sleep 0.5; done
+      while true; do
+        error=$(write_users 2>&1) || [[ $error == "$last_error" ]] ||
+          echo "can't look up the roles, and keeping the previous ones; check that pgbouncer-role.sh has run: $error" >&2
+        last_error=$error
+        current=$(checksums)
+        [[ $current == "$loaded" ]] || kill -HUP $$
+        loaded=$current
+        : >ready
+        sleep 2
+      done
+    }
+    rm -f ready "$socket"*
+    : >>userlist.txt
+    refresh &
     exec pgbouncer pgbouncer.ini
   pre-stop.sh: |
     #!/bin/bash
@@ -322,10 +389,12 @@ data:
     set -euo pipefail
     # shellcheck source=/dev/null
     . "${0%/*}/kubernetes.sh"
+    # shellcheck source=/dev/null
+    . "${0%/*}/sql.sh"
     sleep "$1"
     PGPASSWORD=$(</etc/stolon/passwords/superuser) # it may have changed since the pod started
     export PGPASSWORD
-    [[ $(PGCONNECT_TIMEOUT=2 psql --no-psqlrc --no-password -Atc 'select pg_is_in_recovery()') == f ]] || exit 0
+    [[ $(PGCONNECT_TIMEOUT=2 sql --command 'select pg_is_in_recovery()') == f ]] || exit 0
     # pods prints this pod and those with higher ordinals, which Kubernetes updates first. The Role allows no list.
     pods() {
       local n=${POD_NAME##*-}
@@ -358,13 +427,15 @@ data:
     exec stolon-sentinel --initial-cluster-spec /tmp/cluster-spec.json
   setup.sh: |
     #!/bin/bash
-    # Runs after each install and upgrade: applies the cluster specification, creates the application's database, and
-    # checks the backups. Each step can be repeated. Exit status 10 fails the Job without a retry.
+    # Runs after each install and upgrade: applies the cluster specification, creates PgBouncer's role and the
+    # application's database, and checks the backups. Each step can be repeated. Exit status 10 fails the Job without a retry.
     set -euo pipefail
     trap 'exit 1' TERM
     umask 077
     # shellcheck source=/dev/null
     . "${0%/*}/kubernetes.sh"
+    # shellcheck source=/dev/null
+    . "${0%/*}/sql.sh"
     PGPASSWORD=$(</etc/stolon/passwords/superuser)
     export PGPASSWORD
     values=configmaps/$RELEASE-cluster-spec
@@ -382,7 +453,6 @@ data:
         sleep 2
       done
     }
-    sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 "$@"; }
     is_true() { [[ $(sql "${@:2}" <<<"$1") == t ]]; }
     is_initialized() { stolonctl clusterdata read | jq -e '.cluster.status.phase == "normal"'; }
     is_not_upgrading() {
@@ -446,31 +516,31 @@ data:
       echo "clusterSpec is applied"
     }
     create_application() {
-      local password names=(--set "user=$APP_USER" --set "database=$APP_DATABASE")
+      local password incomplete names=(--set "user=$APP_USER" --set "database=$APP_DATABASE")
       password=$(</etc/stolon/application/password)
       # A new salt would lock out PgBouncer's clients, so a password that works is not set again.
       if ! is_true "select true from pg_roles where rolname = :'user'" "${names[@]}" ||
         ! PGUSER=$APP_USER PGDATABASE=$APP_DATABASE PGPASSWORD=$password is_true "select true" 2>/dev/null; then
         sql "${names[@]}" <<<"select format('create role %I login', :'user')
           where not exists (select from pg_roles where rolname = :'user') \\gexec"
-        # psql sends only the hash, so no log gets the password.
-        printf '%s\n' "$password" "$password" | sql --command "\\password \"$APP_USER\"" 2>&1 | sed '/^Enter /d'
+        set_password "$APP_USER" /etc/stolon/application/password
       fi
-      # Until the initial SQL has committed, the database belongs to the superuser and admits no other role.
-      sql "${names[@]}" <<'SQL'
-    select format('create database %I connection limit 0', :'database')
+      # Until the initial SQL has committed, the database belongs to the superuser and admits no other role. It is no copy
+      # of template1, in which every role may create functions before PostgreSQL 15.
+      incomplete=$(sql "${names[@]}" <<'SQL'
+    select format('create database %I template template0 connection limit 0', :'database')
       where not exists (select from pg_database where datname = :'database') \gexec
-    select datconnlimit = 0 and pg_get_userbyid(datdba) = current_user as incomplete
-      from pg_database where datname = :'database' \gset
-    \if :incomplete
-      \connect :database
-      begin;
-      alter database :"database" owner to :"user";
-      alter database :"database" connection limit -1;
-      set role :"user";
-      \include /etc/stolon/spec/init.sql
-      commit;
-    \endif
+    select datconnlimit = 0 and pg_get_userbyid(datdba) = current_user from pg_database where datname = :'database'
+    SQL
+      )
+      # No other role has had access to that database, so the initial SQL can have the ordinary search_path.
+      [[ $incomplete != t ]] || PGOPTIONS='' PGDATABASE=$APP_DATABASE sql "${names[@]}" <<'SQL'
+    begin;
+    alter database :"database" owner to :"user";
+    alter database :"database" connection limit -1;
+    set role :"user";
+    \include /etc/stolon/spec/init.sql
+    commit;
     SQL
       echo "database $APP_DATABASE is ready"
     }
@@ -481,17 +551,41 @@ data:
     }
     trap 'set_ttl $?' EXIT
     apply_spec
-    [[ -n ${APP_DATABASE:-}${BACKUP:-} ]] || exit 0
+    [[ -n ${APP_DATABASE:-}${BACKUP:-}${PGBOUNCER:-} ]] || exit 0
     await "the superuser can connect to $PGHOST" is_true "select true"
     if is_true "select pg_is_in_recovery()"; then
+      [[ -z ${PGBOUNCER:-} ]] ||
+        PGUSER=stolon_pgbouncer PGPASSWORD=$(</etc/stolon/pgbouncer/password) is_true "select true" ||
+        refuse "a standby cluster has the primary's roles: enable PgBouncer there, and name a copy of its Secret in pgbouncer.existingSecret"
       echo "a standby cluster gets neither a database nor backups"
       exit 0
     fi
+    [[ -z ${PGBOUNCER:-} ]] || "${0%/*}/pgbouncer-role.sh" /etc/stolon/pgbouncer/password
     [[ -z ${APP_DATABASE:-} ]] || create_application
     if [[ -n ${BACKUP:-} ]]; then
       await "the master has restarted with archive_mode" is_true "select current_setting('archive_mode') <> 'off'"
       "${0%/*}/backup.sh" check
     fi
+  sql.sh: |
+    # shellcheck shell=bash
+    # Every script that opens a session sources this file. libpq's variables name the server, the role and the TLS mode.
+    # These settings override those of ALTER DATABASE. With another search_path, a role that may create a function or an
+    # operator could have it run with the privileges of the session. With the other settings it could make a script fail.
+    export PGOPTIONS="-c search_path=pg_catalog -c role=none -c password_encryption=scram-sha-256 -c DateStyle=ISO \
+    -c default_transaction_read_only=off -c statement_timeout=0 -c lock_timeout=0 -c local_preload_libraries="
+    # An impostor must not get the password by asking for a weaker method. A libpq before 16 ignores PGREQUIREAUTH, but
+    # channel binding has the same effect, and also prevents a relay of the login (doc/operations/ssl.md#impostors).
+    export PGREQUIREAUTH=scram-sha-256
+    if [[ ${PGSSLMODE:-} =~ ^(require|verify-) && ${PGHOST:-} != /* ]]; then # a socket has no TLS
+      export PGCHANNELBINDING=require
+    fi
+    sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 "$@"; }
+    # set_password ROLE FILE sends only the verifier, so no log gets the password.
+    set_password() {
+      local password
+      password=$(<"$2")
+      printf '%s\n' "$password" "$password" | sql --command "\\password \"$1\"" 2>&1 | sed '/^Enter /d'
+    }
 
 ---
 # Source: stolon/templates/rbac.yaml
@@ -584,7 +678,7 @@ rules:
     verbs: [get]
   - apiGroups: [batch]
     resources: [jobs]
-    resourceNames: [stolon-setup-f236638]
+    resourceNames: [stolon-setup-31d3a16]
     verbs: [patch]
 
 ---
@@ -1205,7 +1299,7 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-passwords-f236638
+  name: stolon-passwords-31d3a16
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1279,8 +1373,8 @@ spec:
                   "${@:4}" "https://$host:$KUBERNETES_SERVICE_PORT/$2/namespaces/$(<$account/namespace)/$3"
               }
               # shellcheck shell=bash
-              # Creates the Secrets $SECRET_NAME and $APP_SECRET_NAME, if set, with random passwords. An existing Secret is never
-              # read or changed. It runs after kubernetes.sh.
+              # Creates the Secrets $SECRET_NAME, $PGBOUNCER_SECRET_NAME and $APP_SECRET_NAME, if set, with random passwords.
+              # An existing Secret is never read or changed. It runs after kubernetes.sh.
               set -euo pipefail
               password() { od -An -N24 -tx1 /dev/urandom | tr -d ' \n'; }
               # create NAME DATA creates a Secret. DATA is an expression of jq, in which each "input" is a new password.
@@ -1300,16 +1394,18 @@ spec:
                 esac
               }
               [[ -z ${SECRET_NAME:-} ]] || create "$SECRET_NAME" '{(env.SUPERUSER_KEY): input, (env.REPLICATION_KEY): input}'
+              [[ -z ${PGBOUNCER_SECRET_NAME:-} ]] || create "$PGBOUNCER_SECRET_NAME" '{password: input}'
               [[ -z ${APP_SECRET_NAME:-} ]] || create "$APP_SECRET_NAME" '
                 {username: env.APP_USER, password: input, host: env.APP_HOST, port: env.APP_PORT, dbname: env.APP_DATABASE}
-                | .uri = "postgresql://\(.username):\(.password)@\(.host):\(.port)/\(.dbname)"'
+                | .uri = "postgresql://\(.username):\(.password)@\(.host):\(.port)/\(.dbname)"
+                | if env.APP_SSLMODE then .uri += "?sslmode=\(env.APP_SSLMODE)" else . end'
 
 ---
 # Source: stolon/templates/setup.yaml
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-setup-f236638
+  name: stolon-setup-31d3a16
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1380,8 +1476,9 @@ spec:
             - {name: PGUSER, value: "postgres"}
             - {name: PGDATABASE, value: postgres}
             - {name: PGCONNECT_TIMEOUT, value: "10"}
+            - {name: PGSSLMODE, value: prefer}
             - {name: RELEASE, value: "stolon"}
-            - {name: REVISION, value: "f236638"}
+            - {name: REVISION, value: "31d3a16"}
             - {name: APP_DATABASE, value: "app"}
             - {name: APP_USER, value: "app"}
           volumeMounts:

@@ -102,6 +102,22 @@ func TestValuesTakeEffect(t *testing.T) {
 			present: []string{`secretName: "cert"`, `"ssl": "on"`, `"work_mem": "8MB"`, "STKEEPER_PG_SSLROOTCERT"},
 		},
 		{
+			name:    "the application's sslmode",
+			values:  "tls.secretName=cert tls.keeperSSLMode=require",
+			present: []string{"{name: APP_SSLMODE, value: require}"},
+		},
+		{
+			name:    "PgBouncer's generated Secret",
+			values:  "pgbouncer.enabled=true auth.existingSecret=mine application.enabled=false",
+			present: []string{`{name: PGBOUNCER_SECRET_NAME, value: "db-pgbouncer"}`, `secretName: "db-pgbouncer"`},
+		},
+		{
+			name:    "PgBouncer's existing Secret",
+			values:  "pgbouncer.enabled=true pgbouncer.existingSecret=lookup",
+			present: []string{`secretName: "lookup"`},
+			absent:  []string{"db-pgbouncer"},
+		},
+		{
 			name: "etcd",
 			values: "store.backend=etcdv3 store.etcd.endpoints={https://a:2379,https://b:2379} auth.existingSecret=mine " +
 				"store.etcd.caSecretName=ca store.etcd.clientSecretName=client store.etcd.authSecretName=user",
@@ -205,6 +221,33 @@ func TestValuesTakeEffect(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestClientsVerifyPostgreSQLAsKeepersDo(t *testing.T) {
+	const values = "tls.secretName=cert tls.keeperSSLMode=verify-ca pgbouncer.enabled=true " +
+		"backup.enabled=true backup.existingClaim=c"
+	required := []string{
+		"{name: PGSSLMODE, value: verify-ca}", "{name: PGSSLROOTCERT, value: /etc/stolon/tls/ca.crt}",
+		"mountPath: /etc/stolon/tls", `secretName: "cert"`,
+	}
+	for template, alsoRequired := range map[string]string{
+		"setup.yaml":  "items: [{key: ca.crt, path: ca.crt}]",
+		"backup.yaml": "items: [{key: ca.crt, path: ca.crt}]",
+		"proxy.yaml":  `secretName: "db-pgbouncer"`,
+	} {
+		out, err := helm(t, withValues(values, "template", "db", chart, "--show-only", "templates/"+template)...)
+		if err != nil {
+			t.Fatalf("helm template: %v\n%s", err, out)
+		}
+		for _, text := range append(required, alsoRequired) {
+			if !strings.Contains(out, text) {
+				t.Errorf("%s lacks %q", template, text)
+			}
+		}
+		if template == "proxy.yaml" && strings.Contains(out, "db-passwords") {
+			t.Error("the proxies' pods have the keepers' passwords")
+		}
 	}
 }
 

@@ -22,6 +22,7 @@ func TestPgBouncerProfileHidesSwitchovers(t *testing.T) {
 	pool.Port = strconv.Itoa(servers.Port(t))
 	e.env = append(e.env, "PGBOUNCER_PORT="+pool.Port)
 	e.run("pgbouncer")
+	pool.With("dbname=app").AwaitQuery(waitTimeout, "select 1", "1") // after the next lookup of verifiers
 
 	harness.WantNoErrors(t, pool, "app", waitTimeout, func() {
 		for range 2 {

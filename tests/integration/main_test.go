@@ -4,6 +4,7 @@ package integration
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 
 	"stolon/tests/harness"
@@ -19,6 +20,12 @@ func TestMain(m *testing.M) {
 	} {
 		if text, err := os.ReadFile("../../" + file); err == nil {
 			os.Setenv(variable, string(text)) // the tests run elsewhere
+		}
+	}
+	scripts, _ := filepath.Glob("../../examples/kubernetes/chart/files/*.sh") // a constant pattern
+	for _, file := range scripts {
+		if text, err := os.ReadFile(file); err == nil {
+			os.Setenv(chartScriptPrefix+filepath.Base(file), string(text))
 		}
 	}
 	os.Exit(harness.RunUnprivileged(m.Run))

@@ -127,6 +127,10 @@ func (c *Cluster) Pods(namespace string) ([]Pod, error) {
 type Service struct {
 	Spec struct {
 		ClusterIP string // "None" if the Service is headless
+		Ports     []struct {
+			Name string
+			Port int
+		}
 	}
 }
 

@@ -18,7 +18,7 @@ const keeperCount = 3
 type Database struct {
 	Cluster   *Cluster
 	Namespace string
-	// Service is the proxies' Service, for the superuser. It is set by Connect.
+	// Service is the proxies' Service, for the superuser and without PgBouncer. It is set by Connect.
 	Service harness.Server
 
 	t testing.TB
@@ -103,6 +103,11 @@ func (d *Database) Connect() {
 
 	d.Service = harness.ServerAt(d.t, 5432, "").As("postgres", string(secret.Data["superuser"]))
 	d.Service.Host = service.Spec.ClusterIP
+	for _, port := range service.Spec.Ports {
+		if port.Name == "direct" { // PgBouncer doesn't admit the superuser
+			d.Service.Port = fmt.Sprint(port.Port)
+		}
+	}
 	d.AwaitHealthy()
 }
 

@@ -232,14 +232,20 @@ func testPlainManifests(t *testing.T, c *kubecluster.Cluster) {
 func testEtcdStoreAndTLS(t *testing.T, c *kubecluster.Cluster) {
 	t.Setenv("STOLON_TEST_STORE_BACKEND", servers.Etcd)
 	etcd := servers.StartStoreAt(t, servers.Place{Address: kubecluster.HostAddress}, 1)[0]
-	cert, key := certs.New(t, t.TempDir(), "authority").Sign("stolon-proxy")
+	authority := certs.New(t, t.TempDir(), "authority")
+	cert, key := authority.Sign("stolon-proxy")
 
 	d := c.NewDatabase(t, "etcd", "restricted")
-	d.Kubectl("create", "secret", "tls", "server-tls", "--cert", cert, "--key", key)
+	d.Kubectl("create", "secret", "generic", "server-tls",
+		"--from-file=tls.crt="+cert, "--from-file=tls.key="+key, "--from-file=ca.crt="+authority.File)
 	d.Helm("install", "--set", "store.backend=etcdv3,store.etcd.endpoints={"+etcd.Endpoint+"}",
-		"--set", "tls.secretName=server-tls,tls.keeperSSLMode=require")
+		"--set", "tls.secretName=server-tls,tls.keeperSSLMode=verify-ca")
 	d.Connect()
 	d.Service = d.Service.TLS()
+	uri := d.Kubectl("get", "secret", "stolon-app", "--output=go-template={{.data.uri | base64decode}}")
+	if !strings.HasSuffix(uri, "/app?sslmode=verify-ca") {
+		t.Errorf("the application's URI is %s, want the keepers' sslmode", uri)
+	}
 	survive(t, d, d.StartWriter(0), "kill", "delete")
 
 	if got := d.Kubectl("get", "configmap", "stolon-cluster-stolon", "--ignore-not-found"); got != "" {

@@ -252,7 +252,24 @@ func application(t *testing.T, d *kubecluster.Database) harness.Server {
 
 func testPgBouncer(t *testing.T, c *kubecluster.Cluster) {
 	d := c.Install(t, "pgbouncer", "--set", "pgbouncer.enabled=true")
-	harness.WantNoErrors(t, application(t, d), "app", timeout, func() {
+	pool := application(t, d)
+	pool.Port = "5432"
+	// Each PgBouncer learns of the role at its next lookup.
+	for _, p := range d.Pods() {
+		if p.Metadata.Labels["component"] != "stolon-proxy" {
+			continue
+		}
+		harness.Await(t, timeout, p.Metadata.Name+" has the verifier of the application only", func() (string, bool) {
+			users := d.Kubectl("exec", p.Metadata.Name, "--container=pgbouncer", "--",
+				"cut", "--delimiter= ", "--fields=1", "/dev/shm/userlist.txt")
+			return users, users == `"app"`
+		})
+	}
+	if pool.As(d.Service.User, d.Service.Password).Connect(10*time.Second) == nil {
+		t.Error("PgBouncer admits the superuser")
+	}
+
+	harness.WantNoErrors(t, pool, "app", timeout, func() {
 		d.Helm("upgrade", "--reuse-values", "--set-string", "keeper.podLabels.revision=2")
 		d.Kubectl("rollout", "status", "statefulset/stolon-keeper", "--timeout", timeout.String())
 	})

@@ -73,6 +73,9 @@ restore:
 # PgBouncer in transaction mode beside each proxy, so that clients keep their connections in a switchover.
 pgbouncer:
   enabled: false
+  # A Secret with the key "password", for the role stolon_pgbouncer, which looks up the clients' verifiers. Without
+  # one, a Job generates the Secret RELEASE-pgbouncer unless it exists. A standby cluster needs a copy of the primary's.
+  existingSecret: ""
   # Any setting of the section [pgbouncer]. Each proxy has a pool for each user and database.
   settings:
     max_client_conn: 1000
@@ -123,7 +126,8 @@ auth:
 tls:
   # A Secret with tls.crt and tls.key, the certificate of PostgreSQL. It turns "ssl" on.
   secretName: ""
-  # How keepers connect to each other: prefer, require, or verify-ca, which needs ca.crt in the Secret.
+  # How keepers, Jobs and PgBouncer connect to PostgreSQL: prefer, require, or verify-ca, which needs ca.crt in the
+  # Secret. It is also the sslmode in a newly generated URI of the application.
   keeperSSLMode: prefer
 
 keeper:

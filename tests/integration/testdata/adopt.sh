@@ -1,7 +1,7 @@
 set -eu
 mkdir -p -m 700 "$keeper"
 # 1. The roles that stolon needs, with the keepers' passwords.
-psql -d postgres -v ON_ERROR_STOP=1 <<'SQL'
+PGOPTIONS='-c search_path=pg_catalog -c role=none' psql -d postgres -v ON_ERROR_STOP=1 <<'SQL'
 set log_statement = none;
 set log_min_duration_statement = -1;
 set log_min_error_statement = panic;

@@ -19,7 +19,7 @@ cat >~/pgbackrest-on-master <<SCRIPT
 #!/bin/sh
 set -eu
 PGPASSWORD=\$(cat "$su_passwordfile")
-export PGPASSWORD
+export PGPASSWORD PGOPTIONS='-c search_path=pg_catalog -c role=none'
 standby=\$(psql -XAtw -h "$sockets" -p $port -U "$su" -d postgres -c 'select pg_is_in_recovery()')
 [ "\$standby" = f ] || { echo "this host has a standby, nothing to do"; exit 0; }
 exec pgbackrest --config="$config" --stanza="$stanza" "\$@"

@@ -1,4 +1,5 @@
 set -eu
+export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 stolonctl update --patch '{"synchronousReplication": true}'
 # Writes wait for a standby from now on. Wait until the master has one in sync.
 until [ "$(psql -XAtc "select count(*) > 0 from pg_stat_replication where sync_state = 'sync'" || true)" = t ]; do

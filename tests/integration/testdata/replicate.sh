@@ -1,4 +1,5 @@
 set -eu
+export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 # 1. Roles and tables, but not their rows.
 "$new/pg_dumpall" --roles-only --dbname "$from" | grep -vE " ROLE \"?($su|$repl)\"?[ ;]" | "$new/psql" -q -v ON_ERROR_STOP=1 "$to"
 "$new/pg_dump" --schema-only --dbname "$from" | "$new/psql" -q -v ON_ERROR_STOP=1 "$to"

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Creates the Secrets $SECRET_NAME and $APP_SECRET_NAME, if set, with random passwords. An existing Secret is never
-# read or changed. It runs after kubernetes.sh.
+# Creates the Secrets $SECRET_NAME, $PGBOUNCER_SECRET_NAME and $APP_SECRET_NAME, if set, with random passwords.
+# An existing Secret is never read or changed. It runs after kubernetes.sh.
 set -euo pipefail
 
 password() { od -An -N24 -tx1 /dev/urandom | tr -d ' \n'; }
@@ -23,6 +23,8 @@ create() {
 }
 
 [[ -z ${SECRET_NAME:-} ]] || create "$SECRET_NAME" '{(env.SUPERUSER_KEY): input, (env.REPLICATION_KEY): input}'
+[[ -z ${PGBOUNCER_SECRET_NAME:-} ]] || create "$PGBOUNCER_SECRET_NAME" '{password: input}'
 [[ -z ${APP_SECRET_NAME:-} ]] || create "$APP_SECRET_NAME" '
   {username: env.APP_USER, password: input, host: env.APP_HOST, port: env.APP_PORT, dbname: env.APP_DATABASE}
-  | .uri = "postgresql://\(.username):\(.password)@\(.host):\(.port)/\(.dbname)"'
+  | .uri = "postgresql://\(.username):\(.password)@\(.host):\(.port)/\(.dbname)"
+  | if env.APP_SSLMODE then .uri += "?sslmode=\(env.APP_SSLMODE)" else . end'

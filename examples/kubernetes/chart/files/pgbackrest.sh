@@ -1,6 +1,8 @@
 #!/bin/bash
 # Runs pgBackRest in a keeper's container, whose environment configures it.
 set -euo pipefail
+# shellcheck source=/dev/null
+. "${0%/*}/sql.sh"
 
 # archive PATH [upgraded-to-VERSION] is the archive_command. The master creates the stanza with its first file. Data of another
 # version or system identifier is refused, unless it has that VERSION: it then gets a new directory in the stanza.
@@ -60,14 +62,10 @@ restore() {
     sleep 1
   done
 
-  set_password "$private" "$STKEEPER_PG_SU_USERNAME" "$(</etc/stolon/passwords/superuser)"
-  set_password "$private" "$STKEEPER_PG_REPL_USERNAME" "$(</etc/stolon/passwords/replication)"
+  export PGHOST=$private PGREQUIREAUTH=none PGCHANNELBINDING=disable
+  set_password "$STKEEPER_PG_SU_USERNAME" /etc/stolon/passwords/superuser
+  set_password "$STKEEPER_PG_REPL_USERNAME" /etc/stolon/passwords/replication
   rm "$data/postgresql.auto.conf" # it has the recovery target
-}
-
-# set_password HOST ROLE PASSWORD sends only the hash, so no log gets the password.
-set_password() {
-  printf '%s\n' "$3" "$3" | psql --no-psqlrc --host "$1" --command "\\password \"$2\"" 2>&1 | sed '/^Enter /d'
 }
 
 "$@"

@@ -1,14 +1,22 @@
 #!/bin/bash
-# Runs PgBouncer in front of a proxy, here and in examples/docker-compose. It looks up passwords as $SUPERUSER, whose
-# own is in $PASSWORD_FILE. $SETTINGS are further lines of its configuration. The proxy's hooks use the socket in /tmp.
+# Runs PgBouncer in front of a proxy, here and in examples/docker-compose. $PASSWORD_FILE has the password of the role
+# that pgbouncer-role.sh creates. $PGSSLMODE and $PGSSLROOTCERT apply to all connections to PostgreSQL. $SETTINGS are
+# further lines of the configuration. The proxy's hooks use the socket in /tmp.
+#
+# psql copies the verifiers into auth_file. With auth_query, PgBouncer would give the lookup role's password to any
+# server that asks for it. Before 1.19 it would also keep a session in each database that a stranger names.
 set -euo pipefail
 umask 077
+export PGHOST=${PROXY_HOST:-127.0.0.1} PGPORT=5432 PGUSER=stolon_pgbouncer PGDATABASE=postgres PGCONNECT_TIMEOUT=10
+# shellcheck source=/dev/null
+. "${0%/*}/sql.sh"
+socket=/tmp/.s.PGSQL.6432
+unknown_password=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')
 cd /dev/shm
 
-# auth_query runs in the client's database, so it must not depend on the search_path.
 cat >pgbouncer.ini <<INI
 [databases]
-* = host=${PROXY_HOST:-127.0.0.1} port=5432 auth_user=$SUPERUSER
+* = host=$PGHOST port=$PGPORT
 
 [pgbouncer]
 listen_addr = 0.0.0.0
@@ -16,11 +24,11 @@ listen_port = 6432
 unix_socket_dir = /tmp
 auth_type = scram-sha-256
 auth_file = /dev/shm/userlist.txt
-auth_query = select usename, case when valuntil operator(pg_catalog.<) pg_catalog.now() then null else passwd end from pg_catalog.pg_shadow where usename operator(pg_catalog.=) \$1
 pool_mode = transaction
 server_connect_timeout = 35
 server_login_retry = 1
-server_tls_sslmode = prefer
+server_tls_sslmode = ${PGSSLMODE:-prefer}
+${PGSSLROOTCERT:+server_tls_ca_file = $PGSSLROOTCERT}
 ignore_startup_parameters = extra_float_digits
 log_connections = 0
 log_disconnections = 0
@@ -28,17 +36,45 @@ log_stats = 0
 ${SETTINGS:-}
 INI
 
-write_users() { printf '"%s" "%s"\n' "$SUPERUSER" "$(sed 's/"/""/g' "$PASSWORD_FILE")" >users && mv users userlist.txt; }
-secrets() { cksum "$PASSWORD_FILE" /etc/stolon/tls/tls.crt 2>&1 || true; }
+# write_users replaces auth_file, unless the lookup fails. PgBouncer stops reading at a line that it can't parse, so a
+# role with an unusual name or verifier is omitted.
+write_users() {
+  PGPASSWORD=$(<"$PASSWORD_FILE") sql >users <<'SQL' || return
+select format('"%s" "%s"', replace(role, '"', '""'), verifier) from stolon_pgbouncer.verifiers()
+where role !~ '[[:cntrl:]]' and verifier ~ '^[-A-Za-z0-9+/=:$]{1,255}$' order by role
+SQL
+  # PgBouncer 1.18 accepts an empty password for a role that was removed from the file, and may still have sessions of
+  # that role. So the role stays, with a password that nobody knows.
+  UNKNOWN_PASSWORD=$unknown_password awk '
+    { role = $0; sub(/ "[^"]*"$/, "", role) }
+    FILENAME == "users" { current[role]; print; next }
+    !(role in current) { printf "%s \"%s\"\n", role, ENVIRON["UNKNOWN_PASSWORD"] }
+  ' users userlist.txt >merged && mv merged userlist.txt
+}
 
-# Reload a changed password or certificate.
-loaded=$(secrets)
-write_users
-while sleep 10; do
-  [[ $(secrets) != "$loaded" ]] || continue
-  loaded=$(secrets)
-  write_users
-  kill -HUP $$
-done &
-rm -f /tmp/.s.PGSQL.6432*
+checksums() { cksum userlist.txt /etc/stolon/tls/*.crt 2>&1 || true; }
+
+# refresh makes PgBouncer reload changed verifiers and certificates, and prints each new error. The file "ready" exists
+# once PostgreSQL has answered a lookup. A refusal counts, because the role is only created when the pods are ready.
+refresh() {
+  local loaded='' current error last_error=''
+  until [[ -S $socket ]]; do sleep 0.1; done
+  until pg_isready --quiet; do sleep 0.5; done
+
+  while true; do
+    error=$(write_users 2>&1) || [[ $error == "$last_error" ]] ||
+      echo "can't look up the roles, and keeping the previous ones; check that pgbouncer-role.sh has run: $error" >&2
+    last_error=$error
+
+    current=$(checksums)
+    [[ $current == "$loaded" ]] || kill -HUP $$
+    loaded=$current
+    : >ready
+    sleep 2
+  done
+}
+
+rm -f ready "$socket"*
+: >>userlist.txt
+refresh &
 exec pgbouncer pgbouncer.ini

@@ -4,11 +4,13 @@
 set -euo pipefail
 # shellcheck source=/dev/null
 . "${0%/*}/kubernetes.sh"
+# shellcheck source=/dev/null
+. "${0%/*}/sql.sh"
 
 sleep "$1"
 PGPASSWORD=$(</etc/stolon/passwords/superuser) # it may have changed since the pod started
 export PGPASSWORD
-[[ $(PGCONNECT_TIMEOUT=2 psql --no-psqlrc --no-password -Atc 'select pg_is_in_recovery()') == f ]] || exit 0
+[[ $(PGCONNECT_TIMEOUT=2 sql --command 'select pg_is_in_recovery()') == f ]] || exit 0
 
 # pods prints this pod and those with higher ordinals, which Kubernetes updates first. The Role allows no list.
 pods() {

@@ -1,11 +1,13 @@
 #!/bin/bash
-# Runs after each install and upgrade: applies the cluster specification, creates the application's database, and
-# checks the backups. Each step can be repeated. Exit status 10 fails the Job without a retry.
+# Runs after each install and upgrade: applies the cluster specification, creates PgBouncer's role and the
+# application's database, and checks the backups. Each step can be repeated. Exit status 10 fails the Job without a retry.
 set -euo pipefail
 trap 'exit 1' TERM
 umask 077
 # shellcheck source=/dev/null
 . "${0%/*}/kubernetes.sh"
+# shellcheck source=/dev/null
+. "${0%/*}/sql.sh"
 PGPASSWORD=$(</etc/stolon/passwords/superuser)
 export PGPASSWORD
 values=configmaps/$RELEASE-cluster-spec
@@ -26,7 +28,6 @@ await() {
   done
 }
 
-sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=1 "$@"; }
 is_true() { [[ $(sql "${@:2}" <<<"$1") == t ]]; }
 is_initialized() { stolonctl clusterdata read | jq -e '.cluster.status.phase == "normal"'; }
 is_not_upgrading() {
@@ -98,7 +99,7 @@ apply_spec() {
 }
 
 create_application() {
-  local password names=(--set "user=$APP_USER" --set "database=$APP_DATABASE")
+  local password incomplete names=(--set "user=$APP_USER" --set "database=$APP_DATABASE")
   password=$(</etc/stolon/application/password)
 
   # A new salt would lock out PgBouncer's clients, so a password that works is not set again.
@@ -106,25 +107,25 @@ create_application() {
     ! PGUSER=$APP_USER PGDATABASE=$APP_DATABASE PGPASSWORD=$password is_true "select true" 2>/dev/null; then
     sql "${names[@]}" <<<"select format('create role %I login', :'user')
       where not exists (select from pg_roles where rolname = :'user') \\gexec"
-    # psql sends only the hash, so no log gets the password.
-    printf '%s\n' "$password" "$password" | sql --command "\\password \"$APP_USER\"" 2>&1 | sed '/^Enter /d'
+    set_password "$APP_USER" /etc/stolon/application/password
   fi
 
-  # Until the initial SQL has committed, the database belongs to the superuser and admits no other role.
-  sql "${names[@]}" <<'SQL'
-select format('create database %I connection limit 0', :'database')
+  # Until the initial SQL has committed, the database belongs to the superuser and admits no other role. It is no copy
+  # of template1, in which every role may create functions before PostgreSQL 15.
+  incomplete=$(sql "${names[@]}" <<'SQL'
+select format('create database %I template template0 connection limit 0', :'database')
   where not exists (select from pg_database where datname = :'database') \gexec
-select datconnlimit = 0 and pg_get_userbyid(datdba) = current_user as incomplete
-  from pg_database where datname = :'database' \gset
-\if :incomplete
-  \connect :database
-  begin;
-  alter database :"database" owner to :"user";
-  alter database :"database" connection limit -1;
-  set role :"user";
-  \include /etc/stolon/spec/init.sql
-  commit;
-\endif
+select datconnlimit = 0 and pg_get_userbyid(datdba) = current_user from pg_database where datname = :'database'
+SQL
+  )
+  # No other role has had access to that database, so the initial SQL can have the ordinary search_path.
+  [[ $incomplete != t ]] || PGOPTIONS='' PGDATABASE=$APP_DATABASE sql "${names[@]}" <<'SQL'
+begin;
+alter database :"database" owner to :"user";
+alter database :"database" connection limit -1;
+set role :"user";
+\include /etc/stolon/spec/init.sql
+commit;
 SQL
   echo "database $APP_DATABASE is ready"
 }
@@ -137,13 +138,17 @@ set_ttl() {
 
 trap 'set_ttl $?' EXIT
 apply_spec
-[[ -n ${APP_DATABASE:-}${BACKUP:-} ]] || exit 0
+[[ -n ${APP_DATABASE:-}${BACKUP:-}${PGBOUNCER:-} ]] || exit 0
 
 await "the superuser can connect to $PGHOST" is_true "select true"
 if is_true "select pg_is_in_recovery()"; then
+  [[ -z ${PGBOUNCER:-} ]] ||
+    PGUSER=stolon_pgbouncer PGPASSWORD=$(</etc/stolon/pgbouncer/password) is_true "select true" ||
+    refuse "a standby cluster has the primary's roles: enable PgBouncer there, and name a copy of its Secret in pgbouncer.existingSecret"
   echo "a standby cluster gets neither a database nor backups"
   exit 0
 fi
+[[ -z ${PGBOUNCER:-} ]] || "${0%/*}/pgbouncer-role.sh" /etc/stolon/pgbouncer/password
 [[ -z ${APP_DATABASE:-} ]] || create_application
 if [[ -n ${BACKUP:-} ]]; then
   await "the master has restarted with archive_mode" is_true "select current_setting('archive_mode') <> 'off'"

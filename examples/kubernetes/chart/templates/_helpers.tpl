@@ -15,6 +15,10 @@ No object names its namespace, so that the generated manifests can be applied to
 {{ .Values.application.existingSecret | default (printf "%s-app" .Release.Name) }}
 {{- end }}
 
+{{- define "stolon.pgbouncerSecret" -}}
+{{ .Values.pgbouncer.existingSecret | default (printf "%s-pgbouncer" .Release.Name) }}
+{{- end }}
+
 {{- define "stolon.stanza" -}}
 {{ .Values.backup.stanza | default (include "stolon.clusterName" .) }}
 {{- end }}
@@ -322,14 +326,51 @@ because server-side apply refuses a name that appears twice.
     defaultMode: 288 # 0440
 {{- end }}
 
-{{/* How a Job reaches the master as the superuser, without PgBouncer. */}}
+{{- define "stolon.pgbouncerVolume" -}}
+- name: pgbouncer
+  secret:
+    secretName: {{ include "stolon.pgbouncerSecret" . | quote }}
+    defaultMode: 288 # 0440
+    items: [{key: password, path: password}]
+{{- end }}
+
+{{/* The certificate authority for a Job, without the server's key. Both templates are empty if none is needed. */}}
+{{- define "stolon.caVolume" -}}
+{{- if eq .Values.tls.keeperSSLMode "verify-ca" -}}
+- name: tls
+  secret:
+    secretName: {{ .Values.tls.secretName | quote }}
+    items: [{key: ca.crt, path: ca.crt}]
+{{- end }}
+{{- end }}
+
+{{- define "stolon.caVolumeMount" -}}
+{{- if eq .Values.tls.keeperSSLMode "verify-ca" -}}
+- {name: tls, mountPath: /etc/stolon/tls, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{/* Jobs and PgBouncer verify PostgreSQL as the keepers do. files/sql.sh restricts the authentication methods. */}}
+{{- define "stolon.clientTLSEnv" -}}
+- {name: PGSSLMODE, value: {{ .Values.tls.keeperSSLMode }}}
+{{- if eq .Values.tls.keeperSSLMode "verify-ca" }}
+- {name: PGSSLROOTCERT, value: /etc/stolon/tls/ca.crt}
+{{- end }}
+{{- end }}
+
+{{/* The port of the proxies' Service that leads to the master without PgBouncer. */}}
+{{- define "stolon.directPort" -}}
+{{ ternary .Values.proxy.service.directPort .Values.proxy.service.port .Values.pgbouncer.enabled }}
+{{- end }}
+
+{{/* How a Job reaches the master as the superuser. */}}
 {{- define "stolon.clientEnv" -}}
-{{- $service := .Values.proxy.service -}}
 - {name: PGHOST, value: {{ .Release.Name }}-proxy}
-- {name: PGPORT, value: {{ ternary $service.directPort $service.port .Values.pgbouncer.enabled | quote }}}
+- {name: PGPORT, value: {{ include "stolon.directPort" . | quote }}}
 - {name: PGUSER, value: {{ .Values.auth.superuser | quote }}}
 - {name: PGDATABASE, value: postgres}
 - {name: PGCONNECT_TIMEOUT, value: "10"}
+{{ include "stolon.clientTLSEnv" . }}
 {{- end }}
 
 {{/* The options of pgBackRest, as environment variables. */}}

@@ -41,9 +41,11 @@ spec:
               volumeMounts:
                 - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
                 - {name: passwords, mountPath: /etc/stolon/passwords, readOnly: true}
+                {{- with include "stolon.caVolumeMount" $ }}{{ . | nindent 16 }}{{ end }}
           volumes:
             {{- include "stolon.scriptsVolume" $ | nindent 12 }}
             {{- include "stolon.passwordsVolume" $ | nindent 12 }}
+            {{- with include "stolon.caVolume" $ }}{{ . | nindent 12 }}{{ end }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -16,7 +16,8 @@ annotations:
 {{- fail "application.user is one of the keepers' roles, whose password it would change: name another user" }}
 {{- end }}
 {{- $generatesApplication := and $application.enabled (not $application.existingSecret) }}
-{{- if and .Values.enabled (or $generatesApplication (not .Values.auth.existingSecret)) -}}
+{{- $generatesPgBouncer := and .Values.pgbouncer.enabled (not .Values.pgbouncer.existingSecret) }}
+{{- if and .Values.enabled (or $generatesApplication $generatesPgBouncer (not .Values.auth.existingSecret)) -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -65,6 +66,9 @@ spec:
             - {name: SUPERUSER_KEY, value: {{ .Values.auth.superuserPasswordKey | quote }}}
             - {name: REPLICATION_KEY, value: {{ .Values.auth.replicationPasswordKey | quote }}}
             {{- end }}
+            {{- if $generatesPgBouncer }}
+            - {name: PGBOUNCER_SECRET_NAME, value: {{ include "stolon.pgbouncerSecret" . | quote }}}
+            {{- end }}
             {{- if $generatesApplication }}
             - name: POD_NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
@@ -73,6 +77,9 @@ spec:
             - {name: APP_USER, value: {{ $application.user | quote }}}
             - {name: APP_HOST, value: {{ .Release.Name }}-proxy.$(POD_NAMESPACE).svc}
             - {name: APP_PORT, value: {{ .Values.proxy.service.port | quote }}}
+            {{- if .Values.tls.secretName }}
+            - {name: APP_SSLMODE, value: {{ .Values.tls.keeperSSLMode }}}
+            {{- end }}
             {{- end }}
           command:
             - bash

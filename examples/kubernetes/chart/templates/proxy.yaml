@@ -44,7 +44,8 @@ spec:
           ports:
             - {name: postgresql, containerPort: 6432}
           readinessProbe:
-            tcpSocket: {port: postgresql}
+            exec:
+              command: [test, -e, /dev/shm/ready]
             periodSeconds: 2
             timeoutSeconds: 5
           lifecycle:
@@ -52,8 +53,8 @@ spec:
               exec:
                 command: [sleep, {{ add1 .Values.proxy.shutdownDelaySeconds | quote }}]
           env:
-            - {name: SUPERUSER, value: {{ .Values.auth.superuser | quote }}}
-            - {name: PASSWORD_FILE, value: /etc/stolon/passwords/superuser}
+            - {name: PASSWORD_FILE, value: /etc/stolon/pgbouncer/password}
+            {{- include "stolon.clientTLSEnv" . | nindent 12 }}
             - name: SETTINGS
               value: |
                 {{- if .Values.tls.secretName }}
@@ -67,7 +68,7 @@ spec:
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: scripts, mountPath: /etc/stolon/scripts, readOnly: true}
-            - {name: passwords, mountPath: /etc/stolon/passwords, readOnly: true}
+            - {name: pgbouncer, mountPath: /etc/stolon/pgbouncer, readOnly: true}
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/stolon/tls, readOnly: true}
             {{- end }}
@@ -78,7 +79,7 @@ spec:
       volumes:
         {{- include "stolon.volumes" $proxy | nindent 8 }}
         {{- if .Values.pgbouncer.enabled }}
-        {{- include "stolon.passwordsVolume" . | nindent 8 }}
+        {{- include "stolon.pgbouncerVolume" . | nindent 8 }}
         {{- if .Values.tls.secretName }}
         {{- include "stolon.tlsVolume" . | nindent 8 }}
         {{- end }}

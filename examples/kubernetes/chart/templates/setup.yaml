@@ -86,6 +86,9 @@ spec:
             - {name: APP_DATABASE, value: {{ .Values.application.database | quote }}}
             - {name: APP_USER, value: {{ .Values.application.user | quote }}}
             {{- end }}
+            {{- if .Values.pgbouncer.enabled }}
+            - {name: PGBOUNCER, value: "true"}
+            {{- end }}
             {{- if .Values.backup.enabled }}
             - {name: BACKUP, value: "true"}
             {{- end }}
@@ -93,12 +96,20 @@ spec:
             {{- include "stolon.volumeMounts" (dict "root" . "component" "sentinel") | nindent 12 }}
             - {name: spec, mountPath: /etc/stolon/spec, readOnly: true}
             - {name: passwords, mountPath: /etc/stolon/passwords, readOnly: true}
+            {{- with include "stolon.caVolumeMount" . }}{{ . | nindent 12 }}{{ end }}
+            {{- if .Values.pgbouncer.enabled }}
+            - {name: pgbouncer, mountPath: /etc/stolon/pgbouncer, readOnly: true}
+            {{- end }}
             {{- if .Values.application.enabled }}
             - {name: application, mountPath: /etc/stolon/application, readOnly: true}
             {{- end }}
       volumes:
         {{- include "stolon.volumes" (dict "root" . "component" "sentinel") | nindent 8 }}
         {{- include "stolon.passwordsVolume" . | nindent 8 }}
+        {{- with include "stolon.caVolume" . }}{{ . | nindent 8 }}{{ end }}
+        {{- if .Values.pgbouncer.enabled }}
+        {{- include "stolon.pgbouncerVolume" . | nindent 8 }}
+        {{- end }}
         - name: spec
           configMap: {name: {{ .Release.Name }}-cluster-spec}
         {{- if .Values.application.enabled }}
