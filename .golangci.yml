@@ -68,6 +68,29 @@ linters:
             - {pkg: stolon/internal/keeper, desc: the daemons communicate only through the store}
             - {pkg: stolon/internal/sentinel, desc: the daemons communicate only through the store}
 
+        # In the keeper, only steps change the instance. internal/archtest checks the interfaces of these packages.
+        keeper-observers:
+          files:
+            - "**/internal/keeper/report/**"
+            - "**/internal/keeper/snapshot/**"
+            - "**/internal/keeper/monitor/**"
+            - "**/internal/keeper/masterwatch/**"
+            - "**/internal/keeper/clusterview/**"
+            - "!$test"
+          deny:
+            - {pkg: os$, desc: this package only reads}
+            - {pkg: stolon/internal/atomicfile, desc: this package only reads}
+            - {pkg: stolon/internal/keeper/archive, desc: this package only reads}
+            - {pkg: stolon/internal/keeper/execute, desc: this package only reads}
+            - {pkg: stolon/internal/keeper/statefile, desc: this package only reads}
+            - {pkg: stolon/internal/postgresql/client, desc: this package only reads}
+            - {pkg: stolon/internal/postgresql/datadir, desc: this package only reads}
+            - {pkg: stolon/internal/postgresql/pgwal, desc: this package only reads}
+            - {pkg: stolon/internal/postgresql/postmaster, desc: this package only reads}
+            - {pkg: stolon/internal/postgresql/proc, desc: this package only reads}
+            - {pkg: stolon/internal/postgresql/provision, desc: this package only reads}
+            - {pkg: stolon/internal/postgresql/upgrade, desc: this package only reads}
+
         # Each of these dependencies is confined to the packages that are excluded with "!".
         test-support:
           files: [$all, "!$test", "!**/tests/**", "!**/internal/store/kv/kvtest/**", "!**/flagtest/**"]

@@ -1,6 +1,7 @@
 // Package archtest holds the architecture tests, which check what a linter can't:
 //
 //   - the packages in pure.txt use no clock, I/O or goroutines (purity.go);
+//   - in the keeper, only package execute and the archiver can change the instance;
 //   - links resolve, and the scripts and metrics that doc/ shows are the real ones;
 //   - each rule of protocol.md names its code and its tests.
 //

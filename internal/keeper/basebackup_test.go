@@ -91,7 +91,7 @@ func TestCompleteBaseBackupIsMovedIntoPlaceAfterCrash(t *testing.T) {
 		h := newHarness(t)
 		h.save("dbstate", string(store.Encode(state.DB{UID: "db1", Initializing: true})))
 		h.editSaved(func(s *state.State) {
-			s.Rejoin = state.Rejoin{DB: "db1", BackupID: "boot0-1", BackupSource: "db2"}
+			s.Rejoin = state.Rejoin{IntactFor: "db1", BackupID: "boot0-1", BackupSource: "db2"}
 		})
 		h.pg.unfinishedBackupID = "boot0-1"
 		h.pg.fails["basebackup host2"] = errors.New("no route to host")
@@ -221,7 +221,7 @@ func TestEarlierBaseBackupIsNotUsedForNextDB(t *testing.T) {
 		h := returnedMaster(t, false, func(h *harness, cd *cluster.ClusterData) {
 			h.pg.set(func() { h.pg.dataDir.BackupID = "boot0-1" })
 			h.editSaved(func(s *state.State) {
-				s.Rejoin = state.Rejoin{DB: "db1", BackupID: "boot0-1", Forced: true}
+				s.Rejoin = state.Rejoin{IntactFor: "db1", BackupID: "boot0-1", Forced: true}
 			})
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 			if db := cd.DBs["db4"]; db != nil {

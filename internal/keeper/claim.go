@@ -12,13 +12,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/report"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/store"
 )
-
-// A keeper publishes its info only while no other keeper can be running with its UID (protocol.md K24). The
-// cluster would take it for that keeper's next process, and that keeper would stop its PostgreSQL.
 
 const (
 	// claimPollInterval is how often a keeper that claims its UID checks whether the holder still runs.
@@ -31,6 +29,9 @@ const (
 var errUIDTaken = errors.New("another keeper runs with this uid")
 
 // A uidClaim is the permission to publish. The zero value is none.
+//
+// A keeper publishes its info only while no other keeper can be running with its UID (protocol.md K24). Otherwise the
+// cluster would take the publisher for the other keeper's next process, and the other keeper would stop its PostgreSQL.
 type uidClaim struct {
 	granted bool
 	// replaces is the InfoUID of the previous holder's last info; "" if there was none.
@@ -40,7 +41,7 @@ type uidClaim struct {
 // mayReplace reports whether the publisher may overwrite the stored info, which is nil if there is none. Otherwise the
 // UID is claimed again.
 func (k *Keeper) mayReplace(stored *cluster.KeeperInfo) bool {
-	claim := k.claim.get()
+	claim := k.claim.Get()
 	if !claim.granted {
 		return false
 	}
@@ -48,13 +49,13 @@ func (k *Keeper) mayReplace(stored *cluster.KeeperInfo) bool {
 		return true
 	}
 
-	k.claim.set(uidClaim{})
+	k.claim.Set(uidClaim{})
 	k.claimLost.Notify()
 	return false
 }
 
-// claimAtStart claims the UID. If the store is unreachable, a data directory that has been in use leaves that to
-// keepClaim, because its PostgreSQL may be running.
+// claimAtStart claims the UID. A keeper whose data directory has been in use doesn't wait for an unreachable store,
+// because its PostgreSQL may be running; keepClaim then makes the claim later.
 func (k *Keeper) claimAtStart(ctx context.Context) error {
 	if k.stored.State().Keeper.UID == "" {
 		if err := k.awaitClaim(ctx); err != nil {
@@ -72,7 +73,7 @@ func (k *Keeper) claimAtStart(ctx context.Context) error {
 // keepClaim claims the UID whenever this keeper lacks the claim. It returns the error of awaitClaim.
 func (k *Keeper) keepClaim(ctx context.Context) error {
 	for {
-		if !k.claim.get().granted {
+		if !k.claim.Get().granted {
 			if err := k.awaitClaim(ctx); err != nil {
 				return err
 			}
@@ -95,7 +96,7 @@ func (k *Keeper) awaitClaim(ctx context.Context) error {
 		}
 
 		if ctx.Err() == nil {
-			k.conditions.activity.set(awaitingStore)
+			k.reporter.Activity.Set(report.AwaitingStore)
 			k.transitions.LogTransition("claim", "down", zap.ErrorLevel,
 				"store unreachable, cannot check whether another keeper has this uid", zap.Error(err))
 		}
@@ -123,20 +124,20 @@ func (k *Keeper) claimUID(ctx context.Context) error {
 		return k.refuseClaim(ctx, previous)
 	}
 
-	k.claim.set(uidClaim{granted: true, replaces: previous.infoUID})
+	k.claim.Set(uidClaim{granted: true, replaces: previous.infoUID})
 	k.statusChanged.Notify()
 	return nil
 }
 
 // awaitHolderGone waits until the holder has been silent for as long as a heartbeat can take, and no member of the
-// cluster reaches it or its instance. It returns what was last read of it.
+// cluster reaches it or its instance. It returns what was last read of the holder.
 func (k *Keeper) awaitHolderGone(ctx context.Context, first holder) (holder, error) {
 	k.log.Info("another keeper had this uid, waiting until no member reaches it",
 		zap.String("keeper", k.uid), zap.String("address", first.address))
 	if first.reserved {
 		k.log.Warn("that keeper has recently had a duplicate, so its uid is reserved for it for up to five minutes")
 	}
-	k.conditions.activity.set("the keeper at " + first.address + " had this uid, and may still run")
+	k.reporter.Activity.Set("the keeper at " + first.address + " had this uid, and may still run")
 
 	before, err := k.opts.Store.State(ctx)
 	if err != nil {

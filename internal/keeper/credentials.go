@@ -10,33 +10,52 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/execute"
+	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
+// credentialsClient is the part of Client with which passwords are tried and put to use.
+type credentialsClient interface {
+	SetPassword(password string)
+	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
+	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
+	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
+}
+
 // credentials provides the current logins for all connections, and picks up changed passwords without a restart. It is
 // safe for concurrent use.
 type credentials struct {
-	opts        Options
+	setup       conf.Setup
+	read        func() (superuser, replication string, err error) // Options.Passwords
+	client      credentialsClient
+	files       statefile.Files
+	snapshots   snapshot.Source
 	transitions *log.Transitions
-	written     string // the content of the password file; only run uses it after newCredentials
+	changed     mono.Signal // notified of a new password
+	written     string      // the content of the password file; only run uses it after newCredentials
 
 	mu        sync.Mutex
 	passwords passwordSet
 }
 
 // newCredentials returns the logins in o, and writes the WAL receiver's password file.
-func newCredentials(o Options, transitions *log.Transitions) (*credentials, error) {
-	c := &credentials{opts: o, transitions: transitions}
+func newCredentials(
+	o Options, snapshots snapshot.Source, transitions *log.Transitions, changed mono.Signal,
+) (*credentials, error) {
+	c := &credentials{
+		setup: o.Setup, read: o.Passwords, client: o.Client, files: o.Files,
+		snapshots: snapshots, transitions: transitions, changed: changed,
+	}
 	c.passwords.superuser.current = o.Superuser.Password
 	c.passwords.replication.current = o.Replication.Password
 	return c, c.writePassfile()
 }
-
-// Superuser returns the name of the superuser.
-func (c *credentials) Superuser() string { return c.opts.Superuser.User }
 
 // Passwords returns the current passwords.
 func (c *credentials) Passwords() passwordSet {
@@ -47,21 +66,21 @@ func (c *credentials) Passwords() passwordSet {
 
 // AsReplication returns the source with the replication role's login.
 func (c *credentials) AsReplication(source postgresql.Source) postgresql.Source {
-	return withLogin(source, c.opts.Replication, c.Passwords().replication.inUse())
+	return withLogin(source, c.setup.Replication, c.Passwords().replication.inUse())
 }
 
 // AsSuperuser returns the source with the superuser's login, and without a slot.
 func (c *credentials) AsSuperuser(source postgresql.Source) postgresql.Source {
 	source.Slot = ""
-	return withLogin(source, c.opts.Superuser, c.Passwords().superuser.inUse())
+	return withLogin(source, c.setup.Superuser, c.Passwords().superuser.inUse())
 }
 
 // ReplicationLogins returns the source once for each password that the replication role may have.
 func (c *credentials) ReplicationLogins(source postgresql.Source) []postgresql.Source {
 	p := c.Passwords().replication
-	sources := []postgresql.Source{withLogin(source, c.opts.Replication, p.current)}
+	sources := []postgresql.Source{withLogin(source, c.setup.Replication, p.current)}
 	if p.state != passwordAccepted {
-		sources = append(sources, withLogin(source, c.opts.Replication, p.previous))
+		sources = append(sources, withLogin(source, c.setup.Replication, p.previous))
 	}
 	return sources
 }
@@ -72,37 +91,38 @@ func withLogin(source postgresql.Source, login postgresql.Login, password string
 	return source
 }
 
-// Roles returns the roles with the current passwords of p.
-func (c *credentials) Roles(p passwordSet) postgresql.Roles {
-	return postgresql.Roles{
-		Superuser:           c.opts.Superuser.User,
-		SuperuserPassword:   p.superuser.current,
-		Replication:         c.opts.Replication.User,
-		ReplicationPassword: p.replication.current,
-		// The md5 method accepts SCRAM verifiers too.
-		Scram: c.opts.Superuser.Method == postgresql.ScramSHA256 || c.opts.Replication.Method == postgresql.ScramSHA256,
+// Roles returns the roles with their current passwords.
+func (c *credentials) Roles() execute.Roles {
+	p, superuser, replication := c.Passwords(), c.setup.Superuser, c.setup.Replication
+	return execute.Roles{
+		Version: p.Version,
+		Roles: postgresql.Roles{
+			Superuser:           superuser.User,
+			SuperuserPassword:   p.superuser.current,
+			Replication:         replication.User,
+			ReplicationPassword: p.replication.current,
+			// The md5 method accepts SCRAM verifiers too.
+			Scram: superuser.Method == postgresql.ScramSHA256 || replication.Method == postgresql.ScramSHA256,
+		},
+		InitDB: postgresql.InitDBOptions{
+			Superuser: superuser.User,
+			Password:  p.superuser.current,
+			Scram:     superuser.Method == postgresql.ScramSHA256,
+		},
 	}
 }
 
-// InitDB returns the options of initdb that create the superuser with the current password of p.
-func (c *credentials) InitDB(p passwordSet) postgresql.InitDBOptions {
-	return postgresql.InitDBOptions{
-		Superuser: c.opts.Superuser.User,
-		Password:  p.superuser.current,
-		Scram:     c.opts.Superuser.Method == postgresql.ScramSHA256,
-	}
-}
-
-// run reads the passwords every sleepInterval until ctx ends, and notifies changed of a new one.
-func (c *credentials) run(ctx context.Context, status statusSource, changed mono.Signal) {
-	if c.opts.Passwords == nil {
+// run reads the passwords every sleepInterval until ctx ends. It changes only the WAL receiver's password file; a step
+// gives the roles their new passwords.
+func (c *credentials) run(ctx context.Context) {
+	if c.read == nil {
 		return
 	}
 
 	var previous [2]string
-	for mono.Sleep(ctx, status.load().cluster.Settings().SleepInterval.Duration) {
+	for mono.Sleep(ctx, c.snapshots.Load().Cluster.Settings().SleepInterval.Duration) {
 		next := c.Passwords()
-		superuser, replication, err := c.opts.Passwords()
+		superuser, replication, err := c.read()
 		if err == nil {
 			// A file may be partly written, so only a value that was read twice counts.
 			read := [2]string{superuser, replication}
@@ -112,7 +132,7 @@ func (c *credentials) run(ctx context.Context, status statusSource, changed mono
 			}
 			previous = read
 		}
-		err = errors.Join(err, c.adopt(c.checkAtUpstream(ctx, status.load(), next), changed))
+		err = errors.Join(err, c.adopt(c.checkAtUpstream(ctx, c.snapshots.Load(), next)))
 
 		if err != nil {
 			c.transitions.LogTransition("passwords", err.Error(), zap.ErrorLevel,
@@ -124,36 +144,36 @@ func (c *credentials) run(ctx context.Context, status statusSource, changed mono
 }
 
 // checkAtUpstream tries the passwords that the server which the keeper's DB follows has not accepted yet.
-func (c *credentials) checkAtUpstream(ctx context.Context, s status, p passwordSet) passwordSet {
-	ctx, cancel := withRequestTimeout(ctx, s.cluster)
+func (c *credentials) checkAtUpstream(ctx context.Context, s snapshot.Snapshot, p passwordSet) passwordSet {
+	ctx, cancel := s.Cluster.WithRequestTimeout(ctx)
 	defer cancel()
 
 	var asSuperuser, asReplication loginFunc
-	switch db, sample := s.cluster.DB(), s.sample(); {
+	switch db, sample := s.Cluster.DB(), s.Sample(); {
 	case db == nil:
 		return p
-	case followsMember(db):
-		followed := conf.Followed(s.cluster.Data, db)
+	case snapshot.FollowsMember(db):
+		followed := conf.Followed(s.Cluster.Data, db)
 		if followed == nil || followed.Status.ListenAddress == "" {
 			return p
 		}
-		source := loginSource(db, followed)
+		source := report.LoginSource(db, followed)
 		asSuperuser = func(password string) error {
-			_, err := c.opts.Client.InspectPeer(ctx, withLogin(source, c.opts.Superuser, password))
+			_, err := c.client.InspectPeer(ctx, withLogin(source, c.setup.Superuser, password))
 			return err
 		}
 		asReplication = func(password string) error {
-			return c.opts.Client.CheckReplicationLogin(ctx, withLogin(source, c.opts.Replication, password))
+			return c.client.CheckReplicationLogin(ctx, withLogin(source, c.setup.Replication, password))
 		}
 	case conf.FollowsExternal(db):
 		if conninfo := db.Spec.FollowConfig.StandbySettings.Conninfo(); usesKeepersPassfile(conninfo) {
 			asReplication = func(password string) error {
-				_, err := c.opts.Client.InspectUpstream(ctx, conninfo+" "+conf.Conninfo(map[string]string{"password": password}))
+				_, err := c.client.InspectUpstream(ctx, conninfo+" "+conf.Conninfo(map[string]string{"password": password}))
 				return err
 			}
 		}
 	case sample == nil || !sample.Primary:
-		return p // before its promotion, it may have to fetch WAL from a standby
+		return p // before its promotion, an elected standby may have to fetch WAL from another standby
 	}
 
 	p.superuser = p.superuser.checked(asSuperuser)
@@ -168,14 +188,14 @@ func usesKeepersPassfile(conninfo string) bool {
 }
 
 // adopt makes next the passwords of all connections.
-func (c *credentials) adopt(next passwordSet, changed mono.Signal) error {
+func (c *credentials) adopt(next passwordSet) error {
 	old := c.Passwords()
 	superuserChanged := next.superuser.current != old.superuser.current
 	replicationChanged := next.replication.current != old.replication.current
 	if superuserChanged || replicationChanged {
 		next.Version++
-		c.opts.Client.SetPassword(next.superuser.current)
-		defer changed.Notify()
+		c.client.SetPassword(next.superuser.current)
+		defer c.changed.Notify()
 	}
 
 	c.mu.Lock()
@@ -190,16 +210,17 @@ func (c *credentials) adopt(next passwordSet, changed mono.Signal) error {
 	return err
 }
 
-// writePassfile writes the replication password to a file that only the keeper's user can read, unless that has it.
+// writePassfile writes the replication password to a file that only the keeper's user can read, unless the file is
+// up to date.
 func (c *credentials) writePassfile() error {
-	line := conf.PassfileLine("*", "*", c.opts.Replication.User, c.Passwords().replication.inUse())
-	if c.opts.Passfile() == "" || line == c.written {
+	line := conf.PassfileLine("*", "*", c.setup.Replication.User, c.Passwords().replication.inUse())
+	if c.setup.Passfile() == "" || line == c.written {
 		return nil
 	}
 
-	if err := c.opts.Files.Save(conf.PassfileName, []byte(line)); err != nil {
+	if err := c.files.Save(conf.PassfileName, []byte(line)); err != nil {
 		// A full disk must not keep the keeper from managing a running PostgreSQL.
-		if existing, loadErr := c.opts.Files.Load(conf.PassfileName); loadErr != nil || string(existing) != line {
+		if existing, loadErr := c.files.Load(conf.PassfileName); loadErr != nil || string(existing) != line {
 			return fmt.Errorf("save %s: %w", conf.PassfileName, err)
 		}
 	}

@@ -26,7 +26,7 @@ func TestStandbyUsesThePasswordThatItsMasterAccepts(t *testing.T) {
 		}
 
 		h.pg.set(func() { h.pg.upstreamPassword = old })
-		h.replicationPassword.set(changed)
+		h.replicationPassword.Set(changed)
 		wantThroughout("before the master's files have changed", old)
 
 		h.pg.set(func() { h.pg.upstreamPassword = changed })

@@ -8,22 +8,22 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/grant"
-	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/store"
 )
 
-// grantor answers the proxies' requests for grants, and keeps the reconciler from making the instance the master while
+// grantor answers the proxies' requests for grants, and keeps the steps from making the instance the master while
 // a proxy may forward to another one (protocol.md L4 and L5). An answer needs only memory, so it doesn't depend on
-// PostgreSQL, the store or the reconciler. It is safe for concurrent use.
+// PostgreSQL, the store or a step. It is safe for concurrent use.
 type grantor struct {
-	store  *store.Client
-	clock  mono.Clock
-	log    *zap.Logger
-	status statusSource
+	store     *store.Client
+	clock     mono.Clock
+	log       *zap.Logger
+	snapshots snapshot.Source
 
 	viewChanged mono.Signal // wakes run
-	released    mono.Signal // wakes awaitRelease
+	released    mono.Signal // wakes AwaitRelease
 
 	// mu orders each answer before or after the decision to become the master.
 	mu             sync.Mutex
@@ -31,11 +31,14 @@ type grantor struct {
 	becomingMaster bool
 }
 
-// newGrantor returns a grantor without a status. stored is the state at the start of the process.
-func newGrantor(o Options, stored state.State) *grantor {
-	g := &grantor{store: o.Store, clock: o.Clock, log: o.Log, viewChanged: mono.NewSignal(), released: mono.NewSignal()}
-	if stored.Keeper.ClusterUID != "" { // otherwise no earlier process has had cluster data to grant by
-		g.recordAnonymous()
+// newGrantor returns the grantor of a process that is starting.
+func newGrantor(o Options, snapshots snapshot.Source) *grantor {
+	g := &grantor{
+		store: o.Store, clock: o.Clock, log: o.Log, snapshots: snapshots,
+		viewChanged: mono.NewSignal(), released: mono.NewSignal(),
+	}
+	if snapshots.Stored().Keeper.ClusterUID != "" { // otherwise no earlier process has had cluster data to grant by
+		g.RecordAnonymous()
 	}
 	return g
 }
@@ -45,39 +48,39 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	s := g.status.load()
-	k := grant.Keeper{UID: s.cluster.KeeperUID, BootUUID: s.cluster.BootUUID}
-	k.Primary = g.becomingMaster || s.hasPrimaryData()
-	k.UsersLockedOut = s.reconciler.UsersLockedOut && s.masterDB() != nil
-	if !s.cluster.Absent {
-		k.Data = s.cluster.Data
+	s := g.snapshots.Load()
+	k := grant.Keeper{UID: s.Cluster.KeeperUID, BootUUID: s.Cluster.BootUUID}
+	k.Primary = g.becomingMaster || s.HasPrimaryData()
+	k.UsersLockedOut = s.State.UsersLockedOut && s.MasterDB() != nil
+	if !s.Cluster.Absent {
+		k.Data = s.Cluster.Data
 	}
 	refusal := k.Check(request)
 	if refusal == "" {
 		g.ledger.Record(request, g.clock())
 	}
 
-	report := s.instance
-	runsMaster := report.Running && report.DBUID == request.Master && s.stored.DB.Holds(report.DBUID)
+	observed := s.Instance
+	runsMaster := observed.Running && observed.DBUID == request.Master && s.Stored.DB.Holds(observed.DBUID)
 	return cluster.GrantResponse{Granted: refusal == "", Refusal: string(refusal), RunsMaster: runsMaster}
 }
 
-// recordAnonymous makes the keeper wait for one lease from now on; see grant.Ledger.RecordAnonymous.
-func (g *grantor) recordAnonymous() {
+// RecordAnonymous makes the keeper wait for one lease from now on; see grant.Ledger.RecordAnonymous.
+func (g *grantor) RecordAnonymous() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.ledger.RecordAnonymous(g.clock())
 }
 
-// setBecomingMaster refuses all grants for other masters while it is set.
-func (g *grantor) setBecomingMaster(becoming bool) {
+// SetBecomingMaster refuses all grants for other masters while it is set.
+func (g *grantor) SetBecomingMaster(becoming bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.becomingMaster = becoming
 }
 
-// until returns when no proxy can have a lease any more, except for the DB with the UID exempt.
-func (g *grantor) until(exempt string) mono.Time {
+// Until returns when no proxy can have a lease any more, except for the DB with the UID exempt.
+func (g *grantor) Until(exempt string) mono.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.ledger.UntilExcept(exempt)
@@ -97,11 +100,11 @@ func (g *grantor) releasableUntil() mono.Time {
 	return g.ledger.ReleasableUntil()
 }
 
-// awaitRelease waits until the present grants have ended, except those for the DB with the UID exempt. It returns an
-// error only if ctx ends first. Later grants are for this keeper's own DB (see setBecomingMaster), and the proxies
+// AwaitRelease waits until the present grants have ended, except those for the DB with the UID exempt. It returns an
+// error only if ctx ends first. Later grants are for this keeper's own DB (see SetBecomingMaster), and the proxies
 // would renew them for ever.
-func (g *grantor) awaitRelease(ctx context.Context, exempt string) error {
-	until := g.until(exempt)
+func (g *grantor) AwaitRelease(ctx context.Context, exempt string) error {
+	until := g.Until(exempt)
 	g.log.Info("waiting for the proxies' leases to end before becoming the master",
 		zap.Duration("timeout", g.clock.Until(until)))
 
@@ -109,7 +112,7 @@ func (g *grantor) awaitRelease(ctx context.Context, exempt string) error {
 		if !g.released.Wait(ctx, g.clock.Until(until), nil) {
 			return ctx.Err()
 		}
-		until = min(until, g.until(exempt))
+		until = min(until, g.Until(exempt))
 	}
 	return nil
 }
@@ -123,7 +126,7 @@ func (g *grantor) run(ctx context.Context) {
 		case <-g.viewChanged:
 		}
 
-		if cd := g.status.load().cluster.Data; cd != nil && cd.IsFenced() {
+		if cd := g.snapshots.Load().Cluster.Data; cd != nil && cd.IsFenced() {
 			g.watchProxies(ctx)
 		}
 	}

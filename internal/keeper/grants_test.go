@@ -156,19 +156,3 @@ func TestPromotionWaitsAfterTheDBHasJoined(t *testing.T) {
 		h.wantPromotionAfter(cluster.GrantWait)
 	})
 }
-
-func TestDataIsAPrimarysFromWhenItsPromotionIsRecorded(t *testing.T) {
-	var s status
-	s.stored.DB.UID, s.stored.Followed.Standby = "db1", true
-	if !s.hasPrimaryData() {
-		t.Error("data that was not inspected counts as a standby's")
-	}
-	s.instance.StandbySignal = true
-	if s.hasPrimaryData() {
-		t.Error("a standby's data counts as a primary's")
-	}
-	s.stored.Followed.Standby = false
-	if !s.hasPrimaryData() {
-		t.Error("data that is being promoted counts as a standby's")
-	}
-}

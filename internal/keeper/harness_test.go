@@ -22,7 +22,9 @@ import (
 	"stolon/internal/cluster/clustertest"
 	"stolon/internal/event"
 	"stolon/internal/health"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -54,7 +56,7 @@ type harness struct {
 	gauges *prometheus.Registry
 	onStop bool // --switchover-on-stop
 	// replicationPassword is the content of that role's password file, once it has changed.
-	replicationPassword latest[string]
+	replicationPassword snapshot.Latest[string]
 	// checkup is Options.Checkup.
 	checkup func(context.Context, bool) (cluster.Checkup, error)
 	// disks is Options.Disks.
@@ -90,7 +92,7 @@ func (h *harness) start() {
 			Replication: postgresql.Login{User: "repl", Password: passwordPrefix + "2", Method: postgresql.MD5},
 		},
 		Passwords: func() (string, string, error) {
-			return passwordPrefix + "1", cmp.Or(h.replicationPassword.get(), passwordPrefix+"2"), nil
+			return passwordPrefix + "1", cmp.Or(h.replicationPassword.Get(), passwordPrefix+"2"), nil
 		},
 		CanBeMaster: true, CanBeSynchronousReplica: true,
 		Store: store.NewClient(h.server.Client("keeper1", func(ctx context.Context, r memory.Request) error {
@@ -100,7 +102,8 @@ func (h *harness) start() {
 			return nil
 		}), "stolon/cluster", "c"),
 		Postmaster: fakePostmaster{h.pg}, Client: fakeClient{h.pg}, DataDirectory: fakeDataDir{h.pg},
-		Files: h.files, Clock: func() mono.Time { return mono.Time(time.Since(began) + time.Hour) },
+		Upgrader: fakeUpgrader{pg: h.pg},
+		Files:    h.files, Clock: func() mono.Time { return mono.Time(time.Since(began) + time.Hour) },
 		NewUID:   func() string { return fmt.Sprintf("%04d%04d", h.boots, uids.Add(1)) },
 		Dial:     h.dial,
 		BootUUID: fmt.Sprintf("boot%d", h.boots), Log: zap.New(core), Metrics: h.gauges, StoreTimeout: 5 * time.Second,
@@ -334,4 +337,13 @@ func (h *harness) editSaved(edit func(*state.State)) {
 	if err := mustOpen(h.t, h.files).Update(edit); err != nil {
 		h.t.Fatal(err)
 	}
+}
+
+func mustOpen(t *testing.T, files statefile.Files) *statefile.Store {
+	t.Helper()
+	stored, err := statefile.Open(files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return stored
 }

@@ -96,7 +96,7 @@ func TestEventIsPublishedAtOnce(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
 		settle(time.Second)
-		h.keeper.reconciler.addToHistory("x", "y")
+		h.keeper.reporter.History.Add("x", "y")
 		settle(10 * time.Millisecond)
 		if got := h.events(); !slices.Equal(got, []string{"x: y"}) {
 			t.Errorf("published %q", got)

@@ -4,32 +4,39 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/testutil"
-
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store/kv/memory"
 )
 
-// gauge returns the value of one of the keeper's metrics that has no labels.
-func (h *harness) gauge(name string) float64 {
+// gauge returns the value of one of the keeper's gauges or counters. The labels' values are in the order of
+// their names.
+func (h *harness) gauge(name string, labels ...string) float64 {
 	h.t.Helper()
 	families, err := h.gauges.Gather()
 	if err != nil {
 		h.t.Fatal(err)
 	}
 	for _, f := range families {
-		if f.GetName() == "stolon_keeper_"+name {
-			return f.GetMetric()[0].GetGauge().GetValue()
+		for _, m := range f.GetMetric() {
+			var values []string
+			for _, label := range m.GetLabel() {
+				values = append(values, label.GetValue())
+			}
+			if f.GetName() == "stolon_keeper_"+name && (labels == nil || slices.Equal(values, labels)) {
+				return m.GetGauge().GetValue() + m.GetCounter().GetValue()
+			}
 		}
 	}
 	h.t.Fatalf("there is no metric stolon_keeper_%s", name)
@@ -43,11 +50,11 @@ func TestBaseBackupProgressIsMeasured(t *testing.T) {
 		h.start()
 		defer h.stop()
 		settle(time.Second)
-		h.keeper.conditions.activity.setTransfer(&cluster.BaseBackupProgress{Done: 3, Total: 8})
+		h.keeper.reporter.Activity.SetTransfer(&cluster.BaseBackupProgress{Done: 3, Total: 8})
 		if done, total := h.gauge("copy_done_bytes"), h.gauge("copy_total_bytes"); done != 3 || total != 8 {
 			t.Errorf("progress during a base backup = %g of %g, want 3 of 8", done, total)
 		}
-		h.keeper.conditions.activity.setTransfer(nil)
+		h.keeper.reporter.Activity.SetTransfer(nil)
 		if total := h.gauge("copy_total_bytes"); total != 0 {
 			t.Errorf("total after the base backup = %g bytes, want 0", total)
 		}
@@ -65,7 +72,7 @@ func TestResyncsAreCounted(t *testing.T) {
 		h.pg.set(func() { clear(h.pg.fails) })
 		settle(time.Minute)
 		count := func(method reconcile.ResyncMethod, outcome string) float64 {
-			return testutil.ToFloat64(h.keeper.metrics.resyncs.WithLabelValues(string(method), outcome))
+			return h.gauge("resyncs_total", string(method), outcome)
 		}
 		done, failed := count(reconcile.BaseBackup, "done"), count(reconcile.BaseBackup, "failed")
 		if rewound := count(reconcile.Rewind, "done"); done != 1 || failed != 1 || rewound != 0 {
@@ -139,7 +146,7 @@ func TestNeedsReloadIsSetUntilReloadSucceeds(t *testing.T) {
 
 		rejected := &postgresql.LoginError{Failure: cluster.LoginRejected, Cause: errors.New("wrong password")}
 		h.pg.set(func() { h.pg.fails["log in"] = rejected })
-		settle(loginInterval + 10*time.Second)
+		settle(report.LoginInterval + 10*time.Second)
 		change(map[string]string{"work_mem": "11MB"})
 		if problems := h.info().Problems; !event.Contains(problems, event.NoLogin) {
 			t.Fatalf("problems = %v, want %s", problems, event.NoLogin)

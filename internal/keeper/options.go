@@ -15,13 +15,39 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/hook"
 	"stolon/internal/keeper/archive"
+	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
+
+// Postmaster controls the server process. See postmaster.Postmaster.
+type Postmaster interface {
+	execute.Postmaster
+	report.Postmaster
+}
+
+// Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
+type Client interface {
+	execute.Client
+	monitor.Client
+	report.Client
+	SetRequestTimeout(timeout time.Duration)
+	SetPassword(password string)
+}
+
+// DataDirectory reads and changes the server's files. See datadir.Dir.
+type DataDirectory interface {
+	execute.DataDirectory
+	monitor.DataDirectory
+	report.DataDirectory
+}
 
 // Options configures a Keeper.
 type Options struct {
@@ -37,7 +63,7 @@ type Options struct {
 	Zone                    string
 	Priority                int
 	Program                 cluster.Program
-	// Surroundings is published too. It may be nil.
+	// Surroundings watches the store and the expiry of certificates, for the keeper's info. It may be nil.
 	Surroundings *health.DependencyWatcher
 
 	// PeerListener, unless nil, is the peer port, which Run closes. Peer is how other processes reach it.
@@ -63,7 +89,7 @@ type Options struct {
 	Client        Client
 	DataDirectory DataDirectory
 	// Upgrader is required in a cluster that is upgraded.
-	Upgrader Upgrader
+	Upgrader execute.Upgrader
 	// Backlog keeps unarchived WAL through a resync. If it is nil, archiving is left to PostgreSQL.
 	Backlog archive.Backlog
 	// Checkup collects the facts for "stolonctl doctor", including the size of the data if size is true. It may be nil.
@@ -73,7 +99,7 @@ type Options struct {
 	// Disks measures the instance's disks, and may never return. It may be nil.
 	Disks func(begin func(path string)) ([]postgresql.Disk, error)
 	// Files are those in DataDir.
-	Files Files
+	Files statefile.Files
 	// Dial opens a TCP connection. The default is netutil.Dial.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Prober and DialPeer reach the master and its keeper; see masterwatch.Options. Either may be nil.

@@ -11,9 +11,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store/kv/memory"
@@ -36,7 +35,7 @@ func TestStandbyElectedBy017WaitsForLastWAL(t *testing.T) {
 				}
 				h.put(h.client.Raw().SentinelKey("s"), info)
 				h.elect()
-				settle(lastWALTimeout / 2)
+				settle(execute.LastWALTimeout / 2)
 				if promoted := slices.Contains(h.pg.takeCalls(), "promote"); promoted == old {
 					t.Errorf("promoted while the old master still sends: %t", promoted)
 				}
@@ -221,31 +220,9 @@ func TestReplacedMasterRegistersNoTimeline(t *testing.T) {
 		if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
 			t.Errorf("calls = %q", got)
 		}
-		// This is checked at each attempt, because the step may not have been canceled yet.
-		if err := h.keeper.timelines.AddMasterAsCreator(t.Context(), "cluster1", 3, "db1"); !errors.Is(err,
-			clusterview.ErrStepObsolete) {
-			t.Errorf("registration by a replaced master = %v, want %v", err, clusterview.ErrStepObsolete)
-		}
 		if kv, err := h.client.Raw().Get(context.Background(), h.client.Raw().ExtKey("timelines/cluster1/3")); err != nil ||
 			kv != nil {
 			t.Errorf("creators of timeline 3: %v, %v", kv, err)
-		}
-	})
-}
-
-// The new timeline is the current one plus 1, which is unknown without a sample.
-func TestInstanceWithoutSampleIsNotPromoted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := runningStandby(t, false)
-		defer h.stop()
-		data := h.keeper.reader.View().Data
-		h.keeper.monitor.Record(monitor.Stopped{})
-		step := reconcile.Promote{DB: data.DBs["db1"], Phase: reconcile.CreateTimeline}
-		if err := h.keeper.reconciler.promote(t.Context(), reconcile.Input{Data: data}, step); err == nil {
-			t.Error("promote succeeded, want an error")
-		}
-		if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
-			t.Errorf("calls = %q", got)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 	"stolon/internal/store"
 )
@@ -132,14 +133,14 @@ func TestFinishedRecoveryIsNotRepeated(t *testing.T) {
 		h.pg.fails["ready"] = postgresql.ErrLoginRejected
 		h.start()
 		defer h.stop()
-		settle(2*restoreBackoff + time.Second)
+		settle(2*reconcile.PITRRetryInterval + time.Second)
 		var recovered []bool
 		h.pg.set(func() { recovered = slices.Clone(h.pg.recovered) })
 		if len(recovered) < 2 || !recovered[0] || slices.Contains(recovered[1:], true) {
 			t.Errorf("starts with recovery: %t, want only the first", recovered)
 		}
 		h.pg.set(func() { delete(h.pg.fails, "ready") })
-		settle(2 * restoreBackoff)
+		settle(2 * reconcile.PITRRetryInterval)
 		running := false
 		h.pg.set(func() { running = h.pg.dataDir.Running })
 		if !running {

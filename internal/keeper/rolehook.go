@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/hook"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 )
 
@@ -20,18 +21,18 @@ const (
 	roleStopped = "stopped"
 )
 
-// roleHook runs Options.RoleHook. It only reads the status, so no step waits for it. Calls must not overlap.
+// roleHook runs Options.RoleHook. It only reads snapshots, so no step waits for it. Calls must not overlap.
 type roleHook struct {
-	hook   hook.Func
-	status statusSource
-	log    *zap.Logger
-	last   string // "" before the first run
+	hook      hook.Func
+	snapshots snapshot.Source
+	log       *zap.Logger
+	last      string // "" before the first run
 }
 
 // run reports the first role and each change, until ctx ends. It skips roles that have ended during a hook.
 func (h *roleHook) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		if role := h.status.load().role(); role != "" {
+		if role := roleOf(h.snapshots.Load()); role != "" {
 			h.report(ctx, role)
 		}
 		mono.Sleep(ctx, rolePollInterval)
@@ -49,19 +50,19 @@ func (h *roleHook) report(ctx context.Context, role string) {
 	}
 }
 
-// role returns the role of the instance, or "" if it is unknown or a primary that is not the elected master.
-func (s status) role() string {
-	report, db := s.instance, s.cluster.DB()
+// roleOf returns the role of the instance, or "" if it is unknown or a primary that is not the elected master.
+func roleOf(s snapshot.Snapshot) string {
+	observed, db := s.Instance, s.Cluster.DB()
 	switch {
-	case report.At.IsZero() || db == nil:
+	case observed.At.IsZero() || db == nil:
 		return ""
-	case !report.Running:
+	case !observed.Running:
 		return roleStopped
-	case !report.HasSample():
+	case !observed.HasSample():
 		return ""
-	case !report.Primary:
+	case !observed.Primary:
 		return roleStandby
-	case s.cluster.Data.Master() == db:
+	case s.Cluster.Data.Master() == db:
 		return roleMaster
 	}
 	return ""

@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/monitor"
-	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/store"
@@ -23,8 +23,6 @@ const (
 	switchoverOnStopTimeout = 30 * time.Second
 	// switchoverRetryInterval is the time between two requests while another switchover is in progress.
 	switchoverRetryInterval = 500 * time.Millisecond
-	// drainTimeout is how long the replacement of a synchronous standby may make no progress before it is stopped.
-	drainTimeout = 3 * time.Second
 	// finalInspectionTimeout limits the inspection of a stopped master's data.
 	finalInspectionTimeout = 2 * time.Second
 	// announceRetryInterval is the delay after the announcement of a shutdown has failed.
@@ -34,7 +32,7 @@ const (
 // drain moves the cluster's dependencies away from this keeper's DB before a shutdown, while the loops still run.
 func (k *Keeper) drain(ctx context.Context) {
 	announce := func() {
-		k.shutdown.set(shutdownPhase{draining: true})
+		k.shutdown.Set(snapshot.ShutdownPhase{Draining: true})
 		k.statusChanged.Notify()
 	}
 
@@ -43,16 +41,16 @@ func (k *Keeper) drain(ctx context.Context) {
 		k.requestSwitchover(ctx, announce)
 	}
 	if view := k.reader.View(); view.PauseID() == "" {
-		drainStandby(ctx, view, k.opts.Store, k.log, announce)
+		execute.DrainStandby(ctx, view, k.opts.Store, k.log, announce)
 	}
 }
 
 // requestSwitchover requests a switchover if this keeper's DB is the master and has standbys, and waits for its
 // result. It only logs a failure.
 func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
-	s := k.status.load()
-	db := s.masterDB()
-	if db == nil || len(s.cluster.Data.DBs) < 2 {
+	s := k.snapshots.Load()
+	db := s.MasterDB()
+	if db == nil || len(s.Cluster.Data.DBs) < 2 {
 		return
 	}
 	announce() // otherwise this keeper would be assigned a standby right after the switchover
@@ -60,7 +58,7 @@ func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
 	op := cluster.Operation{
 		ID:     k.opts.NewUID(),
 		Kind:   cluster.OpSwitchover,
-		Target: s.cluster.Data.TargetOf(db),
+		Target: s.Cluster.Data.TargetOf(db),
 		Args: cluster.OperationArgs{
 			Timeout: cluster.DefaultPrepareTimeout,
 			By:      "keeper " + k.uid + ", which was being stopped",
@@ -102,58 +100,13 @@ func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
 	}
 }
 
-// drainStandby waits until the master's commits no longer wait for the keeper's standby, or its replacement stalls.
-// Stopping it earlier would block every write. announce must publish the request to replace the standby; it is called
-// only if that is necessary and possible.
-func drainStandby(ctx context.Context, view clusterview.View, client *store.Client, log *zap.Logger, announce func()) {
-	db := view.DB()
-	if db == nil || !reconcile.BlocksCommits(view.Data, db.UID) {
-		return
-	}
-	log = log.With(zap.String("db", db.UID))
-	if !reconcile.Replaceable(view.Data, db.UID) {
-		log.Warn("stopping a synchronous standby that no other one can replace: writes wait until it is back")
-		return
-	}
-
-	log.Info("waiting until the master no longer waits for this standby")
-	announce()
-
-	// A read shows how slow the store is, and so how long each step of the replacement may take.
-	timeout, sent := drainTimeout, time.Now()
-	if _, err := client.DataRecord().Get(ctx); err == nil {
-		timeout += cluster.StoreDelay(time.Since(sent), cluster.ConvergenceCalls)
-	}
-	watchCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	timer := time.AfterFunc(timeout, cancel)
-	defer timer.Stop()
-
-	var step int64
-	for data := range client.DataRecord().Watch(watchCtx) {
-		if data.Value == nil {
-			break
-		}
-		if !reconcile.BlocksCommits(data.Value, db.UID) {
-			return
-		}
-		if master := data.Value.Master(); master.Generation+master.Status.CurrentGeneration > step {
-			step = master.Generation + master.Status.CurrentGeneration
-			timer.Reset(timeout)
-		}
-	}
-	if ctx.Err() == nil {
-		log.Warn("the master still waits for this standby, stopping anyway: writes wait until it is back or replaced")
-	}
-}
-
 // shutDown publishes that the keeper is stopping, and then stops the instance unless the cluster is paused. The loops
 // must have ended.
 func (k *Keeper) shutDown() error {
-	k.metrics.shutdown.SetToCurrentTime()
-	phase := k.shutdown.get()
-	phase.stopping = true
-	k.shutdown.set(phase)
+	k.reporter.Metrics.RecordShutdown()
+	phase := k.shutdown.Get()
+	phase.Stopping = true
+	k.shutdown.Set(phase)
 
 	ctx := context.Background()
 	endRetries, err := k.announceShutdown(ctx)
@@ -167,7 +120,7 @@ func (k *Keeper) shutDown() error {
 		return nil
 	}
 
-	if err := k.reconciler.shutDown(ctx, postgresql.Fast, stopTimeout); err != nil {
+	if err := k.executor.StopInstance(ctx); err != nil {
 		return fmt.Errorf("stop postgres: %w", err)
 	}
 	endRetries()
@@ -199,11 +152,11 @@ func (k *Keeper) announceShutdown(ctx context.Context) (endRetries func(), err e
 	}, err
 }
 
-// publishShutdownCheckpoint publishes where the WAL of a cleanly stopped master ends. If another DB is elected, that
-// shows whether anything was lost. No decision depends on it.
+// publishShutdownCheckpoint publishes where the WAL of a cleanly stopped master ends. If another DB is elected, the
+// position shows whether anything was lost. No decision depends on it.
 func (k *Keeper) publishShutdownCheckpoint(ctx context.Context) {
-	s := k.status.load()
-	if db := s.masterDB(); db == nil || db.UID != s.stored.DB.UID {
+	s := k.snapshots.Load()
+	if db := s.MasterDB(); db == nil || db.UID != s.Stored.DB.UID {
 		return
 	}
 
@@ -215,8 +168,8 @@ func (k *Keeper) publishShutdownCheckpoint(ctx context.Context) {
 	}
 
 	k.monitor.Record(monitor.Stopped{})
-	s.shutdown.checkpoint = dir.Checkpoint
-	k.shutdown.set(s.shutdown)
+	s.Shutdown.Checkpoint = dir.Checkpoint
+	k.shutdown.Set(s.Shutdown)
 	if err := k.publisher.Publish(ctx); err != nil {
 		k.log.Info("cannot publish where the master's WAL ends", zap.Stringer("lsn", dir.Checkpoint), zap.Error(err))
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/execute"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -168,7 +169,7 @@ func TestStandbyThatCannotBeDrainedStopsAnyway(t *testing.T) {
 	for name, tt := range map[string]struct {
 		spare bool
 		want  time.Duration
-	}{"no sentinel responds": {true, drainTimeout}, "no replacement exists": {false, 0}} {
+	}{"no sentinel responds": {true, execute.DrainTimeout}, "no replacement exists": {false, 0}} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := listedStandby(t, tt.spare)
@@ -326,7 +327,7 @@ func TestDrainOutlastsItsTimeoutInASlowStore(t *testing.T) {
 		})
 		stopped := make(chan struct{})
 		go func() { h.stop(); close(stopped) }()
-		settle(4 * drainTimeout)
+		settle(4 * execute.DrainTimeout)
 		h.wantCalls("still listed")
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
 		<-stopped

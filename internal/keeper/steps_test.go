@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/execute"
 )
 
 // hangIn makes the calls with that name wait until they are canceled, until it is called with "".
@@ -22,10 +23,10 @@ func TestElectionInterruptsRemovalOfOldData(t *testing.T) {
 			h.pg.asides, h.pg.dataDir.HasAsides = addAsides(19), true
 			h.pg.sample.History = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 		})
-		settle(time.Minute + removalTimeSlice/3)
+		settle(time.Minute + execute.RemovalTimeSlice/3)
 
 		h.pg.kill()
-		settle(2 * removalTimeSlice)
+		settle(2 * execute.RemovalTimeSlice)
 		h.wantCalls("PostgreSQL has exited", "start")
 		h.elect()
 		settle(10 * time.Millisecond)
@@ -95,12 +96,12 @@ func TestShutdownBecomesImmediateOnlyWithoutProgress(t *testing.T) {
 		h.hangIn("stop fast")
 		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1"); cd.Cluster.Status.Master = "db2" })
 		for range 10 {
-			settle(stopTimeout / 2)
+			settle(execute.StopTimeout / 2)
 			h.pg.set(func() { h.pg.dataDir.CheckpointedMiB++ })
 		}
 		h.wantCalls("while the checkpoint advances")
 
-		settle(stopTimeout + time.Second)
+		settle(execute.StopTimeout + time.Second)
 		h.wantCalls("after it has stalled", "stop immediate")
 	})
 }

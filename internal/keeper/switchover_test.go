@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/execute"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -28,12 +29,12 @@ func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 			[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)
 		}
-		settle(checkpointPositionTimeout / 2)
+		settle(execute.CheckpointPositionTimeout / 2)
 		if got := h.info().SwitchoverProgress; got != nil {
 			t.Errorf("before a later record is known, it reports %+v", got)
 		}
 		h.pg.set(func() { h.pg.sample.Replayed = 170 })
-		settle(checkpointPositionTimeout / 4)
+		settle(execute.CheckpointPositionTimeout / 4)
 		if got := h.info().SwitchoverProgress; got == nil || !got.Prepared || got.Position != 170 {
 			t.Errorf("with a record at 170 it reports %+v", got)
 		}

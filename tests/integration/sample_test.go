@@ -72,7 +72,7 @@ func TestSampleNeedsNothingOptional(t *testing.T) {
 		exec("rollback")
 	}
 
-	// The reconciler asks for these before each step, also before a promotion.
+	// The executor asks for these before each step, also before a promotion.
 	exec("begin; lock pg_settings")
 	_, err := n.client.PendingRestart(short(t))
 	n.must(err)

@@ -40,7 +40,7 @@ func (r *Reader) setRequests(next store.Requests, reset bool) {
 	after := r.view
 	r.mu.Unlock()
 
-	// Only changes are reported: the reconciler calls ReadRequests itself, so a report after each read would cause a
+	// Only changes are reported: the executor calls ReadRequests itself, so a report after each read would cause a
 	// busy loop.
 	for _, kind := range cluster.OperationKinds() {
 		was, is := before.Requests.Operations[kind], next.Operations[kind]

@@ -5,6 +5,7 @@
 package clusterview
 
 import (
+	"context"
 	"errors"
 
 	"stolon/internal/cluster"
@@ -45,6 +46,11 @@ func (v View) Settings() cluster.Settings {
 		return (*cluster.Spec)(nil).Settings()
 	}
 	return *v.settings
+}
+
+// WithRequestTimeout limits a query to the cluster's requestTimeout.
+func (v View) WithRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return mono.WithTimeout(ctx, v.Settings().RequestTimeout.Duration)
 }
 
 // DB returns the DB that is assigned to the keeper, or nil.

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -10,70 +10,99 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/statefile"
+	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
-// withRequestTimeout limits a query to the cluster's requestTimeout.
-func withRequestTimeout(ctx context.Context, view clusterview.View) (context.Context, context.CancelFunc) {
-	return mono.WithTimeout(ctx, view.Settings().RequestTimeout.Duration)
+// inspector builds the input of reconcile.Next. It only reads from the instance and the store, and selects the
+// programs of the major version that the data has.
+type inspector struct {
+	process interface {
+		Exited() <-chan struct{}
+		ExitError() error
+		SelectVersion(major int)
+	}
+	sql interface {
+		PendingRestart(ctx context.Context) (map[string]string, error)
+	}
+	dataDir interface {
+		StandbyMinimums(ctx context.Context) (map[string]int, error)
+	}
+	slots interface {
+		list(ctx context.Context, view clusterview.View) []postgresql.Slot
+	}
+	timelines timelineReader
+
+	reader  *clusterview.Reader
+	monitor *monitor.Monitor
+	stored  *statefile.Store
+	memory  *memory
+	inputs  inputSource
+
+	activity      *report.Activity
+	history       *report.History
+	statusChanged mono.Signal
+	transitions   *log.Transitions
+	log           *zap.Logger
+	clock         mono.Clock
 }
 
-// input returns an input from the latest status. It makes no call to PostgreSQL or the store.
-func (r *reconciler) input() reconcile.Input {
-	in := r.status.load().input(r.clock())
-	in.Process.Setup = r.setup
-	in.Process.InPod = r.inPod
-	in.Process.PasswordsVersion = r.credentials.Passwords().Version
-	return in
+// recordCluster applies reconcile.ClusterSeen for the latest view, and returns the new state.
+func (i *inspector) recordCluster() reconcile.State {
+	view := i.reader.View()
+	return i.memory.apply(reconcile.ClusterSeen(i.clock(), view.Data, view.KeeperUID))
 }
 
 // inspect inspects the instance, and returns an input with the cached cluster data.
-func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
-	before := r.apply(reconcile.ClusterSeen(r.clock(), r.reader.View().Data, r.keeperUID))
-	observed, err := r.monitor.Refresh(ctx)
+func (i *inspector) inspect(ctx context.Context) (reconcile.Input, error) {
+	before := i.recordCluster()
+	observed, err := i.monitor.Refresh(ctx)
 	if err != nil {
 		return reconcile.Input{}, err
 	}
-	r.process.SelectVersion(observed.MajorVersion) // a step or an operator may have replaced the data
+	i.process.SelectVersion(observed.MajorVersion) // a step or an operator may have replaced the data
 
-	stored := r.stored.State()
-	inspected := reconcile.Inspected{Now: r.clock(), WallTime: time.Now(), Observed: observed, Stored: stored}
+	stored := i.stored.State()
+	inspected := reconcile.Inspected{Now: i.clock(), WallTime: time.Now(), Observed: observed, Stored: stored}
 	if !observed.Running && before.IsStarting() {
-		inspected.StartError = r.process.ExitError().Error()
+		inspected.StartError = i.process.ExitError().Error()
 	}
-	after := r.apply(inspected.Record)
+	after := i.memory.apply(inspected.Record)
 	if after.Crashes != before.Crashes {
-		r.statusChanged.Notify() // a failover waits for this, and the start that follows may take seconds
+		i.statusChanged.Notify() // a failover waits for the report of the crash, and the start that follows may take seconds
 	}
 	if before.Applied != nil && !observed.Running {
-		r.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
+		i.log.Warn("postgres is not running any more", zap.String("db", stored.DB.UID))
 	}
 	if observed.HasCrashedSince(before.Answered.Incarnation) {
-		r.log.Warn("a process of postgres has crashed, and postgres recovers", zap.String("db", stored.DB.UID))
+		i.log.Warn("a process of postgres has crashed, and postgres recovers", zap.String("db", stored.DB.UID))
 	}
 	if pid := after.Zombie.PID; pid != 0 && pid != before.Zombie.PID {
-		r.log.Info("waiting for the postmaster to be reaped by its parent process", zap.Int("pid", pid))
+		i.log.Info("waiting for the postmaster to be reaped by its parent process", zap.Int("pid", pid))
 	}
 
-	view := r.reader.View()
+	view := i.reader.View()
 	if reconcile.DataIsUnusable(observed, stored, view.DB()) {
 		return reconcile.Input{}, errors.New(observed.Damaged)
 	}
 	if observed.Sampled {
-		observed.Slots = r.slots.list(ctx, view)
+		observed.Slots = i.slots.list(ctx, view)
 		// During an upgrade, clients have waited since the fence, and the sentinel records for how long.
 		fencedForUpgrade := view.Data.Upgrade() != nil && view.Data.IsFenced()
-		r.closeOutage(observed.Primary && !fencedForUpgrade)
-		r.listPendingRestart(ctx, observed.PendingRestart)
+		closeOutage(i.memory, i.history, observed.Primary && !fencedForUpgrade)
+		i.listPendingRestart(ctx, observed.PendingRestart)
 	}
 
-	in := r.input()
+	in := i.inputs.latest()
 	in.Observed = observed
 	if in.NeedsStandbyMinimums() {
-		queryCtx, cancel := withRequestTimeout(ctx, view)
+		queryCtx, cancel := view.WithRequestTimeout(ctx)
 		defer cancel()
-		if minimums, err := r.dataDir.StandbyMinimums(queryCtx); err != nil {
-			r.log.Debug("cannot read the minimum settings of the standby", zap.Error(err))
+		if minimums, err := i.dataDir.StandbyMinimums(queryCtx); err != nil {
+			i.log.Debug("cannot read the minimum settings of the standby", zap.Error(err))
 		} else {
 			in.Observed.StandbyMinimums = minimums
 		}
@@ -82,35 +111,35 @@ func (r *reconciler) inspect(ctx context.Context) (reconcile.Input, error) {
 }
 
 // inspectionFailed reports that the instance could not be inspected. If it is down, it can't be started either.
-func (r *reconciler) inspectionFailed(err error) {
+func (i *inspector) inspectionFailed(err error) {
 	const message = "cannot inspect the instance"
-	r.transitions.LogTransition("inspect", err.Error(), zap.ErrorLevel, message, zap.Error(err))
+	i.transitions.LogTransition("inspect", err.Error(), zap.ErrorLevel, message, zap.Error(err))
 
-	if r.process.Exited() == nil {
-		r.monitor.Record(monitor.Unreadable{}) // otherwise its exit would keep waking the loop
-		r.apply(reconcile.DataUnreadable(r.reader.View().PauseID() != ""))
-		r.statusChanged.Notify()
+	if i.process.Exited() == nil {
+		i.monitor.Record(monitor.Unreadable{}) // otherwise the postmaster's exit would keep waking the loop
+		i.memory.apply(reconcile.DataUnreadable(i.reader.View().PauseID() != ""))
+		i.statusChanged.Notify()
 	}
-	r.conditions.activity.set(message + ": " + err.Error())
+	i.activity.Set(message + ": " + err.Error())
 }
 
 // listPendingRestart records the values in effect of the parameters that wait for a restart. They are the fallbacks
 // if the next start fails.
-func (r *reconciler) listPendingRestart(ctx context.Context, anyPending bool) {
-	view := r.reader.View()
+func (i *inspector) listPendingRestart(ctx context.Context, anyPending bool) {
+	view := i.reader.View()
 	if view.DB() == nil {
 		return
 	}
 
 	var inEffect map[string]string
 	if anyPending {
-		ctx, cancel := withRequestTimeout(ctx, view)
+		ctx, cancel := view.WithRequestTimeout(ctx)
 		defer cancel()
 		var err error
-		if inEffect, err = r.sql.PendingRestart(ctx); err != nil {
-			r.log.Debug("cannot list the parameters that wait for a restart", zap.Error(err))
+		if inEffect, err = i.sql.PendingRestart(ctx); err != nil {
+			i.log.Debug("cannot list the parameters that wait for a restart", zap.Error(err))
 			return
 		}
 	}
-	r.apply(reconcile.PendingRestartListed(view.DB(), inEffect))
+	i.memory.apply(reconcile.PendingRestartListed(view.DB(), inEffect))
 }

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -14,38 +14,38 @@ import (
 
 // readForAction returns an input for which everything was read linearizably. Only such an input may lead to an action
 // (protocol.md C6, K2).
-func (r *reconciler) readForAction(ctx context.Context, observed postgresql.Observation) (reconcile.Input, error) {
+func (i *inspector) readForAction(ctx context.Context, observed postgresql.Observation) (reconcile.Input, error) {
 	// The pause and the switchover must be read before the cluster data. They are read concurrently, because a
 	// promotion waits for each round trip.
 	requestsErr := make(chan error, 1)
-	go func() { requestsErr <- r.reader.ReadRequests(ctx) }()
-	switchover, err := r.reader.ReadSwitchover(ctx)
+	go func() { requestsErr <- i.reader.ReadRequests(ctx) }()
+	switchover, err := i.reader.ReadSwitchover(ctx)
 	if err := errors.Join(<-requestsErr, err); err != nil {
 		return reconcile.Input{}, err
 	}
-	if err := r.reader.ReadClusterData(ctx); err != nil {
+	if err := i.reader.ReadClusterData(ctx); err != nil {
 		return reconcile.Input{}, err
 	}
-	r.apply(reconcile.ClusterSeen(r.clock(), r.reader.View().Data, r.keeperUID))
+	i.recordCluster()
 
-	in := r.input()
+	in := i.inputs.latest()
 	observed.WALEnd = in.Observed.WALEnd // the monitor may have found or invalidated it meanwhile
 	in.Observed = observed
 	in.Switchover = switchover
 
-	records := r.reader.Store()
+	records := i.reader.Store()
 	if in.Records.Followed, err = readFollowedReport(ctx, records, in); err != nil {
 		return in, err
 	}
 	if in.ComparesTimelines() {
-		creators, err := r.timelines.read(ctx, in.Data.Cluster.UID)
+		creators, err := i.timelines.read(ctx, in.Data.Cluster.UID)
 		if err != nil {
 			return in, err
 		}
 		in.Records.AmbiguousTimeline, in.Records.TimelineUndecided = in.CompareTimelines(creators)
 	}
-	if in.MayLackLastWAL() && switchover == nil { // its record expires with the leader that wrote it
-		in.Records.LeaderRuns017 = errors.Is(r.store.CheckLeader(ctx), store.ErrOldLeader)
+	if in.MayLackLastWAL() && switchover == nil { // a switchover's record expires with the leader that wrote it
+		in.Records.LeaderRuns017 = errors.Is(records.CheckLeader(ctx), store.ErrOldLeader)
 	}
 	if in.Records.ResyncForced, err = readResyncForced(ctx, records, in); err != nil {
 		return in, err

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"cmp"
@@ -18,18 +18,22 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
+	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 const (
-	// stopTimeout is how long a fast shutdown may make no progress before it becomes an immediate one.
-	stopTimeout = time.Minute
-	// unresponsiveStopTimeout replaces it if the instance ignores new connections, and so may ignore the signal too.
+	// StopTimeout is how long a fast shutdown may make no progress before it becomes an immediate one.
+	StopTimeout = time.Minute
+	// unresponsiveStopTimeout replaces StopTimeout if the instance ignores new connections, and so may ignore the
+	// signal too.
 	unresponsiveStopTimeout = 5 * time.Second
-	// abortedSwitchoverStopTimeout replaces it after an aborted switchover. The shutdown has had seconds already, no
-	// user is connected, and clients are waiting.
+	// abortedSwitchoverStopTimeout replaces StopTimeout after an aborted switchover. The shutdown has had seconds
+	// already, no user is connected, and clients are waiting.
 	abortedSwitchoverStopTimeout = time.Second
 	// checkpointPollInterval is how often the progress of a shutdown is inspected.
 	checkpointPollInterval = 250 * time.Millisecond
@@ -39,38 +43,71 @@ const (
 	readyTimeout = 2 * time.Second
 )
 
+// instance starts, stops and restarts the postmaster, for the steps with these names and for other units.
+type instance struct {
+	process interface {
+		Start(ctx context.Context, c conf.Config, firstStart bool) error
+		WaitReady(ctx context.Context) error
+		Stop(ctx context.Context, mode postgresql.StopMode) error
+	}
+	sql     checkpointer
+	dataDir interface {
+		Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+		RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryEntry) (wal.LSN, error)
+	}
+	archiver Archiver
+	lostWAL  *lostWALDetector
+
+	reader    *clusterview.Reader
+	publisher *clusterview.Publisher
+	monitor   *monitor.Monitor
+	stored    *statefile.Store
+	memory    *memory
+	inputs    inputSource
+	canceler  *canceler
+
+	statusChanged mono.Signal
+	transitions   *log.Transitions
+	log           *zap.Logger
+	clock         mono.Clock
+}
+
 // start executes reconcile.Start.
-func (r *reconciler) start(ctx context.Context, run reconcile.Run) error {
-	asMaster := run.StartsMaster(r.reader.View().Data)
-	lost, err := r.lostWAL.LostPosition(ctx, run, asMaster)
-	if _, diskFailed := errors.AsType[*stateWriteError](err); diskFailed {
-		r.apply(reconcile.StartFailed(stableMessage(err), nil)) // PostgreSQL would fail on that disk too
+func (i *instance) start(ctx context.Context, in reconcile.Input, run reconcile.Run) error {
+	if err := i.keepUnarchivedWAL(ctx, in, run.Mode); err != nil {
+		return err
+	}
+
+	asMaster := run.StartsMaster(i.reader.View().Data)
+	lost, err := i.lostWAL.lostPosition(ctx, run, asMaster)
+	if _, diskFailed := errors.AsType[*statefile.WriteError](err); diskFailed {
+		i.memory.apply(reconcile.StartFailed(stableMessage(err), nil)) // PostgreSQL would fail on that disk too
 	}
 	if err != nil {
 		return err
 	}
 	if lost != 0 && asMaster {
-		r.apply(reconcile.MasterLostWAL(run.DB.UID))
-		r.statusChanged.Notify()
+		i.memory.apply(reconcile.MasterLostWAL(run.DB.UID))
+		i.statusChanged.Notify()
 		return nil
 	}
 
 	if run.Mode == conf.Primary {
 		// Another DB may have been elected while the WAL was read (protocol.md K2).
-		if err := r.reader.ReadClusterData(ctx); err != nil {
+		if err := i.reader.ReadClusterData(ctx); err != nil {
 			return err
 		}
-		if master := r.status.load().masterDB(); master == nil || master.UID != run.DB.UID {
+		if master := i.reader.View().MasterDB(); master == nil || master.UID != run.DB.UID {
 			return clusterview.ErrStepObsolete
 		}
 	}
 
-	r.log.Info("starting postgres", zap.String("db", run.DB.UID), zap.String("as", string(run.Mode)))
-	err = r.launch(ctx, run)
+	i.log.Info("starting postgres", zap.String("db", run.DB.UID), zap.String("as", string(run.Mode)))
+	err = i.launch(ctx, run)
 	if err != nil && ctx.Err() == nil {
-		lastGood := r.apply(reconcile.StartFailed(stableMessage(err), &run)).LastGood
+		lastGood := i.memory.apply(reconcile.StartFailed(stableMessage(err), &run)).LastGood
 		if reverted := lastGood.Reverted(run.DB); len(reverted) > 0 {
-			r.log.Error("postgres does not start with the changed parameters, reverting them",
+			i.log.Error("postgres does not start with the changed parameters, reverting them",
 				zap.Strings("parameters", cluster.SortedKeys(reverted)))
 		}
 	}
@@ -86,164 +123,213 @@ func stableMessage(err error) string {
 }
 
 // launch starts the postmaster, and waits briefly for it to accept connections.
-func (r *reconciler) launch(ctx context.Context, run reconcile.Run) error {
+func (i *instance) launch(ctx context.Context, run reconcile.Run) error {
 	defer func() {
 		if !errors.Is(ctx.Err(), context.Canceled) { // otherwise another start follows at once
-			r.apply(reconcile.DowntimeEnded)
+			i.memory.apply(reconcile.DowntimeEnded)
 		}
 	}()
-	r.resetInstance()
-	r.apply(reconcile.StartBegun(run))
-	r.monitor.Record(monitor.Starting{})
+	i.resetInstance()
+	i.memory.apply(reconcile.StartBegun(run))
+	i.monitor.Record(monitor.Starting{})
 
-	standbySignal := r.monitor.Observation().StandbySignal
-	err := r.stored.Update(func(s *state.State) {
+	standbySignal := i.monitor.Observation().StandbySignal
+	err := i.stored.Update(func(s *state.State) {
 		s.LockedOutDB = run.LockedOutDB()
 		run.Record(s, standbySignal)
 	})
 	if err != nil {
 		return err
 	}
-	r.removeIncompleteRecord(ctx, run.UpstreamHistory)
-	if err := r.process.Start(ctx, run.Config, false); err != nil {
+	i.removeIncompleteRecord(ctx, run.UpstreamHistory)
+	if err := i.process.Start(ctx, run.Config, false); err != nil {
 		return err
 	}
 
-	r.apply(reconcile.Started(run, r.clock()))
-	logIgnoredSettings(r.transitions, r.input(), run.DB)
+	i.memory.apply(reconcile.Started(run, i.clock()))
+	logIgnoredSettings(i.transitions, i.inputs.latest(), run.DB)
 
 	readyCtx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	if err := r.process.WaitReady(readyCtx); err != nil {
-		if dir, inspectErr := r.dataDir.Inspect(ctx); inspectErr == nil && !dir.Running {
-			r.resetInstance()
+	if err := i.process.WaitReady(readyCtx); err != nil {
+		if dir, inspectErr := i.dataDir.Inspect(ctx); inspectErr == nil && !dir.Running {
+			i.resetInstance()
 			return err
 		}
-		r.log.Debug("postgres does not accept connections yet", zap.Error(err))
+		i.log.Debug("postgres does not accept connections yet", zap.Error(err))
 	}
 	return nil
 }
 
 // removeIncompleteRecord removes from a stopped standby the record that its upstream has abandoned at a fork
 // (protocol.md K25). It only logs a failure, because a standby that can't stream may still have to be elected.
-func (r *reconciler) removeIncompleteRecord(ctx context.Context, history []cluster.TimelineHistory) {
+func (i *instance) removeIncompleteRecord(ctx context.Context, history []cluster.TimelineHistory) {
 	if len(history) == 0 {
 		return
 	}
-	switch position, err := r.dataDir.RemoveIncompleteRecord(ctx, history); {
+	switch position, err := i.dataDir.RemoveIncompleteRecord(ctx, history); {
 	case err != nil:
-		r.log.Warn("cannot remove an incomplete WAL record, the standby may be unable to stream", zap.Error(err))
+		i.log.Warn("cannot remove an incomplete WAL record, the standby may be unable to stream", zap.Error(err))
 	case position != 0:
-		r.log.Info("removed an incomplete WAL record at which the timeline has ended", zap.Stringer("lsn", position))
+		i.log.Info("removed an incomplete WAL record at which the timeline has ended", zap.Stringer("lsn", position))
 	}
 }
 
 // stop executes reconcile.Stop.
-func (r *reconciler) stop(ctx context.Context, step reconcile.Stop) error {
-	r.log.Info("stopping postgres", zap.Stringer("why", step.Reason))
-	r.apply(reconcile.StopBegun(step, time.Time{}))
-	defer r.resetInstance()
+func (i *instance) stop(ctx context.Context, step reconcile.Stop) error {
+	i.log.Info("stopping postgres", zap.Stringer("why", step.Reason))
+	i.memory.apply(reconcile.StopBegun(step, time.Time{}))
+	defer i.resetInstance()
 
 	switch step.Method {
 	case reconcile.FinishShutdown:
-		return r.shutDown(ctx, postgresql.Fast, abortedSwitchoverStopTimeout)
+		return i.shutDown(ctx, postgresql.Fast, abortedSwitchoverStopTimeout)
 	case reconcile.StopAfterArchiving:
-		return r.shutDown(ctx, postgresql.Fast, stopTimeout)
+		return i.shutDown(ctx, postgresql.Fast, StopTimeout)
 	default:
-		return r.shutDown(ctx, postgresql.FastWithoutArchiver, stopTimeout)
+		return i.shutDown(ctx, postgresql.FastWithoutArchiver, StopTimeout)
 	}
 }
 
 // restart executes reconcile.Restart. The restart is published before the stop, and in every report until the next
-// start, so that the instance is not taken for dead.
-func (r *reconciler) restart(ctx context.Context, in reconcile.Input, step reconcile.Restart) error {
-	err := r.canceler.run(ctx, in, func(ctx context.Context) error {
+// start, so that the instance is not taken for dead. A change of the assignment cancels only the preparation.
+func (i *instance) restart(ctx context.Context, in reconcile.Input, step reconcile.Restart) error {
+	err := i.canceler.run(ctx, sameAssignment(i.reader, in), func(ctx context.Context) error {
 		if step.Primary && step.LoginsBroken {
 			return nil // a checkpoint needs a new connection
 		}
 		if step.Primary {
-			return r.sql.Checkpoint(ctx, true) // otherwise the shutdown writes everything while clients wait
+			return i.sql.Checkpoint(ctx, true) // otherwise the shutdown writes everything while clients wait
 		}
-		drainStandby(ctx, r.reader.View(), r.store, r.log, func() {
-			r.apply(reconcile.DrainBegun)
-			r.statusChanged.Notify()
+		DrainStandby(ctx, i.reader.View(), i.reader.Store(), i.log, func() {
+			i.memory.apply(reconcile.DrainBegun)
+			i.statusChanged.Notify()
 		})
-		return cmp.Or(r.reader.ReadClusterData(ctx), ctx.Err()) // it may have been elected meanwhile
+		return cmp.Or(i.reader.ReadClusterData(ctx), ctx.Err()) // the standby may have been elected meanwhile
 	})
 
-	op, _ := r.input().PendingOperation(cluster.OpRestart)
+	op, _ := i.inputs.latest().PendingOperation(cluster.OpRestart)
 	if err == nil {
-		r.apply(reconcile.RestartAnnounced(step.Reason, op))
-		if err = r.publisher.Publish(ctx); err != nil {
+		i.memory.apply(reconcile.RestartAnnounced(step.Reason, op))
+		if err = i.publisher.Publish(ctx); err != nil {
 			err = fmt.Errorf("announce the restart: %w", err)
 		}
 	}
 	if err != nil {
-		r.apply(reconcile.RestartCanceled(op))
-		r.statusChanged.Notify()
+		i.memory.apply(reconcile.RestartCanceled(op))
+		i.statusChanged.Notify()
 		return fmt.Errorf("not restarting: %w", err)
 	}
 
-	r.log.Info("Restarting postgres", zap.Stringer("why", step.Reason)) // the message is that of 0.17
-	r.apply(reconcile.StopBegun(step, time.Now()))
-	defer r.resetInstance()
-	return r.shutDown(ctx, postgresql.FastAfterArchiveCommand, stopTimeout) // the archiver resumes later
+	i.log.Info("Restarting postgres", zap.Stringer("why", step.Reason)) // the message is that of 0.17
+	i.memory.apply(reconcile.StopBegun(step, time.Now()))
+	defer i.resetInstance()
+	return i.shutDown(ctx, postgresql.FastAfterArchiveCommand, StopTimeout) // the archiver resumes later
 }
 
 // stopAndReset stops an instance that a step has run for its own purposes.
-func (r *reconciler) stopAndReset(ctx context.Context) error {
-	defer r.resetInstance()
-	return r.shutDown(ctx, postgresql.Fast, stopTimeout)
+func (i *instance) stopAndReset(ctx context.Context) error {
+	defer i.resetInstance()
+	return i.shutDown(ctx, postgresql.Fast, StopTimeout)
 }
 
 // shutDown stops the instance in the given mode, and in immediate mode after the timeout without progress.
-func (r *reconciler) shutDown(ctx context.Context, mode postgresql.StopMode, timeout time.Duration) error {
-	if r.monitor.Observation().Login().IsFatal() {
+func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeout time.Duration) error {
+	if i.monitor.Observation().Login().IsFatal() {
 		timeout = min(timeout, unresponsiveStopTimeout)
 	}
 
-	err := r.whileCheckpointing(ctx, timeout, func(ctx context.Context) error { return r.process.Stop(ctx, mode) })
+	err := i.whileCheckpointing(ctx, timeout, func(ctx context.Context) error { return i.process.Stop(ctx, mode) })
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
 
-	r.log.Warn("postgres did not stop in time, stopping it immediately", zap.Error(err))
-	immediateCtx, cancel := context.WithTimeout(ctx, stopTimeout)
+	i.log.Warn("postgres did not stop in time, stopping it immediately", zap.Error(err))
+	immediateCtx, cancel := context.WithTimeout(ctx, StopTimeout)
 	defer cancel()
-	return r.process.Stop(immediateCtx, postgresql.Immediate)
+	return i.process.Stop(immediateCtx, postgresql.Immediate)
 }
 
 // whileCheckpointing calls stop with a context that ends when the checkpointer has written nothing for the timeout.
 // Crash recovery would take longer than the rest of a shutdown checkpoint.
-func (r *reconciler) whileCheckpointing(
+func (i *instance) whileCheckpointing(
 	ctx context.Context, timeout time.Duration, stop func(context.Context) error,
 ) error {
-	var watcher sync.WaitGroup
-	defer watcher.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	deadline := time.AfterFunc(timeout, cancel)
-	defer deadline.Stop()
-
-	watcher.Go(func() {
-		written := uint64(math.MaxUint64) // the first value includes earlier checkpoints
+	var advancedAt mono.Time
+	written := uint64(math.MaxUint64) // the first value includes earlier checkpoints
+	watchCheckpointer := func(ctx context.Context) error {
 		for mono.Sleep(ctx, checkpointPollInterval) {
-			if dir, err := r.dataDir.Inspect(ctx); err == nil {
+			if dir, err := i.dataDir.Inspect(ctx); err == nil {
 				if dir.CheckpointedMiB > written {
-					deadline.Reset(timeout)
+					advancedAt = i.clock()
 				}
 				written = dir.CheckpointedMiB
 			}
 		}
+		return ctx.Err()
+	}
+
+	// A shutdown can't be requested twice, so stop runs beside the wait instead of in it.
+	stopCtx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	var stalled bool
+	watcher.Go(func() {
+		_ = i.clock.WhileAdvancing(stopCtx, timeout, func() mono.Time { return advancedAt }, watchCheckpointer)
+		stalled = stopCtx.Err() == nil
+		cancel()
 	})
-	err := stop(ctx)
-	if err != nil && !deadline.Stop() {
+	err := stop(stopCtx)
+	cancel()
+	watcher.Wait()
+
+	if err != nil && stalled {
 		return fmt.Errorf("no progress for %s: %w", timeout, err)
 	}
 	return err
 }
 
 // resetInstance discards what is known about the instance that was running.
-func (r *reconciler) resetInstance() {
-	r.apply(reconcile.Stopped)
+func (i *instance) resetInstance() {
+	i.memory.apply(reconcile.Stopped)
+}
+
+// keepUnarchivedWAL keeps the WAL that a demoted master has not archived, and would recycle as a standby
+// (protocol.md K18).
+func (i *instance) keepUnarchivedWAL(ctx context.Context, in reconcile.Input, mode conf.Mode) error {
+	if mode == conf.Primary || !in.EndsAtToken() {
+		return nil
+	}
+	end := wal.Branch{Timeline: in.Observed.CheckpointTimeline, Position: in.Observed.Checkpoint}
+	return i.archiver.Keep(ctx, in.Data, wal.Fork{Master: end, OwnEnd: end.Position})
+}
+
+// snapshotCheckInterval is how often waitStarted checks whether the instance awaits a snapshot.
+const snapshotCheckInterval = time.Second
+
+// waitReady is like waitStarted, but fails when recovery has not advanced for dbWaitReadyTimeout.
+func (i *instance) waitReady(ctx context.Context) error {
+	timeout := i.reader.View().Settings().DBWaitReadyTimeout.Duration
+	return i.monitor.WhileAdvancing(ctx, timeout, i.waitStarted)
+}
+
+// waitStarted waits until the instance accepts connections, or is a standby that awaits a snapshot. The snapshot may
+// have to come from a master that no longer exists.
+func (i *instance) waitStarted(ctx context.Context) error {
+	for {
+		attemptCtx, cancel := context.WithTimeout(ctx, snapshotCheckInterval)
+		err := i.process.WaitReady(attemptCtx)
+		timedOut := attemptCtx.Err() != nil
+		cancel()
+		if err == nil || !timedOut || ctx.Err() != nil {
+			return err
+		}
+
+		switch observed, err := i.monitor.Refresh(ctx); {
+		case err != nil:
+		case observed.AwaitsSnapshot && !observed.Recovering:
+			return nil
+		case i.memory.get().CannotRecover(observed):
+			return errors.New("it lacks WAL that it needs to become consistent")
+		}
+	}
 }

@@ -1,6 +1,7 @@
-package keeper
+package execute
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -8,15 +9,12 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/health"
-	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/log"
 	"stolon/internal/mono"
-	"stolon/internal/postgresql/conf"
-	"stolon/internal/store"
 )
 
 const (
@@ -28,353 +26,266 @@ const (
 
 	minStepBackoff = 200 * time.Millisecond
 	maxStepBackoff = 5 * time.Second
-	// restoreBackoff is longer, because each attempt may download a backup.
-	restoreBackoff = 30 * time.Second
 
-	// maxSteps limits the steps in a row. More of them mean that a step has no effect.
+	// maxSteps limits the steps in a row, apart from the phases of a promotion. More steps mean that one of them
+	// has no effect.
 	maxSteps = 50
 	// maxInputAge is for how long the phases of a promotion follow each other without a new read of the store.
 	maxInputAge = 500 * time.Millisecond
 )
 
-// reconciler brings the instance to the state that the cluster data requires. It inspects the instance, gets a step
-// from reconcile.Next, executes it, and repeats. Only its goroutine starts, stops or configures the instance, and
-// only apply changes its state.
-type reconciler struct {
-	keeperUID   string
-	setup       conf.Setup
-	inPod       bool
-	store       *store.Client
-	clock       mono.Clock
-	log         *zap.Logger
+// loop brings the instance to the state that the cluster data requires. It inspects the instance, gets a step from
+// reconcile.Next, has a unit execute it, and repeats. It decides nothing itself.
+type loop struct {
+	inspector *inspector
+	units     *dispatcher
+	reporter  stepReporter
+	exited    func() <-chan struct{} // Postmaster.Exited
+	grants    Grants
+	canceler  *canceler
+
+	reader  *clusterview.Reader
+	monitor *monitor.Monitor
+	memory  *memory
+	inputs  inputSource
+
+	wake        mono.Signal
+	liveness    *health.Loop
 	transitions *log.Transitions
-
-	process  Postmaster
-	sql      Client
-	dataDir  DataDirectory
-	slots    *slotManager
-	oldData  *oldData
-	upgrader Upgrader
-
-	reader      *clusterview.Reader
-	monitor     *monitor.Monitor
-	publisher   *clusterview.Publisher
-	stored      *stateStore
-	credentials *credentials
-	timelines   *timelineRegistry
-	lostWAL     *lostWALDetector
-	archiver    *archive.Archiver
-	grantor     *grantor
-
-	status        statusSource
-	conditions    *conditions
-	metrics       *metrics
-	compatLog     *compatLogger
-	liveness      *health.Loop
-	wake          mono.Signal
-	statusChanged mono.Signal
-
-	state    latest[reconcile.State]
-	backoff  mono.Backoff
-	backups  backupAttempts
-	canceler *stepCanceler
+	clock       mono.Clock
+	backoff     mono.Backoff
 }
 
-func newReconciler(k *Keeper) *reconciler {
-	o := k.opts
-	r := &reconciler{
-		keeperUID:   k.uid,
-		setup:       o.Setup,
-		inPod:       o.InPod,
-		store:       o.Store,
-		clock:       o.Clock,
-		log:         k.log,
-		transitions: k.transitions,
-
-		process:  o.Postmaster,
-		sql:      o.Client,
-		dataDir:  o.DataDirectory,
-		upgrader: o.Upgrader,
-		slots: &slotManager{
-			client:      o.Client,
-			monitor:     k.monitor,
-			transitions: k.transitions,
-			conditions:  &k.conditions,
-			retention:   k.retention,
-		},
-		oldData: &oldData{
-			dataDir:     o.DataDirectory,
-			parent:      o.DataDir,
-			timelines:   k.timelines,
-			stored:      k.stored,
-			monitor:     k.monitor,
-			log:         k.log,
-			removeFirst: o.ResyncWithoutAside,
-		},
-
-		reader:      k.reader,
-		monitor:     k.monitor,
-		publisher:   k.publisher,
-		stored:      k.stored,
-		credentials: k.credentials,
-		timelines:   k.timelines,
-		lostWAL:     k.lostWAL,
-		archiver:    k.archiver,
-		grantor:     k.grantor,
-
-		conditions:    &k.conditions,
-		metrics:       k.metrics,
-		compatLog:     k.compatLog,
-		liveness:      o.Health.Loop("converge"),
-		wake:          k.wakeReconciler,
-		statusChanged: k.statusChanged,
-
-		backoff:  mono.Backoff{Min: minStepBackoff, Max: maxStepBackoff},
-		canceler: &stepCanceler{reader: k.reader},
-	}
-	r.state.set(reconcile.NewState(k.stored.State(), o.Postmaster.Exited() != nil))
-	r.status = statusSource{
-		reader:     k.reader,
-		monitor:    k.monitor,
-		stored:     k.stored,
-		reconciler: &r.state,
-		shutdown:   &k.shutdown,
-	}
-	return r
+// A decision is a step with the input for which reconcile.Next has returned it.
+type decision struct {
+	in   reconcile.Input
+	step reconcile.Step
+	// readAt is when the read of the store has ended on which the input is based. It is zero if there was none.
+	readAt mono.Time
 }
 
-// apply changes the state, and makes the new one visible to the other goroutines.
-func (r *reconciler) apply(result reconcile.Result) reconcile.State {
-	before := r.state.get()
-	after := reconcile.Apply(before, result)
-	r.state.set(after)
-
-	if !after.LastGood.Equal(before.LastGood) {
-		// A failure must not block the step, and is retried once the instance has converged.
-		r.trySave("last good", func(s *state.State) { s.LastGood = after.LastGood })
-	}
-	return after
-}
-
-// trySave updates the local state, and reports whether that succeeded. It logs a failure under the topic.
-func (r *reconciler) trySave(topic string, edit func(*state.State)) bool {
-	err := r.stored.Update(edit)
-	if err != nil {
-		r.transitions.LogTransition(topic, err.Error(), zap.WarnLevel, "cannot save local state", zap.Error(err))
-	}
-	return err == nil
-}
-
-// run reconciles whenever something has changed, and periodically, until ctx ends.
-func (r *reconciler) run(ctx context.Context) {
-	defer r.liveness.Suspend()
+// run converges whenever something has changed, and periodically, until ctx ends.
+func (l *loop) run(ctx context.Context) {
+	defer l.liveness.Suspend()
 
 	var delay time.Duration
 	for {
 		var exited <-chan struct{}
-		if r.monitor.Observation().Running {
-			if exited = r.process.Exited(); exited == nil {
-				delay = 0 // it has exited since the last inspection
+		if l.monitor.Observation().Running {
+			if exited = l.exited(); exited == nil {
+				delay = 0 // the postmaster has exited since the last inspection
 			}
 		}
-		if !r.wake.Wait(ctx, delay, exited) {
+		if !l.wake.Wait(ctx, delay, exited) {
 			return
 		}
 
-		r.liveness.Beat(r.reader.MaxIterationTime())
-		delay = r.reconcile(ctx)
-		r.liveness.Beat(delay)
+		l.liveness.Beat(l.reader.MaxIterationTime())
+		delay = l.converge(ctx)
+		l.liveness.Beat(delay)
 	}
 }
 
-// reconcile executes steps until there is none or one fails, and returns the delay before the next attempt.
-func (r *reconciler) reconcile(ctx context.Context) time.Duration {
-	s := r.status.load()
-	r.compatLog.logChanges(s)
+// converge executes actions until there is none or one fails, and returns the delay before the next attempt.
+func (l *loop) converge(ctx context.Context) time.Duration {
+	l.reporter.progress.CompatLog.LogChanges()
 
 	executed := false
 	defer func() {
 		if executed {
-			r.monitor.RequestRefresh() // its sampling interval depends on what is expected now
+			l.monitor.RequestRefresh() // the monitor's sampling interval depends on what is expected now
 		}
 	}()
 
-	for range maxSteps {
-		in, step, ok := r.decide(ctx)
-		if archive := in.ExternalArchive(); ok && archive != in.Stored.ExternalArchive {
-			r.trySave("external archive", func(s *state.State) { s.ExternalArchive = archive })
+	var completed decision // the previous step, unless it has been skipped or canceled
+	for steps := 0; steps < maxSteps; {
+		d, ok := l.nextPhase(completed)
+		if !ok {
+			d, ok = l.decide(ctx)
+			steps++
 		}
+		completed = decision{}
+
 		switch {
 		case ctx.Err() != nil:
 			return 0
 		case !ok:
-			return r.backoff.Next()
-		case !reconcile.IsAction(step):
-			return r.settle(ctx, in, step)
-		case r.rejectsParameters(ctx, in, step):
-			continue // with their fallbacks
+			return l.backoff.Next()
+		case d.step.Traits().Class != reconcile.Action:
+			return l.settle(ctx, d)
+		case l.units.reloader.rejectsParameters(ctx, d.in, d.step):
+			continue // the next step has their fallbacks
 		}
 
 		executed = true
-		if err := r.act(ctx, in, step); err != nil && !errors.Is(err, clusterview.ErrStepObsolete) {
-			if _, isRestore := step.(reconcile.Restore); isRestore {
-				return restoreBackoff
-			}
-			return r.backoff.Next()
+		switch err := l.act(ctx, d); {
+		case err == nil:
+			completed = d
+		case errors.Is(err, clusterview.ErrStepObsolete):
+		case d.step.Traits().RetryAfter != 0:
+			return d.step.Traits().RetryAfter
+		default:
+			return l.backoff.Next()
 		}
 	}
 
-	r.log.Warn("the instance does not converge, backing off")
+	l.transitions.Logger.Warn("the instance does not converge, backing off")
 	return maxStepBackoff
 }
 
-// decide returns the next step and its input. It logs an error and returns false if it can't get the input.
-func (r *reconciler) decide(ctx context.Context) (reconcile.Input, reconcile.Step, bool) {
-	in, err := r.inspect(ctx)
+// decide inspects the instance and returns the next step. If that step needs a fresh read of the store, decide reads
+// the store and asks reconcile.Next again. It logs an error and returns false if it can't get the input.
+func (l *loop) decide(ctx context.Context) (decision, bool) {
+	in, err := l.inspector.inspect(ctx)
 	if ctx.Err() != nil {
-		return in, nil, false
+		return decision{}, false
 	}
 	if err != nil {
-		r.inspectionFailed(err)
-		return in, nil, false
+		l.inspector.inspectionFailed(err)
+		return decision{}, false
 	}
-	r.transitions.LogTransition("inspect", "", zap.InfoLevel, "")
+	l.transitions.LogTransition("inspect", "", zap.InfoLevel, "")
 
-	step := reconcile.Next(in)
-	if !reconcile.NeedsFreshRead(step) {
-		return in, step, true
+	d := decision{in: in, step: reconcile.Next(in)}
+	if d.step.Traits().Class.NeedsFreshRead() {
+		if d, err = l.decideOnFreshRead(ctx, d); err != nil {
+			if ctx.Err() == nil {
+				l.transitions.LogTransition("store", "down", zap.ErrorLevel,
+					"store unreachable, leaving the instance as it is", zap.Error(err))
+			}
+			return decision{}, false
+		}
 	}
 
-	readCtx, cached, fallback := ctx, in, reconcile.WithoutStore(in, step)
+	if archive := d.in.ExternalArchive(); archive != d.in.Stored.ExternalArchive {
+		l.memory.trySave("external archive", func(s *state.State) { s.ExternalArchive = archive })
+	}
+	return d, true
+}
+
+// decideOnFreshRead repeats a decision that was made on the cached cluster data (protocol.md C6).
+func (l *loop) decideOnFreshRead(ctx context.Context, cached decision) (decision, error) {
+	readCtx := ctx
+	fallback := reconcile.WithoutStore(cached.in, cached.step)
 	if fallback != nil {
 		var cancel context.CancelFunc
 		readCtx, cancel = context.WithTimeout(ctx, fallbackTimeout)
 		defer cancel()
 	}
-	in, err = r.readForAction(readCtx, in.Observed)
+
+	in, err := l.inspector.readForAction(readCtx, cached.in.Observed)
 	if err != nil && fallback != nil && ctx.Err() == nil {
-		return cached, fallback, true
+		return decision{in: cached.in, step: fallback}, nil
 	}
 	if err != nil {
-		if ctx.Err() == nil {
-			r.transitions.LogTransition("store", "down", zap.ErrorLevel,
-				"store unreachable, leaving the instance as it is", zap.Error(err))
-		}
-		return in, nil, false
+		return decision{}, err
 	}
-	r.transitions.LogTransition("store", "", zap.InfoLevel, "store reachable again")
-	return in, reconcile.Next(in), true
+	l.transitions.LogTransition("store", "", zap.InfoLevel, "store reachable again")
+	return decision{in: in, step: reconcile.Next(in), readAt: l.clock()}, nil
 }
 
-// act executes an action. If that would make the instance the master while a proxy may forward to another one, it waits
-// for the leases instead (protocol.md L5).
+// nextPhase returns the phase of a promotion that follows the completed step, or false if decide must be called.
 //
-// Clients wait for a promotion, so its phases are decided on the same read of the store and the latest sample, as long
-// as they are quick and don't reconfigure the instance.
-func (r *reconciler) act(ctx context.Context, in reconcile.Input, step reconcile.Step) error {
-	if reconcile.BecomesMaster(in, step) {
-		r.grantor.setBecomingMaster(true)
-		defer r.grantor.setBecomingMaster(false) // from then on, status.hasPrimaryData has that effect
-		exempt := reconcile.OwnRoutedDB(in)
-		if reconcile.MustAwaitLeases(in) && r.grantor.until(exempt) > r.clock() {
-			r.conditions.activity.set("it waits for the proxies' leases to end")
-			return r.canceler.run(ctx, in, func(ctx context.Context) error { return r.grantor.awaitRelease(ctx, exempt) })
-		}
+// Clients wait for a promotion, so its phases are decided on one read of the store and the latest sample. That ends
+// when the read is too old, a phase has reconfigured the instance, or the proxies' route has changed.
+func (l *loop) nextPhase(completed decision) (decision, bool) {
+	if !reconcile.PreparesPromotion(completed.step) || l.clock.Since(completed.readAt) > maxInputAge {
+		return decision{}, false
+	}
+	in, latest := completed.in, l.inputs.latest()
+	sameRoute := latest.Data != nil && reconcile.OwnRoutedDB(latest) == reconcile.OwnRoutedDB(in)
+	if latest.State.Applied != in.State.Applied || !sameRoute {
+		return decision{}, false
 	}
 
-	for readAt := r.clock(); ; {
-		if err := r.runStep(ctx, in, step); err != nil || !reconcile.PreparesPromotion(step) {
-			return err
-		}
-
-		latest := r.input()
-		if r.clock.Since(readAt) > maxInputAge || latest.State.Applied != in.State.Applied {
-			return nil
-		}
-		latest.Observed.Slots = in.Observed.Slots
-		in.Observed, in.State = latest.Observed, latest.State
-		next, continues := reconcile.Next(in).(reconcile.Promote)
-		if !continues {
-			return nil
-		}
-		step = next
-	}
+	latest.Observed.Slots = in.Observed.Slots // only an inspection lists them
+	in.Observed = latest.Observed
+	in.State = latest.State
+	step, promotes := reconcile.Next(in).(reconcile.Promote)
+	return decision{in: in, step: step, readAt: completed.readAt}, promotes
 }
 
-// runStep executes a step, and reports its progress and outcome.
-func (r *reconciler) runStep(ctx context.Context, in reconcile.Input, step reconcile.Step) error {
-	info := describe(step)
-	r.metrics.recordStep(step)
-	if info.activity != "" {
-		r.conditions.activity.set(info.activity)
+// act executes an action. If the action would make the instance the master while a proxy may forward to another one,
+// act waits for the leases instead (protocol.md L5). It returns clusterview.ErrStepObsolete after that wait, because
+// the action must then be decided again.
+func (l *loop) act(ctx context.Context, d decision) error {
+	if !d.step.Traits().BecomesMaster {
+		return l.runStep(ctx, d)
 	}
 
-	r.liveness.Suspend() // the duration of some steps grows with the data
-	err := r.execute(ctx, in, step)
-	r.liveness.Beat(r.reader.MaxIterationTime())
+	l.grants.SetBecomingMaster(true)
+	defer l.grants.SetBecomingMaster(false) // once the data is a primary's, Snapshot.HasPrimaryData has the same effect
+	exempt := reconcile.OwnRoutedDB(d.in)
+	if !reconcile.MustAwaitLeases(d.in) || l.grants.Until(exempt) <= l.clock() {
+		return l.runStep(ctx, d)
+	}
 
-	failedBefore := r.conditions.stepFailure.get().step
+	l.reporter.setActivity("it waits for the proxies' leases to end")
+	await := func(ctx context.Context) error { return l.grants.AwaitRelease(ctx, exempt) }
+	return cmp.Or(l.canceler.run(ctx, sameAssignment(l.reader, d.in), await), clusterview.ErrStepObsolete)
+}
+
+// runStep executes a step, and reports its progress and outcome. It returns clusterview.ErrStepObsolete if a change of
+// the keeper's assignment has canceled the step.
+func (l *loop) runStep(ctx context.Context, d decision) error {
+	traits := d.step.Traits()
+	l.reporter.setActivity(traits.Activity)
+
+	var err error
+	execute := func(ctx context.Context) error { return l.units.execute(ctx, d.in, d.step) }
+	l.liveness.Suspend() // the duration of some steps grows with the data
+	if traits.ShutsDown {
+		err = execute(ctx)
+	} else {
+		err = l.canceler.run(ctx, sameAssignment(l.reader, d.in), execute)
+	}
+	l.liveness.Beat(l.reader.MaxIterationTime())
+
 	switch {
 	case err == nil:
-		if failedBefore == "" || failedBefore == info.name {
-			r.clearFailure()
+		if l.reporter.succeeded(d.step) {
+			l.backoff.Reset()
 		}
-		return nil
 	case ctx.Err() != nil:
-		return err
 	case errors.Is(err, clusterview.ErrStepObsolete):
-		r.log.Info("step canceled, the cluster data no longer requires it", zap.String("step", info.name))
-		return err
+		l.reporter.canceled(d.step)
+	default:
+		l.reporter.failed(d.in, d.step, err)
 	}
-
-	r.transitions.LogTransition("step", info.name+err.Error(), zap.ErrorLevel, info.failure,
-		zap.String("step", info.name), zap.Stringer("why", step.Why()), zap.Error(err))
-	problem, activity := info.explainFailure(err, failedBefore == info.name)
-	failure := stepFailure{step: info.name, problem: problem}
-	if db := in.DB(); db != nil {
-		failure.db = db.UID
-	}
-	r.conditions.stepFailure.set(failure)
-	if activity != "" {
-		r.conditions.activity.set(activity)
-	}
-	r.statusChanged.Notify()
 	return err
 }
 
-func (r *reconciler) clearFailure() {
-	r.transitions.LogTransition("step", "", zap.InfoLevel, "")
-	r.conditions.stepFailure.set(stepFailure{})
-	r.backoff.Reset()
-}
-
-// settle reports why there is no action to take, and returns the delay before the next inspection.
-func (r *reconciler) settle(ctx context.Context, in reconcile.Input, step reconcile.Step) time.Duration {
-	needsArchive := in.Observed.IsStandby() && !in.Observed.ReceiverUp
-	if r.conditions.stepFailure.get().step != restoreWALStep || !needsArchive {
-		r.clearFailure()
+// settle reports why there is no action to take, executes the step if it is optional, and returns the delay before the
+// next inspection.
+func (l *loop) settle(ctx context.Context, d decision) time.Duration {
+	if l.reporter.settled(d.in, d.step) {
+		l.backoff.Reset()
 	}
-	r.conditions.activity.set(idleActivity(r.status.load(), step.Why()))
-	refusal := r.apply(reconcile.Settled(in, step)).Refusal
-
-	level := zap.DebugLevel
-	if _, refuses := step.(reconcile.Refuse); refuses {
-		if refusal.Problem == nil { // it is reported only if it persists
-			return min(maxStepBackoff, r.reader.View().Settings().SleepInterval.Duration)
-		}
-		level = zap.ErrorLevel
+	refusal := l.memory.apply(reconcile.Settled(d.in, d.step)).Refusal
+	sleepInterval := l.reader.View().Settings().SleepInterval.Duration
+	if d.step.Traits().Class == reconcile.Refusing && refusal.Problem == nil {
+		return min(maxStepBackoff, sleepInterval) // a refusal is reported only if it persists
 	}
-	why := step.Why().String()
-	r.transitions.LogTransition("idle", why, level, why)
-	r.statusChanged.Notify()
+	l.reporter.logReason(d.step)
 
-	switch step := step.(type) {
+	switch d.step.(type) {
 	case reconcile.Wait:
 		return waitInterval
 	case reconcile.Done:
-		if r.canceler.run(ctx, in, func(ctx context.Context) error { return r.maintain(ctx, in, step) }) != nil {
-			return 0
-		}
+		l.recordConverged(d.in)
+	case reconcile.Maintain:
+		l.recordConverged(d.in)
+		_ = l.runStep(ctx, d) // it fails only if it is canceled
+		return 0
 	}
-	return r.reader.View().Settings().SleepInterval.Duration
+	return sleepInterval
+}
+
+// recordConverged records that the instance matches the cluster data. It doesn't touch the instance.
+func (l *loop) recordConverged(in reconcile.Input) {
+	if in.Observed.Slots != nil { // otherwise a change has failed, and is yet to be retried
+		l.units.slots.clearFailure()
+	}
+	l.memory.trySave("converged", func(s *state.State) { reconcile.RecordConverged(s, in) })
+	l.reporter.converged(in)
 }

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
@@ -20,7 +21,7 @@ import (
 type lostWALOptions struct {
 	Transitions *log.Transitions
 	Cluster     *clusterview.Reader
-	Saved       *stateStore
+	Saved       *statefile.Store
 	Publisher   *clusterview.Publisher
 	Published   mono.Signal // notified after each publication
 	// HasWALUpTo is datadir.Reader.HasWALUpTo.
@@ -28,7 +29,7 @@ type lostWALOptions struct {
 }
 
 // lostWALDetector stores the highest replay position that the keeper has published, and checks before each
-// start that the data still reaches it. LostPosition may be called concurrently with Run.
+// start that the data still reaches it. lostPosition may be called concurrently with run.
 type lostWALDetector struct {
 	opts lostWALOptions
 
@@ -43,10 +44,10 @@ func newLostWALDetector(o lostWALOptions) *lostWALDetector {
 	return &lostWALDetector{opts: o, lock: semaphore.NewWeighted(1)}
 }
 
-// LostPosition returns the DB's published replay position if the stopped data directory no longer
+// lostPosition returns the DB's published replay position if the stopped data directory no longer
 // reaches it, and 0 otherwise. The keeper's own files may have been rolled back together with the data,
 // so it also checks the position that the sentinels have recorded.
-func (d *lostWALDetector) LostPosition(ctx context.Context, run reconcile.Run, master bool) (wal.LSN, error) {
+func (d *lostWALDetector) lostPosition(ctx context.Context, run reconcile.Run, master bool) (wal.LSN, error) {
 	if c := run.Config.Recovery; c != nil && c.RestoreCommand != "" {
 		return 0, nil // an archive has the rest
 	}
@@ -99,9 +100,9 @@ func (d *lostWALDetector) LostPosition(ctx context.Context, run reconcile.Run, m
 	return position, d.save(local)
 }
 
-// Run stores the published position after each publication, until ctx ends. It is a separate loop so
+// run stores the published position after each publication, until ctx ends. It is a separate loop so
 // that a stalled disk can't delay publications.
-func (d *lostWALDetector) Run(ctx context.Context) {
+func (d *lostWALDetector) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -7,74 +7,89 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/reconcile"
-	"stolon/internal/keeper/state"
+	"stolon/internal/log"
+	"stolon/internal/postgresql"
 )
 
-// maintain executes reconcile.Done: it does the work that waits until the instance has converged. Failures are logged,
-// and retried next time. It returns an error only if work is left that should continue at once.
-func (r *reconciler) maintain(ctx context.Context, in reconcile.Input, step reconcile.Done) error {
-	r.metrics.recordConverged(rejectedSettings(r.status.load()))
-	if in.Observed.Slots != nil { // otherwise a change has failed, and is yet to be retried
-		r.slots.failedAt = 0
-		r.conditions.slotError.set("")
-	}
-	if !step.SetPasswords {
-		r.conditions.passwordError.set("")
-	} else {
-		r.setPasswords(ctx)
-	}
-	r.reloadCertificates(ctx)
+// roleSetter creates or alters the superuser and the replication role.
+type roleSetter interface {
+	SetRoles(ctx context.Context, r postgresql.Roles) error
+}
 
-	r.trySave("converged", func(s *state.State) { reconcile.RecordConverged(s, in) })
-	logIgnoredSettings(r.transitions, in, in.DB())
-	r.compatLog.logConverged()
+// maintainer executes reconcile.Maintain.
+type maintainer struct {
+	process interface {
+		ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error)
+	}
+	sql         roleSetter
+	credentials Credentials
+	oldData     interface {
+		removeOnceStreaming(ctx context.Context, in reconcile.Input) error
+	}
 
-	err := r.oldData.removeOnceStreaming(ctx, in)
-	if errors.Is(err, errRemovalInterrupted) || ctx.Err() != nil {
-		return err
+	memory      *memory
+	transitions *log.Transitions
+}
+
+// maintain attempts one task. A failure is logged and published, but doesn't count as that of a step, because the
+// instance matches the cluster data.
+func (m *maintainer) maintain(ctx context.Context, in reconcile.Input, task reconcile.MaintenanceTask) {
+	m.memory.apply(reconcile.MaintenanceAttempted(task))
+	switch task {
+	case reconcile.SetPasswords:
+		m.setPasswords(ctx)
+	case reconcile.ReloadCertificates:
+		m.reloadCertificates(ctx, in.Observed.FileParameters)
+	case reconcile.RemoveOldData:
+		m.removeOldData(ctx, in)
 	}
-	if err != nil {
-		r.transitions.LogTransition("aside", err.Error(), zap.WarnLevel,
-			"cannot remove the old data directory", zap.Error(err))
+	if ctx.Err() != nil {
+		m.memory.apply(reconcile.MaintenanceInterrupted)
 	}
-	return nil
 }
 
 // setPasswords gives the roles of a primary the current passwords.
-func (r *reconciler) setPasswords(ctx context.Context) {
-	passwords := r.credentials.Passwords()
-	switch err := r.sql.SetRoles(ctx, r.credentials.Roles(passwords)); {
+func (m *maintainer) setPasswords(ctx context.Context) {
+	const failure = "cannot set the new passwords of the roles"
+	roles := m.credentials.Roles()
+	switch err := m.sql.SetRoles(ctx, roles.Roles); {
 	case err == nil:
-		r.apply(reconcile.PasswordsSet(passwords.Version))
-		r.transitions.LogTransition("roles", "", zap.InfoLevel, "")
+		m.memory.apply(reconcile.PasswordsSet(roles.Version))
+		m.transitions.LogTransition("roles", "", zap.InfoLevel, "")
 	case !errors.Is(err, context.Canceled):
-		r.transitions.LogTransition("roles", err.Error(), zap.ErrorLevel,
-			"cannot set the new passwords of the roles", zap.Error(err))
-		r.conditions.passwordError.set("cannot set the new passwords of the roles, retrying: " + err.Error())
+		m.transitions.LogTransition("roles", err.Error(), zap.ErrorLevel, failure, zap.Error(err))
+		m.memory.apply(reconcile.PasswordsNotSet(failure + ", retrying: " + err.Error()))
 	}
 }
 
 // reloadCertificates makes the instance use certificates that have been replaced.
-func (r *reconciler) reloadCertificates(ctx context.Context) {
-	sample := r.status.load().sample()
-	if sample == nil {
-		return
-	}
-
-	reloaded, err := r.process.ReloadCertificates(ctx, sample.FileParameters)
+func (m *maintainer) reloadCertificates(ctx context.Context, parameters map[string]string) {
+	reloaded, err := m.process.ReloadCertificates(ctx, parameters)
 	if ctx.Err() != nil {
 		return
 	}
 	if reloaded {
-		r.log.Info("certificates have changed, reloading them")
+		m.transitions.Logger.Info("certificates have changed, reloading them")
 	}
 
 	if err != nil {
-		r.transitions.LogTransition("certificates", err.Error(), zap.ErrorLevel,
+		m.transitions.LogTransition("certificates", err.Error(), zap.ErrorLevel,
 			"cannot use the certificates", zap.Error(err))
-		r.conditions.certificateError.set(err.Error())
+		m.memory.apply(reconcile.CertificatesChecked(err.Error()))
 		return
 	}
-	r.transitions.LogTransition("certificates", "", zap.InfoLevel, "")
-	r.conditions.certificateError.set("")
+	m.transitions.LogTransition("certificates", "", zap.InfoLevel, "")
+	m.memory.apply(reconcile.CertificatesChecked(""))
+}
+
+func (m *maintainer) removeOldData(ctx context.Context, in reconcile.Input) {
+	switch err := m.oldData.removeOnceStreaming(ctx, in); {
+	case err == nil:
+		m.memory.apply(reconcile.OldDataChecked)
+	case errors.Is(err, errRemovalInterrupted), ctx.Err() != nil:
+		m.memory.apply(reconcile.MaintenanceInterrupted)
+	default:
+		m.transitions.LogTransition("aside", err.Error(), zap.WarnLevel,
+			"cannot remove the old data directory", zap.Error(err))
+	}
 }

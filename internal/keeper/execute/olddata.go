@@ -1,8 +1,7 @@
-package keeper
+package execute
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"path/filepath"
 	"time"
@@ -13,78 +12,58 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
-// removalTimeSlice is for how long the removal of old data may keep the reconciler from inspecting the instance.
-const removalTimeSlice = time.Second
+// RemovalTimeSlice is for how long the removal of old data may keep the loop from inspecting the instance.
+const RemovalTimeSlice = time.Second
 
 var errRemovalInterrupted = errors.New("the removal of old data was interrupted")
 
-// oldData manages the data directories that were set aside (protocol.md K9).
+// oldData sets data directories aside, and deletes them (protocol.md K9). No other unit can call SetAside or DropAside.
+// Data is deleted or overwritten only in these cases:
+//
+//   - removeRedundant deletes a directory that was set aside, if isRedundant proves that the cluster has all of its
+//     transactions. That happens once the standby streams (removeOnceStreaming), or earlier if a base backup needs
+//     the space (rejoiner.ensureSpace).
+//   - removeCurrent deletes the data directory itself: after an initdb whose first start has failed, after a failed
+//     restore of a standby (rejoiner.discardRestored), and before a base backup that only fits in its place, if the
+//     keeper runs with --resync-without-aside (rejoiner.ensureSpace).
+//   - SetAside deletes the remains of an interrupted initdb or restore instead of keeping them, and a point-in-time
+//     recovery replaces the data of its own earlier attempt.
+//   - pg_rewind changes the data in place, and so does the restore of a standby if rejoiner.mayOverwrite allows it.
+//   - The task reconcile.RemoveOldVersion deletes the data of the previous major version when an upgrade is finished.
+//
+// Any other data that is replaced is set aside, and only an operator deletes it.
 type oldData struct {
-	dataDir   DataDirectory
+	dataDir interface {
+		Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+		LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
+		SetAside(ctx context.Context, note string) (name string, err error)
+		Asides(ctx context.Context) ([]postgresql.Aside, error)
+		DropAside(ctx context.Context, name string) error
+	}
 	parent    string // the keeper's data directory; absolute
-	timelines *timelineRegistry
-	stored    *stateStore
+	timelines timelineReader
+	stored    *statefile.Store
 	monitor   *monitor.Monitor
 	log       *zap.Logger
-	// removeFirst allows the old data to be removed before a base backup if both don't fit.
-	removeFirst bool
-
-	// checked is set when all redundant directories have been removed since the last resync.
-	checked bool
-}
-
-// asideNote describes data that is set aside. Its JSON is stored in the directory itself.
-type asideNote struct {
-	DB       string  `json:"db"` // the DB that replaced the data
-	SystemID string  `json:"systemID"`
-	Timeline uint64  `json:"timeline"`
-	Position wal.LSN `json:"position"` // a lower bound of the end of its WAL
-	Exact    bool    `json:"exact"`    // the WAL ends exactly there
-	// Promotion is the last promotion of the data.
-	Promotion state.Promotion `json:"promotion"`
-}
-
-// withEnd returns the note with the end of the WAL, if that is known to be beyond the last checkpoint.
-// A standby may have followed timeline switches since that checkpoint.
-func (n asideNote) withEnd(end postgresql.WALEnd) asideNote {
-	if end.Timeline >= n.Timeline && end.Position > n.Position {
-		n.Timeline = end.Timeline
-		n.Position = end.Position
-		n.Exact = end.Exact
-	}
-	return n
-}
-
-func (n asideNote) encode() string {
-	b, _ := json.Marshal(n) // can't fail for these types
-	return string(b)
-}
-
-// decodeAsideNote returns the zero value, which says nothing about the data, if the text is malformed.
-func decodeAsideNote(text string) asideNote {
-	var note asideNote
-	if json.Unmarshal([]byte(text), &note) != nil {
-		return asideNote{}
-	}
-	return note
 }
 
 // describe returns the note for the current data, which the DB's data is about to replace.
-func (o *oldData) describe(ctx context.Context, dbUID string) (asideNote, error) {
+func (o *oldData) describe(ctx context.Context, dbUID string) (state.AsideNote, error) {
 	status, err := o.dataDir.Inspect(ctx)
 	if err != nil {
-		return asideNote{}, err
+		return state.AsideNote{}, err
 	}
 	if !status.Initialized {
-		return asideNote{DB: dbUID}, nil
+		return state.AsideNote{DB: dbUID}, nil
 	}
 
-	note := asideNote{
+	note := state.AsideNote{
 		DB:        dbUID,
 		SystemID:  status.SystemID,
 		Timeline:  status.CheckpointTimeline,
@@ -95,12 +74,14 @@ func (o *oldData) describe(ctx context.Context, dbUID string) (asideNote, error)
 	if o.stored.State().IsRewound() {
 		return o.describeRewound(ctx, note, status), nil
 	}
-	return note.withEnd(o.monitor.Observation().WALEnd), nil
+	return note.WithEnd(o.monitor.Observation().WALEnd), nil
 }
 
 // describeRewound completes the note of rewound data. That data may never accept a connection, so the end of its WAL is
 // read from its files. The end stays unknown if that fails, or if an operator has taken the data out of recovery.
-func (o *oldData) describeRewound(ctx context.Context, note asideNote, status postgresql.DataDirStatus) asideNote {
+func (o *oldData) describeRewound(
+	ctx context.Context, note state.AsideNote, status postgresql.DataDirStatus,
+) state.AsideNote {
 	note.Exact = false
 	if status.State != postgresql.InArchiveRecovery && status.State != postgresql.ShutDownInRecovery {
 		return note
@@ -128,8 +109,8 @@ func (o *oldData) setAside(ctx context.Context, dbUID string) error {
 	return o.moveAside(ctx, note)
 }
 
-func (o *oldData) moveAside(ctx context.Context, note asideNote) error {
-	name, err := o.dataDir.SetAside(ctx, note.encode())
+func (o *oldData) moveAside(ctx context.Context, note state.AsideNote) error {
+	name, err := o.dataDir.SetAside(ctx, note.Encode())
 	if name != "" {
 		o.log.Info("old data directory set aside", zap.String("directory", o.path(name)))
 	}
@@ -138,64 +119,53 @@ func (o *oldData) moveAside(ctx context.Context, note asideNote) error {
 
 func (o *oldData) path(name string) string { return filepath.Join(o.parent, name) }
 
-// lineage is the history of a DB, up to its last known position.
-type lineage struct {
-	systemID string
-	timeline uint64
-	position wal.LSN
-	history  []cluster.TimelineHistory
-	// segmentSize is in bytes. Only lineageOf sets it.
-	segmentSize uint64
+// removeCurrent deletes the stopped data directory without keeping it.
+func (o *oldData) removeCurrent(ctx context.Context) error {
+	name, err := o.dataDir.SetAside(ctx, "")
+	if err != nil || name == "" {
+		return err
+	}
+	return o.dataDir.DropAside(ctx, name)
 }
 
-// lineageOf returns the history of the DB that the step follows.
-func lineageOf(in reconcile.Input, step reconcile.Resync) lineage {
+// liveData identifies the data of a DB that the cluster uses, with which old data is compared.
+type liveData struct {
+	clusterUID string
+	systemID   string
+	branch     wal.Branch
+}
+
+// followedData returns the data of the DB that the step follows.
+func followedData(in reconcile.Input, step reconcile.Resync) liveData {
 	followed := in.Data.DBs[step.FollowedDB]
-	r := in.FollowedReport(followed)
-	return lineage{
-		systemID: followed.Status.SystemID, timeline: r.TimelineID, position: r.XLogPos, history: r.TimelinesHistory,
-		segmentSize: in.Records.Followed.SegmentSize(),
-	}
+	return liveData{in.Data.Cluster.UID, followed.Status.SystemID, reconcile.SourceBranch(in.FollowedReport(followed))}
 }
 
-// endOf returns how much of a timeline the history contains, or 0 if it isn't known to contain any.
-func (l lineage) endOf(timeline uint64) wal.LSN {
-	if timeline == l.timeline {
-		return l.position
-	}
-	for _, h := range l.history {
-		if h.TimelineID == timeline {
-			return h.SwitchPoint
-		}
-	}
-	return 0
-}
-
-// isRedundant reports whether the history contains everything that the described data does.
-func (o *oldData) isRedundant(ctx context.Context, clusterUID string, note asideNote, l lineage) (bool, error) {
-	sameSystem := note.SystemID != "" && note.SystemID == l.systemID
-	if !sameSystem || !note.Exact || note.Position > l.endOf(note.Timeline) {
+// isRedundant reports whether the live data contains everything that the described data does.
+func (o *oldData) isRedundant(ctx context.Context, note state.AsideNote, live liveData) (bool, error) {
+	sameSystem := note.SystemID != "" && note.SystemID == live.systemID
+	if !sameSystem || !note.Exact || note.Position > live.branch.End(note.Timeline) {
 		return false, nil
 	}
 	// Positions prove nothing on a timeline that several DBs may have created.
-	creators, err := o.timelines.read(ctx, clusterUID)
+	creators, err := o.timelines.read(ctx, live.clusterUID)
 	return err == nil && !creators.Ambiguous(note.Timeline, note.Timeline, note.Promotion), err
 }
 
-// removeRedundant removes the directories whose content the history contains, and returns the notes of the others by
+// removeRedundant removes the directories whose content the live data contains, and returns the notes of the others by
 // their names. If a removal takes longer than the timeout, unless that is 0, the next call continues it.
 func (o *oldData) removeRedundant(
-	ctx context.Context, clusterUID string, l lineage, timeout time.Duration,
-) (kept map[string]asideNote, err error) {
+	ctx context.Context, live liveData, timeout time.Duration,
+) (kept map[string]state.AsideNote, err error) {
 	asides, err := o.dataDir.Asides(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	kept = map[string]asideNote{}
+	kept = map[string]state.AsideNote{}
 	for _, aside := range asides {
-		note := decodeAsideNote(aside.Note)
-		redundant, err := o.isRedundant(ctx, clusterUID, note, l)
+		note := state.DecodeAsideNote(aside.Note)
+		redundant, err := o.isRedundant(ctx, note, live)
 		if err != nil {
 			return nil, err
 		}
@@ -220,24 +190,19 @@ func (o *oldData) removeRedundant(
 	return kept, nil
 }
 
-// removeOnceStreaming calls removeRedundant with the instance's own history, until that has succeeded once after the
-// last resync.
+// removeOnceStreaming calls removeRedundant with the data of the streaming standby, for at most RemovalTimeSlice.
 func (o *oldData) removeOnceStreaming(ctx context.Context, in reconcile.Input) error {
 	s := in.Observed
-	if o.checked || !s.HasAsides || !s.ReceiverUp {
-		return nil
-	}
-
-	l := lineage{systemID: s.ServerSystemID, timeline: s.TimelineID, position: s.Position, history: s.History}
-	kept, err := o.removeRedundant(ctx, in.Data.Cluster.UID, l, removalTimeSlice)
+	branch := wal.Branch{Timeline: s.TimelineID, Position: s.Position, History: s.History}
+	live := liveData{in.Data.Cluster.UID, s.ServerSystemID, branch}
+	kept, err := o.removeRedundant(ctx, live, RemovalTimeSlice)
 	for _, name := range cluster.SortedKeys(kept) {
 		note := kept[name]
-		fork := l.endOf(note.Timeline)
+		fork := live.branch.End(note.Timeline)
 		o.log.Warn("keeping the old data directory: it may hold transactions that the cluster lacks. "+
 			"Remove it when they are not needed",
 			zap.String("directory", o.path(name)), zap.Uint64("timeline", note.Timeline), zap.Stringer("lsn", note.Position),
 			zap.Stringer("fork", fork), zap.Uint64("bytes", uint64(note.Position-min(fork, note.Position))))
 	}
-	o.checked = err == nil
 	return err
 }

@@ -1,22 +1,20 @@
-package keeper
+package execute
 
 import (
 	"context"
-	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
-// The methods of the interfaces in this file are documented at their implementations below internal/postgresql; pgtest
-// has simulated ones. Every call returns when its context ends.
-
 // Postmaster controls the server process. See postmaster.Postmaster.
+//
+// Postmaster, Client and DataDirectory have what all units together need; each unit declares the part that it uses.
+// The methods are documented at their implementations below internal/postgresql, and pgtest has simulated ones. Every
+// call returns when its context ends.
 type Postmaster interface {
-	Version(ctx context.Context) (major, minor int, err error)
 	SelectVersion(major int)
 
 	Start(ctx context.Context, c conf.Config, firstStart bool) error
@@ -37,12 +35,10 @@ type Postmaster interface {
 
 // Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
 type Client interface {
-	monitor.Client
+	Sample(ctx context.Context) (postgresql.Sample, error)
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 	Checkpoint(ctx context.Context, unlogged bool) error
 
-	SetRequestTimeout(timeout time.Duration)
-	SetPassword(password string)
 	SetRoles(ctx context.Context, r postgresql.Roles) error
 
 	Show(ctx context.Context, name string) (string, error)
@@ -60,7 +56,6 @@ type Client interface {
 	ResumeReplay(ctx context.Context) error
 
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
-	CheckUpstreamLogin(ctx context.Context, conninfo string) error
 	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
@@ -68,7 +63,8 @@ type Client interface {
 
 // DataDirectory reads and changes the server's files. See datadir.Dir, pgwal.Fetcher and provision.Provisioner.
 type DataDirectory interface {
-	monitor.DataDirectory
+	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+	StandbyMinimums(ctx context.Context) (map[string]int, error)
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)

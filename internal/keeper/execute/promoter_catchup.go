@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"cmp"
@@ -32,6 +32,13 @@ var (
 	errStalled      = fmt.Errorf("it sent no WAL for %s", peerStallTimeout)
 )
 
+// catchUpClient is the part of Client that a catch-up uses.
+type catchUpClient interface {
+	Sample(ctx context.Context) (postgresql.Sample, error)
+	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
+	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
+}
+
 // catchUpPeer is another standby of the cluster.
 type catchUpPeer struct {
 	db       *cluster.DB
@@ -40,12 +47,14 @@ type catchUpPeer struct {
 }
 
 // electedStandby fetches the WAL that other standbys have received beyond its own, before it is promoted
-// (protocol.md K17). Otherwise they could not follow it, and would need a rewind or a base backup.
+// (protocol.md K17). Otherwise those standbys could not follow the new master, and would need a rewind or a base
+// backup.
 //
-// It has every acknowledged commit already. So every wait here is bounded, and a failure only costs a standby.
+// The elected standby has every acknowledged commit already. So every wait here is bounded, and a failure only costs a
+// standby.
 type electedStandby struct {
-	sql     Client
-	process Postmaster
+	sql     catchUpClient
+	process recoveryWaker
 	address string // the host and port by which peers follow it
 	clock   mono.Clock
 	log     *zap.Logger
@@ -168,34 +177,36 @@ func (s electedStandby) checkHistory(ctx context.Context, peer postgresql.Source
 	return nil
 }
 
-// awaitPosition waits until the standby has flushed the WAL up to target. Time in which it replays
-// is no stall, because the promotion would wait for the replay too.
+// awaitPosition waits until the standby has flushed the WAL up to target. Time in which the standby replays is no
+// stall, because the promotion would wait for the replay too.
 func (s electedStandby) awaitPosition(ctx context.Context, position, target wal.LSN) error {
-	progressAt := s.clock()
-	reconnectAt := progressAt.Add(reconnectInterval)
-	for {
-		mono.Sleep(ctx, catchUpPollInterval)
-		own, err := s.sql.Sample(ctx)
-		if err != nil {
-			return err
-		}
-		if own.Position >= target {
-			return nil
-		}
+	var advancedAt mono.Time
+	reconnectAt := s.clock().Add(reconnectInterval)
 
-		now := s.clock()
-		if own.Position > position || !own.AwaitsWAL {
-			position = max(position, own.Position)
-			progressAt = now
-		}
-		if now.Sub(progressAt) > peerStallTimeout {
-			return errStalled
-		}
-		if !own.ReceiverUp && now > reconnectAt {
-			reconnectAt = now.Add(reconnectInterval)
-			if err := s.process.WakeRecovery(ctx); err != nil {
+	// The timeout is checked between the queries, because canceling a query would close the keeper's session.
+	poll := func(timeoutCtx context.Context) error {
+		for {
+			mono.Sleep(ctx, catchUpPollInterval)
+			own, err := s.sql.Sample(ctx)
+			if err != nil || own.Position >= target {
 				return err
+			}
+
+			now := s.clock()
+			if own.Position > position || !own.AwaitsWAL {
+				position = max(position, own.Position)
+				advancedAt = now
+			}
+			if timeoutCtx.Err() != nil {
+				return cmp.Or(ctx.Err(), errStalled)
+			}
+			if !own.ReceiverUp && now > reconnectAt {
+				reconnectAt = now.Add(reconnectInterval)
+				if err := s.process.WakeRecovery(ctx); err != nil {
+					return err
+				}
 			}
 		}
 	}
+	return s.clock.WhileAdvancing(ctx, peerStallTimeout, func() mono.Time { return advancedAt }, poll)
 }

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -37,7 +37,6 @@ type fakePeer struct {
 
 // fakeInstance is an elected standby at ownPosition.
 type fakeInstance struct {
-	Client       // only the methods below are called
 	start        time.Time
 	peers        []fakePeer
 	position     wal.LSN
@@ -73,6 +72,8 @@ func (f *fakeInstance) InspectPeer(ctx context.Context, source postgresql.Source
 	}
 	return state, errors.Join(p.err, ctx.Err())
 }
+
+func (f *fakeInstance) WakeRecovery(context.Context) error { return nil }
 
 func (f *fakeInstance) IsPrefixOf(_ context.Context, source postgresql.Source, _ postgresql.Sample) (bool, error) {
 	return !f.peer(source).diverged, nil
@@ -144,7 +145,7 @@ func TestCatchUp(t *testing.T) {
 				clock := func() mono.Time { return mono.Time(elapsed()) }
 				var fetched []string
 				standby := electedStandby{
-					sql: f, process: fakePostmaster{newFake()}, address: ownAddress, clock: clock, log: zap.NewNop(),
+					sql: f, process: f, address: ownAddress, clock: clock, log: zap.NewNop(),
 					streamFrom: func(_ context.Context, peer *cluster.DB) error {
 						f.source = f.peer(postgresql.Source{Host: peer.UID})
 						f.streamedFrom = append(f.streamedFrom, peer.UID)

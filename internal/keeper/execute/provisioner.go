@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -6,101 +6,130 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
-// This file executes the steps that give the first DB of a cluster its data. resync.go gives the others theirs.
+// provisioner gives the first DB of a cluster its data. The rejoiner gives the other DBs theirs.
+type provisioner struct {
+	process interface {
+		Start(ctx context.Context, c conf.Config, firstStart bool) error
+		WaitReady(ctx context.Context) error
+	}
+	sql     roleSetter
+	dataDir interface {
+		Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+		InitDB(ctx context.Context, o postgresql.InitDBOptions) error
+		RestoreBackup(ctx context.Context, command string, progress func(string)) error
+		ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error)
+		RollbackAdoption(ctx context.Context) error
+	}
+	credentials Credentials
+
+	instance interface {
+		waitReady(ctx context.Context) error
+		stopAndReset(ctx context.Context) error
+	}
+	oldData interface {
+		setAside(ctx context.Context, dbUID string) error
+		removeCurrent(ctx context.Context) error
+	}
+
+	reader   *clusterview.Reader
+	monitor  *monitor.Monitor
+	stored   *statefile.Store
+	origin   originWriter
+	memory   *memory
+	activity *report.Activity
+	log      *zap.Logger
+}
 
 // initNew executes reconcile.InitNew. Existing data is set aside.
-func (r *reconciler) initNew(ctx context.Context, run reconcile.Run) error {
-	r.log.Info("initializing the database cluster", zap.String("db", run.DB.UID))
-	if err := r.saveForCluster(func(s *state.State) { s.DB = state.DB{UID: run.DB.UID, Initializing: true} }); err != nil {
+func (p *provisioner) initNew(ctx context.Context, run reconcile.Run) error {
+	p.memory.apply(reconcile.OutageClosed) // an outage was that of other data
+	p.log.Info("initializing the database cluster", zap.String("db", run.DB.UID))
+	if err := p.origin.update(state.InitBegun(run.DB.UID)); err != nil {
 		return err
 	}
-	if err := r.stopAndReset(ctx); err != nil {
+	if err := p.instance.stopAndReset(ctx); err != nil {
 		return err
 	}
-	err := r.stored.Update(func(s *state.State) { s.Promotion, s.Followed = state.Promotion{}, state.Followed{} })
-	if err != nil {
+	if err := p.stored.Update(state.HistoryDiscarded); err != nil {
 		return err
 	}
-	if err := r.oldData.setAside(ctx, run.DB.UID); err != nil {
+	if err := p.oldData.setAside(ctx, run.DB.UID); err != nil {
 		return err
 	}
 
-	passwords := r.credentials.Passwords()
-	options := r.credentials.InitDB(passwords)
+	roles := p.credentials.Roles()
+	options := roles.InitDB
 	if c := run.DB.Spec.NewConfig; c != nil {
 		options.Config = *c
 	}
-	if err := r.dataDir.InitDB(ctx, options); err != nil {
+	if err := p.dataDir.InitDB(ctx, options); err != nil {
 		return err
 	}
 
-	parameters, err := r.firstStart(ctx, run, func(ctx context.Context) error {
-		if err := r.waitReady(ctx); err != nil {
+	parameters, err := p.firstStart(ctx, run, func(ctx context.Context) error {
+		if err := p.instance.waitReady(ctx); err != nil {
 			return err
 		}
-		return r.sql.SetRoles(ctx, r.credentials.Roles(passwords))
+		return p.sql.SetRoles(ctx, roles.Roles)
 	})
 	if err != nil {
 		// The new data was never used. If each failed attempt set it aside, it would fill the disk.
-		return errors.Join(err, r.removeData(ctx))
+		return errors.Join(err, p.oldData.removeCurrent(ctx))
 	}
-	return r.recordNewData(run.DB, parameters)
+	return p.recordNewData(run.DB, parameters)
 }
 
-// adopt executes reconcile.Adopt. Until that is recorded, the data still belongs to its previous DB, so an interruption
-// leaves nothing half done.
-func (r *reconciler) adopt(ctx context.Context, run reconcile.Run) error {
-	r.log.Info("adopting the existing data", zap.String("db", run.DB.UID))
-	parameters, err := r.firstStart(ctx, run, r.waitReady)
+// adopt executes reconcile.Adopt. Until the adoption is recorded, the data still belongs to its previous DB, so an
+// interruption leaves nothing half done.
+func (p *provisioner) adopt(ctx context.Context, run reconcile.Run) error {
+	p.memory.apply(reconcile.OutageClosed) // an outage was that of other data
+	p.log.Info("adopting the existing data", zap.String("db", run.DB.UID))
+	parameters, err := p.firstStart(ctx, run, p.instance.waitReady)
 	if err == nil {
-		return r.recordNewData(run.DB, parameters)
+		return p.recordNewData(run.DB, parameters)
 	}
 
 	if errors.Is(err, postgresql.ErrLoginRejected) {
 		err = fmt.Errorf("%w; existing data must have the superuser %s with this keeper's password (--pg-su-username): "+
-			"start it as before, create that role, and stop it", err, r.credentials.Superuser())
+			"start it as before, create that role, and stop it", err, p.credentials.Roles().Roles.Superuser)
 	}
-	return errors.Join(err, r.dataDir.RollbackAdoption(context.WithoutCancel(ctx)))
+	return errors.Join(err, p.dataDir.RollbackAdoption(context.WithoutCancel(ctx)))
 }
 
-// restore executes reconcile.Restore. Its progress is stored, so that a retry neither sets the previous data aside
+// initPITR executes reconcile.InitPITR. Its progress is stored, so that a retry neither sets the previous data aside
 // twice nor repeats a command that has succeeded.
-func (r *reconciler) restore(ctx context.Context, run reconcile.Run) error {
-	progress := r.stored.State().Restored
-	if progress.DB != run.DB.UID {
-		progress = state.Restored{DB: run.DB.UID}
-	}
-	r.log.Info("restoring the database cluster", zap.String("db", run.DB.UID), zap.Bool("backupRestored", progress.Data))
-	err := r.saveForCluster(func(s *state.State) {
-		s.Restored = progress
-		s.DB = state.DB{UID: run.DB.UID, Initializing: true}
-	})
-	if err != nil {
+func (p *provisioner) initPITR(ctx context.Context, run reconcile.Run) error {
+	p.memory.apply(reconcile.OutageClosed) // an outage was that of other data
+	progress := p.stored.State().RestoredFor(run.DB.UID)
+	p.log.Info("restoring the database cluster", zap.String("db", run.DB.UID), zap.Bool("backupRestored", progress.Data))
+	if err := p.origin.update(state.PITRBegun(run.DB.UID)); err != nil {
 		return err
 	}
 
 	if !progress.Aside {
-		if err := r.oldData.setAside(ctx, run.DB.UID); err != nil {
+		if err := p.oldData.setAside(ctx, run.DB.UID); err != nil {
 			return err
 		}
-		if err := r.stored.Update(func(s *state.State) { s.Restored.Aside = true }); err != nil {
+		if err := p.stored.Update(state.PITRDataSetAside); err != nil {
 			return err
 		}
 	}
 
-	status, err := r.dataDir.Inspect(ctx)
+	status, err := p.dataDir.Inspect(ctx)
 	if err != nil {
 		return err
 	}
@@ -112,75 +141,74 @@ func (r *reconciler) restore(ctx context.Context, run reconcile.Run) error {
 	hasData := progress.Data && status.Initialized && !status.Incomplete
 	switch {
 	case !hasData, reachedTarget && !checkpointed:
-		if err := r.dataDir.RestoreBackup(ctx, run.DB.Spec.PITRConfig.DataRestoreCommand, r.logRestoreOutput); err != nil {
+		command := run.DB.Spec.PITRConfig.DataRestoreCommand
+		if err := p.dataDir.RestoreBackup(ctx, command, restoreOutput(p.log, p.activity)); err != nil {
 			return fmt.Errorf("data restore command: %w", err)
 		}
-		if err := r.stored.Update(func(s *state.State) { s.Restored.Data = true }); err != nil {
+		if err := p.stored.Update(state.PITRBackupRestored); err != nil {
 			return err
 		}
-		r.log.Info("backup restored, recovering", zap.String("db", run.DB.UID))
+		p.log.Info("backup restored, recovering", zap.String("db", run.DB.UID))
 	case reachedTarget:
 		run.Config.Recovery = nil // recovery has finished, and would not reach its target a second time
 	}
-	return r.recoverRestored(ctx, run)
+	return p.recoverRestored(ctx, run)
 }
 
-func (r *reconciler) logRestoreOutput(line string) {
-	r.log.Info("data restore command", zap.String("output", line))
-	r.conditions.activity.recordProgress()
+// restoreOutput returns the function that receives the output of a dataRestoreCommand. Each line counts as progress.
+func restoreOutput(log *zap.Logger, activity *report.Activity) func(line string) {
+	return func(line string) {
+		log.Info("data restore command", zap.String("output", line))
+		activity.RecordProgress()
+	}
 }
 
 // recoverRestored waits until the restored data accepts connections, or its recovery has not advanced for syncTimeout.
-func (r *reconciler) recoverRestored(ctx context.Context, run reconcile.Run) error {
-	r.conditions.activity.set("the restored data is being recovered")
-	parameters, err := r.firstStart(ctx, run, func(ctx context.Context) error {
-		return r.monitor.WhileAdvancing(ctx, r.reader.View().Settings().SyncTimeout.Duration, r.process.WaitReady)
+func (p *provisioner) recoverRestored(ctx context.Context, run reconcile.Run) error {
+	p.activity.Set("the restored data is being recovered")
+	parameters, err := p.firstStart(ctx, run, func(ctx context.Context) error {
+		return p.monitor.WhileAdvancing(ctx, p.reader.View().Settings().SyncTimeout.Duration, p.process.WaitReady)
 	})
 	if err != nil {
 		return fmt.Errorf("recovery of the restored data: %w", err)
 	}
-	if err := r.recordNewData(run.DB, parameters); err != nil {
+	if err := p.recordNewData(run.DB, parameters); err != nil {
 		return err
 	}
 
-	r.log.Info("db restored", zap.String("db", run.DB.UID))
+	p.log.Info("db restored", zap.String("db", run.DB.UID))
 	if run.Config.Parameters["archive_mode"] == "off" {
-		r.log.Warn("the new cluster does not archive its WAL: the backup's archive is another cluster's; " +
+		p.log.Warn("the new cluster does not archive its WAL: the backup's archive is another cluster's; " +
 			"set archive_mode and archive_command in pgParameters to give it its own")
 	}
-	return r.stored.Update(func(s *state.State) { s.Restored = state.Restored{} })
+	return p.stored.Update(state.PITREnded)
 }
 
 // firstStart starts data that no keeper has configured for the DB, calls prepare, and stops it. prepare must wait until
 // the instance is ready. The result is that of importParameters.
-func (r *reconciler) firstStart(
+func (p *provisioner) firstStart(
 	ctx context.Context, run reconcile.Run, prepare func(context.Context) error,
 ) (map[string]string, error) {
-	if err := r.process.Start(ctx, run.Config, true); err != nil {
+	if err := p.process.Start(ctx, run.Config, true); err != nil {
 		return nil, fmt.Errorf("first start: %w", err)
 	}
 	if err := prepare(ctx); err != nil {
-		return nil, errors.Join(err, r.stopAndReset(ctx))
+		return nil, errors.Join(err, p.instance.stopAndReset(ctx))
 	}
-	parameters, err := r.importParameters(ctx, run)
-	return parameters, errors.Join(err, r.stopAndReset(ctx))
+	parameters, err := p.importParameters(ctx, run)
+	return parameters, errors.Join(err, p.instance.stopAndReset(ctx))
 }
 
 // recordNewData records that the data directory is db's, and has no history in this cluster.
-func (r *reconciler) recordNewData(db *cluster.DB, parameters map[string]string) error {
-	r.monitor.Record(monitor.DataReplaced{})
-	return r.saveForCluster(func(s *state.State) {
-		s.Promotion = state.Promotion{}
-		s.Followed = state.Followed{}
-		s.Rejoin.Forced = false
-		s.DB = state.DB{UID: db.UID, InitPGParameters: parameters}
-	})
+func (p *provisioner) recordNewData(db *cluster.DB, parameters map[string]string) error {
+	p.monitor.Record(monitor.DataReplaced{})
+	return p.origin.update(state.Initialized(db.UID, parameters))
 }
 
 // importParameters returns the data's own parameters if the DB asks for them, and logs those that it
 // skips. The instance must be running after a first start.
-func (r *reconciler) importParameters(ctx context.Context, run reconcile.Run) (map[string]string, error) {
-	existing, err := r.dataDir.ExistingConfig(ctx)
+func (p *provisioner) importParameters(ctx context.Context, run reconcile.Run) (map[string]string, error) {
+	existing, err := p.dataDir.ExistingConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -200,66 +228,12 @@ func (r *reconciler) importParameters(ctx context.Context, run reconcile.Run) (m
 		return imported, nil // the data is new, or was a keeper's
 	}
 
-	r.log.Info("the data's configuration files are kept; pg_hba.conf is replaced by pgHBA of the cluster spec",
+	p.log.Info("the data's configuration files are kept; pg_hba.conf is replaced by pgHBA of the cluster spec",
 		zap.String("directory", existing.SavedIn))
-	r.log.Info("parameters imported from the data", zap.Strings("parameters", slices.Sorted(maps.Keys(imported))),
+	p.log.Info("parameters imported from the data", zap.Strings("parameters", slices.Sorted(maps.Keys(imported))),
 		zap.Bool("mergePgParameters", run.DB.Spec.IncludePreviousConfig))
 	for _, w := range skipped {
-		r.log.Info("parameter not imported from the data", zap.String("parameter", w.Parameter), zap.String("why", w.Reason))
+		p.log.Info("parameter not imported from the data", zap.String("parameter", w.Parameter), zap.String("why", w.Reason))
 	}
 	return imported, nil
-}
-
-// saveForCluster edits the stored state, and records that the data now belongs to the current cluster. It doesn't if
-// that lacks the data's DB, because an upgrade or an operator may have replaced the cluster during the step.
-func (r *reconciler) saveForCluster(edit func(*state.State)) error {
-	cd := r.reader.View().Data
-	err := r.stored.Update(func(s *state.State) {
-		edit(s)
-		if cd != nil && cd.DBs[s.DB.UID] != nil {
-			s.Origin = s.Origin.UsedIn(cd)
-		}
-	})
-	r.monitor.RequestRefresh()
-	return err
-}
-
-// removeData removes the stopped data directory without keeping it.
-func (r *reconciler) removeData(ctx context.Context) error {
-	name, err := r.dataDir.SetAside(ctx, "")
-	if err != nil || name == "" {
-		return err
-	}
-	return r.dataDir.DropAside(ctx, name)
-}
-
-// snapshotCheckInterval is how often waitStarted checks whether the instance awaits a snapshot.
-const snapshotCheckInterval = time.Second
-
-// waitReady is like waitStarted, but fails when recovery has not advanced for dbWaitReadyTimeout.
-func (r *reconciler) waitReady(ctx context.Context) error {
-	timeout := r.reader.View().Settings().DBWaitReadyTimeout.Duration
-	return r.monitor.WhileAdvancing(ctx, timeout, r.waitStarted)
-}
-
-// waitStarted waits until the instance accepts connections, or is a standby that awaits a snapshot. That may have to
-// come from a master that no longer exists.
-func (r *reconciler) waitStarted(ctx context.Context) error {
-	for {
-		attemptCtx, cancel := context.WithTimeout(ctx, snapshotCheckInterval)
-		err := r.process.WaitReady(attemptCtx)
-		timedOut := attemptCtx.Err() != nil
-		cancel()
-		if err == nil || !timedOut || ctx.Err() != nil {
-			return err
-		}
-
-		switch report, err := r.monitor.Refresh(ctx); {
-		case err != nil:
-		case report.AwaitsSnapshot && !report.Recovering:
-			return nil
-		case r.state.get().CannotRecover(report):
-			return errors.New("it lacks WAL that it needs to become consistent")
-		}
-	}
 }

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -9,21 +9,109 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
+// rejoiner makes the data directory that of a standby. reconcile.Next chooses the method (chooseMethod in
+// reconcile/resync.go), and each method has its code in one of these files:
+//
+//	rejoiner_inplace.go     Follow and Rewind, and the search for the end of the WAL that precedes them
+//	rejoiner_restore.go     FromBackup
+//	rejoiner_basebackup.go  BaseBackup
+//	rejoiner_space.go       the disk space for the last two
+type rejoiner struct {
+	sql interface {
+		CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
+	}
+	dataDir     rejoinDirectory
+	credentials Credentials
+	archiver    Archiver
+	grants      interface{ RecordAnonymous() }
+
+	instance interface {
+		launch(ctx context.Context, run reconcile.Run) error
+		waitStarted(ctx context.Context) error
+		waitReady(ctx context.Context) error
+		stopAndReset(ctx context.Context) error
+	}
+	oldData   *oldData
+	timelines timelineReader
+	// withoutAside allows the old data to be removed before a base backup if both don't fit.
+	withoutAside bool
+
+	reader  *clusterview.Reader
+	monitor *monitor.Monitor
+	stored  *statefile.Store
+	origin  originWriter
+	memory  *memory
+
+	activity *report.Activity
+	history  *report.History
+	metrics  *report.Metrics
+	log      *zap.Logger
+	clock    mono.Clock
+
+	backups backupAttempts
+}
+
+// rejoinDirectory is the part of DataDirectory that the rejoiner uses.
+type rejoinDirectory interface {
+	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+	LastWrittenSegment() (wal.LSN, error)
+	PrepareRewind(ctx context.Context, from postgresql.Source) error
+	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
+	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
+	ResyncFromBackup(ctx context.Context, command, id string, progress func(string)) error
+	EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error)
+	BaseBackup(ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string)) error
+	FinishBaseBackup(id string) (bool, error)
+}
+
+// An outcome is how an attempt with the local data or with a backup has ended.
+type outcome struct {
+	verdict verdict
+	cause   error // nil if the attempt has succeeded
+}
+
+type verdict int
+
+const (
+	succeeded verdict = iota + 1
+	// dataUnsuitable means that the method can't succeed with this data, so that the next method is tried.
+	dataUnsuitable
+	// mustRetry means that the host, the source or the store has failed, or that the step was canceled. Another method
+	// would fail too, so the same step is repeated.
+	mustRetry
+)
+
+func success() outcome               { return outcome{verdict: succeeded} }
+func unsuitable(cause error) outcome { return outcome{dataUnsuitable, cause} }
+func retry(cause error) outcome      { return outcome{mustRetry, cause} }
+
+// retryIf returns success if err is nil.
+func retryIf(err error) outcome {
+	if err != nil {
+		return retry(err)
+	}
+	return success()
+}
+
 // resync executes reconcile.Resync, which is one attempt with one method. If the method turns out to be unsuitable,
-// that is its result, and reconcile.Next chooses another. After an error it is retried.
+// resync returns nil, and reconcile.Next chooses another method. After an error the same step is retried.
 //
 // Only a rewind and a restore in place change the old data before the new data is complete.
-func (r *reconciler) resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
+func (r *rejoiner) resync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
 	// Each method ends by using the DB's slot, so the master's keeper knows the DB by then (protocol.md L5).
-	defer r.grantor.recordAnonymous()
+	defer r.grants.RecordAnonymous()
 
 	complete, err := r.resumeBaseBackup(in)
 	if err != nil {
@@ -52,26 +140,29 @@ func (r *reconciler) resync(ctx context.Context, in reconcile.Input, step reconc
 	}
 
 	began := r.clock()
-	var suitable bool
+	var result outcome
 	switch step.Method {
 	case reconcile.Follow:
-		suitable, err = r.follow(ctx, step.Run)
+		result = r.follow(ctx, step.Run)
 	case reconcile.Rewind:
-		suitable, err = r.rewind(ctx, step.Run, followed, from)
-	case reconcile.RestoreBackup:
-		suitable, err = r.restoreStandby(ctx, in, step, from)
+		result = r.rewind(ctx, step.Run, followed, from)
+	case reconcile.FromBackup:
+		result = r.resyncFromBackup(ctx, in, step, from)
 	case reconcile.BaseBackup:
-		if err = r.baseBackup(ctx, in, step, from); err != nil {
-			r.apply(reconcile.RejoinFailed(step))
+		if err = r.baseBackup(ctx, in, step, from); err != nil { // the last method is never unsuitable
+			r.memory.apply(reconcile.ResyncFailed(step))
 		}
 		return err
 	}
-	if err != nil {
-		return err
-	}
-	if !suitable {
-		r.metrics.recordResync(step.Method, false)
-		r.apply(reconcile.RejoinFailed(step))
+
+	switch {
+	case result.verdict == mustRetry:
+		return result.cause
+	case result.verdict == dataUnsuitable && ctx.Err() != nil:
+		return ctx.Err() // the cancellation may be what has made the attempt fail
+	case result.verdict == dataUnsuitable:
+		r.metrics.RecordResync(step.Method, false)
+		r.memory.apply(reconcile.ResyncFailed(step))
 		return nil
 	}
 
@@ -82,9 +173,9 @@ func (r *reconciler) resync(ctx context.Context, in reconcile.Input, step reconc
 	return nil
 }
 
-// resumeBaseBackup reports whether the data is the complete base backup of an interrupted resync, after moving that
-// into place if necessary.
-func (r *reconciler) resumeBaseBackup(in reconcile.Input) (complete bool, err error) {
+// resumeBaseBackup reports whether the data is the complete base backup of an interrupted resync, after moving the
+// backup into place if necessary.
+func (r *rejoiner) resumeBaseBackup(in reconcile.Input) (complete bool, err error) {
 	if id := in.Stored.Rejoin.BackupID; !in.HasCompleteBackup() && in.Stored.IsCompleteBackup(id) {
 		return r.dataDir.FinishBaseBackup(id)
 	}
@@ -93,7 +184,7 @@ func (r *reconciler) resumeBaseBackup(in reconcile.Input) (complete bool, err er
 
 // beginResync keeps the unarchived WAL, and records that the data directory is to become the step's DB. The keeper then
 // publishes that DB's address, which strict access needs.
-func (r *reconciler) beginResync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
+func (r *rejoiner) beginResync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
 	if step.Fork != nil {
 		if err := r.archiver.Keep(ctx, in.Data, *step.Fork); err != nil {
 			return err
@@ -101,44 +192,17 @@ func (r *reconciler) beginResync(ctx context.Context, in reconcile.Input, step r
 	}
 
 	r.log.Info("resyncing the database cluster", zap.String("db", step.DB.UID), zap.String("method", string(step.Method)))
-	return r.saveForCluster(func(s *state.State) {
-		rejoin := state.Rejoin{DiskRolledBack: step.KeepOldData, Forced: step.Forced}
-		if isIntact := !s.DB.Initializing || s.Rejoin.DB == s.DB.UID; isIntact {
-			rejoin.DB = step.DB.UID
-		}
-		if s.IsRewound() {
-			rejoin.Rewound = step.DB.UID
-		}
-		s.Rejoin = rejoin
-		if s.IsRestoring() {
-			s.Restored.DB = step.DB.UID
-		}
-		s.DB = state.DB{UID: step.DB.UID, Initializing: true}
-	})
+	return r.origin.update(state.ResyncBegun(step.DB.UID, step.KeepOldData, step.Forced))
 }
 
 // finishResync records that the data directory is now a standby's data of the DB.
-func (r *reconciler) finishResync(run reconcile.Run) error {
-	r.oldData.checked = false
+func (r *rejoiner) finishResync(run reconcile.Run) error {
+	r.memory.apply(reconcile.Resynced)
 	r.monitor.Record(monitor.DataReplaced{})
-	err := r.saveForCluster(func(s *state.State) {
-		s.Promotion = state.Promotion{}
-		s.Followed = run.Followed(s.Followed)
-		s.DB.Initializing = false
-		if source := s.Rejoin.BackupSource; source != "" {
-			s.Followed.DB = source // the run's may have been elected after this keeper was killed
-		}
-	})
-	if err != nil {
+	if err := r.origin.update(state.ResyncCompleted(run.Followed(r.stored.State().Followed))); err != nil {
 		return err
 	}
-
-	// This comes second: until the data is the DB's, Rejoin is the record that the backup is complete.
-	err = r.stored.Update(func(s *state.State) {
-		s.Rejoin = state.Rejoin{}
-		s.Restored = state.Restored{}
-	})
-	if err != nil {
+	if err := r.stored.Update(state.ResyncEnded); err != nil {
 		return err
 	}
 	r.log.Info("sync succeeded", zap.String("db", run.DB.UID))
@@ -146,28 +210,28 @@ func (r *reconciler) finishResync(run reconcile.Run) error {
 }
 
 // reportResync adds a successful resync to the metrics and the history. source describes the followed DB.
-func (r *reconciler) reportResync(method reconcile.ResyncMethod, source string, began mono.Time) {
-	r.metrics.recordResync(method, true)
+func (r *rejoiner) reportResync(method reconcile.ResyncMethod, source string, began mono.Time) {
+	r.metrics.RecordResync(method, true)
 
 	duration := r.clock.Since(began).Round(10 * time.Millisecond)
 	switch method {
 	case reconcile.Follow:
-		r.closeOutage(false) // the instance is already running
-		r.addToHistory(event.StandbyKeptData, "it follows "+source)
+		closeOutage(r.memory, r.history, false) // the instance is already running
+		r.history.Add(event.StandbyKeptData, "it follows "+source)
 	case reconcile.Rewind:
-		r.closeOutage(false)
-		r.addToHistory(event.StandbyRewound, fmt.Sprintf("it follows %s. That took %s", source, duration))
-	case reconcile.RestoreBackup:
-		r.addToHistory(event.StandbyRestored, fmt.Sprintf("it follows %s. That took %s", source, duration))
+		closeOutage(r.memory, r.history, false)
+		r.history.Add(event.StandbyRewound, fmt.Sprintf("it follows %s. That took %s", source, duration))
+	case reconcile.FromBackup:
+		r.history.Add(event.StandbyRestored, fmt.Sprintf("it follows %s. That took %s", source, duration))
 	case reconcile.BaseBackup:
-		r.addToHistory(event.StandbyFromBaseBackup, fmt.Sprintf("of %s in %s", source, duration))
+		r.history.Add(event.StandbyFromBaseBackup, fmt.Sprintf("of %s in %s", source, duration))
 	}
 }
 
 // recordTransferProgress parses a line of output of pg_basebackup or pg_rewind.
-func (r *reconciler) recordTransferProgress(line string) {
+func (r *rejoiner) recordTransferProgress(line string) {
 	if done, total, ok := postgresql.ParseProgress(line); ok {
-		r.conditions.activity.recordProgress()
-		r.conditions.activity.setTransfer(&cluster.BaseBackupProgress{Done: done, Total: total})
+		r.activity.RecordProgress()
+		r.activity.SetTransfer(&cluster.BaseBackupProgress{Done: done, Total: total})
 	}
 }

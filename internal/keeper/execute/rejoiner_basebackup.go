@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -51,7 +51,7 @@ func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Assign
 }
 
 // baseBackup replaces the data with a base backup of the source, once that is complete.
-func (r *reconciler) baseBackup(
+func (r *rejoiner) baseBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
 	if err := r.backups.wait(ctx, r.reader.View().Assignment()); err != nil {
@@ -70,16 +70,15 @@ func (r *reconciler) baseBackup(
 	if err != nil {
 		return err
 	}
-	meta := postgresql.BackupMetadata{ID: r.backups.newID(in.Process.BootUUID), AsideNote: note.encode()}
-	err = r.stored.Update(func(s *state.State) { s.Rejoin.BackupID, s.Rejoin.BackupSource = meta.ID, step.FollowedDB })
-	if err != nil {
+	meta := postgresql.BackupMetadata{ID: r.backups.newID(in.Process.BootUUID), AsideNote: note.Encode()}
+	if err := r.stored.Update(state.BaseBackupBegun(meta.ID, step.FollowedDB)); err != nil {
 		return err
 	}
 
-	defer r.conditions.activity.setTransfer(nil)
+	defer r.activity.SetTransfer(nil)
 	began := r.clock()
 	if err := r.transfer(ctx, step.DB, from, meta); err != nil {
-		r.metrics.recordResync(step.Method, false)
+		r.metrics.RecordResync(step.Method, false)
 		// If the source is down, the failure doesn't count: the next attempt follows when it is back.
 		if r.sql.CheckReplicationLogin(ctx, from) == nil {
 			r.backups.failures++
@@ -98,7 +97,7 @@ func (r *reconciler) baseBackup(
 
 // transfer runs pg_basebackup, at no more than maxBaseBackupRate. The rate of a running base backup
 // can't be changed, so it begins again without a limit if commits come to wait for this standby.
-func (r *reconciler) transfer(
+func (r *rejoiner) transfer(
 	ctx context.Context, db *cluster.DB, from postgresql.Source, meta postgresql.BackupMetadata,
 ) error {
 	logProgress := func(line string) {
@@ -132,7 +131,7 @@ func (r *reconciler) transfer(
 
 // awaitWaitingCommits returns true once commits have waited for db for failInterval, which outlasts a
 // restart of another standby. It returns false when ctx ends.
-func (r *reconciler) awaitWaitingCommits(ctx context.Context, db *cluster.DB) bool {
+func (r *rejoiner) awaitWaitingCommits(ctx context.Context, db *cluster.DB) bool {
 	since := r.clock()
 	for mono.Sleep(ctx, time.Second) {
 		view := r.reader.View()
@@ -156,7 +155,7 @@ func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
 }
 
 // describeReplaced returns the note for the data that the step replaces.
-func (r *reconciler) describeReplaced(ctx context.Context, step reconcile.Resync) (asideNote, error) {
+func (r *rejoiner) describeReplaced(ctx context.Context, step reconcile.Resync) (state.AsideNote, error) {
 	note, err := r.oldData.describe(ctx, step.DB.UID)
 	note.Exact = note.Exact && !r.stored.State().Rejoin.DiskRolledBack
 	return note, err

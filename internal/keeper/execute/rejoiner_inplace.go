@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"cmp"
@@ -31,14 +31,15 @@ const (
 // whether it can follow.
 var errPromotedExternally = errors.New("it was promoted manually in the meantime")
 
-// tryData starts the local data and calls await. If either fails, it stops the instance, and returns the failure as
-// dataErr, unless the host has caused it. Other data would then fail too, so the step is retried instead.
-func (r *reconciler) tryData(
-	ctx context.Context, run reconcile.Run, await func(context.Context) error,
-) (dataErr, err error) {
-	for range 2 { // only a repeated start has PostgreSQL's reason
+// tryData starts the local data and calls await. If either fails, tryData stops the instance, and finds the data
+// unsuitable unless the host has caused the failure.
+func (r *rejoiner) tryData(ctx context.Context, run reconcile.Run, await func(context.Context) error) outcome {
+	// The postmaster captures PostgreSQL's messages only at a start that follows a failed one. The second start
+	// therefore provides the error by which IsHostFailure distinguishes a failure of the host from one of the data.
+	var dataErr error
+	for range 2 {
 		startCtx, cancel := context.WithTimeout(ctx, reconcile.LocalRecoveryTimeout)
-		if dataErr = r.launch(startCtx, run); dataErr == nil {
+		if dataErr = r.instance.launch(startCtx, run); dataErr == nil {
 			dataErr = await(ctx)
 		}
 		cancel()
@@ -47,34 +48,37 @@ func (r *reconciler) tryData(
 		}
 	}
 	if dataErr == nil {
-		return nil, nil
+		return success()
 	}
 
-	err = errors.Join(r.stopAndReset(ctx), ctx.Err())
-	if err == nil && postgresql.IsHostFailure(dataErr, r.oldData.path("postgres"), r.oldData.removeFirst) {
-		r.apply(reconcile.ParametersSuspected(run))
-		return nil, errors.New(stableMessage(dataErr))
+	if err := errors.Join(r.instance.stopAndReset(ctx), ctx.Err()); err != nil {
+		return retry(err)
 	}
-	return dataErr, err
+	if postgresql.IsHostFailure(dataErr, r.oldData.path("postgres"), r.withoutAside) {
+		r.memory.apply(reconcile.ParametersSuspected(run))
+		return retry(errors.New(stableMessage(dataErr)))
+	}
+	return unsuitable(dataErr)
 }
 
 // findWALEnd executes reconcile.FindWALEnd, which gives the monitor the exact end. If the data fails to recover, the
 // end stays unknown for this DB. With forced, an operator has asked for a base backup, which no failure prevents.
-func (r *reconciler) findWALEnd(ctx context.Context, step reconcile.FindWALEnd, forced bool) error {
+func (r *rejoiner) findWALEnd(ctx context.Context, step reconcile.FindWALEnd, forced bool) error {
 	r.log.Info("recovering the local data to find the end of its WAL", zap.String("db", step.DB.UID))
-	recoveryErr, err := r.tryData(ctx, step.Run, func(ctx context.Context) error {
+	result := r.tryData(ctx, step.Run, func(ctx context.Context) error {
 		return r.monitor.WhileAdvancing(ctx, reconcile.LocalRecoveryTimeout, r.awaitWALEnd)
 	})
-	if forced && err != nil {
-		recoveryErr, err = err, nil
+	stopErr := errors.Join(r.instance.stopAndReset(ctx), ctx.Err())
+	if result.verdict == mustRetry && !forced {
+		return errors.Join(result.cause, stopErr)
 	}
-	if err := errors.Join(err, r.stopAndReset(ctx), ctx.Err()); err != nil {
-		return err
+	if stopErr != nil {
+		return stopErr
 	}
 
-	if recoveryErr != nil {
-		r.apply(reconcile.RejoinFailed(step))
-		r.log.Warn("the local data failed to recover, so the end of its WAL is unknown", zap.Error(recoveryErr))
+	if result.verdict != succeeded {
+		r.memory.apply(reconcile.ResyncFailed(step))
+		r.log.Warn("the local data failed to recover, so the end of its WAL is unknown", zap.Error(result.cause))
 		return nil
 	}
 	end := r.monitor.Observation().WALEnd
@@ -82,8 +86,8 @@ func (r *reconciler) findWALEnd(ctx context.Context, step reconcile.FindWALEnd, 
 	return nil
 }
 
-func (r *reconciler) awaitWALEnd(ctx context.Context) error {
-	if err := r.waitStarted(ctx); err != nil {
+func (r *rejoiner) awaitWALEnd(ctx context.Context) error {
+	if err := r.instance.waitStarted(ctx); err != nil {
 		return err
 	}
 
@@ -97,81 +101,76 @@ func (r *reconciler) awaitWALEnd(ctx context.Context) error {
 	return nil
 }
 
-// follow starts the data, whose WAL is a prefix of the followed DB's, as a standby. It returns false if
-// the data doesn't stream after all. Until it streams, the data still belongs to its old DB, so an
-// interruption loses nothing.
-func (r *reconciler) follow(ctx context.Context, run reconcile.Run) (bool, error) {
+// follow starts the data, whose WAL is a prefix of the followed DB's, as a standby. The data is
+// unsuitable if it doesn't stream after all. It stays intact meanwhile, so an interruption loses nothing.
+func (r *rejoiner) follow(ctx context.Context, run reconcile.Run) outcome {
 	end := r.monitor.Observation().WALEnd
-	followErr, err := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, end.Position) })
-	if err != nil {
-		return false, err
-	}
-	if followErr == nil {
+	result := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, end.Position) })
+	if result.verdict == succeeded {
 		r.log.Info("rejoined with the existing data",
 			zap.String("db", run.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
-		return true, nil
+	}
+	if result.verdict != dataUnsuitable {
+		return result
 	}
 
 	if status, err := r.dataDir.Inspect(ctx); err != nil || !status.StandbySignal {
-		return false, errors.Join(followErr, cmp.Or(err, errPromotedExternally))
+		return retry(errors.Join(result.cause, cmp.Or(err, errPromotedExternally)))
 	}
 	r.monitor.Record(monitor.FollowFailed{End: end})
-	r.log.Warn("the local data has not diverged, but does not stream", zap.Error(followErr))
-	return false, nil
+	r.log.Warn("the local data has not diverged, but does not stream", zap.Error(result.cause))
+	return result
 }
 
-// rewind tries pg_rewind. It returns false if a base backup is needed after all. An unavailable source
-// is an error, and so is retried: a base backup would need it too.
-func (r *reconciler) rewind(
+// rewind tries pg_rewind. An unavailable source makes the step be retried, because a base backup needs the source too.
+func (r *rejoiner) rewind(
 	ctx context.Context, run reconcile.Run, followed *cluster.DB, from postgresql.Source,
-) (bool, error) {
+) outcome {
 	from = r.credentials.AsSuperuser(from)
 	err := r.dataDir.PrepareRewind(ctx, from)
 	if errors.Is(err, postgresql.ErrCannotRewind) {
 		r.log.Warn("pg_rewind can't be used, falling back to a base backup", zap.Error(err))
-		return false, ctx.Err()
+		return unsuitable(err)
 	}
 	if err != nil {
-		return false, err
+		return retry(err)
 	}
 
-	// From here on the old data is no longer intact.
-	err = r.stored.Update(func(s *state.State) { s.Rejoin = state.Rejoin{} })
-	if err != nil {
-		return false, err
+	if err := r.stored.Update(state.RewindBegun); err != nil {
+		return retry(err)
 	}
 	end := r.monitor.Observation().WALEnd
 	r.monitor.Record(monitor.Rewriting{})
-	defer r.conditions.activity.setTransfer(nil)
+	defer r.activity.SetTransfer(nil)
 	if err := r.dataDir.Rewind(ctx, from, r.recordTransferProgress); err != nil {
 		r.log.Warn("pg_rewind failed, falling back to a base backup", zap.Error(err))
-		return false, ctx.Err()
+		return unsuitable(err)
 	}
 	r.log.Warn("pg_rewind has discarded what this keeper had written after the timelines diverged",
 		zap.String("db", run.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
-	if err := r.stored.Update(func(s *state.State) { s.Rejoin.Rewound = run.DB.UID }); err != nil {
-		return false, err
+	if err := r.stored.Update(state.RewindCompleted); err != nil {
+		return retry(err)
 	}
 
-	// The source may have removed the WAL since the divergence. Unless it is known to have the DB's slot, only a WAL
-	// receiver that stays up shows that the DB has joined (protocol.md L5).
+	// The source may have removed the WAL since the divergence. Unless the source is known to have the DB's slot, only
+	// a WAL receiver that stays up shows that the DB has joined (protocol.md L5).
 	var beyond wal.LSN
 	if followed.Status.CurrentGeneration < followed.Generation {
 		beyond = math.MaxUint64
 	}
-	followErr, err := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, beyond) })
-	if failure := cmp.Or(followErr, err); failure != nil {
-		r.log.Warn("the rewound instance does not stream, falling back to a base backup", zap.Error(failure))
-		return false, err
+	result := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, beyond) })
+	if result.verdict != succeeded {
+		r.log.Warn("the rewound instance does not stream, falling back to a base backup", zap.Error(result.cause))
+		return result
 	}
 	r.log.Info("pg_rewind succeeded", zap.String("db", run.DB.UID))
-	return true, nil
+	return result
 }
 
 // waitForWAL waits until the standby streams beyond position. A running WAL receiver proves nothing
 // yet: it also runs briefly if the upstream rejects the request.
-func (r *reconciler) waitForWAL(ctx context.Context, position wal.LSN) error {
-	if err := r.waitReady(ctx); err != nil {
+func (r *rejoiner) waitForWAL(ctx context.Context, position wal.LSN) error {
+	if err := r.instance.waitReady(ctx); err != nil {
 		return err
 	}
 

@@ -1,8 +1,7 @@
-package keeper
+package execute
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -22,41 +21,37 @@ import (
 // recoveryPollInterval is how often the recovery of a restored standby is inspected.
 const recoveryPollInterval = 100 * time.Millisecond
 
-// unusableBackupError means that no standby can be made from the user's backup, so a base backup is
-// needed. Any other error of a restore is retried.
-type unusableBackupError struct{ error }
-
-// restoreStandby replaces the data with a backup of the user, and recovers that from the archive until
-// it streams from the source. It returns false if a base backup is needed after all.
+// resyncFromBackup replaces the data with a backup of the user, and recovers the backup from the archive until it
+// streams from the source.
 //
-// The old data is set aside first, unless it may be deleted (protocol.md K9). So whatever is in the
-// data directory from then on can be removed, after a failure or a crash.
-func (r *reconciler) restoreStandby(
+// The old data is set aside first, unless it may be deleted (protocol.md K9). So whatever is in the data directory from
+// then on can be removed, after a failure or a crash.
+func (r *rejoiner) resyncFromBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
-) (bool, error) {
+) outcome {
 	if err := r.sql.CheckReplicationLogin(ctx, from); err != nil {
-		return false, fmt.Errorf("log in to %s:%s: %w", from.Host, from.Port, err)
+		return retry(fmt.Errorf("log in to %s:%s: %w", from.Host, from.Port, err))
 	}
 
-	err := r.fetchBackup(ctx, in, step, from)
-	if err == nil {
-		err = r.recoverStandby(ctx, in, step)
+	result := r.fetchBackup(ctx, in, step, from)
+	if result.verdict == succeeded {
+		result = r.recoverStandby(ctx, in, step)
 	}
-	if err == nil {
+
+	switch result.verdict {
+	case succeeded:
 		r.log.Info("the restored backup streams", zap.String("db", step.DB.UID))
-		return true, nil
+	case dataUnsuitable:
+		// The backup is not to blame if the source has failed, or has been promoted meanwhile.
+		if ctx.Err() != nil || r.sourceChanged(ctx, in, step, from) {
+			return retry(result.cause)
+		}
+		r.log.Warn("the standby can't be restored from a backup, falling back to a base backup", zap.Error(result.cause))
 	}
-
-	// The backup is not to blame if the source has failed, or has been promoted meanwhile.
-	_, unusable := errors.AsType[unusableBackupError](err)
-	if !unusable || ctx.Err() != nil || r.sourceChanged(ctx, in, step, from) {
-		return false, err
-	}
-	r.log.Warn("the standby can't be restored from a backup, falling back to a base backup", zap.Error(err))
-	return false, nil
+	return result
 }
 
-func (r *reconciler) sourceChanged(
+func (r *rejoiner) sourceChanged(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) bool {
 	cd := r.reader.View().Data
@@ -68,75 +63,70 @@ func (r *reconciler) sourceChanged(
 }
 
 // fetchBackup runs the restore command, unless the data is already its result.
-func (r *reconciler) fetchBackup(
+func (r *rejoiner) fetchBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
-) error {
+) outcome {
 	status, err := r.dataDir.Inspect(ctx)
 	if err != nil || r.isRestoredBackup(status) {
-		return err
+		return retryIf(err)
 	}
-	if err := r.prepareRestore(ctx, in, step, from); err != nil {
-		return err
+	if prepared := r.prepareRestore(ctx, in, step, from); prepared.verdict != succeeded {
+		return prepared
 	}
 
-	restored := state.Restored{DB: step.DB.UID, BackupID: r.backups.newID(in.Process.BootUUID)}
-	err = r.stored.Update(func(s *state.State) {
-		s.Rejoin.DB = "" // the old data is no longer intact
-		s.Rejoin.Rewound = ""
-		s.Restored = restored
-	})
-	if err != nil {
-		return err
+	backupID := r.backups.newID(in.Process.BootUUID)
+	if err := r.stored.Update(state.ResyncFromBackupBegun(backupID)); err != nil {
+		return retry(err)
 	}
 	r.monitor.Record(monitor.Rewriting{})
 
-	r.conditions.activity.set("a backup is being restored")
+	r.activity.Set("a backup is being restored")
 	command := step.Commands.DataRestoreCommand
-	if err := r.dataDir.ResyncFromBackup(ctx, command, restored.BackupID, r.logRestoreOutput); err != nil {
-		return unusableBackupError{fmt.Errorf("resyncConfig.dataRestoreCommand: %w", err)}
+	if err := r.dataDir.ResyncFromBackup(ctx, command, backupID, restoreOutput(r.log, r.activity)); err != nil {
+		return unsuitable(fmt.Errorf("resyncConfig.dataRestoreCommand: %w", err))
 	}
-	return nil
+	return success()
 }
 
-func (r *reconciler) isRestoredBackup(status postgresql.DataDirStatus) bool {
+func (r *rejoiner) isRestoredBackup(status postgresql.DataDirStatus) bool {
 	return !status.Incomplete && r.stored.State().IsRestoredBackup(status.BackupID, status.StandbySignal)
 }
 
 // prepareRestore sets the old data aside, unless the restore may overwrite it.
-func (r *reconciler) prepareRestore(
+func (r *rejoiner) prepareRestore(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
-) error {
+) outcome {
 	note, err := r.describeReplaced(ctx, step)
 	if err != nil {
-		return err
+		return retry(err)
 	}
 	inPlace, err := r.mayOverwrite(ctx, in, step, note)
 	if err != nil {
-		return err
+		return retry(err)
 	}
 	space, err := r.estimateSpace(ctx, from)
 	if err != nil {
-		return err
+		return retry(err)
 	}
 	if err := r.dataDir.CheckResyncFromBackup(space.Tablespaces, inPlace); err != nil {
-		return unusableBackupError{err}
+		return unsuitable(err)
 	}
 
 	r.log.Info("restoring the standby from a backup", zap.String("db", step.DB.UID), zap.Bool("inPlace", inPlace))
 	if inPlace {
-		return nil
+		return success()
 	}
 	if _, err := r.ensureSpace(ctx, in, step, from); err != nil {
-		return err
+		return retry(err)
 	}
-	return r.oldData.moveAside(ctx, note)
+	return retryIf(r.oldData.moveAside(ctx, note))
 }
 
 // mayOverwrite reports whether the described data may be overwritten before its replacement is
 // complete: it is left from an earlier restore, or the source has all of its transactions and is not
 // the only other copy (protocol.md K9).
-func (r *reconciler) mayOverwrite(
-	ctx context.Context, in reconcile.Input, step reconcile.Resync, note asideNote,
+func (r *rejoiner) mayOverwrite(
+	ctx context.Context, in reconcile.Input, step reconcile.Resync, note state.AsideNote,
 ) (bool, error) {
 	if in.HasRestoredData() {
 		return true, nil
@@ -144,90 +134,95 @@ func (r *reconciler) mayOverwrite(
 	hasOtherCopy := slices.ContainsFunc(in.Data.HealthyStandbys(), func(db *cluster.DB) bool {
 		return db.UID != step.DB.UID && db.UID != step.FollowedDB
 	})
-	if !hasOtherCopy && !r.oldData.removeFirst {
+	if !hasOtherCopy && !r.withoutAside {
 		return false, nil
 	}
-	return r.oldData.isRedundant(ctx, in.Data.Cluster.UID, note, lineageOf(in, step))
+	return r.oldData.isRedundant(ctx, note, followedData(in, step))
 }
 
 // discardRestored removes what a failed or interrupted restore has left in the data directory.
-func (r *reconciler) discardRestored(ctx context.Context) error {
+func (r *rejoiner) discardRestored(ctx context.Context) error {
 	status, err := r.dataDir.Inspect(ctx)
 	if err != nil {
 		return err
 	}
 	if status.Incomplete || r.isRestoredBackup(status) {
-		return r.removeData(ctx)
+		return r.oldData.removeCurrent(ctx)
 	}
 	return nil
 }
 
 // recoverStandby checks that the restored data is an earlier state of the source, by recovering it
 // along the source's timeline until it streams. The instance is stopped afterwards.
-func (r *reconciler) recoverStandby(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
-	source := lineageOf(in, step)
+func (r *rejoiner) recoverStandby(ctx context.Context, in reconcile.Input, step reconcile.Resync) outcome {
+	source := followedData(in, step)
 	status, err := r.dataDir.Inspect(ctx)
 	if err != nil {
-		return err
+		return retry(err)
 	}
 	if status.SystemID != source.systemID {
-		return unusableBackupError{fmt.Errorf("the backup is of another cluster: its system identifier is %q, not %q",
-			status.SystemID, source.systemID)}
+		return unsuitable(fmt.Errorf("the backup is of another cluster: its system identifier is %q, not %q",
+			status.SystemID, source.systemID))
 	}
 
 	first := status.CheckpointTimeline
 	creators, err := r.timelines.read(ctx, in.Data.Cluster.UID)
 	if err != nil {
-		return err
+		return retry(err)
 	}
-	if creators.Ambiguous(first, source.timeline, state.Promotion{}) { // protocol.md K7
-		return unusableBackupError{fmt.Errorf("a timeline from %d to %d has several possible creators",
-			first, source.timeline)}
+	if creators.Ambiguous(first, source.branch.Timeline, state.Promotion{}) { // protocol.md K7
+		return unsuitable(fmt.Errorf("a timeline from %d to %d has several possible creators",
+			first, source.branch.Timeline))
 	}
 
-	r.conditions.activity.set("the restored data is being recovered")
-	config := in.Renderer(step.DB).RenderForResync(source.timeline)
-	err = r.launch(ctx, reconcile.Run{DB: step.DB, Mode: conf.Standby, Config: config})
+	r.activity.Set("the restored data is being recovered")
+	config := in.Renderer(step.DB).RenderForResync(source.branch.Timeline)
+	err = r.instance.launch(ctx, reconcile.Run{DB: step.DB, Mode: conf.Standby, Config: config})
 	if err == nil {
-		err = r.awaitRecovery(ctx, source)
+		err = r.awaitRecovery(ctx, source.branch, in.Records.Followed.SegmentSize())
 	}
-	if stopErr := r.stopAndReset(ctx); stopErr != nil || err == nil {
-		return stopErr
+	if stopErr := r.instance.stopAndReset(ctx); stopErr != nil || err == nil {
+		return retryIf(stopErr)
 	}
-	return unusableBackupError{fmt.Errorf("recovery of the restored data: %w", err)}
+	return unsuitable(fmt.Errorf("recovery of the restored data: %w", err))
 }
 
-// awaitRecovery waits until the standby streams on the source's timeline. That may take hours, so it
-// fails only if the recovery makes no progress for dbWaitReadyTimeout.
-func (r *reconciler) awaitRecovery(ctx context.Context, source lineage) error {
+// awaitRecovery waits until the standby streams on the source's timeline. That may take hours, so it fails only if the
+// recovery makes no progress for dbWaitReadyTimeout. segmentSize is the source's, in bytes.
+func (r *rejoiner) awaitRecovery(ctx context.Context, source wal.Branch, segmentSize uint64) error {
+	timeout := r.reader.View().Settings().DBWaitReadyTimeout.Duration
 	var reached recoveryProgress
-	reachedAt, streamingSamples := r.clock(), 0
+	var advancedAt mono.Time
 
-	for mono.Sleep(ctx, recoveryPollInterval) {
-		o, err := r.monitor.Refresh(ctx)
-		if err == nil && !o.Running {
-			return monitor.ErrExited
-		}
+	// The timeout doesn't interrupt a standby that has begun to stream.
+	poll := func(timeoutCtx context.Context) error {
+		for streamingSamples := 0; mono.Sleep(ctx, recoveryPollInterval); {
+			o, err := r.monitor.Refresh(ctx)
+			if err == nil && !o.Running {
+				return monitor.ErrExited
+			}
 
-		streamingSamples++
-		if !o.ReceiverUp || o.TimelineID != source.timeline {
-			streamingSamples = 0
-		}
-		if streamingSamples > stableSamples {
-			return source.checkSameHistory(o.History)
-		}
+			streamingSamples++
+			if !o.ReceiverUp || o.TimelineID != source.Timeline {
+				streamingSamples = 0
+			}
+			if streamingSamples > stableSamples {
+				return checkSameHistory(source, wal.Branch{Timeline: o.TimelineID, History: o.History})
+			}
 
-		if now := r.measureRecovery(o, reached, source); now != reached {
-			reached, reachedAt = now, r.clock()
-			r.conditions.activity.recordProgress()
+			if now := r.measureRecovery(o, reached, source, segmentSize); now != reached {
+				reached = now
+				advancedAt = r.clock()
+				r.activity.RecordProgress()
+			}
+			if streamingSamples == 0 && timeoutCtx.Err() != nil && ctx.Err() == nil {
+				return fmt.Errorf("it has neither advanced nor streamed for %s (dbWaitReadyTimeout); "+
+					"check resyncConfig.restoreCommand and PostgreSQL's log", timeout)
+			}
 		}
-		timeout := r.reader.View().Settings().DBWaitReadyTimeout.Duration
-		if streamingSamples == 0 && timeout > 0 && r.clock.Since(reachedAt) > timeout {
-			return fmt.Errorf("it has neither advanced nor streamed for %s (dbWaitReadyTimeout); "+
-				"check resyncConfig.restoreCommand and PostgreSQL's log", timeout)
-		}
+		return ctx.Err()
 	}
-	return ctx.Err()
+	return r.clock.WhileAdvancing(ctx, timeout, func() mono.Time { return advancedAt }, poll)
 }
 
 // recoveryProgress holds the highest positions that a recovery has reached.
@@ -238,8 +233,8 @@ type recoveryProgress struct {
 }
 
 // measureRecovery returns reached, advanced to the present. There is no sample until the data is consistent.
-func (r *reconciler) measureRecovery(
-	o postgresql.Observation, reached recoveryProgress, source lineage,
+func (r *rejoiner) measureRecovery(
+	o postgresql.Observation, reached recoveryProgress, source wal.Branch, segmentSize uint64,
 ) recoveryProgress {
 	if o.HasSample() {
 		reached.replayed = max(reached.replayed, o.Replayed)
@@ -248,9 +243,9 @@ func (r *reconciler) measureRecovery(
 
 	// A backup that ended after its timeline was left never becomes consistent, but keeps fetching and replaying WAL.
 	if segment, err := r.dataDir.LastWrittenSegment(); err == nil {
-		reached.fetched = max(reached.fetched, min(segment, source.position))
+		reached.fetched = max(reached.fetched, min(segment, source.Position))
 	}
-	sourceSegment := wal.WithoutTimeline(wal.SegmentName(source.timeline, source.position, source.segmentSize))
+	sourceSegment := wal.WithoutTimeline(wal.SegmentName(source.Timeline, source.Position, segmentSize))
 	replaysEarlier := o.RecoverySegment != "" && wal.WithoutTimeline(o.RecoverySegment) < sourceSegment
 	if replaysEarlier || o.RecoveryScan != "" {
 		reached.advancedAt = o.AdvancedAt
@@ -258,12 +253,11 @@ func (r *reconciler) measureRecovery(
 	return reached
 }
 
-// checkSameHistory returns an error unless history has all timeline switches of l. An archive that
+// checkSameHistory returns an error unless restored has all timeline switches of source. An archive that
 // clusters share may have another timeline with the same number.
-func (l lineage) checkSameHistory(history []cluster.TimelineHistory) error {
-	restored := lineage{history: history}
-	for _, h := range l.history {
-		if got := restored.endOf(h.TimelineID); got != h.SwitchPoint {
+func checkSameHistory(source, restored wal.Branch) error {
+	for _, h := range source.History {
+		if got := restored.End(h.TimelineID); got != h.SwitchPoint {
 			return fmt.Errorf("the archive has another history: it leaves timeline %d at %s, not at %s",
 				h.TimelineID, got, h.SwitchPoint)
 		}

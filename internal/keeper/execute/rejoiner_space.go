@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -10,16 +10,17 @@ import (
 
 	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 )
 
-func (r *reconciler) estimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
+func (r *rejoiner) estimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
 	return r.dataDir.EstimateSpace(ctx, r.credentials.AsSuperuser(from))
 }
 
 // ensureSpace makes space for a base backup beside the old data or, if the operator allows that or the data is
 // disposable, in its place. If that is impossible it returns an error, before the base backup could fill the disk.
-func (r *reconciler) ensureSpace(
+func (r *rejoiner) ensureSpace(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) (postgresql.Space, error) {
 	space, err := r.estimateSpace(ctx, from)
@@ -27,7 +28,7 @@ func (r *reconciler) ensureSpace(
 		return space, err
 	}
 	if space.Needed > space.Free && !space.Estimated && len(space.Asides) > 0 {
-		if _, err := r.oldData.removeRedundant(ctx, in.Data.Cluster.UID, lineageOf(in, step), 0); err != nil {
+		if _, err := r.oldData.removeRedundant(ctx, followedData(in, step), 0); err != nil {
 			return space, err
 		}
 		if space, err = r.estimateSpace(ctx, from); err != nil {
@@ -35,20 +36,20 @@ func (r *reconciler) ensureSpace(
 		}
 	}
 
-	var note asideNote
+	var note state.AsideNote
 	var disposable bool
 	if space.Needed > space.Free {
 		if note, disposable, err = r.isDisposable(ctx, in, step); err != nil {
 			return space, err
 		}
 	}
-	operatorAllows := r.oldData.removeFirst && !r.stored.State().Rejoin.DiskRolledBack
+	operatorAllows := r.withoutAside && !r.stored.State().Rejoin.DiskRolledBack
 	removeFirst, err := planSpace(space, disposable || operatorAllows)
 	if err != nil {
-		r.apply(reconcile.StepBlocked(&event.Problem{Code: event.KeeperRefuses, Text: err.Error()}))
+		r.memory.apply(reconcile.StepBlocked(&event.Problem{Code: event.KeeperRefuses, Text: err.Error()}))
 		return space, err
 	}
-	r.apply(reconcile.StepBlocked(nil))
+	r.memory.apply(reconcile.StepBlocked(nil))
 	if !removeFirst {
 		return space, nil
 	}
@@ -56,7 +57,7 @@ func (r *reconciler) ensureSpace(
 	log := r.log.With(zap.Uint64("needed", space.Needed), zap.Uint64("free", space.Free), zap.Uint64("old", space.Current))
 	if !disposable {
 		log.Warn("removing the old data directory before the base backup, as --resync-without-aside allows")
-		return space, r.removeData(ctx)
+		return space, r.oldData.removeCurrent(ctx)
 	}
 
 	// With its note, the directory is still removed if the keeper is interrupted in between.
@@ -64,15 +65,15 @@ func (r *reconciler) ensureSpace(
 	if err := r.oldData.moveAside(ctx, note); err != nil {
 		return space, err
 	}
-	_, err = r.oldData.removeRedundant(ctx, in.Data.Cluster.UID, lineageOf(in, step), 0)
+	_, err = r.oldData.removeRedundant(ctx, followedData(in, step), 0)
 	return space, err
 }
 
 // isDisposable reports whether the data was rewound, and may be removed before its replacement is complete
 // (protocol.md K9). If so, note describes the data.
-func (r *reconciler) isDisposable(
+func (r *rejoiner) isDisposable(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync,
-) (note asideNote, disposable bool, err error) {
+) (note state.AsideNote, disposable bool, err error) {
 	if !r.stored.State().IsRewound() {
 		return note, false, nil
 	}

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -9,9 +9,12 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/postgresql/conf"
 )
@@ -19,45 +22,96 @@ import (
 // settingPollInterval is how often a setting is queried until a reload has taken effect.
 const settingPollInterval = 10 * time.Millisecond
 
-// reload executes reconcile.Reload. If confirm is true, it returns only when the configuration is in effect or was
-// rejected. That requires an instance that accepts connections.
-func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm bool) error {
-	in, sample := r.input(), r.status.load().sample()
+// settingReader reads the value that a new session sees.
+type settingReader interface {
+	Show(ctx context.Context, name string) (string, error)
+}
+
+// reloader validates a configuration, gives it to the running instance, and confirms that it is in effect.
+type reloader struct {
+	process interface {
+		ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
+		Reload(ctx context.Context, c conf.Config) error
+		TerminateWALReceiver(pid int)
+		Exited() <-chan struct{}
+	}
+	sql interface {
+		settingReader
+		checkpointer
+		HBAFileError(ctx context.Context) (line int, reason string, err error)
+		RegexpError(ctx context.Context, pattern string) (reason string, err error)
+		TerminateStaleWALSenders(ctx context.Context) (bool, error)
+		RequestStandbyFeedback(ctx context.Context) error
+	}
+
+	reader   *clusterview.Reader
+	monitor  *monitor.Monitor
+	stored   *statefile.Store
+	memory   *memory
+	inputs   inputSource
+	canceler *canceler
+
+	metrics     *report.Metrics
+	compatLog   *report.CompatLog
+	transitions *log.Transitions
+	log         *zap.Logger
+}
+
+// execute executes reconcile.Reload.
+func (r *reloader) execute(ctx context.Context, in reconcile.Input, step reconcile.Reload) error {
+	r.metrics.RecordReloadDue()
+	if step.ResumesArchiving {
+		r.memory.apply(reconcile.ArchivingResumes)
+	}
+
+	if err := r.reload(ctx, step, in.Observed.Sampled); err != nil {
+		return err
+	}
+	if op, requested := in.PendingOperation(cluster.OpReload); requested {
+		r.memory.apply(reconcile.OperationExecuted(op, cluster.OperationSucceeded))
+	}
+	return r.checkIdentPatterns(ctx, reconcile.UncheckedIdentPatterns(in, step.DB))
+}
+
+// reload writes the step's configuration and signals the postmaster. If confirm is true, it returns only when the
+// configuration is in effect or was rejected, which requires an instance that accepts connections.
+func (r *reloader) reload(ctx context.Context, step reconcile.Reload, confirm bool) error {
+	in := r.inputs.latest()
 	plan := reconcile.PlanReload(in, step)
 	if plan.TerminateStaleSenders {
 		terminated, err := r.sql.TerminateStaleWALSenders(ctx)
 		if err != nil {
 			return err
 		}
-		if terminated { // the step was decided while they appeared to stream the new timeline
-			return r.stored.Update(func(s *state.State) { s.Promotion.StaleSenders = false })
+		if terminated { // the step was decided while those WAL senders appeared to stream the new timeline
+			return r.stored.Update(state.StaleSendersTerminated)
 		}
 	}
 
-	r.compatLog.logReload(in.State.Applied, step, plan)
-	r.apply(reconcile.ReloadBegun(step.Run))
+	r.compatLog.LogReload(in.State.Applied, step, plan)
+	r.memory.apply(reconcile.ReloadBegun(step.Run))
 	if err := r.stored.Update(func(s *state.State) { step.RecordBegun(s, in.Observed.StandbySignal) }); err != nil {
 		return err
 	}
 	if plan.ChangesSyncList {
-		r.apply(reconcile.SyncListChanging(step.Config.Parameters[conf.SyncStandbyNames]))
+		r.memory.apply(reconcile.SyncListChanging(step.Config.Parameters[conf.SyncStandbyNames]))
 	}
 	if recovery := step.Config.Recovery; recovery != nil && recovery.PrimaryConninfo != "" {
-		r.monitor.Record(monitor.Following{}) // even if it answers no further query
+		r.monitor.Record(monitor.Following{}) // even if the instance answers no further query
 	}
 
 	if err := r.process.Reload(ctx, plan.Config); err != nil {
 		return err
 	}
-	if plan.TerminateReceiver && sample != nil {
-		r.process.TerminateWALReceiver(sample.ReceiverPID)
+	if plan.TerminateReceiver && in.Observed.HasSample() {
+		r.process.TerminateWALReceiver(in.Observed.ReceiverPID)
 	}
 
 	if !confirm {
-		r.apply(reconcile.Reloaded(step.Run, false))
+		r.memory.apply(reconcile.Reloaded(step.Run, false))
 		return nil
 	}
-	// The standbys' feedback releases the commits that are waiting. It comes first, because the checks take longer.
+	// The standbys' feedback releases the commits that are waiting. The checks take longer, so they follow.
 	hasList := step.Mode == conf.Primary && step.Config.Parameters[conf.SyncStandbyNames] != ""
 	if plan.ChangesSyncList && hasList {
 		if err := r.sql.RequestStandbyFeedback(ctx); err != nil {
@@ -71,18 +125,18 @@ func (r *reconciler) reload(ctx context.Context, step reconcile.Reload, confirm 
 }
 
 // confirmReload waits until an accepted configuration is in effect (protocol.md K5).
-func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, plan reconcile.ReloadPlan) error {
+func (r *reloader) confirmReload(ctx context.Context, step reconcile.Reload, plan reconcile.ReloadPlan) error {
 	names := step.Config.Parameters[conf.SyncStandbyNames]
 	if plan.ChangesSyncList {
-		showCtx, cancel := withRequestTimeout(ctx, r.reader.View())
+		showCtx, cancel := r.reader.View().WithRequestTimeout(ctx)
 		defer cancel()
 		if err := awaitSetting(showCtx, r.sql, r.process.Exited(), conf.SyncStandbyNames, names); err != nil {
 			return err
 		}
 	}
 	if step.Checkpoint {
-		// Commits may come to wait for another list meanwhile. Its reload is followed by both checkpoints again.
-		r.canceler.require(func() bool { return !step.IsOutdated(r.input()) })
+		// If the primary needs another list meanwhile, this step is canceled, and the next one repeats both checkpoints.
+		r.canceler.require(func() bool { return !step.IsOutdated(r.inputs.latest()) })
 
 		// The first checkpoint may have been about to begin at the reload. The checkpointer reads the changed
 		// settings before it begins the second.
@@ -93,18 +147,18 @@ func (r *reconciler) confirmReload(ctx context.Context, step reconcile.Reload, p
 		}
 	}
 	if plan.AdmitsUsers {
-		if err := r.stored.Update(func(s *state.State) { s.LockedOutDB = "" }); err != nil {
+		if err := r.stored.Update(state.UsersAdmitted); err != nil {
 			return err
 		}
 	}
 
-	r.apply(reconcile.Reloaded(step.Run, true))
-	logIgnoredSettings(r.transitions, r.input(), step.DB)
+	r.memory.apply(reconcile.Reloaded(step.Run, true))
+	logIgnoredSettings(r.transitions, r.inputs.latest(), step.DB)
 	return nil
 }
 
 // awaitSetting waits until a new connection sees the value, or the postmaster has exited.
-func awaitSetting(ctx context.Context, client Client, exited <-chan struct{}, name, want string) error {
+func awaitSetting(ctx context.Context, client settingReader, exited <-chan struct{}, name, want string) error {
 	if exited == nil {
 		return monitor.ErrExited
 	}
@@ -126,7 +180,7 @@ func awaitSetting(ctx context.Context, client Client, exited <-chan struct{}, na
 }
 
 // rejectsParameters validates the user's parameters if the step requires that, and reports whether any are invalid.
-func (r *reconciler) rejectsParameters(ctx context.Context, in reconcile.Input, step reconcile.Step) bool {
+func (r *reloader) rejectsParameters(ctx context.Context, in reconcile.Input, step reconcile.Step) bool {
 	params, needed := reconcile.ValidationBefore(in, step)
 	if !needed {
 		return false
@@ -140,13 +194,13 @@ func (r *reconciler) rejectsParameters(ctx context.Context, in reconcile.Input, 
 		}
 		return false
 	}
-	r.apply(reconcile.ParametersChecked(params, rejected))
+	r.memory.apply(reconcile.ParametersChecked(params, rejected))
 	return len(rejected) > 0
 }
 
 // checkReloadedHBA asks the instance whether it accepts the user's pgHBA after a reload.
-func (r *reconciler) checkReloadedHBA(ctx context.Context, run reconcile.Run) (accepted bool) {
-	if !reconcile.HasUnvalidatedHBA(r.state.get(), run) {
+func (r *reloader) checkReloadedHBA(ctx context.Context, run reconcile.Run) (accepted bool) {
+	if !reconcile.HasUnvalidatedHBA(r.memory.get(), run) {
 		return true
 	}
 	line, reason, err := r.sql.HBAFileError(ctx)
@@ -154,29 +208,18 @@ func (r *reconciler) checkReloadedHBA(ctx context.Context, run reconcile.Run) (a
 		r.log.Debug("cannot check pg_hba.conf", zap.Error(err))
 		return true
 	}
-	r.apply(reconcile.HBAChecked(run, line, reason))
+	r.memory.apply(reconcile.HBAChecked(run, line, reason))
 	return line == 0
 }
 
 // checkIdentPatterns asks the instance whether it can compile the regular expressions of pgIdent.
-func (r *reconciler) checkIdentPatterns(ctx context.Context, patterns []string) error {
+func (r *reloader) checkIdentPatterns(ctx context.Context, patterns []string) error {
 	for _, pattern := range patterns {
 		reason, err := r.sql.RegexpError(ctx, pattern)
 		if err != nil {
 			return fmt.Errorf("pgIdent: %w", err)
 		}
-		r.apply(reconcile.IdentPatternChecked(pattern, reason))
+		r.memory.apply(reconcile.IdentPatternChecked(pattern, reason))
 	}
 	return nil
-}
-
-// logIgnoredSettings logs the user's settings that db's instance doesn't get.
-func logIgnoredSettings(transitions *log.Transitions, in reconcile.Input, db *cluster.DB) {
-	if in.Data == nil || db == nil {
-		return
-	}
-	for _, w := range in.Renderer(db).Warnings() {
-		transitions.LogTransition("ignored "+w.Parameter, w.Reason, zap.WarnLevel, "parameter ignored",
-			zap.String("parameter", w.Parameter), zap.String("why", w.Reason))
-	}
 }

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -11,7 +11,9 @@ import (
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -21,11 +23,21 @@ import (
 // slotManager lists and changes the replication slots of the running instance. A failure never blocks another step:
 // the slots count as unknown for one sleepInterval, and the change is then retried.
 type slotManager struct {
-	client      Client
-	monitor     *monitor.Monitor
+	client interface {
+		Slots(ctx context.Context) ([]postgresql.Slot, error)
+		CreateSlot(ctx context.Context, name string) error
+		DropSlot(ctx context.Context, name string) error
+	}
+	dataDir interface {
+		RemoveUserSlots(ctx context.Context) ([]string, error)
+	}
+	monitor   *monitor.Monitor
+	stored    *statefile.Store
+	retention *walRetention
+
+	listed      *snapshot.Latest[[]postgresql.Slot] // report.Progress.Slots
+	failure     *snapshot.Latest[string]            // report.Progress.SlotError
 	transitions *log.Transitions
-	conditions  *conditions
-	retention   *walRetention
 
 	failedAt mono.Time // zero if the last change succeeded
 }
@@ -36,15 +48,15 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 		return nil
 	}
 
-	ctx, cancel := withRequestTimeout(ctx, view)
+	ctx, cancel := view.WithRequestTimeout(ctx)
 	defer cancel()
 	found, err := m.client.Slots(ctx)
 	if err != nil {
 		m.transitions.Logger.Debug("cannot list the replication slots", zap.Error(err))
 		return nil
 	}
-	m.retention.observe(m.conditions.slots.get(), found)
-	m.conditions.slots.set(found)
+	m.retention.observe(m.listed.Get(), found)
+	m.listed.Set(found)
 	return append([]postgresql.Slot{}, found...)
 }
 
@@ -58,7 +70,7 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd
 				append(slotFields(name, cd), zap.Error(err))...)
 			m.failedAt = m.transitions.Clock()
 			if repeated {
-				m.conditions.slotError.set(message + " " + name + ", retrying: " + err.Error())
+				m.failure.Set(message + " " + name + ", retrying: " + err.Error())
 			}
 		}
 	}
@@ -81,6 +93,12 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd
 	}
 }
 
+// clearFailure records that the slots are as required.
+func (m *slotManager) clearFailure() {
+	m.failedAt = 0
+	m.failure.Set("")
+}
+
 // slotFields returns the fields with which a slot is logged: its name, and the keeper whose standby uses it, if any.
 func slotFields(name string, cd *cluster.ClusterData) []zap.Field {
 	fields := []zap.Field{zap.String("slot", name)}
@@ -91,15 +109,15 @@ func slotFields(name string, cd *cluster.ClusterData) []zap.Field {
 }
 
 // dropMasterSlots executes reconcile.DropMasterSlots.
-func (r *reconciler) dropMasterSlots(ctx context.Context, step reconcile.DropMasterSlots) error {
+func (m *slotManager) dropMasterSlots(ctx context.Context, step reconcile.DropMasterSlots) error {
 	if step.Stopped {
-		removed, err := r.dataDir.RemoveUserSlots(ctx)
+		removed, err := m.dataDir.RemoveUserSlots(ctx)
 		for _, name := range removed {
-			r.log.Warn("replication slot of the former master dropped", zap.String("slot", name))
+			m.transitions.Logger.Warn("replication slot of the former master dropped", zap.String("slot", name))
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return r.stored.Update(func(s *state.State) { s.MasterSlots = state.MasterSlots{} })
+	return m.stored.Update(state.MasterSlotsDropped)
 }

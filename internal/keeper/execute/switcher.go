@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"cmp"
@@ -9,47 +9,80 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
 const (
-	// checkpointPositionTimeout is how long the preparation waits for the end of a record after its checkpoint.
-	checkpointPositionTimeout = time.Second
+	// CheckpointPositionTimeout is how long the preparation waits for the end of a record after its checkpoint.
+	CheckpointPositionTimeout = time.Second
 
 	// urgentInventoryTimeout limits the inventory of a switchover for which clients may already be waiting.
 	urgentInventoryTimeout = time.Second
-	// maxRecordedNames is how many unlogged relations that inventory names.
-	maxRecordedNames = 10
 )
 
+// switcher hands the master role over. Its steps prepare and stop the master in a switchover, an upgrade or a demotion;
+// switcher_demotion.go has what is special when two sites swap their roles.
+type switcher struct {
+	process interface {
+		recoveryWaker
+		StopForSwitchover(ctx context.Context, target string) (wal.LSN, error)
+	}
+	sql interface {
+		checkpointer
+		Inventory(ctx context.Context, maxNames int) cluster.Inventory
+		InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
+		TerminateWALSender(ctx context.Context, pid int) error
+	}
+	dataDir interface {
+		Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+		RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
+	}
+	instance interface {
+		whileCheckpointing(ctx context.Context, timeout time.Duration, stop func(context.Context) error) error
+		resetInstance()
+	}
+
+	reader    *clusterview.Reader
+	publisher *clusterview.Publisher
+	monitor   *monitor.Monitor
+	snapshots snapshot.Source
+	memory    *memory
+	log       *zap.Logger
+	clock     mono.Clock
+}
+
 // prepareSwitchover executes reconcile.PrepareSwitchover.
-func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchover) error {
-	cd := r.reader.View().Data
-	r.log.Info("preparing "+string(sw.Purpose)+": checkpoint", switchoverFields(sw, cd)...)
-	timeout := min(r.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
+func (s *switcher) prepareSwitchover(ctx context.Context, sw *cluster.Switchover) error {
+	cd := s.reader.View().Data
+	s.log.Info("preparing "+string(sw.Purpose)+": checkpoint", switchoverFields(sw, cd)...)
+	timeout := min(s.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
 	if sw.Automatic {
 		timeout = urgentInventoryTimeout
 	}
-	inventory := r.takeInventory(ctx, timeout)
+	inventory := s.takeInventory(ctx, timeout)
 
 	// The second checkpoint writes what has changed during the first. The shutdown writes the rest while clients wait.
 	for range 2 {
-		if err := r.sql.Checkpoint(ctx, true); err != nil {
+		if err := s.sql.Checkpoint(ctx, true); err != nil {
 			return err
 		}
 	}
 
 	// While clients write, the last record that is known to be flushed may precede the checkpoint. A later one
 	// follows in a moment.
-	waitCtx, cancel := context.WithTimeout(ctx, checkpointPositionTimeout)
+	waitCtx, cancel := context.WithTimeout(ctx, CheckpointPositionTimeout)
 	defer cancel()
 	var flushed, end wal.LSN
-	err := r.monitor.Await(waitCtx, func(report postgresql.Observation) bool {
-		flushed, end = cmp.Or(flushed, report.Position), report.Replayed
+	err := s.monitor.Await(waitCtx, func(o postgresql.Observation) bool {
+		flushed, end = cmp.Or(flushed, o.Position), o.Replayed
 		return end >= flushed
 	})
 	if ctx.Err() != nil || end == 0 {
@@ -58,64 +91,64 @@ func (r *reconciler) prepareSwitchover(ctx context.Context, sw *cluster.Switchov
 
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: end, Inventory: &inventory}
 	if sw.Upstream != nil {
-		if err := r.awaitOtherSite(ctx, sw.Upstream.StandbySettings.Conninfo(), end); ctx.Err() != nil {
+		if err := s.awaitOtherSite(ctx, sw.Upstream.StandbySettings.Conninfo(), end); ctx.Err() != nil {
 			return ctx.Err()
 		} else if err != nil {
 			progress = cluster.SwitchoverProgress{Attempt: sw.Attempt, Failed: err.Error()}
 		}
 	}
-	r.apply(reconcile.SwitchoverProgressed(progress, false))
-	return r.publisher.Publish(ctx)
+	s.memory.apply(reconcile.SwitchoverProgressed(progress, false))
+	return s.publisher.Publish(ctx)
 }
 
 // stopForSwitchover executes reconcile.StopForSwitchover. It announces the shutdown beforehand, and reports the
 // position only once the shutdown checkpoint is written (protocol.md S6).
-func (r *reconciler) stopForSwitchover(ctx context.Context, step reconcile.StopForSwitchover) error {
-	sw, cd := step.Switchover, r.reader.View().Data
+func (s *switcher) stopForSwitchover(ctx context.Context, step reconcile.StopForSwitchover) error {
+	sw, cd := step.Switchover, s.reader.View().Data
 	purpose := string(sw.Purpose)
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true}
-	if prepared := r.state.get().SwitchoverProgress; prepared.Attempt == sw.Attempt {
+	if prepared := s.memory.get().SwitchoverProgress; prepared.Attempt == sw.Attempt {
 		progress.Inventory = prepared.Inventory
 	}
 
-	r.apply(reconcile.SwitchoverProgressed(progress, true))
-	if err := r.publisher.Publish(ctx); err != nil {
-		r.apply(reconcile.SwitchoverProgressed(cluster.SwitchoverProgress{}, false))
+	s.memory.apply(reconcile.SwitchoverProgressed(progress, true))
+	if err := s.publisher.Publish(ctx); err != nil {
+		s.memory.apply(reconcile.SwitchoverProgressed(cluster.SwitchoverProgress{}, false))
 		return fmt.Errorf("announce the shutdown: %w", err)
 	}
 	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
-		inventory := r.takeInventory(ctx, urgentInventoryTimeout)
+		inventory := s.takeInventory(ctx, urgentInventoryTimeout)
 		progress.Inventory = &inventory
 	}
 
-	r.log.Info("stopping postgres for "+purpose, switchoverFields(sw, cd)...)
-	r.apply(reconcile.StopBegun(step, time.Time{}))
+	s.log.Info("stopping postgres for "+purpose, switchoverFields(sw, cd)...)
+	s.memory.apply(reconcile.StopBegun(step, time.Time{}))
 	timeout := cluster.ShutdownCheckpointTimeout
-	if r.status.load().shutdown.draining { // a keeper that must stop has nothing to roll back to
-		timeout = stopTimeout
+	if s.snapshots.Shutdown().Draining { // a keeper that must stop has nothing to roll back to
+		timeout = StopTimeout
 	}
 	var position wal.LSN
-	err := r.whileCheckpointing(ctx, timeout, func(ctx context.Context) (err error) {
-		position, err = r.process.StopForSwitchover(ctx, conf.ApplicationName(sw.Target))
+	err := s.instance.whileCheckpointing(ctx, timeout, func(ctx context.Context) (err error) {
+		position, err = s.process.StopForSwitchover(ctx, conf.ApplicationName(sw.Target))
 		return err
 	})
-	r.resetInstance()
+	s.instance.resetInstance()
 	if err == nil && sw.Upstream != nil {
-		progress.Token, err = r.readToken(ctx, position)
+		progress.Token, err = s.readToken(ctx, position)
 	}
 	if err != nil {
 		progress.Failed = err.Error()
-		r.log.Error("postgres could not be stopped for "+purpose, zap.Error(err))
+		s.log.Error("postgres could not be stopped for "+purpose, zap.Error(err))
 	} else {
 		progress.Stopped, progress.Position = true, position
-		r.log.Info("postgres has shut down for "+purpose, zap.Stringer("lsn", position))
+		s.log.Info("postgres has shut down for "+purpose, zap.Stringer("lsn", position))
 	}
 
-	r.monitor.Record(monitor.Stopped{}) // before the outcome can be published
-	r.apply(reconcile.SwitchedOver(r.clock()))
-	r.apply(reconcile.SwitchoverProgressed(progress, true))
-	defer r.apply(reconcile.SwitchoverProgressed(progress, false))
-	return r.publisher.Publish(ctx)
+	s.monitor.Record(monitor.Stopped{}) // before the outcome can be published
+	s.memory.apply(reconcile.SwitchedOver(s.clock()))
+	s.memory.apply(reconcile.SwitchoverProgressed(progress, true))
+	defer s.memory.apply(reconcile.SwitchoverProgressed(progress, false))
+	return s.publisher.Publish(ctx)
 }
 
 // switchoverFields returns the fields with which the master's keeper logs a switchover. In an upgrade or a demotion,
@@ -129,8 +162,8 @@ func switchoverFields(sw *cluster.Switchover, cd *cluster.ClusterData) []zap.Fie
 }
 
 // takeInventory returns what was found within the timeout.
-func (r *reconciler) takeInventory(ctx context.Context, timeout time.Duration) cluster.Inventory {
+func (s *switcher) takeInventory(ctx context.Context, timeout time.Duration) cluster.Inventory {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	return r.sql.Inventory(ctx, maxRecordedNames)
+	return s.sql.Inventory(ctx, report.MaxRecordedNames)
 }

@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -7,26 +7,26 @@ import (
 
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/store"
 )
+
+// timelineReader is the part of timelineRegistry that changes nothing.
+type timelineReader interface {
+	read(ctx context.Context, clusterUID string) (reconcile.Creators, error)
+}
 
 // timelineRegistry is the list of each timeline's possible creators, which is kept in the store
 // (protocol.md K7). reconcile.Creators draws the conclusions.
 type timelineRegistry struct {
-	store  *store.Client // for writes, which are not retried
 	reader *clusterview.Reader
-	saved  *stateStore
+	stored *statefile.Store
 }
 
-// newTimelineRegistry returns the registry of the reader's cluster.
-func newTimelineRegistry(st *store.Client, reader *clusterview.Reader, saved *stateStore) *timelineRegistry {
-	return &timelineRegistry{store: st, reader: reader, saved: saved}
-}
-
-// AddMasterAsCreator adds the DB to a timeline's creators, on condition that it is still the master.
+// addMasterAsCreator adds the DB to a timeline's creators, on condition that it is still the master.
 // Whoever reads the list after another DB was elected therefore finds every DB that may still create
 // the timeline.
-func (r *timelineRegistry) AddMasterAsCreator(
+func (r *timelineRegistry) addMasterAsCreator(
 	ctx context.Context, clusterUID string, timeline uint64, dbUID string,
 ) error {
 	for {
@@ -41,7 +41,7 @@ func (r *timelineRegistry) AddMasterAsCreator(
 			return clusterview.ErrStepObsolete
 		}
 
-		err = r.addCreator(ctx, timelines, timeline, dbUID, view.Revision)
+		err = r.putCreator(ctx, timelines, timeline, dbUID, view.Revision)
 		if !errors.Is(err, store.ErrConflict) {
 			return err
 		}
@@ -51,26 +51,26 @@ func (r *timelineRegistry) AddMasterAsCreator(
 	}
 }
 
-// AddCreator adds the DB to a timeline's creators. It returns store.ErrConflict if the list was changed
+// addCreator adds the DB to a timeline's creators. It returns store.ErrConflict if the list was changed
 // concurrently.
-func (r *timelineRegistry) AddCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
+func (r *timelineRegistry) addCreator(ctx context.Context, clusterUID string, timeline uint64, dbUID string) error {
 	timelines, err := r.reader.Store().Timelines(ctx, clusterUID)
 	if err != nil {
 		return err
 	}
-	return r.addCreator(ctx, timelines, timeline, dbUID, 0)
+	return r.putCreator(ctx, timelines, timeline, dbUID, 0)
 }
 
-// addCreator writes nothing if the DB is listed already. dataRevision is that of store.Client.PutCreators.
-func (r *timelineRegistry) addCreator(
+// putCreator writes nothing if the DB is listed already. dataRevision is that of store.Client.PutCreators.
+func (r *timelineRegistry) putCreator(
 	ctx context.Context, timelines store.Timelines, timeline uint64, dbUID string, dataRevision int64,
 ) error {
 	list := timelines.Creators(timeline)
 	if _, listed := list[dbUID]; listed {
 		return nil
 	}
-	list[dbUID] = r.saved.State().Followed.DB
-	return r.store.PutCreators(ctx, timelines, timeline, list, dataRevision)
+	list[dbUID] = r.stored.State().Followed.DB
+	return r.reader.Store().PutCreators(ctx, timelines, timeline, list, dataRevision)
 }
 
 // read returns the creators of all timelines.

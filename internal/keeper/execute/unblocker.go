@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
@@ -19,17 +20,27 @@ const (
 	upstreamDialTimeout = 200 * time.Millisecond
 	// reconnectInterval is how often a standby without a WAL receiver is signaled to start one.
 	reconnectInterval = 250 * time.Millisecond
-	// reconnectTimeout is when that ends. The standby may be unable to stream, for example because the WAL was removed.
+	// reconnectTimeout is when those signals end. The standby may be unable to stream, as when the WAL was removed.
 	reconnectTimeout = 30 * time.Second
 )
 
-// unblocker executes reconcile.Unblock after each sample. It has its own goroutine, because the reconciler may be in a
-// step that waits for replay, or may be waiting for the store.
+// recoveryWaker makes a standby look for WAL at once, instead of after wal_retrieve_retry_interval.
+type recoveryWaker interface {
+	WakeRecovery(ctx context.Context) error
+}
+
+// unblocker executes reconcile.Unblock after each sample. It has its own goroutine, because the loop may be in a step
+// that waits for replay, or may be waiting for the store.
 type unblocker struct {
-	process     Postmaster
-	sql         Client
+	process recoveryWaker
+	sql     interface {
+		ResumeReplay(ctx context.Context) error
+		CancelRecoveryConflicts(ctx context.Context) (int, error)
+		TerminateWALSender(ctx context.Context, pid int) error
+	}
 	dial        func(ctx context.Context, address string) (net.Conn, error)
-	status      statusSource
+	reader      *clusterview.Reader
+	inputs      inputSource
 	transitions *log.Transitions
 	sampled     mono.Signal
 
@@ -48,14 +59,14 @@ func (u *unblocker) run(ctx context.Context) {
 		case <-u.sampled:
 		}
 
-		in := u.status.load().input(u.transitions.Clock())
+		in := u.inputs.latest()
 		step := reconcile.NextUnblock(in)
 		u.reconnect(ctx, step.Reconnect)
 		if in.Observed.Began <= u.signaledAt {
 			continue // the sample doesn't show the effect of the last signals yet
 		}
 		if step.DependsOnSwitchover(in) {
-			in.Switchover, _ = u.status.reader.ReadSwitchover(ctx) // nil if it is unknown
+			in.Switchover, _ = u.reader.ReadSwitchover(ctx) // nil if it is unknown
 			step = reconcile.NextUnblock(in)
 		}
 		if err := u.signalSessions(ctx, step); err != nil && ctx.Err() == nil {
@@ -86,8 +97,8 @@ func (u *unblocker) reconnect(ctx context.Context, address string) {
 	}
 }
 
-// accepts reports whether the upstream has accepted a connection within reconnectInterval. It starts a backend for each
-// one, which would slow down its promotion if that happened after every sample.
+// accepts reports whether the upstream has accepted a connection within reconnectInterval. The upstream starts a
+// backend for each connection, so a connection after every sample would slow down its promotion.
 func (u *unblocker) accepts(ctx context.Context, address string) bool {
 	if !u.acceptingSince.IsZero() && u.transitions.Clock.Since(u.lastAccepted) < reconnectInterval {
 		return true

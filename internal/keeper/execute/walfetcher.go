@@ -1,4 +1,4 @@
-package keeper
+package execute
 
 import (
 	"context"
@@ -9,7 +9,10 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -18,7 +21,7 @@ import (
 const (
 	// fetchedWALInterval is how often a standby is observed while it is offered WAL, and is woken if it waits.
 	fetchedWALInterval = 250 * time.Millisecond
-	// fetchedWALAttempts is how often it is woken without advancing, before the WAL is withdrawn.
+	// fetchedWALAttempts is how often the standby is woken without advancing, before the WAL is withdrawn.
 	fetchedWALAttempts = int(replayStallTimeout / fetchedWALInterval)
 	// fetchedWALTimeout is when the WAL is withdrawn if replay doesn't advance for another reason, such as a pause.
 	fetchedWALTimeout = 5 * time.Minute
@@ -27,15 +30,31 @@ const (
 // errNotReplayed means that a standby has replayed none of the records that it was offered.
 var errNotReplayed = errors.New("PostgreSQL doesn't replay the WAL from the archive")
 
-// restoreWAL executes reconcile.RestoreWAL. It is canceled as soon as the keeper may have anything else to do, so that
-// a restore_command that hangs delays nothing (protocol.md K21).
-func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) error {
-	began := r.status.load()
-	r.canceler.require(func() bool { return r.status.load().stillAwaitsArchive(step, began) })
+// walFetcher runs the user's restore_command, and lets the running standby replay the segments that it returns.
+type walFetcher struct {
+	process recoveryWaker
+	dataDir interface {
+		FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error)
+		WithdrawWAL() error
+	}
 
-	fetched, replayed, err := r.restoreSegments(ctx, step.Missing)
+	monitor   *monitor.Monitor
+	snapshots snapshot.Source
+	memory    *memory
+	canceler  *canceler
+	log       *zap.Logger
+	clock     mono.Clock
+}
+
+// execute executes reconcile.FetchArchivedWAL. The step is canceled as soon as the keeper may have anything else to do,
+// so that a restore_command that hangs delays nothing (protocol.md K21).
+func (f *walFetcher) execute(ctx context.Context, step reconcile.FetchArchivedWAL) error {
+	began := f.snapshots.Load()
+	f.canceler.require(func() bool { return stillAwaitsArchive(f.snapshots.Load(), step, began) })
+
+	fetched, replayed, err := f.fetchAndReplay(ctx, step.Missing)
 	if hasMore := fetched.Segments == postgresql.MaxFetchedSegments && replayed > step.Missing.Position; !hasMore {
-		r.apply(reconcile.ArchiveRead(r.clock()))
+		f.memory.apply(reconcile.ArchiveRead(f.clock()))
 	}
 	if ctx.Err() != nil {
 		return nil
@@ -43,22 +62,22 @@ func (r *reconciler) restoreWAL(ctx context.Context, step reconcile.RestoreWAL) 
 	return err
 }
 
-// restoreSegments fetches segments, and offers them until the standby has replayed what it can (protocol.md K26).
-// It returns how far that is.
-func (r *reconciler) restoreSegments(
+// fetchAndReplay fetches segments, and offers them until the standby has replayed what it can (protocol.md K26).
+// It returns the position that replay has reached.
+func (f *walFetcher) fetchAndReplay(
 	ctx context.Context, missing postgresql.MissingWAL,
 ) (fetched postgresql.FetchedWAL, replayed wal.LSN, err error) {
-	defer func() { err = errors.Join(err, r.dataDir.WithdrawWAL()) }()
+	defer func() { err = errors.Join(err, f.dataDir.WithdrawWAL()) }()
 
-	fetched, fetchErr := r.dataDir.FetchWAL(ctx, missing)
+	fetched, fetchErr := f.dataDir.FetchWAL(ctx, missing)
 	if fetched.Segments == 0 {
 		return fetched, missing.Position, fetchErr
 	}
-	r.log.Info("fetched WAL from the archive",
+	f.log.Info("fetched WAL from the archive",
 		zap.Int("segments", fetched.Segments), zap.Stringer("from", missing.Position))
 
-	err = r.monitor.WhileAdvancing(ctx, fetchedWALTimeout, func(ctx context.Context) (err error) {
-		replayed, err = r.awaitFetchedWAL(ctx, missing, fetched.End)
+	err = f.monitor.WhileAdvancing(ctx, fetchedWALTimeout, func(ctx context.Context) (err error) {
+		replayed, err = f.awaitFetchedWAL(ctx, missing, fetched.End)
 		return err
 	})
 	switch {
@@ -73,7 +92,7 @@ func (r *reconciler) restoreSegments(
 }
 
 // awaitFetchedWAL returns the replay position once the standby has reached end, or stalls although it is woken.
-func (r *reconciler) awaitFetchedWAL(ctx context.Context, missing postgresql.MissingWAL, end wal.LSN) (wal.LSN, error) {
+func (f *walFetcher) awaitFetchedWAL(ctx context.Context, missing postgresql.MissingWAL, end wal.LSN) (wal.LSN, error) {
 	// If the offer has no new complete record, replay can't show that it was installed, so all attempts are made. The
 	// standby needs the beginning of that record even if it can only stream the rest.
 	endSuffices := end > missing.Position || missing.Final
@@ -83,7 +102,7 @@ func (r *reconciler) awaitFetchedWAL(ctx context.Context, missing postgresql.Mis
 	var replayed wal.LSN
 	for attempts := 0; attempts < fetchedWALAttempts; {
 		var o postgresql.Observation
-		if err := r.monitor.Await(ctx, func(latest postgresql.Observation) bool { o = latest; return true }); err != nil {
+		if err := f.monitor.Await(ctx, func(latest postgresql.Observation) bool { o = latest; return true }); err != nil {
 			return replayed, err
 		}
 		if o.Replayed > replayed {
@@ -95,8 +114,8 @@ func (r *reconciler) awaitFetchedWAL(ctx context.Context, missing postgresql.Mis
 		}
 		if isBusy := !o.AwaitsWAL || (o.Connecting && replayed < end); !isBusy {
 			attempts++
-			if err := r.process.WakeRecovery(ctx); err != nil {
-				r.log.Debug("cannot wake recovery for the WAL from the archive", zap.Error(err))
+			if err := f.process.WakeRecovery(ctx); err != nil {
+				f.log.Debug("cannot wake recovery for the WAL from the archive", zap.Error(err))
 			}
 		}
 
@@ -110,12 +129,12 @@ func (r *reconciler) awaitFetchedWAL(ctx context.Context, missing postgresql.Mis
 }
 
 // stillAwaitsArchive reports whether the standby still can't stream, and nothing new is required of it.
-func (s status) stillAwaitsArchive(step reconcile.RestoreWAL, began status) bool {
-	db := s.cluster.DB()
+func stillAwaitsArchive(s snapshot.Snapshot, step reconcile.FetchArchivedWAL, began snapshot.Snapshot) bool {
+	db := s.Cluster.DB()
 	sameSpec := db != nil && db.UID == step.DB.UID && db.Generation == step.DB.Generation
-	samePause := s.cluster.PauseID() == began.cluster.PauseID()
-	for kind, op := range s.cluster.Requests.Operations {
-		if op.ID != began.cluster.Requests.Operations[kind].ID {
+	samePause := s.Cluster.PauseID() == began.Cluster.PauseID()
+	for kind, op := range s.Cluster.Requests.Operations {
+		if op.ID != began.Cluster.Requests.Operations[kind].ID {
 			return false
 		}
 	}
@@ -123,11 +142,11 @@ func (s status) stillAwaitsArchive(step reconcile.RestoreWAL, began status) bool
 		return false
 	}
 	// Replay may need another step: a restart with higher limits, or a reload without recovery_min_apply_delay.
-	delaysCommits := s.instance.ReplayWait == cluster.ReplayDelayed && conf.CommitsNeed(s.cluster.Data, db)
-	if s.instance.LimitsTooLow || delaysCommits {
+	delaysCommits := s.Instance.ReplayWait == cluster.ReplayDelayed && conf.CommitsNeed(s.Cluster.Data, db)
+	if s.Instance.LimitsTooLow || delaysCommits {
 		return false
 	}
 	// A WAL receiver appears briefly at each attempt to stream WAL that the followed DB has removed.
-	streams := s.instance.ReceiverUp && s.instance.Position >= step.Missing.Until
-	return s.instance.IsStandby() && !streams
+	streams := s.Instance.ReceiverUp && s.Instance.Position >= step.Missing.Until
+	return s.Instance.IsStandby() && !streams
 }

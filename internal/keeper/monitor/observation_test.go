@@ -31,7 +31,7 @@ func TestJoinedNeedsReplay(t *testing.T) {
 	}
 }
 
-// A change of Joined wakes the reconciler, so it must not depend on the load.
+// A change of Joined wakes the executor, so it must not depend on the load.
 func TestStandbyStaysJoinedWhileItsSenderLasts(t *testing.T) {
 	var tracker followerTracker
 	for i, tt := range []struct {

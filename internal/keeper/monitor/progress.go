@@ -149,20 +149,7 @@ func (m *Monitor) WhileAdvancing(ctx context.Context, timeout time.Duration, wai
 	m.addWaiters(1)
 	defer m.addWaiters(-1)
 
-	for remaining := timeout; ; {
-		attemptCtx, cancel := mono.WithTimeout(ctx, remaining)
-		err := wait(attemptCtx)
-		expired := attemptCtx.Err() != nil && ctx.Err() == nil
-		cancel()
-		if err == nil || !expired {
-			return err
-		}
-
-		advancedAt := m.Observation().AdvancedAt
-		if remaining = timeout - m.clock.Since(advancedAt); advancedAt.IsZero() || remaining <= 0 {
-			return err
-		}
-	}
+	return m.clock.WhileAdvancing(ctx, timeout, func() mono.Time { return m.Observation().AdvancedAt }, wait)
 }
 
 func (m *Monitor) addWaiters(n int) {

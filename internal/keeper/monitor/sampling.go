@@ -20,7 +20,7 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 	var schedule pollSchedule
 	var lost <-chan struct{}
 
-	interval := fastPollInterval // the reconciler takes the first sample
+	interval := fastPollInterval // the executor takes the first sample
 	for m.refreshRequested.Wait(ctx, interval, lost) {
 		r, err := m.Refresh(ctx)
 		if ctx.Err() != nil {

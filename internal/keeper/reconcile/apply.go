@@ -11,8 +11,8 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// Result records something that the reconciler has observed or done. A step can have several, because its progress is
-// published while it runs. It replaces what the state refers to, and never modifies that.
+// Result records something that the executor has observed or done. A step can have several results, because its
+// progress is published while it runs. A Result replaces the maps and slices of the state instead of modifying them.
 type Result func(*State)
 
 // Apply returns the state after a result. It doesn't modify its arguments.
@@ -26,12 +26,9 @@ func ClusterSeen(now mono.Time, data *cluster.ClusterData, keeperUID string) Res
 	return func(s *State) {
 		if data != nil {
 			s.LastGood = s.LastGood.ForCluster(data.Cluster.UID)
-			if db := data.DBOf(keeperUID); db != nil && db.UID != s.Rejoin.DB {
-				s.Rejoin = Rejoin{DB: db.UID, AssignedAt: now}
+			if db := data.DBOf(keeperUID); db != nil && db.UID != s.Attempts.DB {
+				s.Attempts = ResyncAttempts{DB: db.UID, AssignedAt: now}
 			}
-		}
-		if s.ArchivingSuspended && !awaitsRoute(data, keeperUID) {
-			s.endArchivingSuspension()
 		}
 	}
 }
@@ -149,7 +146,7 @@ func DataUnreadable(paused bool) Result {
 	}
 }
 
-// Settled means that Next has returned Done, Idle, Wait or Refuse for the input.
+// Settled means that Next has returned a step for the input that is not an action.
 func Settled(in Input, step Step) Result {
 	return func(s *State) {
 		s.AckedPauseID = in.PauseID
@@ -162,6 +159,10 @@ func Settled(in Input, step Step) Result {
 		if in.paused() {
 			s.StartFailures = StartFailures{} // S18
 			s.Crashes.Recovering = false
+		}
+
+		if _, done := step.(Done); done {
+			s.Maintenance = s.Maintenance.afterPass(in)
 		}
 
 		previous := s.Refusal.last

@@ -123,21 +123,3 @@ func IdentPatternChecked(pattern, reason string) Result {
 func PendingRestartListed(db *cluster.DB, inEffect map[string]string) Result {
 	return func(s *State) { s.LastGood = s.LastGood.AfterStart(db, inEffect) }
 }
-
-// ArchivingSuspended means that the instance was reloaded with an empty archive_command.
-func ArchivingSuspended(s *State) { s.ArchivingSuspended = true }
-
-// endArchivingSuspension makes the next step find that archive_command differs, and reload the configuration.
-func (s *State) endArchivingSuspension() {
-	s.ArchivingSuspended = false
-	if s.Applied != nil {
-		applied := *s.Applied
-		applied.Config = conf.SuspendArchiving(applied.Config)
-		s.Applied = &applied
-	}
-}
-
-// PasswordsSet means that the roles have the passwords of that version.
-func PasswordsSet(version int) Result {
-	return func(s *State) { s.PasswordsVersion = version }
-}

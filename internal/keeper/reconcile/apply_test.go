@@ -232,19 +232,29 @@ func TestRejectedHBAIsRewritten(t *testing.T) {
 
 func TestArchivingIsSuspendedUntilClientsAreRouted(t *testing.T) {
 	in := masterInput()
-	seen := ClusterSeen(0, in.Data, "keeper1")
-	run := runWith(map[string]string{"archive_command": "cp"})
+	in.DB().Spec.PGParameters = map[string]string{"archive_mode": "on", "archive_command": "cp"}
+	setApplied(&in, conf.Primary, false)
+	run := Run{DB: in.DB(), Mode: conf.Primary, Config: in.State.Applied.Config}
 
-	s := Apply(State{}, Started(run, 0))
-	in.State = applyAll(s, ArchivingSuspended, seen)
-	written := PlanReload(in, Reload{Run: run}).Config.Parameters["archive_command"]
-	if written != "" {
+	in.State = Apply(in.State, ArchivingSuspended)
+	if step := Next(in); !is[Done]().matches(step) {
+		t.Errorf("before the route: got %#v, want Done", step)
+	}
+	if written := PlanReload(in, Reload{Run: run}).Config.Parameters["archive_command"]; written != "" {
 		t.Errorf("while suspended, a reload writes archive_command %q", written)
 	}
 
 	in.Data.Proxy.Spec.MasterDBUID = "db1"
-	if s = Apply(in.State, seen); s.ArchivingSuspended || conf.Equal(s.Applied.Config, run.Config) {
-		t.Errorf("once routed: suspended %t with %v, want a reload to be due", s.ArchivingSuspended, s.Applied.Parameters)
+	step, _ := Next(in).(Reload)
+	if !step.ResumesArchiving {
+		t.Fatalf("once routed: got %#v, want a reload that resumes archiving", Next(in))
+	}
+	in.State = Apply(in.State, ArchivingResumes)
+	if written := PlanReload(in, step).Config.Parameters["archive_command"]; written == "" {
+		t.Error("the reload that resumes archiving writes no archive_command")
+	}
+	if !is[Reload]().matches(Next(in)) {
+		t.Errorf("after that reload has failed: got %#v, want another one", Next(in))
 	}
 }
 

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -134,4 +135,19 @@ func JudgeUpstream(
 // Judged returns a result with a reason.
 func Judged(state cluster.OperationState, format string, args ...any) cluster.Result {
 	return cluster.Result{State: state, Reason: fmt.Sprintf(format, args...)}
+}
+
+// CheckOtherSite returns an error unless the site that is to take over is a standby of the primary own. other is that
+// site's answer, and err the reason why there is none.
+func CheckOtherSite(own postgresql.Observation, other postgresql.UpstreamState, err error) error {
+	switch {
+	case err != nil:
+		return fmt.Errorf("connect to the other site (primaryConninfo): %w", err)
+	case other.Primary:
+		return errors.New("primaryConninfo leads to a primary; it must lead to a standby of this cluster")
+	case other.SystemID != own.SystemID || other.Timeline > own.TimelineID:
+		return fmt.Errorf("primaryConninfo leads to system %s on timeline %d, which is not a standby of this cluster",
+			other.SystemID, other.Timeline)
+	}
+	return nil
 }

@@ -8,14 +8,14 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// RestoreWAL gives a running standby WAL from the archive, because it can't stream that (protocol.md K21).
-type RestoreWAL struct {
+// FetchArchivedWAL gives a running standby WAL from the archive, because it can't stream that (protocol.md K21).
+type FetchArchivedWAL struct {
 	Reason
 	DB      *cluster.DB
 	Missing postgresql.MissingWAL
 }
 
-// ArchiveRead means that a RestoreWAL has ended, with or without success.
+// ArchiveRead means that a FetchArchivedWAL has ended, with or without success.
 func ArchiveRead(now mono.Time) Result {
 	return func(s *State) { s.ArchiveReadAt = now }
 }
@@ -30,9 +30,9 @@ func (in Input) MissingWAL(command string) postgresql.MissingWAL {
 	}
 }
 
-// restoreWALFirst returns a RestoreWAL if one is due, and otherwise then. One is due every sleepInterval while a
-// standby can't stream from an external primary, or needs WAL that the followed DB has removed.
-func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
+// fetchArchivedWALFirst returns a FetchArchivedWAL if one is due, and otherwise the step then. A fetch is due every
+// sleepInterval while a standby can't stream from an external primary, or needs WAL that the followed DB has removed.
+func fetchArchivedWALFirst(in Input, db *cluster.DB, then Step) Step {
 	observed := in.Observed
 	since := in.State.ArchiveReadAt
 	if conf.FollowsExternal(db) { // otherwise a WAL receiver that appears briefly says nothing: the WAL is gone
@@ -48,7 +48,7 @@ func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
 		return then
 	}
 	if conf.FollowsExternal(db) {
-		return restoreWAL(in, db, missing)
+		return fetchArchivedWAL(in, db, missing)
 	}
 
 	// The followed DB removes a segment only after archiving it. The archive's later ones may be a replaced master's.
@@ -61,14 +61,14 @@ func restoreWALFirst(in Input, db *cluster.DB, then Step) Step {
 	if missing.TargetTimeline == 0 || missing.Position >= missing.Until {
 		return then
 	}
-	return restoreWAL(in, db, missing)
+	return fetchArchivedWAL(in, db, missing)
 }
 
-func restoreWAL(in Input, db *cluster.DB, missing postgresql.MissingWAL) Step {
+func fetchArchivedWAL(in Input, db *cluster.DB, missing postgresql.MissingWAL) Step {
 	if needsRestartForFetchedWAL(in) && !in.paused() {
 		return stop(in, Because("restore_command needs a restart"))
 	}
-	return RestoreWAL{DB: db, Missing: missing}
+	return FetchArchivedWAL{DB: db, Missing: missing}
 }
 
 // needsRestartForFetchedWAL reports whether the running standby lacks conf.FetchedWALCommand, and can't reload it.

@@ -25,12 +25,12 @@ func TestWALIsRestoredOnlyIfItCannotBeStreamed(t *testing.T) {
 		return in
 	}
 
-	step, _ := Next(starve(standbyInput())).(RestoreWAL)
+	step, _ := Next(starve(standbyInput())).(FetchArchivedWAL)
 	if got := step.Missing; got.Command != "fetch" || got.Until != oldest || got.TargetTimeline != 2 {
 		t.Errorf("a member restores %+v, want the master's history up to its oldest segment", got)
 	}
 	streaming := &cluster.StandbySettings{PrimaryConninfo: "host=outside"}
-	step, _ = Next(starve(standbyClusterInput(streaming, "external"))).(RestoreWAL)
+	step, _ = Next(starve(standbyClusterInput(streaming, "external"))).(FetchArchivedWAL)
 	if got := step.Missing; got.Command != "external" || got.Until != 0 || got.TargetTimeline != 0 {
 		t.Errorf("a standby cluster restores %+v, want all of its archive", got)
 	}
@@ -54,7 +54,7 @@ func TestWALIsRestoredOnlyIfItCannotBeStreamed(t *testing.T) {
 	} {
 		in := starve(standbyInput())
 		edit(&in)
-		if _, restores := Next(in).(RestoreWAL); restores {
+		if _, restores := Next(in).(FetchArchivedWAL); restores {
 			t.Errorf("WAL is restored although %s", name)
 		}
 	}

@@ -140,14 +140,14 @@ func forgetWALEnd(in *Input) { in.Observed.WALEnd = postgresql.WALEnd{} }
 func failRecovery(in *Input) {
 	if db := in.DB(); db != nil {
 		forgetWALEnd(in)
-		in.State = Apply(in.State, RejoinFailed(FindWALEnd{Run: Run{DB: db}}))
+		in.State = Apply(in.State, ResyncFailed(FindWALEnd{Run: Run{DB: db}}))
 	}
 }
 
 // failFollow records that the data has not streamed from db2.
 func failFollow(in *Input) {
 	if db := in.DB(); db != nil {
-		in.State = Apply(in.State, RejoinFailed(Resync{Run: Run{DB: db}, FollowedDB: "db2", Method: Follow}))
+		in.State = Apply(in.State, ResyncFailed(Resync{Run: Run{DB: db}, FollowedDB: "db2", Method: Follow}))
 	}
 }
 

@@ -34,7 +34,7 @@ func FuzzNext(f *testing.F) {
 		}
 		in.Data = cd
 		switch step := Next(in).(type) {
-		case Promote, InitNew, Adopt, Restore, Resync:
+		case Promote, InitNew, Adopt, InitPITR, Resync:
 			t.Errorf("%s, %s: %T: %s", m.Path, second.Path, step, step.Why())
 		}
 	})

@@ -2,32 +2,18 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
-// BecomesMaster reports whether the step makes the instance ready to serve as the master. No grant for another master
-// may be given while it runs (protocol.md L4).
-func BecomesMaster(in Input, step Step) bool {
-	switch step := step.(type) {
-	case Promote, InitNew, Adopt, Restore:
-		return true
-	case SwitchVersion:
-		return step.Master != nil
-	case RecordGeneration: // the master of a standby cluster is not promoted, but is routed to afterwards
-		return conf.FollowsExternal(in.DB()) && in.Data.IsFenced()
-	default:
-		return false
-	}
-}
-
-// MustAwaitLeases reports whether a step for which BecomesMaster holds must wait until no proxy has a lease for another
-// master (protocol.md L5). After a switchover it need not: such a lease is for the old master, which has shut down
-// (S6).
+// MustAwaitLeases reports whether a step with Traits.BecomesMaster must wait until no proxy has a lease for another
+// master (protocol.md L5). After a switchover the step need not wait: such a lease is for the old master, which has
+// shut down (S6).
 func MustAwaitLeases(in Input) bool { return !in.electedInSwitchover(in.DB()) }
 
-// OwnRoutedDB returns the UID of the keeper's DB if the proxies are routed to it, and otherwise "". They renew their
-// leases for it indefinitely, so its promotion must not wait for those. That applies to the master of a standby
-// cluster, and to a DB that a sentinel of 0.17 has routed to before its promotion (protocol.md L5).
+// OwnRoutedDB returns the UID of the keeper's DB if the proxies are routed to it, and otherwise "". The proxies renew
+// their leases for that DB indefinitely, so its promotion must not wait for those leases.
+//
+// That applies to the master of a standby cluster, and to a DB that a sentinel of 0.17 has routed to before its
+// promotion (protocol.md L5).
 func OwnRoutedDB(in Input) string {
 	if routed := in.Data.RoutedDB(); in.Data.IsMasterRouted() && in.Stored.DB.Holds(routed) {
 		return routed

@@ -53,24 +53,7 @@ func startMaster(in Input, db *cluster.DB) Step {
 
 // nextForPrimary returns the next step for a master that runs as a primary.
 func nextForPrimary(in Input, db *cluster.DB) Step {
-	lagging := laggingSyncStandbys(in, db)
-	slots := changeSlots(in.Observed.Slots, db)
-	if step := reload(in, db, conf.Primary, in.State.UsersLockedOut && len(lagging) > 0); step != nil {
-		// Checkpoints can take minutes, and commits may be waiting for a standby that needs its slot.
-		if reloads, _ := step.(Reload); !reloads.Checkpoint || slots.IsEmpty() {
-			return step
-		}
-	}
-	if !slots.IsEmpty() {
-		return slots
-	}
-
-	// This precedes RecordGeneration, after which the sentinel lets standbys follow. A keeper of 0.17 that
-	// promoted the instance has not registered the timeline.
-	if timeline := in.Observed.Timeline(); timeline > 1 && in.State.RegisteredTimeline != timeline {
-		return RegisterTimeline{Because("timeline %v was created by this db", timeline), timeline}
-	}
-	if step := restartOrRecord(in, db); step != nil {
+	if step := prepareForClients(in, db); step != nil {
 		return step
 	}
 	if in.State.UsersLockedOut {
@@ -85,11 +68,12 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 		return disconnectExternal(in, sw)
 	}
 
-	switch restartNeed(in, db) { // restartOrRecord has postponed it
+	lagging := strings.Join(laggingSyncStandbys(in, db), ", ")
+	switch restartNeed(in, db) { // restartIfNeeded has postponed the restart
 	case restartRequested:
-		return Refuse{Reason: requestNeedsSyncStandbys(strings.Join(lagging, ", "))}
+		return Refuse{Reason: requestNeedsSyncStandbys(lagging)}
 	case restartDue:
-		return Refuse{Reason: restartNeedsSyncStandbys(strings.Join(lagging, ", "))}
+		return Refuse{Reason: restartNeedsSyncStandbys(lagging)}
 	default:
 		return converged(in)
 	}

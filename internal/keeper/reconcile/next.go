@@ -1,10 +1,11 @@
 // Package reconcile is the state machine of a keeper. It is pure.
 //
 // Next derives one Step from an Input: the cluster data, what was observed of the instance, what is stored on disk,
-// and the State. The keeper's reconciler executes the step, passes each Result to Apply to get the new State, and
-// asks again, until there is nothing left to do.
+// and the State. Package execute executes the step, passes each Result to Apply to get the new State, and asks again,
+// until there is nothing left to do. NextUnblock and NextUpgradeTask decide the work that can't wait for a step to end.
 //
-// Start with Next, then read step.go and state.go. conf.Renderer renders the configuration that steps carry.
+// Start with Next, then read step.go, traits.go and state.go. promote.go, resync.go and upgrade.go each have one
+// procedure from its beginning to its end. conf.Renderer renders the configuration that steps carry.
 package reconcile
 
 import (
@@ -106,7 +107,7 @@ func stop(in Input, why Reason) Stop {
 	}
 }
 
-// stopFirst stops a running instance, and returns then once it is down.
+// stopFirst returns a Stop while the instance runs, and afterwards the step then.
 func stopFirst(in Input, why Reason, then Step) Step {
 	if in.Observed.Running {
 		return stop(in, why)
@@ -114,12 +115,7 @@ func stopFirst(in Input, why Reason, then Step) Step {
 	return then
 }
 
-// converged returns the step for an instance that matches the cluster data, with the maintenance that is due.
-func converged(in Input) Done {
-	return Done{SetPasswords: in.Observed.Primary && in.State.PasswordsVersion != in.Process.PasswordsVersion}
-}
-
-// RecordConverged updates what is on disk after Next has returned Done for in.
+// RecordConverged updates what is on disk after Next has returned Done or Maintain for in.
 func RecordConverged(stored *state.State, in Input) {
 	stored.Origin = stored.Origin.UsedIn(in.Data)
 	stored.LastGood = in.State.LastGood
@@ -129,7 +125,7 @@ func RecordConverged(stored *state.State, in Input) {
 }
 
 // DataIsUnusable reports whether nothing can be decided, because the instance is down and its data is unreadable. It
-// is false if that data is to be replaced anyway. db may be nil.
+// returns false if that data is to be replaced anyway. db may be nil.
 func DataIsUnusable(observed postgresql.Observation, stored state.State, db *cluster.DB) bool {
 	willBeReplaced := db != nil && !stored.DB.Holds(db.UID)
 	return observed.Damaged != "" && !observed.Running && !willBeReplaced
@@ -141,9 +137,11 @@ func DataIsUnusable(observed postgresql.Observation, stored state.State, db *clu
 // commits could wait for a dead synchronous standby, or for none. What the keeper itself has begun is finished, so
 // that a pause leaves nothing down that an operator didn't stop.
 func restrictToPause(in Input, step Step) Step {
-	switch step.(type) {
-	case Done, Idle, Wait, Refuse, Reload, ChangeSlots, RegisterTimeline, RecordGeneration, Promote, RestoreWAL:
+	if step.Traits().DuringPause {
 		return step
+	}
+
+	switch step.(type) {
 	case Start:
 		if in.State.StopCause != NotStopped {
 			return step

@@ -232,13 +232,3 @@ func TestStopMethod(t *testing.T) {
 		},
 	})
 }
-
-func TestPasswordsAreSetOnPrimaryWhenChanged(t *testing.T) {
-	sets := func(want bool) matcher { return is(func(s Done) bool { return s.SetPasswords == want }) }
-	changed := func(in *Input) { in.Process.PasswordsVersion = 1 }
-	checkNext(t, []nextCase{
-		{"changed", master(changed), sets(true)},
-		{"standby", standby(changed), sets(false)},
-		{"set", master(func(in *Input) { changed(in); in.State = Apply(in.State, PasswordsSet(1)) }), sets(false)},
-	})
-}

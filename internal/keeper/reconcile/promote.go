@@ -7,7 +7,14 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Promote is one phase of the promotion of a running standby.
+// Promote is one phase of the promotion of a running standby. From the election to the first commit, Next returns:
+//
+//  1. Start, if the elected standby is down (startMaster).
+//  2. Reload, if the standby's configuration is unsafe for a promotion (promote).
+//  3. Promote, once for each PromotionPhase. After the last phase the instance is a primary.
+//  4. Reload, ChangeSlots and RegisterTimeline, as far as they are needed (prepareForClients).
+//  5. RecordGeneration. The keeper publishes the generation, upon which the sentinel routes the clients.
+//  6. Reload, to resume archiving, once the keeper has seen the route (resumesArchiving).
 type Promote struct {
 	Reason
 	DB    *cluster.DB
@@ -21,32 +28,36 @@ type Promote struct {
 // PromotionPhase is a part of a promotion.
 type PromotionPhase int
 
-// The phases of a promotion, in their order. Those with nothing to do are skipped. Afterwards, nextForPrimary lists the
-// synchronous standbys and records the generation, upon which the sentinel routes the clients.
+// The phases of a promotion, in their order. Those with nothing to do are skipped. promote chooses the phase, and the
+// promoter of package execute executes it.
 const (
 	// AwaitLastWAL waits briefly until the old master has stopped sending WAL. A sentinel of 0.17 elects while clients are
 	// still writing, and every DB that has their last commits would need a resync.
 	AwaitLastWAL PromotionPhase = iota + 1
-	// CreateSlots creates the slots of the other standbys, which connect at once. That is left to nextForPrimary if they
-	// would be sent an incomplete record that keeps them from following the new timeline (K25).
+	// CreateSlots creates the slots of the other standbys, which connect at once. prepareForClients creates the slots
+	// instead if the standbys would be sent an incomplete record that keeps them from following the new timeline (K25).
 	CreateSlots
 	// CatchUp fetches the WAL that only other standbys have, so that they can follow (K17).
 	CatchUp
 	// SuspendArchiving empties archive_command. If the new primary fails before it has clients, its successor creates
 	// WAL files with the same names, which the archive would reject (K18).
 	SuspendArchiving
-	// RestoreArchive replays the rest of a standby cluster's archive (K22).
-	RestoreArchive
+	// ReplayArchive replays the rest of a standby cluster's archive (K22).
+	ReplayArchive
 	// Replay waits until all WAL has been replayed, because PostgreSQL promotes wherever replay ends (K22).
 	Replay
 	// CreateTimeline registers the DB as a creator of the next timeline (K7), and promotes the instance.
 	CreateTimeline
 )
 
-// promote returns the next step toward the promotion of a running standby. Its list of synchronous standbys must
-// first be one that no standby can confirm, or empty with asynchronous replication (protocol.md K5). Its replay,
-// for which the promotion waits (K22), must not be delayed. While the keeper restores the archive of a standby cluster,
-// PostgreSQL must have no source of WAL but pg_wal and the fetched segments.
+// promote returns the next step toward the promotion of a running standby. Before the first phase, the standby's
+// configuration must meet three conditions:
+//
+//   - Its list of synchronous standbys is one that no standby can confirm, or is empty with asynchronous replication
+//     (protocol.md K5).
+//   - It doesn't delay replay, for which the promotion waits (K22).
+//   - If the keeper is to replay the archive of a standby cluster, PostgreSQL has no source of WAL but pg_wal and the
+//     fetched segments.
 func promote(in Input, db *cluster.DB) Step {
 	renderer := in.Renderer(db)
 	applied, hasArchive := in.State.Applied, renderer.PromotesFromArchive
@@ -78,14 +89,60 @@ func promote(in Input, db *cluster.DB) Step {
 		step.Phase, step.Peers = CatchUp, catchUpPeers(in, db)
 	case !in.State.ArchivingSuspended && applied.Parameters[conf.ArchiveCommand] != "":
 		step.Phase = SuspendArchiving
-	case progress.Completed < RestoreArchive && hasArchive:
-		step.Phase = RestoreArchive
+	case progress.Completed < ReplayArchive && hasArchive:
+		step.Phase = ReplayArchive
 	case progress.Target == nil || !progress.Target.IsReached(in.Observed):
 		step.Phase, step.Target = Replay, progress.Target
 	default:
 		step.Phase = CreateTimeline
 	}
 	return step
+}
+
+// prepareForClients returns the next step that a primary needs before clients are routed to it, or nil. The same steps
+// apply each later generation of the master.
+func prepareForClients(in Input, db *cluster.DB) Step {
+	// After a promotion, the reload replaces the list that no standby can confirm with the real synchronous standbys.
+	// Commits stop waiting as soon as one of those streams the new timeline (protocol.md K5).
+	slots := changeSlots(in.Observed.Slots, db)
+	lockOutUsers := in.State.UsersLockedOut && len(laggingSyncStandbys(in, db)) > 0
+	if step := reload(in, db, conf.Primary, lockOutUsers); step != nil {
+		// Checkpoints can take minutes, and commits may be waiting for a standby that needs its slot.
+		if reloads, _ := step.(Reload); !reloads.Checkpoint || slots.IsEmpty() {
+			return step
+		}
+	}
+	if !slots.IsEmpty() {
+		return slots
+	}
+
+	// The timeline is registered before RecordGeneration, after which the sentinel lets standbys follow. It is missing
+	// if a keeper of 0.17 has promoted the instance.
+	if timeline := in.Observed.Timeline(); timeline > 1 && in.State.RegisteredTimeline != timeline {
+		return RegisterTimeline{Because("timeline %v was created by this db", timeline), timeline}
+	}
+	if step := restartIfNeeded(in, db); step != nil {
+		return step
+	}
+	if in.Stored.DB.Generation != db.Generation {
+		return recordGeneration(in, db)
+	}
+	return nil
+}
+
+// resumesArchiving reports whether the next Reload undoes SuspendArchiving: clients are routed to the new master, or
+// another DB has been elected.
+func resumesArchiving(in Input) bool {
+	return in.State.ArchivingSuspended && !awaitsRoute(in.Data, in.Process.KeeperUID)
+}
+
+// awaitsRoute reports whether the keeper's DB is the elected master, but clients are not routed to it yet.
+func awaitsRoute(cd *cluster.ClusterData, keeperUID string) bool {
+	if cd == nil {
+		return false
+	}
+	master := cd.Master()
+	return master != nil && master.Spec.KeeperUID == keeperUID && !cd.IsMasterRouted()
 }
 
 // PreparesPromotion reports whether another phase of a promotion follows the step.
@@ -129,8 +186,9 @@ func (p PromotionProgress) of(db *cluster.DB) PromotionProgress {
 	return p
 }
 
-// afterStop returns the progress once the instance is down. It may have less WAL afterwards, so the phases begin again.
-// That happens only once, because the fetch of WAL may be what has stopped it, for example on a full volume.
+// afterStop returns the progress once the instance is down. The instance may have less WAL after its next start, so the
+// phases begin again. They do so only once, because CatchUp may be what has stopped the instance, for example by
+// filling its volume.
 func (p PromotionProgress) afterStop() PromotionProgress {
 	p.Target = nil
 	if p.Completed >= CatchUp && !p.Repeated {
@@ -150,11 +208,34 @@ func (t ReplayTarget) IsReached(o postgresql.Observation) bool {
 	return o.TimelineID >= t.Timeline && o.Replayed >= t.Position
 }
 
-// PromotionAdvanced means that a phase is complete. Target is nil unless it has been determined since.
-func PromotionAdvanced(db *cluster.DB, completed PromotionPhase, target *ReplayTarget) Result {
+// PromotionAdvanced means that a phase is complete. The phase may have added WAL, so the replay target is unknown.
+func PromotionAdvanced(db *cluster.DB, completed PromotionPhase) Result {
 	return func(s *State) {
 		s.Promotion = s.Promotion.of(db)
-		s.Promotion.Completed, s.Promotion.Target = max(s.Promotion.Completed, completed), target
+		s.Promotion.Completed = max(s.Promotion.Completed, completed)
+		s.Promotion.Target = nil
+	}
+}
+
+// ReplayTargetFound means that the phase Replay has determined how far the standby must replay.
+func ReplayTargetFound(db *cluster.DB, target ReplayTarget) Result {
+	return func(s *State) {
+		s.Promotion = s.Promotion.of(db)
+		s.Promotion.Target = &target
+	}
+}
+
+// ArchivingSuspended means that the instance was reloaded with an empty archive_command.
+func ArchivingSuspended(s *State) { s.ArchivingSuspended = true }
+
+// ArchivingResumes precedes a Reload with ResumesArchiving. Applied gets the empty archive_command that is really in
+// effect, so that a failed reload is repeated.
+func ArchivingResumes(s *State) {
+	s.ArchivingSuspended = false
+	if s.Applied != nil {
+		applied := *s.Applied
+		applied.Config = conf.SuspendArchiving(applied.Config)
+		s.Applied = &applied
 	}
 }
 
@@ -212,13 +293,4 @@ func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
 func FetchFrom(in Input, db, peer *cluster.DB) Reload {
 	run := Run{DB: db, Mode: conf.Parked, Config: in.Renderer(db).RenderForCatchUp(peer)}
 	return Reload{Reason: Because("to fetch WAL from keeper %v before the promotion", peer.Spec.KeeperUID), Run: run}
-}
-
-// awaitsRoute reports whether the keeper's DB is the elected master, but clients are not routed to it yet.
-func awaitsRoute(cd *cluster.ClusterData, keeperUID string) bool {
-	if cd == nil {
-		return false
-	}
-	master := cd.Master()
-	return master != nil && master.Spec.KeeperUID == keeperUID && !cd.IsMasterRouted()
 }

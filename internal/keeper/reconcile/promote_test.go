@@ -206,8 +206,8 @@ func TestPhasesOfPromotion(t *testing.T) {
 	in.Records.LeaderRuns017 = true
 	in.DB().Spec.Followers = []string{"db3"}
 	in.State.Applied.Parameters[conf.ArchiveCommand] = "cp"
-	completed := func(phase PromotionPhase, target *ReplayTarget) func() {
-		return func() { in.State = Apply(in.State, PromotionAdvanced(in.DB(), phase, target)) }
+	completed := func(phase PromotionPhase) func() {
+		return func() { in.State = Apply(in.State, PromotionAdvanced(in.DB(), phase)) }
 	}
 
 	for i, tt := range []struct {
@@ -218,11 +218,11 @@ func TestPhasesOfPromotion(t *testing.T) {
 		{func() { in.Records.LeaderRuns017 = false }, CreateSlots},
 		{func() { in.Records.LeaderRuns017, in.Observed.ReceiverUp = true, false }, CreateSlots},
 		{func() { in.Observed.ReceiverUp = true }, AwaitLastWAL},
-		{completed(AwaitLastWAL, nil), CreateSlots},
-		{completed(CreateSlots, nil), CatchUp},
-		{completed(CatchUp, nil), SuspendArchiving},
+		{completed(AwaitLastWAL), CreateSlots},
+		{completed(CreateSlots), CatchUp},
+		{completed(CatchUp), SuspendArchiving},
 		{func() { in.State = Apply(in.State, ArchivingSuspended) }, Replay},
-		{completed(CatchUp, &ReplayTarget{Timeline: 2, Position: 200}), Replay},
+		{func() { ReplayTargetFound(in.DB(), ReplayTarget{Timeline: 2, Position: 200})(&in.State) }, Replay},
 		{func() { in.Observed.TimelineID, in.Observed.Replayed = 1, 200 }, Replay},
 		{func() { in.Observed.TimelineID, in.Observed.Replayed = 2, 199 }, Replay},
 		{func() { in.Observed.Replayed = 200 }, CreateTimeline},
@@ -239,7 +239,7 @@ func TestPhasesOfPromotion(t *testing.T) {
 func TestCatchUpIsRepeatedAfterTheFirstCrash(t *testing.T) {
 	in := standby(elect)
 	for i, want := range []PromotionPhase{CatchUp, Replay} {
-		caughtUp := Apply(in.State, PromotionAdvanced(in.DB(), CatchUp, nil))
+		caughtUp := Apply(in.State, PromotionAdvanced(in.DB(), CatchUp))
 		in.State.Promotion = Apply(caughtUp, Inspected{}.Record).Promotion // the instance is down
 		if got, _ := Next(in).(Promote); got.Phase != want {
 			t.Errorf("after crash %d: got phase %d, want %d", i+1, got.Phase, want)

@@ -18,7 +18,7 @@ func provision(in Input, db *cluster.DB) Step {
 	case cluster.InitExisting:
 		return stopFirst(in, Because("db %v must adopt the existing data", db.UID), adopt(in, db))
 	case cluster.InitPITR:
-		return stopFirst(in, Because("db %v must be restored from a backup", db.UID), restore(in, db))
+		return stopFirst(in, Because("db %v must be restored from a backup", db.UID), initPITR(in, db))
 	case cluster.InitResync:
 		return resync(in, db)
 	case cluster.InitNone:
@@ -47,15 +47,15 @@ func adopt(in Input, db *cluster.DB) Step {
 	return Adopt{Because("db %v must adopt the existing data", db.UID), run}
 }
 
-// restore returns the step that restores db from a backup.
-func restore(in Input, db *cluster.DB) Step {
+// initPITR returns the step that restores db from a backup.
+func initPITR(in Input, db *cluster.DB) Step {
 	if db.Spec.PITRConfig == nil {
 		return Refuse{Reason: Because("the db to restore has no pitrConfig")}
 	}
 
 	mode, config := in.Renderer(db).RenderForRestore()
 	why := Because("db %v must be restored from a backup", db.UID)
-	return Restore{why, withForeignArchive(Run{DB: db, Mode: mode, Config: config})}
+	return InitPITR{why, withForeignArchive(Run{DB: db, Mode: mode, Config: config})}
 }
 
 func withForeignArchive(run Run) Run {

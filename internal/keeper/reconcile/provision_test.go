@@ -184,11 +184,11 @@ func TestDataIsAdoptedOrRestored(t *testing.T) {
 			is[Refuse](),
 			"",
 		},
-		{"a backup is restored", initInput(cluster.InitPITR, nil), is[Restore](), conf.Primary},
+		{"a backup is restored", initInput(cluster.InitPITR, nil), is[InitPITR](), conf.Primary},
 		{
 			"a backup is restored without existing data",
 			initInput(cluster.InitPITR, func(in *Input, _ *cluster.DBSpec) { in.Observed.Initialized = false }),
-			is[Restore](),
+			is[InitPITR](),
 			conf.Primary,
 		},
 		{

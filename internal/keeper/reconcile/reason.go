@@ -19,7 +19,7 @@ func Because(format string, args ...any) Reason { return Reason{text: fmt.Sprint
 
 func (r Reason) with(remedy ...event.Action) Reason { return Reason{r.text, remedy} }
 
-// Why returns the reason itself, so that every type that embeds a Reason is a Step.
+// Why returns the reason itself, for the steps that embed a Reason.
 func (r Reason) Why() Reason { return r }
 
 // Equal reports whether r and other have the same text and remedy.

@@ -11,6 +11,11 @@ import (
 // reload returns the step that gives a running instance its configuration, or nil if it has it. An instance that
 // accepts no connections yet may need the configuration to get there.
 func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
+	resumes := resumesArchiving(in)
+	if resumes {
+		in.State = Apply(in.State, ArchivingResumes) // so that archive_command differs
+	}
+
 	access := conf.AllUsers
 	if lockOutUsers {
 		access = conf.InternalOnly
@@ -19,8 +24,9 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
 
 	applied := in.State.Applied
 	step := Reload{
-		Run:        Run{DB: db, Mode: mode, Config: desired, UsersLockedOut: lockOutUsers},
-		Checkpoint: needsCheckpoint(in, desired),
+		Run:              Run{DB: db, Mode: mode, Config: desired, UsersLockedOut: lockOutUsers},
+		Checkpoint:       needsCheckpoint(in, desired),
+		ResumesArchiving: resumes,
 	}
 	if applied == nil {
 		step.Reason = Because("the active configuration is unknown")

@@ -31,10 +31,9 @@ func restartMayRepairLogins(in Input) bool {
 	return in.Observed.LoginsBroken() && !in.State.RestartedForLogins && !in.paused()
 }
 
-// restartOrRecord restarts the instance if that is needed and allowed, and otherwise records the applied generation.
-// It returns nil if there is nothing to do. A master restarts only while its synchronous standbys are in sync, because
-// users are locked out afterwards until they are (protocol.md K10).
-func restartOrRecord(in Input, db *cluster.DB) Step {
+// restartIfNeeded returns the step toward a restart that is needed and allowed, or nil. A master restarts only while
+// its synchronous standbys are in sync, because users are locked out afterwards until they are (protocol.md K10).
+func restartIfNeeded(in Input, db *cluster.DB) Step {
 	allowed := !in.Observed.Primary || len(laggingSyncStandbys(in, db)) == 0
 
 	switch need := restartNeed(in, db); {
@@ -44,8 +43,6 @@ func restartOrRecord(in Input, db *cluster.DB) Step {
 		return restart(in, Because("changed parameters need a restart"))
 	case need == restartQueued:
 		return Wait{Because("changed parameters need a restart, another standby restarts first")}
-	case in.Stored.DB.Generation != db.Generation:
-		return RecordGeneration{Generation: db.Generation}
 	default:
 		return nil
 	}

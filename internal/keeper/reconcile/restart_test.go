@@ -414,3 +414,11 @@ func TestBrokenLoginsCauseOneRestart(t *testing.T) {
 		}
 	}
 }
+
+// restartOrRecord returns the step for an instance whose configuration files and slots are as required.
+func restartOrRecord(in Input, db *cluster.DB) Step {
+	if step := restartIfNeeded(in, db); step != nil || in.Stored.DB.Generation == db.Generation {
+		return step
+	}
+	return recordGeneration(in, db)
+}

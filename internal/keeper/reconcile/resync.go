@@ -18,8 +18,9 @@ const (
 	slotTimeout = 5 * time.Second
 )
 
-// Rejoin is what has been tried to give the assigned DB its data.
-type Rejoin struct {
+// ResyncAttempts is what this process has tried to give the assigned DB its data. A new process tries every method
+// again; what must survive a crash is in state.Rejoin.
+type ResyncAttempts struct {
 	DB         string // UID
 	AssignedAt mono.Time
 	// EndNotFound reports that local recovery has failed or timed out. It is not tried again.
@@ -27,40 +28,45 @@ type Rejoin struct {
 	// FollowFailed and RewindFailed are the UID of the followed DB with which that method was unsuitable. They are tried
 	// again after a failed base backup, because the source may have been unavailable.
 	FollowFailed, RewindFailed string
-	// RestoreFailed has the commands with which RestoreBackup was unsuitable, or is nil.
+	// RestoreFailed has the commands with which FromBackup was unsuitable, or is nil.
 	RestoreFailed *cluster.ResyncConfig
 }
 
-func (r Rejoin) of(db *cluster.DB) Rejoin {
+func (r ResyncAttempts) of(db *cluster.DB) ResyncAttempts {
 	if r.DB != db.UID {
-		return Rejoin{DB: db.UID}
+		return ResyncAttempts{DB: db.UID}
 	}
 	return r
 }
 
-// RejoinFailed means that the step, a FindWALEnd or a Resync, has not brought the DB closer to its data.
-func RejoinFailed(step Step) Result {
+// ResyncFailed means that the step, a FindWALEnd or a Resync, has not brought the DB closer to its data.
+func ResyncFailed(step Step) Result {
 	return func(s *State) {
 		run, _ := RunOf(step)
-		s.Rejoin = s.Rejoin.of(run.DB)
+		s.Attempts = s.Attempts.of(run.DB)
 		switch step, resyncs := step.(Resync); {
 		case !resyncs:
-			s.Rejoin.EndNotFound = true
+			s.Attempts.EndNotFound = true
 		case step.Method == Follow:
-			s.Rejoin.FollowFailed = step.FollowedDB
+			s.Attempts.FollowFailed = step.FollowedDB
 		case step.Method == Rewind:
-			s.Rejoin.RewindFailed = step.FollowedDB
-		case step.Method == RestoreBackup:
-			s.Rejoin.RestoreFailed = step.Commands
+			s.Attempts.RewindFailed = step.FollowedDB
+		case step.Method == FromBackup:
+			s.Attempts.RestoreFailed = step.Commands
 		default:
-			s.Rejoin.FollowFailed, s.Rejoin.RewindFailed = "", ""
+			s.Attempts.FollowFailed, s.Attempts.RewindFailed = "", ""
 		}
 	}
 }
 
-// resync returns the next step toward making db a standby of the followed DB, unless the local data is ahead of it:
+// resync returns the next step toward making db a standby of the followed DB. A former master takes this path too,
+// because the sentinel assigns its keeper a new DB.
 //
-//	running -> stopped -> end of WAL known -> each applicable ResyncMethod, the cheapest first -> recorded
+//  1. Stop the instance.
+//  2. Refuse if the local data is ahead of the followed DB.
+//  3. Replay the local WAL to learn where it ends (FindWALEnd), and drop the slots from its time as master.
+//  4. Try the cheapest method that applies (chooseMethod). If the method turns out to be unsuitable, the executor
+//     applies ResyncFailed, and the next call chooses another.
 func resync(in Input, db *cluster.DB) Step {
 	followed := conf.Followed(in.Data, db)
 	if followed == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal || followed.Status.ListenAddress == "" {
@@ -105,14 +111,21 @@ func resync(in Input, db *cluster.DB) Step {
 	step.Forced = in.Records.ResyncForced || (in.Stored.DB.Initializing && in.Stored.Rejoin.Forced)
 	if reusable && !step.KeepOldData {
 		_, end := in.Observed.MinimumEnd()
-		step.Fork = &wal.Fork{Master: sourceBranch(source), OwnEnd: end}
+		step.Fork = &wal.Fork{Master: SourceBranch(source), OwnEnd: end}
 	}
 	return chooseMethod(in, step, reusable && !step.KeepOldData && !step.Forced)
 }
 
-// chooseMethod returns the step with the cheapest method that may succeed. inPlace allows those that reuse the data.
+// chooseMethod returns the step with the first of these methods that applies and has not failed:
+//
+//	Follow         the local WAL is a prefix of the followed DB's (canFollow)
+//	Rewind         usePgrewind is set, and the data is on an earlier timeline (canRewind)
+//	FromBackup     the cluster spec has a resyncConfig
+//	BaseBackup     always applies
+//
+// inPlace allows Follow and Rewind, which reuse the local data.
 func chooseMethod(in Input, step Resync, inPlace bool) Step {
-	followed, tried := in.Data.DBs[step.FollowedDB], in.State.Rejoin.of(step.DB)
+	followed, tried := in.Data.DBs[step.FollowedDB], in.State.Attempts.of(step.DB)
 	source, commands := in.FollowedReport(followed), in.Data.Cluster.Spec.ResyncConfig
 	if in.Data.Upgrade().In(cluster.UpgradeServed) {
 		commands = nil // the backups are of the old version
@@ -130,7 +143,7 @@ func chooseMethod(in Input, step Resync, inPlace bool) Step {
 	case inPlace && tried.RewindFailed != followed.UID && canRewind(in, step.DB, source):
 		step.Method = Rewind
 	case commands != nil && (tried.RestoreFailed == nil || *tried.RestoreFailed != *commands):
-		step.Method, step.Commands = RestoreBackup, commands
+		step.Method, step.Commands = FromBackup, commands
 	}
 	return step
 }
@@ -180,13 +193,14 @@ func canFollow(in Input, source cluster.PostgresState) bool {
 		return false // the source has removed the WAL that follows
 	}
 	own := wal.Branch{Timeline: end.Timeline, Position: end.Position, History: end.History}
-	return !wal.Diverged(sourceBranch(source), own)
+	return !wal.Diverged(SourceBranch(source), own)
 }
 
 // diskRolledBack reports whether a former master's WAL ends, or may end, before its successor forked off. The
-// successor received all WAL up to the fork from it, so its disk was restored to an earlier state. If it has run as a
-// primary since, started manually or by a keeper of 0.17, it has written different WAL at the lost positions, which no
-// comparison of positions reveals (protocol.md K9). Data that belonged to no DB is a backup, and may end anywhere.
+// successor received all WAL up to the fork from the former master, so the former master's disk must have been restored
+// to an earlier state. An operator or a keeper of 0.17 may have started that data as a primary since. It then has
+// different WAL at the lost positions, which no comparison of positions reveals (protocol.md K9). Data that belonged to
+// no DB is a backup, and may end anywhere.
 func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	stored, end := in.Stored, in.Observed.WALEnd
 	wasMaster := stored.DB.UID != "" && stored.Followed.DB == "" && !isStandbyCluster(in.Data)
@@ -198,7 +212,7 @@ func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	case !end.Exact:
 		return in.Records.AmbiguousTimeline // then the end is never sought
 	default:
-		fork, _ := sourceBranch(source).Left(end.Timeline) // 0 if unknown
+		fork, _ := SourceBranch(source).Left(end.Timeline) // 0 if unknown
 		return end.Position < fork
 	}
 }
@@ -207,6 +221,7 @@ func isStandbyCluster(cd *cluster.ClusterData) bool {
 	return cd.Cluster.Spec.Settings().Role != cluster.RoleMaster
 }
 
-func sourceBranch(source cluster.PostgresState) wal.Branch {
+// SourceBranch returns the history in a report of the followed DB.
+func SourceBranch(source cluster.PostgresState) wal.Branch {
 	return wal.Branch{Timeline: source.TimelineID, Position: source.XLogPos, History: source.TimelinesHistory}
 }

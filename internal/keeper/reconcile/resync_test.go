@@ -62,7 +62,7 @@ func TestNextResyncs(t *testing.T) {
 		{"manually promoted data is kept after the rejoin has begun", master(func(in *Input) {
 			assignResync(in)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
-			in.Stored.Rejoin.DB = in.Stored.DB.UID
+			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
 			in.Stored.Followed.Standby = true
 		}), is(func(s Resync) bool { return s.KeepOldData && tries(s, BaseBackup) })},
 		{"an empty disk has nothing to keep", master(func(in *Input) {
@@ -96,19 +96,19 @@ func TestNextResyncs(t *testing.T) {
 			assignResync(in)
 			setWALEnd(in, 99)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
-			in.Stored.Rejoin.DB = in.Stored.DB.UID
+			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
 		}), is(func(s Resync) bool { return tries(s, Follow) && !s.KeepOldData })},
 		{"a rolled-back disk is remembered for each attempt", master(func(in *Input) {
 			assignResync(in)
 			setWALEnd(in, 100)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
-			in.Stored.Rejoin.DB = in.Stored.DB.UID
+			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
 			in.Stored.Rejoin.DiskRolledBack = true
 		}), is(func(s Resync) bool { return s.KeepOldData && !tries(s, Follow) && !tries(s, Rewind) })},
 		{"a rolled-back disk is remembered when the timeline becomes ambiguous", master(func(in *Input) {
 			assignResync(in)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
-			in.Stored.Rejoin.DB = in.Stored.DB.UID
+			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
 			in.Stored.Rejoin.DiskRolledBack = true
 			in.Records.AmbiguousTimeline = true
 		}), is(func(s Resync) bool { return s.KeepOldData && !tries(s, Follow) && !tries(s, Rewind) })},
@@ -132,7 +132,7 @@ func TestNextResyncs(t *testing.T) {
 			assignResync(in)
 			setWALEnd(in, 100)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
-			in.Stored.Rejoin.DB = in.Stored.DB.UID
+			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
 		}), is(func(s Resync) bool { return tries(s, Follow) })},
 		{"data on a timeline that is missing from the reported history tries to follow", master(func(in *Input) {
 			assignResync(in)
@@ -193,7 +193,7 @@ func TestNextResyncs(t *testing.T) {
 			assignResync(in)
 			setWALEnd(in, 100)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
-			in.Stored.Rejoin = state.Rejoin{DB: "db4", Forced: true}
+			in.Stored.Rejoin = state.Rejoin{IntactFor: "db4", Forced: true}
 		}), is(func(s Resync) bool { return s.Forced && !tries(s, Rewind) && !tries(s, Follow) })},
 		{
 			"a complete base backup is not repeated",
@@ -352,14 +352,14 @@ func TestResyncTriesEachMethodInTurn(t *testing.T) {
 			if step.Method != want {
 				t.Fatalf("got method %q, want %q of %q", step.Method, want, methods)
 			}
-			in.State = Apply(in.State, RejoinFailed(step))
+			in.State = Apply(in.State, ResyncFailed(step))
 		}
 	}
 
-	fail(Follow, Rewind, RestoreBackup, BaseBackup)
+	fail(Follow, Rewind, FromBackup, BaseBackup)
 	fail(Follow, Rewind, BaseBackup)
 	in.Data.Cluster.Spec.ResyncConfig = &cluster.ResyncConfig{DataRestoreCommand: "corrected"}
-	fail(Follow, Rewind, RestoreBackup)
+	fail(Follow, Rewind, FromBackup)
 
 	in.DB().UID = "db5" // another DB
 	fail(Follow)

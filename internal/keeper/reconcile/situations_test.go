@@ -139,7 +139,7 @@ var situations = []situation{
 	{"unknown keeper", func(in *Input, _ *cluster.DB) { delete(in.Data.Keepers, in.Process.KeeperUID) }},
 	{"another db's data", func(in *Input, _ *cluster.DB) { in.Stored.DB.UID = "db9" }},
 	{"initializing", func(in *Input, db *cluster.DB) { in.Stored.DB = state.DB{UID: db.UID, Initializing: true} }},
-	{"data intact", func(in *Input, _ *cluster.DB) { in.Stored.Rejoin.DB = in.Stored.DB.UID }},
+	{"data intact", func(in *Input, _ *cluster.DB) { in.Stored.Rejoin.IntactFor = in.Stored.DB.UID }},
 	{"later generation applied", func(in *Input, db *cluster.DB) { in.Stored.DB.Generation = db.Generation + 1 }},
 	{"no generation applied", func(in *Input, _ *cluster.DB) { in.Stored.DB.Generation = 0 }},
 	{"new generation", func(_ *Input, db *cluster.DB) { db.Generation++ }},
@@ -333,6 +333,7 @@ func handingOver(db *cluster.DB, phase cluster.SwitchoverPhase) *cluster.Switcho
 var stepNames = map[string]string{
 	"Done": "none", "Idle": "none", "InitNew": "initdb", "FindWALEnd": "end", "ChangeSlots": "slots",
 	"RegisterTimeline": "register", "RecordGeneration": "record", "PrepareSwitchover": "prepare",
+	"InitPITR": "restore",
 }
 
 // describeStep returns what a step does, how, and why.

@@ -8,14 +8,6 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// A former master's replication slots. Users' slots stay while the DB may return as master (protocol.md S11).
-// Before its data follows another DB, its keeper removes all but synchronised slots, while the instance is stopped and
-// no client can hold or create one. The keeper's state records that they are a master's, before a primary's data first
-// gets a standby.signal, and while a DB is master of a standby cluster.
-//
-// Why: they would retain WAL, hold back vacuum on the new master, and block the synchronisation of slots with their
-// names.
-
 // changeSlots returns the changes that give db the physical slots of its followers and its additional
 // slots. It never touches a slot that stolon didn't create. The result is empty if the existing slots
 // are unknown.
@@ -68,7 +60,8 @@ func isUserCreated(s postgresql.Slot) bool { return !isManaged(s) && !s.Synced }
 // hold back vacuum on the new master, and keep slots with the same names from being synchronized. They
 // are dropped when the DB can no longer return as master (protocol.md S11), and before the data
 // first runs as a standby of its successor. So a slot that a user creates on that standby is never
-// mistaken for one of them.
+// mistaken for one of them. They are dropped while the instance is stopped, when no client can hold or create a slot.
+// Synchronized slots are kept. Run.Record decides whether the slots are a master's.
 func dropMasterSlots(in Input) Step {
 	why := Because("the replication slots from its time as master must be dropped")
 	if in.Observed.Running && slices.ContainsFunc(in.Observed.Slots, isUserCreated) {

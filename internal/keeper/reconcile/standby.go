@@ -86,21 +86,29 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		return step
 	}
 	if in.Observed.AwaitsSnapshot && in.Stored.DB.Generation != db.Generation && !conf.ServesStandbyCluster(in.Data, db) {
-		return RecordGeneration{Generation: db.Generation} // otherwise it can't be elected
+		return recordGeneration(in, db) // otherwise the standby can't be elected
 	}
 	if !in.Observed.Sampled {
-		return restoreWALFirst(in, db, Wait{Because("waiting for the instance to accept connections")})
+		return fetchArchivedWALFirst(in, db, Wait{Because("waiting for the instance to accept connections")})
 	}
 	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {
 		return step
 	}
-	if step := restartOrRecord(in, db); step != nil {
+	if step := restartIfNeeded(in, db); step != nil {
 		return step
+	}
+	if in.Stored.DB.Generation != db.Generation {
+		return recordGeneration(in, db)
 	}
 	if step := verifyToken(in, db); step != nil {
 		return step
 	}
-	return restoreWALFirst(in, db, converged(in))
+	return fetchArchivedWALFirst(in, db, converged(in))
+}
+
+// recordGeneration returns the step for an instance that has applied its generation.
+func recordGeneration(in Input, db *cluster.DB) RecordGeneration {
+	return RecordGeneration{Generation: db.Generation, LeadsStandbyCluster: conf.FollowsExternal(db) && in.Data.IsFenced()}
 }
 
 // promotedManually reports whether a user, and not the keeper, has promoted the standby. What was written since is
@@ -143,6 +151,6 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 func seeksWALEnd(in Input, db *cluster.DB) bool {
 	lastProgress := max(in.State.StartedAt, in.Observed.AdvancedAt)
 	timedOut := in.State.runsIsolated() && in.Now.Sub(lastProgress) > LocalRecoveryTimeout
-	abandoned := in.State.Rejoin.of(db).EndNotFound || timedOut || in.State.CannotRecover(in.Observed)
+	abandoned := in.State.Attempts.of(db).EndNotFound || timedOut || in.State.CannotRecover(in.Observed)
 	return !in.Observed.WALEnd.Exact && !abandoned
 }

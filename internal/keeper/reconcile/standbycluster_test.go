@@ -99,16 +99,16 @@ func TestDataOfExternalPrimaryIsAdoptedOrRestored(t *testing.T) {
 		{
 			"restored, and follows the backup's archive",
 			initInput(cluster.InitPITR, external("")),
-			is[Restore](),
+			is[InitPITR](),
 			"from the backup's",
 		},
 		{
 			"restored, and follows its own archive",
 			initInput(cluster.InitPITR, external("from its own")),
-			is[Restore](),
+			is[InitPITR](),
 			"from its own",
 		},
-		{"restored without an archive", initInput(cluster.InitPITR, bare), is[Restore](), ""},
+		{"restored without an archive", initInput(cluster.InitPITR, bare), is[InitPITR](), ""},
 	} {
 		got := runOf(Next(tt.in))
 		archiveDisabled := got.ForeignArchive && got.Config.Parameters["archive_mode"] == "off"

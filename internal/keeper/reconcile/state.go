@@ -19,7 +19,7 @@ type State struct {
 	StartedAt mono.Time
 	// StartedWithHistory is the Run.UpstreamHistory of that start.
 	StartedWithHistory []cluster.TimelineHistory
-	// SwitchedOverAt is when a switchover last stopped it.
+	// SwitchedOverAt is when a switchover last stopped the instance.
 	SwitchedOverAt mono.Time
 	StopCause      StopCause
 	Restart        RestartPhase
@@ -46,17 +46,16 @@ type State struct {
 	ParametersValidated bool
 	// DataMajor is the major version of the data, or 0 without data. It selects the programs, so Rejected and
 	// ParametersValidated hold only until it changes.
-	DataMajor int
-	// PasswordsVersion is the Process.PasswordsVersion that the roles have.
-	PasswordsVersion int
+	DataMajor   int
+	Maintenance Maintenance
 
 	// NoReceiverSince is since when a standby has had no WAL receiver. It is zero while there is one.
 	NoReceiverSince mono.Time
 	// LaterTimelineSince is since when postgresql.Sample.ReceivesLaterTimeline has been true, or zero.
 	LaterTimelineSince mono.Time
-	// ArchiveReadAt is when the last RestoreWAL ended.
+	// ArchiveReadAt is when the last FetchArchivedWAL ended.
 	ArchiveReadAt mono.Time
-	Rejoin        Rejoin
+	Attempts      ResyncAttempts
 	Promotion     PromotionProgress
 	// RegisteredTimeline is the timeline whose creator the store knows to be this DB.
 	RegisteredTimeline uint64
@@ -123,9 +122,9 @@ type Lifecycle int
 const (
 	Uninspected Lifecycle = iota
 	Down
-	// Launched means that this process has started it, and has not inspected it since.
+	// Launched means that this process has started the postmaster, and has not inspected it since.
 	Launched
-	// Starting means that it runs, but has not answered a query since this process started it or since a crash.
+	// Starting means that the postmaster runs, but has answered no query since its start or since a crash.
 	Starting
 	Running
 )

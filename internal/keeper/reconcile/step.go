@@ -7,47 +7,29 @@ import (
 
 // Step is the next thing to do. Its type says what, and its fields say how.
 //
-//	Done, Idle, Wait, Refuse                      leave the instance as it is
-//	InitNew, Adopt, Restore, Resync, FindWALEnd   give the DB its data
-//	Start, Stop, Restart                          change what runs
-//	Promote                                       makes a standby the primary (promote.go)
-//	Reload, ChangeSlots, DropMasterSlots          change how it runs
-//	Unblock                                       ends what blocks replication; NextUnblock returns it
-//	RestoreWAL                                    gives a standby the WAL that it can't stream
-//	RegisterTimeline, RecordGeneration            record what was done
-//	PrepareSwitchover, StopForSwitchover          hand the master role over
-//	DisconnectExternal, VerifyToken               hand it over to another site (demotion.go)
-//	RunUpgrade, UndoUpgrade, SwitchVersion        change the major version (upgrade.go)
+//	Done, Idle, Wait, Refuse                        leave the instance as it is
+//	InitNew, Adopt, InitPITR                        give the first DB of a cluster its data (provision.go)
+//	FindWALEnd, Resync                              give a standby its data (resync.go)
+//	Start, Stop, Restart                            change what runs
+//	Promote                                         makes a standby the primary (promote.go)
+//	Reload, ChangeSlots, DropMasterSlots            change how it runs
+//	FetchArchivedWAL                                gives a standby the WAL that it can't stream (fetchwal.go)
+//	RegisterTimeline, RecordGeneration              record what was done
+//	PrepareSwitchover, StopForSwitchover            hand the master role over
+//	DisconnectExternal, VerifyToken                 hand it over to another site (demotion.go)
+//	RunUpgrade, UndoUpgrade, SwitchVersion          change the major version (upgrade.go)
+//	Maintain                                        does optional work on a converged instance (maintenance.go)
 type Step interface {
 	// Why returns the reason for the step. It is the zero Reason if the step needs no explanation.
 	Why() Reason
-}
-
-// IsAction reports whether the step has to be executed. The others leave the instance as it is.
-func IsAction(step Step) bool {
-	switch step.(type) {
-	case Done, Idle, Wait, Refuse:
-		return false
-	default:
-		return true
-	}
-}
-
-// NeedsFreshRead reports whether the step is valid only if it was decided on a linearizable read of the store
-// (protocol.md C6, K2). A refusal is, because it depends on Input.Records and may lead to a resync.
-func NeedsFreshRead(step Step) bool {
-	_, refuses := step.(Refuse)
-	return refuses || IsAction(step)
+	// Traits says how the step is executed and reported. traits.go has the traits of all steps.
+	Traits() Traits
 }
 
 // Steps that leave the instance as it is.
 type (
-	// Done means that the instance matches the cluster data. Its fields name the maintenance that is due.
-	Done struct {
-		Reason
-		// SetPasswords is true if the roles of a primary must get the current passwords.
-		SetPasswords bool
-	}
+	// Done means that the instance matches the cluster data, and that no maintenance is due.
+	Done struct{ Reason }
 
 	// Idle means that nothing is required of the instance, or that it must not be touched yet.
 	Idle struct{ Reason }
@@ -77,8 +59,8 @@ type (
 		Run
 	}
 
-	// Restore restores the DB from a backup.
-	Restore struct {
+	// InitPITR creates the DB from a backup by point-in-time recovery (initMode pitr).
+	InitPITR struct {
 		Reason
 		Run
 	}
@@ -89,7 +71,7 @@ type (
 		Run
 		FollowedDB string
 		Method     ResyncMethod
-		// Commands are those of RestoreBackup.
+		// Commands are those of FromBackup.
 		Commands *cluster.ResyncConfig
 		// KeepOldData reports that the data may contain transactions that exist nowhere else, regardless of its
 		// position: its disk was rolled back, or it was promoted manually.
@@ -117,8 +99,8 @@ const (
 	Follow ResyncMethod = "follow"
 	// Rewind undoes the changes that the followed DB lacks with pg_rewind.
 	Rewind ResyncMethod = "rewind"
-	// RestoreBackup replaces the data with a backup of the user, as resyncConfig says.
-	RestoreBackup ResyncMethod = "restore"
+	// FromBackup replaces the data with a backup of the user, as resyncConfig says.
+	FromBackup ResyncMethod = "restore"
 	// BaseBackup replaces the data with that of the followed DB. One that is complete is only recorded.
 	BaseBackup ResyncMethod = "basebackup"
 )
@@ -155,6 +137,8 @@ type (
 		Checkpoint bool
 		// Requested reports that nothing differs, and that an operator has requested the reload.
 		Requested bool
+		// ResumesArchiving reports that the reload undoes the promotion's SuspendArchiving.
+		ResumesArchiving bool
 	}
 
 	// ChangeSlots drops and creates replication slots, in that order.
@@ -196,10 +180,14 @@ type (
 		Timeline uint64
 	}
 
-	// RecordGeneration records that the generation is applied.
+	// RecordGeneration records that the generation is applied. The keeper publishes the recorded generation, and the
+	// sentinel routes clients to a new master when it sees it.
 	RecordGeneration struct {
 		Reason
 		Generation int64
+		// LeadsStandbyCluster reports that the DB is the elected master of a standby cluster, which is routed to
+		// without a promotion.
+		LeadsStandbyCluster bool
 	}
 
 	// PrepareSwitchover writes a checkpoint, so that the shutdown is short.

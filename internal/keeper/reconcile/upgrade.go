@@ -36,13 +36,27 @@ const (
 	InstallUpgraded SwitchMethod = iota
 	// KeepOldVersion keeps a standby's data until the upgrade is finished.
 	KeepOldVersion
-	// RestoreOldVersion puts that data back.
-	RestoreOldVersion
+	// RevertToOldVersion puts the data that KeepOldVersion has kept back in place.
+	RevertToOldVersion
 	// SetOldVersionAside keeps data that may be unique, until an operator removes it (protocol.md K9).
 	SetOldVersionAside
 )
 
-// nextInUpgrade returns the step that an upgrade requires before any other, or nil.
+// nextInUpgrade returns the step that an upgrade requires before any other, or nil. NextUpgradeTask returns the tasks.
+//
+//	phase       master's keeper                      other keepers
+//	checking    task CheckUpgrade                    task CheckUpgrade
+//	stopping    the steps of a switchover
+//	running     RunUpgrade
+//	starting    SwitchVersion: InstallUpgraded       SwitchVersion: KeepOldVersion or SetOldVersionAside
+//	served      task AnalyzeUpgraded                 Resync, like any new standby
+//	reverting                                        the fallback's SwitchVersion: RevertToOldVersion
+//	finishing   task RemoveOldVersion                task RemoveOldVersion; after a rollback, RevertToOldVersion first
+//
+// pg_upgrade is never resumed or repeated. RunUpgrade first records state.State.Upgrading. If the keeper is killed, its
+// next process finds that record and stays Idle. The sentinel aborts the upgrade, because the keeper is down or has
+// another boot UUID. UndoUpgrade then terminates what is left of pg_upgrade and puts the old data back, and the master
+// starts as after an aborted switchover, unless a failover has replaced it.
 func nextInUpgrade(in Input) Step {
 	u, db := in.Data.Upgrade(), in.DB()
 	upgrades := u != nil && u.Master.KeeperUID == in.Process.KeeperUID
@@ -68,7 +82,7 @@ func nextInUpgrade(in Input) Step {
 	case u.In(cluster.UpgradeReverting) && step.Master == nil:
 		return nil // its data is needed if the fallback is lost
 	case u.In(cluster.UpgradeReverting, cluster.UpgradeFinishing) && u.Abort != "":
-		step.Method = RestoreOldVersion
+		step.Method = RevertToOldVersion
 	case step.Master != nil:
 		step.Method = InstallUpgraded
 	case slices.ContainsFunc(u.Standbys, in.Stored.DB.Holds):
@@ -88,7 +102,9 @@ func hasOtherVersion(in Input) bool {
 	return u != nil && slices.Contains(u.ClusterUIDs, in.Stored.Origin.ClusterUID)
 }
 
-// An UpgradeTask is the part of an upgrade that leaves the instance alone, and so runs beside the steps.
+// An UpgradeTask is a part of an upgrade that touches neither the postmaster nor its data directory. It is not a step,
+// because a task and the steps must not wait for each other: ANALYZE may take hours, during which the new master needs
+// slots and reloads for its standbys, and a standby must remove the old version even while it takes a base backup.
 type UpgradeTask struct {
 	Kind UpgradeTaskKind
 	// ID is that of the upgrade if the sentinel awaits the result.
@@ -107,7 +123,7 @@ const (
 	RemoveOldVersion                        // remove the data of the old version
 )
 
-// NextUpgradeTask returns the task that is due. A task ends when another one is.
+// NextUpgradeTask returns the task that is due. A running task is obsolete as soon as the result is another one.
 func NextUpgradeTask(in Input) UpgradeTask {
 	u := in.Data.Upgrade()
 	upgrades := u != nil && u.Master.KeeperUID == in.Process.KeeperUID

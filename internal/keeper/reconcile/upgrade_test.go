@@ -42,7 +42,7 @@ func TestNextInUpgrade(t *testing.T) {
 		{"a rollback restores it", master(at(cluster.UpgradeReverting, func(in *Input, u *cluster.Upgrade) {
 			replaced(in, u)
 			u.Abort = "why"
-		})), is(by(RestoreOldVersion))},
+		})), is(by(RevertToOldVersion))},
 	})
 }
 

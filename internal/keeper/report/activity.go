@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"sync"
@@ -7,17 +7,19 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/health"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 )
 
-const awaitingStore = "the store has not answered yet"
+// AwaitingStore is the activity of a keeper that has yet to reach the store.
+const AwaitingStore = "the store has not answered yet"
 
-// activity describes what is being done to the instance, or what keeps it from matching the cluster data. It is shown
+// Activity describes what is being done to the instance, or what keeps it from matching the cluster data. It is shown
 // by "stolonctl status" and by the readiness endpoint. It is safe for concurrent use.
-type activity struct {
-	health *health.Health
-	status statusSource
-	clock  mono.Clock
+type Activity struct {
+	health    *health.Health
+	snapshots snapshot.Source
+	clock     mono.Clock
 
 	mu        sync.Mutex
 	current   activityStatus
@@ -29,19 +31,20 @@ type activityStatus struct {
 	description string
 	// since is when the activity began or last made progress.
 	since time.Time
-	// progress counts the calls of recordProgress.
+	// progress counts the calls of RecordProgress.
 	progress uint64
 	// transfer is nil unless a base backup or a rewind is in progress.
 	transfer *cluster.BaseBackupProgress
 }
 
-func (a *activity) get() activityStatus {
+func (a *Activity) get() activityStatus {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.current
 }
 
-func (a *activity) set(description string) {
+// Set replaces the description. "" means that the instance is ready.
+func (a *Activity) Set(description string) {
 	a.mu.Lock()
 	switch description {
 	case "":
@@ -53,55 +56,57 @@ func (a *activity) set(description string) {
 	a.current.description = description
 	a.mu.Unlock()
 
-	a.updateHealth()
+	a.UpdateHealth()
 }
 
-func (a *activity) recordProgress() {
+// RecordProgress tells the sentinel that the activity has advanced, which restarts its timeouts.
+func (a *Activity) RecordProgress() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.current.progress++
 	a.current.since = cluster.Published(time.Now())
 }
 
-func (a *activity) setTransfer(progress *cluster.BaseBackupProgress) {
+// SetTransfer sets the progress of a base backup or a rewind, or nil after it.
+func (a *Activity) SetTransfer(progress *cluster.BaseBackupProgress) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.current.transfer = progress
 }
 
-// updateHealth passes the activity to the readiness endpoint.
-func (a *activity) updateHealth() {
-	s := a.status.load()
+// UpdateHealth passes the activity to the readiness endpoint.
+func (a *Activity) UpdateHealth() {
+	s := a.snapshots.Load()
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.health.SetWaiting(a.readiness.update(s, a.current.description, a.clock()))
 }
 
-// readiness keeps a keeper that has been ready so during a change of master or a restart. In a rolling update,
-// Kubernetes deletes all unready pods of the old revision at once.
+// readiness keeps reporting a keeper as ready during a change of master or a restart, if it was ready before. In a
+// rolling update, Kubernetes would delete all unready pods of the old revision at once.
 type readiness struct {
 	db    string    // the UID of the DB that has been ready; "" for none
 	until mono.Time // how long it stays ready, whatever its activity is
 }
 
 // update returns why the keeper is not ready, or "".
-func (r *readiness) update(s status, activity string, now mono.Time) string {
-	if login := s.instance.Login(); login.IsFatal() {
+func (r *readiness) update(s snapshot.Snapshot, activity string, now mono.Time) string {
+	if login := s.Instance.Login(); login.IsFatal() {
 		*r = readiness{}
 		return "PostgreSQL does not answer new connections: " + login.Error
 	}
 
 	// The sentinel needs up to one failInterval to find that a master has failed.
-	until := now.Add(2 * s.cluster.Settings().FailInterval.Duration)
-	db := s.cluster.DB()
+	until := now.Add(2 * s.Cluster.Settings().FailInterval.Duration)
+	db := s.Cluster.DB()
 	switch {
-	case db == nil, s.reconciler.Refusal.Problem != nil, s.reconciler.StartFailures.Count > 0: // it may need an operator
-	case activity == "" && s.sample() != nil && s.stored.DB.Holds(db.UID):
+	case db == nil, s.State.Refusal.Problem != nil, s.State.StartFailures.Count > 0: // it may need an operator
+	case activity == "" && s.Sample() != nil && s.Stored.DB.Holds(db.UID):
 		*r = readiness{db: db.UID, until: until}
 		return ""
 	case db.UID != r.db: // this DB has never been ready
-	case db.Status.Healthy && awaitsMaster(s.cluster.Data):
+	case db.Status.Healthy && awaitsMaster(s.Cluster.Data):
 		r.until = until
 		return ""
 	case now < r.until:
@@ -117,26 +122,21 @@ func awaitsMaster(cd *cluster.ClusterData) bool {
 	return master != nil && (cd.IsFenced() || !master.Status.Healthy)
 }
 
-// idleActivity describes what the instance is waiting for while there is no action to take, for the given reason.
-func idleActivity(s status, why reconcile.Reason) string {
-	view := s.cluster
+// IdleActivity describes what the instance is waiting for while there is no action to take, for the given reason.
+func IdleActivity(s snapshot.Snapshot, why reconcile.Reason) string {
+	view := s.Cluster
 	switch {
 	case view.Data == nil && view.Absent:
 		return `there is no cluster yet; "stolonctl init" creates one`
 	case view.Data == nil && view.Revision == 0:
-		return awaitingStore
+		return AwaitingStore
 	case view.Data == nil:
 		return "the cluster data can't be used"
 	case why.String() != "":
 		return why.String()
-	case followsMember(view.DB()) && s.sample() != nil && !s.sample().ReceiverUp:
+	case snapshot.FollowsMember(view.DB()) && s.Sample() != nil && !s.Sample().ReceiverUp:
 		return "the standby receives no WAL from its master"
 	default:
 		return ""
 	}
-}
-
-// followsMember reports whether db, which may be nil, follows another DB of the cluster.
-func followsMember(db *cluster.DB) bool {
-	return db != nil && db.Spec.FollowConfig != nil && db.Spec.FollowConfig.Type == cluster.FollowInternal
 }

@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"path/filepath"
@@ -8,17 +8,17 @@ import (
 )
 
 // certificateFiles returns the certificates of the keeper's roles, and those of the running instance.
-func (k *Keeper) certificateFiles() []health.CertificateFile {
+func (r *Reporter) certificateFiles() []health.CertificateFile {
 	files := []health.CertificateFile{
-		{Source: "--pg-sslrootcert", Path: k.opts.Superuser.TLS.RootCert, Authorities: true},
-		{Source: "--pg-su-sslcert", Path: k.opts.Superuser.TLS.Cert},
-		{Source: "--pg-repl-sslcert", Path: k.opts.Replication.TLS.Cert},
+		{Source: "--pg-sslrootcert", Path: r.opts.Setup.Superuser.TLS.RootCert, Authorities: true},
+		{Source: "--pg-su-sslcert", Path: r.opts.Setup.Superuser.TLS.Cert},
+		{Source: "--pg-repl-sslcert", Path: r.opts.Setup.Replication.TLS.Cert},
 	}
-	sample := k.status.load().sample()
+	sample := r.opts.Snapshots.Load().Sample()
 	if sample == nil {
 		return files
 	}
-	server := tlsfile.Server{DataDir: filepath.Join(k.opts.DataDir, "postgres"), Parameters: sample.FileParameters}
+	server := tlsfile.Server{DataDir: filepath.Join(r.opts.Setup.DataDir, "postgres"), Parameters: sample.FileParameters}
 	if !server.Enabled() {
 		return files
 	}

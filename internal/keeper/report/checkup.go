@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 )
 
@@ -22,8 +24,8 @@ const (
 	dataSizeInterval    = time.Hour
 )
 
-// runCheckups periodically collects the facts that "stolonctl doctor" evaluates. The next heartbeat publishes them.
-func (k *Keeper) runCheckups(ctx context.Context) {
+// RunCheckups periodically collects the facts that "stolonctl doctor" evaluates. The next heartbeat publishes them.
+func (r *Reporter) RunCheckups(ctx context.Context) {
 	var dataSize int64
 	var measuredAt mono.Time
 	var dueAt mono.Time
@@ -34,8 +36,8 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 	var collations map[string]string // an election needs those of a master that has failed
 
 	for mono.Sleep(ctx, checkupPollInterval) {
-		now := k.opts.Clock()
-		report := k.status.load().instance
+		now := r.opts.Clock()
+		report := r.opts.Snapshots.Load().Instance
 		restarted := report.Sampled && report.PID != checkedPID
 		promoted := report.Sampled && report.Primary && !checkedPrimary // some facts exist only on a primary
 		if restarted || promoted {
@@ -45,8 +47,8 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 		}
 		measure := measuredAt.IsZero() || now.Sub(measuredAt) >= dataSizeInterval
 
-		checkupCtx, cancel := withRequestTimeout(ctx, k.reader.View())
-		checkup, err := k.opts.Checkup(checkupCtx, measure)
+		checkupCtx, cancel := r.opts.Snapshots.Cluster().WithRequestTimeout(ctx)
+		checkup, err := r.opts.Checkup(checkupCtx, measure)
 		if measure && checkupCtx.Err() != nil {
 			measuredAt = now // with millions of files the next attempt would time out too
 		}
@@ -56,8 +58,8 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 		}
 
 		if err != nil {
-			k.log.Debug("the instance did not answer the checkup", zap.Error(err))
-			dueAt = k.opts.Clock().Add(checkupRetryInterval)
+			r.opts.Log.Debug("the instance did not answer the checkup", zap.Error(err))
+			dueAt = r.opts.Clock().Add(checkupRetryInterval)
 			checkup.Collations = collations
 		} else {
 			if measure {
@@ -72,39 +74,39 @@ func (k *Keeper) runCheckups(ctx context.Context) {
 		}
 
 		if hadAsides = report.HasAsides; hadAsides {
-			checkup.Asides = k.describeAsides(ctx, asides)
+			checkup.Asides = r.describeAsides(ctx, asides)
 		}
 		asides = checkup.Asides
 
 		checkup.Time = cluster.Published(time.Now())
-		checkup.SuperuserAuth = string(k.opts.Superuser.Method)
-		checkup.ReplicationAuth = string(k.opts.Replication.Method)
-		k.conditions.checkup.set(&checkup)
-		k.statusChanged.Notify()
+		checkup.SuperuserAuth = string(r.opts.Setup.Superuser.Method)
+		checkup.ReplicationAuth = string(r.opts.Setup.Replication.Method)
+		r.lastCheckup.Set(&checkup)
+		r.opts.Changed.Notify()
 	}
 }
 
 // currentCheckup returns the latest checkup with the current volumes and slots, or nil before the first.
-func (k *Keeper) currentCheckup(s status) *cluster.Checkup {
-	latest := k.conditions.checkup.get()
+func (r *Reporter) currentCheckup(s snapshot.Snapshot) *cluster.Checkup {
+	latest := r.lastCheckup.Get()
 	if latest == nil {
 		return nil
 	}
 
 	checkup := *latest
-	checkup.Volumes = k.disks.Volumes()
-	if s.instance.Sampled {
-		checkup.RetainingSlots = k.retention.report(k.conditions.slots.get())
+	checkup.Volumes = r.opts.Disks.Volumes()
+	if s.Instance.Sampled {
+		checkup.RetainingSlots = RetainingSlots(r.Slots.Get(), cluster.WALVolume(checkup.Volumes))
 	}
 	return &checkup
 }
 
 // describeAsides returns the directories that were set aside. It measures only those that are not in its previous
 // result, because they don't change.
-func (k *Keeper) describeAsides(ctx context.Context, previous []cluster.Aside) []cluster.Aside {
-	found, err := k.opts.DataDirectory.Asides(ctx)
+func (r *Reporter) describeAsides(ctx context.Context, previous []cluster.Aside) []cluster.Aside {
+	found, err := r.opts.DataDirectory.Asides(ctx)
 	if err != nil {
-		k.log.Debug("cannot list the old data directories", zap.Error(err))
+		r.opts.Log.Debug("cannot list the old data directories", zap.Error(err))
 		return previous
 	}
 
@@ -113,13 +115,13 @@ func (k *Keeper) describeAsides(ctx context.Context, previous []cluster.Aside) [
 		if dir.PartlyRemoved {
 			continue
 		}
-		note := decodeAsideNote(dir.Note)
-		path := filepath.Join(k.opts.DataDir, dir.Name)
+		note := state.DecodeAsideNote(dir.Note)
+		path := filepath.Join(r.opts.Setup.DataDir, dir.Name)
 		aside := cluster.Aside{Path: path, Timeline: note.Timeline, Position: note.Position}
 		isSame := func(a cluster.Aside) bool { return a.Path == path && a.Position == aside.Position }
 		if i := slices.IndexFunc(previous, isSame); i >= 0 {
 			aside.Size = previous[i].Size
-		} else if aside.Size, err = k.opts.AsideSize(ctx, dir.Name); err != nil {
+		} else if aside.Size, err = r.opts.AsideSize(ctx, dir.Name); err != nil {
 			return previous // the keeper is stopping
 		}
 		asides = append(asides, aside)

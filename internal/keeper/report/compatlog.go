@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"context"
@@ -9,17 +9,18 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 )
 
-// compatLogger logs the lines with which 0.17 reports the state of a keeper. Scripts match them, for example to find
+// CompatLog logs the lines with which 0.17 reports the state of a keeper. Scripts match them, for example to find
 // the keeper of the master (doc/compat.md).
-type compatLogger struct {
-	log      *zap.Logger
-	bootUUID string
+type CompatLog struct {
+	log       *zap.Logger
+	snapshots snapshot.Source
 
-	// parametersChanged reports that a change was logged, and its end was not. Only the reconciler uses it.
+	// parametersChanged reports that a change was logged, and its end was not. Only the steps use it.
 	parametersChanged bool
 
 	mu     sync.Mutex
@@ -31,28 +32,28 @@ type stateLine struct{ message, key, value, keeper string }
 
 const parametersUnchanged = "postgres parameters not changed"
 
-// stateLines returns the lines that 0.17 would log for the status, in its order.
-func stateLines(s status, bootUUID string) []stateLine {
-	cd, db := s.cluster.Data, s.cluster.DB()
+// stateLines returns the lines that 0.17 would log for the snapshot, in its order.
+func stateLines(s snapshot.Snapshot) []stateLine {
+	cd, db := s.Cluster.Data, s.Cluster.DB()
 	if cd == nil {
-		if s.cluster.Absent {
+		if s.Cluster.Absent {
 			return []stateLine{{message: "no cluster data available, waiting for it to appear"}}
 		}
 		return nil
 	}
 
-	switch keeper := cd.Keepers[s.cluster.KeeperUID]; {
+	switch keeper := cd.Keepers[s.Cluster.KeeperUID]; {
 	case keeper == nil:
 		return []stateLine{{message: "our keeper data is not available, waiting for it to appear"}}
 	case db == nil:
 		return []stateLine{{message: "no db assigned"}}
-	case keeper.Status.BootUUID != bootUUID:
+	case keeper.Status.BootUUID != s.Cluster.BootUUID:
 		const message = "our db boot UID is different than the cluster data one, waiting for it to be updated"
-		return []stateLine{{message: message, key: "bootUUID", value: bootUUID}}
+		return []stateLine{{message: message, key: "bootUUID", value: s.Cluster.BootUUID}}
 	}
 
 	var lines []stateLine
-	if db.UID != s.stored.DB.UID {
+	if db.UID != s.Stored.DB.UID {
 		const message = "current db UID different than cluster data db UID"
 		lines = append(lines, stateLine{message: message, key: "cdDB", value: db.UID})
 	}
@@ -68,7 +69,7 @@ func stateLines(s status, bootUUID string) []stateLine {
 		reached = stateLine{message: "already standby"}
 	}
 	lines = append(lines, requested)
-	if sample := s.sample(); sample != nil && s.instance.DBUID == db.UID && sample.Primary == isMaster {
+	if sample := s.Sample(); sample != nil && s.Instance.DBUID == db.UID && sample.Primary == isMaster {
 		lines = append(lines, reached)
 	}
 	return lines
@@ -81,9 +82,9 @@ func followedUID(db *cluster.DB) string {
 	return db.Spec.FollowConfig.DBUID
 }
 
-// logChanges logs the lines that have become true.
-func (c *compatLogger) logChanges(s status) {
-	lines := stateLines(s, c.bootUUID)
+// LogChanges logs the lines that have become true.
+func (c *CompatLog) LogChanges() {
+	lines := stateLines(c.snapshots.Load())
 	previous := c.swapLogged(lines)
 	for _, line := range lines {
 		if !slices.Contains(previous, line) {
@@ -92,31 +93,31 @@ func (c *compatLogger) logChanges(s status) {
 	}
 }
 
-// repeat logs all lines as often as 0.17 does, until ctx ends (--log-compat).
-func (c *compatLogger) repeat(ctx context.Context, source statusSource) {
-	for mono.Sleep(ctx, source.reader.View().Settings().SleepInterval.Duration) {
-		s := source.load()
-		lines := stateLines(s, c.bootUUID)
+// Repeat logs all lines as often as 0.17 does, until ctx ends (--log-compat).
+func (c *CompatLog) Repeat(ctx context.Context) {
+	for mono.Sleep(ctx, c.snapshots.Cluster().Settings().SleepInterval.Duration) {
+		s := c.snapshots.Load()
+		lines := stateLines(s)
 		c.swapLogged(lines)
 		for _, line := range lines {
 			c.write(line)
 		}
 
-		if db := s.cluster.DB(); db != nil && db.UID == s.stored.DB.UID && db.Generation == s.stored.DB.Generation {
+		if db := s.Cluster.DB(); db != nil && db.UID == s.Stored.DB.UID && db.Generation == s.Stored.DB.Generation {
 			c.log.Info(parametersUnchanged)
 			c.log.Info("postgres hba entries not changed")
 		}
 	}
 }
 
-func (c *compatLogger) swapLogged(lines []stateLine) (previous []stateLine) {
+func (c *CompatLog) swapLogged(lines []stateLine) (previous []stateLine) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	previous, c.logged = c.logged, lines
 	return previous
 }
 
-func (c *compatLogger) write(line stateLine) {
+func (c *CompatLog) write(line stateLine) {
 	var fields []zap.Field
 	if line.value != "" {
 		fields = append(fields, zap.String(line.key, line.value))
@@ -127,8 +128,8 @@ func (c *compatLogger) write(line stateLine) {
 	c.log.Info(line.message, fields...)
 }
 
-// logReload logs a reload that is about to begin.
-func (c *compatLogger) logReload(applied *conf.Applied, step reconcile.Reload, plan reconcile.ReloadPlan) {
+// LogReload logs a reload that is about to begin.
+func (c *CompatLog) LogReload(applied *conf.Applied, step reconcile.Reload, plan reconcile.ReloadPlan) {
 	switch {
 	case plan.AdmitsUsers:
 		c.log.Info("admitting users")
@@ -142,8 +143,8 @@ func (c *compatLogger) logReload(applied *conf.Applied, step reconcile.Reload, p
 	}
 }
 
-// logConverged logs once that a change of parameters is complete.
-func (c *compatLogger) logConverged() {
+// LogConverged logs once that a change of parameters is complete.
+func (c *CompatLog) LogConverged() {
 	if c.parametersChanged {
 		c.parametersChanged = false
 		c.log.Info(parametersUnchanged)

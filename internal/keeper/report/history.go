@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"slices"
@@ -6,29 +6,30 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/mono"
 )
 
-// addToHistory publishes an event of the instance, which the leading sentinel adds to the cluster's history.
-func (r *reconciler) addToHistory(code event.Code, why string) {
+// History has the latest events of the instance. The leading sentinel adds them to the cluster's history.
+type History struct {
+	snapshots snapshot.Source
+	changed   mono.Signal
+	entries   snapshot.Latest[[]cluster.HistoryEntry]
+}
+
+// Add publishes an event. Only the goroutine that executes the steps may call it.
+func (h *History) Add(code event.Code, why string) {
+	keeperUID := h.snapshots.Cluster().KeeperUID
 	entry := cluster.HistoryEntry{
 		Time:   cluster.Published(time.Now()),
 		What:   code,
-		Keeper: r.keeperUID,
-		DB:     r.stored.State().DB.UID,
+		Keeper: keeperUID,
+		DB:     h.snapshots.Stored().DB.UID,
 		Why:    why,
-		By:     "keeper " + r.keeperUID,
+		By:     "keeper " + keeperUID,
 	}
 
-	entries := append(slices.Clone(r.conditions.history.get()), entry)
-	r.conditions.history.set(entries[max(0, len(entries)-cluster.MaxPublishedEvents):])
-	r.statusChanged.Notify()
-}
-
-// closeOutage adds an outage to the history if it is over. The instance must accept connections.
-func (r *reconciler) closeOutage(primary bool) {
-	if s := r.state.get(); s.OutageIsOver() {
-		r.apply(reconcile.OutageClosed)
-		r.addToHistory(s.Outage.Code, s.Outage.Summary(time.Now(), primary))
-	}
+	entries := append(slices.Clone(h.entries.Get()), entry)
+	h.entries.Set(entries[max(0, len(entries)-cluster.MaxPublishedEvents):])
+	h.changed.Notify()
 }

@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"context"
@@ -8,105 +8,106 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
-// info returns the keeper's info as it is to be published now, and when the last inspection of the instance began.
-func (k *Keeper) info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
-	masterPosition := k.masterWatch.MasterPosition() // before the standby's own position
-	s, activity := k.status.load(), k.conditions.activity.get()
-	in, watch := s.input(k.opts.Clock()), k.masterWatch.Status()
-	canBeMaster, canBeSync := k.opts.CanBeMaster, k.opts.CanBeSynchronousReplica
+// Info returns the keeper's info as it is to be published now, and when the last inspection of the instance began.
+func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
+	masterPosition := r.opts.MasterWatch.MasterPosition() // before the standby's own position
+	s, activity := r.opts.Snapshots.Load(), r.Activity.get()
+	in, watch := s.Input(r.opts.Clock()), r.opts.MasterWatch.Status()
+	canBeMaster, canBeSync := r.opts.Identity.CanBeMaster, r.opts.Identity.CanBeSynchronousReplica
 
 	info = cluster.KeeperInfo{
-		UID:                     k.uid,
-		ClusterUID:              s.cluster.ClusterUID,
-		BootUUID:                k.opts.BootUUID,
-		DataDirectory:           k.dataDirID,
-		Program:                 k.opts.Program,
-		Surroundings:            k.opts.Surroundings.Current(),
+		UID:                     s.Cluster.KeeperUID,
+		ClusterUID:              s.Cluster.ClusterUID,
+		BootUUID:                s.Cluster.BootUUID,
+		DataDirectory:           r.opts.Identity.DataDirID,
+		Program:                 r.opts.Identity.Program,
+		Surroundings:            r.opts.Surroundings.Current(),
 		Protocol:                cluster.CurrentProtocol,
 		CanBeMaster:             &canBeMaster,
 		CanBeSynchronousReplica: &canBeSync,
-		Peer:                    k.opts.Peer,
-		Zone:                    k.opts.Zone,
-		Priority:                k.opts.Priority,
+		Peer:                    r.opts.Identity.Peer,
+		Zone:                    r.opts.Identity.Zone,
+		Priority:                r.opts.Identity.Priority,
 
-		PostgresBinaryVersion: k.binaryVersion(),
-		PostgresState:         k.postgresState(s, in),
+		PostgresBinaryVersion: r.binaryVersion(),
+		PostgresState:         r.postgresState(s, in),
 		MasterPosition:        masterPosition,
 		Unreachable:           watch.Unreachable,
 		Refused:               watch.Refused,
-		ServingProxies:        k.grantor.servingProxies(),
-		Foreign:               k.foreignData(s, in),
+		ServingProxies:        r.opts.ServingProxies(),
+		Foreign:               r.foreignData(s, in),
 
-		Stopping:   s.shutdown.stopping,
-		ShutDownAt: s.shutdown.checkpoint,
-		Draining:   s.shutdown.draining || s.reconciler.Downtime.Draining,
-		Downtime:   s.reconciler.Downtime.Reason,
-		Refuses:    s.reconciler.Refusal.Problem,
-		Paused:     s.reconciler.AckedPauseID,
-		Results:    k.results(s),
+		Stopping:   s.Shutdown.Stopping,
+		ShutDownAt: s.Shutdown.Checkpoint,
+		Draining:   s.Shutdown.Draining || s.State.Downtime.Draining,
+		Downtime:   s.State.Downtime.Reason,
+		Refuses:    s.State.Refusal.Problem,
+		Paused:     s.State.AckedPauseID,
+		Results:    r.results(s),
 
 		Activity:      activity.description,
 		ActivitySince: activity.since,
-		Progress:      activity.progress + s.instance.Progress,
+		Progress:      activity.progress + s.Instance.Progress,
 		BaseBackup:    activity.transfer,
-		Problems:      problems(s, &k.conditions),
-		Events:        k.conditions.history.get(),
-		Checkup:       k.currentCheckup(s),
-		SyncedSlots:   postgresql.SyncedSlots(k.conditions.slots.get()),
-		DegradedDisks: k.disks.Degraded(s.servesWrites()),
-		Archive:       k.archiver.Status(),
+		Problems:      r.problems(s),
+		Events:        r.History.entries.Get(),
+		Checkup:       r.currentCheckup(s),
+		SyncedSlots:   postgresql.SyncedSlots(r.Slots.Get()),
+		DegradedDisks: r.opts.Disks.Degraded(s.ServesWrites()),
+		Archive:       r.opts.Archive(),
 
-		KeepsOldVersion: s.instance.KeepsOldVersion,
+		KeepsOldVersion: s.Instance.KeepsOldVersion,
 	}
-	if text := k.masterWatch.Status().Loss; text != "" {
+	if text := r.opts.MasterWatch.Status().Loss; text != "" {
 		info.Problems = append(info.Problems, event.NewProblem(event.KeeperLostMaster, text))
 	}
 	if info.PostgresState.Crashes >= cluster.RepeatedCrashes {
 		info.Problems = append(info.Problems, event.RepeatedCrashes.Problem())
 	}
-	if db := in.DB(); k.opts.InPod && db != nil && info.Refuses != nil && in.HasEmptyDisk() {
+	if db := in.DB(); r.opts.InPod && db != nil && info.Refuses != nil && in.HasEmptyDisk() {
 		info.LostDB = db.UID
 	}
-	if progress := s.reconciler.SwitchoverProgress; progress.Attempt != "" {
+	if progress := s.State.SwitchoverProgress; progress.Attempt != "" {
 		info.SwitchoverProgress = &progress
 	}
-	if s.cluster.Data.Upgrade() != nil {
-		info.UpgradeProgress = k.conditions.upgrade.get()
+	if s.Cluster.Data.Upgrade() != nil {
+		info.UpgradeProgress = r.Upgrade.Get()
 	}
-	if segment := s.instance.RecoverySegment; segment != "" && s.reconciler.IsStarting() {
+	if segment := s.Instance.RecoverySegment; segment != "" && s.State.IsStarting() {
 		info.Activity = "it is recovering, at WAL segment " + segment
 	}
-	if s.instance.LacksWAL {
+	if s.Instance.LacksWAL {
 		info.Activity = "it can't become consistent, because it lacks WAL that no source delivers"
 	}
-	switch login := s.instance.Login(); login.Failure {
+	switch login := s.Instance.Login(); login.Failure {
 	case cluster.LoginUnanswered:
 		info.Activity = "it does not answer new connections"
 	case cluster.LoginBroken, cluster.LoginNoFiles:
 		info.Activity = "every login fails: " + login.Error
 	}
-	return info, s.instance.Began
+	return info, s.Instance.Began
 }
 
 // results returns the results of the operations that still exist.
-func (k *Keeper) results(s status) cluster.Results {
+func (r *Reporter) results(s snapshot.Snapshot) cluster.Results {
 	results := cluster.Results{}
-	maps.Copy(results, s.reconciler.Results)
-	maps.Copy(results, k.conditions.preview.get())
-	return results.For(s.cluster.Requests.Operations)
+	maps.Copy(results, s.State.Results)
+	maps.Copy(results, r.previews.Get())
+	return results.For(s.Cluster.Requests.Operations)
 }
 
 // binaryVersion returns the version of PostgreSQL's programs, or the zero value if it is unknown.
-func (k *Keeper) binaryVersion() cluster.BinaryVersion {
-	ctx, cancel := context.WithTimeout(context.Background(), k.opts.StoreTimeout)
+func (r *Reporter) binaryVersion() cluster.BinaryVersion {
+	ctx, cancel := context.WithTimeout(context.Background(), r.opts.StoreTimeout)
 	defer cancel()
 
-	major, minor, err := k.opts.Postmaster.Version(ctx)
+	major, minor, err := r.opts.Postmaster.Version(ctx)
 	if err != nil {
 		return cluster.BinaryVersion{}
 	}
@@ -114,39 +115,39 @@ func (k *Keeper) binaryVersion() cluster.BinaryVersion {
 }
 
 // foreignData describes the local data if it doesn't belong to the cluster, and otherwise returns nil.
-func (k *Keeper) foreignData(s status, in reconcile.Input) *cluster.ForeignData {
+func (r *Reporter) foreignData(s snapshot.Snapshot, in reconcile.Input) *cluster.ForeignData {
 	if !in.HasForeignData() {
 		return nil
 	}
 
-	dir := s.instance.DataDirStatus
+	dir := s.Instance.DataDirStatus
 	return &cluster.ForeignData{
-		ClusterUID: s.stored.Origin.ClusterUID,
+		ClusterUID: s.Stored.Origin.ClusterUID,
 		SystemID:   dir.SystemID,
 		TimelineID: dir.CheckpointTimeline,
 		Checkpoint: dir.Checkpoint,
 		Standby:    dir.StandbySignal,
-		InPod:      k.opts.InPod,
+		InPod:      r.opts.InPod,
 	}
 }
 
 // postgresState returns what is published about the instance.
-func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresState {
-	db, report := s.stored.DB, s.instance
-	forked := s.reconciler.Refusal.ForkedDB
+func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *cluster.PostgresState {
+	db, report := s.Stored.DB, s.Instance
+	forked := s.State.Refusal.ForkedDB
 	st := &cluster.PostgresState{
 		UID:                db.UID,
 		Generation:         db.Generation,
-		ListenAddress:      k.opts.AdvertiseAddress,
-		Port:               k.opts.AdvertisePort,
-		StartFailures:      s.reconciler.StartFailures.Count,
-		StartError:         s.reconciler.StartFailures.LastError,
-		Crashes:            s.reconciler.Crashes.Recent(in.Now),
-		Crashed:            s.reconciler.Crashes.Recovering,
+		ListenAddress:      r.opts.Setup.AdvertiseAddress,
+		Port:               r.opts.Setup.AdvertisePort,
+		StartFailures:      s.State.StartFailures.Count,
+		StartError:         s.State.StartFailures.LastError,
+		Crashes:            s.State.Crashes.Recent(in.Now),
+		Crashed:            s.State.Crashes.Recovering,
 		Forked:             forked != "" && forked == db.UID,
-		UnverifiedStandbys: s.instance.Unverified,
+		UnverifiedStandbys: s.Instance.Unverified,
 	}
-	if login := s.login(); report.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
+	if login := s.Login(); report.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
 		st.Login = login
 	}
 
@@ -156,36 +157,36 @@ func (k *Keeper) postgresState(s status, in reconcile.Input) *cluster.PostgresSt
 		if st.Upstream != (cluster.Upstream{}) {
 			st.Upstream.Silence += in.Now.Sub(report.At)
 		}
-		st.Stages = withReceiveError(report.Stages, k.conditions.upstreamLogin.get().external)
+		st.Stages = withReceiveError(report.Stages, r.upstreamLogin.Get().external)
 	}
 	return st
 }
 
 // hasPublishableSample reports whether the last sample describes the DB as it is now. That of an instance that hangs,
 // or that only serves its existing connections, does not.
-func hasPublishableSample(s status, now mono.Time) bool {
-	report := s.instance
-	if !report.HasSample() || !s.stored.DB.Holds(report.DBUID) {
+func hasPublishableSample(s snapshot.Snapshot, now mono.Time) bool {
+	report := s.Instance
+	if !report.HasSample() || !s.Stored.DB.Holds(report.DBUID) {
 		return false
 	}
 
-	if db := s.cluster.DB(); report.AwaitsSnapshot && db != nil && conf.ServesStandbyCluster(s.cluster.Data, db) {
+	if db := s.Cluster.DB(); report.AwaitsSnapshot && db != nil && conf.ServesStandbyCluster(s.Cluster.Data, db) {
 		return false
 	}
 
 	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was
 	// restored from before an election, and all clients would be disconnected.
-	promotedManually := report.Primary && s.stored.Followed.Standby && s.masterDB() == nil
-	return !isStale(s, now) && !promotedManually && !s.instance.Login().IsFatal()
+	promotedManually := report.Primary && s.Stored.Followed.Standby && s.MasterDB() == nil
+	return !isStale(s, now) && !promotedManually && !s.Instance.Login().IsFatal()
 }
 
 // isStale reports whether the last inspection of the instance is too old to be published.
-func isStale(s status, now mono.Time) bool {
-	return now.Sub(s.instance.At) > 2*s.cluster.Settings().SleepInterval.Duration
+func isStale(s snapshot.Snapshot, now mono.Time) bool {
+	return now.Sub(s.Instance.At) > 2*s.Cluster.Settings().SleepInterval.Duration
 }
 
-func addSample(st *cluster.PostgresState, s status) {
-	report, sample := s.instance, s.sample()
+func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
+	report, sample := s.Instance, s.Sample()
 
 	st.Generation = report.Generation
 	st.SystemID = sample.ServerSystemID
@@ -194,13 +195,13 @@ func addSample(st *cluster.PostgresState, s status) {
 	st.Upstream = report.Upstream
 	st.AwaitsSnapshot = sample.AwaitsSnapshot
 	st.TimelineID = sample.TimelineID
-	st.TimelinesHistory = relevantHistory(sample.History, s.cluster.Data)
+	st.TimelinesHistory = relevantHistory(sample.History, s.Cluster.Data)
 	st.XLogPos = sample.Position
 	st.OlderWalFile = sample.OldestWAL
 	if report.Recovered {
 		st.ReplayPos = sample.Replayed
 	}
-	if reached := s.stored.Reached; reached.DB == st.UID {
+	if reached := s.Stored.Reached; reached.DB == st.UID {
 		st.LostWAL = reached.Lost
 	}
 	if sample.SegmentSize != cluster.DefaultSegmentSize {
@@ -208,12 +209,12 @@ func addSample(st *cluster.PostgresState, s status) {
 	}
 
 	var desired map[string]string
-	if db := s.cluster.DB(); db != nil {
-		desired = conf.DesiredParameters(db, s.stored.DB.InitParametersOf(db.UID))
-		st.Reverted = len(s.reconciler.LastGood.Reverted(db)) > 0
+	if db := s.Cluster.DB(); db != nil {
+		desired = conf.DesiredParameters(db, s.Stored.DB.InitParametersOf(db.UID))
+		st.Reverted = len(s.State.LastGood.Reverted(db)) > 0
 	}
 	st.PGParameters = conf.Reported(sample.FileParameters, desired)
-	st.RestartDue = sample.PendingRestart && s.reconciler.Restart != reconcile.RestartComplete
+	st.RestartDue = sample.PendingRestart && s.State.Restart != reconcile.RestartComplete
 
 	st.SynchronousStandbys = append([]string{}, report.InSync...) // never null in JSON
 	st.SyncGeneration = report.Generation

@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"cmp"
@@ -8,13 +8,15 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
 const (
-	loginInterval = time.Minute
+	// LoginInterval is how often a streaming standby tests its login at the followed DB.
+	LoginInterval = time.Minute
 	// loginRetryInterval applies while a login fails, or the standby receives no WAL.
 	loginRetryInterval = 5 * time.Second
 )
@@ -25,16 +27,16 @@ type upstreamErrors struct {
 	external string // any error of a standby cluster's master that has lost its primary
 }
 
-// upstreamProbe periodically logs in as the WAL receiver does, which gives its reasons only in PostgreSQL's log. It
-// also keeps its connection for as long as it can, so a changed password or a missing line in pg_hba.conf would
-// otherwise show only when it reconnects, which may be during a failover.
+// upstreamProbe periodically logs in as the WAL receiver does, for two reasons. The WAL receiver reports its errors
+// only in PostgreSQL's log. And it keeps its connection for as long as it can, so a changed password or a missing line
+// in pg_hba.conf would otherwise show only when it reconnects, which may be during a failover.
 type upstreamProbe struct {
-	client      Client
-	credentials *credentials
-	clock       mono.Clock
-	status      statusSource
-	result      *latest[upstreamErrors]
-	changed     mono.Signal
+	client    Client
+	logins    func(postgresql.Source) []postgresql.Source
+	clock     mono.Clock
+	snapshots snapshot.Source
+	result    *snapshot.Latest[upstreamErrors]
+	changed   mono.Signal
 }
 
 func (p upstreamProbe) run(ctx context.Context) {
@@ -49,10 +51,10 @@ func (p upstreamProbe) run(ctx context.Context) {
 		case <-ticker.C:
 		}
 
-		s, previous := p.status.load(), p.result.get()
-		sample := s.sample()
+		s, previous := p.snapshots.Load(), p.result.Get()
+		sample := s.Sample()
 		disconnected := sample != nil && !sample.Primary && !sample.ReceiverUp
-		due := probedAt.IsZero() || p.clock.Since(probedAt) >= loginInterval
+		due := probedAt.IsZero() || p.clock.Since(probedAt) >= LoginInterval
 		if !due && !disconnected && previous == (upstreamErrors{}) {
 			continue
 		}
@@ -60,22 +62,22 @@ func (p upstreamProbe) run(ctx context.Context) {
 		probedAt = p.clock()
 		result := p.probe(ctx, s)
 		if ctx.Err() == nil && result != previous {
-			p.result.set(result)
+			p.result.Set(result)
 			p.changed.Notify()
 		}
 	}
 }
 
-func (p upstreamProbe) probe(ctx context.Context, s status) upstreamErrors {
-	sample, db := s.sample(), s.cluster.DB()
+func (p upstreamProbe) probe(ctx context.Context, s snapshot.Snapshot) upstreamErrors {
+	sample, db := s.Sample(), s.Cluster.DB()
 	if sample == nil || sample.Primary || db == nil {
 		return upstreamErrors{}
 	}
-	ctx, cancel := withRequestTimeout(ctx, s.cluster)
+	ctx, cancel := s.Cluster.WithRequestTimeout(ctx)
 	defer cancel()
 
-	if followsMember(db) {
-		return upstreamErrors{member: p.probeMember(ctx, db, conf.Followed(s.cluster.Data, db))}
+	if snapshot.FollowsMember(db) {
+		return upstreamErrors{member: p.probeMember(ctx, db, conf.Followed(s.Cluster.Data, db))}
 	}
 	conninfo := sample.FileParameters["primary_conninfo"]
 	if conninfo == "" || sample.ReceiverUp {
@@ -94,7 +96,7 @@ func (p upstreamProbe) probeMember(ctx context.Context, db, followed *cluster.DB
 		return ""
 	}
 
-	for _, withPassword := range p.credentials.ReplicationLogins(loginSource(db, followed)) {
+	for _, withPassword := range p.logins(LoginSource(db, followed)) {
 		login := postgresql.LoginOf(p.client.CheckReplicationLogin(ctx, withPassword))
 		if login.Failure != cluster.LoginRejected {
 			return ""
@@ -104,8 +106,8 @@ func (p upstreamProbe) probeMember(ctx context.Context, db, followed *cluster.DB
 	return rejection
 }
 
-// loginSource returns where db tests its logins at the followed DB.
-func loginSource(db, followed *cluster.DB) postgresql.Source {
+// LoginSource returns where db tests its logins at the followed DB.
+func LoginSource(db, followed *cluster.DB) postgresql.Source {
 	return postgresql.Source{
 		Host:            followed.Status.ListenAddress,
 		Port:            followed.Status.Port,

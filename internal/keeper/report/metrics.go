@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"cmp"
@@ -10,14 +10,15 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
-// metrics records what has happened. Everything that the status shows is left to statusCollector. Both are documented
+// Metrics records what has happened. snapshotCollector derives the other metrics from a snapshot. Both are documented
 // in doc/reference/metrics.md. The metrics that 0.17 has keep their names.
-type metrics struct {
+type Metrics struct {
 	lastClusterData prometheus.Gauge
 	lastSync        prometheus.Gauge
 	shutdown        prometheus.Gauge
@@ -25,11 +26,11 @@ type metrics struct {
 	resyncs         *prometheus.CounterVec
 }
 
-func newMetrics() *metrics {
+func newMetrics() *Metrics {
 	gauge := func(name, help string) prometheus.Gauge {
 		return prometheus.NewGauge(prometheus.GaugeOpts{Name: name, Help: help})
 	}
-	m := &metrics{
+	m := &Metrics{
 		lastClusterData: gauge("stolon_keeper_clusterdata_last_valid_update_seconds",
 			"Unix time at which valid cluster data was last read."),
 		lastSync: gauge("stolon_keeper_last_sync_success_seconds",
@@ -44,7 +45,7 @@ func newMetrics() *metrics {
 		Help: "Attempts to turn the data into a standby's, by method (follow, rewind, restore or basebackup) and outcome.",
 	}, []string{"method", "outcome"})
 	for _, method := range []reconcile.ResyncMethod{
-		reconcile.Follow, reconcile.Rewind, reconcile.RestoreBackup, reconcile.BaseBackup,
+		reconcile.Follow, reconcile.Rewind, reconcile.FromBackup, reconcile.BaseBackup,
 	} {
 		m.resyncs.WithLabelValues(string(method), "done")
 		m.resyncs.WithLabelValues(string(method), "failed")
@@ -53,27 +54,31 @@ func newMetrics() *metrics {
 }
 
 // register registers the metrics unless r is nil.
-func (m *metrics) register(r prometheus.Registerer, status statusCollector) error {
+func (m *Metrics) register(r prometheus.Registerer, collector snapshotCollector) error {
 	if r == nil {
 		return nil
 	}
 	return errors.Join(r.Register(m.lastClusterData), r.Register(m.lastSync), r.Register(m.shutdown),
-		r.Register(m.needsReload), r.Register(m.resyncs), r.Register(status))
+		r.Register(m.needsReload), r.Register(m.resyncs), r.Register(collector))
 }
 
-func (m *metrics) recordStep(step reconcile.Step) {
-	if _, isReload := step.(reconcile.Reload); isReload {
-		m.needsReload.Set(1)
-	}
-}
+// RecordClusterData records that the store has just returned or confirmed valid cluster data.
+func (m *Metrics) RecordClusterData() { m.lastClusterData.SetToCurrentTime() }
 
-// recordConverged records that no step is left. Settings that PostgreSQL has rejected are still not in effect.
-func (m *metrics) recordConverged(rejectedSettings []string) {
+// RecordShutdown records that the keeper is stopping.
+func (m *Metrics) RecordShutdown() { m.shutdown.SetToCurrentTime() }
+
+// RecordReloadDue records that a reload is about to be attempted.
+func (m *Metrics) RecordReloadDue() { m.needsReload.Set(1) }
+
+// RecordConverged records that no step is left. Settings that PostgreSQL has rejected are still not in effect.
+func (m *Metrics) RecordConverged(s snapshot.Snapshot) {
 	m.lastSync.SetToCurrentTime()
-	m.needsReload.Set(boolToFloat(len(rejectedSettings) > 0))
+	m.needsReload.Set(boolToFloat(len(rejectedSettings(s)) > 0))
 }
 
-func (m *metrics) recordResync(method reconcile.ResyncMethod, succeeded bool) {
+// RecordResync counts an attempt of a resync.
+func (m *Metrics) RecordResync(method reconcile.ResyncMethod, succeeded bool) {
 	outcome := "failed"
 	if succeeded {
 		outcome = "done"
@@ -88,25 +93,22 @@ func boolToFloat(b bool) float64 {
 	return 0
 }
 
-// statusCollector computes its metrics at each scrape, so that they are current even if a step of the reconciler hangs.
-type statusCollector struct {
-	status     statusSource
-	conditions *conditions
-}
+// snapshotCollector computes its metrics at each scrape, so that they are current even if a step hangs.
+type snapshotCollector struct{ reporter *Reporter }
 
 // Describe implements prometheus.Collector. It describes nothing, because the metrics depend on the instance's role.
-func (statusCollector) Describe(chan<- *prometheus.Desc) {}
+func (snapshotCollector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
-func (c statusCollector) Collect(out chan<- prometheus.Metric) {
-	s, metrics := c.status.load(), scrape(out)
+func (c snapshotCollector) Collect(out chan<- prometheus.Metric) {
+	s, metrics := c.reporter.opts.Snapshots.Load(), scrape(out)
 	metrics.instance(s)
 	metrics.stages(s)
-	if s.instance.Primary && s.cluster.Data != nil { // on a standby a value of 0 could trigger alerts
+	if s.Instance.Primary && s.Cluster.Data != nil { // on a standby a value of 0 could trigger alerts
 		metrics.primary(s)
 	}
 
-	transfer := cmp.Or(c.conditions.activity.get().transfer, &cluster.BaseBackupProgress{})
+	transfer := cmp.Or(c.reporter.Activity.get().transfer, &cluster.BaseBackupProgress{})
 	metrics.gauge("stolon_keeper_copy_done_bytes",
 		"Bytes that the current base backup or pg_rewind has received. 0 if neither is in progress.",
 	)(float64(transfer.Done))
@@ -115,7 +117,7 @@ func (c statusCollector) Collect(out chan<- prometheus.Metric) {
 	)(float64(transfer.Total))
 
 	published := metrics.gauge("stolon_keeper_problem", "1 while the keeper publishes a problem with this code.", "code")
-	all := problems(s, c.conditions)
+	all := c.reporter.problems(s)
 	for i, problem := range all {
 		if !event.Contains(all[:i], problem.Code) {
 			published(1, string(problem.Code))
@@ -134,19 +136,19 @@ func (out scrape) gauge(name, help string, labels ...string) func(value float64,
 	}
 }
 
-func (out scrape) instance(s status) {
-	interval := s.cluster.Settings().SleepInterval.Truncate(time.Second)
+func (out scrape) instance(s snapshot.Snapshot) {
+	interval := s.Cluster.Settings().SleepInterval.Truncate(time.Second)
 	out.gauge("stolon_keeper_sleep_interval", "Sleep interval in whole seconds.")(interval.Seconds())
-	out.gauge("stolon_keeper_instance_up", "1 while PostgreSQL answers the keeper.")(boolToFloat(s.instance.HasSample()))
+	out.gauge("stolon_keeper_instance_up", "1 while PostgreSQL answers the keeper.")(boolToFloat(s.Instance.HasSample()))
 	out.gauge("stolon_keeper_needs_restart", "1 while a changed parameter waits for a restart.")(
-		boolToFloat(s.instance.PendingRestart))
-	if failure := s.login().Failure; failure != "" {
+		boolToFloat(s.Instance.PendingRestart))
+	if failure := s.Login().Failure; failure != "" {
 		out.gauge("stolon_keeper_login_fails", "1 while new logins fail for this reason.", "reason")(1, string(failure))
 	}
 
 	var targetRole, actualRole cluster.Role // without a DB every value is 0, as with 0.17
-	if db := s.cluster.DB(); db != nil {
-		targetRole, actualRole = db.Spec.Role, localRole(s.instance)
+	if db := s.Cluster.DB(); db != nil {
+		targetRole, actualRole = db.Spec.Role, localRole(s.Instance)
 	}
 	target := out.gauge("stolon_keeper_target_role", "1 for the role that the cluster data requires.", "role")
 	local := out.gauge("stolon_keeper_local_role", "1 for the role that the instance has, or had when it last ran.",
@@ -169,20 +171,20 @@ func localRole(o postgresql.Observation) cluster.Role {
 	}
 }
 
-func (out scrape) primary(s status) {
-	if db := s.cluster.DB(); db != nil && db.Spec.SynchronousReplication {
+func (out scrape) primary(s snapshot.Snapshot) {
+	if db := s.Cluster.DB(); db != nil && db.Spec.SynchronousReplication {
 		out.gauge("stolon_keeper_synchronous_standbys",
 			"Number of synchronous standbys that have every acknowledged commit. Only on a primary.",
-		)(float64(len(s.instance.InSync)))
+		)(float64(len(s.Instance.InSync)))
 	}
 	out.gauge("stolon_keeper_wal_files_to_archive",
-		"Number of WAL files that wait for archive_command. Only on a primary.")(float64(s.instance.Unarchived))
+		"Number of WAL files that wait for archive_command. Only on a primary.")(float64(s.Instance.Unarchived))
 
 	lags := map[string]wal.LSN{} // several WAL senders may have the same name
-	for _, row := range s.instance.Standbys {
+	for _, row := range s.Instance.Standbys {
 		uid, _ := conf.DBUID(row.ApplicationName)
-		if db := s.cluster.Data.DBs[uid]; db != nil {
-			lags[db.Spec.KeeperUID] = s.instance.Position - min(row.Replay, s.instance.Position)
+		if db := s.Cluster.Data.DBs[uid]; db != nil {
+			lags[db.Spec.KeeperUID] = s.Instance.Position - min(row.Replay, s.Instance.Position)
 		}
 	}
 	lag := out.gauge("stolon_keeper_standby_lag_bytes",
@@ -192,16 +194,16 @@ func (out scrape) primary(s status) {
 	}
 }
 
-func (out scrape) stages(s status) {
+func (out scrape) stages(s snapshot.Snapshot) {
 	backlog := out.gauge("stolon_keeper_wal_stage_backlog_bytes", "WAL that waits for the stage.", "stage", "standby")
 	idle := out.gauge("stolon_keeper_wal_stage_idle_seconds",
 		"How long the stage has not advanced with work.", "stage", "standby")
 	stalled := out.gauge("stolon_keeper_wal_stage_stalled",
 		"1 while the stage has stalled for this cause.", "stage", "standby", "cause")
 
-	for _, stage := range s.instance.Stages {
+	for _, stage := range s.Instance.Stages {
 		var standby string
-		if cd := s.cluster.Data; stage.Kind == cluster.StageFlush {
+		if cd := s.Cluster.Data; stage.Kind == cluster.StageFlush {
 			if cd == nil || cd.DBs[stage.DB] == nil {
 				continue
 			}

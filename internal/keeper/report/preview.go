@@ -1,39 +1,48 @@
-package keeper
+package report
 
 import (
 	"context"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
 )
 
-// runPreviews executes each cluster.OpPreview. That is not a step of the reconciler, because a dry run must not delay
+// MaxRecordedNames is how many unlogged relations the inventory of a switchover names.
+const MaxRecordedNames = 10
+
+// OperationChanged wakes RunPreviews.
+func (r *Reporter) OperationChanged() { r.wakePreview.Notify() }
+
+// RunPreviews executes each cluster.OpPreview until ctx ends. A preview is not a step, because a dry run must not delay
 // a change of the instance.
-func (k *Keeper) runPreviews(ctx context.Context) {
-	for k.wakePreview.Wait(ctx, k.reader.View().Settings().SleepInterval.Duration, nil) {
-		op, pending := k.status.load().input(k.opts.Clock()).PendingOperation(cluster.OpPreview)
-		if !pending || k.conditions.preview.get().Has(op) {
+func (r *Reporter) RunPreviews(ctx context.Context) {
+	for r.wakePreview.Wait(ctx, r.opts.Snapshots.Cluster().Settings().SleepInterval.Duration, nil) {
+		op, pending := r.opts.Snapshots.Load().Input(r.opts.Clock()).PendingOperation(cluster.OpPreview)
+		if !pending || r.previews.Get().Has(op) {
 			continue
 		}
-		k.conditions.preview.set(cluster.Results{}.With(op, k.preview(ctx, op.Args)))
-		k.statusChanged.Notify()
+		r.previews.Set(cluster.Results{}.With(op, r.preview(ctx, op.Args)))
+		r.opts.Changed.Notify()
 	}
 }
 
-// preview makes those checks of prepareSwitchover that change nothing.
-func (k *Keeper) preview(ctx context.Context, args cluster.OperationArgs) cluster.Result {
+// preview makes those checks of reconcile.PrepareSwitchover that change nothing.
+func (r *Reporter) preview(ctx context.Context, args cluster.OperationArgs) cluster.Result {
 	ctx, cancel := context.WithTimeout(ctx, args.Timeout)
 	defer cancel()
 
 	if args.Upstream != nil {
-		if k.monitor.Await(ctx, postgresql.Observation.HasSample) != nil {
+		if r.opts.Monitor.Await(ctx, postgresql.Observation.HasSample) != nil {
 			return cluster.Result{State: cluster.OperationFailed, Reason: "the master's PostgreSQL doesn't answer"}
 		}
 		conninfo := args.Upstream.StandbySettings.Conninfo()
-		if _, err := inspectOtherSite(ctx, k.opts.Client, conninfo, k.monitor.Observation()); err != nil {
+		own := r.opts.Monitor.Observation()
+		other, err := r.opts.Client.InspectUpstream(ctx, conninfo)
+		if err := reconcile.CheckOtherSite(own, other, err); err != nil {
 			return cluster.Result{State: cluster.OperationFailed, Reason: err.Error()}
 		}
 	}
-	inventory := k.opts.Client.Inventory(ctx, maxRecordedNames)
+	inventory := r.opts.Client.Inventory(ctx, MaxRecordedNames)
 	return cluster.Result{State: cluster.OperationSucceeded, Inventory: &inventory}
 }

@@ -1,4 +1,4 @@
-package keeper
+package report
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -21,47 +22,47 @@ var (
 )
 
 // problems returns the problems of the keeper's DB.
-func problems(s status, c *conditions) []event.Problem {
-	if s.cluster.DB() == nil {
+func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
+	if s.Cluster.DB() == nil {
 		return nil
 	}
 
 	var found []event.Problem
 	add := func(code event.Code, text string) { found = append(found, event.NewProblem(code, text)) }
 
-	if failure := c.stepFailure.get(); failure.problem != "" && failure.db == s.cluster.DB().UID {
-		add(event.StepFails, failure.problem)
+	if failure := r.StepFailure.Get(); failure.Problem != "" && failure.DB == s.Cluster.DB().UID {
+		add(event.StepFails, failure.Problem)
 	}
-	for _, failure := range []string{c.slotError.get(), c.passwordError.get()} {
-		if failure != "" && s.sample() != nil {
+	for _, failure := range []string{r.SlotError.Get(), s.State.Maintenance.PasswordError} {
+		if failure != "" && s.Sample() != nil {
 			add(event.StepFails, failure)
 		}
 	}
 
-	switch login := s.instance.Login(); {
+	switch login := s.Instance.Login(); {
 	case login.Failure == cluster.LoginNoSocket:
 		found = append(found, event.NoSocket.Problem())
 	case login.Failure != cluster.LoginRejected: // "stolonctl status" derives the problem from the login
-	case s.sample() == nil:
+	case s.Sample() == nil:
 		add(event.NoLogin, postgresql.ErrLoginRejected.Error()+" as superuser: "+login.Error+
 			". It needs a database postgres or template1 that it may connect to")
 	default:
 		add(event.NoLogin, "PostgreSQL refuses new connections of the keeper as superuser: "+login.Error+
 			". After its next start the keeper can't control PostgreSQL")
 	}
-	if rejection := c.upstreamLogin.get().member; rejection != "" {
+	if rejection := r.upstreamLogin.Get().member; rejection != "" {
 		add(event.NoReplication, "the master refuses new connections of the replication role, "+
 			"so a standby that has to connect again receives no WAL: "+rejection)
 	}
-	if sample := s.sample(); sample != nil && sample.SendersExhausted {
+	if sample := s.Sample(); sample != nil && sample.SendersExhausted {
 		add(event.NoWALSender, fmt.Sprintf("all %d WAL senders (max_wal_senders) are in use, "+
 			"so no further standby or backup can connect", len(sample.Standbys)))
 	}
-	if s.instance.AwaitsSnapshot {
+	if s.Instance.AwaitsSnapshot {
 		add(event.AwaitsSnapshot, event.AwaitsSnapshot.Text())
 	}
 
-	if certificateError := c.certificateError.get(); certificateError != "" {
+	if certificateError := s.State.Maintenance.CertificateError; certificateError != "" {
 		add(event.BadCertificates, certificateError)
 	}
 	for _, text := range rejectedSettings(s) {
@@ -71,8 +72,8 @@ func problems(s status, c *conditions) []event.Problem {
 }
 
 // rejectedSettings describes each setting in the DB's spec that is not in effect because PostgreSQL has rejected it.
-func rejectedSettings(s status) []string {
-	db, good, rejected := s.cluster.DB(), s.reconciler.LastGood, s.reconciler.Rejected
+func rejectedSettings(s snapshot.Snapshot) []string {
+	db, good, rejected := s.Cluster.DB(), s.State.LastGood, s.State.Rejected
 	if db == nil {
 		return nil
 	}
@@ -82,7 +83,7 @@ func rejectedSettings(s status) []string {
 		if reason, isRejected := rejected.Parameter(name, db.Spec.PGParameters[name]); isRejected {
 			texts = append(texts,
 				fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s", name, reason, describeFallback(name, good)))
-		} else if slices.Contains(s.instance.InvalidExtensionParameters, strings.ToLower(name)) {
+		} else if slices.Contains(s.Instance.InvalidExtensionParameters, strings.ToLower(name)) {
 			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: its extension rejects the value; "+
 				"the previous one stays in use until the next start, and then the default", name))
 		}
@@ -94,7 +95,7 @@ func rejectedSettings(s status) []string {
 			strings.Join(cluster.SortedKeys(reverted), ", ")))
 	}
 
-	if line, reason := s.reconciler.IdentErrors.FirstInvalid(db.Spec.PGIdent); reason != "" {
+	if line, reason := s.State.IdentErrors.FirstInvalid(db.Spec.PGIdent); reason != "" {
 		texts = append(texts, `pgIdent: PostgreSQL refuses "`+line+`": `+reason+"; pg_ident.conf stays as it was")
 	}
 

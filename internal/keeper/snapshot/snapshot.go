@@ -1,11 +1,12 @@
-package keeper
+// Package snapshot gives each goroutine of a keeper an immutable view of what the others know. It changes
+// nothing, and does no I/O. Start with Snapshot.
+package snapshot
 
 import (
 	"sync/atomic"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/clusterview"
-	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
@@ -13,135 +14,124 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// latest holds a value that one goroutine replaces and any goroutine reads. It starts with the zero value.
-type latest[T any] struct{ value atomic.Pointer[T] }
+// Latest holds a value that one goroutine replaces and any goroutine reads. It starts with the zero value.
+type Latest[T any] struct{ value atomic.Pointer[T] }
 
-func (l *latest[T]) get() (value T) {
+// Get returns the value.
+func (l *Latest[T]) Get() (value T) {
 	if p := l.value.Load(); p != nil {
 		value = *p
 	}
 	return value
 }
 
-// set replaces the value. What it refers to must not be modified afterwards.
-func (l *latest[T]) set(value T) { l.value.Store(&value) }
+// Set replaces the value. What it refers to must not be modified afterwards.
+func (l *Latest[T]) Set(value T) { l.value.Store(&value) }
 
-// conditions are findings that are published, and on which no step depends. Each has a single writer.
-type conditions struct {
-	// Set by the reconciler.
-	activity         *activity
-	history          latest[[]cluster.HistoryEntry]
-	stepFailure      latest[stepFailure]
-	certificateError latest[string]
-	slotError        latest[string]
-	passwordError    latest[string]
-	slots            latest[[]postgresql.Slot]
-
-	// Set by the probes.
-	upstreamLogin latest[upstreamErrors]
-	checkup       latest[*cluster.Checkup]
-	preview       latest[cluster.Results]
-
-	// Set by whoever has a part in the current phase of an upgrade.
-	upgrade latest[*cluster.UpgradeProgress]
+// ShutdownPhase is how far the shutdown of the keeper has got.
+type ShutdownPhase struct {
+	// Draining asks the sentinel not to rely on this keeper's DB any more.
+	Draining bool
+	// Stopping reports that the keeper's loops have ended.
+	Stopping bool
+	// Checkpoint is the position of the master's shutdown checkpoint, or 0.
+	Checkpoint wal.LSN
 }
 
-// shutdownPhase is how far the shutdown of the keeper has got. Run sets it.
-type shutdownPhase struct {
-	// draining asks the sentinel not to rely on this keeper's DB any more.
-	draining bool
-	// stopping reports that the loops have ended.
-	stopping bool
-	// checkpoint is the position of the master's shutdown checkpoint, or 0.
-	checkpoint wal.LSN
+// Snapshot is what the keeper knows at one moment. Nothing that it refers to is ever modified.
+type Snapshot struct {
+	Cluster  clusterview.View
+	Instance postgresql.Observation
+	Stored   state.State
+	State    reconcile.State
+	Shutdown ShutdownPhase
 }
 
-// status is an immutable snapshot of what the keeper knows.
-type status struct {
-	cluster    clusterview.View
-	instance   postgresql.Observation
-	stored     state.State
-	reconciler reconcile.State
-	shutdown   shutdownPhase
+// Source takes snapshots. Each function returns the latest value of a field of Snapshot without waiting for I/O, and
+// is safe for concurrent use.
+type Source struct {
+	Cluster  func() clusterview.View
+	Instance func() postgresql.Observation
+	Stored   func() state.State
+	State    func() reconcile.State
+	Shutdown func() ShutdownPhase
 }
 
-// statusSource takes snapshots. It is safe for concurrent use.
-type statusSource struct {
-	reader     *clusterview.Reader
-	monitor    *monitor.Monitor
-	stored     *stateStore
-	reconciler *latest[reconcile.State]
-	shutdown   *latest[shutdownPhase]
-}
-
-func (src statusSource) load() status {
-	// These come first. The monitor learns of a stop before they announce it, so a snapshot never combines such an
-	// announcement with an earlier sample.
-	s := status{reconciler: src.reconciler.get(), shutdown: src.shutdown.get()}
-	s.cluster = src.reader.View()
-	s.stored = src.stored.State()
-	s.instance = src.monitor.Observation()
+// Load returns a new snapshot.
+func (src Source) Load() Snapshot {
+	// State and Shutdown announce that the instance has stopped, and the keeper discards the monitor's sample before it
+	// sets them. They are read before Instance, so that no snapshot has both the announcement and a sample from before
+	// the stop.
+	s := Snapshot{State: src.State(), Shutdown: src.Shutdown()}
+	s.Cluster = src.Cluster()
+	s.Stored = src.Stored()
+	s.Instance = src.Instance()
 	return s
 }
 
-// input returns the snapshot as an input of package reconcile, without Records, the keeper's setup and the
+// Input returns the snapshot as an input of package reconcile, without Records, the keeper's setup and the
 // results of further queries.
-func (s status) input(now mono.Time) reconcile.Input {
+func (s Snapshot) Input(now mono.Time) reconcile.Input {
 	return reconcile.Input{
 		Now: now,
 		Process: reconcile.Process{
-			KeeperUID:    s.cluster.KeeperUID,
-			BootUUID:     s.cluster.BootUUID,
-			Registered:   s.cluster.Registered,
-			ShuttingDown: s.shutdown.draining,
+			KeeperUID:    s.Cluster.KeeperUID,
+			BootUUID:     s.Cluster.BootUUID,
+			Registered:   s.Cluster.Registered,
+			ShuttingDown: s.Shutdown.Draining,
 		},
-		Data:       s.cluster.Data,
-		Switchover: s.cluster.Switchover,
-		PauseID:    s.cluster.PauseID(),
-		Operations: s.cluster.Requests.Operations,
-		Observed:   s.instance,
-		Stored:     s.stored,
-		State:      s.reconciler,
+		Data:       s.Cluster.Data,
+		Switchover: s.Cluster.Switchover,
+		PauseID:    s.Cluster.PauseID(),
+		Operations: s.Cluster.Requests.Operations,
+		Observed:   s.Instance,
+		Stored:     s.Stored,
+		State:      s.State,
 	}
 }
 
-// sample returns the instance's last answer, or nil if it didn't answer.
-func (s status) sample() *postgresql.Sample {
-	if !s.instance.HasSample() {
+// Sample returns the instance's last answer, or nil if it didn't answer.
+func (s Snapshot) Sample() *postgresql.Sample {
+	if !s.Instance.HasSample() {
 		return nil
 	}
-	return &s.instance.Sample
+	return &s.Instance.Sample
 }
 
-// login returns why new logins to the running instance fail.
-func (s status) login() cluster.Login {
-	login := s.instance.Login()
-	if login.Failure == "" && s.reconciler.UsersLockedOut && s.sample() != nil {
+// Login returns why new logins to the running instance fail.
+func (s Snapshot) Login() cluster.Login {
+	login := s.Instance.Login()
+	if login.Failure == "" && s.State.UsersLockedOut && s.Sample() != nil {
 		return cluster.Login{Failure: cluster.LoginClosed}
 	}
 	return login
 }
 
-// servesWrites reports whether the instance is a primary on which neither logins nor write transactions keep failing.
-func (s status) servesWrites() bool {
-	return s.instance.Primary && !s.instance.WritesAbort && s.instance.Login().Failure != cluster.LoginBlocked
+// ServesWrites reports whether the instance is a primary on which neither logins nor write transactions keep failing.
+func (s Snapshot) ServesWrites() bool {
+	return s.Instance.Primary && !s.Instance.WritesAbort && s.Instance.Login().Failure != cluster.LoginBlocked
 }
 
-// masterDB returns the keeper's DB if it is the elected master, and otherwise nil.
-func (s status) masterDB() *cluster.DB { return s.cluster.MasterDB() }
+// MasterDB returns the keeper's DB if it is the elected master, and otherwise nil.
+func (s Snapshot) MasterDB() *cluster.DB { return s.Cluster.MasterDB() }
 
-// hasPrimaryData reports whether the data could serve as the master's without a promotion. That holds from when a
-// promotion is recorded, and until the first inspection.
-func (s status) hasPrimaryData() bool {
-	isStandby := s.stored.Followed.Standby && s.instance.StandbySignal
-	return s.stored.DB.UID != "" && !s.stored.DB.Initializing && !isStandby
+// HasPrimaryData reports whether the data could serve as the master's without a promotion. That holds from the
+// moment when a promotion is recorded. It also holds until the data has been inspected for the first time.
+func (s Snapshot) HasPrimaryData() bool {
+	isStandby := s.Stored.Followed.Standby && s.Instance.StandbySignal
+	return s.Stored.DB.UID != "" && !s.Stored.DB.Initializing && !isStandby
 }
 
-// branch returns the history of the running instance, or the zero value if it didn't answer.
-func (s status) branch() wal.Branch {
-	sample := s.sample()
+// Branch returns the history of the running instance, or the zero value if it didn't answer.
+func (s Snapshot) Branch() wal.Branch {
+	sample := s.Sample()
 	if sample == nil {
 		return wal.Branch{}
 	}
 	return wal.Branch{Timeline: sample.TimelineID, Position: sample.Position, History: sample.History}
+}
+
+// FollowsMember reports whether db, which may be nil, follows another DB of the cluster.
+func FollowsMember(db *cluster.DB) bool {
+	return db != nil && db.Spec.FollowConfig != nil && db.Spec.FollowConfig.Type == cluster.FollowInternal
 }

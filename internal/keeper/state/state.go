@@ -1,4 +1,6 @@
-// Package state defines what a keeper must remember across restarts. It is pure. Start with State.
+// Package state defines what a keeper must remember across restarts. It is pure; package statefile stores it.
+//
+// Start with State, and then read changes.go, which has the transitions.
 package state
 
 import (
@@ -96,7 +98,7 @@ func (s State) DataPhase() DataPhase {
 	switch {
 	case !s.DB.Initializing:
 		return Provisioned
-	case s.Rejoin.DB != "" && s.Rejoin.DB == s.DB.UID:
+	case s.Rejoin.IntactFor != "" && s.Rejoin.IntactFor == s.DB.UID:
 		return Rejoining
 	default:
 		return Rewriting
@@ -150,7 +152,7 @@ type Promotion struct {
 
 // Followed records how the data last ran as a standby.
 type Followed struct {
-	// DB is the UID of the DB that it was last configured to follow, or "" if that is unknown.
+	// DB is the UID of the DB that the data was last configured to follow, or "" if that is unknown.
 	DB string `json:"db"`
 	// Standby reports that the data last ran as a standby, and that the keeper has not promoted it since.
 	Standby bool `json:"standby,omitempty"`
@@ -165,11 +167,12 @@ type ExternalArchive struct {
 
 // Rejoin is the progress of a resync.
 type Rejoin struct {
-	// DB is the UID of the DB that the data is to become, as long as the data is intact.
-	DB string `json:"db"`
+	// IntactFor is the UID of the DB that the data is to become, as long as the data of the previous DB is intact.
+	// Read it through State.DataPhase. Only ResyncBegun sets it; RewindBegun and ResyncFromBackupBegun clear it.
+	IntactFor string `json:"db"`
 	// BackupID identifies the base backup that is being taken. A data directory with that ID is the complete backup.
 	BackupID string `json:"backupID,omitempty"`
-	// BackupSource is the UID of the DB from which it is taken.
+	// BackupSource is the UID of the DB from which that base backup is taken.
 	BackupSource string `json:"backupSource,omitempty"`
 	// Rewound is the UID of the DB that the data is to become, once pg_rewind has discarded its own transactions.
 	Rewound string `json:"rewound,omitempty"`
@@ -188,7 +191,7 @@ type Restored struct {
 	Aside bool `json:"aside"`
 	// Data reports that the restore command has succeeded. It is not run again.
 	Data bool `json:"data"`
-	// BackupID identifies the backup that a resync has restored. It uses neither Aside nor Data.
+	// BackupID identifies the backup that a resync has restored. A resync uses neither Aside nor Data.
 	BackupID string `json:"backup,omitempty"`
 }
 
@@ -208,8 +211,8 @@ type MasterPosition struct {
 	Position wal.LSN `json:"position"`
 }
 
-// MasterSlots records that the replication slots in the data directory are from its time as master
-// (protocol.md, "A former master's replication slots").
+// MasterSlots records that the replication slots in the data directory are from its time as master. The step
+// reconcile.DropMasterSlots removes those slots.
 type MasterSlots struct {
 	Present bool `json:"present,omitempty"`
 	// DB is what State.DB.UID was then. The record is void under any other UID, because a keeper of 0.17 may have
@@ -223,6 +226,14 @@ func (s State) HasMasterSlots() bool { return s.MasterSlots.Present && s.MasterS
 // IsCompleteBackup reports whether a data directory with that backup ID is the result of the resync in progress.
 func (s State) IsCompleteBackup(backupID string) bool {
 	return s.DB.Initializing && backupID != "" && backupID == s.Rejoin.BackupID
+}
+
+// RestoredFor returns the progress of the point-in-time recovery for the DB with that UID.
+func (s State) RestoredFor(dbUID string) Restored {
+	if s.Restored.DB != dbUID {
+		return Restored{DB: dbUID}
+	}
+	return s.Restored
 }
 
 // IsRewound reports whether the resync in progress has rewound the data.

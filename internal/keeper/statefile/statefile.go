@@ -1,4 +1,5 @@
-package keeper
+// Package statefile stores a keeper's state.State in its data directory. Start with Store.
+package statefile
 
 import (
 	"encoding/json"
@@ -18,20 +19,20 @@ type Files interface {
 	Save(name string, data []byte) error
 }
 
-// stateFile is a part of the state that is stored in a file of its own.
-type stateFile struct {
+// file is a part of the state that is stored in a file of its own.
+type file struct {
 	name  string
 	value any // points into a state.State
 }
 
 // filesOf returns the files of s in the order in which they are written. dbstate is written last: it is the commit
 // point. keeperstate and dbstate are those of 0.17, which ignores the third.
-func filesOf(s *state.State) []stateFile {
-	return []stateFile{{"keeperstate", &s.Keeper}, {state.FileName, s}, {"dbstate", &s.DB}}
+func filesOf(s *state.State) []file {
+	return []file{{"keeperstate", &s.Keeper}, {state.FileName, s}, {"dbstate", &s.DB}}
 }
 
-// stateStore holds the state as it is on disk. It is safe for concurrent use.
-type stateStore struct {
+// Store holds the state as it is on disk. It is safe for concurrent use.
+type Store struct {
 	files Files
 
 	// writing is held during an update. A stalled disk can block it indefinitely.
@@ -43,9 +44,9 @@ type stateStore struct {
 	state state.State
 }
 
-// openState reads the state. A missing file stands for the zero value.
-func openState(files Files) (*stateStore, error) {
-	s := &stateStore{files: files, writing: mono.NewMutex(), contents: map[string]string{}}
+// Open reads the state. A missing file stands for the zero value.
+func Open(files Files) (*Store, error) {
+	s := &Store{files: files, writing: mono.NewMutex(), contents: map[string]string{}}
 	for _, f := range filesOf(&s.state) {
 		data, err := files.Load(f.name)
 		if err == nil && data != nil {
@@ -60,21 +61,21 @@ func openState(files Files) (*stateStore, error) {
 }
 
 // State returns the current state. It never waits for the disk.
-func (s *stateStore) State() state.State {
+func (s *Store) State() state.State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state
 }
 
-// Update edits the state, and durably replaces each file that differs before the change becomes visible. If that
-// fails, it returns a *stateWriteError and the state is unchanged. The next Update then rewrites the files that may
+// Update changes the state, and durably replaces each file that differs before the change becomes visible. If that
+// fails, it returns a *WriteError and the state is unchanged. The next Update then rewrites the files that may
 // already have been replaced.
-func (s *stateStore) Update(edit func(*state.State)) error {
+func (s *Store) Update(change state.Change) error {
 	s.writing.Lock()
 	defer s.writing.Unlock()
 
 	next := s.State()
-	edit(&next)
+	change(&next)
 
 	for _, f := range filesOf(&next) {
 		text := string(store.Encode(f.value))
@@ -83,7 +84,7 @@ func (s *stateStore) Update(edit func(*state.State)) error {
 		}
 		delete(s.contents, f.name) // unknown if the write fails
 		if err := s.files.Save(f.name, []byte(text)); err != nil {
-			return &stateWriteError{File: f.name, Err: err}
+			return &WriteError{File: f.name, Err: err}
 		}
 		s.contents[f.name] = text
 	}
@@ -94,14 +95,14 @@ func (s *stateStore) Update(edit func(*state.State)) error {
 	return nil
 }
 
-// stateWriteError reports that a state file could not be written, for example because the disk is full.
-type stateWriteError struct {
+// WriteError reports that a state file could not be written, for example because the disk is full.
+type WriteError struct {
 	File string
 	Err  error
 }
 
 // Error implements the error interface.
-func (e *stateWriteError) Error() string { return "save local state " + e.File + ": " + e.Err.Error() }
+func (e *WriteError) Error() string { return "save local state " + e.File + ": " + e.Err.Error() }
 
 // Unwrap returns the cause.
-func (e *stateWriteError) Unwrap() error { return e.Err }
+func (e *WriteError) Unwrap() error { return e.Err }

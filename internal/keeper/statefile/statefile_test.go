@@ -1,4 +1,4 @@
-package keeper
+package statefile
 
 import (
 	"errors"
@@ -31,9 +31,9 @@ func (m *recordingFiles) Save(name string, data []byte) error {
 	return nil
 }
 
-func mustOpen(t *testing.T, files Files) *stateStore {
+func mustOpen(t *testing.T, files Files) *Store {
 	t.Helper()
-	stored, err := openState(files)
+	stored, err := Open(files)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestUpdateWritesOnlyChangedFiles(t *testing.T) {
 		t.Fatalf("keeper UID = %q, want keeper1", got)
 	}
 
-	change := func(s *state.State) { s.DB.UID, s.Rejoin.DB = "db1", "db1" }
+	change := func(s *state.State) { s.DB.UID, s.Rejoin.IntactFor = "db1", "db1" }
 	if err := stored.Update(change); err == nil || stored.State().DB.UID != "" {
 		t.Errorf("failed Update = %v with state %+v, want an error and no change", err, stored.State())
 	}
@@ -69,7 +69,7 @@ func TestUpdateWritesOnlyChangedFiles(t *testing.T) {
 		}
 	}
 
-	if got := mustOpen(t, files).State(); got.DB.UID != "db1" || got.Rejoin.DB != "db1" {
+	if got := mustOpen(t, files).State(); got.DB.UID != "db1" || got.Rejoin.IntactFor != "db1" {
 		t.Errorf("state after reopening = %+v, want db1", got)
 	}
 }

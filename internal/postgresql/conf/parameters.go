@@ -176,3 +176,8 @@ func CheckVersion(major int) error {
 	}
 	return nil
 }
+
+// UsesTLS reports whether the parameters turn ssl on.
+func UsesTLS(parameters map[string]string) bool {
+	return !slices.Contains([]string{"", "off", "false", "no", "0"}, parameters["ssl"])
+}

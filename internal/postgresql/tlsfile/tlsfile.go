@@ -5,7 +5,8 @@ package tlsfile
 import (
 	"io/fs"
 	"path/filepath"
-	"slices"
+
+	"stolon/internal/postgresql/conf"
 )
 
 // defaults has the parameters that name the server's TLS files, with their defaults.
@@ -26,7 +27,7 @@ type Server struct {
 
 // Enabled reports whether the server uses TLS.
 func (s Server) Enabled() bool {
-	return !slices.Contains([]string{"", "off", "false", "no", "0"}, s.Parameters["ssl"])
+	return conf.UsesTLS(s.Parameters)
 }
 
 // Path returns the absolute path of the file that a parameter such as ssl_cert_file names, or "" if it names none.

@@ -96,6 +96,15 @@ func (b Branch) Parent(timeline uint64) (parent uint64) {
 	return parent
 }
 
+// End returns how much of a timeline the branch contains, or 0 if it is not known to contain any.
+func (b Branch) End(timeline uint64) LSN {
+	if timeline == b.Timeline {
+		return b.Position
+	}
+	at, _ := b.Left(timeline)
+	return at
+}
+
 // Left returns the position at which the branch left an older timeline, or 0 if it was never on that
 // timeline. known is false for a timeline that precedes the first entry of the history.
 func (b Branch) Left(timeline uint64) (at LSN, known bool) {

@@ -10,6 +10,7 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/state"
+	"stolon/internal/keeper/statefile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
@@ -150,7 +151,7 @@ type filesReader interface {
 
 type files struct {
 	filesReader
-	next   keeper.Files
+	next   statefile.Files
 	before func(name string)
 }
 

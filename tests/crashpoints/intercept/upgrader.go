@@ -3,12 +3,12 @@ package intercept
 import (
 	"context"
 
-	"stolon/internal/keeper"
+	"stolon/internal/keeper/execute"
 	"stolon/internal/postgresql"
 )
 
 type upgrader struct {
-	next   keeper.Upgrader
+	next   execute.Upgrader
 	before func(name string)
 }
 

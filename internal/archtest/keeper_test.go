@@ -1,0 +1,101 @@
+package archtest
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// keeperWriters are the keeper's packages that may change the instance or files. doc/internals/architecture.md says
+// what each may touch.
+var keeperWriters = []string{"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile"}
+
+// instanceOptions are the fields of keeper.Options through which the instance can be changed.
+var instanceOptions = []string{"Postmaster", "Client", "DataDirectory", "Upgrader", "Backlog"}
+
+// changingMethods returns the names of the methods that change the instance or files. The crash points must intercept
+// each of them, and the compiler keeps their wrappers complete, so the wrappers serve as the list.
+func changingMethods(t *testing.T) []string {
+	t.Helper()
+	methods := []string{"ReloadCertificates", "SelectVersion"} // they are no crash points
+	for _, f := range repository(t) {
+		if f.Package != "tests/crashpoints/intercept" || f.Test {
+			continue
+		}
+		for _, d := range f.AST.Decls {
+			if fn, ok := d.(*ast.FuncDecl); ok && fn.Recv != nil && fn.Name.IsExported() {
+				methods = append(methods, fn.Name.Name)
+			}
+		}
+	}
+	if !slices.Contains(methods, "Promote") || !slices.Contains(methods, "DropAside") {
+		t.Fatalf("found only the methods %v", methods)
+	}
+	return methods
+}
+
+// changesOfInstance returns the places where a file declares one of the methods in an interface, or takes one from the
+// keeper's options.
+func changesOfInstance(f File, methods []string) (findings []Finding) {
+	report := func(name *ast.Ident) {
+		if slices.Contains(methods, name.Name) {
+			findings = append(findings, f.finding(name.Pos(), "%s changes the instance; make it a step", name.Name))
+		}
+	}
+	ast.Inspect(f.AST, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.InterfaceType:
+			for _, method := range n.Methods.List {
+				if len(method.Names) > 0 {
+					report(method.Names[0])
+				}
+			}
+		case *ast.SelectorExpr:
+			if option, ok := n.X.(*ast.SelectorExpr); ok && slices.Contains(instanceOptions, option.Sel.Name) {
+				report(n.Sel)
+			}
+		}
+		return true
+	})
+	return findings
+}
+
+// depguard keeps the observing packages from importing an implementation or a writer. So they could get a changing
+// method only through an interface of their own, or as a function from package keeper.
+func TestOnlyTheKeepersWritersCanChangeTheInstance(t *testing.T) {
+	methods, checked := changingMethods(t), map[string]bool{}
+	for _, f := range repository(t) {
+		if f.Test || !strings.HasPrefix(f.Package, "internal/keeper") || slices.Contains(keeperWriters, f.Package) {
+			continue
+		}
+		checked[f.Package] = true
+		for _, finding := range changesOfInstance(f, methods) {
+			t.Error(finding)
+		}
+	}
+	if !checked["internal/keeper/report"] {
+		t.Errorf("checked only %v", checked)
+	}
+}
+
+func TestChangesOfInstanceAreFound(t *testing.T) {
+	for source, want := range map[string]int{
+		`type Client interface{ Inventory() }`:                      0,
+		`type Client interface{ Inventory(); SetRoles() }`:          1,
+		`type Options struct{ Process interface{ Stop() } }`:        1,
+		`var _ = report.Options{Checkup: o.Client.Checkpoint}`:      1,
+		`func (k *Keeper) f() { k.opts.DataDirectory.DropAside() }`: 1,
+	} {
+		fset := token.NewFileSet()
+		parsed, err := parser.ParseFile(fset, "x.go", "package x; "+source, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := changesOfInstance(File{Path: "x.go", AST: parsed, Fset: fset}, changingMethods(t)); len(got) != want {
+			t.Errorf("%s: got %v, want %d findings", source, got, want)
+		}
+	}
+}

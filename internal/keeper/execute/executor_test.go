@@ -1,0 +1,44 @@
+package execute
+
+import (
+	"reflect"
+	"slices"
+	"testing"
+)
+
+// reachableMethods returns the exported methods of the interfaces that a value of the type can reach through this
+// package's structs. Credentials is left out, because it changes nothing.
+func reachableMethods(t reflect.Type) []string {
+	var methods []string
+	switch {
+	case t.Kind() == reflect.Pointer:
+		return reachableMethods(t.Elem())
+	case t.Kind() == reflect.Interface && t != reflect.TypeFor[Credentials]():
+		for method := range t.Methods() {
+			methods = append(methods, method.Name)
+		}
+	case t.Kind() == reflect.Struct && t.PkgPath() == reflect.TypeFor[Executor]().PkgPath():
+		for field := range t.Fields() {
+			methods = append(methods, reachableMethods(field.Type)...)
+		}
+	}
+	slices.Sort(methods)
+	return slices.Compact(methods)
+}
+
+// If this test fails, either make the new work a step, or add it to the table in doc/internals/architecture.md.
+func TestWorkBesideTheStepsIsLimited(t *testing.T) {
+	allowed := map[string][]string{
+		"unblocker": {"CancelRecoveryConflicts", "ResumeReplay", "TerminateWALSender", "WakeRecovery"},
+		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
+		"retention": {"Checkpoint"},
+	}
+	for field := range reflect.TypeFor[Executor]().Fields() {
+		if field.Name == "loop" || field.Name == "instance" { // the steps, and the shutdown that follows them
+			continue
+		}
+		if got := reachableMethods(field.Type); !slices.Equal(got, allowed[field.Name]) {
+			t.Errorf("Executor.%s can call %v, want %v", field.Name, got, allowed[field.Name])
+		}
+	}
+}

@@ -1,0 +1,163 @@
+package execute
+
+import (
+	"go.uber.org/zap"
+
+	"stolon/internal/mono"
+)
+
+// New returns an Executor. It does no I/O, and keeps no reference to the options.
+func New(o Options) *Executor {
+	w := wiring{Options: o, log: o.Transitions.Logger, clock: o.Transitions.Clock, canceler: &canceler{}}
+	w.createHelpers()
+	w.createInstanceUnits()
+
+	units := &dispatcher{
+		instance: w.instance, reloader: w.reloader, slots: w.slots, walFetcher: w.walFetcher, origin: w.origin,
+		promoter: w.newPromoter(), switcher: w.newSwitcher(),
+		provisioner: w.newProvisioner(), rejoiner: w.newRejoiner(),
+		upgrader: w.newUpgrader(), maintainer: w.newMaintainer(),
+	}
+	return &Executor{
+		loop:      w.newLoop(units),
+		instance:  w.instance,
+		retention: w.slots.retention,
+		lostWAL:   w.instance.lostWAL,
+		unblocker: &unblocker{
+			process: o.Postmaster, sql: o.Client, dial: o.Dial,
+			reader: o.Cluster, inputs: w.inputs, transitions: o.Transitions, sampled: mono.NewSignal(),
+		},
+		tasks: &upgradeTasks{
+			programs: o.Upgrader, credentials: o.Credentials, reader: o.Cluster, inputs: w.inputs,
+			results: units.upgrader.results, log: w.log, wake: mono.NewSignal(),
+		},
+	}
+}
+
+// wiring holds the options and the parts that several units use, only while New runs.
+type wiring struct {
+	Options
+	log   *zap.Logger
+	clock mono.Clock
+
+	canceler  *canceler
+	memory    *memory
+	inputs    inputSource
+	origin    originWriter
+	timelines *timelineRegistry
+
+	instance   *instance
+	reloader   *reloader
+	slots      *slotManager
+	walFetcher *walFetcher
+	oldData    *oldData
+}
+
+func (w *wiring) createHelpers() {
+	w.memory = &memory{state: w.State, stored: w.Stored, transitions: w.Transitions}
+	w.inputs = inputSource{
+		snapshots: w.Snapshots, clock: w.clock, setup: w.Setup, inPod: w.InPod, credentials: w.Credentials,
+	}
+	w.origin = originWriter{reader: w.Cluster, stored: w.Stored, monitor: w.Monitor}
+	w.timelines = &timelineRegistry{reader: w.Cluster, stored: w.Stored}
+}
+
+func (w *wiring) createInstanceUnits() {
+	w.instance = &instance{
+		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, archiver: w.Archiver,
+		reader: w.Cluster, publisher: w.Publisher, monitor: w.Monitor, stored: w.Stored,
+		memory: w.memory, inputs: w.inputs, canceler: w.canceler,
+		statusChanged: w.Changed, transitions: w.Transitions, log: w.log, clock: w.clock,
+		lostWAL: newLostWALDetector(lostWALOptions{
+			Transitions: w.Transitions, Cluster: w.Cluster, Saved: w.Stored,
+			Publisher: w.Publisher, Published: w.Published, HasWALUpTo: w.DataDirectory.HasWALUpTo,
+		}),
+	}
+	w.reloader = &reloader{
+		process: w.Postmaster, sql: w.Client,
+		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored,
+		memory: w.memory, inputs: w.inputs, canceler: w.canceler,
+		metrics: w.Progress.Metrics, compatLog: w.Progress.CompatLog, transitions: w.Transitions, log: w.log,
+	}
+	w.slots = &slotManager{
+		client: w.Client, dataDir: w.DataDirectory, monitor: w.Monitor, stored: w.Stored,
+		listed: &w.Progress.Slots, failure: &w.Progress.SlotError, transitions: w.Transitions,
+		retention: &walRetention{client: w.Client, disks: w.Disks, log: w.log, released: mono.NewSignal()},
+	}
+	w.walFetcher = &walFetcher{
+		process: w.Postmaster, dataDir: w.DataDirectory,
+		monitor: w.Monitor, snapshots: w.Snapshots, memory: w.memory, canceler: w.canceler, log: w.log, clock: w.clock,
+	}
+	w.oldData = &oldData{
+		dataDir: w.DataDirectory, parent: w.Setup.DataDir,
+		timelines: w.timelines, stored: w.Stored, monitor: w.Monitor, log: w.log,
+	}
+}
+
+func (w *wiring) newPromoter() *promoter {
+	return &promoter{
+		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, credentials: w.Credentials,
+		instance: w.instance, reloader: w.reloader, slots: w.slots, walFetcher: w.walFetcher, timelines: w.timelines,
+		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, memory: w.memory,
+		history: w.Progress.History, log: w.log, clock: w.clock,
+	}
+}
+
+func (w *wiring) newSwitcher() *switcher {
+	return &switcher{
+		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, instance: w.instance,
+		reader: w.Cluster, publisher: w.Publisher, monitor: w.Monitor, snapshots: w.Snapshots, memory: w.memory,
+		log: w.log, clock: w.clock,
+	}
+}
+
+func (w *wiring) newProvisioner() *provisioner {
+	return &provisioner{
+		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, credentials: w.Credentials,
+		instance: w.instance, oldData: w.oldData,
+		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, origin: w.origin, memory: w.memory,
+		activity: w.Progress.Activity, log: w.log,
+	}
+}
+
+func (w *wiring) newRejoiner() *rejoiner {
+	return &rejoiner{
+		sql: w.Client, dataDir: w.DataDirectory, credentials: w.Credentials, archiver: w.Archiver, grants: w.Grants,
+		instance: w.instance, oldData: w.oldData, timelines: w.timelines, withoutAside: w.ResyncWithoutAside,
+		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, origin: w.origin, memory: w.memory,
+		activity: w.Progress.Activity, history: w.Progress.History, metrics: w.Progress.Metrics,
+		log: w.log, clock: w.clock,
+	}
+}
+
+func (w *wiring) newUpgrader() *upgrader {
+	return &upgrader{
+		programs: w.Upgrader, credentials: w.Credentials, instance: w.instance, oldData: w.oldData,
+		monitor: w.Monitor, stored: w.Stored, memory: w.memory,
+		results: upgradeResults{latest: &w.Progress.Upgrade, changed: w.Changed}, log: w.log, clock: w.clock,
+	}
+}
+
+func (w *wiring) newMaintainer() *maintainer {
+	return &maintainer{
+		process: w.Postmaster, sql: w.Client, credentials: w.Credentials, oldData: w.oldData,
+		memory: w.memory, transitions: w.Transitions,
+	}
+}
+
+func (w *wiring) newLoop(units *dispatcher) *loop {
+	return &loop{
+		inspector: &inspector{
+			process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, slots: w.slots, timelines: w.timelines,
+			reader: w.Cluster, monitor: w.Monitor, stored: w.Stored, memory: w.memory, inputs: w.inputs,
+			activity: w.Progress.Activity, history: w.Progress.History, statusChanged: w.Changed,
+			transitions: w.Transitions, log: w.log, clock: w.clock,
+		},
+		units:    units,
+		reporter: stepReporter{progress: w.Progress, snapshots: w.Snapshots, changed: w.Changed, transitions: w.Transitions},
+		exited:   w.Postmaster.Exited, grants: w.Grants, canceler: w.canceler,
+		reader: w.Cluster, monitor: w.Monitor, memory: w.memory, inputs: w.inputs,
+		wake: w.Wake, liveness: w.Liveness, transitions: w.Transitions, clock: w.clock,
+		backoff: mono.Backoff{Min: minStepBackoff, Max: maxStepBackoff},
+	}
+}

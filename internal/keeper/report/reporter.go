@@ -1,0 +1,156 @@
+// Package report tells others about a keeper and its instance: the info in the store with its problems and checkup,
+// the metrics, the health endpoints, and the log lines of 0.17.
+//
+// It changes neither the instance nor any file. Its interfaces have only methods that read, which internal/archtest
+// checks, and it can't import package execute, because that imports this package to report its progress.
+//
+// Start with Reporter, and then read info.go.
+package report
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/health"
+	"stolon/internal/keeper/masterwatch"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+)
+
+// Postmaster is the part of postmaster.Postmaster that a Reporter uses.
+type Postmaster interface {
+	Version(ctx context.Context) (major, minor int, err error)
+}
+
+// Client is the part of client.Client that a Reporter uses. It is called concurrently.
+type Client interface {
+	Inventory(ctx context.Context, maxNames int) cluster.Inventory
+	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
+	CheckUpstreamLogin(ctx context.Context, conninfo string) error
+	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
+}
+
+// DataDirectory is the part of datadir.Dir that a Reporter uses.
+type DataDirectory interface {
+	Asides(ctx context.Context) ([]postgresql.Aside, error)
+}
+
+// Monitor is the part of monitor.Monitor that a Reporter uses.
+type Monitor interface {
+	Observation() postgresql.Observation
+	Await(ctx context.Context, done func(postgresql.Observation) bool) error
+}
+
+// Identity has those fields of cluster.KeeperInfo that are fixed when the keeper starts, apart from its UIDs.
+type Identity struct {
+	DataDirID               string
+	Program                 cluster.Program
+	Peer                    cluster.Peer
+	Zone                    string
+	Priority                int
+	CanBeMaster             bool
+	CanBeSynchronousReplica bool
+}
+
+// Options configures a Reporter. keeper.Options describes the fields that it has too.
+type Options struct {
+	Identity Identity
+	Setup    conf.Setup
+	InPod    bool
+
+	Snapshots     snapshot.Source
+	Postmaster    Postmaster
+	Client        Client
+	DataDirectory DataDirectory
+	Checkup       func(ctx context.Context, size bool) (cluster.Checkup, error)
+	AsideSize     func(ctx context.Context, name string) (uint64, error)
+	// ReplicationLogins returns a source once for each password that the replication role may have.
+	ReplicationLogins func(postgresql.Source) []postgresql.Source
+
+	Monitor      Monitor
+	Disks        *monitor.Disks
+	MasterWatch  *masterwatch.Watcher
+	Surroundings *health.DependencyWatcher
+	// ServingProxies and Archive return the fields of cluster.KeeperInfo with these names.
+	ServingProxies func() []string
+	Archive        func() cluster.ArchiveStatus
+
+	// Changed is notified when the result of Info has changed, and should be published.
+	Changed      mono.Signal
+	StoreTimeout time.Duration
+	Health       *health.Health
+	Clock        mono.Clock
+	Log          *zap.Logger
+}
+
+// Progress is what the steps report about themselves. No decision depends on it.
+type Progress struct {
+	Activity  *Activity
+	History   *History
+	Metrics   *Metrics
+	CompatLog *CompatLog
+
+	StepFailure snapshot.Latest[StepFailure]
+	// Slots are the instance's replication slots as they were last listed.
+	Slots snapshot.Latest[[]postgresql.Slot]
+	// SlotError is "" unless a change of the slots has failed repeatedly.
+	SlotError snapshot.Latest[string]
+	// Upgrade is the keeper's result in the last phase of an upgrade in which it had a part, or nil.
+	Upgrade snapshot.Latest[*cluster.UpgradeProgress]
+}
+
+// StepFailure is the last failure of a step. It lasts until a step of that name succeeds, or there is none to execute.
+type StepFailure struct {
+	Step    string // reconcile.Traits.Name
+	DB      string // UID
+	Problem string // "" if the failure is not published
+}
+
+// Reporter combines the latest snapshot, the Progress and the results of its own queries. It is safe for concurrent
+// use.
+type Reporter struct {
+	Progress
+	opts Options
+
+	wakePreview   mono.Signal
+	previews      snapshot.Latest[cluster.Results]
+	lastCheckup   snapshot.Latest[*cluster.Checkup]
+	upstreamLogin snapshot.Latest[upstreamErrors]
+	upToDateAt    snapshot.Latest[mono.Time] // when the store last confirmed the view's cluster data
+}
+
+// New returns a Reporter. It does no I/O.
+func New(o Options) *Reporter {
+	r := &Reporter{opts: o, wakePreview: mono.NewSignal()}
+	r.Activity = &Activity{health: o.Health, snapshots: o.Snapshots, clock: o.Clock}
+	r.History = &History{snapshots: o.Snapshots, changed: o.Changed}
+	r.Metrics = newMetrics()
+	r.CompatLog = &CompatLog{log: o.Log, snapshots: o.Snapshots}
+	o.Surroundings.AddFiles(r.certificateFiles)
+	return r
+}
+
+// Register registers the metrics, unless registerer is nil.
+func (r *Reporter) Register(registerer prometheus.Registerer) error {
+	return r.Metrics.register(registerer, snapshotCollector{r})
+}
+
+// RunUpstreamProbe tests a standby's login at its upstream until ctx ends.
+func (r *Reporter) RunUpstreamProbe(ctx context.Context) {
+	probe := upstreamProbe{
+		client:    r.opts.Client,
+		logins:    r.opts.ReplicationLogins,
+		clock:     r.opts.Clock,
+		snapshots: r.opts.Snapshots,
+		result:    &r.upstreamLogin,
+		changed:   r.opts.Changed,
+	}
+	probe.run(ctx)
+}

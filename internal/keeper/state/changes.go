@@ -1,0 +1,179 @@
+package state
+
+import "stolon/internal/cluster"
+
+// A Change is a transition of the State, for statefile.Store.Update. This file has those that must happen in a certain
+// order to survive a crash: the keeper's identity, the DB that the data belongs to, promotions, resyncs and upgrades.
+//
+// The other fields each have one writer: reconcile.Run.Record and reconcile.RecordConverged for how the instance is
+// configured, execute's lostWALDetector for Reached, and masterwatch for MasterPosition.
+type Change = func(*State)
+
+// Identified records that the data directory belongs to the keeper.
+func Identified(keeperUID, dataDirID string) Change {
+	return func(s *State) {
+		s.Keeper.UID = keeperUID
+		s.DataDirID = dataDirID
+		if s.Origin.ClusterUID == "" && s.DB.UID != "" {
+			s.Origin.ClusterUID = s.Keeper.ClusterUID // 0.17 records only Keeper.ClusterUID
+		}
+	}
+}
+
+// ClusterSeen records the UID of the cluster in the store.
+func ClusterSeen(clusterUID string) Change {
+	return func(s *State) { s.Keeper.ClusterUID = clusterUID }
+}
+
+// GenerationApplied records that the instance has the configuration of the generation.
+func GenerationApplied(generation int64) Change {
+	return func(s *State) {
+		s.DB.Generation = generation
+		s.DB.Initializing = false
+	}
+}
+
+// UsersAdmitted ends the lockout of a primary that was started (protocol.md K10).
+func UsersAdmitted(s *State) { s.LockedOutDB = "" }
+
+// MasterSlotsDropped records that the data has no replication slots from its time as master.
+func MasterSlotsDropped(s *State) { s.MasterSlots = MasterSlots{} }
+
+// InitBegun precedes initdb. Until Initialized, the data directory is of no use.
+func InitBegun(dbUID string) Change {
+	return func(s *State) { s.DB = DB{UID: dbUID, Initializing: true} }
+}
+
+// HistoryDiscarded records that the data was never promoted, and has followed no DB.
+func HistoryDiscarded(s *State) {
+	s.Promotion = Promotion{}
+	s.Followed = Followed{}
+}
+
+// PITRBegun precedes each attempt at a point-in-time recovery. It keeps the progress of earlier attempts for the DB.
+func PITRBegun(dbUID string) Change {
+	return func(s *State) {
+		s.Restored = s.RestoredFor(dbUID)
+		InitBegun(dbUID)(s)
+	}
+}
+
+// PITRDataSetAside records that the previous data has been set aside.
+func PITRDataSetAside(s *State) { s.Restored.Aside = true }
+
+// PITRBackupRestored records that the restore command has succeeded.
+func PITRBackupRestored(s *State) { s.Restored.Data = true }
+
+// PITREnded follows Initialized, and discards the progress of the point-in-time recovery.
+func PITREnded(s *State) { s.Restored = Restored{} }
+
+// Initialized records that the data directory is the DB's after initdb, an adoption or a point-in-time recovery.
+// parameters become DB.InitPGParameters.
+func Initialized(dbUID string, parameters map[string]string) Change {
+	return func(s *State) {
+		HistoryDiscarded(s)
+		s.Rejoin.Forced = false
+		s.DB = DB{UID: dbUID, InitPGParameters: parameters}
+	}
+}
+
+// PromotionBegun precedes the request for a promotion (protocol.md K7).
+func PromotionBegun(p Promotion) Change {
+	return func(s *State) {
+		s.Promotion = p
+		s.Followed.Standby = false
+	}
+}
+
+// TimelineCreated records the timeline that the primary with that DB UID turns out to be on.
+func TimelineCreated(dbUID string, timeline uint64) Change {
+	return func(s *State) {
+		if s.Promotion.DB != dbUID {
+			s.Promotion = Promotion{DB: dbUID}
+		}
+		s.Promotion.Created = timeline
+	}
+}
+
+// StaleSendersTerminated records that no WAL sender from before the promotion is left.
+func StaleSendersTerminated(s *State) { s.Promotion.StaleSenders = false }
+
+// ResyncBegun precedes each attempt to make the data that of the DB. What earlier attempts have done to the data
+// carries over, even if they were for another DB. The flags are those of Rejoin.
+func ResyncBegun(dbUID string, diskRolledBack, forced bool) Change {
+	return func(s *State) {
+		rejoin := Rejoin{DiskRolledBack: diskRolledBack, Forced: forced}
+		if s.DataPhase() != Rewriting {
+			rejoin.IntactFor = dbUID
+		}
+		if s.IsRewound() {
+			rejoin.Rewound = dbUID
+		}
+		if s.IsRestoring() {
+			s.Restored.DB = dbUID
+		}
+		s.Rejoin = rejoin
+		s.DB = DB{UID: dbUID, Initializing: true}
+	}
+}
+
+// RewindBegun precedes pg_rewind. The data is no longer intact: its DataPhase is Rewriting.
+func RewindBegun(s *State) { s.Rejoin = Rejoin{} }
+
+// RewindCompleted records that pg_rewind has succeeded.
+func RewindCompleted(s *State) { s.Rejoin.Rewound = s.DB.UID }
+
+// ResyncFromBackupBegun precedes the restore command of a resync. The data is no longer intact: its DataPhase is
+// Rewriting.
+func ResyncFromBackupBegun(backupID string) Change {
+	return func(s *State) {
+		s.Rejoin.IntactFor = ""
+		s.Rejoin.Rewound = ""
+		s.Restored = Restored{DB: s.DB.UID, BackupID: backupID}
+	}
+}
+
+// BaseBackupBegun precedes pg_basebackup from the DB with the UID source. The backup is written to another directory,
+// so the DataPhase doesn't change.
+func BaseBackupBegun(backupID, source string) Change {
+	return func(s *State) {
+		s.Rejoin.BackupID = backupID
+		s.Rejoin.BackupSource = source
+	}
+}
+
+// ResyncCompleted records that the data is the DB's. followed is what the data follows in its new configuration.
+func ResyncCompleted(followed Followed) Change {
+	return func(s *State) {
+		s.Promotion = Promotion{}
+		s.Followed = followed
+		s.DB.Initializing = false
+		if source := s.Rejoin.BackupSource; source != "" {
+			s.Followed.DB = source // another DB may have been elected while this keeper was down
+		}
+	}
+}
+
+// ResyncEnded discards the progress of the resync. It must be a separate update after ResyncCompleted: until the data
+// is the DB's, Rejoin is the only record that a base backup is complete.
+func ResyncEnded(s *State) {
+	s.Rejoin = Rejoin{}
+	s.Restored = Restored{}
+}
+
+// UpgradeBegun precedes pg_upgrade for the upgrade with that ID.
+func UpgradeBegun(id string) Change { return func(s *State) { s.Upgrading = id } }
+
+// UpgradeUndone records that the data is in its place again after UpgradeBegun.
+func UpgradeUndone(s *State) { s.Upgrading = "" }
+
+// DataExchanged records that the data directory has another major version. dbUID is "" unless the data is the master's.
+func DataExchanged(dbUID string) Change { return func(s *State) { s.DB = DB{UID: dbUID} } }
+
+// VersionSwitched is the commit point of an exchange of the data, and discards all that was recorded about the previous
+// data. It must be a separate update after DataExchanged, because a single update would write Origin before DB.
+func VersionSwitched(cd *cluster.ClusterData) Change {
+	return func(s *State) {
+		*s = State{Keeper: s.Keeper, DB: s.DB, DataDirID: s.DataDirID, Origin: s.Origin.UsedIn(cd)}
+	}
+}

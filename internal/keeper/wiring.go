@@ -1,0 +1,203 @@
+package keeper
+
+import (
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/archive"
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/execute"
+	"stolon/internal/keeper/masterwatch"
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/keeper/state"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+// createComponents connects the keeper's components. None of them calls back before Run.
+func (k *Keeper) createComponents() (err error) {
+	o, stored := k.opts, k.stored.State()
+	var reconcileState snapshot.Latest[reconcile.State]
+	reconcileState.Set(reconcile.NewState(stored, o.Postmaster.Exited() != nil))
+
+	k.reader = clusterview.New(clusterview.Options{
+		Transitions:      k.transitions,
+		Store:            o.Store,
+		KeeperUID:        k.uid,
+		ClusterUID:       stored.Keeper.ClusterUID,
+		BootUUID:         o.BootUUID,
+		Timeout:          o.StoreTimeout,
+		Updated:          k.onClusterSeen,
+		OperationChanged: k.onOperationChanged,
+	})
+	k.monitor = monitor.New(monitor.Options{
+		Transitions:   k.transitions,
+		Cluster:       k.reader,
+		Stored:        k.stored.State,
+		Client:        o.Client,
+		DataDirectory: o.DataDirectory,
+		SyncList:      func() conf.SyncList { return reconcileState.Get().SyncList },
+		Sampling:      o.Health.Loop("sample"),
+		Accepting:     o.Health.Loop("accept"),
+		Changed:       k.wakeExecutor,
+		Publish:       k.statusChanged,
+		OnSample:      k.onSample,
+		OnProbe:       func() { k.reporter.Activity.UpdateHealth() },
+	}, stored.Promotion.Created)
+	k.snapshots = snapshot.Source{
+		Cluster:  k.reader.View,
+		Instance: k.monitor.Observation,
+		Stored:   k.stored.State,
+		State:    reconcileState.Get,
+		Shutdown: k.shutdown.Get,
+	}
+
+	if k.credentials, err = newCredentials(o, k.snapshots, k.transitions, k.wakeExecutor); err != nil {
+		return err
+	}
+	k.masterWatch = masterwatch.New(masterwatch.Options{
+		Transitions:  k.transitions,
+		Cluster:      k.reader,
+		Monitor:      k.monitor,
+		Store:        o.Store,
+		Stored:       k.stored.State,
+		UpdateStored: k.stored.Update,
+		Prober:       o.Prober,
+		AsSuperuser:  k.credentials.AsSuperuser,
+		DialPeer:     o.DialPeer,
+		Wake:         k.wakeMasterWatch,
+		Changed:      k.statusChanged,
+	})
+	k.archiver = archive.New(archive.Options{
+		Transitions: k.transitions,
+		Backlog:     o.Backlog,
+		Data:        func() *cluster.ClusterData { return k.reader.View().Data },
+		Branch:      func() wal.Branch { return k.snapshots.Load().Branch() },
+		Changed:     k.statusChanged,
+	})
+	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
+	k.grantor = newGrantor(o, k.snapshots)
+	k.roleHook = &roleHook{hook: o.RoleHook, snapshots: k.snapshots, log: k.log}
+	k.reporter = k.newReporter()
+
+	published := mono.NewSignal()
+	k.publisher = clusterview.NewPublisher(clusterview.PublisherOptions{
+		Transitions:   k.transitions,
+		Cluster:       k.reader,
+		Store:         o.Store,
+		UID:           k.uid,
+		NewUID:        o.NewUID,
+		Liveness:      o.Health.Loop("publish"),
+		Info:          k.reporter.Info,
+		MayReplace:    k.mayReplace,
+		SuspectedAt:   func() mono.Time { return k.masterWatch.Status().SuspectedAt },
+		StatusChanged: k.statusChanged,
+		Published:     published,
+		UpToDate:      k.reporter.RecordUpToDate,
+	})
+	k.executor = k.newExecutor(&reconcileState, published)
+	return nil
+}
+
+func (k *Keeper) newReporter() *report.Reporter {
+	o := k.opts
+	return report.New(report.Options{
+		Identity: report.Identity{
+			DataDirID:               k.dataDirID,
+			Program:                 o.Program,
+			Peer:                    o.Peer,
+			Zone:                    o.Zone,
+			Priority:                o.Priority,
+			CanBeMaster:             o.CanBeMaster,
+			CanBeSynchronousReplica: o.CanBeSynchronousReplica,
+		},
+		Setup:             o.Setup,
+		InPod:             o.InPod,
+		Snapshots:         k.snapshots,
+		Postmaster:        o.Postmaster,
+		Client:            o.Client,
+		DataDirectory:     o.DataDirectory,
+		Checkup:           o.Checkup,
+		AsideSize:         o.AsideSize,
+		ReplicationLogins: k.credentials.ReplicationLogins,
+		Monitor:           k.monitor,
+		Disks:             k.disks,
+		MasterWatch:       k.masterWatch,
+		Surroundings:      o.Surroundings,
+		ServingProxies:    k.grantor.servingProxies,
+		Archive:           k.archiver.Status,
+		Changed:           k.statusChanged,
+		StoreTimeout:      o.StoreTimeout,
+		Health:            o.Health,
+		Clock:             o.Clock,
+		Log:               k.log,
+	})
+}
+
+func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published mono.Signal) *execute.Executor {
+	o := k.opts
+	return execute.New(execute.Options{
+		Setup:              o.Setup,
+		InPod:              o.InPod,
+		ResyncWithoutAside: o.ResyncWithoutAside,
+		Postmaster:         o.Postmaster,
+		Client:             o.Client,
+		DataDirectory:      o.DataDirectory,
+		Upgrader:           o.Upgrader,
+		Dial:               o.Dial,
+		Credentials:        k.credentials,
+		Grants:             k.grantor,
+		Archiver:           k.archiver,
+		Cluster:            k.reader,
+		Publisher:          k.publisher,
+		Monitor:            k.monitor,
+		Disks:              k.disks,
+		Stored:             k.stored,
+		State:              memory,
+		Snapshots:          k.snapshots,
+		Progress:           &k.reporter.Progress,
+		Wake:               k.wakeExecutor,
+		Published:          published,
+		Changed:            k.statusChanged,
+		Liveness:           o.Health.Loop("converge"),
+		Transitions:        k.transitions,
+	})
+}
+
+func (k *Keeper) onSample() {
+	k.wakeMasterWatch.Notify()
+	k.executor.OnSample()
+}
+
+func (k *Keeper) onOperationChanged() {
+	k.wakeExecutor.Notify()
+	k.reporter.OperationChanged()
+}
+
+// onClusterSeen is called after each read of the cluster data, a switchover or a pause.
+func (k *Keeper) onClusterSeen(changed, fenced bool) {
+	k.wakeMasterWatch.Notify()
+	view := k.reader.View()
+	if view.Data != nil {
+		k.reporter.Metrics.RecordClusterData()
+		k.opts.Client.SetRequestTimeout(view.Settings().RequestTimeout.Duration)
+		k.executor.OnClusterSeen()
+	}
+	if view.ClusterUID != k.stored.State().Keeper.ClusterUID {
+		if err := k.stored.Update(state.ClusterSeen(view.ClusterUID)); err != nil {
+			k.log.Error("cannot save local state", zap.Error(err))
+		}
+	}
+
+	if changed {
+		k.grantor.viewChanged.Notify()
+		k.wakeExecutor.Notify()
+	}
+	if fenced {
+		k.monitor.RequestRefresh() // an election may be waiting for this instance's position
+	}
+}
