@@ -18,10 +18,10 @@ type holder struct {
 
 	db      string
 	address string // host:port of its instance
-	// stopped reports that it has announced its shutdown outside a pause. Its instance may still be shutting down.
+	// stopped reports that the holder has announced its shutdown outside a pause. Its instance may still be running.
 	stopped bool
-	// reserved reports that a duplicate of it was recently refused, and that it has another address than this keeper. A
-	// supervisor keeps restarting a duplicate, which would take the UID during any restart of the holder.
+	// reserved reports that a duplicate of the holder was recently refused, and that the holder has another address than
+	// this keeper. A supervisor keeps restarting the duplicate, which would take the UID during a restart of the holder.
 	reserved bool
 
 	heartbeatInterval time.Duration

@@ -59,7 +59,7 @@ func (d *lostWALDetector) lostPosition(ctx context.Context, run reconcile.Run, m
 
 	local := d.load(run.DB.UID)
 	var recorded cluster.Replayed
-	if !run.WithoutStore { // otherwise this process has known the position since before the instance exited
+	if !run.WithoutStore { // without the store, the local position suffices: this process has run since before the exit
 		var err error
 		if recorded, err = d.recordedBySentinels(ctx, run.DB.UID); err != nil {
 			return 0, err
@@ -175,8 +175,8 @@ func (d *lostWALDetector) recordedBySentinels(ctx context.Context, dbUID string)
 	return record.Value.Replayed.ValidUnder(master)[dbUID], nil
 }
 
-// withoutRecordedLoss removes a loss that a sentinel has recorded. If it were published again, it would
-// count as another one.
+// withoutRecordedLoss removes a loss that a sentinel has recorded. If the keeper published the loss again, the sentinel
+// would count it twice.
 func withoutRecordedLoss(local state.Reached, recorded cluster.Replayed) state.Reached {
 	if recorded.Losses > local.Losses {
 		local.Lost, local.Losses = 0, 0

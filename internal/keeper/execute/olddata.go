@@ -37,7 +37,7 @@ var errRemovalInterrupted = errors.New("the removal of old data was interrupted"
 //   - pg_rewind changes the data in place, and so does the restore of a standby if rejoiner.mayOverwrite allows it.
 //   - The task reconcile.RemoveOldVersion deletes the data of the previous major version when an upgrade is finished.
 //
-// Any other data that is replaced is set aside, and only an operator deletes it.
+// A base backup sets the old data aside when it is complete. What isRedundant rejects, only an operator deletes.
 type oldData struct {
 	dataDir interface {
 		Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
@@ -98,8 +98,8 @@ func (o *oldData) describeRewound(
 	return note
 }
 
-// setAside sets the data aside before an initdb or a restore. It is kept until an operator removes it:
-// whatever the positions say, the new data need not contain it.
+// setAside sets the data aside before an initdb, a point-in-time recovery or a change of version. The directory is
+// kept until an operator removes it, because the new data need not contain its transactions, whatever the positions.
 func (o *oldData) setAside(ctx context.Context, dbUID string) error {
 	note, err := o.describe(ctx, dbUID)
 	if err != nil {
@@ -153,7 +153,7 @@ func (o *oldData) isRedundant(ctx context.Context, note state.AsideNote, live li
 }
 
 // removeRedundant removes the directories whose content the live data contains, and returns the notes of the others by
-// their names. If a removal takes longer than the timeout, unless that is 0, the next call continues it.
+// their names. A removal that exceeds the timeout is continued by the next call. A timeout of 0 means no limit.
 func (o *oldData) removeRedundant(
 	ctx context.Context, live liveData, timeout time.Duration,
 ) (kept map[string]state.AsideNote, err error) {

@@ -168,8 +168,8 @@ func (p *promoter) replayArchive(ctx context.Context, in reconcile.Input, step r
 		missing.Final = true
 		fetched, replayed, err = p.walFetcher.fetchAndReplay(ctx, missing)
 		if errors.Is(err, errNotReplayed) {
-			// A restartpoint may have recycled a file under the name of the first segment, which has ended its offer
-			// (protocol.md K26). That happens only once for each name.
+			// A restartpoint may have recycled a file under the name of the first segment. PostgreSQL then doesn't install
+			// the fetched segment (protocol.md K26). Such a file is created only once for each name, so one retry is enough.
 			fetched, replayed, err = p.walFetcher.fetchAndReplay(ctx, missing)
 		}
 		return err
@@ -316,7 +316,7 @@ func (p *promoter) createTimeline(ctx context.Context, in reconcile.Input, db *c
 	return nil
 }
 
-// registerTimeline executes reconcile.RegisterTimeline. That is needed if the timeline was not registered before the
+// registerTimeline executes reconcile.RegisterTimeline, which is needed if the timeline was not registered before the
 // promotion, or has turned out to be another one.
 func (p *promoter) registerTimeline(ctx context.Context, in reconcile.Input, timeline uint64) error {
 	dbUID := in.Stored.DB.UID

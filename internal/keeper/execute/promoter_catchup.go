@@ -116,7 +116,7 @@ func (s electedStandby) finalPosition(ctx context.Context, peer catchUpPeer) (wa
 		case err != nil && ctx.Err() != nil:
 			return position, cmp.Or(why, err)
 		case err != nil:
-			why = err // it may be starting, or about to admit this host
+			why = err // the peer may be starting, or about to admit this host
 		case state.Primary:
 			return 0, errors.New("it is a primary")
 		case state.Recovering:
@@ -135,7 +135,7 @@ func (s electedStandby) finalPosition(ctx context.Context, peer catchUpPeer) (wa
 // fetch streams from the peer until the standby has reached its position.
 func (s electedStandby) fetch(ctx context.Context, peer catchUpPeer) error {
 	own, err := s.sql.Sample(ctx)
-	for err == nil && own.Recovering { // until then the end of its WAL is unknown
+	for err == nil && own.Recovering { // the end of the standby's WAL is unknown until it has replayed it
 		mono.Sleep(ctx, catchUpPollInterval)
 		own, err = s.sql.Sample(ctx)
 	}

@@ -65,7 +65,7 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd
 	repeated := !m.failedAt.IsZero()
 	m.failedAt = 0
 	fail := func(name string, level zapcore.Level, message string, err error) {
-		if !errors.Is(ctx.Err(), context.Canceled) { // after an election, the promotion needs to know the slots
+		if !errors.Is(ctx.Err(), context.Canceled) { // a canceled change must not hide the slots from a promotion
 			m.transitions.LogTransition("slot "+name, err.Error(), level, message,
 				append(slotFields(name, cd), zap.Error(err))...)
 			m.failedAt = m.transitions.Clock()

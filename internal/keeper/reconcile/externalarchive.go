@@ -6,7 +6,7 @@ import (
 )
 
 // ExternalArchive returns what Stored.ExternalArchive must be before the next step. Every member of a standby cluster
-// records it, and keeps it until its data is on the timeline of a master that has been promoted.
+// records the archive, and keeps the record until its data is on the timeline of a promoted master.
 func (in Input) ExternalArchive() state.ExternalArchive {
 	archive, db, observed := in.Stored.ExternalArchive, in.DB(), in.Observed
 	if db == nil || in.Data.Master() == nil {

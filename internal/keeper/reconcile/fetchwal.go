@@ -35,7 +35,9 @@ func (in Input) MissingWAL(command string) postgresql.MissingWAL {
 func fetchArchivedWALFirst(in Input, db *cluster.DB, then Step) Step {
 	observed := in.Observed
 	since := in.State.ArchiveReadAt
-	if conf.FollowsExternal(db) { // otherwise a WAL receiver that appears briefly says nothing: the WAL is gone
+	// An external primary gets one sleepInterval to come back. If a member has removed the WAL, there is nothing to wait
+	// for, even though a WAL receiver appears briefly at each attempt.
+	if conf.FollowsExternal(db) {
 		since = max(since, in.State.NoReceiverSince)
 	}
 	isDue := since.IsZero() || in.Now.Sub(since) >= in.Data.Cluster.Spec.Settings().SleepInterval.Duration
@@ -51,7 +53,8 @@ func fetchArchivedWALFirst(in Input, db *cluster.DB, then Step) Step {
 		return fetchArchivedWAL(in, db, missing)
 	}
 
-	// The followed DB removes a segment only after archiving it. The archive's later ones may be a replaced master's.
+	// The followed DB removes a segment only after archiving it. Later segments in the archive may be those of a
+	// replaced master, so they are not fetched.
 	followed := conf.Followed(in.Data, db)
 	if followed == nil || !followed.Status.Healthy {
 		return then

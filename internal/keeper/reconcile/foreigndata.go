@@ -41,7 +41,8 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 	case cluster.InitNew:
 		return overInit, true
 	case cluster.InitExisting, cluster.InitPITR:
-		// As in 0.17, these modes are meant for another cluster's data. But a pod's sentinel keeps its initial spec.
+		// As in 0.17, these modes are meant for another cluster's data. But the sentinel in a pod keeps its initial
+		// spec, so it would repeat the restore if the store lost its contents.
 		mayBeRepeated := db.Spec.InitMode == cluster.InitPITR && in.Process.InPod
 		return overInit, mayBeRepeated || in.Stored.Origin.ClusterUID == clusterUID
 	case cluster.InitResync:

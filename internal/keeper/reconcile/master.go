@@ -95,11 +95,12 @@ func laggingSyncStandbys(in Input, db *cluster.DB) []string {
 	return names
 }
 
-// nextInSwitchover stops the master for a switchover, and keeps it down until the switchover's record
-// is deleted. From then on the switchover can elect no DB, and the elected master starts as usual
-// (protocol.md W1). The record expires with the leader's session, so that takes no new leader.
+// nextInSwitchover stops the master for a switchover, and keeps it down until the switchover's record is deleted. From
+// then on the switchover can elect no DB, and the elected master starts as usual (protocol.md W1). The record expires
+// with the leader's session, so the master returns even if no new leader is elected.
 //
-// The step also applies to an instance that is down already: it fails, and the leader rolls back at once.
+// StopForSwitchover is also returned for an instance that is down already. The step then fails, and the leader rolls
+// back at once.
 func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 	progress := in.State.SwitchoverProgress
 	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")

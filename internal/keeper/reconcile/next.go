@@ -71,7 +71,7 @@ func nextUnlessPaused(in Input) Step {
 	mode := conf.ModeOf(in.Data, db)
 	if !in.Observed.Initialized {
 		refuse := Refuse{Reason: dataMissing(db.UID, in.Process.KeeperUID)}
-		if mode == conf.Parked { // its sessions outlive its files
+		if mode == conf.Parked { // existing sessions could go on although the files are gone
 			return stopFirst(in, Because("its data is incomplete and the cluster has another master"), refuse)
 		}
 		return refuse
@@ -134,8 +134,9 @@ func DataIsUnusable(observed postgresql.Observation, stored state.State, db *clu
 // restrictToPause returns what remains of a step while the cluster is paused (protocol.md S18).
 //
 // PostgreSQL is not started, stopped or resynchronized. Its configuration still follows the cluster data; otherwise
-// commits could wait for a dead synchronous standby, or for none. What the keeper itself has begun is finished, so
-// that a pause leaves nothing down that an operator didn't stop.
+// commits could wait for a dead synchronous standby, or for none. If the keeper itself has stopped the instance, it
+// still starts it again, so that an instance is down during a pause only if it has failed or an operator has stopped
+// it.
 func restrictToPause(in Input, step Step) Step {
 	if step.Traits().DuringPause {
 		return step

@@ -39,8 +39,7 @@ func addressChanged(address, port string) Reason {
 	return Because("it still listens on %s port %s, but the keeper's settings have changed", address, port)
 }
 
-// The rest of this file words the longer refusals. They need an operator, or a new base backup.
-
+// restoreClusterData and the next four functions return the remedies of the refusals below them.
 func restoreClusterData(which string) event.Action {
 	return event.Action{Do: "restore the " + which, Command: event.RestoreCommand}
 }

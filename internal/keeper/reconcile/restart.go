@@ -83,7 +83,7 @@ func rollingRestartTurn(cd *cluster.ClusterData, db *cluster.DB) restartUrgency 
 		anyOutdated := slices.ContainsFunc(standbys, func(s *cluster.DB) bool { return !runsDesiredConfig(s) })
 		anyHealthy := slices.ContainsFunc(standbys, func(s *cluster.DB) bool { return s.Status.Healthy })
 		if anyOutdated || !anyHealthy {
-			return noRestart // the rest of its generation is applied meanwhile
+			return noRestart // the master applies the rest of its generation meanwhile
 		}
 		return restartDue
 	}
@@ -125,9 +125,10 @@ func runsDesiredConfig(db *cluster.DB) bool {
 	return db.Status.CurrentGeneration == db.Generation && !db.Status.RestartDue && !db.Status.Reverted
 }
 
-// listensElsewhere reports whether the instance is unreachable at the address and port that the keeper advertises. It
-// has then outlived a keeper with other settings, which was killed or was stopped during a pause. Such an instance is
-// restarted unconditionally. If it is still reachable, the changed setting waits for a restart like any other.
+// listensElsewhere reports whether the instance is unreachable at the address and port that the keeper advertises.
+// That happens if a keeper process with other settings has started the instance, and was then killed, or was stopped
+// during a pause. Such an instance is restarted unconditionally. If the instance is still reachable, the changed
+// setting waits for a restart like any other.
 func listensElsewhere(in Input) bool {
 	observed, setup := in.Observed, in.Process.Setup
 	if observed.Port == "" || in.paused() || in.State.Restart != NotRestarted {

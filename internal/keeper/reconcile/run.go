@@ -69,9 +69,9 @@ func (r Run) LockedOutDB() string {
 	return ""
 }
 
-// StartsMaster reports whether the instance is started as the master, possibly to be promoted. It must not start if it
-// has lost WAL (protocol.md K14). If its disk was restored from before its promotion, it would otherwise start as
-// a standby, and create a second timeline with the same number. cd may be nil.
+// StartsMaster reports whether the instance is started as the master, possibly to be promoted. A master must not
+// start if it has lost WAL (protocol.md K14). That includes a start as a standby: a master whose disk was restored from
+// before its promotion would be promoted again, and create a second timeline with the same number. cd may be nil.
 func (r Run) StartsMaster(cd *cluster.ClusterData) bool {
 	if r.Mode == conf.Primary {
 		return true

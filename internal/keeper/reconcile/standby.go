@@ -9,8 +9,8 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// LocalRecoveryTimeout is how long an instance may replay none of its own WAL when the end of that WAL is sought.
-// After that it gets a base backup.
+// LocalRecoveryTimeout is how long the search for the end of the local WAL may make no progress. After that the end
+// stays unknown, and the data is replaced.
 const LocalRecoveryTimeout = 5 * time.Minute
 
 // nextForStandby returns the next step toward a running standby or parked master.
@@ -111,7 +111,7 @@ func recordGeneration(in Input, db *cluster.DB) RecordGeneration {
 	return RecordGeneration{Generation: db.Generation, LeadsStandbyCluster: conf.FollowsExternal(db) && in.Data.IsFenced()}
 }
 
-// promotedManually reports whether a user, and not the keeper, has promoted the standby. What was written since is
+// promotedManually reports whether a user, and not the keeper, has promoted the standby. The WAL written since then is
 // kept, and says nothing about the state of the cluster (protocol.md K9). An interrupted rewind also leaves data
 // without standby.signal, but that data is useless.
 func promotedManually(in Input) bool {
@@ -125,10 +125,10 @@ func changesFollowedDB(in Input, db *cluster.DB) bool {
 	return follow != nil && previous != "" && previous != follow.DBUID
 }
 
-// isolate disconnects a standby from the DB that it has followed, before it follows one that may create, or may have
-// created, a timeline with the same number (protocol.md K7). With its old configuration it could still receive the
-// first DB's timeline. So it is stopped, and then runs without a source until its last timeline is known. Meanwhile it
-// reports its position, because it may be elected.
+// isolate disconnects a standby from its previous upstream, if both that DB and the new upstream may create, or may
+// have created, a timeline with the same number (protocol.md K7). With its old configuration the standby could still
+// receive the previous upstream's timeline. So the standby is stopped, and then runs without a source until its last
+// timeline is known. Meanwhile the keeper reports the standby's position, because the standby may be elected.
 func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 	followed := in.Data.NameOf(db.Spec.FollowConfig.DBUID)
 	switch {

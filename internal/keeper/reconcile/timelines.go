@@ -72,7 +72,7 @@ func (in Input) CompareTimelines(creators Creators) (ambiguous bool, undecided *
 
 	ambiguous, undecided = c.forNewUpstream()
 	if undecided != nil && !in.Observed.Running {
-		return true, nil // it runs without an upstream meanwhile
+		return true, nil // the standby runs without an upstream meanwhile
 	}
 	return ambiguous, undecided
 }
@@ -101,10 +101,10 @@ func (c comparison) forResync() (ambiguous bool, undecided *Reason) {
 func (c comparison) forNewUpstream() (ambiguous bool, undecided *Reason) {
 	if c.theirs < c.own {
 		if c.followedIsRouted() {
-			return true, nil // it has been promoted, and will create no further timeline
+			return true, nil // the followed DB has been promoted, and will create no further timeline
 		}
-		// It was elected before it learned of this timeline, and will create another one with the same
-		// number. Both will then be in the list.
+		// The followed DB was elected before it learned of the local timeline, and will create another one with the
+		// same number. Both creators will then be in the list.
 		return false, new(Because("waiting for the followed db's timeline: %v is on timeline %v, this db on %v",
 			c.in.Data.NameOf(c.followed), c.theirs, c.own))
 	}

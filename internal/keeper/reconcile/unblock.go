@@ -10,8 +10,8 @@ import (
 )
 
 // Unblock ends what keeps replication from advancing (protocol.md K21). It only signals processes of the instance,
-// and changes neither its files nor the State. So it is the one step that may run during another, which may be waiting
-// for it. The zero value does nothing.
+// and changes neither the instance's files nor the State. It is executed beside the steps, because a step may be
+// waiting for the replay that it unblocks. The zero value does nothing.
 type Unblock struct {
 	// Reason says what waits for the standby's replay.
 	Reason
@@ -25,8 +25,8 @@ type Unblock struct {
 	Terminate []postgresql.ReplicationRow
 }
 
-// NextUnblock returns the Unblock for the latest sample. It needs no fresh read, so that commits don't wait for the
-// store, except of a switchover that it depends on (see DependsOnSwitchover).
+// NextUnblock returns the Unblock for the latest sample. The cached cluster data is enough, so that commits don't wait
+// for the store. Only a switchover is read again; see DependsOnSwitchover.
 func NextUnblock(in Input) Unblock {
 	observed, db := in.Observed, in.DB()
 	step := Unblock{Terminate: conf.ConfirmingImpostors(observed)}
@@ -46,7 +46,8 @@ func NextUnblock(in Input) Unblock {
 	}
 	step.Reason = Because("%s", neededFor)
 	if observed.ReplayWait == cluster.ReplayPaused {
-		// With limits that are too low PostgreSQL shuts down instead, and is started with the right ones (S18).
+		// If replay is resumed with limits that are too low, PostgreSQL shuts down. During a pause the keeper would
+		// not start it again with the right limits (S18).
 		step.ResumeReplay = !in.paused() || !observed.LimitsTooLow
 	} else {
 		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || observed.Replayed < observed.Position
@@ -54,8 +55,8 @@ func NextUnblock(in Input) Unblock {
 	return step
 }
 
-// DependsOnSwitchover reports whether the step interferes with users, possibly only because of in.Switchover. That may
-// have ended unnoticed if the keeper has lost the store (protocol.md C6).
+// DependsOnSwitchover reports whether the step interferes with users, possibly only because of in.Switchover. The
+// switchover may have ended unnoticed if the keeper has lost the store (protocol.md C6).
 func (u Unblock) DependsOnSwitchover(in Input) bool {
 	return (u.ResumeReplay || u.CancelConflicts) && in.Switchover.AwaitsTarget(in.DB())
 }

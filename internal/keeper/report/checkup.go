@@ -33,7 +33,7 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 	var checkedPrimary bool
 	var asides []cluster.Aside
 	var hadAsides bool
-	var collations map[string]string // an election needs those of a master that has failed
+	var collations map[string]string // the last known ones; an election needs them after the master has failed
 
 	for mono.Sleep(ctx, checkupPollInterval) {
 		now := r.opts.Clock()

@@ -16,7 +16,7 @@ import (
 
 // Info returns the keeper's info as it is to be published now, and when the last inspection of the instance began.
 func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
-	masterPosition := r.opts.MasterWatch.MasterPosition() // before the standby's own position
+	masterPosition := r.opts.MasterWatch.MasterPosition() // read first, so that it is no newer than the sample
 	s, activity := r.opts.Snapshots.Load(), r.Activity.get()
 	in, watch := s.Input(r.opts.Clock()), r.opts.MasterWatch.Status()
 	canBeMaster, canBeSync := r.opts.Identity.CanBeMaster, r.opts.Identity.CanBeSynchronousReplica
