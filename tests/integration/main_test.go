@@ -14,9 +14,11 @@ import (
 func TestMain(m *testing.M) {
 	harness.SetDefaultParallelism(6)
 	for variable, file := range map[string]string{
-		alertRules: "examples/monitoring/alerts.yaml",
-		dashboard:  "examples/monitoring/dashboard.json",
-		storePage:  "doc/operations/store.md",
+		alertRules:  "examples/monitoring/alerts.yaml",
+		dashboard:   "examples/monitoring/dashboard.json",
+		storePage:   "doc/operations/store.md",
+		sitesPage:   "doc/operations/sites.md",
+		installPage: "doc/getting-started/install.md",
 	} {
 		if text, err := os.ReadFile("../../" + file); err == nil {
 			os.Setenv(variable, string(text)) // the tests run elsewhere
