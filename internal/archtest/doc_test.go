@@ -101,8 +101,11 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 
 		"subscription_stop.sh":   "operations/major_upgrade.md",
 		"subscription_repair.sh": "operations/major_upgrade.md",
-		"upgrade_pgbackrest.sh":  "operations/major_upgrade.md",
+		"upgrade_stanza.sh":      "operations/major_upgrade.md",
+		"upgrade_start.sh":       "operations/major_upgrade.md",
+		"upgrade_backup.sh":      "operations/major_upgrade.md",
 
+		"backup_archive.sh":                     "operations/pitr.md",
 		"../../harness/testdata/archive-wal.sh": "operations/pitr.md",
 
 		"patroni_spec.sh":   "getting-started/patroni.md",

@@ -52,8 +52,7 @@ func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 		}
 		return out
 	}
-	onEveryHost, _, _ := strings.Cut(backupScript, "# 3.")
-	mustOnHost(standby, onEveryHost)
+	mustOnHost(standby, backupHostScript)
 	mustOnHost(master, backupScript)
 	c.Patch(`{"pgParameters": {"archive_command":
 		"pgbackrest --config=${PWD%%/postgres}.conf --stanza=passwords archive-push %p"}}`)

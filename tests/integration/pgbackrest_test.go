@@ -16,12 +16,17 @@ import (
 // The procedure in doc/operations/pitr.md; internal/archtest compares them.
 var (
 	//go:embed testdata/backup.sh
-	backupScript string
+	backupHostScript string
+	//go:embed testdata/backup_archive.sh
+	backupArchiveScript string
 	//go:embed testdata/restore.sh
 	restoreScript string
 	//go:embed testdata/resync.sh
 	resyncScript string
 )
+
+// backupScript has steps 2 to 4 of "Making backups", for the master's host.
+var backupScript = backupHostScript + "~/pgbackrest-on-master stanza-create\n" + backupArchiveScript
 
 // The walk-through of doc/operations/pitr.md: a cluster archives with pgBackRest, a second cluster is restored
 // from it to a point in time without touching its archive, and standbys of the first are created
@@ -92,6 +97,8 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	k.Start()
 	awaitNormal(trial, "")
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+	trial.AddProxy().Start()
+	trial.Ctl("wait", "--timeout=25s") // it would be impaired if archive_mode were merely unset
 	if got := trial.Data().Cluster.Spec.PGHBA; len(got) != 1 || got[0] != hba {
 		t.Errorf("pgHBA of the restored cluster is %q, want production's %q", got, hba)
 	}

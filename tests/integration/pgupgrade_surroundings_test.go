@@ -21,8 +21,12 @@ var (
 	stopSubscriptionScript string
 	//go:embed testdata/subscription_repair.sh
 	repairSubscriptionScript string
-	//go:embed testdata/upgrade_pgbackrest.sh
-	upgradePgBackRestScript string
+	//go:embed testdata/upgrade_stanza.sh
+	upgradeStanzaScript string
+	//go:embed testdata/upgrade_start.sh
+	upgradeStartScript string
+	//go:embed testdata/upgrade_backup.sh
+	upgradeBackupScript string
 )
 
 // shell runs a script as an operator of the cluster would, and returns its output.
@@ -163,7 +167,7 @@ func TestMajorUpgradeWithPgBackRest(t *testing.T) {
 	u.wantServing(u.from)
 	u.AwaitSynchronous(upgradeTimeout)
 
-	u.shell(upgradePgBackRestScript, env...)
+	u.shell(upgradeStanzaScript+upgradeStartScript+upgradeBackupScript, env...)
 	u.wantServing(u.to)
 	archiveAll(master)
 	wantFiles("archive/next/" + u.to + "-1/*/000000010*")

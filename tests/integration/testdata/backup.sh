@@ -1,5 +1,5 @@
 set -eu
-# 1. Configure pgBackRest. The repository is the same for all hosts.
+# Configure pgBackRest. The repository is the same for all machines.
 cat >"$config" <<CONF
 [global]
 repo1-path=$repo
@@ -14,7 +14,7 @@ pg1-port=$port
 pg1-socket-path=$sockets
 pg1-user=$su
 CONF
-# 2. A script that runs pgBackRest on the master's host only, with the password in the keeper's file.
+# A script that runs pgBackRest on the master's machine only, with the password in the keeper's file.
 cat >~/pgbackrest-on-master <<SCRIPT
 #!/bin/sh
 set -eu
@@ -25,14 +25,3 @@ standby=\$(psql -XAtw -h "$sockets" -p $port -U "$su" -d postgres -c 'select pg_
 exec pgbackrest --config="$config" --stanza="$stanza" "\$@"
 SCRIPT
 chmod +x ~/pgbackrest-on-master
-# 3. Once, on the master's host: create the repository, and turn archiving on.
-~/pgbackrest-on-master stanza-create
-stolonctl update --patch --file - <<JSON
-{
-  "automaticPgRestart": true,
-  "pgParameters": {
-    "archive_mode": "always",
-    "archive_command": "pgbackrest --config=$config --stanza=$stanza archive-push %p"
-  }
-}
-JSON

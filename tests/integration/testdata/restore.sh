@@ -2,6 +2,7 @@ set -eu
 spec=$(stolonctl --cluster-name "$production" spec)
 jq --slurpfile old <(echo "$spec") '($old[0] | del(.existingConfig, .resyncConfig, .role, .standbyConfig)
   | .pgParameters |= (. // {} | with_entries(select(.key | test("^archive_"; "i") | not)))
+  | .pgParameters.archive_mode = "off"
 ) + .' <<JSON | stolonctl init --yes --file -
 {
   "initMode": "pitr",
