@@ -90,6 +90,8 @@ func (r Inspected) applyDown(s *State) {
 	db := r.Stored.DB
 	hasData := r.Observed.Initialized && db.UID != "" && !db.Initializing
 	switch {
+	case s.StopCause == StoppedForSwitchover && r.Observed.WasShutDown():
+		// The step ends with the shutdown checkpoint, so an inspection may still have found the postmaster running.
 	case s.Lifecycle == Starting || s.Lifecycle == Running:
 		s.beginOutage(unexpectedOutage(r.Observed.DataDirStatus, r.WallTime))
 	case s.Lifecycle == Uninspected && hasData:

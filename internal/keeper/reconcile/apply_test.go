@@ -47,6 +47,9 @@ func TestLifecycle(t *testing.T) {
 	initializing.Stored.DB.Initializing = true
 	unassigned.Stored.DB.UID = ""
 	empty.Observed.Initialized = false
+	shutDown := down
+	shutDown.Observed.State = postgresql.ShutDown
+	exiting := []Result{answers, StopBegun(StopForSwitchover{}, time.Time{}), Stopped, silent}
 
 	tests := []struct {
 		name         string
@@ -67,6 +70,8 @@ func TestLifecycle(t *testing.T) {
 		{"exits while starting", []Result{started, silent, isDown, isDown}, Down, 1, event.PostgresStartedAgain},
 		{"exits after it has answered", []Result{started, answers, isDown}, Down, 0, event.PostgresStartedAgain},
 		{"stopped by the keeper", []Result{answers, StopBegun(Stop{}, time.Time{}), Stopped, isDown}, Down, 0, ""},
+		{"exits late in a switchover", append(exiting, shutDown.Record), Down, 0, ""},
+		{"crashes in a switchover", append(exiting, isDown), Down, 0, event.PostgresStartedAgain},
 		{"restarted", []Result{answers, StopBegun(Restart{}, time.Time{}), isDown}, Down, 0, event.PostgresRestarted},
 		{"an answer resets the failures", []Result{StartFailed("", nil), started, answers}, Running, 0, ""},
 		{"failures add up", []Result{StartFailed("", nil), DataUnreadable(false)}, Uninspected, 2, ""},
