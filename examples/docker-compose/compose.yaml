@@ -143,6 +143,8 @@ x-pgbouncer: &pgbouncer
 x-sentinel: &sentinel
   <<: *stolon
   command: [stolon-sentinel, --initial-cluster-spec=/cluster-spec.json]
+  # The leader completes a switchover before it exits, for up to 20 s; Docker's default is 10 s.
+  stop_grace_period: 30s
   volumes: ["./cluster-spec.json:/cluster-spec.json:ro", "sentinel-secrets:/run/secrets:ro"]
   environment:
     <<: *store-credentials

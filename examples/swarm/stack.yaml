@@ -120,6 +120,8 @@ services:
   sentinel:
     image: &stolon "${STOLON_REGISTRY:-}stolon:${STOLON_TAG:-latest}"
     command: [stolon-sentinel, --initial-cluster-spec=/cluster-spec.json]
+    # The leader completes a switchover before it exits, for up to 20 s; Docker's default is 10 s.
+    stop_grace_period: 30s
     hostname: &node "{{.Node.Hostname}}" # its name in "stolonctl status"
     networks: [private]
     environment: *stolon-environment
