@@ -15,8 +15,8 @@ import (
 	"stolon/tests/servers"
 )
 
-// The procedure "Changing passwords" of doc/operations/ssl.md, in a cluster that has the backups of pitr.md and the
-// standby cluster of initialization.md.
+// The procedure "Changing passwords" of doc/operations/credentials.md, in a cluster that has the backups of pitr.md
+// and the standby cluster of initialization.md.
 func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 	t.Parallel()
 	harness.RequireProgram(t, "pgbackrest")
@@ -86,7 +86,7 @@ func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 		master.SQL().AwaitQuery(waitTimeout, fmt.Sprintf(streaming, now), "2")
 	}
 
-	// Step 1, with a mistake that the operator corrects. Each keeper can still log in to its own instance.
+	// Step 3, with a mistake that the operator corrects. Each keeper can still log in to its own instance.
 	for _, k := range []*harness.Keeper{standby, remote} {
 		for _, suffix := range []string{"mistyped", ""} {
 			mark := k.Mark()
@@ -104,14 +104,14 @@ func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 		t.Errorf("the backup script has succeeded with a password that PostgreSQL doesn't have yet: %s", out)
 	}
 
-	// Step 2.
+	// Step 4.
 	mark := master.Mark()
 	writePasswords(master, newSuperuser, newReplication)
 	master.AwaitLog(waitTimeout, mark, "replication role updated")
 	c.Password, site.Password = newSuperuser, newSuperuser
 	wantBothReconnect()
 
-	// Step 4.
+	// Steps 6 and 7.
 	master.SQL().Query("create table changed as select 1 as n")
 	for _, k := range []*harness.Keeper{standby, remote} {
 		k.SQL().AwaitQuery(waitTimeout, "select n from changed", "1")
