@@ -56,10 +56,15 @@ find_postgres() {
 	PGBIN=$(dirname "$(command -v initdb)")
 }
 
+# find_mkdocs fails unless Debian's MkDocs is installed, with the theme and the extensions of the site.
+find_mkdocs() {
+	/usr/bin/python3 -c 'import mkdocs.utils, pygments, pymdownx; mkdocs.utils.get_theme_dir("material")' 2>/dev/null
+}
+
 # need installs what is missing of: cc (a C compiler, which the race detector
 # needs), postgres, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
 # network (iproute2 and nftables), drivers (HikariCP, asyncpg, SQLAlchemy and PgBouncer),
-# patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
+# mkdocs (and its theme), patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
 need() {
 	local what packages=()
@@ -86,6 +91,7 @@ need() {
 			command -v iptables >/dev/null || packages+=(iptables)
 			[ -x /usr/lib/cni/ptp ] || packages+=(containernetworking-plugins)
 			;;
+		mkdocs) find_mkdocs || packages+=(mkdocs mkdocs-material python3-pymdownx python3-pygments) ;;
 		patroni)
 			type -P patroni >/dev/null || packages+=(patroni python3-etcd)
 			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)

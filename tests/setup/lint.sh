@@ -7,6 +7,7 @@ lint() {
 	lint_scripts
 	lint_workflows
 	lint_alert_rules
+	lint_site
 }
 
 lint_go() {
@@ -58,5 +59,14 @@ lint_alert_rules() {
 		quiet promtool test rules examples/monitoring/alerts_test.yaml
 	else
 		skip "alert rules" "promtool is not installed"
+	fi
+}
+
+lint_site() {
+	say "the documentation site"
+	if find_mkdocs || as_root; then
+		./build site
+	else
+		skip "the documentation site" "MkDocs is not installed; './build site' says what to install"
 	fi
 }

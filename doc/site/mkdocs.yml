@@ -1,0 +1,30 @@
+# The configuration of "./build site". The navigation is the list of pages in doc/README.md, which hooks.py reads.
+site_name: stolon
+site_description: The manual of stolon, which keeps a PostgreSQL cluster available.
+site_url: !ENV [SITE_URL, ""] # only the page for unknown addresses needs it
+docs_dir: ..
+site_dir: ../../bin/site
+use_directory_urls: false
+strict: true
+hooks: [hooks.py]
+
+theme:
+  name: material
+  font: false # the default fonts come from another host
+  favicon: site/icon.svg
+  icon:
+    logo: material/database-sync
+  palette:
+    primary: teal
+    accent: teal
+  features: [navigation.top, search.highlight]
+extra_css: [site/style.css]
+
+markdown_extensions:
+  - tables
+  - sane_lists
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      toc_depth: 3
