@@ -138,7 +138,7 @@ type ForeignData struct {
 	TimelineID uint64  `json:"timelineID,omitempty"`
 	Checkpoint wal.LSN `json:"checkpoint,omitempty"`
 	Standby    bool    `json:"standby,omitempty"`
-	InPod      bool    `json:"inPod,omitempty"` // a restore needs permission to replace it (protocol.md K9)
+	InPod      bool    `json:"inPod,omitempty"` // a restore needs permission to replace it (protocol.md K30)
 }
 
 // MaxStartFailures is the number of consecutive failed starts after which no process waits for another

@@ -63,7 +63,7 @@ func (o *initOptions) run(e *env, args []string) error {
 	}
 
 	// A job may run this command whenever the store is empty, including after the store has lost the cluster. So initMode
-	// new discards the keepers' data only if it replaces a cluster (protocol.md K9).
+	// new discards the keepers' data only if it replaces a cluster (protocol.md K30).
 	discardData := old.hasCluster() || *spec.InitMode != cluster.InitNew
 	replacement := store.Replacement{
 		Data:        cluster.New(e.NewUID(), spec, e.Now()),

@@ -108,7 +108,7 @@ func TestInitFailsIfClusterIsCreatedConcurrently(t *testing.T) {
 	}
 }
 
-// See protocol.md K9.
+// See protocol.md K30.
 func TestInitAllowsDiscardingOnlyIfItReplacesOrBringsData(t *testing.T) {
 	const pitr = `{"initMode":"pitr","pitrConfig":{"dataRestoreCommand":"x"}}`
 	const existing = `{"initMode":"existing","existingConfig":{"keeperUID":"k"}}`

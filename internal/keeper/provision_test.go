@@ -94,7 +94,7 @@ func TestFailedInitializationLeavesNoData(t *testing.T) {
 	}
 }
 
-// If the store was wiped or swapped, the local data may be the only copy (protocol.md K9).
+// If the store was wiped or swapped, the local data may be the only copy (protocol.md K30).
 func TestForeignDataIsReplacedOnlyWithPermission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)

@@ -174,7 +174,7 @@ func TestUserLockoutSurvivesKeeperCrash(t *testing.T) {
 	})
 }
 
-// A list is not in effect immediately after the reload (protocol.md K5).
+// A list is not in effect immediately after the reload (protocol.md K29).
 func TestCheckpointFollowsConfirmationOfSyncList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
@@ -186,7 +186,7 @@ func TestCheckpointFollowsConfirmationOfSyncList(t *testing.T) {
 	})
 }
 
-// protocol.md K5.
+// protocol.md K29.
 func TestChangedSyncListCancelsCheckpoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
@@ -219,7 +219,7 @@ func TestChangedSyncListCancelsCheckpoints(t *testing.T) {
 	})
 }
 
-// protocol.md K5.
+// protocol.md K29.
 func TestRestartedKeeperRepeatsCheckpointsOnlyInDoubt(t *testing.T) {
 	setList := func(h *harness, standbys ...string) {
 		h.edit(func(cd *cluster.ClusterData) {

@@ -154,7 +154,7 @@ func (r *router) addressWorks() bool {
 //
 // The current address is kept if the lookup failed. It is also kept while the name resolves to it,
 // unless it has never worked and another address of the name does. Another address is another route, so the
-// sessions with the old address are fenced before the new one is used (protocol.md P12).
+// sessions with the old address are fenced before the new one is used (protocol.md P13).
 func (r *router) applyLookup(result lookupResult) {
 	res := r.resolver
 	if res.last == result.advertised {

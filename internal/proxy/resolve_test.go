@@ -9,7 +9,7 @@ import (
 
 func named(cd *cluster.ClusterData) { cd.DBs["db1"].Status.ListenAddress = "pg1" }
 
-// If the master's name resolves to another address, the old one is fenced (P12).
+// If the master's name resolves to another address, the old one is fenced (P13).
 func TestChangedIPAddressIsAnotherRoute(t *testing.T) {
 	run(t, func(w *world) {
 		w.put(data(1, named))

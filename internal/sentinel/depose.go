@@ -31,8 +31,8 @@ type overdueWrite struct {
 	leader   string    // at the last check; "" before the first
 }
 
-// superviseLeader deposes a leader that doesn't act. The session of a leader that has died together with the master
-// would otherwise delay the failover by 5 s, and by up to 20 s with Consul.
+// superviseLeader deposes a leader that doesn't act (protocol.md S23). The session of a leader that has died together
+// with the master would otherwise delay the failover by 5 s, and by up to 20 s with Consul.
 //
 // A follower decides as the leader would, but doesn't write. If a decision for which clients wait (see [plan.Urgent])
 // has been due for two check intervals under the same leader and the same revision of the cluster data, the follower

@@ -117,7 +117,7 @@ func TestCrashWithinPromotionStillCreatesTimeline(t *testing.T) {
 	w.WantAll(t, elected.SQL())
 }
 
-// protocol.md K4.
+// protocol.md K28.
 func TestCrashedStandbyIsAdoptedOnItsLastTimeline(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(dir string) error{

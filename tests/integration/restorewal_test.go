@@ -19,7 +19,7 @@ import (
 	"stolon/tests/harness"
 )
 
-// The tests in this file show protocol.md K21 and K26 for a restore_command in pgParameters.
+// The tests in this file show protocol.md K33 and K26 for a restore_command in pgParameters.
 
 const currentSegment = "select pg_walfile_name(pg_current_wal_lsn())"
 

@@ -207,7 +207,7 @@ func TestWipedStore(t *testing.T) {
 	}
 }
 
-// protocol.md K9. The store comes back empty, and a job runs "stolonctl init --yes", as those of 0.17's charts do.
+// protocol.md K30. The store comes back empty, and a job runs "stolonctl init --yes", as those of 0.17's charts do.
 func TestInitOnEmptiedStoreKeepsTheData(t *testing.T) {
 	t.Parallel()
 	c, master := withoutInitialSpec(t)

@@ -152,7 +152,7 @@ func TestStandbyClusterFollowsArchive(t *testing.T) {
 	promoted(t, c)
 }
 
-// protocol.md K21. The archive is still used for a timeline that the primary can't deliver, and a foreign history
+// protocol.md K33. The archive is still used for a timeline that the primary can't deliver, and a foreign history
 // file of the next one has no effect.
 func TestStandbyClusterStreamsDespiteAHangingArchive(t *testing.T) {
 	t.Parallel()
@@ -291,7 +291,7 @@ func TestRestoredRestOfARecordReachesCascadingStandby(t *testing.T) {
 	standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2,100")
 }
 
-// protocol.md K21 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow
+// protocol.md K33 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow
 // afterwards. With synchronous replication the configuration is also reloaded before it.
 func TestStandbyClusterIsPromotedWithAllOfASlowArchive(t *testing.T) {
 	t.Parallel()
@@ -614,7 +614,7 @@ func TestStandbyClusterSuccessorKeepsTheArchiveOnItsNextTimeline(t *testing.T) {
 	wantPromotedWith(t, c, successor, "1,2,3,4")
 }
 
-// protocol.md K21 and K22. The master has streamed row 2, and is down when the cluster is promoted.
+// protocol.md K33 and K22. The master has streamed row 2, and is down when the cluster is promoted.
 func TestStandbyClusterIsPromotedWithAFaultyArchive(t *testing.T) {
 	t.Parallel()
 	type situation struct {

@@ -124,7 +124,7 @@ func (r *reloader) reload(ctx context.Context, step reconcile.Reload, confirm bo
 	return r.confirmReload(ctx, step, plan)
 }
 
-// confirmReload waits until an accepted configuration is in effect (protocol.md K5).
+// confirmReload waits until an accepted configuration is in effect (protocol.md K29).
 func (r *reloader) confirmReload(ctx context.Context, step reconcile.Reload, plan reconcile.ReloadPlan) error {
 	names := step.Config.Parameters[conf.SyncStandbyNames]
 	if plan.ChangesSyncList {

@@ -47,7 +47,7 @@ type walFetcher struct {
 }
 
 // execute executes reconcile.FetchArchivedWAL. The step is canceled as soon as the keeper may have anything else to do,
-// so that a restore_command that hangs delays nothing (protocol.md K21).
+// so that a restore_command that hangs delays nothing (protocol.md K33).
 func (f *walFetcher) execute(ctx context.Context, step reconcile.FetchArchivedWAL) error {
 	began := f.snapshots.Load()
 	f.canceler.require(func() bool { return stillAwaitsArchive(f.snapshots.Load(), step, began) })

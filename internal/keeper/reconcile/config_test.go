@@ -348,7 +348,7 @@ func TestStandbyOnPreviousTimelineConfirmsNothing(t *testing.T) {
 	}
 }
 
-// protocol.md K4.
+// protocol.md K28.
 func TestParkedInstanceStartsOnItsLastTimeline(t *testing.T) {
 	in := standbyInput()
 	in.Observed.LaterTimeline = 3

@@ -8,7 +8,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// FetchArchivedWAL gives a running standby WAL from the archive, because it can't stream that (protocol.md K21).
+// FetchArchivedWAL gives a running standby WAL from the archive, because it can't stream that (protocol.md K33).
 type FetchArchivedWAL struct {
 	Reason
 	DB      *cluster.DB

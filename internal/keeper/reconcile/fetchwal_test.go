@@ -9,7 +9,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// protocol.md K21.
+// protocol.md K33.
 func TestWALIsRestoredOnlyIfItCannotBeStreamed(t *testing.T) {
 	const size = 16 << 20
 	const oldest = wal.LSN(5 * size)

@@ -57,7 +57,7 @@ func nextUnlessPaused(in Input) Step {
 	}
 
 	stored := in.Stored.DB
-	if db.UID == stored.UID && db.Generation < stored.Generation { // protocol.md K2
+	if db.UID == stored.UID && db.Generation < stored.Generation { // protocol.md K27
 		return Refuse{Reason: storeOlder(db.Generation, db.UID, stored.Generation)}
 	}
 	if zombie := in.State.Zombie; zombie.PID != 0 && in.Now.Sub(zombie.Since) < ZombieTimeout {

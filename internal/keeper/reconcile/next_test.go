@@ -11,7 +11,7 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// See protocol.md K2, K3.
+// See protocol.md K2, K3, K27.
 func TestNextChecksItsAssignment(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a converged master needs nothing", masterInput(), is[Done]()},
@@ -29,7 +29,7 @@ func TestNextChecksItsAssignment(t *testing.T) {
 			is[Idle](),
 		},
 
-		// K2
+		// K27
 		{
 			"an older generation is not applied",
 			master(func(in *Input) { in.Stored.DB.Generation = 6; in.State.Applied = nil }),

@@ -23,7 +23,7 @@ func initInput(mode cluster.InitMode, edit func(*Input, *cluster.DBSpec)) Input 
 	return in
 }
 
-// See protocol.md K9.
+// See protocol.md K9 and K30.
 func TestNextInitializes(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"a new db is initialized", master(func(in *Input) {

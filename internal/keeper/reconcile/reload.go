@@ -77,7 +77,7 @@ func justPromoted(in Input, db *cluster.DB, mode conf.Mode) bool {
 }
 
 // needsCheckpoint reports whether the list of synchronous standbys may go from empty to non-empty. Only after a
-// checkpoint has every backend noticed that it must wait (protocol.md K5).
+// checkpoint has every backend noticed that it must wait (protocol.md K29).
 func needsCheckpoint(in Input, desired conf.Config) bool {
 	return desired.Parameters[conf.SyncStandbyNames] != "" && !hasSyncListInForce(in)
 }

@@ -190,7 +190,7 @@ func (c *Crashes) add(now mono.Time) {
 	c.Recovering = true
 }
 
-// Downtime announces a planned stop, so that the sentinel doesn't take it for a failure.
+// Downtime announces a planned stop, so that the sentinel doesn't take it for a failure (protocol.md S24).
 type Downtime struct {
 	// Reason is "" if there is no planned stop.
 	Reason string

@@ -133,7 +133,7 @@ type (
 		Reason
 		Run
 		// Checkpoint reports that the list of synchronous standbys is in effect only after a checkpoint
-		// (protocol.md K5).
+		// (protocol.md K29).
 		Checkpoint bool
 		// Requested reports that nothing differs, and that an operator has requested the reload.
 		Requested bool

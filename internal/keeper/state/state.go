@@ -42,7 +42,7 @@ type State struct {
 	// MasterPosition is zero unless the position is current.
 	MasterPosition MasterPosition `json:"masterPosition,omitzero"`
 	// SyncListCheckpointer is the process ID of a checkpointer that has put a list of synchronous standbys into force,
-	// and has been given no empty one since; otherwise 0 (protocol.md K5).
+	// and has been given no empty one since; otherwise 0 (protocol.md K29).
 	SyncListCheckpointer int `json:"syncListCheckpointer,omitempty"`
 }
 

@@ -21,7 +21,7 @@ func (c *Client) Show(ctx context.Context, name string) (value string, err error
 }
 
 // inNewSession runs f in a new connection. If the server has no free connection slot, inNewSession uses the shared
-// session, so that clients can't keep the keeper from controlling the instance (protocol.md K21).
+// session, so that clients can't keep the keeper from controlling the instance (protocol.md K31).
 func (c *Client) inNewSession(ctx context.Context, f queryFunc) error {
 	if err := c.local.once(ctx, f); !isFull(err) {
 		return err
@@ -38,7 +38,7 @@ func (c *Client) ConfigLoadedBefore(ctx context.Context, t time.Time) (before bo
 
 // PendingRestart returns the current values of the parameters whose change is waiting for a restart.
 func (c *Client) PendingRestart(ctx context.Context) (current map[string]string, err error) {
-	// Any user can lock the view pg_settings, and a standby keeps that lock until its promotion (protocol.md K21).
+	// Any user can lock the view pg_settings, and a standby keeps that lock until its promotion (protocol.md K31).
 	const query = "select name, setting from pg_show_all_settings() where pending_restart"
 	err = c.shared.run(ctx, selectMap(&current, query))
 	if err != nil {

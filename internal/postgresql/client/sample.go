@@ -37,7 +37,7 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 		})
 	}
 	err = takeWith(c.sampler.session)
-	if lock := c.sampler.session.lock; isFull(err) && lock.Acquire(ctx, 1) == nil { // protocol.md K21
+	if lock := c.sampler.session.lock; isFull(err) && lock.Acquire(ctx, 1) == nil { // protocol.md K31
 		err = takeWith(c.shared)
 		lock.Release(1)
 	}
@@ -57,7 +57,7 @@ func (c *Client) isInCrashRecovery() bool {
 
 // A sampler holds the state that is carried from one sample to the next. The session's lock guards it.
 //
-// An instance without a sample is unhealthy, so a sample must succeed while clients are served (protocol.md K21). Its
+// An instance without a sample is unhealthy, so a sample must succeed while clients are served (protocol.md K32). Its
 // required queries read only shared memory and pg_control. They call the functions behind pg_stat_activity,
 // pg_stat_replication and pg_replication_slots, because those views wait for locks on pg_authid and pg_database. They
 // also avoid the view pg_settings, which any user can lock. All other queries are in optional.go.

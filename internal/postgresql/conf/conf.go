@@ -21,7 +21,7 @@ type Recovery struct {
 	PrimaryConninfo string
 	PrimarySlotName string
 	MinApplyDelay   string
-	RestoreCommand  string // the user's; empty for a standby that has an upstream (protocol.md K21)
+	RestoreCommand  string // the user's; empty for a standby that has an upstream (protocol.md K33)
 	// InstallsFetchedWAL selects FetchedWALCommand as restore_command, unless RestoreCommand is set.
 	InstallsFetchedWAL bool
 	// TargetTimeline is "latest", "current" or a number.

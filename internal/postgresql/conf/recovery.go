@@ -51,7 +51,7 @@ func ServesStandbyCluster(cd *cluster.ClusterData, db *cluster.DB) bool {
 }
 
 // MissingWALCommand returns the restore_command that the keeper runs if the standby can't stream, or "" if there is
-// none. PostgreSQL runs the command itself only where the archive is the sole source of WAL (protocol.md K21).
+// none. PostgreSQL runs the command itself only where the archive is the sole source of WAL (protocol.md K33).
 func (r Renderer) MissingWALCommand() string {
 	if FollowsExternal(r.DB) && !streamsFromExternal(r.DB) {
 		return ""
@@ -107,7 +107,7 @@ func (r Renderer) recovery(mode Mode) *Recovery {
 }
 
 // parkedRecovery returns the settings for replaying all local WAL, up to the last timeline that the data has followed
-// (protocol.md K4). "current" is the timeline in pg_control, which may be an earlier one. "latest" may be one of
+// (protocol.md K28). "current" is the timeline in pg_control, which may be an earlier one. "latest" may be one of
 // which only a history file is left over.
 func (r Renderer) parkedRecovery() *Recovery {
 	if r.PromotesFromArchive { // the archive may have later timelines (protocol.md K22)

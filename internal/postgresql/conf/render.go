@@ -148,7 +148,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	if demotion := r.Data.Cluster.Demoted(); demotion != nil && FollowsExternal(r.DB) {
 		params[TokenParameter] = demotion.Token.String()
 	}
-	delete(params, RestoreCommand) // only Recovery sets it (protocol.md K21)
+	delete(params, RestoreCommand) // only Recovery sets it (protocol.md K33)
 	if r.syncsSlots() {
 		r.addSlotSync(params, mode)
 	}

@@ -6,7 +6,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-// protocol.md K21.
+// protocol.md K33.
 func TestPostgreSQLGetsRestoreCommandOnlyIfTheArchiveIsItsOnlySource(t *testing.T) {
 	external := func(conninfo string) *cluster.FollowConfig {
 		return &cluster.FollowConfig{

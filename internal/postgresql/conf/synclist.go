@@ -29,7 +29,7 @@ const (
 	ListUnknown SyncListState = iota
 	// ListNotEmpty means that this list or the previous one is in effect, and that neither is empty.
 	ListNotEmpty
-	// ListActive means that every new connection uses the list (protocol.md K5).
+	// ListActive means that every new connection uses the list (protocol.md K29).
 	ListActive
 )
 

@@ -70,7 +70,7 @@ func (p *Postmaster) requestPromotion(process *proc.Process) error {
 // wal_retrieve_retry_interval.
 //
 // Only the startup process is signaled. If the other processes reloaded their configuration too, a change that is still
-// being written would appear to be in effect (protocol.md K5).
+// being written would appear to be in effect (protocol.md K29).
 func (p *Postmaster) WakeRecovery(ctx context.Context) error {
 	pid, err := p.startupPID(ctx)
 	if err != nil {

@@ -94,7 +94,7 @@ type Permission struct {
 	// Forward is false if clients can only wait for a master.
 	Forward bool
 	// From Expiry on, the data of clients is held. At Disconnect the clients are disconnected, and the
-	// proxy stops being ready (L1).
+	// proxy stops being ready (protocol.md L8).
 	Expiry     mono.Time
 	Disconnect mono.Time
 }

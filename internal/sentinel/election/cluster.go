@@ -72,7 +72,7 @@ func New(in Input) *Cluster {
 
 // ValidRecord returns the record if it is about the master of cd in its stored generation, and nil
 // otherwise. A sentinel of 0.17 changes the synchronous standbys without updating the record
-// (protocol.md V1). stored is the cluster data in the store, from which cd is derived.
+// (protocol.md V7). stored is the cluster data in the store, from which cd is derived.
 func ValidRecord(r *cluster.ElectionRecord, stored, cd *cluster.ClusterData) *cluster.ElectionRecord {
 	if r == nil || r.ClusterUID != cd.Cluster.UID || r.DB != cd.Cluster.Status.Master {
 		return nil

@@ -80,7 +80,7 @@ func freeze(d *draft) Decision {
 //
 // With initMode "new", any data counts. A spec that restores or adopts data is meant to replace or use another
 // cluster's data, so then only the data of this cluster counts, which has been in use. For a restore, data in a pod
-// counts too (protocol.md K9).
+// counts too (protocol.md K30).
 func hasForeignData(d *draft, mode cluster.InitMode) bool {
 	clusterUID := d.data.Cluster.UID
 	holders := slices.DeleteFunc(liveKeepers(d), func(info cluster.KeeperInfo) bool {

@@ -60,7 +60,7 @@ var table = []Bug{
 		"lease-length-ignored", splitBrain, when(scenario("proxy-slow-in-failover"), longProxyTimeout, withoutGrants),
 		editProxyInfos(func(info *cluster.ProxyInfo) { info.Lease = cluster.LeaseDuration }),
 	},
-	{ // L1
+	{ // L8
 		"disconnect-at-lease-expiry", by(invariants.SessionsOutliveLease), when(scenario("lease-expires-briefly")),
 		editDataForProxies(func(cd *cluster.ClusterData) {
 			cd.Cluster.Spec.ProxyTimeout = world.SpecDuration(cluster.LeaseDuration)
@@ -177,8 +177,8 @@ var table = []Bug{
 		forgeForSentinels(claimListedInSync),
 	},
 	{"in-sync-without-flush", lostCommit, when(scenario("sync-replication-toggled")), editSamples(claimFlushed)}, // K8
-	{"no-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(0)},  // K5
-	{"one-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(1)}, // K5
+	{"no-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(0)},  // K29
+	{"one-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(1)}, // K29
 	{ // K5, S10
 		"placeholder-omitted", unreplicated, when(profile(world.Crashes), synchronous),
 		omitPlaceholder(func(conf.Config) bool { return true }),

@@ -73,7 +73,7 @@ func storeOutage(n *faults.Nemesis) {
 }
 
 // leaseExpiresBriefly keeps the store and a keeper from renewing the leases, for less than proxyTimeout
-// (protocol.md L1).
+// (protocol.md L8).
 func leaseExpiresBriefly(n *faults.Nemesis) {
 	w := n.World
 	if !awaitGrants(n) {

@@ -10,7 +10,7 @@ import (
 )
 
 // electedStandbyCrashes elects a standby that has made no restartpoint since the last timeline switch, and kills it
-// before its promotion. Its pg_control then shows the previous timeline (protocol.md K4, K22).
+// before its promotion. Its pg_control then shows the previous timeline (protocol.md K28, K22).
 func electedStandbyCrashes(n *faults.Nemesis) {
 	w, former := n.World, n.World.Master()
 	defer allowFailover(n)()
