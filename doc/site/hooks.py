@@ -4,12 +4,14 @@ The navigation is the list in doc/README.md. Files outside doc/ to which a page 
 so the site needs no address of the repository. A warning fails the build, because mkdocs.yml sets "strict".
 """
 
+import json
 import logging
 import os
 import posixpath
 import re
 import tempfile
 from html.parser import HTMLParser
+from itertools import cycle
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
@@ -22,6 +24,7 @@ HOME = "doc/README.md"
 OUTSIDE = "repository/"
 
 LINK = re.compile(r"\]\(([^)#:\s]+)(#[^)\s]*)?\)")  # the target of a relative link, and its anchor
+LINK_BY_FILE_NAME = re.compile(r"\[[\w/.-]+\.md\](?=\(([^)#:\s]+\.md)[#)])")
 FENCE = re.compile(r"(\s*)(`{3,})(\S*) *(.*)")  # indentation, backticks, language and host
 LIST_OR_TABLE = re.compile(r"[-*] |\d+\. |\|")
 
@@ -97,8 +100,8 @@ def on_config(config):
 
 def on_files(files, config):
     """Adds a page for everything outside doc/ that links lead to, directly or through other such pages."""
-    for name in ("site/hooks.py", "site/mkdocs.yml"):
-        files.remove(files.get_file_from_path(name))
+    for file in [file for file in files if file.src_uri.startswith("site/")]:
+        files.remove(file)
 
     pending = []
     for file in files.documentation_pages():
@@ -136,6 +139,12 @@ def on_page_markdown(markdown, page, config, files):
         target = site_path(resolve(page.file.repository_path, link[1]))
         return f"]({posixpath.relpath(target, posixpath.dirname(page.file.src_uri) or '.')}{link[2] or ''})"
 
+    def retitle(link):
+        """A reader of the site sees no file names, so a link such as [ssl.md](ssl.md) gets the title of its page."""
+        target = ROOT / resolve(page.file.repository_path, link[1])
+        title = target.exists() and re.match(r"# (.*)", target.read_text(encoding="utf-8"))
+        return f"[{title[1]}]" if title else link[0]
+
     result = [""]
     for line, kind in lines(markdown):
         if kind == "fence":
@@ -148,10 +157,20 @@ def on_page_markdown(markdown, page, config, files):
             # Python-Markdown needs a blank line between a paragraph and a list or table.
             if LIST_OR_TABLE.match(line) and not LIST_OR_TABLE.match(result[-1].lstrip()):
                 result.append("")
-            result.append(LINK.sub(relink, line))
+            result.append(LINK.sub(relink, LINK_BY_FILE_NAME.sub(retitle, line)))
         else:
             result.append(line)
     return "\n".join(result)
+
+
+def on_page_content(html, page, config, files):
+    """Gives each cell of a table the title of its column, which style.css shows on narrow screens."""
+
+    def label(table):
+        titles = cycle(re.sub(r"<.*?>|\"", "", title) for title in re.findall(r"<th\b.*?>(.*?)</th>", table[0]))
+        return re.sub(r"<td\b", lambda _: f'<td data-column="{title}"' if (title := next(titles)) else "<td", table[0])
+
+    return re.sub(r"<table>.*?</table>", label, html, flags=re.DOTALL)
 
 
 class Document(HTMLParser):
@@ -171,8 +190,27 @@ class Document(HTMLParser):
 
 
 def on_post_build(config):
-    """Checks the links and anchors of the finished site, and that it loads nothing from another host."""
     site = Path(config["site_dir"]).resolve()
+    exclude_sources_from_search(site)
+    check_links(site)
+
+
+def exclude_sources_from_search(site):
+    """Removes the copies of source files from the search index, which each visitor's browser has to load."""
+
+    def is_source(entry):
+        path = urlsplit(entry["location"]).path
+        page = path.removeprefix(OUTSIDE).replace("index.html", "README.html").removesuffix(".html") + ".md"
+        return path.startswith(OUTSIDE) and not (ROOT / page).exists()
+
+    file = site / "search/search_index.json"
+    index = json.loads(file.read_text(encoding="utf-8"))
+    index["docs"] = [entry for entry in index["docs"] if not is_source(entry)]
+    file.write_text(json.dumps(index), encoding="utf-8")
+
+
+def check_links(site):
+    """Checks the links and anchors of the finished site, and that it loads nothing from another host."""
     documents = {file: Document(file) for file in site.rglob("*.html") if file.name != "404.html"}
     for file, document in documents.items():
         name = file.relative_to(site)

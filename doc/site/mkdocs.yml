@@ -10,15 +10,20 @@ hooks: [hooks.py]
 
 theme:
   name: material
+  custom_dir: theme
   font: false # the default fonts come from another host
-  favicon: site/icon.svg
+  favicon: icon.svg
   icon:
     logo: material/database-sync
   palette:
     primary: teal
     accent: teal
   features: [navigation.top, search.highlight]
-extra_css: [site/style.css]
+extra_css: [style.css]
+
+plugins:
+  - search:
+      separator: '[^\w.''-]+' # flags and problem codes stay in one piece
 
 markdown_extensions:
   - tables
