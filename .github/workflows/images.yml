@@ -1,6 +1,7 @@
 # Builds and publishes the images of the tag on which it runs, with the newest patch release of Go and the current
 # packages of Debian and PostgreSQL. release.yml calls it, and rebuild.yml runs it again each week.
 # Each image also gets a tag with the date, which later weeks don't move.
+# The tags of a version of PostgreSQL with which no suite runs a cluster contain "-untested".
 name: images
 
 on:
@@ -39,6 +40,7 @@ jobs:
         run: |
           name=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/stolon tag=$GITHUB_REF_NAME
           if [ "$TARGET" != stolon ]; then name+=-$TARGET tag+=-pg$PGVERSION; fi
+          case $PGVERSION in 13 | 15 | 17 | 18) ;; *) tag+=-untested ;; esac
           echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
           docker buildx build --pull --push --platform linux/amd64,linux/arm64 --target "$TARGET" \
             --build-arg PGVERSION --build-arg PGDG_ONLY=yes --build-arg VERSION="$GITHUB_REF_NAME" \
