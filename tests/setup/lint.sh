@@ -7,7 +7,7 @@ lint() {
 	lint_scripts
 	lint_workflows
 	lint_alert_rules
-	lint_site
+	lint_documentation
 }
 
 lint_go() {
@@ -62,8 +62,9 @@ lint_alert_rules() {
 	fi
 }
 
-lint_site() {
-	say "the documentation site"
+lint_documentation() {
+	say "the tables of results, and the documentation site"
+	quiet go test -vet=off ./tests/results ./tests/bench/chart
 	if find_mkdocs || as_root; then
 		./build site
 	else

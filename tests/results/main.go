@@ -1,0 +1,78 @@
+// Command results renders tests/results/results.txt as the table of results in doc/internals/testing.md and the table
+// of tested versions in README.md. Run it in the root of the repository:
+//
+//	go run ./tests/results
+//	go run ./tests/results pg17 passed 2027-01-31 0123abcd
+//
+// Arguments are a line of results.txt, which first replaces the line of the same job. "./test scheduled" records its
+// results in this way.
+package main
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"stolon/internal/doctest"
+)
+
+const (
+	resultsFile = "tests/results/results.txt"
+	testScript  = "test"
+)
+
+// A section is a generated part of a page.
+type section struct{ page, name, content string }
+
+func main() {
+	if err := run(strings.Join(os.Args[1:], " ")); err != nil {
+		fmt.Fprintln(os.Stderr, "results:", err)
+		os.Exit(1)
+	}
+}
+
+func run(newLine string) error {
+	data, err := os.ReadFile(resultsFile)
+	if err != nil {
+		return err
+	}
+	text := string(data)
+	if newLine != "" {
+		text = replaceLine(text, newLine)
+	}
+
+	sections, err := render(text)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(resultsFile, []byte(text), 0o644); err != nil {
+		return err
+	}
+	for _, s := range sections {
+		if err := doctest.Write(s.page, s.name, s.content); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// render returns the generated sections for the text of results.txt.
+func render(text string) ([]section, error) {
+	script, err := os.ReadFile(testScript)
+	if err != nil {
+		return nil, err
+	}
+	jobs := scheduledJobs(string(script))
+	if err := jobs.addResults(text); err != nil {
+		return nil, err
+	}
+
+	versions, err := versionTable(jobs)
+	if err != nil {
+		return nil, err
+	}
+	return []section{
+		{"doc/internals/testing.md", "results", resultTable(jobs)},
+		{"README.md", "tested", versions},
+	}, nil
+}
