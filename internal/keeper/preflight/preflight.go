@@ -18,6 +18,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/proc"
 )
 
 const (
@@ -64,6 +65,7 @@ func (c *Config) Run(ctx context.Context, log *zap.Logger) (unlock func(), err e
 	defer logIfDiskHangs(log, c.DataDir, diskTimeout)()
 
 	for _, check := range []func() error{
+		checkKernel,
 		checkNotRoot,
 		c.checkPlacement,
 		func() error { return c.makeDataDir(log) },
@@ -97,6 +99,15 @@ func logIfDiskHangs(log *zap.Logger, dir string, timeout time.Duration) (cancel 
 		log.Error("waiting for the data directory, its disk is unresponsive", zap.String("dataDir", dir))
 	})
 	return func() { t.Stop() }
+}
+
+// checkKernel rejects a host on which the keeper could neither watch nor stop PostgreSQL.
+func checkKernel() error {
+	if err := proc.CheckSupport(); err != nil {
+		return fmt.Errorf("the keeper can't supervise PostgreSQL on this host: %w; it needs Linux 5.3 or later, "+
+			"and a seccomp profile, if there is one, that allows pidfd_open and pidfd_send_signal", err)
+	}
+	return nil
 }
 
 // checkNotRoot rejects root. PostgreSQL rejects root too, but later and with a less helpful message.
