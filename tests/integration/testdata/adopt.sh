@@ -10,15 +10,17 @@ set password_encryption = 'scram-sha-256';
 \set su_password `cat "$su_passwordfile"`
 \set repl `echo "$repl"`
 \set repl_password `cat "$repl_passwordfile"`
-create role :"su" superuser login password :'su_password';
-create role :"repl" replication login password :'repl_password';
+select format('create role %I', name) from (select :'su' union select :'repl') as needed (name)
+	where name not in (select rolname from pg_roles) \gexec
+alter role :"su" superuser login password :'su_password';
+alter role :"repl" replication login password :'repl_password';
 SQL
-# 2. The last stop by Debian's tools; they must not start it again.
+# 2. Stop PostgreSQL, and keep Debian's tools from starting it again.
 pg_ctlcluster "$version" "$cluster" stop
 echo disabled >"$config/start.conf"
-# 3. The data to where the keeper has its own.
+# 3. Move the data into the keeper's directory.
 mv "$data" "$keeper/postgres"
-# 4. A cluster of it. Here is who may connect, in place of pg_hba.conf.
+# 4. Create the cluster. pgHBA replaces the rules of pg_hba.conf.
 cat >existing.json <<JSON
 {
   "initMode": "existing",
