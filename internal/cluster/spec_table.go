@@ -45,7 +45,8 @@ var specTable = []specRow{
 		path:         "convergenceTimeout",
 		defaultValue: Duration{30 * time.Second},
 		bounds:       durationRange{min: minInterval, max: year, zeroDisables: true},
-		description:  "How long a DB may make no progress with a change before it counts as failed. 0 means no limit.",
+		description: "How long a keeper may make no progress with a change before it counts as failed. " +
+			"0 means no limit.",
 	},
 	{
 		path:         "initTimeout",
@@ -78,7 +79,7 @@ var specTable = []specRow{
 		path:         "deadKeeperRemovalInterval",
 		defaultValue: Duration{48 * time.Hour},
 		bounds:       durationRange{min: minInterval, max: 100 * year},
-		description:  "After how long a failed keeper without a DB is removed from the cluster.",
+		description:  "After how long a failed keeper without an instance is removed from the cluster.",
 	},
 	{
 		path:         "proxyCheckInterval",
@@ -173,8 +174,8 @@ var specTable = []specRow{
 		defaultValue: RoleMaster,
 		enum:         []string{string(RoleMaster), string(RoleStandby)},
 		page:         "getting-started/initialization.md#standby-clusters",
-		description: "Whether the cluster has its own primary (master) or follows an external one (standby). A " +
-			"standby cluster can be promoted, but not the other way round.",
+		description: "Whether the cluster has its own primary (master) or follows an external one (standby). " +
+			"stolonctl promote turns a standby cluster into a primary one. Only stolonctl demote does the reverse.",
 	},
 	{
 		path:        "newConfig",

@@ -15,8 +15,11 @@ const referencePath = "../../doc/reference/events.md"
 
 const referenceIntroduction = `# Events and problems
 <!-- Generated from internal/event by "go test ./internal/event -update". Do not edit. -->
-Every problem and event has a code that never changes. Match codes in scripts: texts may be reworded.
-Words in braces stand for the values of one occurrence.
+
+A *problem* is a condition that holds now, and that stolonctl lists in [status and doctor](../operations/status.md). An
+*event* is something that has happened, and is kept in the cluster's history. Each has a code that never changes,
+whereas its text may be reworded, so match the codes in scripts and alerts. Words in braces stand for the values of one
+occurrence.
 `
 
 const problemIntroduction = `A **critical** problem affects clients now, or will at the next failure. A **warning**
@@ -46,7 +49,7 @@ func compareGenerated(t *testing.T, path, want string) {
 func referencePage() string {
 	var b strings.Builder
 	b.WriteString(referenceIntroduction)
-	heading := func(title, introduction string) { fmt.Fprintf(&b, "\n%s\n%s\n", title, introduction) }
+	heading := func(title, introduction string) { fmt.Fprintf(&b, "\n%s\n\n%s\n", title, introduction) }
 
 	heading("## Problems", problemIntroduction)
 	for _, section := range []struct {
