@@ -18,6 +18,7 @@ from urllib.parse import unquote, urlsplit
 from mkdocs.structure.files import File
 
 log = logging.getLogger("mkdocs.hooks")
+logging.getLogger("mkdocs").setLevel(logging.WARNING)  # otherwise it lists the pages below repository/ as unreachable
 
 ROOT = Path(__file__).resolve().parents[2]
 HOME = "doc/README.md"

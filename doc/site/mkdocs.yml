@@ -29,7 +29,8 @@ markdown_extensions:
   - tables
   - sane_lists
   - pymdownx.highlight
-  - pymdownx.superfences
+  - pymdownx.superfences:
+      preserve_tabs: true # a copied script equals the tested one
   - toc:
       permalink: true
       toc_depth: 3
