@@ -109,7 +109,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.NewUID = daemon.NewUID
 	k.BootUUID = daemon.NewBootUUID()
 	k.Program = daemon.Program()
-	k.Surroundings = s.Surroundings
+	k.Dependencies = s.Dependencies
 	k.Log = s.Log
 	k.Metrics = s.Metrics
 	k.Health = s.Health

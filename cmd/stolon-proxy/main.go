@@ -135,7 +135,7 @@ func (o *options) runProxy(ctx context.Context, d *daemon.Daemon) error {
 		p, err := proxy.New(proxy.Options{
 			UID:          o.name.NewUID(),
 			Program:      daemon.Program(),
-			Surroundings: s.Surroundings,
+			Dependencies: s.Dependencies,
 
 			ListenAddress: o.listenAddress,
 			Port:          o.port,

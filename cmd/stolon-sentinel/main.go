@@ -89,7 +89,7 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 		loop, err := sentinel.New(sentinel.Options{
 			UID:          o.name.NewUID(),
 			Program:      daemon.Program(),
-			Surroundings: s.Surroundings,
+			Dependencies: s.Dependencies,
 			InitialSpec:  initialSpec,
 
 			Store:        s.Store,
@@ -111,7 +111,7 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 		var members sync.WaitGroup
 		defer members.Wait()
 		defer cancel()
-		members.Go(func() { s.Surroundings.WatchMembers(ctx, s.Store.MemberStates) })
+		members.Go(func() { s.Dependencies.WatchMembers(ctx, s.Store.MemberStates) })
 		return loop.Run(ctx)
 	})
 }

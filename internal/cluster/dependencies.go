@@ -2,9 +2,9 @@ package cluster
 
 import "time"
 
-// Surroundings is what a daemon has found out about the store's members and about its certificates. It is only reported
-// to operators, and no decision uses it.
-type Surroundings struct {
+// Dependencies is the state of what a daemon depends on: the store's members and its own certificates. It is only
+// reported to operators, and no decision uses it.
+type Dependencies struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// StoreVoters counts the voting members of the store, and UnreachableVoters names those that don't answer.
 	// Only sentinels set them. StoreVoters is 0 if they are unknown.

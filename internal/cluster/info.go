@@ -105,7 +105,7 @@ type KeeperInfo struct {
 	// SyncedSlots is Inventory.SyncedSlots, at most a sleepInterval old.
 	SyncedSlots []string `json:"syncedSlots,omitempty"`
 	Program
-	Surroundings
+	Dependencies
 	// Checkup is the latest checkup; nil before the first.
 	Checkup *Checkup `json:"checkup,omitempty"`
 }
@@ -256,7 +256,7 @@ type SentinelInfo struct {
 	Problems []event.Problem `json:"problems,omitempty"`
 	Protocol Protocol        `json:"protocol,omitempty"`
 	Program
-	Surroundings
+	Dependencies
 }
 
 // ReplicaPort is the state of a proxy's read-only port. It is informational.
@@ -337,7 +337,7 @@ type ProxyInfo struct {
 	// Events has the proxy's last store outage, for the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
 	Program
-	Surroundings
+	Dependencies
 }
 
 // FailsToReach reports whether the proxy's latest probe of the master has failed, and the master has answered none of

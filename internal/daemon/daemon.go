@@ -43,7 +43,7 @@ type Services struct {
 	Metrics      prometheus.Registerer
 	Health       *health.Health // the loops report their progress here
 	Mux          *http.ServeMux // for further handlers on the HTTP port
-	Surroundings *health.DependencyWatcher
+	Dependencies *health.DependencyWatcher
 }
 
 // Main sets up logging and calls run with a context that the first SIGINT or SIGTERM cancels.
@@ -103,12 +103,12 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 		return err
 	}
 
-	services.Surroundings = health.NewDependencyWatcher(registry)
-	services.Surroundings.AddFiles(d.flags.certificateFiles)
+	services.Dependencies = health.NewDependencyWatcher(registry)
+	services.Dependencies.AddFiles(d.flags.certificateFiles)
 
 	var g errgroup.Group
 	g.Go(func() error {
-		services.Surroundings.WatchCertificates(ctx)
+		services.Dependencies.WatchCertificates(ctx)
 		return nil
 	})
 	g.Go(func() error {

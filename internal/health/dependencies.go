@@ -43,7 +43,7 @@ type DependencyWatcher struct {
 
 	mu      sync.Mutex
 	files   []func() []CertificateFile
-	current cluster.Surroundings
+	current cluster.Dependencies
 }
 
 // NewDependencyWatcher returns a watcher whose metrics are registered with r, which may be nil.
@@ -59,9 +59,9 @@ func NewDependencyWatcher(r prometheus.Registerer) *DependencyWatcher {
 }
 
 // Current returns the latest result. A nil watcher returns the zero value.
-func (w *DependencyWatcher) Current() cluster.Surroundings {
+func (w *DependencyWatcher) Current() cluster.Dependencies {
 	if w == nil {
-		return cluster.Surroundings{}
+		return cluster.Dependencies{}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

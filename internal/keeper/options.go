@@ -63,8 +63,8 @@ type Options struct {
 	Zone                    string
 	Priority                int
 	Program                 cluster.Program
-	// Surroundings watches the store and the expiry of certificates, for the keeper's info. It may be nil.
-	Surroundings *health.DependencyWatcher
+	// Dependencies watches the store and the expiry of certificates, for the keeper's info. It may be nil.
+	Dependencies *health.DependencyWatcher
 
 	// PeerListener, unless nil, is the peer port, which Run closes. Peer is how other processes reach it.
 	PeerListener net.Listener

@@ -127,7 +127,7 @@ func (k *Keeper) newReporter() *report.Reporter {
 		Monitor:           k.monitor,
 		Disks:             k.disks,
 		MasterWatch:       k.masterWatch,
-		Surroundings:      o.Surroundings,
+		Dependencies:      o.Dependencies,
 		ServingProxies:    k.grantor.servingProxies,
 		Archive:           k.archiver.Status,
 		Changed:           k.statusChanged,

@@ -24,7 +24,7 @@ type infoSource struct {
 func newInfoSource(o Options, prober *prober, switchovers *switchoverWatcher) infoSource {
 	s := infoSource{
 		program:      o.Program,
-		dependencies: o.Surroundings,
+		dependencies: o.Dependencies,
 		newUID:       o.NewUID,
 		clock:        o.Clock,
 		lastProbe:    prober.latest,
@@ -42,7 +42,7 @@ func (s infoSource) newInfo() cluster.ProxyInfo {
 		InfoUID:      s.newUID(),
 		Protocol:     cluster.CurrentProtocol,
 		Program:      s.program,
-		Surroundings: s.dependencies.Current(),
+		Dependencies: s.dependencies.Current(),
 		Published:    cluster.Published(time.Now()),
 		HookTimeout:  s.hookTimeout,
 	}

@@ -22,9 +22,9 @@ import (
 type Options struct {
 	UID     string          // different at each start
 	Program cluster.Program // published in the ProxyInfo
-	// Surroundings watches the proxy's certificates and the store's members, whose state is published in the ProxyInfo.
+	// Dependencies watches the proxy's certificates and the store's members, whose state is published in the ProxyInfo.
 	// It may be nil.
-	Surroundings *health.DependencyWatcher
+	Dependencies *health.DependencyWatcher
 
 	ListenAddress string
 	Port          string

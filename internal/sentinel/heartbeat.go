@@ -55,7 +55,7 @@ func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
 	info := cluster.SentinelInfo{
 		UID:          s.opts.UID,
 		Program:      s.opts.Program,
-		Surroundings: s.opts.Surroundings.Current(),
+		Dependencies: s.opts.Dependencies.Current(),
 		Protocol:     cluster.CurrentProtocol,
 		Verdicts:     s.session.verdicts,
 		Problems:     s.problems,
@@ -88,7 +88,7 @@ func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
 	}
 
 	last := s.heartbeat.published
-	return reflect.DeepEqual(info.Verdicts, last.Verdicts) && reflect.DeepEqual(info.Surroundings, last.Surroundings) &&
+	return reflect.DeepEqual(info.Verdicts, last.Verdicts) && reflect.DeepEqual(info.Dependencies, last.Dependencies) &&
 		slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
 }
 

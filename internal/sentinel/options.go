@@ -20,9 +20,9 @@ type Options struct {
 	InitialSpec *cluster.Spec
 
 	Program cluster.Program // published in the sentinel's info
-	// Surroundings watches the store's members and the expiry of certificates. Its findings are published in the
+	// Dependencies watches the store's members and the expiry of certificates. Its findings are published in the
 	// sentinel's info. It may be nil.
-	Surroundings *health.DependencyWatcher
+	Dependencies *health.DependencyWatcher
 
 	Store  *store.Client
 	Clock  mono.Clock

@@ -11,7 +11,7 @@ import (
 func certificateProblems(b *builder) []event.Problem {
 	var expiring []cluster.Certificate
 	users := map[cluster.Certificate][]string{}
-	add := func(kind ProcessKind, uid string, s cluster.Surroundings) {
+	add := func(kind ProcessKind, uid string, s cluster.Dependencies) {
 		for _, c := range s.Certificates {
 			if b.Now.Before(c.RenewalDue) {
 				continue
@@ -23,13 +23,13 @@ func certificateProblems(b *builder) []event.Problem {
 		}
 	}
 	for _, uid := range cluster.SortedKeys(b.Keepers) {
-		add(KindKeeper, uid, b.Keepers[uid].Surroundings)
+		add(KindKeeper, uid, b.Keepers[uid].Dependencies)
 	}
 	for _, uid := range cluster.SortedKeys(b.Sentinels) {
-		add(KindSentinel, uid, b.Sentinels[uid].Surroundings)
+		add(KindSentinel, uid, b.Sentinels[uid].Dependencies)
 	}
 	for _, uid := range cluster.SortedKeys(b.Proxies) {
-		add(KindProxy, uid, b.Proxies[uid].Surroundings)
+		add(KindProxy, uid, b.Proxies[uid].Dependencies)
 	}
 	slices.SortStableFunc(expiring, func(x, y cluster.Certificate) int { return x.Expires.Compare(y.Expires) })
 
@@ -48,7 +48,7 @@ func certificateProblems(b *builder) []event.Problem {
 
 // storeMemberProblems reports the members of the store that the leading sentinel can't reach.
 func storeMemberProblems(b *builder) []event.Problem {
-	s := b.Sentinels[b.Leader].Surroundings
+	s := b.Sentinels[b.Leader].Dependencies
 	if len(s.UnreachableVoters) == 0 {
 		return nil
 	}

@@ -27,7 +27,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		BootUUID:                s.Cluster.BootUUID,
 		DataDirectory:           r.opts.Identity.DataDirID,
 		Program:                 r.opts.Identity.Program,
-		Surroundings:            r.opts.Surroundings.Current(),
+		Dependencies:            r.opts.Dependencies.Current(),
 		Protocol:                cluster.CurrentProtocol,
 		CanBeMaster:             &canBeMaster,
 		CanBeSynchronousReplica: &canBeSync,

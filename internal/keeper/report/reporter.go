@@ -77,7 +77,7 @@ type Options struct {
 	Monitor      Monitor
 	Disks        *monitor.Disks
 	MasterWatch  *masterwatch.Watcher
-	Surroundings *health.DependencyWatcher
+	Dependencies *health.DependencyWatcher
 	// ServingProxies and Archive return the fields of cluster.KeeperInfo with these names.
 	ServingProxies func() []string
 	Archive        func() cluster.ArchiveStatus
@@ -133,7 +133,7 @@ func New(o Options) *Reporter {
 	r.History = &History{snapshots: o.Snapshots, changed: o.Changed}
 	r.Metrics = newMetrics()
 	r.CompatLog = &CompatLog{log: o.Log, snapshots: o.Snapshots}
-	o.Surroundings.AddFiles(r.certificateFiles)
+	o.Dependencies.AddFiles(r.certificateFiles)
 	return r
 }
 
