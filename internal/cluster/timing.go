@@ -41,6 +41,12 @@ func (s Settings) MaxPositionAge() time.Duration {
 	return max(s.ProxyTimeout.Duration, 2*s.SleepInterval.Duration)
 }
 
+// ReportTimeout returns how long a running keeper may take to publish a current report, if each store call may take
+// storeTimeout. The sentinels use it in place of a shorter failInterval.
+func (s Settings) ReportTimeout(storeTimeout time.Duration) time.Duration {
+	return 2*s.SleepInterval.Duration + storeTimeout
+}
+
 // Sessions in the store.
 const (
 	// MinInfoTTL is the shortest TTL of the lease of a process's info, as in 0.17.

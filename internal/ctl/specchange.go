@@ -136,7 +136,7 @@ func fieldHint(path string) string {
 // warnShortFailInterval warns if failInterval is too short for a keeper to report within it. The sentinels then use a
 // longer interval.
 func warnShortFailInterval(e *env, settings cluster.Settings) {
-	minimum := 2*settings.SleepInterval.Duration + e.flags.Timeout
+	minimum := settings.ReportTimeout(e.flags.Timeout)
 	if settings.FailInterval.Duration < minimum {
 		e.warnf("failInterval is %s, but %s applies: twice sleepInterval plus the sentinels' --store-timeout "+
 			"(assumed to be %s)", settings.FailInterval.Duration, minimum, e.flags.Timeout)

@@ -60,7 +60,7 @@ func timingConflicts(f Facts) []event.Problem {
 	}
 
 	failInterval := settings.FailInterval.Duration
-	if minimum := 2*settings.SleepInterval.Duration + f.StoreTimeout; failInterval < minimum {
+	if minimum := settings.ReportTimeout(f.StoreTimeout); failInterval < minimum {
 		problems = append(problems, specConflict(event.Note,
 			fmt.Sprintf("failInterval is %s, but %s applies, which is twice sleepInterval plus --store-timeout.",
 				failInterval, minimum),

@@ -140,7 +140,7 @@ func (d *Detector) heartbeatDeadline(uid string) mono.Time {
 
 // ReportTimeout returns how long a running keeper may take to publish a current report.
 func (d *Detector) ReportTimeout() time.Duration {
-	return 2*d.Settings.SleepInterval.Duration + d.StoreTimeout
+	return d.Settings.ReportTimeout(d.StoreTimeout)
 }
 
 // DB returns the verdict about a DB. The verdict about its keeper must be recorded in Data.
