@@ -98,6 +98,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Checkup = pg.client.Checkup
 	k.AsideSize = pg.dataDir.AsideSize
 	k.DataDirectory = pg.dataDir
+	k.DataReader = pg.dataDir.Reader
 	k.Upgrader = pg.upgrader
 	k.Disks = pg.dataDir.MeasureDisks
 	k.Backlog = pg.backlog

@@ -215,7 +215,8 @@ func TestNewRejectsAnotherUID(t *testing.T) {
 	files := newFiles()
 	o := Options{Store: store.NewClient(memory.New().Client("k", nil), "p", "c"),
 		Postmaster: fakePostmaster{newFake()}, Client: fakeClient{newFake()}, DataDirectory: fakeDataDir{newFake()},
-		Files: files, Clock: func() mono.Time { return 0 },
+		DataReader: fakeDataDir{newFake()},
+		Files:      files, Clock: func() mono.Time { return 0 },
 		NewUID: func() string { return "0a0b0c0d" }, BootUUID: "b", Log: zap.NewNop(), StoreTimeout: time.Second}
 	if _, err := New(o); err != nil {
 		t.Fatal(err)

@@ -471,7 +471,7 @@ func (f fakeClient) DropSlot(_ context.Context, name string) error {
 
 func (f fakeClient) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
-// fakeDataDir implements DataDirectory on the state of a fake.
+// fakeDataDir implements DataDirectory and monitor.DataReader on the state of a fake.
 type fakeDataDir struct{ *fake }
 
 func (f fakeDataDir) Inspect(context.Context) (postgresql.DataDirStatus, error) {

@@ -102,8 +102,8 @@ func (h *harness) start() {
 			return nil
 		}), "stolon/cluster", "c"),
 		Postmaster: fakePostmaster{h.pg}, Client: fakeClient{h.pg}, DataDirectory: fakeDataDir{h.pg},
-		Upgrader: fakeUpgrader{pg: h.pg},
-		Files:    h.files, Clock: func() mono.Time { return mono.Time(time.Since(began) + time.Hour) },
+		DataReader: fakeDataDir{h.pg}, Upgrader: fakeUpgrader{pg: h.pg},
+		Files: h.files, Clock: func() mono.Time { return mono.Time(time.Since(began) + time.Hour) },
 		NewUID:   func() string { return fmt.Sprintf("%04d%04d", h.boots, uids.Add(1)) },
 		Dial:     h.dial,
 		BootUUID: fmt.Sprintf("boot%d", h.boots), Log: zap.New(core), Metrics: h.gauges, StoreTimeout: 5 * time.Second,

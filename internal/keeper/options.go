@@ -45,7 +45,6 @@ type Client interface {
 // DataDirectory reads and changes the server's files. See datadir.Dir.
 type DataDirectory interface {
 	execute.DataDirectory
-	monitor.DataDirectory
 	report.DataDirectory
 }
 
@@ -57,7 +56,7 @@ type Options struct {
 	// Passwords reads the passwords again. If it is nil, they never change.
 	Passwords func() (superuser, replication string, err error)
 
-	// These are published; see cluster.KeeperInfo.
+	// The following fields are published; see cluster.KeeperInfo.
 	CanBeMaster             bool
 	CanBeSynchronousReplica bool
 	Zone                    string
@@ -88,6 +87,8 @@ type Options struct {
 	Postmaster    Postmaster
 	Client        Client
 	DataDirectory DataDirectory
+	// DataReader reads the data directory for the monitor, also while a step changes it. See datadir.Reader.
+	DataReader monitor.DataReader
 	// Upgrader is required in a cluster that is upgraded.
 	Upgrader execute.Upgrader
 	// Backlog keeps unarchived WAL through a resync. If it is nil, archiving is left to PostgreSQL.
@@ -128,8 +129,8 @@ func CheckUID(uid string) error {
 
 func (o Options) validate() error {
 	switch {
-	case o.Postmaster == nil || o.Client == nil || o.DataDirectory == nil:
-		return errors.New("keeper: Postmaster, Client and DataDirectory are required")
+	case o.Postmaster == nil || o.Client == nil || o.DataDirectory == nil || o.DataReader == nil:
+		return errors.New("keeper: Postmaster, Client, DataDirectory and DataReader are required")
 	case o.Store == nil || o.Files == nil || o.Log == nil:
 		return errors.New("keeper: Store, Files and Log are required")
 	case o.Clock == nil || o.NewUID == nil || o.BootUUID == "":

@@ -102,7 +102,7 @@ func (r *results) report(t *testing.T) {
 // The compiler finds a new method that package intercept doesn't know, and this test finds a new interface.
 func TestEveryInterfaceIsIntercepted(t *testing.T) {
 	intercepted := []string{"Postmaster", "Client", "DataDirectory", "Upgrader", "Backlog", "Files"}
-	changeNothing := []string{"PeerListener", "Prober", "Metrics"}
+	changeNothing := []string{"DataReader", "PeerListener", "Prober", "Metrics"}
 	for field := range reflect.TypeFor[keeper.Options]().Fields() {
 		isKnown := slices.Contains(intercepted, field.Name) || slices.Contains(changeNothing, field.Name)
 		if field.Type.Kind() == reflect.Interface && !isKnown {

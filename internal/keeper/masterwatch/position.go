@@ -63,7 +63,7 @@ func (w *Watcher) trackPosition(now mono.Time, view clusterview.View, sampleBega
 	if master := view.Data.Master().UID; master != t.db {
 		isFirst := t.db == ""
 		*t = positionTracker{db: master}
-		if saved := w.opts.Stored().MasterPosition; isFirst && saved.DB == master {
+		if saved := w.opts.SavedPosition(); isFirst && saved.DB == master {
 			t.latest = reading{position: saved.Position, at: now, inherited: true}
 		}
 	}
@@ -96,13 +96,13 @@ func (w *Watcher) savePosition(now mono.Time, settings cluster.Settings) {
 	}
 
 	tooSoon := !w.savedAt.IsZero() && now.Sub(w.savedAt) < settings.SleepInterval.Duration
-	if next == w.opts.Stored().MasterPosition || tooSoon || w.saving {
+	if next == w.opts.SavedPosition() || tooSoon || w.saving {
 		return
 	}
 
 	w.saving, w.savedAt = true, now
 	w.calls.Go(func() {
-		err := w.opts.UpdateStored(func(s *state.State) { s.MasterPosition = next })
+		err := w.opts.SavePosition(next)
 		if err != nil {
 			w.opts.Transitions.LogTransition("master position", "failing", zap.WarnLevel,
 				"cannot store the master's position", zap.Error(err))

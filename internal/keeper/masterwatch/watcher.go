@@ -43,9 +43,9 @@ type Options struct {
 	Cluster     *clusterview.Reader
 	Monitor     Monitor
 	Store       *store.Client
-	// Stored returns the durable state, and UpdateStored changes it.
-	Stored       func() state.State
-	UpdateStored func(func(*state.State)) error
+	// SavedPosition returns the master's position from the keeper's state file, and SavePosition replaces it durably.
+	SavedPosition func() state.MasterPosition
+	SavePosition  func(state.MasterPosition) error
 
 	// Prober may be nil. The keeper then only refutes the suspicions against its own DB.
 	Prober Prober

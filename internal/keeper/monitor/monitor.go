@@ -45,8 +45,8 @@ const (
 // ErrExited is returned by Await if the instance is not running.
 var ErrExited = errors.New("postgres is not running any more")
 
-// DataDirectory is the part of datadir.Reader that a Monitor uses.
-type DataDirectory interface {
+// DataReader is the part of datadir.Reader that a Monitor uses.
+type DataReader interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	StandbyMinimums(ctx context.Context) (map[string]int, error)
 	SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)
@@ -62,11 +62,11 @@ type Client interface {
 
 // Options configures a Monitor.
 type Options struct {
-	Transitions   *log.Transitions
-	Cluster       *clusterview.Reader
-	Stored        func() state.State
-	Client        Client
-	DataDirectory DataDirectory
+	Transitions *log.Transitions
+	Cluster     *clusterview.Reader
+	Stored      func() state.State
+	Client      Client
+	DataReader  DataReader
 	// SyncList returns the current list of synchronous standbys.
 	SyncList func() conf.SyncList
 
@@ -163,7 +163,7 @@ func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err error) {
 	db := m.opts.Stored().DB
 	r = postgresql.Observation{Began: m.clock(), Generation: db.Generation, DBUID: db.UID}
-	if r.DataDirStatus, err = m.opts.DataDirectory.Inspect(ctx); err != nil {
+	if r.DataDirStatus, err = m.opts.DataReader.Inspect(ctx); err != nil {
 		return postgresql.Observation{}, err
 	}
 	if r.Running {
@@ -189,7 +189,7 @@ func (m *Monitor) limitsTooLow(ctx context.Context, limits map[string]int) bool 
 	if limits == nil {
 		return false
 	}
-	minimums, err := m.opts.DataDirectory.StandbyMinimums(ctx)
+	minimums, err := m.opts.DataReader.StandbyMinimums(ctx)
 	if err != nil {
 		m.log.Debug("cannot read the minimum settings of the standby", zap.Error(err))
 	}

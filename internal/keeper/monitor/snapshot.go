@@ -41,7 +41,7 @@ func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.Da
 		*w = snapshotWait{server: dir.Incarnation(), since: m.clock()}
 	}
 
-	sample, err := m.opts.DataDirectory.SampleRecovery(ctx, w.sample)
+	sample, err := m.opts.DataReader.SampleRecovery(ctx, w.sample)
 	if err != nil {
 		m.log.Debug("cannot read the position of the standby from its files", zap.Error(err))
 		return postgresql.Sample{}

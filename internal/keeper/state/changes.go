@@ -6,7 +6,7 @@ import "stolon/internal/cluster"
 // order to survive a crash: the keeper's identity, the DB that the data belongs to, promotions, resyncs and upgrades.
 //
 // The other fields each have one writer: reconcile.Run.Record and reconcile.RecordConverged for how the instance is
-// configured, execute's lostWALDetector for Reached, and masterwatch for MasterPosition.
+// configured, and execute's lostWALDetector for Reached.
 type Change = func(*State)
 
 // Identified records that the data directory belongs to the keeper.
@@ -23,6 +23,11 @@ func Identified(keeperUID, dataDirID string) Change {
 // ClusterSeen records the UID of the cluster in the store.
 func ClusterSeen(clusterUID string) Change {
 	return func(s *State) { s.Keeper.ClusterUID = clusterUID }
+}
+
+// MasterPositionSeen records the master's position, as a standby's keeper has probed it.
+func MasterPositionSeen(p MasterPosition) Change {
+	return func(s *State) { s.MasterPosition = p }
 }
 
 // GenerationApplied records that the instance has the configuration of the generation.

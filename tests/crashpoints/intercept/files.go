@@ -23,7 +23,6 @@ type dataDirectoryReader interface {
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	LastWrittenSegment() (wal.LSN, error)
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
-	SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error)
 	StandbyMinimums(ctx context.Context) (map[string]int, error)
 }
 

@@ -98,6 +98,7 @@ func newKeeper(p *Process, deps Dependencies) (func(context.Context) error, erro
 		Postmaster:              pg,
 		Client:                  pg,
 		DataDirectory:           pg,
+		DataReader:              pg,
 		Prober:                  deps.Prober,
 		DialPeer:                deps.DialPeer,
 		Files:                   p.Files(),

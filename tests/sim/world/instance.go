@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"stolon/internal/keeper"
+	"stolon/internal/keeper/monitor"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -29,7 +30,12 @@ const (
 type Instance interface {
 	keeper.Postmaster
 	keeper.Client
+	dataDirectory
+}
+
+type dataDirectory interface {
 	keeper.DataDirectory
+	monitor.DataReader
 }
 
 // asInstance returns the keeper's view of the host's instance.
@@ -37,7 +43,7 @@ func (h *Host) asInstance() Instance {
 	return struct {
 		keeper.Postmaster
 		keeper.Client
-		keeper.DataDirectory
+		dataDirectory
 	}{h.Instance.Postmaster(), h.Instance.Client(), h.Instance.DataDir()}
 }
 
