@@ -4,6 +4,8 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +17,9 @@ var keeperWriters = []string{"internal/keeper/execute", "internal/keeper/archive
 
 // instanceOptions are the fields of keeper.Options through which the instance can be changed.
 var instanceOptions = []string{"Postmaster", "Client", "DataDirectory", "Upgrader", "Backlog"}
+
+// selectsFromOptions distinguishes the options from other structs with the same field names, such as a keeper's info.
+var selectsFromOptions = regexp.MustCompile(`\b(o|opts|options)\.\w+$`)
 
 // changingMethods returns the names of the methods that change the instance or files. The crash points must intercept
 // each of them, and the compiler keeps their wrappers complete, so the wrappers serve as the list.
@@ -37,12 +42,24 @@ func changingMethods(t *testing.T) []string {
 	return methods
 }
 
+func isInstanceOption(e ast.Expr) bool {
+	option, ok := e.(*ast.SelectorExpr)
+	return ok && slices.Contains(instanceOptions, option.Sel.Name)
+}
+
 // changesOfInstance returns the places where a file declares one of the methods in an interface, or takes one from the
-// keeper's options.
+// keeper's options. It also reports a copy of such an option in a variable, because the variable's uses are not traced.
 func changesOfInstance(f File, methods []string) (findings []Finding) {
 	report := func(name *ast.Ident) {
 		if slices.Contains(methods, name.Name) {
 			findings = append(findings, f.finding(name.Pos(), "%s changes the instance; make it a step", name.Name))
+		}
+	}
+	reportCopies := func(values []ast.Expr) {
+		for _, value := range values {
+			if isInstanceOption(value) && selectsFromOptions.MatchString(types.ExprString(value)) {
+				findings = append(findings, f.finding(value.Pos(), "use the option directly, so that its calls are checked"))
+			}
 		}
 	}
 	ast.Inspect(f.AST, func(n ast.Node) bool {
@@ -54,9 +71,13 @@ func changesOfInstance(f File, methods []string) (findings []Finding) {
 				}
 			}
 		case *ast.SelectorExpr:
-			if option, ok := n.X.(*ast.SelectorExpr); ok && slices.Contains(instanceOptions, option.Sel.Name) {
+			if isInstanceOption(n.X) {
 				report(n.Sel)
 			}
+		case *ast.AssignStmt:
+			reportCopies(n.Rhs)
+		case *ast.ValueSpec:
+			reportCopies(n.Values)
 		}
 		return true
 	})
@@ -88,6 +109,9 @@ func TestChangesOfInstanceAreFound(t *testing.T) {
 		`type Options struct{ Process interface{ Stop() } }`:        1,
 		`var _ = report.Options{Checkup: o.Client.Checkpoint}`:      1,
 		`func (k *Keeper) f() { k.opts.DataDirectory.DropAside() }`: 1,
+		`func f() { p := k.opts.Postmaster; p.Stop() }`:             1,
+		`func f() { var p = o.Postmaster; p.Stop() }`:               1,
+		`func f() { id := info.DataDirectory }`:                     0,
 	} {
 		fset := token.NewFileSet()
 		parsed, err := parser.ParseFile(fset, "x.go", "package x; "+source, 0)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// reachableMethods returns the exported methods of the interfaces that a value of the type can reach through this
+// reachableMethods returns the methods of the interfaces that a value of the type can reach through this
 // package's structs. Credentials is left out, because it changes nothing.
 func reachableMethods(t reflect.Type) []string {
 	var methods []string
@@ -40,5 +40,14 @@ func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 		if got := reachableMethods(field.Type); !slices.Equal(got, allowed[field.Name]) {
 			t.Errorf("Executor.%s can call %v, want %v", field.Name, got, allowed[field.Name])
 		}
+	}
+}
+
+// The inspector runs before each decision, on cached cluster data and also while the cluster is paused. If this test
+// fails, make the new work a step, unless it only reads.
+func TestInspectionChangesNothing(t *testing.T) {
+	want := []string{"ExitError", "Exited", "PendingRestart", "SelectVersion", "StandbyMinimums", "list", "read"}
+	if got := reachableMethods(reflect.TypeFor[inspector]()); !slices.Equal(got, want) {
+		t.Errorf("the inspector can call %v, want %v", got, want)
 	}
 }
