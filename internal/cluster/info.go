@@ -261,8 +261,8 @@ type SentinelInfo struct {
 
 // ReplicaPort is the state of a proxy's read-only port. It is informational.
 type ReplicaPort struct {
-	Keepers []string `json:"keepers"` // whose standbys get new clients
-	Clients int      `json:"clients"` // that are forwarded to standbys
+	Keepers []string `json:"keepers"` // the keepers whose standbys get new clients
+	Clients int      `json:"clients"` // the number of clients that are forwarded to standbys
 }
 
 // Probe is a proxy's latest test of whether a new client would reach the master (protocol.md F1).

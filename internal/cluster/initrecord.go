@@ -13,7 +13,7 @@ type InitRecord struct {
 // DataIdentity identifies the contents of a data directory.
 type DataIdentity struct {
 	KeeperUID  string `json:"keeperUID,omitempty"`  // "" for any keeper
-	ClusterUID string `json:"clusterUID,omitempty"` // that the data belongs to; "" if unknown
+	ClusterUID string `json:"clusterUID,omitempty"` // the cluster that the data belongs to; "" if unknown
 	SystemID   string `json:"systemID,omitempty"`   // "" for any
 }
 

@@ -126,7 +126,7 @@ func (u *Upgrade) OldParameters(present map[string]string) map[string]string {
 
 // LocatesArchive reports whether the parameter may say where an instance with these pgParameters archives its WAL.
 func LocatesArchive(name string, parameters map[string]string) bool {
-	if parameters["archive_library"] != "" { // it replaces the command, and has parameters of its own
+	if parameters["archive_library"] != "" { // a library replaces archive_command, and has parameters of its own
 		return name == "archive_library" || strings.Contains(name, ".")
 	}
 	return name == "archive_library" || name == "archive_command"

@@ -250,7 +250,7 @@ func (c *Client) createOperation(ctx context.Context, op cluster.Operation, leas
 	if readErr != nil {
 		return errors.Join(err, readErr)
 	}
-	if stored != nil && bytes.Equal(stored.Value, put.Value) { // it contains the operation's unique ID
+	if stored != nil && bytes.Equal(stored.Value, put.Value) { // the value contains the operation's unique ID
 		return nil
 	}
 

@@ -275,7 +275,7 @@ func (l *loop) settle(ctx context.Context, d decision) time.Duration {
 		l.recordConverged(d.in)
 	case reconcile.Maintain:
 		l.recordConverged(d.in)
-		_ = l.runStep(ctx, d) // it fails only if it is canceled
+		_ = l.runStep(ctx, d) // the step fails only if it is canceled
 		return 0
 	}
 	return sleepInterval

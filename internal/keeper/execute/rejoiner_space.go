@@ -95,7 +95,7 @@ func planSpace(s postgresql.Space, mayRemoveOldData bool) (removeFirst bool, err
 	case s.Needed <= s.Free:
 		return false, nil
 	case mayRemoveOldData && s.Current == 0:
-		return false, nil // it may fit on a file system that compresses, and there is nothing to lose
+		return false, nil // the backup may fit on a file system that compresses, and there is no data to lose
 	case s.Estimated:
 		return false, fmt.Errorf("no space for a base backup: %s has %s free, less than the old data takes (%s), "+
 			"and nothing is removed while the superuser cannot query the source",

@@ -27,7 +27,7 @@ func Started(run Run, now mono.Time) Result {
 
 		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListActive}
 		s.UsersLockedOut = run.UsersLockedOut
-		s.activateSyncList(run) // it is in effect before the first connection
+		s.activateSyncList(run) // the list is in effect before the first connection
 	}
 }
 

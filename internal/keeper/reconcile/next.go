@@ -149,7 +149,7 @@ func restrictToPause(in Input, step Step) Step {
 		}
 		return Idle{Because("the cluster is paused; PostgreSQL is down, and would be started otherwise")}
 	case Stop:
-		if in.State.StopCause == StoppedForSwitchover { // that shutdown hangs, and a start must follow
+		if in.State.StopCause == StoppedForSwitchover { // the switchover's shutdown hangs, and a start must follow
 			return step
 		}
 		return Idle{Because("the cluster is paused; PostgreSQL would be stopped otherwise: %v", step.Why().String())}

@@ -259,8 +259,11 @@ func TimelineRegistered(timeline uint64) Result {
 }
 
 // ElectedTimeline returns the timeline of the position with which db was elected. The sentinel doesn't lower that
-// position until db is a primary (protocol.md K22). pg_control may name a timeline before the standby has any of
-// its records, for example after a rewind.
+// position until db is a primary (protocol.md K22).
+//
+// A position at or before a switch point is on the earlier timeline, whichever timeline the status names. A sample
+// should name only a timeline of which the standby has a record (see addStandbyPosition in postgresql/client). The loop
+// is a safeguard: if a status named a later timeline, the promotion would wait for one that replay can't reach.
 func ElectedTimeline(db *cluster.DB) uint64 {
 	for _, earlier := range db.Status.TimelinesHistory {
 		if db.Status.XLogPos <= earlier.SwitchPoint {

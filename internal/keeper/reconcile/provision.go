@@ -37,7 +37,7 @@ func adopt(in Input, db *cluster.DB) Step {
 
 	mode := conf.ModeOf(in.Data, db)
 	if mode == conf.Primary && in.Observed.NeedsPromotion() {
-		mode = conf.Parked // it is promoted afterwards
+		mode = conf.Parked // the instance is promoted after the adoption
 	}
 
 	run := Run{DB: db, Mode: mode, Config: in.Renderer(db).Render(mode, conf.InternalOnly)}

@@ -80,7 +80,7 @@ func nextInUpgrade(in Input) Step {
 	}
 	switch {
 	case u.In(cluster.UpgradeReverting) && step.Master == nil:
-		return nil // its data is needed if the fallback is lost
+		return nil // this keeper's data is needed if the fallback is lost
 	case u.In(cluster.UpgradeReverting, cluster.UpgradeFinishing) && u.Abort != "":
 		step.Method = RevertToOldVersion
 	case step.Master != nil:

@@ -16,7 +16,8 @@ func ValidationBefore(in Input, step Step) (params map[string]string, needed boo
 		return nil, false
 	}
 	if resync, ok := step.(Resync); ok && resync.Method == BaseBackup {
-		return nil, false // it starts no instance, and its data may select the programs of another version
+		// A base backup starts no instance, and the data that it replaces may select the programs of another version.
+		return nil, false
 	}
 
 	params = map[string]string{}

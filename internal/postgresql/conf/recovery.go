@@ -145,7 +145,7 @@ func (r Renderer) keepFetchedWALCommand(config Config) {
 // upstream returns the connection over which the instance streams from another DB.
 func (r Renderer) upstream(from *cluster.DB, applicationName string) Upstream {
 	login := r.Setup.Replication
-	login.Password = "" // it is in the password file
+	login.Password = "" // the password is in the password file
 	return Upstream{
 		Host:            from.Status.ListenAddress,
 		Port:            from.Status.Port,

@@ -53,7 +53,7 @@ func ParseFile(name string, segmentSize uint64) (File, bool) {
 
 // IsArchivable reports whether PostgreSQL archives files with that name.
 func IsArchivable(name string) bool {
-	const minSegmentSize = 1 << 20 // it allows the most names
+	const minSegmentSize = 1 << 20 // the smallest segment size allows the most names
 	_, ok := ParseFile(name, minSegmentSize)
 	return ok
 }

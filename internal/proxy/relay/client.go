@@ -37,7 +37,7 @@ type pendingClient struct {
 	wasHeld        bool
 	hasSlot        bool // the client has a slot of Relay.connecting
 
-	// These belong to the current attempt.
+	// The following fields belong to the current attempt to reach a server.
 	server        net.Conn
 	serverAccepts bool       // the server was known to accept clients before the dial
 	response      *readAhead // the server's first response; nil if it isn't read ahead

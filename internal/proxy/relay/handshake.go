@@ -47,7 +47,7 @@ func (s *session) handshake(c *pendingClient) (outcome, string) {
 
 		encryptionRefused := packet == pgwire.EncryptionRequest && string(c.response.data) == "N"
 		if !encryptionRefused {
-			c.startup.data = nil // it has been forwarded
+			c.startup.data = nil // the startup packet has been forwarded
 			c.gotResponse = true
 			return connected, ""
 		}

@@ -169,7 +169,7 @@ func (d *Detector) failInterval(db *cluster.DB) time.Duration {
 	if sw := d.Records.Switchover; sw != nil && sw.Phase == cluster.RollingBack && sw.Master == db.UID {
 		interval = max(interval, rollbackTimeout)
 	}
-	return interval + d.State.Store.Delay(ConvergenceCalls) // its keeper may be starting it
+	return interval + d.State.Store.Delay(ConvergenceCalls) // the DB's keeper may be starting the instance
 }
 
 // awaitsRecovery reports whether the failing DB is a master whose recovery has advanced within failInterval, and no

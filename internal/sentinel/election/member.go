@@ -162,7 +162,7 @@ func (m *Member) deriveState(keeper *cluster.Keeper, isMaster bool) State {
 	failed := !keeper.Status.Healthy || m.ForceFailed || m.ConvergenceTimedOut
 	initializing := m.DB.Status.CurrentGeneration == 0
 	switch {
-	case m.NeedsResync && !isMaster: // this is possible before its first generation
+	case m.NeedsResync && !isMaster: // a DB may need a resync before it has applied its first generation
 		return Invalid
 	case m.Diverged && !initializing:
 		return Invalid

@@ -86,7 +86,7 @@ type pace struct {
 // An Attempt is one transmission of a request.
 type Attempt struct {
 	Endpoint int
-	Repeated bool // it is not the first
+	Repeated bool // the request has been sent before
 }
 
 // UnansweredError reports that no attempt has succeeded in time. Backends turn it into a TimeoutError.

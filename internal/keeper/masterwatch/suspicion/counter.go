@@ -106,7 +106,7 @@ func (c *Counter) plan(generation int64, t Timing) (Call, mono.Time) {
 	case c.gapFrom.IsZero():
 		return Call{}, Never
 	case c.count == cluster.ConfirmedCount:
-		return Call{Kind: Read}, c.gapFrom.Add(t.gap(cluster.CauseSilent)) // it may still be refuted
+		return Call{Kind: Read}, c.gapFrom.Add(t.gap(cluster.CauseSilent)) // the suspicion may still be refuted
 	case next.Count == cluster.ConfirmedCount && c.loss.Cause == cluster.CauseSilent:
 		// Silence is confirmed no earlier than silenceTimeout after the first write. The master can then refute after a
 		// shorter pause, even if a link has broken meanwhile, or the round trip has grown and no answer has shown that.

@@ -55,7 +55,7 @@ func (b *Backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, er
 // member returns the status of one member.
 func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member) kv.Member {
 	out := kv.Member{Name: m.Name, Learner: m.IsLearner}
-	err := errors.New("it has not started yet") // it has no client URLs before
+	err := errors.New("it has not started yet") // a member has no client URLs until it has started
 	for _, url := range m.ClientURLs {
 		var s *clientv3.StatusResponse
 		if s, err = b.clients[0].Status(ctx, url); err == nil {

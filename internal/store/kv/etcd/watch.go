@@ -55,7 +55,7 @@ type watch struct {
 	mu      sync.Mutex
 	out     chan kv.Change
 	last    int64 // the revision that was sent to out
-	streams int   // that have not failed
+	streams int   // the number of streams that have not failed
 }
 
 // watchOnce watches until ctx ends or the watch must start again.
@@ -135,7 +135,8 @@ func (w *watch) stream(ctx context.Context, member int, from int64, handle func(
 			}
 			probe.unanswered = false
 			if resp.Canceled {
-				w.b.login.forgetToken(member, token) // it may have expired, and no request may use this member
+				// The token may have expired. If no request uses this member, nothing else would renew the token.
+				w.b.login.forgetToken(member, token)
 			}
 			if err = w.checkResponse(member, resp); err == nil {
 				err = handle(resp.Events)
