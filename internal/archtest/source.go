@@ -3,6 +3,7 @@
 //   - the packages in pure.txt use no clock, I/O or goroutines (purity.go);
 //   - in the keeper, only package execute and the archiver can change the instance;
 //   - links resolve, and the scripts and metrics that doc/ shows are the real ones;
+//   - the Go names and files that doc/internals mentions exist;
 //   - each rule of protocol.md names its code and its tests.
 //
 // Which package may import which is checked by depguard, see .golangci.yml.
