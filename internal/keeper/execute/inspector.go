@@ -90,9 +90,7 @@ func (i *inspector) inspect(ctx context.Context) (reconcile.Input, error) {
 	}
 	if observed.Sampled {
 		observed.Slots = i.slots.list(ctx, view)
-		// During an upgrade, clients have waited since the fence, and the sentinel records for how long.
-		fencedForUpgrade := view.Data.Upgrade() != nil && view.Data.IsFenced()
-		closeOutage(i.memory, i.history, observed.Primary && !fencedForUpgrade)
+		closeOutage(i.memory, i.history, observed.Primary)
 		i.listPendingRestart(ctx, observed.PendingRestart)
 	}
 

@@ -24,11 +24,15 @@ func Apply(s State, result Result) State {
 // ClusterSeen is the latest cluster data, which may be nil. It precedes each decision.
 func ClusterSeen(now mono.Time, data *cluster.ClusterData, keeperUID string) Result {
 	return func(s *State) {
-		if data != nil {
-			s.LastGood = s.LastGood.ForCluster(data.Cluster.UID)
-			if db := data.DBOf(keeperUID); db != nil && db.UID != s.Attempts.DB {
-				s.Attempts = ResyncAttempts{DB: db.UID, AssignedAt: now}
-			}
+		if data == nil {
+			return
+		}
+		s.LastGood = s.LastGood.ForCluster(data.Cluster.UID)
+		if db := data.DBOf(keeperUID); db != nil && db.UID != s.Attempts.DB {
+			s.Attempts = ResyncAttempts{DB: db.UID, AssignedAt: now}
+		}
+		if s.Outage.Code != "" && data.Upgrade() != nil && data.IsFenced() {
+			s.Outage.FencedForUpgrade = true
 		}
 	}
 }

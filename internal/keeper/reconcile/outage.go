@@ -17,6 +17,9 @@ type Outage struct {
 	// Since is zero if it is unknown. If Approximate is true, it is accurate only to the second.
 	Since       time.Time
 	Approximate bool
+	// FencedForUpgrade reports that an upgrade had fenced the proxies at some time during the outage. Clients have then
+	// waited since the fence, and the sentinel records for how long.
+	FencedForUpgrade bool
 }
 
 // outageAtStartup returns the outage that a new keeper process finds.
@@ -54,7 +57,7 @@ func (o Outage) Summary(now time.Time, primary bool) string {
 		duration = "about " + max(time.Second, elapsed.Round(time.Second)).String()
 	}
 
-	if primary {
+	if primary && !o.FencedForUpgrade {
 		return fmt.Sprintf("%s. Clients had no master for %s", o.Cause, duration)
 	}
 	return fmt.Sprintf("%s. It was down for %s", o.Cause, duration)
