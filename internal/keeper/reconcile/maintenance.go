@@ -24,10 +24,13 @@ const (
 	RemoveOldData
 )
 
+// taskSet is indexed by MaintenanceTask.
+type taskSet [RemoveOldData + 1]bool
+
 // Maintenance is what the maintenance tasks have achieved.
 type Maintenance struct {
-	// Attempted is the last task that was attempted since Next has returned Done, or 0.
-	Attempted MaintenanceTask
+	// Attempted has the tasks that were attempted since Next has returned Done.
+	Attempted taskSet
 	// PasswordsVersion is the Process.PasswordsVersion that the roles have.
 	PasswordsVersion int
 	// OldDataChecked reports that all redundant directories have been removed since the last resync.
@@ -38,8 +41,8 @@ type Maintenance struct {
 
 // converged returns the step for an instance that matches the cluster data.
 func converged(in Input) Step {
-	for task := in.State.Maintenance.Attempted + 1; task <= RemoveOldData; task++ {
-		if task.isDue(in) {
+	for task := SetPasswords; task <= RemoveOldData; task++ {
+		if task.isDue(in) && !in.State.Maintenance.Attempted[task] {
 			return Maintain{Task: task}
 		}
 	}
@@ -62,7 +65,7 @@ func (t MaintenanceTask) isDue(in Input) bool {
 
 // afterPass returns m once Next has returned Done for in. Every task may then be attempted again.
 func (m Maintenance) afterPass(in Input) Maintenance {
-	m.Attempted = 0
+	m.Attempted = taskSet{}
 	if !SetPasswords.isDue(in) {
 		m.PasswordError = ""
 	}
@@ -74,11 +77,11 @@ func (m Maintenance) afterPass(in Input) Maintenance {
 
 // MaintenanceAttempted means that the task has succeeded or failed.
 func MaintenanceAttempted(task MaintenanceTask) Result {
-	return func(s *State) { s.Maintenance.Attempted = task }
+	return func(s *State) { s.Maintenance.Attempted[task] = true }
 }
 
 // MaintenanceInterrupted means that a task has ended early, and should continue as soon as no other step is due.
-func MaintenanceInterrupted(s *State) { s.Maintenance.Attempted = 0 }
+func MaintenanceInterrupted(s *State) { s.Maintenance.Attempted = taskSet{} }
 
 // PasswordsSet means that the roles have the passwords of that version.
 func PasswordsSet(version int) Result {

@@ -54,3 +54,12 @@ func TestMaintenanceErrorsEndWhenTheTaskIsNoLongerDue(t *testing.T) {
 		t.Errorf("on a standby without TLS: got %+v, want no errors", got)
 	}
 }
+
+func TestMaintenanceThatBecomesDueDuringAPassIsNotPostponed(t *testing.T) {
+	in := master(enableTLS)
+	in.State = Apply(in.State, MaintenanceAttempted(ReloadCertificates))
+	changePasswords(&in)
+	if step := Next(in); !maintains(SetPasswords).matches(step) {
+		t.Errorf("got %#v, want the passwords to be set", step)
+	}
+}
