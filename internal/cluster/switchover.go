@@ -81,6 +81,20 @@ const (
 	ForUpgrade Purpose = "an upgrade"
 )
 
+// Noun returns the name of the operation without an article.
+func (p Purpose) Noun() string {
+	switch p {
+	case ForFailover:
+		return "failover"
+	case ForDemotion:
+		return "demotion"
+	case ForUpgrade:
+		return "upgrade"
+	default:
+		return "switchover"
+	}
+}
+
 // MaxScheduleDelay is how late a scheduled switchover may start. Any later, the operator no longer
 // expects it.
 const MaxScheduleDelay = 10 * time.Minute

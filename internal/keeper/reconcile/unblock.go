@@ -40,11 +40,11 @@ func NextUnblock(in Input) Unblock {
 		}
 	}
 
-	neededFor := replayNeededFor(in, db)
-	if neededFor == "" {
+	why, needed := replayNeededFor(in, db)
+	if !needed {
 		return step
 	}
-	step.Reason = Because("%s", neededFor)
+	step.Reason = why
 	if observed.ReplayWait == cluster.ReplayPaused {
 		// If replay is resumed with limits that are too low, PostgreSQL shuts down. During a pause the keeper would
 		// not start it again with the right limits (S18).
@@ -61,8 +61,8 @@ func (u Unblock) DependsOnSwitchover(in Input) bool {
 	return (u.ResumeReplay || u.CancelConflicts) && in.Switchover.AwaitsTarget(in.DB())
 }
 
-// replayNeededFor returns what waits for the replay of a standby that has a sample, or "" if nothing does.
-func replayNeededFor(in Input, db *cluster.DB) string {
+// replayNeededFor returns what waits for the replay of a standby that has a sample, and whether anything does.
+func replayNeededFor(in Input, db *cluster.DB) (why Reason, needed bool) {
 	// PostgreSQL starts a WAL receiver only when replay asks for more WAL. A new master lets the standby confirm commits
 	// only when it has replayed a record of the new timeline (protocol.md K5).
 	observed := in.Observed
@@ -74,14 +74,13 @@ func replayNeededFor(in Input, db *cluster.DB) string {
 
 	switch {
 	case in.Switchover.AwaitsTarget(db):
-		_, noun, _ := strings.Cut(string(in.Switchover.Purpose), " ")
-		return noun
+		return Because("%s", in.Switchover.Purpose.Noun()), true
 	case db.UID != observed.DBUID:
-		return ""
+		return Reason{}, false
 	case conf.ModeOf(in.Data, db) == conf.Primary:
-		return "promotion"
+		return Because("promotion"), true
 	case delaysCommits && conf.CommitsNeed(in.Data, db):
-		return "commits"
+		return Because("commits"), true
 	}
-	return ""
+	return Reason{}, false
 }
