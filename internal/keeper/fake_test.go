@@ -1,6 +1,7 @@
 package keeper
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,8 @@ type fake struct {
 	history  []cluster.TimelineHistory // of a base backup
 	free     uint64                    // bytes on the disk
 
+	selectedMajor int // the last argument of SelectVersion that was not 0
+
 	// These fields record what was done.
 	calls     []string // the successful calls that change something
 	attempts  int      // base backups, including failed ones
@@ -68,6 +71,7 @@ type fake struct {
 	onRestore           func()  // changes the data that ResyncFromBackup has placed
 	onReadWAL           func()  // called by HasWALUpTo
 	onStop              func()  // called when a shutdown has begun
+	onCertificates      func()  // called by ReloadCertificates
 }
 
 // tooLarge is a value of shared_buffers that a reload accepts, but with which the start fails.
@@ -192,9 +196,14 @@ func (f *fake) stream(flush wal.LSN, dbs ...string) {
 // fakePostmaster implements Postmaster on the state of a fake.
 type fakePostmaster struct{ *fake }
 
-func (f fakePostmaster) Version(context.Context) (int, int, error) { return 15, 3, nil }
+func (f fakePostmaster) Version(context.Context) (major, minor int, err error) {
+	f.set(func() { major = cmp.Or(f.selectedMajor, 15) })
+	return major, 3, nil
+}
 
-func (f fakePostmaster) SelectVersion(int) {}
+func (f fakePostmaster) SelectVersion(major int) {
+	f.set(func() { f.selectedMajor = cmp.Or(major, f.selectedMajor) })
+}
 
 func (f fakePostmaster) Exited() <-chan struct{} {
 	f.mu.Lock()
@@ -289,6 +298,9 @@ func (f fakePostmaster) ValidateParameters(
 }
 
 func (f fakePostmaster) ReloadCertificates(context.Context, map[string]string) (bool, error) {
+	if f.onCertificates != nil {
+		f.onCertificates()
+	}
 	return false, nil
 }
 

@@ -155,3 +155,24 @@ func TestStalledLoopIsDetected(t *testing.T) {
 		}
 	})
 }
+
+// Unlike an action, optional work ends within a known time.
+func TestHangingMaintenanceIsAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		h.health = health.New()
+		returns := make(chan struct{})
+		h.pg.onCertificates = func() { <-returns } // the volume with the certificates hangs
+		db := master()
+		db.PGParameters = map[string]string{"ssl": "on"}
+		h.create(db, nil)
+		h.start()
+		defer h.stop()
+		defer close(returns)
+
+		settle(5 * time.Minute)
+		if got, want := h.health.Stalled(), []string{"converge"}; !slices.Equal(got, want) {
+			t.Errorf("stalled loops = %q, want %q", got, want)
+		}
+	})
+}

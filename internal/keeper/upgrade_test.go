@@ -80,3 +80,18 @@ func TestOldVersionIsRemovedDuringBaseBackup(t *testing.T) {
 		h.wantOldVersionRemoved()
 	})
 }
+
+// Nothing is started, so only the inspection can select the programs.
+func TestProgramsFollowTheVersionOfTheData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer h.stop()
+		for _, major := range []int{17, 15} {
+			h.pg.set(func() { h.pg.dataDir.MajorVersion = major })
+			settle(time.Minute)
+			if got := h.info().PostgresBinaryVersion.Maj; got != major {
+				t.Errorf("the keeper reports the programs of version %d, want %d", got, major)
+			}
+		}
+	})
+}

@@ -233,7 +233,9 @@ func (l *loop) runStep(ctx context.Context, d decision) error {
 
 	var err error
 	execute := func(ctx context.Context) error { return l.units.execute(ctx, d.in, d.step) }
-	l.liveness.Suspend() // the duration of some steps grows with the data
+	if traits.Class == reconcile.Action {
+		l.liveness.Suspend() // the duration of some actions grows with the data
+	}
 	if traits.ShutsDown {
 		err = execute(ctx)
 	} else {
