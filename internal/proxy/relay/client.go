@@ -42,6 +42,9 @@ type pendingClient struct {
 	serverAccepts bool       // the server was known to accept clients before the dial
 	response      *readAhead // the server's first response; nil if it isn't read ahead
 
+	// unrestrictedServer has admitted a probe after it had rejected this client; nil if no server has.
+	unrestrictedServer *Server
+
 	serverClosedOnce bool // a server has closed the connection without responding
 	gotResponse      bool // the startup packet was forwarded, and the server has responded
 }

@@ -157,7 +157,12 @@ func (s *session) reasonToHold(c *pendingClient) string {
 		server.RecordUnavailable(message)
 		return server.NotAccepting(message)
 	case pgwire.ResponseRejected:
-		if recentlyUp := server.RecordAccepting(); recentlyUp {
+		// A server that has just come up may still keep all users out (protocol.md K10). The rejection is final only if
+		// the server had admitted a probe before this attempt.
+		if recentlyUp := server.RecordAccepting(); recentlyUp && c.unrestrictedServer != server {
+			if server.AdmitsProbe(DialTimeout) {
+				c.unrestrictedServer = server
+			}
 			return server.NotAccepting(message)
 		}
 	case pgwire.ResponseRegular, pgwire.ResponseTooManyClients:

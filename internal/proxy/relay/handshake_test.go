@@ -33,6 +33,7 @@ const (
 	neverRespond  = "never respond"
 	tlsAlert      = "a TLS alert"
 	restrictProbe = "request a cleartext password"
+	onlyProbes    = "admit probes, and have no entry for users"
 )
 
 // fakeMaster responds to startup packets like PostgreSQL. As there, the response is determined
@@ -102,6 +103,8 @@ func (m *fakeMaster) serve(conn net.Conn, response string, tls bool) {
 			m.probes++
 			if m.probeHBA && response == noEntry {
 				response = restrictProbe
+			} else if response == onlyProbes {
+				response = ""
 			}
 		} else {
 			m.received = append(m.received, string(b))
@@ -125,8 +128,8 @@ func (m *fakeMaster) session(conn net.Conn, response string) {
 		io.WriteString(conn, response)
 	case tooMany:
 		conn.Write(pgwire.FatalError(pgwire.TooManyConnections, response))
-	case noEntry:
-		conn.Write(pgwire.FatalError(pgwire.InvalidAuthorization, response))
+	case noEntry, onlyProbes:
+		conn.Write(pgwire.FatalError(pgwire.InvalidAuthorization, noEntry))
 	case restrictProbe:
 		io.WriteString(conn, authCleartext[:5]) // in two parts, to test reassembly
 		io.WriteString(conn, authCleartext[5:])
@@ -413,6 +416,26 @@ func TestUsersRejectedAfterRestartAreHeld(t *testing.T) {
 		defer client.Close()
 		h.want("without a restart", answer, string(pgwire.FatalError("28000", noEntry)))
 	})
+}
+
+// A master that admits probes keeps no users out, so its rejection is final even just after a restart. A client with
+// sslmode=allow must get the rejection in order to try TLS.
+func TestRejectionAfterRestartIsForwardedOnceProbesAreAdmitted(t *testing.T) {
+	for _, probeHBA := range []bool{false, true} {
+		m := &fakeMaster{response: startingUp, probeHBA: probeHBA}
+		withMaster(t, m, func(h *holdWorld) {
+			client, answer := h.startClient(userStartup)
+			defer client.Close()
+			time.Sleep(time.Second)
+			m.set(noEntry)
+			time.Sleep(time.Second)
+			h.want("while restricted", answer, "nothing yet")
+
+			m.set(onlyProbes)
+			time.Sleep(3 * maxRetryBackoff)
+			h.want("once probes are admitted", answer, string(pgwire.FatalError("28000", noEntry)))
+		})
+	}
 }
 
 // The proxy can't read a rejection inside TLS. It infers one if probes were admitted before the restart and

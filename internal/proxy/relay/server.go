@@ -184,6 +184,17 @@ func (s *Server) CheckAccepting(timeout time.Duration) (reason string) {
 	return s.probe(timeout)
 }
 
+// AdmitsProbe reports whether pg_hba.conf admits a probe now, which shows that the server doesn't keep all users out.
+func (s *Server) AdmitsProbe(timeout time.Duration) bool {
+	if s.CheckAccepting(timeout) != "" {
+		return false
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.probeAdmitted
+}
+
 // Dial connects to the server and records the result. Of all errors only a refused connection is
 // evidence that the server is down.
 func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
