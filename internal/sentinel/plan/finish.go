@@ -34,10 +34,8 @@ func finish(d *draft) Decision {
 
 // copySettings copies the cluster's settings to the spec of each DB.
 func copySettings(d *draft) {
-	hadIdent := false
-	for _, db := range d.data.DBs {
-		hadIdent = hadIdent || db.Spec.PGIdent != nil || db.Spec.PGIdentRemoved
-	}
+	// The input has the DBs that the rollback of an upgrade has replaced in the draft.
+	hadIdent := hasUsedPGIdent(d.in.Data)
 
 	for _, db := range d.data.DBs {
 		spec := db.Spec
@@ -54,6 +52,16 @@ func copySettings(d *draft) {
 			spec.AdditionalReplicationSlots = d.settings.AdditionalMasterReplicationSlots
 		}
 	}
+}
+
+// hasUsedPGIdent reports whether the spec of a DB has pgIdent, or records its removal.
+func hasUsedPGIdent(cd *cluster.ClusterData) bool {
+	for _, db := range cd.DBs {
+		if db != nil && db.Spec != nil && (db.Spec.PGIdent != nil || db.Spec.PGIdentRemoved) {
+			return true
+		}
+	}
+	return false
 }
 
 // updateFollowers lists the DBs that follow the master in its spec.

@@ -243,6 +243,24 @@ func TestAutomaticRollbackKeepsCommitsSynchronous(t *testing.T) {
 	}
 }
 
+// The fallback's data has the pg_ident.conf from before the upgrade, whose maps the operator may have removed since.
+func TestRollbackRemembersThatPgIdentWasRemoved(t *testing.T) {
+	c := requestUpgrade(t, true, cluster.UpgradeRequest{To: 17, Asynchronous: true})
+	c.In.Data.Cluster.Spec.PGIdent = []string{"clients web app"}
+	u := c.advanceTo(cluster.UpgradeStarting)
+	c.In.Data.Cluster.Spec.PGIdent = nil
+	c.In.SpecExtensions = nil
+	c.fault = func(info *cluster.KeeperInfo) {
+		if pg := info.PostgresState; pg != nil && info.UID == u.Master.KeeperUID {
+			pg.Healthy, pg.Generation, pg.StartFailures = false, 0, cluster.MaxStartFailures
+		}
+	}
+	c.advanceTo(cluster.UpgradeReverting)
+	if master := c.In.Data.Master().Spec; master.PGIdent != nil || !master.PGIdentRemoved {
+		t.Errorf("got pgIdent %q, removed: %t; want it removed", master.PGIdent, master.PGIdentRemoved)
+	}
+}
+
 func TestUpgradeRequiresANewArchiveLocation(t *testing.T) {
 	for _, test := range []struct {
 		archiver, set string
