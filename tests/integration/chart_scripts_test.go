@@ -34,7 +34,7 @@ const fakeKubernetes = `api() {
 	case "$1 $3" in
 	"GET configmaps/"*) echo '{"data": {"revision": "1", "cluster-spec.json": "{}"}}' ;;
 	"GET statefulsets/"*) echo '{"spec": {"replicas": 0}}' ;;
-	"GET pods"*) echo "pods are listed" >&2 && false ;;
+	"GET pods"*) touch "${0%/*}/../pod-requested" && false ;;
 	"PATCH configmaps/"*) cat >/dev/null ;;
 	esac
 }`
@@ -91,6 +91,7 @@ func newPod(t *testing.T, port string, env ...string) *pod {
 	p.env = slices.Concat(os.Environ(), []string{
 		"PGHOST=127.0.0.1", "PGPORT=" + port, "PGUSER=" + harness.Superuser, "PGDATABASE=postgres",
 		"STKEEPER_PG_SU_USERNAME=" + harness.Superuser, "STKEEPER_PG_REPL_USERNAME=" + harness.Replication,
+		"POD_NAME=db-keeper-0",
 		"RELEASE=db", "REVISION=1", "STOLON_CLUSTER_NAME=db", "APP_USER=app", "APP_DATABASE=app", "PGBOUNCER=true",
 		"PASSWORD_FILE=" + filepath.Join(dir, "pgbouncer/password"),
 	}, env)
@@ -209,7 +210,10 @@ func TestChartPgBouncerAdmitsOnlyUnprivilegedRoles(t *testing.T) {
 		create role replicator login password 'secret' in role ` + harness.Replication + `;
 		create role reader login password 'secret' in role pg_read_server_files;
 		create role expired login password 'secret' valid until '2000-01-01';
-		create role disabled password 'secret'`)
+		create role disabled password 'secret';
+		alter role owner password 'secret'; -- PostgreSQL 13 has stored an MD5 hash
+		set password_encryption = md5;
+		create role legacy login password 'secret'`)
 
 	// As after an install or a restore, PgBouncer starts before its role exists.
 	p := newPod(t, c.Keepers[0].Port, "PGSSLMODE=verify-ca", "PGSSLROOTCERT="+authority.File)

@@ -4,6 +4,7 @@ package integration
 
 import (
 	_ "embed"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -111,8 +112,9 @@ func TestHostileOwnerGainsNothingFromChartScripts(t *testing.T) {
 	})
 	t.Run("backup.sh", func(t *testing.T) { p.mustRun(t, "backup.sh", "full") })
 	t.Run("pre-stop.sh", func(t *testing.T) {
-		if out := p.mustRun(t, "pre-stop.sh", "0"); !strings.Contains(out, "pods are listed") {
-			t.Errorf("the script has not recognized the master:\n%s", out)
+		out := p.mustRun(t, "pre-stop.sh", "0")
+		if _, err := os.Stat(filepath.Join(p.dir, "pod-requested")); err != nil {
+			t.Errorf("the script has not recognized the master: %v\n%s", err, out)
 		}
 	})
 	t.Run("pgbackrest.sh restore", func(t *testing.T) {

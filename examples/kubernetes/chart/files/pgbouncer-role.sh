@@ -18,7 +18,9 @@ create schema stolon_pgbouncer;
 create function stolon_pgbouncer.verifiers(out role name, out verifier text) returns setof record
 language sql security definer set search_path = pg_catalog, pg_temp as $$
   select r.rolname, r.rolpassword from pg_authid r
-  where r.rolcanlogin and r.rolpassword is not null and coalesce(r.rolvaliduntil > now(), true)
+  where r.rolcanlogin and coalesce(r.rolvaliduntil > now(), true)
+    -- An MD5 hash is sufficient for a login, and PgBouncer can't use it for SCRAM.
+    and r.rolpassword like 'SCRAM-SHA-256$%'
     and r.rolname <> 'stolon_pgbouncer'
     -- Omit the roles that can become a superuser or read the server's files, and their members.
     and not exists (
