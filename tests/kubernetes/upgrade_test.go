@@ -17,21 +17,21 @@ func testMajorUpgrade(t *testing.T, c *kubecluster.Cluster) {
 	if image == "" {
 		t.Fatal("STOLON_UPGRADE_IMAGE is not set; run this through ./test kubernetes")
 	}
-	c.LoadImage(t, image, "stolon-kubernetes:pg15-18")
+	c.LoadImage(t, image, "stolon-kubernetes:pg15-17")
 	d := c.NewDatabase(t, "upgrade", "restricted")
 	d.CreateSharedClaim("upgrade-backups")
-	d.Helm("install", "--set", "image.tag=pg15-18,backup.enabled=true,backup.existingClaim=upgrade-backups")
+	d.Helm("install", "--set", "image.tag=pg15-17,backup.enabled=true,backup.existingClaim=upgrade-backups")
 	d.Connect()
 	app := application(t, d)
 	app.Query("create table saved as select 1 as n")
 	wantVersion(t, d, "15")
 
 	upgrade := []string{
-		"upgrade", "--to", "18", "--writes", "wait", "--yes",
-		"--set", "archive_command=/etc/stolon/scripts/pgbackrest.sh archive %p upgraded-to-18",
+		"upgrade", "--to", "17", "--writes", "wait", "--yes",
+		"--set", "archive_command=/etc/stolon/scripts/pgbackrest.sh archive %p upgraded-to-17",
 	}
 	stolonctl(t, d, upgrade...)
-	wantVersion(t, d, "18")
+	wantVersion(t, d, "17")
 	stolonctl(t, d, "upgrade", "--rollback", "--writes", "wait", "--yes")
 	pgbackrest(d, "stanza-upgrade")
 	wantVersion(t, d, "15")
@@ -39,21 +39,22 @@ func testMajorUpgrade(t *testing.T, c *kubecluster.Cluster) {
 
 	w := d.StartWriter(0)
 	stolonctl(t, d, upgrade...)
-	wantVersion(t, d, "18")
+	wantVersion(t, d, "17")
 	w.AwaitRows(t, timeout, 20)
 	backUp(d, "after-upgrade")
-	if info := pgbackrest(d, "info"); !strings.Contains(info[max(0, strings.LastIndex(info, "(18)")):], "full backup") {
-		t.Errorf("want a full backup of version 18:\n%s", info)
+	if info := pgbackrest(d, "info"); !strings.Contains(info[max(0, strings.LastIndex(info, "(17)")):], "full backup") {
+		t.Errorf("want a full backup of version 17:\n%s", info)
 	}
 
 	stolonctl(t, d, "upgrade", "--finish", "--yes")
-	d.Helm("upgrade", "--reuse-values", "--set", "image.tag=pg18")
+	// Neither new pods nor the setup Job may return to the old version's programs or archive.
+	d.Helm("upgrade", "--reuse-values", "--set-string", "keeper.podLabels.revision=2")
 	d.Kubectl("rollout", "status", "statefulset/stolon-keeper", "--timeout", timeout.String())
-	wantVersion(t, d, "18")
+	wantVersion(t, d, "17")
 	w.AwaitRows(t, timeout, 20)
 	wantAllRows(t, d, w, "the major upgrade")
 	app.AwaitQuery(timeout, "select count(*) from saved", "1")
-	d.Service.AwaitQuery(timeout, "select current_setting('archive_command') like '% upgraded-to-18'", "true")
+	d.Service.AwaitQuery(timeout, "select current_setting('archive_command') like '% upgraded-to-17'", "true")
 }
 
 // wantVersion waits until the database is healthy, and checks the master's major version and that it archives.
