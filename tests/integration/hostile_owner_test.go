@@ -73,6 +73,7 @@ func TestHostileOwnerGainsNothingFromKeepers(t *testing.T) {
 	wantNoTrap(t, c)
 }
 
+// This covers the keeper's own sessions. pg_upgrade itself runs an owner's code as the superuser (SECURITY.md).
 func TestHostileOwnerGainsNothingFromMajorUpgrade(t *testing.T) {
 	t.Parallel()
 	u := startUpgradable(t, 2, nil)
