@@ -27,17 +27,21 @@ var errRemovalInterrupted = errors.New("the removal of old data was interrupted"
 // Data is deleted or overwritten only in these cases:
 //
 //   - removeRedundant deletes a directory that was set aside, if isRedundant proves that the cluster has all of its
-//     transactions. That happens once the standby streams (removeOnceStreaming), or earlier if a base backup needs
-//     the space (rejoiner.ensureSpace).
+//     transactions. That happens once the standby streams (removeOnceStreaming), or earlier if a base backup or a
+//     restore needs the space (rejoiner.ensureSpace). Rewound data that doesn't stream is deleted in this way before
+//     it has a replacement, if rejoiner.isDisposable allows it.
 //   - removeCurrent deletes the data directory itself: after an initdb whose first start has failed, after a failed
-//     restore of a standby (rejoiner.discardRestored), and before a base backup that only fits in its place, if the
-//     keeper runs with --resync-without-aside (rejoiner.ensureSpace).
-//   - SetAside deletes the remains of an interrupted initdb or restore instead of keeping them, and a point-in-time
-//     recovery replaces the data of its own earlier attempt.
+//     restore of a standby (rejoiner.discardRestored), and before a base backup or a restore that only fits in its
+//     place, if the keeper runs with --resync-without-aside (rejoiner.ensureSpace).
+//   - Package provision deletes what a failed initdb, restore command or base backup has written. If the keeper was
+//     killed meanwhile, SetAside deletes the remains of an initdb or a restore instead of keeping them.
 //   - pg_rewind changes the data in place, and so does the restore of a standby if rejoiner.mayOverwrite allows it.
 //   - The task reconcile.RemoveOldVersion deletes the data of the previous major version when an upgrade is finished.
+//     On the master that data is unusable from upgrade.Upgrader.Install on. The task reconcile.RemovePrepared deletes
+//     the unused data directory of the new version.
 //
-// A base backup sets the old data aside when it is complete. What isRedundant rejects, only an operator deletes.
+// A base backup, a point-in-time recovery and the rollback of an upgrade also set data aside, within the packages
+// provision and upgrade. Only an operator deletes a directory that was set aside and that isRedundant rejects.
 type oldData struct {
 	dataDir interface {
 		Inspect(ctx context.Context) (postgresql.DataDirStatus, error)

@@ -103,7 +103,7 @@ func promote(in Input, db *cluster.DB) Step {
 // apply each later generation of the master.
 func prepareForClients(in Input, db *cluster.DB) Step {
 	// After a promotion, the reload replaces the list that no standby can confirm with the real synchronous standbys.
-	// Commits stop waiting as soon as one of those streams the new timeline (protocol.md K5).
+	// Commits wait until each of those has replayed a record of the new timeline and confirmed them (protocol.md K5).
 	slots := changeSlots(in.Observed.Slots, db)
 	lockOutUsers := in.State.UsersLockedOut && len(laggingSyncStandbys(in, db)) > 0
 	if step := reload(in, db, conf.Primary, lockOutUsers); step != nil {

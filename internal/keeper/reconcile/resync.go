@@ -119,8 +119,8 @@ func resync(in Input, db *cluster.DB) Step {
 // chooseMethod returns the step with the first of these methods that applies and has not failed:
 //
 //	Follow         the local WAL is a prefix of the followed DB's (canFollow)
-//	Rewind         usePgrewind is set, and the data is on an earlier timeline (canRewind)
-//	FromBackup     the cluster spec has a resyncConfig
+//	Rewind         usePgrewind is set, the data is on an earlier timeline, and this is no standby cluster (canRewind)
+//	FromBackup     the cluster spec has a resyncConfig, and no upgrade is in the phase UpgradeServed
 //	BaseBackup     always applies
 //
 // inPlace allows Follow and Rewind, which reuse the local data.

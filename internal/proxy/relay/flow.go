@@ -58,7 +58,7 @@ func (s *session) receive(from side, buf []byte) (data []byte, ok bool) {
 //
 // The caller must have taken the Reading after it has read the data (protocol.md P3). If the process was frozen past
 // the end of its lease before the Reading, the data is not written. If the process freezes after the Reading, the data
-// had arrived while the lease was still valid. This order rules out splice(2), and io.Copy, which uses it.
+// had arrived before the end of the lease. This order rules out splice(2), and io.Copy, which uses it.
 func (s *session) forward(from side, data []byte, at fence.Reading) {
 	f := &s.flows[from]
 	fresh := f.state == reading
