@@ -29,8 +29,8 @@ func TestCompletion(t *testing.T) {
 		"spec --explain failI|": "failInterval\n:4\n",
 		"history --format |":    "text\njson\n:4\n",
 		"completion |":          "bash\nzsh\nfish\n:4\n",
-		"removek|":              "removekeeper\tremove a keeper and its instance from the cluster, unless it has the master\n:4\n",
-		"--cluster-name x rem|": "removekeeper\tremove a keeper and its instance from the cluster, unless it has the master\n:4\n",
+		"removek|":              "removekeeper\tremove a keeper from the cluster, unless it has the master\n:4\n",
+		"--cluster-name x rem|": "removekeeper\tremove a keeper from the cluster, unless it has the master\n:4\n",
 	} {
 		args := append([]string{"__complete"}, strings.Split(strings.TrimSuffix(typed, "|"), " ")...)
 		r := f.run("", args...)

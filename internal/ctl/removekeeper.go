@@ -16,7 +16,7 @@ import (
 func newRemoveKeeperCommand(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:               "removekeeper <keeper uid>",
-		Short:             "remove a keeper and its instance from the cluster, unless it has the master",
+		Short:             "remove a keeper from the cluster, unless it has the master",
 		Example:           examples("stolonctl removekeeper keeper1"),
 		ValidArgsFunction: keeperNames(e, exceptMaster),
 		RunE:              e.withStore(1, runRemoveKeeper),
