@@ -93,8 +93,10 @@ func TestRestartLetsARunningArchiveCommandFinish(t *testing.T) {
 			t.Parallel()
 			o := testutil.Options(t)
 			testutil.Must(t, os.MkdirAll(o.DataDir, 0o700))
-			// One process stands for both the postmaster and its archiver.
-			p := runShellAsPostmaster(t, o, "postgres: archiver", "trap : INT TERM; echo; sleep 4 && touch finished")
+			// One process stands for both the postmaster and its archiver. The command prints the line for which the test
+			// waits, because until its exec it has the archiver's title, and would get the archiver's signal.
+			const script = "trap : INT TERM; sh -c 'echo; exec sleep 4' && touch finished"
+			p := runShellAsPostmaster(t, o, "postgres: archiver", script)
 			testutil.Must(t, p.Stop(t.Context(), mode))
 			if got := testutil.Exists(filepath.Join(o.DataDir, "finished")); got != want {
 				t.Errorf("the command has finished: %t, want %t", got, want)
