@@ -71,9 +71,9 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 		"file with CA certificates, PEM, to verify the certificates of other instances "+
 			"(default if a user has the auth method cert: ~/.postgresql/root.crt, if it exists)")
 
-	fs.BoolVar(&c.CanBeMaster, "can-be-master", true, "this keeper's db may become master")
+	fs.BoolVar(&c.CanBeMaster, "can-be-master", true, "this keeper's instance may become the master")
 	fs.BoolVar(&c.CanBeSynchronousReplica, "can-be-synchronous-replica", true,
-		"this keeper's db may become a synchronous standby")
+		"this keeper's instance may become a synchronous standby")
 	fs.StringVar(&c.Zone, "zone", "", "name of the data centre, rack or host whose failure affects this machine; "+
 		"synchronous standbys are spread over zones, and elections prefer the master's")
 	fs.IntVar(&c.Priority, "priority", cluster.DefaultPriority,
