@@ -95,9 +95,10 @@ func warnOfOtherSite(e *env) {
 		}
 	}
 	if instance := s.State.Keepers[s.Report.Master].PostgresState; instance != nil && instance.ReceiverUp {
-		e.warnf("the other site is running, and streams to this cluster. Unless it was demoted, BOTH SITES ACCEPT " +
-			`WRITES after the promotion, and their data diverges. Stop its primary, or swap the sites with "stolonctl ` +
-			`demote" there and --token here.`)
+		e.warnf("this cluster's connection to the other site is still open. If that site runs and was not demoted, " +
+			`BOTH SITES ACCEPT WRITES after the promotion, and their data diverges. Stop its primary, or swap the sites ` +
+			`with "stolonctl demote" there and --token here. After a power failure, the connection takes some seconds ` +
+			"to time out.")
 	}
 }
 
