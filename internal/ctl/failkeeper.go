@@ -3,6 +3,7 @@ package ctl
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -108,6 +109,9 @@ func failKeeperEffect(k status.Keeper, failover status.Failover) string {
 	case failover.Impossible:
 		return fmt.Sprintf("Keeper %s has the master, and no keeper can take over, so nothing will change: %s.",
 			k.UID, failover.Why)
+	case len(failover.Candidates) > 1: // their order changes with each WAL record that they receive
+		return fmt.Sprintf("Keeper %s has the master. One of %s takes over, and clients are disconnected.",
+			k.UID, strings.Join(failover.Candidates, ", "))
 	default:
 		return fmt.Sprintf("Keeper %s has the master. %s takes over, and clients are disconnected.",
 			k.UID, cmp.Or(failover.Successor, "If possible, another keeper"))

@@ -138,3 +138,19 @@ func TestRemovekeeperWarnsIfTheClusterDependsOnTheStandby(t *testing.T) {
 		t.Errorf("removekeeper: %+v", r)
 	}
 }
+
+// The election uses later positions than the command has read, so the best candidate may not be the one elected.
+func TestFailkeeperNamesEveryCandidate(t *testing.T) {
+	for want, candidates := range map[string][]string{
+		" keeper2 takes over":                 {"keeper2"},
+		" One of keeper2, keeper0 takes over": {"keeper2", "keeper0"},
+	} {
+		f := newFixture(t)
+		f.load("async")
+		f.upgradeProcesses()
+		f.publishCandidates(candidates...)
+		if out := f.mustRun("", "failkeeper", "--dry-run", "keeper1"); !strings.Contains(out, want) {
+			t.Errorf("with the candidates %q, failkeeper --dry-run printed %q, want %q", candidates, out, want)
+		}
+	}
+}
