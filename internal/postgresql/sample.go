@@ -178,6 +178,8 @@ type UpstreamState struct {
 	SystemID string
 	Timeline uint64
 	Position wal.LSN
+	// Slot is the value of primary_slot_name, or "". It identifies a keeper's standby.
+	Slot string
 	// Token is the value of conf.TokenParameter, or "".
 	Token string
 }

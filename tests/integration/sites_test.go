@@ -201,6 +201,20 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	w.WantAll(t, a.Keepers[0].SQL())
 }
 
+// protocol.md W5. The demoted master and its standby would follow each other, and no site would accept writes.
+func TestDemotionRefusesOwnStandby(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(nil)})
+	awaitStatus(t, c, waitTimeout, "healthy", func(s status) bool { return s.Condition == "healthy" })
+	_, standbys := c.Roles()
+
+	args := demoteArgs(c, c.StandbyConfigAt("127.0.0.1", standbys[0].Port))
+	want := "leads to keeper " + standbys[0].UID + " of this cluster"
+	wantRefusal(t, c, want, args...)
+	wantRefusal(t, c, want, append(args, "--dry-run")...)
+	c.Proxies[0].SQL().Query("create table still_writable ()")
+}
+
 // protocol.md W5. A suspended background worker holds the shutdown before its checkpoint.
 func TestInterruptedDemotionPublishesNoToken(t *testing.T) {
 	t.Parallel()

@@ -66,7 +66,7 @@ func (d *dispatcher) execute(ctx context.Context, in reconcile.Input, step recon
 		return d.promoter.registerTimeline(ctx, in, step.Timeline)
 
 	case reconcile.PrepareSwitchover:
-		return d.switcher.prepareSwitchover(ctx, step.Switchover)
+		return d.switcher.prepareSwitchover(ctx, in.Data, step.Switchover)
 	case reconcile.StopForSwitchover:
 		return d.switcher.stopForSwitchover(ctx, step)
 	case reconcile.DisconnectExternal:

@@ -60,8 +60,7 @@ type switcher struct {
 }
 
 // prepareSwitchover executes reconcile.PrepareSwitchover.
-func (s *switcher) prepareSwitchover(ctx context.Context, sw *cluster.Switchover) error {
-	cd := s.reader.View().Data
+func (s *switcher) prepareSwitchover(ctx context.Context, cd *cluster.ClusterData, sw *cluster.Switchover) error {
 	s.log.Info("preparing "+string(sw.Purpose)+": checkpoint", switchoverFields(sw, cd)...)
 	timeout := min(s.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
 	if sw.Automatic {
@@ -91,7 +90,7 @@ func (s *switcher) prepareSwitchover(ctx context.Context, sw *cluster.Switchover
 
 	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: end, Inventory: &inventory}
 	if sw.Upstream != nil {
-		if err := s.awaitOtherSite(ctx, sw.Upstream.StandbySettings.Conninfo(), end); ctx.Err() != nil {
+		if err := s.awaitOtherSite(ctx, cd, sw.Upstream.StandbySettings.Conninfo(), end); ctx.Err() != nil {
 			return ctx.Err()
 		} else if err != nil {
 			progress = cluster.SwitchoverProgress{Attempt: sw.Attempt, Failed: err.Error()}

@@ -19,8 +19,9 @@ const otherSitePollInterval = 100 * time.Millisecond
 
 // awaitOtherSite waits until the site that is to take over has replayed this primary's WAL up to the position. It fails
 // if that site can't take over, so that clients are not disconnected.
-func (s *switcher) awaitOtherSite(ctx context.Context, conninfo string, position wal.LSN) error {
-	cd := s.reader.View().Data
+func (s *switcher) awaitOtherSite(
+	ctx context.Context, cd *cluster.ClusterData, conninfo string, position wal.LSN,
+) error {
 	err := s.monitor.Await(ctx, func(o postgresql.Observation) bool {
 		return !reconcile.OtherSiteLags(cd, o.Standbys, position)
 	})
@@ -31,7 +32,7 @@ func (s *switcher) awaitOtherSite(ctx context.Context, conninfo string, position
 	own := s.monitor.Observation()
 	for {
 		other, err := s.sql.InspectUpstream(ctx, conninfo)
-		switch err := reconcile.CheckOtherSite(own, other, err); {
+		switch err := reconcile.CheckOtherSite(cd, own, other, err); {
 		case err != nil:
 			return err
 		case other.Timeline == own.TimelineID && other.Position >= position:

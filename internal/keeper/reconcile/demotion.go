@@ -137,9 +137,14 @@ func Judged(state cluster.OperationState, format string, args ...any) cluster.Re
 	return cluster.Result{State: state, Reason: fmt.Sprintf(format, args...)}
 }
 
-// CheckOtherSite returns an error unless the site that is to take over is a standby of the primary own. other is that
-// site's answer, and err the reason why there is none.
-func CheckOtherSite(own postgresql.Observation, other postgresql.UpstreamState, err error) error {
+// CheckOtherSite returns an error unless the site that is to take over is a standby of the primary own, and no
+// member of the cluster cd (protocol.md W5). other is that site's answer, and err the reason why there is none.
+func CheckOtherSite(
+	cd *cluster.ClusterData, own postgresql.Observation, other postgresql.UpstreamState, err error,
+) error {
+	uid, _ := conf.DBUID(other.Slot)
+	member := cd.DBs[uid]
+
 	switch {
 	case err != nil:
 		return fmt.Errorf("connect to the other site (primaryConninfo): %w", err)
@@ -148,6 +153,9 @@ func CheckOtherSite(own postgresql.Observation, other postgresql.UpstreamState, 
 	case other.SystemID != own.SystemID || other.Timeline > own.TimelineID:
 		return fmt.Errorf("primaryConninfo leads to system %s on timeline %d, which is not a standby of this cluster",
 			other.SystemID, other.Timeline)
+	case member != nil:
+		return fmt.Errorf("primaryConninfo leads to keeper %s of this cluster; it must lead to the other site's proxies",
+			member.Spec.KeeperUID)
 	}
 	return nil
 }

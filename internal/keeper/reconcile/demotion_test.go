@@ -106,3 +106,28 @@ func TestJudgeUpstream(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckOtherSite(t *testing.T) {
+	type upstream = postgresql.UpstreamState
+	cd := masterInput().Data
+	var own postgresql.Observation
+	own.SystemID, own.TimelineID = "7", 2
+	for _, tt := range []struct {
+		name     string
+		other    upstream
+		err      error
+		accepted bool
+	}{
+		{"a standby cluster without a slot", upstream{SystemID: "7", Timeline: 2}, nil, true},
+		{"one with an additional slot", upstream{SystemID: "7", Timeline: 2, Slot: conf.SlotName("site_b")}, nil, true},
+		{"a member", upstream{SystemID: "7", Timeline: 2, Slot: conf.SlotName("db2")}, nil, false},
+		{"a primary", upstream{SystemID: "7", Timeline: 2, Primary: true}, nil, false},
+		{"another system", upstream{SystemID: "8", Timeline: 2}, nil, false},
+		{"a later timeline", upstream{SystemID: "7", Timeline: 3}, nil, false},
+		{"no answer", upstream{}, errors.New("unreachable"), false},
+	} {
+		if err := CheckOtherSite(cd, own, tt.other, tt.err); (err == nil) != tt.accepted {
+			t.Errorf("%s: got %v, want accepted: %t", tt.name, err, tt.accepted)
+		}
+	}
+}

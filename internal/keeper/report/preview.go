@@ -18,17 +18,18 @@ func (r *Reporter) OperationChanged() { r.wakePreview.Notify() }
 // a change of the instance.
 func (r *Reporter) RunPreviews(ctx context.Context) {
 	for r.wakePreview.Wait(ctx, r.opts.Snapshots.Cluster().Settings().SleepInterval.Duration, nil) {
-		op, pending := r.opts.Snapshots.Load().Input(r.opts.Clock()).PendingOperation(cluster.OpPreview)
+		in := r.opts.Snapshots.Load().Input(r.opts.Clock())
+		op, pending := in.PendingOperation(cluster.OpPreview)
 		if !pending || r.previews.Get().Has(op) {
 			continue
 		}
-		r.previews.Set(cluster.Results{}.With(op, r.preview(ctx, op.Args)))
+		r.previews.Set(cluster.Results{}.With(op, r.preview(ctx, in.Data, op.Args)))
 		r.opts.Changed.Notify()
 	}
 }
 
 // preview makes those checks of reconcile.PrepareSwitchover that change nothing.
-func (r *Reporter) preview(ctx context.Context, args cluster.OperationArgs) cluster.Result {
+func (r *Reporter) preview(ctx context.Context, cd *cluster.ClusterData, args cluster.OperationArgs) cluster.Result {
 	ctx, cancel := context.WithTimeout(ctx, args.Timeout)
 	defer cancel()
 
@@ -39,7 +40,7 @@ func (r *Reporter) preview(ctx context.Context, args cluster.OperationArgs) clus
 		conninfo := args.Upstream.StandbySettings.Conninfo()
 		own := r.opts.Monitor.Observation()
 		other, err := r.opts.Client.InspectUpstream(ctx, conninfo)
-		if err := reconcile.CheckOtherSite(own, other, err); err != nil {
+		if err := reconcile.CheckOtherSite(cd, own, other, err); err != nil {
 			return cluster.Result{State: cluster.OperationFailed, Reason: err.Error()}
 		}
 	}

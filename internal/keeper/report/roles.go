@@ -28,7 +28,7 @@ func (r *Reporter) RecordUpToDate() {
 func whyNotPrimary(s snapshot.Snapshot, upToDateAt, now mono.Time) string {
 	switch {
 	case s.MasterDB() == nil:
-		return "this keeper's db is not the master"
+		return "this keeper doesn't have the master"
 	case !s.Cluster.Data.IsMasterRouted():
 		return "the proxies are fenced"
 	case upToDateAt.IsZero() || now.Sub(upToDateAt) > 2*s.Cluster.Settings().SleepInterval.Duration:

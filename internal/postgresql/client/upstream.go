@@ -27,6 +27,9 @@ func (c *Client) InspectUpstream(ctx context.Context, conninfo string) (state po
 		if err != nil {
 			return err
 		}
+		if err := conn.QueryRowContext(ctx, "SHOW primary_slot_name").Scan(&state.Slot); err != nil {
+			return err
+		}
 		err = conn.QueryRowContext(ctx, "SHOW "+conf.TokenParameter).Scan(&state.Token)
 		if pqErr, ok := errors.AsType[*pq.Error](err); err != nil && (!ok || pqErr.Code.Name() != "undefined_object") {
 			return err
