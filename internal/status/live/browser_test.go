@@ -56,6 +56,7 @@ func openBrowser(t *testing.T) *browser {
 		"--no-sandbox",
 		"--disable-gpu",
 		"--disable-dev-shm-usage",
+		"--hide-scrollbars", // a vertical one would narrow the page
 		"--remote-debugging-pipe",
 		"--user-data-dir="+profile,
 		"about:blank",
