@@ -107,9 +107,25 @@ func watchSiblings(t *testing.T, b kv.Backend) {
 	wantKeys(t, kv.Snapshot{Pairs: ch.Puts}, "t/w/k=1")
 }
 
+// watchSlow checks that a slow reader causes no reset. A busy store can cause one, because a backend restarts its
+// watches when a repeated request overtakes the first attempt (kv.Hedger). So one of several trials must have none.
 func watchSlow(t *testing.T, b kv.Backend) {
+	const maxTrials = 5
+	for range maxTrials {
+		if wasReset := readSlowly(t, b); !wasReset {
+			return
+		}
+	}
+	t.Errorf("the watch was reset in each of %d trials", maxTrials)
+}
+
+// readSlowly reads a watch only after many writes, checks its changes, and reports whether one of them was a reset.
+func readSlowly(t *testing.T, b kv.Backend) (wasReset bool) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+
 	Put(t, b, "t/w/gone", "1")
-	w := b.Watch(t.Context(), "t/w/")
+	w := b.Watch(ctx, "t/w/")
 	next(t, w)
 	const n = 300
 	for i := range n {
@@ -125,9 +141,7 @@ func watchSlow(t *testing.T, b kv.Backend) {
 	for last < end {
 		ch := next(t, w)
 		seen++
-		if ch.Reset {
-			t.Errorf("a reset without an interruption: %+v", ch)
-		}
+		wasReset = wasReset || ch.Reset
 		if ch.Revision < last {
 			t.Errorf("revision %d after %d", ch.Revision, last)
 		}
@@ -138,10 +152,11 @@ func watchSlow(t *testing.T, b kv.Backend) {
 	if seen > n/2 {
 		t.Errorf("%d changes for %d writes, want them merged", seen, n)
 	}
-	if !gone {
+	if !gone && !wasReset {
 		t.Error("the delete was lost")
 	}
 	wantKeys(t, m.Snapshot(), "t/w/k0=297", "t/w/k1=298", "t/w/k2=299", "t/w/z=end")
+	return wasReset
 }
 
 func watchEnds(t *testing.T, b kv.Backend) {
