@@ -257,9 +257,9 @@ func (r *rejoiner) measureRecovery(
 // clusters share may have another timeline with the same number.
 func checkSameHistory(source, restored wal.Branch) error {
 	for _, h := range source.History {
-		if got := restored.End(h.TimelineID); got != h.SwitchPoint {
+		if got, want := restored.End(h.TimelineID), source.End(h.TimelineID); got != want {
 			return fmt.Errorf("the archive has another history: it leaves timeline %d at %s, not at %s",
-				h.TimelineID, got, h.SwitchPoint)
+				h.TimelineID, got, want)
 		}
 	}
 	return nil

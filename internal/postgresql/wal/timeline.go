@@ -2,6 +2,7 @@ package wal
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -54,6 +55,10 @@ func cutBlank(s string) (word, rest string) {
 }
 
 // A Branch is an instance's position together with its timeline history.
+//
+// The switch points of a history need not increase. PostgreSQL takes the recovery target as the parent of a new
+// timeline, even if recovery has ended before that target's beginning. The last switch point is then the lowest, and
+// the branch has no WAL of an earlier timeline beyond it. Left and TimelineAt allow for that.
 type Branch struct {
 	Timeline uint64
 	Position LSN
@@ -68,7 +73,7 @@ func Diverged(followed, own Branch) bool {
 		return true
 	}
 	for _, e := range own.History {
-		if left, known := followed.Left(e.TimelineID); known && left != e.SwitchPoint {
+		if left, known := followed.Left(e.TimelineID); known && left != own.End(e.TimelineID) {
 			return true
 		}
 	}
@@ -78,12 +83,14 @@ func Diverged(followed, own Branch) bool {
 
 // TimelineAt returns the timeline on which the branch has the byte at a position. The history must be complete.
 func (b Branch) TimelineAt(position LSN) uint64 {
-	for _, e := range b.History {
-		if position < e.SwitchPoint {
-			return e.TimelineID
+	timeline := b.Timeline
+	for _, e := range slices.Backward(b.History) {
+		if position >= e.SwitchPoint {
+			break
 		}
+		timeline = e.TimelineID
 	}
-	return b.Timeline
+	return timeline
 }
 
 // Parent returns the timeline that precedes one of the branch's, or 0 if the history has none.
@@ -111,9 +118,13 @@ func (b Branch) Left(timeline uint64) (at LSN, known bool) {
 	if timeline >= b.Timeline {
 		return 0, false
 	}
-	for _, e := range b.History {
+	for i, e := range b.History {
 		if e.TimelineID == timeline {
-			return e.SwitchPoint, true
+			at = e.SwitchPoint
+			for _, later := range b.History[i+1:] {
+				at = min(at, later.SwitchPoint)
+			}
+			return at, true
 		}
 		known = known || e.TimelineID < timeline
 	}

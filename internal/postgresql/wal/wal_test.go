@@ -176,6 +176,10 @@ func TestDiverged(t *testing.T) {
 			at(3, 55, left(1, 41), left(2, 50)), true},
 		{"same timeline, reached by different ones", at(4, 100, left(1, 40), left(2, 50)),
 			at(4, 100, left(1, 40), left(3, 60)), true},
+		{"own is past the promotion, but before the fork of a timeline that was never reached",
+			at(3, 100, left(1, 60), left(2, 40)), at(1, 41), true},
+		{"own is before that promotion", at(3, 100, left(1, 60), left(2, 40)), at(1, 40), false},
+		{"both have that history", at(3, 100, left(1, 60), left(2, 40)), at(3, 90, left(1, 60), left(2, 40)), false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -183,5 +187,22 @@ func TestDiverged(t *testing.T) {
 				t.Errorf("Diverged(%v, %v) = %t, want %t", tt.followed, tt.own, got, tt.want)
 			}
 		})
+	}
+}
+
+// The server was promoted at 40 on timeline 2, while its recovery target was timeline 3, which begins at 60.
+func TestBranchWhoseParentWasNeverReached(t *testing.T) {
+	b := Branch{Timeline: 4, Position: 100, History: []HistoryEntry{
+		{TimelineID: 1, SwitchPoint: 20}, {TimelineID: 2, SwitchPoint: 60}, {TimelineID: 3, SwitchPoint: 40},
+	}}
+	for timeline, want := range map[uint64]LSN{1: 20, 2: 40, 3: 40, 4: 100} {
+		if got := b.End(timeline); got != want {
+			t.Errorf("End(%d) = %s, want %s", timeline, got, want)
+		}
+	}
+	for position, want := range map[LSN]uint64{19: 1, 20: 2, 39: 2, 40: 4, 60: 4} {
+		if got := b.TimelineAt(position); got != want {
+			t.Errorf("TimelineAt(%s) = %d, want %d", position, got, want)
+		}
 	}
 }
