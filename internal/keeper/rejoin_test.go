@@ -150,6 +150,10 @@ func TestOldMasterRejoins(t *testing.T) {
 			running + "," + follow,
 		},
 		{
+			"end is found before an ambiguous timeline: follows", false, 20, `{"db2":"","db1":""}`, false, "", false,
+			end + "," + follow,
+		},
+		{
 			"does not stream: base backup, old data is removed", true, 20, `{"db2":""}`, true, "", false,
 			running + ",start," + running + "," + backup + ",start," + drop,
 		},

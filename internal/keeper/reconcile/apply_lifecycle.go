@@ -20,6 +20,7 @@ func Started(run Run, now mono.Time) Result {
 		s.Lifecycle = Launched
 		s.StartedAt = now
 		s.StartedWithHistory = run.UpstreamHistory
+		s.StartedOnLastTimeline = run.Config.Recovery != nil && run.Config.Recovery.TargetTimeline != "latest"
 		s.StopCause = NotStopped
 		if s.Restart == RestartInProgress {
 			s.Restart = RestartComplete

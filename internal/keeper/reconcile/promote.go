@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"slices"
+
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -11,7 +13,8 @@ import (
 //
 //  1. Start, if the elected standby is down (startMaster).
 //  2. Reload, if the standby's configuration is unsafe for a promotion (promote).
-//  3. Promote, once for each PromotionPhase. After the last phase the instance is a primary.
+//  3. Promote, once for each PromotionPhase. After the last phase the instance is a primary. A standby that has not
+//     reached its recovery target's timeline is stopped before that phase, and begins again with 1.
 //  4. Reload, ChangeSlots and RegisterTimeline, as far as they are needed (prepareForClients).
 //  5. RecordGeneration. The keeper publishes the generation, upon which the sentinel routes the clients.
 //  6. Reload, to resume archiving, once the keeper has seen the route (resumesArchiving).
@@ -93,10 +96,22 @@ func promote(in Input, db *cluster.DB) Step {
 		step.Phase = ReplayArchive
 	case progress.Target == nil || !progress.Target.IsReached(in.Observed):
 		step.Phase, step.Target = Replay, progress.Target
+	case targetsUnreachedTimeline(in) && !hasArchive: // with an archive, the next start has the target "latest" too
+		return stop(in, Because("before promotion: it has not reached the timeline that it was following"))
 	default:
 		step.Phase = CreateTimeline
 	}
 	return step
+}
+
+// targetsUnreachedTimeline reports whether the standby's recovery target may be a timeline that begins beyond its
+// replayed WAL. PostgreSQL would make that the parent of the new timeline, whose history would then include WAL that
+// the standby has never received. Only a restart changes the target (protocol.md K22).
+func targetsUnreachedTimeline(in Input) bool {
+	isAhead := func(fork cluster.TimelineHistory) bool {
+		return fork.TimelineID >= in.Observed.TimelineID && fork.SwitchPoint > in.Observed.Replayed
+	}
+	return !in.State.StartedOnLastTimeline && slices.ContainsFunc(in.Observed.LaterHistory, isAhead)
 }
 
 // prepareForClients returns the next step that a primary needs before clients are routed to it, or nil. The same steps

@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 func promotedSync(in *Input) {
@@ -233,6 +234,35 @@ func TestPhasesOfPromotion(t *testing.T) {
 			t.Fatalf("row %d: got phase %d, want %d", i, got.Phase, tt.want)
 		}
 	}
+}
+
+// The standby has replayed timeline 2 up to 200, and has a history file from its upstream (protocol.md K22).
+func TestStandbyIsRestartedIfItHasNotReachedItsTargetTimeline(t *testing.T) {
+	replayed := func(edit func(*Input), history ...cluster.TimelineHistory) Input {
+		in := standby(elect)
+		in.Observed.TimelineID, in.Observed.Replayed, in.Observed.LaterHistory = 2, 200, history
+		edit(&in)
+		PromotionAdvanced(in.DB(), CatchUp)(&in.State)
+		ReplayTargetFound(in.DB(), ReplayTarget{Timeline: 2, Position: 200})(&in.State)
+		return in
+	}
+	left := func(timeline uint64, at wal.LSN) cluster.TimelineHistory {
+		return cluster.TimelineHistory{TimelineID: timeline, SwitchPoint: at}
+	}
+	running := func(*Input) {}
+	restarted := func(in *Input) {
+		run, _ := RunOf(startMaster(*in, in.DB()))
+		Started(run, in.Now)(&in.State)
+	}
+	isPromoted := is(func(s Promote) bool { return s.Phase == CreateTimeline })
+
+	checkNext(t, []nextCase{
+		{"the file is that of its own timeline", replayed(running, left(1, 100)), isPromoted},
+		{"the next timeline begins where its WAL ends", replayed(running, left(1, 100), left(2, 200)), isPromoted},
+		{"the next timeline begins later", replayed(running, left(1, 100), left(2, 201)), is[Stop]()},
+		{"the one after that begins later", replayed(running, left(1, 100), left(2, 200), left(3, 201)), is[Stop]()},
+		{"one restart is enough", replayed(restarted, left(1, 100), left(2, 201)), isPromoted},
+	})
 }
 
 // A standby that crashes for lack of a segment must ask its peers again, but the fetch may also cause the crash.

@@ -93,15 +93,17 @@ func resync(in Input, db *cluster.DB) Step {
 	source := in.FollowedReport(followed)
 	hasOwnData := in.Observed.Initialized && !in.HasRestoredData()
 	sameSystem := hasOwnData && in.Observed.SystemID == followed.Status.SystemID
+	sameKnownSystem := sameSystem && in.Observed.SystemID != ""
+	intact := sameKnownSystem && in.Stored.DataPhase() != state.Rewriting
 	// Timeline numbers and positions can be compared only within one unambiguous history.
-	sameHistory := sameSystem && in.Observed.SystemID != "" && !in.Records.AmbiguousTimeline
-	reusable := sameHistory && in.Stored.DataPhase() != state.Rewriting
+	sameHistory := sameKnownSystem && !in.Records.AmbiguousTimeline
+	reusable := intact && sameHistory
 
 	switch timeline, position := in.Observed.MinimumEnd(); {
 	case sameHistory && isAhead(timeline, position, source):
 		// The store doesn't reflect the current state of this cluster (protocol.md K9).
 		return Refuse{Reason: dataAhead(timeline, position, in.Data.NameOf(followed.UID), in.Process.Setup.DataDir)}
-	case reusable && seeksWALEnd(in, db):
+	case intact && seeksWALEnd(in, db): // the end may show that the data has never reached an ambiguous timeline
 		return findWALEnd(in, db)
 	case sameSystem && in.Stored.HasMasterSlots():
 		return dropMasterSlots(in)
@@ -210,7 +212,7 @@ func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	case !wasMaster:
 		return false
 	case !end.Exact:
-		return in.Records.AmbiguousTimeline // then the end is never sought
+		return in.Records.AmbiguousTimeline // the search for the end has failed
 	default:
 		fork, _ := SourceBranch(source).Left(end.Timeline) // 0 if unknown
 		return end.Position < fork

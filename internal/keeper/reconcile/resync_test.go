@@ -107,6 +107,7 @@ func TestNextResyncs(t *testing.T) {
 		}), is(func(s Resync) bool { return s.KeepOldData && !tries(s, Follow) && !tries(s, Rewind) })},
 		{"a rolled-back disk is remembered when the timeline becomes ambiguous", master(func(in *Input) {
 			assignResync(in)
+			setWALEnd(in, 100)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
 			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
 			in.Stored.Rejoin.DiskRolledBack = true
@@ -118,10 +119,15 @@ func TestNextResyncs(t *testing.T) {
 			is(func(s Resync) bool { return s.KeepOldData }),
 		},
 		{
-			"a rolled-back disk is assumed if the end is not sought",
+			"the end is sought although the timeline may be ambiguous",
 			master(func(in *Input) { assignResync(in); in.Records.AmbiguousTimeline = true }),
-			is(func(s Resync) bool { return s.KeepOldData }),
+			is[FindWALEnd](),
 		},
+		{"a rolled-back disk is assumed if the end on an ambiguous timeline is not found", master(func(in *Input) {
+			assignResync(in)
+			in.Records.AmbiguousTimeline = true
+			in.State.Attempts = ResyncAttempts{DB: "db4", EndNotFound: true}
+		}), is(func(s Resync) bool { return s.KeepOldData })},
 		{"the former master of a standby cluster follows from before the fork", master(func(in *Input) {
 			assignResync(in)
 			setWALEnd(in, 99)
@@ -252,7 +258,7 @@ func TestNextResyncs(t *testing.T) {
 		{"data on an ambiguous timeline is never ahead", master(func(in *Input) {
 			assignResync(in)
 			setTimeline(in, 2)
-			in.Observed.Checkpoint = 101
+			in.Observed.WALEnd = postgresql.WALEnd{Timeline: 2, Position: 101, Exact: true}
 			in.Records.AmbiguousTimeline = true
 		}), is[Resync]()},
 		{"an external source is not used for a resync", master(func(in *Input) {

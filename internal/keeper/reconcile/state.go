@@ -19,6 +19,9 @@ type State struct {
 	StartedAt mono.Time
 	// StartedWithHistory is the Run.UpstreamHistory of that start.
 	StartedWithHistory []cluster.TimelineHistory
+	// StartedOnLastTimeline reports that the recovery target of that start is the data's last timeline, which no history
+	// file changes (protocol.md K28).
+	StartedOnLastTimeline bool
 	// SwitchedOverAt is when a switchover last stopped the instance.
 	SwitchedOverAt mono.Time
 	StopCause      StopCause
