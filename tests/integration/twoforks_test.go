@@ -24,6 +24,8 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
 	c.AwaitCaughtUp(waitTimeout, first, standbys...)
 	absentDB := c.DB(absent).UID
 	absent.Stop()
+	// The standby gets only the beginning of this record, so its position stays in an earlier segment than the forks.
+	first.SQL().Query("select pg_logical_emit_message(true, '', repeat('x', 17 << 20))")
 	first.SQL().Query(insert(1))
 	c.AwaitCaughtUp(waitTimeout, first, second)
 

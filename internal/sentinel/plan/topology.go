@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -12,9 +13,14 @@ import (
 	"stolon/internal/sentinel/syncrep"
 )
 
-// stuckIntervals is the number of sleepIntervals without progress after which a standby is removed if
-// the master no longer has the WAL that it needs.
-const stuckIntervals = 10
+// The numbers of sleepIntervals without progress after which a standby is removed.
+const (
+	// stuckIntervals applies if the master no longer has the WAL that the standby needs. The standby may be restoring
+	// that WAL from the archive.
+	stuckIntervals = 10
+	// partialSegmentIntervals applies with needsPartialSegment. The keeper doesn't restore that segment.
+	partialSegmentIntervals = 3
+)
 
 // maintain routes clients to a working master, and gives it the standbys that the spec asks for. A
 // promotion and a change of the route are each written on their own.
@@ -181,8 +187,7 @@ func removeLostStandbys(d *draft) {
 // removeStuckStandbys removes standbys that need WAL that the master no longer has.
 func removeStuckStandbys(d *draft) {
 	master := d.data.Master()
-	segmentSize := d.in.Keepers[master.Spec.KeeperUID].PostgresState.SegmentSize()
-	_, oldest, err := wal.ParseSegmentName(master.Status.OlderWalFile, segmentSize)
+	_, oldest, err := wal.ParseSegmentName(master.Status.OlderWalFile, masterSegmentSize(d))
 	if err != nil {
 		return // the master has not reported its oldest segment
 	}
@@ -191,32 +196,42 @@ func removeStuckStandbys(d *draft) {
 		db, position := d.data.DBs[uid], d.detector.State.DBs[uid].Position
 		running := db.Generation != 1 && db.Status.Healthy && position.Value != 0
 		needsRemovedWAL := db.Status.XLogPos < oldest && db.Status.XLogPos != master.Status.XLogPos
-		needsLostWAL := needsRemovedWAL || needsPartialSegment(db.Status, master.Status, wal.LSN(segmentSize))
+		needsLostWAL := needsRemovedWAL || needsPartialSegment(d, db)
 		if election.HasMasterRole(db) || !running || !needsLostWAL {
 			continue
 		}
-		if d.timer.Expired(stuckDeadline(d, uid)) {
+		if d.timer.Expired(stuckDeadline(d, db)) {
 			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs")
 		}
 	}
 }
 
 // stuckDeadline returns when the DB counts as stuck unless its position advances.
-func stuckDeadline(d *draft, uid string) mono.Time {
-	return d.detector.State.DBs[uid].Position.Since.Add(stuckIntervals * d.settings.SleepInterval.Duration)
+func stuckDeadline(d *draft, db *cluster.DB) mono.Time {
+	intervals := time.Duration(stuckIntervals)
+	if needsPartialSegment(d, db) {
+		intervals = partialSegmentIntervals
+	}
+	return d.detector.State.DBs[db.UID].Position.Since.Add(intervals * d.settings.SleepInterval.Duration)
 }
 
-// needsPartialSegment reports whether a standby is in the segment where its timeline ends, and the next timeline ends
-// in the same segment. The master sends the end of a timeline from the next timeline's segment. But if the master
-// archives its WAL, the second promotion has renamed that file to .partial, and the standby can never get it.
-func needsPartialSegment(standby, master cluster.DBStatus, segmentSize wal.LSN) bool {
-	forks := 0
-	for _, fork := range master.TimelinesHistory {
-		if fork.TimelineID >= standby.TimelineID && fork.SwitchPoint/segmentSize == standby.XLogPos/segmentSize {
-			forks++
+// needsPartialSegment reports whether a standby has yet to pass two forks that are in the same segment. The master
+// sends the end of a timeline from the next timeline's segment. But if the master archives its WAL, the second promotion
+// has renamed that file to .partial, and the standby can never get it. The standby's position then stays before the
+// record that reaches into that segment, and so may be in any earlier one.
+func needsPartialSegment(d *draft, standby *cluster.DB) bool {
+	history, size := d.data.Master().Status.TimelinesHistory, wal.LSN(masterSegmentSize(d))
+	for i := 1; i < len(history); i++ {
+		first, second := history[i-1], history[i]
+		if first.TimelineID >= standby.Status.TimelineID && first.SwitchPoint/size == second.SwitchPoint/size {
+			return true
 		}
 	}
-	return forks > 1
+	return false
+}
+
+func masterSegmentSize(d *draft) uint64 {
+	return d.in.Keepers[d.data.Master().Spec.KeeperUID].PostgresState.SegmentSize()
 }
 
 // removeUnprovisionedStandbys removes standbys whose keeper has stopped before they had data, so that their replication

@@ -84,6 +84,30 @@ func TestStuckStandbyIsRemoved(t *testing.T) {
 	p.False("oldest segment unknown", func(f *fixture.Cluster) { f.M.Status.OlderWalFile = "" })
 }
 
+func TestStandbyThatMissedTwoForksInOneSegmentIsRemoved(t *testing.T) {
+	const segment = 16 << 20
+	const timeout = partialSegmentIntervals * sleepInterval
+	forks := func(first, second wal.LSN) fixture.Edit {
+		return func(f *fixture.Cluster) {
+			f.M.Status.TimelinesHistory = []cluster.TimelineHistory{
+				{TimelineID: 1, SwitchPoint: first}, {TimelineID: 2, SwitchPoint: second},
+			}
+		}
+	}
+
+	p := check(t, removes("a", removeStuckStandbys), fixture.After(timeout+1), forks(2*segment, 3*segment-1),
+		func(f *fixture.Cluster) {
+			f.M.Status.OlderWalFile, f.M.Status.XLogPos = wal.SegmentName(1, 0, segment), 4*segment
+			f.A.Status.TimelineID = 1
+			f.A.Observed.Position = detector.Tracked[wal.LSN]{Value: 1000, Since: fixture.FencedAt}
+		})
+	p.True("in their segment", fixture.AtPosition(2*segment, "a"))
+	p.True("at a record that ends in their segment", fixture.AtPosition(1000, "a"))
+	p.False("not stuck for long", fixture.After(timeout))
+	p.False("the forks are in two segments", forks(2*segment, 3*segment))
+	p.False("past the first fork", func(f *fixture.Cluster) { f.A.Status.TimelineID = 2 })
+}
+
 func TestUnprovisionedStandbyOfAStoppedKeeperIsRemoved(t *testing.T) {
 	p := check(t, removes("a", removeUnprovisionedStandbys), fixture.Initializing("a"), func(f *fixture.Cluster) {
 		f.A.Spec.InitMode, f.A.Keeper.Status.Ended = cluster.InitResync, cluster.Stopped

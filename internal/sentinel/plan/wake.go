@@ -26,7 +26,7 @@ func nextWake(d *draft) mono.Time {
 	c := d.members()
 	deadlines = append(deadlines, firstSyncStandbyDeadline(c))
 	for _, m := range c.Members {
-		deadlines = append(deadlines, stuckDeadline(d, m.UID), unusableDeadline(c, m))
+		deadlines = append(deadlines, stuckDeadline(d, m.DB), unusableDeadline(c, m))
 	}
 	deadlines = slices.Concat(deadlines,
 		election.Deadlines(c), judge.New(c).Deadlines(), syncrep.Deadlines(c), switchover.Deadlines(c, d.records))
