@@ -18,7 +18,7 @@ const (
 	// stuckIntervals applies if the master no longer has the WAL that the standby needs. The standby may be restoring
 	// that WAL from the archive.
 	stuckIntervals = 10
-	// partialSegmentIntervals applies with needsPartialSegment. The keeper doesn't restore that segment.
+	// partialSegmentIntervals applies with needsPartialSegment. A keeper restores no segment that the master has.
 	partialSegmentIntervals = 3
 )
 
@@ -187,9 +187,9 @@ func removeLostStandbys(d *draft) {
 // removeStuckStandbys removes standbys that need WAL that the master no longer has.
 func removeStuckStandbys(d *draft) {
 	master := d.data.Master()
-	_, oldest, err := wal.ParseSegmentName(master.Status.OlderWalFile, masterSegmentSize(d))
-	if err != nil {
-		return // the master has not reported its oldest segment
+	oldest, _, known := masterSegments(d)
+	if !known {
+		return
 	}
 
 	for _, uid := range cluster.SortedKeys(d.data.DBs) {
@@ -215,23 +215,35 @@ func stuckDeadline(d *draft, db *cluster.DB) mono.Time {
 	return d.detector.State.DBs[db.UID].Position.Since.Add(intervals * d.settings.SleepInterval.Duration)
 }
 
-// needsPartialSegment reports whether a standby has yet to pass two forks that are in the same segment. The master
-// sends the end of a timeline from the next timeline's segment. But if the master archives its WAL, the second promotion
-// has renamed that file to .partial, and the standby can never get it. The standby's position then stays before the
-// record that reaches into that segment, and so may be in any earlier one.
+// needsPartialSegment reports whether a standby without a WAL receiver has yet to pass two forks in one of the master's
+// segments. The master sends the end of a timeline from the next timeline's segment. But if the master archives its
+// WAL, the second promotion has renamed that file to .partial, and the standby can never get it. The standby's position
+// then stays before the record that reaches into that segment, and so may be in any earlier one.
 func needsPartialSegment(d *draft, standby *cluster.DB) bool {
-	history, size := d.data.Master().Status.TimelinesHistory, wal.LSN(masterSegmentSize(d))
-	for i := 1; i < len(history); i++ {
-		first, second := history[i-1], history[i]
-		if first.TimelineID >= standby.Status.TimelineID && first.SwitchPoint/size == second.SwitchPoint/size {
+	oldest, size, known := masterSegments(d)
+	if !known || d.settings.ArchiveMode() == "" || !d.detector.State.DBs[standby.UID].Disconnected.Active {
+		return false
+	}
+
+	status := d.data.Master().Status
+	master := wal.Branch{Timeline: status.TimelineID, History: status.TimelinesHistory}
+	for i := 1; i < len(master.History); i++ {
+		timeline := master.History[i-1].TimelineID
+		first, second := master.End(timeline), master.End(master.History[i].TimelineID)
+		if timeline >= standby.Status.TimelineID && first >= oldest && first/size == second/size {
 			return true
 		}
 	}
 	return false
 }
 
-func masterSegmentSize(d *draft) uint64 {
-	return d.in.Keepers[d.data.Master().Spec.KeeperUID].PostgresState.SegmentSize()
+// masterSegments returns where the master's oldest segment begins, and the size of a segment in bytes. known is false
+// until the master has reported that segment.
+func masterSegments(d *draft) (oldest, size wal.LSN, known bool) {
+	master := d.data.Master()
+	bytes := d.in.Keepers[master.Spec.KeeperUID].PostgresState.SegmentSize()
+	_, oldest, err := wal.ParseSegmentName(master.Status.OlderWalFile, bytes)
+	return oldest, wal.LSN(bytes), err == nil
 }
 
 // removeUnprovisionedStandbys removes standbys whose keeper has stopped before they had data, so that their replication

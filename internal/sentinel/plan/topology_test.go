@@ -98,13 +98,21 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsRemoved(t *testing.T) {
 	p := check(t, removes("a", removeStuckStandbys), fixture.After(timeout+1), forks(2*segment, 3*segment-1),
 		func(f *fixture.Cluster) {
 			f.M.Status.OlderWalFile, f.M.Status.XLogPos = wal.SegmentName(1, 0, segment), 4*segment
-			f.A.Status.TimelineID = 1
+			f.M.Status.TimelineID, f.A.Status.TimelineID = 3, 1
+			f.Settings.PGParameters = map[string]string{"archive_mode": "on"}
+			f.A.Observed.Disconnected.Active = true
 			f.A.Observed.Position = detector.Tracked[wal.LSN]{Value: 1000, Since: fixture.FencedAt}
 		})
 	p.True("in their segment", fixture.AtPosition(2*segment, "a"))
 	p.True("at a record that ends in their segment", fixture.AtPosition(1000, "a"))
 	p.False("not stuck for long", fixture.After(timeout))
 	p.False("the forks are in two segments", forks(2*segment, 3*segment))
+	p.True("the second timeline was never reached", forks(3*segment, 2*segment))
+	p.False("no archiving", func(f *fixture.Cluster) { f.Settings.PGParameters = nil })
+	p.False("it streams", func(f *fixture.Cluster) { f.A.Observed.Disconnected.Active = false })
+	p.False("it may be restoring the segment", func(f *fixture.Cluster) {
+		f.M.Status.OlderWalFile = wal.SegmentName(3, 3*segment, segment)
+	})
 	p.False("past the first fork", func(f *fixture.Cluster) { f.A.Status.TimelineID = 2 })
 }
 
