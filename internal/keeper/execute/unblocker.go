@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strconv"
 	"time"
 
 	"go.uber.org/zap"
@@ -117,7 +118,7 @@ func (u *unblocker) accepts(ctx context.Context, address string) bool {
 
 // signalSessions executes the parts of the step that need SQL.
 func (u *unblocker) signalSessions(ctx context.Context, step reconcile.Unblock) error {
-	if step.ResumeReplay || step.CancelConflicts || len(step.Terminate) > 0 {
+	if step.ResumeReplay || step.CancelConflicts || len(step.Terminate) > 0 || len(step.Blocked) > 0 {
 		u.signaledAt = u.transitions.Clock()
 	}
 
@@ -138,6 +139,12 @@ func (u *unblocker) signalSessions(ctx context.Context, step reconcile.Unblock) 
 	for _, row := range step.Terminate {
 		u.transitions.LogTransition("impostor "+row.ApplicationName, "present", zap.ErrorLevel,
 			"a WAL client that is not the synchronous standby uses its application_name, terminating its connection",
+			zap.String("application_name", row.ApplicationName), zap.Int("pid", row.PID))
+		err = errors.Join(err, u.sql.TerminateWALSender(ctx, row.PID))
+	}
+	for _, row := range step.Blocked {
+		u.transitions.LogTransition("blocked "+row.ApplicationName, strconv.Itoa(row.PID), zap.WarnLevel,
+			"terminating the stalled WAL sender of a former synchronous standby, because commits still wait for it",
 			zap.String("application_name", row.ApplicationName), zap.Int("pid", row.PID))
 		err = errors.Join(err, u.sql.TerminateWALSender(ctx, row.PID))
 	}

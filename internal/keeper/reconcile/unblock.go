@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"net"
+	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -23,13 +24,16 @@ type Unblock struct {
 	// Terminate lists the WAL senders that could confirm commits in a standby's name. Their clients may reconnect at
 	// once, so this only shortens the time for which the standby is unverified (K8).
 	Terminate []postgresql.ReplicationRow
+	// Blocked lists the stalled WAL senders that commits still wait for, although their standbys have been replaced.
+	// They are terminated too.
+	Blocked []postgresql.ReplicationRow
 }
 
 // NextUnblock returns the Unblock for the latest sample. The cached cluster data is enough, so that commits don't wait
 // for the store. Only a switchover is read again; see DependsOnSwitchover.
 func NextUnblock(in Input) Unblock {
 	observed, db := in.Observed, in.DB()
-	step := Unblock{Terminate: conf.ConfirmingImpostors(observed)}
+	step := Unblock{Terminate: conf.ConfirmingImpostors(observed), Blocked: blockedSenders(observed)}
 	if db == nil || !observed.IsStandby() {
 		return step
 	}
@@ -53,6 +57,20 @@ func NextUnblock(in Input) Unblock {
 		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || observed.Replayed < observed.Position
 	}
 	return step
+}
+
+// blockedSenders returns Unblock.Blocked. Each WAL sender determines its own priority when it reloads the configuration.
+// In PostgreSQL 13 it first sends some parameters to its standby, and blocks without a timeout if that is silent.
+func blockedSenders(o postgresql.Observation) (blocked []postgresql.ReplicationRow) {
+	listed, _ := conf.ParseSyncNames(o.SyncNames)
+	for _, row := range o.Standbys {
+		uid, ours := conf.DBUID(row.Slot)
+		isReplaced := o.Primary && ours && !slices.Contains(listed, row.ApplicationName)
+		if isReplaced && row.SyncState == "sync" && o.Stages.Flush(uid).State == cluster.Stalled {
+			blocked = append(blocked, row)
+		}
+	}
+	return blocked
 }
 
 // DependsOnSwitchover reports whether the step interferes with users, possibly only because of in.Switchover. The
