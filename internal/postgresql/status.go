@@ -33,6 +33,8 @@ type DataDirStatus struct {
 	// LaterHistory is the content of a standby's newest history file, if that is of a later timeline than
 	// CheckpointTimeline. The standby has got the file from its upstream, and may not have reached that timeline.
 	LaterHistory []cluster.TimelineHistory
+	// LaterHistoryFile is the timeline of that file, or 0.
+	LaterHistoryFile uint64
 
 	StandbySignal  bool // standby.signal exists
 	RecoverySignal bool // recovery.signal exists

@@ -15,7 +15,8 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
 	t.Parallel()
 	parameters := harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": "true"})
 	c := harness.Start(t, harness.Options{
-		Keepers: 3, Spec: harness.FastSpec(harness.Spec{"sleepInterval": "1s", "pgParameters": parameters}),
+		Keepers: 3,
+		Spec:    harness.FastSpec(harness.Spec{"sleepInterval": "1s", "usePgrewind": true, "pgParameters": parameters}),
 	})
 	first, standbys := c.Roles()
 	second, absent := standbys[0], standbys[1]
@@ -46,6 +47,9 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
 	absent.Start()
 	absent.AwaitLog(waitTimeout, mark, "has already been removed")
 	absent.SQL().AwaitQuery(2*waitTimeout, "select count(*) from rows", "2")
+	if absent.Logged(mark, "pg_rewind") {
+		t.Error("the standby has run pg_rewind, although its data has not diverged")
+	}
 	if c.DB(absent).UID == absentDB {
 		t.Error("the standby has followed without a resync, so the master has not lacked the segment")
 	}

@@ -293,12 +293,15 @@ func (p *promoter) createTimeline(ctx context.Context, in reconcile.Input, db *c
 		DB:           db.UID,
 		Timeline:     observed.TimelineID,
 		Position:     observed.Position,
-		Created:      observed.TimelineID + 1,
+		Created:      max(observed.TimelineID, observed.LaterHistoryFile) + 1, // PostgreSQL skips the known timelines
 		StaleSenders: true,
 	}
 
-	if err := p.timelines.addMasterAsCreator(ctx, in.Data.Cluster.UID, promotion.Created, db.UID); err != nil {
-		return fmt.Errorf("register timeline %d: %w", promotion.Created, err)
+	// The skipped timelines are registered too, so that the standbys that have one as their target are isolated.
+	for timeline := promotion.Timeline + 1; timeline <= promotion.Created; timeline++ {
+		if err := p.timelines.addMasterAsCreator(ctx, in.Data.Cluster.UID, timeline, db.UID); err != nil {
+			return fmt.Errorf("register timeline %d: %w", timeline, err)
+		}
 	}
 	if err := p.stored.Update(state.PromotionBegun(promotion)); err != nil {
 		return err

@@ -1,8 +1,6 @@
 package reconcile
 
 import (
-	"slices"
-
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -104,14 +102,11 @@ func promote(in Input, db *cluster.DB) Step {
 	return step
 }
 
-// targetsUnreachedTimeline reports whether the standby's recovery target may be a timeline that begins beyond its
-// replayed WAL. PostgreSQL would make that the parent of the new timeline, whose history would then include WAL that
-// the standby has never received. Only a restart changes the target (protocol.md K22).
+// targetsUnreachedTimeline reports whether the standby's recovery target may be a timeline of which it has replayed
+// nothing. PostgreSQL would make that the parent of the new timeline, whose history would then name WAL that the
+// standby has never received. Only a restart changes the target (protocol.md K22).
 func targetsUnreachedTimeline(in Input) bool {
-	isAhead := func(fork cluster.TimelineHistory) bool {
-		return fork.TimelineID >= in.Observed.TimelineID && fork.SwitchPoint > in.Observed.Replayed
-	}
-	return !in.State.StartedOnLastTimeline && slices.ContainsFunc(in.Observed.LaterHistory, isAhead)
+	return !in.State.StartedOnLastTimeline && in.Observed.LaterHistoryFile > in.Observed.TimelineID
 }
 
 // prepareForClients returns the next step that a primary needs before clients are routed to it, or nil. The same steps
@@ -277,15 +272,11 @@ func TimelineRegistered(timeline uint64) Result {
 // position until db is a primary (protocol.md K22).
 //
 // A position at or before a switch point is on the earlier timeline, whichever timeline the status names. A sample
-// should name only a timeline of which the standby has a record (see addStandbyPosition in postgresql/client). The loop
-// is a safeguard: if a status named a later timeline, the promotion would wait for one that replay can't reach.
+// should name only a timeline of which the standby has a record (see addStandbyPosition in postgresql/client). This is
+// a safeguard: if a status named a later timeline, the promotion would wait for one that replay can't reach.
 func ElectedTimeline(db *cluster.DB) uint64 {
-	for _, earlier := range db.Status.TimelinesHistory {
-		if db.Status.XLogPos <= earlier.SwitchPoint {
-			return earlier.TimelineID
-		}
-	}
-	return db.Status.TimelineID
+	branch := wal.Branch{Timeline: db.Status.TimelineID, History: db.Status.TimelinesHistory}
+	return branch.TimelineAt(max(db.Status.XLogPos, 1) - 1)
 }
 
 // catchUpPeers returns the standbys that may have more WAL than the elected db (protocol.md K17). After a

@@ -6,7 +6,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/wal"
 )
 
 func promotedSync(in *Input) {
@@ -236,20 +235,18 @@ func TestPhasesOfPromotion(t *testing.T) {
 	}
 }
 
-// The standby has replayed timeline 2 up to 200, and has a history file from its upstream (protocol.md K22).
+// The standby has replayed timeline 2, and has a history file from its upstream (protocol.md K22).
 func TestStandbyIsRestartedIfItHasNotReachedItsTargetTimeline(t *testing.T) {
-	replayed := func(edit func(*Input), history ...cluster.TimelineHistory) Input {
+	replayed := func(historyFile uint64, edit func(*Input)) Input {
 		in := standby(elect)
-		in.Observed.TimelineID, in.Observed.Replayed, in.Observed.LaterHistory = 2, 200, history
+		in.Observed.TimelineID, in.Observed.Replayed, in.Observed.LaterHistoryFile = 2, 200, historyFile
 		edit(&in)
 		PromotionAdvanced(in.DB(), CatchUp)(&in.State)
 		ReplayTargetFound(in.DB(), ReplayTarget{Timeline: 2, Position: 200})(&in.State)
 		return in
 	}
-	left := func(timeline uint64, at wal.LSN) cluster.TimelineHistory {
-		return cluster.TimelineHistory{TimelineID: timeline, SwitchPoint: at}
-	}
 	running := func(*Input) {}
+	paused := func(in *Input) { in.PauseID = "pause1" }
 	restarted := func(in *Input) {
 		run, _ := RunOf(startMaster(*in, in.DB()))
 		Started(run, in.Now)(&in.State)
@@ -257,11 +254,10 @@ func TestStandbyIsRestartedIfItHasNotReachedItsTargetTimeline(t *testing.T) {
 	isPromoted := is(func(s Promote) bool { return s.Phase == CreateTimeline })
 
 	checkNext(t, []nextCase{
-		{"the file is that of its own timeline", replayed(running, left(1, 100)), isPromoted},
-		{"the next timeline begins where its WAL ends", replayed(running, left(1, 100), left(2, 200)), isPromoted},
-		{"the next timeline begins later", replayed(running, left(1, 100), left(2, 201)), is[Stop]()},
-		{"the one after that begins later", replayed(running, left(1, 100), left(2, 200), left(3, 201)), is[Stop]()},
-		{"one restart is enough", replayed(restarted, left(1, 100), left(2, 201)), isPromoted},
+		{"the file is that of its own timeline", replayed(2, running), isPromoted},
+		{"the file is that of a later timeline", replayed(3, running), is[Stop]()},
+		{"a pause doesn't prevent the promotion", replayed(3, paused), is[Stop]()},
+		{"one restart is enough", replayed(3, restarted), isPromoted},
 	})
 }
 

@@ -121,7 +121,7 @@ func resync(in Input, db *cluster.DB) Step {
 // chooseMethod returns the step with the first of these methods that applies and has not failed:
 //
 //	Follow         the local WAL is a prefix of the followed DB's (canFollow)
-//	Rewind         usePgrewind is set, the data is on an earlier timeline, and this is no standby cluster (canRewind)
+//	Rewind         usePgrewind is set, the data may go past a fork, and this is no standby cluster (canRewind)
 //	FromBackup     the cluster spec has a resyncConfig, and no upgrade is in the phase UpgradeServed
 //	BaseBackup     always applies
 //
@@ -173,10 +173,12 @@ func findWALEnd(in Input, db *cluster.DB) Step {
 }
 
 // canRewind reports whether pg_rewind may be tried. It keeps no old data (protocol.md K9). The source in a standby
-// cluster is in recovery, which pg_rewind accepts only since PostgreSQL 14.
+// cluster is in recovery, which pg_rewind accepts only since PostgreSQL 14. With data that ends before the fork,
+// pg_rewind would report success and change nothing.
 func canRewind(in Input, db *cluster.DB, source cluster.PostgresState) bool {
-	timeline, _ := in.Observed.MinimumEnd()
-	return db.Spec.UsePgrewind && !isStandbyCluster(in.Data) && timeline < source.TimelineID
+	timeline, position := in.Observed.MinimumEnd()
+	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)
+	return db.Spec.UsePgrewind && !isStandbyCluster(in.Data) && timeline < source.TimelineID && !endsBeforeFork
 }
 
 // canFollow reports whether the local WAL is a prefix of the source's, so that the instance can stream as it is.

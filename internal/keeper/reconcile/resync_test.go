@@ -156,9 +156,9 @@ func TestNextResyncs(t *testing.T) {
 			in.Data.DBs["db2"].Status.OlderWalFile = "000000020000000000000001"
 		}), is(func(s Resync) bool { return !tries(s, Rewind) && !tries(s, Follow) })},
 		{
-			"following is not tried twice",
+			"following is not tried twice, and data that ends at the fork is not rewound",
 			master(func(in *Input) { assignResync(in); setWALEnd(in, 100); failFollow(in) }),
-			is(func(s Resync) bool { return !tries(s, Follow) }),
+			is(func(s Resync) bool { return tries(s, BaseBackup) }),
 		},
 		{
 			"data on an ambiguous timeline is not reused",
@@ -350,6 +350,7 @@ func TestCanFollow(t *testing.T) {
 
 func TestResyncTriesEachMethodInTurn(t *testing.T) {
 	in := master(func(in *Input) { assignResync(in); setWALEnd(in, 100) })
+	in.Data.DBs["db2"].Status.TimelinesHistory = nil // the fork is unknown, so both methods in place apply
 	in.Data.Cluster.Spec.ResyncConfig = &cluster.ResyncConfig{DataRestoreCommand: "restore"}
 	fail := func(methods ...ResyncMethod) {
 		t.Helper()

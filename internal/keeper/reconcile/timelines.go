@@ -90,6 +90,9 @@ func (c comparison) forResync() (ambiguous bool, undecided *Reason) {
 	// A primary receives no WAL, so its data is on the timeline that it created.
 	stored := c.in.Stored
 	wasPrimary := !stored.Followed.Standby && hasCreated(stored.Promotion, c.own)
+	if c.own > c.theirs && c.creators.Ambiguous(c.theirs, c.own, stored.Promotion) {
+		return true, nil // the higher number doesn't show that the data is ahead
+	}
 	if c.in.Observed.WALEnd.Exact || c.in.Observed.Sampled || wasPrimary {
 		return c.ownTimeline()
 	}

@@ -96,7 +96,7 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 	}
 	status.Incomplete = r.layout.IsIncomplete()
 	if status.StandbySignal {
-		status.LaterHistory = r.pgWAL.LaterHistory(status.CheckpointTimeline)
+		status.LaterHistoryFile, status.LaterHistory = r.pgWAL.LaterHistory(status.CheckpointTimeline)
 	}
 
 	postmaster, err := r.tracker.Running()

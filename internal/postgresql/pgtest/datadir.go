@@ -150,6 +150,9 @@ func (dir DataDir) Inspect(ctx context.Context) (postgresql.DataDirStatus, error
 		if last := d.lastOnDisk().timeline.id; i.srv == nil && last > l.CheckpointTimeline {
 			l.LaterTimeline = last
 		}
+		if d.standbySignal && d.newest.id > l.CheckpointTimeline {
+			l.LaterHistoryFile, l.LaterHistory = d.newest.id, d.newest.history()
+		}
 	}
 	if i.srv != nil {
 		l.Running, l.PID = true, i.srv.pid

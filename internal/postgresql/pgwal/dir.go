@@ -284,15 +284,14 @@ func (d Dir) LastWrittenSegment() (wal.LSN, error) {
 	return start, err
 }
 
-// LaterHistory returns the history of the newest timeline after the given one that has a history file, or nil. Like
-// PostgreSQL, it stops at the first timeline that has none.
-func (d Dir) LaterHistory(timeline uint64) (history []wal.HistoryEntry) {
-	for {
-		timeline = max(timeline, 1) + 1
-		next, err := d.History(timeline)
+// LaterHistory returns the newest timeline after the given one that has a history file, and its history, or 0 and nil.
+// Like PostgreSQL, it stops at the first timeline that has none.
+func (d Dir) LaterHistory(after uint64) (timeline uint64, history []wal.HistoryEntry) {
+	for next := max(after, 1) + 1; ; next++ {
+		entries, err := d.History(next)
 		if err != nil {
-			return history
+			return timeline, history
 		}
-		history = next
+		timeline, history = next, entries
 	}
 }
