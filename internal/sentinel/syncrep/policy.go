@@ -13,7 +13,8 @@ import (
 const maxJoinLag = 1 << 20
 
 // Initial returns the sorted list of a new master: the most advanced of its followers that run. The master can then
-// acknowledge commits as soon as these followers stream from it (protocol.md S10).
+// acknowledge commits as soon as these followers stream from it (protocol.md S10). Beyond the minimum, commits
+// don't wait for one that has to catch up first.
 func Initial(c *election.Cluster, followers []*election.Member) []string {
 	followers = slices.Clone(followers)
 	election.SortByProgress(followers)
@@ -21,7 +22,8 @@ func Initial(c *election.Cluster, followers []*election.Member) []string {
 	list := []string{}
 	for _, m := range followers {
 		available := m.CanBeSynchronous && m.ReportedSinceFence && m.Running()
-		if available && len(list) < int(c.Settings.MaxSynchronousStandbys) {
+		delaysCommits := len(list) >= int(c.Settings.MinSynchronousStandbys) && lagsBy(c, m, detector.MaxCatchUpLag)
+		if available && !delaysCommits && len(list) < int(c.Settings.MaxSynchronousStandbys) {
 			list = append(list, m.UID)
 		}
 	}
