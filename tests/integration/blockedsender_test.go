@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// In PostgreSQL 13, a WAL sender with a full send buffer blocks in a reload, and so keeps its priority. It would prevail
-// over the standby that replaces its own, and commits would wait until its connection breaks (protocol.md K21).
+// In PostgreSQL 13, a WAL sender with a full send buffer blocks in a reload, and so keeps its priority. It would
+// prevail over the standby that replaces its own, and commits would wait until its connection breaks (protocol.md K21).
 func TestBlockedSenderOfReplacedStandbyDelaysNoCommit(t *testing.T) {
 	forEachVariant(t, []variant{syncOnly}, 3, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()

@@ -59,7 +59,7 @@ func NextUnblock(in Input) Unblock {
 	return step
 }
 
-// blockedSenders returns Unblock.Blocked. Each WAL sender determines its own priority when it reloads the configuration.
+// blockedSenders returns Unblock.Blocked. Each WAL sender determines its priority when it reloads the configuration.
 // In PostgreSQL 13 it first sends some parameters to its standby, and blocks without a timeout if that is silent.
 func blockedSenders(o postgresql.Observation) (blocked []postgresql.ReplicationRow) {
 	listed, _ := conf.ParseSyncNames(o.SyncNames)

@@ -210,12 +210,19 @@ func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
 	}
 	obs.Progress.Value = progress // a new keeper process counts from 0
 	if healthy {
+		if previous := obs.Position.Value; report.XLogPos != previous {
+			if report.XLogPos != obs.Advance.Value {
+				obs.Advance.Since = o.now
+			}
+			obs.Advance.Value = previous
+		}
 		obs.Position.update(report.XLogPos, o.now)
 		if report.Generation == db.Generation && obs.GenerationStart == 0 {
 			obs.GenerationStart = report.XLogPos
 		}
 	} else {
-		obs.Position.Since = o.now // a standby that returns has time to restore WAL before it counts as stuck
+		// A standby that returns has time to restore WAL before it counts as stuck.
+		obs.Position.Since, obs.Advance.Since = o.now, o.now
 	}
 
 	if o.view.Newest < o.previous.Store.Revision {

@@ -111,7 +111,10 @@ type DBObservation struct {
 	GenerationStart wal.LSN
 	// Position is the DB's WAL position.
 	Position Tracked[wal.LSN]
-	Replay   ReplayObservation
+	// Advance is the value before Position's, and when Position last became a third one. The position of a standby that
+	// reconnects in vain alternates between the ends of its last complete record and of the incomplete one.
+	Advance Tracked[wal.LSN]
+	Replay  ReplayObservation
 
 	// FirstProcess is the BootUUID of the first keeper process that has started while Failing holds, or "".
 	FirstProcess string `json:",omitempty"`
@@ -124,6 +127,7 @@ func (o *DBObservation) resetTimeouts(now mono.Time) {
 	o.Disconnected.Since = now
 	o.Generation.Since = now
 	o.Position.Since = now
+	o.Advance.Since = now
 }
 
 // ProxyObservation is the evidence about a proxy. It is kept after the proxy's key has expired,

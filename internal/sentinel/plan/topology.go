@@ -212,7 +212,7 @@ func stuckDeadline(d *draft, db *cluster.DB) mono.Time {
 	if needsPartialSegment(d, db) {
 		intervals = partialSegmentIntervals
 	}
-	return d.detector.State.DBs[db.UID].Position.Since.Add(intervals * d.settings.SleepInterval.Duration)
+	return d.detector.State.DBs[db.UID].Advance.Since.Add(intervals * d.settings.SleepInterval.Duration)
 }
 
 // needsPartialSegment reports whether a standby without a WAL receiver has yet to pass two forks in one of the master's

@@ -7,7 +7,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 	"stolon/internal/sentinel/fixture"
 )
@@ -72,7 +71,7 @@ func TestStuckStandbyIsRemoved(t *testing.T) {
 
 	p := check(t, removes("a", removeStuckStandbys), fixture.After(timeout+1), func(f *fixture.Cluster) {
 		f.M.Status.OlderWalFile, f.M.Status.XLogPos = wal.SegmentName(1, segment, segment), segment+1
-		f.A.Observed.Position = detector.Tracked[wal.LSN]{Value: 1000, Since: fixture.FencedAt}
+		f.A.Observed.Position.Value, f.A.Observed.Advance.Since = 1000, fixture.FencedAt
 	})
 	p.True("its WAL is gone")
 	p.False("not stuck for long", fixture.After(timeout))
@@ -101,7 +100,7 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsRemoved(t *testing.T) {
 			f.M.Status.TimelineID, f.A.Status.TimelineID = 3, 1
 			f.Settings.PGParameters = map[string]string{"archive_mode": "on"}
 			f.A.Observed.Disconnected.Active = true
-			f.A.Observed.Position = detector.Tracked[wal.LSN]{Value: 1000, Since: fixture.FencedAt}
+			f.A.Observed.Position.Value, f.A.Observed.Advance.Since = 1000, fixture.FencedAt
 		})
 	p.True("in their segment", fixture.AtPosition(2*segment, "a"))
 	p.True("at a record that ends in their segment", fixture.AtPosition(1000, "a"))
