@@ -152,9 +152,6 @@ func restrictToPause(in Input, step Step) Step {
 		if in.State.StopCause == StoppedForSwitchover { // the switchover's shutdown hangs, and a start must follow
 			return step
 		}
-		if db := in.DB(); db != nil && conf.ModeOf(in.Data, db) == conf.Primary && in.Observed.IsStandby() {
-			return step // the promotion after an earlier election needs a restart
-		}
 		return Idle{Because("the cluster is paused; PostgreSQL would be stopped otherwise: %v", step.Why().String())}
 	default:
 		return Idle{Because("the cluster is paused; this would be done otherwise: %v", step.Why().String())}

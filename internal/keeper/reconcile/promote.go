@@ -94,7 +94,7 @@ func promote(in Input, db *cluster.DB) Step {
 		step.Phase = ReplayArchive
 	case progress.Target == nil || !progress.Target.IsReached(in.Observed):
 		step.Phase, step.Target = Replay, progress.Target
-	case targetsUnreachedTimeline(in) && !hasArchive: // with an archive, the next start has the target "latest" too
+	case targetsUnreachedTimeline(in) && !in.paused() && !hasArchive: // with an archive, the target would stay "latest"
 		return stop(in, Because("before promotion: it has not reached the timeline that it was following"))
 	default:
 		step.Phase = CreateTimeline

@@ -256,7 +256,7 @@ func TestStandbyIsRestartedIfItHasNotReachedItsTargetTimeline(t *testing.T) {
 	checkNext(t, []nextCase{
 		{"the file is that of its own timeline", replayed(2, running), isPromoted},
 		{"the file is that of a later timeline", replayed(3, running), is[Stop]()},
-		{"a pause doesn't prevent the promotion", replayed(3, paused), is[Stop]()},
+		{"a pause prevents the restart, but not the promotion", replayed(3, paused), isPromoted},
 		{"one restart is enough", replayed(3, restarted), isPromoted},
 	})
 }

@@ -90,7 +90,7 @@ func (c comparison) forResync() (ambiguous bool, undecided *Reason) {
 	// A primary receives no WAL, so its data is on the timeline that it created.
 	stored := c.in.Stored
 	wasPrimary := !stored.Followed.Standby && hasCreated(stored.Promotion, c.own)
-	if c.own > c.theirs && c.creators.Ambiguous(c.theirs, c.own, stored.Promotion) {
+	if c.own > c.theirs && c.origin() != c.followed && c.creators.Ambiguous(c.theirs, c.own, stored.Promotion) {
 		return true, nil // the higher number doesn't show that the data is ahead
 	}
 	if c.in.Observed.WALEnd.Exact || c.in.Observed.Sampled || wasPrimary {
@@ -128,12 +128,8 @@ func (c comparison) forNewUpstream() (ambiguous bool, undecided *Reason) {
 // with several creators they are the same if both instances followed the same DB until the followed one created the
 // next timeline.
 func (c comparison) ownTimeline() (ambiguous bool, undecided *Reason) {
-	promotion := c.in.Stored.Promotion
-	origin := c.in.Stored.Followed.DB // the DB whose history the local data has
-	if hasCreated(promotion, c.own) {
-		origin = promotion.DB
-	}
-	if origin == c.followed || !c.creators.Ambiguous(c.own, c.own, promotion) {
+	origin := c.origin()
+	if origin == c.followed || !c.creators.Ambiguous(c.own, c.own, c.in.Stored.Promotion) {
 		return false, nil
 	}
 
@@ -147,6 +143,14 @@ func (c comparison) ownTimeline() (ambiguous bool, undecided *Reason) {
 			c.in.Data.NameOf(c.followed), c.own))
 	}
 	return true, nil
+}
+
+// origin returns the UID of the DB whose history the local data has, or "" if that is unknown.
+func (c comparison) origin() string {
+	if promotion := c.in.Stored.Promotion; hasCreated(promotion, c.own) {
+		return promotion.DB
+	}
+	return c.in.Stored.Followed.DB
 }
 
 func (c comparison) followedIsRouted() bool { return c.in.Data.RoutedDB() == c.followed }
