@@ -400,7 +400,8 @@ func TestStandbyClusterKeepsItsBacklogThroughAReinit(t *testing.T) {
 	})
 	old := c.Keepers[0]
 	fillSegments(primary, 1)
-	backlog := primary.SQL().Query("select pg_walfile_name(pg_current_wal_lsn() - 1)")
+	lastByte := queryLSN(t, primary, "pg_current_wal_lsn()") - 1
+	backlog := primary.SQL().Query("select pg_walfile_name('" + lastByte.String() + "')")
 	primary.SQL().Query("checkpoint")
 	c.AwaitCaughtUp(waitTimeout, primary, old)
 	old.SQL().Query("checkpoint")

@@ -137,7 +137,9 @@ func TestRejectedValueKeepsLastAcceptedValue(t *testing.T) {
 	added := c.AddKeeper()
 	added.Start()
 	c.AwaitHealthy(2*waitTimeout, 3)
-	added.SQL().AwaitQuery(waitTimeout, show, "128MB|130") // max_connections as its master has it
+	builtIn := master.SQL().Query( // 8MB before PostgreSQL 15
+		"select boot_val::int / 128 || 'MB' from pg_settings where name = 'shared_buffers'")
+	added.SQL().AwaitQuery(waitTimeout, show, builtIn+"|130") // max_connections as its master has it
 	wantReported("keeper "+added.UID, "shared_buffers", "it is left out, as if it were not set")
 }
 

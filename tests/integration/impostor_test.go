@@ -157,7 +157,7 @@ func TestStandbyClusterFollowsWithPGPASSWORD(t *testing.T) {
 			"standbyConfig": harness.Spec{"standbySettings": harness.Spec{"primaryConninfo": conninfo}},
 		}),
 		Keeper: func(k *harness.Keeper) {
-			k.Env = []string{"PGPASSWORD=from-the-environment", "PGTARGETSESSIONATTRS=primary"}
+			k.Env = []string{"PGPASSWORD=from-the-environment", "PGTARGETSESSIONATTRS=read-write"}
 		},
 	})
 

@@ -60,7 +60,11 @@ func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Write
 		reader.Hold(x.read)
 	} else {
 		reading.Go(func() { _, _ = reader.Try(5*time.Minute, x.read) }) // it is ended
-		standby.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'", "1")
+		isReading := "select count(*) from pg_stat_activity where wait_event = 'PgSleep'"
+		if x.untracked { // PostgreSQL 13 shows no wait event then
+			isReading = "select count(*) from pg_locks where relation = 'old'::regclass"
+		}
+		standby.SQL().AwaitQuery(waitTimeout, isReading, "1")
 	}
 	master.SQL().Query(x.deed)
 	harness.Await(t, waitTimeout, "replay waits for "+x.wait, func() (string, bool) {

@@ -636,10 +636,10 @@ func TestStandbyClusterIsPromotedWithAFaultyArchive(t *testing.T) {
 			archiveRow(s.primary, 3)
 			return "00000002.history", []byte(foreignHistory)
 		}},
-		"timeline without WAL": {"1,2,3", func(_ *testing.T, s situation) (string, []byte) {
+		"timeline without WAL": {"1,2,3", func(t *testing.T, s situation) (string, []byte) {
 			archiveRow(s.primary, 3)
-			fork := s.primary.SQL().Query("select (pg_current_wal_lsn() - 1048576)::text")
-			return "00000002.history", []byte("1\t" + fork + "\tno recovery target specified\n")
+			fork := queryLSN(t, s.primary, "pg_current_wal_lsn()") - 1<<20
+			return "00000002.history", []byte("1\t" + fork.String() + "\tno recovery target specified\n")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

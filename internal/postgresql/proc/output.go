@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	tailLines     = 4    // included in the error of a failed command
+	tailLines     = 8    // included in the error of a failed command; pg_basebackup writes several after the cause
 	maxLineLength = 4096 // bytes; longer lines are truncated
 )
 
