@@ -171,6 +171,33 @@ func TestStandbysFollowWhereverTheWALEnds(t *testing.T) {
 	}
 }
 
+// protocol.md K25. The padding of a WAL switch precedes the incomplete record, so the fork is at a segment boundary.
+func TestStandbysFollowIfTheIncompleteRecordFollowsASwitch(t *testing.T) {
+	t.Parallel()
+	c := startBulkCluster(t, true)
+	oldMark, spareMark := c.old.Mark(), c.spare.Mark()
+	t.Cleanup(func() { c.old.KillAllOfPostgres() })
+
+	c.old.FlushIntoRecord(waitTimeout, 0) // stops the background writer, whose record could follow the switch
+	fork := (queryLSN(t, c.old, "pg_switch_wal()") + walSegmentSize - 1) / walSegmentSize * walSegmentSize
+	boundary := c.old.FlushIntoRecord(waitTimeout, walSegmentSize+2<<20)
+	awaitIncompleteRecord(c.elected, boundary)
+	awaitIncompleteRecord(c.spare, boundary)
+	if replayed := queryLSN(t, c.elected, "pg_last_wal_replay_lsn()"); replayed != fork {
+		t.Fatalf("the last complete record ends at %s, want the switch to %s", replayed, fork)
+	}
+	killAtBoundary(t, c.old, boundary)
+
+	c.AwaitRoute(waitTimeout, c.elected)
+	if _, err := c.Proxies[0].SQL().Try(waitTimeout, insert(2)); err != nil {
+		t.Fatalf("no commit while the former master is down: %v", err)
+	}
+	wantFollowing(t, c.spare, spareMark, "1,2")
+
+	c.old.Start()
+	wantFollowing(t, c.old, oldMark, "1,2")
+}
+
 // protocol.md K25. Releases of PostgreSQL before February 2025, such as Debian's 13.16, also wait for the next page.
 func TestStandbyFollowsIfTheWALEndsWithAPage(t *testing.T) {
 	t.Parallel()

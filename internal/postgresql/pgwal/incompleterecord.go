@@ -51,7 +51,7 @@ func (s Segments) nextFork(history []wal.HistoryEntry, checkpoint wal.LSN) wal.H
 }
 
 // incompleteRecordAt returns the bytes that an incomplete record has in its first segment. length is 0 unless such a
-// record follows a valid one that ends at the position, and the timeline has no complete record after it.
+// record begins at the position, and the timeline has no complete record after it.
 func (d Dir) incompleteRecordAt(
 	segments Segments, timeline uint64, position wal.LSN,
 ) (segment string, offset, length int64, err error) {
@@ -64,7 +64,9 @@ func (d Dir) incompleteRecordAt(
 	}
 	defer reader.closeSegment()
 
-	if err := reader.seek(position); err != nil || reader.previous == 0 {
+	// Only the preceding record shows that a record begins at the position, except at the start of a segment. There the
+	// page header shows it, and the padding of a WAL switch may hide the preceding record.
+	if err := reader.seek(position); err != nil || (reader.previous == 0 && position%reader.segmentSize != 0) {
 		return "", 0, 0, ignoreEndOfWAL(err)
 	}
 	start := reader.position // after the header of a page that begins at the position

@@ -45,6 +45,10 @@ func TestOnlyAnIncompleteRecordAtTheForkIsRemoved(t *testing.T) {
 			fillTo(w, boundary)
 			return tear(w, 2*testWALSegment, boundary+testWALSegment)
 		}, true},
+		"after a WAL switch": {func(w *testWAL) wal.LSN {
+			w.addSwitch()
+			return tear(w, 2*testWALSegment, boundary+testWALSegment)
+		}, true},
 
 		"no record": {extend: (*testWAL).end},
 		"a complete record": {extend: func(w *testWAL) wal.LSN {
@@ -59,6 +63,16 @@ func TestOnlyAnIncompleteRecordAtTheForkIsRemoved(t *testing.T) {
 			return fork
 		}},
 		"a fork inside a record": {extend: func(w *testWAL) wal.LSN { return tear(w, testWALSegment, boundary) + 64 }},
+		"a fork at the start of a segment, inside a record": {extend: func(w *testWAL) wal.LSN {
+			w.add(testWALSegment)
+			tear(w, 2*testWALSegment, boundary+testWALSegment)
+			return boundary
+		}},
+		"a complete record after a WAL switch": {extend: func(w *testWAL) wal.LSN {
+			w.addSwitch()
+			w.add(50)
+			return boundary
+		}},
 		"a record that overwrites the incomplete one": {extend: func(w *testWAL) wal.LSN {
 			previous := w.previous
 			fork := tear(w, testWALSegment, boundary)
