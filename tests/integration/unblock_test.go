@@ -167,16 +167,20 @@ func TestSlowPromotionIsNotAbandoned(t *testing.T) {
 		elected = c.Data().Cluster.Status.Master
 		return elected, elected != old
 	})
+	winner := standbys[0]
+	if c.DB(winner).UID != elected {
+		winner = standbys[1]
+	}
+
+	// In PostgreSQL 13 a paused replay sleeps for 1 s, which doesn't elapse in a stopped process. A signal ends the sleep.
+	winner.SQL().AwaitQuery(waitTimeout, "select pg_is_wal_replay_paused()", "false")
+	signal(unix.SIGHUP)
 	for began := time.Now(); time.Since(began) < 2*convergenceTimeout; time.Sleep(300 * time.Millisecond) {
 		signal(unix.SIGCONT)
 		time.Sleep(time.Millisecond)
 		signal(unix.SIGSTOP)
 	}
 
-	winner := standbys[0]
-	if c.DB(winner).UID != elected {
-		winner = standbys[1]
-	}
 	if winner.SQL().Query("select pg_is_in_recovery()") != "true" {
 		t.Fatal("the promotion was not slow")
 	}
