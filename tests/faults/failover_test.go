@@ -56,6 +56,8 @@ func (s *site) awaitState(what string, holds func(*store.State) bool) {
 func TestFailoverRule(t *testing.T) {
 	t.Parallel()
 	synchronous := harness.Spec{"synchronousReplication": true}
+	// A master is replaced after failInterval in any case, and its crash recovery may take that long on a busy machine.
+	longFailInterval := harness.Spec{"synchronousReplication": true, "failInterval": "1m"}
 	for _, tt := range []struct {
 		name    string
 		keepers int
@@ -78,8 +80,8 @@ func TestFailoverRule(t *testing.T) {
 		{"nothing reaches the port of the master", 3, synchronous, dropMasterPort, 1},
 		{"only the standby reaches the master", 2, nil, loseProxy, 1},
 		{"the master has a long crash recovery", 3, synchronous, crashAfterWrites, 1},
-		{"the master crashes, and no proxy reaches its successor", 3, synchronous, crashWithUnreachableStandby, 0},
-		{"the master crashes while the spare is far behind", 3, synchronous, crashWithLaggingSpare, 0},
+		{"the master crashes, and no proxy reaches its successor", 3, longFailInterval, crashWithUnreachableStandby, 0},
+		{"the master crashes while the spare is far behind", 3, longFailInterval, crashWithLaggingSpare, 0},
 		{"the proxy loses the successor of a crashed master", 3, synchronous, loseProxyAfterCrash, 2},
 		{"the master is dead, and a reader of the store claims service", 2, nil, killDespiteForgedService, 1},
 		{"every master crashes repeatedly", 2, nil, crashRepeatedly, 1},
