@@ -383,6 +383,14 @@ func TestStandbyIsPromotedBeforeTheForkOfAKnownTimeline(t *testing.T) {
 		if err != nil || len(entries) != 1 {
 			c.t.Errorf("the history of timeline 3 is %+v, %v; want only timeline 1", entries, err)
 		}
+		timelines, err := c.Store.Timelines(c.t.Context(), c.Data().Cluster.UID)
+		must(c.t, err)
+		for _, timeline := range []uint64{2, 3} { // the skipped timeline is registered too (protocol.md K7)
+			creators := timelines.Creators(timeline)
+			if _, listed := creators[c.DB(second).UID]; !listed {
+				c.t.Errorf("the creators of timeline %d are %v, want %s among them", timeline, creators, c.DB(second).UID)
+			}
+		}
 		for _, k := range []*harness.Keeper{master, first} {
 			k.Start()
 			c.awaitRows(k, "1 3")
