@@ -3,15 +3,11 @@
 package integration
 
 import (
-	"io"
-	"net"
-	"strconv"
 	"testing"
 	"time"
 
 	"stolon/internal/cluster"
 	"stolon/tests/harness"
-	"stolon/tests/servers"
 )
 
 // defaults is a spec with 0.17's intervals: failInterval is 20 s.
@@ -181,53 +177,15 @@ func TestLiveMasterIsNotReplaced(t *testing.T) {
 	})
 }
 
-// gate forwards connections to an instance, and can be told to reject new ones.
-type gate struct {
-	listener net.Listener
-}
-
-func newGate(t *testing.T, port string) *gate {
+// rejectable is a cluster whose master is reached through a relay.
+func rejectable(t *testing.T) (*harness.Cluster, relay) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(servers.Port(t)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	g := &gate{listener: l}
-	t.Cleanup(g.reject)
-	go func() {
-		for {
-			in, err := l.Accept()
-			if err != nil {
-				return
-			}
-			out, err := net.Dial("tcp", "127.0.0.1:"+port)
-			if err != nil {
-				in.Close()
-				continue
-			}
-			for _, way := range [][2]net.Conn{{in, out}, {out, in}} {
-				go func() {
-					_, _ = io.Copy(way[0], way[1])
-					way[0].Close()
-				}()
-			}
-		}
-	}()
-	return g
-}
-
-func (g *gate) reject() { g.listener.Close() }
-
-// rejectable is a cluster whose master is reached through a gate.
-func rejectable(t *testing.T) (*harness.Cluster, *gate) {
-	t.Helper()
-	gates := map[string]*gate{}
+	relays := map[string]relay{}
 	c := harness.Start(
 		t,
 		harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), NoWait: true, Keeper: func(k *harness.Keeper) {
-			gates[k.UID] = newGate(t, k.Port)
-			_, port, _ := net.SplitHostPort(gates[k.UID].listener.Addr().String()) // a TCP listener
-			k.Flags = append(k.Flags, "--pg-advertise-address=127.0.0.1", "--pg-advertise-port="+port)
+			relays[k.UID] = startRelay(t, k.Port, forwardAll)
+			k.Flags = append(k.Flags, "--pg-advertise-address=127.0.0.1", "--pg-advertise-port="+relays[k.UID].port)
 		}},
 	)
 	c.AwaitData(2*waitTimeout, "two dbs are healthy and one is routed", func(cd *cluster.ClusterData) bool {
@@ -238,5 +196,5 @@ func rejectable(t *testing.T) (*harness.Cluster, *gate) {
 	master, _ := c.Roles()
 	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication where state = 'streaming'", "1")
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
-	return c, gates[master.UID]
+	return c, relays[master.UID]
 }

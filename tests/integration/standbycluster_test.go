@@ -3,7 +3,6 @@
 package integration
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -11,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -232,33 +230,12 @@ const walSenders = "select string_agg(pid::text, ',') from pg_stat_replication"
 // relayUpTo forwards connections to a port until the server has sent limit bytes, and returns its own port. Afterwards
 // it closes all connections.
 func relayUpTo(t *testing.T, port string, limit int64) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(servers.Port(t)))
-	must(t, err)
-	var relays sync.WaitGroup
-	t.Cleanup(func() {
-		_ = listener.Close()
-		relays.Wait()
-	})
-
-	relay := func(client net.Conn) {
-		defer client.Close()
-		server, err := net.Dial("tcp", "127.0.0.1:"+port)
-		if err != nil {
-			return
-		}
-		defer server.Close()
-		defer context.AfterFunc(t.Context(), func() { _ = server.Close() })()
-		relays.Go(func() { _, _ = io.Copy(server, client) })
+	return startRelay(t, port, func(r relay, client, server net.Conn) {
+		go func() { _, _ = io.Copy(server, client) }()
 		if _, err := io.CopyN(client, server, limit); err == nil {
-			_ = listener.Close()
+			r.reject()
 		}
-	}
-	relays.Go(func() {
-		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
-			relays.Go(func() { relay(client) })
-		}
-	})
-	return strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
+	}).port
 }
 
 // protocol.md K26. The stream ends inside a record that has crossed into the next segment. The master's WAL sender has
