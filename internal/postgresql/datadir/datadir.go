@@ -83,7 +83,14 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	if err := d.CleanUpAfterCrash(ctx); err != nil {
 		return 0, err
 	}
-	if c.Recovery != nil && c.Recovery.Standby && c.Recovery.TargetTimeline == "latest" {
+	if c.Recovery == nil || !c.Recovery.Standby {
+		return status.MajorVersion, nil
+	}
+
+	if err := pgwal.RemoveUnreachedSegments(d.pgWAL, status.CheckpointTimeline, status.Checkpoint, d.log); err != nil {
+		return 0, err
+	}
+	if c.Recovery.TargetTimeline == "latest" {
 		err = pgwal.RemoveUnusedHistoryFiles(d.pgWAL, status.CheckpointTimeline, d.log)
 	}
 	return status.MajorVersion, err

@@ -11,6 +11,7 @@
 //   - Fetcher (fetch.go) fetches WAL from the archive, and Offers (offer.go) passes it to a standby's recovery.
 //   - Backlog (backlog.go) keeps and archives the WAL that a resync would discard.
 //   - RemoveIncompleteRecord (incompleterecord.go) erases a record that keeps a standby from following a new timeline.
+//   - RemoveUnreachedSegments (unreached.go) removes a segment that ends before its timeline begins.
 package pgwal
 
 import (

@@ -1,0 +1,122 @@
+//go:build integration
+
+package integration
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"testing"
+
+	"stolon/tests/harness"
+)
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// stallReplication restarts a keeper behind a relay that sends each WAL receiver only that many bytes of timeline 2.
+func stallReplication(t *testing.T, k *harness.Keeper, limit int) {
+	t.Helper()
+	r := startRelay(t, k.Port, func(_ relay, client, server net.Conn) {
+		var requested atomic.Bool
+		go func() {
+			defer server.Close()
+			_, _ = io.Copy(writerFunc(func(p []byte) (int, error) {
+				requested.CompareAndSwap(false, bytes.Contains(p, []byte("TIMELINE 2")))
+				return server.Write(p)
+			}), client)
+		}()
+		remaining := limit
+		_, _ = io.Copy(writerFunc(func(p []byte) (int, error) {
+			if requested.Load() {
+				remaining -= len(p)
+			}
+			if remaining < 0 {
+				return len(p), nil
+			}
+			return client.Write(p)
+		}), server)
+	})
+
+	k.Flags = []string{"--pg-advertise-port=" + r.port}
+	k.Restart()
+}
+
+// stallBeforeFork promotes first. Then second, which has all of timeline 1, receives the first segment of timeline 2
+// only up to a position before the fork. The other standbys have all of timeline 1 too, and their keepers are frozen.
+func (c scenario) stallBeforeFork() (first, second *harness.Keeper, others []*harness.Keeper) {
+	c.t.Helper()
+	master, standbys := c.Roles()
+	first, second = standbys[0], standbys[1]
+	stallReplication(c.t, first, 1<<20)
+	c.sql("select pg_switch_wal()")
+	writeMessage(master, 4<<20)
+	c.insert(1)
+	c.sql("checkpoint")
+	c.AwaitHealthy(waitTimeout, len(c.Keepers))
+	master.AwaitProbed(waitTimeout, len(standbys))
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+
+	for _, k := range standbys[1:] {
+		k.Process.Freeze() // so that it isn't elected
+	}
+	master.KillBoth()
+	c.AwaitMaster(2*waitTimeout, first)
+	segment := first.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
+
+	second.Process.Resume()
+	second.SQL().AwaitQuery(waitTimeout, `select received_tli = 2 and written_lsn > flushed_lsn
+		and written_lsn < pg_last_wal_replay_lsn() from pg_stat_wal_receiver`, "true")
+	_, err := os.Stat(filepath.Join(second.PGDir(), "pg_wal", segment))
+	must(c.t, err)
+	return first, second, standbys[2:]
+}
+
+var lagAllowed = harness.Spec{"maxStandbyLag": 100 << 20}
+
+// The standby's data is on timeline 1, and so can follow another timeline 2 (protocol.md K7).
+func TestStandbyThatStalledBeforeTheForkFollowsTheNextMaster(t *testing.T) {
+	forEachVariant(t, []variant{asyncOnly}, 4, lagAllowed, func(c scenario, _ variant) {
+		first, second, others := c.stallBeforeFork()
+		third, db := others[0], c.DB(second).UID
+		second.Process.Freeze() // so that it isn't elected
+		first.KillBoth()
+		third.Process.Resume()
+		c.AwaitMaster(2*waitTimeout, third)
+		c.insert(2)
+
+		second.Process.Resume()
+		c.awaitRows(second, "1 2")
+		if c.DB(second).UID != db {
+			c.t.Error("the standby was resynced, although its data has not diverged")
+		}
+	})
+}
+
+// PostgreSQL would read the last checkpoint from the incomplete segment of timeline 2, and never become consistent.
+func TestStandbyThatStalledBeforeTheForkIsElectedAfterARestart(t *testing.T) {
+	forEachVariant(t, []variant{asyncOnly}, 3, lagAllowed, func(c scenario, _ variant) {
+		first, second, _ := c.stallBeforeFork()
+		second.Stop()
+		first.KillBoth()
+		second.Start()
+		c.AwaitMaster(waitTimeout, second)
+		c.insert(2)
+		c.awaitRows(second, "1 2")
+	})
+}
+
+// A resync begins with a search for the end of the WAL, which the segment of timeline 2 must not prolong.
+func TestStandbyThatStalledBeforeTheForkIsResynced(t *testing.T) {
+	forEachVariant(t, []variant{asyncOnly}, 3, lagAllowed, func(c scenario, _ variant) {
+		_, second, _ := c.stallBeforeFork()
+		mark := second.Mark()
+		c.StartCtl("reinit", second.UID, "--yes", "--last-standby")
+		second.AwaitLog(waitTimeout, mark, "recovering the local data to find the end of its WAL")
+		second.AwaitLog(waitTimeout, mark, "the local data was recovered")
+	})
+}
