@@ -214,6 +214,31 @@ func checkRejoin(t *testing.T, tt rejoinCase) {
 	}
 }
 
+// Replay may lock a catalog and then wait for max_standby_streaming_delay. Meanwhile the keeper can't log in, which
+// doesn't show that the data fails to stream.
+func TestDataIsKeptWhileReplayBlocksLogins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := returnedMaster(t, true, func(h *harness, cd *cluster.ClusterData) {
+			fork := []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 20}}
+			h.pg.set(func() {
+				h.pg.history = fork
+				h.pg.onStop = func() { h.pg.silent = true }
+			})
+			cd.DBs["db2"].Status.TimelinesHistory = fork
+		}, `{"db2":""}`)
+		defer h.stop()
+		settle(time.Minute)
+		h.wantCalls("logins are blocked", "stop fast", "start")
+
+		h.pg.set(func() { h.pg.silent = false })
+		settle(time.Minute)
+		h.wantCalls("logins succeed")
+		if want := string(event.StandbyKeptData) + ": it follows keeper2"; !slices.Contains(h.events(), want) {
+			t.Errorf("history entries = %q, want %q", h.events(), want)
+		}
+	})
+}
+
 // If the source is unavailable when the old master returns, the keeper doesn't resort to a base backup.
 func TestRewindWaitsForItsSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

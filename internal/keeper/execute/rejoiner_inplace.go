@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// followTimeout is how long the data may go without WAL, once it accepts connections, before the
+	// followTimeout is how long the data may go without WAL, once it answers queries, before the
 	// next method is tried.
 	followTimeout = 20 * time.Second
 	// stableSamples is the number of consecutive samples with a WAL receiver that proves streaming if
@@ -174,6 +174,15 @@ func (r *rejoiner) waitForWAL(ctx context.Context, position wal.LSN) error {
 		return err
 	}
 
+	// Only samples can show that no WAL arrives. Replay delays the first one if it locks a catalog, and then waits for a
+	// conflicting session until max_standby_streaming_delay has passed.
+	err := r.monitor.WhileAdvancing(ctx, reconcile.LocalRecoveryTimeout, func(ctx context.Context) error {
+		return r.monitor.Await(ctx, postgresql.Observation.HasSample)
+	})
+	if err != nil {
+		return fmt.Errorf("the instance does not answer: %w", err)
+	}
+
 	samples := 0
 	streams := func(o postgresql.Observation) bool {
 		if !o.ReceiverUp {
@@ -183,7 +192,7 @@ func (r *rejoiner) waitForWAL(ctx context.Context, position wal.LSN) error {
 		samples++
 		return o.Replayed > position || samples > stableSamples
 	}
-	err := r.monitor.WhileAdvancing(ctx, followTimeout, func(ctx context.Context) error {
+	err = r.monitor.WhileAdvancing(ctx, followTimeout, func(ctx context.Context) error {
 		return r.monitor.Await(ctx, streams)
 	})
 	if err != nil {
