@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
@@ -267,6 +268,42 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 			wantNothingPastTheFork(t, a)
 		})
 	}
+}
+
+// protocol.md K18. A standby replays a WAL switch without waiting for its padding, so the end of its file may still
+// have recycled bytes. The archive has the master's file, and refuses another one of that name.
+func TestArchivingContinuesAfterAFailoverInThePaddingOfASwitch(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	parameters := harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true, "pgParameters": parameters})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
+	old, standby := pair(c)
+	stallReplication(t, old, 1, 4<<20)
+	standby.SQL().AwaitQuery(waitTimeout, "select sender_port <> "+old.Port+" from pg_stat_wal_receiver", "true")
+	fillSegments(old, 0)
+	c.AwaitData(waitTimeout, "the standby is in sync", func(cd *cluster.ClusterData) bool {
+		return len(cd.Master().Status.SynchronousStandbys) == 1
+	})
+
+	segment := old.SQL().Query("select pg_walfile_name(pg_switch_wal())")
+	standby.SQL().AwaitQuery(waitTimeout, "select pg_last_wal_receive_lsn() < pg_last_wal_replay_lsn()", "true")
+	overwriteEnd(t, filepath.Join(standby.PGDir(), "pg_wal", segment))
+	old.SQL().AwaitQuery(waitTimeout, "select last_archived_wal from pg_stat_archiver", segment)
+	old.KillBoth()
+	c.AwaitMaster(2*waitTimeout, standby)
+	old.Start()
+	c.AwaitHealthy(2*waitTimeout, 2)
+
+	// PostgreSQL archives the segment only when a checkpoint is about to remove it, after wal_keep_size.
+	fillSegments(standby, 10)
+	harness.Await(t, waitTimeout, "the segment is archived and removed", func() (string, bool) {
+		standby.SQL().Query("checkpoint")
+		_, err := os.Stat(filepath.Join(standby.PGDir(), "pg_wal", segment))
+		failed := standby.SQL().Query("select coalesce(last_failed_wal, 'none') from pg_stat_archiver")
+		return "the last file that the archive has refused is " + failed, err != nil
+	})
+	awaitArchived(t, c, waitTimeout)
 }
 
 // A master that learns of its successor while it runs shuts down without its archiver.

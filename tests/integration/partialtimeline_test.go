@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync/atomic"
 	"testing"
 
@@ -18,15 +19,15 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// stallReplication restarts a keeper behind a relay that sends each WAL receiver only that many bytes of timeline 2.
-func stallReplication(t *testing.T, k *harness.Keeper, limit int) {
+// stallReplication restarts a keeper behind a relay that sends each WAL receiver only limit bytes of a timeline.
+func stallReplication(t *testing.T, k *harness.Keeper, timeline, limit int) {
 	t.Helper()
 	r := startRelay(t, k.Port, func(_ relay, client, server net.Conn) {
 		var requested atomic.Bool
 		go func() {
 			defer server.Close()
 			_, _ = io.Copy(writerFunc(func(p []byte) (int, error) {
-				requested.CompareAndSwap(false, bytes.Contains(p, []byte("TIMELINE 2")))
+				requested.CompareAndSwap(false, bytes.Contains(p, []byte("TIMELINE "+strconv.Itoa(timeline))))
 				return server.Write(p)
 			}), client)
 		}()
@@ -52,7 +53,7 @@ func (c scenario) stallBeforeFork() (first, second *harness.Keeper, others []*ha
 	c.t.Helper()
 	master, standbys := c.Roles()
 	first, second = standbys[0], standbys[1]
-	stallReplication(c.t, first, 1<<20)
+	stallReplication(c.t, first, 2, 1<<20)
 	c.sql("select pg_switch_wal()")
 	writeMessage(master, 4<<20)
 	c.insert(1)

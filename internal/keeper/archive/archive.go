@@ -101,8 +101,8 @@ func keepSize(parameters map[string]string) uint64 {
 	return size
 }
 
-// Run archives the backlog until ctx ends. It changes only the backlog, and those status files in pg_wal/archive_status
-// that would make PostgreSQL archive WAL past a fork.
+// Run archives the backlog until ctx ends. It changes only the backlog, those status files in pg_wal/archive_status
+// that would make PostgreSQL archive WAL past a fork, and the padding of a WAL switch that precedes a fork.
 func (a *Archiver) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()

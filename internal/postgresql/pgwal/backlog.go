@@ -39,6 +39,8 @@ type Backlog struct {
 	programs *proc.Runner
 
 	mu sync.Mutex // held while files enter a backlog, and while an empty one is removed
+
+	padded sync.Map // the names of the segments whose padding is known to be complete
 }
 
 // NewBacklog returns the backlog of the data directory.
@@ -192,15 +194,34 @@ func markArchived(pgWAL Dir, name string) error {
 }
 
 // SkipPastFork makes the running instance's archiver ignore each segment of an earlier timeline that extends past the
-// point at which the instance's history left that timeline.
+// point at which the instance's history left that timeline. A segment that ends at that point is archived, so its
+// padding is completed.
 func (b *Backlog) SkipPastFork(own wal.Branch) error {
 	entries, err := b.pgWAL.Entries()
 	for _, e := range entries {
-		if left, known := own.Left(e.Timeline); e.Kind == wal.Segment && e.Status != wal.Done && known && left < e.End {
+		left, known := own.Left(e.Timeline)
+		if e.Kind != wal.Segment || e.Status == wal.Done || !known {
+			continue
+		}
+		if left < e.End {
 			err = errors.Join(err, markArchived(b.pgWAL, e.Name))
+		} else if left == e.End {
+			err = errors.Join(err, b.completePaddingOnce(e.File))
 		}
 	}
 	return fileutil.IgnoreNotExist(err)
+}
+
+// completePaddingOnce avoids reading the segment again while it waits for the archiver, which may take days.
+func (b *Backlog) completePaddingOnce(segment wal.File) error {
+	if _, isComplete := b.padded.Load(segment.Name); isComplete {
+		return nil
+	}
+	if err := completePadding(b.pgWAL, segment); err != nil {
+		return err
+	}
+	b.padded.Store(segment.Name, true)
+	return nil
 }
 
 // List returns the names of the files in the backlog, oldest first.
