@@ -4,6 +4,7 @@ package integration
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -108,6 +109,30 @@ func TestStandbyThatStalledBeforeTheForkIsElectedAfterARestart(t *testing.T) {
 		c.AwaitMaster(waitTimeout, second)
 		c.insert(2)
 		c.awaitRows(second, "1 2")
+	})
+}
+
+// The WAL receiver flushes nothing before the fork, so a power failure may lose any page of that segment.
+func TestStandbyThatStalledBeforeTheForkFollowsAfterAPowerFailure(t *testing.T) {
+	forEachVariant(t, []variant{asyncOnly}, 3, lagAllowed, func(c scenario, _ variant) {
+		first, second, _ := c.stallBeforeFork()
+		segment := first.SQL().Query("select pg_walfile_name(pg_current_wal_lsn())")
+		db := c.DB(second).UID
+		second.Kill()
+		second.KillAllOfPostgres()
+		file, err := os.OpenFile(filepath.Join(second.PGDir(), "pg_wal", segment), os.O_WRONLY, 0)
+		must(c.t, err)
+		_, err = file.WriteAt(make([]byte, walPageSize), walPageSize)
+		must(c.t, errors.Join(err, file.Close()))
+
+		first.Flags = nil // without the relay
+		first.Restart()
+		c.insert(2)
+		second.Start()
+		c.awaitRows(second, "1 2")
+		if c.DB(second).UID != db {
+			c.t.Error("the standby was resynced, although its data has not diverged")
+		}
 	})
 }
 

@@ -1,7 +1,6 @@
 package pgwal
 
 import (
-	"bytes"
 	"os"
 
 	"go.uber.org/zap"
@@ -11,7 +10,7 @@ import (
 )
 
 // RemoveUnreachedSegments removes the segments of timelines after a stopped standby's last one (see Dir.LastTimeline),
-// if they only repeat the beginning of that timeline's segment (protocol.md K28).
+// if they only repeat parts of that timeline's segment (protocol.md K28).
 //
 // A standby receives a timeline's first segment from the beginning. If that ends before the fork, recovery still
 // prefers the file to the complete one of the parent timeline, and so misses WAL that it has already replayed.
@@ -45,12 +44,22 @@ func RemoveUnreachedSegments(pgWAL Dir, checkpointTimeline uint64, checkpoint wa
 	return nil
 }
 
-// repeats reports whether a segment has only the beginning of the original, which may be missing, and then zeros.
+// repeats reports whether a segment has only zeros and bytes of the original, which may be missing. The zeros may be
+// anywhere after a power failure, because the WAL receiver flushes nothing before the fork.
 func (d Dir) repeats(name, original string) (bool, error) {
 	content, err := os.ReadFile(d.Path(name))
 	if err != nil {
 		return false, err
 	}
 	originalContent, err := os.ReadFile(d.Path(original))
-	return bytes.HasPrefix(originalContent, bytes.TrimRight(content, "\x00")), fileutil.IgnoreNotExist(err)
+	if err := fileutil.IgnoreNotExist(err); err != nil {
+		return false, err
+	}
+
+	for i, b := range content {
+		if b != 0 && (i >= len(originalContent) || b != originalContent[i]) {
+			return false, nil
+		}
+	}
+	return true, nil
 }

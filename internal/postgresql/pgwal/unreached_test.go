@@ -18,6 +18,7 @@ func TestOnlyASegmentThatRepeatsTheLastTimelineIsRemoved(t *testing.T) {
 	}{
 		"only zeros":             {func(_, second *testWAL) { clear(second.bytes) }, true},
 		"the first page":         {func(_, second *testWAL) { clear(second.bytes[testWALSegment+testPage:]) }, true},
+		"all but the first page": {func(_, second *testWAL) { clear(second.bytes[testWALSegment:][:testPage]) }, true},
 		"everything to the fork": {func(first, _ *testWAL) { first.add(50) }, true},
 
 		"a record of its own":         {change: func(_, second *testWAL) { second.add(testPage) }},
