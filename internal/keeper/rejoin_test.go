@@ -220,19 +220,18 @@ func TestDataIsKeptWhileReplayBlocksLogins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := returnedMaster(t, true, func(h *harness, cd *cluster.ClusterData) {
 			fork := []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 20}}
-			h.pg.set(func() {
-				h.pg.history = fork
-				h.pg.onStop = func() { h.pg.silent = true }
-			})
+			h.pg.set(func() { h.pg.history, h.pg.cannotStream = fork, true })
 			cd.DBs["db2"].Status.TimelinesHistory = fork
 		}, `{"db2":""}`)
 		defer h.stop()
-		settle(time.Minute)
-		h.wantCalls("logins are blocked", "stop fast", "start")
+		settle(5 * time.Second)
+		h.wantCalls("it connects", "stop fast", "start")
 
+		h.pg.set(func() { h.pg.silent, h.pg.sample.ReceiverUp = true, true })
+		settle(time.Minute)
 		h.pg.set(func() { h.pg.silent = false })
 		settle(time.Minute)
-		h.wantCalls("logins succeed")
+		h.wantCalls("it has streamed meanwhile")
 		if want := string(event.StandbyKeptData) + ": it follows keeper2"; !slices.Contains(h.events(), want) {
 			t.Errorf("history entries = %q, want %q", h.events(), want)
 		}

@@ -19,9 +19,11 @@ import (
 )
 
 const (
-	// followTimeout is how long the data may go without WAL, once it answers queries, before the
+	// followTimeout is how long the data may go without WAL, while it answers queries, before the
 	// next method is tried.
 	followTimeout = 20 * time.Second
+	// maxSampleAge is how old the last sample may be for the instance to count as answering.
+	maxSampleAge = 2 * time.Second
 	// stableSamples is the number of consecutive samples with a WAL receiver that proves streaming if
 	// there is no new WAL.
 	stableSamples = 20
@@ -174,17 +176,10 @@ func (r *rejoiner) waitForWAL(ctx context.Context, position wal.LSN) error {
 		return err
 	}
 
-	// Only samples can show that no WAL arrives. Replay delays the first one if it locks a catalog, and then waits for a
-	// conflicting session until max_standby_streaming_delay has passed.
-	err := r.monitor.WhileAdvancing(ctx, reconcile.LocalRecoveryTimeout, func(ctx context.Context) error {
-		return r.monitor.Await(ctx, postgresql.Observation.HasSample)
-	})
-	if err != nil {
-		return fmt.Errorf("the instance does not answer: %w", err)
-	}
-
-	samples := 0
+	samples, began := 0, r.clock()
+	sampledAt := began
 	streams := func(o postgresql.Observation) bool {
+		sampledAt = r.clock()
 		if !o.ReceiverUp {
 			samples = 0
 			return false
@@ -192,11 +187,19 @@ func (r *rejoiner) waitForWAL(ctx context.Context, position wal.LSN) error {
 		samples++
 		return o.Replayed > position || samples > stableSamples
 	}
-	err = r.monitor.WhileAdvancing(ctx, followTimeout, func(ctx context.Context) error {
-		return r.monitor.Await(ctx, streams)
-	})
-	if err != nil {
-		return fmt.Errorf("no WAL was received: %w", err)
+	for {
+		err := r.monitor.WhileAdvancing(ctx, followTimeout, func(ctx context.Context) error {
+			return r.monitor.Await(ctx, streams)
+		})
+		if err == nil {
+			return nil
+		}
+
+		// Only samples can show that no WAL arrives. Replay blocks them if it locks a catalog, and then waits for a
+		// conflicting session until max_standby_streaming_delay has passed.
+		isBlocked := errors.Is(err, context.DeadlineExceeded) && r.clock.Since(sampledAt) > maxSampleAge
+		if !isBlocked || ctx.Err() != nil || r.clock.Since(began) > reconcile.LocalRecoveryTimeout {
+			return fmt.Errorf("no WAL was received: %w", err)
+		}
 	}
-	return nil
 }

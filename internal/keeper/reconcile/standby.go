@@ -10,7 +10,7 @@ import (
 )
 
 // LocalRecoveryTimeout is how long the search for the end of the local WAL may make no progress. After that the end
-// stays unknown, and the data is replaced.
+// stays unknown, and the data is replaced. It also limits how long data that is tried as a standby may answer no query.
 const LocalRecoveryTimeout = 5 * time.Minute
 
 // nextForStandby returns the next step toward a running standby or parked master.
