@@ -87,13 +87,18 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		return status.MajorVersion, nil
 	}
 
-	if err := pgwal.RemoveUnreachedSegments(d.pgWAL, status.CheckpointTimeline, status.Checkpoint, d.log); err != nil {
-		return 0, err
-	}
+	d.removeUnreachedSegments(status.CheckpointTimeline, status.Checkpoint)
 	if c.Recovery.TargetTimeline == "latest" {
 		err = pgwal.RemoveUnusedHistoryFiles(d.pgWAL, status.CheckpointTimeline, d.log)
 	}
 	return status.MajorVersion, err
+}
+
+// removeUnreachedSegments only logs a failure, because recovery may not need the file that can't be read.
+func (d *Dir) removeUnreachedSegments(checkpointTimeline uint64, checkpoint wal.LSN) {
+	if err := pgwal.RemoveUnreachedSegments(d.pgWAL, checkpointTimeline, checkpoint, d.log); err != nil {
+		d.log.Warn("cannot check the WAL segments of later timelines, the standby may be unable to start", zap.Error(err))
+	}
 }
 
 // CleanUpAfterCrash terminates the children of a dead postmaster, completes an interrupted installation of a fetched
@@ -121,5 +126,6 @@ func (d *Dir) RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryE
 	if err != nil {
 		return 0, err
 	}
+	d.removeUnreachedSegments(control.CheckpointTimeline, control.Checkpoint) // or the fork would seem to be passed
 	return pgwal.RemoveIncompleteRecord(d.pgWAL, history, control.Checkpoint)
 }
