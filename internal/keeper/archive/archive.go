@@ -41,7 +41,7 @@ type Backlog interface {
 	List(clusterUID string) ([]string, error)
 	Archive(ctx context.Context, clusterUID, name, command string) error
 	RemoveIfEmpty(clusterUID string) error
-	SkipPastFork(own wal.Branch) error
+	PrepareSegments(own wal.Branch) error
 }
 
 // Options configures an Archiver.
@@ -102,14 +102,14 @@ func keepSize(parameters map[string]string) uint64 {
 }
 
 // Run archives the backlog until ctx ends. It changes only the backlog, those status files in pg_wal/archive_status
-// that would make PostgreSQL archive WAL past a fork, and the padding of a WAL switch that precedes a fork.
+// that would make PostgreSQL archive WAL past a fork, and the padding of a WAL switch.
 func (a *Archiver) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
 		for mono.Sleep(ctx, interval) {
-			if own := a.opts.Branch(); len(own.History) > 0 && archiveMode(a.opts.Data()) != "" {
-				a.logOutcome(ctx, "cannot exclude WAL past a fork from archiving", a.opts.Backlog.SkipPastFork(own))
+			if own := a.opts.Branch(); own.Timeline != 0 && archiveMode(a.opts.Data()) != "" {
+				a.logOutcome(ctx, "cannot prepare WAL segments for the archiver", a.opts.Backlog.PrepareSegments(own))
 			}
 		}
 	})

@@ -38,9 +38,10 @@ type Backlog struct {
 	pgWAL    Dir
 	programs *proc.Runner
 
-	mu sync.Mutex // held while files enter a backlog, and while an empty one is removed
-
-	padded sync.Map // the names of the segments whose padding is known to be complete
+	mu sync.Mutex // held while files enter a backlog or change in pg_wal, and while an empty backlog is removed
+	// padded has the names of the segments that PrepareSegments need not read again. They may wait for the archiver
+	// for days.
+	padded map[string]bool
 }
 
 // NewBacklog returns the backlog of the data directory.
@@ -85,6 +86,11 @@ func (b *Backlog) keep(ctx context.Context, clusterUID string, fork wal.Fork, re
 		unmarked := e.Status == "" && e.Kind == wal.Segment && e.End <= fork.OwnEnd && hasOwnAddress(pgWAL, e.File)
 		if unarchived := e.Status == wal.Ready || unmarked; !unarchived || !fork.Master.Contains(e.File) {
 			continue
+		}
+		if unmarked {
+			if err := completePadding(pgWAL, e.File); err != nil {
+				return err
+			}
 		}
 		if err := b.create(clusterUID); err != nil {
 			return err
@@ -143,11 +149,10 @@ func (b *Backlog) create(clusterUID string) error {
 // before redo, which PostgreSQL would have retained in any case. Those segments are copied if there is room, and moved
 // otherwise. All earlier segments are moved.
 func transfer(f wal.File, from, to Dir, redo wal.LSN, keepSize uint64) error {
-	var stat unix.Statfs_t
-	if err := unix.Statfs(string(to), &stat); err != nil {
-		return fmt.Errorf("measure free space of %s: %w", to, err)
+	hasRoom, err := hasRoomFor(f, to)
+	if err != nil {
+		return err
 	}
-	hasRoom := stat.Bavail*uint64(stat.Bsize) >= uint64(f.End-f.Start)+backlogReserve
 
 	forRecovery := f.Kind != wal.Segment || f.End > redo
 	forRewind := f.End+wal.LSN(keepSize) >= redo && hasRoom
@@ -157,19 +162,32 @@ func transfer(f wal.File, from, to Dir, redo wal.LSN, keepSize uint64) error {
 		}
 	}
 	if !hasRoom {
-		return fmt.Errorf("%s has no room for a copy of %s: repair archiving, or free some space", to, f.Name)
+		return noRoomError(f, to)
 	}
-	return copyLargeFile(from.Path(f.Name), to.Path(f.Name))
-}
 
-// copyLargeFile copies a file atomically. The copy is durable once its directory is synced.
-func copyLargeFile(from, to string) error {
-	source, err := os.Open(from)
+	source, err := os.Open(from.Path(f.Name))
 	if err != nil {
 		return err
 	}
 	defer source.Close()
+	return writeLargeFile(to.Path(f.Name), source)
+}
 
+// hasRoomFor reports whether a copy of the file in the directory would leave backlogReserve.
+func hasRoomFor(f wal.File, dir Dir) (bool, error) {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(string(dir), &stat); err != nil {
+		return false, fmt.Errorf("measure free space of %s: %w", dir, err)
+	}
+	return stat.Bavail*uint64(stat.Bsize) >= uint64(f.End-f.Start)+backlogReserve, nil
+}
+
+func noRoomError(f wal.File, dir Dir) error {
+	return fmt.Errorf("%s has no room for a copy of %s: repair archiving, or free some space", dir, f.Name)
+}
+
+// writeLargeFile creates or replaces a file atomically. The change is durable once its directory is synced.
+func writeLargeFile(to string, source io.Reader) error {
 	// The name is fixed, so the next copy replaces an interrupted one.
 	temporary := filepath.Join(filepath.Dir(to), "stolon-copy.tmp")
 	target, err := os.OpenFile(temporary, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -193,35 +211,37 @@ func markArchived(pgWAL Dir, name string) error {
 	return fileutil.RemoveFile(pgWAL.StatusPath(name, wal.Ready))
 }
 
-// SkipPastFork makes the running instance's archiver ignore each segment of an earlier timeline that extends past the
-// point at which the instance's history left that timeline. A segment that ends at that point is archived, so its
-// padding is completed.
-func (b *Backlog) SkipPastFork(own wal.Branch) error {
+// PrepareSegments keeps the running instance's archiver from offering a segment with other bytes than the archive may
+// already have. own is the instance's history and position.
+//
+//   - A segment of an earlier timeline that extends past the fork is marked as archived.
+//   - The padding is completed in each segment that the WAL receiver has left unfinished, and so without a status. The
+//     same goes for a segment that ends at a fork, because its sender may have been such a standby.
+func (b *Backlog) PrepareSegments(own wal.Branch) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
 	entries, err := b.pgWAL.Entries()
+	padded := map[string]bool{}
 	for _, e := range entries {
-		left, known := own.Left(e.Timeline)
-		if e.Kind != wal.Segment || e.Status == wal.Done || !known {
+		if e.Kind != wal.Segment || e.Status == wal.Done {
 			continue
 		}
-		if left < e.End {
+		left, known := own.Left(e.Timeline)
+		unfinished := e.Status == "" && e.End < own.Position && own.Contains(e.File)
+		switch {
+		case known && left < e.End:
 			err = errors.Join(err, markArchived(b.pgWAL, e.Name))
-		} else if left == e.End {
-			err = errors.Join(err, b.completePaddingOnce(e.File))
+		case b.padded[e.Name]:
+			padded[e.Name] = true
+		case unfinished || (known && left == e.End):
+			paddingErr := completePadding(b.pgWAL, e.File)
+			padded[e.Name] = paddingErr == nil
+			err = errors.Join(err, paddingErr)
 		}
 	}
+	b.padded = padded
 	return fileutil.IgnoreNotExist(err)
-}
-
-// completePaddingOnce avoids reading the segment again while it waits for the archiver, which may take days.
-func (b *Backlog) completePaddingOnce(segment wal.File) error {
-	if _, isComplete := b.padded.Load(segment.Name); isComplete {
-		return nil
-	}
-	if err := completePadding(b.pgWAL, segment); err != nil {
-		return err
-	}
-	b.padded.Store(segment.Name, true)
-	return nil
 }
 
 // List returns the names of the files in the backlog, oldest first.

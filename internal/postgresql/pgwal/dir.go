@@ -9,8 +9,8 @@
 // The rest of the package writes:
 //
 //   - Fetcher (fetch.go) fetches WAL from the archive, and Offers (offer.go) passes it to a standby's recovery.
-//   - Backlog (backlog.go) keeps and archives the WAL that a resync would discard. With padding.go it gives the last
-//     segment of a timeline the bytes that the archive may already have.
+//   - Backlog (backlog.go) keeps and archives the WAL that a resync would discard. With padding.go it gives a
+//     segment that ends with a WAL switch the bytes that the archive may already have.
 //   - RemoveIncompleteRecord (incompleterecord.go) erases a record that keeps a standby from following a new timeline.
 //   - RemoveUnreachedSegments (unreached.go) removes a segment that ends before its timeline begins.
 package pgwal

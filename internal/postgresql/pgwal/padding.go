@@ -2,6 +2,7 @@ package pgwal
 
 import (
 	"bytes"
+	"cmp"
 	"os"
 
 	"stolon/internal/atomicfile"
@@ -32,8 +33,11 @@ func completePadding(pgWAL Dir, segment wal.File) error {
 		return nil
 	}
 
+	if hasRoom, err := hasRoomFor(segment, pgWAL); !hasRoom {
+		return cmp.Or(err, noRoomError(segment, pgWAL))
+	}
 	clear(padding)
-	if err := atomicfile.Replace(string(pgWAL), segment.Name, string(content)); err != nil {
+	if err := writeLargeFile(pgWAL.Path(segment.Name), bytes.NewReader(content)); err != nil {
 		return err
 	}
 	return atomicfile.SyncDir(string(pgWAL))

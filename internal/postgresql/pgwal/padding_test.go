@@ -2,12 +2,15 @@ package pgwal
 
 import (
 	"bytes"
+	"errors"
 	"os"
+	"path/filepath"
 	"testing"
 
 	"stolon/internal/postgresql/wal"
 )
 
+// protocol.md K18.
 func TestOnlyThePaddingOfASwitchIsCompleted(t *testing.T) {
 	// Each case fills the first segment, and returns the end of the bytes that must remain.
 	for name, extend := range map[string]func(w *testWAL) wal.LSN{
@@ -38,6 +41,53 @@ func TestOnlyThePaddingOfASwitchIsCompleted(t *testing.T) {
 			copy(want, w.bytes[segment.Start:end])
 			if !bytes.Equal(got, want) {
 				t.Errorf("the segment has other bytes than its WAL up to %s, followed by zeros", end)
+			}
+		})
+	}
+}
+
+// protocol.md K18.
+func TestPaddingIsCompletedBeforeASegmentIsArchived(t *testing.T) {
+	const end = 2 * testWALSegment
+	prepare := func(own wal.Branch) func(*Backlog) error {
+		return func(b *Backlog) error { return b.PrepareSegments(own) }
+	}
+	forkAt := func(position wal.LSN) wal.Branch {
+		history := []wal.HistoryEntry{{TimelineID: 1, SwitchPoint: position}}
+		return wal.Branch{Timeline: 2, Position: position + 100, History: history}
+	}
+	keep := func(b *Backlog) error {
+		return b.keep(t.Context(), "c", wal.Fork{Master: forkAt(end), OwnEnd: end}, 0, 0)
+	}
+
+	for name, tt := range map[string]struct {
+		status    wal.ArchiveStatus
+		call      func(*Backlog) error
+		completed bool
+	}{
+		"unfinished, on the own timeline": {"", prepare(wal.Branch{Timeline: 1, Position: end + 100}), true},
+		"unfinished, before a fork":       {"", prepare(forkAt(end + 100)), true},
+		"finished, at a fork":             {wal.Ready, prepare(forkAt(end)), true},
+		"unfinished, before a resync":     {"", keep, true},
+		"still being received":            {"", prepare(wal.Branch{Timeline: 1, Position: end}), false},
+		"finished, before a fork":         {wal.Ready, prepare(forkAt(end + 100)), false},
+		"archived":                        {wal.Done, prepare(forkAt(end)), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, w := NewBacklog(filepath.Join(t.TempDir(), "postgres"), nil), newTestWAL()
+			mustSucceed(t, os.MkdirAll(b.pgWAL.StatusDir(), 0o700))
+			w.addSwitch()
+			w.write(t, b.pgWAL)
+			segment := wal.SegmentName(1, testWALSegment, uint64(testWALSegment))
+			if tt.status != "" {
+				mustSucceed(t, os.WriteFile(b.pgWAL.StatusPath(segment, tt.status), nil, 0o600))
+			}
+
+			callErr := tt.call(b)
+			content, err := os.ReadFile(b.pgWAL.Path(segment))
+			mustSucceed(t, errors.Join(callErr, err))
+			if got := content[len(content)-1] == 0; got != tt.completed {
+				t.Errorf("the padding is complete: %t, want %t", got, tt.completed)
 			}
 		})
 	}

@@ -139,9 +139,9 @@ func (b backlog) RemoveIfEmpty(clusterUID string) error {
 	return b.next.RemoveIfEmpty(clusterUID)
 }
 
-func (b backlog) SkipPastFork(own wal.Branch) error {
-	b.before("SkipPastFork")
-	return b.next.SkipPastFork(own)
+func (b backlog) PrepareSegments(own wal.Branch) error {
+	b.before("PrepareSegments")
+	return b.next.PrepareSegments(own)
 }
 
 type filesReader interface {
