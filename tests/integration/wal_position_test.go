@@ -151,13 +151,13 @@ func TestPrimaryAttestsOnlyItsOwnWAL(t *testing.T) {
 	b.must(b.postmaster.Promote(ctx))
 	attested := b.sample().SlotPositions[conf.SlotName("c")]
 	c.must(unix.Kill(receiver, unix.SIGCONT))
-	if c.query("select current_setting('server_version_num')::int < 150000") == "true" {
-		// c would wait for the rest of the record. This is what its keeper would do (protocol.md K25).
-		c.must(c.postmaster.Stop(ctx, postgresql.Fast))
-		_, err := c.dataDir.RemoveIncompleteRecord(ctx, b.sample().History)
-		c.must(err)
-		c.start(b.behind("c"))
-	}
+
+	// Depending on its version and on where its WAL ends, c waits for the rest of the record. This is what its keeper
+	// would do then (protocol.md K25).
+	c.must(c.postmaster.Stop(ctx, postgresql.Fast))
+	_, err = c.dataDir.RemoveIncompleteRecord(ctx, b.sample().History)
+	c.must(err)
+	c.start(b.behind("c"))
 	c.await("on the new timeline", func() bool { return c.sample().TimelineID == 2 })
 	c.caughtUp(b)
 	if end := b.sample().Position; received < end+16<<20 {
