@@ -115,8 +115,8 @@ func TestProxyListensOnceStoreIsReachable(t *testing.T) {
 	c := harness.New(t)
 	host, port := echo(t, "db1")
 	putData(t, c, routed(&cluster.Spec{}, host, port))
-	c.Server.Stop()
 	p := c.AddProxy()
+	c.Server.Stop()
 	p.Start()
 	harness.Consistently(t, 5*time.Second, "the proxy doesn't listen", func() (string, bool) {
 		return "", p.Running() && !listening(p)
