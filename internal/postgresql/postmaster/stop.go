@@ -29,6 +29,9 @@ const (
 	archiverTimeout = 10 * time.Second
 	// hungArchiveCommandAge is the time after which a running archive_command is not expected to finish any more.
 	hungArchiveCommandAge = 30 * time.Second
+	// loginTimeout is how long a client may take to send its startup packet during a shutdown. The process of a more
+	// recent login is probably busy, and the signal handler of PostgreSQL 13 may then deadlock.
+	loginTimeout = 500 * time.Millisecond
 	// acknowledgeTimeout bounds the wait for the postmaster to acknowledge a shutdown request.
 	acknowledgeTimeout = 100 * time.Millisecond
 
@@ -88,7 +91,7 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 			p.abortCrashRecovery(process)
 			// The postmaster doesn't signal the processes that it has started only to refuse a client, and would wait
 			// for them until authentication_timeout.
-			p.tracker.TerminateChildren(process.PendingLogins()...)
+			p.tracker.TerminateChildren(process.StalledLogins(loginTimeout)...)
 			archiver = p.terminateStalledArchiver(archiver)
 			p.terminateStalledSenders(process, &senders, mode)
 		case <-process.Exited():

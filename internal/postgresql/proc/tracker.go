@@ -155,9 +155,10 @@ func (t *Tracker) processesOfType(backendType string) []int {
 	return slices.DeleteFunc(pids, func(pid int) bool { return !hasType(pid, backendType) })
 }
 
-// PendingLogins returns the process IDs of the children of a postmaster whose clients have sent no startup packet.
-func (p *Process) PendingLogins() []int {
-	return slices.DeleteFunc(children(p.PID), func(pid int) bool { return Title(pid) != "" })
+// StalledLogins returns the process IDs of the children of a postmaster whose clients have sent no startup packet for
+// at least timeout.
+func (p *Process) StalledLogins(timeout time.Duration) []int {
+	return slices.DeleteFunc(children(p.PID), func(pid int) bool { return Title(pid) != "" || ageOf(pid) < timeout })
 }
 
 // StartupRunsCommand reports whether the startup process of a postmaster is running a command. PostgreSQL has no wait
@@ -171,13 +172,18 @@ func (p *Process) ArchiveCommandAge() time.Duration {
 	if len(commands) == 0 {
 		return 0
 	}
-	command, err := procfs.NewProc(commands[len(commands)-1])
+	return ageOf(commands[len(commands)-1])
+}
+
+// ageOf returns the time since a process was started, or 0 if that is unknown.
+func ageOf(pid int) time.Duration {
+	process, err := procfs.NewProc(pid)
 	if err != nil {
 		return 0
 	}
 
 	var sinceBoot unix.Timespec
-	stat, err := command.Stat()
+	stat, err := process.Stat()
 	if err != nil || unix.ClockGettime(unix.CLOCK_BOOTTIME, &sinceBoot) != nil {
 		return 0
 	}
