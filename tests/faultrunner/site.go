@@ -30,7 +30,7 @@ const (
 
 // A site is three hosts, each with a member of the store and the processes of an HA manager, and a client of each
 // host's proxy. Index i of each slice belongs to the same host. In chaos the third host may lack its keeper, or a
-// fourth one may have only a keeper.
+// fourth one may have only a keeper and its Consul agent.
 type site struct {
 	*harness.Cluster // nil with Patroni
 
@@ -39,6 +39,7 @@ type site struct {
 	hosts   []*network.Host
 	places  []servers.Place
 	members []*servers.Store
+	agents  []*servers.Store // of Consul, one on each host; nil with etcd
 	manager manager
 	archive harness.Archive // not in measurements
 	writers []*harness.Writer
@@ -63,6 +64,10 @@ func newHosts(t testing.TB, keepers int, store string) *site {
 
 	if store == servers.Consul {
 		s.members = servers.StartConsulClusterAt(t, s.places[:hostCount])
+		s.agents = slices.Clone(s.members)
+		for _, at := range s.places[hostCount:] {
+			s.agents = append(s.agents, servers.StartConsulClientAt(t, at, s.members[0]))
+		}
 	} else {
 		s.members = servers.StartEtcdClusterAt(t, s.places[:hostCount], "--auto-compaction-retention=5m")
 	}

@@ -74,8 +74,8 @@ func startStolon(s *site, spec harness.Spec) manager {
 
 	for i := range s.hosts {
 		var flags []string
-		if member := s.members[i%hostCount]; member.Backend == servers.Consul {
-			flags = []string{"--store-endpoints=" + member.Endpoint} // the local agent
+		if s.agents != nil {
+			flags = []string{"--store-endpoints=" + s.agents[i].Endpoint}
 		}
 		if i < s.keeperCount {
 			keeper := c.AddKeeper()

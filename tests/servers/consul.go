@@ -58,6 +58,19 @@ func StartConsulClusterAt(t testing.TB, places []Place) []*Store {
 	return members
 }
 
+// StartConsulClientAt starts a client agent, and waits until it has joined the cluster of the server.
+func StartConsulClientAt(t testing.TB, at Place, server *Store) *Store {
+	t.Helper()
+	client := launchConsul(t, at, nil, map[string]any{
+		"server":         false,
+		"node_name":      "client-" + strings.ReplaceAll(at.Address, ".", "-"),
+		"retry_join":     []string{server.gossip},
+		"retry_interval": "1s",
+	})
+	client.awaitReady()
+	return client
+}
+
 // ConsulLeader waits until all members are healthy, and returns the one that is the leader.
 func ConsulLeader(t testing.TB, members []*Store) *Store {
 	t.Helper()
@@ -91,7 +104,7 @@ func startConsul(t testing.TB, at Place, more map[string]int, settings map[strin
 	return c
 }
 
-// launchConsul starts a server with additional ports and settings, and doesn't wait for it.
+// launchConsul starts an agent, by default a server, with additional ports and settings, and doesn't wait for it.
 func launchConsul(t testing.TB, at Place, more map[string]int, settings map[string]any) *Store {
 	t.Helper()
 	bin := os.Getenv("CONSUL_BIN")
@@ -116,6 +129,7 @@ func launchConsul(t testing.TB, at Place, more map[string]int, settings map[stri
 		// Consul's recommendation for production; the default of 5 is for small machines.
 		"performance": map[string]any{"raft_multiplier": 1},
 		"ports":       ports,
+		"server":      true,
 	}
 	maps.Copy(conf, settings)
 	b, err := json.Marshal(conf)
@@ -126,9 +140,10 @@ func launchConsul(t testing.TB, at Place, more map[string]int, settings map[stri
 	c := &Store{Backend: Consul, Endpoint: fmt.Sprintf("http://%s:%d", at.Address, port)}
 	c.process = process{t: t, at: at, name: "consul " + c.Endpoint, log: filepath.Join(dir, "consul.log")}
 	c.args = []string{
-		bin, "agent", "-server", "-bind", at.Address, "-client", at.Address,
+		bin, "agent", "-bind", at.Address, "-client", at.Address,
 		"-data-dir", filepath.Join(dir, "data"), "-config-file", file, "-log-level", "warn",
 	}
+	c.gossip = fmt.Sprintf("%s:%d", at.Address, ports["serf_lan"])
 	c.health = c.Endpoint + "/v1/catalog/nodes?consistent" // 500 until it leads
 	c.run()
 	return c

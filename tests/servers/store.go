@@ -27,6 +27,7 @@ type Store struct {
 	peer    string
 	between *peerProxy
 	process
+	gossip string // host:port at which other Consul agents join
 }
 
 // StartStore starts the store that $STOLON_TEST_STORE_BACKEND names (default etcd) with the given
