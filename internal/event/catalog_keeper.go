@@ -77,8 +77,11 @@ var keeperEvents = []Definition{
 	},
 	{
 		Name: "AwaitsSnapshot", Code: "awaits-snapshot", Class: ClassProblem, Severity: Warning,
-		Text:   "the standby awaits a snapshot of the running transactions: it accepts no connections, but can be promoted",
-		Remedy: []Action{{Do: "if there is a master, end its transactions that have more than 64 subtransactions"}},
+		Text: "the standby awaits a snapshot of the running transactions, or a lock on a system catalog: " +
+			"it accepts no connections, but can be promoted",
+		Remedy: []Action{
+			{Do: "if there is a master, end its transactions that have more than 64 subtransactions or have locked a catalog"},
+		},
 	},
 	{
 		Name: "KeeperLostMaster", Code: "keeper-lost-master", Class: ClassProblem, Severity: Warning,

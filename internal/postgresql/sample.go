@@ -44,7 +44,8 @@ type Sample struct {
 	// that timeline.
 	ReceivesLaterTimeline bool
 	// AwaitsSnapshot reports that a consistent standby accepts no connections, because it doesn't know which
-	// transactions are running. The sample is then from its files and processes; see datadir.Reader.SampleRecovery.
+	// transactions are running, or because one of them has locked a system catalog. The sample is then from its files and
+	// processes; see datadir.Reader.SampleRecovery.
 	AwaitsSnapshot bool
 	// ReplayWait is what a standby's replay waits for, other than WAL. If replay waits for a command, ReplayCommand
 	// names the parameter that has the command. The monitor derives ReplayCommand from

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"stolon/tests/harness"
 )
 
@@ -101,4 +103,59 @@ func TestStandbyClusterWithoutSnapshotIsPromoted(t *testing.T) {
 
 	c.Ctl("promote", "-y")
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), sum(n) from savepoints", "false|2")
+}
+
+// A standby keeps the locks of its master's open transactions until the promotion. VACUUM FULL locks each catalog in
+// turn, and so does autovacuum when it truncates one.
+func TestFailoverWhileACatalogIsLocked(t *testing.T) {
+	t.Parallel()
+	const awaitReplay = `do $$ begin
+		while exists (select from pg_stat_get_wal_senders() where replay_lsn < pg_current_wal_flush_lsn()) loop
+			perform pg_sleep(0.01);
+		end loop; end $$`
+
+	// A session that has cached what it needs takes no locks on catalogs, so the keepers must lose theirs.
+	endSessions := func(k *harness.Keeper) { k.SignalServer(harness.Superuser, unix.SIGTERM) }
+	restartKeeper := func(k *harness.Keeper) {
+		k.Kill()
+		k.Start()
+	}
+
+	for name, tt := range map[string]struct {
+		catalog string
+		disturb func(*harness.Keeper)
+	}{
+		"logins wait":          {"pg_class", endSessions},
+		"authentication waits": {"pg_authid", endSessions},
+		"queries wait":         {"pg_proc", endSessions},
+		"keepers restarted":    {"pg_class", restartKeeper},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.Start(t, harness.Options{
+				Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+			})
+			c.AwaitSynchronous(waitTimeout)
+			master, standbys := c.Roles()
+			w := harness.StartWriter(c.Proxies[0].SQL())
+			w.AwaitRows(t, waitTimeout, 20)
+
+			master.SQL().Hold("begin; lock " + tt.catalog + "; select pg_switch_wal(); " + awaitReplay)
+			for _, standby := range standbys {
+				tt.disturb(standby)
+			}
+			master.Kill()
+			master.KillAllOfPostgres()
+
+			successor := c.AwaitNewMaster(waitTimeout, master)
+			c.AwaitRoute(waitTimeout, successor)
+			w.AwaitRows(t, waitTimeout, 20)
+			w.WantAll(t, c.Proxies[0].SQL())
+			successor.WantLog("a lock on a system catalog")
+
+			// The old master's recovery takes the lock too.
+			master.Start()
+			c.AwaitHealthy(2*waitTimeout, 3)
+		})
+	}
 }

@@ -171,7 +171,9 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 			m.log.Debug("the instance does not respond", zap.Error(err))
 			r.SampleLogin = postgresql.LoginOf(err)
 		}
-		if !r.Sampled && r.StandbySignal {
+		if r.Sampled {
+			m.snapshotWait = snapshotWait{}
+		} else if r.StandbySignal {
 			r.Sample = m.sampleWithoutConnection(ctx, r.DataDirStatus)
 		}
 	}

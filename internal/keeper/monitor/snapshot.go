@@ -26,10 +26,11 @@ type snapshotWait struct {
 // value. Only Refresh calls it.
 //
 // Such a standby is consistent and has exhausted its local WAL, but accepts no connections because its last snapshot of
-// running transactions has overflowed. Only a primary can end that state, so the standby must be able to become the
-// master: it is reported as healthy, and can be elected, adopted and rejoined. Its position is the end of the last
-// valid record on its disk. That record counts as replayed only if the startup process has asked for the last segment,
-// which is why update_process_title is on until the standby accepts connections.
+// running transactions has overflowed, or because one of them has locked a system catalog. Only a primary can end that
+// state, so the standby must be able to become the master: it is reported as healthy, and can be elected, adopted and
+// rejoined. Its position is the end of the last valid record on its disk. That record counts as replayed only if the
+// startup process has asked for the last segment, which is why update_process_title is on until the standby accepts
+// connections.
 //
 // Without a session, the standby fetches no WAL from other standbys (protocol.md K17), and it is restarted before its
 // promotion unless its list of synchronous standbys is known to be in force (protocol.md K5). The master of a standby
@@ -51,6 +52,6 @@ func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.Da
 		return postgresql.Sample{}
 	}
 	m.opts.Transitions.LogTransition("snapshot", fmt.Sprint(w.server), zap.WarnLevel,
-		"standby awaits a snapshot, reporting its position from its files")
+		"standby awaits a snapshot or a lock on a system catalog, reporting its position from its files")
 	return *sample
 }

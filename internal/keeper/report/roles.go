@@ -53,7 +53,7 @@ func whyNotReplica(s snapshot.Snapshot, maxLag uint64, now mono.Time) string {
 	case s.Sample().Primary:
 		return "PostgreSQL is not in recovery"
 	case s.Sample().AwaitsSnapshot:
-		return "the standby awaits a snapshot"
+		return "the standby awaits a snapshot or a lock on a system catalog"
 	case maxLag == health.AnyLag:
 		return ""
 	case !s.Sample().ReceiverUp:

@@ -23,7 +23,9 @@ func (c *Client) Show(ctx context.Context, name string) (value string, err error
 // inNewSession runs f in a new connection. If the server has no free connection slot, inNewSession uses the shared
 // session, so that clients can't keep the keeper from controlling the instance (protocol.md K31).
 func (c *Client) inNewSession(ctx context.Context, f queryFunc) error {
-	if err := c.local.once(ctx, f); !isFull(err) {
+	s := c.server.newControlSession(c.local)
+	defer s.disconnect()
+	if err := s.run(ctx, f); !isFull(err) {
 		return err
 	}
 	return c.shared.run(ctx, f)

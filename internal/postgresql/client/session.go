@@ -21,6 +21,8 @@ func noQuery(context.Context, *sql.Conn) error { return nil }
 // its users.
 type session struct {
 	endpoint endpoint
+	// controlled is the local server if the keeper needs this session to control it, and otherwise nil.
+	controlled *localServer
 
 	lock    *semaphore.Weighted // guards what follows
 	current *connection         // nil while disconnected
@@ -29,11 +31,23 @@ type session struct {
 
 func newSession(e endpoint) *session { return &session{endpoint: e, lock: semaphore.NewWeighted(1)} }
 
+// newControlSession returns a session that doesn't wait for a catalog that the replay of a standby has locked.
+func (l *localServer) newControlSession(e endpoint) *session {
+	s := newSession(e)
+	s.controlled = l
+	return s
+}
+
 // run is runWithoutTimeout, bounded by the endpoint's timeout.
 func (s *session) run(ctx context.Context, f queryFunc) error {
 	ctx, cancel := context.WithTimeout(ctx, s.endpoint.timeout())
 	defer cancel()
-	return s.runWithoutTimeout(ctx, f)
+	if s.controlled == nil {
+		return s.runWithoutTimeout(ctx, f)
+	}
+	return s.controlled.unlessCatalogLocked(ctx, s.endpoint, func(ctx context.Context) error {
+		return s.runWithoutTimeout(ctx, f)
+	})
 }
 
 // runWithoutTimeout calls f with the connection. When ctx ends the socket is closed, so that even a

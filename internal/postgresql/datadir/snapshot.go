@@ -15,7 +15,8 @@ import (
 //
 // Such a standby is consistent and has exhausted its local WAL, but accepts no connections. A transaction with more
 // than 64 subtransactions was open at its last restartpoint, and no later record lists all running transactions. Every
-// standby is in this state for a moment before it accepts connections.
+// standby is in this state for a moment before it accepts connections. The same goes for a standby while an open
+// transaction has locked a system catalog; see proc.Tracker.AwaitsLock.
 func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error) {
 	status, err := r.Inspect(ctx)
 	if err != nil || !status.StandbySignal || status.State != postgresql.InArchiveRecovery {

@@ -22,6 +22,7 @@ type Tracker struct {
 	mu         sync.Mutex // never held across I/O or a wait
 	postmaster *Process   // the latest postmaster, which may have exited
 	refusing   PIDFile    // see RecordRefusal
+	waiter     lockWaiter // see FindLockWaiter
 }
 
 // NewTracker returns the tracker of a data directory. It does no I/O.
@@ -87,8 +88,9 @@ func (t *Tracker) RecordRefusal(file PIDFile, refused bool) {
 // IsReady reports whether the server with that postmaster.pid accepts connections, as far as that is known.
 func (t *Tracker) IsReady(file PIDFile) bool {
 	t.mu.Lock()
-	defer t.mu.Unlock()
-	return file.Status == StatusReady && file != t.refusing
+	refusing := t.refusing
+	t.mu.Unlock()
+	return file.Status == StatusReady && file != refusing && !t.AwaitsLock()
 }
 
 // findPostmaster returns the postmaster that owns a data directory, or pid 0. It opens the process

@@ -1,0 +1,40 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"stolon/internal/postgresql/datadir"
+)
+
+// lockWaitDelay is how long a query on a standby may take before the client checks whether it waits for a lock.
+const lockWaitDelay = time.Second
+
+// errCatalogLocked means that a standby can't be queried, because replay has locked a system catalog.
+var errCatalogLocked = errors.New("the standby waits for the end of a transaction that has locked a system catalog")
+
+// unlessCatalogLocked calls f, and cancels it if the server is a standby that keeps the superuser waiting for a lock.
+// While that wait lasts, later calls fail at once, and the server counts as accepting no connections (protocol.md K32).
+//
+// A standby keeps the locks of its master's open transactions. If the master has died, only a promotion releases them.
+func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f func(context.Context) error) error {
+	if l.tracker.AwaitsLock() {
+		return errCatalogLocked
+	}
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	check := time.AfterFunc(lockWaitDelay, func() {
+		if datadir.ConfigOf(l.dataDir).HasStandbySignal() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
+			cancel(errCatalogLocked)
+		}
+	})
+	defer check.Stop()
+
+	err := f(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), errCatalogLocked) {
+		return errCatalogLocked
+	}
+	return err
+}
