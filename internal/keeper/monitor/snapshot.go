@@ -29,8 +29,7 @@ type snapshotWait struct {
 // running transactions has overflowed, or because one of them has locked a system catalog. Only a primary can end that
 // state, so the standby must be able to become the master: it is reported as healthy, and can be elected, adopted and
 // rejoined. Its position is the end of the last valid record on its disk. That record counts as replayed only if the
-// startup process has asked for the last segment, which is why update_process_title is on until the standby accepts
-// connections.
+// startup process has asked for the last segment, which is why update_process_title is on in every standby.
 //
 // Without a session, the standby fetches no WAL from other standbys (protocol.md K17), and it is restarted before its
 // promotion unless its list of synchronous standbys is known to be in force (protocol.md K5). The master of a standby

@@ -19,14 +19,15 @@ var errCatalogLocked = errors.New("the standby waits for the end of a transactio
 //
 // A standby keeps the locks of its master's open transactions. If the master has died, only a promotion releases them.
 func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f func(context.Context) error) error {
-	if l.tracker.AwaitsLock() {
+	isStandby := datadir.ConfigOf(l.dataDir).HasStandbySignal
+	if l.tracker.AwaitsLock() && isStandby() {
 		return errCatalogLocked
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	check := time.AfterFunc(lockWaitDelay, func() {
-		if datadir.ConfigOf(l.dataDir).HasStandbySignal() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
+		if isStandby() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
 			cancel(errCatalogLocked)
 		}
 	})

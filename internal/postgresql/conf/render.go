@@ -129,8 +129,8 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	if mode != Primary {
 		r.raiseToStandbyMinimums(params)
 	}
-	if _, isSet := params[processTitle]; isSet && mode != Primary && !r.Instance.Sampled {
-		params[processTitle] = "on" // the title shows whether recovery has exhausted the local WAL
+	if _, isSet := params[processTitle]; isSet && mode != Primary {
+		params[processTitle] = "on" // titles show the state of a standby that accepts no connections
 	}
 	if _, isSet := params["wal_receiver_timeout"]; !isSet && mode == Standby && FollowsExternal(r.DB) {
 		params["wal_receiver_timeout"] = externalReceiverTimeout

@@ -30,7 +30,7 @@ const (
 	// hungArchiveCommandAge is the time after which a running archive_command is not expected to finish any more.
 	hungArchiveCommandAge = 30 * time.Second
 	// loginTimeout is how long a client may take to send its startup packet during a shutdown. The process of a more
-	// recent login is probably busy, and the signal handler of PostgreSQL 13 may then deadlock.
+	// recent login is probably busy, and PostgreSQL 13 calls exit(3) in its signal handler, which is unsafe then.
 	loginTimeout = 500 * time.Millisecond
 	// acknowledgeTimeout bounds the wait for the postmaster to acknowledge a shutdown request.
 	acknowledgeTimeout = 100 * time.Millisecond

@@ -42,7 +42,9 @@ func (o ReplayObservation) update(report *cluster.PostgresState, stored cluster.
 		o = ReplayObservation{LostFrom: lostFrom, StoredLosses: stored.Losses, StoredAsLacking: stored.LostFrom != 0}
 	}
 	o.ReportedLoss = report.LostWAL
-	o.Position = max(o.Position, report.ReplayPos)
+	if !report.EstimatesReplay() {
+		o.Position = max(o.Position, report.ReplayPos)
+	}
 	return o
 }
 

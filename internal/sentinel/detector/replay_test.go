@@ -15,6 +15,9 @@ func TestReplayObservation(t *testing.T) {
 	report := func(position, lost wal.LSN) *cluster.PostgresState {
 		return &cluster.PostgresState{ReplayPos: position, LostWAL: lost}
 	}
+	estimate := func(position wal.LSN) *cluster.PostgresState {
+		return &cluster.PostgresState{ReplayPos: position, AwaitsSnapshot: true, ReceiverUp: true}
+	}
 	intact := obs{Position: 100}
 	lost := obs{Position: 90, LostFrom: 100, StoredLosses: 1}
 	regained := obs{Position: 100, LostFrom: 100, StoredLosses: 1}
@@ -34,6 +37,8 @@ func TestReplayObservation(t *testing.T) {
 		{"still replaying after a start", intact, report(0, 0), stored{}, intact},
 		{"behind itself", intact, report(99, 0), stored{Losses: 2}, obs{Position: 99, LostFrom: 100, StoredLosses: 2}},
 		{"behind the stored position", obs{}, report(99, 0), stored{Position: 100}, obs{Position: 99, LostFrom: 100}},
+		{"an estimate is not remembered", intact, estimate(150), stored{}, intact},
+		{"an estimate can show a loss", intact, estimate(99), stored{}, obs{LostFrom: 100}},
 		{"reported loss", intact, report(101, 150), stored{}, obs{Position: 101, LostFrom: 150, ReportedLoss: 150}},
 		{"reported loss without a position", intact, report(0, 150), stored{}, obs{LostFrom: 150, ReportedLoss: 150}},
 		{"smaller reported loss", intact, report(0, 50), stored{}, obs{LostFrom: 50, ReportedLoss: 50}},
