@@ -33,6 +33,9 @@ type Observation struct {
 	Progress uint64
 	// LacksWAL reports that a standby has waited for some seconds for WAL without which it can't become consistent.
 	LacksWAL bool
+	// ReplayStuck reports that a standby's replay has stopped before the end of its WAL, while a locked system catalog
+	// keeps the keeper from unblocking it (protocol.md K21).
+	ReplayStuck bool
 	// LimitsTooLow reports that replay has paused because the primary has a higher max_connections or the like.
 	LimitsTooLow bool
 	WALEnd       WALEnd

@@ -62,6 +62,9 @@ type DataDirStatus struct {
 	// RecoveryWaits reports that the recovery of a server that accepts no connections has asked for a WAL segment, and
 	// now neither reads one nor runs a command.
 	RecoveryWaits bool
+	// LockedWithoutReceiver reports that a standby keeps the keeper waiting for a lock on a system catalog, and has no
+	// WAL receiver.
+	LockedWithoutReceiver bool
 	// ExitStatus describes how the last postmaster that this process started has exited, for example
 	// "signal: killed". It is empty if that is unknown or a postmaster is running.
 	ExitStatus string

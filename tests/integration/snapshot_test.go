@@ -105,15 +105,35 @@ func TestStandbyClusterWithoutSnapshotIsPromoted(t *testing.T) {
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), sum(n) from savepoints", "false|2")
 }
 
+// awaitStandbys returns a statement that waits until that column of pg_stat_replication has reached the flush position
+// for all standbys. It is for a session that has locked a catalog, which may keep others from logging in.
+func awaitStandbys(column string) string {
+	return `do $$ begin
+		while exists (select from pg_stat_get_wal_senders() where ` + column + ` < pg_current_wal_flush_lsn()) loop
+			perform pg_sleep(0.01);
+		end loop; end $$`
+}
+
+// killMasterAndAwaitCommits returns the master's successor once that has acknowledged commits and has all earlier ones.
+// No process of the master survives, so its open transactions aren't aborted.
+func killMasterAndAwaitCommits(
+	t *testing.T, c *harness.Cluster, master *harness.Keeper, w *harness.Writer,
+) *harness.Keeper {
+	t.Helper()
+	master.Kill()
+	master.KillAllOfPostgres()
+
+	successor := c.AwaitNewMaster(waitTimeout, master)
+	c.AwaitRoute(waitTimeout, successor)
+	w.AwaitRows(t, waitTimeout, 20)
+	w.WantAll(t, c.Proxies[0].SQL())
+	return successor
+}
+
 // A standby keeps the locks of its master's open transactions until the promotion. VACUUM FULL locks each catalog in
 // turn, and so does autovacuum when it truncates one.
 func TestFailoverWhileACatalogIsLocked(t *testing.T) {
 	t.Parallel()
-	const awaitReplay = `do $$ begin
-		while exists (select from pg_stat_get_wal_senders() where replay_lsn < pg_current_wal_flush_lsn()) loop
-			perform pg_sleep(0.01);
-		end loop; end $$`
-
 	// A session that has cached what it needs takes no locks on catalogs, so the keepers must lose theirs.
 	endSessions := func(k *harness.Keeper) { k.SignalServer(harness.Superuser, unix.SIGTERM) }
 	restartKeeper := func(k *harness.Keeper) {
@@ -140,22 +160,36 @@ func TestFailoverWhileACatalogIsLocked(t *testing.T) {
 			w := harness.StartWriter(c.Proxies[0].SQL())
 			w.AwaitRows(t, waitTimeout, 20)
 
-			master.SQL().Hold("begin; lock " + tt.catalog + "; select pg_switch_wal(); " + awaitReplay)
+			master.SQL().Hold("begin; lock " + tt.catalog + "; select pg_switch_wal(); " + awaitStandbys("replay_lsn"))
 			for _, standby := range standbys {
 				tt.disturb(standby)
 			}
-			master.Kill()
-			master.KillAllOfPostgres()
-
-			successor := c.AwaitNewMaster(waitTimeout, master)
-			c.AwaitRoute(waitTimeout, successor)
-			w.AwaitRows(t, waitTimeout, 20)
-			w.WantAll(t, c.Proxies[0].SQL())
-			successor.WantLog("a lock on a system catalog")
+			killMasterAndAwaitCommits(t, c, master, w).WantLog("a lock on a system catalog")
 
 			// The old master's recovery takes the lock too.
 			master.Start()
 			c.AwaitHealthy(2*waitTimeout, 3)
 		})
 	}
+}
+
+// The keepers' queries queue behind the lock that replay waits for, so they can't cancel the readers (protocol.md K21).
+func TestFailoverWhileReadersBlockTheLockOfACatalog(t *testing.T) {
+	t.Parallel()
+	parameters := harness.Parameters(map[string]string{"max_standby_streaming_delay": "-1"})
+	c := harness.Start(t, harness.Options{
+		Keepers: 3, Proxies: 1,
+		Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "pgParameters": parameters}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, standbys := c.Roles()
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, waitTimeout, 20)
+
+	for _, standby := range standbys {
+		standby.SQL().Hold("begin; select count(*) from pg_class")
+	}
+	master.SQL().Hold("begin; lock pg_class; select pg_switch_wal(); " + awaitStandbys("flush_lsn"))
+	w.AwaitRows(t, waitTimeout, 20)
+	killMasterAndAwaitCommits(t, c, master, w).WantLog("its replay is blocked")
 }

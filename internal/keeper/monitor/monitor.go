@@ -99,6 +99,7 @@ type Monitor struct {
 	followers followerTracker
 	stages    stageTracker
 	progress  progressTracker
+	stuck     stuckReplayTracker
 	upstream  upstreamTracker
 	// expectedTimeline is the timeline that the running instance may have been requested to create, or 0.
 	// The instance may create it even after its DB was replaced, so until then the WAL has no exact end.
@@ -221,6 +222,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	r.AdvancedAt = m.progress.observe(*r)
 	r.Progress = m.progress.count
 	r.LacksWAL = m.progress.lacksWAL(*r)
+	r.ReplayStuck = m.stuck.observe(*r)
 
 	r.WALEnd = m.latest.WALEnd
 	if sameServer {
@@ -240,7 +242,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 }
 
 // Await refreshes until an observation that has a sample satisfies done. It returns ErrExited if the
-// instance is not running, and another error if missing files rule out a sample.
+// instance is not running, and another error if missing files rule out a sample, or if replay is stuck.
 func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) bool) error {
 	tick := time.NewTicker(fastPollInterval)
 	defer tick.Stop()
@@ -254,6 +256,9 @@ func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) b
 		}
 		if r.SampleLogin.Failure == cluster.LoginNoFiles {
 			return errors.New(r.SampleLogin.Error)
+		}
+		if r.ReplayStuck {
+			return errors.New("replay is blocked, and a system catalog is locked")
 		}
 
 		select {

@@ -84,7 +84,8 @@ func differ(a, b postgresql.Observation) bool {
 		a.Sampled == b.Sampled && a.SampleLogin == b.SampleLogin
 	sameRole := a.Primary == b.Primary && a.TimelineID == b.TimelineID && a.ReceiverUp == b.ReceiverUp
 	sameNeeds := a.AwaitsSnapshot == b.AwaitsSnapshot && a.PendingRestart == b.PendingRestart &&
-		a.LimitsTooLow == b.LimitsTooLow && a.ReceivesLaterTimeline == b.ReceivesLaterTimeline
+		a.LimitsTooLow == b.LimitsTooLow && a.ReceivesLaterTimeline == b.ReceivesLaterTimeline &&
+		a.ReplayStuck == b.ReplayStuck
 	if !b.ReceiverUp { // a streaming standby passes many boundaries, which are no change
 		sameNeeds = sameNeeds && a.EndBoundary == b.EndBoundary
 	}

@@ -72,6 +72,29 @@ func (p *progressTracker) lacksWAL(r postgresql.Observation) bool {
 	return r.At.Sub(max(p.waitsSince, p.advancedAt)) >= lackOfWALDelay
 }
 
+// stuckReplayDelay is how long replay must have done no I/O before it counts as stuck.
+const stuckReplayDelay = 5 * time.Second
+
+// stuckReplayTracker determines Observation.ReplayStuck. A recovery that has reached the end of its WAL keeps no
+// segment open.
+type stuckReplayTracker struct {
+	first postgresql.DataDirStatus
+	since mono.Time
+}
+
+func (s *stuckReplayTracker) observe(r postgresql.Observation) bool {
+	unchanged := r.Incarnation() == s.first.Incarnation() && r.RecoverySegment == s.first.RecoverySegment &&
+		r.RecoveryIO < s.first.RecoveryIO+pageSize
+	switch {
+	case !r.LockedWithoutReceiver || r.RecoverySegment == "":
+		*s = stuckReplayTracker{}
+		return false
+	case !unchanged:
+		*s = stuckReplayTracker{first: r.DataDirStatus, since: r.At}
+	}
+	return r.At.Sub(s.since) >= stuckReplayDelay
+}
+
 // forgetPositions must be called when the data is replaced, because the recovery of the new data may begin at any
 // position.
 func (p *progressTracker) forgetPositions() {
@@ -80,6 +103,9 @@ func (p *progressTracker) forgetPositions() {
 	p.replayed = 0
 	p.scan = scanTracker{}
 }
+
+// pageSize is the least I/O that counts as progress. A process that is only woken reads a few bytes too.
+const pageSize = 8192
 
 // segmentTracker follows the replay of a server that accepts no connections. The position within a segment is unknown,
 // so the tracker uses the I/O that the startup process does while that segment stays open.
@@ -92,8 +118,6 @@ type segmentTracker struct {
 
 // advances reports whether a replay has come further than all earlier ones.
 func (s *segmentTracker) advances(dir postgresql.DataDirStatus) bool {
-	const pageSize = 8192 // a process that is only woken reads a few bytes too
-
 	previous := s.previous
 	s.previous = dir
 	staysOpen := dir.RecoverySegment == s.highest && previous.RecoverySegment == s.highest

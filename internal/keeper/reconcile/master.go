@@ -24,6 +24,8 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 		return restart(in, Because("every login failed with an error of the server"))
 	case listensElsewhere(in):
 		return restart(in, addressChanged(observed.Address, observed.Port))
+	case stopsStuckReplay(in, db):
+		return stop(in, stuckReplay())
 	case observed.AwaitsSnapshot && !observed.Recovering:
 		return promote(in, db)
 	case !observed.Sampled:

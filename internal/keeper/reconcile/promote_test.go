@@ -273,6 +273,32 @@ func TestCatchUpIsRepeatedAfterTheFirstCrash(t *testing.T) {
 	}
 }
 
+// protocol.md K21.
+func TestStuckReplayIsEndedOnlyIfItIsNeeded(t *testing.T) {
+	stuck := func(edits ...func(*Input)) Input {
+		return standby(func(in *Input) {
+			in.Observed.Sampled, in.Observed.ReplayStuck = false, true
+			for _, edit := range edits {
+				edit(in)
+			}
+		})
+	}
+	served := func(in *Input) {
+		in.Data.Master().Status.Healthy = true
+		in.Data.Proxy.Spec.MasterDBUID = in.Data.Master().UID
+	}
+	unlisted := func(in *Input) { in.Data.Master().Spec.SynchronousStandbys, in.Data.Master().Spec.Followers = nil, nil }
+	failed := func(in *Input) { in.Data.Master().Status.Healthy = false }
+
+	checkNext(t, []nextCase{
+		{"nothing waits", stuck(served, unlisted), is[Wait]()},
+		{"commits wait", stuck(served), is[Stop]()},
+		{"the master has failed", stuck(served, unlisted, failed), is[Stop]()},
+		{"it is elected", stuck(elect), is[Stop]()},
+		{"the cluster is paused", stuck(elect, func(in *Input) { in.PauseID = "1" }), is[Wait]()},
+	})
+}
+
 func TestStandbyThatAwaitsASnapshot(t *testing.T) {
 	awaiting := func(edit func(*Input)) Input {
 		return standby(func(in *Input) {

@@ -85,6 +85,9 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if step := reload(in, db, mode, false); step != nil {
 		return step
 	}
+	if stopsStuckReplay(in, db) {
+		return stop(in, stuckReplay())
+	}
 	if in.Observed.AwaitsSnapshot && in.Stored.DB.Generation != db.Generation && !conf.ServesStandbyCluster(in.Data, db) {
 		return recordGeneration(in, db) // otherwise the standby can't be elected
 	}

@@ -59,6 +59,27 @@ func NextUnblock(in Input) Unblock {
 	return step
 }
 
+// stopsStuckReplay reports whether a standby is restarted, because that is the only way to end a pause or a conflict
+// without a session (protocol.md K21). An election needs every standby. A restart doesn't end a configured delay,
+// except that an elected standby starts without it.
+func stopsStuckReplay(in Input, db *cluster.DB) bool {
+	if !in.Observed.ReplayStuck || in.paused() {
+		return false
+	}
+	if conf.ModeOf(in.Data, db) == conf.Primary {
+		return true
+	}
+
+	master, applied := in.Data.Master(), in.State.Applied
+	masterFailed := master != nil && (!master.Status.Healthy || !in.Data.IsMasterRouted())
+	return (masterFailed || conf.CommitsNeed(in.Data, db)) && applied != nil && !applied.DelaysReplay()
+}
+
+// stuckReplay is the reason for that restart.
+func stuckReplay() Reason {
+	return Because("its replay is blocked, and a locked system catalog keeps the keeper from unblocking it")
+}
+
 // blockedSenders returns Unblock.Blocked. Each WAL sender determines its priority when it reloads the configuration.
 // In PostgreSQL 13 it first sends some parameters to its standby, and blocks without a timeout if that is silent.
 func blockedSenders(o postgresql.Observation) (blocked []postgresql.ReplicationRow) {

@@ -249,7 +249,7 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 // the local WAL, a standby neither starts to stream nor reports whether its data is complete (protocol.md K21).
 func (r Renderer) blocksCommits() bool {
 	receiverDown := r.Instance.Sampled && !r.Instance.Primary && !r.Instance.ReceiverUp
-	return (r.Instance.Recovering || receiverDown) && CommitsNeed(r.Data, r.DB)
+	return (r.Instance.Recovering || receiverDown || r.Instance.LockedWithoutReceiver) && CommitsNeed(r.Data, r.DB)
 }
 
 // CommitsNeed reports whether db is a synchronous standby, or the master has too few healthy synchronous standbys.

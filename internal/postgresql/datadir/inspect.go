@@ -125,6 +125,7 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 		}
 		isBusy := status.RecoverySegment != "" || status.RecoveryScan != "" || status.RunsRestoreCommand
 		status.RecoveryWaits = !r.tracker.IsReady(file) && !isBusy && postmaster.RequestedSegment() != ""
+		status.LockedWithoutReceiver = r.tracker.AwaitsLock() && !postmaster.HasWALReceiver()
 		return status, nil
 	}
 
