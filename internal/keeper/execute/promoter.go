@@ -157,7 +157,7 @@ func (p *promoter) replayArchive(ctx context.Context, in reconcile.Input, step r
 	var fetched postgresql.FetchedWAL
 	var replayed wal.LSN
 	err = p.monitor.WhileAdvancing(ctx, 0, func(ctx context.Context) error {
-		err := p.monitor.Await(ctx, func(o postgresql.Observation) bool {
+		err := p.monitor.AwaitReplay(ctx, func(o postgresql.Observation) bool {
 			in.Observed = o
 			return o.Primary || (o.AwaitsWAL && !o.ReceiverUp) // nothing else writes to pg_wal now
 		})
@@ -258,7 +258,7 @@ func (p *promoter) awaitReplay(ctx context.Context, target reconcile.ReplayTarge
 	var last postgresql.Observation
 	var stalledAt wal.LSN
 	var stalledSince mono.Time
-	err := p.monitor.Await(ctx, func(o postgresql.Observation) bool {
+	err := p.monitor.AwaitReplay(ctx, func(o postgresql.Observation) bool {
 		last = o
 		switch {
 		case o.Primary, target.IsReached(o):

@@ -242,8 +242,17 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 }
 
 // Await refreshes until an observation that has a sample satisfies done. It returns ErrExited if the
-// instance is not running, and another error if missing files rule out a sample, or if replay is stuck.
+// instance is not running, and another error if missing files rule out a sample.
 func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) bool) error {
+	return m.await(ctx, done, false)
+}
+
+// AwaitReplay is like Await, but also fails if replay is stuck. It is for a promotion, which then needs a restart.
+func (m *Monitor) AwaitReplay(ctx context.Context, done func(postgresql.Observation) bool) error {
+	return m.await(ctx, done, true)
+}
+
+func (m *Monitor) await(ctx context.Context, done func(postgresql.Observation) bool, failIfStuck bool) error {
 	tick := time.NewTicker(fastPollInterval)
 	defer tick.Stop()
 	for {
@@ -257,7 +266,7 @@ func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) b
 		if r.SampleLogin.Failure == cluster.LoginNoFiles {
 			return errors.New(r.SampleLogin.Error)
 		}
-		if r.ReplayStuck {
+		if failIfStuck && r.ReplayStuck {
 			return errors.New("replay is blocked, and a system catalog is locked")
 		}
 

@@ -71,7 +71,7 @@ func stopsStuckReplay(in Input, db *cluster.DB) bool {
 	}
 
 	master, applied := in.Data.Master(), in.State.Applied
-	masterFailed := master != nil && (!master.Status.Healthy || !in.Data.IsMasterRouted())
+	masterFailed := master != nil && master.UID != db.UID && !master.Status.Healthy
 	return (masterFailed || conf.CommitsNeed(in.Data, db)) && applied != nil && !applied.DelaysReplay()
 }
 

@@ -52,6 +52,9 @@ func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample
 	// damaged.
 	last := wal.SegmentName(s.TimelineID, s.Position-1, s.SegmentSize)
 	s.Recovering = requested < last || wal.WithoutTimeline(requested) < wal.WithoutTimeline(last)
+	if status.LockedWithoutReceiver && status.RecoverySegment != "" {
+		s.Recovering = true // replay may be paused or delayed within the last segment
+	}
 	if !s.Recovering {
 		s.Replayed = s.Position
 		s.AwaitsWAL, s.AtEnd = true, true
