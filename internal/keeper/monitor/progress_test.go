@@ -2,7 +2,9 @@ package monitor
 
 import (
 	"testing"
+	"time"
 
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
@@ -93,5 +95,40 @@ func TestRewrittenDataAdvancesBelowEarlierPositions(t *testing.T) {
 	m.Record(Rewriting{})
 	if got := replay(50); got != before+1 {
 		t.Errorf("progress = %d, want %d", got, before+1)
+	}
+}
+
+// protocol.md K21.
+func TestReplayIsStuckOnlyWithoutIOAndWithoutASession(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		change func(*observation) // lasts from the second observation on
+		want   bool
+	}{
+		{"nothing changes", func(*observation) {}, true},
+		{"less than a page is read", func(r *observation) { r.RecoveryIO += pageSize - 1 }, true},
+		{"a page is read", func(r *observation) { r.RecoveryIO += pageSize }, false},
+		{"the next segment is opened", func(r *observation) { r.RecoverySegment = "2" }, false},
+		{"the end of the WAL is reached", func(r *observation) { r.RecoverySegment = "" }, false},
+		{"the server restarts", func(r *observation) { r.PID++ }, false},
+		{"the lock is released", func(r *observation) { r.LockedWithoutReceiver = false }, false},
+	} {
+		var tracker stuckReplayTracker
+		r := observation{DataDirStatus: postgresql.DataDirStatus{PID: 1, RecoverySegment: "1"}}
+		r.LockedWithoutReceiver = true
+		start := mono.Now()
+		observeAfter := func(elapsed time.Duration) bool {
+			r.At = start.Add(elapsed)
+			return tracker.observe(r)
+		}
+
+		observeAfter(0)
+		tt.change(&r)
+		if observeAfter(stuckReplayDelay - time.Millisecond) {
+			t.Errorf("%s: replay is stuck before the delay has passed", tt.name)
+		}
+		if got := observeAfter(stuckReplayDelay); got != tt.want {
+			t.Errorf("%s: stuck = %t, want %t", tt.name, got, tt.want)
+		}
 	}
 }

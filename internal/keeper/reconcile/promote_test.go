@@ -283,17 +283,14 @@ func TestStuckReplayIsEndedOnlyIfItIsNeeded(t *testing.T) {
 			}
 		})
 	}
-	served := func(in *Input) {
-		in.Data.Master().Status.Healthy = true
-		in.Data.Proxy.Spec.MasterDBUID = in.Data.Master().UID
-	}
+	healthy := func(in *Input) { in.Data.Master().Status.Healthy = true }
 	unlisted := func(in *Input) { in.Data.Master().Spec.SynchronousStandbys, in.Data.Master().Spec.Followers = nil, nil }
 	failed := func(in *Input) { in.Data.Master().Status.Healthy = false }
 
 	checkNext(t, []nextCase{
-		{"nothing waits", stuck(served, unlisted), is[Wait]()},
-		{"commits wait", stuck(served), is[Stop]()},
-		{"the master has failed", stuck(served, unlisted, failed), is[Stop]()},
+		{"nothing waits", stuck(healthy, unlisted), is[Wait]()},
+		{"commits wait", stuck(healthy), is[Stop]()},
+		{"the master has failed", stuck(healthy, unlisted, failed), is[Stop]()},
 		{"it is elected", stuck(elect), is[Stop]()},
 		{"the cluster is paused", stuck(elect, func(in *Input) { in.PauseID = "1" }), is[Wait]()},
 	})
