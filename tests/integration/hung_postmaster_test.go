@@ -25,6 +25,9 @@ func TestHungPostmasterIsReplaced(t *testing.T) {
 		t.Errorf("with all connections in use: %s", harness.Summary(cd))
 	}
 	free()
+	// Only the session of the standby's keeper can read the position of a master that admits no login, and without that
+	// position no asynchronous standby is elected (S22). The keeper's first login may have been refused above.
+	master.SQL().AwaitQuery(waitTimeout, probeSessions, "1")
 
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
@@ -58,7 +61,7 @@ func TestFrozenKeeperAndPostmasterAreReplaced(t *testing.T) {
 		master, standbys := c.Roles()
 		c.insert(1)
 		c.AwaitCaughtUp(waitTimeout, master, standbys...)
-		master.SQL().AwaitQuery(waitTimeout, "select count(*) "+fromProbeSessions, "1")
+		master.SQL().AwaitQuery(waitTimeout, probeSessions, "1")
 
 		postmaster := master.Postmaster()
 		master.Process.Freeze()
