@@ -251,7 +251,7 @@ func crashAfterWrites(s *site) time.Time { return s.crashAfterWrites(s.standby, 
 
 // crashAfterWrites kills the master's PostgreSQL when it has much WAL to recover, and the standbys have that.
 func (s *site) crashAfterWrites(standbys ...*harness.Keeper) time.Time {
-	s.master.SQL().Query("create table big (n int primary key); insert into big select generate_series(1, 1000000)")
+	s.master.SQL().Load("create table big (n int primary key); insert into big select generate_series(1, 1000000)")
 	s.AwaitCaughtUp(waitTimeout, s.master, standbys...)
 	at := time.Now()
 	s.master.KillPostgres()

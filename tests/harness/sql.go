@@ -24,6 +24,9 @@ import (
 // queryTimeout is the default timeout of a statement.
 const queryTimeout = 10 * time.Second
 
+// loadTimeout is the timeout of a bulk load, which shares the processors with the loads of parallel tests.
+const loadTimeout = time.Minute
+
 // A Server is an instance or a proxy, with the credentials to connect to it.
 type Server struct {
 	Host     string
@@ -212,6 +215,14 @@ func (s Server) Query(statement string) string {
 		s.t.Fatalf("port %s: %s: %v", s.Port, statement, err)
 	}
 	return got
+}
+
+// Load runs a statement that writes many rows, and ends the test if it fails.
+func (s Server) Load(statement string) {
+	s.t.Helper()
+	if _, err := s.Try(loadTimeout, statement); err != nil {
+		s.t.Fatalf("port %s: %s: %v", s.Port, statement, err)
+	}
 }
 
 // AwaitQuery waits until the statement succeeds with want.

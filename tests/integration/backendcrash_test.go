@@ -56,7 +56,7 @@ func startWithWALToReplay(t *testing.T) (c *harness.Cluster, master, standby *ha
 	})
 	master, standbys := c.Roles()
 	master.SQL().Query("create table bulk (n int)")
-	master.SQL().Query("insert into bulk select generate_series(1, 1000000)")
+	master.SQL().Load("insert into bulk select generate_series(1, 1000000)")
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 	return c, master, standbys[0]
 }
@@ -91,7 +91,7 @@ func TestCrashRecoveryIsAwaitedWhileItAdvances(t *testing.T) {
 	c.AwaitHealthy(waitTimeout, 2)
 
 	// A recovery that stalls is not awaited. Without WAL to replay, it might end before it is stopped.
-	master.SQL().Query("insert into bulk select generate_series(1, 1000000)")
+	master.SQL().Load("insert into bulk select generate_series(1, 1000000)")
 	c.AwaitCaughtUp(waitTimeout, master, standby)
 	stalled := crashAndStopRecovery(t, master)
 	c.AwaitNewMaster(waitTimeout, master)

@@ -80,7 +80,7 @@ func TestClientsAreHeldDuringRestart(t *testing.T) {
 	proxy := c.Proxies[0]
 	su := proxy.SQL()
 	su.Query("create role app login password 'app'")
-	su.Query("create table t as select generate_series(1, 800000) n") // to be replayed
+	su.Load("create table t as select generate_series(1, 800000) n") // to be replayed
 	app := su.As("app", "app")
 	kinds := map[string]harness.Server{"plain": app, "TLS": app.TLS(), "superuser": su, "superuser, TLS": su.TLS()}
 	for _, s := range kinds {

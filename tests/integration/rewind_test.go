@@ -43,7 +43,7 @@ func startRewoundMaster(t *testing.T) rewoundMaster {
 		_ = unix.Kill(pid, unix.SIGKILL) // it would send the row before it noticed that its postmaster has died
 	}
 	c.AwaitMaster(2*waitTimeout, successor)
-	successor.SQL().Query("insert into rows select 0 from generate_series(1, 800000)")
+	successor.SQL().Load("insert into rows select 0 from generate_series(1, 800000)")
 	c.Patch(fmt.Sprintf(`{"dbWaitReadyTimeout": %q}`, rewoundReadyTimeout))
 
 	m := rewoundMaster{Keeper: old, cluster: c, mark: old.Mark()}
