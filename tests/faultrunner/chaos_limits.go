@@ -80,7 +80,9 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 	isSlow := e.slow
 	switch e.effect {
 	case masterLost, masterUnreachable:
-		mayBeIneligible := !c.isSynchronous() && c[dimMaxLag] == "default" && c.standbysMayLag()
+		// The master of a standby cluster still receives WAL while neither clients nor its standbys reach it.
+		mayLag := c.standbysMayLag() || (c.isStandbyCluster() && e.effect == masterUnreachable)
+		mayBeIneligible := !c.isSynchronous() && c[dimMaxLag] == "default" && mayLag
 		isInCooldown := e.effect == masterUnreachable && slices.Contains(cooldowns, masterUnreachable)
 		if remaining == 0 || mayBeIneligible || isInCooldown {
 			return noLimit
