@@ -442,6 +442,9 @@ func (f fakeClient) CancelRecoveryConflicts(context.Context) (int, error) {
 	return 1, f.do("cancel conflicts", func() { f.sample.Replayed = f.sample.Position })
 }
 
+func (fakeClient) BlockingMaintenance() []postgresql.Backend { return nil }
+func (fakeClient) TerminateBackend(int)                      {}
+
 func (f fakeClient) TerminateWALSender(_ context.Context, pid int) error {
 	return f.do("terminate sender", func() {
 		f.sample.Standbys = slices.DeleteFunc(slices.Clone(f.sample.Standbys), func(r postgresql.ReplicationRow) bool {

@@ -82,6 +82,13 @@ type DataDirStatus struct {
 	BackupID string
 }
 
+// A Backend is a child of the postmaster.
+type Backend struct {
+	PID int
+	// Title is the process title without "postgres: ", such as "app shop [local] idle".
+	Title string
+}
+
 // Incarnation identifies a server from the beginning of its recovery until it stops or crashes. The postmaster's
 // process ID is not enough for that: with restart_after_crash, the postmaster survives the crash of another process,
 // creates new shared memory, and recovers from the last checkpoint. The zero value means that no server runs.

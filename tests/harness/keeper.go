@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/daemon"
+	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -175,6 +176,15 @@ func (k *Keeper) SignalServer(kind string, s unix.Signal) (pids []int) {
 		}
 	}
 	return pids
+}
+
+// ProcessTitles returns the titles of the postmaster's children, one on each line.
+func (k *Keeper) ProcessTitles() string {
+	var titles []string
+	for _, pid := range children(k.Postmaster()) {
+		titles = append(titles, proc.Title(pid))
+	}
+	return strings.Join(titles, "\n")
 }
 
 // FlushIntoRecord makes a primary write a record of about that many bytes, and returns its flush position. That is the

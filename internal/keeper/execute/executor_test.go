@@ -29,7 +29,10 @@ func reachableMethods(t reflect.Type) []string {
 // If this test fails, either make the new work a step, or add it to the table in doc/internals/architecture.md.
 func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 	allowed := map[string][]string{
-		"unblocker": {"CancelRecoveryConflicts", "ResumeReplay", "TerminateWALSender", "WakeRecovery"},
+		"unblocker": {
+			"BlockingMaintenance", "CancelRecoveryConflicts", "ResumeReplay", "TerminateBackend", "TerminateWALSender",
+			"WakeRecovery",
+		},
 		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
 		"retention": {"Checkpoint"},
 	}

@@ -1,6 +1,7 @@
 package execute
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
 const (
@@ -23,6 +25,9 @@ const (
 	reconnectInterval = 250 * time.Millisecond
 	// reconnectTimeout is when those signals end. The standby may be unable to stream, as when the WAL was removed.
 	reconnectTimeout = 30 * time.Second
+	// maintenanceInterval is how often the unblocker checks whether a maintenance command blocks the keeper. That can't
+	// wait for a sample, which may be blocked too.
+	maintenanceInterval = time.Second
 )
 
 // recoveryWaker makes a standby look for WAL at once, instead of after wal_retrieve_retry_interval.
@@ -38,6 +43,8 @@ type unblocker struct {
 		ResumeReplay(ctx context.Context) error
 		CancelRecoveryConflicts(ctx context.Context) (int, error)
 		TerminateWALSender(ctx context.Context, pid int) error
+		BlockingMaintenance() []postgresql.Backend
+		TerminateBackend(pid int)
 	}
 	dial        func(ctx context.Context, address string) (net.Conn, error)
 	reader      *clusterview.Reader
@@ -49,14 +56,21 @@ type unblocker struct {
 	lastAccepted   mono.Time
 	lastReconnect  mono.Time
 	signaledAt     mono.Time // when signalSessions last had something to do
+	// blockingSince is when each commit of the last BlockingMaintenance was first seen.
+	blockingSince map[postgresql.Backend]mono.Time
 }
 
 // run returns when ctx ends. It only logs failures, because the next sample leads to another attempt.
 func (u *unblocker) run(ctx context.Context) {
+	tick := time.NewTicker(maintenanceInterval)
+	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-tick.C:
+			u.terminateBlockingMaintenance()
+			continue
 		case <-u.sampled:
 		}
 
@@ -72,6 +86,24 @@ func (u *unblocker) run(ctx context.Context) {
 		}
 		if err := u.signalSessions(ctx, step); err != nil && ctx.Err() == nil {
 			u.transitions.Logger.Debug("cannot unblock replication", zap.Error(err))
+		}
+	}
+}
+
+// terminateBlockingMaintenance terminates a maintenance command whose commit keeps a catalog locked while it waits for
+// a silent standby. The keeper needs that catalog to replace the standby (protocol.md K21).
+func (u *unblocker) terminateBlockingMaintenance() {
+	previous := u.blockingSince
+	u.blockingSince = map[postgresql.Backend]mono.Time{}
+
+	for _, backend := range u.sql.BlockingMaintenance() {
+		since := cmp.Or(previous[backend], u.transitions.Clock())
+		u.blockingSince[backend] = since
+		if reconcile.EndsBlockingMaintenance(u.inputs.latest(), u.transitions.Clock.Since(since)) {
+			u.transitions.Logger.Warn(
+				"terminating a maintenance command that waits for a synchronous standby, because a system catalog is locked",
+				zap.Int("pid", backend.PID), zap.String("title", backend.Title))
+			u.sql.TerminateBackend(backend.PID)
 		}
 	}
 }

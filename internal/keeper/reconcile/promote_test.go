@@ -296,6 +296,18 @@ func TestStuckReplayIsEndedOnlyIfItIsNeeded(t *testing.T) {
 	})
 }
 
+func TestBlockingMaintenanceIsEndedAfterSilenceTimeoutUnlessPaused(t *testing.T) {
+	in := standby(func(*Input) {})
+	timeout := in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout()
+	if EndsBlockingMaintenance(in, timeout-1) || !EndsBlockingMaintenance(in, timeout) {
+		t.Errorf("the command is not ended after exactly %s", timeout)
+	}
+	in.PauseID = "1"
+	if EndsBlockingMaintenance(in, timeout) {
+		t.Error("the command is ended during a pause")
+	}
+}
+
 func TestStandbyThatAwaitsASnapshot(t *testing.T) {
 	awaiting := func(edit func(*Input)) Input {
 		return standby(func(in *Input) {

@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
@@ -57,6 +58,12 @@ func NextUnblock(in Input) Unblock {
 		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || observed.Replayed < observed.Position
 	}
 	return step
+}
+
+// EndsBlockingMaintenance reports whether a maintenance command is terminated whose commit has waited that long for a
+// synchronous standby, while the keeper has waited for a lock (protocol.md K21).
+func EndsBlockingMaintenance(in Input, waited time.Duration) bool {
+	return in.Data != nil && !in.paused() && waited >= in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout()
 }
 
 // stopsStuckReplay reports whether a standby is restarted, because that is the only way to end a pause or a conflict

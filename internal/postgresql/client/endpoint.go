@@ -133,6 +133,8 @@ type localServer struct {
 	// The timeout of a query is the higher of minTimeout and specTimeout.
 	minTimeout  time.Duration
 	specTimeout atomic.Int64
+	// slowQueries counts the running queries of control sessions that have taken longer than lockWaitDelay.
+	slowQueries atomic.Int32
 
 	mu        sync.Mutex
 	passwords []string // the newest first

@@ -5,10 +5,11 @@ import (
 	"errors"
 	"time"
 
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
 )
 
-// lockWaitDelay is how long a query on a standby may take before the client checks whether it waits for a lock.
+// lockWaitDelay is how long a query may take before the client checks whether it waits for a lock.
 const lockWaitDelay = time.Second
 
 // errCatalogLocked means that a standby can't be queried, because replay has locked a system catalog.
@@ -27,6 +28,8 @@ func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f fun
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	check := time.AfterFunc(lockWaitDelay, func() {
+		l.slowQueries.Add(1)
+		context.AfterFunc(ctx, func() { l.slowQueries.Add(-1) })
 		if isStandby() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
 			cancel(errCatalogLocked)
 		}
@@ -39,3 +42,16 @@ func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f fun
 	}
 	return err
 }
+
+// BlockingMaintenance returns the backends whose VACUUM, REINDEX, CLUSTER or REPACK waits for a synchronous standby,
+// while a query or a login of the keeper waits for a lock. It needs no session, but update_process_title.
+func (c *Client) BlockingMaintenance() []postgresql.Backend {
+	if c.server.slowQueries.Load() == 0 {
+		return nil
+	}
+	return c.server.tracker.BlockingMaintenance(c.local.config.User, c.local.databases)
+}
+
+// TerminateBackend sends SIGTERM to a backend, if it still exists. It needs no session. Unlike a cancellation, that
+// doesn't acknowledge a commit that waits for a synchronous standby.
+func (c *Client) TerminateBackend(pid int) { c.server.tracker.TerminateChildren(pid) }

@@ -234,6 +234,12 @@ func (c Client) Checkpoint(ctx context.Context, _ bool) error {
 // RequestStandbyFeedback does nothing: a simulated WAL sender releases commits when it reloads.
 func (c Client) RequestStandbyFeedback(ctx context.Context) error { return ctx.Err() }
 
+// BlockingMaintenance finds none: a simulated server has no locks.
+func (Client) BlockingMaintenance() []postgresql.Backend { return nil }
+
+// TerminateBackend does nothing, because BlockingMaintenance finds no backend.
+func (Client) TerminateBackend(int) {}
+
 // TerminateWALSender terminates a WAL sender.
 func (c Client) TerminateWALSender(ctx context.Context, pid int) error {
 	return c.query(ctx, "end sender", func(srv *server) error {

@@ -1,41 +1,71 @@
 package proc
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"stolon/internal/postgresql"
 )
 
 // queryWaitTimeout is for how long a backend whose query waits for a lock counts as evidence. That backend may be an
 // operator's, and its lock may be one that the keeper doesn't need. All logins need the same locks.
 const queryWaitTimeout = 10 * time.Second
 
+// maintenanceCommit matches the title of a command that rewrites a table or an index, and waits for a synchronous
+// standby. It ends with the position of the commit record.
+var maintenanceCommit = regexp.MustCompile(` (VACUUM|REINDEX|CLUSTER|REPACK) waiting for [0-9A-F]+/[0-9A-F]+$`)
+
 // lockWaiter is a backend that was found to wait for a lock.
 type lockWaiter struct {
-	pid   int
-	title string
+	postgresql.Backend
 	since time.Time
 }
 
 // FindLockWaiter looks for a backend of the user that is connected to one of the databases through a Unix socket, and
 // waits for a lock. If there is one, AwaitsLock is true as long as it waits. It requires update_process_title.
 func (t *Tracker) FindLockWaiter(user string, databases []string) bool {
-	postmaster := t.Latest()
-	if postmaster == nil {
+	waiters := t.backends(awaitsLock(user, databases))
+	if len(waiters) == 0 {
 		return false
 	}
 
-	for _, pid := range children(postmaster.PID) {
-		title := Title(pid)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.waiter = lockWaiter{Backend: waiters[0], since: time.Now()}
+	return true
+}
+
+// BlockingMaintenance returns the backends whose maintenance command waits for a synchronous standby to confirm its
+// commit, provided that a backend like those of FindLockWaiter waits for a lock. Titles don't show who holds that lock.
+func (t *Tracker) BlockingMaintenance(user string, databases []string) []postgresql.Backend {
+	if len(t.backends(awaitsLock(user, databases))) == 0 {
+		return nil
+	}
+	return t.backends(maintenanceCommit.MatchString)
+}
+
+// awaitsLock selects the titles of a user's local sessions in one of the databases that wait for a lock.
+func awaitsLock(user string, databases []string) func(title string) bool {
+	return func(title string) bool {
 		isSession := func(database string) bool { return strings.Contains(title, user+" "+database+" [local] ") }
-		if strings.HasSuffix(title, " waiting") && slices.ContainsFunc(databases, isSession) {
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			t.waiter = lockWaiter{pid: pid, title: title, since: time.Now()}
-			return true
+		return strings.HasSuffix(title, " waiting") && slices.ContainsFunc(databases, isSession)
+	}
+}
+
+// backends returns the children of the latest postmaster whose titles are selected.
+func (t *Tracker) backends(selects func(title string) bool) (selected []postgresql.Backend) {
+	postmaster := t.Latest()
+	if postmaster == nil {
+		return nil
+	}
+	for _, pid := range children(postmaster.PID) {
+		if title := Title(pid); selects(title) {
+			selected = append(selected, postgresql.Backend{PID: pid, Title: title})
 		}
 	}
-	return false
+	return selected
 }
 
 // AwaitsLock reports whether the backend that FindLockWaiter has found is still waiting.
@@ -43,10 +73,10 @@ func (t *Tracker) AwaitsLock() bool {
 	t.mu.Lock()
 	w := t.waiter
 	t.mu.Unlock()
-	return w.pid != 0 && Title(w.pid) == w.title && (w.logsIn() || time.Since(w.since) < queryWaitTimeout)
+	return w.PID != 0 && Title(w.PID) == w.Title && (w.logsIn() || time.Since(w.since) < queryWaitTimeout)
 }
 
 func (w lockWaiter) logsIn() bool {
-	_, activity, _ := strings.Cut(w.title, " [local] ")
+	_, activity, _ := strings.Cut(w.Title, " [local] ")
 	return slices.Contains([]string{"initializing", "authentication", "startup"}, strings.TrimSuffix(activity, " waiting"))
 }

@@ -10,6 +10,7 @@ import (
 )
 
 type clientReader interface {
+	BlockingMaintenance() []postgresql.Backend
 	CheckLogin(ctx context.Context) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
@@ -67,6 +68,11 @@ func (c client) TerminateStaleWALSenders(ctx context.Context) (bool, error) {
 func (c client) TerminateWALSender(ctx context.Context, pid int) error {
 	c.before("TerminateWALSender")
 	return c.next.TerminateWALSender(ctx, pid)
+}
+
+func (c client) TerminateBackend(pid int) {
+	c.before("TerminateBackend")
+	c.next.TerminateBackend(pid)
 }
 
 func (c client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
