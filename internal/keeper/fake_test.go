@@ -442,8 +442,8 @@ func (f fakeClient) CancelRecoveryConflicts(context.Context) (int, error) {
 	return 1, f.do("cancel conflicts", func() { f.sample.Replayed = f.sample.Position })
 }
 
-func (fakeClient) BlockingMaintenance() []postgresql.Backend { return nil }
-func (fakeClient) TerminateBackend(int)                      {}
+func (fakeClient) LockWait() postgresql.LockWait            { return postgresql.LockWait{} }
+func (fakeClient) TerminateBackend(postgresql.Backend) bool { return false }
 
 func (f fakeClient) TerminateWALSender(_ context.Context, pid int) error {
 	return f.do("terminate sender", func() {

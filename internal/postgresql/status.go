@@ -89,6 +89,16 @@ type Backend struct {
 	Title string
 }
 
+// LockWait has the backends of a primary that may be the reason why the keeper waits for a lock. Process titles don't
+// show who holds that lock. The zero value means that the keeper doesn't wait.
+type LockWait struct {
+	// Commits wait for a synchronous standby, and keep their locks meanwhile.
+	Commits []Backend
+	// Maintenance has the VACUUM, REINDEX, CLUSTER and REPACK commands that are among Commits, or that wait for a lock.
+	// Later requests for that lock queue behind them.
+	Maintenance []Backend
+}
+
 // Incarnation identifies a server from the beginning of its recovery until it stops or crashes. The postmaster's
 // process ID is not enough for that: with restart_after_crash, the postmaster survives the crash of another process,
 // creates new shared memory, and recovers from the last checkpoint. The zero value means that no server runs.

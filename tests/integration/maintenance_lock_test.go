@@ -3,6 +3,8 @@
 package integration
 
 import (
+	"errors"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -12,51 +14,70 @@ import (
 	"stolon/tests/harness"
 )
 
-// startWithoutSyncStandby kills the synchronous standby and starts a command, whose result it returns. The sentinel is
-// frozen, so that the command's commit waits.
-func (c syncCluster) startWithoutSyncStandby(t *testing.T, command string) <-chan error {
-	t.Helper()
+// loseSyncStandby kills the synchronous standby. The sentinel is frozen, so that commits wait until it is resumed.
+func (c syncCluster) loseSyncStandby() {
 	c.Sentinels[0].Freeze()
 	c.sync.KillBoth()
+}
 
+// startWaiting starts a command on the master, and returns when a process title has that text.
+func (c syncCluster) startWaiting(t *testing.T, command, title string) <-chan error {
+	t.Helper()
 	result := make(chan error, 1)
 	go func() {
 		_, err := c.master.SQL().Try(2*waitTimeout, command)
 		result <- err
 	}()
-	harness.Await(t, waitTimeout, "the command waits for the standby", func() (string, bool) {
+	harness.Await(t, waitTimeout, "a process title has "+title, func() (string, bool) {
 		titles := c.master.ProcessTitles()
-		return titles, strings.Contains(titles, strings.ToUpper(strings.Fields(command)[0])+" waiting for ")
+		return titles, strings.Contains(titles, title)
 	})
 	return result
 }
 
-// A commit keeps its locks while it waits for a standby. If one is on a catalog, the keeper can't log in to replace
-// that standby (protocol.md K21).
+// A commit keeps its locks while it waits for a standby. If that leaves a catalog locked, the keeper can't log in to
+// replace the standby (protocol.md K21).
 func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 	t.Parallel()
+	const vacuum, commits = "vacuum full pg_class", "VACUUM waiting for"
 	for name, tt := range map[string]struct {
-		command     string
-		endSessions bool // the keeper's, which would need no lock for what they have cached
+		patch          string
+		before         string // a CREATE TABLE that waits for the standby too
+		command, title string
+		endSessions    bool // the keeper's, which would need no lock for what they have cached
 	}{
-		"logins wait":          {"vacuum full pg_class", false},
-		"samples wait":         {"vacuum full pg_class", true},
-		"authentication waits": {"reindex table pg_authid", true},
+		"logins wait":          {command: vacuum, title: commits},
+		"samples wait":         {command: vacuum, title: commits, endSessions: true},
+		"authentication waits": {command: "reindex table pg_authid", title: "REINDEX waiting for", endSessions: true},
+		"the command is queued": {
+			before: "select count(*) from pg_class; create table other ()", command: vacuum, title: "VACUUM waiting",
+		},
+		"the wait outlasts the keeper's queries": {
+			patch: `{"silenceTimeout": "12s", "failInterval": "30s"}`, command: vacuum, title: commits,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := startSyncCluster(t, nil)
-			result := c.startWithoutSyncStandby(t, tt.command)
-			if tt.endSessions {
-				c.master.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)
+			if tt.patch != "" {
+				c.Patch(tt.patch)
+			}
+
+			c.loseSyncStandby()
+			if tt.before != "" {
+				c.startWaiting(t, tt.before, "CREATE TABLE waiting for")
+			}
+			result := c.startWaiting(t, tt.command, tt.title)
+			if tt.endSessions && len(c.master.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)) == 0 {
+				t.Fatal("the keeper has no session")
 			}
 			c.Sentinels[0].Resume()
 
 			c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 			c.AwaitRoute(waitTimeout, c.master)
 			c.writer.WantAll(t, c.master.SQL())
-			if err := <-result; err == nil {
-				t.Error("the command was acknowledged without a standby")
+			if err := <-result; err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("the command's result is %v, want that its session was terminated", err)
 			}
 		})
 	}
@@ -66,7 +87,8 @@ func TestMaintenanceThatLocksNoCatalogWaitsForTheStandby(t *testing.T) {
 	t.Parallel()
 	c := startSyncCluster(t, nil)
 	c.master.SQL().Query("create table vacuumed (n int)")
-	result := c.startWithoutSyncStandby(t, "vacuum full vacuumed")
+	c.loseSyncStandby()
+	result := c.startWaiting(t, "vacuum full vacuumed", "VACUUM waiting for")
 
 	time.Sleep(8 * time.Second) // the duration of the fault: more than twice silenceTimeout
 	c.Sentinels[0].Resume()

@@ -52,8 +52,8 @@ type Client interface {
 	RequestStandbyFeedback(ctx context.Context) error
 	TerminateStaleWALSenders(ctx context.Context) (bool, error)
 	TerminateWALSender(ctx context.Context, pid int) error
-	BlockingMaintenance() []postgresql.Backend
-	TerminateBackend(pid int)
+	LockWait() postgresql.LockWait
+	TerminateBackend(b postgresql.Backend) bool
 	CancelRecoveryConflicts(ctx context.Context) (int, error)
 	ResumeReplay(ctx context.Context) error
 

@@ -1,11 +1,11 @@
 package execute
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
 	"strconv"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -25,9 +25,6 @@ const (
 	reconnectInterval = 250 * time.Millisecond
 	// reconnectTimeout is when those signals end. The standby may be unable to stream, as when the WAL was removed.
 	reconnectTimeout = 30 * time.Second
-	// maintenanceInterval is how often the unblocker checks whether a maintenance command blocks the keeper. That can't
-	// wait for a sample, which may be blocked too.
-	maintenanceInterval = time.Second
 )
 
 // recoveryWaker makes a standby look for WAL at once, instead of after wal_retrieve_retry_interval.
@@ -36,15 +33,15 @@ type recoveryWaker interface {
 }
 
 // unblocker executes reconcile.Unblock after each sample. It has its own goroutine, because the loop may be in a step
-// that waits for replay, or may be waiting for the store.
+// that waits for replay, or may be waiting for the store. It also runs watchMaintenance.
 type unblocker struct {
 	process recoveryWaker
 	sql     interface {
 		ResumeReplay(ctx context.Context) error
 		CancelRecoveryConflicts(ctx context.Context) (int, error)
 		TerminateWALSender(ctx context.Context, pid int) error
-		BlockingMaintenance() []postgresql.Backend
-		TerminateBackend(pid int)
+		LockWait() postgresql.LockWait
+		TerminateBackend(b postgresql.Backend) bool
 	}
 	dial        func(ctx context.Context, address string) (net.Conn, error)
 	reader      *clusterview.Reader
@@ -56,21 +53,18 @@ type unblocker struct {
 	lastAccepted   mono.Time
 	lastReconnect  mono.Time
 	signaledAt     mono.Time // when signalSessions last had something to do
-	// blockingSince is when each commit of the last BlockingMaintenance was first seen.
-	blockingSince map[postgresql.Backend]mono.Time
 }
 
 // run returns when ctx ends. It only logs failures, because the next sample leads to another attempt.
 func (u *unblocker) run(ctx context.Context) {
-	tick := time.NewTicker(maintenanceInterval)
-	defer tick.Stop()
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	watch.Go(func() { u.watchMaintenance(ctx) })
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
-			u.terminateBlockingMaintenance()
-			continue
 		case <-u.sampled:
 		}
 
@@ -86,24 +80,6 @@ func (u *unblocker) run(ctx context.Context) {
 		}
 		if err := u.signalSessions(ctx, step); err != nil && ctx.Err() == nil {
 			u.transitions.Logger.Debug("cannot unblock replication", zap.Error(err))
-		}
-	}
-}
-
-// terminateBlockingMaintenance terminates a maintenance command whose commit keeps a catalog locked while it waits for
-// a silent standby. The keeper needs that catalog to replace the standby (protocol.md K21).
-func (u *unblocker) terminateBlockingMaintenance() {
-	previous := u.blockingSince
-	u.blockingSince = map[postgresql.Backend]mono.Time{}
-
-	for _, backend := range u.sql.BlockingMaintenance() {
-		since := cmp.Or(previous[backend], u.transitions.Clock())
-		u.blockingSince[backend] = since
-		if reconcile.EndsBlockingMaintenance(u.inputs.latest(), u.transitions.Clock.Since(since)) {
-			u.transitions.Logger.Warn(
-				"terminating a maintenance command that waits for a synchronous standby, because a system catalog is locked",
-				zap.Int("pid", backend.PID), zap.String("title", backend.Title))
-			u.sql.TerminateBackend(backend.PID)
 		}
 	}
 }

@@ -60,8 +60,8 @@ func NextUnblock(in Input) Unblock {
 	return step
 }
 
-// EndsBlockingMaintenance reports whether a maintenance command is terminated whose commit has waited that long for a
-// synchronous standby, while the keeper has waited for a lock (protocol.md K21).
+// EndsBlockingMaintenance reports whether the commands of LockWait.Maintenance are terminated, once a commit has waited
+// that long for a synchronous standby (protocol.md K21).
 func EndsBlockingMaintenance(in Input, waited time.Duration) bool {
 	return in.Data != nil && !in.paused() && waited >= in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout()
 }

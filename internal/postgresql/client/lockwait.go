@@ -7,6 +7,7 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/proc"
 )
 
 // lockWaitDelay is how long a query may take before the client checks whether it waits for a lock.
@@ -43,15 +44,21 @@ func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f fun
 	return err
 }
 
-// BlockingMaintenance returns the backends whose VACUUM, REINDEX, CLUSTER or REPACK waits for a synchronous standby,
-// while a query or a login of the keeper waits for a lock. It needs no session, but update_process_title.
-func (c *Client) BlockingMaintenance() []postgresql.Backend {
+// LockWait returns the zero value unless a query or a login of the keeper has taken lockWaitDelay, and waits for a
+// lock. It needs no session, but update_process_title.
+func (c *Client) LockWait() postgresql.LockWait {
 	if c.server.slowQueries.Load() == 0 {
-		return nil
+		return postgresql.LockWait{}
 	}
-	return c.server.tracker.BlockingMaintenance(c.local.config.User, c.local.databases)
+	return c.server.tracker.LockWait(c.local.config.User, c.local.databases)
 }
 
-// TerminateBackend sends SIGTERM to a backend, if it still exists. It needs no session. Unlike a cancellation, that
-// doesn't acknowledge a commit that waits for a synchronous standby.
-func (c *Client) TerminateBackend(pid int) { c.server.tracker.TerminateChildren(pid) }
+// TerminateBackend sends SIGTERM to a backend if it still has that title, and reports whether it has. It needs no
+// session. Unlike a cancellation, that doesn't acknowledge a commit that waits for a synchronous standby.
+func (c *Client) TerminateBackend(b postgresql.Backend) bool {
+	if proc.Title(b.PID) != b.Title {
+		return false
+	}
+	c.server.tracker.TerminateChildren(b.PID)
+	return true
+}

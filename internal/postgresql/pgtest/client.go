@@ -234,11 +234,11 @@ func (c Client) Checkpoint(ctx context.Context, _ bool) error {
 // RequestStandbyFeedback does nothing: a simulated WAL sender releases commits when it reloads.
 func (c Client) RequestStandbyFeedback(ctx context.Context) error { return ctx.Err() }
 
-// BlockingMaintenance finds none: a simulated server has no locks.
-func (Client) BlockingMaintenance() []postgresql.Backend { return nil }
+// LockWait finds none: a simulated server has no locks.
+func (Client) LockWait() postgresql.LockWait { return postgresql.LockWait{} }
 
-// TerminateBackend does nothing, because BlockingMaintenance finds no backend.
-func (Client) TerminateBackend(int) {}
+// TerminateBackend does nothing, because LockWait finds no backend.
+func (Client) TerminateBackend(postgresql.Backend) bool { return false }
 
 // TerminateWALSender terminates a WAL sender.
 func (c Client) TerminateWALSender(ctx context.Context, pid int) error {

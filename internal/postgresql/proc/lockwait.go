@@ -13,9 +13,13 @@ import (
 // operator's, and its lock may be one that the keeper doesn't need. All logins need the same locks.
 const queryWaitTimeout = 10 * time.Second
 
-// maintenanceCommit matches the title of a command that rewrites a table or an index, and waits for a synchronous
-// standby. It ends with the position of the commit record.
-var maintenanceCommit = regexp.MustCompile(` (VACUUM|REINDEX|CLUSTER|REPACK) waiting for [0-9A-F]+/[0-9A-F]+$`)
+var (
+	// waitingCommit matches the title of a backend that waits for a synchronous standby to confirm that position.
+	waitingCommit = regexp.MustCompile(` waiting for [0-9A-F]+/[0-9A-F]+$`)
+	// waitingMaintenance matches the title of a command that rewrites a table or an index, and waits for a lock or for a
+	// synchronous standby.
+	waitingMaintenance = regexp.MustCompile(` (VACUUM|REINDEX|CLUSTER|REPACK) waiting( for [0-9A-F]+/[0-9A-F]+)?$`)
+)
 
 // lockWaiter is a backend that was found to wait for a lock.
 type lockWaiter struct {
@@ -37,13 +41,15 @@ func (t *Tracker) FindLockWaiter(user string, databases []string) bool {
 	return true
 }
 
-// BlockingMaintenance returns the backends whose maintenance command waits for a synchronous standby to confirm its
-// commit, provided that a backend like those of FindLockWaiter waits for a lock. Titles don't show who holds that lock.
-func (t *Tracker) BlockingMaintenance(user string, databases []string) []postgresql.Backend {
+// LockWait returns the zero value unless a backend like those of FindLockWaiter waits for a lock.
+func (t *Tracker) LockWait(user string, databases []string) postgresql.LockWait {
 	if len(t.backends(awaitsLock(user, databases))) == 0 {
-		return nil
+		return postgresql.LockWait{}
 	}
-	return t.backends(maintenanceCommit.MatchString)
+	return postgresql.LockWait{
+		Commits:     t.backends(waitingCommit.MatchString),
+		Maintenance: t.backends(waitingMaintenance.MatchString),
+	}
 }
 
 // awaitsLock selects the titles of a user's local sessions in one of the databases that wait for a lock.

@@ -6,10 +6,11 @@ import (
 	"time"
 )
 
-// startBackend starts a shell as a postmaster whose only child has the title. The function stop ends both.
-func startBackend(t *testing.T, title string) (postmaster *Process, stop func()) {
+// startBackends starts a shell as a postmaster whose children have the titles. The function stop ends them all.
+func startBackends(t *testing.T, titles ...string) (tracker *Tracker, stop func()) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "bash", "-c", `(exec -a "$0" cat); exit`, "postgres: "+title)
+	const script = `for title; do exec -a "postgres: $title" cat <&0 & done; wait`
+	cmd := exec.CommandContext(t.Context(), "bash", append([]string{"-c", script, "bash"}, titles...)...)
 	stdin, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -23,13 +24,16 @@ func startBackend(t *testing.T, title string) (postmaster *Process, stop func())
 	}
 	t.Cleanup(stop)
 
-	postmaster = &Process{PID: cmd.Process.Pid}
-	for deadline := time.Now().Add(10 * time.Second); postmaster.childOfType(title) == 0; time.Sleep(time.Millisecond) {
+	tracker = NewTracker(t.TempDir())
+	tracker.Track(&Process{PID: cmd.Process.Pid})
+	hasTitle := func(title string) bool { return title != "" }
+	deadline := time.Now().Add(10 * time.Second)
+	for ; len(tracker.backends(hasTitle)) < len(titles); time.Sleep(pollInterval) {
 		if time.Now().After(deadline) {
-			t.Fatalf("no child has the title %q", title)
+			t.Fatalf("backends = %v, want %q", tracker.backends(hasTitle), titles)
 		}
 	}
-	return postmaster, stop
+	return tracker, stop
 }
 
 // protocol.md K32.
@@ -49,10 +53,7 @@ func TestLockWaitOfTheKeeperIsFoundByItsTitle(t *testing.T) {
 		{"startup recovering 000000010000000000000003 waiting", false, false},
 	} {
 		t.Run(tt.title, func(t *testing.T) {
-			postmaster, stop := startBackend(t, tt.title)
-			tracker := NewTracker(t.TempDir())
-			tracker.Track(postmaster)
-
+			tracker, stop := startBackends(t, tt.title)
 			found := tracker.FindLockWaiter("stolon", []string{"postgres"})
 			if awaits := tracker.AwaitsLock(); found != tt.found || awaits != tt.found {
 				t.Errorf("found = %t and awaits = %t, want %t", found, awaits, tt.found)
@@ -66,5 +67,29 @@ func TestLockWaitOfTheKeeperIsFoundByItsTitle(t *testing.T) {
 				t.Error("a backend that has exited awaits a lock")
 			}
 		})
+	}
+}
+
+// protocol.md K21.
+func TestLockWaitHasWaitingCommitsAndMaintenance(t *testing.T) {
+	const waits, runs = "stolon postgres [local] startup waiting", "stolon postgres [local] SELECT"
+	for _, tt := range []struct {
+		keeper, command      string
+		commits, maintenance int
+	}{
+		{waits, "VACUUM waiting for 0/14070F00", 1, 1},
+		{waits, "REINDEX waiting for A/1", 1, 1},
+		{waits, "CLUSTER waiting", 0, 1},
+		{waits, "COMMIT waiting for 0/1", 1, 0},
+		{waits, "UPDATE waiting", 0, 0},
+		{waits, "VACUUM", 0, 0},
+		{runs, "VACUUM waiting for 0/1", 0, 0},
+	} {
+		tracker, _ := startBackends(t, tt.keeper, "app shop 10.0.0.1(40000) "+tt.command)
+		got := tracker.LockWait("stolon", []string{"postgres"})
+		if len(got.Commits) != tt.commits || len(got.Maintenance) != tt.maintenance {
+			t.Errorf("%q and %q: got %+v, want %d commits and %d commands",
+				tt.keeper, tt.command, got, tt.commits, tt.maintenance)
+		}
 	}
 }

@@ -10,7 +10,6 @@ import (
 )
 
 type clientReader interface {
-	BlockingMaintenance() []postgresql.Backend
 	CheckLogin(ctx context.Context) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
@@ -19,6 +18,7 @@ type clientReader interface {
 	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
+	LockWait() postgresql.LockWait
 	PendingRestart(ctx context.Context) (map[string]string, error)
 	ProbeConnection(ctx context.Context) error
 	RegexpError(ctx context.Context, pattern string) (reason string, err error)
@@ -70,9 +70,9 @@ func (c client) TerminateWALSender(ctx context.Context, pid int) error {
 	return c.next.TerminateWALSender(ctx, pid)
 }
 
-func (c client) TerminateBackend(pid int) {
+func (c client) TerminateBackend(b postgresql.Backend) bool {
 	c.before("TerminateBackend")
-	c.next.TerminateBackend(pid)
+	return c.next.TerminateBackend(b)
 }
 
 func (c client) CancelRecoveryConflicts(ctx context.Context) (int, error) {

@@ -1,0 +1,62 @@
+package execute
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+// maintenanceInterval is how often the keeper checks whether a maintenance command blocks it.
+const maintenanceInterval = time.Second
+
+// watchMaintenance terminates the maintenance commands that keep a catalog locked while commits wait for a silent
+// standby. The keeper needs that catalog to replace the standby (protocol.md K21). It returns when ctx ends.
+//
+// It waits for neither a sample nor a query, because the lock may block both.
+func (u *unblocker) watchMaintenance(ctx context.Context) {
+	var waits commitWaits
+	for mono.Sleep(ctx, maintenanceInterval) {
+		found, now := u.sql.LockWait(), u.transitions.Clock()
+		if len(found.Commits) == 0 {
+			continue // waits is kept, because nothing is found between two blocked queries of the keeper
+		}
+		waits = waits.observe(found.Commits, now)
+		if !reconcile.EndsBlockingMaintenance(u.inputs.latest(), waits.longest(now)) {
+			continue
+		}
+
+		for _, backend := range found.Maintenance {
+			if u.sql.TerminateBackend(backend) {
+				u.transitions.Logger.Warn(
+					"terminated a maintenance command, because a system catalog is locked while commits wait for a standby",
+					zap.Int("pid", backend.PID), zap.String("title", backend.Title))
+			}
+		}
+	}
+}
+
+// commitWaits has the time at which each backend was first seen to wait. A title includes the position of the commit,
+// so a backend's next commit is another key.
+type commitWaits map[postgresql.Backend]mono.Time
+
+// observe returns the waits of those backends.
+func (w commitWaits) observe(backends []postgresql.Backend, now mono.Time) commitWaits {
+	next := commitWaits{}
+	for _, backend := range backends {
+		next[backend] = cmp.Or(w[backend], now)
+	}
+	return next
+}
+
+func (w commitWaits) longest(now mono.Time) (longest time.Duration) {
+	for _, since := range w {
+		longest = max(longest, now.Sub(since))
+	}
+	return longest
+}
