@@ -76,6 +76,14 @@ var keeperEvents = []Definition{
 		},
 	},
 	{
+		Name: "CatalogLocked", Code: "catalog-locked", Class: ClassProblem, Severity: Critical,
+		Text: "commits wait for a synchronous standby, and the keeper can't replace it, because a system catalog is locked",
+		Remedy: []Action{
+			{Do: "start the keeper of that standby"},
+			{Do: "otherwise, terminate the waiting commits, as doc/operations/troubleshooting.md shows"},
+		},
+	},
+	{
 		Name: "AwaitsSnapshot", Code: "awaits-snapshot", Class: ClassProblem, Severity: Warning,
 		Text: "the standby awaits a snapshot of the running transactions, or a lock on a system catalog: " +
 			"it accepts no connections, but can be promoted",

@@ -73,6 +73,7 @@ const (
 	NoLogin                    Code = "no-login"
 	NoReplication              Code = "no-replication"
 	NoWALSender                Code = "no-wal-sender"
+	CatalogLocked              Code = "catalog-locked"
 	AwaitsSnapshot             Code = "awaits-snapshot"
 	KeeperLostMaster           Code = "keeper-lost-master"
 	RepeatedCrashes            Code = "repeated-crashes"

@@ -4,6 +4,7 @@ package integration
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/event"
 	"stolon/tests/harness"
 )
 
@@ -45,10 +47,12 @@ func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 		before         string // a CREATE TABLE that waits for the standby too
 		command, title string
 		endSessions    bool // the keeper's, which would need no lock for what they have cached
+		since          int  // the first server_version_num that has the command
 	}{
 		"logins wait":          {command: vacuum, title: commits},
 		"samples wait":         {command: vacuum, title: commits, endSessions: true},
 		"authentication waits": {command: "reindex table pg_authid", title: "REINDEX waiting for", endSessions: true},
+		"repack":               {command: "repack pg_class", title: "REPACK waiting for", since: 190000},
 		"the command is queued": {
 			before: "select count(*) from pg_class; create table other ()", command: vacuum, title: "VACUUM waiting",
 		},
@@ -59,6 +63,10 @@ func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := startSyncCluster(t, nil)
+			isOlder := fmt.Sprintf("select current_setting('server_version_num')::int < %d", tt.since)
+			if c.master.SQL().Query(isOlder) == "true" {
+				t.Skip("this version lacks the command")
+			}
 			if tt.patch != "" {
 				c.Patch(tt.patch)
 			}
@@ -95,4 +103,40 @@ func TestMaintenanceThatLocksNoCatalogWaitsForTheStandby(t *testing.T) {
 	if err := <-result; err != nil {
 		t.Errorf("the command failed: %v", err)
 	}
+}
+
+// The keeper terminates no COMMIT. The operator does, as doc/operations/troubleshooting.md describes.
+func TestOperatorEndsACommitThatLocksACatalog(t *testing.T) {
+	t.Parallel()
+	c := startSyncCluster(t, nil)
+	c.loseSyncStandby()
+	result := c.startWaiting(t, "begin; reindex table pg_authid; commit", "COMMIT waiting for")
+	if len(c.master.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)) == 0 {
+		t.Fatal("the keeper has no session")
+	}
+	c.Sentinels[0].Resume()
+
+	awaitProblem := func(want bool) {
+		t.Helper()
+		harness.Await(t, waitTimeout, fmt.Sprintf("status shows %s: %t", event.CatalogLocked, want), func() (string, bool) {
+			status := c.Ctl("status", "--format=json-v2")
+			return status, strings.Contains(status, string(event.CatalogLocked)) == want
+		})
+	}
+	awaitProblem(true)
+	select {
+	case err := <-result:
+		t.Fatalf("the transaction has ended without the operator: %v", err)
+	default:
+	}
+
+	for title := range strings.Lines(c.master.ProcessTitles()) {
+		if strings.Contains(title, " waiting for ") {
+			c.master.SignalServer(strings.TrimSpace(title), unix.SIGTERM)
+		}
+	}
+	c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	c.AwaitRoute(waitTimeout, c.master)
+	c.writer.WantAll(t, c.master.SQL())
+	awaitProblem(false)
 }

@@ -12,6 +12,7 @@ import (
 
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -41,13 +42,15 @@ type unblocker struct {
 		CancelRecoveryConflicts(ctx context.Context) (int, error)
 		TerminateWALSender(ctx context.Context, pid int) error
 		LockWait() postgresql.LockWait
+		HasBackend(b postgresql.Backend) bool
 		TerminateBackend(b postgresql.Backend) bool
 	}
-	dial        func(ctx context.Context, address string) (net.Conn, error)
-	reader      *clusterview.Reader
-	inputs      inputSource
-	transitions *log.Transitions
-	sampled     mono.Signal
+	dial          func(ctx context.Context, address string) (net.Conn, error)
+	reader        *clusterview.Reader
+	inputs        inputSource
+	transitions   *log.Transitions
+	sampled       mono.Signal
+	catalogLocked *snapshot.Latest[bool] // report.Progress.CatalogLocked
 
 	acceptingSince mono.Time // since when the lost upstream has accepted connections; zero if it doesn't
 	lastAccepted   mono.Time

@@ -3,6 +3,7 @@ package execute
 import (
 	"cmp"
 	"context"
+	"maps"
 	"time"
 
 	"go.uber.org/zap"
@@ -16,7 +17,8 @@ import (
 const maintenanceInterval = time.Second
 
 // watchMaintenance terminates the maintenance commands that keep a catalog locked while commits wait for a silent
-// standby. The keeper needs that catalog to replace the standby (protocol.md K21). It returns when ctx ends.
+// standby. The keeper needs that catalog to replace the standby (protocol.md K21). If there is no such command,
+// it reports the lock to the operator. It returns when ctx ends.
 //
 // It waits for neither a sample nor a query, because the lock may block both.
 func (u *unblocker) watchMaintenance(ctx context.Context) {
@@ -24,10 +26,17 @@ func (u *unblocker) watchMaintenance(ctx context.Context) {
 	for mono.Sleep(ctx, maintenanceInterval) {
 		found, now := u.sql.LockWait(), u.transitions.Clock()
 		if len(found.Commits) == 0 {
-			continue // waits is kept, because nothing is found between two blocked queries of the keeper
+			// Nothing is found between two blocked queries of the keeper either, so only the waits that have ended go.
+			maps.DeleteFunc(waits, func(b postgresql.Backend, _ mono.Time) bool { return !u.sql.HasBackend(b) })
+			if len(waits) == 0 {
+				u.catalogLocked.Set(false)
+			}
+			continue
 		}
 		waits = waits.observe(found.Commits, now)
-		if !reconcile.EndsBlockingMaintenance(u.inputs.latest(), waits.longest(now)) {
+		overdue := reconcile.EndsBlockingMaintenance(u.inputs.latest(), waits.longest(now))
+		u.catalogLocked.Set(overdue && len(found.Maintenance) == 0)
+		if !overdue {
 			continue
 		}
 

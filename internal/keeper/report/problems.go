@@ -58,6 +58,9 @@ func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 		add(event.NoWALSender, fmt.Sprintf("all %d WAL senders (max_wal_senders) are in use, "+
 			"so no further standby or backup can connect", len(sample.Standbys)))
 	}
+	if r.CatalogLocked.Get() {
+		found = append(found, event.CatalogLocked.Problem())
+	}
 	if s.Instance.AwaitsSnapshot {
 		add(event.AwaitsSnapshot, event.AwaitsSnapshot.Text())
 	}
