@@ -347,9 +347,10 @@ var specTable = []specRow{
 		bounds:       durationRange{min: time.Second, max: year, zeroDisables: true},
 		extension:    true,
 		page:         "operations/failover.md",
-		description: "How long a master may answer neither its standbys nor the store before it is replaced, " +
-			"and how long a commit may wait for a silent standby before the keeper terminates maintenance that locks a " +
-			"catalog. 0 means 3s with synchronousReplication and 8s without, or failInterval if that is above 20s.",
+		description: "How long a master may answer neither its standbys nor the store before it is replaced. It also " +
+			"limits how long a locked catalog can delay the replacement of a synchronous standby before maintenance " +
+			"commands are terminated. 0 means 3s with synchronousReplication and 8s without, or failInterval if that " +
+			"is above 20s.",
 	},
 	{
 		path:         "minFreeDiskSpace",

@@ -77,10 +77,11 @@ var keeperEvents = []Definition{
 	},
 	{
 		Name: "CatalogLocked", Code: "catalog-locked", Class: ClassProblem, Severity: Critical,
-		Text: "commits wait for a synchronous standby, and the keeper can't replace it, because a system catalog is locked",
+		Text: "commits wait for a synchronous standby, and the keeper can't replace it, " +
+			"because a system catalog is locked",
 		Remedy: []Action{
 			{Do: "start the keeper of that standby"},
-			{Do: "otherwise, terminate the waiting commits, as doc/operations/troubleshooting.md shows"},
+			{Do: "if writes still wait, release the lock as doc/operations/troubleshooting.md shows"},
 		},
 	},
 	{

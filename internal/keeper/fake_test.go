@@ -443,7 +443,6 @@ func (f fakeClient) CancelRecoveryConflicts(context.Context) (int, error) {
 }
 
 func (fakeClient) LockWait() postgresql.LockWait            { return postgresql.LockWait{} }
-func (fakeClient) HasBackend(postgresql.Backend) bool       { return false }
 func (fakeClient) TerminateBackend(postgresql.Backend) bool { return false }
 
 func (f fakeClient) TerminateWALSender(_ context.Context, pid int) error {

@@ -71,6 +71,10 @@ var checks = []check{
 var suppressions = []suppression{
 	// The keeper's own problem names the cause. publishedByKeepers adds the remedy for a PostgreSQL that is down.
 	{in: always, source: fromState, code: event.PostgresDown, when: keeperPublishes(event.StepFails)},
+	// The master only seems to have failed. These problems would advise a failover, which can lose commits.
+	{in: always, source: fromState, code: event.PostgresDown, when: keeperPublishes(event.CatalogLocked)},
+	{in: always, source: fromState, code: event.LoginsFail, when: keeperPublishes(event.CatalogLocked)},
+	{in: always, source: fromLeader, code: event.NoEligibleMasters, when: keeperPublishes(event.CatalogLocked)},
 	// The keeper's own problem says that the master rejects the standby's login, and how to repair that.
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: keeperPublishes(event.NoReplication)},
 	// The problem of allStandbysDisconnected replaces those of the single standbys.

@@ -105,7 +105,7 @@ func TestMaintenanceThatLocksNoCatalogWaitsForTheStandby(t *testing.T) {
 	}
 }
 
-// The keeper terminates no COMMIT. The operator does, as doc/operations/troubleshooting.md describes.
+// The keeper terminates no COMMIT, but reports the lock. The operator then sends SIGTERM to the waiting commits.
 func TestOperatorEndsACommitThatLocksACatalog(t *testing.T) {
 	t.Parallel()
 	c := startSyncCluster(t, nil)
@@ -116,14 +116,18 @@ func TestOperatorEndsACommitThatLocksACatalog(t *testing.T) {
 	}
 	c.Sentinels[0].Resume()
 
-	awaitProblem := func(want bool) {
-		t.Helper()
-		harness.Await(t, waitTimeout, fmt.Sprintf("status shows %s: %t", event.CatalogLocked, want), func() (string, bool) {
-			status := c.Ctl("status", "--format=json-v2")
-			return status, strings.Contains(status, string(event.CatalogLocked)) == want
-		})
+	harness.Await(t, waitTimeout, "status reports the lock", func() (string, bool) {
+		problems := c.Problems("status")
+		return fmt.Sprint(problems), event.Contains(problems, event.CatalogLocked)
+	})
+	// The duration of the fault: longer than a query of the keeper, and than failInterval.
+	for end := time.Now().Add(15 * time.Second); time.Now().Before(end); time.Sleep(time.Second) {
+		problems := c.Problems("status")
+		misleads := event.Contains(problems, event.NoEligibleMasters) || event.Contains(problems, event.LoginsFail)
+		if misleads || !event.Contains(problems, event.CatalogLocked) {
+			t.Fatalf("status reports %v, want the lock instead of a failed master", problems)
+		}
 	}
-	awaitProblem(true)
 	select {
 	case err := <-result:
 		t.Fatalf("the transaction has ended without the operator: %v", err)
@@ -138,5 +142,5 @@ func TestOperatorEndsACommitThatLocksACatalog(t *testing.T) {
 	c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	c.AwaitRoute(waitTimeout, c.master)
 	c.writer.WantAll(t, c.master.SQL())
-	awaitProblem(false)
+	c.AwaitResolved(waitTimeout, "status", event.CatalogLocked)
 }

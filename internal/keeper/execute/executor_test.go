@@ -30,8 +30,7 @@ func reachableMethods(t reflect.Type) []string {
 func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 	allowed := map[string][]string{
 		"unblocker": {
-			"CancelRecoveryConflicts", "HasBackend", "LockWait", "ResumeReplay", "TerminateBackend",
-			"TerminateWALSender", "WakeRecovery",
+			"CancelRecoveryConflicts", "LockWait", "ResumeReplay", "TerminateBackend", "TerminateWALSender", "WakeRecovery",
 		},
 		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
 		"retention": {"Checkpoint"},

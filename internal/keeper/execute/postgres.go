@@ -53,7 +53,6 @@ type Client interface {
 	TerminateStaleWALSenders(ctx context.Context) (bool, error)
 	TerminateWALSender(ctx context.Context, pid int) error
 	LockWait() postgresql.LockWait
-	HasBackend(b postgresql.Backend) bool
 	TerminateBackend(b postgresql.Backend) bool
 	CancelRecoveryConflicts(ctx context.Context) (int, error)
 	ResumeReplay(ctx context.Context) error

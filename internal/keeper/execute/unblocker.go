@@ -42,15 +42,14 @@ type unblocker struct {
 		CancelRecoveryConflicts(ctx context.Context) (int, error)
 		TerminateWALSender(ctx context.Context, pid int) error
 		LockWait() postgresql.LockWait
-		HasBackend(b postgresql.Backend) bool
 		TerminateBackend(b postgresql.Backend) bool
 	}
-	dial          func(ctx context.Context, address string) (net.Conn, error)
-	reader        *clusterview.Reader
-	inputs        inputSource
-	transitions   *log.Transitions
-	sampled       mono.Signal
-	catalogLocked *snapshot.Latest[bool] // report.Progress.CatalogLocked
+	dial        func(ctx context.Context, address string) (net.Conn, error)
+	reader      *clusterview.Reader
+	inputs      inputSource
+	transitions *log.Transitions
+	sampled     mono.Signal
+	lockedAt    *snapshot.Latest[mono.Time] // report.Progress.CatalogLockedAt
 
 	acceptingSince mono.Time // since when the lost upstream has accepted connections; zero if it doesn't
 	lastAccepted   mono.Time

@@ -3,7 +3,6 @@ package execute
 import (
 	"cmp"
 	"context"
-	"maps"
 	"time"
 
 	"go.uber.org/zap"
@@ -17,8 +16,8 @@ import (
 const maintenanceInterval = time.Second
 
 // watchMaintenance terminates the maintenance commands that keep a catalog locked while commits wait for a silent
-// standby. The keeper needs that catalog to replace the standby (protocol.md K21). If there is no such command,
-// it reports the lock to the operator. It returns when ctx ends.
+// standby. The keeper needs that catalog to replace the standby (protocol.md K21). It reports a lock that it
+// can't release in this way, and returns when ctx ends.
 //
 // It waits for neither a sample nor a query, because the lock may block both.
 func (u *unblocker) watchMaintenance(ctx context.Context) {
@@ -26,26 +25,25 @@ func (u *unblocker) watchMaintenance(ctx context.Context) {
 	for mono.Sleep(ctx, maintenanceInterval) {
 		found, now := u.sql.LockWait(), u.transitions.Clock()
 		if len(found.Commits) == 0 {
-			// Nothing is found between two blocked queries of the keeper either, so only the waits that have ended go.
-			maps.DeleteFunc(waits, func(b postgresql.Backend, _ mono.Time) bool { return !u.sql.HasBackend(b) })
-			if len(waits) == 0 {
-				u.catalogLocked.Set(false)
-			}
-			continue
+			continue // waits is kept, because nothing is found between two blocked queries of the keeper
 		}
 		waits = waits.observe(found.Commits, now)
-		overdue := reconcile.EndsBlockingMaintenance(u.inputs.latest(), waits.longest(now))
-		u.catalogLocked.Set(overdue && len(found.Maintenance) == 0)
-		if !overdue {
-			continue
+		switch reconcile.RespondToLock(u.inputs.latest(), found, waits.longest(now)) {
+		case reconcile.AwaitStandby:
+		case reconcile.TerminateMaintenance:
+			u.terminateMaintenance(found.Maintenance)
+		case reconcile.ReportLock:
+			u.lockedAt.Set(now)
 		}
+	}
+}
 
-		for _, backend := range found.Maintenance {
-			if u.sql.TerminateBackend(backend) {
-				u.transitions.Logger.Warn(
-					"terminated a maintenance command, because a system catalog is locked while commits wait for a standby",
-					zap.Int("pid", backend.PID), zap.String("title", backend.Title))
-			}
+func (u *unblocker) terminateMaintenance(backends []postgresql.Backend) {
+	for _, backend := range backends {
+		if u.sql.TerminateBackend(backend) {
+			u.transitions.Logger.Warn(
+				"terminated a maintenance command, because a system catalog is locked while commits wait for a standby",
+				zap.Int("pid", backend.PID), zap.String("title", backend.Title))
 		}
 	}
 }

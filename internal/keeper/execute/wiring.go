@@ -26,7 +26,7 @@ func New(o Options) *Executor {
 		unblocker: &unblocker{
 			process: o.Postmaster, sql: o.Client, dial: o.Dial,
 			reader: o.Cluster, inputs: w.inputs, transitions: o.Transitions, sampled: mono.NewSignal(),
-			catalogLocked: &w.Progress.CatalogLocked,
+			lockedAt: &w.Progress.CatalogLockedAt,
 		},
 		tasks: &upgradeTasks{
 			programs: o.Upgrader, credentials: o.Credentials, reader: o.Cluster, inputs: w.inputs,

@@ -3,8 +3,10 @@ package reconcile
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -296,15 +298,25 @@ func TestStuckReplayIsEndedOnlyIfItIsNeeded(t *testing.T) {
 	})
 }
 
-func TestBlockingMaintenanceIsEndedAfterSilenceTimeoutUnlessPaused(t *testing.T) {
+func TestResponseToALockedCatalog(t *testing.T) {
 	in := standby(func(*Input) {})
 	timeout := in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout()
-	if EndsBlockingMaintenance(in, timeout-1) || !EndsBlockingMaintenance(in, timeout) {
-		t.Errorf("the command is not ended after exactly %s", timeout)
-	}
-	in.PauseID = "1"
-	if EndsBlockingMaintenance(in, timeout) {
-		t.Error("the command is ended during a pause")
+	vacuum := postgresql.LockWait{Maintenance: []postgresql.Backend{{PID: 1}}}
+	for name, tt := range map[string]struct {
+		found   postgresql.LockWait
+		waited  time.Duration
+		pauseID string
+		want    LockResponse
+	}{
+		"before the timeout":  {found: vacuum, waited: timeout - 1, want: AwaitStandby},
+		"maintenance waits":   {found: vacuum, waited: timeout, want: TerminateMaintenance},
+		"during a pause":      {found: vacuum, waited: timeout, pauseID: "1", want: ReportLock},
+		"a transaction block": {waited: timeout, want: ReportLock},
+	} {
+		in.PauseID = tt.pauseID
+		if got := RespondToLock(in, tt.found, tt.waited); got != tt.want {
+			t.Errorf("%s: got response %d, want %d", name, got, tt.want)
+		}
 	}
 }
 

@@ -60,10 +60,25 @@ func NextUnblock(in Input) Unblock {
 	return step
 }
 
-// EndsBlockingMaintenance reports whether the commands of LockWait.Maintenance are terminated, once a commit has waited
-// that long for a synchronous standby (protocol.md K21).
-func EndsBlockingMaintenance(in Input, waited time.Duration) bool {
-	return in.Data != nil && !in.paused() && waited >= in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout()
+// LockResponse is what the master's keeper does while it waits for a lock, and commits wait for a synchronous standby.
+type LockResponse int
+
+// The responses.
+const (
+	AwaitStandby         LockResponse = iota // the standby may still confirm the commits
+	TerminateMaintenance                     // the commands of LockWait.Maintenance
+	ReportLock                               // the operator must end the wait
+)
+
+// RespondToLock returns the response once a commit has waited that long (protocol.md K21).
+func RespondToLock(in Input, found postgresql.LockWait, waited time.Duration) LockResponse {
+	switch {
+	case in.Data == nil || waited < in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout():
+		return AwaitStandby
+	case in.paused() || len(found.Maintenance) == 0:
+		return ReportLock
+	}
+	return TerminateMaintenance
 }
 
 // stopsStuckReplay reports whether a standby is restarted, because that is the only way to end a pause or a conflict

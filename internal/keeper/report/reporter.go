@@ -102,8 +102,8 @@ type Progress struct {
 	Slots snapshot.Latest[[]postgresql.Slot]
 	// SlotError is "" unless a change of the slots has failed repeatedly.
 	SlotError snapshot.Latest[string]
-	// CatalogLocked reports that commits wait for a standby while the keeper waits for a lock that it can't release.
-	CatalogLocked snapshot.Latest[bool]
+	// CatalogLockedAt is when the keeper last decided on reconcile.ReportLock, or zero.
+	CatalogLockedAt snapshot.Latest[mono.Time]
 	// Upgrade is the keeper's result in the last phase of an upgrade in which it had a part, or nil.
 	Upgrade snapshot.Latest[*cluster.UpgradeProgress]
 }

@@ -53,13 +53,10 @@ func (c *Client) LockWait() postgresql.LockWait {
 	return c.server.tracker.LockWait(c.local.config.User, c.local.databases)
 }
 
-// HasBackend reports whether a backend exists and still has that title. It needs no session.
-func (c *Client) HasBackend(b postgresql.Backend) bool { return proc.Title(b.PID) == b.Title }
-
 // TerminateBackend sends SIGTERM to a backend if it still has that title, and reports whether it has. It needs no
 // session. Unlike a cancellation, that doesn't acknowledge a commit that waits for a synchronous standby.
 func (c *Client) TerminateBackend(b postgresql.Backend) bool {
-	if !c.HasBackend(b) {
+	if proc.Title(b.PID) != b.Title {
 		return false
 	}
 	c.server.tracker.TerminateChildren(b.PID)

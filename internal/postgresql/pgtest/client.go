@@ -237,9 +237,6 @@ func (c Client) RequestStandbyFeedback(ctx context.Context) error { return ctx.E
 // LockWait finds none: a simulated server has no locks.
 func (Client) LockWait() postgresql.LockWait { return postgresql.LockWait{} }
 
-// HasBackend is false, because LockWait finds no backend.
-func (Client) HasBackend(postgresql.Backend) bool { return false }
-
 // TerminateBackend does nothing, because LockWait finds no backend.
 func (Client) TerminateBackend(postgresql.Backend) bool { return false }
 

@@ -14,7 +14,6 @@ type clientReader interface {
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
-	HasBackend(b postgresql.Backend) bool
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
 	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
