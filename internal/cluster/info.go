@@ -192,8 +192,12 @@ type PostgresState struct {
 	Upstream Upstream `json:"upstream,omitzero"`
 	// AwaitsSnapshot reports that a healthy standby accepts no connections. It can still be promoted.
 	AwaitsSnapshot bool `json:"awaitsSnapshot,omitempty"`
+	// ReplayEstimated reports that ReplayPos is only an upper bound, so that a later report may have a lower one without
+	// a loss of WAL. A standby that accepts no connections reports the end of its WAL once replay has opened the last
+	// segment.
+	ReplayEstimated bool `json:"replayEstimated,omitempty"`
 	// ReplayPos is the end of the last record that a standby has replayed, or that a primary has flushed.
-	// It decreases only if WAL was lost, or after EstimatesReplay. It is 0 while a standby still replays the WAL that
+	// It decreases only if WAL was lost, or after ReplayEstimated. It is 0 while a standby still replays the WAL that
 	// it had at its start.
 	ReplayPos wal.LSN `json:"replayPos,omitempty"`
 	// LostWAL, unless 0, is a previously published replay position that the data directory no longer
@@ -231,11 +235,6 @@ type Delay struct {
 
 // DefaultSegmentSize is initdb's default size of a WAL segment, in bytes.
 const DefaultSegmentSize = 16 << 20
-
-// EstimatesReplay reports whether ReplayPos is only an upper bound, so that a later report may have a lower one without
-// a loss of WAL. A standby that accepts no connections reports the end of its WAL once replay has opened the last
-// segment.
-func (s *PostgresState) EstimatesReplay() bool { return s.AwaitsSnapshot && s.ReceiverUp }
 
 // SegmentSize returns the size of a WAL segment in bytes. It returns the default if none is reported,
 // as by 0.17.

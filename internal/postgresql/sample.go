@@ -26,6 +26,8 @@ type Sample struct {
 	// Replayed is the end of a record that a standby has replayed or a primary has flushed, or 0 if
 	// none is known. The WAL up to there survives a crash.
 	Replayed wal.LSN
+	// ReplayEstimated reports that Replayed is only an upper bound. That requires AwaitsSnapshot.
+	ReplayEstimated bool
 	// Recovering reports whether a standby is still replaying the WAL that it had at startup.
 	Recovering bool
 	// AwaitsWAL reports whether a standby has replayed all that it can and is waiting for WAL. At

@@ -59,9 +59,9 @@ type DataDirStatus struct {
 	CheckpointedMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
 	RunsRestoreCommand bool
-	// RecoveryWaits reports that the recovery of a server that accepts no connections has asked for a WAL segment, and
-	// now neither reads one nor runs a command.
-	RecoveryWaits bool
+	// AwaitedSegment is the WAL segment that the recovery of a server that accepts no connections has asked for, if it
+	// now neither has one open nor runs a command. Otherwise it is empty.
+	AwaitedSegment string
 	// LockedWithoutReceiver reports that a standby keeps the keeper waiting for a lock on a system catalog, and has no
 	// WAL receiver.
 	LockedWithoutReceiver bool

@@ -124,13 +124,23 @@ func (s Server) connect(timeout time.Duration, use func(*sql.Conn) error) error 
 // Hold runs statements on a connection that stays open until the test ends.
 func (s Server) Hold(statements string) {
 	s.t.Helper()
+	s.Session()(statements)
+}
+
+// Session returns a function that runs statements on one connection, which stays open until the test ends.
+func (s Server) Session() (run func(statements string)) {
+	s.t.Helper()
 	db, err := sql.Open("postgres", s.dsn())
 	if err != nil {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() { db.Close() })
-	if _, err := db.Exec(statements); err != nil {
-		s.t.Fatalf("port %s: %s: %v", s.Port, statements, err)
+	db.SetMaxOpenConns(1)
+	return func(statements string) {
+		s.t.Helper()
+		if _, err := db.Exec(statements); err != nil {
+			s.t.Fatalf("port %s: %s: %v", s.Port, statements, err)
+		}
 	}
 }
 

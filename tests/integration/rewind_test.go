@@ -28,11 +28,13 @@ type rewoundMaster struct {
 	startup int // process ID
 }
 
-func startRewoundMaster(t *testing.T) rewoundMaster {
+// killDivergedMaster returns a cluster with usePgrewind whose old master is down, and has a row that its successor
+// lacks.
+func killDivergedMaster(t *testing.T) (c *harness.Cluster, old, successor *harness.Keeper) {
 	t.Helper()
 	spec := harness.FastSpec(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30})
-	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
-	old, successor := pair(c)
+	c = harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
+	old, successor = pair(c)
 	old.SQL().Query("create table rows (n int)")
 	c.AwaitCaughtUp(waitTimeout, old, successor)
 
@@ -43,6 +45,12 @@ func startRewoundMaster(t *testing.T) rewoundMaster {
 		_ = unix.Kill(pid, unix.SIGKILL) // it would send the row before it noticed that its postmaster has died
 	}
 	c.AwaitMaster(2*waitTimeout, successor)
+	return c, old, successor
+}
+
+func startRewoundMaster(t *testing.T) rewoundMaster {
+	t.Helper()
+	c, old, successor := killDivergedMaster(t)
 	successor.SQL().Load("insert into rows select 0 from generate_series(1, 800000)")
 	c.Patch(fmt.Sprintf(`{"dbWaitReadyTimeout": %q}`, rewoundReadyTimeout))
 
@@ -114,4 +122,23 @@ func TestRewoundDataThatDoesNotAdvanceIsReplacedAndRemoved(t *testing.T) {
 
 	m.cluster.AwaitHistory(2*waitTimeout, m.UID+": became a standby from a base backup")
 	m.AwaitLog(waitTimeout, m.mark, "old data directory removed")
+}
+
+// Without the WAL since the divergence, rewound data never becomes consistent.
+func TestRewoundDataThatLacksWALIsReplacedBeforeTheReadyTimeout(t *testing.T) {
+	t.Parallel()
+	c, old, successor := killDivergedMaster(t)
+	c.Patch(`{"dbWaitReadyTimeout": "1h", "pgParameters": {"wal_keep_size": "0"}}`)
+	successor.SQL().AwaitQuery(waitTimeout, "show wal_keep_size", "0")
+	successor.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_replication_slots", "0")
+	for range 3 {
+		successor.SQL().Query("select pg_switch_wal()")
+		successor.SQL().Query("checkpoint")
+	}
+
+	mark := old.Mark()
+	old.Start()
+	old.AwaitLog(waitTimeout, mark, "pg_rewind has discarded")
+	old.AwaitLog(waitTimeout, mark, "has already been removed")
+	c.AwaitHistory(2*waitTimeout, old.UID+": became a standby from a base backup")
 }

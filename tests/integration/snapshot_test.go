@@ -3,9 +3,11 @@
 package integration
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -171,6 +173,76 @@ func TestFailoverWhileACatalogIsLocked(t *testing.T) {
 			c.AwaitHealthy(2*waitTimeout, 3)
 		})
 	}
+}
+
+// A recovery that has streamed keeps its last segment open while it waits for more, unless the WAL ends in the first
+// page. That is no sign of unfinished replay, and a WAL receiver that fails to connect is none of a live master.
+func TestLockedStandbyReportsTheEndOfItsWAL(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, standby := pair(c)
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, waitTimeout, 20)
+
+	master.SQL().Hold("begin; lock pg_class; select pg_switch_wal(); " +
+		"select pg_logical_emit_message(false, '', repeat('x', 100000)); " + awaitStandbys("replay_lsn"))
+	w.AwaitRows(t, waitTimeout, 20)
+	c.Sentinels[0].Freeze()
+	master.Kill()
+	master.KillAllOfPostgres()
+	standby.SignalServer(harness.Superuser, unix.SIGTERM)
+
+	isAtEnd := func() (string, bool) {
+		r := c.Report(standby)
+		return fmt.Sprintf("%+v", r), r.AwaitsSnapshot && !r.ReceiverUp && r.ReplayPos == r.XLogPos
+	}
+	harness.Await(t, waitTimeout, "the standby reports that it has replayed all its WAL", isAtEnd)
+	// The duration of the fault: PostgreSQL starts two more WAL receivers.
+	for end := time.Now().Add(5 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		if observed, ok := isAtEnd(); !ok {
+			t.Fatalf("the standby reports %s", observed)
+		}
+	}
+
+	c.Sentinels[0].Resume()
+	c.AwaitMaster(waitTimeout, standby)
+	w.WantAll(t, standby.SQL())
+}
+
+// A standby without a session may be promoted while its replay is paused in the last segment. The promotion resumes the
+// replay, which a reader can then block (protocol.md K32).
+func TestFailoverWhileAReaderBlocksThePromotionOfALockedStandby(t *testing.T) {
+	t.Parallel()
+	parameters := harness.Parameters(map[string]string{"max_standby_streaming_delay": "-1"})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(
+		harness.Spec{"synchronousReplication": true, "convergenceTimeout": "1h", "pgParameters": parameters},
+	)})
+	c.AwaitSynchronous(waitTimeout)
+	master, standby := pair(c)
+	master.SQL().Query("create table queried (n int)")
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, waitTimeout, 20)
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+
+	onMaster, onStandby := master.SQL().Session(), standby.SQL().Session()
+	standby.SQL().Hold("begin; select count(*) from queried")
+	onStandby("select pg_wal_replay_pause(), pg_wal_replay_resume()") // caches what it needs from the catalogs
+	onMaster("begin; lock pg_class; select pg_switch_wal(); " + awaitStandbys("replay_lsn"))
+	standby.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)
+	standby.AwaitLog(waitTimeout, 0, "a lock on a system catalog")
+	onStandby("select pg_wal_replay_pause()")
+	standby.AwaitLog(waitTimeout, 0, "recovery has paused")
+	onMaster("lock queried")
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+
+	master.Kill()
+	master.KillAllOfPostgres()
+	c.AwaitMaster(waitTimeout, standby)
+	w.WantAll(t, standby.SQL())
+	standby.WantLog("its replay is blocked")
 }
 
 // The keepers' queries queue behind the lock that replay waits for, so they can't cancel the readers (protocol.md K21).

@@ -308,13 +308,28 @@ const snapshotCheckInterval = time.Second
 
 // waitReady is like waitStarted, but fails when recovery has not advanced for dbWaitReadyTimeout.
 func (i *instance) waitReady(ctx context.Context) error {
+	return i.waitReadyUnless(ctx, i.cannotRecover)
+}
+
+// waitReadyUnless is like waitReady, with the caller's rule for when the WAL that recovery needs won't arrive.
+func (i *instance) waitReadyUnless(ctx context.Context, lacksWAL func(postgresql.Observation) bool) error {
 	timeout := i.reader.View().Settings().DBWaitReadyTimeout.Duration
-	return i.monitor.WhileAdvancing(ctx, timeout, i.waitStarted)
+	return i.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) error {
+		return i.waitStartedUnless(ctx, lacksWAL)
+	})
+}
+
+func (i *instance) cannotRecover(o postgresql.Observation) bool {
+	return i.memory.get().CannotRecover(o)
 }
 
 // waitStarted waits until the instance accepts connections, or is a standby that awaits a snapshot. The snapshot may
 // have to come from a master that no longer exists.
 func (i *instance) waitStarted(ctx context.Context) error {
+	return i.waitStartedUnless(ctx, i.cannotRecover)
+}
+
+func (i *instance) waitStartedUnless(ctx context.Context, lacksWAL func(postgresql.Observation) bool) error {
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, snapshotCheckInterval)
 		err := i.process.WaitReady(attemptCtx)
@@ -328,7 +343,7 @@ func (i *instance) waitStarted(ctx context.Context) error {
 		case err != nil:
 		case observed.AwaitsSnapshot && !observed.Recovering:
 			return nil
-		case i.memory.get().CannotRecover(observed):
+		case lacksWAL(observed):
 			return errors.New("it lacks WAL that it needs to become consistent")
 		}
 	}

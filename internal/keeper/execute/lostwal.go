@@ -127,7 +127,7 @@ func (d *lostWALDetector) savePublished(ctx context.Context) error {
 		return nil
 	}
 	pg := published.Info.PostgresState
-	if pg == nil || pg.ReplayPos == 0 || pg.EstimatesReplay() {
+	if pg == nil || pg.ReplayPos == 0 || pg.ReplayEstimated {
 		return nil
 	}
 	if cd := d.opts.Cluster.View().Data; cd != nil && clusterview.ProxiesFenced(cd) {

@@ -312,7 +312,11 @@ func (p *promoter) createTimeline(ctx context.Context, in reconcile.Input, db *c
 		zap.String("db", db.UID), zap.Stringer("lsn", promotion.Position), zap.Uint64("timeline", promotion.Timeline))
 	p.monitor.Record(monitor.Promoting{Timeline: promotion.Created})
 	timeout := p.reader.View().Settings().ConvergenceTimeout.Duration
-	if err := p.monitor.WhileAdvancing(ctx, timeout, p.process.Promote); err != nil {
+	// Without a session, the last segment may not have been replayed yet (protocol.md K32).
+	err := p.monitor.UnlessReplayIsStuck(ctx, func(ctx context.Context) error {
+		return p.monitor.WhileAdvancing(ctx, timeout, p.process.Promote)
+	})
+	if err != nil {
 		return err
 	}
 	p.log.Info("promoted", zap.String("db", db.UID))

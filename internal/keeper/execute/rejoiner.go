@@ -40,7 +40,7 @@ type rejoiner struct {
 	instance interface {
 		launch(ctx context.Context, run reconcile.Run) error
 		waitStarted(ctx context.Context) error
-		waitReady(ctx context.Context) error
+		waitReadyUnless(ctx context.Context, lacksWAL func(postgresql.Observation) bool) error
 		stopAndReset(ctx context.Context) error
 	}
 	oldData   *oldData

@@ -11,10 +11,12 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -169,10 +171,31 @@ func (r *rejoiner) rewind(
 	return result
 }
 
+// awaitConsistency waits until the standby is ready. It fails early if recovery waits for WAL that the followed DB has
+// removed.
+func (r *rejoiner) awaitConsistency(ctx context.Context) error {
+	var previous string
+	return r.instance.waitReadyUnless(ctx, func(o postgresql.Observation) bool {
+		// Recovery also has no segment open for a moment before each segment that it finds in pg_wal.
+		waits := o.AwaitedSegment != "" && o.AwaitedSegment == previous
+		previous = o.AwaitedSegment
+		return waits && sourceHasRemoved(r.reader.View(), o.AwaitedSegment)
+	})
+}
+
+// sourceHasRemoved reports whether the oldest WAL segment of the DB that the keeper's DB follows is a later one.
+func sourceHasRemoved(view clusterview.View, segment string) bool {
+	if view.DB() == nil {
+		return false
+	}
+	source := conf.Followed(view.Data, view.DB())
+	return source != nil && wal.WithoutTimeline(segment) < wal.WithoutTimeline(source.Status.OlderWalFile)
+}
+
 // waitForWAL waits until the standby streams beyond position. A running WAL receiver proves nothing
 // yet: it also runs briefly if the upstream rejects the request.
 func (r *rejoiner) waitForWAL(ctx context.Context, position wal.LSN) error {
-	if err := r.instance.waitReady(ctx); err != nil {
+	if err := r.awaitConsistency(ctx); err != nil {
 		return err
 	}
 

@@ -45,6 +45,8 @@ const (
 // ErrExited is returned by Await if the instance is not running.
 var ErrExited = errors.New("postgres is not running any more")
 
+var errReplayStuck = errors.New("replay is blocked, and a system catalog is locked")
+
 // DataReader is the part of datadir.Reader that a Monitor uses.
 type DataReader interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
@@ -233,7 +235,8 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	}
 	if r.HasSample() {
 		m.stages, r.Stages = m.stages.Observe(&r.Sample, r.At)
-		r.Recovered = r.Recovered || !r.Recovering
+		// An estimate doesn't show the end of the local WAL, but a WAL receiver does.
+		r.Recovered = r.Recovered || (!r.Recovering && (!r.ReplayEstimated || r.ReceiverUp))
 		r.WALEnd = walEndOf(&r.Sample, r.WALEnd)
 		r.WALEnd.Exact = r.WALEnd.Exact && r.TimelineID >= m.expectedTimeline
 	}
@@ -252,6 +255,27 @@ func (m *Monitor) AwaitReplay(ctx context.Context, done func(postgresql.Observat
 	return m.await(ctx, done, true)
 }
 
+// UnlessReplayIsStuck calls f, and cancels it if a later observation shows that replay is stuck.
+func (m *Monitor) UnlessReplayIsStuck(ctx context.Context, f func(context.Context) error) error {
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	watch.Go(func() {
+		for mono.Sleep(ctx, time.Second) {
+			if m.Observation().ReplayStuck {
+				cancel(errReplayStuck)
+			}
+		}
+	})
+
+	err := f(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), errReplayStuck) {
+		return errReplayStuck
+	}
+	return err
+}
+
 func (m *Monitor) await(ctx context.Context, done func(postgresql.Observation) bool, failIfStuck bool) error {
 	tick := time.NewTicker(fastPollInterval)
 	defer tick.Stop()
@@ -267,7 +291,7 @@ func (m *Monitor) await(ctx context.Context, done func(postgresql.Observation) b
 			return errors.New(r.SampleLogin.Error)
 		}
 		if failIfStuck && r.ReplayStuck {
-			return errors.New("replay is blocked, and a system catalog is locked")
+			return errReplayStuck
 		}
 
 		select {

@@ -62,7 +62,7 @@ const lackOfWALDelay = 5 * time.Second
 // lacksWAL reports whether a recovery that accepts no connections has waited for WAL for lackOfWALDelay. The
 // observation must have been passed to observe.
 func (p *progressTracker) lacksWAL(r postgresql.Observation) bool {
-	if !r.RecoveryWaits || !r.StandbySignal || r.HasSample() {
+	if r.AwaitedSegment == "" || !r.StandbySignal || r.HasSample() {
 		p.waitsSince = 0
 		return false
 	}
@@ -75,8 +75,9 @@ func (p *progressTracker) lacksWAL(r postgresql.Observation) bool {
 // stuckReplayDelay is how long replay must have done no I/O before it counts as stuck.
 const stuckReplayDelay = 5 * time.Second
 
-// stuckReplayTracker determines Observation.ReplayStuck. A recovery that has reached the end of its WAL keeps no
-// segment open.
+// stuckReplayTracker determines Observation.ReplayStuck. A recovery that has reached the end of its WAL has no segment
+// open, or reads it again after each wal_retrieve_retry_interval. If that is above stuckReplayDelay, it counts as stuck
+// too, which costs one restart.
 type stuckReplayTracker struct {
 	first postgresql.DataDirStatus
 	since mono.Time

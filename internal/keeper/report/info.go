@@ -198,8 +198,8 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	st.TimelinesHistory = relevantHistory(sample.History, s.Cluster.Data)
 	st.XLogPos = sample.Position
 	st.OlderWalFile = sample.OldestWAL
-	if report.Recovered {
-		st.ReplayPos = sample.Replayed
+	if report.Recovered || sample.ReplayEstimated {
+		st.ReplayPos, st.ReplayEstimated = sample.Replayed, sample.ReplayEstimated
 	}
 	if reached := s.Stored.Reached; reached.DB == st.UID {
 		st.LostWAL = reached.Lost

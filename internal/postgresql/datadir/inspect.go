@@ -124,7 +124,9 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 			status.RunsRestoreCommand = postmaster.StartupRunsCommand()
 		}
 		isBusy := status.RecoverySegment != "" || status.RecoveryScan != "" || status.RunsRestoreCommand
-		status.RecoveryWaits = !r.tracker.IsReady(file) && !isBusy && postmaster.RequestedSegment() != ""
+		if !r.tracker.IsReady(file) && !isBusy {
+			status.AwaitedSegment = postmaster.RequestedSegment()
+		}
 		status.LockedWithoutReceiver = r.tracker.AwaitsLock() && !postmaster.HasWALReceiver()
 		return status, nil
 	}

@@ -31,10 +31,12 @@ func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample
 		return nil, err
 	}
 
-	// Recovery has no segment open while it waits for a source of WAL.
+	// A first sample needs a sign that this is no ordinary recovery. PostgreSQL starts a WAL receiver only at the end of
+	// the local WAL.
 	requested := postmaster.RequestedSegment()
-	streaming := status.RecoverySegment != "" && postmaster.HasWALReceiver()
-	if requested == "" || (previous == nil && !streaming && !status.RecoveryWaits) {
+	hasReceiver := postmaster.HasWALReceiver()
+	waits := hasReceiver || status.AwaitedSegment != "" || status.LockedWithoutReceiver
+	if requested == "" || (previous == nil && !waits) {
 		return nil, nil
 	}
 
@@ -52,17 +54,16 @@ func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample
 	// damaged.
 	last := wal.SegmentName(s.TimelineID, s.Position-1, s.SegmentSize)
 	s.Recovering = requested < last || wal.WithoutTimeline(requested) < wal.WithoutTimeline(last)
-	if status.LockedWithoutReceiver && status.RecoverySegment != "" {
-		s.Recovering = true // replay may be paused or delayed within the last segment
-	}
 	if !s.Recovering {
-		s.Replayed = s.Position
+		// An open segment may not have been replayed to its end. But it also stays open while a recovery that has
+		// streamed waits for more WAL, so waiting for it to be closed would prevent a failover.
+		s.Replayed, s.ReplayEstimated = s.Position, status.RecoverySegment != "" || hasReceiver
 		s.AwaitsWAL, s.AtEnd = true, true
 		if _, start, err := wal.ParseSegmentName(requested, s.SegmentSize); err == nil && start > s.Position {
 			s.EndBoundary = start
 		}
 	}
-	s.ReceiverUp = streaming
+	s.ReceiverUp = postmaster.IsStreaming()
 	s.FileParameters, err = ConfigOf(r.Path()).Parameters()
 	return s, err
 }

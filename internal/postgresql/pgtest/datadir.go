@@ -123,7 +123,7 @@ func (dir DataDir) SampleRecovery(ctx context.Context, _ *postgresql.Sample) (*p
 		SegmentSize:    segmentSize,
 	}
 	if !s.Recovering {
-		s.Replayed = s.Position
+		s.Replayed, s.ReplayEstimated = s.Position, srv.receiverUp
 		s.AwaitsWAL, s.AtEnd = true, true
 	}
 	return s, ctx.Err()

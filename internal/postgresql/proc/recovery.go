@@ -59,6 +59,13 @@ func (p *Process) StartupPID() int { return p.childOfType("startup") }
 // HasWALReceiver reports whether a postmaster has a WAL receiver, which may still be connecting.
 func (p *Process) HasWALReceiver() bool { return p.childOfType("walreceiver") != 0 }
 
+// IsStreaming reports whether a postmaster has a WAL receiver that has received WAL. It requires update_process_title.
+func (p *Process) IsStreaming() bool {
+	// The title changes only with WAL beyond what the standby had. Until then, the receiver rewrites its last segment.
+	receiver := p.childOfType("walreceiver")
+	return receiver != 0 && (strings.Contains(Title(receiver), " streaming ") || positionOf(receiver).Segment != "")
+}
+
 func positionOf(pid int) RecoveryPosition {
 	links, _ := filepath.Glob(pathOf(procfs.Proc{PID: pid}, "fd/*")) // the pattern is valid
 

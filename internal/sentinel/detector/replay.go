@@ -42,7 +42,7 @@ func (o ReplayObservation) update(report *cluster.PostgresState, stored cluster.
 		o = ReplayObservation{LostFrom: lostFrom, StoredLosses: stored.Losses, StoredAsLacking: stored.LostFrom != 0}
 	}
 	o.ReportedLoss = report.LostWAL
-	if !report.EstimatesReplay() {
+	if !report.ReplayEstimated {
 		o.Position = max(o.Position, report.ReplayPos)
 	}
 	return o
