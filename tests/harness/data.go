@@ -284,15 +284,6 @@ func (c *Cluster) AwaitCaughtUp(timeout time.Duration, master *Keeper, standbys 
 	})
 }
 
-// Report returns what a keeper has last published about its instance, or the zero value.
-func (c *Cluster) Report(k *Keeper) cluster.PostgresState {
-	st, err := c.tryState()
-	if err != nil || st.Keepers[k.UID].PostgresState == nil {
-		return cluster.PostgresState{}
-	}
-	return *st.Keepers[k.UID].PostgresState
-}
-
 // AwaitHeartbeats waits until each of the keepers has published another heartbeat.
 func (c *Cluster) AwaitHeartbeats(timeout time.Duration, keepers ...*Keeper) {
 	c.t.Helper()

@@ -120,11 +120,11 @@ func TestOldMasterIsStoppedDespiteAHangingCrashRecovery(t *testing.T) {
 func TestStandbyReportsNoEarlierPositionAfterACrash(t *testing.T) {
 	t.Parallel()
 	c, _, standby := startWithWALToReplay(t)
-	replayed := standby.SQL().Query("select pg_last_wal_replay_lsn()")
+	replayed := queryLSN(t, standby, "pg_last_wal_replay_lsn()")
 	var before cluster.PostgresState
 	harness.Await(t, waitTimeout, "the standby reports its position", func() (string, bool) {
 		before = reportOf(c, standby)
-		return before.ReplayPos.String(), before.ReplayPos.String() == replayed
+		return before.ReplayPos.String(), before.ReplayPos == replayed
 	})
 
 	startup := crashAndStopRecovery(t, standby)

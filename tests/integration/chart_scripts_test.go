@@ -230,8 +230,10 @@ func TestChartPgBouncerAdmitsOnlyUnprivilegedRoles(t *testing.T) {
 	}
 
 	// Lines that PgBouncer can't parse must not hide the roles that follow them.
-	su.Query(`create role "a
-		b" login password 'secret'; create role "quoted""name" login password 'secret';
+	if su.Query("select current_setting('server_version_num')::int < 190000") == "true" { // 19 rejects such a name
+		su.Query("create role \"a\nb\" login password 'secret'")
+	}
+	su.Query(`create role "quoted""name" login password 'secret';
 		create role long login password 'SCRAM-SHA-256$4096:` + strings.Repeat("A", 400) + "$" +
 		strings.Repeat("A", 43) + "=:" + strings.Repeat("A", 43) + `='`)
 	pool := harness.ServerAt(t, p.poolPort, "").With("dbname=app")

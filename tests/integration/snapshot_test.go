@@ -196,7 +196,7 @@ func TestLockedStandbyReportsTheEndOfItsWAL(t *testing.T) {
 	standby.SignalServer(harness.Superuser, unix.SIGTERM)
 
 	isAtEnd := func() (string, bool) {
-		r := c.Report(standby)
+		r := reportOf(c, standby)
 		return fmt.Sprintf("%+v", r), r.AwaitsSnapshot && !r.ReceiverUp && r.ReplayPos == r.XLogPos
 	}
 	harness.Await(t, waitTimeout, "the standby reports that it has replayed all its WAL", isAtEnd)

@@ -77,8 +77,8 @@ func TestRewoundStandbyIsPromotedDespiteAStaleRecord(t *testing.T) {
 	if got, want := rewound.SQL().Query("select count(*) from padding"), fmt.Sprint(rows); got != want {
 		t.Errorf("rows = %s, want %s", got, want)
 	}
-	const switchPoint = `select substring(pg_read_file('pg_wal/00000003.history') from '\n2\t([^\t]+)')`
-	if got := rewound.SQL().Query(switchPoint); got != end.String() {
+	const switchPoint = `substring(pg_read_file('pg_wal/00000003.history') from '\n2\t([^\t]+)')`
+	if got := queryLSN(t, rewound, switchPoint); got != end {
 		t.Errorf("promoted at %s, want %s, where the stale record was", got, end)
 	}
 }

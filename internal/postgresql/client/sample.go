@@ -213,9 +213,11 @@ type serverState struct {
 
 // startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL. A startup process that is frozen while it
 // waits for the WAL receiver keeps its wait event, so that wait event is ignored if more than 1 MiB of received WAL has
-// not been replayed.
+// not been replayed. A receiver that is connecting shows that such WAL is an incomplete record. Only PostgreSQL 19 has
+// that status, in which it waits for an upstream that is behind, without a retry interval between its attempts.
 const startupAwaitsWAL = `backend_type = 'startup' and (wait_event = 'RecoveryRetrieveRetryInterval'
-	or wait_event = 'RecoveryWalStream' and coalesce(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn(), 0) <= 1048576)`
+	or wait_event = 'RecoveryWalStream' and (coalesce(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn(), 0) <= 1048576
+		or exists (select 1 from pg_stat_wal_receiver where status = 'connecting')))`
 
 // queryState fills in s. It relies on the order of its columns: if there is no receiver, and then replay is
 // waiting, the replayed position that is read afterwards is the end of the WAL.
