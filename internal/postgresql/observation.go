@@ -87,6 +87,11 @@ type WALEnd struct {
 // but can be promoted.
 func (o Observation) HasSample() bool { return o.Sampled || o.AwaitsSnapshot }
 
+// ReplayMayBeStuck reports whether only the I/O of a standby's recovery can show that its replay is not blocked.
+func (o Observation) ReplayMayBeStuck() bool {
+	return o.LockedWithoutReceiver && o.RecoverySegment != ""
+}
+
 // IsStandby reports whether the sample is that of a standby.
 func (o Observation) IsStandby() bool { return o.HasSample() && !o.Primary }
 

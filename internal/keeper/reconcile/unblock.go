@@ -39,7 +39,9 @@ func NextUnblock(in Input) Unblock {
 		return step
 	}
 
-	if followed := conf.Followed(in.Data, db); followed != nil && db.UID == observed.DBUID && !observed.ReceiverUp {
+	// Each signal makes the startup process read its configuration, and that I/O would hide a stuck replay.
+	reconnects := db.UID == observed.DBUID && !observed.ReceiverUp && !observed.ReplayMayBeStuck()
+	if followed := conf.Followed(in.Data, db); followed != nil && reconnects {
 		if host, port := followed.Status.ListenAddress, followed.Status.Port; host != "" && port != "" {
 			step.Reconnect = net.JoinHostPort(host, port)
 		}
