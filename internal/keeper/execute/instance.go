@@ -306,30 +306,18 @@ func (i *instance) keepUnarchivedWAL(ctx context.Context, in reconcile.Input, mo
 // snapshotCheckInterval is how often waitStarted checks whether the instance awaits a snapshot.
 const snapshotCheckInterval = time.Second
 
-// waitReady is like waitStarted, but fails when recovery has not advanced for dbWaitReadyTimeout.
-func (i *instance) waitReady(ctx context.Context) error {
-	return i.waitReadyUnless(ctx, i.cannotRecover)
-}
+// walShortage reports whether the WAL that recovery needs to become consistent won't arrive.
+type walShortage func(postgresql.Observation) bool
 
-// waitReadyUnless is like waitReady, with the caller's rule for when the WAL that recovery needs won't arrive.
-func (i *instance) waitReadyUnless(ctx context.Context, lacksWAL func(postgresql.Observation) bool) error {
+// waitReady is like waitStarted, but also fails when recovery has not advanced for dbWaitReadyTimeout.
+func (i *instance) waitReady(ctx context.Context, lacksWAL walShortage) error {
 	timeout := i.reader.View().Settings().DBWaitReadyTimeout.Duration
-	return i.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) error {
-		return i.waitStartedUnless(ctx, lacksWAL)
-	})
-}
-
-func (i *instance) cannotRecover(o postgresql.Observation) bool {
-	return i.memory.get().CannotRecover(o)
+	return i.monitor.WhileAdvancing(ctx, timeout, func(ctx context.Context) error { return i.waitStarted(ctx, lacksWAL) })
 }
 
 // waitStarted waits until the instance accepts connections, or is a standby that awaits a snapshot. The snapshot may
-// have to come from a master that no longer exists.
-func (i *instance) waitStarted(ctx context.Context) error {
-	return i.waitStartedUnless(ctx, i.cannotRecover)
-}
-
-func (i *instance) waitStartedUnless(ctx context.Context, lacksWAL func(postgresql.Observation) bool) error {
+// have to come from a master that no longer exists. It fails if an observation satisfies lacksWAL.
+func (i *instance) waitStarted(ctx context.Context, lacksWAL walShortage) error {
 	for {
 		attemptCtx, cancel := context.WithTimeout(ctx, snapshotCheckInterval)
 		err := i.process.WaitReady(attemptCtx)

@@ -37,7 +37,7 @@ type provisioner struct {
 	credentials Credentials
 
 	instance interface {
-		waitReady(ctx context.Context) error
+		waitReady(ctx context.Context, lacksWAL walShortage) error
 		stopAndReset(ctx context.Context) error
 	}
 	oldData interface {
@@ -81,7 +81,7 @@ func (p *provisioner) initNew(ctx context.Context, run reconcile.Run) error {
 	}
 
 	parameters, err := p.firstStart(ctx, run, func(ctx context.Context) error {
-		if err := p.instance.waitReady(ctx); err != nil {
+		if err := p.instance.waitReady(ctx, p.memory.cannotRecover); err != nil {
 			return err
 		}
 		return p.sql.SetRoles(ctx, roles.Roles)
@@ -98,7 +98,9 @@ func (p *provisioner) initNew(ctx context.Context, run reconcile.Run) error {
 func (p *provisioner) adopt(ctx context.Context, run reconcile.Run) error {
 	p.memory.apply(reconcile.OutageClosed) // an outage was that of other data
 	p.log.Info("adopting the existing data", zap.String("db", run.DB.UID))
-	parameters, err := p.firstStart(ctx, run, p.instance.waitReady)
+	parameters, err := p.firstStart(ctx, run, func(ctx context.Context) error {
+		return p.instance.waitReady(ctx, p.memory.cannotRecover)
+	})
 	if err == nil {
 		return p.recordNewData(run.DB, parameters)
 	}

@@ -39,8 +39,8 @@ type rejoiner struct {
 
 	instance interface {
 		launch(ctx context.Context, run reconcile.Run) error
-		waitStarted(ctx context.Context) error
-		waitReadyUnless(ctx context.Context, lacksWAL func(postgresql.Observation) bool) error
+		waitStarted(ctx context.Context, lacksWAL walShortage) error
+		waitReady(ctx context.Context, lacksWAL walShortage) error
 		stopAndReset(ctx context.Context) error
 	}
 	oldData   *oldData

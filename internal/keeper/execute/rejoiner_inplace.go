@@ -91,7 +91,7 @@ func (r *rejoiner) findWALEnd(ctx context.Context, step reconcile.FindWALEnd, fo
 }
 
 func (r *rejoiner) awaitWALEnd(ctx context.Context) error {
-	if err := r.instance.waitStarted(ctx); err != nil {
+	if err := r.instance.waitStarted(ctx, r.memory.cannotRecover); err != nil {
 		return err
 	}
 
@@ -175,7 +175,7 @@ func (r *rejoiner) rewind(
 // removed.
 func (r *rejoiner) awaitConsistency(ctx context.Context) error {
 	var previous string
-	return r.instance.waitReadyUnless(ctx, func(o postgresql.Observation) bool {
+	return r.instance.waitReady(ctx, func(o postgresql.Observation) bool {
 		// Recovery also has no segment open for a moment before each segment that it finds in pg_wal.
 		waits := o.AwaitedSegment != "" && o.AwaitedSegment == previous
 		previous = o.AwaitedSegment

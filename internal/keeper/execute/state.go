@@ -14,6 +14,7 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -25,6 +26,9 @@ type memory struct {
 }
 
 func (m *memory) get() reconcile.State { return m.state.Get() }
+
+// cannotRecover is the walShortage of an instance that has no source of WAL.
+func (m *memory) cannotRecover(o postgresql.Observation) bool { return m.get().CannotRecover(o) }
 
 // apply changes the state, makes the new one visible to the other goroutines, and returns it.
 func (m *memory) apply(result reconcile.Result) reconcile.State {
