@@ -67,6 +67,33 @@ func TestSynchronousStandbyWithoutSnapshotTakesOver(t *testing.T) {
 	c.AwaitHealthy(2*waitTimeout, 3)
 }
 
+// A recovery that has streamed keeps its last segment open, and a WAL receiver that is refused exits at once. So a new
+// keeper sees neither of them show the end of the WAL (protocol.md K32).
+func TestRestartedKeeperOfStandbyWithoutSnapshotTakesOver(t *testing.T) {
+	t.Parallel()
+	// Otherwise the keeper would see one of the WAL receivers by chance.
+	parameters := harness.Parameters(map[string]string{"wal_retrieve_retry_interval": "1h"})
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1,
+		Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true, "pgParameters": parameters}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, standby := pair(c)
+	overflowSnapshot(c)
+	standby.Restart()
+	awaitSnapshotStatus(t, c)
+	c.AwaitSynchronous(waitTimeout)
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, waitTimeout, 200)
+
+	standby.Kill()
+	master.Kill()
+	master.KillAllOfPostgres()
+	standby.Start()
+	c.AwaitMaster(waitTimeout, standby)
+	w.WantAll(t, standby.SQL())
+}
+
 func TestOperatorContinuesWithStandbyWithoutSnapshot(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{

@@ -32,11 +32,12 @@ func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample
 	}
 
 	// A first sample needs a sign that this is no ordinary recovery. PostgreSQL starts a WAL receiver only at the end of
-	// the local WAL.
+	// the local WAL. After streaming, the only lasting sign is that recovery sleeps in the last segment.
 	requested := postmaster.RequestedSegment()
 	hasReceiver := postmaster.HasWALReceiver()
-	waits := hasReceiver || status.AwaitedSegment != "" || status.LockedWithoutReceiver
-	if requested == "" || (previous == nil && !waits) {
+	hasSign := previous != nil || hasReceiver || status.AwaitedSegment != "" || status.LockedWithoutReceiver
+	sleeps := postmaster.StartupSleeps() && !status.RunsRestoreCommand
+	if requested == "" || (!hasSign && !sleeps) {
 		return nil, nil
 	}
 
@@ -44,16 +45,20 @@ func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample
 	if err != nil || s.Position == 0 {
 		return nil, err
 	}
+
+	// Recovery is incomplete until it has requested the last segment. It never does so if an earlier segment is
+	// damaged.
+	last := wal.SegmentName(s.TimelineID, s.Position-1, s.SegmentSize)
+	s.Recovering = requested < last || wal.WithoutTimeline(requested) < wal.WithoutTimeline(last)
+	if !hasSign && s.Recovering {
+		return nil, nil
+	}
 	if previous == nil {
 		if consistent, err := r.isConsistentAt(ctx, s.Position); !consistent {
 			return nil, err
 		}
 	}
 
-	// Recovery is incomplete until it has requested the last segment. It never does so if an earlier segment is
-	// damaged.
-	last := wal.SegmentName(s.TimelineID, s.Position-1, s.SegmentSize)
-	s.Recovering = requested < last || wal.WithoutTimeline(requested) < wal.WithoutTimeline(last)
 	if !s.Recovering {
 		// An open segment may not have been replayed to its end. But it also stays open while a recovery that has
 		// streamed waits for more WAL, so waiting for it to be closed would prevent a failover.

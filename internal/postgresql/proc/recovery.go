@@ -56,6 +56,9 @@ func (p *Process) RequestedSegment() string {
 // StartupPID returns the process ID of a postmaster's startup process, or 0.
 func (p *Process) StartupPID() int { return p.childOfType("startup") }
 
+// StartupSleeps reports whether the startup process of a postmaster is waiting for anything but the CPU or a disk.
+func (p *Process) StartupSleeps() bool { return stateOf(p.StartupPID()) == "S" }
+
 // HasWALReceiver reports whether a postmaster has a WAL receiver, which may still be connecting.
 func (p *Process) HasWALReceiver() bool { return p.childOfType("walreceiver") != 0 }
 
