@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"testing"
 
 	"golang.org/x/sys/unix"
 
@@ -284,6 +285,19 @@ func PGBin() string {
 		return ""
 	}
 	return dirs[len(dirs)-1]
+}
+
+// MajorVersion returns the major version of the programs in PGBin, such as 15. It fails the test on an error.
+func MajorVersion(t testing.TB) (major int) {
+	t.Helper()
+	out, err := exec.Command(filepath.Join(PGBin(), "postgres"), "--version").Output()
+	if err == nil {
+		_, err = fmt.Sscanf(string(out), "postgres (PostgreSQL) %d", &major)
+	}
+	if err != nil {
+		t.Fatalf("determine the version of PostgreSQL: %v", err)
+	}
+	return major
 }
 
 // FullSize reports whether $STOLON_TEST_FULL_SIZE asks for the long form of the tests that have one.

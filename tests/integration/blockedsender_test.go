@@ -3,10 +3,11 @@
 package integration
 
 import (
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"stolon/tests/harness"
 )
 
 // In PostgreSQL 13, a WAL sender with a full send buffer blocks in a reload, and so keeps its priority. It would
@@ -14,7 +15,7 @@ import (
 func TestBlockedSenderOfReplacedStandbyDelaysNoCommit(t *testing.T) {
 	forEachVariant(t, []variant{syncOnly}, 3, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
-		if !strings.HasPrefix(master.SQL().Query("show server_version_num"), "13") {
+		if harness.MajorVersion(c.t) >= 14 {
 			c.t.Skip("since PostgreSQL 14 a reload sends nothing to a standby")
 		}
 		silent, spare := standbys[0], standbys[1]

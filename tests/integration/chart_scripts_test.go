@@ -230,7 +230,7 @@ func TestChartPgBouncerAdmitsOnlyUnprivilegedRoles(t *testing.T) {
 	}
 
 	// Lines that PgBouncer can't parse must not hide the roles that follow them.
-	if su.Query("select current_setting('server_version_num')::int < 190000") == "true" { // 19 rejects such a name
+	if harness.MajorVersion(t) < 19 { // 19 rejects such a name
 		su.Query("create role \"a\nb\" login password 'secret'")
 	}
 	su.Query(`create role "quoted""name" login password 'secret';

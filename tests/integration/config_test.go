@@ -190,7 +190,7 @@ func TestAlterSystemFails(t *testing.T) {
 	before := k.SQL().Query("show work_mem")
 	_, err := k.SQL().Try(waitTimeout, "alter system set work_mem = '123MB'")
 	want := `could not fsync file "postgresql.auto.conf": Invalid argument`
-	if k.SQL().Query("select current_setting('server_version_num')::int >= 170000") == "true" {
+	if harness.MajorVersion(t) >= 17 {
 		want = "ALTER SYSTEM is not allowed in this environment"
 	}
 	if err == nil || !strings.Contains(err.Error(), want) {

@@ -27,7 +27,7 @@ func TestImpostorsGetNoPassword(t *testing.T) {
 	}})
 	master, standbys := c.Roles()
 	enforced := strings.Contains(standbys[0].SQL().Query("show primary_conninfo"), "require_auth")
-	if isModern := master.SQL().Query("show server_version_num") >= "16"; isModern && !enforced {
+	if harness.MajorVersion(t) >= 16 && !enforced {
 		t.Error("primary_conninfo lacks require_auth")
 	}
 

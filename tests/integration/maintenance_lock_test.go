@@ -47,12 +47,12 @@ func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 		before         string // a CREATE TABLE that waits for the standby too
 		command, title string
 		endSessions    bool // the keeper's, which would need no lock for what they have cached
-		since          int  // the first server_version_num that has the command
+		since          int  // the first major version that has the command
 	}{
 		"logins wait":          {command: vacuum, title: commits},
 		"samples wait":         {command: vacuum, title: commits, endSessions: true},
 		"authentication waits": {command: "reindex table pg_authid", title: "REINDEX waiting for", endSessions: true},
-		"repack":               {command: "repack pg_class", title: "REPACK waiting for", since: 190000},
+		"repack":               {command: "repack pg_class", title: "REPACK waiting for", since: 19},
 		"the command is queued": {
 			before: "select count(*) from pg_class; create table other ()", command: vacuum, title: "VACUUM waiting",
 		},
@@ -62,11 +62,10 @@ func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := startSyncCluster(t, nil)
-			isOlder := fmt.Sprintf("select current_setting('server_version_num')::int < %d", tt.since)
-			if c.master.SQL().Query(isOlder) == "true" {
+			if harness.MajorVersion(t) < tt.since {
 				t.Skip("this version lacks the command")
 			}
+			c := startSyncCluster(t, nil)
 			if tt.patch != "" {
 				c.Patch(tt.patch)
 			}

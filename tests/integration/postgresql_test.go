@@ -547,7 +547,7 @@ func timelineWithoutReceiver(t *testing.T, a, b *node) {
 // From PostgreSQL 19 on a checkpoint can write what otherwise only a stop would.
 func wantUnloggedTablesWritten(t *testing.T, n *node) {
 	t.Helper()
-	if n.query("select current_setting('server_version_num')::int >= 190000") != "true" {
+	if harness.MajorVersion(t) < 19 {
 		return
 	}
 	written := func() int {

@@ -29,7 +29,7 @@ func TestStalledStatisticsLeaveInstancesHealthy(t *testing.T) {
 	w.Throttle(50 * time.Millisecond)
 	master.SQL().Query("select pg_switch_wal()") // the statistics of the archiver matter only with a backlog
 
-	hasCollector := master.SQL().Query("select current_setting('server_version_num')::int < 150000") == "true"
+	hasCollector := harness.MajorVersion(t) < 15
 	for _, k := range c.Keepers {
 		if stopped := k.SignalServer("stats collector", unix.SIGSTOP); hasCollector && len(stopped) == 0 {
 			t.Fatalf("%s has no statistics collector", k.UID)

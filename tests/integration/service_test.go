@@ -76,7 +76,7 @@ func TestStatusAgreesWithClients(t *testing.T) {
 
 	t.Run("broken logins cause a restart, and bad settings don't", func(t *testing.T) {
 		c, master, standby := start(t, "20s") // for the restart on a loaded machine
-		if master.SQL().Query("select current_setting('server_version_num')::int >= 150000") == "true" {
+		if harness.MajorVersion(t) >= 15 {
 			postmaster := master.Postmaster() // in earlier versions a login needs no dynamic shared memory
 			master.DeleteSharedMemory()
 			if err := master.SQL().Connect(waitTimeout); err == nil {

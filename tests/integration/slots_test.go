@@ -5,7 +5,6 @@ package integration
 import (
 	"database/sql"
 	"errors"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -36,11 +35,7 @@ func testLogicalSlots(t *testing.T, v variant) {
 		"pgHBA": []string{}})
 	c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: spec})
 	master, standbys := c.Roles()
-	major, err := strconv.Atoi(master.SQL().Query("select current_setting('server_version_num')::int / 10000"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if major < 17 {
+	if harness.MajorVersion(t) < 17 {
 		for _, k := range c.Keepers {
 			k.AwaitLog(waitTimeout, 0, `"parameter": "syncLogicalSlots"`)
 		}

@@ -317,7 +317,7 @@ func TestSwitchoverToFrozenStandbyIsRolledBack(t *testing.T) {
 	}
 	t.Logf("%s without an acknowledgement",
 		w.Gap(at).Round(time.Millisecond)) // 7 s on an idle machine, 6 s of them timeouts
-	if master.SQL().Query("select current_setting('server_version_num')::int >= 190000") == "true" {
+	if harness.MajorVersion(t) >= 19 {
 		if !master.Logged(masters, "terminating walsender process due to replication shutdown timeout") ||
 			master.Logged(masters, "postgres did not stop in time") {
 			t.Error("PostgreSQL 19 did not end by itself for a standby that is frozen")
