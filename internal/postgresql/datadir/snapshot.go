@@ -36,7 +36,7 @@ func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample
 	requested := postmaster.RequestedSegment()
 	hasReceiver := postmaster.HasWALReceiver()
 	hasSign := previous != nil || hasReceiver || status.AwaitedSegment != "" || status.LockedWithoutReceiver
-	sleeps := postmaster.StartupSleeps() && !status.RunsRestoreCommand
+	sleeps := postmaster.StartupSleeps() && status.RecoverySegment != ""
 	if requested == "" || (!hasSign && !sleeps) {
 		return nil, nil
 	}
