@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -133,10 +135,10 @@ func TestOperatorEndsACommitThatLocksACatalog(t *testing.T) {
 	default:
 	}
 
-	for title := range strings.Lines(c.master.ProcessTitles()) {
-		if strings.Contains(title, " waiting for ") {
-			c.master.SignalServer(strings.TrimSpace(title), unix.SIGTERM)
-		}
+	// The command is that of troubleshooting.md.
+	pkill := exec.Command("pkill", "-TERM", "-P", strconv.Itoa(c.master.Postmaster()), "-f", "waiting for [0-9A-F]+/")
+	if out, err := pkill.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", pkill, err, out)
 	}
 	c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	c.AwaitRoute(waitTimeout, c.master)

@@ -85,6 +85,7 @@ need() {
 			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)
 			;;
 		docker) command -v dockerd >/dev/null || packages+=(docker.io) ;;
+		procps) command -v pkill >/dev/null || packages+=(procps) ;;
 		chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)
 			command -v containerd >/dev/null || packages+=(containerd)
