@@ -237,7 +237,7 @@ type Delay struct {
 const DefaultSegmentSize = 16 << 20
 
 // SegmentSize returns the size of a WAL segment in bytes. It returns the default if none is reported,
-// as by 0.17.
+// as by 0.17, so the result is valid only for a healthy report.
 func (s *PostgresState) SegmentSize() uint64 {
 	if s == nil || s.WALSegmentSize == 0 {
 		return DefaultSegmentSize

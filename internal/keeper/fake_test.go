@@ -571,7 +571,7 @@ func (f fakeDataDir) BaseBackup(
 
 func (f fakeDataDir) CheckResyncFromBackup([]string, bool) error { return nil }
 
-func (f fakeDataDir) LastWrittenSegment() (wal.LSN, error) { return 0, nil }
+func (f fakeDataDir) LastWrittenSegment() (wal.LSN, uint64, error) { return 0, 0, nil }
 
 func (f fakeDataDir) ResyncFromBackup(ctx context.Context, _, id string, _ func(string)) error {
 	f.set(func() {

@@ -70,7 +70,7 @@ type DataDirectory interface {
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
-	LastWrittenSegment() (wal.LSN, error)
+	LastWrittenSegment() (start wal.LSN, size uint64, err error)
 	RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryEntry) (wal.LSN, error)
 	FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error)
 	WithdrawWAL() error

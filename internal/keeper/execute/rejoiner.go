@@ -66,7 +66,7 @@ type rejoiner struct {
 // rejoinDirectory is the part of DataDirectory that the rejoiner uses.
 type rejoinDirectory interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
-	LastWrittenSegment() (wal.LSN, error)
+	LastWrittenSegment() (start wal.LSN, size uint64, err error)
 	PrepareRewind(ctx context.Context, from postgresql.Source) error
 	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
 	CheckResyncFromBackup(tablespaces []string, inPlace bool) error

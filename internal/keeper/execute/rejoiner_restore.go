@@ -179,7 +179,7 @@ func (r *rejoiner) recoverStandby(ctx context.Context, in reconcile.Input, step 
 	config := in.Renderer(step.DB).RenderForResync(source.branch.Timeline)
 	err = r.instance.launch(ctx, reconcile.Run{DB: step.DB, Mode: conf.Standby, Config: config})
 	if err == nil {
-		err = r.awaitRecovery(ctx, source.branch, in.Records.Followed.SegmentSize())
+		err = r.awaitRecovery(ctx, source.branch)
 	}
 	if stopErr := r.instance.stopAndReset(ctx); stopErr != nil || err == nil {
 		return retryIf(stopErr)
@@ -188,8 +188,8 @@ func (r *rejoiner) recoverStandby(ctx context.Context, in reconcile.Input, step 
 }
 
 // awaitRecovery waits until the standby streams on the source's timeline. That may take hours, so it fails only if the
-// recovery makes no progress for dbWaitReadyTimeout. segmentSize is the source's, in bytes.
-func (r *rejoiner) awaitRecovery(ctx context.Context, source wal.Branch, segmentSize uint64) error {
+// recovery makes no progress for dbWaitReadyTimeout.
+func (r *rejoiner) awaitRecovery(ctx context.Context, source wal.Branch) error {
 	timeout := r.reader.View().Settings().DBWaitReadyTimeout.Duration
 	var reached recoveryProgress
 	var advancedAt mono.Time
@@ -210,7 +210,7 @@ func (r *rejoiner) awaitRecovery(ctx context.Context, source wal.Branch, segment
 				return checkSameHistory(source, wal.Branch{Timeline: o.TimelineID, History: o.History})
 			}
 
-			if now := r.measureRecovery(o, reached, source, segmentSize); now != reached {
+			if now := r.measureRecovery(o, reached, source); now != reached {
 				reached = now
 				advancedAt = r.clock()
 				r.activity.RecordProgress()
@@ -234,7 +234,7 @@ type recoveryProgress struct {
 
 // measureRecovery returns reached, advanced to the present. There is no sample until the data is consistent.
 func (r *rejoiner) measureRecovery(
-	o postgresql.Observation, reached recoveryProgress, source wal.Branch, segmentSize uint64,
+	o postgresql.Observation, reached recoveryProgress, source wal.Branch,
 ) recoveryProgress {
 	if o.HasSample() {
 		reached.replayed = max(reached.replayed, o.Replayed)
@@ -242,11 +242,11 @@ func (r *rejoiner) measureRecovery(
 	}
 
 	// A backup that ended after its timeline was left never becomes consistent, but keeps fetching and replaying WAL.
-	if segment, err := r.dataDir.LastWrittenSegment(); err == nil {
-		reached.fetched = max(reached.fetched, min(segment, source.Position))
-	}
-	sourceSegment := wal.WithoutTimeline(wal.SegmentName(source.Timeline, source.Position, segmentSize))
-	replaysEarlier := o.RecoverySegment != "" && wal.WithoutTimeline(o.RecoverySegment) < sourceSegment
+	fetched, size, _ := r.dataDir.LastWrittenSegment() // zeros after an error, which count as no progress
+	reached.fetched = max(reached.fetched, min(fetched, source.Position))
+
+	_, replayed, err := wal.ParseSegmentName(o.RecoverySegment, size)
+	replaysEarlier := err == nil && replayed+wal.LSN(size) <= source.Position
 	if replaysEarlier || o.RecoveryScan != "" {
 		reached.advancedAt = o.AdvancedAt
 	}

@@ -13,7 +13,7 @@ import (
 
 // walEndOf returns the end of the WAL according to a sample and to what was known before.
 func walEndOf(s *postgresql.Sample, previous postgresql.WALEnd) postgresql.WALEnd {
-	end := postgresql.WALEnd{Timeline: s.TimelineID, Position: s.Position, History: s.History}
+	end := postgresql.WALEnd{Timeline: s.TimelineID, Position: s.Position, History: s.History, SegmentSize: s.SegmentSize}
 
 	conninfo, isSet := s.FileParameters["primary_conninfo"]
 	command := s.FileParameters[conf.RestoreCommand]

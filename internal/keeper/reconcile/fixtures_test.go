@@ -190,7 +190,7 @@ func assignResync(in *Input) {
 
 // setWALEnd sets the end of the local WAL to a position on timeline 1, which db2 left at 100.
 func setWALEnd(in *Input, position wal.LSN) {
-	in.Observed.WALEnd = postgresql.WALEnd{Timeline: 1, Position: position, Exact: true}
+	in.Observed.WALEnd = postgresql.WALEnd{Timeline: 1, Position: position, SegmentSize: 16 << 20, Exact: true}
 	in.Data.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 100}}
 }
 

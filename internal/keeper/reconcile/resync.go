@@ -192,7 +192,7 @@ func canFollow(in Input, source cluster.PostgresState) bool {
 		return false
 	}
 
-	_, oldest, _ := wal.ParseSegmentName(source.OlderWalFile, in.Records.Followed.SegmentSize()) // 0 if unknown
+	_, oldest, _ := wal.ParseSegmentName(source.OlderWalFile, end.SegmentSize) // 0 if unknown
 	if end.Position < oldest {
 		return false // the source has removed the WAL that follows
 	}

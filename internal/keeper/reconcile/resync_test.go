@@ -152,7 +152,7 @@ func TestNextResyncs(t *testing.T) {
 		}), is(func(s Resync) bool { return !tries(s, Follow) })},
 		{"data on the source's timeline is not rewound", master(func(in *Input) {
 			assignResync(in)
-			in.Observed.WALEnd = postgresql.WALEnd{Timeline: 2, Position: 100, Exact: true}
+			in.Observed.WALEnd = postgresql.WALEnd{Timeline: 2, Position: 100, SegmentSize: 16 << 20, Exact: true}
 			in.Data.DBs["db2"].Status.OlderWalFile = "000000020000000000000001"
 		}), is(func(s Resync) bool { return !tries(s, Rewind) && !tries(s, Follow) })},
 		{
@@ -289,6 +289,7 @@ func TestCanFollow(t *testing.T) {
 	end := func(timeline uint64, position wal.LSN) func(*Input) {
 		return func(in *Input) {
 			in.Observed.WALEnd = postgresql.WALEnd{Timeline: timeline, Position: position, Exact: true}
+			in.Observed.WALEnd.SegmentSize = uint64(segment)
 		}
 	}
 	gone := func(uid string, healthy bool) func(*Input) {
@@ -330,6 +331,13 @@ func TestCanFollow(t *testing.T) {
 		{"a later report shows that the WAL is removed", gone("db2", true), false},
 		{"a report of another db shows that the WAL is removed", gone("db3", true), true},
 		{"an unhealthy report shows that the WAL is removed", gone("db2", false), true},
+		{"segments are small, and the source is restarting", func(in *Input) {
+			const size = 1 << 20
+			in.Observed.WALEnd = postgresql.WALEnd{Timeline: 1, Position: 3 * size, SegmentSize: size, Exact: true}
+			in.Records.Followed = followedReport("db2", false)
+			in.Data.DBs["db2"].Status.TimelinesHistory[0].SwitchPoint = 3 * size
+			in.Data.DBs["db2"].Status.OlderWalFile = wal.SegmentName(1, 2*size, size)
+		}, true},
 		{"the source's oldest WAL begins at its end", func(in *Input) {
 			end(1, segment)(in)
 			in.Data.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{

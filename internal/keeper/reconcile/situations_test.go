@@ -223,13 +223,13 @@ var situations = []situation{
 	{"ambiguous timeline", func(in *Input, _ *cluster.DB) { in.Records.AmbiguousTimeline = true }},
 	{"unknown end", func(in *Input, _ *cluster.DB) { forgetWALEnd(in) }},
 	{"end past the fork", func(in *Input, _ *cluster.DB) {
-		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 1, Position: 101, Exact: true}
+		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 1, Position: 101, SegmentSize: 16 << 20, Exact: true}
 	}},
 	{"end on the same timeline", func(in *Input, _ *cluster.DB) {
-		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 2, Position: 100, Exact: true}
+		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 2, Position: 100, SegmentSize: 16 << 20, Exact: true}
 	}},
 	{"end of a later timeline", func(in *Input, _ *cluster.DB) {
-		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 3, Position: 100, Exact: true}
+		in.Observed.WALEnd = postgresql.WALEnd{Timeline: 3, Position: 100, SegmentSize: 16 << 20, Exact: true}
 	}},
 	{"end not found", func(in *Input, _ *cluster.DB) { failRecovery(in) }},
 	{"did not stream", func(in *Input, _ *cluster.DB) { failFollow(in) }},

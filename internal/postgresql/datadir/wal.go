@@ -37,4 +37,4 @@ func (r *Reader) RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
 }
 
 // LastWrittenSegment calls pgwal.Dir.LastWrittenSegment for the pg_wal of the data directory.
-func (r *Reader) LastWrittenSegment() (wal.LSN, error) { return r.pgWAL.LastWrittenSegment() }
+func (r *Reader) LastWrittenSegment() (wal.LSN, uint64, error) { return r.pgWAL.LastWrittenSegment() }

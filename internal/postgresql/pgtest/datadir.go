@@ -300,7 +300,7 @@ func (dir DataDir) ResyncFromBackup(ctx context.Context, command, id string, pro
 }
 
 // LastWrittenSegment returns 0: simulated WAL has no files.
-func (dir DataDir) LastWrittenSegment() (wal.LSN, error) { return 0, nil }
+func (dir DataDir) LastWrittenSegment() (wal.LSN, uint64, error) { return 0, 0, nil }
 
 // FinishBaseBackup finds nothing to do: a simulated base backup is installed atomically.
 func (dir DataDir) FinishBaseBackup(string) (bool, error) { return false, nil }

@@ -257,12 +257,12 @@ func (s Segments) TimelinesAt(position wal.LSN) []uint64 {
 
 func timelineOf(segment string) (uint64, error) { return strconv.ParseUint(segment[:8], 16, 32) }
 
-// LastWrittenSegment returns the start of the WAL segment that was modified last, or 0 if there is none. The result
-// shows how far a recovery has fetched WAL, even before the instance accepts connections.
-func (d Dir) LastWrittenSegment() (wal.LSN, error) {
+// LastWrittenSegment returns the start and the size in bytes of the WAL segment that was modified last, or zeros if
+// there is none. That shows how far a recovery has fetched WAL, even before the instance accepts connections.
+func (d Dir) LastWrittenSegment() (start wal.LSN, size uint64, err error) {
 	segments, err := d.Segments(0)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 
 	var last os.FileInfo
@@ -276,14 +276,14 @@ func (d Dir) LastWrittenSegment() (wal.LSN, error) {
 		}
 	}
 	if last == nil {
-		return 0, nil
+		return 0, 0, nil
 	}
-	size, err := d.SegmentSize(last.Name())
+	size, err = d.SegmentSize(last.Name())
 	if err != nil || size == 0 {
-		return 0, fileutil.IgnoreNotExist(err)
+		return 0, 0, fileutil.IgnoreNotExist(err)
 	}
-	_, start, err := wal.ParseSegmentName(last.Name(), size)
-	return start, err
+	_, start, err = wal.ParseSegmentName(last.Name(), size)
+	return start, size, err
 }
 
 // LaterHistory returns the newest timeline after the given one that has a history file, and its history, or 0 and nil.

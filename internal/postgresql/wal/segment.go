@@ -36,7 +36,7 @@ func ParseSegmentName(name string, segmentSize uint64) (timeline uint64, start L
 	timeline, _ = parseHex32(name[:8])
 	id, _ := parseHex32(name[8:16])
 	n, _ := parseHex32(name[16:])
-	if n >= (uint64(1)<<32)/segmentSize {
+	if segmentSize == 0 || n >= (uint64(1)<<32)/segmentSize {
 		return 0, 0, fmt.Errorf("WAL segment %q is not one of %d bytes", name, segmentSize)
 	}
 	return timeline, LSN(id<<32 | n*segmentSize), nil

@@ -21,7 +21,7 @@ type dataDirectoryReader interface {
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
-	LastWrittenSegment() (wal.LSN, error)
+	LastWrittenSegment() (start wal.LSN, size uint64, err error)
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
 	StandbyMinimums(ctx context.Context) (map[string]int, error)
 }
