@@ -36,7 +36,7 @@ func Choose(c *Cluster, candidates []*Member, lossless bool) (winner *Member, wa
 			waiting = append(waiting, m.Event(event.SyncStandbyIneligible, fmt.Sprintf(
 				"it has replayed up to %s, but another client has confirmed %s in its name: is a copy of its machine running? "+
 					"Only the master and that copy have the commits in between",
-				m.ReplayPosition, c.Master.Report.Replayed[m.UID])))
+				m.ReplayPosition, confirmedReplay(c, m))))
 		}
 	}
 
@@ -118,10 +118,16 @@ func diedWithMaster(c *Cluster, m *Member) bool {
 // isImpersonated reports whether a synchronous standby has replayed less than was confirmed in its name. Unless the
 // standby is still replaying, a clone with the same replication slot has confirmed commits that the standby lacks.
 func isImpersonated(c *Cluster, m *Member) bool {
-	if !c.Synchronous() || c.Master.Report == nil {
-		return false
+	return c.Synchronous() && !m.Legacy && m.ReportedSinceFence && m.ReplayPosition < confirmedReplay(c, m)
+}
+
+// confirmedReplay returns the replay position that the master has last seen in the member's name, or 0. The report of
+// a master whose instance is down has none.
+func confirmedReplay(c *Cluster, m *Member) wal.LSN {
+	if last := c.Master.Observed.LastHealthy; last != nil {
+		return last.Replayed[m.UID]
 	}
-	return !m.Legacy && m.ReportedSinceFence && m.ReplayPosition < c.Master.Report.Replayed[m.UID]
+	return 0
 }
 
 // hasEndedReplay reports whether the member has no WAL receiver and has replayed all the WAL that it has received. The

@@ -98,9 +98,12 @@ func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 
 	p := fixture.Check(t, compares("a"), fixture.Synchronous, confirmed(1002), fixture.After(receiverTimeout+1))
 	p.True("more was confirmed than it has")
+	p.True("the master's keeper reports that its instance is down", func(f *fixture.Cluster) {
+		f.M.Report = &cluster.PostgresState{UID: f.M.UID}
+	})
 	p.False("as much was confirmed", confirmed(1001))
 	p.False("asynchronous", func(f *fixture.Cluster) { f.M.Spec.SynchronousReplication = false })
-	p.False("no report of the master", fixture.NoReport("m"))
+	p.False("no report of the master", func(f *fixture.Cluster) { f.M.Report, f.M.Observed.LastHealthy = nil, nil })
 	p.False("0.17", fixture.Legacy("b"))
 
 	reported := func(f *fixture.Cluster) bool {
