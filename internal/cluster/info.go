@@ -239,7 +239,7 @@ const DefaultSegmentSize = 16 << 20
 // SegmentSize returns the size of a WAL segment in bytes. It returns the default if none is reported,
 // as by 0.17, so the result is valid only for a healthy report.
 func (s *PostgresState) SegmentSize() uint64 {
-	if s == nil || s.WALSegmentSize == 0 {
+	if s.WALSegmentSize == 0 {
 		return DefaultSegmentSize
 	}
 	return s.WALSegmentSize

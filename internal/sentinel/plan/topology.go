@@ -241,7 +241,12 @@ func needsPartialSegment(d *draft, standby *cluster.DB) bool {
 // until the master has reported that segment.
 func masterSegments(d *draft) (oldest, size wal.LSN, known bool) {
 	master := d.data.Master()
-	bytes := d.in.Keepers[master.Spec.KeeperUID].PostgresState.SegmentSize()
+	report := d.detector.State.DBs[master.UID].LastHealthy
+	if report == nil {
+		return 0, 0, false
+	}
+
+	bytes := report.SegmentSize()
 	_, oldest, err := wal.ParseSegmentName(master.Status.OlderWalFile, bytes)
 	return oldest, wal.LSN(bytes), err == nil
 }

@@ -81,6 +81,11 @@ func TestStuckStandbyIsRemoved(t *testing.T) {
 	p.False("no position observed", func(f *fixture.Cluster) { f.A.Observed.Position.Value = 0 })
 	p.False("former master", formerMaster)
 	p.False("oldest segment unknown", func(f *fixture.Cluster) { f.M.Status.OlderWalFile = "" })
+	p.False("segments are small, and the master's heartbeat has expired", func(f *fixture.Cluster) {
+		f.M.Observed.LastHealthy.WALSegmentSize = 1 << 20
+		f.M.Report = nil
+		f.A.Status.XLogPos = 1 << 20
+	})
 }
 
 func TestStandbyThatMissedTwoForksInOneSegmentIsRemoved(t *testing.T) {
