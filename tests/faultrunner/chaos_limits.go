@@ -68,6 +68,13 @@ func (c choices) standbysMayLag() bool {
 	return workloads[c[dimWorkload]].bulk || c[dimEvent] == "backlog-kill-master"
 }
 
+// commitsWaitForQueries reports whether commits wait for a replay that queries block, while no keeper can cancel them
+// (protocol.md K21). PostgreSQL does so after max_standby_streaming_delay, which is 30 s.
+func (c choices) commitsWaitForQueries() bool {
+	waitsForReplay := c.isOn(dimRemoteApply) && c.isSynchronous()
+	return waitsForReplay && c[dimWorkload] == "standby-queries" && c[dimEvent] == "freeze-all-keepers"
+}
+
 // outageLimit returns for how long the first event may keep all clients from being served while it and the standing
 // condition last. cooldowns has the effects for which the master has moved before.
 func outageLimit(c choices, cooldowns []effect) time.Duration {
@@ -77,7 +84,7 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 
 	e := events[c[dimEvent]]
 	remaining := c.usableStandbys()
-	isSlow := e.slow
+	isSlow := e.slow || c.commitsWaitForQueries()
 	switch e.effect {
 	case masterLost, masterUnreachable:
 		// The master of a standby cluster still receives WAL while neither clients nor its standbys reach it.
