@@ -142,3 +142,39 @@ func TestRewoundDataThatLacksWALIsReplacedBeforeTheReadyTimeout(t *testing.T) {
 	old.AwaitLog(waitTimeout, mark, "has already been removed")
 	c.AwaitHistory(2*waitTimeout, old.UID+": became a standby from a base backup")
 }
+
+// The shutdown checkpoint of a replaced master removes WAL that pg_rewind reads, unless wal_keep_size covers it
+// (failover.md).
+func TestRewindOfARunningMasterDependsOnWALKeepSize(t *testing.T) {
+	t.Parallel()
+	for keepSize, want := range map[string][]string{
+		"32MB":  {"could not find previous WAL record", "keeping the old data directory"},
+		"512MB": {"pg_rewind succeeded"},
+	} {
+		t.Run(keepSize, func(t *testing.T) {
+			t.Parallel()
+			parameters := harness.Parameters(map[string]string{"max_wal_size": "256MB", "wal_keep_size": keepSize})
+			c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(
+				harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "pgParameters": parameters},
+			)})
+			old, successor := pair(c)
+			old.SQL().Query("create table rows (n int)")
+			old.SQL().Query("checkpoint")
+			for n := range 5 {
+				old.SQL().Query(insert(n))
+				old.SQL().Query("select pg_switch_wal()")
+			}
+			old.SQL().Query(insert(5))
+			c.AwaitCaughtUp(waitTimeout, old, successor)
+
+			mark := old.Mark()
+			old.Freeze()
+			c.AwaitMaster(2*waitTimeout, successor)
+			old.Resume()
+			for _, line := range want {
+				old.AwaitLog(2*waitTimeout, mark, line)
+			}
+			old.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), count(*) from rows", "true|6")
+		})
+	}
+}
