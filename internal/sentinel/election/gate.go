@@ -121,13 +121,15 @@ func isImpersonated(c *Cluster, m *Member) bool {
 	return c.Synchronous() && !m.Legacy && m.ReportedSinceFence && m.ReplayPosition < confirmedReplay(c, m)
 }
 
-// confirmedReplay returns the replay position that the master has last seen in the member's name, or 0. The report of
-// a master whose instance is down has none.
-func confirmedReplay(c *Cluster, m *Member) wal.LSN {
-	if last := c.Master.Observed.LastHealthy; last != nil {
-		return last.Replayed[m.UID]
+// confirmedReplay returns the replay position that the master has last seen in the member's name, or 0. The latest
+// report has none if the instance is down, and the last healthy one is forgotten if another sentinel has seen a later.
+func confirmedReplay(c *Cluster, m *Member) (position wal.LSN) {
+	for _, report := range []*cluster.PostgresState{c.Master.Report, c.Master.Observed.LastHealthy} {
+		if report != nil {
+			position = max(position, report.Replayed[m.UID])
+		}
 	}
-	return 0
+	return position
 }
 
 // hasEndedReplay reports whether the member has no WAL receiver and has replayed all the WAL that it has received. The

@@ -101,6 +101,7 @@ func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 	p.True("the master's keeper reports that its instance is down", func(f *fixture.Cluster) {
 		f.M.Report = &cluster.PostgresState{UID: f.M.UID}
 	})
+	p.True("the last healthy report is outdated", func(f *fixture.Cluster) { f.M.Observed.LastHealthy = nil })
 	p.False("as much was confirmed", confirmed(1001))
 	p.False("asynchronous", func(f *fixture.Cluster) { f.M.Spec.SynchronousReplication = false })
 	p.False("no report of the master", func(f *fixture.Cluster) { f.M.Report, f.M.Observed.LastHealthy = nil, nil })
