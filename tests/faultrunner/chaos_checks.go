@@ -253,21 +253,12 @@ func (x *trial) checkCopies(before map[*harness.Keeper]os.FileInfo, marks logMar
 			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
 		case len(x.masters) > 2 && strings.Contains(marks.since(k.Process), "pg_rewind: error:"):
 			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
-		case x.hasDiverged(k) && removedWALForRewind(marks.since(k.Process)):
-			x.notes = append(x.notes, k.UID+" copied after its checkpoints removed WAL that pg_rewind needs")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
 		default:
 			x.report(finding{symptom: needlessCopy}, "%s was copied; its old data has diverged: %t", k.UID, x.hasDiverged(k))
 		}
 	}
-}
-
-// removedWALForRewind reports whether the log is that of a master that was still running when it was replaced, and that
-// then lacked the WAL since its last checkpoint before the fork. Both messages are PostgreSQL's.
-func removedWALForRewind(log string) bool {
-	return strings.Contains(log, "database system was shut down at") &&
-		strings.Contains(log, "pg_rewind: error: could not find previous WAL record")
 }
 
 // hasDiverged reports whether the keeper's old data has a complete record beyond a fork in the master's history. The

@@ -134,6 +134,9 @@ func (cl *chaosCluster) parameters() map[string]string {
 		"shared_buffers":            "32MB",
 		"wal_compression":           c[dimCompression],
 	}
+	if c.isOn(dimRewind) {
+		p["wal_keep_size"] = "256MB" // as failover.md advises
+	}
 	if c.isOn(dimRemoteApply) {
 		p["synchronous_commit"] = "remote_apply"
 	}
