@@ -50,7 +50,7 @@ func (x *trial) report(f finding, format string, args ...any) {
 }
 
 // checkData compares the instances with what the clients know, and with each other.
-func (x *trial) checkData() {
+func (x *trial) checkData(marks logMarks) {
 	x.finishTransactions()
 	acknowledged, read := x.clients.rows()
 	x.awaitRecovery(time.Now())
@@ -61,6 +61,13 @@ func (x *trial) checkData() {
 		written[row] = true
 	}
 	x.checkSurvival(lostCommit, acknowledged, written)
+	for _, k := range x.Keepers {
+		for row, at := range read {
+			if !written[row] && postmasterDiedAround(marks.since(k.Process), at) {
+				x.lostEarlier[row] = true
+			}
+		}
+	}
 	x.checkSurvival(lostRead, read, written)
 
 	x.clients.setPaused(true)
@@ -69,6 +76,18 @@ func (x *trial) checkData() {
 	for _, k := range x.Keepers {
 		x.checkIndexes(k)
 	}
+}
+
+// orphanLine matches what a backend logs when it notices that the postmaster has died. The submatch is the time.
+var orphanLine = regexp.MustCompile(`(\S+ \S+ \S+) \[\d+\] FATAL:  .* unexpected postmaster exit`)
+
+// postmasterDiedAround reports whether a log shows the death of a postmaster within a second of then. That ends the
+// wait of each commit, which the remaining queries can then see (guarantees.md).
+func postmasterDiedAround(log string, then time.Time) bool {
+	return slices.ContainsFunc(orphanLine.FindAllStringSubmatch(log, -1), func(match []string) bool {
+		at, err := time.ParseInLocation("2006-01-02 15:04:05.000 MST", match[1], time.Local)
+		return err == nil && at.Sub(then).Abs() < time.Second
+	})
 }
 
 // checkSurvival reports the rows that were acknowledged or read, but are missing. An asynchronous failover may lose

@@ -97,7 +97,7 @@ func (x *trial) run() {
 
 	x.checkTruth(stopWatching())
 	x.checkRestraint()
-	x.checkData()
+	x.checkData(marks)
 	x.checkCopies(directories, marks)
 	x.freeSpace(x.began)
 }
