@@ -81,7 +81,7 @@ const (
 	Replaying      KeeperState = "replaying"   // a standby with much WAL to replay
 	NotStreaming   KeeperState = "no WAL"      // a standby that receives nothing from the master
 	Joining        KeeperState = "joining"     // the instance is being resynchronized as a standby
-	Copying        KeeperState = "copying"     // the keeper is taking a base backup
+	Copying        KeeperState = "copying"     // the keeper is taking a base backup, or running pg_rewind
 	Restoring      KeeperState = "restoring"
 	Initializing   KeeperState = "initializing"
 	Promoting      KeeperState = "promoting"

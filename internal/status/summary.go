@@ -215,7 +215,7 @@ func describeService(rep Report, master Keeper, login cluster.Login) string {
 	}
 	for _, k := range rep.Keepers {
 		if k.State == Copying {
-			text += fmt.Sprintf(" %s is taking a base backup.", k.UID)
+			text += fmt.Sprintf(" %s is copying the master's data.", k.UID)
 		}
 	}
 	return text
