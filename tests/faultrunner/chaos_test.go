@@ -144,7 +144,9 @@ func TestOnlyReadsAroundTheDeathOfAPostmasterAreExcused(t *testing.T) {
 	const log = "backend> 2026-01-02 15:21:33.721 GMT [2118] FATAL:  " +
 		"terminating connection due to unexpected postmaster exit\n"
 	died := time.Date(2026, 1, 2, 15, 21, 33, 721e6, time.UTC)
-	for offset, want := range map[time.Duration]bool{62 * time.Millisecond: true, -time.Second: false, time.Second: false} {
+	for offset, want := range map[time.Duration]bool{
+		62 * time.Millisecond: true, -time.Second: false, time.Second: false,
+	} {
 		if got := postmasterDiedAround(log, died.Add(offset)); got != want {
 			t.Errorf("%s after the death: got %t, want %t", offset, got, want)
 		}
