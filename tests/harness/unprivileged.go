@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/postgresql/conf"
 	"stolon/tests/network"
 	"stolon/tests/servers"
 )
@@ -288,13 +289,11 @@ func PGBin() string {
 }
 
 // MajorVersion returns the major version of the programs in PGBin, such as 15. It fails the test on an error.
-func MajorVersion(t testing.TB) (major int) {
+func MajorVersion(t testing.TB) int {
 	t.Helper()
 	out, err := exec.Command(filepath.Join(PGBin(), "postgres"), "--version").Output()
-	if err == nil {
-		_, err = fmt.Sscanf(string(out), "postgres (PostgreSQL) %d", &major)
-	}
-	if err != nil {
+	major, _, parseErr := conf.ParseVersion(string(out))
+	if err := errors.Join(err, parseErr); err != nil {
 		t.Fatalf("determine the version of PostgreSQL: %v", err)
 	}
 	return major

@@ -5,7 +5,6 @@ package integration
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/harness"
 )
@@ -169,9 +167,7 @@ func TestStandbysArchiveTheBacklogOfALostMaster(t *testing.T) {
 			t.Cleanup(func() { a.SetWritable(true) })
 			parameters := map[string]string{"archive_mode": "always"}
 			if name == "archive_library" {
-				version, err := exec.Command(filepath.Join(harness.PGBin(), "postgres"), "-V").Output()
-				must(t, err)
-				if major, _, _ := conf.ParseVersion(string(version)); major < 15 {
+				if harness.MajorVersion(t) < 15 {
 					t.Skip("archive_library needs PostgreSQL 15")
 				}
 				parameters[name] = "basic_archive"
