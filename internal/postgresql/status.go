@@ -60,7 +60,7 @@ type DataDirStatus struct {
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
 	RunsRestoreCommand bool
 	// AwaitedSegment is the WAL segment that the recovery of a server that accepts no connections has asked for, if it
-	// now neither has one open nor runs a command. Otherwise it is empty.
+	// now sleeps, with no segment open and no command running. Otherwise it is empty.
 	AwaitedSegment string
 	// LockedWithoutReceiver reports that a standby keeps the keeper waiting for a lock on a system catalog, and has no
 	// WAL receiver.

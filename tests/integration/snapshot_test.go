@@ -4,6 +4,8 @@ package integration
 
 import (
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -11,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/postgresql/proc"
 	"stolon/tests/harness"
 )
 
@@ -312,4 +315,45 @@ func TestFailoverWhileReadersBlockTheLockOfACatalog(t *testing.T) {
 	master.SQL().Hold("begin; lock pg_class; select pg_switch_wal(); " + awaitStandbys("flush_lsn"))
 	w.AwaitRows(t, waitTimeout, 20)
 	killMasterAndAwaitCommits(t, c, master, w).WantLog("its replay is blocked")
+}
+
+// Between two segments, an ordinary recovery has no segment open, like one that waits for WAL.
+func TestOrdinaryRecoveryDoesNotAwaitASnapshot(t *testing.T) {
+	t.Parallel()
+	newServer := realServers(t)
+	primary := newServer()
+	node := primary.conformanceUser.(realUser)
+	initdb := exec.Command(filepath.Join(harness.PGBin(), "initdb"),
+		"-D", node.options.DataDir, "-U", "su", "--no-sync", "--wal-segsize=1")
+	if out, err := initdb.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	primary.parameters["wal_keep_size"] = "1GB"
+	primary.start(nil)
+	standby := newServer().initStandby(primary)
+	node.query("select count(pg_logical_emit_message(true, '', repeat('x', 1000))) from generate_series(1, 200000)")
+	standby.catchUp(primary)
+
+	isReady := func() bool {
+		file, err := proc.ReadPIDFile(standby.conformanceUser.(realUser).options.DataDir)
+		standby.must(err)
+		return file.Status == proc.StatusReady
+	}
+	for samples, starts := 0, 0; samples < 200; starts++ {
+		if starts == 200 {
+			t.Fatalf("only %d samples were taken during replay", samples)
+		}
+		standby.stop() // no restartpoint is possible, so each start replays all segments
+		standby.must(standby.postmaster.Start(short(t), standby.config(withoutSource("latest")), false))
+		for ctx := short(t); !isReady(); {
+			s, err := standby.dataDir.SampleRecovery(ctx, nil)
+			standby.must(err)
+			if s != nil && s.Recovering {
+				t.Fatalf("a standby that is still replaying its WAL awaits a snapshot: %+v", s)
+			}
+			if standby.inspect().RecoverySegment != "" {
+				samples++
+			}
+		}
+	}
 }
