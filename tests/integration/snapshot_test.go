@@ -334,26 +334,41 @@ func TestOrdinaryRecoveryDoesNotAwaitASnapshot(t *testing.T) {
 	node.query("select count(pg_logical_emit_message(true, '', repeat('x', 1000))) from generate_series(1, 200000)")
 	standby.catchUp(primary)
 
-	isReady := func() bool {
+	for restoreCommand, wantGaps := range map[string]int{"": 8, "false": 50} {
+		recovery := withoutSource("latest")
+		recovery.RestoreCommand = restoreCommand
+		for gaps, starts := 0, 0; gaps < wantGaps; starts++ {
+			if starts == 200 {
+				t.Fatalf("restore_command %q: only %d samples were taken between two segments", restoreCommand, gaps)
+			}
+			standby.stop() // no restartpoint is possible, so each start replays all segments
+			standby.must(standby.postmaster.Start(short(t), standby.config(recovery), false))
+			gaps += sampleUntilReady(standby)
+		}
+	}
+}
+
+// sampleUntilReady fails if a starting standby seems to await a snapshot during its replay. It returns how often it has
+// seen no open segment between two open ones.
+func sampleUntilReady(standby *conformanceServer) (gaps int) {
+	var lastOpen string
+	for ctx, closed := short(standby.t), false; ; {
 		file, err := proc.ReadPIDFile(standby.conformanceUser.(realUser).options.DataDir)
 		standby.must(err)
-		return file.Status == proc.StatusReady
-	}
-	for samples, starts := 0, 0; samples < 200; starts++ {
-		if starts == 200 {
-			t.Fatalf("only %d samples were taken during replay", samples)
+		if file.Status == proc.StatusReady {
+			return gaps
 		}
-		standby.stop() // no restartpoint is possible, so each start replays all segments
-		standby.must(standby.postmaster.Start(short(t), standby.config(withoutSource("latest")), false))
-		for ctx := short(t); !isReady(); {
-			s, err := standby.dataDir.SampleRecovery(ctx, nil)
-			standby.must(err)
-			if s != nil && s.Recovering {
-				t.Fatalf("a standby that is still replaying its WAL awaits a snapshot: %+v", s)
-			}
-			if standby.inspect().RecoverySegment != "" {
-				samples++
-			}
+
+		s, err := standby.dataDir.SampleRecovery(ctx, nil)
+		standby.must(err)
+		if s != nil && s.Recovering {
+			standby.t.Fatalf("a standby that is still replaying its WAL awaits a snapshot: %+v", s)
 		}
+
+		open := standby.inspect().RecoverySegment
+		if closed && lastOpen != "" && open > lastOpen {
+			gaps++
+		}
+		closed, lastOpen = open == "", max(lastOpen, open)
 	}
 }

@@ -176,7 +176,7 @@ func (r *rejoiner) rewind(
 func (r *rejoiner) awaitConsistency(ctx context.Context) error {
 	var previous string
 	return r.instance.waitReady(ctx, func(o postgresql.Observation) bool {
-		// Recovery also has no segment open for a moment before each segment that it finds in pg_wal.
+		// A false alarm would cost a base backup, so two observations must agree.
 		waits := o.AwaitedSegment != "" && o.AwaitedSegment == previous
 		previous = o.AwaitedSegment
 		return waits && sourceHasRemoved(r.reader.View(), o.AwaitedSegment)

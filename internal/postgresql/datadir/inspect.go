@@ -120,14 +120,12 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 			status.RecoveryScan = position.Scan
 			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
 		}
-		// Between two segments, a recovery that has WAL has no segment open either, but it doesn't sleep.
-		waits := !r.tracker.IsReady(file) && status.RecoverySegment == "" && status.RecoveryScan == "" &&
-			postmaster.StartupSleeps()
 		if status.StandbySignal || status.State != postgresql.InProduction {
 			status.RunsRestoreCommand = postmaster.StartupRunsCommand()
 		}
-		if waits && !status.RunsRestoreCommand {
-			status.AwaitedSegment = postmaster.RequestedSegment()
+		isBusy := status.RecoverySegment != "" || status.RecoveryScan != "" || status.RunsRestoreCommand
+		if !r.tracker.IsReady(file) && !isBusy {
+			status.AwaitedSegment = postmaster.AwaitedSegment()
 		}
 		status.LockedWithoutReceiver = r.tracker.AwaitsLock() && !postmaster.HasWALReceiver()
 		return status, nil

@@ -53,6 +53,21 @@ func (p *Process) RequestedSegment() string {
 	return words[len(words)-1]
 }
 
+// AwaitedSegment returns the requested segment if the startup process sleeps until that arrives, and otherwise "".
+//
+// Between two segments, a recovery that has WAL has none open either, and it sleeps while restore_command runs. /proc
+// can't be read atomically, so the signs of a wait must hold twice for the same segment.
+func (p *Process) AwaitedSegment() string {
+	segment := p.RequestedSegment()
+	for range 2 {
+		waits := p.StartupSleeps() && !p.StartupRunsCommand() && positionOf(p.StartupPID()) == RecoveryPosition{}
+		if !waits || p.RequestedSegment() != segment {
+			return ""
+		}
+	}
+	return segment
+}
+
 // StartupPID returns the process ID of a postmaster's startup process, or 0.
 func (p *Process) StartupPID() int { return p.childOfType("startup") }
 
