@@ -3,8 +3,10 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -175,11 +177,23 @@ func TestSlowPromotionIsNotAbandoned(t *testing.T) {
 	// In PostgreSQL 13 a paused replay sleeps for 1 s, which doesn't elapse in a stopped process. A signal ends the sleep.
 	winner.SQL().AwaitQuery(waitTimeout, "select pg_is_wal_replay_paused()", "false")
 	signal(unix.SIGHUP)
-	for began := time.Now(); time.Since(began) < 2*convergenceTimeout; time.Sleep(300 * time.Millisecond) {
-		signal(unix.SIGCONT)
-		time.Sleep(time.Millisecond)
-		signal(unix.SIGSTOP)
+
+	// A stopped process may hold a lock that queries need, so the moments continue during the checks.
+	ctx, cancel := context.WithCancel(t.Context())
+	var throttle sync.WaitGroup
+	throttle.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(300 * time.Millisecond) {
+			signal(unix.SIGCONT)
+			time.Sleep(time.Millisecond)
+			signal(unix.SIGSTOP)
+		}
+	})
+	stopThrottling := func() {
+		cancel()
+		throttle.Wait()
 	}
+	defer stopThrottling()
+	time.Sleep(2 * convergenceTimeout)
 
 	if winner.SQL().Query("select pg_is_in_recovery()") != "true" {
 		t.Fatal("the promotion was not slow")
@@ -188,6 +202,7 @@ func TestSlowPromotionIsNotAbandoned(t *testing.T) {
 		t.Fatalf("the master is %s, want %s, whose promotion advances", got, elected)
 	}
 	awaitStatus(t, c, waitTimeout, "promoting", func(s status) bool { return s.state(winner) == "promoting" })
+	stopThrottling()
 	signal(unix.SIGCONT)
 	c.AwaitMaster(waitTimeout, winner)
 	winner.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
