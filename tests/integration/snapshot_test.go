@@ -4,6 +4,7 @@ package integration
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -135,6 +136,36 @@ func TestStandbyClusterWithoutSnapshotIsPromoted(t *testing.T) {
 
 	c.Ctl("promote", "-y")
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), sum(n) from savepoints", "false|2")
+}
+
+// Each call of restore_command takes longer than wal_retrieve_retry_interval, so recovery never waits to retry, and its
+// keeper doesn't learn that it awaits a snapshot. troubleshooting.md has the remedy.
+func TestLongerRetryIntervalUnblocksThePromotionFromASlowArchive(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+	restore := fmt.Sprintf("test -e %s && sleep 2; %s", a.Path("slow"), a.RestoreCommand())
+	c := standbyCluster(t, primary, 1, harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": restore}},
+		harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_retrieve_retry_interval": "100ms"})})
+	k := c.Keepers[0]
+	checkpointWithSavepoints(primary)
+	primary.SQL().Query("select pg_switch_wal()")
+	k.SQL().AwaitQuery(waitTimeout, "select sum(n) from savepoints", "2")
+	k.SQL().Query("checkpoint")
+
+	primary.Kill()
+	primary.KillAllOfPostgres()
+	k.Stop()
+	must(t, os.WriteFile(a.Path("slow"), nil, 0o600))
+	mark := k.Mark()
+	k.Start()
+	k.AwaitLog(waitTimeout, mark, "consistent recovery state reached")
+	awaitProblem(t, c, "is not ready", "no eligible masters")
+
+	c.Ctl("promote", "-y")
+	c.Patch(`{"pgParameters": {"wal_retrieve_retry_interval": "30s"}}`)
+	k.AwaitLog(waitTimeout, mark, "standby awaits a snapshot")
+	c.Proxies[0].SQL().AwaitQuery(2*waitTimeout, "select pg_is_in_recovery(), sum(n) from savepoints", "false|2")
 }
 
 // awaitStandbys returns a statement that waits until that column of pg_stat_replication has reached the flush position
@@ -365,7 +396,12 @@ func sampleUntilReady(standby *conformanceServer) (gaps int) {
 			standby.t.Fatalf("a standby that is still replaying its WAL awaits a snapshot: %+v", s)
 		}
 
-		open := standby.inspect().RecoverySegment
+		status, err := standby.dataDir.Inspect(ctx)
+		standby.must(err)
+		if !status.Running {
+			standby.t.Fatal("the standby has exited")
+		}
+		open := status.RecoverySegment
 		if closed && lastOpen != "" && open > lastOpen {
 			gaps++
 		}
