@@ -138,34 +138,44 @@ func TestStandbyClusterWithoutSnapshotIsPromoted(t *testing.T) {
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), sum(n) from savepoints", "false|2")
 }
 
-// Each call of restore_command takes longer than wal_retrieve_retry_interval, so recovery never waits to retry, and its
-// keeper doesn't learn that it awaits a snapshot. troubleshooting.md has the remedy.
-func TestLongerRetryIntervalUnblocksThePromotionFromASlowArchive(t *testing.T) {
+// Each call of restore_command takes longer than wal_retrieve_retry_interval, so recovery never waits to retry. Its
+// keeper learns that it awaits a snapshot only when PostgreSQL no longer runs the command (protocol.md K33).
+func TestStandbyClusterWithoutSnapshotIsPromotedFromASlowArchive(t *testing.T) {
 	t.Parallel()
-	a := harness.NewArchive(t)
-	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
-	restore := fmt.Sprintf("test -e %s && sleep 2; %s", a.Path("slow"), a.RestoreCommand())
-	c := standbyCluster(t, primary, 1, harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": restore}},
-		harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_retrieve_retry_interval": "100ms"})})
-	k := c.Keepers[0]
-	checkpointWithSavepoints(primary)
-	primary.SQL().Query("select pg_switch_wal()")
-	k.SQL().AwaitQuery(waitTimeout, "select sum(n) from savepoints", "2")
-	k.SQL().Query("checkpoint")
+	for name, failed := range map[string]bool{"within failInterval": false, "after failInterval": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := harness.NewArchive(t)
+			primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+			restore := fmt.Sprintf("test -e %s && sleep 2; %s", a.Path("slow"), a.RestoreCommand())
+			spec := harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_retrieve_retry_interval": "100ms"})}
+			if !failed {
+				spec["failInterval"] = "10m"
+			}
+			c := standbyCluster(t, primary, 1,
+				harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": restore}}, spec)
+			k := c.Keepers[0]
+			checkpointWithSavepoints(primary)
+			primary.SQL().Query("select pg_switch_wal()")
+			k.SQL().AwaitQuery(waitTimeout, "select sum(n) from savepoints", "2")
+			k.SQL().Query("checkpoint")
 
-	primary.Kill()
-	primary.KillAllOfPostgres()
-	k.Stop()
-	must(t, os.WriteFile(a.Path("slow"), nil, 0o600))
-	mark := k.Mark()
-	k.Start()
-	k.AwaitLog(waitTimeout, mark, "consistent recovery state reached")
-	awaitProblem(t, c, "is not ready", "no eligible masters")
+			primary.Kill()
+			primary.KillAllOfPostgres()
+			k.Stop()
+			must(t, os.WriteFile(a.Path("slow"), nil, 0o600))
+			mark := k.Mark()
+			k.Start()
+			k.AwaitLog(waitTimeout, mark, "consistent recovery state reached")
+			if failed {
+				awaitProblem(t, c, "is not ready", "no eligible masters")
+			}
 
-	c.Ctl("promote", "-y")
-	c.Patch(`{"pgParameters": {"wal_retrieve_retry_interval": "30s"}}`)
-	k.AwaitLog(waitTimeout, mark, "standby awaits a snapshot")
-	c.Proxies[0].SQL().AwaitQuery(2*waitTimeout, "select pg_is_in_recovery(), sum(n) from savepoints", "false|2")
+			c.Ctl("promote", "-y")
+			k.AwaitLog(waitTimeout, mark, "standby awaits a snapshot")
+			c.Proxies[0].SQL().AwaitQuery(2*waitTimeout, "select pg_is_in_recovery(), sum(n) from savepoints", "false|2")
+		})
+	}
 }
 
 // awaitStandbys returns a statement that waits until that column of pg_stat_replication has reached the flush position

@@ -78,3 +78,12 @@ func fetchArchivedWAL(in Input, db *cluster.DB, missing postgresql.MissingWAL) S
 func needsRestartForFetchedWAL(in Input) bool {
 	return !in.State.Applied.InstallsFetchedWAL() && in.Observed.MajorVersion < conf.RestoreCommandReloadMajor
 }
+
+// archiveMayPreventSample reports whether the master of a standby cluster is to be promoted, has no sample, and may
+// still run the user's restore_command. If a call takes longer than wal_retrieve_retry_interval, recovery never
+// sleeps, so nothing shows that the standby has replayed its WAL and awaits a snapshot (protocol.md K33).
+func archiveMayPreventSample(in Input, db *cluster.DB) bool {
+	isToBePromoted := db.UID == in.Data.Cluster.Status.Master && !conf.ServesStandbyCluster(in.Data, db)
+	mayRunCommand := in.ExternalArchive().RestoreCommand != "" && !in.State.Applied.InstallsFetchedWAL()
+	return isToBePromoted && mayRunCommand && in.Observed.StandbySignal && !in.Observed.HasSample()
+}

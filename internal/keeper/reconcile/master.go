@@ -28,6 +28,8 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 		return stop(in, stuckReplay())
 	case observed.AwaitsSnapshot && !observed.Recovering:
 		return promote(in, db)
+	case archiveMayPreventSample(in, db):
+		return promote(in, db) // which begins by replacing the restore_command
 	case !observed.Sampled:
 		return Wait{Because("waiting for the instance to accept connections")}
 	case !observed.Primary:

@@ -82,6 +82,9 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if step := leaveIncompleteRecord(in, db); step != nil {
 		return step
 	}
+	if archiveMayPreventSample(in, db) && needsRestartForFetchedWAL(in) && !in.paused() {
+		return stop(in, Because("before promotion"))
+	}
 	if step := reload(in, db, mode, false); step != nil {
 		return step
 	}

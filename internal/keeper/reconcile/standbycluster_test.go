@@ -171,3 +171,49 @@ func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 		t.Errorf("restore_command after the promotion = %q, want none", got)
 	}
 }
+
+// protocol.md K33.
+func TestPromotionReplacesRestoreCommandWithoutASample(t *testing.T) {
+	for _, tt := range []struct {
+		name          string
+		major         int
+		hasMasterRole bool
+		want          matcher
+	}{
+		{"requested", 15, false, is[Reload]()},
+		{"requested, 13", 13, false, is[Stop]()},
+		{"applied by the sentinel", 15, true, is[Reload]()},
+		{"applied by the sentinel, 13", 13, true, is[Stop]()},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			in := standbyClusterInput(nil, "fetch %f %p")
+			in.Stored.ExternalArchive = in.ExternalArchive()
+			in.Observed.MajorVersion, in.Observed.Sampled = tt.major, false
+			if got := Next(in); !is[Wait]().matches(got) {
+				t.Fatalf("before the request: %T (%s), want Wait", got, got.Why())
+			}
+
+			in.Data.Cluster.Spec.Role = nil
+			if db := in.DB(); tt.hasMasterRole {
+				db.Spec.Role, db.Spec.FollowConfig = cluster.RoleMaster, nil
+			}
+			step := Next(in)
+			if !tt.want.matches(step) {
+				t.Fatalf("%T (%s), want %s", step, step.Why(), tt.want.kind)
+			}
+			if is[Stop]().matches(step) {
+				down(&in)
+				step = Next(in)
+				in.Observed.Running = true
+			}
+
+			in.State = Apply(in.State, Reloaded(runOf(step), false))
+			if !in.State.Applied.InstallsFetchedWAL() {
+				t.Errorf("%T with %+v, want the keeper's restore_command", step, in.State.Applied.Recovery)
+			}
+			if got := Next(in); !is[Wait]().matches(got) {
+				t.Errorf("then %T (%s), want Wait", got, got.Why())
+			}
+		})
+	}
+}

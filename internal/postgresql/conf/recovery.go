@@ -51,9 +51,9 @@ func ServesStandbyCluster(cd *cluster.ClusterData, db *cluster.DB) bool {
 }
 
 // MissingWALCommand returns the restore_command that the keeper runs if the standby can't stream, or "" if there is
-// none. PostgreSQL runs the command itself only where the archive is the sole source of WAL (protocol.md K33).
+// none, or if PostgreSQL runs it.
 func (r Renderer) MissingWALCommand() string {
-	if FollowsExternal(r.DB) && !streamsFromExternal(r.DB) {
+	if r.followsArchive() {
 		return ""
 	}
 	return cmp.Or(r.externalRestoreCommand(), r.userRestoreCommand())
@@ -72,9 +72,10 @@ func (r Renderer) userRestoreCommand() string {
 	return DesiredParameters(r.DB, r.InitParameters)[RestoreCommand]
 }
 
-// streamsFromExternal reports whether db, which follows an external primary, has a connection string for it.
-func streamsFromExternal(db *cluster.DB) bool {
-	return db.Spec.FollowConfig.StandbySettings.Conninfo() != ""
+// followsArchive reports whether PostgreSQL itself runs the restoreCommand of a standby cluster. It does so if the
+// archive is the sole source of WAL, and only until the promotion is requested (protocol.md K33).
+func (r Renderer) followsArchive() bool {
+	return ServesStandbyCluster(r.Data, r.DB) && r.DB.Spec.FollowConfig.StandbySettings.Conninfo() == ""
 }
 
 // recovery returns the recovery settings for the mode, or nil for a primary.
@@ -166,7 +167,7 @@ func (r Renderer) externalRecovery() *Recovery {
 		recovery.PrimarySlotName = s.PrimarySlotName
 		recovery.MinApplyDelay = s.RecoveryMinApplyDelay
 	}
-	if !streamsFromExternal(r.DB) {
+	if r.followsArchive() {
 		recovery.RestoreCommand = r.externalRestoreCommand()
 	}
 	return recovery
