@@ -110,6 +110,51 @@ func TestFailoverRule(t *testing.T) {
 	}
 }
 
+// Until its next probe, a proxy reports nothing about a new master. That is no reason to continue without the last
+// synchronous standby, which could then not take over (protocol.md F3).
+func TestMasterIsReplacedIfItsPortIsBlockedBeforeTheFirstProbe(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 3, harness.Spec{"synchronousReplication": true, "minSynchronousStandbys": 0})
+	const writeWAL = `do $$ begin for i in 1..100 loop
+		set local synchronous_commit = local;
+		perform pg_sleep(0.1), pg_logical_emit_message(true, 'test', '');
+		commit;
+	end loop; end $$`
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer s.net.Heal()
+
+	for range 8 { // a probe may fall between the switchover and the fault
+		s.Ctl("switchover", "--yes")
+		s.AwaitSynchronous(waitTimeout)
+		s.master, _ = s.Roles()
+
+		// A standby stalls only if there is new WAL, which no client can request once the port is blocked.
+		session := s.master.SQL()
+		writers.Go(func() { _, _ = session.Try(15*time.Second, writeWAL) })
+		session.AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'", "1")
+		dropMasterPort(s)
+		var probed bool
+		s.awaitState("a standby has stalled", func(st *store.State) bool {
+			probed = st.Proxies[s.Proxies[0].UID()].Probe.DB == st.Data.Master().UID
+			return slices.ContainsFunc(st.Keepers[s.master.UID].PostgresState.Stages, func(stage cluster.Stage) bool {
+				return stage.Kind == cluster.StageFlush && stage.State == cluster.Stalled
+			})
+		})
+
+		s.AwaitNewMaster(waitTimeout, s.master)
+		s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+		if !probed {
+			s.writer.WantAll(t, s.Proxies[0].SQL())
+			return
+		}
+		s.net.Heal()
+		s.AwaitHealthy(waitTimeout, 3)
+		s.AwaitSynchronous(waitTimeout)
+	}
+	t.Fatal("the proxy has probed each master before its standby stalled")
+}
+
 func startSite(t *testing.T, keepers int, more harness.Spec) *site {
 	t.Helper()
 	network.Require(t)

@@ -71,8 +71,17 @@ func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	}
 
 	proxies := gatherEvidence(c).currentProxies()
-	reached := func(p observation) bool { return p.finding != unreachable && p.at > silentSince }
-	return len(proxies) == 0 || slices.ContainsFunc(proxies, reached)
+	if len(proxies) == 0 {
+		return !expectsProbe(c)
+	}
+	return slices.ContainsFunc(proxies, func(p observation) bool { return p.finding != unreachable && p.at > silentSince })
+}
+
+// expectsProbe reports whether a proxy will probe the master. After an election or its own start, a proxy has no
+// result for some seconds. A proxy of 0.17 doesn't probe, and no proxy probes a master without a peer port.
+func expectsProbe(c *election.Cluster) bool {
+	probing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool { return !p.Protocol.IsLegacy() })
+	return len(probing) > 0 && !c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero()
 }
 
 // serviceDeadlines returns the deadlines of this file and of outage.go.
