@@ -128,23 +128,28 @@ func TestMasterIsReplacedIfItsPortIsBlockedBeforeTheFirstProbe(t *testing.T) {
 		s.Ctl("switchover", "--yes")
 		s.AwaitSynchronous(waitTimeout)
 		s.master, _ = s.Roles()
+		listed := s.Data().Master().Spec.SynchronousStandbys[0]
 
 		// A standby stalls only if there is new WAL, which no client can request once the port is blocked.
 		session := s.master.SQL()
 		writers.Go(func() { _, _ = session.Try(15*time.Second, writeWAL) })
 		session.AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'PgSleep'", "1")
 		dropMasterPort(s)
-		var probed bool
-		s.awaitState("a standby has stalled", func(st *store.State) bool {
-			probed = st.Proxies[s.Proxies[0].UID()].Probe.DB == st.Data.Master().UID
-			return slices.ContainsFunc(st.Keepers[s.master.UID].PostgresState.Stages, func(stage cluster.Stage) bool {
-				return stage.Kind == cluster.StageFlush && stage.State == cluster.Stalled
-			})
+		var unprobed bool
+		s.awaitState("the synchronous standby is silent, or the master is replaced", func(st *store.State) bool {
+			master := st.Data.Master()
+			if master.Spec.KeeperUID != s.master.UID {
+				return true
+			}
+			flush := st.Keepers[s.master.UID].PostgresState.Stages.Flush(listed)
+			silent := flush.Idle >= st.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout()
+			unprobed = silent && st.Proxies[s.Proxies[0].UID()].Probe.DB != master.UID
+			return silent
 		})
 
 		s.AwaitNewMaster(waitTimeout, s.master)
 		s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
-		if !probed {
+		if unprobed {
 			s.writer.WantAll(t, s.Proxies[0].SQL())
 			return
 		}

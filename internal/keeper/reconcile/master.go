@@ -29,7 +29,7 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 	case observed.AwaitsSnapshot && !observed.Recovering:
 		return promote(in, db)
 	case archiveMayPreventSample(in, db):
-		return promote(in, db) // which begins by replacing the restore_command
+		return stop(in, Because("before promotion"))
 	case !observed.Sampled:
 		return Wait{Because("waiting for the instance to accept connections")}
 	case !observed.Primary:

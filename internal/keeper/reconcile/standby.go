@@ -82,7 +82,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if step := leaveIncompleteRecord(in, db); step != nil {
 		return step
 	}
-	if archiveMayPreventSample(in, db) && needsRestartForFetchedWAL(in) && !in.paused() {
+	if archiveMayPreventSample(in, db) && !in.paused() {
 		return stop(in, Because("before promotion"))
 	}
 	if step := reload(in, db, mode, false); step != nil {

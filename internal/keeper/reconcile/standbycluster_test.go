@@ -174,40 +174,27 @@ func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 
 // protocol.md K33.
 func TestPromotionReplacesRestoreCommandWithoutASample(t *testing.T) {
-	for _, tt := range []struct {
-		name          string
-		major         int
-		hasMasterRole bool
-		want          matcher
-	}{
-		{"requested", 15, false, is[Reload]()},
-		{"requested, 13", 13, false, is[Stop]()},
-		{"applied by the sentinel", 15, true, is[Reload]()},
-		{"applied by the sentinel, 13", 13, true, is[Stop]()},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
+	for name, hasMasterRole := range map[string]bool{"requested": false, "applied by the sentinel": true} {
+		t.Run(name, func(t *testing.T) {
 			in := standbyClusterInput(nil, "fetch %f %p")
 			in.Stored.ExternalArchive = in.ExternalArchive()
-			in.Observed.MajorVersion, in.Observed.Sampled = tt.major, false
+			in.Observed.Sampled = false
 			if got := Next(in); !is[Wait]().matches(got) {
 				t.Fatalf("before the request: %T (%s), want Wait", got, got.Why())
 			}
 
 			in.Data.Cluster.Spec.Role = nil
-			if db := in.DB(); tt.hasMasterRole {
+			if db := in.DB(); hasMasterRole {
 				db.Spec.Role, db.Spec.FollowConfig = cluster.RoleMaster, nil
 			}
-			step := Next(in)
-			if !tt.want.matches(step) {
-				t.Fatalf("%T (%s), want %s", step, step.Why(), tt.want.kind)
-			}
-			if is[Stop]().matches(step) {
-				down(&in)
-				step = Next(in)
-				in.Observed.Running = true
+			if got := Next(in); !is[Stop]().matches(got) {
+				t.Fatalf("%T (%s), want Stop", got, got.Why())
 			}
 
-			in.State = Apply(in.State, Reloaded(runOf(step), false))
+			down(&in)
+			step := Next(in)
+			in.Observed.Running = true
+			in.State.Applied = &conf.Applied{Config: runOf(step).Config, ListState: conf.ListActive}
 			if !in.State.Applied.InstallsFetchedWAL() {
 				t.Errorf("%T with %+v, want the keeper's restore_command", step, in.State.Applied.Recovery)
 			}
@@ -215,5 +202,17 @@ func TestPromotionReplacesRestoreCommandWithoutASample(t *testing.T) {
 				t.Errorf("then %T (%s), want Wait", got, got.Why())
 			}
 		})
+	}
+}
+
+func TestAdoptionKeepsRestoreCommandIfPromotionIsRequested(t *testing.T) {
+	const command = "fetch %f %p"
+	in := initInput(cluster.InitExisting, func(in *Input, s *cluster.DBSpec) {
+		in.Observed.StandbySignal = true
+		in.Data.Cluster.Spec.Role = nil
+		s.Role, s.FollowConfig = cluster.RoleStandby, standbyClusterInput(nil, command).DB().Spec.FollowConfig
+	})
+	if got := runOf(Next(in)).Config.Recovery.Parameters()[conf.RestoreCommand]; got != command {
+		t.Errorf("restore_command = %q, want %q", got, command)
 	}
 }

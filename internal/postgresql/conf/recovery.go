@@ -193,6 +193,16 @@ func (r Renderer) RenderForResync(timeline uint64) Config {
 	return SuspendArchiving(config)
 }
 
+// RenderForAdoption returns the configuration with which existing data is first started. That may be a backup, which
+// needs the archive of a standby cluster to become consistent even if the promotion has been requested.
+func (r Renderer) RenderForAdoption(mode Mode) Config {
+	config := r.Render(mode, InternalOnly)
+	if mode == Standby && config.Recovery.PrimaryConninfo == "" {
+		config.Recovery.RestoreCommand = r.externalRestoreCommand()
+	}
+	return config
+}
+
 // RenderForRestore returns the configuration with which a restored backup recovers. The DB must have a PITRConfig.
 func (r Renderer) RenderForRestore() (Mode, Config) {
 	pitr := r.DB.Spec.PITRConfig
