@@ -178,6 +178,30 @@ func TestStandbyClusterWithoutSnapshotIsPromotedFromASlowArchive(t *testing.T) {
 	}
 }
 
+// The promotion is requested while the master is down, and its pg_wal has lost the segment of its last restartpoint
+// (protocol.md K33).
+func TestStandbyClusterThatNeedsItsArchiveToBecomeConsistentIsPromoted(t *testing.T) {
+	t.Parallel()
+	a := harness.NewArchive(t)
+	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+	c := standbyCluster(t, primary, 1,
+		harness.Spec{"archiveRecoverySettings": harness.Spec{"restoreCommand": a.RestoreCommand()}}, nil)
+	k := c.Keepers[0]
+	primary.SQL().Query("checkpoint")
+	primary.SQL().Query("create table archived as select 1 as n")
+	primary.SQL().Query("select pg_switch_wal()")
+	k.SQL().AwaitQuery(waitTimeout, "select n from archived", "1")
+	k.SQL().Query("checkpoint")
+	segment := k.SQL().Query("select redo_wal_file from pg_control_checkpoint()")
+
+	k.Stop()
+	must(t, os.Remove(filepath.Join(k.PGDir(), "pg_wal", segment)))
+	awaitProblem(t, c, "no eligible masters")
+	c.Ctl("promote", "-y")
+	k.Start()
+	c.Proxies[0].SQL().AwaitQuery(2*waitTimeout, "select pg_is_in_recovery(), n from archived", "false|1")
+}
+
 // awaitStandbys returns a statement that waits until that column of pg_stat_replication has reached the flush position
 // for all standbys. It is for a session that has locked a catalog, which may keep others from logging in.
 func awaitStandbys(column string) string {

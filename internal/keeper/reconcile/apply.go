@@ -49,6 +49,7 @@ type Inspected struct {
 
 // Record is the Result of the inspection.
 func (r Inspected) Record(s *State) {
+	s.LackedWAL = (s.LackedWAL || r.Observed.LacksWAL) && !r.Observed.HasSample()
 	observed := r.Observed
 	if pid := observed.ZombiePID; pid != s.Zombie.PID {
 		s.Zombie = Zombie{PID: pid, Since: r.Now}

@@ -82,7 +82,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if step := leaveIncompleteRecord(in, db); step != nil {
 		return step
 	}
-	if archiveMayPreventSample(in, db) && !in.paused() {
+	if needsOtherRestoreCommand(in, db) && !in.paused() {
 		return stop(in, Because("before promotion"))
 	}
 	if step := reload(in, db, mode, false); step != nil {
@@ -155,8 +155,7 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 
 // seeksWALEnd reports whether the end of the local WAL is unknown, and the search for it has not been abandoned.
 func seeksWALEnd(in Input, db *cluster.DB) bool {
-	lastProgress := max(in.State.StartedAt, in.Observed.AdvancedAt)
-	timedOut := in.State.runsIsolated() && in.Now.Sub(lastProgress) > LocalRecoveryTimeout
+	timedOut := in.State.runsIsolated() && sinceRecoveryAdvanced(in) > LocalRecoveryTimeout
 	abandoned := in.State.Attempts.of(db).EndNotFound || timedOut || in.State.CannotRecover(in.Observed)
 	return !in.Observed.WALEnd.Exact && !abandoned
 }

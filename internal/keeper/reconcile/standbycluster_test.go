@@ -186,6 +186,11 @@ func TestPromotionReplacesRestoreCommandWithoutASample(t *testing.T) {
 			in.Data.Cluster.Spec.Role = nil
 			if db := in.DB(); hasMasterRole {
 				db.Spec.Role, db.Spec.FollowConfig = cluster.RoleMaster, nil
+				in.Observed.AdvancedAt = in.Now
+				if got := Next(in); !is[Wait]().matches(got) {
+					t.Fatalf("while recovery advances: %T (%s), want Wait", got, got.Why())
+				}
+				in.Now = in.Now.Add(restoreStallTimeout)
 			}
 			if got := Next(in); !is[Stop]().matches(got) {
 				t.Fatalf("%T (%s), want Stop", got, got.Why())

@@ -56,6 +56,8 @@ type State struct {
 	NoReceiverSince mono.Time
 	// LaterTimelineSince is since when postgresql.Sample.ReceivesLaterTimeline has been true, or zero.
 	LaterTimelineSince mono.Time
+	// LackedWAL is true from an observation with LacksWAL until the next sample, also across a restart of the instance.
+	LackedWAL bool
 	// ArchiveReadAt is when the last FetchArchivedWAL ended.
 	ArchiveReadAt mono.Time
 	Attempts      ResyncAttempts

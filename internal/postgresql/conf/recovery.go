@@ -73,9 +73,11 @@ func (r Renderer) userRestoreCommand() string {
 }
 
 // followsArchive reports whether PostgreSQL itself runs the restoreCommand of a standby cluster. It does so if the
-// archive is the sole source of WAL, and only until the promotion is requested (protocol.md K33).
+// archive is the sole source of WAL, until the promotion is requested. After that it gets the command only to become
+// consistent, because the keeper fetches no WAL for an instance without a sample (protocol.md K33).
 func (r Renderer) followsArchive() bool {
-	return ServesStandbyCluster(r.Data, r.DB) && r.DB.Spec.FollowConfig.StandbySettings.Conninfo() == ""
+	isSoleSource := FollowsExternal(r.DB) && r.DB.Spec.FollowConfig.StandbySettings.Conninfo() == ""
+	return isSoleSource && (ServesStandbyCluster(r.Data, r.DB) || r.LackedWAL)
 }
 
 // recovery returns the recovery settings for the mode, or nil for a primary.
