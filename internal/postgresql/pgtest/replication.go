@@ -25,7 +25,8 @@ type sender struct {
 	streaming  bool
 	terminated bool    // by pg_terminate_backend
 	sent       wal.LSN // 0: nothing yet
-	flush      wal.LSN
+	flush      wal.LSN // may be inside a record
+	replay     wal.LSN // the end of the last complete record
 }
 
 // rows returns pg_stat_replication.
@@ -38,7 +39,7 @@ func (srv *server) rows() []postgresql.ReplicationRow {
 	var out []postgresql.ReplicationRow
 	for _, s := range srv.senders {
 		row := postgresql.ReplicationRow{
-			ApplicationName: s.name, State: "catchup", SyncState: "async", Sent: s.sent, Flush: s.flush, Replay: s.flush,
+			ApplicationName: s.name, State: "catchup", SyncState: "async", Sent: s.sent, Flush: s.flush, Replay: s.replay,
 			PID: s.pid, Slot: s.slot,
 		}
 		if s.streaming {
@@ -247,6 +248,7 @@ func (srv *server) connect(upstream *Instance, s *sender) (*server, *timeline, s
 	}
 	upstream.pids++
 	s.pid, s.flush = upstream.pids, srv.data.end()
+	s.replay = s.flush
 	remote.senders = append(remote.senders, s)
 	remote.broadcast()
 	srv.receiverUp, srv.received = true, true
@@ -274,6 +276,7 @@ func (srv *server) confirmDiverged(upstream *Instance, remote *server, s *sender
 	upstream.pids++
 	s.pid, s.streaming = upstream.pids, true
 	s.sent, s.flush = left, srv.data.end()
+	s.replay = s.flush
 	remote.senders = append(remote.senders, s)
 	remote.release()
 	i.world.wg.Go(func() {
@@ -342,7 +345,7 @@ func (srv *server) replicate(
 		return false
 	}
 	srv.appendReceived(batch, part)
-	at := srv.data.received()
+	at, complete := srv.data.received(), srv.data.end()
 	i.world.mu.Unlock()
 
 	if !takes("reply", 2*time.Millisecond) || !srv.reach(upstream, changed) {
@@ -354,6 +357,7 @@ func (srv *server) replicate(
 		return false
 	}
 	s.sent, s.flush = max(s.sent, at), at
+	s.replay = complete
 	if s.slot != "" {
 		remote.flushed[s.slot] = at
 	}
