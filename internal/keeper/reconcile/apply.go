@@ -49,7 +49,6 @@ type Inspected struct {
 
 // Record is the Result of the inspection.
 func (r Inspected) Record(s *State) {
-	s.LackedWAL = (s.LackedWAL || r.Observed.LacksWAL) && !r.Observed.HasSample()
 	observed := r.Observed
 	if pid := observed.ZombiePID; pid != s.Zombie.PID {
 		s.Zombie = Zombie{PID: pid, Since: r.Now}
@@ -60,6 +59,12 @@ func (r Inspected) Record(s *State) {
 	}
 	if observed.HasCrashedSince(s.Answered.Incarnation) {
 		r.applyCrash(s)
+	}
+	if observed.LacksWAL {
+		s.RestoreStalled = false // only the user's command can make the standby consistent
+	} else if observed.Running && !s.Applied.InstallsFetchedWAL() {
+		idle := r.Now.Sub(max(s.StartedAt, observed.AdvancedAt))
+		s.RestoreStalled = observed.StandbySignal && !observed.HasSample() && idle >= restoreStallTimeout
 	}
 
 	switch {

@@ -81,26 +81,27 @@ func needsRestartForFetchedWAL(in Input) bool {
 	return !in.State.Applied.InstallsFetchedWAL() && in.Observed.MajorVersion < conf.RestoreCommandReloadMajor
 }
 
-// needsOtherRestoreCommand reports whether the master of a standby cluster is to be promoted, but may never get a
-// sample with its restore_command. A user's command that is slow hides that the standby awaits a snapshot, and
-// conf.FetchedWALCommand delivers nothing before the standby is consistent (protocol.md K33).
-func needsOtherRestoreCommand(in Input, db *cluster.DB) bool {
-	isToBePromoted := db.UID == in.Data.Cluster.Status.Master && !conf.ServesStandbyCluster(in.Data, db)
-	lacksSample := in.Observed.StandbySignal && !in.Observed.HasSample()
-	if !isToBePromoted || !lacksSample || in.ExternalArchive().RestoreCommand == "" {
-		return false
-	}
-
-	renderer := in.Renderer(db)
-	keeperFetches := renderer.PromotesFromArchive || renderer.MissingWALCommand() != ""
-	return keeperFetches != in.State.Applied.InstallsFetchedWAL()
-}
-
-// restoreStallTimeout is how long a recovery that doesn't advance keeps the user's restore_command, once its DB has the
-// master role. It may be restoring WAL that pg_wal has lost, without which it would not start again (protocol.md K14).
+// restoreStallTimeout is how long a recovery without a sample may make no progress before a promotion restarts it.
 const restoreStallTimeout = 10 * time.Second
 
-// sinceRecoveryAdvanced returns the time since the instance was started or its recovery last advanced.
-func sinceRecoveryAdvanced(in Input) time.Duration {
-	return in.Now.Sub(max(in.State.StartedAt, in.Observed.AdvancedAt))
+// restoreBlocksPromotion reports whether the master of a standby cluster must be restarted without the user's
+// restore_command to be promoted. If a call takes longer than wal_retrieve_retry_interval, recovery never sleeps, so
+// nothing shows that the standby has replayed its WAL and awaits a snapshot (protocol.md K33).
+func restoreBlocksPromotion(in Input, db *cluster.DB) bool {
+	isToBePromoted := db.UID == in.Data.Cluster.Status.Master && !conf.ServesStandbyCluster(in.Data, db)
+	mayRunCommand := in.ExternalArchive().RestoreCommand != "" && !in.State.Applied.InstallsFetchedWAL()
+	return isToBePromoted && mayRunCommand && in.State.RestoreStalled
+}
+
+// needsRestoreCommandBack reports whether a standby that was restarted for restoreBlocksPromotion lacks WAL. The keeper
+// fetches none for an instance without a sample.
+func needsRestoreCommandBack(in Input, db *cluster.DB) bool {
+	if !in.Observed.LacksWAL || !in.State.Applied.InstallsFetchedWAL() || !conf.FollowsExternal(db) {
+		return false
+	}
+	return in.Renderer(db).MissingWALCommand() == ""
+}
+
+func stalledRestore() Reason {
+	return Because("before promotion: recovery with restore_command doesn't advance")
 }

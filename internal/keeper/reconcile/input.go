@@ -127,7 +127,7 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Instance:       in.Observed,
 		Timeline:       in.Observed.Timeline(),
 		Disconnected:   in.Observed.Sampled && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
-		LackedWAL:      in.State.LackedWAL,
+		RestoreStalled: in.State.RestoreStalled,
 		AwaitsFork:     awaitsFork(in, db),
 		InitParameters: in.Stored.DB.InitParametersOf(db.UID),
 		Applied:        in.State.Applied,

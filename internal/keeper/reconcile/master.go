@@ -28,8 +28,8 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 		return stop(in, stuckReplay())
 	case observed.AwaitsSnapshot && !observed.Recovering:
 		return promote(in, db)
-	case needsOtherRestoreCommand(in, db) && sinceRecoveryAdvanced(in) >= restoreStallTimeout:
-		return stop(in, Because("before promotion"))
+	case restoreBlocksPromotion(in, db):
+		return stop(in, stalledRestore())
 	case !observed.Sampled:
 		return Wait{Because("waiting for the instance to accept connections")}
 	case !observed.Primary:

@@ -40,7 +40,7 @@ func adopt(in Input, db *cluster.DB) Step {
 		mode = conf.Parked // the instance is promoted after the adoption
 	}
 
-	run := Run{DB: db, Mode: mode, Config: in.Renderer(db).RenderForAdoption(mode)}
+	run := Run{DB: db, Mode: mode, Config: in.Renderer(db).Render(mode, conf.InternalOnly)}
 	if conf.FollowsExternal(db) {
 		run = withForeignArchive(run)
 	}

@@ -82,8 +82,11 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if step := leaveIncompleteRecord(in, db); step != nil {
 		return step
 	}
-	if needsOtherRestoreCommand(in, db) && !in.paused() {
-		return stop(in, Because("before promotion"))
+	if restoreBlocksPromotion(in, db) {
+		return stop(in, stalledRestore())
+	}
+	if needsRestoreCommandBack(in, db) {
+		return stop(in, Because("it needs restore_command to become consistent"))
 	}
 	if step := reload(in, db, mode, false); step != nil {
 		return step
@@ -155,7 +158,8 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 
 // seeksWALEnd reports whether the end of the local WAL is unknown, and the search for it has not been abandoned.
 func seeksWALEnd(in Input, db *cluster.DB) bool {
-	timedOut := in.State.runsIsolated() && sinceRecoveryAdvanced(in) > LocalRecoveryTimeout
+	lastProgress := max(in.State.StartedAt, in.Observed.AdvancedAt)
+	timedOut := in.State.runsIsolated() && in.Now.Sub(lastProgress) > LocalRecoveryTimeout
 	abandoned := in.State.Attempts.of(db).EndNotFound || timedOut || in.State.CannotRecover(in.Observed)
 	return !in.Observed.WALEnd.Exact && !abandoned
 }

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
@@ -173,51 +174,51 @@ func TestExternalArchiveIsKeptUntilPromotion(t *testing.T) {
 }
 
 // protocol.md K33.
-func TestPromotionReplacesRestoreCommandWithoutASample(t *testing.T) {
+func TestPromotionRestartsAStalledRestore(t *testing.T) {
 	for name, hasMasterRole := range map[string]bool{"requested": false, "applied by the sentinel": true} {
 		t.Run(name, func(t *testing.T) {
 			in := standbyClusterInput(nil, "fetch %f %p")
 			in.Stored.ExternalArchive = in.ExternalArchive()
 			in.Observed.Sampled = false
-			if got := Next(in); !is[Wait]().matches(got) {
-				t.Fatalf("before the request: %T (%s), want Wait", got, got.Why())
+			in.Data.Cluster.Spec.SynchronousReplication = nil // otherwise the request changes other settings too
+			next := func(situation string, idle time.Duration, want matcher) Step {
+				t.Helper()
+				in.Observed.AdvancedAt = in.Now
+				in.Now = in.Now.Add(idle)
+				in.State = Apply(in.State, Inspected{Now: in.Now, Observed: in.Observed, Stored: in.Stored}.Record)
+				step := Next(in)
+				if !want.matches(step) {
+					t.Fatalf("%s: %T (%s), want %s", situation, step, step.Why(), want.kind)
+				}
+				return step
 			}
 
+			next("before the request", restoreStallTimeout, is[Wait]())
 			in.Data.Cluster.Spec.Role = nil
 			if db := in.DB(); hasMasterRole {
 				db.Spec.Role, db.Spec.FollowConfig = cluster.RoleMaster, nil
-				in.Observed.AdvancedAt = in.Now
-				if got := Next(in); !is[Wait]().matches(got) {
-					t.Fatalf("while recovery advances: %T (%s), want Wait", got, got.Why())
-				}
-				in.Now = in.Now.Add(restoreStallTimeout)
 			}
-			if got := Next(in); !is[Stop]().matches(got) {
-				t.Fatalf("%T (%s), want Stop", got, got.Why())
-			}
+			next("advancing", restoreStallTimeout-1, is[Wait]())
+			next("stalled", restoreStallTimeout, is[Stop]())
 
 			down(&in)
-			step := Next(in)
-			in.Observed.Running = true
-			in.State.Applied = &conf.Applied{Config: runOf(step).Config, ListState: conf.ListActive}
+			config := runOf(next("stopped", 0, is[Start]())).Config
+			in.Observed.Running, in.State.Applied = true, &conf.Applied{Config: config, ListState: conf.ListActive}
 			if !in.State.Applied.InstallsFetchedWAL() {
-				t.Errorf("%T with %+v, want the keeper's restore_command", step, in.State.Applied.Recovery)
+				t.Errorf("started with %+v, want the keeper's restore_command", config.Recovery)
 			}
-			if got := Next(in); !is[Wait]().matches(got) {
-				t.Errorf("then %T (%s), want Wait", got, got.Why())
+			next("restarted", 0, is[Wait]())
+			next("stalled again", restoreStallTimeout, is[Wait]())
+
+			if !hasMasterRole {
+				in.Observed.LacksWAL = true
+				next("lacking WAL", 0, is[Stop]())
+				down(&in)
+				in.Observed.LacksWAL = false
+				if recovery := runOf(next("stopped again", 0, is[Start]())).Config.Recovery; recovery.RestoreCommand == "" {
+					t.Errorf("started with %+v, want the user's restore_command", recovery)
+				}
 			}
 		})
-	}
-}
-
-func TestAdoptionKeepsRestoreCommandIfPromotionIsRequested(t *testing.T) {
-	const command = "fetch %f %p"
-	in := initInput(cluster.InitExisting, func(in *Input, s *cluster.DBSpec) {
-		in.Observed.StandbySignal = true
-		in.Data.Cluster.Spec.Role = nil
-		s.Role, s.FollowConfig = cluster.RoleStandby, standbyClusterInput(nil, command).DB().Spec.FollowConfig
-	})
-	if got := runOf(Next(in)).Config.Recovery.Parameters()[conf.RestoreCommand]; got != command {
-		t.Errorf("restore_command = %q, want %q", got, command)
 	}
 }

@@ -56,8 +56,9 @@ type State struct {
 	NoReceiverSince mono.Time
 	// LaterTimelineSince is since when postgresql.Sample.ReceivesLaterTimeline has been true, or zero.
 	LaterTimelineSince mono.Time
-	// LackedWAL is true from an observation with LacksWAL until the next sample, also across a restart of the instance.
-	LackedWAL bool
+	// RestoreStalled reports that a standby without conf.FetchedWALCommand has no sample, and has not advanced for
+	// restoreStallTimeout. It keeps its value while the instance is down or runs with that command, unless it lacks WAL.
+	RestoreStalled bool
 	// ArchiveReadAt is when the last FetchArchivedWAL ended.
 	ArchiveReadAt mono.Time
 	Attempts      ResyncAttempts

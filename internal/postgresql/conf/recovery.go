@@ -73,11 +73,11 @@ func (r Renderer) userRestoreCommand() string {
 }
 
 // followsArchive reports whether PostgreSQL itself runs the restoreCommand of a standby cluster. It does so if the
-// archive is the sole source of WAL, until the promotion is requested. After that it gets the command only to become
-// consistent, because the keeper fetches no WAL for an instance without a sample (protocol.md K33).
+// archive is the sole source of WAL, unless that blocks a promotion (protocol.md K33).
 func (r Renderer) followsArchive() bool {
 	isSoleSource := FollowsExternal(r.DB) && r.DB.Spec.FollowConfig.StandbySettings.Conninfo() == ""
-	return isSoleSource && (ServesStandbyCluster(r.Data, r.DB) || r.LackedWAL)
+	blocksPromotion := r.RestoreStalled && !ServesStandbyCluster(r.Data, r.DB)
+	return isSoleSource && !blocksPromotion
 }
 
 // recovery returns the recovery settings for the mode, or nil for a primary.
@@ -193,16 +193,6 @@ func (r Renderer) RenderForResync(timeline uint64) Config {
 	config.Recovery.TargetTimeline = strconv.FormatUint(timeline, 10) // the archive's latest may be another cluster's
 	disableApplyDelay(config.Parameters)
 	return SuspendArchiving(config)
-}
-
-// RenderForAdoption returns the configuration with which existing data is first started. That may be a backup, which
-// needs the archive of a standby cluster to become consistent even if the promotion has been requested.
-func (r Renderer) RenderForAdoption(mode Mode) Config {
-	config := r.Render(mode, InternalOnly)
-	if mode == Standby && config.Recovery.PrimaryConninfo == "" {
-		config.Recovery.RestoreCommand = r.externalRestoreCommand()
-	}
-	return config
 }
 
 // RenderForRestore returns the configuration with which a restored backup recovers. The DB must have a PITRConfig.

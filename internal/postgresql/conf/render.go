@@ -107,8 +107,8 @@ type Renderer struct {
 	AwaitsFork bool
 	// PromotesFromArchive reports that the keeper restores the archive of a standby cluster before the DB's promotion.
 	PromotesFromArchive bool
-	// LackedWAL reports that the WAL in pg_wal has not sufficed to make the standby consistent.
-	LackedWAL bool
+	// RestoreStalled reports that recovery with the user's restore_command has stalled before the first sample.
+	RestoreStalled bool
 	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
 	InitParameters map[string]string
 

@@ -16,18 +16,16 @@ func TestPostgreSQLGetsRestoreCommandOnlyIfTheArchiveIsItsOnlySource(t *testing.
 		}
 	}
 	for name, tt := range map[string]struct {
-		role             cluster.Role
 		follow           *cluster.FollowConfig
 		postgres, keeper string
 	}{
-		"member":       {cluster.RoleMaster, &cluster.FollowConfig{Type: cluster.FollowInternal}, FetchedWALCommand, "own"},
-		"streaming":    {cluster.RoleStandby, external("host=outside"), FetchedWALCommand, "external"},
-		"archive only": {cluster.RoleStandby, external(""), "external", ""},
-		"promoting":    {cluster.RoleMaster, external(""), FetchedWALCommand, "external"},
+		"member":       {&cluster.FollowConfig{Type: cluster.FollowInternal}, FetchedWALCommand, "own"},
+		"streaming":    {external("host=outside"), FetchedWALCommand, "external"},
+		"archive only": {external(""), "external", ""},
 	} {
 		parameters := map[string]string{RestoreCommand: "own", "archive_mode": "always", ArchiveCommand: "store"}
 		r := Renderer{
-			Data: &cluster.ClusterData{Cluster: &cluster.Cluster{Spec: &cluster.Spec{Role: &tt.role}}},
+			Data: &cluster.ClusterData{Cluster: &cluster.Cluster{Spec: &cluster.Spec{}}},
 			DB:   &cluster.DB{Spec: &cluster.DBSpec{FollowConfig: tt.follow, PGParameters: parameters}},
 		}
 		config := r.Render(Standby, AllUsers)
