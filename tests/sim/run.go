@@ -205,6 +205,7 @@ func (r run) recover() {
 			if err := faults.DiscardDataAhead(r.w); err != nil {
 				r.check.Failed(err)
 			}
+			faults.ReinitMixedStandbys(r.w, r.check.MixedByLegacy)
 		}
 		faults.AcceptLag(r.w)
 		return r.available(healed)

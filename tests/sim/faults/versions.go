@@ -87,3 +87,19 @@ func DiscardDataAhead(w *world.World) error {
 	}
 	return nil
 }
+
+// ReinitMixedStandbys reinitializes the standbys that don't stream because a keeper of 0.17 has rewound them by a
+// timeline ID that two masters had used (doc/getting-started/upgrade.md). isMixed takes the UID of a DB.
+func ReinitMixedStandbys(w *world.World, isMixed func(db string) bool) {
+	for _, h := range w.Hosts() {
+		db := w.ClusterData().DBOf(h.Keeper)
+		if db == nil || !isMixed(db.UID) || h.Keeper == w.MasterKeeper() || h.Instance.State().Streaming {
+			continue
+		}
+		withdraw := w.Operator.Reinit(db, false)
+		w.Sleep(time.Minute)
+		if withdraw != nil {
+			withdraw()
+		}
+	}
+}

@@ -22,6 +22,8 @@ type Checker struct {
 	commits commitLog
 	// archived is the record that the promotion of a standby cluster must reach; nil before and after that.
 	archived atomic.Pointer[pgtest.Commit]
+	// mixedByLegacy has the UIDs of the DBs for which MixedByLegacy is true.
+	mixedByLegacy sync.Map
 
 	// mu guards the fields below. It is held across calls to the instances, so the methods of
 	// pgtest.Watcher, which an instance calls with its own lock held, must not take it.
@@ -183,6 +185,19 @@ func (c *Checker) Dropped(node string, commits []pgtest.Commit) {
 // Mixed implements [pgtest.Watcher].
 func (c *Checker) Mixed(node, from, how string) {
 	c.Failf(NoDataDestroyed, "%s mixed two histories with the same timeline ID (%s, from %s)", node, how, from)
+
+	if h := c.w.Host(node); h != nil && how == "rewind" && c.w.Process(h.Keeper).Legacy {
+		if db := c.w.ClusterData().DBOf(h.Keeper); db != nil {
+			c.mixedByLegacy.Store(db.UID, true)
+		}
+	}
+}
+
+// MixedByLegacy reports whether a keeper of 0.17 has given the DB its data by a pg_rewind between two histories with
+// the same timeline ID.
+func (c *Checker) MixedByLegacy(db string) bool {
+	_, mixed := c.mixedByLegacy.Load(db)
+	return mixed
 }
 
 // Event implements [pgtest.Watcher].
