@@ -382,6 +382,43 @@ func TestFailoverWhileReadersBlockTheLockOfACatalog(t *testing.T) {
 	killMasterAndAwaitCommits(t, c, master, w).WantLog("its replay is blocked")
 }
 
+// The keeper's query waits for a lock of the startup process, which then waits for that query's snapshot. PostgreSQL
+// doesn't detect this deadlock (protocol.md K32).
+func TestKeeperQueryThatAwaitsALockDoesNotBlockReplay(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"requestTimeout": "10m",
+		"pgParameters":   harness.Parameters(map[string]string{"max_standby_streaming_delay": "-1"}),
+	})})
+	master, standby := pair(c)
+	master.SQL().Query("create table pruned (n int) with (vacuum_truncate = off)")
+	deleter, locker := master.SQL().Session(), master.SQL().Session()
+	const waiting = "select count(*) > 0 from pg_stat_activity where "
+	c.Sentinels[0].Freeze()
+	master.Process.Freeze() // this keeper's query would wait too, and keep VACUUM from removing the row
+
+	harness.Await(t, waitTimeout, "replay has waited for the keeper's snapshot", func() (string, bool) {
+		master.SQL().Query("insert into pruned values (1)")
+		deleter("begin; delete from pruned")
+		locker("begin; lock pg_stat_wal_receiver; select pg_switch_wal()")
+		standby.SQL().AwaitQuery(waitTimeout, waiting+"wait_event = 'relation'", "true")
+		deleter("commit")
+		master.SQL().Query("vacuum pruned")
+		locker("commit")
+
+		end := master.SQL().Query("select pg_current_wal_flush_lsn()")
+		var conflicted bool
+		harness.Await(t, waitTimeout, "the standby has replayed the release of the lock", func() (string, bool) {
+			conflicted = conflicted || standby.SQL().Query(waiting+"wait_event = 'RecoveryConflictSnapshot'") == "true"
+			replayed := standby.SQL().Query("select pg_last_wal_replay_lsn() >= '" + end + "'")
+			return fmt.Sprintf("conflict: %t", conflicted), replayed == "true"
+		})
+		return "no conflict", conflicted
+	})
+	master.Process.Resume()
+	c.Sentinels[0].Resume()
+}
+
 // Between two segments, an ordinary recovery has no segment open, like one that waits for WAL.
 func TestOrdinaryRecoveryDoesNotAwaitASnapshot(t *testing.T) {
 	t.Parallel()

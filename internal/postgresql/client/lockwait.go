@@ -6,12 +6,24 @@ import (
 	"time"
 
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/proc"
 )
 
 // lockWaitDelay is how long a query may take before the client checks whether it waits for a lock.
 const lockWaitDelay = time.Second
+
+// standbyLockTimeout is the lock_timeout on the local standby. Replay may hold the lock and wait for the query's
+// snapshot, which PostgreSQL doesn't detect as a deadlock. It exceeds lockWaitDelay, so that the wait is noticed
+// (protocol.md K32).
+const standbyLockTimeout = 3 * lockWaitDelay
+
+// lockTimeout returns the lock_timeout that a session needs now, or 0 for none.
+func (e endpoint) lockTimeout() time.Duration {
+	if e.isStandby != nil && e.isStandby() {
+		return standbyLockTimeout
+	}
+	return 0
+}
 
 // errCatalogLocked means that a standby can't be queried, because replay has locked a system catalog.
 var errCatalogLocked = errors.New("the standby waits for the end of a transaction that has locked a system catalog")
@@ -21,8 +33,7 @@ var errCatalogLocked = errors.New("the standby waits for the end of a transactio
 //
 // A standby keeps the locks of its master's open transactions. If the master has died, only a promotion releases them.
 func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f func(context.Context) error) error {
-	isStandby := datadir.ConfigOf(l.dataDir).HasStandbySignal
-	if l.tracker.AwaitsLock() && isStandby() {
+	if l.tracker.AwaitsLock() && e.isStandby() {
 		return errCatalogLocked
 	}
 
@@ -31,7 +42,7 @@ func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f fun
 	check := time.AfterFunc(lockWaitDelay, func() {
 		l.slowQueries.Add(1)
 		context.AfterFunc(ctx, func() { l.slowQueries.Add(-1) })
-		if isStandby() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
+		if e.isStandby() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
 			cancel(errCatalogLocked)
 		}
 	})

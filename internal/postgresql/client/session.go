@@ -24,9 +24,10 @@ type session struct {
 	// controlled is the local server if the keeper needs this session to control it, and otherwise nil.
 	controlled *localServer
 
-	lock    *semaphore.Weighted // guards what follows
-	current *connection         // nil while disconnected
-	timeout time.Duration       // the statement_timeout of current
+	lock        *semaphore.Weighted // guards what follows
+	current     *connection         // nil while disconnected
+	timeout     time.Duration       // the statement_timeout of current
+	lockTimeout time.Duration       // the lock_timeout of current
 }
 
 func newSession(e endpoint) *session { return &session{endpoint: e, lock: semaphore.NewWeighted(1)} }
@@ -77,6 +78,7 @@ func (s *session) attempt(ctx context.Context, f queryFunc) error {
 			return fmt.Errorf("connect to PostgreSQL at %s port %d: %w", s.endpoint.config.Host, s.endpoint.config.Port, err)
 		}
 		s.current, s.timeout = c, timeout
+		s.lockTimeout = 0
 	}
 
 	raw := s.current.raw
@@ -85,6 +87,11 @@ func (s *session) attempt(ctx context.Context, f queryFunc) error {
 	if s.timeout != timeout {
 		s.timeout = timeout
 		_, err = s.current.conn.ExecContext(context.WithoutCancel(ctx), setStatementTimeout(timeout))
+	}
+	if lockTimeout := s.endpoint.lockTimeout(); err == nil && s.lockTimeout != lockTimeout {
+		s.lockTimeout = lockTimeout
+		set := fmt.Sprintf("set lock_timeout = %d", lockTimeout.Milliseconds())
+		_, err = s.current.conn.ExecContext(context.WithoutCancel(ctx), set)
 	}
 	if err == nil {
 		err = f(context.WithoutCancel(ctx), s.current.conn)
