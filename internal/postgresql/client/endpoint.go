@@ -35,8 +35,8 @@ type endpoint struct {
 	testLogin bool
 	// isStopping reports whether the server is known to be shutting down.
 	isStopping func() bool
-	// isStandby reports whether the server is a standby. It is nil unless the server is the local one.
-	isStandby func() bool
+	// mayBeStandby reports whether queries need standbyLockTimeout. If it is nil, they have no lock_timeout.
+	mayBeStandby func() bool
 	// programs provides the server's version. Peers have the same major version as the local server.
 	programs *proc.Runner
 	// timeout bounds each query. It may change.
@@ -79,7 +79,7 @@ func localEndpoint(o proc.Options, server *localServer, programs *proc.Runner) (
 	e.hosts = server.sockets.Dirs
 	e.passwords = server.currentPasswords
 	e.dial = server.dial
-	e.isStandby = datadir.ConfigOf(o.DataDir).HasStandbySignal
+	e.mayBeStandby = datadir.ConfigOf(o.DataDir).HasStandbySignal
 	// The kernel has identified the server. Its pg_hba.conf may still have the superuser's previous
 	// method, which the keeper must be able to replace.
 	e.requireAuth = conf.AnyButCleartext

@@ -12,14 +12,14 @@ import (
 // lockWaitDelay is how long a query may take before the client checks whether it waits for a lock.
 const lockWaitDelay = time.Second
 
-// standbyLockTimeout is the lock_timeout on the local standby. Replay may hold the lock and wait for the query's
+// standbyLockTimeout is the lock_timeout on a standby. Replay may hold the lock and wait for the query's
 // snapshot, which PostgreSQL doesn't detect as a deadlock. It exceeds lockWaitDelay, so that the wait is noticed
 // (protocol.md K32).
 const standbyLockTimeout = 3 * lockWaitDelay
 
 // lockTimeout returns the lock_timeout that a session needs now, or 0 for none.
 func (e endpoint) lockTimeout() time.Duration {
-	if e.isStandby != nil && e.isStandby() {
+	if e.mayBeStandby != nil && e.mayBeStandby() {
 		return standbyLockTimeout
 	}
 	return 0
@@ -33,7 +33,7 @@ var errCatalogLocked = errors.New("the standby waits for the end of a transactio
 //
 // A standby keeps the locks of its master's open transactions. If the master has died, only a promotion releases them.
 func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f func(context.Context) error) error {
-	if l.tracker.AwaitsLock() && e.isStandby() {
+	if l.tracker.AwaitsLock() && e.mayBeStandby() {
 		return errCatalogLocked
 	}
 
@@ -42,7 +42,7 @@ func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f fun
 	check := time.AfterFunc(lockWaitDelay, func() {
 		l.slowQueries.Add(1)
 		context.AfterFunc(ctx, func() { l.slowQueries.Add(-1) })
-		if e.isStandby() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
+		if e.mayBeStandby() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
 			cancel(errCatalogLocked)
 		}
 	})
