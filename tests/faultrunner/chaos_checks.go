@@ -255,6 +255,9 @@ func (x *trial) dataDirectories() map[*harness.Keeper]os.FileInfo {
 	return directories
 }
 
+// rewindError matches a failure of pg_rewind, which is "fatal" before PostgreSQL 15.
+var rewindError = regexp.MustCompile(`pg_rewind: (error|fatal):`)
+
 // checkCopies reports the base backups that neither a request nor a rule of failover.md demands.
 func (x *trial) checkCopies(before map[*harness.Keeper]os.FileInfo, marks logMarks) {
 	canRewind := x.choices.isOn(dimRewind) && !x.choices.isStandbyCluster()
@@ -270,7 +273,7 @@ func (x *trial) checkCopies(before map[*harness.Keeper]os.FileInfo, marks logMar
 			x.notes = append(x.notes, k.UID+" copied on request")
 		case strings.Contains(marks.since(k.Process), "has already been removed"): // PostgreSQL's message
 			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
-		case len(x.masters) > 2 && strings.Contains(marks.since(k.Process), "pg_rewind: error:"):
+		case len(x.masters) > 2 && rewindError.MatchString(marks.since(k.Process)):
 			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")

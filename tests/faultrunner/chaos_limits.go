@@ -75,6 +75,12 @@ func (c choices) commitsWaitForQueries() bool {
 	return waitsForReplay && c[dimWorkload] == "standby-queries" && c[dimEvent] == "freeze-all-keepers"
 }
 
+// readsMayWaitForReplay reports whether the clients of a standby cluster may wait for a catalog lock of replay, while
+// replay waits max_standby_streaming_delay for one of their logins (guarantees.md).
+func (c choices) readsMayWaitForReplay() bool {
+	return c.isStandbyCluster() && c[dimWorkload] == "ddl"
+}
+
 // outageLimit returns for how long the first event may keep all clients from being served while it and the standing
 // condition last. cooldowns has the effects for which the master has moved before.
 func outageLimit(c choices, cooldowns []effect) time.Duration {
@@ -84,7 +90,7 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 
 	e := events[c[dimEvent]]
 	remaining := c.usableStandbys()
-	isSlow := e.slow || c.commitsWaitForQueries()
+	isSlow := e.slow || c.commitsWaitForQueries() || c.readsMayWaitForReplay()
 	switch e.effect {
 	case masterLost, masterUnreachable:
 		// The master of a standby cluster still receives WAL while neither clients nor its standbys reach it.
