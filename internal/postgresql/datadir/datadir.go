@@ -12,12 +12,15 @@ package datadir
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/internal/external"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/internal/pgcontrol"
 	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
@@ -87,11 +90,45 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		return status.MajorVersion, nil
 	}
 
+	if err := d.ensureCrashRecovery(ctx, status); err != nil {
+		d.log.Warn("cannot clear the minimum recovery point, the standby may be unable to start", zap.Error(err))
+	}
 	d.removeUnreachedSegments(status.CheckpointTimeline, status.Checkpoint)
 	if c.Recovery.TargetTimeline == "latest" {
 		err = pgwal.RemoveUnusedHistoryFiles(d.pgWAL, status.CheckpointTimeline, d.log)
 	}
 	return status.MajorVersion, err
+}
+
+// ensureCrashRecovery makes a crashed primary that starts as a standby replay all of pg_wal before it considers its
+// data consistent. PostgreSQL does so by itself only once a checkpoint has followed the promotion (protocol.md K34).
+func (d *Dir) ensureCrashRecovery(ctx context.Context, status postgresql.DataDirStatus) error {
+	if !d.isCrashedPrimary(status.State) {
+		return nil
+	}
+
+	control, err := pgcontrol.RunControlData(ctx, d.programs.For(status.MajorVersion), d.Path())
+	if err != nil {
+		return err
+	}
+	position, err := control.MinRecoveryPoint()
+	if err != nil || position == 0 {
+		return err
+	}
+
+	timeline := control.Timeline("Min recovery ending loc's timeline")
+	if err := pgcontrol.ClearMinRecoveryPoint(d.Path(), position, timeline); err != nil {
+		return err
+	}
+	d.log.Info("cleared the minimum recovery point of a primary that crashed before its first checkpoint",
+		zap.Uint64("timeline", timeline), zap.Stringer("lsn", position))
+	return nil
+}
+
+// isCrashedPrimary reports whether stopped data in that state is a primary's own. A backup has the state of its source.
+func (d *Dir) isCrashedPrimary(state postgresql.ControlState) bool {
+	wasPrimary := state == postgresql.InProduction || state == postgresql.InCrashRecovery
+	return wasPrimary && !fileutil.Exists(filepath.Join(d.Path(), layout.BackupLabel))
 }
 
 // removeUnreachedSegments only logs a failure, because recovery may not need the file that can't be read.

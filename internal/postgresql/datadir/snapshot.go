@@ -116,9 +116,9 @@ func (r *Reader) isConsistentAt(ctx context.Context, position wal.LSN) (bool, er
 	if err != nil {
 		return false, err
 	}
-	minimum, err := wal.ParseLSN(data["Minimum recovery ending location"])
+	minimum, err := data.MinRecoveryPoint()
 	if err != nil {
-		return false, fmt.Errorf("parse the output of pg_controldata: %w", err)
+		return false, err
 	}
 	backupStart, err := wal.ParseLSN(data["Backup start location"])
 	if err != nil {

@@ -25,6 +25,7 @@ const (
 	HBAConf        = "pg_hba.conf"
 	IdentConf      = "pg_ident.conf"
 	OptsFile       = "postmaster.opts"
+	BackupLabel    = "backup_label"
 	ControlFile    = "global/pg_control"
 )
 
