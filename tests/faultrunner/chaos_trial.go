@@ -163,6 +163,9 @@ func (x *trial) runEvents(endCondition func()) (repair func()) {
 	repairSecond := x.inject(second)
 	x.clients.awaitService(time.Now().Add(briefFault))
 	x.hold(second, injected)
+	if second == "kill-store-member" && strings.HasPrefix(first, "silent-") {
+		return both(repair, repairSecond) // the restart waits for the member, which may be on the silent host
+	}
 	return both(repairSecond, repair)
 }
 
