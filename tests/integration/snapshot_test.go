@@ -343,22 +343,28 @@ func TestFailoverWhileAReaderBlocksThePromotionOfALockedStandby(t *testing.T) {
 // After the failover, commits wait for a standby whose keeper has no session to resume its replay (protocol.md K21).
 func TestPausedStandbyWithALockedCatalogFollowsTheNewMaster(t *testing.T) {
 	t.Parallel()
-	c := startSyncCluster(t, nil)
-	c.AwaitCaughtUp(waitTimeout, c.master, c.spare)
+	// The first lock blocks logins. The second one blocks only queries, which end at their lock_timeout.
+	for _, catalog := range []string{"pg_class", "pg_stat_wal_receiver"} {
+		t.Run(catalog, func(t *testing.T) {
+			t.Parallel()
+			c := startSyncCluster(t, nil)
+			c.AwaitCaughtUp(waitTimeout, c.master, c.spare)
 
-	onMaster, onSpare := c.master.SQL().Session(), c.spare.SQL().Session()
-	onSpare("select pg_wal_replay_pause(), pg_wal_replay_resume()") // caches what it needs from the catalogs
-	onMaster("begin; lock pg_class; select pg_switch_wal(); " + awaitStandbys("replay_lsn"))
-	c.spare.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)
-	c.spare.AwaitLog(waitTimeout, 0, "a lock on a system catalog")
-	onSpare("select pg_wal_replay_pause()")
-	c.spare.AwaitLog(waitTimeout, 0, "recovery has paused")
-	c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+			onMaster, onSpare := c.master.SQL().Session(), c.spare.SQL().Session()
+			onSpare("select pg_wal_replay_pause(), pg_wal_replay_resume()") // caches what it needs from the catalogs
+			onMaster("begin; lock " + catalog + "; select pg_switch_wal(); " + awaitStandbys("replay_lsn"))
+			c.spare.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)
+			c.spare.AwaitLog(waitTimeout, 0, "a lock on a system catalog")
+			onSpare("select pg_wal_replay_pause()")
+			c.spare.AwaitLog(waitTimeout, 0, "recovery has paused")
+			c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 
-	if successor := killMasterAndAwaitCommits(t, c.Cluster, c.master, c.writer); successor != c.sync {
-		t.Fatalf("%s was elected, want the synchronous standby %s", successor.UID, c.sync.UID)
+			if successor := killMasterAndAwaitCommits(t, c.Cluster, c.master, c.writer); successor != c.sync {
+				t.Fatalf("%s was elected, want the synchronous standby %s", successor.UID, c.sync.UID)
+			}
+			c.spare.WantLog("its replay is blocked")
+		})
 	}
-	c.spare.WantLog("its replay is blocked")
 }
 
 // The keepers' queries queue behind the lock that replay waits for, so they can't cancel the readers (protocol.md K21).

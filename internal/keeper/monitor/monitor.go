@@ -177,6 +177,7 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 		if r.Sampled {
 			m.snapshotWait = snapshotWait{}
 		} else if r.StandbySignal {
+			r.LockedWithoutReceiver = r.LockedWithoutReceiver || m.isLockedWithoutReceiver(ctx)
 			r.Sample = m.sampleWithoutConnection(ctx, r.DataDirStatus)
 		}
 	}
@@ -186,6 +187,13 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 	r.LimitsTooLow = m.limitsTooLow(ctx, r.Limits)
 	r.At = m.clock()
 	return r, nil
+}
+
+// isLockedWithoutReceiver inspects the standby again after a failed query. Only a waiting query shows a lock, and the
+// previous one may have reached its lock_timeout before the first inspection (protocol.md K32).
+func (m *Monitor) isLockedWithoutReceiver(ctx context.Context) bool {
+	status, err := m.opts.DataReader.Inspect(ctx)
+	return err == nil && status.LockedWithoutReceiver
 }
 
 // limitsTooLow reports whether one of a standby's limits, such as max_connections, is below the minimum that its data
