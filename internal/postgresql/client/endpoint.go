@@ -35,7 +35,8 @@ type endpoint struct {
 	testLogin bool
 	// isStopping reports whether the server is known to be shutting down.
 	isStopping func() bool
-	// mayBeStandby reports whether queries need standbyLockTimeout. If it is nil, they have no lock_timeout.
+	// mayBeStandby reports whether replay may hold locks on the server, so that queries need standbyLockTimeout. Only
+	// the endpoint of a remote server may leave it nil.
 	mayBeStandby func() bool
 	// programs provides the server's version. Peers have the same major version as the local server.
 	programs *proc.Runner

@@ -83,16 +83,7 @@ func (s *session) attempt(ctx context.Context, f queryFunc) error {
 
 	raw := s.current.raw
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
-	var err error
-	if s.timeout != timeout {
-		s.timeout = timeout
-		_, err = s.current.conn.ExecContext(context.WithoutCancel(ctx), setStatementTimeout(timeout))
-	}
-	if lockTimeout := s.endpoint.lockTimeout(); err == nil && s.lockTimeout != lockTimeout {
-		s.lockTimeout = lockTimeout
-		set := fmt.Sprintf("set lock_timeout = %d", lockTimeout.Milliseconds())
-		_, err = s.current.conn.ExecContext(context.WithoutCancel(ctx), set)
-	}
+	err := s.setTimeouts(context.WithoutCancel(ctx), timeout, s.endpoint.lockTimeout())
 	if err == nil {
 		err = f(context.WithoutCancel(ctx), s.current.conn)
 	}
@@ -107,6 +98,19 @@ func (s *session) attempt(ctx context.Context, f queryFunc) error {
 		s.disconnect()
 	}
 	return err
+}
+
+// setTimeouts changes the connection's statement_timeout and lock_timeout, unless it has these values.
+func (s *session) setTimeouts(ctx context.Context, statement, lock time.Duration) error {
+	if s.timeout == statement && s.lockTimeout == lock {
+		return nil
+	}
+	set := fmt.Sprintf("%s; set lock_timeout = %d", setStatementTimeout(statement), lock.Milliseconds())
+	if _, err := s.current.conn.ExecContext(ctx, set); err != nil {
+		return err
+	}
+	s.timeout, s.lockTimeout = statement, lock
+	return nil
 }
 
 func setStatementTimeout(timeout time.Duration) string {
