@@ -187,10 +187,9 @@ func (k *Keeper) ProcessTitles() string {
 	return strings.Join(titles, "\n")
 }
 
-// FlushIntoRecord makes a primary write a record of about that many bytes, and returns its flush position. That is the
-// last segment boundary that is more than wal_buffers before the record's end, because PostgreSQL flushes each segment
-// that it has filled. The processes that would flush the rest stay stopped, so call KillAllOfPostgres afterwards.
-func (k *Keeper) FlushIntoRecord(timeout time.Duration, bytes wal.LSN) wal.LSN {
+// StopWriters sends SIGSTOP to the WAL writer and the background writer of a primary, so that only its sessions write
+// and flush WAL. Call KillAllOfPostgres afterwards.
+func (k *Keeper) StopWriters(timeout time.Duration) {
 	k.t.Helper()
 	for kind, idle := range map[string][]string{
 		"walwriter":         {"WalWriterMain"},
@@ -206,6 +205,14 @@ func (k *Keeper) FlushIntoRecord(timeout time.Duration, bytes wal.LSN) wal.LSN {
 			return event, slices.Contains(idle, event)
 		})
 	}
+}
+
+// FlushIntoRecord makes a primary write a record of about that many bytes, and returns its flush position. That is the
+// last segment boundary that is more than wal_buffers before the record's end, because PostgreSQL flushes each segment
+// that it has filled. The processes that would flush the rest stay stopped, so call KillAllOfPostgres afterwards.
+func (k *Keeper) FlushIntoRecord(timeout time.Duration, bytes wal.LSN) wal.LSN {
+	k.t.Helper()
+	k.StopWriters(timeout)
 
 	k.SQL().Query(fmt.Sprintf("select pg_logical_emit_message(false, 'test', repeat('x', %d))", bytes))
 	k.SignalServer("walsender", unix.SIGHUP) // such a flush doesn't wake them

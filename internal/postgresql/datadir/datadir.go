@@ -90,8 +90,8 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		return status.MajorVersion, nil
 	}
 
-	if err := d.ensureCrashRecovery(ctx, status); err != nil {
-		d.log.Warn("cannot clear the minimum recovery point, the standby may be unable to start", zap.Error(err))
+	if err := d.advanceMinRecoveryPoint(ctx, status); err != nil {
+		d.log.Warn("cannot advance the minimum recovery point, the standby may be unable to start", zap.Error(err))
 	}
 	d.removeUnreachedSegments(status.CheckpointTimeline, status.Checkpoint)
 	if c.Recovery.TargetTimeline == "latest" {
@@ -100,9 +100,9 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	return status.MajorVersion, err
 }
 
-// ensureCrashRecovery makes a crashed primary that starts as a standby replay all of pg_wal before it considers its
+// advanceMinRecoveryPoint makes a crashed primary that starts as a standby replay all of pg_wal before it considers its
 // data consistent. PostgreSQL does so by itself only once a checkpoint has followed the promotion (protocol.md K34).
-func (d *Dir) ensureCrashRecovery(ctx context.Context, status postgresql.DataDirStatus) error {
+func (d *Dir) advanceMinRecoveryPoint(ctx context.Context, status postgresql.DataDirStatus) error {
 	if !d.isCrashedPrimary(status.State) {
 		return nil
 	}
@@ -116,12 +116,21 @@ func (d *Dir) ensureCrashRecovery(ctx context.Context, status postgresql.DataDir
 		return err
 	}
 
-	timeline := control.Timeline("Min recovery ending loc's timeline")
-	if err := pgcontrol.ClearMinRecoveryPoint(d.Path(), position, timeline); err != nil {
+	timeline := control.MinRecoveryTimeline()
+	end, err := d.pgWAL.LastRecordEnd(timeline, position)
+	if err != nil || end <= position {
 		return err
 	}
-	d.log.Info("cleared the minimum recovery point of a primary that crashed before its first checkpoint",
-		zap.Uint64("timeline", timeline), zap.Stringer("lsn", position))
+
+	// The primary may not have flushed its last records. Without them the data would never become consistent.
+	if err := d.pgWAL.SyncSegment(timeline, end-1); err != nil {
+		return err
+	}
+	if err := pgcontrol.SetMinRecoveryPoint(d.Path(), timeline, position, end); err != nil {
+		return err
+	}
+	d.log.Info("advanced the minimum recovery point of a primary that crashed before its first checkpoint",
+		zap.Uint64("timeline", timeline), zap.Stringer("from", position), zap.Stringer("to", end))
 	return nil
 }
 

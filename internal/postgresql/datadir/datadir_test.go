@@ -16,7 +16,7 @@ func newDir(t *testing.T, o proc.Options) *Dir {
 }
 
 // protocol.md K34.
-func TestOnlyACrashedPrimaryNeedsCrashRecovery(t *testing.T) {
+func TestIsCrashedPrimary(t *testing.T) {
 	for name, tt := range map[string]struct {
 		state    uint32
 		isBackup bool

@@ -3,6 +3,7 @@ package pgwal
 import (
 	"errors"
 	"io/fs"
+	"os"
 	"slices"
 
 	"stolon/internal/postgresql/wal"
@@ -54,6 +55,20 @@ func (d Dir) LastRecordEnd(timeline uint64, after wal.LSN) (wal.LSN, error) {
 		return 0, err
 	}
 	return d.scanNewest(segments, timeline, after, true)
+}
+
+// SyncSegment flushes the segment of a timeline that contains the position to disk.
+func (d Dir) SyncSegment(timeline uint64, position wal.LSN) error {
+	segments, err := d.sizedSegments()
+	if err != nil || segments.Size == 0 {
+		return err
+	}
+	f, err := os.Open(d.Path(wal.SegmentName(timeline, position, segments.Size)))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return f.Sync()
 }
 
 // HasWALUpTo reports whether a timeline has every record that ends at or before position, which may be inside a record.

@@ -136,7 +136,7 @@ func (p *Provisioner) prepareStandbyForRewind(ctx context.Context, state postgre
 	if crashed := state != postgresql.ShutDown && state != postgresql.ShutDownInRecovery; crashed {
 		return fileutil.RemoveFile(p.layout.Path(layout.StandbySignal))
 	}
-	if control.Timeline("Min recovery ending loc's timeline") <= control.Timeline("Latest checkpoint's TimeLineID") {
+	if control.MinRecoveryTimeline() <= control.Timeline("Latest checkpoint's TimeLineID") {
 		return nil
 	}
 

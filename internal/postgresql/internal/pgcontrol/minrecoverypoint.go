@@ -26,11 +26,14 @@ func (c ControlData) MinRecoveryPoint() (wal.LSN, error) {
 	return position, nil
 }
 
-// ClearMinRecoveryPoint durably sets the minimum recovery point of a stopped instance to 0. position and timeline are
-// the current values. The timeline stays, because it is the only record in pg_control of the last promotion.
-//
-// It fails without a change if pg_control doesn't have these values or a correct checksum.
-func ClearMinRecoveryPoint(dataDir string, position wal.LSN, timeline uint64) error {
+// MinRecoveryTimeline returns the timeline of the minimum recovery point, or 0 if there is none.
+func (c ControlData) MinRecoveryTimeline() uint64 {
+	return c.Timeline("Min recovery ending loc's timeline")
+}
+
+// SetMinRecoveryPoint durably moves the minimum recovery point of a stopped instance along its timeline. It fails
+// without a change unless pg_control has that timeline, the position from, and a correct checksum.
+func SetMinRecoveryPoint(dataDir string, timeline uint64, from, to wal.LSN) error {
 	f, err := os.OpenFile(filepath.Join(dataDir, layout.ControlFile), os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -41,7 +44,7 @@ func ClearMinRecoveryPoint(dataDir string, position wal.LSN, timeline uint64) er
 	if _, err := io.ReadFull(f, sector); err != nil {
 		return fmt.Errorf("read %s: %w", f.Name(), err)
 	}
-	if err := clearMinRecoveryPoint(sector, position, timeline); err != nil {
+	if err := setMinRecoveryPoint(sector, timeline, from, to); err != nil {
 		return fmt.Errorf("%s: %w", f.Name(), err)
 	}
 
@@ -52,9 +55,9 @@ func ClearMinRecoveryPoint(dataDir string, position wal.LSN, timeline uint64) er
 	return f.Sync()
 }
 
-// clearMinRecoveryPoint changes the first sector of pg_control. It finds the fields by their values, because their
+// setMinRecoveryPoint changes the first sector of pg_control. It finds the fields by their values, because their
 // offsets depend on the version and the platform.
-func clearMinRecoveryPoint(sector []byte, position wal.LSN, timeline uint64) error {
+func setMinRecoveryPoint(sector []byte, timeline uint64, from, to wal.LSN) error {
 	order := binary.NativeEndian
 	end, ok := checksumOffset(sector)
 	if !ok {
@@ -62,12 +65,12 @@ func clearMinRecoveryPoint(sector []byte, position wal.LSN, timeline uint64) err
 	}
 
 	fields := sector[controlLength:end]
-	value := order.AppendUint32(order.AppendUint64(nil, uint64(position)), uint32(timeline))
+	value := order.AppendUint32(order.AppendUint64(nil, uint64(from)), uint32(timeline))
 	if n := bytes.Count(fields, value); n != 1 {
-		return fmt.Errorf("%d fields have the position %s and the timeline %d, want 1", n, position, timeline)
+		return fmt.Errorf("%d fields have the position %s and the timeline %d, want 1", n, from, timeline)
 	}
 
-	order.PutUint64(fields[bytes.Index(fields, value):], 0)
+	order.PutUint64(fields[bytes.Index(fields, value):], uint64(to))
 	order.PutUint32(sector[end:], checksum(sector[:end]))
 	return nil
 }

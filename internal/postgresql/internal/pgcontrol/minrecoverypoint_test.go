@@ -11,8 +11,8 @@ import (
 	"stolon/internal/postgresql/internal/testutil"
 )
 
-func TestClearMinRecoveryPoint(t *testing.T) {
-	const position, timeline = 0x16B374D000, 3
+func TestSetMinRecoveryPoint(t *testing.T) {
+	const position, end, timeline = 0x16B374D000, 0x1700000028, 3
 	// The redo position of each file is the same position, and is followed by the same timeline.
 	file := func(minimum uint64, checksumAt int, fieldsAt ...int) []byte {
 		b := testutil.ControlFile(1300, 6, position, timeline)
@@ -30,8 +30,8 @@ func TestClearMinRecoveryPoint(t *testing.T) {
 		before []byte
 		want   []byte // nil for an error
 	}{
-		"PostgreSQL 13":      {file(position, 288, 136), file(0, 288, 136)},
-		"other offsets":      {file(position, 308, 152), file(0, 308, 152)},
+		"PostgreSQL 13":      {file(position, 288, 136), file(end, 288, 136)},
+		"other offsets":      {file(position, 308, 152), file(end, 308, 152)},
 		"another position":   {before: file(position+8, 288, 136)},
 		"ambiguous":          {before: file(position, 288, 136, 160)},
 		"incorrect checksum": {before: damaged},
@@ -48,7 +48,7 @@ func TestClearMinRecoveryPoint(t *testing.T) {
 			if wantErr {
 				want = tt.before
 			}
-			if err := ClearMinRecoveryPoint(dir, position, timeline); (err != nil) != wantErr {
+			if err := SetMinRecoveryPoint(dir, timeline, position, end); (err != nil) != wantErr {
 				t.Errorf("error = %v, want one: %t", err, wantErr)
 			}
 			got, err := os.ReadFile(path)

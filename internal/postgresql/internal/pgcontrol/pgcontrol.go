@@ -1,5 +1,5 @@
 // Package pgcontrol reads global/pg_control. Start with Read, which parses the fields that are at the same offsets in
-// all versions. RunControlData gets the others from pg_controldata. Only ClearMinRecoveryPoint changes the file.
+// all versions. RunControlData gets the others from pg_controldata. Only SetMinRecoveryPoint changes the file.
 package pgcontrol
 
 import (
