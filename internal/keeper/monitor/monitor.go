@@ -177,7 +177,7 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 		if r.Sampled {
 			m.snapshotWait = snapshotWait{}
 		} else if r.StandbySignal {
-			r.LockedWithoutReceiver = r.LockedWithoutReceiver || m.isLockedWithoutReceiver(ctx)
+			r.DataDirStatus = m.statusAfterQuery(ctx, r.DataDirStatus)
 			r.Sample = m.sampleWithoutConnection(ctx, r.DataDirStatus)
 		}
 	}
@@ -189,11 +189,15 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 	return r, nil
 }
 
-// isLockedWithoutReceiver inspects the standby again after a failed query. Only a waiting query shows a lock, and the
-// previous one may have reached its lock_timeout before the first inspection (protocol.md K32).
-func (m *Monitor) isLockedWithoutReceiver(ctx context.Context) bool {
-	status, err := m.opts.DataReader.Inspect(ctx)
-	return err == nil && status.LockedWithoutReceiver
+// statusAfterQuery returns the current status of a standby if that shows a locked catalog, and otherwise the one
+// from before the query. Only a waiting query shows a lock, and the previous one may have reached its lock_timeout
+// (protocol.md K32).
+func (m *Monitor) statusAfterQuery(ctx context.Context, before postgresql.DataDirStatus) postgresql.DataDirStatus {
+	after, err := m.opts.DataReader.Inspect(ctx)
+	if err != nil || !after.LockedWithoutReceiver || after.Incarnation() != before.Incarnation() {
+		return before
+	}
+	return after
 }
 
 // limitsTooLow reports whether one of a standby's limits, such as max_connections, is below the minimum that its data
