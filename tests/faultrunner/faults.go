@@ -204,8 +204,10 @@ var serviceFaults = []fault{
 		for _, k := range s.standbys() {
 			k.SQL().Query("select pg_wal_replay_pause()")
 		}
+		// With remote_apply these commits would wait until a keeper has resumed the replay, and leave no backlog.
 		for range 6 {
-			s.master().SQL().Query("select pg_logical_emit_message(true, 'soak', repeat('x', 16 << 20))")
+			s.master().SQL().Query("set synchronous_commit = on; " +
+				"select pg_logical_emit_message(true, 'soak', repeat('x', 16 << 20))")
 		}
 		return kill(s.master())
 	}},
