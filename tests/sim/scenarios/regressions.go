@@ -17,10 +17,15 @@ func pauseAsDelayBegins(n disturber) {
 	delay := n.RNG.Duration(300*time.Millisecond, 500*time.Millisecond)
 	undo := w.Network.Degrade(world.Degradation{A: master.Machine(), Delay: delay})
 
-	// silenceTimeout counts from the first suspicion, 500 ms from now at the earliest. It must cover the pause, which is
-	// 1 s shorter, and the round trip of the refutation (protocol.md D2).
-	w.Sleep(n.RNG.Duration(0, 1450*time.Millisecond-2*delay))
-	pauseMachineOf(n, master, silenceTimeout(n)-time.Second)
+	// silenceTimeout counts from the first suspicion, about 500 ms from now at the earliest (protocol.md D2). The master
+	// may not see that suspicion in time, because TCP backs off during the pause. So the timeout must also cover the
+	// interval between a standby's probes, and the two round trips of a probe on a new connection.
+	timeout := silenceTimeout(n)
+	probeInterval, roundTrip := timeout/12, 2*delay
+	end := time.Now().Add(450*time.Millisecond + timeout - probeInterval - 2*roundTrip)
+
+	w.Sleep(n.RNG.Duration(0, time.Second))
+	pauseMachineOf(n, master, time.Until(end))
 	hold(n, 5*time.Second, 10*time.Second, undo)
 }
 

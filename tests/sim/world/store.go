@@ -132,8 +132,11 @@ func (s *Store) deliver(ctx context.Context, p *Process, r memory.Request) error
 		s.observe(p, r)
 	}
 	s.w.Trace.Debugf("%s %s %s %d/%d %v", p.ID, r.Kind, r.Key, r.N, r.Stage, r.Err)
-	if err := p.Schedule(); err != nil {
-		return err
+	// The store sends events to a paused process too, so TCP backs off if they are lost (see retransmissionDelay).
+	if r.Kind != memory.Event || s.w.Config.Profile != Disturbances {
+		if err := p.Schedule(); err != nil {
+			return err
+		}
 	}
 	if r.Stage == memory.Before && s.readsClusterData(r) {
 		p.mu.Lock()
