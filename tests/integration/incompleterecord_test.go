@@ -340,20 +340,23 @@ func TestStandbyThatSkipsTheForkConfirmsNothing(t *testing.T) {
 	}
 	harness.Consistently(t, 2*time.Second, "the commit waits while the spare requests WAL", commitWaits)
 
+	// In PostgreSQL 17.12, a WAL receiver that waits for its upstream to catch up may ignore a request to shut down. It
+	// does exit when its connection ends.
+	setUpstream(t, c.spare, "")
+	harness.Await(t, waitTimeout, "the spare has no WAL receiver", func() (string, bool) {
+		c.elected.SignalServer("walsender", unix.SIGTERM)
+		return "", len(c.spare.SignalServer("walreceiver", 0)) == 0
+	})
+
 	// The spare's startup process would panic at once. So it is stopped when it has started the WAL receiver, and
 	// before the master has answered that.
-	awaitReceivers := func(n int) {
-		harness.Await(t, waitTimeout, fmt.Sprintf("the spare has %d WAL receivers", n), func() (string, bool) {
-			return "", len(c.spare.SignalServer("walreceiver", 0)) == n
-		})
-	}
-	setUpstream(t, c.spare, "")
-	awaitReceivers(0)
 	c.elected.SQL().Query("select pg_switch_wal()")
 	c.elected.SQL().Query("set synchronous_commit = local; create table past_the_boundary ()")
 	must(t, unix.Kill(c.elected.Postmaster(), unix.SIGSTOP))
 	setUpstream(t, c.spare, upstream)
-	awaitReceivers(1)
+	harness.Await(t, waitTimeout, "the spare has a WAL receiver", func() (string, bool) {
+		return "", len(c.spare.SignalServer("walreceiver", 0)) == 1
+	})
 	c.spare.SignalServer("startup", unix.SIGSTOP)
 	must(t, unix.Kill(c.elected.Postmaster(), unix.SIGCONT))
 	c.spare.SQL().AwaitQuery(waitTimeout, fmt.Sprintf("select pg_last_wal_receive_lsn() > '%s'", boundary), "true")
