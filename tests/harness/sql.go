@@ -161,9 +161,8 @@ func (s Server) ExhaustConnections() (free func()) {
 			s.t.Fatal(err)
 		}
 		all = append(all, db)
-		var full *pq.Error
 		switch err := db.Ping(); {
-		case errors.As(err, &full) && full.Code == "53300": // too_many_connections
+		case isTooManyConnections(err):
 			return free
 		case err != nil:
 			s.t.Fatalf("port %s: connection %d: %v", s.Port, len(all), err)
@@ -173,7 +172,14 @@ func (s Server) ExhaustConnections() (free func()) {
 	return nil
 }
 
-// StallLogins opens 200 connections that send nothing, and returns a function that closes them.
+// isTooManyConnections reports whether the server has rejected a login because it is full.
+func isTooManyConnections(err error) bool {
+	var rejection *pq.Error
+	return errors.As(err, &rejection) && rejection.Code == "53300"
+}
+
+// StallLogins opens connections that send nothing until the server rejects a login, and returns a function that closes
+// them. That takes about twice the sum of max_connections and max_wal_senders.
 func (s Server) StallLogins() (free func()) {
 	s.t.Helper()
 	var all []net.Conn
@@ -183,14 +189,23 @@ func (s Server) StallLogins() (free func()) {
 		}
 	}
 	s.t.Cleanup(free)
-	for range 200 {
-		conn, err := net.Dial("tcp", net.JoinHostPort(s.Host, s.Port))
-		if err != nil {
-			s.t.Fatal(err)
+	for range 5 {
+		for range 200 {
+			conn, err := net.Dial("tcp", net.JoinHostPort(s.Host, s.Port))
+			if err != nil {
+				s.t.Fatal(err)
+			}
+			all = append(all, conn)
 		}
-		all = append(all, conn)
+		switch err := s.Connect(time.Minute); { // the postmaster first forks a process for each earlier connection
+		case isTooManyConnections(err):
+			return free
+		case err != nil:
+			s.t.Fatalf("port %s: login after %d stalled ones: %v", s.Port, len(all), err)
+		}
 	}
-	return free
+	s.t.Fatalf("port %s: %d logins are stalled, and it accepts more", s.Port, len(all))
+	return nil
 }
 
 func text(rows *sql.Rows) (string, error) {
