@@ -200,17 +200,11 @@ var serviceFaults = []fault{
 		}
 		return both(kill(s.master()), func() { os.Remove(s.archive.Path(hangFile)) })
 	}},
-	{name: "backlog-kill-master", kills: (*site).master, inject: func(s *site) func() {
-		for _, k := range s.standbys() {
-			k.SQL().Query("select pg_wal_replay_pause()")
-		}
-		// With remote_apply these commits would wait until a keeper has resumed the replay, and leave no backlog.
-		for range 6 {
-			s.master().SQL().Query("set synchronous_commit = on; " +
-				"select pg_logical_emit_message(true, 'soak', repeat('x', 16 << 20))")
-		}
-		return kill(s.master())
-	}},
+	{
+		name: "backlog-kill-master", kills: (*site).master, inject: killMasterWithBacklog,
+		// With asynchronous replication, no commit needs the spare, so its keeper doesn't end the pause.
+		prepare: func(s *site) func() { return s.resumeReplay },
+	},
 	{name: "fail-archive-kill-master", kills: (*site).master, needsArchive: true, inject: func(s *site) func() {
 		s.archive.SetWritable(false)
 		s.master().SQL().Query("select pg_switch_wal()")
@@ -299,6 +293,26 @@ func (s *site) blockReplay(standby *harness.Keeper) {
 	s.master().SQL().Query("drop table " + table)
 	const startupWaitEvent = "select wait_event from pg_stat_activity where backend_type = 'startup'"
 	standby.SQL().AwaitQuery(timeout, startupWaitEvent, "relation")
+}
+
+// killMasterWithBacklog kills the master when each standby is paused with 96 MB of WAL to replay.
+func killMasterWithBacklog(s *site) (repair func()) {
+	for _, k := range s.standbys() {
+		k.SQL().Query("select pg_wal_replay_pause()")
+	}
+	// With remote_apply these commits would wait until a keeper has resumed the replay, and leave no backlog.
+	for range 6 {
+		s.master().SQL().Query("set synchronous_commit = on; " +
+			"select pg_logical_emit_message(true, 'soak', repeat('x', 16 << 20))")
+	}
+	return kill(s.master())
+}
+
+// resumeReplay resumes the replay of the instances that were standbys before the fault, and still are.
+func (s *site) resumeReplay() {
+	for _, k := range s.standbys() {
+		k.SQL().AwaitQuery(timeout, "select pg_wal_replay_resume() where pg_is_in_recovery()", "")
+	}
 }
 
 // slowLink lets the standby receive 1 MB of WAL per second, from any instance.
