@@ -359,6 +359,13 @@ func TestPausedStandbyWithALockedCatalogFollowsTheNewMaster(t *testing.T) {
 			c.spare.AwaitLog(waitTimeout, 0, "recovery has paused")
 			c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 
+			// The spare must not receive more than the elected standby, which can't query it for that WAL. It would be
+			// resynced instead of restarted (protocol.md K17). A paused replay starts no other WAL receiver.
+			harness.Await(t, waitTimeout, "the spare has no WAL receiver", func() (string, bool) {
+				return "", len(c.spare.SignalServer("walreceiver", unix.SIGTERM)) == 0
+			})
+			c.writer.AwaitRows(t, waitTimeout, 2)
+
 			if successor := killMasterAndAwaitCommits(t, c.Cluster, c.master, c.writer); successor != c.sync {
 				t.Fatalf("%s was elected, want the synchronous standby %s", successor.UID, c.sync.UID)
 			}
