@@ -179,7 +179,7 @@ func isTooManyConnections(err error) bool {
 }
 
 // StallLogins opens connections that send nothing until the server rejects a login, and returns a function that closes
-// them. That takes about twice the sum of max_connections and max_wal_senders.
+// them. That takes about twice the sum of max_connections and max_wal_senders. The test fails if 1000 are too few.
 func (s Server) StallLogins() (free func()) {
 	s.t.Helper()
 	var all []net.Conn
