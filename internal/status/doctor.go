@@ -39,6 +39,7 @@ type Store struct {
 type Member struct {
 	Name    string
 	Error   string // why the member is unreachable; "" if it answered
+	Denied  bool   // it has responded, but denies this user its version and size
 	Version string // "" if unknown
 	Learner bool   // a learner has no vote
 	Alarms  []string

@@ -9,16 +9,19 @@ import (
 	"stolon/internal/event"
 )
 
-// checkStoreQuorum reports unreachable members of the store, and a store that would lose its quorum with any one
-// member.
+// checkStoreQuorum reports members of the store that are unreachable or can't be checked, and a store that would lose
+// its quorum with any one member.
 func checkStoreQuorum(f Facts) []event.Problem {
 	if f.Store.Unknown != "" {
 		return []event.Problem{event.StoreUnknown.Problem(f.Store.Unknown)}
 	}
 
 	voters := 0
-	var unreachable []string
+	var unreachable, denied []string
 	for _, m := range f.Store.Members {
+		if m.Denied {
+			denied = append(denied, m.Name)
+		}
 		if m.Learner {
 			continue
 		}
@@ -31,6 +34,10 @@ func checkStoreQuorum(f Facts) []event.Problem {
 	var problems []event.Problem
 	if len(unreachable) > 0 {
 		problems = append(problems, unreachableMembers(voters, unreachable))
+	}
+	if len(denied) > 0 {
+		problems = append(problems,
+			event.StoreUnknown.Problem("this user may not read the version and size of "+commaList(denied)))
 	}
 	if voters == 1 || voters == 2 {
 		problems = append(problems, event.StoreNotRedundant.Problem(plural(voters, "one member", "two members")))

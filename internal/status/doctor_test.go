@@ -180,6 +180,9 @@ func TestFindings(t *testing.T) {
 		{"two members and one without a vote", func(f *facts) {
 			f.Store.Members[0].Learner = true
 		}, event.Warning, "store-not-redundant", ""},
+		{"a member denies access to its status", func(f *facts) {
+			f.Store.Members[1] = status.Member{Name: "etcd-b", Denied: true}
+		}, event.Note, "store-unknown", "may not read the version and size of etcd-b"},
 		{"the members can't be listed", func(f *facts) {
 			f.Store.Members, f.Store.Unknown = nil, "permission denied"
 		}, event.Note, "store-unknown", "permission denied"},

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -122,6 +123,41 @@ func TestEtcdConformanceAsAUser(t *testing.T) {
 				return within{asUser(t, servers.Endpoints(members), file, 10*time.Second), t.Name() + ": "}
 			})
 		})
+	}
+}
+
+// Some releases of etcd, such as 3.5.30, report a member's status only to root.
+func TestEtcdUserSeesWhichMembersAnswer(t *testing.T) {
+	t.Parallel()
+	members := servers.StartEtcdCluster(t, 3)
+	enableAuth(t, members[0].Endpoint, t.Name())
+	b := asUser(t, servers.Endpoints(members), secretFile(t, etcdPassword), 10*time.Second)
+	defer b.Close()
+
+	// etcd's own client shows whether this release reports the status to the user.
+	reference, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{members[0].Endpoint}, Username: etcdUser, Password: etcdPassword, Logger: zap.NewNop(),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reference.Close()
+	_, err = reference.Status(t.Context(), members[0].Endpoint)
+	denied := errors.Is(err, rpctypes.ErrPermissionDenied)
+	if err != nil && !denied {
+		t.Fatal(err)
+	}
+
+	members[0].Kill()
+	got, err := b.(kv.MemberLister).Members(t.Context(), true)
+	if err != nil || len(got) != len(members) {
+		t.Fatalf("Members = %v, %v; want %d members", got, err, len(members))
+	}
+	for _, m := range got {
+		running := m.Name != "etcd0"
+		if (m.Error == "") != running || m.Denied != (running && denied) || (m.Version != "") != (running && !denied) {
+			t.Errorf("member = %+v; running: %t, status denied: %t", m, running, denied)
+		}
 	}
 }
 

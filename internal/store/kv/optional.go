@@ -12,6 +12,7 @@ type MemberLister interface {
 type Member struct {
 	Name    string
 	Error   string // why it has not responded; "" if it has
+	Denied  bool   // it has responded, but denies this user its version and size
 	Version string // "" if unknown
 	Learner bool   // it doesn't vote
 	Alarms  []string

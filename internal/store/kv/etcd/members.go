@@ -9,17 +9,27 @@ import (
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/metadata"
 
 	"stolon/internal/store/kv"
 )
+
+// A memberList is a response, with the metadata of its request. That has the user's token, if there is one.
+type memberList struct {
+	*clientv3.MemberListResponse
+	credentials metadata.MD
+}
 
 // Members implements kv.MemberLister. It queries each member at its advertised client URLs, even if these are not
 // endpoints.
 func (b *Backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, error) {
 	list, _, err := request(ctx, b, kv.Read, "list the members",
-		func(ctx context.Context, c *clientv3.Client) (*clientv3.MemberListResponse, error) {
-			return c.MemberList(ctx)
+		func(ctx context.Context, c *clientv3.Client) (memberList, error) {
+			credentials, _ := metadata.FromOutgoingContext(ctx)
+			resp, err := c.MemberList(ctx)
+			return memberList{resp, credentials}, err
 		})
 	if err != nil {
 		return nil, err
@@ -35,7 +45,7 @@ func (b *Backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, er
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, b.timeout)
+	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, list.credentials), b.timeout)
 	defer cancel()
 	out := make([]kv.Member, len(list.Members))
 	var wg sync.WaitGroup
@@ -61,6 +71,12 @@ func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member) kv.Member 
 		if s, err = b.clients[0].Status(ctx, url); err == nil {
 			out.Version = s.Version
 			out.Size, out.Quota = s.DbSize, s.DbSizeQuota
+			return out
+		}
+		// Some releases, such as 3.5.30, report their status only to root. A member that has restarted may not know
+		// the token.
+		if errors.Is(err, rpctypes.ErrPermissionDenied) || isTokenRefused(err) {
+			out.Denied = true
 			return out
 		}
 	}
