@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -97,6 +98,15 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	newMaster.SQL().AwaitQuery(4*waitTimeout,
 		"select count(*) > 0 and bool_and(srsubstate = 'r') from pg_subscription_rel", "true")
 
+	// A second database needs slots of its own. The roles exist by now.
+	const second = " dbname=second"
+	older.SQL().Query("create database second")
+	newMaster.SQL().Query("create database second")
+	older.SQL().With(second).Query("create table notes as select 'before' as at")
+	withoutRoles := regexp.MustCompile(`.*pg_dumpall.*`).ReplaceAllString(replicateScript, "")
+	steps(t, c, newMaster, withoutRoles, from+second, to+second)
+	newMaster.SQL().With(second).AwaitQuery(4*waitTimeout, "select srsubstate::text from pg_subscription_rel", "r")
+
 	// move has the keepers, which are another cluster's, serve this one.
 	move := func(to *harness.Cluster, bin string, keepers ...*harness.Keeper) {
 		steps(t, to, keepers[0], takeScript)
@@ -114,6 +124,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	c.Sentinels[0].Stop()
 	older.Stop()
 	steps(t, c, newMaster, settleScript, from, to)
+	steps(t, c, newMaster, settleScript, from+second, to+second)
 	next.Sentinels[0].Stop()
 	newStandby.Stop()
 	newMaster.Stop()
@@ -128,6 +139,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 		t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
 	}
 	p.SQL().Query("insert into numbered (at) values ('after')")
+	p.SQL().With(second).Query("insert into notes values ('after')")
 	newStandby.AwaitLog(4*waitTimeout, 0, "rejoined with the existing data")
 
 	// The old one follows as a cluster of its own, and takes over again.
@@ -136,6 +148,8 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	awaitNormal(next, "")
 	steps(t, next, older, returnScript, from, to)
 	older.SQL().AwaitQuery(4*waitTimeout, "select string_agg(at, ',' order by n) from numbered", "before,after")
+	steps(t, next, older, returnScript, from+second, to+second)
+	older.SQL().With(second).AwaitQuery(4*waitTimeout, "select at from notes order by at desc", "before\nafter")
 	there := strings.NewReplacer("there", "back", "back", "there")
 	steps(t, next, older, sequencesScript, "from="+conninfo(newMaster), "to="+conninfo(older))
 	at = time.Now()
@@ -143,6 +157,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	newMaster.Stop()
 	newStandby.Stop()
 	steps(t, next, older, there.Replace(settleScript), "from="+conninfo(newMaster), "to="+conninfo(older))
+	steps(t, next, older, there.Replace(settleScript), "to="+conninfo(older)+second)
 	next.Sentinels[0].Stop()
 	older.Stop()
 	move(c, harness.PGBin(), older)

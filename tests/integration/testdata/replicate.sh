@@ -5,4 +5,6 @@ export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 "$new/pg_dump" --schema-only --dbname "$from" | "$new/psql" -q -v ON_ERROR_STOP=1 "$to"
 # 2. The rows, and all that is written from now on.
 "$new/psql" -q "$from" -c "create publication there for all tables"
-"$new/psql" -q "$to" -c "create subscription there connection '$from' publication there with (synchronous_commit = on)"
+# A slot's name must be unique among all databases.
+slot=$("$new/psql" -XAt "$from" -c "select 'there_' || md5(current_database())")
+"$new/psql" -q "$to" -c "create subscription there connection '$from' publication there with (slot_name = $slot, synchronous_commit = on)"

@@ -7,5 +7,5 @@ alter subscription there disable;
 alter subscription there set (slot_name = none);
 drop subscription there;
 create publication back for all tables;
-select pg_create_logical_replication_slot('back', 'pgoutput');
+select pg_create_logical_replication_slot('back_' || md5(current_database()), 'pgoutput');
 SQL
