@@ -18,6 +18,7 @@ import (
 // member is an etcd that holds one value under every key, or none.
 type member struct {
 	etcdserverpb.UnimplementedKVServer
+	etcdserverpb.UnimplementedMaintenanceServer
 	endpoint string
 	down     atomic.Bool // it has no leader
 	cluster  uint64
@@ -34,6 +35,7 @@ func startMember(t *testing.T, cluster uint64, value string) *member {
 	m := &member{cluster: cluster, value: value, endpoint: l.Addr().String()}
 	s := grpc.NewServer()
 	etcdserverpb.RegisterKVServer(s, m)
+	etcdserverpb.RegisterMaintenanceServer(s, m)
 	served := make(chan struct{})
 	go func() {
 		defer close(served)

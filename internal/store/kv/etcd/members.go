@@ -45,12 +45,12 @@ func (b *Backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, er
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, list.credentials), b.timeout)
+	ctx, cancel := context.WithTimeout(ctx, b.timeout)
 	defer cancel()
 	out := make([]kv.Member, len(list.Members))
 	var wg sync.WaitGroup
 	for i, m := range list.Members {
-		wg.Go(func() { out[i] = b.member(ctx, m) })
+		wg.Go(func() { out[i] = b.member(ctx, m, list.credentials) })
 	}
 	wg.Wait()
 
@@ -62,11 +62,15 @@ func (b *Backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, er
 	return out, nil
 }
 
-// member returns the status of one member.
-func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member) kv.Member {
+// member returns the status of one member. If the endpoints use TLS, only a URL with TLS gets the credentials.
+func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member, credentials metadata.MD) kv.Member {
 	out := kv.Member{Name: m.Name, Learner: m.IsLearner}
 	err := errors.New("it has not started yet") // a member has no client URLs until it has started
 	for _, url := range m.ClientURLs {
+		ctx := ctx
+		if !b.https || strings.HasPrefix(url, "https://") {
+			ctx = metadata.NewOutgoingContext(ctx, credentials)
+		}
 		var s *clientv3.StatusResponse
 		if s, err = b.clients[0].Status(ctx, url); err == nil {
 			out.Version = s.Version

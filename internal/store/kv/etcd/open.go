@@ -36,6 +36,7 @@ type Config struct {
 // answered last, and watches use all of them.
 type Backend struct {
 	endpoints []string
+	https     bool               // the endpoints use TLS
 	clients   []*clientv3.Client // by endpoint; they connect when first used
 	conns     []trackedConn      // by endpoint
 	hedger    kv.Hedger
@@ -69,7 +70,9 @@ func Open(c Config) (*Backend, error) {
 		return nil, err
 	}
 
-	b := &Backend{endpoints: endpoints, login: login, timeout: c.Timeout, conns: make([]trackedConn, len(endpoints))}
+	b := &Backend{
+		endpoints: endpoints, https: https, login: login, timeout: c.Timeout, conns: make([]trackedConn, len(endpoints)),
+	}
 	b.hedger = kv.Hedger{Endpoints: len(endpoints), Timeout: c.Timeout, Classify: classify}
 	for i, e := range endpoints {
 		tlsConfig, err := c.TLS.Config(e)

@@ -1,0 +1,48 @@
+package etcd
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/metadata"
+)
+
+// Status answers only requests with the token "root".
+func (m *member) Status(ctx context.Context, _ *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
+	switch tokens := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC); {
+	case len(tokens) == 0:
+		return nil, rpctypes.ErrGRPCUserEmpty
+	case tokens[0] != "root":
+		return nil, rpctypes.ErrGRPCPermissionDenied
+	}
+	return &etcdserverpb.StatusResponse{Header: m.header(), Version: "3.5.30"}, nil
+}
+
+func TestMemberStatusWithAuthentication(t *testing.T) {
+	address := startMember(t, 1, "").endpoint
+	advertised := &etcdserverpb.Member{ClientURLs: []string{"http://" + address}}
+	for _, tc := range []struct {
+		name, scheme, token string
+		denied              bool
+	}{
+		{"the token is accepted", "http://", "root", false},
+		{"a denial is an answer", "http://", "stolon", true},
+		{"a token of TLS endpoints is not sent in cleartext", "https://", "root", true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			b, err := Open(Config{Endpoints: tc.scheme + address, Timeout: time.Minute})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer b.Close()
+
+			got := b.member(t.Context(), advertised, metadata.Pairs(rpctypes.TokenFieldNameGRPC, tc.token))
+			if got.Error != "" || got.Denied != tc.denied {
+				t.Errorf("member = %+v, want no error and Denied = %t", got, tc.denied)
+			}
+		})
+	}
+}
