@@ -1,7 +1,7 @@
 //go:build integration
 
 // Package faults tests the programs under faults that require the kernel: network partitions (package
-// network) and full file systems.
+// network), full file systems and power cuts (package powercut).
 //
 // It runs in namespaces of its own; "./test integration" runs it too.
 package faults

@@ -10,6 +10,7 @@ package harness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -342,7 +343,7 @@ func (c *Cluster) AddKeeper() *Keeper {
 	uid := "keeper" + strconv.Itoa(len(c.Keepers))
 	k := &Keeper{
 		Process: newProcess(c.t, c.Dir, c.place(uid), uid, os.Getenv("STKEEPER_BIN")), UID: uid,
-		Port: strconv.Itoa(servers.Port(c.t)), DataDir: filepath.Join(c.Dir, uid), c: c,
+		Port: strconv.Itoa(servers.Port(c.t)), DataDir: filepath.Join(cmp.Or(c.place(uid).Volume, c.Dir), uid), c: c,
 		peerPort: strconv.Itoa(servers.Port(c.t)),
 	}
 	c.applyOptions(k.Process)

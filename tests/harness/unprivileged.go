@@ -20,6 +20,7 @@ import (
 
 	"stolon/internal/postgresql/conf"
 	"stolon/tests/network"
+	"stolon/tests/powercut"
 	"stolon/tests/servers"
 )
 
@@ -44,7 +45,7 @@ var programs = []struct{ env, name string }{
 func RunUnprivileged(run func() int) int { return runUnprivileged(run, false) }
 
 // RunIsolated is like RunUnprivileged but uses new namespaces, in which tests can create networks and
-// file systems. See package network.
+// file systems. See packages network and powercut.
 func RunIsolated(run func() int) int { return runUnprivileged(run, true) }
 
 func runUnprivileged(run func() int, apart bool) int {
@@ -120,6 +121,11 @@ func reexec(scratch string, apart bool) (int, error) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
 	if apart {
 		network.Isolate(cmd, uid, gid)
+		stop, err := powercut.Serve(cmd, scratch)
+		if err != nil {
+			return 0, err
+		}
+		defer stop()
 	}
 	return runChild(cmd)
 }

@@ -14,6 +14,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -100,6 +101,30 @@ func (n *Network) Place(name string) servers.Place { return n.Host(name).Place()
 // Place returns the host as a place to start processes. They don't inherit the test's capabilities.
 func (h *Host) Place() servers.Place {
 	return servers.Place{Address: h.Address, Enter: append(h.enter(), "setpriv", "--ambient-caps=-all", "--inh-caps=-all")}
+}
+
+// Processes returns the processes that were started at the host's Place, and their descendants.
+func (h *Host) Processes() (pids []int) {
+	h.net.t.Helper()
+	own, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", h.hold.Process.Pid))
+	if err != nil {
+		h.net.t.Fatal(err)
+	}
+	entries, err := os.ReadDir("/proc")
+	if err != nil {
+		h.net.t.Fatal(err)
+	}
+
+	for _, e := range entries {
+		pid, err := strconv.Atoi(e.Name())
+		if err != nil || pid == h.hold.Process.Pid {
+			continue
+		}
+		if namespace, err := os.Readlink("/proc/" + e.Name() + "/ns/net"); err == nil && namespace == own {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
 }
 
 func (h *Host) enter() []string {

@@ -2,6 +2,7 @@ package servers
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -141,7 +142,7 @@ func launchConsul(t testing.TB, at Place, more map[string]int, settings map[stri
 	c.process = process{t: t, at: at, name: "consul " + c.Endpoint, log: filepath.Join(dir, "consul.log")}
 	c.args = []string{
 		bin, "agent", "-bind", at.Address, "-client", at.Address,
-		"-data-dir", filepath.Join(dir, "data"), "-config-file", file, "-log-level", "warn",
+		"-data-dir", filepath.Join(cmp.Or(at.Volume, dir), "consul"), "-config-file", file, "-log-level", "warn",
 	}
 	c.gossip = fmt.Sprintf("%s:%d", at.Address, ports["serf_lan"])
 	c.health = c.Endpoint + "/v1/catalog/nodes?consistent" // 500 until it leads

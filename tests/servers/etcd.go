@@ -1,6 +1,7 @@
 package servers
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -89,7 +90,7 @@ func StartEtcdClusterAt(t testing.TB, places []Place, args ...string) []*Store {
 		e.health = e.Endpoint + "/health" // a linearizable read's
 		e.process = process{t: t, at: places[i], name: "etcd " + e.Endpoint, log: filepath.Join(dir, name+".log")}
 		e.args = []string{
-			bin, "--name", name, "--data-dir", filepath.Join(dir, name),
+			bin, "--name", name, "--data-dir", filepath.Join(cmp.Or(places[i].Volume, dir), name),
 			"--listen-client-urls", e.Endpoint, "--advertise-client-urls", e.Endpoint,
 			"--listen-peer-urls", e.peer, "--initial-advertise-peer-urls", advertised[i],
 			"--initial-cluster", strings.Join(cluster, ","), "--initial-cluster-state", "new",

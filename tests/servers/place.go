@@ -8,6 +8,8 @@ type Place struct {
 	Address string
 	// Enter is the command that runs another one there.
 	Enter []string
+	// Volume is the directory for the data of stores and keepers. If it is empty, they get a temporary one.
+	Volume string
 }
 
 // Here is the test's own network namespace, with the loopback address.

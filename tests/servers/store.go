@@ -81,9 +81,15 @@ func Endpoints(members []*Store) string {
 // it serves.
 func (s *Store) Restart() {
 	s.t.Helper()
+	s.Relaunch()
+	s.awaitReady()
+}
+
+// Relaunch is like Restart, but doesn't wait, because the server may need other members that are down.
+func (s *Store) Relaunch() {
+	s.t.Helper()
 	s.Kill()
 	s.start()
-	s.awaitReady()
 }
 
 // AcceptsWrite reports whether an etcd member or a Consul server commits a write within timeout.

@@ -63,7 +63,7 @@ find_mkdocs() {
 
 # need installs what is missing of: cc (a C compiler, which the race detector
 # needs), postgres, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
-# network (iproute2 and nftables), drivers (HikariCP, asyncpg, SQLAlchemy and PgBouncer),
+# network (iproute2, nftables and e2fsprogs), drivers (HikariCP, asyncpg, SQLAlchemy and PgBouncer),
 # mkdocs (and its theme), patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
 need() {
@@ -101,6 +101,7 @@ need() {
 			# An ordinary user's PATH lacks /usr/sbin.
 			PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || packages+=(iproute2)
 			PATH=$PATH:/usr/sbin:/sbin command -v nft >/dev/null || packages+=(nftables)
+			! as_root || PATH=$PATH:/usr/sbin:/sbin command -v mkfs.ext4 >/dev/null || packages+=(e2fsprogs)
 			;;
 		esac
 	done
