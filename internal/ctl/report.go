@@ -165,7 +165,10 @@ func (b *bundle) archive(dir string, now time.Time) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if err := errors.Join(archive.Close(), compressor.Close()); err != nil {
+	if err := archive.Close(); err != nil {
+		return nil, err
+	}
+	if err := compressor.Close(); err != nil {
 		return nil, err
 	}
 	return out.Bytes(), nil

@@ -39,7 +39,13 @@ func (c *Config) ReadPasswords() (superuser, replication string, err error) {
 	su, repl := copied.Roles()
 	silent := zap.NewNop()
 	for _, l := range []Role{su, repl} {
-		if err := errors.Join(l.readPasswordFile(silent), l.trimPassword(silent), l.checkValues()); err != nil {
+		if err := l.readPasswordFile(silent); err != nil {
+			return "", "", err
+		}
+		if err := l.trimPassword(silent); err != nil {
+			return "", "", err
+		}
+		if err := l.checkValues(); err != nil {
 			return "", "", err
 		}
 	}

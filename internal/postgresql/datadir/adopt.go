@@ -32,7 +32,10 @@ func (f Config) beginAdoption() error {
 	}
 
 	tmp := saved + ".tmp"
-	if err := errors.Join(os.RemoveAll(tmp), os.Mkdir(tmp, 0o700)); err != nil {
+	if err := os.RemoveAll(tmp); err != nil {
+		return err
+	}
+	if err := os.Mkdir(tmp, 0o700); err != nil {
 		return err
 	}
 	for _, name := range []string{
@@ -48,10 +51,19 @@ func (f Config) beginAdoption() error {
 		err = fileutil.WriteFile(filepath.Join(tmp, overridesFile), overrides)
 	}
 
-	if err := errors.Join(err, atomicfile.SyncDir(tmp), os.RemoveAll(saved)); err != nil {
+	if err != nil {
 		return err
 	}
-	return errors.Join(os.Rename(tmp, saved), atomicfile.SyncDir(f.layout.DataDir))
+	if err := atomicfile.SyncDir(tmp); err != nil {
+		return err
+	}
+	if err := os.RemoveAll(saved); err != nil {
+		return err
+	}
+	if err := os.Rename(tmp, saved); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(f.layout.DataDir)
 }
 
 // finishAdoption records that the data's own configuration is no longer in effect.
@@ -60,7 +72,13 @@ func (f Config) finishAdoption() error {
 	if !fileutil.Exists(saved) {
 		return nil
 	}
-	return errors.Join(os.RemoveAll(original), os.Rename(saved, original))
+	if err := os.RemoveAll(original); err != nil {
+		return err
+	}
+	if err := os.Rename(saved, original); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(f.layout.DataDir)
 }
 
 // overridesIn returns the content of overridesFile for the files in a directory.

@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"cmp"
 	"os"
 
 	"stolon/internal/atomicfile"
@@ -82,7 +81,7 @@ func (f Config) writeIdent(ident conf.Ident) error {
 		if err != nil {
 			return err
 		}
-		if err := cmp.Or(fileutil.WriteFile(original, text), atomicfile.SyncDir(f.layout.DataDir)); err != nil {
+		if err := fileutil.WriteDurably(original, text); err != nil {
 			return err
 		}
 	}

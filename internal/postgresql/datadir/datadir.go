@@ -69,7 +69,14 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	if err := RestrictPermissions(d.layout.Parent(), d.log); err != nil {
 		return 0, err
 	}
-	// An operator may have completed a restore that was interrupted.
+	// An operator may have just copied the data, or completed a restore that was interrupted. PostgreSQL flushes the
+	// files itself, but only if it finds no clean shutdown, and later than the marker is removed.
+	isShutDown := status.State == postgresql.ShutDown || status.State == postgresql.ShutDownInRecovery
+	if (firstStart && isShutDown) || d.layout.IsIncomplete() {
+		if err := d.external.Sync(ctx); err != nil {
+			return 0, err
+		}
+	}
 	if err := d.layout.MarkComplete(); err != nil {
 		return 0, err
 	}

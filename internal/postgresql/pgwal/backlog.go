@@ -98,7 +98,10 @@ func (b *Backlog) keep(ctx context.Context, clusterUID string, fork wal.Fork, re
 		if err := transfer(e.File, pgWAL, b.dir(clusterUID), redo, keepSize); err != nil {
 			return err
 		}
-		if err := errors.Join(atomicfile.SyncDir(string(b.dir(clusterUID))), markArchived(b.pgWAL, e.Name)); err != nil {
+		if err := atomicfile.SyncDir(string(b.dir(clusterUID))); err != nil {
+			return err
+		}
+		if err := markArchived(b.pgWAL, e.Name); err != nil {
 			return err
 		}
 	}
@@ -136,11 +139,19 @@ func (b *Backlog) create(clusterUID string) error {
 		// Creating the target fails if pg_wal is a mount point in a directory that root owns. The files are then copied
 		// to the data's volume.
 		if target := pgWAL + backlogName(clusterUID); os.MkdirAll(target, 0o700) == nil {
-			return errors.Join(atomicfile.SyncDir(filepath.Dir(target)),
-				os.Symlink(target, dir), atomicfile.SyncDir(b.layout.Parent()))
+			if err := atomicfile.SyncDir(filepath.Dir(target)); err != nil {
+				return err
+			}
+			if err := os.Symlink(target, dir); err != nil {
+				return err
+			}
+			return atomicfile.SyncDir(b.layout.Parent())
 		}
 	}
-	return errors.Join(os.Mkdir(dir, 0o700), atomicfile.SyncDir(b.layout.Parent()))
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(b.layout.Parent())
 }
 
 // transfer moves or copies a file. It makes no hard link, because PostgreSQL and pg_rewind overwrite segments in place.
@@ -157,6 +168,9 @@ func transfer(f wal.File, from, to Dir, redo wal.LSN, keepSize uint64) error {
 	forRecovery := f.Kind != wal.Segment || f.End > redo
 	forRewind := f.End+wal.LSN(keepSize) >= redo && hasRoom
 	if !forRecovery && !forRewind {
+		if err := fileutil.SyncFile(from.Path(f.Name)); err != nil { // a killed server may not have flushed it
+			return err
+		}
 		if err := os.Rename(from.Path(f.Name), to.Path(f.Name)); !errors.Is(err, unix.EXDEV) {
 			return err
 		}
@@ -270,7 +284,10 @@ func (b *Backlog) RemoveIfEmpty(clusterUID string) error {
 	if err != nil {
 		return fileutil.IgnoreNotExist(err)
 	}
-	return errors.Join(os.RemoveAll(target), fileutil.RemoveFile(dir))
+	if err := os.RemoveAll(target); err != nil {
+		return err
+	}
+	return fileutil.RemoveFile(dir)
 }
 
 // Archive runs an archive_command for a file of the backlog, and removes the file if that succeeds.
@@ -287,7 +304,10 @@ func (b *Backlog) Archive(ctx context.Context, clusterUID, name, command string)
 	if err := b.runCommand(ctx, command, filepath.Join(filepath.Base(string(dir)), name)); err != nil {
 		return err
 	}
-	return errors.Join(fileutil.RemoveFile(dir.StatusPath(name, wal.Ready)), fileutil.RemoveFile(dir.Path(name)))
+	if err := fileutil.RemoveFile(dir.StatusPath(name, wal.Ready)); err != nil {
+		return err
+	}
+	return fileutil.RemoveFile(dir.Path(name))
 }
 
 // runCommand runs an archive_command with a relative path for %p, as PostgreSQL would. path is relative to the data

@@ -245,7 +245,10 @@ func RemoveUnusedHistoryFiles(pgWAL Dir, checkpointTimeline uint64, log *zap.Log
 // fetch runs a restore_command that writes the file to the directory of the offers.
 func (f *Fetcher) fetch(ctx context.Context, command, name string) error {
 	fetched := f.offers.dir
-	if err := errors.Join(os.MkdirAll(string(fetched), 0o700), fileutil.RemoveFile(fetched.Path(name))); err != nil {
+	if err := os.MkdirAll(string(fetched), 0o700); err != nil {
+		return err
+	}
+	if err := fileutil.RemoveFile(fetched.Path(name)); err != nil {
 		return err
 	}
 	if err := f.runRestoreCommand(ctx, command, filepath.Join(conf.FetchedWALDir, name)); err != nil {
@@ -254,7 +257,7 @@ func (f *Fetcher) fetch(ctx context.Context, command, name string) error {
 	if !fileutil.Exists(fetched.Path(name)) {
 		return errNotArchived // as for PostgreSQL
 	}
-	return atomicfile.SyncDir(fetched.Path(name)) // SyncDir works on a regular file too
+	return fileutil.SyncFile(fetched.Path(name))
 }
 
 // addHistoryFile links a fetched history file into pg_wal. It fails if the WAL receiver has created that file
@@ -263,7 +266,10 @@ func (f *Fetcher) addHistoryFile(name string) error {
 	if err := os.Link(f.offers.dir.Path(name), f.pgWAL.Path(name)); err != nil {
 		return err
 	}
-	return errors.Join(markArchived(f.pgWAL, name), atomicfile.SyncDir(string(f.pgWAL)))
+	if err := markArchived(f.pgWAL, name); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(string(f.pgWAL))
 }
 
 // runRestoreCommand runs a restore_command, and returns errNotArchived for an ordinary failure. It doesn't wait for a

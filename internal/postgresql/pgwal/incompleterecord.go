@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -31,6 +32,9 @@ func RemoveIncompleteRecord(pgWAL Dir, history []wal.HistoryEntry, checkpoint wa
 	}
 
 	if err := markArchived(pgWAL, segment); err != nil {
+		return 0, err
+	}
+	if err := atomicfile.SyncDir(pgWAL.StatusDir()); err != nil {
 		return 0, err
 	}
 	return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/wal"
@@ -71,6 +72,9 @@ func (o Offers) CompleteInstallation() error {
 	for _, e := range entries {
 		if o.isBeingInstalled(e.Name()) && !fileutil.Exists(pgWAL.Path(e.Name())) {
 			if err := os.Rename(pgWAL.Path(recoveryXLog), pgWAL.Path(e.Name())); err != nil {
+				return err
+			}
+			if err := atomicfile.SyncDir(string(pgWAL)); err != nil {
 				return err
 			}
 		}

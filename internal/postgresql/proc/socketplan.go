@@ -57,7 +57,9 @@ func (l SocketLayout) createPrivateDir() (string, error) {
 	}
 
 	if isOurs := info.IsDir() && owner(info) == os.Geteuid(); isOurs {
-		err = errors.Join(os.Chmod(dir, 0o700), checkOwnership(l.Path(dir)))
+		if err = os.Chmod(dir, 0o700); err == nil {
+			err = checkOwnership(l.Path(dir))
+		}
 	} else {
 		err = fmt.Errorf("%s is not a directory of this user", dir)
 	}

@@ -38,7 +38,7 @@ func (p *Provisioner) SetAside(ctx context.Context, note string) (name string, e
 		return "", err
 	}
 	if empty || p.layout.IsIncomplete() {
-		return "", errors.Join(p.external.RemoveDataDir(ctx, p.dir.Path()), fileutil.RemoveFile(p.layout.IncompleteMarker()))
+		return "", p.discardIncomplete(ctx)
 	}
 
 	existing, err := p.layout.Asides()
@@ -50,13 +50,22 @@ func (p *Provisioner) SetAside(ctx context.Context, note string) (name string, e
 		number = p.layout.AsideNumber(existing[len(existing)-1]) + 1
 	}
 	name = p.layout.AsideName(number)
-	if err := fileutil.WriteFile(p.layout.Path(layout.AsideNoteFile), note); err != nil {
+	if err := fileutil.WriteDurably(p.layout.Path(layout.AsideNoteFile), note); err != nil {
 		return "", err
 	}
 	if err := os.Rename(p.dir.Path(), p.layout.Sibling(name)); err != nil {
 		return "", err
 	}
 	return name, atomicfile.SyncDir(p.layout.Parent())
+}
+
+// discardIncomplete removes the data directory, and then its marker: data that appears later is an operator's.
+func (p *Provisioner) discardIncomplete(ctx context.Context) error {
+	err := p.external.RemoveDataDir(ctx, p.dir.Path())
+	if fileutil.Exists(p.dir.Path()) {
+		return err
+	}
+	return errors.Join(err, p.layout.MarkComplete()) // what remains has been renamed
 }
 
 // Asides returns the directories that were set aside, oldest first.

@@ -2,7 +2,6 @@ package provision
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -37,6 +36,9 @@ func (p *Provisioner) BaseBackup(
 		return err
 	}
 
+	if err := p.external.SyncBackupPaths(); err != nil {
+		return err
+	}
 	if err := sealStandby(p.layout.BackupDir(), meta.ID); err != nil {
 		return err
 	}
@@ -50,18 +52,15 @@ func (p *Provisioner) BaseBackup(
 	return installBackup(p.layout)
 }
 
-// sealStandby makes the complete backup in dir a standby's data, and gives it an ID.
+// sealStandby makes the complete backup in dir a standby's data, and gives it an ID. The backup must be durable.
 func sealStandby(dir, id string) error {
 	// The backup gets standby.signal before its first start. Otherwise a snapshot of the disk that is taken now, and
 	// restored later, would look like a primary's data.
-	if err := fileutil.WriteFile(filepath.Join(dir, layout.StandbySignal), ""); err != nil {
-		return err
-	}
-	if err := atomicfile.SyncDir(dir); err != nil {
+	if err := fileutil.WriteDurably(filepath.Join(dir, layout.StandbySignal), ""); err != nil {
 		return err
 	}
 	// The ID is written last: it is the commit point.
-	return errors.Join(fileutil.WriteFile(filepath.Join(dir, layout.BackupIDFile), id), atomicfile.SyncDir(dir))
+	return fileutil.WriteDurably(filepath.Join(dir, layout.BackupIDFile), id)
 }
 
 func (p *Provisioner) runBaseBackup(ctx context.Context, from postgresql.Source, progress func(string)) error {
@@ -127,7 +126,10 @@ func installBackup(l layout.Layout) error {
 	if err := os.Rename(l.BackupDir(), l.DataDir); err != nil {
 		return err
 	}
-	return errors.Join(fileutil.RemoveFile(l.ExternalList()), atomicfile.SyncDir(l.Parent()))
+	if err := fileutil.RemoveFile(l.ExternalList()); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(l.Parent())
 }
 
 // throttle returns a function that passes at most one line per progressInterval to progress, which

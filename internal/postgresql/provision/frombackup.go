@@ -9,7 +9,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/internal/layout"
 )
@@ -61,10 +60,13 @@ func (p *Provisioner) ResyncFromBackup(ctx context.Context, command, id string, 
 	if err := p.tracker.RequireStopped("restore"); err != nil {
 		return err
 	}
-	if err := errors.Join(p.tracker.TerminateOrphans(ctx), p.external.RemoveInterrupted(ctx)); err != nil {
+	if err := p.tracker.TerminateOrphans(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(p.layout.MarkIncomplete(), atomicfile.SyncDir(p.layout.Parent())); err != nil {
+	if err := p.external.RemoveInterrupted(ctx); err != nil {
+		return err
+	}
+	if err := p.layout.MarkIncomplete(); err != nil {
 		return err
 	}
 
@@ -84,7 +86,13 @@ func (p *Provisioner) ResyncFromBackup(ctx context.Context, command, id string, 
 		}
 	}
 
-	if err := errors.Join(p.external.CheckNotShared(), p.external.MoveWAL(ctx)); err != nil {
+	if err := p.external.CheckNotShared(); err != nil {
+		return err
+	}
+	if err := p.external.MoveWAL(ctx); err != nil {
+		return err
+	}
+	if err := p.external.Sync(ctx); err != nil {
 		return err
 	}
 	if err := sealStandby(p.dir.Path(), id); err != nil {
@@ -96,7 +104,10 @@ func (p *Provisioner) ResyncFromBackup(ctx context.Context, command, id string, 
 // restoreInPlace runs the command over the existing files. It fails unless the command removes the files that the
 // backup doesn't have. PostgreSQL would read a leftover segment or visibility map as part of its relation.
 func (p *Provisioner) restoreInPlace(ctx context.Context, command string, progress func(string)) error {
-	if err := errors.Join(discardSavedWAL(ctx, p.layout), p.external.RemoveWAL(ctx)); err != nil {
+	if err := discardSavedWAL(ctx, p.layout); err != nil {
+		return err
+	}
+	if err := p.external.RemoveWAL(ctx); err != nil {
 		return err
 	}
 	if err := fileutil.WriteFile(p.layout.Path(layout.StaleMarker), ""); err != nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/internal/layout"
@@ -25,16 +26,23 @@ func (p *Provisioner) InitDB(ctx context.Context, o postgresql.InitDBOptions) er
 		return err
 	}
 	if err := p.external.RunInitdb(ctx, command); err != nil {
-		return errors.Join(err, p.external.RemoveDataDir(context.WithoutCancel(ctx), p.dir.Path()), p.layout.MarkComplete())
+		return errors.Join(err, p.discardIncomplete(context.WithoutCancel(ctx)))
 	}
 
 	// The link marks the data as a keeper's, so that the first start doesn't save its configuration as if it were
 	// adopted.
-	err = fileutil.LinkToDevNull(p.layout.Path(layout.AutoConf))
-	if o.Scram {
-		err = errors.Join(err, fileutil.WriteFile(p.layout.Path(layout.ScramMarker), ""))
+	if err := fileutil.LinkToDevNull(p.layout.Path(layout.AutoConf)); err != nil {
+		return err
 	}
-	return errors.Join(err, p.layout.MarkComplete())
+	if o.Scram {
+		if err := fileutil.WriteFile(p.layout.Path(layout.ScramMarker), ""); err != nil {
+			return err
+		}
+	}
+	if err := atomicfile.SyncDir(p.dir.Path()); err != nil { // initdb has flushed the rest
+		return err
+	}
+	return p.layout.MarkComplete()
 }
 
 func initdbCommand(dataDir string, o postgresql.InitDBOptions) (proc.Command, error) {

@@ -10,7 +10,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/proc"
@@ -45,11 +44,12 @@ func (p *Provisioner) RestoreBackup(ctx context.Context, command string, progres
 		err = p.external.MoveWAL(ctx)
 	}
 	if err != nil {
-		// The marker is removed too: data that appears later is an operator's.
-		return errors.Join(err, p.external.RemoveDataDir(ctx, p.dir.Path()), p.layout.MarkComplete())
+		return errors.Join(err, p.discardIncomplete(ctx))
 	}
-	signal := p.layout.Path(layout.RecoverySignal)
-	if err := errors.Join(fileutil.WriteFile(signal, ""), atomicfile.SyncDir(p.dir.Path())); err != nil {
+	if err := fileutil.WriteFile(p.layout.Path(layout.RecoverySignal), ""); err != nil {
+		return err
+	}
+	if err := p.external.Sync(ctx); err != nil {
 		return err
 	}
 	return p.layout.MarkComplete()

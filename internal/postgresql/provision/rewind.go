@@ -74,7 +74,7 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 		defer func() {
 			if err != nil { // the data is still a standby's, and must not look like a primary's
 				signal := p.layout.Path(layout.StandbySignal)
-				err = errors.Join(err, fileutil.WriteFile(signal, ""), atomicfile.SyncDir(p.dir.Path()))
+				err = errors.Join(err, fileutil.WriteDurably(signal, ""))
 			}
 		}()
 		if err := p.prepareStandbyForRewind(ctx, status.State); err != nil {
@@ -216,6 +216,9 @@ func (p *Provisioner) reinstateSavedWAL(ctx context.Context, saved pgwal.Dir, di
 	for _, name := range segments.Names {
 		if wal.WithoutTimeline(name) >= firstDiverged || fileutil.Exists(walDir.Path(name)) {
 			continue
+		}
+		if err := fileutil.SyncFile(saved.Path(name)); err != nil { // pg_rewind has flushed only its target
+			return err
 		}
 		if err := os.Rename(saved.Path(name), walDir.Path(name)); err != nil {
 			return err

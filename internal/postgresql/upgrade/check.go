@@ -158,17 +158,27 @@ func (u *Upgrader) checkRunning(ctx context.Context, o postgresql.UpgradeOptions
 	l := u.layout
 	workDir := l.Sibling(upgradeWorkDir)
 	links := filepath.Join(workDir, "links")
-	err := errors.Join(os.RemoveAll(workDir), os.MkdirAll(links, 0o700))
+	if err := os.RemoveAll(workDir); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(links, 0o700); err != nil {
+		return err
+	}
 	defer func() { _ = os.RemoveAll(links) }()
 	for _, name := range layout.RequiredEntries {
 		if name != layout.ControlFile {
-			err = errors.Join(err, os.Symlink(l.Path(name), filepath.Join(links, name)))
+			if err := os.Symlink(l.Path(name), filepath.Join(links, name)); err != nil {
+				return err
+			}
 		}
 	}
 
-	file, readErr := proc.ReadPIDFile(l.DataDir)
+	file, err := proc.ReadPIDFile(l.DataDir)
+	if err != nil {
+		return err
+	}
 	text := fmt.Sprintf("%d\n%s\n0\n%s\n%s\n", file.PID, l.DataDir, file.Port, absoluteSocketDir(file))
-	if err := errors.Join(err, readErr, fileutil.WriteFile(filepath.Join(links, proc.PIDFileName), text)); err != nil {
+	if err := fileutil.WriteFile(filepath.Join(links, proc.PIDFileName), text); err != nil {
 		return err
 	}
 	// pg_upgrade tests whether the old server is running by trying to start a second postmaster. The invalid port

@@ -163,13 +163,20 @@ func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) (notes 
 	if err := u.pgUpgrade(ctx, o, l.OldVersionDir(), "--old-options", options); err != nil {
 		return nil, err
 	}
+	// pg_upgrade has flushed the new data, but not its renaming of the old pg_control.
+	if err := atomicfile.SyncDir(filepath.Join(l.OldVersionDir(), "global")); err != nil {
+		return nil, err
+	}
 	for _, pattern := range []string{
 		layout.IdentConf, layout.OriginalIdent, layout.ScramMarker, "*.crt", "*.key", "*.crl", "*.pem",
 	} {
 		names, _ := fs.Glob(os.DirFS(l.OldVersionDir()), pattern) // the patterns are valid
 		for _, name := range names {
 			from, to := filepath.Join(l.OldVersionDir(), name), filepath.Join(l.NewVersionDir(), name)
-			if err := errors.Join(fileutil.RemoveFile(to), os.Link(from, to)); err != nil {
+			if err := fileutil.RemoveFile(to); err != nil {
+				return nil, err
+			}
+			if err := os.Link(from, to); err != nil {
 				return nil, err
 			}
 		}
@@ -195,7 +202,10 @@ func (u *Upgrader) Undo(ctx context.Context) error {
 	}
 	switch {
 	case fileutil.Exists(old.Path(layout.ControlFile)):
-		return errors.Join(atomicfile.SyncDir(old.Path("global")), u.rename(old.DataDir, u.dir.Path()))
+		if err := atomicfile.SyncDir(old.Path("global")); err != nil {
+			return err
+		}
+		return u.rename(old.DataDir, u.dir.Path())
 	case fileutil.Exists(old.DataDir) && !fileutil.Exists(u.dir.Path()):
 		return fileutil.IgnoreNotExist(u.rename(u.layout.NewVersionDir(), u.dir.Path()))
 	}
@@ -210,7 +220,10 @@ func (u *Upgrader) Install(context.Context) error {
 	l := u.layout
 	old := layout.Layout{DataDir: l.OldVersionDir()}
 	disabled := old.Path(disabledControlFile)
-	if err := errors.Join(fileutil.RemoveFile(disabled), atomicfile.SyncDir(old.Path("global"))); err != nil {
+	if err := fileutil.RemoveFile(disabled); err != nil {
+		return err
+	}
+	if err := atomicfile.SyncDir(old.Path("global")); err != nil {
 		return err
 	}
 	if fileutil.Exists(old.Path(layout.ControlFile)) {
@@ -300,8 +313,13 @@ func (u *Upgrader) remove(ctx context.Context, dir string) error {
 // terminate terminates the processes that an interrupted pg_upgrade has left running.
 func (u *Upgrader) terminate(ctx context.Context) error {
 	l := u.layout
-	return errors.Join(proc.WithEnv(u.marker()[0]).Terminate(ctx),
-		proc.ServerIn(l.OldVersionDir()).Terminate(ctx), proc.ServerIn(l.NewVersionDir()).Terminate(ctx))
+	if err := proc.WithEnv(u.marker()[0]).Terminate(ctx); err != nil {
+		return err
+	}
+	if err := proc.ServerIn(l.OldVersionDir()).Terminate(ctx); err != nil {
+		return err
+	}
+	return proc.ServerIn(l.NewVersionDir()).Terminate(ctx)
 }
 
 // rename renames a sibling durably. It never replaces a directory.

@@ -2,7 +2,7 @@
 // proc.Options.WALDir, and its tablespaces.
 //
 // Start with Dirs. external.go places the directories of a base backup, wal.go places the WAL after initdb or a
-// restore, and remove.go removes a data directory together with its external directories.
+// restore, and sync.go and remove.go flush and remove a data directory together with its external directories.
 package external
 
 import (
@@ -54,7 +54,11 @@ func isManaged(dir string) bool {
 func createManagedDir(parent string) (string, error) {
 	for n := 1; ; n++ {
 		dir := filepath.Join(parent, managedPrefix+strconv.Itoa(n))
-		if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) {
+		err := os.Mkdir(dir, 0o700)
+		if err == nil {
+			return dir, fileutil.SyncParents(dir)
+		}
+		if !errors.Is(err, fs.ErrExist) {
 			return dir, err
 		}
 	}
@@ -71,7 +75,7 @@ func (e Dirs) PrepareBackup(ctx context.Context, tablespaces []string) (args []s
 	if len(dirs) == 0 {
 		return nil, err
 	}
-	return args, errors.Join(err, fileutil.WriteFile(e.layout.ExternalList(), strings.Join(dirs, "\n")))
+	return args, errors.Join(err, fileutil.WriteDurably(e.layout.ExternalList(), strings.Join(dirs, "\n")))
 }
 
 // createForBackup creates the directories for PrepareBackup. Even after an error, dirs lists the directories that have

@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/internal/layout"
 )
@@ -32,12 +33,23 @@ func (e Dirs) RemoveDataDir(ctx context.Context, dir string) error {
 
 // FinishRemoval removes a directory that RemoveDataDir has renamed.
 func (e Dirs) FinishRemoval(ctx context.Context, renamed string) error {
+	if !fileutil.Exists(renamed) {
+		return nil
+	}
+	// Otherwise a power failure could undo the renaming, but not the removals on other volumes.
+	if err := atomicfile.SyncDir(filepath.Dir(renamed)); err != nil {
+		return err
+	}
+	// The second removal doesn't depend on the first: an external directory that resists must not fail every retry.
 	return errors.Join(e.removeLinked(ctx, renamed), fileutil.RemoveAll(ctx, renamed))
 }
 
 // RemoveInterrupted removes the remains of an interrupted base backup and of interrupted removals.
 func (e Dirs) RemoveInterrupted(ctx context.Context) error {
-	if err := errors.Join(e.RemoveDataDir(ctx, e.layout.BackupDir()), e.removeListed(ctx)); err != nil {
+	if err := e.RemoveDataDir(ctx, e.layout.BackupDir()); err != nil {
+		return err
+	}
+	if err := e.removeListed(ctx); err != nil {
 		return err
 	}
 

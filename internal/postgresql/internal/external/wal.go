@@ -44,8 +44,7 @@ func (e Dirs) RemoveWAL(ctx context.Context) error {
 	return e.removeExternal(ctx, target, time.Time{})
 }
 
-// MoveWAL moves a restored pg_wal below Options.WALDir, if that is set. PostgreSQL syncs the files
-// before it recovers.
+// MoveWAL moves a restored pg_wal below Options.WALDir, if that is set. The move is durable only after Sync.
 func (e Dirs) MoveWAL(ctx context.Context) error {
 	link := e.layout.Path("pg_wal")
 	if _, err := os.Readlink(link); err == nil || e.walParent == "" {

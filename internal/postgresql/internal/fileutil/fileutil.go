@@ -35,13 +35,13 @@ func WriteFile(path, content string) error {
 	return atomicfile.Replace(filepath.Dir(path), filepath.Base(path), content)
 }
 
-// CopySmallFile copies a file atomically. The error wraps fs.ErrNotExist if from doesn't exist.
+// CopySmallFile copies a file atomically and durably. The error wraps fs.ErrNotExist if from doesn't exist.
 func CopySmallFile(from, to string) error {
 	text, err := os.ReadFile(from)
 	if err != nil {
 		return err
 	}
-	return WriteFile(to, string(text))
+	return WriteDurably(to, string(text))
 }
 
 // IgnoreNotExist returns nil instead of an error that wraps fs.ErrNotExist.

@@ -140,15 +140,18 @@ func (l Layout) MarkIncomplete() error {
 	if err != nil {
 		return err
 	}
-	return fileutil.WriteFile(l.IncompleteMarker(), id)
+	return fileutil.WriteDurably(l.IncompleteMarker(), id)
 }
 
-// MarkComplete undoes MarkIncomplete.
+// MarkComplete undoes MarkIncomplete. The content of the data directory must be durable by then.
 func (l Layout) MarkComplete() error {
 	if !fileutil.Exists(l.IncompleteMarker()) {
 		return nil
 	}
-	return errors.Join(fileutil.RemoveFile(l.IncompleteMarker()), atomicfile.SyncDir(l.Parent()))
+	if err := fileutil.RemoveFile(l.IncompleteMarker()); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(l.Parent())
 }
 
 // IsIncomplete reports whether the data directory is the one that MarkIncomplete recorded, and not
