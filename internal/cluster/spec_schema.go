@@ -13,6 +13,7 @@ type schema struct {
 	Title       string          `json:"title,omitempty"`
 	Description string          `json:"description,omitempty"`
 	Type        string          `json:"type,omitempty"`
+	AnyOf       []schema        `json:"anyOf,omitempty"`
 	Enum        []string        `json:"enum,omitempty"`
 	Pattern     string          `json:"pattern,omitempty"`
 	Minimum     *uint64         `json:"minimum,omitempty"`
@@ -72,7 +73,8 @@ func (row specRow) describeType() (string, schema) {
 	case reflect.Slice:
 		return "list of strings", schema{Type: "array", Items: &schema{Type: "string"}}
 	case reflect.Map:
-		return "object of strings by name", schema{Type: "object", AdditionalProperties: schema{Type: "string"}}
+		value := schema{AnyOf: []schema{{Type: "string"}, {Type: "number"}, {Type: "boolean"}}} // see SpecJSON
+		return "object of strings by name", schema{Type: "object", AdditionalProperties: value}
 	case reflect.Struct:
 		return "object", schema{Type: "object", AdditionalProperties: false}
 	default:

@@ -304,7 +304,7 @@ var specTable = []specRow{
 		path:   "pgParameters",
 		effect: effectPerParameter,
 		page:   "reference/cluster_spec.md#postgresql-parameters",
-		description: "PostgreSQL's parameters, the same for all instances. Values are strings. In a patch, null " +
+		description: "PostgreSQL's parameters, the same for all instances. Numbers need no quotes. In a patch, null " +
 			"removes a parameter.",
 	},
 	{

@@ -7,18 +7,21 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 )
 
 // SpecJSON returns a spec or a patch, which a user has written in JSON or YAML, as JSON.
 //
-// Text that starts with a brace is JSON, and is returned unchanged. Read as YAML, JSON whose quotes a
-// shell has removed would be valid, and would have only unknown fields.
+// Text that starts with a brace is JSON. Read as YAML, JSON whose quotes a shell has removed would be
+// valid, and would have only unknown fields.
+//
+// In both formats, numbers and booleans in pgParameters become strings, which is how they are stored.
 func SpecJSON(text []byte) ([]byte, error) {
 	trimmed := bytes.TrimSpace(text)
 	if len(trimmed) == 0 || trimmed[0] == '{' || json.Valid(trimmed) {
-		return text, nil
+		return quoteParameters(text), nil
 	}
 
 	var document yaml.Node
@@ -38,6 +41,31 @@ func SpecJSON(text []byte) ([]byte, error) {
 		return nil, err
 	}
 	return json.Marshal(tree)
+}
+
+// quoteParameters turns the numbers and booleans in the pgParameters of a JSON spec into strings, exactly as written.
+// Invalid text is returned unchanged, for ParseSpec to reject.
+func quoteParameters(text []byte) []byte {
+	var spec map[string]json.RawMessage
+	if json.Unmarshal(text, &spec) != nil {
+		return text
+	}
+
+	for _, key := range SortedKeys(spec) {
+		var parameters map[string]json.RawMessage
+		if !strings.EqualFold(key, "pgParameters") || json.Unmarshal(spec[key], &parameters) != nil {
+			continue
+		}
+		for _, name := range SortedKeys(parameters) {
+			value := parameters[name]
+			if isNumberOrBoolean := bytes.ContainsAny(value[:1], "-0123456789tf"); isNumberOrBoolean {
+				parameters[name] = fmt.Appendf(nil, `"%s"`, value)
+			}
+		}
+		spec[key], _ = json.Marshal(parameters) // all values are valid JSON
+		text, _ = json.Marshal(spec)
+	}
+	return text
 }
 
 // yamlValue converts a node to the JSON value for a field of type t. The field decides the type of a

@@ -18,6 +18,9 @@ func TestSpecJSONConvertsYAML(t *testing.T) {
 		"pgHBA:\n- host all all all md5":   `{"pgHBA":["host all all all md5"]}`,
 		"unknown: &a {again: *a}":          `{"unknown":null}`,
 
+		`{"PGParameters": {"a": 10000000000000001, "b": -1.10, "c": false, "d": null, "e": "1"}, "maxStandbys": 3}`: `` +
+			`{"PGParameters":{"a":"10000000000000001","b":"-1.10","c":"false","d":null,"e":"1"},"maxStandbys":3}`,
+
 		"pgParameters: {a: 4096, b: 0770, c: off, d: 1.10, e: }": `{"pgParameters":` +
 			`{"a":"4096","b":"0770","c":"off","d":"1.10","e":null}}`,
 	} {

@@ -125,8 +125,8 @@ func parseEditedSpec(e *env, cd *cluster.ClusterData, text []byte) (*cluster.Spe
 	if err != nil {
 		return nil, err
 	}
-	if unknown := cluster.UnknownFields(text); len(unknown) > 0 {
-		return nil, fmt.Errorf("unknown field %s; %s", unknown[0], fieldHint(unknown[0]))
+	if err := checkKnownFields(text); err != nil {
+		return nil, err
 	}
 	return next, setSpec(cd.Clone(), next, e.Now())
 }

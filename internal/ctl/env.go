@@ -22,6 +22,9 @@ type env struct {
 	flags daemon.CommonFlags
 	store *store.Client // set by withStore
 
+	// configFileHint says why System.ConfigFile was not read although it exists. Otherwise it is "".
+	configFileHint string
+
 	// yes and dryRun are --yes and --dry-run, which control runPlan. A command defines those that it supports.
 	yes    bool
 	dryRun bool
@@ -30,11 +33,11 @@ type env struct {
 // runFunc is the type of cobra.Command.RunE.
 type runFunc = func(cmd *cobra.Command, args []string) error
 
-// withStore returns a runFunc that validates the global flags and the number of arguments, opens the store, and calls
-// run.
+// withStore returns a runFunc that resolves the global flags, checks the number of arguments, opens the store, and
+// calls run.
 func (e *env) withStore(maxArgs int, run func(e *env, args []string) error) runFunc {
-	return func(_ *cobra.Command, args []string) error {
-		if err := e.flags.Check(); err != nil {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := e.resolveFlags(cmd.Root().PersistentFlags()); err != nil {
 			return err
 		}
 		if len(args) > maxArgs {

@@ -30,6 +30,9 @@ func newRegisterCommand(e *env) *cobra.Command {
 		Short:   "register the healthy instances as services in Consul, and keep that up to date",
 		Example: examples("stolonctl register --register-backend consul --register-endpoints http://127.0.0.1:8500"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := e.resolveFlags(cmd.Root().PersistentFlags()); err != nil {
+				return err
+			}
 			flags := daemon.Flags{CommonFlags: e.flags, Debug: o.debug}
 			return flags.Main(cmd, "register", func(ctx context.Context, d *daemon.Daemon) error {
 				return o.run(ctx, e, d)
@@ -55,9 +58,6 @@ func newRegisterCommand(e *env) *cobra.Command {
 
 // run keeps the services in Consul up to date until ctx ends.
 func (o *registerOptions) run(ctx context.Context, e *env, d *daemon.Daemon) error {
-	if err := e.flags.Check(); err != nil {
-		return err
-	}
 	catalog, err := o.openCatalog()
 	if err != nil {
 		return err

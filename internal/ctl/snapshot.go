@@ -33,7 +33,7 @@ func (e *env) loadVerifiedSnapshot() (s live.Snapshot, err error) {
 	for range poll(context.Background(), snapshotPollInterval) {
 		st, readErr := e.readState()
 		if readErr != nil {
-			return live.Snapshot{}, storeDownError(readErr)
+			return live.Snapshot{}, e.storeDownError(readErr)
 		}
 
 		sinceLastWrite := writes.Observe(st)
@@ -48,7 +48,10 @@ func (e *env) loadVerifiedSnapshot() (s live.Snapshot, err error) {
 }
 
 // storeDownError describes a failed read, with advice if the store has not answered at all.
-func storeDownError(err error) error {
+func (e *env) storeDownError(err error) error {
+	if e.configFileHint != "" && e.flags.Endpoints == "" && e.flags.Backend != "kubernetes" {
+		return fmt.Errorf("cannot get cluster data: %w\nThe default of --store-endpoints was used. %s", err, e.configFileHint)
+	}
 	if _, ok := errors.AsType[*store.TimeoutError](err); ok {
 		return fmt.Errorf("cannot get cluster data: %w\nIf the store is down, the proxies serve clients as long as "+
 			"every keeper answers them. PostgreSQL keeps running: repair the store, restart no keeper or proxy, "+

@@ -125,6 +125,14 @@ func warnUnknownFields(e *env, input []byte) {
 	}
 }
 
+// checkKnownFields returns an error for the first field that doesn't exist.
+func checkKnownFields(input []byte) error {
+	if unknown := cluster.UnknownFields(input); len(unknown) > 0 {
+		return fmt.Errorf("unknown field %s; %s", cluster.Printable(unknown[0]), fieldHint(unknown[0]))
+	}
+	return nil
+}
+
 // fieldHint says what to try instead of a field that doesn't exist.
 func fieldHint(path string) string {
 	if nearest := cluster.NearestField(path); nearest != "" {

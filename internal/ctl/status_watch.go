@@ -39,7 +39,7 @@ func watchStatus(e *env, format string) error {
 
 	watcher := e.store.NewWatcher(ctx)
 	if _, err := e.readState(); err != nil {
-		return storeDownError(err) // later outages are displayed instead
+		return e.storeDownError(err) // later outages are displayed instead
 	}
 
 	var writes live.WriteTimer

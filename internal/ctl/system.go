@@ -24,6 +24,8 @@ type System struct {
 	Getenv   func(name string) string
 	// Environ has all environment variables, as NAME=value.
 	Environ []string
+	// ConfigFile is the environment file that applies if nothing else names a cluster or a store. It need not exist.
+	ConfigFile string
 	// Edit opens the file in the user's editor and waits until that exits.
 	Edit func(file string) error
 	// User returns who runs the command and where, for the history.
@@ -46,14 +48,15 @@ func HostSystem() System {
 			width, _, err := term.GetSize(int(os.Stdout.Fd()))
 			return width, err == nil
 		},
-		Getenv:    os.Getenv,
-		Environ:   os.Environ(),
-		Edit:      func(file string) error { return runEditor(os.Getenv, file) },
-		User:      userAndHost,
-		Now:       time.Now,
-		NewUID:    daemon.NewUID,
-		OpenStore: func(f *daemon.CommonFlags) (*store.Client, error) { return f.Open(nil) },
-		Signals:   func() (context.Context, func()) { return daemon.Context(func() { os.Exit(1) }) },
+		Getenv:     os.Getenv,
+		Environ:    os.Environ(),
+		ConfigFile: packagesConfigFile,
+		Edit:       func(file string) error { return runEditor(os.Getenv, file) },
+		User:       userAndHost,
+		Now:        time.Now,
+		NewUID:     daemon.NewUID,
+		OpenStore:  func(f *daemon.CommonFlags) (*store.Client, error) { return f.Open(nil) },
+		Signals:    func() (context.Context, func()) { return daemon.Context(func() { os.Exit(1) }) },
 	}
 }
 

@@ -2,6 +2,8 @@ package ctl
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -19,6 +21,9 @@ const (
 	// rolloutTimeout is how long a command waits until the keepers report whether PostgreSQL accepts a change. The keepers
 	// normally need a fraction of a second.
 	rolloutTimeout = 3 * time.Second
+	// strictRolloutTimeout replaces rolloutTimeout with --strict. It exceeds the default failInterval, after which a
+	// keeper that has just failed is no longer waited for.
+	strictRolloutTimeout = time.Minute
 	// rolloutPollInterval is how often the command reads the keepers' reports meanwhile.
 	rolloutPollInterval = 50 * time.Millisecond
 )
@@ -27,6 +32,7 @@ type updateOptions struct {
 	file   string
 	patch  bool
 	noWait bool
+	strict bool
 }
 
 func newUpdateCommand(e *env) *cobra.Command {
@@ -36,9 +42,9 @@ func newUpdateCommand(e *env) *cobra.Command {
 		Short: "replace or patch the cluster spec",
 		Example: examples(
 			`stolonctl update --patch '{"failInterval": "10s"}'`,
-			`stolonctl update --patch --dry-run '{"pgParameters": {"max_connections": "300"}}'`,
+			`stolonctl update --patch --dry-run '{"pgParameters": {"max_connections": 300}}'`,
 			"stolonctl update --patch 'pgParameters: {work_mem: 16MB}'",
-			"stolonctl update --file spec.yaml",
+			"stolonctl update --strict --file spec.yaml",
 		),
 		RunE: e.withStore(1, o.run),
 	}
@@ -47,12 +53,13 @@ func newUpdateCommand(e *env) *cobra.Command {
 	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the fields into the spec (RFC 7386) instead of replacing it")
 	flags.BoolVar(&o.noWait, "no-wait", false,
 		"do not wait until PostgreSQL has accepted changed pgParameters, pgHBA and pgIdent")
+	flags.BoolVar(&o.strict, "strict", false, "refuse unknown fields, and fail if PostgreSQL rejects a value")
 	flags.BoolVar(&e.dryRun, "dry-run", false, specDryRunUsage)
 	return cmd
 }
 
 func (o *updateOptions) run(e *env, args []string) error {
-	input, err := readSpecInput(e, args, o.file)
+	input, err := o.readInput(e, args)
 	if err != nil {
 		return err
 	}
@@ -93,6 +100,9 @@ func (o *updateOptions) run(e *env, args []string) error {
 	}
 
 	reportSpecChange(e, before, after)
+	if o.strict {
+		return verifyRollout(e, before, after)
+	}
 	if !o.noWait && !hasPostgresConfig(before, after.PGParameters, after.PGHBA, after.PGIdent) {
 		awaitRollout(e, after)
 	} else if names := conf.Restarts(before, after); len(names) > 0 && !after.AutomaticPgRestart {
@@ -101,13 +111,32 @@ func (o *updateOptions) run(e *env, args []string) error {
 	return nil
 }
 
+// readInput returns the spec or patch as JSON, after the checks that --strict makes before it writes.
+func (o *updateOptions) readInput(e *env, args []string) ([]byte, error) {
+	if o.strict && o.noWait {
+		return nil, errors.New("--strict waits until PostgreSQL has checked the values; omit it or --no-wait")
+	}
+	input, err := readSpecInput(e, args, o.file)
+	if err != nil || !o.strict {
+		return input, err
+	}
+	if err := checkKnownFields(input); err != nil {
+		return nil, fmt.Errorf("nothing was written: %w", err)
+	}
+	return input, nil
+}
+
 // apply changes the spec in cd as input says.
 func (o *updateOptions) apply(e *env, cd *cluster.ClusterData, input []byte) error {
 	next, err := parseSpecInput(input, cd.Cluster.Spec, o.patch)
 	if err != nil {
 		return err
 	}
-	return setSpec(cd, next, e.Now())
+	err = setSpec(cd, next, e.Now())
+	if err != nil && !o.patch && next.InitMode == nil {
+		return fmt.Errorf("%w\nThis would replace the whole cluster spec. To change only these fields, add --patch", err)
+	}
+	return err
 }
 
 // hasPostgresConfig reports whether settings has exactly these pgParameters, pgHBA and pgIdent.
@@ -134,6 +163,35 @@ func awaitRollout(e *env, settings cluster.Settings) {
 	}
 }
 
+// verifyRollout waits until the healthy keepers have applied the settings, and returns an error unless PostgreSQL has
+// accepted all of them. It does so even if nothing has changed, so that a failed command fails again when repeated.
+func verifyRollout(e *env, before, after cluster.Settings) error {
+	ctx, cancel := context.WithTimeout(context.Background(), strictRolloutTimeout)
+	defer cancel()
+
+	outcome := "the cluster spec has changed"
+	if len(before.Changes(after)) == 0 {
+		outcome = "the cluster spec already had these settings"
+	}
+	for range pollWithBackoff(ctx, rolloutPollInterval, time.Second) {
+		st, err := e.store.State(ctx)
+		if err != nil || st.Data == nil {
+			continue
+		}
+		r := rolloutOf(st, after)
+		if len(r.problems) > 0 {
+			reportRollout(e, r, after)
+			return fmt.Errorf(`%s, but PostgreSQL rejects a value in it; correct that with "stolonctl update --patch"`, outcome)
+		}
+		if r.applied > 0 && !r.pending {
+			reportRollout(e, r, after)
+			return nil
+		}
+	}
+	return &exitError{code: exitUnknown, err: fmt.Errorf("%s, but the keepers have not reported within %s whether "+
+		`PostgreSQL accepts the values; see "stolonctl status", and repeat the command`, outcome, strictRolloutTimeout)}
+}
+
 // reportRollout prints the settings that PostgreSQL has rejected, and the restarts that the operator must request.
 func reportRollout(e *env, r rollout, settings cluster.Settings) {
 	for _, problem := range r.problems {
@@ -147,6 +205,7 @@ func reportRollout(e *env, r rollout, settings cluster.Settings) {
 
 // rollout is what the keepers have reported about new settings.
 type rollout struct {
+	applied      int      // the number of keepers that have applied the settings
 	pending      bool     // some keepers have not applied the settings yet
 	problems     []string // about settings that PostgreSQL has rejected
 	needsRestart []string // keepers whose PostgreSQL must be restarted
@@ -166,6 +225,7 @@ func rolloutOf(st *store.State, settings cluster.Settings) rollout {
 			r.pending = true
 			continue
 		}
+		r.applied++
 		if postgres.RestartDue {
 			r.needsRestart = append(r.needsRestart, uid)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -68,6 +69,8 @@ func TestUpdate(t *testing.T) {
 	} {
 		f.mustFail(message, "", append([]string{"update"}, args...)...)
 	}
+	f.mustFail("This would replace the whole cluster spec. To change only these fields, add --patch", "",
+		"update", `{"maxStandbys":3}`)
 	r := f.run("", "update", "-p", `{"MaxStandby":1}`)
 	if r.code != 0 || !strings.Contains(r.stderr, `no field "MaxStandby"`) {
 		t.Errorf("a patch with a misspelled field: %+v", r)
@@ -114,6 +117,27 @@ func TestUpdateWarnsAboutRejectedParameters(t *testing.T) {
 		t.Errorf("update --no-wait: %+v", r)
 	}
 	f.mustRun("", "update", "-p", `{"pgParameters":{"wrok_mem":null}}`)
+}
+
+func TestStrictUpdateRefusesBeforeItWrites(t *testing.T) {
+	f := newFixture(t)
+	f.load("async")
+	const unknown = "nothing was written: unknown field maxStandby; did you mean maxStandbys?"
+	f.mustFail(unknown, "", "update", "--strict", "-p", `{"failInterval":"30s","maxStandby":1}`)
+	f.mustFail(unknown, "", "update", "--strict", "--dry-run", "initMode: new\nmaxStandby: 1")
+	f.mustFail("--strict waits", "", "update", "--strict", "--no-wait", "-p", `{"maxStandbys":1}`)
+}
+
+// The fixture's keepers run 0.17, which doesn't report rejected values.
+func TestStrictUpdateWithoutReportsHasUnknownOutcome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.load("async")
+		r := f.run("", "update", "--strict", "-p", `{"pgParameters":{"work_mem":4096}}`)
+		if r.code != exitUnknown || !strings.Contains(r.stderr, "the cluster spec has changed, but") {
+			t.Errorf("update --strict: %+v, want exit code %d", r, exitUnknown)
+		}
+	})
 }
 
 func TestUpdateDryRun(t *testing.T) {

@@ -246,7 +246,7 @@ func TestStolonctlRejectsInvalidInput(t *testing.T) {
 			want: "cannot change cluster init mode",
 		},
 		{args: []string{"update", "--patch", `[]`}, want: "failed to patch cluster spec"},
-		{args: []string{"update", "--patch", `{"pgParameters":{"a":1}}`}, want: "failed to"},
+		{args: []string{"update", "--patch", `{"pgParameters":{"a":[1]}}`}, want: "failed to"},
 		{args: []string{"update", "--patch", `{"maxStandbys":-1}`}, want: "failed to"},
 		{args: []string{"update", `{"failInterval":"10s"}`}, want: "initMode undefined"},
 		{args: []string{"update"}, want: "no cluster spec provided as argument and no file provided"},
@@ -275,6 +275,36 @@ func TestStolonctlRejectsInvalidInput(t *testing.T) {
 	// The sentinel updates the status meanwhile, so compare only the spec and the master.
 	if after := store.Encode(c.Data().Cluster); !bytes.Equal(after, before) {
 		t.Errorf("the cluster has changed from\n%s to\n%s", before, after)
+	}
+}
+
+// With --strict, the exit code of "stolonctl update" says whether PostgreSQL has accepted the spec.
+func TestStrictUpdateFailsForRejectedValues(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2})
+	update := func(patch string, wantCode int, want string) {
+		t.Helper()
+		_, stderr, code := c.RunCtl("", "update", "--strict", "--patch", patch)
+		if code != wantCode || !strings.Contains(stderr, want) {
+			t.Errorf("update %s: exit status %d, stderr %q; want %d and %q", patch, code, stderr, wantCode, want)
+		}
+	}
+
+	update(`{"pgParameters":{"max_connections":300,"shared_preload_libraries":"auto_explain"}}`, 0, "restart --pending")
+	c.Ctl("restart", "--pending", "--yes")
+	c.AwaitHealthy(60*time.Second, 2)
+
+	for _, tt := range []struct{ format, rejected, accepted string }{
+		{`{"pgParameters":{"work_mem":%s}}`, `"much"`, `8192`},
+		{`{"pgParameters":{"wrok_mem":%s}}`, `1`, `null`},
+		{`{"pgParameters":{"max_connections":%s}}`, `-1`, `300`},
+		{`{"pgParameters":{"auto_explain.log_analyze":%s}}`, `"maybe"`, `true`},
+		{`{"pgHBA":%s}`, `["host all all all nonsense"]`, `null`},
+		{`{"pgIdent":%s}`, `["map /( ann"]`, `null`},
+	} {
+		update(fmt.Sprintf(tt.format, tt.rejected), 1, "the cluster spec has changed, but PostgreSQL rejects")
+		update(fmt.Sprintf(tt.format, tt.rejected), 1, "already had these settings, but PostgreSQL rejects")
+		update(fmt.Sprintf(tt.format, tt.accepted), 0, "changed the cluster spec")
 	}
 }
 
