@@ -152,7 +152,8 @@ var specTable = []specRow{
 		effect:       effectRestart,
 		page:         "operations/failover.md#how-an-old-master-or-a-lagging-standby-rejoins",
 		description: "Whether diverged data of an old master is repaired with pg_rewind instead of being replaced " +
-			"by a base backup. This turns wal_log_hints on.",
+			"by a base backup. This turns wal_log_hints on. Without that or data checksums, a master that has " +
+			"crashed and was replaced always needs a base backup.",
 	},
 	{
 		path:   "initMode",

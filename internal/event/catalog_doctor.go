@@ -206,6 +206,17 @@ var doctorProblems = []Definition{
 		Params: []string{"keepers"},
 	},
 	{
+		Name: "RewindOff", Code: "rewind-off", Class: ClassProblem, Severity: Note,
+		Text: "usePgrewind is off, so a crash of the master can cost a base backup",
+		Message: "Because usePgrewind is off, a master that crashes and is replaced must copy all data, unless it has " +
+			"checksums or wal_log_hints and its successor has received all of its WAL. Synchronous commits wait for that " +
+			"copy if no other standby is left.",
+		Remedy: []Action{{
+			Do:      "let pg_rewind discard what only the old master has, from PostgreSQL's next restart on",
+			Command: `stolonctl update --patch '{"usePgrewind":true}'`,
+		}},
+	},
+	{
 		Name: "RewindImpossible", Code: "rewind-impossible", Class: ClassProblem, Severity: Warning,
 		Text: "usePgrewind is set, but the data has neither checksums nor wal_log_hints",
 		Message: "usePgrewind is set, but pg_rewind can't work ({keepers}), because the data has no checksums and " +

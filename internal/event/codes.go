@@ -158,6 +158,7 @@ const (
 	ReadOnlyDatabase           Code = "read-only-database"
 	StandbyHasLowerLimits      Code = "standby-has-lower-limits"
 	RestartPending             Code = "restart-pending"
+	RewindOff                  Code = "rewind-off"
 	RewindImpossible           Code = "rewind-impossible"
 	NoDataChecksums            Code = "no-data-checksums"
 	MD5Passwords               Code = "md5-passwords"

@@ -58,6 +58,7 @@ type fake struct {
 	silentAfterReload   bool
 	hung                bool    // it answers only on existing connections
 	cannotStream        bool    // until the next base backup
+	noRewindRequired    bool    // pg_rewind succeeds without a change
 	discardsWAL         bool    // a promotion discards an incomplete record
 	disconnectsStandbys bool    // when stale WAL senders are terminated
 	restartStaysPending bool    // even after a start
@@ -230,6 +231,7 @@ func (f fakePostmaster) Start(ctx context.Context, c conf.Config, _ bool) error 
 		f.config = c
 		f.recovered = append(f.recovered, c.Recovery != nil)
 		f.dataDir.Running = true
+		f.dataDir.BackupLabel = false
 		f.dataDir.PID = f.dataDir.PID + 1
 		f.exited = make(chan struct{})
 		f.dataDir.StandbySignal = c.Recovery != nil
@@ -609,12 +611,35 @@ func (f fakeDataDir) EstimateSpace(context.Context, postgresql.Source) (postgres
 	return s, f.fails["space"]
 }
 
+func (f fakeDataDir) WALEndAtCrash(_ context.Context, _ uint64, recorded wal.LSN) (postgresql.WALEnd, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return postgresql.WALEnd{Timeline: f.sample.TimelineID, Position: cmp.Or(recorded, f.sample.Position), Exact: true}, nil
+}
+
+func (f fakeDataDir) RecoverCrash(context.Context, conf.Config, wal.LSN, func(string)) error {
+	return f.do("recover crash", func() {
+		f.dataDir.State, f.dataDir.StandbySignal = postgresql.ShutDown, false
+		f.dataDir.Checkpoint = f.sample.Position + 1
+		f.sample.Position += 2
+	})
+}
+
+func (f fakeDataDir) CheckRewind(context.Context) (err error) {
+	f.set(func() { err = f.fails["check rewind"] })
+	return err
+}
+
 func (f fakeDataDir) PrepareRewind(context.Context, postgresql.Source) error {
 	return f.do("prepare", func() {})
 }
 
 func (f fakeDataDir) Rewind(context.Context, postgresql.Source, func(string)) error {
 	return f.do("rewind", func() {
+		if f.noRewindRequired {
+			return
+		}
+		f.dataDir.BackupLabel = true
 		f.dataDir.State = postgresql.InArchiveRecovery
 		f.dataDir.CheckpointTimeline = 2
 		f.sample.TimelineID = 2

@@ -131,7 +131,7 @@ func TestInstanceIsLeftAloneWhileStoreIsUnreachable(t *testing.T) {
 		h.wantCalls("store unreachable, instance down")
 		away.Store(false)
 		settle(10 * time.Second)
-		h.wantCalls("store reachable", "start")
+		h.wantCalls("store reachable", "recover crash", "start")
 		if h.pg.config.Recovery == nil || h.pg.config.Recovery.PrimaryConninfo != "" {
 			t.Errorf("started with %+v, want a standby without a source", h.pg.config.Recovery)
 		}

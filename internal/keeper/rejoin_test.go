@@ -18,11 +18,13 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// returnedMaster starts the keeper of an old master after db2 was elected, with a new DB to resynchronize.
+// returnedMaster starts the keeper of an old master after db2 was elected, with a new DB to resynchronize. Its instance
+// was shut down cleanly.
 func returnedMaster(t *testing.T, parked bool, edit func(*harness, *cluster.ClusterData), creators string) *harness {
 	h := running(t, nil)
 	h.crash()
 	h.pg.kill()
+	h.pg.set(func() { h.pg.dataDir.State = postgresql.ShutDown })
 	h.pg.takeCalls()
 	h.edit(func(cd *cluster.ClusterData) {
 		cd.Cluster.Status.Master = "db2"
@@ -162,7 +164,7 @@ func TestOldMasterRejoins(t *testing.T) {
 			running + "," + backup + ",start",
 		},
 		{"ends past the fork: rewind", true, 19, `{"db2":""}`, false, "", true, running + ",prepare,rewind,start"},
-		{"crash recovery precedes a rewind", false, 19, `{"db2":""}`, false, "", true, end + ",prepare,rewind,start"},
+		{"end is found past the fork: rewind", false, 19, `{"db2":""}`, false, "", true, end + ",prepare,rewind,start"},
 		{
 			"failed rewind: base backup", true, 19, `{"db2":""}`, false, "rewind", true,
 			running + ",prepare," + backup + ",start",

@@ -104,7 +104,7 @@ func TestRestoreOverwritesOnlyRedundantData(t *testing.T) {
 		"a prefix":                 {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 40}, true, false},
 		"the master's only copy":   {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 40}, false, true},
 		"past the fork":            {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 60}, true, true},
-		"an unknown end":           {postgresql.DataDirStatus{State: postgresql.InProduction, Checkpoint: 40}, true, true},
+		"an unknown end":           {postgresql.DataDirStatus{State: postgresql.InArchiveRecovery, Checkpoint: 40}, true, true},
 		"an interrupted restore's": {postgresql.DataDirStatus{Incomplete: true, Checkpoint: 60}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -80,8 +80,8 @@ type WALEnd struct {
 	History  []cluster.TimelineHistory // oldest first
 	// SegmentSize is in bytes, or 0 if nothing is known.
 	SegmentSize uint64
-	// Exact reports whether the WAL ends exactly there, which is known only after the data has run as a standby
-	// without a source of WAL. Otherwise Position is a lower bound.
+	// Exact reports whether the WAL ends exactly there, which is known after the data has run as a standby without a
+	// source of WAL, or from the files of a crashed primary. Otherwise Position is a lower bound.
 	Exact bool
 }
 

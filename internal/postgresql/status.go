@@ -27,6 +27,8 @@ type DataDirStatus struct {
 	// Checkpoint and CheckpointTimeline locate the latest checkpoint in pg_control.
 	Checkpoint         wal.LSN
 	CheckpointTimeline uint64
+	// Redo is where a recovery from that checkpoint begins.
+	Redo wal.LSN
 	// LaterTimeline is the last timeline that the data has followed, if that is later than CheckpointTimeline and the
 	// server is not running. Otherwise it is 0. See pgwal.Dir.LastTimeline.
 	LaterTimeline uint64
@@ -38,6 +40,9 @@ type DataDirStatus struct {
 
 	StandbySignal  bool // standby.signal exists
 	RecoverySignal bool // recovery.signal exists
+	// BackupLabel reports that backup_label exists: the data is a backup or was rewound, and has not been started since.
+	// State then says nothing about how the data has last run.
+	BackupLabel bool
 
 	// Running reports whether a postmaster owns the data directory, and PID is its process ID.
 	Running bool
@@ -116,14 +121,11 @@ func (s DataDirStatus) HasCrashedSince(earlier Incarnation) bool {
 	return isKnown && s.PID == earlier.PID && s.SharedMemory != earlier.SharedMemory
 }
 
-// InRecovery reports whether pg_control shows the state of a standby.
+// InRecovery reports whether pg_control shows the state of a standby. A primary that was shut down during its crash
+// recovery has such a state too.
 func (s DataDirStatus) InRecovery() bool {
 	return s.State == InArchiveRecovery || s.State == ShutDownInRecovery
 }
-
-// NeedsPromotion reports whether the data is a standby's, even if an operator or an interrupted promotion has removed
-// standby.signal (protocol.md K22).
-func (s DataDirStatus) NeedsPromotion() bool { return s.StandbySignal || s.InRecovery() }
 
 // WasShutDown reports whether pg_control shows a normal shutdown.
 func (s DataDirStatus) WasShutDown() bool {

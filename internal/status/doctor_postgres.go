@@ -232,10 +232,10 @@ func checkPendingRestarts(f Facts) []event.Problem {
 	return []event.Problem{p}
 }
 
-// checkRewind finds keepers on which pg_rewind can't work, although the cluster spec enables it.
+// checkRewind finds keepers that would need a base backup after a crash as the master.
 func checkRewind(f Facts) []event.Problem {
 	if !f.settings().UsePgrewind {
-		return nil
+		return []event.Problem{event.RewindOff.Problem()}
 	}
 	return problemOfAll(event.RewindImpossible, f.keepersWithOff("wal_log_hints", "data_checksums"))
 }

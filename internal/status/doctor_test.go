@@ -24,7 +24,7 @@ func healthy() facts {
 	yes := true
 	f := facts{
 		status.Facts{
-			Data:      cluster.New("c1", &cluster.Spec{SynchronousReplication: &yes}, time.Time{}),
+			Data:      cluster.New("c1", &cluster.Spec{SynchronousReplication: &yes, UsePgrewind: &yes}, time.Time{}),
 			Keepers:   map[string]cluster.KeeperInfo{},
 			Sentinels: map[string]cluster.SentinelInfo{},
 			Proxies:   map[string]cluster.ProxyInfo{},
@@ -280,8 +280,12 @@ func TestFindings(t *testing.T) {
 		{"a restart is due", func(f *facts) {
 			f.Report.Keepers[1].RestartPending = true
 		}, event.Note, "restart-pending", "(keeper1)"},
-		{"pg_rewind has checksums", func(f *facts) { f.Data.Cluster.Spec.UsePgrewind = ptr(true) }, 0, "", ""},
+		{
+			"no pg_rewind", func(f *facts) { f.Data.Cluster.Spec.UsePgrewind = nil },
+			event.Note, "rewind-off", "usePgrewind is off",
+		},
 		{"no checksums", func(f *facts) {
+			f.set("keeper0", "wal_log_hints", "on")
 			f.set("keeper0", "data_checksums", "off")
 		}, event.Note, "no-data-checksums", "(keeper0)"},
 		{"other collations", func(f *facts) {
@@ -469,6 +473,7 @@ func TestSuggestedSlotLimitFitsTheDisk(t *testing.T) {
 
 func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	f := healthy()
+	f.set("keeper0", "wal_log_hints", "on")
 	got := status.RenderFindings("prod", f.examine(), status.Style{Width: 80})
 	if code := status.ExitCode(f.examine()); code != 0 || got != "Cluster prod: no problems found.\n" {
 		t.Errorf("exit code %d, text %q", code, got)

@@ -37,6 +37,7 @@ func scenarios() []scenario {
 		{"failover", failover, "sync-Promote-1"},
 		{"switchover", switchover, "sync-Promote-1"},
 		{"follow", rejoinByFollowing, "old-Start-2"},
+		{"recovery", rejoinAfterCrashRecovery, "old-RecoverCrash-1"},
 		{"rewind", rejoinByRewind, "old-Rewind-1"},
 		{"basebackup", rejoinByBaseBackup, "old-BaseBackup-1"},
 		{"adoption", adoption, "adopted-Promote-1"},
@@ -71,8 +72,22 @@ func switchover(tr *trial) outcome {
 	return outcome{dbs: 3, hasHappened: func() bool { return !ctl.Running() }}
 }
 
+// The master is shut down cleanly, so its standby receives all of its WAL.
 func rejoinByFollowing(tr *trial) outcome {
-	master, standby := tr.startWithNewMaster(2, nil)
+	master, _ := tr.startWithNewMaster(2, nil)
+	master.Kill()
+	mark := master.Mark()
+	if err := unix.Kill(master.Postmaster(), unix.SIGINT); err != nil {
+		tr.t.Fatal(err)
+	}
+	master.AwaitLog(timeout, mark, "database system is shut down")
+	return rejoin(tr, master)
+}
+
+// The master is killed with no WAL past the fork, and so is rewound without usePgrewind.
+func rejoinAfterCrashRecovery(tr *trial) outcome {
+	hints := parameters(map[string]string{"wal_log_hints": "on"})
+	master, standby := tr.startWithNewMaster(2, harness.Spec{"pgParameters": hints})
 	tr.stopWriter()
 	tr.AwaitCaughtUp(timeout, master, standby)
 	master.Kill()

@@ -16,10 +16,8 @@ import (
 func crashBeforeFirstCheckpoint(t *testing.T, statements ...string) (crashed *harness.Keeper, beforePromotion wal.LSN) {
 	t.Helper()
 	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{
-			"full_page_writes":      "off", // otherwise few records refer to a page of which recovery has no image
-			"bgwriter_lru_maxpages": "0",
-		}),
+		"usePgrewind":  true,
+		"pgParameters": harness.Parameters(map[string]string{"bgwriter_lru_maxpages": "0"}),
 	})})
 	first, standbys := c.Roles()
 	first.SQL().Query("create table rows as select 1 as n; create table other as select 1 as n")
@@ -57,7 +55,7 @@ func crashBeforeFirstCheckpoint(t *testing.T, statements ...string) (crashed *ha
 }
 
 // protocol.md K34.
-func TestMasterThatCrashesBeforeItsFirstCheckpointRejoinsWithItsData(t *testing.T) {
+func TestMasterThatCrashesBeforeItsFirstCheckpointIsRewound(t *testing.T) {
 	t.Parallel()
 	crashed, _ := crashBeforeFirstCheckpoint(t, "insert into other values (2)", "drop table other")
 

@@ -31,7 +31,10 @@ func startBulkCluster(t *testing.T, synchronous bool) bulkCluster {
 	t.Helper()
 	c := bulkCluster{Cluster: harness.Start(t, harness.Options{
 		Keepers: 3, Proxies: 1,
-		Spec: harness.FastSpec(harness.Spec{"synchronousReplication": synchronous, "maxStandbyLag": 1 << 30}),
+		Spec: harness.FastSpec(harness.Spec{
+			"synchronousReplication": synchronous, "maxStandbyLag": 1 << 30,
+			"pgParameters": harness.Parameters(map[string]string{"wal_log_hints": "on"}), // for the old master's rewind
+		}),
 		Keeper: func(k *harness.Keeper) {
 			if k.UID == "keeper2" {
 				k.Flags = []string{"--can-be-master=false"}

@@ -447,6 +447,7 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 
 	// The old master comes back by pg_rewind, after its crash.
 	b.must(b.client.CreateSlot(ctx, conf.SlotName("a")))
+	a.must(a.dataDir.CheckRewind(ctx))
 	a.must(a.dataDir.PrepareRewind(ctx, b.source(true, "")))
 	gone := b.source(true, "")
 	gone.Port = strconv.Itoa(servers.Port(t))

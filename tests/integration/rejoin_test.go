@@ -17,9 +17,8 @@ import (
 	"stolon/tests/harness"
 )
 
-// An old master rejoins after kill -9 (HA-5): unchanged if it has not diverged, regardless of
-// usePgrewind; otherwise by pg_rewind; and if that is impossible by a base backup, keeping its old
-// data.
+// An old master rejoins after kill -9 (HA-5) by pg_rewind, and if that is impossible by a base backup, keeping its
+// diverged data.
 func TestKilledMasterRejoins(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
@@ -32,8 +31,8 @@ func TestKilledMasterRejoins(t *testing.T) {
 		history  string
 	}{
 		{
-			"as it is", false, `{}`, false, []string{"rejoined with the existing data"}, false,
-			"became a standby with its existing data: it follows ",
+			"by a rewind, although it has not diverged", false, `{}`, true, []string{"pg_rewind succeeded"}, false,
+			"became a standby after pg_rewind: it follows ",
 		},
 		{
 			"by a rewind", true, `{}`, true, []string{"pg_rewind succeeded"}, false,
@@ -123,7 +122,7 @@ func TestRejoinWaitsForOccupiedPort(t *testing.T) {
 	mark := old.Mark()
 	old.Process.Resume()
 
-	old.AwaitLog(2*waitTimeout, mark, `"step": "find-wal-end"`)
+	old.AwaitLog(2*waitTimeout, mark, "Address already in use")
 	harness.Await(t, waitTimeout, "status shows PostgreSQL's reason", func() (string, bool) {
 		out, _, _ := c.RunCtl("", "status", "--format", "json-v2")
 		return out, strings.Contains(out, "Address already in use")

@@ -70,7 +70,7 @@ func TestKeeperWaitsForZombiePostmaster(t *testing.T) {
 func TestZombieMasterRejoinsWithoutBaseBackup(t *testing.T) {
 	t.Parallel()
 	// The standby must catch up within failInterval, while the master has no keeper.
-	spec := harness.FastSpec(harness.Spec{"failInterval": "15s", "fastFailover": false})
+	spec := harness.FastSpec(harness.Spec{"failInterval": "15s", "fastFailover": false, "usePgrewind": true})
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
 	old, standbys := c.Roles()
 	old.Kill()
@@ -82,10 +82,10 @@ func TestZombieMasterRejoinsWithoutBaseBackup(t *testing.T) {
 	old.Start()
 	old.AwaitLog(waitTimeout, mark, lingering)
 	harness.Consistently(t, 2*time.Second, "nothing is done with its data", func() (string, bool) {
-		return "", !old.Logged(mark, "recovering the local data to find the end of its WAL")
+		return "", !old.Logged(mark, "the data has crashed as a primary")
 	})
 	reap()
-	old.AwaitLog(waitTimeout, mark, "rejoined with the existing data")
+	old.AwaitLog(waitTimeout, mark, "pg_rewind succeeded")
 	c.AwaitHealthy(2*waitTimeout, 2)
 	if old.Logged(mark, "pg_basebackup") {
 		t.Error("its data was copied")

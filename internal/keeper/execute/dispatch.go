@@ -34,6 +34,10 @@ func (d *dispatcher) execute(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.InitPITR:
 		return d.provisioner.initPITR(ctx, step.Run)
 
+	case reconcile.RecordCrash:
+		return d.rejoiner.recordCrash(ctx, in, step)
+	case reconcile.RecoverCrash:
+		return d.rejoiner.recoverCrash(ctx, step).cause
 	case reconcile.FindWALEnd:
 		return d.rejoiner.findWALEnd(ctx, step, in.Records.ResyncForced)
 	case reconcile.Resync:

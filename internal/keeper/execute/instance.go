@@ -79,7 +79,7 @@ func (i *instance) start(ctx context.Context, in reconcile.Input, run reconcile.
 	}
 
 	asMaster := run.StartsMaster(i.reader.View().Data)
-	lost, err := i.lostWAL.lostPosition(ctx, run, asMaster)
+	lost, err := i.lostWAL.lostPosition(ctx, run, asMaster, in.EndAtCrash())
 	if _, diskFailed := errors.AsType[*statefile.WriteError](err); diskFailed {
 		i.memory.apply(reconcile.StartFailed(stableMessage(err), nil)) // PostgreSQL would fail on that disk too
 	}
@@ -133,10 +133,11 @@ func (i *instance) launch(ctx context.Context, run reconcile.Run) error {
 	i.memory.apply(reconcile.StartBegun(run))
 	i.monitor.Record(monitor.Starting{})
 
-	standbySignal := i.monitor.Observation().StandbySignal
+	in := i.inputs.latest()
 	err := i.stored.Update(func(s *state.State) {
 		s.LockedOutDB = run.LockedOutDB()
-		run.Record(s, standbySignal)
+		s.Crash = in.CrashAtStart(run.Mode)
+		run.Record(s, in.Observed.StandbySignal)
 	})
 	if err != nil {
 		return err

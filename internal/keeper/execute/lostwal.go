@@ -46,8 +46,11 @@ func newLostWALDetector(o lostWALOptions) *lostWALDetector {
 
 // lostPosition returns the DB's published replay position if the stopped data directory no longer
 // reaches it, and 0 otherwise. The keeper's own files may have been rolled back together with the data,
-// so it also checks the position that the sentinels have recorded.
-func (d *lostWALDetector) lostPosition(ctx context.Context, run reconcile.Run, master bool) (wal.LSN, error) {
+// so it also checks the position that the sentinels have recorded. WAL beyond endAtCrash doesn't count, unless that
+// is 0 (protocol.md K34).
+func (d *lostWALDetector) lostPosition(
+	ctx context.Context, run reconcile.Run, master bool, endAtCrash wal.LSN,
+) (wal.LSN, error) {
 	if c := run.Config.Recovery; c != nil && c.RestoreCommand != "" {
 		return 0, nil // an archive has the rest
 	}
@@ -77,6 +80,7 @@ func (d *lostWALDetector) lostPosition(ctx context.Context, run reconcile.Run, m
 	}
 
 	complete, err := d.opts.HasWALUpTo(ctx, position)
+	complete = complete && (endAtCrash == 0 || position <= endAtCrash)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return 0, err

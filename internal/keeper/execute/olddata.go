@@ -1,6 +1,7 @@
 package execute
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path/filepath"
@@ -77,6 +78,12 @@ func (o *oldData) describe(ctx context.Context, dbUID string) (state.AsideNote, 
 	}
 	if o.stored.State().IsRewound() {
 		return o.describeRewound(ctx, note, status), nil
+	}
+	if crash := o.stored.State().Crash; crash.Happened { // neither its recovery nor pg_rewind adds transactions
+		note.Exact = crash.End != 0
+		note.Timeline = cmp.Or(crash.Timeline, note.Timeline)
+		note.Position = cmp.Or(crash.End, note.Position)
+		return note, nil
 	}
 	return note.WithEnd(o.monitor.Observation().WALEnd), nil
 }

@@ -81,6 +81,9 @@ type DataDirectory interface {
 	ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error)
 	RollbackAdoption(ctx context.Context) error
 
+	WALEndAtCrash(ctx context.Context, timeline uint64, recorded wal.LSN) (postgresql.WALEnd, error)
+	RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, progress func(string)) error
+	CheckRewind(ctx context.Context) error
 	PrepareRewind(ctx context.Context, from postgresql.Source) error
 	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
 	CheckResyncFromBackup(tablespaces []string, inPlace bool) error

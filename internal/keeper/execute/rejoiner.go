@@ -25,6 +25,7 @@ import (
 // reconcile/resync.go), and each method has its code in one of these files:
 //
 //	rejoiner_inplace.go     Follow and Rewind, and the search for the end of the WAL that precedes them
+//	rejoiner_crash.go       the end of the WAL and the recovery of data that has crashed as a primary
 //	rejoiner_restore.go     FromBackup
 //	rejoiner_basebackup.go  BaseBackup
 //	rejoiner_space.go       the disk space for the last two
@@ -67,6 +68,9 @@ type rejoiner struct {
 type rejoinDirectory interface {
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	LastWrittenSegment() (start wal.LSN, size uint64, err error)
+	WALEndAtCrash(ctx context.Context, timeline uint64, recorded wal.LSN) (postgresql.WALEnd, error)
+	RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, progress func(string)) error
+	CheckRewind(ctx context.Context) error
 	PrepareRewind(ctx context.Context, from postgresql.Source) error
 	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
 	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
@@ -143,9 +147,9 @@ func (r *rejoiner) resync(ctx context.Context, in reconcile.Input, step reconcil
 	var result outcome
 	switch step.Method {
 	case reconcile.Follow:
-		result = r.follow(ctx, step.Run)
+		result = r.follow(ctx, step.Run, from)
 	case reconcile.Rewind:
-		result = r.rewind(ctx, step.Run, followed, from)
+		result = r.rewind(ctx, step, followed, from)
 	case reconcile.FromBackup:
 		result = r.resyncFromBackup(ctx, in, step, from)
 	case reconcile.BaseBackup:

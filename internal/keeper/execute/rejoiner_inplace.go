@@ -58,11 +58,37 @@ func (r *rejoiner) tryData(ctx context.Context, run reconcile.Run, await func(co
 	if err := errors.Join(r.instance.stopAndReset(ctx), ctx.Err()); err != nil {
 		return retry(err)
 	}
-	if postgresql.IsHostFailure(dataErr, r.oldData.path("postgres"), r.withoutAside) {
+	return r.judgeFailedStart(run, dataErr)
+}
+
+// judgeFailedStart finds the data unsuitable, unless the host has caused the error.
+func (r *rejoiner) judgeFailedStart(run reconcile.Run, err error) outcome {
+	if postgresql.IsHostFailure(err, r.oldData.path("postgres"), r.withoutAside) {
 		r.memory.apply(reconcile.ParametersSuspected(run))
-		return retry(errors.New(stableMessage(dataErr)))
+		return retry(errors.New(stableMessage(err)))
 	}
-	return unsuitable(dataErr)
+	return unsuitable(err)
+}
+
+// tryStreaming starts the local data as a standby, and waits until it streams beyond position. A failure is attributed
+// to the data only if the source has admitted a replication login both before and after the attempt.
+func (r *rejoiner) tryStreaming(
+	ctx context.Context, run reconcile.Run, from postgresql.Source, position wal.LSN,
+) outcome {
+	logIn := func() error { return r.sql.CheckReplicationLogin(ctx, r.credentials.AsReplication(from)) }
+
+	loginErr := logIn() // the source may admit the standby in a moment, so this doesn't prevent the attempt
+	result := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, position) })
+	if result.verdict != dataUnsuitable {
+		return result
+	}
+	if loginErr == nil {
+		loginErr = logIn()
+	}
+	if loginErr != nil {
+		return retry(fmt.Errorf("log in to %s:%s: %w", from.Host, from.Port, loginErr))
+	}
+	return result
 }
 
 // findWALEnd executes reconcile.FindWALEnd, which gives the monitor the exact end. If the data fails to recover, the
@@ -81,7 +107,7 @@ func (r *rejoiner) findWALEnd(ctx context.Context, step reconcile.FindWALEnd, fo
 	}
 
 	if result.verdict != succeeded {
-		r.memory.apply(reconcile.ResyncFailed(step))
+		r.memory.apply(reconcile.WALEndNotFound(step.DB))
 		r.log.Warn("the local data failed to recover, so the end of its WAL is unknown", zap.Error(result.cause))
 		return nil
 	}
@@ -107,9 +133,9 @@ func (r *rejoiner) awaitWALEnd(ctx context.Context) error {
 
 // follow starts the data, whose WAL is a prefix of the followed DB's, as a standby. The data is
 // unsuitable if it doesn't stream after all. It stays intact meanwhile, so an interruption loses nothing.
-func (r *rejoiner) follow(ctx context.Context, run reconcile.Run) outcome {
+func (r *rejoiner) follow(ctx context.Context, run reconcile.Run, from postgresql.Source) outcome {
 	end := r.monitor.Observation().WALEnd
-	result := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, end.Position) })
+	result := r.tryStreaming(ctx, run, from, end.Position)
 	if result.verdict == succeeded {
 		r.log.Info("rejoined with the existing data",
 			zap.String("db", run.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
@@ -121,54 +147,97 @@ func (r *rejoiner) follow(ctx context.Context, run reconcile.Run) outcome {
 	if status, err := r.dataDir.Inspect(ctx); err != nil || !status.StandbySignal {
 		return retry(errors.Join(result.cause, cmp.Or(err, errPromotedExternally)))
 	}
-	r.monitor.Record(monitor.FollowFailed{End: end})
+	r.monitor.Record(monitor.WALEndKnown{End: end})
 	r.log.Warn("the local data has not diverged, but does not stream", zap.Error(result.cause))
 	return result
 }
 
-// rewind tries pg_rewind. An unavailable source makes the step be retried, because a base backup needs the source too.
+// rewind runs pg_rewind, unless an earlier attempt has completed that, and starts the result as a standby.
 func (r *rejoiner) rewind(
-	ctx context.Context, run reconcile.Run, followed *cluster.DB, from postgresql.Source,
+	ctx context.Context, step reconcile.Resync, followed *cluster.DB, from postgresql.Source,
 ) outcome {
-	from = r.credentials.AsSuperuser(from)
-	err := r.dataDir.PrepareRewind(ctx, from)
+	if !step.Rewound {
+		superuser := r.credentials.AsSuperuser(from)
+		result := r.prepareRewind(ctx, step, superuser)
+		if result.verdict == dataUnsuitable {
+			r.log.Warn("pg_rewind can't be used, falling back to a base backup", zap.Error(result.cause))
+		}
+		if result.verdict == succeeded {
+			result = r.runRewind(ctx, step, superuser)
+		}
+		if result.verdict != succeeded {
+			return result
+		}
+	}
+
+	// The source may have removed the WAL since the divergence. Unless the source is known to have the DB's slot, only
+	// a WAL receiver that stays up shows that the DB has joined (protocol.md L5).
+	var beyond wal.LSN
+	if step.Rewound || followed.Status.CurrentGeneration < followed.Generation {
+		beyond = math.MaxUint64
+	}
+	result := r.tryStreaming(ctx, step.Run, from, beyond)
+	if result.verdict == dataUnsuitable {
+		r.log.Warn("the rewound instance does not stream, falling back to a base backup", zap.Error(result.cause))
+	}
+	if result.verdict == succeeded {
+		r.log.Info("pg_rewind succeeded", zap.String("db", step.DB.UID))
+	}
+	return result
+}
+
+// prepareRewind makes the data and the source ready for pg_rewind, and leaves the data intact. An unavailable source
+// makes the step be retried, because a base backup needs the source too.
+func (r *rejoiner) prepareRewind(ctx context.Context, step reconcile.Resync, from postgresql.Source) outcome {
+	err := r.dataDir.CheckRewind(ctx)
 	if errors.Is(err, postgresql.ErrCannotRewind) {
-		r.log.Warn("pg_rewind can't be used, falling back to a base backup", zap.Error(err))
 		return unsuitable(err)
 	}
 	if err != nil {
 		return retry(err)
 	}
 
+	if step.Recovery != nil {
+		if result := r.recoverCrash(ctx, *step.Recovery); result.verdict != succeeded {
+			return result
+		}
+	}
+	return retryIf(r.dataDir.PrepareRewind(ctx, from))
+}
+
+// runRewind runs pg_rewind. The data is of no use unless that succeeds.
+func (r *rejoiner) runRewind(ctx context.Context, step reconcile.Resync, from postgresql.Source) outcome {
 	if err := r.stored.Update(state.RewindBegun); err != nil {
 		return retry(err)
 	}
 	end := r.monitor.Observation().WALEnd
 	r.monitor.Record(monitor.Rewriting{})
 	defer r.activity.SetTransfer(nil)
-	if err := r.dataDir.Rewind(ctx, from, r.recordTransferProgress); err != nil {
+
+	err := r.dataDir.Rewind(ctx, from, r.recordTransferProgress)
+	if err == nil && r.stored.State().Crash.Happened {
+		err = r.verifyRewound(ctx)
+	}
+	if err != nil {
 		r.log.Warn("pg_rewind failed, falling back to a base backup", zap.Error(err))
 		return unsuitable(err)
 	}
-	r.log.Warn("pg_rewind has discarded what this keeper had written after the timelines diverged",
-		zap.String("db", run.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
-	if err := r.stored.Update(state.RewindCompleted); err != nil {
-		return retry(err)
-	}
 
-	// The source may have removed the WAL since the divergence. Unless the source is known to have the DB's slot, only
-	// a WAL receiver that stays up shows that the DB has joined (protocol.md L5).
-	var beyond wal.LSN
-	if followed.Status.CurrentGeneration < followed.Generation {
-		beyond = math.MaxUint64
+	if !end.Exact || end.Position > step.Fork.Master.End(end.Timeline) {
+		r.log.Warn("pg_rewind has discarded what this keeper had written after the timelines diverged",
+			zap.String("db", step.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
 	}
-	result := r.tryData(ctx, run, func(ctx context.Context) error { return r.waitForWAL(ctx, beyond) })
-	if result.verdict != succeeded {
-		r.log.Warn("the rewound instance does not stream, falling back to a base backup", zap.Error(result.cause))
-		return result
+	return retryIf(r.stored.Update(state.RewindCompleted(step.FollowedDB)))
+}
+
+// verifyRewound checks that pg_rewind has changed the data. It also exits with 0 after "no rewind required", but then
+// writes no backup label, and leaves the files of a crashed primary in place (protocol.md K34).
+func (r *rejoiner) verifyRewound(ctx context.Context) error {
+	status, err := r.dataDir.Inspect(ctx)
+	if err == nil && !status.BackupLabel {
+		return errors.New("it has left the data of the crashed primary unchanged")
 	}
-	r.log.Info("pg_rewind succeeded", zap.String("db", run.DB.UID))
-	return result
+	return err
 }
 
 // awaitConsistency waits until the standby is ready. It fails early if recovery waits for WAL that the followed DB has

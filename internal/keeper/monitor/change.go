@@ -42,11 +42,11 @@ type Following struct{}
 
 func (Following) apply(m *Monitor) { m.latest.WALEnd.Exact = false }
 
-// FollowFailed follows an attempt to stream with data that has not diverged. End is the end of the WAL before the
-// attempt, and is valid again: any WAL that the instance has received since is the cluster's.
-type FollowFailed struct{ End postgresql.WALEnd }
+// WALEndKnown gives the end of a stopped instance's WAL, beyond which the data has no transactions of its own. Any
+// later WAL is that of crash recovery, or was received from the cluster in a failed attempt to follow.
+type WALEndKnown struct{ End postgresql.WALEnd }
 
-func (c FollowFailed) apply(m *Monitor) { m.latest.WALEnd = c.End }
+func (c WALEndKnown) apply(m *Monitor) { m.latest.WALEnd = c.End }
 
 // Stopped follows a shutdown of the instance, after which its last sample must not be published.
 type Stopped struct{}

@@ -22,7 +22,7 @@ func (in Input) ExternalArchive() state.ExternalArchive {
 		return state.ExternalArchive{ClusterUID: in.Data.Cluster.UID, RestoreCommand: settings.RestoreCommand}
 	}
 
-	isPromoted := hasData && !observed.NeedsPromotion()
+	isPromoted := hasData && !in.needsPromotion()
 	otherIsPromoted := master.UID != db.UID && master.Status.Healthy &&
 		master.Status.CurrentGeneration == master.Generation
 	followedPromotion := hasData && otherIsPromoted && observed.Timeline() == master.Status.TimelineID

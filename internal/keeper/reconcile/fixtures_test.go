@@ -140,7 +140,7 @@ func forgetWALEnd(in *Input) { in.Observed.WALEnd = postgresql.WALEnd{} }
 func failRecovery(in *Input) {
 	if db := in.DB(); db != nil {
 		forgetWALEnd(in)
-		in.State = Apply(in.State, ResyncFailed(FindWALEnd{Run: Run{DB: db}}))
+		in.State = Apply(in.State, WALEndNotFound(db))
 	}
 }
 

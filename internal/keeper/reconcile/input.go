@@ -129,6 +129,7 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Disconnected:   in.Observed.Sampled && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
 		RestoreStalled: in.State.RestoreStalled,
 		AwaitsFork:     awaitsFork(in, db),
+		Crashed:        in.hasCrashed(),
 		InitParameters: in.Stored.DB.InitParametersOf(db.UID),
 		Applied:        in.State.Applied,
 		LastGood:       in.State.LastGood,

@@ -45,9 +45,12 @@ func startMaster(in Input, db *cluster.DB) Step {
 		return Refuse{Reason: dataBehind(db.UID, in.Process.KeeperUID)}
 	case in.State.Promotion.EndedEarly == db.UID && in.State.Promotion.Refused != nil: // K22
 		return Refuse{Reason: *in.State.Promotion.Refused}
-	case in.Observed.NeedsPromotion():
+	case in.needsPromotion():
 		config := in.Renderer(db).Render(conf.Parked, conf.AllUsers)
-		return Start{Because("elected master, to be promoted"), Run{DB: db, Mode: conf.Parked, Config: config}}
+		run := Run{DB: db, Mode: conf.Parked, Config: config}
+		return recoverFirst(in, Start{Because("elected master, to be promoted"), run})
+	case in.Stored.Crash.End != 0 && in.EndAtCrash() == 0: // K14 needs that end
+		return recordCrash(db)
 	default:
 		config := in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
 		run := Run{DB: db, Mode: conf.Primary, Config: config, UsersLockedOut: true}

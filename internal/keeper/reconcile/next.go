@@ -119,6 +119,9 @@ func stopFirst(in Input, why Reason, then Step) Step {
 func RecordConverged(stored *state.State, in Input) {
 	stored.Origin = stored.Origin.UsedIn(in.Data)
 	stored.LastGood = in.State.LastGood
+	if db := in.DB(); db != nil && (in.Data.RoutedDB() == db.UID || db.Spec.Role == cluster.RoleStandby) {
+		stored.Crash = state.Crash{} // it has recovered in place, or a keeper of 0.17 has resynchronized it
+	}
 	if in.Observed.SyncNames != "" && hasSyncListInForce(in) {
 		stored.SyncListCheckpointer = in.Observed.CheckpointerPID
 	}
@@ -143,7 +146,7 @@ func restrictToPause(in Input, step Step) Step {
 	}
 
 	switch step.(type) {
-	case Start:
+	case Start, RecordCrash, RecoverCrash:
 		if in.State.StopCause != NotStopped {
 			return step
 		}

@@ -35,8 +35,12 @@ func adopt(in Input, db *cluster.DB) Step {
 		return Refuse{Reason: noExistingData(in.Process.Setup.DataDir)}
 	}
 
+	if conf.FollowsExternal(db) && in.hasCrashed() { // protocol.md K34
+		return Refuse{Reason: existingDataCrashed(in.Process.Setup.DataDir)}
+	}
+
 	mode := conf.ModeOf(in.Data, db)
-	if mode == conf.Primary && in.Observed.NeedsPromotion() {
+	if mode == conf.Primary && in.needsPromotion() {
 		mode = conf.Parked // the instance is promoted after the adoption
 	}
 

@@ -138,6 +138,12 @@ func noExistingData(dataDir string) Reason {
 		with(event.Action{Do: "put the data there"}, startOver)
 }
 
+func existingDataCrashed(dataDir string) Reason {
+	restore := lastResort(`initialize the cluster from a base backup, with initMode "pitr"`, event.InitWithSpecCommand)
+	return Because("%s/postgres ran as a primary and was not shut down cleanly, so it can't follow another one as it is",
+		dataDir).with(event.Action{Do: "run pg_rewind on it"}, restore)
+}
+
 func restartNeedsSyncStandbys(standbys string) Reason {
 	return Because("changed parameters need a restart, which would lock users out until the synchronous standbys "+
 		"are back; it is postponed until these are in sync: %s", standbys)

@@ -39,19 +39,24 @@ func (r ResyncAttempts) of(db *cluster.DB) ResyncAttempts {
 	return r
 }
 
-// ResyncFailed means that the step, a FindWALEnd or a Resync, has not brought the DB closer to its data.
-func ResyncFailed(step Step) Result {
+// WALEndNotFound means that a FindWALEnd or a RecordCrash for db has failed because of the data.
+func WALEndNotFound(db *cluster.DB) Result {
 	return func(s *State) {
-		run, _ := RunOf(step)
-		s.Attempts = s.Attempts.of(run.DB)
-		switch step, resyncs := step.(Resync); {
-		case !resyncs:
-			s.Attempts.EndNotFound = true
-		case step.Method == Follow:
+		s.Attempts = s.Attempts.of(db)
+		s.Attempts.EndNotFound = true
+	}
+}
+
+// ResyncFailed means that the step has not brought the DB closer to its data.
+func ResyncFailed(step Resync) Result {
+	return func(s *State) {
+		s.Attempts = s.Attempts.of(step.DB)
+		switch step.Method {
+		case Follow:
 			s.Attempts.FollowFailed = step.FollowedDB
-		case step.Method == Rewind:
+		case Rewind:
 			s.Attempts.RewindFailed = step.FollowedDB
-		case step.Method == FromBackup:
+		case FromBackup:
 			s.Attempts.RestoreFailed = step.Commands
 		default:
 			s.Attempts.FollowFailed, s.Attempts.RewindFailed = "", ""
@@ -64,7 +69,7 @@ func ResyncFailed(step Step) Result {
 //
 //  1. Stop the instance.
 //  2. Refuse if the local data is ahead of the followed DB.
-//  3. Replay the local WAL to learn where it ends (FindWALEnd), and drop the slots from its time as master.
+//  3. Find where the local WAL ends (FindWALEnd, or RecordCrash), and drop the slots from its time as master.
 //  4. Try the cheapest method that applies (chooseMethod). If the method turns out to be unsuitable, the executor
 //     applies ResyncFailed, and the next call chooses another.
 func resync(in Input, db *cluster.DB) Step {
@@ -100,6 +105,8 @@ func resync(in Input, db *cluster.DB) Step {
 	reusable := intact && sameHistory
 
 	switch timeline, position := in.Observed.MinimumEnd(); {
+	case intact && in.hasCrashed() && in.EndAtCrash() == 0 && !in.State.Attempts.of(db).EndNotFound:
+		return recordCrash(db)
 	case sameHistory && isAhead(timeline, position, source):
 		// The store doesn't reflect the current state of this cluster (protocol.md K9).
 		return Refuse{Reason: dataAhead(timeline, position, in.Data.NameOf(followed.UID), in.Process.Setup.DataDir)}
@@ -113,15 +120,16 @@ func resync(in Input, db *cluster.DB) Step {
 	step.Forced = in.Records.ResyncForced || (in.Stored.DB.Initializing && in.Stored.Rejoin.Forced)
 	if reusable && !step.KeepOldData {
 		_, end := in.Observed.MinimumEnd()
-		step.Fork = &wal.Fork{Master: SourceBranch(source), OwnEnd: end}
+		step.Fork = &wal.Fork{Master: SourceBranch(source), OwnEnd: end, RedoAtCrash: in.Stored.Crash.Redo}
 	}
-	return chooseMethod(in, step, reusable && !step.KeepOldData && !step.Forced)
+	step.Rewound = sameKnownSystem && isRewoundTo(in, followed)
+	return chooseMethod(in, step, (reusable || step.Rewound) && !step.KeepOldData && !step.Forced)
 }
 
 // chooseMethod returns the step with the first of these methods that applies and has not failed:
 //
-//	Follow         the local WAL is a prefix of the followed DB's (canFollow)
-//	Rewind         usePgrewind is set, the data may go past a fork, and this is no standby cluster (canRewind)
+//	Follow         the local WAL is a prefix of the followed DB's, and the data has not crashed as a primary (canFollow)
+//	Rewind         the data has crashed or may go past a fork, and the cluster spec allows it (canRewind)
 //	FromBackup     the cluster spec has a resyncConfig, and no upgrade is in the phase UpgradeServed
 //	BaseBackup     always applies
 //
@@ -140,14 +148,22 @@ func chooseMethod(in Input, step Resync, inPlace bool) Step {
 	switch {
 	case lacksSlot && in.Now.Sub(tried.AssignedAt) < slotTimeout:
 		return Wait{step.Reason}
-	case inPlace && tried.FollowFailed != followed.UID && canFollow(in, source):
+	case inPlace && !step.Rewound && tried.FollowFailed != followed.UID && canFollow(in, source):
 		step.Method = Follow
-	case inPlace && tried.RewindFailed != followed.UID && canRewind(in, step.DB, source):
+	case inPlace && tried.RewindFailed != followed.UID && (step.Rewound || canRewind(in, step.DB, source)):
 		step.Method = Rewind
+		if in.hasCrashed() && !isShutDownPastFork(in, source) {
+			step.Recovery = new(recoverCrash(in, step.DB))
+		}
 	case commands != nil && (tried.RestoreFailed == nil || *tried.RestoreFailed != *commands):
 		step.Method, step.Commands = FromBackup, commands
 	}
 	return step
+}
+
+// isRewoundTo reports whether pg_rewind has completed with that source, and the data has stayed in recovery since.
+func isRewoundTo(in Input, source *cluster.DB) bool {
+	return in.Stored.IsRewound() && in.Stored.Rejoin.RewindSource == source.UID && in.Observed.InRecovery()
 }
 
 // isAhead reports whether a position lies beyond the source's. WAL past a fork that the cluster has made is on an
@@ -160,32 +176,45 @@ func isAhead(timeline uint64, position wal.LSN, source cluster.PostgresState) bo
 }
 
 // findWALEnd returns the step that replays all local WAL. Only then can the data be compared with the followed DB's,
-// or be rewound. Meanwhile no WAL may be removed, because pg_rewind reads it.
+// or be rewound.
 func findWALEnd(in Input, db *cluster.DB) Step {
+	why := Because("to determine where the local WAL ends before the data becomes db %v", db.UID)
+	return FindWALEnd{why, Run{DB: db, Mode: conf.Parked, Config: localRecoveryConfig(in, db)}}
+}
+
+// localRecoveryConfig returns the configuration for replaying the local WAL. Meanwhile no WAL may be removed, because
+// pg_rewind reads it.
+func localRecoveryConfig(in Input, db *cluster.DB) conf.Config {
 	config := in.Renderer(db).Render(conf.Parked, conf.InternalOnly)
 	config.Parameters["wal_keep_size"] = keepAllWAL
 	config.Parameters["lc_messages"] = "C" // for postgresql.IsHostFailure
 	if config.Parameters[conf.ArchiveCommand] != "" {
 		config = conf.SuspendArchiving(config) // with archive_mode = always it would archive WAL past the fork
 	}
-	why := Because("to determine where the local WAL ends before the data becomes db %v", db.UID)
-	return FindWALEnd{why, Run{DB: db, Mode: conf.Parked, Config: config}}
+	return config
 }
 
-// canRewind reports whether pg_rewind may be tried. It keeps no old data (protocol.md K9). The source in a standby
-// cluster is in recovery, which pg_rewind accepts only since PostgreSQL 14. With data that ends before the fork,
-// pg_rewind would report success and change nothing.
+// canRewind reports whether pg_rewind may be tried. It keeps no old data, so it needs usePgrewind if it may discard a
+// commit (protocol.md K9). The source in a standby cluster is in recovery, which pg_rewind accepts only since
+// PostgreSQL 14.
 func canRewind(in Input, db *cluster.DB, source cluster.PostgresState) bool {
 	timeline, position := in.Observed.MinimumEnd()
 	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)
-	return db.Spec.UsePgrewind && !isStandbyCluster(in.Data) && timeline < source.TimelineID && !endsBeforeFork
+	switch {
+	case isStandbyCluster(in.Data) || timeline >= source.TimelineID:
+		return false
+	case in.hasCrashed(): // the checkpoint of its recovery is past the fork
+		return in.EndAtCrash() != 0 && (db.Spec.UsePgrewind || endsBeforeFork)
+	default: // before the fork, pg_rewind would report success and change nothing
+		return db.Spec.UsePgrewind && !endsBeforeFork
+	}
 }
 
 // canFollow reports whether the local WAL is a prefix of the source's, so that the instance can stream as it is.
 // PostgreSQL checks that again, with the complete history, when it connects.
 func canFollow(in Input, source cluster.PostgresState) bool {
 	end := in.Observed.WALEnd
-	if !end.Exact {
+	if !end.Exact || in.hasCrashed() { // protocol.md K34
 		return false
 	}
 	if source.TimelineID == end.Timeline && source.XLogPos < end.Position {

@@ -52,7 +52,7 @@ func (r Run) Followed(previous state.Followed) state.Followed {
 func (r Run) Record(stored *state.State, standbySignal bool) {
 	stored.Followed = r.Followed(stored.Followed)
 
-	// A primary's data is always parked before it can follow another DB, whether it was stopped or killed, and
+	// A primary's data is parked or passes RecordCrash before it can follow another DB,
 	// whichever version of the keeper ran it. The master of a standby cluster is never a primary.
 	wasPrimary := r.Mode == conf.Parked && !standbySignal
 	leadsStandbyCluster := r.Mode == conf.Standby && conf.FollowsExternal(r.DB)

@@ -41,6 +41,8 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		return Idle{Because("the keeper is stopping, so PostgreSQL is not started")}
 	case !observed.Running && mode == conf.Parked && awaitsSuccessor(in):
 		return Idle{Because("waiting for the promotion of the new master")}
+	case !observed.Running && mode == conf.Parked:
+		return recoverFirst(in, Start{Because("%v", mode), Run{DB: db, Mode: mode, Config: config}})
 	case !observed.Running:
 		run := Run{DB: db, Mode: mode, Config: config, UpstreamHistory: upstreamHistory(in, db)}
 		return Start{Because("%v", mode), run}

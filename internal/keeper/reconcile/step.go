@@ -10,6 +10,7 @@ import (
 //	Done, Idle, Wait, Refuse                        leave the instance as it is
 //	InitNew, Adopt, InitPITR                        give the first DB of a cluster its data (provision.go)
 //	FindWALEnd, Resync                              give a standby its data (resync.go)
+//	RecordCrash, RecoverCrash                       recover a crashed primary that was replaced (crash.go)
 //	Start, Stop, Restart                            change what runs
 //	Promote                                         makes a standby the primary (promote.go)
 //	Reload, ChangeSlots, DropMasterSlots            change how it runs
@@ -71,6 +72,10 @@ type (
 		Run
 		FollowedDB string
 		Method     ResyncMethod
+		// Recovery precedes the Rewind of data that has crashed as a primary. It is nil if none is needed.
+		Recovery *RecoverCrash
+		// Rewound reports that an earlier Rewind has completed pg_rewind, so that the data only has to stream.
+		Rewound bool
 		// Commands are those of FromBackup.
 		Commands *cluster.ResyncConfig
 		// KeepOldData reports that the data may contain transactions that exist nowhere else, regardless of its
@@ -95,7 +100,8 @@ type ResyncMethod string
 
 // The methods of a resync, from the cheapest to the most expensive.
 const (
-	// Follow uses the data as it is, because its WAL is a prefix of the followed DB's.
+	// Follow uses the data as it is, because its WAL is a prefix of the followed DB's and it has not crashed as a
+	// primary.
 	Follow ResyncMethod = "follow"
 	// Rewind undoes the changes that the followed DB lacks with pg_rewind.
 	Rewind ResyncMethod = "rewind"

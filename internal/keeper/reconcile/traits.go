@@ -102,6 +102,16 @@ func (FindWALEnd) Traits() Traits {
 }
 
 // Traits implements Step.
+func (RecordCrash) Traits() Traits {
+	return Traits{Name: "record-crash", Activity: starting, Problem: "PostgreSQL does not start"}
+}
+
+// Traits implements Step.
+func (RecoverCrash) Traits() Traits {
+	return Traits{Name: "recover-crash", Activity: "PostgreSQL is in crash recovery", Problem: "PostgreSQL does not start"}
+}
+
+// Traits implements Step.
 func (r Resync) Traits() Traits {
 	return Traits{
 		Name: "resync by " + string(r.Method), Activity: "the instance is being resynchronized with the master",

@@ -174,6 +174,13 @@ func hasPublishableSample(s snapshot.Snapshot, now mono.Time) bool {
 		return false
 	}
 
+	// A master applies a generation only as a primary, and clients are routed to it from then on (protocol.md S12).
+	if db := s.MasterDB(); db != nil && db.Spec.Role == cluster.RoleMaster && db.UID == report.DBUID {
+		if report.Generation == db.Generation && !report.Primary {
+			return false
+		}
+	}
+
 	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was
 	// restored from before an election, and all clients would be disconnected.
 	promotedManually := report.Primary && s.Stored.Followed.Standby && s.MasterDB() == nil
@@ -200,6 +207,11 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	st.OlderWalFile = sample.OldestWAL
 	if report.Recovered || sample.ReplayEstimated {
 		st.ReplayPos, st.ReplayEstimated = sample.Replayed, sample.ReplayEstimated
+	}
+	if crash := s.Stored.Crash; !sample.Primary && !sample.ReceiverUp && crash.Timeline == sample.TimelineID {
+		// The checkpoints of its recovery must neither win an election nor hide a loss of WAL (protocol.md K34).
+		st.XLogPos = min(st.XLogPos, crash.End)
+		st.ReplayPos = min(st.ReplayPos, crash.End)
 	}
 	if reached := s.Stored.Reached; reached.DB == st.UID {
 		st.LostWAL = reached.Lost

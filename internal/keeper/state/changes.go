@@ -1,6 +1,9 @@
 package state
 
-import "stolon/internal/cluster"
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
+)
 
 // A Change is a transition of the State, for statefile.Store.Update. This file has those that must happen in a certain
 // order to survive a crash: the keeper's identity, the DB that the data belongs to, promotions, resyncs and upgrades.
@@ -49,10 +52,11 @@ func InitBegun(dbUID string) Change {
 	return func(s *State) { s.DB = DB{UID: dbUID, Initializing: true} }
 }
 
-// HistoryDiscarded records that the data was never promoted, and has followed no DB.
+// HistoryDiscarded records that the data was never promoted, has followed no DB, and has not crashed.
 func HistoryDiscarded(s *State) {
 	s.Promotion = Promotion{}
 	s.Followed = Followed{}
+	s.Crash = Crash{}
 }
 
 // PITRBegun precedes each attempt at a point-in-time recovery. It keeps the progress of earlier attempts for the DB.
@@ -103,6 +107,21 @@ func TimelineCreated(dbUID string, timeline uint64) Change {
 // StaleSendersTerminated records that no WAL sender from before the promotion is left.
 func StaleSendersTerminated(s *State) { s.Promotion.StaleSenders = false }
 
+// CrashRecorded precedes the recovery of a crashed primary that is not started as the master. The arguments are those
+// of Crash. The first redo point of an end is kept, because the recovery moves it.
+func CrashRecorded(timeline uint64, end, redo wal.LSN) Change {
+	return func(s *State) {
+		if s.Crash.Timeline != timeline || s.Crash.End != end {
+			s.Crash = Crash{Timeline: timeline, End: end, Redo: redo}
+		}
+		s.Crash.Happened = true
+		s.MasterSlots = MasterSlots{Present: true, DB: s.DB.UID}
+	}
+}
+
+// CrashRecoveryBegun precedes a crash recovery, which removes standby.signal.
+func CrashRecoveryBegun(s *State) { s.Followed.Standby = false }
+
 // ResyncBegun precedes each attempt to make the data that of the DB. What earlier attempts have done to the data
 // carries over, even if they were for another DB. The flags are those of Rejoin.
 func ResyncBegun(dbUID string, diskRolledBack, forced bool) Change {
@@ -113,6 +132,7 @@ func ResyncBegun(dbUID string, diskRolledBack, forced bool) Change {
 		}
 		if s.IsRewound() {
 			rejoin.Rewound = dbUID
+			rejoin.RewindSource = s.Rejoin.RewindSource
 		}
 		if s.IsRestoring() {
 			s.Restored.DB = dbUID
@@ -125,8 +145,14 @@ func ResyncBegun(dbUID string, diskRolledBack, forced bool) Change {
 // RewindBegun precedes pg_rewind. The data is no longer intact: its DataPhase is Rewriting.
 func RewindBegun(s *State) { s.Rejoin = Rejoin{} }
 
-// RewindCompleted records that pg_rewind has succeeded.
-func RewindCompleted(s *State) { s.Rejoin.Rewound = s.DB.UID }
+// RewindCompleted records that pg_rewind has succeeded, with the DB of that UID as its source.
+func RewindCompleted(source string) Change {
+	return func(s *State) {
+		s.Rejoin.Rewound = s.DB.UID
+		s.Rejoin.RewindSource = source
+		s.Crash = Crash{}
+	}
+}
 
 // ResyncFromBackupBegun precedes the restore command of a resync. The data is no longer intact: its DataPhase is
 // Rewriting.
@@ -134,6 +160,7 @@ func ResyncFromBackupBegun(backupID string) Change {
 	return func(s *State) {
 		s.Rejoin.IntactFor = ""
 		s.Rejoin.Rewound = ""
+		s.Crash = Crash{}
 		s.Restored = Restored{DB: s.DB.UID, BackupID: backupID}
 	}
 }
@@ -152,6 +179,7 @@ func ResyncCompleted(followed Followed) Change {
 	return func(s *State) {
 		s.Promotion = Promotion{}
 		s.Followed = followed
+		s.Crash = Crash{}
 		s.DB.Initializing = false
 		if source := s.Rejoin.BackupSource; source != "" {
 			s.Followed.DB = source // another DB may have been elected while this keeper was down

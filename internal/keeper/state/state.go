@@ -32,6 +32,7 @@ type State struct {
 
 	Promotion       Promotion       `json:"promotion,omitzero"`
 	Followed        Followed        `json:"followed,omitzero"`
+	Crash           Crash           `json:"crash,omitzero"`
 	Rejoin          Rejoin          `json:"rejoin,omitzero"`
 	Restored        Restored        `json:"restored,omitzero"`
 	Origin          Origin          `json:"origin,omitzero"`
@@ -158,6 +159,18 @@ type Followed struct {
 	Standby bool `json:"standby,omitempty"`
 }
 
+// Crash records that the data ran as a primary and was not shut down cleanly, which pg_control no longer shows after
+// crash recovery (protocol.md K34). The record lasts until the data is rewound or replaced, or serves as the master
+// again. It names no DB, because it must outlast the assignment of a new one.
+type Crash struct {
+	Happened bool `json:"happened"`
+	// Timeline and End are where the WAL ended, and Redo is where its recovery begins. They are 0 if that is unknown, or
+	// if the data has been started as the master since.
+	Timeline uint64  `json:"timeline,omitempty"`
+	End      wal.LSN `json:"end,omitempty"`
+	Redo     wal.LSN `json:"redo,omitempty"`
+}
+
 // ExternalArchive is the archive of a standby cluster's external primary. The cluster data loses it when the cluster is
 // promoted, but whichever member completes the promotion must replay the rest of it (protocol.md K22).
 type ExternalArchive struct {
@@ -176,6 +189,8 @@ type Rejoin struct {
 	BackupSource string `json:"backupSource,omitempty"`
 	// Rewound is the UID of the DB that the data is to become, once pg_rewind has discarded its own transactions.
 	Rewound string `json:"rewound,omitempty"`
+	// RewindSource is the UID of the DB to which pg_rewind has rewound the data.
+	RewindSource string `json:"rewindSource,omitempty"`
 	// DiskRolledBack reports that the disk of a former master was restored to an earlier state. What was written
 	// since may exist nowhere else.
 	DiskRolledBack bool `json:"diskRolledBack,omitempty"`

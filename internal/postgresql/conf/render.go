@@ -109,6 +109,8 @@ type Renderer struct {
 	PromotesFromArchive bool
 	// RestoreStalled reports that recovery with the user's restore_command has stalled before the first sample.
 	RestoreStalled bool
+	// Crashed reports that the data has crashed as a primary, so that its WAL may end with the checkpoints of its recovery.
+	Crashed bool
 	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
 	InitParameters map[string]string
 
@@ -155,7 +157,11 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 		r.addSlotSync(params, mode)
 	}
 
-	return Config{Parameters: params, HBA: r.hba(access, params), Ident: r.ident(), Recovery: r.recovery(mode)}
+	hba := r.hba(access, params)
+	if mode == Parked && r.Crashed { // a standby that received those checkpoints would diverge (protocol.md K34)
+		hba = slices.Insert(hba, 0, RejectStandbys)
+	}
+	return Config{Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode)}
 }
 
 // RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a restart,

@@ -9,6 +9,9 @@ import (
 // scramDefaultMajor is the first version that stores passwords as SCRAM by default.
 const scramDefaultMajor = 14
 
+// RejectStandbys is the line of pg_hba.conf that keeps every standby from streaming.
+const RejectStandbys = "host replication all all reject"
+
 // hba returns the lines of pg_hba.conf for an instance with the given parameters.
 func (r Renderer) hba(access Access, params map[string]string) []string {
 	return HBA(HBAInput{

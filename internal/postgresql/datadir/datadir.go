@@ -6,21 +6,19 @@
 //   - inspect.go derives the status from the files and the process table. snapshot.go, limits.go and wal.go answer
 //     the other questions about the data, and disks.go measures its file systems.
 //   - config.go writes the configuration files, and adopt.go preserves those that the data had before.
+//   - crash.go finds the end of a crashed primary's WAL, and lets PostgreSQL recover that data.
 //   - slots.go removes replication slots, and permissions.go corrects the modes of files.
 package datadir
 
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/internal/external"
-	"stolon/internal/postgresql/internal/fileutil"
-	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/internal/pgcontrol"
 	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
@@ -97,54 +95,11 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		return status.MajorVersion, nil
 	}
 
-	if err := d.advanceMinRecoveryPoint(ctx, status); err != nil {
-		d.log.Warn("cannot advance the minimum recovery point, the standby may be unable to start", zap.Error(err))
-	}
 	d.removeUnreachedSegments(status.CheckpointTimeline, status.Checkpoint)
 	if c.Recovery.TargetTimeline == "latest" {
 		err = pgwal.RemoveUnusedHistoryFiles(d.pgWAL, status.CheckpointTimeline, d.log)
 	}
 	return status.MajorVersion, err
-}
-
-// advanceMinRecoveryPoint makes a crashed primary that starts as a standby replay all of pg_wal before it considers its
-// data consistent. PostgreSQL does so by itself only once a checkpoint has followed the promotion (protocol.md K34).
-func (d *Dir) advanceMinRecoveryPoint(ctx context.Context, status postgresql.DataDirStatus) error {
-	if !d.isCrashedPrimary(status.State) {
-		return nil
-	}
-
-	control, err := pgcontrol.RunControlData(ctx, d.programs.For(status.MajorVersion), d.Path())
-	if err != nil {
-		return err
-	}
-	position, err := control.MinRecoveryPoint()
-	if err != nil || position == 0 {
-		return err
-	}
-
-	timeline := control.MinRecoveryTimeline()
-	end, err := d.pgWAL.LastRecordEnd(timeline, position)
-	if err != nil || end <= position {
-		return err
-	}
-
-	// The primary may not have flushed its last records. Without them the data would never become consistent.
-	if err := d.pgWAL.SyncSegment(timeline, end-1); err != nil {
-		return err
-	}
-	if err := pgcontrol.SetMinRecoveryPoint(d.Path(), timeline, position, end); err != nil {
-		return err
-	}
-	d.log.Info("advanced the minimum recovery point of a primary that crashed before its first checkpoint",
-		zap.Uint64("timeline", timeline), zap.Stringer("from", position), zap.Stringer("to", end))
-	return nil
-}
-
-// isCrashedPrimary reports whether stopped data in that state is a primary's own. A backup has the state of its source.
-func (d *Dir) isCrashedPrimary(state postgresql.ControlState) bool {
-	wasPrimary := state == postgresql.InProduction || state == postgresql.InCrashRecovery
-	return wasPrimary && !fileutil.Exists(filepath.Join(d.Path(), layout.BackupLabel))
 }
 
 // removeUnreachedSegments only logs a failure, because recovery may not need the file that can't be read.

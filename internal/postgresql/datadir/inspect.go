@@ -187,6 +187,8 @@ func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
 		StateTime:          control.Written,
 		Checkpoint:         control.Checkpoint,
 		CheckpointTimeline: control.CheckpointTimeline,
+		Redo:               control.Redo,
+		BackupLabel:        fileutil.Exists(r.layout.Path(layout.BackupLabel)),
 		StandbySignal:      fileutil.Exists(r.layout.Path(layout.StandbySignal)),
 		RecoverySignal:     fileutil.Exists(r.layout.Path(layout.RecoverySignal)),
 	}, nil

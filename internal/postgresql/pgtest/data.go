@@ -65,6 +65,7 @@ type data struct {
 	state postgresql.ControlState
 	control
 
+	backupLabel   bool
 	standbySignal bool
 	config        conf.Config // as in the configuration files
 	initParams    map[string]string
@@ -156,7 +157,7 @@ func (d *data) discardUnflushed() {
 func baseBackupOf(d *data) *data {
 	return &data{
 		complete: true, systemID: d.systemID, wal: d.wal[:d.flushed:d.flushed], flushed: d.flushed,
-		timeline: d.timeline, newest: d.timeline, state: postgresql.InProduction,
+		timeline: d.timeline, newest: d.timeline, state: postgresql.InProduction, backupLabel: true,
 		control: control{checkpoint: d.checkpoint, minRecovery: d.wal[d.flushed-1]},
 		config:  d.config, initParams: maps.Clone(d.initParams), slots: map[string]bool{}, bulk: d.bulk,
 	}

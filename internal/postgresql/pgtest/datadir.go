@@ -11,6 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -146,6 +147,7 @@ func (dir DataDir) Inspect(ctx context.Context) (postgresql.DataDirStatus, error
 		l.Initialized, l.MajorVersion = true, 15
 		l.SystemID, l.BackupID = d.systemID, d.backupID
 		l.State, l.StandbySignal = d.state, d.standbySignal
+		l.BackupLabel = d.backupLabel
 		l.Checkpoint, l.CheckpointTimeline = d.checkpoint.end, d.checkpoint.timeline.id
 		if last := d.lastOnDisk().timeline.id; i.srv == nil && last > l.CheckpointTimeline {
 			l.LaterTimeline = last
@@ -312,6 +314,69 @@ func (dir DataDir) EstimateSpace(ctx context.Context, _ postgresql.Source) (post
 	return postgresql.Space{Path: "/", Needed: 1, Free: 1 << 40}, err
 }
 
+// WALEndAtCrash returns the end of the flushed WAL, or the recorded end if no row follows that.
+func (dir DataDir) WALEndAtCrash(ctx context.Context, timeline uint64, recorded wal.LSN) (postgresql.WALEnd, error) {
+	i := dir.instance
+	if err := i.elapse(ctx, "read WAL", 10*time.Millisecond, 50*time.Millisecond); err != nil {
+		return postgresql.WALEnd{}, err
+	}
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if i.srv != nil || !i.data.isComplete() {
+		return postgresql.WALEnd{}, errors.New("read the end of the WAL: no stopped data directory")
+	}
+	i.killOrphans()
+
+	last := i.data.lastOnDisk()
+	end := postgresql.WALEnd{
+		Timeline: last.timeline.id, Position: last.end, History: last.timeline.history(),
+		SegmentSize: segmentSize, Exact: true,
+	}
+	isRow := func(r record) bool { return r.row != 0 }
+	if timeline == end.Timeline && !slices.ContainsFunc(i.data.recordsAfter(recorded), isRow) {
+		end.Position = min(end.Position, recorded)
+	}
+	return end, nil
+}
+
+// RecoverCrash appends a shutdown checkpoint.
+func (dir DataDir) RecoverCrash(ctx context.Context, c conf.Config, _ wal.LSN, _ func(string)) error {
+	i := dir.instance
+	if err := i.requireModeled(c); err != nil {
+		return err
+	}
+	if err := i.elapse(ctx, "crash recovery", 20*time.Millisecond, 400*time.Millisecond); err != nil {
+		return err
+	}
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	d := i.data
+	if i.srv != nil || !d.isComplete() || i.breakStart {
+		return errors.New("postgres: exit status 1")
+	}
+	i.killOrphans()
+
+	d.config, d.standbySignal = c, false
+	if _, err := d.beginRecovery("latest"); err != nil {
+		return err
+	}
+	d.appendCheckpoint(i.world.nextSerial(), completeSnapshot)
+	d.state = postgresql.ShutDown
+	i.logEvent("crash recovery ended at %s", d.end())
+	return nil
+}
+
+// CheckRewind accepts any complete data, as PostgreSQL does with data checksums.
+func (dir DataDir) CheckRewind(ctx context.Context) error {
+	i := dir.instance
+	i.world.mu.Lock()
+	defer i.world.mu.Unlock()
+	if !i.data.isComplete() {
+		return postgresql.ErrCannotRewind
+	}
+	return ctx.Err()
+}
+
 // PrepareRewind runs a checkpoint on the source.
 func (dir DataDir) PrepareRewind(ctx context.Context, from postgresql.Source) error {
 	i := dir.instance
@@ -319,10 +384,6 @@ func (dir DataDir) PrepareRewind(ctx context.Context, from postgresql.Source) er
 		return err
 	}
 	i.world.mu.Lock()
-	if i.data == nil || !i.data.complete {
-		i.world.mu.Unlock()
-		return postgresql.ErrCannotRewind
-	}
 	source, srv, err := i.source(from)
 	i.world.mu.Unlock()
 	if err != nil {
@@ -383,6 +444,7 @@ func (dir DataDir) Rewind(ctx context.Context, from postgresql.Source, _ func(st
 		mixed = n > 0 && (n > theirs.flushed || own.wal[n-1].serial != theirs.wal[n-1].serial)
 		changed = true
 		i.data = baseBackupOf(theirs)
+		i.data.state = postgresql.InArchiveRecovery
 	}
 	i.world.mu.Unlock()
 	if mixed {

@@ -226,6 +226,8 @@ func (srv *server) connect(upstream *Instance, s *sender) (*server, *timeline, s
 		return nil, nil, "connection refused"
 	case !remote.ready || remote.stopping:
 		return nil, nil, "it is starting up or shutting down"
+	case slices.Contains(remote.config.HBA, conf.RejectStandbys):
+		return nil, nil, "pg_hba.conf rejects the connection"
 	case s.slot != "" && !remote.data.slots[s.slot]:
 		return nil, nil, "replication slot does not exist"
 	case s.slot != "" && remote.slotActive(s.slot):

@@ -157,6 +157,7 @@ func (srv *server) boot() {
 	}
 	d := srv.data
 	srv.booted = true
+	d.backupLabel = false
 	if d.standbySignal {
 		// The server accepts connections once its data is consistent, which is before it has replayed all the WAL that
 		// it has.

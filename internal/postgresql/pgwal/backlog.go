@@ -65,7 +65,7 @@ func (b *Backlog) Keep(ctx context.Context, clusterUID string, fork wal.Fork, ke
 	if err != nil {
 		return err
 	}
-	return b.keep(ctx, clusterUID, fork, control.Redo, keepSize)
+	return b.keep(ctx, clusterUID, fork, cmp.Or(fork.RedoAtCrash, control.Redo), keepSize)
 }
 
 func (b *Backlog) keep(ctx context.Context, clusterUID string, fork wal.Fork, redo wal.LSN, keepSize uint64) error {

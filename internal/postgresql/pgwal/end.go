@@ -3,7 +3,6 @@ package pgwal
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"slices"
 
 	"stolon/internal/postgresql/wal"
@@ -57,18 +56,24 @@ func (d Dir) LastRecordEnd(timeline uint64, after wal.LSN) (wal.LSN, error) {
 	return d.scanNewest(segments, timeline, after, true)
 }
 
-// SyncSegment flushes the segment of a timeline that contains the position to disk.
-func (d Dir) SyncSegment(timeline uint64, position wal.LSN) error {
+// HasNoTransactions reports whether a timeline has all records between two ends of records, and none of them commits,
+// prepares or aborts a transaction.
+func (d Dir) HasNoTransactions(timeline uint64, from, to wal.LSN) (bool, error) {
 	segments, err := d.sizedSegments()
 	if err != nil || segments.Size == 0 {
-		return err
+		return false, err
 	}
-	f, err := os.Open(d.Path(wal.SegmentName(timeline, position, segments.Size)))
+	reader, err := d.newReader(timeline, segments.Size)
 	if err != nil {
-		return err
+		return false, err
 	}
-	defer f.Close()
-	return f.Sync()
+	defer reader.closeSegment()
+
+	err = reader.seek(from)
+	for err == nil && reader.position < to && reader.manager != transactionManager {
+		_, err = reader.readRecord()
+	}
+	return err == nil && reader.manager != transactionManager, ignoreEndOfWAL(err)
 }
 
 // HasWALUpTo reports whether a timeline has every record that ends at or before position, which may be inside a record.

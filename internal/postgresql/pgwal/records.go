@@ -28,8 +28,9 @@ const (
 	continuesRecord  = 0x1 // XLP_FIRST_IS_CONTRECORD
 	overwritesRecord = 0x8 // XLP_FIRST_IS_OVERWRITE_CONTRECORD
 
-	xlogManager = 0    // RM_XLOG_ID
-	xlogSwitch  = 0x40 // XLOG_SWITCH, which ends its segment
+	xlogManager        = 0    // RM_XLOG_ID
+	transactionManager = 1    // RM_XACT_ID
+	xlogSwitch         = 0x40 // XLOG_SWITCH, which ends its segment
 )
 
 var (
@@ -55,6 +56,7 @@ type recordReader struct {
 	position    wal.LSN // of the next byte to read
 	previous    wal.LSN // the start of the last record that was read, or 0
 	checksum    uint32  // of that record
+	manager     byte    // the resource manager of that record
 	recordEnd   wal.LSN // of that record, without the padding of a WAL switch
 }
 
@@ -213,7 +215,8 @@ func (r *recordReader) readRecord() (isLinked bool, err error) {
 	}
 
 	r.recordEnd = r.position
-	if info, manager := header[16], header[17]; manager == xlogManager && info&0xF0 == xlogSwitch {
+	r.manager = header[17]
+	if info := header[16]; r.manager == xlogManager && info&0xF0 == xlogSwitch {
 		r.position = align(r.position, r.segmentSize)
 	}
 	isLinked = r.previous != 0 || start-link <= r.segmentSize+maxSwitchOverhang

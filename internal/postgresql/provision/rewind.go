@@ -21,10 +21,9 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// PrepareRewind checks that the stopped data directory can be rewound; if not, the error wraps
-// postgresql.ErrCannotRewind. It then runs a checkpoint on the source. Without a checkpoint, a newly promoted source
-// still shows its old timeline, and pg_rewind finds nothing to do.
-func (p *Provisioner) PrepareRewind(ctx context.Context, from postgresql.Source) error {
+// CheckRewind checks that the stopped data directory can be rewound; if not, the error wraps
+// postgresql.ErrCannotRewind.
+func (p *Provisioner) CheckRewind(ctx context.Context) error {
 	if err := p.tracker.RequireStopped("rewind"); err != nil {
 		return err
 	}
@@ -45,10 +44,16 @@ func (p *Provisioner) PrepareRewind(ctx context.Context, from postgresql.Source)
 		return fmt.Errorf("%w: it was written with neither data checksums nor wal_log_hints; "+
 			"usePgrewind sets the latter, which takes effect at the next restart of the instance", postgresql.ErrCannotRewind)
 	}
+	return nil
+}
+
+// PrepareRewind runs a checkpoint on the source. Without a checkpoint, a newly promoted source still shows its old
+// timeline, and pg_rewind finds nothing to do.
+func (p *Provisioner) PrepareRewind(ctx context.Context, from postgresql.Source) error {
 	return p.client.CheckpointPeer(ctx, from)
 }
 
-// Rewind runs pg_rewind on the stopped data directory. The source must be a primary, and
+// Rewind runs pg_rewind on the stopped data directory. The source must be a primary, and CheckRewind and
 // PrepareRewind must have succeeded. progress gets each progress report of pg_rewind.
 func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progress func(string)) (err error) {
 	if err := p.tracker.RequireStopped("rewind"); err != nil {

@@ -81,6 +81,9 @@ type Fork struct {
 	Master Branch
 	// OwnEnd is a position up to which the instance's WAL is complete.
 	OwnEnd LSN
+	// RedoAtCrash is the redo point with which the instance crashed as a primary, or 0. pg_rewind reads the WAL from
+	// there, although crash recovery has made a later checkpoint.
+	RedoAtCrash LSN
 }
 
 // Contains reports whether a file of an instance with the same timelines belongs to the branch. If the history doesn't

@@ -12,12 +12,14 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
 type dataDirectoryReader interface {
 	Asides(ctx context.Context) ([]postgresql.Aside, error)
 	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
+	CheckRewind(ctx context.Context) error
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
@@ -72,6 +74,16 @@ func (d dataDirectory) BaseBackup(
 func (d dataDirectory) FinishBaseBackup(id string) (bool, error) {
 	d.before("FinishBaseBackup")
 	return d.next.FinishBaseBackup(id)
+}
+
+func (d dataDirectory) WALEndAtCrash(ctx context.Context, timeline uint64, end wal.LSN) (postgresql.WALEnd, error) {
+	d.before("WALEndAtCrash")
+	return d.next.WALEndAtCrash(ctx, timeline, end)
+}
+
+func (d dataDirectory) RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, progress func(string)) error {
+	d.before("RecoverCrash")
+	return d.next.RecoverCrash(ctx, c, end, progress)
 }
 
 func (d dataDirectory) PrepareRewind(ctx context.Context, from postgresql.Source) error {

@@ -25,6 +25,7 @@ cat >existing.json <<JSON
 {
   "initMode": "existing",
   "existingConfig": { "keeperUID": "$uid" },
+  "usePgrewind": true,
   "pgHBA": [
     "local all all peer",
     "host all all samenet scram-sha-256"

@@ -229,6 +229,18 @@ func (i instance) BaseBackup(
 	})
 }
 
+func (i instance) WALEndAtCrash(ctx context.Context, timeline uint64, recorded wal.LSN) (postgresql.WALEnd, error) {
+	return query(ctx, i, func(ctx context.Context) (postgresql.WALEnd, error) {
+		return i.Instance.WALEndAtCrash(ctx, timeline, recorded)
+	})
+}
+
+func (i instance) RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, progress func(string)) error {
+	return i.operate(ctx, "crash recovery", func(ctx context.Context) error {
+		return i.Instance.RecoverCrash(ctx, c, end, progress)
+	})
+}
+
 func (i instance) PrepareRewind(ctx context.Context, from postgresql.Source) error {
 	return i.operate(ctx, "rewind preparation", func(ctx context.Context) error {
 		return i.Instance.PrepareRewind(ctx, from)

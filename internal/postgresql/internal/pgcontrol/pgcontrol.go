@@ -1,5 +1,5 @@
 // Package pgcontrol reads global/pg_control. Start with Read, which parses the fields that are at the same offsets in
-// all versions. RunControlData gets the others from pg_controldata. Only SetMinRecoveryPoint changes the file.
+// all versions. RunControlData gets the others from pg_controldata. Only PostgreSQL writes the file.
 package pgcontrol
 
 import (
@@ -138,4 +138,18 @@ func (c ControlData) Timeline(label string) uint64 {
 		return 0
 	}
 	return n
+}
+
+// MinRecoveryPoint returns the position from which a standby considers the data consistent, or 0 if there is none.
+func (c ControlData) MinRecoveryPoint() (wal.LSN, error) {
+	position, err := wal.ParseLSN(c["Minimum recovery ending location"])
+	if err != nil {
+		return 0, fmt.Errorf("parse the output of pg_controldata: %w", err)
+	}
+	return position, nil
+}
+
+// MinRecoveryTimeline returns the timeline of the minimum recovery point, or 0 if there is none.
+func (c ControlData) MinRecoveryTimeline() uint64 {
+	return c.Timeline("Min recovery ending loc's timeline")
 }

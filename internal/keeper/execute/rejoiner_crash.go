@@ -1,0 +1,61 @@
+package execute
+
+import (
+	"context"
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/monitor"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/wal"
+)
+
+// recordCrash executes reconcile.RecordCrash. If the WAL can't be read, it records the crash without an end and
+// returns the error. A resync then replaces the data, and keeps it.
+func (r *rejoiner) recordCrash(ctx context.Context, in reconcile.Input, step reconcile.RecordCrash) error {
+	recorded := in.Stored.Crash
+	end, readErr := r.dataDir.WALEndAtCrash(ctx, recorded.Timeline, recorded.End)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+
+	var redo wal.LSN
+	if readErr == nil {
+		redo = in.Observed.Redo
+	}
+	if err := r.stored.Update(state.CrashRecorded(end.Timeline, end.Position, redo)); err != nil {
+		return err
+	}
+	r.monitor.Record(monitor.WALEndKnown{End: end})
+
+	if readErr != nil {
+		r.memory.apply(reconcile.WALEndNotFound(step.DB))
+		return fmt.Errorf("find the end of the crashed primary's WAL: %w", readErr)
+	}
+	if end.Position != recorded.End {
+		r.log.Info("the data has crashed as a primary, and must be rewound or replaced before it follows another db",
+			zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
+	}
+	return nil
+}
+
+// recoverCrash executes reconcile.RecoverCrash.
+func (r *rejoiner) recoverCrash(ctx context.Context, step reconcile.RecoverCrash) outcome {
+	if err := r.stored.Update(state.CrashRecoveryBegun); err != nil {
+		return retry(err)
+	}
+
+	err := r.dataDir.RecoverCrash(ctx, step.Config, r.stored.State().Crash.End, func(line string) {
+		r.log.Info("crash recovery", zap.String("output", line))
+		r.activity.RecordProgress()
+	})
+	if err != nil && ctx.Err() != nil {
+		return retry(ctx.Err())
+	}
+	if err != nil {
+		return r.judgeFailedStart(step.Run, err)
+	}
+	return success()
+}

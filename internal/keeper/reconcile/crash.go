@@ -1,0 +1,109 @@
+package reconcile
+
+import (
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
+)
+
+// Steps for data that has crashed as a primary. Such data may have files that no WAL describes, so it never follows
+// another DB as it is (protocol.md K34). Next returns:
+//
+//	for the master           Start as a primary, which recovers in place
+//	for a replaced master    RecordCrash, RecoverCrash, and Start as a parked instance, which can be elected
+//	for a new standby        RecordCrash, and Resync by any method but Follow. Rewind includes RecoverCrash
+type (
+	// RecordCrash reads from the files where the WAL ended at the crash, and records that on disk.
+	RecordCrash struct {
+		Reason
+		DB *cluster.DB
+	}
+
+	// RecoverCrash lets PostgreSQL recover the data as a primary that accepts no connections, and shut it down.
+	RecoverCrash struct {
+		Reason
+		Run
+	}
+)
+
+// needsCrashRecovery reports whether the stopped data last ran as a primary, and has no shutdown checkpoint.
+func (in Input) needsCrashRecovery() bool {
+	o := in.Observed
+	if o.Running || o.BackupLabel || o.RecoverySignal {
+		return false
+	}
+
+	switch o.State {
+	case postgresql.InProduction, postgresql.InCrashRecovery, postgresql.OtherControlState:
+		return true
+	case postgresql.ShutDownInRecovery:
+		// A fast shutdown during crash recovery leaves this state too, so only the keeper's record shows the role.
+		return !o.StandbySignal && in.Stored.DB.UID != "" && !in.Stored.Followed.Standby
+	default:
+		return false
+	}
+}
+
+// needsPromotion reports whether the data is a standby's, even if an operator or an interrupted promotion has removed
+// standby.signal (protocol.md K22).
+func (in Input) needsPromotion() bool {
+	return in.Observed.StandbySignal || (in.Observed.InRecovery() && !in.needsCrashRecovery())
+}
+
+// hasCrashed reports whether the data has crashed as a primary, whether or not it has been recovered since. A backup
+// label shows that an operator has rewound or replaced the recorded data.
+func (in Input) hasCrashed() bool {
+	return in.needsCrashRecovery() || (in.Stored.Crash.Happened && !in.Observed.BackupLabel)
+}
+
+// EndAtCrash returns the recorded end of a crashed primary's WAL, if RecordCrash has verified it since the instance
+// last ran, and otherwise 0.
+func (in Input) EndAtCrash() wal.LSN {
+	if end := in.Observed.WALEnd; end.Exact && end.Position == in.Stored.Crash.End {
+		return end.Position
+	}
+	return 0
+}
+
+// CrashAtStart returns what Stored.Crash must be before the instance starts in that mode. A master that recovers in
+// place writes further WAL, and still counts as crashed if it is replaced before it serves clients again.
+func (in Input) CrashAtStart(mode conf.Mode) state.Crash {
+	if mode == conf.Primary || !in.hasCrashed() {
+		return state.Crash{Happened: in.hasCrashed()}
+	}
+	return in.Stored.Crash
+}
+
+// recoverFirst returns the steps that crashed data needs before it starts as a parked instance, and then start.
+func recoverFirst(in Input, start Start) Step {
+	switch {
+	case in.hasCrashed() && in.EndAtCrash() == 0:
+		return recordCrash(start.DB)
+	case in.needsCrashRecovery():
+		return recoverCrash(in, start.DB)
+	default:
+		return start
+	}
+}
+
+// isShutDownPastFork reports whether crashed data has been recovered completely, and has a checkpoint that the source
+// lacks. Without one, pg_rewind would do nothing.
+func isShutDownPastFork(in Input, source cluster.PostgresState) bool {
+	fork := SourceBranch(source).End(in.Stored.Crash.Timeline)
+	return in.Observed.WasShutDown() && !in.needsCrashRecovery() && in.Observed.Checkpoint >= max(fork, in.EndAtCrash())
+}
+
+func recordCrash(db *cluster.DB) RecordCrash {
+	return RecordCrash{Because("it ran as a primary and was not shut down cleanly"), db}
+}
+
+// recoverCrash returns the step that recovers the data. With archiving on, its shutdown would switch the WAL, and mark
+// the segment of the fork as ready.
+func recoverCrash(in Input, db *cluster.DB) RecoverCrash {
+	config := localRecoveryConfig(in, db)
+	config.Recovery = nil
+	config.Parameters["archive_mode"] = "off"
+	return RecoverCrash{recordCrash(db).Reason, Run{DB: db, Mode: conf.Parked, Config: config}}
+}

@@ -1,0 +1,170 @@
+//go:build integration
+
+package integration
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/tests/harness"
+)
+
+// switchOverTo makes k the master of a synchronous cluster, and waits until the cluster is whole.
+func switchOverTo(c *harness.Cluster, k *harness.Keeper) {
+	c.AwaitHealthy(2*waitTimeout, len(c.Keepers))
+	c.AwaitSynchronous(waitTimeout)
+	c.Ctl("switchover", "--yes", "--to="+k.UID)
+	c.AwaitMaster(waitTimeout, k)
+	c.AwaitHealthy(waitTimeout, len(c.Keepers))
+	c.AwaitSynchronous(waitTimeout)
+}
+
+// awaitNoOldData waits until the keeper keeps no old data directory.
+func awaitNoOldData(t *testing.T, k *harness.Keeper) {
+	t.Helper()
+	harness.Await(t, waitTimeout, "no old data is kept", func() (string, bool) {
+		asides, err := filepath.Glob(k.PGDir() + ".aside*")
+		return strings.Join(asides, " "), err == nil && len(asides) == 0
+	})
+}
+
+// A primary creates a relation's files before it flushes the WAL that reserves their number (protocol.md K34).
+func TestFilesOfACrashedMasterCorruptNoTable(t *testing.T) {
+	t.Parallel()
+	for _, hints := range []string{"on", "off"} {
+		t.Run("wal_log_hints "+hints, func(t *testing.T) {
+			t.Parallel()
+			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+				"synchronousReplication": true,
+				"pgParameters":           harness.Parameters(map[string]string{"wal_log_hints": hints}),
+			})})
+			c.AwaitSynchronous(waitTimeout)
+			first, standbys := c.Roles()
+			first.SQL().Query("create unlogged table u (n int)")
+			rewindable := hints == "on" || first.SQL().Query("show data_checksums") == "on"
+			crashed := standbys[0]
+			switchOverTo(c, crashed) // a new master has reserved no numbers yet
+
+			crashed.SQL().Query("checkpoint")
+			crashed.StopWriters(waitTimeout)
+			crashed.SQL().Query("select txid_current(), pg_logical_emit_message(true, 'flush', '')")
+			c.AwaitCaughtUp(waitTimeout, crashed, first, standbys[1])
+			crashed.SQL().Session()("begin; truncate u")
+			crashed.Kill()
+			crashed.KillAllOfPostgres()
+
+			successor := c.AwaitNewMaster(waitTimeout, crashed)
+			c.AwaitMaster(waitTimeout, successor)
+			successor.SQL().Query("create table rows as select generate_series(1, 1000) as n")
+			initFork := filepath.Join(crashed.PGDir(), successor.SQL().Query("select pg_relation_filepath('rows')")+"_init")
+			if _, err := os.Stat(initFork); err != nil {
+				t.Fatalf("the successor has not reused the number of a leftover file: %v", err)
+			}
+
+			mark := crashed.Mark()
+			crashed.Start()
+			crashed.SQL().AwaitQuery(2*waitTimeout, "select count(*) from rows", "1000")
+			successor.SQL().Query("checkpoint")
+			c.AwaitCaughtUp(waitTimeout, successor, crashed)
+			crashed.SQL().Query("checkpoint")
+			switchOverTo(c, crashed)
+
+			if got := crashed.SQL().Query("select count(*) from rows"); got != "1000" {
+				t.Errorf("the table has %s rows, want 1000", got)
+			}
+			if copied := crashed.Logged(mark, "pg_basebackup"); copied == rewindable {
+				t.Errorf("base backup: %t, want %t", copied, !rewindable)
+			}
+			awaitNoOldData(t, crashed)
+		})
+	}
+}
+
+// A fast shutdown during crash recovery leaves the state of a standby in pg_control (protocol.md K34).
+func TestMasterThatIsStoppedInCrashRecoveryStartsAsAPrimary(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 15 {
+		t.Skip("crash recovery has a checkpointer, which writes that state, only since PostgreSQL 15")
+	}
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"full_page_writes": "off"}),
+	})})
+	first, standbys := c.Roles()
+	master := standbys[0]
+	first.SQL().Query("create table rows as select 1 as n; create table other as select 1 as n")
+	first.SQL().Query("checkpoint")
+	c.AwaitCaughtUp(waitTimeout, first, master)
+	master.SQL().Query("checkpoint")
+	first.SQL().Query("create table dirty with (fillfactor = 10) as select repeat('x', 800) from generate_series(1, 700)")
+	c.AwaitCaughtUp(waitTimeout, first, master)
+	first.KillBoth()
+	c.AwaitMaster(2*waitTimeout, master)
+
+	master.SQL().Load("create table filler as select generate_series(1, 1000000)") // so that the recovery takes a while
+	master.SQL().Query("insert into other values (2); drop table other; " + insert(2))
+	if timeline := master.SQL().Query("select timeline_id from pg_control_checkpoint()"); timeline != "1" {
+		t.Fatalf("the last checkpoint is on timeline %s, want 1", timeline)
+	}
+	mark := master.Mark()
+	master.KillAllOfPostgres()
+	harness.AwaitEvery(t, time.Millisecond, waitTimeout, "crash recovery has begun", func() (string, bool) {
+		return "", master.Logged(mark, "redo starts at")
+	})
+	must(t, unix.Kill(master.Postmaster(), unix.SIGINT))
+	master.Kill()
+	master.AwaitLog(waitTimeout, mark, "database system is shut down")
+
+	mark = master.Mark()
+	master.Start()
+	master.AwaitLog(waitTimeout, mark, "database system was shut down in recovery")
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)", "00000002")
+	wantFollowing(t, master, mark, "1,2")
+}
+
+// Neither a rejected login nor a restart of the host says anything about the data.
+func TestRejoinKeepsItsDataWhileLoginsFail(t *testing.T) {
+	t.Parallel()
+	for _, diverged := range []bool{false, true} {
+		t.Run("diverged "+strconv.FormatBool(diverged), func(t *testing.T) {
+			t.Parallel()
+			spec := harness.FastSpec(harness.Spec{"usePgrewind": true, "dbWaitReadyTimeout": "20s"})
+			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
+			old, standbys := c.Roles()
+			successor := standbys[0]
+			old.SQL().Query("create table rows as select 1 as n")
+			role := old.SQL().Query("select usename from pg_stat_replication")
+			c.AwaitCaughtUp(waitTimeout, old, successor)
+			if diverged {
+				old.Kill()
+				old.SignalServer("walsender", unix.SIGSTOP)
+				old.SQL().Query(insert(9))
+				old.KillAllOfPostgres()
+			} else {
+				old.Stop()
+			}
+			c.AwaitMaster(2*waitTimeout, successor)
+			successor.SQL().Query(insert(2))
+			successor.SQL().Query("alter role " + role + " nologin")
+
+			mark := old.Mark()
+			old.Start()
+			old.AwaitLog(2*waitTimeout, mark, "failed to resync from followed instance")
+			old.Kill()
+			old.KillAllOfPostgres()
+			successor.SQL().Query("alter role " + role + " login")
+			old.Start()
+
+			c.AwaitHealthy(2*waitTimeout, 2)
+			wantFollowing(t, old, mark, "1,2")
+			if old.Logged(mark, `"method": "basebackup"`) {
+				t.Error("a base backup was attempted")
+			}
+		})
+	}
+}
