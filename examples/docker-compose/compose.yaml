@@ -178,7 +178,7 @@ services:
   # Gives each program its user in etcd, with the permissions of doc/operations/store.md.
   permissions:
     <<: *setup
-    command: [/examples/etcd/roles, stolon/cluster/main]
+    command: [/examples/etcd/roles, --enable-auth, stolon/cluster/main]
     cap_add: [DAC_OVERRIDE]
     depends_on: [etcd1, etcd2, etcd3]
     environment:

@@ -1,5 +1,6 @@
 # shellcheck shell=sh disable=SC1091
-# Exports the settings that identify the cluster, so that "stolonctl status" works in a login shell.
+# Exports the settings that identify the cluster. stolonctl ignores the file if a flag names a cluster, so
+# "stolonctl --cluster-name other" finds the same store only through these variables.
 if [ -r /etc/stolon/cluster.env ]; then
 	set -a
 	. /etc/stolon/cluster.env

@@ -13,6 +13,13 @@ description: |
   stolonctl shows the state of a stolon cluster, changes its settings and moves its
   master. This package also has what all stolon programs of a machine share:
   /etc/stolon/cluster.env.
+overrides:
+  deb:
+    depends:
+      - passwd
+  rpm:
+    depends:
+      - shadow-utils
 rpm:
   buildhost: localhost # not this machine's name, so that the package is reproducible
 contents:
@@ -62,3 +69,5 @@ contents:
     dst: /usr/share/fish/vendor_completions.d/stolonctl.fish
     expand: true
     file_info: {mode: 0644}
+scripts:
+  postinstall: examples/packaging/scripts/stolonctl.postinst

@@ -87,7 +87,8 @@ func TestSwarmExample(t *testing.T) {
 		"select count(*) from pg_stat_replication where state = 'streaming' and sync_state in ('sync', 'async')", "2")
 
 	etcd := e.docker("ps", "-q", "--no-trunc", "--filter", "name="+stack+"_etcd1")
-	roles := exec.Command("../../examples/etcd/roles", "stolon/cluster/main", "docker", "exec", etcd, "etcdctl")
+	roles := exec.Command("../../examples/etcd/roles", "--enable-auth", "stolon/cluster/main",
+		"docker", "exec", "-i", "-e", "ETCDCTL_USER", etcd, "etcdctl")
 	if out, err := roles.CombinedOutput(); err != nil {
 		t.Fatalf("roles: %v\n%s", err, out)
 	}

@@ -128,8 +128,8 @@ func TestDocumentedStorePermissions(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			server, users := start(t)
-			if len(users) != 4 {
-				t.Fatalf("doc/operations/store.md has permissions for %d users, want 4", len(users))
+			if len(users) != 5 {
+				t.Fatalf("doc/operations/store.md has permissions for %d users, want 5", len(users))
 			}
 			wantPermissionsSuffice(t, server, users)
 			wantAbsenceConflicts(t, server, users)
@@ -191,6 +191,9 @@ func wantPermissionsSuffice(t *testing.T, server *servers.Store, users credentia
 	ctl("resume")
 	ctl("history")
 	ctl("status")
+	for _, command := range []string{"status", "history"} {
+		c.Ctl(append(users.flags("stolon-monitor"), command)...)
+	}
 	proxy.Stop()
 
 	// Some writes only speed a failover up or explain it, and a process continues without them.
@@ -237,6 +240,7 @@ func wantWritesDenied(t *testing.T, server *servers.Store, users credentials) {
 		"stolon-proxy":    append([]string{"keepers/info/keeper0", "ext/requests/switchover"}, decisions...),
 		"stolon-keeper":   append([]string{"proxies/info/p", "ext/withdrawn/p", "ext/switchover/state"}, decisions...),
 		"stolon-sentinel": {"keepers/info/keeper0", "proxies/info/p"},
+		"stolon-monitor":  append([]string{"keepers/info/keeper0", "proxies/info/p"}, decisions...),
 		"stolonctl":       {"keepers/info/keeper0", "proxies/info/p", "sentinel-leader/0"},
 	} {
 		b := users.open(t, server, user)
