@@ -31,6 +31,7 @@ LIST_OR_TABLE = re.compile(r"[-*] |\d+\. |\|")
 
 # HOSTS describes the tags of code blocks, as in "```sh each", that are not the name of one machine.
 HOSTS = {
+    "controller": "the controller",
     "each": "each machine",
     "master": "the master's machine",
     "standbys": "each standby's machine",

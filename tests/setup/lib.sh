@@ -62,7 +62,7 @@ find_mkdocs() {
 }
 
 # need installs what is missing of: cc (a C compiler, which the race detector
-# needs), postgres, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
+# needs), postgres, ansible-lint, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
 # network (iproute2, nftables and e2fsprogs), drivers (HikariCP, asyncpg, SQLAlchemy and PgBouncer),
 # mkdocs (and its theme), patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
@@ -86,7 +86,7 @@ need() {
 			;;
 		docker) command -v dockerd >/dev/null || packages+=(docker.io) ;;
 		procps) command -v pkill >/dev/null || packages+=(procps) ;;
-		chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
+		ansible-lint | chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)
 			command -v containerd >/dev/null || packages+=(containerd)
 			command -v iptables >/dev/null || packages+=(iptables)

@@ -1,0 +1,64 @@
+---
+- name: Provide the role and the database
+  run_once: true
+  delegate_to: "{{ stolon_admin_host }}"
+  vars:
+    stolon_password_file: "{{ stolon_secrets }}/{{ stolon_database }}.password"
+    stolon_proxy_list: "{{ stolon_database_hosts | map('extract', stolon_addresses) | join(',') }}"
+    stolon_psql: psql -X -At -v ON_ERROR_STOP=1 -h {{ stolon_addresses[stolon_admin_host] }} -p 5432 -U postgres
+  environment:
+    PGSSLMODE: verify-full
+    PGSSLROOTCERT: /etc/stolon/tls/ca.crt
+    PGSSLCERT: /etc/stolon/tls/superuser.crt
+    PGSSLKEY: /etc/stolon/tls/superuser.key
+    PGOPTIONS: -c search_path=pg_catalog -c role=none
+    PGCONNECT_TIMEOUT: "35"
+  block:
+    - name: Look for the role and the database
+      ansible.builtin.command:
+        cmd: "{{ stolon_psql }}"
+        stdin: |
+          select 'role' from pg_roles where rolname = '{{ stolon_database }}';
+          select 'database' from pg_database where datname = '{{ stolon_database }}';
+      register: stolon_existing
+      changed_when: false
+      check_mode: false
+
+    - name: Create the password of a new role
+      ansible.builtin.command:
+        argv: [sh, "{{ role_path }}/files/create-secret", "{{ stolon_password_file }}"]
+        creates: "{{ stolon_password_file }}"
+      delegate_to: localhost
+      vars:
+        ansible_become: false
+      when: "'role' not in stolon_existing.stdout_lines"
+
+    # \password sends only a hash, so the server can't log the password. Without a terminal it reads standard input.
+    - name: Create the role
+      ansible.builtin.command:
+        cmd: >-
+          setsid --wait {{ stolon_psql }} --single-transaction
+          -c 'create role "{{ stolon_database }}" login' -c '\password "{{ stolon_database }}"'
+        stdin: |
+          {{ lookup('file', stolon_password_file) }}
+          {{ lookup('file', stolon_password_file) }}
+      when: "'role' not in stolon_existing.stdout_lines and not ansible_check_mode"
+      changed_when: true
+      no_log: true
+
+    - name: Create the database
+      ansible.builtin.command:
+        cmd: "{{ stolon_psql }}"
+        stdin: create database "{{ stolon_database }}" owner "{{ stolon_database }}"
+      when: "'database' not in stolon_existing.stdout_lines"
+      changed_when: true
+
+    - name: Print the connection string
+      ansible.builtin.debug:
+        msg:
+          - "postgresql://{{ stolon_database }}@{{ stolon_proxy_list }}/{{ stolon_database }}?sslmode=verify-full\
+            &sslrootcert={{ stolon_secrets | urlencode }}/ca.crt\
+            &connect_timeout=35&tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1"
+          - >-
+            {{ 'The password is in' if stolon_password_file is file else 'The role has kept its password, which is not in' }}
+            {{ stolon_password_file }}

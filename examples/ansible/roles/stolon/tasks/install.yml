@@ -1,0 +1,29 @@
+---
+- name: Update the lists of packages
+  ansible.builtin.apt:
+    cache_valid_time: 3600
+
+# stolon-keeper comes first, because it keeps Debian from starting a PostgreSQL of its own.
+- name: Install and configure stolon
+  ansible.builtin.import_tasks: configure.yml
+
+- name: Install PostgreSQL and cron
+  ansible.builtin.apt:
+    name:
+      - postgresql-{{ stolon_postgresql_version }}
+      - cron
+  when: stolon_is_database
+
+- name: Create the directory for copies of the cluster data
+  ansible.builtin.file:
+    path: /var/backups/stolon
+    state: directory
+    mode: "0700"
+  when: stolon_is_database
+
+- name: Copy the cluster data each day
+  ansible.builtin.copy:
+    src: stolon-clusterdata
+    dest: /etc/cron.daily/
+    mode: "0755"
+  when: stolon_is_database

@@ -1,0 +1,287 @@
+# The parts that test examples/ansible. An ordinary user runs it on a controller, through SSH and sudo. Sourced by ./run.
+# shellcheck shell=bash
+# shellcheck disable=SC2154 # ./run and hosts.sh set them
+# shellcheck disable=SC2317 # within calls the conditions
+# shellcheck disable=SC2016 # the hosts expand the variables
+
+manual=doc/getting-started/install.md
+readme=examples/ansible/README.md
+
+# control runs a script, from its standard input, in the controller's copy of the sources.
+control() { docker exec -i -w /home/admin/stolon -e LANG=C.UTF-8 "$net-controller" runuser -u admin -- bash -ec "$(cat)" </dev/null; }
+
+edit_inventory() { control <<<"sed -i '$(rename <<<"$1")' ~/cluster/inventory.yml"; }
+extend_inventory() { control <<<"echo '$1' >>~/cluster/inventory.yml"; }
+
+copy_sources() {
+	control <<<'rm -rf bin examples'
+	tar -c examples/ansible examples/etcd bin/packages bin/etcd bin/etcdctl | docker exec -i "$net-controller" runuser -u admin -- tar -x -C /home/admin/stolon
+}
+
+# create_account also marks apt's lists as current, because the hosts can't reach a mirror.
+create_account() {
+	on "$1" <<'END'
+useradd -m -s /bin/bash admin
+install -d -o admin /home/admin/.ssh /home/admin/stolon
+echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
+touch -d tomorrow /var/lib/apt/lists
+END
+}
+
+# boot_managed starts new hosts that the controller can log in to.
+boot_managed() {
+	local host
+	boot "$@"
+	for host in "$@"; do
+		create_account "$host"
+		on "$host" <<<"echo '$(control <<<'cat ~/.ssh/id_ed25519.pub')' >/home/admin/.ssh/authorized_keys"
+		control <<<"ssh -q -o StrictHostKeyChecking=accept-new $(address "$host") true"
+	done
+}
+
+# prepare_controller follows the manual up to the playbook.
+prepare_controller() {
+	[ "$(block $manual stolon_databases:)" = "$(cat examples/ansible/inventory.yml)" ] || die "$manual shows another inventory than the example"
+	block $manual './build deb' | bash -e
+	clean
+	boot controller
+	create_account controller
+	control <<<'ssh-keygen -q -t ed25519 -N "" -f ~/.ssh/id_ed25519'
+	copy_sources
+	block $manual ansible-core | quiet control
+	control <<<"echo '$(rename <examples/ansible/inventory.yml)' >~/cluster/inventory.yml"
+	on controller <<<'apt-get install -y postgresql-client-15' >/dev/null
+	boot_managed db1 db2 db3
+}
+
+# try_playbook runs the manual's command with further arguments, and sets output. The controller keeps all output.
+try_playbook() {
+	output=$(control <<<"set -o pipefail; $(block $manual ansible-playbook) $(rename <<<"$*") 2>&1 | tee -a ~/output")
+}
+
+playbook() { try_playbook "$@" || die "the playbook has failed: $(tail -n 30 <<<"$output")"; }
+
+# playbook_stops requires a failure with the message $1.
+playbook_stops() {
+	! try_playbook "${@:2}" || die "the playbook has succeeded, want: $1"
+	grep -E '^(fatal|failed):' <<<"$output" | grep -qF "$1" || die "the playbook doesn't say '$1': $(tail -n 30 <<<"$output")"
+	say "seen: the playbook stops with: $1"
+}
+
+want_no_change() { ! grep -q 'changed=[1-9]' <<<"$output" || die "the playbook has made changes: $(grep -B 3 ^changed <<<"$output")"; }
+
+postmasters() { for host in db1 db2 db3; do postmaster $host; done; }
+processes() {
+	postmasters
+	for host in db1 db2 db3; do on $host <<<'systemctl show -P MainPID etcd stolon-keeper stolon-sentinel stolon-proxy'; done
+}
+
+# start_writer inserts rows with the connection string in output, and records those that are acknowledged.
+start_writer() {
+	psql_command="PGPASSWORD=$(control <<<'cat ~/cluster/secrets/shop.password') /usr/lib/postgresql/15/bin/psql -qAt"
+	control <<<'cp ~/cluster/secrets/ca.crt ~/'
+	psql_command+=" '$(grep -o 'postgresql://shop[^"]*' <<<"$output" | tail -n 1 | sed s,cluster/secrets/,,)'"
+	control <<END
+$psql_command -c 'create table written (n int primary key)'
+for ((n = 1; ; n++)); do
+	! $psql_command -c "insert into written values (\$n)" || echo \$n
+	sleep 0.5
+done >~/acknowledged 2>~/errors &
+END
+}
+
+acknowledged() { control <<<'wc -l <~/acknowledged'; }
+acknowledged_above() { [ "$(acknowledged)" -gt "$1" ]; }
+
+want_all_rows() {
+	local rows lost
+	rows=$(acknowledged)
+	within 60 "the client still writes, after $rows rows" acknowledged_above "$rows"
+	lost=$(control <<<"$psql_command -c \"select unnest(array[\$(paste -sd , ~/acknowledged)]) except select n from written\"")
+	[ -z "$lost" ] || die "acknowledged rows are lost: $lost"
+}
+
+check_refused_initialisations() {
+	playbook_stops "a cluster is created only if" --limit db1,db2
+	on db3 <<<'ip address del 10.77.0.13/24 dev eth0'
+	control <<<'rm ~/.ansible/cp/*'
+	playbook_stops "a cluster is created only if"
+	on db3 <<<'ip address add 10.77.0.13/24 dev eth0; mkdir -p /var/lib/stolon/postgres; echo 15 >/var/lib/stolon/postgres/PG_VERSION'
+	playbook_stops "already have data" --limit db1,db2
+	on db3 <<<'rm -r /var/lib/stolon'
+	control <<<'[ ! -e ~/cluster/secrets ] && ! grep "changed=[1-9]" ~/output' || die "a refused installation has made changes"
+}
+
+check_installation() {
+	playbook -vvv --diff
+	start_writer
+	healthy || die "the new cluster isn't healthy"
+	[ "$(on db1 <<<'stolonctl spec' | grep -cE '"(usePgrewind|synchronousReplication)": true')" = 2 ] || die "the spec isn't that of the manual"
+	check_credentials
+	check_scripts
+	page operations/runbook.md "Open psql"
+}
+
+check_runs_without_restart() {
+	local before serial
+	before=$(processes) serial=$(certificate)
+	playbook
+	want_no_change
+	say "seen: a second run changes nothing"
+
+	playbook -e stolon_renew_days=366
+	has_new_serial() { [ "$(certificate)" != "$serial" ]; }
+	within 30 "PostgreSQL shows the new certificate" has_new_serial
+	[ "$(processes)" = "$before" ] || die "a process was restarted"
+	control <<<'! grep . ~/errors' || die "the client was interrupted"
+}
+
+check_spec() {
+	playbook_stops "unknown field" --limit db1 "-e '{stolon_spec: {pgParameter: {}}}'"
+	playbook_stops "PostgreSQL rejects" --limit db1 "-e '{stolon_spec: {pgParameters: {work_mem: much}}}'"
+	extend_inventory "$(block $readme stolon_spec:)"
+	playbook --limit db2
+	[ "$(sql db1 "select current_setting('work_mem'), current_setting('max_connections')")" = '16MB|300' ] || die "the spec isn't applied"
+	want_all_rows
+}
+
+check_update() {
+	local before
+	before=$(postmasters)
+	updated() { for host in $hosts; do on "$host" <<<'/proc/$(systemctl show -P MainPID stolon-keeper)/exe --version'; done | grep -c v99; }
+	VERSION=v99.0.0 ./build deb
+	copy_sources
+
+	on db2 <<<'echo STSENTINEL_LOG_LEVEL=invalid >>/etc/stolon/sentinel.env' # it fails at its next start
+	playbook_stops "stolon-sentinel is not ready" -e stolon_timeout=20
+	[ "$(updated)" = 2 ] || die "the update has not stopped at the second machine"
+	on db2 <<<'sed -i /=invalid/d /etc/stolon/sentinel.env'
+	playbook
+	[ "$(updated)" = 3 ] || die "the update is incomplete"
+	[ "$(postmasters)" = "$before" ] || die "the update has restarted PostgreSQL"
+	want_all_rows
+}
+
+check_losses() {
+	control <<<'mv ~/cluster/secrets ~/lost'
+	playbook_stops "is missing or differs"
+	want_no_change
+	control <<<'mv -T ~/lost ~/cluster/secrets'
+	playbook_stops "agree with that" -e stolon_postgresql_version=17
+	playbook_stops "agree with that" -e stolon_cluster_name=other
+
+	on db1 <<<'/etc/cron.daily/stolon-clusterdata && etcdctl del --prefix stolon/' >/dev/null
+	playbook_stops "Restore the cluster data"
+	want_no_change
+	operation "Restore the cluster data"
+	want_all_rows
+}
+
+# check_new_machines replaces one machine, adds another, and adds an application's proxy.
+check_new_machines() {
+	EDIT=s/db7/db3/ page operations/runbook.md "Remove a machine"
+	boot_managed db3 db7 app1
+	playbook_stops "changes no members"
+	page operations/runbook.md "Replace a machine"
+	edit_inventory '/10.77.0.13/a\    db7: {ansible_host: 10.77.0.14}'
+	playbook
+	hosts="$hosts db7" within 60 "four healthy instances" healthy
+	sql db7 "select" >/dev/null
+
+	extend_inventory "$(block $readme stolon_proxies:)"
+	playbook --limit app1
+	on app1 <<END || die "the application can't use its own proxy"
+apt-get install -y postgresql-client-15 >/dev/null
+${psql_command% *} 'host=localhost user=shop sslmode=verify-full sslrootcert=/etc/stolon/tls/ca.crt' -c 'insert into written values (0)'
+END
+	[ "$(on app1 <<<'cd /etc/stolon; shopt -s nullglob; echo *.password tls/*.key')" = "tls/stolon-monitor.key tls/stolon-proxy.key" ] ||
+		die "the application's machine has other secrets than its own"
+	want_all_rows
+}
+
+check_secrecy() {
+	local secrets host
+	secrets=$(control <<<'cd ~/cluster/secrets; grep -h . *.password; sed -sn 3p *.key */*.key')
+	! control <<<'cat ~/output' | grep -qF "$secrets" || die "the playbook has printed a secret"
+	control <<<'! find ~/cluster/secrets -perm /077 | grep .' || die "other users of the controller can read secrets"
+	for host in $hosts; do
+		! on "$host" <<<'journalctl --no-pager' | grep -qF "$secrets" || die "the journal of $host has a secret"
+	done
+	say "seen: no secret is in the output or in a journal"
+}
+
+part_lint() {
+	need ansible-lint
+	(cd examples/ansible && LC_ALL=C.UTF-8 quiet ansible-lint --offline --strict --profile production site.yml roles </dev/null)
+}
+
+part_ansible() {
+	prepare_controller
+	check_refused_initialisations
+	check_installation
+	check_runs_without_restart
+	check_spec
+	check_update
+	check_losses
+	check_new_machines
+	check_secrecy
+}
+
+# offer_postgres17 gives a host an apt source with a package postgresql-17, which links to the programs of a later Debian.
+offer_postgres17() {
+	copy_postgres17 "$1"
+	quiet on "$1" <<END
+set -e
+mkdir -p /srv/apt/package/{DEBIAN,usr/lib/postgresql/17} && cd /srv/apt
+ln -s $newer package/usr/lib/postgresql/17/bin
+printf '%s\n' 'Package: postgresql-17' 'Version: 17' 'Architecture: all' 'Maintainer: test' 'Description: test' >package/DEBIAN/control
+dpkg-deb --build package
+{ cat package/DEBIAN/control; stat --printf 'Filename: ./%n\nSize: %s\nSHA256: ' package.deb; sha256sum package.deb | cut -c 1-64; } >Packages
+echo 'deb [trusted=yes] file:/srv/apt ./' >/etc/apt/sources.list.d/17.list
+apt-get update --no-list-cleanup -o Dir::Etc::sourcelist=/dev/null
+END
+}
+
+# part_store uses an etcd on the controller, which has one port with TLS and one without.
+part_store() {
+	local host urls=https://10.77.0.31:2379,http://10.77.0.31:2479 etcdctl="bin/etcdctl --endpoints 10.77.0.31:2479"
+	prepare_controller
+	quiet control <<END
+files=\$PWD/examples/ansible/roles/stolon/files
+mkdir ~/cluster/etcd && cd ~/cluster/etcd
+\$files/create-secret store-ca.key && \$files/create-secret store-ca.crt
+\$files/sign store-ca 1 . IP:10.77.0.31 etcd stolonctl stolon-{keeper,sentinel,proxy,monitor}
+sudo systemd-run --same-dir ~/stolon/bin/etcd --data-dir /tmp/etcd --listen-client-urls $urls --advertise-client-urls $urls \
+	--client-cert-auth --trusted-ca-file store-ca.crt --cert-file etcd.crt --key-file etcd.key
+END
+	for host in $hosts; do offer_postgres17 "$host"; done
+	edit_inventory '/^stolon_etcd/,+1d'
+	extend_inventory "$(block $readme stolon_store_endpoints: | sed "s|https.*|${urls%,*}|")"
+	extend_inventory '    stolon_postgresql_version: 17'
+	playbook
+	start_writer
+	[[ $(sql db1 'show server_version') = 17.* ]] || die "PostgreSQL has another version than 17"
+
+	# Other machines, from another inventory, must not take the cluster over.
+	boot_managed db7 app1
+	control <<<'mv ~/cluster ~/first; mkdir ~/cluster; cp ~/first/inventory.yml ~/cluster/'
+	edit_inventory "/0.13}/d; s/0.11}/0.14}/; s/0.12}/0.21}/; /_version/d; /_tls_dir/d; s|https.*|${urls#*,}|"
+	playbook_stops "choose another stolon_cluster_name"
+	control <<<'[ ! -e ~/cluster/secrets ]' || die "the playbook has made secrets for an existing cluster"
+	playbook -e stolon_cluster_name=second
+	control <<<'mv ~/cluster ~/second; mv ~/first ~/cluster'
+
+	# Changed settings restart the services, one machine at a time.
+	playbook -e "stolon_store_endpoints=${urls#*,}" -e stolon_store_tls_dir=
+	on db3 <<<'grep -qa :2479 /proc/$(systemctl show -P MainPID stolon-keeper)/environ' || die "a keeper runs with its old settings"
+	control <<<"$etcdctl auth status | grep -qx 'AuthRevision: 1'" || die "the playbook has changed etcd's users"
+	want_all_rows
+}
+
+part_hosts() {
+	export KEEP=yes
+	prepare_controller
+	boot_managed db7 app1
+	say "the inventory has 10.77.0.11 to .13; .14 and .21 are spare. To enter the controller:"
+	say "docker exec -it -w /home/admin/stolon -e LANG=C.UTF-8 $net-controller runuser -u admin -- bash"
+}
