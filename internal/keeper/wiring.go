@@ -77,6 +77,7 @@ func (k *Keeper) createComponents() (err error) {
 		Backlog:     o.Backlog,
 		Data:        func() *cluster.ClusterData { return k.reader.View().Data },
 		Branch:      func() wal.Branch { return k.snapshots.Load().Branch() },
+		IsPrimary:   func() bool { return k.snapshots.Load().Instance.Primary },
 		Changed:     k.statusChanged,
 	})
 	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)

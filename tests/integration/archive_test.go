@@ -291,7 +291,14 @@ func TestArchivingContinuesAfterAFailoverInThePaddingOfASwitch(t *testing.T) {
 	old.Start()
 	c.AwaitHealthy(2*waitTimeout, 2)
 
-	// PostgreSQL archives the segment only when a checkpoint is about to remove it, after wal_keep_size.
+	standby.AwaitLog(waitTimeout, 0, "WAL file of the backlog archived")
+	content, err := os.ReadFile(filepath.Join(standby.PGDir(), "pg_wal", segment))
+	must(t, err)
+	if content[len(content)-1] == 0 {
+		t.Error("the segment was rewritten while the server was running")
+	}
+
+	// PostgreSQL would archive the segment only when a checkpoint is about to remove it, after wal_keep_size.
 	fillSegments(standby, 10)
 	harness.Await(t, waitTimeout, "the segment is archived and removed", func() (string, bool) {
 		standby.SQL().Query("checkpoint")

@@ -41,7 +41,7 @@ type Backlog interface {
 	List(clusterUID string) ([]string, error)
 	Archive(ctx context.Context, clusterUID, name, command string) error
 	RemoveIfEmpty(clusterUID string) error
-	PrepareSegments(own wal.Branch) error
+	PrepareSegments(clusterUID string, own wal.Branch, pad bool) error
 }
 
 // Options configures an Archiver.
@@ -53,6 +53,8 @@ type Options struct {
 	Data func() *cluster.ClusterData
 	// Branch returns the history of the running instance, or the zero value.
 	Branch func() wal.Branch
+	// IsPrimary reports whether the instance runs as a primary.
+	IsPrimary func() bool
 	// Changed is notified when Status changes.
 	Changed mono.Signal
 }
@@ -101,16 +103,14 @@ func keepSize(parameters map[string]string) uint64 {
 	return size
 }
 
-// Run archives the backlog until ctx ends. It changes only the backlog, those status files in pg_wal/archive_status
-// that would make PostgreSQL archive WAL past a fork, and the padding of a WAL switch.
+// Run archives the backlog until ctx ends. It changes only the backlog, and the files in pg_wal/archive_status
+// that would make PostgreSQL archive WAL past a fork or without its padding.
 func (a *Archiver) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() {
 		for mono.Sleep(ctx, interval) {
-			if own := a.opts.Branch(); own.Timeline != 0 && archiveMode(a.opts.Data()) != "" {
-				a.logOutcome(ctx, "cannot prepare WAL segments for the archiver", a.opts.Backlog.PrepareSegments(own))
-			}
+			a.prepareSegments(ctx)
 		}
 	})
 
@@ -122,6 +122,20 @@ func (a *Archiver) Run(ctx context.Context) {
 			backoff.Reset()
 		}
 	}
+}
+
+func (a *Archiver) prepareSegments(ctx context.Context) {
+	cd, own := a.opts.Data(), a.opts.Branch()
+	mode := archiveMode(cd)
+	if own.Timeline == 0 || mode == "" {
+		return
+	}
+
+	// The keeper archives a padded copy only where PostgreSQL would archive the original, and it can't call a library.
+	parameters := cd.Cluster.Spec.Settings().PGParameters
+	pad := (mode == "always" || a.opts.IsPrimary()) && parameters["archive_library"] == ""
+	err := a.opts.Backlog.PrepareSegments(cd.Cluster.UID, own, pad)
+	a.logOutcome(ctx, "cannot prepare WAL segments for the archiver", err)
 }
 
 // drain attempts to archive each file once, so that one which the archive refuses blocks no other. It returns the

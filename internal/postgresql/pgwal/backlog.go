@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 
@@ -28,7 +29,8 @@ import (
 // backlogReserve is the free space in bytes that copies into a backlog leave for the resync.
 const backlogReserve = 64 << 20
 
-// Backlog holds the WAL files that an instance had not archived when its data was resynced (protocol.md K18).
+// Backlog holds the WAL files that an instance had not archived when its data was resynced, and the padded copies of
+// its segments (protocol.md K18).
 //
 // Each cluster's backlog is a sibling of the data directory, so that no rewind or base backup affects it. If pg_wal is
 // a symbolic link, the backlog is a link too, and leads to a sibling of pg_wal's target. A Backlog is safe for
@@ -38,7 +40,7 @@ type Backlog struct {
 	pgWAL    Dir
 	programs *proc.Runner
 
-	mu sync.Mutex // held while files enter a backlog or change in pg_wal, and while an empty backlog is removed
+	mu sync.Mutex // held while files enter a backlog or change their status, and while an empty backlog is removed
 	// padded has the names of the segments that PrepareSegments need not read again. They may wait for the archiver
 	// for days.
 	padded map[string]bool
@@ -87,25 +89,35 @@ func (b *Backlog) keep(ctx context.Context, clusterUID string, fork wal.Fork, re
 		if unarchived := e.Status == wal.Ready || unmarked; !unarchived || !fork.Master.Contains(e.File) {
 			continue
 		}
-		if unmarked {
-			if err := completePadding(pgWAL, e.File); err != nil {
-				return err
-			}
-		}
-		if err := b.create(clusterUID); err != nil {
-			return err
-		}
-		if err := transfer(e.File, pgWAL, b.dir(clusterUID), redo, keepSize); err != nil {
-			return err
-		}
-		if err := atomicfile.SyncDir(string(b.dir(clusterUID))); err != nil {
-			return err
-		}
-		if err := markArchived(b.pgWAL, e.Name); err != nil {
+		if err := b.keepFile(clusterUID, e, fork.Master, redo, keepSize); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (b *Backlog) keepFile(clusterUID string, e wal.Entry, master wal.Branch, redo wal.LSN, keepSize uint64) error {
+	if mayLackPadding(e, master) {
+		if kept, err := b.keepPadded(clusterUID, e.File); kept || err != nil {
+			return err
+		}
+	}
+
+	if err := b.create(clusterUID); err != nil {
+		return err
+	}
+	if err := transfer(e.File, b.pgWAL, b.dir(clusterUID), redo, keepSize); err != nil {
+		return err
+	}
+	return b.takeOver(clusterUID, e.Name)
+}
+
+// takeOver makes a new file of the backlog durable, and only then lets the instance's archiver ignore the original.
+func (b *Backlog) takeOver(clusterUID, name string) error {
+	if err := atomicfile.SyncDir(string(b.dir(clusterUID))); err != nil {
+		return err
+	}
+	return markArchived(b.pgWAL, name)
 }
 
 // hasOwnAddress reports whether a segment has the WAL that its name says, and is not a recycled or preallocated one.
@@ -229,28 +241,29 @@ func markArchived(pgWAL Dir, name string) error {
 // already have. own is the instance's history and position.
 //
 //   - A segment of an earlier timeline that extends past the fork is marked as archived.
-//   - The padding is completed in each segment that the WAL receiver has left unfinished, and so without a status. The
-//     same goes for a segment that ends at a fork, because its sender may have been such a standby.
-func (b *Backlog) PrepareSegments(own wal.Branch) error {
+//   - With pad, so is a segment whose padding is incomplete, and the backlog gets a padded copy of it.
+func (b *Backlog) PrepareSegments(clusterUID string, own wal.Branch, pad bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	entries, err := b.pgWAL.Entries()
+	next := slices.IndexFunc(entries, func(e wal.Entry) bool { return e.Kind == wal.Segment && e.Status == wal.Ready })
 	padded := map[string]bool{}
-	for _, e := range entries {
+	for i, e := range entries {
 		if e.Kind != wal.Segment || e.Status == wal.Done {
 			continue
 		}
 		left, known := own.Left(e.Timeline)
-		unfinished := e.Status == "" && e.End < own.Position && own.Contains(e.File)
+		isReceived := (known || e.End < own.Position) && own.Contains(e.File)
+		mayBeRefused := i == next && known // a checkpoint may have marked it as ready since the promotion
 		switch {
 		case known && left < e.End:
 			err = errors.Join(err, markArchived(b.pgWAL, e.Name))
 		case b.padded[e.Name]:
 			padded[e.Name] = true
-		case unfinished || (known && left == e.End):
-			paddingErr := completePadding(b.pgWAL, e.File)
-			padded[e.Name] = paddingErr == nil
+		case pad && isReceived && (mayLackPadding(e, own) || mayBeRefused):
+			kept, paddingErr := b.keepPadded(clusterUID, e.File)
+			padded[e.Name] = !kept && paddingErr == nil
 			err = errors.Join(err, paddingErr)
 		}
 	}

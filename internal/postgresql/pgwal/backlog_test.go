@@ -78,7 +78,7 @@ func TestBacklogKeepsCompleteSegmentsUpToTheFork(t *testing.T) {
 
 func TestSegmentsPastAForkAreTakenFromTheArchiver(t *testing.T) {
 	b, pgWAL := newBacklog(t, wal.Ready, wal.Ready, "")
-	testutil.Must(t, b.PrepareSegments(forkedIn(2)))
+	testutil.Must(t, b.PrepareSegments("c", forkedIn(2), false))
 
 	statuses, err := pgWAL.ArchiveStatuses()
 	for i, want := range []wal.ArchiveStatus{wal.Ready, wal.Done, wal.Done} {

@@ -300,9 +300,8 @@ func TestSwitchRecordThatSpansSegments(t *testing.T) {
 	w.write(t, d)
 
 	second, _ := wal.ParseFile(wal.SegmentName(1, 2*testWALSegment, uint64(testWALSegment)), uint64(testWALSegment))
-	mustSucceed(t, completePadding(d, second))
 	w.bytes[switched-1] = 0
-	if got, err := os.ReadFile(d.Path(second.Name)); !bytes.Equal(got, w.bytes[second.Start:second.End]) || err != nil {
+	if got, err := paddedContent(d, second); !bytes.Equal(got, w.bytes[second.Start:second.End]) || err != nil {
 		t.Errorf("the completed segment has other bytes than the rest of the record and zeros: %v", err)
 	}
 	if got, err := d.HasWALUpTo(testWALSegment, switched); !got || err != nil {

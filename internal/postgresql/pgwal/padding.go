@@ -5,42 +5,63 @@ import (
 	"cmp"
 	"os"
 
-	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/wal"
 )
 
-// completePadding fills the rest of a segment that ends with a WAL switch with zeros, as the primary did (protocol.md
-// K18). A standby replays the switch without waiting for the padding, so its file may still have recycled bytes there.
-//
-// The server may be running. It could recycle the file meanwhile, so the file is replaced instead of overwritten.
-func completePadding(pgWAL Dir, segment wal.File) error {
+// mayLackPadding reports whether the WAL receiver may have left a segment unfinished, and so without a status. The same
+// goes for a segment that ends at a fork, because its sender may have been such a standby.
+func mayLackPadding(e wal.Entry, branch wal.Branch) bool {
+	left, known := branch.Left(e.Timeline)
+	return e.Kind == wal.Segment && (e.Status == "" || (known && left == e.End))
+}
+
+// keepPadded adds a corrected copy of a segment to the backlog if the segment has other bytes than zeros after a WAL
+// switch, and reports whether it has (protocol.md K18). A standby replays the switch without waiting for the padding,
+// so its file may still have recycled bytes there. The file in pg_wal stays as it is, and the server may be running.
+func (b *Backlog) keepPadded(clusterUID string, segment wal.File) (kept bool, err error) {
+	content, err := paddedContent(b.pgWAL, segment)
+	if content == nil {
+		return false, err
+	}
+
+	if err := b.create(clusterUID); err != nil {
+		return false, err
+	}
+	dir := b.dir(clusterUID)
+	if hasRoom, err := hasRoomFor(segment, dir); !hasRoom {
+		return false, cmp.Or(err, noRoomError(segment, dir))
+	}
+	if err := writeLargeFile(dir.Path(segment.Name), bytes.NewReader(content)); err != nil {
+		return false, err
+	}
+	return true, b.takeOver(clusterUID, segment.Name)
+}
+
+// paddedContent returns the segment as the primary wrote it, or nil if its padding needs no correction.
+func paddedContent(pgWAL Dir, segment wal.File) ([]byte, error) {
 	reader, err := pgWAL.newReader(segment.Timeline, uint64(segment.End-segment.Start))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	end, err := reader.paddingStart(segment.Start)
 	if end == 0 || err != nil {
-		return ignoreEndOfWAL(err)
+		return nil, ignoreEndOfWAL(err)
 	}
 
 	content, err := os.ReadFile(pgWAL.Path(segment.Name))
 	if err != nil {
-		return fileutil.IgnoreNotExist(err)
+		return nil, fileutil.IgnoreNotExist(err)
+	}
+	if !fileutil.Exists(pgWAL.Path(segment.Name)) {
+		return nil, nil // the server has recycled it during the read
 	}
 	padding := content[min(int(end-segment.Start), len(content)):]
 	if len(bytes.TrimRight(padding, "\x00")) == 0 {
-		return nil
-	}
-
-	if hasRoom, err := hasRoomFor(segment, pgWAL); !hasRoom {
-		return cmp.Or(err, noRoomError(segment, pgWAL))
+		return nil, nil
 	}
 	clear(padding)
-	if err := writeLargeFile(pgWAL.Path(segment.Name), bytes.NewReader(content)); err != nil {
-		return err
-	}
-	return atomicfile.SyncDir(string(pgWAL))
+	return content, nil
 }
 
 // paddingStart returns the end of the last record of the segment at start, if the next record begins with the next

@@ -34,8 +34,10 @@ func TestOnlyThePaddingOfASwitchIsCompleted(t *testing.T) {
 			size := uint64(testWALSegment)
 			segment, _ := wal.ParseFile(wal.SegmentName(1, testWALSegment, size), size)
 
-			mustSucceed(t, completePadding(d, segment))
-			got, err := os.ReadFile(d.Path(segment.Name))
+			got, err := paddedContent(d, segment)
+			if got == nil && err == nil {
+				got, err = os.ReadFile(d.Path(segment.Name))
+			}
 			mustSucceed(t, err)
 			want := make([]byte, size)
 			copy(want, w.bytes[segment.Start:end])
@@ -50,7 +52,7 @@ func TestOnlyThePaddingOfASwitchIsCompleted(t *testing.T) {
 func TestPaddingIsCompletedBeforeASegmentIsArchived(t *testing.T) {
 	const end = 2 * testWALSegment
 	prepare := func(own wal.Branch) func(*Backlog) error {
-		return func(b *Backlog) error { return b.PrepareSegments(own) }
+		return func(b *Backlog) error { return b.PrepareSegments("c", own, true) }
 	}
 	forkAt := func(position wal.LSN) wal.Branch {
 		history := []wal.HistoryEntry{{TimelineID: 1, SwitchPoint: position}}
@@ -70,7 +72,8 @@ func TestPaddingIsCompletedBeforeASegmentIsArchived(t *testing.T) {
 		"finished, at a fork":             {wal.Ready, prepare(forkAt(end)), true},
 		"unfinished, before a resync":     {"", keep, true},
 		"still being received":            {"", prepare(wal.Branch{Timeline: 1, Position: end}), false},
-		"finished, before a fork":         {wal.Ready, prepare(forkAt(end + 100)), false},
+		"next to be archived":             {wal.Ready, prepare(forkAt(end + 100)), true},
+		"finished, on the own timeline":   {wal.Ready, prepare(wal.Branch{Timeline: 1, Position: end + 100}), false},
 		"archived":                        {wal.Done, prepare(forkAt(end)), false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -86,8 +89,13 @@ func TestPaddingIsCompletedBeforeASegmentIsArchived(t *testing.T) {
 			callErr := tt.call(b)
 			content, err := os.ReadFile(b.pgWAL.Path(segment))
 			mustSucceed(t, errors.Join(callErr, err))
-			if got := content[len(content)-1] == 0; got != tt.completed {
-				t.Errorf("the padding is complete: %t, want %t", got, tt.completed)
+			if content[len(content)-1] == 0 {
+				t.Error("the segment in pg_wal has been changed")
+			}
+			copied, _ := os.ReadFile(b.dir("c").Path(segment)) // there may be none
+			_, statusErr := os.Stat(b.pgWAL.StatusPath(segment, wal.Done))
+			if got := bytes.HasSuffix(copied, []byte{0}) && statusErr == nil; got != tt.completed {
+				t.Errorf("a padded copy is archived instead: %t, want %t", got, tt.completed)
 			}
 		})
 	}

@@ -151,9 +151,9 @@ func (b backlog) RemoveIfEmpty(clusterUID string) error {
 	return b.next.RemoveIfEmpty(clusterUID)
 }
 
-func (b backlog) PrepareSegments(own wal.Branch) error {
+func (b backlog) PrepareSegments(clusterUID string, own wal.Branch, pad bool) error {
 	b.before("PrepareSegments")
-	return b.next.PrepareSegments(own)
+	return b.next.PrepareSegments(clusterUID, own, pad)
 }
 
 type filesReader interface {
