@@ -601,6 +601,8 @@ func (f fakeDataDir) FinishBaseBackup(id string) (bool, error) {
 	return true, f.do("finish basebackup", func() { f.placeBackup(id) })
 }
 
+func (f fakeDataDir) KeepLogs(context.Context) error { return nil }
+
 func (f fakeDataDir) EstimateSpace(context.Context, postgresql.Source) (postgresql.Space, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -35,6 +35,12 @@ func killDivergedMaster(t *testing.T) (c *harness.Cluster, old, successor *harne
 	spec := harness.FastSpec(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30})
 	c = harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
 	old, successor = pair(c)
+	divergeAndKill(c, old, successor)
+	return c, old, successor
+}
+
+// divergeAndKill kills the master when it has a row that its successor lacks, and waits for the failover.
+func divergeAndKill(c *harness.Cluster, old, successor *harness.Keeper) {
 	old.SQL().Query("create table rows (n int)")
 	c.AwaitCaughtUp(waitTimeout, old, successor)
 
@@ -45,7 +51,6 @@ func killDivergedMaster(t *testing.T) (c *harness.Cluster, old, successor *harne
 		_ = unix.Kill(pid, unix.SIGKILL) // it would send the row before it noticed that its postmaster has died
 	}
 	c.AwaitMaster(2*waitTimeout, successor)
-	return c, old, successor
 }
 
 func startRewoundMaster(t *testing.T) rewoundMaster {

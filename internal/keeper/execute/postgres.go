@@ -91,6 +91,7 @@ type DataDirectory interface {
 	EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error)
 	BaseBackup(ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string)) error
 	FinishBaseBackup(id string) (bool, error)
+	KeepLogs(ctx context.Context) error
 
 	SetAside(ctx context.Context, note string) (name string, err error)
 	Asides(ctx context.Context) ([]postgresql.Aside, error)

@@ -78,6 +78,7 @@ type rejoinDirectory interface {
 	EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error)
 	BaseBackup(ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string)) error
 	FinishBaseBackup(id string) (bool, error)
+	KeepLogs(ctx context.Context) error
 }
 
 // An outcome is how an attempt with the local data or with a backup has ended.
@@ -186,12 +187,18 @@ func (r *rejoiner) resumeBaseBackup(in reconcile.Input) (complete bool, err erro
 	return in.HasCompleteBackup(), nil
 }
 
-// beginResync keeps the unarchived WAL, and records that the data directory is to become the step's DB. The keeper then
-// publishes that DB's address, which strict access needs.
+// beginResync keeps the unarchived WAL and the log, and records that the data directory is to become the step's DB. The
+// keeper then publishes that DB's address, which strict access needs.
 func (r *rejoiner) beginResync(ctx context.Context, in reconcile.Input, step reconcile.Resync) error {
 	if step.Fork != nil {
 		if err := r.archiver.Keep(ctx, in.Data, *step.Fork); err != nil {
 			return err
+		}
+	}
+	hasOwnLog := !in.Stored.IsRewound() && !in.HasRestoredData()
+	if step.Method != reconcile.Follow && hasOwnLog {
+		if err := r.dataDir.KeepLogs(ctx); err != nil {
+			r.log.Warn("cannot keep PostgreSQL's log from before the resync", zap.Error(err))
 		}
 	}
 

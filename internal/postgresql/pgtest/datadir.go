@@ -307,6 +307,9 @@ func (dir DataDir) LastWrittenSegment() (wal.LSN, uint64, error) { return 0, 0, 
 // FinishBaseBackup finds nothing to do: a simulated base backup is installed atomically.
 func (dir DataDir) FinishBaseBackup(string) (bool, error) { return false, nil }
 
+// KeepLogs does nothing: a simulated instance has no log.
+func (dir DataDir) KeepLogs(context.Context) error { return nil }
+
 // EstimateSpace always finds enough space.
 func (dir DataDir) EstimateSpace(ctx context.Context, _ postgresql.Source) (postgresql.Space, error) {
 	i := dir.instance

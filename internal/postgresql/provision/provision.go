@@ -7,7 +7,7 @@
 //   - restore.go restores a backup with the user's command, for a point-in-time recovery or a standby cluster.
 //   - basebackup.go, rewind.go and frombackup.go resync a standby: with pg_basebackup, with pg_rewind, or from a
 //     backup. space.go estimates the disk space for that.
-//   - aside.go sets old data aside, and removes it later.
+//   - aside.go sets old data aside, and removes it later. logs.go keeps the end of its log.
 package provision
 
 import (

@@ -71,6 +71,11 @@ func (d dataDirectory) BaseBackup(
 	return d.next.BaseBackup(ctx, from, meta, progress)
 }
 
+func (d dataDirectory) KeepLogs(ctx context.Context) error {
+	d.before("KeepLogs")
+	return d.next.KeepLogs(ctx)
+}
+
 func (d dataDirectory) FinishBaseBackup(id string) (bool, error) {
 	d.before("FinishBaseBackup")
 	return d.next.FinishBaseBackup(id)

@@ -81,6 +81,9 @@ func (l Layout) OldVersionDir() string { return l.DataDir + ".before-upgrade" }
 // NewVersionDir returns the directory in which an upgrade creates the data of the new version.
 func (l Layout) NewVersionDir() string { return l.DataDir + ".upgrade" }
 
+// KeptLogsDir returns the directory that has the logging collector's files from before the last resyncs.
+func (l Layout) KeptLogsDir() string { return l.DataDir + ".logs" }
+
 // ExternalList returns the file that lists the external directories of the base backup in progress.
 func (l Layout) ExternalList() string { return l.DataDir + externalListSuffix }
 
