@@ -11,12 +11,13 @@ import (
 	"time"
 
 	"stolon/tests/harness"
+	"stolon/tests/powercut"
 )
 
 // Chaos draws a cluster from each seed, and a series of trials for it (chaos_draw.go). A trial (chaos_trial.go) is one
 // event (chaos_events.go) during a workload (chaos_workloads.go) and a standing condition (chaos_conditions.go). What
 // the clients have observed (chaos_clients.go) and what the instances contain is then checked (chaos_checks.go) against
-// stated limits (chaos_limits.go).
+// stated limits (chaos_limits.go). The hosts have real file systems, for power cuts (chaos_power.go).
 
 var (
 	seedCount  = flag.Int("seeds", 0, "chaos: number of consecutive seeds (default 1, or any number with -duration)")
@@ -48,6 +49,10 @@ func runChaos(ctx context.Context, _ []fault) int {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, *duration)
 		defer cancel()
+	}
+
+	if err := powercut.Check(); err != nil && !*dryRun {
+		fmt.Printf("left out: the loss of unflushed data. A power cut only kills its hosts, because %v\n", err)
 	}
 
 	c := &campaign{started: time.Now()}

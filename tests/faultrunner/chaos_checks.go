@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/status"
 	"stolon/tests/harness"
@@ -74,6 +76,7 @@ func (x *trial) checkData(marks logMarks) {
 	defer x.clients.setPaused(false)
 	x.checkSameRows()
 	for _, k := range x.Keepers {
+		x.checkInitForks(k)
 		x.checkIndexes(k)
 	}
 }
@@ -119,14 +122,15 @@ func (x *trial) mayLoseCommits() bool {
 		if name == "failkeeper" { // it loses commits only if its successor can't receive the master's last WAL in time
 			return slices.Contains(x.masters[1:], x.slowed)
 		}
-		return slices.Contains([]effect{masterCrashes, masterLost, masterUnreachable}, events[name].effect)
+		return slices.Contains([]effect{masterCrashes, masterLost, masterUnreachable, allHostsLost}, events[name].effect)
 	}
 	return len(x.masters) > 1 && (isUnplanned(x.choices[dimEvent]) || isUnplanned(x.choices[dimSecond]))
 }
 
-// checkSameRows compares all tables and prepared transactions. Writers may still commit their last rows.
+// checkSameRows compares all logged tables, including the catalogs, and the prepared transactions. Writers may still
+// commit their last rows.
 func (x *trial) checkSameRows() {
-	const tables = "select tablename from pg_tables where schemaname = 'public' order by 1"
+	const tables = "select oid::regclass::text from pg_class where relkind = 'r' and relpersistence = 'p'"
 	digest := "select 'prepared', count(*), 0 from pg_prepared_xacts"
 	for table := range strings.FieldsSeq(x.mustRun(x.source(), tables)) {
 		digest += fmt.Sprintf(" union all select '%s', count(*), sum(hashtext(t::text)) from %[1]s t", table)
@@ -138,7 +142,7 @@ func (x *trial) checkSameRows() {
 		want := x.mustRun(x.source(), digest)
 		for _, k := range x.Keepers {
 			if got, err := asAdmin(k.SQL()).Try(recoveryLimit, digest); got != want {
-				difference = fmt.Sprintf("%s has %q (%v), want %q", k.UID, got, err, want)
+				difference = fmt.Sprintf("%s has %q (%v), want %q", k.UID, otherLines(got, want), err, otherLines(want, got))
 				return false
 			}
 		}
@@ -149,9 +153,25 @@ func (x *trial) checkSameRows() {
 	}
 }
 
+// otherLines returns the lines of a that b lacks.
+func otherLines(a, b string) []string {
+	common := strings.Split(b, "\n")
+	return slices.DeleteFunc(strings.Split(a, "\n"), func(line string) bool { return slices.Contains(common, line) })
+}
+
+// checkInitForks reports logged relations that have an initialization fork. The next recovery would empty them.
+func (x *trial) checkInitForks(k *harness.Keeper) {
+	const query = `select relname from pg_class
+		where relpersistence = 'p' and (pg_stat_file(pg_relation_filepath(oid) || '_init', true)).size is not null`
+	if rows := x.mustRun(asAdmin(k.SQL()), query); rows != "" {
+		x.report(finding{symptom: differentRows}, "%s has an initialization fork of %q", k.UID, rows)
+	}
+}
+
 // checkIndexes runs amcheck on the workloads' relations, and on the catalog that a workload rewrites.
 func (x *trial) checkIndexes(k *harness.Keeper) {
-	const tables = "(select oid from pg_class where relkind = 'r' and (relnamespace = 2200 or relname = 'pg_class'))"
+	const tables = `(select oid from pg_class
+		where relkind = 'r' and relpersistence = 'p' and (relnamespace = 2200 or relname = 'pg_class'))`
 	queries := []string{"select 1 from pg_index where indrelid in " + tables +
 		" and bt_index_check(indexrelid, true)::text <> ''"}
 	if x.choices.number(dimPostgres) >= 14 {
@@ -243,14 +263,14 @@ func (x *trial) missingForRecovery() string {
 }
 
 // dataDirectories identifies the data of each keeper. A base backup replaces the directory.
-func (x *trial) dataDirectories() map[*harness.Keeper]os.FileInfo {
-	directories := map[*harness.Keeper]os.FileInfo{}
+func (x *trial) dataDirectories() map[*harness.Keeper]uint64 {
+	directories := map[*harness.Keeper]uint64{}
 	for _, k := range x.Keepers {
-		info, err := os.Stat(k.PGDir())
-		if err != nil {
+		var stat unix.Stat_t
+		if err := unix.Stat(k.PGDir(), &stat); err != nil {
 			x.t.Fatal(err)
 		}
-		directories[k] = info
+		directories[k] = stat.Ino // the device may change with a power cut
 	}
 	return directories
 }
@@ -258,14 +278,17 @@ func (x *trial) dataDirectories() map[*harness.Keeper]os.FileInfo {
 // rewindError matches a failure of pg_rewind, which is "fatal" before PostgreSQL 15.
 var rewindError = regexp.MustCompile(`pg_rewind: (error|fatal):`)
 
+// allowsRewind asks whether PostgreSQL's settings meet the requirement of pg_rewind.
+const allowsRewind = "select current_setting('wal_log_hints')::bool or current_setting('data_checksums')::bool"
+
 // checkCopies reports the base backups that neither a request nor a rule of failover.md demands.
-func (x *trial) checkCopies(before map[*harness.Keeper]os.FileInfo, marks logMarks) {
+func (x *trial) checkCopies(before map[*harness.Keeper]uint64, marks logMarks) {
 	canRewind := x.choices.isOn(dimRewind) && !x.choices.isStandbyCluster()
 	// The second successor may not have known the first one's timeline, and used its number again (protocol.md K7).
 	mayReuseTimeline := !x.choices.isSynchronous() && len(x.masters) > 2
 
 	for k, now := range x.dataDirectories() {
-		if os.SameFile(before[k], now) {
+		if before[k] == now {
 			continue
 		}
 		switch {
@@ -277,6 +300,8 @@ func (x *trial) checkCopies(before map[*harness.Keeper]os.FileInfo, marks logMar
 			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
+		case slices.Contains(x.crashed, k) && x.mustRun(asAdmin(k.SQL()), allowsRewind) == "false":
+			x.notes = append(x.notes, k.UID+" copied after a crash, without wal_log_hints or checksums")
 		default:
 			x.report(finding{symptom: needlessCopy}, "%s was copied; its old data has diverged: %t", k.UID, x.hasDiverged(k))
 		}

@@ -12,6 +12,7 @@ import (
 
 	"stolon/tests/certs"
 	"stolon/tests/harness"
+	"stolon/tests/powercut"
 	"stolon/tests/servers"
 )
 
@@ -28,6 +29,8 @@ type chaosCluster struct {
 	t       *recorder
 	choices choices
 	clients *clients
+	// machines has the power supply and the volumes of each host.
+	machines []*powercut.Host
 	// primary is the server that a standby cluster follows. It is nil for other clusters, and after a promotion.
 	primary *externalPrimary
 	// tablespace is a path at which each host has a directory of its own; "" for none.
@@ -66,11 +69,13 @@ func (cl *chaosCluster) start() {
 	if c[dimStore] == "consul" {
 		store = servers.Consul
 	}
-	cl.site = newHosts(cl.t, c.number(dimKeepers), store)
+	cl.site = newHosts(cl.t, c.number(dimKeepers))
+	cl.addVolumes()
+	cl.startStore(store)
 	if c.isOn(dimTablespace) {
 		cl.tablespace = cl.t.TempDir()
 		for i := range cl.places {
-			cl.places[i] = cl.withOwnTablespace(cl.places[i])
+			cl.places[i] = cl.withOwnTablespace(cl.places[i], cl.newVolume(i))
 		}
 	}
 	if c.isOn(dimArchive) {
@@ -156,8 +161,8 @@ func (cl *chaosCluster) parameters() map[string]string {
 // configureKeeper gives a keeper its own password files, and the first one the data.
 func (cl *chaosCluster) configureKeeper(k *harness.Keeper) {
 	cl.writePasswords(k, harness.SuperuserPassword, harness.ReplicationPassword)
-	k.Flags = append(slices.Clone(k.Flags), "--pg-su-passwordfile="+k.DataDir+".su",
-		"--pg-repl-passwordfile="+k.DataDir+".repl")
+	k.Flags = append(slices.Clone(k.Flags), "--pg-su-passwordfile="+cl.passwordFile(k, "su"),
+		"--pg-repl-passwordfile="+cl.passwordFile(k, "repl"))
 	if cl.choices.isOn(dimTLS) {
 		k.Flags = append(k.Flags, "--pg-sslmode=require")
 	}
@@ -166,8 +171,14 @@ func (cl *chaosCluster) configureKeeper(k *harness.Keeper) {
 	}
 }
 
+// passwordFile returns a path that no power cut affects.
+func (cl *chaosCluster) passwordFile(k *harness.Keeper, role string) string {
+	return filepath.Join(cl.Dir, k.UID+"."+role)
+}
+
 func (cl *chaosCluster) writePasswords(k *harness.Keeper, superuser, replication string) {
-	for path, password := range map[string]string{k.DataDir + ".su": superuser, k.DataDir + ".repl": replication} {
+	for role, password := range map[string]string{"su": superuser, "repl": replication} {
+		path := cl.passwordFile(k, role)
 		if err := os.Rename(servers.WriteFile(cl.t, path+".new", password), path); err != nil {
 			cl.t.Fatal(err)
 		}
@@ -204,7 +215,7 @@ func (cl *chaosCluster) startPrimary(parameters map[string]string) {
 
 	at := cl.network.Place("primary")
 	if cl.tablespace != "" {
-		at = cl.withOwnTablespace(at)
+		at = cl.withOwnTablespace(at, cl.t.TempDir())
 	}
 	port := servers.Port(cl.t)
 	args := []string{
@@ -224,10 +235,10 @@ func (cl *chaosCluster) startPrimary(parameters map[string]string) {
 	cl.primary.AwaitQuery(timeout, "select 1", "1")
 }
 
-// withOwnTablespace returns a place whose processes find a directory of their own at the tablespace's path.
-func (cl *chaosCluster) withOwnTablespace(at servers.Place) servers.Place {
+// withOwnTablespace returns a place whose processes find dir at the tablespace's path.
+func (cl *chaosCluster) withOwnTablespace(at servers.Place, dir string) servers.Place {
 	const script = `mount --bind "$1" "$2" && shift 2 && exec "$@"`
-	mount := []string{"unshare", "--mount", "sh", "-c", script, "sh", cl.t.TempDir(), cl.tablespace}
+	mount := []string{"unshare", "--mount", "sh", "-c", script, "sh", dir, cl.tablespace}
 	at.Enter = slices.Concat(mount, at.Enter)
 	return at
 }

@@ -23,6 +23,7 @@ const (
 	standbyLost                     // a synchronous standby, if there is one
 	allStandbysLost
 	storeLost
+	allHostsLost
 )
 
 // A chaosEvent is a fault or a request, and what may be expected of the cluster after it.
@@ -93,6 +94,12 @@ var events = map[string]chaosEvent{
 
 	"freeze-store": {weight: 1, secondWeight: 1, effect: storeLost},
 
+	"cut-master": {weight: 20, secondWeight: 4, effect: masterLost, slow: true, inject: (*trial).cutMaster},
+	"cut-sync-standby": {
+		weight: 6, secondWeight: 2, effect: standbyLost, slow: true, needs: needs(hasStandby), inject: (*trial).cutStandby,
+	},
+	"cut-all": {weight: 14, secondWeight: 4, effect: allHostsLost, inject: (*trial).cutAll},
+
 	"kill-master-keeper":      {weight: 2, secondWeight: 1},
 	"freeze-all-keepers":      {weight: 1},
 	"kill-sentinel-and-proxy": {weight: 1, secondWeight: 1},
@@ -119,9 +126,18 @@ func faultNamed(name string) fault {
 	return fault{}
 }
 
+// crashesMaster reports whether an event ends the master's PostgreSQL without a shutdown.
+func crashesMaster(name string) bool {
+	isKilled := strings.HasSuffix(name, "kill-master") || name == "kill-master-host"
+	return isKilled || name == "cut-master" || name == "cut-all" || events[name].effect == masterCrashes
+}
+
 // inject starts the event with that name.
 func (x *trial) inject(name string) (repair func()) {
 	x.logf("%s; the master is %s", name, x.master().UID)
+	if crashesMaster(name) && x.primary == nil {
+		x.crashed = append(x.crashed, x.master())
+	}
 	if inject := events[name].inject; inject != nil {
 		return inject(x)
 	}

@@ -107,6 +107,8 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 		remaining = max(remaining-1, 0)
 	case allStandbysLost:
 		remaining = 0
+	case allHostsLost:
+		return noLimit
 	case storeLost:
 		if c[dimCondition] == keeperDown { // only all keepers together renew the proxies' leases
 			return noLimit

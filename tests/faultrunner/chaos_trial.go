@@ -34,8 +34,9 @@ type trial struct {
 	isSecond bool // the second event has begun
 	// masters has the keepers through which clients were served, in order.
 	masters       []*harness.Keeper
-	reinitialized *harness.Keeper // the keeper for which a base backup was requested
-	slowed        *harness.Keeper // the standby whose link to the master is slow
+	crashed       []*harness.Keeper // the keepers whose primary an event has crashed
+	reinitialized *harness.Keeper   // the keeper for which a base backup was requested
+	slowed        *harness.Keeper   // the standby whose link to the master is slow
 
 	findings []finding
 	notes    []string
@@ -199,6 +200,9 @@ func (x *trial) hold(name string, began time.Time) {
 // canOverlap reports whether the second event can begin before the repair of the first one. It can't if both would
 // affect the same process, or if the first one keeps the runner from logging in.
 func (x *trial) canOverlap(first, second string) bool {
+	if effect := events[second].effect; first == "cut-master" && (effect == nothingLost || effect == storeLost) {
+		return false // its process may be on the same host
+	}
 	if effect := events[first].effect; effect == masterLost || effect == masterUnreachable {
 		return x.servingKeeper() != x.master()
 	}

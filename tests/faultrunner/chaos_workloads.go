@@ -34,6 +34,9 @@ const (
 	// createBulkTable creates a table whose rows have 1 kB, also in an index.
 	createBulkTable = `create table bulk (n int, filler text default repeat('0123456789', 100));
 		alter table bulk alter filler set storage plain`
+	// createRewritten creates a table that outlasts its trial, because damage may show only after the next promotion.
+	createRewritten = `create table if not exists rewritten as select generate_series(1, 1000) n;
+		create index if not exists rewritten_n on rewritten (n)`
 	// bulkTransactions bounds the WAL of a bulk workload to about 100 MB.
 	bulkTransactions = 3
 	// workloadPause is the delay between the transactions of other workloads.
@@ -67,6 +70,18 @@ var workloads = map[string]workload{
 		transaction: `drop table if exists created; create table created as select n from bulk;
 			alter table created add column added int default 1; create index on created (n)`,
 		after: []string{"vacuum full bulk", "vacuum full pg_class"},
+	},
+	// PostgreSQL creates the files of a relation before it flushes the WAL that reserves their number (protocol.md K34).
+	"unlogged": {
+		weight: 4, alone: true, setUp: "create unlogged table if not exists unlogged (n int primary key); " + createRewritten,
+		transaction: "truncate unlogged; insert into unlogged select n from rewritten; select pg_sleep(0.2)",
+		after:       []string{"vacuum full rewritten"},
+	},
+	"rewrites": {
+		weight: 3, alone: true, setUp: createRewritten,
+		transaction: `alter table rewritten set unlogged; alter table rewritten alter n type int using n + 1;
+			select pg_sleep(0.1); alter table rewritten set logged`,
+		after: []string{"cluster rewritten using rewritten_n"},
 	},
 	// The queries conflict with the replay of the vacuum.
 	"standby-queries": {

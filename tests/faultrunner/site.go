@@ -54,14 +54,18 @@ type site struct {
 	storeLeader     *servers.Store
 }
 
-// newHosts returns a site for that many keepers, on which only the store runs.
-func newHosts(t testing.TB, keepers int, store string) *site {
+// newHosts returns a site for that many keepers, on which nothing runs yet.
+func newHosts(t testing.TB, keepers int) *site {
 	s := &site{t: t, network: network.New(t), keeperCount: keepers, prepareKeeper: func(*harness.Keeper) {}}
 	for i := range max(hostCount, keepers) {
 		s.hosts = append(s.hosts, s.network.Host(fmt.Sprint("host", i)))
 		s.places = append(s.places, s.hosts[i].Place())
 	}
+	return s
+}
 
+func (s *site) startStore(store string) {
+	t := s.t
 	if store == servers.Consul {
 		s.members = servers.StartConsulClusterAt(t, s.places[:hostCount])
 		s.agents = slices.Clone(s.members)
@@ -71,13 +75,13 @@ func newHosts(t testing.TB, keepers int, store string) *site {
 	} else {
 		s.members = servers.StartEtcdClusterAt(t, s.places[:hostCount], "--auto-compaction-retention=5m")
 	}
-	return s
 }
 
 // newSite starts the system that -system names. Patroni takes only synchronousReplication from the spec.
 func newSite(t testing.TB, spec harness.Spec) *site {
 	system := systems[*systemName]
-	s := newHosts(t, hostCount, system.store)
+	s := newHosts(t, hostCount)
+	s.startStore(system.store)
 	s.manager = system.start(s, spec)
 	s.manager.awaitHealthy()
 

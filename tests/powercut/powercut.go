@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -34,7 +35,9 @@ type Host struct {
 }
 
 // Check returns why this process can't have volumes, or nil if it can.
-func Check() error {
+func Check() error { return checkOnce() }
+
+var checkOnce = sync.OnceValue(func() error {
 	dir, err := os.MkdirTemp("", "volume")
 	if err != nil {
 		return err
@@ -45,22 +48,19 @@ func Check() error {
 		return fmt.Errorf("power cuts need root, loop devices and mkfs.ext4: %w", err)
 	}
 	return call("Remove", dir)
-}
+})
 
-// NewHost returns a host without volumes. It skips the test if Check fails, or fails it if $CI is set.
-func NewHost(t testing.TB, machine *network.Host) *Host {
-	t.Helper()
-	if err := Check(); err != nil && os.Getenv("CI") != "" {
-		t.Fatal(err)
-	} else if err != nil {
-		t.Skip(err)
-	}
-	return &Host{Host: machine, t: t}
-}
+// NewHost returns a host without volumes.
+func NewHost(t testing.TB, machine *network.Host) *Host { return &Host{Host: machine, t: t} }
 
-// NewVolume returns the mount point of an empty file system, which is removed when the test ends.
+// NewVolume returns the mount point of an empty file system, which is removed when the test ends. If that is
+// impossible, it skips the test, or fails it if $CI is set.
 func (h *Host) NewVolume() string {
 	h.t.Helper()
+	if err := Check(); err != nil && os.Getenv("CI") == "" {
+		h.t.Skip(err)
+	}
+
 	dir := h.t.TempDir()
 	h.must(call("Create", dir))
 	h.t.Cleanup(func() {
