@@ -121,12 +121,13 @@ func RunControlData(ctx context.Context, programs *proc.Runner, dataDir string) 
 		Env:  []string{"LC_ALL=C"},
 		OnLine: func(line string) {
 			label, value, _ := strings.Cut(line, ":")
-			torn = torn || strings.Contains(label, "WARNING")
+			// Older versions print "WARNING: ...", and newer ones "pg_controldata: warning: ...".
+			torn = torn || strings.Contains(strings.ToLower(line), "warning:")
 			data[label] = strings.TrimSpace(value)
 		},
 	})
 	if err == nil && torn {
-		err = errors.New("pg_control was being written")
+		err = errors.New("pg_control was being written, or is damaged")
 	}
 	return data, err
 }
