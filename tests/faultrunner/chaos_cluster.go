@@ -72,6 +72,9 @@ func (cl *chaosCluster) start() {
 	cl.site = newHosts(cl.t, c.number(dimKeepers))
 	cl.addVolumes()
 	cl.startStore(store)
+	for _, machine := range cl.machines {
+		machine.Flush() // otherwise Consul doesn't start after a cut that closely follows its first start
+	}
 	if c.isOn(dimTablespace) {
 		cl.tablespace = cl.t.TempDir()
 		for i := range cl.places {
