@@ -12,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 	"stolon/tests/harness"
 )
 
@@ -125,6 +127,33 @@ func TestMasterThatIsStoppedInCrashRecoveryStartsAsAPrimary(t *testing.T) {
 	master.AwaitLog(waitTimeout, mark, "database system was shut down in recovery")
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)", "00000002")
 	wantFollowing(t, master, mark, "1,2")
+}
+
+// protocol.md K34.
+func TestEndAtCrashHoldsUntilATransactionFollows(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	n := newNode(t, "crashed", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{})
+	n.must(n.try(ctx, "create table t ()"))
+	n.must(n.postmaster.Stop(ctx, postgresql.Immediate))
+	crash, err := n.dataDir.WALEndAtCrash(ctx, 0, 0)
+	n.must(err)
+
+	n.must(n.dataDir.RecoverCrash(ctx, n.config(nil), crash.Position, nil))
+	if end, err := n.dataDir.WALEndAtCrash(ctx, 1, crash.Position); err != nil || end.Position != crash.Position {
+		t.Errorf("after the recovery, the end is %s, %v; want %s", end.Position, err, crash.Position)
+	}
+	if err := n.dataDir.RecoverCrash(ctx, n.config(nil), crash.Position+walSegmentSize, nil); err == nil {
+		t.Error("a recovery that has ended early counts as a success")
+	}
+
+	n.start(nil)
+	n.must(n.try(ctx, "insert into t default values"))
+	n.must(n.postmaster.Stop(ctx, postgresql.Fast))
+	if end, err := n.dataDir.WALEndAtCrash(ctx, 1, crash.Position); err != nil || end.Position <= n.look().Checkpoint {
+		t.Errorf("after a commit, the end is %s, %v; want it after %s", end.Position, err, n.look().Checkpoint)
+	}
 }
 
 // Neither a rejected login nor a restart of the host says anything about the data.

@@ -155,7 +155,7 @@ func TestRejoinReplacesDamagedKeyInDataDirectory(t *testing.T) {
 	c.AwaitHealthy(waitTimeout, 2)
 	c.AwaitCaughtUp(waitTimeout, old, standbys[0])
 
-	old.KillBoth()
+	old.Stop() // crashed data would not be started as it is
 	if err := os.WriteFile(filepath.Join(old.PGDir(), "server.key"), []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)
 	}

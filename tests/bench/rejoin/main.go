@@ -1,5 +1,5 @@
 // Command rejoin counts how old masters rejoin: unchanged, by pg_rewind, or by a base backup. It fails
-// if any needed a base backup.
+// if any needed a base backup despite usePgrewind.
 //
 //	go run ./tests/bench/rejoin -n 30
 //
@@ -33,13 +33,15 @@ import (
 )
 
 var (
-	runs  = flag.Int("n", 30, "number of faults, one after the other")
-	seed  = flag.Uint64("seed", uint64(time.Now().UnixNano()), "what the faults are drawn from")
-	plain = flag.Bool("plain", false, "without usePgrewind: an old master that wrote past the fork needs a copy")
-	sync  = flag.Bool("sync", false, "synchronous replication")
-	load  = flag.Int("load", 1, "megabytes that a second client writes every 50 ms, or with -size every second")
-	size  = flag.Int("size", 0, "megabytes of data with which to time each operation, instead of counting")
-	away  = flag.Duration("away", 10*time.Second, "how long an old master stays away at most after another is elected")
+	runs    = flag.Int("n", 30, "number of faults, one after the other")
+	seed    = flag.Uint64("seed", uint64(time.Now().UnixNano()), "what the faults are drawn from")
+	keepers = flag.Int("keepers", 3, "number of keepers; with 2 and -sync, commits wait for the old master")
+	kills   = flag.Bool("kills", false, "inject only the fault \"kill\"")
+	plain   = flag.Bool("plain", false, "without usePgrewind: an old master may need a base backup")
+	sync    = flag.Bool("sync", false, "synchronous replication")
+	load    = flag.Int("load", 1, "megabytes that a second client writes every 50 ms, or with -size every second")
+	size    = flag.Int("size", 0, "megabytes of data with which to time each operation, instead of counting")
+	away    = flag.Duration("away", 10*time.Second, "how long an old master stays away at most after another is elected")
 )
 
 // timeout bounds every wait.
@@ -79,7 +81,7 @@ var faults = []struct {
 
 func main() {
 	flag.Parse()
-	if *runs < 1 || *away < 0 {
+	if *runs < 1 || *keepers < 2 || *away < 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -94,7 +96,7 @@ func measure(t *harness.Script) {
 	draw := rand.New(rand.NewPCG(*seed, 1))
 	fmt.Printf("seed %d\n", *seed)
 	c := harness.Start(t, harness.Options{
-		Keepers:   3,
+		Keepers:   *keepers,
 		Sentinels: 2,
 		Proxies:   2,
 		Spec: harness.FastSpec(harness.Spec{
@@ -106,27 +108,39 @@ func measure(t *harness.Script) {
 	w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
 	stop := startLoad(c, 50*time.Millisecond) // its checkpoints remove old WAL
 	defer stop()
+	var rejoins, outages []time.Duration
 	count := map[int]int{}
 	for n := range *runs {
 		w.AwaitRows(t, timeout, 50)
 		fault := faults[draw.IntN(len(faults))]
+		if *kills {
+			fault = faults[0]
+		}
 		master, _ := c.Roles()
 		mark, at := master.Mark(), time.Now()
 		undo := fault.do(master)
-		w.AwaitRowsSince(t, timeout, at, 20)
+		c.AwaitMaster(timeout, c.AwaitNewMaster(timeout, master))
+		if !*sync || *keepers > 2 {
+			w.AwaitRowsSince(t, timeout, at, 20)
+		}
 		time.Sleep(time.Duration(draw.Int64N(int64(*away) + 1)))
 		back := time.Now()
 		undo()
-		c.AwaitHealthy(timeout, 3)
+		c.AwaitHealthy(timeout, *keepers)
 		if *sync {
 			c.AwaitSynchronous(timeout)
 		}
+		rejoins = append(rejoins, time.Since(back).Round(time.Millisecond))
+		w.AwaitRowsSince(t, timeout, back, 20)
+		outages = append(outages, w.Gap(at).Round(time.Millisecond))
+
 		way := rejoinMethod(master, mark)
 		count[way]++
-		fmt.Printf("run %d: %s of %s: it rejoined %s, whole again after %s\n", n+1, fault.name, master.UID, name(way),
-			time.Since(back).Round(time.Millisecond))
+		fmt.Printf("run %d: %s of %s: it rejoined %s, whole again after %s, no commit for %s\n",
+			n+1, fault.name, master.UID, name(way), rejoins[n], outages[n])
 	}
 	w.Stop()
+	fmt.Printf("median: whole again after %s, no commit for %s\n", harness.Median(rejoins), harness.Median(outages))
 	fmt.Printf("of %d old masters rejoined", *runs)
 	for way := range methods {
 		fmt.Printf(" %s %d,", name(way), count[way])
@@ -137,7 +151,7 @@ func measure(t *harness.Script) {
 			t.Errorf("lost acknowledged rows %v", lost)
 		}
 	}
-	if count[copied] > 0 {
+	if count[copied] > 0 && !*plain {
 		t.Errorf("%d needed a full copy", count[copied])
 	}
 }
