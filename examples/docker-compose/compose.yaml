@@ -15,7 +15,7 @@ x-common: &common
 x-setup: &setup
   <<: *common
   image: stolon-setup
-  build: .
+  pull_policy: never
   restart: "no"
 
 x-needs-store: &needs-store
@@ -70,10 +70,7 @@ x-store-credentials: &store-credentials
 x-keeper: &keeper
   <<: *common
   image: stolon-keeper:${STOLON_TAG:-latest}
-  build:
-    context: ../..
-    target: keeper
-    args: {PGVERSION: "${PGVERSION:-18}"}
+  pull_policy: never
   depends_on: *needs-store
   mem_limit: ${KEEPER_MEMORY:-1g}
   # PostgreSQL's parallel queries need more shared memory than Docker's 64 MB.
@@ -108,7 +105,7 @@ x-keeper-environment: &keeper-environment
 x-stolon: &stolon
   <<: *common
   image: stolon:${STOLON_TAG:-latest}
-  build: {context: ../.., target: stolon}
+  pull_policy: never
   depends_on: *needs-store
   read_only: true
   mem_limit: 256m
@@ -134,10 +131,6 @@ x-proxy: &proxy
 x-pgbouncer: &pgbouncer
   profiles: [pgbouncer]
   image: stolon-kubernetes:${STOLON_TAG:-latest}
-  build:
-    context: ../..
-    target: kubernetes
-    args: {PGVERSION: "${PGVERSION:-18}"}
   user: "1500:1500"
 
 x-sentinel: &sentinel
@@ -162,9 +155,12 @@ x-sentinel: &sentinel
     interval: 10s
     timeout: 30s
 
+# Only one service builds each image, because simultaneous builds of one tag fail with the containerd
+# image store. It must be the first service with that image: Compose 1.29 ignores pull_policy.
 services:
   secrets:
     <<: *setup
+    build: .
     command: [/create-secrets]
     cap_add: [CHOWN, DAC_OVERRIDE]
     volumes:
@@ -203,6 +199,10 @@ services:
 
   keeper1:
     <<: *keeper
+    build:
+      context: ../..
+      target: keeper
+      args: {PGVERSION: "${PGVERSION:-18}"}
     environment: {<<: *keeper-environment, STKEEPER_UID: keeper1, STKEEPER_PG_ADVERTISE_ADDRESS: keeper1}
     volumes: ["keeper1:/stolon-data", "backup:/backup", "keeper-secrets:/run/secrets:ro"]
   keeper2:
@@ -217,6 +217,7 @@ services:
   # It publishes the status page. The name "sentinel" has an address for each sentinel.
   sentinel:
     <<: *sentinel
+    build: {context: ../.., target: stolon}
     hostname: sentinel1
     networks: [private, status]
     ports: ["127.0.0.1:${STOLON_STATUS_PORT:-28080}:8080"]
@@ -241,6 +242,25 @@ services:
     <<: *proxy
     scale: ${STOLON_MORE_PROXIES:-0}
 
+  # Creates the role with which PgBouncer looks up verifiers, and exits.
+  pgbouncer-role:
+    <<: [*pgbouncer, *stolon]
+    build:
+      context: ../..
+      target: kubernetes
+      args: {PGVERSION: "${PGVERSION:-18}"}
+    restart: "no"
+    command:
+      - bash
+      - -c
+      - |
+        until pg_isready --quiet; do sleep 1; done
+        PGPASSWORD=$$(</run/secrets/superuser) exec /scripts/pgbouncer-role.sh /run/pgbouncer/password
+    environment: {PGHOST: proxy, PGUSER: postgres, PGDATABASE: postgres}
+    volumes:
+      - ../kubernetes/chart/files:/scripts:ro
+      - keeper-secrets:/run/secrets:ro
+      - pgbouncer-secrets:/run/pgbouncer:ro
   # PgBouncer with a proxy of its own, which pauses it during a switchover. "./run pgbouncer" starts them.
   pgbouncer:
     <<: [*pgbouncer, *stolon]
@@ -255,21 +275,6 @@ services:
       - pgbouncer-socket:/tmp
     networks: [private, clients]
     ports: ["127.0.0.1:${PGBOUNCER_PORT:-26432}:6432"]
-  # Creates the role with which PgBouncer looks up verifiers, and exits.
-  pgbouncer-role:
-    <<: [*pgbouncer, *stolon]
-    restart: "no"
-    command:
-      - bash
-      - -c
-      - |
-        until pg_isready --quiet; do sleep 1; done
-        PGPASSWORD=$$(</run/secrets/superuser) exec /scripts/pgbouncer-role.sh /run/pgbouncer/password
-    environment: {PGHOST: proxy, PGUSER: postgres, PGDATABASE: postgres}
-    volumes:
-      - ../kubernetes/chart/files:/scripts:ro
-      - keeper-secrets:/run/secrets:ro
-      - pgbouncer-secrets:/run/pgbouncer:ro
   pgbouncer-proxy:
     <<: [*pgbouncer, *proxy]
     hostname: pgbouncer-proxy

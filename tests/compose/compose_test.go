@@ -143,17 +143,7 @@ func start(t *testing.T) *example {
 		fmt.Sprint("PORT2=", ports[1]),
 		fmt.Sprint("STATUS_PORT=", statusPort),
 	}
-	t.Cleanup(func() {
-		if t.Failed() {
-			out, _ := exec.Command("docker", "ps", "-a", "--filter",
-				"label=com.docker.compose.project="+e.project).CombinedOutput()
-			t.Logf("containers:\n%s", out)
-			e.logs()
-		}
-		if out, err := e.try("clean"); err != nil {
-			t.Errorf("run clean: %v\n%s", err, out)
-		}
-	})
+	t.Cleanup(e.clean)
 	e.run()
 	e.certs = t.TempDir()
 	e.docker("cp", e.container("etcd1")+":/run/secrets/store-etcd", filepath.Join(e.certs, "etcd.pem"))
@@ -163,6 +153,19 @@ func start(t *testing.T) *example {
 		e.proxies = append(e.proxies, harness.ServerAt(t, p, "postgres").As("postgres", password))
 	}
 	return e
+}
+
+// clean removes the cluster. If the test has failed, it first shows the containers and their logs.
+func (e *example) clean() {
+	if e.t.Failed() {
+		out, _ := exec.Command("docker", "ps", "-a", "--filter",
+			"label=com.docker.compose.project="+e.project).CombinedOutput()
+		e.t.Logf("containers:\n%s", out)
+		e.logs()
+	}
+	if out, err := e.try("clean"); err != nil {
+		e.t.Errorf("run clean: %v\n%s", err, out)
+	}
 }
 
 // logs shows the last lines of each container.

@@ -195,14 +195,15 @@ apt_of() {
 	apt-get "${own[@]}" update
 }
 
-# unpack_program unpacks the package $1 of the Debian suite $2 into .test/$3.
+# unpack_program unpacks the packages $1, separated by spaces, of the Debian suite $2 into .test/$3.
 unpack_program() {
-	local dir=$root/.test/$3
+	local dir=$root/.test/$3 packages file
+	read -ra packages <<<"$1"
 	rm -rf "$dir" "$dir.new"
 	mkdir -p "$dir.new/apt"
 	if ! (
-		apt_of "$2" "$dir.new/apt" && cd "$dir.new/apt" && apt-get "${own[@]}" download "$1" &&
-			dpkg-deb -x "$1"*.deb "$dir.new"
+		apt_of "$2" "$dir.new/apt" && cd "$dir.new/apt" && apt-get "${own[@]}" download "${packages[@]}" &&
+			for file in *.deb; do dpkg-deb -x "$file" "$dir.new" || exit; done
 	) >"$dir.log" 2>&1; then
 		tail -n 5 "$dir.log" >&2
 		return 1
