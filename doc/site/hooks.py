@@ -35,6 +35,9 @@ HOSTS = {
     "each": "each machine",
     "master": "the master's machine",
     "standbys": "each standby's machine",
+    "leader": "the host of Patroni's leader",
+    "replica": "one replica's host",
+    "replicas": "each other replica's host",
     "site-a": "each machine of site A",
     "site-b": "each machine of site B",
 }

@@ -107,11 +107,6 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 
 		"backup_archive.sh":                     "operations/pitr.md",
 		"../../harness/testdata/archive-wal.sh": "operations/pitr.md",
-
-		"patroni_spec.sh":   "getting-started/patroni.md",
-		"patroni_move.sh":   "getting-started/patroni.md",
-		"patroni_finish.sh": "getting-started/patroni.md",
-		"patroni_back.sh":   "getting-started/patroni.md",
 	} {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {

@@ -1,7 +1,7 @@
-// Package patroni runs a cluster of Debian's Patroni, with HAProxy in front of it, for benchmarks and
-// for the test of the migration guide. It needs the packages patroni, python3-etcd and haproxy.
+// Package patroni runs a cluster of Debian's Patroni, with HAProxy in front of it, for benchmarks.
+// It needs the packages patroni, python3-etcd and haproxy.
 //
-// Begin with Start.
+// Begin with Start. The test of the migration guide, in migration_test.go, uses containers instead.
 package patroni
 
 import (

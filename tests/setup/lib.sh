@@ -216,13 +216,18 @@ unpack_program() {
 need_patroni() {
 	local dir=$root/.test/patroni
 	need patroni
+	need_unpacked_patroni
+	export PATH=$dir/usr/bin:$PATH PYTHONPATH=$dir/usr/lib/python3/dist-packages
+}
+
+need_unpacked_patroni() {
+	local dir=$root/.test/patroni
 	begin_fetch
 	if [ ! -x "$dir/usr/bin/patroni" ]; then
 		say "fetching Patroni of Debian sid into .test/patroni (once, 1 MB)"
 		unpack_program patroni sid patroni || die "Patroni could not be fetched; the log is $dir.log"
 	fi
 	end_fetch
-	export PATH=$dir/usr/bin:$PATH PYTHONPATH=$dir/usr/lib/python3/dist-packages
 }
 
 # need_current_consul builds Consul and sets CONSUL_BIN.
