@@ -20,7 +20,7 @@ const (
 	// image is built from the Dockerfile by "./test patroni".
 	image = "stolon-test-patroni"
 	// subnet has the addresses that the page uses.
-	subnet = "10.78.0.0/24"
+	subnet = "10.87.0.0/24"
 )
 
 // A host is a container with systemd, on which Debian's packages are installed.
@@ -46,7 +46,7 @@ func startHosts(t *testing.T) []*host {
 
 	var hosts []*host
 	for i, name := range []string{"pg-prod-07", "pg-prod-08.example.com", "PG9"} {
-		h := &host{t: t, name: name, address: fmt.Sprint("10.78.0.", 11+i), container: fmt.Sprint(network, "-", i)}
+		h := &host{t: t, name: name, address: fmt.Sprint("10.87.0.", 11+i), container: fmt.Sprint(network, "-", i)}
 		docker(t, "run", "--detach", "--name", h.container, "--hostname", name, "--network", network, "--ip", h.address,
 			"--cap-add=SYS_ADMIN", "--cap-add=SYS_PTRACE", "--security-opt=seccomp=unconfined",
 			"--security-opt=apparmor=unconfined", "--security-opt=systempaths=unconfined", "--cgroupns=private",

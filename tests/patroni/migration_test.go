@@ -28,11 +28,11 @@ ETCD_LISTEN_CLIENT_URLS=http://$ip:2379
 ETCD_ADVERTISE_CLIENT_URLS=http://$ip:2379
 ETCD_LISTEN_PEER_URLS=http://$ip:2380
 ETCD_INITIAL_ADVERTISE_PEER_URLS=http://$ip:2380
-ETCD_INITIAL_CLUSTER=e11=http://10.78.0.11:2380,e12=http://10.78.0.12:2380,e13=http://10.78.0.13:2380
+ETCD_INITIAL_CLUSTER=e11=http://10.87.0.11:2380,e12=http://10.87.0.12:2380,e13=http://10.87.0.13:2380
 END
 systemctl start --no-block etcd
 printf 'etcd3:\n  host: %s:2379\n' $ip >/etc/patroni/dcs.yml
-pg_createconfig_patroni --hostip=$ip --network=10.78.0.0/24 15 main
+pg_createconfig_patroni --hostip=$ip --network=10.87.0.0/24 15 main
 sed -i -e 's/^    loop_wait: .*/    loop_wait: 2\n    synchronous_mode: true/' \
 	-e 's/^      pg_hba:/&\n      - host all app samenet md5/' /etc/patroni/15-main.yml
 `
@@ -49,9 +49,9 @@ listen postgres
 	bind :5000
 	option httpchk
 	default-server check port 8008 inter 3s fall 3 rise 2 on-marked-down shutdown-sessions
-	server a 10.78.0.11:5432
-	server b 10.78.0.12:5432
-	server c 10.78.0.13:5432
+	server a 10.87.0.11:5432
+	server b 10.87.0.12:5432
+	server c 10.87.0.13:5432
 END
 systemctl start haproxy
 `
