@@ -50,6 +50,9 @@ func TestCrashedMasterNeverFollowsAsItIs(t *testing.T) {
 		"recovery fails":                  {20, true, fail("recover crash", errors.New("PANIC")), removed},
 		"the host fails":                  {20, true, fail("recover crash", errors.New("out of memory")), ""},
 		"pg_rewind fails":                 {20, true, fail("rewind", errors.New("broken")), "recover crash,prepare," + removed},
+		"started as a standby by an operator": {20, false, func(f *fake) {
+			f.dataDir.State, f.dataDir.StandbySignal = postgresql.ShutDownInRecovery, true
+		}, rewound},
 		"no rewind required": {
 			20, true, func(f *fake) { f.noRewindRequired = true }, "recover crash,prepare,rewind," + removed,
 		},
@@ -91,6 +94,19 @@ func TestRejoinOfCrashedMasterContinuesAfterARestart(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRewindThatCannotLogInIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := crashedMaster(t, 20, false, func(f *fake) { f.fails["rewind"] = postgresql.ErrRewindNotConnected })
+		defer h.stop()
+		settle(time.Minute)
+		h.pg.takeCalls()
+
+		h.pg.set(func() { clear(h.pg.fails) })
+		settle(time.Minute)
+		h.wantCalls("the login works", "prepare", "rewind", "start")
+	})
 }
 
 // protocol.md S12.

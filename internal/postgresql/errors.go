@@ -20,6 +20,9 @@ var ErrDamaged = errors.New("damaged")
 // ErrCannotRewind means that the data directory doesn't meet the requirements of pg_rewind.
 var ErrCannotRewind = errors.New("cannot be rewound")
 
+// ErrRewindNotConnected means that pg_rewind could not log in to its source, and has changed nothing.
+var ErrRewindNotConnected = errors.New("pg_rewind can't connect to its source")
+
 // ErrStartFailed means that the postmaster has exited before it accepted connections.
 var ErrStartFailed = errors.New("postgres exited unexpectedly")
 

@@ -156,6 +156,65 @@ func TestEndAtCrashHoldsUntilATransactionFollows(t *testing.T) {
 	}
 }
 
+// The checkpoint of a recovery in place is past the fork, but discarding it needs no usePgrewind (protocol.md K34).
+func TestMasterThatIsReplacedDuringItsRecoveryInPlaceIsRewound(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"synchronousReplication": true,
+		"pgParameters":           harness.Parameters(map[string]string{"wal_log_hints": "on"}),
+	})})
+	c.AwaitSynchronous(waitTimeout)
+	old, successor := pair(c)
+	old.SQL().Query("create table rows as select 1 as n")
+	c.AwaitCaughtUp(waitTimeout, old, successor)
+
+	c.Sentinels[0].Stop()
+	successor.SignalServer("startup", unix.SIGSTOP) // so that it doesn't reconnect
+	mark := old.Mark()
+	old.KillAllOfPostgres()
+	old.AwaitLog(waitTimeout, mark, "database system is ready to accept connections")
+	old.Kill()
+	old.KillAllOfPostgres()
+	successor.SignalServer("startup", unix.SIGCONT)
+	c.Sentinels[0].Start()
+	c.AwaitMaster(2*waitTimeout, successor)
+
+	old.Start()
+	old.AwaitLog(waitTimeout, mark, "sync succeeded")
+	successor.SQL().Query(insert(2))
+	wantFollowing(t, old, mark, "1,2")
+}
+
+// pg_rewind copies only the blocks of a relation that WAL refers to. If an unlogged table of the old master has the
+// number of a new table, its rows would remain in that table's empty pages. The start that finds the end of the WAL
+// resets unlogged tables, and must therefore precede pg_rewind even after a clean shutdown.
+func TestRewindLeavesNoRowsOfAnUnloggedTable(t *testing.T) {
+	t.Parallel()
+	spec := harness.FastSpec(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
+	successor, old := pair(c)
+	successor.SQL().Query("create unlogged table u (n int)")
+	c.Ctl("switchover", "--yes", "--to="+old.UID) // a new master has reserved no numbers yet
+	c.AwaitHealthy(waitTimeout, 2)
+	old.SQL().Query("checkpoint")
+	c.AwaitCaughtUp(waitTimeout, old, successor)
+
+	old.SignalServer("walsender", unix.SIGSTOP)
+	old.SQL().Query("truncate u; copy u from program 'seq 1000001 1150000'")
+	path := old.SQL().Query("select pg_relation_filepath('u')")
+	old.Freeze()
+	c.AwaitMaster(2*waitTimeout, successor)
+	successor.SQL().Query("create table rows (n int); copy rows from program 'seq 1 30000'")
+	if got := successor.SQL().Query("select pg_relation_filepath('rows')"); got != path {
+		t.Fatalf("the new table is in %s, want %s", got, path)
+	}
+
+	mark := old.Mark()
+	old.Resume()
+	old.AwaitLog(2*waitTimeout, mark, "pg_rewind succeeded")
+	old.SQL().AwaitQuery(waitTimeout, "select count(*) from rows", "30000")
+}
+
 // Neither a rejected login nor a restart of the host says anything about the data.
 func TestRejoinKeepsItsDataWhileLoginsFail(t *testing.T) {
 	t.Parallel()

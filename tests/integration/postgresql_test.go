@@ -5,6 +5,7 @@ package integration
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -451,8 +452,8 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 	a.must(a.dataDir.PrepareRewind(ctx, b.source(true, "")))
 	gone := b.source(true, "")
 	gone.Port = strconv.Itoa(servers.Port(t))
-	if err := a.dataDir.Rewind(ctx, gone, nil); err == nil {
-		t.Error("Rewind without a source succeeds")
+	if err := a.dataDir.Rewind(ctx, gone, nil); !errors.Is(err, postgresql.ErrRewindNotConnected) {
+		t.Errorf("Rewind without a source = %v, want %v", err, postgresql.ErrRewindNotConnected)
 	}
 	if left, err := filepath.Glob(a.options.DataDir + ".*"); err != nil || len(left) > 0 {
 		t.Errorf("left behind by a failed rewind: %v, %v", left, err)

@@ -136,8 +136,8 @@ func (i *instance) launch(ctx context.Context, run reconcile.Run) error {
 	in := i.inputs.latest()
 	err := i.stored.Update(func(s *state.State) {
 		s.LockedOutDB = run.LockedOutDB()
-		s.Crash = in.CrashAtStart(run.Mode)
 		run.Record(s, in.Observed.StandbySignal)
+		s.Crash = in.CrashAtStart(run.Mode)
 	})
 	if err != nil {
 		return err

@@ -15,8 +15,7 @@ import (
 // recordCrash executes reconcile.RecordCrash. If the WAL can't be read, it records the crash without an end and
 // returns the error. A resync then replaces the data, and keeps it.
 func (r *rejoiner) recordCrash(ctx context.Context, in reconcile.Input, step reconcile.RecordCrash) error {
-	recorded := in.Stored.Crash
-	end, readErr := r.dataDir.WALEndAtCrash(ctx, recorded.Timeline, recorded.End)
+	end, readErr := r.dataDir.WALEndAtCrash(ctx, step.Timeline, step.End)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -25,7 +24,7 @@ func (r *rejoiner) recordCrash(ctx context.Context, in reconcile.Input, step rec
 	if readErr == nil {
 		redo = in.Observed.Redo
 	}
-	if err := r.stored.Update(state.CrashRecorded(end.Timeline, end.Position, redo)); err != nil {
+	if err := r.stored.Update(state.CrashRecorded(end.Timeline, end.Position, redo, step.InPlace)); err != nil {
 		return err
 	}
 	r.monitor.Record(monitor.WALEndKnown{End: end})
@@ -34,7 +33,7 @@ func (r *rejoiner) recordCrash(ctx context.Context, in reconcile.Input, step rec
 		r.memory.apply(reconcile.WALEndNotFound(step.DB))
 		return fmt.Errorf("find the end of the crashed primary's WAL: %w", readErr)
 	}
-	if end.Position != recorded.End {
+	if end.Position != in.Stored.Crash.End {
 		r.log.Info("the data has crashed as a primary, and must be rewound or replaced before it follows another db",
 			zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
 	}

@@ -205,7 +205,7 @@ func (r *rejoiner) prepareRewind(ctx context.Context, step reconcile.Resync, fro
 	return retryIf(r.dataDir.PrepareRewind(ctx, from))
 }
 
-// runRewind runs pg_rewind. The data is of no use unless that succeeds.
+// runRewind runs pg_rewind. If that fails after it has connected, the data is of no use.
 func (r *rejoiner) runRewind(ctx context.Context, step reconcile.Resync, from postgresql.Source) outcome {
 	if err := r.stored.Update(state.RewindBegun); err != nil {
 		return retry(err)
@@ -215,6 +215,10 @@ func (r *rejoiner) runRewind(ctx context.Context, step reconcile.Resync, from po
 	defer r.activity.SetTransfer(nil)
 
 	err := r.dataDir.Rewind(ctx, from, r.recordTransferProgress)
+	if errors.Is(err, postgresql.ErrRewindNotConnected) {
+		r.monitor.Record(monitor.WALEndKnown{End: end})
+		return retry(errors.Join(err, r.stored.Update(state.RewindNotStarted)))
+	}
 	if err == nil && r.stored.State().Crash.Happened {
 		err = r.verifyRewound(ctx)
 	}

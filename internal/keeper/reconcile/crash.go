@@ -19,6 +19,11 @@ type (
 	RecordCrash struct {
 		Reason
 		DB *cluster.DB
+		// Timeline and End are where the WAL is presumed to have ended, or 0. That counts if no transaction follows it.
+		Timeline uint64
+		End      wal.LSN
+		// InPlace is the next value of state.Crash.InPlace.
+		InPlace bool
 	}
 
 	// RecoverCrash lets PostgreSQL recover the data as a primary that accepts no connections, and shut it down.
@@ -55,7 +60,10 @@ func (in Input) needsPromotion() bool {
 // hasCrashed reports whether the data has crashed as a primary, whether or not it has been recovered since. A backup
 // label shows that an operator has rewound or replaced the recorded data.
 func (in Input) hasCrashed() bool {
-	return in.needsCrashRecovery() || (in.Stored.Crash.Happened && !in.Observed.BackupLabel)
+	// If an operator has started the primary as a standby, nothing shows that its shutdown was clean.
+	startedAsStandby := in.Stored.RanAsPrimary() && in.Observed.StandbySignal && in.Observed.InRecovery()
+	isRecorded := in.Stored.Crash.Happened || startedAsStandby
+	return in.needsCrashRecovery() || (isRecorded && !in.Observed.BackupLabel)
 }
 
 // EndAtCrash returns the recorded end of a crashed primary's WAL, if RecordCrash has verified it since the instance
@@ -70,17 +78,21 @@ func (in Input) EndAtCrash() wal.LSN {
 // CrashAtStart returns what Stored.Crash must be before the instance starts in that mode. A master that recovers in
 // place writes further WAL, and still counts as crashed if it is replaced before it serves clients again.
 func (in Input) CrashAtStart(mode conf.Mode) state.Crash {
-	if mode == conf.Primary || !in.hasCrashed() {
-		return state.Crash{Happened: in.hasCrashed()}
+	switch {
+	case !in.hasCrashed():
+		return state.Crash{}
+	case mode == conf.Primary:
+		return state.Crash{Happened: true, InPlace: true}
+	default:
+		return in.Stored.Crash
 	}
-	return in.Stored.Crash
 }
 
 // recoverFirst returns the steps that crashed data needs before it starts as a parked instance, and then start.
 func recoverFirst(in Input, start Start) Step {
 	switch {
 	case in.hasCrashed() && in.EndAtCrash() == 0:
-		return recordCrash(start.DB)
+		return recordCrash(in, start.DB)
 	case in.needsCrashRecovery():
 		return recoverCrash(in, start.DB)
 	default:
@@ -95,8 +107,22 @@ func isShutDownPastFork(in Input, source cluster.PostgresState) bool {
 	return in.Observed.WasShutDown() && !in.needsCrashRecovery() && in.Observed.Checkpoint >= max(fork, in.EndAtCrash())
 }
 
-func recordCrash(db *cluster.DB) RecordCrash {
-	return RecordCrash{Because("it ran as a primary and was not shut down cleanly"), db}
+func uncleanShutdown() Reason { return Because("it ran as a primary and was not shut down cleanly") }
+
+func recordCrash(in Input, db *cluster.DB) RecordCrash {
+	crash := in.Stored.Crash
+	return RecordCrash{Reason: uncleanShutdown(), DB: db, Timeline: crash.Timeline, End: crash.End, InPlace: crash.InPlace}
+}
+
+// recordCrashAtFork is recordCrash for a master that was replaced during its recovery in place. The successor may have
+// received any part of that recovery's WAL, so the fork stands for the end at the crash.
+func recordCrashAtFork(in Input, db *cluster.DB, source cluster.PostgresState) RecordCrash {
+	step := RecordCrash{Reason: uncleanShutdown(), DB: db}
+	timeline := max(in.Observed.CheckpointTimeline, in.Observed.LaterTimeline)
+	if fork, _ := SourceBranch(source).Left(timeline); fork != 0 {
+		step.Timeline, step.End = timeline, fork
+	}
+	return step
 }
 
 // recoverCrash returns the step that recovers the data. With archiving on, its shutdown would switch the WAL, and mark
@@ -105,5 +131,5 @@ func recoverCrash(in Input, db *cluster.DB) RecoverCrash {
 	config := localRecoveryConfig(in, db)
 	config.Recovery = nil
 	config.Parameters["archive_mode"] = "off"
-	return RecoverCrash{recordCrash(db).Reason, Run{DB: db, Mode: conf.Parked, Config: config}}
+	return RecoverCrash{uncleanShutdown(), Run{DB: db, Mode: conf.Parked, Config: config}}
 }

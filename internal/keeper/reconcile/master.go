@@ -50,7 +50,7 @@ func startMaster(in Input, db *cluster.DB) Step {
 		run := Run{DB: db, Mode: conf.Parked, Config: config}
 		return recoverFirst(in, Start{Because("elected master, to be promoted"), run})
 	case in.Stored.Crash.End != 0 && in.EndAtCrash() == 0: // K14 needs that end
-		return recordCrash(db)
+		return recordCrash(in, db)
 	default:
 		config := in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
 		run := Run{DB: db, Mode: conf.Primary, Config: config, UsersLockedOut: true}

@@ -105,8 +105,10 @@ func resync(in Input, db *cluster.DB) Step {
 	reusable := intact && sameHistory
 
 	switch timeline, position := in.Observed.MinimumEnd(); {
+	case intact && in.hasCrashed() && in.Stored.Crash.InPlace:
+		return recordCrashAtFork(in, db, source)
 	case intact && in.hasCrashed() && in.EndAtCrash() == 0 && !in.State.Attempts.of(db).EndNotFound:
-		return recordCrash(db)
+		return recordCrash(in, db)
 	case sameHistory && isAhead(timeline, position, source):
 		// The store doesn't reflect the current state of this cluster (protocol.md K9).
 		return Refuse{Reason: dataAhead(timeline, position, in.Data.NameOf(followed.UID), in.Process.Setup.DataDir)}

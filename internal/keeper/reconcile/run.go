@@ -42,6 +42,8 @@ func (r Run) Followed(previous state.Followed) state.Followed {
 		return state.Followed{DB: previous.DB, Standby: recovery.Standby}
 	case r.Mode == conf.Standby && r.DB.Spec.FollowConfig != nil:
 		return state.Followed{DB: r.DB.Spec.FollowConfig.DBUID, Standby: true}
+	case r.Mode == conf.Primary:
+		return state.Followed{PrimaryDB: r.DB.UID}
 	default:
 		return state.Followed{}
 	}
@@ -50,6 +52,9 @@ func (r Run) Followed(previous state.Followed) state.Followed {
 // Record updates what must be on disk before the instance gets the configuration. standbySignal is whether the data
 // directory has that file beforehand.
 func (r Run) Record(stored *state.State, standbySignal bool) {
+	if stored.RanAsPrimary() && standbySignal { // see hasCrashed
+		stored.Crash.Happened = true
+	}
 	stored.Followed = r.Followed(stored.Followed)
 
 	// A primary's data is parked or passes RecordCrash before it can follow another DB,

@@ -109,12 +109,13 @@ func StaleSendersTerminated(s *State) { s.Promotion.StaleSenders = false }
 
 // CrashRecorded precedes the recovery of a crashed primary that is not started as the master. The arguments are those
 // of Crash. The first redo point of an end is kept, because the recovery moves it.
-func CrashRecorded(timeline uint64, end, redo wal.LSN) Change {
+func CrashRecorded(timeline uint64, end, redo wal.LSN, inPlace bool) Change {
 	return func(s *State) {
 		if s.Crash.Timeline != timeline || s.Crash.End != end {
 			s.Crash = Crash{Timeline: timeline, End: end, Redo: redo}
 		}
 		s.Crash.Happened = true
+		s.Crash.InPlace = inPlace
 		s.MasterSlots = MasterSlots{Present: true, DB: s.DB.UID}
 	}
 }
@@ -144,6 +145,9 @@ func ResyncBegun(dbUID string, diskRolledBack, forced bool) Change {
 
 // RewindBegun precedes pg_rewind. The data is no longer intact: its DataPhase is Rewriting.
 func RewindBegun(s *State) { s.Rejoin = Rejoin{} }
+
+// RewindNotStarted undoes RewindBegun if pg_rewind has not connected to its source, and so has changed nothing.
+func RewindNotStarted(s *State) { s.Rejoin.IntactFor = s.DB.UID }
 
 // RewindCompleted records that pg_rewind has succeeded, with the DB of that UID as its source.
 func RewindCompleted(source string) Change {

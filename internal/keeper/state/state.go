@@ -151,19 +151,27 @@ type Promotion struct {
 	StaleSenders bool `json:"staleSenders,omitempty"`
 }
 
-// Followed records how the data last ran as a standby.
+// Followed records how the data last ran.
 type Followed struct {
 	// DB is the UID of the DB that the data was last configured to follow, or "" if that is unknown.
 	DB string `json:"db"`
 	// Standby reports that the data last ran as a standby, and that the keeper has not promoted it since.
 	Standby bool `json:"standby,omitempty"`
+	// PrimaryDB is the UID of the data's own DB if the keeper has last configured it as a primary, and otherwise "".
+	PrimaryDB string `json:"primaryDB,omitempty"`
 }
+
+// RanAsPrimary reports whether the keeper has last configured the present data as a primary.
+func (s State) RanAsPrimary() bool { return s.DB.UID != "" && s.Followed.PrimaryDB == s.DB.UID }
 
 // Crash records that the data ran as a primary and was not shut down cleanly, which pg_control no longer shows after
 // crash recovery (protocol.md K34). The record lasts until the data is rewound or replaced, or serves as the master
 // again. It names no DB, because it must outlast the assignment of a new one.
 type Crash struct {
 	Happened bool `json:"happened"`
+	// InPlace reports that the data was started as the master after the crash, so that End may include the checkpoints
+	// of that recovery.
+	InPlace bool `json:"inPlace,omitempty"`
 	// Timeline and End are where the WAL ended, and Redo is where its recovery begins. They are 0 if that is unknown, or
 	// if the data has been started as the master since.
 	Timeline uint64  `json:"timeline,omitempty"`
@@ -181,7 +189,7 @@ type ExternalArchive struct {
 // Rejoin is the progress of a resync.
 type Rejoin struct {
 	// IntactFor is the UID of the DB that the data is to become, as long as the data of the previous DB is intact.
-	// Read it through State.DataPhase. Only ResyncBegun sets it; RewindBegun and ResyncFromBackupBegun clear it.
+	// Read it through State.DataPhase. ResyncBegun sets it; RewindBegun and ResyncFromBackupBegun clear it.
 	IntactFor string `json:"db"`
 	// BackupID identifies the base backup that is being taken. A data directory with that ID is the complete backup.
 	BackupID string `json:"backupID,omitempty"`

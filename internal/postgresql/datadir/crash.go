@@ -16,7 +16,7 @@ import (
 
 // WALEndAtCrash returns the exact end that the WAL of the stopped primary had when it crashed (protocol.md K34).
 //
-// timeline and recorded are an earlier result, or 0. That result stays valid while no transaction has ended after it,
+// timeline and recorded are a presumed end, or 0. That end is the result while no transaction has ended after it,
 // so the records of crash recovery don't count, but those of a primary that someone else has started do.
 func (d *Dir) WALEndAtCrash(ctx context.Context, timeline uint64, recorded wal.LSN) (postgresql.WALEnd, error) {
 	if err := d.tracker.RequireStopped("read the end of the WAL"); err != nil {

@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +55,8 @@ func (p *Provisioner) PrepareRewind(ctx context.Context, from postgresql.Source)
 }
 
 // Rewind runs pg_rewind on the stopped data directory. The source must be a primary, and CheckRewind and
-// PrepareRewind must have succeeded. progress gets each progress report of pg_rewind.
+// PrepareRewind must have succeeded. progress gets each progress report of pg_rewind. After an error that wraps
+// postgresql.ErrRewindNotConnected, the data is still intact.
 func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progress func(string)) (err error) {
 	if err := p.tracker.RequireStopped("rewind"); err != nil {
 		return err
@@ -107,13 +109,14 @@ func (p *Provisioner) runRewind(
 	ctx context.Context, c proc.Command, from postgresql.Source, progress func(string),
 ) (divergence wal.LSN, err error) {
 	if err := checkAuthMethod(ctx, from, p.client.CheckPeerLogin); err != nil {
-		return 0, err
+		return 0, fmt.Errorf("%w: %w", postgresql.ErrRewindNotConnected, err)
 	}
 
-	c.Args = []string{"--progress", "-D", p.dir.Path(), "--source-server=" + conninfo(from, "postgres")}
+	connected := false
 	c.Env = append(c.Env, "LC_ALL=C")
 	c.OnLine = func(line string) {
 		p.log.Debug("pg_rewind", zap.String("line", line))
+		connected = connected || strings.HasSuffix(line, "connected to server")
 		if _, _, ok := postgresql.ParseProgress(line); ok {
 			progress(line)
 		}
@@ -122,8 +125,17 @@ func (p *Provisioner) runRewind(
 			divergence, _ = wal.ParseLSN(position) // with 0, no saved segment is reinstated
 		}
 	}
-	err = p.programs.Run(ctx, c)
-	return divergence, err
+
+	var loginErr error
+	for _, database := range []string{"postgres", "template1"} { // a user may have dropped the first
+		c.Args = []string{"--progress", "-D", p.dir.Path(), "--source-server=" + conninfo(from, database)}
+		err := p.programs.Run(ctx, c)
+		if connected || !proc.HasExitCode(err, 1) {
+			return divergence, err
+		}
+		loginErr = cmp.Or(loginErr, err)
+	}
+	return 0, fmt.Errorf("%w: %w", postgresql.ErrRewindNotConnected, loginErr)
 }
 
 // prepareStandbyForRewind handles two cases that need a single-user server, which refuses to run
