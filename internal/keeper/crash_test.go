@@ -49,7 +49,9 @@ func TestCrashedMasterNeverFollowsAsItIs(t *testing.T) {
 		"neither hints nor checksums":     {20, false, fail("check rewind", postgresql.ErrCannotRewind), removed},
 		"recovery fails":                  {20, true, fail("recover crash", errors.New("PANIC")), removed},
 		"the host fails":                  {20, true, fail("recover crash", errors.New("out of memory")), ""},
-		"pg_rewind fails":                 {20, true, fail("rewind", errors.New("broken")), "recover crash,prepare," + removed},
+		"pg_rewind fails": {
+			20, true, fail("rewind", errors.New("broken")), "recover crash,prepare," + removed,
+		},
 		"started as a standby by an operator": {20, false, func(f *fake) {
 			f.dataDir.State, f.dataDir.StandbySignal = postgresql.ShutDownInRecovery, true
 		}, rewound},

@@ -616,7 +616,8 @@ func (f fakeDataDir) EstimateSpace(context.Context, postgresql.Source) (postgres
 func (f fakeDataDir) WALEndAtCrash(_ context.Context, _ uint64, recorded wal.LSN) (postgresql.WALEnd, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return postgresql.WALEnd{Timeline: f.sample.TimelineID, Position: cmp.Or(recorded, f.sample.Position), Exact: true}, nil
+	end := cmp.Or(recorded, f.sample.Position)
+	return postgresql.WALEnd{Timeline: f.sample.TimelineID, Position: end, Exact: true}, nil
 }
 
 func (f fakeDataDir) RecoverCrash(context.Context, conf.Config, wal.LSN, func(string)) error {

@@ -101,10 +101,12 @@ func TestRestoreOverwritesOnlyRedundantData(t *testing.T) {
 		otherStandby bool
 		wantAside    bool
 	}{
-		"a prefix":                 {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 40}, true, false},
-		"the master's only copy":   {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 40}, false, true},
-		"past the fork":            {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 60}, true, true},
-		"an unknown end":           {postgresql.DataDirStatus{State: postgresql.InArchiveRecovery, Checkpoint: 40}, true, true},
+		"a prefix":               {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 40}, true, false},
+		"the master's only copy": {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 40}, false, true},
+		"past the fork":          {postgresql.DataDirStatus{State: postgresql.ShutDown, Checkpoint: 60}, true, true},
+		"an unknown end": {
+			postgresql.DataDirStatus{State: postgresql.InArchiveRecovery, Checkpoint: 40}, true, true,
+		},
 		"an interrupted restore's": {postgresql.DataDirStatus{Incomplete: true, Checkpoint: 60}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {

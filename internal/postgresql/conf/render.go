@@ -109,7 +109,7 @@ type Renderer struct {
 	PromotesFromArchive bool
 	// RestoreStalled reports that recovery with the user's restore_command has stalled before the first sample.
 	RestoreStalled bool
-	// Crashed reports that the data has crashed as a primary, so that its WAL may end with the checkpoints of its recovery.
+	// Crashed reports that the data has crashed as a primary. Its WAL may end with the checkpoints of its recovery.
 	Crashed bool
 	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
 	InitParameters map[string]string
