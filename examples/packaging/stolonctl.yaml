@@ -37,10 +37,6 @@ contents:
   - src: examples/etcd/roles
     dst: /usr/share/stolon/etcd-roles
     file_info: {mode: 0755}
-  - src: examples/packaging/profile.sh
-    dst: /etc/profile.d/stolon.sh
-    type: config|noreplace
-    file_info: {mode: 0644}
   - src: ${WORK}/man/stolonctl.1.gz
     dst: /usr/share/man/man1/stolonctl.1.gz
     expand: true

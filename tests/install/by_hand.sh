@@ -54,6 +54,8 @@ END
 # check_scripts runs stolonctl outside of a login shell of root.
 check_scripts() {
 	on db1 <<<'sudo stolonctl wait' || die "stolonctl doesn't work under sudo"
+	on db1 <<<'stolonctl --store-endpoints https://10.77.0.12:2379 spec 2>&1 | grep -q "cluster.env is not read"' ||
+		die "a login shell mixes cluster.env with the flags of another store"
 	on db1 <<<"echo '* * * * * root stolonctl wait >/run/from-cron.new && mv /run/from-cron.new /run/from-cron' >/etc/cron.d/test"
 
 	on db1 <<<'useradd nagios'
