@@ -138,7 +138,10 @@ check_runs_without_restart() {
 
 check_spec() {
 	playbook_stops "unknown field" --limit db1 "-e '{stolon_spec: {pgParameter: {}}}'"
-	playbook_stops "PostgreSQL rejects" --limit db1 "-e '{stolon_spec: {pgParameters: {work_mem: much}}}'"
+	! try_playbook --limit db1 -vvv "-e '{stolon_spec: {pgParameters: {work_mem: much, archive_command: PASSWORD=hidden true}}}'" ||
+		die "the playbook accepts a value that PostgreSQL rejects"
+	[[ $output = *"PostgreSQL rejects"* ]] || die "the playbook doesn't report the rejected value: $(tail -n 30 <<<"$output")"
+	[[ $output != *PASSWORD=hidden* ]] || die "the playbook has printed a password of the spec"
 	extend_inventory "$(block $readme stolon_spec:)"
 	playbook --limit db2
 	[ "$(sql db1 "select current_setting('work_mem'), current_setting('max_connections')")" = '16MB|300' ] || die "the spec isn't applied"
@@ -167,6 +170,13 @@ check_losses() {
 	playbook_stops "is missing or differs"
 	want_no_change
 	control <<<'mv -T ~/lost ~/cluster/secrets'
+	control <<<'cp -a ~/cluster/secrets ~/damaged; cp ~/damaged/{store-,}ca.key'
+	playbook_stops "is not the key of" -e stolon_secrets_dir=/home/admin/damaged
+	edit_inventory 's/0.11}/0.11, stolon_address: 10.77.0.111}/'
+	playbook_stops "This member of etcd has the address" --limit db1
+	[[ $output = *"can't listen on"* ]] || die "the playbook accepts an address that the machine doesn't have"
+	want_no_change
+	edit_inventory 's/, stolon_address: [0-9.]*//'
 	playbook_stops "agree with that" -e stolon_postgresql_version=17
 	playbook_stops "agree with that" -e stolon_cluster_name=other
 
@@ -261,6 +271,10 @@ END
 	playbook
 	start_writer
 	[[ $(sql db1 'show server_version') = 17.* ]] || die "PostgreSQL has another version than 17"
+
+	control <<<'cp -a ~/cluster/etcd ~/other; cp ~/cluster/secrets/ca.crt ~/other/store-ca.crt'
+	playbook_stops "Check etcd at" -e stolon_store_tls_dir=/home/admin/other
+	want_no_change
 
 	# Other machines, from another inventory, must not take the cluster over.
 	boot_managed db7 app1

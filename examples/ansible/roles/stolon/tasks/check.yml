@@ -34,6 +34,12 @@
         - name: stolon_store_endpoints
           ok: "{{ stolon_store_endpoints is string and ' ' not in stolon_store_endpoints }}"
           advice: Give stolon_store_endpoints as one string, with commas and no spaces between the URLs.
+        - name: stolon_dns_names
+          ok: "{{ stolon_dns_names is sequence and stolon_dns_names is not string }}"
+          advice: Give stolon_dns_names as a list, such as [db.example.com].
+        - name: stolon_spec
+          ok: "{{ stolon_spec is mapping }}"
+          advice: Indent the fields of the specification below stolon_spec, or remove that variable.
         - name: stolon_cluster_name
           ok: "{{ stolon_cluster_name is match('[A-Za-z0-9_.-]+$') }}"
           advice: Use only letters, digits, dots, hyphens and underscores in stolon_cluster_name.
@@ -91,6 +97,16 @@
       loop: "{{ stolon_shared_files.ca + ([] if stolon_store_endpoints else stolon_shared_files['store-ca']) }}"
       when: stolon_used_hosts or item | replace('.key', '.crt') in stolon_checksums | map(attribute='key')
 
+    # Otherwise a wrong key would go unnoticed until the certificates are due.
+    - name: Require the keys that belong to the authorities
+      ansible.builtin.command:
+        argv: [sh, "{{ role_path }}/files/check-keys", "{{ stolon_secrets }}"]
+      delegate_to: localhost
+      vars:
+        ansible_become: false
+      changed_when: false
+      check_mode: false
+
     - name: Require the name and the version of an existing cluster
       ansible.builtin.assert:
         that:
@@ -122,13 +138,24 @@
       advice: Exactly one file must match {{ stolon_package_pattern | format('stolonctl') }}. Run ./build deb, or set stolon_bin_dir.
     - name: etcd's programs
       ok: "{{ not stolon_has_etcdctl or ['/etcd', '/etcdctl'] | map('regex_replace', '^', stolon_bin_dir | expanduser) | reject('file') | list == [] }}"
-      advice: Put etcd and etcdctl into {{ stolon_bin_dir }}, as examples/ansible/README.md describes.
+      advice: Put etcd and etcdctl into {{ stolon_bin_dir }}, as "With Ansible" in doc/getting-started/install.md describes.
+    - name: address
+      ok: "{{ not (stolon_is_database or stolon_is_etcd) or stolon_addresses[inventory_hostname] in stolon_machine.addresses.split() }}"
+      advice: >-
+        This machine can't listen on {{ stolon_addresses[inventory_hostname] }}. Set its stolon_address to one of its own
+        IPv4 addresses: {{ stolon_machine.addresses }}
     - name: no other PostgreSQL
       ok: "{{ not (stolon_is_database and stolon_is_new and stolon_machine.other_postgresql) }}"
       advice: There is data in /var/lib/postgresql. Take it over (doc/getting-started/initialization.md), or stop that server and move it away.
     - name: no other etcd
       ok: "{{ not (stolon_is_etcd and stolon_machine.other_etcd) }}"
       advice: This machine has another etcd. To use it, remove the group stolon_etcd and set stolon_store_endpoints.
+    - name: etcd's address
+      ok: "{{ not stolon_is_etcd or stolon_machine.etcd_address in ['', stolon_addresses[inventory_hostname]] }}"
+      advice: >-
+        This member of etcd has the address {{ stolon_machine.etcd_address }}, and the playbook can't change that.
+        Set its stolon_address to it, or {{ 'see "Replace a machine" in doc/operations/runbook.md.' if stolon_used_hosts else
+        'start again: on each member, run "systemctl disable --now etcd" and move /var/lib/etcd away.' }}
     - name: etcd's members
       ok: "{{ not stolon_is_etcd or not stolon_used_hosts or stolon_machine.etcd_member }}"
       advice: >-

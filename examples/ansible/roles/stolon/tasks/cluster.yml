@@ -35,6 +35,14 @@
         stdin: "{{ stolon_spec_patch | to_json }}"
       register: stolon_update
       changed_when: "'changed the cluster spec' in stolon_update.stderr"
+      failed_when: false
+      no_log: true  # the specification may contain passwords
+
+    - name: Require that the specification is accepted
+      ansible.builtin.assert:
+        that: stolon_update.rc == 0
+        fail_msg: "Check stolon_spec, and run the playbook again. stolonctl says: {{ stolon_update.stderr }}"
+        quiet: true
 
     - name: Restart the instances in turn, if the change requires it
       ansible.builtin.command: "{{ stolon_ctl }} restart --pending --yes --timeout {{ stolon_timeout }}s"
@@ -43,8 +51,9 @@
         - "'restart --pending' in stolon_update.stderr"
       changed_when: true
 
-- name: Copy the cluster data of a new machine or specification
+- name: Copy the cluster data, unless the machine has a copy with this specification
   ansible.builtin.command:
     cmd: /etc/cron.daily/stolon-clusterdata
     removes: /etc/cron.daily/stolon-clusterdata
-  when: stolon_is_database and (stolon_is_new or stolon_update is changed)
+    creates: "{{ omit if stolon_is_new or stolon_update is changed else '/var/backups/stolon/clusterdata-*.json' }}"
+  when: stolon_is_database

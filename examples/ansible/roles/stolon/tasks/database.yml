@@ -53,6 +53,14 @@
       when: "'database' not in stolon_existing.stdout_lines"
       changed_when: true
 
+    # It may also be due to a change by hand, for which the administrator has chosen another time.
+    - name: Report a restart that an earlier run has not completed
+      ansible.builtin.debug:
+        msg: "{{ stolon_update.stderr_lines | select('search', 'restart --pending') | first }}"
+      when:
+        - stolon_update is not changed
+        - "'restart --pending' in stolon_update.stderr | default('')"
+
     - name: Print the connection string
       ansible.builtin.debug:
         msg:

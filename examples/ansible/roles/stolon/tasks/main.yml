@@ -21,6 +21,12 @@
   ansible.builtin.include_tasks: install.yml
   when: stolon_is_new
 
+- name: Try the credentials of an existing etcd before they replace the cluster's
+  ansible.builtin.include_tasks: check_store_credentials.yml
+  vars:
+    stolon_ctl_tls_dir: /run/stolon-ansible
+  when: stolon_store_tls_dir and stolon_used_hosts
+
 - name: Provide the store's credentials
   ansible.builtin.include_tasks: credentials.yml
   vars:

@@ -53,9 +53,10 @@ stolon_store_has_tls: "{{ not stolon_store_endpoints or stolon_store_tls_dir != 
 stolon_ctl: >-
   stolonctl --cluster-name {{ stolon_cluster_name }} --store-backend etcdv3 --store-endpoints {{ stolon_endpoints }}
   {% if stolon_store_has_tls %}
-  --store-ca-file /etc/stolon/tls/store-ca.crt
-  --store-cert-file /etc/stolon/tls/stolonctl.crt --store-key /etc/stolon/tls/stolonctl.key
+  --store-ca-file {{ stolon_ctl_tls_dir }}/store-ca.crt
+  --store-cert-file {{ stolon_ctl_tls_dir }}/stolonctl.crt --store-key {{ stolon_ctl_tls_dir }}/stolonctl.key
   {% endif %}
+stolon_ctl_tls_dir: /etc/stolon/tls
 stolon_etcdctl_environment:
   ETCDCTL_ENDPOINTS: "{{ stolon_endpoints }}"
   ETCDCTL_CACERT: /etc/stolon/tls/store-ca.crt
