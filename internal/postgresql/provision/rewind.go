@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -104,6 +105,9 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 	return errors.Join(err, fileutil.RemoveAll(context.WithoutCancel(ctx), string(saved)))
 }
 
+// connectionError matches libpq's messages for a failed connection. Before version 14, the server's have no prefix.
+var connectionError = regexp.MustCompile(`connection to server|could not connect to server|FATAL: `)
+
 // runRewind runs pg_rewind and returns the position at which the servers diverged, or 0.
 func (p *Provisioner) runRewind(
 	ctx context.Context, c proc.Command, from postgresql.Source, progress func(string),
@@ -130,7 +134,7 @@ func (p *Provisioner) runRewind(
 	for _, database := range []string{"postgres", "template1"} { // a user may have dropped the first
 		c.Args = []string{"--progress", "-D", p.dir.Path(), "--source-server=" + conninfo(from, database)}
 		err := p.programs.Run(ctx, c)
-		if connected || !proc.HasExitCode(err, 1) {
+		if err == nil || connected || !connectionError.MatchString(err.Error()) {
 			return divergence, err
 		}
 		loginErr = cmp.Or(loginErr, err)
