@@ -39,7 +39,7 @@ func (r ResyncAttempts) of(db *cluster.DB) ResyncAttempts {
 	return r
 }
 
-// WALEndNotFound means that a FindWALEnd or a RecordCrash for db has failed because of the data.
+// WALEndNotFound means that a FindWALEnd or a RecordCrash for db has failed, and is not repeated in its resync.
 func WALEndNotFound(db *cluster.DB) Result {
 	return func(s *State) {
 		s.Attempts = s.Attempts.of(db)
@@ -131,7 +131,7 @@ func resync(in Input, db *cluster.DB) Step {
 // chooseMethod returns the step with the first of these methods that applies and has not failed:
 //
 //	Follow         the local WAL is a prefix of the followed DB's, and the data has not crashed as a primary (canFollow)
-//	Rewind         the data has crashed or may go past a fork, and the cluster spec allows it (canRewind)
+//	Rewind         the data has crashed without passing a fork, or may pass one and usePgrewind is set (canRewind)
 //	FromBackup     the cluster spec has a resyncConfig, and no upgrade is in the phase UpgradeServed
 //	BaseBackup     always applies
 //

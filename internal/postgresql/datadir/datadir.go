@@ -69,8 +69,7 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 	}
 	// An operator may have just copied the data, or completed a restore that was interrupted. PostgreSQL flushes the
 	// files itself, but only if it finds no clean shutdown, and later than the marker is removed.
-	isShutDown := status.State == postgresql.ShutDown || status.State == postgresql.ShutDownInRecovery
-	if (firstStart && isShutDown) || d.layout.IsIncomplete() {
+	if (firstStart && status.WasShutDown()) || d.layout.IsIncomplete() {
 		if err := d.external.Sync(ctx); err != nil {
 			return 0, err
 		}
