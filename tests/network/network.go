@@ -57,6 +57,8 @@ func New(t testing.TB) *Network {
 	t.Cleanup(func() { n.run("ip", "link", "delete", n.bridge()) })
 	n.run("ip", "address", "add", n.address(1)+"/24", "dev", n.bridge())
 	n.run("ip", "link", "set", n.bridge(), "up")
+	n.run("nft", fmt.Sprintf("add table inet %[1]s; add chain inet %[1]s in { type filter hook input priority filter; }",
+		n.bridge()))
 	return n
 }
 
@@ -193,6 +195,22 @@ func (h *Host) DropFrom(source *Host, port string) {
 	h.rule("ip saddr %s tcp dport %s drop", source.Address, port)
 }
 
+// DropLarge silently drops the IP packets of more than size bytes that the host sends or receives, like a path with a
+// smaller MTU that no router reports.
+func (h *Host) DropLarge(size int) {
+	h.net.t.Helper()
+	h.rule("iifname eth0 meta length > %d drop", size)
+
+	// A local drop would be reported to the sender, so the other side drops what the host sends.
+	const sent = "ip saddr %s meta length > %d drop"
+	for _, other := range h.net.hosts {
+		if other != h {
+			other.rule(sent, h.Address, size)
+		}
+	}
+	h.net.run("nft", fmt.Sprintf("add rule inet %s in "+sent, h.net.bridge(), h.Address, size))
+}
+
 // LimitRate drops the large packets that the host receives from the TCP ports beyond a rate, in MB/s. Small packets
 // pass, so that queries are answered while bulk transfers are slow. Heal doesn't undo it.
 func (h *Host) LimitRate(rate int, sourcePorts ...string) (undo func()) {
@@ -203,9 +221,10 @@ func (h *Host) LimitRate(rate int, sourcePorts ...string) (undo func()) {
 	return func() { h.run("nft", "flush chain inet faults rates") }
 }
 
-// Heal undoes Partition, Reject, Drop and DropFrom.
+// Heal undoes Partition, Reject, Drop, DropFrom and DropLarge.
 func (n *Network) Heal() {
 	n.t.Helper()
+	n.run("nft", "flush chain inet "+n.bridge()+" in")
 	for _, h := range n.hosts {
 		h.run("nft", "flush chain inet faults in")
 	}
