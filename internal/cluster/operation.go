@@ -73,8 +73,11 @@ type OperationArgs struct {
 	Timeout time.Duration `json:"timeout,omitempty"`
 	// To is the UID of the keeper that takes over in an OpSwitchover; "" selects the best standby.
 	To string `json:"to,omitempty"`
-	// Force lets an OpSwitchover proceed although a proxy is silent or runs 0.17. Its clients see the change late.
+	// Force lets an OpSwitchover proceed despite each RefusalForcible.
 	Force bool `json:"force,omitempty"`
+	// Stopping reports that the master's keeper has submitted an OpSwitchover, and stops the master in any case. So a
+	// RefusalForcible of the target doesn't apply.
+	Stopping bool `json:"stopping,omitempty"`
 	// By is who submitted an OpSwitchover, for the history.
 	By string `json:"by,omitempty"`
 	// Upstream makes an OpSwitchover a demotion, after which the cluster follows that site (protocol.md W5). An
@@ -97,7 +100,7 @@ func (op Operation) IsFor(self OperationTarget) bool {
 // NeedsAuthorization reports whether op is a switchover that asks for more than a move of the master, such as a
 // demotion, which changes the spec. Keepers may write the key of a switchover, but must not be able to request that.
 func (op Operation) NeedsAuthorization() bool {
-	ordinary := OperationArgs{Timeout: op.Args.Timeout, To: op.Args.To, By: op.Args.By}
+	ordinary := OperationArgs{Timeout: op.Args.Timeout, To: op.Args.To, By: op.Args.By, Stopping: op.Args.Stopping}
 	return op.Kind == OpSwitchover && op.Args != ordinary
 }
 

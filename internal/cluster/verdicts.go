@@ -1,7 +1,5 @@
 package cluster
 
-import "cmp"
-
 // Verdicts are those conclusions of the leading sentinel that the cluster data doesn't record. They are for display:
 // no decision depends on them. They contain no times or positions, so they don't change while the cluster is idle.
 type Verdicts struct {
@@ -35,20 +33,6 @@ type Verdicts struct {
 	// Reinit says for each keeper with a standby whether "stolonctl reinit" would be accepted. It disregards a pause.
 	Reinit map[string]ReinitVerdict `json:"reinit,omitempty"`
 }
-
-// SwitchoverRefusals has the reasons for which the leading sentinel would refuse a switchover at once, by the requests
-// that they apply to. Obstacles that may pass while a switchover is prepared are not included.
-type SwitchoverRefusals struct {
-	// All applies to every switchover and every demotion. If it is set, the other fields are empty.
-	All string `json:"all,omitempty"`
-	// ByTarget applies to a switchover to the keeper with that UID. The key "" stands for the best standby.
-	ByTarget map[string]string `json:"byTarget,omitempty"`
-	// Unforced applies to every switchover and every demotion without --force.
-	Unforced string `json:"unforced,omitempty"`
-}
-
-// WithoutFlags returns why "stolonctl switchover" without --to and --force would be refused, or "".
-func (r SwitchoverRefusals) WithoutFlags() string { return cmp.Or(r.All, r.ByTarget[""], r.Unforced) }
 
 // ReinitVerdict says how the leading sentinel would answer a request to reinitialize a standby.
 type ReinitVerdict string

@@ -34,30 +34,10 @@ func predictSwitchover(s live.Snapshot, args cluster.OperationArgs) error {
 		return fmt.Errorf("%w: %s", errNoVerdict, s.Report.Verdicts.Explanation())
 	}
 
-	refusals := s.State.Sentinels[s.Leader].Verdicts.SwitchoverRefusals
-	why := refusals.All
-	if args.Upstream == nil { // a demotion needs no target
-		why = cmp.Or(why, refusals.ByTarget[args.To], targetObstacle(s.Report, args.To))
-	}
-	if !args.Force {
-		why = cmp.Or(why, refusals.Unforced)
-	}
-	if why != "" {
+	if why := s.State.Sentinels[s.Leader].Verdicts.SwitchoverRefusals.Predict(args); why != "" {
 		return errors.New(cluster.Printable(why))
 	}
 	return nil
-}
-
-// targetObstacle returns why the keeper, or any keeper if to is "", can't take over now, and otherwise "". The leading
-// sentinel doesn't refuse a switchover at once for these reasons, but waits for them to pass until the timeout.
-func targetObstacle(rep status.Report, to string) string {
-	switch target := rep.Keeper(to); {
-	case target.UID != "" && !receivesWAL(target):
-		return fmt.Sprintf("keeper %s doesn't stream from the master (%s)", to, target.State)
-	case to == "" && rep.Failover.Impossible:
-		return rep.Failover.Why
-	}
-	return ""
 }
 
 // A masterMove describes the part of an actionPlan that moves the master to another keeper.

@@ -60,8 +60,9 @@ func (k *Keeper) requestSwitchover(ctx context.Context, announce func()) {
 		Kind:   cluster.OpSwitchover,
 		Target: s.Cluster.Data.TargetOf(db),
 		Args: cluster.OperationArgs{
-			Timeout: cluster.DefaultPrepareTimeout,
-			By:      "keeper " + k.uid + ", which was being stopped",
+			Timeout:  cluster.DefaultPrepareTimeout,
+			Stopping: true,
+			By:       "keeper " + k.uid + ", which was being stopped",
 		},
 	}
 	var last store.Progress

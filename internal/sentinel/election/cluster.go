@@ -123,26 +123,28 @@ func (c *Cluster) Candidates() []*Member {
 	return candidates
 }
 
-// Successors returns the candidates that an election would compare if the master failed now, the best first.
-//
-// An election waits for final positions. The standbys' current reports, however, are from different moments, so under
-// load every standby would seem to lag. A streaming standby is therefore judged by the positions that the master has
-// reported for it.
-func (c *Cluster) Successors() []*Member {
-	failed := *c
-	failed.Members = nil
+// AsReportedByMaster returns a copy in which each streaming standby has the positions that the master has reported for
+// it. It serves predictions: the standbys' own reports are from different moments, so under load every standby would
+// seem to lag.
+func (c *Cluster) AsReportedByMaster() *Cluster {
+	aligned := *c
+	aligned.Members = nil
 	for _, original := range c.Members {
 		m := *original
 		if last := c.Master.Observed.LastHealthy; last != nil && m.Streaming && m.Timeline == last.TimelineID {
 			m.Position = cmp.Or(last.Flushed[m.UID], m.Position)
 			m.ReplayPosition = cmp.Or(last.Replayed[m.UID], m.ReplayPosition)
 		}
-		failed.Members = append(failed.Members, &m)
+		aligned.Members = append(aligned.Members, &m)
 	}
-	failed.Master = failed.Member(c.Master.UID)
-	failed.evaluateEligibility()
+	aligned.Master = aligned.Member(c.Master.UID)
+	aligned.evaluateEligibility()
+	return &aligned
+}
 
-	return slices.DeleteFunc(failed.Candidates(), func(m *Member) bool {
+// Successors returns the candidates that an election would compare if the master failed now, the best first.
+func (c *Cluster) Successors() []*Member {
+	return slices.DeleteFunc(c.AsReportedByMaster().Candidates(), func(m *Member) bool {
 		reports := m.Report != nil && m.Liveness.Reports()
 		return !reports || c.positionPending(c.Member(m.UID))
 	})

@@ -189,7 +189,8 @@ func (c *Cluster) targetDisqualifiers(m *Member) Reasons {
 // Describe returns the description of one of the member's reasons, with its figures.
 func (c *Cluster) Describe(m *Member, reason Reason) string {
 	if reason == ReplayLagging {
-		return fmt.Sprintf("%d MiB behind, and at most %d are allowed", c.ReplayLag(m)>>20, detector.MaxCatchUpLag>>20)
+		return fmt.Sprintf("its replay is %d MiB behind, and at most %d are allowed",
+			c.ReplayLag(m)>>20, detector.MaxCatchUpLag>>20)
 	}
 	return string(reason)
 }

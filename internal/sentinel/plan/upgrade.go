@@ -149,7 +149,7 @@ func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 	c := d.members()
 	if !slices.ContainsFunc(c.Standbys(election.Ready), func(m *election.Member) bool { return m.CanBeMaster }) {
 		findings = append(findings, "no standby that can become master is ready to keep the old data; add or repair one")
-	} else if why := switchover.Refusals(c).WithoutFlags(); why != "" {
+	} else if why := switchover.UpgradeRefusal(c); why != "" {
 		findings = append(findings, "the master can't be stopped: "+why)
 	}
 

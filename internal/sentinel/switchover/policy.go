@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"stolon/internal/cluster"
@@ -61,31 +62,31 @@ func (m *machine) startRequested(r *cluster.Operation) Action {
 	return m.beginOrRefuse(sw, r.Target, r.Args)
 }
 
-// beginOrRefuse begins a switchover whose result is awaited. It waits briefly for the end of a temporary obstacle, and
+// beginOrRefuse begins a switchover whose result is awaited. It waits briefly for the end of a temporary refusal, and
 // otherwise fails. master is the master as the requester has seen it.
 func (m *machine) beginOrRefuse(
 	sw cluster.Switchover, master cluster.OperationTarget, args cluster.OperationArgs,
 ) Action {
 	m.purpose = sw.Purpose
-	target, obstacle := chooseTarget(m.c, master, args)
+	target, refusal := chooseTarget(m.c, master, args)
 	switch {
 	case m.in.Verdict.Failure != "":
 		return m.fail(sw.ID, "the master has failed")
 	case sw.Purpose == cluster.ForDemotion && m.c.Data.Upgrade() != nil:
 		// A rollback of the upgrade would give the standby cluster a primary.
 		return m.fail(sw.ID, `an upgrade has not been finished; run "stolonctl upgrade --finish" first`)
-	case obstacle == nil:
+	case refusal == nil:
 		return m.begin(sw, target, "requested by "+cmp.Or(args.By, "an operator or keeper"))
-	case obstacle.Temporary && !m.phaseExpired(obstacleTimeout(m.c)):
-		m.wait(m.c.Master.Notice(event.Info, "waiting for a standby that could take over", obstacle.Why))
+	case refusal.MayPass() && !m.phaseExpired(refusalTimeout(m.c)):
+		m.wait(m.c.Master.Notice(event.Info, "waiting for a standby that could take over", refusal.Why))
 		return Continue
 	}
-	m.emit(m.c.Master.Event(m.codes().refused, obstacle.Why))
-	return m.fail(sw.ID, obstacle.Why)
+	m.emit(m.c.Master.Event(m.codes().refused, refusal.Why))
+	return m.fail(sw.ID, refusal.Why)
 }
 
-// obstacleTimeout returns how long a request waits for the end of a temporary obstacle.
-func obstacleTimeout(c *election.Cluster) time.Duration { return 2 * c.Settings.SleepInterval.Duration }
+// refusalTimeout returns how long a request waits for the end of a temporary refusal.
+func refusalTimeout(c *election.Cluster) time.Duration { return 2 * c.Settings.SleepInterval.Duration }
 
 // startScheduled serves "stolonctl switchover --at". The schedule stays in the store until the write that fences the
 // proxies. So it can be cancelled until then, the next leader repeats an interrupted attempt, and clients are
@@ -100,15 +101,18 @@ func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 	}
 
 	master := cluster.OperationTarget{ClusterUID: s.ClusterUID, DBUID: s.Master}
-	target, obstacle := chooseTarget(c, master, cluster.OperationArgs{To: s.Target})
+	target, refusal := chooseTarget(c, master, cluster.OperationArgs{To: s.Target})
 	switch {
 	case s.Master != c.Master.UID || c.Timer.Expired(c.Timer.InstantOf(s.At).Add(cluster.MaxScheduleDelay)):
-		late := permanent("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay)
-		m.emit(c.Master.Event(event.ScheduledSwitchoverDropped, cmp.Or(obstacle, late).Why))
+		why := fmt.Sprintf("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay)
+		if refusal != nil {
+			why = refusal.Why
+		}
+		m.emit(c.Master.Event(event.ScheduledSwitchoverDropped, why))
 		m.step.Records.Scheduled = nil
 		return Continue
-	case obstacle != nil:
-		m.wait(c.Master.Notice(event.Warning, "scheduled switchover can't start", obstacle.Why))
+	case refusal != nil:
+		m.wait(c.Master.Notice(event.Warning, "scheduled switchover can't start", refusal.Why))
 		return Continue
 	}
 	sw := cluster.Switchover{Purpose: cluster.ForSwitchover, Scheduled: true, Timeout: unattendedTimeout}

@@ -121,7 +121,7 @@ func Deadlines(c *election.Cluster, records cluster.Records) []mono.Time {
 		deadlines = append(deadlines, due, due.Add(cluster.MaxScheduleDelay))
 	}
 
-	timeouts := []time.Duration{obstacleTimeout(c)}
+	timeouts := []time.Duration{refusalTimeout(c)}
 	if sw, margin := records.Switchover, keepersMargin(c); sw != nil {
 		timeouts = []time.Duration{
 			sw.Timeout + margin, sw.Timeout + sw.Margin, responseTimeout, responseTimeout + margin,

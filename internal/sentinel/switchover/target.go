@@ -11,79 +11,113 @@ import (
 	"stolon/internal/sentinel/judge"
 )
 
-// Obstacle is the reason why a switchover is not possible.
-type Obstacle struct {
-	Why string
-	// Temporary is true if waiting may remove the obstacle. For example, a standby seems to lag while its report is older
-	// than the master's.
-	Temporary bool
-}
-
-// Refusals returns the reasons for which a switchover that is requested now would be refused at once.
+// Refusals returns the reasons against each switchover that could be requested now.
 func Refusals(c *election.Cluster) cluster.SwitchoverRefusals {
-	if obstacle := checkCluster(c, true); obstacle != nil {
-		return cluster.SwitchoverRefusals{All: obstacle.refusal()}
+	c = c.AsReportedByMaster() // a request would wait for the standbys' next reports
+	all := cluster.SwitchoverRefusals{All: checkCluster(c)}
+	if all.All.Describe(cluster.RefusalPermanent) != "" {
+		return all
 	}
 
-	byTarget := map[string]string{}
+	all.ByTarget = map[string]cluster.Refusals{}
 	for _, to := range append(cluster.SortedKeys(c.Data.Keepers), "") {
-		_, obstacle := chooseTarget(c, c.Data.TargetOf(c.Master.DB), cluster.OperationArgs{To: to, Force: true})
-		if why := obstacle.refusal(); why != "" && to != c.Master.KeeperUID {
-			byTarget[to] = why
+		if _, refusals := checkTarget(c, to); len(refusals) > 0 && to != c.Master.KeeperUID {
+			all.ByTarget[to] = refusals
 		}
 	}
-	return cluster.SwitchoverRefusals{ByTarget: byTarget, Unforced: checkCluster(c, false).refusal()}
+	return all
 }
 
-// refusal returns Why if the obstacle is permanent, and "" if it is temporary or nil.
-func (o *Obstacle) refusal() string {
-	if o == nil || o.Temporary {
+// UpgradeRefusal returns why the master could not be stopped for an upgrade even after a wait, or "".
+func UpgradeRefusal(c *election.Cluster) string {
+	_, refusal := chooseTarget(c, c.Data.TargetOf(c.Master.DB), cluster.OperationArgs{})
+	if refusal == nil || refusal.MayPass() {
 		return ""
 	}
-	return o.Why
+	return refusal.Why
 }
 
-func permanent(format string, args ...any) *Obstacle {
-	return &Obstacle{Why: fmt.Sprintf(format, args...)}
+func refuse(kind cluster.RefusalKind, format string, args ...any) cluster.Refusals {
+	return cluster.Refusals{{Kind: kind, Why: fmt.Sprintf(format, args...)}}
 }
 
-func temporary(format string, args ...any) *Obstacle {
-	return &Obstacle{Why: fmt.Sprintf(format, args...), Temporary: true}
+func permanent(format string, args ...any) cluster.Refusals {
+	return refuse(cluster.RefusalPermanent, format, args...)
 }
 
-// chooseTarget returns the standby that takes over from master. It is valid only if there is no obstacle.
+// pendingIf returns the kind of a refusal that is permanent unless it is expected to pass.
+func pendingIf(passes bool) cluster.RefusalKind {
+	if passes {
+		return cluster.RefusalPending
+	}
+	return cluster.RefusalPermanent
+}
+
+// chooseTarget returns the standby that takes over from master. It is valid only if there is no refusal.
 func chooseTarget(
 	c *election.Cluster, master cluster.OperationTarget, args cluster.OperationArgs,
-) (*election.Member, *Obstacle) {
+) (*election.Member, *cluster.Refusal) {
 	if master.ClusterUID != c.Data.Cluster.UID || master.DBUID != c.Master.UID {
-		return nil, permanent("the master has changed since the request; try again")
+		return nil, permanent("the master has changed since the request; try again").Decisive(false)
 	}
-	if obstacle := checkCluster(c, args.Force); obstacle != nil {
-		return nil, obstacle
-	}
-	if args.To != "" {
-		return c.MemberOf(args.To), checkKeeper(c, args.To)
-	}
-	if all := targets(c); len(all) > 0 {
-		return all[0], nil
-	}
-	if args.Upstream != nil {
-		return nil, nil // a demotion needs no target
+	if refusal := checkCluster(c).Decisive(true); refusal != nil {
+		return nil, refusal
 	}
 
-	anyStays := slices.ContainsFunc(c.Members, func(m *election.Member) bool {
-		return m != c.Master && c.Data.Keepers[m.KeeperUID].Status.Healthy && !m.Leaving
-	})
-	if !anyStays {
-		return nil, permanent("the keepers of all standbys have stopped or are stopping")
+	target, refusals := checkTarget(c, args.To)
+	needsNoTarget := args.Upstream != nil && args.To == "" // a demotion
+	if needsNoTarget || (args.Stopping && refusals.Decisive(true) == nil) {
+		refusals = nil
 	}
-	loss, remedy := election.LastResort(c)
-	return nil, temporary("no standby can take over; %s", event.WithRemedy(election.ExplainNoCandidates(c)+loss, remedy))
+	return target, slices.Concat(checkCluster(c), refusals).Decisive(args.Force)
+}
+
+// checkTarget returns the member of the keeper, or the best standby if to is "", and the reasons against a switchover
+// to it. The member may be nil if there are such reasons.
+func checkTarget(c *election.Cluster, to string) (*election.Member, cluster.Refusals) {
+	if to == "" {
+		all := targets(c)
+		if len(all) == 0 {
+			return nil, explainNoTarget(c)
+		}
+		to = all[0].KeeperUID
+	}
+	return c.MemberOf(to), checkKeeper(c, to)
+}
+
+// explainNoTarget returns the refusal of a switchover to the best standby if there is none. It has the reason of each
+// standby.
+func explainNoTarget(c *election.Cluster) cluster.Refusals {
+	standbys := c.Select(func(m *election.Member) bool { return m != c.Master })
+	stays := func(m *election.Member) bool { return c.Data.Keepers[m.KeeperUID].Status.Healthy && !m.Leaving }
+	switch {
+	case len(standbys) == 0:
+		return permanent("the cluster has no standby")
+	case !slices.ContainsFunc(standbys, stays):
+		return permanent("the keepers of all standbys have stopped or are stopping")
+	case c.MasterLostCommits():
+		_, remedy := election.LastResort(c)
+		return refuse(cluster.RefusalTemporary, "no standby can take over; %s",
+			event.WithRemedy(election.ExplainNoCandidates(c), remedy))
+	}
+
+	kind := cluster.RefusalTemporary
+	var reasons []string
+	for _, m := range standbys {
+		for _, refusal := range checkKeeper(c, m.KeeperUID) {
+			reasons = append(reasons, refusal.Why)
+			if refusal.Kind == cluster.RefusalPending && m.Eligible() {
+				kind = cluster.RefusalPending
+			}
+		}
+	}
+	slices.Sort(reasons)
+	return refuse(kind, "no standby can take over; %s", strings.Join(reasons, "; "))
 }
 
 // AutomaticTarget returns the target of the switchover for a verdict's Move, or nil if none can start now.
 func AutomaticTarget(j *judge.Judge) *election.Member {
-	if checkCluster(j.Cluster, false) != nil {
+	if len(checkCluster(j.Cluster)) > 0 {
 		return nil
 	}
 	for _, target := range targets(j.Cluster) {
@@ -102,28 +136,28 @@ func targets(c *election.Cluster) []*election.Member {
 	return slices.DeleteFunc(candidates, func(m *election.Member) bool { return len(m.TargetDisqualifiers) > 0 })
 }
 
-// checkCluster returns what prevents a switchover to any target, or nil. force ignores slow proxies.
-func checkCluster(c *election.Cluster, force bool) *Obstacle {
+// checkCluster returns what prevents a switchover to any target, or nil.
+func checkCluster(c *election.Cluster) cluster.Refusals {
 	master := c.Master
 	switch {
 	case c.Settings.Role != cluster.RoleMaster || master.DB.Spec.Role != cluster.RoleMaster:
 		return permanent("a standby cluster accepts no writes, so it needs no switchover; use stolonctl failkeeper")
 	case !c.Routed() || !c.MasterServing():
 		// A routed master may just be applying a change, such as other synchronous standbys.
-		return &Obstacle{Why: "the master is not ready; see stolonctl status", Temporary: c.Routed()}
+		return refuse(pendingIf(c.Routed()), "the master is not ready; see stolonctl status")
 	case !master.SupportsSwitchover():
-		why := fmt.Sprintf("the master's keeper, %s, doesn't support switchovers (does it run 0.17?); "+
-			"use stolonctl failkeeper", master.KeeperUID)
-		return &Obstacle{Why: why, Temporary: !master.Keeper.HeartbeatSeen}
+		return refuse(pendingIf(!master.Keeper.HeartbeatSeen),
+			"the master's keeper, %s, doesn't support switchovers (does it run 0.17?); "+
+				"use stolonctl failkeeper", master.KeeperUID)
 	}
 
 	if delay := c.Settings.PGParameters["recovery_min_apply_delay"]; strings.ContainsAny(delay, "123456789") {
 		return permanent("recovery_min_apply_delay (%s) delays the replay, and all writes would wait for it; "+
 			"set it to 0 first", delay)
 	}
-	if uid := slowProxy(c); uid != "" && !force {
-		return permanent("proxy %s is silent or runs 0.17: its clients would wait until it reads the store again; "+
-			"use --force to continue anyway", uid)
+	if uid := slowProxy(c); uid != "" {
+		return refuse(cluster.RefusalForcible,
+			"proxy %s is silent or runs 0.17: its clients would wait until it reads the store again", uid)
 	}
 	return nil
 }
@@ -142,9 +176,9 @@ func slowProxy(c *election.Cluster) string {
 }
 
 // checkKeeper returns what prevents a switchover to the keeper, or nil.
-func checkKeeper(c *election.Cluster, keeperUID string) *Obstacle {
-	disqualified := func(description string, mayChange bool) *Obstacle {
-		return &Obstacle{Why: fmt.Sprintf("keeper %s can't take over: %s", keeperUID, description), Temporary: mayChange}
+func checkKeeper(c *election.Cluster, keeperUID string) cluster.Refusals {
+	disqualified := func(description string, kind cluster.RefusalKind) cluster.Refusals {
+		return refuse(kind, "keeper %s can't take over: %s", keeperUID, description)
 	}
 
 	m := c.MemberOf(keeperUID)
@@ -155,19 +189,24 @@ func checkKeeper(c *election.Cluster, keeperUID string) *Obstacle {
 		return permanent("keeper %s has no db", keeperUID)
 	case m == c.Master:
 		return permanent("keeper %s already has the master", keeperUID)
+	case onlyAwaitsConvergence(m) && !m.Streaming:
+		return disqualified(string(election.NotStreaming), cluster.RefusalTemporary)
 	case !m.Promotable():
-		return disqualified(m.InstanceDisqualifiers().String(), onlyAwaitsConvergence(m))
+		return disqualified(m.InstanceDisqualifiers().String(), pendingIf(onlyAwaitsConvergence(m)))
+	case m.Leaving:
+		return disqualified(string(election.Leaving), cluster.RefusalPermanent)
+	case !m.SupportsSwitchover(): // a new leader doesn't rely on a keeper's protocol before its next heartbeat
+		return disqualified(string(election.NoSwitchoverSupport), pendingIf(!m.Keeper.HeartbeatSeen))
 	case len(m.TargetDisqualifiers) > 0:
-		// A new leader doesn't rely on a keeper's protocol before its next heartbeat.
-		maySupport := m.SupportsSwitchover() || !m.Keeper.HeartbeatSeen
-		return disqualified(c.Describe(m, m.TargetDisqualifiers[0]), maySupport && !m.Leaving)
+		return disqualified(c.Describe(m, m.TargetDisqualifiers[0]), cluster.RefusalTemporary)
 	case needsSync && !m.CanBeSynchronous:
 		return disqualified("started with --can-be-synchronous-replica=false, "+
-			"and only synchronous standbys have every commit", false)
+			"and only synchronous standbys have every commit", cluster.RefusalPermanent)
 	case needsSync: // the standby is being listed; see NextMaster
-		return temporary("commits don't wait for the db of keeper %s yet, so it may lack some", m.KeeperUID)
+		return refuse(cluster.RefusalPending,
+			"commits don't wait for the db of keeper %s yet, so it may lack some", m.KeeperUID)
 	case !m.Eligible():
-		return disqualified(m.Disqualifiers.String(), true)
+		return disqualified(m.Disqualifiers.String(), cluster.RefusalTemporary)
 	}
 	return nil
 }

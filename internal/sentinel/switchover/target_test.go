@@ -78,27 +78,40 @@ func TestChooseTarget(t *testing.T) {
 		{"any target, silent proxy", fixture.All(requested(""), silentProxy), permanent},
 	} {
 		f := fixture.New(fixture.Serving, requested("ka"), tt.edit)
-		target, obstacle := chooseRequestedTarget(f)
+		target, refusal := chooseRequestedTarget(f)
 
 		got := permanent
 		switch {
-		case obstacle == nil && target.UID == "a":
+		case refusal == nil && target.UID == "a":
 			got = possible
-		case obstacle == nil:
+		case refusal == nil:
 			got = "target " + target.UID
-		case obstacle.Temporary:
+		case refusal.MayPass():
 			got = temporary
 		}
 		if got != tt.want {
-			t.Errorf("%s: got %s (%+v), want %s", tt.name, got, obstacle, tt.want)
+			t.Errorf("%s: got %s (%+v), want %s", tt.name, got, refusal, tt.want)
 		}
 	}
 }
 
 func TestRefusalReportsMissingTarget(t *testing.T) {
 	f := fixture.New(fixture.RoutedTo("m"), requested(""))
-	if _, obstacle := chooseRequestedTarget(f); !strings.Contains(obstacle.Why, "no standby") {
-		t.Errorf("got %q, want a reason about the standbys", obstacle.Why)
+	if _, refusal := chooseRequestedTarget(f); !strings.Contains(refusal.Why, "no standby") {
+		t.Errorf("got %q, want a reason about the standbys", refusal.Why)
+	}
+}
+
+func TestLeaderAndDryRunNameTheLagOfStandbysInSync(t *testing.T) {
+	f := fixture.New(fixture.Serving, fixture.Synchronous, requested(""))
+	f.M.Report.XLogPos = 1001 + 2*detector.MaxCatchUpLag
+
+	_, refusal := chooseRequestedTarget(f)
+	if !strings.Contains(refusal.Why, "keeper ka can't take over: its replay is") {
+		t.Errorf("got %q, want the lag of ka", refusal.Why)
+	}
+	if got := Refusals(build(f)).WithoutFlags(); got != refusal.Why {
+		t.Errorf("the dry run gets %q, want %q", got, refusal.Why)
 	}
 }
 
@@ -131,7 +144,7 @@ func editRequest(edit func(*cluster.Operation)) func(*fixture.Cluster) {
 	}
 }
 
-func chooseRequestedTarget(f *fixture.Cluster) (*election.Member, *Obstacle) {
+func chooseRequestedTarget(f *fixture.Cluster) (*election.Member, *cluster.Refusal) {
 	op := f.Records.Operation(cluster.OpSwitchover)
 	return chooseTarget(build(f), op.Target, op.Args)
 }
