@@ -179,6 +179,9 @@ type PostgresState struct {
 	// Delays has the replication lag of the followers whose lag is significant, by DB UID. It is
 	// informational.
 	Delays map[string]Delay `json:"delays,omitempty"`
+	// Latencies says how long the followers take to confirm WAL, by DB UID. Only a synchronous primary that writes WAL
+	// measures that.
+	Latencies map[string]Latency `json:"latencies,omitempty"`
 	// Missing lists the followers that have no WAL sender on this primary; DB UIDs.
 	Missing []string `json:"missing,omitempty"`
 	// Stages has the stages of the WAL that have work or have stalled.

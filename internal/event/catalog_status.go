@@ -60,6 +60,13 @@ var statusProblems = []Definition{
 		Params:  []string{"keeper", "duration", "cause"},
 	},
 	{
+		Name: "StandbySlow", Code: "standby-slow", Class: ClassProblem, Severity: Warning,
+		Text:    "a synchronous standby confirms WAL slowly; a note if it has never been much faster",
+		Message: "Standby {keeper} takes {duration} to confirm WAL, {effect}.",
+		Params:  []string{"keeper", "duration", "effect"},
+		Remedy:  []Action{{Do: "check its disk, its load, and the network between it and the master"}},
+	},
+	{
 		Name: "ReplayStalled", Code: "replay-stalled", Class: ClassProblem, Severity: Warning,
 		Text:    "a standby has WAL that it doesn't replay",
 		Message: "Keeper {keeper} has replayed no WAL for {duration}, and {backlog} wait{cause}.",

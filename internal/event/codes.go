@@ -112,6 +112,7 @@ const (
 	CertificateExpires         Code = "certificate-expires"
 	LoginsFail                 Code = "logins-fail"
 	CommitsFail                Code = "commits-fail"
+	StandbySlow                Code = "standby-slow"
 	ReplayStalled              Code = "replay-stalled"
 	PrimaryLost                Code = "primary-lost"
 	ArchivingFails             Code = "archiving-fails"

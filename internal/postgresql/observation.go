@@ -71,6 +71,8 @@ type Followers struct {
 	FlushPositions, ReplayPositions map[string]wal.LSN
 	// Delays has the replication lag of the standbys that have one.
 	Delays map[string]cluster.Delay
+	// Latencies has the standbys that have lately had enough WAL to confirm for a measurement.
+	Latencies map[string]cluster.Latency
 }
 
 // WALEnd is the known end of the WAL in a data directory.

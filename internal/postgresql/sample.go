@@ -1,6 +1,7 @@
 package postgresql
 
 import (
+	"strings"
 	"time"
 
 	"stolon/internal/cluster"
@@ -118,6 +119,12 @@ type Sample struct {
 	ArchivingFails bool
 	// ArchiveMode is the current archive_mode: "off", "on" or "always".
 	ArchiveMode string
+}
+
+// CommitsAwaitReplay reports whether the configuration files set synchronous_commit to remote_apply. The setting of a
+// role, a database or a session is not known here. "stolonctl doctor" names the first two.
+func (s Sample) CommitsAwaitReplay() bool {
+	return strings.EqualFold(s.FileParameters["synchronous_commit"], "remote_apply")
 }
 
 // ReplicationRow is a row of pg_stat_replication.

@@ -47,6 +47,7 @@ var checks = []check{
 	{normal, fromState, ofEachKeeper(slotProblems)},
 	{normal, fromStages, ofMaster(stalledCommits)},
 	{normal, fromStages, ofEachKeeper(stalledStages)},
+	{normal, fromStages, ofEachKeeper(slowStandby)},
 	{normal, fromState, ofCluster(proxyProblems)},
 	{normal | upgrading, fromState, ofCluster(noLeader)},
 	{normal | initializing, fromState, ofEachKeeper(stalledProvisioning)},

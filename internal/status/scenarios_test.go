@@ -313,6 +313,16 @@ var scenarios = []struct {
 			s.Proxies[uid] = p
 		}
 	}},
+	{"standbys_slow", status.Impaired, func(s *fixture) {
+		s.postgres("keeper0").Latencies = map[string]cluster.Latency{
+			"db1": {Mean: 130 * time.Millisecond, Lasting: 90 * time.Millisecond, Best: time.Millisecond},
+			"db2": {Mean: 200 * time.Millisecond, Lasting: 90 * time.Millisecond, Best: time.Millisecond, Replaced: true},
+		}
+	}},
+	{"standbys_distant", status.Healthy, func(s *fixture) {
+		distant := cluster.Latency{Mean: 82 * time.Millisecond, Lasting: 81 * time.Millisecond, Best: 80 * time.Millisecond}
+		s.postgres("keeper0").Latencies = map[string]cluster.Latency{"db1": distant, "db2": distant}
+	}},
 	{"standbys_lag", status.Healthy, func(s *fixture) {
 		primary := s.postgres("keeper0")
 		primary.XLogPos += 700 << 20

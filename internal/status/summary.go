@@ -221,8 +221,11 @@ func describeService(rep Report, master Keeper, login cluster.Login) string {
 	return text
 }
 
-// impairs reports whether the problem affects the cluster now, as opposed to being advice about the future.
+// impairs reports whether the problem affects the cluster now, as opposed to being a note or advice about the future.
 func impairs(p event.Problem) bool {
+	if p.Severity == event.Note {
+		return false
+	}
 	return p.Code != event.CertificateExpires || p.Severity == event.Critical
 }
 

@@ -169,6 +169,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	state := *info.PostgresState
 	state.OlderWalFile = ""
 	state.Delays = nil
+	state.Latencies = nil
 	state.Upstream = cluster.Upstream{Overdue: state.Upstream.Overdue}
 	state.Stages = state.Stages.States()
 	if !keepPositions {

@@ -4,9 +4,9 @@
 // The monitor changes nothing: its interfaces have only methods that read. Disks writes only its own test files.
 //
 // Start with Monitor.Refresh, and with postgresql.Observation for its result. Each sample passes through trackers that
-// remember what earlier samples have shown: insync.go, followers.go, progress.go, stages.go and upstream.go. probe.go
-// tests new connections, and change.go has what the keeper's steps report to the monitor. Disks is independent of the
-// Monitor.
+// remember what earlier samples have shown: insync.go, followers.go, latency.go, progress.go, stages.go and
+// upstream.go. probe.go tests new connections, and change.go has what the keeper's steps report to the monitor. Disks
+// is independent of the Monitor.
 package monitor
 
 import (
@@ -99,6 +99,7 @@ type Monitor struct {
 	latest    postgresql.Observation
 	sync      syncTracker
 	followers followerTracker
+	latency   latencyTracker
 	stages    stageTracker
 	progress  progressTracker
 	stuck     stuckReplayTracker
@@ -232,6 +233,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	r.Disconnected = m.followers.disconnected(*r, view.DB(), view.Settings().SleepInterval.Duration)
 	r.Joined = m.followers.joined(*r)
 	r.FlushPositions = m.followers.flushed(&r.Sample)
+	r.Latencies = m.latency.observe(*r)
 
 	r.AdvancedAt = m.progress.observe(*r)
 	r.Progress = m.progress.count

@@ -36,6 +36,9 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 		m.opts.Publish.Notify()
 
 		interval = schedule.next(m.opts.Cluster.View(), r, m.clock())
+		m.mu.Lock()
+		interval = m.latency.limitInterval(interval, m.clock())
+		m.mu.Unlock()
 		m.opts.Sampling.Beat(interval + m.opts.Cluster.MaxIterationTime())
 	}
 }

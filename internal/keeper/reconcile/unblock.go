@@ -3,7 +3,6 @@ package reconcile
 import (
 	"net"
 	"slices"
-	"strings"
 	"time"
 
 	"stolon/internal/cluster"
@@ -130,8 +129,7 @@ func replayNeededFor(in Input, db *cluster.DB) (why Reason, needed bool) {
 	// only when it has replayed a record of the new timeline (protocol.md K5).
 	observed := in.Observed
 	delaysCommits := !observed.ReceiverUp || observed.ReceivesLaterTimeline
-	// The setting of a role, a database or a session is not known here. "stolonctl doctor" names the first two.
-	if !delaysCommits && strings.EqualFold(observed.FileParameters["synchronous_commit"], "remote_apply") {
+	if !delaysCommits && observed.CommitsAwaitReplay() {
 		delaysCommits = observed.Stages.Get(cluster.StageReplay).State == cluster.Stalled
 	}
 

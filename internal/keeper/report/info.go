@@ -234,6 +234,7 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	st.Replayed = report.ReplayPositions
 	st.Flushed = report.FlushPositions
 	st.Delays = report.Delays
+	st.Latencies = report.Latencies
 }
 
 // relevantHistory returns the entries of a timeline history that are published: the last two, and all back to where

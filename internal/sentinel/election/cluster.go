@@ -223,3 +223,11 @@ func (c *Cluster) positionPending(m *Member) bool {
 	}
 	return c.Synchronous() || c.Timer.Now <= c.reportDeadline || !m.Report.Healthy
 }
+
+// Latency returns how long a standby takes to confirm WAL, and whether the master's last report says so.
+func (c *Cluster) Latency(uid string) (latency cluster.Latency, measured bool) {
+	if c.Master.Report != nil {
+		latency, measured = c.Master.Report.Latencies[uid]
+	}
+	return latency, measured
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -40,10 +41,22 @@ func updateSyncStandbys(d *draft, c *election.Cluster) {
 		d.emit(event.Event{
 			Code: event.SyncStandbysChanged,
 			DB:   master.UID,
-			Why:  fmt.Sprintf("%v -> %v", keeperUIDs(d, before), keeperUIDs(d, next)),
+			Why:  fmt.Sprintf("%v -> %v", keeperUIDs(d, before), keeperUIDs(d, next)) + describeSlow(c, before, next),
 		})
 	}
 	syncrep.Apply(master, next, master.Status.SynchronousStandbys, d.settings)
+}
+
+// describeSlow names a standby that leaves the list and is much slower than one that stays, or returns "".
+func describeSlow(c *election.Cluster, before, next []string) string {
+	for _, m := range c.Members {
+		leaves := slices.Contains(before, m.UID) && !slices.Contains(next, m.UID)
+		if leaves && slices.ContainsFunc(next, func(uid string) bool { return syncrep.IsMuchSlower(c, m.UID, uid) }) {
+			latency, _ := c.Latency(m.UID)
+			return fmt.Sprintf("; %s is slow, and takes %s to confirm WAL", m.KeeperUID, latency.Mean.Round(time.Millisecond))
+		}
+	}
+	return ""
 }
 
 // updateFirstSyncStandbys replaces a failed standby although the master has not applied its generation yet. The

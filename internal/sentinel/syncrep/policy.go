@@ -37,8 +37,11 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 	minimum, maximum := int(c.Settings.MinSynchronousStandbys), int(c.Settings.MaxSynchronousStandbys)
 	available := availableStandbys(c)
 
-	// Keep the standbys that work. If there are too many, one that can be master stays.
+	// Keep the standbys that work. If there are too many, the fastest stay, and one that can be master.
 	list, missing := partitionByConnection(c, current)
+	if len(list) > maximum {
+		list = fastestFirst(c, list)
+	}
 	if i := slices.IndexFunc(list, func(uid string) bool { return c.Member(uid).CanBeMaster }); i >= maximum {
 		list[0] = list[i]
 	}
@@ -58,6 +61,9 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 	}
 
 	list = spreadOverZones(c, list, current, available)
+	if nextMaster == nil {
+		list = replaceSlow(c, list, available)
+	}
 	list = includeNextMaster(c, list, nextMaster)
 
 	// A standby that has just lost its connection stays, unless another one has taken its place.
