@@ -439,6 +439,10 @@ func (f fakeClient) TerminateStaleWALSenders(context.Context) (bool, error) {
 	return err == nil, err
 }
 
+func (fakeClient) TerminateClients(context.Context, postgresql.Termination) (terminated, killed int, err error) {
+	return 0, 0, nil
+}
+
 // CancelRecoveryConflicts lets replay continue.
 func (f fakeClient) CancelRecoveryConflicts(context.Context) (int, error) {
 	return 1, f.do("cancel conflicts", func() { f.sample.Replayed = f.sample.Position })

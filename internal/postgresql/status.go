@@ -181,3 +181,11 @@ const (
 	// hangs already.
 	FastAfterArchiveCommand StopMode = "fast after archive_command"
 )
+
+// A Termination is a request to end the backends of a standby's clients, because its replay stands still.
+type Termination struct {
+	// Replayed is where the replay stands. No backend is ended if it has advanced.
+	Replayed wal.LSN
+	// MayKill allows SIGKILL for a backend that has ignored an earlier request. PostgreSQL treats that as a crash.
+	MayKill bool
+}

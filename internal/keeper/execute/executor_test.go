@@ -30,7 +30,8 @@ func reachableMethods(t reflect.Type) []string {
 func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 	allowed := map[string][]string{
 		"unblocker": {
-			"CancelRecoveryConflicts", "LockWait", "ResumeReplay", "TerminateBackend", "TerminateWALSender", "WakeRecovery",
+			"CancelRecoveryConflicts", "LockWait", "ResumeReplay", "TerminateBackend", "TerminateClients",
+			"TerminateWALSender", "WakeRecovery",
 		},
 		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
 		"retention": {"Checkpoint"},

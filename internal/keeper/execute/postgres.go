@@ -55,6 +55,7 @@ type Client interface {
 	LockWait() postgresql.LockWait
 	TerminateBackend(b postgresql.Backend) bool
 	CancelRecoveryConflicts(ctx context.Context) (int, error)
+	TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error)
 	ResumeReplay(ctx context.Context) error
 
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error

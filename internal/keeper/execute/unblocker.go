@@ -40,6 +40,7 @@ type unblocker struct {
 	sql     interface {
 		ResumeReplay(ctx context.Context) error
 		CancelRecoveryConflicts(ctx context.Context) (int, error)
+		TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error)
 		TerminateWALSender(ctx context.Context, pid int) error
 		LockWait() postgresql.LockWait
 		TerminateBackend(b postgresql.Backend) bool
@@ -55,6 +56,7 @@ type unblocker struct {
 	lastAccepted   mono.Time
 	lastReconnect  mono.Time
 	signaledAt     mono.Time // when signalSessions last had something to do
+	standstill     reconcile.Standstill
 }
 
 // run returns when ctx ends. It only logs failures, because the next sample leads to another attempt.
@@ -80,7 +82,8 @@ func (u *unblocker) run(ctx context.Context) {
 			in.Switchover, _ = u.reader.ReadSwitchover(ctx) // nil if it is unknown
 			step = reconcile.NextUnblock(in)
 		}
-		if err := u.signalSessions(ctx, step); err != nil && ctx.Err() == nil {
+		err := errors.Join(u.endStandstill(ctx, in, step), u.signalSessions(ctx, step))
+		if err != nil && ctx.Err() == nil {
 			u.transitions.Logger.Debug("cannot unblock replication", zap.Error(err))
 		}
 	}
@@ -124,6 +127,26 @@ func (u *unblocker) accepts(ctx context.Context, address string) bool {
 	_ = conn.Close()
 	u.lastAccepted = u.transitions.Clock()
 	return true
+}
+
+// endStandstill ends the backends of a standby's clients if a replay that is needed has stood still for too long.
+func (u *unblocker) endStandstill(ctx context.Context, in reconcile.Input, step reconcile.Unblock) error {
+	var termination *postgresql.Termination
+	if u.standstill, termination = u.standstill.Observe(in, step); termination == nil {
+		return nil
+	}
+
+	terminated, killed, err := u.sql.TerminateClients(ctx, *termination)
+	why := zap.Stringer("why", step.Reason)
+	if terminated > 0 {
+		u.transitions.Logger.Warn("terminated the clients' sessions, because replay stands still",
+			zap.Int("sessions", terminated), why)
+	}
+	if killed > 0 {
+		u.transitions.Logger.Warn("killed backends that ignored their termination, so PostgreSQL must restart",
+			zap.Int("sessions", killed), why)
+	}
+	return err
 }
 
 // signalSessions executes the parts of the step that need SQL.

@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 // Unblock ends what keeps replication from advancing (protocol.md K21). It only signals processes of the instance,
@@ -19,6 +21,9 @@ type Unblock struct {
 	// ResumeReplay ends a pause, and CancelConflicts the transactions that block replay. recovery_min_apply_delay is
 	// left to conf.Renderer, because a reload ends that wait.
 	ResumeReplay, CancelConflicts bool
+	// Replaying is the position of a replay that is needed, and that waits neither for WAL nor for something that the
+	// operator has configured. Otherwise it is 0. Standstill decides what happens if it doesn't change.
+	Replaying wal.LSN
 	// Reconnect is the address of the followed DB if the standby doesn't stream from it, and otherwise "".
 	Reconnect string
 	// Terminate lists the WAL senders that could confirm commits in a standby's name. Their clients may reconnect at
@@ -58,7 +63,37 @@ func NextUnblock(in Input) Unblock {
 	} else {
 		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || observed.Replayed < observed.Position
 	}
+
+	configured := []cluster.StallCause{cluster.ReplayPaused, cluster.ReplayDelayed, cluster.WaitsForCommand}
+	if observed.Sampled && !observed.AwaitsWAL && !slices.Contains(configured, observed.ReplayWait) {
+		step.Replaying = observed.Replayed
+	}
 	return step
+}
+
+// standstillTimeout is how long a replay that is needed may stand still before the standby's clients are disconnected.
+const standstillTimeout = 3 * time.Second
+
+// A Standstill is the time for which Unblock.Replaying has not changed. Replay can wait for a client's backend under
+// many wait events, and under none, so the standstill itself is the evidence (protocol.md K21).
+type Standstill struct {
+	server   postgresql.Incarnation
+	position wal.LSN
+	since    mono.Time
+}
+
+// Observe returns the standstill after the sample for which step was decided, and how to end the backends of the
+// standby's clients, or nil if they may continue.
+func (s Standstill) Observe(in Input, step Unblock) (Standstill, *postgresql.Termination) {
+	observed := in.Observed
+	if step.Replaying == 0 || step.Replaying != s.position || observed.Incarnation() != s.server {
+		return Standstill{server: observed.Incarnation(), position: step.Replaying, since: observed.At}, nil
+	}
+	if observed.Began.Sub(s.since) < standstillTimeout {
+		return s, nil
+	}
+	// During a pause the keeper would not start PostgreSQL after the crash that a kill causes (S18).
+	return s, &postgresql.Termination{Replayed: s.position, MayKill: !in.paused()}
 }
 
 // LockResponse is what the master's keeper does while it waits for a lock, and commits wait for a synchronous standby.
@@ -120,7 +155,7 @@ func blockedSenders(o postgresql.Observation) (blocked []postgresql.ReplicationR
 // DependsOnSwitchover reports whether the step interferes with users, possibly only because of in.Switchover. The
 // switchover may have ended unnoticed if the keeper has lost the store (protocol.md C6).
 func (u Unblock) DependsOnSwitchover(in Input) bool {
-	return (u.ResumeReplay || u.CancelConflicts) && in.Switchover.AwaitsTarget(in.DB())
+	return (u.ResumeReplay || u.CancelConflicts || u.Replaying != 0) && in.Switchover.AwaitsTarget(in.DB())
 }
 
 // replayNeededFor returns what waits for the replay of a standby that has a sample, and whether anything does.

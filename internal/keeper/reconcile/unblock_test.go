@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
@@ -39,6 +40,45 @@ func TestOnlyAStalledSenderThatHasKeptItsPriorityIsTerminated(t *testing.T) {
 		})
 		if got := NextUnblock(in).Blocked; len(got) != tt.want {
 			t.Errorf("%s: got %+v, want %d senders", tt.name, got, tt.want)
+		}
+	}
+}
+
+// protocol.md K21
+func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
+	waitsFor := func(cause cluster.StallCause) func(*Input) {
+		return func(in *Input) { in.Observed.ReplayWait = cause }
+	}
+	for _, tt := range []struct {
+		name string
+		edit func(*Input) // of each sample
+		want bool
+	}{
+		{"an unknown wait", waitsFor(""), true},
+		{"a conflict that cancellations don't end", waitsFor(cluster.ReplayConflict), true},
+		{"the disk", waitsFor(cluster.WaitsForDisk), true},
+		{"a pause", waitsFor(cluster.ReplayPaused), false},
+		{"restore_command", waitsFor(cluster.WaitsForCommand), false},
+		{"no WAL to replay", func(in *Input) { in.Observed.AwaitsWAL = true }, false},
+		{"replay advances", func(in *Input) { in.Observed.Replayed++ }, false},
+		{"nothing needs it", func(in *Input) { in.Switchover = nil }, false},
+	} {
+		in := standby(func(in *Input) {
+			in.Observed.AwaitsWAL = false
+			in.Observed.Replayed = 100
+			in.Switchover = &cluster.Switchover{Target: in.DB().UID, Phase: cluster.Replaying}
+		})
+		var standstill Standstill
+		for _, elapsed := range []time.Duration{0, standstillTimeout - 1, standstillTimeout} {
+			tt.edit(&in)
+			in.Observed.Began = in.Now.Add(elapsed)
+			in.Observed.At = in.Observed.Began
+
+			var got *postgresql.Termination
+			standstill, got = standstill.Observe(in, NextUnblock(in))
+			if want := tt.want && elapsed == standstillTimeout; (got != nil) != want {
+				t.Errorf("%s, after %s: got %+v, want a termination: %t", tt.name, elapsed, got, want)
+			}
 		}
 	}
 }

@@ -44,6 +44,8 @@ type Client struct {
 
 	// canceledAt is when CancelRecoveryConflicts last began to cancel statements. It is guarded by shared.lock.
 	canceledAt time.Time
+	// terminatedAt is when TerminateClients first signaled each backend that it last found. shared.lock guards it too.
+	terminatedAt map[clientBackend]time.Time
 }
 
 // New returns a client of the instance. It connects on first use.

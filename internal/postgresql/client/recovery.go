@@ -8,12 +8,17 @@ import (
 	"time"
 
 	"github.com/lib/pq"
+	"golang.org/x/sys/unix"
 
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
 // cancelTimeout is how long a transaction that blocks replay may outlive its cancellation.
 const cancelTimeout = 500 * time.Millisecond
+
+// terminateTimeout is how long a backend may outlive its termination while replay stands still.
+const terminateTimeout = 3 * time.Second
 
 // isRecoveryConflict reports whether a wait event of the startup process means that a session blocks replay.
 // PostgreSQL 19 has renamed the wait for a buffer pin to BufferCleanup, of the type Buffer.
@@ -86,4 +91,58 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 		return 0, fmt.Errorf("cancel recovery conflicts: %w", err)
 	}
 	return len(signaled), nil
+}
+
+// clientBackend identifies a backend. Its process ID alone may be reused.
+type clientBackend struct {
+	pid     int
+	started string
+}
+
+// TerminateClients terminates all sessions of a standby except those of keepers and other standbys, unless its replay
+// has advanced or waits for WAL. A later call kills those that still exist after terminateTimeout: a backend ignores
+// SIGTERM while it is stopped, runs code that checks for no interrupts, or sends an error that its client doesn't read.
+// Each backend counts as terminated only once.
+func (c *Client) TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error) {
+	query := fmt.Sprintf(`
+		select pid, backend_start::text from pg_stat_get_activity(null)
+		where (backend_type in ('client backend', 'parallel worker')
+				or backend_type = 'walsender' and not starts_with(application_name, '%s'))
+			and (usesysid, application_name) <> (select usesysid, '%s' from pg_stat_get_activity(pg_backend_pid()))
+			and pid <> pg_backend_pid() and pg_is_in_recovery() and pg_last_wal_replay_lsn() = '%s'
+			and not exists (select from pg_stat_get_activity(null)
+				where wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))`,
+		conf.ApplicationName(""), conf.KeeperApplicationName, t.Replayed)
+
+	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		began := time.Now()
+		backends, err := queryRows(ctx, conn, query, func(rows *sql.Rows) (b clientBackend, err error) {
+			err = rows.Scan(&b.pid, &b.started)
+			return b, err
+		})
+		if err != nil {
+			return err
+		}
+
+		terminatedAt := map[clientBackend]time.Time{}
+		for _, b := range backends {
+			at, known := c.terminatedAt[b]
+			switch {
+			case !known:
+				c.server.tracker.TerminateChildren(b.pid)
+				at = time.Now()
+				terminated++
+			case t.MayKill && began.Sub(at) >= terminateTimeout:
+				c.server.tracker.SignalChild(b.pid, unix.SIGKILL)
+				killed++
+			}
+			terminatedAt[b] = at
+		}
+		c.terminatedAt = terminatedAt
+		return nil
+	})
+	if err != nil {
+		return 0, 0, fmt.Errorf("terminate clients: %w", err)
+	}
+	return terminated, killed, nil
 }

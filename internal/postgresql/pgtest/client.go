@@ -255,6 +255,11 @@ func (c Client) TerminateWALSender(ctx context.Context, pid int) error {
 // timeline of its server changes.
 func (c Client) TerminateStaleWALSenders(ctx context.Context) (bool, error) { return false, ctx.Err() }
 
+// TerminateClients finds none: a simulated standby has no readers.
+func (Client) TerminateClients(ctx context.Context, _ postgresql.Termination) (terminated, killed int, err error) {
+	return 0, 0, ctx.Err()
+}
+
 // CancelRecoveryConflicts finds none: a simulated standby has no readers.
 func (c Client) CancelRecoveryConflicts(ctx context.Context) (int, error) { return 0, ctx.Err() }
 

@@ -75,6 +75,11 @@ func (c client) TerminateBackend(b postgresql.Backend) bool {
 	return c.next.TerminateBackend(b)
 }
 
+func (c client) TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error) {
+	c.before("TerminateClients")
+	return c.next.TerminateClients(ctx, t)
+}
+
 func (c client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 	c.before("CancelRecoveryConflicts")
 	return c.next.CancelRecoveryConflicts(ctx)
