@@ -124,6 +124,7 @@ data:
     {
       "automaticPgRestart": true,
       "initMode": "new",
+      "maxRetainedWal": 2560,
       "newConfig": {
         "dataChecksums": true
       },

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"time"
 
 	"stolon/internal/event"
@@ -104,6 +105,11 @@ type KeeperInfo struct {
 	Results Results `json:"results,omitempty"`
 	// SyncedSlots is Inventory.SyncedSlots, at most a sleepInterval old.
 	SyncedSlots []string `json:"syncedSlots,omitempty"`
+	// FailoverSlots are a primary's valid logical slots that its standbys should synchronize. They are as old as
+	// SyncedSlots, and remain after the instance has stopped.
+	FailoverSlots []string `json:"failoverSlots,omitempty"`
+	// Retention says for whom the instance retains WAL.
+	Retention Retention `json:"retention,omitzero"`
 	Program
 	Dependencies
 	// Checkup is the latest checkup; nil before the first.
@@ -119,6 +125,13 @@ func (k KeeperInfo) EffectivePriority() int {
 		return DefaultPriority
 	}
 	return k.Priority
+}
+
+// MissingFailoverSlots returns those of the master's FailoverSlots of which this keeper's standby has no usable copy.
+func (k KeeperInfo) MissingFailoverSlots(master KeeperInfo) []string {
+	return slices.DeleteFunc(slices.Clone(master.FailoverSlots), func(name string) bool {
+		return slices.Contains(k.SyncedSlots, name)
+	})
 }
 
 // Published rounds a wall-clock time to the form in which infos store it.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"stolon/internal/postgresql/wal"
 )
 
 // Inventory lists the objects of an instance that PostgreSQL doesn't replicate, and that a change of
@@ -13,6 +15,8 @@ type Inventory struct {
 	// those of them that were synchronised from a primary and are still valid.
 	Slots       []string `json:"slots,omitempty"`
 	SyncedSlots []string `json:"syncedSlots,omitempty"`
+	// SlotPositions has the positions of stolon's own slots, by name.
+	SlotPositions map[string]wal.LSN `json:"slotPositions,omitempty"`
 	// Unlogged are the first of a primary's UnloggedCount unlogged tables and sequences, as
 	// database.schema.name.
 	Unlogged      []string `json:"unlogged,omitempty"`
@@ -21,15 +25,20 @@ type Inventory struct {
 	Incomplete string `json:"incomplete,omitempty"`
 }
 
-// Losses describes what is lost if a standby with these synchronised slots replaces the master that
-// has this inventory: one phrase for each kind, none if nothing is lost. Names are not escaped.
-func (inv Inventory) Losses(syncedOnTarget []string) []string {
+// Losses describes what is lost if the target's standby replaces the master that has this inventory and these
+// additionalMasterReplicationSlots: one phrase for each kind, none if nothing is lost. Names are not escaped.
+func (inv Inventory) Losses(target KeeperInfo, additionalSlots []string) []string {
 	var losses []string
 	slots := slices.DeleteFunc(slices.Clone(inv.Slots), func(name string) bool {
-		return slices.Contains(syncedOnTarget, name)
+		return slices.Contains(target.SyncedSlots, name)
 	})
 	if len(slots) > 0 {
 		losses = append(losses, "replication slots: "+strings.Join(slots, ", "))
+	}
+	for _, name := range additionalSlots {
+		if slot := reservedSlotPrefix + name; lacksWAL(target, slot, inv.SlotPositions[slot]) {
+			losses = append(losses, "WAL that the client of slot "+slot+" has not received")
+		}
 	}
 	if inv.UnloggedCount > 0 {
 		names := strings.Join(inv.Unlogged, ", ")
@@ -42,4 +51,17 @@ func (inv Inventory) Losses(syncedOnTarget []string) []string {
 		losses = append(losses, "any replication slots and unlogged tables that could not be listed: "+inv.Incomplete)
 	}
 	return losses
+}
+
+// lacksWAL reports whether the keeper's instance has removed WAL that a slot of the master needs, or may remove it at
+// its next checkpoint. position is that of the slot, or 0 if it is unknown.
+func lacksWAL(k KeeperInfo, slot string, position wal.LSN) bool {
+	if need, isKnown := k.Retention.Need(WALConsumer{Slot: slot}); isKnown && !need.Connected && !need.Retained {
+		return true
+	}
+	if k.PostgresState == nil || position == 0 {
+		return false
+	}
+	_, oldest, err := wal.ParseSegmentName(k.PostgresState.OlderWalFile, k.PostgresState.SegmentSize())
+	return err == nil && position < oldest
 }

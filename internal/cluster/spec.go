@@ -43,6 +43,7 @@ type Spec struct {
 	SilenceTimeout    *Duration     `json:"silenceTimeout,omitempty"`
 	MinFreeDiskSpace  *uint16       `json:"minFreeDiskSpace,omitempty"`
 	MaxBaseBackupRate *uint32       `json:"maxBaseBackupRate,omitempty"`
+	MaxRetainedWal    *uint32       `json:"maxRetainedWal,omitempty"`
 	ResyncConfig      *ResyncConfig `json:"resyncConfig,omitempty"`
 	PGIdent           []string      `json:"pgIdent,omitzero"` // nil: the operator's file; empty: no maps
 }
@@ -86,6 +87,7 @@ type Settings struct {
 	SilenceTimeout                   Duration // 0: see EffectiveSilenceTimeout
 	MinFreeDiskSpace                 uint16   // percent
 	MaxBaseBackupRate                uint32   // MiB/s; 0: no limit
+	MaxRetainedWal                   uint32   // MiB; 0: no retention slot
 	ResyncConfig                     *ResyncConfig
 	PGIdent                          []string
 }

@@ -371,6 +371,15 @@ var specTable = []specRow{
 			"It doesn't apply while commits wait for that standby.",
 	},
 	{
+		path:         "maxRetainedWal",
+		defaultValue: uint32(0),
+		bounds:       integerRange{max: math.MaxUint32},
+		extension:    true,
+		page:         "operations/slots.md#wal-for-a-change-of-master",
+		description: "How much WAL each instance may retain, in MiB, so that absent keepers and the clients of " +
+			"additionalMasterReplicationSlots can continue after a change of master. 0 turns that off.",
+	},
+	{
 		path:        "resyncConfig",
 		extension:   true,
 		page:        "operations/pitr.md",

@@ -65,7 +65,8 @@ func (o *demoteOptions) run(e *env, _ []string) error {
 	}
 
 	effect := "Clients are disconnected, and the cluster becomes a read-only standby of the other site. " +
-		`No site accepts writes until you run "stolonctl promote --token" there. ` + describeLosses(inventory, nil)
+		`No site accepts writes until you run "stolonctl promote --token" there. ` +
+		describeLosses(inventory, cluster.KeeperInfo{}, nil)
 	return e.runPlan(actionPlan{
 		effect: strings.TrimSpace(effect),
 		prompt: promptAlways,

@@ -55,7 +55,7 @@ type masterMove struct {
 func (e *env) announceMove(move masterMove, willPrompt bool) {
 	s := move.snapshot
 	if s.Report.Master == "" {
-		e.announce(describeLosses(nil, nil)) // the command's next request reports the cause
+		e.announce(describeLosses(nil, cluster.KeeperInfo{}, nil)) // the command's next request reports the cause
 		return
 	}
 	successor := cmp.Or(move.successor, s.Report.Failover.Successor)
@@ -65,7 +65,8 @@ func (e *env) announceMove(move masterMove, willPrompt bool) {
 	}
 
 	result, _ := e.preview(s, nil, timeout) // without an answer the losses are described in general
-	e.announce(describeLosses(result.Inventory, s.State.Keepers[successor].SyncedSlots))
+	additionalSlots := s.State.Data.Cluster.Spec.AdditionalMasterReplicationSlots
+	e.announce(describeLosses(result.Inventory, s.State.Keepers[successor], additionalSlots))
 	for _, p := range status.CollationProblems(s.State.Keepers, s.Report.Master, successor) {
 		e.warnf("%s", cluster.Printable(p.String()))
 	}
@@ -88,14 +89,14 @@ func (e *env) preview(s live.Snapshot, upstream *cluster.StandbyConfig, timeout 
 	return *progress.Result, nil
 }
 
-// describeLosses says what is lost if a standby that has syncedSlots replaces the master, or returns "" if nothing is
+// describeLosses says what is lost if the standby of the keeper target replaces the master, or returns "" if nothing is
 // lost. inventory is the master's, or nil if it is unknown.
-func describeLosses(inventory *cluster.Inventory, syncedSlots []string) string {
+func describeLosses(inventory *cluster.Inventory, target cluster.KeeperInfo, additionalSlots []string) string {
 	if inventory == nil {
 		return "PostgreSQL doesn't replicate unlogged tables or your own replication slots. The master's keeper has " +
 			"not listed them; if there are any, they will be lost with the master."
 	}
-	losses := inventory.Losses(syncedSlots)
+	losses := inventory.Losses(target, additionalSlots)
 	if len(losses) == 0 {
 		return ""
 	}

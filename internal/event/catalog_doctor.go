@@ -141,6 +141,13 @@ var doctorProblems = []Definition{
 			"until the master's disk is full.",
 	},
 	{
+		Name: "NoWALRetention", Code: "no-wal-retention", Class: ClassProblem, Severity: Note,
+		Text: "maxRetainedWal is not set, or there is no free replication slot for it",
+		Message: "After a change of master, an absent keeper may need a base backup, and the client of a slot may " +
+			"miss WAL, because {cause}.",
+		Params: []string{"cause"},
+	},
+	{
 		Name: "SlotHoldsWAL", Code: "slot-holds-wal", Class: ClassProblem, Severity: Warning,
 		Text:    "an inactive replication slot retains 256 MB of WAL or more",
 		Message: "Replication slot {slot} on keeper {keeper} is unused, but retains {size} of WAL. It can fill the disk.",

@@ -190,6 +190,19 @@ var statusProblems = []Definition{
 			"It fills the disk{free}.",
 		Params: []string{"slot", "keeper", "size", "cause", "free"},
 	},
+	{
+		Name: "WALGivenUp", Code: "wal-given-up", Class: ClassProblem, Severity: Warning,
+		Text: "an instance no longer retains the WAL that an absent keeper or the client of a slot needs",
+		Message: "The WAL for {consumer} was given up on {keepers}. It is retained only within maxRetainedWal, " +
+			"max_slot_wal_keep_size and the free disk space.",
+		Params: []string{"consumer", "keepers"},
+	},
+	{
+		Name: "SlotNotSynced", Code: "slot-not-synced", Class: ClassProblem, Severity: Warning,
+		Text:    "the master's successor has no copy of a logical failover slot",
+		Message: "Keeper {keeper} would take over, but has no copy of these logical slots, which would be lost: {slots}.",
+		Params:  []string{"keeper", "slots"},
+	},
 
 	{
 		Name: "KeeperRefuses", Code: "keeper-refuses", Class: ClassProblem, Severity: Warning,

@@ -484,6 +484,12 @@ func (f fakeClient) CreateSlot(ctx context.Context, name string) error {
 	return f.do("slot "+name, func() { f.slots = append(f.slots, postgresql.Slot{Name: name}) })
 }
 
+func (f fakeClient) FreeSlots(context.Context) (int, error) { return 20, nil }
+
+func (f fakeClient) AdvanceSlot(_ context.Context, name string, _ wal.LSN) error {
+	return f.do("advance "+name, func() {})
+}
+
 func (f fakeClient) DropSlot(_ context.Context, name string) error {
 	return f.do("drop "+name, func() {
 		f.slots = slices.DeleteFunc(f.slots, func(s postgresql.Slot) bool { return s.Name == name })

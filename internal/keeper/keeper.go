@@ -196,7 +196,7 @@ func (k *Keeper) loops() []func(context.Context) {
 	add(true, k.executor.RunSteps)
 
 	// These loops change the instance or its files beside the steps, in the limited ways that their comments state.
-	add(true, k.executor.RunUnblocker, k.executor.RunCheckpoints, k.credentials.run)
+	add(true, k.executor.RunUnblocker, k.executor.RunCheckpoints, k.executor.RunRetention, k.credentials.run)
 	add(k.opts.Upgrader != nil, k.executor.RunUpgradeTasks)
 	add(k.opts.Backlog != nil, k.archiver.Run)
 

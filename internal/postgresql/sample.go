@@ -163,12 +163,26 @@ type Slot struct {
 	// Synced reports whether this logical slot was synchronized from a primary (PostgreSQL 17 and
 	// later). It stays set after a promotion.
 	Synced bool
+	// Failover reports that this is a primary's logical slot with the option failover.
+	Failover bool
+	// Position is restart_lsn. It is 0 if the slot is lost, or has reserved no WAL.
+	Position wal.LSN
 	// Retained is the WAL, in bytes, that the slot retains. It is 0 if wal_keep_size retains at least as much. It is
 	// also 0 for a synchronized slot on a standby, because that slot follows the primary's.
 	Retained uint64
 	// Limited reports that max_slot_wal_keep_size is set. The slot is then invalidated after another SafeSize bytes.
 	Limited  bool
 	SafeSize uint64
+}
+
+// FindSlot returns the slot with that name, or the zero value and false.
+func FindSlot(slots []Slot, name string) (Slot, bool) {
+	for _, s := range slots {
+		if s.Name == name {
+			return s, true
+		}
+	}
+	return Slot{}, false
 }
 
 // SyncedSlots returns the names of the valid slots that were synchronized from a primary.

@@ -59,6 +59,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkBaseBackupSpace,
 	checkArchiving,
 	checkSlotLimit,
+	checkRetention,
 	checkInactiveSlots,
 	checkAsides,
 	checkUnsafeParameters,

@@ -36,6 +36,7 @@ func healthy() facts {
 			StoreTimeout: 5 * time.Second,
 		},
 	}
+	f.Data.Cluster.Spec.MaxRetainedWal = new(uint32(0))
 	f.Report = status.Report{
 		Cluster:  "prod",
 		Master:   "keeper0",
@@ -245,6 +246,12 @@ func TestFindings(t *testing.T) {
 		{"no archiving", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.Settings["archive_mode"] = "off"
 		}, event.Warning, "no-archive", ""},
+		{"no retention", func(f *facts) { f.Data.Cluster.Spec.MaxRetainedWal = nil }, event.Note, "no-wal-retention", ""},
+		{"no slot for the retention", func(f *facts) {
+			info := f.Keepers["keeper1"]
+			info.Retention.NoFreeSlot = true
+			f.Keepers["keeper1"] = info
+		}, event.Note, "no-wal-retention", ""},
 		{"slots without a limit", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.Settings["max_slot_wal_keep_size"] = "-1"
 		}, event.Warning, "unlimited-slots", ""},

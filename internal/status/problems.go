@@ -45,6 +45,8 @@ var checks = []check{
 	{normal, fromState, ofCluster(allStandbysDisconnected)},
 	{normal, fromState, ofEachKeeper(standbyProblems)},
 	{normal, fromState, ofEachKeeper(slotProblems)},
+	{normal, fromState, ofCluster(abandonedConsumers)},
+	{normal, fromState, ofCluster(successorWithoutSlots)},
 	{normal, fromStages, ofMaster(stalledCommits)},
 	{normal, fromStages, ofEachKeeper(stalledStages)},
 	{normal, fromStages, ofEachKeeper(slowStandby)},

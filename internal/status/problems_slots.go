@@ -36,6 +36,17 @@ func slotProblems(b *builder, k Keeper) []event.Problem {
 	return problems
 }
 
+// successorWithoutSlots reports the logical failover slots that a failover would lose now.
+func successorWithoutSlots(b *builder) []event.Problem {
+	successor := b.report.Failover.Successor
+	missing := b.Keepers[successor].MissingFailoverSlots(b.Keepers[b.report.Master])
+	if successor == "" || len(missing) == 0 {
+		return nil
+	}
+	remedy := event.Action{Do: "let the consumers of these slots run, because a copy is complete only after they advance"}
+	return []event.Problem{event.SlotNotSynced.Problem(successor, commaList(missing)).With(remedy)}
+}
+
 // threatensDisk reports whether "stolonctl status" lists the slot. The slot of an absent keeper is a consequence of
 // that keeper's failure, so it is listed however much space is left.
 func threatensDisk(cd *cluster.ClusterData, rep Report, slot cluster.RetainingSlot) bool {

@@ -63,6 +63,9 @@ func notes(rep Report) []string {
 	if rep.Upgrade != "" {
 		all = append(all, rep.Upgrade)
 	}
+	for _, r := range rep.RetainedWAL {
+		all = append(all, r.note())
+	}
 	all = append(all, rep.Cooldowns.notes(rep.Time, rep.moveCommand())...)
 	if slices.ContainsFunc(rep.Keepers, func(k Keeper) bool { return k.RestartPending }) {
 		all = append(all, "* This PostgreSQL must be restarted to apply a changed parameter.")

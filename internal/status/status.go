@@ -56,17 +56,18 @@ type Report struct {
 	// Upstream is nil unless this is a standby cluster.
 	Upstream *Upstream `json:"upstream,omitempty"`
 	// Token is the token with which the other site is promoted, after this cluster was demoted.
-	Token     string                       `json:"token,omitempty"`
-	Paused    *cluster.Pause               `json:"paused,omitempty"`
-	Scheduled *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
-	Cooldowns Cooldowns                    `json:"cooldowns,omitempty"`
-	Upgrade   string                       `json:"upgrade,omitempty"` // see UpgradeNote
-	Keepers   []Keeper                     `json:"keepers"`
-	Sentinels []Sentinel                   `json:"sentinels"`
-	Proxies   []Proxy                      `json:"proxies"`
-	Failover  Failover                     `json:"failover"`
-	Problems  []event.Problem              `json:"problems"`
-	Verdicts  Verdicts                     `json:"verdicts,omitempty"`
+	Token       string                       `json:"token,omitempty"`
+	Paused      *cluster.Pause               `json:"paused,omitempty"`
+	Scheduled   *cluster.ScheduledSwitchover `json:"scheduledSwitchover,omitempty"`
+	Cooldowns   Cooldowns                    `json:"cooldowns,omitempty"`
+	Upgrade     string                       `json:"upgrade,omitempty"` // see UpgradeNote
+	Keepers     []Keeper                     `json:"keepers"`
+	Sentinels   []Sentinel                   `json:"sentinels"`
+	Proxies     []Proxy                      `json:"proxies"`
+	Failover    Failover                     `json:"failover"`
+	RetainedWAL []RetainedWAL                `json:"retainedWal,omitempty"`
+	Problems    []event.Problem              `json:"problems"`
+	Verdicts    Verdicts                     `json:"verdicts,omitempty"`
 
 	// MayLackWrites is true if every heartbeat seems late, but the caller has not watched the store for long enough to
 	// know whether the cause is its own clock.
@@ -113,6 +114,7 @@ func Build(in Input) Report {
 
 	rep.Failover = b.failover()
 	rep.Upstream = b.upstream()
+	rep.RetainedWAL = b.retainedWAL()
 	rep.Problems = findProblems(b)
 	rep.Condition, rep.Summary = summarize(b)
 

@@ -281,8 +281,9 @@ var rewindError = regexp.MustCompile(`pg_rewind: (error|fatal):`)
 // allowsRewind asks whether PostgreSQL's settings meet the requirement of pg_rewind.
 const allowsRewind = "select current_setting('wal_log_hints')::bool or current_setting('data_checksums')::bool"
 
-// checkCopies reports the base backups that neither a request nor a rule of failover.md demands.
-func (x *trial) checkCopies(before map[*harness.Keeper]uint64, marks logMarks) {
+// checkCopies reports the base backups that neither a request nor a rule of failover.md demands. redo is the master's
+// redo point from before the trial.
+func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string, marks logMarks) {
 	canRewind := x.choices.isOn(dimRewind) && !x.choices.isStandbyCluster()
 	// The second successor may not have known the first one's timeline, and used its number again (protocol.md K7).
 	mayReuseTimeline := !x.choices.isSynchronous() && len(x.masters) > 2
@@ -294,7 +295,7 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, marks logMarks) {
 		switch {
 		case k == x.reinitialized:
 			x.notes = append(x.notes, k.UID+" copied on request")
-		case strings.Contains(marks.since(k.Process), "has already been removed"): // PostgreSQL's message
+		case strings.Contains(marks.since(k.Process), "has already been removed") && x.mayLackWAL(redo):
 			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
 		case len(x.masters) > 2 && rewindError.MatchString(marks.since(k.Process)):
 			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
@@ -306,6 +307,16 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, marks logMarks) {
 			x.report(finding{symptom: needlessCopy}, "%s was copied; its old data has diverged: %t", k.UID, x.hasDiverged(k))
 		}
 	}
+}
+
+// mayLackWAL reports whether the WAL since the position exceeds maxRetainedWal, or two promotions may have renamed one
+// of its segments for the archive (failover.md).
+func (x *trial) mayLackWAL(since string) bool {
+	if x.choices.isOn(dimArchive) && len(x.masters) > 2 {
+		return true
+	}
+	exceeds := fmt.Sprintf("select pg_current_wal_lsn() - '%s' >= %d", since, x.choices.number(dimRetention)<<20)
+	return x.mustRun(asAdmin(x.source()), exceeds) == "true"
 }
 
 // hasDiverged reports whether the keeper's old data has a complete record beyond a fork in the master's history. The

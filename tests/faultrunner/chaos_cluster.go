@@ -102,7 +102,7 @@ func (cl *chaosCluster) spec() harness.Spec {
 	parameters := cl.parameters()
 	spec := harness.Spec{
 		"initMode": "existing", "existingConfig": harness.Spec{"keeperUID": "keeper0"}, "mergePgParameters": false,
-		"usePgrewind": c.isOn(dimRewind), "pgParameters": parameters,
+		"usePgrewind": c.isOn(dimRewind), "maxRetainedWal": c.number(dimRetention), "pgParameters": parameters,
 	}
 	if least, most := c.synchronousStandbys(); most > 0 {
 		spec["synchronousReplication"] = true
@@ -142,8 +142,10 @@ func (cl *chaosCluster) parameters() map[string]string {
 		"shared_buffers":            "32MB",
 		"wal_compression":           c[dimCompression],
 	}
-	if c.isOn(dimRewind) {
-		p["wal_keep_size"] = "256MB" // as failover.md advises
+	if c.number(dimRetention) > 0 {
+		p["wal_keep_size"] = "0"
+	} else if c.isOn(dimRewind) {
+		p["wal_keep_size"] = "256MB" // otherwise a replaced master removes the WAL that pg_rewind reads
 	}
 	if c.isOn(dimRemoteApply) {
 		p["synchronous_commit"] = "remote_apply"

@@ -24,6 +24,7 @@ const (
 	dimSegment     = "segment"
 	dimCompression = "wal-compression"
 	dimRewind      = "pgrewind"
+	dimRetention   = "retained-wal"
 	dimArchive     = "archive"
 	dimTablespace  = "tablespace"
 	dimTLS         = "tls"
@@ -65,6 +66,7 @@ var clusterDimensions = []dimension{
 	{dimSegment, "the size of WAL segments in MB", weights{"1": 1, "16": 1}},
 	{dimCompression, "wal_compression", weights{off: 1, on: 1}},
 	{dimRewind, "usePgrewind", weights{off: 1, on: 1}},
+	{dimRetention, "maxRetainedWal", weights{"0": 2, "256": 1, "2048": 2}},
 	{dimArchive, "archive_mode, with archive_timeout and restore_command", weights{off: 2, on: 1, "always": 1}},
 	{dimTablespace, "the workload's tables are in a tablespace", weights{off: 2, on: 1}},
 	{dimTLS, "clients and instances require TLS", weights{off: 2, on: 1}},

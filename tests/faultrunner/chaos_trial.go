@@ -58,6 +58,7 @@ func (x *trial) run() {
 	defer x.checkProcesses(marks)
 	x.awaitReady()
 	directories := x.dataDirectories()
+	redo := x.mustRun(asAdmin(x.master().SQL()), "select redo_lsn from pg_control_checkpoint()")
 
 	load := workloads[x.choices[dimWorkload]]
 	if load.setUp != "" {
@@ -99,13 +100,18 @@ func (x *trial) run() {
 	x.checkTruth(stopWatching())
 	x.checkRestraint()
 	x.checkData(marks)
-	x.checkCopies(directories, marks)
+	x.checkCopies(directories, redo, marks)
 	x.freeSpace(x.began)
 }
 
 // awaitReady waits until the cluster can withstand an event. It is the only step that relies on the cluster data.
 func (x *trial) awaitReady() {
 	x.manager.awaitHealthy()
+	if x.choices.number(dimRetention) > 0 {
+		for _, k := range x.Keepers {
+			asAdmin(k.SQL()).AwaitQuery(timeout, "select count(*)"+harness.FromRetentionSlot, "1")
+		}
+	}
 	if _, most := x.choices.synchronousStandbys(); x.primary == nil && most > 0 {
 		x.AwaitData(timeout, "all synchronous standbys are known in sync", func(cd *cluster.ClusterData) bool {
 			return cd.Master() != nil && len(cd.Master().Status.SynchronousStandbys) == most

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/tests/harness"
 	"stolon/tests/network"
@@ -297,6 +298,60 @@ func TestSlotThatFillsTheDiskIsReportedAndDropped(t *testing.T) {
 
 	standbys[0].KillBoth()
 	retainAndDrop("stolonctl removekeeper", paste)
+}
+
+// A standby gives up the WAL of a dead consumer when its disk gets short, and at maxRetainedWal even if its keeper was
+// started without the store (protocol.md K35).
+func TestDeadConsumerDoesNotFillAStandbysDisk(t *testing.T) {
+	t.Parallel()
+	network.Require(t)
+	c := harness.Start(t, harness.Options{
+		Keepers: 2,
+		Spec: harness.FastSpec(harness.Spec{
+			"maxRetainedWal": 10000, "sleepInterval": "1s",
+			"pgParameters": harness.Parameters(map[string]string{
+				"wal_keep_size": "0", "min_wal_size": "32MB", "max_wal_size": "32MB",
+			}),
+		}),
+		BeforeStart: func(c *harness.Cluster) {
+			mountDiskOfSize(t, filepath.Join(c.Dir, "keeper0"), "320m")
+			mountDiskOfSize(t, filepath.Join(c.Dir, "keeper1"), "320m")
+		},
+	})
+	master, standbys := c.Roles()
+	standby := standbys[0]
+	addDeadConsumer := func(name string, limit int) {
+		harness.CycleWAL(waitTimeout, 1, master, standby)
+		redo := master.SQL().Query("select redo_lsn from pg_control_checkpoint()")
+		master.SQL().AwaitQuery(waitTimeout, "select restart_lsn >= '"+redo+"'"+harness.FromRetentionSlot, "true")
+		c.Patch(fmt.Sprintf(`{"additionalMasterReplicationSlots": [%q], "maxRetainedWal": %d}`, name, limit))
+		c.AwaitRetained(waitTimeout, cluster.WALConsumer{Slot: "stolon_" + name}, standby)
+	}
+	const holdsWAL = "select pg_last_wal_replay_lsn() - restart_lsn > 40e6" + harness.FromRetentionSlot
+	exceedLimit := func(segments int) {
+		harness.CycleWAL(waitTimeout, 3, master, standby)
+		harness.Consistently(t, 3*time.Second, "the standby retains WAL", func() (string, bool) {
+			got := standby.SQL().Query(holdsWAL)
+			return got, got == "true"
+		})
+		harness.CycleWAL(waitTimeout, segments-3, master, standby)
+		standby.SQL().AwaitQuery(waitTimeout, holdsWAL, "false")
+		harness.CycleWAL(waitTimeout, 1, master, standby)
+		standby.SQL().AwaitQuery(waitTimeout, "select sum(size) < 90e6 from pg_ls_waldir()", "true")
+	}
+
+	addDeadConsumer("first", 10000)
+	exceedLimit(10)
+	harness.Await(t, waitTimeout, "status says that WAL was given up", func() (string, bool) {
+		problems := c.Problems("status")
+		return fmt.Sprint(problems), event.Contains(problems, event.WALGivenUp)
+	})
+
+	addDeadConsumer("second", 64)
+	c.Server.Kill()
+	standby.Kill()
+	standby.Start()
+	exceedLimit(6)
 }
 
 // A synchronous standby with a full disk is replaced, and rejoins automatically when space is

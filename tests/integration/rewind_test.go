@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -148,21 +149,24 @@ func TestRewoundDataThatLacksWALIsReplacedBeforeTheReadyTimeout(t *testing.T) {
 	c.AwaitHistory(2*waitTimeout, old.UID+": became a standby from a base backup")
 }
 
-// The shutdown checkpoint of a replaced master removes WAL that pg_rewind reads, unless wal_keep_size covers it
-// (failover.md).
-func TestRewindOfARunningMasterDependsOnWALKeepSize(t *testing.T) {
+// The shutdown checkpoint of a replaced master removes WAL that pg_rewind reads, unless its retention slot holds that
+// WAL (failover.md).
+func TestRewindOfARunningMasterDependsOnRetainedWAL(t *testing.T) {
 	t.Parallel()
-	for keepSize, want := range map[string][]string{
-		"32MB":  {"could not find previous WAL record", "keeping the old data directory"},
-		"512MB": {"pg_rewind succeeded"},
+	for limit, want := range map[int][]string{
+		0:   {"could not find previous WAL record", "keeping the old data directory"},
+		512: {"pg_rewind succeeded"},
 	} {
-		t.Run(keepSize, func(t *testing.T) {
+		t.Run(strconv.Itoa(limit), func(t *testing.T) {
 			t.Parallel()
-			parameters := harness.Parameters(map[string]string{"max_wal_size": "256MB", "wal_keep_size": keepSize})
+			parameters := harness.Parameters(map[string]string{"max_wal_size": "256MB", "wal_keep_size": "32MB"})
 			c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(
-				harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "pgParameters": parameters},
+				harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "maxRetainedWal": limit, "pgParameters": parameters},
 			)})
 			old, successor := pair(c)
+			if limit > 0 {
+				awaitReleased(old, successor)
+			}
 			old.SQL().Query("create table rows (n int)")
 			old.SQL().Query("checkpoint")
 			for n := range 5 {

@@ -86,7 +86,7 @@ need() {
 			;;
 		docker) command -v dockerd >/dev/null || packages+=(docker.io) ;;
 		procps) command -v pkill >/dev/null || packages+=(procps) ;;
-		ansible-lint | chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
+		ansible-lint | barman | chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)
 			command -v containerd >/dev/null || packages+=(containerd)
 			command -v iptables >/dev/null || packages+=(iptables)

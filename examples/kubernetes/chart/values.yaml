@@ -20,6 +20,7 @@ clusterSpec:
   synchronousReplication: true
   usePgrewind: true
   automaticPgRestart: true
+  # Unless you set maxRetainedWal, it is 25 % of the volume with the WAL.
   # Values are strings. They replace those of the chart: max_slot_wal_keep_size (40 % of the volume with the WAL), and
   # the parameters for TLS and backups.
   pgParameters: {}

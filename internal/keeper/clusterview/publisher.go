@@ -161,6 +161,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 		info.Checkup = &cluster.Checkup{Collations: info.Checkup.Collations}
 	}
 	info.MasterPosition = nil
+	info.Retention = cluster.Retention{}
 	info.ServingProxies = nil
 	if info.PostgresState == nil {
 		return info

@@ -115,6 +115,7 @@ type Executor struct {
 	unblocker *unblocker
 	tasks     *upgradeTasks
 	retention *walRetention
+	retainer  *retainer
 	lostWAL   *lostWALDetector
 }
 
@@ -128,8 +129,11 @@ func (e *Executor) RunUnblocker(ctx context.Context) { e.unblocker.run(ctx) }
 // directories of the other major version, but never touches the postmaster or the data directory in use.
 func (e *Executor) RunUpgradeTasks(ctx context.Context) { e.tasks.run(ctx) }
 
-// RunCheckpoints requests a checkpoint whenever a slot that retained WAL has been dropped, until ctx ends.
+// RunCheckpoints requests a checkpoint whenever a slot has released the WAL of an absent consumer, until ctx ends.
 func (e *Executor) RunCheckpoints(ctx context.Context) { e.retention.run(ctx) }
+
+// RunRetention creates, advances and drops cluster.RetentionSlot, until ctx ends.
+func (e *Executor) RunRetention(ctx context.Context) { e.retainer.run(ctx) }
 
 // RunPositionWriter saves each published replay position in the keeper's state file, until ctx ends.
 func (e *Executor) RunPositionWriter(ctx context.Context) { e.lostWAL.run(ctx) }

@@ -35,6 +35,7 @@ func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 		},
 		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
 		"retention": {"Checkpoint"},
+		"retainer":  {"AdvanceSlot", "CreateSlot", "DropSlot", "FreeSlots", "Slots"},
 	}
 	for field := range reflect.TypeFor[Executor]().Fields() {
 		if field.Name == "loop" || field.Name == "instance" { // the steps, and the shutdown that follows them

@@ -47,7 +47,9 @@ type Client interface {
 	RegexpError(ctx context.Context, pattern string) (reason string, err error)
 
 	Slots(ctx context.Context) ([]postgresql.Slot, error)
+	FreeSlots(ctx context.Context) (int, error)
 	CreateSlot(ctx context.Context, name string) error
+	AdvanceSlot(ctx context.Context, name string, to wal.LSN) error
 	DropSlot(ctx context.Context, name string) error
 	RequestStandbyFeedback(ctx context.Context) error
 	TerminateStaleWALSenders(ctx context.Context) (bool, error)

@@ -18,9 +18,9 @@ type checkpointer interface {
 	Checkpoint(ctx context.Context, unlogged bool) error
 }
 
-// walRetention requests a checkpoint when a replication slot that retained much WAL has been dropped, by anyone.
-// PostgreSQL removes WAL only at a checkpoint, and the disk may be full before the next one. The checkpoint is not a
-// step, because it may take minutes.
+// walRetention requests a checkpoint when a replication slot that retained much WAL has been dropped, by anyone, or
+// when the retainer has released WAL. PostgreSQL removes WAL only at a checkpoint, and the disk may be full before the
+// next one. The checkpoint is not a step, because it may take minutes.
 type walRetention struct {
 	client   checkpointer
 	disks    *monitor.Disks
@@ -47,7 +47,7 @@ func (w *walRetention) run(ctx context.Context) {
 		case <-w.released:
 		}
 
-		w.log.Info("requesting a checkpoint to remove the WAL of a dropped replication slot")
+		w.log.Info("requesting a checkpoint to remove the WAL that a replication slot has released")
 		if err := w.client.Checkpoint(ctx, false); err != nil && ctx.Err() == nil {
 			w.log.Warn("the checkpoint has failed, so that WAL stays until the next one", zap.Error(err))
 		}

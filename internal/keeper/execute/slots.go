@@ -3,6 +3,7 @@ package execute
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -40,6 +41,8 @@ type slotManager struct {
 	transitions *log.Transitions
 
 	failedAt mono.Time // zero if the last change succeeded
+	// initial has each slot as it was first listed since its creation, or since the start of the keeper.
+	initial snapshot.Latest[[]postgresql.Slot]
 }
 
 // list returns the slots, or nil if they are unknown.
@@ -57,6 +60,14 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 	}
 	m.retention.observe(m.listed.Get(), found)
 	m.listed.Set(found)
+
+	initial := slices.Clone(found)
+	for i, slot := range found {
+		if earlier, ok := postgresql.FindSlot(m.initial.Get(), slot.Name); ok {
+			initial[i] = earlier
+		}
+	}
+	m.initial.Set(initial)
 	return append([]postgresql.Slot{}, found...)
 }
 
@@ -85,6 +96,8 @@ func (m *slotManager) change(ctx context.Context, step reconcile.ChangeSlots, cd
 	}
 
 	for _, name := range step.Create {
+		isReplaced := func(s postgresql.Slot) bool { return s.Name == name }
+		m.initial.Set(slices.DeleteFunc(slices.Clone(m.initial.Get()), isReplaced))
 		if err := m.client.CreateSlot(ctx, name); err != nil {
 			fail(name, zap.ErrorLevel, "cannot create replication slot", err)
 			continue

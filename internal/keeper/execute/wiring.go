@@ -23,6 +23,11 @@ func New(o Options) *Executor {
 		instance:  w.instance,
 		retention: w.slots.retention,
 		lostWAL:   w.instance.lostWAL,
+		retainer: &retainer{
+			client: o.Client, reader: o.Cluster, snapshots: o.Snapshots, disks: o.Disks, memory: w.memory,
+			transitions: o.Transitions, listed: &w.Progress.Slots, current: &w.Progress.Retention,
+			initial: &w.slots.initial, released: w.slots.retention.released,
+		},
 		unblocker: &unblocker{
 			process: o.Postmaster, sql: o.Client, dial: o.Dial,
 			reader: o.Cluster, inputs: w.inputs, transitions: o.Transitions, sampled: mono.NewSignal(),

@@ -28,7 +28,7 @@ func changeSlots(existing []postgresql.Slot, db *cluster.DB) ChangeSlots {
 	}
 
 	for _, slot := range existing {
-		if slot.Logical {
+		if slot.Logical || slot.Name == cluster.RetentionSlot { // see package retention
 			continue
 		}
 		// A lost slot is dropped and created again, because its standby could never stream from it.

@@ -59,6 +59,8 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Events:        r.History.entries.Get(),
 		Checkup:       r.currentCheckup(s),
 		SyncedSlots:   postgresql.SyncedSlots(r.Slots.Get()),
+		FailoverSlots: failoverSlots(r.Slots.Get(), s.Cluster.Settings()),
+		Retention:     r.Retention.Get(),
 		DegradedDisks: r.opts.Disks.Degraded(s.ServesWrites()),
 		Archive:       r.opts.Archive(),
 

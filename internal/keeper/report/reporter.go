@@ -90,7 +90,7 @@ type Options struct {
 	Log          *zap.Logger
 }
 
-// Progress is what the steps report about themselves. No decision depends on it.
+// Progress is what the steps report about themselves. reconcile.Next never depends on it.
 type Progress struct {
 	Activity  *Activity
 	History   *History
@@ -100,6 +100,8 @@ type Progress struct {
 	StepFailure snapshot.Latest[StepFailure]
 	// Slots are the instance's replication slots as they were last listed.
 	Slots snapshot.Latest[[]postgresql.Slot]
+	// Retention is the last result of retention.Next.
+	Retention snapshot.Latest[cluster.Retention]
 	// SlotError is "" unless a change of the slots has failed repeatedly.
 	SlotError snapshot.Latest[string]
 	// CatalogLockedAt is when the keeper last decided on reconcile.ReportLock, or zero.

@@ -22,6 +22,9 @@ const (
 func RetainingSlots(slots []postgresql.Slot, disk cluster.Volume) []cluster.RetainingSlot {
 	var found []cluster.RetainingSlot
 	for _, s := range slots {
+		if s.Name == cluster.RetentionSlot { // the keeper limits it
+			continue
+		}
 		isLarge := disk.Total > 0 && s.Retained > disk.Free/4
 		endsInTime := s.Limited && s.SafeSize < disk.Free/2 // only a checkpoint enforces the limit
 		fillsDisk := isLarge && !endsInTime
@@ -32,4 +35,14 @@ func RetainingSlots(slots []postgresql.Slot, disk cluster.Volume) []cluster.Reta
 	}
 	slices.SortStableFunc(found, func(a, b cluster.RetainingSlot) int { return cmp.Compare(b.Retained, a.Retained) })
 	return found[:min(len(found), maxReportedSlots)]
+}
+
+// failoverSlots returns cluster.KeeperInfo.FailoverSlots.
+func failoverSlots(slots []postgresql.Slot, settings cluster.Settings) (names []string) {
+	for _, s := range slots {
+		if settings.SyncLogicalSlots && s.Failover && !s.Lost {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }

@@ -40,6 +40,9 @@ type State struct {
 	Reached         Reached         `json:"reached,omitzero"`
 	MasterSlots     MasterSlots     `json:"masterSlots,omitzero"`
 	ExternalArchive ExternalArchive `json:"externalArchive,omitzero"`
+	// Retention has the limit for a start without the store, and the positions of absent consumers, which a new master's
+	// slots don't show.
+	Retention cluster.Retention `json:"retention,omitzero"`
 	// MasterPosition is zero unless the position is current.
 	MasterPosition MasterPosition `json:"masterPosition,omitzero"`
 	// SyncListCheckpointer is the process ID of a checkpointer that has put a list of synchronous standbys into force,

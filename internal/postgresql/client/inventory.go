@@ -7,6 +7,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 // selectLoginNames selects the names of databases as bytes, which a login needs. As text they would be converted to
@@ -38,10 +39,12 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 	if err != nil {
 		return cluster.Inventory{Incomplete: err.Error()}
 	}
-	inv := cluster.Inventory{SyncedSlots: postgresql.SyncedSlots(slots)}
+	inv := cluster.Inventory{SyncedSlots: postgresql.SyncedSlots(slots), SlotPositions: map[string]wal.LSN{}}
 	for _, s := range slots {
 		if _, ourName := conf.DBUID(s.Name); !ourName || s.Logical {
 			inv.Slots = append(inv.Slots, s.Name)
+		} else {
+			inv.SlotPositions[s.Name] = s.Position
 		}
 	}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/lib/pq"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 )
 
 const (
@@ -105,7 +106,8 @@ func (c *Client) Slots(ctx context.Context) (slots []postgresql.Slot, err error)
 		slots, err = queryRows(ctx, conn, `
 			select slot_name, active, slot_type = 'logical', coalesce(wal_status = 'lost', false), is_synced,
 				case when retained > kept and not (is_synced and pg_is_in_recovery()) then retained else 0 end,
-				safe_wal_size is not null, greatest(safe_wal_size, 0)
+				safe_wal_size is not null, greatest(safe_wal_size, 0), case when wal_status <> 'lost' then restart_lsn::text end,
+				coalesce((to_jsonb(s)->>'failover')::bool, false) and not pg_is_in_recovery()
 			from pg_replication_slots s, lateral (select
 				coalesce((to_jsonb(s)->>'synced')::bool, false), -- since 17
 				(case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end
@@ -114,7 +116,10 @@ func (c *Client) Slots(ctx context.Context) (slots []postgresql.Slot, err error)
 			) as derived (is_synced, retained, kept)
 			where not temporary order by slot_name`,
 			func(rows *sql.Rows) (s postgresql.Slot, err error) {
-				err = rows.Scan(&s.Name, &s.Active, &s.Logical, &s.Lost, &s.Synced, &s.Retained, &s.Limited, &s.SafeSize)
+				var position nullLSN
+				err = rows.Scan(&s.Name, &s.Active, &s.Logical, &s.Lost, &s.Synced, &s.Retained, &s.Limited, &s.SafeSize,
+					&position, &s.Failover)
+				s.Position = position.lsn
 				return s, err
 			})
 		return err
@@ -129,6 +134,27 @@ func (c *Client) Slots(ctx context.Context) (slots []postgresql.Slot, err error)
 func (c *Client) CreateSlot(ctx context.Context, name string) error {
 	if err := c.shared.run(ctx, execute("select pg_create_physical_replication_slot($1, true)", name)); err != nil {
 		return fmt.Errorf("create replication slot %s: %w", name, err)
+	}
+	return nil
+}
+
+// FreeSlots returns how many more replication slots can be created.
+func (c *Client) FreeSlots(ctx context.Context) (free int, err error) {
+	const query = "select current_setting('max_replication_slots')::int - count(*) from pg_get_replication_slots()"
+	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		return conn.QueryRowContext(ctx, query).Scan(&free)
+	})
+	if err != nil {
+		return 0, fmt.Errorf("count free replication slots: %w", err)
+	}
+	return free, nil
+}
+
+// AdvanceSlot moves an inactive physical slot forward. PostgreSQL saves the position at its next checkpoint, so a crash
+// may undo the move.
+func (c *Client) AdvanceSlot(ctx context.Context, name string, to wal.LSN) error {
+	if err := c.shared.run(ctx, execute("select pg_replication_slot_advance($1, $2)", name, to.String())); err != nil {
+		return fmt.Errorf("advance replication slot %s: %w", name, err)
 	}
 	return nil
 }

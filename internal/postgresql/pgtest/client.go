@@ -287,7 +287,7 @@ func (c Client) Slots(ctx context.Context) ([]postgresql.Slot, error) {
 	var out []postgresql.Slot
 	err := c.query(ctx, "slots", func(srv *server) error {
 		for _, name := range slices.Sorted(maps.Keys(srv.data.slots)) {
-			out = append(out, postgresql.Slot{Name: name, Active: srv.slotActive(name)})
+			out = append(out, postgresql.Slot{Name: name, Active: srv.slotActive(name), Position: srv.flushed[name]})
 		}
 		return nil
 	})
@@ -301,6 +301,22 @@ func (c Client) CreateSlot(ctx context.Context, name string) error {
 			return fmt.Errorf("replication slot %q already exists", name)
 		}
 		srv.data.slots[name], srv.flushed[name] = true, srv.data.checkpoint.end
+		return nil
+	})
+}
+
+// FreeSlots returns a large number, because the model doesn't limit the slots.
+func (c Client) FreeSlots(ctx context.Context) (int, error) {
+	return 1000, c.query(ctx, "free slots", func(*server) error { return nil })
+}
+
+// AdvanceSlot moves a slot forward. That has no other effect, because the model never removes WAL.
+func (c Client) AdvanceSlot(ctx context.Context, name string, to wal.LSN) error {
+	return c.query(ctx, "advance slot", func(srv *server) error {
+		if !srv.data.slots[name] || to < srv.flushed[name] {
+			return fmt.Errorf("cannot advance replication slot %q to %s", name, to)
+		}
+		srv.flushed[name] = to
 		return nil
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -21,7 +22,7 @@ func upgradeNotes(o postgresql.UpgradeOptions, facts postgresql.UpgradeFacts) (n
 	}
 	isOwn := func(name string) bool {
 		uid, ok := conf.DBUID(name)
-		return ok && slices.Contains(o.DBs, uid)
+		return name == cluster.RetentionSlot || (ok && slices.Contains(o.DBs, uid))
 	}
 
 	if o.Master && o.From >= keepsLogicalStateMajor {

@@ -202,8 +202,19 @@ func removeStuckStandbys(d *draft) {
 		}
 		if d.timer.Expired(stuckDeadline(d, db)) {
 			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs")
+		} else if needsRemovedWAL && syncrep.CommitsBlocked(master, d.detector.State.Report(master)) && hasNoSource(d, db) {
+			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs, and commits wait")
 		}
 	}
+}
+
+// hasNoSource reports whether the standby has replayed all its WAL, and neither streams nor has a restore_command. Only
+// a report counts that has arrived since the master found it disconnected.
+func hasNoSource(d *draft, standby *cluster.DB) bool {
+	m := d.members().Member(standby.UID)
+	isFresh := m.Converged && m.Observed.Missing.Active && m.Keeper.HeartbeatAt >= m.Observed.Missing.Since
+	hasReplayedAll := m.HasFinalPosition() && !m.Report.ReplayEstimated && m.ReplayPosition >= m.Position
+	return isFresh && hasReplayedAll && d.settings.PGParameters["restore_command"] == ""
 }
 
 // stuckDeadline returns when the DB counts as stuck unless its position advances.

@@ -65,7 +65,7 @@ func (m *machine) complete(sw cluster.Switchover) Action {
 // elect has the target elected. The record stays until clients are routed to the target.
 func (m *machine) elect(sw cluster.Switchover) Action {
 	if inventory := m.c.Master.SwitchoverProgress(&sw).Inventory; inventory != nil {
-		sw.Losses = strings.Join(inventory.Losses(m.target.Keeper.Info.SyncedSlots), "; ")
+		sw.Losses = strings.Join(inventory.Losses(m.target.Keeper.Info, m.c.Settings.AdditionalMasterReplicationSlots), "; ")
 	}
 	if sw.Losses != "" {
 		m.emit(m.c.Master.Event(event.UnreplicatedDataLost, sw.Losses))
@@ -86,7 +86,7 @@ func (m *machine) demote(sw cluster.Switchover) Action {
 	}
 	result := cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded, Token: progress.Token}
 	if progress.Inventory != nil {
-		result.Losses = strings.Join(progress.Inventory.Losses(nil), "; ")
+		result.Losses = strings.Join(progress.Inventory.Losses(cluster.KeeperInfo{}, nil), "; ")
 	}
 
 	m.step.Upstream, m.step.Token = sw.Upstream, *progress.Token

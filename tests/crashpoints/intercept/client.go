@@ -7,12 +7,14 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 )
 
 type clientReader interface {
 	CheckLogin(ctx context.Context) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
+	FreeSlots(ctx context.Context) (int, error)
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
 	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
@@ -48,6 +50,11 @@ func (c client) SetRoles(ctx context.Context, r postgresql.Roles) error {
 func (c client) CreateSlot(ctx context.Context, name string) error {
 	c.before("CreateSlot")
 	return c.next.CreateSlot(ctx, name)
+}
+
+func (c client) AdvanceSlot(ctx context.Context, name string, to wal.LSN) error {
+	c.before("AdvanceSlot")
+	return c.next.AdvanceSlot(ctx, name, to)
 }
 
 func (c client) DropSlot(ctx context.Context, name string) error {

@@ -26,6 +26,7 @@ cat >existing.json <<JSON
   "initMode": "existing",
   "existingConfig": { "keeperUID": "$uid" },
   "usePgrewind": true,
+  "maxRetainedWal": 8192,
   "pgHBA": [
     "local all all peer",
     "host all all samenet scram-sha-256"

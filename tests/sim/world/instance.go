@@ -185,6 +185,14 @@ func (i instance) CreateSlot(ctx context.Context, name string) error {
 	return i.operate(ctx, "slot creation", func(ctx context.Context) error { return i.Instance.CreateSlot(ctx, name) })
 }
 
+func (i instance) FreeSlots(ctx context.Context) (int, error) {
+	return query(ctx, i, i.Instance.FreeSlots)
+}
+
+func (i instance) AdvanceSlot(ctx context.Context, name string, to wal.LSN) error {
+	return i.operate(ctx, "slot advance", func(ctx context.Context) error { return i.Instance.AdvanceSlot(ctx, name, to) })
+}
+
 func (i instance) DropSlot(ctx context.Context, name string) error {
 	return i.operate(ctx, "slot removal", func(ctx context.Context) error { return i.Instance.DropSlot(ctx, name) })
 }

@@ -13,6 +13,9 @@
 {{- $bytes = mulf $bytes (ternary 1024 1000 (hasSuffix "i" $size)) }}
 {{- end }}
 {{- $parameters := dict "max_slot_wal_keep_size" (printf "%dMB" (divf (mulf $bytes 0.4) 1048576 | ceil | int)) }}
+{{- if not (hasKey $spec "maxRetainedWal") }}
+{{- $_ := set $spec "maxRetainedWal" (divf (mulf $bytes 0.25) 1048576 | ceil | int) }}
+{{- end }}
 
 {{- if .Values.tls.secretName }}
 {{- $_ := merge $parameters (dict "ssl" "on" "ssl_cert_file" "/etc/stolon/tls/tls.crt" "ssl_key_file" "/etc/stolon/tls/tls.key") }}

@@ -80,6 +80,7 @@ stolon_initial_spec:
   newConfig: "{{ {'locale': 'C.UTF-8', 'encoding': 'UTF8', 'dataChecksums': true} | combine(stolon_spec.newConfig | default({})) }}"
   synchronousReplication: true
   usePgrewind: true
+  maxRetainedWal: 8192
   pgParameters:
     ssl: "on"
     ssl_cert_file: /etc/stolon/tls/postgres.crt
@@ -88,7 +89,6 @@ stolon_initial_spec:
     password_encryption: scram-sha-256
     max_connections: "200"
     shared_buffers: 256MB
-    wal_keep_size: 1GB
     max_slot_wal_keep_size: 10GB
     log_checkpoints: "on"
     log_lock_waits: "on"
