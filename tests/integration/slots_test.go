@@ -5,11 +5,14 @@ package integration
 import (
 	"database/sql"
 	"errors"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/tests/harness"
 )
 
@@ -111,6 +114,61 @@ func testLogicalSlots(t *testing.T, v variant) {
 	if got := next.SQL().Query(userSlots); got != "app" || next.Logged(mark, "slot of the former master dropped") {
 		t.Errorf("%s has the slots %q after a switchover, want its synchronised slot untouched", next.UID, got)
 	}
+}
+
+// While a subscriber is stopped, the first master can't make a copy of its slot. The other two keepers then take over
+// from each other, and the subscriber gets every row after rolling restarts.
+func TestSubscriberKeepsItsSlotThroughRollingRestarts(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 17 {
+		t.Skip("slots are synchronized from PostgreSQL 17 on")
+	}
+	c, first, second, third := startRetaining(t, harness.Spec{
+		"syncLogicalSlots": true, "pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"}),
+	})
+	publisher, subscriber := c.Proxies[0].SQL(), harness.Start(t, harness.Options{Keepers: 1}).Keepers[0].SQL()
+	publisher.Query("create table t (n serial); create publication p for table t")
+	subscriber.Query("create table t (n int)")
+	subscriber.Query("create subscription app connection $$" + publisher.ConnInfo() + "$$ publication p with (failover)")
+	const addRow = "insert into t default values; select pg_log_standby_snapshot()"
+	const copies = "select count(*) from pg_replication_slots where slot_name = 'app' and synced and not temporary"
+	harness.Await(t, 2*waitTimeout, "both standbys have a copy", func() (string, bool) {
+		publisher.Query(addRow)
+		got := second.SQL().Query(copies) + third.SQL().Query(copies)
+		return got, got == "11"
+	})
+
+	subscriber.Query("alter subscription app disable")
+	c.AwaitHealthy(waitTimeout, 3)
+	publisher.Query(addRow)
+	ageWAL(c, first, second, third)
+	c.Ctl("restart", "--yes", "--all")
+	c.AwaitHealthy(waitTimeout, 3)
+	_, stderr, code := c.RunCtl("", "switchover", "--yes", "--to", first.UID)
+	if code == 0 || !strings.Contains(stderr, "--force") {
+		t.Fatalf("switchover to the standby without a copy: exit code %d, %q; want a refusal", code, stderr)
+	}
+
+	_, standbys := c.Roles()
+	withCopy := standbys[1-slices.Index(standbys, first)]
+	withCopy.Stop()
+	harness.Await(t, waitTimeout, "status reports the successor without a copy", func() (string, bool) {
+		problems := c.Problems("status")
+		return fmt.Sprint(problems), event.Contains(problems, event.SlotNotSynced)
+	})
+	withCopy.Start()
+	awaitStatus(t, c, waitTimeout, "the successor has a copy", func(s status) bool {
+		return s.Failover.Successor == withCopy.UID
+	})
+	publisher.Query(addRow)
+	c.Ctl("restart", "--yes", "--all")
+	c.AwaitMaster(waitTimeout, withCopy)
+	c.AwaitHealthy(waitTimeout, 3)
+
+	publisher.Query(addRow)
+	subscriber.Query("alter subscription app enable")
+	const rows = "select string_agg(n::text, ',' order by n) from t"
+	subscriber.AwaitQuery(waitTimeout, rows, publisher.Query(rows))
 }
 
 // A master's keeper that was stopped normally gets no standby, so the new master retains no WAL

@@ -60,6 +60,8 @@ type Member struct {
 	WithholdsGrants bool
 	// CollationsMatch is false if the DB is known to have another version of a collation library than the master.
 	CollationsMatch bool
+	// MissingSlots are the master's logical failover slots of which the DB has no copy.
+	MissingSlots []string
 	// Legacy is true if the keeper runs 0.17, which reports less and doesn't guard its promotion.
 	Legacy bool
 	// Leaving is true if the keeper is stopping or has stopped, or an operator wants the DB replaced.
@@ -137,6 +139,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 	}
 
 	m.CollationsMatch = obs.Info.Checkup.CollationMismatch(d.State.Keepers[master.Spec.KeeperUID].Info.Checkup) == ""
+	m.MissingSlots = obs.Info.MissingFailoverSlots(d.State.Keepers[master.Spec.KeeperUID].Info)
 	m.relateTo(master, d.State.Report(master))
 	m.State = m.deriveState(keeper, db == master)
 	return m

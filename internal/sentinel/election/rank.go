@@ -17,6 +17,7 @@ func SortByProgress(members []*Member) { sortByProgress(members, "") }
 //   - Its keeper doesn't run 0.17.
 //   - Proxies get grants from its keeper, so clients can probably reach it.
 //   - Its collation libraries have the master's versions.
+//   - It lacks fewer of the master's logical failover slots.
 //   - Its disks have been healthy for an hour.
 //   - It has at most 16 MiB to replay.
 //   - Its keeper has the higher --priority.
@@ -28,6 +29,7 @@ func sortByProgress(members []*Member, zone string) {
 			trueFirst(!a.Legacy, !b.Legacy), // 0.17 doesn't guard its promotion
 			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			trueFirst(a.CollationsMatch, b.CollationsMatch),
+			cmp.Compare(len(a.MissingSlots), len(b.MissingSlots)),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			trueFirst(a.promotesQuickly(), b.promotesQuickly()),
 			cmp.Compare(b.Priority(), a.Priority()),
@@ -40,12 +42,14 @@ func sortByProgress(members []*Member, zone string) {
 
 // SortByPreference sorts the possible targets of a switchover. It ignores their positions, because a switchover waits
 // for its target's replay (protocol.md W4). Members that proxies reach come first, then those with the master's
-// collations, those with healthy disks, those with a higher priority, and those in the zone. The sort is stable.
+// collations, those with its failover slots, those with healthy disks, those with a higher priority, and those in the
+// zone. The sort is stable.
 func SortByPreference(members []*Member, zone string) {
 	slices.SortStableFunc(members, func(a, b *Member) int {
 		return cmp.Or(
 			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			trueFirst(a.CollationsMatch, b.CollationsMatch),
+			cmp.Compare(len(a.MissingSlots), len(b.MissingSlots)),
 			trueFirst(a.DisksHealthy, b.DisksHealthy),
 			cmp.Compare(b.Priority(), a.Priority()),
 			trueFirst(a.isIn(zone), b.isIn(zone)),

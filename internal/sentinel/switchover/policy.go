@@ -53,7 +53,7 @@ func (m *machine) startForFailkeeper() Action {
 // startForUpgrade stops the master for an upgrade whose checks have passed. Any standby will do as the target.
 func (m *machine) startForUpgrade(u *cluster.Upgrade) Action {
 	sw := cluster.Switchover{ID: u.ID, Purpose: cluster.ForUpgrade, Timeout: unattendedTimeout}
-	return m.beginOrRefuse(sw, u.Master, cluster.OperationArgs{By: u.By})
+	return m.beginOrRefuse(sw, u.Master, upgradeArgs(u.By))
 }
 
 // startRequested serves "stolonctl switchover", "stolonctl demote", and a master's keeper that is shutting down.

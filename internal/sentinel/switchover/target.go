@@ -30,11 +30,17 @@ func Refusals(c *election.Cluster) cluster.SwitchoverRefusals {
 
 // UpgradeRefusal returns why the master could not be stopped for an upgrade even after a wait, or "".
 func UpgradeRefusal(c *election.Cluster) string {
-	_, refusal := chooseTarget(c, c.Data.TargetOf(c.Master.DB), cluster.OperationArgs{})
+	_, refusal := chooseTarget(c, c.Data.TargetOf(c.Master.DB), upgradeArgs(""))
 	if refusal == nil || refusal.MayPass() {
 		return ""
 	}
 	return refusal.Why
+}
+
+// upgradeArgs returns the request with which an upgrade stops the master. Its target is not promoted, so, as for a
+// stopping keeper, no RefusalForcible of the target applies.
+func upgradeArgs(by string) cluster.OperationArgs {
+	return cluster.OperationArgs{By: by, Stopping: true}
 }
 
 func refuse(kind cluster.RefusalKind, format string, args ...any) cluster.Refusals {
@@ -69,7 +75,18 @@ func chooseTarget(
 	if needsNoTarget || (args.Stopping && refusals.Decisive(true) == nil) {
 		refusals = nil
 	}
-	return target, slices.Concat(checkCluster(c), refusals).Decisive(args.Force)
+	refusal := slices.Concat(checkCluster(c), refusals).Decisive(args.Force)
+	if refusal != nil && args.To == "" && mayListStandbyWithSlots(c, target) {
+		refusal.Kind = cluster.RefusalTemporary
+	}
+	return target, refusal
+}
+
+// mayListStandbyWithSlots reports whether the target, which may be nil, lacks a logical failover slot, and another
+// standby has them all. Package syncrep soon lists that standby, for example after its turn in a rolling restart.
+func mayListStandbyWithSlots(c *election.Cluster, target *election.Member) bool {
+	hasSlots := func(m *election.Member) bool { return len(m.MissingSlots) == 0 }
+	return target != nil && !hasSlots(target) && slices.ContainsFunc(c.Standbys(election.Ready), hasSlots)
 }
 
 // checkTarget returns the member of the keeper, or the best standby if to is "", and the reasons against a switchover
@@ -82,7 +99,16 @@ func checkTarget(c *election.Cluster, to string) (*election.Member, cluster.Refu
 		}
 		to = all[0].KeeperUID
 	}
-	return c.MemberOf(to), checkKeeper(c, to)
+	return c.MemberOf(to), slices.Concat(checkKeeper(c, to), checkFailoverSlots(c.MemberOf(to)))
+}
+
+// checkFailoverSlots refuses a target that lacks a logical failover slot of the master. target may be nil.
+func checkFailoverSlots(target *election.Member) cluster.Refusals {
+	if target == nil || len(target.MissingSlots) == 0 {
+		return nil
+	}
+	return refuse(cluster.RefusalForcible, "keeper %s has no copy of these logical slots, which would be lost: %s",
+		target.KeeperUID, strings.Join(target.MissingSlots, ", "))
 }
 
 // explainNoTarget returns the refusal of a switchover to the best standby if there is none. It has the reason of each

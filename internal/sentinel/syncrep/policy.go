@@ -62,6 +62,7 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 
 	list = spreadOverZones(c, list, current, available)
 	if nextMaster == nil {
+		list = preferFailoverSlots(c, list, available)
 		list = replaceSlow(c, list, available)
 	}
 	list = includeNextMaster(c, list, nextMaster)
@@ -132,6 +133,34 @@ func spreadOverZones(c *election.Cluster, list, current []string, available []*e
 		}
 	}
 	return list
+}
+
+// preferFailoverSlots replaces one listed standby that lacks a logical failover slot by a possible successor that has
+// them all, because only a listed standby can be elected.
+func preferFailoverSlots(c *election.Cluster, list []string, available []*election.Member) []string {
+	for _, m := range available {
+		keepsUp := isSteady(m) && !lagsBy(c, m, detector.MaxCatchUpLag)
+		if slices.Contains(list, m.UID) || len(m.MissingSlots) > 0 || !m.CanBeMaster || !keepsUp {
+			continue
+		}
+		for _, listed := range list {
+			if next, ok := replace(c, list, listed, m.UID); ok && len(c.Member(listed).MissingSlots) > 0 {
+				return next
+			}
+		}
+	}
+	return list
+}
+
+// replace returns the list with spare in place of listed. ok is false if that costs the list a zone, its only possible
+// successor, or a copy of a logical failover slot.
+func replace(c *election.Cluster, list []string, listed, spare string) (next []string, ok bool) {
+	next = slices.Clone(list)
+	next[slices.Index(list, listed)] = spare
+
+	keepsSuccessor := anyCanBeMaster(c, next) || !anyCanBeMaster(c, list)
+	keepsSlots := len(c.Member(spare).MissingSlots) <= len(c.Member(listed).MissingSlots)
+	return next, keepsSuccessor && keepsSlots && otherZones(c, next) >= otherZones(c, list)
 }
 
 // addsZone reports whether the standby is in another zone than the master and the rest of the list.

@@ -11,7 +11,7 @@ import (
 )
 
 // replaceSlow replaces one listed standby by an available one that is much faster, because every commit waits for the
-// slowest of the list. Speed never costs the list a member, a zone or its only possible successor (protocol.md S8).
+// slowest of the list. Speed never costs the list a member, or what replace protects (protocol.md S8).
 func replaceSlow(c *election.Cluster, list []string, available []*election.Member) []string {
 	var spares []string
 	for _, m := range available {
@@ -23,10 +23,7 @@ func replaceSlow(c *election.Cluster, list []string, available []*election.Membe
 
 	for _, listed := range slices.Backward(fastestFirst(c, list)) {
 		for _, spare := range fastestFirst(c, spares) {
-			next := slices.Clone(list)
-			next[slices.Index(list, listed)] = spare
-			keepsSuccessor := anyCanBeMaster(c, next) || !anyCanBeMaster(c, list)
-			if IsMuchSlower(c, listed, spare) && keepsSuccessor && otherZones(c, next) >= otherZones(c, list) {
+			if next, ok := replace(c, list, listed, spare); ok && IsMuchSlower(c, listed, spare) {
 				return next
 			}
 		}
