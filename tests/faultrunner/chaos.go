@@ -5,8 +5,10 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"maps"
 	"math"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,6 +26,7 @@ var (
 	firstEvent = flag.Int("first", 1, "chaos: the number of the first event of each seed; it skips the earlier ones")
 	keepGoing  = flag.Bool("continue", false, "chaos: continue after a finding, with a new cluster")
 	dryRun     = flag.Bool("dry-run", false, "chaos: only print the choices")
+	noisy      = flag.Bool("noisy", false, "chaos: draw no degradations, because other load on this machine would add to them")
 
 	fixedDimensions = restrictions{}
 )
@@ -42,6 +45,9 @@ func runChaos(ctx context.Context, _ []fault) int {
 	if *faultNames != "" {
 		fmt.Fprintln(os.Stderr, "-fault doesn't apply to chaos; use -event")
 		return 2
+	}
+	if *noisy && fixedDimensions[dimEvent] == nil {
+		fixedDimensions[dimEvent] = slices.DeleteFunc(slices.Sorted(maps.Keys(events)), isDegradation)
 	}
 	seeds := cmp.Or(*seedCount, 1)
 	if *duration > 0 {
@@ -140,7 +146,7 @@ func (c *campaign) recordFailure(cl *chaosCluster, seed uint64, first, last int)
 func repeatCommand(seed uint64, first, last int) string {
 	command := fmt.Sprintf("./test chaos -seed %d -first %d -n %d", seed, first, last)
 	flag.Visit(func(f *flag.Flag) {
-		if fixedDimensions[f.Name] != nil || f.Name == "bin" {
+		if fixedDimensions[f.Name] != nil || f.Name == "bin" || f.Name == "noisy" {
 			command += fmt.Sprintf(" -%s=%s", f.Name, f.Value)
 		}
 	})

@@ -27,6 +27,7 @@ const (
 	differentRows symptom = "safety, instances differ"
 	corruption    symptom = "safety, amcheck"
 	outage        symptom = "liveness, outage"
+	lowRate       symptom = "liveness, rate of commits"
 	noRecovery    symptom = "liveness, no recovery"
 	needlessCopy  symptom = "liveness, needless base backup"
 	crash         symptom = "liveness, crash"
@@ -198,6 +199,30 @@ func (x *trial) checkOutage() {
 		x.report(finding{symptom: outage}, "no client was served for %.1f s, the limit is %s; status: %s",
 			gap.Seconds(), x.limit, x.status().Summary)
 	}
+}
+
+// checkRate waits until commits have regained their rate, and reports it if they haven't by the deadline.
+func (x *trial) checkRate(when string, deadline time.Time) {
+	var rate float64
+	if !poll(deadline, pollInterval, func() bool {
+		rate = x.commitRate(time.Now())
+		return rate >= minRateShare*x.usualRate
+	}) {
+		x.report(finding{symptom: lowRate}, "%s a client commits %.1f times a second instead of %.1f; status: %s",
+			when, rate, x.usualRate, x.status().Summary)
+	}
+}
+
+// checkRateDuringFault judges the rate of commits before the repair of the first event, once clients are served.
+func (x *trial) checkRateDuringFault() {
+	if !isDegradation(x.choices[dimEvent]) {
+		return
+	}
+	if x.limit != noLimit && x.choices.rateMustRecover() {
+		time.Sleep(time.Until(x.injected.Add(2 * rateWindow))) // earlier commits must not count
+		x.checkRate("during the fault", x.injected.Add(slowLimit+rateWindow))
+	}
+	x.notes = append(x.notes, fmt.Sprintf("rate %.0f %%", 100*x.commitRate(time.Now())/x.usualRate))
 }
 
 // longestGap returns the longest part of an interval that has none of the ordered times, which lie in it.
@@ -409,7 +434,8 @@ func (x *trial) checkRestraint() {
 // allowedChanges returns how often an event may change the master. keepsStandbys means that enough standbys remain for
 // the commits of the current one.
 func (x *trial) allowedChanges(name string, keepsStandbys bool) int {
-	sparesMaster := slices.Contains([]effect{nothingLost, standbyLost, allStandbysLost, storeLost}, events[name].effect)
+	sparing := []effect{nothingLost, standbyLost, standbySlow, masterSlow, allStandbysLost, storeLost}
+	sparesMaster := slices.Contains(sparing, events[name].effect)
 	switch {
 	case name == "promote":
 		return 0

@@ -29,6 +29,8 @@ type chaosCluster struct {
 	t       *recorder
 	choices choices
 	clients *clients
+	// usualRate is the commitRate before the first event. It is 0 if the cluster began as a standby cluster.
+	usualRate float64
 	// machines has the power supply and the volumes of each host.
 	machines []*powercut.Host
 	// primary is the server that a standby cluster follows. It is nil for other clusters, and after a promotion.
@@ -94,6 +96,11 @@ func (cl *chaosCluster) start() {
 	cl.recordRoles()
 	cl.createSchema()
 	cl.clients = startClients(cl)
+	if cl.primary == nil {
+		cl.awaitCommits()
+		time.Sleep(rateWindow)
+		cl.usualRate = cl.commitRate(time.Now())
+	}
 }
 
 // spec returns the cluster spec, with the default timeouts. For a standby cluster it starts the primary.

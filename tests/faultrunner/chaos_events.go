@@ -21,6 +21,8 @@ const (
 	masterLost                      // a standby must take over
 	masterUnreachable               // as masterLost, but subject to the cooldown
 	standbyLost                     // a synchronous standby, if there is one
+	standbySlow                     // a synchronous standby delays commits until a spare replaces it
+	masterSlow                      // the master commits at a lower rate, and must stay
 	allStandbysLost
 	storeLost
 	allHostsLost
@@ -100,6 +102,17 @@ var events = map[string]chaosEvent{
 	},
 	"cut-all": {weight: 14, secondWeight: 4, effect: allHostsLost, inject: (*trial).cutAll},
 
+	"slow-sync-standby":       degradation(3, standbySlow),
+	"slow-disk-sync-standby":  degradation(2, standbySlow),
+	"lossy-sync-standby":      degradation(2, standbySlow),
+	"drop-large-sync-standby": degradation(2, standbyLost),
+	"slow-master-process":     degradation(2, masterSlow),
+	"slow-disk-master":        degradation(2, masterSlow),
+	"lossy-master":            degradation(2, masterSlow),
+	"overload-master":         degradation(2, masterSlow),
+	"drop-large-master":       degradation(3, masterLost),
+	"stop-backend":            degradation(4, masterLost),
+
 	"kill-master-keeper":      {weight: 2, secondWeight: 1},
 	"freeze-all-keepers":      {weight: 1},
 	"kill-sentinel-and-proxy": {weight: 1, secondWeight: 1},
@@ -112,13 +125,19 @@ var events = map[string]chaosEvent{
 	"change-passwords": {weight: 4, needs: needs(isPrimaryCluster, commitsFreely), inject: (*trial).changePasswords},
 }
 
+// degradation returns the event for a fault of degradations.go. These are judged by commits, which a standby cluster
+// doesn't have.
+func degradation(weight int, e effect) chaosEvent {
+	return chaosEvent{weight: weight, effect: e, slow: true, needs: needs(isPrimaryCluster, hasStandby)}
+}
+
 func (e chaosEvent) isPossible(c choices) bool {
 	return !slices.ContainsFunc(e.needs, func(isSatisfied func(choices) bool) bool { return !isSatisfied(c) })
 }
 
 // faultNamed returns the fault of an event, or the zero value if only chaos has the event.
 func faultNamed(name string) fault {
-	for _, f := range slices.Concat(processFaults, networkFaults, serviceFaults) {
+	for _, f := range allFaults() {
 		if f.name == name {
 			return f
 		}

@@ -26,6 +26,9 @@ const (
 	falseServiceDelay = 20 * time.Second
 	// falseOutageDelay is how long the status may say that clients aren't served while they are.
 	falseOutageDelay = 10 * time.Second
+
+	// minRateShare is the share of their usual rate that commits must regain. A slow standby leaves them less.
+	minRateShare = 0.6
 )
 
 // standbysInForce returns the numbers of synchronous standbys during the trial. A standby cluster has none until its
@@ -126,4 +129,15 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 	default:
 		return fastLimit
 	}
+}
+
+// rateMustRecover reports whether commits must regain their rate while the first event lasts, provided that the outage
+// has a limit. That requires a degradation of an instance that they can do without.
+func (c choices) rateMustRecover() bool {
+	waitsForQueries := c.isOn(dimRemoteApply) && c[dimWorkload] == "standby-queries"
+	if !isDegradation(c[dimEvent]) || !hasIntactStandbys(c) || waitsForQueries {
+		return false
+	}
+	effect := events[c[dimEvent]].effect
+	return effect != masterSlow && (effect != standbySlow || !c.listsAllStandbys())
 }

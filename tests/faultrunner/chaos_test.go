@@ -70,7 +70,7 @@ func TestImpossibleCombinationIsRefused(t *testing.T) {
 }
 
 func TestEveryFaultIsAnEvent(t *testing.T) {
-	for _, f := range slices.Concat(processFaults, networkFaults, serviceFaults) {
+	for _, f := range allFaults() {
 		if !f.benchmarkOnly && events[f.name].weight == 0 {
 			t.Errorf("chaos never draws the fault %s", f.name)
 		}
@@ -102,6 +102,25 @@ func TestOutageLimitFollowsTheSpec(t *testing.T) {
 		}
 		if got := outageLimit(c, nil); got != test.want {
 			t.Errorf("%v: got %s, want %s", c, got, test.want)
+		}
+	}
+}
+
+func TestRateMustRecoverIfCommitsCanDoWithoutTheSlowInstance(t *testing.T) {
+	for _, test := range []struct {
+		replication, condition, event string
+		want                          bool
+	}{
+		{"1", none, "slow-sync-standby", true},
+		{"async", none, "slow-sync-standby", true},
+		{"1-2", none, "slow-sync-standby", false},
+		{"1", receiveLag, "slow-sync-standby", false},
+		{"1", none, "slow-disk-master", false},
+		{"1", none, "stop-backend", true},
+	} {
+		c := choices{dimKeepers: "3", dimReplication: test.replication, dimCondition: test.condition, dimEvent: test.event}
+		if got := c.rateMustRecover(); got != test.want {
+			t.Errorf("%v: got %t, want %t", c, got, test.want)
 		}
 	}
 }

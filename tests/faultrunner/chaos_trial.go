@@ -98,6 +98,7 @@ func (x *trial) run() {
 	measureOutage()
 
 	x.checkTruth(stopWatching())
+	x.checkRate("after the recovery", time.Now().Add(recoveryLimit))
 	x.checkRestraint()
 	x.checkData(marks)
 	x.checkCopies(directories, redo, marks)
@@ -144,6 +145,7 @@ func (x *trial) runEvents(endCondition func()) (repair func()) {
 		x.hold(first, x.injected)
 		x.checkOutage()
 		if isServed {
+			x.checkRateDuringFault()
 			x.observeMaster()
 		}
 		return repair

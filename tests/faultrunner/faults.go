@@ -55,6 +55,10 @@ const (
 	hangFile = "hang"
 )
 
+func allFaults() []fault {
+	return slices.Concat(processFaults, networkFaults, serviceFaults, degradations)
+}
+
 func noRepair() {}
 
 // restoreCommand returns a restore_command that obeys hangFile.
@@ -317,11 +321,14 @@ func (s *site) resumeReplay() {
 
 // slowLink lets the standby receive 1 MB of WAL per second, from any instance.
 func (s *site) slowLink(standby *harness.Keeper) (undo func()) {
-	var ports []string
+	return s.hosts[slices.Index(s.Keepers, standby)].LimitRate(1, s.postgresPorts()...)
+}
+
+func (s *site) postgresPorts() (ports []string) {
 	for _, k := range s.Keepers {
 		ports = append(ports, k.Port)
 	}
-	return s.hosts[slices.Index(s.Keepers, standby)].LimitRate(1, ports...)
+	return ports
 }
 
 // writeWAL writes that many MB of WAL, and no data.

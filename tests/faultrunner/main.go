@@ -5,7 +5,7 @@
 //	./test measure -n 5 -sync -fault kill-master   the longest time without a commit
 //
 // The cluster is three hosts in network namespaces, each with a member of the store and either a keeper, a sentinel
-// and a proxy, or Patroni and HAProxy. Start with faults.go, which has the one table of faults, and site.go.
+// and a proxy, or Patroni and HAProxy. Start with faults.go and degradations.go, which have the faults, and site.go.
 // The files chaos*.go add what only chaos needs; start with chaos.go.
 //
 // It needs root, or a kernel that lets ordinary users create namespaces. Package tests/harness describes the variables
@@ -93,7 +93,7 @@ func main() {
 func selectFaults(list string, suitable func(fault) bool) ([]fault, error) {
 	var all []fault
 	byName := map[string]fault{}
-	for _, f := range slices.Concat(processFaults, networkFaults, serviceFaults) {
+	for _, f := range allFaults() {
 		if suitable(f) {
 			all = append(all, f)
 			byName[f.name] = f

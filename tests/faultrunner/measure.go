@@ -70,6 +70,7 @@ type result struct {
 	disconnects  int
 	failedLogins int
 	failedOver   bool
+	slowdown     slowdown // only of a degradation
 }
 
 // measureOnce injects a fault, and returns when the cluster is healthy again.
@@ -109,6 +110,9 @@ func measureOnce(s *site, f fault) result {
 		r.storeOutage = s.awaitStore(start, s.members[(s.masterHost+1)%hostCount])
 	}
 	s.outlast(f)
+	if isDegradation(f.name) {
+		r.slowdown = s.measureSlowdown(start, time.Now())
+	}
 	r.postgres = s.postgresTime(marks)
 	r.firstCommit = s.timeToFirstCommit(marks)
 	repair()
@@ -169,6 +173,10 @@ func printRun(label string, f fault, r result) {
 	if f.lasts > 0 {
 		fmt.Printf(", %.2f s for the slowest client, %d sessions closed, %d logins failed",
 			r.clientGap.Seconds(), r.disconnects, r.failedLogins)
+	}
+	if isDegradation(f.name) {
+		fmt.Printf(", rate of commits below 90 %% for %.1f s (lowest %.0f %%, %.0f %% before the repair)",
+			r.slowdown.lasted.Seconds(), 100*r.slowdown.lowest, 100*r.slowdown.last)
 	}
 	fmt.Println()
 }

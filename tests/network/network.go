@@ -211,6 +211,22 @@ func (h *Host) DropLarge(size int) {
 	h.net.run("nft", fmt.Sprintf("add rule inet %s in "+sent, h.net.bridge(), h.Address, size))
 }
 
+// DropRandomly silently drops that share of the packets that the host receives from other hosts.
+func (h *Host) DropRandomly(percent int) {
+	h.net.t.Helper()
+	h.rule("iifname eth0 numgen random mod 100 < %d drop", percent)
+}
+
+// AffectOnly limits the faults that are added until the next Heal to the TCP connections with one of the ports.
+func (n *Network) AffectOnly(ports ...string) {
+	n.t.Helper()
+	others := fmt.Sprintf("tcp sport != { %[1]s } tcp dport != { %[1]s } accept", strings.Join(ports, ", "))
+	n.run("nft", "add rule inet "+n.bridge()+" in "+others)
+	for _, h := range n.hosts {
+		h.rule("%s", others)
+	}
+}
+
 // LimitRate drops the large packets that the host receives from the TCP ports beyond a rate, in MB/s. Small packets
 // pass, so that queries are answered while bulk transfers are slow. Heal doesn't undo it.
 func (h *Host) LimitRate(rate int, sourcePorts ...string) (undo func()) {
@@ -221,7 +237,7 @@ func (h *Host) LimitRate(rate int, sourcePorts ...string) (undo func()) {
 	return func() { h.run("nft", "flush chain inet faults rates") }
 }
 
-// Heal undoes Partition, Reject, Drop, DropFrom and DropLarge.
+// Heal undoes Partition, Reject, Drop, DropFrom, DropLarge and DropRandomly.
 func (n *Network) Heal() {
 	n.t.Helper()
 	n.run("nft", "flush chain inet "+n.bridge()+" in")

@@ -86,6 +86,7 @@ need() {
 			;;
 		docker) command -v dockerd >/dev/null || packages+=(docker.io) ;;
 		procps) command -v pkill >/dev/null || packages+=(procps) ;;
+		strace) command -v strace >/dev/null || packages+=(strace) ;;
 		ansible-lint | barman | chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)
 			command -v containerd >/dev/null || packages+=(containerd)
