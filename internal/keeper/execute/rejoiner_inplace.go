@@ -64,7 +64,7 @@ func (r *rejoiner) tryData(ctx context.Context, run reconcile.Run, await func(co
 // judgeFailedStart finds the data unsuitable, unless the host has caused the error.
 func (r *rejoiner) judgeFailedStart(run reconcile.Run, err error) outcome {
 	if postgresql.IsHostFailure(err, r.oldData.path("postgres"), r.withoutAside) {
-		r.memory.apply(reconcile.ParametersSuspected(run))
+		r.memory.apply(reconcile.ParametersSuspected(run, err.Error()))
 		return retry(errors.New(stableMessage(err)))
 	}
 	return unsuitable(err)

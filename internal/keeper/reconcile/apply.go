@@ -114,7 +114,7 @@ func (r Inspected) applyDown(s *State) {
 	s.Answered = AnsweringServer{}
 
 	if s.IsStarting() {
-		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: r.StartError}
+		StartFailed(r.StartError, s.UnprovenStart)(s)
 	}
 	if s.Applied != nil {
 		Stopped(s)
@@ -129,6 +129,14 @@ func (r Inspected) applySample(s *State) {
 	s.Lifecycle = Running
 	s.StartFailures = StartFailures{}
 	s.RestartedForLogins = s.RestartedForLogins && r.Observed.LoginsBroken()
+
+	switch {
+	case s.UnprovenStart != nil:
+		s.LastGood = s.LastGood.StartedWith(s.UnprovenStart.Config)
+		s.UnprovenStart = nil
+	case s.LastGood.AtStart == nil && s.Applied != nil: // a keeper of 0.17 has started the instance
+		s.LastGood = s.LastGood.StartedWith(s.Applied.Config)
+	}
 
 	s.Answered = AnsweringServer{r.Observed.Incarnation(), r.Observed.Primary}
 	s.Crashes.Recovering = false

@@ -19,6 +19,7 @@ func Started(run Run, now mono.Time) Result {
 	return func(s *State) {
 		s.Lifecycle = Launched
 		s.StartedAt = now
+		s.UnprovenStart = &run
 		s.StartedWithHistory = run.UpstreamHistory
 		s.StartedOnLastTimeline = run.Config.Recovery != nil && run.Config.Recovery.TargetTimeline != "latest"
 		s.StopCause = NotStopped
@@ -38,14 +39,14 @@ func StartFailed(message string, run *Run) Result {
 	return func(s *State) {
 		s.StartFailures = StartFailures{Count: s.StartFailures.Count + 1, LastError: message}
 		if run != nil {
-			ParametersSuspected(*run)(s)
+			ParametersSuspected(*run, message)(s)
 		}
 	}
 }
 
 // ParametersSuspected means that a start has failed, so that the next one reverts the parameters that have changed.
-func ParametersSuspected(run Run) Result {
-	return func(s *State) { s.LastGood = s.LastGood.AfterFailedStart(run.DB, run.Config) }
+func ParametersSuspected(run Run, message string) Result {
+	return func(s *State) { s.LastGood = s.LastGood.AfterFailedStart(run.DB, run.Config, message) }
 }
 
 // MasterLostWAL means that the master's data ends before a position that it has reported (protocol.md K14).
@@ -83,6 +84,7 @@ func StopBegun(step Step, wallTime time.Time) Result {
 func Stopped(s *State) {
 	s.Lifecycle = Down
 	s.Applied = nil
+	s.UnprovenStart = nil
 	s.SyncList.Active = false
 	s.Answered = AnsweringServer{}
 	s.Promotion = s.Promotion.afterStop()

@@ -17,6 +17,8 @@ type State struct {
 	Answered AnsweringServer
 	// StartedAt is when this process last started the instance.
 	StartedAt mono.Time
+	// UnprovenStart is that start until the instance has accepted a connection or is down, and otherwise nil.
+	UnprovenStart *Run
 	// StartedWithHistory is the Run.UpstreamHistory of that start.
 	StartedWithHistory []cluster.TimelineHistory
 	// StartedOnLastTimeline reports that the recovery target of that start is the data's last timeline, which no history

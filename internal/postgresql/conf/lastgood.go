@@ -2,7 +2,9 @@ package conf
 
 import (
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 
 	"stolon/internal/cluster"
 )
@@ -22,8 +24,11 @@ type LastGood struct {
 	// prevent a start, as too large a shared_buffers does. The next start may be an unplanned one after a crash, so the
 	// values that are known to work are kept.
 	InEffect map[string]string `json:"inEffect,omitempty"`
-	// FailedStart has the values that the spec had for the parameters in InEffect when a start failed. The value is ""
-	// for a parameter that the spec didn't set.
+	// AtStart has the parameters of the last successful start. A reload accepts some values with which PostgreSQL doesn't
+	// start, such as an ssl_cert_file that doesn't exist.
+	AtStart map[string]string `json:"atStart,omitzero"`
+	// FailedStart has the values that the spec had for the reverted parameters when a start failed. The value is "" for a
+	// parameter that the spec didn't set.
 	FailedStart map[string]string `json:"failedStart,omitempty"`
 }
 
@@ -57,7 +62,8 @@ func (g LastGood) IsHBA(lines []string) bool {
 func (g LastGood) Equal(other LastGood) bool {
 	sameHBA := g.HasHBA == other.HasHBA && (!g.HasHBA || g.IsHBA(other.HBA))
 	return g.ClusterUID == other.ClusterUID && sameHBA && maps.Equal(g.Parameters, other.Parameters) &&
-		maps.Equal(g.InEffect, other.InEffect) && maps.Equal(g.FailedStart, other.FailedStart)
+		maps.Equal(g.InEffect, other.InEffect) && maps.Equal(g.AtStart, other.AtStart) &&
+		maps.Equal(g.FailedStart, other.FailedStart)
 }
 
 // ForCluster discards the settings of another cluster.
@@ -65,7 +71,7 @@ func (g LastGood) ForCluster(clusterUID string) LastGood {
 	if g.ClusterUID == clusterUID {
 		return g
 	}
-	return LastGood{ClusterUID: clusterUID, InEffect: g.InEffect, FailedStart: g.FailedStart}
+	return LastGood{ClusterUID: clusterUID, InEffect: g.InEffect, AtStart: g.AtStart, FailedStart: g.FailedStart}
 }
 
 // Reverted returns the values that replace those with which db failed to start. It isn't known which parameter was at
@@ -76,9 +82,33 @@ func (g LastGood) Reverted(db *cluster.DB) map[string]string {
 		if db.Spec.PGParameters[name] != value {
 			return nil
 		}
-		reverted[name] = g.InEffect[name]
+		reverted[name], _ = g.fallback(name)
 	}
 	return reverted
+}
+
+// fallback returns the value with which the instance has last started, or false if the parameter was not set.
+func (g LastGood) fallback(name string) (value string, isSet bool) {
+	if value, isSet = g.InEffect[name]; !isSet {
+		value, isSet = g.AtStart[name]
+	}
+	return value, isSet
+}
+
+// revert replaces the values in params with which db failed to start.
+func (g LastGood) revert(params map[string]string, db *cluster.DB) {
+	for name := range g.Reverted(db) {
+		delete(params, name)
+		if value, isSet := g.fallback(name); isSet {
+			params[name] = value
+		}
+	}
+}
+
+// StartedWith records that PostgreSQL starts with config.
+func (g LastGood) StartedWith(config Config) LastGood {
+	g.AtStart = Reported(config.Parameters, nil)
+	return g
 }
 
 // AfterStart records that db is running. inEffect has the current values of the parameters that wait for a restart.
@@ -87,23 +117,57 @@ func (g LastGood) AfterStart(db *cluster.DB, inEffect map[string]string) LastGoo
 	if len(reverted) == 0 {
 		g.FailedStart = nil
 	}
+
+	previous := g.InEffect
 	g.InEffect = map[string]string{}
 	maps.Copy(g.InEffect, inEffect)
-	maps.Copy(g.InEffect, reverted)
-	return g
-}
-
-// AfterFailedStart records that db failed to start with config, and so reverts the values that it had never started
-// with. If config already had the reverted values, the parameters were not the cause, and the spec's values are tried
-// again.
-func (g LastGood) AfterFailedStart(db *cluster.DB, config Config) LastGood {
-	g.FailedStart = map[string]string{}
-	for name, value := range g.InEffect {
-		if !Managed(name) && config.Parameters[name] != value {
-			g.FailedStart[name] = db.Spec.PGParameters[name]
+	for name, value := range previous {
+		if _, isReverted := reverted[name]; isReverted {
+			g.InEffect[name] = value
 		}
 	}
 	return g
+}
+
+// AfterFailedStart records that db failed to start with config, and so reverts values that it had never started with:
+// those that have waited for a restart, and those that the error message concerns. Other values stay, because they
+// are in effect already, and the failure may have any cause. If there is nothing further to revert, the parameters were
+// not the cause, and the spec's values are tried again.
+func (g LastGood) AfterFailedStart(db *cluster.DB, config Config, message string) LastGood {
+	var suspects []string
+	for name, value := range g.InEffect {
+		if config.Parameters[name] != value {
+			suspects = append(suspects, name)
+		}
+	}
+	for _, name := range Changed(g.AtStart, config.Parameters) {
+		_, hasWaited := g.InEffect[name]
+		if g.AtStart != nil && !hasWaited && concerns(message, name, config.Parameters[name]) {
+			suspects = append(suspects, name)
+		}
+	}
+	if suspects = slices.DeleteFunc(suspects, Managed); len(suspects) > 0 {
+		suspects = append(suspects, cluster.SortedKeys(g.Reverted(db))...)
+	}
+
+	g.FailedStart = map[string]string{}
+	for _, name := range suspects {
+		g.FailedStart[name] = db.Spec.PGParameters[name]
+	}
+	return g
+}
+
+// tlsError matches the errors of PostgreSQL's TLS setup, most of which name no parameter.
+var tlsError = regexp.MustCompile(`\b(SSL|ECDH|DH parameters|certificate|private key|cipher|ssl_\w+)\b`)
+
+// concerns reports whether the error of a start names the parameter or quotes its value, which may be a directory. The
+// parameters of TLS work only together, so an error of TLS concerns all of them.
+func concerns(message, name, value string) bool {
+	if strings.HasPrefix(name, "ssl") {
+		return tlsError.MatchString(message)
+	}
+	isQuoted := strings.Contains(message, `"`+value+`"`) || strings.Contains(message, `"`+value+`/`)
+	return strings.Contains(message, name) || (value != "" && isQuoted)
 }
 
 // userParameters returns the parameters that users want. It replaces each rejected value by the last good one, or

@@ -2,6 +2,7 @@ package conf
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -45,7 +46,7 @@ func TestSpecOverridesInitParameters(t *testing.T) {
 func failedStart() (LastGood, *cluster.DB) {
 	db := dbWith(params{"shared_buffers": "9TB"})
 	inEffect := params{"shared_buffers": "1GB", "max_connections": "200", "port": "5431"}
-	return LastGood{}.AfterStart(db, inEffect).AfterFailedStart(db, Config{Parameters: db.Spec.PGParameters}), db
+	return LastGood{}.AfterStart(db, inEffect).AfterFailedStart(db, Config{Parameters: db.Spec.PGParameters}, ""), db
 }
 
 // It isn't known which of several new values kept PostgreSQL from starting.
@@ -80,7 +81,7 @@ func TestWhenRevertedParametersAreRetried(t *testing.T) {
 	}{
 		{"the start with the fallbacks succeeds", good.AfterStart(db, nil), true},
 		{"the cluster is replaced", good.ForCluster("other"), true},
-		{"the start with the fallbacks fails too", good.AfterFailedStart(db, fallback), false},
+		{"the start with the fallbacks fails too", good.AfterFailedStart(db, fallback, ""), false},
 		{"other values have run since", good.AfterStart(dbWith(params{"shared_buffers": "2GB"}), nil), false},
 	}
 	for _, tt := range tests {
@@ -90,10 +91,31 @@ func TestWhenRevertedParametersAreRetried(t *testing.T) {
 	}
 }
 
+func TestReloadedParameterIsRevertedOnlyIfTheErrorConcernsIt(t *testing.T) {
+	good := LastGood{}.StartedWith(Config{Parameters: params{"ssl_cert_file": "old.crt", "synchronous_commit": "off"}})
+	desired := params{
+		"ssl": "on", "ssl_cert_file": "new.crt", "synchronous_commit": "on", "log_directory": "/logs", "min_wal_size": "2",
+	}
+	db := dbWith(desired)
+
+	for message, want := range map[string][]string{
+		`could not load server certificate file "new.crt"`:         {"ssl", "ssl_cert_file"},
+		`could not open log file "/logs/postgresql.log"`:           {"log_directory"},
+		`"min_wal_size" must be at least twice "wal_segment_size"`: {"min_wal_size"},
+		`could not create any TCP/IP sockets`:                      nil,
+	} {
+		got := maps.Clone(desired)
+		good.AfterFailedStart(db, Config{Parameters: desired}, message).AfterStart(db, nil).revert(got, db)
+		if !slices.Equal(Changed(desired, got), want) || len(cluster.Intersect(Changed(good.AtStart, got), want)) > 0 {
+			t.Errorf("%s: got %v, want %v as at the last start", message, got, want)
+		}
+	}
+}
+
 func TestLastGoodEqual(t *testing.T) {
 	one := params{"a": "1"}
 	all := []LastGood{
-		{}, {ClusterUID: "c"}, {Parameters: one}, {InEffect: one}, {FailedStart: one},
+		{}, {ClusterUID: "c"}, {Parameters: one}, {InEffect: one}, {AtStart: one}, {FailedStart: one},
 		{HasHBA: true}, {HasHBA: true, HBA: []string{}}, {HasHBA: true, HBA: []string{"host a"}},
 	}
 	for i, a := range all {

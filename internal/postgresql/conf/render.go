@@ -217,7 +217,7 @@ func (r Renderer) baseParameters(syncNames string) (map[string]string, []Warning
 		SyncNames:            syncNames,
 		Major:                r.Instance.MajorVersion,
 	})
-	maps.Copy(params, r.LastGood.Reverted(r.DB))
+	r.LastGood.revert(params, r.DB)
 	return params, append(ignored, rejected...)
 }
 
