@@ -12,6 +12,9 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
+// reloadTimeout is how long Reload waits until new sessions have the configuration, as in package postmaster.
+const reloadTimeout = time.Second
+
 // Postmaster simulates postmaster.Postmaster. Its methods have the same contracts.
 type Postmaster struct{ instance *Instance }
 
@@ -206,7 +209,8 @@ func (p Postmaster) StopForSwitchover(ctx context.Context, _ string) (wal.LSN, e
 	}
 }
 
-// Reload writes the configuration and signals the server, which loads it with a delay.
+// Reload writes the configuration, signals the server, and waits until its backends have loaded it. The WAL senders
+// and the checkpointer load it later.
 func (p Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	i := p.instance
 	if err := i.requireModeled(c); err != nil {
@@ -215,14 +219,24 @@ func (p Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	if err := i.elapse(ctx, "reload", time.Millisecond, 5*time.Millisecond); err != nil {
 		return err
 	}
+
+	loaded := make(chan struct{})
 	i.world.mu.Lock()
-	defer i.world.mu.Unlock()
 	srv := i.srv
 	if srv == nil {
+		i.world.mu.Unlock()
 		return errors.New("reload: postgres is not running")
 	}
 	srv.data.config = c
-	i.world.wg.Go(func() { srv.handleSIGHUP() })
+	i.world.wg.Go(func() { srv.handleSIGHUP(loaded) })
+	i.world.mu.Unlock()
+
+	select {
+	case <-loaded:
+	case <-srv.exited:
+	case <-ctx.Done():
+	case <-time.After(reloadTimeout):
+	}
 	return nil
 }
 

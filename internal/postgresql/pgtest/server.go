@@ -281,7 +281,8 @@ func (srv *server) exit() {
 }
 
 // handleSIGHUP makes the processes reload the configuration one after the other.
-func (srv *server) handleSIGHUP() {
+// It closes loaded when the backends have the configuration.
+func (srv *server) handleSIGHUP(loaded chan<- struct{}) {
 	i := srv.instance
 	if !i.waitPostmasterResponsive(srv.exited) {
 		return
@@ -310,6 +311,7 @@ func (srv *server) handleSIGHUP() {
 			srv.upstreamChanged = make(chan struct{})
 		}
 		srv.config = srv.data.config
+		close(loaded)
 	})
 	ok = ok && step(i.delay("hup senders", time.Millisecond, 30*time.Millisecond), func() {
 		srv.senderNames = parseSyncConfig(srv.data.config.Parameters[syncNames])

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"stolon/internal/cluster"
@@ -77,7 +78,7 @@ func (h *Host) DiskState() (cluster.DiskState, time.Time) {
 	return h.disk, h.diskSince
 }
 
-// SetDiskState changes what the keeper measures. It does not affect the instance.
+// SetDiskState changes what the keeper measures, and whether its writes fail. It does not affect a running instance.
 func (h *Host) SetDiskState(state cluster.DiskState) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -85,6 +86,14 @@ func (h *Host) SetDiskState(state cluster.DiskState) {
 	h.diskSince = time.Now()
 	close(h.diskChanged)
 	h.diskChanged = make(chan struct{})
+}
+
+// writeError returns the error with which the keeper's write of a file fails, or nil.
+func (h *Host) writeError(name string) error {
+	if state, _ := h.DiskState(); state == cluster.DiskFull {
+		return fmt.Errorf("write %s: %w", name, syscall.ENOSPC)
+	}
+	return nil
 }
 
 // measureDisks simulates the measurement of a keeper's volumes. It blocks while the disk hangs.
@@ -109,7 +118,8 @@ func (p *Process) measureDisks(begin func(path string)) ([]postgresql.Disk, erro
 				return nil, errKilled
 			}
 		case cluster.DiskFull:
-			disk.Free = 1 << 30
+			disk.Free = 0
+			disk.WriteFailure = state
 		case cluster.DiskFailing:
 			disk.WriteFailure = state
 		}
@@ -138,6 +148,9 @@ func (f Files) Save(name string, content []byte) error {
 	}
 
 	h := f.p.Host
+	if err := h.writeError(name); err != nil {
+		return err
+	}
 	h.mu.Lock()
 	before := h.files[name]
 	h.files[name] = content

@@ -97,6 +97,9 @@ func (i instance) report(op Operation) { i.p.World.observer.InstanceOperated(i.p
 
 func (i instance) Start(ctx context.Context, config conf.Config, firstStart bool) error {
 	return i.operate(ctx, OpStart, func(ctx context.Context) error {
+		if err := i.p.Host.writeError("postgresql.conf"); err != nil {
+			return err
+		}
 		if config.Recovery == nil && !firstStart {
 			i.report(OpStartPrimary)
 		}
@@ -139,7 +142,12 @@ func (i instance) StopForSwitchover(ctx context.Context, to string) (wal.LSN, er
 }
 
 func (i instance) Reload(ctx context.Context, config conf.Config) error {
-	return i.operate(ctx, "reload", func(ctx context.Context) error { return i.Instance.Reload(ctx, config) })
+	return i.operate(ctx, "reload", func(ctx context.Context) error {
+		if err := i.p.Host.writeError("postgresql.conf"); err != nil {
+			return err
+		}
+		return i.Instance.Reload(ctx, config)
+	})
 }
 
 func (i instance) Promote(ctx context.Context) error {
