@@ -61,6 +61,16 @@ type ClusterStatus struct {
 	Demotion *Demotion `json:"demotion,omitempty"`
 	// Upgrade is the upgrade of PostgreSQL that has not been finished. It is unknown to 0.17.
 	Upgrade *Upgrade `json:"upgrade,omitempty"`
+	// Restart is zero unless the leading sentinel has instances to restart. It is unknown to 0.17.
+	Restart RollingRestart `json:"restart,omitzero"`
+}
+
+// RollingRestart is the state of the automatic restarts (protocol.md S25). At most one field is set.
+type RollingRestart struct {
+	// Turn is the UID of the DB whose keeper may restart it.
+	Turn string `json:"turn,omitempty"`
+	// Awaited is the UID of the DB because of which no DB has the turn.
+	Awaited string `json:"awaited,omitempty"`
 }
 
 // CooldownCause is a cause for a change of master that may follow the master to its successor (protocol.md F2).
@@ -226,9 +236,6 @@ type DBStatus struct {
 	// RestartDue reports that a changed parameter waits for a restart, or that the instance was restarted
 	// for one and has not been healthy since. 0.17 doesn't know it.
 	RestartDue bool `json:"restartDue,omitempty"`
-	// Reverted reports that the instance runs with the previous parameters because PostgreSQL failed to
-	// start with the new ones. 0.17 doesn't know it.
-	Reverted bool `json:"reverted,omitempty"`
 	// CommitsWait reports that the master has not been able to acknowledge commits since clients
 	// were routed to it. 0.17 doesn't know it.
 	CommitsWait bool `json:"commitsWait,omitempty"`

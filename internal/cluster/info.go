@@ -234,6 +234,11 @@ type PostgresState struct {
 	// RestartDue reports that a changed parameter waits for a restart of the healthy
 	// instance.
 	RestartDue bool `json:"restartDue,omitempty"`
+	// LowersLimit reports that the spec has a lower value of a StandbyLimit than the instance runs with. A standby's
+	// restart for that is due only when it has replayed the master's change.
+	LowersLimit bool `json:"lowersLimit,omitempty"`
+	// LimitsTooLow reports that a standby's replay has paused until its restart, because the master has a higher limit.
+	LimitsTooLow bool `json:"limitsTooLow,omitempty"`
 	// Reverted reports that PostgreSQL did not start with changed parameters, and runs with
 	// their earlier values.
 	Reverted bool `json:"reverted,omitempty"`

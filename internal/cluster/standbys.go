@@ -1,5 +1,7 @@
 package cluster
 
+import "slices"
+
 // HealthyStandbys returns the healthy DBs other than the master that have their data, sorted by UID.
 func (c *ClusterData) HealthyStandbys() []*DB {
 	var standbys []*DB
@@ -23,13 +25,23 @@ func (c *ClusterData) MayBeSynchronous(db *DB) bool {
 	return allowed == nil || *allowed
 }
 
-// CountSynchronousCandidates returns the number of HealthyStandbys that may be synchronous.
-func (c *ClusterData) CountSynchronousCandidates() int {
+// EnoughSyncStandbysWithout reports whether the healthy standbys other than dbUID can confirm the commits as settings
+// require. At least one is required even if minSynchronousStandbys is 0, because no standby can be elected after a
+// commit that none has confirmed. A caller that has the keepers' reports excludes further standbys with isConnected,
+// which may be nil.
+func (c *ClusterData) EnoughSyncStandbysWithout(dbUID string, settings Settings, isConnected func(*DB) bool) bool {
 	count := 0
-	for _, db := range c.HealthyStandbys() {
-		if c.MayBeSynchronous(db) {
+	for _, db := range c.SynchronousCandidates() {
+		if db.UID != dbUID && (isConnected == nil || isConnected(db)) {
 			count++
 		}
 	}
-	return count
+	return count >= max(1, int(settings.MinSynchronousStandbys))
+}
+
+// SynchronousCandidates returns the HealthyStandbys that may be synchronous. Former masters may not.
+func (c *ClusterData) SynchronousCandidates() []*DB {
+	return slices.DeleteFunc(c.HealthyStandbys(), func(db *DB) bool {
+		return db.Spec.Role != RoleStandby || !c.MayBeSynchronous(db)
+	})
 }

@@ -65,7 +65,7 @@ func runEdit(e *env, _ []string) error {
 		after := next.Settings()
 		reportSpecChange(e, before.Settings(), after)
 		if !hasPostgresConfig(before.Settings(), after.PGParameters, after.PGHBA, after.PGIdent) {
-			awaitRollout(e, after)
+			awaitRollout(e, after, false)
 		}
 		return nil
 	}})

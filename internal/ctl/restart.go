@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,14 +12,10 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/status"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/status/live"
 	"stolon/internal/store"
 )
-
-// catchUpTimeout is how long a rolling restart waits for a restarted standby that is far behind. The restart then
-// continues, because the standby may never catch up.
-const catchUpTimeout = 30 * time.Second
 
 type restartOptions struct {
 	all     bool
@@ -31,7 +28,7 @@ func newRestartCommand(e *env) *cobra.Command {
 	o := &restartOptions{}
 	cmd := &cobra.Command{
 		Use:   "restart [keeper uid]",
-		Short: "restart PostgreSQL on one keeper, or on all: one after the other, the master last",
+		Short: "restart PostgreSQL on one keeper, or on all: one after the other",
 		Example: examples(
 			"stolonctl restart --all --dry-run",
 			"stolonctl restart --pending",
@@ -71,51 +68,133 @@ func (o *restartOptions) run(e *env, args []string) error {
 	if err := o.validate(keeper); err != nil {
 		return err
 	}
-	s, err := e.loadSnapshot()
-	if err != nil {
-		return err
-	}
 
-	steps, err := s.Report.PlanRestart(keeper, o.pending, o.inPlace)
+	request := plan.RestartRequest{Pending: o.pending, InPlace: o.inPlace}
+	if keeper != "" {
+		request.Keepers, request.Single = []string{keeper}, true
+	}
+	s, restarts, err := o.prepare(e, request)
 	if err != nil {
 		return fmt.Errorf("not restarted: %w", err)
 	}
-	if len(steps) == 0 {
+	warnOfSkipped(e, restarts)
+	if len(restarts.Steps) == 0 {
 		e.notef("no PostgreSQL needs a restart\n")
 		return nil
 	}
-	last := steps[len(steps)-1] // the master, if it is restarted
+
 	var move *masterMove
-	if last.Switchover {
-		if err := checkRestartBySwitchover(e, s); err != nil {
-			return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
-				last.Keeper, err)
-		}
-		move = &masterMove{snapshot: s}
-	}
-
 	var summary []string
-	for _, step := range steps {
-		if !step.Switchover && s.State.Keepers[step.Keeper].Protocol.IsLegacy() {
-			return fmt.Errorf("not restarted: keeper %s runs a version that doesn't support this; "+
-				"restart the keeper itself instead", step.Keeper)
+	for _, step := range restarts.Steps {
+		if step.Method == plan.RestartBySwitchover {
+			if err := checkRestartBySwitchover(e, s); err != nil {
+				return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
+					step.Keeper, err)
+			}
+			move = &masterMove{snapshot: s}
 		}
-		summary = append(summary, step.Keeper+": "+step.Impact)
+		summary = append(summary, step.Keeper+": "+describeImpact(step))
 	}
 
+	run := rollingRestart{e: e, timeout: o.timeout, request: request, confirmed: restarts.Steps}
+	run.request.Keepers = restarts.Keepers()
+	for _, k := range s.Report.Keepers {
+		if isFarBehind(k) {
+			run.request.Lagging = append(run.request.Lagging, k.UID)
+		}
+	}
 	return e.runPlan(actionPlan{
 		summary: strings.Join(summary, "\n"),
 		move:    move,
 		prompt:  promptOnTerminal,
-		apply: func() error {
-			for _, step := range steps {
-				if err := o.restart(e, step, isFarBehind(s.Report.Keeper(step.Keeper))); err != nil {
-					return fmt.Errorf("%s: %w; the remaining PostgreSQL instances are not restarted", step.Keeper, err)
-				}
-			}
-			return nil
-		},
+		apply:   run.apply,
 	})
+}
+
+// prepare returns the plan that the operator is asked to confirm. The keepers get some time to apply a spec that has
+// just changed.
+func (o *restartOptions) prepare(e *env, request plan.RestartRequest) (live.Snapshot, plan.RestartPlan, error) {
+	request.IgnoreLag = true
+	s, restarts, err := awaitRestartPlan(e, request, min(o.timeout, plan.RestartWaitTimeout), planObstacle)
+
+	switch {
+	case err != nil, len(restarts.Steps) > 0:
+	case request.Single && s.State.Data.Keepers[request.Keepers[0]] == nil:
+		err = errors.New(`this keeper doesn't exist; "stolonctl status" lists the keepers`)
+	case request.Pending:
+	case len(restarts.Skipped) > 0:
+		err = fmt.Errorf(`%s; see "stolonctl status", or restart the keeper itself instead`, restarts.Skipped[0])
+	default:
+		err = errors.New(`there is no PostgreSQL to restart; see "stolonctl status"`)
+	}
+	return s, restarts, err
+}
+
+func planObstacle(p plan.RestartPlan) *plan.RestartObstacle { return p.Obstacle }
+
+// awaitRestartPlan returns the first plan for which obstacleOf returns nil. It returns an error at once if a restart has
+// failed or the cluster is paused, and for another obstacle after the timeout.
+func awaitRestartPlan(
+	e *env, request plan.RestartRequest, timeout time.Duration, obstacleOf func(plan.RestartPlan) *plan.RestartObstacle,
+) (s live.Snapshot, restarts plan.RestartPlan, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	lagCtx, cancelLag := context.WithTimeout(ctx, min(timeout/2, plan.RestartWaitTimeout))
+	defer cancelLag()
+
+	for range poll(ctx, snapshotPollInterval) {
+		s, err = e.loadSnapshot()
+		switch {
+		case err != nil && request.Restarted == "":
+			return s, restarts, err
+		case err != nil:
+			continue // a short outage of the store doesn't end a rolling restart
+		case s.Invalid != nil:
+			return s, restarts, s.Invalid
+		case s.State.Pause != nil:
+			return s, restarts, pausedError(s.State.Pause)
+		}
+
+		if verdicts := s.State.Sentinels[s.Leader].Verdicts; verdicts != nil {
+			request.Silent = verdicts.SilentKeepers
+		}
+		request.IgnoreLag = request.IgnoreLag || lagCtx.Err() != nil
+		restarts = plan.Restarts(s.State.View, request)
+		obstacle := obstacleOf(restarts)
+		if obstacle == nil {
+			return s, restarts, nil
+		}
+
+		err = fmt.Errorf(`%s; see "stolonctl status"`, cluster.Printable(obstacle.String()))
+		if obstacle.IsFailure() {
+			break
+		}
+	}
+	return s, restarts, err
+}
+
+func warnOfSkipped(e *env, restarts plan.RestartPlan) {
+	for _, skipped := range restarts.Skipped {
+		e.warnf("%s, so it is skipped", skipped)
+	}
+}
+
+// describeImpact says what clients notice of the step.
+func describeImpact(step plan.RestartStep) string {
+	const inPlace = "clients are disconnected and wait until it is back"
+	switch {
+	case step.Method == plan.RestartMasterFirst:
+		return inPlace + "; no other keeper takes over, because a lower limit takes effect on the master first"
+	case step.Method == plan.RestartMaster:
+		return inPlace
+	case step.Method == plan.RestartBySwitchover && step.WritesWait:
+		return "another keeper takes over; clients are disconnected, and writes wait until it is back as a standby"
+	case step.Method == plan.RestartBySwitchover:
+		return "another keeper takes over; clients are disconnected and wait for a moment"
+	case step.WritesWait:
+		return "writes wait until it is back"
+	}
+	return "no client notices"
 }
 
 // checkRestartBySwitchover returns why the switchover that restarts the master would be refused, or nil. The command
@@ -130,81 +209,87 @@ func checkRestartBySwitchover(e *env, s live.Snapshot) error {
 	return nil // the leader decides when it is asked
 }
 
-// restart restarts the PostgreSQL of one keeper, and returns when PostgreSQL works again. The next step may depend on a
-// restarted standby, so restart also waits for the standby to catch up, unless it was far behind before.
-func (o *restartOptions) restart(e *env, step status.RestartStep, wasFarBehind bool) error {
-	start := e.Now()
-	cd, err := e.readData()
+// A rollingRestart executes the steps that the operator has confirmed. It asks plan.Restarts again before each step.
+type rollingRestart struct {
+	e         *env
+	timeout   time.Duration
+	confirmed []plan.RestartStep
+	// request names the keepers that are left.
+	request plan.RestartRequest
+}
+
+func (r *rollingRestart) apply() error {
+	e := r.e
+	s, restarts, err := awaitRestartPlan(e, r.request, r.timeout, r.obstacle)
 	if err != nil {
-		return err
+		return fmt.Errorf("not restarted: %w", err)
 	}
-	db := cd.DBOf(step.Keeper)
-	switch {
-	case db == nil:
-		return errors.New("the keeper has no PostgreSQL any more")
-	case step.Master != (db == cd.Master()): // the effect that was confirmed would be wrong
-		return errors.New("not restarted: the master has moved in the meantime; run the command again")
-	case step.Switchover:
-		op, err := newSwitchover(e, cluster.OperationArgs{Timeout: o.timeout})
+
+	for len(restarts.Steps) > 0 {
+		warnOfSkipped(e, restarts)
+		step, start := restarts.Steps[0], e.Now()
+		r.request.Restarted, r.request.Keepers = step.Keeper, restarts.Keepers()[1:]
+
+		err := r.restart(s.State.Data, step)
+		if err == nil && step.Method == plan.RestartBySwitchover {
+			return nil // it is the last step
+		}
+		if err == nil {
+			s, restarts, err = awaitRestartPlan(e, r.request, r.timeout, r.obstacle)
+		}
+		if err != nil && len(r.request.Keepers) > 0 {
+			err = fmt.Errorf("%w; PostgreSQL is not restarted on %s", err, strings.Join(r.request.Keepers, ", "))
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", step.Keeper, err)
+		}
+		e.printf("%s: restarted in %.1f s%s\n",
+			step.Keeper, e.Now().Sub(start).Seconds(), lagNote(s.Report.Keeper(step.Keeper)))
+	}
+	warnOfSkipped(e, restarts)
+	return nil
+}
+
+// obstacle returns the plan's obstacle. The next step also waits while it would block writes, unless the operator has
+// confirmed that.
+func (r *rollingRestart) obstacle(p plan.RestartPlan) *plan.RestartObstacle {
+	if p.Obstacle != nil || len(p.Steps) == 0 {
+		return p.Obstacle
+	}
+	next := p.Steps[0]
+	if next.WritesWait && slices.Contains(r.confirmed, plan.RestartStep{Keeper: next.Keeper, Method: next.Method}) {
+		return &plan.RestartObstacle{Keeper: next.Keeper, Cause: plan.CommitsNeedIt}
+	}
+	return nil
+}
+
+// restart executes one step, and returns when the keeper has attempted to start PostgreSQL again.
+func (r *rollingRestart) restart(cd *cluster.ClusterData, step plan.RestartStep) error {
+	e := r.e
+	isSame := func(other plan.RestartStep) bool { return other.Keeper == step.Keeper && other.Method == step.Method }
+	if !slices.ContainsFunc(r.confirmed, isSame) { // the effect that was confirmed would be wrong
+		return errors.New("not restarted: the master has moved in the meantime, or the spec has changed; " +
+			"run the command again")
+	}
+	if step.Method == plan.RestartBySwitchover {
+		op, err := newSwitchover(e, cluster.OperationArgs{Timeout: r.timeout})
 		if err != nil {
 			return err
 		}
 		return runSwitchover(e, op)
 	}
 
-	op := e.newOperation(cluster.OpRestart, cd.TargetOf(db))
-	var restarted status.Keeper
-	_, err = e.execute(execution{
+	op := e.newOperation(cluster.OpRestart, cd.TargetOf(cd.DBOf(step.Keeper)))
+	_, err := e.execute(execution{
 		op:         op,
 		history:    event.RestartRequested,
-		timeout:    o.timeout,
-		timeoutErr: fmt.Errorf("PostgreSQL on %s has not returned within %s (--timeout)", step.Keeper, o.timeout),
-		done: func(store.Progress) (ok bool) {
-			restarted, ok = hasRestarted(e, op)
-			return ok
+		timeout:    r.timeout,
+		timeoutErr: fmt.Errorf("PostgreSQL on %s has not returned within %s (--timeout)", step.Keeper, r.timeout),
+		done: func(store.Progress) bool {
+			// The keeper publishes the result, together with Downtime, while the instance is still healthy.
+			st, err := e.readState()
+			return err == nil && st.Keepers[step.Keeper].Results.Has(op) && st.Keepers[step.Keeper].Downtime == ""
 		},
 	})
-	if err != nil {
-		return err
-	}
-
-	if !step.Master && !wasFarBehind {
-		restarted = awaitCatchUp(e, restarted)
-	}
-	e.printf("%s: restarted in %.1f s%s\n", step.Keeper, e.Now().Sub(start).Seconds(), lagNote(restarted))
-	return nil
-}
-
-// hasRestarted reports whether the instance works again after the restart op, and returns its keeper's state.
-func hasRestarted(e *env, op cluster.Operation) (status.Keeper, bool) {
-	s, err := e.loadSnapshot()
-	if err != nil {
-		return status.Keeper{}, false
-	}
-	info, k := s.State.Keepers[op.Target.KeeperUID], s.Report.Keeper(op.Target.KeeperUID)
-
-	// A standby connects to the master only when it has replayed the WAL that it had at its start, which may take hours.
-	replaysOwnWAL := k.State == status.NotStreaming && info.PostgresState.ReplayPos == 0
-	// The keeper publishes the result, together with Downtime, while the instance is still healthy.
-	return k, info.Results.Has(op) && info.Downtime == "" && (k.IsServing() || replaysOwnWAL)
-}
-
-// awaitCatchUp waits until the standby of keeper k streams with little lag, for at most catchUpTimeout. It returns the
-// last known state of the keeper.
-func awaitCatchUp(e *env, k status.Keeper) status.Keeper {
-	if k.State == status.Streaming {
-		return k
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), catchUpTimeout)
-	defer cancel()
-	for range poll(ctx, snapshotPollInterval) {
-		if s, err := e.loadSnapshot(); err == nil && s.Report.Keeper(k.UID).Role == status.Standby {
-			k = s.Report.Keeper(k.UID)
-		}
-		if k.State == status.Streaming {
-			break
-		}
-	}
-	return k
+	return err
 }

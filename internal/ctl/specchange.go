@@ -207,12 +207,11 @@ func standbyShortage(cd *cluster.ClusterData, settings cluster.Settings) string 
 	if !settings.Synchronous() || cd.Master() == nil {
 		return ""
 	}
-	standbys := cd.CountSynchronousCandidates()
-	if standbys >= int(settings.MinSynchronousStandbys) {
+	if settings.MinSynchronousStandbys == 0 || cd.EnoughSyncStandbysWithout("", settings, nil) {
 		return ""
 	}
 	return fmt.Sprintf("until there are more standbys: minSynchronousStandbys is %d, and the number of healthy "+
-		"standbys that can be synchronous is %d", settings.MinSynchronousStandbys, standbys)
+		"standbys that can be synchronous is %d", settings.MinSynchronousStandbys, len(cd.SynchronousCandidates()))
 }
 
 // reportSpecChange prints which settings have been changed. As in the history, values that may be secret are left out.

@@ -1,12 +1,14 @@
 package ctl
 
 import (
+	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/sentinel/plan"
+	"stolon/internal/store"
 )
 
 // specDryRunUsage describes the flag --dry-run of commands that change the spec.
@@ -24,8 +26,8 @@ func previewSpecChange(e *env, cd *cluster.ClusterData, next *cluster.Spec) {
 	before, after := cd.Cluster.Spec.Settings(), next.Settings()
 
 	if printSpecDiff(e, cd.Cluster.Spec, next) {
-		if names := conf.Restarts(before, after); len(names) > 0 {
-			e.printf("\n%s", describeRestarts(cd, names, after.AutomaticPgRestart))
+		if text := describeRestarts(e, cd, next); text != "" {
+			e.printf("\n%s", text)
 		}
 	}
 	if e.dryRun && !hasPostgresConfig(before, after.PGParameters, after.PGHBA, after.PGIdent) {
@@ -58,27 +60,45 @@ func printSpecDiff(e *env, before, after *cluster.Spec) bool {
 	return true
 }
 
-// describeRestarts says which instances must be restarted for the parameters, and by whom.
-func describeRestarts(cd *cluster.ClusterData, parameters []string, automatic bool) string {
-	var standbys, master []string
-	for _, uid := range keepersWithDB(cd) {
-		if cd.DBOf(uid) == cd.Master() {
-			master = append(master, uid)
-		} else {
-			standbys = append(standbys, uid)
+// describeRestarts says which instances must be restarted if next replaces the spec in cd, in which order, and by whom.
+// It returns "" if there are none.
+func describeRestarts(e *env, cd *cluster.ClusterData, next *cluster.Spec) string {
+	before, after := cd.Cluster.Spec.Settings(), next.Settings()
+	parameters := conf.Restarts(before, after)
+	if len(parameters) == 0 || cd.Master() == nil {
+		return ""
+	}
+
+	view := cluster.View{Data: cd.Clone()}
+	view.Data.Cluster.Spec = next
+	if st, err := e.readState(); err == nil { // otherwise the command's next request reports the error
+		view.Keepers = st.Keepers
+	}
+	restarts := plan.Restarts(view, plan.RestartRequest{
+		InPlace: after.AutomaticPgRestart, LowersLimit: conf.LowersLimit(before, after),
+	})
+
+	order, notes := restarts.Keepers(), ""
+	for _, step := range restarts.Steps {
+		if step.WritesWait {
+			notes += step.Keeper + ": " + describeImpact(step) + "\n"
 		}
 	}
-	order := slices.Concat(standbys, master)
-	if len(order) == 0 {
-		return "" // no instance exists yet
+	for _, skipped := range restarts.Skipped {
+		order = append(order, skipped.Keeper)
+		notes += skipped.String() + ", so a rolling restart skips it\n"
 	}
 
 	text := fmt.Sprintf("PostgreSQL must be restarted for %s on %s.\n",
 		strings.Join(parameters, ", "), strings.Join(order, ", "))
-	if automatic {
-		return text + "automaticPgRestart is set, so the keepers restart it, one after the other in this order. " +
-			"The master's clients are disconnected.\n"
+	switch {
+	case !after.AutomaticPgRestart:
+		return text + "automaticPgRestart is not set, so the change takes effect when you restart it: " +
+			"stolonctl restart --pending\n" + notes
+	case errors.Is(e.checkLeader(), store.ErrOldLeader):
+		return text + "automaticPgRestart is set, so the keepers restart it, all at once, because the leading sentinel " +
+			"runs 0.17. The master's clients are disconnected.\n"
 	}
-	return text + "automaticPgRestart is not set, so the change takes effect when you restart it: " +
-		"stolonctl restart --pending\n"
+	return text + "automaticPgRestart is set, so the keepers restart it, one after the other in this order. " +
+		"The master's clients are disconnected.\n" + notes
 }

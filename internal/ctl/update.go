@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/postgresql/conf"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
@@ -82,8 +82,8 @@ func (o *updateOptions) run(e *env, args []string) error {
 	if removed := removedParameters(before, after); len(removed) > 0 && !o.patch {
 		e.announce("Without --patch, these pgParameters are removed: " + strings.Join(removed, ", ") + ".")
 	}
-	if names := conf.Restarts(before, after); len(names) > 0 && after.AutomaticPgRestart {
-		e.notef("%s", describeRestarts(cd, names, true))
+	if after.AutomaticPgRestart {
+		e.notef("%s", describeRestarts(e, cd, updated.Cluster.Spec))
 	}
 
 	// The input is applied again, because another user may have changed the spec since it was read.
@@ -104,9 +104,9 @@ func (o *updateOptions) run(e *env, args []string) error {
 		return verifyRollout(e, before, after)
 	}
 	if !o.noWait && !hasPostgresConfig(before, after.PGParameters, after.PGHBA, after.PGIdent) {
-		awaitRollout(e, after)
-	} else if names := conf.Restarts(before, after); len(names) > 0 && !after.AutomaticPgRestart {
-		e.notef("%s", describeRestarts(cd, names, false))
+		awaitRollout(e, after, false)
+	} else if !after.AutomaticPgRestart {
+		e.notef("%s", describeRestarts(e, cd, updated.Cluster.Spec))
 	}
 	return nil
 }
@@ -145,51 +145,47 @@ func hasPostgresConfig(settings cluster.Settings, parameters map[string]string, 
 	return maps.Equal(settings.PGParameters, parameters) && slices.Equal(settings.PGHBA, hba) && sameIdent
 }
 
-// awaitRollout waits until the keepers have applied the settings, and prints what PostgreSQL rejects or
-// applies only after a restart. It prints nothing if that isn't known within rolloutTimeout.
-func awaitRollout(e *env, settings cluster.Settings) {
-	ctx, cancel := context.WithTimeout(context.Background(), rolloutTimeout)
+// awaitRollout waits until the keepers have applied the settings, and prints what PostgreSQL rejects or applies only
+// after a restart. If that isn't known in time, it prints nothing and returns false. If strict is true, it waits
+// longer, and for at least one keeper.
+func awaitRollout(e *env, settings cluster.Settings, strict bool) (_ rollout, known bool) {
+	timeout := rolloutTimeout
+	if strict {
+		timeout = strictRolloutTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
-	for range poll(ctx, rolloutPollInterval) {
-		st, err := e.store.State(ctx)
-		if err != nil || st.Data == nil {
-			return
-		}
-		if r := rolloutOf(st, settings); !r.pending || len(r.problems) > 0 {
-			reportRollout(e, r, settings)
-			return
-		}
-	}
-}
-
-// verifyRollout waits until the healthy keepers have applied the settings, and returns an error unless PostgreSQL has
-// accepted all of them. It does so even if nothing has changed, so that a failed command fails again when repeated.
-func verifyRollout(e *env, before, after cluster.Settings) error {
-	ctx, cancel := context.WithTimeout(context.Background(), strictRolloutTimeout)
-	defer cancel()
-
-	outcome := "the cluster spec has changed"
-	if len(before.Changes(after)) == 0 {
-		outcome = "the cluster spec already had these settings"
-	}
 	for range pollWithBackoff(ctx, rolloutPollInterval, time.Second) {
 		st, err := e.store.State(ctx)
 		if err != nil || st.Data == nil {
 			continue
 		}
-		r := rolloutOf(st, after)
-		if len(r.problems) > 0 {
-			reportRollout(e, r, after)
-			return fmt.Errorf(`%s, but PostgreSQL rejects a value in it; correct that with "stolonctl update --patch"`, outcome)
-		}
-		if r.applied > 0 && !r.pending {
-			reportRollout(e, r, after)
-			return nil
+		r := rolloutOf(st, settings)
+		if isComplete := !r.pending && (r.applied > 0 || !strict); isComplete || len(r.problems) > 0 {
+			reportRollout(e, r, settings)
+			return r, true
 		}
 	}
-	return &exitError{code: exitUnknown, err: fmt.Errorf("%s, but the keepers have not reported within %s whether "+
-		`PostgreSQL accepts the values; see "stolonctl status", and repeat the command`, outcome, strictRolloutTimeout)}
+	return rollout{}, false
+}
+
+// verifyRollout waits until the healthy keepers have applied the settings, and returns an error unless PostgreSQL has
+// accepted all of them. It does so even if nothing has changed, so that a failed command fails again when repeated.
+func verifyRollout(e *env, before, after cluster.Settings) error {
+	outcome := "the cluster spec has changed"
+	if len(before.Changes(after)) == 0 {
+		outcome = "the cluster spec already had these settings"
+	}
+
+	switch r, known := awaitRollout(e, after, true); {
+	case !known:
+		return &exitError{code: exitUnknown, err: fmt.Errorf("%s, but the keepers have not reported within %s whether "+
+			`PostgreSQL accepts the values; see "stolonctl status", and repeat the command`, outcome, strictRolloutTimeout)}
+	case len(r.problems) > 0:
+		return fmt.Errorf(`%s, but PostgreSQL rejects a value in it; correct that with "stolonctl update --patch"`, outcome)
+	}
+	return nil
 }
 
 // reportRollout prints the settings that PostgreSQL has rejected, and the restarts that the operator must request.
@@ -208,11 +204,11 @@ type rollout struct {
 	applied      int      // the number of keepers that have applied the settings
 	pending      bool     // some keepers have not applied the settings yet
 	problems     []string // about settings that PostgreSQL has rejected
-	needsRestart []string // keepers whose PostgreSQL must be restarted
+	needsRestart []string // keepers whose PostgreSQL must be restarted, in that order
 }
 
 func rolloutOf(st *store.State, settings cluster.Settings) rollout {
-	var r rollout
+	r := rollout{needsRestart: plan.Restarts(st.View, plan.RestartRequest{Pending: true}).Keepers()}
 	for _, uid := range cluster.SortedKeys(st.Keepers) {
 		info, db := st.Keepers[uid], st.Data.DBOf(uid)
 		if db == nil || !db.Status.Healthy || info.Protocol.IsLegacy() {
@@ -226,9 +222,6 @@ func rolloutOf(st *store.State, settings cluster.Settings) rollout {
 			continue
 		}
 		r.applied++
-		if postgres.RestartDue {
-			r.needsRestart = append(r.needsRestart, uid)
-		}
 		for _, problem := range info.Problems {
 			if problem.Code == event.RefusedSetting && !slices.Contains(r.problems, problem.String()) {
 				r.problems = append(r.problems, problem.String())

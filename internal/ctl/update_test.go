@@ -148,8 +148,8 @@ func TestUpdateDryRun(t *testing.T) {
 	out := f.mustRun("", "update", "--dry-run", "-p", patch)
 	for _, want := range []string{
 		"+ maxStandbys: 9\n", `+ pgParameters.max_connections: "300"` + "\n", `+ pgParameters.work_mem: "1GB"` + "\n",
-		"PostgreSQL must be restarted for max_connections, max_replication_slots, max_wal_senders on keeper0, keeper2, " +
-			"keeper1.\nautomaticPgRestart is not set",
+		"PostgreSQL must be restarted for max_connections, max_replication_slots, max_wal_senders on keeper1, keeper0, " +
+			"keeper2.\nautomaticPgRestart is not set", // the master lowers max_wal_senders first
 	} {
 		if !strings.Contains(out, want) {
 			t.Errorf("update --dry-run printed\n%s\nwithout %q", out, want)

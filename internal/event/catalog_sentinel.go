@@ -112,6 +112,11 @@ var sentinelEvents = []Definition{
 		Remedy: []Action{{Do: "see the log of keeper {keeper}"}},
 	},
 	{
+		Name: "RestartStuck", Code: "restart-stuck", Class: ClassProblem, Severity: Warning,
+		Text:   "the automatic restart of PostgreSQL doesn't continue",
+		Remedy: []Action{{Do: "see the log of keeper {keeper}, and correct the cluster spec or repair that keeper"}},
+	},
+	{
 		Name: "ProxySilent", Code: "proxy-delays-failover", Class: ClassProblem, Severity: Debug,
 		Text: "a proxy is silent",
 	},

@@ -23,6 +23,7 @@ const (
 	DBUnhealthy                Code = "db-unhealthy"
 	DBLostWAL                  Code = "db-lost-wal"
 	MasterNotConverged         Code = "master-not-converged"
+	RestartStuck               Code = "restart-stuck"
 	ProxySilent                Code = "proxy-delays-failover"
 	MasterFailed               Code = "master-failed"
 	MasterElected              Code = "master-elected"

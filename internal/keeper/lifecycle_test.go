@@ -190,7 +190,10 @@ func TestRestartIsAnnounced(t *testing.T) {
 			return nil
 		})
 		on := true
-		h.create(master(), func(cd *cluster.ClusterData) { cd.Cluster.Spec.AutomaticPgRestart = &on })
+		h.create(master(), func(cd *cluster.ClusterData) {
+			cd.Cluster.Spec.AutomaticPgRestart = &on
+			cd.Cluster.Status.Restart.Turn = "db1"
+		})
 		h.start()
 		defer h.stop()
 		settle(3 * time.Second)

@@ -28,7 +28,7 @@ func listedStandby(t *testing.T, spare bool) *harness {
 			UID:        "db3",
 			Generation: 1,
 			Spec:       &cluster.DBSpec{KeeperUID: "keeper3", Role: cluster.RoleStandby},
-			Status:     cluster.DBStatus{Healthy: spare},
+			Status:     cluster.DBStatus{Healthy: spare, CurrentGeneration: 1},
 		}
 	})
 	settle(time.Second)

@@ -55,8 +55,8 @@ type Sample struct {
 	// DataDirStatus.RunsRestoreCommand.
 	ReplayWait    cluster.StallCause
 	ReplayCommand string
-	// Limits has the values in effect of cluster.StandbyMinimums. It is nil unless replay is paused.
-	Limits map[string]int
+	// Limits has the values in effect of cluster.StandbyMinimums. DefaultLimits has this version's defaults.
+	Limits, DefaultLimits map[string]int
 
 	// ReceiverUp reports whether a standby's WAL receiver is streaming, and ReceiverPID is its
 	// process ID.

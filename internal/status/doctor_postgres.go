@@ -3,6 +3,7 @@ package status
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -214,6 +215,13 @@ func checkStandbyLimits(f Facts) []event.Problem {
 	return problems
 }
 
+// isLower reports whether a and b are integers, and a is less than b.
+func isLower(a, b string) bool {
+	x, errA := strconv.Atoi(a)
+	y, errB := strconv.Atoi(b)
+	return errA == nil && errB == nil && x < y
+}
+
 // checkPendingRestarts finds changed parameters that take effect at the next restart.
 func checkPendingRestarts(f Facts) []event.Problem {
 	keepers := f.keepersWhere(func(k Keeper) bool { return k.RestartPending })
@@ -222,9 +230,11 @@ func checkPendingRestarts(f Facts) []event.Problem {
 	}
 
 	p := event.RestartPending.Problem(commaList(keepers))
-	if _, err := f.Report.PlanRestart("", true, false); err == nil {
+	switch rep := f.Report; {
+	case rep.Paused != nil || !rep.Keeper(rep.Master).IsServing():
+	case rep.Failover.Successor != "" || len(rep.Keepers) == 1 || !slices.Contains(keepers, rep.Master):
 		p = p.With(event.Action{Do: "restart them, one after the other", Command: "stolonctl restart --pending"})
-	} else if _, err := f.Report.PlanRestart("", true, true); err == nil {
+	default:
 		p = p.With(event.Action{
 			Do: "restart them, the master without a switchover", Command: "stolonctl restart --pending --in-place",
 		})

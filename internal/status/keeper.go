@@ -44,8 +44,6 @@ type Keeper struct {
 
 	// DetailInProblem is true if one of the report's problems repeats Detail.
 	DetailInProblem bool `json:"-"`
-
-	mustRestartFirst bool // see lowersStandbyLimit
 }
 
 // Role is the role of a keeper's DB.
@@ -205,7 +203,6 @@ func (b *builder) describeDB(k *Keeper, db *cluster.DB) {
 	k.Timeline = db.Status.TimelineID
 	k.Address = formatAddress(db.Status.ListenAddress, db.Status.Port)
 	k.RestartPending = db.Status.RestartDue
-	k.mustRestartFirst = lowersStandbyLimit(b.settings, b.Keepers[k.UID].Checkup)
 }
 
 // syncOf returns the part that a standby has in synchronous replication. The cluster must have a master.

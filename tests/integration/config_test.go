@@ -316,7 +316,7 @@ func TestRollingRestartOrder(t *testing.T) {
 	}
 	c.AwaitHealthy(2*waitTimeout, 3)
 	_, standbys := c.Roles()
-	slices.SortFunc(standbys, func(a, b *harness.Keeper) int { return strings.Compare(c.DB(a).UID, c.DB(b).UID) })
+	slices.SortFunc(standbys, func(a, b *harness.Keeper) int { return strings.Compare(a.UID, b.UID) })
 	if a, b, last := started(standbys[0]), started(standbys[1]), started(master); a >= b || b >= last {
 		t.Errorf("the standbys started at %s and %s, the master at %s", a, b, last)
 	}

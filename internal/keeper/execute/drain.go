@@ -24,7 +24,7 @@ func DrainStandby(ctx context.Context, view clusterview.View, client *store.Clie
 		return
 	}
 	log = log.With(zap.String("db", db.UID))
-	if !reconcile.Replaceable(view.Data, db.UID) {
+	if !view.Data.EnoughSyncStandbysWithout(db.UID, view.Data.Cluster.Spec.Settings(), nil) {
 		log.Warn("stopping a synchronous standby that no other one can replace: writes wait until it is back")
 		return
 	}

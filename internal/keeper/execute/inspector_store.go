@@ -47,6 +47,10 @@ func (i *inspector) readForAction(ctx context.Context, observed postgresql.Obser
 	if in.MayLackLastWAL() && switchover == nil { // a switchover's record expires with the leader that wrote it
 		in.Records.LeaderRuns017 = errors.Is(records.CheckLeader(ctx), store.ErrOldLeader)
 	}
+	in.Records.RestartNeedsTurn = true
+	if in.WantsRestart() && in.Data != nil && in.Data.IsMasterRouted() { // a promotion doesn't wait for this read
+		in.Records.RestartNeedsTurn = !errors.Is(records.CheckLeader(ctx), store.ErrOldLeader)
+	}
 	if in.Records.ResyncForced, err = readResyncForced(ctx, records, in); err != nil {
 		return in, err
 	}

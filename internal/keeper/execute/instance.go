@@ -208,6 +208,9 @@ func (i *instance) restart(ctx context.Context, in reconcile.Input, step reconci
 		})
 		return cmp.Or(i.reader.ReadClusterData(ctx), ctx.Err()) // the standby may have been elected meanwhile
 	})
+	if err == nil && step.InTurn && !i.inputs.latest().HasRestartTurn() {
+		err = clusterview.ErrStepObsolete
+	}
 
 	op, _ := i.inputs.latest().PendingOperation(cluster.OpRestart)
 	if err == nil {

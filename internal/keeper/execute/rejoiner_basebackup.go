@@ -150,7 +150,7 @@ func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
 		return false
 	}
 	settings := cd.Cluster.Spec.Settings()
-	lacksStandbys := cd.CountSynchronousCandidates() < int(settings.MinSynchronousStandbys)
+	lacksStandbys := settings.MinSynchronousStandbys > 0 && !cd.EnoughSyncStandbysWithout(db.UID, settings, nil)
 	return settings.Synchronous() && lacksStandbys && cd.MayBeSynchronous(db)
 }
 

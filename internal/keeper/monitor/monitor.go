@@ -185,7 +185,7 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 	if r.IsStandby() && r.RunsRestoreCommand {
 		r.ReplayWait, r.ReplayCommand = cluster.WaitsForCommand, conf.RestoreCommand
 	}
-	r.LimitsTooLow = m.limitsTooLow(ctx, r.Limits)
+	r.LimitsTooLow = r.ReplayWait == cluster.ReplayPaused && m.limitsTooLow(ctx, r.Limits)
 	r.At = m.clock()
 	return r, nil
 }

@@ -36,7 +36,7 @@ func TestBlocksCommits(t *testing.T) {
 	}
 }
 
-func TestReplaceable(t *testing.T) {
+func TestDrainedStandbyCanBeReplaced(t *testing.T) {
 	no := false
 	yes := true
 	two := uint16(2)
@@ -83,12 +83,12 @@ func TestReplaceable(t *testing.T) {
 		third := &cluster.DB{
 			UID:    "db3",
 			Spec:   &cluster.DBSpec{KeeperUID: "keeper3", Role: cluster.RoleStandby},
-			Status: cluster.DBStatus{Healthy: true},
+			Status: cluster.DBStatus{Healthy: true, CurrentGeneration: 1},
 		}
 		cd.DBs["db3"], cd.Keepers["keeper3"] = third, &cluster.Keeper{UID: "keeper3"}
 		tt.edit(cd, third)
-		if got := Replaceable(cd, "db2"); got != tt.want {
-			t.Errorf("%s: Replaceable = %t, want %t", tt.name, got, tt.want)
+		if got := cd.EnoughSyncStandbysWithout("db2", cd.Cluster.Spec.Settings(), nil); got != tt.want {
+			t.Errorf("%s: got %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }

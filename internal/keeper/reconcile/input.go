@@ -57,6 +57,9 @@ type Records struct {
 	TimelineUndecided *Reason
 	// LeaderRuns017 reports that a sentinel of 0.17 leads. It matters if MayLackLastWAL is true.
 	LeaderRuns017 bool
+	// RestartNeedsTurn reports that no sentinel of 0.17, which assigns no turns, is known to lead. It matters if
+	// WantsRestart is true. It is false before the read, so that Next returns the action that causes the read.
+	RestartNeedsTurn bool
 	// DiscardAllowed reports that an operator allows this cluster to replace the local data of another cluster.
 	DiscardAllowed bool
 	// ResyncForced reports that an operator wants the DB to be created from a base backup (protocol.md S19).

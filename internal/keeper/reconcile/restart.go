@@ -5,17 +5,14 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/conf"
 )
 
 // restartUrgency says whether a running instance should be restarted.
 type restartUrgency int
 
 const (
-	// noRestart means that none is needed or allowed, or that the changed parameters have failed on another member.
+	// noRestart means that none is needed or allowed, or that it is not the instance's turn.
 	noRestart restartUrgency = iota
-	// restartQueued means that changed parameters need one, but another standby restarts first.
-	restartQueued
 	// restartDue means that changed parameters need one now.
 	restartDue
 	// restartRequested means that an operator wants one.
@@ -40,89 +37,49 @@ func restartIfNeeded(in Input, db *cluster.DB) Step {
 	case need == restartRequested && allowed:
 		return restart(in, Because("an operator requested a restart"))
 	case need == restartDue && allowed:
-		return restart(in, Because("changed parameters need a restart"))
-	case need == restartQueued:
-		return Wait{Because("changed parameters need a restart, another standby restarts first")}
+		step := restart(in, Because("changed parameters need a restart"))
+		step.InTurn = in.HasRestartTurn()
+		return step
 	default:
 		return nil
 	}
 }
 
 func restartNeed(in Input, db *cluster.DB) restartUrgency {
-	if in.paused() {
+	switch {
+	case in.paused():
 		return noRestart
-	}
-	if in.isRequested(cluster.OpRestart) {
+	case in.isRequested(cluster.OpRestart):
 		return restartRequested
-	}
-
-	if in.Observed.LimitsTooLow { // only a restart lets replay continue (protocol.md K21)
-		if rollingRestartTurn(in.Data, db) == restartQueued {
-			return restartQueued
-		}
+	case !in.WantsRestart():
+		return noRestart
+	case in.HasRestartTurn(), !in.Records.RestartNeedsTurn, replayAwaitsRestart(in, db):
 		return restartDue
 	}
+	return noRestart // the generation is recorded meanwhile, so that a standby can be elected (protocol.md S25)
+}
 
+// WantsRestart reports whether the instance is to be restarted for its parameters without an operator's request.
+func (in Input) WantsRestart() bool {
 	wouldHelp := in.Observed.PendingRestart && in.State.Restart == NotRestarted
-	if !wouldHelp || !in.Data.Cluster.Spec.Settings().AutomaticPgRestart {
-		return noRestart
-	}
-	return rollingRestartTurn(in.Data, db)
+	return in.Observed.LimitsTooLow || (wouldHelp && in.Data != nil && in.Data.Cluster.Spec.Settings().AutomaticPgRestart)
 }
 
-// rollingRestartTurn lets one standby restart first, the other standbys once it is back, and the master last. So a
-// value with which PostgreSQL can't start takes down one standby, and not the cluster. When a limit is lowered, the
-// master is the first that needs a restart, because standbys keep their limits until then.
-func rollingRestartTurn(cd *cluster.ClusterData, db *cluster.DB) restartUrgency {
-	standbys := restartParticipants(cd)
-	if len(standbys) == 0 {
-		return restartDue
-	}
-
-	if conf.ModeOf(cd, db) == conf.Primary {
-		anyOutdated := slices.ContainsFunc(standbys, func(s *cluster.DB) bool { return !runsDesiredConfig(s) })
-		anyHealthy := slices.ContainsFunc(standbys, func(s *cluster.DB) bool { return s.Status.Healthy })
-		if anyOutdated || !anyHealthy {
-			return noRestart // the master applies the rest of its generation meanwhile
-		}
-		return restartDue
-	}
-
-	switch canary := standbys[0]; {
-	case canary.UID == db.UID || runsDesiredConfig(canary):
-		return restartDue
-	case canary.Status.Healthy && !canary.Status.Reverted:
-		return restartQueued
-	default:
-		return noRestart
-	}
+// HasRestartTurn reports whether the leading sentinel lets this keeper restart its instance.
+func (in Input) HasRestartTurn() bool {
+	db := in.DB()
+	return db != nil && in.Data.Cluster.Status.Restart.Turn == db.UID
 }
 
-// restartParticipants returns the master's standbys that have data and are alive, sorted by UID.
-func restartParticipants(cd *cluster.ClusterData) []*cluster.DB {
-	master := cd.Master()
-	if master == nil {
-		return nil
+// replayAwaitsRestart reports whether only a restart lets the standby's replay continue, and commits, an election or a
+// promotion wait for that replay (protocol.md K21).
+func replayAwaitsRestart(in Input, db *cluster.DB) bool {
+	if !in.Observed.LimitsTooLow {
+		return false
 	}
-
-	var standbys []*cluster.DB
-	for _, uid := range slices.Sorted(slices.Values(master.Spec.Followers)) {
-		standby := cd.DBs[uid]
-		if standby == nil || standby.Status.CurrentGeneration == 0 {
-			continue
-		}
-		keeper := cd.Keepers[standby.Spec.KeeperUID]
-		if keeper != nil && (keeper.Status.Healthy || standby.Status.Healthy) {
-			standbys = append(standbys, standby)
-		}
-	}
-	return standbys
-}
-
-// runsDesiredConfig reports whether all of db's configuration is in effect. A generation that was applied while
-// automaticPgRestart was off may still wait for a restart.
-func runsDesiredConfig(db *cluster.DB) bool {
-	return db.Status.CurrentGeneration == db.Generation && !db.Status.RestartDue && !db.Status.Reverted
+	_, isNeeded := replayNeededFor(in, db)
+	master := in.Data.Master()
+	return isNeeded || master == nil || !master.Status.Healthy
 }
 
 // listensElsewhere reports whether the instance is unreachable at the address and port that the keeper advertises.

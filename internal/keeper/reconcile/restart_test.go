@@ -63,46 +63,11 @@ func TestNextRestartsUnreachableInstance(t *testing.T) {
 	})
 }
 
-func TestNextRestartsMasterLast(t *testing.T) {
+func TestMasterRestartsInItsTurn(t *testing.T) {
+	waiting := func(in *Input) { raiseLimit(in); in.Records.RestartNeedsTurn = true }
 	checkNext(t, []nextCase{
-		{"a higher limit needs the standbys to restart first", master(raiseLimit), is[Done]()},
-		{"the master restarts after its standbys", master(func(in *Input) {
-			raiseLimit(in)
-			in.Data.DBs["db2"].Status.CurrentGeneration = in.Data.DBs["db2"].Generation
-		}), is[Restart]()},
-		{
-			"a removed standby is not waited for",
-			master(func(in *Input) { raiseLimit(in); delete(in.Data.DBs, "db2") }),
-			is[Restart](),
-		},
-		{
-			"a standby without a keeper is not waited for",
-			master(func(in *Input) { raiseLimit(in); delete(in.Data.Keepers, "keeper2") }),
-			is[Restart](),
-		},
-		{
-			"a standby without a master waits for nobody",
-			standby(func(in *Input) { raiseLimit(in); in.Data.Cluster.Status.Master = "" }),
-			is[Restart](),
-		},
-		{
-			"a dead standby is not waited for",
-			master(func(in *Input) { raiseLimit(in); in.Data.DBs["db2"].Status.Healthy = false }),
-			is[Restart](),
-		},
-		{
-			"a standby without data is not waited for",
-			master(func(in *Input) { raiseLimit(in); in.Data.DBs["db2"].Status.CurrentGeneration = 0 }),
-			is[Restart](),
-		},
-		{
-			"the master restarts first for a lower limit, once the standbys have applied their generation",
-			master(func(in *Input) {
-				raiseLimit(in)
-				in.Data.DBs["db2"].Status.CurrentGeneration = in.Data.DBs["db2"].Generation
-			}),
-			is[Restart](),
-		},
+		{"without the turn", master(waiting), is[Done]()},
+		{"with it", master(func(in *Input) { waiting(in); in.Data.Cluster.Status.Restart.Turn = "db1" }), is[Restart]()},
 	})
 }
 
@@ -210,137 +175,31 @@ func TestRequestedRestart(t *testing.T) {
 	}
 }
 
-func TestOnlyPendingAutomaticRestartIsQueued(t *testing.T) {
-	for _, tt := range []struct {
-		name string
-		edit func(*Input)
-		want bool
-	}{
-		{"due", func(*Input) {}, true},
-		{"not pending", func(in *Input) { in.Observed.PendingRestart = false }, false},
-		{"already restarted", func(in *Input) { in.State.Restart = RestartComplete }, false},
-		{"automaticPgRestart is off", func(in *Input) { in.Data.Cluster.Spec.AutomaticPgRestart = nil }, false},
-		{"the first standby is back", func(in *Input) { in.Data.DBs["db15"].Status.CurrentGeneration = 4 }, false},
-	} {
-		in := standbyInput()
-		raiseLimit(&in)
-		first := *in.Data.DBs["db2"]
-		first.UID, first.Generation = "db15", 4
-		in.Data.DBs["db15"], in.Data.DBs["db1"].Spec.Followers = &first, []string{"db2", "db15"}
-		tt.edit(&in)
-		if got := restartNeed(in, in.Data.DBs["db2"]) == restartQueued; got != tt.want {
-			t.Errorf("%s: queued = %t, want %t", tt.name, got, tt.want)
+func TestStandbyRestartsInItsTurn(t *testing.T) {
+	waiting := func(edit func(*Input)) func(*Input) {
+		return func(in *Input) {
+			raiseLimit(in)
+			in.Records.RestartNeedsTurn = true
+			in.Stored.DB.Generation = 2
+			in.Observed.DBUID, in.Observed.ReceiverUp = "db2", true
+			in.Data.Master().Status.Healthy = true
+			edit(in)
 		}
 	}
-}
+	turnOf := func(uid string) func(*Input) { return func(in *Input) { in.Data.Cluster.Status.Restart.Turn = uid } }
 
-// A value with which PostgreSQL can't start takes down one standby, not all instances. The others restart once it is
-// back, and the master last.
-func TestRollingRestartOrder(t *testing.T) {
-	type db struct {
-		applied, healthy bool
-		due              bool // applied while automaticPgRestart was off
-		reverted         bool // it failed to start with the change, and runs without it
-	}
-	tests := []struct {
-		name       string
-		of         string // the DB for which the step is decided
-		db2, db3   db
-		keeperGone bool // of db2
-		want       matcher
-	}{
-		{"one standby first", "db2", db{false, true, false, false}, db{false, true, false, false}, false, is[Restart]()},
-		{"the others wait", "db3", db{false, true, false, false}, db{false, true, false, false}, false, is[Wait]()},
-		{
-			"the others restart once it is back", "db3", db{true, true, false, false}, db{false, true, false, false}, false,
-			is[Restart](),
-		},
-		{
-			"the others don't restart if it doesn't start", "db3", db{false, false, false, false}, db{false, true, false, false},
-			false, is[RecordGeneration](),
-		},
-		{
-			"one without a keeper is not waited for", "db3", db{false, false, false, false}, db{false, true, false, false}, true,
-			is[Restart](),
-		},
-		{
-			"the master is last", "db1", db{true, true, false, false}, db{false, true, false, false}, false,
-			is[RecordGeneration](),
-		},
-		{
-			"the master restarts once all are back", "db1", db{true, true, false, false}, db{true, true, false, false}, false,
-			is[Restart](),
-		},
-		{
-			"the master doesn't restart if one doesn't start", "db1", db{false, false, false, false},
-			db{true, true, false, false}, false, is[RecordGeneration](),
-		},
-		{
-			"switched on later: one standby first", "db2", db{true, true, true, false}, db{true, true, true, false}, false,
-			is[Restart](),
-		},
-		{
-			"switched on later: the others wait", "db3", db{true, true, true, false}, db{true, true, true, false}, false,
-			is[Wait](),
-		},
-		{
-			"switched on later: they don't follow one that does not start", "db3", db{true, false, true, false},
-			db{true, true, true, false}, false, is[RecordGeneration](),
-		},
-		{
-			"switched on later: the master is last", "db1", db{true, true, false, false}, db{true, true, true, false}, false,
-			is[RecordGeneration](),
-		},
-		{
-			"the others don't follow one that has reverted the change", "db3", db{applied: true, healthy: true, reverted: true},
-			db{false, true, false, false}, false, is[RecordGeneration](),
-		},
-		{
-			"the master doesn't follow one that has reverted the change", "db1",
-			db{applied: true, healthy: true, reverted: true}, db{applied: true, healthy: true}, false, is[RecordGeneration](),
-		},
-		{
-			"the master doesn't restart without a healthy standby", "db1", db{true, false, false, false},
-			db{true, false, false, false}, false, is[RecordGeneration](),
-		},
-	}
-	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) {
-			in := masterInput()
-			if tt.of != "db1" {
-				in = standbyInput()
-			}
-			on := true
-			in.Data.Cluster.Spec.AutomaticPgRestart = &on
-			in.Data.Keepers["keeper3"] = &cluster.Keeper{UID: "keeper3", Status: cluster.KeeperStatus{BootUUID: "boot2"}}
-			third := *in.Data.DBs["db2"]
-			spec := *third.Spec
-			spec.KeeperUID = "keeper3"
-			third.UID, third.Spec = "db3", &spec
-			in.Data.DBs["db3"] = &third
-			in.Data.DBs["db1"].Spec.Followers = []string{"db3", "db2"}
-			for uid, d := range map[string]db{"db2": tt.db2, "db3": tt.db3} {
-				s := in.Data.DBs[uid]
-				s.Generation = 4
-				s.Status.Healthy = d.healthy
-				s.Status.CurrentGeneration = 3
-				s.Status.RestartDue, s.Status.Reverted = d.due, d.reverted
-				if d.applied {
-					s.Status.CurrentGeneration = 4
-				}
-				in.Data.Keepers[s.Spec.KeeperUID].Status.Healthy = true
-			}
-			in.Data.Keepers["keeper2"].Status.Healthy = !tt.keeperGone
-			if tt.of == "db3" {
-				in.Process.KeeperUID, in.Stored.DB.UID = "keeper3", "db3"
-			}
-			me := in.Data.DBs[tt.of]
-			in.Observed.PendingRestart, in.Stored.DB.Generation = true, me.Generation-1
-			if step := restartOrRecord(in, me); !tt.want.matches(step) {
-				t.Errorf("%T, want %s", step, tt.want.kind)
-			}
-		})
-	}
+	checkNext(t, []nextCase{
+		{"its turn", standby(waiting(turnOf("db2"))), is(func(s Restart) bool { return s.InTurn })},
+		{"another's turn", standby(waiting(turnOf("db3"))), is[RecordGeneration]()},
+		{"a leader of 0.17", standby(waiting(func(in *Input) { in.Records.RestartNeedsTurn = false })), is[Restart]()},
+		{"paused replay", standby(waiting(func(in *Input) { in.Observed.LimitsTooLow = true })), is[RecordGeneration]()},
+		{"commits wait for the paused replay", standby(waiting(func(in *Input) {
+			in.Observed.LimitsTooLow, in.Observed.ReceiverUp = true, false
+		})), is[Restart]()},
+		{"an election may wait for the paused replay", standby(waiting(func(in *Input) {
+			in.Observed.LimitsTooLow, in.Data.Master().Status.Healthy = true, false
+		})), is[Restart]()},
+	})
 }
 
 func TestNeedsStandbyMinimums(t *testing.T) {
@@ -413,12 +272,4 @@ func TestBrokenLoginsCauseOneRestart(t *testing.T) {
 			t.Errorf("%s: it isn't restarted when logins break again after they have worked", role)
 		}
 	}
-}
-
-// restartOrRecord returns the step for an instance whose configuration files and slots are as required.
-func restartOrRecord(in Input, db *cluster.DB) Step {
-	if step := restartIfNeeded(in, db); step != nil || in.Stored.DB.Generation == db.Generation {
-		return step
-	}
-	return recordGeneration(in, db)
 }

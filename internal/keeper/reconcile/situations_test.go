@@ -112,7 +112,12 @@ var baselines = []baseline{
 	{"a standby cluster's master", "db1", func() Input {
 		return standbyClusterInput(&cluster.StandbySettings{PrimaryConninfo: "host=outside"}, "fetch %f")
 	}},
-	{"a master with a raised limit", "db1", func() Input { in := masterInput(); raiseLimit(&in); return in }},
+	{"a master with a raised limit", "db1", func() Input {
+		in := masterInput()
+		raiseLimit(&in)
+		in.Records.RestartNeedsTurn = true
+		return in
+	}},
 	{
 		"a standby with a lowered limit",
 		"db2",

@@ -132,6 +132,8 @@ type (
 		Primary bool
 		// LoginsBroken reports that the keeper can open no new connection.
 		LoginsBroken bool
+		// InTurn reports that the restart is canceled if the leading sentinel withdraws the turn during its preparation.
+		InTurn bool
 	}
 
 	// Reload gives the running instance its configuration. See PlanReload.

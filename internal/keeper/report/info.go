@@ -156,6 +156,9 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 	if hasPublishableSample(s, in.Now) {
 		st.Healthy = true
 		addSample(st, s)
+		if assigned := in.DB(); assigned != nil {
+			st.LowersLimit = in.Renderer(assigned).LowersLimit()
+		}
 		if st.Upstream != (cluster.Upstream{}) {
 			st.Upstream.Silence += in.Now.Sub(report.At)
 		}
@@ -228,7 +231,8 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 		st.Reverted = len(s.State.LastGood.Reverted(db)) > 0
 	}
 	st.PGParameters = conf.Reported(sample.FileParameters, desired)
-	st.RestartDue = sample.PendingRestart && s.State.Restart != reconcile.RestartComplete
+	st.LimitsTooLow = report.LimitsTooLow
+	st.RestartDue = st.LimitsTooLow || (sample.PendingRestart && s.State.Restart != reconcile.RestartComplete)
 
 	st.SynchronousStandbys = append([]string{}, report.InSync...) // never null in JSON
 	st.SyncGeneration = report.Generation

@@ -71,6 +71,7 @@ type sampler struct {
 	senders    senderWatch
 	boundaries recordBoundaries
 	history    timelineHistory
+	limits     limitCache
 	optional   optionalParts
 }
 
@@ -99,10 +100,8 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 		return postgresql.Sample{}, err
 	}
 	s.ReceiverExited = m.receiver.exited(s.ReceiverPID)
-	if s.ReplayWait == cluster.ReplayPaused {
-		if s.Limits, err = queryLimits(ctx, conn); err != nil {
-			return postgresql.Sample{}, err
-		}
+	if err := m.limits.addTo(ctx, conn, &s); err != nil {
+		return postgresql.Sample{}, err
 	}
 
 	segments, err := m.files.segments(&s, state)
@@ -309,9 +308,32 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 		})
 }
 
-// queryLimits returns Sample.Limits.
-func queryLimits(ctx context.Context, q querier) (map[string]int, error) {
-	settings, err := queryMap(ctx, q, "select name, setting from pg_show_all_settings() where name like 'max%'")
+// limitCache has the limits that were read on a connection. Only a restart changes them, which ends the connection.
+type limitCache struct {
+	conn               *connection
+	inEffect, defaults map[string]int
+}
+
+// addTo sets Sample.Limits and Sample.DefaultLimits.
+func (c *limitCache) addTo(ctx context.Context, conn *connection, s *postgresql.Sample) error {
+	if c.conn != conn {
+		inEffect, err := queryLimits(ctx, conn, "setting")
+		if err != nil {
+			return err
+		}
+		defaults, err := queryLimits(ctx, conn, "boot_val")
+		if err != nil {
+			return err
+		}
+		*c = limitCache{conn, inEffect, defaults}
+	}
+	s.Limits, s.DefaultLimits = c.inEffect, c.defaults
+	return nil
+}
+
+// queryLimits returns a column of pg_settings for cluster.StandbyMinimums.
+func queryLimits(ctx context.Context, q querier, column string) (map[string]int, error) {
+	settings, err := queryMap(ctx, q, "select name, "+column+" from pg_show_all_settings() where name like 'max%'")
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package conf
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 
 	"stolon/internal/cluster"
@@ -37,6 +38,18 @@ func (r Renderer) MayLowerLimits() bool {
 		}
 	}
 	return false
+}
+
+// LowersLimit reports whether the DB's spec has a lower limit than the instance runs with.
+func (r Renderer) LowersLimit() bool {
+	params, _ := r.baseParameters("")
+	return slices.ContainsFunc(cluster.StandbyMinimums(), func(name string) bool {
+		desired, valid := limitValue(params, name)
+		if _, isSet := params[name]; !isSet {
+			desired = r.Instance.DefaultLimits[name]
+		}
+		return valid && desired < r.Instance.Limits[name]
+	})
 }
 
 // limitValue returns the value of a limit in params, or 0 and false if it is not a number.

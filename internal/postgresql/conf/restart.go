@@ -35,15 +35,26 @@ func NeedsRestart(name string) bool {
 // Restarts returns the parameters that require a restart if the cluster's settings change from before
 // to after.
 func Restarts(before, after cluster.Settings) []string {
-	parameters := func(s cluster.Settings) map[string]string {
-		out, _ := Parameters(ParametersInput{
-			User: s.PGParameters, MaxStandbys: s.MaxStandbys, AdditionalWalSenders: s.AdditionalWalSenders,
-			UsePgrewind: s.UsePgrewind, Synchronous: s.Synchronous(),
-		})
-		return out
-	}
-	changed := Changed(parameters(before), parameters(after))
+	changed := Changed(parametersOf(before), parametersOf(after))
 	return slices.DeleteFunc(changed, func(name string) bool {
 		return !NeedsRestart(name) || name == RestoreCommand // the keeper runs restore_command itself
 	})
+}
+
+// LowersLimit reports whether a change of the cluster's settings from before to after lowers a cluster.StandbyLimit.
+func LowersLimit(before, after cluster.Settings) bool {
+	oldParams, newParams := parametersOf(before), parametersOf(after)
+	return slices.ContainsFunc(cluster.StandbyMinimums(), func(name string) bool {
+		from, _ := limitValue(oldParams, name)
+		to, valid := limitValue(newParams, name)
+		return valid && to < from
+	})
+}
+
+func parametersOf(s cluster.Settings) map[string]string {
+	out, _ := Parameters(ParametersInput{
+		User: s.PGParameters, MaxStandbys: s.MaxStandbys, AdditionalWalSenders: s.AdditionalWalSenders,
+		UsePgrewind: s.UsePgrewind, Synchronous: s.Synchronous(),
+	})
+	return out
 }

@@ -7,7 +7,9 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strconv"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -98,4 +100,16 @@ func (srv *server) pendingRestart() bool {
 		}
 	}
 	return false
+}
+
+// limits returns the values of cluster.StandbyLimits in a server that was started with these settings.
+func limits(started map[string]string) map[string]int {
+	values := map[string]int{}
+	for _, limit := range cluster.StandbyLimits() {
+		values[limit.Name] = limit.Default
+		if value, err := strconv.Atoi(started[limit.Name]); err == nil {
+			values[limit.Name] = value
+		}
+	}
+	return values
 }

@@ -61,6 +61,7 @@ func (o *observer) observeRecords() {
 		stage = SwitchoverStage{ID: v.Data.Upgrade().ID}
 	}
 	s.Switchover.update(stage, o.now)
+	s.Restart.update(v.Data.Cluster.Status.Restart, o.now)
 }
 
 // observeKeepers observes the registered keepers, and others that have published info for this cluster.

@@ -30,6 +30,8 @@ type State struct {
 	Route Tracked[int64]
 	// Switchover is the current phase of a switchover, or the pending request for one.
 	Switchover Tracked[SwitchoverStage] `json:",omitzero"`
+	// Restart is the state of the automatic restarts.
+	Restart Tracked[cluster.RollingRestart] `json:",omitzero"`
 	// Paused is true if the cluster was paused at the last observation.
 	Paused bool `json:",omitempty"`
 }

@@ -19,6 +19,7 @@ func finish(d *draft) Decision {
 	copySettings(d)
 	updateFollowers(d.data)
 	bumpGenerations(d)
+	updateRestartTurn(d)
 	dropObsoleteMarks(d)
 	updateElectionRecord(d)
 	updateLastRoute(d)

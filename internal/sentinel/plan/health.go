@@ -152,7 +152,6 @@ func recordPosition(status *cluster.DBStatus, report *cluster.PostgresState) {
 	status.PGParameters = report.PGParameters
 	status.OlderWalFile = report.OlderWalFile
 	status.RestartDue = report.RestartDue
-	status.Reverted = report.Reverted
 }
 
 // recordMasterDeath records the keeper of a suspected master as dead until its next heartbeat, so that the keeper gets

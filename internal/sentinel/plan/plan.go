@@ -4,7 +4,7 @@
 //
 // Start with [Next], which lists the steps of a pass in their order. The steps apply what the packages detector, judge,
 // election, syncrep and switchover decide. This package itself decides about the proxies' route and their fence, the
-// number of standbys, and the initialization of a cluster.
+// number of standbys, the order of restarts, and the initialization of a cluster.
 package plan
 
 import (

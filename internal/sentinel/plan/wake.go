@@ -24,7 +24,7 @@ func nextWake(d *draft) mono.Time {
 	}
 
 	c := d.members()
-	deadlines = append(deadlines, firstSyncStandbyDeadline(c))
+	deadlines = append(deadlines, firstSyncStandbyDeadline(c), restartDeadline(d))
 	for _, m := range c.Members {
 		deadlines = append(deadlines, stuckDeadline(d, m.DB), unusableDeadline(c, m))
 	}

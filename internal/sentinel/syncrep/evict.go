@@ -98,7 +98,10 @@ func partitionByConnection(c *election.Cluster, uids []string) (connected, missi
 
 // EnoughWithout reports whether as many other standbys as the spec requires can confirm commits.
 func EnoughWithout(c *election.Cluster, m *election.Member) bool {
-	return alternatives(c, m) >= required(c)
+	return c.Data.EnoughSyncStandbysWithout(m.UID, *c.Settings, func(db *cluster.DB) bool {
+		other := c.Member(db.UID)
+		return other != nil && other.IsStandby && other.State == election.Ready && other.CanConfirmCommits
+	})
 }
 
 // alternatives returns the number of standbys other than m that can confirm commits.

@@ -21,6 +21,7 @@ var nearMisses = []Scenario{
 	{"only-standbys-reach-master", onlyStandbysReachMaster, requires(fullReports)},
 	{"store-outage-during-start", storeOutageDuringStart, nil},
 	{"keeper-paused-during-restart", keeperPausedDuringRestart, nil},
+	{"rolling-restart", rollingRestart, requires(selected, threeStandbys, fullReports)},
 	{"keeper-restarts", keeperRestarts, nil},
 	{"keeper-or-postgres-killed", keeperOrPostgresKilled, nil},
 	{"master-paused", masterPaused, nil},
@@ -44,6 +45,7 @@ var nearMisses = []Scenario{
 	// The master seems alive, but must be replaced.
 	{"start-fails", startFails, requires(twoStandbys, anyMaster, fullReports)},
 	{"store-lost-during-lockout", storeLostDuringLockout, requires(selected, twoStandbys, anyMaster, fullReports)},
+	{"stuck-restart", masterDiesDuringStuckRestart, requires(selected, twoStandbys, candidate, fullReports)},
 	{"postmaster-hangs", postmasterHangs, requires(twoStandbys, anyMaster, fullReports)},
 	{"leader-freezes-with-master", leaderFreezesWithMaster, requires(selected, candidate, twoSentinels, fullReports)},
 
