@@ -132,8 +132,8 @@ func (o *restartOptions) prepare(e *env, request plan.RestartRequest) (live.Snap
 
 func planObstacle(p plan.RestartPlan) *plan.RestartObstacle { return p.Obstacle }
 
-// awaitRestartPlan returns the first plan for which obstacleOf returns nil. It returns an error at once if a restart has
-// failed or the cluster is paused, and for another obstacle after the timeout.
+// awaitRestartPlan returns the first plan for which obstacleOf returns nil. It returns an error at once if a restart
+// has failed or the cluster is paused, and for another obstacle after the timeout.
 func awaitRestartPlan(
 	e *env, request plan.RestartRequest, timeout time.Duration, obstacleOf func(plan.RestartPlan) *plan.RestartObstacle,
 ) (s live.Snapshot, restarts plan.RestartPlan, err error) {

@@ -8,8 +8,8 @@ import (
 	"stolon/internal/cluster"
 )
 
-// RestartWaitTimeout is how long a rolling restart waits for a standby that is far behind, and may never catch up. After
-// the same time, the leading sentinel reports any other member for which it still waits.
+// RestartWaitTimeout is how long a rolling restart waits for a standby that is far behind, and may never catch up.
+// After the same time, the leading sentinel reports any other member for which it still waits.
 const RestartWaitTimeout = 30 * time.Second
 
 // A RestartRequest says which instances are to be restarted, and what its caller knows beyond the store's content.

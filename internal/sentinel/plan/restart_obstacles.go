@@ -142,8 +142,8 @@ func (p *restartPlanner) isRestarting(m restartMember) bool {
 	return isRequested || hasTurn || isAnnounced || (m.Status.Healthy && !m.report.Healthy)
 }
 
-// instanceCause returns "" if the instance is known to run, and its keeper has applied the cluster spec. Until then, the
-// keeper's report doesn't show whether a restart is due.
+// instanceCause returns "" if the instance is known to run, and its keeper has applied the cluster spec. Until then,
+// the keeper's report doesn't show whether a restart is due.
 func (p *restartPlanner) instanceCause(m restartMember) RestartCause {
 	spec, settings := m.Spec, p.settings
 	hasSettings := maps.Equal(spec.PGParameters, settings.PGParameters) && spec.MaxStandbys == settings.MaxStandbys &&
