@@ -111,3 +111,11 @@ func registerLeaseMetrics(factory promauto.Factory, stats *checkStats) {
 		return 0
 	})
 }
+
+// registerMetrics registers the count of closed sessions unless registerer is nil.
+func (s *standbySelector) registerMetrics(registerer prometheus.Registerer) {
+	promauto.With(registerer).NewCounterFunc(prometheus.CounterOpts{
+		Name: "stolon_proxy_standby_connections_closed_total",
+		Help: "Client connections that the proxy closed because their standby lagged, failed or was promoted.",
+	}, func() float64 { return float64(s.closed.Load()) })
+}

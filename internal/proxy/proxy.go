@@ -94,6 +94,7 @@ func New(o Options) (*Proxy, error) {
 	}
 
 	registerMetrics(o.Metrics, p.relay, stats, o.Clock)
+	p.router.standbys.registerMetrics(o.Metrics)
 	return p, nil
 }
 

@@ -3,6 +3,7 @@ package proxy
 import (
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"go.uber.org/zap"
 
@@ -30,6 +31,8 @@ type standbySelector struct {
 
 	keepers map[string]cluster.KeeperInfo // the keepers' latest reports
 	usable  []routing.Standby
+
+	closed atomic.Int64 // counts the sessions of standbys that were no longer usable; it needs no lock
 }
 
 // streaming returns the keepers whose standbys get new clients.
@@ -60,7 +63,7 @@ func withLastInfos(
 // apply gives the relay the usable standbys of cd, which may be nil. When the call returns, all other standbys have
 // lost their sessions.
 func (s *standbySelector) apply(cd *cluster.ClusterData) {
-	before := s.streaming()
+	before, previous := s.streaming(), s.usable
 	s.usable = routing.Standbys(cd, s.keepers, s.opts.MaxLag, s.usable, s.clock())
 
 	var targets []relay.Standby
@@ -74,10 +77,26 @@ func (s *standbySelector) apply(cd *cluster.ClusterData) {
 		}
 		targets = append(targets, target)
 	}
-	s.relay.SetStandbys(targets)
+	reset := s.relay.SetStandbys(targets)
+	for _, standby := range previous {
+		if sessions := reset[standby.Address]; sessions > 0 {
+			s.recordClosed(standby, sessions)
+		}
+	}
 
 	if after := s.streaming(); !slices.Equal(before, after) {
 		s.log.Info("the standbys of the read-only port have changed", zap.Strings("keepers", after))
 		s.checks.requestForStatus()
 	}
+}
+
+// recordClosed logs and counts the sessions that a standby has lost.
+func (s *standbySelector) recordClosed(standby routing.Standby, sessions int) {
+	why := "the standby has failed, or was promoted or removed"
+	if standby.Lag > s.opts.MaxLag {
+		why = "the standby lags by more than --replica-max-lag"
+	}
+	s.closed.Add(int64(sessions))
+	s.log.Warn("closed sessions of the read-only port", zap.String("keeper", standby.Keeper),
+		zap.Int("sessions", sessions), zap.String("why", why), zap.Uint64("lagBytes", standby.Lag))
 }

@@ -125,6 +125,7 @@ func TestReplicaPort(t *testing.T) {
 		got := sessions[other.Port].value(t, port)
 		return got, got == "lost"
 	})
+	c.Proxies[0].AwaitLog(waitTimeout, 0, "the standby lags by more than --replica-max-lag")
 	replicas.AwaitQuery(waitTimeout, "select "+port, promoted.Port)
 
 	other.SQL().Query("select pg_wal_replay_resume()")

@@ -65,7 +65,9 @@ func (r *Relay) newTarget(route *fence.Route, role serverRole) *target {
 }
 
 // SetStandbys sets the servers for the read-only port, and resets the sessions with all other standbys.
-func (r *Relay) SetStandbys(standbys []Standby) {
+//
+// It returns the number of sessions that it has reset, by the address of their standby.
+func (r *Relay) SetStandbys(standbys []Standby) map[string]int {
 	r.mu.Lock()
 	changed := !slices.Equal(r.wanted, standbys)
 	r.wanted = standbys
@@ -74,14 +76,17 @@ func (r *Relay) SetStandbys(standbys []Standby) {
 	current := r.standbys
 	r.mu.Unlock()
 
+	reset := map[string]int{}
 	for _, t := range previous {
 		if !slices.Contains(current, t) {
+			reset[t.route.Address] += t.route.Members()
 			t.route.Fence()
 		}
 	}
 	if changed {
 		r.changed.notify()
 	}
+	return reset
 }
 
 // openStandbysLocked replaces r.standbys by an open target for each of r.wanted.
