@@ -95,6 +95,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.Postmaster = pg.postmaster
 	k.Client = pg.client
 	k.Prober = pg.client
+	k.MissingExtensions = pg.client.MissingExtensions
 	k.Checkup = pg.client.Checkup
 	k.AsideSize = pg.dataDir.AsideSize
 	k.DataDirectory = pg.dataDir

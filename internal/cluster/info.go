@@ -94,6 +94,10 @@ type KeeperInfo struct {
 	LostDB string `json:"lostDB,omitempty"`
 	// SwitchoverProgress is the keeper's progress in the current or the last switchover.
 	SwitchoverProgress *SwitchoverProgress `json:"switchoverProgress,omitempty"`
+	// Connections has the keeper's logins at other DBs as the replication role.
+	Connections ConnectionTests `json:"connections,omitzero"`
+	// MissingExtensions has no names on a primary.
+	MissingExtensions MissingExtensions `json:"missingExtensions,omitzero"`
 	// UpgradeProgress is the last part of an upgrade that the keeper has done.
 	UpgradeProgress *UpgradeProgress `json:"upgradeProgress,omitempty"`
 	// KeepsOldVersion reports that the keeper has usable data from before an upgrade.
@@ -359,6 +363,8 @@ type ProxyInfo struct {
 	HookTimeout time.Duration `json:"hookTimeout,omitempty"` // nanoseconds in JSON
 	// SwitchoverProgress is zero before the first switchover.
 	SwitchoverProgress ProxyProgress `json:"switchoverProgress,omitzero"`
+	// Connections has the proxy's probes of standbys, which it makes only on request.
+	Connections ConnectionTests `json:"connections,omitzero"`
 	// Events has the proxy's last store outage, for the cluster's History.
 	Events []HistoryEntry `json:"events,omitempty"`
 	Program

@@ -26,6 +26,9 @@ const (
 	// OpPreview asks the master's keeper what a switchover would lose and, with Args.Upstream, whether that site could
 	// take over. It changes nothing.
 	OpPreview OperationKind = "preview"
+	// OpTestConnections asks all keepers and proxies for the ConnectionTests of a switchover to Target.DBUID, or to any
+	// standby. It changes nothing, and has no Result: the leader answers with Verdicts.ConnectionsTested.
+	OpTestConnections OperationKind = "test-connections"
 	// OpReinit replaces a standby's data with a new base backup (protocol.md S19).
 	OpReinit OperationKind = "reinit"
 	// OpRestart restarts PostgreSQL. Its result is OperationStarted from just before the shutdown.
@@ -41,7 +44,9 @@ const (
 
 // OperationKinds returns all kinds.
 func OperationKinds() []OperationKind {
-	return []OperationKind{OpPreview, OpReinit, OpReload, OpRestart, OpSwitchover, OpUpgrade, OpVerifyToken}
+	return []OperationKind{
+		OpPreview, OpReinit, OpReload, OpRestart, OpSwitchover, OpTestConnections, OpUpgrade, OpVerifyToken,
+	}
 }
 
 // IsForLeader reports whether the leading sentinel executes this kind of operation. The others are for the keeper that
@@ -129,6 +134,8 @@ type Result struct {
 	DBUID string `json:"dbUID,omitempty"`
 	// Losses lists the unreplicated data that was lost with the master, for an OpSwitchover that has succeeded.
 	Losses string `json:"losses,omitempty"`
+	// Warning is Switchover.Warning, for an OpSwitchover that has succeeded.
+	Warning string `json:"warning,omitempty"`
 	// Unconfirmed is true if the other site doesn't answer during an OpVerifyToken. CommitsAtRisk then says what a
 	// promotion without that site's confirmation may lose.
 	Unconfirmed   bool   `json:"unconfirmed,omitempty"`

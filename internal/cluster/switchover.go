@@ -50,6 +50,8 @@ type Switchover struct {
 	Position wal.LSN `json:"position,omitempty"`
 	// Losses describes what the target lacks because PostgreSQL doesn't replicate it; known from Electing on.
 	Losses string `json:"losses,omitempty"`
+	// Warning says what can't connect to the target; known after Preparing.
+	Warning string `json:"warning,omitempty"`
 	// Automatic reports that the sentinel has started the switchover by itself (protocol.md F2).
 	Automatic bool `json:"automatic,omitempty"`
 	// Cooldown, unless "", is the cause whose cooldown starts with the fence.

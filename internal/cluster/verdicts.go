@@ -28,6 +28,10 @@ type Verdicts struct {
 	Candidates []string `json:"candidates,omitempty"`
 	// WhyNoCandidate is set if there is a Master, but no Candidates.
 	WhyNoCandidate string `json:"whyNoCandidate,omitempty"`
+	// SuccessorWarning says why clients would not be served after a failover to the first candidate, or is "".
+	SuccessorWarning string `json:"successorWarning,omitempty"`
+	// ConnectionsTested is the ID of the OpTestConnections whose results these verdicts include, or "".
+	ConnectionsTested string `json:"connectionsTested,omitempty"`
 	// SwitchoverRefusals says which switchovers and demotions would be refused. It disregards a pause.
 	SwitchoverRefusals SwitchoverRefusals `json:"switchoverRefusals,omitzero"`
 	// Reinit says for each keeper with a standby whether "stolonctl reinit" would be accepted. It disregards a pause.

@@ -69,10 +69,16 @@ func warnAboutUnknownVariables(e *env, root *cobra.Command) {
 // exitUnknown is the exit code of a command that has submitted a change, and can't tell whether it takes effect.
 const exitUnknown = 3
 
+// exitCommitsWait is the exit code of a command at whose timeout commits wait for a synchronous standby.
+const exitCommitsWait = 4
+
 // exitOf returns the message and the exit code for a command's error.
 func exitOf(err error) *exitError {
 	if exit, ok := errors.AsType[*exitError](err); ok {
 		return exit
+	}
+	if errors.Is(err, errCommitsWait) {
+		return &exitError{code: exitCommitsWait, err: err}
 	}
 	// Only the inner error is printed, because the errors that wrap it would say that the command has failed.
 	if unknown, ok := errors.AsType[*store.UnknownOutcomeError](err); ok {

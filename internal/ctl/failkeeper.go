@@ -37,6 +37,9 @@ func runFailKeeper(e *env, args []string) error {
 	}
 
 	s, _ := e.loadSnapshot() // after an error the keeper is unknown, and failKeeper reports the error as in 0.17
+	if s.Report.Master == uid && s.Report.Outage == cluster.NoOutage {
+		s = e.testConnections(s, "", !e.dryRun)
+	}
 	keeper, failover := s.Report.Keeper(uid), s.Report.Failover
 	if keeper.UID == "" && e.dryRun {
 		return fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
@@ -55,6 +58,9 @@ func runFailKeeper(e *env, args []string) error {
 	}
 	if keeper.Role == status.Master && !failover.Impossible {
 		plan.effect += " " + failKeeperRisk(s)
+		if failover.Warning != "" {
+			plan.effect += fmt.Sprintf(" If %s takes over without the old master, %s.", failover.Successor, failover.Warning)
+		}
 		plan.move = &masterMove{snapshot: s, urgent: true}
 	}
 	if e.dryRun {

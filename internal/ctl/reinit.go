@@ -162,7 +162,7 @@ func reinit(e *env, op cluster.Operation) error {
 		return err
 	}
 	e.printf("%s: copied in %.1f s%s\n", op.Target.KeeperUID, e.Now().Sub(start).Seconds(), lagNote(k))
-	return nil
+	return e.verifyCommits(reinitTimeout)
 }
 
 // followBaseBackup prints the keeper's progress until its new DB streams, and returns its state then.

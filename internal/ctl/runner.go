@@ -167,6 +167,9 @@ func (e *env) executeContext(ctx context.Context, x execution) (last store.Progr
 		unknown.Cause = errors.New("interrupted")
 	} else if errors.Is(err, store.ErrNoProgress) {
 		unknown.Cause = x.timeoutErr
+		if x.op.Kind != cluster.OpVerifyToken && x.op.Kind != cluster.OpPreview { // these serve commands of 0.17
+			unknown.Cause = e.timedOut(x.timeoutErr)
+		}
 	}
 	if !x.op.Kind.IsForLeader() {
 		return last, unknown

@@ -47,10 +47,11 @@ func newSwitchoverCommand(e *env) *cobra.Command {
 		"it begins within 10 minutes of it, or not at all")
 	flags.BoolVar(&o.cancel, "cancel", false, "cancel the scheduled switchover")
 	flags.DurationVar(&o.timeout, "timeout", cluster.DefaultPrepareTimeout,
-		"how long the preparation may take, during which clients are served")
+		"how long the preparation may take, during which clients are served, "+
+			"and how long the command then waits for the new master to acknowledge commits")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen, and what would be lost")
 	flags.BoolVar(&o.force, "force", false,
-		"switch over even if a proxy is silent or runs 0.17; its clients then wait until it reads the store again")
+		"switch over even if the target could not serve clients, or a proxy is silent or runs 0.17")
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	completeFlag(cmd, "to", keeperNames(e, exceptMaster))
 	return cmd
@@ -99,6 +100,7 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 		if err != nil {
 			return err
 		}
+		s = e.testConnections(s, o.to, false)
 		if err := predictSwitchover(s, op.Args); errors.Is(err, errNoVerdict) {
 			return err
 		} else if err != nil {
@@ -161,7 +163,7 @@ func runSwitchover(e *env, op cluster.Operation) error {
 		return switchoverError(e, op, err)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, switchoverProgressTimeout)
+	ctx, cancel := context.WithTimeout(ctx, op.Args.Timeout)
 	defer cancel()
 	master := awaitCommits(ctx, e, phases)
 
@@ -169,15 +171,16 @@ func runSwitchover(e *env, op cluster.Operation) error {
 	if master != nil {
 		move = fmt.Sprintf("switched over from keeper %s to keeper %s", op.Target.KeeperUID, master.Spec.KeeperUID)
 	}
-	if master != nil && master.Status.CommitsWait {
-		e.printf("%s, but after %.3f s commits still wait for a synchronous standby; see \"stolonctl status\"\n",
-			move, phases.total().Seconds())
-	} else {
-		e.printf("%s in %.3f s\n", move, phases.total().Seconds())
+	if warning := phases.result.Warning; warning != "" {
+		e.warnf("the test of the new master has shown that %s", cluster.Printable(warning))
 	}
 	if losses := phases.result.Losses; losses != "" {
 		e.warnf("not replicated, and lost with the old master: %s", cluster.Printable(losses))
 	}
+	if master != nil && master.Status.CommitsWait {
+		return fmt.Errorf("%s, but after %.3f s %w", move, phases.total().Seconds(), errCommitsWait)
+	}
+	e.printf("%s in %.3f s\n", move, phases.total().Seconds())
 	return nil
 }
 

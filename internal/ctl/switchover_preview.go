@@ -50,7 +50,7 @@ type masterMove struct {
 	urgent bool
 }
 
-// announceMove prints what is lost with the master, and warns if the successor may sort text in another order.
+// announceMove prints what is lost with the master, and warns about what would fail on the successor.
 // willPrompt says whether the user is asked for confirmation afterwards.
 func (e *env) announceMove(move masterMove, willPrompt bool) {
 	s := move.snapshot
@@ -67,6 +67,9 @@ func (e *env) announceMove(move masterMove, willPrompt bool) {
 	result, _ := e.preview(s, nil, timeout) // without an answer the losses are described in general
 	additionalSlots := s.State.Data.Cluster.Spec.AdditionalMasterReplicationSlots
 	e.announce(describeLosses(result.Inventory, s.State.Keepers[successor], additionalSlots))
+	for _, p := range status.SuccessorProblems(s.State.Data, s.State.Keepers, successor) {
+		e.warnf("%s", cluster.Printable(p.String()))
+	}
 	for _, p := range status.CollationProblems(s.State.Keepers, s.Report.Master, successor) {
 		e.warnf("%s", cluster.Printable(p.String()))
 	}

@@ -141,10 +141,11 @@ func TestSwitchoverOutlastsSlowShutdown(t *testing.T) {
 func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 	for name, tt := range map[string]struct {
 		commitsWait time.Duration
+		code        int
 		want        string
 	}{
-		"a standby comes":  {30 * time.Second, "\nsync "},
-		"no standby comes": {time.Hour, "commits still wait for a synchronous standby"},
+		"a standby comes":  {30 * time.Second, 0, "\nsync "},
+		"no standby comes": {time.Hour, exitCommitsWait, "commits still wait for a synchronous standby"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -163,8 +164,8 @@ func TestSwitchoverWaitsUntilCommitsAreAcknowledged(t *testing.T) {
 				f.putResult(cluster.OpSwitchover, cluster.Result{ID: "0badcafe", State: cluster.OperationSucceeded})
 				time.Sleep(tt.commitsWait)
 				setCommitsWait(false)
-				if r := <-ended; r.code != 0 || !strings.Contains(r.stdout, tt.want) {
-					t.Errorf("stolonctl switchover ended with %+v, want a success with %q", r, tt.want)
+				if r := <-ended; r.code != tt.code || !strings.Contains(r.stdout+r.stderr, tt.want) {
+					t.Errorf("stolonctl switchover ended with %+v, want exit code %d and %q", r, tt.code, tt.want)
 				}
 			})
 		})

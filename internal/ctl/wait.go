@@ -24,7 +24,8 @@ func newWaitCommand(e *env) *cobra.Command {
 		Use:   "wait",
 		Short: "wait until the cluster is healthy and all standbys receive WAL",
 		Long: "Wait until \"stolonctl status\" calls the cluster healthy and all standbys receive WAL, even with lag.\n" +
-			"The store and the cluster need not exist yet. After the timeout, print the status and exit with code 1.",
+			"The store and the cluster need not exist yet. After the timeout, print the status and exit with code 1,\n" +
+			"or with code 4 if commits wait for a synchronous standby.",
 		Example: examples("stolonctl init --yes && stolonctl wait", "stolonctl wait --timeout 2h"),
 		RunE:    e.withStore(0, o.run),
 	}
@@ -62,6 +63,7 @@ func (o *waitOptions) run(e *env, _ []string) error {
 	}
 	if loadErr == nil {
 		e.notef("%s\n", status.RenderReport(s.Report, e.style()))
+		unsettled = e.timedOut(unsettled)
 	}
 	return fmt.Errorf("the cluster is not healthy after %s: %w", time.Since(start).Round(time.Second), unsettled)
 }

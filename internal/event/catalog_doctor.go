@@ -181,6 +181,21 @@ var doctorProblems = []Definition{
 		Params: []string{"object"},
 	},
 	{
+		Name: "StandbyUnreachable", Code: "standby-unreachable", Class: ClassProblem, Severity: Warning,
+		Text:    "a keeper can't log in at a standby as the replication role",
+		Message: "Keeper {keeper} could not stream from {standby} if that became the master: {error}.",
+		Params:  []string{"keeper", "standby", "error"},
+		Remedy:  []Action{{Do: "check the replication role's password, the certificates, the names and the firewalls"}},
+	},
+	{
+		Name: "ExtensionMissing", Code: "extension-missing", Class: ClassProblem, Severity: Warning,
+		Text: "a standby lacks the files of an installed extension",
+		Message: "Keeper {keeper} lacks files of these installed extensions: {extensions}. " +
+			"Once it is the master, statements that need those files fail.",
+		Params: []string{"keeper", "extensions"},
+		Remedy: []Action{{Do: "install the same packages of extensions on all keepers"}},
+	},
+	{
 		Name: "CollationMismatch", Code: "collation-mismatch", Class: ClassProblem, Severity: Warning,
 		Text: "a standby has another version of libc or ICU than the master",
 		Message: "Keeper {keeper} has other collations than the master ({versions}), and may sort text differently. " +

@@ -207,6 +207,10 @@ var sentinelEvents = []Definition{
 		Text: "choosing another target for a switchover",
 	},
 	{
+		Name: "TargetUnreachable", Code: "target-unreachable", Class: ClassHistory, Severity: Warning,
+		Text: "the master is moved although connections to its successor fail",
+	},
+	{
 		Name: "SwitchoverFenced", Code: "switchover-fenced", Class: ClassHistory, Severity: Info, Fences: true,
 		Text: "clients disconnected for a switchover",
 	},

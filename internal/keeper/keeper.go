@@ -206,6 +206,8 @@ func (k *Keeper) loops() []func(context.Context) {
 	// These loops observe and report.
 	add(true, k.monitor.Run, k.disks.Run, k.reporter.RunUpstreamProbe, k.reporter.RunPreviews)
 	add(k.opts.Checkup != nil, k.reporter.RunCheckups)
+	add(true, k.reporter.RunConnectionTests)
+	add(k.opts.MissingExtensions != nil, k.reporter.RunExtensionChecks)
 	add(k.opts.LogCompat, k.reporter.CompatLog.Repeat)
 	add(k.opts.RoleHook != nil, k.roleHook.run)
 	return loops

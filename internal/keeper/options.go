@@ -95,6 +95,8 @@ type Options struct {
 	Backlog archive.Backlog
 	// Checkup collects the facts for "stolonctl doctor", including the size of the data if size is true. It may be nil.
 	Checkup func(ctx context.Context, size bool) (cluster.Checkup, error)
+	// MissingExtensions names the installed extensions whose files this machine lacks. It may be nil.
+	MissingExtensions func(ctx context.Context) ([]string, error)
 	// AsideSize returns the size of a directory that was set aside. It must be set if Checkup is.
 	AsideSize func(ctx context.Context, name string) (uint64, error)
 	// Disks measures the instance's disks, and may never return. It may be nil.

@@ -122,6 +122,7 @@ func (k *Keeper) newReporter() *report.Reporter {
 		Postmaster:        o.Postmaster,
 		Client:            o.Client,
 		DataDirectory:     o.DataDirectory,
+		MissingExtensions: o.MissingExtensions,
 		Checkup:           o.Checkup,
 		AsideSize:         o.AsideSize,
 		ReplicationLogins: k.credentials.ReplicationLogins,
@@ -194,6 +195,9 @@ func (k *Keeper) onClusterSeen(changed, fenced bool) {
 		}
 	}
 
+	if view.Switchover != nil {
+		k.reporter.SwitchoverChanged()
+	}
 	if changed {
 		k.grantor.viewChanged.Notify()
 		k.wakeExecutor.Notify()

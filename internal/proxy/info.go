@@ -19,9 +19,10 @@ type infoSource struct {
 
 	lastProbe func() (cluster.Probe, mono.Time)
 	progress  func() (progress cluster.ProxyProgress, drains bool)
+	tests     func() cluster.ConnectionTests
 }
 
-func newInfoSource(o Options, prober *prober, switchovers *switchoverWatcher) infoSource {
+func newInfoSource(o Options, prober *prober, switchovers *switchoverWatcher, tester *connectionTester) infoSource {
 	s := infoSource{
 		program:      o.Program,
 		dependencies: o.Dependencies,
@@ -29,6 +30,7 @@ func newInfoSource(o Options, prober *prober, switchovers *switchoverWatcher) in
 		clock:        o.Clock,
 		lastProbe:    prober.latest,
 		progress:     switchovers.status,
+		tests:        tester.latest,
 	}
 	if o.Hooks.Pause != nil {
 		s.hookTimeout = o.Hooks.Timeout
@@ -47,6 +49,9 @@ func (s infoSource) newInfo() cluster.ProxyInfo {
 		HookTimeout:  s.hookTimeout,
 	}
 	info.SwitchoverProgress, info.Drains = s.progress()
+	if info.Drains { // otherwise it would miss the request of a switchover
+		info.Connections = s.tests()
+	}
 	if probe, observedAt := s.lastProbe(); probe.DB != "" {
 		info.Probe = probe
 		info.Probe.Age = s.clock.Since(observedAt)

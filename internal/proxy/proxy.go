@@ -18,6 +18,7 @@
 //	probe.go       prober tests whether the master admits new clients (F1)
 //	refute.go      refuter deletes the suspicions against a master that answers (D3)
 //	switchover.go  drainer holds requests before a switchover, and hookRunner (hooks.go) runs the user's hooks
+//	connections.go connectionTester probes the target of a switchover (W7)
 //
 // Of these parts only checker and grantRequester have the router, so no other can renew the lease. The others read a
 // routeView.
@@ -51,6 +52,7 @@ type Proxy struct {
 	switchovers *switchoverWatcher
 	drainer     *drainer
 	hooks       *hookRunner
+	connections *connectionTester
 }
 
 // New returns a Proxy, or an error if the options are invalid.
@@ -79,6 +81,10 @@ func New(o Options) (*Proxy, error) {
 	}
 
 	p.switchovers = &switchoverWatcher{store: o.Store, checks: checks, stats: stats}
+	p.connections = &connectionTester{
+		uid: o.UID, store: o.Store, phases: p.switchovers.newFollower(p.router.view, p.router.subscribe()),
+		probe: p.prober.probe, checks: checks,
+	}
 	p.drainer = &drainer{phases: p.switchovers.newFollower(p.router.view, p.router.subscribe()), hold: p.relay.Drain}
 	p.hooks = &hookRunner{
 		phases: p.switchovers.newFollower(p.router.view, p.router.subscribe()), hooks: o.Hooks, log: o.Log,
@@ -89,7 +95,7 @@ func New(o Options) (*Proxy, error) {
 	}
 	p.checker = &checker{
 		router: p.router, schedule: checks, stats: stats, store: o.Store, publisher: newPublisher(o.Store),
-		info: newInfoSource(o, p.prober, p.switchovers), uid: o.UID, storeTimeout: o.StoreTimeout,
+		info: newInfoSource(o, p.prober, p.switchovers, p.connections), uid: o.UID, storeTimeout: o.StoreTimeout,
 		health: o.Health, clock: o.Clock, log: o.Log,
 	}
 
@@ -125,6 +131,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 	loops.Go(func() { p.prober.run(ctx) })
 	loops.Go(func() { p.switchovers.run(ctx) })
 	loops.Go(func() { p.drainer.run(ctx) })
+	loops.Go(func() { p.connections.watch(ctx) })
+	loops.Go(func() { p.connections.run(ctx) })
 	if p.opts.Replicas.Port != "" {
 		loops.Go(func() {
 			for keepers := range p.opts.Store.WatchKeepers(ctx) {

@@ -66,6 +66,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkAsyncCommits,
 	checkRemoteApply,
 	checkCollations,
+	checkStandbysAsMasters,
 	checkReadOnlyDatabases,
 	checkStandbyLimits,
 	checkPendingRestarts,

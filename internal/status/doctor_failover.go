@@ -81,3 +81,32 @@ func checkFailoverZone(f Facts) []event.Problem {
 	}
 	return []event.Problem{event.FailoverLeavesZone.Problem(zone, commaList(candidates))}
 }
+
+// checkStandbysAsMasters reports what would fail on each standby that can become the master.
+func checkStandbysAsMasters(f Facts) []event.Problem {
+	var problems []event.Problem
+	for _, uid := range f.keepersWhere(func(k Keeper) bool { return k.Role == Standby && k.Priority > 0 }) {
+		problems = append(problems, SuccessorProblems(f.Data, f.Keepers, uid)...)
+	}
+	return problems
+}
+
+// SuccessorProblems returns what the keepers report would fail if the keeper successor took over: their logins at its
+// DB, and its extensions.
+func SuccessorProblems(cd *cluster.ClusterData, infos map[string]cluster.KeeperInfo, successor string) []event.Problem {
+	db := cd.DBOf(successor)
+	if db == nil {
+		return nil
+	}
+
+	var problems []event.Problem
+	for _, uid := range cluster.SortedKeys(infos) {
+		if failure := infos[uid].Connections[db.UID].Error; failure != "" {
+			problems = append(problems, event.StandbyUnreachable.Problem(uid, successor, failure))
+		}
+	}
+	if names := infos[successor].MissingExtensions.Names; len(names) > 0 {
+		problems = append(problems, event.ExtensionMissing.Problem(successor, commaList(names)))
+	}
+	return problems
+}

@@ -22,6 +22,8 @@ type Failover struct {
 	Waiting string `json:"waiting,omitempty"`
 	// KeptWithoutKeeper is true if the master's keeper is silent, but the master stays for as long as it serves clients.
 	KeptWithoutKeeper bool `json:"keptWithoutKeeper,omitempty"`
+	// Warning says why the Successor would not serve clients, or is "".
+	Warning string `json:"warning,omitempty"`
 	// LossBytes is how much of the master's WAL the successor lacked according to the last reports.
 	// With synchronous replication, that WAL contains no acknowledged commit.
 	LossBytes   uint64 `json:"lossBytes"`
@@ -53,6 +55,7 @@ func (b *builder) failover() Failover {
 	case verdicts == Current && len(b.verdicts.Candidates) > 0:
 		f.Candidates = b.verdicts.Candidates
 		f.Successor = f.Candidates[0]
+		f.Warning = b.verdicts.SuccessorWarning
 		f.LossBytes = valueOrZero(b.report.Keeper(f.Successor).ReceiveLag)
 		f.Text = b.describeFailover(f)
 		return f
@@ -96,6 +99,10 @@ func (b *builder) describeFailover(f Failover) string {
 		text += "Commits that it has not received are lost."
 	default:
 		text += "Commits that it has not received are lost: " + FormatBytes(f.LossBytes) + " of WAL by the last reports."
+	}
+
+	if f.Warning != "" {
+		text += " However, " + f.Warning + "."
 	}
 
 	replay := valueOrZero(b.Keepers[f.Successor].PostgresState).Stages.Get(cluster.StageReplay)

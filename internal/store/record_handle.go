@@ -113,3 +113,8 @@ func (c *Client) InitRecord() Record[*cluster.InitRecord] {
 func (c *Client) SpecExtensionsRecord() Record[*cluster.SpecExtensions] {
 	return jsonRecord[*cluster.SpecExtensions](c, c.keys.ExtKey(ExtSpecExtensions))
 }
+
+// OperationRecord returns the operation of that kind.
+func (c *Client) OperationRecord(kind cluster.OperationKind) Record[cluster.Operation] {
+	return jsonRecord[cluster.Operation](c, c.keys.OperationKey(kind))
+}

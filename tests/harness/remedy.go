@@ -70,3 +70,13 @@ func (c *Cluster) Paste(timeout time.Duration, line string) string {
 	c.t.Logf("$ %s\n%s", line, out)
 	return string(out)
 }
+
+// WantCtl runs stolonctl, and ends the test unless it exits with the code and prints the text.
+func (c *Cluster) WantCtl(code int, text string, args ...string) {
+	c.t.Helper()
+	stdout, stderr, got := c.RunCtl("", args...)
+	if got != code || !strings.Contains(stdout+stderr, text) {
+		c.t.Fatalf("stolonctl %v: got exit status %d and %q, want %d and %q", args, got, stdout+stderr, code, text)
+	}
+	c.t.Logf("stolonctl %v:\n%s%s", args, stdout, stderr)
+}

@@ -64,6 +64,9 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		DegradedDisks: r.opts.Disks.Degraded(s.ServesWrites()),
 		Archive:       r.opts.Archive(),
 
+		Connections:       r.connections.latest(),
+		MissingExtensions: r.missingExtensions.Get(),
+
 		KeepsOldVersion: s.Instance.KeepsOldVersion,
 	}
 	if text := r.opts.MasterWatch.Status().Loss; text != "" {

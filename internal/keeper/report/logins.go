@@ -1,10 +1,8 @@
 package report
 
 import (
-	"cmp"
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"stolon/internal/cluster"
@@ -87,7 +85,7 @@ func (p upstreamProbe) probe(ctx context.Context, s snapshot.Snapshot) upstreamE
 	if err == nil {
 		return upstreamErrors{}
 	}
-	return upstreamErrors{external: cmp.Or(postgresql.LoginOf(err).Error, strings.ReplaceAll(err.Error(), "\n", ": "))}
+	return upstreamErrors{external: describeLoginError(err)}
 }
 
 // probeMember returns why the followed DB, which may be nil, rejects every password of the replication role.

@@ -11,8 +11,12 @@ import (
 // MaxRecordedNames is how many unlogged relations the inventory of a switchover names.
 const MaxRecordedNames = 10
 
-// OperationChanged wakes RunPreviews.
-func (r *Reporter) OperationChanged() { r.wakePreview.Notify() }
+// OperationChanged wakes the goroutines that execute operations.
+func (r *Reporter) OperationChanged() {
+	r.wakePreview.Notify()
+	r.wakeExtensions.Notify()
+	r.connections.wake.Notify()
+}
 
 // RunPreviews executes each cluster.OpPreview until ctx ends. A preview is not a step, because a dry run must not delay
 // a change of the instance.

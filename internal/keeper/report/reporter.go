@@ -71,6 +71,8 @@ type Options struct {
 	DataDirectory DataDirectory
 	Checkup       func(ctx context.Context, size bool) (cluster.Checkup, error)
 	AsideSize     func(ctx context.Context, name string) (uint64, error)
+	// MissingExtensions is needed only by RunExtensionChecks.
+	MissingExtensions func(ctx context.Context) ([]string, error)
 	// ReplicationLogins returns a source once for each password that the replication role may have.
 	ReplicationLogins func(postgresql.Source) []postgresql.Source
 
@@ -123,6 +125,10 @@ type Reporter struct {
 	Progress
 	opts Options
 
+	connections       *connectionTester
+	wakeExtensions    mono.Signal
+	missingExtensions snapshot.Latest[cluster.MissingExtensions]
+
 	wakePreview   mono.Signal
 	previews      snapshot.Latest[cluster.Results]
 	lastCheckup   snapshot.Latest[*cluster.Checkup]
@@ -132,7 +138,8 @@ type Reporter struct {
 
 // New returns a Reporter. It does no I/O.
 func New(o Options) *Reporter {
-	r := &Reporter{opts: o, wakePreview: mono.NewSignal()}
+	r := &Reporter{opts: o, wakePreview: mono.NewSignal(), wakeExtensions: mono.NewSignal()}
+	r.connections = newConnectionTester(&r.opts)
 	r.Activity = &Activity{health: o.Health, snapshots: o.Snapshots, clock: o.Clock}
 	r.History = &History{snapshots: o.Snapshots, changed: o.Changed}
 	r.Metrics = newMetrics()

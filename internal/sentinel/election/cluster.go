@@ -6,6 +6,7 @@
 //   - eligibility.go has the reasons that disqualify a member. They are computed once, so that failover, switchover,
 //     reinit and their explanations can't disagree.
 //   - record.go has the cases in which the master fails before its standbys are known to be in sync.
+//   - connections.go says which processes could connect to a new master.
 //   - rank.go orders the candidates.
 //   - gate.go delays the election until the candidates' positions are final.
 //   - explain.go describes an election, or the lack of a candidate, for operators.
@@ -65,6 +66,9 @@ func New(in Input) *Cluster {
 		c.Members = append(c.Members, newMember(in, d.Data.DBs[uid]))
 	}
 	c.Master = c.Member(d.Data.Cluster.Status.Master)
+	for _, m := range c.Members {
+		m.Isolated = m != c.Master && c.SwitchoverConnections(m, "").isolated()
+	}
 
 	c.evaluateEligibility()
 	return c

@@ -58,6 +58,8 @@ type Member struct {
 	CanBeSynchronous    bool
 	// WithholdsGrants is true if no proxy gets a grant from the keeper, so clients may be unable to reach the DB.
 	WithholdsGrants bool
+	// Isolated is true if tests have shown that no proxy, or too few standbys, can connect to the DB (protocol.md W7).
+	Isolated bool
 	// CollationsMatch is false if the DB is known to have another version of a collation library than the master.
 	CollationsMatch bool
 	// MissingSlots are the master's logical failover slots of which the DB has no copy.

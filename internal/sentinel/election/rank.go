@@ -15,6 +15,7 @@ func SortByProgress(members []*Member) { sortByProgress(members, "") }
 // The position comes first, because a preference must never cost commits (protocol.md S9). Among members with the same
 // WAL, the preferred one has these properties, in the order of their weight:
 //   - Its keeper doesn't run 0.17.
+//   - Proxies and standbys can connect to it.
 //   - Proxies get grants from its keeper, so clients can probably reach it.
 //   - Its collation libraries have the master's versions.
 //   - It lacks fewer of the master's logical failover slots.
@@ -27,6 +28,7 @@ func sortByProgress(members []*Member, zone string) {
 		return cmp.Or(
 			cmp.Compare(b.Position, a.Position),
 			trueFirst(!a.Legacy, !b.Legacy), // 0.17 doesn't guard its promotion
+			trueFirst(!a.Isolated, !b.Isolated),
 			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			trueFirst(a.CollationsMatch, b.CollationsMatch),
 			cmp.Compare(len(a.MissingSlots), len(b.MissingSlots)),
@@ -41,12 +43,13 @@ func sortByProgress(members []*Member, zone string) {
 }
 
 // SortByPreference sorts the possible targets of a switchover. It ignores their positions, because a switchover waits
-// for its target's replay (protocol.md W4). Members that proxies reach come first, then those with the master's
+// for its target's replay (protocol.md W4). Members that others reach come first, then those with the master's
 // collations, those with its failover slots, those with healthy disks, those with a higher priority, and those in the
 // zone. The sort is stable.
 func SortByPreference(members []*Member, zone string) {
 	slices.SortStableFunc(members, func(a, b *Member) int {
 		return cmp.Or(
+			trueFirst(!a.Isolated, !b.Isolated),
 			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			trueFirst(a.CollationsMatch, b.CollationsMatch),
 			cmp.Compare(len(a.MissingSlots), len(b.MissingSlots)),

@@ -38,6 +38,10 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 		v.Master = master.UID
 		c := d.members()
 		v.Candidates, v.WhyNoCandidate = successors(d, c)
+		if len(v.Candidates) > 0 {
+			v.SuccessorWarning = c.FailoverConnections(c.MemberOf(v.Candidates[0])).Outage()
+		}
+		v.ConnectionsTested = switchover.ConnectionsTested(c, d.records)
 		v.SwitchoverRefusals = switchover.Refusals(c)
 		v.Reinit = reinitVerdicts(c)
 		v.ReportedOutage = in.ReportedOutage(v.SilentKeepers, v.SilentProxies)

@@ -47,6 +47,9 @@ func (m *machine) repeat(why string) Action {
 // approachFence enters the next phase in which a proxy has a part, or else fences the proxies.
 func (m *machine) approachFence() Action {
 	sw := *m.sw
+	if sw.Phase == cluster.Preparing && sw.Purpose == cluster.ForSwitchover {
+		sw.Warning = m.warnAboutConnections(m.target, sw.Attempt)
+	}
 	sw.Margin = m.c.Detector.State.Store.Delay(detector.ReportCalls)
 	if hooked := m.awaitedProxies(cluster.Pausing); sw.Phase == cluster.Preparing && len(hooked) > 0 {
 		var longest time.Duration

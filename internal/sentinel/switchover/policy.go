@@ -47,7 +47,14 @@ func (m *machine) startForFailkeeper() Action {
 	if !hasTarget || !canShutDown || attempted || c.Settings.Role != cluster.RoleMaster {
 		return Continue
 	}
-	return m.begin(cluster.Switchover{Purpose: cluster.ForFailover}, candidates[0], "the master was failed by an operator")
+
+	// The master may serve no clients, so only the latest tests of connections count (protocol.md W7).
+	target := candidates[0]
+	if others := targets(c); target.Isolated && len(others) > 0 && !others[0].Isolated {
+		target = others[0]
+	}
+	m.warnAboutConnections(target, "")
+	return m.begin(cluster.Switchover{Purpose: cluster.ForFailover}, target, "the master was failed by an operator")
 }
 
 // startForUpgrade stops the master for an upgrade whose checks have passed. Any standby will do as the target.
@@ -102,6 +109,9 @@ func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 
 	master := cluster.OperationTarget{ClusterUID: s.ClusterUID, DBUID: s.Master}
 	target, refusal := chooseTarget(c, master, cluster.OperationArgs{To: s.Target})
+	if refusal == nil { // otherwise each failed attempt would be followed by another one at once
+		refusal = checkConnections(c, target, "").Decisive(false)
+	}
 	switch {
 	case s.Master != c.Master.UID || c.Timer.Expired(c.Timer.InstantOf(s.At).Add(cluster.MaxScheduleDelay)):
 		why := fmt.Sprintf("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay)

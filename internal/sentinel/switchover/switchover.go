@@ -12,7 +12,8 @@
 // the cluster, or pg_upgrade.
 //
 // policy.go has the reasons for which a switchover starts, target.go checks whether one is possible, and drain.go has
-// the phases of the proxies. purpose.go has the outcome and the events of each purpose.
+// the phases of the proxies. connections.go evaluates the tests of new connections to the target. purpose.go has the
+// outcome and the events of each purpose.
 //
 // # If the leader dies
 //
@@ -171,7 +172,7 @@ func (m *machine) advance() Action {
 	if m.target == c.Master {
 		if c.Routed() {
 			m.emit(event.Event{Code: m.codes().done})
-			m.end(cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded, Losses: sw.Losses})
+			m.end(cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded, Losses: sw.Losses, Warning: sw.Warning})
 		}
 		return Continue
 	}
@@ -240,14 +241,20 @@ func (m *machine) prepare() Action {
 		if !m.mayRetarget() {
 			return m.fail(sw.ID, why)
 		}
-		m.emit(m.target.Event(m.codes().retargeted, why))
-		m.step.Records.Switchover = nil // the request or the upgrade stays, and starts another attempt
+		m.retarget(why)
 		return Continue
 	}
 	if sw.AwaitsProxies() {
 		return m.awaitProxies()
 	}
+	if m.endForConnections() {
+		return Continue
+	}
 	if m.keepersLate(sw.Timeout) {
+		if m.prepared() && m.awaitsConnections() {
+			return m.fail(sw.ID, fmt.Sprintf("the proxies or the standbys have not connected to keeper %s within %s (--timeout)",
+				m.target.KeeperUID, sw.Timeout))
+		}
 		lagging := "the target"
 		if sw.Purpose == cluster.ForDemotion {
 			lagging = "the other site and a standby"
@@ -256,7 +263,7 @@ func (m *machine) prepare() Action {
 			"the preparation (a checkpoint, and %s catching up) took longer than %s (--timeout)", lagging, sw.Timeout))
 	}
 
-	if !m.prepared() {
+	if !m.prepared() || m.awaitsConnections() {
 		m.wait(event.Event{Level: event.Debug, Message: "waiting for the switchover to be prepared", DB: sw.Target})
 		return Continue
 	}
@@ -264,6 +271,12 @@ func (m *machine) prepare() Action {
 		return Continue
 	}
 	return m.approachFence()
+}
+
+// retarget ends the attempt. The request, the verdict or the upgrade stays, and starts another attempt.
+func (m *machine) retarget(why string) {
+	m.emit(m.target.Event(m.codes().retargeted, why))
+	m.step.Records.Switchover = nil
 }
 
 // cancellation returns why the preparation should end regardless of its target, or "".

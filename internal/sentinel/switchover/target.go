@@ -21,7 +21,11 @@ func Refusals(c *election.Cluster) cluster.SwitchoverRefusals {
 
 	all.ByTarget = map[string]cluster.Refusals{}
 	for _, to := range append(cluster.SortedKeys(c.Data.Keepers), "") {
-		if _, refusals := checkTarget(c, to); len(refusals) > 0 && to != c.Master.KeeperUID {
+		target, refusals := checkTarget(c, to)
+		if isTestable(c, target) {
+			refusals = append(refusals, checkConnections(c, target, "")...)
+		}
+		if len(refusals) > 0 && to != c.Master.KeeperUID {
 			all.ByTarget[to] = refusals
 		}
 	}

@@ -19,10 +19,16 @@ func Initial(c *election.Cluster, followers []*election.Member) []string {
 	followers = slices.Clone(followers)
 	election.SortByProgress(followers)
 
+	// One that has failed to log in at the new master is listed only to reach the minimum (protocol.md W7).
+	fails := func(m *election.Member) bool { return m.FailsToConnectTo(c.Master) }
+	connecting := slices.DeleteFunc(slices.Clone(followers), fails)
+	failing := slices.DeleteFunc(followers, func(m *election.Member) bool { return !fails(m) })
+
 	list := []string{}
-	for _, m := range followers {
+	for _, m := range slices.Concat(connecting, failing) {
 		available := m.CanBeSynchronous && m.ReportedSinceFence && m.Running()
-		delaysCommits := len(list) >= int(c.Settings.MinSynchronousStandbys) && lagsBy(c, m, detector.MaxCatchUpLag)
+		isLate := fails(m) || lagsBy(c, m, detector.MaxCatchUpLag)
+		delaysCommits := len(list) >= int(c.Settings.MinSynchronousStandbys) && isLate
 		if available && !delaysCommits && len(list) < int(c.Settings.MaxSynchronousStandbys) {
 			list = append(list, m.UID)
 		}

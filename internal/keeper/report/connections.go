@@ -1,0 +1,189 @@
+package report
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+// The SQLSTATEs with which a server ends a login before it has checked the credentials.
+const (
+	cannotConnectNow     = "57P03"
+	invalidAuthorization = "28000" // among others, for a missing line in pg_hba.conf
+)
+
+// connectionTester logs in at each standby as this keeper's WAL receiver would after that standby's promotion
+// (protocol.md W7). It is safe for concurrent use.
+type connectionTester struct {
+	opts *Options
+	wake mono.Signal
+
+	mu    sync.Mutex
+	tests cluster.ConnectionTests
+	// failing has the DBs whose last test has failed, even if that failure is not published yet.
+	failing map[string]bool
+}
+
+func newConnectionTester(o *Options) *connectionTester {
+	return &connectionTester{opts: o, wake: mono.NewSignal(), tests: cluster.ConnectionTests{}, failing: map[string]bool{}}
+}
+
+// SwitchoverChanged wakes RunConnectionTests.
+func (r *Reporter) SwitchoverChanged() { r.connections.wake.Notify() }
+
+// RunConnectionTests tests the logins at the standbys until ctx ends: at once for each cluster.ConnectionRequest, every
+// LoginInterval, and more often while one fails.
+func (r *Reporter) RunConnectionTests(ctx context.Context) {
+	t := r.connections
+	var answered string
+	var startedAt mono.Time
+	var round sync.WaitGroup
+	defer round.Wait()
+	cancel := func() {}
+	defer func() { cancel() }()
+
+	for t.wake.Wait(ctx, loginRetryInterval, nil) {
+		s := r.opts.Snapshots.Load()
+		view := s.Cluster
+		if view.DB() == nil || !view.Data.IsMasterRouted() {
+			continue
+		}
+
+		request := cluster.ConnectionRequestOf(view.Switchover, view.Requests.Operations[cluster.OpTestConnections])
+		interval := LoginInterval
+		if t.anyFails() {
+			interval = loginRetryInterval
+		}
+		// A periodic test must not cancel an earlier one before its timeout.
+		interval = max(interval, view.Settings().RequestTimeout.Duration+loginRetryInterval/2)
+		switch isDue := startedAt.IsZero() || r.opts.Clock.Since(startedAt) >= interval; {
+		case request.ID != "" && request.ID != answered:
+			answered = request.ID
+		case isDue && view.Switchover == nil:
+			request = cluster.ConnectionRequest{}
+		default:
+			continue
+		}
+
+		cancel()
+		round.Wait()
+		roundCtx, cancelRound := context.WithCancel(ctx)
+		cancel = cancelRound
+		startedAt = r.opts.Clock()
+		for _, peer := range t.selectPeers(s, request) {
+			round.Go(func() { t.testPeer(roundCtx, s, peer, request.ID) })
+		}
+	}
+}
+
+// selectPeers returns the DBs to test, and forgets the results of all others. The master is among them if it may have
+// to check the credentials in place of a standby.
+func (t *connectionTester) selectPeers(s snapshot.Snapshot, request cluster.ConnectionRequest) []*cluster.DB {
+	cd := s.Cluster.Data
+	peers := cd.HealthyStandbys()
+	if request.ID != "" || isStrict(s) {
+		peers = append(peers, cd.Master())
+	}
+	// The request may arrive before the cluster data in which its target is healthy.
+	if target := cd.DBs[request.Target]; target != nil && !slices.Contains(peers, target) {
+		peers = append(peers, target)
+	}
+	peers = slices.DeleteFunc(peers, func(db *cluster.DB) bool { return db.UID == s.Cluster.DB().UID })
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for uid := range t.failing {
+		if !slices.Contains(peers, cd.DBs[uid]) {
+			delete(t.tests, uid)
+			delete(t.failing, uid)
+		}
+	}
+	return peers
+}
+
+// isStrict reports whether only the master's pg_hba.conf admits the other members.
+func isStrict(s snapshot.Snapshot) bool {
+	return s.Cluster.Settings().DefaultSUReplAccessMode == cluster.AccessStrict
+}
+
+// testPeer tests one DB and records the result, unless ctx ends first. request is "" for a periodic test.
+func (t *connectionTester) testPeer(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB, request string) {
+	previous := t.latest()[peer.UID]
+	isMaster := peer == s.Cluster.Data.Master()
+	expectsRejection := isStrict(s) && !isMaster
+
+	test := cluster.ConnectionTest{Unauthenticated: true}
+	if request != "" || !expectsRejection || previous.Error != "" { // the standby logs each rejection
+		test = classifyLogin(t.logIn(ctx, s, peer), isMaster, expectsRejection)
+	}
+	test.Request = cmp.Or(request, previous.Request)
+	if ctx.Err() != nil {
+		return
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	mayBeRestarting := request == "" && test.Error != "" && !t.failing[peer.UID]
+	t.failing[peer.UID] = test.Error != ""
+	if !mayBeRestarting && test != previous {
+		t.tests[peer.UID] = test
+		t.opts.Changed.Notify()
+	}
+}
+
+// logIn returns nil if the DB accepts one of the replication role's passwords.
+func (t *connectionTester) logIn(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB) (err error) {
+	ctx, cancel := s.Cluster.WithRequestTimeout(ctx)
+	defer cancel()
+
+	for _, withPassword := range t.opts.ReplicationLogins(LoginSource(s.Cluster.DB(), peer)) {
+		if err = t.opts.Client.CheckReplicationLogin(ctx, withPassword); !errors.Is(err, postgresql.ErrLoginRejected) {
+			break
+		}
+	}
+	return err
+}
+
+// classifyLogin returns the test that has ended with err. At the master only a rejection counts, because its other
+// errors say nothing about its successor.
+func classifyLogin(err error, atMaster, expectsRejection bool) cluster.ConnectionTest {
+	var state string
+	var reply interface{ SQLState() string }
+	if errors.As(err, &reply) {
+		state = reply.SQLState()
+	}
+
+	switch {
+	case err == nil, atMaster && !errors.Is(err, postgresql.ErrLoginRejected):
+		return cluster.ConnectionTest{}
+	case state == cannotConnectNow, expectsRejection && state == invalidAuthorization:
+		return cluster.ConnectionTest{Unauthenticated: true}
+	}
+	return cluster.ConnectionTest{Error: describeLoginError(err)}
+}
+
+func describeLoginError(err error) string {
+	return cmp.Or(postgresql.LoginOf(err).Error, strings.ReplaceAll(err.Error(), "\n", ": "))
+}
+
+func (t *connectionTester) anyFails() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Contains(slices.Collect(maps.Values(t.failing)), true)
+}
+
+// latest returns the results to publish, which are never nil.
+func (t *connectionTester) latest() cluster.ConnectionTests {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return maps.Clone(t.tests)
+}

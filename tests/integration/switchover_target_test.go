@@ -1,0 +1,73 @@
+//go:build integration
+
+package integration
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/tests/harness"
+)
+
+// The streams outlast a change of the password, but no standby could connect to a new master.
+func TestSwitchoverTestsTheReplicationLogin(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"all", "strict"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			spec := harness.FastSpec(harness.Spec{"synchronousReplication": true, "defaultSUReplAccessMode": mode})
+			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: spec})
+			setPassword := func(password string) {
+				c.AwaitHealthy(waitTimeout, 3)
+				c.AwaitSynchronous(waitTimeout)
+				master, standbys := c.Roles()
+				master.SQL().Query(fmt.Sprintf("alter role %s password '%s'", harness.Replication, password))
+				c.AwaitCaughtUp(waitTimeout, master, standbys...)
+			}
+			const failure = "password authentication failed"
+
+			setPassword("changed")
+			w := harness.StartWriter(c.Proxies[0].SQL())
+			w.AwaitRows(t, waitTimeout, 5)
+			c.WantCtl(1, failure, "switchover", "--dry-run")
+			c.WantCtl(1, failure, "switchover", "--yes")
+			c.WantCtl(0, failure, "failkeeper", "--dry-run", readStatus(t, c).Master)
+			awaitStatus(t, c, waitTimeout, "writes would wait after a failover", func(s status) bool {
+				return strings.Contains(s.Failover.Text, "writes would wait")
+			})
+			w.AwaitRowsSince(t, waitTimeout, time.Now(), 5)
+			if n := w.Connections(); n > 0 {
+				t.Errorf("%d connections have ended, want none", n)
+			}
+			w.Stop()
+
+			setPassword(harness.ReplicationPassword)
+			c.WantCtl(0, "switched over", "switchover", "--yes")
+
+			setPassword("changed")
+			c.WantCtl(4, failure, "switchover", "--yes", "--force", "--timeout=8s")
+			c.WantCtl(4, "commits still wait", "wait", "--timeout=1s")
+		})
+	}
+}
+
+// The keepers of a test share their files, so the catalog is made to name files that none has.
+func TestMissingExtensionsAreNamed(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
+	master, standbys := c.Roles()
+	master.SQL().Query("create database shop")
+	master.SQL().With("dbname=shop").Query(`create extension citext; create extension hstore; create extension ltree;
+		update pg_extension set extname = 'absent' where extname = 'citext';
+		update pg_proc set probin = '$libdir/absent' where proname = 'hstore_in'`)
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+	c.Ctl("wait")
+
+	const want = "installed extensions: absent, hstore."
+	c.WantCtl(0, want, "switchover", "--dry-run")
+	if got := fmt.Sprint(c.Problems("doctor")); !strings.Contains(got, want) {
+		t.Errorf("doctor finds %s, want %q", got, want)
+	}
+}
