@@ -6,6 +6,8 @@ import "time"
 // reported to operators, and no decision uses it.
 type Dependencies struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
+	// StoreEndpoints has the URLs of the daemon's --store-endpoints if the store is etcd.
+	StoreEndpoints []string `json:"storeEndpoints,omitempty"`
 	// StoreVoters counts the voting members of the store, and UnreachableVoters names those that don't answer.
 	// Only sentinels set them. StoreVoters is 0 if they are unknown.
 	StoreVoters       int      `json:"storeVoters,omitempty"`

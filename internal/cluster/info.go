@@ -339,6 +339,8 @@ type ProxyInfo struct {
 	// that wait for one.
 	Clients int `json:"clients,omitempty"`
 	Waiting int `json:"waiting,omitempty"`
+	// PortClosed reports that the proxy doesn't listen for clients of the master, as before its first check.
+	PortClosed bool `json:"portClosed,omitempty"`
 	// Replicas describes the read-only port; nil if there is none.
 	Replicas *ReplicaPort `json:"replicas,omitempty"`
 	// Refused is the DB to which clients are forwarded, if its address refuses connections; "" if it doesn't,

@@ -14,7 +14,7 @@ const (
 	NoOutage          Outage = ""
 	OutageFenced      Outage = "fenced"      // the proxies hold all clients for a change of master
 	OutageNotReady    Outage = "notReady"    // the master's PostgreSQL is down or starting, or doesn't answer
-	OutageNoProxy     Outage = "noProxy"     // no proxy reports
+	OutageNoProxy     Outage = "noProxy"     // no proxy reports and listens
 	OutageNotEnabled  Outage = "notEnabled"  // no proxy forwards clients to the master yet
 	OutageUnreachable Outage = "unreachable" // no proxy reaches the master
 	OutageCommitsWait Outage = "commitsWait" // for a synchronous standby
@@ -35,7 +35,7 @@ func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
 
 	var proxies []ProxyInfo
 	for _, uid := range SortedKeys(v.Proxies) {
-		if !slices.Contains(silentProxies, uid) {
+		if !slices.Contains(silentProxies, uid) && !v.CannotListen(v.Proxies[uid]) {
 			proxies = append(proxies, v.Proxies[uid])
 		}
 	}
@@ -109,6 +109,9 @@ func (v View) outageOfProxies(proxies []ProxyInfo) Outage {
 	}
 	return outage
 }
+
+// CannotListen reports whether the proxy publishes heartbeats, but fails to open its port.
+func (v View) CannotListen(p ProxyInfo) bool { return p.PortClosed && v.Blocked["proxy/"+p.UID] != "" }
 
 // failsClients reports whether neither new clients of the proxy nor its sessions reach the master.
 func (p ProxyInfo) failsClients(masterDB string, settings *Settings) bool {

@@ -36,6 +36,9 @@ type Records struct {
 	Withdrawn []string
 	// Duplicates has the keepers that were refused recently, by UID. Only keepers write it, and it is informational.
 	Duplicates map[string]DuplicateKeeper `json:",omitempty"`
+	// Blocked says why processes that run can't work, by names such as "proxy/UID". It is informational, and is no
+	// heartbeat (protocol.md F4).
+	Blocked map[string]string `json:",omitempty"`
 	// Suspicions has the suspicions against a master, by the UID of the keeper that wrote them. They may be outdated;
 	// see View.ConfirmedSuspicion.
 	Suspicions map[string]Suspicion `json:",omitempty"`
@@ -88,6 +91,7 @@ type DuplicateKeeper struct {
 func (r Records) Clone() Records {
 	r.Forked = cloneMap(r.Forked)
 	r.Duplicates = cloneMap(r.Duplicates)
+	r.Blocked = cloneMap(r.Blocked)
 	r.Suspicions = cloneMap(r.Suspicions)
 	r.ForceResync = cloneMap(r.ForceResync)
 	r.Operations = cloneMap(r.Operations)

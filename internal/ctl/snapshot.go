@@ -21,28 +21,24 @@ func (e *env) loadSnapshot() (live.Snapshot, error) {
 	if err != nil {
 		return live.Snapshot{}, err
 	}
-	return e.snapshotOf(context.Background(), st, 0)
+	return e.snapshotOf(context.Background(), st, live.LoadOptions{})
 }
 
-// loadVerifiedSnapshot is like loadSnapshot, for commands that display the status. If every heartbeat seems to be late,
-// either this machine's clock is ahead or the store accepts no writes. To distinguish these cases, the function reads
-// again until a process has written, or until a write is overdue.
+// loadVerifiedSnapshot is like loadSnapshot, for commands that display the status. If a heartbeat seems to be late,
+// either a clock is wrong or its process is silent. To distinguish these cases, the function reads again until the
+// process has written, or until its write is overdue.
 func (e *env) loadVerifiedSnapshot() (s live.Snapshot, err error) {
 	var writes live.WriteTimer
-	isRepeated := false
 	for range poll(context.Background(), snapshotPollInterval) {
 		st, readErr := e.readState()
 		if readErr != nil {
 			return live.Snapshot{}, e.storeDownError(readErr)
 		}
 
-		sinceLastWrite := writes.Observe(st)
-		s, err = e.snapshotOf(context.Background(), st, sinceLastWrite)
-		written := isRepeated && sinceLastWrite == 0
-		if err != nil || written || !s.Report.MayLackWrites {
+		s, err = e.snapshotOf(context.Background(), st, writes.Observe(st))
+		if err != nil || writes.Confirms(s.Report) {
 			break
 		}
-		isRepeated = true
 	}
 	return s, err
 }
@@ -60,9 +56,10 @@ func (e *env) storeDownError(err error) error {
 	return fmt.Errorf("cannot get cluster data: %w", err)
 }
 
-// snapshotOf builds the status report for a state of the store. status.Input describes sinceLastWrite.
-func (e *env) snapshotOf(ctx context.Context, st *store.State, sinceLastWrite time.Duration) (live.Snapshot, error) {
-	opts := live.LoadOptions{ClusterName: e.flags.ClusterName, Now: e.Now(), SinceLastWrite: sinceLastWrite}
+// snapshotOf builds the status report for a state of the store. opts is zero, or from a live.WriteTimer.
+func (e *env) snapshotOf(ctx context.Context, st *store.State, opts live.LoadOptions) (live.Snapshot, error) {
+	opts.ClusterName = e.flags.ClusterName
+	opts.Now = e.Now()
 	ctx, cancel := context.WithTimeout(ctx, e.requestTimeout())
 	defer cancel()
 	s, err := live.Load(ctx, e.store, st, opts)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/status"
 	"stolon/internal/status/live"
 )
@@ -68,6 +69,9 @@ func (e *env) announceMove(move masterMove, willPrompt bool) {
 	additionalSlots := s.State.Data.Cluster.Spec.AdditionalMasterReplicationSlots
 	e.announce(describeLosses(result.Inventory, s.State.Keepers[successor], additionalSlots))
 	for _, p := range status.SuccessorProblems(s.State.Data, s.State.Keepers, successor) {
+		if p.Code == event.StandbyUnreachable && !e.dryRun && !move.urgent {
+			continue // it may have been repaired, and the switchover makes its own tests
+		}
 		e.warnf("%s", cluster.Printable(p.String()))
 	}
 	for _, p := range status.CollationProblems(s.State.Keepers, s.Report.Master, successor) {

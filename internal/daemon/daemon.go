@@ -105,8 +105,13 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 
 	services.Dependencies = health.NewDependencyWatcher(registry)
 	services.Dependencies.AddFiles(d.flags.certificateFiles)
+	services.Dependencies.SetStoreEndpoints(d.flags.EtcdEndpoints())
 
 	var g errgroup.Group
+	g.Go(func() error {
+		services.Health.PublishBlocked(ctx, st, d.component)
+		return nil
+	})
 	g.Go(func() error {
 		services.Dependencies.WatchCertificates(ctx)
 		return nil

@@ -47,6 +47,15 @@ func (c StoreConfig) kubernetesAccess() kubernetes.Access {
 	return kubernetes.Access{Kubeconfig: c.Kubeconfig, Context: c.KubeContext, Namespace: c.Namespace}
 }
 
+// EtcdEndpoints returns the URLs of --store-endpoints, or nil if they are invalid or the store is not etcd.
+func (c StoreConfig) EtcdEndpoints() []string {
+	if c.Backend != "etcdv3" {
+		return nil
+	}
+	endpoints, _, _ := kv.ParseEndpoints(cmp.Or(c.Endpoints, etcd.DefaultEndpoints))
+	return endpoints
+}
+
 // Check validates the combination of flags without opening anything.
 func (c StoreConfig) Check() error {
 	switch c.Backend {

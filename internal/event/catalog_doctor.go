@@ -73,6 +73,13 @@ var doctorProblems = []Definition{
 		Remedy:  []Action{{Do: "run three members on three machines"}},
 	},
 	{
+		Name: "StoreEndpoints", Code: "store-endpoints", Class: ClassProblem, Severity: Warning,
+		Text:    "a daemon's endpoints are not those of etcd's members; a note if they may be other names for them",
+		Message: "The --store-endpoints of {processes} are {endpoints}, but etcd's members are at {members}.",
+		Params:  []string{"processes", "endpoints", "members"},
+		Remedy:  []Action{{Do: "list all members in --store-endpoints, so that the loss of one cuts no daemon off"}},
+	},
+	{
 		Name: "StoreVersion", Code: "store-version", Class: ClassProblem, Severity: Warning,
 		Text:    "this release of etcd has a known bug; a note if it only affects permissions",
 		Message: "etcd has a known bug: {bug} ({members}).",

@@ -105,14 +105,22 @@ var statusProblems = []Definition{
 	},
 	{
 		Name: "NoProxy", Code: "no-proxy", Class: ClassProblem, Severity: Warning,
-		Text:    "no proxy reports; critical if there are silent proxies",
-		Message: "No proxy reports, so clients can't connect.",
+		Text: "no proxy reports; critical if there are silent proxies",
+		Message: "No proxy reports. Either none runs and clients can't connect, or the proxies can't reach the store " +
+			"and may still serve clients.",
 	},
 	{
 		Name: "ProxyGone", Code: "proxy-down", Class: ClassProblem, Severity: Warning,
-		Text:    "a proxy is silent",
-		Message: "Proxy {proxy} is silent. Its clients may fail, and a change of master may have to wait for it.",
-		Params:  []string{"proxy"},
+		Text: "a proxy is silent",
+		Message: "Proxy {proxy} is silent. Either it has failed, or it can't reach the store and may still serve its " +
+			"clients. A change of master may have to wait for it.",
+		Params: []string{"proxy"},
+	},
+	{
+		Name: "ProcessBlocked", Code: "process-blocked", Class: ClassProblem, Severity: Warning,
+		Text:    "a process runs, but reports that it can't work",
+		Message: "The {process} runs, but can't work: {reason}.",
+		Params:  []string{"process", "reason"},
 	},
 	{
 		Name: "NoLeader", Code: "no-leader", Class: ClassProblem, Severity: Critical,
@@ -122,7 +130,7 @@ var statusProblems = []Definition{
 	{
 		Name: "NoStoreWrites", Code: "no-store-writes", Class: ClassProblem, Severity: Critical,
 		Text: "no process writes to the store",
-		Message: "No process has written to the store for {duration}. Either the store accepts no writes, or all " +
+		Message: "No process has written to the store {duration}. Either the store accepts no writes, or all " +
 			"processes are down or can't reach it.",
 		Params: []string{"duration"},
 	},

@@ -68,6 +68,13 @@ func (w *DependencyWatcher) Current() cluster.Dependencies {
 	return w.current
 }
 
+// SetStoreEndpoints records cluster.Dependencies.StoreEndpoints.
+func (w *DependencyWatcher) SetStoreEndpoints(endpoints []string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.current.StoreEndpoints = endpoints
+}
+
 // AddFiles adds a function that returns files to watch. It does nothing on a nil watcher.
 func (w *DependencyWatcher) AddFiles(list func() []CertificateFile) {
 	if w == nil {

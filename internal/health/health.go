@@ -20,6 +20,7 @@ type Health struct {
 	mu      sync.Mutex
 	loops   []*Loop
 	waiting string
+	uid     string
 }
 
 // New returns the health of a daemon that is starting.
@@ -27,9 +28,10 @@ func New() *Health { return &Health{waiting: "starting"} }
 
 // Loop is the heartbeat of one of the daemon's loops. It is monitored from its first Beat on.
 type Loop struct {
-	health *Health
-	name   string
-	due    time.Time // of the next heartbeat; zero while the loop is not monitored
+	health  *Health
+	name    string
+	due     time.Time // of the next heartbeat; zero while the loop is not monitored
+	blocked error
 }
 
 // Loop registers a loop.

@@ -137,7 +137,10 @@ func (k *Keeper) awaitHolderGone(ctx context.Context, first holder) (holder, err
 	if first.reserved {
 		k.log.Warn("that keeper has recently had a duplicate, so its uid is reserved for it for up to five minutes")
 	}
-	k.reporter.Activity.Set("the keeper at " + first.address + " had this uid, and may still run")
+	why := "the keeper at " + first.address + " had this uid, and may still run"
+	k.reporter.Activity.Set(why)
+	k.claiming.SetBlocked(errors.New(why))
+	defer k.claiming.SetBlocked(nil)
 
 	before, err := k.opts.Store.State(ctx)
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/health"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/execute"
@@ -58,6 +59,7 @@ type Keeper struct {
 	claim     snapshot.Latest[uidClaim]
 	shutdown  snapshot.Latest[snapshot.ShutdownPhase]
 
+	claiming        *health.Loop // reports that the claim waits for another keeper
 	claimLost       mono.Signal
 	wakeExecutor    mono.Signal
 	wakeMasterWatch mono.Signal
@@ -82,6 +84,7 @@ func New(o Options) (*Keeper, error) {
 		log:             o.Log,
 		transitions:     log.NewTransitions(o.Log, o.Clock),
 		stored:          stored,
+		claiming:        o.Health.Loop("claim"),
 		claimLost:       mono.NewSignal(),
 		wakeExecutor:    mono.NewSignal(),
 		wakeMasterWatch: mono.NewSignal(),
@@ -134,6 +137,7 @@ func (k *Keeper) saveIdentity() error { return k.stored.Update(state.Identified(
 func (k *Keeper) Run(ctx context.Context) error {
 	defer k.servePeers(ctx)()
 
+	k.opts.Health.SetUID(k.uid)
 	k.log.Info("keeper uid", zap.String("uid", k.uid)) // the field name is that of 0.17
 	if err := k.claimAtStart(ctx); errors.Is(err, context.Canceled) {
 		return nil

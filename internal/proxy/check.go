@@ -58,7 +58,7 @@ func (c *checker) run(ctx context.Context) {
 		var delay time.Duration
 		r.locked(func() {
 			if c.delay() <= 0 {
-				c.runCheck(ctx)
+				c.runCheck(ctx, loop)
 			}
 			delay = max(0, c.delay())
 		})
@@ -74,7 +74,7 @@ func (c *checker) delay() time.Duration {
 }
 
 // runCheck runs one check and reports its result.
-func (c *checker) runCheck(ctx context.Context) {
+func (c *checker) runCheck(ctx context.Context, loop *health.Loop) {
 	r := c.router
 	start := c.clock()
 	c.lastStart = start
@@ -92,6 +92,7 @@ func (c *checker) runCheck(ctx context.Context) {
 	case context.Cause(checkCtx) != nil: // the next check is scheduled, or the proxy is stopping
 
 	case err == nil:
+		loop.SetBlocked(r.resolveError())
 		if c.failing != nil {
 			c.log.Info("check function succeeds again")
 		}
@@ -101,6 +102,7 @@ func (c *checker) runCheck(ctx context.Context) {
 		}
 
 	default:
+		loop.SetBlocked(err)
 		if c.failing == nil {
 			c.failing = &log.Throttle{}
 		}

@@ -65,6 +65,7 @@ func (r *router) describe(info *cluster.ProxyInfo) {
 	stats := r.relay.Stats()
 	info.Clients = stats.Sessions - stats.Standby
 	info.Waiting = stats.Held
+	info.PortClosed = !r.ports.master.isOpen()
 	info.Events = r.events
 	if r.ports.readOnly != nil {
 		info.Replicas = &cluster.ReplicaPort{Keepers: r.standbys.streaming(), Clients: stats.Standby}

@@ -107,6 +107,7 @@ func New(o Options) (*Proxy, error) {
 // Run forwards clients until ctx ends, and then for up to ShutdownTimeout, or until the store is closed. It returns
 // nil after it has closed every connection and withdrawn the proxy from the store.
 func (p *Proxy) Run(ctx context.Context) error {
+	p.opts.Health.SetUID(p.opts.UID)
 	p.opts.Log.Info("proxy uid", zap.String("uid", p.opts.UID))
 
 	stopping := ctx.Done()

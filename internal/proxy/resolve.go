@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -38,6 +39,7 @@ type resolver struct {
 	last        string // the advertised address of the latest lookup
 	lastStarted mono.Time
 	lastPending bool
+	lastErr     error // of the latest lookup that has ended
 }
 
 // lookupResult is the result of looking up the master's name.
@@ -109,6 +111,14 @@ func (r *router) isResolving() bool {
 	return r.route().Address != "" && r.resolver.address == ""
 }
 
+// resolveError returns why the applied route has no address, or nil.
+func (r *router) resolveError() error {
+	if !r.isResolving() || r.resolver.lastErr == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot resolve the master's address %s: %w", r.route().Address, r.resolver.lastErr)
+}
+
 // useAddressIfIP resolves the master's address immediately if it is advertised as an IP address.
 func (r *router) useAddressIfIP() {
 	host, port, _ := net.SplitHostPort(r.route().Address) // both are "" if it is invalid
@@ -156,6 +166,7 @@ func (r *router) addressWorks() bool {
 // unless it has never worked and another address of the name does. Another address is another route, so the
 // sessions with the old address are fenced before the new one is used (protocol.md P13).
 func (r *router) applyLookup(result lookupResult) {
+	r.resolver.lastErr = result.err
 	res := r.resolver
 	if res.last == result.advertised {
 		res.lastPending = false

@@ -2,6 +2,7 @@ package sentinel
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -24,6 +25,7 @@ type reporter struct {
 
 	waits       map[waitKey]*log.Throttle // of the last decision
 	storeOutage *log.Throttle             // nil while the store works
+	storeErr    error                     // the last error of storeOutage
 	badData     log.Condition
 	strays      log.Condition
 }
@@ -79,6 +81,7 @@ func (r *reporter) commitFailed(waiting []event.Event, settings cluster.Settings
 
 // storeError begins or continues an outage of the store.
 func (r *reporter) storeError(operation string, err error) {
+	r.storeErr = fmt.Errorf("%s: %w", operation, err)
 	if r.storeOutage == nil {
 		r.storeOutage = &log.Throttle{}
 	}
@@ -92,6 +95,7 @@ func (r *reporter) storeRecovered() {
 	if r.storeOutage != nil {
 		r.log.Info("store reachable again")
 		r.storeOutage = nil
+		r.storeErr = nil
 	}
 }
 

@@ -94,6 +94,7 @@ func newStoreBackoff() mono.Backoff {
 // Run campaigns and, while it leads, moves the cluster towards its spec. When ctx ends, it completes a switchover
 // for which clients wait, resigns and returns nil.
 func (s *Sentinel) Run(ctx context.Context) error {
+	s.opts.Health.SetUID(s.opts.UID)
 	s.log.Info("sentinel uid", zap.String("uid", s.opts.UID))
 	defer s.shutdown()
 	defer s.renewals.Wait()
@@ -113,6 +114,7 @@ func (s *Sentinel) Run(ctx context.Context) error {
 		delay := max(0, s.opts.Clock.Until(next))
 		liveness.Beat(delay + maxCallsPerIteration*s.opts.StoreTimeout)
 		s.opts.Health.SetWaiting(s.notReadyReason())
+		liveness.SetBlocked(s.reporter.storeErr)
 		timer.Reset(delay)
 	}
 	return nil

@@ -43,8 +43,9 @@ type Member struct {
 	Version string // "" if unknown
 	Learner bool   // a learner has no vote
 	Alarms  []string
-	Size    int64 // size of the member's database in bytes; 0 if unknown
-	Quota   int64 // limit for Size; 0 if unknown
+	URLs    []string // the client URLs that a member of etcd advertises
+	Size    int64    // size of the member's database in bytes; 0 if unknown
+	Quota   int64    // limit for Size; 0 if unknown
 }
 
 // doctorChecks are the checks of Examine. Problems of equal severity are listed in this order.
@@ -52,6 +53,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkSuccessor,
 	checkSpareSyncStandby,
 	checkStoreQuorum,
+	checkStoreEndpoints,
 	checkEtcdVersions,
 	checkStoreSpace,
 	checkStoreLatency,

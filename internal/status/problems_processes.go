@@ -23,7 +23,7 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	case master.IsAbsent():
 		remedy := []event.Action{master.recoveryAction()}
 		if master.State != KeeperDead {
-			remedy = append(remedy, b.failMaster("replace it now")...)
+			remedy = append(remedy, b.failMaster("replace it now, if clients can't commit")...)
 		}
 		return []event.Problem{event.MasterGone.Problem(master.UID, master.absence()).With(remedy...)}
 	case master.isPostgresDown():
@@ -62,7 +62,7 @@ func isMasterNew(b *builder) bool { return b.hasJustHappened(event.ProxiesRouted
 // recoveryAction returns the first action to take for an absent keeper.
 func (k Keeper) recoveryAction() event.Action {
 	if k.State == KeeperSilent {
-		return k.onHost("see whether it is running")
+		return k.onHost("see whether it has ended, or only can't reach the store,")
 	}
 	return k.onHost("start it")
 }
@@ -153,7 +153,7 @@ func allStandbysDisconnected(b *builder) []event.Problem {
 func proxyProblems(b *builder) []event.Problem {
 	rep := b.report
 	if !slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State != ProxySilent }) {
-		problem := event.NoProxy.Problem().With(restartAny(KindProxy))
+		problem := event.NoProxy.Problem().With(startAny(KindProxy))
 		if len(rep.Proxies) > 0 { // otherwise the cluster may be run without proxies on purpose
 			problem.Severity = event.Critical
 		}
@@ -175,13 +175,19 @@ func noLeader(b *builder) []event.Problem {
 	if b.Leader != "" {
 		return nil
 	}
-	return []event.Problem{event.NoLeader.Problem().With(restartAny(KindSentinel))}
+	return []event.Problem{event.NoLeader.Problem().With(startAny(KindSentinel))}
 }
 
 // noStoreWrites returns the problem that describes the situation storeWithoutWrites.
 func noStoreWrites(b *builder) []event.Problem {
-	return []event.Problem{event.NoStoreWrites.Problem(FormatDuration(b.newestHeartbeatAge())).With(
-		event.Action{Do: "see whether the processes are running, and whether they log that the store refuses writes"},
+	duration := "for so long that all heartbeats have expired"
+	if age := b.newestHeartbeatAge(); age > 0 {
+		duration = "for " + FormatDuration(age)
+	}
+	return []event.Problem{event.NoStoreWrites.Problem(duration).With(
+		event.Action{Do: "connect through a proxy to see whether clients are served; if they are, restart no keeper or " +
+			"proxy until it can write to the store"},
+		event.Action{Do: "see whether the processes are running, and what they log about the store"},
 		event.Action{Do: "see whether etcd, if that is the store, is out of space", Command: "etcdctl alarm list"})}
 }
 

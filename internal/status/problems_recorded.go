@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -68,6 +69,15 @@ func keeperRefusals(b *builder) []event.Problem {
 		if refusal := b.Keepers[uid].Refuses; refusal != nil {
 			problems = append(problems, event.KeeperRefuses.Problem(uid, refusal.Text).With(refusal.Remedy...))
 		}
+	}
+	return problems
+}
+
+// blockedProcesses reports the processes that have published why they can't work.
+func blockedProcesses(b *builder) []event.Problem {
+	var problems []event.Problem
+	for _, name := range cluster.SortedKeys(b.Blocked) {
+		problems = append(problems, event.ProcessBlocked.Problem(strings.Replace(name, "/", " ", 1), b.Blocked[name]))
 	}
 	return problems
 }

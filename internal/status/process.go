@@ -53,12 +53,13 @@ const (
 
 // States of a proxy.
 const (
-	Forwarding  ProcessState = "forwarding"  // the proxy forwards clients to the master
-	Holding     ProcessState = "holding"     // clients wait for a master, or for the master to answer
-	Outdated    ProcessState = "outdated"    // the proxy has not applied the current route yet
-	NotEnabled  ProcessState = "not enabled" // no sentinel has allowed the proxy to forward clients yet
-	Unreachable ProcessState = "can't reach" // the master refuses the proxy's connections, or doesn't answer
-	ProxySilent ProcessState = "silent"      // the proxy has missed two heartbeats
+	Forwarding   ProcessState = "forwarding"  // the proxy forwards clients to the master
+	Holding      ProcessState = "holding"     // clients wait for a master, or for the master to answer
+	Outdated     ProcessState = "outdated"    // the proxy has not applied the current route yet
+	NotEnabled   ProcessState = "not enabled" // no sentinel has allowed the proxy to forward clients yet
+	Unreachable  ProcessState = "can't reach" // the master refuses the proxy's connections, or doesn't answer
+	NotListening ProcessState = "no port"     // the proxy can't open its port
+	ProxySilent  ProcessState = "silent"      // the proxy has missed two heartbeats
 )
 
 // Health rates the state.
@@ -66,7 +67,7 @@ func (s ProcessState) Health() Health {
 	switch s {
 	case Leading, StandingBy, Forwarding:
 		return Good
-	case ProxySilent, Unreachable:
+	case ProxySilent, Unreachable, NotListening:
 		return Bad
 	}
 	return Degraded
@@ -89,6 +90,9 @@ func (b *builder) proxy(info cluster.ProxyInfo) Proxy {
 		Lease:      leaseOf(info),
 		Replicas:   info.Replicas,
 		LastSeen:   b.age(info.Published),
+	}
+	if b.CannotListen(info) {
+		p.State = NotListening
 	}
 	if slices.Contains(b.verdicts.SilentProxies, info.UID) {
 		p.State = ProxySilent

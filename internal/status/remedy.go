@@ -110,7 +110,9 @@ func (k Keeper) readLog() event.Action { return k.onHost("read its log") }
 
 func (k Keeper) listProcesses() event.Action { return k.onHost("see which programs it is running") }
 
-// restartAny returns the action to take if no process of a kind works.
-func restartAny(kind ProcessKind) event.Action {
-	return event.Action{Do: "start stolon-" + string(kind) + "; if one hangs, terminate it first"}
+// startAny returns the action to take if no process of a kind reports. One that runs may be serving clients without the
+// store, which it could not do again after a restart.
+func startAny(kind ProcessKind) event.Action {
+	return event.Action{Do: "start stolon-" + string(kind) + " where it doesn't run; where it does, leave it running, " +
+		"and see in its log whether it reaches the store"}
 }

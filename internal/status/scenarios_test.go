@@ -380,7 +380,22 @@ var scenarios = []struct {
 	{"proxy_silent", status.Impaired, func(s *fixture) { s.silenceProxy("db2-d81b6a33", 12*time.Second) }},
 	// etcd has no space: it answers reads, and keeps the leader's session.
 	{"store_full", status.Down, func(s *fixture) { s.rejectWritesFor(32 * time.Second) }},
-	{"store_just_full", status.Impaired, func(s *fixture) { s.rejectWritesFor(8 * time.Second) }},
+	{"store_just_full", status.Unknown, func(s *fixture) { s.rejectWritesFor(8 * time.Second) }},
+	// Only stolonctl reaches the store at its new address.
+	{"store_moved", status.Unknown, func(s *fixture) {
+		clear(s.Keepers)
+		s.Proxies, s.Sentinels, s.Leader = nil, nil, ""
+	}},
+	{"only_sentinels_report", status.Unknown, func(s *fixture) { clear(s.Keepers); s.Proxies = nil }},
+	// The store has kept the infos from before the reboot, and the leader doesn't know their age.
+	{"site_rebooted", status.Down, func(s *fixture) {
+		s.SinceHeartbeat = map[status.Process]time.Duration{}
+		for uid, p := range s.Proxies {
+			p.Published = now.Add(-49 * time.Second)
+			s.Proxies[uid] = p
+			s.SinceHeartbeat[status.Process{Kind: status.KindProxy, UID: uid}] = 7 * time.Second
+		}
+	}},
 	// The store was down; the proxies are the first to write again.
 	{"store_returned", status.Impaired, func(s *fixture) { clear(s.Keepers); s.Sentinels, s.Leader = nil, "" }},
 	// The master was started after the end of a pause, which the proxies haven't noticed yet.

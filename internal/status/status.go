@@ -38,6 +38,8 @@ type Input struct {
 	// SinceLastWrite is how long the caller has watched the store without seeing a write. It is 0 if
 	// the caller has read the store only once.
 	SinceLastWrite time.Duration
+	// SinceHeartbeat is the same for the info of each keeper and proxy. It may be nil.
+	SinceHeartbeat map[Process]time.Duration
 }
 
 // Report is the state of a cluster at one moment. doc/operations/status.md documents its JSON.
@@ -72,6 +74,9 @@ type Report struct {
 	// MayLackWrites is true if every heartbeat seems late, but the caller has not watched the store for long enough to
 	// know whether the cause is its own clock.
 	MayLackWrites bool `json:"-"`
+	// MayBeSilent has the processes whose heartbeats seem much older than those of others, but that the caller has not
+	// watched for long enough to know whether the cause is a clock.
+	MayBeSilent []Process `json:"-"`
 }
 
 // Condition summarizes the state of a cluster in one word.
@@ -83,6 +88,7 @@ const (
 	Impaired    Condition = "impaired"    // clients are served, but there is a problem
 	Interrupted Condition = "interrupted" // clients are not served, and the cluster is expected to recover
 	Down        Condition = "down"        // clients are not served until an operator acts
+	Unknown     Condition = "unknown"     // the processes that could serve clients don't report
 )
 
 // Health is a coarse rating of a state, from which renderers choose a color.
@@ -117,6 +123,9 @@ func Build(in Input) Report {
 	rep.RetainedWAL = b.retainedWAL()
 	rep.Problems = findProblems(b)
 	rep.Condition, rep.Summary = summarize(b)
+	if rep.Condition == Unknown {
+		rep.Outage = cluster.NoOutage
+	}
 
 	switch u := in.Data.Upgrade(); {
 	case b.situation == upgrading && u.HoldsMaster():
@@ -237,7 +246,7 @@ func (s situation) includes(one situation) bool { return s&one != 0 }
 // classify returns the situation of a cluster whose data is valid.
 func (b *builder) classify() situation {
 	switch {
-	case b.report.Verdicts == Unpublishable:
+	case b.report.Verdicts == Unpublishable, b.allHeartbeatsExpired():
 		return storeWithoutWrites
 	case b.isInterruptedByUpgrade():
 		return upgrading

@@ -44,6 +44,10 @@ func summarizeService(b *builder) (Condition, string) {
 		return Down, "The cluster data names a master that has no keeper."
 	}
 
+	if b.verdicts.Outage != cluster.NoOutage && mayServeUnobserved(b) {
+		return Unknown, "No proxy reports. " + eitherDownOrServing
+	}
+
 	text := describeService(b.report, master, b.reportOf(master).Login)
 	if b.verdicts.Outage != cluster.NoOutage {
 		text = describeOutage(b, master)
@@ -55,6 +59,24 @@ func summarizeService(b *builder) (Condition, string) {
 		text += " The cluster is paused."
 	}
 	return b.condition(), text
+}
+
+// eitherDownOrServing names the two causes of missing heartbeats.
+const eitherDownOrServing = "Either the silent processes are down and no client is served, " +
+	"or they run without the store and may still serve clients."
+
+// mayServeUnobserved reports whether clients may be served although no proxy reports. A proxy without the store needs
+// the grants of all keepers, so one keeper that has stopped, or that grants nothing, disproves that.
+func mayServeUnobserved(b *builder) bool {
+	if slices.ContainsFunc(b.report.Proxies, func(p Proxy) bool { return p.State != ProxySilent }) {
+		return false
+	}
+	return !slices.ContainsFunc(b.report.Keepers, func(k Keeper) bool {
+		grants := !k.IsAbsent() && len(b.Keepers[k.UID].ServingProxies) > 0
+		// A current verdict, and any other outage, take the keeper's report into account.
+		mayGrant := grants && b.report.Verdicts != Current && b.verdicts.Outage == cluster.OutageNoProxy
+		return k.Role != Spare && k.State != KeeperSilent && !mayGrant
+	})
 }
 
 // condition returns the condition of an initialized cluster. An outage makes the cluster Down or Interrupted; without
@@ -118,12 +140,12 @@ func describeSwitchover(cd *cluster.ClusterData, s *cluster.Switchover) string {
 func summarizeNoStoreWrites(b *builder) (Condition, string) {
 	const text = "No process writes to the store"
 	switch {
-	case b.verdicts.Outage != cluster.NoOutage:
-		return Down, text + ", and the last heartbeats show that no client is served."
-	case b.report.hasGrantedLease():
-		return Impaired, text + ". Proxies that run serve clients as long as every keeper answers them."
+	case !b.isInitialized() || b.Data.IsFenced() || !mayServeUnobserved(b):
+		return Down, text + ", and its last contents show that no client is served."
+	case len(b.Proxies) == 0 || b.report.hasGrantedLease():
+		return Unknown, text + ". " + eitherDownOrServing
 	case b.newestHeartbeatAge() < b.settings.ProxyTimeout.Duration:
-		return Impaired, text + ". The proxies will soon disconnect all clients."
+		return Unknown, text + ". Either the proxies are down, or they will soon disconnect all clients."
 	}
 	return Down, text + ", so the proxies have disconnected all clients."
 }

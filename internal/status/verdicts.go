@@ -9,7 +9,7 @@ import (
 
 // Verdicts says whether a report has the current verdicts of the leading sentinel, or why it doesn't. A report without
 // them names no successor, and its condition is what the heartbeats state. A process then counts as silent only if its
-// info has expired, or if the leader's last verdicts say so.
+// info has expired or is overdue, or if the leader's last verdicts say so.
 type Verdicts string
 
 // The values of Verdicts.
@@ -53,8 +53,9 @@ func (b *builder) readVerdicts() {
 	// Which processes are silent doesn't depend on the master, so these lists are used even if the other verdicts are
 	// outdated.
 	b.verdicts = cluster.Verdicts{SilentKeepers: published.SilentKeepers, SilentProxies: published.SilentProxies}
+	b.addOverdueProcesses()
 	if b.isInitialized() {
-		outage := b.ReportedOutage(published.SilentKeepers, published.SilentProxies)
+		outage := b.ReportedOutage(b.verdicts.SilentKeepers, b.verdicts.SilentProxies)
 		b.verdicts.Master, b.verdicts.ReportedOutage, b.verdicts.Outage = b.master.UID, outage, outage
 	}
 	isOutdated := published.Master != b.verdicts.Master || published.ReportedOutage != b.verdicts.ReportedOutage
@@ -62,6 +63,9 @@ func (b *builder) readVerdicts() {
 	switch leader, hasInfo := b.Sentinels[b.Leader]; {
 	case b.isOverdue(b.SinceLastWrite) && b.isOverdue(b.newestHeartbeatAge()):
 		b.report.Verdicts = Unpublishable
+		b.report.MayBeSilent = nil
+		b.verdicts.SilentKeepers = cluster.SortedKeys(b.Keepers)
+		b.verdicts.SilentProxies = cluster.SortedKeys(b.Proxies)
 	case b.Leader == "":
 		b.report.Verdicts = Leaderless
 	case hasInfo && leader.Protocol.IsLegacy():
@@ -69,14 +73,58 @@ func (b *builder) readVerdicts() {
 	case leader.Verdicts == nil, b.isInitialized() && isOutdated:
 		b.report.Verdicts = Pending
 	default:
+		published.SilentKeepers = b.verdicts.SilentKeepers
+		published.SilentProxies = b.verdicts.SilentProxies
 		b.report.Verdicts, b.verdicts = Current, published
 	}
+}
+
+// lateHeartbeats is the age of a heartbeat, in intervals, by which a working leader has called its process silent.
+const lateHeartbeats = 3
+
+// addOverdueProcesses adds to the leader's silent processes those that the caller has seen to be silent. A store that
+// restarts keeps the infos of dead processes, and a new leader doesn't know their age.
+func (b *builder) addOverdueProcesses() {
+	newest := b.newestHeartbeatAge()
+	add := func(silent *[]string, p Process, published time.Time, interval time.Duration) {
+		switch seemsLate := b.age(published).Duration()-newest > lateHeartbeats*interval; {
+		case !seemsLate || slices.Contains(*silent, p.UID):
+		case exceedsInterval(b.SinceHeartbeat[p], interval):
+			*silent = append(slices.Clone(*silent), p.UID)
+		default:
+			b.report.MayBeSilent = append(b.report.MayBeSilent, p)
+		}
+	}
+
+	for _, uid := range cluster.SortedKeys(b.Keepers) {
+		if info := b.Keepers[uid]; !info.Stopping {
+			add(&b.verdicts.SilentKeepers, Process{KindKeeper, uid}, info.Published, b.settings.SleepInterval.Duration)
+		}
+	}
+	for _, uid := range cluster.SortedKeys(b.Proxies) {
+		interval := b.settings.ProxyCheckInterval.Duration
+		add(&b.verdicts.SilentProxies, Process{KindProxy, uid}, b.Proxies[uid].Published, interval)
+	}
+}
+
+// allHeartbeatsExpired reports whether no process has an info, although the master's keeper is not known to have ended.
+func (b *builder) allHeartbeatsExpired() bool {
+	noInfos := len(b.Keepers)+len(b.Sentinels)+len(b.Proxies) == 0 && b.Leader == ""
+	if !noInfos || !b.isInitialized() {
+		return false
+	}
+	uid := b.master.Spec.KeeperUID
+	return b.Data.Keepers[uid] != nil && b.keeperAbsence(uid) == KeeperSilent
 }
 
 // isOverdue reports whether a working store would have had a write within age. The leader writes once per sleepInterval
 // if no other process does.
 func (b *builder) isOverdue(age time.Duration) bool {
-	interval := b.settings.SleepInterval.Duration
+	return exceedsInterval(age, b.settings.SleepInterval.Duration)
+}
+
+// exceedsInterval reports whether something that is written once per interval would have been written within age.
+func exceedsInterval(age, interval time.Duration) bool {
 	return age > interval+max(time.Second, interval/5)
 }
 

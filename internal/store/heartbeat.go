@@ -103,6 +103,12 @@ func (h *Heartbeat) PublishProxy(ctx context.Context, info cluster.ProxyInfo, da
 	return err
 }
 
+// PublishBlocked writes an entry of cluster.Records.Blocked. The Heartbeat must not be that of the process's info.
+func (h *Heartbeat) PublishBlocked(ctx context.Context, component, uid, why string) error {
+	_, err := h.publish(ctx, h.client.keys.ExtKey(ExtBlocked+component+"/"+uid), why)
+	return err
+}
+
 // AnyRevision makes PublishKeeper accept every revision of the cluster data.
 const AnyRevision int64 = -1
 

@@ -15,6 +15,7 @@ const (
 	ExtSpecExtensions = "spec"
 	ExtWithdrawn      = "withdrawn/"
 	ExtDuplicates     = "duplicates/"
+	ExtBlocked        = "blocked/"
 	ExtSuspicions     = "suspicions/"
 	ExtTimelines      = "timelines/"
 	ExtHistory        = "history"

@@ -47,6 +47,10 @@ func decodeRecordOf(r *cluster.Records, dir, id string, value []byte) {
 		if s, _ := decodeJSON[cluster.Suspicion](value); s.Count > 0 {
 			r.Suspicions = with(r.Suspicions, id, s)
 		}
+	case ExtBlocked:
+		if why, _ := decodeJSON[string](value); why != "" {
+			r.Blocked = with(r.Blocked, id, why)
+		}
 	case ExtDuplicates:
 		if d, _ := decodeJSON[cluster.DuplicateKeeper](value); d.Refused != "" {
 			r.Duplicates = with(r.Duplicates, id, d)

@@ -16,6 +16,7 @@ var storedRecords = map[string]string{
 	ExtInit:                      `{"clusterUID":"c"}`,
 	ExtSpecExtensions:            `{"clusterUID":"c"}`,
 	ExtDuplicates + "k":          `{"running":"a:1","refused":"b:1"}`,
+	ExtBlocked + "proxy/p":       `"its port is in use"`,
 	ExtWithdrawn + "p":           `{}`,
 	ExtSuspicions + "k":          `{"clusterUID":"c","db":"a","count":1}`,
 	ExtPause:                     `{"clusterUID":"c","id":"1"}`,

@@ -123,6 +123,7 @@ func (p *Publisher) Run(ctx context.Context) {
 			requireCurrentData := !lastFailed || view.MasterDB() == nil
 			err := p.publish(ctx, requireCurrentData)
 			lastFailed = err != nil
+			p.opts.Liveness.SetBlocked(err)
 			switch {
 			case ctx.Err() != nil:
 				return

@@ -53,8 +53,8 @@ func (c *Cluster) connections(target *Member, members []*Member, request string)
 	}
 
 	for _, m := range members {
-		hasFailed := m != c.Master && (m.State == Failed || m.State == Invalid)
-		if m.UID == target.UID || hasFailed || m.Leaving || !m.Liveness.Reports() {
+		hasFailed := m != c.Master && (m.State == Failed || m.State == Invalid || !m.Liveness.Reports())
+		if m.UID == target.UID || hasFailed || m.Leaving {
 			continue
 		}
 

@@ -27,22 +27,60 @@ type LoadOptions struct {
 	ClusterName    string
 	Now            time.Time
 	SinceLastWrite time.Duration
+	SinceHeartbeat map[status.Process]time.Duration
 }
 
-// WriteTimer measures LoadOptions.SinceLastWrite for a caller that reads the store repeatedly. The zero value is ready
-// for use.
+// WriteTimer measures the durations in LoadOptions for a caller that reads the store repeatedly. The zero value is
+// ready for use.
 type WriteTimer struct {
-	newest int64
-	since  time.Time
+	newest     revisionTimer
+	heartbeats map[status.Process]revisionTimer
 }
 
-// Observe records a state of the store, and returns the time since a call of Observe last saw a new write.
-func (t *WriteTimer) Observe(state *store.State) time.Duration {
-	if t.since.IsZero() || state.Newest != t.newest {
-		*t = WriteTimer{newest: state.Newest, since: time.Now()}
+// revisionTimer measures for how long a revision has been the same.
+type revisionTimer struct {
+	revision int64
+	since    time.Time
+	changed  bool // there was another revision before
+}
+
+func (t *revisionTimer) observe(revision int64) time.Duration {
+	if t.since.IsZero() || revision != t.revision {
+		*t = revisionTimer{revision: revision, since: time.Now(), changed: !t.since.IsZero()}
 		return 0
 	}
 	return time.Since(t.since)
+}
+
+// Observe records a state of the store, and returns options that have only SinceLastWrite and SinceHeartbeat.
+func (t *WriteTimer) Observe(state *store.State) LoadOptions {
+	opts := LoadOptions{SinceLastWrite: t.newest.observe(state.Newest), SinceHeartbeat: map[status.Process]time.Duration{}}
+	heartbeats := map[status.Process]revisionTimer{}
+	observe := func(kind status.ProcessKind, revisions map[string]int64) {
+		for uid, revision := range revisions {
+			process := status.Process{Kind: kind, UID: uid}
+			timer := t.heartbeats[process]
+			opts.SinceHeartbeat[process] = timer.observe(revision)
+			heartbeats[process] = timer
+		}
+	}
+
+	revisions := state.InfoRevisions()
+	observe(status.KindKeeper, revisions.Keepers)
+	observe(status.KindProxy, revisions.Proxies)
+	t.heartbeats = heartbeats
+	return opts
+}
+
+// Confirms reports whether each heartbeat that seems late in the report was seen to be renewed, so that a clock is the
+// cause.
+func (t *WriteTimer) Confirms(rep status.Report) bool {
+	for _, process := range rep.MayBeSilent {
+		if !t.heartbeats[process].changed {
+			return false
+		}
+	}
+	return t.newest.changed || !rep.MayLackWrites
 }
 
 // Snapshot is a cluster at one moment.
@@ -85,6 +123,7 @@ func Load(ctx context.Context, election Election, state *store.State, opts LoadO
 		History:        state.History(),
 		Now:            opts.Now,
 		SinceLastWrite: opts.SinceLastWrite,
+		SinceHeartbeat: opts.SinceHeartbeat,
 	}
 	if s.Invalid != nil {
 		s.Report = status.BuildInvalid(in, invalidData(s.Invalid).Error())

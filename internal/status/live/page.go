@@ -176,7 +176,9 @@ func (p *Page) load(ctx context.Context) (content, error) {
 		return content{}, fmt.Errorf("the cluster data can't be read: %w; %s", err, cluster.Repair(err))
 	}
 
-	opts := LoadOptions{ClusterName: p.clusterName, Now: time.Now(), SinceLastWrite: p.writes.Observe(state)}
+	opts := p.writes.Observe(state)
+	opts.ClusterName = p.clusterName
+	opts.Now = time.Now()
 	snapshot, err := Load(ctx, p.store, state, opts)
 	if err != nil {
 		return content{}, err

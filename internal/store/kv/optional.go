@@ -16,6 +16,7 @@ type Member struct {
 	Version string // "" if unknown
 	Learner bool   // it doesn't vote
 	Alarms  []string
+	URLs    []string // the client URLs that a member of etcd advertises
 	// Size is the size of its data and Quota the limit, in bytes; 0 if unknown.
 	Size, Quota int64
 }

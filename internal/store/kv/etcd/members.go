@@ -64,7 +64,7 @@ func (b *Backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, er
 
 // member returns the status of one member. If the endpoints use TLS, only a URL with TLS gets the credentials.
 func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member, credentials metadata.MD) kv.Member {
-	out := kv.Member{Name: m.Name, Learner: m.IsLearner}
+	out := kv.Member{Name: m.Name, Learner: m.IsLearner, URLs: m.ClientURLs}
 	err := errors.New("it has not started yet") // a member has no client URLs until it has started
 	for _, url := range m.ClientURLs {
 		ctx := ctx
