@@ -41,7 +41,9 @@ func TestSchedulePolicy(t *testing.T) {
 		step := advance(f)
 		return step.Action == Hold && step.Records.Switchover.Scheduled
 	}
-	serving := fixture.All(fixture.Serving, fixture.After(time.Hour))
+	serving := fixture.All(fixture.Serving, fixture.After(time.Hour), func(f *fixture.Cluster) {
+		f.A.Heartbeat.HeartbeatAt = f.Now
+	})
 
 	p := fixture.Check(t, starts, serving)
 	p.True("due", scheduledIn(0, ""))

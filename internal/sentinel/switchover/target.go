@@ -163,7 +163,9 @@ func targets(c *election.Cluster) []*election.Member {
 	// Progress doesn't matter: any target replays the last record before it is elected.
 	candidates := c.Candidates()
 	election.SortByPreference(candidates, c.Master.Keeper.Info.Zone)
-	return slices.DeleteFunc(candidates, func(m *election.Member) bool { return len(m.TargetDisqualifiers) > 0 })
+	return slices.DeleteFunc(candidates, func(m *election.Member) bool {
+		return len(m.TargetDisqualifiers) > 0 || !m.Liveness.Reports()
+	})
 }
 
 // checkCluster returns what prevents a switchover to any target, or nil.
@@ -227,6 +229,8 @@ func checkKeeper(c *election.Cluster, keeperUID string) cluster.Refusals {
 		return disqualified(string(election.Leaving), cluster.RefusalPermanent)
 	case !m.SupportsSwitchover(): // a new leader doesn't rely on a keeper's protocol before its next heartbeat
 		return disqualified(string(election.NoSwitchoverSupport), pendingIf(!m.Keeper.HeartbeatSeen))
+	case !m.Liveness.Reports():
+		return disqualified("its keeper is silent", cluster.RefusalTemporary)
 	case len(m.TargetDisqualifiers) > 0:
 		return disqualified(c.Describe(m, m.TargetDisqualifiers[0]), cluster.RefusalTemporary)
 	case needsSync && !m.CanBeSynchronous:
