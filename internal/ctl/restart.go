@@ -87,6 +87,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 	var summary []string
 	for _, step := range restarts.Steps {
 		if step.Method == plan.RestartBySwitchover {
+			s = e.testConnections(s, "", false)
 			if err := checkRestartBySwitchover(e, s); err != nil {
 				return fmt.Errorf("not restarted: the master, keeper %s, needs a switchover (or --in-place): %w",
 					step.Keeper, err)
@@ -167,10 +168,10 @@ func awaitRestartPlan(
 
 		err = fmt.Errorf(`%s; see "stolonctl status"`, cluster.Printable(obstacle.String()))
 		if obstacle.IsFailure() {
-			break
+			return s, restarts, err
 		}
 	}
-	return s, restarts, err
+	return s, restarts, e.timedOut(err)
 }
 
 func warnOfSkipped(e *env, restarts plan.RestartPlan) {
@@ -247,7 +248,7 @@ func (r *rollingRestart) apply() error {
 			step.Keeper, e.Now().Sub(start).Seconds(), lagNote(s.Report.Keeper(step.Keeper)))
 	}
 	warnOfSkipped(e, restarts)
-	return nil
+	return e.verifyCommits(r.timeout)
 }
 
 // obstacle returns the plan's obstacle. The next step also waits while it would block writes, unless the operator has

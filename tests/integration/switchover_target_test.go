@@ -33,6 +33,7 @@ func TestSwitchoverTestsTheReplicationLogin(t *testing.T) {
 			w.AwaitRows(t, waitTimeout, 5)
 			c.WantCtl(1, failure, "switchover", "--dry-run")
 			c.WantCtl(1, failure, "switchover", "--yes")
+			c.WantCtl(1, failure, "restart", "--all", "--yes")
 			c.WantCtl(0, failure, "failkeeper", "--dry-run", readStatus(t, c).Master)
 			awaitStatus(t, c, waitTimeout, "writes would wait after a failover", func(s status) bool {
 				return strings.Contains(s.Failover.Text, "writes would wait")
@@ -51,6 +52,17 @@ func TestSwitchoverTestsTheReplicationLogin(t *testing.T) {
 			c.WantCtl(4, "commits still wait", "wait", "--timeout=1s")
 		})
 	}
+}
+
+func TestRestartReportsThatCommitsWait(t *testing.T) {
+	t.Parallel()
+	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
+	c.AwaitSynchronous(waitTimeout)
+	master, standbys := c.Roles()
+
+	master.SQL().Query("alter role " + harness.Replication + " password 'changed'")
+	c.WantCtl(4, "commits still wait", "restart", "--yes", "--timeout=8s", standbys[0].UID)
 }
 
 // The keepers of a test share their files, so the catalog is made to name files that none has.
