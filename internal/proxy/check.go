@@ -25,6 +25,8 @@ const (
 	// heldRecheckInterval bounds the delay after a check that reported held clients and enabled a
 	// route. The clients are then no longer held, so the report is outdated.
 	heldRecheckInterval = time.Second
+	// A check is slow if it takes more than proxyTimeout/slowCheckDivisor.
+	slowCheckDivisor = 10
 )
 
 // checker renews the lease by checks of the store (protocol.md P1). Only the goroutine of run uses it. That goroutine
@@ -99,6 +101,10 @@ func (c *checker) runCheck(ctx context.Context, loop *health.Loop) {
 		c.failing = nil
 		if r.route().Enabled && c.publishedHeld > 0 {
 			c.schedule.requestAt(start.Add(heldRecheckInterval))
+		}
+		// The lease counts from the request (protocol.md P1), so a slow check leaves less of it for the next outage.
+		if c.stats.sinceSuccess(c.clock) > r.lease.Timeout()/slowCheckDivisor {
+			c.schedule.requestNow()
 		}
 
 	default:

@@ -330,3 +330,14 @@ func TestCheckThatGivesNoLeaseIsProvisional(t *testing.T) {
 		}
 	})
 }
+
+func TestChangeThatDoesNotConcernTheProxyCausesNoCheck(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		before := w.info().InfoUID
+		w.put(data(1, withPeers, func(cd *cluster.ClusterData) { cd.DBs["db2"].Generation++ }))
+		w.wantLeaseFor(time.Second)
+		if w.info().InfoUID != before {
+			w.t.Error("the proxy has published its info again")
+		}
+	})
+}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"math"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -118,4 +119,9 @@ func (s *standbySelector) registerMetrics(registerer prometheus.Registerer) {
 		Name: "stolon_proxy_standby_connections_closed_total",
 		Help: "Client connections that the proxy closed because their standby lagged, failed or was promoted.",
 	}, func() float64 { return float64(s.closed.Load()) })
+}
+
+// sinceSuccess returns how long ago the last successful check was sent.
+func (s *checkStats) sinceSuccess(clock mono.Clock) time.Duration {
+	return clock.Since(mono.Time(s.lastSuccess.Load()))
 }

@@ -77,3 +77,24 @@ func TestDeadlineCountsFromFirstAttempt(t *testing.T) {
 		w.wantAlive(c, false)
 	})
 }
+
+func TestSlowCheckIsRepeatedAtOnce(t *testing.T) {
+	run(t, func(w *world) {
+		w.put(data(1))
+		c := w.wantForwardedTo(m1)
+		const firstOutageEnd = 9 * time.Second // it delays the check that is sent at 5s
+		w.setHook(func(_ context.Context, r memory.Request) error {
+			if r.Kind == memory.Commit && r.Stage == memory.Before {
+				time.Sleep(firstOutageEnd - w.now())
+			}
+			return nil
+		})
+		w.advanceTo(firstOutageEnd + time.Millisecond)
+
+		w.setHook(down)
+		w.advanceTo(firstOutageEnd + 15*time.Second - 1)
+		w.wantAlive(c, true)
+		w.advance(1)
+		w.wantAlive(c, false)
+	})
+}

@@ -238,21 +238,27 @@ func (r *router) timeoutEvent() cluster.HistoryEntry {
 	}
 }
 
-// applyWatched applies a change from the watch and requests an immediate check. It enables no route and extends no
-// lease (protocol.md C6). If the cluster data was deleted, the route stays until that check has read the store: no
-// other master can be elected without cluster data.
+// applyWatched applies a change from the watch. It enables no route and extends no lease (protocol.md C6). If the
+// cluster data was deleted, the route stays until a check has read the store: no other master can be elected without
+// cluster data.
+//
+// It requests an immediate check only if the change concerns this proxy. The leader writes several times in a change of
+// master, and a write of every proxy after each of these would delay the next.
 func (r *router) applyWatched(ctx context.Context, data storedData) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	switch {
 	case data.Revision > r.applied.revision:
-		before := r.lease.Epoch()
+		epoch, before := r.lease.Epoch(), r.lease.Terms()
 		r.applyClusterData(ctx, data)
-		if r.lease.Epoch() != before {
+		switch terms := r.lease.Terms(); {
+		case r.lease.Epoch() != epoch:
 			r.checks.abandon()
+			r.checks.requestNow()
+		case terms.Decision != before.Decision, terms.Mode != before.Mode, !r.relay.HasLease():
+			r.checks.requestNow()
 		}
-		r.checks.requestNow()
 	case !data.Exists() && r.applied.revision > 0:
 		r.applied.current = false
 		r.checks.requestNow()
