@@ -263,6 +263,20 @@ type ProxySpec struct {
 type ProxyStatus struct {
 	// FenceReason says why no client is forwarded, for the proxies' logs. A write by 0.17 removes it.
 	FenceReason string `json:"fenceReason,omitempty"`
+	// MasterInDoubt asks all proxies to probe the master, and not only the RegularProbers (protocol.md F1).
+	MasterInDoubt bool `json:"masterInDoubt,omitempty"`
+}
+
+// RegularProbers is the number of enabled proxies that probe a master that is not in doubt. They are the first of
+// ProxySpec.EnabledProxies.
+const RegularProbers = 3
+
+// ReserveProbers returns the enabled proxies that probe the master only in doubt. p may be nil.
+func (p *Proxy) ReserveProbers() []string {
+	if p == nil || len(p.Spec.EnabledProxies) <= RegularProbers {
+		return nil
+	}
+	return p.Spec.EnabledProxies[RegularProbers:]
 }
 
 // New returns the data of a cluster that is still to be initialised.

@@ -25,7 +25,8 @@ type GrantRequest struct {
 	Master string `json:"master"`
 	// DBs has the UIDs of all DBs whose keepers the proxy asks, including Master.
 	DBs []string `json:"dbs"`
-	// Serving reports that the proxy has a lease, and that Master has admitted its last probe (protocol.md F1).
+	// Serving reports that the proxy has a lease, and that Master has admitted its last probe, unless it was not asked to
+	// probe (protocol.md F1).
 	Serving bool `json:"serving,omitempty"`
 }
 

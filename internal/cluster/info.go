@@ -359,7 +359,7 @@ type ProxyInfo struct {
 	Served time.Duration `json:"served,omitempty"` // nanoseconds in JSON
 	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets.
 	Unanswered string `json:"unanswered,omitempty"`
-	// Probe is zero before the proxy's first probe of a master.
+	// Probe is zero before the proxy's first probe of a master, and while it is not asked to probe.
 	Probe Probe `json:"probe,omitzero"`
 	// HookTimeout bounds the hook that the proxy runs before a switchover; 0 if it has none.
 	HookTimeout time.Duration `json:"hookTimeout,omitempty"` // nanoseconds in JSON

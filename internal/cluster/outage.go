@@ -119,10 +119,14 @@ func (p ProxyInfo) failsClients(masterDB string, settings *Settings) bool {
 		return false
 	}
 
-	nextProbeHangs := p.Probe.Age > settings.ProxyCheckInterval.Duration+maxProbeDelay
-	probeFails := p.Probe.DB == masterDB && (p.Probe.Result == ProbeFailed || nextProbeHangs)
 	connectionsFail := slices.Contains([]string{p.Refused, p.Unreachable, p.Unanswered}, masterDB)
-	return probeFails || connectionsFail || (p.Waiting > 0 && p.Clients == 0)
+	return p.Probe.FailsOrHangs(masterDB, settings) || connectionsFail || (p.Waiting > 0 && p.Clients == 0)
+}
+
+// FailsOrHangs reports whether this is a probe of the master that has failed, or whose successor is overdue.
+func (p Probe) FailsOrHangs(masterDB string, settings *Settings) bool {
+	nextHangs := p.Age > settings.ProxyCheckInterval.Duration+maxProbeDelay
+	return p.DB == masterDB && (p.Result == ProbeFailed || nextHangs)
 }
 
 // OutageOfCommits returns why the master acknowledges no commit, or NoOutage. s is the master's report.

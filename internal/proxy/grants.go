@@ -56,8 +56,9 @@ func (g *grantRequester) beginRequest() (request routing.Request, ok bool, inter
 	request, ok = lease.BeginRequest(now)
 	probe, _ := g.lastProbe()
 	admitted := probe.DB == request.Master && probe.Result == cluster.ProbeAdmitted
+	notAsked := probe.DB == "" && g.router.probeTurn().isReserve()
 	hasLease := now < lease.Permission(now).Expiry
-	request.Serving = admitted && hasLease // protocol.md F1
+	request.Serving = (admitted || notAsked) && hasLease // protocol.md F1
 	return request, ok, lease.RequestInterval()
 }
 

@@ -32,6 +32,7 @@ type prober struct {
 	view          func() routeView
 	routeEnforced mono.Signal // the view may have changed
 	checks        *checkSchedule
+	stats         *checkStats
 	dial          dialFunc
 	resolve       func(ctx context.Context, host string) ([]string, error)
 	clock         mono.Clock
@@ -43,7 +44,7 @@ type prober struct {
 }
 
 // latest returns the result of the latest probe, without its Age, and the time from which that age counts. The result
-// is the zero value if there is no master to probe.
+// is the zero value if there is no master to probe, or no need to.
 func (p *prober) latest() (cluster.Probe, mono.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -54,7 +55,7 @@ func (p *prober) latest() (cluster.Probe, mono.Time) {
 // be identified, so it is not probed.
 func (p *prober) run(ctx context.Context) {
 	interval := time.Second
-	for p.due.Wait(ctx, interval, nil) {
+	for p.due.Wait(ctx, interval, nil) && p.awaitNeed(ctx) {
 		view := p.view()
 		master := view.electedMaster()
 		interval = max(view.checkInterval, minProbeInterval)
@@ -69,8 +70,33 @@ func (p *prober) run(ctx context.Context) {
 		if result.Result != cluster.ProbeFailed {
 			observedAt = p.clock()
 		}
+		previous, _ := p.latest()
 		p.record(result, observedAt)
+		if view.turn.isReserve() && previous.DB != result.DB {
+			p.checks.requestNow() // the leader has asked for this result
+		}
 	}
+}
+
+// awaitNeed returns at once if this proxy must probe. Otherwise it discards the latest result, which would become
+// outdated, and waits for a doubt and then for its turn. It returns false if ctx has ended.
+func (p *prober) awaitNeed(ctx context.Context) bool {
+	for view := p.view(); !p.mustProbe(view); view = p.view() {
+		p.record(cluster.Probe{}, 0)
+		if !p.routeEnforced.Wait(ctx, max(view.checkInterval, minProbeInterval), nil) {
+			return false
+		}
+		if next := p.view(); p.mustProbe(next) && !mono.Sleep(ctx, next.turn.within(next.checkInterval)) {
+			return false
+		}
+	}
+	return true
+}
+
+// mustProbe reports whether the sentinel needs this proxy's probes. A proxy that has lost the store must assume so.
+func (p *prober) mustProbe(view routeView) bool {
+	hasLostStore := p.stats.sinceSuccess(p.clock) > 2*view.checkInterval
+	return !view.turn.isReserve() || view.data.Proxy.Status.MasterInDoubt || hasLostStore
 }
 
 // probeUntilReplaced is like probe, but gives up after the timeout, or when clients are forwarded to another DB. A

@@ -72,7 +72,7 @@ func New(o Options) (*Proxy, error) {
 	p.relay = p.router.relay
 
 	p.prober = &prober{
-		view: p.router.view, routeEnforced: p.router.subscribe(), checks: checks,
+		view: p.router.view, routeEnforced: p.router.subscribe(), checks: checks, stats: stats,
 		dial: p.dialer.Dial, resolve: o.Resolve, clock: o.Clock, due: mono.NewSignal(),
 	}
 	p.refuter = &refuter{

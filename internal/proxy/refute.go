@@ -53,6 +53,8 @@ type refutation struct {
 	master  server
 	keepers []string  // the keepers whose suspicions concern the master
 	seenAt  mono.Time // when those suspicions were read
+	// delay precedes the probe of a reserve prober, and is 0 for other proxies. Most suspicions are refuted meanwhile.
+	delay time.Duration
 }
 
 // watch records the suspicions in the store, and has the master probed after each change, until ctx ends.
@@ -67,7 +69,7 @@ func (r *refuter) watch(ctx context.Context) {
 		// An election also ends the suspicions. A probe at that time would slow down the promotion.
 		view := r.view()
 		isFenced := view.data != nil && view.routedDB == ""
-		if !isFenced || len(r.pending(view).keepers) > 0 {
+		if !view.turn.isReserve() && (!isFenced || len(r.pending(view).keepers) > 0) {
 			r.prober.due.Notify()
 		}
 		r.due.Notify()
@@ -83,7 +85,7 @@ func (r *refuter) run(ctx context.Context) {
 			continue
 		}
 
-		if r.masterAnswers(ctx, pending.master, pending.seenAt) {
+		if r.masterAnswers(ctx, pending) {
 			err := r.store.RefuteSuspicions(ctx, pending.keepers...)
 			if err == nil {
 				continue // the watch reports the deletion, and any further suspicion
@@ -103,25 +105,33 @@ func (r *refuter) pending(view routeView) refutation {
 	defer r.mu.Unlock()
 
 	var keepers []string
+	allSilent := true
 	for _, uid := range cluster.SortedKeys(r.suspicions) {
-		if r.suspicions[uid].Value.Concerns(view.data) {
+		if s := r.suspicions[uid].Value; s.Concerns(view.data) {
 			keepers = append(keepers, uid)
+			allSilent = allSilent && s.Cause == cluster.CauseSilent
 		}
 	}
 	if len(keepers) == 0 {
 		return refutation{}
 	}
-	return refutation{master: view.electedMaster(), keepers: keepers, seenAt: r.seenAt}
+
+	// Each proxy has its turn in the first half of the time until the suspicion is confirmed (protocol.md D2).
+	period := cluster.MinSuspicionGap
+	if allSilent {
+		period = view.data.Cluster.Spec.Settings().EffectiveSilenceTimeout() / 2
+	}
+	return refutation{master: view.electedMaster(), keepers: keepers, seenAt: r.seenAt, delay: view.turn.within(period)}
 }
 
-// masterAnswers reports whether the master responds to a probe, or to data that a client has sent after
-// seen. If the master doesn't, the call takes at least refutationInterval. Other data from the master proves nothing,
-// because sockets buffer megabytes for a slow client.
-func (r *refuter) masterAnswers(ctx context.Context, master server, seen mono.Time) bool {
-	start := r.clock()
+// masterAnswers reports whether the master responds to a probe, or to data that a client has sent since the
+// suspicions were seen. If the master doesn't and is still suspected, the call takes at least refutationInterval. Other
+// data from the master proves nothing, because sockets buffer megabytes for a slow client.
+func (r *refuter) masterAnswers(ctx context.Context, pending refutation) bool {
+	master, start := pending.master, r.clock()
 	var probes sync.WaitGroup
 	defer probes.Wait()
-	ctx, cancel := context.WithTimeout(ctx, refutationTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pending.delay+refutationTimeout)
 	defer cancel()
 
 	results := make(chan error)
@@ -131,10 +141,9 @@ func (r *refuter) masterAnswers(ctx context.Context, master server, seen mono.Ti
 		case <-ctx.Done():
 		}
 	}
-	probes.Go(probe)
-	poll, reprobe := time.NewTicker(trafficPollInterval), time.NewTicker(reprobeInterval)
+	poll, nextProbe := time.NewTicker(trafficPollInterval), time.NewTimer(pending.delay)
 	defer poll.Stop()
-	defer reprobe.Stop()
+	defer nextProbe.Stop()
 
 	for probed := false; !probed || r.clock.Since(start) < refutationInterval; {
 		select {
@@ -145,13 +154,20 @@ func (r *refuter) masterAnswers(ctx context.Context, master server, seen mono.Ti
 				return true
 			}
 			probed = true
-		case <-reprobe.C:
+		case <-nextProbe.C:
 			if r.pending(r.view()).master != master {
 				return false
 			}
 			probes.Go(probe)
+			if pending.delay == 0 { // overlapping probes of all proxies would overload a master that is only slow
+				nextProbe.Reset(reprobeInterval)
+			}
 		case <-poll.C:
-			if r.view().target == master.address && r.lastAnswered() > seen {
+			view := r.view()
+			if r.pending(view).master != master {
+				return false
+			}
+			if view.target == master.address && r.lastAnswered() > pending.seenAt {
 				return true
 			}
 		}

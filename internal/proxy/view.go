@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"net"
+	"slices"
 	"time"
 
 	"stolon/internal/cluster"
@@ -15,6 +16,27 @@ type routeView struct {
 	target        string               // the address to which new clients are forwarded, or ""
 	hasLease      bool
 	checkInterval time.Duration // proxyCheckInterval
+	turn          probeTurn
+}
+
+// probeTurn is a proxy's place among the reserve probers (cluster.Proxy.ReserveProbers), as a fraction in (0, 1]. It is
+// 0 for any other proxy.
+type probeTurn float64
+
+func (t probeTurn) isReserve() bool { return t > 0 }
+
+// within returns the delay by which the proxies spread their probes over a period.
+func (t probeTurn) within(period time.Duration) time.Duration {
+	return time.Duration(float64(t) * float64(period))
+}
+
+// probeTurn returns the turn of this proxy. The caller holds mu.
+func (r *router) probeTurn() probeTurn {
+	if r.applied.data == nil {
+		return 0
+	}
+	reserve := r.applied.data.Proxy.ReserveProbers()
+	return probeTurn(slices.Index(reserve, r.uid)+1) / probeTurn(max(1, len(reserve)))
 }
 
 // view returns the current routeView.
@@ -29,6 +51,7 @@ func (r *router) view() routeView {
 		target:        r.relay.Target(),
 		hasLease:      r.relay.HasLease(),
 		checkInterval: r.lease.Terms().CheckInterval,
+		turn:          r.probeTurn(),
 	}
 }
 

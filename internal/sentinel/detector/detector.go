@@ -44,6 +44,7 @@ func (d *Detector) Deadlines() []mono.Time {
 	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
 		p := d.State.Proxies[uid]
 		deadlines = append(deadlines, d.proxyReportExpiry(p), d.proxySilenceDeadline(p), d.ProxyTimeoutDeadline(p))
+		deadlines = append(deadlines, p.doubtDeadline())
 		if d.Data.IsFenced() { // at other times a short lease expires between any two heartbeats
 			deadlines = append(deadlines, d.FenceDeadline(p))
 		}

@@ -53,11 +53,14 @@ type evidence struct {
 	// servedWithoutStore is true if a proxy that doesn't report to the store has stated, in a request for a grant, that
 	// it serves clients.
 	servedWithoutStore bool
+	// awaitsProbe is true if a proxy has no row only because it has not probed the master yet.
+	awaitsProbe bool
 }
 
 // gatherEvidence returns the observations of the master's keeper, the standbys' keepers and the proxies.
 func gatherEvidence(c *election.Cluster) evidence {
 	e := evidence{keeper: keeperRow(c), standbys: map[string]observation{}}
+	e.awaitsProbe = c.Detector.AwaitsProbe(c.Master.UID)
 	proxies := map[string]observation{}
 	findings := map[cluster.ProbeResult]finding{
 		cluster.ProbeAdmitted: admitted, cluster.ProbeRejected: rejected, cluster.ProbeFailed: unreachable,
@@ -156,6 +159,9 @@ func (e evidence) currentProxies() []observation {
 
 // noProxyReaches returns the condition that proxies report, and none of them reaches the master.
 func (e evidence) noProxyReaches() (condition detector.Condition) {
+	if e.awaitsProbe {
+		return detector.Condition{}
+	}
 	for _, p := range e.currentProxies() {
 		if p.finding != unreachable {
 			return detector.Condition{}

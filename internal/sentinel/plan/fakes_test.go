@@ -297,7 +297,8 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 	if !p.servedAt.IsZero() {
 		info.Clients, info.Served = 1, max(w.now.Sub(p.servedAt), 1)
 	}
-	if p.probe != "" {
+	isAsked := w.cd.Proxy.Status.MasterInDoubt || !slices.Contains(w.cd.Proxy.ReserveProbers(), uid)
+	if p.probe != "" && isAsked {
 		info.Probe = cluster.Probe{DB: w.cd.Cluster.Status.Master, Result: p.probe}
 	}
 

@@ -23,6 +23,7 @@ func finish(d *draft) Decision {
 	dropObsoleteMarks(d)
 	updateElectionRecord(d)
 	updateLastRoute(d)
+	requestProbes(d)
 
 	if mustWrite(d) {
 		updateReplayedRecord(d)

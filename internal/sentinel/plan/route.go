@@ -94,3 +94,10 @@ func liveProxies(d *draft) []string {
 	}
 	return uids
 }
+
+// requestProbes asks all proxies to probe the master while it is in doubt.
+func requestProbes(d *draft) {
+	if d.data.Proxy != nil {
+		d.data.Proxy.Status.MasterInDoubt = d.detector.MasterInDoubt()
+	}
+}

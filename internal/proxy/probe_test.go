@@ -1,0 +1,85 @@
+package proxy
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+)
+
+// asReserveProber makes the proxy the first of two reserve probers.
+func asReserveProber(cd *cluster.ClusterData) {
+	cd.Proxy.Spec.EnabledProxies = append(append([]string{"1", "2", "3"}, cd.Proxy.Spec.EnabledProxies...), "z")
+}
+
+func inDoubt(cd *cluster.ClusterData) { cd.Proxy.Status.MasterInDoubt = true }
+
+// runAsReserveProber passes f a function that advances the time, and checks the number of probes in that time.
+func runAsReserveProber(t *testing.T, f func(w *world, wantProbes func(int64, time.Duration))) {
+	t.Helper()
+	run(t, func(w *world) {
+		var connections atomic.Int64
+		w.replaceServers(func(startup string) string {
+			connections.Add(1)
+			return serverOf("db1")(startup)
+		})
+		wantProbes := func(want int64, during time.Duration) {
+			w.t.Helper()
+			w.advance(during)
+			if got := connections.Swap(0); got != 2*want {
+				w.t.Errorf("at %s: %d connections in the last %s, want %d", w.now(), got, during, 2*want)
+			}
+		}
+		w.put(data(1, withPeers, asReserveProber))
+		wantProbes(0, time.Minute)
+		f(w, wantProbes)
+	})
+}
+
+func TestReserveProberProbesOnlyInDoubt(t *testing.T) {
+	runAsReserveProber(t, func(w *world, wantProbes func(int64, time.Duration)) {
+		w.put(data(1, withPeers, asReserveProber, inDoubt))
+		wantProbes(0, 2*time.Second)
+		wantProbes(1, time.Second)
+		if got := w.info().Probe; got.Result != cluster.ProbeAdmitted {
+			w.t.Errorf("probe = %+v, want an admitted one", got)
+		}
+		wantProbes(2, 10*time.Second)
+
+		w.put(data(1, withPeers, asReserveProber))
+		wantProbes(0, time.Minute)
+		if got := w.info().Probe; got.DB != "" {
+			w.t.Errorf("probe = %+v, want none", got)
+		}
+	})
+}
+
+func TestReserveProberProbesWithoutTheStore(t *testing.T) {
+	runAsReserveProber(t, func(w *world, _ func(int64, time.Duration)) {
+		if !w.keepers.lastRequest().Serving {
+			w.t.Error("the proxy doesn't claim to serve, although no probe has failed")
+		}
+		w.setHook(down)
+		w.refuse(true)
+		w.advance(15 * time.Second)
+		if w.keepers.lastRequest().Serving {
+			w.t.Error("the proxy claims to serve, although the master refuses connections")
+		}
+	})
+}
+
+func TestReserveProberRefutesInItsTurn(t *testing.T) {
+	runAsReserveProber(t, func(w *world, wantProbes func(int64, time.Duration)) {
+		w.suspect()
+		if err := w.admin.RefuteSuspicions(context.Background(), "keeper_of_db2"); err != nil {
+			w.t.Fatal(err)
+		}
+		wantProbes(0, time.Minute)
+
+		w.suspect()
+		wantProbes(1, 3*time.Second)
+		w.wantSuspected(false)
+	})
+}

@@ -1,0 +1,48 @@
+package detector
+
+import (
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+)
+
+// doubtDelay is how long probes must have failed before all proxies are asked for theirs. A master that was killed or
+// shut down is normally replaced by then.
+const doubtDelay = 2 * time.Second
+
+// MasterInDoubt reports whether there are reserve probers, and the verdict may need their probes: the master's keeper
+// is silent, or no regular prober reaches the master (protocol.md F1).
+func (d *Detector) MasterInDoubt() bool {
+	master := d.Data.Master()
+	if master == nil || len(d.Data.Proxy.ReserveProbers()) == 0 {
+		return false
+	}
+
+	mayReach := func(uid string) bool {
+		p := d.State.Proxies[uid]
+		fails := p.Info.Probe.FailsOrHangs(master.UID, &d.Settings) && d.Timer.Expired(p.doubtDeadline())
+		return d.canProbe(p) && !fails
+	}
+	regular := d.Data.Proxy.Spec.EnabledProxies[:cluster.RegularProbers]
+	return !d.Keeper(master.Spec.KeeperUID).Reports() || !slices.ContainsFunc(regular, mayReach)
+}
+
+// AwaitsProbe reports whether an enabled proxy could probe the DB, but has not reported a probe of it.
+func (d *Detector) AwaitsProbe(dbUID string) bool {
+	return d.Data.Proxy != nil && slices.ContainsFunc(d.Data.Proxy.Spec.EnabledProxies, func(uid string) bool {
+		p := d.State.Proxies[uid]
+		return d.canProbe(p) && p.Info.Probe.DB != dbUID
+	})
+}
+
+func (d *Detector) canProbe(p ProxyObservation) bool { return !p.IsLegacy() && !d.ProxySilent(p) }
+
+// doubtDeadline returns when the proxy's probes will have failed for doubtDelay. It is zero if they don't fail.
+func (p ProxyObservation) doubtDeadline() mono.Time {
+	if p.Probe.Value.Result != cluster.ProbeFailed {
+		return 0
+	}
+	return p.Probe.Since.Add(doubtDelay)
+}
