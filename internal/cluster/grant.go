@@ -1,5 +1,11 @@
 package cluster
 
+import (
+	"time"
+
+	"stolon/internal/postgresql/wal"
+)
+
 // Peer is the peer port of one keeper process.
 type Peer struct {
 	Address string `json:"address"` // host:port; the host may be a name
@@ -38,4 +44,17 @@ type GrantResponse struct {
 	// RunsMaster reports that the postmaster of the request's Master ran at the keeper's last inspection. The field is
 	// also set in a refusal. A response never names a DB, because any client gets a response.
 	RunsMaster bool `json:"runsMaster,omitempty"`
+	// Position is the WAL position of the request's Master, and was read at most PositionAge before this response. It is
+	// 0 unless that master's keeper has granted the request (protocol.md S26).
+	Position    wal.LSN       `json:"position,omitempty"`
+	PositionAge time.Duration `json:"positionAge,omitempty"` // nanoseconds in JSON
+}
+
+// A ServiceEnd is a position of a master that was read after certain proxies had last received anything from it. So
+// these have forwarded no acknowledgement of a later commit (protocol.md S26). The zero value states nothing.
+type ServiceEnd struct {
+	DB       string  `json:"db"`
+	Position wal.LSN `json:"position"`
+	// Generation is that of the route under which this is stated. The statement is final if that route is a fence.
+	Generation int64 `json:"generation"`
 }

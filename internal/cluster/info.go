@@ -57,6 +57,8 @@ type KeeperInfo struct {
 	// ServingProxies has the UIDs of the proxies that hold a grant of this keeper, and have requested it as
 	// GrantRequest.Serving. It is the only evidence from a proxy that has lost the store (protocol.md F1).
 	ServingProxies []string `json:"servingProxies,omitempty"`
+	// ServiceEnd covers all proxies that are not enabled. Only the master's keeper states it.
+	ServiceEnd ServiceEnd `json:"serviceEnd,omitzero"`
 	// Peer is where this keeper process answers requests for grants; zero if it has no peer port.
 	Peer Peer `json:"peer,omitzero"`
 	// Zone is the failure domain that the keeper's machine is in, such as a data centre or
@@ -361,6 +363,8 @@ type ProxyInfo struct {
 	Unanswered string `json:"unanswered,omitempty"`
 	// Probe is zero before the proxy's first probe of a master, and while it is not asked to probe.
 	Probe Probe `json:"probe,omitzero"`
+	// ServiceEnd covers this proxy. It is stated only while its probes fail.
+	ServiceEnd ServiceEnd `json:"serviceEnd,omitzero"`
 	// HookTimeout bounds the hook that the proxy runs before a switchover; 0 if it has none.
 	HookTimeout time.Duration `json:"hookTimeout,omitempty"` // nanoseconds in JSON
 	// SwitchoverProgress is zero before the first switchover.

@@ -28,6 +28,7 @@ type grantor struct {
 	// mu orders each answer before or after the decision to become the master.
 	mu             sync.Mutex
 	ledger         grant.Ledger
+	former         grant.FormerProxies
 	becomingMaster bool
 }
 
@@ -56,13 +57,42 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 		k.Data = s.Cluster.Data
 	}
 	refusal := k.Check(request)
-	if refusal == "" {
-		g.ledger.Record(request, g.clock())
+	response := cluster.GrantResponse{Granted: refusal == "", Refusal: string(refusal)}
+	if response.Granted {
+		now, reading := g.clock(), masterReading(s)
+		g.ledger.Record(request, now)
+		g.former.Observe(k.Data.Proxy, &g.ledger, reading, now)
+		g.former.RecordGrant(k.Data.Proxy, request.Proxy, now)
+		if reading.DB == request.Master {
+			response.Position = reading.Position
+			response.PositionAge = now.Sub(reading.At)
+		}
 	}
 
 	observed := s.Instance
-	runsMaster := observed.Running && observed.DBUID == request.Master && s.Stored.DB.Holds(observed.DBUID)
-	return cluster.GrantResponse{Granted: refusal == "", Refusal: string(refusal), RunsMaster: runsMaster}
+	response.RunsMaster = observed.Running && observed.DBUID == request.Master && s.Stored.DB.Holds(observed.DBUID)
+	return response
+}
+
+// masterReading returns the position in the last sample if the keeper runs the master, and otherwise the zero value.
+func masterReading(s snapshot.Snapshot) grant.Reading {
+	db, observed := s.MasterDB(), s.Instance
+	if db == nil || observed.DBUID != db.UID || !observed.Sampled || !observed.Recovered {
+		return grant.Reading{}
+	}
+	return grant.Reading{DB: db.UID, Position: observed.Position, At: observed.Began}
+}
+
+// serviceEnd returns cluster.KeeperInfo.ServiceEnd.
+func (g *grantor) serviceEnd() cluster.ServiceEnd {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	s := g.snapshots.Load()
+	if s.MasterDB() == nil || s.Cluster.Data.Proxy == nil {
+		return cluster.ServiceEnd{}
+	}
+	return g.former.Observe(s.Cluster.Data.Proxy, &g.ledger, masterReading(s), g.clock())
 }
 
 // RecordAnonymous makes the keeper wait for one lease from now on; see grant.Ledger.RecordAnonymous.

@@ -131,6 +131,7 @@ func (k *Keeper) newReporter() *report.Reporter {
 		MasterWatch:       k.masterWatch,
 		Dependencies:      o.Dependencies,
 		ServingProxies:    k.grantor.servingProxies,
+		ServiceEnd:        k.grantor.serviceEnd,
 		Archive:           k.archiver.Status,
 		Changed:           k.statusChanged,
 		StoreTimeout:      o.StoreTimeout,

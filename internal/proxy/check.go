@@ -32,12 +32,13 @@ const (
 // checker renews the lease by checks of the store (protocol.md P1). Only the goroutine of run uses it. That goroutine
 // holds router.mu, except while it sleeps or calls the store.
 type checker struct {
-	router    *router
-	schedule  *checkSchedule
-	stats     *checkStats
-	store     *store.Client
-	publisher *publisher
-	info      infoSource
+	router     *router
+	schedule   *checkSchedule
+	stats      *checkStats
+	store      *store.Client
+	publisher  *publisher
+	info       infoSource
+	serviceEnd *serviceEndTracker
 
 	uid          string
 	storeTimeout time.Duration
@@ -272,6 +273,7 @@ func (c *checker) proxyInfo(check routing.Check, generation int64) cluster.Proxy
 	info.LeaseMode = check.Mode
 	info.Withheld = check.Withheld
 	info.Provisional = c.publisher.mustRepeat() && c.router.relay.Target() == ""
+	info.ServiceEnd = c.serviceEnd.statement(info.Probe, generation)
 	c.router.describe(&info)
 
 	c.publishedHeld = info.Waiting

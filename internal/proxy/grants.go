@@ -20,12 +20,13 @@ const grantTimeout = 2 * time.Second
 
 // grantRequester renews the lease by the grants of all keepers (protocol.md L3).
 type grantRequester struct {
-	router    *router
-	checks    *checkSchedule
-	lastProbe func() (cluster.Probe, mono.Time)
-	dialPeer  peer.DialFunc
-	clock     mono.Clock
-	log       *zap.Logger
+	router     *router
+	checks     *checkSchedule
+	lastProbe  func() (cluster.Probe, mono.Time)
+	serviceEnd *serviceEndTracker
+	dialPeer   peer.DialFunc
+	clock      mono.Clock
+	log        *zap.Logger
 }
 
 // run requests grants until ctx ends. Requests overlap, so that a lost request doesn't delay the next.
@@ -70,6 +71,7 @@ func (g *grantRequester) collectGrants(
 	ctx, cancel := context.WithTimeout(ctx, grantTimeout)
 	defer cancel()
 
+	sent := g.clock()
 	errs := make([]error, len(clients))
 	var calls sync.WaitGroup
 	for i, client := range clients {
@@ -77,6 +79,9 @@ func (g *grantRequester) collectGrants(
 			response, err := client.RequestGrant(ctx, request.GrantRequest)
 			if err == nil && !response.Granted {
 				err = errors.New("refused: " + response.Refusal)
+			}
+			if err == nil && request.Grantors[i].DB == request.Master {
+				g.serviceEnd.record(request.Master, sent, response)
 			}
 			errs[i] = err
 		})

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 	"stolon/internal/store/kv/memory"
 )
@@ -22,6 +23,9 @@ type keepers struct {
 	mu       sync.Mutex
 	frozen   map[string]bool // by fingerprint, which is the UID of the DB
 	requests []cluster.GrantRequest
+
+	position  wal.LSN // of the master
+	sampledAt time.Time
 }
 
 // withPeers gives the keepers peer ports.
@@ -72,7 +76,12 @@ func (k *keepers) respond(db string, request cluster.GrantRequest) (response clu
 	if request.Proxy != "" {
 		k.requests = append(k.requests, request)
 	}
-	return cluster.GrantResponse{Granted: true, RunsMaster: request.Master == db}, !k.frozen[db]
+	response = cluster.GrantResponse{Granted: true, RunsMaster: request.Master == db}
+	if response.RunsMaster {
+		response.Position = k.position
+		response.PositionAge = time.Since(k.sampledAt)
+	}
+	return response, !k.frozen[db]
 }
 
 // runWithGrants runs f with a client of a proxy that has published a short lease.

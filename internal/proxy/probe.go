@@ -41,6 +41,14 @@ type prober struct {
 	mu         sync.Mutex    // guards the fields below; the clock is not read while it is held
 	result     cluster.Probe // without its Age
 	observedAt mono.Time     // when the answer arrived, or when a failed probe was sent
+	answeredAt mono.Time     // when a probe was last answered
+}
+
+// lastAnswered returns when a master last answered a probe, or 0 for never.
+func (p *prober) lastAnswered() mono.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.answeredAt
 }
 
 // latest returns the result of the latest probe, without its Age, and the time from which that age counts. The result
@@ -129,6 +137,9 @@ func (p *prober) record(result cluster.Probe, observedAt mono.Time) {
 	changed := (result.Result == cluster.ProbeFailed) != (p.result.Result == cluster.ProbeFailed)
 	p.result = result
 	p.observedAt = observedAt
+	if result.DB != "" && result.Result != cluster.ProbeFailed {
+		p.answeredAt = observedAt
+	}
 	p.mu.Unlock()
 
 	if changed {

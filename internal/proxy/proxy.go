@@ -17,6 +17,7 @@
 //	dial.go        masterDialer connects clients only to an identified master (P12, identity.go)
 //	probe.go       prober tests whether the master admits new clients (F1)
 //	refute.go      refuter deletes the suspicions against a master that answers (D3)
+//	serviceend.go  serviceEndTracker bounds the commits that an unreachable master has acknowledged (S26)
 //	switchover.go  drainer holds requests before a switchover, and hookRunner (hooks.go) runs the user's hooks
 //	connections.go connectionTester probes the target of a switchover (W7)
 //
@@ -90,13 +91,17 @@ func New(o Options) (*Proxy, error) {
 		phases: p.switchovers.newFollower(p.router.view, p.router.subscribe()), hooks: o.Hooks, log: o.Log,
 	}
 
+	serviceEnd := &serviceEndTracker{
+		lastContact: func() mono.Time { return max(p.relay.ReceivedUntil(), p.prober.lastAnswered()) },
+	}
 	p.grants = &grantRequester{
-		router: p.router, checks: checks, lastProbe: p.prober.latest, dialPeer: o.DialPeer, clock: o.Clock, log: o.Log,
+		router: p.router, checks: checks, lastProbe: p.prober.latest, serviceEnd: serviceEnd,
+		dialPeer: o.DialPeer, clock: o.Clock, log: o.Log,
 	}
 	p.checker = &checker{
 		router: p.router, schedule: checks, stats: stats, store: o.Store, publisher: newPublisher(o.Store),
 		info: newInfoSource(o, p.prober, p.switchovers, p.connections), uid: o.UID, storeTimeout: o.StoreTimeout,
-		health: o.Health, clock: o.Clock, log: o.Log,
+		serviceEnd: serviceEnd, health: o.Health, clock: o.Clock, log: o.Log,
 	}
 
 	registerMetrics(o.Metrics, p.relay, stats, o.Clock)

@@ -96,9 +96,7 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 	isSlow := e.slow || c.commitsWaitForQueries() || c.readsMayWaitForReplay()
 	switch e.effect {
 	case masterLost, masterUnreachable:
-		// The master of a standby cluster still receives WAL while neither clients nor its standbys reach it.
-		mayLag := c.standbysMayLag() || (c.isStandbyCluster() && e.effect == masterUnreachable)
-		mayBeIneligible := !c.isSynchronous() && c[dimMaxLag] == "default" && mayLag
+		mayBeIneligible := !c.isSynchronous() && c[dimMaxLag] == "default" && c.standbysMayLag()
 		isInCooldown := e.effect == masterUnreachable && slices.Contains(cooldowns, masterUnreachable)
 		if remaining == 0 || mayBeIneligible || isInCooldown {
 			return noLimit

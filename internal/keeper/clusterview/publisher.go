@@ -164,6 +164,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	info.MasterPosition = nil
 	info.Retention = cluster.Retention{}
 	info.ServingProxies = nil
+	info.ServiceEnd = cluster.ServiceEnd{}
 	if info.PostgresState == nil {
 		return info
 	}

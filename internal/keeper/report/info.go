@@ -41,6 +41,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Unreachable:           watch.Unreachable,
 		Refused:               watch.Refused,
 		ServingProxies:        r.opts.ServingProxies(),
+		ServiceEnd:            r.opts.ServiceEnd(),
 		Foreign:               r.foreignData(s, in),
 
 		Stopping:   s.Shutdown.Stopping,

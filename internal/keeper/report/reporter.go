@@ -80,8 +80,9 @@ type Options struct {
 	Disks        *monitor.Disks
 	MasterWatch  *masterwatch.Watcher
 	Dependencies *health.DependencyWatcher
-	// ServingProxies and Archive return the fields of cluster.KeeperInfo with these names.
+	// ServingProxies, ServiceEnd and Archive return the fields of cluster.KeeperInfo with these names.
 	ServingProxies func() []string
+	ServiceEnd     func() cluster.ServiceEnd
 	Archive        func() cluster.ArchiveStatus
 
 	// Changed is notified when the result of Info has changed, and should be published.

@@ -64,6 +64,9 @@ func (s *session) forward(from side, data []byte, at fence.Reading) {
 	fresh := f.state == reading
 	if fresh && from == serverSide && len(data) > 0 {
 		s.target.server.RecordReceived(mono.Time(s.askedAt.Load()), at.Now)
+		if s.target.role == masterRole {
+			advance(&s.relay.lastReceived, at.Now)
+		}
 	}
 	switch s.target.route.Check(at) {
 	case fence.Forward:

@@ -79,6 +79,8 @@ type Relay struct {
 	refused  atomic.Int64
 	fenced   atomic.Int64
 
+	lastReceived atomic.Int64 // a mono.Time; see ReceivedUntil
+
 	mu          sync.Mutex
 	master      *target // nil or fenced if there is none
 	standbys    []*target

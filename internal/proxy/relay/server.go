@@ -248,10 +248,10 @@ func (s *Server) RecordReceived(askedAt, now mono.Time) {
 	}
 }
 
-// advance stores t if it is later than the stored time by at least receivedResolution.
+// advance stores t if it is later than the stored time by at least receivedResolution. The stored time never decreases.
 func advance(stored *atomic.Int64, t mono.Time) {
-	if t.Sub(mono.Time(stored.Load())) >= receivedResolution {
-		stored.Store(int64(t))
+	for old := stored.Load(); t.Sub(mono.Time(old)) >= receivedResolution; old = stored.Load() {
+		stored.CompareAndSwap(old, int64(t))
 	}
 }
 

@@ -263,3 +263,9 @@ func (r *Relay) LastAnswered() mono.Time {
 	}
 	return 0
 }
+
+// ReceivedUntil returns a time by which all data had arrived that the relay has forwarded from any master, on any
+// session (protocol.md S26). Unlike LastAnswered, it outlasts a fence, and counts data that no request has preceded.
+func (r *Relay) ReceivedUntil() mono.Time {
+	return mono.Time(r.lastReceived.Load()).Add(receivedResolution)
+}

@@ -225,7 +225,7 @@ func (c *Cluster) checkLag(m *Member) Reason {
 
 	end, known := c.masterEnd(m)
 	switch {
-	case int64(end)-int64(m.Position) > int64(c.Settings.MaxStandbyLag):
+	case c.lagsBehind(m, end):
 		return Lagging
 	case !known:
 		return LagUnknown
@@ -233,15 +233,28 @@ func (c *Cluster) checkLag(m *Member) Reason {
 	return ""
 }
 
+// lagsBehind reports whether the member lacks more than maxStandbyLag of the WAL up to end.
+func (c *Cluster) lagsBehind(m *Member, end wal.LSN) bool {
+	return int64(end)-int64(m.Position) > int64(c.Settings.MaxStandbyLag)
+}
+
+// masterFailed reports whether the master may have stopped reporting its position.
+func (c *Cluster) masterFailed() bool {
+	return !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)
+}
+
 // masterEnd returns the master's position from which the member's lag is measured. known is false if a failed master
 // may have served for longer than proxyTimeout after that position (protocol.md S22).
 func (c *Cluster) masterEnd(m *Member) (end wal.LSN, known bool) {
+	if served, _ := c.serviceEnd(); served != 0 {
+		return served, true
+	}
+
 	// Keepers of 0.17 neither grant leases nor read the master's position. A current keeper whose info has expired also
 	// appears as Legacy, but the cluster data still has its peer port.
 	withLegacy := m.Legacy || (c.Master.Legacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero())
 	neverRouted := c.Record != nil && !c.Record.Routed && c.Record.Route == c.Data.Proxy.Generation
-	failed := !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)
-	if !failed || withLegacy || neverRouted || c.Master.DB.Spec.Role != cluster.RoleMaster {
+	if !c.masterFailed() || withLegacy || neverRouted || c.Master.DB.Spec.Role != cluster.RoleMaster {
 		return c.Master.Position, true
 	}
 

@@ -49,7 +49,7 @@ func Choose(c *Cluster, candidates []*Member, lossless bool) (winner *Member, wa
 	if awaitsLastWAL(c, best, lossless) {
 		return nil, append(waiting, best.Notice(event.Info, "waiting for the last WAL of the failed master", ""))
 	}
-	if awaitsFollowers(c, best) || awaitsLeases(c, best) {
+	if awaitsFollowers(c, best) || awaitsLeases(c, best) || awaitsServiceEnd(c, best) {
 		return nil, waiting // too short to be worth a log line
 	}
 	return best, waiting

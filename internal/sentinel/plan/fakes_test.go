@@ -45,6 +45,8 @@ type fakeKeeper struct {
 	read   cluster.MasterPosition
 	readAt mono.Time
 
+	serviceEnd cluster.ServiceEnd
+
 	report    *cluster.PostgresState
 	progress  *cluster.SwitchoverProgress
 	down      bool   // for a switchover
@@ -73,6 +75,7 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 		info.Protocol = cluster.CurrentProtocol
 		k.readMaster(w)
 		info.MasterPosition = k.masterPosition(w)
+		info.ServiceEnd = statedUnder(w.cd.Proxy.Generation, k.serviceEnd)
 	}
 	if k.cutOffFrom == w.cd.Cluster.Status.Master {
 		info.Unreachable = k.cutOffFrom
@@ -263,6 +266,14 @@ func (k *fakeKeeper) reportStandbys(w *world, db *cluster.DB) {
 	}
 }
 
+func statedUnder(generation int64, end cluster.ServiceEnd) cluster.ServiceEnd {
+	if end.Position == 0 {
+		return cluster.ServiceEnd{}
+	}
+	end.Generation = generation
+	return end
+}
+
 // keeperOf returns the keeper of the DB, or nil.
 func (w *world) keeperOf(dbUID string) *fakeKeeper {
 	if db := w.cd.DBs[dbUID]; db != nil {
@@ -278,6 +289,7 @@ type fakeProxy struct {
 	staleGeneration int64
 	withheld        []string
 	leaseMode       cluster.LeaseMode
+	serviceEnd      cluster.ServiceEnd
 
 	route       string // the DB of the route that it has applied
 	publishedAt mono.Time
@@ -294,6 +306,7 @@ func (p *fakeProxy) heartbeat(w *world, uid string) cluster.ProxyInfo {
 	if p.staleGeneration != 0 {
 		info.Generation = p.staleGeneration
 	}
+	info.ServiceEnd = statedUnder(info.Generation, p.serviceEnd)
 	if !p.servedAt.IsZero() {
 		info.Clients, info.Served = 1, max(w.now.Sub(p.servedAt), 1)
 	}

@@ -341,6 +341,17 @@ func (w *world) proxyFaults() commands {
 		"lease": func(a arguments) { w.eachProxy(func(p *fakeProxy) { p.leaseMode = cluster.LeaseMode(a[0]) })(a[1:]) },
 		// served: the master has just answered one of their clients.
 		"served": w.eachProxy(func(p *fakeProxy) { p.servedAt = w.now }),
+		// service-end N UID...: these proxies and keepers state that position of the master, or none if it is 0.
+		"service-end": func(a arguments) {
+			end := cluster.ServiceEnd{DB: w.cd.Cluster.Status.Master, Position: w.lsn(a[0])}
+			for _, uid := range a[1:] {
+				if p := w.proxies[uid]; p != nil {
+					p.serviceEnd = end
+				} else {
+					w.keeper(uid).serviceEnd = end
+				}
+			}
+		},
 		// stale-route: they keep publishing the previous generation of the route.
 		"stale-route": w.eachProxy(func(p *fakeProxy) { p.staleGeneration = w.cd.Proxy.Generation - 1 }),
 	}
