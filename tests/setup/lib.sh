@@ -85,6 +85,10 @@ need() {
 			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)
 			;;
 		docker) command -v dockerd >/dev/null || packages+=(docker.io) ;;
+		pgaudit) # only for an installed PostgreSQL
+			[[ $PGBIN != /usr/lib/postgresql/* ]] || [ -e "$PGBIN/../lib/pgaudit.so" ] ||
+				packages+=("postgresql-$(basename "$(dirname "$PGBIN")")-pgaudit")
+			;;
 		procps) command -v pkill >/dev/null || packages+=(procps) ;;
 		strace) command -v strace >/dev/null || packages+=(strace) ;;
 		ansible-lint | barman | chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;

@@ -74,7 +74,7 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 	}
 
 	var subscriptions []subscription
-	err = c.runCheck(ctx, c.local, func(ctx context.Context, conn *sql.Conn) error {
+	err = c.runCheck(ctx, c.local.forSamples(), func(ctx context.Context, conn *sql.Conn) error {
 		if err := selectColumn(&checkup.ReadOnlyDatabases, readOnlyDatabasesQuery)(ctx, conn); err != nil {
 			return err
 		}

@@ -74,7 +74,7 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 		server:  server,
 		shared:  server.newControlSession(local),
 		sampler: &sampler{
-			session: server.newControlSession(local),
+			session: server.newControlSession(local.forSamples()),
 			config:  datadir.ConfigOf(o.DataDir),
 			walDir:  walDir,
 			files:   walFiles{dir: walDir},

@@ -42,7 +42,7 @@ func (c *Client) ConfigLoadedBefore(ctx context.Context, t time.Time) (before bo
 func (c *Client) PendingRestart(ctx context.Context) (current map[string]string, err error) {
 	// Any user can lock the view pg_settings, and a standby keeps that lock until its promotion (protocol.md K31).
 	const query = "select name, setting from pg_show_all_settings() where pending_restart"
-	err = c.shared.run(ctx, selectMap(&current, query))
+	err = c.shared.read(ctx, selectMap(&current, query))
 	if err != nil {
 		return nil, fmt.Errorf("list the parameters that are pending a restart: %w", err)
 	}
@@ -52,7 +52,7 @@ func (c *Client) PendingRestart(ctx context.Context) (current map[string]string,
 // HBAFileError returns the first line of pg_hba.conf that the server rejects, counted from 1, and
 // the reason. line is 0 if the file is valid. While it is invalid, the server keeps its old rules.
 func (c *Client) HBAFileError(ctx context.Context) (line int, reason string, err error) {
-	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+	err = c.shared.read(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		// A valid line that currently has no effect has both a type and an error.
 		err := conn.QueryRowContext(ctx, `
 			select line_number, error from pg_hba_file_rules

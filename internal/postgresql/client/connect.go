@@ -114,7 +114,7 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 	config.ConnectTimeout = cmp.Or(config.ConnectTimeout, e.timeout())
 	// The replication role may not set these parameters, and runs no queries.
 	if isReplication := config.Runtime != nil; !isReplication {
-		config.Options = startupOptions(major, e.timeout(), e.testLogin)
+		config.Options = e.startupOptions(major)
 	}
 	policy, err := pgwire.ParseAuthPolicy(e.requireAuth)
 	if err != nil {

@@ -33,6 +33,8 @@ type endpoint struct {
 	requireAuth string
 	// testLogin makes the session load the configured libraries, as a client's session does. See noLibraries.
 	testLogin bool
+	// onlySamples is set by forSamples.
+	onlySamples bool
 	// isStopping reports whether the server is known to be shutting down.
 	isStopping func() bool
 	// mayBeStandby reports whether replay may hold locks on the server, so that queries need standbyLockTimeout. Only
@@ -116,6 +118,12 @@ func (c *Client) peerEndpoint(peer postgresql.Source) (endpoint, error) {
 // in returns an endpoint that connects only to the database.
 func (e endpoint) in(database string) endpoint {
 	e.databases = []string{database}
+	return e
+}
+
+// forSamples returns an endpoint whose sessions are not audited. They must change nothing.
+func (e endpoint) forSamples() endpoint {
+	e.onlySamples = true
 	return e
 }
 

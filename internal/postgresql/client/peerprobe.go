@@ -76,7 +76,7 @@ func (c *Client) OpenPeerSession(
 	e.databases = []string{"postgres"} // a session on template1 would block CREATE DATABASE
 	// The master of a standby cluster is in recovery.
 	e.mayBeStandby = func() bool { return true }
-	s := &peerSession{session: newSession(e)}
+	s := &peerSession{session: newSession(e.forSamples())}
 	var reserved bool
 	if err := s.session.run(ctx, selectValue(&reserved, usesReservedSlot)); err != nil || reserved {
 		s.Close()

@@ -78,7 +78,7 @@ func (c *Client) CheckLogin(ctx context.Context) error {
 
 // testLogin runs f in a new session that loads the configured libraries, as a client's does.
 func (c *Client) testLogin(ctx context.Context, f queryFunc) error {
-	asClient := c.local
+	asClient := c.local.forSamples()
 	asClient.testLogin = true
 	err := c.runCheck(ctx, asClient, f)
 

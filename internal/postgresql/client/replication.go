@@ -102,7 +102,7 @@ func scanPID(rows *sql.Rows) (pid int, err error) {
 
 // Slots lists the replication slots, except temporary ones.
 func (c *Client) Slots(ctx context.Context) (slots []postgresql.Slot, err error) {
-	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+	err = c.shared.read(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		slots, err = queryRows(ctx, conn, `
 			select slot_name, active, slot_type = 'logical', coalesce(wal_status = 'lost', false), is_synced,
 				case when retained > kept and not (is_synced and pg_is_in_recovery()) then retained else 0 end,

@@ -31,7 +31,7 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 
 	var sample postgresql.Sample
 	takeWith := func(s *session) error {
-		return s.run(ctx, func(ctx context.Context, _ *sql.Conn) (err error) {
+		return s.read(ctx, func(ctx context.Context, _ *sql.Conn) (err error) {
 			sample, err = c.sampler.take(ctx, s.current)
 			return err
 		})

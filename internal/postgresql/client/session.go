@@ -28,6 +28,7 @@ type session struct {
 	current     *connection         // nil while disconnected
 	timeout     time.Duration       // the statement_timeout of current
 	lockTimeout time.Duration       // the lock_timeout of current
+	unaudited   bool                // read has turned pgaudit off in current
 }
 
 func newSession(e endpoint) *session { return &session{endpoint: e, lock: semaphore.NewWeighted(1)} }
@@ -41,20 +42,52 @@ func (l *localServer) newControlSession(e endpoint) *session {
 
 // run is runWithoutTimeout, bounded by the endpoint's timeout.
 func (s *session) run(ctx context.Context, f queryFunc) error {
+	return s.useWithTimeout(ctx, s.withAudit(true, f))
+}
+
+// read is like run, for a periodic query that changes nothing. It keeps the query out of the audit log.
+func (s *session) read(ctx context.Context, f queryFunc) error {
+	return s.useWithTimeout(ctx, s.withAudit(false, f))
+}
+
+// runWithoutTimeout calls f as use does. Its statements are audited as configured, unless the endpoint is forSamples.
+func (s *session) runWithoutTimeout(ctx context.Context, f queryFunc) error {
+	return s.use(ctx, s.withAudit(true, f))
+}
+
+// withAudit returns a function that first restores the connection's setting of pgaudit, or turns it off.
+func (s *session) withAudit(audit bool, f queryFunc) queryFunc {
+	return func(ctx context.Context, conn *sql.Conn) error {
+		if audit == s.unaudited {
+			statement := "set " + noAudit
+			if audit {
+				statement = "reset " + auditParameter
+			}
+			if _, err := conn.ExecContext(ctx, statement); err != nil {
+				return err
+			}
+			s.unaudited = !audit
+		}
+		return f(ctx, conn)
+	}
+}
+
+// useWithTimeout is use, bounded by the endpoint's timeout.
+func (s *session) useWithTimeout(ctx context.Context, f queryFunc) error {
 	ctx, cancel := context.WithTimeout(ctx, s.endpoint.timeout())
 	defer cancel()
 	if s.controlled == nil {
-		return s.runWithoutTimeout(ctx, f)
+		return s.use(ctx, f)
 	}
 	return s.controlled.unlessCatalogLocked(ctx, s.endpoint, func(ctx context.Context) error {
-		return s.runWithoutTimeout(ctx, f)
+		return s.use(ctx, f)
 	})
 }
 
-// runWithoutTimeout calls f with the connection. When ctx ends the socket is closed, so that even a
+// use calls f with the connection. When ctx ends the socket is closed, so that even a
 // frozen server can't block the caller. f is called a second time if an existing connection turns
 // out to be broken.
-func (s *session) runWithoutTimeout(ctx context.Context, f queryFunc) error {
+func (s *session) use(ctx context.Context, f queryFunc) error {
 	if err := s.lock.Acquire(ctx, 1); err != nil {
 		return err
 	}
@@ -79,6 +112,7 @@ func (s *session) attempt(ctx context.Context, f queryFunc) error {
 		}
 		s.current, s.timeout = c, timeout
 		s.lockTimeout = 0
+		s.unaudited = false
 	}
 
 	raw := s.current.raw

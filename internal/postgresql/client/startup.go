@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 )
 
 // sessionSettings are sent in the startup packet, so that they override postgresql.conf, ALTER ROLE
@@ -63,16 +62,26 @@ var sessionSettings = []string{
 // keeper out. Only a test login omits these settings.
 var noLibraries = []string{"session_preload_libraries=", "local_preload_libraries="}
 
+// noAudit keeps a session's statements out of the log of the extension pgaudit. A server without that extension accepts
+// the setting too, as it does any name with a dot ("Customized Options" in PostgreSQL's manual).
+const (
+	auditParameter = "pgaudit.log"
+	noAudit        = auditParameter + "=none"
+)
+
 // startupOptions returns the "options" parameter of the startup packet for a major version.
-func startupOptions(major int, timeout time.Duration, testLogin bool) string {
-	all := append(slices.Clone(sessionSettings), fmt.Sprintf("statement_timeout=%d", timeout.Milliseconds()))
+func (e endpoint) startupOptions(major int) string {
+	all := append(slices.Clone(sessionSettings), fmt.Sprintf("statement_timeout=%d", e.timeout().Milliseconds()))
 	if major >= 14 {
 		all = append(all, "idle_session_timeout=0")
 	}
 	if major >= 17 {
 		all = append(all, "event_triggers=off", "transaction_timeout=0") // a login trigger could reject the keeper
 	}
-	if !testLogin {
+	if e.onlySamples {
+		all = append(all, noAudit)
+	}
+	if !e.testLogin {
 		all = append(all, noLibraries...)
 	}
 

@@ -40,7 +40,8 @@ func (c *Client) stoppedSubscriptions(ctx context.Context, subscriptions []subsc
 			or exists (select from pg_class where oid >= 16384 and relkind in ('r', 'p') and relpersistence <> 't'))`
 	for _, s := range subscriptions {
 		var stopped bool
-		if err := c.runCheck(ctx, c.local.in(s.database), selectValue(&stopped, query, s.oid, s.enabled)); err != nil {
+		e := c.local.forSamples().in(s.database)
+		if err := c.runCheck(ctx, e, selectValue(&stopped, query, s.oid, s.enabled)); err != nil {
 			stopped = !s.enabled
 		}
 		if stopped {
