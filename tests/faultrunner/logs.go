@@ -13,7 +13,7 @@ func (s *site) processes() (all []*harness.Process) {
 	for _, k := range s.Keepers {
 		all = append(all, k.Process)
 	}
-	for i := range s.Proxies {
+	for i := range s.Sentinels {
 		all = append(all, s.Sentinels[i].Process, s.Proxies[i].Process)
 	}
 	return all

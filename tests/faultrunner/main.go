@@ -39,6 +39,7 @@ var (
 	lasting     = flag.Duration("lasts", 0, "measure: replaces the duration of faults that have a fixed one")
 	synchronous = flag.Bool("sync", false, "measure: use synchronous replication, as the other modes do")
 	inUse       = flag.Bool("in-use", false, "measure: add pgbench, 60 databases and 300 idle sessions; not for Patroni")
+	proxyCount  = flag.Int("proxies", hostCount, "measure: number of stolon's proxies; only the first three have clients")
 	systemName  = flag.String("system", "stolon", "one of "+names(systems)+"; Patroni only for measure; not for chaos")
 	extraSpec   = flag.String("spec", "{}", `fields of stolon's cluster spec, such as {"silenceTimeout": "3s"}`)
 	programs    = flag.String("bin", "", "absolute path of a directory with stolon's programs (default: build them)")
@@ -65,7 +66,7 @@ func main() {
 	flag.Parse()
 	m := modes[*modeName]
 	isPatroni := strings.HasPrefix(*systemName, "patroni")
-	needsStolon := *modeName != "measure" || *inUse
+	needsStolon := *modeName != "measure" || *inUse || *proxyCount != hostCount
 	if m.run == nil || *runs < 1 || systems[*systemName].start == nil || (isPatroni && needsStolon) {
 		flag.Usage()
 		os.Exit(2)

@@ -138,6 +138,9 @@ func measure(ctx context.Context, f fault, onSite siteRunner) int {
 	if *inUse {
 		label += ", in use"
 	}
+	if *proxyCount != hostCount {
+		label += fmt.Sprintf(", %d proxies", *proxyCount)
+	}
 
 	var results []result
 	var lost int

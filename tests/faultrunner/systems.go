@@ -67,8 +67,8 @@ func startStolon(s *site, spec harness.Spec) manager {
 		Flags:   []string{},
 		NoWait:  true,
 		Metrics: true,
-		// Processes are named by their kind and a digit.
-		Place: func(name string) servers.Place { return s.places[name[len(name)-1]-'0'] },
+		// Processes are named by their kind and a number.
+		Place: func(name string) servers.Place { return s.places[int(name[len(name)-1]-'0')%len(s.places)] },
 	})
 	s.Cluster = c
 
@@ -96,12 +96,15 @@ func startStolon(s *site, spec harness.Spec) manager {
 		proxy.Flags = flags
 		proxy.Start()
 	}
+	for len(c.Proxies) < *proxyCount {
+		c.AddProxy().Start()
+	}
 	synchronous := spec["synchronousReplication"] == true && spec["role"] != "standby"
 	return stolonManager{Cluster: c, t: s.t, synchronous: synchronous}
 }
 
 func (m stolonManager) proxies() (all []harness.Server) {
-	for _, p := range m.Proxies {
+	for _, p := range m.Proxies[:hostCount] {
 		all = append(all, p.SQL())
 	}
 	return all
@@ -113,7 +116,7 @@ func (m stolonManager) awaitHealthy() {
 		m.AwaitSynchronous(timeout)
 	}
 	m.AwaitData(timeout, "all proxies are enabled", func(cd *cluster.ClusterData) bool {
-		return len(cd.Proxy.Spec.EnabledProxies) == hostCount
+		return len(cd.Proxy.Spec.EnabledProxies) == len(m.Proxies)
 	})
 }
 

@@ -43,7 +43,7 @@ func table(header string, results []result) string {
 	var b strings.Builder
 	b.WriteString("| fault | system | median (s) | maximum (s) | runs |\n|---|---|---|---|---|\n")
 	for _, group := range byScenario(results) {
-		fault := group[0].fault
+		fault := group[0].fault + group[0].proxies
 		if !group[0].synchronous {
 			fault += ", asynchronous"
 		}

@@ -14,6 +14,7 @@ type scenario struct {
 	fault       string // its description
 	synchronous bool
 	inUse       bool
+	proxies     string // such as ", 60 proxies"; "" for one on each host
 }
 
 // A result is the summary of the runs of one system in one scenario.
@@ -26,8 +27,8 @@ type result struct {
 }
 
 // summaryLine matches the summaries that "./test measure" prints.
-var summaryLine = regexp.MustCompile(`^(?P<system>\S+), (?P<fault>\S+), sync (?P<sync>\w+)(?P<inUse>, in use)?: ` +
-	`n (?P<n>\d+), median (?P<median>[^,]+), maximum (?P<maximum>[^,]+),.*?` +
+var summaryLine = regexp.MustCompile(`^(?P<system>\S+), (?P<fault>\S+), sync (?P<sync>\w+)(?P<inUse>, in use)?` +
+	`(?P<proxies>, \d+ proxies)?: n (?P<n>\d+), median (?P<median>[^,]+), maximum (?P<maximum>[^,]+),.*?` +
 	`(?:median of the store's election (?P<election>\S+ s).*)?$`)
 
 // faults describes the values of the flag -fault that "./test bench" uses.
@@ -85,6 +86,7 @@ func parseResult(line string) (result, error) {
 			fault:       faults[fields["fault"]],
 			synchronous: fields["sync"] == "true",
 			inUse:       fields["inUse"] != "",
+			proxies:     fields["proxies"],
 		},
 		system: systems[fields["system"]],
 		runs:   fields["n"],

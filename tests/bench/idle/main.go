@@ -1,7 +1,7 @@
 // Command idle measures the load of an idle cluster on its store and its machines: 3 keepers, 3
-// sentinels and 2 proxies with the default spec.
+// sentinels and 3 proxies with the default spec.
 //
-//	go run ./tests/bench/idle -for 60s
+//	go run ./tests/bench/idle -for 60s -proxies 60
 //
 // Requests and bytes are etcd's own counts. Connections are those that the
 // three instances have logged, including the probes that never log in. Forks are those of the whole machine
@@ -28,7 +28,10 @@ import (
 	"stolon/tests/servers"
 )
 
-var rest = flag.Duration("for", time.Minute, "how long to count")
+var (
+	rest    = flag.Duration("for", time.Minute, "how long to count")
+	proxies = flag.Int("proxies", 3, "number of proxies")
+)
 
 func main() {
 	flag.Parse()
@@ -37,10 +40,10 @@ func main() {
 
 func measure(t *harness.Script) {
 	parameters := harness.Parameters(map[string]string{"log_connections": "on"})
-	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 2, Flags: []string{"--store-timeout=5s"},
-		Spec: harness.Spec{"initMode": "new", "pgParameters": parameters}})
-	c.AwaitData(time.Minute, "two proxies are enabled", func(cd *cluster.ClusterData) bool {
-		return len(cd.Proxy.Spec.EnabledProxies) == 2
+	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: *proxies,
+		Flags: []string{"--store-timeout=5s"}, Spec: harness.Spec{"initMode": "new", "pgParameters": parameters}})
+	c.AwaitData(time.Minute, "all proxies are enabled", func(cd *cluster.ClusterData) bool {
+		return len(cd.Proxy.Spec.EnabledProxies) == *proxies
 	})
 	time.Sleep(20 * time.Second) // let the last changes settle
 	if c.Server.Backend == servers.Kubernetes {
