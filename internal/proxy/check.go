@@ -208,15 +208,15 @@ func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) 
 	check := r.lease.PlanCheck(c.clock())
 
 	ttl := cluster.ProxyInfoTTL(check.Timeout)
-	// A sentinel of 0.17 ignores a proxy whose key has expired (protocol.md P6). A tenth allows for clock drift.
-	earliestKeyExpiry := c.clock().Add(ttl - ttl/10)
-	err = c.call(ctx, func(ctx context.Context) error { return c.publisher.renew(ctx, ttl, check.IsShort()) })
+	err = c.call(ctx, func(ctx context.Context) error { return c.publisher.renew(ctx, ttl, check.IsShort(), c.clock()) })
 	if err != nil {
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
 	if termsChanged() {
 		return false, nil
 	}
+	// A sentinel of 0.17 ignores a proxy whose key has expired (protocol.md P6). A tenth allows for clock drift.
+	earliestKeyExpiry := c.publisher.renewedAt.Add(ttl - ttl/10)
 
 	info, revision := c.proxyInfo(check, terms.Generation), r.applied.revision
 	sent := c.clock()
@@ -226,7 +226,7 @@ func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) 
 	switch {
 	case termsChanged(), err != nil && r.applied.revision != revision, errors.Is(err, errSuperseded):
 		return false, nil
-	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown):
+	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown), errors.Is(err, store.ErrLeaseLost):
 		r.applied.current = false
 		return false, nil
 	case err != nil:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"stolon/internal/cluster"
@@ -81,5 +82,30 @@ func TestReserveProberRefutesInItsTurn(t *testing.T) {
 		w.suspect()
 		wantProbes(1, 3*time.Second)
 		w.wantSuspected(false)
+	})
+}
+
+func TestIdleReserveProberEnablesARouteLateOrForItsFirstClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, func(o *Options) { o.HoldTimeout = time.Minute })
+		w.startProxy()
+		defer w.stopProxy()
+		fenceAndRoute := func(generation int64) {
+			w.put(data(generation, asReserveProber, routedTo("")))
+			w.wantPublished(generation)
+			w.put(data(generation+1, asReserveProber))
+			w.wantPublished(generation)
+		}
+
+		fenceAndRoute(1)
+		w.advance(idleRouteDelay + idleRouteSpread)
+		w.wantPublished(2)
+
+		fenceAndRoute(3)
+		arrival := w.now()
+		w.wantForwardedTo(m1)
+		if waited := w.now() - arrival; waited >= idleRouteDelay {
+			t.Errorf("the client has waited %s for the deferred check", waited)
+		}
 	})
 }

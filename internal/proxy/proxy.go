@@ -78,7 +78,7 @@ func New(o Options) (*Proxy, error) {
 	}
 	p.refuter = &refuter{
 		view: p.router.view, prober: p.prober, lastAnswered: p.relay.LastAnswered, dialPeer: o.DialPeer,
-		store: o.Store, clock: o.Clock, log: o.Log, due: p.router.dataApplied,
+		stats: p.relay.Stats, store: o.Store, clock: o.Clock, log: o.Log, due: p.router.dataApplied,
 	}
 
 	p.switchovers = &switchoverWatcher{store: o.Store, checks: checks, stats: stats}

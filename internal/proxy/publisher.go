@@ -6,8 +6,12 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/store"
 )
+
+// A renewal of the key is recent for its TTL/recentRenewalDivisor. By default that is just below proxyCheckInterval.
+const recentRenewalDivisor = 7
 
 // errSuperseded means that a delayed earlier write may have replaced the info that was just published. No such write
 // can be applied any more, so publishing once more suffices.
@@ -26,15 +30,25 @@ type publisher struct {
 	// shortTTL is the TTL of heartbeat if that may have announced a short lease, and otherwise 0.
 	shortTTL time.Duration
 	retired  []*store.Heartbeat
+	// renewedAt is no later than the request that last renewed heartbeat. It is 0 if the next check must renew it.
+	renewedAt mono.Time
 }
 
 func newPublisher(client *store.Client) *publisher {
 	return &publisher{client: client, heartbeat: client.NewHeartbeat()}
 }
 
-// renew makes the key last for ttl from now. short says whether the next info announces a short lease. Nothing renews
-// the key in the background, because the key of a stuck proxy must expire (protocol.md P6).
-func (p *publisher) renew(ctx context.Context, ttl time.Duration, short bool) error {
+// renew makes the key last for ttl from renewedAt. short says whether the next info announces a short lease. Nothing
+// renews the key in the background, because the key of a stuck proxy must expire (protocol.md P6).
+//
+// A recent renewal suffices for a short lease, which spares the checks in a change of master one of their two calls.
+func (p *publisher) renew(ctx context.Context, ttl time.Duration, short bool, now mono.Time) error {
+	isRecent := !p.renewedAt.IsZero() && now.Sub(p.renewedAt) < ttl/recentRenewalDivisor
+	if short && p.shortTTL == ttl && isRecent {
+		return nil
+	}
+
+	p.renewedAt = 0
 	var shortTTL time.Duration
 	if short {
 		shortTTL = ttl
@@ -44,14 +58,22 @@ func (p *publisher) renew(ctx context.Context, ttl time.Duration, short bool) er
 		p.heartbeat = p.client.NewHeartbeat()
 	}
 	p.shortTTL = shortTTL
-	return p.heartbeat.Renew(ctx, ttl)
+	if err := p.heartbeat.Renew(ctx, ttl); err != nil {
+		return err
+	}
+	p.renewedAt = now
+	return nil
 }
 
 // publish writes info if the cluster data has that revision. It returns errSuperseded if the caller
 // must publish again, and the errors of store.Heartbeat.PublishProxy.
 func (p *publisher) publish(ctx context.Context, info cluster.ProxyInfo, revision int64) error {
 	// The write precedes the revocations, which would otherwise delete the key.
-	if err := p.heartbeat.PublishProxy(ctx, info, revision); err != nil || !p.mustRepeat() {
+	err := p.heartbeat.PublishProxy(ctx, info, revision)
+	if errors.Is(err, store.ErrLeaseLost) {
+		p.renewedAt = 0
+	}
+	if err != nil || !p.mustRepeat() {
 		return err
 	}
 

@@ -13,6 +13,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql/pgwire"
+	"stolon/internal/proxy/relay"
 	"stolon/internal/store"
 )
 
@@ -37,6 +38,7 @@ type refuter struct {
 	view         func() routeView
 	prober       *prober
 	lastAnswered func() mono.Time // see relay.Relay.LastAnswered
+	stats        func() relay.Stats
 	dialPeer     peer.DialFunc
 	store        *store.Client
 	clock        mono.Clock
@@ -141,7 +143,11 @@ func (r *refuter) masterAnswers(ctx context.Context, pending refutation) bool {
 		case <-ctx.Done():
 		}
 	}
-	poll, nextProbe := time.NewTicker(trafficPollInterval), time.NewTimer(pending.delay)
+	pollInterval := trafficPollInterval
+	if pending.delay > 0 && r.stats().Sessions == 0 {
+		pollInterval = reprobeInterval
+	}
+	poll, nextProbe := time.NewTicker(pollInterval), time.NewTimer(pending.delay)
 	defer poll.Stop()
 	defer nextProbe.Stop()
 

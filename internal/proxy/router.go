@@ -17,6 +17,12 @@ import (
 	"stolon/internal/store"
 )
 
+// The proxies without clients enable a new route after idleRouteDelay, spread over idleRouteSpread.
+const (
+	idleRouteDelay  = 250 * time.Millisecond
+	idleRouteSpread = 750 * time.Millisecond
+)
+
 // storedData is one version of the cluster data.
 type storedData = store.Versioned[*cluster.ClusterData]
 
@@ -25,6 +31,7 @@ type storedData = store.Versioned[*cluster.ClusterData]
 type router struct {
 	uid           string
 	stopListening bool // Options.StopListening
+	clientsWait   bool // without a master, clients are held, and neither rejected nor paused by a hook
 	relay         *relay.Relay
 	dialer        *masterDialer
 	checks        *checkSchedule
@@ -72,6 +79,7 @@ func newRouter(o Options, ports *ports, dialer *masterDialer, checks *checkSched
 	r := &router{
 		uid:           o.UID,
 		stopListening: o.StopListening,
+		clientsWait:   o.HoldTimeout > 0 && o.Hooks.Resume == nil,
 		dialer:        dialer,
 		checks:        checks,
 		health:        o.Health,
@@ -99,6 +107,7 @@ func newRouter(o Options, ports *ports, dialer *masterDialer, checks *checkSched
 		EventLoops:       o.EventLoops,
 		OnStatusChange:   r.statusChanged.Notify,
 		OnDialError:      r.dialFailed.Notify,
+		OnNoServer:       checks.expedite,
 		Log:              o.Log,
 	})
 	r.standbys = &standbySelector{opts: o.Replicas, relay: r.relay, checks: checks, clock: o.Clock, log: o.Log}
@@ -255,13 +264,26 @@ func (r *router) applyWatched(ctx context.Context, data storedData) {
 		switch terms := r.lease.Terms(); {
 		case r.lease.Epoch() != epoch:
 			r.checks.abandon()
-			r.checks.requestNow()
+			r.requestCheckOfRoute()
 		case terms.Decision != before.Decision, terms.Mode != before.Mode, !r.relay.HasLease():
 			r.checks.requestNow()
 		}
 	case !data.Exists() && r.applied.revision > 0:
 		r.applied.current = false
 		r.checks.requestNow()
+	}
+}
+
+// requestCheckOfRoute requests the check that publishes a new route. After a fence, a reserve prober without clients
+// leaves the store to the proxies whose clients wait, until it has a client itself. The caller holds mu.
+func (r *router) requestCheckOfRoute() {
+	turn := r.probeTurn()
+	r.checks.requestDeferred(idleRouteDelay + turn.within(idleRouteSpread)) // first, so that no new client is missed
+
+	endsFence := r.route().Enabled && r.relay.Target() == "" && !r.expired
+	isIdle := r.clientsWait && r.relay.Stats().Clients == 0
+	if !endsFence || !isIdle || !turn.isReserve() {
+		r.checks.expedite()
 	}
 }
 

@@ -29,6 +29,7 @@ type checkSchedule struct {
 	dueAt    mono.Time               // the time of the earliest request, or never
 	statusAt mono.Time               // the time of the last or the pending check of requestForStatus
 	cancel   context.CancelCauseFunc // cancels the latest check
+	deferred bool                    // requestDeferred was called since the latest check began
 }
 
 // newCheckSchedule returns a schedule whose first check is due at once.
@@ -45,6 +46,26 @@ func (s *checkSchedule) requestAt(at mono.Time) {
 }
 
 func (s *checkSchedule) requestNow() { s.requestAt(s.clock()) }
+
+// requestDeferred makes a check due after the delay, or at the next call of expedite.
+func (s *checkSchedule) requestDeferred(delay time.Duration) {
+	s.mu.Lock()
+	s.deferred = true
+	s.mu.Unlock()
+
+	s.requestAt(s.clock().Add(delay))
+}
+
+// expedite makes a deferred check due now, if there is one. It doesn't read the clock.
+func (s *checkSchedule) expedite() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if s.deferred {
+		s.dueAt = 0
+		s.wake.Notify()
+	}
+}
 
 // requestForStatus requests a check that publishes the master's status: now, or minStatusInterval after the last such
 // check.
@@ -75,6 +96,7 @@ func (s *checkSchedule) begin(cancel context.CancelCauseFunc) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dueAt = never
+	s.deferred = false
 	s.cancel = cancel
 }
 

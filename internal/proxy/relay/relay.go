@@ -53,7 +53,9 @@ type Options struct {
 	OnStatusChange func()
 	// OnDialError, unless nil, is called when dialing the master fails. It must not block.
 	OnDialError func()
-	Log         *zap.Logger
+	// OnNoServer, unless nil, is called when there is no server for a client. It must neither block nor read the clock.
+	OnNoServer func()
+	Log        *zap.Logger
 }
 
 // Relay forwards clients to at most one master, its target, and to standbys. It is safe for concurrent use.
@@ -97,6 +99,9 @@ func New(o Options) *Relay {
 	}
 	if o.OnDialError == nil {
 		o.OnDialError = func() {}
+	}
+	if o.OnNoServer == nil {
+		o.OnNoServer = func() {}
 	}
 	r := &Relay{
 		opts:       o,

@@ -78,6 +78,7 @@ func (r *Relay) newSession(c *pendingClient, cancelDial context.CancelFunc) (*se
 	t, reason := r.chooseLocked(c.port)
 	switch {
 	case t == nil:
+		r.opts.OnNoServer()
 		return nil, retryLater, reason
 	case !hasLease:
 		return nil, retryLater, reasonNoLease
