@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"stolon/internal/keeper/monitor"
+	"stolon/internal/postgresql/datadir"
 )
 
 // Only steps change the instance. The monitor gets no method that this package intercepts.
 func TestMonitorCannotChangeTheInstance(t *testing.T) {
 	readers := []reflect.Type{
 		reflect.TypeFor[postmasterReader](), reflect.TypeFor[clientReader](), reflect.TypeFor[dataDirectoryReader](),
+		reflect.TypeFor[*datadir.Reader](),
 	}
 
 	checked := 0
