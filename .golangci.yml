@@ -75,6 +75,7 @@ linters:
             - "**/internal/keeper/snapshot/**"
             - "**/internal/keeper/monitor/**"
             - "**/internal/keeper/masterwatch/**"
+            - "**/internal/keeper/commitwatch/**"
             - "**/internal/keeper/clusterview/**"
             - "!$test"
           deny:

@@ -13,7 +13,9 @@ import (
 
 // keeperWriters are the keeper's packages that may change the instance or files. doc/internals/architecture.md says
 // what each may touch.
-var keeperWriters = []string{"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile"}
+var keeperWriters = []string{
+	"internal/keeper/execute", "internal/keeper/archive", "internal/keeper/statefile", "internal/keeper/commitwatch",
+}
 
 // instanceOptions are the fields of keeper.Options through which the instance can be changed.
 var instanceOptions = []string{"Postmaster", "Client", "DataDirectory", "Upgrader", "Backlog"}

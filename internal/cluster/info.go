@@ -203,8 +203,12 @@ type PostgresState struct {
 	Latencies map[string]Latency `json:"latencies,omitempty"`
 	// Missing lists the followers that have no WAL sender on this primary; DB UIDs.
 	Missing []string `json:"missing,omitempty"`
-	// Stages has the stages of the WAL that have work or have stalled.
+	// Stages has the stages of the WAL that have work or have stalled. Unless the instance is Healthy, it has at most
+	// a StageCommit that is Tested.
 	Stages Stages `json:"stages,omitempty"`
+	// ClientsCommit reports that a primary is not Healthy only because it is too slow for the keeper's samples, and that
+	// its clients' commits complete (protocol.md F5).
+	ClientsCommit bool `json:"clientsCommit,omitempty"`
 	// Primary reports that pg_is_in_recovery() is false.
 	Primary bool `json:"primary,omitempty"`
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a
@@ -252,6 +256,16 @@ type PostgresState struct {
 	Forked bool `json:"forked,omitempty"`
 	// WALSegmentSize is in bytes, or 0 for the default; see SegmentSize.
 	WALSegmentSize uint64 `json:"walSegmentSize,omitempty"`
+}
+
+// CommitsStalled reports whether no client's commit completes, and the keeper's test commit hangs or has failed with an
+// I/O error (protocol.md F5).
+func (s *PostgresState) CommitsStalled() bool { return s.Stages.Get(StageCommit).Tested }
+
+// ServesWithoutSample reports whether an instance that is not Healthy serves clients. The answer to a login counts only
+// if there is no evidence from commits.
+func (s *PostgresState) ServesWithoutSample() bool {
+	return s.ClientsCommit || (s.Login.ShowsServing() && !s.CommitsStalled())
 }
 
 // Delay is a standby's flush lag and replay lag.

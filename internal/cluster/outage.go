@@ -74,7 +74,7 @@ func (k KeeperInfo) runsAsMaster(master *DB) bool {
 	case report == nil || report.UID != master.UID:
 		return false
 	case !report.Healthy:
-		return report.Login.ShowsServing()
+		return report.ClientsCommit || report.Login.ShowsServing()
 	case report.AwaitsSnapshot || report.Login.Failure == LoginClosed:
 		return false
 	}
@@ -84,9 +84,13 @@ func (k KeeperInfo) runsAsMaster(master *DB) bool {
 // abortsWritesForLackOfSpace reports whether the write transactions of the keeper's instance abort on a full disk, and
 // none commits. The full disk of a primary is unwritable only then, or if logins fail (protocol.md F1).
 func (k KeeperInfo) abortsWritesForLackOfSpace() bool {
-	isExhausted := func(disk DegradedDisk) bool { return disk.State == DiskFull && disk.Unwritable }
 	report := k.PostgresState
-	return report.Primary && report.Login.Failure != LoginBlocked && slices.ContainsFunc(k.DegradedDisks, isExhausted)
+	return report.Primary && report.Login.Failure != LoginBlocked && k.IsOutOfSpace()
+}
+
+// IsOutOfSpace reports whether a disk of the keeper is unwritable because it is full.
+func (k KeeperInfo) IsOutOfSpace() bool {
+	return slices.ContainsFunc(k.DegradedDisks, func(d DegradedDisk) bool { return d.State == DiskFull && d.Unwritable })
 }
 
 func (v View) outageOfProxies(proxies []ProxyInfo) Outage {

@@ -124,8 +124,11 @@ type Stage struct {
 	Cause StallCause `json:"cause,omitempty"`
 	// Command is the name of a parameter, such as "restore_command". Its value may contain secrets.
 	Command string `json:"command,omitempty"`
-	// Error is why the keeper's test login at an external upstream has failed, for a StageReceive.
+	// Error is why the keeper's test login at an external upstream has failed, for a StageReceive, and the I/O error of
+	// its test commit, for a StageCommit.
 	Error string `json:"error,omitempty"`
+	// Tested reports that a test commit has confirmed the stall of a StageCommit (protocol.md F5).
+	Tested bool `json:"tested,omitempty"`
 }
 
 // Stages lists the stages of an instance that have work or are not Steady.
@@ -153,7 +156,7 @@ func (s Stages) States() Stages {
 	var states Stages
 	for _, stage := range s {
 		if stage.State != Steady {
-			states = append(states, Stage{Kind: stage.Kind, DB: stage.DB, State: stage.State})
+			states = append(states, Stage{Kind: stage.Kind, DB: stage.DB, State: stage.State, Tested: stage.Tested})
 		}
 	}
 	return states

@@ -118,6 +118,16 @@ func (s Settings) EffectiveSilenceTimeout() time.Duration {
 	}
 }
 
+// TestCommitTimeout is how long a test commit may make no progress before the keeper reports that commits have stalled
+// (protocol.md F5).
+const TestCommitTimeout = 3 * time.Second
+
+// CommitStallDelay returns how long the sentinel waits after that report: for the rest of failInterval, and at least
+// for half of it.
+func (s Settings) CommitStallDelay() time.Duration {
+	return max(s.FailInterval.Duration-TestCommitTimeout, s.FailInterval.Duration/2)
+}
+
 // Cooldown is how long the master stays after it was moved for a cause that may recur on its successor, and how long a
 // crash counts toward the next crash (protocol.md F2).
 const Cooldown = 10 * time.Minute

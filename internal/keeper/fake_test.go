@@ -323,6 +323,10 @@ func (f fakePostmaster) WakeRecovery(context.Context) error {
 // fakeClient implements Client on the state of a fake.
 type fakeClient struct{ *fake }
 
+func (fakeClient) PrepareTestCommit(context.Context, bool) error { return errors.ErrUnsupported }
+
+func (fakeClient) TestCommit(context.Context) (bool, error) { return false, errors.ErrUnsupported }
+
 func (f fakeClient) CheckLogin(ctx context.Context) error {
 	if err := f.ProbeConnection(ctx); err != nil {
 		return err

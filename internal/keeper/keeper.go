@@ -21,6 +21,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/commitwatch"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
@@ -47,6 +48,7 @@ type Keeper struct {
 	monitor     *monitor.Monitor
 	disks       *monitor.Disks
 	masterWatch *masterwatch.Watcher
+	commitWatch *commitwatch.Watcher
 	credentials *credentials
 	archiver    *archive.Archiver
 	grantor     *grantor
@@ -201,6 +203,7 @@ func (k *Keeper) loops() []func(context.Context) {
 
 	// These loops change the instance or its files beside the steps, in the limited ways that their comments state.
 	add(true, k.executor.RunUnblocker, k.executor.RunCheckpoints, k.executor.RunRetention, k.credentials.run)
+	add(true, k.commitWatch.Run)
 	add(k.opts.Upgrader != nil, k.executor.RunUpgradeTasks)
 	add(k.opts.Backlog != nil, k.archiver.Run)
 

@@ -6,6 +6,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/archive"
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/commitwatch"
 	"stolon/internal/keeper/execute"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
@@ -81,6 +82,14 @@ func (k *Keeper) createComponents() (err error) {
 		Changed:     k.statusChanged,
 	})
 	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
+	k.commitWatch = commitwatch.New(commitwatch.Options{
+		Transitions:   k.transitions,
+		Client:        o.Client,
+		Snapshots:     k.snapshots,
+		DegradedDisks: k.disks.Degraded,
+		UpToDateAt:    func() mono.Time { return k.reporter.UpToDateAt() },
+		Changed:       k.statusChanged,
+	})
 	k.grantor = newGrantor(o, k.snapshots)
 	k.roleHook = &roleHook{hook: o.RoleHook, snapshots: k.snapshots, log: k.log}
 	k.reporter = k.newReporter()
@@ -129,6 +138,7 @@ func (k *Keeper) newReporter() *report.Reporter {
 		Monitor:           k.monitor,
 		Disks:             k.disks,
 		MasterWatch:       k.masterWatch,
+		Commits:           k.commitWatch.Evidence,
 		Dependencies:      o.Dependencies,
 		ServingProxies:    k.grantor.servingProxies,
 		ServiceEnd:        k.grantor.serviceEnd,
@@ -166,6 +176,7 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 		Wake:               k.wakeExecutor,
 		Published:          published,
 		Changed:            k.statusChanged,
+		BackendsHang:       k.commitWatch.BackendsHang,
 		Liveness:           o.Health.Loop("converge"),
 		Transitions:        k.transitions,
 	})
@@ -173,6 +184,7 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 
 func (k *Keeper) onSample() {
 	k.wakeMasterWatch.Notify()
+	k.commitWatch.OnSample()
 	k.executor.OnSample()
 }
 

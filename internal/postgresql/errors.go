@@ -14,6 +14,9 @@ import (
 // that the server is unhealthy.
 var ErrLoginRejected = errors.New("PostgreSQL runs, but the keeper can't log in")
 
+// ErrCommitFailed means that a test commit has failed with an I/O error, or because of corrupted data.
+var ErrCommitFailed = errors.New("a test commit has failed")
+
 // ErrDamaged marks a file whose content PostgreSQL can't have written.
 var ErrDamaged = errors.New("damaged")
 

@@ -18,6 +18,8 @@ type Observation struct {
 	DataDirStatus
 	// Sampled reports that the instance has answered the keeper's queries.
 	Sampled bool
+	// SampleTimedOut reports that the instance has not answered them within the request timeout.
+	SampleTimedOut bool
 	// Sample is zero unless HasSample is true.
 	Sample
 
@@ -59,6 +61,9 @@ type Followers struct {
 	Joined []string
 	// InSync lists the standbys that have every acknowledged commit (protocol.md K8).
 	InSync []string
+	// Confirmed is the position up to which the primary and all its synchronous standbys have flushed the WAL, or 0 if
+	// one of them is not connected.
+	Confirmed wal.LSN
 	// Disconnected lists the followers that have no WAL sender.
 	Disconnected []string
 	// Impostors are the WAL senders that have a standby's name but not its slot.

@@ -64,6 +64,8 @@ type Sample struct {
 	ReceiverPID int
 	// ReceiverSilent reports that the WAL receiver has received nothing for wal_receiver_timeout and has not exited.
 	ReceiverSilent bool
+	// ReceiverBlocked reports that the WAL receiver's process is stopped, or waits for a disk.
+	ReceiverBlocked bool
 	// ReceiverHeard reports that the upstream has sent a message to the WAL receiver, and ReceiverSilence is the age of
 	// the last message.
 	ReceiverHeard   bool
@@ -92,6 +94,10 @@ type Sample struct {
 	CommitWait time.Duration
 	// AwaitsDisk reports whether a process is waiting for WAL to be written or flushed.
 	AwaitsDisk bool
+	// AwaitsLWLock reports whether a process is waiting for one of PostgreSQL's internal locks.
+	AwaitsLWLock bool
+	// CommitMark changes when a primary has completed a commit other than a test commit. It is optional.
+	CommitMark int64
 	// Wraparound reports that a primary assigns no more transaction IDs, to prevent their wraparound. It is optional.
 	Wraparound bool
 	// WritesAbort reports that a primary's write transactions have aborted in the last seconds, and that none has

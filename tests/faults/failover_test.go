@@ -176,7 +176,7 @@ func startSite(t *testing.T, keepers int, more harness.Spec) *site {
 
 	master, standbys := c.Roles()
 	s := &site{Cluster: c, t: t, net: net, master: master, standby: standbys[0]}
-	if more != nil {
+	if more["synchronousReplication"] == true {
 		c.AwaitSynchronous(waitTimeout)
 		s.standby = c.SyncStandby()
 	}

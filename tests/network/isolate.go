@@ -55,7 +55,7 @@ func isolate(cmd *exec.Cmd, uid, gid int) {
 	a.Cloneflags = unix.CLONE_NEWUSER | unix.CLONE_NEWNET | unix.CLONE_NEWNS
 	a.UidMappings = []syscall.SysProcIDMap{{ContainerID: uid, HostID: uid, Size: 1}}
 	a.GidMappings = []syscall.SysProcIDMap{{ContainerID: gid, HostID: gid, Size: 1}}
-	a.AmbientCaps = []uintptr{unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_SYS_ADMIN}
+	a.AmbientCaps = []uintptr{unix.CAP_NET_ADMIN, unix.CAP_NET_RAW, unix.CAP_SYS_ADMIN, unix.CAP_SYS_PTRACE}
 	if os.Geteuid() == 0 {
 		a.GidMappingsEnableSetgroups = true // to leave root's groups
 		a.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}

@@ -91,7 +91,7 @@ need() {
 			;;
 		procps) command -v pkill >/dev/null || packages+=(procps) ;;
 		strace) command -v strace >/dev/null || packages+=(strace) ;;
-		ansible-lint | barman | chromium | debootstrap | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
+		ansible-lint | barman | chromium | debootstrap | gdb | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
 		kubernetes)
 			command -v containerd >/dev/null || packages+=(containerd)
 			command -v iptables >/dev/null || packages+=(iptables)

@@ -106,6 +106,9 @@ type Options struct {
 	Changed     mono.Signal
 	Liveness    *health.Loop
 	Transitions *log.Transitions
+
+	// BackendsHang reports whether a test commit has stalled for another reason than a standby.
+	BackendsHang func() bool
 }
 
 // Executor runs the steps, and the few things that can't wait for a step to end.

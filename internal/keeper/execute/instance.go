@@ -30,7 +30,7 @@ const (
 	// StopTimeout is how long a fast shutdown may make no progress before it becomes an immediate one.
 	StopTimeout = time.Minute
 	// unresponsiveStopTimeout replaces StopTimeout if the instance ignores new connections, and so may ignore the
-	// signal too.
+	// signal too, or if its commits hang, and so its backends may never exit.
 	unresponsiveStopTimeout = 5 * time.Second
 	// abortedSwitchoverStopTimeout replaces StopTimeout after an aborted switchover. The shutdown has had seconds
 	// already, no user is connected, and clients are waiting.
@@ -70,6 +70,8 @@ type instance struct {
 	transitions   *log.Transitions
 	log           *zap.Logger
 	clock         mono.Clock
+
+	backendsHang func() bool
 }
 
 // start executes reconcile.Start.
@@ -239,7 +241,7 @@ func (i *instance) stopAndReset(ctx context.Context) error {
 
 // shutDown stops the instance in the given mode, and in immediate mode after the timeout without progress.
 func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeout time.Duration) error {
-	if i.monitor.Observation().Login().IsFatal() {
+	if i.backendsHang() || i.monitor.Observation().Login().IsFatal() {
 		timeout = min(timeout, unresponsiveStopTimeout)
 	}
 

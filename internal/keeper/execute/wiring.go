@@ -78,6 +78,8 @@ func (w *wiring) createInstanceUnits() {
 			Transitions: w.Transitions, Cluster: w.Cluster, Saved: w.Stored,
 			Publisher: w.Publisher, Published: w.Published, HasWALUpTo: w.DataDirectory.HasWALUpTo,
 		}),
+
+		backendsHang: w.BackendsHang,
 	}
 	w.reloader = &reloader{
 		process: w.Postmaster, sql: w.Client,

@@ -174,6 +174,7 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 		if err := m.sample(ctx, &r); err != nil && ctx.Err() == nil {
 			m.log.Debug("the instance does not respond", zap.Error(err))
 			r.SampleLogin = postgresql.LoginOf(err)
+			r.SampleTimedOut = errors.Is(err, context.DeadlineExceeded)
 		}
 		if r.Sampled {
 			m.snapshotWait = snapshotWait{}
@@ -229,6 +230,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 
 	list.Active = list.Active && list == m.opts.SyncList()
 	r.InSync = m.sync.observe(*r, list)
+	_, r.Confirmed = slowestSyncStandby(&r.Sample)
 	r.Unverified = m.sync.unverified
 	r.Disconnected = m.followers.disconnected(*r, view.DB(), view.Settings().SleepInterval.Duration)
 	r.Joined = m.followers.joined(*r)

@@ -62,11 +62,10 @@ func (m *Monitor) probeLoop(ctx context.Context) {
 }
 
 // probe makes one test and records its result. A fatal failure counts after maxProbeFailures in a row, or after
-// one timeout. An instance that doesn't respond to the sampling session is not tested, because it is unhealthy anyway,
-// and may be starting.
+// one timeout.
 func (m *Monitor) probe(ctx context.Context, p *prober) {
 	before := m.Observation()
-	if before.AwaitsSnapshot || (!before.HasSample() && !before.SampleLogin.IsFatal()) {
+	if before.AwaitsSnapshot || !needsProbe(before) {
 		*p = prober{}
 		return
 	}
@@ -79,7 +78,7 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 		return
 	case login.Failure == "":
 		p.failures = 0
-	case after.Incarnation() != before.Incarnation() || (!after.HasSample() && !after.SampleLogin.IsFatal()):
+	case after.Incarnation() != before.Incarnation() || !needsProbe(after):
 		p.failures = 0
 		return
 	case m.clock.Since(start) > 2*m.probeTimeout():
@@ -92,6 +91,12 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 		p.failures = 0
 	}
 	m.recordProbe(after.Incarnation(), login)
+}
+
+// needsProbe reports whether a probe could change the verdict about the instance. Without a sample it is unhealthy
+// anyway, and may be starting. But a primary that is only too slow for a sample may serve (protocol.md F5).
+func needsProbe(o postgresql.Observation) bool {
+	return o.HasSample() || o.SampleLogin.IsFatal() || (o.SampleTimedOut && o.RunsAsPrimary())
 }
 
 // probeTimeout returns how long the instance may take to respond to a new connection, and to complete a login.

@@ -99,7 +99,8 @@ func receiveStage(s *postgresql.Sample) stageReading {
 		// PostgreSQL starts a WAL receiver only when replay asks for more WAL.
 		stage.Cause, stage.Command = cmp.Or(s.ReplayWait, stage.Cause), s.ReplayCommand
 	}
-	return stageReading{stage: stage, busy: waits || s.ReceiverSilent, position: uint64(s.Position)}
+	hangs := s.ReceiverSilent || s.ReceiverBlocked
+	return stageReading{stage: stage, busy: waits || hangs, position: uint64(s.Position)}
 }
 
 func replayStage(s *postgresql.Sample) stageReading {

@@ -168,6 +168,9 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		}
 		st.Stages = withReceiveError(report.Stages, r.upstreamLogin.Get().external)
 	}
+	if report.Running && !s.Shutdown.Stopping {
+		r.opts.Commits().AddTo(st, in.Now)
+	}
 	return st
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
+	"stolon/internal/keeper/commitwatch"
 	"stolon/internal/keeper/masterwatch"
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/snapshot"
@@ -79,6 +80,7 @@ type Options struct {
 	Monitor      Monitor
 	Disks        *monitor.Disks
 	MasterWatch  *masterwatch.Watcher
+	Commits      func() commitwatch.Evidence
 	Dependencies *health.DependencyWatcher
 	// ServingProxies, ServiceEnd and Archive return the fields of cluster.KeeperInfo with these names.
 	ServingProxies func() []string

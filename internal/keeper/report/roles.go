@@ -24,6 +24,9 @@ func (r *Reporter) RecordUpToDate() {
 	r.Activity.UpdateHealth() // a step may outlast the readiness
 }
 
+// UpToDateAt returns the time of the last RecordUpToDate, or zero.
+func (r *Reporter) UpToDateAt() mono.Time { return r.upToDateAt.Get() }
+
 // whyNotPrimary returns "" if the instance accepts writes, and proxies forward their clients to it.
 func whyNotPrimary(s snapshot.Snapshot, upToDateAt, now mono.Time) string {
 	switch {

@@ -39,6 +39,7 @@ type Client struct {
 
 	shared  *session // for everything else, and for Sample on a full server
 	sampler *sampler // has its own session, so that no other query delays a sample
+	tester  *commitTester
 	// checks counts the connections of runCheck. Suspend acquires its whole capacity.
 	checks *semaphore.Weighted
 
@@ -67,6 +68,7 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 		return nil, err
 	}
 	walDir := pgwal.Of(o.DataDir)
+	tester := &commitTester{session: newSession(local)}
 	return &Client{
 		log:     o.Log,
 		dataDir: o.DataDir,
@@ -74,11 +76,13 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 		server:  server,
 		shared:  server.newControlSession(local),
 		sampler: &sampler{
-			session: server.newControlSession(local.forSamples()),
-			config:  datadir.ConfigOf(o.DataDir),
-			walDir:  walDir,
-			files:   walFiles{dir: walDir},
+			session:  server.newControlSession(local.forSamples()),
+			config:   datadir.ConfigOf(o.DataDir),
+			walDir:   walDir,
+			files:    walFiles{dir: walDir},
+			optional: optionalParts{testXID: &tester.xid},
 		},
+		tester: tester,
 		checks: semaphore.NewWeighted(maxChecks),
 	}, nil
 }
@@ -93,7 +97,7 @@ func (c *Client) SetRequestTimeout(timeout time.Duration) { c.server.specTimeout
 
 // Close closes the client's connections. The server keeps running.
 func (c *Client) Close() {
-	for _, s := range []*session{c.sampler.session, c.shared} {
+	for _, s := range []*session{c.sampler.session, c.shared, c.tester.session} {
 		_ = s.lock.Acquire(context.Background(), 1) // fails only if the context ends
 		s.disconnect()
 		if s == c.sampler.session {
@@ -119,7 +123,7 @@ func (c *Client) Suspend() (resume func()) {
 	}
 
 	acquire(c.checks, maxChecks)
-	for _, s := range []*session{c.sampler.session, c.shared} {
+	for _, s := range []*session{c.sampler.session, c.shared, c.tester.session} {
 		if acquire(s.lock, 1) {
 			s.closeGracefully()
 		}

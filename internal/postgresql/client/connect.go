@@ -180,6 +180,15 @@ func (c *connection) terminate() {
 	}
 }
 
+// hasEnded reports whether the server has ended an idle session. It sends nothing: an idle backend writes only when it
+// exits.
+func (c *connection) hasEnded() bool {
+	_ = c.raw.SetReadDeadline(time.Now().Add(time.Millisecond))
+	_, err := c.raw.Read(make([]byte, 1))
+	_ = c.raw.SetReadDeadline(time.Time{})
+	return !errors.Is(err, os.ErrDeadlineExceeded)
+}
+
 func (c *connection) close() {
 	_ = c.raw.SetReadDeadline(time.Now()) // lib/pq waits for replies when it closes statements
 	_ = c.conn.Close()
@@ -192,6 +201,11 @@ func isRejected(err error) bool { return errors.Is(err, postgresql.ErrLoginRejec
 func isFull(err error) bool {
 	failed, ok := errors.AsType[*postgresql.LoginError](err)
 	return ok && failed.Failure == cluster.LoginFull
+}
+
+func isStatementTimeout(err error) bool {
+	reply, ok := errors.AsType[*pq.Error](err)
+	return ok && reply.Code == "57014" // query_canceled
 }
 
 func isAuthenticationFailure(err error) bool {

@@ -5,8 +5,12 @@ import (
 	"context"
 	"database/sql"
 	"math"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
+
+	"github.com/lib/pq"
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/datadir"
@@ -29,6 +33,7 @@ type optionalParts struct {
 	wraparound optional[bool]
 	// The query for outcomes reads pg_xact.
 	outcomes optional[transactionOutcomes]
+	testXID  *atomic.Int64 // commitTester.xid
 }
 
 // addTo completes s. It fails only if the connection is lost.
@@ -48,10 +53,14 @@ func (o *optionalParts) addTo(ctx context.Context, conn *connection, s *postgres
 	if err := o.wraparound.refresh(ctx, conn, queryWraparound); err != nil {
 		return err
 	}
-	if err := o.outcomes.refresh(ctx, conn, o.outcomes.value.next); err != nil {
+	nextOutcomes := func(ctx context.Context, q querier) (transactionOutcomes, error) {
+		return o.outcomes.value.next(ctx, q, o.testXID)
+	}
+	if err := o.outcomes.refresh(ctx, conn, nextOutcomes); err != nil {
 		return err
 	}
 	s.Wraparound = o.wraparound.value
+	s.CommitMark = o.outcomes.value.committedXID
 	s.WritesAbort = time.Since(o.outcomes.value.abortedAt) < abortWindow
 	return nil
 }
@@ -105,25 +114,31 @@ func queryArchiver(ctx context.Context, q querier) (archiverState, error) {
 type transactionOutcomes struct {
 	// nextXID follows the highest ID of a transaction that has ended. It is 0 before the first query.
 	nextXID int64
+	// committedXID is the ID of the transaction that was last seen to have committed, or 0.
+	committedXID int64
 	// abortedAt is when an abort was last seen. A commit resets it.
 	abortedAt time.Time
 }
 
 // next returns the outcomes after the transactions that have ended since t was queried. Only the latest 10,000 of those
-// transactions are checked.
-func (t transactionOutcomes) next(ctx context.Context, q querier) (transactionOutcomes, error) {
+// transactions are checked, and the test commit is ignored.
+func (t transactionOutcomes) next(ctx context.Context, q querier, testXID *atomic.Int64) (transactionOutcomes, error) {
 	first := cmp.Or(t.nextXID, math.MaxInt64)
-	var committed bool
+	var committed pq.Int64Array
 	_, err := queryRow(ctx, q, `
-		select next_xid, exists (
-			select 1 from (select generate_series(next_xid - 1, greatest($1::bigint, next_xid - 10000), -1)) as ended (id)
-			where pg_xact_status(id::text::xid8) = 'committed')
+		select next_xid, array(
+			select id from (select generate_series(next_xid - 1, greatest($1::bigint, next_xid - 10000), -1)) as ended (id)
+			where pg_xact_status(id::text::xid8) = 'committed' limit 2)
 		from (select pg_snapshot_xmax(pg_current_snapshot())::text::bigint) as snapshot (next_xid)`,
 		func(rows *sql.Rows) (struct{}, error) { return struct{}{}, rows.Scan(&t.nextXID, &committed) }, first)
 
-	if committed {
+	test := testXID.Load() // after the query, because a test may have begun meanwhile
+	committed = slices.DeleteFunc(committed, func(xid int64) bool { return xid == test })
+	onlyTestHasEnded := first == test && t.nextXID == test+1
+	if len(committed) > 0 {
+		t.committedXID = committed[0]
 		t.abortedAt = time.Time{}
-	} else if t.nextXID > first {
+	} else if t.nextXID > first && !onlyTestHasEnded {
 		t.abortedAt = time.Now()
 	}
 	return t, err

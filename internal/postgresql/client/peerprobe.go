@@ -50,7 +50,7 @@ func (c *Client) ProbePeer(ctx context.Context, peer postgresql.Source, accepted
 // server is full, its own keeper and its operators need those slots.
 const usesReservedSlot = `
 	select count(*) > current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
-	from pg_stat_activity where backend_type = 'client backend'`
+	from pg_stat_get_activity(null) where backend_type = 'client backend'`
 
 // OpenPeerSession logs in to the instance of a DB as a superuser. The error is postgresql.ErrOtherServer if the server
 // is known not to hold the DB; no credentials are sent to such a server. OpenPeerSession also fails if the server is

@@ -42,6 +42,9 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 		lock.Release(1)
 	}
 	c.server.tracker.RecordRefusal(file, acceptsNoConnections(err))
+	if isStatementTimeout(err) { // it expires together with the context's deadline
+		err = fmt.Errorf("%w (%w)", context.DeadlineExceeded, err)
+	}
 	if err != nil {
 		return postgresql.Sample{}, fmt.Errorf("sample: %w", err)
 	}
@@ -100,6 +103,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 		return postgresql.Sample{}, err
 	}
 	s.ReceiverExited = m.receiver.exited(s.ReceiverPID)
+	s.ReceiverBlocked = s.ReceiverUp && proc.IsBlocked(s.ReceiverPID)
 	if err := m.limits.addTo(ctx, conn, &s); err != nil {
 		return postgresql.Sample{}, err
 	}
@@ -244,6 +248,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 				from pg_stat_get_activity(null) where wait_event = 'SyncRep'), 0),
 			exists (select 1 from pg_stat_get_activity(null) where lower(wait_event) in
 				('walwrite', 'walsync', 'walinitwrite', 'walinitsync', 'walinsert', 'walbufmapping')),
+			exists (select 1 from pg_stat_get_activity(null) where wait_event_type = 'LWLock'),
 			coalesce((select clock_timestamp() - last_msg_receipt_time >
 				nullif(current_setting('wal_receiver_timeout')::interval, '0') from pg_stat_wal_receiver), false),
 			coalesce((select min(wait_event_type || ':' || wait_event) from pg_stat_get_activity(null)
@@ -255,7 +260,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 				&state.inserted, &state.flushed, &state.segment, &state.received, &state.replayed,
 				&state.receivedTimeline, &state.minRecoveryTimeline, &state.checkpointTimeline,
 				&s.SyncNames, &s.ArchiveMode, &state.maxSenders, &s.CheckpointerPID, &s.PendingRestart, &commitWait,
-				&s.AwaitsDisk, &s.ReceiverSilent, &replayWait)
+				&s.AwaitsDisk, &s.AwaitsLWLock, &s.ReceiverSilent, &replayWait)
 			s.ReceiverUp = s.ReceiverPID != 0
 			s.CommitWait = fromSeconds(commitWait)
 			s.ReplayWait = classifyReplayWait(replayWait)

@@ -305,6 +305,7 @@ func (b *backend) runInsert(srv *server, row int64) string {
 	confirmed := b.waitForSyncRep(srv, lsn)
 	w.mu.Lock()
 	delete(srv.hidden, serial)
+	srv.commits++
 	w.mu.Unlock()
 	if !confirmed {
 		return ""

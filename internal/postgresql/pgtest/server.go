@@ -46,6 +46,8 @@ type server struct {
 	flushed  map[string]wal.LSN // the last reported flush position, by slot
 	waiters  []*waiter
 	released wal.LSN
+	// commits counts the commits of clients that have completed.
+	commits  int64
 	hidden   map[int64]bool // serials of rows that are not visible yet
 	backends []*backend
 }

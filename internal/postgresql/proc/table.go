@@ -188,3 +188,6 @@ func sameFile(a, b string) bool {
 	y, errY := os.Stat(b)
 	return errX == nil && errY == nil && os.SameFile(x, y)
 }
+
+// IsBlocked reports whether a process is stopped, or in an uninterruptible wait, which is usually for a disk.
+func IsBlocked(pid int) bool { return strings.ContainsAny(stateOf(pid), "TtD") }

@@ -212,7 +212,7 @@ func (d *Detector) masterIsBeyondRepair(db *cluster.DB) bool {
 
 // onlyRefusesLogins reports whether the failing DB is a master that is alive, but has no free connection slot or
 // rejects its keeper's login. Roles and passwords are replicated, and clients follow the master, so a failover would
-// disconnect the clients without solving the problem.
+// disconnect the clients without solving the problem. If its commits stall, package judge replaces it for that.
 func (d *Detector) onlyRefusesLogins(db *cluster.DB) bool {
 	report := d.currentMasterReport(db)
 	return report != nil && report.Login.ShowsServing() && db.Status.Healthy

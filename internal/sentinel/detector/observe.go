@@ -171,6 +171,7 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 		obs.Crashes.update(report.Crashes, o.now)
 		obs.Recovering.update(report.Crashed, o.now)
 	}
+	obs.CommitsStalled.update(report != nil && report.CommitsStalled(), o.now)
 	if report != nil && report.Healthy {
 		obs.Failing.update(false, o.now)
 		if k := o.next.Keepers[db.Spec.KeeperUID]; k.HeartbeatSeen {
@@ -180,6 +181,9 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	}
 
 	obs.Failing.update(true, o.now)
+	if report != nil && report.ClientsCommit {
+		obs.Failing.Since = o.next.Keepers[db.Spec.KeeperUID].HeartbeatAt // it serves (protocol.md F5)
+	}
 	u := o.view.Data.Upgrade()
 	upgrading := u.In(cluster.UpgradeRunning) && u.Master.DBUID == db.UID
 	if sw := o.view.Switchover; upgrading || (sw.Stops() && sw.Master == db.UID) {
@@ -195,6 +199,10 @@ func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master
 
 	obs.Disconnected.update(healthy && !report.Primary && !report.ReceiverUp, o.now)
 	obs.Missing.update(master != nil && master.Healthy && slices.Contains(master.Missing, db.UID), o.now)
+
+	read := o.next.Keepers[db.Spec.KeeperUID].Info.MasterPosition
+	isOfMaster := read != nil && read.DB == o.view.Data.Cluster.Status.Master
+	obs.Behind.update(healthy && isOfMaster && report.XLogPos < read.Position, o.now)
 }
 
 func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {

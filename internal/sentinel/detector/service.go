@@ -67,7 +67,7 @@ func (o *observer) observeService(storeRecovered bool) {
 	}
 
 	// A server that its keeper reports as down may still answer clients, with an error.
-	up := report == nil || report.Healthy || report.Login.ShowsServing() || report.Login.SparesSessions()
+	up := report == nil || report.Healthy || report.ServesWithoutSample() || report.Login.SparesSessions()
 	o.observeServedClients(up)
 }
 

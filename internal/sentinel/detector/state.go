@@ -94,6 +94,10 @@ type DBObservation struct {
 	Missing Condition
 	// Disconnected holds while the DB is a healthy standby without a WAL receiver.
 	Disconnected Condition
+	// Behind holds while the DB is a healthy standby, and lacks WAL that its keeper has seen on the master.
+	Behind Condition `json:",omitzero"`
+	// CommitsStalled holds while the DB's keeper reports that (protocol.md F5).
+	CommitsStalled Condition `json:",omitzero"`
 
 	// Crashes is the reported PostgresState.Crashes.
 	Crashes Tracked[int] `json:",omitzero"`
@@ -127,6 +131,8 @@ func (o *DBObservation) resetTimeouts(now mono.Time) {
 	o.Failing.Since = now
 	o.Missing.Since = now
 	o.Disconnected.Since = now
+	o.Behind.Since = now
+	o.CommitsStalled.Since = now
 	o.Generation.Since = now
 	o.Position.Since = now
 	o.Advance.Since = now

@@ -16,6 +16,7 @@ package election
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
@@ -215,8 +216,12 @@ func (c *Cluster) WritesWAL() bool {
 
 // newWALExpiry returns until when the last change of the member's position counts as recent.
 func (c *Cluster) newWALExpiry(m *Member) mono.Time {
-	maxAge := max(c.Settings.FailInterval.Duration/2, c.Detector.State.Store.MaxHeartbeatGap(c.Settings))
-	return m.Observed.Position.Since.Add(maxAge)
+	return m.Observed.Position.Since.Add(c.MaxPositionGap())
+}
+
+// MaxPositionGap returns for how long a member's reported position may stay the same, although the member advances.
+func (c *Cluster) MaxPositionGap() time.Duration {
+	return max(c.Settings.FailInterval.Duration/2, c.Detector.State.Store.MaxHeartbeatGap(c.Settings))
 }
 
 // positionPending reports whether the member is down or still replays the WAL from before its start. The position that

@@ -240,7 +240,8 @@ func (c *Cluster) lagsBehind(m *Member, end wal.LSN) bool {
 
 // masterFailed reports whether the master may have stopped reporting its position.
 func (c *Cluster) masterFailed() bool {
-	return !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)
+	hangs := c.Master.Observed.CommitsStalled.Active && !c.Master.ReportedHealthy()
+	return hangs || !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)
 }
 
 // masterEnd returns the master's position from which the member's lag is measured. known is false if a failed master

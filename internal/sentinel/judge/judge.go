@@ -5,6 +5,7 @@
 //
 //   - evidence.go collects what each process has observed of the master.
 //   - successor.go says whether a standby would serve clients sooner than the master.
+//   - commits.go says whether commits that have stalled are the fault of the master.
 //   - service.go says whether a master still serves clients while its keeper is silent.
 //   - outage.go describes the present outage for operators. No decision depends on it.
 package judge

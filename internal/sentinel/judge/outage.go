@@ -71,6 +71,7 @@ func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
 	// These outages end when the delay of their trigger has passed.
 	awaitsReachabilityTrigger := o == cluster.OutageUnreachable && (j.isOn(LostByAll) || j.isOn(LostByProxies))
 	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Keeper.DiskUnwritable.Active && j.isOn(DiskUnwritable)
+	awaitsCommitTrigger := j.masterStallsCommits().Active
 
 	switch {
 	case o == cluster.NoOutage, o == cluster.OutageNotEnabled, isAboutToBeRouted:
@@ -87,7 +88,7 @@ func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
 		return len(j.Candidates()) == 0 && !election.AwaitsCatchUp(j.Cluster)
 	case v.Tolerated != "" && !recoversInPlace:
 		return true
-	case !reports, awaitsReachabilityTrigger: // the master is replaced if this lasts
+	case !reports, awaitsReachabilityTrigger, awaitsCommitTrigger: // the master is replaced if this lasts
 		return len(j.Successors()) == 0
 	case awaitsDiskTrigger:
 		return false

@@ -37,14 +37,15 @@ func (j *Judge) commitsMayWait() bool {
 	return slices.ContainsFunc(awaited, func(uid string) bool {
 		m, row := j.Member(uid), j.evidence.standbys[uid]
 		outlastsRestart := row.finding == disconnected && j.Timer.Expired(j.restartDeadline(row.since))
-		return m == nil || !m.Healthy || j.evidence.hasLostMaster(uid) || outlastsRestart || cannotConfirm(m)
+		return m == nil || !m.Healthy || j.evidence.hasLostMaster(uid) || outlastsRestart || j.cannotConfirm(m)
 	})
 }
 
-// cannotConfirm reports whether the standby has a WAL receiver that hangs, or a disk that can't be written.
-func cannotConfirm(m *election.Member) bool {
+// cannotConfirm reports whether the standby gets none of the master's WAL, has a WAL receiver that hangs, or has a disk
+// that can't be written.
+func (j *Judge) cannotConfirm(m *election.Member) bool {
 	hangs := m.Report != nil && m.Streaming && m.Report.Stages.Get(cluster.StageReceive).State == cluster.Stalled
-	return hangs || m.Keeper.DiskUnwritable.Active
+	return receivesNoWAL(m).HeldFor(j.MaxPositionGap(), j.Timer) || hangs || m.Keeper.DiskUnwritable.Active
 }
 
 // writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
@@ -89,7 +90,8 @@ func (j *Judge) serviceDeadlines() []mono.Time {
 	deadlines := []mono.Time{j.admissionExpiry()}
 	for _, m := range j.Members {
 		since := j.evidence.standbys[m.UID].since
-		deadlines = append(deadlines, j.restartDeadline(since), j.restartDeadline(m.Keeper.HeartbeatAt))
+		deadlines = append(deadlines, j.restartDeadline(since), j.restartDeadline(m.Keeper.HeartbeatAt),
+			receivesNoWAL(m).Deadline(j.MaxPositionGap()))
 	}
 	return deadlines
 }

@@ -33,7 +33,7 @@ const (
 // outageWith returns what clients must expect if m replaces the master by that method.
 func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
 	standbys := slices.DeleteFunc(j.possibleSyncStandbys(), func(other *election.Member) bool { return other == m })
-	if by == bySwitchover && j.Master.CanBeSynchronous {
+	if (by == bySwitchover || j.onlyPostgresHangs()) && j.Master.CanBeSynchronous {
 		standbys = append(standbys, j.Master)
 	}
 	lags := func(other *election.Member) bool { return isFarBehind(other, m) }
@@ -77,8 +77,8 @@ func (j *Judge) contenders(by method) []*election.Member {
 		})
 	case byLosslessFailover:
 		return slices.DeleteFunc(j.Candidates(), func(m *election.Member) bool {
-			mayFailLikeMaster := j.Master.Keeper.DiskUnwritable.Active && m.Keeper.DiskDegraded.Active
-			return mayFailLikeMaster || (!j.Synchronous() && !j.receivesWAL(m))
+			mayFillLikeMaster := j.Master.Keeper.Info.IsOutOfSpace() && m.Keeper.DiskDegraded.Active
+			return mayFillLikeMaster || (!j.Synchronous() && !j.receivesWAL(m))
 		})
 	}
 	return j.Candidates()

@@ -24,6 +24,7 @@ const (
 	Crashed         Cause = "the master's PostgreSQL has crashed"
 	DiskUnwritable  Cause = "a disk of the master can't be written"
 	LostByStandbys  Cause = "the master's synchronous standbys can't reach it"
+	CommitsStall    Cause = "the master completes no commits"
 	LostByAll       Cause = "no proxy and no candidate can reach the master"
 	LostByProxies   Cause = "no proxy can reach the master"
 	RepeatedCrashes Cause = "the master's PostgreSQL crashes repeatedly"
@@ -78,7 +79,7 @@ const (
 	// byFailover elects the best candidate.
 	byFailover method = iota
 	// byLosslessFailover is for a master that could continue. The successor must be no worse than that master: the
-	// successor gets all of the WAL and, if a disk of the master can't be written, has no degraded disk.
+	// successor gets all of the WAL and, if a disk of the master is full, has no degraded disk.
 	byLosslessFailover
 	// bySwitchover is for a master that can be shut down, and then follows its successor.
 	bySwitchover
@@ -163,6 +164,12 @@ func (j *Judge) triggerTable() []trigger {
 			off:     !fast,
 			symptom: since(healthySince, up && j.lacksStandbys()),
 			delay:   j.Settings.EffectiveSilenceTimeout(),
+			outage:  noCommits,
+		},
+		{
+			cause:   CommitsStall,
+			symptom: j.masterStallsCommits(),
+			delay:   j.Settings.CommitStallDelay(),
 			outage:  noCommits,
 		},
 		{

@@ -96,3 +96,10 @@ func (c client) ResumeReplay(ctx context.Context) error {
 	c.before("ResumeReplay")
 	return c.next.ResumeReplay(ctx)
 }
+
+func (c client) PrepareTestCommit(ctx context.Context, urgent bool) error {
+	return c.next.PrepareTestCommit(ctx, urgent)
+}
+
+// TestCommit is no crash point, because no step depends on its WAL.
+func (c client) TestCommit(ctx context.Context) (bool, error) { return c.next.TestCommit(ctx) }

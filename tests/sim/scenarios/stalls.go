@@ -66,9 +66,10 @@ func standbysSlow(n *faults.Nemesis) {
 	w.Sleep(2 * flushTime)
 }
 
-// masterWALHangs blocks the master's writes of WAL, while the keeper's own tests of the disk succeed. Only the
-// status changes (I16).
+// masterWALHangs blocks the master's writes of WAL, while the keeper's own tests of the disk succeed. The status says
+// so (I16), and the master may be replaced (protocol.md F5).
 func masterWALHangs(n *faults.Nemesis) {
+	defer allowFailover(n)()
 	defer n.World.Master().Host.Instance.HangDisk()()
 	n.World.Sleep(25 * time.Second)
 }

@@ -165,6 +165,10 @@ func (i instance) ProbeConnection(ctx context.Context) error {
 
 func (i instance) CheckLogin(ctx context.Context) error { return i.call(ctx, i.Instance.CheckLogin) }
 
+func (i instance) TestCommit(ctx context.Context) (bool, error) {
+	return query(ctx, i, i.Instance.TestCommit)
+}
+
 func (i instance) Sample(ctx context.Context) (postgresql.Sample, error) {
 	return query(ctx, i, i.Instance.Sample)
 }

@@ -1,0 +1,245 @@
+package commitwatch
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
+)
+
+const (
+	// doubtDelay is how long the samples must show a doubt before it is tested. A checkpoint of an idle primary waits for
+	// its disk and its standbys too, but more briefly.
+	doubtDelay = time.Second
+	// maxSampleAge exceeds the longest interval between two samples.
+	maxSampleAge = 4 * time.Second
+	// testInterval is the time from the end of a test to the next, while the doubt lasts.
+	testInterval = 5 * time.Second
+)
+
+// Outcome is what is known of a primary's commits.
+type Outcome int
+
+const (
+	// Unknown means that there is no evidence: no client commits, and no test is needed, possible or conclusive.
+	Unknown Outcome = iota
+	// Completing means that a client's commit or the last test has completed, and nothing has contradicted that since.
+	Completing
+	// Stalled means that no client's commit completes, and the test hangs or has failed with an I/O error.
+	Stalled
+)
+
+// Evidence is what a Watcher has found.
+type Evidence struct {
+	Outcome Outcome
+	// Since is when commits have Stalled, and Error the I/O error of the test, if there was one.
+	Since mono.Time
+	Error string
+	// AwaitsStandby reports that the Stalled test has waited for a standby.
+	AwaitsStandby bool
+	// ClientsCommit reports that the samples time out, and that the tests have seen clients commit within failInterval.
+	ClientsCommit bool
+}
+
+// AddTo corrects a report, whose commit stage is only inferred from positions and wait events.
+func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
+	report.ClientsCommit = e.ClientsCommit && !report.Healthy && !report.Login.IsFatal()
+
+	stage := report.Stages.Get(cluster.StageCommit)
+	isCommit := func(s cluster.Stage) bool { return s.Kind == cluster.StageCommit }
+	others := slices.DeleteFunc(slices.Clone(report.Stages), isCommit)
+	switch {
+	case e.Outcome == Completing && stage.State == cluster.Stalled:
+		report.Stages = others
+	case e.Outcome == Stalled:
+		stage.Kind = cluster.StageCommit
+		stage.State = cluster.Stalled
+		stage.Tested = true
+		stage.Idle = now.Sub(e.Since)
+		stage.Error = e.Error
+		if e.AwaitsStandby {
+			stage.Cause = cluster.WaitsForStandby
+		} else if stage.Cause == cluster.WaitsForStandby {
+			stage.Cause, stage.DB = "", "" // the WAL of another transaction is in transit
+		}
+		report.Stages = append(cluster.Stages{stage}, others...)
+	}
+}
+
+// input is what the keeper knows at one moment.
+type input struct {
+	now          mono.Time
+	instance     postgresql.Observation
+	failInterval time.Duration
+	// routed reports that clients are routed to the instance, and that no switchover stops it.
+	routed bool
+	// storeLost reports that the keeper's heartbeats don't reach the store.
+	storeLost bool
+	// diskUnwritable reports that the keeper has found a disk that can't be written.
+	diskUnwritable bool
+}
+
+func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSampleAge }
+
+func (in input) hasCurrentSample() bool { return in.instance.Sampled && !in.sampleIsLate() }
+
+// tracker collects the evidence about one incarnation of a primary, and decides when to test. It does no I/O.
+type tracker struct {
+	commitMark int64
+	confirmed  wal.LSN
+	// A commit may be asynchronous, or its wait for the standbys may have been canceled. So it counts only together with
+	// newly confirmed WAL, which another sample may show.
+	sawCommit, sawConfirmation bool
+	// queueAdvancedAt is when the standbys last confirmed WAL while commits waited for them.
+	queueAdvancedAt mono.Time
+
+	doubtSince mono.Time // zero while there is no doubt
+	// testedWithoutStore reports that a test has completed since the store was lost, and since the last client's commit.
+	testedWithoutStore bool
+
+	testBegan mono.Time // zero unless a test is running
+	testEnded mono.Time
+	// testAwaitsStandby stays set until the test ends. A sample may show that the standby has returned before the test
+	// does, and the whole wait would then count against the primary.
+	testAwaitsStandby bool
+	// clientsSeenAt is the end of the last test after which, according to the next test, clients have committed.
+	clientsSeenAt mono.Time
+
+	outcome Outcome // of the last client's commit, or of the last test that has ended
+	failure string  // the error of that test, if the outcome is Stalled
+}
+
+func newTracker(first postgresql.Observation) *tracker {
+	return &tracker{commitMark: first.CommitMark, confirmed: first.Confirmed}
+}
+
+// observe updates the tracker. The instance's observation may be the same as in the previous call.
+func (t *tracker) observe(in input) {
+	if in.instance.Sampled {
+		t.observeCommits(in.instance)
+	}
+	t.testedWithoutStore = t.testedWithoutStore && in.storeLost
+
+	if t.isInDoubt(in) {
+		t.doubtSince = cmp.Or(t.doubtSince, in.now)
+	} else {
+		t.doubtSince = 0
+	}
+	if t.testBegan.IsZero() && t.doubtHasLasted(in) && !t.mayTest(in) {
+		t.outcome, t.failure = Unknown, ""
+	}
+}
+
+func (t *tracker) observeCommits(o postgresql.Observation) {
+	if o.CommitMark != t.commitMark {
+		t.commitMark = o.CommitMark
+		t.sawCommit = true
+	}
+	if o.Confirmed > t.confirmed {
+		t.confirmed = o.Confirmed
+		t.sawConfirmation = true
+		if o.CommitWait > 0 {
+			t.queueAdvancedAt = o.At
+		}
+	}
+
+	stage := o.Stages.Get(cluster.StageCommit)
+	if !t.testBegan.IsZero() && stage.Cause == cluster.WaitsForStandby && stage.Idle >= doubtDelay {
+		t.testAwaitsStandby = true
+	}
+
+	if t.sawCommit && t.sawConfirmation {
+		t.sawCommit, t.sawConfirmation = false, false
+		t.outcome, t.failure = Completing, ""
+		t.doubtSince = 0
+		t.testedWithoutStore = false
+	}
+}
+
+// isInDoubt reports whether something suggests that a commit might not complete. A healthy idle primary shows nothing
+// of the kind, and neither does one that is full, or whose clients wait for their own locks.
+func (t *tracker) isInDoubt(in input) bool {
+	o := in.instance
+	switch {
+	case t.outcome == Stalled, !in.hasCurrentSample():
+		return true
+	case o.Stages.Get(cluster.StageCommit).Cause != "", o.AwaitsLWLock, o.WritesAbort:
+		return true
+	}
+
+	// The network may drop large packets. The result can't be published then, but the standbys report that they don't
+	// get the test's WAL. One test is enough for that, and the sentinel would take more for the commits of clients.
+	return in.storeLost && o.SyncNames != "" && !t.testedWithoutStore
+}
+
+func (t *tracker) doubtHasLasted(in input) bool {
+	if t.doubtSince.IsZero() {
+		return false
+	}
+	return !in.hasCurrentSample() || in.instance.At.Sub(t.doubtSince) >= doubtDelay
+}
+
+// mayTest reports whether a test would prove something, and do no harm.
+func (t *tracker) mayTest(in input) bool {
+	switch {
+	case in.instance.Wraparound:
+		return false
+	case in.diskUnwritable: // a test needs only the WAL's disk, and its WAL would suggest that the other disk works
+		return false
+	}
+	return in.routed || t.outcome == Stalled // the fence of a failover must not end its cause
+}
+
+func (t *tracker) isTestDue(in input) bool {
+	tooSoon := !t.testEnded.IsZero() && in.now.Sub(t.testEnded) < testInterval
+	return t.doubtHasLasted(in) && t.mayTest(in) && !tooSoon
+}
+
+// isTestObsolete reports whether the running test has outlasted its doubt, so that only its own backend can be stuck.
+func (t *tracker) isTestObsolete(in input) bool {
+	return t.doubtSince.IsZero() && in.now.Sub(t.testBegan) > in.failInterval
+}
+
+// recordTest records the result of Client.TestCommit, or the reason why no test was possible.
+func (t *tracker) recordTest(now mono.Time, clientsCommitted bool, err error) {
+	previous := t.testEnded
+	t.testBegan, t.testEnded = 0, now
+	t.testAwaitsStandby = false
+	switch {
+	case errors.Is(err, postgresql.ErrCommitFailed):
+		t.outcome, t.failure = Stalled, err.Error()
+	case err != nil:
+		t.outcome, t.failure = Unknown, ""
+	default:
+		t.outcome, t.failure = Completing, ""
+		t.doubtSince = 0
+		t.testedWithoutStore = true
+		if clientsCommitted {
+			t.clientsSeenAt = previous
+		}
+	}
+}
+
+// evidence returns what is known after observe.
+func (t *tracker) evidence(in input) Evidence {
+	isOverdue := func(since mono.Time) bool { return !since.IsZero() && in.now.Sub(since) >= cluster.TestCommitTimeout }
+	testIsLate := isOverdue(t.testBegan) && isOverdue(t.doubtSince)
+
+	switch {
+	case t.outcome == Stalled:
+		return Evidence{Outcome: Stalled, Since: t.doubtSince, Error: t.failure}
+	case testIsLate && isOverdue(max(t.testBegan, t.queueAdvancedAt)):
+		return Evidence{Outcome: Stalled, Since: t.doubtSince, AwaitsStandby: t.testAwaitsStandby}
+	case testIsLate: // it is queued behind WAL that the standbys are still confirming
+		return Evidence{}
+	}
+
+	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Sampled && in.sampleIsLate())
+	clientsSeen := !t.clientsSeenAt.IsZero() && in.now.Sub(t.clientsSeenAt) < in.failInterval
+	return Evidence{Outcome: t.outcome, ClientsCommit: t.outcome == Completing && samplesTimeOut && clientsSeen}
+}

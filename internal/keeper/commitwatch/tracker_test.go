@@ -1,0 +1,118 @@
+package commitwatch
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+var errHangs = errors.New("the test doesn't return")
+
+// A symptom changes the input of each second.
+type symptom func(*input)
+
+func commits(in *input)  { in.instance.CommitMark++ }
+func confirms(in *input) { in.instance.Confirmed++ }
+func lwLock(in *input)   { in.instance.AwaitsLWLock = true }
+func noStore(in *input)  { in.storeLost = true }
+func timesOut(in *input) { in.instance.Sampled, in.instance.SampleTimedOut = false, true }
+
+func awaitsStandby(in *input) {
+	in.instance.CommitWait = time.Minute
+	in.instance.Stages = cluster.Stages{{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, Idle: time.Minute}}
+}
+
+func TestEvidenceAfterTwentySeconds(t *testing.T) {
+	fencedAfter := func(d time.Duration) symptom { return func(in *input) { in.routed = in.now.Sub(0) < d } }
+	briefWait := func(in *input) { in.instance.AwaitsLWLock = in.now.Sub(0) == 5*time.Second }
+	diskHangs := func(in *input) { in.diskUnwritable = true }
+
+	for _, tt := range []struct {
+		name     string
+		symptoms []symptom
+		result   error // of each test
+		tests    int
+		want     Outcome
+	}{
+		{"idle", nil, nil, 0, Unknown},
+		{"one sample shows a wait", []symptom{briefWait}, nil, 0, Unknown},
+		{"overloaded, and clients commit", []symptom{lwLock, awaitsStandby, commits, confirms}, nil, 0, Completing},
+		{"a doubt is refuted", []symptom{lwLock}, nil, 4, Completing},
+		{"the test hangs", []symptom{lwLock}, errHangs, 1, Stalled},
+		{"the samples hang too", []symptom{timesOut}, errHangs, 1, Stalled},
+		{"WAL without commits", []symptom{lwLock, confirms}, errHangs, 1, Stalled},
+		{"clients cancel their waits", []symptom{awaitsStandby, commits}, errHangs, 1, Stalled},
+		{"the test is queued behind a bulk load", []symptom{awaitsStandby, confirms}, errHangs, 1, Unknown},
+		{"the test is refused", []symptom{lwLock}, errors.New("read-only transaction"), 4, Unknown},
+		{"an I/O error", []symptom{lwLock, fencedAfter(5 * time.Second)}, postgresql.ErrCommitFailed, 4, Stalled},
+		{"not routed", []symptom{lwLock, fencedAfter(0)}, nil, 0, Unknown},
+		{"a disk is known to hang", []symptom{lwLock, diskHangs}, nil, 0, Unknown},
+		{"the store is lost", []symptom{noStore}, nil, 1, Completing},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			if got, tests := track(tt.symptoms, false, tt.result); got.Outcome != tt.want || tests != tt.tests {
+				t.Errorf("got outcome %d after %d tests, want %d after %d", got.Outcome, tests, tt.want, tt.tests)
+			}
+		})
+	}
+}
+
+// A test commit needs few of the locks that a sample and a client need, so it can't replace a sample.
+func TestOnlyCommitsOfClientsReplaceASample(t *testing.T) {
+	for _, clientsCommit := range []bool{false, true} {
+		if got, _ := track([]symptom{timesOut}, clientsCommit, nil); got.ClientsCommit != clientsCommit {
+			t.Errorf("ClientsCommit = %t, want %t", got.ClientsCommit, clientsCommit)
+		}
+	}
+}
+
+func TestCommitsOutrankAStalledStage(t *testing.T) {
+	for outcome, want := range map[Outcome]cluster.StageState{Unknown: cluster.Stalled, Completing: cluster.Steady} {
+		report := cluster.PostgresState{Stages: cluster.Stages{{Kind: cluster.StageCommit, State: cluster.Stalled}}}
+		Evidence{Outcome: outcome}.AddTo(&report, 0)
+		if got := report.Stages.Get(cluster.StageCommit).State; got != want || report.CommitsStalled() {
+			t.Errorf("outcome %d: got state %q and CommitsStalled %t, want %q and false",
+				outcome, got, report.CommitsStalled(), want)
+		}
+	}
+}
+
+func TestStallKeepsItsCauseWhenTheStandbyReturns(t *testing.T) {
+	evidence, _ := track([]symptom{awaitsStandby}, false, errHangs)
+	var report cluster.PostgresState // of a later sample, in which nothing waits
+	evidence.AddTo(&report, 0)
+	if got := report.Stages.Get(cluster.StageCommit).Cause; got != cluster.WaitsForStandby {
+		t.Errorf("got cause %q, want %q", got, cluster.WaitsForStandby)
+	}
+}
+
+// track gives a tracker one sample a second, and returns its evidence after 20 s and the number of its tests.
+func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, tests int) {
+	in := input{routed: true, failInterval: 20 * time.Second}
+	in.instance.Sampled = true
+	in.instance.SyncNames = "a"
+	t := newTracker(in.instance)
+
+	for elapsed := time.Second; elapsed <= 20*time.Second; elapsed += time.Second {
+		in.now = mono.Time(0).Add(elapsed)
+		in.instance.At = in.now
+		for _, apply := range symptoms {
+			apply(&in)
+		}
+		t.observe(in)
+		if !t.testBegan.IsZero() || !t.isTestDue(in) {
+			continue
+		}
+
+		tests++
+		t.testBegan = in.now
+		if !errors.Is(result, errHangs) {
+			t.recordTest(in.now, clientsCommit, result)
+		}
+	}
+	return t.evidence(in), tests
+}

@@ -1,0 +1,180 @@
+// Package commitwatch determines whether the commits of a keeper's primary complete (protocol.md F5). It takes the
+// evidence from the clients' commits, which the samples show. Only if there is none and something is in doubt, it makes
+// a test commit. That writes WAL, and changes nothing else.
+//
+// Start with tracker.go, which makes the decisions. Watcher runs the tests.
+package commitwatch
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/cluster"
+	"stolon/internal/keeper/snapshot"
+	"stolon/internal/log"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+const (
+	// maxUpdateInterval is the time between two updates of the evidence if no sample ends.
+	maxUpdateInterval = time.Second
+	// sessionInterval is how often a lost session is opened again while no test is due.
+	sessionInterval = 5 * time.Second
+)
+
+// Client is the part of client.Client that a Watcher uses.
+type Client interface {
+	PrepareTestCommit(ctx context.Context, urgent bool) error
+	TestCommit(ctx context.Context) (clientsCommitted bool, err error)
+}
+
+// Options configures a Watcher.
+type Options struct {
+	Transitions *log.Transitions
+	Client      Client
+	Snapshots   snapshot.Source
+	// DegradedDisks is monitor.Disks.Degraded.
+	DegradedDisks func(servesWrites bool) []cluster.DegradedDisk
+	// UpToDateAt returns when the store last confirmed the keeper's cluster data.
+	UpToDateAt func() mono.Time
+	// Changed is notified when the Evidence has changed.
+	Changed mono.Signal
+}
+
+// Watcher watches the commits of one keeper's instance. It is safe for concurrent use.
+type Watcher struct {
+	opts     Options
+	sampled  mono.Signal
+	evidence snapshot.Latest[Evidence]
+}
+
+// New returns a Watcher that is not running yet.
+func New(o Options) *Watcher { return &Watcher{opts: o, sampled: mono.NewSignal()} }
+
+// OnSample must be called after each sample.
+func (w *Watcher) OnSample() { w.sampled.Notify() }
+
+// Evidence returns the latest evidence. It is zero unless the instance is a primary.
+func (w *Watcher) Evidence() Evidence { return w.evidence.Get() }
+
+// BackendsHang reports whether commits have stalled for another reason than a standby.
+func (w *Watcher) BackendsHang() bool {
+	e := w.Evidence()
+	return e.Outcome == Stalled && !e.AwaitsStandby
+}
+
+// Run watches each incarnation of a primary, until ctx ends.
+func (w *Watcher) Run(ctx context.Context) {
+	for w.sampled.Wait(ctx, sessionInterval, nil) {
+		if o := w.opts.Snapshots.Instance(); o.Primary {
+			w.watch(ctx, o)
+			w.publish(Evidence{})
+		}
+	}
+}
+
+// watch returns when the server of that observation has ended, or ctx has.
+func (w *Watcher) watch(ctx context.Context, first postgresql.Observation) {
+	t := newTracker(first)
+	var preparedAt mono.Time
+	for {
+		in := w.input()
+		if !in.instance.RunsAsPrimary() || in.instance.Incarnation() != first.Incarnation() {
+			return
+		}
+		w.update(t, in)
+
+		switch {
+		case t.isTestDue(in):
+			w.test(ctx, t)
+			continue
+		case in.hasCurrentSample() && (preparedAt.IsZero() || in.now.Sub(preparedAt) >= sessionInterval):
+			preparedAt = in.now
+			if err := w.opts.Client.PrepareTestCommit(ctx, false); err != nil {
+				w.opts.Transitions.Logger.Debug("cannot keep a session for test commits", zap.Error(err))
+			}
+		}
+		if !w.sampled.Wait(ctx, maxUpdateInterval, nil) {
+			return
+		}
+	}
+}
+
+// test makes a test commit, and updates the evidence until that ends. There is no timeout, because the backend would
+// keep waiting, and a server that hangs admits no new session.
+func (w *Watcher) test(ctx context.Context, t *tracker) {
+	clock := w.opts.Transitions.Clock
+	server := w.opts.Snapshots.Instance().Incarnation()
+	if err := w.opts.Client.PrepareTestCommit(ctx, true); err != nil {
+		w.opts.Transitions.Logger.Debug("cannot open a session for a test commit", zap.Error(err))
+		t.recordTest(clock(), false, err)
+		return
+	}
+
+	var (
+		call             sync.WaitGroup
+		clientsCommitted bool
+		err              error
+	)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	t.testBegan = clock()
+	call.Go(func() {
+		defer cancel()
+		clientsCommitted, err = w.opts.Client.TestCommit(ctx)
+	})
+	for w.sampled.Wait(ctx, maxUpdateInterval, nil) {
+		in := w.input()
+		w.update(t, in)
+		if t.isTestObsolete(in) || in.instance.Incarnation() != server {
+			cancel()
+		}
+	}
+	call.Wait()
+
+	w.opts.Transitions.Logger.Debug("a test commit has ended", zap.Error(err))
+	t.recordTest(clock(), clientsCommitted, err)
+}
+
+func (w *Watcher) input() input {
+	s, now := w.opts.Snapshots.Load(), w.opts.Transitions.Clock()
+	settings := s.Cluster.Settings()
+	isUnwritable := func(disk cluster.DegradedDisk) bool { return disk.Unwritable }
+	return input{
+		now:            now,
+		instance:       s.Instance,
+		failInterval:   settings.FailInterval.Duration,
+		routed:         s.MasterDB() != nil && s.Cluster.Data.IsMasterRouted() && !s.Cluster.Switchover.Stops(),
+		storeLost:      now.Sub(w.opts.UpToDateAt()) > 2*settings.SleepInterval.Duration,
+		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
+	}
+}
+
+func (w *Watcher) update(t *tracker, in input) {
+	t.observe(in)
+	w.publish(t.evidence(in))
+}
+
+func (w *Watcher) publish(e Evidence) {
+	if e == w.evidence.Get() {
+		return
+	}
+	w.evidence.Set(e)
+	w.opts.Changed.Notify()
+
+	const topic = "test commit"
+	switch {
+	case e.Error != "":
+		w.opts.Transitions.LogTransition(topic, "fails", zap.ErrorLevel,
+			"no commit completes, and a test commit fails", zap.String("error", e.Error))
+	case e.Outcome == Stalled:
+		w.opts.Transitions.LogTransition(topic, "waits", zap.WarnLevel, "no commit completes, and a test commit waits")
+	case e.Outcome == Completing:
+		w.opts.Transitions.LogTransition(topic, "", zap.InfoLevel, "commits complete again")
+	}
+}

@@ -1,0 +1,49 @@
+package pgtest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"stolon/internal/postgresql/wal"
+)
+
+// PrepareTestCommit always succeeds: the simulated server has no limit of connections.
+func (c Client) PrepareTestCommit(ctx context.Context, _ bool) error { return ctx.Err() }
+
+// TestCommit writes a record, and waits for the disk and the synchronous standbys. It never reports the commits of
+// clients, because the simulated samples don't time out while those complete.
+func (c Client) TestCommit(ctx context.Context) (clientsCommitted bool, err error) {
+	i := c.instance
+	errEnded := errors.New("test commit: the session has ended")
+	if !i.waitUnfrozen(ctx.Done()) || !i.waitDiskWritable(ctx.Done()) {
+		return false, cmp.Or(ctx.Err(), errEnded)
+	}
+
+	var (
+		primary   *server
+		end       wal.LSN
+		confirmed bool
+	)
+	advance := func(srv *server) error {
+		if primary == nil && srv.primary {
+			srv.data.appendInternal(i.world.nextSerial())
+			srv.broadcast()
+			primary, end = srv, srv.data.end()
+		}
+		if srv != primary {
+			return errEnded
+		}
+		confirmed = !srv.syncRepDefined || end <= srv.released
+		return nil
+	}
+	for {
+		if err := c.query(ctx, "test commit", advance); err != nil || confirmed {
+			return false, err
+		}
+		if err := i.elapse(ctx, "await the standbys", 100*time.Millisecond, 200*time.Millisecond); err != nil {
+			return false, err
+		}
+	}
+}
