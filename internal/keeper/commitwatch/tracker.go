@@ -189,6 +189,8 @@ func (t *tracker) mayTest(in input) bool {
 	switch {
 	case in.instance.Wraparound:
 		return false
+	case in.hasCurrentSample() && in.instance.Confirmed == 0: // it would wait for a standby that is not connected
+		return false
 	case in.diskUnwritable: // a test needs only the WAL's disk, and its WAL would suggest that the other disk works
 		return false
 	}

@@ -51,6 +51,7 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		{"an I/O error", []symptom{lwLock, fencedAfter(5 * time.Second)}, postgresql.ErrCommitFailed, 4, Stalled},
 		{"not routed", []symptom{lwLock, fencedAfter(0)}, nil, 0, Unknown},
 		{"a disk is known to hang", []symptom{lwLock, diskHangs}, nil, 0, Unknown},
+		{"a standby is missing", []symptom{awaitsStandby, func(in *input) { in.instance.Confirmed = 0 }}, nil, 0, Unknown},
 		{"the store is lost", []symptom{noStore}, nil, 1, Completing},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -95,6 +96,7 @@ func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, te
 	in := input{routed: true, failInterval: 20 * time.Second}
 	in.instance.Sampled = true
 	in.instance.SyncNames = "a"
+	in.instance.Confirmed = 1
 	t := newTracker(in.instance)
 
 	for elapsed := time.Second; elapsed <= 20*time.Second; elapsed += time.Second {

@@ -150,7 +150,7 @@ func (w *Watcher) input() input {
 		instance:       s.Instance,
 		failInterval:   settings.FailInterval.Duration,
 		routed:         s.MasterDB() != nil && s.Cluster.Data.IsMasterRouted() && !s.Cluster.Switchover.Stops(),
-		storeLost:      now.Sub(w.opts.UpToDateAt()) > 2*settings.SleepInterval.Duration,
+		storeLost:      now.Sub(w.opts.UpToDateAt()) > max(2*settings.SleepInterval.Duration, testInterval),
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
 	}
 }
