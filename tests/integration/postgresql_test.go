@@ -321,7 +321,8 @@ func testSlots(t *testing.T, a *node) {
 	a.must(a.client.CreateSlot(ctx, conf.SlotName("c")))
 	a.must(a.client.DropSlot(ctx, conf.SlotName("c")))
 	slots, err := a.client.Slots(ctx)
-	if want := []postgresql.Slot{{Name: "stolon_b"}}; err != nil || !slices.Equal(slots, want) {
+	position, _ := wal.ParseLSN(a.query("select restart_lsn from pg_replication_slots"))
+	if want := []postgresql.Slot{{Name: "stolon_b", Position: position}}; err != nil || !slices.Equal(slots, want) {
 		t.Errorf("Slots = %v, %v, want %v", slots, err, want)
 	}
 	a.must(a.client.CheckReplicationLogin(ctx, a.source(false, "")))
