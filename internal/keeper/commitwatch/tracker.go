@@ -168,7 +168,7 @@ func (t *tracker) isInDoubt(in input) bool {
 	switch {
 	case t.outcome == Stalled, !in.hasCurrentSample():
 		return true
-	case o.Stages.Get(cluster.StageCommit).Cause != "", o.AwaitsLWLock, o.WritesAbort:
+	case o.Stages.Get(cluster.StageCommit).Idle >= doubtDelay, o.AwaitsLWLock, o.WritesAbort:
 		return true
 	}
 
