@@ -223,6 +223,18 @@ func TestRetainedWALServesAStandbyCluster(t *testing.T) {
 	check()
 }
 
+// PostgreSQL doesn't start with more slots than max_replication_slots.
+func TestRetentionSlotIsDroppedBeforeALowerMaxStandbysApplies(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: retainingSpec(nil)})
+	master, _ := pair(c)
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_replication_slots", "2")
+	c.Patch(`{"maxStandbys": 1, "maxStandbysPerSender": 1}`)
+	master.SQL().AwaitQuery(waitTimeout, "select count(*)"+harness.FromRetentionSlot, "0")
+	master.KillPostgres()
+	master.SQL().AwaitQuery(waitTimeout, "show max_replication_slots", "1")
+}
+
 func TestMajorUpgradeCreatesTheRetentionSlotsAgain(t *testing.T) {
 	t.Parallel()
 	u := startUpgradable(t, 2, harness.Spec{"maxRetainedWal": 1024, "sleepInterval": "2s"})

@@ -136,6 +136,9 @@ func oldestAllowed(in Input, limit uint64) wal.LSN {
 // slots that it needs as the master.
 func leavesFreeSlot(in Input, exists bool) bool {
 	free := in.FreeSlots
+	if in.Data != nil { // PostgreSQL would not start with more slots than a lowered maxStandbys allows
+		free = min(free, int(in.Data.Cluster.Spec.Settings().MaxStandbys)-len(in.Observed.Slots))
+	}
 	if !exists {
 		free--
 	}

@@ -105,6 +105,9 @@ func TestRetentionSlotHoldsTheOldestNeed(t *testing.T) {
 			func(in *Input) { in.Observed.Slots[0].Lost = true }, outcome{drop: true, create: true, givenUp: true},
 		},
 		"no free slot": {func(in *Input) { in.FreeSlots = 0 }, outcome{drop: true, givenUp: true}},
+		"no free slot after a restart": {func(in *Input) {
+			in.Data.Cluster.Spec.MaxStandbys = new(uint16(1))
+		}, outcome{drop: true, givenUp: true}},
 		"the last free slots are for others": {func(in *Input) {
 			in.FreeSlots, in.Observed.Slots = 2, nil
 		}, outcome{givenUp: true}},
