@@ -19,6 +19,8 @@ type Retention struct {
 	SystemID string    `json:"systemID,omitempty"`
 	Master   string    `json:"master,omitempty"`
 	Needs    []WALNeed `json:"needs,omitempty"`
+	// Position is that of the RetentionSlot, or where it would begin.
+	Position wal.LSN `json:"position,omitempty"`
 	// NoFreeSlot reports that the instance has no RetentionSlot, because that could displace another slot.
 	NoFreeSlot bool `json:"noFreeSlot,omitempty"`
 }
@@ -42,7 +44,8 @@ type WALNeed struct {
 	WALConsumer
 	// Position is a lower bound of where the consumer continues.
 	Position wal.LSN `json:"position"`
-	// Redo is where a keeper's data would begin its replay after pg_rewind. For a slot it equals Position.
+	// Redo is where a keeper's data would begin its replay after pg_rewind, or 0 if that is unknown. For a slot it
+	// equals Position.
 	Redo wal.LSN `json:"redo"`
 	// Connected reports that the consumer streams from the master, or is the master.
 	Connected bool `json:"connected,omitempty"`

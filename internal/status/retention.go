@@ -15,6 +15,8 @@ type RetainedWAL struct {
 	// On has the keepers whose instances retain it, and GivenUp says when others ceased to.
 	On      []string             `json:"on,omitempty"`
 	GivenUp map[string]time.Time `json:"givenUp,omitempty"`
+	// Partial reports that the keeper may need pg_rewind, and that the master may lack older WAL which that requires.
+	Partial bool `json:"partial,omitempty"`
 }
 
 // retainedWAL returns Report.RetainedWAL.
@@ -30,6 +32,8 @@ func (b *builder) retainedWAL() []RetainedWAL {
 		r := RetainedWAL{
 			WALConsumer: need.WALConsumer, Bytes: uint64(end - min(need.Position, end)), GivenUp: map[string]time.Time{},
 		}
+		mayNeedRewind := need.Keeper != "" && b.Data.DBOf(need.Keeper) == nil
+		r.Partial = mayNeedRewind && need.Redo < master.Retention.Position
 		for _, k := range b.report.presentKeepers() {
 			switch own, _ := b.Keepers[k.UID].Retention.Need(need.WALConsumer); {
 			case k.UID == need.Keeper || b.Data.DBOf(k.UID) == nil:
@@ -48,7 +52,11 @@ func (r RetainedWAL) note() string {
 	if len(r.On) == 0 {
 		return fmt.Sprintf("No instance retains the WAL for %s.", r.Name())
 	}
-	return fmt.Sprintf("WAL for %s (%s) is retained on %s.", r.Name(), FormatBytes(r.Bytes), commaList(r.On))
+	note := fmt.Sprintf("WAL for %s (%s) is retained on %s.", r.Name(), FormatBytes(r.Bytes), commaList(r.On))
+	if r.Partial {
+		note += " It may not suffice for pg_rewind."
+	}
+	return note
 }
 
 // abandonedConsumers reports the consumers whose WAL an instance has given up.

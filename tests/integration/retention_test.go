@@ -71,6 +71,7 @@ func wantNoBaseBackup(t *testing.T, k *harness.Keeper) (check func()) {
 func TestRetainedWALRewindsACrashedMaster(t *testing.T) {
 	t.Parallel()
 	c, first, second, third := startRetaining(t, nil)
+	awaitReleased(first, second, third)
 	c.AwaitRetained(waitTimeout, cluster.WALConsumer{Keeper: first.UID}, c.Keepers...)
 	check := wantNoBaseBackup(t, first)
 	first.SQL().Query("create table t as select generate_series(1, 1000) n")
@@ -83,7 +84,7 @@ func TestRetainedWALRewindsACrashedMaster(t *testing.T) {
 
 	harness.Await(t, waitTimeout, "status names the absent keeper", func() (string, bool) {
 		out, _, _ := c.RunCtl("", "status", "--format=table")
-		return out, strings.Contains(out, "WAL for keeper "+first.UID+" (")
+		return out, strings.Contains(out, "WAL for keeper "+first.UID+" (") && !strings.Contains(out, "suffice")
 	})
 	second.SQL().Query("delete from t")
 	harness.Await(t, waitTimeout, "vacuum removes the rows despite hot_standby_feedback", func() (string, bool) {
@@ -107,6 +108,29 @@ func TestRetainedWALRewindsACrashedMaster(t *testing.T) {
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(waitTimeout, "select count(*)"+harness.FromRetentionSlot, "0")
 	}
+}
+
+// The former master's last position is within the limit, but the checkpoint before it is not.
+func TestStatusSaysThatRetainedWALMayNotSufficeForARewind(t *testing.T) {
+	t.Parallel()
+	spec := retainingSpec(harness.Spec{"maxRetainedWal": 64, "synchronousReplication": false})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
+	old, successor := pair(c)
+	awaitReleased(old, successor)
+	for range 6 {
+		old.SQL().Query("select pg_logical_emit_message(false, 'test', ''), pg_switch_wal()")
+	}
+	c.AwaitCaughtUp(waitTimeout, old, successor)
+	for range 4 {
+		c.AwaitHeartbeats(waitTimeout, old, successor)
+	}
+
+	old.KillBoth()
+	c.AwaitMaster(waitTimeout, successor)
+	harness.Await(t, waitTimeout, "status doesn't promise a rewind", func() (string, bool) {
+		out, _, _ := c.RunCtl("", "status", "--format=table")
+		return out, strings.Contains(strings.Join(strings.Fields(out), " "), "may not suffice for pg_rewind")
+	})
 }
 
 // Commits wait for the spare. It follows with its data if its WAL was retained, and is otherwise copied.

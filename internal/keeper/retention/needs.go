@@ -63,6 +63,9 @@ func slotName(in Input, c cluster.WALConsumer) string {
 func lastKnownNeed(in Input, c cluster.WALConsumer, held wal.LSN) cluster.WALNeed {
 	need, isKnown := in.Previous.Need(c)
 	if !isKnown {
+		if c.Keeper != "" && in.Data.DBOf(c.Keeper) == nil { // it may have been the master long ago
+			return cluster.WALNeed{WALConsumer: c, Position: held}
+		}
 		if slot, _ := postgresql.FindSlot(in.Observed.Slots, slotName(in, c)); slot.Position != 0 {
 			held = min(held, slot.Position)
 		}

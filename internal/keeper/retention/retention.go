@@ -97,6 +97,7 @@ func Next(in Input) Decision {
 	if target := targetOf(in, held, floor); isValid && hasRoom && target > slot.Position {
 		d.AdvanceTo = target
 	}
+	d.Retention.Position = max(slot.Position, d.AdvanceTo)
 	d.Checkpoint = slices.ContainsFunc(in.Previous.Needs, func(previous cluster.WALNeed) bool {
 		need, _ := d.Retention.Need(previous.WALConsumer)
 		return previous.Retained && !previous.Connected && !need.Retained
