@@ -259,7 +259,7 @@ type PostgresState struct {
 }
 
 // CommitsStalled reports whether no client's commit completes, and the keeper's test commit hangs or has failed with an
-// I/O error (protocol.md F5).
+// I/O error, or a client hangs on a lightweight lock (protocol.md F5).
 func (s *PostgresState) CommitsStalled() bool { return s.Stages.Get(StageCommit).Tested }
 
 // ServesWithoutSample reports whether an instance that is not Healthy serves clients. The answer to a login counts only

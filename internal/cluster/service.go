@@ -127,7 +127,7 @@ type Stage struct {
 	// Error is why the keeper's test login at an external upstream has failed, for a StageReceive, and the I/O error of
 	// its test commit, for a StageCommit.
 	Error string `json:"error,omitempty"`
-	// Tested reports that a test commit has confirmed the stall of a StageCommit (protocol.md F5).
+	// Tested reports that a test commit or a hung client confirms the stall of a StageCommit (protocol.md F5).
 	Tested bool `json:"tested,omitempty"`
 }
 

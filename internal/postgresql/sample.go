@@ -96,6 +96,8 @@ type Sample struct {
 	AwaitsDisk bool
 	// AwaitsLWLock reports whether a process is waiting for one of PostgreSQL's internal locks.
 	AwaitsLWLock bool
+	// LWLockWait is the longest time for which a client of a primary has been seen in a single such wait.
+	LWLockWait time.Duration
 	// CommitMark changes when a primary has completed a commit other than a test commit. It is optional.
 	CommitMark int64
 	// Wraparound reports that a primary assigns no more transaction IDs, to prevent their wraparound. It is optional.

@@ -48,6 +48,7 @@ func TestMasterThatCompletesNoCommitsIsReplaced(t *testing.T) {
 		{"ProcArrayLock and a full server, asynchronous", 2, false, hangAndFill, judge.CommitsStall},
 		{"WALWriteLock without a spare", 2, true, func(s *site) { s.stopBackendWith(walWriteLock) }, judge.CommitsStall},
 		{"SyncRepLock", 3, true, func(s *site) { s.stopBackendWith(syncRepLock) }, judge.CommitsStall},
+		{"the lock of a page", 3, true, hangWithPageLock, judge.CommitsStall},
 		{"large packets are lost", 3, true, loseLargePackets, keeperSilent},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -116,22 +117,52 @@ func (s *site) awaitMasterReport(what string, holds func(*cluster.PostgresState)
 // stopBackendWith stops a backend of the master while it holds a lightweight lock exclusively.
 func (s *site) stopBackendWith(lock int) {
 	s.t.Helper()
+	s.stopBackendOf(s.master, addressOf(lock))
+}
+
+// addressOf returns an expression for gdb.
+func addressOf(lock int) string {
+	const lockSize = 128 // LWLOCK_PADDED_SIZE
+	return fmt.Sprintf("(char *) MainLWLockArray + %d", lock*lockSize)
+}
+
+func (s *site) stopBackendOf(k *harness.Keeper, lockAddress string) {
+	s.t.Helper()
 	harness.RequireProgram(s.t, "gdb")
-	s.master.SQL().Hold("set application_name = holder")
-	holder := s.master.SQL().Query("select pid from pg_stat_activity where application_name = 'holder'")
+	k.SQL().Hold("set application_name = holder")
+	holder := k.SQL().Query("select pid from pg_stat_activity where application_name = 'holder'")
 	pid, err := strconv.Atoi(holder)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 
-	const lockSize = 128 // LWLOCK_PADDED_SIZE
-	call := fmt.Sprintf("print (char) LWLockAcquire((char *) MainLWLockArray + %d, 0)", lock*lockSize)
+	call := fmt.Sprintf("print (char) LWLockAcquire(%s, 0)", lockAddress)
 	out, err := exec.Command("gdb", "--batch", "--nx", "--readnever", "--pid", holder, "--ex", call).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "$1 = ") {
 		s.t.Fatalf("gdb: %v\n%s", err, out)
 	}
 	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
 		s.t.Fatal(err)
+	}
+}
+
+// hangWithPageLock blocks the only client, but no test commit.
+func hangWithPageLock(s *site) {
+	offset := 36 // of content_lock in BufferDesc
+	switch version := harness.MajorVersion(s.t); {
+	case version > 18:
+		s.t.Skip("the lock of a page is no lightweight lock")
+	case version == 18:
+		offset = 48
+	}
+
+	s.writer.SetPaused(true)
+	s.master.SQL().Query("create extension pg_buffercache; create table hot (i int); insert into hot values (1)")
+	buffer := s.master.SQL().Query(
+		"select bufferid - 1 from pg_buffercache where relfilenode = pg_relation_filenode('hot') and relforknumber = 0")
+	s.stopBackendOf(s.master, fmt.Sprintf("(char *) BufferDescriptors + 64 * %s + %d", buffer, offset))
+	if _, err := s.Proxies[0].SQL().Try(2*time.Second, "update hot set i = 2"); err == nil {
+		s.t.Fatal("the page is not locked")
 	}
 }
 

@@ -30,7 +30,8 @@ const (
 	Unknown Outcome = iota
 	// Completing means that a client's commit or the last test has completed, and nothing has contradicted that since.
 	Completing
-	// Stalled means that no client's commit completes, and the test hangs or has failed with an I/O error.
+	// Stalled means that no client's commit completes, and the test hangs or has failed with an I/O error, or a client
+	// hangs in a wait for a lightweight lock.
 	Stalled
 )
 
@@ -97,6 +98,9 @@ type tracker struct {
 	sawCommit, sawConfirmation bool
 	// queueAdvancedAt is when the standbys last confirmed WAL while commits waited for them.
 	queueAdvancedAt mono.Time
+	// clientHangsSince is when a client was first seen to hang on a lightweight lock, since the last client's commit. The
+	// test may complete meanwhile, because it needs no page of the clients' tables.
+	clientHangsSince mono.Time
 
 	doubtSince mono.Time // zero while there is no doubt
 	// testedWithoutStore reports that a test has completed since the store was lost, and since the last client's commit.
@@ -122,6 +126,11 @@ func newTracker(first postgresql.Observation) *tracker {
 func (t *tracker) observe(in input) {
 	if in.instance.Sampled {
 		t.observeCommits(in.instance)
+	}
+	if in.hasCurrentSample() && in.instance.LWLockWait > 0 {
+		t.clientHangsSince = cmp.Or(t.clientHangsSince, in.now)
+	} else {
+		t.clientHangsSince = 0
 	}
 	t.testedWithoutStore = t.testedWithoutStore && in.storeLost
 
@@ -157,6 +166,7 @@ func (t *tracker) observeCommits(o postgresql.Observation) {
 		t.sawCommit, t.sawConfirmation = false, false
 		t.outcome, t.failure = Completing, ""
 		t.doubtSince = 0
+		t.clientHangsSince = 0
 		t.testedWithoutStore = false
 	}
 }
@@ -239,6 +249,8 @@ func (t *tracker) evidence(in input) Evidence {
 		return Evidence{Outcome: Stalled, Since: t.doubtSince, AwaitsStandby: t.testAwaitsStandby}
 	case testIsLate: // it is queued behind WAL that the standbys are still confirming
 		return Evidence{}
+	case isOverdue(t.clientHangsSince) && in.instance.LWLockWait >= cluster.TestCommitTimeout:
+		return Evidence{Outcome: Stalled, Since: t.clientHangsSince}
 	}
 
 	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Sampled && in.sampleIsLate())

@@ -29,6 +29,7 @@ func awaitsStandby(in *input) {
 func TestEvidenceAfterTwentySeconds(t *testing.T) {
 	fencedAfter := func(d time.Duration) symptom { return func(in *input) { in.routed = in.now.Sub(0) < d } }
 	briefWait := func(in *input) { in.instance.AwaitsLWLock = in.now.Sub(0) == 5*time.Second }
+	clientHangs := func(in *input) { in.instance.LWLockWait += time.Second }
 	diskHangs := func(in *input) { in.diskUnwritable = true }
 
 	for _, tt := range []struct {
@@ -43,6 +44,8 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		{"overloaded, and clients commit", []symptom{lwLock, awaitsStandby, commits, confirms}, nil, 0, Completing},
 		{"a doubt is refuted", []symptom{lwLock}, nil, 4, Completing},
 		{"the test hangs", []symptom{lwLock}, errHangs, 1, Stalled},
+		{"only a client hangs", []symptom{lwLock, clientHangs}, nil, 4, Stalled},
+		{"a client hangs, and others commit", []symptom{lwLock, clientHangs, commits, confirms}, nil, 0, Completing},
 		{"the samples hang too", []symptom{timesOut}, errHangs, 1, Stalled},
 		{"WAL without commits", []symptom{lwLock, confirms}, errHangs, 1, Stalled},
 		{"clients cancel their waits", []symptom{awaitsStandby, commits}, errHangs, 1, Stalled},

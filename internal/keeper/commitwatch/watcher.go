@@ -173,7 +173,8 @@ func (w *Watcher) publish(e Evidence) {
 		w.opts.Transitions.LogTransition(topic, "fails", zap.ErrorLevel,
 			"no commit completes, and a test commit fails", zap.String("error", e.Error))
 	case e.Outcome == Stalled:
-		w.opts.Transitions.LogTransition(topic, "waits", zap.WarnLevel, "no commit completes, and a test commit waits")
+		w.opts.Transitions.LogTransition(topic, "waits", zap.WarnLevel,
+			"no commit completes, and a test commit or a client hangs")
 	case e.Outcome == Completing:
 		w.opts.Transitions.LogTransition(topic, "", zap.InfoLevel, "commits complete again")
 	}

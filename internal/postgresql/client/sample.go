@@ -72,6 +72,7 @@ type sampler struct {
 
 	receiver   receiverWatch
 	senders    senderWatch
+	lwLocks    lwLockWatch
 	boundaries recordBoundaries
 	history    timelineHistory
 	limits     limitCache
@@ -104,6 +105,9 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	}
 	s.ReceiverExited = m.receiver.exited(s.ReceiverPID)
 	s.ReceiverBlocked = s.ReceiverUp && proc.IsBlocked(s.ReceiverPID)
+	if err := m.lwLocks.addTo(ctx, conn, &s); err != nil {
+		return postgresql.Sample{}, err
+	}
 	if err := m.limits.addTo(ctx, conn, &s); err != nil {
 		return postgresql.Sample{}, err
 	}

@@ -136,13 +136,22 @@ func children(pid int) []int {
 func IsZombie(pid int) bool { return stateOf(pid) == "Z" }
 
 // stateOf returns the state of a process as in ps, or "".
-func stateOf(pid int) string {
+func stateOf(pid int) string { return statOf(pid).State }
+
+func statOf(pid int) procfs.ProcStat {
 	p, err := procfs.NewProc(pid)
 	if err != nil {
-		return ""
+		return procfs.ProcStat{}
 	}
 	stat, _ := p.Stat() // it may have exited
-	return stat.State
+	return stat
+}
+
+// CPUTicks returns the CPU time that a process has used, in clock ticks, and whether it is waiting for anything but the
+// CPU or a disk.
+func CPUTicks(pid int) (ticks uint, sleeps bool) {
+	stat := statOf(pid)
+	return stat.UTime + stat.STime, stat.State == "S"
 }
 
 // A Server is a process of any PostgreSQL server on this host, which may run in a container. The
