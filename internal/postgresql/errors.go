@@ -76,6 +76,9 @@ func LoginOf(err error) cluster.Login {
 	return cluster.Login{Failure: failed.Failure, Error: strings.TrimPrefix(failed.Cause.Error(), "pq: ")}
 }
 
+// ErrStandbyHangs reports that a standby is too slow or too full for a sample, and neither receives nor replays WAL.
+var ErrStandbyHangs = errors.New("the standby neither receives nor replays WAL")
+
 // ErrNotListening reports that a host has responded, but no PostgreSQL listens at the address.
 var ErrNotListening = errors.New("no PostgreSQL listens at the address")
 

@@ -20,6 +20,8 @@ type Observation struct {
 	Sampled bool
 	// SampleTimedOut reports that the instance has not answered them within the request timeout.
 	SampleTimedOut bool
+	// StandbyHangs reports that they have failed with ErrStandbyHangs, and that no locked system catalog explains that.
+	StandbyHangs bool
 	// Sample is zero unless HasSample is true.
 	Sample
 
@@ -36,7 +38,7 @@ type Observation struct {
 	// LacksWAL reports that a standby has waited for some seconds for WAL without which it can't become consistent.
 	LacksWAL bool
 	// ReplayStuck reports that a standby's replay has stopped before the end of its WAL, while a locked system catalog
-	// keeps the keeper from unblocking it (protocol.md K21).
+	// keeps the keeper from unblocking it, or that StandbyHangs has lasted (protocol.md K21).
 	ReplayStuck bool
 	// LimitsTooLow reports that replay has paused because the primary has a higher max_connections or the like.
 	LimitsTooLow bool

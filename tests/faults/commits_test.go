@@ -106,6 +106,21 @@ func TestMasterStaysIfItCommitsOrTheStandbysAreAtFault(t *testing.T) {
 	}
 }
 
+// The keeper has no session with which it could end the backend (protocol.md K21).
+func TestStandbyThatHangsIsRestartedAndElected(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 3, fewConnections(true))
+	s.stopBackendOf(s.standby, addressOf(procArrayLock))
+	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	at := time.Now()
+	s.master.KillBoth()
+
+	s.AwaitMaster(2*waitTimeout, s.standby)
+	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	t.Logf("%s without a commit", s.writer.Gap(at).Round(time.Millisecond))
+	s.writer.WantAll(t, s.Proxies[0].SQL())
+}
+
 func (s *site) awaitMasterReport(what string, holds func(*cluster.PostgresState) bool) {
 	s.t.Helper()
 	s.awaitState(what, func(st *store.State) bool {
@@ -156,11 +171,11 @@ func hangWithPageLock(s *site) {
 		offset = 48
 	}
 
-	s.writer.SetPaused(true)
 	s.master.SQL().Query("create extension pg_buffercache; create table hot (i int); insert into hot values (1)")
 	buffer := s.master.SQL().Query(
 		"select bufferid - 1 from pg_buffercache where relfilenode = pg_relation_filenode('hot') and relforknumber = 0")
 	s.stopBackendOf(s.master, fmt.Sprintf("(char *) BufferDescriptors + 64 * %s + %d", buffer, offset))
+	s.writer.SetPaused(true)
 	if _, err := s.Proxies[0].SQL().Try(2*time.Second, "update hot set i = 2"); err == nil {
 		s.t.Fatal("the page is not locked")
 	}

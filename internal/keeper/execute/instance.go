@@ -241,7 +241,7 @@ func (i *instance) stopAndReset(ctx context.Context) error {
 
 // shutDown stops the instance in the given mode, and in immediate mode after the timeout without progress.
 func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeout time.Duration) error {
-	if i.backendsHang() || i.monitor.Observation().Login().IsFatal() {
+	if o := i.monitor.Observation(); i.backendsHang() || o.StandbyHangs || o.Login().IsFatal() {
 		timeout = min(timeout, unresponsiveStopTimeout)
 	}
 

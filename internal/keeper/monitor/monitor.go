@@ -45,7 +45,7 @@ const (
 // ErrExited is returned by Await if the instance is not running.
 var ErrExited = errors.New("postgres is not running any more")
 
-var errReplayStuck = errors.New("replay is blocked, and a system catalog is locked")
+var errReplayStuck = errors.New("replay is blocked, and the keeper has no session")
 
 // DataReader is the part of datadir.Reader that a Monitor uses.
 type DataReader interface {
@@ -175,12 +175,14 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 			m.log.Debug("the instance does not respond", zap.Error(err))
 			r.SampleLogin = postgresql.LoginOf(err)
 			r.SampleTimedOut = errors.Is(err, context.DeadlineExceeded)
+			r.StandbyHangs = errors.Is(err, postgresql.ErrStandbyHangs)
 		}
 		if r.Sampled {
 			m.snapshotWait = snapshotWait{}
 		} else if r.StandbySignal {
 			r.DataDirStatus = m.statusAfterQuery(ctx, r.DataDirStatus)
 			r.Sample = m.sampleWithoutConnection(ctx, r.DataDirStatus)
+			r.StandbyHangs = r.StandbyHangs && !r.HasSample() && !r.LockedWithoutReceiver
 		}
 	}
 	if r.IsStandby() && r.RunsRestoreCommand {

@@ -87,7 +87,7 @@ func (s *stuckReplayTracker) observe(r postgresql.Observation) bool {
 	unchanged := r.Incarnation() == s.first.Incarnation() && r.RecoverySegment == s.first.RecoverySegment &&
 		r.RecoveryIO < s.first.RecoveryIO+pageSize
 	switch {
-	case !r.ReplayMayBeStuck():
+	case !r.ReplayMayBeStuck() && !r.StandbyHangs:
 		*s = stuckReplayTracker{}
 		return false
 	case !unchanged:

@@ -111,6 +111,7 @@ func TestReplayIsStuckOnlyWithoutIOAndWithoutASession(t *testing.T) {
 		{"the next segment is opened", func(r *observation) { r.RecoverySegment = "2" }, false},
 		{"the end of the WAL is reached", func(r *observation) { r.RecoverySegment = "" }, false},
 		{"the server restarts", func(r *observation) { r.PID++ }, false},
+		{"the standby hangs", func(r *observation) { r.LockedWithoutReceiver, r.StandbyHangs = false, true }, true},
 		{"the lock is released", func(r *observation) { r.LockedWithoutReceiver = false }, false},
 	} {
 		var tracker stuckReplayTracker

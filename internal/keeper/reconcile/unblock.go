@@ -135,7 +135,7 @@ func stopsStuckReplay(in Input, db *cluster.DB) bool {
 
 // stuckReplay is the reason for that restart.
 func stuckReplay() Reason {
-	return Because("its replay is blocked, and a locked system catalog keeps the keeper from unblocking it")
+	return Because("its replay is blocked, and a locked catalog or a hung backend keeps the keeper from unblocking it")
 }
 
 // blockedSenders returns Unblock.Blocked. Each WAL sender determines its priority when it reloads the configuration.

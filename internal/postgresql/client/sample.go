@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -42,13 +43,24 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 		lock.Release(1)
 	}
 	c.server.tracker.RecordRefusal(file, acceptsNoConnections(err))
-	if isStatementTimeout(err) { // it expires together with the context's deadline
+	// The timeouts of the statement and of the login expire together with the context's deadline.
+	if isStatementTimeout(err) || errors.Is(err, os.ErrDeadlineExceeded) {
 		err = fmt.Errorf("%w (%w)", context.DeadlineExceeded, err)
+	}
+	isBlocked := errors.Is(err, context.DeadlineExceeded) || postgresql.LoginOf(err).ExcludesClients()
+	if isBlocked && c.recoveryIsIdle() {
+		err = fmt.Errorf("%w (%w)", err, postgresql.ErrStandbyHangs)
 	}
 	if err != nil {
 		return postgresql.Sample{}, fmt.Errorf("sample: %w", err)
 	}
 	return sample, nil
+}
+
+// recoveryIsIdle reports whether the server is a standby that neither receives nor replays WAL at this moment.
+func (c *Client) recoveryIsIdle() bool {
+	postmaster := c.server.tracker.Latest()
+	return postmaster != nil && postmaster.StartupSleeps() && !postmaster.StartupRunsCommand() && !postmaster.IsStreaming()
 }
 
 // isInCrashRecovery reports whether a primary is recovering. Unlike a standby, a primary accepts no connections before
