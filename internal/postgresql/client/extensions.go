@@ -26,14 +26,15 @@ const missingExtensionsQuery = `
 // this machine lacks. With an error, it returns those of the databases that it could inspect.
 func (c *Client) MissingExtensions(ctx context.Context) (names []string, err error) {
 	const query = selectLoginNames + " where datallowconn and datconnlimit <> -2"
+	local := c.local.forSamples()
 	var databases []string
-	if err := c.runCheck(ctx, c.local, selectColumn(&databases, query)); err != nil {
+	if err := c.runCheck(ctx, local, selectColumn(&databases, query)); err != nil {
 		return nil, fmt.Errorf("list databases: %w", err)
 	}
 
 	for _, database := range databases {
 		var missing []string
-		err = errors.Join(err, c.runCheck(ctx, c.local.in(database), selectColumn(&missing, missingExtensionsQuery)))
+		err = errors.Join(err, c.runCheck(ctx, local.in(database), selectColumn(&missing, missingExtensionsQuery)))
 		names = append(names, missing...)
 	}
 	slices.Sort(names)

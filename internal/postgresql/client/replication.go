@@ -141,10 +141,7 @@ func (c *Client) CreateSlot(ctx context.Context, name string) error {
 // FreeSlots returns how many more replication slots can be created.
 func (c *Client) FreeSlots(ctx context.Context) (free int, err error) {
 	const query = "select current_setting('max_replication_slots')::int - count(*) from pg_get_replication_slots()"
-	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		return conn.QueryRowContext(ctx, query).Scan(&free)
-	})
-	if err != nil {
+	if err := c.shared.read(ctx, selectValue(&free, query)); err != nil {
 		return 0, fmt.Errorf("count free replication slots: %w", err)
 	}
 	return free, nil
