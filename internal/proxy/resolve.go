@@ -39,7 +39,7 @@ type resolver struct {
 	last        string // the advertised address of the latest lookup
 	lastStarted mono.Time
 	lastPending bool
-	lastErr     error // of the latest lookup that has ended
+	lastErr     error // of the latest lookup that has ended while its address was routed
 }
 
 // lookupResult is the result of looking up the master's name.
@@ -166,7 +166,6 @@ func (r *router) addressWorks() bool {
 // unless it has never worked and another address of the name does. Another address is another route, so the
 // sessions with the old address are fenced before the new one is used (protocol.md P13).
 func (r *router) applyLookup(result lookupResult) {
-	r.resolver.lastErr = result.err
 	res := r.resolver
 	if res.last == result.advertised {
 		res.lastPending = false
@@ -174,6 +173,8 @@ func (r *router) applyLookup(result lookupResult) {
 	if result.advertised != r.route().Address {
 		return
 	}
+
+	res.lastErr = result.err
 	if result.err != nil {
 		if res.address == "" {
 			r.logRoute(zap.ErrorLevel, "cannot resolve db address", zap.Error(result.err))
