@@ -80,8 +80,8 @@ type OperationArgs struct {
 	To string `json:"to,omitempty"`
 	// Force lets an OpSwitchover proceed despite each RefusalForcible.
 	Force bool `json:"force,omitempty"`
-	// Stopping reports that the master's keeper has submitted an OpSwitchover, and stops the master in any case. So a
-	// RefusalForcible of the target doesn't apply.
+	// Stopping reports that the master is stopped in any case: by its keeper, which has submitted the OpSwitchover, or
+	// for an upgrade. So a RefusalForcible of the target doesn't apply.
 	Stopping bool `json:"stopping,omitempty"`
 	// By is who submitted an OpSwitchover, for the history.
 	By string `json:"by,omitempty"`

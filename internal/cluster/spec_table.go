@@ -139,7 +139,7 @@ var specTable = []specRow{
 		bounds:       integerRange{max: maxSenders},
 		effect:       effectRestart,
 		description: "How many replication connections are added for other purposes than standbys, such as " +
-			"backups. If all are in use while commits wait for a standby, the keeper terminates a user's newest one.",
+			"backups. None is reserved, so clients that open more than these can keep a standby from connecting.",
 	},
 	{
 		path: "additionalMasterReplicationSlots",

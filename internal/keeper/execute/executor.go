@@ -125,7 +125,8 @@ type Executor struct {
 // RunSteps executes the steps, one at a time, until ctx ends.
 func (e *Executor) RunSteps(ctx context.Context) { e.loop.run(ctx) }
 
-// RunUnblocker executes reconcile.Unblock until ctx ends. It only signals processes and resumes a paused replay.
+// RunUnblocker executes reconcile.Unblock until ctx ends. It only signals processes and resumes a paused replay, but
+// a standby crashes if one of its backends has to be killed (protocol.md K21).
 func (e *Executor) RunUnblocker(ctx context.Context) { e.unblocker.run(ctx) }
 
 // RunUpgradeTasks executes each reconcile.UpgradeTask until ctx ends. It runs ANALYZE, and creates and deletes the
