@@ -26,7 +26,7 @@ var (
 	firstEvent = flag.Int("first", 1, "chaos: the number of the first event of each seed; it skips the earlier ones")
 	keepGoing  = flag.Bool("continue", false, "chaos: continue after a finding, with a new cluster")
 	dryRun     = flag.Bool("dry-run", false, "chaos: only print the choices")
-	noisy      = flag.Bool("noisy", false, "chaos: draw no degradations, because other load on this machine would add to them")
+	noisy      = flag.Bool("noisy", false, "chaos: draw no degradations, because this machine has other load")
 
 	fixedDimensions = restrictions{}
 )
