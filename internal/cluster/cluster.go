@@ -73,6 +73,11 @@ type RollingRestart struct {
 	Awaited string `json:"awaited,omitempty"`
 }
 
+// IsRestarting reports whether automatic restarts are in progress or waiting. c may be nil.
+func (c *ClusterData) IsRestarting() bool {
+	return c != nil && c.Cluster != nil && c.Cluster.Status.Restart != RollingRestart{}
+}
+
 // CooldownCause is a cause for a change of master that may follow the master to its successor (protocol.md F2).
 type CooldownCause string
 

@@ -27,7 +27,8 @@ const (
 	// take over. It changes nothing.
 	OpPreview OperationKind = "preview"
 	// OpTestConnections asks all keepers and proxies for the ConnectionTests of a switchover to Target.DBUID, or to any
-	// standby. It changes nothing, and has no Result: the leader answers with Verdicts.ConnectionsTested.
+	// standby. It changes nothing, and has no Result: the leader answers with Verdicts.ConnectionsTested. Before a
+	// restart, its target is the master.
 	OpTestConnections OperationKind = "test-connections"
 	// OpReinit replaces a standby's data with a new base backup (protocol.md S19).
 	OpReinit OperationKind = "reinit"

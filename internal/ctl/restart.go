@@ -119,7 +119,9 @@ func (o *restartOptions) prepare(e *env, request plan.RestartRequest) (live.Snap
 	s, restarts, err := awaitRestartPlan(e, request, min(o.timeout, plan.RestartWaitTimeout), planObstacle)
 
 	switch {
-	case err != nil, len(restarts.Steps) > 0:
+	case err != nil:
+	case len(restarts.Steps) > 0:
+		err = testLogins(e, s.State.Data, request)
 	case request.Single && s.State.Data.Keepers[request.Keepers[0]] == nil:
 		err = errors.New(`this keeper doesn't exist; "stolonctl status" lists the keepers`)
 	case request.Pending:
@@ -129,6 +131,26 @@ func (o *restartOptions) prepare(e *env, request plan.RestartRequest) (live.Snap
 		err = errors.New(`there is no PostgreSQL to restart; see "stolonctl status"`)
 	}
 	return s, restarts, err
+}
+
+// testLogins has the standbys log in at the master, and returns an error if the restarts would end a stream that could
+// not be established again.
+func testLogins(e *env, cd *cluster.ClusterData, request plan.RestartRequest) error {
+	timeout := cd.Cluster.Spec.Settings().RequestTimeout.Duration + plan.RestartWaitTimeout
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+
+	op := e.newOperation(cluster.OpTestConnections, cd.TargetOf(cd.Master()))
+	withdraw, err := e.store.Submit(ctx, op)
+	if err != nil {
+		e.warnf("new connections to the master were not tested: %v", err)
+		return nil
+	}
+	defer func() { _ = withdraw() }() // otherwise it expires
+
+	request.LoginRequest = func(*cluster.DB) string { return op.ID }
+	_, _, err = awaitRestartPlan(e, request, timeout, planObstacle)
+	return err
 }
 
 func planObstacle(p plan.RestartPlan) *plan.RestartObstacle { return p.Obstacle }

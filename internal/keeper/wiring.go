@@ -208,8 +208,8 @@ func (k *Keeper) onClusterSeen(changed, fenced bool) {
 		}
 	}
 
-	if view.Switchover != nil {
-		k.reporter.SwitchoverChanged()
+	if view.Switchover != nil || view.Data.IsRestarting() {
+		k.reporter.ClusterChanged()
 	}
 	if changed {
 		k.grantor.viewChanged.Notify()

@@ -54,6 +54,19 @@ func TestSwitchoverTestsTheReplicationLogin(t *testing.T) {
 	}
 }
 
+func TestSwitchoverNamesARejectedSuperuser(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2})
+	master, _ := c.Roles()
+
+	master.SQL().Query("alter role " + harness.Superuser + " password 'changed'")
+	harness.Await(t, 2*waitTimeout, "the keeper reports the rejection", func() (string, bool) {
+		problems := fmt.Sprint(c.Problems("status"))
+		return problems, strings.Contains(problems, "as superuser") && strings.Contains(problems, master.UID)
+	})
+	c.WantCtl(1, "can't log in at the master: password authentication failed", "switchover", "--yes", "--timeout=3s")
+}
+
 func TestRestartReportsThatCommitsWait(t *testing.T) {
 	t.Parallel()
 	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true})
@@ -62,7 +75,40 @@ func TestRestartReportsThatCommitsWait(t *testing.T) {
 	master, standbys := c.Roles()
 
 	master.SQL().Query("alter role " + harness.Replication + " password 'changed'")
+	master.SQL().Query("select count(pg_terminate_backend(pid)) from pg_stat_replication")
+	awaitStatus(t, c, waitTimeout, "commits wait", func(s status) bool { return s.has("writes-blocked") })
 	c.WantCtl(4, "commits still wait", "restart", "--yes", "--timeout=8s", standbys[0].UID)
+}
+
+// The standby accepts the old password, because it has not replayed the change.
+func TestPlannedWorkTestsTheLoginAtTheMaster(t *testing.T) {
+	t.Parallel()
+	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true, "failInterval": "20s"})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
+	c.AwaitSynchronous(waitTimeout)
+	master, standbys := c.Roles()
+	standby := standbys[0]
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.Throttle(100 * time.Millisecond)
+	const failure = "password authentication failed"
+
+	standby.SQL().Query("select pg_wal_replay_pause()")
+	master.SQL().Query("alter role " + harness.Replication + " password 'changed'")
+	c.WantCtl(1, failure, "switchover", "--yes")
+	c.WantCtl(1, failure, "switchover", "--dry-run")
+	standby.SQL().Query("select pg_wal_replay_resume()")
+
+	c.WantCtl(1, failure, "restart", "--yes", standby.UID)
+	c.WantCtl(1, failure, "restart", "--yes", "--in-place", master.UID)
+	c.Patch(`{"automaticPgRestart":true,"pgParameters":{"max_connections":"150"}}`)
+	awaitStuckRestart(t, c, standby)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 5)
+
+	master.SQL().Query(fmt.Sprintf("alter role %s password '%s'", harness.Replication, harness.ReplicationPassword))
+	master.SQL().AwaitQuery(2*waitTimeout, "show max_connections", "150")
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 5)
+	w.Stop()
+	w.WantAll(t, c.Proxies[0].SQL())
 }
 
 // The keepers of a test share their files, so the catalog is made to name files that none has.

@@ -17,6 +17,7 @@ import (
 
 // The SQLSTATEs with which a server ends a login before it has checked the credentials.
 const (
+	tooManyConnections   = "53300"
 	cannotConnectNow     = "57P03"
 	invalidAuthorization = "28000" // among others, for a missing line in pg_hba.conf
 )
@@ -37,8 +38,8 @@ func newConnectionTester(o *Options) *connectionTester {
 	return &connectionTester{opts: o, wake: mono.NewSignal(), tests: cluster.ConnectionTests{}, failing: map[string]bool{}}
 }
 
-// SwitchoverChanged wakes RunConnectionTests.
-func (r *Reporter) SwitchoverChanged() { r.connections.wake.Notify() }
+// ClusterChanged wakes RunConnectionTests.
+func (r *Reporter) ClusterChanged() { r.connections.wake.Notify() }
 
 // RunConnectionTests tests the logins at the standbys until ctx ends: at once for each cluster.ConnectionRequest, every
 // LoginInterval, and more often while one fails.
@@ -59,6 +60,13 @@ func (r *Reporter) RunConnectionTests(ctx context.Context) {
 		}
 
 		request := cluster.ConnectionRequestOf(view.Switchover, view.Requests.Operations[cluster.OpTestConnections])
+		if request.ID == "" && view.Data.IsRestarting() {
+			request = cluster.ConnectionRequest{ID: cluster.RestartRequestID(view.DB()), Target: view.Data.Master().UID}
+		}
+		if request.ID == "" {
+			answered = "" // the next restart may have the same ID
+		}
+
 		interval := LoginInterval
 		if t.anyFails() {
 			interval = loginRetryInterval
@@ -86,11 +94,11 @@ func (r *Reporter) RunConnectionTests(ctx context.Context) {
 }
 
 // selectPeers returns the DBs to test, and forgets the results of all others. The master is among them if it may have
-// to check the credentials in place of a standby.
+// to check the credentials in place of a standby, or a restart depends on it.
 func (t *connectionTester) selectPeers(s snapshot.Snapshot, request cluster.ConnectionRequest) []*cluster.DB {
 	cd := s.Cluster.Data
 	peers := cd.HealthyStandbys()
-	if request.ID != "" || isStrict(s) {
+	if request.ID != "" || isStrict(s) || cd.IsRestarting() {
 		peers = append(peers, cd.Master())
 	}
 	// The request may arrive before the cluster data in which its target is healthy.
@@ -106,6 +114,9 @@ func (t *connectionTester) selectPeers(s snapshot.Snapshot, request cluster.Conn
 			delete(t.tests, uid)
 			delete(t.failing, uid)
 		}
+	}
+	if request.Target == cd.Master().UID {
+		return slices.DeleteFunc(peers, func(db *cluster.DB) bool { return db != cd.Master() })
 	}
 	return peers
 }
@@ -132,8 +143,9 @@ func (t *connectionTester) testPeer(ctx context.Context, s snapshot.Snapshot, pe
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	mayBeRestarting := request == "" && test.Error != "" && !t.failing[peer.UID]
-	t.failing[peer.UID] = test.Error != ""
+	hasFailed := test.Error != "" || test.MasterError != ""
+	mayBeRestarting := request == "" && hasFailed && !t.failing[peer.UID]
+	t.failing[peer.UID] = hasFailed
 	if !mayBeRestarting && test != previous {
 		t.tests[peer.UID] = test
 		t.opts.Changed.Notify()
@@ -153,8 +165,8 @@ func (t *connectionTester) logIn(ctx context.Context, s snapshot.Snapshot, peer 
 	return err
 }
 
-// classifyLogin returns the test that has ended with err. At the master only a rejection counts, because its other
-// errors say nothing about its successor.
+// classifyLogin returns the test that has ended with err. A master that is starting or has no free WAL sender
+// passes, because a stream that ends frees its own.
 func classifyLogin(err error, atMaster, expectsRejection bool) cluster.ConnectionTest {
 	var state string
 	var reply interface{ SQLState() string }
@@ -163,8 +175,12 @@ func classifyLogin(err error, atMaster, expectsRejection bool) cluster.Connectio
 	}
 
 	switch {
-	case err == nil, atMaster && !errors.Is(err, postgresql.ErrLoginRejected):
+	case err == nil, atMaster && (state == cannotConnectNow || state == tooManyConnections):
 		return cluster.ConnectionTest{}
+	case atMaster && errors.Is(err, postgresql.ErrLoginRejected):
+		return cluster.ConnectionTest{Error: describeLoginError(err), MasterError: describeLoginError(err)}
+	case atMaster:
+		return cluster.ConnectionTest{MasterError: describeLoginError(err)}
 	case state == cannotConnectNow, expectsRejection && state == invalidAuthorization:
 		return cluster.ConnectionTest{Unauthenticated: true}
 	}

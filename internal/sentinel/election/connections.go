@@ -15,6 +15,8 @@ type Connections struct {
 	required int
 	// bystanders are the standbys that can't confirm commits in any case.
 	bystanders tally
+	// awaitsMaster is true while a login at the master has no result. The master may hang, so Decided disregards it.
+	awaitsMaster bool
 }
 
 // tally counts the connection tests of one kind of process.
@@ -52,6 +54,7 @@ func (c *Cluster) connections(target *Member, members []*Member, request string)
 		result.required = int(c.Settings.MinSynchronousStandbys)
 	}
 
+	isAnswer := func(test cluster.ConnectionTest) bool { return request == "" || test.Request == request }
 	for _, m := range members {
 		hasFailed := m != c.Master && (m.State == Failed || m.State == Invalid || !m.Liveness.Reports())
 		if m.UID == target.UID || hasFailed || m.Leaving {
@@ -59,12 +62,19 @@ func (c *Cluster) connections(target *Member, members []*Member, request string)
 		}
 
 		tests, db := m.Keeper.Info.Connections, target.UID
-		if test := tests[db]; test.Unauthenticated && (request == "" || test.Request == request) {
-			db = c.Master.UID
-			if m == c.Master { // it doesn't log in at itself, and all keepers use the same role
-				tests = target.Keeper.Info.Connections
-			}
+		masterTests := tests
+		if m == c.Master && tests != nil { // it doesn't log in at itself, and all keepers use the same role
+			masterTests = target.Keeper.Info.Connections
 		}
+		// The master checks the credentials too, because the target may have yet to replay a change of the role.
+		switch atTarget, atMaster := tests[db], masterTests[c.Master.UID]; {
+		case !isAnswer(atTarget) || atTarget.Error != "":
+		case atTarget.Unauthenticated, isAnswer(atMaster) && atMaster.Error != "":
+			tests, db = masterTests, c.Master.UID
+		case masterTests != nil && !isAnswer(atMaster):
+			result.awaitsMaster = true
+		}
+
 		if m.CanBeSynchronous {
 			result.standbys.add("keeper "+m.KeeperUID, tests, db, request)
 		} else {
@@ -89,7 +99,7 @@ func (c Connections) Decided() bool {
 
 // Complete reports whether the result is decided, and every keeper has answered.
 func (c Connections) Complete() bool {
-	return c.Decided() && c.standbys.unanswered+c.bystanders.unanswered == 0
+	return c.Decided() && c.standbys.unanswered+c.bystanders.unanswered == 0 && !c.awaitsMaster
 }
 
 // Outage says why the member could not serve clients as the master, or returns "". A process that has not answered

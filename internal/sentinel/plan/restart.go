@@ -34,6 +34,9 @@ type RestartRequest struct {
 	Lagging []string
 	// Silent has the keepers whose heartbeats are overdue.
 	Silent []string
+	// LoginRequest returns the ID of the cluster.ConnectionRequest for which a standby must have logged in at the master.
+	// If it is nil, logins are disregarded.
+	LoginRequest func(standby *cluster.DB) string
 }
 
 func (r RestartRequest) includes(keeper string) bool {
@@ -107,7 +110,7 @@ func Restarts(v cluster.View, request RestartRequest) RestartPlan {
 			result.Steps = append(result.Steps, p.step(m))
 		}
 	}
-	result.Obstacle = p.obstacle(members, result.Steps)
+	result.Obstacle = cmp.Or(p.obstacle(members, result.Steps), p.loginObstacle(members, result.Steps))
 	return result
 }
 

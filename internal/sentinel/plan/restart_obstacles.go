@@ -13,7 +13,7 @@ import (
 type RestartObstacle struct {
 	Keeper string
 	Cause  RestartCause
-	// Detail is the error of a failed start, if that is known.
+	// Detail is the error of a failed start or login, if that is known.
 	Detail string
 }
 
@@ -32,6 +32,7 @@ const (
 const (
 	HasReverted RestartCause = "could not start PostgreSQL with the changed parameters, and runs it with the previous ones"
 	CannotStart RestartCause = "can't start PostgreSQL"
+	CannotLogIn RestartCause = "could not connect to the master again after a restart"
 )
 
 // The causes that normally pass.
@@ -42,11 +43,14 @@ const (
 	IsDisconnected  RestartCause = "doesn't stream from the master"
 	IsCatchingUp    RestartCause = "has not caught up with the master"
 	LacksLowerLimit RestartCause = "has not replayed the master's lower limit"
+	LacksLoginTest  RestartCause = "has not tested its login at the master"
 	CommitsNeedIt   RestartCause = "can't be restarted now without blocking writes"
 )
 
 // IsFailure reports whether the obstacle lasts until an operator corrects the spec or repairs the member.
-func (o RestartObstacle) IsFailure() bool { return o.Cause == HasReverted || o.Cause == CannotStart }
+func (o RestartObstacle) IsFailure() bool {
+	return o.Cause == HasReverted || o.Cause == CannotStart || o.Cause == CannotLogIn
+}
 
 func (o RestartObstacle) String() string {
 	text := "keeper " + o.Keeper + " " + string(o.Cause)
@@ -96,6 +100,35 @@ func (p *restartPlanner) obstacle(members []restartMember, steps []RestartStep) 
 		}
 	}
 	return first
+}
+
+// loginObstacle returns a standby whose stream the steps would end, and which has not shown that it can connect again.
+// It doesn't delay a restart that may repair the master, or that a standby's replay needs.
+func (p *restartPlanner) loginObstacle(members []restartMember, steps []RestartStep) *RestartObstacle {
+	master := p.master
+	masterWorks := p.view.Data.IsMasterRouted() && master.report.Healthy && !master.report.Login.IsFatal()
+	if p.request.LoginRequest == nil || !masterWorks {
+		return nil
+	}
+
+	for _, m := range members {
+		isDisconnected := slices.ContainsFunc(steps, func(step RestartStep) bool {
+			return step.Keeper == m.keeper || step.Method == RestartMaster || step.Method == RestartMasterFirst
+		})
+		canBeAsked := m.info.Connections != nil && p.skipCause(m) == "" && !slices.Contains(p.request.Silent, m.keeper)
+
+		switch test := m.info.Connections[master.UID]; {
+		case m.isMaster || !isDisconnected:
+		case m.report.LimitsTooLow && m.keeper == steps[0].Keeper:
+			return nil
+		case !canBeAsked || !p.streams(m.DB):
+		case test.Request != p.request.LoginRequest(m.DB):
+			return &RestartObstacle{Keeper: m.keeper, Cause: LacksLoginTest}
+		case test.MasterError != "":
+			return &RestartObstacle{Keeper: m.keeper, Cause: CannotLogIn, Detail: test.MasterError}
+		}
+	}
+	return nil
 }
 
 // obstacleCause returns why the member delays the next step, which is zero if there is none, or "".

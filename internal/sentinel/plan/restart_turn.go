@@ -58,7 +58,7 @@ func allowsRestarts(d *draft) bool {
 // automaticRestarts returns the request for the restarts that need no operator. Without automaticPgRestart, those are
 // only the ones without which a standby's replay can't continue.
 func automaticRestarts(d *draft) RestartRequest {
-	request := RestartRequest{Keepers: []string{}, Pending: true, InPlace: true}
+	request := RestartRequest{Keepers: []string{}, Pending: true, InPlace: true, LoginRequest: cluster.RestartRequestID}
 	for _, uid := range cluster.SortedKeys(d.data.Keepers) {
 		report := d.in.Keepers[uid].PostgresState
 		if d.settings.AutomaticPgRestart || (report != nil && report.LimitsTooLow) {

@@ -255,6 +255,10 @@ func (m *machine) prepare() Action {
 			return m.fail(sw.ID, fmt.Sprintf("the proxies or the standbys have not connected to keeper %s within %s (--timeout)",
 				m.target.KeeperUID, sw.Timeout))
 		}
+		if report := c.Master.Report; report != nil && report.Login.Error != "" {
+			return m.fail(sw.ID, fmt.Sprintf("the preparation took longer than %s (--timeout), "+
+				"and keeper %s can't log in at the master: %s", sw.Timeout, c.Master.KeeperUID, report.Login.Error))
+		}
 		lagging := "the target"
 		if sw.Purpose == cluster.ForDemotion {
 			lagging = "the other site and a standby"
