@@ -43,7 +43,8 @@ func TestStatusWithoutHeartbeats(t *testing.T) {
 		if s.Condition == "down" || s.Condition == "interrupted" {
 			t.Fatalf("got %+v while clients are served", s)
 		}
-		return s.Condition == "unknown" && len(s.Proxies)+len(s.Sentinels) == 0
+		staysListed := c.Server.Backend == servers.Kubernetes // the API server expires nothing
+		return s.Condition == "unknown" && (staysListed || len(s.Proxies)+len(s.Sentinels) == 0)
 	})
 	if out := c.Ctl("status"); strings.Contains(out, "terminate") || strings.Contains(out, "failkeeper") {
 		t.Errorf("status advises what would end the service:\n%s", out)
