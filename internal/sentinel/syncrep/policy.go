@@ -142,7 +142,7 @@ func spreadOverZones(c *election.Cluster, list, current []string, available []*e
 }
 
 // preferFailoverSlots replaces one listed standby that lacks a logical failover slot by a possible successor that has
-// them all, because only a listed standby can be elected.
+// them all and is not much slower, because only a listed standby can be elected.
 func preferFailoverSlots(c *election.Cluster, list []string, available []*election.Member) []string {
 	for _, m := range available {
 		keepsUp := isSteady(m) && !lagsBy(c, m, detector.MaxCatchUpLag)
@@ -150,7 +150,8 @@ func preferFailoverSlots(c *election.Cluster, list []string, available []*electi
 			continue
 		}
 		for _, listed := range list {
-			if next, ok := replace(c, list, listed, m.UID); ok && len(c.Member(listed).MissingSlots) > 0 {
+			isBetter := len(c.Member(listed).MissingSlots) > 0 && !IsMuchSlower(c, m.UID, listed)
+			if next, ok := replace(c, list, listed, m.UID); ok && isBetter {
 				return next
 			}
 		}

@@ -51,3 +51,12 @@ func TestSlowStandbyIsReplacedOnlyAtNoOtherCost(t *testing.T) {
 	})
 	p.True("the list stays for a switchover", three)
 }
+
+func TestSlowSpareIsNotListedForItsFailoverSlots(t *testing.T) {
+	p := check(t, becomes(list("a"), list("a", "b")), func(f *fixture.Cluster) {
+		f.M.Heartbeat.Info.FailoverSlots = list("events")
+		f.B.Heartbeat.Info.SyncedSlots = list("events")
+	})
+	p.True("b is as fast as a", latencies(1, 1))
+	p.False("b is much slower", latencies(1, 100))
+}
