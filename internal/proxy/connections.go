@@ -17,10 +17,9 @@ import (
 )
 
 const (
-	// One proxy that reaches a standby suffices. So only firstTesters proxies test at once, and the others one after
-	// the other between testDelay and three times that, if the request still exists then.
-	firstTesters = 3
-	testDelay    = time.Second
+	// One proxy that reaches a standby suffices. So only the cluster.RegularProbers test at once, and the others one
+	// after the other between testDelay and three times that, if the request still exists then.
+	testDelay = time.Second
 	// testValidity is how long the results are published after the last request. Nothing would show a repair.
 	testValidity = time.Minute
 )
@@ -91,7 +90,7 @@ func (t *connectionTester) answer(ctx context.Context, request cluster.Connectio
 		return
 	}
 	enabled := cd.Proxy.Spec.EnabledProxies
-	if turn := slices.Index(enabled, t.uid); turn >= firstTesters {
+	if turn := slices.Index(enabled, t.uid); turn >= cluster.RegularProbers {
 		if !mono.Sleep(ctx, testDelay+2*testDelay*time.Duration(turn)/time.Duration(len(enabled))) {
 			return
 		}
