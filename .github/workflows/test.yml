@@ -16,7 +16,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-latest
-    # The scripts fetch packages from Debian. The fault runner needs network and mount namespaces.
+    # The scripts fetch packages from Debian. Chaos needs network and mount namespaces.
     container:
       image: golang:1.26-bookworm
       options: --init --privileged

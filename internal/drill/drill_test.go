@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/impostor"
+	"stolon/tests/lib/impostor"
 )
 
 func TestLongestGap(t *testing.T) {

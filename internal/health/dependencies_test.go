@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/store"
-	"stolon/tests/certs"
+	"stolon/tests/lib/certs"
 )
 
 func TestExpiryOfCertificatesIsRead(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/tests/crashpoints/intercept"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // isPeriodic reports whether a keeper repeats the call whatever else it does. Only the first time is a point.

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"stolon/internal/store"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // restorePoint is the target of the point-in-time recovery.

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stolon/tests/crashpoints/intercept"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/certs"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // waitTimeout bounds the wait for a change.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // With defaultSUReplAccessMode strict, stolon's roles can log in only from the addresses of the other

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // adoptScript is the procedure in doc/getting-started/initialization.md; internal/archtest compares the two.

@@ -15,7 +15,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 func must(t *testing.T, err error) {

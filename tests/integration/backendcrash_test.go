@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // With asynchronous replication restart_after_crash is on, so in these scenarios the postmaster survives the crashes.

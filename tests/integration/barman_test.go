@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 const barmanConfig = `[barman]

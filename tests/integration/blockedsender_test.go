@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // In PostgreSQL 13, a WAL sender with a full send buffer blocks in a reload, and so keeps its priority. It would

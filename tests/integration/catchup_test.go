@@ -18,7 +18,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // aheadCluster is a cluster of three keepers in which the standby that will be elected lacks row 2,

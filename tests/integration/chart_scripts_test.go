@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/certs"
-	"stolon/tests/harness"
-	"stolon/tests/impostor"
-	"stolon/tests/servers"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/impostor"
+	"stolon/tests/lib/servers"
 )
 
 const (

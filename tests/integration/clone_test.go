@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // awaitsHolder is logged by a keeper that doesn't start at once (protocol.md K24).

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A sentinel of 0.17 elects while clients still write to the old master, as after "stolonctl

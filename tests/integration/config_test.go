@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // waitTimeout bounds the wait for a change, for which the scenarios allow 20 or 30 s.

@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster/clustertest"
 	"stolon/internal/store/kv"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // mutations is the number of keys that are corrupted, one at a time.

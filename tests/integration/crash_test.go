@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // The keeper restarts a killed PostgreSQL in place, without a failover or a lost row. Fast failover is

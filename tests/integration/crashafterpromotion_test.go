@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"stolon/internal/postgresql/wal"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // crashBeforeFirstCheckpoint returns a stopped keeper whose instance was promoted to timeline 2, ran the statements,

@@ -14,7 +14,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // switchOverTo makes k the master of a synchronous cluster, and waits until the cluster is whole.

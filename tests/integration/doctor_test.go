@@ -18,8 +18,8 @@ import (
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 func examine(t *testing.T, b kv.Backend) []store.Member {

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // In a pod an empty volume is a new one. Elsewhere it may be an unmounted disk, so an operator decides.

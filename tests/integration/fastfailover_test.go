@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // defaults is a spec with 0.17's intervals: failInterval is 20 s.

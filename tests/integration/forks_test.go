@@ -12,9 +12,9 @@ import (
 
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
-	"stolon/tests/certs"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // The keepers are configured as doc/getting-started/upgrade.md describes for users of forks: only by variables, with

@@ -16,7 +16,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/peer"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A proxy that has lost only the store forwards on the keepers' grants, also with garbage on their peer

@@ -15,8 +15,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // variant is a configuration in which a scenario runs.

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // checked is a daemon that is probed with its own --healthcheck flag.

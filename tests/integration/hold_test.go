@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/certs"
-	"stolon/tests/harness"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
 )
 
 // Clients that connect during a change of master wait for the new one. None gets an error, whether the

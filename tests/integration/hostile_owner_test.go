@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 //go:embed testdata/hostile_owner.sql

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A master whose postmaster hangs serves existing connections but accepts no new ones. It is replaced,

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // awaitMaps waits until the pg_ident.conf of each keeper has exactly these lines, apart from comments.

@@ -12,8 +12,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/tests/harness"
-	"stolon/tests/impostor"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/impostor"
 )
 
 const socketsInForce = "select setting || ' ' || pending_restart from pg_settings " +

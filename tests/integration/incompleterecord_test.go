@@ -17,7 +17,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // bulkCluster is a cluster of three keepers whose master dies while it writes a large record. The spare can't be

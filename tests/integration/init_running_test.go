@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // "stolonctl init" on a running cluster disconnects clients and moves all keepers to the new cluster.

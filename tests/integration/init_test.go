@@ -10,7 +10,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A sentinel with an initial spec and one keeper create a database (INIT-1).

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The procedure in doc/operations/runbook.md for undoing an accidental "stolonctl init".

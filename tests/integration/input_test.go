@@ -14,7 +14,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/store"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // An invalid command line exits with status 1 and one line that names the flag. Nothing is changed.

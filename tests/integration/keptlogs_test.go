@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 func TestCollectedLogSurvivesAResync(t *testing.T) {

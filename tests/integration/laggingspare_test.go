@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // protocol.md S11. The spare never catches up here, and failInterval outlasts the test.

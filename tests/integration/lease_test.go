@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // awaitGrants waits until every proxy has published a short lease that all keepers grant.

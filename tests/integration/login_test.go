@@ -11,7 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The keeper can log in without its private socket and without the database postgres. It distinguishes a

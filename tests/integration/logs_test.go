@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // defaultLog returns the lines that the cluster's daemons log at the default level, and that contain all the texts.

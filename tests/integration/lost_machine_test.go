@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A machine with the master, the leading sentinel and a proxy is lost. The leader is deposed, and the proxy's lease

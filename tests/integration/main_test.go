@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // TestMain re-executes the tests as an ordinary user if "go test" runs as root.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/event"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // loseSyncStandby kills the synchronous standby. The sentinel is frozen, so that commits wait until it is resumed.

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The procedure in doc/operations/switchover.md; internal/archtest compares them.

@@ -21,7 +21,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // PostgreSQL's messages, labels, process titles and wait events change between versions. This test provokes those that

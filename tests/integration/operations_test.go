@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // An operation is a row of doc/operations/runbook.md: an incident and its procedure.

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 type writerFunc func([]byte) (int, error)

@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"stolon/internal/postgresql/conf"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // The procedure "Changing passwords" of doc/operations/credentials.md, in a cluster that has the backups of pitr.md

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // While the cluster is paused a keeper is stopped, killed and started again, and no client

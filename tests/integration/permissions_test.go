@@ -17,8 +17,8 @@ import (
 	"stolon/internal/daemon"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // storePage is the variable with the text of doc/operations/store.md.

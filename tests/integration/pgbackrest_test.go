@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The procedure in doc/operations/pitr.md; internal/archtest compares them.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The procedures in doc/operations/major_upgrade.md; internal/archtest compares them.

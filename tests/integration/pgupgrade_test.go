@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 const upgradeTimeout = 2 * time.Minute

@@ -35,8 +35,8 @@ import (
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/provision"
 	"stolon/internal/postgresql/wal"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // node is an instance under test and its configuration.

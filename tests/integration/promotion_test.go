@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // controlTimeline is the timeline that recovery_target_timeline = current selects.

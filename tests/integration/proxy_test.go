@@ -16,7 +16,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // listening reports whether the address accepts connections.

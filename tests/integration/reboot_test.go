@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A graceful reboot of the master's host switches the master over, in whatever order its daemons are

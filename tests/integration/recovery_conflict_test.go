@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A conflict is a transaction on a standby that replay waits for.

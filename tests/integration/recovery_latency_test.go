@@ -17,7 +17,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/proc"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A commit that waits for a failed standby is released as soon as a standby that has it becomes

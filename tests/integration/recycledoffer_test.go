@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // protocol.md K22 and K26. A restartpoint of PostgreSQL 13 recycles a file under the name of an offered segment, which

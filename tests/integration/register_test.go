@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // stolonctl register keeps the healthy dbs in Consul's catalog, through a

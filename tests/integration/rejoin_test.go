@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/store/kv"
-	"stolon/tests/certs"
-	"stolon/tests/harness"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
 )
 
 // An old master rejoins after kill -9 (HA-5) by pg_rewind, and if that is impossible by a base backup, keeping its

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"stolon/tests/servers"
+	"stolon/tests/lib/servers"
 )
 
 // A relay forwards the connections to its port to another port on loopback.

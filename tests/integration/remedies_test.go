@@ -13,8 +13,8 @@ import (
 
 	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // These tests run the commands that status and doctor suggest, as they are printed.

@@ -18,8 +18,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/store/kv"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // restartWithHTTP restarts a proxy with the flags and an HTTP port, whose URL it returns.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The log of a keeper has what a restore command printed, because operators need it. What is

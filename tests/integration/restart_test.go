@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A rolling restart restarts each PostgreSQL once, the master's by a switchover, and loses

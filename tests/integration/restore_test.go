@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // awaitNormal waits for a cluster with another uid than old in phase normal

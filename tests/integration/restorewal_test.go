@@ -16,7 +16,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The tests in this file show protocol.md K33 and K26 for a restore_command in pgParameters.

@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 var backupSlot = cluster.WALConsumer{Slot: "stolon_backup"}

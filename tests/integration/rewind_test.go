@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // rewoundReadyTimeout is the dbWaitReadyTimeout of a rewoundMaster.

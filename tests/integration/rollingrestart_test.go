@@ -11,7 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 func awaitStuckRestart(t *testing.T, c *harness.Cluster, k *harness.Keeper) {

@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The statistics collector exists before PostgreSQL 15. Any user can lock pg_settings, and standbys replay the lock.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 func awaitEnabled(t *testing.T, c *harness.Cluster, d time.Duration, uids ...string) {

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/tests/certs"
-	"stolon/tests/harness"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
 )
 
 // All processes are alive and connected in these faults, and yet clients fail.

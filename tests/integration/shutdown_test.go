@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // When the whole cluster shuts down, the master's keeper does not wait for a switchover, because all

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // The variables with the texts of doc/operations/sites.md and doc/getting-started/install.md.

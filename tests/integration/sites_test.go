@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // twoSites starts a cluster and a standby cluster of it, each with its own store.

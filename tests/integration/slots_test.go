@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // With syncLogicalSlots the consumer of a failover slot resumes on the new master without a gap, even

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql/proc"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // overflowSnapshot makes a restartpoint on the standbys at which a transaction with 100 savepoints is open. A standby

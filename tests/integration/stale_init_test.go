@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // Cluster data from just after "stolonctl init" is restored, twice. The cluster's data is neither set

@@ -14,7 +14,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/store/kv"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // contradicted is a cluster with a row, whose store is about to be tampered with.

@@ -15,7 +15,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The master serves for longer than proxyTimeout while the store is down, and then dies. Its stored position says

@@ -17,8 +17,8 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 const allRows = "select string_agg(n::text, ',' order by n) from rows"

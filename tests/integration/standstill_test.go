@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/event"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The replay of DROP DATABASE waits for backends, under no wait event of a recovery conflict. Both the promotion of one

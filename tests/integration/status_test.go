@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // status has the fields of "stolonctl status -f json-v2" that these tests use.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"stolon/internal/event"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 func TestStatusWithoutHeartbeats(t *testing.T) {

@@ -25,9 +25,9 @@ import (
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
-	"stolon/tests/certs"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 const (

@@ -18,9 +18,9 @@ import (
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
-	"stolon/tests/certs"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // shortSessions lowers Consul's minimum session TTL from 10 s. A session expires after twice its TTL.

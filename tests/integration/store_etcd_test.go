@@ -21,8 +21,8 @@ import (
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kvtest"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 func openStore(t *testing.T, endpoints string, timeout time.Duration) kv.Backend {

@@ -17,8 +17,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
 	"stolon/internal/store/kv"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // A process's connection to the store hangs, as behind a load balancer whose backend has died. Even

@@ -17,8 +17,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/store"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // These tests use the real API server if $STOLON_TEST_STORE_BACKEND is "kubernetes", otherwise the

@@ -9,8 +9,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // alarm raises or clears etcd's NOSPACE alarm, under which etcd serves reads and rejects writes.

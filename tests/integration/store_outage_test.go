@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // storeFaults are the faults of a store member, each with its repair.

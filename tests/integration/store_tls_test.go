@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"stolon/internal/daemon"
-	"stolon/tests/certs"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // getOver opens the store and reads once.

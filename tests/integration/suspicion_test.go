@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/certs"
-	"stolon/tests/harness"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
 )
 
 // probeSessions counts the sessions that the standbys' keepers have on an instance.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The streams outlast a change of the password, but no standby could connect to a new master.

@@ -13,8 +13,8 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // A switchover loses nothing, with and without synchronous replication: no

@@ -13,7 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/conf"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // PostgreSQL accepts any client with a synchronous standby's application_name as that standby. The

@@ -12,7 +12,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // A base backup includes a separate WAL directory and tablespaces, and places them next to those of

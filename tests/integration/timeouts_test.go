@@ -16,7 +16,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // slowRelay forwards one connection to the port, and passes on the responses at 4 MB/s at most. It returns its port.

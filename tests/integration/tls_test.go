@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/tests/certs"
-	"stolon/tests/harness"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
 )
 
 // Replication, base backups and rewinds go over TLS with certificates on both

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // The second promotion renames the first segment of timeline 2 to .partial. The master would send the end of timeline 1

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 const startupWaitEvent = "select wait_event from pg_stat_activity where backend_type = 'startup'"

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // The procedure in doc/operations/major_upgrade.md; internal/archtest compares them.

@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/crypto/bcrypt"
 
-	"stolon/tests/certs"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // With TLS, client certificates and a password, no path of any daemon answers a client that lacks

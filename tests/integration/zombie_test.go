@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 // lingering is the status of a keeper that waits for a postmaster to be reaped.

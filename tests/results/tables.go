@@ -9,7 +9,7 @@ import (
 type version struct{ name, job string }
 
 // dependencies are the rows of the README's table. The job "all" uses the PostgreSQL of Debian 12, and the etcd that
-// tests/tools pins.
+// tests/setup/tools pins.
 var dependencies = []struct {
 	name, supported string
 	versions        []version

@@ -2,11 +2,11 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154 # root is set by the script that sources this
 
-# need_kubernetes builds the named programs of tests/tools/kubernetes (default: all of them)
+# need_kubernetes builds the named programs of tests/setup/tools/kubernetes (default: all of them)
 # into .test/kubernetes/bin, and exports that directory as KUBERNETES_BIN. With an empty build
 # cache, all of them take about 20 CPU minutes and 5 GB, half of it for kube-apiserver.
 need_kubernetes() {
-	local module=$root/tests/tools/kubernetes program package stamp version minor ldflags
+	local module=$root/tests/setup/tools/kubernetes program package stamp version minor ldflags
 	[ $# -gt 0 ] || set -- kube-apiserver kubectl helm kube-controller-manager kube-scheduler kubelet kube-proxy
 	export KUBERNETES_BIN=$root/.test/kubernetes/bin
 	mkdir -p "$KUBERNETES_BIN"

@@ -157,12 +157,12 @@ end_fetch() { exec 7>&-; }
 # need_tool builds package $2 of the pinned Go tool $1 into .test/bin.
 need_tool() {
 	local bin=$root/.test/bin/$1 stamp
-	stamp=$(cksum <"$root/tests/tools/$1/go.sum")
+	stamp=$(cksum <"$root/tests/setup/tools/$1/go.sum")
 	begin_fetch
 	if [ ! -x "$bin" ] || [ "$(cat "$bin.stamp" 2>/dev/null)" != "$stamp" ]; then
 		say "building $1 into .test/bin (once, a few minutes)"
 		mkdir -p "$root/.test/bin"
-		(cd "$root/tests/tools/$1" && CGO_ENABLED=0 GOOS='' GOARCH='' go build -trimpath -buildvcs=false -o "$bin" "$2")
+		(cd "$root/tests/setup/tools/$1" && CGO_ENABLED=0 GOOS='' GOARCH='' go build -trimpath -buildvcs=false -o "$bin" "$2")
 		echo "$stamp" >"$bin.stamp"
 	fi
 	end_fetch

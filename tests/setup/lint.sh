@@ -53,7 +53,7 @@ lint_workflows() {
 
 lint_alert_rules() {
 	say "alert rules"
-	quiet go test -vet=off -tags integration ./tests/chart -run TestAlertsAreGenerated
+	quiet go test -vet=off -tags integration ./tests/deployment/chart -run TestAlertsAreGenerated
 	if need_debian_program promtool prometheus; then
 		quiet promtool check config examples/monitoring/prometheus.yaml
 		quiet promtool test rules examples/monitoring/alerts_test.yaml

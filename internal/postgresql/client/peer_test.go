@@ -10,8 +10,8 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/testutil"
-	"stolon/tests/certs"
-	"stolon/tests/impostor"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/impostor"
 )
 
 func sourceAt(s *impostor.Server, method string) postgresql.Source {

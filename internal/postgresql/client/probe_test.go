@@ -14,7 +14,7 @@ import (
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/postgresql/proc"
-	"stolon/tests/impostor"
+	"stolon/tests/lib/impostor"
 )
 
 // serve sends reply on each connection, or nothing if it is empty.

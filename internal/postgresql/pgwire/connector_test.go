@@ -9,8 +9,8 @@ import (
 
 	"github.com/lib/pq"
 
-	"stolon/tests/certs"
-	"stolon/tests/impostor"
+	"stolon/tests/lib/certs"
+	"stolon/tests/lib/impostor"
 )
 
 func TestServerCertificateIsVerifiedAsSSLModeDemands(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"stolon/internal/postgresql/internal/testutil"
 	"stolon/internal/postgresql/tlsfile"
-	"stolon/tests/certs"
+	"stolon/tests/lib/certs"
 )
 
 func TestUnusableCertificateIsReported(t *testing.T) {

@@ -1,5 +1,5 @@
 // Package routing decides where a proxy forwards clients (Decide), and until when (Lease, protocol.md L1 to L3).
-// It is pure, and tests/model checks the rules of the lease.
+// It is pure, and tests/sim/leasemodel checks the rules of the lease.
 //
 // Start with Lease. Either a check of the store or the grants of all keepers renew it. Each renewal has a method for
 // its beginning and one for its completion, because the lease counts from when the request was sent.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"stolon/tests/certs"
+	"stolon/tests/lib/certs"
 )
 
 // handshake connects with conf to a server that has this certificate.

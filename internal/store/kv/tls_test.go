@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"stolon/tests/certs"
+	"stolon/tests/lib/certs"
 )
 
 func TestClientCertificateIsReadForEveryConnection(t *testing.T) {

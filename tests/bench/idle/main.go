@@ -9,7 +9,7 @@
 // background work too. A daemon's CPU time is without its children. With
 // STOLON_TEST_STORE_BACKEND=kubernetes it counts the writes of the ConfigMap and their size instead.
 //
-// As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
+// As root it re-executes itself as an ordinary user. Package tests/lib/harness describes that, and the
 // variables that select other binaries.
 package main
 
@@ -24,8 +24,8 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 var (

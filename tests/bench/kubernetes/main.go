@@ -20,8 +20,8 @@ import (
 	"strings"
 	"time"
 
-	"stolon/tests/harness"
-	"stolon/tests/kubecluster"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/kubecluster"
 )
 
 func main() {

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql/pgwire"
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 const (

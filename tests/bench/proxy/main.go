@@ -6,7 +6,7 @@
 // The contenders take short turns, so that changes of the machine's speed affect them equally. Queries are those
 // of pgbench --select-only --protocol=prepared. CPU time is that of the proxy's process, in user and kernel mode.
 //
-// As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
+// As root it re-executes itself as an ordinary user. Package tests/lib/harness describes that, and the
 // variables that select other binaries.
 package main
 
@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 var (

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 const (

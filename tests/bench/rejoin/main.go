@@ -17,7 +17,7 @@
 //
 //	STOLON_TEST_SCRATCH=/var/tmp go run ./tests/bench/rejoin -size 10240 -sync -n 3
 //
-// As root it re-executes itself as an ordinary user. Package tests/harness describes that, and the
+// As root it re-executes itself as an ordinary user. Package tests/lib/harness describes that, and the
 // variables that select other binaries.
 package main
 
@@ -29,7 +29,7 @@ import (
 	"strings"
 	"time"
 
-	"stolon/tests/harness"
+	"stolon/tests/lib/harness"
 )
 
 var (

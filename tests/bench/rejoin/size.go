@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"stolon/tests/harness"
-	"stolon/tests/servers"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // sizeTimeout bounds the waits that depend on the size of the database.

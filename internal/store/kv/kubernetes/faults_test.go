@@ -29,7 +29,7 @@ import (
 	"stolon/internal/store/kv/kubernetes"
 	"stolon/internal/store/kv/kubernetes/fakeapi"
 	"stolon/internal/store/kv/kvtest"
-	"stolon/tests/servers"
+	"stolon/tests/lib/servers"
 )
 
 // An interceptor handles a request in the place of the API server, to which next forwards it.

@@ -12,7 +12,7 @@ import (
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/kubernetes"
 	"stolon/internal/store/kv/kvtest"
-	"stolon/tests/servers"
+	"stolon/tests/lib/servers"
 )
 
 // TestStandIn gives each case its own server, because a stand-in executes one request at a time.

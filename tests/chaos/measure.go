@@ -1,0 +1,239 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
+)
+
+const (
+	// settleTime is how long the cluster is healthy before a fault. A standby that has just joined isn't promoted
+	// (protocol.md L5), and one that has stalled isn't chosen as a replacement.
+	settleTime = 10 * time.Second
+	// observation is how long a run continues after a fault of fixed duration, whose end may cause a failover too.
+	observation = 25 * time.Second
+)
+
+// runMeasurements prints what each fault costs the clients. One client per proxy commits a row every 10 ms, and another
+// one logs in twice a second. The result of a run is the longest time in which no client got an acknowledgement, so it
+// doesn't depend on the clients' TCP timeouts.
+func runMeasurements(ctx context.Context, faults []fault) (exitStatus int) {
+	measureAll := func(onSite siteRunner) {
+		for _, f := range faults {
+			if f.lasts > 0 {
+				f.lasts = cmp.Or(*lasting, f.lasts)
+			}
+			exitStatus = max(exitStatus, measure(ctx, f, onSite))
+		}
+	}
+	if !*inUse {
+		measureAll(onNewSite)
+		return exitStatus
+	}
+
+	// The faults share a site, because loading its data takes as long as several runs.
+	siteStatus := onNewSite(func(s *site) {
+		harness.FullUsage.Start(s.manager.proxies()[0])
+		measureAll(func(use func(*site)) int {
+			use(s)
+			return 0
+		})
+	})
+	return max(exitStatus, siteStatus)
+}
+
+// A siteRunner calls use with a healthy site.
+type siteRunner func(use func(*site)) (exitStatus int)
+
+func onNewSite(use func(*site)) int {
+	spec := harness.Spec{"synchronousReplication": *synchronous}
+	if *inUse {
+		spec["pgParameters"] = harness.FullUsage.Parameters()
+	}
+	return harness.Run(func(t *harness.Script) { use(newSite(t, spec)) })
+}
+
+// A result is what the clients have observed in one run.
+type result struct {
+	gap          time.Duration // in which no client got an acknowledgement
+	clientGap    time.Duration // the longest of any single client
+	storeOutage  time.Duration // until the store accepted a write; 0 if not measured
+	postgres     time.Duration // of gap, what PostgreSQL took for its shutdown and promotion
+	firstCommit  time.Duration // from the end of the promotion to the next acknowledgement; 0 without one
+	disconnects  int
+	failedLogins int
+	failedOver   bool
+	slowdown     slowdown // only of a degradation
+}
+
+// measureOnce injects a fault, and returns when the cluster is healthy again.
+func measureOnce(s *site, f fault) result {
+	if f.electsStoreLeader {
+		s.manager.colocateLeaders()
+	}
+	s.awaitHealthy()
+	settled := time.After(settleTime + rand.N(5*time.Second)) // a random phase relative to the heartbeats
+	if *inUse {
+		defer harness.FullUsage.OpenIdleSessions(s.manager.proxies()[0])()
+	}
+	<-settled
+	s.recordRoles()
+
+	var failedLogins atomic.Int64
+	defer repeat(500*time.Millisecond, func() {
+		if err := s.manager.proxies()[0].Connect(5 * time.Second); err != nil {
+			failedLogins.Add(1)
+		}
+	})()
+	disconnects := s.disconnects()
+	timeline := s.timeline()
+	marks := logMarks{}
+	if s.Cluster != nil {
+		marks = s.markLogs()
+	}
+	endPreparation := noRepair
+	if f.prepare != nil {
+		endPreparation = f.prepare(s)
+	}
+	start := time.Now()
+	repair := f.inject(s)
+
+	var r result
+	if f.electsStoreLeader {
+		r.storeOutage = s.awaitStore(start, s.members[(s.masterHost+1)%hostCount])
+	}
+	s.outlast(f)
+	if isDegradation(f.name) {
+		r.slowdown = s.measureSlowdown(start, time.Now())
+	}
+	r.postgres = s.postgresTime(marks)
+	r.firstCommit = s.timeToFirstCommit(marks)
+	repair()
+	endPreparation()
+	s.awaitHealthy()
+	if f.lasts > 0 {
+		time.Sleep(observation)
+	}
+
+	r.gap = harness.Gap(start, s.writers...)
+	for _, w := range s.writers {
+		r.clientGap = max(r.clientGap, w.Gap(start))
+	}
+	r.disconnects = s.disconnects() - disconnects
+	r.failedLogins = int(failedLogins.Load())
+	r.failedOver = s.timeline() != timeline
+	return r
+}
+
+// measure prints one line for each run and a summary, and returns the exit status.
+func measure(ctx context.Context, f fault, onSite siteRunner) int {
+	label := fmt.Sprintf("%s, %s, sync %t", *systemName, f.name, *synchronous)
+	if *inUse {
+		label += ", in use"
+	}
+	if *proxyCount != hostCount {
+		label += fmt.Sprintf(", %d proxies", *proxyCount)
+	}
+
+	var results []result
+	var lost int
+	status := onSite(func(s *site) {
+		for n := range *runs {
+			if ctx.Err() != nil {
+				s.t.Fatal("interrupted")
+			}
+			results = append(results, measureOnce(s, f))
+			printRun(fmt.Sprintf("%s, run %d", label, n+1), f, results[n])
+		}
+		lost = s.lostRows()
+	})
+	if status != 0 {
+		return status
+	}
+
+	printSummary(label, f, results, lost)
+	if *synchronous && lost > 0 {
+		return 1
+	}
+	return 0
+}
+
+func printRun(label string, f fault, r result) {
+	fmt.Printf("%s: %.2f s without a commit, failover: %t", label, r.gap.Seconds(), r.failedOver)
+	if f.electsStoreLeader {
+		fmt.Printf(", store unavailable for %.2f s", r.storeOutage.Seconds())
+	}
+	if r.firstCommit > 0 {
+		fmt.Printf(", first commit %.2f s after the promotion", r.firstCommit.Seconds())
+	}
+	if f.lasts > 0 {
+		fmt.Printf(", %.2f s for the slowest client, %d sessions closed, %d logins failed",
+			r.clientGap.Seconds(), r.disconnects, r.failedLogins)
+	}
+	if isDegradation(f.name) {
+		fmt.Printf(", rate of commits below 90 %% for %.1f s (lowest %.0f %%, %.0f %% before the repair)",
+			r.slowdown.lasted.Seconds(), 100*r.slowdown.lowest, 100*r.slowdown.last)
+	}
+	fmt.Println()
+}
+
+func printSummary(label string, f fault, results []result, lostRows int) {
+	var gaps, storeOutages, postgresTimes, firstCommits []time.Duration
+	failovers := 0
+	for _, r := range results {
+		gaps = append(gaps, r.gap)
+		storeOutages = append(storeOutages, r.storeOutage)
+		postgresTimes = append(postgresTimes, r.postgres)
+		firstCommits = append(firstCommits, r.firstCommit)
+		if r.failedOver {
+			failovers++
+		}
+	}
+
+	fmt.Printf("%s: n %d, median %.2f s, maximum %.2f s, %d failovers, %d acknowledged rows lost",
+		label, len(results), harness.Median(gaps).Seconds(), slices.Max(gaps).Seconds(), failovers, lostRows)
+	if f.electsStoreLeader {
+		fmt.Printf(", median of the store's election %.2f s", harness.Median(storeOutages).Seconds())
+	}
+	if share := harness.Median(postgresTimes); share > 0 {
+		fmt.Printf(", median of PostgreSQL's shutdown and promotion %.2f s", share.Seconds())
+	}
+	if longest := slices.Max(firstCommits); longest > 0 {
+		fmt.Printf(", first commit at most %.2f s after the promotion", longest.Seconds())
+	}
+	fmt.Println()
+}
+
+// awaitStore waits until member accepts a write, and returns the time since start.
+func (s *site) awaitStore(start time.Time, member *servers.Store) time.Duration {
+	for time.Since(start) < timeout && !member.AcceptsWrite(100*time.Millisecond) {
+		time.Sleep(10 * time.Millisecond)
+	}
+	return time.Since(start)
+}
+
+// timeline returns the master's timeline, which changes with every promotion.
+func (s *site) timeline() (timeline string) {
+	harness.Await(s.t, timeout, "the master answers", func() (string, bool) {
+		var err error
+		timeline, err = s.manager.proxies()[0].Try(5*time.Second, "select left(pg_walfile_name(pg_current_wal_lsn()), 8)")
+		return fmt.Sprint(err), err == nil
+	})
+	return timeline
+}
+
+// disconnects returns how many of the writers' sessions have ended.
+func (s *site) disconnects() (n int) {
+	for _, w := range s.writers {
+		failed, _ := w.FailedConnects()
+		n += w.Connections() - failed
+	}
+	return n
+}
