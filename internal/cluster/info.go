@@ -19,8 +19,15 @@ const (
 	CurrentProtocol Protocol = 1
 )
 
-// IsLegacy reports whether the process runs 0.17 (protocol.md V1).
-func (p Protocol) IsLegacy() bool { return p == LegacyProtocol }
+// IsExtended reports whether the process is known to support the extensions of 0.17's protocol (protocol.md V1). It is
+// false for a process of 0.17, and also for the zero value that stands for a missing heartbeat.
+func (p Protocol) IsExtended() bool { return p != LegacyProtocol }
+
+// IsLegacy reports whether this is the heartbeat of a keeper of 0.17. It is false for the zero value.
+func (k KeeperInfo) IsLegacy() bool { return k.InfoUID != "" && !k.Protocol.IsExtended() }
+
+// IsLegacy reports whether this is the heartbeat of a proxy of 0.17. It is false for the zero value.
+func (p ProxyInfo) IsLegacy() bool { return p.InfoUID != "" && !p.Protocol.IsExtended() }
 
 // KeeperInfo is a keeper's heartbeat. It is published at least every sleepInterval.
 type KeeperInfo struct {
@@ -216,8 +223,9 @@ type PostgresState struct {
 	ReceiverUp bool `json:"receiverUp,omitempty"`
 	// Upstream is zero unless the instance follows an external primary.
 	Upstream Upstream `json:"upstream,omitzero"`
-	// AwaitsSnapshot reports that a healthy standby accepts no connections. It can still be promoted.
-	AwaitsSnapshot bool `json:"awaitsSnapshot,omitempty"`
+	// LoginsBlocked reports that a healthy standby accepts no connections, because it awaits a snapshot of the running
+	// transactions or a lock on a system catalog. It can still be promoted.
+	LoginsBlocked bool `json:"loginsBlocked,omitempty"`
 	// ReplayEstimated reports that ReplayPos is only an upper bound, so that a later report may have a lower one without
 	// a loss of WAL. A standby that accepts no connections reports the end of its WAL once replay has opened the last
 	// segment.

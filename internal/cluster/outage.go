@@ -75,10 +75,10 @@ func (k KeeperInfo) runsAsMaster(master *DB) bool {
 		return false
 	case !report.Healthy:
 		return report.ClientsCommit || report.Login.ShowsServing()
-	case report.AwaitsSnapshot || report.Login.Failure == LoginClosed:
+	case report.LoginsBlocked || report.Login.Failure == LoginClosed:
 		return false
 	}
-	return report.Primary || master.Spec.Role == RoleStandby || k.Protocol.IsLegacy() // 0.17 doesn't report its role
+	return report.Primary || master.Spec.Role == RoleStandby || !k.Protocol.IsExtended() // 0.17 doesn't report its role
 }
 
 // abortsWritesForLackOfSpace reports whether the write transactions of the keeper's instance abort on a full disk, and

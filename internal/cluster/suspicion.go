@@ -72,5 +72,5 @@ func (v View) countsAgainstMaster(s Suspicion) bool {
 	}
 	info, published := v.Keepers[master.Spec.KeeperUID]
 	sameProcess := s.MasterBootUUID == "" || s.MasterBootUUID == info.BootUUID
-	return !published || (sameProcess && !info.Protocol.IsLegacy())
+	return !published || (sameProcess && info.Protocol.IsExtended())
 }

@@ -115,7 +115,7 @@ func initEffect(e *env, old existingData, r store.Replacement) string {
 	if r.DiscardData {
 		effect = discardEffect(e, old, r, keepers)
 	}
-	if legacy := keepersWhere(keepers, func(k cluster.KeeperInfo) bool { return k.Protocol.IsLegacy() }); legacy != "" {
+	if legacy := keepersWhere(keepers, cluster.KeeperInfo.IsLegacy); legacy != "" {
 		effect += " But these keepers run stolon 0.17, which DELETES the data that it replaces: " + legacy + "."
 	}
 	return effect

@@ -36,11 +36,11 @@ func pausedError(pause *cluster.Pause) error {
 	return errors.New(cluster.PausedBy(pause.By))
 }
 
-// errUnsupportedLeader reports that the leading sentinel runs 0.17.
+// errUnsupportedLeader reports that no sentinel leads, or that the leader runs 0.17.
 var errUnsupportedLeader = errors.New("no sentinel is leading, or its version doesn't support this; " +
 	"start or upgrade the sentinels")
 
-// unsupportedKeeperError reports that a keeper runs 0.17.
+// unsupportedKeeperError reports that a keeper has no heartbeat or runs 0.17.
 func unsupportedKeeperError(uid string) error {
 	return fmt.Errorf("keeper %s is not running, or its version doesn't support this; start or upgrade it", uid)
 }

@@ -97,9 +97,9 @@ func (o *reinitOptions) validate(s live.Snapshot, uid string) error {
 		return hasMasterError(uid)
 	case s.State.Data.DBOf(uid) == nil:
 		return fmt.Errorf("keeper %s has no PostgreSQL; it gets a copy automatically when it becomes a standby", uid)
-	case s.State.Keepers[uid].Protocol.IsLegacy():
+	case !s.State.Keepers[uid].Protocol.IsExtended():
 		return unsupportedKeeperError(uid)
-	case s.State.Sentinels[s.Leader].Protocol.IsLegacy():
+	case !s.State.Sentinels[s.Leader].Protocol.IsExtended():
 		return errUnsupportedLeader
 	}
 

@@ -51,7 +51,7 @@ func (o *reloadOptions) run(e *env, args []string) error {
 			return fmt.Errorf(`not reloaded: keeper %s has no PostgreSQL; "stolonctl status" lists the keepers`,
 				cluster.Printable(uid))
 		}
-		if s.State.Keepers[uid].Protocol.IsLegacy() {
+		if !s.State.Keepers[uid].Protocol.IsExtended() {
 			return fmt.Errorf("not reloaded: %w", unsupportedKeeperError(uid))
 		}
 		summary = append(summary, uid+": PostgreSQL will read its configuration again; no client notices")

@@ -83,7 +83,7 @@ func (e *env) announceMove(move masterMove, willPrompt bool) {
 // has not answered.
 func (e *env) preview(s live.Snapshot, upstream *cluster.StandbyConfig, timeout time.Duration) (cluster.Result, error) {
 	master := s.Report.Keeper(s.Report.Master)
-	if master.State != status.Running || s.State.Keepers[master.UID].Protocol.IsLegacy() {
+	if master.State != status.Running || !s.State.Keepers[master.UID].Protocol.IsExtended() {
 		return cluster.Result{}, errors.New(`the master is not ready, or its keeper runs 0.17; see "stolonctl status"`)
 	}
 

@@ -24,7 +24,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 	if err != nil {
 		return err
 	}
-	if s.State.Sentinels[s.Leader].Protocol.IsLegacy() {
+	if !s.State.Sentinels[s.Leader].Protocol.IsExtended() {
 		return fmt.Errorf("not scheduled: %w", errUnsupportedLeader)
 	}
 

@@ -211,7 +211,7 @@ func rolloutOf(st *store.State, settings cluster.Settings) rollout {
 	r := rollout{needsRestart: plan.Restarts(st.View, plan.RestartRequest{Pending: true}).Keepers()}
 	for _, uid := range cluster.SortedKeys(st.Keepers) {
 		info, db := st.Keepers[uid], st.Data.DBOf(uid)
-		if db == nil || !db.Status.Healthy || info.Protocol.IsLegacy() {
+		if db == nil || !db.Status.Healthy || !info.Protocol.IsExtended() {
 			continue // the keeper has no DB, is down, or runs 0.17, which doesn't report rejected settings
 		}
 

@@ -85,7 +85,7 @@ var keeperEvents = []Definition{
 		},
 	},
 	{
-		Name: "AwaitsSnapshot", Code: "awaits-snapshot", Class: ClassProblem, Severity: Warning,
+		Name: "LoginsBlocked", Code: "logins-blocked", Class: ClassProblem, Severity: Warning,
 		Text: "the standby awaits a snapshot of the running transactions, or a lock on a system catalog: " +
 			"it accepts no connections, but can be promoted",
 		Remedy: []Action{

@@ -76,7 +76,7 @@ const (
 	NoReplication              Code = "no-replication"
 	NoWALSender                Code = "no-wal-sender"
 	CatalogLocked              Code = "catalog-locked"
-	AwaitsSnapshot             Code = "awaits-snapshot"
+	LoginsBlocked              Code = "logins-blocked"
 	KeeperLostMaster           Code = "keeper-lost-master"
 	RepeatedCrashes            Code = "repeated-crashes"
 	BadCertificates            Code = "bad-certificates"

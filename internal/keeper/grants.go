@@ -77,7 +77,7 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 // masterReading returns the position in the last sample if the keeper runs the master, and otherwise the zero value.
 func masterReading(s snapshot.Snapshot) grant.Reading {
 	db, observed := s.MasterDB(), s.Instance
-	if db == nil || observed.DBUID != db.UID || !observed.Sampled || !observed.Recovered {
+	if db == nil || observed.DBUID != db.UID || !observed.Queried || !observed.Recovered {
 		return grant.Reading{}
 	}
 	return grant.Reading{DB: db.UID, Position: observed.Position, At: observed.Began}

@@ -60,7 +60,7 @@ func TestNewDBIsInitializedStartedAndReported(t *testing.T) {
 		if !isDB1 || !serves {
 			t.Errorf("reported %+v", s)
 		}
-		if i.BootUUID != "boot1" || i.PostgresBinaryVersion.Maj != 15 || i.Protocol.IsLegacy() {
+		if i.BootUUID != "boot1" || i.PostgresBinaryVersion.Maj != 15 || !i.Protocol.IsExtended() {
 			t.Errorf("reported %+v", i)
 		}
 	})

@@ -16,8 +16,9 @@ type Observation struct {
 	Generation int64
 
 	DataDirStatus
-	// Sampled reports that the instance has answered the keeper's queries.
-	Sampled bool
+	// Queried reports that the instance has answered the keeper's queries. With LoginsBlocked, there is a Sample although
+	// it has not.
+	Queried bool
 	// SampleTimedOut reports that the instance has not answered them within the request timeout.
 	SampleTimedOut bool
 	// StandbyHangs reports that they have failed with ErrStandbyHangs, and that no locked system catalog explains that.
@@ -96,7 +97,7 @@ type WALEnd struct {
 
 // HasSample reports whether Sample is valid: the instance has answered, or it is a standby that accepts no connections
 // but can be promoted.
-func (o Observation) HasSample() bool { return o.Sampled || o.AwaitsSnapshot }
+func (o Observation) HasSample() bool { return o.Queried || o.LoginsBlocked }
 
 // ReplayMayBeStuck reports whether only the I/O of a standby's recovery can show that its replay is not blocked.
 func (o Observation) ReplayMayBeStuck() bool {
@@ -109,7 +110,7 @@ func (o Observation) IsStandby() bool { return o.HasSample() && !o.Primary }
 // RunsAsPrimary reports whether a primary is running. Without a sample, a server counts as a primary unless it has a
 // standby.signal.
 func (o Observation) RunsAsPrimary() bool {
-	if o.Sampled {
+	if o.Queried {
 		return o.Running && o.Primary
 	}
 	return o.Running && !o.StandbySignal

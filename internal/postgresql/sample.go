@@ -27,7 +27,7 @@ type Sample struct {
 	// Replayed is the end of a record that a standby has replayed or a primary has flushed, or 0 if
 	// none is known. The WAL up to there survives a crash.
 	Replayed wal.LSN
-	// ReplayEstimated reports that Replayed is only an upper bound. That requires AwaitsSnapshot.
+	// ReplayEstimated reports that Replayed is only an upper bound. That requires LoginsBlocked.
 	ReplayEstimated bool
 	// Recovering reports whether a standby is still replaying the WAL that it had at startup.
 	Recovering bool
@@ -46,10 +46,10 @@ type Sample struct {
 	// set only until the standby has replayed the first record of that timeline. Position doesn't include the WAL of
 	// that timeline.
 	ReceivesLaterTimeline bool
-	// AwaitsSnapshot reports that a consistent standby accepts no connections, because it doesn't know which
+	// LoginsBlocked reports that a consistent standby accepts no connections, because it doesn't know which
 	// transactions are running, or because one of them has locked a system catalog. The sample is then from its files and
 	// processes; see datadir.Reader.SampleRecovery.
-	AwaitsSnapshot bool
+	LoginsBlocked bool
 	// ReplayWait is what a standby's replay waits for, other than WAL. If replay waits for a command, ReplayCommand
 	// names the parameter that has the command. The monitor derives ReplayCommand from
 	// DataDirStatus.RunsRestoreCommand.

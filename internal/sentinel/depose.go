@@ -111,7 +111,7 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 		return nil
 	}
 
-	if st.Sentinels[uid].Protocol.IsLegacy() {
+	if !st.Sentinels[uid].Protocol.IsExtended() {
 		// A leader of 0.17 is never deposed. It decides only once per sleepInterval, and would continue without its
 		// session.
 		s.overdue.interval = min(2*s.overdue.interval, maxLeaderCheckInterval)

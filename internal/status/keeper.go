@@ -73,22 +73,22 @@ type KeeperState string
 
 // States of a keeper that reports.
 const (
-	Running        KeeperState = "running"     // a primary
-	Streaming      KeeperState = "streaming"   // a standby with little lag
-	CatchingUp     KeeperState = "catching up" // a standby with much WAL to receive
-	Replaying      KeeperState = "replaying"   // a standby with much WAL to replay
-	NotStreaming   KeeperState = "no WAL"      // a standby that receives nothing from the master
-	Joining        KeeperState = "joining"     // the instance is being resynchronized as a standby
-	Copying        KeeperState = "copying"     // the keeper is taking a base backup, or running pg_rewind
-	Restoring      KeeperState = "restoring"
-	Initializing   KeeperState = "initializing"
-	Promoting      KeeperState = "promoting"
-	StartFailing   KeeperState = "can't start"
-	NotReady       KeeperState = "not ready"       // PostgreSQL is starting or unresponsive
-	LoginRejected  KeeperState = "no login"        // PostgreSQL answers, but its keeper can't log in
-	AwaitsSnapshot KeeperState = "awaits snapshot" // a standby that accepts no connections
-	Parked         KeeperState = "parked"          // the keeper leaves the instance unchanged
-	Idle           KeeperState = "idle"            // a spare
+	Running       KeeperState = "running"     // a primary
+	Streaming     KeeperState = "streaming"   // a standby with little lag
+	CatchingUp    KeeperState = "catching up" // a standby with much WAL to receive
+	Replaying     KeeperState = "replaying"   // a standby with much WAL to replay
+	NotStreaming  KeeperState = "no WAL"      // a standby that receives nothing from the master
+	Joining       KeeperState = "joining"     // the instance is being resynchronized as a standby
+	Copying       KeeperState = "copying"     // the keeper is taking a base backup, or running pg_rewind
+	Restoring     KeeperState = "restoring"
+	Initializing  KeeperState = "initializing"
+	Promoting     KeeperState = "promoting"
+	StartFailing  KeeperState = "can't start"
+	NotReady      KeeperState = "not ready"      // PostgreSQL is starting or unresponsive
+	LoginRejected KeeperState = "no login"       // PostgreSQL answers, but its keeper can't log in
+	LoginsBlocked KeeperState = "logins blocked" // a standby that accepts no connections
+	Parked        KeeperState = "parked"         // the keeper leaves the instance unchanged
+	Idle          KeeperState = "idle"           // a spare
 )
 
 // States of a keeper that has stopped reporting.
@@ -290,7 +290,7 @@ func (b *builder) instanceState(k Keeper, db *cluster.DB, info cluster.KeeperInf
 // replicationState returns the state of a healthy instance, and its detail.
 func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
 	// Keepers of 0.17 report neither Primary nor ReceiverUp.
-	detailed := !info.Protocol.IsLegacy()
+	detailed := info.Protocol.IsExtended()
 	inRecovery := detailed && !info.PostgresState.Primary
 	receiverDown := detailed && !info.PostgresState.ReceiverUp
 	lag := max(valueOrZero(k.ReceiveLag), valueOrZero(k.ReplayLag))
@@ -300,8 +300,8 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 		return Promoting, describeReplayBacklog(info.PostgresState.Stages.Get(cluster.StageReplay))
 	case k.Role == Master:
 		return Running, ""
-	case info.PostgresState.AwaitsSnapshot:
-		return AwaitsSnapshot, ""
+	case info.PostgresState.LoginsBlocked:
+		return LoginsBlocked, ""
 	case db.Spec.Role == cluster.RoleMaster:
 		return Parked, "it was the master, and stays as it is until the new master's standbys are in sync"
 	case receiverDown || b.isDisconnectedFromMaster(db):

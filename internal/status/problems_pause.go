@@ -20,12 +20,12 @@ func pauseProblems(b *builder) []event.Problem {
 
 	var ignoring []string
 	for _, uid := range cluster.SortedKeys(b.Sentinels) {
-		if b.Sentinels[uid].Protocol.IsLegacy() {
+		if !b.Sentinels[uid].Protocol.IsExtended() {
 			ignoring = append(ignoring, "sentinel "+uid)
 		}
 	}
 	for _, uid := range cluster.SortedKeys(b.Keepers) {
-		if info := b.Keepers[uid]; !info.Stopping && info.Protocol.IsLegacy() {
+		if info := b.Keepers[uid]; !info.Stopping && !info.Protocol.IsExtended() {
 			ignoring = append(ignoring, "keeper "+uid)
 		}
 	}

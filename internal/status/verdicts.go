@@ -68,7 +68,7 @@ func (b *builder) readVerdicts() {
 		b.verdicts.SilentProxies = cluster.SortedKeys(b.Proxies)
 	case b.Leader == "":
 		b.report.Verdicts = Leaderless
-	case hasInfo && leader.Protocol.IsLegacy():
+	case hasInfo && !leader.Protocol.IsExtended():
 		b.report.Verdicts = Unsupported
 	case leader.Verdicts == nil, b.isInitialized() && isOutdated:
 		b.report.Verdicts = Pending

@@ -198,7 +198,7 @@ func (c *Client) Dump(st *State) map[string][]byte {
 func (st *State) Legacy() []string {
 	var names []string
 	add := func(kind, uid string, protocol cluster.Protocol) {
-		if protocol.IsLegacy() {
+		if !protocol.IsExtended() {
 			names = append(names, kind+" "+cluster.Printable(uid))
 		}
 	}

@@ -276,7 +276,7 @@ func conformOverflowedSnapshot(t *testing.T, newServer func() *conformanceServer
 	waiting.await("its files show that the standby awaits a snapshot", func() bool {
 		s, err := waiting.dataDir.SampleRecovery(short(t), nil)
 		waiting.must(err)
-		return s != nil && s.AwaitsSnapshot && s.ReceiverUp && s.TimelineID == 1 && s.Replayed >= position
+		return s != nil && s.LoginsBlocked && s.ReceiverUp && s.TimelineID == 1 && s.Replayed >= position
 	})
 
 	promoted.promote()

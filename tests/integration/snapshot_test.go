@@ -292,7 +292,7 @@ func TestLockedStandbyReportsTheEndOfItsWAL(t *testing.T) {
 
 	isAtEnd := func() (string, bool) {
 		r := reportOf(c, standby)
-		return fmt.Sprintf("%+v", r), r.AwaitsSnapshot && !r.ReceiverUp && r.ReplayPos == r.XLogPos
+		return fmt.Sprintf("%+v", r), r.LoginsBlocked && !r.ReceiverUp && r.ReplayPos == r.XLogPos
 	}
 	harness.Await(t, waitTimeout, "the standby reports that it has replayed all its WAL", isAtEnd)
 	// The duration of the fault: PostgreSQL starts two more WAL receivers.

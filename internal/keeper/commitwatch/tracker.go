@@ -87,7 +87,7 @@ type input struct {
 
 func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSampleAge }
 
-func (in input) hasCurrentSample() bool { return in.instance.Sampled && !in.sampleIsLate() }
+func (in input) hasCurrentSample() bool { return in.instance.Queried && !in.sampleIsLate() }
 
 // tracker collects the evidence about one incarnation of a primary, and decides when to test. It does no I/O.
 type tracker struct {
@@ -124,7 +124,7 @@ func newTracker(first postgresql.Observation) *tracker {
 
 // observe updates the tracker. The instance's observation may be the same as in the previous call.
 func (t *tracker) observe(in input) {
-	if in.instance.Sampled {
+	if in.instance.Queried {
 		t.observeCommits(in.instance)
 	}
 	if in.hasCurrentSample() && in.instance.LWLockWait > 0 {
@@ -253,7 +253,7 @@ func (t *tracker) evidence(in input) Evidence {
 		return Evidence{Outcome: Stalled, Since: t.clientHangsSince}
 	}
 
-	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Sampled && in.sampleIsLate())
+	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Queried && in.sampleIsLate())
 	clientsSeen := !t.clientsSeenAt.IsZero() && in.now.Sub(t.clientsSeenAt) < in.failInterval
 	return Evidence{Outcome: t.outcome, ClientsCommit: t.outcome == Completing && samplesTimeOut && clientsSeen}
 }

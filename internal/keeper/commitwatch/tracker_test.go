@@ -19,7 +19,7 @@ func commits(in *input)  { in.instance.CommitMark++ }
 func confirms(in *input) { in.instance.Confirmed++ }
 func lwLock(in *input)   { in.instance.AwaitsLWLock = true }
 func noStore(in *input)  { in.storeLost = true }
-func timesOut(in *input) { in.instance.Sampled, in.instance.SampleTimedOut = false, true }
+func timesOut(in *input) { in.instance.Queried, in.instance.SampleTimedOut = false, true }
 
 func awaitsStandby(in *input) {
 	in.instance.CommitWait = time.Minute
@@ -97,7 +97,7 @@ func TestStallKeepsItsCauseWhenTheStandbyReturns(t *testing.T) {
 // track gives a tracker one sample a second, and returns its evidence after 20 s and the number of its tests.
 func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, tests int) {
 	in := input{routed: true, failInterval: 20 * time.Second}
-	in.instance.Sampled = true
+	in.instance.Queried = true
 	in.instance.SyncNames = "a"
 	in.instance.Confirmed = 1
 	t := newTracker(in.instance)

@@ -88,7 +88,7 @@ func (i *inspector) inspect(ctx context.Context) (reconcile.Input, error) {
 	if reconcile.DataIsUnusable(observed, stored, view.DB()) {
 		return reconcile.Input{}, errors.New(observed.Damaged)
 	}
-	if observed.Sampled {
+	if observed.Queried {
 		observed.Slots = i.slots.list(ctx, view)
 		closeOutage(i.memory, i.history, observed.Primary)
 		i.listPendingRestart(ctx, observed.PendingRestart)

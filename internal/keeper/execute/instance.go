@@ -335,7 +335,7 @@ func (i *instance) waitStarted(ctx context.Context, lacksWAL walShortage) error 
 
 		switch observed, err := i.monitor.Refresh(ctx); {
 		case err != nil:
-		case observed.AwaitsSnapshot && !observed.Recovering:
+		case observed.LoginsBlocked && !observed.Recovering:
 			return nil
 		case lacksWAL(observed):
 			return errors.New("it lacks WAL that it needs to become consistent")

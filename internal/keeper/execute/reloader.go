@@ -64,7 +64,7 @@ func (r *reloader) execute(ctx context.Context, in reconcile.Input, step reconci
 		r.memory.apply(reconcile.ArchivingResumes)
 	}
 
-	if err := r.reload(ctx, step, in.Observed.Sampled); err != nil {
+	if err := r.reload(ctx, step, in.Observed.Queried); err != nil {
 		return err
 	}
 	if op, requested := in.PendingOperation(cluster.OpReload); requested {

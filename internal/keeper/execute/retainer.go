@@ -75,7 +75,7 @@ func (r *retainer) inspect(ctx context.Context) (retention.Input, bool) {
 	s := r.snapshots.Load()
 	master := s.MasterDB()
 	awaitsPromotion := master != nil && master.Spec.Role == cluster.RoleMaster && !s.Instance.Primary
-	if !s.Instance.Sampled || awaitsPromotion {
+	if !s.Instance.Queried || awaitsPromotion {
 		return retention.Input{}, false
 	}
 

@@ -150,7 +150,7 @@ func (w *Watcher) observeInstance(now mono.Time, view clusterview.View, o postgr
 	if follow := view.DB().Spec.FollowConfig; fresh && follow != nil && follow.DBUID == w.link.db {
 		standby.Streaming, standby.Position = sample.ReceiverUp, sample.Position
 	}
-	w.link.evidence.Sampled(standby)
+	w.link.evidence.RecordSample(standby)
 }
 
 // loss returns the current loss of the master, or the zero value.
@@ -191,7 +191,7 @@ func (w *Watcher) canBeSuspected(ctx context.Context, keeperUID string) bool {
 	backoff := mono.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
 	for {
 		if info, err := w.opts.Store.KeeperRecord(keeperUID).Get(ctx); err == nil && info.Value != nil {
-			return !info.Value.Protocol.IsLegacy()
+			return info.Value.Protocol.IsExtended()
 		}
 		if !backoff.Wait(ctx) {
 			return false

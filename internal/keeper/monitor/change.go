@@ -52,7 +52,7 @@ func (c WALEndKnown) apply(m *Monitor) { m.latest.WALEnd = c.End }
 type Stopped struct{}
 
 func (Stopped) apply(m *Monitor) {
-	m.latest.Sampled = false
+	m.latest.Queried = false
 	m.latest.Sample = postgresql.Sample{}
 	m.latest.Followers = postgresql.Followers{Unverified: m.latest.Unverified}
 	m.latest.LimitsTooLow = false

@@ -24,7 +24,7 @@ type followerTracker struct {
 // joined returns the standbys of r.Joined, and those that have joined earlier through the same WAL sender. Under load
 // few samples show that a standby has replayed all that it was sent.
 func (f *followerTracker) joined(r postgresql.Observation) (uids []string) {
-	if !r.Sampled {
+	if !r.Queried {
 		return nil
 	}
 

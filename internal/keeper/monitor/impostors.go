@@ -23,7 +23,7 @@ func (m *Monitor) sample(ctx context.Context, r *postgresql.Observation) error {
 		return err
 	}
 
-	r.Sampled, r.Sample = true, sample
+	r.Queried, r.Sample = true, sample
 	r.Followers = followersIn(*r)
 	r.Impostors = slices.DeleteFunc(findImpostors(&sample), func(row postgresql.ReplicationRow) bool {
 		return !slices.ContainsFunc(candidates, func(c postgresql.ReplicationRow) bool { return c.PID == row.PID })

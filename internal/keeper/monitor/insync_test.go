@@ -28,7 +28,7 @@ func TestImpostorsAreIdentifiedBySlot(t *testing.T) {
 		{"with a name of its own", row("archive", "", "streaming"), false},
 	} {
 		s := postgresql.Sample{Primary: true, SyncNames: "stolon_db2", Standbys: []postgresql.ReplicationRow{tt.row}}
-		r := observation{Sampled: true, Sample: s}
+		r := observation{Queried: true, Sample: s}
 		r.Impostors = findImpostors(&s)
 		if got := len(conf.ConfirmingImpostors(r)) > 0; got != tt.want {
 			t.Errorf("%s: impostor %t, want %t", tt.name, got, tt.want)
@@ -57,7 +57,7 @@ func TestStandbyStaysUnverifiedAfterLeavingTheList(t *testing.T) {
 	} {
 		list := conf.SyncList{Active: true, Names: step.names}
 		sample := &postgresql.Sample{Primary: true, SyncNames: step.names, Standbys: step.rows}
-		r := observation{At: mono.Time(step.at), Sampled: true, Sample: *sample}
+		r := observation{At: mono.Time(step.at), Queried: true, Sample: *sample}
 		r.Impostors = findImpostors(sample)
 
 		tracker.observe(r, list)
@@ -77,7 +77,7 @@ func TestStandbyMustCatchUpAgain(t *testing.T) {
 	} {
 		var tracker syncTracker
 		list := conf.SyncList{Active: true, Names: "stolon_db2"}
-		o := observation{Sampled: true, Sample: postgresql.Sample{Primary: true, SyncNames: list.Names, Position: 100}}
+		o := observation{Queried: true, Sample: postgresql.Sample{Primary: true, SyncNames: list.Names, Position: 100}}
 		o.Standbys = []postgresql.ReplicationRow{
 			{ApplicationName: "stolon_db2", Slot: "stolon_db2", State: "streaming", SyncState: "sync", Flush: 100},
 		}

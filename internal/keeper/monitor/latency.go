@@ -61,7 +61,7 @@ type removal struct {
 
 // observe returns Followers.Latencies.
 func (t *latencyTracker) observe(r postgresql.Observation) map[string]cluster.Latency {
-	if !r.Sampled {
+	if !r.Queried {
 		return nil
 	}
 	if !r.Primary || r.SyncNames == "" {

@@ -177,7 +177,7 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 			r.SampleTimedOut = errors.Is(err, context.DeadlineExceeded)
 			r.StandbyHangs = errors.Is(err, postgresql.ErrStandbyHangs)
 		}
-		if r.Sampled {
+		if r.Queried {
 			m.snapshotWait = snapshotWait{}
 		} else if r.StandbySignal {
 			r.DataDirStatus = m.statusAfterQuery(ctx, r.DataDirStatus)

@@ -13,7 +13,7 @@ import (
 
 // Once Recovered is set, a lower replay position counts as lost WAL (protocol.md K32).
 func TestEstimatedPositionDoesNotCountAsRecovered(t *testing.T) {
-	estimate := postgresql.Sample{AwaitsSnapshot: true, Position: 200, Replayed: 200, ReplayEstimated: true}
+	estimate := postgresql.Sample{LoginsBlocked: true, Position: 200, Replayed: 200, ReplayEstimated: true}
 	streaming, exact := estimate, estimate
 	streaming.ReceiverUp = true
 	exact.ReplayEstimated = false
@@ -33,7 +33,7 @@ func TestEstimatedPositionDoesNotCountAsRecovered(t *testing.T) {
 				Cluster:     clusterview.New(clusterview.Options{}),
 			}, 0)
 			m.record(&postgresql.Observation{Sample: tt.first}, conf.SyncList{})
-			m.record(&postgresql.Observation{Sample: replaying, Sampled: true}, conf.SyncList{})
+			m.record(&postgresql.Observation{Sample: replaying, Queried: true}, conf.SyncList{})
 			if got := m.Observation().Recovered; got != tt.want {
 				t.Errorf("Recovered = %t, want %t", got, tt.want)
 			}

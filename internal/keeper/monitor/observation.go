@@ -81,9 +81,9 @@ func connectionLost(r postgresql.Observation) <-chan struct{} {
 // differ reports whether two observations differ in anything but WAL positions.
 func differ(a, b postgresql.Observation) bool {
 	sameProcess := a.Incarnation() == b.Incarnation() && a.Running == b.Running &&
-		a.Sampled == b.Sampled && a.SampleLogin == b.SampleLogin
+		a.Queried == b.Queried && a.SampleLogin == b.SampleLogin
 	sameRole := a.Primary == b.Primary && a.TimelineID == b.TimelineID && a.ReceiverUp == b.ReceiverUp
-	sameNeeds := a.AwaitsSnapshot == b.AwaitsSnapshot && a.PendingRestart == b.PendingRestart &&
+	sameNeeds := a.LoginsBlocked == b.LoginsBlocked && a.PendingRestart == b.PendingRestart &&
 		a.LimitsTooLow == b.LimitsTooLow && a.ReceivesLaterTimeline == b.ReceivesLaterTimeline &&
 		a.ReplayStuck == b.ReplayStuck
 	if !b.ReceiverUp { // a streaming standby passes many boundaries, which are no change

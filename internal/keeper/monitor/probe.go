@@ -65,7 +65,7 @@ func (m *Monitor) probeLoop(ctx context.Context) {
 // one timeout.
 func (m *Monitor) probe(ctx context.Context, p *prober) {
 	before := m.Observation()
-	if before.AwaitsSnapshot || !needsProbe(before) {
+	if before.LoginsBlocked || !needsProbe(before) {
 		*p = prober{}
 		return
 	}

@@ -26,7 +26,7 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 		return r
 	}
 	replayed := func(position wal.LSN) observation {
-		return observation{Sampled: true, Sample: postgresql.Sample{Replayed: position}}
+		return observation{Queried: true, Sample: postgresql.Sample{Replayed: position}}
 	}
 
 	for _, tt := range []struct {
@@ -87,7 +87,7 @@ func TestEndOfRecoveryCheckpointIsProgress(t *testing.T) {
 func TestRewrittenDataAdvancesBelowEarlierPositions(t *testing.T) {
 	var m Monitor
 	replay := func(position wal.LSN) uint64 {
-		m.progress.observe(observation{Sampled: true, Sample: postgresql.Sample{Replayed: position}})
+		m.progress.observe(observation{Queried: true, Sample: postgresql.Sample{Replayed: position}})
 		return m.progress.count
 	}
 	m.addWaiters(1)

@@ -38,7 +38,7 @@ func TestSilenceOfUpstreamOutlivesTheWALReceiver(t *testing.T) {
 	} {
 		tt.sample.ReceiverTimeout = 15 * s
 		tt.sample.FileParameters = map[string]string{"primary_conninfo": "host=a"}
-		r := postgresql.Observation{At: mono.Time(1).Add(tt.at), Sampled: true, Recovered: true, Sample: tt.sample}
+		r := postgresql.Observation{At: mono.Time(1).Add(tt.at), Queried: true, Recovered: true, Sample: tt.sample}
 		if got := tracker.observe(r, db); got != tt.want {
 			t.Errorf("%s: got %+v, want %+v", tt.name, got, tt.want)
 		}

@@ -70,7 +70,7 @@ func (r Inspected) Record(s *State) {
 	switch {
 	case !observed.Running:
 		r.applyDown(s)
-	case observed.Sampled:
+	case observed.Queried:
 		r.applySample(s)
 	case s.IsStarting():
 		s.Lifecycle = Starting
@@ -82,7 +82,7 @@ func (r Inspected) Record(s *State) {
 // applyCrash records a crash that the postmaster has survived. Its configuration stays in effect.
 func (r Inspected) applyCrash(s *State) {
 	outage := Outage{Code: event.PostgresStartedAgain, Cause: "one of its processes had crashed"}
-	if !r.Observed.Sampled { // otherwise its recovery has ended already
+	if !r.Observed.Queried { // otherwise its recovery has ended already
 		outage.Since = r.WallTime
 	}
 	s.beginOutage(outage)

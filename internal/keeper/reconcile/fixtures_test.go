@@ -68,7 +68,7 @@ func masterInput() Input {
 			DataDirStatus: postgresql.DataDirStatus{
 				Initialized: true, SystemID: "7", Checkpoint: 90, CheckpointTimeline: 1, Running: true,
 			},
-			Sampled:   true,
+			Queried:   true,
 			Sample:    postgresql.Sample{Primary: true, TimelineID: 1, Position: 100},
 			Followers: postgresql.Followers{InSync: []string{"db2"}, Joined: []string{"db2"}},
 			Slots:     []postgresql.Slot{{Name: "stolon_db2", Active: true}},
@@ -153,7 +153,7 @@ func failFollow(in *Input) {
 
 func down(in *Input) {
 	in.Observed.Running = false
-	in.Observed.Sampled = false
+	in.Observed.Queried = false
 	in.Observed.Primary = false
 	in.Observed.InSync = nil
 	in.Observed.Joined = nil

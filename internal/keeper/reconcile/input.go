@@ -129,7 +129,7 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Setup:          in.Process.Setup,
 		Instance:       in.Observed,
 		Timeline:       in.Observed.Timeline(),
-		Disconnected:   in.Observed.Sampled && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
+		Disconnected:   in.Observed.Queried && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
 		RestoreStalled: in.State.RestoreStalled,
 		AwaitsFork:     awaitsFork(in, db),
 		Crashed:        in.hasCrashed(),

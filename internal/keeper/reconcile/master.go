@@ -26,11 +26,11 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 		return restart(in, addressChanged(observed.Address, observed.Port))
 	case stopsStuckReplay(in, db):
 		return stop(in, stuckReplay())
-	case observed.AwaitsSnapshot && !observed.Recovering:
+	case observed.LoginsBlocked && !observed.Recovering:
 		return promote(in, db)
 	case restoreBlocksPromotion(in, db):
 		return stop(in, stalledRestore())
-	case !observed.Sampled:
+	case !observed.Queried:
 		return Wait{Because("waiting for the instance to accept connections")}
 	case !observed.Primary:
 		return promote(in, db)

@@ -33,7 +33,7 @@ func TestNextStartsInstance(t *testing.T) {
 		},
 		{"another db's data starts nothing", master(func(in *Input) { down(in); in.Stored.DB.UID = "db9" }), is[Refuse]()},
 		{"another db's running instance is stopped", master(func(in *Input) { in.Stored.DB.UID = "db9" }), is[Stop]()},
-		{"connections are waited for", master(func(in *Input) { in.Observed.Sampled = false }), is[Wait]()},
+		{"connections are waited for", master(func(in *Input) { in.Observed.Queried = false }), is[Wait]()},
 		{
 			"a master whose data ends before what it had reported is not started",
 			master(func(in *Input) { down(in); in.State.LostWALDB = "db1" }),

@@ -94,7 +94,7 @@ func TestNextChecksItsAssignment(t *testing.T) {
 			in.Process.BootUUID = "new"
 			in.Process.Registered = false
 			elect(in)
-			in.Observed.Sampled, in.Observed.Primary = false, false
+			in.Observed.Queried, in.Observed.Primary = false, false
 		}), is[Stop]()},
 		{
 			"an adopted standby is left alone until the process is registered",
@@ -131,9 +131,9 @@ func TestReplacedOrUnregisteredDBNeverStartsAsPrimary(t *testing.T) {
 		in := masterInput()
 		bit := func(n int) bool { return bits>>n&1 == 1 }
 		in.Observed.Running = bit(0)
-		in.Observed.Sampled = bit(0) && bit(1)
+		in.Observed.Queried = bit(0) && bit(1)
 		in.Observed.StandbySignal = bit(2)
-		in.Observed.Primary = in.Observed.Sampled && bit(3)
+		in.Observed.Primary = in.Observed.Queried && bit(3)
 		if bit(4) {
 			in.State.Applied = nil
 		}

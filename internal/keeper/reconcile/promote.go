@@ -66,7 +66,7 @@ func promote(in Input, db *cluster.DB) Step {
 		return stop(in, Because("before promotion"))
 	}
 	hasSyncList := applied.HasSyncList(renderer.SyncNames(conf.Parked))
-	if !hasSyncList && in.Observed.AwaitsSnapshot { // no query can confirm a reload
+	if !hasSyncList && in.Observed.LoginsBlocked { // no query can confirm a reload
 		return stop(in, Because("before promotion"))
 	}
 	hasOtherSource := hasArchive && (!applied.InstallsFetchedWAL() || applied.Recovery.PrimaryConninfo != "")
@@ -283,7 +283,7 @@ func ElectedTimeline(db *cluster.DB) uint64 {
 // switchover there are none, because db has replayed the old master's last record. Without a connection to db,
 // their histories can't be compared with its own.
 func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
-	if in.electedInSwitchover(db) || in.Observed.AwaitsSnapshot {
+	if in.electedInSwitchover(db) || in.Observed.LoginsBlocked {
 		return nil
 	}
 

@@ -279,7 +279,7 @@ func TestCatchUpIsRepeatedAfterTheFirstCrash(t *testing.T) {
 func TestStuckReplayIsEndedOnlyIfItIsNeeded(t *testing.T) {
 	stuck := func(edits ...func(*Input)) Input {
 		return standby(func(in *Input) {
-			in.Observed.Sampled, in.Observed.ReplayStuck = false, true
+			in.Observed.Queried, in.Observed.ReplayStuck = false, true
 			for _, edit := range edits {
 				edit(in)
 			}
@@ -337,7 +337,7 @@ func TestResponseToALockedCatalog(t *testing.T) {
 func TestStandbyThatAwaitsASnapshot(t *testing.T) {
 	awaiting := func(edit func(*Input)) Input {
 		return standby(func(in *Input) {
-			in.Observed.Sampled, in.Observed.AwaitsSnapshot = false, true
+			in.Observed.Queried, in.Observed.LoginsBlocked = false, true
 			in.Observed.Slots = nil
 			edit(in)
 		})

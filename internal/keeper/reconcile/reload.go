@@ -37,14 +37,14 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
 	sameAccess := in.State.UsersLockedOut == lockOutUsers
 	requested := in.isRequested(cluster.OpReload)
 	checksIdent := len(UncheckedIdentPatterns(in, db)) > 0
-	if applied.ListState == conf.ListUnknown && !in.Observed.Sampled {
+	if applied.ListState == conf.ListUnknown && !in.Observed.Queried {
 		// The list can't be confirmed until the instance accepts connections.
 		if conf.Equal(current, conf.Without(desired, conf.SyncStandbyNames)) {
 			return nil
 		}
 	} else if sameAccess && conf.Equal(current, desired) {
 		switch {
-		case requested && in.Observed.Sampled:
+		case requested && in.Observed.Queried:
 			step.Reason = Because("an operator requested a reload")
 			step.Requested = true
 		case checksIdent:
@@ -105,7 +105,7 @@ func (r Reload) IsOutdated(in Input) bool {
 	if db == nil || db.UID != r.DB.UID || db.Generation != r.DB.Generation {
 		return true
 	}
-	if r.Mode != conf.Primary || !in.Observed.Sampled {
+	if r.Mode != conf.Primary || !in.Observed.Queried {
 		return false
 	}
 	return in.Renderer(db).SyncNames(r.Mode) != r.Config.Parameters[conf.SyncStandbyNames]

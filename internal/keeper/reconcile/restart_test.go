@@ -13,7 +13,7 @@ func TestNextRestartsUnreachableInstance(t *testing.T) {
 	checkNext(t, []nextCase{
 		{
 			"an instance on another port is restarted",
-			master(func(in *Input) { in.Observed.Address = "host1"; in.Observed.Port = "5431"; in.Observed.Sampled = false }),
+			master(func(in *Input) { in.Observed.Address = "host1"; in.Observed.Port = "5431"; in.Observed.Queried = false }),
 			is[Restart](),
 		},
 		{

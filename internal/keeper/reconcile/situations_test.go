@@ -135,7 +135,7 @@ var situations = []situation{
 	{"down", func(in *Input, _ *cluster.DB) { down(in) }},
 	{"running", func(in *Input, _ *cluster.DB) { in.Observed.Running = true }},
 	{"listening elsewhere", func(in *Input, _ *cluster.DB) { in.Observed.Address, in.Observed.Port = "host9", "5432" }},
-	{"not answering", func(in *Input, _ *cluster.DB) { in.Observed.Sampled, in.Observed.Primary = false, false }},
+	{"not answering", func(in *Input, _ *cluster.DB) { in.Observed.Queried, in.Observed.Primary = false, false }},
 	{"data of the other role", func(in *Input, _ *cluster.DB) { in.Observed.StandbySignal = !in.Observed.StandbySignal }},
 	{"no data", func(in *Input, _ *cluster.DB) { in.Observed.Initialized = false }},
 	{"damaged", func(in *Input, _ *cluster.DB) { in.Observed.Initialized, in.Observed.Damaged = false, "unreadable" }},

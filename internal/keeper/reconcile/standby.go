@@ -96,10 +96,10 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	if stopsStuckReplay(in, db) {
 		return stop(in, stuckReplay())
 	}
-	if in.Observed.AwaitsSnapshot && in.Stored.DB.Generation != db.Generation && !conf.ServesStandbyCluster(in.Data, db) {
+	if in.Observed.LoginsBlocked && in.Stored.DB.Generation != db.Generation && !conf.ServesStandbyCluster(in.Data, db) {
 		return recordGeneration(in, db) // otherwise the standby can't be elected
 	}
-	if !in.Observed.Sampled {
+	if !in.Observed.Queried {
 		return fetchArchivedWALFirst(in, db, Wait{Because("waiting for the instance to accept connections")})
 	}
 	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {

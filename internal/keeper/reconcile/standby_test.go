@@ -142,10 +142,10 @@ func TestNextConfiguresStandby(t *testing.T) {
 		},
 		{
 			"a requested reload waits until the instance answers",
-			standby(func(in *Input) { request(in, cluster.OpReload); in.Observed.Sampled = false }),
+			standby(func(in *Input) { request(in, cluster.OpReload); in.Observed.Queried = false }),
 			is[Wait](),
 		},
-		{"a standby that doesn't answer is waited for", standby(func(in *Input) { in.Observed.Sampled = false }), is[Wait]()},
+		{"a standby that doesn't answer is waited for", standby(func(in *Input) { in.Observed.Queried = false }), is[Wait]()},
 		{"a formerly promoted standby is reloaded for a changed address", standby(func(in *Input) {
 			async(in)
 			setApplied(in, conf.Standby, false)
@@ -160,12 +160,12 @@ func TestNextConfiguresStandby(t *testing.T) {
 		},
 		{
 			"a standby that doesn't answer is reloaded for a new master",
-			standby(func(in *Input) { in.Data.DBs["db1"].Status.ListenAddress = "host9"; in.Observed.Sampled = false }),
+			standby(func(in *Input) { in.Data.DBs["db1"].Status.ListenAddress = "host9"; in.Observed.Queried = false }),
 			is[Reload](),
 		},
 		{
 			"an unconfirmed reload is not repeated while the standby doesn't answer",
-			standby(func(in *Input) { in.State.Applied.ListState, in.Observed.Sampled = conf.ListUnknown, false }),
+			standby(func(in *Input) { in.State.Applied.ListState, in.Observed.Queried = conf.ListUnknown, false }),
 			is[Wait](),
 		},
 		{
@@ -175,7 +175,7 @@ func TestNextConfiguresStandby(t *testing.T) {
 		},
 		{"an unconfirmed reload is repeated for a further change", standby(func(in *Input) {
 			in.State.Applied.ListState = conf.ListUnknown
-			in.Observed.Sampled = false
+			in.Observed.Queried = false
 			in.Data.DBs["db1"].Status.ListenAddress = "host9"
 		}), is[Reload]()},
 		{

@@ -179,7 +179,7 @@ func TestPromotionRestartsAStalledRestore(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			in := standbyClusterInput(nil, "fetch %f %p")
 			in.Stored.ExternalArchive = in.ExternalArchive()
-			in.Observed.Sampled = false
+			in.Observed.Queried = false
 			in.Data.Cluster.Spec.SynchronousReplication = nil // otherwise the request changes other settings too
 			next := func(situation string, idle time.Duration, want matcher) Step {
 				t.Helper()

@@ -93,7 +93,7 @@ func (c comparison) forResync() (ambiguous bool, undecided *Reason) {
 	if c.own > c.theirs && c.origin() != c.followed && c.creators.Ambiguous(c.theirs, c.own, stored.Promotion) {
 		return true, nil // the higher number doesn't show that the data is ahead
 	}
-	if c.in.Observed.WALEnd.Exact || c.in.Observed.Sampled || wasPrimary {
+	if c.in.Observed.WALEnd.Exact || c.in.Observed.Queried || wasPrimary {
 		return c.ownTimeline()
 	}
 	// The data may really be on a later timeline. Only those that the followed DB has too matter.

@@ -65,7 +65,7 @@ func NextUnblock(in Input) Unblock {
 	}
 
 	configured := []cluster.StallCause{cluster.ReplayPaused, cluster.ReplayDelayed, cluster.WaitsForCommand}
-	if observed.Sampled && !observed.AwaitsWAL && !slices.Contains(configured, observed.ReplayWait) {
+	if observed.Queried && !observed.AwaitsWAL && !slices.Contains(configured, observed.ReplayWait) {
 		step.Replaying = observed.Replayed
 	}
 	return step

@@ -47,7 +47,7 @@ func HasUnvalidatedHBA(s State, run Run) bool {
 // UncheckedIdentPatterns returns the regular expressions in db's pgIdent that the instance must compile before
 // pg_ident.conf gets them. It returns none while the instance accepts no connections.
 func UncheckedIdentPatterns(in Input, db *cluster.DB) []string {
-	if !in.Observed.Sampled {
+	if !in.Observed.Queried {
 		return nil
 	}
 	return in.State.IdentErrors.Unchecked(db.Spec.PGIdent)

@@ -21,7 +21,7 @@ func TestReadyStandbyStaysReadyWithoutMaster(t *testing.T) {
 		Proxy:   &cluster.Proxy{Spec: cluster.ProxySpec{MasterDBUID: master.UID}},
 	}
 	s.Stored.DB.UID = standby.UID
-	s.Instance.Sampled = true
+	s.Instance.Queried = true
 
 	const noWAL = "no WAL"
 	var r readiness

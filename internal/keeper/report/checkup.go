@@ -38,8 +38,8 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 	for mono.Sleep(ctx, checkupPollInterval) {
 		now := r.opts.Clock()
 		report := r.opts.Snapshots.Load().Instance
-		restarted := report.Sampled && report.PID != checkedPID
-		promoted := report.Sampled && report.Primary && !checkedPrimary // some facts exist only on a primary
+		restarted := report.Queried && report.PID != checkedPID
+		promoted := report.Queried && report.Primary && !checkedPrimary // some facts exist only on a primary
 		if restarted || promoted {
 			checkedPID, checkedPrimary = report.PID, report.Primary
 		} else if now < dueAt && report.HasAsides == hadAsides {
@@ -95,7 +95,7 @@ func (r *Reporter) currentCheckup(s snapshot.Snapshot) *cluster.Checkup {
 
 	checkup := *latest
 	checkup.Volumes = r.opts.Disks.Volumes()
-	if s.Instance.Sampled {
+	if s.Instance.Queried {
 		checkup.RetainingSlots = RetainingSlots(r.Slots.Get(), cluster.WALVolume(checkup.Volumes))
 	}
 	return &checkup

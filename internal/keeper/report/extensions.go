@@ -27,7 +27,7 @@ func (r *Reporter) RunExtensionChecks(ctx context.Context) {
 		}
 
 		missing := cluster.MissingExtensions{Request: request}
-		if sample := s.Sample(); sample != nil && !sample.Primary && !sample.AwaitsSnapshot {
+		if sample := s.Sample(); sample != nil && !sample.Primary && !sample.LoginsBlocked {
 			var err error
 			if missing.Names, err = r.opts.MissingExtensions(ctx); err != nil {
 				r.opts.Log.Debug("cannot check the extensions of every database", zap.Error(err))

@@ -182,7 +182,7 @@ func hasPublishableSample(s snapshot.Snapshot, now mono.Time) bool {
 		return false
 	}
 
-	if db := s.Cluster.DB(); report.AwaitsSnapshot && db != nil && conf.ServesStandbyCluster(s.Cluster.Data, db) {
+	if db := s.Cluster.DB(); report.LoginsBlocked && db != nil && conf.ServesStandbyCluster(s.Cluster.Data, db) {
 		return false
 	}
 
@@ -212,7 +212,7 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	st.Primary = sample.Primary
 	st.ReceiverUp = sample.ReceiverUp
 	st.Upstream = report.Upstream
-	st.AwaitsSnapshot = sample.AwaitsSnapshot
+	st.LoginsBlocked = sample.LoginsBlocked
 	st.TimelineID = sample.TimelineID
 	st.TimelinesHistory = relevantHistory(sample.History, s.Cluster.Data)
 	st.XLogPos = sample.Position

@@ -66,8 +66,8 @@ func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 	if at := r.CatalogLockedAt.Get(); !at.IsZero() && r.opts.Clock.Since(at) < catalogLockedDuration {
 		found = append(found, event.CatalogLocked.Problem())
 	}
-	if s.Instance.AwaitsSnapshot {
-		add(event.AwaitsSnapshot, event.AwaitsSnapshot.Text())
+	if s.Instance.LoginsBlocked {
+		add(event.LoginsBlocked, event.LoginsBlocked.Text())
 	}
 
 	if certificateError := s.State.Maintenance.CertificateError; certificateError != "" {

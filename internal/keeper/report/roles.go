@@ -55,7 +55,7 @@ func whyNotReplica(s snapshot.Snapshot, maxLag uint64, now mono.Time) string {
 		return "PostgreSQL is not healthy"
 	case s.Sample().Primary:
 		return "PostgreSQL is not in recovery"
-	case s.Sample().AwaitsSnapshot:
+	case s.Sample().LoginsBlocked:
 		return "the standby awaits a snapshot or a lock on a system catalog"
 	case maxLag == health.AnyLag:
 		return ""

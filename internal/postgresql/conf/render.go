@@ -256,7 +256,7 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 // blocksCommits reports whether commits or an election wait for the DB's replay. Until replay has reached the end of
 // the local WAL, a standby neither starts to stream nor reports whether its data is complete (protocol.md K21).
 func (r Renderer) blocksCommits() bool {
-	receiverDown := r.Instance.Sampled && !r.Instance.Primary && !r.Instance.ReceiverUp
+	receiverDown := r.Instance.Queried && !r.Instance.Primary && !r.Instance.ReceiverUp
 	return (r.Instance.Recovering || receiverDown || r.Instance.LockedWithoutReceiver) && CommitsNeed(r.Data, r.DB)
 }
 

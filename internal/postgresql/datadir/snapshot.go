@@ -99,7 +99,7 @@ func (r *Reader) sampleWAL(status postgresql.DataDirStatus, previous *postgresql
 	}
 
 	s := &postgresql.Sample{
-		AwaitsSnapshot: true,
+		LoginsBlocked:  true,
 		ServerSystemID: status.SystemID,
 		History:        history,
 		TimelineID:     timeline,

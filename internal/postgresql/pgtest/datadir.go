@@ -112,7 +112,7 @@ func (dir DataDir) SampleRecovery(ctx context.Context, _ *postgresql.Sample) (*p
 
 	d, last := srv.data, srv.data.lastOnDisk()
 	s := &postgresql.Sample{
-		AwaitsSnapshot: true,
+		LoginsBlocked:  true,
 		ServerSystemID: d.systemID,
 		TimelineID:     last.timeline.id,
 		History:        last.timeline.history(),

@@ -47,7 +47,7 @@ func Standbys(
 
 		info := keepers[db.Spec.KeeperUID]
 		replayed, receives := max(state.ReplayPos, masterState.Replayed[uid]), state.ReceiverUp
-		if info.Protocol.IsLegacy() { // a keeper of 0.17 reports neither
+		if !info.Protocol.IsExtended() { // a keeper of 0.17 reports neither
 			replayed, receives = state.XLogPos, true
 		}
 		end := max(master.Status.XLogPos, masterState.XLogPos)
@@ -58,7 +58,7 @@ func Standbys(
 			Lag:       uint64(end - min(replayed, end)),
 			Streaming: receives && follows(db, master) && !isLostBy(masterState, uid),
 		}
-		if standby.Lag > maxLag || !state.Healthy || state.AwaitsSnapshot {
+		if standby.Lag > maxLag || !state.Healthy || state.LoginsBlocked {
 			i := slices.IndexFunc(previous, func(s Standby) bool { return s.Keeper == standby.Keeper })
 			if i < 0 {
 				continue

@@ -131,7 +131,7 @@ func (d *Detector) heartbeatDeadline(uid string) mono.Time {
 	k := d.State.Keepers[uid]
 	sleep, fail := d.Settings.SleepInterval.Duration, d.Settings.FailInterval.Duration
 	switch {
-	case k.IsLegacy() && k.Info.InfoUID != "":
+	case k.Info.IsLegacy():
 		return k.HeartbeatAt.Add(sleep + fail) // 0.17 counts from the first missing heartbeat
 	case k.Info.Stopping:
 		return k.HeartbeatAt.Add(fail + d.slowStoreMargin(uid)) // no further heartbeat was due

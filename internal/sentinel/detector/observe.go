@@ -99,7 +99,7 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 		k.Revision = 0 // the revisions may have been restored too, and then new heartbeats have lower ones
 	}
 	k.Revision = max(k.Revision, o.view.KeeperRevisions[uid])
-	if k.Info.InfoUID != "" && k.IsLegacy() {
+	if k.Info.IsLegacy() {
 		k.LegacySince = before.LegacySince
 		if k.LegacySince.IsZero() || hasStartedOrJoined(before.Info, k.Info) {
 			k.LegacySince = o.now

@@ -37,7 +37,7 @@ func (d *Detector) AwaitsProbe(dbUID string) bool {
 	})
 }
 
-func (d *Detector) canProbe(p ProxyObservation) bool { return !p.IsLegacy() && !d.ProxySilent(p) }
+func (d *Detector) canProbe(p ProxyObservation) bool { return !p.MayBeLegacy() && !d.ProxySilent(p) }
 
 // doubtDeadline returns when the proxy's probes will have failed for doubtDelay. It is zero if they don't fail.
 func (p ProxyObservation) doubtDeadline() mono.Time {

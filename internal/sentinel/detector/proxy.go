@@ -11,7 +11,7 @@ import (
 // FenceDeadline returns when the lease of the proxy's last check has certainly expired (protocol.md
 // S4, L1). The keepers wait for their own grants (L5).
 func (d *Detector) FenceDeadline(p ProxyObservation) mono.Time {
-	if lease := p.Info.Lease; lease > 0 && !p.IsLegacy() {
+	if lease := p.Info.Lease; lease > 0 && !p.MayBeLegacy() {
 		return p.HeartbeatAt.Add(lease + cluster.ClockMargin(lease))
 	}
 	return d.ProxyTimeoutDeadline(p)
@@ -25,7 +25,7 @@ func (d *Detector) ProxyTimeoutDeadline(p ProxyObservation) mono.Time {
 	switch {
 	case p.Info.InfoUID == "":
 		timeout = d.Settings.ProxyTimeout.Duration // the proxy is enabled, but was never observed
-	case !p.IsLegacy():
+	case !p.MayBeLegacy():
 		return p.HeartbeatAt.Add(timeout + cluster.ClockMargin(timeout))
 	}
 	return max(p.HeartbeatAt, d.State.Route.Since).Add(cluster.LegacyProxyTimeout(timeout))

@@ -16,7 +16,7 @@ func TestReplayObservation(t *testing.T) {
 		return &cluster.PostgresState{ReplayPos: position, LostWAL: lost}
 	}
 	estimate := func(position wal.LSN) *cluster.PostgresState {
-		return &cluster.PostgresState{ReplayPos: position, AwaitsSnapshot: true, ReplayEstimated: true}
+		return &cluster.PostgresState{ReplayPos: position, LoginsBlocked: true, ReplayEstimated: true}
 	}
 	intact := obs{Position: 100}
 	lost := obs{Position: 90, LostFrom: 100, StoredLosses: 1}

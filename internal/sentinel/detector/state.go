@@ -81,9 +81,9 @@ type KeeperObservation struct {
 	DiskDegraded, DiskUnwritable Condition `json:",omitzero"`
 }
 
-// IsLegacy reports whether the keeper runs 0.17 (protocol.md V1).
-func (k KeeperObservation) IsLegacy() bool {
-	return k.Info.Protocol.IsLegacy()
+// MayBeLegacy reports whether the keeper runs 0.17 or was never observed (protocol.md V1).
+func (k KeeperObservation) MayBeLegacy() bool {
+	return !k.Info.Protocol.IsExtended()
 }
 
 // DBObservation is the evidence about a DB.
@@ -156,8 +156,8 @@ type ProxyObservation struct {
 	Withheld []string `json:",omitempty"`
 }
 
-// IsLegacy reports whether the proxy runs 0.17 or was never observed.
-func (p ProxyObservation) IsLegacy() bool { return p.Info.Protocol.IsLegacy() }
+// MayBeLegacy reports whether the proxy runs 0.17 or was never observed.
+func (p ProxyObservation) MayBeLegacy() bool { return !p.Info.Protocol.IsExtended() }
 
 // RetainUntil returns when a proxy that has no key and is not enabled certainly has no clients.
 func (p ProxyObservation) RetainUntil() mono.Time {

@@ -187,7 +187,7 @@ func (c *Cluster) MasterReportedServing() bool {
 	if !m.Converged || !m.ReportedHealthy() {
 		return false
 	}
-	inRole := m.Legacy || m.Report.Primary == (m.DB.Spec.Role == cluster.RoleMaster) // 0.17 doesn't report its role
+	inRole := m.MayBeLegacy || m.Report.Primary == (m.DB.Spec.Role == cluster.RoleMaster) // 0.17 doesn't report its role
 	return inRole && m.Report.Generation == m.DB.Generation
 }
 
@@ -228,7 +228,7 @@ func (c *Cluster) MaxPositionGap() time.Duration {
 // it reported earlier proves little, because its disk may have been restored. Without synchronous replication, a
 // running member is accepted after the report deadline.
 func (c *Cluster) positionPending(m *Member) bool {
-	if m.Legacy || m.Report == nil || m.ReplayPosition != 0 {
+	if m.MayBeLegacy || m.Report == nil || m.ReplayPosition != 0 {
 		return false
 	}
 	return c.Synchronous() || c.Timer.Now <= c.reportDeadline || !m.Report.Healthy

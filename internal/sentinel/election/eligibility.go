@@ -209,7 +209,7 @@ func (c *Cluster) ReplayLag(m *Member) wal.LSN {
 func (m *Member) mayLackConfirmedCommits() bool {
 	// A keeper of 0.17 doesn't report whether its disk was restored or its standby still replays WAL, so a position that
 	// has decreased counts as a loss (protocol.md S9).
-	legacyRegressed := m.Legacy && m.Report != nil && m.Position < m.Observed.Replay.Position
+	legacyRegressed := m.MayBeLegacy && m.Report != nil && m.Position < m.Observed.Replay.Position
 	return m.Unverified || m.LostFrom != 0 || legacyRegressed
 }
 
@@ -253,7 +253,7 @@ func (c *Cluster) masterEnd(m *Member) (end wal.LSN, known bool) {
 
 	// Keepers of 0.17 neither grant leases nor read the master's position. A current keeper whose info has expired also
 	// appears as Legacy, but the cluster data still has its peer port.
-	withLegacy := m.Legacy || (c.Master.Legacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero())
+	withLegacy := m.MayBeLegacy || (c.Master.MayBeLegacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero())
 	neverRouted := c.Record != nil && !c.Record.Routed && c.Record.Route == c.Data.Proxy.Generation
 	if !c.masterFailed() || withLegacy || neverRouted || c.Master.DB.Spec.Role != cluster.RoleMaster {
 		return c.Master.Position, true

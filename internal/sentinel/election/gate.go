@@ -118,7 +118,7 @@ func diedWithMaster(c *Cluster, m *Member) bool {
 // isImpersonated reports whether a synchronous standby has replayed less than was confirmed in its name. Unless the
 // standby is still replaying, a clone with the same replication slot has confirmed commits that the standby lacks.
 func isImpersonated(c *Cluster, m *Member) bool {
-	return c.Synchronous() && !m.Legacy && m.ReportedSinceFence && m.ReplayPosition < confirmedReplay(c, m)
+	return c.Synchronous() && !m.MayBeLegacy && m.ReportedSinceFence && m.ReplayPosition < confirmedReplay(c, m)
 }
 
 // confirmedReplay returns the replay position that the master has last seen in the member's name, or 0. The latest
@@ -135,7 +135,7 @@ func confirmedReplay(c *Cluster, m *Member) (position wal.LSN) {
 // hasEndedReplay reports whether the member has no WAL receiver and has replayed all the WAL that it has received. The
 // member must have a report.
 func hasEndedReplay(m *Member) bool {
-	return !m.Report.ReceiverUp && (m.Legacy || m.ReplayPosition >= m.Report.XLogPos)
+	return !m.Report.ReceiverUp && (m.MayBeLegacy || m.ReplayPosition >= m.Report.XLogPos)
 }
 
 // awaitsLastWAL reports whether best has yet to receive commits that a running master acknowledged before the fence. A

@@ -64,8 +64,9 @@ type Member struct {
 	CollationsMatch bool
 	// MissingSlots are the master's logical failover slots of which the DB has no copy.
 	MissingSlots []string
-	// Legacy is true if the keeper runs 0.17, which reports less and doesn't guard its promotion.
-	Legacy bool
+	// MayBeLegacy is true if the keeper was never observed, or runs 0.17, which reports less and doesn't guard its
+	// promotion.
+	MayBeLegacy bool
 	// Leaving is true if the keeper is stopping or has stopped, or an operator wants the DB replaced.
 	Leaving bool
 	// Streaming is true if the DB's WAL receiver is connected. A keeper of 0.17 doesn't report that, so its DB always
@@ -128,9 +129,9 @@ func newMember(in Input, db *cluster.DB) *Member {
 		CanBeMaster:         CanBeMaster(keeper),
 		CanBeSynchronous:    CanBeSynchronous(keeper),
 		WithholdsGrants:     d.WithholdsGrants(db.Spec.KeeperUID),
-		Legacy:              obs.IsLegacy(),
+		MayBeLegacy:         obs.MayBeLegacy(),
 		Leaving:             obs.Info.Draining || obs.Info.Stopping || reinitializing,
-		Streaming:           obs.IsLegacy(),
+		Streaming:           obs.MayBeLegacy(),
 		Forked:              forked,
 	}
 	if report != nil {
@@ -227,7 +228,7 @@ func (m *Member) Priority() int { return m.Keeper.Info.EffectivePriority() }
 
 // SupportsSwitchover reports whether the member's keeper is known to run and to support switchovers.
 func (m *Member) SupportsSwitchover() bool {
-	return m.Keeper.HeartbeatSeen && !m.Keeper.Info.Stopping && !m.Keeper.Info.Protocol.IsLegacy()
+	return m.Keeper.HeartbeatSeen && !m.Keeper.Info.Stopping && m.Keeper.Info.Protocol.IsExtended()
 }
 
 // SwitchoverProgress returns what the member's keeper has done for this attempt of the switchover, or nil.

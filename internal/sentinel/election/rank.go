@@ -27,7 +27,7 @@ func sortByProgress(members []*Member, zone string) {
 	slices.SortFunc(members, func(a, b *Member) int {
 		return cmp.Or(
 			cmp.Compare(b.Position, a.Position),
-			trueFirst(!a.Legacy, !b.Legacy), // 0.17 doesn't guard its promotion
+			trueFirst(!a.MayBeLegacy, !b.MayBeLegacy), // 0.17 doesn't guard its promotion
 			trueFirst(!a.Isolated, !b.Isolated),
 			trueFirst(!a.WithholdsGrants, !b.WithholdsGrants),
 			trueFirst(a.CollationsMatch, b.CollationsMatch),

@@ -34,7 +34,7 @@ func (j *Judge) commitsWaitForStandby() bool {
 // returned, or is catching up, will soon confirm the commits.
 func (j *Judge) standbysAwaitWAL() detector.Condition {
 	waiting := slices.DeleteFunc(j.possibleSyncStandbys(), func(m *election.Member) bool {
-		return m.Legacy || !m.Streaming || m.Report.Stages.Get(cluster.StageReceive).State != cluster.Steady
+		return m.MayBeLegacy || !m.Streaming || m.Report.Stages.Get(cluster.StageReceive).State != cluster.Steady
 	})
 
 	var changedAt mono.Time

@@ -81,7 +81,7 @@ func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 // expectsProbe reports whether a proxy will probe the master. After an election or its own start, a proxy has no
 // result for some seconds. A proxy of 0.17 doesn't probe, and no proxy probes a master without a peer port.
 func expectsProbe(c *election.Cluster) bool {
-	probing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool { return !p.Protocol.IsLegacy() })
+	probing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool { return p.Protocol.IsExtended() })
 	return len(probing) > 0 && !c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero()
 }
 

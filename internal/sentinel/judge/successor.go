@@ -105,7 +105,7 @@ func (j *Judge) possibleSyncStandbys() []*election.Member {
 // then m can neither be promoted, nor confirm a commit on the next timeline (protocol.md K5).
 func isFarBehind(m, successor *election.Member) bool {
 	replayed := m.ReplayPosition
-	if m.Legacy { // a keeper of 0.17 reports no replay position
+	if m.MayBeLegacy { // a keeper of 0.17 reports no replay position
 		replayed = m.Position
 	}
 	return replayed+detector.MaxCatchUpLag < successor.Position

@@ -129,7 +129,7 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 // confirm commits that it doesn't have (K5).
 func firstFollowers(c *election.Cluster) []*election.Member {
 	master := c.Master
-	fetchesWAL := master.DB.Spec.Role == cluster.RoleMaster && !master.Legacy
+	fetchesWAL := master.DB.Spec.Role == cluster.RoleMaster && !master.MayBeLegacy
 	return c.Select(func(m *election.Member) bool {
 		running := m.State == election.Ready || m.State == election.Converging
 		notAhead := m.Position <= master.Position || fetchesWAL

@@ -66,7 +66,7 @@ func unfencedProxies(c *election.Cluster) []string {
 // isHarmless reports whether the proxy can't reach an old primary, whatever it does.
 func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
 	// The proxy was fenced at the last election, under the same route. Only a proxy of 0.17 can return to an older route.
-	return electedUnderCurrentRoute(c) && c.Record.AllFenced && !p.IsLegacy()
+	return electedUnderCurrentRoute(c) && c.Record.AllFenced && !p.MayBeLegacy()
 }
 
 // mayRouteUnfenced reports whether the master can be routed without waiting for the fence, because a proxy with an

@@ -135,7 +135,7 @@ func updateElectionRecord(d *draft) {
 	}
 
 	keeper := d.detector.State.Keepers[master.Spec.KeeperUID]
-	knownLegacy := keeper.IsLegacy() && keeper.HeartbeatSeen
+	knownLegacy := keeper.MayBeLegacy() && keeper.HeartbeatSeen
 	waits := len(master.Spec.SynchronousStandbys)+len(master.Spec.ExternalSynchronousStandbys) > 0
 	waitedSoFar := d.elected != nil || current.AlwaysWaited
 	next.AlwaysWaited = waitedSoFar && waits && !knownLegacy

@@ -137,8 +137,8 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 // position must stay, because the keeper must not promote the DB before that position (protocol.md K22).
 func isBehindItsElection(d *draft, db *cluster.DB, report *cluster.PostgresState) bool {
 	isElected := db.UID == d.data.Cluster.Status.Master && db.Spec.Role == cluster.RoleMaster
-	isLegacy := d.detector.State.Keepers[db.Spec.KeeperUID].IsLegacy() // 0.17 never reports a primary
-	if !isElected || isLegacy || report.Primary {
+	mayBeLegacy := d.detector.State.Keepers[db.Spec.KeeperUID].MayBeLegacy() // 0.17 never reports a primary
+	if !isElected || mayBeLegacy || report.Primary {
 		return false
 	}
 	return cmp.Or(cmp.Compare(report.TimelineID, db.Status.TimelineID), cmp.Compare(report.XLogPos, db.Status.XLogPos)) < 0

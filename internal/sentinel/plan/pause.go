@@ -28,12 +28,12 @@ func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) str
 	const unsupported = "%s %s runs a version without pauses, and would ignore this one; " +
 		"upgrade it, or stop it and wait 20 s"
 	for _, uid := range cluster.SortedKeys(sentinels) {
-		if sentinels[uid].Protocol.IsLegacy() {
+		if !sentinels[uid].Protocol.IsExtended() {
 			return fmt.Sprintf(unsupported, "sentinel", uid)
 		}
 	}
 	for _, uid := range cluster.SortedKeys(v.Keepers) {
-		if info := v.Keepers[uid]; !info.Stopping && info.Protocol.IsLegacy() {
+		if info := v.Keepers[uid]; !info.Stopping && !info.Protocol.IsExtended() {
 			return fmt.Sprintf(unsupported, "keeper", uid)
 		}
 	}

@@ -28,7 +28,7 @@ func reportProxyProblems(d *draft) {
 	for _, uid := range cluster.SortedKeys(proxies) {
 		p := proxies[uid]
 		until := d.detector.ProxyTimeoutDeadline(p)
-		if p.Info.InfoUID != "" && p.IsLegacy() {
+		if p.Info.IsLegacy() {
 			until = p.RetainUntil() // each change of the route would postpone ProxyTimeoutDeadline
 		}
 		if d.timer.Now > until || !d.detector.ProxySilent(p) {

@@ -61,7 +61,7 @@ func reinitRefusal(c *election.Cluster, m *election.Member, request *cluster.Ope
 			"in sync; try again then"
 	case !c.Data.Keepers[m.KeeperUID].Status.Healthy || m.Keeper.Info.Stopping:
 		format = "keeper %s is not running; start it first"
-	case m.Keeper.HeartbeatSeen && m.Keeper.Info.Protocol.IsLegacy():
+	case m.Keeper.HeartbeatSeen && !m.Keeper.Info.Protocol.IsExtended():
 		format = "keeper %s runs a version that doesn't support this; upgrade it"
 	case m.State == election.Initializing:
 		format = "keeper %s is already getting new data"

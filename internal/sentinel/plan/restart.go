@@ -148,8 +148,6 @@ func (m restartMember) isDue() bool {
 	return m.Status.RestartDue
 }
 
-func (m restartMember) isLegacy() bool { return m.info.InfoUID != "" && m.info.Protocol.IsLegacy() }
-
 // rank returns a number that is lower for a member that restarts earlier.
 func (p *restartPlanner) rank(m restartMember) int {
 	switch {
@@ -172,7 +170,7 @@ func (p *restartPlanner) masterGoesFirst() bool {
 // awaitsLowerLimit reports whether the standby's restart will be due when it has replayed the master's lower limit. It
 // is false if the master keeps its limit, as that of a standby cluster may have to, or waits for the standbys.
 func (p *restartPlanner) awaitsLowerLimit(m restartMember) bool {
-	hasLowered := !p.master.report.LowersLimit && !p.master.isDue() && !p.master.isLegacy()
+	hasLowered := !p.master.report.LowersLimit && !p.master.isDue() && !p.master.info.IsLegacy()
 	return !m.isMaster && m.report.LowersLimit && !m.isDue() && (hasLowered || p.masterGoesFirst())
 }
 
@@ -200,6 +198,6 @@ func (p *restartPlanner) step(m restartMember) RestartStep {
 // streams reports whether the standby receives the master's WAL. A keeper of 0.17 doesn't report its WAL receiver.
 func (p *restartPlanner) streams(db *cluster.DB) bool {
 	m := p.member(db)
-	isConnected := (m.report.ReceiverUp || m.isLegacy()) && !slices.Contains(p.master.report.Missing, db.UID)
+	isConnected := (m.report.ReceiverUp || m.info.IsLegacy()) && !slices.Contains(p.master.report.Missing, db.UID)
 	return m.report.Healthy && !m.info.Stopping && isConnected
 }

@@ -69,7 +69,7 @@ func (p *restartPlanner) skipCause(m restartMember) RestartCause {
 		return ""
 	case !keeper.Healthy || keeper.Ended == cluster.Stopped || m.info.Stopping:
 		return KeeperIsDown
-	case m.isLegacy():
+	case m.info.IsLegacy():
 		return KeeperIsLegacy
 	case !m.isMaster && (m.Status.CurrentGeneration == 0 || election.HasMasterRole(m.DB)):
 		return IsJoining

@@ -96,8 +96,8 @@ func upgradeProgress(d *draft, u *cluster.Upgrade, keeperUID string) *cluster.Up
 // pendingKeepers returns the running keepers that have not done their part in the current phase.
 func pendingKeepers(d *draft, u *cluster.Upgrade) []string {
 	return slices.DeleteFunc(cluster.SortedKeys(d.data.Keepers), func(uid string) bool {
-		legacy := d.detector.State.Keepers[uid].Info.Protocol.IsLegacy()
-		return !isRunning(d, uid) || legacy || upgradeProgress(d, u, uid) != nil
+		takesPart := d.detector.State.Keepers[uid].Info.Protocol.IsExtended()
+		return !isRunning(d, uid) || !takesPart || upgradeProgress(d, u, uid) != nil
 	})
 }
 

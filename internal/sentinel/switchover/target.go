@@ -199,7 +199,7 @@ func slowProxy(c *election.Cluster) string {
 	d := c.Detector
 	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
 		p := d.State.Proxies[uid]
-		slow := !p.Present || p.IsLegacy() || d.ProxySilent(p)
+		slow := !p.Present || p.MayBeLegacy() || d.ProxySilent(p)
 		if slow && c.Timer.Now <= d.ProxyTimeoutDeadline(p) {
 			return uid
 		}

@@ -54,7 +54,7 @@ func provenInSync(c *election.Cluster, uid string) bool {
 	if standby != nil && !standby.Streaming {
 		return false // another client uses the standby's name
 	}
-	if !master.Legacy {
+	if !master.MayBeLegacy {
 		return master.Report.SyncGeneration == master.DB.Generation // the keeper has checked the flush position
 	}
 
@@ -124,12 +124,12 @@ func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []strin
 func lagsBehindFork(c *election.Cluster, m *election.Member) bool {
 	master := wal.Branch{Timeline: c.Master.Timeline, History: c.Master.DB.Status.TimelinesHistory}
 	fork, _ := master.Left(m.Timeline) // 0 unless the standby is on an earlier timeline
-	return !m.Legacy && m.ReplayPosition+maxJoinLag < fork
+	return !m.MayBeLegacy && m.ReplayPosition+maxJoinLag < fork
 }
 
 // lagsBy reports whether the standby lacks more than that many bytes of the master's WAL. Both positions must be from
 // the same moment. A master of 0.17 doesn't report its standbys' positions, so the result is false under such a master.
 func lagsBy(c *election.Cluster, m *election.Member, bytes wal.LSN) bool {
 	report := c.Master.Report
-	return report != nil && !c.Master.Legacy && max(m.Position, report.Flushed[m.UID])+bytes < report.XLogPos
+	return report != nil && !c.Master.MayBeLegacy && max(m.Position, report.Flushed[m.UID])+bytes < report.XLogPos
 }

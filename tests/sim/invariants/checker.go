@@ -351,7 +351,7 @@ func (c *Checker) checkReports(ch world.Change) {
 
 	for _, info := range ch.Proxies {
 		// A proxy of 0.17 writes unconditionally, so an old write may arrive late. That is harmless.
-		isLegacy := info.Protocol.IsLegacy()
+		isLegacy := !info.Protocol.IsExtended()
 		if previous := c.proxyGenerations[info.UID]; info.Generation < previous && !isLegacy {
 			if !c.mayResetProxy[info.UID] {
 				c.Failf(Monotonicity, "proxy %s published generation %d after %d", info.UID, info.Generation, previous)

@@ -238,8 +238,8 @@ func (e *Evidence) SetKeeperConnection(c KeeperConnection) {
 	e.urgent = e.urgent || c == ClosedByPeer
 }
 
-// Sampled records the latest sample of the keeper's instance. WAL that has arrived during a Loss ends it.
-func (e *Evidence) Sampled(s Standby) {
+// RecordSample records the latest sample of the keeper's instance. WAL that has arrived during a Loss ends it.
+func (e *Evidence) RecordSample(s Standby) {
 	previous := e.standby
 	e.standby = s
 	if !previous.Streaming {

@@ -20,7 +20,7 @@ func at(d time.Duration) mono.Time { return mono.Time(time.Hour + d) }
 func TestEvidence(t *testing.T) {
 	const alive = cluster.SuspicionCause("")
 	keeper := func(c KeeperConnection) func(*Evidence) { return func(e *Evidence) { e.SetKeeperConnection(c) } }
-	sample := func(s Standby) func(*Evidence) { return func(e *Evidence) { e.Sampled(s) } }
+	sample := func(s Standby) func(*Evidence) { return func(e *Evidence) { e.RecordSample(s) } }
 	closed := func(e *Evidence) { e.SessionEnded(true) }
 	answered := func(e *Evidence) { e.ConnectAnswered(at(0), at(ms)) }
 	probed := func(e *Evidence) { e.NextProbes(at(time.Second), timing) }
@@ -167,7 +167,7 @@ func TestUnreachable(t *testing.T) {
 	var position wal.LSN
 	receiveWAL := func(e *Evidence) {
 		position++
-		e.Sampled(Standby{Began: e.probedAt, Streaming: true, Position: position})
+		e.RecordSample(Standby{Began: e.probedAt, Streaming: true, Position: position})
 	}
 
 	for name, tt := range map[string]struct {

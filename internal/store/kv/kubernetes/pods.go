@@ -165,7 +165,7 @@ func legacyInfos(pods []object, ownPod string) map[string][]byte {
 		}
 
 		delete(infos, directory+info.UID)
-		if info.Protocol.IsLegacy() && pod.Metadata.Name != ownPod {
+		if !info.Protocol.IsExtended() && pod.Metadata.Name != ownPod {
 			infos[directory+info.UID] = value
 		}
 	}
