@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"time"
 
 	"go.uber.org/zap"
@@ -29,8 +28,8 @@ const (
 	slowCheckDivisor = 10
 )
 
-// checker renews the lease by checks of the store (protocol.md P1). Only the goroutine of run uses it. That goroutine
-// holds router.mu, except while it sleeps or calls the store.
+// checker renews the lease by checks of the store (protocol.md P1). Only the goroutine of run uses it. It makes the
+// calls to the store, and the router's methods in renewal.go make the changes between them.
 type checker struct {
 	router     *router
 	schedule   *checkSchedule
@@ -53,32 +52,27 @@ type checker struct {
 
 // run makes each check when it is due, until ctx ends.
 func (c *checker) run(ctx context.Context) {
-	r := c.router
 	loop := c.health.Loop("check")
 	defer loop.Suspend()
 
 	for ctx.Err() == nil {
-		var delay time.Duration
-		r.locked(func() {
-			if c.delay() <= 0 {
-				c.runCheck(ctx, loop)
-			}
-			delay = max(0, c.delay())
-		})
+		if c.delay() == 0 {
+			c.runCheck(ctx, loop)
+		}
+		delay := c.delay()
 		loop.Beat(delay + 3*c.storeTimeout) // a check reads, renews its key's lease and writes
 		c.schedule.wake.Wait(ctx, delay, nil)
 	}
 }
 
-// delay returns the time until the next check is due.
+// delay returns the time until the next check is due, or 0 if it is.
 func (c *checker) delay() time.Duration {
-	now := c.clock()
-	return min(c.schedule.next(), c.router.lease.NextCheck(c.lastStart, now)).Sub(now)
+	due := min(c.schedule.next(), c.router.nextCheck(c.lastStart))
+	return max(0, c.clock.Until(due))
 }
 
 // runCheck runs one check and reports its result.
 func (c *checker) runCheck(ctx context.Context, loop *health.Loop) {
-	r := c.router
 	start := c.clock()
 	c.lastStart = start
 
@@ -86,35 +80,35 @@ func (c *checker) runCheck(ctx context.Context, loop *health.Loop) {
 	defer cancel(nil)
 	c.schedule.begin(cancel)
 	err := c.check(checkCtx)
-	if err == nil && !r.expired {
-		err = r.ports.open(ctx, r.relay)
+	if err == nil {
+		err = c.router.openPorts(ctx)
 	}
-	r.resolveMaster(ctx)
+	unresolved := c.router.refreshAddress(ctx)
 
 	switch {
 	case context.Cause(checkCtx) != nil: // the next check is scheduled, or the proxy is stopping
 
 	case err == nil:
-		loop.SetBlocked(r.resolveError())
+		loop.SetBlocked(unresolved)
 		if c.failing != nil {
 			c.log.Info("check function succeeds again")
 		}
 		c.failing = nil
-		if r.route().Enabled && c.publishedHeld > 0 {
+
+		view := c.router.view()
+		if view.target != "" && c.publishedHeld > 0 {
 			c.schedule.requestAt(start.Add(heldRecheckInterval))
 		}
 		// The lease counts from the request (protocol.md P1), so a slow check leaves less of it for the next outage.
-		if c.stats.sinceSuccess(c.clock) > r.lease.Timeout()/slowCheckDivisor {
+		if c.stats.sinceSuccess(c.clock) > view.timeout/slowCheckDivisor {
 			c.schedule.requestNow()
 		}
 
 	default:
 		loop.SetBlocked(err)
+		c.router.explainExpiry(err)
 		if c.failing == nil {
 			c.failing = &log.Throttle{}
-		}
-		if r.expired {
-			c.health.SetWaiting(err.Error())
 		}
 		if c.failing.Due(start) {
 			c.log.Error("check function error", zap.Error(err))
@@ -123,133 +117,73 @@ func (c *checker) runCheck(ctx context.Context, loop *health.Loop) {
 	}
 }
 
-// call makes a store call without router.mu.
-func (c *checker) call(ctx context.Context, f func(context.Context) error) error {
-	c.router.mu.Unlock()
-	defer c.router.mu.Lock()
-	return f(ctx)
-}
-
 // check applies the current cluster data and renews the lease. Only a successful check enables a route.
 func (c *checker) check(ctx context.Context) error {
-	r := c.router
 	for range maxConflicts {
-		sent := c.clock()
-		if c.mustRead() {
-			if err := c.readClusterData(ctx); err != nil {
-				return err
-			}
+		plan, err := c.plan(ctx)
+		if err != nil || plan == nil {
+			return err
 		}
-
-		terms := r.lease.Terms()
-		r.useAddressIfIP()
-		if terms.Reason != "" && !r.isResolving() {
-			r.logRoute(zap.InfoLevel, terms.Reason)
-		}
-		switch {
-		case terms.Data == routing.DataUnusable:
-			return fmt.Errorf("cannot use cluster data: %w", r.applied.unusable)
-		case terms.Data == routing.DataAbsent || r.isResolving():
-			// No generation counts as applied. But the store has responded, and no client is forwarded.
-			r.lease.CompleteRead(sent)
-			c.succeed(ctx, sent)
-			return nil
-		}
-
-		if done, err := c.publishAndForward(ctx); done || err != nil {
+		if done, err := c.publishAndForward(ctx, plan); done || err != nil {
 			return err
 		}
 	}
 	return errors.New("cluster data changes faster than it can be applied")
 }
 
-// mustRead reports whether a check must read the cluster data. Normally a check only publishes, because
-// that transaction fails unless the cluster data still has the applied revision.
-func (c *checker) mustRead() bool {
-	r := c.router
-	return !r.applied.current || r.lease.Terms().Data != routing.DataValid || r.isResolving()
-}
+// plan reads the cluster data if necessary, and returns what to publish. It returns nil if the check has succeeded
+// with nothing to publish.
+func (c *checker) plan(ctx context.Context) (*checkPlan, error) {
+	plan, revision := c.router.planCheck()
+	if plan != nil {
+		return plan, nil
+	}
 
-// readClusterData reads the cluster data and applies it.
-func (c *checker) readClusterData(ctx context.Context) error {
-	r := c.router
-	before := r.applied.revision
-	var data storedData
-	err := c.call(ctx, func(ctx context.Context) (err error) {
-		data, err = c.store.DataRecord().Get(ctx)
-		return err
-	})
+	sent := c.clock()
+	data, err := c.store.DataRecord().Get(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot get cluster data: %w", err)
+		return nil, fmt.Errorf("cannot get cluster data: %w", err)
 	}
-	if r.applied.revision != before && data.Revision <= r.applied.revision {
-		return nil // the watch has delivered this version meanwhile, or a later one
+	plan, err = c.router.completeRead(ctx, data, revision, sent)
+	if err == nil && plan == nil {
+		c.stats.lastSuccess.Store(int64(sent))
 	}
-
-	// The published generation must not decrease while anything depends on it. So a restored store
-	// is followed only when the lease has expired.
-	if data.Exists() && data.Revision < before && r.relay.HasLease() {
-		r.lease.Suspend()
-		return fmt.Errorf("cannot get cluster data: the store went back from revision %d to %d; was it restored?",
-			before, data.Revision)
-	}
-
-	r.applyClusterData(ctx, data)
-	return nil
+	return plan, err
 }
 
 // publishAndForward publishes the ProxyInfo, with the applied generation (protocol.md P5), and then
 // renews the lease. It returns false if the check must start again.
-func (c *checker) publishAndForward(ctx context.Context) (done bool, err error) {
-	r := c.router
-	// The leader writes several times after it has routed clients, so only other terms restart the check.
-	terms := r.lease.Terms()
-	termsChanged := func() bool { return !reflect.DeepEqual(terms, r.lease.Terms()) }
-	check := r.lease.PlanCheck(c.clock())
-
-	ttl := cluster.ProxyInfoTTL(check.Timeout)
-	err = c.call(ctx, func(ctx context.Context) error { return c.publisher.renew(ctx, ttl, check.IsShort(), c.clock()) })
-	if err != nil {
+func (c *checker) publishAndForward(ctx context.Context, plan *checkPlan) (done bool, err error) {
+	ttl := cluster.ProxyInfoTTL(plan.Timeout)
+	if err := c.publisher.renew(ctx, ttl, plan.IsShort(), c.clock()); err != nil {
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
-	}
-	if termsChanged() {
-		return false, nil
 	}
 	// A sentinel of 0.17 ignores a proxy whose key has expired (protocol.md P6). A tenth allows for clock drift.
 	earliestKeyExpiry := c.publisher.renewedAt.Add(ttl - ttl/10)
 
-	info, revision := c.proxyInfo(check, terms.Generation), r.applied.revision
-	sent := c.clock()
-	r.lease.BeginCheck(check, sent)
-	r.enforce(ctx)
-	err = c.call(ctx, func(ctx context.Context) error { return c.publisher.publish(ctx, info, revision) })
-	switch {
-	case termsChanged(), err != nil && r.applied.revision != revision, errors.Is(err, errSuperseded):
+	write, ok := c.router.beginCheck(ctx, plan, c.proxyInfo)
+	if !ok {
+		return false, nil
+	}
+	c.publishedHeld = write.info.Waiting
+
+	switch err := c.publisher.publish(ctx, write.info, write.revision); {
+	case err == nil:
+	case c.router.isOutdated(write), errors.Is(err, errSuperseded):
 		return false, nil
 	case errors.Is(err, store.ErrConflict), errors.Is(err, store.ErrOutcomeUnknown), errors.Is(err, store.ErrLeaseLost):
-		r.applied.current = false
+		c.router.requireRead()
 		return false, nil
-	case err != nil:
+	default:
 		return false, fmt.Errorf("failed to update proxyInfo: %w", err)
 	}
 
-	c.recordPublished(check)
-	if r.route().Enabled {
-		r.logRoute(zap.InfoLevel, "proxying to master address")
+	if !c.router.completeCheck(ctx, write, earliestKeyExpiry) {
+		return false, nil
 	}
-	forwarded := r.relay.Target() != ""
-	r.lease.CompleteCheck(check, sent, earliestKeyExpiry)
-	c.succeed(ctx, sent)
-	if !forwarded {
-		r.grantsDue.Notify()
-	}
+	c.stats.lastSuccess.Store(int64(write.sent))
+	c.recordPublished(plan.Check)
 	return true, nil
-}
-
-// succeed records a successful check that was sent at that time, and enforces the lease that it has renewed.
-func (c *checker) succeed(ctx context.Context, sent mono.Time) {
-	c.stats.lastSuccess.Store(int64(sent))
-	c.router.enforce(ctx)
 }
 
 // recordPublished makes a check known to the metrics, and logs if the check begins or ends the short lease.
@@ -262,21 +196,18 @@ func (c *checker) recordPublished(check routing.Check) {
 		zap.String("mode", string(check.Mode)), zap.Strings("keepersNotGranting", check.Withheld))
 }
 
-// proxyInfo returns the ProxyInfo to publish now.
-func (c *checker) proxyInfo(check routing.Check, generation int64) cluster.ProxyInfo {
+// proxyInfo is the checker's infoFunc.
+func (c *checker) proxyInfo(plan *checkPlan, forwarding bool) cluster.ProxyInfo {
 	info := c.info.newInfo()
 	info.UID = c.uid
-	info.Generation = generation
-	info.ProxyTimeout = check.Timeout
-	info.Lease = check.Length
-	info.Epoch = check.Epoch
-	info.LeaseMode = check.Mode
-	info.Withheld = check.Withheld
-	info.Provisional = c.publisher.mustRepeat() && c.router.relay.Target() == ""
-	info.ServiceEnd = c.serviceEnd.statement(info.Probe, generation)
-	c.router.describe(&info)
-
-	c.publishedHeld = info.Waiting
+	info.Generation = plan.terms.Generation
+	info.ProxyTimeout = plan.Timeout
+	info.Lease = plan.Length
+	info.Epoch = plan.Epoch
+	info.LeaseMode = plan.Mode
+	info.Withheld = plan.Withheld
+	info.Provisional = c.publisher.mustRepeat() && !forwarding
+	info.ServiceEnd = c.serviceEnd.statement(info.Probe, info.Generation)
 	return info
 }
 
@@ -284,7 +215,6 @@ func (c *checker) proxyInfo(check routing.Check, generation int64) cluster.Proxy
 // (protocol.md S4), and the keepers from a last ProxyInfo with a new epoch (L5). A missing ProxyInfo wouldn't prove it,
 // because keys can disappear for other reasons. The lease must have ended, and run must have returned.
 func (c *checker) withdraw(ctx context.Context) {
-	r := c.router
 	if err := c.store.WithdrawProxy(ctx, c.uid); err != nil {
 		c.log.Warn("cannot record that this proxy has stopped; sentinels will wait for its deadline", zap.Error(err))
 		if errors.Is(err, context.DeadlineExceeded) {
@@ -292,9 +222,8 @@ func (c *checker) withdraw(ctx context.Context) {
 		}
 	}
 
-	if terms := r.lease.Terms(); len(terms.Grantors) > 0 {
-		info := c.proxyInfo(r.lease.PlanCheck(c.clock()), terms.Generation)
-		if err := c.publisher.publish(ctx, info, r.applied.revision); err != nil {
+	if write, ok := c.router.lastWrite(c.proxyInfo); ok {
+		if err := c.publisher.publish(ctx, write.info, write.revision); err != nil {
 			c.log.Debug("cannot release the keepers' grants; they will expire", zap.Error(err))
 		}
 	}

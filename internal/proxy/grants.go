@@ -37,7 +37,8 @@ func (g *grantRequester) run(ctx context.Context) {
 	defer requests.Wait()
 
 	for {
-		request, ok, interval := g.beginRequest()
+		probe, _ := g.lastProbe()
+		request, ok, interval := g.router.beginRequest(probe)
 		if ok {
 			clients := peers.connect(request.Grantors)
 			requests.Go(func() { g.completeRequest(ctx, request, g.collectGrants(ctx, request, clients)) })
@@ -46,21 +47,6 @@ func (g *grantRequester) run(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// beginRequest returns the request to send now, whether there is one, and the time until the next.
-func (g *grantRequester) beginRequest() (request routing.Request, ok bool, interval time.Duration) {
-	g.router.mu.Lock()
-	defer g.router.mu.Unlock()
-
-	lease, now := g.router.lease, g.clock()
-	request, ok = lease.BeginRequest(now)
-	probe, _ := g.lastProbe()
-	admitted := probe.DB == request.Master && probe.Result == cluster.ProbeAdmitted
-	notAsked := probe.DB == "" && g.router.probeTurn().isReserve()
-	hasLease := now < lease.Permission(now).Expiry
-	request.Serving = (admitted || notAsked) && hasLease // protocol.md F1
-	return request, ok, lease.RequestInterval()
 }
 
 // collectGrants sends the request to the client of each of its grantors, and returns the keepers that
@@ -103,10 +89,7 @@ func (g *grantRequester) completeRequest(ctx context.Context, request routing.Re
 	if ctx.Err() != nil {
 		return
 	}
-	g.router.locked(func() {
-		g.router.lease.CompleteRequest(request, withheld)
-		g.router.enforce(ctx)
-	})
+	g.router.completeRequest(ctx, request, withheld)
 	g.checks.wake.Notify() // the lease's mode may have changed, which makes a check due earlier
 }
 

@@ -14,6 +14,7 @@
 //	router.go      router has the lease and the applied cluster data, and enforces them
 //	check.go       checker renews the lease by checks of the store (P1)
 //	grants.go      grantRequester renews the lease by the grants of all keepers (L3)
+//	renewal.go     the router's methods that those two call
 //	dial.go        masterDialer connects clients only to an identified master (P12, identity.go)
 //	probe.go       prober tests whether the master admits new clients (F1)
 //	refute.go      refuter deletes the suspicions against a master that answers (D3)

@@ -49,9 +49,9 @@ type router struct {
 	grantsDue   mono.Signal   // the keepers should be asked for grants now
 	subscribers []mono.Signal // see subscribe
 
-	// mu guards the fields below. No goroutine holds mu while it waits for the network, so a fence waits for nothing
-	// (protocol.md P5). It is a mono.Mutex because the clock is read while it is held, and the simulator suspends a
-	// process by blocking in its clock.
+	// mu guards the fields below. Only the router's methods use it, and none waits for the network, so a fence waits for
+	// nothing (protocol.md P5). It is a mono.Mutex because the clock is read while it is held, and the simulator suspends
+	// a process by blocking in its clock.
 	mu       mono.Mutex
 	lease    *routing.Lease
 	applied  appliedData

@@ -16,6 +16,7 @@ type routeView struct {
 	target        string               // the address to which new clients are forwarded, or ""
 	hasLease      bool
 	checkInterval time.Duration // proxyCheckInterval
+	timeout       time.Duration // proxyTimeout
 	turn          probeTurn
 }
 
@@ -51,6 +52,7 @@ func (r *router) view() routeView {
 		target:        r.relay.Target(),
 		hasLease:      r.relay.HasLease(),
 		checkInterval: r.lease.Terms().CheckInterval,
+		timeout:       r.lease.Timeout(),
 		turn:          r.probeTurn(),
 	}
 }
