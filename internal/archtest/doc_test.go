@@ -106,7 +106,7 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		"upgrade_backup.sh":      "operations/major_upgrade.md",
 
 		"backup_archive.sh":                     "operations/pitr.md",
-		"../../harness/testdata/archive-wal.sh": "operations/pitr.md",
+		"../../lib/harness/testdata/archive-wal.sh": "operations/pitr.md",
 	} {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {
