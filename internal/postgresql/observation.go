@@ -42,6 +42,7 @@ type Observation struct {
 	// keeps the keeper from unblocking it, or that StandbyHangs has lasted (protocol.md K21).
 	ReplayStuck bool
 	// LimitsTooLow reports that replay has paused because the primary has a higher max_connections or the like.
+	// PostgreSQL 13 exits instead (RecoveryRequiresIntParameter in xlogrecovery.c).
 	LimitsTooLow bool
 	WALEnd       WALEnd
 	// Stages has the stages of the WAL that have work or have stalled.

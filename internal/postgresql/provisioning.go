@@ -81,7 +81,8 @@ type AsideSize struct {
 	Bytes uint64
 }
 
-// progressLine matches a progress report of pg_basebackup or pg_rewind.
+// progressLine matches a progress report of pg_basebackup or pg_rewind (progress_report in pg_basebackup.c and
+// pg_rewind.c).
 var progressLine = regexp.MustCompile(`^\s*(\d+)/\s*(\d+) kB`)
 
 // ParseProgress returns the transferred and the total bytes if line is a progress report of

@@ -166,7 +166,7 @@ type Slot struct {
 	Active  bool
 	Logical bool
 	// Lost reports whether PostgreSQL has invalidated the slot. Since PostgreSQL 18 no client can
-	// use such a slot.
+	// use such a slot (ReplicationSlotAcquire in slot.c).
 	Lost bool
 	// Synced reports whether this logical slot was synchronized from a primary (PostgreSQL 17 and
 	// later). It stays set after a promotion.

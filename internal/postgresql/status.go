@@ -106,7 +106,8 @@ type LockWait struct {
 
 // Incarnation identifies a server from the beginning of its recovery until it stops or crashes. The postmaster's
 // process ID is not enough for that: with restart_after_crash, the postmaster survives the crash of another process,
-// creates new shared memory, and recovers from the last checkpoint. The zero value means that no server runs.
+// creates new shared memory, and recovers from the last checkpoint (PostmasterStateMachine in postmaster.c). The zero
+// value means that no server runs.
 type Incarnation struct {
 	PID          int
 	SharedMemory string

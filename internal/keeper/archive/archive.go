@@ -1,6 +1,7 @@
 // Package archive archives the WAL that a former master had not archived when it was replaced (protocol.md K18).
 //
-// PostgreSQL would recycle that WAL as a standby, and a rewind or a base backup would delete it. Start with Archiver.
+// PostgreSQL would recycle that WAL as a standby (XLogArchiveCheckDone in xlogarchive.c), and a rewind or a base backup
+// would delete it. Start with Archiver.
 package archive
 
 import (

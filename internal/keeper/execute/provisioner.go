@@ -136,8 +136,8 @@ func (p *provisioner) initPITR(ctx context.Context, run reconcile.Run) error {
 		return err
 	}
 
-	// PostgreSQL removes the signal file before the checkpoint that ends its recovery. If it crashed in between, crash
-	// recovery would replay beyond the target (protocol.md K22).
+	// PostgreSQL removes the signal file before the checkpoint that ends its recovery (StartupXLOG in xlog.c). If it
+	// crashed in between, crash recovery would replay beyond the target (protocol.md K22).
 	reachedTarget := run.Mode == conf.Primary && !status.RecoverySignal && !status.StandbySignal
 	checkpointed := status.State == postgresql.InProduction || status.State == postgresql.ShutDown
 	hasData := progress.Data && status.Initialized && !status.Incomplete

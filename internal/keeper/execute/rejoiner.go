@@ -136,7 +136,7 @@ func (r *rejoiner) resync(ctx context.Context, in reconcile.Input, step reconcil
 		Slot:  conf.SlotName(step.DB.UID),
 		Major: in.Data.Keepers[followed.Spec.KeeperUID].Status.PostgresBinaryVersion.Maj,
 		// Not the standby's name: pg_basebackup reports its flush position, and PostgreSQL would take
-		// that for a synchronous standby's confirmation.
+		// that for a synchronous standby's confirmation (ReceiveXlogStream in receivelog.c).
 		ApplicationName: conf.CopyApplicationName(step.DB.UID),
 	})
 	if step.Method != reconcile.Follow {

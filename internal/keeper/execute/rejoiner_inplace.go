@@ -234,8 +234,8 @@ func (r *rejoiner) runRewind(ctx context.Context, step reconcile.Resync, from po
 	return retryIf(r.stored.Update(state.RewindCompleted(step.FollowedDB)))
 }
 
-// verifyRewound checks that pg_rewind has changed the data. It also exits with 0 after "no rewind required", but then
-// writes no backup label, and leaves the files of a crashed primary in place (protocol.md K34).
+// verifyRewound checks that pg_rewind has changed the data. It also exits with 0 after "no rewind required" (main in
+// pg_rewind.c), but then writes no backup label, and leaves the files of a crashed primary in place (protocol.md K34).
 func (r *rejoiner) verifyRewound(ctx context.Context) error {
 	status, err := r.dataDir.Inspect(ctx)
 	if err == nil && !status.BackupLabel {

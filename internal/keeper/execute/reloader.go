@@ -139,7 +139,7 @@ func (r *reloader) confirmReload(ctx context.Context, step reconcile.Reload, pla
 		r.canceler.require(func() bool { return !step.IsOutdated(r.inputs.latest()) })
 
 		// The first checkpoint may have been about to begin at the reload. The checkpointer reads the changed
-		// settings before it begins the second.
+		// settings before it begins the second (CheckpointerMain in checkpointer.c).
 		for range 2 {
 			if err := r.sql.Checkpoint(ctx, false); err != nil {
 				return err

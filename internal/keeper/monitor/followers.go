@@ -69,7 +69,7 @@ func (f *followerTracker) disconnected(r postgresql.Observation, db *cluster.DB,
 
 // flushed returns the flush positions of the standbys, including those that have disconnected. A new
 // slot begins at the primary's last checkpoint, which its standby may never have reached, so a slot
-// counts only after its standby has reported a position.
+// counts only after its standby has reported a position (ReplicationSlotReserveWal in slot.c).
 func (f *followerTracker) flushed(s *postgresql.Sample) map[string]wal.LSN {
 	positions := map[string]wal.LSN{}
 	if !s.Primary {

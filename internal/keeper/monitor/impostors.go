@@ -33,7 +33,8 @@ func (m *Monitor) sample(ctx context.Context, r *postgresql.Observation) error {
 
 // findImpostors returns the WAL senders that have a standby's application name, but not its replication slot
 // (protocol.md K8). PostgreSQL accepts a confirmation from any client with a listed name, such as a pg_receivewal or a
-// machine with a copied primary_conninfo. Only the slot identifies the real standby.
+// machine with a copied primary_conninfo (SyncRepGetStandbyPriority in syncrep.c). Only the slot identifies the real
+// standby.
 func findImpostors(s *postgresql.Sample) []postgresql.ReplicationRow {
 	if !s.Primary {
 		return nil

@@ -20,8 +20,9 @@ const (
 // has abandoned at a fork, and nil for any other (protocol.md K25).
 //
 // If that record reaches the end of a segment, PostgreSQL asks for the next segment of the new timeline, and never for
-// the WAL at the fork. Releases before February 2025 also wait for the next page within a segment. Only a restart ends
-// that wait, and every start removes the record first; see Run.UpstreamHistory.
+// the WAL at the fork (WaitForWALToBecomeAvailable in xlogrecovery.c). Releases before February 2025 also wait for the
+// next page within a segment. Only a restart ends that wait, and every start removes the record first; see
+// Run.UpstreamHistory.
 func leaveIncompleteRecord(in Input, db *cluster.DB) Step {
 	observed := in.Observed
 	history := upstreamHistory(in, db)
@@ -61,7 +62,8 @@ func upstreamHistory(in Input, db *cluster.DB) []cluster.TimelineHistory {
 
 // awaitsFork reports whether a standby must not connect to an elected master yet, because it is unknown whether the new
 // timeline will continue the standby's last record (protocol.md K25). If it doesn't, and the master writes past the
-// segment boundary before leaveIncompleteRecord has stopped the standby, PostgreSQL panics.
+// segment boundary before leaveIncompleteRecord has stopped the standby, PostgreSQL panics (XLogFileRead in
+// xlogrecovery.c).
 //
 // The wait ends when the master has applied its generation, for which it needs no standby.
 func awaitsFork(in Input, db *cluster.DB) bool {

@@ -104,7 +104,7 @@ func promote(in Input, db *cluster.DB) Step {
 
 // targetsUnreachedTimeline reports whether the standby's recovery target may be a timeline of which it has replayed
 // nothing. PostgreSQL would make that the parent of the new timeline, whose history would then name WAL that the
-// standby has never received. Only a restart changes the target (protocol.md K22).
+// standby has never received (StartupXLOG in xlog.c). Only a restart changes the target (protocol.md K22).
 func targetsUnreachedTimeline(in Input) bool {
 	return !in.State.StartedOnLastTimeline && in.Observed.LaterHistoryFile > in.Observed.TimelineID
 }

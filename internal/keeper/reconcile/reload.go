@@ -77,7 +77,8 @@ func justPromoted(in Input, db *cluster.DB, mode conf.Mode) bool {
 }
 
 // needsCheckpoint reports whether the list of synchronous standbys may go from empty to non-empty. Only after a
-// checkpoint has every backend noticed that it must wait (protocol.md K29).
+// checkpoint has every backend noticed that it must wait (protocol.md K29); see SyncRepUpdateSyncStandbysDefined in
+// syncrep.c.
 func needsCheckpoint(in Input, desired conf.Config) bool {
 	return desired.Parameters[conf.SyncStandbyNames] != "" && !hasSyncListInForce(in)
 }
@@ -121,7 +122,8 @@ type ReloadPlan struct {
 	// ChangesSyncList reports that the list of synchronous standbys must be confirmed afterwards.
 	ChangesSyncList bool
 	// TerminateReceiver is true if the standby still streams from its previous master. PostgreSQL switches only when
-	// replay needs more WAL, and would until then receive WAL that the new master lacks (protocol.md K17).
+	// replay needs more WAL, and would until then receive WAL that the new master lacks (protocol.md K17); see
+	// pendingWalRcvRestart in xlogrecovery.c.
 	TerminateReceiver bool
 	// AdmitsUsers reports that the reload ends a lockout.
 	AdmitsUsers bool

@@ -198,7 +198,7 @@ func localRecoveryConfig(in Input, db *cluster.DB) conf.Config {
 
 // canRewind reports whether pg_rewind may be tried. It keeps no old data, so it needs usePgrewind if it may discard a
 // commit (protocol.md K9). The source in a standby cluster is in recovery, which pg_rewind accepts only since
-// PostgreSQL 14.
+// PostgreSQL 14 (libpqConnect in pg_rewind/libpq_fetch.c of 13).
 func canRewind(in Input, db *cluster.DB, source cluster.PostgresState) bool {
 	timeline, position := in.Observed.MinimumEnd()
 	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)

@@ -57,8 +57,8 @@ func NextUnblock(in Input) Unblock {
 	}
 	step.Reason = why
 	if observed.ReplayWait == cluster.ReplayPaused {
-		// If replay is resumed with limits that are too low, PostgreSQL shuts down. During a pause the keeper would
-		// not start it again with the right limits (S18).
+		// If replay is resumed with limits that are too low, PostgreSQL shuts down (RecoveryRequiresIntParameter in
+		// xlogrecovery.c). During a pause the keeper would not start it again with the right limits (S18).
 		step.ResumeReplay = !in.paused() || !observed.LimitsTooLow
 	} else {
 		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || observed.Replayed < observed.Position
@@ -138,8 +138,9 @@ func stuckReplay() Reason {
 	return Because("its replay is blocked, and a locked catalog or a hung backend keeps the keeper from unblocking it")
 }
 
-// blockedSenders returns Unblock.Blocked. Each WAL sender determines its priority when it reloads the configuration.
-// In PostgreSQL 13 it first sends some parameters to its standby, and blocks without a timeout if that is silent.
+// blockedSenders returns Unblock.Blocked. Each WAL sender determines its priority when it reloads the configuration
+// (SyncRepInitConfig in syncrep.c). In PostgreSQL 13 it first sends some parameters to its standby, and blocks without
+// a timeout if that is silent (set_config_option in guc.c of 13).
 func blockedSenders(o postgresql.Observation) (blocked []postgresql.ReplicationRow) {
 	listed, _ := conf.ParseSyncNames(o.SyncNames)
 	for _, row := range o.Standbys {
@@ -160,8 +161,9 @@ func (u Unblock) DependsOnSwitchover(in Input) bool {
 
 // replayNeededFor returns what waits for the replay of a standby that has a sample, and whether anything does.
 func replayNeededFor(in Input, db *cluster.DB) (why Reason, needed bool) {
-	// PostgreSQL starts a WAL receiver only when replay asks for more WAL. A new master lets the standby confirm commits
-	// only when it has replayed a record of the new timeline (protocol.md K5).
+	// PostgreSQL starts a WAL receiver only when replay asks for more WAL (WaitForWALToBecomeAvailable in
+	// xlogrecovery.c). A new master lets the standby confirm commits only when it has replayed a record of the new
+	// timeline (protocol.md K5).
 	observed := in.Observed
 	delaysCommits := !observed.ReceiverUp || observed.ReceivesLaterTimeline
 	if !delaysCommits && observed.CommitsAwaitReplay() {

@@ -8,8 +8,9 @@ import (
 )
 
 // ValidationBefore returns the user's parameters in the configuration that the step writes, unless PostgreSQL has
-// accepted exactly those. An invalid one would make a start fail, and an unknown name makes a reload apply nothing.
-// Each keeper process validates them once, because it may use another version of PostgreSQL.
+// accepted exactly those. An invalid one would make a start fail, and an unknown name makes a reload apply nothing
+// (ProcessConfigFileInternal in guc.c). Each keeper process validates them once, because it may use another version of
+// PostgreSQL.
 func ValidationBefore(in Input, step Step) (params map[string]string, needed bool) {
 	run, configures := RunOf(step)
 	if !configures {

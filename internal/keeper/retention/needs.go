@@ -95,7 +95,7 @@ func updateNeed(in Input, need cluster.WALNeed) cluster.WALNeed {
 	}
 
 	// A new slot begins at the last checkpoint, wherever its consumer is. The consumer's first reply sets the slot to
-	// its own position, even to an earlier one.
+	// its own position, even to an earlier one (PhysicalConfirmReceivedLocation in walsender.c).
 	name := slotName(in, need.WALConsumer)
 	slot, _ := postgresql.FindSlot(observed.Slots, name)
 	initial, _ := postgresql.FindSlot(in.InitialSlots, name)

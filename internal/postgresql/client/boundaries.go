@@ -4,8 +4,8 @@ import "stolon/internal/postgresql/wal"
 
 // recordBoundaries finds a record boundary that a primary has flushed (protocol.md K14).
 //
-// The flush position may be inside a record, which a crash would discard. The insert position is
-// always a boundary. Once the flush position has passed an insert position that was seen earlier,
+// The flush position may be inside a record, which a crash would discard (XLogBackgroundFlush in xlog.c). The insert
+// position is always a boundary. Once the flush position has passed an insert position that was seen earlier,
 // the WAL up to there is known to survive a crash.
 type recordBoundaries struct {
 	conn     *connection // positions from an earlier connection may predate a crash

@@ -31,8 +31,8 @@ func (c *Client) inNewSession(ctx context.Context, f queryFunc) error {
 	return c.shared.run(ctx, f)
 }
 
-// ConfigLoadedBefore reports whether the configuration was last loaded before t. It uses a new connection,
-// because an existing backend may not have reloaded yet.
+// ConfigLoadedBefore reports whether the configuration was last loaded before t (PgReloadTime in guc.c). It uses a new
+// connection, because an existing backend may not have reloaded yet.
 func (c *Client) ConfigLoadedBefore(ctx context.Context, t time.Time) (before bool, err error) {
 	err = c.inNewSession(ctx, selectValue(&before, "select pg_conf_load_time() < $1", t))
 	return before, err
@@ -53,7 +53,7 @@ func (c *Client) PendingRestart(ctx context.Context) (current map[string]string,
 // the reason. line is 0 if the file is valid. While it is invalid, the server keeps its old rules.
 func (c *Client) HBAFileError(ctx context.Context) (line int, reason string, err error) {
 	err = c.shared.read(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		// A valid line that currently has no effect has both a type and an error.
+		// A valid line that currently has no effect has both a type and an error (parse_hba_line in hba.c).
 		err := conn.QueryRowContext(ctx, `
 			select line_number, error from pg_hba_file_rules
 			where error is not null and type is null order by 1 limit 1`).Scan(&line, &reason)

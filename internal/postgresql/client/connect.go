@@ -224,7 +224,8 @@ func isDatabaseUnavailable(err error) bool {
 }
 
 // lacksDatabaseFiles reports whether a login has failed because the directory of an existing database is missing, or
-// its PG_VERSION is missing or damaged. Both SQLSTATEs have other causes too, and the messages may be translated.
+// its PG_VERSION is missing or damaged (InitPostgres in postinit.c, ValidatePgVersion in miscinit.c). Both SQLSTATEs
+// have other causes too, and the messages may be translated.
 func lacksDatabaseFiles(reply *pq.Error) bool {
 	lacksDirectory := reply.Code == "3D000" && namesDataFile(reply.Detail)
 	return lacksDirectory || (reply.Code == "22023" && reply.Routine == "ValidatePgVersion")

@@ -8,7 +8,8 @@ import (
 )
 
 // missingExtensionsQuery lists a database's extensions that have no control file, or a function whose library is in
-// none of the places in which the server would look for it. It loads no library.
+// none of the places in which the server would look for it (expand_dynamic_library_name in dfmgr.c). It loads no
+// library.
 const missingExtensionsQuery = `
 	select extname from pg_extension e
 	where extname not in (select name from pg_available_extensions) or exists (

@@ -15,7 +15,8 @@ import (
 const selectLoginNames = `select replace(datname, E'\\', E'\\\\')::bytea from pg_database`
 
 // writableDatabasesQuery lists the databases that may have data in unlogged relations: none on a
-// standby. It leaves out those whose removal was interrupted (datconnlimit -2).
+// standby. It leaves out those whose removal was interrupted (datconnlimit -2, DATCONNLIMIT_INVALID_DB in
+// pg_database.h).
 const writableDatabasesQuery = selectLoginNames + `
 	where not pg_is_in_recovery() and (datallowconn or not datistemplate) and datconnlimit <> -2
 	order by datname`

@@ -65,7 +65,8 @@ func (c *Client) LockWait() postgresql.LockWait {
 }
 
 // TerminateBackend sends SIGTERM to a backend if it still has that title, and reports whether it has. It needs no
-// session. Unlike a cancellation, that doesn't acknowledge a commit that waits for a synchronous standby.
+// session. Unlike a cancellation, that doesn't acknowledge a commit that waits for a synchronous standby
+// (SyncRepWaitForLSN in syncrep.c).
 func (c *Client) TerminateBackend(b postgresql.Backend) bool {
 	if proc.Title(b.PID) != b.Title {
 		return false

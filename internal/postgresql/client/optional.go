@@ -27,7 +27,8 @@ const (
 
 // optionalParts are the parts of a sample that can fail or wait while the server serves its clients.
 type optionalParts struct {
-	// The query for archiver waits for the statistics collector before PostgreSQL 15.
+	// The query for archiver waits for the statistics collector before PostgreSQL 15 (backend_read_statsfile in
+	// pgstat.c of 13).
 	archiver optional[archiverState]
 	// The query for wraparound waits for locks on pg_database.
 	wraparound optional[bool]

@@ -20,8 +20,9 @@ const cancelTimeout = 500 * time.Millisecond
 // terminateTimeout is how long a backend may outlive its termination while replay stands still.
 const terminateTimeout = 3 * time.Second
 
-// isRecoveryConflict reports whether a wait event of the startup process means that a session blocks replay.
-// PostgreSQL 19 has renamed the wait for a buffer pin to BufferCleanup, of the type Buffer.
+// isRecoveryConflict reports whether a wait event of the startup process means that a session blocks replay ("Wait
+// Event Types" in PostgreSQL's manual). PostgreSQL 19 has renamed the wait for a buffer pin to BufferCleanup, of the
+// type Buffer.
 func isRecoveryConflict(kind, name string) bool {
 	return strings.HasPrefix(name, "RecoveryConflict") || kind == "Lock" || kind == "BufferPin" || name == "BufferCleanup"
 }
@@ -54,7 +55,8 @@ func (c *Client) ResumeReplay(ctx context.Context) error {
 // Such a session may be idle, so it is terminated.
 //
 // PostgreSQL doesn't always show which session blocks replay, so all client transactions are aborted. Reloading a
-// shorter delay would not help: the startup process doesn't reload its configuration while it is waiting.
+// shorter delay would not help: the startup process doesn't reload its configuration while it is waiting
+// (ResolveRecoveryConflictWithVirtualXIDs in standby.c).
 func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 	var signaled []bool
 	err := c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {

@@ -21,10 +21,10 @@ const (
 
 // RequestStandbyFeedback makes the connected standbys report their positions.
 //
-// A waiting commit is released by a standby's reply, not by a change of synchronous_standby_names.
-// If all clients are waiting, no WAL is written, and a standby that has caught up replies only after
-// wal_receiver_status_interval (10 s). Any flushed record triggers a reply. Before PostgreSQL 17 the
-// message must be transactional to be flushed.
+// A waiting commit is released by a standby's reply, not by a change of synchronous_standby_names
+// (ProcessStandbyReplyMessage in walsender.c). If all clients are waiting, no WAL is written, and a standby that has
+// caught up replies only after wal_receiver_status_interval (10 s). Any flushed record triggers a reply. Before
+// PostgreSQL 17 the message must be transactional to be flushed (LogLogicalMessage in message.c).
 func (c *Client) RequestStandbyFeedback(ctx context.Context) error {
 	if err := c.shared.run(ctx, execute("select pg_logical_emit_message(true, 'stolon', '')")); err != nil {
 		return fmt.Errorf("request feedback from the standbys: %w", err)
@@ -45,7 +45,8 @@ func (c *Client) TerminateWALSender(ctx context.Context, pid int) error {
 // an incomplete record, and reports whether it has (protocol.md K5).
 //
 // Cascading standbys may have confirmed the discarded bytes. PostgreSQL would take that as a
-// confirmation of the new WAL at the same position. The standbys reconnect immediately.
+// confirmation of the new WAL at the same position (SyncRepReleaseWaiters in syncrep.c). The standbys reconnect
+// immediately.
 func (c *Client) TerminateStaleWALSenders(ctx context.Context) (stale bool, err error) {
 	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		// Both positions keep their values from the promotion until the next start.
@@ -80,7 +81,8 @@ func (c *Client) TerminateStaleWALSenders(ctx context.Context) (stale bool, err 
 
 // TerminateLaggingWALSenders terminates the WAL senders of standbys that lag, or that owe a reply and have sent none
 // for a second, except for the standby with the application name keep. It returns the process IDs of all
-// senders but that standby's, whether it has terminated them or not.
+// senders but that standby's, whether it has terminated them or not. reply_time is by the standby's clock
+// (XLogWalRcvSendReply in walreceiver.c), so a busy standby whose clock is behind counts as silent.
 func (c *Client) TerminateLaggingWALSenders(ctx context.Context, keep string) (others []int, err error) {
 	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
 		others, err = queryRows(ctx, conn, `
@@ -148,7 +150,7 @@ func (c *Client) FreeSlots(ctx context.Context) (free int, err error) {
 }
 
 // AdvanceSlot moves an inactive physical slot forward. PostgreSQL saves the position at its next checkpoint, so a crash
-// may undo the move.
+// may undo the move (pg_physical_replication_slot_advance in slotfuncs.c).
 func (c *Client) AdvanceSlot(ctx context.Context, name string, to wal.LSN) error {
 	if err := c.shared.run(ctx, execute("select pg_replication_slot_advance($1, $2)", name, to.String())); err != nil {
 		return fmt.Errorf("advance replication slot %s: %w", name, err)

@@ -156,7 +156,8 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	return s, err
 }
 
-// classifyReplayWait returns Sample.ReplayWait for the startup process's wait event, which is given as "type:name".
+// classifyReplayWait returns Sample.ReplayWait for the startup process's wait event, which is given as "type:name"
+// ("Wait Event Types" in PostgreSQL's manual).
 func classifyReplayWait(event string) cluster.StallCause {
 	switch kind, name, _ := strings.Cut(event, ":"); {
 	case name == "RecoveryPause":
@@ -190,11 +191,11 @@ func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, se
 		s.Position = s.Replayed // anything received beyond that is an incomplete record
 	}
 
-	// Until the WAL receiver has received something, its timeline and position are only those that it has requested.
-	// Even afterwards the receiver may have skipped the beginning of the timeline, so only replay shows that the
-	// standby is on a timeline (protocol.md K5). After a rewind or a base backup, pg_control names a timeline before
-	// replay has reached it. That is harmless: there is no sample until the standby is consistent, and by then replay
-	// has reached that timeline.
+	// Until the WAL receiver has received something, its timeline and position are only those that it has requested
+	// (RequestXLogStreaming in walreceiverfuncs.c). Even afterwards the receiver may have skipped the beginning of the
+	// timeline, so only replay shows that the standby is on a timeline (protocol.md K5). After a rewind or a base
+	// backup, pg_control names a timeline before replay has reached it. That is harmless: there is no sample until the
+	// standby is consistent, and by then replay has reached that timeline.
 	inFiles, err := m.walDir.TimelineAt(segments, s.Replayed)
 	if err != nil {
 		return err
@@ -230,10 +231,12 @@ type serverState struct {
 	awaitsWAL           bool
 }
 
-// startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL. A startup process that is frozen while it
-// waits for the WAL receiver keeps its wait event, so that wait event is ignored if more than 1 MiB of received WAL has
-// not been replayed. A receiver that is connecting shows that such WAL is an incomplete record. Only PostgreSQL 19 has
-// that status, in which it waits for an upstream that is behind, without a retry interval between its attempts.
+// startupAwaitsWAL is the condition on pg_stat_activity for Sample.AwaitsWAL (WaitForWALToBecomeAvailable in
+// xlogrecovery.c). A startup process that is frozen while it waits for the WAL receiver keeps its wait event, so that
+// wait event is ignored if more than 1 MiB of received WAL has not been replayed. A receiver that is connecting shows
+// that such WAL is an incomplete record. Only PostgreSQL 19 has that status, in which it waits for an upstream that is
+// behind, without a retry interval between its attempts. 17.11 and 18.6 have that wait too, but show it as streaming
+// (WalReceiverMain in walreceiver.c).
 const startupAwaitsWAL = `backend_type = 'startup' and (wait_event = 'RecoveryRetrieveRetryInterval'
 	or wait_event = 'RecoveryWalStream' and (coalesce(pg_last_wal_receive_lsn() - pg_last_wal_replay_lsn(), 0) <= 1048576
 		or exists (select 1 from pg_stat_wal_receiver where status = 'connecting')))`
@@ -286,7 +289,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 }
 
 // addUpstream sets what a standby knows about its upstream. A WAL receiver that has received no message yet shows its
-// start time as both last_msg_send_time and last_msg_receipt_time.
+// start time as both last_msg_send_time and last_msg_receipt_time (WalReceiverMain in walreceiver.c).
 func addUpstream(ctx context.Context, q querier, s *postgresql.Sample) error {
 	_, err := queryRows(ctx, q, `
 		select (select extract(epoch from clock_timestamp() - last_msg_receipt_time)::float8 from pg_stat_wal_receiver

@@ -112,7 +112,8 @@ func (t *commitTester) commit(ctx context.Context, conn *sql.Conn) error {
 }
 
 // isStorageError reports whether the server could not read or write its files, for another reason than a full disk. See
-// errcode_for_file_access in PostgreSQL's elog.c.
+// errcode_for_file_access in elog.c. A read-only file system doesn't count, because it has the code of a missing
+// privilege.
 func isStorageError(err error) bool {
 	reply, ok := errors.AsType[*pq.Error](err)
 	return ok && (reply.Code.Class() == "58" || reply.Code == "XX001") // system error, data_corrupted

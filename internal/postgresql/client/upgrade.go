@@ -10,7 +10,8 @@ import (
 	"stolon/internal/postgresql"
 )
 
-// librariesQuery lists the libraries of the C functions that were created after initdb.
+// librariesQuery lists the libraries of the C functions that were created after initdb (get_loadable_libraries in
+// pg_upgrade/function.c).
 const librariesQuery = "select distinct probin from pg_proc where prolang = 13 and probin is not null and oid >= 16384"
 
 // lastingSlotsQuery lists the slots of a type, except temporary ones and those synchronized from a primary.

@@ -16,8 +16,9 @@ const (
 
 // An obstacle is a kind of object for which pg_upgrade refuses to run.
 //
-// "pg_upgrade --check" stops at the first of its checks that fails. The queries of the obstacles repeat those checks,
-// so that one dry run names all objects. The queries never decide whether an upgrade is possible.
+// "pg_upgrade --check" stops at the first of its checks that fails (check_and_dump_old_cluster in pg_upgrade/check.c).
+// The queries of the obstacles repeat those checks, so that one dry run names all objects. The queries never decide
+// whether an upgrade is possible.
 type obstacle struct {
 	applies bool
 	text    string

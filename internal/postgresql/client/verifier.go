@@ -19,7 +19,7 @@ const (
 )
 
 // md5Verifier returns what PostgreSQL stores for the role's password with
-// password_encryption = md5.
+// password_encryption = md5 (pg_md5_encrypt in md5_common.c).
 func md5Verifier(role, password string) string {
 	sum := md5.Sum([]byte(password + role))
 	return "md5" + hex.EncodeToString(sum[:])
@@ -52,7 +52,7 @@ func scramVerifier(password string, salt []byte) (string, error) {
 }
 
 // saslPrep normalizes a password for SCRAM. Like PostgreSQL, it returns the password unchanged if
-// SASLprep rejects it, for example because it is not UTF-8.
+// SASLprep rejects it, for example because it is not UTF-8 (pg_be_scram_build_secret in auth-scram.c).
 func saslPrep(password string) string {
 	if prepared, err := stringprep.SASLprep.Prepare(password); err == nil && prepared != "" {
 		return prepared

@@ -66,7 +66,7 @@ func (f *walFiles) segments(s *postgresql.Sample, state serverState) (pgwal.Segm
 		return found, nil
 	}
 
-	// PostgreSQL looks for new timelines in the same way.
+	// PostgreSQL looks for new timelines in the same way (findNewestTimeLine in timeline.c).
 	newest := max(f.summary.newestTimeline, state.receivedTimeline, state.minRecoveryTimeline, state.checkpointTimeline)
 	for f.has(wal.HistoryFileName(newest + 1)) {
 		newest++

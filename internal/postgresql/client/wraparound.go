@@ -8,8 +8,9 @@ import (
 
 // queryWraparound returns a primary's Sample.Wraparound.
 func queryWraparound(ctx context.Context, q querier) (bool, error) {
-	// PostgreSQL stops 3 million transaction IDs before wraparound, or 1 million before version 14. It ignores
-	// databases whose DROP was interrupted (datconnlimit -2).
+	// PostgreSQL stops 3 million transaction IDs before wraparound, or 1 million before version 14
+	// (SetTransactionIdLimit in varsup.c). It ignores databases whose DROP was interrupted (datconnlimit -2); see
+	// vac_truncate_clog in vacuum.c.
 	return queryRow(ctx, q, `
 		select max(age(datfrozenxid)),
 			case when current_setting('server_version_num')::int < 140000 then 1000000 else 3000000 end

@@ -10,7 +10,7 @@ import (
 )
 
 // Conninfo returns a libpq connection string, sorted by key and without empty values. The text must
-// be stable, because any change of primary_conninfo restarts the WAL receiver.
+// be stable, because any change of primary_conninfo restarts the WAL receiver (StartupRereadConfig in startup.c).
 func Conninfo(values map[string]string) string {
 	values = maps.Clone(values)
 	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
@@ -26,7 +26,7 @@ func exactConninfo(values map[string]string) string {
 	return strings.Join(pairs, " ")
 }
 
-// conninfoEscaper escapes the characters that end or quote a value.
+// conninfoEscaper escapes the characters that end or quote a value ("Connection Strings" in PostgreSQL's manual).
 var conninfoEscaper = strings.NewReplacer(
 	`\`, `\\`, `'`, `\'`, " ", `\ `, "\n", "\\\n", "\r", "\\\r", "\t", "\\\t", "\f", "\\\f", "\v", "\\\v",
 )
@@ -70,8 +70,8 @@ func (p Upstream) Conninfo() string {
 	return exactConninfo(settings)
 }
 
-// PassfileLine returns a line of a libpq password file that matches any database. The password must not
-// contain a line break.
+// PassfileLine returns a line of a libpq password file that matches any database ("The Password File" in PostgreSQL's
+// manual). The password must not contain a line break.
 func PassfileLine(host, port, user, password string) string {
 	e := passfileEscaper
 	return e.Replace(host) + ":" + e.Replace(port) + ":*:" + e.Replace(user) + ":" + e.Replace(password) + "\n"

@@ -64,8 +64,8 @@ func FilterAutoConf(auto string) string {
 	return b.String()
 }
 
-// ParsePostmasterOpts returns the parameters on the command line in a postmaster.opts. It ignores
-// single-letter options other than -c.
+// ParsePostmasterOpts returns the parameters on the command line in a postmaster.opts (CreateOptsFile in postmaster.c).
+// It ignores single-letter options other than -c.
 func ParsePostmasterOpts(opts string) map[string]string {
 	out := map[string]string{}
 	_, args, _ := strings.Cut(strings.TrimSpace(opts), ` "`)

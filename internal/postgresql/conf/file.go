@@ -39,7 +39,7 @@ func joinLines(lines []string) string {
 func line(name, value string) string { return name + " = '" + fileEscaper.Replace(value) + "'\n" }
 
 // fileEscaper escapes a value for a configuration file, which supports backslash escapes but no
-// multi-line strings.
+// multi-line strings (DeescapeQuotedString in guc-file.l).
 var fileEscaper = strings.NewReplacer(
 	`\`, `\\`, `'`, `''`, "\n", `\n`, "\r", `\r`, "\t", `\t`, "\f", `\f`, "\b", `\b`,
 )

@@ -9,8 +9,8 @@ import (
 	"stolon/internal/cluster"
 )
 
-// raiseToStandbyMinimums keeps a standby's limits at the values that its data requires. If the primary lowers a limit,
-// the standby's limit is lowered once the standby has replayed that change.
+// raiseToStandbyMinimums keeps a standby's limits at the values that its data requires (CheckRequiredParameterValues in
+// xlog.c). If the primary lowers a limit, the standby's limit is lowered once the standby has replayed that change.
 func (r Renderer) raiseToStandbyMinimums(params map[string]string) {
 	for _, name := range cluster.StandbyMinimums() {
 		minimum, known := r.Instance.StandbyMinimums[name]

@@ -91,8 +91,8 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 const retryInterval = "2s"
 
 // externalReceiverTimeout is the default wal_receiver_timeout toward an external primary. An idle primary sends
-// nothing until the WAL receiver asks, after half of this time. With PostgreSQL's 60 s, a network that drops all
-// packets would look like an idle primary for 30 s.
+// nothing until the WAL receiver asks, after half of this time (WalReceiverMain in walreceiver.c). With PostgreSQL's 60
+// s, a network that drops all packets would look like an idle primary for 30 s.
 const externalReceiverTimeout = "15s"
 
 // DefaultKeepSize is the default wal_keep_size in MB, equal to the wal_keep_segments of 0.17.

@@ -19,13 +19,15 @@ const (
 // The keeper offers a segment that it has fetched and validated to PostgreSQL by a hard link in FetchedWALDir. The name
 // of the link ends with the checksum that the file in pg_wal had before the validation (protocol.md K26).
 const (
-	// FetchedWALDir is relative to the data directory. A base backup omits the subdirectories of pg_wal.
+	// FetchedWALDir is relative to the data directory. A base backup omits the subdirectories of pg_wal (sendDir in
+	// basebackup.c).
 	FetchedWALDir = "pg_wal/stolon-restored"
 	// LocalChecksumCommand is the shell command that prints that checksum for the segment %f.
 	LocalChecksumCommand = "test ! -e pg_wal/%f && echo none || cksum <pg_wal/%f"
 	// FetchedWALCommand is the restore_command that takes an offered segment. PostgreSQL runs it only while there is no
-	// WAL receiver, so the checksum stays valid until the segment is installed. Any failure has the status 1, because
-	// PostgreSQL would exit at a status above 125.
+	// WAL receiver, so the checksum stays valid until the segment is installed (WaitForWALToBecomeAvailable in
+	// xlogrecovery.c). Any failure has the status 1, because PostgreSQL would exit at a status above 125
+	// (RestoreArchivedFile in xlogarchive.c).
 	FetchedWALCommand = "test -e " + FetchedWALDir + "/%f && " +
 		`mv "` + FetchedWALDir + "/%f.$(" + LocalChecksumCommand + `)" %p 2>/dev/null || exit 1`
 )

@@ -60,8 +60,8 @@ const reservedConnections = 3
 // minConnectionsToReserve is the max_connections from which that minimum is enforced.
 const minConnectionsToReserve = 10
 
-// parameterName matches a valid name. Any other is a syntax error, for which PostgreSQL rejects the
-// whole file.
+// parameterName matches a valid name (QUALIFIED_ID in guc-file.l). Any other is a syntax error, for which PostgreSQL
+// rejects the whole file.
 var parameterName = regexp.MustCompile(`^` + identifier + `(\.` + identifier + `)?$`)
 
 const identifier = `[A-Za-z_\x{80}-\x{10ffff}][A-Za-z0-9_\x{80}-\x{10ffff}]*`

@@ -8,7 +8,7 @@ import (
 )
 
 // restartOnly lists the parameters that can be set only at server start in at least one supported
-// version.
+// version (PGC_POSTMASTER in guc_tables.c).
 const restartOnly = `
 	archive_mode autovacuum_freeze_max_age autovacuum_max_workers autovacuum_multixact_freeze_max_age
 	autovacuum_worker_slots bonjour bonjour_name cluster_name commit_timestamp_buffers config_file data_directory

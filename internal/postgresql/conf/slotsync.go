@@ -19,7 +19,8 @@ func (r Renderer) syncsSlots() bool {
 	return r.settings().SyncLogicalSlots && r.Instance.MajorVersion >= slotSyncMajor
 }
 
-// addSlotSync adds the parameters that synchronize logical slots.
+// addSlotSync adds the parameters that synchronize logical slots ("Replication Slot Synchronization" in PostgreSQL's
+// manual).
 func (r Renderer) addSlotSync(params map[string]string, mode Mode) {
 	switch mode {
 	case Standby:

@@ -38,7 +38,7 @@ const (
 // A standby of a synchronous cluster has a placeholder that no standby can confirm, so that it acknowledges no commit
 // in its first moments as a primary. A primary keeps a placeholder for each standby that may still be on an earlier
 // timeline. If that timeline continued past the fork, PostgreSQL would take the standby's position on it for a
-// confirmation of the WAL that the primary writes at the same position.
+// confirmation of the WAL that the primary writes at the same position (ProcessStandbyReplyMessage in walsender.c).
 func (r Renderer) SyncNames(mode Mode) string {
 	spec := r.DB.Spec
 	if mode != Primary {

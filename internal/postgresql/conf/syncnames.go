@@ -8,7 +8,7 @@ import (
 )
 
 // SyncNames returns the synchronous_standby_names that waits for all standbys with these DB UIDs and
-// for all others. It returns "" if there are none.
+// for all others ("Multiple Synchronous Standbys" in PostgreSQL's manual). It returns "" if there are none.
 func SyncNames(dbUIDs, others []string) string {
 	var names []string
 	for _, uid := range dbUIDs {

@@ -139,7 +139,8 @@ func (f Config) HasRecoverySignal() bool {
 	return fileutil.Exists(f.layout.Path(layout.RecoverySignal))
 }
 
-// WritePromoteSignal creates the file that makes a standby promote at the next SIGUSR1.
+// WritePromoteSignal creates the file that makes a standby promote at the next SIGUSR1 (CheckPromoteSignal in
+// xlogrecovery.c).
 func (f Config) WritePromoteSignal() error { return f.setSignal("promote", true) }
 
 func (f Config) setSignal(name string, present bool) error {

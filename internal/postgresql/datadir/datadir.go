@@ -68,7 +68,8 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		return 0, err
 	}
 	// An operator may have just copied the data, or completed a restore that was interrupted. PostgreSQL flushes the
-	// files itself, but only if it finds no clean shutdown, and later than the marker is removed.
+	// files itself, but only if it finds no clean shutdown, and later than the marker is removed (StartupXLOG in
+	// xlog.c).
 	if (firstStart && status.WasShutDown()) || d.layout.IsIncomplete() {
 		if err := d.external.Sync(ctx); err != nil {
 			return 0, err

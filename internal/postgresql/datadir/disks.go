@@ -120,7 +120,8 @@ func createUnnamed(dir string) (*os.File, error) {
 		return nil, err
 	}
 
-	// NFS, for example, has no O_TMPFILE. pg_basebackup and pg_rewind skip files with this prefix.
+	// NFS, for example, has no O_TMPFILE. pg_basebackup and pg_rewind skip files with this prefix (sendDir in
+	// basebackup.c, check_file_excluded in pg_rewind/filemap.c).
 	f, err := os.CreateTemp(dir, "pgsql_tmp_stolon_")
 	if err != nil {
 		return nil, err

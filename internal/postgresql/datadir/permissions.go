@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// TooOpen reports whether PostgreSQL refuses to start in a directory with this mode.
+// TooOpen reports whether PostgreSQL refuses to start in a directory with this mode (checkDataDir in miscinit.c).
 func TooOpen(mode fs.FileMode) bool { return mode&0o027 != 0 }
 
 // RestrictPermissions revokes the access of group and others from each of PostgreSQL's data directories

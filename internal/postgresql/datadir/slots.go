@@ -15,14 +15,16 @@ import (
 	"stolon/internal/postgresql/internal/fileutil"
 )
 
-// The layout of pg_replslot/<name>/state: ReplicationSlotOnDisk in PostgreSQL's replication/slot.h.
+// The layout of pg_replslot/<name>/state: ReplicationSlotOnDisk in slot.c, which contains ReplicationSlotPersistentData
+// in slot.h.
 const (
 	slotVersionOffset  = 8
 	slotDatabaseOffset = 80  // 0 for a physical slot
 	slotSyncedOffset   = 193 // in slotVersionSynced
 	// slotVersionSynced is the format of PostgreSQL 17 and later, the first with synchronized slots.
 	slotVersionSynced = 5
-	// slotTrashSuffix marks a slot's directory that PostgreSQL removes when it starts.
+	// slotTrashSuffix marks a slot's directory that PostgreSQL removes when it starts (StartupReplicationSlots in
+	// slot.c).
 	slotTrashSuffix = ".tmp"
 )
 
@@ -64,7 +66,7 @@ func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error)
 }
 
 // removeSlotDir renames a slot's directory before removing it, as PostgreSQL does, because a partly removed slot would
-// prevent a start.
+// prevent a start (ReplicationSlotDropPtr in slot.c).
 func removeSlotDir(ctx context.Context, path string) error {
 	trash := path + slotTrashSuffix
 	if err := fileutil.RemoveAll(ctx, trash); err != nil {

@@ -14,9 +14,10 @@ import (
 // other instance. previous is the last result for the same postmaster, or nil.
 //
 // Such a standby is consistent and has exhausted its local WAL, but accepts no connections. A transaction with more
-// than 64 subtransactions was open at its last restartpoint, and no later record lists all running transactions. Every
-// standby is in this state for a moment before it accepts connections. The same goes for a standby while an open
-// transaction has locked a system catalog; see proc.Tracker.AwaitsLock.
+// than 64 subtransactions was open at its last restartpoint, and no later record lists all running transactions
+// (ProcArrayApplyRecoveryInfo in procarray.c). Every standby is in this state for a moment before it accepts
+// connections. The same goes for a standby while an open transaction has locked a system catalog; see
+// proc.Tracker.AwaitsLock.
 func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample) (*postgresql.Sample, error) {
 	status, err := r.Inspect(ctx)
 	if err != nil || !status.StandbySignal || status.State != postgresql.InArchiveRecovery {
@@ -32,7 +33,8 @@ func (r *Reader) SampleRecovery(ctx context.Context, previous *postgresql.Sample
 	}
 
 	// A first sample needs a sign that this is no ordinary recovery. PostgreSQL starts a WAL receiver only at the end of
-	// the local WAL. After streaming, the only lasting sign is that recovery sleeps in the last segment.
+	// the local WAL (WaitForWALToBecomeAvailable in xlogrecovery.c). After streaming, the only lasting sign is that
+	// recovery sleeps in the last segment.
 	requested := postmaster.RequestedSegment()
 	hasReceiver := postmaster.HasWALReceiver()
 	hasSign := previous != nil || hasReceiver || status.AwaitedSegment != "" || status.LockedWithoutReceiver
@@ -109,8 +111,8 @@ func (r *Reader) sampleWAL(status postgresql.DataDirStatus, previous *postgresql
 	return s, err
 }
 
-// isConsistentAt reports whether recovery reaches a consistent state at that position. Otherwise the standby can't be
-// promoted, and needs more WAL rather than a snapshot.
+// isConsistentAt reports whether recovery reaches a consistent state at that position (CheckRecoveryConsistency in
+// xlogrecovery.c). Otherwise the standby can't be promoted, and needs more WAL rather than a snapshot.
 func (r *Reader) isConsistentAt(ctx context.Context, position wal.LSN) (bool, error) {
 	data, err := pgcontrol.RunControlData(ctx, r.programs, r.Path())
 	if err != nil {

@@ -323,8 +323,8 @@ func (b *Backlog) Archive(ctx context.Context, clusterUID, name, command string)
 	return fileutil.RemoveFile(dir.Path(name))
 }
 
-// runCommand runs an archive_command with a relative path for %p, as PostgreSQL would. path is relative to the data
-// directory's parent.
+// runCommand runs an archive_command with a relative path for %p, as PostgreSQL would ("Setting Up WAL Archiving" in
+// PostgreSQL's manual). path is relative to the data directory's parent.
 func (b *Backlog) runCommand(ctx context.Context, command, path string) error {
 	dataDir, err := filepath.EvalSymlinks(b.layout.DataDir)
 	if err != nil {

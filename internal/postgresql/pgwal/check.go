@@ -11,7 +11,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// systemIDOffset is that of xlp_sysid in the header of a segment's first page.
+// systemIDOffset is that of xlp_sysid in the header of a segment's first page (XLogLongPageHeaderData in
+// xlog_internal.h).
 const systemIDOffset = 24
 
 // CheckFetched returns these errors for a segment that belongs to the right database system. errLacksLocalWAL takes

@@ -287,7 +287,7 @@ func (d Dir) LastWrittenSegment() (start wal.LSN, size uint64, err error) {
 }
 
 // LaterHistory returns the newest timeline after the given one that has a history file, and its history, or 0 and nil.
-// Like PostgreSQL, it stops at the first timeline that has none.
+// Like PostgreSQL, it stops at the first timeline that has none (findNewestTimeLine in timeline.c).
 func (d Dir) LaterHistory(after uint64) (timeline uint64, history []wal.HistoryEntry) {
 	for next := max(after, 1) + 1; ; next++ {
 		entries, err := d.History(next)

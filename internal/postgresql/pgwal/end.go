@@ -12,8 +12,9 @@ import (
 // highest that has the checkpoint in its history, and a valid record of its own in the directory.
 //
 // A history file alone is no proof, because a standby fetches the file before it knows whether it can follow that
-// timeline. A segment is no proof either, because a standby receives a timeline's first segment from the beginning, and
-// may not have reached the switch point yet.
+// timeline (WalRcvFetchTimeLineHistoryFiles in walreceiver.c). A segment is no proof either, because a standby receives
+// a timeline's first segment from the beginning, and may not have reached the switch point yet (RequestXLogStreaming in
+// walreceiverfuncs.c).
 func (d Dir) LastTimeline(timeline uint64, checkpoint wal.LSN) (uint64, error) {
 	segments, err := d.sizedSegments()
 	if err != nil {
@@ -47,7 +48,7 @@ func (d Dir) LastTimeline(timeline uint64, checkpoint wal.LSN) (uint64, error) {
 //
 // The search in a segment ends at an invalid record, because a crash may have interrupted the writes to that segment.
 // The records of later segments count, although recovery can't reach them: PostgreSQL flushes a segment before it
-// writes the next one.
+// writes the next one (XLogWrite in xlog.c).
 func (d Dir) LastRecordEnd(timeline uint64, after wal.LSN) (wal.LSN, error) {
 	segments, err := d.sizedSegments()
 	if err != nil {

@@ -112,9 +112,9 @@ func (f *Fetcher) fetchHistoryFiles(ctx context.Context, missing postgresql.Miss
 			continue
 		}
 
-		// PostgreSQL looks for history files with consecutive numbers, and follows the last one that it finds. So the
-		// foreign files in between must exist too. They are added after the valid file, so that none of them is ever
-		// the last.
+		// PostgreSQL looks for history files with consecutive numbers, and follows the last one that it finds
+		// (findNewestTimeLine in timeline.c). So the foreign files in between must exist too. They are added after the
+		// valid file, so that none of them is ever the last.
 		for _, name := range slices.Backward(fetched) {
 			if err := f.addHistoryFile(name); err != nil {
 				return last, err
@@ -142,9 +142,9 @@ func (f *Fetcher) fetchSegments(
 		return nil, err
 	}
 
-	// If the archive lacks a segment, PostgreSQL would fall back to an earlier timeline's version of it. fetchSegment
-	// does so only before a promotion, because that version has WAL past the fork. A standby that has replayed such WAL
-	// can no longer follow the later timeline.
+	// If the archive lacks a segment, PostgreSQL would fall back to an earlier timeline's version of it
+	// (XLogFileReadAnyTLI in xlogrecovery.c). fetchSegment does so only before a promotion, because that version has
+	// WAL past the fork. A standby that has replayed such WAL can no longer follow the later timeline.
 	reached := missing.Timeline
 	fetchSegment := func(start wal.LSN) (name string, err error) {
 		for timeline := branch.TimelineAt(start + size - 1); ; timeline = branch.Parent(timeline) {
@@ -272,8 +272,9 @@ func (f *Fetcher) addHistoryFile(name string) error {
 	return atomicfile.SyncDir(string(f.pgWAL))
 }
 
-// runRestoreCommand runs a restore_command, and returns errNotArchived for an ordinary failure. It doesn't wait for a
-// command that it has killed, because a process can't exit while a network file system hangs.
+// runRestoreCommand runs a restore_command, and returns errNotArchived for an ordinary failure (RestoreArchivedFile in
+// xlogarchive.c). It doesn't wait for a command that it has killed, because a process can't exit while a network file
+// system hangs.
 func (f *Fetcher) runRestoreCommand(ctx context.Context, command, path string) error {
 	ctx, cancel := context.WithTimeout(ctx, restoreCommandTimeout)
 	defer cancel()

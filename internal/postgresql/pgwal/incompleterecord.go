@@ -42,7 +42,7 @@ func RemoveIncompleteRecord(pgWAL Dir, history []wal.HistoryEntry, checkpoint wa
 
 // nextFork returns the first fork after the checkpoint at which no later timeline has a segment, or the zero value if
 // there is none. Where a later timeline has a segment, recovery reads that segment, so an incomplete record on the
-// earlier timeline is harmless.
+// earlier timeline is harmless (XLogFileReadAnyTLI in xlogrecovery.c).
 func (s Segments) nextFork(history []wal.HistoryEntry, checkpoint wal.LSN) wal.HistoryEntry {
 	for _, fork := range history {
 		timelines := s.TimelinesAt(fork.SwitchPoint)

@@ -12,7 +12,7 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// recoveryXLog is the file in pg_wal to which restore_command writes a segment.
+// recoveryXLog is the file in pg_wal to which restore_command writes a segment (XLogFileRead in xlogrecovery.c).
 const recoveryXLog = "RECOVERYXLOG"
 
 // Offers is the directory of the fetched segments that a standby's recovery may install in pg_wal.
@@ -60,8 +60,9 @@ func (o Offers) isBeingInstalled(name string) bool {
 }
 
 // CompleteInstallation withdraws the fetched segments of a stopped server. PostgreSQL removes the local segment before
-// it renames RECOVERYXLOG to that segment's name. If the server has crashed between the two steps, CompleteInstallation
-// does the renaming, because the WAL would otherwise have a gap (protocol.md K26).
+// it renames RECOVERYXLOG to that segment's name (KeepFileRestoredFromArchive in xlogarchive.c). If the server has
+// crashed between the two steps, CompleteInstallation does the renaming, because the WAL would otherwise have a gap
+// (protocol.md K26).
 func (o Offers) CompleteInstallation() error {
 	entries, err := os.ReadDir(string(o.dir))
 	if err != nil {

@@ -18,7 +18,8 @@ func mayLackPadding(e wal.Entry, branch wal.Branch) bool {
 
 // keepPadded adds a corrected copy of a segment to the backlog if the segment has other bytes than zeros after a WAL
 // switch, and reports whether it has (protocol.md K18). A standby replays the switch without waiting for the padding,
-// so its file may still have recycled bytes there. The file in pg_wal stays as it is, and the server may be running.
+// so its file may still have recycled bytes there (XLogDecodeNextRecord in xlogreader.c). The file in pg_wal stays as
+// it is, and the server may be running.
 func (b *Backlog) keepPadded(clusterUID string, segment wal.File) (kept bool, err error) {
 	content, err := paddedContent(b.pgWAL, segment)
 	if content == nil {
@@ -38,7 +39,8 @@ func (b *Backlog) keepPadded(clusterUID string, segment wal.File) (kept bool, er
 	return true, b.takeOver(clusterUID, segment.Name)
 }
 
-// paddedContent returns the segment as the primary wrote it, or nil if its padding needs no correction.
+// paddedContent returns the segment as the primary wrote it, or nil if its padding needs no correction
+// (CopyXLogRecordToWAL in xlog.c).
 func paddedContent(pgWAL Dir, segment wal.File) ([]byte, error) {
 	reader, err := pgWAL.newReader(segment.Timeline, uint64(segment.End-segment.Start))
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// The layout of XLogPageHeaderData and XLogRecord is the same in PostgreSQL 13 to 19, in the machine's byte order.
+// The layout of XLogPageHeaderData in xlog_internal.h and of XLogRecord in xlogrecord.h is the same in PostgreSQL 13 to
+// 19, in the machine's byte order.
 const (
 	pageHeaderSize     = 24
 	longPageHeaderSize = 40 // of the first page of a segment
@@ -41,8 +42,9 @@ var (
 	errOverwritten = errors.New("overwritten record")
 )
 
-// A recordReader reads the records of one timeline, and validates them as recovery does. pg_waldump can't be used,
-// because not every installation has it.
+// A recordReader reads the records of one timeline, and validates them as recovery does (XLogReaderValidatePageHeader,
+// ValidXLogRecordHeader and ValidXLogRecord in xlogreader.c). pg_waldump can't be used, because not every installation
+// has it.
 type recordReader struct {
 	dir         Dir
 	timeline    uint64
@@ -143,7 +145,8 @@ func (r *recordReader) move(from wal.LSN) error {
 // one still count.
 //
 // The rest of a partly written page may have stale records: those of a recycled segment, or the copies of the last page
-// with which a promotion fills its segment. Their checksums are valid, so only their links distinguish them.
+// with which a promotion fills its segment (XLogFileCopy in xlog.c). Their checksums are valid, so only their links
+// distinguish them.
 func (r *recordReader) precedingRecord() (start, next wal.LSN) {
 	earlier := *r
 	earlier.file, earlier.previous = nil, 0

@@ -13,7 +13,8 @@ import (
 // if they only repeat parts of that timeline's segment (protocol.md K28).
 //
 // A standby receives a timeline's first segment from the beginning. If that ends before the fork, recovery still
-// prefers the file to the complete one of the parent timeline, and so misses WAL that it has already replayed.
+// prefers the file to the complete one of the parent timeline, and so misses WAL that it has already replayed
+// (XLogFileReadAnyTLI in xlogrecovery.c).
 func RemoveUnreachedSegments(pgWAL Dir, checkpointTimeline uint64, checkpoint wal.LSN, log *zap.Logger) error {
 	last, err := pgWAL.LastTimeline(checkpointTimeline, checkpoint)
 	if err != nil {
@@ -45,7 +46,8 @@ func RemoveUnreachedSegments(pgWAL Dir, checkpointTimeline uint64, checkpoint wa
 }
 
 // repeats reports whether a segment has only zeros and bytes of the original, which may be missing. The zeros may be
-// anywhere after a power failure, because the WAL receiver flushes nothing before the fork.
+// anywhere after a power failure, because the WAL receiver flushes nothing before the fork (XLogWalRcvFlush in
+// walreceiver.c).
 func (d Dir) repeats(name, original string) (bool, error) {
 	content, err := os.ReadFile(d.Path(name))
 	if err != nil {

@@ -25,7 +25,7 @@ type AuthPolicy struct {
 }
 
 // ParseAuthPolicy parses a value of libpq's require_auth: a comma-separated list of methods, of which
-// either all or none have the prefix "!".
+// either all or none have the prefix "!" ("Parameter Key Words" in PostgreSQL's manual).
 func ParseAuthPolicy(requireAuth string) (AuthPolicy, error) {
 	p := AuthPolicy{negated: strings.HasPrefix(requireAuth, "!")}
 	for element := range strings.SplitSeq(requireAuth, ",") {

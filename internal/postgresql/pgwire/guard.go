@@ -89,7 +89,7 @@ func readMessage(r io.Reader) ([]byte, error) {
 	}
 	length := binary.BigEndian.Uint32(header[1:])
 	if length < 4 || length > maxMessageSize {
-		// A postmaster that can't fork sends text without a length.
+		// A postmaster that can't fork sends text without a length (report_fork_failure_to_client in postmaster.c).
 		rest, _ := io.ReadAll(io.LimitReader(r, 200)) // whatever arrived
 		return nil, fmt.Errorf("unexpected response from the server: %q", append(header, rest...))
 	}

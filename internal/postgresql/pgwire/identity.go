@@ -13,7 +13,8 @@ import (
 )
 
 var (
-	// ErrNotAccepting means that the server has responded with an error that precedes pg_hba.conf.
+	// ErrNotAccepting means that the server has responded with an error that precedes pg_hba.conf (BackendInitialize in
+	// backend_startup.c).
 	ErrNotAccepting = errors.New("the server accepts no connections")
 	// ErrFull is the ErrNotAccepting of a server that has too many clients.
 	ErrFull = fmt.Errorf("%w", ErrNotAccepting)
@@ -24,8 +25,8 @@ var (
 
 // VerifyIdentity returns nil if the server that dial connects to has the pg_hba.conf of the DB. It sends two probes.
 // The DB's server requests a cleartext password from the probe for conf.IdentityDatabase, but not from the control
-// probe, which names another database. The server logs neither probe. The error is postgresql.ErrOtherServer only if
-// the server certainly doesn't hold the DB.
+// probe, which names another database. The server logs neither probe (auth_failed in auth.c). The error is
+// postgresql.ErrOtherServer only if the server certainly doesn't hold the DB.
 func VerifyIdentity(ctx context.Context, dial func(context.Context) (net.Conn, error), dbUID string) error {
 	var control error
 	var probes sync.WaitGroup

@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// maxStartupSize is PostgreSQL's own limit.
+	// maxStartupSize is PostgreSQL's own limit (MAX_STARTUP_PACKET_LENGTH in pqcomm.h).
 	maxStartupSize = 10000
 	// maxResponseSize is more than a server sends before it authenticates a client.
 	maxResponseSize = 8192
 )
 
-// The request codes of a client's first packet.
+// The request codes of a client's first packet ("Message Formats" in PostgreSQL's manual).
 const (
 	cancelRequest = 80877102
 	sslRequest    = 80877103
@@ -30,7 +30,7 @@ const (
 )
 
 // The requests for encryption. The postmaster forks a backend, which replies with one byte before it checks the
-// server's state, the client's identity or the connection limit.
+// server's state, the client's identity or the connection limit (ProcessStartupPacket in backend_startup.c).
 const (
 	SSLRequest    = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
 	GSSENCRequest = "\x00\x00\x00\x08\x04\xd2\x16\x30"
@@ -168,7 +168,8 @@ func ClassifyResponse(b []byte) (response ResponseType, message string) {
 	return ResponseIncomplete, ""
 }
 
-// classifyError parses the fields of an ErrorResponse. Each is a type byte and a C string.
+// classifyError parses the fields of an ErrorResponse. Each is a type byte and a C string ("Error and Notice Message
+// Fields" in PostgreSQL's manual).
 func classifyError(b []byte) (response ResponseType, message string) {
 	response = ResponseRegular
 	for len(b) > 0 && b[0] != 0 {

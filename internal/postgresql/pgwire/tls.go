@@ -78,7 +78,8 @@ func serverName(c pq.Config, address string) string {
 }
 
 // tlsConfig reads the certificates, and verifies the server as libpq does: the chain is verified with verify-ca and
-// verify-full, and whenever there is a root certificate; the host name is verified with verify-full.
+// verify-full, and whenever there is a root certificate; the host name is verified with verify-full. Unlike libpq
+// (initialize_SSL in fe-secure-openssl.c), it reads no certificate revocation list.
 func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
 	config := &tls.Config{ServerName: host, InsecureSkipVerify: true} // see VerifyConnection below
 	if c.SSLMinProtocolVersion == pq.SSLProtocolVersionTLS13 {
@@ -126,8 +127,9 @@ func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
 }
 
 // verifyName checks that a verified chain is for host. Like libpq, and unlike crypto/x509, it uses the common name if
-// the certificate has no alternative name of the host's type. The common name is not used if the chain has name
-// constraints, because crypto/x509 has checked those only against the alternative names.
+// the certificate has no alternative name of the host's type ("Client Verification of Server Certificates" in
+// PostgreSQL's manual). The common name is not used if the chain has name constraints, because crypto/x509 has checked
+// those only against the alternative names.
 func verifyName(chain []*x509.Certificate, host string) error {
 	leaf := *chain[0]
 	if slices.ContainsFunc(chain, hasNameConstraints) {

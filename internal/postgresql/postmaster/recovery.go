@@ -43,7 +43,7 @@ func (p *Postmaster) Promote(ctx context.Context) error {
 			return errors.Join(fmt.Errorf("promote: %w", ctx.Err()), err)
 		case <-wake.C:
 			// If the request arrives just before recovery starts to wait for its lost primary, recovery sleeps for the
-			// whole wal_retrieve_retry_interval.
+			// whole wal_retrieve_retry_interval (WaitForWALToBecomeAvailable in xlogrecovery.c).
 			if err := p.WakeRecovery(ctx); err != nil {
 				p.log.Debug("cannot wake recovery for the promotion", zap.Error(err))
 			}
@@ -69,8 +69,8 @@ func (p *Postmaster) requestPromotion(process *proc.Process) error {
 // WakeRecovery makes a standby that has lost its primary reconnect now, instead of after
 // wal_retrieve_retry_interval.
 //
-// Only the startup process is signaled. If the other processes reloaded their configuration too, a change that is still
-// being written would appear to be in effect (protocol.md K29).
+// Only the startup process is signaled (StartupProcSigHupHandler in startup.c). If the other processes reloaded their
+// configuration too, a change that is still being written would appear to be in effect (protocol.md K29).
 func (p *Postmaster) WakeRecovery(ctx context.Context) error {
 	pid, err := p.startupPID(ctx)
 	if err != nil {

@@ -17,7 +17,7 @@ const reloadTimeout = time.Second
 
 // Reload writes the configuration and makes the server load it. It returns when the server has loaded the files, so
 // that the next sample shows which parameters need a restart. It also returns after reloadTimeout, because the server
-// never reports an invalid file as loaded. The signal files are not changed.
+// never reports an invalid file as loaded (ProcessConfigFileInternal in guc.c). The signal files are not changed.
 //
 // Once the server has been signaled, the end of ctx only ends the wait and is no error, because the caller must
 // record that the server has this configuration.

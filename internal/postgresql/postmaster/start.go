@@ -147,7 +147,7 @@ func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Pro
 }
 
 // waitListening waits until a new postmaster has written its status to postmaster.pid. By then it has
-// read its configuration and listens.
+// read its configuration and listens (PostmasterMain in postmaster.c).
 func (p *Postmaster) waitListening(ctx context.Context, process *proc.Process) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()

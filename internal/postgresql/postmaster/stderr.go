@@ -69,8 +69,9 @@ func captureStderr() (*stderrTail, *os.File, error) {
 	return t, output, nil
 }
 
-// collectedFatalError returns the last fatal error at the end of the logging collector's current file, or "".
-// The postmaster deletes current_logfiles when it starts, so that file is not an earlier server's.
+// collectedFatalError returns the last fatal error at the end of the logging collector's current file, or ""
+// (update_metainfo_datafile in syslogger.c). The postmaster deletes current_logfiles when it starts, so that file is
+// not an earlier server's (PostmasterMain in postmaster.c).
 func collectedFatalError(dataDir string) string {
 	const tailBytes = 16 << 10
 	list, _ := os.ReadFile(filepath.Join(dataDir, "current_logfiles")) // there is none without the collector

@@ -18,7 +18,7 @@ import (
 
 const (
 	// killTimeout is how long an immediate shutdown may take before the postmaster is killed. By then a postmaster that
-	// isn't frozen has killed its own children.
+	// isn't frozen has killed its own children (SIGKILL_CHILDREN_AFTER_SECS in postmaster.c).
 	killTimeout = 10 * time.Second
 	// slowStopTimeout is how long a shutdown may take before the remaining processes are logged.
 	slowStopTimeout = 3 * time.Second
@@ -30,7 +30,8 @@ const (
 	// hungArchiveCommandAge is the time after which a running archive_command is not expected to finish any more.
 	hungArchiveCommandAge = 30 * time.Second
 	// loginTimeout is how long a client may take to send its startup packet during a shutdown. The process of a more
-	// recent login is probably busy, and PostgreSQL 13 calls exit(3) in its signal handler, which is unsafe then.
+	// recent login is probably busy, and PostgreSQL 13 calls exit(3) in its signal handler, which is unsafe then
+	// (process_startup_packet_die in postmaster.c of 13).
 	loginTimeout = 500 * time.Millisecond
 	// acknowledgeTimeout bounds the wait for the postmaster to acknowledge a shutdown request.
 	acknowledgeTimeout = 100 * time.Millisecond
@@ -48,8 +49,8 @@ const (
 // page is the least I/O that counts as progress. An idle process reads and writes a few bytes for each signal.
 const page = 8 << 10
 
-// Stop shuts the server down and waits until the postmaster has exited. It is not an error if none is
-// running.
+// Stop shuts the server down and waits until the postmaster has exited ("Shutting Down the Server" in PostgreSQL's
+// manual). It is not an error if none is running.
 func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	process, err := p.tracker.Running()
 	if err != nil || process == nil {
@@ -62,9 +63,9 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 		err = process.Signal(unix.SIGQUIT)
 		kill = time.After(killTimeout)
 	case postgresql.FastWithoutArchiver, postgresql.FastAfterArchiveCommand:
-		// After SIGTERM an archiver completes its running command, but starts no further one. The first signal precedes
-		// the shutdown, which completes the last segment. The second one reaches the archiver with which the postmaster
-		// may have replaced the first.
+		// After SIGTERM an archiver completes its running command, but starts no further one (pgarch_ArchiverCopyLoop
+		// in pgarch.c). The first signal precedes the shutdown, which completes the last segment. The second one
+		// reaches the archiver with which the postmaster may have replaced the first.
 		p.tracker.TerminateChildren(p.tracker.Archivers()...)
 		err = p.requestFastShutdown(process)
 		p.tracker.TerminateChildren(p.tracker.Archivers()...)
@@ -89,8 +90,8 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 		select {
 		case <-poll.C:
 			p.abortCrashRecovery(process)
-			// The postmaster doesn't signal the processes that it has started only to refuse a client, and would wait
-			// for them until authentication_timeout.
+			// Before PostgreSQL 18, the postmaster doesn't signal the processes that it has started only to refuse a
+			// client, and would wait for them until authentication_timeout (SignalSomeChildren in postmaster.c of 17).
 			p.tracker.TerminateChildren(process.StalledLogins(loginTimeout)...)
 			archiver = p.terminateStalledArchiver(archiver)
 			p.terminateStalledSenders(process, &senders, mode)
@@ -186,7 +187,7 @@ func (p *Postmaster) terminateStalledSenders(process *proc.Process, w *senderWai
 }
 
 // archiverProgress is the title of the archiver, which names its current file, and the time since which the title has
-// been unchanged.
+// been unchanged (pgarch_archiveXlog in pgarch.c).
 type archiverProgress struct {
 	title string
 	since time.Time
@@ -226,11 +227,11 @@ func (p *Postmaster) logRemainingProcesses() {
 // which is the last WAL record. It returns the position at which that record begins. It fails at once if the server is
 // down or crashes.
 //
-// A shutdown waits for every connected standby, but only the standby with the application name target may delay a
-// switchover. So the WAL senders of lagging or silent standbys are terminated first, and all senders but the target's
-// if they delay the shutdown for senderTimeout. The postmaster may exit after StopForSwitchover has returned, because
-// it waits for the archiver, and for the remaining standbys up to wal_sender_timeout. From PostgreSQL 19 on,
-// wal_sender_shutdown_timeout limits the wait for the target to 5 s.
+// A shutdown waits for every connected standby (WalSndDone in walsender.c), but only the standby with the application
+// name target may delay a switchover. So the WAL senders of lagging or silent standbys are terminated first, and all
+// senders but the target's if they delay the shutdown for senderTimeout. The postmaster may exit after
+// StopForSwitchover has returned, because it waits for the archiver, and for the remaining standbys up to
+// wal_sender_timeout. From PostgreSQL 19 on, wal_sender_shutdown_timeout limits the wait for the target to 5 s.
 func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.LSN, error) {
 	process, err := p.requireRunning("shut the master down")
 	if err != nil {
@@ -238,7 +239,7 @@ func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.
 	}
 
 	// The checkpoint waits until every WAL sender has noticed the shutdown, and a sender that is blocked on a full
-	// socket doesn't notice it.
+	// socket doesn't notice it (WalSndWaitStopping in walsender.c).
 	queryCtx, cancel := context.WithTimeout(ctx, senderTimeout)
 	others, err := p.client.TerminateLaggingWALSenders(queryCtx, target)
 	cancel()

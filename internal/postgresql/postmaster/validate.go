@@ -18,7 +18,7 @@ import (
 
 const (
 	// maxValidationRounds bounds how often postgres is run. postgres reports unknown names first, and invalid values
-	// only when no unknown name is left.
+	// only when no unknown name is left (ProcessConfigFileInternal in guc.c).
 	maxValidationRounds = 5
 	// validationTimeout covers all rounds. Each round takes milliseconds, but seconds on an overloaded host.
 	validationTimeout = time.Minute

@@ -14,7 +14,8 @@ import (
 const queryWaitTimeout = 10 * time.Second
 
 var (
-	// waitingCommit matches the title of a backend that waits for a synchronous standby to confirm that position.
+	// waitingCommit matches the title of a backend that waits for a synchronous standby to confirm that position
+	// (SyncRepWaitForLSN in syncrep.c).
 	waitingCommit = regexp.MustCompile(` waiting for [0-9A-F]+/[0-9A-F]+$`)
 	// waitingMaintenance matches the title of a command that rewrites a table or an index, and waits for a lock or for a
 	// synchronous standby.
@@ -52,7 +53,8 @@ func (t *Tracker) LockWait(user string, databases []string) postgresql.LockWait 
 	}
 }
 
-// awaitsLock selects the titles of a user's local sessions in one of the databases that wait for a lock.
+// awaitsLock selects the titles of a user's local sessions in one of the databases that wait for a lock
+// (BackendInitialize in backend_startup.c, WaitOnLock in lock.c).
 func awaitsLock(user string, databases []string) func(title string) bool {
 	return func(title string) bool {
 		isSession := func(database string) bool { return strings.Contains(title, user+" "+database+" [local] ") }

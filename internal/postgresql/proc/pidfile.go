@@ -23,14 +23,16 @@ const (
 	StatusStopping = "stopping"
 )
 
-// PIDFile is the content of postmaster.pid. All fields but PID are empty until the server listens.
+// PIDFile is the content of postmaster.pid, whose lines and statuses are defined in pidfile.h. All fields but PID are
+// empty until the server listens.
 type PIDFile struct {
 	PID           int    // 0 if there is no file; negative for a single-user server
 	Address, Port string // the first listen address
 	SocketDir     string // the first of unix_socket_directories
 	// Status stays StatusReady while the postmaster recovers from the crash of another process. See Tracker.IsReady.
 	Status string
-	// SharedMemory identifies the shared memory segment, which the postmaster replaces after such a crash.
+	// SharedMemory identifies the shared memory segment, which the postmaster replaces after such a crash
+	// (InternalIpcMemoryCreate in sysv_shmem.c).
 	SharedMemory string
 }
 
@@ -69,8 +71,8 @@ func parsePIDFile(text string) PIDFile {
 
 // RemoveStaleLockFile removes a postmaster.pid or a socket's lock file that would prevent a start.
 //
-// PostgreSQL refuses to start if such a file contains the ID of any live process of its user. After
-// a crash that may be an unrelated program, or a thread of the keeper. The file is kept if it
+// PostgreSQL refuses to start if such a file contains the ID of any live process of its user (CreateLockFile in
+// miscinit.c). After a crash that may be an unrelated program, or a thread of the keeper. The file is kept if it
 // belongs to a running server, or if PostgreSQL recognizes it as stale by itself.
 func RemoveStaleLockFile(path string, log *zap.Logger) error {
 	text, err := ReadLockFile(path)

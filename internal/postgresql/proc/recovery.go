@@ -44,7 +44,7 @@ func (p *Process) RecoveryPosition() RecoveryPosition {
 }
 
 // RequestedSegment returns the name of the WAL segment that the startup process has last opened or looked for, or "" if
-// that is unknown. It requires update_process_title.
+// that is unknown (XLogFileRead in xlogrecovery.c). It requires update_process_title.
 func (p *Process) RequestedSegment() string {
 	words := strings.Fields(Title(p.StartupPID()))
 	if len(words) == 0 || !wal.IsSegmentName(words[len(words)-1]) {
@@ -79,7 +79,8 @@ func (p *Process) HasWALReceiver() bool { return p.childOfType("walreceiver") !=
 
 // IsStreaming reports whether a postmaster has a WAL receiver that has received WAL. It requires update_process_title.
 func (p *Process) IsStreaming() bool {
-	// The title changes only with WAL beyond what the standby had. Until then, the receiver rewrites its last segment.
+	// The title changes only with WAL beyond what the standby had (XLogWalRcvFlush in walreceiver.c). Until then, the
+	// receiver rewrites its last segment.
 	receiver := p.childOfType("walreceiver")
 	return receiver != 0 && (strings.Contains(Title(receiver), " streaming ") || positionOf(receiver).Segment != "")
 }
@@ -98,7 +99,8 @@ func positionOf(pid int) RecoveryPosition {
 		if wal.IsSegmentName(name) {
 			position.Segment = name
 		}
-		// PostgreSQL leaves pg_tblspc open when it has reached a consistent state.
+		// PostgreSQL leaves pg_tblspc open when it has reached a consistent state (CheckTablespaceDirectory in
+		// xlogrecovery.c).
 		scans = scans || (name != "pg_tblspc" && isDirectory(link))
 	}
 

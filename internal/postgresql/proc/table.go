@@ -94,7 +94,7 @@ func (f Filter) Terminate(ctx context.Context) error {
 }
 
 // Title returns the title of a postmaster's child, such as "archiver archiving
-// 000000010000000000000003". It is empty for all other processes.
+// 000000010000000000000003" (init_ps_display in ps_status.c). It is empty for all other processes.
 func Title(pid int) string {
 	args := CommandLine(pid)
 	if len(args) == 0 {

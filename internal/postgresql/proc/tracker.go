@@ -127,7 +127,8 @@ func (t *Tracker) TerminateChildren(pids ...int) {
 	}
 }
 
-// TerminateArchiveCommand sends SIGTERM to the archiver's process group, which includes its running command.
+// TerminateArchiveCommand sends SIGTERM to the archiver's process group, which includes its running command
+// (InitPostmasterChild in miscinit.c).
 func (t *Tracker) TerminateArchiveCommand() {
 	for _, pid := range t.Archivers() {
 		_ = unix.Kill(-pid, unix.SIGTERM) // the archiver may have exited
@@ -158,7 +159,7 @@ func (t *Tracker) processesOfType(backendType string) []int {
 }
 
 // StalledLogins returns the process IDs of the children of a postmaster whose clients have sent no startup packet for
-// at least timeout.
+// at least timeout. Such a child has no title yet (BackendInitialize in backend_startup.c).
 func (p *Process) StalledLogins(timeout time.Duration) []int {
 	return slices.DeleteFunc(children(p.PID), func(pid int) bool { return Title(pid) != "" || ageOf(pid) < timeout })
 }
@@ -205,7 +206,7 @@ func (p *Process) CheckpointerWrites() uint64 {
 }
 
 // HasOnlyLastChildren reports whether a postmaster has no children but those that outlive its shutdown checkpoint,
-// and its checkpointer doesn't wait for a disk.
+// and its checkpointer doesn't wait for a disk (PostmasterStateMachine in postmaster.c).
 func (p *Process) HasOnlyLastChildren() bool {
 	last := []string{"checkpointer", "walsender", "archiver", "logger", "stats collector", "io worker"}
 	return !slices.ContainsFunc(children(p.PID), func(pid int) bool {
@@ -225,7 +226,8 @@ func BytesRead(pids []int) (total uint64) {
 	return total
 }
 
-// childOfType returns the process ID of a postmaster's oldest child of that type, or 0, which is no process.
+// childOfType returns the process ID of a postmaster's oldest child of that type, or 0, which is no process. The types
+// are those of GetBackendTypeDesc in miscinit.c.
 func (p *Process) childOfType(backendType string) int {
 	for _, pid := range children(p.PID) {
 		if hasType(pid, backendType) {

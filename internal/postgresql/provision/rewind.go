@@ -37,7 +37,7 @@ func (p *Provisioner) CheckRewind(ctx context.Context) error {
 		return fmt.Errorf("%w: %s is not a complete data directory", postgresql.ErrCannotRewind, p.dir.Path())
 	}
 
-	// pg_rewind requires that every change of a block was logged in the WAL.
+	// pg_rewind requires that every change of a block was logged in the WAL (sanityChecks in pg_rewind.c).
 	control, err := pgcontrol.RunControlData(ctx, p.programs, p.dir.Path())
 	if err != nil {
 		return fmt.Errorf("%w: %w", postgresql.ErrCannotRewind, err)
@@ -50,7 +50,7 @@ func (p *Provisioner) CheckRewind(ctx context.Context) error {
 }
 
 // PrepareRewind runs a checkpoint on the source. Without a checkpoint, a newly promoted source still shows its old
-// timeline, and pg_rewind finds nothing to do.
+// timeline, and pg_rewind finds nothing to do (main in pg_rewind.c of 15).
 func (p *Provisioner) PrepareRewind(ctx context.Context, from postgresql.Source) error {
 	return p.client.CheckpointPeer(ctx, from)
 }
@@ -73,7 +73,7 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 	if err != nil {
 		return err
 	}
-	// pg_rewind rejects a symbolic link where the source has a file.
+	// pg_rewind rejects a symbolic link where the source has a file (decide_file_action in pg_rewind/filemap.c).
 	if err := fileutil.RemoveFile(p.layout.Path(layout.AutoConf)); err != nil {
 		return err
 	}
@@ -108,7 +108,8 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 // connectionError matches libpq's messages for a failed connection. Before version 14, the server's have no prefix.
 var connectionError = regexp.MustCompile(`connection to server|could not connect to server|FATAL: `)
 
-// runRewind runs pg_rewind and returns the position at which the servers diverged, or 0.
+// runRewind runs pg_rewind and returns the position at which the servers diverged, or 0. It parses the messages of main
+// in pg_rewind.c.
 func (p *Provisioner) runRewind(
 	ctx context.Context, c proc.Command, from postgresql.Source, progress func(string),
 ) (divergence wal.LSN, err error) {
@@ -143,10 +144,10 @@ func (p *Provisioner) runRewind(
 }
 
 // prepareStandbyForRewind handles two cases that need a single-user server, which refuses to run
-// with a standby.signal.
+// with a standby.signal (readRecoverySignalFile in xlogrecovery.c).
 //
-// After a crash, pg_rewind itself runs such a server for the recovery. And before PostgreSQL 16,
-// pg_rewind reads only the timeline of the last checkpoint, which is an earlier one if the standby
+// After a crash, pg_rewind itself runs such a server for the recovery (ensureCleanShutdown in pg_rewind.c). And before
+// PostgreSQL 16, pg_rewind reads only the timeline of the last checkpoint, which is an earlier one if the standby
 // had just followed a timeline switch. A single-user server writes a checkpoint on the current
 // timeline; that WAL is beyond the point of divergence.
 func (p *Provisioner) prepareStandbyForRewind(ctx context.Context, state postgresql.ControlState) error {
@@ -167,10 +168,11 @@ func (p *Provisioner) prepareStandbyForRewind(ctx context.Context, state postgre
 	return p.programs.Run(ctx, proc.Command{Name: "postgres", Args: []string{"--single", "-D", p.dir.Path(), "template1"}})
 }
 
-// saveWAL makes hard links to all WAL segments and returns their directory. Before PostgreSQL 17, pg_rewind removes the
-// segments that the source no longer has, although recovery starts at the last checkpoint before the divergence and may
-// need them. pg_rewind overwrites some other segments in place, which changes their saved links too. Those segments
-// still exist in pg_wal, so they are not reinstated.
+// saveWAL makes hard links to all WAL segments and returns their directory. In PostgreSQL 13, and before the releases
+// of November 21, 2024, such as 15.10 and 17.2, pg_rewind removes the segments that the source no longer has, although
+// recovery starts at the last checkpoint before the divergence and may need them. Later releases keep them
+// (findLastCheckpoint in pg_rewind/parsexlog.c). pg_rewind overwrites some other segments in place, which changes their
+// saved links too. Those segments still exist in pg_wal, so they are not reinstated.
 func saveWAL(ctx context.Context, l layout.Layout) (saved pgwal.Dir, err error) {
 	source, saved, err := savedWALDir(l)
 	if err != nil {

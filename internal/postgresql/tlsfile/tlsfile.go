@@ -53,7 +53,8 @@ func (s Server) Paths() []string {
 	return paths
 }
 
-// KeyTooOpen reports whether PostgreSQL and libpq refuse a private key with this owner and mode. A file that root owns
+// KeyTooOpen reports whether PostgreSQL and libpq refuse a private key with this owner and mode
+// (check_ssl_key_file_permissions in be-secure-common.c, initialize_SSL in fe-secure-openssl.c). A file that root owns
 // may be readable by its group, which is how Kubernetes mounts a Secret for fsGroup.
 func KeyTooOpen(owner int, mode fs.FileMode) bool {
 	forbidden := fs.FileMode(0o077)

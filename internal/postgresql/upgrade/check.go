@@ -152,8 +152,8 @@ func splitLibraries(list string) (libraries []string) {
 }
 
 // checkRunning runs pg_upgrade --check against the running server. pg_upgrade reads the socket directory from
-// postmaster.pid, and would take a relative path for a host name. So pg_upgrade is given a substitute data directory,
-// which has links to the real files, and a postmaster.pid with an absolute path.
+// postmaster.pid, and would take a relative path for a host name (get_sock_dir in pg_upgrade/option.c). So pg_upgrade
+// is given a substitute data directory, which has links to the real files, and a postmaster.pid with an absolute path.
 func (u *Upgrader) checkRunning(ctx context.Context, o postgresql.UpgradeOptions) error {
 	l := u.layout
 	workDir := l.Sibling(upgradeWorkDir)
@@ -181,8 +181,8 @@ func (u *Upgrader) checkRunning(ctx context.Context, o postgresql.UpgradeOptions
 	if err := fileutil.WriteFile(filepath.Join(links, proc.PIDFileName), text); err != nil {
 		return err
 	}
-	// pg_upgrade tests whether the old server is running by trying to start a second postmaster. The invalid port
-	// ensures that this start fails, so that two postmasters never use the same files.
+	// pg_upgrade tests whether the old server is running by trying to start a second postmaster (setup in
+	// pg_upgrade.c). The invalid port ensures that this start fails, so that two postmasters never use the same files.
 	return u.pgUpgrade(ctx, o, links, "--check", "--old-options", "-c port=invalid")
 }
 

@@ -28,7 +28,8 @@ import (
 )
 
 const (
-	// disabledControlFile is what pg_upgrade --link renames pg_control to, so that the old version can't start.
+	// disabledControlFile is what pg_upgrade --link renames pg_control to, so that the old version can't start
+	// (disable_old_cluster in pg_upgrade/controldata.c).
 	disabledControlFile = layout.ControlFile + ".old"
 	// upgradeWorkDir is a sibling of the data directory, with pg_upgrade's sockets, scripts and logs.
 	upgradeWorkDir = "pg_upgrade"

@@ -66,7 +66,8 @@ const (
 	// Ready means that the file waits for the archiver.
 	Ready ArchiveStatus = "ready"
 	// Done means that the archiver ignores the file. Done implies that the file is archived only on the primary that
-	// wrote the file, because a standby marks every file that it receives as done.
+	// wrote the file, because a standby marks every file that it receives as done, unless archive_mode is always
+	// (XLogWalRcvClose in walreceiver.c).
 	Done ArchiveStatus = "done"
 )
 

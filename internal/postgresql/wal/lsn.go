@@ -28,7 +28,7 @@ func ParseLSN(s string) (LSN, error) {
 func (l LSN) String() string { return fmt.Sprintf("%X/%X", uint32(l>>32), uint32(l)) }
 
 // RecordEnd returns the end of the last record, given the insert position l. The two differ by a page
-// header if that record ends at a page boundary.
+// header if that record ends at a page boundary (XLogBytePosToRecPtr in xlog.c).
 func RecordEnd(l LSN) LSN {
 	const page, header, firstHeader = 8192, 24, 40
 	if at := l % page; at == header || at == firstHeader {

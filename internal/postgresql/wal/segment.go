@@ -20,8 +20,8 @@ func WithoutTimeline(name string) string {
 	return name[8:]
 }
 
-// SegmentName returns the name of the segment that contains the byte at pos. segmentSize is a power of
-// two from 1 MiB to 1 GiB, as initdb requires.
+// SegmentName returns the name of the segment that contains the byte at pos (XLogFileName in xlog_internal.h).
+// segmentSize is a power of two from 1 MiB to 1 GiB, as initdb requires.
 func SegmentName(timeline uint64, pos LSN, segmentSize uint64) string {
 	segment := uint64(pos) / segmentSize
 	perID := (uint64(1) << 32) / segmentSize

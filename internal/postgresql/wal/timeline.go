@@ -20,7 +20,8 @@ func HistoryFileName(timeline uint64) string {
 	return fmt.Sprintf("%08X.history", uint32(timeline))
 }
 
-// ParseHistory parses a history file, which has one line per ancestor, oldest first.
+// ParseHistory parses a history file, which has one line per ancestor, oldest first (readTimeLineHistory in
+// timeline.c).
 func ParseHistory(text string) ([]HistoryEntry, error) {
 	var out []HistoryEntry
 	for line := range strings.Lines(text) {
@@ -57,8 +58,8 @@ func cutBlank(s string) (word, rest string) {
 // A Branch is an instance's position together with its timeline history.
 //
 // The switch points of a history need not increase. PostgreSQL takes the recovery target as the parent of a new
-// timeline, even if recovery has ended before that target's beginning. The last switch point is then the lowest, and
-// the branch has no WAL of an earlier timeline beyond it. Left and TimelineAt allow for that.
+// timeline, even if recovery has ended before that target's beginning (StartupXLOG in xlog.c). The last switch point is
+// then the lowest, and the branch has no WAL of an earlier timeline beyond it. Left and TimelineAt allow for that.
 type Branch struct {
 	Timeline uint64
 	Position LSN

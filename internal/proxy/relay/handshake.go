@@ -11,7 +11,8 @@ import (
 // responseTimeout is how long a server may take to respond to a startup packet before it counts as unresponsive.
 const responseTimeout = 5 * time.Second
 
-// handshake forwards the client's startup packet and inspects the server's first response.
+// handshake forwards the client's startup packet and inspects the server's first response ("Message Flow" in
+// PostgreSQL's manual).
 //
 // If the response only says that the server accepts no clients at present, the client doesn't get it
 // and is connected again later with the same packet. The same happens if the server closes the
@@ -61,7 +62,7 @@ func (s *session) handshake(c *pendingClient) (outcome, string) {
 }
 
 // admitDirectTLS replaces exchange for a client of direct TLS: only the start of a TLS record was read, and
-// the server needs all of it to respond.
+// the server needs all of it to respond (ProcessSSLStartup in backend_startup.c).
 func (s *session) admitDirectTLS() (outcome, string) {
 	if s.target.admitsLogins() {
 		return connected, ""

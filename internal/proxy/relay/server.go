@@ -55,9 +55,9 @@ type serverOptions struct {
 // Server is what is known about one server since clients were routed to it. It is safe for concurrent use,
 // and never reads the clock while it holds its mutex.
 //
-// A server that is starting or shutting down accepts connections but rejects every client (57P03).
-// A master that waits for its synchronous standbys rejects users through pg_hba.conf
-// (protocol.md K10), which a probe can detect. Nothing here affects safety.
+// A server that is starting or shutting down accepts connections but rejects every client (57P03); see
+// BackendInitialize in backend_startup.c. A master that waits for its synchronous standbys rejects users through
+// pg_hba.conf (protocol.md K10), which a probe can detect. Nothing here affects safety.
 type Server struct {
 	opts serverOptions
 

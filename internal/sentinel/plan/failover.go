@@ -126,7 +126,7 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 // firstFollowers returns the standbys that follow a newly elected master at once. A standby that is ahead of the master
 // follows only if the master's keeper fetches the missing WAL before the promotion (protocol.md K17). Otherwise that
 // standby waits until the master has a new timeline to compare with, because under a keeper of 0.17 the standby would
-// confirm commits that it doesn't have (K5).
+// confirm commits that it doesn't have (K5); see ProcessStandbyReplyMessage in walsender.c.
 func firstFollowers(c *election.Cluster) []*election.Member {
 	master := c.Master
 	fetchesWAL := master.DB.Spec.Role == cluster.RoleMaster && !master.MayBeLegacy

@@ -61,8 +61,8 @@ func describeSlow(c *election.Cluster, before, next []string) string {
 
 // updateFirstSyncStandbys replaces a failed standby although the master has not applied its generation yet. The
 // checkpoints that put the master's first list into force can take minutes, while commits already wait (protocol.md
-// K29). The early change is safe as long as no standby is known to be in sync and no election's record names one,
-// because the list then makes no DB electable (protocol.md S8).
+// K29); see UpdateSharedMemoryConfig in checkpointer.c. The early change is safe as long as no standby is known to be
+// in sync and no election's record names one, because the list then makes no DB electable (protocol.md S8).
 func updateFirstSyncStandbys(d *draft, c *election.Cluster) {
 	master := c.Master
 	runsAsPrimary := master.Healthy && master.ReportedHealthy() && master.Report.Primary

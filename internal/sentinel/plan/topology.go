@@ -227,9 +227,10 @@ func stuckDeadline(d *draft, db *cluster.DB) mono.Time {
 }
 
 // needsPartialSegment reports whether a standby without a WAL receiver has yet to pass two forks in one of the master's
-// segments. The master sends the end of a timeline from the next timeline's segment. But if the master archives its
-// WAL, the second promotion has renamed that file to .partial, and the standby can never get it. The standby's position
-// then stays before the record that reaches into that segment, and so may be in any earlier one.
+// segments. The master sends the end of a timeline from the next timeline's segment (WalSndSegmentOpen in walsender.c).
+// But if the master archives its WAL, the second promotion has renamed that file to .partial, and the standby can never
+// get it (CleanupAfterArchiveRecovery in xlog.c). The standby's position then stays before the record that reaches into
+// that segment, and so may be in any earlier one.
 func needsPartialSegment(d *draft, standby *cluster.DB) bool {
 	oldest, size, known := masterSegments(d)
 	if !known || d.settings.ArchiveMode() == "" || !d.detector.State.DBs[standby.UID].Disconnected.Active {

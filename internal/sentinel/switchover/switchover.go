@@ -7,9 +7,9 @@
 //	                                        \___________\_____> RollingBack
 //
 // The master makes a checkpoint. The proxies run their hooks, drain and are fenced. The master shuts down, and so sends
-// all its WAL, and the target replays the last record. Until then the old master can take over again, and does so if a
-// phase fails or times out. What follows depends on the [cluster.Purpose]: the election of the target, the demotion of
-// the cluster, or pg_upgrade.
+// all its WAL (WalSndDone in walsender.c), and the target replays the last record. Until then the old master can take
+// over again, and does so if a phase fails or times out. What follows depends on the [cluster.Purpose]: the election of
+// the target, the demotion of the cluster, or pg_upgrade.
 //
 // policy.go has the reasons for which a switchover starts, target.go checks whether one is possible, and drain.go has
 // the phases of the proxies. connections.go evaluates the tests of new connections to the target. purpose.go has the

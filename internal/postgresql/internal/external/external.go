@@ -150,8 +150,8 @@ func LinkedDirs(dataDir string) ([]string, error) {
 	return dirs, nil
 }
 
-// mappedTablespaces returns the locations in the tablespace_map of a backup in tar format.
-// PostgreSQL creates the links to them when it starts.
+// mappedTablespaces returns the locations in the tablespace_map of a backup in tar format (read_tablespace_map in
+// xlogrecovery.c). PostgreSQL creates the links to them when it starts.
 func mappedTablespaces(dataDir string) ([]string, error) {
 	text, err := fileutil.ReadOptional(filepath.Join(dataDir, "tablespace_map"))
 	var dirs []string

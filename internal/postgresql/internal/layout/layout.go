@@ -168,7 +168,7 @@ func (l Layout) IsIncomplete() bool {
 	return err == nil && id == string(recorded)
 }
 
-// RequiredEntries exist in every complete data directory.
+// RequiredEntries exist in every complete data directory ("Database File Layout" in PostgreSQL's manual).
 var RequiredEntries = []string{
 	"PG_VERSION", "base", "global", ControlFile, "pg_dynshmem", "pg_logical", "pg_multixact", "pg_notify",
 	"pg_replslot", "pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans", "pg_tblspc", "pg_twophase",

@@ -71,7 +71,7 @@ func Read(dataDir string) (File, error) {
 	return File{}, fmt.Errorf("%s changes too fast to be read", path)
 }
 
-// parseControl parses the beginning of ControlFileData, which is in the machine's byte order.
+// parseControl parses the beginning of ControlFileData in pg_control.h, which is in the machine's byte order.
 func parseControl(b []byte) (File, error) {
 	if len(b) < controlLength {
 		return File{}, fmt.Errorf("%d bytes are too few for pg_control", len(b))
@@ -90,7 +90,7 @@ func parseControl(b []byte) (File, error) {
 	}, nil
 }
 
-// controlState converts a value of PostgreSQL's enum DBState.
+// controlState converts a value of the enum DBState in pg_control.h.
 func controlState(n uint32) postgresql.ControlState {
 	switch n {
 	case 1:
@@ -107,8 +107,8 @@ func controlState(n uint32) postgresql.ControlState {
 	return postgresql.OtherControlState
 }
 
-// ControlData is the output of pg_controldata, by label. It provides the fields whose offsets in
-// pg_control differ between versions.
+// ControlData is the output of pg_controldata, by label (main in pg_controldata.c). It provides the fields whose
+// offsets in pg_control differ between versions.
 type ControlData map[string]string
 
 // RunControlData runs pg_controldata. It fails if PostgreSQL was writing pg_control at the time.
