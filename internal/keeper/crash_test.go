@@ -33,6 +33,7 @@ func TestCrashedMasterNeverFollowsAsItIs(t *testing.T) {
 		kept    = "basebackup host2,start"
 		removed = kept + ",dropaside"
 	)
+	rejected := loginError(cluster.LoginRejected, "no pg_hba.conf entry")
 	nothing := func(*fake) {}
 	fail := func(call string, err error) func(*fake) { return func(f *fake) { f.fails[call] = err } }
 
@@ -52,6 +53,12 @@ func TestCrashedMasterNeverFollowsAsItIs(t *testing.T) {
 		"pg_rewind fails": {
 			20, true, fail("rewind", errors.New("broken")), "recover crash,prepare," + removed,
 		},
+		"the source rejects the superuser": {20, true, fail("prepare", rejected), "recover crash," + removed},
+		"the source rejects both roles": {20, true, func(f *fake) {
+			f.fails["prepare"] = rejected
+			f.fails["replication login"] = rejected
+		}, "recover crash"},
+		"the source is full": {20, true, fail("prepare", loginError(cluster.LoginFull, "too many")), "recover crash"},
 		"started as a standby by an operator": {20, false, func(f *fake) {
 			f.dataDir.State, f.dataDir.StandbySignal = postgresql.ShutDownInRecovery, true
 		}, rewound},

@@ -256,3 +256,30 @@ func TestRejoinKeepsItsDataWhileLoginsFail(t *testing.T) {
 		})
 	}
 }
+
+// Only pg_rewind needs the superuser, and commits wait for the former master.
+func TestCrashedMasterIsCopiedIfOnlyItsSuperuserIsRejected(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"synchronousReplication": true,
+		"pgParameters":           harness.Parameters(map[string]string{"wal_log_hints": "on"}),
+	})})
+	c.AwaitSynchronous(waitTimeout)
+	old, successor := pair(c)
+	old.SQL().Query("create table rows as select 1 as n")
+	old.StopWriters(waitTimeout)
+	c.AwaitCaughtUp(waitTimeout, old, successor)
+	old.Kill()
+	old.KillAllOfPostgres()
+	c.AwaitMaster(2*waitTimeout, successor)
+
+	mark := old.Mark()
+	old.Flags = append(old.Flags, "--pg-su-auth-method=trust", "--pg-su-passwordfile") // it has no password
+	old.Start()
+	old.AwaitLog(waitTimeout, mark, postgresql.ErrLoginRejected.Error())
+	old.AwaitLog(waitTimeout, mark, "pg_rewind can't be used")
+
+	c.AwaitHealthy(2*waitTimeout, 2)
+	successor.SQL().Query(insert(2))
+	old.SQL().AwaitQuery(waitTimeout, "select count(*) from rows", "2")
+}

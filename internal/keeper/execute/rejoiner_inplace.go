@@ -187,7 +187,8 @@ func (r *rejoiner) rewind(
 }
 
 // prepareRewind makes the data and the source ready for pg_rewind, and leaves the data intact. An unavailable source
-// makes the step be retried, because a base backup needs the source too.
+// makes the step be retried, because a base backup needs the source too. If the source rejects only the superuser, the
+// next method is tried, which needs only the replication role.
 func (r *rejoiner) prepareRewind(ctx context.Context, step reconcile.Resync, from postgresql.Source) outcome {
 	err := r.dataDir.CheckRewind(ctx)
 	if errors.Is(err, postgresql.ErrCannotRewind) {
@@ -202,7 +203,21 @@ func (r *rejoiner) prepareRewind(ctx context.Context, step reconcile.Resync, fro
 			return result
 		}
 	}
-	return retryIf(r.dataDir.PrepareRewind(ctx, from))
+
+	err = r.dataDir.PrepareRewind(ctx, from)
+	if !errors.Is(err, postgresql.ErrLoginRejected) {
+		return retryIf(err)
+	}
+	if r.sql.CheckReplicationLogin(ctx, r.credentials.AsReplication(from)) != nil {
+		return retry(err)
+	}
+
+	// With strict access, the source may have added this host to pg_hba.conf between the two logins.
+	err = r.dataDir.PrepareRewind(ctx, from)
+	if errors.Is(err, postgresql.ErrLoginRejected) {
+		return unsuitable(err)
+	}
+	return retryIf(err)
 }
 
 // runRewind runs pg_rewind. If that fails after it has connected, the data is of no use.
