@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -13,7 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 	"stolon/tests/lib/harness"
 )
 
@@ -282,4 +285,46 @@ func TestCrashedMasterIsCopiedIfOnlyItsSuperuserIsRejected(t *testing.T) {
 	c.AwaitHealthy(2*waitTimeout, 2)
 	successor.SQL().Query(insert(2))
 	old.SQL().AwaitQuery(waitTimeout, "select count(*) from rows", "2")
+}
+
+// After the recovery, only the keeper's record shows where the WAL ended at the crash (protocol.md K34).
+func TestEndAtCrashSurvivesAReadError(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
+	})
+	c.AwaitSynchronous(waitTimeout)
+	old, successor := pair(c)
+	c.AwaitCaughtUp(waitTimeout, old, successor)
+	successor.SignalServer("startup", unix.SIGSTOP) // it is never promoted, so the old master keeps its DB
+	old.Kill()
+	old.KillAllOfPostgres()
+	c.AwaitData(waitTimeout, "the standby is elected", func(cd *cluster.ClusterData) bool {
+		return cd.Master() != nil && cd.Master().Spec.KeeperUID == successor.UID
+	})
+	successor.Kill()
+	successor.KillAllOfPostgres()
+
+	recordOnceParked := func() state.Crash {
+		old.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()::text", "true")
+		text, err := os.ReadFile(filepath.Join(old.DataDir, state.FileName))
+		must(t, err)
+		var stored state.State
+		must(t, json.Unmarshal(text, &stored))
+		return stored.Crash
+	}
+	old.Start()
+	want := recordOnceParked()
+	old.Stop()
+
+	segment := filepath.Join(old.PGDir(), "pg_wal", wal.SegmentName(want.Timeline, want.End, walSegmentSize))
+	must(t, os.Chmod(segment, 0))
+	mark := old.Mark()
+	old.Start()
+	old.AwaitLog(waitTimeout, mark, "find the end of the crashed primary's WAL")
+	must(t, os.Chmod(segment, 0o600))
+
+	if got := recordOnceParked(); got != want {
+		t.Errorf("after the read error, the record is %+v, want %+v", got, want)
+	}
 }

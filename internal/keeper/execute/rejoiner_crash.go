@@ -9,20 +9,23 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
-	"stolon/internal/postgresql/wal"
 )
 
-// recordCrash executes reconcile.RecordCrash. If the WAL can't be read, it records the crash without an end and
-// returns the error. A resync then replaces the data, and keeps it.
+// recordCrash executes reconcile.RecordCrash. If the WAL can't be read, it returns the error. Before a start, the
+// step is then repeated. A resync instead records the crash without an end, and so replaces the data and keeps it.
 func (r *rejoiner) recordCrash(ctx context.Context, in reconcile.Input, step reconcile.RecordCrash) error {
 	end, readErr := r.dataDir.WALEndAtCrash(ctx, step.Timeline, step.End)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
 
-	var redo wal.LSN
-	if readErr == nil {
-		redo = in.Observed.Redo
+	redo := in.Observed.Redo
+	if readErr != nil {
+		readErr = fmt.Errorf("find the end of the crashed primary's WAL: %w", readErr)
+		if in.Stored.DB.Holds(step.DB.UID) {
+			return readErr // the recorded end stays, because the files no longer show it after the recovery
+		}
+		redo = 0
 	}
 	if err := r.stored.Update(state.CrashRecorded(end.Timeline, end.Position, redo, step.InPlace)); err != nil {
 		return err
@@ -31,7 +34,7 @@ func (r *rejoiner) recordCrash(ctx context.Context, in reconcile.Input, step rec
 
 	if readErr != nil {
 		r.memory.apply(reconcile.WALEndNotFound(step.DB))
-		return fmt.Errorf("find the end of the crashed primary's WAL: %w", readErr)
+		return readErr
 	}
 	if end.Position != in.Stored.Crash.End {
 		r.log.Info("the data has crashed as a primary, and must be rewound or replaced before it follows another db",
