@@ -460,7 +460,14 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 		t.Errorf("left behind by a failed rewind: %v, %v", left, err)
 	}
 	rewound := ""
-	a.must(a.dataDir.Rewind(ctx, b.source(true, ""), func(line string) { rewound = line }))
+	savedWAL := a.options.DataDir + ".wal"
+	obstacle := filepath.Join(savedWAL, "unreadable")
+	a.must(a.dataDir.Rewind(ctx, b.source(true, ""), func(line string) {
+		rewound = line
+		_ = os.Mkdir(obstacle, 0) // a failure to remove the saved WAL must not discard the rewind
+	}))
+	a.must(os.Remove(obstacle))
+	a.must(os.RemoveAll(savedWAL))
 	if done, total, ok := postgresql.ParseProgress(rewound); !ok || done == 0 || done != total {
 		t.Errorf("the last progress line of pg_rewind is %q", rewound)
 	}

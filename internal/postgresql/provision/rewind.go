@@ -102,7 +102,10 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 	if saved == "" {
 		return err
 	}
-	return errors.Join(err, fileutil.RemoveAll(context.WithoutCancel(ctx), string(saved)))
+	if err := fileutil.RemoveAll(context.WithoutCancel(ctx), string(saved)); err != nil {
+		p.log.Warn("cannot remove the WAL that was saved for pg_rewind; remove that directory manually", zap.Error(err))
+	}
+	return err
 }
 
 // connectionError matches libpq's messages for a failed connection. Before version 14, the server's have no prefix.
