@@ -72,6 +72,7 @@ type fake struct {
 	onRestore           func()  // changes the data that ResyncFromBackup has placed
 	onReadWAL           func()  // called by HasWALUpTo
 	onStop              func()  // called when a shutdown has begun
+	slotListings        int     // the calls of Slots, one for each inspection
 	onCertificates      func()  // called by ReloadCertificates
 }
 
@@ -478,6 +479,7 @@ func (f fakeClient) SetRoles(context.Context, postgresql.Roles) error {
 func (f fakeClient) Slots(context.Context) ([]postgresql.Slot, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.slotListings++
 	return slices.Clone(f.slots), nil
 }
 

@@ -105,3 +105,25 @@ func TestShutdownBecomesImmediateOnlyWithoutProgress(t *testing.T) {
 		h.wantCalls("after it has stalled", "stop immediate")
 	})
 }
+
+func TestCheckOfCertificatesAddsNoInspection(t *testing.T) {
+	idleInspections := func(ssl string) (n int) {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t)
+			db := master()
+			db.PGParameters = map[string]string{"ssl": ssl}
+			h.create(db, nil)
+			h.start()
+			defer h.stop()
+
+			settle(time.Minute)
+			h.pg.set(func() { h.pg.slotListings = 0 })
+			settle(time.Minute)
+			h.pg.set(func() { n = h.pg.slotListings })
+		})
+		return n
+	}
+	if got, want := idleInspections("on"), idleInspections("off"); got != want || want == 0 {
+		t.Errorf("%d inspections with ssl, want %d as without it", got, want)
+	}
+}

@@ -270,7 +270,7 @@ func (l *loop) settle(ctx context.Context, d decision) time.Duration {
 	}
 	l.reporter.logReason(d.step)
 
-	switch d.step.(type) {
+	switch step := d.step.(type) {
 	case reconcile.Wait:
 		return waitInterval
 	case reconcile.Done:
@@ -278,6 +278,12 @@ func (l *loop) settle(ctx context.Context, d decision) time.Duration {
 	case reconcile.Maintain:
 		l.recordConverged(d.in)
 		_ = l.runStep(ctx, d) // the step fails only if it is canceled
+
+		// The check of the certificates is always due with ssl, and changes nothing that another inspection would show.
+		d.in.State = l.inputs.latest().State
+		if done, isDone := reconcile.Next(d.in).(reconcile.Done); isDone && step.Task == reconcile.ReloadCertificates {
+			return l.settle(ctx, decision{in: d.in, step: done})
+		}
 		return 0
 	}
 	return sleepInterval
