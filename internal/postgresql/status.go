@@ -190,3 +190,6 @@ type Termination struct {
 	// MayKill allows SIGKILL for a backend that has ignored an earlier request. PostgreSQL treats that as a crash.
 	MayKill bool
 }
+
+// PageSize is the least I/O that counts as progress. An idle process reads and writes a few bytes for each signal.
+const PageSize = 8 << 10

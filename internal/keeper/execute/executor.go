@@ -117,7 +117,7 @@ type Executor struct {
 	instance  *instance
 	unblocker *unblocker
 	tasks     *upgradeTasks
-	retention *walRetention
+	reclaimer *walReclaimer
 	retainer  *retainer
 	lostWAL   *lostWALDetector
 }
@@ -134,7 +134,7 @@ func (e *Executor) RunUnblocker(ctx context.Context) { e.unblocker.run(ctx) }
 func (e *Executor) RunUpgradeTasks(ctx context.Context) { e.tasks.run(ctx) }
 
 // RunCheckpoints requests a checkpoint whenever a slot has released the WAL of an absent consumer, until ctx ends.
-func (e *Executor) RunCheckpoints(ctx context.Context) { e.retention.run(ctx) }
+func (e *Executor) RunCheckpoints(ctx context.Context) { e.reclaimer.run(ctx) }
 
 // RunRetention creates, advances and drops cluster.RetentionSlot, until ctx ends.
 func (e *Executor) RunRetention(ctx context.Context) { e.retainer.run(ctx) }

@@ -34,7 +34,7 @@ func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 			"TerminateWALSender", "WakeRecovery",
 		},
 		"tasks":     {"Analyze", "Check", "RemoveOld", "RemovePrepared"},
-		"retention": {"Checkpoint"},
+		"reclaimer": {"Checkpoint"},
 		"retainer":  {"AdvanceSlot", "CreateSlot", "DropSlot", "FreeSlots", "Slots"},
 	}
 	for field := range reflect.TypeFor[Executor]().Fields() {

@@ -35,7 +35,8 @@ type Postmaster interface {
 
 // Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
 type Client interface {
-	Sample(ctx context.Context) (postgresql.Sample, error)
+	catchUpClient
+
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 	Checkpoint(ctx context.Context, unlogged bool) error
 
@@ -62,18 +63,16 @@ type Client interface {
 
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
-	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
-	IsPrefixOf(ctx context.Context, peer postgresql.Source, own postgresql.Sample) (bool, error)
 }
 
 // DataDirectory reads and changes the server's files. See datadir.Dir, pgwal.Fetcher and provision.Provisioner.
 type DataDirectory interface {
-	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+	rejoinDirectory
+
 	StandbyMinimums(ctx context.Context) (map[string]int, error)
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
-	LastWrittenSegment() (start wal.LSN, size uint64, err error)
 	RemoveIncompleteRecord(ctx context.Context, history []wal.HistoryEntry) (wal.LSN, error)
 	FetchWAL(ctx context.Context, missing postgresql.MissingWAL) (postgresql.FetchedWAL, error)
 	WithdrawWAL() error
@@ -83,18 +82,6 @@ type DataDirectory interface {
 	RestoreBackup(ctx context.Context, command string, progress func(string)) error
 	ExistingConfig(ctx context.Context) (postgresql.ExistingConfig, error)
 	RollbackAdoption(ctx context.Context) error
-
-	WALEndAtCrash(ctx context.Context, timeline uint64, recorded wal.LSN) (postgresql.WALEnd, error)
-	RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, progress func(string)) error
-	CheckRewind(ctx context.Context) error
-	PrepareRewind(ctx context.Context, from postgresql.Source) error
-	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
-	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
-	ResyncFromBackup(ctx context.Context, command, id string, progress func(string)) error
-	EstimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error)
-	BaseBackup(ctx context.Context, from postgresql.Source, meta postgresql.BackupMetadata, progress func(string)) error
-	FinishBaseBackup(id string) (bool, error)
-	KeepLogs(ctx context.Context) error
 
 	SetAside(ctx context.Context, note string) (name string, err error)
 	Asides(ctx context.Context) ([]postgresql.Aside, error)

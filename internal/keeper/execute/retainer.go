@@ -37,7 +37,7 @@ type retainer struct {
 	listed   *snapshot.Latest[[]postgresql.Slot] // report.Progress.Slots
 	current  *snapshot.Latest[cluster.Retention] // report.Progress.Retention
 	initial  *snapshot.Latest[[]postgresql.Slot] // slotManager.initial
-	released mono.Signal                         // walRetention.released
+	released mono.Signal                         // walReclaimer.released
 }
 
 func (r *retainer) run(ctx context.Context) {

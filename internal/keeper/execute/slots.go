@@ -34,7 +34,7 @@ type slotManager struct {
 	}
 	monitor   *monitor.Monitor
 	stored    *statefile.Store
-	retention *walRetention
+	reclaimer *walReclaimer
 
 	listed      *snapshot.Latest[[]postgresql.Slot] // report.Progress.Slots
 	failure     *snapshot.Latest[string]            // report.Progress.SlotError
@@ -58,7 +58,7 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 		m.transitions.Logger.Debug("cannot list the replication slots", zap.Error(err))
 		return nil
 	}
-	m.retention.observe(m.listed.Get(), found)
+	m.reclaimer.observe(m.listed.Get(), found)
 	m.listed.Set(found)
 
 	initial := slices.Clone(found)

@@ -18,10 +18,10 @@ type checkpointer interface {
 	Checkpoint(ctx context.Context, unlogged bool) error
 }
 
-// walRetention requests a checkpoint when a replication slot that retained much WAL has been dropped, by anyone, or
+// walReclaimer requests a checkpoint when a replication slot that retained much WAL has been dropped, by anyone, or
 // when the retainer has released WAL. PostgreSQL removes WAL only at a checkpoint, and the disk may be full before the
 // next one. The checkpoint is not a step, because it may take minutes.
-type walRetention struct {
+type walReclaimer struct {
 	client   checkpointer
 	disks    *monitor.Disks
 	log      *zap.Logger
@@ -29,7 +29,7 @@ type walRetention struct {
 }
 
 // observe compares two consecutive lists of the instance's slots.
-func (w *walRetention) observe(previous, current []postgresql.Slot) {
+func (w *walReclaimer) observe(previous, current []postgresql.Slot) {
 	for _, slot := range report.RetainingSlots(previous, cluster.WALVolume(w.disks.Volumes())) {
 		if !slices.ContainsFunc(current, func(s postgresql.Slot) bool { return s.Name == slot.Name }) {
 			w.released.Notify()
@@ -39,7 +39,7 @@ func (w *walRetention) observe(previous, current []postgresql.Slot) {
 
 // run executes the checkpoints until ctx ends. A failed checkpoint is not repeated, because PostgreSQL's own
 // checkpoints follow.
-func (w *walRetention) run(ctx context.Context) {
+func (w *walReclaimer) run(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():

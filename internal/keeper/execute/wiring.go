@@ -21,12 +21,12 @@ func New(o Options) *Executor {
 	return &Executor{
 		loop:      w.newLoop(units),
 		instance:  w.instance,
-		retention: w.slots.retention,
+		reclaimer: w.slots.reclaimer,
 		lostWAL:   w.instance.lostWAL,
 		retainer: &retainer{
 			client: o.Client, reader: o.Cluster, snapshots: o.Snapshots, disks: o.Disks, memory: w.memory,
 			transitions: o.Transitions, listed: &w.Progress.Slots, current: &w.Progress.Retention,
-			initial: &w.slots.initial, released: w.slots.retention.released,
+			initial: &w.slots.initial, released: w.slots.reclaimer.released,
 		},
 		unblocker: &unblocker{
 			process: o.Postmaster, sql: o.Client, dial: o.Dial,
@@ -90,7 +90,7 @@ func (w *wiring) createInstanceUnits() {
 	w.slots = &slotManager{
 		client: w.Client, dataDir: w.DataDirectory, monitor: w.Monitor, stored: w.Stored,
 		listed: &w.Progress.Slots, failure: &w.Progress.SlotError, transitions: w.Transitions,
-		retention: &walRetention{client: w.Client, disks: w.Disks, log: w.log, released: mono.NewSignal()},
+		reclaimer: &walReclaimer{client: w.Client, disks: w.Disks, log: w.log, released: mono.NewSignal()},
 	}
 	w.walFetcher = &walFetcher{
 		process: w.Postmaster, dataDir: w.DataDirectory,

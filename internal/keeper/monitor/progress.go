@@ -85,7 +85,7 @@ type stuckReplayTracker struct {
 
 func (s *stuckReplayTracker) observe(r postgresql.Observation) bool {
 	unchanged := r.Incarnation() == s.first.Incarnation() && r.RecoverySegment == s.first.RecoverySegment &&
-		r.RecoveryIO < s.first.RecoveryIO+pageSize
+		r.RecoveryIO < s.first.RecoveryIO+postgresql.PageSize
 	switch {
 	case !r.ReplayMayBeStuck() && !r.StandbyHangs:
 		*s = stuckReplayTracker{}
@@ -104,9 +104,6 @@ func (p *progressTracker) forgetPositions() {
 	p.replayed = 0
 	p.scan = scanTracker{}
 }
-
-// pageSize is the least I/O that counts as progress. A process that is only woken reads a few bytes too.
-const pageSize = 8192
 
 // segmentTracker follows the replay of a server that accepts no connections. The position within a segment is unknown,
 // so the tracker uses the I/O that the startup process does while that segment stays open.
@@ -132,7 +129,7 @@ func (s *segmentTracker) advances(dir postgresql.DataDirStatus) bool {
 		s.io += dir.RecoveryIO - previous.RecoveryIO
 	}
 
-	pages := s.io / pageSize
+	pages := s.io / postgresql.PageSize
 	further := pages > s.maxPages
 	s.maxPages = max(s.maxPages, pages)
 	return further

@@ -106,8 +106,8 @@ func TestReplayIsStuckOnlyWithoutIOAndWithoutASession(t *testing.T) {
 		want   bool
 	}{
 		{"nothing changes", func(*observation) {}, true},
-		{"less than a page is read", func(r *observation) { r.RecoveryIO += pageSize - 1 }, true},
-		{"a page is read", func(r *observation) { r.RecoveryIO += pageSize }, false},
+		{"less than a page is read", func(r *observation) { r.RecoveryIO += postgresql.PageSize - 1 }, true},
+		{"a page is read", func(r *observation) { r.RecoveryIO += postgresql.PageSize }, false},
 		{"the next segment is opened", func(r *observation) { r.RecoverySegment = "2" }, false},
 		{"the end of the WAL is reached", func(r *observation) { r.RecoverySegment = "" }, false},
 		{"the server restarts", func(r *observation) { r.PID++ }, false},

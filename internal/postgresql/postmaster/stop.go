@@ -46,9 +46,6 @@ const (
 	controlPollInterval = 5 * time.Millisecond
 )
 
-// page is the least I/O that counts as progress. An idle process reads and writes a few bytes for each signal.
-const page = 8 << 10
-
 // Stop shuts the server down and waits until the postmaster has exited ("Shutting Down the Server" in PostgreSQL's
 // manual). It is not an error if none is running.
 func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
@@ -156,7 +153,7 @@ type senderWait struct {
 func (p *Postmaster) awaitedSenders(process *proc.Process, w *senderWait) time.Duration {
 	written := process.CheckpointerWrites()
 	status, err := p.dir.ReadFiles()
-	checkpointing := err != nil || status.State == postgresql.OtherControlState || written > w.written+page
+	checkpointing := err != nil || status.State == postgresql.OtherControlState || written > w.written+postgresql.PageSize
 	if checkpointing || !process.HasOnlyLastChildren() {
 		w.since = time.Now()
 	}
@@ -171,7 +168,7 @@ func (p *Postmaster) awaitedSenders(process *proc.Process, w *senderWait) time.D
 func (p *Postmaster) terminateStalledSenders(process *proc.Process, w *senderWait, mode postgresql.StopMode) {
 	senders := p.tracker.WALSenders()
 	read := proc.BytesRead(senders)
-	if mode == postgresql.Fast && w.read != 0 && read >= w.read+page {
+	if mode == postgresql.Fast && w.read != 0 && read >= w.read+postgresql.PageSize {
 		w.since = time.Now()
 	}
 	w.read = read
