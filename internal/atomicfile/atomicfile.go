@@ -9,7 +9,7 @@ import (
 )
 
 // Replace atomically replaces or creates dir/name, with mode 0600.
-// The change is durable only after SyncDir(dir).
+// The change is durable only after Sync(dir).
 func Replace(dir, name, content string) (err error) {
 	f, err := os.CreateTemp(dir, name+".tmp") // mode 0600
 	if err != nil {
@@ -28,13 +28,13 @@ func Replace(dir, name, content string) (err error) {
 	return os.Rename(f.Name(), filepath.Join(dir, name))
 }
 
-// SyncDir makes the creation, renaming and removal of entries in dir durable.
-func SyncDir(dir string) error {
-	d, err := os.Open(dir)
+// Sync makes the content of a file durable, or the creation, renaming and removal of the entries of a directory.
+func Sync(path string) error {
+	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}
-	return errors.Join(d.Sync(), d.Close())
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // Dir is the path of a directory with small files.
@@ -54,5 +54,5 @@ func (d Dir) Save(name string, data []byte) error {
 	if err := Replace(string(d), name, string(data)); err != nil {
 		return err
 	}
-	return SyncDir(string(d))
+	return Sync(string(d))
 }

@@ -12,7 +12,7 @@ func TestReplaceLeavesOneCompleteFile(t *testing.T) {
 		if err := Replace(dir, "a", content); err != nil {
 			t.Fatal(err)
 		}
-		if err := SyncDir(dir); err != nil {
+		if err := Sync(dir); err != nil {
 			t.Fatal(err)
 		}
 		got, err := os.ReadFile(filepath.Join(dir, "a"))

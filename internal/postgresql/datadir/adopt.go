@@ -54,7 +54,7 @@ func (f Config) beginAdoption() error {
 	if err != nil {
 		return err
 	}
-	if err := atomicfile.SyncDir(tmp); err != nil {
+	if err := atomicfile.Sync(tmp); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(saved); err != nil {
@@ -63,7 +63,7 @@ func (f Config) beginAdoption() error {
 	if err := os.Rename(tmp, saved); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(f.layout.DataDir)
+	return atomicfile.Sync(f.layout.DataDir)
 }
 
 // finishAdoption records that the data's own configuration is no longer in effect.
@@ -78,7 +78,7 @@ func (f Config) finishAdoption() error {
 	if err := os.Rename(saved, original); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(f.layout.DataDir)
+	return atomicfile.Sync(f.layout.DataDir)
 }
 
 // overridesIn returns the content of overridesFile for the files in a directory.
@@ -223,5 +223,5 @@ func (d *Dir) RollbackAdoption(context.Context) error {
 			return err
 		}
 	}
-	return atomicfile.SyncDir(d.Path())
+	return atomicfile.Sync(d.Path())
 }

@@ -95,7 +95,7 @@ func (f Config) write(confName, confText, hbaName, hbaText string) error {
 	if err := fileutil.WriteFile(f.layout.Path(hbaName), hbaText); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(f.layout.DataDir)
+	return atomicfile.Sync(f.layout.DataDir)
 }
 
 // ServerArgs returns the arguments of postgres that select the files of WriteForStart. Arguments take precedence over

@@ -62,7 +62,7 @@ func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error)
 		}
 		removed = append(removed, name)
 	}
-	return removed, atomicfile.SyncDir(dir)
+	return removed, atomicfile.Sync(dir)
 }
 
 // removeSlotDir renames a slot's directory before removing it, as PostgreSQL does, because a partly removed slot would
@@ -75,7 +75,7 @@ func removeSlotDir(ctx context.Context, path string) error {
 	if err := os.Rename(path, trash); err != nil {
 		return err
 	}
-	if err := atomicfile.SyncDir(filepath.Dir(path)); err != nil {
+	if err := atomicfile.Sync(filepath.Dir(path)); err != nil {
 		return err
 	}
 	return fileutil.RemoveAll(ctx, trash)

@@ -114,7 +114,7 @@ func (b *Backlog) keepFile(clusterUID string, e wal.Entry, master wal.Branch, re
 
 // takeOver makes a new file of the backlog durable, and only then lets the instance's archiver ignore the original.
 func (b *Backlog) takeOver(clusterUID, name string) error {
-	if err := atomicfile.SyncDir(string(b.dir(clusterUID))); err != nil {
+	if err := atomicfile.Sync(string(b.dir(clusterUID))); err != nil {
 		return err
 	}
 	return markArchived(b.pgWAL, name)
@@ -151,19 +151,19 @@ func (b *Backlog) create(clusterUID string) error {
 		// Creating the target fails if pg_wal is a mount point in a directory that root owns. The files are then copied
 		// to the data's volume.
 		if target := pgWAL + backlogName(clusterUID); os.MkdirAll(target, 0o700) == nil {
-			if err := atomicfile.SyncDir(filepath.Dir(target)); err != nil {
+			if err := atomicfile.Sync(filepath.Dir(target)); err != nil {
 				return err
 			}
 			if err := os.Symlink(target, dir); err != nil {
 				return err
 			}
-			return atomicfile.SyncDir(b.layout.Parent())
+			return atomicfile.Sync(b.layout.Parent())
 		}
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(b.layout.Parent())
+	return atomicfile.Sync(b.layout.Parent())
 }
 
 // transfer moves or copies a file. It makes no hard link, because PostgreSQL and pg_rewind overwrite segments in place.
@@ -180,7 +180,7 @@ func transfer(f wal.File, from, to Dir, redo wal.LSN, keepSize uint64) error {
 	forRecovery := f.Kind != wal.Segment || f.End > redo
 	forRewind := f.End+wal.LSN(keepSize) >= redo && hasRoom
 	if !forRecovery && !forRewind {
-		if err := fileutil.SyncFile(from.Path(f.Name)); err != nil { // a killed server may not have flushed it
+		if err := atomicfile.Sync(from.Path(f.Name)); err != nil { // a killed server may not have flushed it
 			return err
 		}
 		if err := os.Rename(from.Path(f.Name), to.Path(f.Name)); !errors.Is(err, unix.EXDEV) {

@@ -257,7 +257,7 @@ func (f *Fetcher) fetch(ctx context.Context, command, name string) error {
 	if !fileutil.Exists(fetched.Path(name)) {
 		return errNotArchived // as for PostgreSQL
 	}
-	return fileutil.SyncFile(fetched.Path(name))
+	return atomicfile.Sync(fetched.Path(name))
 }
 
 // addHistoryFile links a fetched history file into pg_wal. It fails if the WAL receiver has created that file
@@ -269,7 +269,7 @@ func (f *Fetcher) addHistoryFile(name string) error {
 	if err := markArchived(f.pgWAL, name); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(string(f.pgWAL))
+	return atomicfile.Sync(string(f.pgWAL))
 }
 
 // runRestoreCommand runs a restore_command, and returns errNotArchived for an ordinary failure (RestoreArchivedFile in

@@ -34,7 +34,7 @@ func RemoveIncompleteRecord(pgWAL Dir, history []wal.HistoryEntry, checkpoint wa
 	if err := markArchived(pgWAL, segment); err != nil {
 		return 0, err
 	}
-	if err := atomicfile.SyncDir(pgWAL.StatusDir()); err != nil {
+	if err := atomicfile.Sync(pgWAL.StatusDir()); err != nil {
 		return 0, err
 	}
 	return fork.SwitchPoint, writeZeros(pgWAL.Path(segment), offset, length)

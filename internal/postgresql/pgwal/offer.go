@@ -75,7 +75,7 @@ func (o Offers) CompleteInstallation() error {
 			if err := os.Rename(pgWAL.Path(recoveryXLog), pgWAL.Path(e.Name())); err != nil {
 				return err
 			}
-			if err := atomicfile.SyncDir(string(pgWAL)); err != nil {
+			if err := atomicfile.Sync(string(pgWAL)); err != nil {
 				return err
 			}
 		}

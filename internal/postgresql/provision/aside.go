@@ -56,7 +56,7 @@ func (p *Provisioner) SetAside(ctx context.Context, note string) (name string, e
 	if err := os.Rename(p.dir.Path(), p.layout.Sibling(name)); err != nil {
 		return "", err
 	}
-	return name, atomicfile.SyncDir(p.layout.Parent())
+	return name, atomicfile.Sync(p.layout.Parent())
 }
 
 // discardIncomplete removes the data directory, and then its marker: data that appears later is an operator's.

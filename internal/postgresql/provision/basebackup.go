@@ -129,7 +129,7 @@ func installBackup(l layout.Layout) error {
 	if err := fileutil.RemoveFile(l.ExternalList()); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(l.Parent())
+	return atomicfile.Sync(l.Parent())
 }
 
 // throttle returns a function that passes at most one line per progressInterval to progress, which

@@ -39,7 +39,7 @@ func (p *Provisioner) InitDB(ctx context.Context, o postgresql.InitDBOptions) er
 			return err
 		}
 	}
-	if err := atomicfile.SyncDir(p.dir.Path()); err != nil { // initdb has flushed the rest
+	if err := atomicfile.Sync(p.dir.Path()); err != nil { // initdb has flushed the rest
 		return err
 	}
 	return p.layout.MarkComplete()

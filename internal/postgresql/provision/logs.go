@@ -60,7 +60,7 @@ func (p *Provisioner) KeepLogs(ctx context.Context) error {
 		return err
 	}
 	p.log.Info("kept PostgreSQL's log from before the resync", zap.String("directory", target))
-	return atomicfile.SyncDir(parent)
+	return atomicfile.Sync(parent)
 }
 
 // collectedLogs returns log_directory and its files, newest first. It returns no files if the directory is outside of

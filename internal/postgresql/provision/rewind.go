@@ -243,7 +243,7 @@ func (p *Provisioner) reinstateSavedWAL(ctx context.Context, saved pgwal.Dir, di
 		if wal.WithoutTimeline(name) >= firstDiverged || fileutil.Exists(walDir.Path(name)) {
 			continue
 		}
-		if err := fileutil.SyncFile(saved.Path(name)); err != nil { // pg_rewind has flushed only its target
+		if err := atomicfile.Sync(saved.Path(name)); err != nil { // pg_rewind has flushed only its target
 			return err
 		}
 		if err := os.Rename(saved.Path(name), walDir.Path(name)); err != nil {
@@ -251,5 +251,5 @@ func (p *Provisioner) reinstateSavedWAL(ctx context.Context, saved pgwal.Dir, di
 		}
 		p.log.Debug("WAL segment restored after the rewind", zap.String("segment", name))
 	}
-	return atomicfile.SyncDir(string(walDir))
+	return atomicfile.Sync(string(walDir))
 }

@@ -165,7 +165,7 @@ func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) (notes 
 		return nil, err
 	}
 	// pg_upgrade has flushed the new data, but not its renaming of the old pg_control.
-	if err := atomicfile.SyncDir(filepath.Join(l.OldVersionDir(), "global")); err != nil {
+	if err := atomicfile.Sync(filepath.Join(l.OldVersionDir(), "global")); err != nil {
 		return nil, err
 	}
 	for _, pattern := range []string{
@@ -186,7 +186,7 @@ func (u *Upgrader) Run(ctx context.Context, o postgresql.UpgradeOptions) (notes 
 	if script := filepath.Join(l.Sibling(upgradeWorkDir), extensionsScript); fileutil.Exists(script) {
 		notes = append(notes, "extensions have newer versions; to update them, run "+script+" with psql on the master")
 	}
-	return notes, atomicfile.SyncDir(l.NewVersionDir())
+	return notes, atomicfile.Sync(l.NewVersionDir())
 }
 
 // Undo moves the old data back to the data directory after Run. Once Install has begun, only the new version is usable,
@@ -203,7 +203,7 @@ func (u *Upgrader) Undo(ctx context.Context) error {
 	}
 	switch {
 	case fileutil.Exists(old.Path(layout.ControlFile)):
-		if err := atomicfile.SyncDir(old.Path("global")); err != nil {
+		if err := atomicfile.Sync(old.Path("global")); err != nil {
 			return err
 		}
 		return u.rename(old.DataDir, u.dir.Path())
@@ -224,7 +224,7 @@ func (u *Upgrader) Install(context.Context) error {
 	if err := fileutil.RemoveFile(disabled); err != nil {
 		return err
 	}
-	if err := atomicfile.SyncDir(old.Path("global")); err != nil {
+	if err := atomicfile.Sync(old.Path("global")); err != nil {
 		return err
 	}
 	if fileutil.Exists(old.Path(layout.ControlFile)) {
@@ -328,5 +328,5 @@ func (u *Upgrader) rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(u.layout.Parent())
+	return atomicfile.Sync(u.layout.Parent())
 }

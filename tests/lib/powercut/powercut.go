@@ -70,7 +70,7 @@ func (h *Host) NewVolume() string {
 	})
 	h.must(os.Remove(filepath.Join(dir, "lost+found")))
 	h.must(os.Chmod(dir, 0o700))
-	h.must(atomicfile.SyncDir(dir))
+	h.must(atomicfile.Sync(dir))
 	h.volumes = append(h.volumes, dir)
 	return dir
 }
@@ -189,7 +189,7 @@ func writeBackPartly(dir string) (err error) {
 	if err := os.Chtimes(dir, time.Now(), time.Now()); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(dir)
+	return atomicfile.Sync(dir)
 }
 
 func dirtyPages(dir string) (pages uint64) {

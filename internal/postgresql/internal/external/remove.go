@@ -37,7 +37,7 @@ func (e Dirs) FinishRemoval(ctx context.Context, renamed string) error {
 		return nil
 	}
 	// Otherwise a power failure could undo the renaming, but not the removals on other volumes.
-	if err := atomicfile.SyncDir(filepath.Dir(renamed)); err != nil {
+	if err := atomicfile.Sync(filepath.Dir(renamed)); err != nil {
 		return err
 	}
 	// The second removal doesn't depend on the first: an external directory that resists must not fail every retry.

@@ -31,7 +31,7 @@ func SyncTree(ctx context.Context, dir string) error {
 			return ignoreUnflushable(err)
 		}
 		if e.IsDir() || e.Type().IsRegular() {
-			group.Go(func() error { return ignoreUnflushable(SyncFile(path)) })
+			group.Go(func() error { return ignoreUnflushable(atomicfile.Sync(path)) })
 		}
 		return groupCtx.Err()
 	})
@@ -48,15 +48,12 @@ func SyncParents(dir string) error {
 		if _, parentDevice := Locate(parent); parentDevice != device {
 			break
 		}
-		if err := ignoreUnflushable(atomicfile.SyncDir(parent)); err != nil {
+		if err := ignoreUnflushable(atomicfile.Sync(parent)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
-
-// SyncFile makes the content of a file durable.
-func SyncFile(path string) error { return atomicfile.SyncDir(path) }
 
 // WriteDurably is like WriteFile, but the change is durable when it returns.
 func WriteDurably(path, content string) error {

@@ -154,7 +154,7 @@ func (l Layout) MarkComplete() error {
 	if err := fileutil.RemoveFile(l.IncompleteMarker()); err != nil {
 		return err
 	}
-	return atomicfile.SyncDir(l.Parent())
+	return atomicfile.Sync(l.Parent())
 }
 
 // IsIncomplete reports whether the data directory is the one that MarkIncomplete recorded, and not
