@@ -105,7 +105,7 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		"upgrade_start.sh":       "operations/major_upgrade.md",
 		"upgrade_backup.sh":      "operations/major_upgrade.md",
 
-		"backup_archive.sh":                     "operations/pitr.md",
+		"backup_archive.sh":                         "operations/pitr.md",
 		"../../lib/harness/testdata/archive-wal.sh": "operations/pitr.md",
 	} {
 		script := readFile(t, "tests/integration/testdata/"+name)
