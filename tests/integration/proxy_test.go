@@ -147,6 +147,27 @@ func TestProxySurvivesStoreOutage(t *testing.T) {
 	awaitListening(t, 10*time.Second, p, true)
 }
 
+// A lease counts from the request, so a check that succeeds at the end of an outage leaves little of it. The proxy
+// checks again at once, and then has its whole timeout for a second outage.
+func TestProxySurvivesTwoStoreOutagesInARow(t *testing.T) {
+	t.Parallel()
+	c := harness.New(t)
+	p := c.AddProxy()
+	p.Flags = []string{"--store-timeout=5s"} // the default
+	p.Start()
+	awaitListening(t, 10*time.Second, p, true)
+
+	// The next check is sent after 5 s and waits. Its lease ends after 20 s, and that of its repetition after 22.5 s.
+	c.Server.Freeze()
+	keepsListening(t, 7500*time.Millisecond, p)
+	c.Server.Resume()
+	keepsListening(t, 1500*time.Millisecond, p)
+
+	c.Server.Freeze()
+	defer c.Server.Resume()
+	keepsListening(t, 11500*time.Millisecond, p)
+}
+
 // With --stop-listening=false a proxy always listens, but forwards nothing without the store.
 func TestProxyListensWithoutStoreIfConfigured(t *testing.T) {
 	t.Parallel()
