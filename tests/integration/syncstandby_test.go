@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,6 +21,12 @@ import (
 // real standby may lack the commits that such a client confirmed, so it must not be elected.
 func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	t.Parallel()
+	t.Run("same name", func(t *testing.T) { testImpersonatedStandby(t, strings.ToLower) })
+	t.Run("in upper case", func(t *testing.T) { testImpersonatedStandby(t, strings.ToUpper) })
+}
+
+func testImpersonatedStandby(t *testing.T, spell func(string) string) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{
 		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
 	})
@@ -29,7 +36,7 @@ func TestImpersonatedStandbyIsNotElected(t *testing.T) {
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 
-	name := conf.ApplicationName(c.DB(standby).UID)
+	name := spell(conf.ApplicationName(c.DB(standby).UID))
 	client := exec.Command(
 		filepath.Join(harness.PGBin(), "pg_receivewal"),
 		"--synchronous",

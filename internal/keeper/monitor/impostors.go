@@ -3,6 +3,7 @@ package monitor
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
@@ -34,13 +35,14 @@ func (m *Monitor) sample(ctx context.Context, r *postgresql.Observation) error {
 // findImpostors returns the WAL senders that have a standby's application name, but not its replication slot
 // (protocol.md K8). PostgreSQL accepts a confirmation from any client with a listed name, such as a pg_receivewal or a
 // machine with a copied primary_conninfo (SyncRepGetStandbyPriority in syncrep.c). Only the slot identifies the real
-// standby.
+// standby. PostgreSQL ignores the case of the names, so they are returned in lower case.
 func findImpostors(s *postgresql.Sample) []postgresql.ReplicationRow {
 	if !s.Primary {
 		return nil
 	}
 	var impostors []postgresql.ReplicationRow
 	for _, row := range s.Standbys {
+		row.ApplicationName = strings.ToLower(row.ApplicationName)
 		uid, ours := conf.DBUID(row.ApplicationName)
 		if ours && row.Slot != conf.SlotName(uid) && isSending(row) {
 			impostors = append(impostors, row)

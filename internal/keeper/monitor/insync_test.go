@@ -21,6 +21,7 @@ func TestImpostorsAreIdentifiedBySlot(t *testing.T) {
 	}{
 		{"the standby", row("stolon_db2", "stolon_db2", "streaming"), false},
 		{"without a slot", row("stolon_db2", "", "streaming"), true},
+		{"in upper case", row("STOLON_DB2", "", "streaming"), true},
 		{"with another slot", row("stolon_db2", "stolon_db3", "streaming"), true},
 		{"catching up, which may end at any moment", row("stolon_db2", "", "catchup"), true},
 		{"still waiting for its slot", row("stolon_db2", "", "startup"), false},
