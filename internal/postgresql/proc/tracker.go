@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -237,9 +238,16 @@ func (p *Process) childOfType(backendType string) int {
 	return 0
 }
 
-func hasType(pid int, backendType string) bool {
-	title := Title(pid) // begins with cluster_name, if that is set
-	return strings.HasPrefix(title, backendType) || strings.Contains(title, ": "+backendType)
+func hasType(pid int, backendType string) bool { return titleHasType(Title(pid), backendType) }
+
+// clientAddress matches the client in a title, such as "[local]" or "10.0.0.1(49152)" (BackendInitialize).
+var clientAddress = regexp.MustCompile(`\[local\]|\(\d+\)`)
+
+// titleHasType reports whether a title is that of a process of this type. The title begins with cluster_name and a
+// colon, if that is set. A session's title has its role in the place of the type, and a role may be named "archiver".
+func titleHasType(title, backendType string) bool {
+	_, rest, found := strings.Cut(": "+title+" ", ": "+backendType+" ")
+	return found && (backendType == "walsender" || !clientAddress.MatchString(rest))
 }
 
 // TerminateOrphans terminates the children of a dead postmaster. A backend notices the postmaster's death only between
