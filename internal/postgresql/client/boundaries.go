@@ -13,14 +13,13 @@ type recordBoundaries struct {
 	flushed  wal.LSN     // the highest flushed boundary
 }
 
-// lastFlushed returns the highest known flushed boundary, or 0. inserted must have been read before
-// flushed.
+// lastFlushed returns the highest known flushed boundary, or 0. inserted is the end of the last inserted record, and
+// must have been read before flushed.
 func (b *recordBoundaries) lastFlushed(conn *connection, inserted, flushed wal.LSN) wal.LSN {
 	if b.conn != conn {
 		*b = recordBoundaries{conn: conn}
 	}
 
-	inserted = wal.RecordEnd(inserted)
 	for _, boundary := range []wal.LSN{b.inserted, inserted} {
 		if boundary <= flushed {
 			b.flushed = max(b.flushed, boundary)

@@ -177,7 +177,7 @@ func (m *sampler) addPrimaryPosition(s *postgresql.Sample, state serverState, co
 		return errors.New("the primary reported no WAL position")
 	}
 	s.Position = state.flushed.lsn
-	s.Replayed = m.boundaries.lastFlushed(conn, state.inserted.lsn, s.Position)
+	s.Replayed = m.boundaries.lastFlushed(conn, wal.RecordEnd(state.inserted.lsn, s.SegmentSize), s.Position)
 	s.TimelineID, _, err = wal.ParseSegmentName(state.segment.String, s.SegmentSize)
 	return err
 }

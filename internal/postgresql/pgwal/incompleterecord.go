@@ -74,7 +74,7 @@ func (d Dir) incompleteRecordAt(
 		return "", 0, 0, ignoreEndOfWAL(err)
 	}
 	start := reader.position // after the header of a page that begins at the position
-	if start != position && wal.RecordEnd(start) != position {
+	if start != position && wal.RecordEnd(start, segments.Size) != position {
 		return "", 0, 0, nil
 	}
 	if _, err := reader.readRecord(); !lacksPage(err) || reader.position <= start {

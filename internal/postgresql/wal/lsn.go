@@ -29,10 +29,14 @@ func (l LSN) String() string { return fmt.Sprintf("%X/%X", uint32(l>>32), uint32
 
 // RecordEnd returns the end of the last record, given the insert position l. The two differ by a page
 // header if that record ends at a page boundary (XLogBytePosToRecPtr in xlog.c).
-func RecordEnd(l LSN) LSN {
-	const page, header, firstHeader = 8192, 24, 40
-	if at := l % page; at == header || at == firstHeader {
-		return l - at
+// The first page of a segment, whose size is in bytes, has a longer header.
+func RecordEnd(l LSN, segmentSize uint64) LSN {
+	const page, shortHeader, longHeader = 8192, 24, 40
+	switch {
+	case uint64(l)%segmentSize == longHeader:
+		return l - longHeader
+	case l%page == shortHeader:
+		return l - shortHeader
 	}
 	return l
 }

@@ -24,10 +24,10 @@ func TestParseLSNAcceptsOnlyPostgreSQLFormat(t *testing.T) {
 
 func TestRecordEndExcludesPageHeader(t *testing.T) {
 	for l, want := range map[LSN]LSN{
-		0x2000 + 24: 0x2000, 0x2000 + 40: 0x2000, 0x2000: 0x2000, 0x2000 + 25: 0x2000 + 25, 0x2000 + 48: 0x2000 + 48,
-		0x1000000 + 40: 0x1000000,
+		0x2000 + 24: 0x2000, 0x2000: 0x2000, 0x2000 + 25: 0x2000 + 25, 0x2000 + 48: 0x2000 + 48,
+		0x1000000 + 40: 0x1000000, 0x100000 + 40: 0x100000 + 40,
 	} {
-		if got := RecordEnd(l); got != want {
+		if got := RecordEnd(l, 16<<20); got != want {
 			t.Errorf("RecordEnd(%v) = %v, want %v", l, got, want)
 		}
 	}
