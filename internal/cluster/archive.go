@@ -1,13 +1,23 @@
 package cluster
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
+
+// IsOff reports whether PostgreSQL reads the value of a parameter as the Boolean false (manual, "Parameter Names and
+// Values").
+func IsOff(value string) bool {
+	spellings := []string{"off", "of", "false", "fals", "fal", "fa", "f", "no", "n", "0"}
+	return slices.Contains(spellings, strings.ToLower(value))
+}
 
 // ArchiveMode returns the archive_mode of pgParameters as "on" or "always", or "" if it is off.
 func (s Settings) ArchiveMode() string {
-	switch mode := strings.ToLower(s.PGParameters["archive_mode"]); mode {
-	case "", "off", "false", "no", "0":
+	switch mode := strings.ToLower(s.PGParameters["archive_mode"]); {
+	case mode == "" || IsOff(mode):
 		return ""
-	case "always":
+	case mode == "always":
 		return mode
 	default:
 		return "on"

@@ -32,7 +32,7 @@ func replicationConflicts(f Facts) []event.Problem {
 	settings := f.settings()
 
 	commit := strings.ToLower(settings.PGParameters["synchronous_commit"])
-	if settings.Synchronous() && slices.Contains([]string{"off", "local", "false", "no", "0"}, commit) {
+	if settings.Synchronous() && (commit == "local" || cluster.IsOff(commit)) {
 		problems = append(problems, specConflict(event.Warning,
 			"synchronousReplication is set, but with synchronous_commit "+commit+" no commit waits for a standby. "+
 				"A failover may lose acknowledged commits.",

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"stolon/internal/cluster"
 )
 
 // DefaultSocketDir is the socket directory of stolon 0.17.
@@ -179,5 +181,5 @@ func CheckVersion(major int) error {
 
 // UsesTLS reports whether the parameters turn ssl on.
 func UsesTLS(parameters map[string]string) bool {
-	return !slices.Contains([]string{"", "off", "false", "no", "0"}, parameters["ssl"])
+	return parameters["ssl"] != "" && !cluster.IsOff(parameters["ssl"])
 }

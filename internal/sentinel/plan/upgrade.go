@@ -157,7 +157,7 @@ func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 
 	before := d.settings.PGParameters
 	after := u.NewParameters(before)
-	archives := !slices.Contains([]string{"", "off", "false", "no", "0"}, strings.ToLower(after["archive_mode"]))
+	archives := after["archive_mode"] != "" && !cluster.IsOff(after["archive_mode"])
 	moved := slices.ContainsFunc(cluster.SortedKeys(after), func(name string) bool {
 		return cluster.LocatesArchive(name, after) && after[name] != before[name]
 	})
