@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -218,9 +219,9 @@ func (n *node) try(ctx context.Context, query string, into ...any) error {
 	defer db.Close()
 	if len(into) == 0 {
 		_, err := db.ExecContext(ctx, query)
-		return err
+		return cmp.Or(err, ctx.Err()) // lib/pq reports success if ctx has cancelled the wait for a standby
 	}
-	return db.QueryRowContext(ctx, query).Scan(into...)
+	return cmp.Or(db.QueryRowContext(ctx, query).Scan(into...), ctx.Err())
 }
 
 // open returns connections of the superuser by TCP.
