@@ -1,7 +1,7 @@
 //go:build integration
 
-// Package drivers runs the drivers and pools that applications use through switchovers, over TLS.
-// "./test integration" runs it too.
+// Package drivers runs the drivers and pools that applications use through switchovers, over TLS, and lets their
+// timeouts expire on a partitioned master. It runs in namespaces of its own; "./test integration" runs it too.
 package drivers
 
 import (
@@ -16,6 +16,7 @@ import (
 
 	"stolon/tests/lib/certs"
 	"stolon/tests/lib/harness"
+	"stolon/tests/lib/network"
 	"stolon/tests/lib/servers"
 )
 
@@ -26,17 +27,24 @@ const waitTimeout = 90 * time.Second
 const examplePrefix = "STOLON_TEST_PGBOUNCER_"
 
 func TestMain(m *testing.M) {
+	if len(os.Args) > 2 && os.Args[1] == applicationArgument {
+		runApplication(os.Args[2], os.Args[3:])
+		return
+	}
+
+	harness.LoadApplicationsPage()
 	for name, file := range map[string]string{"INI": "pgbouncer.ini", "SH": "hook"} {
 		if text, err := os.ReadFile("../../examples/pgbouncer/" + file); err == nil {
 			os.Setenv(examplePrefix+name, string(text)) // the tests run elsewhere
 		}
 	}
-	os.Exit(harness.RunUnprivileged(m.Run))
+	os.Exit(harness.RunIsolated(m.Run))
 }
 
 // startCluster starts a cluster whose servers offer TLS.
 func startCluster(t *testing.T, o harness.Options) *harness.Cluster {
 	t.Helper()
+	network.Require(t)
 	cert, key := certs.New(t, t.TempDir(), "authority").Sign("server")
 	o.Keepers = 2
 	o.Flags = []string{"--store-timeout=5s"}

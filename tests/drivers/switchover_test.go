@@ -49,6 +49,14 @@ func (o *outcomes) record(line string) {
 	}
 }
 
+// of returns a transaction's error, which is empty after a success, and whether the client has reported either.
+func (o *outcomes) of(id string) (message string, reported bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	message, failed := o.failed[id]
+	return message, failed || slices.Contains(o.committed, id)
+}
+
 func (o *outcomes) commits() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -59,7 +67,13 @@ func (o *outcomes) commits() int {
 func startClient(t *testing.T, program string, args ...string) *outcomes {
 	t.Helper()
 	o := &outcomes{failed: map[string]string{}}
-	cmd := exec.Command(program, args...)
+	o.recordFrom(t, exec.Command(program, args...))
+	return o
+}
+
+// recordFrom starts the command, and records the lines that it prints.
+func (o *outcomes) recordFrom(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -72,7 +86,6 @@ func startClient(t *testing.T, program string, args ...string) *outcomes {
 			o.record(lines.Text())
 		}
 	})
-	return o
 }
 
 // startPgx starts two clients that wait for one row lock. Only one of them uses transaction blocks.

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -35,8 +34,8 @@ type driver func(ctx context.Context, hosts, statement string) error
 func documentedDrivers(t *testing.T) map[string]driver {
 	t.Helper()
 	source := servers.TempFile(t, "Query.java", queryJava)
-	libpqSettings := documentedSettings(t, "postgresql")
-	jdbcSettings := documentedSettings(t, "jdbc:postgresql")
+	libpqSettings := harness.DocumentedSettings(t, "postgresql")
+	jdbcSettings := harness.DocumentedSettings(t, "jdbc:postgresql")
 
 	return map[string]driver{
 		"libpq": func(ctx context.Context, hosts, statement string) error {
@@ -49,16 +48,6 @@ func documentedDrivers(t *testing.T) map[string]driver {
 		},
 		"pgx": queryWithPgx,
 	}
-}
-
-// documentedSettings returns the parameters of the URL in doc/getting-started/applications.md that has this scheme.
-func documentedSettings(t *testing.T, scheme string) string {
-	t.Helper()
-	match := regexp.MustCompile(`(?m)^` + scheme + `://\S+\?(\S+)$`).FindStringSubmatch(os.Getenv(applicationsPage))
-	if match == nil {
-		t.Fatalf("doc/getting-started/applications.md has no URL that starts with %s://", scheme)
-	}
-	return match[1]
 }
 
 func runClient(ctx context.Context, program string, args ...string) error {

@@ -17,13 +17,8 @@ import (
 // waitTimeout bounds the wait for a change.
 const waitTimeout = 45 * time.Second
 
-// applicationsPage is the environment variable with the text of doc/getting-started/applications.md.
-const applicationsPage = "STOLON_TEST_APPLICATIONS_PAGE"
-
 func TestMain(m *testing.M) {
 	harness.SetDefaultParallelism(4)
-	if text, err := os.ReadFile("../../doc/getting-started/applications.md"); err == nil {
-		os.Setenv(applicationsPage, string(text)) // the tests run elsewhere
-	}
+	harness.LoadApplicationsPage()
 	os.Exit(harness.RunIsolated(m.Run))
 }

@@ -63,7 +63,7 @@ find_mkdocs() {
 
 # need installs what is missing of: cc (a C compiler, which the race detector
 # needs), postgres, ansible-lint, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
-# network (iproute2, nftables and e2fsprogs), drivers (HikariCP, asyncpg, SQLAlchemy and PgBouncer),
+# network (iproute2, nftables and e2fsprogs), drivers (HikariCP, asyncpg, psycopg, SQLAlchemy and PgBouncer),
 # mkdocs (and its theme), patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
 need() {
@@ -79,8 +79,8 @@ need() {
 			;;
 		drivers)
 			[ -e /usr/share/java/HikariCP.jar ] || packages+=(libhikaricp-java)
-			/usr/bin/python3 -c 'import asyncpg, psycopg2, sqlalchemy' 2>/dev/null ||
-				packages+=(python3-asyncpg python3-psycopg2 python3-sqlalchemy)
+			/usr/bin/python3 -c 'import asyncpg, psycopg, psycopg2, sqlalchemy' 2>/dev/null ||
+				packages+=(python3-asyncpg python3-psycopg python3-psycopg2 python3-sqlalchemy)
 			[ -x /usr/sbin/pgbouncer ] || packages+=(pgbouncer)
 			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)
 			;;

@@ -1,0 +1,31 @@
+package harness
+
+import (
+	"os"
+	"regexp"
+	"testing"
+)
+
+// applicationsVariable is the environment variable with the text of doc/getting-started/applications.md.
+const applicationsVariable = "STOLON_TEST_APPLICATIONS_PAGE"
+
+// LoadApplicationsPage reads doc/getting-started/applications.md for a package directly below tests. Call it before
+// RunIsolated, because the tests may run as a user who can't read the repository.
+func LoadApplicationsPage() {
+	if text, err := os.ReadFile("../../doc/getting-started/applications.md"); err == nil {
+		os.Setenv(applicationsVariable, string(text))
+	}
+}
+
+// ApplicationsPage returns the text that LoadApplicationsPage has read.
+func ApplicationsPage() string { return os.Getenv(applicationsVariable) }
+
+// DocumentedSettings returns the parameters of the URL in ApplicationsPage that has this scheme.
+func DocumentedSettings(t testing.TB, scheme string) string {
+	t.Helper()
+	match := regexp.MustCompile(`(?m)^` + scheme + `://\S+\?(\S+)$`).FindStringSubmatch(ApplicationsPage())
+	if match == nil {
+		t.Fatalf("doc/getting-started/applications.md has no URL that starts with %s://", scheme)
+	}
+	return match[1]
+}
