@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,6 +25,7 @@ func newWaitCommand(e *env) *cobra.Command {
 		Use:   "wait",
 		Short: "wait until the cluster is healthy and all standbys receive WAL",
 		Long: "Wait until \"stolonctl status\" calls the cluster healthy and all standbys receive WAL, even with lag.\n" +
+			"If no other keeper could take over yet, wait up to failInterval for that, and then succeed with a warning.\n" +
 			"The store and the cluster need not exist yet. After the timeout, print the status and exit with code 1,\n" +
 			"or with code 4 if commits wait for a synchronous standby.",
 		Example: examples("stolonctl init --yes && stolonctl wait", "stolonctl wait --timeout 2h"),
@@ -47,17 +49,30 @@ func (o *waitOptions) run(e *env, _ []string) error {
 	start := time.Now()
 	var s live.Snapshot
 	var loadErr, unsettled error
-	wasSettled := false
+	var settledSince time.Time
 	for range poll(ctx, snapshotPollInterval) {
 		s, loadErr = e.loadVerifiedSnapshot()
 		unsettled = cmp.Or(loadErr, checkSettled(s.Report))
-		if unsettled == nil && wasSettled {
+		if unsettled != nil {
+			settledSince = time.Time{}
+			continue
+		}
+		if settledSince.IsZero() {
+			settledSince = time.Now()
+			continue
+		}
+
+		// The wait for a successor is limited, because a standby that lags or can't be synchronous may never be one.
+		failInterval := s.State.Data.Cluster.Spec.Settings().FailInterval.Duration
+		if !lacksSuccessor(s.Report) || time.Since(settledSince) >= failInterval {
 			break
 		}
-		wasSettled = unsettled == nil
 	}
 
 	if unsettled == nil {
+		if lacksSuccessor(s.Report) {
+			e.warnf("%s", cluster.Printable(s.Report.Failover.Text))
+		}
 		e.printf("The cluster is healthy. %s\n", cluster.Printable(s.Report.Summary))
 		return nil
 	}
@@ -88,4 +103,11 @@ func checkSettled(rep status.Report) error {
 		}
 	}
 	return nil
+}
+
+// lacksSuccessor reports whether no keeper could take over, although another one may be master. A standby becomes a
+// candidate only some time after it has begun to stream.
+func lacksSuccessor(rep status.Report) bool {
+	mayTakeOver := func(k status.Keeper) bool { return k.Role != status.Master && k.Priority > 0 }
+	return rep.Failover.Impossible && rep.Paused == nil && slices.ContainsFunc(rep.Keepers, mayTakeOver)
 }
