@@ -14,6 +14,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
+	"stolon/internal/event"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
@@ -191,4 +192,17 @@ func TestSlowCheckupDelaysNoOtherQuery(t *testing.T) {
 	if n.query(sleeping) != "1" {
 		t.Error("the query returned only after the checkup had ended")
 	}
+}
+
+// The periodic checkups are a minute apart, so they can't show both changes before the waits time out.
+func TestDoctorFollowsAReload(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2})
+	c.AwaitRemedy(waitTimeout, "doctor", "max_slot_wal_keep_size")
+
+	const timeout = 25 * time.Second
+	c.Patch(`{"pgParameters": {"max_slot_wal_keep_size": "1GB"}}`)
+	c.AwaitResolved(timeout, "doctor", event.UnlimitedSlots)
+	c.Patch(`{"pgParameters": {"max_slot_wal_keep_size": null}}`)
+	c.AwaitRemedy(timeout, "doctor", "max_slot_wal_keep_size")
 }

@@ -2,6 +2,7 @@ package report
 
 import (
 	"context"
+	"maps"
 	"path/filepath"
 	"slices"
 	"time"
@@ -17,7 +18,8 @@ import (
 const (
 	checkupInterval = time.Minute
 	// checkupRetryInterval follows a checkup that the instance didn't answer, or that has found a problem whose repair
-	// "stolonctl status" should show at once.
+	// "stolonctl status" should show at once. It also follows a change of the parameters, so that the checkup doesn't
+	// coincide with the reload, or with the change of master that has caused it.
 	checkupRetryInterval = 5 * time.Second
 	// checkupPollInterval is how soon a new postmaster gets a checkup. It may have loaded other collation libraries.
 	checkupPollInterval = time.Second
@@ -31,6 +33,7 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 	var dueAt mono.Time
 	var checkedPID int
 	var checkedPrimary bool
+	var parameters map[string]string
 	var asides []cluster.Aside
 	var hadAsides bool
 	var collations map[string]string // the last known ones; an election needs them after the master has failed
@@ -38,6 +41,11 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 	for mono.Sleep(ctx, checkupPollInterval) {
 		now := r.opts.Clock()
 		report := r.opts.Snapshots.Load().Instance
+		if report.Queried && !maps.Equal(report.FileParameters, parameters) {
+			parameters = report.FileParameters
+			dueAt = min(dueAt, now.Add(checkupRetryInterval))
+		}
+
 		restarted := report.Queried && report.PID != checkedPID
 		promoted := report.Queried && report.Primary && !checkedPrimary // some facts exist only on a primary
 		if restarted || promoted {
