@@ -11,7 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/status"
+	"stolon/internal/status/live"
 	"stolon/internal/store"
 )
 
@@ -97,15 +99,23 @@ func collectFacts(e *env) (status.Facts, error) {
 		e.notef("Comparing clocks. This takes up to %s.\n", timeout.Round(time.Second))
 	}
 	return status.Facts{
-		Report:       s.Report,
-		Data:         s.State.Data,
-		Keepers:      s.State.Keepers,
-		Sentinels:    s.State.Sentinels,
-		Proxies:      s.State.Proxies,
-		Store:        examineStore(e),
-		Clocks:       compareClocks(e, s.Leader, timeout),
-		StoreTimeout: e.flags.Timeout,
+		Report:         s.Report,
+		Data:           s.State.Data,
+		Keepers:        s.State.Keepers,
+		Sentinels:      s.State.Sentinels,
+		Proxies:        s.State.Proxies,
+		Store:          examineStore(e),
+		Clocks:         compareClocks(e, s.Leader, timeout),
+		StoreTimeout:   e.flags.Timeout,
+		RestartInPlace: needsRestartInPlace(e, s),
 	}, nil
+}
+
+// needsRestartInPlace returns status.Facts.RestartInPlace.
+func needsRestartInPlace(e *env, s live.Snapshot) bool {
+	steps := plan.Restarts(s.State.View, plan.RestartRequest{Pending: true}).Steps
+	isSwitchover := func(step plan.RestartStep) bool { return step.Method == plan.RestartBySwitchover }
+	return slices.ContainsFunc(steps, isSwitchover) && checkRestartBySwitchover(e, s) != nil
 }
 
 // examineStore lists the store's members and measures the latency of writes.

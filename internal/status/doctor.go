@@ -20,6 +20,8 @@ type Facts struct {
 	Clocks    Clocks
 	// StoreTimeout is the caller's --store-timeout. The checks assume that the sentinels use the same value.
 	StoreTimeout time.Duration
+	// RestartInPlace is true if "stolonctl restart --pending" would need a switchover, and that would be refused.
+	RestartInPlace bool
 }
 
 // Clocks says how far the clock of each process is ahead of the caller's.

@@ -232,7 +232,7 @@ func checkPendingRestarts(f Facts) []event.Problem {
 	p := event.RestartPending.Problem(commaList(keepers))
 	switch rep := f.Report; {
 	case rep.Paused != nil || !rep.Keeper(rep.Master).IsServing():
-	case rep.Failover.Successor != "" || len(rep.Keepers) == 1 || !slices.Contains(keepers, rep.Master):
+	case !f.RestartInPlace:
 		p = p.With(event.Action{Do: "restart them, one after the other", Command: "stolonctl restart --pending"})
 	default:
 		p = p.With(event.Action{

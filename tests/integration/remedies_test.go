@@ -145,3 +145,19 @@ func TestSubscriptionInEmptyDatabaseIsNoProblem(t *testing.T) {
 	sql.Query("create table t (n int)")
 	awaitReport()
 }
+
+// A standby cluster has a successor, but no switchover.
+func TestDoctorsCommandRestartsAStandbyCluster(t *testing.T) {
+	t.Parallel()
+	a := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
+	b := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(a.StandbyClusterSpec())})
+	b.Patch(`{"pgParameters": {"shared_buffers": "17MB"}}`)
+	awaitStatus(t, b, waitTimeout, "the master needs a restart, and has a successor", func(s status) bool {
+		return b.Data().Master().Status.RestartDue && s.Failover.Successor != ""
+	})
+
+	b.Paste(2*waitTimeout, b.AwaitRemedy(waitTimeout, "doctor", "stolonctl restart"))
+	for _, k := range b.Keepers {
+		k.SQL().AwaitQuery(waitTimeout, "show shared_buffers", "17MB")
+	}
+}
