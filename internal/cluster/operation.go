@@ -135,7 +135,8 @@ type Result struct {
 	DBUID string `json:"dbUID,omitempty"`
 	// Losses lists the unreplicated data that was lost with the master, for an OpSwitchover that has succeeded.
 	Losses string `json:"losses,omitempty"`
-	// Warning is Switchover.Warning, for an OpSwitchover that has succeeded.
+	// Warning is Switchover.Warning, for an OpSwitchover that has succeeded. For an OpPreview, it says why the demotion
+	// may time out.
 	Warning string `json:"warning,omitempty"`
 	// Unconfirmed is true if the other site doesn't answer during an OpVerifyToken. CommitsAtRisk then says what a
 	// promotion without that site's confirmation may lose.

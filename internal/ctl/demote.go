@@ -95,6 +95,9 @@ func previewDemotion(e *env, s live.Snapshot, args cluster.OperationArgs) (*clus
 	if result.State == cluster.OperationFailed {
 		return nil, fmt.Errorf("%s: %s", refused, cluster.Printable(result.Reason))
 	}
+	if result.Warning != "" {
+		e.warnf("%s", cluster.Printable(result.Warning))
+	}
 	return result.Inventory, nil
 }
 

@@ -148,9 +148,17 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	// Writes would pause until the other site's replay is resumed.
 	b.Keepers[0].SQL().Query("select pg_wal_replay_pause()")
 	wantRefusal(t, a, "took longer than", append(demoteArgs(a, b.StandbyConfig()), "--timeout=3s")...)
+	dryRun := append(demoteArgs(a, b.StandbyConfig()), "--dry-run")
+	a.WantCtl(0, "replay lags or is paused", dryRun...)
 	b.Keepers[0].SQL().Query("select pg_wal_replay_resume()")
 
-	a.Ctl(append(demoteArgs(a, b.StandbyConfig()), "--dry-run")...)
+	harness.Await(t, waitTimeout, "the dry run no longer warns", func() (string, bool) {
+		_, stderr, code := a.RunCtl("", dryRun...)
+		if code != 0 {
+			t.Fatalf("the dry run: exit status %d and %q, want 0", code, stderr)
+		}
+		return stderr, !strings.Contains(stderr, "WARNING")
+	})
 	text := demote(t, a, b.StandbyConfig())
 	for _, format := range []string{"text", "table", "yaml"} {
 		if out, _, _ := a.RunCtl("", "status", "--format", format); !strings.Contains(out, text) ||

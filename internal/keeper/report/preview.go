@@ -2,10 +2,12 @@ package report
 
 import (
 	"context"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 )
 
 // MaxRecordedNames is how many unlogged relations the inventory of a switchover names.
@@ -37,6 +39,7 @@ func (r *Reporter) preview(ctx context.Context, cd *cluster.ClusterData, args cl
 	ctx, cancel := context.WithTimeout(ctx, args.Timeout)
 	defer cancel()
 
+	var warning string
 	if args.Upstream != nil {
 		if r.opts.Monitor.Await(ctx, postgresql.Observation.HasSample) != nil {
 			return cluster.Result{State: cluster.OperationFailed, Reason: "the master's PostgreSQL doesn't answer"}
@@ -47,7 +50,25 @@ func (r *Reporter) preview(ctx context.Context, cd *cluster.ClusterData, args cl
 		if err := reconcile.CheckOtherSite(cd, own, other, err); err != nil {
 			return cluster.Result{State: cluster.OperationFailed, Reason: err.Error()}
 		}
+
+		// A lag is no refusal, because the demotion waits longer. The other half of the time is for the inventory.
+		if r.otherSiteKeepsLagging(ctx, cd, own.Position, args.Timeout/2) {
+			warning = "the other site's replay lags or is paused; the demotion fails unless it catches up within --timeout"
+		}
 	}
 	inventory := r.opts.Client.Inventory(ctx, MaxRecordedNames)
-	return cluster.Result{State: cluster.OperationSucceeded, Inventory: &inventory}
+	return cluster.Result{State: cluster.OperationSucceeded, Inventory: &inventory, Warning: warning}
+}
+
+// otherSiteKeepsLagging reports whether the other site has not replayed up to the position within the timeout. The
+// timeout cancels no sample, because the master would then be reported as unhealthy.
+func (r *Reporter) otherSiteKeepsLagging(
+	ctx context.Context, cd *cluster.ClusterData, position wal.LSN, timeout time.Duration,
+) (lags bool) {
+	deadline := r.opts.Clock().Add(timeout)
+	_ = r.opts.Monitor.Await(ctx, func(o postgresql.Observation) bool { // after an error, the last sample decides
+		lags = reconcile.OtherSiteLags(cd, o.Standbys, position)
+		return !lags || r.opts.Clock() >= deadline
+	})
+	return lags
 }
