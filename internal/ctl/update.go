@@ -21,9 +21,6 @@ const (
 	// rolloutTimeout is how long a command waits until the keepers report whether PostgreSQL accepts a change. The keepers
 	// normally need a fraction of a second.
 	rolloutTimeout = 3 * time.Second
-	// strictRolloutTimeout replaces rolloutTimeout with --strict. It exceeds the default failInterval, after which a
-	// keeper that has just failed is no longer waited for.
-	strictRolloutTimeout = time.Minute
 	// rolloutPollInterval is how often the command reads the keepers' reports meanwhile.
 	rolloutPollInterval = 50 * time.Millisecond
 )
@@ -145,13 +142,19 @@ func hasPostgresConfig(settings cluster.Settings, parameters map[string]string, 
 	return maps.Equal(settings.PGParameters, parameters) && slices.Equal(settings.PGHBA, hba) && sameIdent
 }
 
+// strictRolloutTimeout replaces rolloutTimeout with --strict. It exceeds failInterval, after which a keeper that has
+// just failed is no longer waited for.
+func strictRolloutTimeout(settings cluster.Settings) time.Duration {
+	return max(time.Minute, 3*settings.FailInterval.Duration)
+}
+
 // awaitRollout waits until the keepers have applied the settings, and prints what PostgreSQL rejects or applies only
 // after a restart. If that isn't known in time, it prints nothing and returns false. If strict is true, it waits
 // longer, and for at least one keeper.
 func awaitRollout(e *env, settings cluster.Settings, strict bool) (_ rollout, known bool) {
 	timeout := rolloutTimeout
 	if strict {
-		timeout = strictRolloutTimeout
+		timeout = strictRolloutTimeout(settings)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -181,7 +184,8 @@ func verifyRollout(e *env, before, after cluster.Settings) error {
 	switch r, known := awaitRollout(e, after, true); {
 	case !known:
 		return &exitError{code: exitUnknown, err: fmt.Errorf("%s, but the keepers have not reported within %s whether "+
-			`PostgreSQL accepts the values; see "stolonctl status", and repeat the command`, outcome, strictRolloutTimeout)}
+			`PostgreSQL accepts the values; see "stolonctl status", and repeat the command`,
+			outcome, strictRolloutTimeout(after))}
 	case len(r.problems) > 0:
 		return fmt.Errorf(`%s, but PostgreSQL rejects a value in it; correct that with "stolonctl update --patch"`, outcome)
 	}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -136,6 +137,18 @@ func TestStrictUpdateWithoutReportsHasUnknownOutcome(t *testing.T) {
 		r := f.run("", "update", "--strict", "-p", `{"pgParameters":{"work_mem":4096}}`)
 		if r.code != exitUnknown || !strings.Contains(r.stderr, "the cluster spec has changed, but") {
 			t.Errorf("update --strict: %+v, want exit code %d", r, exitUnknown)
+		}
+	})
+}
+
+func TestStrictUpdateOutlastsFailInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.load("async")
+		start := time.Now()
+		r := f.run("", "update", "--strict", "-p", `{"failInterval":"5m"}`)
+		if waited := time.Since(start); r.code != exitUnknown || waited <= 5*time.Minute {
+			t.Errorf("got %+v after %s of virtual time, want exit code %d after failInterval", r, waited, exitUnknown)
 		}
 	})
 }
