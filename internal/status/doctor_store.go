@@ -36,8 +36,8 @@ func checkStoreQuorum(f Facts) []event.Problem {
 		problems = append(problems, unreachableMembers(voters, unreachable))
 	}
 	if len(denied) > 0 {
-		problems = append(problems,
-			event.StoreUnknown.Problem("this user may not read the version and size of "+commaList(denied)))
+		problems = append(problems, event.StoreUnknown.Problem("this user may not read the version and size of "+
+			commaList(denied)+", or its token was not accepted there"))
 	}
 	if voters == 1 || voters == 2 {
 		problems = append(problems, event.StoreNotRedundant.Problem(plural(voters, "one member", "two members")))

@@ -73,17 +73,19 @@ func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member, credential
 		}
 		var s *clientv3.StatusResponse
 		if s, err = b.clients[0].Status(ctx, url); err == nil {
+			out.Denied = false
 			out.Version = s.Version
 			out.Size, out.Quota = s.DbSize, s.DbSizeQuota
 			return out
 		}
 		// Some releases, such as 3.5.30, report their status only to root. A member that has restarted may not know
-		// the token.
+		// the token, and a URL without TLS may not have been sent it.
 		if errors.Is(err, rpctypes.ErrPermissionDenied) || isTokenRefused(err) {
 			out.Denied = true
-			return out
 		}
 	}
-	out.Error = cmp.Or(strings.TrimPrefix(dialReason(err), ": "), "no answer in time")
+	if !out.Denied {
+		out.Error = cmp.Or(strings.TrimPrefix(dialReason(err), ": "), "no answer in time")
+	}
 	return out
 }

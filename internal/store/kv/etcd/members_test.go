@@ -10,13 +10,15 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Status answers only requests with the token "root".
+// Status answers only requests with the token "root", which only the members of cluster 1 know.
 func (m *member) Status(ctx context.Context, _ *etcdserverpb.StatusRequest) (*etcdserverpb.StatusResponse, error) {
 	switch tokens := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC); {
 	case len(tokens) == 0:
 		return nil, rpctypes.ErrGRPCUserEmpty
 	case tokens[0] != "root":
 		return nil, rpctypes.ErrGRPCPermissionDenied
+	case m.header().ClusterId != 1:
+		return nil, rpctypes.ErrGRPCInvalidAuthToken
 	}
 	return &etcdserverpb.StatusResponse{Header: m.header(), Version: "3.5.30"}, nil
 }
@@ -44,5 +46,23 @@ func TestMemberStatusWithAuthentication(t *testing.T) {
 				t.Errorf("member = %+v, want no error and Denied = %t", got, tc.denied)
 			}
 		})
+	}
+}
+
+func TestMemberStatusIsRequestedAtTheNextURLAfterADenial(t *testing.T) {
+	denies, answers := "http://"+startMember(t, 2, "").endpoint, "http://"+startMember(t, 1, "").endpoint
+	b, err := Open(Config{Endpoints: answers, Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+
+	token := metadata.Pairs(rpctypes.TokenFieldNameGRPC, "root")
+	if got := b.member(t.Context(), &etcdserverpb.Member{ClientURLs: []string{denies}}, token); !got.Denied {
+		t.Fatalf("with the first URL: member = %+v, want a denial", got)
+	}
+	got := b.member(t.Context(), &etcdserverpb.Member{ClientURLs: []string{denies, answers}}, token)
+	if got.Denied || got.Version == "" {
+		t.Errorf("with both URLs: member = %+v, want its version", got)
 	}
 }
