@@ -351,7 +351,8 @@ var specTable = []specRow{
 		description: "How long a master may answer neither its standbys nor the store before it is replaced. It also " +
 			"limits how long a locked catalog can delay the replacement of a synchronous standby before maintenance " +
 			"commands are terminated. 0 means 3s with synchronousReplication and 8s without, or failInterval if that " +
-			"is above 20s.",
+			"is above 20s. To tolerate pauses of a machine, exceed the longest by 1s plus two network round trips. " +
+			"failInterval applies as well, so raise both.",
 	},
 	{
 		path:         "minFreeDiskSpace",

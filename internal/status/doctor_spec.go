@@ -67,6 +67,14 @@ func timingConflicts(f Facts) []event.Problem {
 			patchSpec("set it to the value that applies", fmt.Sprintf(`{"failInterval": "%s"}`, minimum))))
 	}
 
+	if silence := settings.SilenceTimeout.Duration; silence > max(failInterval, settings.ReportTimeout(f.StoreTimeout)) {
+		raised := silence + settings.SleepInterval.Duration
+		problems = append(problems, specConflict(event.Note,
+			fmt.Sprintf("silenceTimeout is %s, but a silent master is also replaced after failInterval (%s).",
+				silence, failInterval),
+			patchSpec("tolerate that silence", fmt.Sprintf(`{"failInterval": "%s"}`, raised))))
+	}
+
 	if removal := settings.DeadKeeperRemovalInterval.Duration; removal <= failInterval {
 		problems = append(problems, specConflict(event.Warning,
 			fmt.Sprintf("a dead keeper without a DB is removed after %s (deadKeeperRemovalInterval), "+

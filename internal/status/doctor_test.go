@@ -365,6 +365,9 @@ func TestFindings(t *testing.T) {
 		{"failInterval", func(f *facts) {
 			f.Data.Cluster.Spec.FailInterval = duration(10 * time.Second)
 		}, event.Note, event.SpecConflict, "failInterval is 10s, but 15s applies"},
+		{"silenceTimeout above failInterval", func(f *facts) {
+			f.Data.Cluster.Spec.SilenceTimeout = duration(time.Minute)
+		}, event.Note, event.SpecConflict, "also replaced after failInterval (20s)"},
 		{"deadKeeperRemovalInterval", func(f *facts) {
 			f.Data.Cluster.Spec.DeadKeeperRemovalInterval = duration(20 * time.Second)
 		}, event.Warning, event.SpecConflict, "removed after 20s"},
