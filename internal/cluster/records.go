@@ -166,13 +166,14 @@ type ElectionRecord struct {
 	// AllFenced reports that every proxy had published the generation Route, had passed its deadline or had exited. This
 	// also holds for later elections, until the route changes.
 	AllFenced bool `json:"allFenced,omitempty"`
-	// PreviousDown reports that the previous master had been shut down, so a proxy that is not fenced yet reaches no
-	// primary. This holds only for this election, because the previous master could be elected next.
-	PreviousDown bool `json:"previousDown,omitempty"`
-	// PreviousKeeper is the keeper of the previous master. It is set if and only if PreviousDown is true, because only
-	// then does that keeper get another DB at once, so that Previous no longer leads to the keeper.
+	// PreviousKeeper is the keeper of the previous master if that master had been shut down, and otherwise "". Only then
+	// does that keeper get another DB at once, so that Previous no longer leads to the keeper.
 	PreviousKeeper string `json:"previousKeeper,omitempty"`
 }
+
+// PreviousDown reports whether the previous master had been shut down, so that a proxy that is not fenced yet reaches
+// no primary. This holds only for this election, because the previous master could be elected next.
+func (r *ElectionRecord) PreviousDown() bool { return r.PreviousKeeper != "" }
 
 // LastRoute is the master to which the proxies forwarded clients before they were fenced. While no other master has
 // been elected since, a proxy that is not fenced yet reaches no other primary. This also holds for proxies that died

@@ -76,7 +76,7 @@ func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
 //   - The master's predecessor had been shut down before the election (protocol.md S6). Another election must still
 //     wait for the fence, because it could make the predecessor a primary again.
 func mayRouteUnfenced(d *draft, c *election.Cluster) bool {
-	return wasLastRouted(d) || (electedUnderCurrentRoute(c) && c.Record.PreviousDown)
+	return wasLastRouted(d) || (electedUnderCurrentRoute(c) && c.Record.PreviousDown())
 }
 
 // wasLastRouted reports whether clients were routed to the master, in its current generation, until the fence.

@@ -83,7 +83,7 @@ func routesTo(uid string) func(*draft) bool {
 }
 
 func TestMasterIsRouted(t *testing.T) {
-	previousDown := func(r *cluster.ElectionRecord) { r.PreviousDown = true }
+	previousDown := func(r *cluster.ElectionRecord) { r.PreviousKeeper = "keeper1" }
 
 	p := check(t, routesTo("m"), secondRoute)
 	p.True("serving")

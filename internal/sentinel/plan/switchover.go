@@ -41,7 +41,7 @@ func advanceSwitchover(d *draft, j *judge.Judge, verdict judge.Verdict) bool {
 		narrowCooldown(d, sw.Cooldown)
 	case switchover.Elect:
 		elect(d, c, step.Target, step.Why)
-		d.elected.PreviousDown, d.elected.PreviousKeeper = true, c.Master.KeeperUID
+		d.elected.PreviousKeeper = c.Master.KeeperUID
 	case switchover.Demote:
 		demote(d, step)
 	case switchover.Upgrade:

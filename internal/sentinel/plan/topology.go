@@ -155,7 +155,7 @@ func retireOldMasters(d *draft, c *election.Cluster) {
 func awaitsFirstSyncStandby(c *election.Cluster) bool {
 	master := c.Master
 	noneInSync := len(master.DB.Spec.SynchronousStandbys) > 0 && len(master.DB.Status.SynchronousStandbys) == 0
-	if !c.Synchronous() || !noneInSync || c.Record == nil || c.Record.PreviousDown {
+	if !c.Synchronous() || !noneInSync || c.Record == nil || c.Record.PreviousDown() {
 		return false
 	}
 	return !c.Timer.Expired(firstSyncStandbyDeadline(c))
@@ -209,7 +209,8 @@ func removeStuckStandbys(d *draft) {
 }
 
 // hasNoSource reports whether the standby has replayed all its WAL, and neither streams nor has a restore_command. Only
-// a report counts that has arrived since the master found it disconnected.
+// a report counts that has arrived since the master found it disconnected. The spec's other commands that read an
+// archive don't matter here, because no standby that has joined the cluster runs them.
 func hasNoSource(d *draft, standby *cluster.DB) bool {
 	m := d.members().Member(standby.UID)
 	isFresh := m.Converged && m.Observed.Missing.Active && m.Keeper.HeartbeatAt >= m.Observed.Missing.Since

@@ -260,7 +260,13 @@ var ofElection = []variation[cluster.ElectionRecord]{
 	{"routed or not", func(r *cluster.ElectionRecord) { r.Routed = !r.Routed }},
 	{"under another route", func(r *cluster.ElectionRecord) { r.Route++ }},
 	{"with all fenced or not", func(r *cluster.ElectionRecord) { r.AllFenced = !r.AllFenced }},
-	{"with the old master down or not", func(r *cluster.ElectionRecord) { r.PreviousDown = !r.PreviousDown }},
+	{"with the old master down or not", func(r *cluster.ElectionRecord) {
+		if r.PreviousDown() {
+			r.PreviousKeeper = ""
+		} else {
+			r.PreviousKeeper = "another"
+		}
+	}},
 }
 
 var ofSwitchover = []variation[cluster.Switchover]{
