@@ -208,5 +208,24 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 
 	warnUnknownFields(e, input)
 	warnShortFailInterval(e, spec.Settings())
+	if old.data.HasSpec() && !o.ifNotExists {
+		announceResetSettings(e, old.data.Cluster.Spec, spec, input)
+	}
 	return spec, nil
+}
+
+// announceResetSettings names the old settings that the next spec lacks, and that --patch would have kept.
+func announceResetSettings(e *env, old, next *cluster.Spec, input []byte) {
+	patched, err := old.Patch(input)
+	if err != nil {
+		return // the old spec may be corrupt
+	}
+
+	// These fields have only served to create the old cluster.
+	patched.NewConfig = next.NewConfig
+	patched.PITRConfig = next.PITRConfig
+	patched.ExistingConfig = next.ExistingConfig
+	if reset := patched.Settings().Changes(next.Settings()); len(reset) > 0 {
+		e.announce("Without --patch, these settings return to their defaults: " + strings.Join(reset, ", ") + ".")
+	}
 }

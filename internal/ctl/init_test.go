@@ -264,3 +264,21 @@ func TestInitWarnsOfKeepersThatMayKeepGranting(t *testing.T) {
 		}
 	}
 }
+
+func TestInitNamesTheSettingsThatItResets(t *testing.T) {
+	const old = `{"initMode":"existing","existingConfig":{"keeperUID":"k"},"maxStandbys":3,
+		"synchronousReplication":true,"pgHBA":[],"pgParameters":{"archive_command":"secret"}}`
+	for flag, want := range map[string]string{
+		"--patch=false":   "synchronousReplication true -> false, pgParameters.archive_command, pgHBA",
+		"--patch":         "",
+		"--if-not-exists": "",
+	} {
+		f := newFixture(t)
+		f.mustRun("", "init", "--yes", old)
+		r := f.run("no\n", "init", flag, `{"initMode":"new","maxStandbys":4}`)
+		_, rest, _ := strings.Cut(r.stderr, "return to their defaults: ")
+		if got, _, _ := strings.Cut(rest, ".\n"); r.code != 0 || got != want {
+			t.Errorf("init %s: got %+v, want the settings %q", flag, r, want)
+		}
+	}
+}
