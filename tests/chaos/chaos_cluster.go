@@ -12,7 +12,6 @@ import (
 
 	"stolon/tests/lib/certs"
 	"stolon/tests/lib/harness"
-	"stolon/tests/lib/powercut"
 	"stolon/tests/lib/servers"
 )
 
@@ -31,8 +30,6 @@ type chaosCluster struct {
 	clients *clients
 	// usualRate is the commitRate before the first event. It is 0 if the cluster began as a standby cluster.
 	usualRate float64
-	// machines has the power supply and the volumes of each host.
-	machines []*powercut.Host
 	// primary is the server that a standby cluster follows. It is nil for other clusters, and after a promotion.
 	primary *externalPrimary
 	// tablespace is a path at which each host has a directory of its own; "" for none.

@@ -7,22 +7,6 @@ import (
 	"stolon/tests/lib/powercut"
 )
 
-// addVolumes gives each host a file system for its keeper and its member of the store.
-func (cl *chaosCluster) addVolumes() {
-	for i, host := range cl.hosts {
-		cl.machines = append(cl.machines, powercut.NewHost(cl.t, host))
-		cl.places[i].Volume = cl.newVolume(i)
-	}
-}
-
-// newVolume returns a file system of the host, or a plain directory if this process can't have one.
-func (cl *chaosCluster) newVolume(host int) string {
-	if powercut.Check() != nil {
-		return cl.t.TempDir()
-	}
-	return cl.machines[host].NewVolume()
-}
-
 func (x *trial) cutMaster() (repair func()) { return x.cutPower(x.masterHost, x.masterHost+1) }
 func (x *trial) cutStandby() (repair func()) {
 	return x.cutPower(x.syncStandbyHost, x.syncStandbyHost+1)

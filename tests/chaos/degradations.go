@@ -21,9 +21,10 @@ import (
 
 // degradations leave a machine running and connected, but make it slow or let a part of it hang.
 var degradations = []fault{
-	{name: "slow-sync-standby", lasts: longFault, keepsMaster: true, inject: func(s *site) func() {
-		return harness.Crawl(s.t, s.syncStandby().ServerProcesses("walreceiver")...)
-	}},
+	{
+		name: "slow-sync-standby", lasts: longFault, keepsMaster: true, anySystem: true, measuredByRate: true,
+		inject: func(s *site) func() { return harness.Crawl(s.t, s.manager.walReceivers(s.syncStandbyHost)...) },
+	},
 	{name: "slow-disk-sync-standby", lasts: longFault, keepsMaster: true, inject: func(s *site) func() {
 		return s.slowDisk(s.syncStandby())
 	}},

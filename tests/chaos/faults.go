@@ -43,6 +43,12 @@ type fault struct {
 	anySystem bool
 	// needsArchive excludes it from measurements, and benchmarkOnly limits it to them.
 	needsArchive, benchmarkOnly bool
+	// needsVolumes means that its site must have file systems whose power can be cut. It requires -disk.
+	needsVolumes bool
+	// countsAsCrash gives each of stolon's measurements a new cluster, because stolon treats a repeated crash differently.
+	countsAsCrash bool
+	// measuredByRate means that its result is the duration of the slowdown, instead of the longest pause.
+	measuredByRate bool
 }
 
 const (
@@ -56,7 +62,7 @@ const (
 )
 
 func allFaults() []fault {
-	return slices.Concat(processFaults, networkFaults, serviceFaults, degradations)
+	return slices.Concat(processFaults, networkFaults, serviceFaults, degradations, []fault{powerCut})
 }
 
 func noRepair() {}
@@ -79,8 +85,8 @@ var processFaults = []fault{
 	{name: "kill-master", target: "master", kills: (*site).master, anySystem: true, inject: func(s *site) func() {
 		return s.manager.kill(s.masterHost)
 	}},
-	{name: "kill-master-postgres", target: "master", inject: func(s *site) func() {
-		s.master().KillPostgres()
+	{name: "kill-master-postgres", target: "master", anySystem: true, countsAsCrash: true, inject: func(s *site) func() {
+		s.manager.killPostgres(s.masterHost)
 		return noRepair
 	}},
 	{name: "kill-master-keeper", target: "master", kills: (*site).master, inject: func(s *site) func() {

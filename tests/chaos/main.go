@@ -39,6 +39,7 @@ var (
 	lasting     = flag.Duration("lasts", 0, "measure: replaces the duration of faults that have a fixed one")
 	synchronous = flag.Bool("sync", false, "measure: use synchronous replication, as the other modes do")
 	inUse       = flag.Bool("in-use", false, "measure: add pgbench, 60 databases and 300 idle sessions; not for Patroni")
+	onDisk      = flag.Bool("disk", false, "measure: verify that PostgreSQL and etcd flush to a disk; allows power-cut")
 	proxyCount  = flag.Int("proxies", hostCount, "measure: number of stolon's proxies; only the first three have clients")
 	systemName  = flag.String("system", "stolon", "one of "+names(systems)+"; Patroni only for measure; not for chaos")
 	extraSpec   = flag.String("spec", "{}", `fields of stolon's cluster spec, such as {"silenceTimeout": "3s"}`)
@@ -56,7 +57,7 @@ type mode struct {
 var modes = map[string]mode{
 	"soak":    {suits: func(f fault) bool { return !f.benchmarkOnly }, run: runSoak},
 	"chaos":   {suits: func(f fault) bool { return !f.benchmarkOnly }, run: runChaos},
-	"measure": {suits: func(f fault) bool { return !f.needsArchive }, run: runMeasurements},
+	"measure": {suits: isMeasurable, run: runMeasurements},
 }
 
 func names[T any](m map[string]T) string { return strings.Join(slices.Sorted(maps.Keys(m)), ", ") }
@@ -65,14 +66,13 @@ func main() {
 	defineDimensionFlags(flag.CommandLine, fixedDimensions)
 	flag.Parse()
 	m := modes[*modeName]
-	isPatroni := strings.HasPrefix(*systemName, "patroni")
 	needsStolon := *modeName != "measure" || *inUse || *proxyCount != hostCount
-	if m.run == nil || *runs < 1 || systems[*systemName].start == nil || (isPatroni && needsStolon) {
+	if m.run == nil || *runs < 1 || systems[*systemName].start == nil || (isPatroni() && needsStolon) {
 		flag.Usage()
 		os.Exit(2)
 	}
 
-	selected, err := selectFaults(*faultNames, func(f fault) bool { return m.suits(f) && (f.anySystem || !isPatroni) })
+	selected, err := selectFaults(*faultNames, func(f fault) bool { return m.suits(f) && (f.anySystem || !isPatroni()) })
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(2)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync/atomic"
@@ -23,7 +24,7 @@ const (
 
 // runMeasurements prints what each fault costs the clients. One client per proxy commits a row every 10 ms, and another
 // one logs in twice a second. The result of a run is the longest time in which no client got an acknowledgement, so it
-// doesn't depend on the clients' TCP timeouts.
+// hardly depends on the clients' timeouts. With Patroni, a client with a list of hosts gets a result of its own.
 func runMeasurements(ctx context.Context, faults []fault) (exitStatus int) {
 	measureAll := func(onSite siteRunner) {
 		for _, f := range faults {
@@ -39,9 +40,9 @@ func runMeasurements(ctx context.Context, faults []fault) (exitStatus int) {
 	}
 
 	// The faults share a site, because loading its data takes as long as several runs.
-	siteStatus := onNewSite(func(s *site) {
+	siteStatus := onNewSite(fault{}, func(s *site) {
 		harness.FullUsage.Start(s.manager.proxies()[0])
-		measureAll(func(use func(*site)) int {
+		measureAll(func(_ fault, use func(*site)) int {
 			use(s)
 			return 0
 		})
@@ -49,18 +50,59 @@ func runMeasurements(ctx context.Context, faults []fault) (exitStatus int) {
 	return max(exitStatus, siteStatus)
 }
 
-// A siteRunner calls use with a healthy site.
-type siteRunner func(use func(*site)) (exitStatus int)
+func isMeasurable(f fault) bool {
+	if f.needsVolumes {
+		return *onDisk && !*inUse
+	}
+	return !f.needsArchive
+}
 
-func onNewSite(use func(*site)) int {
+// A siteRunner calls use with a healthy site that suits the fault.
+type siteRunner func(f fault, use func(*site)) (exitStatus int)
+
+func onNewSite(f fault, use func(*site)) int {
 	spec := harness.Spec{"synchronousReplication": *synchronous}
 	if *inUse {
 		spec["pgParameters"] = harness.FullUsage.Parameters()
 	}
-	return harness.Run(func(t *harness.Script) { use(newSite(t, spec)) })
+	return harness.Run(func(t *harness.Script) {
+		s := newHosts(t, hostCount)
+		if f.needsVolumes {
+			s.addVolumes()
+		}
+		s.startSystem(spec)
+		for _, machine := range s.machines {
+			machine.Flush() // the installation is not what a power cut is meant to lose
+		}
+		if *onDisk {
+			s.requireDurability()
+		}
+
+		s.addRoute("", s.manager.proxies()...)
+		if isPatroni() && !f.measuredByRate { // the rate of open sessions doesn't depend on the route
+			s.addRoute(", host list", harness.HostList(s.manager.instances()...))
+		}
+		use(s)
+	})
 }
 
-// A result is what the clients have observed in one run.
+// A route is the writers that find the master by the same method. All routes are measured in the same runs.
+type route struct {
+	suffix  string // of the label of its results
+	writers []*harness.Writer
+}
+
+func (s *site) addRoute(suffix string, addresses ...harness.Server) {
+	r := route{suffix: suffix}
+	for _, address := range addresses {
+		w := harness.StartWriterFrom(len(s.writers)*rowsPerWriter, address.WithTCPTimeouts())
+		r.writers = append(r.writers, w)
+		s.writers = append(s.writers, w)
+	}
+	s.routes = append(s.routes, r)
+}
+
+// A result is what the clients of a route have observed in one run.
 type result struct {
 	gap          time.Duration // in which no client got an acknowledgement
 	clientGap    time.Duration // the longest of any single client
@@ -73,13 +115,15 @@ type result struct {
 	slowdown     slowdown // only of a degradation
 }
 
-// measureOnce injects a fault, and returns when the cluster is healthy again.
-func measureOnce(s *site, f fault) result {
+// measureOnce injects a fault, and returns the result of each route when the cluster is healthy again. run counts
+// from 0.
+func measureOnce(s *site, f fault, run int) []result {
 	if f.electsStoreLeader {
 		s.manager.colocateLeaders()
 	}
 	s.awaitHealthy()
-	settled := time.After(settleTime + rand.N(5*time.Second)) // a random phase relative to the heartbeats
+	share := systems[*systemName].period / time.Duration(*runs) // the runs cover the period evenly
+	settled := time.After(settleTime + time.Duration(run)*share + rand.N(share))
 	if *inUse {
 		defer harness.FullUsage.OpenIdleSessions(s.manager.proxies()[0])()
 	}
@@ -113,23 +157,34 @@ func measureOnce(s *site, f fault) result {
 	if isDegradation(f.name) {
 		r.slowdown = s.measureSlowdown(start, time.Now())
 	}
+	if f.lasts == 0 && len(s.routes) > 1 {
+		for _, route := range s.routes {
+			s.awaitCommitsOf(route.writers)
+		}
+	}
 	r.postgres = s.postgresTime(marks)
 	r.firstCommit = s.timeToFirstCommit(marks)
 	repair()
 	endPreparation()
 	s.awaitHealthy()
-	if f.lasts > 0 {
+	if f.lasts > 0 && !f.measuredByRate {
 		time.Sleep(observation)
 	}
 
-	r.gap = harness.Gap(start, s.writers...)
-	for _, w := range s.writers {
-		r.clientGap = max(r.clientGap, w.Gap(start))
-	}
 	r.disconnects = s.disconnects() - disconnects
 	r.failedLogins = int(failedLogins.Load())
 	r.failedOver = s.timeline() != timeline
-	return r
+
+	var results []result
+	for _, route := range s.routes {
+		r.gap = harness.Gap(start, route.writers...)
+		r.clientGap = 0
+		for _, w := range route.writers {
+			r.clientGap = max(r.clientGap, w.Gap(start))
+		}
+		results = append(results, r)
+	}
+	return results
 }
 
 // measure prints one line for each run and a summary, and returns the exit status.
@@ -142,23 +197,35 @@ func measure(ctx context.Context, f fault, onSite siteRunner) int {
 		label += fmt.Sprintf(", %d proxies", *proxyCount)
 	}
 
-	var results []result
-	var lost int
-	status := onSite(func(s *site) {
-		for n := range *runs {
-			if ctx.Err() != nil {
-				s.t.Fatal("interrupted")
-			}
-			results = append(results, measureOnce(s, f))
-			printRun(fmt.Sprintf("%s, run %d", label, n+1), f, results[n])
-		}
-		lost = s.lostRows()
-	})
-	if status != 0 {
-		return status
+	runsPerSite := *runs
+	if f.countsAsCrash && !isPatroni() && !*inUse {
+		runsPerSite = 1
 	}
 
-	printSummary(label, f, results, lost)
+	results := map[string][]result{} // by the route's suffix
+	var lost int
+	for first := 0; first < *runs; first += runsPerSite {
+		status := onSite(f, func(s *site) {
+			for run := first; run < first+runsPerSite; run++ {
+				if ctx.Err() != nil {
+					s.t.Fatal("interrupted")
+				}
+				for i, r := range measureOnce(s, f, run) {
+					suffix := s.routes[i].suffix
+					results[suffix] = append(results[suffix], r)
+					printRun(fmt.Sprintf("%s%s, run %d", label, suffix, run+1), f, r)
+				}
+			}
+			lost += s.lostRows()
+		})
+		if status != 0 {
+			return status
+		}
+	}
+
+	for _, suffix := range slices.Sorted(maps.Keys(results)) {
+		printSummary(label+suffix, f, results[suffix], lost)
+	}
 	if *synchronous && lost > 0 {
 		return 1
 	}
@@ -178,17 +245,21 @@ func printRun(label string, f fault, r result) {
 			r.clientGap.Seconds(), r.disconnects, r.failedLogins)
 	}
 	if isDegradation(f.name) {
-		fmt.Printf(", rate of commits below 90 %% for %.1f s (lowest %.0f %%, %.0f %% before the repair)",
+		fmt.Printf(", rate of commits below half for %.1f s (lowest %.0f %%, %.0f %% before the repair)",
 			r.slowdown.lasted.Seconds(), 100*r.slowdown.lowest, 100*r.slowdown.last)
 	}
 	fmt.Println()
 }
 
 func printSummary(label string, f fault, results []result, lostRows int) {
-	var gaps, storeOutages, postgresTimes, firstCommits []time.Duration
+	var costs, storeOutages, postgresTimes, firstCommits []time.Duration
 	failovers := 0
 	for _, r := range results {
-		gaps = append(gaps, r.gap)
+		if f.measuredByRate {
+			costs = append(costs, r.slowdown.lasted)
+		} else {
+			costs = append(costs, r.gap)
+		}
 		storeOutages = append(storeOutages, r.storeOutage)
 		postgresTimes = append(postgresTimes, r.postgres)
 		firstCommits = append(firstCommits, r.firstCommit)
@@ -198,7 +269,10 @@ func printSummary(label string, f fault, results []result, lostRows int) {
 	}
 
 	fmt.Printf("%s: n %d, median %.2f s, maximum %.2f s, %d failovers, %d acknowledged rows lost",
-		label, len(results), harness.Median(gaps).Seconds(), slices.Max(gaps).Seconds(), failovers, lostRows)
+		label, len(results), harness.Median(costs).Seconds(), slices.Max(costs).Seconds(), failovers, lostRows)
+	if f.measuredByRate {
+		fmt.Print(", the times are those below half of the usual rate")
+	}
 	if f.electsStoreLeader {
 		fmt.Printf(", median of the store's election %.2f s", harness.Median(storeOutages).Seconds())
 	}

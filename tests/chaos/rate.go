@@ -19,21 +19,25 @@ func (s *site) commitRate(end time.Time) float64 {
 // A slowdown describes the rate of commits during a fault, relative to that before the fault.
 type slowdown struct {
 	lowest, last float64
-	// lasted is the time until the first rateWindow begins that has 90 % and follows the lowest rate, or until the repair.
+	// lasted is the time for which the rate was below half. The usual variation of a disk stays above that.
 	lasted time.Duration
 }
 
 func (s *site) measureSlowdown(start, end time.Time) slowdown {
 	const step = 250 * time.Millisecond
 	usual := s.commitRate(start)
-	result := slowdown{lowest: 1}
-	for from := start; from.Add(rateWindow).Before(end); from = from.Add(step) {
-		result.last = s.commitRate(from.Add(rateWindow)) / usual
-		switch {
-		case result.last >= 0.9:
-			result.lasted = min(result.lasted, from.Sub(start))
-		case result.last < result.lowest:
-			result.lasted = end.Sub(start)
+	if usual == 0 {
+		s.t.Fatal("no commit was acknowledged just before the fault")
+	}
+
+	result := slowdown{lowest: 1, last: 1}
+	for at := start; !at.Add(step).After(end); at = at.Add(step) {
+		// The window is centered, so that it doesn't shift the recovery. The last complete one also counts for the rest.
+		if windowEnd := at.Add((step + rateWindow) / 2); windowEnd.Before(end) {
+			result.last = s.commitRate(windowEnd) / usual
+		}
+		if result.last < 0.5 {
+			result.lasted += step
 		}
 		result.lowest = min(result.lowest, result.last)
 	}

@@ -15,6 +15,7 @@ import (
 	"stolon/internal/status"
 	"stolon/tests/lib/harness"
 	"stolon/tests/lib/network"
+	"stolon/tests/lib/powercut"
 	"stolon/tests/lib/servers"
 )
 
@@ -43,6 +44,11 @@ type site struct {
 	manager manager
 	archive harness.Archive // not in measurements
 	writers []*harness.Writer
+
+	// machines has the power supply and the volumes of each host, after addVolumes.
+	machines []*powercut.Host
+	// routes divides the writers of a measurement by how they find the master.
+	routes []route
 
 	keeperCount   int
 	prepareKeeper func(*harness.Keeper) // is called before the first start of each keeper
@@ -77,14 +83,18 @@ func (s *site) startStore(store string) {
 	}
 }
 
-// newSite starts the system that -system names. Patroni takes only synchronousReplication from the spec.
-func newSite(t testing.TB, spec harness.Spec) *site {
+// startSystem starts the system that -system names, and waits until it is healthy. Patroni ignores the spec.
+func (s *site) startSystem(spec harness.Spec) {
 	system := systems[*systemName]
-	s := newHosts(t, hostCount)
 	s.startStore(system.store)
 	s.manager = system.start(s, spec)
 	s.manager.awaitHealthy()
+}
 
+// newSite returns a healthy site with a writer for each proxy.
+func newSite(t testing.TB, spec harness.Spec) *site {
+	s := newHosts(t, hostCount)
+	s.startSystem(spec)
 	for i, proxy := range s.manager.proxies() {
 		s.writers = append(s.writers, harness.StartWriterFrom(i*rowsPerWriter, proxy))
 	}
@@ -94,11 +104,11 @@ func newSite(t testing.TB, spec harness.Spec) *site {
 // recordRoles records which processes have which role in the healthy cluster.
 func (s *site) recordRoles() {
 	s.masterHost = s.manager.masterHost()
+	s.syncStandbyHost = s.manager.syncStandbyHost()
 	if s.Cluster == nil {
 		return
 	}
 
-	s.syncStandbyHost = slices.Index(s.Keepers, s.SyncStandby())
 	s.leader = s.Leader()
 	if s.Server.Backend == servers.Consul {
 		s.storeLeader = servers.ConsulLeader(s.t, s.members)
@@ -145,11 +155,13 @@ func (s *site) lostRows() (n int) {
 }
 
 // awaitCommits waits until any writer commits again.
-func (s *site) awaitCommits() {
+func (s *site) awaitCommits() { s.awaitCommitsOf(s.writers) }
+
+func (s *site) awaitCommitsOf(writers []*harness.Writer) {
 	// Acknowledgements that were in flight when the fault began show no recovery.
 	since := time.Now().Add(500 * time.Millisecond)
 	harness.Await(s.t, timeout, "a commit is acknowledged", func() (string, bool) {
-		return "none", slices.ContainsFunc(s.writers, func(w *harness.Writer) bool { return !w.FirstSince(since).IsZero() })
+		return "none", slices.ContainsFunc(writers, func(w *harness.Writer) bool { return !w.FirstSince(since).IsZero() })
 	})
 }
 

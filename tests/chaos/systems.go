@@ -2,8 +2,10 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,34 +20,57 @@ import (
 type manager interface {
 	// proxies returns the address for clients on each host.
 	proxies() []harness.Server
+	// instances returns the address of PostgreSQL on each host.
+	instances() []harness.Server
 	// awaitHealthy waits until all standbys stream and all proxies serve.
 	awaitHealthy()
 	// masterHost returns the index of the master's host.
 	masterHost() int
+	// syncStandbyHost returns that of a synchronous standby, or with asynchronous replication that of any standby.
+	syncStandbyHost() int
+	// walReceivers returns the process ID of the WAL receiver on a host, if there is one.
+	walReceivers(host int) []int
 	// colocateLeaders brings the master, the store's leader and the manager's own leader together on one host.
 	colocateLeaders()
 	// kill kills PostgreSQL and the process that manages it on a host.
 	kill(host int) (repair func())
+	// killPostgres kills only the postmaster.
+	killPostgres(host int)
+	// startAll starts the manager's processes and the proxies after a power cut of all hosts.
+	startAll()
 	switchover()
 }
 
 type system struct {
 	store string
-	start func(*site, harness.Spec) manager
+	// period is the interval of the manager's periodic work. The cost of a fault depends on its moment in that interval.
+	period time.Duration
+	start  func(*site, harness.Spec) manager
 }
 
 var systems = map[string]system{
-	"stolon":        {store: servers.Etcd, start: startStolon},
-	"stolon-consul": {store: servers.Consul, start: startStolon},
-	"patroni": {store: servers.Etcd, start: func(s *site, spec harness.Spec) manager {
-		return startPatroni(s, spec, map[string]any{}, patroni.DefaultChecks)
+	"stolon":        {store: servers.Etcd, period: 5 * time.Second, start: startStolon},
+	"stolon-consul": {store: servers.Consul, period: 5 * time.Second, start: startStolon},
+	"patroni": {store: servers.Etcd, period: 10 * time.Second, start: func(s *site, _ harness.Spec) manager {
+		return startPatroni(s, nil, patroni.DefaultChecks)
 	}},
-	// The smallest values that Patroni's documentation allows.
-	"patroni-fastest": {store: servers.Etcd, start: func(s *site, spec harness.Spec) manager {
+	// The smallest values that Patroni's documentation allows, and standbys that reconnect as often as stolon's.
+	"patroni-fastest": {store: servers.Etcd, period: time.Second, start: func(s *site, _ harness.Spec) manager {
 		dcs := map[string]any{"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "failsafe_mode": true}
-		return startPatroni(s, spec, dcs, "inter 500ms fall 3 rise 1")
+		dcs["postgresql"] = map[string]any{
+			"use_pg_rewind": true, "parameters": map[string]any{"wal_retrieve_retry_interval": "2s"},
+		}
+		return startPatroni(s, dcs, "inter 500ms fall 3 rise 1")
+	}},
+	"patroni-quorum": {store: servers.Etcd, period: 10 * time.Second, start: func(s *site, _ harness.Spec) manager {
+		if !*synchronous {
+			s.t.Fatal("patroni-quorum requires -sync")
+		}
+		return startPatroni(s, map[string]any{"synchronous_mode": "quorum"}, patroni.DefaultChecks)
 	}},
 }
+
+func isPatroni() bool { return strings.HasPrefix(*systemName, "patroni") }
 
 // stolonManager is a keeper, a sentinel and a proxy on each host, with default settings.
 type stolonManager struct {
@@ -110,6 +135,13 @@ func (m stolonManager) proxies() (all []harness.Server) {
 	return all
 }
 
+func (m stolonManager) instances() (all []harness.Server) {
+	for _, k := range m.Keepers {
+		all = append(all, k.SQL())
+	}
+	return all
+}
+
 func (m stolonManager) awaitHealthy() {
 	m.AwaitHealthy(timeout, len(m.Keepers))
 	if m.synchronous {
@@ -125,7 +157,25 @@ func (m stolonManager) masterHost() int {
 	return slices.Index(m.Keepers, master)
 }
 
+func (m stolonManager) syncStandbyHost() int { return slices.Index(m.Keepers, m.SyncStandby()) }
+
+func (m stolonManager) walReceivers(host int) []int {
+	return m.Keepers[host].ServerProcesses("walreceiver")
+}
+
 func (m stolonManager) kill(host int) func() { return kill(m.Keepers[host]) }
+
+func (m stolonManager) killPostgres(host int) { m.Keepers[host].KillPostgres() }
+
+func (m stolonManager) startAll() {
+	for i := range hostCount {
+		m.Keepers[i].Start()
+		m.Sentinels[i].Start()
+	}
+	for _, p := range m.Proxies {
+		p.Start()
+	}
+}
 
 func (m stolonManager) switchover() { m.t.Log(m.Ctl("switchover", "--yes")) }
 
@@ -165,15 +215,32 @@ func (m stolonManager) moveLeadingSentinel(target *harness.Sentinel) {
 
 // patroniManager is Patroni and HAProxy on each host.
 type patroniManager struct {
-	site    *site
-	cluster *patroni.Cluster
-	fronts  []harness.Server
+	site     *site
+	cluster  *patroni.Cluster
+	fronts   []harness.Server
+	standbys patroniStandbys
 }
 
-func startPatroni(s *site, spec harness.Spec, dcs map[string]any, checks string) manager {
-	dcs["synchronous_mode"] = spec["synchronousReplication"]
-	dcs["synchronous_mode_strict"] = spec["synchronousReplication"]
+// patroniStandbys describes the standbys that can be promoted in a healthy cluster.
+type patroniStandbys struct {
+	count     int
+	role      string // in "patronictl list"
+	syncState string // in pg_stat_replication
+}
+
+func startPatroni(s *site, settings map[string]any, checks string) manager {
+	dcs := map[string]any{"synchronous_mode": *synchronous, "synchronous_mode_strict": *synchronous}
+	maps.Copy(dcs, settings)
 	m := patroniManager{site: s, cluster: patroni.Start(s.t, patroni.Options{Places: s.places, Etcd: s.members, DCS: dcs})}
+	switch dcs["synchronous_mode"] {
+	case "quorum":
+		m.standbys = patroniStandbys{count: 2, role: "Quorum Standby", syncState: "quorum"}
+	case true:
+		m.standbys = patroniStandbys{count: 1, role: "Sync Standby", syncState: "sync"}
+	default:
+		m.standbys = patroniStandbys{count: 2, role: "Replica", syncState: "async"}
+	}
+
 	for _, at := range s.places {
 		m.fronts = append(m.fronts, m.cluster.StartHAProxy(at, checks))
 	}
@@ -182,24 +249,58 @@ func startPatroni(s *site, spec harness.Spec, dcs map[string]any, checks string)
 
 func (m patroniManager) proxies() []harness.Server { return m.fronts }
 
+func (m patroniManager) instances() []harness.Server { return m.cluster.Instances() }
+
 func (m patroniManager) awaitHealthy() {
 	m.cluster.AwaitHealthy(timeout)
 	for _, front := range m.fronts {
 		// HAProxy balances over all nodes until their first checks have failed.
 		front.AwaitQuery(timeout, "select count(*) from pg_stat_replication", "2")
-		if *synchronous {
-			front.AwaitQuery(timeout, "select count(*) from pg_stat_replication where sync_state = 'sync'", "1")
-		}
+		front.AwaitQuery(timeout, "select count(*) from pg_stat_replication where sync_state = '"+m.standbys.syncState+"'",
+			strconv.Itoa(m.standbys.count))
 	}
+	harness.Await(m.site.t, timeout, "Patroni has recorded each "+m.standbys.role, func() (string, bool) {
+		count := len(m.cluster.WithRole(m.standbys.role))
+		return fmt.Sprint(count), count == m.standbys.count
+	})
 }
 
 func (m patroniManager) masterHost() int { return slices.Index(m.cluster.Nodes, m.cluster.Leader()) }
 
+func (m patroniManager) syncStandbyHost() int {
+	standbys := m.cluster.WithRole(m.standbys.role)
+	if len(standbys) == 0 {
+		m.site.t.Fatalf("Patroni has no %s", m.standbys.role)
+	}
+	return slices.Index(m.cluster.Nodes, standbys[0])
+}
+
+func (m patroniManager) walReceivers(host int) []int {
+	pid, err := strconv.Atoi(m.cluster.Nodes[host].SQL.Query("select pid from pg_stat_wal_receiver"))
+	if err != nil {
+		return nil
+	}
+	return []int{pid}
+}
+
 func (m patroniManager) kill(host int) func() {
 	node := m.cluster.Nodes[host]
 	node.Kill()
-	harness.KillPostmaster(node.DataDir)
+	m.killPostgres(host)
 	return node.Restart
+}
+
+func (m patroniManager) killPostgres(host int) {
+	if node := m.cluster.Nodes[host]; !harness.KillPostmaster(node.DataDir) {
+		m.site.t.Fatalf("%s has no postmaster to kill", node.Name)
+	}
+}
+
+func (m patroniManager) startAll() {
+	for i, node := range m.cluster.Nodes {
+		node.Restart()
+		m.cluster.HAProxies[i].Restart()
+	}
 }
 
 func (m patroniManager) switchover() {
@@ -208,10 +309,4 @@ func (m patroniManager) switchover() {
 
 func (m patroniManager) colocateLeaders() {
 	servers.MoveEtcdLeader(m.site.t, m.site.members, m.site.members[m.masterHost()])
-	if *synchronous {
-		harness.Await(m.site.t, timeout, "Patroni has recorded its synchronous standby", func() (string, bool) {
-			list := m.cluster.Ctl("list")
-			return list, strings.Contains(list, "Sync Standby")
-		})
-	}
 }

@@ -126,11 +126,10 @@ func postmaster(dir string) int {
 	return pid
 }
 
-// KillPostmaster kills the postmaster of a data directory that no keeper manages, if it is running.
-func KillPostmaster(dir string) {
-	if pid := postmaster(dir); pid != 0 {
-		_ = unix.Kill(pid, unix.SIGKILL) // it may have ended
-	}
+// KillPostmaster kills the postmaster of a data directory that no keeper manages, and reports whether it was running.
+func KillPostmaster(dir string) bool {
+	pid := postmaster(dir)
+	return pid != 0 && unix.Kill(pid, unix.SIGKILL) == nil
 }
 
 // KillPostgres kills the postmaster, which ends its backends too.

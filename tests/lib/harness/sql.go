@@ -39,11 +39,26 @@ type Server struct {
 	tcp     string // those that only a Writer supports
 	t       testing.TB
 	cluster *Cluster // nil unless the server is one of its proxies
+
+	retryDelay time.Duration // which a Writer adds to reconnectInterval
 }
 
 // ServerAt returns a server on a loopback port that doesn't belong to a Cluster.
 func ServerAt(t testing.TB, port int, user string) Server {
 	return Server{Host: "127.0.0.1", Port: strconv.Itoa(port), User: user, t: t}
+}
+
+// HostList returns a client that tries the instances in turn until one accepts writes. It has the credentials of the
+// first, and skips a silent host after 1 s.
+func HostList(instances ...Server) Server {
+	list := instances[0].With("target_session_attrs=read-write connect_timeout=1")
+	for _, s := range instances[1:] {
+		list.Host += "," + s.Host
+		list.Port += "," + s.Port
+	}
+	// Each attempt logs in to every standby. Without a delay, that would occupy a core during the failover.
+	list.retryDelay = 40 * time.Millisecond
+	return list
 }
 
 // As returns a copy that connects as another user.
@@ -392,7 +407,7 @@ func (w *Writer) run(ctx context.Context, n int) {
 			w.fails, w.fail = w.fails+1, err
 		}
 		w.mu.Unlock()
-		mono.Sleep(ctx, reconnectInterval+time.Duration(w.delay.Load()))
+		mono.Sleep(ctx, reconnectInterval+s.retryDelay+time.Duration(w.delay.Load()))
 	}
 }
 

@@ -1,10 +1,11 @@
 // Package patroni runs a cluster of Debian's Patroni, with HAProxy in front of it, for benchmarks.
 // It needs the packages patroni, python3-etcd and haproxy.
 //
-// Begin with Start. The test of the migration guide, in migration_test.go, uses containers instead.
+// Begin with Start. The test of the migration guide, in tests/deployment/patroni, uses containers instead.
 package patroni
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -42,7 +43,8 @@ type Options struct {
 
 // A Cluster is a set of Patroni nodes.
 type Cluster struct {
-	Nodes []*Node
+	Nodes     []*Node
+	HAProxies []*servers.Program
 
 	t testing.TB
 }
@@ -68,7 +70,7 @@ func Start(t testing.TB, o Options) *Cluster {
 		n := &Node{
 			Name:     fmt.Sprint("node", i),
 			Config:   filepath.Join(dir, "patroni.yml"),
-			DataDir:  filepath.Join(dir, "data"),
+			DataDir:  filepath.Join(cmp.Or(at.Volume, dir), "data"),
 			SQL:      superuserAt(t, at, servers.Port(t)),
 			restPort: servers.Port(t),
 		}
@@ -90,7 +92,7 @@ func (n *Node) config(o Options) map[string]any {
 	dcs := object{"postgresql": object{"use_pg_rewind": true}}
 	maps.Copy(dcs, o.DCS)
 
-	dir := filepath.Dir(n.DataDir)
+	dir := filepath.Dir(n.Config)
 	rest := fmt.Sprintf("%s:%d", n.SQL.Host, n.restPort)
 	postgres := n.SQL.Host + ":" + n.SQL.Port
 	return object{
@@ -148,7 +150,7 @@ func (c *Cluster) StartHAProxy(at servers.Place, checks string) harness.Server {
 
 	path := filepath.Join(c.t.TempDir(), "haproxy.cfg")
 	servers.WriteFile(c.t, path, config)
-	servers.StartProgramAt(c.t, at, "/usr/sbin/haproxy", "-db", "-f", path)
+	c.HAProxies = append(c.HAProxies, servers.StartProgramAt(c.t, at, "/usr/sbin/haproxy", "-db", "-f", path))
 	return front
 }
 
@@ -165,29 +167,43 @@ func (c *Cluster) Ctl(args ...string) string {
 	return string(out)
 }
 
-// Leader returns the node that holds the leader lock.
-func (c *Cluster) Leader() *Node {
+// WithRole returns the nodes that "patronictl list" shows with that role, such as "Sync Standby".
+func (c *Cluster) WithRole(role string) (nodes []*Node) {
 	c.t.Helper()
 	var members []struct{ Member, Role string }
 	if err := json.Unmarshal([]byte(c.Ctl("list", "-f", "json")), &members); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, m := range members {
-		if m.Role == "Leader" {
-			return c.Nodes[slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.Name == m.Member })]
+		if m.Role == role {
+			nodes = append(nodes, c.Nodes[slices.IndexFunc(c.Nodes, func(n *Node) bool { return n.Name == m.Member })])
 		}
 	}
-	c.t.Fatalf("Patroni has no leader: %v", members)
-	return nil
+	return nodes
+}
+
+// Leader returns the node that holds the leader lock.
+func (c *Cluster) Leader() *Node {
+	c.t.Helper()
+	leaders := c.WithRole("Leader")
+	if len(leaders) == 0 {
+		c.t.Fatalf("Patroni has no leader:\n%s", c.Ctl("list"))
+	}
+	return leaders[0]
+}
+
+// Instances returns a client of each node's PostgreSQL.
+func (c *Cluster) Instances() (all []harness.Server) {
+	for _, n := range c.Nodes {
+		all = append(all, n.SQL)
+	}
+	return all
 }
 
 // AwaitHealthy waits until all other nodes stream from one primary.
 func (c *Cluster) AwaitHealthy(timeout time.Duration) {
 	c.t.Helper()
-	var all []harness.Server
-	for _, n := range c.Nodes {
-		all = append(all, n.SQL)
-	}
+	all := c.Instances()
 	harness.Await(c.t, timeout, "all of Patroni's standbys stream", func() (string, bool) {
 		return harness.HasStandbys(len(all)-1, all...)
 	})
