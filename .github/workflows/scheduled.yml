@@ -24,10 +24,10 @@ jobs:
     needs: list
     runs-on: ubuntu-latest
     # The scripts fetch packages from Debian. Some suites create namespaces or start a Docker engine, whose
-    # storage can't be on the container's overlay file system.
+    # storage can't be on the container's overlay file system. The same holds for the data of the benchmark.
     container:
       image: golang:1.26-bookworm
-      options: --init --privileged --volume /var/lib/docker
+      options: --init --privileged --volume /var/lib/docker --volume /var/tmp
     timeout-minutes: 240
     strategy:
       fail-fast: false

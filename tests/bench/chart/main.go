@@ -3,8 +3,12 @@
 //
 //	go run ./tests/bench/chart
 //
-// "./test bench" writes that file, with the summary lines of "./test measure". Lines that start with "#" say what was
-// measured, and on which machine.
+// That file has the summary lines of "./test measure". A line that starts with "#" describes the setup in which the
+// following ones were measured. "./test bench" records each row with
+//
+//	go run ./tests/bench/chart FILE
+//
+// which first adds the results in FILE, of the same format, and removes those that they replace.
 package main
 
 import (
@@ -29,12 +33,15 @@ func main() {
 }
 
 func run() error {
-	header, results, err := readResults(resultsFile)
+	results, err := readResults(append([]string{resultsFile}, os.Args[1:]...)...)
 	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(resultsFile, []byte(formatResults(results)), 0o644); err != nil {
 		return err
 	}
 	if err := os.WriteFile(chartFile, []byte(chart(results)), 0o644); err != nil {
 		return err
 	}
-	return doctest.Write(tablePage, tableSection, table(header, results))
+	return doctest.Write(tablePage, tableSection, table(results))
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"html"
 	"slices"
@@ -8,14 +9,60 @@ import (
 	"time"
 )
 
-func (s scenario) replication() string {
-	if s.synchronous {
-		return "synchronous"
+// variant says how the cluster differs from the usual one, as a suffix of the fault's description.
+func (s scenario) variant() string {
+	suffix := s.proxies
+	if !s.synchronous {
+		suffix += ", asynchronous"
 	}
-	return "asynchronous"
+	if s.inUse {
+		suffix += ", cluster in use"
+	}
+	return suffix
 }
 
-func (r result) isPatroni() bool { return strings.HasPrefix(r.system, "Patroni") }
+func (s scenario) description() string { return faults[s.fault].description + s.variant() }
+
+func (r result) isPatroni() bool { return strings.HasPrefix(systems[r.system].name, "patroni") }
+
+// route says how the clients found the master.
+func (r result) route() string {
+	switch {
+	case r.hostList:
+		return "list of hosts"
+	case r.isPatroni():
+		return "HAProxy"
+	default:
+		return "proxy"
+	}
+}
+
+// bestRoutes omits each result for which the same system has a lower median with another route.
+func bestRoutes(results []result) []result {
+	return slices.DeleteFunc(slices.Clone(results), func(r result) bool {
+		return slices.ContainsFunc(results, func(other result) bool {
+			isBetter := cmp.Or(cmp.Compare(other.median, r.median), compareRows(other, r)) < 0
+			return other.scenario == r.scenario && other.system == r.system && isBetter
+		})
+	})
+}
+
+// footnotes returns the descriptions of the results' setups. If there are several, they are numbered, and marks has
+// the number to append to a result of each setup.
+func footnotes(results []result) (notes []string, marks map[string]string) {
+	marks = map[string]string{}
+	for _, r := range results {
+		if marks[r.setup] == "" {
+			mark := fmt.Sprintf("[%d]", len(notes)+1)
+			marks[r.setup] = " " + mark
+			notes = append(notes, mark+" "+r.setup)
+		}
+	}
+	if len(notes) == 1 {
+		return []string{results[0].setup}, nil
+	}
+	return notes, marks
+}
 
 func seconds(d time.Duration) string {
 	if d < time.Second {
@@ -38,28 +85,24 @@ func byScenario(results []result) [][]result {
 	return groups
 }
 
-// table returns all results in Markdown, followed by the header.
-func table(header string, results []result) string {
+// table returns all results in Markdown, followed by their setups.
+func table(results []result) string {
+	notes, marks := footnotes(results)
 	var b strings.Builder
-	b.WriteString("| fault | system | median (s) | maximum (s) | runs |\n|---|---|---|---|---|\n")
+	b.WriteString("| fault | system | clients use | median (s) | maximum (s) | runs |\n|---|---|---|---|---|---|\n")
 	for _, group := range byScenario(results) {
-		fault := group[0].fault + group[0].proxies
-		if !group[0].synchronous {
-			fault += ", asynchronous"
-		}
-		if group[0].inUse {
-			fault += ", cluster in use"
-		}
+		fault := group[0].description()
 		for _, r := range group {
 			median := seconds(r.median)
 			if r.storeElection > 0 {
 				median += " (" + seconds(r.storeElection) + ")"
 			}
-			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s |\n", fault, r.system, median, seconds(r.maximum), r.runs)
+			fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s |\n",
+				fault, systems[r.system].description, r.route(), median, seconds(r.maximum), r.runs+marks[r.setup])
 			fault = ""
 		}
 	}
-	return b.String() + "\n" + header
+	return b.String() + "\n" + strings.Join(notes, "\n\n") + "\n"
 }
 
 // The dimensions of the chart, in pixels.
@@ -67,7 +110,7 @@ const (
 	chartWidth = 880
 	margin     = 20
 	barStart   = 220
-	longestBar = 440
+	longestBar = 400
 	barHeight  = 16
 	lineHeight = 24
 )
@@ -76,11 +119,13 @@ const (
 // that the other bars remain readable.
 const chartRange = 45 * time.Second
 
-// chart returns an SVG bar chart, on a linear scale, of the scenarios in which Patroni was measured too.
+// chart returns an SVG bar chart, on a linear scale, of the scenarios in which Patroni was measured too. Each system
+// has one bar, for its better route.
 func chart(results []result) string {
-	groups := slices.DeleteFunc(byScenario(results), func(group []result) bool {
+	groups := slices.DeleteFunc(byScenario(bestRoutes(results)), func(group []result) bool {
 		return !slices.ContainsFunc(group, result.isPatroni)
 	})
+	notes, marks := footnotes(slices.Concat(groups...))
 	length := func(d time.Duration) int { return int(longestBar * min(d, chartRange) / chartRange) }
 
 	var b strings.Builder
@@ -98,23 +143,30 @@ func chart(results []result) string {
 	text(margin, ` font-size="17" font-weight="bold"`, title)
 	for _, group := range groups {
 		y += lineHeight * 3 / 2
-		text(margin, ` font-weight="bold"`, fmt.Sprintf("%s, %s replication", group[0].fault, group[0].replication()))
+		text(margin, ` font-weight="bold"`, group[0].description())
 		for _, r := range group {
 			y += lineHeight
 			fill := ` fill="#15803d"`
 			if r.isPatroni() {
 				fill = ` fill="#475569"`
 			}
-			label := fmt.Sprintf("%s s (n = %s)", seconds(r.median), r.runs)
+			label := fmt.Sprintf("%s s (%s, n = %s)%s", seconds(r.median), r.route(), r.runs, marks[r.setup])
 			if r.maximum > chartRange {
 				label = "… " + label
 			}
 
-			text(margin, "", r.system)
+			text(margin, "", systems[r.system].description)
 			bar(r.maximum, fill+` opacity="0.3"`)
 			bar(r.median, fill)
 			text(barStart+length(r.maximum)+margin/2, "", label)
 		}
+	}
+
+	y += lineHeight / 2
+	notes = append(notes, "Replication is synchronous, which is the default of neither system.")
+	for _, note := range notes {
+		y += lineHeight
+		text(margin, ` font-size="13"`, note)
 	}
 
 	return fmt.Sprintf(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" role="img"
