@@ -82,7 +82,8 @@ func TestRestoreAfterChangesOfMaster(t *testing.T) {
 			pgBackRest := configurePgBackRest(t, a)
 			if tool == "pgbackrest" {
 				harness.RequireProgram(t, tool)
-				command = pgBackRest + ` --pg1-path="$(pwd -P)" archive-push %p` // the keepers share a host
+				command = "flock " + a.Path("wal/main.lock") + " " + pgBackRest +
+					` --pg1-path="$(pwd -P)" archive-push %p` // the keepers share a host
 			}
 			slow := fmt.Sprintf("if [ -e %s ]; then sleep 2; fi; %s", a.Path("slow"), command)
 			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{

@@ -54,8 +54,8 @@ func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 	}
 	mustOnHost(standby, backupHostScript)
 	mustOnHost(master, backupScript)
-	c.Patch(`{"pgParameters": {"archive_command":
-		"pgbackrest --config=${PWD%%/postgres}.conf --stanza=passwords archive-push %p"}}`)
+	c.Patch(`{"pgParameters": {"archive_command": "flock ` + c.Dir + `/repo/passwords.lock ` +
+		`pgbackrest --config=${PWD%%/postgres}.conf --stanza=passwords archive-push %p"}}`)
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(4*waitTimeout, "select current_setting('archive_mode') = 'always' and "+
 			"current_setting('archive_command') like '%PWD%'", "true")

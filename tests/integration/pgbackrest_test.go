@@ -71,7 +71,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	run(env(c, "keeper="+master.DataDir, "port="+master.Port, "sockets=/tmp", "su="+harness.Superuser,
 		"su_passwordfile="+filepath.Join(c.Dir, "su.password")), "bash", "-c", backupScript)
 	// The keepers share one configuration file here, which names the first master's data directory.
-	c.Patch(`{"pgParameters": {"archive_command": "pgbackrest --config=` + config +
+	c.Patch(`{"pgParameters": {"archive_command": "flock ` + repo + `/main.lock pgbackrest --config=` + config +
 		` --stanza=main --pg1-path=$PWD archive-push %p"}}`)
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(4*waitTimeout, "show archive_mode", "always")

@@ -4,7 +4,7 @@ stolonctl update --patch --file - <<JSON
   "automaticPgRestart": true,
   "pgParameters": {
     "archive_mode": "always",
-    "archive_command": "pgbackrest --config=$config --stanza=$stanza archive-push %p"
+    "archive_command": "flock $repo/$stanza.lock pgbackrest --config=$config --stanza=$stanza archive-push %p"
   }
 }
 JSON

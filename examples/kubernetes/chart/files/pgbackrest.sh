@@ -8,6 +8,11 @@ set -euo pipefail
 # version or system identifier is refused, unless it has that VERSION: it then gets a new directory in the stanza.
 archive() {
   local output status=0 no_matching_stanza=103
+  # On a shared volume, all keepers would write the same temporary file. The lock lasts until this script exits.
+  if [[ ${PGBACKREST_REPO1_TYPE:-posix} =~ ^(posix|cifs)$ && -d $PGBACKREST_REPO1_PATH ]]; then
+    exec 9>>"$PGBACKREST_REPO1_PATH/$PGBACKREST_STANZA.lock"
+    flock 9
+  fi
   output=$(pgbackrest archive-push "$1" 2>&1) || status=$?
   if [[ $status == "$no_matching_stanza" && ! -e standby.signal ]]; then
     if [[ ${2:-} == "upgraded-to-$(<PG_VERSION)" ]]; then
