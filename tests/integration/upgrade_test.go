@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/tests/lib/harness"
 	"stolon/tests/lib/servers"
 )
@@ -40,26 +41,201 @@ func newerPostgres(t *testing.T) string {
 	return dir
 }
 
-// steps runs a script of the page as the user of the keeper k.
-func steps(t *testing.T, c *harness.Cluster, k *harness.Keeper, script string, more ...string) {
-	t.Helper()
-	cmd := exec.Command("bash", "-c", script)
+// trySteps runs a script of the page for the cluster c, with the uid of the keeper k.
+func trySteps(c *harness.Cluster, k *harness.Keeper, script string, more ...string) (string, error) {
+	const runuser = `runuser() { "${@:4}"; }` + "\n" // only root may run it, and the test's user owns the data
+	cmd := exec.Command("bash", "-c", runuser+script)
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(programs.ctl)+":"+os.Getenv("PATH"),
 		"new="+os.Getenv("NEWER_PGBIN"), "uid="+k.UID, "su="+harness.Superuser, "repl="+harness.Replication)
 	cmd.Env = append(append(cmd.Env, c.Environment()...), more...)
-	if out, err := cmd.CombinedOutput(); err != nil {
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// steps is like trySteps for a script that must succeed.
+func steps(t *testing.T, c *harness.Cluster, k *harness.Keeper, script string, more ...string) {
+	t.Helper()
+	if out, err := trySteps(c, k, script, more...); err != nil {
 		t.Fatalf("%v\n%s\n%s", err, script, out)
 	}
+}
+
+// A cutover replaces the keepers of the cluster main with those of next. Each list begins with the master.
+type cutover struct {
+	t                       *testing.T
+	main, next              *harness.Cluster
+	publishers, subscribers []*harness.Keeper
+	subscription            string
+	// to sets the script's connection string of the subscriber, and bin has the subscriber's programs.
+	to, bin string
+	writer  *harness.Writer
+}
+
+func stopSentinelAndKeepers(c *harness.Cluster, keepers []*harness.Keeper) {
+	c.Sentinels[0].Stop()
+	for _, k := range keepers {
+		k.Stop()
+	}
+}
+
+// startKeepersIn starts keepers, which may have been another cluster's, as those of c.
+func startKeepersIn(c *harness.Cluster, bin string, keepers ...*harness.Keeper) {
+	for _, k := range keepers {
+		k.Flags = []string{
+			"--pg-bin-path=" + bin, "--cluster-name=" + c.Name, "--store-endpoints=" + servers.Endpoints(c.Members),
+		}
+		k.Start()
+	}
+}
+
+// settle runs settle.sh on the machine of the keeper k.
+func (o cutover) settle(k *harness.Keeper) (string, error) {
+	return trySteps(o.main, o.subscribers[0], settleScript, o.to, "sub="+o.subscription, "data="+k.DataDir)
+}
+
+// exchangeKeepers runs the steps that follow settle.sh.
+func (o cutover) exchangeKeepers() {
+	stopSentinelAndKeepers(o.next, o.subscribers)
+	startKeepersIn(o.main, o.bin, o.subscribers...)
+	o.main.Sentinels[0].Start()
+}
+
+func (o cutover) complete() {
+	o.t.Helper()
+	at := time.Now()
+	stopSentinelAndKeepers(o.main, o.publishers)
+	if out, err := o.settle(o.publishers[0]); err != nil {
+		o.t.Fatalf("settle.sh: %v\n%s", err, out)
+	}
+	o.exchangeKeepers()
+	o.writer.AwaitRowsSince(o.t, 4*waitTimeout, time.Now(), 20)
+	o.t.Logf("at the cutover %q clients waited for %s", o.subscription, o.writer.Gap(at).Round(100*time.Millisecond))
+}
+
+func (o cutover) wantRefusal(k *harness.Keeper, reason string) {
+	o.t.Helper()
+	before := o.main.Data().Cluster.UID
+	if out, err := o.settle(k); err == nil || !strings.Contains(out, reason) {
+		o.t.Fatalf("settle.sh has ended with %v, want a refusal with %q:\n%s", err, reason, out)
+	}
+	if o.main.Data().Cluster.UID != before {
+		o.t.Fatal("settle.sh has replaced the cluster despite its refusal")
+	}
+}
+
+// restartCluster starts a stopped cluster as the page says for a refusal.
+func restartCluster(c *harness.Cluster, keepers []*harness.Keeper) {
+	keepers[0].Start()
+	c.Sentinels[0].Start()
+	keepers[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	for _, k := range keepers[1:] {
+		k.Start()
+	}
+}
+
+// awaitReplication waits until clients are served, and both databases have received what was written until then.
+func (o cutover) awaitReplication() {
+	o.t.Helper()
+	o.writer.AwaitRowsSince(o.t, 4*waitTimeout, time.Now(), 5)
+	o.subscribers[0].SQL().With("dbname=second").AwaitQuery(4*waitTimeout,
+		"select bool_and(srsubstate = 'r') from pg_subscription_rel", "true")
+	publisher := o.publishers[0].SQL()
+	publisher.AwaitQuery(4*waitTimeout, "select count(*) from pg_replication_slots where active and "+
+		"confirmed_flush_lsn >= '"+publisher.Query("select pg_current_wal_flush_lsn()::text")+"'", "2")
+}
+
+// checkRefusals attempts the cutover with each kind of incomplete replication, and repairs that afterwards.
+func (o cutover) checkRefusals() {
+	master := o.publishers[0]
+	publisher, subscriber := master.SQL().With("dbname=second"), o.subscribers[0].SQL().With("dbname=second")
+	onBoth := func(statement string) {
+		publisher.Query(statement)
+		subscriber.Query(statement)
+	}
+	attempt := func(reason string) {
+		o.t.Helper()
+		stopSentinelAndKeepers(o.main, o.publishers)
+		o.wantRefusal(master, reason)
+		restartCluster(o.main, o.publishers)
+	}
+	alter, table := "alter subscription "+o.subscription, "added_"+o.subscription
+	const unapplied = "database second has changes that have not arrived"
+
+	o.awaitReplication()
+	subscriber.Query(alter + " disable")
+	publisher.Query("insert into attempts values ('disabled')")
+	attempt("database second has tables that are not replicated")
+	subscriber.Query(alter + " enable")
+
+	// The worker runs until the end, but doesn't apply the last commit.
+	o.awaitReplication()
+	o.wantRefusal(master, "postmaster.pid")
+	session := subscriber.Session()
+	session("begin; lock table attempts")
+	publisher.Query("insert into attempts values ('blocked')")
+	attempt(unapplied)
+	session("rollback")
+
+	// A table is not subscribed, and then its first copy fails.
+	o.awaitReplication()
+	onBoth("create table " + table + " (n int)")
+	publisher.Query("insert into " + table + " values (1)")
+	attempt(table)
+	o.awaitReplication()
+	subscriber.Query("alter table " + table + " add constraint fails check (false)")
+	subscriber.Query(alter + " refresh publication")
+	attempt(table)
+	subscriber.Query("alter table " + table + " drop constraint fails")
+
+	// A database is missing, and then has no subscription.
+	o.awaitReplication()
+	publisher.Query(`create database "it's new"`)
+	master.SQL().With(`dbname='it\'s new'`).Query("create table forgotten as select 1")
+	stopSentinelAndKeepers(o.main, o.publishers)
+	o.wantRefusal(master, `"it's new" does not exist`)
+	subscriber.Query(`create database "it's new"`)
+	o.wantRefusal(master, "forgotten")
+	for _, standby := range o.publishers[1:] {
+		o.wantRefusal(standby, "is not that of the master")
+	}
+	restartCluster(o.main, o.publishers)
+	onBoth(`drop database "it's new" with (force)`)
+
+	// The worker fails repeatedly from the last commit on, and the reader ignores the refusal.
+	o.awaitReplication()
+	subscriber.Query("alter table attempts add constraint fails check (false) not valid")
+	publisher.Query("insert into attempts values ('failing')")
+	stopSentinelAndKeepers(o.main, o.publishers)
+	o.wantRefusal(master, unapplied)
+	o.checkExchangeAfterRefusal()
+	subscriber.Query("alter table attempts drop constraint fails")
+	o.awaitReplication()
+}
+
+// checkExchangeAfterRefusal checks that the subscribers serve no clients, and returns them to their own cluster.
+func (o cutover) checkExchangeAfterRefusal() {
+	o.exchangeKeepers()
+	o.main.AwaitData(4*waitTimeout, "the master has failed, and is not replaced", func(cd *cluster.ClusterData) bool {
+		return cd.Keepers[o.subscribers[0].UID] != nil && cd.DBOf(o.subscribers[0].UID) == nil &&
+			cd.Master().Spec.KeeperUID == o.publishers[0].UID && !cd.Master().Status.Healthy
+	})
+
+	stopSentinelAndKeepers(o.main, o.subscribers)
+	restartCluster(o.main, o.publishers)
+	startKeepersIn(o.next, o.bin, o.subscribers[0])
+	o.next.Sentinels[0].Start()
+	o.subscribers[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	startKeepersIn(o.next, o.bin, o.subscribers[1:]...)
 }
 
 const majorVersion = "select current_setting('server_version_num')::int / 10000"
 
 // By logical replication to a second cluster, whose keepers take the place of the first
-// one's, and back without losing what was written in between.
+// one's, and back without losing what was written in between. Both cutovers are refused while rows are missing.
 func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	t.Parallel()
 	newer := newerPostgres(t)
-	logical := harness.Parameters(map[string]string{"wal_level": "logical"})
+	logical := harness.Parameters(map[string]string{"wal_level": "logical", "wal_retrieve_retry_interval": "500ms"})
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: defaults(harness.Spec{"pgParameters": logical})})
 	p := c.AddProxy()
 	p.Flags = []string{"--hold-timeout=10m"}
@@ -70,6 +246,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	p.SQL().Query("create table numbered (n serial primary key, at text)")
 	p.SQL().Query("insert into numbered (at) values ('before')")
 	w := harness.StartWriter(p.SQL())
+	w.Throttle(10 * time.Millisecond)
 	w.AwaitRows(t, waitTimeout, 20)
 
 	next := harness.New(t)
@@ -102,36 +279,22 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	const second = " dbname=second"
 	older.SQL().Query("create database second")
 	newMaster.SQL().Query("create database second")
-	older.SQL().With(second).Query("create table notes as select 'before' as at")
+	older.SQL().With(second).Query("create table notes as select 'before' as at; create table attempts (kind text)")
 	withoutRoles := regexp.MustCompile(`.*pg_dumpall.*`).ReplaceAllString(replicateScript, "")
 	steps(t, c, newMaster, withoutRoles, from+second, to+second)
-	newMaster.SQL().With(second).AwaitQuery(4*waitTimeout, "select srsubstate::text from pg_subscription_rel", "r")
 
-	// move has the keepers, which are another cluster's, serve this one.
-	move := func(to *harness.Cluster, bin string, keepers ...*harness.Keeper) {
-		steps(t, to, keepers[0], takeScript)
-		for _, k := range keepers {
-			k.Flags = []string{
-				"--pg-bin-path=" + bin,
-				"--cluster-name=" + to.Name,
-				"--store-endpoints=" + servers.Endpoints(to.Members),
-			}
-			k.Start()
-		}
+	oldKeepers, newKeepers := []*harness.Keeper{older}, []*harness.Keeper{newMaster, newStandby}
+	there := cutover{
+		t: t, main: c, next: next, writer: w,
+		publishers: oldKeepers, subscribers: newKeepers, subscription: "there", to: to, bin: newer,
 	}
+	there.checkRefusals()
+	c.Patch(`{"pgParameters": {"archive_mode": "on", "archive_command": "true"}}`)
 	steps(t, c, newMaster, sequencesScript, from, to)
-	at := time.Now()
-	c.Sentinels[0].Stop()
-	older.Stop()
-	steps(t, c, newMaster, settleScript, from, to)
-	steps(t, c, newMaster, settleScript, from+second, to+second)
-	next.Sentinels[0].Stop()
-	newStandby.Stop()
-	newMaster.Stop()
-	move(c, newer, newMaster, newStandby)
-	c.Sentinels[0].Start()
-	w.AwaitRowsSince(t, 4*waitTimeout, at, 20)
-	t.Logf("by logical replication clients waited for %s", w.Gap(at).Round(100*time.Millisecond))
+	there.complete()
+	if got := p.SQL().Query("show archive_mode"); got != "off" {
+		t.Errorf("archive_mode of the new version is %s, want off", got)
+	}
 	if now := p.SQL().Query(majorVersion); now == before {
 		t.Errorf("PostgreSQL is %s, as before", now)
 	}
@@ -143,27 +306,24 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	newStandby.AwaitLog(4*waitTimeout, 0, "rejoined with the existing data")
 
 	// The old one follows as a cluster of its own, and takes over again.
-	move(next, harness.PGBin(), older)
+	steps(t, next, older, takeScript)
+	startKeepersIn(next, harness.PGBin(), older)
 	next.Sentinels[0].Start()
 	awaitNormal(next, "")
 	steps(t, next, older, returnScript, from, to)
 	older.SQL().AwaitQuery(4*waitTimeout, "select string_agg(at, ',' order by n) from numbered", "before,after")
 	steps(t, next, older, returnScript, from+second, to+second)
 	older.SQL().With(second).AwaitQuery(4*waitTimeout, "select at from notes order by at desc", "before\nafter")
-	there := strings.NewReplacer("there", "back", "back", "there")
-	steps(t, next, older, sequencesScript, "from="+conninfo(newMaster), "to="+conninfo(older))
-	at = time.Now()
-	c.Sentinels[0].Stop()
-	newMaster.Stop()
-	newStandby.Stop()
-	steps(t, next, older, there.Replace(settleScript), "from="+conninfo(newMaster), "to="+conninfo(older))
-	steps(t, next, older, there.Replace(settleScript), "to="+conninfo(older)+second)
-	next.Sentinels[0].Stop()
-	older.Stop()
-	move(c, harness.PGBin(), older)
-	c.Sentinels[0].Start()
-	w.AwaitRowsSince(t, 4*waitTimeout, at, 20)
-	t.Logf("on the way back clients waited for %s", w.Gap(at).Round(100*time.Millisecond))
+	back := cutover{
+		t: t, main: c, next: next, writer: w,
+		publishers: newKeepers, subscribers: oldKeepers, subscription: "back",
+		to: "to=" + conninfo(older), bin: harness.PGBin(),
+	}
+	back.checkRefusals()
+	steps(t, next, older, sequencesScript, "from="+conninfo(newMaster), back.to)
+	back.complete()
+	p.SQL().With(second).AwaitQuery(waitTimeout, "select count(*) from attempts, added_there, added_back", "6")
+	p.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_replication_slots where slot_type = 'logical'", "0")
 	if now := p.SQL().Query(majorVersion); now != before {
 		t.Errorf("back again PostgreSQL is %s, not %s", now, before)
 	}

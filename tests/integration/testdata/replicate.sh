@@ -6,5 +6,5 @@ export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 # 2. The rows, and all that is written from now on.
 "$new/psql" -q "$from" -c "create publication there for all tables"
 # A slot's name must be unique among all databases.
-slot=$("$new/psql" -XAt "$from" -c "select 'there_' || md5(current_database())")
+slot=$("$new/psql" -XAt "$from" -c "select 'there_' || oid from pg_database where datname = current_database()")
 "$new/psql" -q "$to" -c "create subscription there connection '$from' publication there with (slot_name = $slot, synchronous_commit = on)"

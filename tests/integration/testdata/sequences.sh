@@ -1,4 +1,4 @@
-set -eu
+set -euo pipefail
 export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 # Sequences are not replicated, so advance them with a safety margin.
 "$new/psql" -XAtq "$from" -c "
