@@ -14,6 +14,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/sentinel/plan"
 	"stolon/internal/status"
 	"stolon/internal/status/live"
 	"stolon/internal/store"
@@ -47,7 +48,8 @@ func newUpgradeCommand(e *env) *cobra.Command {
 	flags.StringVar(&o.writes, "writes", "", "with synchronous replication, until a standby is rebuilt: "+
 		"wait or asynchronous; required with --to and with --rollback")
 	flags.StringArrayVar(&o.set, "set", nil, "NAME=VALUE of pgParameters for the new version, such as archive_command")
-	flags.DurationVar(&o.timeout, "timeout", 10*time.Minute, "how long the checks may take")
+	flags.DurationVar(&o.timeout, "timeout", 10*time.Minute,
+		"how long the checks may take, and how long commits may wait once the standbys are rebuilt")
 	flags.BoolVar(&o.finish, "finish", false, "delete the old version's data, which rules out a rollback")
 	flags.BoolVar(&o.rollback, "rollback", false, "return to the old version's data, and lose what was written since")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "run the checks, and change nothing")
@@ -84,7 +86,7 @@ func (o *upgradeOptions) run(e *env, _ []string) error {
 		return fmt.Errorf(`the upgrade to %d must end first; see "stolonctl status"`, u.To)
 	}
 	e.printf("The upgrade to PostgreSQL %d has begun already.\n", u.To)
-	return e.runPlan(actionPlan{prompt: promptNever, apply: func() error { return followUpgrade(e, u, false) }})
+	return e.runPlan(actionPlan{prompt: promptNever, apply: func() error { return o.follow(e, u) }})
 }
 
 // checkUpgradable returns an error if a process would not take part in an upgrade.
@@ -174,7 +176,13 @@ func (o *upgradeOptions) start(e *env, st *store.State) error {
 	if writesErr != nil {
 		checks.findings = []string{writesErr.Error()}
 	}
-	if e.dryRun || e.prompts(promptAlways) { // the operator must see the warnings before the question
+	// Like a restart of the master, the upgrade ends every standby's stream (protocol.md W7).
+	restart := plan.RestartRequest{Keepers: []string{master.KeeperUID}, Single: true, InPlace: true, IgnoreLag: true}
+	if err := testLogins(e, st.Data, restart); err != nil {
+		checks.findings = append(checks.findings, err.Error())
+	}
+	// The operator must see the warnings before the question, and no upgrade may begin after a finding.
+	if e.dryRun || e.prompts(promptAlways) || len(checks.findings) > 0 {
 		if _, err := checks.run(true); err != nil {
 			return err
 		}
@@ -193,8 +201,16 @@ func (o *upgradeOptions) start(e *env, st *store.State) error {
 		if err != nil {
 			return err
 		}
-		return followUpgrade(e, &cluster.Upgrade{ID: id, From: from, Master: master}, false)
+		return o.follow(e, &cluster.Upgrade{ID: id, From: from, Master: master})
 	}})
+}
+
+// follow waits until the new version has its standbys, and acknowledges commits.
+func (o *upgradeOptions) follow(e *env, u *cluster.Upgrade) error {
+	if err := followUpgrade(e, u, false); err != nil {
+		return err
+	}
+	return e.verifyCommits(o.timeout)
 }
 
 // upgradeChecks asks the keepers to check their hosts for an upgrade.

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -182,4 +183,44 @@ func TestMajorUpgradeWithPgBackRest(t *testing.T) {
 	u.shell(`PGPASSWORD=$(cat "$su_passwordfile") pgbackrest --config="$config" --stanza="$stanza" backup --type=full`,
 		append(env, "PGBACKREST_PG1_PATH="+standby.PGDir(), "PGBACKREST_PG1_PORT="+standby.Port)...)
 	wantFiles("backup/main/*F/backup.manifest")
+}
+
+// The standbys' streams outlast a changed password, but their base backups of the new version would fail.
+func TestMajorUpgradeTestsTheReplicationLogin(t *testing.T) {
+	t.Parallel()
+	u := startUpgradable(t, 2, synchronously())
+
+	u.sql.Query("alter role " + harness.Replication + " password 'changed'")
+	u.run(1, u.args("--writes=wait", "--dry-run"), "password authentication failed")
+	u.run(1, u.args("--writes=wait"), "password authentication failed", "nothing has changed")
+	u.wantServing(u.from)
+
+	u.sql.Query("alter role " + harness.Replication + " password '" + harness.ReplicationPassword + "'")
+	u.run(0, u.args("--writes=wait", "--dry-run"), "All checks have passed")
+}
+
+// One of two required standbys is lost during the upgrade. The cluster then goes back with a parameter that only the
+// new version knows.
+func TestMajorUpgradeReportsWaitingCommitsAndUnknownParameter(t *testing.T) {
+	t.Parallel()
+	u := startUpgradable(t, 3, harness.Spec{
+		"synchronousReplication": true, "minSynchronousStandbys": 2, "maxSynchronousStandbys": 2,
+	})
+	const settings = "select name from pg_settings where vartype = 'bool' and context = 'user' and setting = 'on'"
+	known := strings.Fields(u.sql.Query("select name from pg_settings"))
+	u.writer.Stop()
+	_, standbys := u.Roles()
+
+	ctl, release := u.holdPgUpgrade("--writes=wait", "--timeout=40s")
+	standbys[1-slices.Index(standbys, u.fallback())].Stop()
+	release()
+	u.want(ctl, 4, "PostgreSQL was upgraded", "commits still wait")
+
+	added := slices.DeleteFunc(strings.Fields(u.sql.Query(settings)), func(name string) bool {
+		return slices.Contains(known, name)
+	})[0]
+	u.Patch(`{"minSynchronousStandbys": 1, "pgParameters": {"` + added + `": "on"}}`)
+	u.run(0, []string{"upgrade", "--rollback", "--yes", "--writes=wait"})
+	u.sql.AwaitQuery(upgradeTimeout, majorVersion, u.from)
+	awaitProblem(t, u.Cluster, added)
 }
