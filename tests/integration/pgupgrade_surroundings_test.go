@@ -224,3 +224,18 @@ func TestMajorUpgradeReportsWaitingCommitsAndUnknownParameter(t *testing.T) {
 	u.sql.AwaitQuery(upgradeTimeout, majorVersion, u.from)
 	awaitProblem(t, u.Cluster, added)
 }
+
+// pg_upgrade 18 compares the number of subscriptions with a parameter of the new version, whose default is 10.
+func TestMajorUpgradeWithManySubscriptions(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 17 {
+		t.Skip("pg_upgrade keeps subscriptions only from 17 on: UPGRADE_FROM=17 UPGRADE_TO=18 ./test upgrade")
+	}
+	u := startUpgradable(t, 2, harness.Spec{})
+	for _, name := range strings.Fields("a b c d e f g h i j k") {
+		u.sql.Query("create subscription " + name + " connection '' publication p with (connect = false)")
+	}
+
+	u.run(1, u.args("--dry-run"), "max_active_replication_origins")
+	u.run(0, u.args("--dry-run", "--set=max_active_replication_origins=11"), "All checks have passed")
+}

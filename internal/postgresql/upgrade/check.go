@@ -31,7 +31,7 @@ const (
 // extensions. Other parameters, such as shared_buffers or statement_timeout, could only harm pg_upgrade.
 var schemaParameters = strings.Fields(`shared_preload_libraries dynamic_library_path extension_control_path wal_level
 	max_locks_per_transaction max_prepared_transactions max_replication_slots max_worker_processes
-	dynamic_shared_memory_type`)
+	dynamic_shared_memory_type max_active_replication_origins output_plugin_libraries`)
 
 // Check returns everything that prevents the upgrade on this host, and notes on what the upgrade destroys there. The
 // check continues after a finding, unless the remaining checks depend on the one that failed. Check doesn't change the
