@@ -235,7 +235,10 @@ const majorVersion = "select current_setting('server_version_num')::int / 10000"
 func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	t.Parallel()
 	newer := newerPostgres(t)
-	logical := harness.Parameters(map[string]string{"wal_level": "logical", "wal_retrieve_retry_interval": "500ms"})
+	logical := harness.Parameters(map[string]string{
+		"wal_level": "logical", "wal_retrieve_retry_interval": "500ms",
+		"wal_sender_timeout": "10s", // a blocked subscriber delays its publisher's shutdown for that long
+	})
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: defaults(harness.Spec{"pgParameters": logical})})
 	p := c.AddProxy()
 	p.Flags = []string{"--hold-timeout=10m"}
