@@ -311,6 +311,8 @@ func awaitReplacedMaster(d *draft, u *cluster.Upgrade) {
 		failure = "its keeper is not running"
 	case master.Report != nil && master.Report.StartFailures >= cluster.MaxStartFailures:
 		failure = "PostgreSQL does not start: " + master.Report.StartError
+	case master.Report != nil && master.Report.Reverted && u.Phase == cluster.UpgradeStarting:
+		failure = "PostgreSQL does not start with the changed pgParameters"
 	case master.ConvergenceTimedOut, master.Converged && !master.Healthy:
 		failure = "PostgreSQL has not become ready"
 	}
