@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -202,7 +201,7 @@ func findBinaries() error {
 		if os.Getenv(p.env) != "" {
 			continue
 		}
-		repo, err := repository()
+		repo, err := servers.Repository()
 		if err != nil {
 			return fmt.Errorf("%w; set %s", err, p.env)
 		}
@@ -215,20 +214,6 @@ func findBinaries() error {
 		os.Setenv(p.env, filepath.Join(repo, "bin", p.name))
 	}
 	return nil
-}
-
-// repository is the directory of the go.mod above the working directory.
-func repository() (string, error) {
-	dir, err := os.Getwd()
-	if err != nil {
-		return "", err
-	}
-	for ; dir != "/"; dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir, nil
-		}
-	}
-	return "", fs.ErrNotExist
 }
 
 func scratchParent() string {

@@ -111,9 +111,9 @@ var built = struct {
 	path string
 }{}
 
-// repository returns the directory of this repository, in which tests run. Programs that were
+// Repository returns the directory of this repository, in which tests run. Programs that were
 // built with -trimpath don't know where their source is.
-func repository() (string, error) {
+func Repository() (string, error) {
 	dir, err := os.Getwd()
 	for err == nil {
 		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
@@ -138,7 +138,7 @@ func EtcdBinary() (string, error) {
 	if built.path != "" {
 		return built.path, nil
 	}
-	repo, err := repository()
+	repo, err := Repository()
 	if err != nil {
 		return "", fmt.Errorf("%w; set ETCD_BIN", err)
 	}
