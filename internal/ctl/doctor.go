@@ -111,7 +111,7 @@ func collectFacts(e *env) (status.Facts, error) {
 	}, nil
 }
 
-// needsRestartInPlace returns status.Facts.RestartInPlace.
+// needsRestartInPlace reports whether the pending restarts include a switchover that would be refused.
 func needsRestartInPlace(e *env, s live.Snapshot) bool {
 	steps := plan.Restarts(s.State.View, plan.RestartRequest{Pending: true}).Steps
 	isSwitchover := func(step plan.RestartStep) bool { return step.Method == plan.RestartBySwitchover }

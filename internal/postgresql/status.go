@@ -191,5 +191,6 @@ type Termination struct {
 	MayKill bool
 }
 
-// PageSize is the least I/O that counts as progress. An idle process reads and writes a few bytes for each signal.
+// PageSize is the default size of PostgreSQL's pages, in bytes (BLCKSZ). Less I/O than that doesn't count as progress,
+// because an idle process reads and writes a few bytes for each signal.
 const PageSize = 8 << 10

@@ -196,7 +196,7 @@ func (c *checker) recordPublished(check routing.Check) {
 		zap.String("mode", string(check.Mode)), zap.Strings("keepersNotGranting", check.Withheld))
 }
 
-// proxyInfo is the checker's infoFunc.
+// proxyInfo returns the ProxyInfo that a check publishes. It is an infoFunc, so it must not call the router.
 func (c *checker) proxyInfo(plan *checkPlan, forwarding bool) cluster.ProxyInfo {
 	info := c.info.newInfo()
 	info.UID = c.uid
