@@ -110,3 +110,28 @@ func TestRemovingDataRemovesExternalDirectories(t *testing.T) {
 		}
 	}
 }
+
+// Without the list of the tablespaces, pg_basebackup only reports that a directory is not empty. An operator who
+// emptied it would delete data.
+func TestBaseBackupOfTablespacesNamesARejectedSuperuser(t *testing.T) {
+	t.Parallel()
+	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(space) })
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{})})
+	master, _ := c.Roles()
+	master.SQL().Query("create tablespace apart location '" + space + "'")
+
+	k := c.AddKeeper()
+	k.Flags = []string{"--pg-su-auth-method=trust", "--pg-su-passwordfile"} // it has no password
+	k.Start()
+	harness.Await(t, waitTimeout, "the status names the superuser", func() (string, bool) {
+		status, _, _ := c.RunCtl("", "status")
+		return status, strings.Contains(status, "the superuser cannot query the source, which is necessary")
+	})
+
+	k.Stop()
+	k.Flags = nil
+	k.Start()
+	c.AwaitHealthy(2*waitTimeout, 2)
+}

@@ -82,6 +82,9 @@ func (r *rejoiner) baseBackup(
 		// If the source is down, the failure doesn't count: the next attempt follows when it is back.
 		if r.sql.CheckReplicationLogin(ctx, from) == nil {
 			r.backups.failures++
+			if space.Estimated {
+				err = fmt.Errorf("the superuser cannot query the source, which is necessary if it has tablespaces: %w", err)
+			}
 		}
 		return fmt.Errorf("base backup from %s:%s: %w", from.Host, from.Port, err)
 	}
