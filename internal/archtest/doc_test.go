@@ -93,6 +93,7 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		"resync.sh":    "operations/pitr.md",
 		"restore.sh":   "operations/pitr.md",
 		"by_hand.sh":   "operations/switchover.md",
+		"next_spec.sh": "operations/major_upgrade.md",
 		"take.sh":      "operations/major_upgrade.md",
 		"replicate.sh": "operations/major_upgrade.md",
 		"sequences.sh": "operations/major_upgrade.md",

@@ -19,6 +19,8 @@ import (
 
 // The procedure in doc/operations/major_upgrade.md; internal/archtest compares them.
 var (
+	//go:embed testdata/next_spec.sh
+	nextSpecScript string
 	//go:embed testdata/take.sh
 	takeScript string
 	//go:embed testdata/replicate.sh
@@ -228,6 +230,79 @@ func (o cutover) checkExchangeAfterRefusal() {
 	startKeepersIn(o.next, o.bin, o.subscribers[1:]...)
 }
 
+// startNext starts the cluster next, with the spec that the page derives from that of c.
+func startNext(t *testing.T, c *harness.Cluster) (next *harness.Cluster, master, standby *harness.Keeper) {
+	t.Helper()
+	spec := filepath.Join(c.Dir, "next.json")
+	derive := regexp.MustCompile(`stolonctl spec [^>]*>`).FindString(nextSpecScript) // the rest needs an installation
+	steps(t, c, c.Keepers[0], derive+spec)
+
+	next = harness.New(t)
+	next.AddSentinel(spec).Start()
+	next.AddKeeper() // its uid is taken in the first cluster
+	master, standby = next.AddKeeper(), next.AddKeeper()
+	for _, k := range []*harness.Keeper{master, standby} {
+		k.Flags = []string{"--pg-bin-path=" + newerPostgres(t)}
+		k.Start()
+	}
+	next.AwaitHealthy(4*waitTimeout, 2)
+	if m, _ := next.Roles(); m != master {
+		master, standby = standby, master
+	}
+	return next, master, standby
+}
+
+// superuserConninfo returns a function that builds the connection string of a keeper's instance for the scripts.
+func superuserConninfo(t *testing.T, c *harness.Cluster) func(*harness.Keeper) string {
+	t.Helper()
+	passfile := filepath.Join(c.Dir, "upgrade.pgpass")
+	escaped := strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(harness.SuperuserPassword)
+	if err := os.WriteFile(passfile, []byte("*:*:*:*:"+escaped+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return func(k *harness.Keeper) string {
+		return "host=127.0.0.1 port=" + k.Port + " user=" + harness.Superuser + " dbname=postgres passfile=" + passfile
+	}
+}
+
+// A keeper of next that has missed a row must not serve clients without it, whether it is promoted or is named by
+// mistake.
+func TestMajorUpgradeCutoverWithStaleKeeper(t *testing.T) {
+	t.Parallel()
+	newerPostgres(t)
+	logical := harness.Parameters(map[string]string{"wal_level": "logical"})
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: defaults(harness.Spec{"pgParameters": logical})})
+	older := c.Keepers[0]
+	older.SQL().Query("create table notes (at text)")
+	next, first, second := startNext(t, c)
+	conninfo := superuserConninfo(t, c)
+	steps(t, c, first, replicateScript, "from="+conninfo(older), "to="+conninfo(first))
+	second.SQL().AwaitQuery(4*waitTimeout, "select srsubstate::text from pg_subscription_rel", "r")
+
+	second.Stop()
+	older.SQL().Query("insert into notes values ('missed')")
+	older.SQL().AwaitQuery(4*waitTimeout, "select count(*) from pg_replication_slots where confirmed_flush_lsn >= '"+
+		older.SQL().Query("select pg_current_wal_flush_lsn()::text")+"'", "1")
+	first.Stop()
+	second.Start()
+	second.SQL().AwaitQuery(4*waitTimeout, "select pg_is_in_recovery()", "false")
+	older.SQL().Query("insert into notes values ('after')")
+	second.SQL().AwaitQuery(4*waitTimeout, "select at from notes", "after")
+
+	there := cutover{t: t, main: c, next: next, subscription: "there", to: "to=" + conninfo(second)}
+	stopSentinelAndKeepers(c, c.Keepers)
+	there.subscribers = []*harness.Keeper{first}
+	there.wantRefusal(older, "the subscriber's keeper is "+second.UID)
+	there.subscribers = []*harness.Keeper{second}
+	there.wantRefusal(older, "its timeline is now 00000002")
+
+	// This is how the page accepts a switchover.
+	second.SQL().Query("COMMENT ON SUBSCRIPTION there IS '00000002'")
+	if out, err := there.settle(older); err != nil {
+		t.Fatalf("settle.sh: %v\n%s", err, out)
+	}
+}
+
 const majorVersion = "select current_setting('server_version_num')::int / 10000"
 
 // By logical replication to a second cluster, whose keepers take the place of the first
@@ -252,27 +327,8 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	w.Throttle(10 * time.Millisecond)
 	w.AwaitRows(t, waitTimeout, 20)
 
-	next := harness.New(t)
-	next.AddSentinel(next.WriteSpec(defaults(harness.Spec{"pgParameters": logical}))).Start()
-	next.AddKeeper() // its uid is taken in the first cluster
-	newMaster, newStandby := next.AddKeeper(), next.AddKeeper()
-	for _, k := range []*harness.Keeper{newMaster, newStandby} {
-		k.Flags = []string{"--pg-bin-path=" + newer}
-		k.Start()
-	}
-	next.AwaitHealthy(4*waitTimeout, 2)
-	if m, _ := next.Roles(); m != newMaster {
-		newMaster, newStandby = newStandby, newMaster
-	}
-
-	passfile := filepath.Join(c.Dir, "upgrade.pgpass")
-	escaped := strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(harness.SuperuserPassword)
-	if err := os.WriteFile(passfile, []byte("*:*:*:*:"+escaped+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	conninfo := func(k *harness.Keeper) string {
-		return "host=127.0.0.1 port=" + k.Port + " user=" + harness.Superuser + " dbname=postgres passfile=" + passfile
-	}
+	next, newMaster, newStandby := startNext(t, c)
+	conninfo := superuserConninfo(t, c)
 	from, to := "from="+conninfo(older), "to="+conninfo(newMaster)
 	steps(t, c, newMaster, replicateScript, from, to)
 	newMaster.SQL().AwaitQuery(4*waitTimeout,

@@ -8,3 +8,6 @@ export PGOPTIONS='-c search_path=pg_catalog -c role=none'
 # A slot's name must be unique among all databases.
 slot=$("$new/psql" -XAt "$from" -c "select 'there_' || oid from pg_database where datname = current_database()")
 "$new/psql" -q "$to" -c "create subscription there connection '$from' publication there with (slot_name = $slot, synchronous_commit = on)"
+# 3. The subscriber's timeline, from which the cutover can tell whether its master has changed.
+timeline=$("$new/psql" -XAt "$to" -c "select left(pg_walfile_name(pg_current_wal_lsn()), 8)")
+"$new/psql" -q "$to" -c "comment on subscription there is '$timeline'"

@@ -14,6 +14,9 @@ subscriber() { # DATABASE STATEMENTS
 # 1. Verify that every table is subscribed, and that the slots have no change that the subscriber has not applied.
 master=$(stolonctl clusterdata read | jq -r .cluster.status.master)
 [ "$(jq -r .UID dbstate)" = "$master" ] || refuse "the data in $data is not that of the master"
+keeper=$(subscriber postgres "select pg_read_file(current_setting('data_directory') || '/../keeperstate')" | jq -r .UID)
+[ "$keeper" = "$uid" ] || refuse "the subscriber's keeper is $keeper, not $uid"
+timeline=$(subscriber postgres "select left(pg_walfile_name(pg_current_wal_lsn()), 8)")
 databases=$(publisher template1 "select datname from pg_database where datname <> 'template0'")
 tables="select nspname, relname from pg_class c join pg_namespace n on n.oid = relnamespace"
 subscription="pg_subscription s join pg_database d on d.oid = subdbid and datname = current_database() and subname = '$sub'"
@@ -28,6 +31,9 @@ while IFS= read -r db; do
 	progress=$(subscriber "$db" "select subslotname,
 		coalesce(pg_replication_origin_progress('pg_' || s.oid, true), '0/0') from $subscription")
 	[ -n "$progress" ] || continue
+	# The slot no longer has the changes that a former master has confirmed. The subscriber of "back" has no standby.
+	[ "$sub" = back ] || [ "$(subscriber "$db" "select obj_description(s.oid, 'pg_subscription') from $subscription")" = "$timeline" ] ||
+		refuse "the subscriber's master has changed since database $db was subscribed; its timeline is now $timeline"
 	# The first, limited read avoids decoding all of a long backlog.
 	unapplied=$(publisher "$db" "select xid from unnest(array[100000, null]) as most, lateral (
 		select xid from pg_logical_slot_peek_binary_changes('${progress%|*}', null, most, 'proto_version', '1', 'publication_names', '$sub')
