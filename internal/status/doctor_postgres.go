@@ -57,7 +57,7 @@ func checkBaseBackupSpace(f Facts) []event.Problem {
 // checkArchiving reports that the master doesn't archive its WAL, unless the cluster spec turns archive_mode off.
 func checkArchiving(f Facts) []event.Problem {
 	settings := f.settings()
-	chosen := settings.PGParameters["archive_mode"] == "off"
+	chosen := cluster.IsOff(settings.PGParameters["archive_mode"])
 	switch c := f.checkup(f.Report.Master); {
 	case c.Settings["archive_mode"] == "off" && !chosen && settings.Role == cluster.RoleMaster:
 		return []event.Problem{event.NoArchive.Problem()}

@@ -256,7 +256,7 @@ func TestFindings(t *testing.T) {
 			f.Keepers["keeper0"].Checkup.Settings["max_slot_wal_keep_size"] = "-1"
 		}, event.Warning, "unlimited-slots", ""},
 		{"no archiving and no slot limit, by the operator's choice", func(f *facts) {
-			chosen := map[string]string{"archive_mode": "off", "max_slot_wal_keep_size": "-1"}
+			chosen := map[string]string{"archive_mode": "false", "max_slot_wal_keep_size": "-1"}
 			f.Data.Cluster.Spec.PGParameters = chosen
 			maps.Copy(f.Keepers["keeper0"].Checkup.Settings, chosen)
 		}, 0, "", ""},
