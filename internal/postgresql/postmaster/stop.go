@@ -165,6 +165,9 @@ func (p *Postmaster) awaitedSenders(process *proc.Process, w *senderWait) time.D
 // postgresql.SenderShutdownTimeout. An unreachable standby would delay it for wal_sender_timeout, while no client is
 // served. In mode Fast, the timeout restarts as long as WAL is being sent. The other modes don't wait for that, because
 // afterwards the standbys get the remaining WAL from the restarted instance, or follow another master.
+//
+// A logical WAL sender that awaits a confirmation reads the last page in a loop (XLogSendLogical in walsender.c), so it
+// counts as sending. In mode Fast, only wal_sender_timeout and ctx end that wait.
 func (p *Postmaster) terminateStalledSenders(process *proc.Process, w *senderWait, mode postgresql.StopMode) {
 	senders := p.tracker.WALSenders()
 	read := proc.BytesRead(senders)
