@@ -3,9 +3,11 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -175,10 +177,21 @@ func TestRetainedWALServesAnAdditionalSlot(t *testing.T) {
 	receive := func(from, standby *harness.Keeper) {
 		c.AwaitSynchronous(waitTimeout)
 		harness.CycleWAL(waitTimeout, 1, from, standby)
-		end := from.SQL().Query("select pg_current_wal_flush_lsn() - 1")
-		archive.Run(filepath.Join(harness.PGBin(), "pg_receivewal"), "--no-loop", "--synchronous", "-E", end,
-			"-S", backupSlot.Slot, "-D", archive.Path("wal"),
+		end := from.SQL().Query("select pg_current_wal_flush_lsn()")
+
+		// With --endpos, pg_receivewal would exit without confirming the last WAL that it has received.
+		receiver := exec.CommandContext(t.Context(), filepath.Join(harness.PGBin(), "pg_receivewal"),
+			"--no-loop", "--synchronous", "-S", backupSlot.Slot, "-D", archive.Path("wal"),
 			"-d", from.SQL().As(harness.Replication, harness.ReplicationPassword).ConnInfo())
+		receiver.Stderr = os.Stderr
+		if err := receiver.Start(); err != nil {
+			t.Fatal(err)
+		}
+		from.SQL().AwaitQuery(waitTimeout,
+			"select restart_lsn >= '"+end+"' from pg_replication_slots where slot_name = '"+backupSlot.Slot+"'", "true")
+		if err := errors.Join(receiver.Process.Signal(os.Interrupt), receiver.Wait()); err != nil {
+			t.Fatalf("stop pg_receivewal: %v", err)
+		}
 		c.AwaitRetained(waitTimeout, backupSlot, from, standby)
 	}
 	warns := func(flag string) bool {
