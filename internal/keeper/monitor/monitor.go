@@ -141,7 +141,8 @@ func (m *Monitor) Observation() postgresql.Observation {
 func (m *Monitor) RequestRefresh() { m.refreshRequested.Notify() }
 
 // Refresh inspects and samples the instance, and records the result. Calls are serialized. It is not
-// an error if the instance doesn't respond; the observation then has no sample.
+// an error if the instance doesn't respond; the observation then has no sample. A cancelled call
+// records nothing.
 func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 	if err := m.refreshing.Acquire(ctx, 1); err != nil {
 		return postgresql.Observation{}, err
@@ -151,6 +152,9 @@ func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 	previous, list := m.Observation(), m.opts.SyncList()
 	r, err := m.collect(ctx)
 	if err != nil {
+		return postgresql.Observation{}, err
+	}
+	if err := ctx.Err(); errors.Is(err, context.Canceled) {
 		return postgresql.Observation{}, err
 	}
 	m.record(&r, list)

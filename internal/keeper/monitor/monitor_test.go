@@ -1,12 +1,16 @@
 package monitor
 
 import (
+	"context"
+	"errors"
 	"testing"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/keeper/clusterview"
+	"stolon/internal/keeper/state"
 	"stolon/internal/log"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -38,5 +42,49 @@ func TestEstimatedPositionDoesNotCountAsRecovered(t *testing.T) {
 				t.Errorf("Recovered = %t, want %t", got, tt.want)
 			}
 		})
+	}
+}
+
+// runningPrimary is an instance that responds unless the query is cancelled.
+type runningPrimary struct {
+	DataReader
+	Client
+	onQuery func()
+}
+
+func (*runningPrimary) Inspect(context.Context) (status postgresql.DataDirStatus, err error) {
+	status.Running = true
+	return status, nil
+}
+
+func (p *runningPrimary) Sample(ctx context.Context) (postgresql.Sample, error) {
+	p.onQuery()
+	return postgresql.Sample{Primary: true}, ctx.Err()
+}
+
+// A step is cancelled when its specification changes. That is no evidence that the instance has failed.
+func TestCancelledRefreshKeepsTheLatestObservation(t *testing.T) {
+	instance := &runningPrimary{onQuery: func() {}}
+	m := New(Options{
+		Transitions: &log.Transitions{Logger: zap.NewNop(), Clock: mono.Now},
+		Cluster:     clusterview.New(clusterview.Options{}),
+		Stored:      func() state.State { return state.State{} },
+		SyncList:    func() conf.SyncList { return conf.SyncList{} },
+		Client:      instance,
+		DataReader:  instance,
+		OnSample:    func() {},
+	}, 0)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	if first, err := m.Refresh(ctx); err != nil || !first.HasSample() {
+		t.Fatalf("Refresh() = %+v, %v, want a sample", first, err)
+	}
+
+	instance.onQuery = cancel
+	if _, err := m.Refresh(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("Refresh() = %v, want %v", err, context.Canceled)
+	}
+	if !m.Observation().HasSample() {
+		t.Error("the latest observation has no sample")
 	}
 }
