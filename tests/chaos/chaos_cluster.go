@@ -229,11 +229,11 @@ func (cl *chaosCluster) startPrimary(parameters map[string]string) {
 	port := servers.Port(cl.t)
 	args := []string{
 		filepath.Join(harness.PGBin(), "postgres"), "-D", dir, "-h", at.Address, "-p", strconv.Itoa(port), "-k", "",
-		"-c", "wal_keep_size=512MB", // the standby cluster has no slot
 	}
 	for name, value := range parameters {
 		args = append(args, "-c", name+"="+value)
 	}
+	args = append(args, "-c", "wal_keep_size=512MB") // the standby cluster has no slot; the last value applies
 	servers.StartProgramAt(cl.t, at, args...)
 
 	cl.primary = &externalPrimary{harness.ServerAt(cl.t, port, adminRole).As(adminRole, clientPassword), dir}
