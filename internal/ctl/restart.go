@@ -13,6 +13,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/sentinel/plan"
+	"stolon/internal/status"
 	"stolon/internal/status/live"
 	"stolon/internal/store"
 )
@@ -252,6 +253,11 @@ func (r *rollingRestart) apply() error {
 		warnOfSkipped(e, restarts)
 		step, start := restarts.Steps[0], e.Now()
 		r.request.Restarted, r.request.Keepers = step.Keeper, restarts.Keepers()[1:]
+		for _, k := range s.Report.Keepers {
+			if k.State == status.CatchingUp && k.UID != step.Keeper { // the wait for it has timed out
+				r.request.Lagging = append(r.request.Lagging, k.UID)
+			}
+		}
 
 		err := r.restart(s.State.Data, step)
 		if err == nil && step.Method == plan.RestartBySwitchover {

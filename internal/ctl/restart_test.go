@@ -3,6 +3,11 @@ package ctl
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/sentinel/plan"
 )
 
 func TestRestartPreconditions(t *testing.T) {
@@ -30,5 +35,41 @@ func TestKeeperElectedDuringPromptIsNotRestarted(t *testing.T) {
 	r := f.run("", "restart", "keeper2")
 	if r.code != 1 || !strings.Contains(r.stderr, "keeper2: not restarted: the master has moved in the meantime") {
 		t.Errorf("restart: %+v", r)
+	}
+}
+
+// keeper0 falls behind after the restarts have been planned, and never catches up.
+func TestRestartWaitsOnlyOnceForALaggingStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.load("async")
+		f.upgradeProcesses()
+		f.markStreaming("keeper0")
+		f.markStreaming("keeper2")
+		f.daemons.Go(f.executeRestarts)
+		var confirmed time.Time
+		f.columns, f.stdin = 80, yesAfter(func() {
+			confirmed = time.Now()
+			f.updateKeeperInfo("keeper0", func(info *cluster.KeeperInfo) { info.PostgresState.XLogPos = 1 << 20 })
+		})
+
+		r := f.run("", "restart", "--all", "--in-place")
+		if r.code != 0 || strings.Count(r.stdout, "restarted in") != 3 {
+			t.Fatalf("restart: %+v", r)
+		}
+		if waits := int(time.Since(confirmed) / plan.RestartWaitTimeout); waits != 1 {
+			t.Errorf("the command has waited %d times, want once", waits)
+		}
+	})
+}
+
+// executeRestarts answers each request for a restart until the test ends.
+func (f *fixture) executeRestarts() {
+	for requests := range f.store.WatchRequests(f.t.Context()) {
+		if op, ok := requests.Operations[cluster.OpRestart]; ok {
+			f.updateKeeperInfo(op.Target.KeeperUID, func(info *cluster.KeeperInfo) {
+				info.Results = info.Results.With(op, cluster.Result{State: cluster.OperationSucceeded})
+			})
+		}
 	}
 }

@@ -30,7 +30,8 @@ type RestartRequest struct {
 	Restarted string
 	// IgnoreLag is set once the caller has waited for RestartWaitTimeout.
 	IgnoreLag bool
-	// Lagging has the keepers whose lag is ignored at once, because they were far behind before the first restart.
+	// Lagging has the keepers whose lag is ignored at once, because they were far behind before the first restart, or
+	// have not caught up in an earlier wait.
 	Lagging []string
 	// Silent has the keepers whose heartbeats are overdue.
 	Silent []string
