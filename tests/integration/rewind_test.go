@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -150,21 +149,28 @@ func TestRewoundDataThatLacksWALIsReplacedBeforeTheReadyTimeout(t *testing.T) {
 }
 
 // The shutdown checkpoint of a replaced master removes WAL that pg_rewind reads, unless its retention slot holds that
-// WAL (failover.md).
+// WAL (failover.md). The backlog must leave that WAL in pg_wal too.
 func TestRewindOfARunningMasterDependsOnRetainedWAL(t *testing.T) {
 	t.Parallel()
-	for limit, want := range map[int][]string{
-		0:   {"could not find previous WAL record", "keeping the old data directory"},
-		512: {"pg_rewind succeeded"},
+	for name, tt := range map[string]struct {
+		limit       int
+		archiveMode string
+		want        []string
+	}{
+		"removed":    {0, "off", []string{"could not find previous WAL record", "keeping the old data directory"}},
+		"retained":   {512, "off", []string{"pg_rewind succeeded"}},
+		"unarchived": {512, "on", []string{"pg_rewind succeeded"}},
 	} {
-		t.Run(strconv.Itoa(limit), func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			parameters := harness.Parameters(map[string]string{"max_wal_size": "256MB", "wal_keep_size": "32MB"})
-			c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(
-				harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "maxRetainedWal": limit, "pgParameters": parameters},
-			)})
+			parameters := harness.Parameters(map[string]string{
+				"max_wal_size": "256MB", "wal_keep_size": "32MB", "archive_mode": tt.archiveMode, "archive_command": "false",
+			})
+			c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+				"usePgrewind": true, "maxStandbyLag": 1 << 30, "maxRetainedWal": tt.limit, "pgParameters": parameters,
+			})})
 			old, successor := pair(c)
-			if limit > 0 {
+			if tt.limit > 0 {
 				awaitReleased(old, successor)
 			}
 			old.SQL().Query("create table rows (n int)")
@@ -180,7 +186,7 @@ func TestRewindOfARunningMasterDependsOnRetainedWAL(t *testing.T) {
 			old.Freeze()
 			c.AwaitMaster(2*waitTimeout, successor)
 			old.Resume()
-			for _, line := range want {
+			for _, line := range tt.want {
 				old.AwaitLog(2*waitTimeout, mark, line)
 			}
 			old.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery(), count(*) from rows", "true|6")
