@@ -84,6 +84,13 @@ func (c choices) readsMayWaitForReplay() bool {
 	return c.isStandbyCluster() && c[dimWorkload] == "ddl"
 }
 
+// promotionMayListDeadStandby reports whether a promotion may list the keeper that has just been killed, while queries
+// keep the other standbys from reaching the new timeline. Commits then wait for failInterval (limits.md).
+func (c choices) promotionMayListDeadStandby() bool {
+	return c[dimEvent] == "promote" && c.isSynchronous() && c[dimCondition] == keeperDown &&
+		c[dimWorkload] == "standby-queries"
+}
+
 // outageLimit returns for how long the first event may keep all clients from being served while it and the standing
 // condition last. cooldowns has the effects for which the master has moved before.
 func outageLimit(c choices, cooldowns []effect) time.Duration {
@@ -93,7 +100,7 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 
 	e := events[c[dimEvent]]
 	remaining := c.usableStandbys()
-	isSlow := e.slow || c.commitsWaitForQueries() || c.readsMayWaitForReplay()
+	isSlow := e.slow || c.commitsWaitForQueries() || c.readsMayWaitForReplay() || c.promotionMayListDeadStandby()
 	switch e.effect {
 	case masterLost, masterUnreachable:
 		mayBeIneligible := !c.isSynchronous() && c[dimMaxLag] == "default" && c.standbysMayLag()
@@ -106,6 +113,9 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 		isSlow = isSlow || c[dimCondition] == keeperDown
 	case standbyLost:
 		remaining = max(remaining-1, 0)
+		if remaining == 0 && c.isSynchronous() && c[dimCondition] == receiveLag {
+			return noLimit // even with a minimum of 0, the last standby is listed before it has caught up (limits.md)
+		}
 	case allStandbysLost:
 		remaining = 0
 	case allHostsLost:

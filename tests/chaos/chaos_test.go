@@ -94,6 +94,9 @@ func TestOutageLimitFollowsTheSpec(t *testing.T) {
 		{"3", "2", none, "kill-sync-standby", noLimit},
 		{"3", "1", receiveLag, "kill-master", noLimit},
 		{"3", "1", receiveLag, "switchover", fastLimit},
+		{"3", "0", receiveLag, "drop-replication", noLimit},
+		{"3", "0", keeperDown, "drop-replication", slowLimit},
+		{"4", "0", receiveLag, "drop-replication", fastLimit},
 		{"2", "async", keeperDown, "kill-master", noLimit},
 		{"3", "async", keeperDown, "freeze-store", noLimit},
 	} {
