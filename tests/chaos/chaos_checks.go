@@ -324,6 +324,8 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string, mark
 			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
 		case len(x.masters) > 2 && rewindError.MatchString(marks.since(k.Process)):
 			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
+		case x.choices[dimCondition] == failingArchive && rewindNeededBacklog(k, marks):
+			x.notes = append(x.notes, k.UID+" copied because pg_rewind needed WAL from the backlog")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
 		case slices.Contains(x.crashed, k) && x.mustRun(asAdmin(k.SQL()), allowsRewind) == "false":
@@ -332,6 +334,17 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string, mark
 			x.report(finding{symptom: needlessCopy}, "%s was copied; its old data has diverged: %t", k.UID, x.hasDiverged(k))
 		}
 	}
+}
+
+// rewindLacksSegment matches the name of a segment that pg_rewind could not open.
+var rewindLacksSegment = regexp.MustCompile(`pg_rewind: error: could not open file \S*/pg_wal/([0-9A-F]{24})`)
+
+// rewindNeededBacklog reports whether pg_rewind has failed for a segment that the keeper had moved into its backlog
+// (limits.md). The backlog must have been archived since.
+func rewindNeededBacklog(k *harness.Keeper, marks logMarks) bool {
+	log := marks.since(k.Process)
+	segment := rewindLacksSegment.FindStringSubmatch(log)
+	return segment != nil && strings.Contains(log, fmt.Sprintf("backlog archived\t{\"file\": %q}", segment[1]))
 }
 
 // mayLackWAL reports whether the WAL since the position exceeds maxRetainedWal, or two promotions may have renamed one

@@ -149,7 +149,7 @@ func TestRewoundDataThatLacksWALIsReplacedBeforeTheReadyTimeout(t *testing.T) {
 }
 
 // The shutdown checkpoint of a replaced master removes WAL that pg_rewind reads, unless its retention slot holds that
-// WAL (failover.md). The backlog must leave that WAL in pg_wal too.
+// WAL (failover.md). If it is not archived yet, the keeper moves it into the backlog nevertheless (limits.md).
 func TestRewindOfARunningMasterDependsOnRetainedWAL(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -159,7 +159,7 @@ func TestRewindOfARunningMasterDependsOnRetainedWAL(t *testing.T) {
 	}{
 		"removed":    {0, "off", []string{"could not find previous WAL record", "keeping the old data directory"}},
 		"retained":   {512, "off", []string{"pg_rewind succeeded"}},
-		"unarchived": {512, "on", []string{"pg_rewind succeeded"}},
+		"unarchived": {512, "on", []string{"could not find previous WAL record", "keeping the old data directory"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

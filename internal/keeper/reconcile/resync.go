@@ -154,9 +154,6 @@ func chooseMethod(in Input, step Resync, inPlace bool) Step {
 		step.Method = Follow
 	case inPlace && tried.RewindFailed != followed.UID && (step.Rewound || canRewind(in, step.DB, source)):
 		step.Method = Rewind
-		if step.Fork != nil {
-			step.Fork.Retained = in.Stored.Retention.Position
-		}
 		if in.hasCrashed() && !isShutDownPastFork(in, source) {
 			step.Recovery = new(recoverCrash(in, step.DB))
 		}

@@ -67,11 +67,7 @@ func (b *Backlog) Keep(ctx context.Context, clusterUID string, fork wal.Fork, ke
 	if err != nil {
 		return err
 	}
-	redo := cmp.Or(fork.RedoAtCrash, control.Redo)
-	if fork.Retained != 0 && fork.Retained < redo {
-		keepSize = max(keepSize, uint64(redo-fork.Retained))
-	}
-	return b.keep(ctx, clusterUID, fork, redo, keepSize)
+	return b.keep(ctx, clusterUID, fork, cmp.Or(fork.RedoAtCrash, control.Redo), keepSize)
 }
 
 func (b *Backlog) keep(ctx context.Context, clusterUID string, fork wal.Fork, redo wal.LSN, keepSize uint64) error {

@@ -85,9 +85,6 @@ type Fork struct {
 	// RedoAtCrash is the redo point with which the instance crashed as a primary, or 0. pg_rewind reads the WAL from
 	// there, although crash recovery has made a later checkpoint.
 	RedoAtCrash LSN
-	// Retained is the position of the instance's retention slot if the instance is to be rewound, and otherwise 0.
-	// pg_rewind may read the WAL from there (protocol.md K35).
-	Retained LSN
 }
 
 // Contains reports whether a file of an instance with the same timelines belongs to the branch. If the history doesn't
