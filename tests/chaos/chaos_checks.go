@@ -340,11 +340,16 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string, mark
 var rewindLacksSegment = regexp.MustCompile(`pg_rewind: error: could not open file \S*/pg_wal/([0-9A-F]{24})`)
 
 // rewindNeededBacklog reports whether pg_rewind has failed for a segment that the keeper had moved into its backlog
-// (limits.md). The backlog must have been archived since.
+// (limits.md).
 func rewindNeededBacklog(k *harness.Keeper, marks logMarks) bool {
-	log := marks.since(k.Process)
-	segment := rewindLacksSegment.FindStringSubmatch(log)
-	return segment != nil && strings.Contains(log, fmt.Sprintf("backlog archived\t{\"file\": %q}", segment[1]))
+	segment := rewindLacksSegment.FindStringSubmatch(marks.since(k.Process))
+	if segment == nil {
+		return false
+	}
+	archived := fmt.Sprintf("backlog archived\t{\"file\": %q}", segment[1])
+	return poll(time.Now().Add(recoveryLimit), pollInterval, func() bool {
+		return strings.Contains(marks.since(k.Process), archived)
+	})
 }
 
 // mayLackWAL reports whether the WAL since the position exceeds maxRetainedWal, or two promotions may have renamed one
