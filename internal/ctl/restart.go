@@ -13,7 +13,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/sentinel/plan"
-	"stolon/internal/status"
 	"stolon/internal/status/live"
 	"stolon/internal/store"
 )
@@ -251,13 +250,9 @@ func (r *rollingRestart) apply() error {
 
 	for len(restarts.Steps) > 0 {
 		warnOfSkipped(e, restarts)
+		r.recordLagging(s.State.View)
 		step, start := restarts.Steps[0], e.Now()
 		r.request.Restarted, r.request.Keepers = step.Keeper, restarts.Keepers()[1:]
-		for _, k := range s.Report.Keepers {
-			if k.State == status.CatchingUp && k.UID != step.Keeper { // the wait for it has timed out
-				r.request.Lagging = append(r.request.Lagging, k.UID)
-			}
-		}
 
 		err := r.restart(s.State.Data, step)
 		if err == nil && step.Method == plan.RestartBySwitchover {
@@ -277,6 +272,18 @@ func (r *rollingRestart) apply() error {
 	}
 	warnOfSkipped(e, restarts)
 	return e.verifyCommits(r.timeout)
+}
+
+// recordLagging records the standbys that are still catching up at the end of a wait, so that later steps don't wait
+// for them again.
+func (r *rollingRestart) recordLagging(view cluster.View) {
+	for {
+		obstacle := plan.Restarts(view, r.request).Obstacle
+		if obstacle == nil || obstacle.Cause != plan.IsCatchingUp || slices.Contains(r.request.Lagging, obstacle.Keeper) {
+			return
+		}
+		r.request.Lagging = append(r.request.Lagging, obstacle.Keeper)
+	}
 }
 
 // obstacle returns the plan's obstacle. The next step also waits while it would block writes, unless the operator has
