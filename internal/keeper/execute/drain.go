@@ -25,7 +25,8 @@ func DrainStandby(ctx context.Context, view clusterview.View, client *store.Clie
 	}
 	log = log.With(zap.String("db", db.UID))
 	if !view.Data.EnoughSyncStandbysWithout(db.UID, view.Data.Cluster.Spec.Settings(), nil) {
-		log.Warn("stopping a synchronous standby that no other one can replace: writes wait until it is back")
+		log.Warn("stopping a synchronous standby that no other one can replace: writes wait until it is back, " +
+			"unless minSynchronousStandbys is 0")
 		return
 	}
 
@@ -56,6 +57,7 @@ func DrainStandby(ctx context.Context, view clusterview.View, client *store.Clie
 		}
 	}
 	if ctx.Err() == nil {
-		log.Warn("the master still waits for this standby, stopping anyway: writes wait until it is back or replaced")
+		log.Warn("the master still waits for this standby, stopping anyway: writes wait until it is back or replaced, " +
+			"unless minSynchronousStandbys is 0")
 	}
 }
