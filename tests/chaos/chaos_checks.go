@@ -324,7 +324,7 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string, mark
 			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
 		case len(x.masters) > 2 && rewindError.MatchString(marks.since(k.Process)):
 			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
-		case x.choices[dimCondition] == failingArchive && rewindNeededBacklog(k, marks):
+		case x.choices[dimCondition] == failingArchive && !slices.Contains(x.crashed, k) && rewindNeededBacklog(k, marks):
 			x.notes = append(x.notes, k.UID+" copied because pg_rewind needed WAL from the backlog")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")

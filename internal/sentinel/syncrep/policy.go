@@ -103,7 +103,8 @@ func availableStandbys(c *election.Cluster) []*election.Member {
 }
 
 // successorToList returns a standby that can be master if no listed standby can, and otherwise nil. Without such a
-// standby in the list, no DB could be elected after the master's death.
+// standby in the list, no DB could be elected after the master's death. An empty list gets one whatever its lag
+// (protocol.md S8).
 func successorToList(c *election.Cluster, list []string, available []*election.Member) *election.Member {
 	if anyCanBeMaster(c, list) {
 		return nil
