@@ -136,6 +136,7 @@ func (c *campaign) recordFailure(cl *chaosCluster, seed uint64, first, last int)
 			dir := cl.saveLogs(fmt.Sprintf("chaos-seed%d-event%d", seed, last), logMarks{})
 			cl.saveLog(dir, "chaos", cl.journal.String()+report+"\n")
 			report += "\n  logs: " + dir
+			cl.printExcerpts()
 		})
 	}
 	c.failures = append(c.failures, report)

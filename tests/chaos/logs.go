@@ -2,8 +2,11 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"stolon/tests/lib/harness"
 )
@@ -54,5 +57,20 @@ func (s *site) saveLogs(name string, marks logMarks) (dir string) {
 func (s *site) saveLog(dir, name, text string) {
 	if err := os.WriteFile(filepath.Join(dir, name+".log"), []byte(text), 0o644); err != nil {
 		s.t.Logf("save the logs: %v", err)
+	}
+}
+
+// printExcerpts prints the status, the history, and the end of each keeper's log. A CI system may keep only the output,
+// and a seed repeats the choices but not the timing.
+func (s *site) printExcerpts() {
+	const maxLines = 20
+
+	for _, command := range []string{"status", "history"} {
+		stdout, stderr, _ := s.RunCtl("", command)
+		fmt.Printf("stolonctl %s:\n%s%s", command, stdout, stderr)
+	}
+	for _, k := range s.Keepers {
+		lines := slices.Collect(strings.Lines(k.Log()))
+		fmt.Printf("the log of %s ends with:\n%s", k.UID, strings.Join(lines[max(0, len(lines)-maxLines):], ""))
 	}
 }
