@@ -53,7 +53,7 @@ func (x *trial) report(f finding, format string, args ...any) {
 }
 
 // checkData compares the instances with what the clients know, and with each other.
-func (x *trial) checkData(marks logMarks) {
+func (x *trial) checkData() {
 	x.finishTransactions()
 	acknowledged, read := x.clients.rows()
 	x.awaitRecovery(time.Now())
@@ -66,7 +66,7 @@ func (x *trial) checkData(marks logMarks) {
 	x.checkSurvival(lostCommit, acknowledged, written)
 	for _, k := range x.Keepers {
 		for row, at := range read {
-			if !written[row] && postmasterDiedAround(marks.since(k.Process), at) {
+			if !written[row] && postmasterDiedAround(x.marks.since(k.Process), at) {
 				x.lostEarlier[row] = true
 			}
 		}
@@ -238,16 +238,32 @@ func longestGap(from, to time.Time, times []time.Time) (gap time.Duration) {
 // has replayed the master's WAL. The documentation demands an operator after none of the events.
 func (x *trial) awaitRecovery(repaired time.Time) {
 	var missing string
-	isRecovered := poll(repaired.Add(recoveryLimit), pollInterval, func() bool {
+	hasRecovered := func() bool {
 		missing = x.missingForRecovery()
 		if missing != "" {
 			x.releaseReplay()
 		}
 		return missing == ""
-	})
-	if !isRecovered {
-		x.t.Fatalf("%s: %s after the end of the faults, %s; status: %+v", noRecovery, recoveryLimit, missing, x.status())
 	}
+
+	limit := recoveryLimit
+	isRecovered := poll(repaired.Add(limit), pollInterval, hasRecovered)
+	if !isRecovered && x.handshakeDelayedShutdown() {
+		x.notes = append(x.notes, "a TLS handshake has delayed a shutdown")
+		limit += authenticationTimeout
+		isRecovered = poll(repaired.Add(limit), pollInterval, hasRecovered)
+	}
+	if !isRecovered {
+		x.t.Fatalf("%s: %s after the end of the faults, %s; status: %+v", noRecovery, limit, missing, x.status())
+	}
+}
+
+// handshakeDelayedShutdown reports whether a keeper has met the hang of PostgreSQL 13 that limits.md describes.
+func (x *trial) handshakeDelayedShutdown() bool {
+	hasLogged := func(k *harness.Keeper) bool {
+		return strings.Contains(x.marks.since(k.Process), "logins that do not exit")
+	}
+	return x.choices.number(dimPostgres) == 13 && x.choices.isOn(dimTLS) && slices.ContainsFunc(x.Keepers, hasLogged)
 }
 
 // missingForRecovery returns why the cluster has not recovered, or "".
@@ -308,7 +324,7 @@ const allowsRewind = "select current_setting('wal_log_hints')::bool or current_s
 
 // checkCopies reports the base backups that neither a request nor a rule of failover.md demands. redo is the master's
 // redo point from before the trial.
-func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string, marks logMarks) {
+func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 	canRewind := x.choices.isOn(dimRewind) && !x.choices.isStandbyCluster()
 	// The second successor may not have known the first one's timeline, and used its number again (protocol.md K7).
 	mayReuseTimeline := !x.choices.isSynchronous() && len(x.masters) > 2
@@ -320,11 +336,11 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string, mark
 		switch {
 		case k == x.reinitialized:
 			x.notes = append(x.notes, k.UID+" copied on request")
-		case strings.Contains(marks.since(k.Process), "has already been removed") && x.mayLackWAL(redo):
+		case strings.Contains(x.marks.since(k.Process), "has already been removed") && x.mayLackWAL(redo):
 			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
-		case len(x.masters) > 2 && rewindError.MatchString(marks.since(k.Process)):
+		case len(x.masters) > 2 && rewindError.MatchString(x.marks.since(k.Process)):
 			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
-		case x.choices[dimCondition] == failingArchive && !slices.Contains(x.crashed, k) && rewindNeededBacklog(k, marks):
+		case x.choices[dimCondition] == failingArchive && !slices.Contains(x.crashed, k) && x.rewindNeededBacklog(k):
 			x.notes = append(x.notes, k.UID+" copied because pg_rewind needed WAL from the backlog")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
@@ -341,14 +357,14 @@ var rewindLacksSegment = regexp.MustCompile(`pg_rewind: error: could not open fi
 
 // rewindNeededBacklog reports whether pg_rewind has failed for a segment that the keeper had moved into its backlog
 // (limits.md).
-func rewindNeededBacklog(k *harness.Keeper, marks logMarks) bool {
-	segment := rewindLacksSegment.FindStringSubmatch(marks.since(k.Process))
+func (x *trial) rewindNeededBacklog(k *harness.Keeper) bool {
+	segment := rewindLacksSegment.FindStringSubmatch(x.marks.since(k.Process))
 	if segment == nil {
 		return false
 	}
 	archived := fmt.Sprintf("backlog archived\t{\"file\": %q}", segment[1])
 	return poll(time.Now().Add(recoveryLimit), pollInterval, func() bool {
-		return strings.Contains(marks.since(k.Process), archived)
+		return strings.Contains(x.marks.since(k.Process), archived)
 	})
 }
 
@@ -422,9 +438,9 @@ func lastTimeline(dataDir string) (timeline int) {
 var crashLine = regexp.MustCompile(`(?m)^.*(PANIC:  |was terminated by signal (6|7|11):).*$|^(panic|fatal error): .*$`)
 
 // checkProcesses reports the crashes that no event has caused.
-func (x *trial) checkProcesses(marks logMarks) {
+func (x *trial) checkProcesses() {
 	for _, p := range x.processes() {
-		if line := crashLine.FindString(marks.since(p)); line != "" {
+		if line := crashLine.FindString(x.marks.since(p)); line != "" {
 			x.report(finding{symptom: crash}, "%s: %s", p.Name, line)
 		}
 	}

@@ -17,6 +17,8 @@ const (
 	// recoveryLimit bounds the time from the end of all faults until clients commit and all standbys have caught up. It
 	// also bounds each command of stolonctl.
 	recoveryLimit = 60 * time.Second
+	// authenticationTimeout is PostgreSQL's default of authentication_timeout.
+	authenticationTimeout = time.Minute
 	// requestLimit bounds a command of stolonctl. A switchover gives up its preparation only after its default timeout.
 	requestLimit = cluster.DefaultPrepareTimeout + fastLimit
 	// noLimit means that the spec or the safety rules may stop commits until the fault ends.

@@ -26,6 +26,7 @@ type trial struct {
 	*chaosCluster
 	choices choices
 	began   time.Time
+	marks   logMarks // the ends of the logs when it began
 
 	// limit bounds the outage after the first event.
 	limit time.Duration
@@ -54,8 +55,8 @@ func (x *trial) run() {
 	x.manager = trialManager{plain, x}
 	defer func() { x.manager = plain }()
 
-	marks := x.markLogs()
-	defer x.checkProcesses(marks)
+	x.marks = x.markLogs()
+	defer x.checkProcesses()
 	x.awaitReady()
 	directories := x.dataDirectories()
 	redo := x.mustRun(asAdmin(x.master().SQL()), "select redo_lsn from pg_control_checkpoint()")
@@ -100,8 +101,8 @@ func (x *trial) run() {
 	x.checkTruth(stopWatching())
 	x.checkRate("after the recovery", time.Now().Add(recoveryLimit))
 	x.checkRestraint()
-	x.checkData(marks)
-	x.checkCopies(directories, redo, marks)
+	x.checkData()
+	x.checkCopies(directories, redo)
 	x.freeSpace(x.began)
 }
 

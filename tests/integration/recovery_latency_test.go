@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
@@ -209,6 +210,33 @@ func TestShutdownDoesNotSignalRecentLogins(t *testing.T) {
 			t.Fatalf("a login was terminated after %s: %v", age, err)
 		}
 	}
+}
+
+// A pending login has no process title, but may be all that a shutdown is waiting for.
+func TestShutdownLogsLoginsThatDoNotExit(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
+	dir := a.look()
+	postmaster, err := proc.NewTracker(a.dataDir.Path()).Running()
+	a.must(err)
+
+	conn, err := net.Dial("tcp", net.JoinHostPort(dir.Address, dir.Port))
+	a.must(err)
+	defer conn.Close()
+	var logins []int
+	a.await("a stalled login", func() bool {
+		logins = postmaster.StalledLogins(time.Second)
+		return len(logins) == 1
+	})
+
+	a.must(unix.Kill(logins[0], unix.SIGSTOP))
+	stopped := make(chan error, 1)
+	go func() { stopped <- a.postmaster.Stop(short(t), postgresql.Fast) }()
+	defer func() { a.must(errors.Join(unix.Kill(logins[0], unix.SIGCONT), <-stopped)) }()
+	a.await("the login is logged", func() bool {
+		return a.logs.FilterMessageSnippet("logins that do not exit").FilterField(zap.Ints("pids", logins)).Len() > 0
+	})
 }
 
 // The session with which a standby's keeper probes the master leaves the reserved slots to others.

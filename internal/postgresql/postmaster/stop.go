@@ -78,7 +78,7 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 		return err
 	}
 
-	defer time.AfterFunc(slowStopTimeout, p.logRemainingProcesses).Stop()
+	defer time.AfterFunc(slowStopTimeout, func() { p.logRemainingProcesses(process) }).Stop()
 	poll := time.NewTicker(stopPollInterval)
 	defer poll.Stop()
 	archiver := archiverProgress{since: time.Now()}
@@ -212,8 +212,13 @@ func (p *Postmaster) terminateStalledArchiver(previous archiverProgress) archive
 	return archiverProgress{}
 }
 
-// logRemainingProcesses logs the titles of the processes that a shutdown is waiting for.
-func (p *Postmaster) logRemainingProcesses() {
+// logRemainingProcesses logs the processes that a shutdown is waiting for.
+func (p *Postmaster) logRemainingProcesses(process *proc.Process) {
+	// Logins of this age have been signaled. They have no titles.
+	if pids := process.StalledLogins(loginTimeout + 2*stopPollInterval); len(pids) > 0 {
+		p.log.Warn("postgres is still stopping, waiting for logins that do not exit", zap.Ints("pids", pids))
+	}
+
 	titles, err := p.tracker.Children()
 	if err != nil {
 		p.log.Debug("cannot list the server's processes", zap.Error(err))
