@@ -115,7 +115,8 @@ func TestStandbyThatHangsIsRestartedAndElected(t *testing.T) {
 	at := time.Now()
 	s.master.KillBoth()
 
-	s.AwaitMaster(2*waitTimeout, s.standby)
+	// If it is elected before its restart, it may exceed convergenceTimeout, and be succeeded by the spare (limits.md).
+	s.standby.AwaitLog(2*waitTimeout, 0, "selected new timeline ID: 2")
 	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	t.Logf("%s without a commit", s.writer.Gap(at).Round(time.Millisecond))
 	s.writer.WantAll(t, s.Proxies[0].SQL())
