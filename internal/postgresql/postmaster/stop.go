@@ -78,7 +78,10 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 		return err
 	}
 
-	defer time.AfterFunc(slowStopTimeout, func() { p.logRemainingProcesses(process) }).Stop()
+	defer time.AfterFunc(slowStopTimeout, func() {
+		p.logRemainingLogins(process)
+		p.logRemainingProcesses()
+	}).Stop()
 	poll := time.NewTicker(stopPollInterval)
 	defer poll.Stop()
 	archiver := archiverProgress{since: time.Now()}
@@ -212,13 +215,15 @@ func (p *Postmaster) terminateStalledArchiver(previous archiverProgress) archive
 	return archiverProgress{}
 }
 
-// logRemainingProcesses logs the processes that a shutdown is waiting for.
-func (p *Postmaster) logRemainingProcesses(process *proc.Process) {
-	// Logins of this age have been signaled. They have no titles.
+// logRemainingLogins logs the pending logins that Stop has signaled without effect. They have no titles.
+func (p *Postmaster) logRemainingLogins(process *proc.Process) {
 	if pids := process.StalledLogins(loginTimeout + 2*stopPollInterval); len(pids) > 0 {
 		p.log.Warn("postgres is still stopping, waiting for logins that do not exit", zap.Ints("pids", pids))
 	}
+}
 
+// logRemainingProcesses logs the titles of the processes that a shutdown is waiting for.
+func (p *Postmaster) logRemainingProcesses() {
 	titles, err := p.tracker.Children()
 	if err != nil {
 		p.log.Debug("cannot list the server's processes", zap.Error(err))
