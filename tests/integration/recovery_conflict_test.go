@@ -3,10 +3,13 @@
 package integration
 
 import (
+	"net"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/lib/pq"
 
 	"stolon/tests/lib/harness"
 )
@@ -110,6 +113,49 @@ func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 			w.WantAll(t, c.Proxies[0].SQL())
 		})
 	}
+}
+
+// PostgreSQL 18 shows a login as a transaction. A canceled probe of a proxy would prevent the switchover.
+func TestRecoveryConflictCancelsNoLogin(t *testing.T) {
+	t.Parallel()
+	c, _, _, standby := conflicting(t, vacuumed)
+	connector, err := pq.NewConnector(standby.SQL().With("connect_timeout=0").ConnInfo())
+	if err != nil {
+		t.Fatal(err)
+	}
+	login := &pausedLogin{beforePassword: func() { c.Ctl("switchover", "--yes", "--to="+standby.UID) }}
+	connector.Dialer(login)
+	conn, err := connector.Connect(t.Context())
+	if err != nil {
+		t.Fatalf("a login during the switchover: %v", err)
+	}
+	defer conn.Close()
+	if login.writes < 2 {
+		t.Error("the server requested no password")
+	}
+}
+
+// A pausedLogin is a pq.Dialer for one connection, which calls a function before it answers the authentication request.
+type pausedLogin struct {
+	net.Conn
+	beforePassword func()
+	writes         int
+}
+
+func (l *pausedLogin) Dial(network, address string) (net.Conn, error) {
+	return l.DialTimeout(network, address, waitTimeout)
+}
+
+func (l *pausedLogin) DialTimeout(network, address string, timeout time.Duration) (_ net.Conn, err error) {
+	l.Conn, err = net.DialTimeout(network, address, timeout)
+	return l, err
+}
+
+func (l *pausedLogin) Write(b []byte) (int, error) {
+	if l.writes++; l.writes == 2 { // the first is the startup packet
+		l.beforePassword()
+	}
+	return l.Conn.Write(b)
 }
 
 // A failover terminates a transaction that blocks replay on the elected standby.

@@ -52,7 +52,8 @@ func (c *Client) ResumeReplay(ctx context.Context) error {
 // max_standby_streaming_delay, and returns their number. It cancels running statements and terminates sessions that are
 // idle in a transaction. A later call terminates those that have ignored the cancellation, for example because their
 // clients read no results. With track_activities off, only a session's locks show that the session is in a transaction.
-// Such a session may be idle, so it is terminated.
+// Such a session may be idle, so it is terminated. Logins, which PostgreSQL 18 shows as transactions in the state
+// "starting", are not canceled, because a proxy would then report the standby as unreachable.
 //
 // PostgreSQL doesn't always show which session blocks replay, so all client transactions are aborted. Reloading a
 // shorter delay would not help: the startup process doesn't reload its configuration while it is waiting
@@ -79,7 +80,7 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 					or extract(epoch from xact_start) * 1e6 < %d
 				then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
 			from pg_stat_activity
-			where backend_type = 'client backend'
+			where backend_type = 'client backend' and state <> 'starting'
 				and (xact_start is not null or state = 'disabled' and pid in (select pid from pg_locks))
 				and pid <> pg_backend_pid() and (usename, application_name) <> (session_user, '%s')
 				and exists (select from pg_stat_activity where backend_type = 'startup' and wait_event = %s)`,
