@@ -145,6 +145,32 @@ func TestMasterWithoutDatabaseFilesIsReplaced(t *testing.T) {
 	}
 }
 
+// Crash recovery creates a lost file again, with zeros before the blocks that it replays, and pg_rewind would keep
+// those zeros. The keeper's own database is intact, so the standby would count as healthy.
+func TestDataWithoutDatabaseFilesIsNotRewound(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"usePgrewind": true})})
+	master, standbys := c.Roles()
+	master.SQL().Query("create database app")
+	app := master.SQL().With("dbname=app")
+	app.Query("create table kept with (autovacuum_enabled = off) as select generate_series(1, 10000) as n")
+	file := app.Query("select pg_relation_filepath('kept')")
+	app.Query("checkpoint")
+	app.Query("insert into kept values (0)")
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+
+	master.KillBoth()
+	if err := os.RemoveAll(filepath.Join(master.PGDir(), filepath.Dir(file))); err != nil {
+		t.Fatal(err)
+	}
+	c.AwaitNewMaster(waitTimeout, master)
+	master.Start()
+	master.SQL().AwaitQuery(2*waitTimeout, "select pg_is_in_recovery()", "true")
+	if rows := app.Query("select count(*) from kept"); rows != "10001" {
+		t.Errorf("the old master has %s rows, want 10001", rows)
+	}
+}
+
 // A master that lacks only the keeper's database still serves the others, but reports no position. A standby that was
 // away meanwhile may lack any number of commits.
 func TestStandbyIsNotElectedAfterLongServiceWithoutFiles(t *testing.T) {

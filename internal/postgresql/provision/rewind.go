@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -90,6 +91,10 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 		}
 	}
 
+	if err := checkDatabaseFiles(os.DirFS(p.dir.Path())); err != nil {
+		return err
+	}
+
 	saved, saveErr := saveWAL(ctx, p.layout)
 	if saveErr != nil { // pg_wal may be a file system of its own
 		p.log.Warn("cannot save the WAL that pg_rewind may remove; if it is needed, a base backup follows",
@@ -144,6 +149,23 @@ func (p *Provisioner) runRewind(
 		loginErr = cmp.Or(loginErr, err)
 	}
 	return 0, fmt.Errorf("%w: %w", postgresql.ErrRewindNotConnected, loginErr)
+}
+
+// checkDatabaseFiles fails if a database has a directory, but no PG_VERSION in any tablespace, which shows that it has
+// lost files (ValidatePgVersion in miscinit.c). Recovery creates a lost file again, with zeros in the blocks that it
+// doesn't replay (XLogReadBufferExtended in xlogutils.c), and pg_rewind would keep those blocks.
+func checkDatabaseFiles(dataDir fs.FS) error {
+	inTablespaces := func(pattern string) []string {
+		base, _ := fs.Glob(dataDir, "base/"+pattern) // only a malformed pattern is an error
+		others, _ := fs.Glob(dataDir, "pg_tblspc/*/PG_*/"+pattern)
+		return append(base, others...)
+	}
+	for _, dir := range inTablespaces("[0-9]*") {
+		if len(inTablespaces(filepath.Base(dir)+"/PG_VERSION")) == 0 {
+			return fmt.Errorf("the database in %s has lost files, such as PG_VERSION", dir)
+		}
+	}
+	return nil
 }
 
 // prepareStandbyForRewind handles two cases that need a single-user server, which refuses to run
