@@ -135,6 +135,40 @@ func TestRecoveryConflictCancelsNoLogin(t *testing.T) {
 	}
 }
 
+// A backend that waits for a password holds a snapshot of the shared catalogs. Before PostgreSQL 18, it has no row in
+// pg_stat_activity.
+func TestPromotionTerminatesStalledLogin(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"authentication_timeout": "600"}),
+	})})
+	master, standbys := c.Roles()
+	standby := standbys[0]
+	master.SQL().Query("create role dropped")
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+
+	connector, err := pq.NewConnector(standby.SQL().With("connect_timeout=0").ConnInfo())
+	if err != nil {
+		t.Fatal(err)
+	}
+	connector.Dialer(&pausedLogin{beforePassword: func() {
+		master.SQL().Query("drop role dropped")
+		harness.Await(t, waitTimeout, "replay waits for the login", func() (string, bool) {
+			master.SQL().Query("vacuum pg_authid")
+			observed := standby.SQL().Query("select wait_event from pg_stat_activity where backend_type = 'startup'")
+			return observed, observed == vacuumed.wait
+		})
+		master.KillBoth()
+		c.AwaitMaster(waitTimeout, standby)
+		standby.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	}})
+	if conn, err := connector.Connect(t.Context()); err == nil {
+		defer conn.Close()
+		t.Error("the login was not terminated")
+	}
+	standby.AwaitLog(waitTimeout, 0, "terminated the clients' sessions")
+}
+
 // A pausedLogin is a pq.Dialer for one connection, which calls a function before it answers the authentication request.
 type pausedLogin struct {
 	net.Conn

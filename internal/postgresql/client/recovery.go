@@ -80,7 +80,7 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 					or extract(epoch from xact_start) * 1e6 < %d
 				then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
 			from pg_stat_activity
-			where backend_type = 'client backend' and state <> 'starting'
+			where backend_type = 'client backend' and state is distinct from 'starting'
 				and (xact_start is not null or state = 'disabled' and pid in (select pid from pg_locks))
 				and pid <> pg_backend_pid() and (usename, application_name) <> (session_user, '%s')
 				and exists (select from pg_stat_activity where backend_type = 'startup' and wait_event = %s)`,
@@ -99,20 +99,29 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
 // clientBackend identifies a backend. Its process ID alone may be reused.
 type clientBackend struct {
 	pid     int
-	started string
+	started string // the time, or the virtual transaction ID of a login
 }
 
 // TerminateClients terminates all sessions of a standby except those of keepers and other standbys, unless its replay
 // has advanced or waits for WAL. A later call kills those that still exist after terminateTimeout: a backend ignores
 // SIGTERM while it is stopped, runs code that checks for no interrupts, or sends an error that its client doesn't read.
 // Each backend counts as terminated only once.
+//
+// A login holds a snapshot while it waits for the password (InitPostgres in postinit.c). Before PostgreSQL 18, only the
+// lock on its virtual transaction ID shows it. Locks are read only during a recovery conflict, because that can block.
 func (c *Client) TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error) {
 	query := fmt.Sprintf(`
-		select pid, backend_start::text from pg_stat_get_activity(null)
-		where (backend_type in ('client backend', 'parallel worker')
-				or backend_type = 'walsender' and not starts_with(application_name, '%s'))
-			and (usesysid, application_name) <> (select usesysid, '%s' from pg_stat_get_activity(pg_backend_pid()))
-			and pid <> pg_backend_pid() and pg_is_in_recovery() and pg_last_wal_replay_lsn() = '%s'
+		select * from (
+			select pid, backend_start::text from pg_stat_get_activity(null)
+			where (backend_type in ('client backend', 'parallel worker')
+					or backend_type = 'walsender' and not starts_with(application_name, '%s'))
+				and (usesysid, application_name) <> (select usesysid, '%s' from pg_stat_get_activity(pg_backend_pid()))
+			union all
+			select pid, virtualxid from pg_lock_status()
+			where locktype = 'virtualxid' and pid not in (select pid from pg_stat_get_activity(null))
+				and exists (select from pg_stat_get_activity(null) where starts_with(wait_event, 'RecoveryConflict'))
+		) as backend
+		where pid <> pg_backend_pid() and pg_is_in_recovery() and pg_last_wal_replay_lsn() = '%s'
 			and not exists (select from pg_stat_get_activity(null)
 				where wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))`,
 		conf.ApplicationName(""), conf.KeeperApplicationName, t.Replayed)
