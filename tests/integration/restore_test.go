@@ -255,11 +255,7 @@ func TestNewConfigReachesInitdb(t *testing.T) {
 // write into those of the running original.
 func TestRestoreSparesTablespacesOfRunningServer(t *testing.T) {
 	t.Parallel()
-	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(space) })
+	space := tablespaceDir(t)
 	original, trial := harness.Start(t, harness.Options{Keepers: 1}).Keepers[0], harness.Start(t, harness.Options{
 		Keepers: 1,
 	})

@@ -19,11 +19,7 @@ import (
 // the replaced data.
 func TestBaseBackupIncludesExternalDirectories(t *testing.T) {
 	t.Parallel()
-	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(space) })
+	space := tablespaceDir(t)
 	walDir := func(k *harness.Keeper) string { return k.DataDir + ".disk" }
 	prepare := func(k *harness.Keeper) {
 		if err := os.Mkdir(walDir(k), 0o700); err != nil {
@@ -83,11 +79,7 @@ func TestRemovingDataRemovesExternalDirectories(t *testing.T) {
 	ctx := short(t)
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a, b := newNode(t, "a", roles, "trust"), newNode(t, "b", roles, "trust")
-	disk, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(disk) })
+	disk := tablespaceDir(t)
 	space, wal := filepath.Join(disk, "space"), filepath.Join(disk, "wal")
 	b.must(errors.Join(os.Mkdir(space, 0o700), os.Mkdir(wal, 0o700)))
 	b.options.WALDir = wal
@@ -115,9 +107,7 @@ func TestRemovingDataRemovesExternalDirectories(t *testing.T) {
 // emptied it would delete data.
 func TestBaseBackupOfTablespacesNamesARejectedSuperuser(t *testing.T) {
 	t.Parallel()
-	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
-	must(t, err)
-	t.Cleanup(func() { os.RemoveAll(space) })
+	space := tablespaceDir(t)
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{})})
 	master, _ := c.Roles()
 	master.SQL().Query("create tablespace apart location '" + space + "'")
@@ -134,4 +124,50 @@ func TestBaseBackupOfTablespacesNamesARejectedSuperuser(t *testing.T) {
 	k.Flags = nil
 	k.Start()
 	c.AwaitHealthy(2*waitTimeout, 2)
+}
+
+// pg_rewind would remove the new master's tablespace, which on a shared file system is inside the old master's. And it
+// would keep the zeros with which crash recovery fills the files of an emptied tablespace.
+func TestUnsuitableTablespaceIsNotRewound(t *testing.T) {
+	t.Parallel()
+	for name, emptied := range map[string]bool{"shared": false, "emptied": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			space := tablespaceDir(t)
+			c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"usePgrewind": true})})
+			old, _ := c.Roles()
+			old.SQL().Query("create tablespace apart location '" + space + "'")
+			old.SQL().Query(`create table kept with (autovacuum_enabled = off) tablespace apart
+				as select generate_series(1, 10000) as n`)
+			link := old.SQL().Query("select 'pg_tblspc/' || oid from pg_tablespace where spcname = 'apart'")
+			k := c.AddKeeper()
+			k.Start()
+			c.AwaitHealthy(2*waitTimeout, 2)
+			old.SQL().Query("insert into kept values (0)")
+			c.AwaitCaughtUp(waitTimeout, old, k)
+
+			old.KillBoth()
+			if emptied {
+				link = filepath.Join(old.PGDir(), link)
+				must(t, errors.Join(os.Remove(link), os.Symlink(t.TempDir(), link)))
+			}
+			c.AwaitNewMaster(waitTimeout, old)
+			old.Start()
+			old.SQL().AwaitQuery(2*waitTimeout, "select pg_is_in_recovery()", "true")
+			for _, keeper := range []*harness.Keeper{old, k} { // a read on the master first would log every block
+				if rows := keeper.SQL().Query("select count(*) from kept"); rows != "10001" {
+					t.Errorf("%s has %s rows, want 10001", keeper.UID, rows)
+				}
+			}
+		})
+	}
+}
+
+// tablespaceDir returns a temporary directory with a short path: a base backup supports at most 99 bytes.
+func tablespaceDir(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("/tmp", "ts")
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
 }

@@ -37,6 +37,9 @@ func (p *Provisioner) CheckRewind(ctx context.Context) error {
 	if !status.Initialized {
 		return fmt.Errorf("%w: %s is not a complete data directory", postgresql.ErrCannotRewind, p.dir.Path())
 	}
+	if err := p.external.CheckRewind(); err != nil {
+		return fmt.Errorf("%w: %w", postgresql.ErrCannotRewind, err)
+	}
 
 	// pg_rewind requires that every change of a block was logged in the WAL (sanityChecks in pg_rewind.c).
 	control, err := pgcontrol.RunControlData(ctx, p.programs, p.dir.Path())

@@ -150,6 +150,26 @@ func LinkedDirs(dataDir string) ([]string, error) {
 	return dirs, nil
 }
 
+// CheckRewind fails if pg_rewind would damage a tablespace (protocol.md K34):
+//   - It removes whatever the source lacks from a tablespace's location (decide_file_action in pg_rewind/filemap.c).
+//     On a shared file system, that includes the directory that placeTablespace has created for another instance.
+//   - It keeps the zeros with which recovery fills the files of an emptied location, so call this before the recovery.
+func (e Dirs) CheckRewind() error {
+	glob := func(pattern string) []string {
+		paths, _ := fs.Glob(os.DirFS(e.layout.DataDir), pattern) // only a malformed pattern is an error
+		return paths
+	}
+	for _, location := range glob("pg_tblspc/[0-9]*") {
+		if slices.ContainsFunc(glob(location+"/*"), isManaged) {
+			return fmt.Errorf("the tablespace %s contains a directory %sN of another data directory", location, managedPrefix)
+		}
+		if len(glob(location+"/PG_*")) == 0 {
+			return fmt.Errorf("the tablespace %s is empty or unreadable", location)
+		}
+	}
+	return nil
+}
+
 // mappedTablespaces returns the locations in the tablespace_map of a backup in tar format (read_tablespace_map in
 // xlogrecovery.c). PostgreSQL creates the links to them when it starts.
 func mappedTablespaces(dataDir string) ([]string, error) {
