@@ -77,7 +77,7 @@ func (cl *chaosCluster) start() {
 	if c.isOn(dimTablespace) {
 		cl.tablespace = cl.t.TempDir()
 		for i := range cl.places {
-			cl.places[i] = cl.withOwnTablespace(cl.places[i], cl.newVolume(i))
+			cl.places[i] = cl.places[i].WithMount(cl.newVolume(i), cl.tablespace)
 		}
 	}
 	if c.isOn(dimArchive) {
@@ -224,7 +224,7 @@ func (cl *chaosCluster) startPrimary(parameters map[string]string) {
 
 	at := cl.network.Place("primary")
 	if cl.tablespace != "" {
-		at = cl.withOwnTablespace(at, cl.t.TempDir())
+		at = at.WithMount(cl.t.TempDir(), cl.tablespace)
 	}
 	port := servers.Port(cl.t)
 	args := []string{
@@ -242,14 +242,6 @@ func (cl *chaosCluster) startPrimary(parameters map[string]string) {
 	stop := exec.Command(filepath.Join(harness.PGBin(), "pg_ctl"), "stop", "-D", dir, "-m", "immediate")
 	cl.t.Cleanup(func() { _ = stop.Run() })
 	cl.primary.AwaitQuery(timeout, "select 1", "1")
-}
-
-// withOwnTablespace returns a place whose processes find dir at the tablespace's path.
-func (cl *chaosCluster) withOwnTablespace(at servers.Place, dir string) servers.Place {
-	const script = `mount --bind "$1" "$2" && shift 2 && exec "$@"`
-	mount := []string{"unshare", "--mount", "sh", "-c", script, "sh", dir, cl.tablespace}
-	at.Enter = slices.Concat(mount, at.Enter)
-	return at
 }
 
 // source returns a superuser's client of the instance that accepts writes: the master, or the external primary.

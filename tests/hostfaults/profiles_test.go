@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -171,9 +172,16 @@ func volumes(t *testing.T, o *harness.Options) func(*profiledCluster) {
 		return link
 	}
 
-	// The keepers share a mount namespace, and so the tablespace's path.
-	tablespace := mountBehind(filepath.Join(root, "tablespace"), "500m")
+	// Each keeper finds a volume of its own at the tablespace's path.
+	tablespace := mountBehind(filepath.Join(root, "tablespace"), "1m")
+	o.Place = func(name string) servers.Place {
+		if !strings.HasPrefix(name, "keeper") {
+			return servers.Here
+		}
+		return servers.Here.WithMount(tablespace+"-"+name, tablespace)
+	}
 	o.Keeper = func(k *harness.Keeper) {
+		mountDiskOfSize(t, tablespace+"-"+k.UID, "200m")
 		mountBehind(k.DataDir, "70m")
 		k.Flags = []string{"--wal-dir=" + mountBehind(k.DataDir+"-wal", "400m")}
 	}

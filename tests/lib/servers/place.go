@@ -1,6 +1,9 @@
 package servers
 
-import "os/exec"
+import (
+	"os/exec"
+	"slices"
+)
 
 // A Place is where a process runs.
 type Place struct {
@@ -14,6 +17,13 @@ type Place struct {
 
 // Here is the test's own network namespace, with the loopback address.
 var Here = Place{Address: "127.0.0.1"}
+
+// WithMount returns a place whose processes find the directory source at target, in a mount namespace of their own.
+func (p Place) WithMount(source, target string) Place {
+	const script = `mount --bind "$1" "$2" && shift 2 && exec "$@"`
+	p.Enter = slices.Concat([]string{"unshare", "--mount", "sh", "-c", script, "sh", source, target}, p.Enter)
+	return p
+}
 
 // Command returns a command that executes the program at the place, with the same pid.
 func (p Place) Command(program string, args ...string) *exec.Cmd {
