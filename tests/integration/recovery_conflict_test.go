@@ -140,7 +140,9 @@ func TestRecoveryConflictCancelsNoLogin(t *testing.T) {
 func TestPromotionTerminatesStalledLogin(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
-		"pgParameters": harness.Parameters(map[string]string{"authentication_timeout": "600"}),
+		"pgParameters": harness.Parameters(map[string]string{
+			"authentication_timeout": "600", "max_standby_streaming_delay": "-1", "max_standby_archive_delay": "-1",
+		}),
 	})})
 	master, standbys := c.Roles()
 	standby := standbys[0]

@@ -169,6 +169,7 @@ func TestDataWithoutDatabaseFilesIsNotRewound(t *testing.T) {
 	if rows := app.Query("select count(*) from kept"); rows != "10001" {
 		t.Errorf("the old master has %s rows, want 10001", rows)
 	}
+	master.AwaitLog(waitTimeout, 0, "has lost files")
 }
 
 // A master that lacks only the keeper's database still serves the others, but reports no position. A standby that was

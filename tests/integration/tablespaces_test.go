@@ -159,6 +159,7 @@ func TestUnsuitableTablespaceIsNotRewound(t *testing.T) {
 					t.Errorf("%s has %s rows, want 10001", keeper.UID, rows)
 				}
 			}
+			old.AwaitLog(waitTimeout, 0, "pg_rewind can't be used")
 		})
 	}
 }

@@ -109,6 +109,7 @@ type clientBackend struct {
 //
 // A login holds a snapshot while it waits for the password (InitPostgres in postinit.c). Before PostgreSQL 18, only the
 // lock on its virtual transaction ID shows it. Locks are read only during a recovery conflict, because that can block.
+// The user of a login is not known yet, so the logins of keepers and standbys are terminated too.
 func (c *Client) TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error) {
 	query := fmt.Sprintf(`
 		select * from (

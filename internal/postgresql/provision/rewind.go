@@ -94,7 +94,7 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 		}
 	}
 
-	if err := checkDatabaseFiles(os.DirFS(p.dir.Path())); err != nil {
+	if err := checkDatabaseFiles(os.DirFS(p.dir.Path()), p.dir.MajorVersion()); err != nil {
 		return err
 	}
 
@@ -157,10 +157,10 @@ func (p *Provisioner) runRewind(
 // checkDatabaseFiles fails if a database has a directory, but no PG_VERSION in any tablespace, which shows that it has
 // lost files (ValidatePgVersion in miscinit.c). Recovery creates a lost file again, with zeros in the blocks that it
 // doesn't replay (XLogReadBufferExtended in xlogutils.c), and pg_rewind would keep those blocks.
-func checkDatabaseFiles(dataDir fs.FS) error {
+func checkDatabaseFiles(dataDir fs.FS, major int) error {
 	inTablespaces := func(pattern string) []string {
 		base, _ := fs.Glob(dataDir, "base/"+pattern) // only a malformed pattern is an error
-		others, _ := fs.Glob(dataDir, "pg_tblspc/*/PG_*/"+pattern)
+		others, _ := fs.Glob(dataDir, fmt.Sprintf("pg_tblspc/*/PG_%d_*/%s", major, pattern))
 		return append(base, others...)
 	}
 	for _, dir := range inTablespaces("[0-9]*") {

@@ -153,18 +153,20 @@ func LinkedDirs(dataDir string) ([]string, error) {
 // CheckRewind fails if pg_rewind would damage a tablespace (protocol.md K34):
 //   - It removes whatever the source lacks from a tablespace's location (decide_file_action in pg_rewind/filemap.c).
 //     On a shared file system, that includes the directory that placeTablespace has created for another instance.
-//   - It keeps the zeros with which recovery fills the files of an emptied location, so call this before the recovery.
+//   - It keeps the zeros with which recovery fills the files of an emptied location. That is undetectable afterwards.
 func (e Dirs) CheckRewind() error {
 	glob := func(pattern string) []string {
 		paths, _ := fs.Glob(os.DirFS(e.layout.DataDir), pattern) // only a malformed pattern is an error
 		return paths
 	}
 	for _, location := range glob("pg_tblspc/[0-9]*") {
-		if slices.ContainsFunc(glob(location+"/*"), isManaged) {
-			return fmt.Errorf("the tablespace %s contains a directory %sN of another data directory", location, managedPrefix)
+		for _, path := range glob(location + "/*") {
+			if isManaged(path) {
+				return fmt.Errorf("pg_rewind would remove %s, which may belong to another instance", path)
+			}
 		}
-		if len(glob(location+"/PG_*")) == 0 {
-			return fmt.Errorf("the tablespace %s is empty or unreadable", location)
+		if len(glob(fmt.Sprintf("%s/PG_%d_*", location, layout.MajorOf(e.layout.DataDir)))) == 0 {
+			return fmt.Errorf("the files of the tablespace %s are missing or unreadable", location)
 		}
 	}
 	return nil
