@@ -146,12 +146,16 @@ func TestUnsuitableTablespaceIsNotRewound(t *testing.T) {
 			old.SQL().Query("insert into kept values (0)")
 			c.AwaitCaughtUp(waitTimeout, old, k)
 
+			oldDB := c.Data().Master().UID
 			old.KillBoth()
 			if emptied {
 				link = filepath.Join(old.PGDir(), link)
 				must(t, errors.Join(os.Remove(link), os.Symlink(t.TempDir(), link)))
 			}
-			c.AwaitNewMaster(waitTimeout, old)
+			// A parked DB would be recovered before the check.
+			c.AwaitData(waitTimeout, "the old DB is removed", func(cd *cluster.ClusterData) bool {
+				return cd.DBs[oldDB] == nil
+			})
 			old.Start()
 			old.SQL().AwaitQuery(2*waitTimeout, "select pg_is_in_recovery()", "true")
 			for _, keeper := range []*harness.Keeper{old, k} { // a read on the master first would log every block
