@@ -319,6 +319,9 @@ func (x *trial) dataDirectories() map[*harness.Keeper]uint64 {
 // rewindError matches a failure of pg_rewind, which is "fatal" before PostgreSQL 15.
 var rewindError = regexp.MustCompile(`pg_rewind: (error|fatal):`)
 
+// unloggedResetError matches PostgreSQL's failure to reset an unlogged table at the end of crash recovery (limits.md).
+var unloggedResetError = regexp.MustCompile(`redo done at [^;\n]*; [^;\n]*could not create file \S+ File exists`)
+
 // allowsRewind asks whether PostgreSQL's settings meet the requirement of pg_rewind.
 const allowsRewind = "select current_setting('wal_log_hints')::bool or current_setting('data_checksums')::bool"
 
@@ -346,6 +349,8 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
 		case slices.Contains(x.crashed, k) && x.mustRun(asAdmin(k.SQL()), allowsRewind) == "false":
 			x.notes = append(x.notes, k.UID+" copied after a crash, without wal_log_hints or checksums")
+		case unloggedResetError.MatchString(x.marks.since(k.Process)):
+			x.notes = append(x.notes, k.UID+" copied because crash recovery could not reset an unlogged table")
 		default:
 			x.report(finding{symptom: needlessCopy}, "%s was copied; its old data has diverged: %t", k.UID, x.hasDiverged(k))
 		}

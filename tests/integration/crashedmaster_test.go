@@ -328,3 +328,24 @@ func TestEndAtCrashSurvivesAReadError(t *testing.T) {
 		t.Errorf("after the read error, the record is %+v, want %+v", got, want)
 	}
 }
+
+// A rollback removes a new unlogged table's init fork at once, and its main fork only at the next checkpoint. Without
+// the abort record, recovery creates the init fork again and fails to copy it (ResetUnloggedRelations in reinit.c).
+func TestMasterRestartsAfterFailedResetOfAnUnloggedTable(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"autovacuum": "off"}),
+	})})
+	master, _ := c.Roles()
+	master.StopWriters(waitTimeout)
+	session := master.SQL().Session()
+	session("begin; create unlogged table u (n int)")
+	master.SQL().Query("create table kept as select 1 as n") // flushes the creation of u
+	session("rollback")
+
+	mark := master.Mark()
+	master.KillAllOfPostgres()
+	master.AwaitLog(waitTimeout, mark, "File exists")
+	master.SQL().AwaitQuery(waitTimeout, "select n from kept", "1")
+	c.AwaitHealthy(waitTimeout, 1)
+}
