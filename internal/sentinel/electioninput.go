@@ -1,64 +1,49 @@
 package sentinel
 
 import (
-	"context"
 	"encoding/json"
+	"fmt"
+	"slices"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/log"
-	"stolon/internal/mono"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
 
-// electionInput is everything on which an election was decided: the arguments of plan.Next, for a bug report. It has
-// tens of kilobytes, so it is logged only at debug level. The store keeps the last one of each kind.
-type electionInput struct {
-	kind    store.ElectionKind
-	at      mono.Time
-	encoded []byte // JSON, with secrets
-}
+// maxStoredInput limits the input that is written with an election, in bytes of JSON. Clients wait while the input is
+// redacted and compressed, and it must not make the transaction exceed the store's limit, which is 512 KiB with Consul.
+const maxStoredInput = 128 << 10
 
-// redacted returns the JSON without secrets.
-func (e *electionInput) redacted() json.RawMessage {
-	redactor := log.Redactor{KeepSingleWords: true}
-	return redactor.JSON(e.encoded)
-}
-
-// recordElectionInput keeps the input of a decision that has elected a master for saveElectionInput.
-func (s *Sentinel) recordElectionInput(in plan.Input, d plan.Decision) {
-	e := &electionInput{
-		kind:    store.FailoverElection,
-		at:      in.Now,
-		encoded: store.Encode(map[string]any{"input": in, "evidence": s.evidence}),
+// electionInput returns the arguments of plan.Next without secrets, or nil if d elects no master. They have tens of
+// kilobytes, so it logs them only at debug level.
+func (s *Sentinel) electionInput(in plan.Input, d plan.Decision) *store.ElectionInput {
+	if !slices.ContainsFunc(d.Events, func(e event.Event) bool { return e.Code == event.MasterElected }) {
+		return nil
 	}
+
+	kind := store.FailoverElection
 	if sw := d.Records.Switchover; sw != nil && sw.Purpose != cluster.ForFailover {
-		e.kind = store.SwitchoverElection
+		kind = store.SwitchoverElection
 	}
-	s.unsavedElection = e
 
+	encoded := store.Encode(map[string]any{"input": in, "evidence": s.evidence})
 	if entry := s.log.Check(zap.DebugLevel, "input of the election"); entry != nil {
-		entry.Write(zap.Reflect("election", e.redacted()))
+		entry.Write(zap.Reflect("election", redact(encoded)))
 	}
+	if len(encoded) > maxStoredInput {
+		notice := fmt.Sprintf("the input has %d bytes, more than %d; a sentinel with --log-level debug logs it",
+			len(encoded), maxStoredInput)
+		encoded = store.Encode(map[string]string{"omitted": notice})
+	}
+	return &store.ElectionInput{Kind: kind, JSON: redact(encoded)}
 }
 
-// saveElectionInput writes the input of the last election to the store, unless that has been done. Clients wait for the
-// decisions that follow an election, so the write is postponed until clients are routed, but at most for a
-// sleepInterval.
-func (s *Sentinel) saveElectionInput(ctx context.Context, st *store.State) {
-	e := s.unsavedElection
-	if e == nil || (st.Data.IsFenced() && s.opts.Clock.Since(e.at) < s.settings.SleepInterval.Duration) {
-		return
-	}
-
-	document := e.redacted()
-	ctx, cancel := context.WithTimeout(ctx, historyTimeout+s.evidence.Store.Delay(1))
-	defer cancel()
-	if err := s.session.candidate.SaveElectionInput(ctx, e.kind, document); err != nil {
-		s.log.Debug("cannot save the input of the election", zap.Error(err))
-		return
-	}
-	s.unsavedElection = nil
+// redact returns JSON without its secrets.
+func redact(encoded []byte) json.RawMessage {
+	redactor := log.Redactor{KeepSingleWords: true}
+	return redactor.JSON(encoded)
 }

@@ -8,8 +8,10 @@ import (
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
+	"stolon/internal/store/kv/memory"
 )
 
 func TestElectionInputIsStoredWithoutSecrets(t *testing.T) {
@@ -20,12 +22,10 @@ func TestElectionInputIsStoredWithoutSecrets(t *testing.T) {
 			PGParameters: map[string]string{"archive_command": "put --key hunter2", "work_mem": "4MB"},
 			PGHBA:        []string{"host all all ::/0 ldap ldapbindpasswd=hunter2"},
 		}
-		in := plan.Input{View: cluster.View{Data: cluster.New("cluster1", spec, time.Time{})}}
 
 		// A switchover back to the old master must not replace the input of the failover.
 		for _, sw := range []*cluster.Switchover{nil, {ID: "back"}} {
-			s.recordElectionInput(in, plan.Decision{Records: cluster.Records{Switchover: sw}})
-			s.saveElectionInput(t.Context(), f.state())
+			f.must(f.commitElection(s, spec, sw))
 		}
 
 		for _, kind := range store.ElectionKinds() {
@@ -37,5 +37,48 @@ func TestElectionInputIsStoredWithoutSecrets(t *testing.T) {
 		if n := f.logs.FilterLevelExact(zap.InfoLevel).FilterMessage("input of the election").Len(); n > 0 {
 			t.Errorf("logged %d times at info level, want 0", n)
 		}
+	})
+}
+
+// The leader may never learn that its election was written, or lose the leadership before its next write.
+func TestElectionInputIsWrittenWithTheElection(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.createRoutedCluster()
+		s := f.newLeader("s1")
+		before := f.state().DataRevision
+		f.hangIf(func(r memory.Request) bool { return r.Kind == memory.Commit && r.Stage == memory.After })
+
+		err := f.commitElection(s, &cluster.Spec{}, nil)
+		if written := f.state().DataRevision != before; err == nil || !written {
+			t.Fatalf("commit() = %v, written = %t; want a write whose response is lost", err, written)
+		}
+		if stored, err := f.state().ElectionInput(store.FailoverElection); stored == nil || err != nil {
+			t.Errorf("stored %q (%v), want the input", stored, err)
+		}
+	})
+}
+
+// A report must not present the input of an earlier election as that of the last one.
+func TestOversizedElectionInputIsOmitted(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.createRoutedCluster()
+		s := f.newLeader("s1")
+		f.must(f.commitElection(s, &cluster.Spec{}, nil))
+		f.must(f.commitElection(s, &cluster.Spec{PGHBA: []string{strings.Repeat("x", 1<<20)}}, nil))
+
+		stored, err := f.state().ElectionInput(store.FailoverElection)
+		if err != nil || !strings.HasPrefix(string(stored), `{"omitted":`) {
+			t.Errorf("stored %.100q (%v), want a notice of the omission", stored, err)
+		}
+	})
+}
+
+// commitElection makes the sentinel write an election whose input has that spec. sw is nil for a failover.
+func (f *fixture) commitElection(s *Sentinel, spec *cluster.Spec, sw *cluster.Switchover) error {
+	in := plan.Input{View: cluster.View{Data: cluster.New("c", spec, time.Time{})}}
+	return s.commit(f.t.Context(), f.state(), in, plan.Decision{
+		Data:    f.data(),
+		Records: cluster.Records{Switchover: sw},
+		Events:  []event.Event{{Code: event.MasterElected, DB: "db"}},
 	})
 }

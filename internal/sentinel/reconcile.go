@@ -106,7 +106,6 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	s.recordWaiting(d)
 	s.metrics.recordCheck(s.opts.Wall())
 	s.saveReportedEvents(ctx, st)
-	s.saveElectionInput(ctx, st)
 	return nil
 }
 
@@ -167,7 +166,7 @@ func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
 // commit writes a decision that is based on st, and reports its events once they are true.
 func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d plan.Decision) error {
 	history := s.nextHistory(st, d.Events, in.Wall)
-	decision := store.Decision{Data: d.Data, Records: d.Records, History: history}
+	decision := store.Decision{Data: d.Data, Records: d.Records, History: history, Input: s.electionInput(in, d)}
 	sent := s.opts.Clock()
 	err := s.session.candidate.Commit(ctx, st, decision)
 	if err != nil {
@@ -181,9 +180,6 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
 	s.metrics.recordMasterChange(history, in.Wall)
 	s.metrics.recordCheck(s.opts.Wall())
-	if slices.ContainsFunc(d.Events, func(e event.Event) bool { return e.Code == event.MasterElected }) {
-		s.recordElectionInput(in, d)
-	}
 	s.recordWaiting(d)
 	s.reconcileAt = s.opts.Clock() // the next step may be possible at once
 	return nil

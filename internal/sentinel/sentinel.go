@@ -63,8 +63,6 @@ type Sentinel struct {
 	reconcileBackoff mono.Backoff
 
 	problems []event.Problem // what an operator must fix, as of the last decision
-	// unsavedElection is the input of the last election until the store has it, and otherwise nil.
-	unsavedElection *electionInput
 }
 
 // New returns a Sentinel, or an error if the options are incomplete.

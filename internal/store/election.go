@@ -56,6 +56,8 @@ type Decision struct {
 	Records cluster.Records
 	// History replaces the history, unless it is nil.
 	History cluster.History
+	// Input replaces the input of the last election of its kind. It is nil unless the decision elects a master.
+	Input *ElectionInput
 }
 
 // Commit writes a decision that was based on st, if the cluster data and the operations that it answers are
@@ -75,6 +77,9 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 	if d.History != nil {
 		ops = append(ops, kv.Op{Key: keys.ExtKey(ExtHistory), Value: Encode(d.History)})
 	}
+	if d.Input != nil {
+		ops = append(ops, keys.put(ExtElections+string(d.Input.Kind), d.Input.compressed()))
+	}
 
 	_, err := commitData(ctx, c.client, d.Data, st.DataRevision, ops, conds...)
 	return err
@@ -85,8 +90,13 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 // entries that can be added again.
 func (c *Candidate) SaveHistory(ctx context.Context, st *State, history cluster.History) error {
 	key := c.client.keys.ExtKey(ExtHistory)
-	return c.write(ctx, kv.Op{Key: key, Value: Encode(history)},
-		c.client.keys.dataUnchanged(st.DataRevision), kv.Condition{Key: key, Revision: st.pair(key).Revision})
+	conds := []kv.Condition{
+		c.client.keys.dataUnchanged(st.DataRevision), {Key: key, Revision: st.pair(key).Revision}, c.candidacy.Leading(),
+	}
+	if _, err := c.client.backend.Commit(ctx, conds, []kv.Op{{Key: key, Value: Encode(history)}}); err != nil {
+		return fmt.Errorf("write %s: %w", key, err)
+	}
+	return nil
 }
 
 // recordOp returns the write of a key below ext/. A nil value deletes it.
@@ -96,12 +106,4 @@ func (c *Candidate) recordOp(name string, value []byte) kv.Op {
 		op.Lease = c.candidacy.Lease()
 	}
 	return op
-}
-
-// write commits op if the candidate leads and the conditions hold.
-func (c *Candidate) write(ctx context.Context, op kv.Op, conds ...kv.Condition) error {
-	if _, err := c.client.backend.Commit(ctx, append(conds, c.candidacy.Leading()), []kv.Op{op}); err != nil {
-		return fmt.Errorf("write %s: %w", op.Key, err)
-	}
-	return nil
 }

@@ -3,8 +3,6 @@ package store
 import (
 	"bytes"
 	"compress/gzip"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 )
@@ -24,16 +22,19 @@ func ElectionKinds() []ElectionKind { return []ElectionKind{FailoverElection, Sw
 // maxElectionInput limits the size of a decompressed input, in bytes.
 const maxElectionInput = 16 << 20
 
-// SaveElectionInput replaces the input of the last election of that kind. It is stored compressed, because each read
-// of the State includes it.
-func (c *Candidate) SaveElectionInput(ctx context.Context, kind ElectionKind, document []byte) error {
-	var compressed bytes.Buffer
-	w := gzip.NewWriter(&compressed)
-	_, err := w.Write(document)
-	if err := errors.Join(err, w.Close()); err != nil {
-		return fmt.Errorf("compress the input of the election: %w", err)
-	}
-	return c.write(ctx, c.client.keys.put(ExtElections+string(kind), compressed.Bytes()))
+// An ElectionInput is everything on which an election was decided, for a bug report.
+type ElectionInput struct {
+	Kind ElectionKind
+	JSON []byte // without secrets
+}
+
+// compressed returns the JSON in the gzip format. It is stored that way because each read of the State includes it.
+func (in *ElectionInput) compressed() []byte {
+	var b bytes.Buffer // accepts every write
+	w := gzip.NewWriter(&b)
+	_, _ = w.Write(in.JSON)
+	_ = w.Close()
+	return b.Bytes()
 }
 
 // ElectionInput returns the input of the last election of that kind, or nil if there is none.

@@ -70,10 +70,10 @@ func wantFailoverLogged(t *testing.T, c *harness.Cluster, from, to *harness.Keep
 		t.Errorf("the default log has the input of the election, with %d bytes", len(lines[0]))
 	}
 
-	harness.Await(t, waitTimeout, "a report has the input of the election", func() (string, bool) {
-		archive := filepath.Join(t.TempDir(), "report.tar.gz")
-		c.Ctl("report", "-o", archive)
-		out, err := exec.Command("tar", "-xzOf", archive, "--wildcards", "*/election-failover.json").CombinedOutput()
-		return string(out), err == nil && strings.Contains(string(out), `"evidence":`)
-	})
+	archive := filepath.Join(t.TempDir(), "report.tar.gz")
+	c.Ctl("report", "-o", archive)
+	out, err := exec.Command("tar", "-xzOf", archive, "--wildcards", "*/election-failover.json").CombinedOutput()
+	if err != nil || !strings.Contains(string(out), `"evidence":`) {
+		t.Errorf("a report lacks the input of the election: %.200s (%v)", out, err)
+	}
 }
