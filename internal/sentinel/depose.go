@@ -31,6 +31,12 @@ type overdueWrite struct {
 	leader   string    // at the last check; "" before the first
 }
 
+// backOff doubles the interval between two checks.
+func (w *overdueWrite) backOff() { w.interval = min(2*w.interval, maxLeaderCheckInterval) }
+
+// resetChecks discards the checks so far, so that a leader has two whole intervals again.
+func (w *overdueWrite) resetChecks() { w.checkAt, w.leader = 0, "" }
+
 // superviseLeader deposes a leader that doesn't act (protocol.md S23). The session of a leader that has died together
 // with the master would otherwise delay the failover by 5 s, and by up to 20 s with Consul.
 //
@@ -74,7 +80,7 @@ func (s *Sentinel) urgentWriteDue(st *store.State, now mono.Time) bool {
 	urgent := plan.Urgent(st.View, d)
 	switch {
 	case !urgent:
-		s.overdue.checkAt, s.overdue.leader = 0, ""
+		s.overdue.resetChecks()
 	case s.overdue.checkAt.IsZero():
 		s.overdue.checkAt = s.opts.Clock().Add(s.overdue.interval)
 	}
@@ -94,7 +100,7 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 	s.overdue.leader = uid
 	if uid != previous || uid == "" || uid == s.opts.UID {
 		if previous != "" {
-			s.overdue.interval = min(2*s.overdue.interval, maxLeaderCheckInterval)
+			s.overdue.backOff()
 		}
 		return nil
 	}
@@ -114,7 +120,7 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 	if !st.Sentinels[uid].Protocol.IsExtended() {
 		// A leader of 0.17 is never deposed. It decides only once per sleepInterval, and would continue without its
 		// session.
-		s.overdue.interval = min(2*s.overdue.interval, maxLeaderCheckInterval)
+		s.overdue.backOff()
 		return nil
 	}
 	s.log.Warn("deposing the leading sentinel, which does not act", zap.String("sentinel", uid))

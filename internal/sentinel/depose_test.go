@@ -3,6 +3,7 @@ package sentinel
 import (
 	"slices"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
@@ -11,13 +12,13 @@ import (
 	"stolon/internal/store/kv/memory"
 )
 
-// startThree starts the leader s1 and two followers for an initialized cluster.
-func (f *fixture) startThree() (stop func()) {
+// startSentinels starts n sentinels for an initialized cluster. The first, s1, leads.
+func (f *fixture) startSentinels(n int) (stop func()) {
 	f.createCluster("db")
 	f.update(func(cd *cluster.ClusterData) { cd.Cluster.Status.Phase = cluster.Normal })
 
 	var stops []func()
-	for i := range 3 {
+	for i := range n {
 		stops = append(stops, f.startSentinel("s"+strconv.Itoa(i+1)))
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -43,7 +44,7 @@ func (f *fixture) depositions() int { return f.logs.FilterMessageSnippet("deposi
 
 func TestSilentLeaderIsDeposed(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		defer f.startThree()()
+		defer f.startSentinels(3)()
 		f.partition("s1", true)
 		time.Sleep(time.Second)
 		if got := f.leader(); got != "s1" {
@@ -60,7 +61,7 @@ func TestSilentLeaderIsDeposed(t *testing.T) {
 
 func TestLeaderOf017IsNotDeposed(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		defer f.startThree()()
+		defer f.startSentinels(3)()
 		f.partition("s1", true)
 		f.put(f.raw.SentinelKey("s1"), cluster.SentinelInfo{UID: "s1"})
 
@@ -85,7 +86,7 @@ func TestSlowStoreDeposesNoLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(t *testing.T, f *fixture) {
 				f.storeTimeout = 5 * time.Second
-				defer f.startThree()()
+				defer f.startSentinels(3)()
 				f.hangIf(func(r memory.Request) bool {
 					if r.Stage == memory.Before && slow(r) {
 						time.Sleep(700 * time.Millisecond)
@@ -106,7 +107,7 @@ func TestSlowStoreDeposesNoLeader(t *testing.T) {
 
 func TestLeadersThatCannotWriteAreDeposedEverMoreRarely(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
-		defer f.startThree()()
+		defer f.startSentinels(3)()
 		f.hangIf(func(r memory.Request) bool {
 			return slices.ContainsFunc(r.Ops, func(op kv.Op) bool { return op.Key == f.raw.ClusterDataKey() })
 		})
@@ -115,6 +116,37 @@ func TestLeadersThatCannotWriteAreDeposedEverMoreRarely(t *testing.T) {
 		time.Sleep(5 * time.Minute)
 		if n := f.depositions(); n == 0 || n > 30 {
 			t.Errorf("%d leaders were deposed in 5 minutes, want 1 to 30", n)
+		}
+	})
+}
+
+// Each of two sentinels sees only one other leader, so its own term must count as a change of leader.
+func TestTwoSlowSentinelsStopDeposingEachOther(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.storeTimeout = 5 * time.Second
+		defer f.startSentinels(2)()
+		var mu sync.Mutex
+		arrival := map[string]time.Time{} // of all attempts of a sentinel's current write
+		// s2 is slower, so that s1 is a follower again in time to depose it.
+		delays := map[string]time.Duration{"s1": 1010 * time.Millisecond, "s2": 1230 * time.Millisecond}
+		f.hangIf(func(r memory.Request) bool {
+			if r.Kind == memory.Commit && r.Stage == memory.Before && r.Key == f.raw.ClusterDataKey() {
+				mu.Lock()
+				if time.Now().After(arrival[r.Client]) {
+					arrival[r.Client] = time.Now().Add(delays[r.Client])
+				}
+				delay := time.Until(arrival[r.Client])
+				mu.Unlock()
+				time.Sleep(delay)
+			}
+			return false
+		})
+		defer f.hangIf(nil)
+
+		f.makeRouteDue()
+		time.Sleep(time.Minute)
+		if n, route := f.depositions(), f.data().RoutedDB(); n == 0 || n > 6 || route != "db" {
+			t.Errorf("%d leaders were deposed, route = %q; want 1 to 6 and db", n, route)
 		}
 	})
 }

@@ -126,6 +126,9 @@ func (s *Sentinel) checkElected() {
 	select {
 	case <-s.session.candidate.Elected():
 		s.session.role = newLeader
+		// This is a change of leader too. Otherwise two slow sentinels keep deposing each other (protocol.md S23).
+		s.overdue.resetChecks()
+		s.overdue.backOff()
 		s.metrics.recordElected()
 		s.log.Info("sentinel leadership acquired")
 		s.reconcileAt = s.opts.Clock()
