@@ -2,6 +2,7 @@ package log
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"regexp"
 	"slices"
@@ -16,7 +17,7 @@ import (
 // that secret from all later texts too, such as an error that quotes a command. So call JSON for the store's values
 // before you call Text.
 type Redactor struct {
-	secrets []string
+	secrets []string // sorted by longestFirst
 	// KeepSingleWords keeps values of a single word, such as UIDs and addresses, unless their names suggest a secret.
 	// References between values then stay intact.
 	KeepSingleWords bool
@@ -66,7 +67,14 @@ func (r *Redactor) JSON(value []byte) json.RawMessage {
 	if d.Decode(&tree) != nil || d.More() {
 		tree = r.hideMembers(string(value))
 	}
-	out, err := json.Marshal(r.walk("", tree))
+
+	known := len(r.secrets)
+	tree = r.walk("", tree)
+	if len(r.secrets) > known {
+		tree = r.walk("", tree) // a member may quote the secret of a later one
+	}
+
+	out, err := json.Marshal(tree)
 	if err != nil {
 		panic("redact: encode: " + err.Error())
 	}
@@ -139,16 +147,17 @@ func (r *Redactor) hide(secret string) string {
 			continue
 		}
 		for range 3 { // log lines double each backslash, and again if the text was quoted before
-			if !slices.Contains(r.secrets, word) {
-				r.secrets = append(r.secrets, word)
+			if i, found := slices.BinarySearchFunc(r.secrets, word, longestFirst); !found {
+				r.secrets = slices.Insert(r.secrets, i, word)
 			}
 			word = strings.ReplaceAll(word, `\`, `\\`)
 		}
 	}
-	// The longest secrets are replaced first, so that no part of a secret is left.
-	slices.SortStableFunc(r.secrets, func(a, b string) int { return len(b) - len(a) })
 	return Placeholder
 }
+
+// longestFirst is the order in which secrets are replaced, so that no part of a secret is left.
+func longestFirst(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) }
 
 // minSecretLength is the length from which a word of a secret is also removed from other texts.
 // Shorter words are too likely to mean something else there.

@@ -79,3 +79,11 @@ func TestRedactLogLines(t *testing.T) {
 		}
 	}
 }
+
+func TestRedactJSONRemovesSecretFromEarlierMember(t *testing.T) {
+	var r Redactor
+	got := r.JSON([]byte(`{"error":"put hunter2 has failed","restoreCommand":"put hunter2"}`))
+	if want := `{"error":"*** has failed","restoreCommand":"***"}`; string(got) != want {
+		t.Errorf("JSON() = %s, want %s", got, want)
+	}
+}
