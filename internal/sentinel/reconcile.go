@@ -180,6 +180,9 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
 	s.metrics.recordMasterChange(history, in.Wall)
 	s.metrics.recordCheck(s.opts.Wall())
+	if decision.Input != nil {
+		s.logElectionInput(in)
+	}
 	s.recordWaiting(d)
 	s.reconcileAt = s.opts.Clock() // the next step may be possible at once
 	return nil
