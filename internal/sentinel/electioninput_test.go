@@ -1,11 +1,13 @@
 package sentinel
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -69,6 +71,27 @@ func TestOversizedElectionInputIsOmitted(t *testing.T) {
 		stored, err := f.state().ElectionInput(store.FailoverElection)
 		if err != nil || !strings.HasPrefix(string(stored), `{"omitted":`) {
 			t.Errorf("stored %.100q (%v), want a notice of the omission", stored, err)
+		}
+	})
+}
+
+// The write itself adds to the evidence, but the log must have what the election was decided on.
+func TestLoggedElectionInputIsTheStoredOne(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		f.createRoutedCluster()
+		s := f.newLeader("s1")
+		core, logs := observer.New(zap.DebugLevel)
+		s.log = zap.New(core)
+		time.Sleep(time.Second) // the write then records its latency at a later time
+		f.must(f.commitElection(s, &cluster.Spec{}, nil))
+
+		stored, err := f.state().ElectionInput(store.FailoverElection)
+		entries := logs.FilterMessage("input of the election").All()
+		if err != nil || len(entries) != 1 {
+			t.Fatalf("ElectionInput() = %v, with %d log entries; want the input and 1", err, len(entries))
+		}
+		if logged := store.Encode(entries[0].ContextMap()["election"]); !bytes.Equal(logged, stored) {
+			t.Errorf("logged %s, want %s", logged, stored)
 		}
 	})
 }

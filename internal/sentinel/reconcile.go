@@ -166,7 +166,12 @@ func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
 // commit writes a decision that is based on st, and reports its events once they are true.
 func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d plan.Decision) error {
 	history := s.nextHistory(st, d.Events, in.Wall)
-	decision := store.Decision{Data: d.Data, Records: d.Records, History: history, Input: s.electionInput(in, d)}
+	decision := store.Decision{Data: d.Data, Records: d.Records, History: history}
+	electionInput := s.electionInput(in, d)
+	if electionInput != nil {
+		decision.Input = storedElectionInput(electionInput, d)
+	}
+
 	sent := s.opts.Clock()
 	err := s.session.candidate.Commit(ctx, st, decision)
 	if err != nil {
@@ -180,8 +185,8 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
 	s.metrics.recordMasterChange(history, in.Wall)
 	s.metrics.recordCheck(s.opts.Wall())
-	if decision.Input != nil {
-		s.logElectionInput(in)
+	if electionInput != nil {
+		s.logElectionInput(electionInput)
 	}
 	s.recordWaiting(d)
 	s.reconcileAt = s.opts.Clock() // the next step may be possible at once
