@@ -390,11 +390,7 @@ func TestSyncStandbyWithFullDiskIsReplaced(t *testing.T) {
 func TestTablespaceNeedsSpaceOnlyOnItsOwnDisk(t *testing.T) {
 	t.Parallel()
 	network.Require(t)
-	space, err := os.MkdirTemp("/tmp", "ts") // a base backup supports link targets of at most 99 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(space) })
+	space := harness.ShortTempDir(t)
 	mountDisk(t, space)
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
 	master, _ := c.Roles()

@@ -158,11 +158,7 @@ func distant(t *testing.T, o *harness.Options) func(*profiledCluster) {
 // volumes has the data, the WAL and a tablespace on small file systems of their own, behind symbolic links. The
 // tablespace is larger than the free space beside the data.
 func volumes(t *testing.T, o *harness.Options) func(*profiledCluster) {
-	root, err := os.MkdirTemp("/tmp", "volumes") // a base backup supports link targets of at most 99 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(root) })
+	root := harness.ShortTempDir(t)
 	mountBehind := func(link, size string) string {
 		volume := filepath.Join(root, filepath.Base(link)+".volume")
 		mountDiskOfSize(t, volume, size)

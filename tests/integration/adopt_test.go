@@ -91,11 +91,7 @@ func newDebian(t *testing.T, dir, port string) *debian {
 		t.Fatal(err)
 	}
 	version, _, _ := strings.Cut(strings.Fields(string(out))[2], ".")
-	sockets, err := os.MkdirTemp("/tmp", "debian-") // the path of a socket must be short
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { os.RemoveAll(sockets) })
+	sockets := harness.ShortTempDir(t)
 	d := &debian{
 		t:       t,
 		dir:     dir,

@@ -346,7 +346,7 @@ func TestMajorUpgradeListsAllFindings(t *testing.T) {
 // The master's own data returns after a failure of pg_upgrade, and the standby's after one of the new server.
 func TestMajorUpgradeRollsBackByItself(t *testing.T) {
 	t.Parallel()
-	space := tablespaceDir(t)
+	space := harness.ShortTempDir(t)
 	var first *harness.Keeper
 	u := startUpgradable(t, 2, synchronously(), func(k *harness.Keeper) {
 		k.Flags = []string{"--wal-dir=" + t.TempDir()}

@@ -255,7 +255,7 @@ func TestNewConfigReachesInitdb(t *testing.T) {
 // write into those of the running original.
 func TestRestoreSparesTablespacesOfRunningServer(t *testing.T) {
 	t.Parallel()
-	space := tablespaceDir(t)
+	space := harness.ShortTempDir(t)
 	original, trial := harness.Start(t, harness.Options{Keepers: 1}).Keepers[0], harness.Start(t, harness.Options{
 		Keepers: 1,
 	})

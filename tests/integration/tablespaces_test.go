@@ -19,7 +19,7 @@ import (
 // the replaced data.
 func TestBaseBackupIncludesExternalDirectories(t *testing.T) {
 	t.Parallel()
-	space := tablespaceDir(t)
+	space := harness.ShortTempDir(t)
 	walDir := func(k *harness.Keeper) string { return k.DataDir + ".disk" }
 	prepare := func(k *harness.Keeper) {
 		if err := os.Mkdir(walDir(k), 0o700); err != nil {
@@ -79,7 +79,7 @@ func TestRemovingDataRemovesExternalDirectories(t *testing.T) {
 	ctx := short(t)
 	roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
 	a, b := newNode(t, "a", roles, "trust"), newNode(t, "b", roles, "trust")
-	disk := tablespaceDir(t)
+	disk := harness.ShortTempDir(t)
 	space, wal := filepath.Join(disk, "space"), filepath.Join(disk, "wal")
 	b.must(errors.Join(os.Mkdir(space, 0o700), os.Mkdir(wal, 0o700)))
 	b.options.WALDir = wal
@@ -107,7 +107,7 @@ func TestRemovingDataRemovesExternalDirectories(t *testing.T) {
 // emptied it would delete data.
 func TestBaseBackupOfTablespacesNamesARejectedSuperuser(t *testing.T) {
 	t.Parallel()
-	space := tablespaceDir(t)
+	space := harness.ShortTempDir(t)
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{})})
 	master, _ := c.Roles()
 	master.SQL().Query("create tablespace apart location '" + space + "'")
@@ -130,10 +130,11 @@ func TestBaseBackupOfTablespacesNamesARejectedSuperuser(t *testing.T) {
 // would keep the zeros with which crash recovery fills the files of an emptied tablespace.
 func TestUnsuitableTablespaceIsNotRewound(t *testing.T) {
 	t.Parallel()
-	for name, emptied := range map[string]bool{"shared": false, "emptied": true} {
+	refusals := map[string]string{"shared": "may belong to another instance", "emptied": "are missing or unreadable"}
+	for name, refusal := range refusals {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			space := tablespaceDir(t)
+			space := harness.ShortTempDir(t)
 			c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"usePgrewind": true})})
 			old, _ := c.Roles()
 			old.SQL().Query("create tablespace apart location '" + space + "'")
@@ -148,7 +149,7 @@ func TestUnsuitableTablespaceIsNotRewound(t *testing.T) {
 
 			oldDB := c.Data().Master().UID
 			old.KillBoth()
-			if emptied {
+			if name == "emptied" {
 				link = filepath.Join(old.PGDir(), link)
 				must(t, errors.Join(os.Remove(link), os.Symlink(t.TempDir(), link)))
 			}
@@ -164,15 +165,7 @@ func TestUnsuitableTablespaceIsNotRewound(t *testing.T) {
 				}
 			}
 			old.AwaitLog(waitTimeout, 0, "pg_rewind can't be used")
+			old.WantLog(refusal)
 		})
 	}
-}
-
-// tablespaceDir returns a temporary directory with a short path: a base backup supports at most 99 bytes.
-func tablespaceDir(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("/tmp", "ts")
-	must(t, err)
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	return dir
 }
