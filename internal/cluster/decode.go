@@ -10,9 +10,10 @@ import (
 	"strings"
 )
 
-// Unmarshal is like json.Unmarshal, but its errors name the invalid field, and no Go types.
+// Unmarshal is like json.Unmarshal, but its errors name the invalid field, and no Go types. It accepts only values
+// that can be encoded again.
 func Unmarshal(data []byte, v any) error {
-	err := json.Unmarshal(data, v)
+	err := unmarshalEncodable(data, v)
 	if err == nil {
 		return nil
 	}
@@ -25,6 +26,16 @@ func Unmarshal(data []byte, v any) error {
 		return cmp.Or(fieldErr, err)
 	}
 	return fmt.Errorf("%s: %w", field, fieldErr)
+}
+
+// unmarshalEncodable is like json.Unmarshal, but fails if the result can't be encoded. Go decodes some times that it
+// refuses to encode, such as one with the offset +24:00, and a process would panic when it writes what it has read.
+func unmarshalEncodable(data []byte, v any) error {
+	if err := json.Unmarshal(data, v); err != nil {
+		return err
+	}
+	_, err := json.Marshal(v)
+	return cmp.Or(errors.Unwrap(err), err) // without the Go type that json.MarshalerError adds
 }
 
 // describeType says how a value of t is written in JSON.
@@ -60,7 +71,7 @@ func mustMarshal(v any) []byte {
 // such as dbs["a"].changeTime. It returns path if data is invalid as a whole, and no error if it is valid.
 // encoding/json reports neither keys of maps nor where a type's own UnmarshalJSON failed.
 func invalidField(data []byte, t reflect.Type, path string) (string, error) {
-	err := json.Unmarshal(data, reflect.New(t).Interface())
+	err := unmarshalEncodable(data, reflect.New(t).Interface())
 	if err == nil {
 		return "", nil
 	}

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"encoding/json"
 	"slices"
 	"strings"
 	"time"
@@ -72,7 +71,7 @@ func (e HistoryEntry) size() int {
 // history, so a new one can start.
 func ParseHistory(value []byte) History {
 	var h History
-	if json.Unmarshal(value, &h) != nil {
+	if Unmarshal(value, &h) != nil {
 		return nil
 	}
 	return h

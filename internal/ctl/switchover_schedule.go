@@ -91,7 +91,8 @@ func parseFutureTime(text string, now time.Time) (time.Time, error) {
 // time of day.
 func parseTime(text string, now time.Time) (time.Time, bool) {
 	if at, err := time.Parse(time.RFC3339, text); err == nil {
-		return at, true
+		_, err := at.MarshalText() // time.Parse accepts offsets that can't be stored, such as +24:00
+		return at, err == nil
 	}
 	for _, layout := range []string{"2006-01-02 15:04", "2006-01-02T15:04"} {
 		if at, err := time.ParseInLocation(layout, text, now.Location()); err == nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -88,6 +89,34 @@ func TestUnusableClusterData(t *testing.T) {
 		}
 		if st := readState(t, c); !errors.Is(st.Unusable, got.Unusable) {
 			t.Errorf("State().Unusable of %s = %v, want %v", value, st.Unusable, got.Unusable)
+		}
+	}
+}
+
+// Go decodes some times that it can't encode. A leader that accepted one would panic when it writes its next election.
+func TestValuesThatCannotBeEncodedAreUndecodable(t *testing.T) {
+	for offset, valid := range map[string]bool{"+23:00": true, "+24:00": false, "-24:00": false} {
+		at := `"2027-01-01T00:00:00` + offset + `"`
+		c := client(nil)
+		raw := c.Raw()
+		put(t, c, raw.ClusterDataKey(), `{"formatVersion":1}`)
+		put(t, c, raw.KeeperKey("k"), `{"uid":"k","published":`+at+`}`)
+		put(t, c, raw.ProxyKey("p"), `{"UID":"p","published":`+at+`}`)
+
+		st := readState(t, c)
+		_, dataErr := store.DecodeClusterData([]byte(`{"formatVersion":1,"changeTime":` + at + `}`))
+		for value, decoded := range map[string]bool{
+			"keeper info":  len(st.Keepers) == 1,
+			"proxy info":   len(st.Proxies) == 1,
+			"history":      cluster.ParseHistory([]byte(`[{"time":`+at+`}]`)) != nil,
+			"cluster data": dataErr == nil,
+		} {
+			if decoded != valid {
+				t.Errorf("%s with the offset %s: decoded = %t, want %t", value, offset, decoded, valid)
+			}
+		}
+		if dataErr != nil && !strings.Contains(dataErr.Error(), "changeTime") {
+			t.Errorf("error = %v, want it to name changeTime", dataErr)
 		}
 	}
 }

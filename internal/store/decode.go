@@ -13,7 +13,8 @@ import (
 // ErrUndecodable reports cluster data that is not valid JSON of its type, for example because it was truncated.
 var ErrUndecodable = errors.New("decode cluster data")
 
-// Encode returns the JSON of v. It panics if v can't be encoded, which no stored type allows.
+// Encode returns the JSON of v. It panics if v can't be encoded, which is impossible for a value that
+// this package has decoded.
 func Encode(v any) []byte {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -25,7 +26,7 @@ func Encode(v any) []byte {
 // decodeJSON decodes a value. If that fails, it returns the zero value of T with the error.
 func decodeJSON[T any](value []byte) (T, error) {
 	var v T
-	if err := json.Unmarshal(value, &v); err != nil {
+	if err := cluster.Unmarshal(value, &v); err != nil {
 		return *new(T), err
 	}
 	return v, nil
