@@ -343,7 +343,7 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 			x.notes = append(x.notes, k.UID+" copied for lack of WAL")
 		case len(x.masters) > 2 && rewindError.MatchString(x.marks.since(k.Process)):
 			x.notes = append(x.notes, k.UID+" copied after a change of master interrupted pg_rewind")
-		case x.choices[dimCondition] == failingArchive && !slices.Contains(x.crashed, k) && x.rewindNeededBacklog(k):
+		case x.choices[dimCondition] == failingArchive && x.ranWhenReplaced(k) && x.rewindNeededBacklog(k):
 			x.notes = append(x.notes, k.UID+" copied because pg_rewind needed WAL from the backlog")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
@@ -355,6 +355,13 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 			x.report(finding{symptom: needlessCopy}, "%s was copied; its old data has diverged: %t", k.UID, x.hasDiverged(k))
 		}
 	}
+}
+
+// ranWhenReplaced reports whether the keeper's instance has not crashed, or was starting again in place when it was
+// replaced. Either way it may have written a checkpoint past the fork (limits.md).
+func (x *trial) ranWhenReplaced(k *harness.Keeper) bool {
+	return !slices.Contains(x.crashed, k) ||
+		strings.Contains(x.marks.since(k.Process), "it runs as a primary and the cluster has another master")
 }
 
 // rewindLacksSegment matches the name of a segment that pg_rewind could not open.
