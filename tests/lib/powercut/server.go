@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -71,11 +70,11 @@ func connect() *rpc.Client {
 }
 
 // call calls a method of volumes.
-func call(method, dir string) error {
+func call(method string, argument any) error {
 	if client == nil {
 		return errors.New("root has not started this process through harness.RunIsolated")
 	}
-	return client.Call("volumes."+method, dir, &struct{}{})
+	return client.Call("volumes."+method, argument, &struct{}{})
 }
 
 // volumes has the operations that need root. Each takes a mount point in the client's mount namespace. When that
@@ -128,8 +127,8 @@ func (v *volumes) Remount(dir string, _ *struct{}) error {
 		return err
 	}
 	err := await("the loop device of "+dir+" is released", func() bool {
-		devices, _ := filepath.Glob("/sys/block/loop*") // a valid pattern
-		return !slices.ContainsFunc(devices, func(device string) bool { return v.isDeviceOf(dir, device) })
+		_, inUse := v.deviceOf(dir)
+		return !inUse
 	})
 	if err != nil {
 		return err
@@ -150,7 +149,12 @@ func (v *volumes) Remove(dir string, _ *struct{}) error {
 
 func (v *volumes) mount(dir string) error {
 	// With discard, the image returns the memory of deleted files.
-	return v.run("mount", "--no-mtab", "-t", "ext4", "-o", "loop,discard,noinit_itable,nosuid,nodev", v.image(dir), dir)
+	const options = "loop,discard,noinit_itable,nosuid,nodev"
+	if err := v.run("mount", "--no-mtab", "-t", "ext4", "-o", options, v.image(dir), dir); err != nil {
+		return err
+	}
+	v.removeLimit(dir) // a test that was killed may have left one
+	return nil
 }
 
 // unmount also removes the mount point, which unmounts the copies that other mount namespaces have inherited.
@@ -158,6 +162,7 @@ func (v *volumes) unmount(dir string) error {
 	if v.image(dir) == "" {
 		return fmt.Errorf("%s is not a volume of this test", dir)
 	}
+	v.removeLimit(dir)
 	if err := v.run("umount", "--no-mtab", "--lazy", dir); err != nil {
 		return err
 	}
@@ -169,6 +174,17 @@ func (v *volumes) image(dir string) string {
 	value, _ := v.images.Load(dir)
 	path, _ := value.(string)
 	return path
+}
+
+// deviceOf returns the directory in /sys of a volume's loop device.
+func (v *volumes) deviceOf(dir string) (device string, found bool) {
+	devices, _ := filepath.Glob("/sys/block/loop*") // a valid pattern
+	for _, device := range devices {
+		if v.isDeviceOf(dir, device) {
+			return device, true
+		}
+	}
+	return "", false
 }
 
 // isDeviceOf reports whether a block device, given by its directory in /sys, is backed by the volume's image.
