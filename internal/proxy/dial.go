@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -69,9 +70,9 @@ func (d *masterDialer) DialForClient(ctx context.Context, address string) (net.C
 	if err := v.verify(ctx); err != nil {
 		_ = conn.Close()
 		if errors.Is(err, postgresql.ErrOtherServer) || errors.Is(err, pgwire.ErrNotAccepting) {
-			err = errors.Join(err, syscall.ECONNREFUSED) // the relay then treats the master as down
+			err = fmt.Errorf("%w, which counts as %w", err, syscall.ECONNREFUSED) // the relay treats the master as down
 		}
-		return nil, err
+		return nil, fmt.Errorf("identify the server: %w", err)
 	}
 	return conn, nil
 }

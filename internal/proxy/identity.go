@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -52,44 +52,105 @@ type verifier struct {
 	clock  mono.Clock
 	log    *zap.Logger
 
-	started atomic.Uint64 // the number of verifications that have begun
-	turn    chan struct{} // held during a verification; guards the fields below
+	mu   sync.Mutex    // guards next and the callers of each verification
+	next *verification // the one that has not begun yet, or nil
 
-	last        uint64 // the number of the last completed verification
-	lastErr     error
+	turn        chan struct{} // held during a verification; guards the fields below
+	lastErr     error         // of the last completed verification
 	askKeeperAt mono.Time
 	cooldown    mono.Backoff
+}
+
+// A verification serves all calls of verify that were made before it began, and continues as long as one of them waits.
+//
+// After a stall many calls are waiting, and the oldest is always about to time out. If a verification ended with that
+// call, and began again for the next oldest, none would complete while clients arrive faster than the server answers.
+type verification struct {
+	callers int // those that still wait
+	cancel  context.CancelFunc
+	done    chan struct{} // closed when err is set
+	err     error
 }
 
 // verify returns nil if the master had the address at some time after the call began. A connection that was established
 // before the call then leads to the master. Concurrent calls share their requests.
 func (v *verifier) verify(ctx context.Context) error {
-	startedBefore := v.started.Load()
+	shared := v.join()
+	defer v.leave(shared)
+
+	select {
+	case <-shared.done:
+		return shared.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// join returns a verification that has not begun yet. The caller must leave it.
+func (v *verifier) join() *verification {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	if v.next == nil {
+		ctx, cancel := context.WithCancel(context.Background())
+		v.next = &verification{cancel: cancel, done: make(chan struct{})}
+		go v.run(ctx, v.next)
+	}
+	v.next.callers++
+	return v.next
+}
+
+// leave ends the verification and waits for its goroutine, unless it has other callers.
+func (v *verifier) leave(shared *verification) {
+	v.mu.Lock()
+	shared.callers--
+	isLast := shared.callers == 0
+	if isLast && v.next == shared {
+		v.next = nil
+	}
+	v.mu.Unlock()
+
+	if isLast {
+		shared.cancel()
+		<-shared.done
+	}
+}
+
+// run executes a verification once the previous one has ended.
+func (v *verifier) run(ctx context.Context, shared *verification) {
+	defer close(shared.done)
 	select {
 	case v.turn <- struct{}{}:
 		defer func() { <-v.turn }()
 	case <-ctx.Done():
-		return ctx.Err()
-	}
-	if v.last > startedBefore {
-		return v.lastErr
+		shared.err = ctx.Err()
+		return
 	}
 
-	number := v.started.Add(1)
+	v.mu.Lock()
+	if v.next == shared {
+		v.next = nil // a later call may have connected after the server has answered
+	}
+	v.mu.Unlock()
+
+	shared.err = v.identify(ctx)
+}
+
+// identify asks the master's keeper, and probes the server unless the keeper confirms it.
+func (v *verifier) identify(ctx context.Context) error {
 	var err error
 	if !v.keeperConfirms(ctx) {
 		dial := func(ctx context.Context) (net.Conn, error) { return v.dial(ctx, v.address) }
 		err = pgwire.VerifyIdentity(ctx, dial, v.db)
 	}
 	if ctx.Err() != nil {
-		return ctx.Err() // the result is not recorded, because the waiting calls may have more time
+		return ctx.Err()
 	}
 
 	if errors.Is(err, postgresql.ErrOtherServer) && !errors.Is(v.lastErr, postgresql.ErrOtherServer) {
 		v.log.Error("clients can't be forwarded: another server than the master has its address",
 			zap.String("address", v.address))
 	}
-	v.last = number
 	v.lastErr = err
 	return err
 }

@@ -3,16 +3,22 @@ package proxy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"go.uber.org/zap"
+
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgwire"
+	"stolon/internal/proxy/relay"
 	"stolon/internal/store"
 )
 
@@ -93,6 +99,74 @@ func TestServerIsNotProbedIfItsKeeperConfirmsIt(t *testing.T) {
 		defer w.mu.Unlock()
 		if len(w.dialed) != 1 {
 			w.t.Errorf("dialed %v for one client", w.dialed)
+		}
+	})
+}
+
+// After a stall, the client that has waited longest is always about to give up. A verification that depended on that
+// client's deadline would never finish while clients arrive faster than the server answers.
+func TestMasterIsIdentifiedAfterAStallWhileClientsKeepArriving(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		const stall = 2 * relay.DialTimeout
+		resumesAt := w.now() + stall
+		w.keepers.freeze("db1")
+		w.replaceServers(func(startup string) string {
+			time.Sleep(max(resumesAt-w.now(), 100*time.Millisecond))
+			return serverOf("db1")(startup)
+		})
+
+		var clients sync.WaitGroup
+		var failedInStall, failedLater atomic.Int64
+		for ; w.now() < 3*stall; time.Sleep(50 * time.Millisecond) {
+			failed := &failedInStall
+			if w.now() > resumesAt {
+				failed = &failedLater
+			}
+			clients.Go(func() {
+				ctx, cancel := context.WithTimeout(context.Background(), relay.DialTimeout)
+				defer cancel()
+				if conn, err := w.proxy.dialer.DialForClient(ctx, m1); err != nil {
+					failed.Add(1)
+				} else {
+					conn.Close()
+				}
+			})
+		}
+		clients.Wait()
+
+		if failedInStall.Load() == 0 || failedLater.Load() > 0 {
+			w.t.Errorf("%d dials from the stall and %d later ones have failed, want some and none",
+				failedInStall.Load(), failedLater.Load())
+		}
+		w.advance(time.Second) // until no server sleeps
+	})
+}
+
+// Another server may take the address after a verification has begun, so a later client can't share its result.
+func TestClientDoesNotShareAVerificationThatHasBegun(t *testing.T) {
+	runWithGrants(t, func(w *world, _ *client) {
+		w.keepers.freeze("db1")
+		w.replaceServers(func(startup string) string {
+			time.Sleep(time.Second)
+			return serverOf("db1")(startup)
+		})
+		dial := func() error {
+			conn, err := w.proxy.dialer.DialForClient(context.Background(), m1)
+			if err == nil {
+				conn.Close()
+			}
+			return err
+		}
+		first := make(chan error)
+		go func() { first <- dial() }()
+		w.advance(confirmTimeout + time.Millisecond)
+
+		w.replaceServers(serverOf("db2"))
+		if err := dial(); !errors.Is(err, postgresql.ErrOtherServer) {
+			w.t.Errorf("the later dial = %v, want %v", err, postgresql.ErrOtherServer)
+		}
+		if err := <-first; err != nil {
+			w.t.Errorf("the earlier dial = %v, want success", err)
 		}
 	})
 }
@@ -216,6 +290,21 @@ func TestProbesOfTheMasterArePublished(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFailedPeriodicProbeIsLoggedWithoutFlooding(t *testing.T) {
+	run(t, func(w *world) {
+		w.replaceServers(serverOf("db1"))
+		w.put(data(1, withPeers))
+		w.advance(time.Minute)
+		w.replaceServers(serverOf("db2"))
+		w.advance(30 * time.Second)
+
+		logged := w.log.FilterField(zap.Error(postgresql.ErrOtherServer))
+		if logged.Len() != 1 {
+			w.t.Errorf("the error was logged %d times, want once: %v", logged.Len(), logged.All())
+		}
+	})
 }
 
 func TestSlowLoginIsAdmitted(t *testing.T) {

@@ -7,7 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"go.uber.org/zap"
+
 	"stolon/internal/cluster"
+	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/pgwire"
 )
@@ -37,6 +40,8 @@ type prober struct {
 	resolve       func(ctx context.Context, host string) ([]string, error)
 	clock         mono.Clock
 	due           mono.Signal // requests a probe before the interval has passed
+	log           *zap.Logger
+	failureLog    log.Throttle // only run uses it
 
 	mu         sync.Mutex    // guards the fields below; the clock is not read while it is held
 	result     cluster.Probe // without its Age
@@ -73,7 +78,11 @@ func (p *prober) run(ctx context.Context) {
 		if !master.keeper.IsZero() {
 			// A server that has accepted the connection may only be slow, so it has failInterval to answer.
 			timeout := max(probeDialTimeout, view.data.Cluster.Spec.Settings().FailInterval.Duration)
-			result = cluster.Probe{DB: master.db, Result: classifyProbe(p.probeUntilReplaced(ctx, master, timeout))}
+			err := p.probeUntilReplaced(ctx, master, timeout)
+			result = cluster.Probe{DB: master.db, Result: classifyProbe(err)}
+			if result.Result == cluster.ProbeFailed && ctx.Err() == nil {
+				p.logFailure(master, err)
+			}
 		}
 		if result.Result != cluster.ProbeFailed {
 			observedAt = p.clock()
@@ -83,6 +92,14 @@ func (p *prober) run(ctx context.Context) {
 		if view.turn.isReserve() && previous.DB != result.DB {
 			p.checks.requestNow() // the leader has asked for this result
 		}
+	}
+}
+
+// logFailure logs the error of a probe, unless another one was logged recently. The failure of a master to which no
+// clients are routed is expected, as in a switchover.
+func (p *prober) logFailure(master server, err error) {
+	if p.view().routedDB == master.db && p.failureLog.Due(p.clock()) {
+		p.log.Warn("the periodic probe of the master has failed", zap.String("address", master.address), zap.Error(err))
 	}
 }
 

@@ -33,6 +33,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/proxy/relay"
 )
@@ -76,6 +77,7 @@ func New(o Options) (*Proxy, error) {
 	p.prober = &prober{
 		view: p.router.view, routeEnforced: p.router.subscribe(), checks: checks, stats: stats,
 		dial: p.dialer.Dial, resolve: o.Resolve, clock: o.Clock, due: mono.NewSignal(),
+		log: o.Log, failureLog: log.Throttle{Every: time.Minute},
 	}
 	p.refuter = &refuter{
 		view: p.router.view, prober: p.prober, lastAnswered: p.relay.LastAnswered, dialPeer: o.DialPeer,

@@ -3,8 +3,11 @@
 package integration
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,8 +15,10 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/mono"
 	"stolon/tests/lib/certs"
 	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // Clients that connect during a change of master wait for the new one. None gets an error, whether the
@@ -125,6 +130,59 @@ func TestClientsAreHeldDuringRestart(t *testing.T) {
 	if next, _ := c.Roles(); next != master {
 		t.Errorf("the master is %s, want %s to be restarted", next.UID, master.UID)
 	}
+}
+
+// On an overloaded machine the master's keeper doesn't confirm the server in time, and a probe takes longer than the
+// interval between two new clients. The clients that have accumulated during a stall must not keep all later ones out.
+func TestClientsAreAdmittedAfterAStallOfASlowMaster(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 1, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "2m"}),
+	})
+	master, proxy := c.Keepers[0], c.Proxies[0]
+	proxy.SQL().AwaitQuery(waitTimeout, "select 1", "1")
+
+	master.Process.Freeze()
+	defer master.Resume()
+	file := filepath.Join(master.PGDir(), "postgresql.conf") // pgParameters can't set this parameter
+	parameters, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	servers.WriteFile(t, file, string(parameters)+"pre_auth_delay = 1\n")
+	master.SQL().Query("select pg_reload_conf()")
+	proxy.SQL().AwaitQuery(waitTimeout, "show pre_auth_delay", "1s")
+
+	postmaster := master.Postmaster()
+	if err := syscall.Kill(postmaster, syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer cancel()
+	var admitted, failed atomic.Int64
+	clients.Go(func() {
+		for mono.Sleep(ctx, 250*time.Millisecond) {
+			clients.Go(func() {
+				if proxy.SQL().Connect(10*time.Second) == nil {
+					admitted.Add(1)
+				} else {
+					failed.Add(1)
+				}
+			})
+		}
+	})
+	harness.Await(t, waitTimeout, "the stall has outlasted a client", func() (string, bool) {
+		return "no client has failed", failed.Load() > 0
+	})
+
+	if err := syscall.Kill(postmaster, syscall.SIGCONT); err != nil {
+		t.Fatal(err)
+	}
+	harness.Await(t, waitTimeout, "clients are admitted while more arrive", func() (string, bool) {
+		return fmt.Sprint(admitted.Load(), " clients"), admitted.Load() >= 40
+	})
 }
 
 // After --hold-timeout a client gets a PostgreSQL error message.

@@ -1,8 +1,13 @@
 package relay
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"time"
+
+	"go.uber.org/zap"
 
 	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
@@ -16,6 +21,8 @@ const (
 	// connections but rejects clients. A probe occupies only one of the server's processes.
 	minProbeBackoff = 20 * time.Millisecond
 	maxProbeBackoff = 100 * time.Millisecond
+	// failureLogInterval separates the warnings about the failed probes of one server.
+	failureLogInterval = time.Minute
 )
 
 // startProbing starts the prober, unless it is running. It probes at least once, and then until
@@ -80,36 +87,59 @@ func (s *Server) probe(timeout time.Duration) (reason string) {
 		}
 	}()
 
+	reason, err := s.sendProbe(ctx)
+	if err != nil {
+		s.logFailedProbe(err)
+		return s.NotReachable()
+	}
+	return reason
+}
+
+// sendProbe is like probe, but returns an error if the server gives no response.
+func (s *Server) sendProbe(ctx context.Context) (reason string, err error) {
 	conn, err := s.Dial(ctx)
 	if err != nil {
-		return s.NotReachable()
+		return "", err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
 	if _, err := conn.Write(pgwire.StartupPacket(conf.Prober, conf.Prober)); err != nil {
-		return s.NotReachable()
+		return "", fmt.Errorf("send the startup packet: %w", cmp.Or(ctx.Err(), err))
 	}
-	data, _ := pgwire.ReadResponse(conn) // an error leaves the response incomplete
+	data, err := pgwire.ReadResponse(conn) // an error leaves the response incomplete
 	if pgwire.RequestsCleartextPassword(conn, data) {
 		// This is how the keeper's pg_hba.conf signals the restriction to probes; see conf.Prober.
-		return s.recordProbe(false, "users are not admitted until the synchronous standbys have caught up")
+		return s.recordProbe(false, "users are not admitted until the synchronous standbys have caught up"), nil
 	}
 
 	switch response, message := pgwire.ClassifyResponse(data); response {
 	case pgwire.ResponseUnavailable:
 		s.RecordUnavailable(message)
-		return s.NotAccepting(message)
+		return s.NotAccepting(message), nil
 	case pgwire.ResponseRegular, pgwire.ResponseRejected, pgwire.ResponseTooManyClients:
-		return s.recordProbe(response != pgwire.ResponseRejected, message)
+		return s.recordProbe(response != pgwire.ResponseRejected, message), nil
 	}
-	return s.NotReachable()
+	return "", fmt.Errorf("read the response: %w", cmp.Or(ctx.Err(), err, errors.New("it is too long")))
+}
+
+// logFailedProbe logs the error, unless a fence has caused it or another one was logged recently.
+func (s *Server) logFailedProbe(err error) {
+	now := s.opts.Clock()
+	s.mu.Lock()
+	due := !s.isDone() && s.failureLog.Due(now)
+	s.mu.Unlock()
+
+	if due {
+		s.opts.Log.Warn("cannot probe whether "+string(s.opts.Role)+" accepts clients", s.addressField(), zap.Error(err))
+	}
 }
 
 // recordProbe records whether pg_hba.conf admitted a probe. It returns why encrypting clients
 // should be held, or "".
 func (s *Server) recordProbe(admitted bool, message string) (reason string) {
 	recentlyUp := s.RecordAccepting()
+	now := s.opts.Clock()
 	s.mu.Lock()
 	s.probed = true
 	if !admitted && recentlyUp && s.probeAdmitted {
@@ -117,8 +147,8 @@ func (s *Server) recordProbe(admitted bool, message string) (reason string) {
 	} else {
 		s.probeAdmitted = admitted
 	}
-	changed := (reason == "") != (s.restricted == "")
-	s.restricted = reason
+	changed := (reason == "") != (s.restricted.text == "")
+	s.restricted = holdReason{text: reason, observedAt: now}
 	s.mu.Unlock()
 
 	if changed {

@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"stolon/internal/log"
 	"stolon/internal/mono"
 )
 
@@ -21,6 +22,9 @@ const (
 	// acceptingTTL is how long a response proves that the server accepts clients, if the server has no open session. No
 	// server restarts that quickly.
 	acceptingTTL = 20 * time.Millisecond
+	// reasonTTL is how long a response proves that the server rejects clients. The next probe has been answered by then,
+	// unless it has failed.
+	reasonTTL = maxProbeBackoff + DialTimeout
 	// receivedResolution spares event loops from writing to the same memory for every packet.
 	receivedResolution = time.Millisecond
 )
@@ -69,15 +73,16 @@ type Server struct {
 	sessions     atomic.Int64 // the established sessions, whose end would reveal that of the server
 
 	mu sync.Mutex
-	// unavailable is the reason why all clients are held, or "".
-	unavailable string
-	// restricted is the reason why encrypting clients are held, or "". It is set if probes were
+	// unavailable is the reason why all clients are held.
+	unavailable holdReason
+	// restricted is the reason why encrypting clients are held. It is set if probes were
 	// admitted before the server went down and have been rejected since.
-	restricted string
+	restricted holdReason
 
 	probing       bool
 	probed        bool // a probe got a response, and the server hasn't been down since
 	probeAdmitted bool
+	failureLog    log.Throttle // of the probes that have failed
 
 	accepting   bool // the server accepted a client, and nothing has contradicted that since
 	acceptingAt mono.Time
@@ -87,8 +92,26 @@ type Server struct {
 	upAt mono.Time // when the server was first seen to accept after being down; 0 for never
 }
 
+// A holdReason is a response by which the server has rejected clients. It spares the held clients attempts of their
+// own, but only for reasonTTL, so that they don't depend on a probe that fails. After that the server is not known to
+// accept clients either, until it has responded again. The zero value means that the server has not rejected them.
+type holdReason struct {
+	text       string
+	observedAt mono.Time
+}
+
+// at returns the text, or "" if it has expired by now.
+func (r holdReason) at(now mono.Time) string {
+	if now.Sub(r.observedAt) >= reasonTTL {
+		return ""
+	}
+	return r.text
+}
+
 // newServer returns a Server of which nothing is known.
-func newServer(o serverOptions) *Server { return &Server{opts: o} }
+func newServer(o serverOptions) *Server {
+	return &Server{opts: o, failureLog: log.Throttle{Every: failureLogInterval}}
+}
 
 // NotAccepting returns the reason for clients of a server that rejects them with the given error message.
 func (s *Server) NotAccepting(message string) string {
@@ -123,7 +146,10 @@ func (s *Server) Status() (fault Fault, sinceAlive time.Duration) {
 func (s *Server) Fault() Fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.faultLocked()
+}
 
+func (s *Server) faultLocked() Fault {
 	switch {
 	case s.refuses.Load():
 		return Refused
@@ -140,11 +166,11 @@ func (s *Server) Fault() Fault {
 // a millisecond.
 func (s *Server) LastAnswered() mono.Time { return mono.Time(s.lastAnswered.Load()) }
 
-// Unavailable returns why the server is known to reject every client, or "".
-func (s *Server) Unavailable() string {
+// Unavailable returns why the server is known to reject every client at present, or "".
+func (s *Server) Unavailable(now mono.Time) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.unavailable
+	return s.unavailable.at(now)
 }
 
 // Healthy reports whether nothing suggests that a new client would fail.
@@ -155,8 +181,8 @@ func (s *Server) Healthy() bool {
 }
 
 func (s *Server) healthyLocked() bool {
-	rejects := s.unavailable != "" || s.restricted != ""
-	return !s.unreachable.Load() && !rejects && !s.unanswered
+	rejects := s.unavailable.text != "" || s.restricted.text != ""
+	return !rejects && s.faultLocked() == NoFault
 }
 
 // KnownToAccept reports whether the server is known to accept clients. An open session keeps that
@@ -166,16 +192,17 @@ func (s *Server) KnownToAccept() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	admitsUsers := s.probed && s.restricted == ""
+	admitsUsers := s.probed && s.restricted.text == ""
 	current := s.sessions.Load() > 0 || now.Sub(s.acceptingAt) < acceptingTTL
 	return s.accepting && admitsUsers && current
 }
 
 // CheckAccepting returns why clients should be held, or "" if the server accepts them.
-// It probes unless a reason is known already.
+// It probes unless a reason is known that has not expired.
 func (s *Server) CheckAccepting(timeout time.Duration) (reason string) {
+	now := s.opts.Clock()
 	s.mu.Lock()
-	reason = cmp.Or(s.unavailable, s.restricted)
+	reason = cmp.Or(s.unavailable.at(now), s.restricted.at(now))
 	s.mu.Unlock()
 
 	if reason != "" {
@@ -284,14 +311,15 @@ func (s *Server) RecordUnanswered() {
 }
 
 // RecordUnavailable records that the server rejects all clients with the given error message.
-// Clients are then held until a probe succeeds.
+// Clients are then held until a probe succeeds, or the reason expires.
 func (s *Server) RecordUnavailable(message string) {
 	if s.opts.HoldTimeout == 0 {
 		return
 	}
+	now := s.opts.Clock()
 	s.mu.Lock()
-	changed := s.unavailable == ""
-	s.unavailable = s.NotAccepting(message)
+	changed := s.unavailable.text == ""
+	s.unavailable = holdReason{text: s.NotAccepting(message), observedAt: now}
 	s.setDownLocked()
 	s.mu.Unlock()
 
@@ -316,8 +344,8 @@ func (s *Server) RecordAccepting() (recentlyUp bool) {
 	s.acceptingAt = now
 	s.unanswered = false
 
-	recovered := s.unavailable != ""
-	s.unavailable = ""
+	recovered := s.unavailable.text != ""
+	s.unavailable = holdReason{}
 	recentlyUp = !s.upAt.IsZero() && now.Sub(s.upAt) < s.opts.HoldTimeout
 	s.mu.Unlock()
 

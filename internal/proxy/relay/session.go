@@ -72,10 +72,11 @@ type session struct {
 // If the client can't be forwarded now, it returns nil and the reason.
 func (r *Relay) newSession(c *pendingClient, cancelDial context.CancelFunc) (*session, outcome, string) {
 	hasLease := r.HasLease() // attach checks again
+	now := r.opts.Clock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	t, reason := r.chooseLocked(c.port)
+	t, reason := r.chooseLocked(c.port, now)
 	switch {
 	case t == nil:
 		r.opts.OnNoServer()

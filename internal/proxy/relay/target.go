@@ -117,7 +117,7 @@ func (r *Relay) masterLocked() *target {
 }
 
 // chooseLocked returns the server for a new client of the port, or nil and the reason.
-func (r *Relay) chooseLocked(p Port) (t *target, reason string) {
+func (r *Relay) chooseLocked(p Port, now mono.Time) (t *target, reason string) {
 	master := r.masterLocked()
 	if master == nil {
 		return nil, reasonNoMaster
@@ -131,7 +131,7 @@ func (r *Relay) chooseLocked(p Port) (t *target, reason string) {
 			return nil, reasonNoStandby
 		}
 	}
-	if reason := master.server.Unavailable(); reason != "" {
+	if reason := master.server.Unavailable(now); reason != "" {
 		return nil, reason
 	}
 	return master, ""
@@ -153,6 +153,7 @@ func (r *Relay) preferredStandbysLocked() (standbys []*target) {
 // the master. If there is none, it returns the reason.
 func (r *Relay) Candidates(p Port) (addresses []string, reason string) {
 	hasLease := r.HasLease()
+	now := r.opts.Clock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -166,7 +167,7 @@ func (r *Relay) Candidates(p Port) (addresses []string, reason string) {
 		if master.server.Fault() == Refused {
 			return nil, master.server.NotReachable()
 		}
-		if reason := master.server.Unavailable(); reason != "" {
+		if reason := master.server.Unavailable(now); reason != "" {
 			return nil, reason
 		}
 		return []string{master.route.Address}, ""
