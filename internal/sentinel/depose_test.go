@@ -59,6 +59,54 @@ func TestSilentLeaderIsDeposed(t *testing.T) {
 	})
 }
 
+// restartMasterKeeper reports a new process of the master's keeper.
+func (f *fixture) restartMasterKeeper(instanceRuns bool) {
+	f.put(f.raw.KeeperKey("k"), cluster.KeeperInfo{
+		UID: "k", ClusterUID: "c", InfoUID: "restarted", BootUUID: "new", Protocol: cluster.CurrentProtocol,
+		PostgresState: &cluster.PostgresState{
+			UID: "db", Generation: f.data().DBs["db"].Generation, Healthy: instanceRuns, Primary: instanceRuns,
+			ListenAddress: "host", Port: "5432",
+		},
+	})
+}
+
+// After a power cut the store still has the sessions of all former sentinels, and they are first in the election.
+func TestLeaderIsDeposedOnlyIfTheMasterWaitsForItsKeeperToBeRecorded(t *testing.T) {
+	tests := map[string]struct {
+		silent       []string
+		instanceRuns bool
+		wantLeader   string
+	}{
+		"power cut":         {silent: []string{"s1", "s2", "s3"}, wantLeader: "s4"},
+		"leader works":      {wantLeader: "s1"},
+		"master still runs": {silent: []string{"s1"}, instanceRuns: true, wantLeader: "s1"},
+	}
+	for name, tt := range tests {
+		t.Run(name, func(t *testing.T) {
+			run(t, func(t *testing.T, f *fixture) {
+				defer f.startSentinels(6)()
+				f.makeRouteDue()
+				time.Sleep(time.Second)
+				for _, uid := range tt.silent {
+					f.partition(uid, true)
+				}
+
+				f.restartMasterKeeper(tt.instanceRuns)
+				time.Sleep(cluster.LeaderSessionTTL / 2) // no session has expired yet
+				if got := f.leader(); got != tt.wantLeader {
+					t.Errorf("leader = %q, want %s", got, tt.wantLeader)
+				}
+				if got := f.data().Keepers["k"].Status.BootUUID; !tt.instanceRuns && got != "new" {
+					t.Errorf("the recorded process is %q, want the new one", got)
+				}
+				if got := f.data().RoutedDB(); got != "db" {
+					t.Errorf("route = %q, want db", got)
+				}
+			})
+		})
+	}
+}
+
 func TestLeaderOf017IsNotDeposed(t *testing.T) {
 	run(t, func(t *testing.T, f *fixture) {
 		defer f.startSentinels(3)()

@@ -45,6 +45,48 @@ func TestFastFailoverOfLostMachine(t *testing.T) {
 	}
 }
 
+// When all processes start again, the store still has the sessions of the former sentinels. The master's keeper waits
+// until a leader has recorded it, so those are deposed (S23). The master stays.
+func TestClusterStartsWithoutFailoverAfterAllProcessesDied(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 3, Sentinels: 3, Proxies: 1, Spec: defaults(harness.Spec{
+		"synchronousReplication": true,
+	})})
+	for _, s := range c.Sentinels {
+		s.Stop()
+		s.Flags = append(s.Flags, "--store-timeout=10m") // its session outlasts the test
+		s.Start()
+	}
+	c.AwaitSynchronous(waitTimeout)
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.AwaitRows(t, waitTimeout, 20)
+	master := c.Data().Cluster.Status.Master
+
+	for _, s := range c.Sentinels {
+		s.Kill()
+	}
+	c.Proxies[0].Kill()
+	for _, k := range c.Keepers {
+		k.Process.Freeze() // it must not notice the end of another
+	}
+	for _, k := range c.Keepers {
+		k.KillBoth()
+	}
+
+	at := time.Now()
+	for i := range c.Keepers {
+		c.Keepers[i].Start()
+		c.Sentinels[i].Start()
+	}
+	c.Proxies[0].Start()
+	w.AwaitRowsSince(t, waitTimeout, at, 20)
+	c.AwaitHealthy(2*waitTimeout, 3)
+	if got := c.Data().Cluster.Status.Master; got != master {
+		t.Errorf("the master is %s, want %s as before", got, master)
+	}
+	w.WantAll(t, c.Proxies[0].SQL())
+}
+
 // A frozen proxy may forward again when it resumes. So the promotion waits for its lease, whether the
 // store or the keepers have renewed it (S4, L5).
 func TestFailoverWaitsForFrozenProxy(t *testing.T) {

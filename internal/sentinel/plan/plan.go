@@ -65,7 +65,7 @@ func (d Decision) Validated() Decision {
 }
 
 // Urgent reports whether clients wait for d, which was decided on v: it changes the route, the master or its
-// synchronous standbys, or advances a switchover that has fenced the proxies.
+// synchronous standbys, advances a switchover that has fenced the proxies, or lets the master start.
 func Urgent(v cluster.View, d Decision) bool {
 	if d.Data == nil || v.Data.Master() == nil || d.Data.Master() == nil {
 		return false
@@ -77,8 +77,22 @@ func Urgent(v cluster.View, d Decision) bool {
 		return true
 	case v.Data.IsFenced() && !equalJSON(v.Switchover, d.Records.Switchover):
 		return true
+	case letsMasterStart(v, d):
+		return true
 	}
 	return !cluster.SameSet(before.Spec.SynchronousStandbys, after.Spec.SynchronousStandbys)
+}
+
+// letsMasterStart reports whether d records a new process of the master's keeper while the master is down, as after a
+// power cut. The keeper starts PostgreSQL only after that (protocol.md K3). No client waits for the record of a process
+// that has adopted a running instance.
+func letsMasterStart(v cluster.View, d Decision) bool {
+	uid := d.Data.Master().Spec.KeeperUID
+	before, after := v.Data.Keepers[uid], d.Data.Keepers[uid]
+	isNewProcess := before != nil && after != nil && before.Status.BootUUID != after.Status.BootUUID
+
+	report := v.Keepers[uid].PostgresState
+	return isNewProcess && (report == nil || !report.Healthy)
 }
 
 // Next decides the next step. It doesn't modify its arguments. in.Data must be valid, and state must
