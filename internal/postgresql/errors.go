@@ -36,17 +36,29 @@ var (
 		`read-only file system|fork/exec|signal: killed`)
 	diskFull = regexp.MustCompile(`(?i)no space left|disk quota`)
 	tlsFile  = regexp.MustCompile(`(?:key|certificate|revocation list) file "([^"]*)"`)
+	// tlsFailure matches the errors of be_tls_init in be-secure-openssl.c.
+	tlsFailure = regexp.MustCompile(`(server|root) certificate file|private key|certificate revocation list|` +
+		`SSL (context|protocol version)|cipher (list|suites)|\b(EC)?DH(:| parameters)|ssl_groups|_protocol_version`)
+	invalidFile = regexp.MustCompile(`configuration file "[^"]*" contains errors`)
 )
 
+// IsTLSFailure reports whether the error of a start says that PostgreSQL can't set up TLS, or rejects its configuration
+// file. The only rejected values that the keeper leaves in that file are those of TLS (protocol.md K36).
+func IsTLSFailure(message string) bool {
+	return tlsFailure.MatchString(message) || invalidFile.MatchString(message)
+}
+
 // IsHostFailure reports whether a start has failed for lack of something other than intact data: a port, memory, a
-// library, a certificate or disk space. A lack of disk space doesn't count if mayRemoveData is set, because removing
-// the data would free space. Neither does an unusable TLS file in dataDir, because a base backup replaces that file.
+// library, a usable configuration of TLS or disk space. A lack of disk space doesn't count if mayRemoveData is set,
+// because removing the data would free space. Neither does an unusable TLS file in dataDir, because a base backup
+// replaces that file.
 func IsHostFailure(err error, dataDir string, mayRemoveData bool) bool {
 	if file := tlsFile.FindStringSubmatch(err.Error()); file != nil {
 		name := strings.TrimPrefix(file[1], dataDir+"/")
 		return strings.HasPrefix(name, "/") || strings.HasPrefix(name, "../")
 	}
-	return hostFailure.MatchString(err.Error()) || (!mayRemoveData && diskFull.MatchString(err.Error()))
+	lacksSpace := !mayRemoveData && diskFull.MatchString(err.Error())
+	return hostFailure.MatchString(err.Error()) || IsTLSFailure(err.Error()) || lacksSpace
 }
 
 // LoginError is a login that a running server has ended with an error.

@@ -14,6 +14,10 @@ func TestIsHostFailure(t *testing.T) {
 		`private key file "/etc/tls/server.key" has group or world access`:                 true,
 		`could not load root certificate file "/data/postgres.crt": No such file`:          true,
 		`could not access file "pg_cron": No such file or directory`:                       true,
+		`could not set the cipher list (no valid ciphers available)`:                       true,
+		`could not set SSL protocol version range`:                                         true,
+		`ECDH: unrecognized curve name: none`:                                              true,
+		`configuration file "/data/postgres/postgresql.conf" contains errors`:              true,
 		`could not locate a valid checkpoint record`:                                       false,
 	} {
 		if got := IsHostFailure(errors.New(message), "/data/postgres", false); got != want {

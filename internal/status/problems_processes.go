@@ -7,6 +7,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql"
 )
 
 const (
@@ -89,9 +90,12 @@ func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 }
 
 // postgresDownRemedy returns the actions for a keeper whose PostgreSQL is down: to read its log, and then to replace
-// the master or the standby's data.
+// the master or the standby's data, unless TLS is at fault.
 func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 	remedy := []event.Action{k.readLog()}
+	if postgresql.IsTLSFailure(k.Detail) {
+		return append(remedy, correctTLS())
+	}
 	if k.Role == Master && k.State == NotReady {
 		return append(remedy, b.failMaster("replace it now")...)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql"
 )
 
 // publishedByLeader returns the problems that the leading sentinel has published.
@@ -48,6 +49,9 @@ func publishedByKeepers(b *builder) []finding {
 func withClusterRemedy(b *builder, p event.Problem, keepers []string) event.Problem {
 	switch p.Code {
 	case event.StepFails:
+		if postgresql.IsTLSFailure(p.Text) { // also in a resync
+			return p.With(correctTLS())
+		}
 		for _, uid := range keepers {
 			if k := b.report.Keeper(uid); k.isPostgresDown() {
 				p = p.With(postgresDownRemedy(b, k)...)

@@ -62,6 +62,12 @@ func (b *builder) reinit(k Keeper, action event.Action) []event.Action {
 	return []event.Action{action}
 }
 
+// correctTLS returns the action for an instance that doesn't start with its configuration of TLS (protocol.md K36).
+func correctTLS() event.Action {
+	return event.Action{Do: `correct the file that the error names, or the ssl parameters with "stolonctl update"; ` +
+		"the keeper never falls back to weaker TLS, and starts PostgreSQL as soon as it can"}
+}
+
 // removeKeeper returns the action that removes a keeper other than the master's, or none if an upgrade needs the
 // keeper.
 func removeKeeper(cd *cluster.ClusterData, uid, do string) []event.Action {

@@ -497,4 +497,11 @@ var scenarios = []struct {
 			k.Problems = []event.Problem{{Code: event.StepFails, Text: "PostgreSQL does not start, retrying: exit status 1"}}
 		})
 	}},
+	{"postgresql_does_not_start_with_tls", status.Impaired, func(s *fixture) {
+		const cause = `private key file "/etc/tls/server.key" has group or world access`
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+			k.PostgresState = &cluster.PostgresState{UID: "db2", Generation: 2, StartFailures: 4, StartError: cause}
+			k.Problems = []event.Problem{{Code: event.StepFails, Text: "PostgreSQL does not start, retrying: " + cause}}
+		})
+	}},
 }

@@ -11,6 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/tests/lib/certs"
 	"stolon/tests/lib/harness"
 )
 
@@ -69,24 +70,30 @@ func TestStandbyThatAwaitsItsRestartIsElected(t *testing.T) {
 
 func TestRestartStopsAtTheFirstFailure(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s"})})
+	cert, key := certs.New(t, t.TempDir(), "authority").Sign("server")
+	c := harness.Start(t, harness.Options{Keepers: 3, Spec: harness.FastSpec(harness.Spec{
+		"failInterval": "20s",
+		"pgParameters": harness.Parameters(map[string]string{"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key}),
+	})})
 	master, standbys := c.Roles()
 	slices.SortFunc(standbys, func(a, b *harness.Keeper) int { return strings.Compare(a.UID, b.UID) })
 	first := standbys[0]
 	others := func() []int { return []int{master.Postmaster(), standbys[1].Postmaster()} }
 	before := others()
 
-	for _, parameters := range []string{
-		`{"shared_preload_libraries":"auto_explian"}`,
-		`{"shared_preload_libraries":"auto_explain","ssl":"on","ssl_cert_file":"missing.crt"}`,
+	const inEffect = "select current_setting('shared_preload_libraries'), current_setting('ssl_cert_file')"
+	for _, tt := range []struct{ parameters, want string }{
+		{`{"shared_preload_libraries":"auto_explian"}`, "|" + cert},
+		{`{"shared_preload_libraries":"auto_explain","ssl_cert_file":"missing.crt"}`, "auto_explain|" + cert},
 	} {
+		parameters := tt.parameters
 		postmaster := first.Postmaster()
 		c.Patch(`{"pgParameters":` + parameters + `}`)
 		for range 2 { // a second run doesn't continue with the next instance
 			if _, stderr, code := c.RunCtl("", "restart", "--pending"); code != 1 || !strings.Contains(stderr, first.UID) {
 				t.Fatalf("%s: got exit code %d and %q, want the failure of %s", parameters, code, stderr, first.UID)
 			}
-			first.SQL().AwaitQuery(waitTimeout, "select current_setting('shared_preload_libraries') = ''", "true")
+			first.SQL().AwaitQuery(waitTimeout, inEffect, tt.want)
 		}
 		if first.Postmaster() == postmaster || !slices.Equal(others(), before) {
 			t.Fatalf("%s: the instances started in the order %s, want a restart of only %s",

@@ -111,7 +111,13 @@ func (i *instance) start(ctx context.Context, in reconcile.Input, run reconcile.
 		if reverted := lastGood.Reverted(run.DB); len(reverted) > 0 {
 			i.log.Error("postgres does not start with the changed parameters, reverting them",
 				zap.Strings("parameters", cluster.SortedKeys(reverted)))
+		} else if postgresql.IsTLSFailure(err.Error()) {
+			i.transitions.LogTransition("tls", err.Error(), zap.ErrorLevel,
+				"postgres stays down instead of using weaker TLS; correct the file or the ssl parameters", zap.Error(err))
 		}
+	}
+	if err == nil {
+		i.transitions.LogTransition("tls", "", zap.InfoLevel, "")
 	}
 	return err
 }

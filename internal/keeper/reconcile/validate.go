@@ -10,7 +10,7 @@ import (
 // ValidationBefore returns the user's parameters in the configuration that the step writes, unless PostgreSQL has
 // accepted exactly those. An invalid one would make a start fail, and an unknown name makes a reload apply nothing
 // (ProcessConfigFileInternal in guc.c). Each keeper process validates them once, because it may use another version of
-// PostgreSQL.
+// PostgreSQL. A rejected value that has no fallback is not validated again.
 func ValidationBefore(in Input, step Step) (params map[string]string, needed bool) {
 	run, configures := RunOf(step)
 	if !configures {
@@ -24,7 +24,8 @@ func ValidationBefore(in Input, step Step) (params map[string]string, needed boo
 	params = map[string]string{}
 	for _, source := range []map[string]string{in.Stored.DB.InitPGParameters, run.DB.Spec.PGParameters} {
 		for name := range source {
-			if value, used := run.Config.Parameters[name]; used {
+			value, used := run.Config.Parameters[name]
+			if _, isRejected := in.State.Rejected.Parameter(name, value); used && !isRejected {
 				params[name] = value
 			}
 		}

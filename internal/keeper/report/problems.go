@@ -87,10 +87,11 @@ func rejectedSettings(s snapshot.Snapshot) []string {
 	}
 
 	var texts []string
+	desired := conf.DesiredParameters(db, s.Stored.DB.InitParametersOf(db.UID))
 	for _, name := range cluster.SortedKeys(db.Spec.PGParameters) {
 		if reason, isRejected := rejected.Parameter(name, db.Spec.PGParameters[name]); isRejected {
-			texts = append(texts,
-				fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s", name, reason, describeFallback(name, good)))
+			fallback := describeFallback(name, desired, good)
+			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s", name, reason, fallback))
 		} else if slices.Contains(s.Instance.InvalidExtensionParameters, strings.ToLower(name)) {
 			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: its extension rejects the value; "+
 				"the previous one stays in use until the next start, and then the default", name))
@@ -125,8 +126,12 @@ func rejectedSettings(s snapshot.Snapshot) []string {
 }
 
 // describeFallback says what PostgreSQL gets instead of a rejected value of the parameter.
-func describeFallback(name string, good conf.LastGood) string {
-	switch value, exists := good.Parameters[name]; {
+func describeFallback(name string, desired map[string]string, good conf.LastGood) string {
+	switch value, exists := good.Replacement(name); {
+	case conf.HasNoFallback(name, desired):
+		return `a running instance keeps its previous value, but none starts until you correct it with "stolonctl update"`
+	case conf.HasSafestValue(name):
+		return "its safest value is used instead: " + value
 	case !exists:
 		return "it is left out, as if it were not set"
 	case !publicValue.MatchString(value) || strings.Contains(name, "."):

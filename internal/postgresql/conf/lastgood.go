@@ -2,16 +2,16 @@ package conf
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 )
 
 // LastGood is the part of users' settings that PostgreSQL has last accepted. These settings replace those that
-// PostgreSQL rejects, so that a mistake in the cluster spec doesn't take the instance down. LastGood is stored on disk.
-// Its maps and slices are never modified, only replaced.
+// PostgreSQL rejects, so that a mistake in the cluster spec doesn't take the instance down. protected.go has the
+// exceptions. LastGood is stored on disk. Its maps and slices are never modified, only replaced.
 type LastGood struct {
 	// ClusterUID is the cluster whose settings Parameters and HBA are.
 	ClusterUID string            `json:"clusterUID"`
@@ -130,23 +130,25 @@ func (g LastGood) AfterStart(db *cluster.DB, inEffect map[string]string) LastGoo
 }
 
 // AfterFailedStart records that db failed to start with config, and so reverts values that it had never started with:
-// those that have waited for a restart, and those that the error message concerns. Other values stay, because they
-// are in effect already, and the failure may have any cause. If there is nothing further to revert, the parameters were
-// not the cause, and the spec's values are tried again.
+// those that have waited for a restart, unless TLS is at fault, and those that the error message concerns. Other values
+// stay, because they are in effect already, and the failure may have any cause. If there is nothing further to revert,
+// the parameters were not the cause, and the spec's values are tried again.
 func (g LastGood) AfterFailedStart(db *cluster.DB, config Config, message string) LastGood {
+	isTLSFailure := postgresql.IsTLSFailure(message)
 	var suspects []string
 	for name, value := range g.InEffect {
-		if config.Parameters[name] != value {
+		if config.Parameters[name] != value && !isTLSFailure {
 			suspects = append(suspects, name)
 		}
 	}
 	for _, name := range Changed(g.AtStart, config.Parameters) {
 		_, hasWaited := g.InEffect[name]
-		if g.AtStart != nil && !hasWaited && concerns(message, name, config.Parameters[name]) {
+		if g.AtStart != nil && !hasWaited && g.concerns(message, name, config.Parameters[name]) {
 			suspects = append(suspects, name)
 		}
 	}
-	if suspects = slices.DeleteFunc(suspects, Managed); len(suspects) > 0 {
+	suspects = slices.DeleteFunc(suspects, func(name string) bool { return !mayRevert(name) })
+	if len(suspects) > 0 && !isTLSFailure {
 		suspects = append(suspects, cluster.SortedKeys(g.Reverted(db))...)
 	}
 
@@ -157,23 +159,23 @@ func (g LastGood) AfterFailedStart(db *cluster.DB, config Config, message string
 	return g
 }
 
-// tlsError matches the errors of PostgreSQL's TLS setup, most of which name no parameter.
-var tlsError = regexp.MustCompile(`\b(SSL|ECDH|DH parameters|certificate|private key|cipher|ssl_\w+)\b`)
-
-// concerns reports whether the error of a start names the parameter or quotes its value, which may be a directory. The
-// parameters of TLS work only together, so an error of TLS concerns all of them.
-func concerns(message, name, value string) bool {
-	if strings.HasPrefix(name, "ssl") {
-		return tlsError.MatchString(message)
+// concerns reports whether the error of a start names the parameter or quotes its value, which may be a directory. A
+// certificate and its key work only together, so an error of either concerns all their parameters, provided that the
+// instance has started with a certificate before.
+func (g LastGood) concerns(message, name, value string) bool {
+	if isCertificate(name) {
+		namesCertificate := strings.Contains(message, "server certificate") || strings.Contains(message, "private key")
+		return namesCertificate && UsesTLS(g.AtStart)
 	}
 	isQuoted := strings.Contains(message, `"`+value+`"`) || strings.Contains(message, `"`+value+`/`)
 	return strings.Contains(message, name) || (value != "" && isQuoted)
 }
 
-// userParameters returns the parameters that users want. It replaces each rejected value by the last good one, or
-// omits the parameter, and returns a warning for it.
+// userParameters returns the parameters that users want. It returns a warning for each rejected value, and replaces
+// or omits that value unless it has no fallback.
 func (r Renderer) userParameters() (map[string]string, []Warning) {
-	params := DesiredParameters(r.DB, r.InitParameters)
+	desired := DesiredParameters(r.DB, r.InitParameters)
+	params := maps.Clone(desired)
 	var warnings []Warning
 	for _, name := range cluster.SortedKeys(params) {
 		reason, rejected := r.Rejected.Parameter(name, params[name])
@@ -181,12 +183,25 @@ func (r Renderer) userParameters() (map[string]string, []Warning) {
 			continue
 		}
 		warnings = append(warnings, Warning{Parameter: name, Reason: "PostgreSQL rejects it: " + reason})
+		if HasNoFallback(name, desired) {
+			continue
+		}
 		delete(params, name)
-		if value, exists := r.LastGood.Parameters[name]; exists {
+		if value, isSet := r.LastGood.Replacement(name); isSet {
 			params[name] = value
 		}
 	}
 	return params, warnings
+}
+
+// omitUnknownNames removes the parameters that PostgreSQL doesn't know from the configuration of a reload. A reload
+// skips an invalid value, but applies nothing if a name is unknown (ProcessConfigFileInternal in guc.c).
+func (r Renderer) omitUnknownNames(config Config) {
+	for name, refusal := range r.Rejected.Parameters {
+		if refusal.UnknownName {
+			delete(config.Parameters, name)
+		}
+	}
 }
 
 // userHBA returns the user's lines for pg_hba.conf; nil selects the default lines.

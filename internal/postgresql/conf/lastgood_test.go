@@ -92,14 +92,16 @@ func TestWhenRevertedParametersAreRetried(t *testing.T) {
 }
 
 func TestReloadedParameterIsRevertedOnlyIfTheErrorConcernsIt(t *testing.T) {
-	good := LastGood{}.StartedWith(Config{Parameters: params{"ssl_cert_file": "old.crt", "synchronous_commit": "off"}})
+	good := LastGood{}.StartedWith(Config{Parameters: params{
+		"ssl": "on", "ssl_cert_file": "old.crt", "synchronous_commit": "off",
+	}})
 	desired := params{
 		"ssl": "on", "ssl_cert_file": "new.crt", "synchronous_commit": "on", "log_directory": "/logs", "min_wal_size": "2",
 	}
 	db := dbWith(desired)
 
 	for message, want := range map[string][]string{
-		`could not load server certificate file "new.crt"`:         {"ssl", "ssl_cert_file"},
+		`could not load server certificate file "new.crt"`:         {"ssl_cert_file"},
 		`could not open log file "/logs/postgresql.log"`:           {"log_directory"},
 		`"min_wal_size" must be at least twice "wal_segment_size"`: {"min_wal_size"},
 		`could not create any TCP/IP sockets`:                      nil,

@@ -36,6 +36,8 @@ type ParametersInput struct {
 // A Refusal is a value of a parameter that PostgreSQL rejects, and the reason.
 type Refusal struct {
 	Value, Reason string
+	// UnknownName reports that PostgreSQL has no such parameter.
+	UnknownName bool
 }
 
 // SyncDatabase is the database from which standbys synchronize logical slots.

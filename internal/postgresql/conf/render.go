@@ -170,6 +170,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 func (r Renderer) RenderForReload(mode Mode, access Access) Config {
 	config := r.Render(mode, access)
 	r.keepFetchedWALCommand(config)
+	r.omitUnknownNames(config)
 
 	target := r.Instance.FileParameters[TargetTimeline]
 	if target == "" && r.Applied != nil && r.Applied.Recovery != nil && mode == Parked {

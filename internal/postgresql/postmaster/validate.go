@@ -64,7 +64,8 @@ func (p *Postmaster) ValidateParametersFor(
 		before := len(rejected)
 		for _, line := range lines {
 			if name, reason := parseRejection(line, remaining); name != "" {
-				rejected[name] = conf.Refusal{Value: remaining[name], Reason: reason}
+				isUnknown := strings.HasPrefix(reason, "unrecognized configuration parameter")
+				rejected[name] = conf.Refusal{Value: remaining[name], Reason: reason, UnknownName: isUnknown}
 			}
 		}
 		if len(rejected) == before {
