@@ -255,6 +255,10 @@ func TestFindings(t *testing.T) {
 		{"slots without a limit", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.Settings["max_slot_wal_keep_size"] = "-1"
 		}, event.Warning, "unlimited-slots", ""},
+		{"slots that only maxRetainedWal limits", func(f *facts) {
+			f.Data.Cluster.Spec.MaxRetainedWal = new(uint32(128))
+			f.Keepers["keeper0"].Checkup.Settings["max_slot_wal_keep_size"] = "-1"
+		}, event.Warning, "unlimited-slots", ""},
 		{"no archiving and no slot limit, by the operator's choice", func(f *facts) {
 			chosen := map[string]string{"archive_mode": "false", "max_slot_wal_keep_size": "-1"}
 			f.Data.Cluster.Spec.PGParameters = chosen

@@ -27,6 +27,7 @@ cat >existing.json <<JSON
   "existingConfig": { "keeperUID": "$uid" },
   "usePgrewind": true,
   "maxRetainedWal": 8192,
+  "pgParameters": { "max_slot_wal_keep_size": "10GB" },
   "pgHBA": [
     "local all all peer",
     "host all all samenet scram-sha-256"
