@@ -46,6 +46,25 @@ create_standby() {
 	await "$1" "status = 'streaming' from pg_stat_wal_receiver"
 }
 
+# switch_over makes the standby $2 the primary, and $1 its standby.
+switch_over() {
+	stop "$1"
+	promote "$2"
+	touch "$1/standby.signal"
+	start "$1"
+	follow "$1" "$2"
+}
+
+# crash_during crashes the primary $1 before it has flushed any WAL of the statement $2. A primary that was just promoted
+# has reserved no file numbers yet, so the reservation of those that the statement uses is lost too.
+crash_during() {
+	sql "$1" checkpoint
+	sql "$1" "select pid from pg_stat_activity where backend_type in ('walwriter', 'background writer')" | xargs kill -STOP
+	sql "$1" "begin; $2; select pg_sleep(60)" 2>/dev/null &
+	await "$1" "count(*) = 1 from pg_stat_activity where wait_event = 'PgSleep'"
+	stop "$1" immediate
+}
+
 # await fails unless the expression $2 becomes true on the server $1 in about 10 s.
 await() {
 	for _ in {1..50}; do
