@@ -117,7 +117,8 @@ type Stage struct {
 	// Backlog is the WAL that waits for the stage, in bytes; 0 if that is unknown.
 	Backlog uint64 `json:"backlog,omitempty"`
 	// Idle is how long the stage has had work without advancing. It is at least the wait of the oldest commit
-	// for StageCommit, and of the oldest file for StageArchive.
+	// for StageCommit, and of the oldest file for StageArchive. It exceeds the StallTimeout of a StageCommit that is not
+	// Stalled if the commits wait in a queue that advances.
 	Idle time.Duration `json:"idle,omitempty"` // nanoseconds in JSON
 	// Rate is how many bytes per second have passed the stage since it last had no work; 0 if unknown.
 	Rate  uint64     `json:"rate,omitempty"`
@@ -127,7 +128,9 @@ type Stage struct {
 	// Error is why the keeper's test login at an external upstream has failed, for a StageReceive, and the I/O error of
 	// its test commit, for a StageCommit.
 	Error string `json:"error,omitempty"`
-	// Tested reports that a test commit or a hung client confirms the stall of a StageCommit (protocol.md F5).
+	// AwaitsReplay reports that a StageCommit waits for WAL that its standby has flushed, but not replayed.
+	AwaitsReplay bool `json:"awaitsReplay,omitempty"`
+	// Tested reports that a test commit confirms the stall of a StageCommit (protocol.md F5).
 	Tested bool `json:"tested,omitempty"`
 }
 

@@ -60,6 +60,12 @@ var statusProblems = []Definition{
 		Params:  []string{"keeper", "duration", "cause"},
 	},
 	{
+		Name: "CommitsSlow", Code: "commits-slow", Class: ClassProblem, Severity: Warning,
+		Text:    "commits wait for seconds behind other WAL, because the master's disk or a standby is saturated",
+		Message: "Commits on the master {keeper} have waited for {duration} behind other WAL, {cause}.",
+		Params:  []string{"keeper", "duration", "cause"},
+	},
+	{
 		Name: "StandbySlow", Code: "standby-slow", Class: ClassProblem, Severity: Warning,
 		Text:    "a synchronous standby confirms WAL slowly; a note if it has never been much faster",
 		Message: "Standby {keeper} takes {duration} to confirm WAL, {effect}.",

@@ -114,6 +114,7 @@ const (
 	CertificateExpires         Code = "certificate-expires"
 	LoginsFail                 Code = "logins-fail"
 	CommitsFail                Code = "commits-fail"
+	CommitsSlow                Code = "commits-slow"
 	StandbySlow                Code = "standby-slow"
 	ReplayStalled              Code = "replay-stalled"
 	PrimaryLost                Code = "primary-lost"

@@ -31,7 +31,7 @@ func TestCheckupsArePublished(t *testing.T) {
 			}
 			return c, nil
 		}
-		h.disks = func(func(string)) ([]postgresql.Disk, error) {
+		h.disks = func(func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
 			return []postgresql.Disk{{Volume: cluster.Volume{Path: "/data", Free: 1}}}, nil
 		}
 		h.create(master(), nil)

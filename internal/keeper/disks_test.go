@@ -21,11 +21,11 @@ func TestStalledDiskBlocksNoLoop(t *testing.T) {
 		var hangs atomic.Bool
 		var calls, under, most atomic.Int32
 		release := make(chan struct{})
-		h.disks = func(begin func(string)) ([]postgresql.Disk, error) {
+		h.disks = func(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
 			calls.Add(1)
 			most.Store(max(most.Load(), under.Add(1)))
 			defer under.Add(-1)
-			begin("/wal")
+			begin("/wal", nil)
 			if hangs.Load() {
 				<-release
 			}
@@ -56,11 +56,41 @@ func TestStalledDiskBlocksNoLoop(t *testing.T) {
 	})
 }
 
+// On a saturated disk the keeper's write waits behind all others, for longer than any timeout.
+func TestDiskHangsOnlyWhileItsDeviceWritesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		var written, step atomic.Uint64
+		release := make(chan struct{})
+		h.disks = func(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
+			begin("/wal", func() uint64 { return written.Add(step.Load()) })
+			<-release
+			return nil, nil
+		}
+		step.Store(1 << 20)
+		h.create(master(), nil)
+		h.start()
+
+		for _, phase := range []struct {
+			bytesPerTick uint64
+			wantHang     bool
+		}{{1 << 20, false}, {1024, true}, {1 << 20, false}} {
+			step.Store(phase.bytesPerTick)
+			settle(70 * time.Second)
+			if got := h.info().DegradedDisks; (got != nil) != phase.wantHang {
+				t.Errorf("%d bytes per tick: got %v, want a hang: %t", phase.bytesPerTick, got, phase.wantHang)
+			}
+		}
+		h.stop()
+		close(release)
+	})
+}
+
 func TestDegradedDiskRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		var free atomic.Uint64
-		h.disks = func(func(string)) ([]postgresql.Disk, error) {
+		h.disks = func(func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
 			return []postgresql.Disk{
 				{Volume: cluster.Volume{Path: "/data", Free: free.Load(), Total: 100}},
 			}, nil

@@ -60,7 +60,7 @@ type harness struct {
 	// checkup is Options.Checkup.
 	checkup func(context.Context, bool) (cluster.Checkup, error)
 	// disks is Options.Disks.
-	disks  func(func(string)) ([]postgresql.Disk, error)
+	disks  func(func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error)
 	health *health.Health
 	dials  error // the result of dialing another instance; nil accepts the connection
 	dialed int   // how often that was tried

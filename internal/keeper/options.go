@@ -23,7 +23,6 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
-	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 )
@@ -102,7 +101,7 @@ type Options struct {
 	// AsideSize returns the size of a directory that was set aside. It must be set if Checkup is.
 	AsideSize func(ctx context.Context, name string) (uint64, error)
 	// Disks measures the instance's disks, and may never return. It may be nil.
-	Disks func(begin func(path string)) ([]postgresql.Disk, error)
+	Disks monitor.MeasureFunc
 	// Files are those in DataDir.
 	Files statefile.Files
 	// Dial opens a TCP connection. The default is netutil.Dial.

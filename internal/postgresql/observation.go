@@ -68,6 +68,8 @@ type Followers struct {
 	// Confirmed is the position up to which the primary and all its synchronous standbys have flushed the WAL, or 0 if
 	// one of them is not connected.
 	Confirmed wal.LSN
+	// Acknowledged is the position up to which clients' commits return. It is Confirmed, unless CommitsAwaitReplay.
+	Acknowledged wal.LSN
 	// Disconnected lists the followers that have no WAL sender.
 	Disconnected []string
 	// Impostors are the WAL senders that have a standby's name but not its slot.

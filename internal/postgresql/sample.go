@@ -96,8 +96,11 @@ type Sample struct {
 	AwaitsDisk bool
 	// AwaitsLWLock reports whether a process is waiting for one of PostgreSQL's internal locks.
 	AwaitsLWLock bool
-	// LWLockWait is the longest time for which a client of a primary has been seen in a single such wait.
-	LWLockWait time.Duration
+	// AwaitsIO reports whether a process of a primary waits in the kernel for a read, a write or an fsync, while others
+	// wait for the WAL or for a lock.
+	AwaitsIO bool
+	// TestCommitWait is what the keeper's test commit is waiting for.
+	TestCommitWait TestCommitWait
 	// CommitMark changes when a primary has completed a commit other than a test commit. It is optional.
 	CommitMark int64
 	// Wraparound reports that a primary assigns no more transaction IDs, to prevent their wraparound. It is optional.
@@ -128,6 +131,22 @@ type Sample struct {
 	// ArchiveMode is the current archive_mode: "off", "on" or "always".
 	ArchiveMode string
 }
+
+// TestCommitWait classifies the wait event of a test commit's backend (protocol.md F5).
+type TestCommitWait int
+
+// The waits, in the order in which a commit meets them.
+const (
+	// TestAwaitsOther means that no test is running, or that it may not have flushed its WAL yet. The lock for which it
+	// waits may be held by a process that waits for the WAL.
+	TestAwaitsOther TestCommitWait = iota
+	// TestAwaitsWAL means that it waits to insert, write or flush WAL.
+	TestAwaitsWAL
+	// TestAwaitsFinalLock means that it has flushed its WAL, and waits for SyncRepLock or ProcArrayLock.
+	TestAwaitsFinalLock
+	// TestAwaitsStandby means that it has flushed its WAL, and waits for a synchronous standby.
+	TestAwaitsStandby
+)
 
 // CommitsAwaitReplay reports whether the configuration files set synchronous_commit to remote_apply. The setting of a
 // role, a database or a session is not known here. "stolonctl doctor" names the first two.

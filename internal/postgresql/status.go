@@ -165,6 +165,10 @@ type Disk struct {
 	Err          error
 }
 
+// A WriteCounter returns how many bytes a disk's device has written since an arbitrary time, or always 0 if that is
+// unknown. It doesn't wait for the disk.
+type WriteCounter func() uint64
+
 // SenderShutdownTimeout is how long a fast shutdown waits for the standbys, before and after its checkpoint.
 const SenderShutdownTimeout = 5 * time.Second
 

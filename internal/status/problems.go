@@ -48,6 +48,7 @@ var checks = []check{
 	{normal, fromState, ofCluster(abandonedConsumers)},
 	{normal, fromState, ofCluster(successorWithoutSlots)},
 	{normal, fromStages, ofMaster(stalledCommits)},
+	{normal, fromStages, ofMaster(queuedCommits)},
 	{normal, fromStages, ofEachKeeper(stalledStages)},
 	{normal, fromStages, ofEachKeeper(slowStandby)},
 	{normal, fromState, ofCluster(proxyProblems)},

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -73,6 +74,21 @@ func stalledCommits(b *builder, master Keeper) []event.Problem {
 	}
 	p := event.CommitsFail.Problem(master.UID, FormatDuration(s.Idle), because(s))
 	return []event.Problem{p.With(stallRemedy(master, s))}
+}
+
+// queuedCommits reports that commits wait for long, although the WAL before them advances.
+func queuedCommits(b *builder, master Keeper) []event.Problem {
+	s, stalled := b.stall(master, cluster.StageCommit)
+	if stalled || s.Idle < cluster.StageCommit.StallTimeout() {
+		return nil
+	}
+
+	cause := "which its disk is writing"
+	if s.Cause == cluster.WaitsForStandby {
+		cause = "which " + cmp.Or(b.Data.KeeperOf(s.DB), "a standby") + " has yet to confirm"
+	}
+	p := event.CommitsSlow.Problem(master.UID, FormatDuration(s.Idle), cause)
+	return []event.Problem{p.With(event.Action{Do: "wait for the bulk writes to end, or run fewer of them at a time"})}
 }
 
 // stalledStages reports that the keeper's instance has stopped archiving WAL, replaying WAL, or confirming WAL to the

@@ -55,9 +55,11 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 			causes = append(causes, k.UID+" "+k.whyNotConfirming())
 		}
 	}
+	var awaitsReplay bool
 	commits, stalled := b.stall(master, cluster.StageCommit)
 	if stalled && commits.Cause == cluster.WaitsForStandby && len(causes) == 0 {
 		causes = append(causes, b.describeSlowConfirmation(commits))
+		awaitsReplay = commits.AwaitsReplay
 	}
 	if len(causes) == 0 {
 		return nil
@@ -67,6 +69,12 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 	switch {
 	case master.IsAbsent():
 		remedy[0].Do = "repair that standby, or start the master's keeper, without which no other standby can replace it"
+	case awaitsReplay: // a standby that flushes WAL stays listed even with minSynchronousStandbys 0
+		remedy = []event.Action{
+			{Do: "find what holds up that standby's replay, in its PostgreSQL's log and in pg_stat_activity"},
+			patchSpec("let commits wait only for its flush, so that reads on it may be stale",
+				`{"pgParameters": {"synchronous_commit": "on"}}`),
+		}
 	case required > 0 && !isMasterNew(b): // otherwise a standby will connect shortly
 		remedy = append(remedy, allowWritesWithoutStandby)
 	}
@@ -77,10 +85,14 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 // describeSlowConfirmation describes a stalled commit stage whose standbys are all connected.
 func (b *builder) describeSlowConfirmation(commits cluster.Stage) string {
 	text := "commits have waited for " + FormatDuration(commits.Idle)
-	if keeper := b.Data.KeeperOf(commits.DB); keeper != "" {
-		text += ", and " + keeper + " has not confirmed them"
+	switch keeper := b.Data.KeeperOf(commits.DB); {
+	case keeper == "":
+		return text
+	case commits.AwaitsReplay:
+		return text + ", and " + keeper + " has not replayed them, as synchronous_commit = remote_apply requires"
+	default:
+		return text + ", and " + keeper + " has not confirmed them"
 	}
-	return text
 }
 
 // whyNotConfirming says why the standby of a running keeper confirms no commits.

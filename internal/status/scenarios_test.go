@@ -155,6 +155,14 @@ var scenarios = []struct {
 		s.stall("keeper0", cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1"})
 		s.stall("keeper0", cluster.Stage{Kind: cluster.StageFlush, DB: "db1", Backlog: 4000})
 	}},
+	{"sync_standby_does_not_replay", status.Interrupted, func(s *fixture) {
+		s.stall("keeper0",
+			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "db1", AwaitsReplay: true})
+	}},
+	{"commits_queue_for_disk", status.Impaired, func(s *fixture) {
+		queued := cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk, Idle: 12 * time.Second}
+		s.postgres("keeper0").Stages = cluster.Stages{queued}
+	}},
 	{"archiver_fails", status.Impaired, func(s *fixture) {
 		s.stall("keeper0", cluster.Stage{
 			Kind: cluster.StageArchive, Backlog: 48 << 20, Cause: cluster.CommandFails, Command: "archive_command",

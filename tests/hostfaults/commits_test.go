@@ -5,6 +5,7 @@ package hostfaults
 import (
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/sentinel/judge"
 	"stolon/internal/store"
 	"stolon/tests/lib/harness"
@@ -48,7 +50,8 @@ func TestMasterThatCompletesNoCommitsIsReplaced(t *testing.T) {
 		{"ProcArrayLock and a full server, asynchronous", 2, false, hangAndFill, judge.CommitsStall},
 		{"WALWriteLock without a spare", 2, true, func(s *site) { s.stopBackendWith(walWriteLock) }, judge.CommitsStall},
 		{"SyncRepLock", 3, true, func(s *site) { s.stopBackendWith(syncRepLock) }, judge.CommitsStall},
-		{"the lock of a page", 3, true, hangWithPageLock, judge.CommitsStall},
+		{"ProcArrayLock, and WAL is written", 3, true, hangWhileWALIsWritten(procArrayLock), judge.CommitsStall},
+		{"SyncRepLock, and WAL is written", 3, true, hangWhileWALIsWritten(syncRepLock), judge.CommitsStall},
 		{"large packets are lost", 3, true, loseLargePackets, keeperSilent},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -81,7 +84,10 @@ func TestMasterStaysIfItCommitsOrTheStandbysAreAtFault(t *testing.T) {
 		{
 			"the samples hang, and clients commit",
 			func(s *site) func() {
+				// Only the first sample of a session needs the lock.
 				s.stopBackendWith(controlFileLock)
+				s.master.SQL().Query(
+					"select pg_terminate_backend(pid) from pg_stat_activity where client_port = -1")
 				return func() {}
 			},
 			func(r *cluster.PostgresState) bool { return r.ClientsCommit },
@@ -104,6 +110,62 @@ func TestMasterStaysIfItCommitsOrTheStandbysAreAtFault(t *testing.T) {
 			s.AwaitMaster(waitTimeout, s.master)
 		})
 	}
+}
+
+// A client that waits for the lock of a page looks the same whether the holder hangs or, like a parallel build of an
+// HNSW index, works for minutes. So only the operator replaces such a master.
+func TestMasterWithAHungPageLockStaysUntilItIsFailed(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 3, fewConnections(true))
+	hangWithPageLock(s)
+	harness.WantSameMaster(t, s.Cluster, beyondFailInterval)
+
+	s.Ctl("failkeeper", "--yes", s.master.UID)
+	s.AwaitNewMaster(waitTimeout, s.master)
+	s.Proxies[0].SQL().AwaitQuery(waitTimeout, "update hot set i = 3 returning i", "3")
+	s.writer.WantAll(t, s.Proxies[0].SQL())
+}
+
+// The test commit waits only for the standby's flush, and so completes although no client's commit does.
+func TestReplayThatHangsIsBlamedOnTheStandby(t *testing.T) {
+	t.Parallel()
+	start := func(t *testing.T, keepers int) *site {
+		t.Parallel()
+		parameters := harness.Parameters(map[string]string{"synchronous_commit": "remote_apply"})
+		s := startSite(t, keepers, harness.Spec{"synchronousReplication": true, "pgParameters": parameters})
+		if len(s.standby.SignalServer("startup", unix.SIGSTOP)) == 0 {
+			t.Fatal("the standby has no startup process")
+		}
+		t.Cleanup(func() { s.standby.SignalServer("startup", unix.SIGCONT) })
+		return s
+	}
+
+	t.Run("two keepers", func(t *testing.T) {
+		s := start(t, 2)
+		blamesStandby := func() (string, bool) {
+			problems := s.Problems("status")
+			return fmt.Sprint(problems), slices.ContainsFunc(problems, func(p event.Problem) bool {
+				return p.Code == event.WritesBlocked && strings.Contains(p.Text, s.standby.UID+" has not replayed")
+			})
+		}
+		harness.AwaitEvery(t, time.Second, waitTimeout, "status blames the standby", blamesStandby)
+		for range beyondFailInterval / time.Second {
+			harness.WantSameMaster(t, s.Cluster, time.Second)
+			if observed, ok := blamesStandby(); !ok {
+				t.Fatalf("status no longer blames the standby: %s", observed)
+			}
+		}
+
+		s.standby.SignalServer("startup", unix.SIGCONT)
+		s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+		s.AwaitResolved(waitTimeout, "status", event.WritesBlocked)
+	})
+	t.Run("three keepers", func(t *testing.T) {
+		s := start(t, 3)
+		harness.WantSameMaster(t, s.Cluster, beyondFailInterval)
+		s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+		s.AwaitMaster(waitTimeout, s.master)
+	})
 }
 
 // The keeper has no session with which it could end the backend (protocol.md K21).
@@ -162,6 +224,30 @@ func (s *site) stopBackendOf(k *harness.Keeper, lockAddress string) {
 	}
 }
 
+// writeWAL starts a statement on the master that writes that much WAL 20 times a second, and never commits. Once it
+// runs, it needs no lock but those of the WAL.
+func (s *site) writeWAL(bytes int) {
+	s.t.Helper()
+	const statement = `select pg_logical_emit_message(false, 'test', repeat('x', %d)), pg_sleep(0.05)
+		from generate_series(1, 5000)`
+	master := s.master.SQL()
+	master.StartQuery(fmt.Sprintf(statement, bytes))
+	before := master.Query("select pg_current_wal_flush_lsn()")
+	master.AwaitQuery(waitTimeout, fmt.Sprintf("select pg_current_wal_flush_lsn() - '%s' > %d", before, 2*bytes), "true")
+}
+
+func hangWhileWALIsWritten(lock int) func(*site) {
+	return func(s *site) {
+		s.writeWAL(20_000)
+		s.stopBackendWith(lock)
+
+		// Without a sample of the master, only the spare shows that WAL is still written.
+		spare := s.spare().SQL()
+		before := spare.Query("select pg_last_wal_receive_lsn()")
+		spare.AwaitQuery(waitTimeout, fmt.Sprintf("select pg_last_wal_receive_lsn() - '%s' > 1000000", before), "true")
+	}
+}
+
 // hangWithPageLock blocks the only client, but no test commit.
 func hangWithPageLock(s *site) {
 	offset := 36 // of content_lock in BufferDesc
@@ -176,7 +262,7 @@ func hangWithPageLock(s *site) {
 	buffer := s.master.SQL().Query(
 		"select bufferid - 1 from pg_buffercache where relfilenode = pg_relation_filenode('hot') and relforknumber = 0")
 	s.stopBackendOf(s.master, fmt.Sprintf("(char *) BufferDescriptors + 64 * %s + %d", buffer, offset))
-	s.writer.SetPaused(true)
+	s.writer.Stop()
 	if _, err := s.Proxies[0].SQL().Try(2*time.Second, "update hot set i = 2"); err == nil {
 		s.t.Fatal("the page is not locked")
 	}

@@ -163,16 +163,22 @@ func TestMasterIsReplacedIfItsPortIsBlockedBeforeTheFirstProbe(t *testing.T) {
 func startSite(t *testing.T, keepers int, more harness.Spec) *site {
 	t.Helper()
 	network.Require(t)
-	spec := harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}
-	maps.Copy(spec, more)
-	c, net := start(t, harness.Options{
-		Keepers: keepers, Proxies: 1, Spec: spec, Flags: []string{"--store-timeout=5s"},
-		BeforeStart: func(c *harness.Cluster) {
-			if keepers == 2 { // enough for the faults that need them
-				mountKeeperDisks(t, "keeper0", "keeper1")(c)
-			}
-		},
-	})
+	options := harness.Options{Keepers: keepers}
+	if keepers == 2 { // enough for the faults that need them
+		options.BeforeStart = mountKeeperDisks(t, "keeper0", "keeper1")
+	}
+	return startSiteIn(t, network.New(t), options, more)
+}
+
+// startSiteIn completes the options, and starts a cluster with default timings.
+func startSiteIn(t *testing.T, net *network.Network, options harness.Options, more harness.Spec) *site {
+	t.Helper()
+	options.Proxies = 1
+	options.Place = net.Place
+	options.Flags = []string{"--store-timeout=5s"}
+	options.Spec = harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}
+	maps.Copy(options.Spec, more)
+	c := harness.Start(t, options)
 
 	master, standbys := c.Roles()
 	s := &site{Cluster: c, t: t, net: net, master: master, standby: standbys[0]}

@@ -111,7 +111,7 @@ func TestCheckup(t *testing.T) {
 		t.Errorf("before there is data: %+v", c)
 	}
 	if disks, err := n.dataDir.MeasureDisks(
-		func(string) {},
+		func(string, postgresql.WriteCounter) {},
 	); err != nil || len(disks) != 1 || disks[0].Free == 0 ||
 		disks[0].Fsync == 0 {
 		t.Errorf("before there is data the disks are %+v, %v", disks, err)

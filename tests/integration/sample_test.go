@@ -113,6 +113,45 @@ func TestSampleShowsWhetherWritesAbort(t *testing.T) {
 	}
 }
 
+// A later transaction that ends first, such as a test commit, moves the end of the snapshot past a long one.
+func TestSampleShowsTheEndOfALongTransaction(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "a", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C"})
+	db := n.open()
+	defer db.Close()
+	n.must(n.client.PrepareTestCommit(short(t), true))
+
+	for _, commits := range []bool{true, false} {
+		tx, err := db.BeginTx(t.Context(), nil)
+		n.must(err)
+		_, err = tx.Exec("select txid_current()")
+		n.must(err)
+		before := n.sample()
+		for range 2 {
+			_, err := n.client.TestCommit(short(t))
+			n.must(err)
+			if s := n.sample(); s.CommitMark != before.CommitMark || s.WritesAbort {
+				t.Fatalf("a test commit has counted: CommitMark %d after %d, WritesAbort %t",
+					s.CommitMark, before.CommitMark, s.WritesAbort)
+			}
+		}
+
+		if commits {
+			n.must(tx.Commit())
+		} else {
+			n.must(tx.Rollback())
+		}
+		s := n.sample()
+		seenByTest, err := n.client.TestCommit(short(t))
+		n.must(err)
+		if seen := s.CommitMark != before.CommitMark; seen != commits || seenByTest != commits || s.WritesAbort == commits {
+			t.Errorf("committed: %t; got a commit in the sample: %t, in the test: %t, and WritesAbort %t",
+				commits, seen, seenByTest, s.WritesAbort)
+		}
+	}
+}
+
 // Existing sessions continue, but every new login fails. The failover doesn't wait for failInterval.
 func TestMasterWithoutDatabaseFilesIsReplaced(t *testing.T) {
 	t.Parallel()

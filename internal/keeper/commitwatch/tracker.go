@@ -30,17 +30,21 @@ const (
 	Unknown Outcome = iota
 	// Completing means that a client's commit or the last test has completed, and nothing has contradicted that since.
 	Completing
-	// Stalled means that no client's commit completes, and the test hangs or has failed with an I/O error, or a client
-	// hangs in a wait for a lightweight lock.
+	// Queued means that commits wait behind other WAL, which the disk is writing or the standbys are confirming.
+	Queued
+	// Stalled means that no client's commit completes, and the test hangs or has failed with an I/O error.
 	Stalled
 )
 
 // Evidence is what a Watcher has found.
 type Evidence struct {
 	Outcome Outcome
-	// Since is when commits have Stalled, and Error the I/O error of the test, if there was one.
+	// Since is when commits have Stalled, or since when they are Queued. Error is the I/O error of the test, if any.
 	Since mono.Time
 	Error string
+	// Overdue reports that Queued commits have waited for failInterval. That never counts against the primary, but to
+	// a client it is an outage all the same.
+	Overdue bool
 	// AwaitsStandby reports that the Stalled test has waited for a standby.
 	AwaitsStandby bool
 	// ClientsCommit reports that the samples time out, and that the tests have seen clients commit within failInterval.
@@ -57,6 +61,15 @@ func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
 	switch {
 	case e.Outcome == Completing && stage.State == cluster.Stalled:
 		report.Stages = others
+	case e.Outcome == Queued:
+		stage.Kind = cluster.StageCommit
+		stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
+		stage.Idle = now.Sub(e.Since)
+		stage.State = cluster.Steady
+		if e.Overdue {
+			stage.State = cluster.Stalled
+		}
+		report.Stages = append(cluster.Stages{stage}, others...)
 	case e.Outcome == Stalled:
 		stage.Kind = cluster.StageCommit
 		stage.State = cluster.Stalled
@@ -66,7 +79,7 @@ func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
 		if e.AwaitsStandby {
 			stage.Cause = cluster.WaitsForStandby
 		} else if stage.Cause == cluster.WaitsForStandby {
-			stage.Cause, stage.DB = "", "" // the WAL of another transaction is in transit
+			stage.Cause, stage.DB, stage.AwaitsReplay = "", "", false // the WAL of another transaction is in transit
 		}
 		report.Stages = append(cluster.Stages{stage}, others...)
 	}
@@ -83,24 +96,44 @@ type input struct {
 	storeLost bool
 	// diskUnwritable reports that the keeper has found a disk that can't be written.
 	diskUnwritable bool
+	// diskSaturated reports that writes wait for long in the queue of a disk, which keeps completing them.
+	diskSaturated bool
 }
 
 func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSampleAge }
 
 func (in input) hasCurrentSample() bool { return in.instance.Queried && !in.sampleIsLate() }
 
+// position is a WAL position that never decreases.
+type position struct {
+	lsn        wal.LSN
+	advancedAt mono.Time
+}
+
+// observe reports whether the position has advanced.
+func (p *position) observe(lsn wal.LSN, at mono.Time) (advanced bool) {
+	if lsn <= p.lsn {
+		return false
+	}
+	*p = position{lsn, at}
+	return true
+}
+
 // tracker collects the evidence about one incarnation of a primary, and decides when to test. It does no I/O.
 type tracker struct {
 	commitMark int64
-	confirmed  wal.LSN
+	// The positions of the last sample, and when each last advanced.
+	flushed, confirmed, acknowledged position
+
 	// A commit may be asynchronous, or its wait for the standbys may have been canceled. So it counts only together with
-	// newly confirmed WAL, which another sample may show.
-	sawCommit, sawConfirmation bool
-	// queueAdvancedAt is when the standbys last confirmed WAL while commits waited for them.
+	// newly acknowledged WAL, which another sample may show.
+	sawCommit, sawAcknowledgement bool
+	// clientCommittedAt is when the samples last showed a client's commit.
+	clientCommittedAt mono.Time
+	// standbyDelaysSince is when commits began to wait for a standby, while that stage is stalled; otherwise zero.
+	standbyDelaysSince mono.Time
+	// queueAdvancedAt is when the WAL behind which a test was waiting last advanced.
 	queueAdvancedAt mono.Time
-	// clientHangsSince is when a client was first seen to hang on a lightweight lock, since the last client's commit. The
-	// test may complete meanwhile, because it needs no page of the clients' tables.
-	clientHangsSince mono.Time
 
 	doubtSince mono.Time // zero while there is no doubt
 	// testedWithoutStore reports that a test has completed since the store was lost, and since the last client's commit.
@@ -119,18 +152,19 @@ type tracker struct {
 }
 
 func newTracker(first postgresql.Observation) *tracker {
-	return &tracker{commitMark: first.CommitMark, confirmed: first.Confirmed}
+	return &tracker{
+		commitMark:   first.CommitMark,
+		flushed:      position{lsn: first.Position},
+		confirmed:    position{lsn: first.Confirmed},
+		acknowledged: position{lsn: first.Acknowledged},
+	}
 }
 
 // observe updates the tracker. The instance's observation may be the same as in the previous call.
 func (t *tracker) observe(in input) {
 	if in.instance.Queried {
 		t.observeCommits(in.instance)
-	}
-	if in.hasCurrentSample() && in.instance.LWLockWait > 0 {
-		t.clientHangsSince = cmp.Or(t.clientHangsSince, in.now)
-	} else {
-		t.clientHangsSince = 0
+		t.observeQueue(in)
 	}
 	t.testedWithoutStore = t.testedWithoutStore && in.storeLost
 
@@ -149,25 +183,51 @@ func (t *tracker) observeCommits(o postgresql.Observation) {
 		t.commitMark = o.CommitMark
 		t.sawCommit = true
 	}
-	if o.Confirmed > t.confirmed {
-		t.confirmed = o.Confirmed
-		t.sawConfirmation = true
-		if o.CommitWait > 0 {
-			t.queueAdvancedAt = o.At
-		}
+	if t.acknowledged.observe(o.Acknowledged, o.At) {
+		t.sawAcknowledgement = true
 	}
 
 	stage := o.Stages.Get(cluster.StageCommit)
-	if !t.testBegan.IsZero() && stage.Cause == cluster.WaitsForStandby && stage.Idle >= doubtDelay {
-		t.testAwaitsStandby = true
+	if stage.State == cluster.Stalled && stage.Cause == cluster.WaitsForStandby {
+		t.standbyDelaysSince = cmp.Or(t.standbyDelaysSince, o.At.Add(-stage.Idle))
+	} else {
+		t.standbyDelaysSince = 0
 	}
 
-	if t.sawCommit && t.sawConfirmation {
-		t.sawCommit, t.sawConfirmation = false, false
+	if t.sawCommit && t.sawAcknowledgement {
+		t.sawCommit, t.sawAcknowledgement = false, false
+		t.clientCommittedAt = o.At
 		t.outcome, t.failure = Completing, ""
 		t.doubtSince = 0
-		t.clientHangsSince = 0
 		t.testedWithoutStore = false
+	}
+}
+
+// observeQueue records what a running test waits for, and whether that advances. New WAL alone proves nothing, because
+// other processes keep writing it while every commit hangs on a lock.
+func (t *tracker) observeQueue(in input) {
+	o := in.instance
+	wasFlushed := t.flushed.observe(o.Position, o.At)
+	wasConfirmed := t.confirmed.observe(o.Confirmed, o.At)
+
+	// On a saturated disk, one flush or the creation of one segment can take longer than failInterval. Meanwhile even the
+	// assignment of a transaction ID may wait, because the background writer holds XidGenLock while it inserts WAL
+	// (LogStandbySnapshot in standby.c).
+	diskAdvances := in.diskSaturated && o.AwaitsIO
+
+	var advanced bool
+	switch o.TestCommitWait {
+	case postgresql.TestAwaitsOther:
+		advanced = diskAdvances
+	case postgresql.TestAwaitsWAL:
+		advanced = wasFlushed || diskAdvances
+	case postgresql.TestAwaitsFinalLock: // it needs neither the disk nor a standby
+	case postgresql.TestAwaitsStandby:
+		advanced = wasConfirmed
+		t.testAwaitsStandby = !t.testBegan.IsZero()
+	}
+	if advanced {
+		t.queueAdvancedAt = o.At
 	}
 }
 
@@ -240,17 +300,30 @@ func (t *tracker) recordTest(now mono.Time, clientsCommitted bool, err error) {
 // evidence returns what is known after observe.
 func (t *tracker) evidence(in input) Evidence {
 	isOverdue := func(since mono.Time) bool { return !since.IsZero() && in.now.Sub(since) >= cluster.TestCommitTimeout }
+	isRecent := func(at mono.Time) bool { return !at.IsZero() && in.now.Sub(at) < cluster.StageCommit.StallTimeout() }
 	testIsLate := isOverdue(t.testBegan) && isOverdue(t.doubtSince)
+
+	// The test waits only until the standbys have flushed its WAL. With remote_apply it completes while clients wait for a
+	// replay, so only their own commits refute a wait for a standby.
+	stage := in.instance.Stages.Get(cluster.StageCommit)
+	clientsAwaitStandby := !t.standbyDelaysSince.IsZero() && in.hasCurrentSample() && !isRecent(t.clientCommittedAt)
+	onlySessionsAwaitReplay := stage.AwaitsReplay && !in.instance.CommitsAwaitReplay()
+
+	queued := func(since mono.Time) Evidence {
+		return Evidence{Outcome: Queued, Since: since, Overdue: in.now.Sub(since) >= in.failInterval}
+	}
 
 	switch {
 	case t.outcome == Stalled:
 		return Evidence{Outcome: Stalled, Since: t.doubtSince, Error: t.failure}
 	case testIsLate && isOverdue(max(t.testBegan, t.queueAdvancedAt)):
 		return Evidence{Outcome: Stalled, Since: t.doubtSince, AwaitsStandby: t.testAwaitsStandby}
-	case testIsLate: // it is queued behind WAL that the standbys are still confirming
+	case testIsLate:
+		return queued(max(t.testBegan, t.doubtSince))
+	case clientsAwaitStandby && isRecent(t.acknowledged.advancedAt) && !onlySessionsAwaitReplay:
+		return queued(max(t.standbyDelaysSince, t.clientCommittedAt))
+	case clientsAwaitStandby:
 		return Evidence{}
-	case isOverdue(t.clientHangsSince) && in.instance.LWLockWait >= cluster.TestCommitTimeout:
-		return Evidence{Outcome: Stalled, Since: t.clientHangsSince}
 	}
 
 	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Queried && in.sampleIsLate())

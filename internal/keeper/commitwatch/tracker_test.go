@@ -16,20 +16,45 @@ var errHangs = errors.New("the test doesn't return")
 type symptom func(*input)
 
 func commits(in *input)  { in.instance.CommitMark++ }
-func confirms(in *input) { in.instance.Confirmed++ }
+func flushes(in *input)  { in.instance.Position++ }
 func lwLock(in *input)   { in.instance.AwaitsLWLock = true }
 func noStore(in *input)  { in.storeLost = true }
 func timesOut(in *input) { in.instance.Queried, in.instance.SampleTimedOut = false, true }
 
+func awaitsIO(in *input)  { in.instance.AwaitsIO = true }
+func saturated(in *input) { in.diskSaturated = true }
+
+func confirms(in *input) {
+	in.instance.Confirmed++
+	in.instance.Acknowledged++
+}
+
+// confirmsWithoutReplay is a standby that receives WAL, while commits wait for its replay.
+func confirmsWithoutReplay(in *input) {
+	in.instance.FileParameters = map[string]string{"synchronous_commit": "remote_apply"}
+	in.instance.Confirmed++
+}
+
+func testAwaits(wait postgresql.TestCommitWait) symptom {
+	return func(in *input) { in.instance.TestCommitWait = wait }
+}
+
+// awaitsReplay is a wait of the clients alone.
+func awaitsReplay(in *input) {
+	in.instance.Stages = cluster.Stages{
+		{Kind: cluster.StageCommit, State: cluster.Stalled, Cause: cluster.WaitsForStandby, Idle: 10 * time.Second},
+	}
+}
+
 func awaitsStandby(in *input) {
-	in.instance.CommitWait = time.Minute
-	in.instance.Stages = cluster.Stages{{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, Idle: time.Minute}}
+	awaitsReplay(in)
+	in.instance.TestCommitWait = postgresql.TestAwaitsStandby
 }
 
 func TestEvidenceAfterTwentySeconds(t *testing.T) {
 	fencedAfter := func(d time.Duration) symptom { return func(in *input) { in.routed = in.now.Sub(0) < d } }
 	briefWait := func(in *input) { in.instance.AwaitsLWLock = in.now.Sub(0) == 5*time.Second }
-	clientHangs := func(in *input) { in.instance.LWLockWait += time.Second }
+	awaitsWAL, awaitsFinalLock := testAwaits(postgresql.TestAwaitsWAL), testAwaits(postgresql.TestAwaitsFinalLock)
 	diskHangs := func(in *input) { in.diskUnwritable = true }
 
 	for _, tt := range []struct {
@@ -44,12 +69,21 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		{"overloaded, and clients commit", []symptom{lwLock, awaitsStandby, commits, confirms}, nil, 0, Completing},
 		{"a doubt is refuted", []symptom{lwLock}, nil, 4, Completing},
 		{"the test hangs", []symptom{lwLock}, errHangs, 1, Stalled},
-		{"only a client hangs", []symptom{lwLock, clientHangs}, nil, 4, Stalled},
-		{"a client hangs, and others commit", []symptom{lwLock, clientHangs, commits, confirms}, nil, 0, Completing},
 		{"the samples hang too", []symptom{timesOut}, errHangs, 1, Stalled},
 		{"WAL without commits", []symptom{lwLock, confirms}, errHangs, 1, Stalled},
 		{"clients cancel their waits", []symptom{awaitsStandby, commits}, errHangs, 1, Stalled},
-		{"the test is queued behind a bulk load", []symptom{awaitsStandby, confirms}, errHangs, 1, Unknown},
+		{"the test is queued behind a bulk load", []symptom{awaitsStandby, confirms}, errHangs, 1, Queued},
+		{"it is queued behind flushes", []symptom{lwLock, awaitsWAL, flushes}, errHangs, 1, Queued},
+		{"it is queued behind one long flush", []symptom{lwLock, awaitsWAL, awaitsIO, saturated}, errHangs, 1, Queued},
+		{"it needs a lock whose holder is queued", []symptom{lwLock, awaitsIO, saturated}, errHangs, 1, Queued},
+		{"a lock of the WAL hangs on a slow disk", []symptom{lwLock, awaitsWAL, saturated}, errHangs, 1, Stalled},
+		{"a flush hangs", []symptom{lwLock, awaitsWAL, awaitsIO}, errHangs, 1, Stalled},
+		{"a lock hangs, and others flush WAL", []symptom{lwLock, flushes, confirms, awaitsIO}, errHangs, 1, Stalled},
+		{"a lock hangs on a slow disk", []symptom{lwLock, awaitsFinalLock, awaitsIO, saturated}, errHangs, 1, Stalled},
+		{"an I/O error, and others flush WAL", []symptom{lwLock, flushes}, postgresql.ErrCommitFailed, 4, Stalled},
+		{"a replay hangs", []symptom{awaitsReplay, confirmsWithoutReplay}, nil, 4, Unknown},
+		{"a replay hangs, and waits are canceled", []symptom{awaitsReplay, confirmsWithoutReplay, commits}, nil, 4, Unknown},
+		{"a replay is slow", []symptom{awaitsReplay, confirmsWithoutReplay, confirms}, nil, 4, Queued},
 		{"the test is refused", []symptom{lwLock}, errors.New("read-only transaction"), 4, Unknown},
 		{"an I/O error", []symptom{lwLock, fencedAfter(5 * time.Second)}, postgresql.ErrCommitFailed, 4, Stalled},
 		{"not routed", []symptom{lwLock, fencedAfter(0)}, nil, 0, Unknown},
@@ -75,12 +109,30 @@ func TestOnlyCommitsOfClientsReplaceASample(t *testing.T) {
 }
 
 func TestCommitsOutrankAStalledStage(t *testing.T) {
-	for outcome, want := range map[Outcome]cluster.StageState{Unknown: cluster.Stalled, Completing: cluster.Steady} {
+	for outcome, want := range map[Outcome]cluster.StageState{
+		Unknown: cluster.Stalled, Completing: cluster.Steady, Queued: cluster.Steady,
+	} {
 		report := cluster.PostgresState{Stages: cluster.Stages{{Kind: cluster.StageCommit, State: cluster.Stalled}}}
 		Evidence{Outcome: outcome}.AddTo(&report, 0)
 		if got := report.Stages.Get(cluster.StageCommit).State; got != want || report.CommitsStalled() {
 			t.Errorf("outcome %d: got state %q and CommitsStalled %t, want %q and false",
 				outcome, got, report.CommitsStalled(), want)
+		}
+	}
+}
+
+func TestQueuedCommitsAreAnOutageAfterFailInterval(t *testing.T) {
+	queued := []symptom{lwLock, testAwaits(postgresql.TestAwaitsWAL), flushes}
+	for failInterval, want := range map[time.Duration]cluster.StageState{
+		time.Minute: cluster.Steady, 10 * time.Second: cluster.Stalled,
+	} {
+		evidence, _ := track(append(queued, func(in *input) { in.failInterval = failInterval }), false, errHangs)
+		var report cluster.PostgresState
+		evidence.AddTo(&report, mono.Time(0).Add(20*time.Second))
+
+		got := report.Stages.Get(cluster.StageCommit)
+		if got.State != want || got.Idle != 18*time.Second || got.Tested {
+			t.Errorf("failInterval %s: got %+v, want the state %q after 18s, and not Tested", failInterval, got, want)
 		}
 	}
 }

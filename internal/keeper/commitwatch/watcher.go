@@ -40,6 +40,8 @@ type Options struct {
 	Snapshots   snapshot.Source
 	// DegradedDisks is monitor.Disks.Degraded.
 	DegradedDisks func(servesWrites bool) []cluster.DegradedDisk
+	// DiskSaturated is monitor.Disks.Saturated.
+	DiskSaturated func() bool
 	// UpToDateAt returns when the store last confirmed the keeper's cluster data.
 	UpToDateAt func() mono.Time
 	// Changed is notified when the Evidence has changed.
@@ -152,6 +154,7 @@ func (w *Watcher) input() input {
 		routed:         s.MasterDB() != nil && s.Cluster.Data.IsMasterRouted() && !s.Cluster.Switchover.Stops(),
 		storeLost:      now.Sub(w.opts.UpToDateAt()) > max(2*settings.SleepInterval.Duration, testInterval),
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
+		diskSaturated:  w.opts.DiskSaturated(),
 	}
 }
 
@@ -174,7 +177,7 @@ func (w *Watcher) publish(e Evidence) {
 			"no commit completes, and a test commit fails", zap.String("error", e.Error))
 	case e.Outcome == Stalled:
 		w.opts.Transitions.LogTransition(topic, "waits", zap.WarnLevel,
-			"no commit completes, and a test commit or a client hangs")
+			"no commit completes, and a test commit hangs")
 	case e.Outcome == Completing:
 		w.opts.Transitions.LogTransition(topic, "", zap.InfoLevel, "commits complete again")
 	}

@@ -23,7 +23,8 @@ type diskHealth struct {
 }
 
 // Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades the
-// disk at once, because the write has already lasted long. That state ends as soon as a write returns.
+// disk at once, because the write has already lasted long. That state ends as soon as a write returns, or the
+// disk turns out to be saturated.
 func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	if measured == "" {
 		h.failures = 0

@@ -21,17 +21,17 @@ import (
 const (
 	// diskInterval is the time between two measurements of the disks.
 	diskInterval = 5 * time.Second
-	// diskHangTimeout is how long a write may take before its disk is considered hung. The timeout ends just before the
-	// second tick after the write, so that this tick detects it.
+	// diskHangTimeout is how long a write may take before its disk is considered hung, unless that is saturated. The
+	// timeout ends just before the second tick after the write, so that this tick detects it.
 	diskHangTimeout = 2*diskInterval - time.Second
 )
 
 // MeasureFunc measures the disks of an instance. See datadir.Reader.MeasureDisks.
-type MeasureFunc = func(begin func(path string)) ([]postgresql.Disk, error)
+type MeasureFunc = func(begin func(path string, written postgresql.WriteCounter)) ([]postgresql.Disk, error)
 
 // Disks monitors the free space and the fsync latency of the instance's disks. A write to a hung disk
 // can't be interrupted, so measurements run in a goroutine that nothing waits for. There is at most one such goroutine.
-// Degraded and Volumes may be called concurrently with Run.
+// Degraded, Saturated and Volumes may be called concurrently with Run.
 type Disks struct {
 	transitions *log.Transitions
 	reader      *clusterview.Reader
@@ -39,17 +39,21 @@ type Disks struct {
 	changed     mono.Signal
 	metrics     diskMetrics
 
-	mu           sync.Mutex // guards what follows
-	current      string     // the disk that is being measured
-	currentSince mono.Time
-	health       map[string]diskHealth // by path; replaced, never modified
-	volumes      []cluster.Volume
+	mu      sync.Mutex // guards what follows
+	current pendingWrite
+	// saturatedAt is when each disk was last seen to be saturated, by path.
+	saturatedAt map[string]mono.Time
+	health      map[string]diskHealth // by path; replaced, never modified
+	volumes     []cluster.Volume
 }
 
 // NewDisks returns a monitor of the disks. If measure is nil, it reports none. changed is notified
 // when the result of Degraded changes.
 func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure MeasureFunc, changed mono.Signal) *Disks {
-	return &Disks{transitions: t, reader: reader, measure: measure, changed: changed, metrics: newDiskMetrics()}
+	return &Disks{
+		transitions: t, reader: reader, measure: measure, changed: changed, metrics: newDiskMetrics(),
+		saturatedAt: map[string]mono.Time{},
+	}
 }
 
 // Degraded lists the disks that are not healthy. servesWrites reports that the instance is a primary whose clients
@@ -100,19 +104,21 @@ func (d *Disks) Run(ctx context.Context) {
 }
 
 func (d *Disks) startMeasurement() <-chan measurement {
-	d.setCurrent("")
 	result := make(chan measurement, 1) // the goroutine may outlive Run
 	go func() {
 		disks, err := d.measure(d.setCurrent)
+		d.setCurrent("", nil)
 		result <- measurement{disks, err}
 	}()
 	return result
 }
 
-func (d *Disks) setCurrent(path string) {
+func (d *Disks) setCurrent(path string, written postgresql.WriteCounter) {
+	now := d.transitions.Clock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.current, d.currentSince = path, d.transitions.Clock()
+	d.observeSaturation(now) // of the write that has just returned
+	d.current = beginWrite(path, written, now)
 }
 
 // recordMeasurement updates the health of the disks. It forgets those that are gone, such as the disk
@@ -145,20 +151,32 @@ func (d *Disks) recordMeasurement(m measurement) {
 	d.update(health, volumes)
 }
 
-// detectHang records the current disk as hung if its measurement has timed out.
+// detectHang records the current disk as hung if its write has timed out, and as working if it is only saturated.
 func (d *Disks) detectHang() {
+	now := d.transitions.Clock()
 	d.mu.Lock()
-	path, elapsed := d.current, d.transitions.Clock.Since(d.currentSince)
+	d.observeSaturation(now)
+	write := d.current
+	_, isSaturated := d.saturatedAt[write.path]
 	d.mu.Unlock()
-	if path == "" || elapsed < diskHangTimeout {
+
+	next := d.health[write.path]
+	hangs := now.Sub(write.began) >= diskHangTimeout && !isSaturated
+	switch {
+	case write.path == "":
+		return
+	case hangs:
+		next = next.Next(cluster.DiskStalled)
+	case next.State == cluster.DiskStalled:
+		next = next.Next("")
+	default:
 		return
 	}
+	next.writeFailed = hangs
 
 	health := map[string]diskHealth{}
 	maps.Copy(health, d.health)
-	next := health[path].Next(cluster.DiskStalled)
-	next.writeFailed = true
-	health[path] = next
+	health[write.path] = next
 	d.update(health, d.volumes)
 }
 

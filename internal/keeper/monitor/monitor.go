@@ -236,7 +236,8 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 
 	list.Active = list.Active && list == m.opts.SyncList()
 	r.InSync = m.sync.observe(*r, list)
-	_, r.Confirmed = slowestSyncStandby(&r.Sample)
+	_, r.Confirmed = slowestSyncStandby(&r.Sample, flushPosition)
+	r.Acknowledged = acknowledgedPosition(&r.Sample)
 	r.Unverified = m.sync.unverified
 	r.Disconnected = m.followers.disconnected(*r, view.DB(), view.Settings().SleepInterval.Duration)
 	r.Joined = m.followers.joined(*r)

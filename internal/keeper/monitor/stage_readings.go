@@ -43,7 +43,18 @@ func stageReadings(s *postgresql.Sample, commitWait time.Duration) []stageReadin
 // commitStage is busy if a commit waits, or would wait if a client made one.
 func commitStage(s *postgresql.Sample, commitWait time.Duration) stageReading {
 	r := stageReading{stage: cluster.Stage{Kind: cluster.StageCommit, Idle: commitWait}, position: uint64(s.Position)}
-	switch slowest, confirmed := slowestSyncStandby(s); {
+	// A standby that has flushed all WAL can hold up a commit only with remote_apply, which a session may have chosen.
+	slowest, confirmed := slowestSyncStandby(s, flushPosition)
+	hasFlushedAll := confirmed == s.Position
+	if s.CommitsAwaitReplay() || (hasFlushedAll && commitWait > 0) {
+		replaying, replayed := slowestSyncStandby(s, replayPosition)
+		if replayed < confirmed {
+			slowest, confirmed = replaying, replayed
+			r.stage.AwaitsReplay = true
+		}
+	}
+
+	switch {
 	case s.Wraparound:
 		r.stage.Cause = cluster.Wraparound
 		r.position = 0
@@ -60,21 +71,37 @@ func commitStage(s *postgresql.Sample, commitWait time.Duration) stageReading {
 	return r
 }
 
-// slowestSyncStandby returns the position up to which all synchronous standbys have confirmed the WAL, and the
-// DB that limits it, if any. The position is 0 if a standby is not connected.
-func slowestSyncStandby(s *postgresql.Sample) (dbUID string, confirmed wal.LSN) {
+// A standbyPosition selects one of the positions that a standby reports to its primary.
+type standbyPosition func(postgresql.ReplicationRow) wal.LSN
+
+func flushPosition(row postgresql.ReplicationRow) wal.LSN  { return row.Flush }
+func replayPosition(row postgresql.ReplicationRow) wal.LSN { return row.Replay }
+
+// acknowledgedPosition returns Followers.Acknowledged.
+func acknowledgedPosition(s *postgresql.Sample) wal.LSN {
+	position := flushPosition
+	if s.CommitsAwaitReplay() {
+		position = replayPosition
+	}
+	_, acknowledged := slowestSyncStandby(s, position)
+	return acknowledged
+}
+
+// slowestSyncStandby returns the position that the primary and all synchronous standbys have reached, and the DB that
+// limits it, if any. The position is 0 if a standby is not connected.
+func slowestSyncStandby(s *postgresql.Sample, position standbyPosition) (dbUID string, confirmed wal.LSN) {
 	confirmed = s.Position
 	names, _ := conf.ParseSyncNames(s.SyncNames) // PostgreSQL has accepted it
 	for _, name := range names {
-		var flushed wal.LSN
+		var reached wal.LSN
 		for _, row := range s.Standbys {
 			if row.ApplicationName == name && row.State == "streaming" {
-				flushed = max(flushed, row.Flush)
+				reached = max(reached, position(row))
 			}
 		}
-		if flushed < confirmed {
+		if reached < confirmed {
 			dbUID, _ = conf.DBUID(name)
-			confirmed = flushed
+			confirmed = reached
 		}
 	}
 	return dbUID, confirmed

@@ -88,6 +88,17 @@ func TestStalledStagesNameTheirCause(t *testing.T) {
 			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby},
 		},
 		{
+			"remote_apply",
+			sample{
+				Primary: true, Position: 9, SyncNames: conf.ApplicationName("a"),
+				FileParameters: map[string]string{"synchronous_commit": "remote_apply"},
+				Standbys: []postgresql.ReplicationRow{
+					{ApplicationName: conf.ApplicationName("a"), State: "streaming", Flush: 9, Replay: 5},
+				},
+			},
+			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForStandby, DB: "a", Backlog: 4, AwaitsReplay: true},
+		},
+		{
 			"disk",
 			sample{Primary: true, AwaitsDisk: true},
 			cluster.Stage{Kind: cluster.StageCommit, Cause: cluster.WaitsForDisk},

@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"stolon/internal/cluster"
@@ -84,11 +85,11 @@ type sampler struct {
 
 	receiver   receiverWatch
 	senders    senderWatch
-	lwLocks    lwLockWatch
 	boundaries recordBoundaries
 	history    timelineHistory
-	limits     limitCache
+	constants  constants
 	optional   optionalParts
+	testPID    *atomic.Int64 // commitTester.pid
 }
 
 // timelineHistory is the last history that was read. It is used if the history file becomes unreadable, because a
@@ -117,10 +118,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	}
 	s.ReceiverExited = m.receiver.exited(s.ReceiverPID)
 	s.ReceiverBlocked = s.ReceiverUp && proc.IsBlocked(s.ReceiverPID)
-	if err := m.lwLocks.addTo(ctx, conn, &s); err != nil {
-		return postgresql.Sample{}, err
-	}
-	if err := m.limits.addTo(ctx, conn, &s); err != nil {
+	if err := m.constants.addTo(ctx, conn, &s); err != nil {
 		return postgresql.Sample{}, err
 	}
 
@@ -129,7 +127,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 		return postgresql.Sample{}, err
 	}
 	if s.Primary {
-		err = m.addPrimaryPosition(&s, state, conn)
+		err = errors.Join(m.addPrimaryPosition(&s, state, conn), m.addCommitWaits(ctx, conn, &s))
 	} else {
 		err = errors.Join(m.addStandbyPosition(&s, state, segments), addUpstream(ctx, conn, &s))
 	}
@@ -243,11 +241,12 @@ const startupAwaitsWAL = `backend_type = 'startup' and (wait_event = 'RecoveryRe
 
 // queryState fills in s. It relies on the order of its columns: if there is no receiver, and then replay is
 // waiting, the replayed position that is read afterwards is the end of the WAL.
+//
+// On a primary it doesn't read pg_control. That needs ControlFileLock, which a checkpoint and the creation of a segment
+// hold during an fsync, so on a saturated disk the sample would time out.
 func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverState, error) {
 	return queryRow(ctx, q, `
 		select not pg_is_in_recovery(),
-			(select system_identifier::text from pg_control_system()),
-			(select bytes_per_wal_segment from pg_control_init()),
 			coalesce((select pid from pg_stat_wal_receiver where status = 'streaming'), 0),
 			exists (select 1 from pg_stat_get_activity(null) where `+startupAwaitsWAL+`),
 			case when not pg_is_in_recovery() then pg_current_wal_insert_lsn()::text end,
@@ -256,8 +255,8 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			pg_last_wal_receive_lsn()::text,
 			pg_last_wal_replay_lsn()::text,
 			coalesce((select received_tli from pg_stat_wal_receiver), 0),
-			coalesce((select min_recovery_end_timeline from pg_control_recovery()), 0),
-			(select timeline_id from pg_control_checkpoint()),
+			case when pg_is_in_recovery() then coalesce((pg_control_recovery()).min_recovery_end_timeline, 0) else 0 end,
+			case when pg_is_in_recovery() then (pg_control_checkpoint()).timeline_id else 0 end,
 			current_setting('synchronous_standby_names'),
 			current_setting('archive_mode'),
 			current_setting('max_wal_senders')::int,
@@ -265,8 +264,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			exists (select 1 from pg_show_all_settings() where pending_restart),
 			coalesce((select extract(epoch from clock_timestamp() - min(state_change))
 				from pg_stat_get_activity(null) where wait_event = 'SyncRep'), 0),
-			exists (select 1 from pg_stat_get_activity(null) where lower(wait_event) in
-				('walwrite', 'walsync', 'walinitwrite', 'walinitsync', 'walinsert', 'walbufmapping')),
+			exists (select 1 from pg_stat_get_activity(null) where lower(wait_event) = any ('{`+walWaitEvents+`}')),
 			exists (select 1 from pg_stat_get_activity(null) where wait_event_type = 'LWLock'),
 			coalesce((select clock_timestamp() - last_msg_receipt_time >
 				nullif(current_setting('wal_receiver_timeout')::interval, '0') from pg_stat_wal_receiver), false),
@@ -275,7 +273,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 		func(rows *sql.Rows) (state serverState, err error) {
 			var commitWait float64
 			var replayWait string
-			err = rows.Scan(&s.Primary, &s.ServerSystemID, &s.SegmentSize, &s.ReceiverPID, &state.awaitsWAL,
+			err = rows.Scan(&s.Primary, &s.ReceiverPID, &state.awaitsWAL,
 				&state.inserted, &state.flushed, &state.segment, &state.received, &state.replayed,
 				&state.receivedTimeline, &state.minRecoveryTimeline, &state.checkpointTimeline,
 				&s.SyncNames, &s.ArchiveMode, &state.maxSenders, &s.CheckpointerPID, &s.PendingRestart, &commitWait,
@@ -332,27 +330,48 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 		})
 }
 
-// limitCache has the limits that were read on a connection. Only a restart changes them, which ends the connection.
-type limitCache struct {
-	conn               *connection
-	inEffect, defaults map[string]int
+// constants has the values that were read once on a connection. Only a restart changes them, which ends the connection.
+type constants struct {
+	conn                  *connection
+	systemID              string
+	segmentSize           uint64
+	limits, defaultLimits map[string]int
 }
 
-// addTo sets Sample.Limits and Sample.DefaultLimits.
-func (c *limitCache) addTo(ctx context.Context, conn *connection, s *postgresql.Sample) error {
+// addTo sets Sample.ServerSystemID, Sample.SegmentSize, Sample.Limits and Sample.DefaultLimits.
+func (c *constants) addTo(ctx context.Context, conn *connection, s *postgresql.Sample) error {
 	if c.conn != conn {
-		inEffect, err := queryLimits(ctx, conn, "setting")
+		read, err := queryConstants(ctx, conn)
 		if err != nil {
 			return err
 		}
-		defaults, err := queryLimits(ctx, conn, "boot_val")
-		if err != nil {
-			return err
-		}
-		*c = limitCache{conn, inEffect, defaults}
+		*c = read
 	}
-	s.Limits, s.DefaultLimits = c.inEffect, c.defaults
+	s.ServerSystemID = c.systemID
+	s.SegmentSize = c.segmentSize
+	s.Limits = c.limits
+	s.DefaultLimits = c.defaultLimits
 	return nil
+}
+
+func queryConstants(ctx context.Context, conn *connection) (constants, error) {
+	c, err := queryRow(ctx, conn,
+		"select system_identifier::text, bytes_per_wal_segment from pg_control_system(), pg_control_init()",
+		func(rows *sql.Rows) (c constants, err error) {
+			err = rows.Scan(&c.systemID, &c.segmentSize)
+			return c, err
+		})
+	if err != nil {
+		return constants{}, err
+	}
+	if c.limits, err = queryLimits(ctx, conn, "setting"); err != nil {
+		return constants{}, err
+	}
+	if c.defaultLimits, err = queryLimits(ctx, conn, "boot_val"); err != nil {
+		return constants{}, err
+	}
+	c.conn = conn
+	return c, nil
 }
 
 // queryLimits returns a column of pg_settings for cluster.StandbyMinimums.

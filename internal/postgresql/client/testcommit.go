@@ -24,6 +24,8 @@ type commitTester struct {
 	session *session
 	// xid is the transaction ID of the latest test. It is set before the commit.
 	xid atomic.Int64
+	// pid is the process ID of the session's backend while a test is running, and otherwise 0.
+	pid atomic.Int64
 
 	// session.lock guards what follows.
 	usesReservedSlot bool
@@ -98,6 +100,13 @@ func (t *commitTester) commit(ctx context.Context, conn *sql.Conn) error {
 	if _, err := tx.ExecContext(ctx, settings); err != nil {
 		return err
 	}
+	var pid int64
+	if err := tx.QueryRowContext(ctx, "select pg_backend_pid()").Scan(&pid); err != nil {
+		return err
+	}
+	t.pid.Store(pid)
+	defer t.pid.Store(0)
+
 	if t.outcomes, err = t.outcomes.next(ctx, tx, &t.xid); err != nil {
 		return err
 	}

@@ -13,13 +13,16 @@ import (
 const (
 	// maxListedSegments is the number of segments beyond which a sample doesn't wait for a listing of pg_wal.
 	maxListedSegments = 1000
-	// listingInterval is the time between two listings in the background.
+	// listingInterval is the time between two listings of that many segments.
 	listingInterval = 5 * time.Second
+	// listingTimeout is how long a primary's sample waits for a listing of fewer.
+	listingTimeout = 500 * time.Millisecond
 )
 
 // walFiles provides what a sample needs to know of pg_wal. A backlog of the archiver or of a slot can make a listing
 // take longer than a failover. Then the sample checks only the segments at its position, and reports the summary of an
-// earlier listing. The first sample of each server waits for a listing.
+// earlier listing. A primary's sample does the same while its disk is saturated, because even a short listing may then
+// wait for the file system's journal. The first sample of each server waits for a listing.
 type walFiles struct {
 	dir pgwal.Dir
 
@@ -51,14 +54,17 @@ func summarize(dir pgwal.Dir, segments pgwal.Segments, position wal.LSN) walSumm
 	return summary
 }
 
-func (f *walFiles) isLarge(s *postgresql.Sample) bool {
+func (f *walFiles) isLarge() bool { return f.summary.segments > maxListedSegments }
+
+// listsInBackground reports whether the sample could do with an earlier listing, if the next one takes long.
+func (f *walFiles) listsInBackground(s *postgresql.Sample) bool {
 	sameServer := s.CheckpointerPID != 0 && s.CheckpointerPID == f.checkpointer
-	return sameServer && f.summary.err == nil && f.summary.segments > maxListedSegments
+	return sameServer && f.summary.err == nil && (s.Primary || f.isLarge())
 }
 
 // segments returns the current segments, or at least those from which a standby's timeline can be derived.
 func (f *walFiles) segments(s *postgresql.Sample, state serverState) (pgwal.Segments, error) {
-	if !f.isLarge(s) {
+	if !f.listsInBackground(s) {
 		return f.dir.Segments(s.SegmentSize)
 	}
 	found := pgwal.Segments{Size: s.SegmentSize}
@@ -93,7 +99,7 @@ func (f *walFiles) has(name string) bool {
 // addSummary sets s.OldestWAL, s.Unarchived and s.ArchiveWait. segments is the result of f.segments for s. A field
 // stays zero if its directory can't be listed.
 func (f *walFiles) addSummary(s *postgresql.Sample, segments pgwal.Segments) {
-	if f.isLarge(s) {
+	if f.listsInBackground(s) {
 		f.refreshInBackground(s.SegmentSize, s.Position)
 	} else {
 		f.checkpointer = s.CheckpointerPID
@@ -113,7 +119,8 @@ func (f *walFiles) refreshInBackground(segmentSize uint64, position wal.LSN) {
 		f.pending = nil
 	default:
 	}
-	if f.pending != nil || time.Since(f.summary.at) < listingInterval {
+	isDue := !f.isLarge() || time.Since(f.summary.at) >= listingInterval
+	if f.pending != nil || !isDue {
 		return
 	}
 
@@ -126,4 +133,13 @@ func (f *walFiles) refreshInBackground(segmentSize uint64, position wal.LSN) {
 			result <- summarize(f.dir, segments, position)
 		}
 	})
+	if f.isLarge() {
+		return
+	}
+
+	select {
+	case f.summary = <-result:
+		f.pending = nil
+	case <-time.After(listingTimeout):
+	}
 }

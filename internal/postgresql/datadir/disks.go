@@ -22,13 +22,13 @@ import (
 )
 
 // MeasureDisks measures the free space of each file system that the instance uses, and the time that it takes to write
-// and fsync a block. begin is called with the path of each file system before that is measured. The block is written to
-// an unnamed temporary file.
+// and fsync a block. begin is called with the path of each file system before that is measured, and with the counter of
+// its device, which may be nil. The block is written to an unnamed temporary file.
 //
 // A hung disk blocks the call indefinitely, so the caller must run it in a goroutine of its own. The failure of a disk
 // is reported in its Disk; the error reports all other failures.
-func (r *Reader) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error) {
-	begin(r.Path())
+func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCounter)) ([]postgresql.Disk, error) {
+	begin(r.Path(), nil)
 	var disks []postgresql.Disk
 	var errs []error
 	seen := map[uint64]bool{} // by device
@@ -50,7 +50,7 @@ func (r *Reader) MeasureDisks(begin func(path string)) ([]postgresql.Disk, error
 		}
 		seen[file.Dev] = true
 
-		begin(path)
+		begin(path, func() uint64 { return fileutil.BytesWritten(file.Dev) })
 		blockSize := uint64(usage.Bsize)
 		disk := postgresql.Disk{
 			Volume: cluster.Volume{Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize},

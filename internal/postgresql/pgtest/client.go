@@ -143,7 +143,7 @@ func (c Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 			AtEnd: !srv.primary && !srv.replaying, History: d.timeline.history(), PendingRestart: srv.pendingRestart(),
 			SyncNames: srv.config.Parameters[syncNames], OldestWAL: wal.SegmentName(d.timeline.id, firstLSN, segmentSize),
 			SegmentSize: segmentSize, CheckpointerPID: srv.pid, Limits: limits(srv.started), DefaultLimits: limits(nil),
-			CommitMark: srv.commits,
+			CommitMark: srv.commits, TestCommitWait: srv.testWait,
 		}
 		writes := slices.ContainsFunc(srv.backends, func(b *backend) bool { return b.busy })
 		s.AwaitsDisk = writes && c.instance.diskHung != nil

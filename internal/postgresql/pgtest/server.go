@@ -48,6 +48,7 @@ type server struct {
 	released wal.LSN
 	// commits counts the commits of clients that have completed.
 	commits  int64
+	testWait postgresql.TestCommitWait
 	hidden   map[int64]bool // serials of rows that are not visible yet
 	backends []*backend
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -36,8 +37,16 @@ func (c Client) TestCommit(ctx context.Context) (clientsCommitted bool, err erro
 			return errEnded
 		}
 		confirmed = !srv.syncRepDefined || end <= srv.released
+		srv.testWait = postgresql.TestAwaitsStandby
 		return nil
 	}
+	defer func() {
+		i.world.mu.Lock()
+		defer i.world.mu.Unlock()
+		if primary != nil {
+			primary.testWait = postgresql.TestAwaitsOther
+		}
+	}()
 	for {
 		if err := c.query(ctx, "test commit", advance); err != nil || confirmed {
 			return false, err

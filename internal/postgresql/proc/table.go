@@ -147,13 +147,6 @@ func statOf(pid int) procfs.ProcStat {
 	return stat
 }
 
-// CPUTicks returns the CPU time that a process has used, in clock ticks, and whether it is waiting for anything but the
-// CPU or a disk.
-func CPUTicks(pid int) (ticks uint, sleeps bool) {
-	stat := statOf(pid)
-	return stat.UTime + stat.STime, stat.State == "S"
-}
-
 // A Server is a process of any PostgreSQL server on this host, which may run in a container. The
 // paths are below /proc, so they are valid in this process.
 type Server struct {
@@ -200,3 +193,6 @@ func sameFile(a, b string) bool {
 
 // IsBlocked reports whether a process is stopped, or in an uninterruptible wait, which is usually for a disk.
 func IsBlocked(pid int) bool { return strings.ContainsAny(stateOf(pid), "TtD") }
+
+// AwaitsDisk reports whether a process is in an uninterruptible wait, which is usually for a disk.
+func AwaitsDisk(pid int) bool { return stateOf(pid) == "D" }

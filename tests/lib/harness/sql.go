@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/lib/pq"
 
 	"stolon/internal/drill"
@@ -157,6 +158,19 @@ func (s Server) Session() (run func(statements string)) {
 			s.t.Fatalf("port %s: %s: %v", s.Port, statements, err)
 		}
 	}
+}
+
+// StartQuery sends a query and never reads its result. It returns the process ID of the backend, whose connection stays
+// open until the test ends.
+func (s Server) StartQuery(query string) (pid int) {
+	s.t.Helper()
+	conn, err := pgconn.Connect(s.t.Context(), s.dsn())
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { _ = conn.Conn().Close() })
+	conn.Exec(s.t.Context(), query)
+	return int(conn.PID())
 }
 
 // ExhaustConnections opens connections until the server rejects one, and returns a function that

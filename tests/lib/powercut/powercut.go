@@ -85,6 +85,12 @@ func (h *Host) Flush() {
 	}
 }
 
+// Fail makes a volume return an I/O error for all further reads and writes.
+func (h *Host) Fail(volume string) {
+	h.t.Helper()
+	h.must(call("ShutDown", volume))
+}
+
 // A Loss says what happens to the writes that have not been flushed.
 type Loss int
 

@@ -97,12 +97,12 @@ func (h *Host) writeError(name string) error {
 }
 
 // measureDisks simulates the measurement of a keeper's volumes. It blocks while the disk hangs.
-func (p *Process) measureDisks(begin func(path string)) ([]postgresql.Disk, error) {
+func (p *Process) measureDisks(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
 	h := p.Host
 	disk := postgresql.Disk{
 		Volume: cluster.Volume{Path: h.dataDir(), Free: 50 << 30, Total: 100 << 30, Fsync: time.Millisecond},
 	}
-	begin(disk.Path)
+	begin(disk.Path, nil)
 
 	for {
 		h.mu.Lock()

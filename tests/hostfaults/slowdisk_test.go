@@ -1,0 +1,139 @@
+//go:build integration
+
+package hostfaults
+
+import (
+	"strconv"
+	"testing"
+	"time"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/network"
+	"stolon/tests/lib/powercut"
+)
+
+// A diskSite is a site whose keepers each have a volume for the data and one for the WAL. PostgreSQL has its default
+// parameters, so it flushes its writes.
+type diskSite struct {
+	*site
+	host      *powercut.Host // of the master
+	walVolume string
+}
+
+func startDiskSite(t *testing.T, synchronous bool) diskSite {
+	t.Helper()
+	network.Require(t)
+	const keepers = 3
+	net := network.New(t)
+	hosts := map[string]*powercut.Host{}
+	dataVolumes, walVolumes := map[string]string{}, map[string]string{}
+	for i := range keepers { // before the keepers, which must be stopped first
+		uid := "keeper" + strconv.Itoa(i)
+		hosts[uid] = powercut.NewHost(t, net.Host(uid))
+		dataVolumes[uid] = hosts[uid].NewVolume()
+		walVolumes[uid] = hosts[uid].NewVolume()
+	}
+
+	options := harness.Options{Keepers: keepers, Keeper: func(k *harness.Keeper) {
+		k.DataDir = dataVolumes[k.UID]
+		k.Flags = append(k.Flags, "--wal-dir="+walVolumes[k.UID])
+	}}
+	spec := harness.Spec{"synchronousReplication": synchronous, "pgParameters": map[string]string{}}
+	s := startSiteIn(t, net, options, spec)
+	return diskSite{s, hosts[s.master.UID], walVolumes[s.master.UID]}
+}
+
+// throttleMaster limits both volumes of the master, or removes the limit if that is 0.
+func (s diskSite) throttleMaster(bytesPerSecond int) {
+	s.host.Throttle(s.master.DataDir, bytesPerSecond)
+	s.host.Throttle(s.walVolume, bytesPerSecond)
+}
+
+// While bulk loaders saturate the disk, PostgreSQL holds up all commits for each flush of WAL, and for the creation of
+// each segment. At the lower rate, one such wait is longer than failInterval (protocol.md F5).
+func TestMasterStaysWhileCommitsQueueForASlowDisk(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name           string
+		synchronous    bool
+		bytesPerSecond int
+		longestWait    time.Duration // of a commit; the test must reach it
+	}{
+		{"asynchronous, 1100 kB per second", false, 1100 << 10, 10 * time.Second},
+		{"synchronous, 500 kB per second", true, 500 << 10, 25 * time.Second},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			s := startDiskSite(t, tt.synchronous)
+			proxy := s.Proxies[0].SQL()
+			proxy.Query("create table bulk (t text)")
+			s.writer.Stop() // its timeout is shorter than a commit
+			s.throttleMaster(tt.bytesPerSecond)
+			defer s.throttleMaster(0)
+			for range 32 {
+				proxy.StartQuery("insert into bulk select repeat('x', 1000) from generate_series(1, 4000)")
+			}
+			s.master.SQL().StartQuery("checkpoint") // it holds ControlFileLock during an fsync
+
+			failInterval := s.Data().Cluster.Spec.Settings().FailInterval.Duration
+			var longestWait time.Duration
+			var sawWarning bool
+			for start := time.Now(); time.Since(start) < 3*beyondFailInterval; {
+				harness.WantSameMaster(t, s.Cluster, time.Second)
+				sawWarning = sawWarning || event.Contains(s.Problems("status"), event.CommitsSlow)
+				s.awaitMasterReport("the master reports", func(r *cluster.PostgresState) bool {
+					stage := r.Stages.Get(cluster.StageCommit)
+					longestWait = max(longestWait, stage.Idle)
+					isOutage := stage.State == cluster.Stalled && stage.Idle < failInterval
+					// The keeper learns of the saturation only from its next test write, so the beginning is not judged.
+					if !r.Healthy || (sawWarning && (stage.Tested || isOutage)) {
+						t.Errorf("the master is reported as healthy: %t, with %+v", r.Healthy, stage)
+					}
+					return true
+				})
+			}
+			if longestWait < tt.longestWait || !sawWarning {
+				t.Errorf("commits have waited for up to %s, want %s; status has warned: %t", longestWait, tt.longestWait, sawWarning)
+			}
+
+			s.throttleMaster(0)
+			proxy.AwaitQuery(waitTimeout, "select count(*) from bulk", "128000")
+		})
+	}
+}
+
+// Neither new WAL nor a disk that advances excuses a master whose commits don't wait for that disk.
+func TestMasterWithABusyDiskIsReplacedIfItCompletesNoCommits(t *testing.T) {
+	t.Parallel()
+	hangsOnSlowDisk := func(lock int) func(diskSite) {
+		return func(s diskSite) {
+			s.throttleMaster(4 << 20)
+			s.writeWAL(500_000)
+			s.stopBackendWith(lock)
+		}
+	}
+	for name, inject := range map[string]func(diskSite){
+		"ProcArrayLock": hangsOnSlowDisk(procArrayLock),
+		"SyncRepLock":   hangsOnSlowDisk(syncRepLock),
+		"the data volume returns I/O errors": func(s diskSite) {
+			s.writeWAL(1000)
+			s.host.Fail(s.master.DataDir)
+		},
+		"the WAL volume hangs": func(s diskSite) { s.host.Throttle(s.walVolume, 2) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := startDiskSite(t, true)
+			at := time.Now()
+			inject(s)
+			defer s.throttleMaster(0)
+
+			s.AwaitNewMaster(waitTimeout, s.master)
+			s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+			t.Logf("%s without a commit", s.writer.Gap(at).Round(time.Millisecond))
+			s.writer.WantAll(t, s.Proxies[0].SQL())
+		})
+	}
+}
