@@ -6,8 +6,8 @@ body:
       value: |
         Don't report a vulnerability here: SECURITY.md says how to report it privately.
 
-        **Run `stolonctl report` as soon as you can.** It saves everything on which the last failover and the last
-        switchover were decided, which the next ones overwrite.
+        **Run `stolonctl report` as soon as you can.** It saves the current state of the cluster. Keep the sentinels'
+        logs too, because they have everything on which an election was decided.
   - type: textarea
     id: problem
     attributes:

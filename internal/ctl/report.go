@@ -17,7 +17,6 @@ import (
 	"stolon/internal/daemon"
 	"stolon/internal/log"
 	"stolon/internal/status"
-	"stolon/internal/store"
 )
 
 // bundleWidth is the width of the text files in a bundle.
@@ -95,11 +94,6 @@ func collectBundle(e *env) (*bundle, error) {
 	b := &bundle{}
 	b.addStore(e.store.Dump(st)) // first, so that the redactor knows all secrets
 	b.addText("history.txt", status.RenderHistory(st.History(), 0, time.UTC, status.Style{Width: bundleWidth}), nil)
-	for _, kind := range store.ElectionKinds() {
-		if input, err := st.ElectionInput(kind); input != nil || err != nil {
-			b.addJSON("election-"+string(kind)+".json", input, err)
-		}
-	}
 	b.add("stolonctl.version", daemon.Version()+"\n", nil)
 	b.addDiagnosis(e)
 	return b, nil

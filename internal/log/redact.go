@@ -18,8 +18,8 @@ import (
 // before you call Text.
 type Redactor struct {
 	secrets []string // sorted by longestFirst
-	// KeepSingleWords keeps values of a single word, such as UIDs and addresses, unless their names suggest a secret.
-	// References between values then stay intact.
+	// KeepSingleWords keeps values of a single word, such as UIDs and addresses, unless their names or their form
+	// suggest a secret. References between values then stay intact.
 	KeepSingleWords bool
 }
 
@@ -124,7 +124,7 @@ func (r *Redactor) walk(name string, v any) any {
 			return r.hide(v)
 		}
 		if r.KeepSingleWords && !strings.Contains(v, " ") {
-			return v
+			return hidePatterns(v)
 		}
 		return r.Text(v)
 	}
@@ -189,6 +189,11 @@ func (r *Redactor) Text(text string) string {
 	for _, secret := range r.secrets {
 		text = replaceWord(text, secret)
 	}
+	return hidePatterns(text)
+}
+
+// hidePatterns removes the secrets that secretPatterns match.
+func hidePatterns(text string) string {
 	for _, p := range secretPatterns {
 		text = p.pattern.ReplaceAllString(text, p.replacement)
 	}

@@ -167,10 +167,6 @@ func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
 func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d plan.Decision) error {
 	history := s.nextHistory(st, d.Events, in.Wall)
 	decision := store.Decision{Data: d.Data, Records: d.Records, History: history}
-	electionInput := s.electionInput(in, d)
-	if electionInput != nil {
-		decision.Input = storedElectionInput(electionInput, d)
-	}
 
 	sent := s.opts.Clock()
 	err := s.session.candidate.Commit(ctx, st, decision)
@@ -179,15 +175,14 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 		return err
 	}
 
-	s.evidence.RecordLatency(s.settings, sent, s.opts.Clock())
+	committed := s.opts.Clock()
 	s.session.role = leader
 	s.reporter.events(d.Events)
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
 	s.metrics.recordMasterChange(history, in.Wall)
 	s.metrics.recordCheck(s.opts.Wall())
-	if electionInput != nil {
-		s.logElectionInput(electionInput)
-	}
+	s.logElectionInput(in, d) // before the latency of this write changes the evidence
+	s.evidence.RecordLatency(s.settings, sent, committed)
 	s.recordWaiting(d)
 	s.reconcileAt = s.opts.Clock() // the next step may be possible at once
 	return nil

@@ -56,8 +56,6 @@ type Decision struct {
 	Records cluster.Records
 	// History replaces the history, unless it is nil.
 	History cluster.History
-	// Input replaces the input of the last election of its kind. It is nil unless the decision elects a master.
-	Input *ElectionInput
 }
 
 // Commit writes a decision that was based on st, if the cluster data and the operations that it answers are
@@ -76,9 +74,6 @@ func (c *Candidate) Commit(ctx context.Context, st *State, d Decision) error {
 	}
 	if d.History != nil {
 		ops = append(ops, kv.Op{Key: keys.ExtKey(ExtHistory), Value: Encode(d.History)})
-	}
-	if d.Input != nil {
-		ops = append(ops, keys.put(ExtElections+string(d.Input.Kind), d.Input.compressed()))
 	}
 
 	_, err := commitData(ctx, c.client, d.Data, st.DataRevision, ops, conds...)

@@ -19,7 +19,6 @@ const (
 	ExtSuspicions     = "suspicions/"
 	ExtTimelines      = "timelines/"
 	ExtHistory        = "history"
-	ExtElections      = "elections/"
 	ExtPause          = "requests/pause"
 	ExtOperations     = "requests/"
 	ExtAuthorization  = "requests/authorization"

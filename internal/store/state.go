@@ -183,13 +183,11 @@ func (st *State) InfoRevisions() InfoRevisions {
 }
 
 // Dump returns every stored value by its key below the cluster's prefix, for a support bundle. The values may contain
-// secrets. It leaves out those that ElectionInput decodes.
+// secrets.
 func (c *Client) Dump(st *State) map[string][]byte {
 	values := map[string][]byte{}
 	for _, pair := range st.pairs {
-		if !strings.HasPrefix(pair.Key, c.keys.ExtKey(ExtElections)) {
-			values[strings.TrimPrefix(pair.Key, c.keys.Base())] = pair.Value
-		}
+		values[strings.TrimPrefix(pair.Key, c.keys.Base())] = pair.Value
 	}
 	return values
 }

@@ -3,8 +3,7 @@
 package integration
 
 import (
-	"os/exec"
-	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -53,27 +52,19 @@ func wantLoggedAs(t *testing.T, c *harness.Cluster, operation string) {
 	wantLogged(t, c, "clients disconnected for "+operation, "requested by")
 	wantLogged(t, c, "closing connections to master", "is stopped for "+operation)
 	wantLogged(t, c, "stopping postgres for "+operation)
-	if lines := defaultLog(c, "switchover"); len(lines) > 0 {
+	isElectionInput := func(line string) bool { return strings.Contains(line, "input of the election") }
+	if lines := slices.DeleteFunc(defaultLog(c, "switchover"), isElectionInput); len(lines) > 0 {
 		t.Errorf("%s is logged as a switchover: %q", operation, lines)
 	}
 }
 
-// wantFailoverLogged checks that the logs explain a failover in the terms of "stolonctl status", and that the input of
-// its election is in a report instead.
+// wantFailoverLogged checks that the logs explain a failover in the terms of "stolonctl status", and have the input of its
+// election.
 func wantFailoverLogged(t *testing.T, c *harness.Cluster, from, to *harness.Keeper) {
 	t.Helper()
 	wantLogged(t, c, "closing connections to master", "the master on keeper "+from.UID+" has failed: ")
 	for _, message := range []string{"proxying to master address", "our db requested role is standby"} {
 		wantLogged(t, c, message, `"keeper": "`+to.UID+`"`)
 	}
-	if lines := defaultLog(c, "input of the election"); len(lines) > 0 {
-		t.Errorf("the default log has the input of the election, with %d bytes", len(lines[0]))
-	}
-
-	archive := filepath.Join(t.TempDir(), "report.tar.gz")
-	c.Ctl("report", "-o", archive)
-	out, err := exec.Command("tar", "-xzOf", archive, "--wildcards", "*/election-failover.json").CombinedOutput()
-	if err != nil || !strings.Contains(string(out), `"evidence":`) {
-		t.Errorf("a report lacks the input of the election: %.200s (%v)", out, err)
-	}
+	wantLogged(t, c, "input of the election", `"evidence":`)
 }
