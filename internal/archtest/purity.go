@@ -35,7 +35,7 @@ var impureMembers = map[string][]string{
 var pureMembers = map[string][]string{
 	"io":   {"EOF"},
 	"net":  {"JoinHostPort"},
-	"mono": {"Time", "Backoff"},
+	"mono": {"Time", "Backoff", "Stopwatch"},
 }
 
 // checkPurity returns the impure constructs in a file of a pure package.

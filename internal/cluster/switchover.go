@@ -138,6 +138,14 @@ func (s *Switchover) AwaitsTarget(db *DB) bool {
 	return s != nil && db != nil && s.Target == db.UID && s.Phase != RollingBack && s.Phase != Electing
 }
 
+// IsOptional reports whether the switchover stops a master that could keep serving, and can still be rolled back.
+func (s *Switchover) IsOptional() bool {
+	if s == nil || s.Automatic || s.Purpose == ForFailover {
+		return false
+	}
+	return s.Phase != RollingBack && s.Phase != Electing
+}
+
 // Stops reports whether the master's instance must be down in this phase.
 func (s *Switchover) Stops() bool {
 	if s == nil {

@@ -55,6 +55,11 @@ type Sample struct {
 	// DataDirStatus.RunsRestoreCommand.
 	ReplayWait    cluster.StallCause
 	ReplayCommand string
+	// ReplaySleeps reports that the startup process sleeps, although it waits neither for WAL nor for a ReplayWait, and
+	// no process of the instance is in a long wait for a disk. It may then wait for a client's backend.
+	ReplaySleeps bool
+	// ReplayIO is the number of bytes that the startup process has read and written. It is 0 with AwaitsWAL.
+	ReplayIO uint64
 	// Limits has the values in effect of cluster.StandbyMinimums. DefaultLimits has this version's defaults.
 	Limits, DefaultLimits map[string]int
 

@@ -70,6 +70,9 @@ type DataDirStatus struct {
 	// LockedWithoutReceiver reports that a standby keeps the keeper waiting for a lock on a system catalog, and has no
 	// WAL receiver.
 	LockedWithoutReceiver bool
+	// RecoveryWorks reports that the startup process of such a standby uses the CPU, or waits for the CPU, for a disk, or
+	// possibly for another process that waits for a disk.
+	RecoveryWorks bool
 	// ExitStatus describes how the last postmaster that this process started has exited, for example
 	// "signal: killed". It is empty if that is unknown or a postmaster is running.
 	ExitStatus string
@@ -191,6 +194,8 @@ const (
 type Termination struct {
 	// Replayed is where the replay stands. No backend is ended if it has advanced.
 	Replayed wal.LSN
+	// Lasted is how long it has at least stood there. A statement that has begun since is not the reason.
+	Lasted time.Duration
 	// MayKill allows SIGKILL for a backend that has ignored an earlier request. PostgreSQL treats that as a crash.
 	MayKill bool
 }

@@ -58,8 +58,8 @@ func wantLoggedAs(t *testing.T, c *harness.Cluster, operation string) {
 	}
 }
 
-// wantFailoverLogged checks that the logs explain a failover in the terms of "stolonctl status", and have the input of its
-// election.
+// wantFailoverLogged checks that the logs explain a failover in the terms of "stolonctl status", and have the input of
+// its election.
 func wantFailoverLogged(t *testing.T, c *harness.Cluster, from, to *harness.Keeper) {
 	t.Helper()
 	wantLogged(t, c, "closing connections to master", "the master on keeper "+from.UID+" has failed: ")

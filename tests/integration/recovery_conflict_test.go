@@ -4,6 +4,7 @@ package integration
 
 import (
 	"net"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +17,7 @@ import (
 
 // A conflict is a transaction on a standby that replay waits for.
 type conflict struct {
+	setup string // on the master, before the reader begins; may be empty
 	read  string // on the standby, from table old
 	idle  bool   // when that is done; else it takes long
 	deed  string // on the master, once,
@@ -25,6 +27,8 @@ type conflict struct {
 	disguised bool
 	// untracked turns track_activities off for the reader.
 	untracked bool
+	// meanwhile is called before the deed, unless it is nil.
+	meanwhile func(standby *harness.Keeper)
 }
 
 // vacuumed returns a conflict with VACUUM, which removes no rows while an older transaction runs on
@@ -50,6 +54,9 @@ func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Write
 	standby = standbys[0]
 	master.SQL().Query("create table old (n int)")
 	master.SQL().Query("insert into old select generate_series(1, 1000)")
+	if x.setup != "" {
+		master.SQL().Query(x.setup)
+	}
 	reader := standby.SQL()
 	if x.disguised {
 		master.SQL().Query("create role reader login password 'x'; grant select on old to reader")
@@ -69,6 +76,9 @@ func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Write
 		}
 		standby.SQL().AwaitQuery(waitTimeout, isReading, "1")
 	}
+	if x.meanwhile != nil {
+		x.meanwhile(standby)
+	}
 	master.SQL().Query(x.deed)
 	harness.Await(t, waitTimeout, "replay waits for "+x.wait, func() (string, bool) {
 		master.SQL().Query(x.again)
@@ -80,9 +90,13 @@ func conflicting(t *testing.T, x conflict) (c *harness.Cluster, w *harness.Write
 	return c, w, master, standby
 }
 
-// A switchover terminates a transaction that blocks replay on the target.
+// A switchover terminates a transaction that blocks replay on the target, and none of those that don't.
 func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 	t.Parallel()
+	bufferPin := "BufferPin"
+	if harness.MajorVersion(t) >= 19 {
+		bufferPin = "BufferCleanup"
+	}
 	for name, x := range map[string]conflict{
 		"a query of removed rows": vacuumed,
 		"an idle transaction": {
@@ -98,10 +112,23 @@ func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 				do $$ begin loop begin perform pg_sleep(600); exception when query_canceled then end; end loop; end $$`,
 			deed: "alter table old add m int", again: "select 1", wait: "relation",
 		},
+		"a cursor that pins a page": {
+			setup: "delete from old where n > 2",
+			read:  "begin; declare c cursor for select * from old; fetch c", idle: true,
+			deed: "select 1", again: vacuumed.again, wait: bufferPin,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			const report = "select pg_sleep(600) as report"
+			active := map[string]int{}
+			x.meanwhile = func(standby *harness.Keeper) {
+				active["a report in another database"] = standby.SQL().With("dbname=template1").StartQuery(report)
+			}
 			c, w, master, standby := conflicting(t, x)
+			active["a later report"] = standby.SQL().StartQuery(report)
+			idle := map[string]int{"a later transaction": standby.SQL().StartQuery("begin")}
+
 			at := time.Now()
 			output := c.Ctl("switchover", "--yes", "--to="+standby.UID)
 			if !strings.Contains(output, "switched over from keeper "+master.UID+" to keeper "+standby.UID) {
@@ -109,10 +136,46 @@ func TestSwitchoverCancelsRecoveryConflicts(t *testing.T) {
 			}
 			w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 			t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
+			wantBackends(t, standby, "active", active)
+			wantBackends(t, standby, "idle in transaction", idle)
+			wantNoStandstill(t, standby)
 			c.AwaitHealthy(2*waitTimeout, 2)
 			w.WantAll(t, c.Proxies[0].SQL())
 		})
 	}
+}
+
+// wantNoStandstill fails the test if the cancellations have missed a transaction, so that replay stood still for 3 s.
+func wantNoStandstill(t *testing.T, standby *harness.Keeper) {
+	t.Helper()
+	if standby.Logged(0, "terminated the clients' sessions") {
+		t.Error("the transaction that blocked replay was ended only after a standstill")
+	}
+}
+
+// Replay waits for the end of a transaction that once had an old snapshot, even if that has been released.
+func TestPromotionCancelsATransactionThatHasReleasedItsSnapshot(t *testing.T) {
+	t.Parallel()
+	var locker func(statements string)
+	var reader int
+	x := conflict{read: "select 1", idle: true, deed: vacuumed.deed, again: vacuumed.again, wait: vacuumed.wait}
+	x.meanwhile = func(standby *harness.Keeper) {
+		locker = standby.SQL().Session()
+		locker("select pg_advisory_lock(1)")
+		reader = standby.SQL().StartQuery("begin; select pg_advisory_lock(1)")
+		standby.SQL().AwaitQuery(waitTimeout,
+			"select count(*) from pg_stat_activity where wait_event = 'advisory' and now() - xact_start > '1s'", "1")
+	}
+	c, w, master, standby := conflicting(t, x)
+	locker("select pg_advisory_unlock(1)")
+	standby.SQL().AwaitQuery(waitTimeout,
+		"select backend_xmin is null from pg_stat_activity where pid = "+strconv.Itoa(reader), "true")
+	standby.SQL().AwaitQuery(waitTimeout, startupWaitEvent, vacuumed.wait)
+
+	master.KillBoth()
+	c.AwaitMaster(2*waitTimeout, standby)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	wantNoStandstill(t, standby)
 }
 
 // PostgreSQL 18 shows a login as a transaction. A canceled probe of a proxy would prevent the switchover.
@@ -205,6 +268,7 @@ func TestPromotionCancelsRecoveryConflicts(t *testing.T) {
 	c.AwaitMaster(2*waitTimeout, standby)
 	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
+	wantNoStandstill(t, standby)
 }
 
 // A delayed standby would take its delay to become the master.

@@ -3,10 +3,10 @@
 package integration
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/event"
@@ -41,6 +41,8 @@ func TestClientsThatStopReplayAreEnded(t *testing.T) {
 					}
 				}
 			}
+			idle := map[string]int{"an idle session": c.sync.SQL().StartQuery("select 1")}
+			active := map[string]int{"a report": c.sync.SQL().StartQuery("select pg_sleep(600)")}
 			c.master.SQL().Query("drop database dropped")
 
 			// As long as nothing waits for the replay, the clients stay.
@@ -58,8 +60,41 @@ func TestClientsThatStopReplayAreEnded(t *testing.T) {
 					t.Errorf("%s was restarted, although a termination ends that backend", k.UID)
 				}
 			}
+			if !tt.stopped {
+				wantBackends(t, c.sync, "idle", idle)
+				wantBackends(t, c.sync, "active", active)
+			}
 		})
 	}
+}
+
+// Only SIGKILL would end the backend that blocks the target's replay. The master still serves, so the switchover fails
+// instead (protocol.md K21).
+func TestRequestedSwitchoverKillsNoBackend(t *testing.T) {
+	t.Parallel()
+	c := startSyncCluster(t, nil)
+	c.master.SQL().Query("create database dropped")
+	c.AwaitCaughtUp(waitTimeout, c.master, c.sync)
+	pid := c.sync.SQL().With("dbname=dropped").StartQuery("select 1")
+	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	report := map[string]int{"a running report": c.sync.SQL().StartQuery("do $$ begin loop end loop; end $$")}
+	c.master.SQL().Query("drop database dropped")
+
+	c.WantCtl(1, "took longer than", "switchover", "--yes", "--to="+c.sync.UID, "--timeout=10s")
+	c.sync.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_database where datname = 'dropped'", "1")
+	wantBackends(t, c.sync, "active", report)
+	c.sync.SQL().Query("select count(pg_cancel_backend(pid)) from pg_stat_activity where query like 'do %'")
+	if err := unix.Kill(pid, unix.SIGCONT); err != nil {
+		t.Fatalf("the backend was killed: %v", err)
+	}
+	c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+
+	c.AwaitCaughtUp(waitTimeout, c.master, c.sync)
+	c.Ctl("switchover", "--yes", "--to="+c.sync.UID)
+	c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	c.writer.WantAll(t, c.Proxies[0].SQL())
 }
 
 const countUnreadQueries = "select count(*) from pg_stat_activity where wait_event = 'ClientWrite'"
@@ -67,12 +102,18 @@ const countUnreadQueries = "select count(*) from pg_stat_activity where wait_eve
 // startUnreadQuery returns the process ID of a backend that is blocked in sending a result.
 func startUnreadQuery(t *testing.T, server harness.Server) (pid int) {
 	t.Helper()
-	conn, err := pgconn.Connect(t.Context(), server.ConnInfo())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Conn().Close() })
-	conn.Exec(t.Context(), "select repeat('x', 32 << 20)") // one row, because a backend handles signals between rows
+	pid = server.StartQuery("select repeat('x', 32 << 20)") // one row, because a backend handles signals between rows
 	server.AwaitQuery(waitTimeout, countUnreadQueries, "1")
-	return int(conn.PID())
+	return pid
+}
+
+// wantBackends fails the test unless the backends, which are given by their descriptions, are in the state.
+func wantBackends(t *testing.T, k *harness.Keeper, state string, pids map[string]int) {
+	t.Helper()
+	for name, pid := range pids {
+		got := k.SQL().Query(fmt.Sprintf("select coalesce(min(state), 'gone') from pg_stat_activity where pid = %d", pid))
+		if got != state {
+			t.Errorf("%s on %s is %s, want %s, because it blocks no replay", name, k.UID, got, state)
+		}
+	}
 }

@@ -77,10 +77,10 @@ const stuckReplayDelay = 5 * time.Second
 
 // stuckReplayTracker determines Observation.ReplayStuck. A recovery that has reached the end of its WAL has no segment
 // open, or reads it again after each wal_retrieve_retry_interval. If that is above stuckReplayDelay, it counts as stuck
-// too, which costs one restart.
+// too, which costs one restart. A flush or a deletion of files shows no I/O, so the time of such work doesn't count.
 type stuckReplayTracker struct {
-	first postgresql.DataDirStatus
-	since mono.Time
+	first   postgresql.DataDirStatus
+	stopped mono.Stopwatch
 }
 
 func (s *stuckReplayTracker) observe(r postgresql.Observation) bool {
@@ -91,9 +91,10 @@ func (s *stuckReplayTracker) observe(r postgresql.Observation) bool {
 		*s = stuckReplayTracker{}
 		return false
 	case !unchanged:
-		*s = stuckReplayTracker{first: r.DataDirStatus, since: r.At}
+		*s = stuckReplayTracker{first: r.DataDirStatus}
 	}
-	return r.At.Sub(s.since) >= stuckReplayDelay
+	s.stopped = s.stopped.Observe(r.At, !r.RecoveryWorks)
+	return !r.RecoveryWorks && s.stopped.Total >= stuckReplayDelay
 }
 
 // forgetPositions must be called when the data is replaced, because the recovery of the new data may begin at any

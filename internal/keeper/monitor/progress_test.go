@@ -108,6 +108,7 @@ func TestReplayIsStuckOnlyWithoutIOAndWithoutASession(t *testing.T) {
 		{"nothing changes", func(*observation) {}, true},
 		{"less than a page is read", func(r *observation) { r.RecoveryIO += postgresql.PageSize - 1 }, true},
 		{"a page is read", func(r *observation) { r.RecoveryIO += postgresql.PageSize }, false},
+		{"a file is flushed", func(r *observation) { r.RecoveryWorks = true }, false},
 		{"the next segment is opened", func(r *observation) { r.RecoverySegment = "2" }, false},
 		{"the end of the WAL is reached", func(r *observation) { r.RecoverySegment = "" }, false},
 		{"the server restarts", func(r *observation) { r.PID++ }, false},

@@ -24,6 +24,8 @@ type Unblock struct {
 	// Replaying is the position of a replay that is needed, and that waits neither for WAL nor for something that the
 	// operator has configured. Otherwise it is 0. Standstill decides what happens if it doesn't change.
 	Replaying wal.LSN
+	// MayKill allows Standstill to have backends killed, which crashes the instance.
+	MayKill bool
 	// Reconnect is the address of the followed DB if the standby doesn't stream from it, and otherwise "".
 	Reconnect string
 	// Terminate lists the WAL senders that could confirm commits in a standby's name. Their clients may reconnect at
@@ -67,33 +69,58 @@ func NextUnblock(in Input) Unblock {
 	configured := []cluster.StallCause{cluster.ReplayPaused, cluster.ReplayDelayed, cluster.WaitsForCommand}
 	if observed.Queried && !observed.AwaitsWAL && !slices.Contains(configured, observed.ReplayWait) {
 		step.Replaying = observed.Replayed
+		step.MayKill = mayKillBackends(in, db)
 	}
 	return step
+}
+
+// mayKillBackends reports whether the need for a standby's replay justifies a crash of that standby (protocol.md K21).
+// A switchover that an operator has requested can fail instead, and leaves the master serving.
+func mayKillBackends(in Input, db *cluster.DB) bool {
+	sw := in.Switchover
+	switch {
+	case in.paused():
+		return false // the keeper would not start PostgreSQL after the crash (S18)
+	case !sw.IsOptional() || awaitsPromotion(in, db):
+		return true
+	}
+	// While the switchover keeps the master down, no standby has a WAL receiver, but no commit waits for one either.
+	return !sw.Stops() && delaysCommits(in, db)
 }
 
 // standstillTimeout is how long a replay that is needed may stand still before the standby's clients are disconnected.
 const standstillTimeout = 3 * time.Second
 
-// A Standstill is the time for which Unblock.Replaying has not changed. Replay can wait for a client's backend under
-// many wait events, and under none, so the standstill itself is the evidence (protocol.md K21).
+// A Standstill is the time for which replay has slept at the position Unblock.Replaying, without reading or writing.
+// Replay can wait for a client's backend under many wait events, and under none, so the standstill itself is the
+// evidence. A healthy standby may need minutes for one record too, but spends them on the CPU and on its disks
+// (protocol.md K21).
 type Standstill struct {
 	server   postgresql.Incarnation
 	position wal.LSN
-	since    mono.Time
+	io       uint64 // Sample.ReplayIO at the beginning
+	slept    mono.Stopwatch
 }
 
 // Observe returns the standstill after the sample for which step was decided, and how to end the backends of the
 // standby's clients, or nil if they may continue.
 func (s Standstill) Observe(in Input, step Unblock) (Standstill, *postgresql.Termination) {
 	observed := in.Observed
-	if step.Replaying == 0 || step.Replaying != s.position || observed.Incarnation() != s.server {
-		return Standstill{server: observed.Incarnation(), position: step.Replaying, since: observed.At}, nil
+	if step.Replaying == 0 {
+		return Standstill{}, nil
 	}
-	if observed.Began.Sub(s.since) < standstillTimeout {
+	isSameRecord := step.Replaying == s.position && observed.Incarnation() == s.server
+	if !isSameRecord || observed.ReplayIO >= s.io+postgresql.PageSize {
+		s = Standstill{server: observed.Incarnation(), position: step.Replaying, io: observed.ReplayIO}
+	}
+
+	sleeps := observed.ReplaySleeps || observed.ReplayWait == cluster.ReplayConflict
+	s.slept = s.slept.Observe(observed.At, sleeps)
+	samplingTime := observed.At.Sub(observed.Began) // the sample may show any moment of it
+	if !sleeps || s.slept.Total-samplingTime < standstillTimeout {
 		return s, nil
 	}
-	// During a pause the keeper would not start PostgreSQL after the crash that a kill causes (S18).
-	return s, &postgresql.Termination{Replayed: s.position, MayKill: !in.paused()}
+	return s, &postgresql.Termination{Replayed: s.position, Lasted: standstillTimeout, MayKill: step.MayKill}
 }
 
 // LockResponse is what the master's keeper does while it waits for a lock, and commits wait for a synchronous standby.
@@ -161,24 +188,34 @@ func (u Unblock) DependsOnSwitchover(in Input) bool {
 
 // replayNeededFor returns what waits for the replay of a standby that has a sample, and whether anything does.
 func replayNeededFor(in Input, db *cluster.DB) (why Reason, needed bool) {
-	// PostgreSQL starts a WAL receiver only when replay asks for more WAL (WaitForWALToBecomeAvailable in
-	// xlogrecovery.c). A new master lets the standby confirm commits only when it has replayed a record of the new
-	// timeline (protocol.md K5).
-	observed := in.Observed
-	delaysCommits := !observed.ReceiverUp || observed.ReceivesLaterTimeline
-	if !delaysCommits && observed.CommitsAwaitReplay() {
-		delaysCommits = observed.Stages.Get(cluster.StageReplay).State == cluster.Stalled
-	}
-
 	switch {
 	case in.Switchover.AwaitsTarget(db):
 		return Because("%s", in.Switchover.Purpose.Noun()), true
-	case db.UID != observed.DBUID:
-		return Reason{}, false
-	case conf.ModeOf(in.Data, db) == conf.Primary:
+	case awaitsPromotion(in, db):
 		return Because("promotion"), true
-	case delaysCommits && conf.CommitsNeed(in.Data, db):
+	case delaysCommits(in, db):
 		return Because("commits"), true
 	}
 	return Reason{}, false
+}
+
+// awaitsPromotion reports whether a standby that has a sample is to become a primary.
+func awaitsPromotion(in Input, db *cluster.DB) bool {
+	return db.UID == in.Observed.DBUID && conf.ModeOf(in.Data, db) == conf.Primary
+}
+
+// delaysCommits reports whether commits wait for the replay of a standby that has a sample.
+func delaysCommits(in Input, db *cluster.DB) bool {
+	observed := in.Observed
+	if db.UID != observed.DBUID || !conf.CommitsNeed(in.Data, db) {
+		return false
+	}
+
+	// PostgreSQL starts a WAL receiver only when replay asks for more WAL (WaitForWALToBecomeAvailable in
+	// xlogrecovery.c). A new master lets the standby confirm commits only when it has replayed a record of the new
+	// timeline (protocol.md K5).
+	if !observed.ReceiverUp || observed.ReceivesLaterTimeline {
+		return true
+	}
+	return observed.CommitsAwaitReplay() && observed.Stages.Get(cluster.StageReplay).State == cluster.Stalled
 }

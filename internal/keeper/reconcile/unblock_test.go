@@ -47,7 +47,10 @@ func TestOnlyAStalledSenderThatHasKeptItsPriorityIsTerminated(t *testing.T) {
 // protocol.md K21
 func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
 	waitsFor := func(cause cluster.StallCause) func(*Input) {
-		return func(in *Input) { in.Observed.ReplayWait = cause }
+		return func(in *Input) {
+			in.Observed.ReplayWait = cause
+			in.Observed.ReplaySleeps = cause == ""
+		}
 	}
 	for _, tt := range []struct {
 		name string
@@ -56,7 +59,10 @@ func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
 	}{
 		{"an unknown wait", waitsFor(""), true},
 		{"a conflict that cancellations don't end", waitsFor(cluster.ReplayConflict), true},
-		{"the disk", waitsFor(cluster.WaitsForDisk), true},
+		{"the disk", waitsFor(cluster.WaitsForDisk), false},
+		{"the CPU, or the disk without a wait event", func(in *Input) { in.Observed.ReplaySleeps = false }, false},
+		{"its I/O advances", func(in *Input) { in.Observed.ReplayIO += postgresql.PageSize }, false},
+		{"it only receives signals", func(in *Input) { in.Observed.ReplayIO += 128 }, true},
 		{"a pause", waitsFor(cluster.ReplayPaused), false},
 		{"restore_command", waitsFor(cluster.WaitsForCommand), false},
 		{"no WAL to replay", func(in *Input) { in.Observed.AwaitsWAL = true }, false},
@@ -66,6 +72,7 @@ func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
 		in := standby(func(in *Input) {
 			in.Observed.AwaitsWAL = false
 			in.Observed.Replayed = 100
+			in.Observed.ReplaySleeps = true
 			in.Switchover = &cluster.Switchover{Target: in.DB().UID, Phase: cluster.Replaying}
 		})
 		var standstill Standstill
@@ -79,6 +86,65 @@ func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
 			if want := tt.want && elapsed == standstillTimeout; (got != nil) != want {
 				t.Errorf("%s, after %s: got %+v, want a termination: %t", tt.name, elapsed, got, want)
 			}
+		}
+	}
+}
+
+// A record may keep the CPU or the disk busy for a long time, and then wait briefly for the backends. A replay that
+// polls for a backend's exit, on the other hand, is now and then seen running.
+func TestOnlyTheTimeThatReplaySleepsIsAStandstill(t *testing.T) {
+	for samples, want := range map[string]bool{ // one in each second: s sleeps, r runs
+		"rrrrrrs": false, "rsrsrsrsrs": false, "sssrrrs": false, "ssssr": false, "rrssss": true, "sssrss": true,
+	} {
+		in := standby(func(in *Input) {
+			in.Observed.AwaitsWAL = false
+			in.Observed.Replayed = 100
+			in.Switchover = &cluster.Switchover{Target: in.DB().UID, Phase: cluster.Preparing}
+		})
+		var standstill Standstill
+		var got *postgresql.Termination
+		for i, state := range samples {
+			in.Observed.ReplaySleeps = state == 's'
+			in.Observed.Began = in.Now.Add(time.Duration(i) * time.Second)
+			in.Observed.At = in.Observed.Began
+			standstill, got = standstill.Observe(in, NextUnblock(in))
+		}
+		if (got != nil) != want {
+			t.Errorf("%s: got %+v, want a termination: %t", samples, got, want)
+		}
+	}
+}
+
+// protocol.md K21
+func TestBackendsAreNotKilledForASwitchoverThatCanBeRolledBack(t *testing.T) {
+	const target, other = "db2", "db3"
+	for _, tt := range []struct {
+		name       string
+		sw         *cluster.Switchover
+		receiverUp bool // otherwise commits wait for this synchronous standby, if the master runs
+		want       bool
+	}{
+		{"a request", &cluster.Switchover{Target: target, Phase: cluster.Preparing}, true, false},
+		{"an upgrade", &cluster.Switchover{Target: target, Purpose: cluster.ForUpgrade}, true, false},
+		{"the master is stopped", &cluster.Switchover{Target: target, Phase: cluster.Replaying}, false, false},
+		{"it is stopped for another standby", &cluster.Switchover{Target: other, Phase: cluster.Stopping}, false, false},
+		{"commits wait meanwhile", &cluster.Switchover{Target: target, Phase: cluster.Preparing}, false, true},
+		{"commits wait after a rollback", &cluster.Switchover{Target: target, Phase: cluster.RollingBack}, false, true},
+		{"commits wait after an election", &cluster.Switchover{Target: other, Phase: cluster.Electing}, false, true},
+		{"commits wait without a switchover", nil, false, true},
+		{"the master can't serve", &cluster.Switchover{Target: target, Automatic: true}, true, true},
+		{"failkeeper", &cluster.Switchover{Target: target, Purpose: cluster.ForFailover}, true, true},
+	} {
+		in := standby(func(in *Input) {
+			in.Observed.AwaitsWAL = false
+			in.Observed.Replayed = 100
+			in.Observed.DBUID = in.DB().UID
+			in.Observed.ReceiverUp = tt.receiverUp
+			in.Switchover = tt.sw
+		})
+		if got := NextUnblock(in); got.Replaying == 0 || got.MayKill != tt.want {
+			t.Errorf("%s: got Replaying = %s and MayKill = %t, want a position and %t",
+				tt.name, got.Replaying, got.MayKill, tt.want)
 		}
 	}
 }

@@ -43,8 +43,11 @@ type Client struct {
 	// checks counts the connections of runCheck. Suspend acquires its whole capacity.
 	checks *semaphore.Weighted
 
-	// canceledAt is when CancelRecoveryConflicts last began to cancel statements. It is guarded by shared.lock.
-	canceledAt time.Time
+	// conflict is the last one that CancelRecoveryConflicts has found, and conflictSince when it first did. canceledAt is
+	// when it first signaled each transaction that it last found. They are guarded by shared.lock.
+	conflict      replayWait
+	conflictSince time.Time
+	canceledAt    map[clientBackend]time.Time
 	// terminatedAt is when TerminateClients first signaled each backend that it last found. shared.lock guards it too.
 	terminatedAt map[clientBackend]time.Time
 }

@@ -4,14 +4,15 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
-	"github.com/lib/pq"
+	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 // cancelTimeout is how long a transaction that blocks replay may outlive its cancellation.
@@ -20,12 +21,8 @@ const cancelTimeout = 500 * time.Millisecond
 // terminateTimeout is how long a backend may outlive its termination while replay stands still.
 const terminateTimeout = 3 * time.Second
 
-// isRecoveryConflict reports whether a wait event of the startup process means that a session blocks replay ("Wait
-// Event Types" in PostgreSQL's manual). PostgreSQL 19 has renamed the wait for a buffer pin to BufferCleanup, of the
-// type Buffer.
-func isRecoveryConflict(kind, name string) bool {
-	return strings.HasPrefix(name, "RecoveryConflict") || kind == "Lock" || kind == "BufferPin" || name == "BufferCleanup"
-}
+// replayResumeDelay is how long replay is given to reach its next conflict after a cancellation.
+const replayResumeDelay = 10 * time.Millisecond
 
 // InRecovery reports whether the server is in recovery.
 func (c *Client) InRecovery(ctx context.Context) (inRecovery bool, err error) {
@@ -48,99 +45,123 @@ func (c *Client) ResumeReplay(ctx context.Context) error {
 	return nil
 }
 
-// CancelRecoveryConflicts aborts the transactions that block a standby's replay, as PostgreSQL does after
-// max_standby_streaming_delay, and returns their number. It cancels running statements and terminates sessions that are
-// idle in a transaction. A later call terminates those that have ignored the cancellation, for example because their
-// clients read no results. With track_activities off, only a session's locks show that the session is in a transaction.
-// Such a session may be idle, so it is terminated. Logins, which PostgreSQL 18 shows as transactions in the state
-// "starting", are not canceled, because a proxy would then report the standby as unreachable.
-//
-// PostgreSQL doesn't always show which session blocks replay, so all client transactions are aborted. Reloading a
-// shorter delay would not help: the startup process doesn't reload its configuration while it is waiting
-// (ResolveRecoveryConflictWithVirtualXIDs in standby.c).
-func (c *Client) CancelRecoveryConflicts(ctx context.Context) (int, error) {
-	var signaled []bool
-	err := c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
-		var kind, name string
-		err := conn.QueryRowContext(ctx, `
-			select coalesce(min(wait_event_type), ''), coalesce(min(wait_event), '')
-			from pg_stat_activity where backend_type = 'startup'`).Scan(&kind, &name)
-		if err != nil || !isRecoveryConflict(kind, name) {
-			return err
-		}
-
-		began := time.Now()
-		var overdue time.Time // transactions that began before this time have had time to end
-		if began.Sub(c.canceledAt) >= cancelTimeout {
-			overdue = c.canceledAt
-		}
-
-		err = selectColumn(&signaled, fmt.Sprintf(`
-			select case when state like 'idle in transaction%%' or state = 'disabled'
-					or extract(epoch from xact_start) * 1e6 < %d
-				then pg_terminate_backend(pid) else pg_cancel_backend(pid) end
-			from pg_stat_activity
-			where backend_type = 'client backend' and state is distinct from 'starting'
-				and (xact_start is not null or state = 'disabled' and pid in (select pid from pg_locks))
-				and pid <> pg_backend_pid() and (usename, application_name) <> (session_user, '%s')
-				and exists (select from pg_stat_activity where backend_type = 'startup' and wait_event = %s)`,
-			overdue.UnixMicro(), conf.KeeperApplicationName, pq.QuoteLiteral(name)))(ctx, conn)
-		if len(signaled) > 0 && overdue.Equal(c.canceledAt) {
-			c.canceledAt = began
-		}
-		return err
-	})
-	if err != nil {
-		return 0, fmt.Errorf("cancel recovery conflicts: %w", err)
-	}
-	return len(signaled), nil
-}
-
-// clientBackend identifies a backend. Its process ID alone may be reused.
+// clientBackend identifies a backend or one of its transactions. The process ID alone may be reused.
 type clientBackend struct {
 	pid     int
 	started string // the time, or the virtual transaction ID of a login
 }
 
-// TerminateClients terminates all sessions of a standby except those of keepers and other standbys, unless its replay
-// has advanced or waits for WAL. A later call kills those that still exist after terminateTimeout: a backend ignores
-// SIGTERM while it is stopped, runs code that checks for no interrupts, or sends an error that its client doesn't read.
-// Each backend counts as terminated only once.
+// CancelRecoveryConflicts aborts the transactions that block a standby's replay, as PostgreSQL does after
+// max_standby_streaming_delay, and returns their number. It cancels running statements and terminates sessions that are
+// idle in a transaction. A later call terminates those that have ignored the cancellation, for example because their
+// clients read no results. With track_activities off, a session may be idle, so it is terminated. Logins, which
+// PostgreSQL 18 shows as transactions in the state "starting", are not canceled, because a proxy would then report the
+// standby as unreachable.
 //
-// A login holds a snapshot while it waits for the password (InitPostgres in postinit.c). Before PostgreSQL 18, only the
-// lock on its virtual transaction ID shows it. Locks are read only during a recovery conflict, because that can block.
-// The user of a login is not known yet, so the logins of keepers and standbys are terminated too.
-func (c *Client) TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error) {
-	query := fmt.Sprintf(`
-		select * from (
-			select pid, backend_start::text from pg_stat_get_activity(null)
-			where (backend_type in ('client backend', 'parallel worker')
-					or backend_type = 'walsender' and not starts_with(application_name, '%s'))
-				and (usesysid, application_name) <> (select usesysid, '%s' from pg_stat_get_activity(pg_backend_pid()))
-			union all
-			select pid, virtualxid from pg_lock_status()
-			where locktype = 'virtualxid' and pid not in (select pid from pg_stat_get_activity(null))
-				and exists (select from pg_stat_get_activity(null) where starts_with(wait_event, 'RecoveryConflict'))
-		) as backend
-		where pid <> pg_backend_pid() and pg_is_in_recovery() and pg_last_wal_replay_lsn() = '%s'
-			and not exists (select from pg_stat_get_activity(null)
-				where wait_event in ('RecoveryWalStream', 'RecoveryRetrieveRetryInterval'))`,
-		conf.ApplicationName(""), conf.KeeperApplicationName, t.Replayed)
+// Reloading a shorter delay would not help: the startup process doesn't reload its configuration while it is waiting
+// (ResolveRecoveryConflictWithVirtualXIDs in standby.c).
+func (c *Client) CancelRecoveryConflicts(ctx context.Context) (canceled int, err error) {
+	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		// A migration locks many tables, each of which may have other readers. Those must not cost a sample each.
+		var previous wal.LSN
+		for began := time.Now(); time.Since(began) < cancelTimeout; {
+			wait, err := queryReplayWait(ctx, conn)
+			if err != nil || !wait.isConflict() || wait.position == previous {
+				return err
+			}
+			n, err := c.cancelBlockers(ctx, conn, wait)
+			canceled += n
+			if err != nil || n == 0 || !mono.Sleep(ctx, replayResumeDelay) {
+				return err
+			}
+			previous = wait.position
+		}
+		return nil
+	})
+	if err != nil {
+		return canceled, fmt.Errorf("cancel recovery conflicts: %w", err)
+	}
+	return canceled, nil
+}
 
+// cancelBlockers signals the transactions that cause one recovery conflict, and returns their number.
+func (c *Client) cancelBlockers(ctx context.Context, conn *sql.Conn, conflict replayWait) (int, error) {
+	database, err := c.sampler.walDir.DatabaseOfNextRecord(conflict.position, conflict.majorVersion)
+	if err != nil {
+		c.log.Debug("cannot read the WAL record of a recovery conflict", zap.Error(err))
+	}
+
+	if conflict != c.conflict {
+		c.conflict = conflict
+		c.conflictSince = time.Now()
+	}
+	blockers := conflict.likelyBlockers(time.Since(c.conflictSince), database)
+
+	type transaction struct {
+		clientBackend
+		mayBeIdle bool
+	}
+	transactions, err := queryRows(ctx, conn, `
+		select pid, coalesce(xact_start::text, ''), state is distinct from 'active' from pg_stat_get_activity(null)
+		where backend_type = 'client backend' and state is distinct from 'starting' and state is distinct from 'idle'
+			and `+isNoKeeper+` and `+blockers+` and `+conflict.lasts(),
+		func(rows *sql.Rows) (t transaction, err error) {
+			err = rows.Scan(&t.pid, &t.started, &t.mayBeIdle)
+			return t, err
+		})
+	if err != nil {
+		return 0, err
+	}
+
+	canceledAt := map[clientBackend]time.Time{}
+	for _, t := range transactions {
+		at, known := c.canceledAt[t.clientBackend]
+		if !known {
+			at = time.Now()
+		}
+		canceledAt[t.clientBackend] = at
+
+		signal := unix.SIGINT
+		if t.mayBeIdle || time.Since(at) >= cancelTimeout {
+			signal = unix.SIGTERM
+		}
+		c.server.tracker.SignalChild(t.pid, signal)
+	}
+	c.canceledAt = canceledAt
+	return len(transactions), nil
+}
+
+// TerminateClients terminates the sessions of a standby that could be the reason why its replay stands still, unless
+// that has advanced or waits for WAL. A later call kills those that still exist after terminateTimeout: a backend
+// ignores SIGTERM while it is stopped, runs code that checks for no interrupts, or sends an error that its client
+// doesn't read. Each backend counts as terminated only once.
+func (c *Client) TerminateClients(ctx context.Context, t postgresql.Termination) (terminated, killed int, err error) {
 	err = c.shared.run(ctx, func(ctx context.Context, conn *sql.Conn) error {
 		began := time.Now()
-		backends, err := queryRows(ctx, conn, query, func(rows *sql.Rows) (b clientBackend, err error) {
-			err = rows.Scan(&b.pid, &b.started)
-			return b, err
-		})
+		wait, err := queryReplayWait(ctx, conn)
+		if err != nil || wait.position != t.Replayed {
+			return err
+		}
+		blockers, err := queryBlockers(ctx, conn, wait, t.Lasted)
 		if err != nil {
 			return err
 		}
 
+		// Outside a recovery conflict, a termination helps at once only if a backend waits for its client, so such backends
+		// come first. Any other would see its termination only together with the signal that replay waits for. Nothing
+		// shows which of them checks for no interrupts, so they are terminated only to find the one that must be killed.
+		clientsFirst := slices.ContainsFunc(blockers, func(b blocker) bool {
+			at, known := c.terminatedAt[b.clientBackend]
+			return b.awaitsClient && (!known || began.Sub(at) < cancelTimeout)
+		})
+		sparesOthers := !wait.isConflict() && (clientsFirst || !t.MayKill)
+
 		terminatedAt := map[clientBackend]time.Time{}
-		for _, b := range backends {
-			at, known := c.terminatedAt[b]
+		for _, b := range blockers {
+			at, known := c.terminatedAt[b.clientBackend]
 			switch {
+			case !known && sparesOthers && !b.awaitsClient:
+				continue
 			case !known:
 				c.server.tracker.TerminateChildren(b.pid)
 				at = time.Now()
@@ -149,7 +170,7 @@ func (c *Client) TerminateClients(ctx context.Context, t postgresql.Termination)
 				c.server.tracker.SignalChild(b.pid, unix.SIGKILL)
 				killed++
 			}
-			terminatedAt[b] = at
+			terminatedAt[b.clientBackend] = at
 		}
 		c.terminatedAt = terminatedAt
 		return nil

@@ -55,7 +55,20 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	if err != nil {
 		return postgresql.Sample{}, fmt.Errorf("sample: %w", err)
 	}
+	c.addReplayActivity(&sample)
 	return sample, nil
+}
+
+// addReplayActivity sets Sample.ReplaySleeps and Sample.ReplayIO. The wait event is not enough for that, because the
+// startup process has none while it flushes or deletes files, and none while it waits for the sessions of a dropped
+// database.
+func (c *Client) addReplayActivity(s *postgresql.Sample) {
+	postmaster := c.server.tracker.Latest()
+	if postmaster == nil || s.Primary || s.AwaitsWAL {
+		return
+	}
+	s.ReplayIO = postmaster.StartupIO()
+	s.ReplaySleeps = s.ReplayWait == "" && postmaster.StartupSleeps() && !c.server.tracker.HasLongDiskWait()
 }
 
 // recoveryIsIdle reports whether the server is a standby that neither receives nor replays WAL at this moment.
@@ -155,7 +168,7 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 }
 
 // classifyReplayWait returns Sample.ReplayWait for the startup process's wait event, which is given as "type:name"
-// ("Wait Event Types" in PostgreSQL's manual).
+// ("Wait Event Types" in PostgreSQL's manual). A wait for the checkpointer counts as one for the disk.
 func classifyReplayWait(event string) cluster.StallCause {
 	switch kind, name, _ := strings.Cut(event, ":"); {
 	case name == "RecoveryPause":
@@ -164,7 +177,7 @@ func classifyReplayWait(event string) cluster.StallCause {
 		return cluster.ReplayDelayed
 	case isRecoveryConflict(kind, name):
 		return cluster.ReplayConflict
-	case kind == "IO":
+	case kind == "IO", name == "RegisterSyncRequest", name == "CheckpointStart", name == "CheckpointDone":
 		return cluster.WaitsForDisk
 	}
 	return ""

@@ -128,6 +128,7 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 			status.AwaitedSegment = postmaster.AwaitedSegment()
 		}
 		status.LockedWithoutReceiver = r.tracker.AwaitsLock() && !postmaster.HasWALReceiver()
+		status.RecoveryWorks = status.LockedWithoutReceiver && (postmaster.StartupWorks() || r.tracker.HasLongDiskWait())
 		return status, nil
 	}
 

@@ -60,6 +60,8 @@ type recordReader struct {
 	checksum    uint32  // of that record
 	manager     byte    // the resource manager of that record
 	recordEnd   wal.LSN // of that record, without the padding of a WAL switch
+
+	head [blockReferenceSize]byte // the first bytes after that record's header
 }
 
 // scan calls found with the end of each valid record that begins in the segment of from, until that returns false.
@@ -209,7 +211,13 @@ func (r *recordReader) readRecord() (isLinked bool, err error) {
 	}
 
 	table, crc, rest := crc32.MakeTable(crc32.Castagnoli), uint32(0), length-recordHeaderSize
-	if err := r.read(rest, rest, func(part []byte) { crc = crc32.Update(crc, table, part) }); err != nil {
+	var head [blockReferenceSize]byte
+	headLength := 0
+	err = r.read(rest, rest, func(part []byte) {
+		headLength += copy(head[headLength:], part)
+		crc = crc32.Update(crc, table, part)
+	})
+	if err != nil {
 		return false, ignoreOverwritten(err)
 	}
 	r.position = align(r.position, recordAlignment)
@@ -218,6 +226,7 @@ func (r *recordReader) readRecord() (isLinked bool, err error) {
 	}
 
 	r.recordEnd = r.position
+	r.head = head
 	r.manager = header[17]
 	if info := header[16]; r.manager == xlogManager && info&0xF0 == xlogSwitch {
 		r.position = align(r.position, r.segmentSize)

@@ -36,9 +36,8 @@ func (p *Process) RecoveryPosition() RecoveryPosition {
 		return second
 	}
 
-	if process, err := procfs.NewProc(startup); err == nil && first.Segment != "" {
-		counters, _ := process.IO() // it may have exited
-		first.IO = counters.RChar + counters.WChar
+	if first.Segment != "" {
+		first.IO = ioOf(startup)
 	}
 	return first
 }
@@ -73,6 +72,13 @@ func (p *Process) StartupPID() int { return p.childOfType("startup") }
 
 // StartupSleeps reports whether the startup process of a postmaster is waiting for anything but the CPU or a disk.
 func (p *Process) StartupSleeps() bool { return stateOf(p.StartupPID()) == "S" }
+
+// StartupWorks reports whether the startup process of a postmaster runs, or waits for the CPU or a disk.
+func (p *Process) StartupWorks() bool { return strings.ContainsAny(stateOf(p.StartupPID()), "RD") }
+
+// StartupIO returns the number of bytes that the startup process of a postmaster has read and written, or 0 if that is
+// unknown.
+func (p *Process) StartupIO() uint64 { return ioOf(p.StartupPID()) }
 
 // HasWALReceiver reports whether a postmaster has a WAL receiver, which may still be connecting.
 func (p *Process) HasWALReceiver() bool { return p.childOfType("walreceiver") != 0 }

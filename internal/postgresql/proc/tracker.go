@@ -24,6 +24,8 @@ type Tracker struct {
 	postmaster *Process   // the latest postmaster, which may have exited
 	refusing   PIDFile    // see RecordRefusal
 	waiter     lockWaiter // see FindLockWaiter
+
+	ioCounts map[int]ioCount // see HasLongDiskWait; replaced under mu, and never modified
 }
 
 // NewTracker returns the tracker of a data directory. It does no I/O.
