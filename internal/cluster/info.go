@@ -213,6 +213,9 @@ type PostgresState struct {
 	// Stages has the stages of the WAL that have work or have stalled. Unless the instance is Healthy, it has at most
 	// a StageCommit that is Tested.
 	Stages Stages `json:"stages,omitempty"`
+	// SamplesTimeOut reports that the instance runs, and is not Healthy because the keeper's queries take too long. It is
+	// informational.
+	SamplesTimeOut bool `json:"samplesTimeOut,omitempty"`
 	// ClientsCommit reports that a primary is not Healthy only because it is too slow for the keeper's samples, and that
 	// its clients' commits complete (protocol.md F5).
 	ClientsCommit bool `json:"clientsCommit,omitempty"`

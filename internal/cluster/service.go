@@ -10,6 +10,8 @@ type Login struct {
 	Failure LoginFailure `json:"failure,omitempty"`
 	// Error is the server's message, or what was observed instead.
 	Error string `json:"error,omitempty"`
+	// TimedOut reports that a LoginBlocked has had no result. It is informational.
+	TimedOut bool `json:"timedOut,omitempty"`
 }
 
 // LoginFailure says why new logins to a running instance fail.

@@ -36,7 +36,7 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	var failing []string
 	for _, p := range b.report.Proxies {
 		holdsRoutedClients := p.State == Holding && !b.Data.IsFenced() && !isMasterNew(b)
-		if p.State == Unreachable || holdsRoutedClients {
+		if (p.State == Unreachable || holdsRoutedClients) && !b.onlyLoginsQueue(b.Proxies[p.UID]) {
 			failing = append(failing, p.UID)
 		}
 	}
@@ -47,6 +47,15 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	p := event.MasterUnreachable.Problem(proxies, master.UID, master.Address)
 	p.Remedy = append(p.Remedy, b.failMaster("replace the master now, if its machine is unreachable")...)
 	return []event.Problem{p}
+}
+
+// onlyLoginsQueue reports whether the proxy reaches the master, although some of its new clients wait. That happens
+// when pools open many sessions at once.
+func (b *builder) onlyLoginsQueue(p cluster.ProxyInfo) bool {
+	master := b.master.UID
+	admitsProbes := p.Probe.DB == master && p.Probe.Result == cluster.ProbeAdmitted &&
+		!p.Probe.FailsOrHangs(master, &b.settings)
+	return admitsProbes && p.Clients > 0 && p.Refused != master && p.Unreachable != master
 }
 
 // hasJustHappened reports whether the history has an entry with the code that is younger than startGracePeriod.
@@ -77,6 +86,12 @@ func (k Keeper) isStarting() bool {
 func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 	if k.isStarting() {
 		return nil
+	}
+
+	// The sentinel replaces a master that hangs. One that is only slow must stay, and new data would help no standby.
+	if b.reportOf(k).SamplesTimeOut {
+		p := event.PostgresDown.Problem(k.UID, "runs, but doesn't answer its keeper in time")
+		return []event.Problem{p.With(k.findWait(), k.readLog())}
 	}
 
 	state := "is not ready"

@@ -44,7 +44,11 @@ func loginProblems(b *builder, k Keeper) []event.Problem {
 			Do: "replace the data that has lost its files, once it is a standby", Command: "stolonctl reinit " + k.UID,
 		})
 	case cluster.LoginBlocked:
-		p = b.withMasterMove(p.With(k.readLog()), k)
+		if login.TimedOut {
+			p = p.With(k.findWait(), k.readLog())
+		} else {
+			p = b.withMasterMove(p.With(k.readLog()), k)
+		}
 	default:
 		return nil
 	}

@@ -116,6 +116,11 @@ func (k Keeper) readLog() event.Action { return k.onHost("read its log") }
 
 func (k Keeper) listProcesses() event.Action { return k.onHost("see which programs it is running") }
 
+// findWait returns the action for an instance that answers late. It names the causes that end by themselves.
+func (k Keeper) findWait() event.Action {
+	return k.onHost("look for a saturated disk, or for a command such as VACUUM FULL that has locked a system catalog,")
+}
+
 // startAny returns the action to take if no process of a kind reports. One that runs may be serving clients without the
 // store, which it could not do again after a restart.
 func startAny(kind ProcessKind) event.Action {

@@ -138,6 +138,7 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 		p.loggedInAt = start
 	case login.Failure == "" && ctx.Err() != nil:
 		login = cluster.Login{Failure: cluster.LoginBlocked, Error: "a login takes longer than " + timeout.String()}
+		login.TimedOut = true
 	case login.Failure == "":
 		login = cluster.Login{Failure: cluster.LoginBlocked, Error: loginErr.Error()}
 	}

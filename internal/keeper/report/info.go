@@ -169,6 +169,8 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		st.Stages = withReceiveError(report.Stages, r.upstreamLogin.Get().external)
 	}
 	if report.Running && !s.Shutdown.Stopping {
+		isLate := report.SampleTimedOut || (report.HasSample() && isStale(s, in.Now))
+		st.SamplesTimeOut = isLate && !st.Healthy && !st.Login.IsFatal()
 		r.opts.Commits().AddTo(st, in.Now)
 	}
 	return st
