@@ -34,6 +34,28 @@ need_unpacked_postgres() {
 		die "PostgreSQL $1 could not be fetched; the log is $root/.test/pg$1.log. With it installed, set PGBIN to its programs"
 }
 
+# need_pgvector sets PGBIN to the unpacked programs of PostgreSQL $1, and adds pgvector to them.
+need_pgvector() {
+	local dir=$root/.test/pg$1 package=postgresql-$1-pgvector
+	need_unpacked_postgres "$1"
+	begin_fetch
+	if [ ! -e "$dir/pgvector-ready" ]; then
+		say "fetching $package into .test/pg$1 (once)"
+		(add_package "$dir" "$(suite_of "$1")" "$package") >"$dir.log" 2>&1 ||
+			die "$package could not be fetched; the log is $dir.log"
+		rm "$dir.log"
+		touch "$dir/pgvector-ready"
+	fi
+	end_fetch
+}
+
+# add_package unpacks the package $3 of the suites $2 into the existing directory $1, without its dependencies.
+add_package() {
+	local apt=$1/apt own
+	rm -rf "$apt"
+	apt_of "$2" "$apt" && cd "$apt" && apt-get "${own[@]}" download "$3" && dpkg-deb -x ./*.deb "$1" && rm -rf "$apt"
+}
+
 # need_pgbackrest puts pgBackRest on the PATH, by default that of Debian sid, which
 # knows the newest PostgreSQL. Outside CI, its tests are skipped without it.
 need_pgbackrest() {
