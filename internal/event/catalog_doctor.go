@@ -54,7 +54,7 @@ var doctorProblems = []Definition{
 	// The store.
 	{
 		Name: "StoreUnknown", Code: "store-unknown", Class: ClassProblem, Severity: Note,
-		Text:    "the store doesn't list its members, or denies access to their status",
+		Text:    "the store doesn't list its members, or their status can't be queried",
 		Message: "The members of the store can't be checked: {error}.",
 		Params:  []string{"error"},
 	},

@@ -152,7 +152,7 @@ func (w *DependencyWatcher) WatchMembers(ctx context.Context, list func(context.
 }
 
 func (w *DependencyWatcher) recordMembers(members []store.Member) {
-	voters := 0
+	voters, reachable := 0, 0
 	var unreachable []string
 	for _, m := range members {
 		if m.Learner {
@@ -161,20 +161,21 @@ func (w *DependencyWatcher) recordMembers(members []store.Member) {
 		voters++
 		if m.Error != "" {
 			unreachable = append(unreachable, m.Name)
+		} else if m.Unknown == "" {
+			reachable++
 		}
 	}
 	slices.Sort(unreachable)
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	// The store has just returned the list, so a majority of its members works. If no majority answers, this process
-	// can't reach the members directly, which says nothing about their health.
-	if 2*len(unreachable) >= voters {
+	// A count of 0 unreachable members would claim that all work.
+	if isUnknown := voters == 0 || (len(unreachable) == 0 && reachable < voters); isUnknown {
 		w.current.StoreVoters, w.current.UnreachableVoters = 0, nil
 		w.members.Reset()
 		return
 	}
 	w.current.StoreVoters, w.current.UnreachableVoters = voters, unreachable
-	w.members.WithLabelValues("reachable").Set(float64(voters - len(unreachable)))
+	w.members.WithLabelValues("reachable").Set(float64(reachable))
 	w.members.WithLabelValues("unreachable").Set(float64(len(unreachable)))
 }

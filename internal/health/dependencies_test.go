@@ -22,13 +22,13 @@ func TestExpiryOfCertificatesIsRead(t *testing.T) {
 	}
 }
 
-func TestOnlyAMinorityOfMembersIsReportedAsUnreachable(t *testing.T) {
+func TestUnknownMembersAreNotReportedAsUnreachable(t *testing.T) {
 	w := NewDependencyWatcher(nil)
 	w.recordMembers([]store.Member{{Name: "a"}, {Name: "b"}, {Name: "c", Error: "refused"}})
 	if got := w.Current(); got.StoreVoters != 3 || !slices.Equal(got.UnreachableVoters, []string{"c"}) {
 		t.Errorf("got %+v, want c of 3", got)
 	}
-	w.recordMembers([]store.Member{{Name: "a"}, {Name: "b", Error: "refused"}, {Name: "c", Error: "refused"}})
+	w.recordMembers([]store.Member{{Name: "a"}, {Name: "b", Unknown: "refused"}, {Name: "c", Unknown: "refused"}})
 	if got := w.Current(); got.StoreVoters != 0 || got.UnreachableVoters != nil {
 		t.Errorf("got %+v, want nothing known", got)
 	}

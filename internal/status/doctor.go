@@ -37,10 +37,18 @@ type Store struct {
 	WriteTime time.Duration
 }
 
+// isConclusive reports whether the caller has found a member that is down, or knows that none is.
+func (s Store) isConclusive() bool {
+	isDown := func(m Member) bool { return m.Error != "" }
+	isUnknown := func(m Member) bool { return m.Unknown != "" }
+	return slices.ContainsFunc(s.Members, isDown) || (len(s.Members) > 0 && !slices.ContainsFunc(s.Members, isUnknown))
+}
+
 // Member is one server of the store.
 type Member struct {
 	Name    string
-	Error   string // why the member is unreachable; "" if it answered
+	Error   string // why the member counts as down; "" if it doesn't
+	Unknown string // why the caller can't tell whether the member works; Error is then ""
 	Denied  bool   // it has responded, but denies this user its version and size
 	Version string // "" if unknown
 	Learner bool   // a learner has no vote
@@ -93,7 +101,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 // next failure of the master, a machine or the store. The most serious problems come first.
 func Examine(f Facts) []event.Problem {
 	problems := append([]event.Problem{}, f.Report.Problems...)
-	if len(f.Store.Members) > 0 { // checkStoreQuorum has newer facts than the sentinel
+	if f.Store.isConclusive() { // checkStoreQuorum has newer facts than the sentinel
 		problems = slices.DeleteFunc(problems, func(p event.Problem) bool { return p.Code == event.StoreMemberSilent })
 	}
 	for _, check := range doctorChecks {

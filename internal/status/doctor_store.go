@@ -17,8 +17,11 @@ func checkStoreQuorum(f Facts) []event.Problem {
 	}
 
 	voters := 0
-	var unreachable, denied []string
+	var unreachable, unknown, denied []string
 	for _, m := range f.Store.Members {
+		if m.Unknown != "" {
+			unknown = append(unknown, fmt.Sprintf("%s (%s)", m.Name, m.Unknown))
+		}
 		if m.Denied {
 			denied = append(denied, m.Name)
 		}
@@ -34,6 +37,10 @@ func checkStoreQuorum(f Facts) []event.Problem {
 	var problems []event.Problem
 	if len(unreachable) > 0 {
 		problems = append(problems, unreachableMembers(voters, unreachable))
+	}
+	if len(unknown) > 0 {
+		problems = append(problems, event.StoreUnknown.Problem("the store works, but this command can't query "+
+			commaList(unknown)))
 	}
 	if len(denied) > 0 {
 		problems = append(problems, event.StoreUnknown.Problem("this user may not read the version and size of "+

@@ -184,6 +184,9 @@ func TestFindings(t *testing.T) {
 		{"a member denies access to its status", func(f *facts) {
 			f.Store.Members[1] = status.Member{Name: "etcd-b", Denied: true}
 		}, event.Note, "store-unknown", "may not read the version and size of etcd-b"},
+		{"a member can't be queried", func(f *facts) {
+			f.Store.Members[1] = status.Member{Name: "etcd-b", Unknown: "bad certificate"}
+		}, event.Note, "store-unknown", "can't query etcd-b (bad certificate)"},
 		{"the members can't be listed", func(f *facts) {
 			f.Store.Members, f.Store.Unknown = nil, "permission denied"
 		}, event.Note, "store-unknown", "permission denied"},
@@ -511,5 +514,14 @@ func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	if !strings.HasPrefix(got, "Cluster prod: 1 critical, 2 warnings, 1 note.\n\nCritical") ||
 		!strings.Contains(got, "\n    etcdctl alarm disarm\n") {
 		t.Errorf("text is\n%s", got)
+	}
+}
+
+func TestDoctorKeepsTheSentinelsFindingIfItCannotQueryTheMember(t *testing.T) {
+	f := healthy()
+	f.Store.Members[1] = status.Member{Name: "etcd-b", Unknown: "refused"}
+	f.Report.Problems = []event.Problem{event.StoreMemberSilent.Problem(1, 3, "etcd-b", "")}
+	if got := f.examine(); !event.Contains(got, event.StoreMemberSilent) {
+		t.Errorf("got %v, want %s", got, event.StoreMemberSilent)
 	}
 }

@@ -23,7 +23,35 @@ func (c *Client) members(ctx context.Context, withAlarms bool) ([]Member, error)
 	if !ok {
 		return nil, nil
 	}
-	return lister.Members(ctx, withAlarms)
+	members, err := lister.Members(ctx, withAlarms)
+	doubtFailureOfMajority(members)
+	return members, err
+}
+
+// doubtFailureOfMajority turns the members' errors into Member.Unknown if no majority would be left. The store has just
+// returned the list, so a majority works. This process then can't reach the members at their own addresses, as behind a
+// load balancer, which says nothing about their health.
+func doubtFailureOfMajority(members []Member) {
+	voters, failed := 0, 0
+	for _, m := range members {
+		if m.Learner {
+			continue
+		}
+		voters++
+		if m.Error != "" {
+			failed++
+		}
+	}
+	if 2*failed < voters {
+		return
+	}
+
+	for i := range members {
+		if m := &members[i]; m.Error != "" {
+			m.Unknown = m.Error
+			m.Error = ""
+		}
+	}
 }
 
 // MeasureWrite returns the latency of a write that leaves nothing behind.

@@ -4,6 +4,7 @@ package integration
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"stolon/internal/daemon"
+	"stolon/internal/event"
 	"stolon/tests/lib/certs"
 	"stolon/tests/lib/harness"
 	"stolon/tests/lib/servers"
@@ -194,5 +196,49 @@ func renewClients(t *testing.T, server *servers.Store, old *certs.Authority, cer
 	}
 	if err := getOver(t, conf); err == nil {
 		t.Errorf("a read with the certificate of before succeeds")
+	}
+}
+
+// startOnEtcdWithCertificates starts a cluster on three members of etcd, at 127.0.0.2 to 127.0.0.4. Their certificates
+// are for the given addresses.
+func startOnEtcdWithCertificates(t *testing.T, addresses ...string) *harness.Cluster {
+	t.Helper()
+	ca := certs.New(t, t.TempDir(), "ca")
+	var members []servers.TLSMember
+	for i, address := range addresses {
+		cert, key := ca.SignAddress(address)
+		members = append(members, servers.TLSMember{Address: fmt.Sprintf("127.0.0.%d", i+2), Cert: cert, Key: key})
+	}
+	cert, key := ca.Sign("client")
+	return harness.Start(t, harness.Options{
+		Keepers: 1, Proxies: 1, Metrics: true,
+		Store: servers.StartEtcdClusterTLS(t, ca.File, members...),
+		TLS:   &harness.TLS{CAFile: ca.File, CertFile: cert, KeyFile: key},
+	})
+}
+
+func TestDeadEtcdMemberIsNoticedWithACertificateForEachAddress(t *testing.T) {
+	t.Parallel()
+	c := startOnEtcdWithCertificates(t, "127.0.0.2", "127.0.0.3", "127.0.0.4")
+	got := c.Problems("doctor")
+	if event.Contains(got, event.StoreMemberSilent) || event.Contains(got, event.StoreUnknown) {
+		t.Errorf("doctor reports %s, but all members work", got)
+	}
+
+	c.Members[1].Kill()
+	const want = "1 of 3 members of the store don't answer: etcd1"
+	c.AwaitProblem(waitTimeout, "doctor", want)
+	c.AwaitProblem(2*waitTimeout, "status", want)
+	if got := c.Sentinels[0].Metric(`stolon_store_members{state="unreachable"}`); got != 1 {
+		t.Errorf("the metric counts %v unreachable members, want 1", got)
+	}
+}
+
+func TestEtcdMemberWithUntrustedCertificateIsNotReportedAsDown(t *testing.T) {
+	t.Parallel()
+	c := startOnEtcdWithCertificates(t, "127.0.0.2", "127.0.0.3", "127.0.0.99")
+	found, all := c.AwaitProblem(waitTimeout, "doctor", "not 127.0.0.4")
+	if found.Code != event.StoreUnknown || event.Contains(all, event.StoreMemberSilent) {
+		t.Errorf("doctor reports %s, want only that etcd2 can't be checked", all)
 	}
 }

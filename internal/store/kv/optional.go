@@ -11,7 +11,8 @@ type MemberLister interface {
 // Member is the status of one server of the store.
 type Member struct {
 	Name    string
-	Error   string // why it has not responded; "" if it has
+	Error   string // why it counts as down; "" if it doesn't
+	Unknown string // why this client can't tell whether it works; Error is then ""
 	Denied  bool   // it has responded, but denies this user its version and size
 	Version string // "" if unknown
 	Learner bool   // it doesn't vote

@@ -61,6 +61,17 @@ func (a *Authority) Sign(commonName string) (cert, key string) {
 // SignUntil is like Sign, with the given expiry.
 func (a *Authority) SignUntil(commonName string, end time.Time) (cert, key string) {
 	a.t.Helper()
+	return a.issue(commonName, end, net.IPv4(127, 0, 0, 1))
+}
+
+// SignAddress is like Sign, for a server that has another IP address than 127.0.0.1.
+func (a *Authority) SignAddress(address string) (cert, key string) {
+	a.t.Helper()
+	return a.issue(address, time.Now().Add(validity), net.ParseIP(address))
+}
+
+func (a *Authority) issue(commonName string, end time.Time, address net.IP) (cert, key string) {
+	a.t.Helper()
 	a.n++
 	k := a.newKey()
 	c := &x509.Certificate{
@@ -73,7 +84,7 @@ func (a *Authority) SignUntil(commonName string, end time.Time) (cert, key strin
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
 		DNSNames:    []string{"localhost"},
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		IPAddresses: []net.IP{address},
 	}
 	cert, key = filepath.Join(a.dir, commonName+".crt"), filepath.Join(a.dir, commonName+".key")
 	a.sign(cert, c, &k.PublicKey)

@@ -73,7 +73,7 @@ type Options struct {
 	Kubernetes bool
 	// Store selects the members of an existing store.
 	Store []*servers.Store
-	// TLS selects an existing store that requires client certificates.
+	// TLS selects an existing store that requires client certificates. With Store, it only has the clients' files.
 	TLS *TLS
 	// BeforeStart is called when the store is running, before any other process starts.
 	BeforeStart func(*Cluster)
@@ -281,7 +281,7 @@ func (o Options) cluster(t testing.TB) *Cluster {
 	t.Helper()
 	var c *Cluster
 	if o.Store != nil {
-		c = newOn(t, o.Store, &TLS{})
+		c = newOn(t, o.Store, cmp.Or(o.TLS, &TLS{}))
 	} else if o.Kubernetes && os.Getenv("STOLON_TEST_STORE_BACKEND") != servers.Kubernetes {
 		c = newOn(t, []*servers.Store{servers.StartFakeKubernetes(t)}, &TLS{})
 	} else if o.TLS == nil {

@@ -45,6 +45,22 @@ func (c *Cluster) AwaitRemedy(timeout time.Duration, command, text string) (sugg
 	return suggested
 }
 
+// AwaitProblem waits until "stolonctl status" or "stolonctl doctor" reports a problem that contains the text, in its
+// description or its remedy. It returns that problem, and all that were reported with it.
+func (c *Cluster) AwaitProblem(timeout time.Duration, command, text string) (found event.Problem, all []event.Problem) {
+	c.t.Helper()
+	AwaitEvery(c.t, 500*time.Millisecond, timeout, command+" reports "+text, func() (string, bool) {
+		all = c.Problems(command)
+		i := slices.IndexFunc(all, func(p event.Problem) bool { return strings.Contains(p.String(), text) })
+		if i >= 0 {
+			found = all[i]
+		}
+		return fmt.Sprint(all), i >= 0
+	})
+	c.t.Logf("%s: %s", command, all)
+	return found, all
+}
+
 // AwaitResolved waits until "stolonctl status" or "stolonctl doctor" has no problem with the code.
 func (c *Cluster) AwaitResolved(timeout time.Duration, command string, code event.Code) {
 	c.t.Helper()

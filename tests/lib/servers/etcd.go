@@ -27,26 +27,51 @@ func StartEtcd(t testing.TB, args ...string) *Store {
 // clientCA.
 func StartEtcdTLS(t testing.TB, cert, key, clientCA string) *Store {
 	t.Helper()
-	e := &Store{Backend: Etcd, Endpoint: fmt.Sprintf("https://127.0.0.1:%d", Port(t))}
-	// The only endpoint that can be probed without a certificate.
-	metrics := fmt.Sprintf("http://127.0.0.1:%d", Port(t))
-	peer := fmt.Sprintf("http://127.0.0.1:%d", Port(t))
+	return StartEtcdClusterTLS(t, clientCA, TLSMember{Here.Address, cert, key})[0]
+}
+
+// A TLSMember is the loopback address of a member of etcd, with the files of its certificate.
+type TLSMember struct{ Address, Cert, Key string }
+
+// StartEtcdClusterTLS is like StartEtcdTLS, for a cluster.
+func StartEtcdClusterTLS(t testing.TB, clientCA string, configs ...TLSMember) []*Store {
+	t.Helper()
 	bin, err := EtcdBinary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	e.process = process{t: t, name: "etcd " + e.Endpoint, log: filepath.Join(dir, "etcd.log")}
-	e.args = []string{
-		bin, "--data-dir", filepath.Join(dir, "data"), "--log-level", "warn", "--name", "etcd0",
-		"--listen-client-urls", e.Endpoint, "--advertise-client-urls", e.Endpoint, "--listen-metrics-urls", metrics,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", "etcd0=" + peer,
-		"--cert-file", cert, "--key-file", key, "--trusted-ca-file", clientCA, "--client-cert-auth",
+
+	var members []*Store
+	var cluster []string
+	for i, m := range configs {
+		e := &Store{
+			Backend:  Etcd,
+			Endpoint: fmt.Sprintf("https://%s:%d", m.Address, Port(t)),
+			peer:     fmt.Sprintf("http://127.0.0.1:%d", Port(t)),
+		}
+		members = append(members, e)
+		cluster = append(cluster, fmt.Sprintf("etcd%d=%s", i, e.peer))
 	}
-	e.health = metrics + "/health"
-	e.run()
-	e.awaitReady()
-	return e
+
+	dir := t.TempDir()
+	for i, e := range members {
+		name := fmt.Sprintf("etcd%d", i)
+		metrics := fmt.Sprintf("http://127.0.0.1:%d", Port(t)) // the only URL that can be probed without a certificate
+		e.health = metrics + "/health"
+		e.process = process{t: t, name: "etcd " + e.Endpoint, log: filepath.Join(dir, name+".log")}
+		e.args = []string{
+			bin, "--data-dir", filepath.Join(dir, name), "--log-level", "warn", "--name", name,
+			"--listen-client-urls", e.Endpoint, "--advertise-client-urls", e.Endpoint, "--listen-metrics-urls", metrics,
+			"--listen-peer-urls", e.peer, "--initial-advertise-peer-urls", e.peer,
+			"--initial-cluster", strings.Join(cluster, ","),
+			"--cert-file", configs[i].Cert, "--key-file", configs[i].Key, "--trusted-ca-file", clientCA, "--client-cert-auth",
+		}
+		e.run()
+	}
+	for _, e := range members {
+		e.awaitReady()
+	}
+	return members
 }
 
 // StartEtcdCluster starts an etcd cluster of n members on loopback, each with the additional arguments,

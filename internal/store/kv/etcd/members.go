@@ -65,27 +65,53 @@ func (b *Backend) Members(ctx context.Context, withAlarms bool) ([]kv.Member, er
 // member returns the status of one member. If the endpoints use TLS, only a URL with TLS gets the credentials.
 func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member, credentials metadata.MD) kv.Member {
 	out := kv.Member{Name: m.Name, Learner: m.IsLearner, URLs: m.ClientURLs}
-	err := errors.New("it has not started yet") // a member has no client URLs until it has started
+	failure := "it has not started yet" // a member has no client URLs until it has started
+	var unknown string
 	for _, url := range m.ClientURLs {
 		ctx := ctx
 		if !b.https || strings.HasPrefix(url, "https://") {
 			ctx = metadata.NewOutgoingContext(ctx, credentials)
 		}
-		var s *clientv3.StatusResponse
-		if s, err = b.clients[0].Status(ctx, url); err == nil {
+
+		s, err := b.status(ctx, url)
+		switch {
+		case err == nil && s.Header.GetMemberId() == m.ID:
 			out.Denied = false
 			out.Version = s.Version
 			out.Size, out.Quota = s.DbSize, s.DbSizeQuota
 			return out
-		}
-		// Some releases, such as 3.5.30, report their status only to root. A member that has restarted may not know
-		// the token, and a URL without TLS may not have been sent it.
-		if errors.Is(err, rpctypes.ErrPermissionDenied) || isTokenRefused(err) {
+		case err == nil: // as if it advertises localhost, or a load balancer
+			unknown = "another server answers at " + url
+		case errors.Is(err, rpctypes.ErrPermissionDenied), isTokenRefused(err):
+			// Some releases, such as 3.5.30, report their status only to root. A member that has restarted may not know
+			// the token, and a URL without TLS may not have been sent it.
 			out.Denied = true
+		case tlsAdvice(err) != "": // a server runs there
+			unknown = strings.TrimPrefix(dialReason(err), ": ")
+		default:
+			failure = cmp.Or(strings.TrimPrefix(dialReason(err), ": "), "no answer in time")
 		}
 	}
-	if !out.Denied {
-		out.Error = cmp.Or(strings.TrimPrefix(dialReason(err), ": "), "no answer in time")
+
+	switch {
+	case out.Denied:
+	case unknown != "":
+		out.Unknown = unknown
+	default:
+		out.Error = failure
 	}
 	return out
+}
+
+// status requests the status of the server at a URL, on a new connection.
+func (b *Backend) status(ctx context.Context, url string) (*clientv3.StatusResponse, error) {
+	client, err := b.newClient(url)
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+
+	// Client.Status would open a second connection.
+	remote := etcdserverpb.NewMaintenanceClient(client.ActiveConnection())
+	return clientv3.NewMaintenanceFromMaintenanceClient(remote, client).Status(ctx, url)
 }

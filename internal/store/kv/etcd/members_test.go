@@ -66,3 +66,18 @@ func TestMemberStatusIsRequestedAtTheNextURLAfterADenial(t *testing.T) {
 		t.Errorf("with both URLs: member = %+v, want its version", got)
 	}
 }
+
+func TestMemberAtWhoseURLAnotherServerAnswersIsUnknown(t *testing.T) {
+	url := "http://" + startMember(t, 1, "").endpoint
+	b, err := Open(Config{Endpoints: url, Timeout: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+
+	token := metadata.Pairs(rpctypes.TokenFieldNameGRPC, "root")
+	got := b.member(t.Context(), &etcdserverpb.Member{ID: 2, ClientURLs: []string{url}}, token)
+	if got.Unknown == "" || got.Error != "" || got.Version != "" {
+		t.Errorf("member = %+v, want it unknown", got)
+	}
+}

@@ -3,10 +3,10 @@ package etcd
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +37,7 @@ type Config struct {
 type Backend struct {
 	endpoints []string
 	https     bool               // the endpoints use TLS
+	tls       kv.TLS
 	clients   []*clientv3.Client // by endpoint; they connect when first used
 	conns     []trackedConn      // by endpoint
 	hedger    kv.Hedger
@@ -71,54 +72,70 @@ func Open(c Config) (*Backend, error) {
 	}
 
 	b := &Backend{
-		endpoints: endpoints, https: https, login: login, timeout: c.Timeout, conns: make([]trackedConn, len(endpoints)),
+		endpoints: endpoints, https: https, tls: c.TLS, login: login, timeout: c.Timeout,
+		conns: make([]trackedConn, len(endpoints)),
 	}
 	b.hedger = kv.Hedger{Endpoints: len(endpoints), Timeout: c.Timeout, Classify: classify}
 	for i, e := range endpoints {
-		tlsConfig, err := c.TLS.Config(e)
+		client, err := b.newClient(e, grpc.WithContextDialer(b.conns[i].dial), b.withClusterCheck(i))
 		if err != nil {
 			return nil, errors.Join(err, b.Close())
-		}
-		if !https {
-			tlsConfig = nil
-		}
-		client, err := b.newClient(i, tlsConfig)
-		if err != nil {
-			return nil, errors.Join(fmt.Errorf("endpoint %s: %w", e, err), b.Close())
 		}
 		b.clients = append(b.clients, client)
 	}
 	return b, nil
 }
 
-// newClient returns the client of one endpoint. It connects when it is first used.
-func (b *Backend) newClient(endpoint int, tlsConfig *tls.Config) (*clientv3.Client, error) {
-	intercept := func(
+// withClusterCheck returns the option that passes each response of an endpoint to checkCluster.
+func (b *Backend) withClusterCheck(endpoint int) grpc.DialOption {
+	return grpc.WithChainUnaryInterceptor(func(
 		ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker,
 		opts ...grpc.CallOption,
 	) error {
-		// A refused connection fails the call, instead of being waited for.
-		if err := invoke(ctx, method, req, reply, cc, append(opts, grpc.WaitForReady(false))...); err != nil {
+		if err := invoke(ctx, method, req, reply, cc, opts...); err != nil {
 			return err
 		}
 		return b.checkCluster(endpoint, headerOf(method, reply))
+	})
+}
+
+// failFast is an interceptor with which a refused connection fails the call, instead of being waited for.
+func failFast(
+	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker,
+	opts ...grpc.CallOption,
+) error {
+	return invoke(ctx, method, req, reply, cc, append(opts, grpc.WaitForReady(false))...)
+}
+
+// newClient returns a client of one URL. It connects when it is first used. It must not be used for another URL,
+// because it verifies the server's certificate against the host of this one.
+func (b *Backend) newClient(url string, options ...grpc.DialOption) (*clientv3.Client, error) {
+	tlsConfig, err := b.tls.Config(url)
+	if err != nil {
+		return nil, err
+	}
+	if !strings.HasPrefix(url, "https://") {
+		tlsConfig = nil
 	}
 
 	// With this backoff, a store that comes back is found within a second.
 	reconnect := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}
-	return clientv3.New(clientv3.Config{
-		Endpoints:            []string{b.endpoints[endpoint]},
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints:            []string{url},
 		TLS:                  tlsConfig,
 		DialKeepAliveTime:    10 * time.Second, // gRPC's minimum, to which it also raised 0.17's 1 s
 		DialKeepAliveTimeout: b.timeout,
 		MaxUnaryRetries:      1, // request does the retries
 		Logger:               zap.NewNop(),
-		DialOptions: []grpc.DialOption{
+		DialOptions: append(options,
 			grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: b.timeout}),
-			grpc.WithContextDialer(b.conns[endpoint].dial),
-			grpc.WithChainUnaryInterceptor(intercept),
-		},
+			grpc.WithChainUnaryInterceptor(failFast),
+		),
 	})
+	if err != nil {
+		return nil, fmt.Errorf("endpoint %s: %w", url, err)
+	}
+	return client, nil
 }
 
 // Close implements kv.Backend.
