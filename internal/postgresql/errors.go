@@ -61,6 +61,9 @@ func IsHostFailure(err error, dataDir string, mayRemoveData bool) bool {
 	return hostFailure.MatchString(err.Error()) || IsTLSFailure(err.Error()) || lacksSpace
 }
 
+// MentionsFullDisk reports whether an error message says that a file system or a quota has no space left.
+func MentionsFullDisk(message string) bool { return diskFull.MatchString(message) }
+
 // LoginError is a login that a running server has ended with an error.
 type LoginError struct {
 	Failure cluster.LoginFailure

@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql"
 )
 
 // diskProblems returns a problem for each degraded disk. It ignores states that a later version has added.
@@ -41,11 +42,7 @@ func failedDisk(b *builder, keeper, path, symptom string) event.Problem {
 func fullDisk(b *builder, keeper string, disk cluster.DegradedDisk) event.Problem {
 	minFree := b.Data.Cluster.Spec.Settings().MinFreeDiskSpace
 	checkup := valueOrZero(b.Keepers[keeper].Checkup)
-	hasRecovered := func(v cluster.Volume) bool {
-		isWritable := v.Fsync > 0 // a quota may be exhausted although the file system has space
-		return v.Path == disk.Path && isWritable && !v.IsFull(uint64(minFree))
-	}
-	if slices.ContainsFunc(checkup.Volumes, hasRecovered) {
+	if b.hasSpaceAgain(keeper, disk) {
 		p := event.NewProblem(event.DiskNearlyFull, fmt.Sprintf(
 			"The disk of keeper %s at %s was nearly full, and counts as healthy again after a minute with enough space.",
 			keeper, disk.Path))
@@ -64,6 +61,34 @@ func fullDisk(b *builder, keeper string, disk cluster.DegradedDisk) event.Proble
 		p.Remedy = append(p.Remedy, b.moveMaster()...)
 	}
 	return p
+}
+
+// hasSpaceAgain reports whether the latest measurement of a disk that counts as full has found enough space.
+func (b *builder) hasSpaceAgain(keeper string, disk cluster.DegradedDisk) bool {
+	return slices.ContainsFunc(valueOrZero(b.Keepers[keeper].Checkup).Volumes, func(v cluster.Volume) bool {
+		isWritable := v.Fsync > 0 // a quota may be exhausted although the file system has space
+		return v.Path == disk.Path && isWritable && !v.IsFull(uint64(b.settings.MinFreeDiskSpace))
+	})
+}
+
+// lacksSpace reports whether one of the keeper's disks is full, or nearly so. A disk counts as degraded only after
+// several measurements, and PostgreSQL fails sooner, so the latest measurement and the keeper's errors count too.
+func (b *builder) lacksSpace(k Keeper) bool {
+	info := b.Keepers[k.UID]
+	minFreePercent := max(uint64(b.settings.MinFreeDiskSpace), 1)
+	isFull := func(v cluster.Volume) bool { return v.IsFull(minFreePercent) }
+	staysFull := func(d cluster.DegradedDisk) bool { return d.State == cluster.DiskFull && !b.hasSpaceAgain(k.UID, d) }
+
+	return slices.ContainsFunc(valueOrZero(info.Checkup).Volumes, isFull) ||
+		slices.ContainsFunc(info.DegradedDisks, staysFull) ||
+		slices.ContainsFunc(b.failuresOf(k), postgresql.MentionsFullDisk)
+}
+
+// makeRoom returns the action for a keeper that lacksSpace.
+func (k Keeper) makeRoom() event.Action {
+	action := k.onHost("make room")
+	action.Do += ": enlarge the full volume, or delete files that are not PostgreSQL's, and none in pg_wal"
+	return action
 }
 
 // retainedWAL returns a sentence that says why the keeper's instance can't remove its WAL, and the remedy. cause is ""

@@ -104,12 +104,15 @@ func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 	return []event.Problem{event.PostgresDown.Problem(k.UID, state).With(postgresDownRemedy(b, k)...)}
 }
 
-// postgresDownRemedy returns the actions for a keeper whose PostgreSQL is down: to read its log, and then to replace
-// the master or the standby's data, unless TLS is at fault.
+// postgresDownRemedy returns the actions for a keeper whose PostgreSQL is down: to make room if its disk is full, to
+// read its log, and then to replace the master or the standby's data, unless TLS is at fault.
 func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 	remedy := []event.Action{k.readLog()}
 	if postgresql.IsTLSFailure(k.Detail) {
 		return append(remedy, correctTLS())
+	}
+	if b.lacksSpace(k) {
+		remedy = []event.Action{k.makeRoom(), k.readLog()}
 	}
 	if k.Role == Master && k.State == NotReady {
 		return append(remedy, b.failMaster("replace it now")...)

@@ -55,6 +55,8 @@ func withClusterRemedy(b *builder, p event.Problem, keepers []string) event.Prob
 		for _, uid := range keepers {
 			if k := b.report.Keeper(uid); k.isPostgresDown() {
 				p = p.With(postgresDownRemedy(b, k)...)
+			} else if postgresql.MentionsFullDisk(p.Text) {
+				p = p.With(k.makeRoom())
 			}
 		}
 	case event.NoLogin:

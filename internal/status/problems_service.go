@@ -40,9 +40,7 @@ func loginProblems(b *builder, k Keeper) []event.Problem {
 			event.Action{Do: "find the clients that hold its connection slots, in pg_stat_activity or with ss -tnp"},
 			event.Action{Do: "use a connection pool, or raise max_connections"})
 	case cluster.LoginNoFiles:
-		p = p.With(event.Action{
-			Do: "replace the data that has lost its files, once it is a standby", Command: "stolonctl reinit " + k.UID,
-		})
+		p = p.With(b.reinit(k, event.Action{Do: "replace the data that has lost its files"})...).With(k.readLog())
 	case cluster.LoginBlocked:
 		if login.TimedOut {
 			p = p.With(k.findWait(), k.readLog())
@@ -141,16 +139,23 @@ func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 	}
 
 	s := b.reportOf(k).Stages.Get(cluster.StageReceive)
-	if s.Cause == "" || s.Cause == cluster.WaitsForUpstream {
-		return p.With(k.readLog(),
-			event.Action{Do: "check the network between the two machines, such as firewalls"},
-		).With(b.reinit(k, event.Action{
-			Do:         "replace its data with a new base backup, after a dump if the master may have lost commits",
-			LastResort: true,
-		})...)
+	switch {
+	case s.Cause != "" && s.Cause != cluster.WaitsForUpstream:
+		p.Text = fmt.Sprintf("Standby %s receives no WAL from the master%s.", k.UID, because(s))
+		return p.With(stallRemedy(k, s))
+	case b.lacksSpace(k):
+		p.Text += " Its disk is full, or nearly so."
+		return p.With(k.makeRoom(), k.readLog())
+	case event.Contains(b.Keepers[master.UID].Problems, event.NoWALSender):
+		p.Text += " The master has no free WAL sender."
+		return p
 	}
-	p.Text = fmt.Sprintf("Standby %s receives no WAL from the master%s.", k.UID, because(s))
-	return p.With(stallRemedy(k, s))
+	return p.With(k.readLog(),
+		event.Action{Do: "check the network between the two machines, such as firewalls"},
+	).With(b.reinit(k, event.Action{
+		Do:         "replace its data with a new base backup, after a dump if the master may have lost commits",
+		LastResort: true,
+	})...)
 }
 
 // because returns what the stage waits for, as the end of a sentence, or "" if that is unknown.

@@ -1,7 +1,9 @@
 package status_test
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"stolon/internal/cluster"
@@ -58,6 +60,54 @@ func TestOverlappingProblemsAreSuppressed(t *testing.T) {
 		}
 		if !slices.Equal(got, tt.want) {
 			t.Errorf("%s: got %v, want %v", name, got, tt.want)
+		}
+	}
+}
+
+func TestReinitIsOfferedOnlyWhereNewDataCanHelp(t *testing.T) {
+	symptoms := map[string]func(*cluster.PostgresState){
+		"it doesn't start":  func(st *cluster.PostgresState) { st.Healthy, st.StartFailures = false, 3 },
+		"it isn't ready":    func(st *cluster.PostgresState) { st.Healthy = false },
+		"it doesn't stream": func(st *cluster.PostgresState) { st.ReceiverUp = false },
+	}
+	failsWith := func(message string) func(standby, master *cluster.KeeperInfo) {
+		return func(k, _ *cluster.KeeperInfo) { k.PostgresState.StartError = message }
+	}
+	hasDisk := func(state cluster.DiskState) func(standby, master *cluster.KeeperInfo) {
+		return func(k, _ *cluster.KeeperInfo) {
+			k.DegradedDisks = []cluster.DegradedDisk{{Path: "/data", State: state}}
+		}
+	}
+
+	for cause, tt := range map[string]struct {
+		setup            func(standby, master *cluster.KeeperInfo)
+		reinit, makeRoom bool
+	}{
+		"damaged data":    {failsWith("could not locate a valid checkpoint record"), true, false},
+		"no space":        {failsWith("could not write to file: No space left on device"), false, true},
+		"a quota":         {failsWith("could not write to file: Disk quota exceeded"), false, true},
+		"a port in use":   {failsWith("could not create any TCP/IP sockets"), false, false},
+		"a full disk":     {hasDisk(cluster.DiskFull), false, true},
+		"a disk in error": {hasDisk(cluster.DiskFailing), false, false},
+		"a disk that has just filled up": {func(k, _ *cluster.KeeperInfo) {
+			k.Checkup = &cluster.Checkup{Volumes: []cluster.Volume{{Path: "/data", Total: 10e9}}}
+		}, false, true},
+		"no WAL sender": {func(_, master *cluster.KeeperInfo) {
+			master.Problems = []event.Problem{event.NoWALSender.Problem()}
+		}, false, false},
+	} {
+		for symptom, show := range symptoms {
+			s := newFixture()
+			standby, master := s.Keepers["keeper2"], s.Keepers["keeper0"]
+			show(standby.PostgresState)
+			tt.setup(&standby, &master)
+			s.Keepers["keeper2"], s.Keepers["keeper0"] = standby, master
+
+			got := fmt.Sprint(s.build().Problems)
+			if strings.Contains(got, "stolonctl reinit") != tt.reinit || strings.Contains(got, "Make room") != tt.makeRoom {
+				t.Errorf("%s because of %s: got %s, want reinit: %t, make room: %t",
+					symptom, cause, got, tt.reinit, tt.makeRoom)
+			}
 		}
 	}
 }

@@ -1,13 +1,16 @@
 package status
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql"
 )
 
 // failMaster returns the action that replaces the master at once. Like the other functions that return a list of
@@ -44,10 +47,10 @@ func (rep Report) moveCommand() string {
 }
 
 // reinit returns the action with the command that gives the keeper's standby a new base backup. It returns no action
-// unless the master is running and the leading sentinel would accept the command.
+// unless the master is running, the leading sentinel would accept the command, and new data could help.
 func (b *builder) reinit(k Keeper, action event.Action) []event.Action {
 	master, _ := b.report.masterKeeper()
-	if b.Pause != nil || master.State != Running {
+	if b.Pause != nil || master.State != Running || b.needsOtherRepair(k) {
 		return nil
 	}
 
@@ -66,6 +69,35 @@ func (b *builder) reinit(k Keeper, action event.Action) []event.Action {
 func correctTLS() event.Action {
 	return event.Action{Do: `correct the file that the error names, or the ssl parameters with "stolonctl update"; ` +
 		"the keeper never falls back to weaker TLS, and starts PostgreSQL as soon as it can"}
+}
+
+// needsOtherRepair reports whether the keeper has a fault that new data doesn't cure, or with which its base backup
+// would fail. A reinit would then only take away a standby that returns by itself once the fault is repaired.
+func (b *builder) needsOtherRepair(k Keeper) bool {
+	own, master := b.Keepers[k.UID], b.Keepers[b.report.Master]
+	dataDir := ""
+	if volumes := valueOrZero(own.Checkup).Volumes; len(volumes) > 0 {
+		dataDir = volumes[0].Path
+	}
+
+	isBroken := func(d cluster.DegradedDisk) bool { return d.State != cluster.DiskFull }
+	isHostFailure := func(text string) bool { return postgresql.IsHostFailure(errors.New(text), dataDir, false) }
+	hostIsAtFault := b.lacksSpace(k) || slices.ContainsFunc(own.DegradedDisks, isBroken) ||
+		slices.ContainsFunc(b.failuresOf(k), isHostFailure)
+	cannotConnect := event.Contains(own.Problems, event.KeeperLostMaster) ||
+		event.Contains(own.Problems, event.NoReplication) || event.Contains(master.Problems, event.NoWALSender)
+	return hostIsAtFault || cannotConnect
+}
+
+// failuresOf returns the errors of the keeper's last start of PostgreSQL and of its failing steps.
+func (b *builder) failuresOf(k Keeper) []string {
+	failures := []string{b.reportOf(k).StartError}
+	for _, p := range b.Keepers[k.UID].Problems {
+		if p.Code == event.StepFails {
+			failures = append(failures, p.Text)
+		}
+	}
+	return failures
 }
 
 // removeKeeper returns the action that removes a keeper other than the master's, or none if an upgrade needs the

@@ -387,6 +387,49 @@ func TestSyncStandbyWithFullDiskIsReplaced(t *testing.T) {
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
+// A base backup needs more space than the start that has failed, and would discard intact data.
+func TestStandbyThatCannotStartOnAFullDiskIsNotOfferedReinit(t *testing.T) {
+	t.Parallel()
+	network.Require(t)
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1")})
+	master, standbys := c.Roles()
+	full := standbys[0]
+	before := c.DB(full).UID
+	wantNoReinit := func(problems []event.Problem) {
+		t.Helper()
+		if strings.Contains(fmt.Sprint(problems), "stolonctl reinit") {
+			t.Fatalf("status offers reinit for a full disk: %s", problems)
+		}
+	}
+
+	ballast := filepath.Join(full.DataDir, "ballast")
+	fill(t, ballast)
+	master.SQL().Query("create table t as select generate_series(1, 100000) as n")
+	master.SQL().Query("select pg_switch_wal()")
+	harness.AwaitEvery(t, 500*time.Millisecond, waitTimeout, "the disk is reported", func() (string, bool) {
+		problems := c.Problems("status")
+		wantNoReinit(problems)
+		return fmt.Sprint(problems), event.Contains(problems, event.DiskNearlyFull)
+	})
+	_, all := c.AwaitProblem(waitTimeout, "status", "Make room")
+	wantNoReinit(all)
+
+	full.KillAllOfPostgres()
+	found, all := c.AwaitProblem(waitTimeout, "status", "does not start")
+	wantNoReinit(all)
+	if !strings.Contains(found.String(), "Make room") {
+		t.Errorf("status reports %s, want it to say to make room", found)
+	}
+
+	if err := os.Remove(ballast); err != nil {
+		t.Fatal(err)
+	}
+	full.SQL().AwaitQuery(waitTimeout, "select count(*) from t", "100000")
+	if got := c.DB(full).UID; got != before {
+		t.Errorf("the standby has become db %s, want it to keep its data", got)
+	}
+}
+
 func TestTablespaceNeedsSpaceOnlyOnItsOwnDisk(t *testing.T) {
 	t.Parallel()
 	network.Require(t)
