@@ -219,6 +219,9 @@ type PostgresState struct {
 	// ClientsCommit reports that a primary is not Healthy only because it is too slow for the keeper's samples, and that
 	// its clients' commits complete (protocol.md F5).
 	ClientsCommit bool `json:"clientsCommit,omitempty"`
+	// ServerVersion is the version that runs, or zero if that is unknown. KeeperInfo.PostgresBinaryVersion is the one that
+	// is installed. It is informational.
+	ServerVersion BinaryVersion `json:"serverVersion,omitzero"`
 	// Primary reports that pg_is_in_recovery() is false.
 	Primary bool `json:"primary,omitempty"`
 	// ReceiverUp reports that a standby's WAL receiver is streaming. The position of a

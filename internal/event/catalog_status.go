@@ -48,6 +48,12 @@ var statusProblems = []Definition{
 		Remedy:  []Action{{Do: "replace the file with a renewed certificate"}},
 	},
 	{
+		Name: "UpdatePending", Code: "update-pending", Class: ClassProblem, Severity: Note,
+		Text:    "another minor release of PostgreSQL is installed than the one that runs",
+		Message: "Keeper {keeper} runs PostgreSQL {running}, but {installed} is installed, and waits for a restart.",
+		Params:  []string{"keeper", "running", "installed"},
+	},
+	{
 		Name: "LoginsFail", Code: "logins-fail", Class: ClassProblem, Severity: Warning,
 		Text:    "new clients can't log in to a running PostgreSQL; critical on the master",
 		Message: "New clients can't log in to PostgreSQL on keeper {keeper}: {reason}.",

@@ -112,6 +112,7 @@ const (
 	PostgresDown               Code = "postgresql-down"
 	StandbyWithoutWAL          Code = "standby-without-wal"
 	CertificateExpires         Code = "certificate-expires"
+	UpdatePending              Code = "update-pending"
 	LoginsFail                 Code = "logins-fail"
 	CommitsFail                Code = "commits-fail"
 	CommitsSlow                Code = "commits-slow"

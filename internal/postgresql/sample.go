@@ -16,6 +16,9 @@ type Sample struct {
 	CheckpointerPID int
 	// ServerSystemID is the system identifier according to the server, which has it even if its files are unreadable.
 	ServerSystemID string
+	// Version is that of the running server, which may differ from that of the installed programs. It is zero if the
+	// sample is not from a query.
+	Version cluster.BinaryVersion
 	// TimelineID is the timeline that a primary writes, or the last one of which a standby has replayed a record.
 	TimelineID uint64
 	History    []cluster.TimelineHistory // oldest first; empty on timeline 1

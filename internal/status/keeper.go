@@ -35,7 +35,7 @@ type Keeper struct {
 	// LastSeen is how long ago the keeper last reported. The value includes any offset between the keeper's clock and the
 	// caller's.
 	LastSeen       *Seconds `json:"lastSeenSeconds,omitempty"`
-	PostgreSQL     string   `json:"postgresql,omitempty"` // version of the installed binaries
+	PostgreSQL     string   `json:"postgresql,omitempty"` // the version that runs or, failing that, is installed
 	RestartPending bool     `json:"restartPending,omitempty"`
 	Address        string   `json:"address,omitempty"`
 	Zone           string   `json:"zone,omitempty"`
@@ -138,11 +138,13 @@ func (k Keeper) absence() string {
 func (b *builder) keeper(uid string) Keeper {
 	info := b.Keepers[uid]
 	recorded := b.Data.Keepers[uid].Status
+	version := cmp.Or(
+		valueOrZero(info.PostgresState).ServerVersion, info.PostgresBinaryVersion, recorded.PostgresBinaryVersion)
 	k := Keeper{
 		UID:        uid,
 		Role:       Spare,
 		State:      Idle,
-		PostgreSQL: formatVersion(recorded.PostgresBinaryVersion),
+		PostgreSQL: formatVersion(version),
 		Zone:       info.Zone,
 		Priority:   info.EffectivePriority(),
 	}

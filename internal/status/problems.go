@@ -58,6 +58,7 @@ var checks = []check{
 	{normal, fromState, ofMaster(subscriptionProblems)},
 	{normal, fromState, ofCluster(storeMemberProblems)},
 	{normal, fromState, ofCluster(certificateProblems)},
+	{normal, fromState, ofEachKeeper(pendingUpdate)},
 
 	{normal | initializing | upgrading, fromLeader, ofCluster(publishedByLeader)},
 

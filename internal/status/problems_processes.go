@@ -228,3 +228,14 @@ func stalledProvisioning(_ *builder, k Keeper) []event.Problem {
 	problem := event.NoProgress.Problem(k.UID, activity, FormatDuration(k.Since.Duration()))
 	return []event.Problem{problem.With(k.listProcesses(), k.readLog())}
 }
+
+// pendingUpdate reports that the keeper's instance runs another minor release than the one that is installed.
+func pendingUpdate(b *builder, k Keeper) []event.Problem {
+	running, installed := b.reportOf(k).ServerVersion, b.Keepers[k.UID].PostgresBinaryVersion
+	if running.Maj == 0 || running.Maj != installed.Maj || running.Min == installed.Min {
+		return nil
+	}
+
+	p := event.UpdatePending.Problem(k.UID, formatVersion(running), formatVersion(installed))
+	return []event.Problem{p.With(b.restart(k)...)}
+}

@@ -46,6 +46,21 @@ func (rep Report) moveCommand() string {
 	return "stolonctl switchover"
 }
 
+// restart returns the action that restarts the keeper's PostgreSQL.
+func (b *builder) restart(k Keeper) []event.Action {
+	master, _ := b.report.masterKeeper()
+	command := "stolonctl restart " + k.UID
+	switch {
+	case b.Pause != nil, b.Leader == "", !master.IsServing(), !k.IsServing():
+		return nil
+	case k.Role != Master:
+		return []event.Action{{Do: "restart it", Command: command}}
+	case b.report.StandbyCluster || len(b.moveMaster()) == 0:
+		return []event.Action{{Do: "restart it without a switchover", Command: command + " --in-place"}}
+	}
+	return []event.Action{{Do: "restart it by a switchover, after the standbys", Command: command}}
+}
+
 // reinit returns the action with the command that gives the keeper's standby a new base backup. It returns no action
 // unless the master is running, the leading sentinel would accept the command, and new data could help.
 func (b *builder) reinit(k Keeper, action event.Action) []event.Action {

@@ -331,6 +331,14 @@ var scenarios = []struct {
 		distant := cluster.Latency{Mean: 82 * time.Millisecond, Lasting: 81 * time.Millisecond, Best: 80 * time.Millisecond}
 		s.postgres("keeper0").Latencies = map[string]cluster.Latency{"db1": distant, "db2": distant}
 	}},
+	// The packages are updated on keeper0 and keeper1, and PostgreSQL was restarted on keeper1.
+	{"minor_release_installed", status.Healthy, func(s *fixture) {
+		old, updated := cluster.BinaryVersion{Maj: 17, Min: 2}, cluster.BinaryVersion{Maj: 17, Min: 4}
+		for uid, running := range map[string]cluster.BinaryVersion{"keeper0": old, "keeper1": updated} {
+			s.postgres(uid).ServerVersion = running
+			s.editInfo(uid, func(k *cluster.KeeperInfo) { k.PostgresBinaryVersion = updated })
+		}
+	}},
 	{"standbys_lag", status.Healthy, func(s *fixture) {
 		primary := s.postgres("keeper0")
 		primary.XLogPos += 700 << 20

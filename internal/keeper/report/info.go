@@ -211,6 +211,7 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 
 	st.Generation = report.Generation
 	st.SystemID = sample.ServerSystemID
+	st.ServerVersion = sample.Version
 	st.Primary = sample.Primary
 	st.ReceiverUp = sample.ReceiverUp
 	st.Upstream = report.Upstream

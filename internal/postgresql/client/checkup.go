@@ -61,8 +61,10 @@ const readOnlyDatabasesQuery = `
 
 // Checkup collects the facts that "stolonctl doctor" evaluates. The size of the databases is expensive to compute, and
 // is included only if withSize is set. It uses a connection of its own, so that no step of the keeper waits for a
-// checkup.
+// checkup. Even if the instance is down, it finds out whether another minor release has been installed.
 func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, error) {
+	c.local.programs.RefreshMinorVersion(ctx)
+
 	var checkup cluster.Checkup
 	if file, err := proc.ReadPIDFile(c.dataDir); err != nil || !c.server.tracker.IsReady(file) {
 		return checkup, errNotReady

@@ -13,6 +13,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
@@ -272,6 +273,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			case when pg_is_in_recovery() then (pg_control_checkpoint()).timeline_id else 0 end,
 			current_setting('synchronous_standby_names'),
 			current_setting('archive_mode'),
+			current_setting('server_version'),
 			current_setting('max_wal_senders')::int,
 			coalesce((select min(pid) from pg_stat_get_activity(null) where backend_type = 'checkpointer'), 0),
 			exists (select 1 from pg_show_all_settings() where pending_restart),
@@ -285,12 +287,13 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 				where backend_type = 'startup'), '')`,
 		func(rows *sql.Rows) (state serverState, err error) {
 			var commitWait float64
-			var replayWait string
+			var version, replayWait string
 			err = rows.Scan(&s.Primary, &s.ReceiverPID, &state.awaitsWAL,
 				&state.inserted, &state.flushed, &state.segment, &state.received, &state.replayed,
 				&state.receivedTimeline, &state.minRecoveryTimeline, &state.checkpointTimeline,
-				&s.SyncNames, &s.ArchiveMode, &state.maxSenders, &s.CheckpointerPID, &s.PendingRestart, &commitWait,
-				&s.AwaitsDisk, &s.AwaitsLWLock, &s.ReceiverSilent, &replayWait)
+				&s.SyncNames, &s.ArchiveMode, &version, &state.maxSenders, &s.CheckpointerPID, &s.PendingRestart,
+				&commitWait, &s.AwaitsDisk, &s.AwaitsLWLock, &s.ReceiverSilent, &replayWait)
+			s.Version.Maj, s.Version.Min, _ = conf.ParseVersion(version) // otherwise it is unknown
 			s.ReceiverUp = s.ReceiverPID != 0
 			s.CommitWait = fromSeconds(commitWait)
 			s.ReplayWait = classifyReplayWait(replayWait)

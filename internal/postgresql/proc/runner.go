@@ -122,28 +122,49 @@ func (r *Runner) Path(name string) (string, error) {
 	return path, nil
 }
 
-// Version returns the version of the programs. The first successful result is cached.
+// Version returns the version of the programs. The first successful result is cached; see RefreshMinorVersion.
 func (r *Runner) Version(ctx context.Context) (major, minor int, err error) {
-	if v := r.For(0).version.Load(); v != nil {
-		return v.major, v.minor, nil
+	v := r.For(0).version.Load()
+	if v == nil {
+		if v, err = r.For(0).readVersion(ctx); err != nil {
+			return 0, 0, err
+		}
+		r.version.Store(v)
 	}
+	return v.major, v.minor, nil
+}
 
+// RefreshMinorVersion makes Version return a minor release that has been installed since. The cached version stays if
+// the programs can't be run, as in the middle of an update. It also stays if they now have another major version,
+// because callers rely on that to be the running server's.
+func (r *Runner) RefreshMinorVersion(ctx context.Context) {
+	if r.other != nil {
+		r.other.RefreshMinorVersion(ctx)
+	}
+	known := r.version.Load()
+	if v, err := NewRunner(r.binDir).readVersion(ctx); err == nil && known != nil && v.major == known.major {
+		r.version.Store(v)
+	}
+}
+
+// readVersion runs the server program to get its version.
+func (r *Runner) readVersion(ctx context.Context) (*version, error) {
 	path, err := r.Path("postgres")
 	if err != nil {
-		return 0, 0, err
+		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, path, "-V")
 	cmd.Env = utilityEnvironment()
 	out, err := cmd.Output()
 	if err != nil {
-		return 0, 0, fmt.Errorf("run %s -V: %w", path, err)
-	}
-	if major, minor, err = conf.ParseVersion(string(out)); err != nil {
-		return 0, 0, err
+		return nil, fmt.Errorf("run %s -V: %w", path, err)
 	}
 
-	r.version.Store(&version{major, minor})
-	return major, minor, nil
+	major, minor, err := conf.ParseVersion(string(out))
+	if err != nil {
+		return nil, err
+	}
+	return &version{major, minor}, nil
 }
 
 // Run runs a command and waits for it. The error includes the last lines of its output. When ctx
