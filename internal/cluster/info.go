@@ -54,6 +54,8 @@ type KeeperInfo struct {
 	Progress uint64 `json:"progress,omitempty"`
 	// BaseBackup is the progress of the running base backup; nil for none.
 	BaseBackup *BaseBackupProgress `json:"baseBackup,omitempty"`
+	// SourceFault is why the last base backup has failed, if the cause is in the files of its source.
+	SourceFault SourceFault `json:"sourceFault,omitzero"`
 	// MasterPosition is nil unless the keeper has read a position from the master.
 	MasterPosition *MasterPosition `json:"masterPosition,omitempty"`
 	// Unreachable is the UID of the master if no connection to its PostgreSQL has been accepted or answered for 1.5
@@ -155,6 +157,17 @@ func Published(now time.Time) time.Time { return now.UTC().Truncate(time.Millise
 type BaseBackupProgress struct {
 	Done  int64 `json:"done"`
 	Total int64 `json:"total"`
+}
+
+// SourceFault describes a file of another instance that has failed a base backup of that instance. It is informational.
+type SourceFault struct {
+	DB string `json:"db"` // UID of the source
+	// Checksum reports that a page has a wrong checksum. Otherwise the source can't read or send a file.
+	Checksum bool `json:"checksum,omitempty"`
+	// File is the first file with a wrong checksum, or "" if that is unknown.
+	File string `json:"file,omitempty"`
+	// Error is the source's message about a file that it can't read or send.
+	Error string `json:"error,omitempty"`
 }
 
 // ForeignData describes a data directory that belongs to another cluster.

@@ -107,6 +107,20 @@ var statusProblems = []Definition{
 		Params:  []string{"keeper", "activity", "duration"},
 	},
 	{
+		Name: "MasterDamaged", Code: "master-damaged", Class: ClassProblem, Severity: Critical,
+		Text: "base backups fail, because a page of the master has a wrong checksum",
+		Message: "The data of the master {keeper} is damaged: a page{file} has a wrong checksum. So no base backup " +
+			"succeeds, and {keepers} can't become a standby.",
+		Params: []string{"keeper", "file", "keepers"},
+	},
+	{
+		Name: "MasterFileUnusable", Code: "master-file-unusable", Class: ClassProblem, Severity: Warning,
+		Text: "base backups fail, because the master can't read or send one of its files",
+		Message: "The master {keeper} can't send one of its files: {error}. So no base backup succeeds, and {keepers} " +
+			"can't become a standby.",
+		Params: []string{"keeper", "error", "keepers"},
+	},
+	{
 		Name: "MasterUnreachable", Code: "master-unreachable", Class: ClassProblem, Severity: Critical,
 		Text:    "proxies can't reach the master",
 		Message: "{proxies} can't reach the master {keeper} at {address}, so clients fail.",

@@ -121,6 +121,8 @@ const (
 	PrimaryLost                Code = "primary-lost"
 	ArchivingFails             Code = "archiving-fails"
 	NoProgress                 Code = "no-progress"
+	MasterDamaged              Code = "master-damaged"
+	MasterFileUnusable         Code = "master-file-unusable"
 	MasterUnreachable          Code = "master-unreachable"
 	NoProxy                    Code = "no-proxy"
 	ProxyGone                  Code = "proxy-down"

@@ -64,6 +64,25 @@ func IsHostFailure(err error, dataDir string, mayRemoveData bool) bool {
 // MentionsFullDisk reports whether an error message says that a file system or a quota has no space left.
 func MentionsFullDisk(message string) bool { return diskFull.MatchString(message) }
 
+// SourceError is a base backup that has failed because of a file of its source.
+type SourceError struct {
+	Fault cluster.SourceFault
+	Cause error
+}
+
+func (e *SourceError) Error() string { return e.Cause.Error() }
+
+// Unwrap returns the cause.
+func (e *SourceError) Unwrap() error { return e.Cause }
+
+// SourceFaultOf describes the SourceError that err wraps. It returns the zero value if there is none.
+func SourceFaultOf(err error) cluster.SourceFault {
+	if failed, ok := errors.AsType[*SourceError](err); ok {
+		return failed.Fault
+	}
+	return cluster.SourceFault{}
+}
+
 // LoginError is a login that a running server has ended with an error.
 type LoginError struct {
 	Failure cluster.LoginFailure

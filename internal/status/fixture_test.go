@@ -294,3 +294,13 @@ func reprovision(db *cluster.DB, mode cluster.InitMode) {
 	db.Spec.InitMode = mode
 	db.Status = cluster.DBStatus{}
 }
+
+// failBaseBackup makes keeper2 a new standby that has waited for an hour, because its base backup has failed.
+func (s *fixture) failBaseBackup(fault cluster.SourceFault) {
+	reprovision(s.Data.DBs["db2"], cluster.InitResync)
+	s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+		k.PostgresState = nil
+		k.ActivitySince = now.Add(-time.Hour)
+		k.SourceFault = fault
+	})
+}

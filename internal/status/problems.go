@@ -39,6 +39,7 @@ var checks = []check{
 	{storeWithoutWrites, fromState, ofCluster(noStoreWrites)},
 	{normal, fromState, ofCluster(pauseProblems)},
 	{normal, fromState, ofMaster(masterProblems)},
+	{normal, fromState, ofMaster(sourceProblems)},
 	{normal, fromState, ofEachKeeper(loginProblems)},
 	{normal, fromState, ofMaster(blockedWrites)},
 	{normal, fromStages, ofMaster(upstreamProblems)},

@@ -220,9 +220,11 @@ var provisioningActivities = map[KeeperState]string{
 }
 
 // stalledProvisioning reports a resync or a restore that has made no progress for progressTimeout.
-func stalledProvisioning(_ *builder, k Keeper) []event.Problem {
+func stalledProvisioning(b *builder, k Keeper) []event.Problem {
 	activity, provisioning := provisioningActivities[k.State]
-	if !provisioning || k.Since.Duration() < progressTimeout {
+	_, blocked := b.sourceFault()
+	awaitsRetry := k.State == Joining && slices.Contains(blocked, k.UID)
+	if !provisioning || awaitsRetry || k.Since.Duration() < progressTimeout {
 		return nil
 	}
 	problem := event.NoProgress.Problem(k.UID, activity, FormatDuration(k.Since.Duration()))

@@ -101,7 +101,8 @@ func (b *builder) needsOtherRepair(k Keeper) bool {
 		slices.ContainsFunc(b.failuresOf(k), isHostFailure)
 	cannotConnect := event.Contains(own.Problems, event.KeeperLostMaster) ||
 		event.Contains(own.Problems, event.NoReplication) || event.Contains(master.Problems, event.NoWALSender)
-	return hostIsAtFault || cannotConnect
+	_, blockedBySource := b.sourceFault()
+	return hostIsAtFault || cannotConnect || len(blockedBySource) > 0
 }
 
 // failuresOf returns the errors of the keeper's last start of PostgreSQL and of its failing steps.

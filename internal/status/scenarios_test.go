@@ -339,6 +339,12 @@ var scenarios = []struct {
 			s.editInfo(uid, func(k *cluster.KeeperInfo) { k.PostgresBinaryVersion = updated })
 		}
 	}},
+	{"master_damaged", status.Impaired, func(s *fixture) {
+		s.failBaseBackup(cluster.SourceFault{DB: "db0", Checksum: true, File: "base/5/16384.1"})
+	}},
+	{"master_file_unreadable", status.Impaired, func(s *fixture) {
+		s.failBaseBackup(cluster.SourceFault{DB: "db0", Error: `could not open file "./notes": Permission denied`})
+	}},
 	{"standbys_lag", status.Healthy, func(s *fixture) {
 		primary := s.postgres("keeper0")
 		primary.XLogPos += 700 << 20

@@ -23,12 +23,51 @@ const (
 	maxBackupBackoff = time.Minute
 )
 
+// The backoff after repeated checksum failures. The source reports those only after it has sent all its data, and they
+// don't end by themselves, so it would otherwise be busy with base backups nearly all the time. The delay begins at a
+// multiple of the last attempt's duration, and doubles while it is shorter than maxChecksumBackoff.
+const (
+	repeatedChecksumFailures = 2
+	checksumBackoffFactor    = 10
+	maxChecksumBackoff       = 5 * time.Minute
+)
+
 // backupAttempts counts the base backups of this process.
 type backupAttempts struct {
 	begun int
-	// failures is the number of consecutive failures under assignment.
-	failures   int
+	// failures describes the consecutive failures under assignment.
+	failures   backupFailures
 	assignment clusterview.Assignment
+}
+
+// backupFailures describes consecutive failed base backups.
+type backupFailures struct {
+	count int
+	// checksums is how many of the latest ones have failed on a checksum.
+	checksums    int
+	lastDuration time.Duration
+}
+
+func (f *backupFailures) add(err error, duration time.Duration) {
+	f.count++
+	f.lastDuration = duration
+	if postgresql.SourceFaultOf(err).Checksum {
+		f.checksums++
+	} else {
+		f.checksums = 0
+	}
+}
+
+// delay returns how long the next base backup waits.
+func (f backupFailures) delay() time.Duration {
+	usual := mono.Backoff{Min: minBackupBackoff, Max: maxBackupBackoff}.Delay(f.count)
+	if f.checksums < repeatedChecksumFailures {
+		return usual
+	}
+
+	first := checksumBackoffFactor * f.lastDuration
+	extended := mono.Backoff{Min: first, Max: max(first, maxChecksumBackoff)}
+	return max(usual, extended.Delay(f.checksums-repeatedChecksumFailures+1))
 }
 
 // newID returns the ID of the next base backup or restored backup.
@@ -39,12 +78,15 @@ func (b *backupAttempts) newID(bootUUID string) string {
 
 // wait delays a base backup after failures. A new assignment, such as another master or a new address
 // of it, resets the backoff; it also cancels the step that is waiting.
-func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Assignment) error {
+func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Assignment, log *zap.Logger) error {
 	if b.assignment != assignment {
-		b.assignment, b.failures = assignment, 0
+		b.assignment, b.failures = assignment, backupFailures{}
 	}
-	backoff := mono.Backoff{Min: minBackupBackoff, Max: maxBackupBackoff}
-	if b.failures > 0 && !mono.Sleep(ctx, backoff.Delay(b.failures)) {
+	delay := b.failures.delay()
+	if b.failures.checksums >= repeatedChecksumFailures {
+		log.Warn("the source's data is damaged, delaying the next base backup", zap.Duration("delay", delay))
+	}
+	if delay > 0 && !mono.Sleep(ctx, delay) {
 		return ctx.Err()
 	}
 	return nil
@@ -54,7 +96,7 @@ func (b *backupAttempts) wait(ctx context.Context, assignment clusterview.Assign
 func (r *rejoiner) baseBackup(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync, from postgresql.Source,
 ) error {
-	if err := r.backups.wait(ctx, r.reader.View().Assignment()); err != nil {
+	if err := r.backups.wait(ctx, r.reader.View().Assignment(), r.log); err != nil {
 		return err
 	}
 	from = r.credentials.AsReplication(from) // the password may have changed meanwhile
@@ -78,17 +120,18 @@ func (r *rejoiner) baseBackup(
 	defer r.activity.SetTransfer(nil)
 	began := r.clock()
 	if err := r.transfer(ctx, step.DB, from, meta); err != nil {
+		duration := r.clock.Since(began)
 		r.metrics.RecordResync(step.Method, false)
 		// If the source is down, the failure doesn't count: the next attempt follows when it is back.
 		if r.sql.CheckReplicationLogin(ctx, from) == nil {
-			r.backups.failures++
+			r.backups.failures.add(err, duration)
 			if space.Estimated {
 				err = fmt.Errorf("the superuser cannot query the source, which is necessary if it has tablespaces: %w", err)
 			}
 		}
 		return fmt.Errorf("base backup from %s:%s: %w", from.Host, from.Port, err)
 	}
-	r.backups.failures = 0
+	r.backups.failures = backupFailures{}
 
 	source := in.Data.DBs[step.FollowedDB].Spec.KeeperUID
 	if !space.Estimated {

@@ -2,6 +2,7 @@ package execute
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 
 	"go.uber.org/zap"
@@ -12,6 +13,7 @@ import (
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/log"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql"
 )
 
 // stepReporter logs and publishes what the loop is doing, and why a step has failed.
@@ -63,6 +65,10 @@ func (r stepReporter) failed(in reconcile.Input, step reconcile.Step, err error)
 	}
 	if db := in.DB(); db != nil {
 		failure.DB = db.UID
+	}
+	if resync, ok := step.(reconcile.Resync); ok && errors.As(err, new(*postgresql.SourceError)) {
+		failure.Source = postgresql.SourceFaultOf(err)
+		failure.Source.DB = resync.FollowedDB
 	}
 	r.progress.StepFailure.Set(failure)
 

@@ -56,6 +56,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		ActivitySince: activity.since,
 		Progress:      activity.progress + s.Instance.Progress,
 		BaseBackup:    activity.transfer,
+		SourceFault:   r.stepFailure(s).Source,
 		Problems:      r.problems(s),
 		Events:        r.History.entries.Get(),
 		Checkup:       r.currentCheckup(s),

@@ -26,6 +26,14 @@ var (
 	hbaSecret = regexp.MustCompile(`(?i)(\w*(?:passwd|secrets?))=("[^"]*"|\S+)`)
 )
 
+// stepFailure returns the last failure of a step, or the zero value unless that concerns the keeper's current DB.
+func (r *Reporter) stepFailure(s snapshot.Snapshot) StepFailure {
+	if failure, db := r.StepFailure.Get(), s.Cluster.DB(); db != nil && failure.DB == db.UID {
+		return failure
+	}
+	return StepFailure{}
+}
+
 // problems returns the problems of the keeper's DB.
 func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 	if s.Cluster.DB() == nil {
@@ -35,7 +43,7 @@ func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 	var found []event.Problem
 	add := func(code event.Code, text string) { found = append(found, event.NewProblem(code, text)) }
 
-	if failure := r.StepFailure.Get(); failure.Problem != "" && failure.DB == s.Cluster.DB().UID {
+	if failure := r.stepFailure(s); failure.Problem != "" && failure.Source.DB == "" {
 		add(event.StepFails, failure.Problem)
 	}
 	for _, failure := range []string{r.SlotError.Get(), s.State.Maintenance.PasswordError} {

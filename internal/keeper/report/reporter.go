@@ -120,6 +120,8 @@ type StepFailure struct {
 	Step    string // reconcile.Traits.Name
 	DB      string // UID
 	Problem string // "" if the failure is not published
+	// Source is published instead of Problem, unless it is zero.
+	Source cluster.SourceFault
 }
 
 // Reporter combines the latest snapshot, the Progress and the results of its own queries. It is safe for concurrent

@@ -5,9 +5,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"time"
 
 	"stolon/internal/atomicfile"
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/internal/layout"
@@ -73,7 +76,15 @@ func (p *Provisioner) runBaseBackup(ctx context.Context, from postgresql.Source,
 	if err != nil {
 		return err
 	}
-	c.OnLine = throttle(progress)
+	var fault cluster.SourceFault
+	throttled := throttle(progress)
+	c.Env = append(c.Env, "LC_ALL=C") // for parseSourceFault
+	c.OnLine = func(line string) {
+		parseSourceFault(&fault, line)
+		if throttled != nil {
+			throttled(line)
+		}
+	}
 	c.Args = append([]string{
 		"-v", "-P", "-Xs", "--no-password", "--checkpoint=fast", "-D", backup, "-d", conninfo(from, ""),
 		"--label", resyncLabel,
@@ -89,6 +100,9 @@ func (p *Provisioner) runBaseBackup(ctx context.Context, from postgresql.Source,
 		return err
 	}
 	if err := p.programs.Run(ctx, c); err != nil {
+		if fault.Checksum || fault.Error != "" {
+			return &postgresql.SourceError{Fault: fault, Cause: err}
+		}
 		return err
 	}
 
@@ -100,6 +114,28 @@ func (p *Provisioner) runBaseBackup(ctx context.Context, from postgresql.Source,
 		return fmt.Errorf("pg_basebackup left an incomplete data directory in %s", backup)
 	}
 	return nil
+}
+
+// The source's messages about its files are in basebackup.c. pg_basebackup prints them after their severity, which its
+// own messages about the local files don't have.
+var (
+	wrongChecksum = regexp.MustCompile(`checksum verification failed in file "(?:\./)?([^"]+)"`)
+	unusableFile  = regexp.MustCompile(`ERROR: +((?:could not (?:open|read|stat) (?:file|directory|symbolic link)|` +
+		`file name too long|symbolic link target too long|invalid segment number).*)`)
+)
+
+// parseSourceFault adds to fault what a line of pg_basebackup's output says about the source's files. If the source's
+// lc_messages is not English, only a wrong checksum is recognized, without its file.
+func parseSourceFault(fault *cluster.SourceFault, line string) {
+	if match := wrongChecksum.FindStringSubmatch(line); match != nil && fault.File == "" {
+		fault.File = match[1]
+	}
+	if match := unusableFile.FindStringSubmatch(line); match != nil {
+		fault.Error = match[1]
+	}
+	if strings.HasSuffix(line, "checksum error occurred") { // BaseBackup in pg_basebackup.c
+		fault.Checksum = true
+	}
 }
 
 // FinishBaseBackup installs the base backup with this ID if BaseBackup was interrupted after it had set the old data
