@@ -18,6 +18,7 @@ import (
 	"stolon/internal/keeper"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
+	"stolon/internal/postgresql/proc"
 )
 
 func main() {
@@ -98,6 +99,7 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.MissingExtensions = pg.client.MissingExtensions
 	k.Checkup = pg.client.Checkup
 	k.AsideSize = pg.dataDir.AsideSize
+	k.TCPTraffic = proc.TCPTraffic
 	k.DataDirectory = pg.dataDir
 	k.DataReader = pg.dataDir.Reader
 	k.Upgrader = pg.upgrader

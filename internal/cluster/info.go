@@ -221,6 +221,9 @@ type PostgresState struct {
 	// Latencies says how long the followers take to confirm WAL, by DB UID. Only a synchronous primary that writes WAL
 	// measures that.
 	Latencies map[string]Latency `json:"latencies,omitempty"`
+	// Traffic describes the connections of the followers in about the last 30 s, by DB UID. It is measured only while one
+	// of the Latencies is high, and is informational.
+	Traffic map[string]Traffic `json:"traffic,omitempty"`
 	// Missing lists the followers that have no WAL sender on this primary; DB UIDs.
 	Missing []string `json:"missing,omitempty"`
 	// Stages has the stages of the WAL that have work or have stalled. Unless the instance is Healthy, it has at most

@@ -73,7 +73,7 @@ var statusProblems = []Definition{
 	},
 	{
 		Name: "StandbySlow", Code: "standby-slow", Class: ClassProblem, Severity: Warning,
-		Text:    "a synchronous standby confirms WAL slowly; a note if it has never been much faster",
+		Text:    "a synchronous standby, or every standby, confirms WAL slowly; a note if it has never been much faster",
 		Message: "Standby {keeper} takes {duration} to confirm WAL, {effect}.",
 		Params:  []string{"keeper", "duration", "effect"},
 		Remedy:  []Action{{Do: "check its disk, its load, and the network between it and the master"}},

@@ -100,6 +100,8 @@ type Options struct {
 	MissingExtensions func(ctx context.Context) ([]string, error)
 	// AsideSize returns the size of a directory that was set aside. It must be set if Checkup is.
 	AsideSize func(ctx context.Context, name string) (uint64, error)
+	// TCPTraffic returns the counters of the TCP connections of server processes, by process ID. It may be nil.
+	TCPTraffic func(pids []int) (map[int]cluster.Traffic, error)
 	// Disks measures the instance's disks, and may never return. It may be nil.
 	Disks monitor.MeasureFunc
 	// Files are those in DataDir.

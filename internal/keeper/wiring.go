@@ -135,6 +135,7 @@ func (k *Keeper) newReporter() *report.Reporter {
 		MissingExtensions: o.MissingExtensions,
 		Checkup:           o.Checkup,
 		AsideSize:         o.AsideSize,
+		TCPTraffic:        o.TCPTraffic,
 		ReplicationLogins: k.credentials.ReplicationLogins,
 		Monitor:           k.monitor,
 		Disks:             k.disks,

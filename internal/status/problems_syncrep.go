@@ -3,7 +3,6 @@ package status
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -106,36 +105,4 @@ func (k Keeper) whyNotConfirming() string {
 		return "is not in sync yet"
 	}
 	return "receives no WAL from the master"
-}
-
-// minReportedLatency is the latency from which a slow standby is a problem.
-const minReportedLatency = 50 * time.Millisecond
-
-// slowStandby reports a standby that delays commits, or that was replaced for that and is still slow. Other checks
-// report a standby that confirms nothing.
-func slowStandby(b *builder, k Keeper) []event.Problem {
-	if k.Role != Standby {
-		return nil
-	}
-	master, _ := b.report.masterKeeper()
-	report, uid := b.reportOf(master), b.Data.DBOf(k.UID).UID
-	latency := report.Latencies[uid]
-	if !latency.IsSlow() || latency.Mean < minReportedLatency || report.Stages.Flush(uid).State == cluster.Stalled {
-		return nil
-	}
-
-	var effect string
-	switch {
-	case slices.Contains(b.master.Spec.SynchronousStandbys, uid):
-		effect = "and every commit waits for it"
-	case latency.Replaced:
-		effect = "and is no longer a synchronous standby"
-	default:
-		return nil
-	}
-	p := event.StandbySlow.Problem(k.UID, latency.Mean.Round(time.Millisecond).String(), effect)
-	if latency.Mean < cluster.SlowFactor*latency.Best { // it may be distant on purpose
-		p.Severity = event.Note
-	}
-	return []event.Problem{p}
 }

@@ -18,6 +18,10 @@ func TestOverlappingProblemsAreSuppressed(t *testing.T) {
 		s.postgres("keeper1").ReceiverUp = false
 		s.postgres("keeper2").ReceiverUp = false
 	}
+	stallStandbys := func(s *fixture) {
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageFlush, DB: "db1"})
+		s.stall("keeper0", cluster.Stage{Kind: cluster.StageFlush, DB: "db2"})
+	}
 
 	for name, tt := range map[string]struct {
 		setup func(*fixture)
@@ -43,6 +47,18 @@ func TestOverlappingProblemsAreSuppressed(t *testing.T) {
 			disconnectStandbys(s)
 			s.publishLeaderProblem(event.StandbyWithoutWAL, "repeated")
 		}, []event.Code{event.StandbyWithoutWAL}},
+		"the master loses so many packets that the standbys stall": {func(s *fixture) {
+			s.slowDownStandbys(cluster.Traffic{Segments: 70, Lost: 30, Bytes: 20e3})
+			stallStandbys(s)
+		}, []event.Code{event.StandbySlow}},
+		"the standbys stall although packets arrive": {func(s *fixture) {
+			s.slowDownStandbys(cluster.Traffic{Segments: 70, Bytes: 20e3})
+			stallStandbys(s)
+		}, []event.Code{event.StandbyWithoutWAL, event.StandbyWithoutWAL}},
+		"no packet arrives": {func(s *fixture) {
+			s.slowDownStandbys(cluster.Traffic{Segments: 7, Lost: 7})
+			stallStandbys(s)
+		}, []event.Code{event.StandbyWithoutWAL, event.StandbyWithoutWAL}},
 		"a keeper has lost the master": {func(s *fixture) {
 			publish(s, "keeper2", event.KeeperLostMaster)
 		}, []event.Code{event.KeeperLostMaster}},

@@ -45,8 +45,8 @@ func TestSlowSyncStandbyIsReplacedAndReported(t *testing.T) {
 	generation := c.DB(c.master).Generation
 	receivers := slices.Concat(c.sync.ServerProcesses("walreceiver"), c.spare.ServerProcesses("walreceiver"))
 	endBoth := harness.Crawl(t, receivers...)
-	awaitReported(2)
-	t.Log(c.Problems("status"))
+	c.AwaitProblem(2*waitTimeout, "status", "All standbys are slow")
+	awaitReported(1)
 	if got := c.DB(c.master).Generation; got != generation {
 		t.Errorf("the master has generation %d, want %d, because no standby is faster", got, generation)
 	}

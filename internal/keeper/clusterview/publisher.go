@@ -173,6 +173,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	state.OlderWalFile = ""
 	state.Delays = nil
 	state.Latencies = nil
+	state.Traffic = nil
 	state.Upstream = cluster.Upstream{Overdue: state.Upstream.Overdue}
 	state.Stages = state.Stages.States()
 	if !keepPositions {

@@ -74,6 +74,8 @@ type Options struct {
 	AsideSize     func(ctx context.Context, name string) (uint64, error)
 	// MissingExtensions is needed only by RunExtensionChecks.
 	MissingExtensions func(ctx context.Context) ([]string, error)
+	// TCPTraffic is needed only by RunTrafficChecks.
+	TCPTraffic func(pids []int) (map[int]cluster.Traffic, error)
 	// ReplicationLogins returns a source once for each password that the replication role may have.
 	ReplicationLogins func(postgresql.Source) []postgresql.Source
 
@@ -137,6 +139,7 @@ type Reporter struct {
 	wakePreview   mono.Signal
 	previews      snapshot.Latest[cluster.Results]
 	lastCheckup   snapshot.Latest[*cluster.Checkup]
+	traffic       snapshot.Latest[map[string]cluster.Traffic]
 	upstreamLogin snapshot.Latest[upstreamErrors]
 	upToDateAt    snapshot.Latest[mono.Time] // when the store last confirmed the view's cluster data
 }

@@ -200,15 +200,26 @@ func (h *Host) DropFrom(source *Host, port string) {
 func (h *Host) DropLarge(size int) {
 	h.net.t.Helper()
 	h.rule("iifname eth0 meta length > %d drop", size)
+	h.dropSent(fmt.Sprintf("meta length > %d", size))
+}
 
-	// A local drop would be reported to the sender, so the other side drops what the host sends.
-	const sent = "ip saddr %s meta length > %d drop"
+// DropSentRandomly silently drops that share of the packets that the host sends to other hosts.
+func (h *Host) DropSentRandomly(percent int) {
+	h.net.t.Helper()
+	h.dropSent(fmt.Sprintf("numgen random mod 100 < %d", percent))
+}
+
+// dropSent drops the packets of the host that match. A local drop would be reported to the sender, so the receivers
+// drop them.
+func (h *Host) dropSent(match string) {
+	h.net.t.Helper()
+	rule := fmt.Sprintf("ip saddr %s %s drop", h.Address, match)
 	for _, other := range h.net.hosts {
 		if other != h {
-			other.rule(sent, h.Address, size)
+			other.rule("%s", rule)
 		}
 	}
-	h.net.run("nft", fmt.Sprintf("add rule inet %s in "+sent, h.net.bridge(), h.Address, size))
+	h.net.run("nft", "add rule inet "+h.net.bridge()+" in "+rule)
 }
 
 // DropRandomly silently drops that share of the packets that the host receives from other hosts.
@@ -237,7 +248,7 @@ func (h *Host) LimitRate(rate int, sourcePorts ...string) (undo func()) {
 	return func() { h.run("nft", "flush chain inet faults rates") }
 }
 
-// Heal undoes Partition, Reject, Drop, DropFrom, DropLarge and DropRandomly.
+// Heal undoes Partition, Reject, Drop, DropFrom, DropLarge, DropRandomly and DropSentRandomly.
 func (n *Network) Heal() {
 	n.t.Helper()
 	n.run("nft", "flush chain inet "+n.bridge()+" in")

@@ -36,7 +36,7 @@ type Config struct {
 // answered last, and watches use all of them.
 type Backend struct {
 	endpoints []string
-	https     bool               // the endpoints use TLS
+	https     bool // the endpoints use TLS
 	tls       kv.TLS
 	clients   []*clientv3.Client // by endpoint; they connect when first used
 	conns     []trackedConn      // by endpoint
