@@ -150,9 +150,12 @@ func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 		p.Text += " The master has no free WAL sender."
 		return p
 	}
-	return p.With(k.readLog(),
-		event.Action{Do: "check the network between the two machines, such as firewalls"},
-	).With(b.reinit(k, event.Action{
+
+	p = p.With(k.readLog(), event.Action{Do: "check the network between the two machines, such as firewalls"})
+	if s.Idle < startGracePeriod { // the keeper may not have measured its disks since one has filled up
+		return p
+	}
+	return p.With(b.reinit(k, event.Action{
 		Do:         "replace its data with a new base backup, after a dump if the master may have lost commits",
 		LastResort: true,
 	})...)

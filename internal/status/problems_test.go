@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -82,9 +83,12 @@ func TestOverlappingProblemsAreSuppressed(t *testing.T) {
 
 func TestReinitIsOfferedOnlyWhereNewDataCanHelp(t *testing.T) {
 	symptoms := map[string]func(*cluster.PostgresState){
-		"it doesn't start":  func(st *cluster.PostgresState) { st.Healthy, st.StartFailures = false, 3 },
-		"it isn't ready":    func(st *cluster.PostgresState) { st.Healthy = false },
-		"it doesn't stream": func(st *cluster.PostgresState) { st.ReceiverUp = false },
+		"it doesn't start": func(st *cluster.PostgresState) { st.Healthy, st.StartFailures = false, 3 },
+		"it isn't ready":   func(st *cluster.PostgresState) { st.Healthy = false },
+		"it doesn't stream": func(st *cluster.PostgresState) {
+			st.ReceiverUp = false
+			st.Stages = cluster.Stages{{Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream, Idle: time.Minute}}
+		},
 	}
 	failsWith := func(message string) func(standby, master *cluster.KeeperInfo) {
 		return func(k, _ *cluster.KeeperInfo) { k.PostgresState.StartError = message }
