@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
 	"stolon/internal/drill"
+	"stolon/internal/mono"
 	"stolon/internal/status/live"
 )
 
@@ -23,6 +25,8 @@ const (
 type drillOptions struct {
 	connInfo string
 	to       string
+	observe  bool
+	duration time.Duration
 }
 
 func newDrillCommand(e *env) *cobra.Command {
@@ -33,16 +37,42 @@ func newDrillCommand(e *env) *cobra.Command {
 		Example: examples(
 			"export PGPASSFILE=~/.pgpass",
 			`stolonctl drill --connect "host=db.example port=5432 user=app dbname=app"`,
+			`stolonctl drill --observe --duration 5m --connect "host=db.example user=app dbname=app"`,
 		),
-		RunE: e.withStore(0, o.run),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.checkFlags(args); err != nil {
+				return err
+			}
+			if o.observe { // without the store, which the operator may be about to stop
+				return observeWrites(e, o.connInfo, o.duration)
+			}
+			return e.withStore(0, o.run)(cmd, args)
+		},
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&o.connInfo, "connect", "", `connection string for a proxy, such as `+
 		`"host=db port=5432 user=app dbname=app"; libpq's environment variables, such as PGPASSFILE, supply the rest`)
 	flags.StringVar(&o.to, "to", "", toUsage)
+	flags.BoolVar(&o.observe, "observe", false,
+		"cause no switchover, but write until interrupted, and print each pause while you cause a fault yourself")
+	flags.DurationVar(&o.duration, "duration", 0, "with --observe, stop after this time")
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesOnTerminalUsage)
 	completeFlag(cmd, "to", keeperNames(e, exceptMaster))
 	return cmd
+}
+
+func (o *drillOptions) checkFlags(args []string) error {
+	switch {
+	case len(args) > 0:
+		return fmt.Errorf("too many arguments: %q", args)
+	case o.observe && o.to != "":
+		return errors.New("--observe moves no master; omit --to or --observe")
+	case !o.observe && o.duration != 0:
+		return errors.New("--duration applies only to --observe; add that, or omit --duration")
+	case o.duration < 0:
+		return errors.New("--duration is negative; use a value such as 5m, or omit it to write until interrupted")
+	}
+	return nil
 }
 
 func (o *drillOptions) run(e *env, _ []string) error {
@@ -83,7 +113,7 @@ func (o *drillOptions) validate(e *env, s live.Snapshot) (cluster.Operation, err
 
 // runDrill runs the switchover while a client writes rows, and prints what that client has measured.
 func runDrill(e *env, connInfo string, switchover cluster.Operation) error {
-	writer, err := drill.Start(connInfo)
+	writer, err := drill.Start(connInfo, nil)
 	if err != nil {
 		return fmt.Errorf("drill not started: %w", err)
 	}
@@ -95,17 +125,58 @@ func runDrill(e *env, connInfo string, switchover cluster.Operation) error {
 		drillErr = errors.Join(changeErr, awaitBaseline(e, writer, time.Now()))
 	}
 
-	result, err := writer.Finish()
+	return errors.Join(finishDrill(e, writer), drillErr)
+}
+
+// observeWrites writes rows until a signal arrives or the duration has passed, unless that is 0.
+func observeWrites(e *env, connInfo string, duration time.Duration) error {
+	ctx, stop := e.Signals() // before the table exists, so that an interrupt never leaves it behind
+	stop = sync.OnceFunc(stop)
+	defer stop()
+
+	printPause := func(p drill.Pause) {
+		e.printf("%s writes paused for %.2f s\n", p.Began.Format(time.TimeOnly), p.Duration.Seconds())
+	}
+	writer, err := drill.Start(connInfo, printPause)
 	if err != nil {
-		return errors.Join(drillErr, err)
+		return fmt.Errorf("drill not started: %w", err)
+	}
+	e.notef("Writing to the table %s. Cause a fault now, and press Ctrl-C to end. Pauses of %s or more are printed.\n",
+		drill.Table, drill.MinPause)
+
+	if duration == 0 {
+		<-ctx.Done()
+	} else {
+		mono.Sleep(ctx, duration)
+	}
+	stop() // another signal ends the process
+	e.notef("Checking the acknowledged rows.\n")
+	return finishDrill(e, writer)
+}
+
+// finishDrill stops the writer, and prints what it has measured. It fails if an acknowledged row is missing.
+func finishDrill(e *env, writer *drill.Writer) error {
+	result, checked, err := writer.Finish()
+	if p := result.Unfinished; p.Duration > 0 {
+		e.printf("%s writes paused, and had not resumed after %.2f s\n", p.Began.Format(time.TimeOnly), p.Duration.Seconds())
 	}
 	e.printf("%d rows were acknowledged; the longest pause was %.2f s\n", result.Rows, result.LongestGap.Seconds())
-	if missing := result.Missing; len(missing) > 0 {
-		return &exitError{code: 1, err: errors.Join(drillErr,
-			fmt.Errorf("%d ACKNOWLEDGED ROWS ARE MISSING, the first with number %d", len(missing), missing[0]))}
+	if len(result.Errors) == 0 {
+		e.printf("there was no error\n")
 	}
-	e.printf("no acknowledged row is missing\n")
-	return drillErr
+	for _, message := range cluster.SortedKeys(result.Errors) {
+		e.printf("error: %s (count: %d)\n", cluster.Printable(message), result.Errors[message])
+	}
+
+	if missing := result.Missing; len(missing) > 0 {
+		loss := fmt.Errorf("%d ACKNOWLEDGED ROWS ARE MISSING, the first with number %d and the last with number %d",
+			len(missing), missing[0], missing[len(missing)-1])
+		return &exitError{code: 1, err: errors.Join(loss, err)}
+	}
+	if checked {
+		e.printf("no acknowledged row is missing\n")
+	}
+	return err
 }
 
 // awaitBaseline waits until baselineRows rows have been acknowledged after since.

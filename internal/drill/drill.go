@@ -7,8 +7,10 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strconv"
@@ -29,23 +31,38 @@ const Table = "stolon_drill"
 const (
 	writeInterval = 10 * time.Millisecond
 	writeTimeout  = 10 * time.Second // a connection without an answer for this long is closed
-	finishTimeout = time.Minute      // for checking the rows and dropping the table
+	finishTimeout = time.Minute      // for checking the rows, and again for dropping the table
+
+	// MinPause is the shortest time without an acknowledgement that counts as a Pause.
+	MinPause = 250 * time.Millisecond
 )
 
-// duplicateTable is the SQLSTATE of "create table" for a table that exists.
-const duplicateTable = "42P07"
+// SQLSTATEs.
+const (
+	undefinedTable = "42P01"
+	duplicateTable = "42P07"
+)
 
 // Writer commits numbered rows one after the other, and connects again at once when its
 // connection ends.
 type Writer struct {
-	connInfo string
-	stop     context.CancelFunc
-	done     chan struct{}
+	connInfo  string
+	onPause   func(Pause)
+	stop      context.CancelFunc
+	done      chan struct{}
+	createdAt time.Time // when the creation of the table was acknowledged
 
 	mu       sync.Mutex
 	acked    []int // numbers of the acknowledged rows
 	ackTimes []time.Time
 	lastErr  error
+	errors   map[string]int // Result.Errors
+}
+
+// A Pause is a time without an acknowledgement.
+type Pause struct {
+	Began    time.Time
+	Duration time.Duration
 }
 
 // Result is what the writer has measured.
@@ -53,17 +70,21 @@ type Result struct {
 	Rows       int           // acknowledged rows
 	LongestGap time.Duration // the longest time without an acknowledgement
 	Missing    []int         // numbers of the acknowledged rows that the table lacks
+	// Errors counts the failed connection attempts and statements, by their message.
+	Errors map[string]int
+	// Unfinished is the pause in which the writer was stopped, or the zero value.
+	Unfinished Pause
 }
 
 // Start creates the table and starts to write to it. It returns an error if the table exists or
 // the server accepts no writes. connInfo is a connection string of libpq, whose environment
-// variables supply the rest.
-func Start(connInfo string) (*Writer, error) {
+// variables supply the rest. onPause, unless nil, is called when a Pause has ended. The next row waits for it.
+func Start(connInfo string, onPause func(Pause)) (*Writer, error) {
 	err := withConnection(connInfo, func(conn *sql.Conn, _ *deadlineDialer) error {
 		_, err := conn.ExecContext(context.Background(), "create table "+Table+" (n int primary key)")
 		return err
 	})
-	if pqErr, ok := errors.AsType[*pq.Error](err); ok && pqErr.Code == duplicateTable {
+	if hasCode(err, duplicateTable) {
 		return nil, fmt.Errorf("table %s already exists, perhaps from an interrupted drill; "+
 			"drop it unless another drill is running", Table)
 	}
@@ -71,7 +92,10 @@ func Start(connInfo string) (*Writer, error) {
 		return nil, fmt.Errorf("create table %s: %w", Table, err)
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	w := &Writer{connInfo: connInfo, stop: stop, done: make(chan struct{})}
+	w := &Writer{
+		connInfo: connInfo, onPause: onPause, stop: stop, done: make(chan struct{}),
+		errors: map[string]int{}, createdAt: time.Now(),
+	}
 	go w.run(ctx)
 	return w, nil
 }
@@ -99,45 +123,73 @@ func (w *Writer) ackedAfter(since time.Time) (count int, lastErr error) {
 	return count, w.lastErr
 }
 
-// Finish stops writing, checks for acknowledged rows that are missing, and drops the table.
-func (w *Writer) Finish() (Result, error) {
+// Finish stops writing, checks for acknowledged rows that are missing, and drops the table. A commit that is in progress
+// is awaited for up to writeTimeout. If there is an error, checked reports whether r.Missing is known all the same.
+func (w *Writer) Finish() (r Result, checked bool, err error) {
 	w.stop()
 	<-w.done
-	r := Result{Rows: len(w.acked), LongestGap: longestGap(w.ackTimes)}
-	var err error
-	for until := time.Now().Add(finishTimeout); time.Now().Before(until); time.Sleep(time.Second) {
-		err = withConnection(w.connInfo, func(conn *sql.Conn, _ *deadlineDialer) error {
-			present, err := readRows(conn)
-			if err != nil {
-				return err
-			}
-			r.Missing = slices.DeleteFunc(slices.Clone(w.acked), func(n int) bool { return present[n] })
-			_, err = conn.ExecContext(context.Background(), "drop table "+Table)
-			return err
-		})
-		if err == nil {
-			return r, nil
-		}
+	r = Result{Rows: len(w.acked), Errors: w.errors}
+	if pause, isPause := w.pauseUntil(time.Now()); isPause {
+		r.Unfinished = pause
 	}
-	return r, fmt.Errorf("the rows can't be checked, and table %s is left: %w", Table, err)
+	r.LongestGap = max(longestGap(w.ackTimes), r.Unfinished.Duration)
+
+	err = w.retry(func(conn *sql.Conn, dial *deadlineDialer) error {
+		present, err := readRows(conn, dial)
+		if err == nil {
+			r.Missing = slices.DeleteFunc(slices.Clone(w.acked), func(n int) bool { return present[n] })
+		}
+		return err
+	})
+	if err != nil {
+		return r, false, fmt.Errorf("the rows can't be checked, and table %s is left: %w", Table, err)
+	}
+
+	err = w.retry(func(conn *sql.Conn, _ *deadlineDialer) error {
+		_, err := conn.ExecContext(context.Background(), "drop table if exists "+Table)
+		return err
+	})
+	if err != nil {
+		return r, true, fmt.Errorf("table %s may be left: %w", Table, err)
+	}
+	return r, true, nil
 }
 
-// readRows returns the numbers of the rows in the table.
-func readRows(conn *sql.Conn) (map[int]bool, error) {
+// retry calls use with a new connection until it succeeds, for up to finishTimeout.
+func (w *Writer) retry(use func(*sql.Conn, *deadlineDialer) error) error {
+	for until := time.Now().Add(finishTimeout); ; time.Sleep(time.Second) {
+		if err := withConnection(w.connInfo, use); err == nil || time.Now().After(until) {
+			return err
+		}
+	}
+}
+
+// readRows returns the numbers of the rows in the table. There are none if a failover has lost the table itself.
+func readRows(conn *sql.Conn, dial *deadlineDialer) (map[int]bool, error) {
+	present := map[int]bool{}
 	rows, err := conn.QueryContext(context.Background(), "select n from "+Table)
+	if hasCode(err, undefinedTable) {
+		return present, nil
+	}
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = rows.Close() }() // rows.Err reports failures
-	out := map[int]bool{}
+
 	for rows.Next() {
+		dial.extend()
 		var n int
 		if err := rows.Scan(&n); err != nil {
 			return nil, err
 		}
-		out[n] = true
+		present[n] = true
 	}
-	return out, rows.Err()
+	return present, rows.Err()
+}
+
+func hasCode(err error, sqlState string) bool {
+	pqErr, ok := errors.AsType[*pq.Error](err)
+	return ok && string(pqErr.Code) == sqlState
 }
 
 // longestGap returns the longest time between two acknowledgements.
@@ -152,16 +204,49 @@ func longestGap(times []time.Time) (gap time.Duration) {
 func (w *Writer) run(ctx context.Context) {
 	defer close(w.done)
 	for n := 0; ctx.Err() == nil; mono.Sleep(ctx, writeInterval) {
-		_, err := Write(ctx, w.connInfo, Table, &n, func() {
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.acked = append(w.acked, n)
-			w.ackTimes = append(w.ackTimes, time.Now())
-		})
+		_, err := Write(ctx, w.connInfo, Table, &n, func() { w.recordAcknowledgement(n) })
+
 		w.mu.Lock()
 		w.lastErr = err
+		if err != nil {
+			w.errors[describe(err)]++
+		}
 		w.mu.Unlock()
 	}
+}
+
+func (w *Writer) recordAcknowledgement(n int) {
+	now := time.Now()
+	w.mu.Lock()
+	pause, isPause := w.pauseUntil(now)
+	w.acked = append(w.acked, n)
+	w.ackTimes = append(w.ackTimes, now)
+	w.mu.Unlock()
+
+	if isPause && w.onPause != nil {
+		w.onPause(pause)
+	}
+}
+
+// pauseUntil returns the time since the last acknowledgement, and whether that is long enough for a Pause.
+func (w *Writer) pauseUntil(now time.Time) (p Pause, isPause bool) {
+	p.Began = w.createdAt
+	if n := len(w.ackTimes); n > 0 {
+		p.Began = w.ackTimes[n-1]
+	}
+	p.Duration = now.Sub(p.Began)
+	return p, p.Duration >= MinPause
+}
+
+// describe returns the message of an error without the addresses of its connection, which differ each time.
+func describe(err error) string {
+	if opErr, ok := errors.AsType[*net.OpError](err); ok {
+		return opErr.Err.Error()
+	}
+	if errors.Is(err, driver.ErrBadConn) || errors.Is(err, io.EOF) {
+		return "the connection was closed"
+	}
+	return err.Error()
 }
 
 // Write inserts rows over one connection until an insert fails or ctx ends, and calls acked after each acknowledged
@@ -178,7 +263,7 @@ func Write(ctx context.Context, connInfo, table string, n *int, acked func()) (c
 				return err
 			}
 			if dial.unreplicated {
-				return fmt.Errorf("row %d was acknowledged without a synchronous standby", *n)
+				return errors.New("a row was acknowledged without a synchronous standby")
 			}
 			acked()
 			mono.Sleep(ctx, writeInterval)

@@ -57,7 +57,7 @@ func TestTLSIsPreferredButOptional(t *testing.T) {
 	}()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	for mode, want := range map[string]string{"": "SP", " sslmode=disable": "P"} {
-		if _, err := Start("host=127.0.0.1 user=a dbname=b port=" + port + mode); err == nil {
+		if _, err := Start("host=127.0.0.1 user=a dbname=b port="+port+mode, nil); err == nil {
 			t.Error("connected to a server that closes at once")
 		}
 		for _, b := range []byte(want) {
@@ -77,7 +77,7 @@ func TestPasswordIsSentInCleartextOnlyOnRequest(t *testing.T) {
 	for option, want := range map[string]bool{"": false, " require_auth=md5": false, " require_auth=password": true} {
 		server := impostor.Listen(t, "tcp", "127.0.0.1:0", impostor.Cleartext(), nil)
 		_, port, _ := net.SplitHostPort(server.Addr().String())
-		_, err := Start("host=127.0.0.1 user=a password=s3cret port=" + port + option)
+		_, err := Start("host=127.0.0.1 user=a password=s3cret port="+port+option, nil)
 		if sent := len(server.Received()) > 0; sent != want || len(server.Startups()) == 0 {
 			t.Errorf("with %q the server received %q (%v), want the password: %t", option, server.Received(), err, want)
 		}
@@ -87,8 +87,8 @@ func TestPasswordIsSentInCleartextOnlyOnRequest(t *testing.T) {
 // PostgreSQL refuses a login with a parameter that it doesn't know.
 func TestTCPKeywordsAreNotSentToTheServer(t *testing.T) {
 	server := impostor.Listen(t, "tcp", "127.0.0.1:0", impostor.Cleartext(), nil)
-	_, err := Start("postgresql://a@" + server.Addr().String() +
-		"/b?tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1")
+	_, err := Start("postgresql://a@"+server.Addr().String()+
+		"/b?tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1", nil)
 
 	got := strings.Join(server.Startups(), "")
 	if got == "" || strings.Contains(got, "keepalives") || strings.Contains(got, "tcp_user_timeout") {
