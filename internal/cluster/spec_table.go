@@ -152,8 +152,8 @@ var specTable = []specRow{
 		effect:       effectRestart,
 		page:         "operations/failover.md#how-an-old-master-or-a-lagging-standby-rejoins",
 		description: "Whether diverged data of an old master is repaired with pg_rewind instead of being replaced " +
-			"by a base backup. This turns wal_log_hints on. Without that or data checksums, a master that has " +
-			"crashed and was replaced always needs a base backup.",
+			"by a base backup, which needs space for a second copy. It also forces wal_log_hints on, which needs a " +
+			"restart only where that is off.",
 	},
 	{
 		path:   "initMode",

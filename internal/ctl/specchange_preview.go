@@ -3,6 +3,7 @@ package ctl
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -60,6 +61,18 @@ func printSpecDiff(e *env, before, after *cluster.Spec) bool {
 	return true
 }
 
+// restartsForHints reports whether an instance may have to restart for the wal_log_hints of these settings. Most have
+// it on already, although the spec doesn't say so.
+func restartsForHints(view cluster.View, settings cluster.Settings) bool {
+	for _, db := range view.Data.DBs {
+		checkup := view.Keepers[db.Spec.KeeperUID].Checkup
+		if checkup == nil || checkup.Settings == nil || conf.HintsNeedRestart(settings, checkup.Settings[conf.WALLogHints]) {
+			return true
+		}
+	}
+	return false
+}
+
 // describeRestarts says which instances must be restarted if next replaces the spec in cd, in which order, and by whom.
 // It returns "" if there are none.
 func describeRestarts(e *env, cd *cluster.ClusterData, next *cluster.Spec) string {
@@ -74,6 +87,13 @@ func describeRestarts(e *env, cd *cluster.ClusterData, next *cluster.Spec) strin
 	if st, err := e.readState(); err == nil { // otherwise the command's next request reports the error
 		view.Keepers = st.Keepers
 	}
+	if !restartsForHints(view, after) {
+		parameters = slices.DeleteFunc(parameters, func(name string) bool { return name == conf.WALLogHints })
+	}
+	if len(parameters) == 0 {
+		return ""
+	}
+
 	restarts := plan.Restarts(view, plan.RestartRequest{
 		InPlace: after.AutomaticPgRestart, LowersLimit: conf.LowersLimit(before, after),
 	})

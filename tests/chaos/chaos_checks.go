@@ -322,9 +322,6 @@ var rewindError = regexp.MustCompile(`pg_rewind: (error|fatal):`)
 // unloggedResetError matches PostgreSQL's failure to reset an unlogged table at the end of crash recovery (limits.md).
 var unloggedResetError = regexp.MustCompile(`redo done at [^;\n]*; [^;\n]*could not create file \S+ File exists`)
 
-// allowsRewind asks whether PostgreSQL's settings meet the requirement of pg_rewind.
-const allowsRewind = "select current_setting('wal_log_hints')::bool or current_setting('data_checksums')::bool"
-
 // checkCopies reports the base backups that neither a request nor a rule of failover.md demands. redo is the master's
 // redo point from before the trial.
 func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
@@ -347,8 +344,6 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 			x.notes = append(x.notes, k.UID+" copied because pg_rewind needed WAL from the backlog")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
-		case slices.Contains(x.crashed, k) && x.mustRun(asAdmin(k.SQL()), allowsRewind) == "false":
-			x.notes = append(x.notes, k.UID+" copied after a crash, without wal_log_hints or checksums")
 		case unloggedResetError.MatchString(x.marks.since(k.Process)):
 			x.notes = append(x.notes, k.UID+" copied because crash recovery could not reset an unlogged table")
 		default:

@@ -86,8 +86,7 @@ func rejoinByFollowing(tr *trial) outcome {
 
 // The master is killed with no WAL past the fork, and so is rewound without usePgrewind.
 func rejoinAfterCrashRecovery(tr *trial) outcome {
-	hints := parameters(map[string]string{"wal_log_hints": "on"})
-	master, standby := tr.startWithNewMaster(2, harness.Spec{"pgParameters": hints})
+	master, standby := tr.startWithNewMaster(2, nil)
 	tr.stopWriter()
 	tr.AwaitCaughtUp(timeout, master, standby)
 	master.Kill()

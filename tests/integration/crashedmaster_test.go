@@ -164,7 +164,6 @@ func TestMasterThatIsReplacedDuringItsRecoveryInPlaceIsRewound(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
 		"synchronousReplication": true,
-		"pgParameters":           harness.Parameters(map[string]string{"wal_log_hints": "on"}),
 	})})
 	c.AwaitSynchronous(waitTimeout)
 	old, successor := pair(c)
@@ -265,7 +264,6 @@ func TestCrashedMasterIsCopiedIfOnlyItsSuperuserIsRejected(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
 		"synchronousReplication": true,
-		"pgParameters":           harness.Parameters(map[string]string{"wal_log_hints": "on"}),
 	})})
 	c.AwaitSynchronous(waitTimeout)
 	old, successor := pair(c)

@@ -33,7 +33,6 @@ func startBulkCluster(t *testing.T, synchronous bool) bulkCluster {
 		Keepers: 3, Proxies: 1,
 		Spec: harness.FastSpec(harness.Spec{
 			"synchronousReplication": synchronous, "maxStandbyLag": 1 << 30,
-			"pgParameters": harness.Parameters(map[string]string{"wal_log_hints": "on"}), // for the old master's rewind
 		}),
 		Keeper: func(k *harness.Keeper) {
 			if k.UID == "keeper2" {

@@ -51,14 +51,16 @@ func TestKilledMasterRejoins(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
+			spec := harness.FastSpec(harness.Spec{"usePgrewind": tt.rewind, "maxStandbyLag": 1 << 30})
+			withoutHints := tt.name == "by a copy, as it wrote no hints"
+			if withoutHints {
+				spec["pgParameters"] = harness.Parameters(map[string]string{"wal_log_hints": "off"})
+			}
 			c := harness.Start(t, harness.Options{
-				Keepers: 2,
-				Proxies: 1,
-				Keeper:  func(k *harness.Keeper) { linkDataDir(t, k) },
-				Spec:    harness.FastSpec(harness.Spec{"usePgrewind": tt.rewind, "maxStandbyLag": 1 << 30}),
+				Keepers: 2, Proxies: 1, Spec: spec, Keeper: func(k *harness.Keeper) { linkDataDir(t, k) },
 			})
 			old, standbys := c.Roles()
-			if tt.name == "by a copy, as it wrote no hints" && old.SQL().Query("show data_checksums") == "on" {
+			if withoutHints && old.SQL().Query("show data_checksums") == "on" {
 				t.Skip("initdb of PostgreSQL 18 and later turns data checksums on")
 			}
 			successor := standbys[0]

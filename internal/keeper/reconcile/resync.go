@@ -185,9 +185,10 @@ func findWALEnd(in Input, db *cluster.DB) Step {
 }
 
 // localRecoveryConfig returns the configuration for replaying the local WAL. Meanwhile no WAL may be removed, because
-// pg_rewind reads it.
+// pg_rewind reads it, and wal_log_hints must still show how the data was written (protocol.md K37).
 func localRecoveryConfig(in Input, db *cluster.DB) conf.Config {
 	config := in.Renderer(db).Render(conf.Parked, conf.InternalOnly)
+	config.KeepsHints = true
 	config.Parameters["wal_keep_size"] = keepAllWAL
 	config.Parameters["lc_messages"] = "C" // for postgresql.IsHostFailure
 	if config.Parameters[conf.ArchiveCommand] != "" {

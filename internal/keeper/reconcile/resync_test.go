@@ -28,7 +28,7 @@ func TestNextResyncs(t *testing.T) {
 			is[Wait](),
 		},
 		{"the end of an old master's WAL is sought", master(assignResync), is(func(s FindWALEnd) bool {
-			return isParked(s.Run) && !admitsUsers(s.Config) &&
+			return isParked(s.Run) && !admitsUsers(s.Config) && s.Config.KeepsHints &&
 				s.Config.Parameters["wal_keep_size"] == keepAllWAL
 		})},
 		{

@@ -11,6 +11,9 @@ type Config struct {
 	HBA        []string          // lines of pg_hba.conf
 	Ident      Ident
 	Recovery   *Recovery // nil: a primary
+	// KeepsHints forbids a start to turn WALLogHints on, even after a clean shutdown (protocol.md K37). It is in no file,
+	// and means nothing to a running instance.
+	KeepsHints bool
 }
 
 // Recovery makes an instance a standby, or lets it recover from an archive.

@@ -38,7 +38,7 @@ func Existing(params map[string]string) (imported map[string]string, skipped []W
 // DropDefaults removes the parameters that have the keeper's default values.
 func DropDefaults(params map[string]string) {
 	for name, value := range map[string]string{
-		"wal_keep_size": DefaultKeepSize, "wal_retrieve_retry_interval": retryInterval, "wal_log_hints": "on",
+		"wal_keep_size": DefaultKeepSize, "wal_retrieve_retry_interval": retryInterval, WALLogHints: "on",
 		"restart_after_crash": "off", "wal_receiver_timeout": externalReceiverTimeout,
 	} {
 		if params[name] == value {

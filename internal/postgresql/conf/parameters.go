@@ -80,7 +80,7 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 	out["max_replication_slots"] = strconv.Itoa(int(in.MaxStandbys))
 	out["max_wal_senders"] = strconv.Itoa(int(in.MaxStandbys)*2 + 2 + int(in.AdditionalWalSenders))
 	if in.UsePgrewind {
-		out["wal_log_hints"] = "on"
+		out[WALLogHints] = "on"
 	}
 	if in.Synchronous {
 		out["restart_after_crash"] = "off"
@@ -121,7 +121,7 @@ var removed = map[string]struct {
 
 // defaulted lists the parameters that the keeper sets, but that the user may set too.
 var defaulted = map[string]bool{
-	"wal_keep_size": true, "wal_log_hints": true, "recovery_min_apply_delay": true, "restore_command": true,
+	"wal_keep_size": true, WALLogHints: true, "recovery_min_apply_delay": true, "restore_command": true,
 	"restart_after_crash": true, "wal_retrieve_retry_interval": true, "synchronized_standby_slots": true,
 	"wal_receiver_timeout": true,
 }

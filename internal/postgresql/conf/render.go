@@ -161,7 +161,9 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	if mode == Parked && r.Crashed { // a standby that received those checkpoints would diverge (protocol.md K34)
 		hba = slices.Insert(hba, 0, RejectStandbys)
 	}
-	return Config{Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode)}
+
+	// The recovery in single-user mode ends with a clean shutdown, but the WAL from before the crash stays as it is.
+	return Config{Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode), KeepsHints: r.Crashed}
 }
 
 // RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a restart,

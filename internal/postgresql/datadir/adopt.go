@@ -91,6 +91,7 @@ func overridesIn(dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	delete(options, conf.WALLogHints) // it may be a keeper's own choice, which must not get into the cluster spec
 	imported, _ := conf.Existing(options)
 	return conf.FilterAutoConf(auto) + conf.File(conf.Config{Parameters: imported}), nil
 }

@@ -87,9 +87,8 @@ func (d *Dir) RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, prog
 		return err
 	}
 
-	// The server would copy a changed wal_log_hints to pg_control, where pg_rewind takes it for that of the old WAL
-	// (XLogReportParameters in xlog.c).
-	args := []string{"--single", "-D", d.Path(), "-c", "wal_log_hints=" + control["wal_log_hints setting"]}
+	// pg_control must keep the wal_log_hints of the old WAL, whatever c says (protocol.md K37).
+	args := append([]string{"--single", "-D", d.Path()}, HintsArgs(control[hintsLabel] == "on")...)
 	args = append(args, d.Config().ServerArgs(false, major)...)
 	runErr := programs.Run(ctx, proc.Command{Name: server, Args: append(args, "postgres"), OnLine: progress})
 

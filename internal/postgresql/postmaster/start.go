@@ -18,6 +18,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/proc"
 )
 
@@ -51,9 +52,10 @@ func (p *Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) 
 	p.SelectVersion(major) // the caller may have replaced the data since it last selected a version
 	p.sockets.RemoveStaleLockFiles()
 
+	hints := p.dir.HintsAtStart(ctx, c)
 	plan := p.sockets.Plan()
 	launch := func(socketDirs []string) error {
-		return p.launch(ctx, withSocketDirs(c, strings.Join(socketDirs, ",")), firstStart, major)
+		return p.launch(ctx, withSocketDirs(c, strings.Join(socketDirs, ",")), firstStart, major, hints)
 	}
 	if len(plan.Exclusive) == len(plan.All) {
 		return launch(plan.All)
@@ -85,15 +87,15 @@ func withSocketDirs(c conf.Config, dirs string) conf.Config {
 	return c
 }
 
-// launch makes one attempt to start the postmaster.
-func (p *Postmaster) launch(ctx context.Context, c conf.Config, firstStart bool, major int) error {
+// launch makes one attempt to start the postmaster. hints is its wal_log_hints.
+func (p *Postmaster) launch(ctx context.Context, c conf.Config, firstStart bool, major int, hints bool) error {
 	if err := p.dir.Config().WriteForStart(c, firstStart, major); err != nil {
 		return err
 	}
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	process, err := p.spawn(c, firstStart, major)
+	process, err := p.spawn(c, firstStart, major, hints)
 	if err != nil {
 		return err
 	}
@@ -106,13 +108,14 @@ func (p *Postmaster) launch(ctx context.Context, c conf.Config, firstStart bool,
 
 // spawn starts the server as a child in a session of its own. The server therefore doesn't get the signals that a
 // terminal sends to the keeper, and it survives if the keeper is killed.
-func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int) (*proc.Process, error) {
+func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int, hints bool) (*proc.Process, error) {
 	path, err := p.programs.For(major).Path("postgres")
 	if err != nil {
 		return nil, err
 	}
 	args := []string{"-D", p.dir.Path(), "-c", conf.SocketDirs + "=" + c.Parameters[conf.SocketDirs]}
 	args = append(args, p.dir.Config().ServerArgs(firstStart, major)...)
+	args = append(args, datadir.HintsArgs(hints)...)
 	if firstStart {
 		args = append(args, "-c", "logging_collector=off", "-c", "log_destination=stderr", "-c", "lc_messages=C")
 	}

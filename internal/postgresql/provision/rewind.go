@@ -41,14 +41,13 @@ func (p *Provisioner) CheckRewind(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", postgresql.ErrCannotRewind, err)
 	}
 
-	// pg_rewind requires that every change of a block was logged in the WAL (sanityChecks in pg_rewind.c).
-	control, err := pgcontrol.RunControlData(ctx, p.programs, p.dir.Path())
+	logsHints, err := p.dir.LogsHints(ctx, status)
 	if err != nil {
 		return fmt.Errorf("%w: %w", postgresql.ErrCannotRewind, err)
 	}
-	if control["wal_log_hints setting"] != "on" && control["Data page checksum version"] == "0" {
+	if !logsHints {
 		return fmt.Errorf("%w: it was written with neither data checksums nor wal_log_hints; "+
-			"usePgrewind sets the latter, which takes effect at the next restart of the instance", postgresql.ErrCannotRewind)
+			"the latter is turned on at a start that follows a clean shutdown", postgresql.ErrCannotRewind)
 	}
 	return nil
 }

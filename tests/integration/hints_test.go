@@ -1,0 +1,184 @@
+//go:build integration
+
+package integration
+
+import (
+	"errors"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
+	"stolon/tests/lib/harness"
+)
+
+// hintsQuery returns the instance's wal_log_hints, and whether that waits for a restart.
+const hintsQuery = `select setting || case when pending_restart then ', pending' else '' end
+	from pg_settings where name = 'wal_log_hints'`
+
+// restartWithHints stops the node in that mode if it runs, and starts it with the wal_log_hints of a cluster spec,
+// which is "" if that has none.
+func (n *node) restartWithHints(mode postgresql.StopMode, recovery *conf.Recovery, requested string) {
+	n.t.Helper()
+	n.must(n.postmaster.Stop(short(n.t), mode))
+	config := n.config(recovery)
+	if config.Parameters[conf.WALLogHints] = requested; requested == "" {
+		delete(config.Parameters, conf.WALLogHints)
+	}
+	n.must(n.postmaster.Start(short(n.t), config, false))
+	n.must(n.postmaster.WaitReady(short(n.t)))
+}
+
+func (n *node) wantHints(when, want string) {
+	n.t.Helper()
+	if got := n.query("show wal_log_hints"); got != want {
+		n.t.Errorf("%s: wal_log_hints is %s, want %s", when, got, want)
+	}
+}
+
+// wantRewindable stops the node, and checks whether pg_rewind may be used.
+func (n *node) wantRewindable(when string, want bool) {
+	n.t.Helper()
+	want = want || n.query("show data_checksums") == "on" // the default since PostgreSQL 18
+	n.must(n.postmaster.Stop(short(n.t), postgresql.Immediate))
+	err := n.dataDir.CheckRewind(short(n.t))
+	if refused := errors.Is(err, postgresql.ErrCannotRewind); refused == want || (err != nil && !refused) {
+		n.t.Errorf("%s: the check for pg_rewind returns %v, want it to pass: %t", when, err, want)
+	}
+}
+
+// protocol.md K37.
+func TestPrimaryGetsHintsOnlyAfterACleanShutdown(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "primary", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.initialise(cluster.NewConfig{})
+	n.restartWithHints(postgresql.Fast, nil, "off")
+	n.wantHints("turned off", "off")
+
+	for _, requested := range []string{"", "on"} {
+		n.restartWithHints(postgresql.Immediate, nil, requested)
+		n.wantHints("after a crash without hints", "off")
+		n.wantRewindable("after a crash without hints", false)
+	}
+
+	n.must(n.dataDir.RecoverCrash(t.Context(), n.config(nil), 0, nil))
+	recovered := n.config(nil)
+	recovered.KeepsHints = true
+	n.must(n.postmaster.Start(short(t), recovered, false))
+	n.must(n.postmaster.WaitReady(short(t)))
+	n.wantHints("after a recovery in single-user mode", "off")
+
+	n.restartWithHints(postgresql.Fast, nil, "")
+	n.wantHints("after a clean shutdown", "on")
+	n.restartWithHints(postgresql.Immediate, nil, "")
+	n.wantHints("after a crash with hints", "on")
+	n.wantRewindable("after a crash with hints", true)
+	n.restartWithHints(postgresql.Immediate, nil, "off")
+	n.wantHints("turned off at a crash recovery", "off")
+}
+
+// A standby's pg_control has the setting of its primary, not its own (protocol.md K37).
+func TestStandbyKeepsItsOwnHintsAfterACrash(t *testing.T) {
+	t.Parallel()
+	for ofPrimary, own := range map[string]string{"on": "off", "off": "on"} {
+		t.Run("primary "+ofPrimary+", standby "+own, func(t *testing.T) {
+			t.Parallel()
+			roles := postgresql.Roles{Superuser: "su", Replication: "repl"}
+			primary, standby := newNode(t, "primary", roles, "trust"), newNode(t, "standby", roles, "trust")
+			primary.initialise(cluster.NewConfig{})
+			primary.restartWithHints(postgresql.Fast, nil, ofPrimary)
+			slot, recovery := conf.SlotName("standby"), primary.behind("standby")
+			primary.must(primary.client.CreateSlot(short(t), slot))
+			standby.must(standby.dataDir.BaseBackup(short(t), primary.source(false, slot), postgresql.BackupMetadata{}, nil))
+			standby.restartWithHints(postgresql.Fast, recovery, "")
+			standby.wantHints("after a base backup", ofPrimary)
+
+			standby.restartWithHints(postgresql.Fast, recovery, own)
+			standby.wantRewindable("with a setting that differs from the primary's", false)
+			standby.restartWithHints(postgresql.Immediate, recovery, "")
+			standby.wantHints("after a crash", own)
+
+			standby.query("select pg_promote()")
+			standby.wantRewindable("after its promotion", own == "on")
+			standby.restartWithHints(postgresql.Immediate, nil, "")
+			standby.wantHints("after a crash as a primary", own)
+		})
+	}
+}
+
+// startWithoutHints restarts the keeper's instance as 0.17 would run it, and lets a new keeper process adopt it.
+func startWithoutHints(t *testing.T, k *harness.Keeper) {
+	t.Helper()
+	k.Kill()
+	k.StopPostgres()
+	log := filepath.Join(t.TempDir(), "postgres.log")
+	must(t, exec.Command(filepath.Join(harness.PGBin(), "pg_ctl"), "start", "-D", k.PGDir(), "-l", log).Run())
+	k.Start()
+}
+
+func TestDefaultHintsCauseNoRestartAndStayOutOfTheSpec(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"automaticPgRestart": true})})
+	master, standby := pair(c)
+	master.SQL().AwaitQuery(waitTimeout, hintsQuery, "on")
+	standby.SQL().AwaitQuery(waitTimeout, hintsQuery, "on")
+
+	harness.Await(t, waitTimeout, "usePgrewind is known to need no restart", func() (string, bool) {
+		preview := c.Ctl("update", "--dry-run", "--patch", `{"usePgrewind": true}`)
+		return preview, !strings.Contains(preview, "must be restarted")
+	})
+
+	c.Sentinels[0].Stop()
+	startWithoutHints(t, standby)
+	startWithoutHints(t, master)
+	c.Sentinels[0].Start()
+	pids := []int{master.Postmaster(), standby.Postmaster()}
+	c.Patch(`{"pgParameters": {"work_mem": "5MB"}}`)
+	for _, k := range c.Keepers {
+		k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
+	}
+	c.AwaitHealthy(waitTimeout, 2)
+	c.AwaitHeartbeats(waitTimeout, master, standby)
+	for i, k := range []*harness.Keeper{master, standby} {
+		if got := k.SQL().Query(hintsQuery); got != "off" || k.Postmaster() != pids[i] {
+			t.Errorf("%s after a reload: wal_log_hints is %q, restarted: %t", k.UID, got, k.Postmaster() != pids[i])
+		}
+	}
+	if problems := c.Problems("doctor"); event.Contains(problems, event.RestartPending) {
+		t.Errorf("doctor reports %v", problems)
+	}
+
+	c.Ctl("switchover", "--yes", "--to="+standby.UID)
+	c.AwaitHealthy(waitTimeout, 2)
+	master.SQL().AwaitQuery(waitTimeout, hintsQuery, "on") // it was shut down cleanly
+	standby.SQL().AwaitQuery(waitTimeout, hintsQuery, "off")
+	if data := c.Ctl("clusterdata", "read"); strings.Contains(data, conf.WALLogHints) {
+		t.Errorf("the cluster data has the parameter: %s", data)
+	}
+}
+
+// protocol.md K37.
+func TestUsePgrewindTurnsHintsOnAtARestartButNotAtACrash(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{conf.WALLogHints: "off"}),
+	})})
+	k := c.Keepers[0]
+	k.SQL().AwaitQuery(waitTimeout, hintsQuery, "off")
+	c.Patch(`{"usePgrewind": true}`)
+	k.SQL().AwaitQuery(waitTimeout, hintsQuery, "off, pending")
+
+	mark := k.Mark()
+	k.KillAllOfPostgres()
+	k.AwaitLog(waitTimeout, mark, "automatic recovery in progress")
+	c.AwaitHealthy(waitTimeout, 1)
+	c.AwaitHeartbeats(waitTimeout, k)
+	k.SQL().AwaitQuery(waitTimeout, "show wal_log_hints", "off")
+
+	c.Paste(waitTimeout, c.AwaitRemedy(waitTimeout, "doctor", "restart --pending"))
+	k.SQL().AwaitQuery(waitTimeout, hintsQuery, "on")
+}
