@@ -20,7 +20,8 @@ type Program struct {
 // them; no decision depends on them, except that an election prefers matching Collations.
 type Checkup struct {
 	Time time.Time `json:"time"`
-	// Volumes are the file systems that hold the data, its WAL and its tablespaces. Each heartbeat updates them.
+	// Volumes are the file systems that hold the data, its WAL and its tablespaces, in that order. Each heartbeat
+	// updates them.
 	Volumes []Volume `json:"volumes,omitempty"`
 	// RetainingSlots are the replication slots that fill the disk, or are inactive and retain much WAL. The largest is
 	// first. Each heartbeat updates them.
@@ -31,13 +32,14 @@ type Checkup struct {
 	SuperuserAuth string `json:"superuserAuth,omitempty"`
 	// ReplicationAuth is the method by which pg_hba.conf admits the replication user from other hosts.
 	ReplicationAuth string `json:"replicationAuth,omitempty"`
+	// ResyncWithoutAside reports that the keeper deletes its old data first if a base backup doesn't fit beside it.
+	ResyncWithoutAside bool `json:"resyncWithoutAside,omitempty"`
 
 	// The remaining fields are set only if the instance responds; otherwise Settings is nil.
 
 	// Settings are the effective values of CheckupSettings, by name.
 	Settings map[string]string `json:"settings,omitempty"`
-	// DataSize is the size of all databases in bytes, measured at most an hour ago.
-	DataSize int64 `json:"dataSize,omitempty"`
+	Sizes
 	// NoArchiving reports that archiving is on but has no command.
 	NoArchiving bool `json:"noArchiving,omitempty"`
 	// ReadOnlyDatabases names up to ten databases whose transactions are read-only by default.
@@ -52,6 +54,16 @@ type Checkup struct {
 	RemoteApply []CommitSetting `json:"remoteApply,omitempty"`
 	// StoppedSubscriptions are a primary's subscriptions that replicate no table, such as "orders in database shop".
 	StoppedSubscriptions []string `json:"stoppedSubscriptions,omitempty"`
+}
+
+// Sizes are in bytes. They are measured once an hour, and when the free space of a disk has changed.
+type Sizes struct {
+	// DataSize is the size of all databases.
+	DataSize int64 `json:"dataSize,omitempty"`
+	// TablespaceSizes has the part of DataSize that is in each of the users' tablespaces, by OID.
+	TablespaceSizes map[string]uint64 `json:"tablespaceSizes,omitempty"`
+	// WALSize is the size of the files in pg_wal.
+	WALSize uint64 `json:"walSize,omitempty"`
 }
 
 // CommitSetting is an object that has its own value of synchronous_commit.

@@ -9,6 +9,8 @@ type Volume struct {
 	Total uint64 `json:"total"`
 	// HoldsWAL reports that pg_wal is on this file system.
 	HoldsWAL bool `json:"holdsWAL,omitempty"`
+	// Tablespaces has the OIDs of the users' tablespaces on this file system.
+	Tablespaces []string `json:"tablespaces,omitempty"`
 	// Fsync is the latest latency of writing and syncing one block; 0 if that failed.
 	Fsync time.Duration `json:"fsync,omitempty"` // nanoseconds in JSON
 }

@@ -1,5 +1,11 @@
 package event
 
+// turnOnRewind is the action that spares a diverged master its base backup.
+var turnOnRewind = Action{
+	Do:      "let pg_rewind discard what only the old master has",
+	Command: `stolonctl update --patch '{"usePgrewind":true}'`,
+}
+
 // doctorProblems has the problems that only "stolonctl doctor" reports.
 var doctorProblems = []Definition{
 	// Failover.
@@ -124,12 +130,28 @@ var doctorProblems = []Definition{
 	{
 		Name: "LowSpaceForBaseBackup", Code: "low-space-for-base-backup", Class: ClassProblem, Severity: Warning,
 		Text: "a keeper has no space for a base backup next to its own data",
-		Message: "These keepers have no space for a copy of the master's data ({size}) beside their own: " +
+		Message: "These keepers have no space for a copy of the master's data beside their own: " +
 			"{keepers}. If they need a copy after a failover, they can't rejoin.",
-		Params: []string{"size", "keepers"},
+		Params: []string{"keepers"},
 		Remedy: []Action{
 			{Do: "free space, or start them with --resync-without-aside, which deletes the old data first"},
 		},
+	},
+	{
+		Name: "LowSpaceAfterCrash", Code: "low-space-after-crash", Class: ClassProblem, Severity: Warning,
+		Text: "usePgrewind is off, and a keeper has no space for the base backup that a crash can cost",
+		Message: "Because usePgrewind is off, a master that crashes may need a base backup beside its old data. These " +
+			"keepers have no space for that, and would stay down until you act: {keepers}.",
+		Params: []string{"keepers"},
+		Remedy: []Action{turnOnRewind, {Do: "otherwise, enlarge their disks"}},
+	},
+	{
+		Name: "LowSpaceForRewind", Code: "low-space-for-rewind", Class: ClassProblem, Severity: Warning,
+		Text: "a keeper has no space for the WAL that pg_rewind copies",
+		Message: "pg_rewind copies the new master's WAL before it removes the old one's. These keepers have no space " +
+			"for that: {keepers}. After a crash they may need a base backup, even with usePgrewind.",
+		Params: []string{"keepers"},
+		Remedy: []Action{{Do: "enlarge those disks, or keep less WAL (max_wal_size, wal_keep_size, maxRetainedWal)"}},
 	},
 	{
 		Name: "NoArchive", Code: "no-archive", Class: ClassProblem, Severity: Warning,
@@ -237,13 +259,10 @@ var doctorProblems = []Definition{
 	{
 		Name: "RewindOff", Code: "rewind-off", Class: ClassProblem, Severity: Note,
 		Text: "usePgrewind is off, so a crash of the master can cost a base backup",
-		Message: "Because usePgrewind is off, a master that crashes and is replaced must copy all data, unless it has " +
-			"checksums or wal_log_hints and its successor has received all of its WAL. Synchronous commits wait for that " +
-			"copy if no other standby is left.",
-		Remedy: []Action{{
-			Do:      "let pg_rewind discard what only the old master has, from PostgreSQL's next restart on",
-			Command: `stolonctl update --patch '{"usePgrewind":true}'`,
-		}},
+		Message: "Because usePgrewind is off, a master that crashes must copy all data if its successor lacks some of " +
+			"its WAL, or if it has neither checksums nor wal_log_hints. Synchronous commits wait for that copy if no " +
+			"other standby is left.",
+		Remedy: []Action{turnOnRewind},
 	},
 	{
 		Name: "RewindImpossible", Code: "rewind-impossible", Class: ClassProblem, Severity: Warning,

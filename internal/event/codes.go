@@ -158,6 +158,8 @@ const (
 	StoreSlow                  Code = "store-slow"
 	DiskFillsUp                Code = "disk-space-low"
 	LowSpaceForBaseBackup      Code = "low-space-for-base-backup"
+	LowSpaceAfterCrash         Code = "low-space-after-crash"
+	LowSpaceForRewind          Code = "low-space-for-rewind"
 	NoArchive                  Code = "no-archive"
 	UnlimitedSlots             Code = "unlimited-slots"
 	NoWALRetention             Code = "no-wal-retention"

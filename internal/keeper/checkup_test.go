@@ -55,6 +55,41 @@ func TestCheckupsArePublished(t *testing.T) {
 	})
 }
 
+// "stolonctl doctor" compares the size with the free space, so it is measured again after a bulk load.
+func TestSizeIsMeasuredAgainWhenADiskFills(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		var used, sizes atomic.Int64
+		h.checkup = func(_ context.Context, size bool) (cluster.Checkup, error) {
+			if size {
+				sizes.Add(1)
+			}
+			return cluster.Checkup{Sizes: cluster.Sizes{DataSize: used.Load()}}, nil
+		}
+		h.disks = func(func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
+			free := uint64(100e9 - used.Load())
+			return []postgresql.Disk{{Volume: cluster.Volume{Path: "/data", Free: free, Total: 100e9}}}, nil
+		}
+		h.create(master(), nil)
+		h.start()
+		defer h.stop()
+		settle(time.Minute)
+
+		before := sizes.Load()
+		used.Store(1e9)
+		settle(10 * time.Minute)
+		if sizes.Load() != before {
+			t.Error("the size was measured again after a change of 1 %")
+		}
+
+		used.Store(60e9)
+		settle(30 * time.Second)
+		if got := h.info().Checkup.DataSize; got != 60e9 {
+			t.Errorf("after a bulk load, the size is %d, want 60e9", got)
+		}
+	})
+}
+
 func TestSizeQueryThatTimesOutIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)

@@ -68,7 +68,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkStoreSpace,
 	checkStoreLatency,
 	checkDiskSpace,
-	checkBaseBackupSpace,
+	checkRejoinSpace,
 	checkArchiving,
 	checkSlotLimit,
 	checkRetention,

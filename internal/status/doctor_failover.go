@@ -46,7 +46,7 @@ func checkSpareSyncStandby(f Facts) []event.Problem {
 	}
 
 	required := int(settings.MinSynchronousStandbys)
-	available := len(f.keepersWhere(func(k Keeper) bool { return k.Sync != "" && k.Sync != Async }))
+	available := f.Report.possibleSyncStandbys()
 	if available == 0 || available > required {
 		return nil // without any standby, the report already says that writes are blocked
 	}

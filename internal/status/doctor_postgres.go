@@ -38,22 +38,6 @@ func checkDiskSpace(f Facts) []event.Problem {
 	return problems
 }
 
-// checkBaseBackupSpace finds keepers without space for a base backup next to their old data. A keeper needs space for
-// both, because it keeps the old data until the backup is complete.
-func checkBaseBackupSpace(f Facts) []event.Problem {
-	needed := uint64(f.checkup(f.Report.Master).DataSize)
-	var keepers []string
-	for _, k := range f.Report.presentKeepers() {
-		if volumes := f.checkup(k.UID).Volumes; len(volumes) > 0 && volumes[0].Free < needed {
-			keepers = append(keepers, fmt.Sprintf("%s (%s free)", k.UID, FormatBytes(volumes[0].Free)))
-		}
-	}
-	if len(keepers) == 0 {
-		return nil
-	}
-	return []event.Problem{event.LowSpaceForBaseBackup.Problem(FormatBytes(needed), commaList(keepers))}
-}
-
 // checkArchiving reports that the master doesn't archive its WAL, unless the cluster spec turns archive_mode off.
 func checkArchiving(f Facts) []event.Problem {
 	settings := f.settings()

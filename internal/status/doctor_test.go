@@ -60,8 +60,8 @@ func healthy() facts {
 		f.Data.Keepers[uid] = &cluster.Keeper{UID: uid}
 		f.Data.DBs["db"+uid[6:]] = &cluster.DB{UID: "db" + uid[6:], Spec: &cluster.DBSpec{KeeperUID: uid}}
 		f.Keepers[uid] = cluster.KeeperInfo{UID: uid, Program: program, Checkup: &cluster.Checkup{
-			Volumes:  []cluster.Volume{{Path: "/data", Free: 60 * gigabyte, Total: 100 * gigabyte}},
-			DataSize: 30 * gigabyte,
+			Volumes: []cluster.Volume{{Path: "/data", Free: 60 * gigabyte, Total: 100 * gigabyte}},
+			Sizes:   cluster.Sizes{DataSize: 30 * gigabyte},
 			Settings: map[string]string{
 				"max_connections":     "100",
 				"data_checksums":      "on",
@@ -245,7 +245,7 @@ func TestFindings(t *testing.T) {
 		}, 0, "", ""},
 		{"no room for a copy", func(f *facts) {
 			f.Keepers["keeper1"].Checkup.Volumes[0].Free = 20 * gigabyte
-		}, event.Warning, "low-space-for-base-backup", "master's data (30 GB) beside their own: keeper1 (20 GB free)"},
+		}, event.Warning, "low-space-for-base-backup", "their own: keeper1 (30 GB needed at /data, 20 GB free)"},
 		{"no archiving", func(f *facts) {
 			f.Keepers["keeper0"].Checkup.Settings["archive_mode"] = "off"
 		}, event.Warning, "no-archive", ""},

@@ -104,6 +104,9 @@ func (b *builder) describeFailover(f Failover) string {
 	if f.Warning != "" {
 		text += " However, " + f.Warning + "."
 	}
+	if risk := b.describeRejoinRisk(); risk != "" {
+		text += " " + risk
+	}
 
 	replay := valueOrZero(b.Keepers[f.Successor].PostgresState).Stages.Get(cluster.StageReplay)
 	if backlog := describeReplayBacklog(replay); backlog != "" {

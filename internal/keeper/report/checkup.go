@@ -23,13 +23,12 @@ const (
 	checkupRetryInterval = 5 * time.Second
 	// checkupPollInterval is how soon a new postmaster gets a checkup. It may have loaded other collation libraries.
 	checkupPollInterval = time.Second
-	dataSizeInterval    = time.Hour
 )
 
 // RunCheckups periodically collects the facts that "stolonctl doctor" evaluates. The next heartbeat publishes them.
 func (r *Reporter) RunCheckups(ctx context.Context) {
-	var dataSize int64
-	var measuredAt mono.Time
+	var sizes cluster.Sizes
+	var measured sizesMeasurement
 	var dueAt mono.Time
 	var checkedPID int
 	var checkedPrimary bool
@@ -45,6 +44,10 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 			parameters = report.FileParameters
 			dueAt = min(dueAt, now.Add(checkupRetryInterval))
 		}
+		volumes := r.opts.Disks.Volumes()
+		if measured.isOutdated(now, volumes) {
+			dueAt = min(dueAt, now.Add(checkupRetryInterval))
+		}
 
 		restarted := report.Queried && report.PID != checkedPID
 		promoted := report.Queried && report.Primary && !checkedPrimary // some facts exist only on a primary
@@ -53,12 +56,13 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 		} else if now < dueAt && report.HasAsides == hadAsides {
 			continue
 		}
-		measure := measuredAt.IsZero() || now.Sub(measuredAt) >= dataSizeInterval
+		measure := measured.isDue(now, volumes)
 
 		checkupCtx, cancel := r.opts.Snapshots.Cluster().WithRequestTimeout(ctx)
 		checkup, err := r.opts.Checkup(checkupCtx, measure)
-		if measure && checkupCtx.Err() != nil {
-			measuredAt = now // with millions of files the next attempt would time out too
+		timedOut := checkupCtx.Err() != nil // with millions of files the next attempt would time out too
+		if measure && (err == nil || timedOut) {
+			measured = sizesMeasurement{at: now, took: r.opts.Clock.Since(now), volumes: volumes}
 		}
 		cancel()
 		if ctx.Err() != nil {
@@ -71,9 +75,9 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 			checkup.Collations = collations
 		} else {
 			if measure {
-				dataSize, measuredAt = checkup.DataSize, now
+				sizes = checkup.Sizes
 			}
-			checkup.DataSize = dataSize
+			checkup.Sizes = sizes
 			collations = checkup.Collations
 			dueAt = now.Add(checkupInterval)
 			if len(checkup.StoppedSubscriptions) > 0 {
@@ -89,6 +93,7 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 		checkup.Time = cluster.Published(time.Now())
 		checkup.SuperuserAuth = string(r.opts.Setup.Superuser.Method)
 		checkup.ReplicationAuth = string(r.opts.Setup.Replication.Method)
+		checkup.ResyncWithoutAside = r.opts.ResyncWithoutAside
 		r.lastCheckup.Set(&checkup)
 		r.opts.Changed.Notify()
 	}

@@ -66,6 +66,8 @@ type Options struct {
 	Setup    conf.Setup
 	InPod    bool
 
+	ResyncWithoutAside bool
+
 	Snapshots     snapshot.Source
 	Postmaster    Postmaster
 	Client        Client

@@ -13,8 +13,12 @@ import (
 	"stolon/internal/postgresql/proc"
 )
 
-// databaseSizeQuery returns the total size of all databases. The server stats each of their files.
-const databaseSizeQuery = "select (select sum(pg_database_size(oid)) from pg_database)::bigint"
+// sizesQuery returns the fields of cluster.Sizes. The server stats each file.
+const sizesQuery = `select
+	(select sum(pg_database_size(oid)) from pg_database)::bigint,
+	(select coalesce(json_object_agg(oid, pg_tablespace_size(oid)), '{}') from pg_tablespace
+		where spcname not in ('pg_default', 'pg_global')),
+	(select coalesce(sum(size), 0) from pg_ls_waldir())::bigint`
 
 // collationsQuery returns Checkup.Collations. All collations of a library have its version, except C and its variants.
 // The format's argument is a query for the collations of the databases, which need not be in pg_collation.
@@ -59,8 +63,8 @@ const readOnlyDatabasesQuery = `
 		(select setting from pg_file_settings where lower(name) = 'default_transaction_read_only' and applied))::bool
 	order by 1 limit 10`
 
-// Checkup collects the facts that "stolonctl doctor" evaluates. The size of the databases is expensive to compute, and
-// is included only if withSize is set. It uses a connection of its own, so that no step of the keeper waits for a
+// Checkup collects the facts that "stolonctl doctor" evaluates. The sizes are expensive to compute, and
+// are included only if withSize is set. It uses a connection of its own, so that no step of the keeper waits for a
 // checkup. Even if the instance is down, it finds out whether another minor release has been installed.
 func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, error) {
 	c.local.programs.RefreshMinorVersion(ctx)
@@ -86,13 +90,21 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 		if err := queryCheckup(ctx, conn, major, &checkup); err != nil || !withSize {
 			return err
 		}
-		return conn.QueryRowContext(ctx, databaseSizeQuery).Scan(&checkup.DataSize)
+		return querySizes(ctx, conn, &checkup.Sizes)
 	})
 	if err != nil {
 		return cluster.Checkup{}, fmt.Errorf("checkup: %w", err)
 	}
 	checkup.StoppedSubscriptions = c.stoppedSubscriptions(ctx, subscriptions)
 	return checkup, nil
+}
+
+func querySizes(ctx context.Context, conn *sql.Conn, sizes *cluster.Sizes) error {
+	var tablespaces []byte
+	if err := conn.QueryRowContext(ctx, sizesQuery).Scan(&sizes.DataSize, &tablespaces, &sizes.WALSize); err != nil {
+		return err
+	}
+	return json.Unmarshal(tablespaces, &sizes.TablespaceSizes)
 }
 
 func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Checkup) error {

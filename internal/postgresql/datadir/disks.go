@@ -31,7 +31,7 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 	begin(r.Path(), nil)
 	var disks []postgresql.Disk
 	var errs []error
-	seen := map[uint64]bool{} // by device
+	seen := map[uint64]int{} // the index in disks, by device
 	var walFile unix.Stat_t
 	hasWAL := unix.Stat(string(r.pgWAL), &walFile) == nil
 	for _, dir := range storageDirs(r.layout) {
@@ -45,10 +45,15 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 			errs = append(errs, fmt.Errorf("free space of %s: %w", dir.path, err))
 			continue
 		}
-		if seen[file.Dev] {
+		var tablespaces []string
+		if dir.use == postgresql.HoldsTablespace {
+			tablespaces = []string{filepath.Base(dir.path)}
+		}
+		if i, isSeen := seen[file.Dev]; isSeen {
+			disks[i].Tablespaces = append(disks[i].Tablespaces, tablespaces...)
 			continue
 		}
-		seen[file.Dev] = true
+		seen[file.Dev] = len(disks)
 
 		begin(path, func() uint64 { return fileutil.BytesWritten(file.Dev) })
 		blockSize := uint64(usage.Bsize)
@@ -56,6 +61,7 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 			Volume: cluster.Volume{Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize},
 			Use:    dir.use,
 		}
+		disk.Tablespaces = tablespaces
 		disk.HoldsWAL = hasWAL && file.Dev == walFile.Dev
 		disk.Fsync, err = timeFsync(path)
 		if disk.WriteFailure = classifyWriteError(err); disk.WriteFailure != "" {
