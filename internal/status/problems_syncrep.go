@@ -54,11 +54,10 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 			causes = append(causes, k.UID+" "+k.whyNotConfirming())
 		}
 	}
-	var awaitsReplay bool
 	commits, stalled := b.stall(master, cluster.StageCommit)
-	if stalled && commits.Cause == cluster.WaitsForStandby && len(causes) == 0 {
+	awaitsConnectedStandby := stalled && commits.Cause == cluster.WaitsForStandby && len(causes) == 0
+	if awaitsConnectedStandby {
 		causes = append(causes, b.describeSlowConfirmation(commits))
-		awaitsReplay = commits.AwaitsReplay
 	}
 	if len(causes) == 0 {
 		return nil
@@ -68,12 +67,16 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 	switch {
 	case master.IsAbsent():
 		remedy[0].Do = "repair that standby, or start the master's keeper, without which no other standby can replace it"
-	case awaitsReplay: // a standby that flushes WAL stays listed even with minSynchronousStandbys 0
+	case awaitsConnectedStandby && commits.AwaitsReplay:
 		remedy = []event.Action{
 			{Do: "find what holds up that standby's replay, in its PostgreSQL's log and in pg_stat_activity"},
 			patchSpec("let commits wait only for its flush, so that reads on it may be stale",
 				`{"pgParameters": {"synchronous_commit": "on"}}`),
 		}
+	case awaitsConnectedStandby:
+		// Its disk may only be saturated, which is no reason to give up durability. If it hangs, wal_sender_timeout
+		// disconnects it.
+		remedy[0].Do = "check that standby's disk, its WAL receiver, and the network between it and the master"
 	case required > 0 && !isMasterNew(b): // otherwise a standby will connect shortly
 		remedy = append(remedy, allowWritesWithoutStandby)
 	}
