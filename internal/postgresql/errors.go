@@ -110,6 +110,9 @@ func LoginOf(err error) cluster.Login {
 	return cluster.Login{Failure: failed.Failure, Error: strings.TrimPrefix(failed.Cause.Error(), "pq: ")}
 }
 
+// ErrCatalogLocked means that a standby can't be queried, because replay has locked a system catalog.
+var ErrCatalogLocked = errors.New("the standby waits for the end of a transaction that has locked a system catalog")
+
 // ErrStandbyHangs reports that a standby is too slow or too full for a sample, and neither receives nor replays WAL.
 var ErrStandbyHangs = errors.New("the standby neither receives nor replays WAL")
 

@@ -21,6 +21,8 @@ type Observation struct {
 	Queried bool
 	// SampleTimedOut reports that the instance has not answered them within the request timeout.
 	SampleTimedOut bool
+	// SampleAwaitsLock reports that they were given up, because a standby's replay has locked a system catalog.
+	SampleAwaitsLock bool
 	// StandbyHangs reports that they have failed with ErrStandbyHangs, and that no locked system catalog explains that.
 	StandbyHangs bool
 	// Sample is zero unless HasSample is true.

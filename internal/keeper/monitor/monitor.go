@@ -179,6 +179,7 @@ func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err er
 			m.log.Debug("the instance does not respond", zap.Error(err))
 			r.SampleLogin = postgresql.LoginOf(err)
 			r.SampleTimedOut = errors.Is(err, context.DeadlineExceeded)
+			r.SampleAwaitsLock = errors.Is(err, postgresql.ErrCatalogLocked)
 			r.StandbyHangs = errors.Is(err, postgresql.ErrStandbyHangs)
 		}
 		if r.Queried {

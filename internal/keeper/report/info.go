@@ -171,7 +171,7 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		st.Stages = withReceiveError(report.Stages, r.upstreamLogin.Get().external)
 	}
 	if report.Running && !s.Shutdown.Stopping {
-		isLate := report.SampleTimedOut || (report.HasSample() && isStale(s, in.Now))
+		isLate := report.SampleTimedOut || report.SampleAwaitsLock || (report.HasSample() && isStale(s, in.Now))
 		st.SamplesTimeOut = isLate && !st.Healthy && !st.Login.IsFatal()
 		r.opts.Commits().AddTo(st, in.Now)
 	}

@@ -25,16 +25,13 @@ func (e endpoint) lockTimeout() time.Duration {
 	return 0
 }
 
-// errCatalogLocked means that a standby can't be queried, because replay has locked a system catalog.
-var errCatalogLocked = errors.New("the standby waits for the end of a transaction that has locked a system catalog")
-
 // unlessCatalogLocked calls f, and cancels it if the server is a standby that keeps the superuser waiting for a lock.
 // While that wait lasts, later calls fail at once, and the server counts as accepting no connections (protocol.md K32).
 //
 // A standby keeps the locks of its master's open transactions. If the master has died, only a promotion releases them.
 func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f func(context.Context) error) error {
 	if l.tracker.AwaitsLock() && e.mayBeStandby() {
-		return errCatalogLocked
+		return postgresql.ErrCatalogLocked
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -43,14 +40,14 @@ func (l *localServer) unlessCatalogLocked(ctx context.Context, e endpoint, f fun
 		l.slowQueries.Add(1)
 		context.AfterFunc(ctx, func() { l.slowQueries.Add(-1) })
 		if e.mayBeStandby() && l.tracker.FindLockWaiter(e.config.User, e.databases) {
-			cancel(errCatalogLocked)
+			cancel(postgresql.ErrCatalogLocked)
 		}
 	})
 	defer check.Stop()
 
 	err := f(ctx)
-	if err != nil && errors.Is(context.Cause(ctx), errCatalogLocked) {
-		return errCatalogLocked
+	if err != nil && errors.Is(context.Cause(ctx), postgresql.ErrCatalogLocked) {
+		return postgresql.ErrCatalogLocked
 	}
 	return err
 }
