@@ -114,6 +114,9 @@ func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 	if b.lacksSpace(k) {
 		remedy = []event.Action{k.makeRoom(), k.readLog()}
 	}
+	if k.Role == Master && b.Switchover != nil {
+		return remedy // the switchover stops it, and starts it again if it is rolled back
+	}
 	if k.Role == Master && k.State == NotReady {
 		return append(remedy, b.failMaster("replace it now")...)
 	}
