@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 // sample has the kinds of work that run on each commit, by the name of their conditions.
 var sample = map[string][]string{
 	"18-async-slow-idle-reading": {"vector-index", "bulk-load"},
-	"15-sync-slow-idle-writing":  {"database-copy", "migration"},
+	"15-sync-slow-idle-writing":  {"migration"},
 }
 
 func TestWorkloads(t *testing.T) {

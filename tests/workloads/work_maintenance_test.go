@@ -199,7 +199,6 @@ func setFsync(r *run, value string) {
 // A standby with a slow disk needs 20 s to replay the one record of such a copy. Meanwhile a report on the target
 // ignores signals, because it is being compiled. Only PostgreSQL 15 has the compiler here.
 func databaseCopy() work {
-	const interval = 10 * time.Second
 	var sums []string
 	for i := range 600 {
 		sums = append(sums, fmt.Sprintf("sum(case when n %% %d = 0 then n * %d else n / %[1]d end)", i+1, i))
@@ -209,12 +208,7 @@ func databaseCopy() work {
 		name:    "database-copy",
 		prepare: creates(table("orders", 320_000)),
 		clients: []client{
-			{name: "copier", database: "postgres", round: func(ctx context.Context, s *session) error {
-				// The copies stay, because the report would really block the replay of DROP DATABASE.
-				err := s.exec(ctx, fmt.Sprintf("create database copy_%d template %s strategy file_copy", s.rounds, appDatabase))
-				mono.Sleep(ctx, interval)
-				return err
-			}},
+			{name: "copier", database: "postgres", superuser: true, round: copyDatabase},
 			{name: "report", endpoint: target, database: "postgres", round: statements(
 				"set jit_above_cost = 0; set jit_inline_above_cost = 0; set jit_optimize_above_cost = 0",
 				"select pg_sleep(1), "+strings.Join(sums, ", ")+" from generate_series(1, 10) n",
@@ -223,6 +217,25 @@ func databaseCopy() work {
 		situation: onTarget(`select from pg_ls_dir('base') dir
 			where dir not in (select oid::text from pg_database) and dir <> 'pgsql_tmp'`),
 	}
+}
+
+// copyDatabase copies the application's database, and waits until the standbys have done so too. No copy is dropped,
+// and none begins during the switchover, because the report would really block the replay of either. Commits that wait
+// for that replay justify a kill (protocol.md K21).
+func copyDatabase(ctx context.Context, s *session) error {
+	const interval = 5 * time.Second
+	if s.run.observer.isSwitchoverRequested() {
+		return nil
+	}
+
+	err := s.exec(ctx, fmt.Sprintf("create database copy_%d template %s strategy file_copy", s.rounds, appDatabase),
+		`do $$ declare copied pg_lsn := pg_current_wal_flush_lsn(); begin
+			while exists (select from pg_stat_replication where replay_lsn < copied) loop
+				perform pg_sleep(0.2);
+			end loop;
+		end $$`)
+	mono.Sleep(ctx, interval)
+	return err
 }
 
 func dumpAndRestore() work {
