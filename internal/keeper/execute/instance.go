@@ -251,7 +251,8 @@ func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeo
 		timeout = min(timeout, unresponsiveStopTimeout)
 	}
 
-	err := i.whileCheckpointing(ctx, timeout, func(ctx context.Context) error { return i.process.Stop(ctx, mode) })
+	stop := func(ctx context.Context) error { return i.process.Stop(ctx, mode) }
+	err := i.whileWriting(ctx, timeout, checkpointWrites, stop)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
@@ -262,20 +263,31 @@ func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeo
 	return i.process.Stop(immediateCtx, postgresql.Immediate)
 }
 
-// whileCheckpointing calls stop with a context that ends when the checkpointer has written nothing for the timeout.
-// Crash recovery would take longer than the rest of a shutdown checkpoint.
-func (i *instance) whileCheckpointing(
-	ctx context.Context, timeout time.Duration, stop func(context.Context) error,
+// shutdownWrites returns the MiB that count as the progress of a shutdown.
+type shutdownWrites func(postgresql.DataDirStatus) uint64
+
+// checkpointWrites always count, because crash recovery would take longer than the rest of a shutdown checkpoint.
+func checkpointWrites(dir postgresql.DataDirStatus) uint64 { return dir.CheckpointedMiB }
+
+// allWrites includes those of a backend that has yet to notice the shutdown, as while it writes the graph of an HNSW
+// index, and those of a saturated device, behind which one fsync can take many seconds.
+func allWrites(dir postgresql.DataDirStatus) uint64 {
+	return dir.CheckpointedMiB + dir.BackendsWroteMiB + dir.DeviceWroteMiB
+}
+
+// whileWriting calls stop with a context that ends when the writes have not increased for the timeout.
+func (i *instance) whileWriting(
+	ctx context.Context, timeout time.Duration, writes shutdownWrites, stop func(context.Context) error,
 ) error {
 	var advancedAt mono.Time
 	written := uint64(math.MaxUint64) // the first value includes earlier checkpoints
-	watchCheckpointer := func(ctx context.Context) error {
+	watchWrites := func(ctx context.Context) error {
 		for mono.Sleep(ctx, checkpointPollInterval) {
 			if dir, err := i.dataDir.Inspect(ctx); err == nil {
-				if dir.CheckpointedMiB > written {
+				if writes(dir) > written {
 					advancedAt = i.clock()
 				}
-				written = dir.CheckpointedMiB
+				written = writes(dir)
 			}
 		}
 		return ctx.Err()
@@ -286,7 +298,7 @@ func (i *instance) whileCheckpointing(
 	var watcher sync.WaitGroup
 	var stalled bool
 	watcher.Go(func() {
-		_ = i.clock.WhileAdvancing(stopCtx, timeout, func() mono.Time { return advancedAt }, watchCheckpointer)
+		_ = i.clock.WhileAdvancing(stopCtx, timeout, func() mono.Time { return advancedAt }, watchWrites)
 		stalled = stopCtx.Err() == nil
 		cancel()
 	})

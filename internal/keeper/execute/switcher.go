@@ -46,7 +46,9 @@ type switcher struct {
 		RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
 	}
 	instance interface {
-		whileCheckpointing(ctx context.Context, timeout time.Duration, stop func(context.Context) error) error
+		whileWriting(
+			ctx context.Context, timeout time.Duration, writes shutdownWrites, stop func(context.Context) error,
+		) error
 		resetInstance()
 	}
 
@@ -126,8 +128,14 @@ func (s *switcher) stopForSwitchover(ctx context.Context, step reconcile.StopFor
 	if s.snapshots.Shutdown().Draining { // a keeper that must stop has nothing to roll back to
 		timeout = StopTimeout
 	}
+	// A shutdown can't be withdrawn, so giving it up crashes the instance. A healthy master is spared that while its
+	// backends or its disk are still working (protocol.md W1).
+	writes := checkpointWrites
+	if sw.IsOptional() {
+		writes = allWrites
+	}
 	var position wal.LSN
-	err := s.instance.whileCheckpointing(ctx, timeout, func(ctx context.Context) (err error) {
+	err := s.instance.whileWriting(ctx, timeout, writes, func(ctx context.Context) (err error) {
 		position, err = s.process.StopForSwitchover(ctx, conf.ApplicationName(sw.Target))
 		return err
 	})

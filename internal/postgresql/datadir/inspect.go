@@ -120,6 +120,9 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 			status.RecoveryScan = position.Scan
 			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
 		}
+		if file.Status == proc.StatusStopping {
+			r.addShutdownWrites(&status, postmaster)
+		}
 		if status.StandbySignal || status.State != postgresql.InProduction {
 			status.RunsRestoreCommand = postmaster.StartupRunsCommand()
 		}
@@ -193,4 +196,14 @@ func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
 		StandbySignal:      fileutil.Exists(r.layout.Path(layout.StandbySignal)),
 		RecoverySignal:     fileutil.Exists(r.layout.Path(layout.RecoverySignal)),
 	}, nil
+}
+
+// addShutdownWrites adds what shows the progress of a shutdown, apart from the writes of its checkpoint.
+func (r *Reader) addShutdownWrites(status *postgresql.DataDirStatus, postmaster *proc.Process) {
+	status.BackendsWroteMiB = postmaster.BackendWrites() >> 20
+
+	var dir unix.Stat_t
+	if postmaster.ShutdownAwaitsDisk() && unix.Stat(r.Path(), &dir) == nil {
+		status.DeviceWroteMiB = fileutil.BytesWritten(dir.Dev) >> 20
+	}
 }

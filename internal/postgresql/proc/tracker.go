@@ -211,11 +211,35 @@ func (p *Process) CheckpointerWrites() uint64 {
 // HasOnlyLastChildren reports whether a postmaster has no children but those that outlive its shutdown checkpoint,
 // and its checkpointer doesn't wait for a disk (PostmasterStateMachine in postmaster.c).
 func (p *Process) HasOnlyLastChildren() bool {
-	last := []string{"checkpointer", "walsender", "archiver", "logger", "stats collector", "io worker"}
 	return !slices.ContainsFunc(children(p.PID), func(pid int) bool {
-		isLast := slices.ContainsFunc(last, func(backendType string) bool { return hasType(pid, backendType) })
-		return (!isLast && Title(pid) != "") || (hasType(pid, "checkpointer") && stateOf(pid) == "D")
+		return (!isLastChild(pid) && Title(pid) != "") || (hasType(pid, "checkpointer") && stateOf(pid) == "D")
 	})
+}
+
+// isLastChild reports whether a child of the postmaster outlives the shutdown checkpoint.
+func isLastChild(pid int) bool {
+	last := []string{"checkpointer", "walsender", "archiver", "logger", "stats collector", "io worker"}
+	return slices.ContainsFunc(last, func(backendType string) bool { return hasType(pid, backendType) })
+}
+
+// ShutdownAwaitsDisk reports whether a process on which the shutdown checkpoint depends waits for a disk. The
+// postmaster itself flushes postmaster.pid before it signals its children.
+func (p *Process) ShutdownAwaitsDisk() bool {
+	return stateOf(p.PID) == "D" || slices.ContainsFunc(children(p.PID), func(pid int) bool {
+		return stateOf(pid) == "D" && (!isLastChild(pid) || hasType(pid, "checkpointer"))
+	})
+}
+
+// BackendWrites returns how many bytes the children have written that must exit before the shutdown checkpoint. Those
+// that have exited don't count.
+func (p *Process) BackendWrites() (total uint64) {
+	for _, pid := range children(p.PID) {
+		if process, err := procfs.NewProc(pid); err == nil && !isLastChild(pid) {
+			counters, _ := process.IO() // it may have exited
+			total += counters.WChar
+		}
+	}
+	return total
 }
 
 // BytesRead returns how many bytes the processes have read from files. Those that have exited don't count.
