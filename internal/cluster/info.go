@@ -232,9 +232,9 @@ type PostgresState struct {
 	// SamplesTimeOut reports that the instance runs, and is not Healthy because the keeper's queries take too long. It is
 	// informational.
 	SamplesTimeOut bool `json:"samplesTimeOut,omitempty"`
-	// ClientsCommit reports that a primary is not Healthy only because it is too slow for the keeper's samples, and that
-	// its clients' commits complete (protocol.md F5).
-	ClientsCommit bool `json:"clientsCommit,omitempty"`
+	// OnlySlow reports that a primary is not Healthy only because it is too slow for the keeper's samples: its clients'
+	// commits complete, or wait for a flush on a saturated disk (protocol.md F5).
+	OnlySlow bool `json:"onlySlow,omitempty"`
 	// ServerVersion is the version that runs, or zero if that is unknown. KeeperInfo.PostgresBinaryVersion is the one that
 	// is installed. It is informational.
 	ServerVersion BinaryVersion `json:"serverVersion,omitzero"`
@@ -295,7 +295,7 @@ func (s *PostgresState) CommitsStalled() bool { return s.Stages.Get(StageCommit)
 // ServesWithoutSample reports whether an instance that is not Healthy serves clients. The answer to a login counts only
 // if there is no evidence from commits.
 func (s *PostgresState) ServesWithoutSample() bool {
-	return s.ClientsCommit || (s.Login.ShowsServing() && !s.CommitsStalled())
+	return s.OnlySlow || (s.Login.ShowsServing() && !s.CommitsStalled())
 }
 
 // Delay is a standby's flush lag and replay lag.

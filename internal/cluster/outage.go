@@ -74,7 +74,7 @@ func (k KeeperInfo) runsAsMaster(master *DB) bool {
 	case report == nil || report.UID != master.UID:
 		return false
 	case !report.Healthy:
-		return report.ClientsCommit || report.Login.ShowsServing()
+		return report.OnlySlow || report.Login.ShowsServing()
 	case report.LoginsBlocked || report.Login.Failure == LoginClosed:
 		return false
 	}

@@ -123,8 +123,8 @@ func (w *Writer) ackedAfter(since time.Time) (count int, lastErr error) {
 	return count, w.lastErr
 }
 
-// Finish stops writing, checks for acknowledged rows that are missing, and drops the table. A commit that is in progress
-// is awaited for up to writeTimeout. If there is an error, checked reports whether r.Missing is known all the same.
+// Finish stops writing, checks for acknowledged rows that are missing, and drops the table. A commit in progress is
+// awaited for up to writeTimeout. If there is an error, checked reports whether r.Missing is known all the same.
 func (w *Writer) Finish() (r Result, checked bool, err error) {
 	w.stop()
 	<-w.done

@@ -86,6 +86,31 @@ func TestDiskHangsOnlyWhileItsDeviceWritesNothing(t *testing.T) {
 	})
 }
 
+func TestDiskThatHangsAfterALoadIsReportedWithoutDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		var written, latency atomic.Int64
+		h.disks = func(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
+			begin("/wal", func() uint64 { return uint64(written.Load()) })
+			time.Sleep(time.Duration(latency.Load()))
+			written.Add(1 << 20)
+			return nil, nil
+		}
+		h.create(master(), nil)
+		h.start()
+
+		for _, phase := range []time.Duration{3 * time.Second, 0, time.Minute} {
+			latency.Store(int64(phase))
+			settle(20 * time.Second)
+		}
+		if got := h.info().DegradedDisks; len(got) != 1 || got[0].State != cluster.DiskStalled {
+			t.Errorf("got %v, want a disk that hangs", got)
+		}
+		h.stop()
+		time.Sleep(time.Minute) // until the last write returns
+	})
+}
+
 func TestDegradedDiskRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)

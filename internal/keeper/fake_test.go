@@ -766,3 +766,5 @@ func (f fakeClient) InspectUpstream(context.Context, string) (postgresql.Upstrea
 func (f fakeDataDir) RecordAt(uint64, wal.LSN) (wal.Record, error) {
 	return wal.Record{}, errors.ErrUnsupported
 }
+
+func (fakeClient) InspectProcesses() postgresql.Processes { return postgresql.Processes{} }

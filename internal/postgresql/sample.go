@@ -104,9 +104,9 @@ type Sample struct {
 	AwaitsDisk bool
 	// AwaitsLWLock reports whether a process is waiting for one of PostgreSQL's internal locks.
 	AwaitsLWLock bool
-	// AwaitsIO reports whether a process of a primary waits in the kernel for a read, a write or an fsync, while others
-	// wait for the WAL or for a lock.
-	AwaitsIO bool
+	// TestAwaitsIO reports that a test commit is running, and that it or a process that writes WAL waits in the kernel for
+	// a disk.
+	TestAwaitsIO bool
 	// TestCommitWait is what the keeper's test commit is waiting for.
 	TestCommitWait TestCommitWait
 	// CommitMark changes when a primary has completed a commit other than a test commit. It is optional.
@@ -155,6 +155,14 @@ const (
 	// TestAwaitsStandby means that it has flushed its WAL, and waits for a synchronous standby.
 	TestAwaitsStandby
 )
+
+// Processes is what the processes of a primary show while it answers no query.
+type Processes struct {
+	// AwaitDisk reports whether any of them waits in the kernel for a disk.
+	AwaitDisk bool
+	// SentWAL is opaque, and changes when a WAL sender sends more WAL. That requires update_process_title.
+	SentWAL string
+}
 
 // CommitsAwaitReplay reports whether the configuration files set synchronous_commit to remote_apply. The setting of a
 // role, a database or a session is not known here. "stolonctl doctor" names the first two.

@@ -90,9 +90,18 @@ func TestMasterStaysIfItCommitsOrTheStandbysAreAtFault(t *testing.T) {
 					"select pg_terminate_backend(pid) from pg_stat_activity where client_port = -1")
 				return func() {}
 			},
-			func(r *cluster.PostgresState) bool { return r.ClientsCommit },
+			func(r *cluster.PostgresState) bool { return r.OnlySlow },
 		},
 		{"all WAL receivers are stopped", stopReceivers, (*cluster.PostgresState).CommitsStalled},
+		{
+			"all WAL receivers are stopped, with track_activities off",
+			func(s *site) func() {
+				s.Patch(`{"pgParameters": {"track_activities": "off"}}`)
+				s.master.SQL().AwaitQuery(waitTimeout, "show track_activities", "off")
+				return stopReceivers(s)
+			},
+			(*cluster.PostgresState).CommitsStalled,
+		},
 		{
 			"the server is full, and a client waits for a lock", lockTableAndFill,
 			func(r *cluster.PostgresState) bool { return r.Login.Failure == cluster.LoginFull },

@@ -51,6 +51,16 @@ func (s diskSite) throttleMaster(bytesPerSecond int) {
 	s.host.Throttle(s.walVolume, bytesPerSecond)
 }
 
+// startBulkLoad throttles the master, and starts 32 clients that together insert 128,000 rows into the table bulk.
+func (s diskSite) startBulkLoad(bytesPerSecond int) {
+	proxy := s.Proxies[0].SQL()
+	proxy.Query("create table bulk (t text)")
+	s.throttleMaster(bytesPerSecond)
+	for range 32 {
+		proxy.StartQuery("insert into bulk select repeat('x', 1000) from generate_series(1, 4000)")
+	}
+}
+
 // While bulk loaders saturate the disk, PostgreSQL holds up all commits for each flush of WAL, and for the creation of
 // each segment. At the lower rate, one such wait is longer than failInterval (protocol.md F5).
 func TestMasterStaysWhileCommitsQueueForASlowDisk(t *testing.T) {
@@ -68,13 +78,9 @@ func TestMasterStaysWhileCommitsQueueForASlowDisk(t *testing.T) {
 			t.Parallel()
 			s := startDiskSite(t, tt.synchronous)
 			proxy := s.Proxies[0].SQL()
-			proxy.Query("create table bulk (t text)")
 			s.writer.Stop() // its timeout is shorter than a commit
-			s.throttleMaster(tt.bytesPerSecond)
 			defer s.throttleMaster(0)
-			for range 32 {
-				proxy.StartQuery("insert into bulk select repeat('x', 1000) from generate_series(1, 4000)")
-			}
+			s.startBulkLoad(tt.bytesPerSecond)
 			s.master.SQL().StartQuery("checkpoint") // it holds ControlFileLock during an fsync
 
 			failInterval := s.Data().Cluster.Spec.Settings().FailInterval.Duration
@@ -88,20 +94,45 @@ func TestMasterStaysWhileCommitsQueueForASlowDisk(t *testing.T) {
 					longestWait = max(longestWait, stage.Idle)
 					isOutage := stage.State == cluster.Stalled && stage.Idle < failInterval
 					// The keeper learns of the saturation only from its next test write, so the beginning is not judged.
-					if !r.Healthy || (sawWarning && (stage.Tested || isOutage)) {
+					if (!r.Healthy && !r.OnlySlow) || (sawWarning && (stage.Tested || isOutage)) {
 						t.Errorf("the master is reported as healthy: %t, with %+v", r.Healthy, stage)
 					}
 					return true
 				})
 			}
 			if longestWait < tt.longestWait || !sawWarning {
-				t.Errorf("commits have waited for up to %s, want %s; status has warned: %t", longestWait, tt.longestWait, sawWarning)
+				t.Errorf("commits have waited for up to %s, want %s; status has warned: %t",
+					longestWait, tt.longestWait, sawWarning)
 			}
 
 			s.throttleMaster(0)
 			proxy.AwaitQuery(waitTimeout, "select count(*) from bulk", "128000")
 		})
 	}
+}
+
+// A process that logs the running transactions holds XidGenLock until the flush ends, and the next login waits for that
+// with ProcArrayLock. So no query is answered for longer than failInterval (protocol.md F5). The background writer does
+// that every 15 s; the test only chooses the moment.
+func TestMasterStaysWhileOneFlushHoldsUpAllQueries(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 16 {
+		t.Skip("pg_log_standby_snapshot exists since PostgreSQL 16")
+	}
+	s := startDiskSite(t, false)
+	master, proxy := s.master.SQL(), s.Proxies[0].SQL()
+	s.writer.Stop()
+	defer s.throttleMaster(0)
+	s.startBulkLoad(500 << 10)
+
+	master.AwaitQuery(2*waitTimeout, `select count(*) filter (where lower(wait_event) = 'walinitsync') > 0 and
+		count(*) filter (where wait_event = 'WALInsert') > 10 from pg_stat_activity`, "true")
+	master.StartQuery("select pg_log_standby_snapshot()")
+	s.awaitMasterReport("the samples time out", func(r *cluster.PostgresState) bool { return r.OnlySlow })
+	harness.WantSameMaster(t, s.Cluster, beyondFailInterval)
+
+	s.throttleMaster(0)
+	proxy.AwaitQuery(waitTimeout, "select count(*) from bulk", "128000")
 }
 
 // Neither new WAL nor a disk that advances excuses a master whose commits don't wait for that disk.

@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"context"
 	"net"
 	"strconv"
 	"strings"
@@ -10,8 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/lib/pq"
 
+	"stolon/internal/mono"
 	"stolon/tests/lib/harness"
 )
 
@@ -294,4 +297,49 @@ func TestSwitchoverToDelayedStandbyIsRejected(t *testing.T) {
 	delay("null", "0")
 	c.Ctl("switchover", "--yes", "--to="+target.UID)
 	c.AwaitHealthy(2*waitTimeout, 2)
+}
+
+// PostgreSQL lets queries pin a page while replay waits for its pins to end. So short queries block replay in turns,
+// although none of them is as old as the conflict (protocol.md K21).
+func TestPromotionCancelsShortQueriesThatPinAPageInTurns(t *testing.T) {
+	t.Parallel()
+	parameters := harness.Parameters(map[string]string{
+		"max_standby_streaming_delay": "-1", "max_standby_archive_delay": "-1", "hot_standby_feedback": "off",
+	})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": parameters,
+	})})
+	master, standbys := c.Roles()
+	standby := standbys[0].SQL()
+	master.SQL().Query("create table hot as select generate_series(1, 100) as n")
+	master.SQL().Query("delete from hot where n > 1")
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+
+	// Each client repeats its query at once, also after a cancellation.
+	const query = "select pg_sleep(0.8) from hot"
+	var readers sync.WaitGroup
+	t.Cleanup(readers.Wait)
+	for i := range 16 {
+		readers.Go(func() { repeatQuery(t.Context(), standby, time.Duration(i)*50*time.Millisecond, query) })
+	}
+	standby.AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where query = '"+query+"'", "16")
+	master.SQL().Query("vacuum hot")
+	standby.AwaitQuery(waitTimeout,
+		"select wait_event in ('BufferPin', 'BufferCleanup') from pg_stat_activity where backend_type = 'startup'", "true")
+
+	master.KillBoth()
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+}
+
+// repeatQuery runs a query again and again on one session, from the delay on, until ctx or the session ends.
+func repeatQuery(ctx context.Context, server harness.Server, delay time.Duration, query string) {
+	mono.Sleep(ctx, delay)
+	conn, err := pgconn.Connect(ctx, server.ConnInfo())
+	if err != nil {
+		return
+	}
+	defer conn.Close(ctx)
+	for ctx.Err() == nil && !conn.IsClosed() {
+		_, _ = conn.Exec(ctx, query).ReadAll() // it may be canceled
+	}
 }

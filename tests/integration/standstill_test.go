@@ -55,15 +55,17 @@ func TestClientsThatStopReplayAreEnded(t *testing.T) {
 
 			c.killAndAwaitCommits(t, c.master)
 			c.writer.WantAll(t, c.Proxies[0].SQL())
+			if tt.stopped {
+				return
+			}
+
 			for k, before := range postmasters {
-				if !tt.stopped && k.Postmaster() != before {
+				if k.Postmaster() != before {
 					t.Errorf("%s was restarted, although a termination ends that backend", k.UID)
 				}
 			}
-			if !tt.stopped {
-				wantBackends(t, c.sync, "idle", idle)
-				wantBackends(t, c.sync, "active", active)
-			}
+			wantBackends(t, c.sync, "idle", idle)
+			wantBackends(t, c.sync, "active", active)
 		})
 	}
 }

@@ -120,6 +120,24 @@ func TestInstanceStaysDownInsteadOfWeakeningTLS(t *testing.T) {
 	}
 }
 
+// The instance keeps running with its previous value, but could not start again (protocol.md K36).
+func TestRejectedTLSParameterPostponesAnAutomaticRestart(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"automaticPgRestart": true})})
+	k := c.Keepers[0]
+	turnTLSOn(t, c)
+	before := k.Postmaster()
+
+	patchParameters(t, c, map[string]any{"ssl_min_protocol_version": "1.3", "max_files_per_process": "900"})
+	k.SQL().TLS().AwaitQuery(waitTimeout, "select count(*) from pg_settings where pending_restart", "1")
+	harness.Consistently(t, 5*time.Second, "the instance keeps running", func() (string, bool) {
+		return fmt.Sprint("postmaster ", k.Postmaster()), k.Postmaster() == before
+	})
+
+	patchParameters(t, c, map[string]any{"ssl_min_protocol_version": "TLSv1.3"})
+	k.SQL().TLS().AwaitQuery(waitTimeout, "show max_files_per_process", "900")
+}
+
 // The key becomes unusable on all machines, which then restart. A parameter that waits for a restart is not at fault,
 // so it is in effect afterwards (protocol.md K36).
 func TestClusterStaysDownUntilItsKeyIsRepaired(t *testing.T) {

@@ -47,13 +47,14 @@ type Evidence struct {
 	Overdue bool
 	// AwaitsStandby reports that the Stalled test has waited for a standby.
 	AwaitsStandby bool
-	// ClientsCommit reports that the samples time out, and that the tests have seen clients commit within failInterval.
-	ClientsCommit bool
+	// OnlySlow reports that the samples time out, and that either the tests have seen clients commit within failInterval,
+	// or commits are Queued.
+	OnlySlow bool
 }
 
 // AddTo corrects a report, whose commit stage is only inferred from positions and wait events.
 func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
-	report.ClientsCommit = e.ClientsCommit && !report.Healthy && !report.Login.IsFatal()
+	report.OnlySlow = e.OnlySlow && !report.Healthy && !report.Login.IsFatal()
 
 	stage := report.Stages.Get(cluster.StageCommit)
 	isCommit := func(s cluster.Stage) bool { return s.Kind == cluster.StageCommit }
@@ -98,6 +99,8 @@ type input struct {
 	diskUnwritable bool
 	// diskSaturated reports that writes wait for long in the queue of a disk, which keeps completing them.
 	diskSaturated bool
+	// processes is known only while a disk is saturated and there is no current sample.
+	processes postgresql.Processes
 }
 
 func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSampleAge }
@@ -134,6 +137,8 @@ type tracker struct {
 	standbyDelaysSince mono.Time
 	// queueAdvancedAt is when the WAL behind which a test was waiting last advanced.
 	queueAdvancedAt mono.Time
+	// sentWAL is Processes.SentWAL when the samples began to time out on a saturated disk, and otherwise "".
+	sentWAL string
 
 	doubtSince mono.Time // zero while there is no doubt
 	// testedWithoutStore reports that a test has completed since the store was lost, and since the last client's commit.
@@ -164,7 +169,12 @@ func newTracker(first postgresql.Observation) *tracker {
 func (t *tracker) observe(in input) {
 	if in.instance.Queried {
 		t.observeCommits(in.instance)
+	}
+	if in.hasCurrentSample() {
 		t.observeQueue(in)
+		t.sentWAL = ""
+	} else {
+		t.observeLongFlush(in)
 	}
 	t.testedWithoutStore = t.testedWithoutStore && in.storeLost
 
@@ -213,7 +223,7 @@ func (t *tracker) observeQueue(in input) {
 	// On a saturated disk, one flush or the creation of one segment can take longer than failInterval. Meanwhile even the
 	// assignment of a transaction ID may wait, because the background writer holds XidGenLock while it inserts WAL
 	// (LogStandbySnapshot in standby.c).
-	diskAdvances := in.diskSaturated && o.AwaitsIO
+	diskAdvances := in.diskSaturated && o.TestAwaitsIO
 
 	var advanced bool
 	switch o.TestCommitWait {
@@ -227,7 +237,19 @@ func (t *tracker) observeQueue(in input) {
 		t.testAwaitsStandby = !t.testBegan.IsZero()
 	}
 	if advanced {
-		t.queueAdvancedAt = o.At
+		t.queueAdvancedAt = in.now
+	}
+}
+
+// observeLongFlush is observeQueue for a primary whose samples time out.
+//
+// While XidGenLock is held during a flush, a login waits for it with ProcArrayLock (ProcArrayAdd in procarray.c). Every
+// query then hangs, just as if the holder of that lock had stopped. But on a healthy primary this ends with the flush.
+// So the saturated disk is accepted as the cause only until more WAL has been flushed and sent.
+func (t *tracker) observeLongFlush(in input) {
+	t.sentWAL = cmp.Or(t.sentWAL, in.processes.SentWAL)
+	if in.processes.AwaitDisk && in.processes.SentWAL == t.sentWAL {
+		t.queueAdvancedAt = in.now
 	}
 }
 
@@ -309,8 +331,10 @@ func (t *tracker) evidence(in input) Evidence {
 	clientsAwaitStandby := !t.standbyDelaysSince.IsZero() && in.hasCurrentSample() && !isRecent(t.clientCommittedAt)
 	onlySessionsAwaitReplay := stage.AwaitsReplay && !in.instance.CommitsAwaitReplay()
 
+	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Queried && in.sampleIsLate())
 	queued := func(since mono.Time) Evidence {
-		return Evidence{Outcome: Queued, Since: since, Overdue: in.now.Sub(since) >= in.failInterval}
+		overdue := in.now.Sub(since) >= in.failInterval
+		return Evidence{Outcome: Queued, Since: since, Overdue: overdue, OnlySlow: samplesTimeOut}
 	}
 
 	switch {
@@ -326,7 +350,6 @@ func (t *tracker) evidence(in input) Evidence {
 		return Evidence{}
 	}
 
-	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Queried && in.sampleIsLate())
 	clientsSeen := !t.clientsSeenAt.IsZero() && in.now.Sub(t.clientsSeenAt) < in.failInterval
-	return Evidence{Outcome: t.outcome, ClientsCommit: t.outcome == Completing && samplesTimeOut && clientsSeen}
+	return Evidence{Outcome: t.outcome, OnlySlow: t.outcome == Completing && samplesTimeOut && clientsSeen}
 }

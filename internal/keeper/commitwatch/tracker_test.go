@@ -21,8 +21,11 @@ func lwLock(in *input)   { in.instance.AwaitsLWLock = true }
 func noStore(in *input)  { in.storeLost = true }
 func timesOut(in *input) { in.instance.Queried, in.instance.SampleTimedOut = false, true }
 
-func awaitsIO(in *input)  { in.instance.AwaitsIO = true }
+func awaitsIO(in *input)  { in.instance.TestAwaitsIO = true }
 func saturated(in *input) { in.diskSaturated = true }
+
+func inKernel(in *input) { in.processes = postgresql.Processes{AwaitDisk: true, SentWAL: "0"} }
+func sends(in *input)    { in.processes.SentWAL = in.now.Sub(0).String() }
 
 func confirms(in *input) {
 	in.instance.Confirmed++
@@ -76,6 +79,8 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		{"it is queued behind flushes", []symptom{lwLock, awaitsWAL, flushes}, errHangs, 1, Queued},
 		{"it is queued behind one long flush", []symptom{lwLock, awaitsWAL, awaitsIO, saturated}, errHangs, 1, Queued},
 		{"it needs a lock whose holder is queued", []symptom{lwLock, awaitsIO, saturated}, errHangs, 1, Queued},
+		{"all queries wait for one flush", []symptom{timesOut, saturated, inKernel}, errHangs, 1, Queued},
+		{"flushes outlast a hang", []symptom{timesOut, saturated, inKernel, sends}, errHangs, 1, Stalled},
 		{"a lock of the WAL hangs on a slow disk", []symptom{lwLock, awaitsWAL, saturated}, errHangs, 1, Stalled},
 		{"a flush hangs", []symptom{lwLock, awaitsWAL, awaitsIO}, errHangs, 1, Stalled},
 		{"a lock hangs, and others flush WAL", []symptom{lwLock, flushes, confirms, awaitsIO}, errHangs, 1, Stalled},
@@ -102,8 +107,8 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 // A test commit needs few of the locks that a sample and a client need, so it can't replace a sample.
 func TestOnlyCommitsOfClientsReplaceASample(t *testing.T) {
 	for _, clientsCommit := range []bool{false, true} {
-		if got, _ := track([]symptom{timesOut}, clientsCommit, nil); got.ClientsCommit != clientsCommit {
-			t.Errorf("ClientsCommit = %t, want %t", got.ClientsCommit, clientsCommit)
+		if got, _ := track([]symptom{timesOut}, clientsCommit, nil); got.OnlySlow != clientsCommit {
+			t.Errorf("OnlySlow = %t, want %t", got.OnlySlow, clientsCommit)
 		}
 	}
 }

@@ -31,6 +31,7 @@ const (
 type Client interface {
 	PrepareTestCommit(ctx context.Context, urgent bool) error
 	TestCommit(ctx context.Context) (clientsCommitted bool, err error)
+	InspectProcesses() postgresql.Processes
 }
 
 // Options configures a Watcher.
@@ -147,7 +148,7 @@ func (w *Watcher) input() input {
 	s, now := w.opts.Snapshots.Load(), w.opts.Transitions.Clock()
 	settings := s.Cluster.Settings()
 	isUnwritable := func(disk cluster.DegradedDisk) bool { return disk.Unwritable }
-	return input{
+	in := input{
 		now:            now,
 		instance:       s.Instance,
 		failInterval:   settings.FailInterval.Duration,
@@ -156,6 +157,10 @@ func (w *Watcher) input() input {
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
 		diskSaturated:  w.opts.DiskSaturated(),
 	}
+	if in.diskSaturated && !in.hasCurrentSample() {
+		in.processes = w.opts.Client.InspectProcesses()
+	}
+	return in
 }
 
 func (w *Watcher) update(t *tracker, in input) {

@@ -19,7 +19,16 @@ const (
 	// saturationExpiry is how long a disk counts as saturated after its device has last advanced. A cgroup's limit
 	// delays each request as a whole, so a slow device may complete several megabytes at once, and then nothing.
 	saturationExpiry = time.Minute
+	// The saturation ends sooner if this many test writes in a row have not waited, so that a disk that hangs after the
+	// load is noticed as soon as any other.
+	promptWritesAfterLoad = 2
 )
+
+// saturation is the state of a disk that is saturated.
+type saturation struct {
+	advancedAt   mono.Time
+	promptWrites int // since then
+}
 
 // pendingWrite is the test write to one disk, while it is running.
 type pendingWrite struct {
@@ -42,12 +51,14 @@ func (d *Disks) Saturated() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.observeSaturation(d.transitions.Clock())
-	return len(d.saturatedAt) > 0
+	return len(d.saturated) > 0
 }
 
-// observeSaturation updates d.saturatedAt. The caller must hold d.mu.
+// observeSaturation updates d.saturated. The caller must hold d.mu.
 func (d *Disks) observeSaturation(now mono.Time) {
-	maps.DeleteFunc(d.saturatedAt, func(_ string, at mono.Time) bool { return now.Sub(at) >= saturationExpiry })
+	maps.DeleteFunc(d.saturated, func(_ string, s saturation) bool {
+		return now.Sub(s.advancedAt) >= saturationExpiry || s.promptWrites >= promptWritesAfterLoad
+	})
 
 	write := &d.current
 	if write.counter == nil || now.Sub(write.began) < minQueueWait {
@@ -55,6 +66,17 @@ func (d *Disks) observeSaturation(now mono.Time) {
 	}
 	if written := write.counter(); written >= write.written+minProgress {
 		write.written = written
-		d.saturatedAt[write.path] = now
+		d.saturated[write.path] = saturation{advancedAt: now}
 	}
+}
+
+// observeEndOfWrite updates d.saturated when the current write has returned. The caller must hold d.mu.
+func (d *Disks) observeEndOfWrite(now mono.Time) {
+	write := d.current
+	s, isSaturated := d.saturated[write.path]
+	if isSaturated && write.counter != nil && now.Sub(write.began) < minQueueWait {
+		s.promptWrites++
+		d.saturated[write.path] = s
+	}
+	d.observeSaturation(now)
 }

@@ -39,12 +39,11 @@ type Disks struct {
 	changed     mono.Signal
 	metrics     diskMetrics
 
-	mu      sync.Mutex // guards what follows
-	current pendingWrite
-	// saturatedAt is when each disk was last seen to be saturated, by path.
-	saturatedAt map[string]mono.Time
-	health      map[string]diskHealth // by path; replaced, never modified
-	volumes     []cluster.Volume
+	mu        sync.Mutex // guards what follows
+	current   pendingWrite
+	saturated map[string]saturation // by path
+	health    map[string]diskHealth // by path; replaced, never modified
+	volumes   []cluster.Volume
 }
 
 // NewDisks returns a monitor of the disks. If measure is nil, it reports none. changed is notified
@@ -52,7 +51,7 @@ type Disks struct {
 func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure MeasureFunc, changed mono.Signal) *Disks {
 	return &Disks{
 		transitions: t, reader: reader, measure: measure, changed: changed, metrics: newDiskMetrics(),
-		saturatedAt: map[string]mono.Time{},
+		saturated: map[string]saturation{},
 	}
 }
 
@@ -117,7 +116,7 @@ func (d *Disks) setCurrent(path string, written postgresql.WriteCounter) {
 	now := d.transitions.Clock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.observeSaturation(now) // of the write that has just returned
+	d.observeEndOfWrite(now)
 	d.current = beginWrite(path, written, now)
 }
 
@@ -157,7 +156,7 @@ func (d *Disks) detectHang() {
 	d.mu.Lock()
 	d.observeSaturation(now)
 	write := d.current
-	_, isSaturated := d.saturatedAt[write.path]
+	_, isSaturated := d.saturated[write.path]
 	d.mu.Unlock()
 
 	next := d.health[write.path]

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/conf"
 )
 
 // restartUrgency says whether a running instance should be restarted.
@@ -61,8 +62,28 @@ func restartNeed(in Input, db *cluster.DB) restartUrgency {
 
 // WantsRestart reports whether the instance is to be restarted for its parameters without an operator's request.
 func (in Input) WantsRestart() bool {
+	if in.startWouldFail() {
+		return false
+	}
 	wouldHelp := in.Observed.PendingRestart && in.State.Restart == NotRestarted
 	return in.Observed.LimitsTooLow || (wouldHelp && in.Data != nil && in.Data.Cluster.Spec.Settings().AutomaticPgRestart)
+}
+
+// startWouldFail reports whether PostgreSQL has rejected a value of the spec that has no fallback. A running instance
+// keeps its previous value, but would stay down after a restart (protocol.md K36).
+func (in Input) startWouldFail() bool {
+	db := in.DB()
+	if db == nil {
+		return false
+	}
+
+	desired := conf.DesiredParameters(db, in.Stored.DB.InitParametersOf(db.UID))
+	for name, value := range desired {
+		if _, isRejected := in.State.Rejected.Parameter(name, value); isRejected && conf.HasNoFallback(name, desired) {
+			return true
+		}
+	}
+	return false
 }
 
 // HasRestartTurn reports whether the leading sentinel lets this keeper restart its instance.

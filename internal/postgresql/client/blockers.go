@@ -114,6 +114,9 @@ func (w replayWait) possibleBlockers(lasted time.Duration) string {
 	switch {
 	case w.kind == "Lock":
 		return holdsAwaitedLock
+	case isBufferPinWait(w.kind, w.name):
+		// Later queries can pin the page too, so short ones may block replay in turns (LockBufferForCleanup in bufmgr.c).
+		return isInTransaction
 	case w.isConflict():
 		return isInTransaction + " and " + precedesWait("xact_start")
 	}

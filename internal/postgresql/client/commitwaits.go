@@ -14,10 +14,10 @@ import (
 // Event Types" in PostgreSQL's manual).
 const walWaitEvents = "walwrite,walsync,walinitwrite,walinitsync,walinsert,walbufmapping"
 
-// addCommitWaits sets Sample.TestCommitWait and Sample.AwaitsIO.
+// addCommitWaits sets Sample.TestCommitWait and Sample.TestAwaitsIO.
 func (m *sampler) addCommitWaits(ctx context.Context, q querier, s *postgresql.Sample) error {
-	anyWaits := s.AwaitsDisk || s.AwaitsLWLock || s.CommitWait > 0
-	if !anyWaits {
+	testPID := m.testPID.Load()
+	if testPID == 0 {
 		return nil
 	}
 
@@ -25,7 +25,6 @@ func (m *sampler) addCommitWaits(ctx context.Context, q querier, s *postgresql.S
 		pid        int64
 		kind, name string
 	}
-	testPID := m.testPID.Load()
 	waits, err := queryRows(ctx, q, `
 		select pid, coalesce(wait_event_type, ''), coalesce(lower(wait_event), '') from pg_stat_get_activity(null)
 		where coalesce(wait_event_type, 'IO') = 'IO' or pid = $1`,
@@ -38,12 +37,27 @@ func (m *sampler) addCommitWaits(ctx context.Context, q querier, s *postgresql.S
 		if w.pid == testPID {
 			s.TestCommitWait = classifyTestCommitWait(w.kind, w.name)
 		}
-		// Only the kernel knows: some fsyncs have no wait event (durable_rename in fd.c), and a process that is stopped
-		// keeps its wait event.
-		s.AwaitsIO = s.AwaitsIO || proc.AwaitsDisk(int(w.pid))
+
+		// Some fsyncs of WAL have no wait event (durable_rename in fd.c). A process that is stopped keeps its wait event,
+		// so only the kernel knows whether it waits for the disk.
+		mayDelayTest := w.pid == testPID || w.name == "" || isWALWait(w.name)
+		if mayDelayTest && proc.AwaitsDisk(int(w.pid)) {
+			s.TestAwaitsIO = true
+		}
 	}
 	return err
 }
+
+// InspectProcesses returns what the server's processes show without a query.
+func (c *Client) InspectProcesses() postgresql.Processes {
+	postmaster := c.server.tracker.Latest()
+	if postmaster == nil {
+		return postgresql.Processes{}
+	}
+	return postgresql.Processes{AwaitDisk: postmaster.AnyChildAwaitsDisk(), SentWAL: postmaster.WALSenderTitles()}
+}
+
+func isWALWait(name string) bool { return slices.Contains(strings.Split(walWaitEvents, ","), name) }
 
 // classifyTestCommitWait takes the type of a wait event, and its name in lower case.
 func classifyTestCommitWait(kind, name string) postgresql.TestCommitWait {
@@ -52,7 +66,7 @@ func classifyTestCommitWait(kind, name string) postgresql.TestCommitWait {
 		return postgresql.TestAwaitsStandby
 	case name == "syncrep", name == "procarray", name == "procarraygroupupdate":
 		return postgresql.TestAwaitsFinalLock
-	case slices.Contains(strings.Split(walWaitEvents, ","), name):
+	case isWALWait(name):
 		return postgresql.TestAwaitsWAL
 	}
 	return postgresql.TestAwaitsOther

@@ -1,6 +1,7 @@
 package proc
 
 import (
+	"slices"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -35,7 +36,7 @@ func (t *Tracker) HasLongDiskWait() bool {
 			count = ioCount{bytes: bytes, since: time.Now()}
 		}
 		counts[pid] = count
-		found = found || (time.Since(count.since) >= longDiskWait && stateOf(pid) == "D")
+		found = found || (time.Since(count.since) >= longDiskWait && AwaitsDisk(pid))
 	}
 
 	t.mu.Lock()
@@ -43,6 +44,9 @@ func (t *Tracker) HasLongDiskWait() bool {
 	t.ioCounts = counts
 	return found
 }
+
+// AnyChildAwaitsDisk reports whether a child of the postmaster is waiting for a disk at this moment.
+func (p *Process) AnyChildAwaitsDisk() bool { return slices.ContainsFunc(children(p.PID), AwaitsDisk) }
 
 // ioOf returns the number of bytes that a process has read and written, or 0 if that is unknown.
 func ioOf(pid int) uint64 {

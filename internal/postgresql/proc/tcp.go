@@ -60,7 +60,7 @@ func listConnections(family byte, visit func(inode uint32, info unix.TCPInfo)) e
 	if err != nil {
 		return err
 	}
-	defer unix.Close(fd)
+	defer func() { _ = unix.Close(fd) }()
 
 	request := make([]byte, unix.SizeofNlMsghdr+diagRequestSize)
 	binary.NativeEndian.PutUint32(request, uint32(len(request)))

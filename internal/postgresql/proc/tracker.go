@@ -167,6 +167,18 @@ func (p *Process) StalledLogins(timeout time.Duration) []int {
 	return slices.DeleteFunc(children(p.PID), func(pid int) bool { return Title(pid) != "" || ageOf(pid) < timeout })
 }
 
+// WALSenderTitles returns the titles of the WAL senders, which end with the position up to which each has sent WAL
+// (XLogSendPhysical in walsender.c).
+func (p *Process) WALSenderTitles() string {
+	var titles []string
+	for _, pid := range children(p.PID) {
+		if title := Title(pid); titleHasType(title, "walsender") {
+			titles = append(titles, title)
+		}
+	}
+	return strings.Join(titles, "\n")
+}
+
 // StartupRunsCommand reports whether the startup process of a postmaster is running a command. PostgreSQL has no wait
 // event for that before version 15, and can't be asked for it before recovery is consistent.
 func (p *Process) StartupRunsCommand() bool { return len(children(p.childOfType("startup"))) > 0 }

@@ -181,7 +181,7 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	}
 
 	obs.Failing.update(true, o.now)
-	if report != nil && report.ClientsCommit {
+	if report != nil && report.OnlySlow {
 		obs.Failing.Since = o.next.Keepers[db.Spec.KeeperUID].HeartbeatAt // it serves (protocol.md F5)
 	}
 	u := o.view.Data.Upgrade()
