@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/tests/lib/harness"
 )
@@ -118,4 +119,32 @@ func wantBackends(t *testing.T, k *harness.Keeper, state string, pids map[string
 			t.Errorf("%s on %s is %s, want %s, because it blocks no replay", name, k.UID, got, state)
 		}
 	}
+}
+
+// A shutdown that is given up ends in a crash, so the switchover waits for the statement instead (protocol.md W1).
+func TestSwitchoverAwaitsAStatementThatIgnoresSignals(t *testing.T) {
+	t.Parallel()
+	c := startSyncCluster(t, nil)
+	c.writer.Stop()
+
+	// Like a JIT compilation, this search checks for no interrupts. Its time is proportional to the length of the text.
+	const search = "select strpos(repeat('a', %d), 'b' || repeat('a', 10000))"
+	const sampleLength = 110_000
+	began := time.Now()
+	c.master.SQL().Query(fmt.Sprintf(search, sampleLength))
+	length := int(sampleLength * float64(5*cluster.ShutdownCheckpointTimeout) / float64(time.Since(began)))
+	pid := c.master.SQL().StartQuery(fmt.Sprintf(search, length))
+	c.master.SQL().AwaitQuery(waitTimeout, fmt.Sprint("select state from pg_stat_activity where pid = ", pid), "active")
+
+	mark := c.master.Mark()
+	switchover := c.StartCtl("switchover", "--yes", "--to="+c.sync.UID)
+	c.master.AwaitLog(waitTimeout, mark, "received fast shutdown request")
+	harness.Consistently(t, cluster.ShutdownCheckpointTimeout+time.Second, "the statement runs", func() (string, bool) {
+		err := unix.Kill(pid, 0)
+		return fmt.Sprint(err), err == nil
+	})
+	if code := switchover.AwaitExit(2 * waitTimeout); code != 0 {
+		t.Fatalf("the switchover has failed: %s", switchover.Log())
+	}
+	c.writer.WantAll(t, c.Proxies[0].SQL())
 }

@@ -252,7 +252,7 @@ func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeo
 	}
 
 	stop := func(ctx context.Context) error { return i.process.Stop(ctx, mode) }
-	err := i.whileWriting(ctx, timeout, checkpointWrites, stop)
+	err := i.whileWorking(ctx, timeout, checkpointWork, stop)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
@@ -263,31 +263,37 @@ func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeo
 	return i.process.Stop(immediateCtx, postgresql.Immediate)
 }
 
-// shutdownWrites returns the MiB that count as the progress of a shutdown.
-type shutdownWrites func(postgresql.DataDirStatus) uint64
+// shutdownWork returns a number that increases while a shutdown advances. elapsed is how long that has taken so far.
+type shutdownWork func(dir postgresql.DataDirStatus, elapsed time.Duration) uint64
 
-// checkpointWrites always count, because crash recovery would take longer than the rest of a shutdown checkpoint.
-func checkpointWrites(dir postgresql.DataDirStatus) uint64 { return dir.CheckpointedMiB }
+// checkpointWork always counts, because crash recovery would take longer than the rest of a shutdown checkpoint.
+func checkpointWork(dir postgresql.DataDirStatus, _ time.Duration) uint64 { return dir.CheckpointedMiB }
 
-// allWrites includes those of a backend that has yet to notice the shutdown, as while it writes the graph of an HNSW
-// index, and those of a saturated device, behind which one fsync can take many seconds.
-func allWrites(dir postgresql.DataDirStatus) uint64 {
-	return dir.CheckpointedMiB + dir.BackendsWroteMiB + dir.DeviceWroteMiB
+// allWork includes that of a backend that has yet to notice the shutdown, as while it writes the graph of an HNSW index
+// or compiles a query, and that of a saturated device, behind which one fsync can take many seconds. A backend that
+// only computes may never end, so it is awaited for no longer than StopTimeout.
+func allWork(dir postgresql.DataDirStatus, elapsed time.Duration) uint64 {
+	work := dir.CheckpointedMiB + dir.BackendsWroteMiB + dir.DeviceWroteMiB
+	if elapsed < StopTimeout {
+		work += dir.BackendsCPUSeconds
+	}
+	return work
 }
 
-// whileWriting calls stop with a context that ends when the writes have not increased for the timeout.
-func (i *instance) whileWriting(
-	ctx context.Context, timeout time.Duration, writes shutdownWrites, stop func(context.Context) error,
+// whileWorking calls stop with a context that ends when the work has not increased for the timeout.
+func (i *instance) whileWorking(
+	ctx context.Context, timeout time.Duration, work shutdownWork, stop func(context.Context) error,
 ) error {
+	began := i.clock()
 	var advancedAt mono.Time
-	written := uint64(math.MaxUint64) // the first value includes earlier checkpoints
-	watchWrites := func(ctx context.Context) error {
+	done := uint64(math.MaxUint64) // the first value includes earlier checkpoints
+	watchWork := func(ctx context.Context) error {
 		for mono.Sleep(ctx, checkpointPollInterval) {
 			if dir, err := i.dataDir.Inspect(ctx); err == nil {
-				if writes(dir) > written {
+				previous := done
+				if done = work(dir, i.clock.Since(began)); done > previous {
 					advancedAt = i.clock()
 				}
-				written = writes(dir)
 			}
 		}
 		return ctx.Err()
@@ -298,7 +304,7 @@ func (i *instance) whileWriting(
 	var watcher sync.WaitGroup
 	var stalled bool
 	watcher.Go(func() {
-		_ = i.clock.WhileAdvancing(stopCtx, timeout, func() mono.Time { return advancedAt }, watchWrites)
+		_ = i.clock.WhileAdvancing(stopCtx, timeout, func() mono.Time { return advancedAt }, watchWork)
 		stalled = stopCtx.Err() == nil
 		cancel()
 	})

@@ -46,8 +46,8 @@ type switcher struct {
 		RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
 	}
 	instance interface {
-		whileWriting(
-			ctx context.Context, timeout time.Duration, writes shutdownWrites, stop func(context.Context) error,
+		whileWorking(
+			ctx context.Context, timeout time.Duration, work shutdownWork, stop func(context.Context) error,
 		) error
 		resetInstance()
 	}
@@ -130,12 +130,12 @@ func (s *switcher) stopForSwitchover(ctx context.Context, step reconcile.StopFor
 	}
 	// A shutdown can't be withdrawn, so giving it up crashes the instance. A healthy master is spared that while its
 	// backends or its disk are still working (protocol.md W1).
-	writes := checkpointWrites
+	work := checkpointWork
 	if sw.IsOptional() {
-		writes = allWrites
+		work = allWork
 	}
 	var position wal.LSN
-	err := s.instance.whileWriting(ctx, timeout, writes, func(ctx context.Context) (err error) {
+	err := s.instance.whileWorking(ctx, timeout, work, func(ctx context.Context) (err error) {
 		position, err = s.process.StopForSwitchover(ctx, conf.ApplicationName(sw.Target))
 		return err
 	})

@@ -200,7 +200,9 @@ func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
 
 // addShutdownWrites adds what shows the progress of a shutdown, apart from the writes of its checkpoint.
 func (r *Reader) addShutdownWrites(status *postgresql.DataDirStatus, postmaster *proc.Process) {
-	status.BackendsWroteMiB = postmaster.BackendWrites() >> 20
+	written, cpu := postmaster.BackendWork()
+	status.BackendsWroteMiB = written >> 20
+	status.BackendsCPUSeconds = uint64(cpu.Seconds())
 
 	var dir unix.Stat_t
 	if postmaster.ShutdownAwaitsDisk() && unix.Stat(r.Path(), &dir) == nil {

@@ -242,16 +242,17 @@ func (p *Process) ShutdownAwaitsDisk() bool {
 	})
 }
 
-// BackendWrites returns how many bytes the children have written that must exit before the shutdown checkpoint. Those
-// that have exited don't count.
-func (p *Process) BackendWrites() (total uint64) {
+// BackendWork returns how many bytes the children have written that must exit before the shutdown checkpoint, and how
+// much processor time they have used. Those that have exited don't count.
+func (p *Process) BackendWork() (written uint64, cpu time.Duration) {
 	for _, pid := range children(p.PID) {
 		if process, err := procfs.NewProc(pid); err == nil && !isLastChild(pid) {
 			counters, _ := process.IO() // it may have exited
-			total += counters.WChar
+			written += counters.WChar
+			cpu += time.Duration(statOf(pid).CPUTime() * float64(time.Second))
 		}
 	}
-	return total
+	return written, cpu
 }
 
 // BytesRead returns how many bytes the processes have read from files. Those that have exited don't count.
