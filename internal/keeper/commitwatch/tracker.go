@@ -20,6 +20,9 @@ const (
 	maxSampleAge = 4 * time.Second
 	// testInterval is the time from the end of a test to the next, while the doubt lasts.
 	testInterval = 5 * time.Second
+	// maxFlushesInQueue is how many flushes a process may have to wait for until it can insert a record: the one that is
+	// running, that of the WAL writer which is queued behind it, and one for the unfairness of lightweight locks.
+	maxFlushesInQueue = 3
 )
 
 // Outcome is what is known of a primary's commits.
@@ -137,8 +140,10 @@ type tracker struct {
 	standbyDelaysSince mono.Time
 	// queueAdvancedAt is when the WAL behind which a test was waiting last advanced.
 	queueAdvancedAt mono.Time
-	// sentWAL is Processes.SentWAL when the samples began to time out on a saturated disk, and otherwise "".
+	// While the samples time out on a saturated disk, sentWAL is the last Processes.SentWAL, and flushes counts its
+	// changes.
 	sentWAL string
+	flushes int
 
 	doubtSince mono.Time // zero while there is no doubt
 	// testedWithoutStore reports that a test has completed since the store was lost, and since the last client's commit.
@@ -172,7 +177,7 @@ func (t *tracker) observe(in input) {
 	}
 	if in.hasCurrentSample() {
 		t.observeQueue(in)
-		t.sentWAL = ""
+		t.sentWAL, t.flushes = "", 0
 	} else {
 		t.observeLongFlush(in)
 	}
@@ -244,11 +249,16 @@ func (t *tracker) observeQueue(in input) {
 // observeLongFlush is observeQueue for a primary whose samples time out.
 //
 // While XidGenLock is held during a flush, a login waits for it with ProcArrayLock (ProcArrayAdd in procarray.c). Every
-// query then hangs, just as if the holder of that lock had stopped. But on a healthy primary this ends with the flush.
-// So the saturated disk is accepted as the cause only until more WAL has been flushed and sent.
+// query then hangs, just as if the holder of that lock had stopped. But on a healthy primary this ends once the holder
+// of XidGenLock has inserted its record. So the saturated disk is accepted as the cause only for maxFlushesInQueue.
 func (t *tracker) observeLongFlush(in input) {
-	t.sentWAL = cmp.Or(t.sentWAL, in.processes.SentWAL)
-	if in.processes.AwaitDisk && in.processes.SentWAL == t.sentWAL {
+	if sent := in.processes.SentWAL; sent != t.sentWAL {
+		if t.sentWAL != "" {
+			t.flushes++
+		}
+		t.sentWAL = sent
+	}
+	if in.processes.AwaitDisk && t.flushes < maxFlushesInQueue {
 		t.queueAdvancedAt = in.now
 	}
 }
