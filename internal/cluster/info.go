@@ -227,7 +227,7 @@ type PostgresState struct {
 	// Missing lists the followers that have no WAL sender on this primary; DB UIDs.
 	Missing []string `json:"missing,omitempty"`
 	// Stages has the stages of the WAL that have work or have stalled. Unless the instance is Healthy, it has at most
-	// a StageCommit that is Tested.
+	// a StageCommit that is Tested, or whose commits wait in a queue that advances.
 	Stages Stages `json:"stages,omitempty"`
 	// SamplesTimeOut reports that the instance runs, and is not Healthy because the keeper's queries take too long. It is
 	// informational.

@@ -125,7 +125,8 @@ type Sample struct {
 	// PendingRestart reports whether a changed parameter requires a restart.
 	PendingRestart bool
 
-	// If pg_wal has very many files, OldestWAL, Unarchived and ArchiveWait may be some seconds old.
+	// OldestWAL, Unarchived and ArchiveWait may be some seconds old if pg_wal has very many files, or if a primary's disk
+	// is saturated.
 	OldestWAL   string // name of the oldest segment from which a standby can stream
 	SegmentSize uint64 // in bytes
 	// Unarchived is the number of WAL files that the instance has yet to archive, and ArchiveWait is how

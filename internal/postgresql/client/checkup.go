@@ -63,9 +63,9 @@ const readOnlyDatabasesQuery = `
 		(select setting from pg_file_settings where lower(name) = 'default_transaction_read_only' and applied))::bool
 	order by 1 limit 10`
 
-// Checkup collects the facts that "stolonctl doctor" evaluates. The sizes are expensive to compute, and
-// are included only if withSize is set. It uses a connection of its own, so that no step of the keeper waits for a
-// checkup. Even if the instance is down, it finds out whether another minor release has been installed.
+// Checkup collects the facts that "stolonctl doctor" evaluates. The sizes are expensive to compute, and are included
+// only if withSize is set. It uses a connection of its own, so that no step of the keeper waits for a checkup. Even if
+// the instance is down, it finds out whether another minor release has been installed.
 func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, error) {
 	c.local.programs.RefreshMinorVersion(ctx)
 
