@@ -63,8 +63,9 @@ type DataDirStatus struct {
 	// CheckpointedMiB is how much the checkpointer has written, while the server accepts no connections.
 	CheckpointedMiB uint64
 	// BackendsWroteMiB is how much the backends that still exist have written, while the server shuts down, and
-	// BackendsCPUSeconds how much processor time they have used.
-	BackendsWroteMiB, BackendsCPUSeconds uint64
+	// BackendsCPU how much processor time they have used.
+	BackendsWroteMiB uint64
+	BackendsCPU      time.Duration
 	// DeviceWroteMiB is how much the data directory's device has written, while a shutdown waits for a disk.
 	DeviceWroteMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.

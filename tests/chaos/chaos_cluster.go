@@ -234,6 +234,7 @@ func (cl *chaosCluster) startPrimary(parameters map[string]string) {
 		args = append(args, "-c", name+"="+value)
 	}
 	args = append(args, "-c", "wal_keep_size=512MB") // the standby cluster has no slot; the last value applies
+	args = append(args, "-c", "wal_log_hints=on")    // restored data keeps this until its first clean shutdown (K37)
 	servers.StartProgramAt(cl.t, at, args...)
 
 	cl.primary = &externalPrimary{harness.ServerAt(cl.t, port, adminRole).As(adminRole, clientPassword), dir}

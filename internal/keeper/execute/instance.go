@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"path/filepath"
 	"sync"
 	"time"
@@ -252,7 +251,7 @@ func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeo
 	}
 
 	stop := func(ctx context.Context) error { return i.process.Stop(ctx, mode) }
-	err := i.whileWorking(ctx, timeout, checkpointWork, stop)
+	err := i.whileAdvancing(ctx, timeout, shutdownProgress{}, stop)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
@@ -263,37 +262,15 @@ func (i *instance) shutDown(ctx context.Context, mode postgresql.StopMode, timeo
 	return i.process.Stop(immediateCtx, postgresql.Immediate)
 }
 
-// shutdownWork returns a number that increases while a shutdown advances. elapsed is how long that has taken so far.
-type shutdownWork func(dir postgresql.DataDirStatus, elapsed time.Duration) uint64
-
-// checkpointWork always counts, because crash recovery would take longer than the rest of a shutdown checkpoint.
-func checkpointWork(dir postgresql.DataDirStatus, _ time.Duration) uint64 { return dir.CheckpointedMiB }
-
-// allWork includes that of a backend that has yet to notice the shutdown, as while it writes the graph of an HNSW index
-// or compiles a query, and that of a saturated device, behind which one fsync can take many seconds. A backend that
-// only computes may never end, so it is awaited for no longer than StopTimeout.
-func allWork(dir postgresql.DataDirStatus, elapsed time.Duration) uint64 {
-	work := dir.CheckpointedMiB + dir.BackendsWroteMiB + dir.DeviceWroteMiB
-	if elapsed < StopTimeout {
-		work += dir.BackendsCPUSeconds
-	}
-	return work
-}
-
-// whileWorking calls stop with a context that ends when the work has not increased for the timeout.
-func (i *instance) whileWorking(
-	ctx context.Context, timeout time.Duration, work shutdownWork, stop func(context.Context) error,
+// whileAdvancing calls stop with a context that ends when the shutdown has not advanced for the timeout.
+func (i *instance) whileAdvancing(
+	ctx context.Context, timeout time.Duration, progress shutdownProgress, stop func(context.Context) error,
 ) error {
-	began := i.clock()
 	var advancedAt mono.Time
-	done := uint64(math.MaxUint64) // the first value includes earlier checkpoints
-	watchWork := func(ctx context.Context) error {
+	watchProgress := func(ctx context.Context) error {
 		for mono.Sleep(ctx, checkpointPollInterval) {
-			if dir, err := i.dataDir.Inspect(ctx); err == nil {
-				previous := done
-				if done = work(dir, i.clock.Since(began)); done > previous {
-					advancedAt = i.clock()
-				}
+			if dir, err := i.dataDir.Inspect(ctx); err == nil && progress.observe(dir, i.clock()) {
+				advancedAt = i.clock()
 			}
 		}
 		return ctx.Err()
@@ -304,7 +281,7 @@ func (i *instance) whileWorking(
 	var watcher sync.WaitGroup
 	var stalled bool
 	watcher.Go(func() {
-		_ = i.clock.WhileAdvancing(stopCtx, timeout, func() mono.Time { return advancedAt }, watchWork)
+		_ = i.clock.WhileAdvancing(stopCtx, timeout, func() mono.Time { return advancedAt }, watchProgress)
 		stalled = stopCtx.Err() == nil
 		cancel()
 	})

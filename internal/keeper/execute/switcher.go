@@ -46,8 +46,8 @@ type switcher struct {
 		RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
 	}
 	instance interface {
-		whileWorking(
-			ctx context.Context, timeout time.Duration, work shutdownWork, stop func(context.Context) error,
+		whileAdvancing(
+			ctx context.Context, timeout time.Duration, progress shutdownProgress, stop func(context.Context) error,
 		) error
 		resetInstance()
 	}
@@ -130,12 +130,9 @@ func (s *switcher) stopForSwitchover(ctx context.Context, step reconcile.StopFor
 	}
 	// A shutdown can't be withdrawn, so giving it up crashes the instance. A healthy master is spared that while its
 	// backends or its disk are still working (protocol.md W1).
-	work := checkpointWork
-	if sw.IsOptional() {
-		work = allWork
-	}
+	shutdown := shutdownProgress{awaitsBackends: sw.IsOptional()}
 	var position wal.LSN
-	err := s.instance.whileWorking(ctx, timeout, work, func(ctx context.Context) (err error) {
+	err := s.instance.whileAdvancing(ctx, timeout, shutdown, func(ctx context.Context) (err error) {
 		position, err = s.process.StopForSwitchover(ctx, conf.ApplicationName(sw.Target))
 		return err
 	})

@@ -66,8 +66,12 @@ func (c *Client) CancelRecoveryConflicts(ctx context.Context) (canceled int, err
 		var previous wal.LSN
 		for began := time.Now(); time.Since(began) < cancelTimeout; {
 			wait, err := queryReplayWait(ctx, conn)
-			if err != nil || !wait.isConflict() || wait.position == previous {
+			if err != nil || !wait.isConflict() {
+				c.conflict = replayWait{} // after a restart, the same record may have other blockers
 				return err
+			}
+			if wait.position == previous {
+				return nil
 			}
 			n, err := c.cancelBlockers(ctx, conn, wait)
 			canceled += n

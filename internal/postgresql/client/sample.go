@@ -260,7 +260,7 @@ const startupAwaitsWAL = `backend_type = 'startup' and (wait_event = 'RecoveryRe
 // hold during an fsync, so on a saturated disk the sample would time out.
 func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverState, error) {
 	return queryRow(ctx, q, `
-		select not pg_is_in_recovery(),
+		select not in_recovery,
 			coalesce((select pid from pg_stat_wal_receiver where status = 'streaming'), 0),
 			exists (select 1 from pg_stat_get_activity(null) where `+startupAwaitsWAL+`),
 			case when not pg_is_in_recovery() then pg_current_wal_insert_lsn()::text end,
@@ -269,8 +269,8 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			pg_last_wal_receive_lsn()::text,
 			pg_last_wal_replay_lsn()::text,
 			coalesce((select received_tli from pg_stat_wal_receiver), 0),
-			case when pg_is_in_recovery() then coalesce((pg_control_recovery()).min_recovery_end_timeline, 0) else 0 end,
-			case when pg_is_in_recovery() then (pg_control_checkpoint()).timeline_id else 0 end,
+			case when in_recovery then coalesce((pg_control_recovery()).min_recovery_end_timeline, 0) else 0 end,
+			case when in_recovery then (pg_control_checkpoint()).timeline_id else 0 end,
 			current_setting('synchronous_standby_names'),
 			current_setting('archive_mode'),
 			current_setting('server_version'),
@@ -284,7 +284,8 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			coalesce((select clock_timestamp() - last_msg_receipt_time >
 				nullif(current_setting('wal_receiver_timeout')::interval, '0') from pg_stat_wal_receiver), false),
 			coalesce((select min(wait_event_type || ':' || wait_event) from pg_stat_get_activity(null)
-				where backend_type = 'startup'), '')`,
+				where backend_type = 'startup'), '')
+		from pg_is_in_recovery() as in_recovery`,
 		func(rows *sql.Rows) (state serverState, err error) {
 			var commitWait float64
 			var version, replayWait string

@@ -202,7 +202,7 @@ func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
 func (r *Reader) addShutdownWrites(status *postgresql.DataDirStatus, postmaster *proc.Process) {
 	written, cpu := postmaster.BackendWork()
 	status.BackendsWroteMiB = written >> 20
-	status.BackendsCPUSeconds = uint64(cpu.Seconds())
+	status.BackendsCPU = cpu
 
 	var dir unix.Stat_t
 	if postmaster.ShutdownAwaitsDisk() && unix.Stat(r.Path(), &dir) == nil {

@@ -50,10 +50,16 @@ func (p *Process) AnyChildAwaitsDisk() bool { return slices.ContainsFunc(childre
 
 // ioOf returns the number of bytes that a process has read and written, or 0 if that is unknown.
 func ioOf(pid int) uint64 {
+	counters := ioCounters(pid)
+	return counters.RChar + counters.WChar
+}
+
+// ioCounters returns the zero value if they are unknown.
+func ioCounters(pid int) procfs.ProcIO {
 	process, err := procfs.NewProc(pid)
 	if err != nil {
-		return 0
+		return procfs.ProcIO{}
 	}
 	counters, _ := process.IO() // it may have exited
-	return counters.RChar + counters.WChar
+	return counters
 }

@@ -212,19 +212,14 @@ func ageOf(pid int) time.Duration {
 // CheckpointerWrites returns how many bytes the checkpointer of a postmaster has written, or 0 if that is unknown.
 // Before PostgreSQL 15, crash recovery has no checkpointer, and the startup process writes the checkpoint.
 func (p *Process) CheckpointerWrites() uint64 {
-	process, err := procfs.NewProc(cmp.Or(p.childOfType("checkpointer"), p.StartupPID()))
-	if err != nil {
-		return 0
-	}
-	counters, _ := process.IO() // it may have exited
-	return counters.WChar
+	return ioCounters(cmp.Or(p.childOfType("checkpointer"), p.StartupPID())).WChar
 }
 
 // HasOnlyLastChildren reports whether a postmaster has no children but those that outlive its shutdown checkpoint,
 // and its checkpointer doesn't wait for a disk (PostmasterStateMachine in postmaster.c).
 func (p *Process) HasOnlyLastChildren() bool {
 	return !slices.ContainsFunc(children(p.PID), func(pid int) bool {
-		return (!isLastChild(pid) && Title(pid) != "") || (hasType(pid, "checkpointer") && stateOf(pid) == "D")
+		return (!isLastChild(pid) && Title(pid) != "") || (hasType(pid, "checkpointer") && AwaitsDisk(pid))
 	})
 }
 
@@ -237,8 +232,8 @@ func isLastChild(pid int) bool {
 // ShutdownAwaitsDisk reports whether a process on which the shutdown checkpoint depends waits for a disk. The
 // postmaster itself flushes postmaster.pid before it signals its children.
 func (p *Process) ShutdownAwaitsDisk() bool {
-	return stateOf(p.PID) == "D" || slices.ContainsFunc(children(p.PID), func(pid int) bool {
-		return stateOf(pid) == "D" && (!isLastChild(pid) || hasType(pid, "checkpointer"))
+	return AwaitsDisk(p.PID) || slices.ContainsFunc(children(p.PID), func(pid int) bool {
+		return AwaitsDisk(pid) && (!isLastChild(pid) || hasType(pid, "checkpointer"))
 	})
 }
 
@@ -246,9 +241,8 @@ func (p *Process) ShutdownAwaitsDisk() bool {
 // much processor time they have used. Those that have exited don't count.
 func (p *Process) BackendWork() (written uint64, cpu time.Duration) {
 	for _, pid := range children(p.PID) {
-		if process, err := procfs.NewProc(pid); err == nil && !isLastChild(pid) {
-			counters, _ := process.IO() // it may have exited
-			written += counters.WChar
+		if !isLastChild(pid) {
+			written += ioCounters(pid).WChar
 			cpu += time.Duration(statOf(pid).CPUTime() * float64(time.Second))
 		}
 	}
@@ -258,10 +252,7 @@ func (p *Process) BackendWork() (written uint64, cpu time.Duration) {
 // BytesRead returns how many bytes the processes have read from files. Those that have exited don't count.
 func BytesRead(pids []int) (total uint64) {
 	for _, pid := range pids {
-		if process, err := procfs.NewProc(pid); err == nil {
-			counters, _ := process.IO() // it may have exited
-			total += counters.RChar
-		}
+		total += ioCounters(pid).RChar
 	}
 	return total
 }
