@@ -67,9 +67,9 @@ var doctorProblems = []Definition{
 	{
 		Name: "StoreMemberSilent", Code: "store-member-unreachable", Class: ClassProblem, Severity: Warning,
 		Text:    "a member of the store is unreachable; critical if no other may fail",
-		Message: "{count} of {total} members of the store don't answer: {members}. {consequence}.",
+		Message: "{count} of {total} members of the store are down or cut off: {members}. {consequence}.",
 		Params:  []string{"count", "total", "members", "consequence"},
-		Remedy:  []Action{{Do: "start them, or replace them if they are permanently lost"}},
+		Remedy:  []Action{{Do: "start or reconnect them, or replace them if they are permanently lost"}},
 	},
 	{
 		Name: "StoreNotRedundant", Code: "store-not-redundant", Class: ClassProblem, Severity: Warning,

@@ -172,7 +172,7 @@ func TestFindings(t *testing.T) {
 		{"a member of three is silent", func(f *facts) {
 			f.Store.Members[1].Error = "refused"
 		}, event.Critical, "store-member-unreachable",
-			"1 of 3 members of the store don't answer: etcd-b (refused). If one more member fails"},
+			"1 of 3 members of the store are down or cut off: etcd-b (refused). If one more member fails"},
 		{"a member of five is silent", func(f *facts) {
 			f.Store.Members[1].Error = "refused"
 			f.Store.Members = append(f.Store.Members, status.Member{Name: "d"}, status.Member{Name: "e"})

@@ -206,3 +206,19 @@ func TestDoctorFollowsAReload(t *testing.T) {
 	c.Patch(`{"pgParameters": {"max_slot_wal_keep_size": null}}`)
 	c.AwaitRemedy(timeout, "doctor", "max_slot_wal_keep_size")
 }
+
+func TestEtcdMemberThatIsCutOffFromItsPeersCountsAsDown(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Metrics: true, Members: 3})
+	c.Members[2].Partition()
+
+	const want = "1 of 3 members of the store are down or cut off"
+	c.AwaitProblem(2*waitTimeout, "status", want)
+	c.AwaitProblem(waitTimeout, "doctor", "it has no leader")
+	if got := c.Sentinels[0].Metric(`stolon_store_members{state="unreachable"}`); got != 1 {
+		t.Errorf("the metric counts %v unreachable members, want 1", got)
+	}
+
+	c.Members[2].Rejoin()
+	c.AwaitResolved(waitTimeout, "doctor", event.StoreMemberSilent)
+}

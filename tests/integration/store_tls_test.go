@@ -226,7 +226,7 @@ func TestDeadEtcdMemberIsNoticedWithACertificateForEachAddress(t *testing.T) {
 	}
 
 	c.Members[1].Kill()
-	const want = "1 of 3 members of the store don't answer: etcd1"
+	const want = "1 of 3 members of the store are down or cut off: etcd1"
 	c.AwaitProblem(waitTimeout, "doctor", want)
 	c.AwaitProblem(2*waitTimeout, "status", want)
 	if got := c.Sentinels[0].Metric(`stolon_store_members{state="unreachable"}`); got != 1 {

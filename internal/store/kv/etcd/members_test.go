@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -79,5 +80,26 @@ func TestMemberAtWhoseURLAnotherServerAnswersIsUnknown(t *testing.T) {
 	got := b.member(t.Context(), &etcdserverpb.Member{ID: 2, ClientURLs: []string{url}}, token)
 	if got.Unknown == "" || got.Error != "" || got.Version != "" {
 		t.Errorf("member = %+v, want it unknown", got)
+	}
+}
+
+func TestMemberWithoutLeaderIsCutOffUnlessThereIsAnElection(t *testing.T) {
+	var silent memberStatus
+	none := memberStatus{answered: true}
+	a, b := memberStatus{answered: true, leader: 1}, memberStatus{answered: true, leader: 2}
+	for name, tt := range map[string]struct {
+		first, second []memberStatus
+		want          []int
+	}{
+		"one is cut off":           {[]memberStatus{a, a, none}, []memberStatus{a, a, none}, []int{2}},
+		"one doesn't answer":       {[]memberStatus{a, a, silent}, []memberStatus{a, a, silent}, nil},
+		"an election begins":       {[]memberStatus{silent, a, none}, []memberStatus{silent, none, none}, nil},
+		"an election lasts":        {[]memberStatus{none, none, none}, []memberStatus{none, none, none}, nil},
+		"an election ends":         {[]memberStatus{b, b, none}, []memberStatus{b, b, b}, nil},
+		"another election follows": {[]memberStatus{a, a, none}, []memberStatus{b, b, none}, nil},
+	} {
+		if got := cutOff(tt.first, tt.second); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: got %v, want %v", name, got, tt.want)
+		}
 	}
 }
