@@ -87,9 +87,9 @@ var suppressions = []suppression{
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: keeperPublishes(event.NoReplication)},
 	// The problem of allStandbysDisconnected replaces those of the single standbys.
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: isRepetition},
-	// So does that of allStandbysSlow. If the master loses many packets, a standby may get nothing for many seconds.
+	// So does that of allStandbysSlow. If many packets are lost, a standby may get nothing for many seconds.
 	{in: always, source: fromStages, code: event.StandbySlow, when: isRepetition},
-	{in: always, source: fromStages, code: event.StandbyWithoutWAL, when: clusterHas(event.StandbySlow)},
+	{in: always, source: fromStages, code: event.StandbyWithoutWAL, when: overlapsWith(event.StandbySlow)},
 
 	// blockedWrites uses the master's latest report, which may be newer than the leader's problem.
 	{in: normal | initializing, source: fromLeader, code: event.WritesBlocked},
@@ -199,10 +199,10 @@ func keeperPublishes(code event.Code) func([]finding, int) bool {
 	}
 }
 
-// clusterHas returns the condition that there is a problem of the whole cluster with the code.
-func clusterHas(code event.Code) func([]finding, int) bool {
-	return func(all []finding, _ int) bool {
-		return slices.ContainsFunc(all, func(f finding) bool { return f.Code == code && len(f.keepers) == 0 })
+// overlapsWith returns the condition that a finding with the code concerns a common keeper.
+func overlapsWith(code event.Code) func([]finding, int) bool {
+	return func(all []finding, i int) bool {
+		return slices.ContainsFunc(all, func(other finding) bool { return other.Code == code && other.overlaps(all[i]) })
 	}
 }
 

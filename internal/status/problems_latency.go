@@ -12,16 +12,39 @@ import (
 // minReportedLatency is the latency from which a slow standby is a problem.
 const minReportedLatency = 50 * time.Millisecond
 
+// standbyLink is what the master has measured of one standby and of the connection to it.
+type standbyLink struct {
+	latency cluster.Latency
+	traffic cluster.Traffic
+	flush   cluster.Stage
+	state   linkState
+}
+
+func (b *builder) linkTo(dbUID string) standbyLink {
+	master, _ := b.report.masterKeeper()
+	report := b.reportOf(master)
+	l := standbyLink{latency: report.Latencies[dbUID], traffic: report.Traffic[dbUID], flush: report.Stages.Flush(dbUID)}
+	l.state = judgeLink(l.traffic, l.latency)
+	return l
+}
+
+// suffersLoss reports whether the connection loses packets, and the standby is delayed. The delay need not be lasting:
+// with heavy loss, clients hardly reach the master, so it takes long to collect the measurements for that.
+func (l standbyLink) suffersLoss() bool {
+	return l.state == linkLoses && l.traffic.Lost >= minLost && isDelayed(l.latency)
+}
+
 // slowStandby reports a standby that delays commits, or that was replaced for that and is still slow. Other checks
-// report a standby that confirms nothing.
+// report a standby that confirms nothing, unless lost packets explain that.
 func slowStandby(b *builder, k Keeper) []event.Problem {
 	if k.Role != Standby {
 		return nil
 	}
-	master, _ := b.report.masterKeeper()
-	report, uid := b.reportOf(master), b.Data.DBOf(k.UID).UID
-	latency := report.Latencies[uid]
-	if !latency.IsSlow() || latency.Mean < minReportedLatency || report.Stages.Flush(uid).State == cluster.Stalled {
+	uid := b.Data.DBOf(k.UID).UID
+	link := b.linkTo(uid)
+	latency := link.latency
+	isSlow := latency.IsSlow() && latency.Mean >= minReportedLatency && link.flush.State != cluster.Stalled
+	if !isSlow && !link.suffersLoss() {
 		return nil
 	}
 
@@ -35,70 +58,118 @@ func slowStandby(b *builder, k Keeper) []event.Problem {
 		return nil
 	}
 	p := event.StandbySlow.Problem(k.UID, latency.Mean.Round(time.Millisecond).String(), effect)
-	if isUsual(latency) {
+	switch {
+	case link.suffersLoss():
+		master, _ := b.report.masterKeeper()
+		p.Text += fmt.Sprintf(" Packets are lost between its machine and that of the master %s, and either may be at "+
+			"fault.", master.UID)
+		p.Remedy = []event.Action{master.checkNetwork(), k.onHost("check the same")}
+	case isUsual(latency):
 		p.Severity = event.Note
 	}
 	return []event.Problem{p}
 }
 
-// allStandbysSlow reports that several standbys are slower than they used to be, and none is fast. What they have in
-// common is the master. A switchover leaves the master's network behind, but its load would move to the successor.
-func allStandbysSlow(b *builder) []event.Problem {
-	master, _ := b.report.masterKeeper()
-	report := b.reportOf(master)
+// commonCause says why several standbys are slower than they used to be, and none is fast. What they have in common is
+// the master.
+type commonCause int
 
-	var links []linkState
-	var longest time.Duration
-	anyStalled := false
+const (
+	noCommonCause commonCause = iota
+	masterNetwork
+	masterLoad
+	masterNetworkOrLoad
+)
+
+// findCommonCause also returns the latency of the slowest standby.
+func (b *builder) findCommonCause() (cause commonCause, longest time.Duration) {
+	var states []linkState
+	var lost uint32
+	var anyLasting, anyStalled bool
 	for _, k := range b.report.Keepers {
 		if k.Role != Standby || !k.IsServing() {
 			continue
 		}
-		uid := b.Data.DBOf(k.UID).UID
-		latency, link := report.Latencies[uid], judgeLink(report.Traffic[uid], report.Latencies[uid])
-		hasSlowedDown := latency.Mean >= minReportedLatency && !isUsual(latency)
+		link := b.linkTo(b.Data.DBOf(k.UID).UID)
+		hasSlowedDown := link.latency.Mean >= minReportedLatency && !isUsual(link.latency)
 		// A standby for which no commit waits may hardly be delayed by lost packets, because later ones reveal the loss.
-		if !hasSlowedDown && link != linkLoses {
-			return nil
+		if !hasSlowedDown && link.state != linkLoses {
+			return noCommonCause, 0
 		}
-		links = append(links, link)
-		anyStalled = anyStalled || report.Stages.Flush(uid).Idle >= minReportedFlushStall
-		if hasSlowedDown && latency.IsSlow() {
-			longest = max(longest, latency.Mean)
+		states = append(states, link.state)
+		lost += link.traffic.Lost
+		anyLasting = anyLasting || (hasSlowedDown && link.latency.IsSlow())
+		anyStalled = anyStalled || link.flush.Idle >= minReportedFlushStall
+		if isDelayed(link.latency) {
+			longest = max(longest, link.latency.Mean)
 		}
 	}
-	if len(links) < 2 || longest == 0 {
-		return nil
+	all := func(wanted ...linkState) bool {
+		return !slices.ContainsFunc(states, func(s linkState) bool { return !slices.Contains(wanted, s) })
 	}
 
-	text := fmt.Sprintf("All standbys are slow, and take up to %s to confirm WAL. ", longest.Round(time.Millisecond))
-	checkNetwork := master.onHost("check the network interface, its cable and its switch port")
-	checkLoad := master.onHost("see what uses the processors, the disk and the network, and reduce that load,")
-	all := func(states ...linkState) bool {
-		return !slices.ContainsFunc(links, func(l linkState) bool { return !slices.Contains(states, l) })
+	switch {
+	case len(states) < 2, longest == 0:
+		return noCommonCause, 0
+	case all(linkLoses) && lost >= minLost: // as in suffersLoss, the delay need not be lasting
+		return masterNetwork, longest
+	case !anyLasting:
+		return noCommonCause, 0
+	case all(linkLoses, linkDelays, linkSilent) && !all(linkSilent): // a switchover needs some packets to arrive
+		return masterNetwork, longest
+	case anyStalled: // load doesn't stop a standby altogether, and stalledStages reports it
+		return noCommonCause, 0
+	case all(linkWorks):
+		return masterLoad, longest
 	}
+	return masterNetworkOrLoad, longest
+}
+
+// waitsForNetwork reports whether the commit stage waits for a standby because packets are lost or delayed. Either
+// allStandbysSlow or slowStandby then reports that.
+func (b *builder) waitsForNetwork(commits cluster.Stage) bool {
+	cause, _ := b.findCommonCause()
+	return commits.Cause == cluster.WaitsForStandby && (cause == masterNetwork || b.linkTo(commits.DB).suffersLoss())
+}
+
+// allStandbysSlow reports the commonCause. A switchover leaves the master's network behind, but its load would move to
+// the successor.
+func allStandbysSlow(b *builder) []event.Problem {
+	cause, longest := b.findCommonCause()
+	master, _ := b.report.masterKeeper()
+	text := fmt.Sprintf("All standbys are slow, and take up to %s to confirm WAL. ", longest.Round(time.Millisecond))
+	checkLoad := master.onHost("see what uses the processors, the disk and the network, and reduce that load,")
 
 	var remedy []event.Action
-	switch {
-	case all(linkLoses, linkDelays, linkSilent) && !all(linkSilent): // a switchover needs some packets to arrive
+	switch cause {
+	case noCommonCause:
+		return nil
+	case masterNetwork:
 		text += fmt.Sprintf("Packets to each of them are lost or delayed, so the likely cause is the network of the "+
 			"master %s.", master.UID)
-		remedy = append(b.moveMaster(), checkNetwork)
-	case anyStalled: // load doesn't stop a standby altogether, and stalledStages reports it
-		return nil
-	case all(linkWorks):
+		// A switchover is rolled back unless the master delivers its last WAL in time, which heavy loss prevents.
+		force := b.failMaster("replace the master, if a switchover is refused or rolled back")
+		remedy = slices.Concat(b.moveMaster(), force, []event.Action{master.checkNetwork()})
+	case masterLoad:
 		text += fmt.Sprintf("The network delivers its packets, so the likely cause is the load of the master %s, which "+
 			"would move with a switchover.", master.UID)
 		remedy = []event.Action{checkLoad, {Do: "if the master is not busy, check the standbys' disks and processors"}}
-	default:
+	case masterNetworkOrLoad:
 		text += fmt.Sprintf("The likely cause is the master %s, either its network or its load.", master.UID)
-		remedy = []event.Action{checkLoad, checkNetwork}
+		remedy = []event.Action{checkLoad, master.checkNetwork()}
 	}
 
 	p := event.NewProblem(event.StandbySlow, text)
-	p.Remedy = remedy // the catalog's is for a single standby
-	return []event.Problem{p}
+	p.Remedy = nil // the catalog's is for a single standby
+	return []event.Problem{p.With(remedy...)}
 }
+
+func (k Keeper) checkNetwork() event.Action {
+	return k.onHost("check the network interface, its cable and its switch port")
+}
+
+// isDelayed reports whether a standby has recently been much slower than it can be, even if only once.
+func isDelayed(l cluster.Latency) bool { return l.Mean >= cluster.MinSlowLatency && !isUsual(l) }
 
 // isUsual reports whether a standby has never been much faster. It may then be distant on purpose.
 func isUsual(l cluster.Latency) bool { return l.Mean < cluster.SlowFactor*l.Best }
@@ -119,6 +190,9 @@ const (
 	// retransmits a few segments if an acknowledgement is merely late.
 	minLost     = 3
 	lossPercent = 3
+	// With heavy loss TCP sends only a few segments, at growing intervals. So fewer than minLost count too if they are
+	// heavyLossPercent of the segments, and the standby was delayed.
+	heavyLossPercent = 10
 	// minSlowRoundTrip is longer than the 40 ms for which a receiver may delay an acknowledgement.
 	minSlowRoundTrip = 50 * time.Millisecond
 	// minCongestingRate is the rate, in bytes per second, from which the WAL itself may cause losses and delays.
@@ -126,7 +200,8 @@ const (
 )
 
 func judgeLink(t cluster.Traffic, l cluster.Latency) linkState {
-	loses := t.Lost >= minLost && 100*uint64(t.Lost) >= lossPercent*uint64(t.Segments)
+	hasLost := func(percent uint64) bool { return t.Lost > 0 && 100*uint64(t.Lost) >= percent*uint64(t.Segments) }
+	loses := (t.Lost >= minLost && hasLost(lossPercent)) || (hasLost(heavyLossPercent) && isDelayed(l))
 	delays := t.RoundTrip >= minSlowRoundTrip && 2*t.RoundTrip >= l.Mean
 	mayCongest := float64(t.Bytes) >= minCongestingRate*t.Duration.Seconds()
 	mayLose := t.Lost > 0 && lossPercent*t.Segments < 100*minLost

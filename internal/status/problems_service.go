@@ -81,7 +81,7 @@ func stalledCommits(b *builder, master Keeper) []event.Problem {
 // queuedCommits reports that commits wait for long, although the WAL before them advances.
 func queuedCommits(b *builder, master Keeper) []event.Problem {
 	s, stalled := b.stall(master, cluster.StageCommit)
-	if stalled || s.Idle < cluster.StageCommit.StallTimeout() {
+	if stalled || s.Idle < cluster.StageCommit.StallTimeout() || b.waitsForNetwork(s) {
 		return nil
 	}
 

@@ -336,6 +336,11 @@ var scenarios = []struct {
 	{"master_loses_packets", status.Impaired, func(s *fixture) {
 		s.slowDownStandbys(cluster.Traffic{Segments: 120, Lost: 50, Bytes: 20e3})
 	}},
+	{"sync_standby_loses_packets", status.Impaired, func(s *fixture) {
+		s.slowDownStandbys(cluster.Traffic{Segments: 120, Lost: 50, Bytes: 20e3})
+		delete(s.postgres("keeper0").Latencies, "db2")
+		delete(s.postgres("keeper0").Traffic, "db2")
+	}},
 	{"master_overloaded", status.Impaired, func(s *fixture) {
 		s.slowDownStandbys(cluster.Traffic{Segments: 1200, Lost: 4, Bytes: 900e3})
 	}},

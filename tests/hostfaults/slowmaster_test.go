@@ -77,3 +77,37 @@ func TestLoadOfTheMasterIsReportedWithoutASwitchover(t *testing.T) {
 	end()
 	c.AwaitResolved(waitTimeout, "status", event.StandbySlow)
 }
+
+// With heavy loss a switchover is usually rolled back, because the master can't deliver its last WAL in time.
+func TestFailkeeperReplacesAMasterThatLosesManyPackets(t *testing.T) {
+	t.Parallel()
+	c, net, w := startWritingCluster(t)
+	master, _ := c.Roles()
+	net.Host(master.UID).DropRandomly(25)
+	command := "stolonctl failkeeper " + master.UID
+	awaitCommonCause(t, c, "rolled back: "+command)
+
+	net.Host(master.UID).DropRandomly(50)
+	c.Paste(waitTimeout, command)
+	c.AwaitNewMaster(2*waitTimeout, master)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 200)
+	w.WantAll(t, c.Proxies[0].SQL())
+}
+
+// One connection doesn't show which of its ends loses the packets.
+func TestPacketLossWithOneStandbyNamesBothMachines(t *testing.T) {
+	t.Parallel()
+	c, net := start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Flags: []string{},
+		Spec: harness.Spec{"initMode": "new", "synchronousReplication": true, "pgParameters": harness.Parameters(nil)},
+	})
+	c.AwaitSynchronous(waitTimeout)
+	harness.StartWriter(c.Proxies[0].SQL()).AwaitRows(t, waitTimeout, 200)
+	master, _ := c.Roles()
+	net.Host(master.UID).DropRandomly(25)
+
+	_, all := c.AwaitProblem(waitTimeout+15*time.Second, "status", "either may be at fault")
+	if text := fmt.Sprint(all); strings.Contains(text, "disk") || strings.Contains(text, "stolonctl switchover") {
+		t.Errorf("status reports %s, want neither the standby's disk nor a switchover", text)
+	}
+}
