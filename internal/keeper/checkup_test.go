@@ -90,7 +90,7 @@ func TestSizeIsMeasuredAgainWhenADiskFills(t *testing.T) {
 	})
 }
 
-func TestSizeQueryThatTimesOutIsNotRepeated(t *testing.T) {
+func TestSizeQueryThatTimesOutIsRepeatedRarely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		var sizes atomic.Int32
@@ -106,8 +106,9 @@ func TestSizeQueryThatTimesOutIsNotRepeated(t *testing.T) {
 		defer h.stop()
 
 		settle(10 * time.Minute)
-		if c := h.info().Checkup; sizes.Load() != 1 || c.MD5Passwords != 1 {
-			t.Errorf("the size was queried %d times, and the checkup is %+v; want once, and the other facts", sizes.Load(), c)
+		if c := h.info().Checkup; sizes.Load() < 2 || sizes.Load() > 3 || c.MD5Passwords != 1 {
+			t.Errorf("the size was queried %d times, and the checkup is %+v; want 2 or 3, and the other facts",
+				sizes.Load(), c)
 		}
 	})
 }

@@ -60,13 +60,16 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 
 		checkupCtx, cancel := r.opts.Snapshots.Cluster().WithRequestTimeout(ctx)
 		checkup, err := r.opts.Checkup(checkupCtx, measure)
-		timedOut := checkupCtx.Err() != nil // with millions of files the next attempt would time out too
-		if measure && (err == nil || timedOut) {
-			measured = sizesMeasurement{at: now, took: r.opts.Clock.Since(now), volumes: volumes}
-		}
+		timedOut := checkupCtx.Err() != nil
 		cancel()
 		if ctx.Err() != nil {
 			return
+		}
+		if measure && (err == nil || timedOut) {
+			measured = measured.next(now, r.opts.Clock.Since(now), volumes, err != nil)
+			if measured.timeouts == 1 {
+				r.opts.Log.Warn("measuring the databases has timed out, so warnings of low space may be missing; retrying")
+			}
 		}
 
 		if err != nil {
