@@ -38,10 +38,16 @@ func (c *Client) ConfigLoadedBefore(ctx context.Context, t time.Time) (before bo
 	return before, err
 }
 
+// isPendingRestart is a condition on pg_show_all_settings(). PostgreSQL also flags a parameter that was removed from
+// the file, whatever its value is (ProcessConfigFileInternal in guc.c). But wal_log_hints needs a restart only while
+// the file asks for another value (protocol.md K37).
+const isPendingRestart = `pending_restart and (name <> 'wal_log_hints' or
+	exists (select 1 from pg_show_all_file_settings() f where lower(f.name) = 'wal_log_hints'))`
+
 // PendingRestart returns the current values of the parameters whose change is waiting for a restart.
 func (c *Client) PendingRestart(ctx context.Context) (current map[string]string, err error) {
 	// Any user can lock the view pg_settings, and a standby keeps that lock until its promotion (protocol.md K31).
-	const query = "select name, setting from pg_show_all_settings() where pending_restart"
+	const query = "select name, setting from pg_show_all_settings() where " + isPendingRestart
 	err = c.shared.read(ctx, selectMap(&current, query))
 	if err != nil {
 		return nil, fmt.Errorf("list the parameters that are pending a restart: %w", err)

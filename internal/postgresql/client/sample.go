@@ -276,7 +276,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			current_setting('server_version'),
 			current_setting('max_wal_senders')::int,
 			coalesce((select min(pid) from pg_stat_get_activity(null) where backend_type = 'checkpointer'), 0),
-			exists (select 1 from pg_show_all_settings() where pending_restart),
+			exists (select 1 from pg_show_all_settings() where `+isPendingRestart+`),
 			coalesce((select extract(epoch from clock_timestamp() - min(state_change))
 				from pg_stat_get_activity(null) where wait_event = 'SyncRep'), 0),
 			exists (select 1 from pg_stat_get_activity(null) where lower(wait_event) = any ('{`+walWaitEvents+`}')),
