@@ -644,7 +644,7 @@ func (f fakeDataDir) RecoverCrash(context.Context, conf.Config, wal.LSN, func(st
 	})
 }
 
-func (f fakeDataDir) CheckRewind(context.Context) (err error) {
+func (f fakeDataDir) CheckRewind(context.Context, wal.Branch) (err error) {
 	f.set(func() { err = f.fails["check rewind"] })
 	return err
 }

@@ -161,6 +161,10 @@ func TestDivergedMasterWithoutSpaceForACopyIsPredicted(t *testing.T) {
 	if old.Logged(mark, "pg_rewind succeeded") {
 		t.Fatal("diverged data was rewound without usePgrewind")
 	}
+	harness.Await(t, waitTimeout, "the refusal in status names usePgrewind", func() (string, bool) {
+		problems := fmt.Sprint(c.Problems("status"))
+		return problems, strings.Contains(problems, "or set usePgrewind")
+	})
 
 	c.Paste(waitTimeout, remedy) // the data has hints already, so this helps even after the crash
 	c.wantRewound(old, mark)

@@ -4,6 +4,8 @@ package integration
 
 import (
 	"errors"
+	"fmt"
+	"math"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -13,6 +15,7 @@ import (
 	"stolon/internal/event"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 	"stolon/tests/lib/harness"
 )
 
@@ -45,7 +48,8 @@ func (n *node) wantRewindable(when string, want bool) {
 	n.t.Helper()
 	want = want || n.query("show data_checksums") == "on" // the default since PostgreSQL 18
 	n.must(n.postmaster.Stop(short(n.t), postgresql.Immediate))
-	err := n.dataDir.CheckRewind(short(n.t))
+	undiverged := wal.Branch{Timeline: 1, Position: math.MaxUint64}
+	err := n.dataDir.CheckRewind(short(n.t), undiverged)
 	if refused := errors.Is(err, postgresql.ErrCannotRewind); refused == want || (err != nil && !refused) {
 		n.t.Errorf("%s: the check for pg_rewind returns %v, want it to pass: %t", when, err, want)
 	}
@@ -110,8 +114,8 @@ func TestStandbyKeepsItsOwnHintsAfterACrash(t *testing.T) {
 	}
 }
 
-// startWithoutHints restarts the keeper's instance as 0.17 would run it, and lets a new keeper process adopt it.
-func startWithoutHints(t *testing.T, k *harness.Keeper) {
+// startAsOldKeeper restarts the keeper's instance as 0.17 would run it, and lets a new keeper process adopt it.
+func startAsOldKeeper(t *testing.T, k *harness.Keeper) {
 	t.Helper()
 	k.Kill()
 	k.StopPostgres()
@@ -133,8 +137,8 @@ func TestDefaultHintsCauseNoRestartAndStayOutOfTheSpec(t *testing.T) {
 	})
 
 	c.Sentinels[0].Stop()
-	startWithoutHints(t, standby)
-	startWithoutHints(t, master)
+	startAsOldKeeper(t, standby)
+	startAsOldKeeper(t, master)
 	c.Sentinels[0].Start()
 	pids := []int{master.Postmaster(), standby.Postmaster()}
 	c.Patch(`{"pgParameters": {"work_mem": "5MB"}}`)
@@ -181,4 +185,139 @@ func TestUsePgrewindTurnsHintsOnAtARestartButNotAtACrash(t *testing.T) {
 
 	c.Paste(waitTimeout, c.AwaitRemedy(waitTimeout, "doctor", "restart --pending"))
 	k.SQL().AwaitQuery(waitTimeout, hintsQuery, "on")
+}
+
+// adoptFromOldKeeper calls startAsOldKeeper without causing a failover.
+func adoptFromOldKeeper(t *testing.T, c *harness.Cluster, k *harness.Keeper) {
+	t.Helper()
+	c.Sentinels[0].Stop()
+	startAsOldKeeper(t, k)
+	c.Sentinels[0].Start()
+	c.AwaitHealthy(waitTimeout, len(c.Keepers))
+}
+
+// startWithoutChecksums starts a cluster whose rewinds depend on hints, and that elects a standby however far it lags.
+func startWithoutChecksums(t *testing.T, keepers int, usePgrewind bool) *harness.Cluster {
+	t.Helper()
+	c := harness.Start(t, harness.Options{Keepers: keepers, Spec: harness.FastSpec(harness.Spec{
+		"usePgrewind": usePgrewind, "maxStandbyLag": 1 << 30, "newConfig": map[string]any{"dataChecksums": false},
+	})})
+	if c.Keepers[0].SQL().Query("show data_checksums") == "on" {
+		t.Skip("this version of PostgreSQL has data checksums")
+	}
+	return c
+}
+
+// commitWithout stops the lagging standby between the insert of a row into the table hinted and its commit. The table's
+// page is thus in no WAL that the standby lacks, unless hints are logged.
+func commitWithout(c *harness.Cluster, lagging *harness.Keeper) {
+	master, standbys := c.Roles()
+	master.SQL().Query("create table hinted (n int) with (autovacuum_enabled = off)")
+	session := master.SQL().Session()
+	session("begin; insert into hinted values (1)")
+	master.SQL().Query("checkpoint")
+	c.AwaitCaughtUp(waitTimeout, master, standbys...)
+	for _, k := range standbys {
+		k.SQL().Query("checkpoint")
+	}
+	lagging.Stop()
+	session("commit")
+}
+
+// rejoinLagging has the lagging standby elected, starts the diverged keeper, and checks its rows and its method.
+func rejoinLagging(t *testing.T, c *harness.Cluster, lagging, diverged *harness.Keeper, wantRewind bool) {
+	t.Helper()
+	lagging.Start()
+	c.AwaitMaster(waitTimeout, lagging)
+	lagging.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	lagging.SQL().Query("create table promoted ()")
+
+	mark := diverged.Mark()
+	diverged.Start()
+	diverged.AwaitLog(waitTimeout, mark, "sync succeeded")
+	diverged.SQL().AwaitQuery(waitTimeout, "select count(*) from promoted", "0")
+	if rows := diverged.SQL().Query("select count(*) from hinted"); rows != "0" {
+		t.Errorf("%s shows %s rows that the new master never committed", diverged.UID, rows)
+	}
+	if rewound := diverged.Logged(mark, "pg_rewind succeeded"); rewound != wantRewind {
+		t.Errorf("%s was rewound: %t, want %t", diverged.UID, rewound, wantRewind)
+	}
+}
+
+// protocol.md K37.
+func TestMasterIsRewoundOnlyIfItsHintsBeganBeforeTheFork(t *testing.T) {
+	t.Parallel()
+	for name, hadHints := range map[string]bool{"adopted with hints": true, "adopted without hints": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startWithoutChecksums(t, 2, hadHints)
+			master, standby := pair(c)
+			adoptFromOldKeeper(t, c, master)
+			c.Patch(`{"usePgrewind": true}`)
+			commitWithout(c, standby)
+			master.SQL().AwaitQuery(waitTimeout, "select count(*) from hinted", "1")
+
+			c.Sentinels[0].Stop()
+			master.Restart()
+			c.Sentinels[0].Start()
+			master.SQL().AwaitQuery(waitTimeout, hintsQuery, "on")
+			master.KillBoth()
+			rejoinLagging(t, c, standby, master, hadHints)
+		})
+	}
+}
+
+// protocol.md K37.
+func TestAdoptedStandbyIsRewoundOnlyIfItRanWithHints(t *testing.T) {
+	t.Parallel()
+	for name, hadHints := range map[string]bool{"with hints": true, "without hints": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startWithoutChecksums(t, 3, hadHints)
+			master, standbys := c.Roles()
+			adopted, lagging := standbys[0], standbys[1]
+			adoptFromOldKeeper(t, c, adopted)
+			c.Patch(`{"usePgrewind": true, "pgParameters": {"work_mem": "5MB"}}`)
+			adopted.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
+			commitWithout(c, lagging)
+
+			// The first restartpoint lets the standby set the hint bit, and the second writes it.
+			for range 2 {
+				master.SQL().Query("checkpoint")
+				c.AwaitCaughtUp(waitTimeout, master, adopted)
+				adopted.SQL().Query("checkpoint")
+				adopted.SQL().AwaitQuery(waitTimeout, "select count(*) from hinted", "1")
+			}
+			adopted.Stop()
+			master.KillBoth()
+			rejoinLagging(t, c, lagging, adopted, hadHints)
+		})
+	}
+}
+
+func TestRemovingHintsFromTheSpecLeavesNoRestartPending(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{"usePgrewind": true})})
+	k := c.Keepers[0]
+	awaitPending := func(want bool) {
+		t.Helper()
+		harness.Await(t, waitTimeout, "doctor shows whether a restart is pending", func() (string, bool) {
+			problems := c.Problems("doctor")
+			return fmt.Sprint(problems), event.Contains(problems, event.RestartPending) == want
+		})
+	}
+	adoptFromOldKeeper(t, c, k)
+	pid := k.Postmaster()
+
+	c.Patch(`{"usePgrewind": false, "pgParameters": {"wal_log_hints": "off"}}`)
+	awaitPending(true)
+	c.Patch(`{"pgParameters": {"wal_log_hints": null}}`)
+	awaitPending(false)
+
+	c.Patch(`{"automaticPgRestart": true, "pgParameters": {"work_mem": "5MB"}}`)
+	k.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
+	c.AwaitHeartbeats(waitTimeout, k)
+	if got := k.SQL().Query(hintsQuery); got != "on, pending" || k.Postmaster() != pid {
+		t.Errorf("PostgreSQL shows wal_log_hints as %q, restarted: %t", got, k.Postmaster() != pid)
+	}
 }

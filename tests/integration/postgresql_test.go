@@ -450,7 +450,7 @@ func testPromoteAndRewind(t *testing.T, a, b *node) {
 
 	// The old master comes back by pg_rewind, after its crash.
 	b.must(b.client.CreateSlot(ctx, conf.SlotName("a")))
-	a.must(a.dataDir.CheckRewind(ctx))
+	a.must(a.dataDir.CheckRewind(ctx, wal.Branch{Timeline: s.TimelineID, History: s.History}))
 	a.must(a.dataDir.PrepareRewind(ctx, b.source(true, "")))
 	gone := b.source(true, "")
 	gone.Port = strconv.Itoa(servers.Port(t))

@@ -70,7 +70,7 @@ type rejoinDirectory interface {
 	LastWrittenSegment() (start wal.LSN, size uint64, err error)
 	WALEndAtCrash(ctx context.Context, timeline uint64, recorded wal.LSN) (postgresql.WALEnd, error)
 	RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, progress func(string)) error
-	CheckRewind(ctx context.Context) error
+	CheckRewind(ctx context.Context, source wal.Branch) error
 	PrepareRewind(ctx context.Context, from postgresql.Source) error
 	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
 	CheckResyncFromBackup(tablespaces []string, inPlace bool) error

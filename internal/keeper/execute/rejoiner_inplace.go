@@ -190,7 +190,7 @@ func (r *rejoiner) rewind(
 // makes the step be retried, because a base backup needs the source too. If the source rejects only the superuser, the
 // next method is tried, which needs only the replication role.
 func (r *rejoiner) prepareRewind(ctx context.Context, step reconcile.Resync, from postgresql.Source) outcome {
-	err := r.dataDir.CheckRewind(ctx)
+	err := r.dataDir.CheckRewind(ctx, step.Fork.Master)
 	if errors.Is(err, postgresql.ErrCannotRewind) {
 		return unsuitable(err)
 	}

@@ -37,14 +37,15 @@ func (r *rejoiner) ensureSpace(
 	}
 
 	var note state.AsideNote
-	var disposable bool
+	var disposable, rewindable bool
 	if space.Needed > space.Free {
 		if note, disposable, err = r.isDisposable(ctx, in, step); err != nil {
 			return space, err
 		}
+		rewindable = reconcile.LacksUsePgrewind(in, step) && r.dataDir.CheckRewind(ctx, step.Fork.Master) == nil
 	}
 	operatorAllows := r.withoutAside && !r.stored.State().Rejoin.DiskRolledBack
-	removeFirst, err := planSpace(space, disposable || operatorAllows)
+	removeFirst, err := planSpace(space, disposable || operatorAllows, rewindable)
 	if err != nil {
 		r.memory.apply(reconcile.StepBlocked(&event.Problem{Code: event.KeeperRefuses, Text: err.Error()}))
 		return space, err
@@ -85,11 +86,11 @@ func (r *rejoiner) isDisposable(
 }
 
 // planSpace reports whether the old data must be removed before a base backup, or returns why the
-// backup doesn't fit.
+// backup doesn't fit. rewindable means that usePgrewind would make the backup unnecessary.
 //
 // Data that was set aside earlier never counts as free space, because it may be the only copy of some
 // transactions. Nor does the old data while the source doesn't respond: it may be the last copy.
-func planSpace(s postgresql.Space, mayRemoveOldData bool) (removeFirst bool, err error) {
+func planSpace(s postgresql.Space, mayRemoveOldData, rewindable bool) (removeFirst bool, err error) {
 	fitsInPlace := s.Needed <= s.Free+s.Current
 	switch {
 	case s.Needed <= s.Free:
@@ -119,6 +120,10 @@ func planSpace(s postgresql.Space, mayRemoveOldData bool) (removeFirst bool, err
 			"which removes the old data (%s) before the base backup", megabytes(s.Current))
 	} else if s.Current == 0 {
 		message += ", or start the keeper with --resync-without-aside to try anyway"
+	}
+	if rewindable {
+		message += ", or set usePgrewind in the cluster spec, which needs no second copy, " +
+			"but discards the diverged commits that only the old data has"
 	}
 	return false, errors.New(message)
 }

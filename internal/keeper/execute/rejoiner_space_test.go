@@ -26,6 +26,7 @@ func TestPlanSpace(t *testing.T) {
 		name            string
 		space           postgresql.Space
 		mayRemove       bool
+		rewindable      bool
 		wantRemoveFirst bool
 		wantErr         string
 	}{
@@ -49,6 +50,11 @@ func TestPlanSpace(t *testing.T) {
 			wantErr: "no space for a base backup: /d has 4.0 MB free, less than the old data takes (5.0 MB), " +
 				"and nothing is removed while the superuser cannot query the source",
 		},
+		{
+			name: "the old data could be rewound", space: space(10, 4), rewindable: true,
+			wantErr: tooLarge + "4.0 MB free; free some space there, or set usePgrewind in the cluster spec, " +
+				"which needs no second copy, but discards the diverged commits that only the old data has",
+		},
 		{name: "the estimate fits", space: estimated(space(5, 5)), mayRemove: true},
 		{
 			name: "does not fit at all", space: space(10, 4), mayRemove: true,
@@ -56,7 +62,7 @@ func TestPlanSpace(t *testing.T) {
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			removeFirst, err := planSpace(tt.space, tt.mayRemove)
+			removeFirst, err := planSpace(tt.space, tt.mayRemove, tt.rewindable)
 			gotErr := ""
 			if err != nil {
 				gotErr = err.Error()

@@ -146,13 +146,14 @@ func chooseMethod(in Input, step Resync, inPlace bool) Step {
 	// The followed DB creates the slot with the generation that lists the standby. One that connected earlier would
 	// fail, and the master would log an error.
 	lacksSlot := followed.Status.Healthy && followed.Status.CurrentGeneration < followed.Generation
+	mayRewind := step.Rewound || canRewind(in, step.DB.Spec.UsePgrewind, source)
 
 	switch {
 	case lacksSlot && in.Now.Sub(tried.AssignedAt) < slotTimeout:
 		return Wait{step.Reason}
 	case inPlace && !step.Rewound && tried.FollowFailed != followed.UID && canFollow(in, source):
 		step.Method = Follow
-	case inPlace && tried.RewindFailed != followed.UID && (step.Rewound || canRewind(in, step.DB, source)):
+	case inPlace && tried.RewindFailed != followed.UID && mayRewind:
 		step.Method = Rewind
 		if in.hasCrashed() && !isShutDownPastFork(in, source) {
 			step.Recovery = new(recoverCrash(in, step.DB))
@@ -200,17 +201,26 @@ func localRecoveryConfig(in Input, db *cluster.DB) conf.Config {
 // canRewind reports whether pg_rewind may be tried. It keeps no old data, so it needs usePgrewind if it may discard a
 // commit (protocol.md K9). The source in a standby cluster is in recovery, which pg_rewind accepts only since
 // PostgreSQL 14 (libpqConnect in pg_rewind/libpq_fetch.c of 13).
-func canRewind(in Input, db *cluster.DB, source cluster.PostgresState) bool {
+func canRewind(in Input, usePgrewind bool, source cluster.PostgresState) bool {
 	timeline, position := in.Observed.MinimumEnd()
 	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)
 	switch {
 	case isStandbyCluster(in.Data) || timeline >= source.TimelineID:
 		return false
 	case in.hasCrashed(): // the checkpoint of its recovery is past the fork
-		return in.EndAtCrash() != 0 && (db.Spec.UsePgrewind || endsBeforeFork)
+		return in.EndAtCrash() != 0 && (usePgrewind || endsBeforeFork)
 	default: // before the fork, pg_rewind would report success and change nothing
-		return db.Spec.UsePgrewind && !endsBeforeFork
+		return usePgrewind && !endsBeforeFork
 	}
+}
+
+// LacksUsePgrewind reports whether the step replaces data that would be rewound if usePgrewind were set.
+func LacksUsePgrewind(in Input, step Resync) bool {
+	if step.Fork == nil || step.Forced {
+		return false
+	}
+	source := in.FollowedReport(in.Data.DBs[step.FollowedDB])
+	return !canRewind(in, step.DB.Spec.UsePgrewind, source) && canRewind(in, true, source)
 }
 
 // canFollow reports whether the local WAL is a prefix of the source's, so that the instance can stream as it is.

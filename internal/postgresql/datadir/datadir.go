@@ -7,7 +7,7 @@
 //     the other questions about the data, and disks.go measures its file systems.
 //   - config.go writes the configuration files, and adopt.go preserves those that the data had before.
 //   - crash.go finds the end of a crashed primary's WAL, and lets PostgreSQL recover that data.
-//   - hints.go decides wal_log_hints for each start.
+//   - hints.go decides wal_log_hints for each start, and records since when the data has been written with it.
 //   - slots.go removes replication slots, and permissions.go corrects the modes of files.
 package datadir
 

@@ -370,7 +370,7 @@ func (dir DataDir) RecoverCrash(ctx context.Context, c conf.Config, _ wal.LSN, _
 }
 
 // CheckRewind accepts any complete data, as PostgreSQL does with data checksums.
-func (dir DataDir) CheckRewind(ctx context.Context) error {
+func (dir DataDir) CheckRewind(ctx context.Context, _ wal.Branch) error {
 	i := dir.instance
 	i.world.mu.Lock()
 	defer i.world.mu.Unlock()

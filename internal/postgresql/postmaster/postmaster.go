@@ -29,6 +29,7 @@ var (
 type Client interface {
 	InRecovery(ctx context.Context) (bool, error)
 	StartupPID(ctx context.Context) (int, error)
+	Show(ctx context.Context, name string) (string, error)
 	ConfigLoadedBefore(ctx context.Context, t time.Time) (bool, error)
 	TerminateLaggingWALSenders(ctx context.Context, keep string) (others []int, err error)
 	Suspend() (resume func())

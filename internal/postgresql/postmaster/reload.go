@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql/conf"
@@ -39,6 +40,7 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 	if err := pgwal.OffersIn(p.dir.Path()).Withdraw(); err != nil {
 		return err
 	}
+	p.adoptHints(ctx)
 	if err := p.dir.Config().Write(c); err != nil {
 		return err
 	}
@@ -61,6 +63,15 @@ func (p *Postmaster) Reload(ctx context.Context, c conf.Config) error {
 			return nil
 		case <-time.After(pollInterval):
 		}
+	}
+}
+
+// adoptHints only logs a failure, because an unknown value costs at most a base backup (protocol.md K37).
+func (p *Postmaster) adoptHints(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
+	defer cancel()
+	if err := p.dir.AdoptHints(func() (string, error) { return p.client.Show(ctx, conf.WALLogHints) }); err != nil {
+		p.log.Debug("cannot record the wal_log_hints of the adopted instance", zap.Error(err))
 	}
 }
 

@@ -52,7 +52,10 @@ func (p *Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) 
 	p.SelectVersion(major) // the caller may have replaced the data since it last selected a version
 	p.sockets.RemoveStaleLockFiles()
 
-	hints := p.dir.HintsAtStart(ctx, c)
+	hints, err := p.dir.PrepareHints(ctx, c)
+	if err != nil {
+		return err
+	}
 	plan := p.sockets.Plan()
 	launch := func(socketDirs []string) error {
 		return p.launch(ctx, withSocketDirs(c, strings.Join(socketDirs, ",")), firstStart, major, hints)

@@ -24,9 +24,9 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// CheckRewind checks that the stopped data directory can be rewound; if not, the error wraps
+// CheckRewind checks that the stopped data directory can be rewound to the source; if not, the error wraps
 // postgresql.ErrCannotRewind.
-func (p *Provisioner) CheckRewind(ctx context.Context) error {
+func (p *Provisioner) CheckRewind(ctx context.Context, source wal.Branch) error {
 	if err := p.tracker.RequireStopped("rewind"); err != nil {
 		return err
 	}
@@ -41,13 +41,8 @@ func (p *Provisioner) CheckRewind(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", postgresql.ErrCannotRewind, err)
 	}
 
-	logsHints, err := p.dir.LogsHints(ctx, status)
-	if err != nil {
+	if err := p.dir.CheckHints(ctx, status, source); err != nil {
 		return fmt.Errorf("%w: %w", postgresql.ErrCannotRewind, err)
-	}
-	if !logsHints {
-		return fmt.Errorf("%w: it was written with neither data checksums nor wal_log_hints; "+
-			"the latter is turned on at a start that follows a clean shutdown", postgresql.ErrCannotRewind)
 	}
 	return nil
 }
@@ -97,12 +92,20 @@ func (p *Provisioner) Rewind(ctx context.Context, from postgresql.Source, progre
 		return err
 	}
 
+	hintsSince, err := p.dir.RecordedHintsSince()
+	if err != nil {
+		return err
+	}
+
 	saved, saveErr := saveWAL(ctx, p.layout)
 	if saveErr != nil { // pg_wal may be a file system of its own
 		p.log.Warn("cannot save the WAL that pg_rewind may remove; if it is needed, a base backup follows",
 			zap.Error(saveErr))
 	}
 	divergence, err := p.runRewind(ctx, command, from, progress)
+	if err == nil {
+		err = p.dir.MergeHintsSince(hintsSince)
+	}
 	if err == nil && saveErr == nil {
 		err = p.reinstateSavedWAL(ctx, saved, divergence)
 	}

@@ -82,6 +82,16 @@ func Diverged(followed, own Branch) bool {
 	return known && left < own.Position
 }
 
+// CommonEnd returns the position up to which two branches have the same WAL, or 0 if they are not known to share a
+// timeline.
+func CommonEnd(a, b Branch) LSN {
+	end := min(a.Position, b.End(a.Timeline))
+	for _, e := range a.History {
+		end = max(end, min(a.End(e.TimelineID), b.End(e.TimelineID)))
+	}
+	return end
+}
+
 // TimelineAt returns the timeline on which the branch has the byte at a position. The history must be complete.
 func (b Branch) TimelineAt(position LSN) uint64 {
 	timeline := b.Timeline

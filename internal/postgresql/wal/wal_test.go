@@ -206,3 +206,23 @@ func TestBranchWhoseParentWasNeverReached(t *testing.T) {
 		}
 	}
 }
+
+func TestCommonEnd(t *testing.T) {
+	second := Branch{Timeline: 2, Position: 900, History: []HistoryEntry{{TimelineID: 1, SwitchPoint: 500}}}
+	sibling := Branch{Timeline: 3, Position: 800, History: []HistoryEntry{{TimelineID: 1, SwitchPoint: 300}}}
+	for _, tt := range []struct {
+		name string
+		a, b Branch
+		want LSN
+	}{
+		{"past the fork", Branch{Timeline: 1, Position: 700}, second, 500},
+		{"before the fork", Branch{Timeline: 1, Position: 400}, second, 400},
+		{"the other has forked earlier", second, sibling, 300},
+		{"the other has forked later", sibling, second, 300},
+		{"no history", Branch{Timeline: 2, Position: 900}, sibling, 0},
+	} {
+		if got := CommonEnd(tt.a, tt.b); got != tt.want {
+			t.Errorf("%s: CommonEnd() = %d, want %d", tt.name, got, tt.want)
+		}
+	}
+}

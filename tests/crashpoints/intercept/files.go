@@ -19,7 +19,7 @@ import (
 type dataDirectoryReader interface {
 	Asides(ctx context.Context) ([]postgresql.Aside, error)
 	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
-	CheckRewind(ctx context.Context) error
+	CheckRewind(ctx context.Context, source wal.Branch) error
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)

@@ -46,6 +46,7 @@ const (
 	AsideNoteFile = "stolon-aside.json" // postgresql.Aside.Note
 	BackupIDFile  = "stolon-copy"       // postgresql.BackupMetadata.ID
 	StaleMarker   = "stolon-stale"      // shows whether a restore command removes files that its backup lacks
+	HintsFile     = "stolon-hints"      // the WAL position since which the data has wal_log_hints (protocol.md K37)
 	ScramMarker   = "stolon-scram"      // see postgresql.DataDirStatus.Scram
 )
 
