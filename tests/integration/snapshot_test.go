@@ -391,6 +391,9 @@ func TestFailoverWhileReadersBlockTheLockOfACatalog(t *testing.T) {
 		standby.SQL().Hold("begin; select count(*) from pg_class")
 	}
 	master.SQL().Hold("begin; lock pg_class; select pg_switch_wal(); " + awaitStandbys("flush_lsn"))
+	for _, standby := range standbys { // a session that has cached the catalogs could still cancel the reader
+		standby.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)
+	}
 	w.AwaitRows(t, waitTimeout, 20)
 	killMasterAndAwaitCommits(t, c, master, w).WantLog("its replay is blocked")
 }
