@@ -87,7 +87,7 @@ func (k *Keeper) createComponents() (err error) {
 		Client:        o.Client,
 		Snapshots:     k.snapshots,
 		DegradedDisks: k.disks.Degraded,
-		DiskSaturated: k.disks.Saturated,
+		WALSaturated:  k.disks.WALSaturated,
 		UpToDateAt:    func() mono.Time { return k.reporter.UpToDateAt() },
 		Changed:       k.statusChanged,
 	})

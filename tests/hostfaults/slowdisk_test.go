@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql/proc"
 	"stolon/tests/lib/harness"
 	"stolon/tests/lib/network"
 	"stolon/tests/lib/powercut"
@@ -59,6 +60,23 @@ func (s diskSite) startBulkLoad(bytesPerSecond int) {
 	for range 32 {
 		proxy.StartQuery("insert into bulk select repeat('x', 1000) from generate_series(1, 4000)")
 	}
+}
+
+// saturateDataVolume throttles the master's data volume, and keeps it busy with a copy of a file and with a query that
+// reads one without a wait event.
+func (s diskSite) saturateDataVolume() {
+	master := s.master.SQL()
+	master.Query("copy (select where false) to program 'dd if=/dev/zero of=cold bs=1M count=200 oflag=direct status=none'")
+	s.host.Throttle(s.master.DataDir, 2<<20)
+	master.StartQuery(
+		"copy (select where false) to program 'dd if=/dev/zero of=copy bs=4M count=50 oflag=direct status=none'")
+	pid := master.StartQuery(
+		"select sum(length(pg_read_binary_file('cold', i * 65536, 65536))) from generate_series(0, 3199) as i")
+
+	harness.Await(s.t, waitTimeout, "the query waits for the disk", func() (string, bool) {
+		return "it doesn't", proc.AwaitsDisk(pid)
+	})
+	harness.WantSameMaster(s.t, s.Cluster, 8*time.Second) // until the keeper's test write has waited too
 }
 
 // While bulk loaders saturate the disk, PostgreSQL holds up all commits for each flush of WAL, and for the creation of
@@ -148,6 +166,14 @@ func TestMasterWithABusyDiskIsReplacedIfItCompletesNoCommits(t *testing.T) {
 	for name, inject := range map[string]func(diskSite){
 		"ProcArrayLock": hangsOnSlowDisk(procArrayLock),
 		"SyncRepLock":   hangsOnSlowDisk(syncRepLock),
+		"WALWriteLock, and the data volume is saturated": func(s diskSite) {
+			s.saturateDataVolume()
+			s.stopBackendWith(walWriteLock)
+		},
+		"ProcArrayLock, and the data volume is saturated": func(s diskSite) {
+			s.saturateDataVolume()
+			s.stopBackendWith(procArrayLock)
+		},
 		"the data volume returns I/O errors": func(s diskSite) {
 			s.writeWAL(1000)
 			s.host.Fail(s.master.DataDir)

@@ -23,6 +23,9 @@ const (
 	// maxFlushesInQueue is how many flushes a process may have to wait for until it can insert a record: the one that is
 	// running, that of the WAL writer which is queued behind it, and one for the unfairness of lightweight locks.
 	maxFlushesInQueue = 3
+	// maxFlushTime is how long one of those flushes may take. Without a sample, a process that waits for the disk may as
+	// well be a query, and then no flush ever completes.
+	maxFlushTime = time.Minute
 )
 
 // Outcome is what is known of a primary's commits.
@@ -100,9 +103,9 @@ type input struct {
 	storeLost bool
 	// diskUnwritable reports that the keeper has found a disk that can't be written.
 	diskUnwritable bool
-	// diskSaturated reports that writes wait for long in the queue of a disk, which keeps completing them.
-	diskSaturated bool
-	// processes is known only while a disk is saturated and there is no current sample.
+	// walSaturated reports that writes wait for long in the queue of the WAL's disk, which keeps completing them.
+	walSaturated bool
+	// processes is known only while that disk is saturated and there is no current sample.
 	processes postgresql.Processes
 }
 
@@ -140,10 +143,11 @@ type tracker struct {
 	standbyDelaysSince mono.Time
 	// queueAdvancedAt is when the WAL behind which a test was waiting last advanced.
 	queueAdvancedAt mono.Time
-	// While the samples time out on a saturated disk, sentWAL is the last Processes.SentWAL, and flushes counts its
-	// changes.
-	sentWAL string
-	flushes int
+	// While the samples time out on a saturated disk, sentWAL is the last Processes.SentWAL, flushes counts its
+	// changes, and flushBegan is the time of the last one.
+	sentWAL    string
+	flushes    int
+	flushBegan mono.Time
 
 	doubtSince mono.Time // zero while there is no doubt
 	// testedWithoutStore reports that a test has completed since the store was lost, and since the last client's commit.
@@ -177,7 +181,7 @@ func (t *tracker) observe(in input) {
 	}
 	if in.hasCurrentSample() {
 		t.observeQueue(in)
-		t.sentWAL, t.flushes = "", 0
+		t.sentWAL, t.flushes, t.flushBegan = "", 0, 0
 	} else {
 		t.observeLongFlush(in)
 	}
@@ -228,7 +232,7 @@ func (t *tracker) observeQueue(in input) {
 	// On a saturated disk, one flush or the creation of one segment can take longer than failInterval. Meanwhile even the
 	// assignment of a transaction ID may wait, because the background writer holds XidGenLock while it inserts WAL
 	// (LogStandbySnapshot in standby.c).
-	diskAdvances := in.diskSaturated && o.TestAwaitsIO
+	diskAdvances := in.walSaturated && o.TestAwaitsIO
 
 	var advanced bool
 	switch o.TestCommitWait {
@@ -257,8 +261,12 @@ func (t *tracker) observeLongFlush(in input) {
 			t.flushes++
 		}
 		t.sentWAL = sent
+		t.flushBegan = in.now
 	}
-	if in.processes.AwaitDisk && t.flushes < maxFlushesInQueue {
+	t.flushBegan = cmp.Or(t.flushBegan, in.now)
+
+	mayBeQueued := t.flushes < maxFlushesInQueue && in.now.Sub(t.flushBegan) < maxFlushTime
+	if in.processes.AwaitDisk && mayBeQueued {
 		t.queueAdvancedAt = in.now
 	}
 }

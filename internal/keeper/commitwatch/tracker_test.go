@@ -22,7 +22,7 @@ func noStore(in *input)  { in.storeLost = true }
 func timesOut(in *input) { in.instance.Queried, in.instance.SampleTimedOut = false, true }
 
 func awaitsIO(in *input)  { in.instance.TestAwaitsIO = true }
-func saturated(in *input) { in.diskSaturated = true }
+func saturated(in *input) { in.walSaturated = true }
 
 func inKernel(in *input) { in.processes = postgresql.Processes{AwaitDisk: true, SentWAL: "0"} }
 func sends(in *input)    { in.processes.SentWAL = in.now.Sub(0).String() }

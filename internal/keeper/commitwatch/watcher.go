@@ -41,8 +41,8 @@ type Options struct {
 	Snapshots   snapshot.Source
 	// DegradedDisks is monitor.Disks.Degraded.
 	DegradedDisks func(servesWrites bool) []cluster.DegradedDisk
-	// DiskSaturated is monitor.Disks.Saturated.
-	DiskSaturated func() bool
+	// WALSaturated is monitor.Disks.WALSaturated.
+	WALSaturated func() bool
 	// UpToDateAt returns when the store last confirmed the keeper's cluster data.
 	UpToDateAt func() mono.Time
 	// Changed is notified when the Evidence has changed.
@@ -155,9 +155,9 @@ func (w *Watcher) input() input {
 		routed:         s.MasterDB() != nil && s.Cluster.Data.IsMasterRouted() && !s.Cluster.Switchover.Stops(),
 		storeLost:      now.Sub(w.opts.UpToDateAt()) > max(2*settings.SleepInterval.Duration, testInterval),
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
-		diskSaturated:  w.opts.DiskSaturated(),
+		walSaturated:   w.opts.WALSaturated(),
 	}
-	if in.diskSaturated && !in.hasCurrentSample() {
+	if in.walSaturated && !in.hasCurrentSample() {
 		in.processes = w.opts.Client.InspectProcesses()
 	}
 	return in

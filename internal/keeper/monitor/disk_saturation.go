@@ -1,9 +1,10 @@
 package monitor
 
 import (
-	"maps"
+	"slices"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 )
@@ -24,59 +25,78 @@ const (
 	promptWritesAfterLoad = 2
 )
 
-// saturation is the state of a disk that is saturated.
+// deviceProgress follows the writes that a disk's device completes.
+type deviceProgress struct {
+	counter postgresql.WriteCounter // nil if the device is unknown
+	written uint64                  // the counter at the beginning, or when the device last advanced
+}
+
+// advance reports whether the device has written another minProgress.
+func (p *deviceProgress) advance() bool {
+	if p.counter == nil {
+		return false
+	}
+	written := p.counter()
+	if written < p.written+minProgress {
+		return false
+	}
+	p.written = written
+	return true
+}
+
+// saturation is the state of a disk that is saturated. The disks are measured one after the other, so it keeps
+// following its device while the write to another disk waits.
 type saturation struct {
+	device       deviceProgress
 	advancedAt   mono.Time
-	promptWrites int // since then
+	promptWrites int // since a test write last had to wait
 }
 
 // pendingWrite is the test write to one disk, while it is running.
 type pendingWrite struct {
-	path    string // "" if no disk is being measured
-	began   mono.Time
-	counter postgresql.WriteCounter // nil if the device is unknown
-	written uint64                  // the counter when the write began, or when the device last advanced
+	path   string // "" if no disk is being measured
+	began  mono.Time
+	device deviceProgress
 }
 
 func beginWrite(path string, counter postgresql.WriteCounter, now mono.Time) pendingWrite {
-	write := pendingWrite{path: path, began: now, counter: counter}
+	write := pendingWrite{path: path, began: now, device: deviceProgress{counter: counter}}
 	if counter != nil {
-		write.written = counter()
+		write.device.written = counter()
 	}
 	return write
 }
 
-// Saturated reports whether a disk of the instance is saturated.
-func (d *Disks) Saturated() bool {
+// WALSaturated reports whether the disk of the instance's WAL is saturated.
+func (d *Disks) WALSaturated() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.observeSaturation(d.transitions.Clock())
-	return len(d.saturated) > 0
+	return slices.ContainsFunc(d.volumes, func(v cluster.Volume) bool { return v.HoldsWAL && d.saturated[v.Path] != nil })
 }
 
 // observeSaturation updates d.saturated. The caller must hold d.mu.
 func (d *Disks) observeSaturation(now mono.Time) {
-	maps.DeleteFunc(d.saturated, func(_ string, s saturation) bool {
-		return now.Sub(s.advancedAt) >= saturationExpiry || s.promptWrites >= promptWritesAfterLoad
-	})
-
-	write := &d.current
-	if write.counter == nil || now.Sub(write.began) < minQueueWait {
-		return
+	for path, s := range d.saturated {
+		if s.device.advance() {
+			s.advancedAt = now
+		}
+		if now.Sub(s.advancedAt) >= saturationExpiry || s.promptWrites >= promptWritesAfterLoad {
+			delete(d.saturated, path)
+		}
 	}
-	if written := write.counter(); written >= write.written+minProgress {
-		write.written = written
-		d.saturated[write.path] = saturation{advancedAt: now}
+
+	if write := &d.current; now.Sub(write.began) >= minQueueWait && write.device.advance() {
+		d.saturated[write.path] = &saturation{device: write.device, advancedAt: now}
 	}
 }
 
 // observeEndOfWrite updates d.saturated when the current write has returned. The caller must hold d.mu.
 func (d *Disks) observeEndOfWrite(now mono.Time) {
 	write := d.current
-	s, isSaturated := d.saturated[write.path]
-	if isSaturated && write.counter != nil && now.Sub(write.began) < minQueueWait {
+	wasPrompt := write.device.counter != nil && now.Sub(write.began) < minQueueWait
+	if s := d.saturated[write.path]; s != nil && wasPrompt {
 		s.promptWrites++
-		d.saturated[write.path] = s
 	}
 	d.observeSaturation(now)
 }

@@ -31,7 +31,7 @@ type MeasureFunc = func(begin func(path string, written postgresql.WriteCounter)
 
 // Disks monitors the free space and the fsync latency of the instance's disks. A write to a hung disk
 // can't be interrupted, so measurements run in a goroutine that nothing waits for. There is at most one such goroutine.
-// Degraded, Saturated and Volumes may be called concurrently with Run.
+// Degraded, WALSaturated and Volumes may be called concurrently with Run.
 type Disks struct {
 	transitions *log.Transitions
 	reader      *clusterview.Reader
@@ -41,8 +41,8 @@ type Disks struct {
 
 	mu        sync.Mutex // guards what follows
 	current   pendingWrite
-	saturated map[string]saturation // by path
-	health    map[string]diskHealth // by path; replaced, never modified
+	saturated map[string]*saturation // by path
+	health    map[string]diskHealth  // by path; replaced, never modified
 	volumes   []cluster.Volume
 }
 
@@ -51,7 +51,7 @@ type Disks struct {
 func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure MeasureFunc, changed mono.Signal) *Disks {
 	return &Disks{
 		transitions: t, reader: reader, measure: measure, changed: changed, metrics: newDiskMetrics(),
-		saturated: map[string]saturation{},
+		saturated: map[string]*saturation{},
 	}
 }
 
