@@ -67,9 +67,7 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 		}
 		if measure && (err == nil || timedOut) {
 			measured = measured.next(now, r.opts.Clock.Since(now), volumes, err != nil)
-			if measured.timeouts == 1 {
-				r.opts.Log.Warn("measuring the databases has timed out, so warnings of low space may be missing; retrying")
-			}
+			r.logFirstTimeout(measured)
 		}
 
 		if err != nil {
@@ -99,6 +97,12 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 		checkup.ResyncWithoutAside = r.opts.ResyncWithoutAside
 		r.lastCheckup.Set(&checkup)
 		r.opts.Changed.Notify()
+	}
+}
+
+func (r *Reporter) logFirstTimeout(measured sizesMeasurement) {
+	if measured.timeouts == 1 {
+		r.opts.Log.Warn("measuring the databases has timed out, so warnings of low space may be missing; retrying")
 	}
 }
 

@@ -108,30 +108,7 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 		return postgresql.DataDirStatus{}, err
 	}
 	if postmaster != nil {
-		status.Running, status.PID = true, postmaster.PID
-		if file.PID == postmaster.PID {
-			status.Address, status.Port = file.Address, file.Port
-			status.SharedMemory = file.SharedMemory
-		}
-		if !r.tracker.IsReady(file) {
-			position := postmaster.RecoveryPosition()
-			status.RecoverySegment = position.Segment
-			status.RecoveryIO = position.IO
-			status.RecoveryScan = position.Scan
-			status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
-		}
-		if file.Status == proc.StatusStopping {
-			r.addShutdownWrites(&status, postmaster)
-		}
-		if status.StandbySignal || status.State != postgresql.InProduction {
-			status.RunsRestoreCommand = postmaster.StartupRunsCommand()
-		}
-		isBusy := status.RecoverySegment != "" || status.RecoveryScan != "" || status.RunsRestoreCommand
-		if !r.tracker.IsReady(file) && !isBusy {
-			status.AwaitedSegment = postmaster.AwaitedSegment()
-		}
-		status.LockedWithoutReceiver = r.tracker.AwaitsLock() && !postmaster.HasWALReceiver()
-		status.RecoveryWorks = status.LockedWithoutReceiver && (postmaster.StartupWorks() || r.tracker.HasLongDiskWait())
+		r.addServer(&status, postmaster, file)
 		return status, nil
 	}
 
@@ -196,6 +173,34 @@ func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
 		StandbySignal:      fileutil.Exists(r.layout.Path(layout.StandbySignal)),
 		RecoverySignal:     fileutil.Exists(r.layout.Path(layout.RecoverySignal)),
 	}, nil
+}
+
+// addServer adds what the processes of a running server show.
+func (r *Reader) addServer(status *postgresql.DataDirStatus, postmaster *proc.Process, file proc.PIDFile) {
+	status.Running, status.PID = true, postmaster.PID
+	if file.PID == postmaster.PID {
+		status.Address, status.Port = file.Address, file.Port
+		status.SharedMemory = file.SharedMemory
+	}
+	if !r.tracker.IsReady(file) {
+		position := postmaster.RecoveryPosition()
+		status.RecoverySegment = position.Segment
+		status.RecoveryIO = position.IO
+		status.RecoveryScan = position.Scan
+		status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
+	}
+	if file.Status == proc.StatusStopping {
+		r.addShutdownWrites(status, postmaster)
+	}
+	if status.StandbySignal || status.State != postgresql.InProduction {
+		status.RunsRestoreCommand = postmaster.StartupRunsCommand()
+	}
+	isBusy := status.RecoverySegment != "" || status.RecoveryScan != "" || status.RunsRestoreCommand
+	if !r.tracker.IsReady(file) && !isBusy {
+		status.AwaitedSegment = postmaster.AwaitedSegment()
+	}
+	status.LockedWithoutReceiver = r.tracker.AwaitsLock() && !postmaster.HasWALReceiver()
+	status.RecoveryWorks = status.LockedWithoutReceiver && (postmaster.StartupWorks() || r.tracker.HasLongDiskWait())
 }
 
 // addShutdownWrites adds what shows the progress of a shutdown, apart from the writes of its checkpoint.
