@@ -1,5 +1,5 @@
 // Command results renders tests/results/results.txt as the table of results in doc/internals/testing.md and the table
-// of tested versions in README.md. Run it in the root of the repository:
+// of tested versions in doc/support.md. Run it in the root of the repository:
 //
 //	go run ./tests/results
 //	go run ./tests/results pg17 passed 2027-01-31 0123abcd
@@ -73,6 +73,6 @@ func render(text string) ([]section, error) {
 	}
 	return []section{
 		{"doc/internals/testing.md", "results", resultTable(jobs)},
-		{"README.md", "tested", versions},
+		{"doc/support.md", "tested", versions},
 	}, nil
 }

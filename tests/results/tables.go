@@ -8,8 +8,8 @@ import (
 // A version is a version of a dependency, with the job that tests it.
 type version struct{ name, job string }
 
-// dependencies are the rows of the README's table. The job "all" uses the PostgreSQL of Debian 12, and the etcd that
-// tests/setup/tools pins.
+// dependencies are the rows of the table in doc/support.md. The job "all" uses the PostgreSQL of Debian 12, and the
+// etcd that tests/setup/tools pins.
 var dependencies = []struct {
 	name, supported string
 	versions        []version
