@@ -4,7 +4,7 @@
 // through their flags, the store, SQL and their logs. tests/SCENARIOS.md maps scenarios to tests.
 //
 // "./test integration" builds everything and runs this package as an ordinary user, because PostgreSQL
-// refuses to run as root. Start with ha_test.go. Package harness starts the clusters.
+// refuses to run as root. Start with failover_basic_test.go. Package harness starts the clusters.
 package integration
 
 import (
