@@ -150,7 +150,7 @@ var specTable = []specRow{
 		path:         "usePgrewind",
 		defaultValue: false,
 		effect:       effectRestart,
-		page:         "operations/failover.md#how-an-old-master-or-a-lagging-standby-rejoins",
+		page:         "operations/rejoin.md",
 		description: "Whether diverged data of an old master is repaired with pg_rewind instead of being replaced " +
 			"by a base backup, which needs space for a second copy. It also forces wal_log_hints on, which needs a " +
 			"restart only where that is off.",

@@ -86,7 +86,7 @@ func (x *trial) checkData() {
 var orphanLine = regexp.MustCompile(`(\S+ \S+ \S+) \[\d+\] FATAL:  .* unexpected postmaster exit`)
 
 // postmasterDiedAround reports whether a log shows the death of a postmaster within a second of then. That ends the
-// wait of each commit, which the remaining queries can then see (guarantees.md).
+// wait of each commit, which the remaining queries can then see (syncrepl.md).
 func postmasterDiedAround(log string, then time.Time) bool {
 	return slices.ContainsFunc(orphanLine.FindAllStringSubmatch(log, -1), func(match []string) bool {
 		at, err := time.ParseInLocation("2006-01-02 15:04:05.000 MST", match[1], time.Local)
@@ -258,7 +258,7 @@ func (x *trial) awaitRecovery(repaired time.Time) {
 	}
 }
 
-// handshakeDelayedShutdown reports whether a keeper has met the hang of PostgreSQL 13 that limits.md describes.
+// handshakeDelayedShutdown reports whether a keeper has met the hang of PostgreSQL 13 (known_issues.md).
 func (x *trial) handshakeDelayedShutdown() bool {
 	hasLogged := func(k *harness.Keeper) bool {
 		return strings.Contains(x.marks.since(k.Process), "logins that do not exit")
@@ -319,10 +319,11 @@ func (x *trial) dataDirectories() map[*harness.Keeper]uint64 {
 // rewindError matches a failure of pg_rewind, which is "fatal" before PostgreSQL 15.
 var rewindError = regexp.MustCompile(`pg_rewind: (error|fatal):`)
 
-// unloggedResetError matches PostgreSQL's failure to reset an unlogged table at the end of crash recovery (limits.md).
+// unloggedResetError matches PostgreSQL's failure to reset an unlogged table at the end of crash recovery
+// (known_issues.md).
 var unloggedResetError = regexp.MustCompile(`redo done at [^;\n]*; [^;\n]*could not create file \S+ File exists`)
 
-// checkCopies reports the base backups that neither a request nor a rule of failover.md demands. redo is the master's
+// checkCopies reports the base backups that neither a request nor a rule of rejoin.md demands. redo is the master's
 // redo point from before the trial.
 func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 	canRewind := x.choices.isOn(dimRewind) && !x.choices.isStandbyCluster()
@@ -353,7 +354,7 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 }
 
 // ranWhenReplaced reports whether the keeper's instance has not crashed, or was starting again in place when it was
-// replaced. Either way it may have written a checkpoint past the fork (limits.md).
+// replaced. Either way it may have written a checkpoint past the fork (rejoin.md).
 func (x *trial) ranWhenReplaced(k *harness.Keeper) bool {
 	return !slices.Contains(x.crashed, k) ||
 		strings.Contains(x.marks.since(k.Process), "it runs as a primary and the cluster has another master")
@@ -363,7 +364,7 @@ func (x *trial) ranWhenReplaced(k *harness.Keeper) bool {
 var rewindLacksSegment = regexp.MustCompile(`pg_rewind: error: could not open file \S*/pg_wal/([0-9A-F]{24})`)
 
 // rewindNeededBacklog reports whether pg_rewind has failed for a segment that the keeper had moved into its backlog
-// (limits.md).
+// (rejoin.md).
 func (x *trial) rewindNeededBacklog(k *harness.Keeper) bool {
 	segment := rewindLacksSegment.FindStringSubmatch(x.marks.since(k.Process))
 	if segment == nil {
@@ -376,7 +377,7 @@ func (x *trial) rewindNeededBacklog(k *harness.Keeper) bool {
 }
 
 // mayLackWAL reports whether the WAL since the position exceeds maxRetainedWal, or two promotions may have renamed one
-// of its segments for the archive (failover.md).
+// of its segments for the archive (rejoin.md).
 func (x *trial) mayLackWAL(since string) bool {
 	if x.choices.isOn(dimArchive) && len(x.masters) > 2 {
 		return true

@@ -81,13 +81,13 @@ func (c choices) commitsWaitForQueries() bool {
 }
 
 // readsMayWaitForReplay reports whether the clients of a standby cluster may wait for a catalog lock of replay, while
-// replay waits max_standby_streaming_delay for one of their logins (guarantees.md).
+// replay waits max_standby_streaming_delay for one of their logins (known_issues.md).
 func (c choices) readsMayWaitForReplay() bool {
 	return c.isStandbyCluster() && c[dimWorkload] == "ddl"
 }
 
 // promotionMayListDeadStandby reports whether a promotion may list the keeper that has just been killed, while queries
-// keep the other standbys from reaching the new timeline. Commits then wait for failInterval (limits.md).
+// keep the other standbys from reaching the new timeline. Commits then wait for failInterval (initialization.md).
 func (c choices) promotionMayListDeadStandby() bool {
 	return c[dimEvent] == "promote" && c.isSynchronous() && c[dimCondition] == keeperDown &&
 		c[dimWorkload] == "standby-queries"
@@ -116,7 +116,7 @@ func outageLimit(c choices, cooldowns []effect) time.Duration {
 	case standbyLost:
 		remaining = max(remaining-1, 0)
 		if remaining == 0 && c.isSynchronous() && c[dimCondition] == receiveLag {
-			return noLimit // even with a minimum of 0, the last standby is listed before it has caught up (limits.md)
+			return noLimit // even with a minimum of 0, the last standby is listed before it has caught up (syncrepl.md)
 		}
 	case allStandbysLost:
 		remaining = 0

@@ -177,7 +177,8 @@ func TestReplayThatHangsIsBlamedOnTheStandby(t *testing.T) {
 	})
 }
 
-// The keeper has no session with which it could end the backend (protocol.md K21).
+// The keeper has no session with which it could end the backend (protocol.md K21). Because of the restart, writes pause
+// for 30 to 45 s with the default timeouts, but no acknowledged commit is lost.
 func TestStandbyThatHangsIsRestartedAndElected(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 3, fewConnections(true))
@@ -186,7 +187,7 @@ func TestStandbyThatHangsIsRestartedAndElected(t *testing.T) {
 	at := time.Now()
 	s.master.KillBoth()
 
-	// If it is elected before its restart, it may exceed convergenceTimeout, and be succeeded by the spare (limits.md).
+	// If it is elected before its restart, it may exceed convergenceTimeout, and be succeeded by the spare.
 	s.standby.AwaitLog(2*waitTimeout, 0, "selected new timeline ID: 2")
 	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	t.Logf("%s without a commit", s.writer.Gap(at).Round(time.Millisecond))

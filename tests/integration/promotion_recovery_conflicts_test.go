@@ -202,7 +202,8 @@ func TestRecoveryConflictCancelsNoLogin(t *testing.T) {
 }
 
 // A backend that waits for a password holds a snapshot of the shared catalogs. Before PostgreSQL 18, it has no row in
-// pg_stat_activity.
+// pg_stat_activity. Each such login delays a promotion by about 4 s, even without valid credentials, and the standby's
+// transactions that are older than 3 s are terminated with it.
 func TestPromotionTerminatesStalledLogin(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{

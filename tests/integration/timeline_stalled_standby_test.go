@@ -100,6 +100,7 @@ func TestStandbyThatStalledBeforeTheForkFollowsTheNextMaster(t *testing.T) {
 }
 
 // PostgreSQL would read the last checkpoint from the incomplete segment of timeline 2, and never become consistent.
+// The restart replays the WAL since the last restartpoint, so this second failover takes longer than the first.
 func TestStandbyThatStalledBeforeTheForkIsElectedAfterARestart(t *testing.T) {
 	forEachVariant(t, []variant{asyncOnly}, 3, lagAllowed, func(c scenario, _ variant) {
 		first, second, _ := c.stallBeforeFork()
