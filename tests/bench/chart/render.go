@@ -163,7 +163,9 @@ func chart(results []result) string {
 	}
 
 	y += lineHeight / 2
-	notes = append(notes, "Replication is synchronous, which is the default of neither system.")
+	notes = append(notes,
+		"Replication is synchronous, which is the default of neither system. The database is almost empty.",
+		"The manager is the keeper or Patroni, and nothing restarts it. Patroni's bars are for its faster kind of client.")
 	for _, note := range notes {
 		y += lineHeight
 		text(margin, ` font-size="13"`, note)
