@@ -18,6 +18,7 @@ clusterSpec:
   newConfig:
     dataChecksums: true
   synchronousReplication: true
+  # An old master discards the commits that only it has, which relaxes guarantee 5 in doc/guarantees.md.
   usePgrewind: true
   automaticPgRestart: true
   # Unless you set maxRetainedWal, it is 25 % of the volume with the WAL.
