@@ -98,9 +98,17 @@ def on_config(config):
     config["mdx_configs"]["toc"]["slugify"] = slugify
     config["nav"] = [{"Home": site_path(HOME)}]
     for section in source(HOME).split("\n## ")[1:]:
-        items = re.findall(r"^- \[(.+?)\]\((.+?)\)", section, re.MULTILINE)
-        entries = [{title: site_path(resolve(HOME, target))} for title, target in items]
+        entries = [nav_entry(item) for item in re.findall(r"^- \[.*(?:\n    - \[.*)*", section, re.MULTILINE)]
         config["nav"].append({section.partition("\n")[0]: entries})
+
+
+def nav_entry(item):
+    """Returns the navigation for a list item: its page, or a subsection if the item has a nested list."""
+    links = re.findall(r"^ *- \[(.+?)\]\((.+?)\)", item, re.MULTILINE)
+    (title, page), *nested = [(title, site_path(resolve(HOME, target))) for title, target in links]
+    if not nested:
+        return {title: page}
+    return {title: [{"Overview": page}] + [{name: path} for name, path in nested]}
 
 
 def on_files(files, config):

@@ -21,20 +21,21 @@ func readDoc(t *testing.T, name string) string {
 }
 
 func TestInvariantsMatchProtocol(t *testing.T) {
-	protocol := readDoc(t, "internals/protocol.md")
+	index := readDoc(t, "internals/protocol.md")
+	table := readDoc(t, "internals/protocol/invariants.md")
 	var ids []string
 	for _, invariant := range invariants.All() {
 		id := string(invariant.ID)
 		ids = append(ids, id)
 		isNumbered := id != strings.ToLower(id)
-		if isNumbered && !strings.Contains(protocol, "\n| "+id+" |") && !strings.Contains(protocol, "\n### "+id+". ") {
+		if isNumbered && !strings.Contains(table, "\n| "+id+" |") && !strings.Contains(index, "\n- ["+id+"](") {
 			t.Errorf("protocol.md has no rule or invariant %s", id)
 		}
 	}
 
-	for _, row := range regexp.MustCompile(`(?m)^\| (I\d+) \|`).FindAllStringSubmatch(protocol, -1) {
+	for _, row := range regexp.MustCompile(`(?m)^\| (I\d+) \|`).FindAllStringSubmatch(table, -1) {
 		if !slices.Contains(ids, row[1]) {
-			t.Errorf("protocol.md has the invariant %s, which the simulation lacks", row[1])
+			t.Errorf("protocol/invariants.md has the invariant %s, which the simulation lacks", row[1])
 		}
 	}
 }
