@@ -92,7 +92,7 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		"backup.sh":    "operations/pitr.md",
 		"resync.sh":    "operations/pitr.md",
 		"restore.sh":   "operations/pitr.md",
-		"by_hand.sh":   "operations/switchover.md",
+		"by_hand.sh":   "getting-started/upgrade.md",
 		"next_spec.sh": "operations/major_upgrade.md",
 		"take.sh":      "operations/major_upgrade.md",
 		"replicate.sh": "operations/major_upgrade.md",

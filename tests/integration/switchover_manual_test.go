@@ -12,7 +12,7 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// The procedure in doc/operations/switchover.md; internal/archtest compares them.
+// The procedure in doc/getting-started/upgrade.md; internal/archtest compares them.
 //
 //go:embed testdata/by_hand.sh
 var manualSwitchoverScript string
