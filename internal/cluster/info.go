@@ -227,7 +227,7 @@ type PostgresState struct {
 	// Missing lists the followers that have no WAL sender on this primary; DB UIDs.
 	Missing []string `json:"missing,omitempty"`
 	// Stages has the stages of the WAL that have work or have stalled. Unless the instance is Healthy, it has at most
-	// a StageCommit that is Tested, or whose commits wait in a queue that advances.
+	// a StageCommit that is CommitsStalled, or whose commits wait in a queue that advances.
 	Stages Stages `json:"stages,omitempty"`
 	// SamplesTimeOut reports that the instance runs, and is not Healthy because the keeper's queries take too long. It is
 	// informational.
@@ -290,7 +290,7 @@ type PostgresState struct {
 
 // CommitsStalled reports whether no client's commit completes, and the keeper's test commit hangs or has failed with an
 // I/O error, or a client hangs on a lightweight lock (protocol.md F5).
-func (s *PostgresState) CommitsStalled() bool { return s.Stages.Get(StageCommit).Tested }
+func (s *PostgresState) CommitsStalled() bool { return s.Stages.Get(StageCommit).CommitsStalled }
 
 // ServesWithoutSample reports whether an instance that is not Healthy serves clients. The answer to a login counts only
 // if there is no evidence from commits.

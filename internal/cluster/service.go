@@ -132,8 +132,8 @@ type Stage struct {
 	Error string `json:"error,omitempty"`
 	// AwaitsReplay reports that a StageCommit waits for WAL that its standby has flushed, but not replayed.
 	AwaitsReplay bool `json:"awaitsReplay,omitempty"`
-	// Tested reports that a test commit confirms the stall of a StageCommit (protocol.md F5).
-	Tested bool `json:"tested,omitempty"`
+	// CommitsStalled reports that a test commit confirms the stall of a StageCommit (protocol.md F5).
+	CommitsStalled bool `json:"tested,omitempty"`
 }
 
 // Stages lists the stages of an instance that have work or are not Steady.
@@ -161,7 +161,7 @@ func (s Stages) States() Stages {
 	var states Stages
 	for _, stage := range s {
 		if stage.State != Steady {
-			states = append(states, Stage{Kind: stage.Kind, DB: stage.DB, State: stage.State, Tested: stage.Tested})
+			states = append(states, Stage{Kind: stage.Kind, DB: stage.DB, State: stage.State, CommitsStalled: stage.CommitsStalled})
 		}
 	}
 	return states

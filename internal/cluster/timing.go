@@ -122,9 +122,9 @@ func (s Settings) EffectiveSilenceTimeout() time.Duration {
 // (protocol.md F5).
 const TestCommitTimeout = 3 * time.Second
 
-// CommitStallDelay returns how long the sentinel waits after that report: for the rest of failInterval, and at least
+// CommitsStalledDelay returns how long the sentinel waits after that report: for the rest of failInterval, and at least
 // for half of it.
-func (s Settings) CommitStallDelay() time.Duration {
+func (s Settings) CommitsStalledDelay() time.Duration {
 	return max(s.FailInterval.Duration-TestCommitTimeout, s.FailInterval.Duration/2)
 }
 

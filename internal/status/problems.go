@@ -48,7 +48,7 @@ var checks = []check{
 	{normal, fromState, ofEachKeeper(slotProblems)},
 	{normal, fromState, ofCluster(abandonedConsumers)},
 	{normal, fromState, ofCluster(successorWithoutSlots)},
-	{normal, fromStages, ofMaster(stalledCommits)},
+	{normal, fromStages, ofMaster(failingCommits)},
 	{normal, fromStages, ofMaster(queuedCommits)},
 	{normal, fromStages, ofEachKeeper(stalledStages)},
 	{normal, fromStages, ofCluster(allStandbysSlow)},

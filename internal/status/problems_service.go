@@ -67,9 +67,9 @@ func (b *builder) withMasterMove(p event.Problem, k Keeper) event.Problem {
 	return p
 }
 
-// stalledCommits reports that the master commits nothing. If the commits wait for a standby, blockedWrites reports
+// failingCommits reports that the master commits nothing. If the commits wait for a standby, blockedWrites reports
 // that instead.
-func stalledCommits(b *builder, master Keeper) []event.Problem {
+func failingCommits(b *builder, master Keeper) []event.Problem {
 	s, stalled := b.stall(master, cluster.StageCommit)
 	if !stalled || s.Cause == cluster.WaitsForStandby {
 		return nil

@@ -112,7 +112,7 @@ func TestMasterStaysWhileCommitsQueueForASlowDisk(t *testing.T) {
 					longestWait = max(longestWait, stage.Idle)
 					isOutage := stage.State == cluster.Stalled && stage.Idle < failInterval
 					// The keeper learns of the saturation only from its next test write, so the beginning is not judged.
-					if (!r.Healthy && !r.OnlySlow) || (sawWarning && (stage.Tested || isOutage)) {
+					if (!r.Healthy && !r.OnlySlow) || (sawWarning && (stage.CommitsStalled || isOutage)) {
 						t.Errorf("the master is reported as healthy: %t, with %+v", r.Healthy, stage)
 					}
 					return true

@@ -46,12 +46,12 @@ func TestMasterThatCompletesNoCommitsIsReplaced(t *testing.T) {
 		inject      func(*site)
 		cause       judge.Cause
 	}{
-		{"ProcArrayLock and a full server", 3, true, hangAndFill, judge.CommitsStall},
-		{"ProcArrayLock and a full server, asynchronous", 2, false, hangAndFill, judge.CommitsStall},
-		{"WALWriteLock without a spare", 2, true, func(s *site) { s.stopBackendWith(walWriteLock) }, judge.CommitsStall},
-		{"SyncRepLock", 3, true, func(s *site) { s.stopBackendWith(syncRepLock) }, judge.CommitsStall},
-		{"ProcArrayLock, and WAL is written", 3, true, hangWhileWALIsWritten(procArrayLock), judge.CommitsStall},
-		{"SyncRepLock, and WAL is written", 3, true, hangWhileWALIsWritten(syncRepLock), judge.CommitsStall},
+		{"ProcArrayLock and a full server", 3, true, hangAndFill, judge.CommitsStalled},
+		{"ProcArrayLock and a full server, asynchronous", 2, false, hangAndFill, judge.CommitsStalled},
+		{"WALWriteLock without a spare", 2, true, func(s *site) { s.stopBackendWith(walWriteLock) }, judge.CommitsStalled},
+		{"SyncRepLock", 3, true, func(s *site) { s.stopBackendWith(syncRepLock) }, judge.CommitsStalled},
+		{"ProcArrayLock, and WAL is written", 3, true, hangWhileWALIsWritten(procArrayLock), judge.CommitsStalled},
+		{"SyncRepLock, and WAL is written", 3, true, hangWhileWALIsWritten(syncRepLock), judge.CommitsStalled},
 		{"large packets are lost", 3, true, loseLargePackets, keeperSilent},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -28,33 +28,33 @@ const (
 	maxFlushTime = time.Minute
 )
 
-// Outcome is what is known of a primary's commits.
-type Outcome int
+// CommitState is what is known of a primary's commits.
+type CommitState int
 
 const (
-	// Unknown means that there is no evidence: no client commits, and no test is needed, possible or conclusive.
-	Unknown Outcome = iota
-	// Completing means that a client's commit or the last test has completed, and nothing has contradicted that since.
-	Completing
-	// Queued means that commits wait behind other WAL, which the disk is writing or the standbys are confirming.
-	Queued
-	// Stalled means that no client's commit completes, and the test hangs or has failed with an I/O error.
-	Stalled
+	// CommitsUnknown means that there is no evidence: no client commits, and no test is needed, possible or conclusive.
+	CommitsUnknown CommitState = iota
+	// CommitsCompleting means that a client's commit or the last test has completed, and nothing has contradicted that since.
+	CommitsCompleting
+	// CommitsQueued means that commits wait behind other WAL, which the disk is writing or the standbys are confirming.
+	CommitsQueued
+	// CommitsStalled means that no client's commit completes, and the test hangs or has failed with an I/O error.
+	CommitsStalled
 )
 
 // Evidence is what a Watcher has found.
 type Evidence struct {
-	Outcome Outcome
-	// Since is when commits have Stalled, or since when they are Queued. Error is the I/O error of the test, if any.
+	Commits CommitState
+	// Since is when commits have CommitsStalled, or since when they are CommitsQueued. Error is the I/O error of the test, if any.
 	Since mono.Time
 	Error string
-	// Overdue reports that Queued commits have waited for failInterval. That never counts against the primary, but to
+	// Overdue reports that CommitsQueued commits have waited for failInterval. That never counts against the primary, but to
 	// a client it is an outage all the same.
 	Overdue bool
-	// AwaitsStandby reports that the Stalled test has waited for a standby.
+	// AwaitsStandby reports that the CommitsStalled test has waited for a standby.
 	AwaitsStandby bool
 	// OnlySlow reports that the samples time out, and that either the tests have seen clients commit within failInterval,
-	// or commits are Queued.
+	// or commits are CommitsQueued.
 	OnlySlow bool
 }
 
@@ -66,9 +66,9 @@ func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
 	isCommit := func(s cluster.Stage) bool { return s.Kind == cluster.StageCommit }
 	others := slices.DeleteFunc(slices.Clone(report.Stages), isCommit)
 	switch {
-	case e.Outcome == Completing && stage.State == cluster.Stalled:
+	case e.Commits == CommitsCompleting && stage.State == cluster.Stalled:
 		report.Stages = others
-	case e.Outcome == Queued:
+	case e.Commits == CommitsQueued:
 		stage.Kind = cluster.StageCommit
 		stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
 		stage.Idle = now.Sub(e.Since)
@@ -77,10 +77,10 @@ func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
 			stage.State = cluster.Stalled
 		}
 		report.Stages = append(cluster.Stages{stage}, others...)
-	case e.Outcome == Stalled:
+	case e.Commits == CommitsStalled:
 		stage.Kind = cluster.StageCommit
 		stage.State = cluster.Stalled
-		stage.Tested = true
+		stage.CommitsStalled = true
 		stage.Idle = now.Sub(e.Since)
 		stage.Error = e.Error
 		if e.AwaitsStandby {
@@ -161,8 +161,8 @@ type tracker struct {
 	// clientsSeenAt is the end of the last test after which, according to the next test, clients have committed.
 	clientsSeenAt mono.Time
 
-	outcome Outcome // of the last client's commit, or of the last test that has ended
-	failure string  // the error of that test, if the outcome is Stalled
+	commits CommitState // of the last client's commit, or of the last test that has ended
+	failure string      // the error of that test, if the outcome is CommitsStalled
 }
 
 func newTracker(first postgresql.Observation) *tracker {
@@ -193,7 +193,7 @@ func (t *tracker) observe(in input) {
 		t.doubtSince = 0
 	}
 	if t.testBegan.IsZero() && t.doubtHasLasted(in) && !t.mayTest(in) {
-		t.outcome, t.failure = Unknown, ""
+		t.commits, t.failure = CommitsUnknown, ""
 	}
 }
 
@@ -216,7 +216,7 @@ func (t *tracker) observeCommits(o postgresql.Observation) {
 	if t.sawCommit && t.sawAcknowledgement {
 		t.sawCommit, t.sawAcknowledgement = false, false
 		t.clientCommittedAt = o.At
-		t.outcome, t.failure = Completing, ""
+		t.commits, t.failure = CommitsCompleting, ""
 		t.doubtSince = 0
 		t.testedWithoutStore = false
 	}
@@ -276,7 +276,7 @@ func (t *tracker) observeLongFlush(in input) {
 func (t *tracker) isInDoubt(in input) bool {
 	o := in.instance
 	switch {
-	case t.outcome == Stalled, !in.hasCurrentSample():
+	case t.commits == CommitsStalled, !in.hasCurrentSample():
 		return true
 	case o.Stages.Get(cluster.StageCommit).Idle >= doubtDelay, o.AwaitsLWLock, o.WritesAbort:
 		return true
@@ -304,7 +304,7 @@ func (t *tracker) mayTest(in input) bool {
 	case in.diskUnwritable: // a test needs only the WAL's disk, and its WAL would suggest that the other disk works
 		return false
 	}
-	return in.routed || t.outcome == Stalled // the fence of a failover must not end its cause
+	return in.routed || t.commits == CommitsStalled // the fence of a failover must not end its cause
 }
 
 func (t *tracker) isTestDue(in input) bool {
@@ -324,11 +324,11 @@ func (t *tracker) recordTest(now mono.Time, clientsCommitted bool, err error) {
 	t.testAwaitsStandby = false
 	switch {
 	case errors.Is(err, postgresql.ErrCommitFailed):
-		t.outcome, t.failure = Stalled, err.Error()
+		t.commits, t.failure = CommitsStalled, err.Error()
 	case err != nil:
-		t.outcome, t.failure = Unknown, ""
+		t.commits, t.failure = CommitsUnknown, ""
 	default:
-		t.outcome, t.failure = Completing, ""
+		t.commits, t.failure = CommitsCompleting, ""
 		t.doubtSince = 0
 		t.testedWithoutStore = true
 		if clientsCommitted {
@@ -352,14 +352,14 @@ func (t *tracker) evidence(in input) Evidence {
 	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Queried && in.sampleIsLate())
 	queued := func(since mono.Time) Evidence {
 		overdue := in.now.Sub(since) >= in.failInterval
-		return Evidence{Outcome: Queued, Since: since, Overdue: overdue, OnlySlow: samplesTimeOut}
+		return Evidence{Commits: CommitsQueued, Since: since, Overdue: overdue, OnlySlow: samplesTimeOut}
 	}
 
 	switch {
-	case t.outcome == Stalled:
-		return Evidence{Outcome: Stalled, Since: t.doubtSince, Error: t.failure}
+	case t.commits == CommitsStalled:
+		return Evidence{Commits: CommitsStalled, Since: t.doubtSince, Error: t.failure}
 	case testIsLate && isOverdue(max(t.testBegan, t.queueAdvancedAt)):
-		return Evidence{Outcome: Stalled, Since: t.doubtSince, AwaitsStandby: t.testAwaitsStandby}
+		return Evidence{Commits: CommitsStalled, Since: t.doubtSince, AwaitsStandby: t.testAwaitsStandby}
 	case testIsLate:
 		return queued(max(t.testBegan, t.doubtSince))
 	case clientsAwaitStandby && isRecent(t.acknowledged.advancedAt) && !onlySessionsAwaitReplay:
@@ -369,5 +369,5 @@ func (t *tracker) evidence(in input) Evidence {
 	}
 
 	clientsSeen := !t.clientsSeenAt.IsZero() && in.now.Sub(t.clientsSeenAt) < in.failInterval
-	return Evidence{Outcome: t.outcome, OnlySlow: t.outcome == Completing && samplesTimeOut && clientsSeen}
+	return Evidence{Commits: t.commits, OnlySlow: t.commits == CommitsCompleting && samplesTimeOut && clientsSeen}
 }

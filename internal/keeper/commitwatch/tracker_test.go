@@ -65,40 +65,40 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		symptoms []symptom
 		result   error // of each test
 		tests    int
-		want     Outcome
+		want     CommitState
 	}{
-		{"idle", nil, nil, 0, Unknown},
-		{"one sample shows a wait", []symptom{briefWait}, nil, 0, Unknown},
-		{"overloaded, and clients commit", []symptom{lwLock, awaitsStandby, commits, confirms}, nil, 0, Completing},
-		{"a doubt is refuted", []symptom{lwLock}, nil, 4, Completing},
-		{"the test hangs", []symptom{lwLock}, errHangs, 1, Stalled},
-		{"the samples hang too", []symptom{timesOut}, errHangs, 1, Stalled},
-		{"WAL without commits", []symptom{lwLock, confirms}, errHangs, 1, Stalled},
-		{"clients cancel their waits", []symptom{awaitsStandby, commits}, errHangs, 1, Stalled},
-		{"the test is queued behind a bulk load", []symptom{awaitsStandby, confirms}, errHangs, 1, Queued},
-		{"it is queued behind flushes", []symptom{lwLock, awaitsWAL, flushes}, errHangs, 1, Queued},
-		{"it is queued behind one long flush", []symptom{lwLock, awaitsWAL, awaitsIO, saturated}, errHangs, 1, Queued},
-		{"it needs a lock whose holder is queued", []symptom{lwLock, awaitsIO, saturated}, errHangs, 1, Queued},
-		{"all queries wait for one flush", []symptom{timesOut, saturated, inKernel}, errHangs, 1, Queued},
-		{"flushes outlast a hang", []symptom{timesOut, saturated, inKernel, sends}, errHangs, 1, Stalled},
-		{"a lock of the WAL hangs on a slow disk", []symptom{lwLock, awaitsWAL, saturated}, errHangs, 1, Stalled},
-		{"a flush hangs", []symptom{lwLock, awaitsWAL, awaitsIO}, errHangs, 1, Stalled},
-		{"a lock hangs, and others flush WAL", []symptom{lwLock, flushes, confirms, awaitsIO}, errHangs, 1, Stalled},
-		{"a lock hangs on a slow disk", []symptom{lwLock, awaitsFinalLock, awaitsIO, saturated}, errHangs, 1, Stalled},
-		{"an I/O error, and others flush WAL", []symptom{lwLock, flushes}, postgresql.ErrCommitFailed, 4, Stalled},
-		{"a replay hangs", []symptom{awaitsReplay, confirmsWithoutReplay}, nil, 4, Unknown},
-		{"a replay hangs, and waits are canceled", []symptom{awaitsReplay, confirmsWithoutReplay, commits}, nil, 4, Unknown},
-		{"a replay is slow", []symptom{awaitsReplay, confirmsWithoutReplay, confirms}, nil, 4, Queued},
-		{"the test is refused", []symptom{lwLock}, errors.New("read-only transaction"), 4, Unknown},
-		{"an I/O error", []symptom{lwLock, fencedAfter(5 * time.Second)}, postgresql.ErrCommitFailed, 4, Stalled},
-		{"not routed", []symptom{lwLock, fencedAfter(0)}, nil, 0, Unknown},
-		{"a disk is known to hang", []symptom{lwLock, diskHangs}, nil, 0, Unknown},
-		{"a standby is missing", []symptom{awaitsStandby, func(in *input) { in.instance.Confirmed = 0 }}, nil, 0, Unknown},
-		{"the store is lost", []symptom{noStore}, nil, 1, Completing},
+		{"idle", nil, nil, 0, CommitsUnknown},
+		{"one sample shows a wait", []symptom{briefWait}, nil, 0, CommitsUnknown},
+		{"overloaded, and clients commit", []symptom{lwLock, awaitsStandby, commits, confirms}, nil, 0, CommitsCompleting},
+		{"a doubt is refuted", []symptom{lwLock}, nil, 4, CommitsCompleting},
+		{"the test hangs", []symptom{lwLock}, errHangs, 1, CommitsStalled},
+		{"the samples hang too", []symptom{timesOut}, errHangs, 1, CommitsStalled},
+		{"WAL without commits", []symptom{lwLock, confirms}, errHangs, 1, CommitsStalled},
+		{"clients cancel their waits", []symptom{awaitsStandby, commits}, errHangs, 1, CommitsStalled},
+		{"the test is queued behind a bulk load", []symptom{awaitsStandby, confirms}, errHangs, 1, CommitsQueued},
+		{"it is queued behind flushes", []symptom{lwLock, awaitsWAL, flushes}, errHangs, 1, CommitsQueued},
+		{"it is queued behind one long flush", []symptom{lwLock, awaitsWAL, awaitsIO, saturated}, errHangs, 1, CommitsQueued},
+		{"it needs a lock whose holder is queued", []symptom{lwLock, awaitsIO, saturated}, errHangs, 1, CommitsQueued},
+		{"all queries wait for one flush", []symptom{timesOut, saturated, inKernel}, errHangs, 1, CommitsQueued},
+		{"flushes outlast a hang", []symptom{timesOut, saturated, inKernel, sends}, errHangs, 1, CommitsStalled},
+		{"a lock of the WAL hangs on a slow disk", []symptom{lwLock, awaitsWAL, saturated}, errHangs, 1, CommitsStalled},
+		{"a flush hangs", []symptom{lwLock, awaitsWAL, awaitsIO}, errHangs, 1, CommitsStalled},
+		{"a lock hangs, and others flush WAL", []symptom{lwLock, flushes, confirms, awaitsIO}, errHangs, 1, CommitsStalled},
+		{"a lock hangs on a slow disk", []symptom{lwLock, awaitsFinalLock, awaitsIO, saturated}, errHangs, 1, CommitsStalled},
+		{"an I/O error, and others flush WAL", []symptom{lwLock, flushes}, postgresql.ErrCommitFailed, 4, CommitsStalled},
+		{"a replay hangs", []symptom{awaitsReplay, confirmsWithoutReplay}, nil, 4, CommitsUnknown},
+		{"a replay hangs, and waits are canceled", []symptom{awaitsReplay, confirmsWithoutReplay, commits}, nil, 4, CommitsUnknown},
+		{"a replay is slow", []symptom{awaitsReplay, confirmsWithoutReplay, confirms}, nil, 4, CommitsQueued},
+		{"the test is refused", []symptom{lwLock}, errors.New("read-only transaction"), 4, CommitsUnknown},
+		{"an I/O error", []symptom{lwLock, fencedAfter(5 * time.Second)}, postgresql.ErrCommitFailed, 4, CommitsStalled},
+		{"not routed", []symptom{lwLock, fencedAfter(0)}, nil, 0, CommitsUnknown},
+		{"a disk is known to hang", []symptom{lwLock, diskHangs}, nil, 0, CommitsUnknown},
+		{"a standby is missing", []symptom{awaitsStandby, func(in *input) { in.instance.Confirmed = 0 }}, nil, 0, CommitsUnknown},
+		{"the store is lost", []symptom{noStore}, nil, 1, CommitsCompleting},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if got, tests := track(tt.symptoms, false, tt.result); got.Outcome != tt.want || tests != tt.tests {
-				t.Errorf("got outcome %d after %d tests, want %d after %d", got.Outcome, tests, tt.want, tt.tests)
+			if got, tests := track(tt.symptoms, false, tt.result); got.Commits != tt.want || tests != tt.tests {
+				t.Errorf("got outcome %d after %d tests, want %d after %d", got.Commits, tests, tt.want, tt.tests)
 			}
 		})
 	}
@@ -114,11 +114,11 @@ func TestOnlyCommitsOfClientsReplaceASample(t *testing.T) {
 }
 
 func TestCommitsOutrankAStalledStage(t *testing.T) {
-	for outcome, want := range map[Outcome]cluster.StageState{
-		Unknown: cluster.Stalled, Completing: cluster.Steady, Queued: cluster.Steady,
+	for outcome, want := range map[CommitState]cluster.StageState{
+		CommitsUnknown: cluster.Stalled, CommitsCompleting: cluster.Steady, CommitsQueued: cluster.Steady,
 	} {
 		report := cluster.PostgresState{Stages: cluster.Stages{{Kind: cluster.StageCommit, State: cluster.Stalled}}}
-		Evidence{Outcome: outcome}.AddTo(&report, 0)
+		Evidence{Commits: outcome}.AddTo(&report, 0)
 		if got := report.Stages.Get(cluster.StageCommit).State; got != want || report.CommitsStalled() {
 			t.Errorf("outcome %d: got state %q and CommitsStalled %t, want %q and false",
 				outcome, got, report.CommitsStalled(), want)
@@ -136,8 +136,8 @@ func TestQueuedCommitsAreAnOutageAfterFailInterval(t *testing.T) {
 		evidence.AddTo(&report, mono.Time(0).Add(20*time.Second))
 
 		got := report.Stages.Get(cluster.StageCommit)
-		if got.State != want || got.Idle != 18*time.Second || got.Tested {
-			t.Errorf("failInterval %s: got %+v, want the state %q after 18s, and not Tested", failInterval, got, want)
+		if got.State != want || got.Idle != 18*time.Second || got.CommitsStalled {
+			t.Errorf("failInterval %s: got %+v, want the state %q after 18s, and not CommitsStalled", failInterval, got, want)
 		}
 	}
 }

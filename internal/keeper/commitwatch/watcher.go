@@ -68,7 +68,7 @@ func (w *Watcher) Evidence() Evidence { return w.evidence.Get() }
 // BackendsHang reports whether commits have stalled for another reason than a standby.
 func (w *Watcher) BackendsHang() bool {
 	e := w.Evidence()
-	return e.Outcome == Stalled && !e.AwaitsStandby
+	return e.Commits == CommitsStalled && !e.AwaitsStandby
 }
 
 // Run watches each incarnation of a primary, until ctx ends.
@@ -180,10 +180,10 @@ func (w *Watcher) publish(e Evidence) {
 	case e.Error != "":
 		w.opts.Transitions.LogTransition(topic, "fails", zap.ErrorLevel,
 			"no commit completes, and a test commit fails", zap.String("error", e.Error))
-	case e.Outcome == Stalled:
+	case e.Commits == CommitsStalled:
 		w.opts.Transitions.LogTransition(topic, "waits", zap.WarnLevel,
 			"no commit completes, and a test commit hangs")
-	case e.Outcome == Completing:
+	case e.Commits == CommitsCompleting:
 		w.opts.Transitions.LogTransition(topic, "", zap.InfoLevel, "commits complete again")
 	}
 }

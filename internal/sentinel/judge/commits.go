@@ -9,9 +9,9 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// masterStallsCommits returns the condition that the master's test commit hangs or fails, and that the standbys are not
+// masterCommitsStalled returns the condition that the master's test commit hangs or fails, and that the standbys are not
 // the cause (protocol.md F5).
-func (j *Judge) masterStallsCommits() detector.Condition {
+func (j *Judge) masterCommitsStalled() detector.Condition {
 	master := j.Master
 	if !master.Observed.CommitsStalled.Active || !master.Liveness.Reports() || master.Report == nil {
 		return detector.Condition{}
@@ -48,7 +48,7 @@ func (j *Judge) standbysAwaitWAL() detector.Condition {
 // onlyPostgresHangs reports whether the master is due to be replaced for a stall that a restart ends, because neither
 // its disks nor its standbys are the cause. Its keeper then makes it a standby of the successor.
 func (j *Judge) onlyPostgresHangs() bool {
-	if !j.masterStallsCommits().HeldFor(j.Settings.CommitStallDelay(), j.Timer) {
+	if !j.masterCommitsStalled().HeldFor(j.Settings.CommitsStalledDelay(), j.Timer) {
 		return false
 	}
 

@@ -71,7 +71,7 @@ func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
 	// These outages end when the delay of their trigger has passed.
 	awaitsReachabilityTrigger := o == cluster.OutageUnreachable && (j.isOn(LostByAll) || j.isOn(LostByProxies))
 	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Keeper.DiskUnwritable.Active && j.isOn(DiskUnwritable)
-	awaitsCommitTrigger := j.masterStallsCommits().Active
+	awaitsCommitTrigger := j.masterCommitsStalled().Active
 
 	switch {
 	case o == cluster.NoOutage, o == cluster.OutageNotEnabled, isAboutToBeRouted:

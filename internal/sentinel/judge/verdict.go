@@ -24,7 +24,7 @@ const (
 	Crashed         Cause = "the master's PostgreSQL has crashed"
 	DiskUnwritable  Cause = "a disk of the master can't be written"
 	LostByStandbys  Cause = "the master's synchronous standbys can't reach it"
-	CommitsStall    Cause = "the master completes no commits"
+	CommitsStalled  Cause = "the master completes no commits"
 	LostByAll       Cause = "no proxy and no candidate can reach the master"
 	LostByProxies   Cause = "no proxy can reach the master"
 	RepeatedCrashes Cause = "the master's PostgreSQL crashes repeatedly"
@@ -167,9 +167,9 @@ func (j *Judge) triggerTable() []trigger {
 			outage:  noCommits,
 		},
 		{
-			cause:   CommitsStall,
-			symptom: j.masterStallsCommits(),
-			delay:   j.Settings.CommitStallDelay(),
+			cause:   CommitsStalled,
+			symptom: j.masterCommitsStalled(),
+			delay:   j.Settings.CommitsStalledDelay(),
 			outage:  noCommits,
 		},
 		{

@@ -40,7 +40,7 @@ func routeToMaster(d *draft, c *election.Cluster) bool {
 
 	// The outage lasts until commits are acknowledged again, which may need a base backup.
 	routed := master.Event(event.ProxiesRouted, "")
-	master.DB.Status.CommitsWait = syncrep.CommitsBlocked(master.DB, master.Report)
+	master.DB.Status.CommitsWait = syncrep.CommitsWait(master.DB, master.Report)
 	if master.DB.Status.CommitsWait {
 		routed.Why = "commits wait for a synchronous standby"
 		routed.Evidence = &event.Evidence{CommitsWait: true}
@@ -55,7 +55,7 @@ func recordOutageEnd(d *draft) {
 	if master == nil || !master.Status.CommitsWait || !d.data.IsMasterRouted() {
 		return
 	}
-	if !syncrep.CommitsBlocked(master, d.detector.State.Report(master)) {
+	if !syncrep.CommitsWait(master, d.detector.State.Report(master)) {
 		master.Status.CommitsWait = false
 		d.emit(dbEvent(event.CommitsAcknowledged, master, ""))
 	}

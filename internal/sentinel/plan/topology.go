@@ -202,7 +202,7 @@ func removeStuckStandbys(d *draft) {
 		}
 		if d.timer.Expired(stuckDeadline(d, db)) {
 			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs")
-		} else if needsRemovedWAL && syncrep.CommitsBlocked(master, d.detector.State.Report(master)) && hasNoSource(d, db) {
+		} else if needsRemovedWAL && syncrep.CommitsWait(master, d.detector.State.Report(master)) && hasNoSource(d, db) {
 			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs, and commits wait")
 		}
 	}

@@ -59,9 +59,9 @@ func Disable(db *cluster.DB) {
 	db.Status.SynchronousStandbys = nil
 }
 
-// CommitsBlocked reports whether the master can't acknowledge commits, because a standby that must
+// CommitsWait reports whether the master can't acknowledge commits, because a standby that must
 // confirm them is not in sync according to the master's report, which may be nil.
-func CommitsBlocked(master *cluster.DB, report *cluster.PostgresState) bool {
+func CommitsWait(master *cluster.DB, report *cluster.PostgresState) bool {
 	if !master.Spec.SynchronousReplication {
 		return false
 	}
