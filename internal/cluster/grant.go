@@ -39,8 +39,8 @@ type GrantRequest struct {
 // GrantResponse is a keeper's answer to a GrantRequest.
 type GrantResponse struct {
 	Granted bool `json:"granted,omitempty"`
-	// Refusal is why the request was not granted. It is informational.
-	Refusal string `json:"refusal,omitempty"`
+	// WhyWithheld is why the request was not granted. It is informational.
+	WhyWithheld string `json:"refusal,omitempty"`
 	// RunsMaster reports that the postmaster of the request's Master ran at the keeper's last inspection. The field is
 	// also set in a refusal. A response never names a DB, because any client gets a response.
 	RunsMaster bool `json:"runsMaster,omitempty"`

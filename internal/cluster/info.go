@@ -88,8 +88,8 @@ type KeeperInfo struct {
 	Draining bool `json:"draining,omitempty"`
 	// Downtime is the reason for a planned restart of the healthy instance; "" if none is imminent.
 	Downtime string `json:"downtime,omitempty"`
-	// Refuses is why the keeper does not apply the cluster data; nil if it does.
-	Refuses *event.Problem `json:"refusal,omitempty"`
+	// Refusal is why the keeper does not apply the cluster data; nil if it does.
+	Refusal *event.Problem `json:"refusal,omitempty"`
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"problems,omitempty"`
 	// Events are the latest events of the instance, at most MaxPublishedEvents. The leading sentinel adds

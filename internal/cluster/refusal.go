@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// A Refusal is a reason why the leading sentinel doesn't make a switchover. The leader decides by the same values that
+// A SwitchoverRefusal is a reason why the leading sentinel doesn't make a switchover. The leader decides by the same values that
 // it publishes for dry runs and for "stolonctl status".
-type Refusal struct {
+type SwitchoverRefusal struct {
 	Kind RefusalKind `json:"kind"`
 	Why  string      `json:"reason"`
 }
 
-// RefusalKind says what removes a Refusal.
+// RefusalKind says what removes a SwitchoverRefusal.
 type RefusalKind string
 
 // The kinds of refusals, in the order of their precedence.
@@ -29,28 +29,30 @@ const (
 )
 
 // MayPass reports whether a request waits for the end of the refusal.
-func (r Refusal) MayPass() bool { return r.Kind == RefusalTemporary || r.Kind == RefusalPending }
+func (r SwitchoverRefusal) MayPass() bool {
+	return r.Kind == RefusalTemporary || r.Kind == RefusalPending
+}
 
-// Refusals has all reasons against one switchover.
-type Refusals []Refusal
+// SwitchoverRefusals has all reasons against one switchover.
+type SwitchoverRefusals []SwitchoverRefusal
 
 // Decisive returns the answer to a request, or nil if it is accepted. The answer has every reason of its kind, so that
 // an operator sees all that --force would override.
-func (rs Refusals) Decisive(force bool) *Refusal {
+func (rs SwitchoverRefusals) Decisive(force bool) *SwitchoverRefusal {
 	for _, kind := range []RefusalKind{RefusalPermanent, RefusalForcible, RefusalTemporary, RefusalPending} {
 		switch why := rs.Describe(kind); {
 		case why == "":
 		case kind != RefusalForcible:
-			return &Refusal{Kind: kind, Why: why}
+			return &SwitchoverRefusal{Kind: kind, Why: why}
 		case !force:
-			return &Refusal{Kind: kind, Why: why + "; use --force to continue anyway"}
+			return &SwitchoverRefusal{Kind: kind, Why: why + "; use --force to continue anyway"}
 		}
 	}
 	return nil
 }
 
 // Describe joins the reasons of one kind. It returns "" if there are none.
-func (rs Refusals) Describe(kind RefusalKind) string {
+func (rs SwitchoverRefusals) Describe(kind RefusalKind) string {
 	var reasons []string
 	for _, r := range rs {
 		if r.Kind == kind {
@@ -60,16 +62,16 @@ func (rs Refusals) Describe(kind RefusalKind) string {
 	return strings.Join(reasons, "; ")
 }
 
-// SwitchoverRefusals has the leading sentinel's refusals, by the requests that they apply to.
-type SwitchoverRefusals struct {
+// RefusalsByTarget has the leading sentinel's refusals, by the requests that they apply to.
+type RefusalsByTarget struct {
 	// All applies to every switchover and every demotion.
-	All Refusals `json:"all,omitempty"`
+	All SwitchoverRefusals `json:"all,omitempty"`
 	// ByTarget applies to a switchover to the keeper with that UID. The key "" stands for the best standby.
-	ByTarget map[string]Refusals `json:"byTarget,omitempty"`
+	ByTarget map[string]SwitchoverRefusals `json:"byTarget,omitempty"`
 }
 
 // Predict returns why an OpSwitchover with these arguments is expected to be refused, or "".
-func (r SwitchoverRefusals) Predict(args OperationArgs) string {
+func (r RefusalsByTarget) Predict(args OperationArgs) string {
 	refusals := r.All
 	if args.Upstream == nil { // a demotion needs no target
 		refusals = slices.Concat(refusals, r.ByTarget[args.To])
@@ -81,4 +83,4 @@ func (r SwitchoverRefusals) Predict(args OperationArgs) string {
 }
 
 // WithoutFlags returns why "stolonctl switchover" without --to and --force would be refused, or "".
-func (r SwitchoverRefusals) WithoutFlags() string { return r.Predict(OperationArgs{}) }
+func (r RefusalsByTarget) WithoutFlags() string { return r.Predict(OperationArgs{}) }

@@ -33,7 +33,7 @@ type Verdicts struct {
 	// ConnectionsTested is the ID of the OpTestConnections whose results these verdicts include, or "".
 	ConnectionsTested string `json:"connectionsTested,omitempty"`
 	// SwitchoverRefusals says which switchovers and demotions would be refused. It disregards a pause.
-	SwitchoverRefusals SwitchoverRefusals `json:"switchoverRefusals,omitzero"`
+	SwitchoverRefusals RefusalsByTarget `json:"switchoverRefusals,omitzero"`
 	// Reinit says for each keeper with a standby whether "stolonctl reinit" would be accepted. It disregards a pause.
 	Reinit map[string]ReinitVerdict `json:"reinit,omitempty"`
 }

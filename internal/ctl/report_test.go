@@ -80,7 +80,7 @@ func TestReportContainsNoSecrets(t *testing.T) {
 	f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	f.put(f.store.Raw().KeeperKey("keeper0"), string(store.Encode(cluster.KeeperInfo{
-		UID: "keeper0", Published: now, Refuses: &event.Problem{
+		UID: "keeper0", Published: now, Refusal: &event.Problem{
 			Text: "the backup command failed: " + secretMarker + "data is wrong",
 		}, Problems: []event.Problem{{Text: "pgParameters: " + secretMarker + " is refused"}},
 		PostgresState: &cluster.PostgresState{PGParameters: parameters},

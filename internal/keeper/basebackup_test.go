@@ -244,13 +244,13 @@ func TestBaseBackupWithoutSpaceIsRefused(t *testing.T) {
 		defer h.stop()
 		settle(20 * time.Second)
 		h.wantCalls("no space", "stop fast")
-		if got := h.info().Refuses; got == nil || !strings.Contains(got.Text, "--resync-without-aside") {
+		if got := h.info().Refusal; got == nil || !strings.Contains(got.Text, "--resync-without-aside") {
 			t.Errorf("published refusal = %q", got)
 		}
 		h.pg.set(func() { h.pg.free = 10 })
 		settle(20 * time.Second)
 		h.wantCalls("room", "basebackup host2", "start")
-		if got := h.info().Refuses; got != nil {
+		if got := h.info().Refusal; got != nil {
 			t.Errorf("published refusal = %q", got)
 		}
 	})

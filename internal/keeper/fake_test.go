@@ -287,15 +287,15 @@ func (f fakePostmaster) Reload(_ context.Context, c conf.Config) error {
 // ValidateParameters rejects the parameter "wrong", and a work_mem that ends with f.typo.
 func (f fakePostmaster) ValidateParameters(
 	_ context.Context, parameters map[string]string,
-) (map[string]conf.Refusal, error) {
+) (map[string]conf.RejectedValue, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	out := map[string]conf.Refusal{}
+	out := map[string]conf.RejectedValue{}
 	if value, ok := parameters["wrong"]; ok {
-		out["wrong"] = conf.Refusal{Value: value, Reason: "unrecognized configuration parameter \"wrong\""}
+		out["wrong"] = conf.RejectedValue{Value: value, Reason: "unrecognized configuration parameter \"wrong\""}
 	}
 	if value := parameters["work_mem"]; f.typo != "" && strings.HasSuffix(value, f.typo) {
-		out["work_mem"] = conf.Refusal{Value: value, Reason: "invalid value"}
+		out["work_mem"] = conf.RejectedValue{Value: value, Reason: "invalid value"}
 	}
 	return out, nil
 }

@@ -56,8 +56,8 @@ func (g *grantor) answer(request cluster.GrantRequest) cluster.GrantResponse {
 	if !s.Cluster.Absent {
 		k.Data = s.Cluster.Data
 	}
-	refusal := k.Check(request)
-	response := cluster.GrantResponse{Granted: refusal == "", Refusal: string(refusal)}
+	withheld := k.Check(request)
+	response := cluster.GrantResponse{Granted: withheld == "", WhyWithheld: string(withheld)}
 	if response.Granted {
 		now, reading := g.clock(), masterReading(s)
 		g.ledger.Record(request, now)

@@ -134,7 +134,7 @@ func TestPromotionWaitsAfterARestartOfTheKeeper(t *testing.T) {
 		h.crash()
 		h.start()
 		defer h.stop()
-		if got := h.requestGrant().Refusal; got != string(grant.NotRegistered) {
+		if got := h.requestGrant().WhyWithheld; got != string(grant.NotRegistered) {
 			t.Errorf("refusal = %q, want %q", got, grant.NotRegistered)
 		}
 

@@ -63,7 +63,7 @@ func TestMasterThatLostWALIsNotStarted(t *testing.T) {
 				}
 				settle(50 * time.Second)
 				h.wantCalls(name, tt.want...)
-				if why := h.info().Refuses; (why != nil) != (tt.want == nil) {
+				if why := h.info().Refusal; (why != nil) != (tt.want == nil) {
 					t.Errorf("refused because of %q, want a refusal: %t", why, tt.want == nil)
 				}
 			})

@@ -310,8 +310,8 @@ func TestPromotionWaitsForReplay(t *testing.T) {
 					t.Errorf("calls = %q, want a restart and no promotion", calls)
 				}
 				info := h.info()
-				if info.Refuses == nil || !strings.Contains(info.Refuses.Text, "replay ends at") {
-					t.Errorf("refusal = %v, want one about the end of replay", info.Refuses)
+				if info.Refusal == nil || !strings.Contains(info.Refusal.Text, "replay ends at") {
+					t.Errorf("refusal = %v, want one about the end of replay", info.Refusal)
 				}
 				if s := info.PostgresState; s.Healthy || s.StartFailures < cluster.MaxStartFailures {
 					t.Errorf("reported %+v, want an instance that doesn't start", s)
@@ -345,7 +345,7 @@ func TestStandbyClusterIsPromotedOnlyWithTheOfferedWAL(t *testing.T) {
 				h.pg.set(func() { h.pg.sample.Position = 200 })
 			}
 			settle(time.Minute)
-			calls, refusal := h.pg.takeCalls(), h.info().Refuses
+			calls, refusal := h.pg.takeCalls(), h.info().Refusal
 			if slices.Contains(calls, "promote") != replays || (refusal == nil) != replays {
 				t.Errorf("replays = %t: got the calls %q and the refusal %v", replays, calls, refusal)
 			}

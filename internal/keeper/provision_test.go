@@ -168,7 +168,7 @@ func TestBaseBackupKeepsOldDataThatMayBeUnique(t *testing.T) {
 		settle(20 * time.Second)
 		h.wantCalls("no space", "dropaside")
 		h.wantAsides("no space", "postgres.aside.b", "postgres.aside.x")
-		if got := h.info().Refuses; got == nil ||
+		if got := h.info().Refusal; got == nil ||
 			!strings.Contains(got.Text, "postgres.aside.b (0.0 MB), postgres.aside.x (0.0 MB)") {
 			t.Errorf("published refusal = %q", got)
 		}

@@ -24,8 +24,8 @@ const (
 	testValidity = time.Minute
 )
 
-// connectionTester probes standbys for each cluster.ConnectionRequest (protocol.md W7). It is safe for concurrent use.
-type connectionTester struct {
+// standbyProber probes standbys for each cluster.ConnectionRequest (protocol.md W7). It is safe for concurrent use.
+type standbyProber struct {
 	uid    string
 	store  *store.Client
 	phases phaseFollower
@@ -38,7 +38,7 @@ type connectionTester struct {
 }
 
 // watch follows the requests of dry runs until ctx ends.
-func (t *connectionTester) watch(ctx context.Context) {
+func (t *standbyProber) watch(ctx context.Context) {
 	for event := range t.store.OperationRecord(cluster.OpTestConnections).Watch(ctx) {
 		t.mu.Lock()
 		t.dryRun = event.Value
@@ -51,7 +51,7 @@ func (t *connectionTester) watch(ctx context.Context) {
 }
 
 // run answers each request until ctx ends. The tests of a request end with that request.
-func (t *connectionTester) run(ctx context.Context) {
+func (t *standbyProber) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		request := t.request(t.phases.watcher.current())
 		testCtx, cancel := context.WithCancel(ctx)
@@ -72,7 +72,7 @@ func (t *connectionTester) run(ctx context.Context) {
 }
 
 // request returns the current request, or none while the proxy can't answer.
-func (t *connectionTester) request(sw *cluster.Switchover) cluster.ConnectionRequest {
+func (t *standbyProber) request(sw *cluster.Switchover) cluster.ConnectionRequest {
 	cd := t.phases.view().data
 
 	t.mu.Lock()
@@ -84,7 +84,7 @@ func (t *connectionTester) request(sw *cluster.Switchover) cluster.ConnectionReq
 }
 
 // answer probes the standbys of the request when it is this proxy's turn.
-func (t *connectionTester) answer(ctx context.Context, request cluster.ConnectionRequest) {
+func (t *standbyProber) answer(ctx context.Context, request cluster.ConnectionRequest) {
 	cd := t.phases.view().data
 	if cd == nil || cd.Proxy == nil {
 		return
@@ -108,7 +108,7 @@ func (t *connectionTester) answer(ctx context.Context, request cluster.Connectio
 }
 
 // test probes one standby, and publishes the result unless ctx ends first.
-func (t *connectionTester) test(ctx context.Context, cd *cluster.ClusterData, db *cluster.DB, request string) {
+func (t *standbyProber) test(ctx context.Context, cd *cluster.ClusterData, db *cluster.DB, request string) {
 	probeCtx, cancel := mono.WithTimeout(ctx, cd.Cluster.Spec.Settings().RequestTimeout.Duration)
 	defer cancel()
 	_, err := t.probe(probeCtx, server{db: db.UID, address: net.JoinHostPort(db.Status.ListenAddress, db.Status.Port)})
@@ -130,7 +130,7 @@ func (t *connectionTester) test(ctx context.Context, cd *cluster.ClusterData, db
 }
 
 // latest returns the results to publish.
-func (t *connectionTester) latest() cluster.ConnectionTests {
+func (t *standbyProber) latest() cluster.ConnectionTests {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.tests)

@@ -64,7 +64,7 @@ func (g *grantRequester) collectGrants(
 		calls.Go(func() {
 			response, err := client.RequestGrant(ctx, request.GrantRequest)
 			if err == nil && !response.Granted {
-				err = errors.New("refused: " + response.Refusal)
+				err = errors.New("refused: " + response.WhyWithheld)
 			}
 			if err == nil && request.Grantors[i].DB == request.Master {
 				g.serviceEnd.record(request.Master, sent, response)

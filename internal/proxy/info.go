@@ -22,7 +22,7 @@ type infoSource struct {
 	tests     func() cluster.ConnectionTests
 }
 
-func newInfoSource(o Options, prober *prober, switchovers *switchoverWatcher, tester *connectionTester) infoSource {
+func newInfoSource(o Options, prober *prober, switchovers *switchoverWatcher, tester *standbyProber) infoSource {
 	s := infoSource{
 		program:      o.Program,
 		dependencies: o.Dependencies,

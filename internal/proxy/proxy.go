@@ -20,7 +20,7 @@
 //	refute.go      refuter deletes the suspicions against a master that answers (D3)
 //	serviceend.go  serviceEndTracker bounds the commits that an unreachable master has acknowledged (S26)
 //	switchover.go  drainer holds requests before a switchover, and hookRunner (hooks.go) runs the user's hooks
-//	connections.go connectionTester probes the target of a switchover (W7)
+//	connections.go standbyProber probes the target of a switchover (W7)
 //
 // Of these parts only checker and grantRequester have the router, so no other can renew the lease. The others read a
 // routeView.
@@ -55,7 +55,7 @@ type Proxy struct {
 	switchovers *switchoverWatcher
 	drainer     *drainer
 	hooks       *hookRunner
-	connections *connectionTester
+	connections *standbyProber
 }
 
 // New returns a Proxy, or an error if the options are invalid.
@@ -85,7 +85,7 @@ func New(o Options) (*Proxy, error) {
 	}
 
 	p.switchovers = &switchoverWatcher{store: o.Store, checks: checks, stats: stats}
-	p.connections = &connectionTester{
+	p.connections = &standbyProber{
 		uid: o.UID, store: o.Store, phases: p.switchovers.newFollower(p.router.view, p.router.subscribe()),
 		probe: p.prober.probe, checks: checks,
 	}

@@ -233,9 +233,9 @@ func (b *builder) describeInstance(k *Keeper, db *cluster.DB, info cluster.Keepe
 	}
 
 	k.State, k.Detail = b.instanceState(*k, db, info)
-	if info.Refuses != nil && !k.IsServing() {
+	if info.Refusal != nil && !k.IsServing() {
 		k.State = Parked
-		k.Detail = info.Refuses.String()
+		k.Detail = info.Refusal.String()
 	}
 }
 
@@ -320,7 +320,7 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 func (b *builder) isDetailInProblem(k Keeper) bool {
 	info := b.Keepers[k.UID]
 	switch {
-	case k.State == Parked && info.Refuses != nil:
+	case k.State == Parked && info.Refusal != nil:
 		return true
 	case k.isPostgresDown() && !k.isStarting():
 		return true

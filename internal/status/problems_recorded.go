@@ -72,7 +72,7 @@ func withClusterRemedy(b *builder, p event.Problem, keepers []string) event.Prob
 func keeperRefusals(b *builder) []event.Problem {
 	var problems []event.Problem
 	for _, uid := range cluster.SortedKeys(b.Keepers) {
-		if refusal := b.Keepers[uid].Refuses; refusal != nil {
+		if refusal := b.Keepers[uid].Refusal; refusal != nil {
 			problems = append(problems, event.KeeperRefuses.Problem(uid, refusal.Text).With(refusal.Remedy...))
 		}
 	}

@@ -415,7 +415,7 @@ var scenarios = []struct {
 					Do:      "replace its data with a new base backup, once another db is master",
 					Command: "stolonctl reinit keeper2", LastResort: true,
 				})
-			k.Refuses = &refusal
+			k.Refusal = &refusal
 		})
 	}},
 	// One of two proxies is frozen.

@@ -26,7 +26,7 @@ type Postmaster interface {
 
 	Reload(ctx context.Context, c conf.Config) error
 	ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error)
-	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
+	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.RejectedValue, error)
 
 	WakeRecovery(ctx context.Context) error
 	TerminateWALReceiver(pid int)

@@ -30,7 +30,7 @@ type settingReader interface {
 // reloader validates a configuration, gives it to the running instance, and confirms that it is in effect.
 type reloader struct {
 	process interface {
-		ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
+		ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.RejectedValue, error)
 		Reload(ctx context.Context, c conf.Config) error
 		TerminateWALReceiver(pid int)
 		Exited() <-chan struct{}

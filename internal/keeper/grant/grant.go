@@ -11,19 +11,19 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Refusal is why a request is not granted. Its value is its description.
-type Refusal string
+// WhyWithheld is why a request is not granted. Its value is its description.
+type WhyWithheld string
 
 // The refusals, in the order in which they are checked.
 const (
-	NotRegistered  Refusal = "the keeper has no cluster data that names its process"
-	WrongToken     Refusal = "the request lacks the keeper's token"
-	OtherCluster   Refusal = "the keeper belongs to another cluster"
-	Disabled       Refusal = "leaseGrants is false"
-	OtherRoute     Refusal = "the route doesn't lead to that master"
-	OmitsDB        Refusal = "the request omits a db"
-	IsPrimary      Refusal = "the keeper's own instance may be a primary"
-	UsersLockedOut Refusal = "the keeper's instance admits no users yet"
+	NotRegistered  WhyWithheld = "the keeper has no cluster data that names its process"
+	WrongToken     WhyWithheld = "the request lacks the keeper's token"
+	OtherCluster   WhyWithheld = "the keeper belongs to another cluster"
+	Disabled       WhyWithheld = "leaseGrants is false"
+	OtherRoute     WhyWithheld = "the route doesn't lead to that master"
+	OmitsDB        WhyWithheld = "the request omits a db"
+	IsPrimary      WhyWithheld = "the keeper's own instance may be a primary"
+	UsersLockedOut WhyWithheld = "the keeper's instance admits no users yet"
 )
 
 // Keeper is what a keeper knows when it answers a request.
@@ -40,7 +40,7 @@ type Keeper struct {
 }
 
 // Check returns why the request can't be granted, or "" if it can (L4).
-func (k Keeper) Check(request cluster.GrantRequest) Refusal {
+func (k Keeper) Check(request cluster.GrantRequest) WhyWithheld {
 	cd := k.Data
 	switch {
 	case !k.isRegistered():

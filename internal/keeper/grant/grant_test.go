@@ -14,7 +14,7 @@ func TestKeeperGrantsOnlyWhatAgreesWithItsClusterData(t *testing.T) {
 	type edit func(*Keeper, *cluster.GrantRequest)
 	for name, tt := range map[string]struct {
 		edit edit
-		want Refusal
+		want WhyWithheld
 	}{
 		"standby":         {func(*Keeper, *cluster.GrantRequest) {}, ""},
 		"master":          {func(k *Keeper, _ *cluster.GrantRequest) { k.UID, k.Primary = "km", true }, ""},

@@ -60,7 +60,7 @@ func Reloaded(run Run, confirmed bool) Result {
 }
 
 // ParametersChecked is PostgreSQL's verdict on the user's parameters.
-func ParametersChecked(parameters map[string]string, rejected map[string]conf.Refusal) Result {
+func ParametersChecked(parameters map[string]string, rejected map[string]conf.RejectedValue) Result {
 	return func(s *State) {
 		if len(rejected) == 0 {
 			s.LastGood.Parameters = parameters
@@ -68,7 +68,7 @@ func ParametersChecked(parameters map[string]string, rejected map[string]conf.Re
 			return
 		}
 
-		all := map[string]conf.Refusal{}
+		all := map[string]conf.RejectedValue{}
 		maps.Copy(all, s.Rejected.Parameters)
 		maps.Copy(all, rejected)
 		s.Rejected.Parameters = all

@@ -49,7 +49,7 @@ func TestNextInUpgrade(t *testing.T) {
 func TestRejectedParametersAreTriedAgainWithAnotherVersion(t *testing.T) {
 	for major, want := range map[int]bool{17: true, 15: false} {
 		s := State{DataMajor: 17}
-		ParametersChecked(nil, map[string]conf.Refusal{"vacuum_defer_cleanup_age": {Value: "0"}})(&s)
+		ParametersChecked(nil, map[string]conf.RejectedValue{"vacuum_defer_cleanup_age": {Value: "0"}})(&s)
 		var inspected Inspected
 		inspected.Observed.MajorVersion = major
 		inspected.Record(&s)

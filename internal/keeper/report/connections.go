@@ -22,9 +22,9 @@ const (
 	invalidAuthorization = "28000" // among others, for a missing line in pg_hba.conf
 )
 
-// connectionTester logs in at each standby as this keeper's WAL receiver would after that standby's promotion
+// standbyLoginTester logs in at each standby as this keeper's WAL receiver would after that standby's promotion
 // (protocol.md W7). It is safe for concurrent use.
-type connectionTester struct {
+type standbyLoginTester struct {
 	opts *Options
 	wake mono.Signal
 
@@ -34,8 +34,8 @@ type connectionTester struct {
 	failing map[string]bool
 }
 
-func newConnectionTester(o *Options) *connectionTester {
-	return &connectionTester{opts: o, wake: mono.NewSignal(), tests: cluster.ConnectionTests{}, failing: map[string]bool{}}
+func newStandbyLoginTester(o *Options) *standbyLoginTester {
+	return &standbyLoginTester{opts: o, wake: mono.NewSignal(), tests: cluster.ConnectionTests{}, failing: map[string]bool{}}
 }
 
 // ClusterChanged wakes RunConnectionTests.
@@ -95,7 +95,7 @@ func (r *Reporter) RunConnectionTests(ctx context.Context) {
 
 // selectPeers returns the DBs to test, and forgets the results of all others. The master is among them if it may have
 // to check the credentials in place of a standby, or a restart depends on it.
-func (t *connectionTester) selectPeers(s snapshot.Snapshot, request cluster.ConnectionRequest) []*cluster.DB {
+func (t *standbyLoginTester) selectPeers(s snapshot.Snapshot, request cluster.ConnectionRequest) []*cluster.DB {
 	cd := s.Cluster.Data
 	peers := cd.HealthyStandbys()
 	if request.ID != "" || isStrict(s) || cd.IsRestarting() {
@@ -127,7 +127,7 @@ func isStrict(s snapshot.Snapshot) bool {
 }
 
 // testPeer tests one DB and records the result, unless ctx ends first. request is "" for a periodic test.
-func (t *connectionTester) testPeer(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB, request string) {
+func (t *standbyLoginTester) testPeer(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB, request string) {
 	previous := t.latest()[peer.UID]
 	isMaster := peer == s.Cluster.Data.Master()
 	expectsRejection := isStrict(s) && !isMaster
@@ -153,7 +153,7 @@ func (t *connectionTester) testPeer(ctx context.Context, s snapshot.Snapshot, pe
 }
 
 // logIn returns nil if the DB accepts one of the replication role's passwords.
-func (t *connectionTester) logIn(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB) (err error) {
+func (t *standbyLoginTester) logIn(ctx context.Context, s snapshot.Snapshot, peer *cluster.DB) (err error) {
 	ctx, cancel := s.Cluster.WithRequestTimeout(ctx)
 	defer cancel()
 
@@ -191,14 +191,14 @@ func describeLoginError(err error) string {
 	return cmp.Or(postgresql.LoginOf(err).Error, strings.ReplaceAll(err.Error(), "\n", ": "))
 }
 
-func (t *connectionTester) anyFails() bool {
+func (t *standbyLoginTester) anyFails() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return slices.Contains(slices.Collect(maps.Values(t.failing)), true)
 }
 
 // latest returns the results to publish, which are never nil.
-func (t *connectionTester) latest() cluster.ConnectionTests {
+func (t *standbyLoginTester) latest() cluster.ConnectionTests {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return maps.Clone(t.tests)

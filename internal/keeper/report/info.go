@@ -48,7 +48,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		ShutDownAt: s.Shutdown.Checkpoint,
 		Draining:   s.Shutdown.Draining || s.State.Downtime.Draining,
 		Downtime:   s.State.Downtime.Reason,
-		Refuses:    s.State.Refusal.Problem,
+		Refusal:    s.State.Refusal.Problem,
 		Paused:     s.State.AckedPauseID,
 		Results:    r.results(s),
 
@@ -77,7 +77,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	if info.PostgresState.Crashes >= cluster.RepeatedCrashes {
 		info.Problems = append(info.Problems, event.RepeatedCrashes.Problem())
 	}
-	if db := in.DB(); r.opts.InPod && db != nil && info.Refuses != nil && in.HasEmptyDisk() {
+	if db := in.DB(); r.opts.InPod && db != nil && info.Refusal != nil && in.HasEmptyDisk() {
 		info.LostDB = db.UID
 	}
 	if progress := s.State.SwitchoverProgress; progress.Attempt != "" {

@@ -134,7 +134,7 @@ type Reporter struct {
 	Progress
 	opts Options
 
-	connections       *connectionTester
+	connections       *standbyLoginTester
 	wakeExtensions    mono.Signal
 	missingExtensions snapshot.Latest[cluster.MissingExtensions]
 
@@ -149,7 +149,7 @@ type Reporter struct {
 // New returns a Reporter. It does no I/O.
 func New(o Options) *Reporter {
 	r := &Reporter{opts: o, wakePreview: mono.NewSignal(), wakeExtensions: mono.NewSignal()}
-	r.connections = newConnectionTester(&r.opts)
+	r.connections = newStandbyLoginTester(&r.opts)
 	r.Activity = &Activity{health: o.Health, snapshots: o.Snapshots, clock: o.Clock}
 	r.History = &History{snapshots: o.Snapshots, changed: o.Changed}
 	r.Metrics = newMetrics()

@@ -44,7 +44,7 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 		err = takeWith(c.shared)
 		lock.Release(1)
 	}
-	c.server.tracker.RecordRefusal(file, acceptsNoConnections(err))
+	c.server.tracker.RecordLoginRefused(file, acceptsNoConnections(err))
 	// The timeouts of the statement and of the login expire together with the context's deadline.
 	if isStatementTimeout(err) || errors.Is(err, os.ErrDeadlineExceeded) {
 		err = fmt.Errorf("%w (%w)", context.DeadlineExceeded, err)

@@ -35,7 +35,7 @@ type LastGood struct {
 // Rejected holds the settings that PostgreSQL has rejected. The next keeper process tries them again, because it may
 // use another version of PostgreSQL.
 type Rejected struct {
-	Parameters map[string]Refusal
+	Parameters map[string]RejectedValue
 	// HBA is nil unless a pgHBA was rejected. HBAIndex is the position of its first invalid line.
 	HBA       []string
 	HBAIndex  int

@@ -19,7 +19,7 @@ func TestRejectedParametersFallBackOrAreOmitted(t *testing.T) {
 	r := Renderer{
 		DB:       dbWith(params{"work_mem": "9MBB", "wrok_mem": "1", "datestyle": "iso"}),
 		LastGood: LastGood{Parameters: params{"work_mem": "8MB", "datestyle": "german"}},
-		Rejected: Rejected{Parameters: map[string]Refusal{
+		Rejected: Rejected{Parameters: map[string]RejectedValue{
 			"work_mem": {Value: "9MBB"}, "wrok_mem": {Value: "1"}, "datestyle": {Value: "osi"},
 		}},
 	}

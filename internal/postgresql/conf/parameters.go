@@ -33,8 +33,8 @@ type ParametersInput struct {
 	Major       int    // version of PostgreSQL, or 0 if it is unknown
 }
 
-// A Refusal is a value of a parameter that PostgreSQL rejects, and the reason.
-type Refusal struct {
+// A RejectedValue is a value of a parameter that PostgreSQL rejects, and the reason.
+type RejectedValue struct {
 	Value, Reason string
 	// UnknownName reports that PostgreSQL has no such parameter.
 	UnknownName bool

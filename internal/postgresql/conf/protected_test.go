@@ -73,7 +73,7 @@ func TestRejectedValueWeakensNothing(t *testing.T) {
 	for _, tt := range tests {
 		desired := params{"ssl": tt.ssl}
 		desired[tt.name] = typo
-		r := Renderer{DB: dbWith(desired), Rejected: Rejected{Parameters: map[string]Refusal{tt.name: {Value: typo}}}}
+		r := Renderer{DB: dbWith(desired), Rejected: Rejected{Parameters: map[string]RejectedValue{tt.name: {Value: typo}}}}
 		if tt.lastGood != "" {
 			r.LastGood.Parameters = params{tt.name: tt.lastGood}
 		}

@@ -37,14 +37,14 @@ var (
 // It uses a temporary file, so the running server and its configuration are not affected.
 func (p *Postmaster) ValidateParameters(
 	ctx context.Context, parameters map[string]string,
-) (map[string]conf.Refusal, error) {
+) (map[string]conf.RejectedValue, error) {
 	return p.ValidateParametersFor(ctx, 0, parameters)
 }
 
 // ValidateParametersFor is ValidateParameters for the programs that proc.Runner.For returns.
 func (p *Postmaster) ValidateParametersFor(
 	ctx context.Context, major int, parameters map[string]string,
-) (map[string]conf.Refusal, error) {
+) (map[string]conf.RejectedValue, error) {
 	ctx, cancel := context.WithTimeout(ctx, validationTimeout)
 	defer cancel()
 	dir, err := os.MkdirTemp(filepath.Dir(p.dir.Path()), "postgresql.conf.check")
@@ -53,7 +53,7 @@ func (p *Postmaster) ValidateParametersFor(
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 
-	rejected := map[string]conf.Refusal{}
+	rejected := map[string]conf.RejectedValue{}
 	remaining := maps.Clone(parameters)
 	for range maxValidationRounds {
 		lines, err := p.loadConfig(ctx, major, dir, remaining)
@@ -65,7 +65,7 @@ func (p *Postmaster) ValidateParametersFor(
 		for _, line := range lines {
 			if name, reason := parseRejection(line, remaining); name != "" {
 				isUnknown := strings.HasPrefix(reason, "unrecognized configuration parameter")
-				rejected[name] = conf.Refusal{Value: remaining[name], Reason: reason, UnknownName: isUnknown}
+				rejected[name] = conf.RejectedValue{Value: remaining[name], Reason: reason, UnknownName: isUnknown}
 			}
 		}
 		if len(rejected) == before {

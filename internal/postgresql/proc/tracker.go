@@ -22,7 +22,7 @@ type Tracker struct {
 
 	mu         sync.Mutex // never held across I/O or a wait
 	postmaster *Process   // the latest postmaster, which may have exited
-	refusing   PIDFile    // see RecordRefusal
+	refusing   PIDFile    // see RecordLoginRefused
 	waiter     lockWaiter // see FindLockWaiter
 
 	ioCounts map[int]ioCount // see HasLongDiskWait; replaced under mu, and never modified
@@ -77,9 +77,9 @@ func (t *Tracker) RequireStopped(operation string) error {
 	return nil
 }
 
-// RecordRefusal records whether the server with that postmaster.pid has refused the latest login because it accepts no
+// RecordLoginRefused records whether the server with that postmaster.pid has refused the latest login because it accepts no
 // connections. With restart_after_crash, nothing else shows when a standby recovers from a crash.
-func (t *Tracker) RecordRefusal(file PIDFile, refused bool) {
+func (t *Tracker) RecordLoginRefused(file PIDFile, refused bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.refusing = PIDFile{}

@@ -70,7 +70,7 @@ type Instance struct {
 	Databases func(context.Context) ([]string, error)
 	Facts     func(ctx context.Context, from, to int) (postgresql.UpgradeFacts, error)
 	// Validate is postmaster.Postmaster.ValidateParametersFor.
-	Validate func(ctx context.Context, major int, parameters map[string]string) (map[string]conf.Refusal, error)
+	Validate func(ctx context.Context, major int, parameters map[string]string) (map[string]conf.RejectedValue, error)
 	// SetAside is provision.Provisioner.SetAside.
 	SetAside func(ctx context.Context, note string) (name string, err error)
 }

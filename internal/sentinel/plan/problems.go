@@ -12,10 +12,10 @@ import (
 // reportRefusals reports the keepers that refuse to apply the cluster data.
 func reportRefusals(d *draft) {
 	for _, info := range liveKeepers(d) {
-		if info.Refuses != nil {
+		if info.Refusal != nil {
 			d.wait(event.Event{
 				Level: event.Error, Message: "keeper refuses to apply the cluster data",
-				Keeper: info.UID, Why: info.Refuses.String(),
+				Keeper: info.UID, Why: info.Refusal.String(),
 			})
 		}
 	}

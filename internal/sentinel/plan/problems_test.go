@@ -29,7 +29,7 @@ func TestRefusalsAndInvalidSpecsAreReported(t *testing.T) {
 
 	p := fixture.Check(t, logs("keeper refuses to apply the cluster data"))
 	p.False("no refusal")
-	p.True("refusal", func(f *fixture.Cluster) { f.A.Heartbeat.Info.Refuses = &event.Problem{Text: "no"} })
+	p.True("refusal", func(f *fixture.Cluster) { f.A.Heartbeat.Info.Refusal = &event.Problem{Text: "no"} })
 
 	p = fixture.Check(t, logs("cluster spec has invalid values"))
 	p.False("valid spec")

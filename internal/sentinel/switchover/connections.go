@@ -10,7 +10,7 @@ import (
 
 // checkConnections returns the refusal of a target that could not serve clients (protocol.md W7). request is the ID of
 // a cluster.ConnectionRequest, or "" for the latest tests.
-func checkConnections(c *election.Cluster, target *election.Member, request string) cluster.Refusals {
+func checkConnections(c *election.Cluster, target *election.Member, request string) cluster.SwitchoverRefusals {
 	if why := c.SwitchoverConnections(target, request).Outage(); why != "" {
 		return refuse(cluster.RefusalForcible, "keeper %s could not serve clients: %s", target.KeeperUID, why)
 	}

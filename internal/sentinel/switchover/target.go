@@ -12,14 +12,14 @@ import (
 )
 
 // Refusals returns the reasons against each switchover that could be requested now.
-func Refusals(c *election.Cluster) cluster.SwitchoverRefusals {
+func Refusals(c *election.Cluster) cluster.RefusalsByTarget {
 	c = c.AsReportedByMaster() // a request would wait for the standbys' next reports
-	all := cluster.SwitchoverRefusals{All: checkCluster(c)}
+	all := cluster.RefusalsByTarget{All: checkCluster(c)}
 	if all.All.Describe(cluster.RefusalPermanent) != "" {
 		return all
 	}
 
-	all.ByTarget = map[string]cluster.Refusals{}
+	all.ByTarget = map[string]cluster.SwitchoverRefusals{}
 	for _, to := range append(cluster.SortedKeys(c.Data.Keepers), "") {
 		target, refusals := checkTarget(c, to)
 		if isTestable(c, target) {
@@ -47,11 +47,11 @@ func upgradeArgs(by string) cluster.OperationArgs {
 	return cluster.OperationArgs{By: by, Stopping: true}
 }
 
-func refuse(kind cluster.RefusalKind, format string, args ...any) cluster.Refusals {
-	return cluster.Refusals{{Kind: kind, Why: fmt.Sprintf(format, args...)}}
+func refuse(kind cluster.RefusalKind, format string, args ...any) cluster.SwitchoverRefusals {
+	return cluster.SwitchoverRefusals{{Kind: kind, Why: fmt.Sprintf(format, args...)}}
 }
 
-func permanent(format string, args ...any) cluster.Refusals {
+func permanent(format string, args ...any) cluster.SwitchoverRefusals {
 	return refuse(cluster.RefusalPermanent, format, args...)
 }
 
@@ -66,7 +66,7 @@ func pendingIf(passes bool) cluster.RefusalKind {
 // chooseTarget returns the standby that takes over from master. It is valid only if there is no refusal.
 func chooseTarget(
 	c *election.Cluster, master cluster.OperationTarget, args cluster.OperationArgs,
-) (*election.Member, *cluster.Refusal) {
+) (*election.Member, *cluster.SwitchoverRefusal) {
 	if master.ClusterUID != c.Data.Cluster.UID || master.DBUID != c.Master.UID {
 		return nil, permanent("the master has changed since the request; try again").Decisive(false)
 	}
@@ -95,7 +95,7 @@ func mayListStandbyWithSlots(c *election.Cluster, target *election.Member) bool 
 
 // checkTarget returns the member of the keeper, or the best standby if to is "", and the reasons against a switchover
 // to it. The member may be nil if there are such reasons.
-func checkTarget(c *election.Cluster, to string) (*election.Member, cluster.Refusals) {
+func checkTarget(c *election.Cluster, to string) (*election.Member, cluster.SwitchoverRefusals) {
 	if to == "" {
 		all := targets(c)
 		if len(all) == 0 {
@@ -107,7 +107,7 @@ func checkTarget(c *election.Cluster, to string) (*election.Member, cluster.Refu
 }
 
 // checkFailoverSlots refuses a target that lacks a logical failover slot of the master. target may be nil.
-func checkFailoverSlots(target *election.Member) cluster.Refusals {
+func checkFailoverSlots(target *election.Member) cluster.SwitchoverRefusals {
 	if target == nil || len(target.MissingSlots) == 0 {
 		return nil
 	}
@@ -117,7 +117,7 @@ func checkFailoverSlots(target *election.Member) cluster.Refusals {
 
 // explainNoTarget returns the refusal of a switchover to the best standby if there is none. It has the reason of each
 // standby.
-func explainNoTarget(c *election.Cluster) cluster.Refusals {
+func explainNoTarget(c *election.Cluster) cluster.SwitchoverRefusals {
 	standbys := c.Select(func(m *election.Member) bool { return m != c.Master })
 	stays := func(m *election.Member) bool { return c.Data.Keepers[m.KeeperUID].Status.Healthy && !m.Leaving }
 	switch {
@@ -169,7 +169,7 @@ func targets(c *election.Cluster) []*election.Member {
 }
 
 // checkCluster returns what prevents a switchover to any target, or nil.
-func checkCluster(c *election.Cluster) cluster.Refusals {
+func checkCluster(c *election.Cluster) cluster.SwitchoverRefusals {
 	master := c.Master
 	switch {
 	case c.Settings.Role != cluster.RoleMaster || master.DB.Spec.Role != cluster.RoleMaster:
@@ -208,8 +208,8 @@ func slowProxy(c *election.Cluster) string {
 }
 
 // checkKeeper returns what prevents a switchover to the keeper, or nil.
-func checkKeeper(c *election.Cluster, keeperUID string) cluster.Refusals {
-	disqualified := func(description string, kind cluster.RefusalKind) cluster.Refusals {
+func checkKeeper(c *election.Cluster, keeperUID string) cluster.SwitchoverRefusals {
+	disqualified := func(description string, kind cluster.RefusalKind) cluster.SwitchoverRefusals {
 		return refuse(kind, "keeper %s can't take over: %s", keeperUID, description)
 	}
 

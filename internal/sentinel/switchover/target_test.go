@@ -144,7 +144,7 @@ func editRequest(edit func(*cluster.Operation)) func(*fixture.Cluster) {
 	}
 }
 
-func chooseRequestedTarget(f *fixture.Cluster) (*election.Member, *cluster.Refusal) {
+func chooseRequestedTarget(f *fixture.Cluster) (*election.Member, *cluster.SwitchoverRefusal) {
 	op := f.Records.Operation(cluster.OpSwitchover)
 	return chooseTarget(build(f), op.Target, op.Args)
 }

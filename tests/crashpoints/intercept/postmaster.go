@@ -14,7 +14,7 @@ type postmasterReader interface {
 	ExitError() error
 	ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error) // no scenario has any
 	SelectVersion(major int)                                                            // it changes only memory
-	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.Refusal, error)
+	ValidateParameters(ctx context.Context, parameters map[string]string) (map[string]conf.RejectedValue, error)
 	Version(ctx context.Context) (major, minor int, err error)
 	WaitReady(ctx context.Context) error
 }

@@ -53,7 +53,9 @@ func editPeerMessages(edits editedConn) Injection {
 	}
 }
 
-func grantAnything(response *cluster.GrantResponse) { response.Granted, response.Refusal = true, "" }
+func grantAnything(response *cluster.GrantResponse) {
+	response.Granted, response.WhyWithheld = true, ""
+}
 
 // claimFirstEpoch makes any published epoch release the grant.
 func claimFirstEpoch(request *cluster.GrantRequest) { request.Epoch = 0 }

@@ -70,7 +70,7 @@ func FinishUpgrade(w *world.World) {
 func DiscardDataAhead(w *world.World) error {
 	for _, p := range w.Processes(world.Keeper) {
 		info := w.Store.State().Keepers[p.Name]
-		isAhead := info.Refuses != nil && strings.Contains(info.Refuses.Text, "is ahead of keeper")
+		isAhead := info.Refusal != nil && strings.Contains(info.Refusal.Text, "is ahead of keeper")
 		if !isAhead || info.BootUUID != p.ID || p.Dead() {
 			continue
 		}
@@ -78,7 +78,7 @@ func DiscardDataAhead(w *world.World) error {
 		w.Trace.Printf("operator: stop %s and move its data aside", p.ID)
 		p.Terminate()
 		p.Wait()
-		if last, ok := w.Store.State().Keepers[p.Name]; ok && last.Refuses == nil {
+		if last, ok := w.Store.State().Keepers[p.Name]; ok && last.Refusal == nil {
 			w.Trace.Printf("operator: %s has accepted its data in the meantime", p.ID)
 		} else if _, err := p.Host.Instance.DataDir().SetAside(w.Context(), ""); err != nil {
 			return fmt.Errorf("move the data of %s aside: %w", p.Name, err)

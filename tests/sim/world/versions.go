@@ -45,7 +45,7 @@ func (b legacyReports) Commit(ctx context.Context, conds []kv.Condition, ops []k
 		info.Protocol = cluster.LegacyProtocol
 		info.Stopping = false
 		info.Downtime = ""
-		info.Refuses = nil
+		info.Refusal = nil
 		info.Foreign = nil
 		info.SwitchoverProgress = nil
 		if state := info.PostgresState; state != nil {
