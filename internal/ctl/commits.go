@@ -15,13 +15,13 @@ var errCommitsWait = errors.New(`commits still wait for a synchronous standby; s
 // commitsWait reports whether the master's commits are known to wait for a synchronous standby.
 func (e *env) commitsWait() bool {
 	s, err := e.loadSnapshot()
-	if err != nil || s.Report.Master == "" {
+	if err != nil || s.Status.Master == "" {
 		return false
 	}
 	// Without a proxy, the report has that outage instead.
-	master, report := s.State.Data.Master(), s.State.Keepers[s.Report.Master].PostgresState
+	master, report := s.State.Data.Master(), s.State.Keepers[s.Status.Master].PostgresState
 	isReported := report != nil && report.UID == master.UID && report.OutageOfCommits(master) == cluster.OutageCommitsWait
-	return isReported || master.Status.CommitsWait || s.Report.Outage == cluster.OutageCommitsWait
+	return isReported || master.Status.CommitsWait || s.Status.Outage == cluster.OutageCommitsWait
 }
 
 // timedOut returns the error of a command whose wait has timed out with err. It adds errCommitsWait if that applies.

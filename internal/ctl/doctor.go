@@ -66,7 +66,7 @@ func (o *doctorOptions) run(e *env, _ []string) error {
 	findings := status.Examine(facts)
 
 	if o.format == "json" {
-		document := map[string]any{"cluster": e.flags.ClusterName, "time": facts.Report.Time, "findings": findings}
+		document := map[string]any{"cluster": e.flags.ClusterName, "time": facts.Status.Time, "findings": findings}
 		out, err := json.MarshalIndent(document, "", "  ")
 		if err != nil {
 			return err
@@ -99,7 +99,7 @@ func collectFacts(e *env) (status.Facts, error) {
 		e.notef("Comparing clocks. This takes up to %s.\n", timeout.Round(time.Second))
 	}
 	return status.Facts{
-		Report:         s.Report,
+		Status:         s.Status,
 		Data:           s.State.Data,
 		Keepers:        s.State.Keepers,
 		Sentinels:      s.State.Sentinels,

@@ -97,7 +97,7 @@ func (o *drillOptions) run(e *env, _ []string) error {
 
 // validate checks that the drill is safe and possible, and returns the switchover that it would submit.
 func (o *drillOptions) validate(e *env, s live.Snapshot) (cluster.Operation, error) {
-	failover := s.Report.Failover
+	failover := s.Status.Failover
 	if s.State.Pause != nil {
 		return cluster.Operation{}, pausedError(s.State.Pause)
 	}

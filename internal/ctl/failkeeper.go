@@ -37,10 +37,10 @@ func runFailKeeper(e *env, args []string) error {
 	}
 
 	s, _ := e.loadSnapshot() // after an error the keeper is unknown, and failKeeper reports the error as in 0.17
-	if s.Report.Master == uid && s.Report.Outage == cluster.NoOutage {
+	if s.Status.Master == uid && s.Status.Outage == cluster.NoOutage {
 		s = e.testConnections(s, "", !e.dryRun)
 	}
-	keeper, failover := s.Report.Keeper(uid), s.Report.Failover
+	keeper, failover := s.Status.Keeper(uid), s.Status.Failover
 	if keeper.UID == "" && e.dryRun {
 		return fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
 	}
@@ -48,7 +48,7 @@ func runFailKeeper(e *env, args []string) error {
 		return failKeeper(e, uid)
 	}
 
-	if s.Report.Verdicts == status.Leaderless {
+	if s.Status.Verdicts == status.Leaderless {
 		failover = status.Failover{} // the next leader finds the mark, and decides
 	}
 	plan := actionPlan{
@@ -87,7 +87,7 @@ func failKeeper(e *env, uid string) error {
 // failKeeperRisk says whether the replacement of the master may lose commits, and names the safer command.
 func failKeeperRisk(s live.Snapshot) string {
 	switch {
-	case s.Report.StandbyCluster:
+	case s.Status.StandbyCluster:
 		return "This is a standby cluster, so it has no commits of its own to lose."
 	case s.State.Data.Master().Spec.SynchronousReplication:
 		return `No acknowledged commit is lost. If the master works, use "stolonctl switchover" instead, ` +
@@ -96,7 +96,7 @@ func failKeeperRisk(s live.Snapshot) string {
 
 	risk := "Replication is asynchronous, so ACKNOWLEDGED COMMITS MAY BE LOST: the other keeper takes over even if " +
 		"it doesn't receive the master's last WAL."
-	if lacking := s.Report.Failover.LossBytes; lacking > 0 {
+	if lacking := s.Status.Failover.LossBytes; lacking > 0 {
 		risk += " By the last reports it lacks " + status.FormatBytes(lacking) + "."
 	}
 	return risk + ` If the master works, use "stolonctl switchover" instead, which loses no commit.`

@@ -85,16 +85,16 @@ func warnOfOtherSite(e *env) {
 	if err != nil {
 		return // the promotion reports any error of the store
 	}
-	if upstream := s.Report.Upstream; upstream != nil { // a recent disconnection is not a problem yet
+	if upstream := s.Status.Upstream; upstream != nil { // a recent disconnection is not a problem yet
 		e.notef("%s\n", cluster.Printable(upstream.Text))
 	}
-	for _, p := range s.Report.Problems {
+	for _, p := range s.Status.Problems {
 		if p.Code == event.PrimaryLost {
 			e.warnf("%s The promoted cluster will lack whatever the primary has committed since.", cluster.Printable(p.Text))
 			return
 		}
 	}
-	if instance := s.State.Keepers[s.Report.Master].PostgresState; instance != nil && instance.ReceiverUp {
+	if instance := s.State.Keepers[s.Status.Master].PostgresState; instance != nil && instance.ReceiverUp {
 		e.warnf("this cluster's connection to the other site is still open. If that site runs and was not demoted, " +
 			`BOTH SITES ACCEPT WRITES after the promotion, and their data diverges. Stop its primary, or swap the sites ` +
 			`with "stolonctl demote" there and --token here. After a power failure, the connection takes some seconds ` +

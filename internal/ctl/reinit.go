@@ -67,7 +67,7 @@ func (o *reinitOptions) run(e *env, args []string) error {
 		oldData += " But if there is no space for both, a keeper with --resync-without-aside DELETES IT FIRST."
 	}
 	summary := fmt.Sprintf("%s: PostgreSQL stops and gets a new copy of the data of %s (%s). %s Replication slots that "+
-		"you have created on this standby are lost.", uid, s.Report.Master, size, oldData)
+		"you have created on this standby are lost.", uid, s.Status.Master, size, oldData)
 	if o.lastStandby {
 		summary += lastStandbyWarning(s, uid)
 	}
@@ -91,9 +91,9 @@ func (o *reinitOptions) validate(s live.Snapshot, uid string) error {
 		return pausedError(s.State.Pause)
 	case s.State.Data.Keepers[uid] == nil:
 		return errors.New(`this keeper doesn't exist; "stolonctl status" lists the keepers`)
-	case s.Report.Master == "":
+	case s.Status.Master == "":
 		return errors.New(`the cluster has no master to copy from; see "stolonctl status"`)
-	case s.Report.Master == uid:
+	case s.Status.Master == uid:
 		return hasMasterError(uid)
 	case s.State.Data.DBOf(uid) == nil:
 		return fmt.Errorf("keeper %s has no PostgreSQL; it gets a copy automatically when it becomes a standby", uid)
@@ -116,7 +116,7 @@ func (o *reinitOptions) validate(s live.Snapshot, uid string) error {
 
 // masterDataSize returns the size of a base backup in bytes, or 0 if it is unknown.
 func masterDataSize(s live.Snapshot) uint64 {
-	checkup := s.State.Keepers[s.Report.Master].Checkup
+	checkup := s.State.Keepers[s.Status.Master].Checkup
 	if checkup == nil {
 		return 0
 	}
@@ -125,14 +125,14 @@ func masterDataSize(s live.Snapshot) uint64 {
 
 // lastStandbyWarning describes the time during which no standby is left; "" if another standby is streaming.
 func lastStandbyWarning(s live.Snapshot, uid string) string {
-	for _, k := range s.Report.Keepers {
+	for _, k := range s.Status.Keepers {
 		canTakeOver := k.Role == status.Standby && k.State == status.Streaming && k.Priority > 0
 		if k.UID != uid && canTakeOver {
 			return ""
 		}
 	}
 
-	text := fmt.Sprintf("\nUntil the copy is complete, no keeper can take over from %s.", s.Report.Master)
+	text := fmt.Sprintf("\nUntil the copy is complete, no keeper can take over from %s.", s.Status.Master)
 	if settings := s.State.Data.Cluster.Spec.Settings(); settings.Synchronous() && settings.MinSynchronousStandbys > 0 {
 		text += fmt.Sprintf(" ALL WRITES WAIT FOR THE COPY, because minSynchronousStandbys is %d.",
 			settings.MinSynchronousStandbys)
@@ -181,7 +181,7 @@ func followBaseBackup(e *env, uid, dbUID string) (status.Keeper, error) {
 			return status.Keeper{}, fmt.Errorf(
 				`the copy was abandoned, because keeper %s was given another task; see "stolonctl status"`, uid)
 		}
-		k := s.Report.Keeper(uid)
+		k := s.Status.Keeper(uid)
 		if k.UID == "" {
 			continue
 		}

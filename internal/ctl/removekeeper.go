@@ -33,7 +33,7 @@ func runRemoveKeeper(e *env, args []string) error {
 
 	s, _ := e.loadSnapshot() // removeKeeper reports any error as in 0.17
 	plan := actionPlan{prompt: promptNever, apply: func() error { return removeKeeper(e, uid) }}
-	if k := s.Report.Keeper(uid); k.Role == status.Standby && checkRemovable(s.State.Data, uid) == nil {
+	if k := s.Status.Keeper(uid); k.Role == status.Standby && checkRemovable(s.State.Data, uid) == nil {
 		plan.effect = removalEffect(k)
 		warnOfRemoval(e, s, k)
 	}
@@ -52,10 +52,10 @@ func removalEffect(k status.Keeper) string {
 
 // warnOfRemoval warns if the cluster depends on the standby of keeper k.
 func warnOfRemoval(e *env, s live.Snapshot, k status.Keeper) {
-	if slices.Equal(s.Report.Failover.Candidates, []string{k.UID}) {
+	if slices.Equal(s.Status.Failover.Candidates, []string{k.UID}) {
 		e.warnf("keeper %s is the only one that could take over from the master now", k.UID)
 	}
-	if master := s.Report.Keeper(s.Report.Master); master.IsAbsent() {
+	if master := s.Status.Keeper(s.Status.Master); master.IsAbsent() {
 		e.warnf("the master's keeper, %s, is not running, so keeper %s may have commits that no other standby has",
 			master.UID, k.UID)
 	}

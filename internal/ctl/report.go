@@ -135,8 +135,8 @@ func (b *bundle) addDiagnosis(e *env) {
 	}
 	style := status.Style{Width: bundleWidth}
 
-	b.addText("status.txt", status.RenderReport(facts.Report, style), nil)
-	document, err := json.MarshalIndent(facts.Report, "", "  ")
+	b.addText("status.txt", status.RenderStatus(facts.Status, style), nil)
+	document, err := json.MarshalIndent(facts.Status, "", "  ")
 	b.addJSON("status.json", document, err)
 	b.addText("doctor.txt", status.RenderFindings(e.flags.ClusterName, status.Examine(facts), style), nil)
 	document, err = json.MarshalIndent(facts.Store, "", "  ")

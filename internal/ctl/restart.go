@@ -99,7 +99,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 
 	run := rollingRestart{e: e, timeout: o.timeout, request: request, confirmed: restarts.Steps}
 	run.request.Keepers = restarts.Keepers()
-	for _, k := range s.Report.Keepers {
+	for _, k := range s.Status.Keepers {
 		if isFarBehind(k) {
 			run.request.Lagging = append(run.request.Lagging, k.UID)
 		}
@@ -268,7 +268,7 @@ func (r *rollingRestart) apply() error {
 			return fmt.Errorf("%s: %w", step.Keeper, err)
 		}
 		e.printf("%s: restarted in %.1f s%s\n",
-			step.Keeper, e.Now().Sub(start).Seconds(), lagNote(s.Report.Keeper(step.Keeper)))
+			step.Keeper, e.Now().Sub(start).Seconds(), lagNote(s.Status.Keeper(step.Keeper)))
 	}
 	warnOfSkipped(e, restarts)
 	return e.verifyCommits(r.timeout)

@@ -39,18 +39,18 @@ func runResume(e *env, _ []string) error {
 // isn't running may be replaced although its PostgreSQL is serving clients.
 func failoverRisk(e *env) string {
 	s, err := e.loadSnapshot()
-	if err != nil || s.Report.Paused == nil {
+	if err != nil || s.Status.Paused == nil {
 		return "" // resume reports an error of the store, and that there is no pause
 	}
-	master := s.Report.Keeper(s.Report.Master)
+	master := s.Status.Keeper(s.Status.Master)
 	if !master.IsAbsent() {
 		return ""
 	}
 
 	absence := fmt.Sprintf("the master's keeper, %s, is not running (%s)", master.UID, master.State)
-	if s.Report.Verdicts != status.Current {
+	if s.Status.Verdicts != status.Current {
 		return fmt.Sprintf("%s, and whether another keeper would take over is unknown, because %s",
-			absence, s.Report.Verdicts.Explanation())
+			absence, s.Status.Verdicts.Explanation())
 	}
 	verdicts := s.State.Sentinels[s.Leader].Verdicts
 	if verdicts.KeptWithoutKeeper || len(verdicts.Candidates) == 0 {

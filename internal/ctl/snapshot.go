@@ -36,7 +36,7 @@ func (e *env) loadVerifiedSnapshot() (s live.Snapshot, err error) {
 		}
 
 		s, err = e.snapshotOf(context.Background(), st, writes.Observe(st))
-		if err != nil || writes.Confirms(s.Report) {
+		if err != nil || writes.Confirms(s.Status) {
 			break
 		}
 	}

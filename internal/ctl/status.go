@@ -81,12 +81,12 @@ func renderStatus(s live.Snapshot, format string, style status.Style) (string, e
 		out, err := json.MarshalIndent(newLegacyStatus(s), "", "\t")
 		return string(out) + "\n", err
 	case format == "json-v2":
-		out, err := json.MarshalIndent(s.Report, "", "  ")
+		out, err := json.MarshalIndent(s.Status, "", "  ")
 		return string(out) + "\n", err
 	case format == "yaml":
-		return status.YAML(s.Report)
+		return status.YAML(s.Status)
 	case format == "table" && s.Invalid == nil: // only the text format can show invalid cluster data
-		return status.RenderReport(s.Report, style), nil
+		return status.RenderStatus(s.Status, style), nil
 	default:
 		return newLegacyStatus(s).text(s.State.Data), nil
 	}

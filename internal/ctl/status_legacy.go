@@ -60,7 +60,7 @@ func newLegacyStatus(s live.Snapshot) legacyStatus {
 	for _, uid := range cluster.SortedKeys(cd.Keepers) {
 		out.Keepers = append(out.Keepers, newLegacyKeeper(cd, uid))
 	}
-	for _, problem := range s.Report.Problems {
+	for _, problem := range s.Status.Problems {
 		// Some clusters have no proxies on purpose. Monitoring that alerts on this list should not alert permanently for
 		// them.
 		if problem.Code != event.NoProxy || len(st.Proxies) > 0 {
@@ -68,7 +68,7 @@ func newLegacyStatus(s live.Snapshot) legacyStatus {
 		}
 	}
 
-	if upstream := s.Report.Upstream; upstream != nil {
+	if upstream := s.Status.Upstream; upstream != nil {
 		out.Upstream = upstream.Text
 	}
 	out.Cluster.Available = cd.DBs != nil

@@ -26,7 +26,7 @@ const (
 
 // A statusDisplay shows the consecutive results of "status --watch".
 type statusDisplay interface {
-	showStatus(text string, r status.Report)
+	showStatus(text string, r status.Status)
 	showError(err error)
 }
 
@@ -66,7 +66,7 @@ func watchStatus(e *env, format string) error {
 		case err != nil:
 			display.showError(err)
 		default:
-			display.showStatus(text, s.Report)
+			display.showStatus(text, s.Status)
 		}
 	}
 	return nil
@@ -100,7 +100,7 @@ type streamDisplay struct {
 // numberPattern matches numbers, such as local ports, by which equal errors may differ.
 var numberPattern = regexp.MustCompile(`\d+`)
 
-func (d *streamDisplay) showStatus(text string, r status.Report) {
+func (d *streamDisplay) showStatus(text string, r status.Status) {
 	if current := fingerprint(r); current != d.last {
 		d.last = current
 		d.env.printf("%s\n", text)
@@ -115,7 +115,7 @@ func (d *streamDisplay) showError(err error) {
 }
 
 // fingerprint returns the parts of a status that change only with an event, and not with time.
-func fingerprint(r status.Report) string {
+func fingerprint(r status.Status) string {
 	parts := []string{string(r.Condition), r.Master, r.Failover.Successor}
 	for _, k := range r.Keepers {
 		parts = append(parts, k.UID, string(k.Role), string(k.State), string(k.Sync))
@@ -141,7 +141,7 @@ type terminalDisplay struct {
 	lastTime        time.Time
 }
 
-func (d *terminalDisplay) showStatus(text string, r status.Report) {
+func (d *terminalDisplay) showStatus(text string, r status.Status) {
 	d.lastText, d.lastTime = text, d.env.Now()
 	if d.showTransitions {
 		d.transitions.record(r)
@@ -160,10 +160,10 @@ func (d *terminalDisplay) showError(err error) {
 // transitionLog keeps the last states of the cluster, because the states of a failover are redrawn too fast to be read.
 type transitionLog struct {
 	last    string
-	reports []status.Report
+	reports []status.Status
 }
 
-func (l *transitionLog) record(r status.Report) {
+func (l *transitionLog) record(r status.Status) {
 	if current := string(r.Condition) + r.Summary; current != l.last {
 		l.last = current
 		l.reports = append(l.reports, r)

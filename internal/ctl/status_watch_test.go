@@ -70,8 +70,8 @@ func TestWatchShowsChanges(t *testing.T) {
 
 func TestTransitionLogIsWrapped(t *testing.T) {
 	var s transitionLog
-	s.record(status.Report{Condition: status.Healthy, Summary: "Clients are served by keeper0."})
-	s.record(status.Report{
+	s.record(status.Status{Condition: status.Healthy, Summary: "Clients are served by keeper0."})
+	s.record(status.Status{
 		Condition: status.Interrupted,
 		Summary:   "A switchover to keeper1 is in progress: the master is writing a checkpoint, and still serves clients.",
 	})

@@ -14,11 +14,11 @@ import (
 // standby if to is "". It returns a snapshot whose verdicts include the results. If those don't arrive in time, it
 // warns, and the snapshot has the results of earlier tests. urgent is as in masterMove.
 func (e *env) testConnections(s live.Snapshot, to string, urgent bool) live.Snapshot {
-	if s.Report.Verdicts != status.Current || s.State.Switchover != nil {
+	if s.Status.Verdicts != status.Current || s.State.Switchover != nil {
 		return s
 	}
-	successor := cmp.Or(to, s.Report.Failover.Successor)
-	if s.State.Keepers[successor].Connections == nil || !receivesWAL(s.Report.Keeper(successor)) {
+	successor := cmp.Or(to, s.Status.Failover.Successor)
+	if s.State.Keepers[successor].Connections == nil || !receivesWAL(s.Status.Keeper(successor)) {
 		return s
 	}
 
@@ -42,11 +42,11 @@ func (e *env) testConnections(s live.Snapshot, to string, urgent bool) live.Snap
 
 	for range pollWithBackoff(ctx, 20*time.Millisecond, time.Second) {
 		next, err := e.loadSnapshot()
-		if err != nil || next.Report.Verdicts != status.Current {
+		if err != nil || next.Status.Verdicts != status.Current {
 			continue
 		}
 		s = next
-		successor = cmp.Or(to, s.Report.Failover.Successor)
+		successor = cmp.Or(to, s.Status.Failover.Successor)
 		inspected := urgent || successor == "" || s.State.Keepers[successor].MissingExtensions.Request == op.ID
 		if inspected && s.State.Sentinels[s.Leader].Verdicts.ConnectionsTested == op.ID {
 			return s

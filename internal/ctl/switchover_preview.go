@@ -31,8 +31,8 @@ func predictSwitchover(s live.Snapshot, args cluster.OperationArgs) error {
 	if s.State.Operation(cluster.OpSwitchover) != nil {
 		return errors.New("another switchover is in progress; try again when it has finished")
 	}
-	if s.Report.Verdicts != status.Current {
-		return fmt.Errorf("%w: %s", errNoVerdict, s.Report.Verdicts.Explanation())
+	if s.Status.Verdicts != status.Current {
+		return fmt.Errorf("%w: %s", errNoVerdict, s.Status.Verdicts.Explanation())
 	}
 
 	if why := s.State.Sentinels[s.Leader].Verdicts.SwitchoverRefusals.Predict(args); why != "" {
@@ -55,11 +55,11 @@ type masterMove struct {
 // willPrompt says whether the user is asked for confirmation afterwards.
 func (e *env) announceMove(move masterMove, willPrompt bool) {
 	s := move.snapshot
-	if s.Report.Master == "" {
+	if s.Status.Master == "" {
 		e.announce(describeLosses(nil, cluster.KeeperInfo{}, nil)) // the command's next request reports the cause
 		return
 	}
-	successor := cmp.Or(move.successor, s.Report.Failover.Successor)
+	successor := cmp.Or(move.successor, s.Status.Failover.Successor)
 	timeout := previewTimeout
 	if move.urgent && !e.dryRun && !willPrompt {
 		timeout = urgentPreviewTimeout
@@ -74,7 +74,7 @@ func (e *env) announceMove(move masterMove, willPrompt bool) {
 		}
 		e.warnf("%s", cluster.Printable(p.String()))
 	}
-	for _, p := range status.CollationProblems(s.State.Keepers, s.Report.Master, successor) {
+	for _, p := range status.CollationProblems(s.State.Keepers, s.Status.Master, successor) {
 		e.warnf("%s", cluster.Printable(p.String()))
 	}
 }
@@ -82,7 +82,7 @@ func (e *env) announceMove(move masterMove, willPrompt bool) {
 // preview executes a cluster.OpPreview; upstream is nil except for a demotion. An error means that the master's keeper
 // has not answered.
 func (e *env) preview(s live.Snapshot, upstream *cluster.StandbyConfig, timeout time.Duration) (cluster.Result, error) {
-	master := s.Report.Keeper(s.Report.Master)
+	master := s.Status.Keeper(s.Status.Master)
 	if master.State != status.Running || !s.State.Keepers[master.UID].Protocol.IsExtended() {
 		return cluster.Result{}, errors.New(`the master is not ready, or its keeper runs 0.17; see "stolonctl status"`)
 	}

@@ -35,7 +35,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 		op.Target.KeeperUID, describeSuccessor(o.to), at.Format(minuteLayout))
 	effect := fmt.Sprintf("In %s %s; clients are disconnected and wait for a moment.",
 		status.FormatDuration(at.Sub(e.Now())), move)
-	if earlier := s.Report.Scheduled; earlier != nil {
+	if earlier := s.Status.Scheduled; earlier != nil {
 		effect += fmt.Sprintf(" This replaces the switchover that %s has scheduled for %s.",
 			earlier.By, earlier.At.In(at.Location()).Format(minuteLayout))
 	}

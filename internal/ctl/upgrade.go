@@ -448,7 +448,7 @@ func warnAfterRollback(e *env, cd *cluster.ClusterData, upgrade *cluster.Upgrade
 // error if the upgrade can't continue without an operator.
 func noteUpgrade(s live.Snapshot, note func(string)) error {
 	note(status.DescribeUpgrade(s.State.Data.Upgrade()))
-	for _, p := range s.Report.Problems {
+	for _, p := range s.Status.Problems {
 		switch p.Code {
 		case event.UpgradeBlocked:
 			return errors.New(cluster.Printable(p.String()))

@@ -52,7 +52,7 @@ func (o *waitOptions) run(e *env, _ []string) error {
 	var settledSince time.Time
 	for range poll(ctx, snapshotPollInterval) {
 		s, loadErr = e.loadVerifiedSnapshot()
-		unsettled = cmp.Or(loadErr, checkSettled(s.Report))
+		unsettled = cmp.Or(loadErr, checkSettled(s.Status))
 		if unsettled != nil {
 			settledSince = time.Time{}
 			continue
@@ -64,20 +64,20 @@ func (o *waitOptions) run(e *env, _ []string) error {
 
 		// The wait for a successor is limited, because a standby that lags or can't be synchronous may never be one.
 		failInterval := s.State.Data.Cluster.Spec.Settings().FailInterval.Duration
-		if !lacksSuccessor(s.Report) || time.Since(settledSince) >= failInterval {
+		if !lacksSuccessor(s.Status) || time.Since(settledSince) >= failInterval {
 			break
 		}
 	}
 
 	if unsettled == nil {
-		if lacksSuccessor(s.Report) {
-			e.warnf("%s", cluster.Printable(s.Report.Failover.Text))
+		if lacksSuccessor(s.Status) {
+			e.warnf("%s", cluster.Printable(s.Status.Failover.Text))
 		}
-		e.printf("The cluster is healthy. %s\n", cluster.Printable(s.Report.Summary))
+		e.printf("The cluster is healthy. %s\n", cluster.Printable(s.Status.Summary))
 		return nil
 	}
 	if loadErr == nil {
-		e.notef("%s\n", status.RenderReport(s.Report, e.style()))
+		e.notef("%s\n", status.RenderStatus(s.Status, e.style()))
 		unsettled = e.timedOut(unsettled)
 	}
 	return fmt.Errorf("the cluster is not healthy after %s: %w", time.Since(start).Round(time.Second), unsettled)
@@ -86,18 +86,18 @@ func (o *waitOptions) run(e *env, _ []string) error {
 // checkSettled returns why a script should not continue yet, or nil. A joining standby doesn't impair the cluster, but
 // is awaited because it can't take over yet. A lagging standby is not awaited, because it may never catch up, as with
 // recovery_min_apply_delay.
-func checkSettled(rep status.Report) error {
-	if rep.Condition != status.Healthy {
-		return fmt.Errorf("it is %s", rep.Condition)
+func checkSettled(st status.Status) error {
+	if st.Condition != status.Healthy {
+		return fmt.Errorf("it is %s", st.Condition)
 	}
-	if rep.Switchover != "" {
+	if st.Switchover != "" {
 		return errors.New("a switchover is in progress")
 	}
-	if rep.Verdicts == status.Pending {
-		return errors.New(rep.Verdicts.Explanation())
+	if st.Verdicts == status.Pending {
+		return errors.New(st.Verdicts.Explanation())
 	}
 
-	for _, k := range rep.Keepers {
+	for _, k := range st.Keepers {
 		if k.Role == status.Standby && !receivesWAL(k) {
 			return fmt.Errorf("the standby of keeper %s is not streaming yet (%s)", k.UID, k.State)
 		}
@@ -107,7 +107,7 @@ func checkSettled(rep status.Report) error {
 
 // lacksSuccessor reports whether no keeper could take over, although another one may be master. A standby becomes a
 // candidate only some time after it has begun to stream.
-func lacksSuccessor(rep status.Report) bool {
+func lacksSuccessor(st status.Status) bool {
 	mayTakeOver := func(k status.Keeper) bool { return k.Role != status.Master && k.Priority > 0 }
-	return rep.Failover.Impossible && rep.Paused == nil && slices.ContainsFunc(rep.Keepers, mayTakeOver)
+	return st.Failover.Impossible && st.Paused == nil && slices.ContainsFunc(st.Keepers, mayTakeOver)
 }

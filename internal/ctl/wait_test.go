@@ -46,7 +46,7 @@ func TestWaitSaysWhyItTimedOut(t *testing.T) {
 }
 
 func TestWaitAwaitsTheVerdictsAboutANewMaster(t *testing.T) {
-	healthy := status.Report{Condition: status.Healthy, Verdicts: status.Pending}
+	healthy := status.Status{Condition: status.Healthy, Verdicts: status.Pending}
 	if err := checkSettled(healthy); err == nil {
 		t.Error("the cluster is settled, although the leader's candidates are unknown")
 	}
@@ -72,8 +72,8 @@ func TestWaitIgnoresTheLagOfAStandbyThatReceivesWAL(t *testing.T) {
 	for state, want := range map[status.KeeperState]bool{
 		status.Replaying: true, status.CatchingUp: true, status.NotStreaming: false, status.Copying: false,
 	} {
-		rep := status.Report{Condition: status.Healthy, Keepers: []status.Keeper{{Role: status.Standby, State: state}}}
-		if err := checkSettled(rep); (err == nil) != want {
+		st := status.Status{Condition: status.Healthy, Keepers: []status.Keeper{{Role: status.Standby, State: state}}}
+		if err := checkSettled(st); (err == nil) != want {
 			t.Errorf("%s: got %v, want settled = %t", state, err, want)
 		}
 	}

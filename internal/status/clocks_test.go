@@ -29,10 +29,10 @@ func TestWrongClocksChangeNoState(t *testing.T) {
 			s := newFixture()
 			setup(s)
 
-			rep := status.Build(s.Input)
-			if rep.Condition != status.Healthy || rep.Failover.Successor != "keeper1" {
+			st := status.Build(s.Input)
+			if st.Condition != status.Healthy || st.Failover.Successor != "keeper1" {
 				t.Errorf("got %s (%s) with successor %q, want healthy with keeper1",
-					rep.Condition, rep.Summary, rep.Failover.Successor)
+					st.Condition, st.Summary, st.Failover.Successor)
 			}
 		})
 	}

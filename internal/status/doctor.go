@@ -11,7 +11,7 @@ import (
 
 // Facts are the input of Examine. A check whose facts are unknown finds nothing.
 type Facts struct {
-	Report    Report
+	Status    Status
 	Data      *cluster.ClusterData // must have passed ClusterData.Validate
 	Keepers   map[string]cluster.KeeperInfo
 	Sentinels map[string]cluster.SentinelInfo
@@ -100,7 +100,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 // Examine returns the problems of "stolonctl doctor": those of the report, and those that would only do harm at the
 // next failure of the master, a machine or the store. The most serious problems come first.
 func Examine(f Facts) []event.Problem {
-	problems := append([]event.Problem{}, f.Report.Problems...)
+	problems := append([]event.Problem{}, f.Status.Problems...)
 	if f.Store.isConclusive() { // checkStoreQuorum has newer facts than the sentinel
 		problems = slices.DeleteFunc(problems, func(p event.Problem) bool { return p.Code == event.StoreMemberSilent })
 	}
@@ -133,7 +133,7 @@ func (f Facts) checkup(keeper string) cluster.Checkup { return valueOrZero(f.Kee
 // keepersWhere returns the UIDs of the present keepers that satisfy match.
 func (f Facts) keepersWhere(match func(Keeper) bool) []string {
 	var uids []string
-	for _, k := range f.Report.presentKeepers() {
+	for _, k := range f.Status.presentKeepers() {
 		if match(k) {
 			uids = append(uids, k.UID)
 		}

@@ -34,7 +34,7 @@ func checkStoreEndpoints(f Facts) []event.Problem {
 	for uid, info := range f.Proxies {
 		add(KindProxy, uid, info.Dependencies)
 	}
-	if len(users) == 0 && f.Report.Condition == Unknown {
+	if len(users) == 0 && f.Status.Condition == Unknown {
 		return []event.Problem{event.StoreEndpoints.Problem("the silent processes", "unknown", strings.Join(urls, ","))}
 	}
 
@@ -51,7 +51,7 @@ func checkStoreEndpoints(f Facts) []event.Problem {
 
 		slices.Sort(users[flag])
 		p := event.StoreEndpoints.Problem(commaList(users[flag]), flag, strings.Join(urls, ","))
-		if len(known) == 0 && f.Report.Condition != Unknown { // the daemons do reach the store
+		if len(known) == 0 && f.Status.Condition != Unknown { // the daemons do reach the store
 			p.Severity = event.Note
 			p.Text += " That is harmless if these are other names of all members, or a load balancer."
 		}

@@ -14,24 +14,24 @@ const maxAcceptableLoss = 16 << 20
 // isMasterAbsent reports whether the master's keeper has stopped reporting. The checks then omit their advice about a
 // future failure of the master.
 func (f Facts) isMasterAbsent() bool {
-	master, ok := f.Report.masterKeeper()
+	master, ok := f.Status.masterKeeper()
 	return ok && master.IsAbsent()
 }
 
 // checkSuccessor reports that no keeper could take over from the master.
 func checkSuccessor(f Facts) []event.Problem {
-	failover := f.Report.Failover
+	failover := f.Status.Failover
 	switch {
-	case f.Report.Paused != nil: // the pause is reported already
+	case f.Status.Paused != nil: // the pause is reported already
 		return nil
-	case f.Report.Master == "", !failover.Impossible:
+	case f.Status.Master == "", !failover.Impossible:
 		return nil
 	case f.isMasterAbsent():
 		return []event.Problem{event.NewProblem(event.NoSuccessor, failover.Text)}
 	}
 
-	p := event.NoSuccessor.Problem(f.Report.Master, strings.TrimSuffix(failover.Why, "."))
-	if f.Report.Verdicts == Leaderless || f.Report.Verdicts == Unpublishable { // another keeper would not help
+	p := event.NoSuccessor.Problem(f.Status.Master, strings.TrimSuffix(failover.Why, "."))
+	if f.Status.Verdicts == Leaderless || f.Status.Verdicts == Unpublishable { // another keeper would not help
 		return []event.Problem{p}
 	}
 	const add = "repair a standby, or add a keeper on another machine; it can take over once it streams from the master"
@@ -41,12 +41,12 @@ func checkSuccessor(f Facts) []event.Problem {
 // checkSpareSyncStandby reports that writes would block if one more standby failed.
 func checkSpareSyncStandby(f Facts) []event.Problem {
 	settings := f.settings()
-	if !settings.Synchronous() || f.Report.Master == "" || f.isMasterAbsent() {
+	if !settings.Synchronous() || f.Status.Master == "" || f.isMasterAbsent() {
 		return nil
 	}
 
 	required := int(settings.MinSynchronousStandbys)
-	available := f.Report.possibleSyncStandbys()
+	available := f.Status.possibleSyncStandbys()
 	if available == 0 || available > required {
 		return nil // without any standby, the report already says that writes are blocked
 	}
@@ -57,7 +57,7 @@ func checkSpareSyncStandby(f Facts) []event.Problem {
 
 // checkDataLoss reports that a failover would lose commits.
 func checkDataLoss(f Facts) []event.Problem {
-	failover := f.Report.Failover
+	failover := f.Status.Failover
 	switch {
 	case failover.Impossible, failover.Synchronous:
 		return nil
@@ -71,9 +71,9 @@ func checkDataLoss(f Facts) []event.Problem {
 
 // checkFailoverZone reports that all candidates are known to be in other zones than the master.
 func checkFailoverZone(f Facts) []event.Problem {
-	zone, candidates := f.Report.Keeper(f.Report.Master).Zone, f.Report.Failover.Candidates
+	zone, candidates := f.Status.Keeper(f.Status.Master).Zone, f.Status.Failover.Candidates
 	mayStay := slices.ContainsFunc(candidates, func(uid string) bool {
-		other := f.Report.Keeper(uid).Zone
+		other := f.Status.Keeper(uid).Zone
 		return other == "" || other == zone
 	})
 	if zone == "" || len(candidates) == 0 || mayStay {

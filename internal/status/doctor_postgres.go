@@ -19,7 +19,7 @@ const (
 // checkDiskSpace finds disks that are nearly full. It omits those that the report already lists as full.
 func checkDiskSpace(f Facts) []event.Problem {
 	var problems []event.Problem
-	for _, k := range f.Report.presentKeepers() {
+	for _, k := range f.Status.presentKeepers() {
 		for _, v := range f.checkup(k.UID).Volumes {
 			free := float64(v.Free) / float64(max(v.Total, 1))
 			isFull := func(d cluster.DegradedDisk) bool { return d.Path == v.Path && d.State == cluster.DiskFull }
@@ -42,7 +42,7 @@ func checkDiskSpace(f Facts) []event.Problem {
 func checkArchiving(f Facts) []event.Problem {
 	settings := f.settings()
 	chosen := cluster.IsOff(settings.PGParameters["archive_mode"])
-	switch c := f.checkup(f.Report.Master); {
+	switch c := f.checkup(f.Status.Master); {
 	case c.Settings["archive_mode"] == "off" && !chosen && settings.Role == cluster.RoleMaster:
 		return []event.Problem{event.NoArchive.Problem()}
 	case c.NoArchiving:
@@ -58,9 +58,9 @@ func checkArchiving(f Facts) []event.Problem {
 func checkSlotLimit(f Facts) []event.Problem {
 	hasSlots := len(f.Data.DBs) > 1 || len(f.Data.Cluster.Spec.AdditionalMasterReplicationSlots) > 0
 	chosen := f.settings().PGParameters["max_slot_wal_keep_size"] == "-1"
-	if hasSlots && !chosen && f.checkup(f.Report.Master).Settings["max_slot_wal_keep_size"] == "-1" {
+	if hasSlots && !chosen && f.checkup(f.Status.Master).Settings["max_slot_wal_keep_size"] == "-1" {
 		const limit = "limit it to what the disk can spare; a standby that falls further behind is rebuilt"
-		size := suggestSlotLimit(cluster.WALVolume(f.checkup(f.Report.Master).Volumes))
+		size := suggestSlotLimit(cluster.WALVolume(f.checkup(f.Status.Master).Volumes))
 		remedy := setParameter(f.Data.Cluster.Spec, limit, "max_slot_wal_keep_size", size)
 		return []event.Problem{event.UnlimitedSlots.Problem().With(remedy)}
 	}
@@ -80,10 +80,10 @@ func suggestSlotLimit(disk cluster.Volume) string {
 // checkInactiveSlots finds unused replication slots that retain WAL, but don't threaten the disk yet.
 func checkInactiveSlots(f Facts) []event.Problem {
 	var problems []event.Problem
-	for _, k := range f.Report.presentKeepers() {
+	for _, k := range f.Status.presentKeepers() {
 		for _, slot := range f.checkup(k.UID).RetainingSlots {
-			if !threatensDisk(f.Data, f.Report, slot) {
-				_, remedy := explainSlot(f.Data, f.Report, k, slot)
+			if !threatensDisk(f.Data, f.Status, slot) {
+				_, remedy := explainSlot(f.Data, f.Status, k, slot)
 				p := event.SlotHoldsWAL.Problem(slot.Name, k.UID, FormatBytes(slot.Retained))
 				problems = append(problems, p.With(remedy...))
 			}
@@ -95,7 +95,7 @@ func checkInactiveSlots(f Facts) []event.Problem {
 // checkAsides lists the data directories that keepers have set aside.
 func checkAsides(f Facts) []event.Problem {
 	var problems []event.Problem
-	for _, k := range f.Report.presentKeepers() {
+	for _, k := range f.Status.presentKeepers() {
 		for _, aside := range f.checkup(k.UID).Asides {
 			details := FormatBytes(aside.Size)
 			if aside.Timeline != 0 {
@@ -132,7 +132,7 @@ func checkAsyncCommits(f Facts) []event.Problem {
 		return nil
 	}
 	var problems []event.Problem
-	for _, c := range f.checkup(f.Report.Master).AsyncCommits {
+	for _, c := range f.checkup(f.Status.Master).AsyncCommits {
 		remedy := event.Action{Do: "make them wait, with SQL in that database", Command: c.Remedy}
 		problems = append(problems, event.AsyncCommits.Problem(c.Object).With(remedy))
 	}
@@ -150,7 +150,7 @@ func checkRemoteApply(f Facts) []event.Problem {
 
 	forAll := patchSpec("set it for the whole cluster", `{"pgParameters": {"synchronous_commit": "remote_apply"}}`)
 	var problems []event.Problem
-	for _, c := range f.checkup(f.Report.Master).RemoteApply {
+	for _, c := range f.checkup(f.Status.Master).RemoteApply {
 		remove := event.Action{Do: "or remove the setting, with SQL in that database", Command: c.Remedy}
 		problems = append(problems, event.PartialRemoteApply.Problem(c.Object).With(forAll, remove))
 	}
@@ -159,7 +159,7 @@ func checkRemoteApply(f Facts) []event.Problem {
 
 // checkCollations finds standbys that may sort text in another order than the master.
 func checkCollations(f Facts) []event.Problem {
-	return CollationProblems(f.Keepers, f.Report.Master, cluster.SortedKeys(f.Keepers)...)
+	return CollationProblems(f.Keepers, f.Status.Master, cluster.SortedKeys(f.Keepers)...)
 }
 
 // CollationProblems returns a problem for each of the keepers whose collation libraries have other versions than those
@@ -176,14 +176,14 @@ func CollationProblems(infos map[string]cluster.KeeperInfo, master string, keepe
 
 // checkReadOnlyDatabases finds databases in which clients can't write by default.
 func checkReadOnlyDatabases(f Facts) []event.Problem {
-	return problemOfAll(event.ReadOnlyDatabase, f.checkup(f.Report.Master).ReadOnlyDatabases)
+	return problemOfAll(event.ReadOnlyDatabase, f.checkup(f.Status.Master).ReadOnlyDatabases)
 }
 
 // checkStandbyLimits finds standbys with a lower limit than the master, such as max_connections.
 func checkStandbyLimits(f Facts) []event.Problem {
 	var problems []event.Problem
-	master := f.checkup(f.Report.Master).Settings
-	for _, k := range f.Report.presentKeepers() {
+	master := f.checkup(f.Status.Master).Settings
+	for _, k := range f.Status.presentKeepers() {
 		standby := f.checkup(k.UID).Settings
 		var lower []string
 		for _, name := range cluster.StandbyMinimums() {
@@ -214,8 +214,8 @@ func checkPendingRestarts(f Facts) []event.Problem {
 	}
 
 	p := event.RestartPending.Problem(commaList(keepers))
-	switch rep := f.Report; {
-	case rep.Paused != nil || !rep.Keeper(rep.Master).IsServing():
+	switch st := f.Status; {
+	case st.Paused != nil || !st.Keeper(st.Master).IsServing():
 	case !f.RestartInPlace:
 		p = p.With(event.Action{Do: "restart them, one after the other", Command: "stolonctl restart --pending"})
 	default:
@@ -241,7 +241,7 @@ func checkChecksums(f Facts) []event.Problem {
 
 // checkPasswords finds passwords that are stored as MD5, although all supported versions of PostgreSQL have SCRAM.
 func checkPasswords(f Facts) []event.Problem {
-	c := f.checkup(f.Report.Master)
+	c := f.checkup(f.Status.Master)
 	md5IsDefault := c.Settings["password_encryption"] == "md5"
 
 	var subject string

@@ -21,15 +21,15 @@ type liveProcess struct {
 // liveProcesses returns the processes that report, ordered by kind and UID.
 func (f Facts) liveProcesses() []liveProcess {
 	var all []liveProcess
-	for _, k := range f.Report.presentKeepers() {
+	for _, k := range f.Status.presentKeepers() {
 		if info, ok := f.Keepers[k.UID]; ok {
 			all = append(all, liveProcess{Process{KindKeeper, k.UID}, info.Program})
 		}
 	}
-	for _, s := range f.Report.Sentinels {
+	for _, s := range f.Status.Sentinels {
 		all = append(all, liveProcess{Process{KindSentinel, s.UID}, f.Sentinels[s.UID].Program})
 	}
-	for _, p := range f.Report.Proxies {
+	for _, p := range f.Status.Proxies {
 		if p.State != ProxySilent {
 			all = append(all, liveProcess{Process{KindProxy, p.UID}, f.Proxies[p.UID].Program})
 		}
@@ -158,7 +158,7 @@ func checkProxiesEnabled(f Facts) []event.Problem {
 	readLog := event.Action{Do: "find the cause, if this lasts, in the leading sentinel's log"}
 
 	var problems []event.Problem
-	for _, p := range f.Report.Proxies {
+	for _, p := range f.Status.Proxies {
 		if p.State == NotEnabled {
 			problems = append(problems, event.ProxyNotEnabled.Problem(p.UID).With(readLog))
 		}
@@ -213,7 +213,7 @@ func checkVersions(f Facts) []event.Problem {
 // checkPostgresVersions reports that keepers run different releases of PostgreSQL.
 func checkPostgresVersions(f Facts) []event.Problem {
 	byVersion := map[string][]string{}
-	for _, k := range f.Report.presentKeepers() {
+	for _, k := range f.Status.presentKeepers() {
 		if k.PostgreSQL != "" {
 			byVersion[k.PostgreSQL] = append(byVersion[k.PostgreSQL], k.UID)
 		}

@@ -37,7 +37,7 @@ func healthy() facts {
 		},
 	}
 	f.Data.Cluster.Spec.MaxRetainedWal = new(uint32(0))
-	f.Report = status.Report{
+	f.Status = status.Status{
 		Cluster:  "prod",
 		Master:   "keeper0",
 		Failover: status.Failover{Successor: "keeper1", Synchronous: true},
@@ -56,7 +56,7 @@ func healthy() facts {
 			k.State = status.Running
 			k.Sync = ""
 		}
-		f.Report.Keepers = append(f.Report.Keepers, k)
+		f.Status.Keepers = append(f.Status.Keepers, k)
 		f.Data.Keepers[uid] = &cluster.Keeper{UID: uid}
 		f.Data.DBs["db"+uid[6:]] = &cluster.DB{UID: "db" + uid[6:], Spec: &cluster.DBSpec{KeeperUID: uid}}
 		f.Keepers[uid] = cluster.KeeperInfo{UID: uid, Program: program, Checkup: &cluster.Checkup{
@@ -80,9 +80,9 @@ func healthy() facts {
 			continue
 		}
 		s, p := "sentinel"+machine, "proxy"+machine
-		f.Report.Sentinels = append(f.Report.Sentinels, status.Sentinel{UID: s, State: status.StandingBy})
+		f.Status.Sentinels = append(f.Status.Sentinels, status.Sentinel{UID: s, State: status.StandingBy})
 		f.Sentinels[s] = cluster.SentinelInfo{UID: s, Program: program}
-		f.Report.Proxies = append(f.Report.Proxies, status.Proxy{UID: p, State: status.Forwarding})
+		f.Status.Proxies = append(f.Status.Proxies, status.Proxy{UID: p, State: status.Forwarding})
 		f.Proxies[p] = cluster.ProxyInfo{UID: p, Program: program}
 	}
 	return f
@@ -128,45 +128,45 @@ func TestFindings(t *testing.T) {
 		{"nothing is known of the instances", func(f *facts) { f.Keepers = nil }, 0, "", ""},
 
 		{"a problem of status", func(f *facts) {
-			f.Report.Problems = []event.Problem{event.NewProblem(event.NotArchiving, "it doesn't archive")}
+			f.Status.Problems = []event.Problem{event.NewProblem(event.NotArchiving, "it doesn't archive")}
 		}, event.Warning, event.NotArchiving, "it doesn't archive"},
 		{"a critical problem of status", func(f *facts) {
-			f.Report.Problems = []event.Problem{event.NoLeader.Problem()}
+			f.Status.Problems = []event.Problem{event.NoLeader.Problem()}
 		}, event.Critical, event.NoLeader, "No sentinel is leading"},
 		{"no eligible masters", func(f *facts) {
-			f.Report.Problems = []event.Problem{event.NoEligibleMasters.Problem()}
+			f.Status.Problems = []event.Problem{event.NoEligibleMasters.Problem()}
 		}, event.Critical, "no-eligible-masters", "no eligible masters"},
 		{"no successor", func(f *facts) {
-			f.Report.Failover = status.Failover{Impossible: true, Why: "it is the only keeper"}
+			f.Status.Failover = status.Failover{Impossible: true, Why: "it is the only keeper"}
 		}, event.Critical, "no-successor", "keeper0 died now, no keeper would take over: it is the only keeper."},
 		{"no successor of a dead master", func(f *facts) {
-			f.Report.Keepers[0].State, f.Report.Keepers[2].State = status.KeeperDead, status.KeeperDead
-			f.Report.Failover = status.Failover{Impossible: true, Text: "No keeper can take over from the master."}
+			f.Status.Keepers[0].State, f.Status.Keepers[2].State = status.KeeperDead, status.KeeperDead
+			f.Status.Failover = status.Failover{Impossible: true, Text: "No keeper can take over from the master."}
 		}, event.Critical, "no-successor", "No keeper can take over from the master."},
 		{"no successor, as the cluster is paused", func(f *facts) {
-			f.Report.Failover, f.Report.Paused = status.Failover{Impossible: true}, &cluster.Pause{}
+			f.Status.Failover, f.Status.Paused = status.Failover{Impossible: true}, &cluster.Pause{}
 		}, 0, "", ""},
 		{"one synchronous standby", func(f *facts) {
-			f.Report.Keepers[2].State = status.KeeperDead
+			f.Status.Keepers[2].State = status.KeeperDead
 		}, event.Warning, "no-spare-sync-standby", "minSynchronousStandbys: 1, available standbys: 1"},
 		{"no synchronous standby is required", func(f *facts) {
-			f.Report.Keepers[2].State, f.Data.Cluster.Spec.MinSynchronousStandbys = status.KeeperDead, ptr(uint16(0))
+			f.Status.Keepers[2].State, f.Data.Cluster.Spec.MinSynchronousStandbys = status.KeeperDead, ptr(uint16(0))
 		}, 0, "", ""},
 		{"every candidate is in another zone", func(f *facts) {
-			f.Report.Keepers[0].Zone, f.Report.Keepers[1].Zone, f.Report.Keepers[2].Zone = "a", "b", "a"
-			f.Report.Failover.Candidates = []string{"keeper1"}
+			f.Status.Keepers[0].Zone, f.Status.Keepers[1].Zone, f.Status.Keepers[2].Zone = "a", "b", "a"
+			f.Status.Failover.Candidates = []string{"keeper1"}
 		}, event.Note, "failover-leaves-zone", "out of zone a, because only keeper1"},
 		{"a candidate is in the master's zone", func(f *facts) {
-			f.Report.Keepers[0].Zone, f.Report.Keepers[1].Zone, f.Report.Keepers[2].Zone = "a", "b", "a"
-			f.Report.Failover.Candidates = []string{"keeper1", "keeper2"}
+			f.Status.Keepers[0].Zone, f.Status.Keepers[1].Zone, f.Status.Keepers[2].Zone = "a", "b", "a"
+			f.Status.Failover.Candidates = []string{"keeper1", "keeper2"}
 		}, 0, "", ""},
 		{"asynchronous", func(f *facts) {
-			f.Data.Cluster.Spec.SynchronousReplication, f.Report.Failover.Synchronous = nil, false
+			f.Data.Cluster.Spec.SynchronousReplication, f.Status.Failover.Synchronous = nil, false
 		}, event.Note, "asynchronous", "loses the commits"},
 		{"the successor lags", func(f *facts) {
 			f.Data.Cluster.Spec.SynchronousReplication = nil
-			f.Report.Failover.Synchronous = false
-			f.Report.Failover.LossBytes = 40e6
+			f.Status.Failover.Synchronous = false
+			f.Status.Failover.LossBytes = 40e6
 		}, event.Warning, "standbys-lag", "40 MB of WAL would be lost, because keeper1 is that far behind"},
 
 		{"a member of three is silent", func(f *facts) {
@@ -292,7 +292,7 @@ func TestFindings(t *testing.T) {
 			f.set("keeper2", "full_page_writes", "off")
 		}, event.Critical, "unsafe-parameter", "pg_rewind"},
 		{"a restart is due", func(f *facts) {
-			f.Report.Keepers[1].RestartPending = true
+			f.Status.Keepers[1].RestartPending = true
 		}, event.Note, "restart-pending", "(keeper1)"},
 		{
 			"no pg_rewind", func(f *facts) { f.Data.Cluster.Spec.UsePgrewind = nil },
@@ -330,13 +330,13 @@ func TestFindings(t *testing.T) {
 			f.moveTo("a", "proxyb")
 		}, event.Warning, "same-machine", "All proxies"},
 		{"one sentinel", func(f *facts) {
-			f.Report.Sentinels = f.Report.Sentinels[:1]
+			f.Status.Sentinels = f.Status.Sentinels[:1]
 		}, event.Warning, "single-process", "There is only one sentinel, sentinela."},
 		{"one proxy", func(f *facts) {
-			f.Report.Proxies = f.Report.Proxies[:1]
+			f.Status.Proxies = f.Status.Proxies[:1]
 		}, event.Warning, "single-process", "There is only one proxy"},
 		{"a proxy that is not enabled", func(f *facts) {
-			f.Report.Proxies[1].State = status.NotEnabled
+			f.Status.Proxies[1].State = status.NotEnabled
 		}, event.Warning, "proxy-not-enabled", "Proxy proxyb is running"},
 		{"a skewed clock", func(f *facts) {
 			f.Clocks[status.Process{Kind: status.KindKeeper, UID: "keeper1"}] = 2500 * time.Millisecond
@@ -353,7 +353,7 @@ func TestFindings(t *testing.T) {
 			f.Proxies["proxyb"] = cluster.ProxyInfo{}
 		}, event.Note, "versions-differ", "0.17 (proxyb)"},
 		{"releases of PostgreSQL", func(f *facts) {
-			f.Report.Keepers[1].PostgreSQL = "17.4"
+			f.Status.Keepers[1].PostgreSQL = "17.4"
 		}, event.Note, "versions-differ", "17.2 (keeper0, keeper2); 17.4 (keeper1)"},
 
 		{"remote_apply of a role", func(f *facts) {
@@ -387,8 +387,8 @@ func TestFindings(t *testing.T) {
 		}, event.Note, event.SpecConflict, "2 keepers could be standbys, but maxStandbysPerSender allows only 1"},
 		{"logical slots before 17", func(f *facts) {
 			f.Data.Cluster.Spec.SyncLogicalSlots = ptr(true)
-			for i := range f.Report.Keepers {
-				f.Report.Keepers[i].PostgreSQL = "16.4"
+			for i := range f.Status.Keepers {
+				f.Status.Keepers[i].PostgreSQL = "16.4"
 			}
 		}, event.Warning, event.SpecConflict, "ignored before PostgreSQL 17"},
 	} {
@@ -428,10 +428,10 @@ func TestProxyOnKeepersHostDefeatsStrictAccess(t *testing.T) {
 	} {
 		f := healthy()
 		f.Data.Cluster.Spec.DefaultSUReplAccessMode = &tt.mode
-		keeper, proxy := f.Keepers["keeper1"], f.Proxies[f.Report.Proxies[0].UID]
+		keeper, proxy := f.Keepers["keeper1"], f.Proxies[f.Status.Proxies[0].UID]
 		keeper.Host, proxy.Host = "h1", tt.proxyHost
 		keeper.Checkup.SuperuserAuth, keeper.Checkup.ReplicationAuth = tt.superuser, tt.replication
-		f.Keepers["keeper1"], f.Proxies[f.Report.Proxies[0].UID] = keeper, proxy
+		f.Keepers["keeper1"], f.Proxies[f.Status.Proxies[0].UID] = keeper, proxy
 
 		got := f.examine()
 		found := len(got) == 1 && got[0].Code == event.StrictAccessBypassed && strings.Contains(got[0].String(), tt.want)
@@ -499,8 +499,8 @@ func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	if code := status.ExitCode(f.examine()); code != 0 {
 		t.Errorf("a note has exit code %d", code)
 	}
-	f.Report.Proxies = f.Report.Proxies[:1]
-	f.Report.Sentinels = f.Report.Sentinels[:1]
+	f.Status.Proxies = f.Status.Proxies[:1]
+	f.Status.Sentinels = f.Status.Sentinels[:1]
 	if code := status.ExitCode(f.examine()); code != 1 {
 		t.Errorf("a warning has exit code %d", code)
 	}
@@ -520,7 +520,7 @@ func TestFindingsAreOrderedAndCounted(t *testing.T) {
 func TestDoctorKeepsTheSentinelsFindingIfItCannotQueryTheMember(t *testing.T) {
 	f := healthy()
 	f.Store.Members[1] = status.Member{Name: "etcd-b", Unknown: "refused"}
-	f.Report.Problems = []event.Problem{event.StoreMemberSilent.Problem(1, 3, "etcd-b", "")}
+	f.Status.Problems = []event.Problem{event.StoreMemberSilent.Problem(1, 3, "etcd-b", "")}
 	if got := f.examine(); !event.Contains(got, event.StoreMemberSilent) {
 		t.Errorf("got %v, want %s", got, event.StoreMemberSilent)
 	}

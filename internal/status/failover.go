@@ -38,7 +38,7 @@ func (b *builder) failover() Failover {
 		return Failover{Impossible: true, Why: why, Text: Sentence(why + ", so none can take over")}
 	}
 
-	verdicts := b.report.Verdicts
+	verdicts := b.status.Verdicts
 	f := Failover{
 		Why:               verdicts.Explanation(),
 		Cause:             b.verdicts.Cause,
@@ -56,7 +56,7 @@ func (b *builder) failover() Failover {
 		f.Candidates = b.verdicts.Candidates
 		f.Successor = f.Candidates[0]
 		f.Warning = b.verdicts.SuccessorWarning
-		f.LossBytes = valueOrZero(b.report.Keeper(f.Successor).ReceiveLag)
+		f.LossBytes = valueOrZero(b.status.Keeper(f.Successor).ReceiveLag)
 		f.Text = b.describeFailover(f)
 		return f
 	case verdicts == Current:
@@ -70,10 +70,10 @@ func (b *builder) failover() Failover {
 
 // describeVerdict says when the successor takes over.
 func (b *builder) describeVerdict(f Failover) string {
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	isKept := f.KeptWithoutKeeper && b.verdicts.Outage == cluster.NoOutage
 	switch {
-	case isKept && b.report.StandbyCluster:
+	case isKept && b.status.StandbyCluster:
 		return fmt.Sprintf("The master is kept while it serves clients. If it stops, %s takes over.", f.Successor)
 	case isKept:
 		return fmt.Sprintf("The master is kept while clients commit. If they can't, %s takes over.", f.Successor)

@@ -159,7 +159,7 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 
 // build returns the report after the leader has judged the heartbeats. Unless a scenario says otherwise, its verdict
 // is the outage that they state.
-func (s *fixture) build() status.Report {
+func (s *fixture) build() status.Status {
 	if v := s.verdicts; s.Data.Master() != nil && !s.leaderHangs {
 		v.ReportedOutage = s.ReportedOutage(v.SilentKeepers, v.SilentProxies)
 		v.Outage = cmp.Or(v.Outage, v.ReportedOutage)

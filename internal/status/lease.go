@@ -61,6 +61,6 @@ func (l *Lease) isGranted() bool {
 }
 
 // hasGrantedLease reports whether a proxy may forward clients without the store.
-func (r Report) hasGrantedLease() bool {
+func (r Status) hasGrantedLease() bool {
 	return slices.ContainsFunc(r.Proxies, func(p Proxy) bool { return p.Lease.isGranted() })
 }

@@ -143,7 +143,7 @@ func ofCluster(find func(*builder) []event.Problem) func(*builder) []finding {
 func ofEachKeeper(find func(*builder, Keeper) []event.Problem) func(*builder) []finding {
 	return func(b *builder) []finding {
 		var findings []finding
-		for _, k := range b.report.Keepers {
+		for _, k := range b.status.Keepers {
 			findings = append(findings, findingsOf(find(b, k), k.UID)...)
 		}
 		return findings

@@ -44,5 +44,5 @@ func (b *builder) isFormerMaster(k Keeper) bool {
 			replaced = false
 		}
 	}
-	return replaced && k.UID != b.report.Master
+	return replaced && k.UID != b.status.Master
 }

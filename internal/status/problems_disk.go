@@ -31,7 +31,7 @@ func diskProblems(b *builder) []event.Problem {
 // a switchover needs a clean shutdown.
 func failedDisk(b *builder, keeper, path, symptom string) event.Problem {
 	p := event.DiskFails.Problem(keeper, path, symptom)
-	if keeper == b.report.Master {
+	if keeper == b.status.Master {
 		p.Remedy = append(p.Remedy, b.failMaster("replace the master")...)
 	}
 	return p
@@ -57,7 +57,7 @@ func fullDisk(b *builder, keeper string, disk cluster.DegradedDisk) event.Proble
 	}
 
 	p = p.With(freeSpace(checkup, disk.Path)...)
-	if keeper == b.report.Master && len(b.Keepers[b.report.Failover.Successor].DegradedDisks) == 0 {
+	if keeper == b.status.Master && len(b.Keepers[b.status.Failover.Successor].DegradedDisks) == 0 {
 		p.Remedy = append(p.Remedy, b.moveMaster()...)
 	}
 	return p
@@ -94,12 +94,12 @@ func (k Keeper) makeRoom() event.Action {
 // retainedWAL returns a sentence that says why the keeper's instance can't remove its WAL, and the remedy. cause is ""
 // if no reason is known.
 func retainedWAL(b *builder, keeper string) (cause string, remedy []event.Action) {
-	k := b.report.Keeper(keeper)
+	k := b.status.Keeper(keeper)
 	if k.UID == "" || k.IsAbsent() {
 		return "", nil
 	}
 	if slots := valueOrZero(b.Keepers[keeper].Checkup).RetainingSlots; len(slots) > 0 {
-		_, remedy := explainSlot(b.Data, b.report, k, slots[0])
+		_, remedy := explainSlot(b.Data, b.status, k, slots[0])
 		return fmt.Sprintf("Replication slot %s retains %s there.", slots[0].Name, FormatBytes(slots[0].Retained)), remedy
 	}
 	if s, stalled := b.stall(k, cluster.StageArchive); stalled {

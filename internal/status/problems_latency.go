@@ -21,7 +21,7 @@ type standbyLink struct {
 }
 
 func (b *builder) linkTo(dbUID string) standbyLink {
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	report := b.reportOf(master)
 	l := standbyLink{latency: report.Latencies[dbUID], traffic: report.Traffic[dbUID], flush: report.Stages.Flush(dbUID)}
 	l.state = judgeLink(l.traffic, l.latency)
@@ -60,7 +60,7 @@ func slowStandby(b *builder, k Keeper) []event.Problem {
 	p := event.StandbySlow.Problem(k.UID, latency.Mean.Round(time.Millisecond).String(), effect)
 	switch {
 	case link.suffersLoss():
-		master, _ := b.report.masterKeeper()
+		master, _ := b.status.masterKeeper()
 		p.Text += fmt.Sprintf(" Packets are lost between its machine and that of the master %s, and either may be at "+
 			"fault.", master.UID)
 		p.Remedy = []event.Action{master.checkNetwork(), k.onHost("check the same")}
@@ -86,7 +86,7 @@ func (b *builder) findCommonCause() (cause commonCause, longest time.Duration) {
 	var states []linkState
 	var lost uint32
 	var anyLasting, anyStalled bool
-	for _, k := range b.report.Keepers {
+	for _, k := range b.status.Keepers {
 		if k.Role != Standby || !k.IsServing() {
 			continue
 		}
@@ -136,7 +136,7 @@ func (b *builder) waitsForNetwork(commits cluster.Stage) bool {
 // the successor.
 func allStandbysSlow(b *builder) []event.Problem {
 	cause, longest := b.findCommonCause()
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	text := fmt.Sprintf("All standbys are slow, and take up to %s to confirm WAL. ", longest.Round(time.Millisecond))
 	checkLoad := master.onHost("see what uses the processors, the disk and the network, and reduce that load,")
 

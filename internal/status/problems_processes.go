@@ -34,7 +34,7 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	}
 
 	var failing []string
-	for _, p := range b.report.Proxies {
+	for _, p := range b.status.Proxies {
 		holdsRoutedClients := p.State == Holding && !b.Data.IsFenced() && !isMasterNew(b)
 		if (p.State == Unreachable || holdsRoutedClients) && !b.onlyLoginsQueue(b.Proxies[p.UID]) {
 			failing = append(failing, p.UID)
@@ -126,7 +126,7 @@ func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 
 // expectsStreaming reports whether the standbys should be connected to the master by now.
 func expectsStreaming(b *builder) bool {
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	return master.State == Running && !b.Data.IsFenced() && !isMasterNew(b)
 }
 
@@ -138,7 +138,7 @@ func standbyProblems(b *builder, k Keeper) []event.Problem {
 	case k.IsAbsent():
 		remedy := []event.Action{k.recoveryAction()}
 		// If there is neither a master nor a successor, this keeper may be the only one that has every commit.
-		if master, _ := b.report.masterKeeper(); !master.IsAbsent() || b.report.Failover.Successor != "" {
+		if master, _ := b.status.masterKeeper(); !master.IsAbsent() || b.status.Failover.Successor != "" {
 			remedy = append(remedy, removeKeeper(b.Data, k.UID, "remove it, if it is permanently lost")...)
 		}
 		return []event.Problem{event.KeeperGone.Problem(k.UID, k.absence()).With(remedy...)}
@@ -154,7 +154,7 @@ func standbyProblems(b *builder, k Keeper) []event.Problem {
 // likely cause, because it may have died since its last report.
 func allStandbysDisconnected(b *builder) []event.Problem {
 	disconnected := 0
-	for _, k := range b.report.Keepers {
+	for _, k := range b.status.Keepers {
 		switch {
 		case k.Role == Master:
 		case k.State == NotStreaming:
@@ -167,7 +167,7 @@ func allStandbysDisconnected(b *builder) []event.Problem {
 		return nil
 	}
 
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	text := fmt.Sprintf("No standby receives WAL from the master %s anymore. The master may just have failed.", master.UID)
 	wait := event.Action{Do: "check again in a few seconds; if this has not changed, " +
 		"check the network between the machines, such as firewalls"}
@@ -176,17 +176,17 @@ func allStandbysDisconnected(b *builder) []event.Problem {
 
 // proxyProblems reports each silent proxy, or that no proxy reports at all.
 func proxyProblems(b *builder) []event.Problem {
-	rep := b.report
-	if !slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State != ProxySilent }) {
+	st := b.status
+	if !slices.ContainsFunc(st.Proxies, func(p Proxy) bool { return p.State != ProxySilent }) {
 		problem := event.NoProxy.Problem().With(startAny(KindProxy))
-		if len(rep.Proxies) > 0 { // otherwise the cluster may be run without proxies on purpose
+		if len(st.Proxies) > 0 { // otherwise the cluster may be run without proxies on purpose
 			problem.Severity = event.Critical
 		}
 		return []event.Problem{problem}
 	}
 
 	var problems []event.Problem
-	for _, p := range rep.Proxies {
+	for _, p := range st.Proxies {
 		if p.State == ProxySilent {
 			problem := event.ProxyGone.Problem(p.UID)
 			problems = append(problems, problem.With(event.Action{Do: "see whether it is running"}))

@@ -53,14 +53,14 @@ func withClusterRemedy(b *builder, p event.Problem, keepers []string) event.Prob
 			return p.With(correctTLS())
 		}
 		for _, uid := range keepers {
-			if k := b.report.Keeper(uid); k.isPostgresDown() {
+			if k := b.status.Keeper(uid); k.isPostgresDown() {
 				p = p.With(postgresDownRemedy(b, k)...)
 			} else if postgresql.MentionsFullDisk(p.Text) {
 				p = p.With(k.makeRoom())
 			}
 		}
 	case event.NoLogin:
-		master, ok := b.report.masterKeeper()
+		master, ok := b.status.masterKeeper()
 		if ok && b.situation == normal && b.reportOf(master).Login.Failure == cluster.LoginRejected {
 			p = b.withMasterMove(p, master)
 		}

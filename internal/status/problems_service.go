@@ -109,7 +109,7 @@ func stalledStages(b *builder, k Keeper) []event.Problem {
 		return problems
 	}
 
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	if s := b.reportOf(master).Stages.Flush(b.Data.DBOf(k.UID).UID); s.Idle >= minReportedFlushStall {
 		text := fmt.Sprintf("Standby %s is connected to the master, but has confirmed no WAL for %s, and %s wait.",
 			k.UID, FormatDuration(s.Idle), FormatBytes(s.Backlog))
@@ -123,9 +123,9 @@ func stalledStages(b *builder, k Keeper) []event.Problem {
 // replay waits for something else, so the remedy names the network only if no other cause is known.
 func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 	p := event.StandbyWithoutWAL.Problem(k.UID)
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	own, masters := b.reportOf(k), b.reportOf(master)
-	if own.TimelineID == masters.TimelineID && own.XLogPos > masters.XLogPos && !b.report.StandbyCluster {
+	if own.TimelineID == masters.TimelineID && own.XLogPos > masters.XLogPos && !b.status.StandbyCluster {
 		p.Text = fmt.Sprintf("Standby %s receives no WAL, and is ahead of the master %s on timeline %d "+
 			"(%s, the master at %s). If this lasts, the master has lost WAL, and the standby may have the only copy "+
 			"of those commits.", k.UID, master.UID, own.TimelineID, own.XLogPos, masters.XLogPos)

@@ -27,8 +27,8 @@ func slotProblems(b *builder, k Keeper) []event.Problem {
 
 	var problems []event.Problem
 	for _, slot := range checkup.RetainingSlots {
-		if threatensDisk(b.Data, b.report, slot) {
-			cause, remedy := explainSlot(b.Data, b.report, k, slot)
+		if threatensDisk(b.Data, b.status, slot) {
+			cause, remedy := explainSlot(b.Data, b.status, k, slot)
 			p := event.SlotFillsDisk.Problem(slot.Name, k.UID, FormatBytes(slot.Retained), cause, free)
 			problems = append(problems, p.With(remedy...))
 		}
@@ -38,8 +38,8 @@ func slotProblems(b *builder, k Keeper) []event.Problem {
 
 // successorWithoutSlots reports the logical failover slots that a failover would lose now.
 func successorWithoutSlots(b *builder) []event.Problem {
-	successor := b.report.Failover.Successor
-	missing := b.Keepers[successor].MissingFailoverSlots(b.Keepers[b.report.Master])
+	successor := b.status.Failover.Successor
+	missing := b.Keepers[successor].MissingFailoverSlots(b.Keepers[b.status.Master])
 	if successor == "" || len(missing) == 0 {
 		return nil
 	}
@@ -49,14 +49,14 @@ func successorWithoutSlots(b *builder) []event.Problem {
 
 // threatensDisk reports whether "stolonctl status" lists the slot. The slot of an absent keeper is a consequence of
 // that keeper's failure, so it is listed however much space is left.
-func threatensDisk(cd *cluster.ClusterData, rep Report, slot cluster.RetainingSlot) bool {
-	return slot.FillsDisk || slotUser(cd, rep, slot.Name).IsAbsent()
+func threatensDisk(cd *cluster.ClusterData, st Status, slot cluster.RetainingSlot) bool {
+	return slot.FillsDisk || slotUser(cd, st, slot.Name).IsAbsent()
 }
 
 // slotUser returns the keeper whose standby uses the slot, or the zero value if the slot belongs to no standby.
-func slotUser(cd *cluster.ClusterData, rep Report, slot string) Keeper {
+func slotUser(cd *cluster.ClusterData, st Status, slot string) Keeper {
 	if uid, isOurs := strings.CutPrefix(slot, slotPrefix); isOurs {
-		return rep.Keeper(cd.KeeperOf(uid))
+		return st.Keeper(cd.KeeperOf(uid))
 	}
 	return Keeper{}
 }
@@ -64,9 +64,9 @@ func slotUser(cd *cluster.ClusterData, rep Report, slot string) Keeper {
 // explainSlot returns why a slot on the instance of the keeper host retains WAL, as a clause, and the remedy. The
 // remedy uses SQL only for slots that stolon doesn't manage, because the keeper would create the others again.
 func explainSlot(
-	cd *cluster.ClusterData, rep Report, host Keeper, slot cluster.RetainingSlot,
+	cd *cluster.ClusterData, st Status, host Keeper, slot cluster.RetainingSlot,
 ) (cause string, remedy []event.Action) {
-	user := slotUser(cd, rep, slot.Name)
+	user := slotUser(cd, st, slot.Name)
 	additional := cd.Cluster.Spec.AdditionalMasterReplicationSlots
 	others := slices.DeleteFunc(append([]string{}, additional...), func(name string) bool {
 		return slotPrefix+name == slot.Name

@@ -12,7 +12,7 @@ import (
 // sourceFault returns a fault in the master's files that fails base backups, and the keepers whose base backups it
 // fails. There are no such keepers if no fault is known.
 func (b *builder) sourceFault() (fault cluster.SourceFault, keepers []string) {
-	for _, k := range b.report.presentKeepers() {
+	for _, k := range b.status.presentKeepers() {
 		if f := b.Keepers[k.UID].SourceFault; b.master != nil && f.DB == b.master.UID {
 			fault = f
 			keepers = append(keepers, k.UID)

@@ -38,7 +38,7 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 		action = "start another keeper"
 	}
 
-	for _, k := range b.report.Keepers {
+	for _, k := range b.status.Keepers {
 		if k.Role != Standby {
 			continue
 		}

@@ -16,46 +16,46 @@ import (
 // failMaster returns the action that replaces the master at once. Like the other functions that return a list of
 // actions, it returns none if the command would be refused; another problem then says why.
 func (b *builder) failMaster(do string) []event.Action {
-	if b.report.Failover.Impossible { // also during a pause, and without a leader
+	if b.status.Failover.Impossible { // also during a pause, and without a leader
 		return nil
 	}
 	return []event.Action{{
 		Do:         do,
-		Command:    b.report.failMasterCommand(),
-		LastResort: !b.report.Failover.Synchronous && !b.report.StandbyCluster,
+		Command:    b.status.failMasterCommand(),
+		LastResort: !b.status.Failover.Synchronous && !b.status.StandbyCluster,
 	}}
 }
 
 // failMasterCommand returns the command that marks the master's keeper as failed.
-func (rep Report) failMasterCommand() string { return "stolonctl failkeeper " + rep.Master }
+func (st Status) failMasterCommand() string { return "stolonctl failkeeper " + st.Master }
 
 // moveMaster returns the action that replaces a master that still works.
 func (b *builder) moveMaster() []event.Action {
 	isRefused := b.verdicts.SwitchoverRefusals.WithoutFlags() != ""
-	if b.report.Failover.Successor == "" || (isRefused && !b.report.StandbyCluster) {
+	if b.status.Failover.Successor == "" || (isRefused && !b.status.StandbyCluster) {
 		return nil
 	}
-	return []event.Action{{Do: "move the master to another keeper", Command: b.report.moveCommand()}}
+	return []event.Action{{Do: "move the master to another keeper", Command: b.status.moveCommand()}}
 }
 
 // moveCommand returns the command that replaces a master that still works. A standby cluster has no switchover.
-func (rep Report) moveCommand() string {
-	if rep.StandbyCluster {
-		return rep.failMasterCommand()
+func (st Status) moveCommand() string {
+	if st.StandbyCluster {
+		return st.failMasterCommand()
 	}
 	return "stolonctl switchover"
 }
 
 // restart returns the action that restarts the keeper's PostgreSQL.
 func (b *builder) restart(k Keeper) []event.Action {
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	command := "stolonctl restart " + k.UID
 	switch {
 	case b.Pause != nil, b.Leader == "", !master.IsServing(), !k.IsServing():
 		return nil
 	case k.Role != Master:
 		return []event.Action{{Do: "restart it", Command: command}}
-	case b.report.StandbyCluster || len(b.moveMaster()) == 0:
+	case b.status.StandbyCluster || len(b.moveMaster()) == 0:
 		return []event.Action{{Do: "restart it without a switchover", Command: command + " --in-place"}}
 	}
 	return []event.Action{{Do: "restart it by a switchover, after the standbys", Command: command}}
@@ -64,7 +64,7 @@ func (b *builder) restart(k Keeper) []event.Action {
 // reinit returns the action with the command that gives the keeper's standby a new base backup. It returns no action
 // unless the master is running, the leading sentinel would accept the command, and new data could help.
 func (b *builder) reinit(k Keeper, action event.Action) []event.Action {
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	if b.Pause != nil || master.State != Running || b.needsOtherRepair(k) {
 		return nil
 	}
@@ -89,7 +89,7 @@ func correctTLS() event.Action {
 // needsOtherRepair reports whether the keeper has a fault that new data doesn't cure, or with which its base backup
 // would fail. A reinit would then only take away a standby that returns by itself once the fault is repaired.
 func (b *builder) needsOtherRepair(k Keeper) bool {
-	own, master := b.Keepers[k.UID], b.Keepers[b.report.Master]
+	own, master := b.Keepers[k.UID], b.Keepers[b.status.Master]
 	dataDir := ""
 	if volumes := valueOrZero(own.Checkup).Volumes; len(volumes) > 0 {
 		dataDir = volumes[0].Path

@@ -11,66 +11,66 @@ import (
 	"stolon/internal/cluster"
 )
 
-// RenderReport returns the output of "stolonctl status" in the format "table".
-func RenderReport(rep Report, s Style) string {
+// RenderStatus returns the output of "stolonctl status" in the format "table".
+func RenderStatus(st Status, s Style) string {
 	var b strings.Builder
-	b.WriteString(headline(rep, s) + "\n")
-	b.WriteString(renderTable(keeperColumns(rep.Keepers), rep.Keepers, s))
-	for _, note := range notes(rep) {
+	b.WriteString(headline(st, s) + "\n")
+	b.WriteString(renderTable(keeperColumns(st.Keepers), st.Keepers, s))
+	for _, note := range notes(st) {
 		b.WriteString(s.lines(note, "  "))
 	}
-	b.WriteString("\n" + renderTable(sentinelColumns, rep.Sentinels, s))
-	b.WriteString("\n" + renderTable(proxyColumnsFor(rep.Proxies), rep.Proxies, s))
-	b.WriteString(renderLeases(rep.Proxies, s))
-	b.WriteString("\n" + s.lines(rep.Failover.Text, "") + "\n")
+	b.WriteString("\n" + renderTable(sentinelColumns, st.Sentinels, s))
+	b.WriteString("\n" + renderTable(proxyColumnsFor(st.Proxies), st.Proxies, s))
+	b.WriteString(renderLeases(st.Proxies, s))
+	b.WriteString("\n" + s.lines(st.Failover.Text, "") + "\n")
 
-	if len(rep.Problems) == 0 {
+	if len(st.Problems) == 0 {
 		return b.String() + "No problems.\n"
 	}
 	b.WriteString(s.colorize(Bad, "Problems:") + "\n")
-	for _, p := range rep.Problems {
+	for _, p := range st.Problems {
 		b.WriteString(problemItem(p, s))
 	}
 	return b.String()
 }
 
 // headline returns the first line of the report. summarize (summary.go) computes its condition and its summary.
-func headline(rep Report, s Style) string {
-	name := "Cluster " + rep.Cluster + ":"
-	condition := string(rep.Condition)
-	text := s.lines(name+" "+condition+". "+rep.Summary, "")
+func headline(st Status, s Style) string {
+	name := "Cluster " + st.Cluster + ":"
+	condition := string(st.Condition)
+	text := s.lines(name+" "+condition+". "+st.Summary, "")
 
 	// Escape sequences take no columns, so the color is added after wrapping.
 	start := len(s.lines(name, ""))
-	return text[:start] + s.colorize(rep.Condition.Health(), condition) + text[start+len(condition):]
+	return text[:start] + s.colorize(st.Condition.Health(), condition) + text[start+len(condition):]
 }
 
 // notes returns the lines below the table of keepers, with the facts that don't fit in its columns.
-func notes(rep Report) []string {
+func notes(st Status) []string {
 	var all []string
-	if note := rep.Verdicts.Note(); note != "" {
+	if note := st.Verdicts.Note(); note != "" {
 		all = append(all, note)
 	}
-	if rep.Upstream != nil {
-		all = append(all, rep.Upstream.Text)
+	if st.Upstream != nil {
+		all = append(all, st.Upstream.Text)
 	}
-	if rep.Token != "" {
-		all = append(all, "The cluster was demoted. At the other site, run: stolonctl promote --token "+rep.Token)
+	if st.Token != "" {
+		all = append(all, "The cluster was demoted. At the other site, run: stolonctl promote --token "+st.Token)
 	}
-	if rep.Scheduled != nil {
-		all = append(all, scheduledNote(*rep.Scheduled, rep.Time))
+	if st.Scheduled != nil {
+		all = append(all, scheduledNote(*st.Scheduled, st.Time))
 	}
-	if rep.Upgrade != "" {
-		all = append(all, rep.Upgrade)
+	if st.Upgrade != "" {
+		all = append(all, st.Upgrade)
 	}
-	for _, r := range rep.RetainedWAL {
+	for _, r := range st.RetainedWAL {
 		all = append(all, r.note())
 	}
-	all = append(all, rep.Cooldowns.notes(rep.Time, rep.moveCommand())...)
-	if slices.ContainsFunc(rep.Keepers, func(k Keeper) bool { return k.RestartPending }) {
+	all = append(all, st.Cooldowns.notes(st.Time, st.moveCommand())...)
+	if slices.ContainsFunc(st.Keepers, func(k Keeper) bool { return k.RestartPending }) {
 		all = append(all, "* This PostgreSQL must be restarted to apply a changed parameter.")
 	}
-	for _, k := range rep.Keepers {
+	for _, k := range st.Keepers {
 		if k.Detail != "" && !k.DetailInProblem && !hasQuantity(k) {
 			all = append(all, fmt.Sprintf("%s, %s: %s", k.UID, k.State, Sentence(k.Detail)))
 		}

@@ -23,8 +23,8 @@ func TestScheduledSwitchoverIsShownAsUpcomingOrDue(t *testing.T) {
 }
 
 func TestHeadlineColorsTheConditionAndNotTheName(t *testing.T) {
-	rep := Report{Cluster: "downtown", Condition: Down, Summary: "No master."}
-	got := headline(rep, Style{Width: 80, Color: true})
+	st := Status{Cluster: "downtown", Condition: Down, Summary: "No master."}
+	got := headline(st, Style{Width: 80, Color: true})
 	if want := "Cluster downtown: \x1b[31mdown\x1b[0m. No master.\n"; got != want {
 		t.Errorf("headline = %q, want %q", got, want)
 	}

@@ -13,8 +13,8 @@ import (
 var unescapedInJSON = regexp.MustCompile(`[\x{7f}-\x{9f}\x{feff}\x{fffe}\x{ffff}]`)
 
 // YAML returns the report as YAML, with the names and the order of its JSON.
-func YAML(rep Report) (string, error) {
-	data, err := json.Marshal(rep)
+func YAML(st Status) (string, error) {
+	data, err := json.Marshal(st)
 	if err != nil {
 		return "", fmt.Errorf("encode the report: %w", err)
 	}

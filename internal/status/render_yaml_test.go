@@ -8,7 +8,7 @@ import (
 
 func TestYAMLPreservesAnyString(t *testing.T) {
 	for _, want := range []string{"no", "17.20", "a: b\n- c", "<\x1b\x7f\u0085\ufeff>", "ü🐘"} {
-		text, err := YAML(Report{Summary: want})
+		text, err := YAML(Status{Summary: want})
 		if err != nil {
 			t.Fatalf("%q: %v", want, err)
 		}

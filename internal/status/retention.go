@@ -19,9 +19,9 @@ type RetainedWAL struct {
 	Partial bool `json:"partial,omitempty"`
 }
 
-// retainedWAL returns Report.RetainedWAL.
+// retainedWAL returns Status.RetainedWAL.
 func (b *builder) retainedWAL() []RetainedWAL {
-	master := b.Keepers[b.report.Master]
+	master := b.Keepers[b.status.Master]
 	end := valueOrZero(master.PostgresState).XLogPos
 
 	var all []RetainedWAL
@@ -34,7 +34,7 @@ func (b *builder) retainedWAL() []RetainedWAL {
 		}
 		mayNeedRewind := need.Keeper != "" && b.Data.DBOf(need.Keeper) == nil
 		r.Partial = mayNeedRewind && need.Redo < master.Retention.Position
-		for _, k := range b.report.presentKeepers() {
+		for _, k := range b.status.presentKeepers() {
 			switch own, _ := b.Keepers[k.UID].Retention.Need(need.WALConsumer); {
 			case k.UID == need.Keeper || b.Data.DBOf(k.UID) == nil:
 			case own.Retained:
@@ -62,7 +62,7 @@ func (r RetainedWAL) note() string {
 // abandonedConsumers reports the consumers whose WAL an instance has given up.
 func abandonedConsumers(b *builder) []event.Problem {
 	var problems []event.Problem
-	for _, r := range b.report.RetainedWAL {
+	for _, r := range b.status.RetainedWAL {
 		var when []string
 		for _, uid := range cluster.SortedKeys(r.GivenUp) {
 			when = append(when, uid+" at "+r.GivenUp[uid].UTC().Format("2006-01-02 15:04 MST"))
@@ -85,14 +85,14 @@ func abandonedConsumers(b *builder) []event.Problem {
 func checkRetention(f Facts) []event.Problem {
 	if f.Data.Cluster.Spec.MaxRetainedWal == nil && len(f.Data.DBs) > 1 {
 		size := uint64(8 << 30)
-		if disk := cluster.WALVolume(f.checkup(f.Report.Master).Volumes); disk.Total > 0 {
+		if disk := cluster.WALVolume(f.checkup(f.Status.Master).Volumes); disk.Total > 0 {
 			size = min(size, max(disk.Free/3, cluster.DefaultSegmentSize))
 		}
 		remedy := patchSpec("set it to what each disk can spare, in MiB", fmt.Sprintf(`{"maxRetainedWal": %d}`, size>>20))
 		return []event.Problem{event.NoWALRetention.Problem("maxRetainedWal is not set").With(remedy)}
 	}
 
-	for _, k := range f.Report.presentKeepers() {
+	for _, k := range f.Status.presentKeepers() {
 		if f.Keepers[k.UID].Retention.NoFreeSlot {
 			remedy := patchSpec("allow more slots, which requires a restart",
 				fmt.Sprintf(`{"maxStandbys": %d}`, f.settings().MaxStandbys+5))

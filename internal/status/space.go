@@ -104,12 +104,12 @@ func (r rejoinSpace) describeMasterShortage() string {
 
 // checkRejoinSpace finds keepers without space for pg_rewind, or for a base backup beside their old data.
 func checkRejoinSpace(f Facts) []event.Problem {
-	space := rejoinSpace{keepers: f.Keepers, master: f.Report.Master, settings: f.settings()}
+	space := rejoinSpace{keepers: f.Keepers, master: f.Status.Master, settings: f.settings()}
 	crashCostsBackup := space.hasPrimary() && !space.settings.UsePgrewind
 
 	var afterCrash, forBackup, forRewind []string
-	for _, k := range f.Report.presentKeepers() {
-		mayBeMaster := k.UID == f.Report.Master || k.Priority > 0
+	for _, k := range f.Status.presentKeepers() {
+		mayBeMaster := k.UID == f.Status.Master || k.Priority > 0
 		switch s := space.forBaseBackup(k.UID); {
 		case s == nil:
 		case crashCostsBackup && mayBeMaster:
@@ -130,20 +130,20 @@ func checkRejoinSpace(f Facts) []event.Problem {
 // describeRejoinRisk says that a crash of the master may stop writes until an operator makes room, or returns "".
 func (b *builder) describeRejoinRisk() string {
 	// One of the standbys becomes the master.
-	writesWait := b.settings.Synchronous() && b.report.possibleSyncStandbys() <= int(b.settings.MinSynchronousStandbys)
-	space := rejoinSpace{keepers: b.Keepers, master: b.report.Master, settings: b.settings}
+	writesWait := b.settings.Synchronous() && b.status.possibleSyncStandbys() <= int(b.settings.MinSynchronousStandbys)
+	space := rejoinSpace{keepers: b.Keepers, master: b.status.Master, settings: b.settings}
 	lacking := space.describeMasterShortage()
 	if !writesWait || lacking == "" {
 		return ""
 	}
 	return fmt.Sprintf("Writes would then wait until %s is a standby again, and it has no space for %s.",
-		b.report.Master, lacking)
+		b.status.Master, lacking)
 }
 
 // possibleSyncStandbys counts the present standbys that are synchronous or may become so.
-func (rep Report) possibleSyncStandbys() int {
+func (st Status) possibleSyncStandbys() int {
 	count := 0
-	for _, k := range rep.presentKeepers() {
+	for _, k := range st.presentKeepers() {
 		if k.Sync != "" && k.Sync != Async {
 			count++
 		}

@@ -94,7 +94,7 @@ func TestSpaceForARejoinAfterACrash(t *testing.T) {
 				t.Errorf("status says %q, want a lack of space for %q", report.Failover.Text, tt.status)
 			}
 			var got []event.Code
-			for _, p := range status.Examine(status.Facts{Report: report, Data: s.Data, Keepers: s.Keepers}) {
+			for _, p := range status.Examine(status.Facts{Status: report, Data: s.Data, Keepers: s.Keepers}) {
 				if strings.HasPrefix(string(p.Code), "low-space-") {
 					got = append(got, p.Code)
 				}

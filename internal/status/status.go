@@ -4,7 +4,7 @@
 // The package is pure; package live reads its input. It detects no failures and ranks no candidates. Instead it shows
 // the verdicts of the leading sentinel, which also say whether clients are served (protocol.md F4).
 //
-// Start with Build, which returns the Report of "stolonctl status". Its parts come from these files:
+// Start with Build, which returns the Status of "stolonctl status". Its parts come from these files:
 //
 //   - verdicts.go decides whether the leader's verdicts are current.
 //   - keeper.go, process.go and failover.go describe the processes, and what would happen if the master failed.
@@ -12,7 +12,7 @@
 //     actions that they suggest are in remedy.go.
 //   - summary.go computes the condition and the summary, which are the first line of "stolonctl status".
 //
-// Examine (doctor.go) adds the checks of "stolonctl doctor" to a Report. The Render functions (render_*.go) format the
+// Examine (doctor.go) adds the checks of "stolonctl doctor" to a Status. The Render functions (render_*.go) format the
 // results for terminals, and escape control sequences in text from the store.
 package status
 
@@ -24,7 +24,7 @@ import (
 	"stolon/internal/event"
 )
 
-// Input is what a Report is built from.
+// Input is what a Status is built from.
 type Input struct {
 	cluster.View // Data must not be nil
 
@@ -42,8 +42,8 @@ type Input struct {
 	SinceHeartbeat map[Process]time.Duration
 }
 
-// Report is the state of a cluster at one moment. doc/operations/status.md documents its JSON.
-type Report struct {
+// Status is the state of a cluster at one moment. doc/operations/status.md documents its JSON.
+type Status struct {
 	Cluster   string    `json:"cluster"`
 	Time      time.Time `json:"time"`
 	Condition Condition `json:"condition"`
@@ -112,44 +112,44 @@ func (c Condition) Health() Health {
 	return Degraded
 }
 
-// Build returns the report for a cluster whose data has passed cluster.ClusterData.Validate. Each step uses the parts
-// of the report that the earlier steps have filled in.
-func Build(in Input) Report {
+// Build returns the status for a cluster whose data has passed cluster.ClusterData.Validate. Each step uses the parts
+// of the status that the earlier steps have filled in.
+func Build(in Input) Status {
 	b := newBuilder(in)
-	rep := &b.report
+	st := &b.status
 
-	rep.Failover = b.failover()
-	rep.Upstream = b.upstream()
-	rep.RetainedWAL = b.retainedWAL()
-	rep.Problems = findProblems(b)
-	rep.Condition, rep.Summary = summarize(b)
-	if rep.Condition == Unknown {
-		rep.Outage = cluster.NoOutage
+	st.Failover = b.failover()
+	st.Upstream = b.upstream()
+	st.RetainedWAL = b.retainedWAL()
+	st.Problems = findProblems(b)
+	st.Condition, st.Summary = summarize(b)
+	if st.Condition == Unknown {
+		st.Outage = cluster.NoOutage
 	}
 
 	switch u := in.Data.Upgrade(); {
 	case b.situation == upgrading && u.HoldsMaster():
 		const why = "the master is not replaced during this phase of an upgrade"
-		rep.Failover = Failover{Impossible: true, Why: why, Text: Sentence(why), Synchronous: rep.Failover.Synchronous}
+		st.Failover = Failover{Impossible: true, Why: why, Text: Sentence(why), Synchronous: st.Failover.Synchronous}
 	case (normal | initializing).includes(b.situation) && u != nil:
-		rep.Upgrade = UpgradeNote(in.Data)
+		st.Upgrade = UpgradeNote(in.Data)
 	}
-	return *rep
+	return *st
 }
 
-// BuildInvalid returns the report for a cluster whose data no process can use. why says what is wrong with the data.
-func BuildInvalid(in Input, why string) Report {
-	b := &builder{Input: in, situation: dataInvalid, report: emptyReport(in)}
-	rep := &b.report
+// BuildInvalid returns the status for a cluster whose data no process can use. why says what is wrong with the data.
+func BuildInvalid(in Input, why string) Status {
+	b := &builder{Input: in, situation: dataInvalid, status: emptyStatus(in)}
+	st := &b.status
 
-	rep.Problems = append(findProblems(b), event.NewProblem(event.ClusterDataInvalid, why))
-	rep.Condition, rep.Summary = summarize(b)
-	return *rep
+	st.Problems = append(findProblems(b), event.NewProblem(event.ClusterDataInvalid, why))
+	st.Condition, st.Summary = summarize(b)
+	return *st
 }
 
-// emptyReport returns a report whose lists are [] rather than null in JSON.
-func emptyReport(in Input) Report {
-	return Report{
+// emptyStatus returns a status whose lists are [] rather than null in JSON.
+func emptyStatus(in Input) Status {
+	return Status{
 		Cluster:   in.ClusterName,
 		Time:      in.Now.UTC().Truncate(time.Millisecond),
 		Keepers:   []Keeper{},
@@ -160,22 +160,22 @@ func emptyReport(in Input) Report {
 }
 
 // masterKeeper returns the keeper of the elected master, and false if there is none.
-func (rep Report) masterKeeper() (Keeper, bool) {
-	k := rep.Keeper(rep.Master)
+func (st Status) masterKeeper() (Keeper, bool) {
+	k := st.Keeper(st.Master)
 	return k, k.Role == Master
 }
 
 // Keeper returns the keeper with that UID, or the zero value.
-func (rep Report) Keeper(uid string) Keeper {
-	if i := slices.IndexFunc(rep.Keepers, func(k Keeper) bool { return k.UID == uid }); i >= 0 {
-		return rep.Keepers[i]
+func (st Status) Keeper(uid string) Keeper {
+	if i := slices.IndexFunc(st.Keepers, func(k Keeper) bool { return k.UID == uid }); i >= 0 {
+		return st.Keepers[i]
 	}
 	return Keeper{}
 }
 
 // presentKeepers returns the keepers that report, including spares.
-func (rep Report) presentKeepers() []Keeper {
-	return slices.DeleteFunc(slices.Clone(rep.Keepers), Keeper.IsAbsent)
+func (st Status) presentKeepers() []Keeper {
+	return slices.DeleteFunc(slices.Clone(st.Keepers), Keeper.IsAbsent)
 }
 
 // builder holds the input of Build, the values derived from it, and the report so far.
@@ -185,7 +185,7 @@ type builder struct {
 	master    *cluster.DB      // nil if there is none
 	verdicts  cluster.Verdicts // see readVerdicts
 	situation situation
-	report    Report
+	status    Status
 }
 
 // newBuilder returns a builder whose report describes the processes, but has no conclusions yet.
@@ -194,34 +194,34 @@ func newBuilder(in Input) *builder {
 		Input:    in,
 		settings: in.Data.Cluster.Spec.Settings(),
 		master:   in.Data.Master(),
-		report:   emptyReport(in),
+		report:   emptyStatus(in),
 	}
 
 	b.readVerdicts()
 	b.situation = b.classify()
 
-	rep := &b.report
-	rep.Outage = b.verdicts.Outage
+	st := &b.status
+	st.Outage = b.verdicts.Outage
 	if in.Switchover != nil {
-		rep.Switchover = in.Switchover.Phase
+		st.Switchover = in.Switchover.Phase
 	}
-	rep.MayLackWrites = b.isOverdue(b.newestHeartbeatAge()) && rep.Verdicts != Unpublishable
+	st.MayLackWrites = b.isOverdue(b.newestHeartbeatAge()) && st.Verdicts != Unpublishable
 	if b.master != nil {
-		rep.Master = b.master.Spec.KeeperUID
-		rep.StandbyCluster = b.master.Spec.Role == cluster.RoleStandby
+		st.Master = b.master.Spec.KeeperUID
+		st.StandbyCluster = b.master.Spec.Role == cluster.RoleStandby
 	}
-	rep.Token = cluster.Printable(in.Data.UnusedToken())
-	rep.Paused, rep.Scheduled = in.Pause, in.Scheduled
-	rep.Cooldowns = cooldownsOf(in.Data.Cluster.Status, rep.Time)
+	st.Token = cluster.Printable(in.Data.UnusedToken())
+	st.Paused, st.Scheduled = in.Pause, in.Scheduled
+	st.Cooldowns = cooldownsOf(in.Data.Cluster.Status, st.Time)
 
 	for _, uid := range cluster.SortedKeys(in.Data.Keepers) {
-		rep.Keepers = append(rep.Keepers, b.keeper(uid))
+		st.Keepers = append(st.Keepers, b.keeper(uid))
 	}
 	for _, uid := range cluster.SortedKeys(in.Sentinels) {
-		rep.Sentinels = append(rep.Sentinels, b.sentinel(uid))
+		st.Sentinels = append(st.Sentinels, b.sentinel(uid))
 	}
 	for _, uid := range cluster.SortedKeys(in.Proxies) {
-		rep.Proxies = append(rep.Proxies, b.proxy(in.Proxies[uid]))
+		st.Proxies = append(st.Proxies, b.proxy(in.Proxies[uid]))
 	}
 	return b
 }
@@ -246,7 +246,7 @@ func (s situation) includes(one situation) bool { return s&one != 0 }
 // classify returns the situation of a cluster whose data is valid.
 func (b *builder) classify() situation {
 	switch {
-	case b.report.Verdicts == Unpublishable, b.allHeartbeatsExpired():
+	case b.status.Verdicts == Unpublishable, b.allHeartbeatsExpired():
 		return storeWithoutWrites
 	case b.isInterruptedByUpgrade():
 		return upgrading

@@ -33,8 +33,8 @@ func TestBuildToleratesMissingData(t *testing.T) {
 				s := newFixture()
 				sc.setup(s)
 				drop(s)
-				if rep := s.build(); rep.Summary == "" || rep.Failover.Text == "" {
-					t.Errorf("%s without the %s of %s: %+v", sc.name, name, uid, rep)
+				if st := s.build(); st.Summary == "" || st.Failover.Text == "" {
+					t.Errorf("%s without the %s of %s: %+v", sc.name, name, uid, st)
 				}
 			}
 		}
@@ -47,21 +47,21 @@ func TestReports(t *testing.T) {
 		t.Run(sc.name, func(t *testing.T) {
 			s := newFixture()
 			sc.setup(s)
-			rep := s.build()
-			got := status.RenderReport(rep, status.Style{Width: 80})
+			st := s.build()
+			got := status.RenderStatus(st, status.Style{Width: 80})
 			compareGolden(t, sc.name+".txt", got)
-			wantValidPatches(t, s.Data.Cluster.Spec, rep.Problems)
+			wantValidPatches(t, s.Data.Cluster.Spec, st.Problems)
 			for line := range strings.Lines(got) {
 				if len([]rune(line)) > 81 && !strings.Contains(line, "stolonctl") {
 					t.Errorf("longer than 80 columns: %q", line)
 				}
 			}
-			if yaml, err := status.YAML(rep); err != nil {
+			if yaml, err := status.YAML(st); err != nil {
 				t.Error(err)
 			} else if sc.name == "standbys_killed" {
 				compareGolden(t, sc.name+".yaml", yaml)
 			}
-			if got := rep.Condition; got != sc.condition {
+			if got := st.Condition; got != sc.condition {
 				t.Errorf("condition %q, want %q", got, sc.condition)
 			}
 		})

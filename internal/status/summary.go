@@ -39,7 +39,7 @@ func summarize(b *builder) (Condition, string) {
 // leading sentinel computes it in plan.Verdicts and publishes it in its heartbeat. If the leader's verdicts are not
 // current, readVerdicts has replaced it with the outage that the heartbeats state by themselves.
 func summarizeService(b *builder) (Condition, string) {
-	master, hasKeeper := b.report.masterKeeper()
+	master, hasKeeper := b.status.masterKeeper()
 	if !hasKeeper {
 		return Down, "The cluster data names a master that has no keeper."
 	}
@@ -48,7 +48,7 @@ func summarizeService(b *builder) (Condition, string) {
 		return Unknown, "No proxy reports. " + eitherDownOrServing
 	}
 
-	text := describeService(b.report, master, b.reportOf(master).Login)
+	text := describeService(b.status, master, b.reportOf(master).Login)
 	if b.verdicts.Outage != cluster.NoOutage {
 		text = describeOutage(b, master)
 	}
@@ -68,13 +68,13 @@ const eitherDownOrServing = "Either the silent processes are down and no client 
 // mayServeUnobserved reports whether clients may be served although no proxy reports. A proxy without the store needs
 // the grants of all keepers, so one keeper that has stopped, or that grants nothing, disproves that.
 func mayServeUnobserved(b *builder) bool {
-	if slices.ContainsFunc(b.report.Proxies, func(p Proxy) bool { return p.State != ProxySilent }) {
+	if slices.ContainsFunc(b.status.Proxies, func(p Proxy) bool { return p.State != ProxySilent }) {
 		return false
 	}
-	return !slices.ContainsFunc(b.report.Keepers, func(k Keeper) bool {
+	return !slices.ContainsFunc(b.status.Keepers, func(k Keeper) bool {
 		grants := !k.IsAbsent() && len(b.Keepers[k.UID].ServingProxies) > 0
 		// A current verdict, and any other outage, take the keeper's report into account.
-		mayGrant := grants && b.report.Verdicts != Current && b.verdicts.Outage == cluster.OutageNoProxy
+		mayGrant := grants && b.status.Verdicts != Current && b.verdicts.Outage == cluster.OutageNoProxy
 		return k.Role != Spare && k.State != KeeperSilent && !mayGrant
 	})
 }
@@ -82,20 +82,20 @@ func mayServeUnobserved(b *builder) bool {
 // condition returns the condition of an initialized cluster. An outage makes the cluster Down or Interrupted; without
 // an outage, any problem that impairs the cluster makes it Impaired.
 func (b *builder) condition() Condition {
-	rep := b.report
+	st := b.status
 	needsOperator := b.verdicts.NeedsOperator
-	if rep.Verdicts != Current {
-		needsOperator = rep.Verdicts == Leaderless || b.Pause != nil || rep.Outage == cluster.OutageNoProxy
+	if st.Verdicts != Current {
+		needsOperator = st.Verdicts == Leaderless || b.Pause != nil || st.Outage == cluster.OutageNoProxy
 	}
 
 	switch {
-	case rep.Outage != cluster.NoOutage && needsOperator:
+	case st.Outage != cluster.NoOutage && needsOperator:
 		return Down
-	case rep.Outage != cluster.NoOutage:
+	case st.Outage != cluster.NoOutage:
 		return Interrupted
-	case slices.ContainsFunc(rep.Problems, impairs):
+	case slices.ContainsFunc(st.Problems, impairs):
 		return Impaired
-	case rep.Verdicts != Current && rep.hasProxy(NotEnabled): // the proxies that seem to forward may have stopped
+	case st.Verdicts != Current && st.hasProxy(NotEnabled): // the proxies that seem to forward may have stopped
 		return Impaired
 	}
 	return Healthy
@@ -103,7 +103,7 @@ func (b *builder) condition() Condition {
 
 // summarizeUpgrade describes a cluster whose master an upgrade has stopped.
 func summarizeUpgrade(b *builder) (Condition, string) {
-	if event.Contains(b.report.Problems, event.UpgradeBlocked) {
+	if event.Contains(b.status.Problems, event.UpgradeBlocked) {
 		return Down, UpgradeNote(b.Data)
 	}
 	return Interrupted, UpgradeNote(b.Data)
@@ -111,13 +111,13 @@ func summarizeUpgrade(b *builder) (Condition, string) {
 
 // summarizeInitialization describes a cluster that has not had its first master.
 func summarizeInitialization(b *builder) (Condition, string) {
-	if len(b.report.Keepers) == 0 {
+	if len(b.status.Keepers) == 0 {
 		return Down, "The cluster is new. No keeper has registered yet."
 	}
-	if event.Contains(b.report.Problems, event.ForeignData) {
+	if event.Contains(b.status.Problems, event.ForeignData) {
 		return Down, "The keepers have data, but the store has lost their cluster. The data is untouched."
 	}
-	for _, k := range b.report.Keepers {
+	for _, k := range b.status.Keepers {
 		if k.Role == Master && len(b.Keepers[k.UID].Problems) > 0 {
 			return Down, fmt.Sprintf("%s can't create the first master.", k.UID)
 		}
@@ -142,7 +142,7 @@ func summarizeNoStoreWrites(b *builder) (Condition, string) {
 	switch {
 	case !b.isInitialized() || b.Data.IsFenced() || !mayServeUnobserved(b):
 		return Down, text + ", and its last contents show that no client is served."
-	case len(b.Proxies) == 0 || b.report.hasGrantedLease():
+	case len(b.Proxies) == 0 || b.status.hasGrantedLease():
 		return Unknown, text + ". " + eitherDownOrServing
 	case b.newestHeartbeatAge() < b.settings.ProxyTimeout.Duration:
 		return Unknown, text + ". Either the proxies are down, or they will soon disconnect all clients."
@@ -163,7 +163,7 @@ func describeOutage(b *builder, master Keeper) string {
 		return fmt.Sprintf("Clients are not forwarded to the master %s yet.", master.UID)
 	case cluster.OutageUnreachable:
 		if master.IsAbsent() {
-			return describeAbsence(b.report, master) + " Clients can't reach it."
+			return describeAbsence(b.status, master) + " Clients can't reach it."
 		}
 		return fmt.Sprintf("%s is running, but no proxy reaches it.", master.UID)
 	case cluster.OutageCommitsWait:
@@ -176,8 +176,8 @@ func describeOutage(b *builder, master Keeper) string {
 	return fmt.Sprintf("Clients of %s are not served (%s).", master.UID, b.verdicts.Outage) // a later version's outage
 }
 
-func describeAbsence(rep Report, master Keeper) string {
-	if rep.Failover.Impossible {
+func describeAbsence(st Status, master Keeper) string {
+	if st.Failover.Impossible {
 		return fmt.Sprintf("The master %s is %s, and no keeper can take over.", master.UID, master.State)
 	}
 	return fmt.Sprintf("The master %s is %s.", master.UID, master.State)
@@ -191,13 +191,13 @@ func describeMasterChange(b *builder, master Keeper) string {
 		return describeSwitchover(b.Data, sw)
 	case !hasFailed:
 		return describeWait(b, master)
-	case b.report.Failover.Impossible:
+	case b.status.Failover.Impossible:
 		return fmt.Sprintf("The master %s has failed, and no keeper can take over.", master.UID)
 	case b.verdicts.Waiting != "":
 		return describeWait(b, master)
 	}
 
-	successor := cmp.Or(b.report.Failover.Successor, "another keeper")
+	successor := cmp.Or(b.status.Failover.Successor, "another keeper")
 	return fmt.Sprintf("The master %s has failed, and %s is taking over; clients wait.", master.UID, successor)
 }
 
@@ -216,26 +216,26 @@ func describeWait(b *builder, master Keeper) string {
 }
 
 // describeService says how clients are served.
-func describeService(rep Report, master Keeper, login cluster.Login) string {
+func describeService(st Status, master Keeper, login cluster.Login) string {
 	switch {
 	case master.IsAbsent():
-		return describeAbsence(rep, master) + " Clients are still forwarded to it."
+		return describeAbsence(st, master) + " Clients are still forwarded to it."
 	case login.ExcludesClients():
 		return fmt.Sprintf("New clients can't log in to the master %s. Existing sessions are served.", master.UID)
 	case login.IsRefused():
 		return fmt.Sprintf("Clients are forwarded to %s, but its keeper can't log in to PostgreSQL.", master.UID)
-	case rep.Verdicts != Current && rep.hasProxy(NotEnabled):
+	case st.Verdicts != Current && st.hasProxy(NotEnabled):
 		return fmt.Sprintf("%s is running, but a proxy waits for a sentinel to enable it.", master.UID)
 	}
 
 	text := fmt.Sprintf("Clients are served by %s.", master.UID)
 	switch {
-	case event.Contains(rep.Problems, event.PrimaryLost):
+	case event.Contains(st.Problems, event.PrimaryLost):
 		text += " This is a standby cluster, and it receives no WAL from its primary."
-	case rep.StandbyCluster:
+	case st.StandbyCluster:
 		text += " This is a standby cluster, so they can only read."
 	}
-	for _, k := range rep.Keepers {
+	for _, k := range st.Keepers {
 		if k.State == Copying {
 			text += fmt.Sprintf(" %s is copying the master's data.", k.UID)
 		}
@@ -251,6 +251,6 @@ func impairs(p event.Problem) bool {
 	return p.Code != event.CertificateExpires || p.Severity == event.Critical
 }
 
-func (rep Report) hasProxy(state ProcessState) bool {
-	return slices.ContainsFunc(rep.Proxies, func(p Proxy) bool { return p.State == state })
+func (st Status) hasProxy(state ProcessState) bool {
+	return slices.ContainsFunc(st.Proxies, func(p Proxy) bool { return p.State == state })
 }

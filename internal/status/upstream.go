@@ -27,11 +27,11 @@ type Upstream struct {
 
 // upstream describes the external primary. It returns nil unless the master follows one.
 func (b *builder) upstream() *Upstream {
-	if !b.report.StandbyCluster || b.master.Spec.FollowConfig == nil {
+	if !b.status.StandbyCluster || b.master.Spec.FollowConfig == nil {
 		return nil
 	}
 	settings := b.master.Spec.FollowConfig.StandbySettings
-	master, _ := b.report.masterKeeper()
+	master, _ := b.status.masterKeeper()
 	report := b.reportOf(master)
 
 	u := &Upstream{
@@ -80,7 +80,7 @@ func (b *builder) upstreamSilence(master Keeper) time.Duration {
 func upstreamProblems(b *builder, master Keeper) []event.Problem {
 	upstream := b.reportOf(master).Upstream
 	stage, stalled := b.stall(master, cluster.StageReceive)
-	if !b.report.StandbyCluster || (!stalled && !upstream.Overdue) {
+	if !b.status.StandbyCluster || (!stalled && !upstream.Overdue) {
 		return nil
 	}
 

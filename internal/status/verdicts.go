@@ -62,20 +62,20 @@ func (b *builder) readVerdicts() {
 
 	switch leader, hasInfo := b.Sentinels[b.Leader]; {
 	case b.isOverdue(b.SinceLastWrite) && b.isOverdue(b.newestHeartbeatAge()):
-		b.report.Verdicts = Unpublishable
-		b.report.MayBeSilent = nil
+		b.status.Verdicts = Unpublishable
+		b.status.MayBeSilent = nil
 		b.verdicts.SilentKeepers = cluster.SortedKeys(b.Keepers)
 		b.verdicts.SilentProxies = cluster.SortedKeys(b.Proxies)
 	case b.Leader == "":
-		b.report.Verdicts = Leaderless
+		b.status.Verdicts = Leaderless
 	case hasInfo && !leader.Protocol.IsExtended():
-		b.report.Verdicts = Unsupported
+		b.status.Verdicts = Unsupported
 	case leader.Verdicts == nil, b.isInitialized() && isOutdated:
-		b.report.Verdicts = Pending
+		b.status.Verdicts = Pending
 	default:
 		published.SilentKeepers = b.verdicts.SilentKeepers
 		published.SilentProxies = b.verdicts.SilentProxies
-		b.report.Verdicts, b.verdicts = Current, published
+		b.status.Verdicts, b.verdicts = Current, published
 	}
 }
 
@@ -92,7 +92,7 @@ func (b *builder) addOverdueProcesses() {
 		case exceedsInterval(b.SinceHeartbeat[p], interval):
 			*silent = append(slices.Clone(*silent), p.UID)
 		default:
-			b.report.MayBeSilent = append(b.report.MayBeSilent, p)
+			b.status.MayBeSilent = append(b.status.MayBeSilent, p)
 		}
 	}
 

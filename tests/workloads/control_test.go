@@ -61,17 +61,17 @@ func TestObserverFindsEachIntervention(t *testing.T) {
 func TestObserverComparesTheStatusWithCommits(t *testing.T) {
 	began := time.Now()
 	at := func(second int) time.Time { return began.Add(time.Duration(second) * time.Second) }
-	advising := func(action event.Action) status.Report {
-		return status.Report{Condition: status.Impaired, Problems: []event.Problem{{Remedy: []event.Action{action}}}}
+	advising := func(action event.Action) status.Status {
+		return status.Status{Condition: status.Impaired, Problems: []event.Problem{{Remedy: []event.Action{action}}}}
 	}
-	healthy := status.Report{Condition: status.Healthy}
-	outage := status.Report{Condition: status.Interrupted, Outage: cluster.OutageCommitsFail}
+	healthy := status.Status{Condition: status.Healthy}
+	outage := status.Status{Condition: status.Interrupted, Outage: cluster.OutageCommitsFail}
 
 	// The writer commits each second, except in a pause that begins at second 10. The report is that of second 30.
 	for _, tt := range []struct {
 		name        string
 		pauseEndsAt int
-		report      status.Report
+		report      status.Status
 		want        []findingKind
 	}{
 		{"service", 10, healthy, nil},

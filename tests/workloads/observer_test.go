@@ -133,7 +133,7 @@ func (o *observer) inspectProcesses() {
 func (o *observer) inspectStatus(snapshot live.Snapshot) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.service.reports = append(o.service.reports, statusSample{at: time.Now(), Report: snapshot.Report})
+	o.service.reports = append(o.service.reports, statusSample{at: time.Now(), Status: snapshot.Status})
 
 	for _, entry := range snapshot.State.History() {
 		if entry.Time.Before(o.began) {

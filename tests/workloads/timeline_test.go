@@ -38,7 +38,7 @@ type timeline struct {
 
 type statusSample struct {
 	at time.Time
-	status.Report
+	status.Status
 }
 
 func (s statusSample) showsOutage() bool {
@@ -74,7 +74,7 @@ func (l timeline) findings() (found []finding) {
 		if isWriting && waited > harness.MaxUnreportedOutage && !isReported {
 			add(unreportedOutage, r, fmt.Sprintf("no commit since %s: %s", clock(lastCommit), r.Summary))
 		}
-		if advice := harmfulAdviceIn(r.Report); advice != "" {
+		if advice := harmfulAdviceIn(r.Status); advice != "" {
 			add(harmfulAdvice, r, advice)
 		}
 	}
@@ -119,7 +119,7 @@ func (l timeline) currentOutage() (last statusSample, lasted time.Duration) {
 var disruptiveCommand = regexp.MustCompile(`stolonctl (failkeeper|switchover|restart|reinit|removekeeper|init)\b`)
 
 // harmfulAdviceIn returns a remedy that would do harm to a cluster without a fault, or "".
-func harmfulAdviceIn(report status.Report) string {
+func harmfulAdviceIn(report status.Status) string {
 	for _, problem := range report.Problems {
 		for _, action := range problem.Remedy {
 			if action.LastResort || disruptiveCommand.MatchString(action.Command) {

@@ -154,7 +154,7 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		Forked:             forked != "" && forked == db.UID,
 		UnverifiedStandbys: s.Instance.Unverified,
 	}
-	if login := s.Login(); report.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
+	if login := s.Login(); observed.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
 		st.Login = login
 	}
 
@@ -166,12 +166,12 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 			st.LowersLimit = in.Renderer(assigned).LowersLimit()
 		}
 		if st.Upstream != (cluster.Upstream{}) {
-			st.Upstream.Silence += in.Now.Sub(report.At)
+			st.Upstream.Silence += in.Now.Sub(observed.At)
 		}
-		st.Stages = withReceiveError(report.Stages, r.upstreamLogin.Get().external)
+		st.Stages = withReceiveError(observed.Stages, r.upstreamLogin.Get().external)
 	}
-	if report.Running && !s.Shutdown.Stopping {
-		isLate := report.SampleTimedOut || report.SampleAwaitsLock || (report.HasSample() && isStale(s, in.Now))
+	if observed.Running && !s.Shutdown.Stopping {
+		isLate := observed.SampleTimedOut || observed.SampleAwaitsLock || (observed.HasSample() && isStale(s, in.Now))
 		st.SamplesTimeOut = isLate && !st.Healthy && !st.Login.IsFatal()
 		r.opts.Commits().AddTo(st, in.Now)
 	}
@@ -182,24 +182,24 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 // or that only serves its existing connections, does not.
 func hasPublishableSample(s snapshot.Snapshot, now mono.Time) bool {
 	report := s.Instance
-	if !report.HasSample() || !s.Stored.DB.Holds(report.DBUID) {
+	if !observed.HasSample() || !s.Stored.DB.Holds(observed.DBUID) {
 		return false
 	}
 
-	if db := s.Cluster.DB(); report.LoginsBlocked && db != nil && conf.ServesStandbyCluster(s.Cluster.Data, db) {
+	if db := s.Cluster.DB(); observed.LoginsBlocked && db != nil && conf.ServesStandbyCluster(s.Cluster.Data, db) {
 		return false
 	}
 
 	// A master applies a generation only as a primary, and clients are routed to it from then on (protocol.md S12).
-	if db := s.MasterDB(); db != nil && db.Spec.Role == cluster.RoleMaster && db.UID == report.DBUID {
-		if report.Generation == db.Generation && !report.Primary {
+	if db := s.MasterDB(); db != nil && db.Spec.Role == cluster.RoleMaster && db.UID == observed.DBUID {
+		if observed.Generation == db.Generation && !observed.Primary {
 			return false
 		}
 	}
 
 	// A standby that a user has promoted is about to be stopped. Its new timeline would suggest that the store was
 	// restored from before an election, and all clients would be disconnected.
-	promotedManually := report.Primary && s.Stored.Followed.Standby && s.MasterDB() == nil
+	promotedManually := observed.Primary && s.Stored.Followed.Standby && s.MasterDB() == nil
 	return !isStale(s, now) && !promotedManually && !s.Instance.Login().IsFatal()
 }
 
@@ -211,18 +211,18 @@ func isStale(s snapshot.Snapshot, now mono.Time) bool {
 func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	report, sample := s.Instance, s.Sample()
 
-	st.Generation = report.Generation
+	st.Generation = observed.Generation
 	st.SystemID = sample.ServerSystemID
 	st.ServerVersion = sample.Version
 	st.Primary = sample.Primary
 	st.ReceiverUp = sample.ReceiverUp
-	st.Upstream = report.Upstream
+	st.Upstream = observed.Upstream
 	st.LoginsBlocked = sample.LoginsBlocked
 	st.TimelineID = sample.TimelineID
 	st.TimelinesHistory = relevantHistory(sample.History, s.Cluster.Data)
 	st.XLogPos = sample.Position
 	st.OlderWalFile = sample.OldestWAL
-	if report.Recovered || sample.ReplayEstimated {
+	if observed.Recovered || sample.ReplayEstimated {
 		st.ReplayPos, st.ReplayEstimated = sample.Replayed, sample.ReplayEstimated
 	}
 	if crash := s.Stored.Crash; !sample.Primary && !sample.ReceiverUp && crash.Timeline == sample.TimelineID {
@@ -243,16 +243,16 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 		st.Reverted = len(s.State.LastGood.Reverted(db)) > 0
 	}
 	st.PGParameters = conf.Reported(sample.FileParameters, desired)
-	st.LimitsTooLow = report.LimitsTooLow
+	st.LimitsTooLow = observed.LimitsTooLow
 	st.RestartDue = st.LimitsTooLow || (sample.PendingRestart && s.State.Restart != reconcile.RestartComplete)
 
-	st.SynchronousStandbys = append([]string{}, report.InSync...) // never null in JSON
-	st.SyncGeneration = report.Generation
-	st.Missing = report.Disconnected
-	st.Replayed = report.ReplayPositions
-	st.Flushed = report.FlushPositions
-	st.Delays = report.Delays
-	st.Latencies = report.Latencies
+	st.SynchronousStandbys = append([]string{}, observed.InSync...) // never null in JSON
+	st.SyncGeneration = observed.Generation
+	st.Missing = observed.Disconnected
+	st.Replayed = observed.ReplayPositions
+	st.Flushed = observed.FlushPositions
+	st.Delays = observed.Delays
+	st.Latencies = observed.Latencies
 }
 
 // relevantHistory returns the entries of a timeline history that are published: the last two, and all back to where

@@ -43,7 +43,7 @@ func (d *Detector) Deadlines() []mono.Time {
 	}
 	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
 		p := d.State.Proxies[uid]
-		deadlines = append(deadlines, d.proxyReportExpiry(p), d.proxySilenceDeadline(p), d.ProxyTimeoutDeadline(p))
+		deadlines = append(deadlines, d.proxyHeartbeatExpiry(p), d.proxySilenceDeadline(p), d.ProxyTimeoutDeadline(p))
 		deadlines = append(deadlines, p.doubtDeadline())
 		if d.Data.IsFenced() { // at other times a short lease expires between any two heartbeats
 			deadlines = append(deadlines, d.FenceDeadline(p))
@@ -85,8 +85,8 @@ func (l Liveness) Healthy(recorded bool) bool {
 	return l != Failed && l != FailedEarlier && l != Dead
 }
 
-// Reports reports whether a keeper can be expected to act, and its last heartbeat to be current.
-func (l Liveness) Reports() bool { return l == Alive || l == Presumed }
+// IsLive reports whether a keeper can be expected to act, and its last heartbeat to be current.
+func (l Liveness) IsLive() bool { return l == Alive || l == Presumed }
 
 // Keeper returns whether a keeper is alive. No other function decides that from the age of its heartbeat.
 func (d *Detector) Keeper(uid string) Liveness {

@@ -26,7 +26,7 @@ func (d *Detector) MasterInDoubt() bool {
 		return d.canProbe(p) && !fails
 	}
 	regular := d.Data.Proxy.Spec.EnabledProxies[:cluster.RegularProbers]
-	return !d.Keeper(master.Spec.KeeperUID).Reports() || !slices.ContainsFunc(regular, mayReach)
+	return !d.Keeper(master.Spec.KeeperUID).IsLive() || !slices.ContainsFunc(regular, mayReach)
 }
 
 // AwaitsProbe reports whether an enabled proxy could probe the DB, but has not reported a probe of it.

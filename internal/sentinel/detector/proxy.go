@@ -37,30 +37,30 @@ func (d *Detector) ProxySilent(p ProxyObservation) bool {
 }
 
 func (d *Detector) proxySilenceDeadline(p ProxyObservation) mono.Time {
-	return d.proxyReportExpiry(p).Add(time.Second)
+	return d.proxyHeartbeatExpiry(p).Add(time.Second)
 }
 
-// ProxyReporting reports whether the proxy is alive, and its info is current.
-func (d *Detector) ProxyReporting(uid string) bool {
+// ProxyIsLive reports whether the proxy is alive, and its info is current.
+func (d *Detector) ProxyIsLive(uid string) bool {
 	p := d.State.Proxies[uid]
-	return p.Present && p.HeartbeatSeen && d.Timer.Now <= d.proxyReportExpiry(p)
+	return p.Present && p.HeartbeatSeen && d.Timer.Now <= d.proxyHeartbeatExpiry(p)
 }
 
-// ProxiesReporting returns the sorted UIDs of the reporting proxies whose info matches.
-func (d *Detector) ProxiesReporting(match func(cluster.ProxyInfo) bool) []string {
+// LiveProxies returns the sorted UIDs of the live proxies whose info matches.
+func (d *Detector) LiveProxies(match func(cluster.ProxyInfo) bool) []string {
 	return slices.DeleteFunc(cluster.SortedKeys(d.State.Proxies), func(uid string) bool {
-		return !d.ProxyReporting(uid) || !match(d.State.Proxies[uid].Info)
+		return !d.ProxyIsLive(uid) || !match(d.State.Proxies[uid].Info)
 	})
 }
 
-// WithholdsGrants reports whether there are reporting proxies, and none of them gets a grant from the keeper. Either
+// WithholdsGrants reports whether there are live proxies, and none of them gets a grant from the keeper. Either
 // the proxies can't reach the keeper's host, or only the keeper's peer port is blocked (protocol.md F1).
 func (d *Detector) WithholdsGrants(keeperUID string) bool {
-	reporting := d.ProxiesReporting(func(cluster.ProxyInfo) bool { return true })
+	reporting := d.LiveProxies(func(cluster.ProxyInfo) bool { return true })
 	isGranted := func(uid string) bool { return !slices.Contains(d.State.Proxies[uid].Withheld, keeperUID) }
 	return len(reporting) > 0 && !slices.ContainsFunc(reporting, isGranted)
 }
 
-func (d *Detector) proxyReportExpiry(p ProxyObservation) mono.Time {
+func (d *Detector) proxyHeartbeatExpiry(p ProxyObservation) mono.Time {
 	return p.HeartbeatAt.Add(2 * d.Settings.ProxyCheckInterval.Duration)
 }

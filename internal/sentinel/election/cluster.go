@@ -151,20 +151,20 @@ func (c *Cluster) AsReportedByMaster() *Cluster {
 // Successors returns the candidates that an election would compare if the master failed now, the best first.
 func (c *Cluster) Successors() []*Member {
 	return slices.DeleteFunc(c.AsReportedByMaster().Candidates(), func(m *Member) bool {
-		reports := m.Report != nil && m.Liveness.Reports()
+		reports := m.Report != nil && m.Liveness.IsLive()
 		return !reports || c.positionPending(c.Member(m.UID))
 	})
 }
 
-// HasReportingCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
-func (c *Cluster) HasReportingCandidate() bool {
-	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return m.Liveness.Reports() })
+// HasLiveCandidate reports whether there is a candidate whose keeper's heartbeat is not overdue.
+func (c *Cluster) HasLiveCandidate() bool {
+	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return m.Liveness.IsLive() })
 }
 
 // MasterSuspected reports whether the master has failed by a suspicion (protocol.md S3). A suspicion doesn't fail a
 // master that has no candidate, because the master's remaining connections may be all that clients have.
 func (c *Cluster) MasterSuspected() bool {
-	return c.Detector.Suspected(c.Master.DB) && (c.HasReportingCandidate() || c.awaitsFirstStandbys())
+	return c.Detector.Suspected(c.Master.DB) && (c.HasLiveCandidate() || c.awaitsFirstStandbys())
 }
 
 // Synchronous reports whether the master's own spec has synchronous replication. The cluster spec

@@ -56,7 +56,7 @@ func (c *Cluster) connections(target *Member, members []*Member, request string)
 
 	isAnswer := func(test cluster.ConnectionTest) bool { return request == "" || test.Request == request }
 	for _, m := range members {
-		hasFailed := m != c.Master && (m.State == Failed || m.State == Invalid || !m.Liveness.Reports())
+		hasFailed := m != c.Master && (m.State == Failed || m.State == Invalid || !m.Liveness.IsLive())
 		if m.UID == target.UID || hasFailed || m.Leaving {
 			continue
 		}
@@ -83,7 +83,7 @@ func (c *Cluster) connections(target *Member, members []*Member, request string)
 	}
 
 	for uid, p := range c.Detector.State.Proxies {
-		if c.Detector.ProxyReporting(uid) {
+		if c.Detector.ProxyIsLive(uid) {
 			result.proxies.add("proxy "+uid, p.Info.Connections, target.UID, request)
 		}
 	}

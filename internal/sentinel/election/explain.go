@@ -46,7 +46,7 @@ func ExplainNoCandidates(c *Cluster) string {
 // masterRuns reports whether nothing suggests that the master or its keeper has failed.
 func masterRuns(c *Cluster) bool {
 	m := c.Master
-	return m.Healthy && m.Running() && !c.Detector.Suspected(m.DB) && c.Detector.Keeper(m.KeeperUID).Reports()
+	return m.Healthy && m.Running() && !c.Detector.Suspected(m.DB) && c.Detector.Keeper(m.KeeperUID).IsLive()
 }
 
 // explainNoStandbyInSync returns why a running master has no successor. Any standby that catches up can become one.

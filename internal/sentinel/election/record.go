@@ -40,7 +40,7 @@ func (c *Cluster) followedBeforeSeenInSync(m *Member) bool {
 // would make the standby's next report outdated too.
 func (c *Cluster) awaitsFirstStandbys() bool {
 	return c.Fenced() && slices.ContainsFunc(c.Members, func(m *Member) bool {
-		return c.wasListedAtElection(m) && !m.ReportedSinceFence && m.Liveness.Reports()
+		return c.wasListedAtElection(m) && !m.ReportedSinceFence && m.Liveness.IsLive()
 	})
 }
 

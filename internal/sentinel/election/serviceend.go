@@ -9,14 +9,14 @@ import (
 // there is no proof of one (protocol.md S26). Until the result is final, a proxy may forward another acknowledgement.
 func (c *Cluster) serviceEnd() (end wal.LSN, final bool) {
 	master, proxies := c.Master, c.Detector.State.Proxies
-	runs := !c.masterFailed() && master.Liveness.Reports() && master.ReportedHealthy()
+	runs := !c.masterFailed() && master.Liveness.IsLive() && master.ReportedHealthy()
 	if c.Synchronous() || !runs || c.Data.Proxy == nil || len(c.Data.Proxy.Spec.EnabledProxies) == 0 {
 		return 0, false
 	}
 
 	statements := []cluster.ServiceEnd{master.Keeper.Info.ServiceEnd}
 	for _, uid := range c.Data.Proxy.Spec.EnabledProxies {
-		if !c.Detector.ProxyReporting(uid) {
+		if !c.Detector.ProxyIsLive(uid) {
 			return 0, false
 		}
 		statements = append(statements, proxies[uid].Info.ServiceEnd)

@@ -13,7 +13,7 @@ import (
 // the cause (protocol.md F5).
 func (j *Judge) masterCommitsStalled() detector.Condition {
 	master := j.Master
-	if !master.Observed.CommitsStalled.Active || !master.Liveness.Reports() || master.Report == nil {
+	if !master.Observed.CommitsStalled.Active || !master.Liveness.IsLive() || master.Report == nil {
 		return detector.Condition{}
 	}
 

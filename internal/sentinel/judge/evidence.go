@@ -86,7 +86,7 @@ func gatherEvidence(c *election.Cluster) evidence {
 	credible := !refusesStandbys(c, e)
 	for _, m := range c.Members {
 		for _, uid := range m.Keeper.Info.ServingProxies {
-			if credible && m.Liveness.Reports() && !c.Detector.ProxyReporting(uid) {
+			if credible && m.Liveness.IsLive() && !c.Detector.ProxyIsLive(uid) {
 				observer := "proxy " + uid + " through keeper " + m.KeeperUID
 				proxies[uid] = observation{observer: observer, finding: admitted, at: m.Keeper.HeartbeatAt, current: true}
 				e.servedWithoutStore = true
@@ -120,7 +120,7 @@ func keeperRow(c *election.Cluster) observation {
 // standbyRow returns what the keeper of m has last reported about its connection to the master.
 func standbyRow(c *election.Cluster, m *election.Member) observation {
 	row := observation{observer: "standby " + m.KeeperUID, finding: streaming, at: m.Keeper.HeartbeatAt}
-	row.current = m.Liveness.Reports()
+	row.current = m.Liveness.IsLive()
 	switch {
 	case m.Keeper.Info.Unreachable == c.Master.UID:
 		row.finding = unreachable

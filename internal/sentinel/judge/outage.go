@@ -16,7 +16,7 @@ func (j *Judge) Outage(reported cluster.Outage) cluster.Outage {
 	if reported != cluster.NoOutage && !(j.evidence.servedWithoutStore && slices.Contains(byProxies, reported)) {
 		return reported
 	}
-	if !master.Liveness.Reports() || master.Report == nil {
+	if !master.Liveness.IsLive() || master.Report == nil {
 		return j.outageWithoutKeeper()
 	}
 
@@ -50,7 +50,7 @@ func (j *Judge) awaitsLostStandby() bool {
 	listed := j.Select(func(m *election.Member) bool { return slices.Contains(spec.SynchronousStandbys, m.UID) })
 	isLeftRunning := func(m *election.Member) bool { return j.Detector.State.Paused && m.Keeper.Info.Stopping }
 	isSilent := func(m *election.Member) bool {
-		return !m.Liveness.Reports() && j.Timer.Expired(j.restartDeadline(m.Keeper.HeartbeatAt))
+		return !m.Liveness.IsLive() && j.Timer.Expired(j.restartDeadline(m.Keeper.HeartbeatAt))
 	}
 
 	switch {
@@ -64,7 +64,7 @@ func (j *Judge) awaitsLostStandby() bool {
 
 // NeedsOperator reports whether no process can end the outage. v is the result of [Judge.Verdict].
 func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
-	reports := j.Master.Liveness.Reports()
+	reports := j.Master.Liveness.IsLive()
 	isAboutToBeRouted := o == cluster.OutageFenced && reports && j.Master.ReportedHealthy() && v.Failure == ""
 	recoversInPlace := o == cluster.OutageNotReady || v.Tolerated == RepeatedCrashes
 
@@ -106,7 +106,7 @@ func (j *Judge) expectsSyncStandbys() bool {
 
 	var running int
 	for uid, k := range j.Data.Keepers {
-		if uid != j.Master.KeeperUID && election.CanBeSynchronous(k) && j.Detector.Keeper(uid).Reports() {
+		if uid != j.Master.KeeperUID && election.CanBeSynchronous(k) && j.Detector.Keeper(uid).IsLive() {
 			running++
 		}
 	}

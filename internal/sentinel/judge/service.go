@@ -51,7 +51,7 @@ func (j *Judge) cannotConfirm(m *election.Member) bool {
 // writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
 // is known not to reach the master, the WAL is that of direct clients or background processes.
 func (j *Judge) writesForProxies() bool {
-	failing := j.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool {
+	failing := j.Detector.LiveProxies(func(p cluster.ProxyInfo) bool {
 		return p.FailsToReach(j.Master.UID, j.Settings.FailInterval.Duration)
 	})
 	allFail := len(failing) > 0 && cluster.SameSet(failing, j.Data.Proxy.Spec.EnabledProxies)
@@ -81,7 +81,7 @@ func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 // expectsProbe reports whether a proxy will probe the master. After an election or its own start, a proxy has no
 // result for some seconds. A proxy of 0.17 doesn't probe, and no proxy probes a master without a peer port.
 func expectsProbe(c *election.Cluster) bool {
-	probing := c.Detector.ProxiesReporting(func(p cluster.ProxyInfo) bool { return p.Protocol.IsExtended() })
+	probing := c.Detector.LiveProxies(func(p cluster.ProxyInfo) bool { return p.Protocol.IsExtended() })
 	return len(probing) > 0 && !c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero()
 }
 

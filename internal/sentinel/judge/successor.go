@@ -47,7 +47,7 @@ func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
 	}
 
 	switch {
-	case !m.Liveness.Reports() || !m.Running() || j.proxiesReachNoStandby():
+	case !m.Liveness.IsLive() || !m.Running() || j.proxiesReachNoStandby():
 		return noService
 	case by == bySwitchover && j.evidence.hasLostMaster(m.UID): // the target would not get the last WAL
 		return noService
@@ -97,7 +97,7 @@ func (j *Judge) receivesWAL(m *election.Member) bool {
 func (j *Judge) possibleSyncStandbys() []*election.Member {
 	standbys := slices.Concat(j.Standbys(election.Ready), j.Standbys(election.Converging))
 	return slices.DeleteFunc(standbys, func(m *election.Member) bool {
-		return !m.CanBeSynchronous || !m.Liveness.Reports() || !m.Running() || m.Keeper.DiskUnwritable.Active
+		return !m.CanBeSynchronous || !m.Liveness.IsLive() || !m.Running() || m.Keeper.DiskUnwritable.Active
 	})
 }
 
@@ -115,7 +115,7 @@ func isFarBehind(m, successor *election.Member) bool {
 // that only if the peer ports are known to be open: the master's keeper grants, or all keepers did within a minute.
 func (j *Judge) proxiesReachNoStandby() bool {
 	hasShortLease := func(p cluster.ProxyInfo) bool { return p.LeaseMode == cluster.LeaseShort }
-	portsAreOpen := !j.Master.WithholdsGrants || len(j.Detector.ProxiesReporting(hasShortLease)) > 0
+	portsAreOpen := !j.Master.WithholdsGrants || len(j.Detector.LiveProxies(hasShortLease)) > 0
 	isReached := func(m *election.Member) bool { return m != j.Master && !m.WithholdsGrants }
 	return portsAreOpen && !slices.ContainsFunc(j.Members, isReached)
 }

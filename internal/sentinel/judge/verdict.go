@@ -281,7 +281,7 @@ func (j *Judge) delay() Delay {
 		}
 	}
 
-	if !j.HasReportingCandidate() {
+	if !j.HasLiveCandidate() {
 		return j.lackOfCandidate()
 	}
 	return ""
@@ -360,7 +360,7 @@ func (j *Judge) allCandidatesLostMaster() bool {
 func (j *Judge) outlivedMaster(m *election.Member) bool {
 	silentSince := j.Master.Keeper.HeartbeatAt
 	reportedSince := m.Keeper.HeartbeatAt.Sub(silentSince) > j.Detector.State.Store.MaxHeartbeatGap(j.Settings)
-	return m.Liveness.Reports() && reportedSince && j.Timer.Expired(j.commonSilenceDeadline(m))
+	return m.Liveness.IsLive() && reportedSince && j.Timer.Expired(j.commonSilenceDeadline(m))
 }
 
 // commonSilenceDeadline returns when the keeper of m will have reported for failInterval since a silence of its own.

@@ -64,7 +64,7 @@ func automaticRestarts(d *draft) RestartRequest {
 		if d.settings.AutomaticPgRestart || (report != nil && report.LimitsTooLow) {
 			request.Keepers = append(request.Keepers, uid)
 		}
-		if !d.detector.Keeper(uid).Reports() {
+		if !d.detector.Keeper(uid).IsLive() {
 			request.Silent = append(request.Silent, uid)
 		}
 	}

@@ -245,7 +245,7 @@ func awaitPgUpgrade(d *draft, u *cluster.Upgrade) {
 		u.Abort = "keeper " + keeper + ": " + strings.Join(p.Errors, "; ")
 	case !isRunning(d, u.Fallback) || fallback == nil || fallback.UID != u.Standbys[0] || !fallback.Status.Healthy:
 		u.Abort = "the standby of keeper " + u.Fallback + ", which was to keep the old data, has failed"
-	case d.detector.State.DBs[fallback.UID].Failing.Active, !d.detector.Keeper(u.Fallback).Reports():
+	case d.detector.State.DBs[fallback.UID].Failing.Active, !d.detector.Keeper(u.Fallback).IsLive():
 		return // the fallback either recovers, or counts as failed after failInterval
 	default:
 		spec := d.data.Cluster.Spec

@@ -24,7 +24,7 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 
 	v := &cluster.Verdicts{}
 	for _, uid := range cluster.SortedKeys(d.data.Keepers) {
-		if !d.detector.Keeper(uid).Reports() {
+		if !d.detector.Keeper(uid).IsLive() {
 			v.SilentKeepers = append(v.SilentKeepers, uid)
 		}
 	}

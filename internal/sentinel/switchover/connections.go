@@ -34,7 +34,7 @@ func ConnectionsTested(c *election.Cluster, records cluster.Records) string {
 // isTestable reports whether m, which may be nil, is a standby whose connections matter. Any other member is refused
 // for a reason of its own.
 func isTestable(c *election.Cluster, m *election.Member) bool {
-	return m != nil && m != c.Master && m.Healthy && m.Liveness.Reports() && m.CanBeMaster &&
+	return m != nil && m != c.Master && m.Healthy && m.Liveness.IsLive() && m.CanBeMaster &&
 		len(m.TargetDisqualifiers) == 0
 }
 

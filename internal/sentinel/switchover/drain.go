@@ -22,7 +22,7 @@ func (m *machine) awaitProxies() Action {
 	if !m.c.Routed() {
 		return m.fail(m.sw.ID, "the proxies were fenced in the meantime")
 	}
-	resumed := m.c.Detector.ProxiesReporting(func(info cluster.ProxyInfo) bool {
+	resumed := m.c.Detector.LiveProxies(func(info cluster.ProxyInfo) bool {
 		return info.SwitchoverProgress.Attempt == m.sw.Attempt && info.SwitchoverProgress.Resumed
 	})
 	if len(resumed) > 0 {
@@ -78,10 +78,10 @@ func (m *machine) approachFence() Action {
 	return m.fence(&sw)
 }
 
-// awaitedProxies returns the reporting proxies that have a part in the phase and have not done that part.
+// awaitedProxies returns the live proxies that have a part in the phase and have not done that part.
 func (m *machine) awaitedProxies(phase cluster.SwitchoverPhase) []string {
 	done := cluster.ProxyProgress{Attempt: m.sw.Attempt, Phase: phase}
-	return m.c.Detector.ProxiesReporting(func(info cluster.ProxyInfo) bool {
+	return m.c.Detector.LiveProxies(func(info cluster.ProxyInfo) bool {
 		hasPart := info.Drains && (phase == cluster.Draining || info.HookTimeout > 0)
 		return hasPart && info.SwitchoverProgress != done
 	})

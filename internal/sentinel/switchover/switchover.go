@@ -357,7 +357,7 @@ func (m *machine) awaitShutdown() Action {
 			return m.complete(stopped)
 		}
 		m.enter(stopped, cluster.Replaying)
-	case h != nil && m.c.Master.Keeper.Info.Downtime != "" && m.c.Master.Liveness.Reports():
+	case h != nil && m.c.Master.Keeper.Info.Downtime != "" && m.c.Master.Liveness.IsLive():
 		// There is no timeout here. Only the keeper sees whether the shutdown advances, and it reports a failure if the
 		// shutdown stalls.
 	case m.keepersLate(cluster.SwitchoverShutdownTimeout):

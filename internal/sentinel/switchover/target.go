@@ -164,7 +164,7 @@ func targets(c *election.Cluster) []*election.Member {
 	candidates := c.Candidates()
 	election.SortByPreference(candidates, c.Master.Keeper.Info.Zone)
 	return slices.DeleteFunc(candidates, func(m *election.Member) bool {
-		return len(m.TargetDisqualifiers) > 0 || !m.Liveness.Reports()
+		return len(m.TargetDisqualifiers) > 0 || !m.Liveness.IsLive()
 	})
 }
 
@@ -229,7 +229,7 @@ func checkKeeper(c *election.Cluster, keeperUID string) cluster.SwitchoverRefusa
 		return disqualified(string(election.Leaving), cluster.RefusalPermanent)
 	case !m.SupportsSwitchover(): // a new leader doesn't rely on a keeper's protocol before its next heartbeat
 		return disqualified(string(election.NoSwitchoverSupport), pendingIf(!m.Keeper.HeartbeatSeen))
-	case !m.Liveness.Reports():
+	case !m.Liveness.IsLive():
 		return disqualified("its keeper is silent", cluster.RefusalTemporary)
 	case len(m.TargetDisqualifiers) > 0:
 		return disqualified(c.Describe(m, m.TargetDisqualifiers[0]), cluster.RefusalTemporary)

@@ -1,4 +1,4 @@
-// Package live does the I/O that package status leaves out. Load builds a status.Report from the store. Page serves
+// Package live does the I/O that package status leaves out. Load builds a status.Status from the store. Page serves
 // it to browsers, together with the durations of the last changes of master.
 package live
 
@@ -74,13 +74,13 @@ func (t *WriteTimer) Observe(state *store.State) LoadOptions {
 
 // Confirms reports whether each heartbeat that seems late in the report was seen to be renewed, so that a clock is the
 // cause.
-func (t *WriteTimer) Confirms(rep status.Report) bool {
-	for _, process := range rep.MayBeSilent {
+func (t *WriteTimer) Confirms(st status.Status) bool {
+	for _, process := range st.MayBeSilent {
 		if !t.heartbeats[process].changed {
 			return false
 		}
 	}
-	return t.newest.changed || !rep.MayLackWrites
+	return t.newest.changed || !st.MayLackWrites
 }
 
 // Snapshot is a cluster at one moment.
@@ -90,7 +90,7 @@ type Snapshot struct {
 	// Invalid is not nil if a field of the cluster data is invalid. The report then has only that error and the problems
 	// that are recorded in the store.
 	Invalid *cluster.FieldError
-	Report  status.Report
+	Status  status.Status
 }
 
 // Load asks for the leading sentinel, and builds the report for a state of the store.
@@ -126,9 +126,9 @@ func Load(ctx context.Context, election Election, state *store.State, opts LoadO
 		SinceHeartbeat: opts.SinceHeartbeat,
 	}
 	if s.Invalid != nil {
-		s.Report = status.BuildInvalid(in, invalidData(s.Invalid).Error())
+		s.Status = status.BuildInvalid(in, invalidData(s.Invalid).Error())
 	} else {
-		s.Report = status.Build(in)
+		s.Status = status.Build(in)
 	}
 	return s, nil
 }

@@ -130,10 +130,10 @@ func (p *Page) serveEvents(w http.ResponseWriter, r *http.Request) {
 
 // content is the data of the template "cluster".
 type content struct {
-	Report  status.Report
+	Status  status.Status
 	Changes []changeBar
 	Error   string // why there is no current report
-	Age     string // age of Report and Changes if there is an Error; "" if they are current or missing
+	Age     string // age of Status and Changes if there is an Error; "" if they are current or missing
 }
 
 // renderCluster returns the content of the page, which is at most refreshInterval old.
@@ -183,5 +183,5 @@ func (p *Page) load(ctx context.Context) (content, error) {
 	if err != nil {
 		return content{}, err
 	}
-	return content{Report: snapshot.Report, Changes: chart(state.History().MasterChanges())}, nil
+	return content{Status: snapshot.Status, Changes: chart(state.History().MasterChanges())}, nil
 }

@@ -74,5 +74,5 @@ func (c *Cluster) isShownHealthy(ctx context.Context) bool {
 	// The command waits for a write if every heartbeat seems late, and then doesn't blame its own clock.
 	opts := live.LoadOptions{Now: time.Now(), SinceLastWrite: MaxUnreportedOutage}
 	snapshot, err := live.Load(ctx, c.Store, state, opts)
-	return err == nil && snapshot.Report.Condition == status.Healthy
+	return err == nil && snapshot.Status.Condition == status.Healthy
 }

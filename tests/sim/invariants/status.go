@@ -56,7 +56,7 @@ func (c *Checker) isShownHealthy() bool {
 	// The command waits for a write if every heartbeat seems late, and then doesn't blame its own clock.
 	opts := live.LoadOptions{Now: time.Now(), SinceLastWrite: maxUnreportedOutage}
 	snapshot, err := live.Load(c.w.Context(), knownLeader(c.w.Store.Leader()), c.w.Store.State(), opts)
-	return err == nil && snapshot.Report.Condition == status.Healthy && !snapshot.Report.StandbyCluster
+	return err == nil && snapshot.Status.Condition == status.Healthy && !snapshot.Status.StandbyCluster
 }
 
 // knownLeader is a live.Election that needs no request to the store.
