@@ -33,7 +33,7 @@ type DiskState string
 
 // States of a degraded disk.
 const (
-	DiskStalled DiskState = "hangs" // a write doesn't return
+	DiskHanging DiskState = "hangs" // a write doesn't return
 	DiskFailing DiskState = "fails" // writes fail
 	DiskFull    DiskState = "full"  // free space is below minFreeDiskSpace
 )

@@ -210,11 +210,11 @@ type PostgresState struct {
 	// UnverifiedStandbys lists the standbys in whose name another WAL client may have
 	// confirmed commits, and that were not proven in sync since; DB UIDs.
 	UnverifiedStandbys []string `json:"unverifiedStandbys,omitempty"`
-	// Replayed has the replay positions that the followers report, by DB UID.
-	Replayed map[string]wal.LSN `json:"replayed,omitempty"`
-	// Flushed has the flush positions that the followers have reported, by DB UID. They persist after a
+	// ReplayPositions has the replay positions that the followers report, by DB UID.
+	ReplayPositions map[string]wal.LSN `json:"replayed,omitempty"`
+	// FlushPositions has the flush positions that the followers have reported, by DB UID. They persist after a
 	// disconnect, and may lie inside a record.
-	Flushed map[string]wal.LSN `json:"flushed,omitempty"`
+	FlushPositions map[string]wal.LSN `json:"flushed,omitempty"`
 	// Delays has the replication lag of the followers whose lag is significant, by DB UID. It is
 	// informational.
 	Delays map[string]Delay `json:"delays,omitempty"`
@@ -224,8 +224,8 @@ type PostgresState struct {
 	// Traffic describes the connections of the followers in about the last 30 s, by DB UID. It is measured only while one
 	// of the Latencies is high, and is informational.
 	Traffic map[string]Traffic `json:"traffic,omitempty"`
-	// Missing lists the followers that have no WAL sender on this primary; DB UIDs.
-	Missing []string `json:"missing,omitempty"`
+	// NoSender lists the followers that have no WAL sender on this primary; DB UIDs.
+	NoSender []string `json:"missing,omitempty"`
 	// Stages has the stages of the WAL that have work or have stalled. Unless the instance is Healthy, it has at most
 	// a StageCommit that is CommitsStalled, or whose commits wait in a queue that advances.
 	Stages Stages `json:"stages,omitempty"`
@@ -269,8 +269,8 @@ type PostgresState struct {
 	// Crashes counts the instance's recent crashes: the last crash was within Cooldown of now, and each earlier crash
 	// within Cooldown of the next.
 	Crashes int `json:"crashes,omitempty"`
-	// Crashed reports that the instance has not answered since its last crash.
-	Crashed bool `json:"crashed,omitempty"`
+	// RecoveringFromCrash reports that the instance has not answered since its last crash.
+	RecoveringFromCrash bool `json:"crashed,omitempty"`
 	// RestartDue reports that a changed parameter waits for a restart of the healthy
 	// instance.
 	RestartDue bool `json:"restartDue,omitempty"`
@@ -282,8 +282,8 @@ type PostgresState struct {
 	// Reverted reports that PostgreSQL did not start with changed parameters, and runs with
 	// their earlier values.
 	Reverted bool `json:"reverted,omitempty"`
-	// Forked reports that the data directory has diverged from the followed DB, and needs a resync.
-	Forked bool `json:"forked,omitempty"`
+	// NeedsResync reports that the data directory has diverged from the followed DB, and needs a resync.
+	NeedsResync bool `json:"forked,omitempty"`
 	// WALSegmentSize is in bytes, or 0 for the default; see SegmentSize.
 	WALSegmentSize uint64 `json:"walSegmentSize,omitempty"`
 }

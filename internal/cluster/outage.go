@@ -85,7 +85,7 @@ func (k KeeperInfo) runsAsMaster(master *DB) bool {
 // none commits. The full disk of a primary is unwritable only then, or if logins fail (protocol.md F1).
 func (k KeeperInfo) abortsWritesForLackOfSpace() bool {
 	report := k.PostgresState
-	return report.Primary && report.Login.Failure != LoginBlocked && k.IsOutOfSpace()
+	return report.Primary && report.Login.Failure != LoginFails && k.IsOutOfSpace()
 }
 
 // IsOutOfSpace reports whether a disk of the keeper is unwritable because it is full.
@@ -142,7 +142,7 @@ func (s *PostgresState) OutageOfCommits(master *DB) Outage {
 
 	// The external standby is a placeholder, which never confirms a commit.
 	spec := master.Spec
-	missing := Intersect(spec.SynchronousStandbys, s.Missing)
+	missing := Intersect(spec.SynchronousStandbys, s.NoSender)
 	lacksStandby := len(missing) > 0 || len(spec.ExternalSynchronousStandbys) > 0
 	if commits.State == Stalled || (spec.SynchronousReplication && lacksStandby) {
 		return OutageCommitsWait

@@ -10,7 +10,7 @@ type Login struct {
 	Failure LoginFailure `json:"failure,omitempty"`
 	// Error is the server's message, or what was observed instead.
 	Error string `json:"error,omitempty"`
-	// TimedOut reports that a LoginBlocked has had no result. It is informational.
+	// TimedOut reports that a LoginFails has had no result. It is informational.
 	TimedOut bool `json:"timedOut,omitempty"`
 }
 
@@ -23,7 +23,7 @@ const (
 	LoginNoSocket LoginFailure = "noSocket" // the socket files have been removed; clients connect by TCP
 	LoginFull     LoginFailure = "full"     // no connection slot is free
 	LoginClosed   LoginFailure = "closed"   // users wait for the synchronous standbys (protocol.md K10)
-	LoginBlocked  LoginFailure = "blocked"  // the postmaster answers, but logins time out or fail for another reason
+	LoginFails    LoginFailure = "blocked"  // the postmaster answers, but logins time out or fail for another reason
 )
 
 // Failures that make an instance unhealthy.
@@ -42,7 +42,7 @@ func (l Login) IsFatal() bool {
 func (l Login) IsRefused() bool { return l.Failure != "" && !l.IsFatal() }
 
 // ExcludesClients reports whether the logins of other roles fail too, although the postmaster answers.
-func (l Login) ExcludesClients() bool { return l.Failure == LoginFull || l.Failure == LoginBlocked }
+func (l Login) ExcludesClients() bool { return l.Failure == LoginFull || l.Failure == LoginFails }
 
 // ShowsServing reports whether the failure is that of a working server, which may serve other clients.
 func (l Login) ShowsServing() bool {

@@ -208,8 +208,8 @@ func TestCompleteBaseBackupRemembersItsSource(t *testing.T) {
 		if got := h.pg.config.Recovery.PrimaryConninfo; got != "" {
 			t.Errorf("the base backup of db2 follows %q", got)
 		}
-		if s := h.info().PostgresState; !s.Forked {
-			t.Errorf("reported %+v, want Forked", s)
+		if s := h.info().PostgresState; !s.NeedsResync {
+			t.Errorf("reported %+v, want NeedsResync", s)
 		}
 	})
 }
@@ -354,7 +354,7 @@ func TestStandbyWithoutWALRequestsNoResync(t *testing.T) {
 		h.pg.set(func() { h.pg.sample.ReceiverUp, h.pg.sample.AwaitsWAL = false, true })
 
 		settle(20 * time.Minute)
-		if s := h.info().PostgresState; s.Forked || s.ReceiverUp || !s.Healthy {
+		if s := h.info().PostgresState; s.NeedsResync || s.ReceiverUp || !s.Healthy {
 			t.Errorf("it reported %+v, want a healthy standby without a WAL receiver", s)
 		}
 	})

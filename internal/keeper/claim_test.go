@@ -196,7 +196,7 @@ func TestMembersThatReachTheHolder(t *testing.T) {
 		{"a standby streams from it", "km", keeper(cluster.PostgresState{ReceiverUp: true}), true},
 		{"a standby streams from another", "ks", keeper(cluster.PostgresState{ReceiverUp: true}), false},
 		{"a standby has lost it", "km", keeper(cluster.PostgresState{}), false},
-		{"the master sends it WAL", "ks", keeper(cluster.PostgresState{Replayed: map[string]wal.LSN{"s": 1}}), true},
+		{"the master sends it WAL", "ks", keeper(cluster.PostgresState{ReplayPositions: map[string]wal.LSN{"s": 1}}), true},
 		{"it grants", "ks", proxy(cluster.ProxyInfo{LeaseMode: cluster.LeaseShort}), true},
 		{"it doesn't grant", "ks", proxy(cluster.ProxyInfo{LeaseMode: cluster.LeaseShort, Withheld: []string{"ks"}}), false},
 		{"it serves clients", "km", proxy(cluster.ProxyInfo{MasterSeen: time.Second}), true},

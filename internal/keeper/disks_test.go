@@ -39,7 +39,7 @@ func TestStalledDiskBlocksNoLoop(t *testing.T) {
 		}
 		hangs.Store(true)
 		settle(20 * time.Second)
-		want := []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskStalled, Unwritable: true}}
+		want := []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskHanging, Unwritable: true}}
 		if d := h.info().DegradedDisks; !slices.Equal(d, want) {
 			t.Fatalf("stalled disk reported as %v", d)
 		}
@@ -103,7 +103,7 @@ func TestDiskThatHangsAfterALoadIsReportedWithoutDelay(t *testing.T) {
 			latency.Store(int64(phase))
 			settle(20 * time.Second)
 		}
-		if got := h.info().DegradedDisks; len(got) != 1 || got[0].State != cluster.DiskStalled {
+		if got := h.info().DegradedDisks; len(got) != 1 || got[0].State != cluster.DiskHanging {
 			t.Errorf("got %v, want a disk that hangs", got)
 		}
 		h.stop()
@@ -174,7 +174,7 @@ func TestFullDiskCountsAsFailedStart(t *testing.T) {
 				h.elect()
 				settle(10 * time.Second)
 				if lost {
-					if err := h.keeper.stored.Update(func(s *state.State) { s.Reached.Lost = 1 }); err != nil {
+					if err := h.keeper.stored.Update(func(s *state.State) { s.Reached.LostWAL = 1 }); err != nil {
 						t.Fatal(err)
 					}
 					h.recordReplayed("", cluster.Replayed{Losses: 1})

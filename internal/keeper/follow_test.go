@@ -34,7 +34,7 @@ func TestFollowedDBIsChangedByReload(t *testing.T) {
 		if got := h.pg.config.Recovery.PrimaryConninfo; !strings.Contains(got, "host=host3") {
 			t.Errorf("follows %q", got)
 		}
-		if s := h.info().PostgresState; s.Generation != 2 || s.Forked {
+		if s := h.info().PostgresState; s.Generation != 2 || s.NeedsResync {
 			t.Errorf("reported %+v", s)
 		}
 	})
@@ -85,7 +85,7 @@ func TestAmbiguousTimelineIsNotFollowed(t *testing.T) {
 				})
 				settle(3 * time.Second)
 				h.wantCalls("to follow db3", tt.want...)
-				if s := h.info().PostgresState; s.Forked != tt.forked {
+				if s := h.info().PostgresState; s.NeedsResync != tt.forked {
 					t.Errorf("reported %+v, want forked %t", s, tt.forked)
 				}
 			})

@@ -106,7 +106,7 @@ func replicatesWith(cd *cluster.ClusterData, report *cluster.PostgresState, db *
 	if report == nil || !report.Healthy {
 		return false
 	}
-	_, sends := report.Replayed[db.UID]
+	_, sends := report.ReplayPositions[db.UID]
 	receives := report.ReceiverUp && db == cd.Master() && cd.IsMasterRouted()
 	return sends || receives
 }

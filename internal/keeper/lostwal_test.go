@@ -171,12 +171,12 @@ func TestFalseLossIsCleared(t *testing.T) {
 		h.crash()
 		h.pg.kill()
 		r := h.saved().Reached
-		r.Lost = r.Position
+		r.LostWAL = r.Position
 		h.editSaved(func(s *state.State) { s.Reached = r })
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		h.start()
 		settle(10 * time.Second)
-		if s := h.info().PostgresState; !s.Healthy || s.LostWAL != 0 || h.saved().Reached.Lost != 0 {
+		if s := h.info().PostgresState; !s.Healthy || s.LostWAL != 0 || h.saved().Reached.LostWAL != 0 {
 			t.Errorf("reported %+v, stored %+v", s, h.saved().Reached)
 		}
 	})

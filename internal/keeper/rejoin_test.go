@@ -89,7 +89,7 @@ func TestManuallyPromotedStandbyIsNotReportedAsPrimary(t *testing.T) {
 		h.pg.set(func() { clear(h.pg.fails) })
 		settle(10 * time.Second)
 		h.wantCalls("promoted manually", "stop fast")
-		if s := h.info().PostgresState; !s.Forked {
+		if s := h.info().PostgresState; !s.NeedsResync {
 			t.Errorf("no resync requested: %+v", s)
 		}
 		h.edit(func(cd *cluster.ClusterData) {

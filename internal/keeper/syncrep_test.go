@@ -78,7 +78,7 @@ func TestReplayPositionsOfStandbysAreReported(t *testing.T) {
 		defer h.stop()
 		h.pg.set(func() { h.pg.sample.Standbys[0].Replay = 19 })
 		settle(10 * time.Second)
-		if got := h.info().PostgresState.Replayed["db2"]; got != 19 {
+		if got := h.info().PostgresState.ReplayPositions["db2"]; got != 19 {
 			t.Errorf("replayed %d, want 19", got)
 		}
 	})
@@ -103,7 +103,7 @@ func TestRecreatedSlotDoesNotShowStandbyPosition(t *testing.T) {
 		}
 		h.pg.set(func() { h.pg.sample.SlotPositions = map[string]wal.LSN{conf.SlotName("db2"): 500} })
 		settle(10 * time.Second)
-		if at, reported := h.info().PostgresState.Flushed["db2"]; reported {
+		if at, reported := h.info().PostgresState.FlushPositions["db2"]; reported {
 			t.Errorf("flushed position = %d, but the standby had flushed 20", at)
 		}
 	})

@@ -72,8 +72,8 @@ type Followers struct {
 	Confirmed wal.LSN
 	// Acknowledged is the position up to which clients' commits return. It is Confirmed, unless CommitsAwaitReplay.
 	Acknowledged wal.LSN
-	// Disconnected lists the followers that have no WAL sender.
-	Disconnected []string
+	// NoSender lists the followers that have no WAL sender.
+	NoSender []string
 	// Impostors are the WAL senders that have a standby's name but not its slot.
 	Impostors []ReplicationRow
 	// Unverified lists the standbys in whose name an impostor may have confirmed commits, and that have not been proven

@@ -39,7 +39,7 @@ func TestBusyInstanceIsNotAdvisedToBeReplaced(t *testing.T) {
 			s.postgres("keeper0").Healthy = false
 		}, []event.Code{event.PostgresDown}, false},
 		"logins wait for a catalog": {func(s *fixture) {
-			s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginBlocked, TimedOut: true}
+			s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFails, TimedOut: true}
 		}, []event.Code{event.LoginsFail}, false},
 		"pools open all their sessions at once": {
 			loginsQueue(cluster.Probe{DB: "db0", Result: cluster.ProbeAdmitted}), nil, false,

@@ -82,7 +82,7 @@ func newFixture() *fixture {
 	primary.Primary = true
 	primary.ReceiverUp = false
 	primary.SynchronousStandbys = []string{"db1"}
-	primary.Flushed = map[string]wal.LSN{"db1": position, "db2": position - 16_384}
+	primary.FlushPositions = map[string]wal.LSN{"db1": position, "db2": position - 16_384}
 	primary.Replayed = map[string]wal.LSN{"db1": position, "db2": position - 20_480}
 
 	set := cd.Cluster.Spec.Settings()
@@ -239,7 +239,7 @@ func (s *fixture) publishLeaderProblem(code event.Code, problem string) {
 }
 
 // disconnect makes the master report that it has no WAL sender for the DBs.
-func (s *fixture) disconnect(dbs ...string) { s.postgres("keeper0").Missing = dbs }
+func (s *fixture) disconnect(dbs ...string) { s.postgres("keeper0").NoSender = dbs }
 
 // stall makes a keeper report that the stage has not advanced for 40 s.
 func (s *fixture) stall(uid string, stage cluster.Stage) {

@@ -252,9 +252,9 @@ func (b *builder) describeLag(k *Keeper, db *cluster.DB) {
 		lag := uint64(master.XLogPos - min(reached, master.XLogPos))
 		return &lag
 	}
-	k.ReceiveLag = lagOf(max(standby.XLogPos, master.Flushed[db.UID]))
+	k.ReceiveLag = lagOf(max(standby.XLogPos, master.FlushPositions[db.UID]))
 	if standby.ReplayPos != 0 {
-		k.ReplayLag = lagOf(max(standby.ReplayPos, master.Replayed[db.UID]))
+		k.ReplayLag = lagOf(max(standby.ReplayPos, master.ReplayPositions[db.UID]))
 	}
 	if delay, ok := master.Delays[db.UID]; ok {
 		k.ReceiveDelay = seconds(delay.Flush)
@@ -353,7 +353,7 @@ func (b *builder) healthyState(db *cluster.DB) *cluster.PostgresState {
 // that it has no WAL sender for the standby. The standby may have died in between.
 func (b *builder) isDisconnectedFromMaster(standby *cluster.DB) bool {
 	master := b.healthyState(b.master)
-	if master == nil || !slices.Contains(master.Missing, standby.UID) {
+	if master == nil || !slices.Contains(master.NoSender, standby.UID) {
 		return false
 	}
 	return b.KeeperRevisions[b.master.Spec.KeeperUID] > b.KeeperRevisions[standby.Spec.KeeperUID]

@@ -15,7 +15,7 @@ func diskProblems(b *builder) []event.Problem {
 	for _, uid := range cluster.SortedKeys(b.Keepers) {
 		for _, disk := range b.Keepers[uid].DegradedDisks {
 			switch disk.State {
-			case cluster.DiskStalled:
+			case cluster.DiskHanging:
 				problems = append(problems, failedDisk(b, uid, disk.Path, "hangs: writes never return"))
 			case cluster.DiskFailing:
 				problems = append(problems, failedDisk(b, uid, disk.Path, "fails: it refuses writes"))

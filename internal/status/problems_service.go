@@ -41,7 +41,7 @@ func loginProblems(b *builder, k Keeper) []event.Problem {
 			event.Action{Do: "use a connection pool, or raise max_connections"})
 	case cluster.LoginNoFiles:
 		p = p.With(b.reinit(k, event.Action{Do: "replace the data that has lost its files"})...).With(k.readLog())
-	case cluster.LoginBlocked:
+	case cluster.LoginFails:
 		if login.TimedOut {
 			p = p.With(k.findWait(), k.readLog())
 		} else {

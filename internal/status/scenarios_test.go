@@ -37,7 +37,7 @@ var scenarios = []struct {
 		}
 	}},
 	{"master_rejects_logins", status.Down, func(s *fixture) {
-		s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginBlocked, Error: `could not access file "absent"`}
+		s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFails, Error: `could not access file "absent"`}
 		s.verdicts.Outage, s.verdicts.NeedsOperator = cluster.OutageLoginsFail, true
 	}},
 	{"switchover_prepares", status.Healthy, func(s *fixture) {
@@ -368,7 +368,7 @@ var scenarios = []struct {
 	{"standbys_lag", status.Healthy, func(s *fixture) {
 		primary := s.postgres("keeper0")
 		primary.XLogPos += 700 << 20
-		primary.Flushed = map[string]wal.LSN{"db1": primary.XLogPos, "db2": position + 100<<20}
+		primary.FlushPositions = map[string]wal.LSN{"db1": primary.XLogPos, "db2": position + 100<<20}
 		primary.Replayed = map[string]wal.LSN{"db1": primary.XLogPos - 40<<20, "db2": position + 99<<20}
 		primary.Delays = map[string]cluster.Delay{
 			"db1": {Replay: 3200 * time.Millisecond},
@@ -397,7 +397,7 @@ var scenarios = []struct {
 	}},
 	{"disks_degraded", status.Impaired, func(s *fixture) {
 		for uid, disks := range map[string][]cluster.DegradedDisk{
-			"keeper0": {{Path: "/var/lib/stolon/postgres", State: cluster.DiskFull}, {Path: "/wal", State: cluster.DiskStalled}},
+			"keeper0": {{Path: "/var/lib/stolon/postgres", State: cluster.DiskFull}, {Path: "/wal", State: cluster.DiskHanging}},
 			"keeper1": {{Path: "/wal", State: cluster.DiskFailing}},
 			"keeper2": {{Path: "/wal", State: cluster.DiskFull}, {Path: "/wal", State: "of a later version"}},
 		} {

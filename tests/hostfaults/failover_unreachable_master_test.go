@@ -68,7 +68,7 @@ func TestUnreachableMasterStaysIfOldSessionsHaveCommitted(t *testing.T) {
 	s.awaitState("the proxy and the keeper state a position", func(st *store.State) bool {
 		return st.Proxies[s.Proxies[0].UID()].ServiceEnd.DB != "" && st.Keepers[s.master.UID].ServiceEnd.DB != ""
 	})
-	s.Sentinels[0].AwaitLog(waitTimeout, 0, string(judge.LostByAll))
+	s.Sentinels[0].AwaitLog(waitTimeout, 0, string(judge.UnreachableByAll))
 	harness.WantSameMaster(t, s.Cluster, 3*time.Second)
 	s.net.Heal()
 	s.writer.WantAll(t, s.master.SQL())

@@ -134,7 +134,7 @@ func checkLoginTexts(t *testing.T, n *node) {
 		script string
 		want   cluster.LoginFailure
 	}{
-		{"chmod 0 $0/PG_VERSION", cluster.LoginBlocked},
+		{"chmod 0 $0/PG_VERSION", cluster.LoginFails},
 		{"rm -f $0/PG_VERSION", cluster.LoginNoFiles},
 		{"rm -r $0", cluster.LoginNoFiles},
 	} {

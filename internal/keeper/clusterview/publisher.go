@@ -178,7 +178,7 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	state.Stages = state.Stages.States()
 	if !keepPositions {
 		state.XLogPos, state.ReplayPos = 0, 0
-		state.Replayed, state.Flushed = nil, nil
+		state.ReplayPositions, state.FlushPositions = nil, nil
 	}
 	info.PostgresState = &state
 	return info

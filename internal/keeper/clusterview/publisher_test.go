@@ -9,7 +9,7 @@ import (
 
 func TestStandbyPositionsAreSignificantOnlyForElections(t *testing.T) {
 	with := func(replayed wal.LSN) cluster.KeeperInfo {
-		state := &cluster.PostgresState{Healthy: true, Replayed: map[string]wal.LSN{"db2": replayed}}
+		state := &cluster.PostgresState{Healthy: true, ReplayPositions: map[string]wal.LSN{"db2": replayed}}
 		return cluster.KeeperInfo{PostgresState: state}
 	}
 	for _, withPositions := range []bool{false, true} {

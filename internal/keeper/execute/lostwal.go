@@ -87,8 +87,8 @@ func (d *lostWALDetector) lostPosition(
 	case err != nil:
 		d.opts.Transitions.Logger.Warn("cannot verify the WAL; assuming that it is complete", zap.Error(err))
 		return 0, nil
-	case complete && local.Lost != 0 && position >= local.Lost: // the lost WAL is back
-		local.Lost, local.Losses = 0, 0
+	case complete && local.LostWAL != 0 && position >= local.LostWAL: // the lost WAL is back
+		local.LostWAL, local.Losses = 0, 0
 		return 0, d.save(local)
 	case complete:
 		return 0, nil
@@ -97,7 +97,7 @@ func (d *lostWALDetector) lostPosition(
 	d.opts.Transitions.Logger.Error(
 		"the data directory has lost WAL: its disk was restored from an older state, or has lost writes",
 		zap.String("db", run.DB.UID), zap.Stringer("reported", position))
-	local.Lost, local.Losses = position, recorded.Losses
+	local.LostWAL, local.Losses = position, recorded.Losses
 	if !master {
 		local.Position = 0 // a standby continues from where it is now
 	}
@@ -141,7 +141,7 @@ func (d *lostWALDetector) savePublished(ctx context.Context) error {
 	local := d.load(pg.UID)
 	local.Position = max(local.Position, pg.ReplayPos)
 	// A loss is published until a sentinel has recorded it.
-	if local.Lost != 0 && pg.LostWAL != 0 {
+	if local.LostWAL != 0 && pg.LostWAL != 0 {
 		recorded, err := d.recordedBySentinels(ctx, pg.UID)
 		if err != nil {
 			return err
@@ -183,7 +183,7 @@ func (d *lostWALDetector) recordedBySentinels(ctx context.Context, dbUID string)
 // would count it twice.
 func withoutRecordedLoss(local state.Reached, recorded cluster.Replayed) state.Reached {
 	if recorded.Losses > local.Losses {
-		local.Lost, local.Losses = 0, 0
+		local.LostWAL, local.Losses = 0, 0
 	}
 	return local
 }

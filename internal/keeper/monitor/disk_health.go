@@ -29,7 +29,7 @@ func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	if measured == "" {
 		h.failures = 0
 		h.successes++
-		if h.successes >= successThreshold || h.State == cluster.DiskStalled {
+		if h.successes >= successThreshold || h.State == cluster.DiskHanging {
 			h.State = ""
 		}
 		return h
@@ -37,18 +37,18 @@ func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 
 	h.failures++
 	h.successes = 0
-	if h.failures >= failureThreshold || h.State != "" || measured == cluster.DiskStalled {
+	if h.failures >= failureThreshold || h.State != "" || measured == cluster.DiskHanging {
 		h.State = measured
 	}
 	return h
 }
 
-// disablesInstance reports whether the disk keeps the instance from serving (protocol.md F1). servesWrites is as for
+// isUnwritable reports whether the disk keeps the instance from serving (protocol.md F1). servesWrites is as for
 // Disks.Degraded.
 //
 // Any user can fill a tablespace or the data volume, on every master, so a full disk counts only if it has the data or
 // the WAL, and clients fail. PostgreSQL ignores errors of its log, but waits for a write to the log that hangs.
-func (h diskHealth) disablesInstance(servesWrites bool) bool {
+func (h diskHealth) isUnwritable(servesWrites bool) bool {
 	switch {
 	case !h.writeFailed:
 		return false

@@ -70,10 +70,10 @@ func TestWhichFailedWritesDisableTheInstance(t *testing.T) {
 		"full log volume":                  {postgresql.HoldsLog, cluster.DiskFull, false, false},
 		"failing tablespace":               {postgresql.HoldsTablespace, cluster.DiskFailing, true, true},
 		"failing log volume":               {postgresql.HoldsLog, cluster.DiskFailing, false, false},
-		"hanging log volume":               {postgresql.HoldsLog, cluster.DiskStalled, true, true},
+		"hanging log volume":               {postgresql.HoldsLog, cluster.DiskHanging, true, true},
 	} {
 		disk := diskHealth{State: tt.state, use: tt.use, writeFailed: true}
-		if got := disk.disablesInstance(tt.servesWrites); got != tt.want {
+		if got := disk.isUnwritable(tt.servesWrites); got != tt.want {
 			t.Errorf("%s: got %t, want %t", name, got, tt.want)
 		}
 	}

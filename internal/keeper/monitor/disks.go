@@ -165,8 +165,8 @@ func (d *Disks) detectHang() {
 	case write.path == "":
 		return
 	case hangs:
-		next = next.Next(cluster.DiskStalled)
-	case next.State == cluster.DiskStalled:
+		next = next.Next(cluster.DiskHanging)
+	case next.State == cluster.DiskHanging:
 		next = next.Next("")
 	default:
 		return
@@ -207,7 +207,7 @@ func degradedDisks(health map[string]diskHealth, servesWrites bool) []cluster.De
 	var degraded []cluster.DegradedDisk
 	for _, path := range slices.Sorted(maps.Keys(health)) {
 		if disk := health[path]; disk.State != "" {
-			unwritable := disk.disablesInstance(servesWrites)
+			unwritable := disk.isUnwritable(servesWrites)
 			degraded = append(degraded, cluster.DegradedDisk{Path: path, State: disk.State, Unwritable: unwritable})
 		}
 	}

@@ -40,9 +40,9 @@ func (f *followerTracker) joined(r postgresql.Observation) (uids []string) {
 	return uids
 }
 
-// disconnected returns the followers of db that have no WAL sender. Followers that have not connected since the
+// noSender returns the followers of db that have no WAL sender. Followers that have not connected since the
 // instance was started are listed only after gracePeriod.
-func (f *followerTracker) disconnected(r postgresql.Observation, db *cluster.DB, gracePeriod time.Duration) []string {
+func (f *followerTracker) noSender(r postgresql.Observation, db *cluster.DB, gracePeriod time.Duration) []string {
 	if f.server != r.Incarnation() {
 		*f = followerTracker{server: r.Incarnation(), since: r.At}
 	}

@@ -36,7 +36,7 @@ func TestDisconnectedFollowers(t *testing.T) {
 			row := postgresql.ReplicationRow{Slot: conf.SlotName(uid), State: "streaming"}
 			r.Standbys = append(r.Standbys, row)
 		}
-		if got := f.disconnected(r, db, gracePeriod); !slices.Equal(got, step.want) {
+		if got := f.noSender(r, db, gracePeriod); !slices.Equal(got, step.want) {
 			t.Errorf("%s: disconnected %q, want %q", step.name, got, step.want)
 		}
 	}

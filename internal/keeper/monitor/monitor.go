@@ -240,7 +240,7 @@ func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
 	_, r.Confirmed = slowestSyncStandby(&r.Sample, flushPosition)
 	r.Acknowledged = acknowledgedPosition(&r.Sample)
 	r.Unverified = m.sync.unverified
-	r.Disconnected = m.followers.disconnected(*r, view.DB(), view.Settings().SleepInterval.Duration)
+	r.NoSender = m.followers.noSender(*r, view.DB(), view.Settings().SleepInterval.Duration)
 	r.Joined = m.followers.joined(*r)
 	r.FlushPositions = m.followers.flushed(&r.Sample)
 	r.Latencies = m.latency.observe(*r)

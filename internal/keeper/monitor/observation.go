@@ -90,6 +90,6 @@ func differ(a, b postgresql.Observation) bool {
 		sameNeeds = sameNeeds && a.EndBoundary == b.EndBoundary
 	}
 	sameFollowers := slices.Equal(a.Joined, b.Joined) && slices.Equal(a.InSync, b.InSync) &&
-		slices.Equal(a.Disconnected, b.Disconnected) && len(a.Impostors) == len(b.Impostors)
+		slices.Equal(a.NoSender, b.NoSender) && len(a.Impostors) == len(b.Impostors)
 	return !sameProcess || !sameRole || !sameNeeds || !sameFollowers
 }

@@ -137,10 +137,10 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 	case loginErr == nil:
 		p.loggedInAt = start
 	case login.Failure == "" && ctx.Err() != nil:
-		login = cluster.Login{Failure: cluster.LoginBlocked, Error: "a login takes longer than " + timeout.String()}
+		login = cluster.Login{Failure: cluster.LoginFails, Error: "a login takes longer than " + timeout.String()}
 		login.TimedOut = true
 	case login.Failure == "":
-		login = cluster.Login{Failure: cluster.LoginBlocked, Error: loginErr.Error()}
+		login = cluster.Login{Failure: cluster.LoginFails, Error: loginErr.Error()}
 	}
 	return login, false
 }

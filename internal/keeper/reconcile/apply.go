@@ -139,7 +139,7 @@ func (r Inspected) applySample(s *State) {
 	}
 
 	s.Answered = AnsweringServer{r.Observed.Incarnation(), r.Observed.Primary}
-	s.Crashes.Recovering = false
+	s.Crashes.RecoveringFromCrash = false
 	if !r.Observed.Primary {
 		s.Crashes = Crashes{}
 	}
@@ -178,7 +178,7 @@ func Settled(in Input, step Step) Result {
 		}
 		if in.paused() {
 			s.StartFailures = StartFailures{} // S18
-			s.Crashes.Recovering = false
+			s.Crashes.RecoveringFromCrash = false
 		}
 
 		if _, done := step.(Done); done {
@@ -193,8 +193,8 @@ func Settled(in Input, step Step) Result {
 		}
 
 		s.Refusal.last = refuse.Reason
-		if refuse.Forked {
-			s.Refusal.ForkedDB = in.Stored.DB.UID
+		if refuse.NeedsResync {
+			s.Refusal.NeedsResyncDB = in.Stored.DB.UID
 		}
 		if refuse.Equal(previous) {
 			problem := refuse.Problem()

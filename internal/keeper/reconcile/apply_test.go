@@ -178,7 +178,7 @@ func TestRefusalIsPublishedWhenRepeated(t *testing.T) {
 	settled := func(step Step) Result { return Settled(masterInput(), step) }
 	refused := settled(Refuse{Reason: dataMissing("db1", "keeper1")})
 	other := settled(Refuse{Reason: dataMissing("db2", "keeper1")})
-	forked := settled(Refuse{Reason: Because("cannot move from master role to standby role"), Forked: true})
+	forked := settled(Refuse{Reason: Because("cannot move from master role to standby role"), NeedsResync: true})
 	tests := []struct {
 		name          string
 		results       []Result
@@ -194,7 +194,7 @@ func TestRefusalIsPublishedWhenRepeated(t *testing.T) {
 	}
 	for _, tt := range tests {
 		got := applyAll(State{}, tt.results...).Refusal
-		if (got.Problem != nil) != tt.wantPublished || got.ForkedDB != tt.wantForked {
+		if (got.Problem != nil) != tt.wantPublished || got.NeedsResyncDB != tt.wantForked {
 			t.Errorf("%s: got %+v, want published %t and forked %q", tt.name, got, tt.wantPublished, tt.wantForked)
 		}
 	}
@@ -281,7 +281,7 @@ func TestTimeouts(t *testing.T) {
 		{
 			"disconnected standby",
 			standby(func(in *Input) { in.Data.DBs["db1"].Status.Healthy, in.State.NoReceiverSince = false, in.Now }),
-			disconnectedTimeout + 1, is[Done](), is[Reload](),
+			noReceiverTimeout + 1, is[Done](), is[Reload](),
 		},
 	}
 	for _, tt := range tests {
@@ -326,8 +326,8 @@ func TestCrashesOfAPrimaryAreCounted(t *testing.T) {
 		"former primary":        {[]Result{primary(1), killed, standby}, 0, false},
 	} {
 		crashes := applyAll(State{}, tt.results...).Crashes
-		if got := crashes.Recent(100); got != tt.want || crashes.Recovering != tt.recovering {
-			t.Errorf("%s: %d crashes, recovering: %t; want %d, %t", name, got, crashes.Recovering, tt.want, tt.recovering)
+		if got := crashes.Recent(100); got != tt.want || crashes.RecoveringFromCrash != tt.recovering {
+			t.Errorf("%s: %d crashes, recovering: %t; want %d, %t", name, got, crashes.RecoveringFromCrash, tt.want, tt.recovering)
 		}
 		if got := crashes.Recent(mono.Time(101 + cluster.Cooldown)); got != 0 {
 			t.Errorf("%s: %d crashes after the cooldown, want 0", name, got)

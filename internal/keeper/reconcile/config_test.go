@@ -69,7 +69,7 @@ func TestSwitchoverLimitsShutdownOfWALSenders(t *testing.T) {
 
 func TestInstanceWithoutWALSourceRetriesSlowly(t *testing.T) {
 	deserted := func(in *Input) {
-		in.State.NoReceiverSince = in.Now.Add(-2 * disconnectedTimeout)
+		in.State.NoReceiverSince = in.Now.Add(-2 * noReceiverTimeout)
 		in.Data.DBs["db1"].Status.Healthy = false
 	}
 	for _, tt := range []struct {

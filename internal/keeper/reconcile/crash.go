@@ -57,9 +57,9 @@ func (in Input) needsPromotion() bool {
 	return in.Observed.StandbySignal || (in.Observed.InRecovery() && !in.needsCrashRecovery())
 }
 
-// hasCrashed reports whether the data has crashed as a primary, whether or not it has been recovered since. A backup
+// hasCrashedAsPrimary reports whether the data has crashed as a primary, whether or not it has been recovered since. A backup
 // label shows that an operator has rewound or replaced the recorded data.
-func (in Input) hasCrashed() bool {
+func (in Input) hasCrashedAsPrimary() bool {
 	// If an operator has started the primary as a standby, nothing shows that its shutdown was clean.
 	startedAsStandby := in.Stored.RanAsPrimary() && in.Observed.StandbySignal && in.Observed.InRecovery()
 	isRecorded := in.Stored.Crash.Happened || startedAsStandby
@@ -79,7 +79,7 @@ func (in Input) EndAtCrash() wal.LSN {
 // place writes further WAL, and still counts as crashed if it is replaced before it serves clients again.
 func (in Input) CrashAtStart(mode conf.Mode) state.Crash {
 	switch {
-	case !in.hasCrashed():
+	case !in.hasCrashedAsPrimary():
 		return state.Crash{}
 	case mode == conf.Primary:
 		return state.Crash{Happened: true, InPlace: true}
@@ -91,7 +91,7 @@ func (in Input) CrashAtStart(mode conf.Mode) state.Crash {
 // recoverFirst returns the steps that crashed data needs before it starts as a parked instance, and then start.
 func recoverFirst(in Input, start Start) Step {
 	switch {
-	case in.hasCrashed() && in.EndAtCrash() == 0:
+	case in.hasCrashedAsPrimary() && in.EndAtCrash() == 0:
 		return recordCrash(in, start.DB)
 	case in.needsCrashRecovery():
 		return recoverCrash(in, start.DB)

@@ -116,28 +116,28 @@ func (in Input) isRequested(kind cluster.OperationKind) bool {
 	return pending
 }
 
-// disconnectedTimeout is how long a standby is without a WAL receiver before it retries less often.
-const disconnectedTimeout = time.Minute
+// noReceiverTimeout is how long a standby is without a WAL receiver before it retries less often.
+const noReceiverTimeout = time.Minute
 
 // Renderer returns the renderer of db's configuration.
 func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 	since := in.State.NoReceiverSince
 	r := conf.Renderer{
-		Data:           in.Data,
-		DB:             db,
-		Switchover:     in.switchoverOf(db),
-		Setup:          in.Process.Setup,
-		Instance:       in.Observed,
-		Timeline:       in.Observed.Timeline(),
-		Disconnected:   in.Observed.Queried && !since.IsZero() && in.Now.Sub(since) > disconnectedTimeout,
-		RestoreStalled: in.State.RestoreStalled,
-		AwaitsFork:     awaitsFork(in, db),
-		Crashed:        in.hasCrashed(),
-		InitParameters: in.Stored.DB.InitParametersOf(db.UID),
-		Applied:        in.State.Applied,
-		LastGood:       in.State.LastGood,
-		Rejected:       in.State.Rejected,
-		IdentErrors:    in.State.IdentErrors,
+		Data:              in.Data,
+		DB:                db,
+		Switchover:        in.switchoverOf(db),
+		Setup:             in.Process.Setup,
+		Instance:          in.Observed,
+		Timeline:          in.Observed.Timeline(),
+		NoReceiverForLong: in.Observed.Queried && !since.IsZero() && in.Now.Sub(since) > noReceiverTimeout,
+		RestoreStalled:    in.State.RestoreStalled,
+		AwaitsFork:        awaitsFork(in, db),
+		CrashedAsPrimary:  in.hasCrashedAsPrimary(),
+		InitParameters:    in.Stored.DB.InitParametersOf(db.UID),
+		Applied:           in.State.Applied,
+		LastGood:          in.State.LastGood,
+		Rejected:          in.State.Rejected,
+		IdentErrors:       in.State.IdentErrors,
 	}
 	r.PromotesFromArchive = in.ExternalArchive().RestoreCommand != "" && conf.ModeOf(in.Data, db) == conf.Primary
 	if promotion := in.Stored.Promotion; promotion.DB == in.Stored.DB.UID {

@@ -35,7 +35,7 @@ func adopt(in Input, db *cluster.DB) Step {
 		return Refuse{Reason: noExistingData(in.Process.Setup.DataDir)}
 	}
 
-	if conf.FollowsExternal(db) && in.hasCrashed() { // protocol.md K34
+	if conf.FollowsExternal(db) && in.hasCrashedAsPrimary() { // protocol.md K34
 		return Refuse{Reason: existingDataCrashed(in.Process.Setup.DataDir)}
 	}
 

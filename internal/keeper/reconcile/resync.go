@@ -105,9 +105,9 @@ func resync(in Input, db *cluster.DB) Step {
 	reusable := intact && sameHistory
 
 	switch timeline, position := in.Observed.MinimumEnd(); {
-	case intact && in.hasCrashed() && in.Stored.Crash.InPlace:
+	case intact && in.hasCrashedAsPrimary() && in.Stored.Crash.InPlace:
 		return recordCrashAtFork(in, db, source)
-	case intact && in.hasCrashed() && in.EndAtCrash() == 0 && !in.State.Attempts.of(db).EndNotFound:
+	case intact && in.hasCrashedAsPrimary() && in.EndAtCrash() == 0 && !in.State.Attempts.of(db).EndNotFound:
 		return recordCrash(in, db)
 	case sameHistory && isAhead(timeline, position, source):
 		// The store doesn't reflect the current state of this cluster (protocol.md K9).
@@ -155,7 +155,7 @@ func chooseMethod(in Input, step Resync, inPlace bool) Step {
 		step.Method = Follow
 	case inPlace && tried.RewindFailed != followed.UID && mayRewind:
 		step.Method = Rewind
-		if in.hasCrashed() && !isShutDownPastFork(in, source) {
+		if in.hasCrashedAsPrimary() && !isShutDownPastFork(in, source) {
 			step.Recovery = new(recoverCrash(in, step.DB))
 		}
 	case commands != nil && (tried.RestoreFailed == nil || *tried.RestoreFailed != *commands):
@@ -207,7 +207,7 @@ func canRewind(in Input, usePgrewind bool, source cluster.PostgresState) bool {
 	switch {
 	case isStandbyCluster(in.Data) || timeline >= source.TimelineID:
 		return false
-	case in.hasCrashed(): // the checkpoint of its recovery is past the fork
+	case in.hasCrashedAsPrimary(): // the checkpoint of its recovery is past the fork
 		return in.EndAtCrash() != 0 && (usePgrewind || endsBeforeFork)
 	default: // before the fork, pg_rewind would report success and change nothing
 		return usePgrewind && !endsBeforeFork
@@ -227,7 +227,7 @@ func LacksUsePgrewind(in Input, step Resync) bool {
 // PostgreSQL checks that again, with the complete history, when it connects.
 func canFollow(in Input, source cluster.PostgresState) bool {
 	end := in.Observed.WALEnd
-	if !end.Exact || in.hasCrashed() { // protocol.md K34
+	if !end.Exact || in.hasCrashedAsPrimary() { // protocol.md K34
 		return false
 	}
 	if source.TimelineID == end.Timeline && source.XLogPos < end.Position {

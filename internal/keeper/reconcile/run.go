@@ -52,7 +52,7 @@ func (r Run) Followed(previous state.Followed) state.Followed {
 // Record updates what must be on disk before the instance gets the configuration. standbySignal is whether the data
 // directory has that file beforehand.
 func (r Run) Record(stored *state.State, standbySignal bool) {
-	if stored.RanAsPrimary() && standbySignal { // see hasCrashed
+	if stored.RanAsPrimary() && standbySignal { // see hasCrashedAsPrimary
 		stored.Crash.Happened = true
 	}
 	stored.Followed = r.Followed(stored.Followed)

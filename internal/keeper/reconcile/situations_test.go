@@ -363,7 +363,7 @@ func describeStep(step Step) string {
 		add(tries(s, Rewind), "by a rewind")
 		add(true, "of %s", s.FollowedDB)
 	case Refuse:
-		add(s.Forked, "for a resync")
+		add(s.NeedsResync, "for a resync")
 	case Promote:
 		add(s.Phase != CatchUp, "phase %d", s.Phase)
 		add(true, "as primary")

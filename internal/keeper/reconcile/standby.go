@@ -26,7 +26,7 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 	case mode == conf.Standby && in.EndsAtToken(): // protocol.md W5
 		return Start{Because("demoted"), Run{DB: db, Mode: mode, Config: config}}
 	case promotedManually(in):
-		return Refuse{Reason: Because("cannot move from master role to standby role"), Forked: true}
+		return Refuse{Reason: Because("cannot move from master role to standby role"), NeedsResync: true}
 	case wasMaster:
 		return Refuse{Reason: Because("cannot move from master role to standby role")}
 	case followsDB && observed.Running && config.Recovery.PrimaryConninfo == "" && !awaitsFork(in, db):
@@ -154,7 +154,7 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 		return Wait{Because("waiting for local recovery to finish, to determine the timeline")}
 	default:
 		timeline, _ := in.Observed.MinimumEnd()
-		return Refuse{Reason: timelineAmbiguous(followed, timeline), Forked: true}
+		return Refuse{Reason: timelineAmbiguous(followed, timeline), NeedsResync: true}
 	}
 }
 

@@ -25,13 +25,13 @@ func TestNextParksReplacedMaster(t *testing.T) {
 		},
 		{"a long-disconnected standby retries WAL retrieval slowly", standby(func(in *Input) {
 			in.Data.DBs["db1"].Status.Healthy = false
-			in.State.NoReceiverSince = in.Now.Add(-2 * disconnectedTimeout)
+			in.State.NoReceiverSince = in.Now.Add(-2 * noReceiverTimeout)
 		}), is(func(s Reload) bool {
 			return s.Config.Parameters[conf.RetryInterval] == conf.SlowRetry
 		})},
 		{"a long-disconnected standby of a healthy master retries normally", standby(func(in *Input) {
 			in.Data.DBs["db1"].Status.Healthy = true
-			in.State.NoReceiverSince = in.Now.Add(-2 * disconnectedTimeout)
+			in.State.NoReceiverSince = in.Now.Add(-2 * noReceiverTimeout)
 		}), is[Done]()},
 		{"a parked master that is elected again is promoted", master(func(in *Input) {
 			in.Observed.Primary = false
@@ -101,12 +101,12 @@ func TestNextKeepsTimelinesApart(t *testing.T) {
 		{
 			"an isolated standby on an ambiguous timeline needs a resync",
 			standby(runIsolated),
-			is(func(s Refuse) bool { return s.Forked }),
+			is(func(s Refuse) bool { return s.NeedsResync }),
 		},
 		{
 			"an isolated standby whose end is not found needs a resync",
 			standby(func(in *Input) { runIsolated(in); failRecovery(in) }),
-			is(func(s Refuse) bool { return s.Forked }),
+			is(func(s Refuse) bool { return s.NeedsResync }),
 		},
 		{
 			"an isolated standby on an unambiguous timeline follows the new db",
@@ -209,7 +209,7 @@ func TestNextConfiguresStandby(t *testing.T) {
 			in.Observed.StandbySignal = false
 			in.Stored.Followed.Standby = true
 			in.Stored.DB.Generation = 0
-		}), is(func(s Refuse) bool { return s.Forked })},
+		}), is(func(s Refuse) bool { return s.NeedsResync })},
 		{"a manually promoted standby whose db was removed is stopped", standby(func(in *Input) {
 			in.Observed.Primary = true
 			in.Observed.StandbySignal = false
@@ -220,13 +220,13 @@ func TestNextConfiguresStandby(t *testing.T) {
 		{
 			"a stopped, manually promoted standby needs a resync",
 			standby(func(in *Input) { down(in); in.Observed.StandbySignal, in.Stored.Followed.Standby = false, true }),
-			is(func(s Refuse) bool { return s.Forked }),
+			is(func(s Refuse) bool { return s.NeedsResync }),
 		},
 		{"a manually promoted parked master needs a resync", master(func(in *Input) {
 			elect(in)
 			down(in)
 			in.Stored.Followed.Standby = true
-		}), is(func(s Refuse) bool { return s.Forked })},
+		}), is(func(s Refuse) bool { return s.NeedsResync })},
 		{
 			"a base backup that was never started is started as a standby",
 			standby(func(in *Input) { down(in); in.Observed.StandbySignal, in.Stored.DB.Generation = false, 0 }),

@@ -180,8 +180,8 @@ type StartFailures struct {
 type Crashes struct {
 	series int // since the last interval of cluster.Cooldown without one
 	lastAt mono.Time
-	// Recovering reports that the instance has not answered since the last one.
-	Recovering bool
+	// RecoveringFromCrash reports that the instance has not answered since the last one.
+	RecoveringFromCrash bool
 }
 
 // Recent returns cluster.PostgresState.Crashes.
@@ -195,7 +195,7 @@ func (c Crashes) Recent(now mono.Time) int {
 func (c *Crashes) add(now mono.Time) {
 	c.series = c.Recent(now) + 1
 	c.lastAt = now
-	c.Recovering = true
+	c.RecoveringFromCrash = true
 }
 
 // Downtime announces a planned stop, so that the sentinel doesn't take it for a failure (protocol.md S24).
@@ -211,8 +211,8 @@ type Refusal struct {
 	// Problem is what is published, or nil. A Refuse step is published only if the next step repeats it,
 	// because the reports on which it is based may be stale.
 	Problem *event.Problem
-	// ForkedDB is the UID of the DB that can't follow the master, or "".
-	ForkedDB string
+	// NeedsResyncDB is the UID of the DB that can't follow the master, or "".
+	NeedsResyncDB string
 
 	last Reason // of the last step, if that was a Refuse
 }

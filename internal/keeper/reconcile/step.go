@@ -41,8 +41,8 @@ type (
 	// Refuse means that the cluster data can't be applied without an operator or a new base backup.
 	Refuse struct {
 		Reason
-		// Forked reports that the standby can't follow the master, so that the sentinel must replace its DB.
-		Forked bool
+		// NeedsResync reports that the standby can't follow the master, so that the sentinel must replace its DB.
+		NeedsResync bool
 	}
 )
 

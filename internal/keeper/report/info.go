@@ -141,18 +141,18 @@ func (r *Reporter) foreignData(s snapshot.Snapshot, in reconcile.Input) *cluster
 // postgresState returns what is published about the instance.
 func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *cluster.PostgresState {
 	db, report := s.Stored.DB, s.Instance
-	forked := s.State.Refusal.ForkedDB
+	forked := s.State.Refusal.NeedsResyncDB
 	st := &cluster.PostgresState{
-		UID:                db.UID,
-		Generation:         db.Generation,
-		ListenAddress:      r.opts.Setup.AdvertiseAddress,
-		Port:               r.opts.Setup.AdvertisePort,
-		StartFailures:      s.State.StartFailures.Count,
-		StartError:         s.State.StartFailures.LastError,
-		Crashes:            s.State.Crashes.Recent(in.Now),
-		Crashed:            s.State.Crashes.Recovering,
-		Forked:             forked != "" && forked == db.UID,
-		UnverifiedStandbys: s.Instance.Unverified,
+		UID:                 db.UID,
+		Generation:          db.Generation,
+		ListenAddress:       r.opts.Setup.AdvertiseAddress,
+		Port:                r.opts.Setup.AdvertisePort,
+		StartFailures:       s.State.StartFailures.Count,
+		StartError:          s.State.StartFailures.LastError,
+		Crashes:             s.State.Crashes.Recent(in.Now),
+		RecoveringFromCrash: s.State.Crashes.RecoveringFromCrash,
+		NeedsResync:         forked != "" && forked == db.UID,
+		UnverifiedStandbys:  s.Instance.Unverified,
 	}
 	if login := s.Login(); observed.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
 		st.Login = login
@@ -231,7 +231,7 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 		st.ReplayPos = min(st.ReplayPos, crash.End)
 	}
 	if reached := s.Stored.Reached; reached.DB == st.UID {
-		st.LostWAL = reached.Lost
+		st.LostWAL = reached.LostWAL
 	}
 	if sample.SegmentSize != cluster.DefaultSegmentSize {
 		st.WALSegmentSize = sample.SegmentSize
@@ -248,9 +248,9 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 
 	st.SynchronousStandbys = append([]string{}, observed.InSync...) // never null in JSON
 	st.SyncGeneration = observed.Generation
-	st.Missing = observed.Disconnected
-	st.Replayed = observed.ReplayPositions
-	st.Flushed = observed.FlushPositions
+	st.NoSender = observed.NoSender
+	st.ReplayPositions = observed.ReplayPositions
+	st.FlushPositions = observed.FlushPositions
 	st.Delays = observed.Delays
 	st.Latencies = observed.Latencies
 }

@@ -109,7 +109,7 @@ func (s Snapshot) Login() cluster.Login {
 
 // ServesWrites reports whether the instance is a primary on which neither logins nor write transactions keep failing.
 func (s Snapshot) ServesWrites() bool {
-	return s.Instance.Primary && !s.Instance.WritesAbort && s.Instance.Login().Failure != cluster.LoginBlocked
+	return s.Instance.Primary && !s.Instance.WritesAbort && s.Instance.Login().Failure != cluster.LoginFails
 }
 
 // MasterDB returns the keeper's DB if it is the elected master, and otherwise nil.

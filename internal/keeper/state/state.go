@@ -225,10 +225,10 @@ type Restored struct {
 type Reached struct {
 	DB       string  `json:"db"`
 	Position wal.LSN `json:"position"`
-	// Lost is a published position that the data no longer reached at a later start, until the cluster has recorded
+	// LostWAL is a published position that the data no longer reached at a later start, until the cluster has recorded
 	// the loss; otherwise 0. Losses is how many the cluster had recorded at that start.
-	Lost   wal.LSN `json:"lost,omitempty"`
-	Losses int     `json:"losses,omitempty"`
+	LostWAL wal.LSN `json:"lost,omitempty"`
+	Losses  int     `json:"losses,omitempty"`
 }
 
 // MasterPosition is the position that the keeper of a standby last read from its master (protocol.md S22).

@@ -94,7 +94,7 @@ func classifyLoginError(err error) cluster.LoginFailure {
 	case lacksDatabaseFiles(reply):
 		return cluster.LoginNoFiles
 	case reply.Code == "42501" && namesDataFile(reply.Message): // a permission of the file system, not of the role
-		return cluster.LoginBlocked
+		return cluster.LoginFails
 	case isAuthenticationFailure(err) || isDatabaseUnavailable(err):
 		return cluster.LoginRejected
 	case reply.Code == "53300": // too_many_connections
@@ -102,7 +102,7 @@ func classifyLoginError(err error) cluster.LoginFailure {
 	case reply.Code.Class() == "58" || reply.Code.Class() == "XX": // system error, internal error
 		return cluster.LoginBroken
 	}
-	return cluster.LoginBlocked
+	return cluster.LoginFails
 }
 
 // open makes one connection attempt.

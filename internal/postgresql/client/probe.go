@@ -85,7 +85,7 @@ func (c *Client) testLogin(ctx context.Context, f queryFunc) error {
 	if failed, ok := errors.AsType[*postgresql.LoginError](err); ok && failed.Failure == cluster.LoginBroken {
 		// If a login with noLibraries succeeds, the configuration is at fault, and a restart wouldn't help.
 		if c.runCheck(ctx, c.local, noQuery) == nil {
-			failed.Failure = cluster.LoginBlocked
+			failed.Failure = cluster.LoginFails
 		}
 	}
 	return err

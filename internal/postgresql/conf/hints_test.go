@@ -12,7 +12,7 @@ func TestCrashedPrimaryKeepsItsHintsAfterItsRecovery(t *testing.T) {
 	data := cluster.New("c1", &cluster.Spec{}, time.Time{})
 	db := &cluster.DB{UID: "db1", Spec: &cluster.DBSpec{Role: cluster.RoleMaster}}
 	for _, crashed := range []bool{false, true} {
-		config := Renderer{Data: data, DB: db, Crashed: crashed}.Render(Parked, InternalOnly)
+		config := Renderer{Data: data, DB: db, CrashedAsPrimary: crashed}.Render(Parked, InternalOnly)
 		if _, isSet := RequestedHints(config.Parameters); isSet || config.KeepsHints != crashed {
 			t.Errorf("crashed: %t; the parameter is in the file: %t, KeepsHints: %t", crashed, isSet, config.KeepsHints)
 		}

@@ -101,16 +101,16 @@ type Renderer struct {
 	Instance postgresql.Observation
 	// Timeline is the latest timeline that the data is on, or that its promotion created.
 	Timeline uint64
-	// Disconnected reports that a standby has had no WAL receiver for a long time.
-	Disconnected bool
+	// NoReceiverForLong reports that a standby has had no WAL receiver for a long time.
+	NoReceiverForLong bool
 	// AwaitsFork reports that a standby must not connect to the followed DB before its promotion (protocol.md K25).
 	AwaitsFork bool
 	// PromotesFromArchive reports that the keeper restores the archive of a standby cluster before the DB's promotion.
 	PromotesFromArchive bool
 	// RestoreStalled reports that recovery with the user's restore_command has stalled before the first sample.
 	RestoreStalled bool
-	// Crashed reports that the data has crashed as a primary. Its WAL may end with the checkpoints of its recovery.
-	Crashed bool
+	// CrashedAsPrimary reports that the data has crashed as a primary. Its WAL may end with the checkpoints of its recovery.
+	CrashedAsPrimary bool
 	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
 	InitParameters map[string]string
 
@@ -158,12 +158,12 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	}
 
 	hba := r.hba(access, params)
-	if mode == Parked && r.Crashed { // a standby that received those checkpoints would diverge (protocol.md K34)
+	if mode == Parked && r.CrashedAsPrimary { // a standby that received those checkpoints would diverge (protocol.md K34)
 		hba = slices.Insert(hba, 0, RejectStandbys)
 	}
 
 	// The recovery in single-user mode ends with a clean shutdown, but the WAL from before the crash stays as it is.
-	return Config{Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode), KeepsHints: r.Crashed}
+	return Config{Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode), KeepsHints: r.CrashedAsPrimary}
 }
 
 // RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a restart,
@@ -250,7 +250,7 @@ func (r Renderer) hasNoWALSource(mode Mode) bool {
 		return true
 	case Standby:
 		followed := Followed(r.Data, r.DB)
-		return r.Disconnected && followed != nil && !followed.Status.Healthy
+		return r.NoReceiverForLong && followed != nil && !followed.Status.Healthy
 	default:
 		return false
 	}

@@ -46,7 +46,7 @@ func Standbys(
 		}
 
 		info := keepers[db.Spec.KeeperUID]
-		replayed, receives := max(state.ReplayPos, masterState.Replayed[uid]), state.ReceiverUp
+		replayed, receives := max(state.ReplayPos, masterState.ReplayPositions[uid]), state.ReceiverUp
 		if !info.Protocol.IsExtended() { // a keeper of 0.17 reports neither
 			replayed, receives = state.XLogPos, true
 		}
@@ -91,5 +91,5 @@ func follows(db, master *cluster.DB) bool {
 
 // isLostBy reports whether the master gets no confirmations from a standby, whose own report may be outdated.
 func isLostBy(master cluster.PostgresState, standby string) bool {
-	return slices.Contains(master.Missing, standby) || master.Stages.Flush(standby).State == cluster.Stalled
+	return slices.Contains(master.NoSender, standby) || master.Stages.Flush(standby).State == cluster.Stalled
 }

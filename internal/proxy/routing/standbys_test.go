@@ -56,7 +56,7 @@ func TestStandbys(t *testing.T) {
 		{"the master knows more", func(p pair) { p.master.Replayed = map[string]wal.LSN{"s": 990} }, standby(10, true)},
 		{"newer than the master's report", func(p pair) { p.standby.ReplayPos = 2000 }, standby(0, true)},
 		{"no WAL receiver", func(p pair) { p.standby.ReceiverUp = false }, standby(100, false)},
-		{"no WAL sender", func(p pair) { p.master.Missing = []string{"s"} }, standby(100, false)},
+		{"no WAL sender", func(p pair) { p.master.NoSender = []string{"s"} }, standby(100, false)},
 		{"silent", func(p pair) {
 			p.master.Stages = cluster.Stages{{Kind: cluster.StageFlush, DB: "s", State: cluster.Stalled}}
 		}, standby(100, false)},

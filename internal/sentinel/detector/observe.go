@@ -169,7 +169,7 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	report := o.next.Report(db)
 	if report != nil {
 		obs.Crashes.update(report.Crashes, o.now)
-		obs.Recovering.update(report.Crashed, o.now)
+		obs.RecoveringFromCrash.update(report.RecoveringFromCrash, o.now)
 	}
 	obs.CommitsStalled.update(report != nil && report.CommitsStalled(), o.now)
 	if report != nil && report.Healthy {
@@ -197,8 +197,8 @@ func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master
 	report := o.next.Report(db)
 	healthy := !obs.Failing.Active
 
-	obs.Disconnected.update(healthy && !report.Primary && !report.ReceiverUp, o.now)
-	obs.Missing.update(master != nil && master.Healthy && slices.Contains(master.Missing, db.UID), o.now)
+	obs.NoReceiver.update(healthy && !report.Primary && !report.ReceiverUp, o.now)
+	obs.NoSender.update(master != nil && master.Healthy && slices.Contains(master.NoSender, db.UID), o.now)
 
 	read := o.next.Keepers[db.Spec.KeeperUID].Info.MasterPosition
 	isOfMaster := read != nil && read.DB == o.view.Data.Cluster.Status.Master

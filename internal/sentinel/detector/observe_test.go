@@ -243,8 +243,8 @@ func TestTimeoutsDoNotRunUntilARestartedKeeperIsRegistered(t *testing.T) {
 }
 
 func TestReplicationConditions(t *testing.T) {
-	disconnected := func(db DBObservation) bool { return db.Disconnected.Active }
-	missing := func(db DBObservation) bool { return db.Missing.Active }
+	disconnected := func(db DBObservation) bool { return db.NoReceiver.Active }
+	missing := func(db DBObservation) bool { return db.NoSender.Active }
 
 	// Both reports are edited; the standby streams at position 10, and the master misses it.
 	type report = cluster.PostgresState
@@ -258,12 +258,12 @@ func TestReplicationConditions(t *testing.T) {
 		{"no WAL receiver", disconnected, func(s, _ *report) { s.ReceiverUp = false }, true},
 		{"a primary has no WAL receiver", disconnected, func(s, _ *report) { s.ReceiverUp, s.Primary = false, true }, false},
 		{"missed", missing, func(_, _ *report) {}, true},
-		{"another one is missed", missing, func(_, m *report) { m.Missing = []string{"other"} }, false},
+		{"another one is missed", missing, func(_, m *report) { m.NoSender = []string{"other"} }, false},
 		{"missed by an unhealthy master", missing, func(_, m *report) { m.Healthy = false }, false},
 		{"missed, no report of the master", missing, func(_, m *report) { m.UID = "other" }, false},
 	} {
 		s := newSentinel()
-		master := &report{UID: "m", Healthy: true, Missing: []string{"db"}}
+		master := &report{UID: "m", Healthy: true, NoSender: []string{"db"}}
 		s.view.Keepers["km"] = cluster.KeeperInfo{UID: "km", ClusterUID: "c", InfoUID: "1", PostgresState: master}
 		s.view.Data.DBs["m"] = &cluster.DB{UID: "m", Spec: &cluster.DBSpec{KeeperUID: "km"}}
 		s.view.Data.Cluster.Status.Master = "m"
@@ -284,7 +284,7 @@ func TestIncompleteClusterDataIsTolerated(t *testing.T) {
 		cd.Keepers["nil"], cd.DBs["nil"] = nil, nil
 		cd.DBs["no spec"] = &cluster.DB{UID: "no spec"}
 		cd.Cluster.Status.Master, cd.Proxy = master, nil
-		if db := s.read(); db.Missing.Active || len(s.DBs) != 1 {
+		if db := s.read(); db.NoSender.Active || len(s.DBs) != 1 {
 			t.Errorf("master %q: observed %+v", master, s.DBs)
 		}
 	}
@@ -375,7 +375,7 @@ func TestDiskDegradedSince(t *testing.T) {
 	}{
 		{"", false},
 		{cluster.DiskFull, true},
-		{cluster.DiskStalled, false},
+		{cluster.DiskHanging, false},
 		{"", true},
 		{"", false},
 	} {

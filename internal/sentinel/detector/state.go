@@ -90,10 +90,10 @@ func (k KeeperObservation) MayBeLegacy() bool {
 type DBObservation struct {
 	// Failing holds while the DB's keeper doesn't report the DB as healthy.
 	Failing Condition
-	// Missing holds while the master reports that it has no WAL sender for the DB.
-	Missing Condition
-	// Disconnected holds while the DB is a healthy standby without a WAL receiver.
-	Disconnected Condition
+	// NoSender holds while the master reports that it has no WAL sender for the DB.
+	NoSender Condition
+	// NoReceiver holds while the DB is a healthy standby without a WAL receiver.
+	NoReceiver Condition
 	// Behind holds while the DB is a healthy standby, and lacks WAL that its keeper has seen on the master.
 	Behind Condition `json:",omitzero"`
 	// CommitsStalled holds while the DB's keeper reports that (protocol.md F5).
@@ -101,8 +101,8 @@ type DBObservation struct {
 
 	// Crashes is the reported PostgresState.Crashes.
 	Crashes Tracked[int] `json:",omitzero"`
-	// Recovering holds while the instance has not answered since its last crash.
-	Recovering Condition `json:",omitzero"`
+	// RecoveringFromCrash holds while the instance has not answered since its last crash.
+	RecoveringFromCrash Condition `json:",omitzero"`
 
 	// LastHealthy is the last report in which the DB was healthy, or nil.
 	LastHealthy *cluster.PostgresState
@@ -129,8 +129,8 @@ type DBObservation struct {
 // resetTimeouts restarts every timeout of the DB.
 func (o *DBObservation) resetTimeouts(now mono.Time) {
 	o.Failing.Since = now
-	o.Missing.Since = now
-	o.Disconnected.Since = now
+	o.NoSender.Since = now
+	o.NoReceiver.Since = now
 	o.Behind.Since = now
 	o.CommitsStalled.Since = now
 	o.Generation.Since = now

@@ -138,8 +138,8 @@ func (c *Cluster) AsReportedByMaster() *Cluster {
 	for _, original := range c.Members {
 		m := *original
 		if last := c.Master.Observed.LastHealthy; last != nil && m.Streaming && m.Timeline == last.TimelineID {
-			m.Position = cmp.Or(last.Flushed[m.UID], m.Position)
-			m.ReplayPosition = cmp.Or(last.Replayed[m.UID], m.ReplayPosition)
+			m.Position = cmp.Or(last.FlushPositions[m.UID], m.Position)
+			m.ReplayPosition = cmp.Or(last.ReplayPositions[m.UID], m.ReplayPosition)
 		}
 		aligned.Members = append(aligned.Members, &m)
 	}

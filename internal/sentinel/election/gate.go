@@ -126,7 +126,7 @@ func isImpersonated(c *Cluster, m *Member) bool {
 func confirmedReplay(c *Cluster, m *Member) (position wal.LSN) {
 	for _, report := range []*cluster.PostgresState{c.Master.Report, c.Master.Observed.LastHealthy} {
 		if report != nil {
-			position = max(position, report.Replayed[m.UID])
+			position = max(position, report.ReplayPositions[m.UID])
 		}
 	}
 	return position

@@ -138,7 +138,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 		m.ReplayPosition = report.ReplayPos
 		m.Streaming = m.Streaming || report.ReceiverUp
 		m.ReportedSinceFence = obs.HeartbeatSeen && obs.HeartbeatAt >= d.State.Route.Since
-		m.NeedsResync = report.Forked
+		m.NeedsResync = report.NeedsResync
 	}
 
 	m.CollationsMatch = obs.Info.Checkup.CollationMismatch(d.State.Keepers[master.Spec.KeeperUID].Info.Checkup) == ""
@@ -158,7 +158,7 @@ func (m *Member) relateTo(master *cluster.DB, masterReport *cluster.PostgresStat
 		m.Flush = masterReport.Stages.Flush(m.UID)
 	}
 
-	connected := m.Streaming && !m.Observed.Missing.Active && m.Timeline == master.Status.TimelineID
+	connected := m.Streaming && !m.Observed.NoSender.Active && m.Timeline == master.Status.TimelineID
 	suitable := m.CanBeSynchronous && !m.Leaving && !m.Unverified
 	advances := listed || m.Flush.State != cluster.Stalled
 	m.CanConfirmCommits = connected && suitable && advances

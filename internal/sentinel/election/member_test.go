@@ -67,7 +67,7 @@ func TestCanConfirmCommits(t *testing.T) {
 	p.False("not streaming", fixture.NotStreaming("a"))
 	p.True("0.17 doesn't report streaming", fixture.NotStreaming("a"), fixture.Legacy("a"))
 	p.False("no report", fixture.NoReport("a"))
-	p.False("no WAL sender", fixture.Missing("a"))
+	p.False("no WAL sender", fixture.NoSender("a"))
 	p.False("draining", fixture.Draining("a"))
 	p.False("stopping", fixture.Stopping("a"))
 	p.False("unverified", fixture.Unverified("a"))

@@ -39,7 +39,7 @@ func (j *Judge) standbysAwaitWAL() detector.Condition {
 
 	var changedAt mono.Time
 	for _, m := range waiting {
-		changedAt = max(changedAt, m.Observed.Advance.Since, m.Observed.Disconnected.Since, m.Keeper.ResumedAt)
+		changedAt = max(changedAt, m.Observed.Advance.Since, m.Observed.NoReceiver.Since, m.Keeper.ResumedAt)
 	}
 	enough := len(waiting) > int(j.Settings.MinSynchronousStandbys)
 	return since(changedAt, enough && slices.ContainsFunc(waiting, (*election.Member).Eligible))
@@ -53,8 +53,8 @@ func (j *Judge) onlyPostgresHangs() bool {
 	}
 
 	// Without a sample the keeper doesn't know what its test waits for.
-	lostByStandby := slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.hasLostMaster)
-	return !j.Master.Keeper.DiskUnwritable.Active && !j.commitsWaitForStandby() && !lostByStandby
+	unreachableByStandby := slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.cannotReachMaster)
+	return !j.Master.Keeper.DiskUnwritable.Active && !j.commitsWaitForStandby() && !unreachableByStandby
 }
 
 // receivesNoWAL returns the condition that the standby lacks WAL of the master, and doesn't advance. If the standby is

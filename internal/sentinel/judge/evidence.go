@@ -107,7 +107,7 @@ func keeperRow(c *election.Cluster) observation {
 	switch {
 	case m.Keeper.Info.Stopping:
 		row.finding, row.since = stopped, row.at
-	case m.Report != nil && m.Report.Crashed:
+	case m.Report != nil && m.Report.RecoveringFromCrash:
 		row.finding, row.since = crashed, m.Observed.Crashes.Since
 	case !m.ReportedHealthy():
 		row.finding = notAnswering
@@ -128,13 +128,13 @@ func standbyRow(c *election.Cluster, m *election.Member) observation {
 			row.finding = refused
 		}
 	case !m.Streaming:
-		row.finding, row.since = disconnected, max(m.Observed.Disconnected.Since, m.Observed.Failing.Since)
+		row.finding, row.since = disconnected, max(m.Observed.NoReceiver.Since, m.Observed.Failing.Since)
 	}
 	return row
 }
 
-// hasLostMaster reports whether the keeper of that standby could not reach the master when it last reported.
-func (e evidence) hasLostMaster(uid string) bool {
+// cannotReachMaster reports whether the keeper of that standby could not reach the master when it last reported.
+func (e evidence) cannotReachMaster(uid string) bool {
 	return e.standbys[uid].finding == unreachable || e.standbys[uid].finding == refused
 }
 

@@ -21,7 +21,7 @@ func judged(f *fixture.Cluster) *Judge {
 
 func TestFailureEvidenceFacts(t *testing.T) {
 	down := fixture.ReportedUnhealthy("m")
-	crash := func(f *fixture.Cluster) { f.M.Report.Crashed = true }
+	crash := func(f *fixture.Cluster) { f.M.Report.RecoveringFromCrash = true }
 
 	for _, tt := range []struct {
 		edit         fixture.Edit

@@ -22,7 +22,7 @@ func (j *Judge) Outage(reported cluster.Outage) cluster.Outage {
 
 	// Clients whose logins fail count as sessions of a proxy for a moment, so only new WAL proves that there are others.
 	isPrimary := master.DB.Spec.Role == cluster.RoleMaster
-	if master.Report.Login.Failure == cluster.LoginBlocked && isPrimary && !j.WritesWAL() {
+	if master.Report.Login.Failure == cluster.LoginFails && isPrimary && !j.WritesWAL() {
 		return cluster.OutageLoginsFail
 	}
 	return master.Report.OutageOfCommits(master.DB)
@@ -69,7 +69,7 @@ func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
 	recoversInPlace := o == cluster.OutageNotReady || v.Tolerated == RepeatedCrashes
 
 	// These outages end when the delay of their trigger has passed.
-	awaitsReachabilityTrigger := o == cluster.OutageUnreachable && (j.isOn(LostByAll) || j.isOn(LostByProxies))
+	awaitsReachabilityTrigger := o == cluster.OutageUnreachable && (j.isOn(UnreachableByAll) || j.isOn(UnreachableByProxies))
 	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Keeper.DiskUnwritable.Active && j.isOn(DiskUnwritable)
 	awaitsCommitTrigger := j.masterCommitsStalled().Active
 

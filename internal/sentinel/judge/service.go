@@ -37,7 +37,7 @@ func (j *Judge) commitsMayWait() bool {
 	return slices.ContainsFunc(awaited, func(uid string) bool {
 		m, row := j.Member(uid), j.evidence.standbys[uid]
 		outlastsRestart := row.finding == disconnected && j.Timer.Expired(j.restartDeadline(row.since))
-		return m == nil || !m.Healthy || j.evidence.hasLostMaster(uid) || outlastsRestart || j.cannotConfirm(m)
+		return m == nil || !m.Healthy || j.evidence.cannotReachMaster(uid) || outlastsRestart || j.cannotConfirm(m)
 	})
 }
 
@@ -64,8 +64,8 @@ func (j *Judge) writesForProxies() bool {
 func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	reportedAt := c.Master.Keeper.HeartbeatAt
 	silentSince := reportedAt.Add(-m.Flush.Idle)
-	if m.Observed.Missing.Active {
-		silentSince = m.Observed.Missing.Since
+	if m.Observed.NoSender.Active {
+		silentSince = m.Observed.NoSender.Since
 	}
 	if c.Settings.MinSynchronousStandbys > 0 || reportedAt.Sub(silentSince) < c.Settings.EffectiveSilenceTimeout() {
 		return false

@@ -49,7 +49,7 @@ func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
 	switch {
 	case !m.Liveness.IsLive() || !m.Running() || j.proxiesReachNoStandby():
 		return noService
-	case by == bySwitchover && j.evidence.hasLostMaster(m.UID): // the target would not get the last WAL
+	case by == bySwitchover && j.evidence.cannotReachMaster(m.UID): // the target would not get the last WAL
 		return noService
 	case m.Keeper.DiskUnwritable.Active || len(standbys) < required:
 		return noCommits
@@ -90,7 +90,7 @@ func (j *Judge) receivesWAL(m *election.Member) bool {
 	if j.crashedDespiteSwitchover() {
 		return j.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= j.Settings.FailInterval.Duration
 	}
-	return m.Streaming && !m.Observed.Missing.Active && m.Flush.State != cluster.Stalled
+	return m.Streaming && !m.Observed.NoSender.Active && m.Flush.State != cluster.Stalled
 }
 
 // possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.

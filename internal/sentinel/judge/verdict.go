@@ -19,16 +19,16 @@ type Cause string
 
 // The causes, besides those of an unhealthy or suspected master, which package detector describes.
 const (
-	LostWAL         Cause = "the master has lost WAL"
-	NotPromoted     Cause = "the master has not become a primary in time"
-	Crashed         Cause = "the master's PostgreSQL has crashed"
-	DiskUnwritable  Cause = "a disk of the master can't be written"
-	LostByStandbys  Cause = "the master's synchronous standbys can't reach it"
-	CommitsStalled  Cause = "the master completes no commits"
-	LostByAll       Cause = "no proxy and no candidate can reach the master"
-	LostByProxies   Cause = "no proxy can reach the master"
-	RepeatedCrashes Cause = "the master's PostgreSQL crashes repeatedly"
-	CrashLoop       Cause = "the master's PostgreSQL crashes too often for a switchover"
+	LostWAL               Cause = "the master has lost WAL"
+	NotPromoted           Cause = "the master has not become a primary in time"
+	Crashed               Cause = "the master's PostgreSQL has crashed"
+	DiskUnwritable        Cause = "a disk of the master can't be written"
+	UnreachableByStandbys Cause = "the master's synchronous standbys can't reach it"
+	CommitsStalled        Cause = "the master completes no commits"
+	UnreachableByAll      Cause = "no proxy and no candidate can reach the master"
+	UnreachableByProxies  Cause = "no proxy can reach the master"
+	RepeatedCrashes       Cause = "the master's PostgreSQL crashes repeatedly"
+	CrashLoop             Cause = "the master's PostgreSQL crashes too often for a switchover"
 )
 
 // Delay is a reason why the master is not replaced now, despite a Cause. Its value is its description.
@@ -160,7 +160,7 @@ func (j *Judge) triggerTable() []trigger {
 			method:  byLosslessFailover,
 		},
 		{
-			cause:   LostByStandbys,
+			cause:   UnreachableByStandbys,
 			off:     !fast,
 			symptom: since(healthySince, up && j.lacksStandbys()),
 			delay:   j.Settings.EffectiveSilenceTimeout(),
@@ -173,13 +173,13 @@ func (j *Judge) triggerTable() []trigger {
 			outage:  noCommits,
 		},
 		{
-			cause:   LostByAll,
-			symptom: since(unreachableSince, noProxyReaches && idle && j.allCandidatesLostMaster()),
+			cause:   UnreachableByAll,
+			symptom: since(unreachableSince, noProxyReaches && idle && j.noCandidateReachesMaster()),
 			delay:   failInterval,
 			outage:  noService,
 		},
 		{
-			cause:    LostByProxies,
+			cause:    UnreachableByProxies,
 			symptom:  since(unreachableSince, noProxyReaches && (idle || preparing)),
 			delay:    failInterval,
 			outage:   uncertain,
@@ -324,35 +324,35 @@ func (j *Judge) suspicionStands() bool {
 func (j *Judge) crashedDespiteSwitchover() bool {
 	crashes := j.Master.Observed.Crashes
 	wasInCooldown := j.Data.Cluster.Status.InCooldown(cluster.CooldownCrashes, j.Timer.WallAt(crashes.Since))
-	isRecent := j.Master.Observed.Recovering.Active || !j.Timer.Expired(j.crashExpiry())
+	isRecent := j.Master.Observed.RecoveringFromCrash.Active || !j.Timer.Expired(j.crashExpiry())
 	return crashes.Value > cluster.RepeatedCrashes && !wasInCooldown && isRecent
 }
 
 // crashExpiry returns until when the master's last crash counts as recent, once the master has recovered.
 func (j *Judge) crashExpiry() mono.Time {
 	observed := j.Master.Observed
-	return max(observed.Crashes.Since, observed.Recovering.Since).Add(j.Settings.FailInterval.Duration)
+	return max(observed.Crashes.Since, observed.RecoveringFromCrash.Since).Add(j.Settings.FailInterval.Duration)
 }
 
 // diskIsOnlySlow reports whether a write to a disk of the master doesn't return, but new WAL is still written.
 func (j *Judge) diskIsOnlySlow() bool {
-	hangs := func(disk cluster.DegradedDisk) bool { return disk.State == cluster.DiskStalled }
+	hangs := func(disk cluster.DegradedDisk) bool { return disk.State == cluster.DiskHanging }
 	return slices.ContainsFunc(j.Master.Keeper.Info.DegradedDisks, hangs) && j.WritesWAL()
 }
 
 // lacksStandbys reports whether commits wait for a standby that has lost the master, and no change of the synchronous
 // standbys would help.
 func (j *Judge) lacksStandbys() bool {
-	hasLostMaster := func(m *election.Member) bool { return j.evidence.hasLostMaster(m.UID) }
-	remaining := len(slices.DeleteFunc(j.possibleSyncStandbys(), hasLostMaster))
+	cannotReachMaster := func(m *election.Member) bool { return j.evidence.cannotReachMaster(m.UID) }
+	remaining := len(slices.DeleteFunc(j.possibleSyncStandbys(), cannotReachMaster))
 	isolated := remaining == 0 && j.evidence.noProxyReaches().Active
 	tooFew := remaining < int(j.Settings.MinSynchronousStandbys)
-	return (tooFew || isolated) && slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.hasLostMaster)
+	return (tooFew || isolated) && slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.cannotReachMaster)
 }
 
-// allCandidatesLostMaster reports whether no candidate could be the target of a switchover.
-func (j *Judge) allCandidatesLostMaster() bool {
-	return !slices.ContainsFunc(j.Candidates(), func(m *election.Member) bool { return !j.evidence.hasLostMaster(m.UID) })
+// noCandidateReachesMaster reports whether no candidate could be the target of a switchover.
+func (j *Judge) noCandidateReachesMaster() bool {
+	return !slices.ContainsFunc(j.Candidates(), func(m *election.Member) bool { return !j.evidence.cannotReachMaster(m.UID) })
 }
 
 // outlivedMaster reports whether the keeper of m has kept reporting while the master's keeper has not. Otherwise the

@@ -187,7 +187,7 @@ func (k *fakeKeeper) apply(w *world, db *cluster.DB, registered bool) {
 
 	r.Healthy = registered && !k.unhealthy && !k.down
 	r.StartFailures = k.startFailures
-	r.Forked = k.needsResync == db.UID
+	r.NeedsResync = k.needsResync == db.UID
 	if r.Login.Failure = ""; k.loginFails {
 		r.Login.Failure = cluster.LoginRejected
 	}
@@ -242,14 +242,14 @@ func (k *fakeKeeper) followUpstream(w *world, db *cluster.DB) bool {
 
 func (k *fakeKeeper) reportStandbys(w *world, db *cluster.DB) {
 	r := k.report
-	r.Missing = nil
+	r.NoSender = nil
 	for _, uid := range db.Spec.Followers {
 		switch standby := w.keeperOf(uid); {
 		case standby == nil:
 		case standby.cloneReplayed != 0:
 			r.Replayed = map[string]wal.LSN{uid: standby.cloneReplayed}
 		case standby.dead:
-			r.Missing = append(r.Missing, uid)
+			r.NoSender = append(r.NoSender, uid)
 		}
 	}
 

@@ -234,13 +234,13 @@ var keeperFaults = []keeperFault{
 	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.Healthy = false },
 	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.Healthy, pg.StartFailures = false, 2 },
 	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) {
-		pg.Healthy, pg.Crashed, pg.Crashes = false, true, 1
+		pg.Healthy, pg.RecoveringFromCrash, pg.Crashes = false, true, 1
 	},
 	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.Crashes = cluster.RepeatedCrashes },
-	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.Login.Failure = cluster.LoginBlocked },
+	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.Login.Failure = cluster.LoginFails },
 	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.Generation = 0 },
 	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.ReceiverUp = false },
-	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.Forked = true },
+	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) { pg.NeedsResync = true },
 	func(_ *cluster.KeeperInfo, pg *cluster.PostgresState) {
 		pg.XLogPos, pg.ReplayPos, pg.LostWAL = 500, 500, 1000
 	},

@@ -50,7 +50,7 @@ func reportBlockedWrites(d *draft) {
 	master := d.data.Master()
 	var missing []string
 	for _, uid := range master.Spec.SynchronousStandbys {
-		if db := d.data.DBs[uid]; db != nil && d.detector.State.DBs[uid].Missing.Active {
+		if db := d.data.DBs[uid]; db != nil && d.detector.State.DBs[uid].NoSender.Active {
 			missing = append(missing, db.Spec.KeeperUID)
 		}
 	}

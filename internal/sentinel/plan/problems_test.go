@@ -56,9 +56,9 @@ func TestBlockedWritesAreReported(t *testing.T) {
 
 	p := check(t, reports(event.WritesBlocked, reportBlockedWrites), fixture.Synchronous)
 	p.False("all connected")
-	p.True("a listed standby is missing", fixture.Missing("a"))
-	p.False("an unlisted standby is missing", fixture.Missing("a"), fixture.Listed("b"))
-	p.False("a removed standby is missing", fixture.Missing("a"), fixture.Removed("a"))
+	p.True("a listed standby is missing", fixture.NoSender("a"))
+	p.False("an unlisted standby is missing", fixture.NoSender("a"), fixture.Listed("b"))
+	p.False("a removed standby is missing", fixture.NoSender("a"), fixture.Removed("a"))
 	p.True("too few standbys", placeholder, minimum(3))
 	p.False("enough standbys, not in sync yet", placeholder, minimum(2))
 	p.False("the minimum is not applied yet", minimum(3))

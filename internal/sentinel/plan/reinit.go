@@ -112,14 +112,14 @@ func reinitDelay(c *election.Cluster, m *election.Member) string {
 
 // isUsable reports whether the standby may be needed if the master fails: it works, or did until recently.
 func isUsable(c *election.Cluster, m *election.Member) bool {
-	if m.Observed.Missing.Active && c.Timer.Expired(unusableDeadline(c, m)) {
+	if m.Observed.NoSender.Active && c.Timer.Expired(unusableDeadline(c, m)) {
 		return false
 	}
 	return m.State == election.Ready || m.State == election.Converging
 }
 
 func unusableDeadline(c *election.Cluster, m *election.Member) mono.Time {
-	return m.Observed.Missing.Deadline(c.Settings.FailInterval.Duration)
+	return m.Observed.NoSender.Deadline(c.Settings.FailInterval.Duration)
 }
 
 // isReplaceable reports whether another standby can take the place of m, now or once it is in sync.

@@ -99,6 +99,6 @@ func TestIsUsable(t *testing.T) {
 	p.True("ready")
 	p.True("converging", fixture.Converging("a"))
 	p.False("needs a resync", fixture.NeedsResync("a"))
-	p.True("no WAL sender for failInterval", fixture.Missing("a"), fixture.After(failInterval))
-	p.False("no WAL sender for longer", fixture.Missing("a"), fixture.After(failInterval+1))
+	p.True("no WAL sender for failInterval", fixture.NoSender("a"), fixture.After(failInterval))
+	p.False("no WAL sender for longer", fixture.NoSender("a"), fixture.After(failInterval+1))
 }

@@ -199,6 +199,6 @@ func (p *restartPlanner) step(m restartMember) RestartStep {
 // streams reports whether the standby receives the master's WAL. A keeper of 0.17 doesn't report its WAL receiver.
 func (p *restartPlanner) streams(db *cluster.DB) bool {
 	m := p.member(db)
-	isConnected := (m.report.ReceiverUp || m.info.IsLegacy()) && !slices.Contains(p.master.report.Missing, db.UID)
+	isConnected := (m.report.ReceiverUp || m.info.IsLegacy()) && !slices.Contains(p.master.report.NoSender, db.UID)
 	return m.report.Healthy && !m.info.Stopping && isConnected
 }

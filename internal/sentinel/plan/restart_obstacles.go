@@ -202,7 +202,7 @@ func (p *restartPlanner) instanceCause(m restartMember) RestartCause {
 func (p *restartPlanner) replicationCause(m restartMember, next RestartStep) RestartCause {
 	master, streams := p.master, p.streams(m.DB)
 	replaysOwnWAL := m.report.ReplayPos == 0 // it connects only afterwards, which may take hours
-	lags := max(m.report.XLogPos, master.report.Flushed[m.UID])+detector.MaxCatchUpLag < master.report.XLogPos
+	lags := max(m.report.XLogPos, master.report.FlushPositions[m.UID])+detector.MaxCatchUpLag < master.report.XLogPos
 	isAwaited := slices.Contains(master.Spec.SynchronousStandbys, m.UID) &&
 		!slices.Contains(master.Status.SynchronousStandbys, m.UID)
 

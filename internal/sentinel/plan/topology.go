@@ -213,7 +213,7 @@ func removeStuckStandbys(d *draft) {
 // archive don't matter here, because no standby that has joined the cluster runs them.
 func hasNoSource(d *draft, standby *cluster.DB) bool {
 	m := d.members().Member(standby.UID)
-	isFresh := m.Converged && m.Observed.Missing.Active && m.Keeper.HeartbeatAt >= m.Observed.Missing.Since
+	isFresh := m.Converged && m.Observed.NoSender.Active && m.Keeper.HeartbeatAt >= m.Observed.NoSender.Since
 	hasReplayedAll := m.HasFinalPosition() && !m.Report.ReplayEstimated && m.ReplayPosition >= m.Position
 	return isFresh && hasReplayedAll && d.settings.PGParameters["restore_command"] == ""
 }
@@ -234,7 +234,7 @@ func stuckDeadline(d *draft, db *cluster.DB) mono.Time {
 // that segment, and so may be in any earlier one.
 func needsPartialSegment(d *draft, standby *cluster.DB) bool {
 	oldest, size, known := masterSegments(d)
-	if !known || d.settings.ArchiveMode() == "" || !d.detector.State.DBs[standby.UID].Disconnected.Active {
+	if !known || d.settings.ArchiveMode() == "" || !d.detector.State.DBs[standby.UID].NoReceiver.Active {
 		return false
 	}
 

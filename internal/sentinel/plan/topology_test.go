@@ -104,7 +104,7 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsRemoved(t *testing.T) {
 			f.M.Status.OlderWalFile, f.M.Status.XLogPos = wal.SegmentName(1, 0, segment), 4*segment
 			f.M.Status.TimelineID, f.A.Status.TimelineID = 3, 1
 			f.Settings.PGParameters = map[string]string{"archive_mode": "on"}
-			f.A.Observed.Disconnected.Active = true
+			f.A.Observed.NoReceiver.Active = true
 			f.A.Observed.Position.Value, f.A.Observed.Advance.Since = 1000, fixture.FencedAt
 		})
 	p.True("in their segment", fixture.AtPosition(2*segment, "a"))
@@ -113,7 +113,7 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsRemoved(t *testing.T) {
 	p.False("the forks are in two segments", forks(2*segment, 3*segment))
 	p.True("the second timeline was never reached", forks(3*segment, 2*segment))
 	p.False("no archiving", func(f *fixture.Cluster) { f.Settings.PGParameters = nil })
-	p.False("it streams", func(f *fixture.Cluster) { f.A.Observed.Disconnected.Active = false })
+	p.False("it streams", func(f *fixture.Cluster) { f.A.Observed.NoReceiver.Active = false })
 	p.False("it may be restoring the segment", func(f *fixture.Cluster) {
 		f.M.Status.OlderWalFile = wal.SegmentName(3, 3*segment, segment)
 	})

@@ -162,7 +162,7 @@ var ofReport = []variation[cluster.PostgresState]{
 	{"sampled under the previous list", func(r *cluster.PostgresState) { r.SyncGeneration-- }},
 	{"with none in sync", func(r *cluster.PostgresState) { r.SynchronousStandbys = nil }},
 	{"with unverified standbys", func(r *cluster.PostgresState) { r.UnverifiedStandbys = r.SynchronousStandbys }},
-	{"needs a resync", func(r *cluster.PostgresState) { r.Forked = true }},
+	{"needs a resync", func(r *cluster.PostgresState) { r.NeedsResync = true }},
 	{"login rejected", func(r *cluster.PostgresState) { r.Healthy, r.Login.Failure = false, "rejected" }},
 }
 
@@ -193,9 +193,9 @@ var ofNode = []variation[node]{
 		func(n *node) { n.editProgress(func(h *cluster.SwitchoverProgress) { h.Attempt = "earlier" }) }},
 	{"failing for long", func(n *node) { n.observed.Failing = detector.Condition{Active: true} }},
 	{"failing just now", func(n *node) { n.observed.Failing = detector.Condition{Active: true, Since: n.in.Now} }},
-	{"disconnected", func(n *node) { n.observed.Disconnected = detector.Condition{Active: true} }},
-	{"missing", func(n *node) { n.observed.Missing = detector.Condition{Active: true} }},
-	{"missing just now", func(n *node) { n.observed.Missing = detector.Condition{Active: true, Since: n.in.Now} }},
+	{"disconnected", func(n *node) { n.observed.NoReceiver = detector.Condition{Active: true} }},
+	{"missing", func(n *node) { n.observed.NoSender = detector.Condition{Active: true} }},
+	{"missing just now", func(n *node) { n.observed.NoSender = detector.Condition{Active: true, Since: n.in.Now} }},
 	{"not converged in time", func(n *node) { n.db.Generation, n.observed.Generation.Since = n.db.Generation+1, 0 }},
 	{"with a new generation", func(n *node) {
 		n.db.Generation, n.observed.Generation.Since = n.db.Generation+1, n.in.Now

@@ -62,7 +62,7 @@ func masterAhead(flushed1, flushed2 wal.LSN) edit {
 	return func(c *plantest.Cluster) {
 		heartbeat(func(info *cluster.KeeperInfo) {
 			report := info.PostgresState
-			report.Flushed = map[string]wal.LSN{
+			report.FlushPositions = map[string]wal.LSN{
 				c.In.Data.DBOf("keeper1").UID: report.XLogPos + flushed1,
 				c.In.Data.DBOf("keeper2").UID: report.XLogPos + flushed2,
 			}

@@ -72,7 +72,7 @@ func recordAttested(d *draft, c *election.Cluster) {
 	for _, m := range c.Members {
 		if m == c.Master {
 			d.wal.attest(m.UID, replayedFromMaster(c))
-		} else if d.wal.attest(m.UID, c.Master.Report.Flushed[m.UID]) && m.Observed.Missing.Active {
+		} else if d.wal.attest(m.UID, c.Master.Report.FlushPositions[m.UID]) && m.Observed.NoSender.Active {
 			d.wal.urgent = true // the standby is down, and may be started before the next write
 		}
 	}
@@ -89,7 +89,7 @@ func replayedFromMaster(c *election.Cluster) wal.LSN {
 
 	var furthest wal.LSN
 	for _, m := range c.Members {
-		if _, streamed := master.Flushed[m.UID]; !streamed || m.Report == nil {
+		if _, streamed := master.FlushPositions[m.UID]; !streamed || m.Report == nil {
 			continue
 		}
 		sameHistory := m.Report.TimelineID == master.TimelineID && !m.Diverged

@@ -19,7 +19,7 @@ func wentBack(position wal.LSN) fixture.Edit {
 }
 
 func flushed(position wal.LSN) fixture.Edit {
-	return func(f *fixture.Cluster) { f.M.Report.Flushed = map[string]wal.LSN{"a": position} }
+	return func(f *fixture.Cluster) { f.M.Report.FlushPositions = map[string]wal.LSN{"a": position} }
 }
 
 func afterWALProgress(eval func(*draft) bool) func(*draft) bool {
@@ -106,7 +106,7 @@ func TestPositionsAreAttestedByOthers(t *testing.T) {
 	p := check(t, attested("m", 1001), flushed(1))
 	p.True("a standby attests the master")
 	p.True("also after the master has stopped", func(f *fixture.Cluster) { f.M.Report = &cluster.PostgresState{UID: "m"} })
-	p.False("it has never streamed from it", func(f *fixture.Cluster) { f.M.Report.Flushed = nil })
+	p.False("it has never streamed from it", func(f *fixture.Cluster) { f.M.Report.FlushPositions = nil })
 	p.False("it follows another DB", func(f *fixture.Cluster) { f.A.Spec.FollowConfig.DBUID = "b" })
 	p.False("it follows nothing", func(f *fixture.Cluster) { f.A.Spec.FollowConfig = nil })
 	p.False("it is a primary", func(f *fixture.Cluster) { f.A.Report.Primary = true })
@@ -117,8 +117,8 @@ func TestPositionsAreAttestedByOthers(t *testing.T) {
 
 	p = check(t, afterWALProgress(func(d *draft) bool { return d.wal.urgent }), flushed(25))
 	p.False("written with the next change")
-	p.True("written at once if the standby is down", fixture.Missing("a"))
-	p.False("but only once", fixture.Missing("a"), func(f *fixture.Cluster) {
+	p.True("written at once if the standby is down", fixture.NoSender("a"))
+	p.False("but only once", fixture.NoSender("a"), func(f *fixture.Cluster) {
 		f.Progress["a"] = cluster.Replayed{Attested: 25}
 	})
 }

@@ -131,5 +131,5 @@ func lagsBehindFork(c *election.Cluster, m *election.Member) bool {
 // the same moment. A master of 0.17 doesn't report its standbys' positions, so the result is false under such a master.
 func lagsBy(c *election.Cluster, m *election.Member, bytes wal.LSN) bool {
 	report := c.Master.Report
-	return report != nil && !c.Master.MayBeLegacy && max(m.Position, report.Flushed[m.UID])+bytes < report.XLogPos
+	return report != nil && !c.Master.MayBeLegacy && max(m.Position, report.FlushPositions[m.UID])+bytes < report.XLogPos
 }

@@ -38,8 +38,8 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 // receiver for failInterval. Such a standby is evicted only if another one is connected. Otherwise the master may be at
 // fault, and the standby must stay electable.
 func isDisconnected(c *election.Cluster, m *election.Member) bool {
-	return m.Observed.Missing.HeldFor(senderTimeout(c, m), c.Timer) ||
-		(!m.Streaming && m.Observed.Disconnected.HeldFor(c.Settings.FailInterval.Duration, c.Timer))
+	return m.Observed.NoSender.HeldFor(senderTimeout(c, m), c.Timer) ||
+		(!m.Streaming && m.Observed.NoReceiver.HeldFor(c.Settings.FailInterval.Duration, c.Timer))
 }
 
 // senderTimeout returns how long the standby may have no WAL sender.
@@ -55,8 +55,8 @@ func Deadlines(c *election.Cluster) []mono.Time {
 	var deadlines []mono.Time
 	for _, m := range c.Members {
 		deadlines = append(deadlines,
-			m.Observed.Missing.Deadline(senderTimeout(c, m)),
-			m.Observed.Disconnected.Deadline(c.Settings.FailInterval.Duration))
+			m.Observed.NoSender.Deadline(senderTimeout(c, m)),
+			m.Observed.NoReceiver.Deadline(c.Settings.FailInterval.Duration))
 	}
 	return deadlines
 }
@@ -91,7 +91,7 @@ func partitionByConnection(c *election.Cluster, uids []string) (connected, missi
 	slices.Sort(connected)
 
 	missing = slices.DeleteFunc(slices.Clone(connected), func(uid string) bool {
-		return !c.Member(uid).Observed.Missing.Active || alternatives(c, c.Member(uid)) == 0
+		return !c.Member(uid).Observed.NoSender.Active || alternatives(c, c.Member(uid)) == 0
 	})
 	return slices.DeleteFunc(connected, func(uid string) bool { return slices.Contains(missing, uid) }), missing
 }

@@ -101,7 +101,7 @@ func TestConfirmNeedsProof(t *testing.T) {
 
 func TestShouldEvict(t *testing.T) {
 	disconnected := fixture.All(fixture.NotStreaming("a"), func(f *fixture.Cluster) {
-		f.A.Observed.Disconnected = detector.Condition{Active: true, Since: fixture.FencedAt}
+		f.A.Observed.NoReceiver = detector.Condition{Active: true, Since: fixture.FencedAt}
 	})
 	alone := fixture.NotStreaming("b")
 
@@ -121,11 +121,11 @@ func TestShouldEvict(t *testing.T) {
 	p.False("disconnected like the other one", disconnected, alone)
 	p.False("0.17 doesn't report its WAL receiver", disconnected, fixture.Legacy("a"))
 
-	p.True("no WAL sender", fixture.Missing("a"), fixture.After(reconnectTimeout+1))
-	p.False("no WAL sender, briefly", fixture.Missing("a"), fixture.After(reconnectTimeout))
-	p.False("no WAL sender, never in sync", fixture.Missing("a"), fixture.InSync(), fixture.After(sleepInterval))
-	p.True("no WAL sender for long, never in sync", fixture.Missing("a"), fixture.InSync())
-	p.False("no WAL sender, no alternative", fixture.Missing("a"), alone)
+	p.True("no WAL sender", fixture.NoSender("a"), fixture.After(reconnectTimeout+1))
+	p.False("no WAL sender, briefly", fixture.NoSender("a"), fixture.After(reconnectTimeout))
+	p.False("no WAL sender, never in sync", fixture.NoSender("a"), fixture.InSync(), fixture.After(sleepInterval))
+	p.True("no WAL sender for long, never in sync", fixture.NoSender("a"), fixture.InSync())
+	p.False("no WAL sender, no alternative", fixture.NoSender("a"), alone)
 
 	p.True("draining", fixture.Draining("a"))
 	p.True("stopping", fixture.Stopping("a"))
@@ -141,7 +141,7 @@ func TestPartitionByConnection(t *testing.T) {
 	}
 
 	check(t, isMissing).False("connected")
-	p := check(t, isMissing, fixture.Missing("a"))
+	p := check(t, isMissing, fixture.NoSender("a"))
 	p.True("no WAL sender")
 	p.False("no alternative", fixture.NotStreaming("b"))
 	p.False("removed", fixture.Removed("a"))
@@ -156,7 +156,7 @@ func TestReplacementUnnecessary(t *testing.T) {
 	p.True("a is back")
 	p.False("two are wanted", maxTwo)
 	p.False("a is unhealthy", fixture.Unhealthy("a"))
-	p.False("a has no WAL sender", fixture.Missing("a"))
+	p.False("a has no WAL sender", fixture.NoSender("a"))
 	p.False("only b can be master", fixture.NeverMaster("a"))
 	p.True("the same, but b lags", fixture.NeverMaster("a"), fixture.AtPosition(1000+detector.MaxCatchUpLag, "m"))
 
@@ -192,7 +192,7 @@ func TestCommitsDoNotWaitForALaggingStandby(t *testing.T) {
 	const far = 1000 + detector.MaxCatchUpLag + 1
 	flushed := func(a, b wal.LSN) fixture.Edit {
 		return func(f *fixture.Cluster) {
-			f.M.Report.XLogPos, f.M.Report.Flushed = far, map[string]wal.LSN{"a": a, "b": b}
+			f.M.Report.XLogPos, f.M.Report.FlushPositions = far, map[string]wal.LSN{"a": a, "b": b}
 		}
 	}
 	overtaken := func(listed, inSync []string) func(*election.Cluster) bool {
@@ -211,7 +211,7 @@ func TestCommitsDoNotWaitForALaggingStandby(t *testing.T) {
 	p = check(t, overtaken(list("a", "b"), list("b")), flushed(1000, far))
 	p.True("b is in sync")
 	p.False("two are required", minTwo)
-	p.False("b has no WAL sender", fixture.Missing("b"))
+	p.False("b has no WAL sender", fixture.NoSender("b"))
 	p.False("b is unhealthy", fixture.Unhealthy("b"))
 
 	check(t, overtaken(list("a", "b"), nil), flushed(1000, far)).False("the first list stays until one is in sync")
@@ -290,7 +290,7 @@ func TestStalledStandbyIsReplacedOnlyByABetterOne(t *testing.T) {
 	p.False("both have stalled", fixture.Flushing(stalled, "b"))
 	p.False("the other one has stalled lately", fixture.Flushing(resumed, "b"))
 	p.False("the other one has no more WAL", fixture.Flushing(cluster.Stage{Backlog: 100}, "b"))
-	p.False("the other one is disconnected", fixture.Missing("b"))
+	p.False("the other one is disconnected", fixture.NoSender("b"))
 	p.True("after failInterval a slow one is better", fixture.Flushing(stuck, "a"), fixture.Flushing(resumed, "b"))
 	p.False("but not one that is stuck too", fixture.Flushing(stuck, "a", "b"))
 

@@ -30,7 +30,7 @@ func degradeDisk(n *Nemesis) (func(), time.Duration) {
 		}
 	}
 
-	state := rng.Pick(n.RNG, cluster.DiskFull, cluster.DiskFailing, cluster.DiskStalled)
+	state := rng.Pick(n.RNG, cluster.DiskFull, cluster.DiskFailing, cluster.DiskHanging)
 	return n.DegradeDisk(keeper, state), n.RNG.Duration(10*time.Second, 90*time.Second)
 }
 
@@ -38,7 +38,7 @@ func degradeDisk(n *Nemesis) (func(), time.Duration) {
 func (n *Nemesis) DegradeDisk(keeper *world.Process, state cluster.DiskState) (repair func()) {
 	repair = func() {}
 	switch state {
-	case cluster.DiskStalled:
+	case cluster.DiskHanging:
 		repair = keeper.Host.Instance.HangDisk()
 	case cluster.DiskFailing:
 		repair = n.BreakPostgres(keeper)

@@ -103,7 +103,7 @@ func (d *damage) inject() (undo func()) {
 		return d.Kill(keeper)
 	case 2:
 		mark(d.useless, d.hung)
-		return d.DegradeDisk(keeper, cluster.DiskStalled)
+		return d.DegradeDisk(keeper, cluster.DiskHanging)
 	case 3:
 		links = append(links, world.NewLink(keeper.Name, world.StoreNode))
 	case 4:

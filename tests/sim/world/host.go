@@ -110,7 +110,7 @@ func (p *Process) measureDisks(begin func(string, postgresql.WriteCounter)) ([]p
 		h.mu.Unlock()
 
 		switch state {
-		case cluster.DiskStalled:
+		case cluster.DiskHanging:
 			select {
 			case <-changed:
 				continue

@@ -54,7 +54,7 @@ func (b legacyReports) Commit(ctx context.Context, conds []kv.Condition, ops []k
 			state.ReceiverUp = false
 			state.ReplayPos = 0
 			state.StartFailures = 0
-			state.Forked = false
+			state.NeedsResync = false
 			state.WALSegmentSize = 0
 		}
 		ops[i].Value = store.Encode(info)
