@@ -187,7 +187,7 @@ const MaxStartFailures = 2
 // RepeatedCrashes is the number of PostgresState.Crashes at which the master is moved (protocol.md F2).
 const RepeatedCrashes = 3
 
-// PostgresState is a keeper's observation of its instance.
+// PostgresState is a keeper's report: the part of its heartbeat that describes its instance.
 type PostgresState struct {
 	UID                 string            `json:"uid,omitempty"`        // DB UID of the data directory
 	Generation          int64             `json:"generation,omitempty"` // applied
@@ -227,7 +227,7 @@ type PostgresState struct {
 	// NoSender lists the followers that have no WAL sender on this primary; DB UIDs.
 	NoSender []string `json:"missing,omitempty"`
 	// Stages has the stages of the WAL that have work or have stalled. Unless the instance is Healthy, it has at most
-	// a StageCommit that is CommitsStalled, or whose commits wait in a queue that advances.
+	// a StageCommit, whose commits have stalled or wait in a queue that advances.
 	Stages Stages `json:"stages,omitempty"`
 	// SamplesTimeOut reports that the instance runs, and is not Healthy because the keeper's queries take too long. It is
 	// informational.

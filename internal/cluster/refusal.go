@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// A SwitchoverRefusal is a reason why the leading sentinel doesn't make a switchover. The leader decides by the same values that
-// it publishes for dry runs and for "stolonctl status".
+// A SwitchoverRefusal is a reason why the leading sentinel doesn't make a switchover. The leader decides by the same
+// values that it publishes for dry runs and for "stolonctl status".
 type SwitchoverRefusal struct {
 	Kind RefusalKind `json:"kind"`
 	Why  string      `json:"reason"`

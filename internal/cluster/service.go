@@ -10,7 +10,7 @@ type Login struct {
 	Failure LoginFailure `json:"failure,omitempty"`
 	// Error is the server's message, or what was observed instead.
 	Error string `json:"error,omitempty"`
-	// TimedOut reports that a LoginFails has had no result. It is informational.
+	// TimedOut reports, for LoginFails, that the login has had no result. It is informational.
 	TimedOut bool `json:"timedOut,omitempty"`
 }
 
@@ -132,7 +132,9 @@ type Stage struct {
 	Error string `json:"error,omitempty"`
 	// AwaitsReplay reports that a StageCommit waits for WAL that its standby has flushed, but not replayed.
 	AwaitsReplay bool `json:"awaitsReplay,omitempty"`
-	// CommitsStalled reports that a test commit confirms the stall of a StageCommit (protocol.md F5).
+	// CommitsStalled is set only on a StageCommit whose State is Stalled. That state is inferred from positions and wait
+	// events, and never causes a failover. CommitsStalled reports that the keeper's test commit has confirmed it, which
+	// can cause one (protocol.md F5).
 	CommitsStalled bool `json:"tested,omitempty"`
 }
 
@@ -161,7 +163,8 @@ func (s Stages) States() Stages {
 	var states Stages
 	for _, stage := range s {
 		if stage.State != Steady {
-			states = append(states, Stage{Kind: stage.Kind, DB: stage.DB, State: stage.State, CommitsStalled: stage.CommitsStalled})
+			state := Stage{Kind: stage.Kind, DB: stage.DB, State: stage.State, CommitsStalled: stage.CommitsStalled}
+			states = append(states, state)
 		}
 	}
 	return states

@@ -194,7 +194,7 @@ func newBuilder(in Input) *builder {
 		Input:    in,
 		settings: in.Data.Cluster.Spec.Settings(),
 		master:   in.Data.Master(),
-		report:   emptyStatus(in),
+		status:   emptyStatus(in),
 	}
 
 	b.readVerdicts()

@@ -34,7 +34,8 @@ type CommitState int
 const (
 	// CommitsUnknown means that there is no evidence: no client commits, and no test is needed, possible or conclusive.
 	CommitsUnknown CommitState = iota
-	// CommitsCompleting means that a client's commit or the last test has completed, and nothing has contradicted that since.
+	// CommitsCompleting means that a client's commit or the last test has completed, and nothing has contradicted that
+	// since.
 	CommitsCompleting
 	// CommitsQueued means that commits wait behind other WAL, which the disk is writing or the standbys are confirming.
 	CommitsQueued
@@ -45,11 +46,12 @@ const (
 // Evidence is what a Watcher has found.
 type Evidence struct {
 	Commits CommitState
-	// Since is when commits have CommitsStalled, or since when they are CommitsQueued. Error is the I/O error of the test, if any.
+	// Since is when commits have CommitsStalled, or since when they are CommitsQueued. Error is the I/O error of the test,
+	// if any.
 	Since mono.Time
 	Error string
-	// Overdue reports that CommitsQueued commits have waited for failInterval. That never counts against the primary, but to
-	// a client it is an outage all the same.
+	// Overdue reports that CommitsQueued commits have waited for failInterval. That never counts against the primary, but
+	// to a client it is an outage all the same.
 	Overdue bool
 	// AwaitsStandby reports that the CommitsStalled test has waited for a standby.
 	AwaitsStandby bool

@@ -87,13 +87,19 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		{"a lock hangs on a slow disk", []symptom{lwLock, awaitsFinalLock, awaitsIO, saturated}, errHangs, 1, CommitsStalled},
 		{"an I/O error, and others flush WAL", []symptom{lwLock, flushes}, postgresql.ErrCommitFailed, 4, CommitsStalled},
 		{"a replay hangs", []symptom{awaitsReplay, confirmsWithoutReplay}, nil, 4, CommitsUnknown},
-		{"a replay hangs, and waits are canceled", []symptom{awaitsReplay, confirmsWithoutReplay, commits}, nil, 4, CommitsUnknown},
+		{
+			"a replay hangs, and waits are canceled", []symptom{awaitsReplay, confirmsWithoutReplay, commits},
+			nil, 4, CommitsUnknown,
+		},
 		{"a replay is slow", []symptom{awaitsReplay, confirmsWithoutReplay, confirms}, nil, 4, CommitsQueued},
 		{"the test is refused", []symptom{lwLock}, errors.New("read-only transaction"), 4, CommitsUnknown},
 		{"an I/O error", []symptom{lwLock, fencedAfter(5 * time.Second)}, postgresql.ErrCommitFailed, 4, CommitsStalled},
 		{"not routed", []symptom{lwLock, fencedAfter(0)}, nil, 0, CommitsUnknown},
 		{"a disk is known to hang", []symptom{lwLock, diskHangs}, nil, 0, CommitsUnknown},
-		{"a standby is missing", []symptom{awaitsStandby, func(in *input) { in.instance.Confirmed = 0 }}, nil, 0, CommitsUnknown},
+		{
+			"a standby is missing", []symptom{awaitsStandby, func(in *input) { in.instance.Confirmed = 0 }},
+			nil, 0, CommitsUnknown,
+		},
 		{"the store is lost", []symptom{noStore}, nil, 1, CommitsCompleting},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

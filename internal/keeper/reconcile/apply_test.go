@@ -327,7 +327,8 @@ func TestCrashesOfAPrimaryAreCounted(t *testing.T) {
 	} {
 		crashes := applyAll(State{}, tt.results...).Crashes
 		if got := crashes.Recent(100); got != tt.want || crashes.RecoveringFromCrash != tt.recovering {
-			t.Errorf("%s: %d crashes, recovering: %t; want %d, %t", name, got, crashes.RecoveringFromCrash, tt.want, tt.recovering)
+			t.Errorf("%s: %d crashes, recovering: %t; want %d, %t",
+				name, got, crashes.RecoveringFromCrash, tt.want, tt.recovering)
 		}
 		if got := crashes.Recent(mono.Time(101 + cluster.Cooldown)); got != 0 {
 			t.Errorf("%s: %d crashes after the cooldown, want 0", name, got)

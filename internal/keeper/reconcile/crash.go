@@ -57,8 +57,8 @@ func (in Input) needsPromotion() bool {
 	return in.Observed.StandbySignal || (in.Observed.InRecovery() && !in.needsCrashRecovery())
 }
 
-// hasCrashedAsPrimary reports whether the data has crashed as a primary, whether or not it has been recovered since. A backup
-// label shows that an operator has rewound or replaced the recorded data.
+// hasCrashedAsPrimary reports whether the data has crashed as a primary, whether or not it has been recovered since. A
+// backup label shows that an operator has rewound or replaced the recorded data.
 func (in Input) hasCrashedAsPrimary() bool {
 	// If an operator has started the primary as a standby, nothing shows that its shutdown was clean.
 	startedAsStandby := in.Stored.RanAsPrimary() && in.Observed.StandbySignal && in.Observed.InRecovery()

@@ -35,7 +35,9 @@ type standbyLoginTester struct {
 }
 
 func newStandbyLoginTester(o *Options) *standbyLoginTester {
-	return &standbyLoginTester{opts: o, wake: mono.NewSignal(), tests: cluster.ConnectionTests{}, failing: map[string]bool{}}
+	return &standbyLoginTester{
+		opts: o, wake: mono.NewSignal(), tests: cluster.ConnectionTests{}, failing: map[string]bool{},
+	}
 }
 
 // ClusterChanged wakes RunConnectionTests.

@@ -140,8 +140,8 @@ func (r *Reporter) foreignData(s snapshot.Snapshot, in reconcile.Input) *cluster
 
 // postgresState returns what is published about the instance.
 func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *cluster.PostgresState {
-	db, report := s.Stored.DB, s.Instance
-	forked := s.State.Refusal.NeedsResyncDB
+	db, observed := s.Stored.DB, s.Instance
+	needsResyncDB := s.State.Refusal.NeedsResyncDB
 	st := &cluster.PostgresState{
 		UID:                 db.UID,
 		Generation:          db.Generation,
@@ -151,7 +151,7 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		StartError:          s.State.StartFailures.LastError,
 		Crashes:             s.State.Crashes.Recent(in.Now),
 		RecoveringFromCrash: s.State.Crashes.RecoveringFromCrash,
-		NeedsResync:         forked != "" && forked == db.UID,
+		NeedsResync:         needsResyncDB != "" && needsResyncDB == db.UID,
 		UnverifiedStandbys:  s.Instance.Unverified,
 	}
 	if login := s.Login(); observed.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
@@ -181,7 +181,7 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 // hasPublishableSample reports whether the last sample describes the DB as it is now. That of an instance that hangs,
 // or that only serves its existing connections, does not.
 func hasPublishableSample(s snapshot.Snapshot, now mono.Time) bool {
-	report := s.Instance
+	observed := s.Instance
 	if !observed.HasSample() || !s.Stored.DB.Holds(observed.DBUID) {
 		return false
 	}
@@ -209,7 +209,7 @@ func isStale(s snapshot.Snapshot, now mono.Time) bool {
 }
 
 func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
-	report, sample := s.Instance, s.Sample()
+	observed, sample := s.Instance, s.Sample()
 
 	st.Generation = observed.Generation
 	st.SystemID = sample.ServerSystemID

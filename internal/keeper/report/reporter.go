@@ -1,5 +1,6 @@
-// Package report tells others about a keeper and its instance: the info in the store with its problems and checkup,
-// the metrics, the health endpoints, and the log lines of 0.17.
+// Package report builds a keeper's report on its instance (cluster.PostgresState) from the monitor's observation, and
+// the heartbeat that carries the report (cluster.KeeperInfo). The same facts feed the metrics, the health endpoints and
+// the log lines of 0.17.
 //
 // It changes neither the instance nor any file. Its interfaces have only methods that read, which internal/archtest
 // checks, and it can't import package execute, because that imports this package to report its progress.

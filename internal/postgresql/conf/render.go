@@ -109,7 +109,8 @@ type Renderer struct {
 	PromotesFromArchive bool
 	// RestoreStalled reports that recovery with the user's restore_command has stalled before the first sample.
 	RestoreStalled bool
-	// CrashedAsPrimary reports that the data has crashed as a primary. Its WAL may end with the checkpoints of its recovery.
+	// CrashedAsPrimary reports that the data has crashed as a primary. Its WAL may end with the checkpoints of its
+	// recovery.
 	CrashedAsPrimary bool
 	// InitParameters are the parameters that the DB's data had when it was initialized or adopted.
 	InitParameters map[string]string
@@ -163,7 +164,9 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	}
 
 	// The recovery in single-user mode ends with a clean shutdown, but the WAL from before the crash stays as it is.
-	return Config{Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode), KeepsHints: r.CrashedAsPrimary}
+	return Config{
+		Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode), KeepsHints: r.CrashedAsPrimary,
+	}
 }
 
 // RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a restart,

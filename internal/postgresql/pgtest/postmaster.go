@@ -33,7 +33,9 @@ func (p Postmaster) ReloadCertificates(context.Context, map[string]string) (bool
 }
 
 // ValidateParameters accepts all parameters.
-func (p Postmaster) ValidateParameters(ctx context.Context, _ map[string]string) (map[string]conf.RejectedValue, error) {
+func (p Postmaster) ValidateParameters(
+	ctx context.Context, _ map[string]string,
+) (map[string]conf.RejectedValue, error) {
 	return nil, ctx.Err()
 }
 

@@ -77,8 +77,8 @@ func (t *Tracker) RequireStopped(operation string) error {
 	return nil
 }
 
-// RecordLoginRefused records whether the server with that postmaster.pid has refused the latest login because it accepts no
-// connections. With restart_after_crash, nothing else shows when a standby recovers from a crash.
+// RecordLoginRefused records whether the server with that postmaster.pid has refused the latest login because it
+// accepts no connections. With restart_after_crash, nothing else shows when a standby recovers from a crash.
 func (t *Tracker) RecordLoginRefused(file PIDFile, refused bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// masterCommitsStalled returns the condition that the master's test commit hangs or fails, and that the standbys are not
-// the cause (protocol.md F5).
+// masterCommitsStalled returns the condition that the master's test commit hangs or fails, and that the standbys are
+// not the cause (protocol.md F5).
 func (j *Judge) masterCommitsStalled() detector.Condition {
 	master := j.Master
 	if !master.Observed.CommitsStalled.Active || !master.Liveness.IsLive() || master.Report == nil {

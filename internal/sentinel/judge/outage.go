@@ -69,7 +69,8 @@ func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
 	recoversInPlace := o == cluster.OutageNotReady || v.Tolerated == RepeatedCrashes
 
 	// These outages end when the delay of their trigger has passed.
-	awaitsReachabilityTrigger := o == cluster.OutageUnreachable && (j.isOn(UnreachableByAll) || j.isOn(UnreachableByProxies))
+	awaitsReachabilityTrigger := o == cluster.OutageUnreachable &&
+		(j.isOn(UnreachableByAll) || j.isOn(UnreachableByProxies))
 	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Keeper.DiskUnwritable.Active && j.isOn(DiskUnwritable)
 	awaitsCommitTrigger := j.masterCommitsStalled().Active
 

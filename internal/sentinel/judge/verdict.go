@@ -352,7 +352,8 @@ func (j *Judge) lacksStandbys() bool {
 
 // noCandidateReachesMaster reports whether no candidate could be the target of a switchover.
 func (j *Judge) noCandidateReachesMaster() bool {
-	return !slices.ContainsFunc(j.Candidates(), func(m *election.Member) bool { return !j.evidence.cannotReachMaster(m.UID) })
+	reachesMaster := func(m *election.Member) bool { return !j.evidence.cannotReachMaster(m.UID) }
+	return !slices.ContainsFunc(j.Candidates(), reachesMaster)
 }
 
 // outlivedMaster reports whether the keeper of m has kept reporting while the master's keeper has not. Otherwise the
