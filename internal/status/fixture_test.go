@@ -83,7 +83,7 @@ func newFixture() *fixture {
 	primary.ReceiverUp = false
 	primary.SynchronousStandbys = []string{"db1"}
 	primary.FlushPositions = map[string]wal.LSN{"db1": position, "db2": position - 16_384}
-	primary.Replayed = map[string]wal.LSN{"db1": position, "db2": position - 20_480}
+	primary.ReplayPositions = map[string]wal.LSN{"db1": position, "db2": position - 20_480}
 
 	set := cd.Cluster.Spec.Settings()
 	for _, db := range cd.DBs {

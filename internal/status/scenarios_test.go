@@ -369,7 +369,7 @@ var scenarios = []struct {
 		primary := s.postgres("keeper0")
 		primary.XLogPos += 700 << 20
 		primary.FlushPositions = map[string]wal.LSN{"db1": primary.XLogPos, "db2": position + 100<<20}
-		primary.Replayed = map[string]wal.LSN{"db1": primary.XLogPos - 40<<20, "db2": position + 99<<20}
+		primary.ReplayPositions = map[string]wal.LSN{"db1": primary.XLogPos - 40<<20, "db2": position + 99<<20}
 		primary.Delays = map[string]cluster.Delay{
 			"db1": {Replay: 3200 * time.Millisecond},
 			"db2": {Flush: 11 * time.Second, Replay: 12 * time.Second},

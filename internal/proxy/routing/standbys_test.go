@@ -53,7 +53,10 @@ func TestStandbys(t *testing.T) {
 	}{
 		{"at the limit", func(pair) {}, standby(100, true)},
 		{"received but not replayed", func(p pair) { p.standby.ReplayPos = 899 }, nil},
-		{"the master knows more", func(p pair) { p.master.Replayed = map[string]wal.LSN{"s": 990} }, standby(10, true)},
+		{
+			"the master knows more", func(p pair) { p.master.ReplayPositions = map[string]wal.LSN{"s": 990} },
+			standby(10, true),
+		},
 		{"newer than the master's report", func(p pair) { p.standby.ReplayPos = 2000 }, standby(0, true)},
 		{"no WAL receiver", func(p pair) { p.standby.ReceiverUp = false }, standby(100, false)},
 		{"no WAL sender", func(p pair) { p.master.NoSender = []string{"s"} }, standby(100, false)},

@@ -93,7 +93,7 @@ func TestElectionWaitsForARecoveringCandidate(t *testing.T) {
 
 func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 	confirmed := func(position wal.LSN) fixture.Edit {
-		return func(f *fixture.Cluster) { f.M.Report.Replayed = map[string]wal.LSN{"b": position} }
+		return func(f *fixture.Cluster) { f.M.Report.ReplayPositions = map[string]wal.LSN{"b": position} }
 	}
 
 	p := fixture.Check(t, compares("a"), fixture.Synchronous, confirmed(1002), fixture.After(receiverTimeout+1))

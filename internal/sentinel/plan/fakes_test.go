@@ -247,7 +247,7 @@ func (k *fakeKeeper) reportStandbys(w *world, db *cluster.DB) {
 		switch standby := w.keeperOf(uid); {
 		case standby == nil:
 		case standby.cloneReplayed != 0:
-			r.Replayed = map[string]wal.LSN{uid: standby.cloneReplayed}
+			r.ReplayPositions = map[string]wal.LSN{uid: standby.cloneReplayed}
 		case standby.dead:
 			r.NoSender = append(r.NoSender, uid)
 		}
