@@ -20,7 +20,7 @@ ARG VERSION=v1.0.0-rc.1
 FROM debian:${DEBIAN}-slim AS version
 ARG PGVERSION
 ARG PGDG_ONLY
-COPY tests/setup/install-postgres /tmp/
+COPY examples/packaging/install-postgres /tmp/
 RUN /tmp/install-postgres "$PGVERSION" check
 
 FROM golang:1.26-bookworm AS build

@@ -25,6 +25,7 @@ jobs:
       - uses: actions/checkout@v4
       - id: pages
         uses: actions/configure-pages@v5
+      - run: apt-get update && apt-get install -y --no-install-recommends mkdocs mkdocs-material python3-pymdownx python3-pygments
       - run: ./build site
         env:
           SITE_URL: ${{ steps.pages.outputs.base_url }}

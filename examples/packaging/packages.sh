@@ -32,9 +32,8 @@ build_packages() {
 	*) die "VERSION=$version is not a valid package version: it must begin with a digit, after an optional 'v'" ;;
 	esac
 	use_newest_go
-	need_tool nfpm github.com/goreleaser/nfpm/v2/cmd/nfpm
-	need_tool go-md2man github.com/cpuguy83/go-md2man/v2
-	need_tool cyclonedx-gomod github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod
+	build_tool "$root/examples/packaging/tools/nfpm" github.com/goreleaser/nfpm/v2/cmd/nfpm
+	build_tool "$root/examples/packaging/tools/go-md2man" github.com/cpuguy83/go-md2man/v2
 
 	# The configuration of nfpm uses the first three. All files get the commit's time.
 	export ARCH PACKAGE_VERSION WORK SOURCE_DATE_EPOCH
@@ -55,15 +54,32 @@ build_packages() {
 		say "building for $ARCH: $2"
 		GOOS=linux GOARCH=$ARCH compile "$WORK/bin"
 		for format in $2; do
-			write_format "$format" "$out"
-		done
-		for program in "${programs[@]}"; do
-			quiet "$tools/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "$version" \
-				-output "$out/$(file_name "$program").cdx.json" "$WORK/bin/$program"
+			case $format in
+			sbom) write_sboms "$out" ;;
+			*) write_format "$format" "$out" ;;
+			esac
 		done
 	done
 	(cd "$out" && LC_ALL=C && sha256sum -- stolon* >SHA256SUMS)
 	say "built $version in bin/packages"
+}
+
+# build_etcd builds the release of etcd that stolon is tested with, for the same architecture as the packages.
+build_etcd() {
+	say "building etcd and etcdctl (the first time, a few minutes)"
+	CGO_ENABLED=0 GOOS=linux go -C examples/packaging/tools/etcd build -trimpath -buildvcs=false -o "$root/bin/etcd" go.etcd.io/etcd/server/v3
+	CGO_ENABLED=0 GOOS=linux go -C examples/packaging/tools/etcdctl build -trimpath -buildvcs=false -o "$root/bin/etcdctl" go.etcd.io/etcd/etcdctl/v3
+	say "built bin/etcd and bin/etcdctl"
+}
+
+# write_sboms lists the modules of each program in $WORK/bin, in the directory $1.
+write_sboms() {
+	local program
+	build_tool "$root/examples/packaging/tools/cyclonedx-gomod" github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod
+	for program in "${programs[@]}"; do
+		quiet "$tools/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "$version" \
+			-output "$1/$(file_name "$program").cdx.json" "$WORK/bin/$program"
+	done
 }
 
 # file_name prints the name of the artifacts of $1, without an extension. It has no "~", which GitHub

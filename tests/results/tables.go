@@ -9,7 +9,7 @@ import (
 type version struct{ name, job string }
 
 // dependencies are the rows of the table in doc/support.md. The job "all" uses the PostgreSQL of Debian 12, and the
-// etcd that tests/setup/tools pins.
+// etcd that examples/packaging/tools pins.
 var dependencies = []struct {
 	name, supported string
 	versions        []version

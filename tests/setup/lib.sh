@@ -3,8 +3,7 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154 # root and self are set by the caller
 
-say() { echo "$self: $*"; }
-die() { echo "$self: $*" >&2; exit 1; }
+. "$root/examples/packaging/lib.sh"
 
 # skip reports that the check $1 is left out for the reason $2. CI must not skip a check, so there it
 # ends the script.
@@ -13,28 +12,7 @@ skip() {
 	say "$1: skipped: $2"
 }
 
-# usage prints the comment at the top of the script $1.
-usage() { sed -n '2,/^set /s/^# \{0,1\}//p' "$1"; }
-
-# quiet runs a command and shows its output only if it fails.
-quiet() {
-	local out
-	out=$("$@" 2>&1) || { echo "$out" >&2; die "failed: $*"; }
-}
-
 as_root() { [ "$(id -u)" = 0 ]; }
-
-# need_go finds a Go that is new enough for go.mod, or exits.
-need_go() {
-	local want have
-	want=$(sed -n 's/^go //p' "$root/go.mod")
-	command -v go >/dev/null || [ ! -x /usr/local/go/bin/go ] || PATH=$PATH:/usr/local/go/bin
-	command -v go >/dev/null || die "Go is not installed; get ${want%.0} or later from https://go.dev/dl"
-	# In the repository Go 1.21 and later fetch the version that go.mod asks for.
-	have=$(cd "$root" && go env GOVERSION 2>/dev/null) || have=$(cd / && GOTOOLCHAIN=local go env GOVERSION)
-	[ "$(printf '%s\n' "$want" "${have#go}" | sort -V | head -n 1)" = "$want" ] ||
-		die "$(command -v go) is ${have:-of an unknown version}, too old; get ${want%.0} or later from https://go.dev/dl"
-}
 
 # find_postgres sets PGBIN to the programs of the newest PostgreSQL that is
 # supported, of Debian's layout or on the PATH.
@@ -54,11 +32,6 @@ find_postgres() {
 	v=$(postgres -V | sed -E 's/[^0-9]*([0-9]+).*/\1/')
 	[ "$v" -ge 13 ] && [ "$v" -le 19 ] || return 1
 	PGBIN=$(dirname "$(command -v initdb)")
-}
-
-# find_mkdocs fails unless Debian's MkDocs is installed, with the theme and the extensions of the site.
-find_mkdocs() {
-	/usr/bin/python3 -c 'import mkdocs.utils, pygments, pymdownx; mkdocs.utils.get_theme_dir("material")' 2>/dev/null
 }
 
 # need installs what is missing of: cc (a C compiler, which the race detector
@@ -145,34 +118,16 @@ find_docker() {
 
 need_docker() { find_docker || die "the Docker engine is unreachable; check 'docker version'"; }
 
-# begin_fetch locks .test, which worktrees may share, and end_fetch unlocks it. Check again what is
-# missing after taking the lock.
-begin_fetch() {
-	mkdir -p "$root/.test"
-	exec 7>"$root/.test/lock"
-	flock 7
-}
-end_fetch() { exec 7>&-; }
+# need_tool builds package $2 of the pinned Go tool $1, which only the tests use, into .test/bin.
+need_tool() { build_tool "$root/tests/setup/tools/$1" "$2"; }
 
-# need_tool builds package $2 of the pinned Go tool $1 into .test/bin.
-need_tool() {
-	local bin=$root/.test/bin/$1 stamp
-	stamp=$(cksum <"$root/tests/setup/tools/$1/go.sum")
-	begin_fetch
-	if [ ! -x "$bin" ] || [ "$(cat "$bin.stamp" 2>/dev/null)" != "$stamp" ]; then
-		say "building $1 into .test/bin (once, a few minutes)"
-		mkdir -p "$root/.test/bin"
-		(cd "$root/tests/setup/tools/$1" && CGO_ENABLED=0 GOOS='' GOARCH='' go build -trimpath -buildvcs=false -o "$bin" "$2")
-		echo "$stamp" >"$bin.stamp"
-	fi
-	end_fetch
-}
+need_etcdctl() { build_tool "$root/examples/packaging/tools/etcdctl" go.etcd.io/etcd/etcdctl/v3; }
 
 # need_etcd builds etcd and sets ETCD_BIN.
 need_etcd() {
 	[ -z "${ETCD_BIN:-}" ] || return 0
 	ETCD_BIN=$root/.test/bin/etcd
-	need_tool etcd go.etcd.io/etcd/server/v3
+	build_tool "$root/examples/packaging/tools/etcd" go.etcd.io/etcd/server/v3
 }
 
 # debian_mirror prints the URL of apt's Debian mirror, or nothing.

@@ -66,6 +66,7 @@ lint_documentation() {
 	say "the tables of results, and the documentation site"
 	quiet go test -vet=off ./tests/results ./tests/bench/chart
 	if find_mkdocs || as_root; then
+		need mkdocs
 		./build site
 	else
 		skip "the documentation site" "MkDocs is not installed; './build site' says what to install"

@@ -190,7 +190,7 @@ func EtcdBinary() (string, error) {
 	}
 	fmt.Fprintf(os.Stderr, "building etcd into %s; set ETCD_BIN to use another\n", bin)
 	build := exec.Command("go", "build", "-o", bin+".new", "go.etcd.io/etcd/server/v3")
-	build.Dir = filepath.Join(repo, "tests", "setup", "tools", "etcd")
+	build.Dir = filepath.Join(repo, "examples", "packaging", "tools", "etcd")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build etcd: %w\n%s", err, out)

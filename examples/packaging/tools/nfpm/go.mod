@@ -1,4 +1,4 @@
-module stolon/tests/setup/tools/nfpm
+module stolon/examples/packaging/tools/nfpm
 
 go 1.26.4
 

@@ -1,4 +1,4 @@
-module stolon/tests/setup/tools/etcd
+module stolon/examples/packaging/tools/etcd
 
 go 1.26.0
 

@@ -1,4 +1,4 @@
-module stolon/tests/setup/tools/go-md2man
+module stolon/examples/packaging/tools/go-md2man
 
 go 1.26.0
 

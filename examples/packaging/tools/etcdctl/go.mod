@@ -1,4 +1,4 @@
-module stolon/tests/setup/tools/etcdctl
+module stolon/examples/packaging/tools/etcdctl
 
 go 1.26.0
 

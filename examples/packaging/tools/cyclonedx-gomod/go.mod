@@ -1,4 +1,4 @@
-module stolon/tests/setup/tools/cyclonedx-gomod
+module stolon/examples/packaging/tools/cyclonedx-gomod
 
 go 1.26.0
 
