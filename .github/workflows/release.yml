@@ -1,5 +1,5 @@
 # Publishes a release for a tag such as v1.0.0-rc.1: the artifacts of "./build release", the images and the chart.
-# The packages and images get attestations of their provenance, which doc/getting-started/install.md verifies.
+# The packages and images get attestations of their provenance, which doc/getting-started/install_by_hand.md verifies.
 name: release
 
 on:

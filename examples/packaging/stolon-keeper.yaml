@@ -12,7 +12,7 @@ description: |
   runs one PostgreSQL instance of a highly available cluster
   The keeper makes its instance a master or a standby, as the sentinels of the
   cluster decide. It needs the programs of PostgreSQL 13 to 19, such as those of the
-  package postgresql-15, and keeps Debian from creating a cluster of its own when that
+  package postgresql-17, and keeps Debian from creating a cluster of its own when that
   is installed later.
 overrides:
   deb:
@@ -20,7 +20,7 @@ overrides:
       - stolonctl (>= ${PACKAGE_VERSION})
       - postgresql-common
     suggests:
-      - postgresql-15
+      - postgresql-17
   rpm:
     depends:
       - stolonctl >= ${PACKAGE_VERSION}
@@ -43,6 +43,12 @@ contents:
     dst: /etc/postgresql-common/createcluster.d/stolon-keeper.conf
     packager: deb
     type: config|noreplace
+    file_info: {mode: 0644}
+  - src: examples/packaging/stolon-psql
+    dst: /usr/bin/stolon-psql
+    file_info: {mode: 0755}
+  - src: examples/packaging/superuser.env
+    dst: /usr/share/stolon/superuser.env
     file_info: {mode: 0644}
   - src: ${WORK}/man/stolon-keeper.1.gz
     dst: /usr/share/man/man1/stolon-keeper.1.gz

@@ -82,8 +82,8 @@ var (
 	etcdPermissionBug = etcdBug{event.Note, "it allows some requests that its users have no permission for"}
 )
 
-// etcdFixes has the releases 3.minor.patch that fixed a bug, the most serious bug first. doc/getting-started/install.md
-// and doc/operations/store.md recommend versions accordingly.
+// etcdFixes has the releases 3.minor.patch that fixed a bug, the most serious bug first. examples/packaging/tools/etcd
+// pins a version accordingly, and doc/operations/store.md recommends versions.
 var etcdFixes = []struct {
 	minor, patch int
 	bug          etcdBug

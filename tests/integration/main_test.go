@@ -18,7 +18,7 @@ func TestMain(m *testing.M) {
 		dashboard:   "examples/monitoring/dashboard.json",
 		storePage:   "doc/operations/store.md",
 		sitesPage:   "doc/operations/sites.md",
-		installPage: "doc/getting-started/install.md",
+		installPage: "doc/getting-started/install_by_hand.md",
 	} {
 		if text, err := os.ReadFile("../../" + file); err == nil {
 			os.Setenv(variable, string(text)) // the tests run elsewhere

@@ -18,7 +18,7 @@ import (
 	"stolon/tests/lib/servers"
 )
 
-// The variables with the texts of doc/operations/sites.md and doc/getting-started/install.md.
+// The variables with the texts of doc/operations/sites.md and doc/getting-started/install_by_hand.md.
 const (
 	sitesPage   = "STOLON_TEST_SITES_PAGE"
 	installPage = "STOLON_TEST_INSTALL_PAGE"
@@ -87,7 +87,7 @@ func TestTwoSitesAsDocumented(t *testing.T) {
 	}
 }
 
-// install makes the certificates as install.md does, and starts site A and the store of site B.
+// install makes the certificates as install_by_hand.md does, and starts site A and the store of site B.
 func (r *sitesReader) install() {
 	for _, block := range pageBlocks(os.Getenv(installPage)) {
 		if strings.Contains(block.commands, "cat >sign") {
@@ -116,7 +116,7 @@ func (r *sitesReader) install() {
 		insert into orders (item, quantity) values ('apples', 1), ('bread', 1), ('cheese', 1), ('dates', 1)`)
 }
 
-// newSite returns a site whose processes are configured as in install.md, but not started.
+// newSite returns a site whose processes are configured as in install_by_hand.md, but not started.
 func (r *sitesReader) newSite(certificates string) *pageSite {
 	s := &pageSite{Cluster: harness.New(r.t), dir: r.t.TempDir()}
 	tls := filepath.Join(s.dir, "tls")

@@ -1,4 +1,4 @@
-# The parts that install a cluster by hand, as doc/getting-started/install.md says, and operate it. Sourced by ./run.
+# The parts that install a cluster by hand, as doc/getting-started/install_by_hand.md says, and operate it. Sourced by ./run.
 # shellcheck shell=bash
 # shellcheck disable=SC2154 # ./run and hosts.sh set them
 # shellcheck disable=SC2317 # within calls the conditions
@@ -8,7 +8,7 @@ install_by_hand() {
 	clean
 	boot db1 db2 db3
 	for host in $hosts; do copy "$host"; done
-	page getting-started/install.md ''
+	page getting-started/install_by_hand.md ''
 	within 120 "three healthy instances" healthy
 	sql db1 "create table t as select 1 as n"
 	[ "$(sql db1 'show unix_socket_directories')" = /var/lib/stolon/sockets,/run/postgresql ] ||
@@ -246,7 +246,7 @@ part_runbook() {
 	boot db3
 	copy db3
 	page operations/runbook.md "Replace a machine"
-	HOSTS=db3 page getting-started/install.md ''
+	HOSTS=db3 page getting-started/install_by_hand.md ''
 	within 120 "the new machine serves" healthy
 
 	echo 'systemctl stop stolon-keeper; mount -t tmpfs -o mode=700,uid=postgres,gid=postgres disk /var/lib/stolon' | on db3
