@@ -73,3 +73,16 @@ STKEEPER_STORE_KEY=keeper.key
 		})
 	}
 }
+
+func TestUnreadableCredentialsSuggestSudo(t *testing.T) {
+	var stderr strings.Builder
+	sys := newFixture(t).system(nil, io.Discard, &stderr)
+	sys.OpenStore = func(*daemon.CommonFlags) (*store.Client, error) {
+		return nil, fmt.Errorf("open stolonctl.key: %w", os.ErrPermission)
+	}
+
+	Run([]string{"status", "--cluster-name=main", "--store-backend=etcdv3"}, sys)
+	if want := "with sudo"; !strings.Contains(stderr.String(), want) {
+		t.Errorf("stolonctl status printed %q, want %q", stderr.String(), want)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"time"
 
@@ -46,12 +47,20 @@ func (e *env) withStore(maxArgs int, run func(e *env, args []string) error) runF
 
 		client, err := e.OpenStore(&e.flags)
 		if err != nil {
-			return &openError{err}
+			return &openError{withPermissionHint(err)}
 		}
 		defer func() { _ = client.Close() }() // the command's result is known by then
 		e.store = client
 		return run(e, args)
 	}
+}
+
+// withPermissionHint adds advice to the error of a user who can't read the credentials for the store.
+func withPermissionHint(err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return fmt.Errorf("%w\nRun stolonctl with sudo, or give it credentials for the store that your user can read", err)
 }
 
 // openError reports that the store's client could not be created.
