@@ -52,7 +52,9 @@ func (p *Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) 
 	p.SelectVersion(major) // the caller may have replaced the data since it last selected a version
 	p.sockets.RemoveStaleLockFiles()
 
-	hints, err := p.dir.PrepareHints(ctx, c)
+	// The caller has recorded the role that c gives the data. So a canceled start still writes c, with standby.signal, or
+	// the data would look as if an operator had promoted it.
+	hints, err := p.dir.PrepareHints(context.WithoutCancel(ctx), c)
 	if err != nil {
 		return err
 	}

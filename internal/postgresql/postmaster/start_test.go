@@ -48,6 +48,24 @@ func TestStandbyDataDoesNotStartAsPrimary(t *testing.T) {
 	}
 }
 
+// The keeper records that a former master's data is a standby's, and then starts it. If the start is canceled at once,
+// as when the successor's promotion ends, data without standby.signal would look as if an operator had promoted it, and
+// would be replaced by a base backup.
+func TestCanceledStartStillWritesStandbySignal(t *testing.T) {
+	o := testutil.Options(t)
+	testutil.DataDir(t, o.DataDir, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	err := newPostmaster(t, o).Start(ctx, conf.Config{Recovery: &conf.Recovery{Standby: true}}, false)
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("Start = %v, want %v", err, context.Canceled)
+	}
+	if !testutil.Exists(filepath.Join(o.DataDir, "standby.signal")) {
+		t.Error("standby.signal is missing")
+	}
+}
+
 // A restore_command must not fail to write its messages because the keeper was killed:
 // PostgreSQL would take that for the end of the archive.
 func TestRecoveryOutputIsNotCaptured(t *testing.T) {
