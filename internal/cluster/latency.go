@@ -38,9 +38,9 @@ type Traffic struct {
 	Duration time.Duration `json:"duration,omitempty"`
 	// Segments counts the sent segments with data, including retransmissions.
 	Segments uint32 `json:"segments,omitempty"`
-	// Lost counts the signs of a lost segment in either direction: retransmissions, and segments of the standby that have
-	// arrived out of order. A master that only fails to receive packets retransmits few, because later ones acknowledge
-	// its data too.
+	// Lost counts the signs of a lost segment in either direction: retransmissions that the standby has not reported as
+	// duplicates, and segments of the standby that have arrived out of order. A master that only fails to receive packets
+	// retransmits few, because later ones acknowledge its data too.
 	Lost uint32 `json:"lost,omitempty"`
 	// Bytes is the data that the standby's kernel has acknowledged.
 	Bytes uint64 `json:"bytes,omitempty"`
@@ -52,7 +52,7 @@ type Traffic struct {
 func (t Traffic) Since(earlier Traffic, elapsed time.Duration) Traffic {
 	t.Duration = elapsed
 	t.Segments -= earlier.Segments
-	t.Lost -= earlier.Lost
+	t.Lost -= min(t.Lost, earlier.Lost) // a retransmission may have turned out to be needless since
 	t.Bytes -= earlier.Bytes
 	return t
 }

@@ -40,18 +40,26 @@ func TCPTraffic(pids []int) (map[int]cluster.Traffic, error) {
 	traffic := map[int]cluster.Traffic{}
 	record := func(inode uint32, info unix.TCPInfo) {
 		if pid, ok := owners[fmt.Sprintf("socket:[%d]", inode)]; ok {
-			traffic[pid] = cluster.Traffic{
-				Segments:  info.Data_segs_out,
-				Lost:      info.Total_retrans + info.Rcv_ooopack,
-				Bytes:     info.Bytes_acked,
-				RoundTrip: time.Duration(info.Rtt) * time.Microsecond,
-			}
+			traffic[pid] = trafficOf(info)
 		}
 	}
 	if err := errors.Join(listConnections(unix.AF_INET, record), listConnections(unix.AF_INET6, record)); err != nil {
 		return traffic, fmt.Errorf("list the TCP connections: %w", err)
 	}
 	return traffic, nil
+}
+
+// trafficOf converts the kernel's counters. While a standby waits for its disk and doesn't read, its kernel delays
+// acknowledgements, and TCP retransmits up to a third of the segments although none was lost. The receiver reports each
+// such duplicate (RFC 2883), so those retransmissions don't count.
+func trafficOf(info unix.TCPInfo) cluster.Traffic {
+	needless := min(info.Dsack_dups, info.Total_retrans)
+	return cluster.Traffic{
+		Segments:  info.Data_segs_out,
+		Lost:      info.Total_retrans - needless + info.Rcv_ooopack,
+		Bytes:     info.Bytes_acked,
+		RoundTrip: time.Duration(info.Rtt) * time.Microsecond,
+	}
 }
 
 // listConnections calls visit for each established TCP connection of an address family, as "ss -ti" lists them.

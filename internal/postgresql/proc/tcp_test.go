@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 func TestTCPTrafficIsThatOfTheProcess(t *testing.T) {
@@ -48,7 +50,24 @@ func TestTCPTrafficIsThatOfTheProcess(t *testing.T) {
 	defer func() { _ = owner.Process.Kill(); _ = owner.Wait() }()
 
 	traffic, err := TCPTraffic([]int{owner.Process.Pid})
-	if got := traffic[owner.Process.Pid]; err != nil || got.Segments-got.Lost != segments || got.RoundTrip == 0 {
-		t.Errorf("TCPTraffic = %+v, %v, want %d segments and a round trip", traffic, err, segments)
+	if got := traffic[owner.Process.Pid]; err != nil || got.Segments < segments || got.Lost != 0 || got.RoundTrip == 0 {
+		t.Errorf("TCPTraffic = %+v, %v, want %d segments, no loss and a round trip", traffic, err, segments)
+	}
+}
+
+func TestNeedlessRetransmissionsAreNoLoss(t *testing.T) {
+	for name, tt := range map[string]struct {
+		info unix.TCPInfo
+		want uint32
+	}{
+		// Counted on a loopback connection whose receiver paused for up to a second after each read.
+		"a slow receiver":           {unix.TCPInfo{Data_segs_out: 97, Total_retrans: 11, Dsack_dups: 11}, 0},
+		"outbound loss":             {unix.TCPInfo{Data_segs_out: 97, Total_retrans: 11, Dsack_dups: 1}, 10},
+		"inbound loss":              {unix.TCPInfo{Data_segs_out: 97, Total_retrans: 2, Dsack_dups: 2, Rcv_ooopack: 9}, 9},
+		"a network that duplicates": {unix.TCPInfo{Data_segs_out: 97, Dsack_dups: 5}, 0},
+	} {
+		if got := trafficOf(tt.info).Lost; got != tt.want {
+			t.Errorf("%s: Lost = %d, want %d", name, got, tt.want)
+		}
 	}
 }
