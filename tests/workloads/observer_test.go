@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/status/live"
@@ -133,7 +134,12 @@ func (o *observer) inspectProcesses() {
 func (o *observer) inspectStatus(snapshot live.Snapshot) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.service.reports = append(o.service.reports, statusSample{at: time.Now(), Status: snapshot.Status})
+
+	sample := statusSample{at: time.Now(), Status: snapshot.Status}
+	if master := snapshot.State.Keepers[snapshot.Status.Master].PostgresState; master != nil {
+		sample.commitStage = master.Stages.Get(cluster.StageCommit)
+	}
+	o.service.reports = append(o.service.reports, sample)
 
 	for _, entry := range snapshot.State.History() {
 		if entry.Time.Before(o.began) {

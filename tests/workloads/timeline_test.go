@@ -39,6 +39,7 @@ type timeline struct {
 type statusSample struct {
 	at time.Time
 	status.Status
+	commitStage cluster.Stage // as the master's keeper reports it
 }
 
 func (s statusSample) showsOutage() bool {
@@ -72,7 +73,8 @@ func (l timeline) findings() (found []finding) {
 		waited := r.at.Sub(lastCommit)
 		isReported := outageShownAt.After(lastCommit) || (slownessShownAt.After(lastCommit) && waited < maxSlowCommit)
 		if isWriting && waited > harness.MaxUnreportedOutage && !isReported {
-			add(unreportedOutage, r, fmt.Sprintf("no commit since %s: %s", clock(lastCommit), r.Summary))
+			add(unreportedOutage, r, fmt.Sprintf("no commit since %s: %s The commit stage is %+v",
+				clock(lastCommit), r.Summary, r.commitStage))
 		}
 		if advice := harmfulAdviceIn(r.Status); advice != "" {
 			add(harmfulAdvice, r, advice)
