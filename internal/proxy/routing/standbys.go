@@ -7,19 +7,21 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
 )
 
 // Standby is a standby that may have sessions of the read-only port.
 type Standby struct {
-	Keeper  string // its UID
-	Address string // host:port as advertised
-	Zone    string
-	Lag     uint64 // bytes of the master's WAL that it has not replayed
+	Keeper   string // its UID
+	Address  string // host:port as advertised
+	Zone     string
+	Lag      uint64 // bytes of the master's WAL that it has not replayed
+	Replayed wal.LSN
 	// Streaming means that the standby may get new clients. A standby that isn't streaming keeps its sessions, so that
 	// the sessions outlast a change of master or a bulk load.
 	Streaming bool
-	// UnusableSince is the time since which the standby has lagged too much or not been reported as healthy, and
-	// FirstReport the InfoUID of its keeper at that time. Both are zero otherwise.
+	// UnusableSince is the time since which the standby has not been reported as healthy, or has lagged too much without
+	// working on its backlog. FirstReport is the InfoUID of its keeper at that time. Both are zero otherwise.
 	UnusableSince mono.Time
 	FirstReport   string
 }
@@ -56,24 +58,41 @@ func Standbys(
 			Address:   net.JoinHostPort(db.Status.ListenAddress, db.Status.Port),
 			Zone:      info.Zone,
 			Lag:       uint64(end - min(replayed, end)),
+			Replayed:  replayed,
 			Streaming: receives && follows(db, master) && !isLostBy(masterState, uid),
 		}
-		if standby.Lag > maxLag || !state.Healthy || state.LoginsBlocked {
-			i := slices.IndexFunc(previous, func(s Standby) bool { return s.Keeper == standby.Keeper })
-			if i < 0 {
-				continue
-			}
-			standby.Streaming = false
-			standby.UnusableSince = cmp.Or(previous[i].UnusableSince, now)
-			standby.FirstReport = cmp.Or(previous[i].FirstReport, info.InfoUID)
-			overdue := now.Sub(standby.UnusableSince) >= cd.Cluster.Spec.Settings().FailInterval.Duration
-			if overdue && info.InfoUID != standby.FirstReport {
-				continue
-			}
+		isHealthy := state.Healthy && !state.LoginsBlocked
+		if isHealthy && standby.Lag <= maxLag {
+			standbys = append(standbys, standby)
+			continue
 		}
-		standbys = append(standbys, standby)
+
+		// The standby gets no new clients. What remains to decide is whether it keeps those that it has.
+		i := slices.IndexFunc(previous, func(s Standby) bool { return s.Keeper == standby.Keeper })
+		if i < 0 {
+			continue
+		}
+		standby.Streaming = false
+		if isHealthy && worksOnBacklog(state, replayed > previous[i].Replayed) {
+			standbys = append(standbys, standby)
+			continue
+		}
+
+		standby.UnusableSince = cmp.Or(previous[i].UnusableSince, now)
+		standby.FirstReport = cmp.Or(previous[i].FirstReport, info.InfoUID)
+		overdue := now.Sub(standby.UnusableSince) >= cd.Cluster.Spec.Settings().FailInterval.Duration
+		if !overdue || info.InfoUID == standby.FirstReport {
+			standbys = append(standbys, standby)
+		}
 	}
 	return standbys
+}
+
+// worksOnBacklog reports whether a lagging standby replays as fast as it can, as during a bulk load. Its replay may also
+// wait for the disk, or for a query, which PostgreSQL cancels after max_standby_streaming_delay.
+func worksOnBacklog(state cluster.PostgresState, hasAdvanced bool) bool {
+	cause := state.Stages.Get(cluster.StageReplay).Cause
+	return hasAdvanced || cause == cluster.WaitsForDisk || cause == cluster.ReplayConflict
 }
 
 // stateOf returns what the DB's keeper reports about it. It is zero if there is no such report.

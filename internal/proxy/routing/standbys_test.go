@@ -77,13 +77,17 @@ func TestStandbys(t *testing.T) {
 	} {
 		p := newPair()
 		tt.change(p)
-		if got := Standbys(p.cd, p.keepers, 100, nil, 1); !slices.Equal(got, tt.want) {
+		got := Standbys(p.cd, p.keepers, 100, nil, 1)
+		for i := range got {
+			got[i].Replayed = 0 // Lag is derived from it
+		}
+		if !slices.Equal(got, tt.want) {
 			t.Errorf("%s: Standbys() = %+v, want %+v", tt.name, got, tt.want)
 		}
 	}
 }
 
-func TestStandbyKeepsItsSessionsUnlessItsLagPersists(t *testing.T) {
+func TestStandbyLosesItsSessionsIfItLagsAndDoesNotReplay(t *testing.T) {
 	p := newPair()
 	var standbys []Standby
 	for _, step := range []struct {
@@ -105,6 +109,40 @@ func TestStandbyKeepsItsSessionsUnlessItsLagPersists(t *testing.T) {
 		standbys = Standbys(p.cd, p.keepers, 100, standbys, mono.Time(step.second*time.Second))
 		if kept := len(standbys) == 1; kept != step.sessions || (kept && standbys[0].Streaming != step.newly) {
 			t.Errorf("Standbys() = %+v, want %+v", standbys, step)
+		}
+	}
+}
+
+// Lag is what a bulk load does to a healthy standby, and must not end the reports that run there.
+func TestLaggingStandbyKeepsItsSessionsWhileItsReplayWorks(t *testing.T) {
+	waitsFor := func(cause cluster.StallCause) func(pair) {
+		return func(p pair) { p.standby.Stages = cluster.Stages{{Kind: cluster.StageReplay, Cause: cause}} }
+	}
+	for _, tt := range []struct {
+		name   string
+		change func(pair)
+		kept   bool
+	}{
+		{"replay advances", func(p pair) { p.standby.ReplayPos++ }, true},
+		{"replay waits for the disk", waitsFor(cluster.WaitsForDisk), true},
+		{"replay waits for a query", waitsFor(cluster.ReplayConflict), true},
+		{"replay is paused", waitsFor(cluster.ReplayPaused), false},
+		{"replay hangs", waitsFor(""), false},
+		{"replay advances, but the standby is unhealthy", func(p pair) {
+			p.standby.ReplayPos++
+			p.standby.Healthy = false
+		}, false},
+	} {
+		p := newPair()
+		standbys := Standbys(p.cd, p.keepers, 100, nil, 1)
+		p.master.XLogPos = 5000
+		for elapsed := 5 * time.Second; elapsed <= time.Minute; elapsed += 5 * time.Second {
+			tt.change(p)
+			p.report(elapsed.String())
+			standbys = Standbys(p.cd, p.keepers, 100, standbys, mono.Time(elapsed))
+		}
+		if kept := len(standbys) == 1; kept != tt.kept || (kept && standbys[0].Streaming) {
+			t.Errorf("%s: Standbys() = %+v, want no new clients, and sessions kept = %t", tt.name, standbys, tt.kept)
 		}
 	}
 }
