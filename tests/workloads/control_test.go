@@ -84,7 +84,7 @@ func TestObserverComparesTheStatusWithCommits(t *testing.T) {
 		{"advice to fail over", 10, advising(event.Action{Command: "stolonctl failkeeper a"}), []findingKind{harmfulAdvice}},
 		{"a last resort", 10, advising(event.Action{LastResort: true}), []findingKind{harmfulAdvice}},
 	} {
-		l := timeline{began: began, hasWriter: true, reports: []statusSample{{at: at(30), Report: tt.report}}}
+		l := timeline{began: began, hasWriter: true, reports: []statusSample{{at: at(30), Status: tt.report}}}
 		for second := range 50 {
 			if second <= 10 || second >= tt.pauseEndsAt {
 				l.commits = append(l.commits, at(second))
