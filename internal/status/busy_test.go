@@ -45,12 +45,18 @@ func TestBusyInstanceIsNotAdvisedToBeReplaced(t *testing.T) {
 			loginsQueue(cluster.Probe{DB: "db0", Result: cluster.ProbeAdmitted}), nil, false,
 		},
 		"but not if the probe fails": {
-			loginsQueue(cluster.Probe{DB: "db0", Result: cluster.ProbeFailed}), []event.Code{event.MasterUnreachable}, true,
+			loginsQueue(cluster.Probe{DB: "db0", Result: cluster.ProbeFailed}), []event.Code{event.MasterUnreachable}, false,
 		},
 		"nor if the next probe hangs": {
 			loginsQueue(cluster.Probe{DB: "db0", Result: cluster.ProbeAdmitted, Age: time.Minute}),
-			[]event.Code{event.MasterUnreachable}, true,
+			[]event.Code{event.MasterUnreachable}, false,
 		},
+		"the proxies can't connect": {func(s *fixture) {
+			for uid, p := range s.Proxies {
+				p.Unreachable = "db0"
+				s.Proxies[uid] = p
+			}
+		}, []event.Code{event.MasterUnreachable}, true},
 	} {
 		s := newFixture()
 		tt.setup(s)

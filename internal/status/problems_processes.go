@@ -45,7 +45,13 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 	}
 	proxies := plural(len(failing), "Proxy ", "Proxies ") + commaList(failing)
 	p := event.MasterUnreachable.Problem(proxies, master.UID, master.Address)
-	p.Remedy = append(p.Remedy, b.failMaster("replace the master now, if its machine is unreachable")...)
+
+	// A master that accepts the proxies' connections is not cut off. It may be overloaded, and the load would move to its
+	// successor. If it hangs instead, the sentinel replaces it.
+	cannotConnect := func(proxy string) bool { return b.Proxies[proxy].Unanswered != b.master.UID }
+	if slices.ContainsFunc(failing, cannotConnect) {
+		p.Remedy = append(p.Remedy, b.failMaster("replace the master now, if its machine is unreachable")...)
+	}
 	return []event.Problem{p}
 }
 
