@@ -1,4 +1,4 @@
-# Every suite of ./test, each night and before a release. The jobs and their seeds are defined in ./test.
+# Every suite of ./test, each night and before a release. The jobs and their seeds are defined in tests/ci/jobs.sh.
 name: scheduled
 
 on:

@@ -31,7 +31,7 @@ type job struct {
 type jobList []*job
 
 var (
-	// jobEntry matches an element of scheduled_jobs in ./test.
+	// jobEntry matches an element of scheduled_jobs in jobsScript.
 	jobEntry = regexp.MustCompile(`"(\w+): (.*)"`)
 
 	// resultLine matches a line of results.txt.
@@ -39,7 +39,7 @@ var (
 		`(?P<date>\d{4}-\d\d-\d\d) (?P<commit>[0-9a-f]{7,}(?:\.dirty)?))(?: (?P<note>[^|]*))?$`)
 )
 
-// scheduledJobs returns the jobs that the text of ./test lists, without results.
+// scheduledJobs returns the jobs that the text of jobsScript lists, without results.
 func scheduledJobs(script string) jobList {
 	_, list, _ := strings.Cut(script, "\nscheduled_jobs=(\n")
 	list, _, _ = strings.Cut(list, "\n)\n")

@@ -18,7 +18,7 @@ import (
 
 const (
 	resultsFile = "tests/results/results.txt"
-	testScript  = "test"
+	jobsScript  = "tests/ci/jobs.sh"
 )
 
 // A section is a generated part of a page.
@@ -58,7 +58,7 @@ func run(newLine string) error {
 
 // render returns the generated sections for the text of results.txt.
 func render(text string) ([]section, error) {
-	script, err := os.ReadFile(testScript)
+	script, err := os.ReadFile(jobsScript)
 	if err != nil {
 		return nil, err
 	}

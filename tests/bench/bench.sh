@@ -1,0 +1,52 @@
+# The benchmark, "./test bench". Sourced by ./test.
+# shellcheck shell=bash
+
+# The rows of the benchmark, as arguments of "./test measure". Those of the README's chart come first.
+bench_rows=(
+	"-system "{stolon,patroni,patroni-fastest}" -sync -fault "{switchover,kill-master-postgres,kill-master,silent-master,power-cut}
+	"-system "{stolon,patroni,patroni-quorum}" -sync -fault slow-sync-standby"
+	"-system stolon -fault "{kill-master,silent-master}
+	"-system stolon -sync -fault "{silent-sync-standby,freeze-store,drop-master-port}
+	"-system stolon -sync -fault "{bulk-kill-master,boundary-kill-master,lagging-switchover}
+	"-system stolon -sync -proxies 60 -fault "{kill-master,switchover}
+	"-system stolon -sync -in-use -fault kill-master,switchover"
+)
+
+list_bench_rows() { printf '%s\n' "${bench_rows[@]}" | grep -E -e "${1:-.}"; }
+
+# bench measures the rows that match the regular expression $1. It records each of them at once in
+# tests/bench/results.txt, the table and the chart. An incomplete row keeps its old result, and doesn't stop the rest.
+bench() {
+	local rows row setup log failed=()
+	if [ "${1:-}" = -l ]; then
+		list_bench_rows "${2:-}"
+		return
+	fi
+	mapfile -t rows < <(list_bench_rows "${1:-}")
+	[ ${#rows[@]} -gt 0 ] || die "bench: no row matches '$1'; './test bench -l' lists them"
+	[[ ${rows[*]} != *power-cut* ]] || as_root || die "bench: the power cut requires root"
+	need postgres
+	need_etcd
+	need_patroni
+
+	export STOLON_TEST_SCRATCH=${STOLON_TEST_SCRATCH:-/var/tmp} # -disk verifies it
+	setup="Measured in $(LC_ALL=C date +'%B %Y') on $(nproc) cores and one disk"
+	setup+=" ($(df --output=fstype "$STOLON_TEST_SCRATCH" | tail -n 1), fsync on), with PostgreSQL $(postgres_major),"
+	setup+=" etcd $("$ETCD_BIN" --version | sed -n '1s/.* //p') and Patroni $(patroni --version | sed 's/.* //')."
+
+	log=$(mktemp /tmp/stolon-bench.XXXXXX)
+	set -o pipefail
+	trap 'exit 130' INT TERM
+	for row in "${rows[@]}"; do
+		say "measuring $row"
+		# shellcheck disable=SC2086 # several flags
+		inject_faults measure -disk -n 5 $row | tee "$log" || failed+=("$row")
+		if grep -q ': n ' "$log"; then # also if the row has failed because commits were lost
+			{ echo "# $setup" && grep ': n ' "$log"; } | go run ./tests/bench/chart /dev/stdin
+		fi
+	done
+	rm "$log"
+
+	say "measured in $SECONDS s; 'git diff' shows the new table"
+	[ ${#failed[@]} = 0 ] || die "bench: some rows failed; repeat them with: ./test bench '($(IFS='|' && echo "${failed[*]}"))\$'"
+}
