@@ -3,6 +3,9 @@
 package integration
 
 import (
+	"os"
+	"path/filepath"
+	"regexp"
 	"testing"
 	"time"
 
@@ -196,4 +199,67 @@ func rejectable(t *testing.T) (*harness.Cluster, relay) {
 	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication where state = 'streaming'", "1")
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
 	return c, relays[master.UID]
+}
+
+// PostgreSQL dies and can't be restarted. The failover happens long before failInterval, and loses
+// nothing with synchronous replication.
+func TestFastFailoverWhenMasterFailsToStart(t *testing.T) {
+	t.Parallel()
+	type deed func(*testing.T, *harness.Cluster, *harness.Keeper)
+	for name, tt := range map[string]struct{ spoil deed }{
+		"WAL": {spoil: func(t *testing.T, _ *harness.Cluster, k *harness.Keeper) {
+			segments, err := filepath.Glob(filepath.Join(k.PGDir(), "pg_wal", "0*"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, s := range segments {
+				if err := os.Remove(s); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}},
+		"control file": {
+			spoil: func(t *testing.T, _ *harness.Cluster, k *harness.Keeper) {
+				if err := os.WriteFile(filepath.Join(k.PGDir(), "global", "pg_control"), make([]byte, 8192), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := harness.Start(t, harness.Options{
+				Keepers: 3,
+				Proxies: 1,
+				// With fastFailover the crash itself could cause the failover.
+				Spec: harness.FastSpec(harness.Spec{
+					"synchronousReplication": true, "failInterval": "120s", "fastFailover": false,
+				}),
+			})
+			c.AwaitSynchronous(waitTimeout)
+			master, _ := c.Roles()
+			w := harness.StartWriter(c.Proxies[0].SQL())
+			w.AwaitRows(t, waitTimeout, 20)
+			tt.spoil(t, c, master) // first: it would be started again in a moment
+			at := time.Now()
+			master.KillPostgres()
+			now := c.AwaitNewMaster(waitTimeout, master)
+			w.AwaitRowsSince(t, waitTimeout, at, 20)
+			c.WantExplained(
+				t,
+				w,
+				at,
+				master,
+				now,
+				"the master's PostgreSQL does not start",
+				"PostgreSQL had failed to start",
+				"No acknowledged commit.",
+			)
+			if text := c.Ctl("history", "--explain", "1"); regexp.MustCompile(`start\s+1\s+times`).MatchString(text) {
+				t.Errorf("the master was replaced after one failed start, want at least two:\n%s", text)
+			}
+			w.WantAll(t, c.Proxies[0].SQL())
+			c.AwaitHealthy(2*waitTimeout, 3)
+		})
+	}
 }

@@ -8,8 +8,10 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -221,4 +223,56 @@ func fill(t *testing.T, pipe *os.File) {
 			size /= 2
 		}
 	}
+}
+
+// The configuration is one for Patroni: HAProxy connects to PostgreSQL, and checks one HTTP port on each host.
+func TestHAProxyFollowsTheKeepersEndpoints(t *testing.T) {
+	t.Parallel()
+	var lines string
+	c := harness.Start(t, harness.Options{Keepers: 2, Keeper: func(k *harness.Keeper) {
+		port := servers.Port(t)
+		k.Flags = append(k.Flags, fmt.Sprint("--metrics-listen-address=127.0.0.1:", port))
+		lines += fmt.Sprintf("  server %s 127.0.0.1:%s check port %d\n", k.UID, k.Port, port)
+	}})
+	master, standbys := c.Roles()
+
+	config := "defaults\n  timeout connect 4s\n  timeout client 1m\n  timeout server 1m\n" +
+		"  default-server inter 200ms fall 3 rise 2 on-marked-down shutdown-sessions\n"
+	listen := func(name, path string) harness.Server {
+		s := master.SQL()
+		s.Port = strconv.Itoa(servers.Port(t))
+		config += fmt.Sprintf("listen %s\n  bind 127.0.0.1:%s\n  option httpchk %s\n  http-check expect status 200\n%s",
+			name, s.Port, path, lines)
+		return s
+	}
+	primary, replica := listen("primary", "/primary"), listen("replica", "/replica?lag=1MB")
+	path := filepath.Join(t.TempDir(), "haproxy.cfg")
+	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	haproxy := exec.CommandContext(t.Context(), "/usr/sbin/haproxy", "-db", "-f", path)
+	if err := haproxy.Start(); err != nil {
+		t.Fatalf("%v; install Debian's package haproxy", err)
+	}
+	t.Cleanup(func() { _ = haproxy.Wait() })
+
+	// HAProxy takes turns among the servers that are up.
+	awaitOnly := func(s harness.Server, want string) {
+		t.Helper()
+		harness.Await(t, waitTimeout, fmt.Sprintf("HAProxy's port %s leads only to %q", s.Port, want), func() (string, bool) {
+			first, _ := s.Try(waitTimeout, "select inet_server_port()")
+			second, _ := s.Try(waitTimeout, "select inet_server_port()")
+			return first + " " + second, first == want && second == want
+		})
+	}
+	awaitOnly(primary, master.Port)
+	awaitOnly(replica, standbys[0].Port)
+
+	c.Ctl("switchover", "--yes")
+	awaitOnly(primary, standbys[0].Port)
+	awaitOnly(replica, master.Port)
+
+	master.SQL().Query("select pg_wal_replay_pause()")
+	primary.Query("create table filler as select generate_series(1, 100000)")
+	awaitOnly(replica, "")
 }

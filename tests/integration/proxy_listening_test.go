@@ -8,6 +8,8 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -316,5 +318,33 @@ func (c *client) awaitDisconnect(d time.Duration) {
 	_, err := c.read.ReadByte()
 	if err, ok := err.(net.Error); err == nil || ok && err.Timeout() {
 		c.t.Fatalf("not cut within %s: %v", d, err)
+	}
+}
+
+func TestProxyLimitsAndLogsClientsAndShutsDownGracefully(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1})
+	proxy := c.Proxies[0]
+	url := restartWithHTTP(t, proxy,
+		"--allowed-networks=127.0.0.1", "--max-connections-per-source=1",
+		"--log-connections=true", "--shutdown-timeout=1h")
+
+	session := pinSession(t, proxy.SQL())
+	proxy.WantLog(`"source": "127.0.0.1:` + session.value(t, "inet_client_port()"))
+	if err := proxy.SQL().Connect(waitTimeout); err == nil || !strings.Contains(err.Error(), "too many clients from") {
+		t.Errorf("a source above its limit gets %v, want an error", err)
+	}
+
+	if err := unix.Kill(proxy.PID(), unix.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	awaitHTTPStatus(t, url+"/readyz", http.StatusServiceUnavailable)
+	awaitHTTPStatus(t, url+"/primary", http.StatusServiceUnavailable)
+	if got := session.value(t, "1"); got != "1" {
+		t.Errorf("during the shutdown the session returns %s, want 1", got)
+	}
+	session.value(t, "pg_terminate_backend(pg_backend_pid())") // the driver closes the connection
+	if code := proxy.AwaitExit(waitTimeout); code != 0 {
+		t.Errorf("after its last client the proxy exits with %d, want 0", code)
 	}
 }

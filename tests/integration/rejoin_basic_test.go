@@ -205,3 +205,24 @@ func linkDataDir(t *testing.T, k *harness.Keeper) {
 		t.Fatal(err)
 	}
 }
+
+// The old master returns after a failover and becomes a standby with all rows (HA-5).
+func TestOldMasterReturns(t *testing.T) {
+	forEachVariant(t, rejoining, 2, nil, func(c scenario, v variant) {
+		master, standbys := c.Roles()
+		c.insert(1)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
+		master.KillBoth()
+		c.AwaitMaster(waitTimeout, standbys[0])
+		want := "1 3"
+		if v.mayWriteAlone() {
+			c.insert(2)
+			want = "1 2 3"
+		}
+		master.Start()
+		c.AwaitHealthy(2*waitTimeout, 2)
+		c.insert(3)
+		c.awaitRows(master, want)
+		master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "true")
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -161,4 +162,106 @@ func TestKeepersRestartWithoutATurnUnderALeaderOf017(t *testing.T) {
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(waitTimeout, "show max_files_per_process", "900")
 	}
+}
+
+// The setting automaticPgRestart decides whether a parameter that needs a restart gets one (CFG-6).
+func TestAutomaticRestart(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
+		"automaticPgRestart": true, "pgParameters": harness.Parameters(map[string]string{"max_connections": "100"})})})
+	k := c.Keepers[0]
+	k.SQL().AwaitQuery(waitTimeout, "show max_connections", "100")
+	c.Patch(`{"pgParameters":{"max_connections":"150"}}`)
+	k.SQL().AwaitQuery(20*time.Second, "show max_connections", "150")
+	c.Patch(`{"automaticPgRestart":false}`)
+	c.Patch(`{"pgParameters":{"max_connections":"200"}}`)
+	k.SQL().AwaitQuery(waitTimeout, "select pending_restart from pg_settings where name = 'max_connections'", "true")
+	harness.Consistently(t, 10*time.Second, "max_connections is 150", func() (string, bool) {
+		got, err := k.SQL().Try(5*time.Second, "show max_connections")
+		return fmt.Sprint(got, err), got == "150"
+	})
+}
+
+// A standby can't run with a lower max_connections than its master. So a higher value is applied to
+// the standbys first and a lower one to the master first, and no standby stops (CFG-6, defect 94).
+func TestRollingRestartOrder(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"automaticPgRestart": true,
+		"failInterval":       "20s",
+		"pgParameters":       harness.Parameters(map[string]string{"max_connections": "100"}),
+	})})
+	master, _ := c.Roles()
+	started := func(k *harness.Keeper) string {
+		return k.SQL().Query("select extract(epoch from pg_postmaster_start_time())::numeric(20,3)")
+	}
+	for _, step := range []struct {
+		connections, workers string
+		masterFirst          bool
+	}{{"150", "8", false}, {"120", "8", true}, {"100", "12", true}} {
+		c.Patch(
+			fmt.Sprintf(`{"pgParameters":{"max_connections":%q,"max_worker_processes":%q}}`, step.connections, step.workers),
+		)
+		for _, k := range c.Keepers {
+			k.SQL().AwaitQuery(4*waitTimeout,
+				"select current_setting('max_connections'), current_setting('max_worker_processes')",
+				step.connections+"|"+step.workers)
+		}
+		c.AwaitHealthy(2*waitTimeout, 3)
+		for _, k := range c.Keepers {
+			if k != master && (started(master) < started(k)) != step.masterFirst {
+				t.Errorf("max_connections %s: master started at %s, %s at %s", step.connections, started(master), k.UID, started(k))
+			}
+		}
+	}
+	for _, k := range c.Keepers {
+		if k.Logged(0, "failed to start postgres") {
+			t.Errorf("%s was kept from starting by its settings", k.UID)
+		}
+	}
+	c.AwaitMaster(waitTimeout, master)
+
+	// Restarts that were pending when automaticPgRestart is enabled are rolled out too.
+	c.Patch(`{"automaticPgRestart":false}`)
+	c.Patch(`{"pgParameters":{"max_connections":"130"}}`)
+	for _, k := range c.Keepers {
+		k.SQL().AwaitQuery(2*waitTimeout, "select pending_restart from pg_settings where name = 'max_connections'", "true")
+	}
+	c.AwaitData(2*waitTimeout, "it is known who has to restart", func(cd *cluster.ClusterData) bool {
+		for _, db := range cd.DBs {
+			if !db.Status.RestartDue || db.Status.CurrentGeneration != db.Generation {
+				return false
+			}
+		}
+		return true
+	})
+	c.Patch(`{"automaticPgRestart":true}`)
+	for _, k := range c.Keepers {
+		k.SQL().AwaitQuery(4*waitTimeout, "show max_connections", "130")
+	}
+	c.AwaitHealthy(2*waitTimeout, 3)
+	_, standbys := c.Roles()
+	slices.SortFunc(standbys, func(a, b *harness.Keeper) int { return strings.Compare(a.UID, b.UID) })
+	if a, b, last := started(standbys[0]), started(standbys[1]), started(master); a >= b || b >= last {
+		t.Errorf("the standbys started at %s and %s, the master at %s", a, b, last)
+	}
+
+	// Parameters that prevent PostgreSQL from starting take down only the first instance.
+	before := []string{started(standbys[1]), started(master)}
+	c.Patch(`{"pgParameters":{"shared_preload_libraries":"no_such_library"}}`)
+	harness.Await(t, 2*waitTimeout, "status tells that a standby does not start", func() (string, bool) {
+		status := c.Ctl("status")
+		return status, strings.Contains(status,
+			"keeper "+standbys[0].UID+": pgParameters: PostgreSQL did not start with the change of shared_preload_libraries")
+	})
+	c.AwaitHealthy(2*waitTimeout, 3) // it is back, without them
+	c.AwaitData(waitTimeout, "the others have taken what needs no restart", func(cd *cluster.ClusterData) bool {
+		return cd.Master().Status.CurrentGeneration == cd.Master().Generation
+	})
+	if now := []string{started(standbys[1]), started(master)}; !slices.Equal(now, before) {
+		t.Errorf("the others started at %v, and again at %v", before, now)
+	}
+	c.Patch(`{"pgParameters":{"shared_preload_libraries":null}}`)
+	c.AwaitHealthy(2*waitTimeout, 3)
+	c.AwaitMaster(waitTimeout, master)
 }

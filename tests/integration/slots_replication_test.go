@@ -309,3 +309,36 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 	c.AwaitMaster(waitTimeout, master)
 	c.AwaitHistory(waitTimeout, "replication slots: archive")
 }
+
+// The master has the additional replication slots. Other slots with stolon's prefix are dropped
+// (CFG-5).
+func TestAdditionalReplicationSlots(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2})
+	master, standby := pair(c)
+	wantSlots := func(k *harness.Keeper, names ...string) {
+		t.Helper()
+		slices.Sort(names)
+		k.SQL().AwaitQuery(waitTimeout, "select slot_name from pg_replication_slots order by slot_name collate \"C\"",
+			strings.Join(names, "\n"))
+	}
+	own := "stolon_" + c.DB(standby).UID
+	wantSlots(master, own)
+	c.Patch(`{"additionalMasterReplicationSlots":["replslot01","replslot02"]}`)
+	wantSlots(master, own, "stolon_replslot01", "stolon_replslot02")
+	wantSlots(standby)
+	c.Patch(`{"additionalMasterReplicationSlots":["replslot01"]}`)
+	wantSlots(master, own, "stolon_replslot01")
+	master.SQL().Query("select pg_create_physical_replication_slot('manualreplslot')")
+	master.SQL().Query("select pg_create_physical_replication_slot('stolon_manualreplslot')")
+	wantSlots(master, own, "stolon_replslot01", "manualreplslot")
+	c.Patch(`{"additionalMasterReplicationSlots":null}`)
+	wantSlots(master, own, "manualreplslot")
+	c.Patch(`{"additionalMasterReplicationSlots":["replslot01","replslot02"]}`)
+	wantSlots(master, own, "stolon_replslot01", "stolon_replslot02", "manualreplslot")
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+	master.Stop()
+	c.AwaitMaster(waitTimeout, standby)
+	// The old master's DB is removed only when its keeper returns.
+	wantSlots(standby, "stolon_replslot01", "stolon_replslot02")
+}

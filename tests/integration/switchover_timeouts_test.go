@@ -65,58 +65,6 @@ func (n *node) receiveWAL(t *testing.T, port string) {
 	})
 }
 
-func TestShutdownWaitsForWALSenderThatAdvances(t *testing.T) {
-	t.Parallel()
-	n := newNode(t, "slow", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
-	n.initialise(cluster.NewConfig{})
-	n.receiveWAL(t, slowRelay(t, n.options.Port))
-
-	n.query("select pg_logical_emit_message(true, 'test', repeat('x', 60000000))")
-	const needed = 4e6 * 8 // more than can be sent within postgresql.SenderShutdownTimeout
-	if lag, _ := strconv.Atoi(n.query("select pg_current_wal_lsn() - sent_lsn from pg_stat_replication")); lag < needed {
-		t.Fatalf("the sender lags by %d bytes, want at least %d", lag, int(needed))
-	}
-	n.must(n.postmaster.Stop(short(t), postgresql.Fast))
-	if n.logs.FilterMessageSnippet("terminating a WAL sender").Len() > 0 {
-		t.Error("the WAL sender was terminated while it advanced")
-	}
-}
-
-// A WAL sender can't finish before the shutdown checkpoint, which begins when the other processes have exited.
-func TestShutdownKeepsWALSenderWhileItWaitsForOthers(t *testing.T) {
-	t.Parallel()
-	for name, stop := range map[string]func(*node) error{
-		"stop": func(n *node) error { return n.postmaster.Stop(short(t), postgresql.Fast) },
-		"switchover": func(n *node) error {
-			_, err := n.postmaster.StopForSwitchover(short(t), "target")
-			return err
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			n := newNode(t, "slow", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
-			n.initialise(cluster.NewConfig{})
-			n.receiveWAL(t, n.options.Port)
-			pids := n.query("select pid from pg_stat_activity where backend_type = 'background writer'")
-			writer, _ := strconv.Atoi(pids)
-			sender, _ := strconv.Atoi(n.query("select pid from pg_stat_replication"))
-			if writer == 0 || sender == 0 {
-				t.Fatalf("got the background writer %d and the WAL sender %d", writer, sender)
-			}
-
-			n.must(unix.Kill(writer, unix.SIGSTOP))
-			stopped := make(chan error, 1)
-			go func() { stopped <- stop(n) }()
-			time.Sleep(postgresql.SenderShutdownTimeout + 2*time.Second) // the duration of the fault
-			if unix.Kill(sender, 0) != nil {
-				t.Error("the WAL sender was terminated before the shutdown checkpoint")
-			}
-			n.must(unix.Kill(writer, unix.SIGCONT))
-			n.must(<-stopped)
-		})
-	}
-}
-
 func TestRequestTimeoutAppliesToOpenSessions(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "slow", postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")

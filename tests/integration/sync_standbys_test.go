@@ -149,3 +149,37 @@ func TestFailedSyncStandbyIsReplaced(t *testing.T) {
 	}
 	w.WantAll(t, c.Proxies[0].SQL())
 }
+
+// A synchronous master that restarts alone admits only stolon's roles until its standby has caught up
+// (HA-16).
+func TestInternalOnly(t *testing.T) {
+	forEachVariant(t, []variant{syncOnly, syncMin0}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, v variant) {
+		master, standbys := c.Roles()
+		c.insert(1)
+		c.sql("create role app login password 'app'")
+		app := master.SQL().As("app", "app")
+		app.AwaitQuery(waitTimeout, "select 1", "1")
+		standbys[0].Stop()
+		ended := make(chan struct{})
+		go func() {
+			defer close(ended)
+			_, _ = master.SQL().Try(2*waitTimeout, "insert into rows values (2)") // it is interrupted
+		}()
+		master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'SyncRep'", "1")
+		master.Stop()
+		<-ended
+		master.Start()
+		c.awaitRows(master, "1 2")
+		if v.mayWriteAlone() {
+			master.SQL().AwaitQuery(2*waitTimeout, "show synchronous_standby_names", "")
+			app.AwaitQuery(waitTimeout, "select 1", "1")
+			return
+		}
+		if _, err := app.Try(waitTimeout, "select 1"); err == nil || !strings.Contains(err.Error(), "no pg_hba.conf entry") {
+			c.t.Errorf("an ordinary user got %v, want: no pg_hba.conf entry", err)
+		}
+		standbys[0].Start()
+		app.AwaitQuery(2*waitTimeout, "select 1", "1")
+		c.awaitRows(standbys[0], "1 2")
+	})
+}
