@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 	"stolon/tests/lib/harness"
 )
@@ -182,4 +184,83 @@ func TestInternalOnly(t *testing.T) {
 		app.AwaitQuery(2*waitTimeout, "select 1", "1")
 		c.awaitRows(standbys[0], "1 2")
 	})
+}
+
+// In PostgreSQL 13, a WAL sender with a full send buffer blocks in a reload, and so keeps its priority. It would
+// prevail over the standby that replaces its own, and commits would wait until its connection breaks (protocol.md K21).
+func TestBlockedSenderOfReplacedStandbyDelaysNoCommit(t *testing.T) {
+	forEachVariant(t, []variant{syncOnly}, 3, nil, func(c scenario, _ variant) {
+		master, standbys := c.Roles()
+		if harness.MajorVersion(c.t) >= 14 {
+			c.t.Skip("since PostgreSQL 14 a reload sends nothing to a standby")
+		}
+		silent, spare := standbys[0], standbys[1]
+		if c.DB(spare).UID == c.DB(master).Spec.SynchronousStandbys[0] {
+			silent, spare = spare, silent
+		}
+
+		// Of two senders with the same priority, PostgreSQL prefers the one that is first in its array.
+		spare.Stop()
+		sender := master.SQL().Query("select pid from pg_stat_replication where sync_state = 'sync'")
+		master.SQL().Query("select pg_terminate_backend(" + sender + ")")
+		master.SQL().AwaitQuery(waitTimeout,
+			"select count(*) from pg_stat_replication where sync_state = 'sync' and pid <> "+sender, "1")
+		spare.Start()
+		c.AwaitHealthy(2*waitTimeout, 3)
+		c.AwaitCaughtUp(waitTimeout, master, standbys...)
+
+		silent.SignalServer("walreceiver", unix.SIGSTOP)
+		defer silent.SignalServer("walreceiver", unix.SIGCONT)
+		const fillsBuffers = "select length(pg_logical_emit_message(true, '', repeat('x', 30 << 20))::text) > 0"
+		if _, err := master.SQL().Try(waitTimeout, fillsBuffers); err != nil {
+			c.t.Fatalf("the commit still waits: %v", err)
+		}
+		master.WantLog("terminating the stalled WAL sender")
+	})
+}
+
+// protocol.md S8
+func TestSlowSyncStandbyIsReplacedAndReported(t *testing.T) {
+	t.Parallel()
+	c := startSyncCluster(t, nil)
+	crawl := func(k *harness.Keeper) func() { return harness.Crawl(t, k.ServerProcesses("walreceiver")...) }
+	awaitOnlyListed := func(k *harness.Keeper) {
+		t.Helper()
+		began, want := time.Now(), []string{c.DB(k).UID}
+		c.AwaitData(2*waitTimeout, "commits wait only for "+k.UID, func(cd *cluster.ClusterData) bool {
+			return slices.Equal(cd.Master().Spec.SynchronousStandbys, want)
+		})
+		t.Logf("%s was listed after %s", k.UID, time.Since(began).Round(time.Millisecond))
+	}
+	awaitReported := func(standbys int) {
+		t.Helper()
+		harness.AwaitEvery(t, time.Second, 2*waitTimeout, "the slow standbys are reported", func() (string, bool) {
+			slow := slices.DeleteFunc(c.Problems("status"), func(p event.Problem) bool { return p.Code != event.StandbySlow })
+			return fmt.Sprint(slow), len(slow) == standbys
+		})
+	}
+
+	endFirst := crawl(c.sync)
+	awaitOnlyListed(c.spare)
+	c.AwaitHistory(waitTimeout, c.sync.UID+" is slow")
+	c.writer.AwaitRows(t, 2*waitTimeout, 1000) // the keeper sees that the replacement has helped
+	awaitReported(1)
+	endFirst()
+
+	// Both are slow, at the same moments.
+	generation := c.DB(c.master).Generation
+	receivers := slices.Concat(c.sync.ServerProcesses("walreceiver"), c.spare.ServerProcesses("walreceiver"))
+	endBoth := harness.Crawl(t, receivers...)
+	c.AwaitProblem(2*waitTimeout, "status", "All standbys are slow")
+	awaitReported(1)
+	if got := c.DB(c.master).Generation; got != generation {
+		t.Errorf("the master has generation %d, want %d, because no standby is faster", got, generation)
+	}
+	endBoth()
+
+	endSecond := crawl(c.spare)
+	awaitOnlyListed(c.sync)
+	endSecond()
+	awaitReported(0)
+	c.writer.WantAll(t, c.Proxies[0].SQL())
 }
