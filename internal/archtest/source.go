@@ -4,7 +4,8 @@
 //   - in the keeper, only package execute and the archiver can change the instance;
 //   - links resolve, and the scripts and metrics that doc/ shows are the real ones;
 //   - the Go names and files that doc/internals mentions exist;
-//   - each rule of protocol.md names its code and its tests.
+//   - each rule of protocol.md names its code and its tests;
+//   - every test is run by a job of CI, or is marked as manual.
 //
 // Which package may import which is checked by depguard, see .golangci.yml.
 package archtest

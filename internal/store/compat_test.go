@@ -80,7 +80,7 @@ func TestValuesOf017RoundTrip(t *testing.T) {
 				case strings.HasPrefix(rel, "proxies/info/"):
 					recode = decode[cluster.ProxyInfo]
 				case strings.HasPrefix(rel, "sentinel-leader/"):
-					t.Skip("a plain uid")
+					return // a plain uid, which has no encoding to compare
 				default:
 					t.Fatalf("unknown key %s", key)
 				}

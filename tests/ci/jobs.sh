@@ -23,6 +23,7 @@ scheduled_jobs=(
 	"pg18: pg 18"
 	"pg19: pg 19"
 	"upgrade: upgrade"
+	"upgrade17to18: upgrade 17 18"
 	"patroni: patroni"
 	"measure: measure -n 1"
 	"bench: bench"

@@ -36,6 +36,7 @@ func TestCrashPoints(t *testing.T) {
 					trial := runTrial(t, env, s, c)
 					results.add(t.Name(), trial.calls.hasCrashed())
 					if !trial.calls.hasCrashed() {
+						// Job crashpoints runs this.
 						t.Skip("the point was not reached")
 					}
 				})

@@ -65,6 +65,7 @@ func upgradeRollback(tr *trial) outcome {
 func (tr *trial) startUpgradable() {
 	version, _ := os.ReadFile(filepath.Join(tr.env.template, "PG_VERSION"))
 	if older := strings.TrimSpace(string(version)); older >= newerMajor {
+		// Job crashpoints runs this.
 		tr.t.Skipf("PostgreSQL %s can't be upgraded to %s", older, newerMajor)
 	}
 	tr.create(2, nil)

@@ -135,6 +135,7 @@ func TestMasterStaysWhileCommitsQueueForASlowDisk(t *testing.T) {
 func TestMasterStaysWhileOneFlushHoldsUpAllQueries(t *testing.T) {
 	t.Parallel()
 	if harness.MajorVersion(t) < 16 {
+		// Job pg17 runs this.
 		t.Skip("pg_log_standby_snapshot exists since PostgreSQL 16")
 	}
 	s := startDiskSite(t, false)

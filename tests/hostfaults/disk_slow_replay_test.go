@@ -116,6 +116,7 @@ func TestReplayThatCopiesFilesSlowlyEndsNoSession(t *testing.T) {
 func TestReplayThatWaitsForASlowCheckpointEndsNoSession(t *testing.T) {
 	t.Parallel()
 	if harness.MajorVersion(t) < 15 {
+		// Job all runs this.
 		t.Skip("replay waits for the checkpointer only since PostgreSQL 15")
 	}
 	s := newSlowStandby(t)

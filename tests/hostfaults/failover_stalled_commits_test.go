@@ -263,6 +263,7 @@ func hangWithPageLock(s *site) {
 	offset := 36 // of content_lock in BufferDesc
 	switch version := harness.MajorVersion(s.t); {
 	case version > 18:
+		// Job all runs this.
 		s.t.Skip("the lock of a page is no lightweight lock")
 	case version == 18:
 		offset = 48

@@ -169,6 +169,7 @@ func TestStandbysArchiveTheBacklogOfALostMaster(t *testing.T) {
 			parameters := map[string]string{"archive_mode": "always"}
 			if name == "archive_library" {
 				if harness.MajorVersion(t) < 15 {
+					// Job all runs this.
 					t.Skip("archive_library needs PostgreSQL 15")
 				}
 				parameters[name] = "basic_archive"

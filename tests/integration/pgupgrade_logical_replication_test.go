@@ -38,6 +38,7 @@ func newerPostgres(t *testing.T) string {
 	t.Helper()
 	dir := os.Getenv("NEWER_PGBIN")
 	if dir == "" {
+		// Job upgrade runs this.
 		t.Skip("./test upgrade runs it")
 	}
 	return dir

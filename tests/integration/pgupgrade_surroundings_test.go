@@ -64,6 +64,7 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 	logical := map[string]string{"wal_level": "logical"}
 	u := startUpgradable(t, 2, harness.Spec{"pgParameters": harness.Parameters(logical)})
 	if u.from >= "17" {
+		// Job upgrade runs this.
 		t.Skip("pg_upgrade keeps logical slots and subscriptions")
 	}
 	harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(u.StandbyClusterSpec())})
@@ -229,7 +230,8 @@ func TestMajorUpgradeReportsWaitingCommitsAndUnknownParameter(t *testing.T) {
 func TestMajorUpgradeWithManySubscriptions(t *testing.T) {
 	t.Parallel()
 	if harness.MajorVersion(t) < 17 {
-		t.Skip("pg_upgrade keeps subscriptions only from 17 on: UPGRADE_FROM=17 UPGRADE_TO=18 ./test upgrade")
+		// Job upgrade17to18 runs this.
+		t.Skip("pg_upgrade keeps subscriptions only from 17 on: ./test upgrade 17 18")
 	}
 	u := startUpgradable(t, 2, harness.Spec{})
 	for _, name := range strings.Fields("a b c d e f g h i j k") {

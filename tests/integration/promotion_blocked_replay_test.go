@@ -28,6 +28,7 @@ func TestClientsThatStopReplayAreEnded(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if tt.database != "dropped" && harness.MajorVersion(t) < 15 {
+				// Job all runs this.
 				t.Skip("replay waits for the backends of other databases only since PostgreSQL 15")
 			}
 			c := startSyncCluster(t, nil)

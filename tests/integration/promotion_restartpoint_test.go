@@ -60,6 +60,7 @@ func TestRestartpointDoesNotInterruptThePromotionFromAnArchive(t *testing.T) {
 	}
 	k.SQL().Query("checkpoint")
 	if _, err := os.Stat(local); err != nil {
+		// Job pg13 runs this.
 		t.Skip("this version recycles no segments without a WAL receiver")
 	}
 	must(t, os.Remove(slow))

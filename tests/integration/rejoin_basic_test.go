@@ -61,6 +61,7 @@ func TestKilledMasterRejoins(t *testing.T) {
 			})
 			old, standbys := c.Roles()
 			if withoutHints && old.SQL().Query("show data_checksums") == "on" {
+				// Job all runs this.
 				t.Skip("initdb of PostgreSQL 18 and later turns data checksums on")
 			}
 			successor := standbys[0]

@@ -95,6 +95,7 @@ func TestFilesOfACrashedMasterCorruptNoTable(t *testing.T) {
 func TestMasterThatIsStoppedInCrashRecoveryStartsAsAPrimary(t *testing.T) {
 	t.Parallel()
 	if harness.MajorVersion(t) < 15 {
+		// Job all runs this.
 		t.Skip("crash recovery has a checkpointer, which writes that state, only since PostgreSQL 15")
 	}
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{

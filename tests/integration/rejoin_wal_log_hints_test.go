@@ -203,6 +203,7 @@ func startWithoutChecksums(t *testing.T, keepers int, usePgrewind bool) *harness
 		"usePgrewind": usePgrewind, "maxStandbyLag": 1 << 30, "newConfig": map[string]any{"dataChecksums": false},
 	})})
 	if c.Keepers[0].SQL().Query("show data_checksums") == "on" {
+		// Job all runs this.
 		t.Skip("this version of PostgreSQL has data checksums")
 	}
 	return c

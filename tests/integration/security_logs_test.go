@@ -17,6 +17,7 @@ import (
 func TestAuditLogHasTheKeepersChangesButNoSamples(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat(filepath.Join(harness.PGBin(), "../lib/pgaudit.so")); err != nil {
+		// Job all runs this.
 		t.Skipf("this PostgreSQL has no pgaudit: %v", err)
 	}
 	parameters := harness.Parameters(map[string]string{

@@ -121,6 +121,7 @@ func testLogicalSlots(t *testing.T, v variant) {
 func TestSubscriberKeepsItsSlotThroughRollingRestarts(t *testing.T) {
 	t.Parallel()
 	if harness.MajorVersion(t) < 17 {
+		// Job pg17 runs this.
 		t.Skip("slots are synchronized from PostgreSQL 17 on")
 	}
 	c, first, second, third := startRetaining(t, harness.Spec{

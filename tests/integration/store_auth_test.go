@@ -426,6 +426,7 @@ func TestClusterWithEtcdAuth(t *testing.T) {
 		Flags: append(flags, "--store-password-file="+file),
 		BeforeStart: func(c *harness.Cluster) {
 			if c.Server.Backend != servers.Etcd {
+				// Job all runs this.
 				t.Skip("this is about etcd")
 			}
 			enableAuth(t, c.Server.Endpoint, "stolon/cluster/"+c.Name+"/")

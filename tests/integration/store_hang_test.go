@@ -148,6 +148,7 @@ func TestDistantEtcdKeepsItsConnection(t *testing.T) {
 	t.Parallel()
 	server := servers.StartStore(t, 1)[0]
 	if server.Backend != servers.Etcd {
+		// Job all runs this.
 		t.Skip("only the client of etcd closes silent connections")
 	}
 	relay := servers.StartRelay(t, server)

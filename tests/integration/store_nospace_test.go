@@ -40,6 +40,7 @@ func TestReadOnlyStoreCausesNoFailover(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Sentinels: 1, Proxies: 1})
 	if c.Server.Backend != servers.Etcd {
+		// Job all runs this.
 		t.Skip("the alarm is etcd's")
 	}
 	master, standbys := c.Roles()

@@ -65,6 +65,7 @@ func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if harness.MajorVersion(t) < tt.since {
+				// Job pg19 runs this.
 				t.Skip("this version lacks the command")
 			}
 			c := startSyncCluster(t, nil)

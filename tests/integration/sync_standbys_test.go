@@ -192,6 +192,7 @@ func TestBlockedSenderOfReplacedStandbyDelaysNoCommit(t *testing.T) {
 	forEachVariant(t, []variant{syncOnly}, 3, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		if harness.MajorVersion(c.t) >= 14 {
+			// Job pg13 runs this.
 			c.t.Skip("since PostgreSQL 14 a reload sends nothing to a standby")
 		}
 		silent, spare := standbys[0], standbys[1]

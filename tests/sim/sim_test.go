@@ -288,6 +288,7 @@ func expectControlPasses(t *testing.T, pool *pool, job Job) {
 
 func TestSeedsRepeatExactly(t *testing.T) {
 	if !*exact {
+		// Job sim runs this.
 		t.Skip("this needs the runtime overlay, which ./test sim uses where it can")
 	}
 

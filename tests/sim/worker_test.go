@@ -46,6 +46,7 @@ const (
 // collection or output.
 func TestWorker(t *testing.T) {
 	if os.Getenv(workerEnv) == "" {
+		// Job sim runs this.
 		t.Skip("the other tests start this in a subprocess")
 	}
 	runtime.GOMAXPROCS(1)

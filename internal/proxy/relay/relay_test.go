@@ -328,6 +328,7 @@ func TestFenceLeaksNoDescriptors(t *testing.T) {
 	fds := func() int {
 		entries, err := os.ReadDir("/proc/self/fd")
 		if err != nil {
+			// Job default runs this.
 			t.Skip(err)
 		}
 		return len(entries)

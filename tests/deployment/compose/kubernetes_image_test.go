@@ -28,6 +28,7 @@ const writeSecrets = `cd /secrets && printf secret >password && ` +
 // TestKubernetesImageKeepsDataAcrossRestarts runs the keeper as the pods of 0.17 and of the chart do.
 func TestKubernetesImageKeepsDataAcrossRestarts(t *testing.T) {
 	if testing.Short() {
+		// Job compose runs this.
 		t.Skip("it builds another image")
 	}
 	build(t, "kubernetes", kubernetesImage, "18")

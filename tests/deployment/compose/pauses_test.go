@@ -19,6 +19,7 @@ import (
 func TestMeasureWritePauses(t *testing.T) {
 	times, _ := strconv.Atoi(os.Getenv("TIMES"))
 	if times == 0 {
+		// Manual: it only measures.
 		t.Skip("TIMES is not set")
 	}
 	e := start(t)

@@ -12,6 +12,7 @@ import (
 
 func TestPgBouncerProfileHidesSwitchovers(t *testing.T) {
 	if testing.Short() {
+		// Job compose runs this.
 		t.Skip("it builds another image")
 	}
 	e := start(t)

@@ -18,10 +18,12 @@ import (
 // the images that the test of docker-compose has left, and leaves the swarm again.
 func TestSwarmExample(t *testing.T) {
 	if testing.Short() {
+		// Job compose runs this.
 		t.Skip("not with -short")
 	}
 	e := &example{t: t}
 	if state := e.docker("info", "-f", "{{.Swarm.LocalNodeState}}"); state != "inactive" {
+		// Job compose runs this.
 		t.Skipf("this engine is in a swarm already: %s", state)
 	}
 	tag := "test"

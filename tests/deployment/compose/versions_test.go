@@ -21,6 +21,7 @@ import (
 func TestKeeperImageForEachPostgreSQLVersion(t *testing.T) {
 	versions := strings.Fields(os.Getenv("PGVERSIONS"))
 	if len(versions) == 0 {
+		// Manual: it builds images for minutes.
 		t.Skip("PGVERSIONS names no version, such as \"13 17\"")
 	}
 	for _, version := range versions {
@@ -71,6 +72,7 @@ func build(t *testing.T, target, image, version string) {
 	out, err := exec.Command("docker", append(args, "../../..")...).CombinedOutput()
 	inCI := os.Getenv("CI") != ""
 	if why := regexp.MustCompile(`PostgreSQL \d+ can't be had: .*`).Find(out); err != nil && why != nil && !inCI {
+		// Job compose runs this.
 		t.Skipf("%s", why)
 	}
 	if err != nil {

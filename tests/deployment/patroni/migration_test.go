@@ -79,6 +79,7 @@ type migration struct {
 func TestMigrationFromPatroni(t *testing.T) {
 	sid := os.Getenv("STOLON_TEST_PATRONI")
 	if sid == "" {
+		// Job patroni runs this.
 		t.Skip("./test patroni runs it")
 	}
 	for _, s := range []setup{

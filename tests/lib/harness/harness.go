@@ -189,6 +189,7 @@ func New(t testing.TB) *Cluster {
 func (c *Cluster) Sibling(name string) *Cluster {
 	c.t.Helper()
 	if c.Server.Backend == servers.Kubernetes {
+		// Job all runs this.
 		c.t.Skip("the tests have one cluster per Kubernetes API server")
 	}
 	other := newOn(c.t, c.Members, &TLS{})

@@ -16,6 +16,7 @@ func RequireProgram(t testing.TB, name string) {
 	case os.Getenv("CI") != "":
 		t.Fatal(err)
 	default:
+		// Job all runs this.
 		t.Skip(err)
 	}
 }

@@ -58,6 +58,7 @@ func NewHost(t testing.TB, machine *network.Host) *Host { return &Host{Host: mac
 func (h *Host) NewVolume() string {
 	h.t.Helper()
 	if err := Check(); err != nil && os.Getenv("CI") == "" {
+		// Job all runs this.
 		h.t.Skip(err)
 	}
 

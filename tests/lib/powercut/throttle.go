@@ -17,6 +17,7 @@ func (h *Host) Throttle(volume string, bytesPerSecond int) {
 	h.t.Helper()
 	err := call("Throttle", Limit{Dir: volume, BytesPerSecond: bytesPerSecond})
 	if err != nil && os.Getenv("CI") == "" {
+		// Job workloads runs this.
 		h.t.Skip(err)
 	}
 	h.must(err)

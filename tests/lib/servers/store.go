@@ -46,12 +46,14 @@ func StartStoreAt(t testing.TB, at Place, members int) []*Store {
 		return StartEtcdClusterAt(t, slices.Repeat([]Place{at}, members))
 	case Consul:
 		if members > 1 {
+			// Job all runs this.
 			t.Skip("the tests have one Consul server")
 		}
 		// A dead sentinel's session ends after twice its TTL.
 		return []*Store{startConsul(t, at, nil, map[string]any{"session_ttl_min": "5s"})}
 	case Kubernetes, Kubernetes + "-fake":
 		if members > 1 {
+			// Job all runs this.
 			t.Skip("the tests have one Kubernetes API server")
 		}
 		if backend != Kubernetes {

@@ -23,6 +23,7 @@ func TestStandIn(t *testing.T) {
 // TestRealAPIServer shows that the stand-in is faithful: both pass the same cases.
 func TestRealAPIServer(t *testing.T) {
 	if os.Getenv("KUBERNETES_BIN") == "" {
+		// Job apiserver runs this.
 		t.Skip("KUBERNETES_BIN is not set; ./test apiserver builds kube-apiserver and runs this test")
 	}
 	t.Parallel()
