@@ -25,7 +25,16 @@ type job struct {
 	outcome   outcome
 	date      string
 	commit    string
+	earlier   bool // the programs have changed since the commit
 	note      string
+}
+
+// result returns the outcome for a table.
+func (j *job) result() string {
+	if j.earlier {
+		return j.outcome.String() + earlierMark
+	}
+	return j.outcome.String()
 }
 
 type jobList []*job
@@ -36,7 +45,8 @@ var (
 
 	// resultLine matches a line of results.txt.
 	resultLine = regexp.MustCompile(`^(?P<job>\w+) (?:not-run|(?P<outcome>passed|failed) ` +
-		`(?P<date>\d{4}-\d\d-\d\d) (?P<commit>[0-9a-f]{7,}(?:\.dirty)?))(?: (?P<note>[^|]*))?$`)
+		`(?P<date>\d{4}-\d\d-\d\d) (?P<commit>[0-9a-f]{7,}(?:\.dirty)?)(?P<earlier> \(earlier\))?)` +
+		`(?: (?P<note>[^|]*))?$`)
 )
 
 // scheduledJobs returns the jobs that the text of jobsScript lists, without results.
@@ -79,6 +89,7 @@ func (jobs jobList) addResults(text string) error {
 		j.outcome = cmp.Or(outcome(field("outcome")), notRun)
 		j.date = field("date")
 		j.commit = field("commit")
+		j.earlier = field("earlier") != ""
 		j.note = field("note")
 	}
 	return nil

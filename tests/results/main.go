@@ -5,7 +5,7 @@
 //	go run ./tests/results pg17 passed 2027-01-31 0123abcd
 //
 // Arguments are a line of results.txt, which first replaces the line of the same job. "./test scheduled" records its
-// results in this way.
+// results in this way. Each run also marks the results that are older than the last change of the programs.
 package main
 
 import (
@@ -40,6 +40,7 @@ func run(newLine string) error {
 	if newLine != "" {
 		text = replaceLine(text, newLine)
 	}
+	text = markEarlier(text, programsChangedSince)
 
 	sections, err := render(text)
 	if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -26,7 +27,7 @@ func TestPagesShowTheResults(t *testing.T) {
 
 func TestOnlyTheLastResultOfAJobCounts(t *testing.T) {
 	t.Chdir("../..")
-	text := "pg13 passed 2027-01-30 0123abcd\npg17 passed 2027-01-30 0123abcd\npg19 not-run no package\n"
+	text := "pg13 passed 2027-01-30 0123abcd (earlier) twice\npg17 passed 2027-01-30 0123abcd\npg19 not-run no package\n"
 	sections, err := render(replaceLine(text, "pg17 failed 2027-01-31 4567cdef.dirty TestFailover"))
 	if err != nil {
 		t.Fatal(err)
@@ -37,10 +38,39 @@ func TestOnlyTheLastResultOfAJobCounts(t *testing.T) {
 		"| pg17 | `./test pg 17` | failed: TestFailover | 2027-01-31 | 4567cdef.dirty |\n",
 		"| pg18 | `./test pg 18` | not run |  |  |\n",
 		"| pg19 | `./test pg 19` | not run: no package |  |  |\n",
-		"| PostgreSQL | 13 to 19 | 13 | 15, 17 (**failed**), 18, a prerelease of 19 |\n",
+		"| pg13 | `./test pg 13` | passed (earlier): twice | 2027-01-30 | 0123abcd |\n",
+		"| PostgreSQL 13 | passed (earlier) | 2027-01-30 |\n",
+		"| PostgreSQL 14 | **not run** |  |\n",
+		"| PostgreSQL 17 | **failed** | 2027-01-31 |\n",
+		"| PostgreSQL 18 | **not run** |  |\n",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("got:\n%s\nwant the line %q", got, want)
+		}
+	}
+}
+
+func TestResultIsEarlierIfTheProgramsHaveChanged(t *testing.T) {
+	changedSince := func(commit string) (bool, error) {
+		if commit == "ccccccc" {
+			return false, errors.New("a shallow clone lacks the commit")
+		}
+		return commit == "aaaaaaa", nil
+	}
+
+	const prefix = "pg17 passed 2027-01-31 "
+	for before, after := range map[string]string{
+		"aaaaaaa":                  "aaaaaaa (earlier)",
+		"aaaaaaa.dirty a note":     "aaaaaaa.dirty (earlier) a note",
+		"aaaaaaa (earlier)":        "aaaaaaa (earlier)",
+		"bbbbbbb":                  "bbbbbbb",
+		"bbbbbbb (earlier) a note": "bbbbbbb a note",
+		"ccccccc":                  "ccccccc",
+		"ccccccc (earlier)":        "ccccccc (earlier)",
+	} {
+		const others = "# a comment\npg19 not-run\n"
+		if got, want := markEarlier(others+prefix+before+"\n", changedSince), others+prefix+after+"\n"; got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -5,23 +5,28 @@ import (
 	"strings"
 )
 
-// A version is a version of a dependency, with the job that tests it.
+// A version is a version of a dependency, with the job that tests it. The job is "" if there is none.
 type version struct{ name, job string }
 
 // dependencies are the rows of the table in doc/support.md. The job "all" uses the PostgreSQL of Debian 12, and the
 // etcd that examples/packaging/tools pins.
 var dependencies = []struct {
-	name, supported string
-	versions        []version
+	name     string
+	versions []version
 }{
-	{"PostgreSQL", "13 to 19", []version{
-		{"13", "pg13"}, {"15", "all"}, {"17", "pg17"}, {"18", "pg18"}, {"a prerelease of 19", "pg19"},
+	{"PostgreSQL", []version{
+		{"13", "pg13"},
+		{"14", ""},
+		{"15", "all"},
+		{"16", ""},
+		{"17", "pg17"},
+		{"18", "pg18"},
+		{"19, a prerelease", "pg19"},
 	}},
-	{"etcd", "3.4 or later", []version{{"3.4", "etcd34"}, {"3.7", "all"}}},
-	{"Consul", "as a store", []version{{"1.22", "consul"}}},
-	{"Kubernetes", "as a store and platform", []version{
-		{"1.37 as a store", "apiserver"}, {"1.37 with Helm 4", "kubernetes"},
-	}},
+	{"Upgrade of PostgreSQL", []version{{"from 15 to 17", "upgrade"}, {"from 17 to 18", "upgrade17to18"}}},
+	{"etcd", []version{{"3.4", "etcd34"}, {"3.7", "all"}}},
+	{"Consul", []version{{"1.22", "consul"}}},
+	{"Kubernetes", []version{{"1.37 as a store", "apiserver"}, {"1.37 with Helm 4", "kubernetes"}}},
 }
 
 // resultTable returns the last result of each job in Markdown.
@@ -29,7 +34,7 @@ func resultTable(jobs jobList) string {
 	var b strings.Builder
 	b.WriteString("\n| job | command | last result | date | commit |\n|---|---|---|---|---|\n")
 	for _, j := range jobs {
-		result := j.outcome.String()
+		result := j.result()
 		if j.note != "" {
 			result += ": " + j.note
 		}
@@ -38,28 +43,26 @@ func resultTable(jobs jobList) string {
 	return b.String() + "\n"
 }
 
-// versionTable returns the versions of each dependency in Markdown, divided by whether their job has passed.
+// versionTable returns the last result of each version of each dependency in Markdown.
 func versionTable(jobs jobList) (string, error) {
 	var b strings.Builder
-	b.WriteString("\n| | supported | suite passed | suite not run, or failed |\n|---|---|---|---|\n")
+	b.WriteString("\n| version | last result of its suite | date |\n|---|---|---|\n")
 	for _, dependency := range dependencies {
-		var tested, others []string
 		for _, v := range dependency.versions {
-			j, err := jobs.find(v.job)
-			if err != nil {
-				return "", err
+			j := &job{outcome: notRun}
+			if v.job != "" {
+				var err error
+				if j, err = jobs.find(v.job); err != nil {
+					return "", err
+				}
 			}
-			switch j.outcome {
-			case passed:
-				tested = append(tested, v.name)
-			case failed:
-				others = append(others, v.name+" (**failed**)")
-			case notRun:
-				others = append(others, v.name)
+
+			result := j.result()
+			if j.outcome != passed {
+				result = "**" + result + "**"
 			}
+			fmt.Fprintf(&b, "| %s %s | %s | %s |\n", dependency.name, v.name, result, j.date)
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s |\n",
-			dependency.name, dependency.supported, strings.Join(tested, ", "), strings.Join(others, ", "))
 	}
 	return b.String() + "\n", nil
 }
