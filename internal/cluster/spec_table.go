@@ -27,7 +27,8 @@ const (
 // its members. Defaults, range checks, "stolonctl spec --explain", the JSON schema and the table
 // in doc/reference/cluster_spec.md derive from it.
 //
-// To add a field, declare it in Spec and in Settings, and add a row with extension set.
+// To add a field, declare it in Spec and in Settings, and add a row with extension set. A field with effectRestart also
+// belongs in RestartSettings.
 var specTable = []specRow{
 	{
 		path:         "sleepInterval",

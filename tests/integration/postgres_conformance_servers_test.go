@@ -14,6 +14,7 @@ import (
 	"github.com/lib/pq"
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgtest"
@@ -161,7 +162,7 @@ func (u simulatedUser) hasHistoryFile(timeline uint64) bool {
 // config returns the parameters that a keeper renders. recovery is nil for a primary.
 func (s *conformanceServer) config(recovery *conf.Recovery) conf.Config {
 	parameters, _ := conf.Parameters(conf.ParametersInput{
-		ListenAddress: s.host, Port: s.port, MaxStandbys: 5, UsePgrewind: true,
+		ListenAddress: s.host, Port: s.port, RestartSettings: cluster.RestartSettings{MaxStandbys: 5, UsePgrewind: true},
 	})
 	maps.Copy(parameters, s.parameters)
 	hba := []string{"local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"}

@@ -117,7 +117,8 @@ type instance struct {
 func (n *node) config(r *conf.Recovery) conf.Config {
 	params, _ := conf.Parameters(conf.ParametersInput{
 		User: n.user, ListenAddress: "127.0.0.1", Port: n.options.Port,
-		MaxStandbys: 5, AdditionalWalSenders: 5, UsePgrewind: true, SyncNames: n.sync,
+		RestartSettings: cluster.RestartSettings{MaxStandbys: 5, AdditionalWalSenders: 5, UsePgrewind: true},
+		SyncNames:       n.sync,
 	})
 	return conf.Config{Parameters: params, Recovery: r, HBA: conf.HBA(conf.HBAInput{
 		DB:          n.options.Port,

@@ -9,11 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 )
 
 func TestParameters(t *testing.T) {
-	base := ParametersInput{ListenAddress: "127.0.0.1", Port: "25471", MaxStandbys: 20, AdditionalWalSenders: 5}
+	base := ParametersInput{ListenAddress: "127.0.0.1", Port: "25471",
+		RestartSettings: cluster.RestartSettings{MaxStandbys: 20, AdditionalWalSenders: 5}}
 	defaults := map[string]string{
 		"unix_socket_directories": "/tmp", "wal_level": "replica", "hot_standby": "on", "wal_keep_size": "128",
 		"wal_retrieve_retry_interval": "2s", "listen_addresses": "127.0.0.1", "port": "25471",
@@ -499,16 +501,17 @@ func TestParametersMatch017(t *testing.T) {
 		recovery *Recovery
 	}{
 		{"async.keeper0.postgresql.conf",
-			ParametersInput{ListenAddress: "127.0.0.1", Port: "25471", MaxStandbys: 20, AdditionalWalSenders: 5},
+			ParametersInput{ListenAddress: "127.0.0.1", Port: "25471",
+				RestartSettings: cluster.RestartSettings{MaxStandbys: 20, AdditionalWalSenders: 5}},
 			&Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: SlotName("d42b6112"),
 				PrimaryConninfo: Upstream{
 					Host: "127.0.0.1", Port: "25472",
 					Login: postgresql.Login{User: "repl"}, ApplicationName: ApplicationName("d42b6112"),
 				}.Conninfo()}},
 		{"sync.keeper0.postgresql.conf",
-			ParametersInput{ListenAddress: "127.0.0.1", Port: "25477", MaxStandbys: 20, AdditionalWalSenders: 5,
-				UsePgrewind: true,
-				Synchronous: true, SyncNames: SyncNames([]string{"152523c0", "c3330b75"}, nil)}, nil},
+			ParametersInput{ListenAddress: "127.0.0.1", Port: "25477",
+				RestartSettings: cluster.RestartSettings{MaxStandbys: 20, AdditionalWalSenders: 5, UsePgrewind: true},
+				Synchronous:     true, SyncNames: SyncNames([]string{"152523c0", "c3330b75"}, nil)}, nil},
 	} {
 		t.Run(tt.file, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("testdata", tt.file))

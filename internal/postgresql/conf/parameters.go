@@ -22,10 +22,9 @@ type ParametersInput struct {
 	// User holds the parameters that users have set.
 	User map[string]string
 
-	ListenAddress, Port  string
-	MaxStandbys          uint16
-	AdditionalWalSenders uint16
-	UsePgrewind          bool
+	cluster.RestartSettings
+
+	ListenAddress, Port string
 	// Synchronous reports that the cluster uses synchronous replication. PostgreSQL must then not restart itself after
 	// a crash, because the keeper has to keep users out until the standbys have caught up.
 	Synchronous bool

@@ -209,19 +209,16 @@ func (r Renderer) settings() cluster.Settings { return r.Data.Cluster.Spec.Setti
 // baseParameters returns the parameters that don't depend on the mode, with fallbacks for those that PostgreSQL has
 // rejected.
 func (r Renderer) baseParameters(syncNames string) (map[string]string, []Warning) {
-	spec := r.DB.Spec
 	user, rejected := r.userParameters()
 
 	params, ignored := Parameters(ParametersInput{
-		User:                 user,
-		ListenAddress:        r.Setup.ListenAddress,
-		Port:                 r.Setup.Port,
-		MaxStandbys:          spec.MaxStandbys,
-		AdditionalWalSenders: spec.AdditionalWalSenders,
-		UsePgrewind:          spec.UsePgrewind,
-		Synchronous:          r.settings().Synchronous(),
-		SyncNames:            syncNames,
-		Major:                r.Instance.MajorVersion,
+		User:            user,
+		ListenAddress:   r.Setup.ListenAddress,
+		Port:            r.Setup.Port,
+		RestartSettings: r.DB.Spec.RestartSettings(),
+		Synchronous:     r.settings().Synchronous(),
+		SyncNames:       syncNames,
+		Major:           r.Instance.MajorVersion,
 	})
 	r.LastGood.revert(params, r.DB)
 	return params, append(ignored, rejected...)

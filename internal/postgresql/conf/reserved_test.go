@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"stolon/internal/cluster"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/parameters.txt")
@@ -45,8 +47,10 @@ func TestTreatmentOfEveryParameter(t *testing.T) {
 // treatment describes what Parameters does with a user parameter.
 func treatment(name string) string {
 	const odd = "1234"
-	out, warnings := Parameters(ParametersInput{User: map[string]string{name: odd}, UsePgrewind: true, Synchronous: true,
-		Major: MinMajor})
+	out, warnings := Parameters(ParametersInput{
+		User: map[string]string{name: odd}, RestartSettings: cluster.RestartSettings{UsePgrewind: true},
+		Synchronous: true, Major: MinMajor,
+	})
 	value, given := out[name]
 	switch {
 	case len(warnings) > 0:

@@ -53,8 +53,7 @@ func LowersLimit(before, after cluster.Settings) bool {
 
 func parametersOf(s cluster.Settings) map[string]string {
 	out, _ := Parameters(ParametersInput{
-		User: s.PGParameters, MaxStandbys: s.MaxStandbys, AdditionalWalSenders: s.AdditionalWalSenders,
-		UsePgrewind: s.UsePgrewind, Synchronous: s.Synchronous(),
+		User: s.PGParameters, RestartSettings: s.RestartSettings(), Synchronous: s.Synchronous(),
 	})
 	return out
 }

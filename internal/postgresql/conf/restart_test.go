@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 
@@ -23,6 +24,25 @@ func TestRestarts(t *testing.T) {
 	} {
 		if got := Restarts((&cluster.Spec{}).Settings(), tt.next.Settings()); !slices.Equal(got, tt.want) {
 			t.Errorf("Restarts(%+v) = %q, want %q", tt.next, got, tt.want)
+		}
+	}
+}
+
+// A field of cluster.RestartSettings that Parameters ignores would be documented as needing a restart, and do nothing.
+func TestEachRestartSettingChangesAParameterThatNeedsARestart(t *testing.T) {
+	for field := range reflect.TypeFor[cluster.RestartSettings]().Fields() {
+		var before, after cluster.Settings
+		switch value := reflect.ValueOf(&after).Elem().FieldByName(field.Name); {
+		case value.CanUint():
+			value.SetUint(1)
+		case value.Kind() == reflect.Bool:
+			value.SetBool(true)
+		default:
+			t.Fatalf("%s: this test needs a case for %s", field.Name, field.Type)
+		}
+
+		if len(Restarts(before, after)) == 0 {
+			t.Errorf("a change of %s needs no restart: want Parameters to derive a parameter of restartOnly", field.Name)
 		}
 	}
 }

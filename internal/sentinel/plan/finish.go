@@ -42,13 +42,11 @@ func copySettings(d *draft) {
 	for _, db := range d.data.DBs {
 		spec := db.Spec
 		spec.RequestTimeout = d.settings.RequestTimeout
-		spec.MaxStandbys = d.settings.MaxStandbys
-		spec.UsePgrewind = d.settings.UsePgrewind
+		spec.SetRestartSettings(d.settings.RestartSettings())
 		spec.PGParameters = d.settings.PGParameters
 		spec.PGHBA = d.settings.PGHBA
 		spec.PGIdent = d.settings.PGIdent
 		spec.PGIdentRemoved = hadIdent && d.settings.PGIdent == nil
-		spec.AdditionalWalSenders = d.settings.AdditionalWalSenders
 		spec.AdditionalReplicationSlots = nil
 		if election.HasMasterRole(db) {
 			spec.AdditionalReplicationSlots = d.settings.AdditionalMasterReplicationSlots

@@ -178,9 +178,8 @@ func (p *restartPlanner) isRestarting(m restartMember) bool {
 // instanceCause returns "" if the instance is known to run, and its keeper has applied the cluster spec. Until then,
 // the keeper's report doesn't show whether a restart is due.
 func (p *restartPlanner) instanceCause(m restartMember) RestartCause {
-	spec, settings := m.Spec, p.settings
-	hasSettings := maps.Equal(spec.PGParameters, settings.PGParameters) && spec.MaxStandbys == settings.MaxStandbys &&
-		spec.AdditionalWalSenders == settings.AdditionalWalSenders && spec.UsePgrewind == settings.UsePgrewind
+	hasSettings := maps.Equal(m.Spec.PGParameters, p.settings.PGParameters) &&
+		m.Spec.RestartSettings() == p.settings.RestartSettings()
 
 	switch {
 	case m.info.InfoUID == "" || slices.Contains(p.request.Silent, m.keeper):
