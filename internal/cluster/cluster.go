@@ -131,6 +131,18 @@ type KeeperStatus struct {
 	LastHeartbeat time.Time `json:"lastHeartbeat,omitzero"`
 }
 
+// MayBeMaster reports whether the keeper's flags allow it to run the master.
+func (k *Keeper) MayBeMaster() bool { return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster }
+
+// MayBeSynchronous reports whether the keeper's flags allow it to run a synchronous standby.
+func (k *Keeper) MayBeSynchronous() bool {
+	return k.Status.CanBeSynchronousReplica == nil || *k.Status.CanBeSynchronousReplica
+}
+
+// IsRunning reports whether the keeper, which may be nil, is recorded as running. Healthy alone doesn't say that,
+// because a keeper that has shut down gracefully stays healthy for failInterval.
+func (k *Keeper) IsRunning() bool { return k != nil && k.Status.Healthy && k.Status.Ended != Stopped }
+
 // End is how a process terminated.
 type End string
 

@@ -69,9 +69,9 @@ func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
 
 // runsAsMaster reports whether the keeper's PostgreSQL runs in the role of that DB, and is open to users.
 func (k KeeperInfo) runsAsMaster(master *DB) bool {
-	report := k.PostgresState
+	report := k.ReportAbout(master)
 	switch {
-	case report == nil || report.UID != master.UID:
+	case report == nil:
 		return false
 	case !report.Healthy:
 		return report.OnlySlow || report.Login.ShowsServing()

@@ -18,11 +18,7 @@ func (c *ClusterData) HealthyStandbys() []*DB {
 // MayBeSynchronous reports whether the keeper of db exists, and allows it to be a synchronous standby.
 func (c *ClusterData) MayBeSynchronous(db *DB) bool {
 	keeper := c.Keepers[db.Spec.KeeperUID]
-	if keeper == nil {
-		return false
-	}
-	allowed := keeper.Status.CanBeSynchronousReplica
-	return allowed == nil || *allowed
+	return keeper != nil && keeper.MayBeSynchronous()
 }
 
 // EnoughSyncStandbysWithout reports whether the healthy standbys other than dbUID can confirm the commits as settings

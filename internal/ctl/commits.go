@@ -19,8 +19,9 @@ func (e *env) commitsWait() bool {
 		return false
 	}
 	// Without a proxy, the report has that outage instead.
-	master, report := s.State.Data.Master(), s.State.Keepers[s.Status.Master].PostgresState
-	isReported := report != nil && report.UID == master.UID && report.OutageOfCommits(master) == cluster.OutageCommitsWait
+	master := s.State.Data.Master()
+	report := s.State.ReportAbout(master)
+	isReported := report != nil && report.OutageOfCommits(master) == cluster.OutageCommitsWait
 	return isReported || master.Status.CommitsWait || s.Status.Outage == cluster.OutageCommitsWait
 }
 

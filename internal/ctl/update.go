@@ -219,8 +219,8 @@ func rolloutOf(st *store.State, settings cluster.Settings) rollout {
 			continue // the keeper has no DB, is down, or runs 0.17, which doesn't report rejected settings
 		}
 
-		postgres := info.PostgresState
-		applied := postgres != nil && postgres.UID == db.UID && postgres.Generation == db.Generation
+		report := info.ReportAbout(db)
+		applied := report != nil && report.Generation == db.Generation
 		if !applied || !hasPostgresConfig(settings, db.Spec.PGParameters, db.Spec.PGHBA, db.Spec.PGIdent) {
 			r.pending = true
 			continue

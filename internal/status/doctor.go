@@ -141,12 +141,9 @@ func (f Facts) keepersWhere(match func(Keeper) bool) []string {
 	return uids
 }
 
-// keepersWithOff returns the UIDs of the present keepers whose instance has all the parameters set to off.
-func (f Facts) keepersWithOff(parameters ...string) []string {
-	return f.keepersWhere(func(k Keeper) bool {
-		settings := f.checkup(k.UID).Settings
-		return !slices.ContainsFunc(parameters, func(name string) bool { return settings[name] != "off" })
-	})
+// keepersWithOff returns the UIDs of the present keepers whose instance has the parameter set to off.
+func (f Facts) keepersWithOff(parameter string) []string {
+	return f.keepersWhere(func(k Keeper) bool { return f.checkup(k.UID).Settings[parameter] == "off" })
 }
 
 // problemOfAll returns one problem whose argument lists the items, or none if there are no items.

@@ -226,12 +226,34 @@ func checkPendingRestarts(f Facts) []event.Problem {
 	return []event.Problem{p}
 }
 
-// checkRewind finds keepers that would need a base backup after a crash as the master.
+// hintLogging says whether an instance writes changes of hint bits to the WAL, which pg_rewind requires.
+type hintLogging int
+
+const (
+	hintsUnknown hintLogging = iota // the keeper has published no checkup with these settings
+	hintsLogged
+	hintsNotLogged
+)
+
+func hintLoggingOf(c cluster.Checkup) hintLogging {
+	hints, checksums := c.Settings["wal_log_hints"], c.Settings["data_checksums"]
+	switch {
+	case hints == "on" || checksums == "on":
+		return hintsLogged
+	case hints == "off" && checksums == "off":
+		return hintsNotLogged
+	}
+	return hintsUnknown
+}
+
+// checkRewind finds keepers that would need a base backup after a crash as the master. pg_rewind also needs
+// full_page_writes, but that parameter has a finding of its own.
 func checkRewind(f Facts) []event.Problem {
 	if !f.settings().UsePgrewind {
 		return []event.Problem{event.RewindOff.Problem()}
 	}
-	return problemOfAll(event.RewindImpossible, f.keepersWithOff("wal_log_hints", "data_checksums"))
+	logsNoHints := func(k Keeper) bool { return hintLoggingOf(f.checkup(k.UID)) == hintsNotLogged }
+	return problemOfAll(event.RewindImpossible, f.keepersWhere(logsNoHints))
 }
 
 // checkChecksums finds data without checksums.

@@ -148,7 +148,7 @@ func (b *builder) keeper(uid string) Keeper {
 		Zone:       info.Zone,
 		Priority:   info.EffectivePriority(),
 	}
-	if recorded.CanBeMaster != nil && !*recorded.CanBeMaster {
+	if !b.Data.Keepers[uid].MayBeMaster() {
 		k.Priority = 0
 	}
 
@@ -209,11 +209,11 @@ func (b *builder) describeDB(k *Keeper, db *cluster.DB) {
 
 // syncOf returns the part that a standby has in synchronous replication. The cluster must have a master.
 func (b *builder) syncOf(db *cluster.DB) Sync {
-	listed := slices.Contains(b.master.Spec.SynchronousStandbys, db.UID)
+	listed := b.master.Lists(db.UID)
 	switch {
 	case !b.master.Spec.SynchronousReplication:
 		return Async
-	case listed && slices.Contains(b.master.Status.SynchronousStandbys, db.UID):
+	case listed && b.master.KnowsInSync(db.UID):
 		return SyncStandby
 	case listed:
 		return Awaited
@@ -239,8 +239,7 @@ func (b *builder) describeInstance(k *Keeper, db *cluster.DB, info cluster.Keepe
 	}
 }
 
-// describeLag sets how far a standby is behind the master. The standby's own report may be older than the master's,
-// which would overstate the lag, so the positions that the master reports for the standby count too.
+// describeLag sets how far a standby is behind the master.
 func (b *builder) describeLag(k *Keeper, db *cluster.DB) {
 	standby := b.healthyState(db)
 	master := b.healthyState(b.master)
@@ -248,13 +247,9 @@ func (b *builder) describeLag(k *Keeper, db *cluster.DB) {
 		return
 	}
 
-	lagOf := func(reached wal.LSN) *uint64 {
-		lag := uint64(master.XLogPos - min(reached, master.XLogPos))
-		return &lag
-	}
-	k.ReceiveLag = lagOf(max(standby.XLogPos, master.FlushPositions[db.UID]))
+	k.ReceiveLag = new(master.FlushLagOf(db.UID, standby.XLogPos))
 	if standby.ReplayPos != 0 {
-		k.ReplayLag = lagOf(max(standby.ReplayPos, master.ReplayPositions[db.UID]))
+		k.ReplayLag = new(wal.Lag(master.ReplayPositionOf(db.UID, standby.ReplayPos), master.XLogPos))
 	}
 	if delay, ok := master.Delays[db.UID]; ok {
 		k.ReceiveDelay = seconds(delay.Flush)
@@ -273,7 +268,7 @@ var provisioningStates = map[cluster.InitMode]KeeperState{
 
 // instanceState returns the state of a running keeper's instance, and its detail.
 func (b *builder) instanceState(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
-	st := b.postgresState(db)
+	st := b.ReportAbout(db)
 	switch backup := info.BaseBackup; {
 	case backup != nil && backup.Total > 0:
 		return Copying, fmt.Sprintf("%d %%", min(99, 100*backup.Done/backup.Total))
@@ -291,10 +286,7 @@ func (b *builder) instanceState(k Keeper, db *cluster.DB, info cluster.KeeperInf
 
 // replicationState returns the state of a healthy instance, and its detail.
 func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
-	// Keepers of 0.17 report neither Primary nor ReceiverUp.
-	detailed := info.Protocol.IsExtended()
-	inRecovery := detailed && !info.PostgresState.Primary
-	receiverDown := detailed && !info.PostgresState.ReceiverUp
+	inRecovery := info.Protocol.IsExtended() && !info.PostgresState.Primary // a keeper of 0.17 doesn't report its role
 	lag := max(valueOrZero(k.ReceiveLag), valueOrZero(k.ReplayLag))
 
 	switch {
@@ -306,7 +298,7 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 		return LoginsBlocked, ""
 	case db.Spec.Role == cluster.RoleMaster:
 		return Parked, "it was the master, and stays as it is until the new master's standbys are in sync"
-	case receiverDown || b.isDisconnectedFromMaster(db):
+	case !info.PresumesStreaming(db) || b.isDisconnectedFromMaster(db):
 		return NotStreaming, info.Activity
 	case valueOrZero(k.ReceiveLag) >= maxStreamingLag:
 		return CatchingUp, FormatBytes(lag)
@@ -330,20 +322,12 @@ func (b *builder) isDetailInProblem(k Keeper) bool {
 	return event.Contains(info.Problems, event.StepFails) || event.Contains(info.Problems, event.NoLogin)
 }
 
-// postgresState returns the keeper's last report about the DB, or nil.
-func (b *builder) postgresState(db *cluster.DB) *cluster.PostgresState {
-	if st := b.Keepers[db.Spec.KeeperUID].PostgresState; st != nil && st.UID == db.UID {
-		return st
-	}
-	return nil
-}
-
-// healthyState is like postgresState, but also returns nil if db is nil or unhealthy.
+// healthyState is like ReportAbout, but also returns nil if db is nil or unhealthy.
 func (b *builder) healthyState(db *cluster.DB) *cluster.PostgresState {
 	if db == nil {
 		return nil
 	}
-	if st := b.postgresState(db); st != nil && st.Healthy {
+	if st := b.ReportAbout(db); st != nil && st.Healthy {
 		return st
 	}
 	return nil
@@ -353,7 +337,7 @@ func (b *builder) healthyState(db *cluster.DB) *cluster.PostgresState {
 // that it has no WAL sender for the standby. The standby may have died in between.
 func (b *builder) isDisconnectedFromMaster(standby *cluster.DB) bool {
 	master := b.healthyState(b.master)
-	if master == nil || !slices.Contains(master.NoSender, standby.UID) {
+	if master == nil || !master.LacksSenderFor(standby.UID) {
 		return false
 	}
 	return b.KeeperRevisions[b.master.Spec.KeeperUID] > b.KeeperRevisions[standby.Spec.KeeperUID]

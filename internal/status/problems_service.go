@@ -20,7 +20,7 @@ func (b *builder) reportOf(k Keeper) cluster.PostgresState {
 	if db == nil || k.IsAbsent() {
 		return cluster.PostgresState{}
 	}
-	return valueOrZero(b.postgresState(db))
+	return valueOrZero(b.ReportAbout(db))
 }
 
 // stall returns a stage of the keeper's instance, and whether it has stalled.

@@ -43,7 +43,7 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 			continue
 		}
 		db := b.Data.DBOf(k.UID).UID
-		disconnected := slices.Contains(state.NoSender, db) || (master.IsAbsent() && !k.IsServing())
+		disconnected := state.LacksSenderFor(db) || (master.IsAbsent() && !k.IsServing())
 		missing := slices.Contains(spec.SynchronousStandbys, db) && disconnected
 		switch {
 		case !missing && !waitsForPlaceholder:

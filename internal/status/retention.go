@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql/wal"
 )
 
 // RetainedWAL is the WAL that is kept for a consumer that doesn't stream from the master.
@@ -30,7 +31,7 @@ func (b *builder) retainedWAL() []RetainedWAL {
 			continue
 		}
 		r := RetainedWAL{
-			WALConsumer: need.WALConsumer, Bytes: uint64(end - min(need.Position, end)), GivenUp: map[string]time.Time{},
+			WALConsumer: need.WALConsumer, Bytes: wal.Lag(need.Position, end), GivenUp: map[string]time.Time{},
 		}
 		mayNeedRewind := need.Keeper != "" && b.Data.DBOf(need.Keeper) == nil
 		r.Partial = mayNeedRewind && need.Redo < master.Retention.Position

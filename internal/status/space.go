@@ -74,11 +74,10 @@ func (r rejoinSpace) forRewind(keeper string) *shortage {
 	return nil
 }
 
-// canRewind reports whether the keeper's instance has the settings that pg_rewind requires.
+// canRewind reports whether the keeper's instance is known to have the settings that pg_rewind requires.
 func (r rejoinSpace) canRewind(keeper string) bool {
-	settings := r.checkup(keeper).Settings
-	logsHints := settings["wal_log_hints"] == "on" || settings["data_checksums"] == "on"
-	return logsHints && settings["full_page_writes"] != "off" && r.hasPrimary()
+	checkup := r.checkup(keeper)
+	return hintLoggingOf(checkup) == hintsLogged && checkup.Settings["full_page_writes"] != "off" && r.hasPrimary()
 }
 
 // hasPrimary is false for a standby cluster, whose master writes no WAL of its own, and is never rewound.

@@ -213,7 +213,7 @@ func (o *oldData) removeOnceStreaming(ctx context.Context, in reconcile.Input) e
 		o.log.Warn("keeping the old data directory: it may hold transactions that the cluster lacks. "+
 			"Remove it when they are not needed",
 			zap.String("directory", o.path(name)), zap.Uint64("timeline", note.Timeline), zap.Stringer("lsn", note.Position),
-			zap.Stringer("fork", fork), zap.Uint64("bytes", uint64(note.Position-min(fork, note.Position))))
+			zap.Stringer("fork", fork), zap.Uint64("bytes", wal.Lag(fork, note.Position)))
 	}
 	return err
 }

@@ -147,7 +147,7 @@ func (w *Watcher) observeInstance(now mono.Time, view clusterview.View, o postgr
 	sample := o.Sample
 	fresh := o.HasSample() && now.Sub(o.At) <= 2*view.Settings().SleepInterval.Duration
 	standby := suspicion.Standby{Began: o.Began}
-	if follow := view.DB().Spec.FollowConfig; fresh && follow != nil && follow.DBUID == w.link.db {
+	if fresh && view.DB().Follows(w.link.db) {
 		standby.Streaming, standby.Position = sample.ReceiverUp, sample.Position
 	}
 	w.link.evidence.RecordSample(standby)

@@ -110,7 +110,7 @@ func hasJoiningSyncStandby(db *cluster.DB, r postgresql.Observation, justPromote
 
 	joined := r.Joined
 	isJoining := func(uid string) bool {
-		return slices.Contains(db.Spec.SynchronousStandbys, uid) && !slices.Contains(joined, uid)
+		return db.Lists(uid) && !slices.Contains(joined, uid)
 	}
 	for uid := range standbys(r) {
 		if isJoining(uid) {

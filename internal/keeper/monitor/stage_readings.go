@@ -62,7 +62,7 @@ func commitStage(s *postgresql.Sample, commitWait time.Duration) stageReading {
 		r.stage.Cause, r.stage.DB = cluster.WaitsForStandby, slowest
 		r.position = uint64(confirmed)
 		if confirmed != 0 {
-			r.stage.Backlog = distance(confirmed, s.Position)
+			r.stage.Backlog = wal.Lag(confirmed, s.Position)
 		}
 	case s.AwaitsDisk:
 		r.stage.Cause = cluster.WaitsForDisk
@@ -109,7 +109,7 @@ func slowestSyncStandby(s *postgresql.Sample, position standbyPosition) (dbUID s
 
 func flushStage(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRow) stageReading {
 	return stageReading{
-		stage:     cluster.Stage{Kind: cluster.StageFlush, DB: dbUID, Backlog: distance(row.Flush, s.Position)},
+		stage:     cluster.Stage{Kind: cluster.StageFlush, DB: dbUID, Backlog: wal.Lag(row.Flush, s.Position)},
 		senderPID: row.PID,
 		busy:      row.Flush < s.Position,
 		position:  uint64(row.Flush),
@@ -131,7 +131,7 @@ func receiveStage(s *postgresql.Sample) stageReading {
 }
 
 func replayStage(s *postgresql.Sample) stageReading {
-	backlog := distance(s.Replayed, s.Position)
+	backlog := wal.Lag(s.Replayed, s.Position)
 	return stageReading{
 		stage:    cluster.Stage{Kind: cluster.StageReplay, Backlog: backlog, Cause: s.ReplayWait, Command: s.ReplayCommand},
 		busy:     backlog > maxPartialRecord || (backlog > 0 && !s.AwaitsWAL),
@@ -156,6 +156,3 @@ func archiveStage(s *postgresql.Sample) stageReading {
 	busy := s.Unarchived > 0 && s.ArchiveMode != "off"
 	return stageReading{stage: stage, busy: busy, position: s.Archived * s.SegmentSize}
 }
-
-// distance returns the bytes of WAL between two positions, or 0 if from is the later one.
-func distance(from, to wal.LSN) uint64 { return uint64(to - min(from, to)) }

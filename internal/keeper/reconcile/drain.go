@@ -1,8 +1,6 @@
 package reconcile
 
 import (
-	"slices"
-
 	"stolon/internal/cluster"
 )
 
@@ -13,6 +11,6 @@ func BlocksCommits(cd *cluster.ClusterData, dbUID string) bool {
 	if master == nil || master.UID == dbUID || !master.Spec.SynchronousReplication {
 		return false
 	}
-	listed := slices.Contains(master.Spec.SynchronousStandbys, dbUID)
+	listed := master.Lists(dbUID)
 	return listed || master.Status.CurrentGeneration != master.Generation
 }

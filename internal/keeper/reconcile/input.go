@@ -163,7 +163,7 @@ func (in Input) NeedsStandbyMinimums() bool {
 // FollowedReport returns the most recent status of the followed DB: its keeper's report if that is usable, and
 // otherwise what the sentinel has recorded. Only the fields about WAL are set.
 func (in Input) FollowedReport(followed *cluster.DB) cluster.PostgresState {
-	if report := in.Records.Followed; report != nil && report.UID == followed.UID && report.Healthy {
+	if report := in.Records.Followed; report.IsAbout(followed) && report.Healthy {
 		return *report
 	}
 	return cluster.PostgresState{

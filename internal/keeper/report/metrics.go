@@ -180,11 +180,11 @@ func (out scrape) primary(s snapshot.Snapshot) {
 	out.gauge("stolon_keeper_wal_files_to_archive",
 		"Number of WAL files that wait for archive_command. Only on a primary.")(float64(s.Instance.Unarchived))
 
-	lags := map[string]wal.LSN{} // several WAL senders may have the same name
+	lags := map[string]uint64{} // several WAL senders may have the same name
 	for _, row := range s.Instance.Standbys {
 		uid, _ := conf.DBUID(row.ApplicationName)
 		if db := s.Cluster.Data.DBs[uid]; db != nil {
-			lags[db.Spec.KeeperUID] = s.Instance.Position - min(row.Replay, s.Instance.Position)
+			lags[db.Spec.KeeperUID] = wal.Lag(row.Replay, s.Instance.Position)
 		}
 	}
 	lag := out.gauge("stolon_keeper_standby_lag_bytes",

@@ -7,6 +7,7 @@ import (
 	"stolon/internal/health"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/mono"
+	"stolon/internal/postgresql/wal"
 )
 
 // ServeHealth registers /primary and /replica, for load balancers that connect to PostgreSQL itself. Their clients
@@ -67,7 +68,7 @@ func whyNotReplica(s snapshot.Snapshot, maxLag uint64, now mono.Time) string {
 	if master := s.Cluster.Data.Master(); master != nil {
 		end = max(end, master.Status.XLogPos)
 	}
-	if lag := uint64(end - min(s.Sample().Replayed, end)); lag > maxLag {
+	if lag := wal.Lag(s.Sample().Replayed, end); lag > maxLag {
 		return fmt.Sprintf("the standby lags by %d bytes", lag)
 	}
 	return ""

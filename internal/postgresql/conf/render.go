@@ -269,7 +269,7 @@ func CommitsNeed(cd *cluster.ClusterData, db *cluster.DB) bool {
 	if master == nil {
 		return false
 	}
-	if slices.Contains(master.Spec.SynchronousStandbys, db.UID) {
+	if master.Lists(db.UID) {
 		return true
 	}
 	if !master.Spec.SynchronousReplication || !slices.Contains(master.Spec.Followers, db.UID) {

@@ -27,6 +27,10 @@ func ParseLSN(s string) (LSN, error) {
 // String returns the LSN in PostgreSQL's format.
 func (l LSN) String() string { return fmt.Sprintf("%X/%X", uint32(l>>32), uint32(l)) }
 
+// Lag returns how many bytes position is behind end. The two are often read at different moments, so position may be
+// the later one, and the result is then 0.
+func Lag(position, end LSN) uint64 { return uint64(end - min(position, end)) }
+
 // RecordEnd returns the end of the last record, given the insert position l. The two differ by a page
 // header if that record ends at a page boundary (XLogBytePosToRecPtr in xlog.c).
 // The first page of a segment, whose size is in bytes, has a longer header.

@@ -48,18 +48,18 @@ func Standbys(
 		}
 
 		info := keepers[db.Spec.KeeperUID]
-		replayed, receives := max(state.ReplayPos, masterState.ReplayPositions[uid]), state.ReceiverUp
-		if !info.Protocol.IsExtended() { // a keeper of 0.17 reports neither
-			replayed, receives = state.XLogPos, true
+		replayed := masterState.ReplayPositionOf(uid, state.ReplayPos)
+		if !info.Protocol.IsExtended() { // a keeper of 0.17 reports no replay position
+			replayed = state.XLogPos
 		}
-		end := max(master.Status.XLogPos, masterState.XLogPos)
+		end := max(master.Status.XLogPos, masterState.XLogPos) // the master's keeper may have no heartbeat
 		standby := Standby{
 			Keeper:    db.Spec.KeeperUID,
 			Address:   net.JoinHostPort(db.Status.ListenAddress, db.Status.Port),
 			Zone:      info.Zone,
-			Lag:       uint64(end - min(replayed, end)),
+			Lag:       wal.Lag(replayed, end),
 			Replayed:  replayed,
-			Streaming: receives && follows(db, master) && !isLostBy(masterState, uid),
+			Streaming: info.PresumesStreaming(db) && db.Follows(master.UID) && !isLostBy(masterState, uid),
 		}
 		isHealthy := state.Healthy && !state.LoginsBlocked
 		if isHealthy && standby.Lag <= maxLag {
@@ -97,18 +97,14 @@ func worksOnBacklog(state cluster.PostgresState, hasAdvanced bool) bool {
 
 // stateOf returns what the DB's keeper reports about it. It is zero if there is no such report.
 func stateOf(db *cluster.DB, keepers map[string]cluster.KeeperInfo) cluster.PostgresState {
-	state := keepers[db.Spec.KeeperUID].PostgresState
-	if state == nil || state.UID != db.UID {
+	state := keepers[db.Spec.KeeperUID].ReportAbout(db)
+	if state == nil {
 		return cluster.PostgresState{}
 	}
 	return *state
 }
 
-func follows(db, master *cluster.DB) bool {
-	return db.Spec.FollowConfig != nil && db.Spec.FollowConfig.DBUID == master.UID
-}
-
 // isLostBy reports whether the master gets no confirmations from a standby, whose own report may be outdated.
 func isLostBy(master cluster.PostgresState, standby string) bool {
-	return slices.Contains(master.NoSender, standby) || master.Stages.Flush(standby).State == cluster.Stalled
+	return master.LacksSenderFor(standby) || master.Stages.Flush(standby).State == cluster.Stalled
 }

@@ -198,7 +198,7 @@ func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master
 	healthy := !obs.Failing.Active
 
 	obs.NoReceiver.update(healthy && !report.Primary && !report.ReceiverUp, o.now)
-	obs.NoSender.update(master != nil && master.Healthy && slices.Contains(master.NoSender, db.UID), o.now)
+	obs.NoSender.update(master != nil && master.Healthy && master.LacksSenderFor(db.UID), o.now)
 
 	read := o.next.Keepers[db.Spec.KeeperUID].Info.MasterPosition
 	isOfMaster := read != nil && read.DB == o.view.Data.Cluster.Status.Master

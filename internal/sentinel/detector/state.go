@@ -166,9 +166,5 @@ func (p ProxyObservation) RetainUntil() mono.Time {
 
 // Report returns the last report of the DB's keeper, or nil if that is not about this DB.
 func (s *State) Report(db *cluster.DB) *cluster.PostgresState {
-	report := s.Keepers[db.Spec.KeeperUID].Info.PostgresState
-	if report == nil || report.UID != db.UID {
-		return nil
-	}
-	return report
+	return s.Keepers[db.Spec.KeeperUID].Info.ReportAbout(db)
 }

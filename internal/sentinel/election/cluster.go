@@ -209,7 +209,7 @@ func (c *Cluster) LastKnownPosition() wal.LSN {
 // WritesWAL reports whether the master, or a standby that streams from it, has recently reported new WAL.
 func (c *Cluster) WritesWAL() bool {
 	return slices.ContainsFunc(c.Members, func(m *Member) bool {
-		fromMaster := m.ReportedHealthy() && (m == c.Master || m.Report.ReceiverUp)
+		fromMaster := m.ProvenToStream() || (m == c.Master && m.ReportedHealthy())
 		return fromMaster && !c.Timer.Expired(c.newWALExpiry(m))
 	})
 }

@@ -177,10 +177,10 @@ func (c *Cluster) targetDisqualifiers(m *Member) Reasons {
 	if !m.SupportsSwitchover() {
 		reasons = append(reasons, NoSwitchoverSupport)
 	}
-	if !m.ReportedHealthy() || !m.Report.ReceiverUp {
+	if !m.ProvenToStream() {
 		reasons = append(reasons, NotStreaming)
 	}
-	if c.ReplayLag(m) > detector.MaxCatchUpLag {
+	if c.ReplayLagByOwnReport(m) > detector.MaxCatchUpLag {
 		reasons = append(reasons, ReplayLagging)
 	}
 	return reasons
@@ -190,18 +190,19 @@ func (c *Cluster) targetDisqualifiers(m *Member) Reasons {
 func (c *Cluster) Describe(m *Member, reason Reason) string {
 	if reason == ReplayLagging {
 		return fmt.Sprintf("its replay is %d MiB behind, and at most %d are allowed",
-			c.ReplayLag(m)>>20, detector.MaxCatchUpLag>>20)
+			c.ReplayLagByOwnReport(m)>>20, detector.MaxCatchUpLag>>20)
 	}
 	return string(reason)
 }
 
-// ReplayLag returns how many bytes of the master's WAL the member has not replayed, according to
-// their last reports. It is 0 if the master has not reported.
-func (c *Cluster) ReplayLag(m *Member) wal.LSN {
+// ReplayLagByOwnReport returns how many bytes of the master's WAL the member has not replayed, or 0 if the master has
+// not reported. It disregards the position that the master has seen for the member, so it may overstate the lag. A
+// prediction avoids that by calling it on the result of AsReportedByMaster.
+func (c *Cluster) ReplayLagByOwnReport(m *Member) uint64 {
 	if c.Master.Report == nil {
 		return 0
 	}
-	return max(c.Master.Report.XLogPos, m.ReplayPosition) - m.ReplayPosition
+	return wal.Lag(m.ReplayPosition, c.Master.Report.XLogPos)
 }
 
 // mayLackConfirmedCommits reports whether commits that were confirmed in the member's name may be
@@ -235,7 +236,7 @@ func (c *Cluster) checkLag(m *Member) Reason {
 
 // lagsBehind reports whether the member lacks more than maxStandbyLag of the WAL up to end.
 func (c *Cluster) lagsBehind(m *Member, end wal.LSN) bool {
-	return int64(end)-int64(m.Position) > int64(c.Settings.MaxStandbyLag)
+	return wal.Lag(m.Position, end) > uint64(c.Settings.MaxStandbyLag)
 }
 
 // masterFailed reports whether the master may have stopped reporting its position.

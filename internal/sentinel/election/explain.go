@@ -156,7 +156,7 @@ func Summarize(c *Cluster, winner *Member) *event.Evidence {
 	evidence := &event.Evidence{
 		Facts:       []string{fmt.Sprintf("%s had WAL up to %s and was elected", winner.KeeperUID, winner.Position)},
 		Synchronous: c.Synchronous(),
-		Behind:      uint64(max(c.LastKnownPosition(), winner.Position) - winner.Position),
+		Behind:      wal.Lag(winner.Position, c.LastKnownPosition()),
 	}
 	if shutdown := shutdownPosition(c); shutdown != 0 {
 		evidence.Complete = winner.ReplayPosition > shutdown

@@ -126,17 +126,16 @@ func newMember(in Input, db *cluster.DB) *Member {
 		ConvergenceTimedOut: d.ConvergenceTimedOut(db),
 		ForceFailed:         keeper.Status.ForceFail,
 		DisksHealthy:        d.DisksHealthy(db.Spec.KeeperUID),
-		CanBeMaster:         CanBeMaster(keeper),
-		CanBeSynchronous:    CanBeSynchronous(keeper),
+		CanBeMaster:         keeper.MayBeMaster(),
+		CanBeSynchronous:    keeper.MayBeSynchronous(),
 		WithholdsGrants:     d.WithholdsGrants(db.Spec.KeeperUID),
 		MayBeLegacy:         obs.MayBeLegacy(),
 		Leaving:             obs.Info.Draining || obs.Info.Stopping || reinitializing,
-		Streaming:           obs.MayBeLegacy(),
+		Streaming:           obs.Info.PresumesStreaming(db),
 		Forked:              forked,
 	}
 	if report != nil {
 		m.ReplayPosition = report.ReplayPos
-		m.Streaming = m.Streaming || report.ReceiverUp
 		m.ReportedSinceFence = obs.HeartbeatSeen && obs.HeartbeatAt >= d.State.Route.Since
 		m.NeedsResync = report.NeedsResync
 	}
@@ -151,14 +150,14 @@ func newMember(in Input, db *cluster.DB) *Member {
 // relateTo sets the fields that depend on the master. masterReport may be nil.
 func (m *Member) relateTo(master *cluster.DB, masterReport *cluster.PostgresState) {
 	m.Diverged = m.DB != master && m.divergesFrom(master)
-	listed := slices.Contains(master.Spec.SynchronousStandbys, m.UID)
-	m.InSync = listed && slices.Contains(master.Status.SynchronousStandbys, m.UID)
+	listed := master.Lists(m.UID)
+	m.InSync = listed && master.KnowsInSync(m.UID)
 	if masterReport != nil {
 		m.Unverified = slices.Contains(masterReport.UnverifiedStandbys, m.UID)
 		m.Flush = masterReport.Stages.Flush(m.UID)
 	}
 
-	connected := m.Streaming && !m.Observed.NoSender.Active && m.Timeline == master.Status.TimelineID
+	connected := m.StreamsAtBothEnds() && m.Timeline == master.Status.TimelineID
 	suitable := m.CanBeSynchronous && !m.Leaving && !m.Unverified
 	advances := listed || m.Flush.State != cluster.Stalled
 	m.CanConfirmCommits = connected && suitable && advances
@@ -211,6 +210,13 @@ func branchOf(db *cluster.DB) wal.Branch {
 // doesn't allow for failInterval.
 func (m *Member) ReportedHealthy() bool { return m.Report != nil && m.Report.Healthy }
 
+// ProvenToStream reports whether the last report shows a healthy standby with a WAL receiver. Unlike Streaming, it is
+// false for a keeper of 0.17.
+func (m *Member) ProvenToStream() bool { return m.ReportedHealthy() && m.Report.ReceiverUp }
+
+// StreamsAtBothEnds reports whether the member is Streaming, and the master's report doesn't contradict that.
+func (m *Member) StreamsAtBothEnds() bool { return m.Streaming && !m.Observed.NoSender.Active }
+
 // HasFinalPosition reports whether, according to its last report, the member will get no more WAL: it has no upstream,
 // and has read the WAL that it had at its start. Its replay may still lag behind that position.
 func (m *Member) HasFinalPosition() bool {
@@ -253,14 +259,4 @@ func (m *Member) Notice(level event.Severity, message, why string) event.Event {
 func HasMasterRole(db *cluster.DB) bool {
 	follow := db.Spec.FollowConfig
 	return db.Spec.Role == cluster.RoleMaster || (follow != nil && follow.Type == cluster.FollowExternal)
-}
-
-// CanBeMaster reports whether the keeper's flags allow it to run the master.
-func CanBeMaster(k *cluster.Keeper) bool {
-	return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster
-}
-
-// CanBeSynchronous reports whether the keeper's flags allow it to run a synchronous standby.
-func CanBeSynchronous(k *cluster.Keeper) bool {
-	return k.Status.CanBeSynchronousReplica == nil || *k.Status.CanBeSynchronousReplica
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
 )
 
@@ -65,7 +66,7 @@ func (m *Member) isIn(zone string) bool { return zone != "" && m.Keeper.Info.Zon
 // promotesQuickly reports whether the member has so little WAL to replay that clients won't notice the delay. Keepers
 // of 0.17 report no replay position, but their members are only compared with each other.
 func (m *Member) promotesQuickly() bool {
-	return m.Position <= m.ReplayPosition+detector.MaxCatchUpLag
+	return wal.Lag(m.ReplayPosition, m.Position) <= detector.MaxCatchUpLag
 }
 
 func trueFirst(a, b bool) int {

@@ -47,7 +47,7 @@ func (j *Judge) outageWithoutKeeper() cluster.Outage {
 // standby whose keeper is silent too counts as lost only after the time that a restart may take.
 func (j *Judge) awaitsLostStandby() bool {
 	spec := j.Master.DB.Spec
-	listed := j.Select(func(m *election.Member) bool { return slices.Contains(spec.SynchronousStandbys, m.UID) })
+	listed := j.Select(func(m *election.Member) bool { return j.Master.DB.Lists(m.UID) })
 	isLeftRunning := func(m *election.Member) bool { return j.Detector.State.Paused && m.Keeper.Info.Stopping }
 	isSilent := func(m *election.Member) bool {
 		return !m.Liveness.IsLive() && j.Timer.Expired(j.restartDeadline(m.Keeper.HeartbeatAt))
@@ -107,7 +107,7 @@ func (j *Judge) expectsSyncStandbys() bool {
 
 	var running int
 	for uid, k := range j.Data.Keepers {
-		if uid != j.Master.KeeperUID && election.CanBeSynchronous(k) && j.Detector.Keeper(uid).IsLive() {
+		if uid != j.Master.KeeperUID && k.MayBeSynchronous() && j.Detector.Keeper(uid).IsLive() {
 			running++
 		}
 	}

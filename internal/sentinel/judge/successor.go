@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 )
@@ -90,7 +91,7 @@ func (j *Judge) receivesWAL(m *election.Member) bool {
 	if j.crashedDespiteSwitchover() {
 		return j.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= j.Settings.FailInterval.Duration
 	}
-	return m.Streaming && !m.Observed.NoSender.Active && m.Flush.State != cluster.Stalled
+	return m.StreamsAtBothEnds() && m.Flush.State != cluster.Stalled
 }
 
 // possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.
@@ -108,7 +109,7 @@ func isFarBehind(m, successor *election.Member) bool {
 	if m.MayBeLegacy { // a keeper of 0.17 reports no replay position
 		replayed = m.Position
 	}
-	return replayed+detector.MaxCatchUpLag < successor.Position
+	return wal.Lag(replayed, successor.Position) > detector.MaxCatchUpLag
 }
 
 // proxiesReachNoStandby reports whether no further change of master could serve clients either. Missing grants prove

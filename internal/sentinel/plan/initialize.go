@@ -4,7 +4,6 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/sentinel/detector"
-	"stolon/internal/sentinel/election"
 )
 
 // initialize chooses the initial master, and waits until it has its data.
@@ -118,7 +117,7 @@ func chooseInitialKeeper(d *draft, mode cluster.InitMode) string {
 	}
 	var eligible []string
 	for _, uid := range cluster.SortedKeys(keepers) {
-		if isAvailable(d, keepers[uid]) && election.CanBeMaster(keepers[uid]) {
+		if isAvailable(d, keepers[uid]) && keepers[uid].MayBeMaster() {
 			eligible = append(eligible, uid)
 		}
 	}

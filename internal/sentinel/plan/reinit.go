@@ -98,8 +98,7 @@ func reinitVerdicts(c *election.Cluster) map[string]cluster.ReinitVerdict {
 // standby takes its place first (protocol.md S8).
 func reinitDelay(c *election.Cluster, m *election.Member) string {
 	master := c.Master.DB
-	listed := slices.Contains(master.Spec.SynchronousStandbys, m.UID) ||
-		slices.Contains(master.Status.SynchronousStandbys, m.UID)
+	listed := master.Lists(m.UID) || master.KnowsInSync(m.UID)
 
 	switch {
 	case !m.Keeper.HeartbeatSeen:

@@ -135,7 +135,7 @@ type restartMember struct {
 func (p *restartPlanner) member(db *cluster.DB) restartMember {
 	keeper := db.Spec.KeeperUID
 	m := restartMember{DB: db, keeper: keeper, isMaster: db == p.view.Data.Master(), info: p.view.Keepers[keeper]}
-	if report := m.info.PostgresState; report != nil && report.UID == db.UID {
+	if report := m.info.ReportAbout(db); report != nil {
 		m.report = *report
 	}
 	return m
@@ -158,7 +158,7 @@ func (p *restartPlanner) rank(m restartMember) int {
 		return 1
 	case m.isMaster:
 		return 4
-	case slices.Contains(p.master.Spec.SynchronousStandbys, m.UID):
+	case p.master.Lists(m.UID):
 		return 3
 	}
 	return 2
@@ -196,9 +196,9 @@ func (p *restartPlanner) step(m restartMember) RestartStep {
 	return step
 }
 
-// streams reports whether the standby receives the master's WAL. A keeper of 0.17 doesn't report its WAL receiver.
+// streams reports whether the standby receives the master's WAL, and its keeper is not about to stop it.
 func (p *restartPlanner) streams(db *cluster.DB) bool {
 	m := p.member(db)
-	isConnected := (m.report.ReceiverUp || m.info.IsLegacy()) && !slices.Contains(p.master.report.NoSender, db.UID)
+	isConnected := m.info.PresumesStreaming(db) && !p.master.report.LacksSenderFor(db.UID)
 	return m.report.Healthy && !m.info.Stopping && isConnected
 }

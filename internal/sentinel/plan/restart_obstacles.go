@@ -63,11 +63,10 @@ func (o RestartObstacle) String() string {
 // skipCause returns why the member takes no part in a rolling restart, or "". An instance that has gone down while its
 // restart was due does take part, because the changed parameters may be the cause.
 func (p *restartPlanner) skipCause(m restartMember) RestartCause {
-	keeper := p.view.Data.Keepers[m.keeper].Status
 	switch {
 	case m.keeper == p.request.Restarted:
 		return ""
-	case !keeper.Healthy || keeper.Ended == cluster.Stopped || m.info.Stopping:
+	case !p.view.Data.Keepers[m.keeper].IsRunning() || m.info.Stopping:
 		return KeeperIsDown
 	case m.info.IsLegacy():
 		return KeeperIsLegacy
@@ -201,9 +200,8 @@ func (p *restartPlanner) instanceCause(m restartMember) RestartCause {
 func (p *restartPlanner) replicationCause(m restartMember, next RestartStep) RestartCause {
 	master, streams := p.master, p.streams(m.DB)
 	replaysOwnWAL := m.report.ReplayPos == 0 // it connects only afterwards, which may take hours
-	lags := max(m.report.XLogPos, master.report.FlushPositions[m.UID])+detector.MaxCatchUpLag < master.report.XLogPos
-	isAwaited := slices.Contains(master.Spec.SynchronousStandbys, m.UID) &&
-		!slices.Contains(master.Status.SynchronousStandbys, m.UID)
+	lags := master.report.FlushLagOf(m.UID, m.report.XLogPos) > detector.MaxCatchUpLag
+	isAwaited := master.Lists(m.UID) && !master.KnowsInSync(m.UID)
 
 	switch {
 	case !streams && !replaysOwnWAL:

@@ -123,7 +123,7 @@ func unassignedKeepers(cd *cluster.ClusterData) []*cluster.Keeper {
 // isAvailable reports whether the keeper can be given a DB. A keeper that is stopping or has stopped may still count as
 // healthy, but the new DB's replication slot would only retain WAL.
 func isAvailable(d *draft, k *cluster.Keeper) bool {
-	return k.Status.Healthy && k.Status.Ended != cluster.Stopped && !d.detector.State.Keepers[k.UID].Info.Draining
+	return k.IsRunning() && !d.detector.State.Keepers[k.UID].Info.Draining
 }
 
 // retireOldMasters removes the DBs of former masters, so that their keepers can get standbys. Until the
@@ -310,7 +310,7 @@ func adjustStandbyCount(d *draft, c *election.Cluster) {
 func removeSurplusStandbys(d *draft, c *election.Cluster, surplus int) {
 	unlisted := func(state election.State) []*election.Member {
 		return slices.DeleteFunc(c.Standbys(state), func(m *election.Member) bool {
-			return slices.Contains(c.Master.DB.Spec.SynchronousStandbys, m.UID)
+			return c.Master.DB.Lists(m.UID)
 		})
 	}
 

@@ -101,10 +101,7 @@ func pendingKeepers(d *draft, u *cluster.Upgrade) []string {
 	})
 }
 
-func isRunning(d *draft, keeperUID string) bool {
-	k := d.data.Keepers[keeperUID]
-	return k != nil && k.Status.Healthy && k.Status.Ended != cluster.Stopped
-}
+func isRunning(d *draft, keeperUID string) bool { return d.data.Keepers[keeperUID].IsRunning() }
 
 func answerUpgrade(d *draft, id string, state cluster.OperationState, reason string) {
 	d.records.FinishOperation(cluster.OpUpgrade, cluster.Result{ID: id, State: state, Reason: reason})

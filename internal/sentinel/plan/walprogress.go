@@ -3,7 +3,6 @@ package plan
 import (
 	"fmt"
 	"maps"
-	"slices"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -93,8 +92,7 @@ func replayedFromMaster(c *election.Cluster) wal.LSN {
 			continue
 		}
 		sameHistory := m.Report.TimelineID == master.TimelineID && !m.Diverged
-		follows := m.DB.Spec.FollowConfig != nil && m.DB.Spec.FollowConfig.DBUID == c.Master.UID
-		if sameHistory && follows && !m.Report.Primary {
+		if sameHistory && m.DB.Follows(c.Master.UID) && !m.Report.Primary {
 			furthest = max(furthest, m.ReplayPosition)
 		}
 	}
@@ -121,7 +119,7 @@ func recordLoss(d *draft, c *election.Cluster, m *election.Member) {
 	}
 	d.emit(m.Event(event.DBLostWAL, why))
 
-	if master := c.Master.DB; slices.Contains(master.Spec.SynchronousStandbys, m.UID) {
+	if master := c.Master.DB; master.Lists(m.UID) {
 		master.Status.SynchronousStandbys = without(master.Status.SynchronousStandbys, m.UID)
 		d.wal.syncStandbyLost = true
 	}

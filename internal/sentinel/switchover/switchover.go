@@ -31,7 +31,6 @@ package switchover
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"stolon/internal/cluster"
@@ -322,7 +321,7 @@ func (m *machine) targetLoss() string {
 		return "the target can't be elected any more"
 	case m.target.Leaving:
 		return "the target's keeper is stopping"
-	case m.c.Synchronous() && !slices.Contains(m.c.Master.DB.Spec.SynchronousStandbys, m.target.UID):
+	case m.c.Synchronous() && !m.c.Master.DB.Lists(m.target.UID):
 		return "the target is no longer a synchronous standby"
 	}
 	return ""
@@ -341,7 +340,7 @@ func (m *machine) prepared() bool {
 	}
 
 	replayedCheckpoint := target.Report != nil && target.ReplayPosition >= h.Position
-	return replayedCheckpoint && m.c.ReplayLag(target) <= maxCutoverLag && target.Eligible()
+	return replayedCheckpoint && m.c.ReplayLagByOwnReport(target) <= maxCutoverLag && target.Eligible()
 }
 
 // awaitShutdown waits until the master's keeper reports the position of the shutdown checkpoint.

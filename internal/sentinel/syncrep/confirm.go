@@ -93,7 +93,7 @@ func shouldAbandon(c *election.Cluster, listed, inSync []string) bool {
 func replacementUnnecessary(c *election.Cluster, listed, inSync []string) bool {
 	successorIsClose := slices.ContainsFunc(listed, func(uid string) bool {
 		m := c.Member(uid)
-		return m != nil && m.CanBeMaster && m.Position+detector.MaxCatchUpLag > c.Master.Position
+		return m != nil && m.CanBeMaster && wal.Lag(m.Position, c.Master.Position) < detector.MaxCatchUpLag
 	})
 	if successorIsClose && !anyCanBeMaster(c, inSync) {
 		return false // the only DB that could be elected will be in sync in a moment
@@ -124,12 +124,12 @@ func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []strin
 func lagsBehindFork(c *election.Cluster, m *election.Member) bool {
 	master := wal.Branch{Timeline: c.Master.Timeline, History: c.Master.DB.Status.TimelinesHistory}
 	fork, _ := master.Left(m.Timeline) // 0 unless the standby is on an earlier timeline
-	return !m.MayBeLegacy && m.ReplayPosition+maxJoinLag < fork
+	return !m.MayBeLegacy && wal.Lag(m.ReplayPosition, fork) > maxJoinLag
 }
 
 // lagsBy reports whether the standby lacks more than that many bytes of the master's WAL. Both positions must be from
 // the same moment. A master of 0.17 doesn't report its standbys' positions, so the result is false under such a master.
-func lagsBy(c *election.Cluster, m *election.Member, bytes wal.LSN) bool {
+func lagsBy(c *election.Cluster, m *election.Member, bytes uint64) bool {
 	report := c.Master.Report
-	return report != nil && !c.Master.MayBeLegacy && max(m.Position, report.FlushPositions[m.UID])+bytes < report.XLogPos
+	return report != nil && !c.Master.MayBeLegacy && report.FlushLagOf(m.UID, m.Position) > bytes
 }

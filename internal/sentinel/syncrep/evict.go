@@ -44,7 +44,7 @@ func isDisconnected(c *election.Cluster, m *election.Member) bool {
 
 // senderTimeout returns how long the standby may have no WAL sender.
 func senderTimeout(c *election.Cluster, m *election.Member) time.Duration {
-	if slices.Contains(c.Master.DB.Status.SynchronousStandbys, m.UID) {
+	if c.Master.DB.KnowsInSync(m.UID) {
 		return reconnectTimeout
 	}
 	return c.Settings.SleepInterval.Duration

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 )
@@ -198,7 +199,7 @@ func includeNextMaster(c *election.Cluster, list []string, m *election.Member) [
 
 // isClose reports whether commits would hardly notice if the standby replaced one that works.
 func isClose(c *election.Cluster, m *election.Member) bool {
-	return isSteady(m) && m.Position+maxJoinLag > c.Master.Position
+	return isSteady(m) && wal.Lag(m.Position, c.Master.Position) < maxJoinLag
 }
 
 func anyCanBeMaster(c *election.Cluster, uids []string) bool {
