@@ -61,7 +61,8 @@ func (r *Relay) serve(ctx context.Context, l net.Listener, p Port) {
 			return
 		}
 
-		// A single error may only mean that a client disconnected while it was in the backlog.
+		// A single error may only mean that a client has disconnected while it was in the backlog. So the warning waits until
+		// the errors have lasted long enough for the backoff to reach its maximum.
 		delay := backoff.Next()
 		if delay == maxAcceptBackoff && !warned {
 			warned = true
@@ -71,14 +72,18 @@ func (r *Relay) serve(ctx context.Context, l net.Listener, p Port) {
 	}
 }
 
-// admit starts serving a new client, or refuses it. At a limit it replaces a held client that has sent nothing.
+// admit starts serving a new client, or refuses it.
+//
+// Connections that send nothing are cheap to open, and could occupy all slots while clients are held. So if a limit is
+// reached, the new client takes the slot of such a connection that counts against the same limit.
 func (r *Relay) admit(conn net.Conn, p Port) {
 	r.accepted.Add(1)
 	c := &pendingClient{relay: r, conn: conn, port: p, source: Source(conn), heldSince: time.Now()}
 
 	verdict := r.access.Admit(c.source)
-	makesRoom := func(other *pendingClient) bool { return verdict == ProxyFull || other.source == c.source }
-	if (verdict == ProxyFull || verdict == SourceFull) && r.evictSilentClient(makesRoom) {
+	isAtLimit := verdict == ProxyFull || verdict == SourceFull
+	sharesLimit := func(other *pendingClient) bool { return verdict == ProxyFull || other.source == c.source }
+	if isAtLimit && r.evictSilentClient(sharesLimit) {
 		verdict = r.access.Admit(c.source)
 	}
 	if verdict != Admitted {
@@ -101,7 +106,8 @@ func (c *pendingClient) serve() {
 		_ = conn.SetKeepAliveConfig(c.relay.opts.KeepAlive) // if the client is gone, the first read fails too
 	}
 
-	// Only the first packet shows whether the client needs one standby or, to cancel a query, all.
+	// A session on the read-only port needs one standby, but a cancel request must go to all of them. Only the client's
+	// first packet shows which of the two it wants.
 	if c.port == ReadOnlyPort && !c.awaitSessionRequest() {
 		return
 	}
@@ -122,14 +128,17 @@ func (c *pendingClient) releaseAdmission() {
 }
 
 // refuse sends the client the error for verdict, and closes its connection. It doesn't block.
-// Beyond maxRefusing, the oldest refused client of the source with the most such clients gets its error without waiting
-// for its startup packet.
+//
+// A client displays the error only if that follows its startup packet, so the connection stays open until the packet
+// has arrived. If more than maxRefusing clients wait like that, the oldest one of the source with the most such clients
+// gets its error at once.
 func (c *pendingClient) refuse(verdict AccessVerdict) {
 	r := c.relay
 	sqlstate, reason := pgwire.TooManyConnections, "too many clients (--max-connections, or the limit of open files)"
 	switch verdict {
 	case NotAllowed:
-		sqlstate, reason = pgwire.InvalidAuthorization, c.source.String()+" is not in --allowed-networks"
+		sqlstate = pgwire.InvalidAuthorization
+		reason = c.source.String() + " is not in --allowed-networks"
 	case SourceFull:
 		reason = "too many clients from " + c.source.String() + " (--max-connections-per-source)"
 	}
@@ -158,7 +167,8 @@ func evictRefused(conn net.Conn) {
 	}
 }
 
-// newRefusalLog returns a logger that writes one line per minute at most: anybody can cause a refusal.
+// newRefusalLog returns a logger that writes at most one line per minute, because anybody who reaches the port can
+// cause a refusal, and could otherwise flood the log.
 func newRefusalLog(log *zap.Logger) *zap.Logger {
 	sample := func(c zapcore.Core) zapcore.Core { return zapcore.NewSamplerWithOptions(c, time.Minute, 1, 0) }
 	return log.WithOptions(zap.WrapCore(sample))
@@ -178,12 +188,15 @@ func (c *pendingClient) awaitSessionRequest() bool {
 	return false
 }
 
-// deliverIfCancelRequest sends the client's current packet, if that is a cancel request from an allowed
-// network, to all servers of its port. The key in it is valid on one server, and the others ignore it.
+// deliverIfCancelRequest forwards the client's current packet if that is a cancel request from an allowed network. The
+// proxy doesn't know which server runs the query, so the request goes to all servers of the client's port. The key in
+// it is valid on one of them, and the others ignore it.
 func (c *pendingClient) deliverIfCancelRequest(ctx context.Context) {
-	if !c.startupReceived() || !pgwire.IsCancelRequest(c.startup.data) || !c.relay.opts.Access.Allows(c.source) {
+	isCancelRequest := c.startupReceived() && pgwire.IsCancelRequest(c.startup.data)
+	if !isCancelRequest || !c.relay.opts.Access.Allows(c.source) {
 		return
 	}
+
 	var deliveries sync.WaitGroup
 	for _, t := range c.relay.targetsOf(c.port) {
 		deliveries.Go(func() { t.deliverCancelRequest(ctx, c.startup.data) })

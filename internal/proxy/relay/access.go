@@ -67,7 +67,7 @@ type AccessController struct {
 	policy AccessPolicy
 
 	mu       sync.Mutex
-	total    int
+	total    int // the sum of the counts in bySource
 	bySource Counter
 }
 

@@ -22,31 +22,42 @@ const rejectTimeout = time.Second
 // after another. Each server gets the same startup packet, and nothing else is ever sent twice. Packets are
 // read ahead one at a time; whatever follows them stays in the socket.
 //
-// Only the client's goroutine uses a pendingClient, except for the fields queue and admitted.
+// Only the client's goroutine changes a pendingClient, except for the fields queue and admitted. While the client is in
+// the silentQueue, other goroutines may inspect it and close its connection, in order to evict it.
 type pendingClient struct {
-	relay    *Relay
-	conn     net.Conn
-	port     Port
-	source   netip.Addr
-	admitted atomic.Bool // the client has a slot of Relay.access
-	startup  *readAhead  // the current packet; nil if its read hasn't started
+	relay  *Relay
+	conn   net.Conn
+	port   Port
+	source netip.Addr
+	// admitted is true while the client has a slot of Relay.access. Whoever swaps it to false must release the slot, or
+	// hand it over to the session.
+	admitted atomic.Bool
+	// startup is the client's current packet. It is nil until the read of that packet has started.
+	startup *readAhead
 
-	heldSince      time.Time
-	timerRestarted bool  // heldSince is the arrival of the first packet
-	queue          queue // guarded by Relay.mu
-	wasHeld        bool
-	hasSlot        bool // the client has a slot of Relay.connecting
+	// heldSince is the time from which HoldTimeout counts. It is when the connection was accepted, until holdTimeLeft
+	// replaces that by the arrival of the first packet and sets heldSincePacket.
+	heldSince       time.Time
+	heldSincePacket bool
+	// queue is where the client counts as held now. It is guarded by Relay.mu.
+	queue queue
+	// wasHeld is true once the client has been in a queue. It stays true during the later attempts.
+	wasHeld bool
+	// hasSlot is true while the client has a slot of Relay.connecting. Only a client that was held takes one.
+	hasSlot bool
 
 	// The following fields belong to the current attempt to reach a server.
 	server        net.Conn
 	serverAccepts bool       // the server was known to accept clients before the dial
 	response      *readAhead // the server's first response; nil if it isn't read ahead
 
-	// unrestrictedServer has admitted a probe after it had rejected this client; nil if no server has.
+	// unrestrictedServer is a server that has admitted a probe after it had rejected this client, or nil. Its next
+	// rejection concerns the client itself, and is passed on.
 	unrestrictedServer *Server
-
-	serverClosedOnce bool // a server has closed the connection without responding
-	gotResponse      bool // the startup packet was forwarded, and the server has responded
+	// serverClosedOnce is true once a server has closed the connection without responding. It limits the retries.
+	serverClosedOnce bool
+	// gotResponse is true once the startup packet was forwarded, and the server has responded to it.
+	gotResponse bool
 }
 
 // readNextPacket starts reading a packet in the background, unless there is a current one.
@@ -85,11 +96,11 @@ func (c *pendingClient) wantsNoSession() bool {
 	return c.startupReceived() && pgwire.ClassifyPacket(c.startup.data) == pgwire.UnknownPacket
 }
 
-// holdTimeLeft returns how much longer the client may be held.
-// The time that the client took to send its first packet doesn't count.
+// holdTimeLeft returns how much longer the client may be held. The result is negative once HoldTimeout has passed. The
+// time that the client took to send its first packet doesn't count.
 func (c *pendingClient) holdTimeLeft() time.Duration {
-	if c.startupReceived() && !c.timerRestarted {
-		c.timerRestarted = true
+	if c.startupReceived() && !c.heldSincePacket {
+		c.heldSincePacket = true
 		c.heldSince = c.startup.finishedAt
 	}
 	return c.relay.opts.HoldTimeout - time.Since(c.heldSince)
@@ -98,10 +109,8 @@ func (c *pendingClient) holdTimeLeft() time.Duration {
 // disconnected reports whether the client has closed or half-closed its connection; either way it
 // can't complete a startup. It reads nothing, so that the client's data is kept for the master.
 func (c *pendingClient) disconnected() bool {
-	if c.startupReceived() && len(c.startup.data) == 0 && c.startup.err != nil {
-		return true
-	}
-	return peerClosed(c.conn)
+	closedBeforeFirstByte := c.startupReceived() && len(c.startup.data) == 0 && c.startup.err != nil
+	return closedBeforeFirstByte || peerClosed(c.conn)
 }
 
 // reject sends the client a FATAL error, as PostgreSQL would, and closes its connection. A client that doesn't
@@ -145,7 +154,7 @@ func (c *pendingClient) reject(ctx context.Context, sqlstate, reason string) {
 // readAhead is a reader whose first message is read by a background goroutine.
 type readAhead struct {
 	source io.Reader
-	done   chan struct{} // closed when the fields below are set
+	done   chan struct{} // closed when the fields below are set; nothing may read them earlier
 
 	data       []byte
 	err        error

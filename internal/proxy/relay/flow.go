@@ -61,16 +61,21 @@ func (s *session) receive(from side, buf []byte) (data []byte, ok bool) {
 // had arrived before the end of the lease. This order rules out splice(2), and io.Copy, which uses it.
 func (s *session) forward(from side, data []byte, at fence.Reading) {
 	f := &s.flows[from]
-	fresh := f.state == reading
+	fresh := f.state == reading // otherwise data is f.pending
 	if fresh && from == serverSide && len(data) > 0 {
 		s.target.server.RecordReceived(mono.Time(s.askedAt.Load()), at.Now)
 		if s.target.role == masterRole {
 			advance(&s.relay.lastReceived, at.Now)
 		}
 	}
+
 	switch s.target.route.Check(at) {
 	case fence.Forward:
-		data = s.deliverInTurn(from, data, at.Now)
+		if from == clientSide {
+			data = s.deliverRequest(data, at.Now)
+		} else {
+			data = s.deliverResponse(data, at.Now)
+		}
 	case fence.Hold:
 		f.state = holding
 	default:
@@ -82,7 +87,7 @@ func (s *session) forward(from side, data []byte, at fence.Reading) {
 	case len(data) == 0 || f.state == ended:
 		f.pending = nil
 	case fresh:
-		f.pending = bytes.Clone(data)
+		f.pending = bytes.Clone(data) // the caller uses its buffer again
 	default:
 		f.pending = data
 	}
@@ -139,8 +144,8 @@ func (s *session) copyBlocking(from side) {
 			renewed = nil
 			continue
 		}
-		// The goroutine waits only on a channel that it obtained before the last check of the fence, so it misses no
-		// renewal.
+		// The lease may be renewed between the check of the fence and the wait. So the goroutine waits only on a channel that
+		// it obtained before its last check. When it has none yet, it obtains one and checks again.
 		if renewed != nil {
 			<-renewed
 		}

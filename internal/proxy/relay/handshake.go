@@ -61,8 +61,9 @@ func (s *session) handshake(c *pendingClient) (outcome, string) {
 	}
 }
 
-// admitDirectTLS replaces exchange for a client of direct TLS: only the start of a TLS record was read, and
-// the server needs all of it to respond (ProcessSSLStartup in backend_startup.c).
+// admitDirectTLS replaces exchange for a client that begins with a TLS handshake. The proxy has read only the start of
+// the first TLS record, and the server needs all of it to respond (ProcessSSLStartup in backend_startup.c), so there is
+// no response to wait for.
 func (s *session) admitDirectTLS() (outcome, string) {
 	if s.target.admitsLogins() {
 		return connected, ""
@@ -85,13 +86,14 @@ func (c *pendingClient) sendsFirst() bool {
 	return c.startupReceived()
 }
 
-// exchange sends the client's current packet and awaits the response. The client is detached
-// meanwhile, so that a fence spares it. The client is attached again unless it is to be held.
+// exchange sends the client's current packet and awaits the response. The packet can be sent again to another server,
+// so the client is detached meanwhile, and a fence spares it. The client is attached again unless it is to be held.
 func (s *session) exchange(c *pendingClient) (outcome, string) {
 	if !s.detachClient() {
 		return clientGone, ""
 	}
 	if c.wantsEncryption() && !c.serverAccepts {
+		// The packet has arrived after the dial. The next attempt knows it, and probes the server first.
 		return retryNow, "it isn't known whether the master accepts connections"
 	}
 
@@ -105,6 +107,7 @@ func (s *session) exchange(c *pendingClient) (outcome, string) {
 		return clientGone, ""
 	}
 
+	// A fence or a drain may have begun during the wait.
 	if !s.target.admitsLogins() {
 		return retryLater, reasonChanging
 	}
@@ -144,8 +147,8 @@ func (s *session) reasonToHold(c *pendingClient) string {
 	}
 
 	server := s.target.server
-	// After a reset the server has not read the startup packet, so any number of retries is safe.
-	// After a FIN there is only one retry, because the packet may have crashed the backend.
+	// The server may have closed the connection without a response. After a reset it has not read the startup packet, so
+	// any number of retries is safe. After a FIN there is only one retry, because the packet may have crashed the backend.
 	closedAgain := c.serverClosedOnce && errors.Is(c.response.err, io.EOF)
 	if len(c.response.data) == 0 && !closedAgain {
 		c.serverClosedOnce = true
@@ -158,17 +161,11 @@ func (s *session) reasonToHold(c *pendingClient) string {
 		server.RecordUnavailable(message)
 		return server.NotAccepting(message)
 	case pgwire.ResponseRejected:
-		// A server that has just come up may still keep all users out (protocol.md K10). The rejection is final only if
-		// the server had admitted a probe before this attempt.
-		if recentlyUp := server.RecordAccepting(); recentlyUp && c.unrestrictedServer != server {
-			if server.AdmitsProbe(DialTimeout) {
-				c.unrestrictedServer = server
-			}
-			return server.NotAccepting(message)
-		}
+		return c.reasonToHoldRejected(server, message)
 	case pgwire.ResponseRegular, pgwire.ResponseTooManyClients:
 		if response == pgwire.ResponseTooManyClients && c.wasHeld {
-			// Held clients all arrive at once. Other clients get the error as usual.
+			// The held clients all arrive at once, so the server may be full only for a moment. Clients that were not held get
+			// the error as usual.
 			return server.NotAccepting(message)
 		}
 		if pgwire.ClassifyPacket(c.startup.data) == pgwire.PlainStartup {
@@ -176,4 +173,22 @@ func (s *session) reasonToHold(c *pendingClient) string {
 		}
 	}
 	return ""
+}
+
+// reasonToHoldRejected returns why a client that the server has rejected should be held, or "" if it should get the
+// rejection.
+//
+// A server that has just come up may keep all users out until its standbys have caught up (protocol.md K10), and its
+// rejection looks like one that concerns only this client. So the rejection is final only if the server had admitted a
+// probe before this attempt.
+func (c *pendingClient) reasonToHoldRejected(server *Server, message string) string {
+	recentlyUp := server.RecordAccepting()
+	if !recentlyUp || c.unrestrictedServer == server {
+		return ""
+	}
+
+	if server.AdmitsProbe(DialTimeout) {
+		c.unrestrictedServer = server
+	}
+	return server.NotAccepting(message)
 }

@@ -44,10 +44,10 @@ const (
 type outcome int
 
 const (
-	connected  outcome = iota
-	retryLater         // after a backoff
-	retryNow
-	clientGone // the client has disconnected, or was fenced
+	connected  outcome = iota // the client has a session
+	retryLater                // the client is held, and tries again after a backoff
+	retryNow                  // another attempt may succeed at once
+	clientGone                // the client has disconnected, or was fenced
 )
 
 // connect connects the client to the master, or returns nil and the reason to give the client.
@@ -75,7 +75,7 @@ func (c *pendingClient) connect() (*session, string) {
 			return nil, reasonExpired
 		case result == retryNow && !c.hasWaitedTooLong():
 			continue
-		case c.awaitsLease(hadLease, changed):
+		case r.opts.HoldTimeout <= 0 && c.awaitsLease(hadLease, changed):
 			r.awaitChange(changed, minRetryBackoff)
 			continue
 		case c.wantsNoSession():
@@ -98,12 +98,15 @@ func (c *pendingClient) connect() (*session, string) {
 	}
 }
 
-// awaitsLease reports whether a client that is never held tries again, because the lease is missing or may
-// have been renewed during the attempt. Each generation ends the lease for a moment (protocol.md L3).
-// hadLease and changed are from before the attempt; a renewal closes changed only after it has taken effect.
+// awaitsLease reports whether a client tries again although holding is turned off, because the lease is missing or may
+// have been renewed during the attempt. Each new generation of the route ends the lease for a moment (protocol.md L3),
+// even if it only enables another proxy, and clients must not fail for that.
+//
+// hadLease and changed are from before the attempt. A renewal closes changed only after it has taken effect, so the
+// lease is checked as well.
 func (c *pendingClient) awaitsLease(hadLease bool, changed <-chan struct{}) bool {
 	r := c.relay
-	if r.opts.HoldTimeout > 0 || r.Target() == "" || c.holdTimeLeft() < -leaseWait {
+	if r.Target() == "" || c.holdTimeLeft() < -leaseWait {
 		return false
 	}
 	if !hadLease || !r.HasLease() {
@@ -117,8 +120,8 @@ func (c *pendingClient) awaitsLease(hadLease bool, changed <-chan struct{}) bool
 	}
 }
 
-// hasWaitedTooLong bounds the attempts that follow each other without a delay, which even a client
-// that is never held may make.
+// hasWaitedTooLong reports whether the client has exceeded HoldTimeout by the time of one dial. Attempts that follow
+// each other without a delay are allowed until then, so that a client gets them even if holding is turned off.
 func (c *pendingClient) hasWaitedTooLong() bool {
 	return c.holdTimeLeft() < -DialTimeout
 }
@@ -191,7 +194,8 @@ func (c *pendingClient) attempt(timeout time.Duration) (*session, outcome, strin
 	}
 
 	s.close()
-	if result == retryLater && s.target.role == standbyRole && !s.target.server.Healthy() {
+	standbyHasFailed := result == retryLater && s.target.role == standbyRole && !s.target.server.Healthy()
+	if standbyHasFailed {
 		return nil, retryNow, reason // the next attempt chooses another standby
 	}
 	return nil, result, reason
@@ -206,8 +210,10 @@ func (c *pendingClient) dial(ctx context.Context, s *session, timeout time.Durat
 
 	c.response = nil
 	c.serverAccepts = server.KnownToAccept()
-	if c.wantsEncryption() && !c.serverAccepts && c.relay.opts.HoldTimeout > 0 {
-		// A rejection would be encrypted, so only a probe can show whether the server accepts clients.
+	mayBeHeld := c.relay.opts.HoldTimeout > 0
+	if c.wantsEncryption() && !c.serverAccepts && mayBeHeld {
+		// The proxy could not read an encrypted rejection, and so could not hold the client for it. Only a probe can show
+		// beforehand whether the server accepts clients.
 		if reason := server.CheckAccepting(timeout); reason != "" {
 			return reason
 		}
@@ -238,42 +244,58 @@ const (
 )
 
 // enqueue counts the client as held, and reports false if there are too many.
-//
-// A client that has sent nothing yet is always admitted, if necessary by evicting the one that has
-// been silent for longest. A real client sends its startup packet long before it is the oldest.
 func (c *pendingClient) enqueue() bool {
 	c.readNextPacket()
-	want := silentQueue
-	if c.startupReceived() {
-		want = heldQueue
+	if !c.startupReceived() {
+		c.joinSilentQueue()
+	} else if !c.joinHeldQueue() {
+		return false
+	}
+	c.wasHeld = true
+	return true
+}
+
+// joinHeldQueue counts a client that has sent its startup packet, and reports false if a limit is reached.
+func (c *pendingClient) joinHeldQueue() bool {
+	r := c.relay
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if c.queue == heldQueue {
+		return true
+	}
+	if r.held >= maxHeld || !r.heldSources.Add(c.source, maxHeldPerSource) {
+		return false
+	}
+	c.dequeueLocked()
+	r.held++
+	c.queue = heldQueue
+	return true
+}
+
+// joinSilentQueue counts a client that has sent nothing yet. If the queue is full, it closes the connection that has
+// been silent for longest. A real client sends its startup packet long before it is the oldest.
+func (c *pendingClient) joinSilentQueue() {
+	r := c.relay
+	r.mu.Lock()
+	if c.queue == silentQueue {
+		r.mu.Unlock()
+		return
 	}
 
-	r := c.relay
 	var evicted *pendingClient
-	r.mu.Lock()
-	switch {
-	case c.queue == want:
-	case want == heldQueue && (r.held >= maxHeld || !r.heldSources.Add(c.source, maxHeldPerSource)):
-		r.mu.Unlock()
-		return false
-	case want == heldQueue:
-		c.dequeueLocked()
-		r.held++
-	default:
-		if len(r.silent) >= maxSilent {
-			evicted = r.silent[max(0, r.oldestSilentLocked(func(*pendingClient) bool { return true }))]
-			evicted.dequeueLocked()
-		}
-		r.silent = append(r.silent, c)
+	if len(r.silent) >= maxSilent {
+		oldest := r.oldestSilentLocked(func(*pendingClient) bool { return true })
+		evicted = r.silent[max(0, oldest)] // the first one, if all have sent a packet meanwhile
+		evicted.dequeueLocked()
 	}
-	c.queue = want
+	r.silent = append(r.silent, c)
+	c.queue = silentQueue
 	r.mu.Unlock()
 
 	if evicted != nil {
 		_ = evicted.conn.Close()
 	}
-	c.wasHeld = true
-	return true
 }
 
 func (c *pendingClient) dequeue() {

@@ -30,13 +30,20 @@ const (
 type loop struct {
 	gate  *fence.Gate
 	epoll int
-	// Only the loop's goroutine uses these.
-	buf      []byte
-	used     int // the bytes of buf that received refers to
+
+	// Only the loop's goroutine uses the following fields.
+
+	// buf has the data of received in buf[:used]. Before each read, used is less than maxRead, so the read fits.
+	buf  []byte
+	used int
+	// received has what was read in this round, and is not forwarded yet.
 	received []received
-	holding  map[*session]struct{}
-	rounds   int      // since the last gap
-	polled   *os.File // a duplicate of epoll in the runtime's poller; nil while the loop is busy
+	// holding has the sessions with a direction that waits for a renewal of the lease or the end of a drain.
+	holding map[*session]struct{}
+	// rounds counts the rounds since the last gap, up to busyRounds.
+	rounds int
+	// polled is a duplicate of epoll in the runtime's poller. It is nil while the loop is busy.
+	polled *os.File
 
 	mu      sync.Mutex
 	wakeup  int // an eventfd; -1 once closed
@@ -110,8 +117,8 @@ func (l *loop) size() int {
 	return len(l.sockets)
 }
 
-// takeSockets replaces the sockets of s, whose mutex the caller holds, by those of the loop. What was read
-// ahead becomes pending data. If it returns false, nothing has changed.
+// takeSockets moves the connections of s from the runtime's poller to the loop. The caller holds the session's mutex.
+// What was read ahead becomes pending data. If takeSockets returns false, nothing has changed.
 func (l *loop) takeSockets(s *session, conns [2]connSocket) bool {
 	client, err := duplicate(conns[clientSide].conn)
 	if err != nil {
@@ -143,7 +150,9 @@ func (l *loop) start(s *session) {
 			s.transfer(side(from), nil)
 		}
 		if f.state == holding {
-			f.state = writing // the loop then gets an event, and checks the fence itself
+			// Only the loop's goroutine may add the session to l.holding. A socket that is polled for writing causes an event at
+			// once, and the loop then checks the fence itself.
+			f.state = writing
 		}
 	}
 
@@ -251,8 +260,8 @@ func (l *loop) poll(events []unix.EpollEvent, timeout time.Duration) int {
 	return int(n)
 }
 
-// handle advances the directions that wait for the event. The event may belong to an earlier socket with the same
-// number, which only costs a system call.
+// handle advances the directions that wait for the event. Numbers of file descriptors are reused, so the event may
+// belong to an earlier socket. That only costs a system call, because no read or write blocks.
 func (l *loop) handle(event unix.EpollEvent) {
 	l.mu.Lock()
 	socket := l.sockets[event.Fd]
@@ -262,14 +271,17 @@ func (l *loop) handle(event unix.EpollEvent) {
 	}
 
 	const failed = unix.EPOLLERR | unix.EPOLLHUP
+	readable := event.Events&(unix.EPOLLIN|failed) != 0
+	writable := event.Events&(unix.EPOLLOUT|failed) != 0
+
 	s := socket.session
-	if event.Events&(unix.EPOLLIN|failed) != 0 && s.flows[socket.side].state == reading {
+	if readable && s.flows[socket.side].state == reading {
 		if data, ok := s.receive(socket.side, l.buf[l.used:l.used+maxRead]); ok {
 			l.received = append(l.received, received{s, socket.side, data})
 			l.used += len(data)
 		}
 	}
-	if event.Events&(unix.EPOLLOUT|failed) != 0 && s.flows[socket.side.other()].state == writing {
+	if writable && s.flows[socket.side.other()].state == writing {
 		s.transfer(socket.side.other(), nil)
 		l.update(s)
 	}
@@ -278,7 +290,7 @@ func (l *loop) handle(event unix.EpollEvent) {
 	}
 }
 
-// flush forwards what has been received.
+// flush forwards what has been received. The clock is read after all reads and before any write, as forward requires.
 func (l *loop) flush() {
 	if len(l.received) == 0 {
 		return

@@ -37,7 +37,12 @@ func (s *Server) startProbing() {
 	s.probing = true
 	s.opts.Probers.Go(func() {
 		backoff := mono.Backoff{Min: minProbeBackoff, Max: maxProbeBackoff}
-		for s.probe(DialTimeout); s.continueProbing(); s.probe(DialTimeout) {
+		for {
+			s.probe(DialTimeout)
+			if !s.continueProbing() {
+				return
+			}
+
 			delay := backoff.Next()
 			if s.unreachable.Load() {
 				delay = unreachableProbeInterval
@@ -109,7 +114,7 @@ func (s *Server) sendProbe(ctx context.Context) (reason string, err error) {
 	}
 	data, err := pgwire.ReadResponse(conn) // an error leaves the response incomplete
 	if pgwire.RequestsCleartextPassword(conn, data) {
-		// This is how the keeper's pg_hba.conf signals the restriction to probes; see conf.Prober.
+		// While a master keeps users out, its pg_hba.conf asks a probe for a cleartext password; see conf.Prober.
 		return s.recordProbe(false, "users are not admitted until the synchronous standbys have caught up"), nil
 	}
 
@@ -135,14 +140,17 @@ func (s *Server) logFailedProbe(err error) {
 	}
 }
 
-// recordProbe records whether pg_hba.conf admitted a probe. It returns why encrypting clients
-// should be held, or "".
+// recordProbe records whether pg_hba.conf admitted a probe. It returns why encrypting clients should be held, or "".
+//
+// An operator's pg_hba.conf may reject the probe's user at all times, which says nothing about the clients. So a
+// rejection is a reason to hold them only if the server has just come up, and had admitted probes before.
 func (s *Server) recordProbe(admitted bool, message string) (reason string) {
 	recentlyUp := s.RecordAccepting()
 	now := s.opts.Clock()
 	s.mu.Lock()
 	s.probed = true
-	if !admitted && recentlyUp && s.probeAdmitted {
+	keepsUsersOut := !admitted && recentlyUp && s.probeAdmitted
+	if keepsUsersOut {
 		reason = s.NotAccepting(message)
 	} else {
 		s.probeAdmitted = admitted

@@ -83,13 +83,18 @@ type Relay struct {
 
 	lastReceived atomic.Int64 // a mono.Time; see ReceivedUntil
 
-	mu          sync.Mutex
-	master      *target // nil or fenced if there is none
-	standbys    []*target
-	wanted      []Standby        // the argument of SetStandbys
-	held        int              // held clients that have sent a startup packet
-	heldSources Counter          // counts those clients by their source
-	silent      []*pendingClient // held clients that have sent nothing, oldest first
+	mu sync.Mutex
+	// master is the last target that SetTarget has created. Its route may have been fenced since, so use masterLocked.
+	master *target
+	// wanted is the argument of the last SetStandbys, and standbys has one target for each of its entries. The slice
+	// standbys is replaced and never modified, so a copy of it stays valid without the mutex.
+	wanted   []Standby
+	standbys []*target
+	// held is the number of clients in the heldQueue, and heldSources counts the same clients by their source.
+	held        int
+	heldSources Counter
+	// silent has the clients in the silentQueue, oldest first. One may have sent its packet since it was queued.
+	silent []*pendingClient
 }
 
 // New returns a Relay without a target.

@@ -25,7 +25,8 @@ const (
 	// reasonTTL is how long a response proves that the server rejects clients. The next probe has been answered by then,
 	// unless it has failed.
 	reasonTTL = maxProbeBackoff + DialTimeout
-	// receivedResolution spares event loops from writing to the same memory for every packet.
+	// receivedResolution is the precision of the times at which data was received. Without it, all event loops would write
+	// to the same memory for every packet.
 	receivedResolution = time.Millisecond
 )
 
@@ -79,22 +80,44 @@ type Server struct {
 	// admitted before the server went down and have been rejected since.
 	restricted holdReason
 
-	probing       bool
-	probed        bool // a probe got a response, and the server hasn't been down since
+	// probing is true while the goroutine of startProbing runs. There is at most one.
+	probing bool
+	// probed is true if a probe has got a response, and the server hasn't been down since.
+	probed bool
+	// probeAdmitted is true if pg_hba.conf has admitted the last probe. A rejection that sets restricted leaves it true,
+	// so that the next probe is judged in the same way.
 	probeAdmitted bool
 	failureLog    log.Throttle // of the probes that have failed
 
-	accepting   bool // the server accepted a client, and nothing has contradicted that since
+	// acceptance is what the server's responses and failures have last shown. acceptingAt is when it last accepted a
+	// client or a probe.
+	acceptance  acceptance
 	acceptingAt mono.Time
-	unanswered  bool // the server accepted a connection but didn't respond in time
-
-	down bool      // the server refused or rejected every client, and hasn't been seen to accept since
-	upAt mono.Time // when the server was first seen to accept after being down; 0 for never
+	// upAt is when acceptance last changed from down to accepting, or 0 if it never has.
+	upAt mono.Time
+	// unanswered is true if the server has accepted a connection without responding in time, and has accepted no client
+	// since.
+	unanswered bool
 }
 
-// A holdReason is a response by which the server has rejected clients. It spares the held clients attempts of their
-// own, but only for reasonTTL, so that they don't depend on a probe that fails. After that the server is not known to
-// accept clients either, until it has responded again. The zero value means that the server has not rejected them.
+// acceptance says whether a server accepts clients. Only Server.setAcceptanceLocked changes it. Every transition is
+// possible, except that from down to inDoubt.
+type acceptance int
+
+const (
+	// inDoubt means that nothing is known yet, or that a connection has failed since the server last accepted a client.
+	inDoubt acceptance = iota
+	// accepting means that the server has accepted a client, and nothing has contradicted that since.
+	accepting
+	// down means that the server has refused a connection or rejected all clients, and has accepted none since.
+	down
+)
+
+// A holdReason is a response by which the server has rejected clients. The zero value means that it has not.
+//
+// While there is a reason, the held clients make no attempts of their own, and wait for a probe to succeed. But the
+// probes may keep failing, so a reason expires after reasonTTL. The server is then not known to accept clients either,
+// until it has responded again.
 type holdReason struct {
 	text       string
 	observedAt mono.Time
@@ -194,7 +217,7 @@ func (s *Server) KnownToAccept() bool {
 
 	admitsUsers := s.probed && s.restricted.text == ""
 	current := s.sessions.Load() > 0 || now.Sub(s.acceptingAt) < acceptingTTL
-	return s.accepting && admitsUsers && current
+	return s.acceptance == accepting && admitsUsers && current
 }
 
 // CheckAccepting returns why clients should be held, or "" if the server accepts them.
@@ -229,7 +252,9 @@ func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return nil, err // the caller has given up, which says nothing about the server
 	}
-	if s.unreachable.Swap(err != nil) != (err != nil) {
+
+	failed := err != nil
+	if hadFailed := s.unreachable.Swap(failed); hadFailed != failed {
 		s.opts.OnStatusChange()
 	}
 	if err == nil {
@@ -242,9 +267,10 @@ func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
 
 	refused := errors.Is(err, syscall.ECONNREFUSED)
 	s.mu.Lock()
-	s.accepting = false
 	if refused {
-		s.setDownLocked()
+		s.setAcceptanceLocked(down)
+	} else {
+		s.setAcceptanceLocked(inDoubt)
 	}
 	s.mu.Unlock()
 
@@ -256,17 +282,23 @@ func (s *Server) Dial(ctx context.Context) (net.Conn, error) {
 	return nil, err
 }
 
-func (s *Server) setDownLocked() {
-	s.down = true
-	s.accepting = false
-	s.probed = false
+// setAcceptanceLocked records new evidence. A server that is down stays so until it accepts a client, because any other
+// failure says nothing new, and upAt must record when it has come up.
+func (s *Server) setAcceptanceLocked(next acceptance) {
+	if s.acceptance == down && next == inDoubt {
+		return
+	}
+	s.acceptance = next
+	if next == down {
+		s.probed = false // the server may come up with a pg_hba.conf that keeps users out
+	}
 }
 
 // AddSessions adds n, which may be negative, to the number of established sessions.
 func (s *Server) AddSessions(n int) { s.sessions.Add(int64(n)) }
 
-// RecordReceived records that data from the server was read just before now, on a session that last sent it
-// data at askedAt.
+// RecordReceived records that data from the server was read just before now. askedAt is when the same session last sent
+// data to the server.
 func (s *Server) RecordReceived(askedAt, now mono.Time) {
 	advance(&s.lastReceived, now)
 	advance(&s.lastAnswered, askedAt)
@@ -286,7 +318,7 @@ func advance(stored *atomic.Int64, t mono.Time) {
 func (s *Server) RecordClosed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.accepting = false
+	s.setAcceptanceLocked(inDoubt)
 }
 
 // RecordSessionLost is like RecordClosed, for an established session. It also probes the server.
@@ -300,7 +332,7 @@ func (s *Server) RecordUnanswered() {
 	s.mu.Lock()
 	changed := !s.unanswered
 	s.unanswered = true
-	s.accepting = false
+	s.setAcceptanceLocked(inDoubt)
 	s.mu.Unlock()
 
 	if changed {
@@ -320,7 +352,7 @@ func (s *Server) RecordUnavailable(message string) {
 	s.mu.Lock()
 	changed := s.unavailable.text == ""
 	s.unavailable = holdReason{text: s.NotAccepting(message), observedAt: now}
-	s.setDownLocked()
+	s.setAcceptanceLocked(down)
 	s.mu.Unlock()
 
 	if changed {
@@ -336,11 +368,10 @@ func (s *Server) RecordUnavailable(message string) {
 func (s *Server) RecordAccepting() (recentlyUp bool) {
 	now := s.opts.Clock()
 	s.mu.Lock()
-	if s.down {
-		s.down = false
+	if s.acceptance == down {
 		s.upAt = now
 	}
-	s.accepting = true
+	s.setAcceptanceLocked(accepting)
 	s.acceptingAt = now
 	s.unanswered = false
 

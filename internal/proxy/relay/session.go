@@ -51,7 +51,8 @@ const (
 
 func (s side) other() side { return 1 - s }
 
-// session is a connection to a server, with the client that it is for. An idle client needs no other memory.
+// session is a connection to a server, with the client that it is for. Once it is established, the pendingClient is
+// released, so an idle client needs no other memory.
 type session struct {
 	relay  *Relay
 	target *target
@@ -99,8 +100,8 @@ func (s *session) attach(client, server net.Conn) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// A fence ends the route and then takes this lock. So a fence that isn't seen
-	// here will close both connections.
+	// A fence first ends the route, and then takes this lock to reset the session. So either the fence is seen here, or it
+	// comes afterwards and closes both connections.
 	if s.state == closed || !allowed || s.target.route.Fenced() {
 		connSocket{conn: server}.reset()
 		return false
@@ -137,7 +138,8 @@ func (s *session) establish(c *pendingClient) {
 	l := r.leastBusyLoop()
 	conns := [2]connSocket{{c.conn, c.startup}, {c.server, c.response}}
 	s.mu.Lock()
-	if s.state == closed || !c.admitted.Swap(false) { // an evicted client has no slot to hand over
+	// The session takes over the client's slot of Relay.access. A client that was evicted meanwhile has none.
+	if s.state == closed || !c.admitted.Swap(false) {
 		s.closeLocked(socket.close)
 		s.mu.Unlock()
 		return
@@ -163,18 +165,19 @@ func (s *session) finish(from side) {
 	defer s.mu.Unlock()
 
 	switch {
-	case s.state != established:
+	case s.state != established: // the other side has finished already
 		s.closeLocked(socket.close)
 	case from == serverSide:
 		s.state = serverFinished
 		s.target.server.AddSessions(-1)
-		// An idle client in a connection pool may never notice, and must not keep two file descriptors.
+		// An idle client in a connection pool may never notice that the server has closed its side, and would keep two file
+		// descriptors forever.
 		s.halfClosed = time.AfterFunc(halfCloseTimeout, s.close)
 	case s.flows[clientSide].used:
 		s.state = clientFinished
 	default:
-		// The client has sent nothing, and expects no response. That is common in a connection storm, when the server
-		// may be too busy to accept and close the connection for minutes.
+		// The client has sent nothing, so it expects no response. That is common in a connection storm, when the server may
+		// be too busy to accept and close the connection for minutes. The session doesn't wait for that.
 		s.closeLocked(socket.close)
 	}
 }
@@ -209,6 +212,8 @@ func (s *session) close() {
 	s.closeLocked(socket.close)
 }
 
+// hasClientLocked reports whether the client's connection ends with the session. In the other states the client can
+// still be connected to another server, or is gone already.
 func (s *session) hasClientLocked() bool {
 	return s.state != dialing && s.state != awaitingResponse && s.state != closed
 }

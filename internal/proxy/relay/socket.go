@@ -147,7 +147,7 @@ func (l *loopSocket) unacknowledged() bool {
 }
 
 func (l *loopSocket) close() {
-	l.loop.forget(l) // first, because the number may be reused at once
+	l.loop.forget(l) // this comes first, because the number of a closed file descriptor may be reused at once
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -166,8 +166,8 @@ func (l *loopSocket) reset() {
 	l.close()
 }
 
-// poll sets the events that the loop polls. For none it unregisters the socket, because epoll would
-// keep reporting a hangup.
+// poll sets the events that the loop polls. If there are none, it unregisters the socket, because epoll reports a
+// hangup even for an empty set of events, and the loop would never sleep.
 func (l *loopSocket) poll(events uint32) error {
 	if events == l.events {
 		return nil

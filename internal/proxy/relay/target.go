@@ -37,9 +37,9 @@ type Preference int
 
 // The preferences, best first.
 const (
-	Local  Preference = iota
-	Remote            // while no Local one is healthy
-	Never             // the standby only keeps its sessions
+	Local  Preference = iota // the standby gets new clients while it is healthy
+	Remote                   // the standby gets new clients while no Local one is healthy
+	Never                    // the standby only keeps its sessions
 )
 
 func (r *Relay) newTarget(route *fence.Route, role serverRole) *target {
@@ -138,19 +138,23 @@ func (r *Relay) chooseLocked(p Port, now mono.Time) (t *target, reason string) {
 }
 
 // preferredStandbysLocked returns the healthy standbys with the best preference.
-func (r *Relay) preferredStandbysLocked() (standbys []*target) {
-	for preference := Local; preference < Never && len(standbys) == 0; preference++ {
+func (r *Relay) preferredStandbysLocked() []*target {
+	for _, preference := range []Preference{Local, Remote} {
+		var standbys []*target
 		for _, t := range r.standbys {
 			if t.preference == preference && !t.route.Fenced() && t.server.Healthy() {
 				standbys = append(standbys, t)
 			}
 		}
+		if len(standbys) > 0 {
+			return standbys
+		}
 	}
-	return standbys
+	return nil
 }
 
-// Candidates returns the addresses among which a new client of the port gets one, without the fallback to
-// the master. If there is none, it returns the reason.
+// Candidates returns the addresses of the servers to which a new client of the port may be forwarded. It disregards
+// Options.FallBackToMaster. If there is no such server, it returns the reason.
 func (r *Relay) Candidates(p Port) (addresses []string, reason string) {
 	hasLease := r.HasLease()
 	now := r.opts.Clock()
