@@ -20,7 +20,8 @@ const rollbackTimeout = 10 * time.Second
 // Detector evaluates evidence at one instant. It modifies nothing.
 type Detector struct {
 	State State
-	// Data is the cluster data. It has no nil entries, and every DB has a keeper.
+	// Data is the cluster data, as the current pass has edited it so far. It has no nil entries, and every DB has a
+	// keeper.
 	Data *cluster.ClusterData
 	// Records are the records in the store.
 	Records      *cluster.Records
@@ -45,7 +46,8 @@ func (d *Detector) Deadlines() []mono.Time {
 		p := d.State.Proxies[uid]
 		deadlines = append(deadlines, d.proxyHeartbeatExpiry(p), d.proxySilenceDeadline(p), d.ProxyTimeoutDeadline(p))
 		deadlines = append(deadlines, p.doubtDeadline())
-		if d.Data.IsFenced() { // at other times a short lease expires between any two heartbeats
+		// A short lease expires between any two heartbeats, which matters only while the sentinel waits for a fence.
+		if d.Data.IsFenced() {
 			deadlines = append(deadlines, d.FenceDeadline(p))
 		}
 	}
@@ -91,13 +93,14 @@ func (l Liveness) IsLive() bool { return l == Alive || l == Presumed }
 // Keeper returns whether a keeper is alive. No other function decides that from the age of its heartbeat.
 func (d *Detector) Keeper(uid string) Liveness {
 	k, stored := d.State.Keepers[uid], d.Data.Keepers[uid]
-	timedOut, overdue := d.Timer.Expired(d.heartbeatDeadline(uid)), d.Timer.Expired(d.heartbeatDue(k))
-	hasEvidence := k.HeartbeatSeen && !timedOut
+	timedOut := d.Timer.Expired(d.heartbeatDeadline(uid))
+	overdue := d.Timer.Expired(d.heartbeatDue(k))
+	hasEvidence := k.HeartbeatSeen && !timedOut // this sentinel has itself seen a heartbeat arrive, and recently
 
 	switch {
 	case d.diedAfter(uid, k.Info.InfoUID):
 		return Dead
-	case timedOut && !d.StoreRejectsWrites():
+	case timedOut && !d.StoreRejectsWrites(): // otherwise the keeper could not have written a heartbeat
 		return Failed
 	case hasEvidence && k.Info.Stopping:
 		return Stopped
@@ -113,8 +116,8 @@ func (d *Detector) Keeper(uid string) Liveness {
 	return Presumed
 }
 
-// heartbeatDue returns when the keeper's next heartbeat is overdue. It allows for a delay of one second however short
-// sleepInterval is.
+// heartbeatDue returns when the keeper's next heartbeat is overdue. However short sleepInterval is, a heartbeat may be
+// one second late.
 func (d *Detector) heartbeatDue(k KeeperObservation) mono.Time {
 	gap := max(d.State.Store.MaxHeartbeatGap(&d.Settings), d.Settings.SleepInterval.Duration+time.Second)
 	return k.HeartbeatAt.Add(gap)
@@ -126,7 +129,8 @@ func (d *Detector) diedAfter(keeperUID, infoUID string) bool {
 	return stored != nil && infoUID != "" && stored.Status.DiedAfter == infoUID
 }
 
-// heartbeatDeadline returns when the keeper fails without another heartbeat (protocol.md S7).
+// heartbeatDeadline returns when the keeper counts as failed unless another heartbeat arrives. That is never sooner
+// than a running keeper may need to publish one, even if failInterval is shorter (protocol.md S7).
 func (d *Detector) heartbeatDeadline(uid string) mono.Time {
 	k := d.State.Keepers[uid]
 	sleep, fail := d.Settings.SleepInterval.Duration, d.Settings.FailInterval.Duration
@@ -146,25 +150,43 @@ func (d *Detector) ReportTimeout() time.Duration {
 
 // DB returns the verdict about a DB. The verdict about its keeper must be recorded in Data.
 func (d *Detector) DB(db *cluster.DB) Liveness {
-	keeper, obs := d.Data.Keepers[db.Spec.KeeperUID], d.State.DBs[db.UID]
-	switch {
-	case !keeper.Status.Healthy || keeper.Status.ForceFail:
+	keeper := d.Data.Keepers[db.Spec.KeeperUID]
+	if !keeper.Status.Healthy || keeper.Status.ForceFail {
 		return Failed
-	case !obs.Failing.Active && d.State.Keepers[keeper.UID].HeartbeatSeen:
-		return Alive
-	case !obs.Failing.Active, d.StoreRejectsWrites(), d.onlyRefusesLogins(db):
+	}
+	if d.State.DBs[db.UID].Failing.Active {
+		return d.failingDB(db)
+	}
+	if !d.State.Keepers[keeper.UID].HeartbeatSeen {
+		return Unknown // the healthy report may have been left by a process that has died since
+	}
+	return Alive
+}
+
+// failingDB returns the verdict about a DB whose keeper is healthy, but doesn't report the DB as healthy.
+func (d *Detector) failingDB(db *cluster.DB) Liveness {
+	// The keeper's info may have expired before this sentinel saw it, which says nothing about PostgreSQL.
+	hasNoInfo := d.State.Keepers[db.Spec.KeeperUID].Info.InfoUID == ""
+	if hasNoInfo || d.StoreRejectsWrites() || d.onlyRefusesLogins(db) {
 		return Unknown
-	case d.State.Keepers[keeper.UID].Info.InfoUID == "": // an expired info says nothing about PostgreSQL
-		return Unknown
-	case d.masterIsBeyondRepair(db), obs.Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db):
+	}
+
+	timedOut := d.State.DBs[db.UID].Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db)
+	if timedOut || d.masterIsBeyondRepair(db) {
 		return Failed
-	case db.Status.Healthy, db.Status.CurrentGeneration == 0: // a DB that is being started gets failInterval too
+	}
+
+	// A DB that was healthy has failInterval to recover, and a new one has as long for its first start. Any other DB has
+	// failed earlier, and stays so until it is reported as healthy.
+	isNew := db.Status.CurrentGeneration == 0
+	if db.Status.Healthy || isNew {
 		return Suspect
 	}
 	return Failed
 }
 
-// failInterval returns how long the DB may be reported as unhealthy.
+// failInterval returns how long the DB may be reported as unhealthy. A master that a switchover has stopped needs time
+// to return after a rollback, however short the setting is (protocol.md W1).
 func (d *Detector) failInterval(db *cluster.DB) time.Duration {
 	interval := d.Settings.FailInterval.Duration
 	if sw := d.Records.Switchover; sw != nil && sw.Phase == cluster.RollingBack && sw.Master == db.UID {
@@ -173,9 +195,11 @@ func (d *Detector) failInterval(db *cluster.DB) time.Duration {
 	return interval + d.State.Store.Delay(ConvergenceCalls) // the DB's keeper may be starting the instance
 }
 
-// awaitsRecovery reports whether the failing DB is a master whose recovery has advanced within failInterval, and no
-// standby is known to have all of its commits. With such a standby a failover loses nothing, and clients need not wait
-// for the recovery.
+// awaitsRecovery reports whether the failing DB is a master whose recovery is worth waiting for beyond failInterval.
+//
+// Crash recovery may take minutes. If a standby is known to be in sync, a failover loses nothing, so clients need not
+// wait for the recovery. Without such a standby, the master stays as long as its recovery has advanced within
+// failInterval.
 func (d *Detector) awaitsRecovery(db *cluster.DB) bool {
 	if d.currentMasterReport(db) == nil || len(db.Status.SynchronousStandbys) > 0 {
 		return false
@@ -211,8 +235,10 @@ func (d *Detector) masterIsBeyondRepair(db *cluster.DB) bool {
 }
 
 // onlyRefusesLogins reports whether the failing DB is a master that is alive, but has no free connection slot or
-// rejects its keeper's login. Roles and passwords are replicated, and clients follow the master, so a failover would
-// disconnect the clients without solving the problem. If its commits stall, package judge replaces it for that.
+// rejects its keeper's login.
+//
+// Roles and passwords are replicated, and clients follow the master, so a failover would disconnect the clients without
+// solving the problem. If the master's commits stall as well, package judge replaces it for that.
 func (d *Detector) onlyRefusesLogins(db *cluster.DB) bool {
 	report := d.currentMasterReport(db)
 	return report != nil && report.Login.ShowsServing() && db.Status.Healthy
@@ -263,9 +289,12 @@ func Converged(db *cluster.DB) bool { return db.Status.CurrentGeneration == db.G
 // ConvergenceTimedOut reports whether the DB has not applied its generation, and has made no progress toward that for
 // too long.
 func (d *Detector) ConvergenceTimedOut(db *cluster.DB) bool {
-	return !Converged(db) && d.convergenceTimeout(db) != 0 && d.Timer.Expired(d.convergenceDeadline(db))
+	hasTimeout := d.convergenceTimeout(db) != 0
+	return !Converged(db) && hasTimeout && d.Timer.Expired(d.convergenceDeadline(db))
 }
 
+// convergenceDeadline returns when the DB's timeout ends. It counts from the change of the DB's generation, or from the
+// keeper's last progress if that is later.
 func (d *Detector) convergenceDeadline(db *cluster.DB) mono.Time {
 	obs := d.State.DBs[db.UID]
 	lastProgress := max(obs.Generation.Since, obs.Progress.Since)
@@ -294,7 +323,8 @@ func (d *Detector) DisksHealthy(keeperUID string) bool {
 	return !k.DiskDegraded.Active && d.Timer.Expired(k.diskRecoveryDeadline())
 }
 
-// diskRecoveryDeadline is zero if no disk of the keeper was ever degraded.
+// diskRecoveryDeadline returns when DiskRecoveryInterval has passed since the keeper's disks last became degraded or
+// healthy. It is zero if none of them was ever degraded.
 func (k KeeperObservation) diskRecoveryDeadline() mono.Time {
 	if k.DiskDegraded.Since.IsZero() {
 		return 0

@@ -11,11 +11,11 @@ import (
 // MaxCatchUpLag is the largest lag, in bytes, that a standby can make up in a moment.
 const MaxCatchUpLag = 16 << 20
 
-// Observe adds a view of the store to the evidence. The view must have valid cluster data. linearizable distinguishes a
-// read of the store from the copy of a watch, which may be stale.
+// Observe adds a view of the store to the evidence. The view must have valid cluster data. linearizable is true for a
+// read of the store, and false for the copy of a watch, which may be stale.
 //
-// After an outage of the store, and after a pause, all timeouts start again, because no process
-// could report or start PostgreSQL (protocol.md S7).
+// During an outage of the store no process can report, and during a pause no keeper starts PostgreSQL. Neither is a
+// failure of those processes, so all timeouts start again afterwards (protocol.md S7).
 func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
 	o := observer{previous: *s, next: s, view: v, now: now}
 	storeRecovered := s.Store.observe(v, now, linearizable)
@@ -30,7 +30,8 @@ func (s *State) Observe(v cluster.View, now mono.Time, linearizable bool) {
 	o.observeService(storeRecovered)
 }
 
-// observer derives the next State from the previous one and a view.
+// observer derives the next State from the previous one and a view. Its steps run in the order of State.Observe, and
+// each may read in next what the earlier ones have written.
 type observer struct {
 	previous State
 	next     *State
@@ -49,7 +50,7 @@ func (o *observer) observeRecords() {
 		generation = v.Data.Proxy.Generation
 	}
 	s.Route.update(generation, o.now)
-	s.Route.Since = cmp.Or(s.Route.Since, o.now)
+	s.Route.Since = cmp.Or(s.Route.Since, o.now) // a first generation of 0 is no change for update
 
 	var stage SwitchoverStage
 	switch request := v.Operation(cluster.OpSwitchover); {
@@ -81,24 +82,33 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 	before, known := o.previous.Keepers[uid]
 	k := before
 	if !known || o.reset {
-		k.HeartbeatAt, k.HeartbeatSeen = o.now, false
+		k.HeartbeatAt = o.now
+		k.HeartbeatSeen = false
 	}
 
 	info, stored := o.view.Keepers[uid], o.view.Data.Keepers[uid]
-	if info.ClusterUID == o.view.Data.Cluster.UID && info.InfoUID != before.Info.InfoUID {
+	isNewHeartbeat := info.ClusterUID == o.view.Data.Cluster.UID && info.InfoUID != before.Info.InfoUID
+	if isNewHeartbeat {
 		settings := o.view.Data.Cluster.Spec.Settings()
 		wasSilent := o.now.Sub(k.HeartbeatAt) > o.next.Store.MaxHeartbeatGap(&settings)
-		if wasSilent || (stored != nil && !stored.Status.Healthy) {
+		wasUnhealthy := stored != nil && !stored.Status.Healthy
+		if wasSilent || wasUnhealthy {
 			k.ResumedAt = o.now
 		}
 
-		k.Info, k.HeartbeatAt, k.LegacySince = info, o.now, 0
+		k.Info = info
+		k.HeartbeatAt = o.now
+		k.LegacySince = 0
+		// An info that is there from the sentinel's start may be old. One that changes, or appears later, is new.
 		k.HeartbeatSeen = known || o.previous.Store.HasRead
 	}
+
+	// If the store was restored together with its revisions, new heartbeats have lower revisions than the earlier ones.
 	if o.view.Newest < k.Revision {
-		k.Revision = 0 // the revisions may have been restored too, and then new heartbeats have lower ones
+		k.Revision = 0
 	}
 	k.Revision = max(k.Revision, o.view.KeeperRevisions[uid])
+
 	if k.Info.IsLegacy() {
 		k.LegacySince = before.LegacySince
 		if k.LegacySince.IsZero() || hasStartedOrJoined(before.Info, k.Info) {
@@ -113,7 +123,8 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 	return k
 }
 
-// hasStartedOrJoined reports whether two heartbeats are of different processes, or of different DBs with data.
+// hasStartedOrJoined reports whether the keeper has restarted between two heartbeats, or the DB whose data it has is no
+// longer the same.
 func hasStartedOrJoined(before, after cluster.KeeperInfo) bool {
 	joined := func(info cluster.KeeperInfo) string {
 		if state := info.PostgresState; state != nil && state.Generation > 0 {
@@ -126,8 +137,10 @@ func hasStartedOrJoined(before, after cluster.KeeperInfo) bool {
 
 func (o *observer) observeDBs() {
 	var masterReport *cluster.PostgresState
+	var isAsynchronous bool
 	if master := o.view.Data.Master(); master != nil && master.Spec != nil {
 		masterReport = o.next.Report(master)
+		isAsynchronous = !master.Spec.SynchronousReplication
 	}
 
 	o.next.DBs = make(map[string]DBObservation, len(o.view.Data.DBs))
@@ -143,25 +156,37 @@ func (o *observer) observeDBs() {
 		o.observeHealth(&obs, db)
 		o.extendTimeoutsUntilRegistered(&obs, db)
 		o.observeReplication(&obs, db, masterReport)
+		o.observeProgress(&obs, db)
 		o.observePosition(&obs, db)
-		if master := o.view.Data.Master(); master != nil && master.Spec != nil && !master.Spec.SynchronousReplication {
+		o.observeReplay(&obs, db)
+		if isAsynchronous {
 			obs.Replay.StoredAsLacking = obs.Replay.LostFrom != 0
 		}
 		o.next.DBs[uid] = obs
 	}
 }
 
-// extendTimeoutsUntilRegistered restarts the DB's timeouts while a restarted keeper waits for a leader to record its
-// process, because the keeper can't start PostgreSQL before that. Only the first new process after a failure gets this
-// extension. Otherwise a DB whose keeper keeps crashing would never fail.
+// extendTimeoutsUntilRegistered restarts the DB's timeouts while its keeper waits to be registered.
+//
+// A keeper that has restarted can't start PostgreSQL until a leader has recorded its new process, so that time must not
+// count against the DB (protocol.md S7). Only the first new process after a failure gets this extension. Otherwise a DB
+// whose keeper keeps crashing would never fail.
 func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster.DB) {
-	stored, k := o.view.Data.Keepers[db.Spec.KeeperUID], o.next.Keepers[db.Spec.KeeperUID]
 	if !obs.Failing.Active {
 		obs.FirstProcess = ""
-	} else if stored != nil && k.HeartbeatSeen && k.Info.BootUUID != stored.Status.BootUUID {
-		if obs.FirstProcess = cmp.Or(obs.FirstProcess, k.Info.BootUUID); obs.FirstProcess == k.Info.BootUUID {
-			obs.Failing.Since, obs.Generation.Since = o.now, o.now
-		}
+		return
+	}
+
+	stored, k := o.view.Data.Keepers[db.Spec.KeeperUID], o.next.Keepers[db.Spec.KeeperUID]
+	awaitsRegistration := stored != nil && k.HeartbeatSeen && k.Info.BootUUID != stored.Status.BootUUID
+	if !awaitsRegistration {
+		return
+	}
+
+	obs.FirstProcess = cmp.Or(obs.FirstProcess, k.Info.BootUUID)
+	if obs.FirstProcess == k.Info.BootUUID {
+		obs.Failing.Since = o.now
+		obs.Generation.Since = o.now
 	}
 }
 
@@ -182,20 +207,28 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 
 	obs.Failing.update(true, o.now)
 	if report != nil && report.OnlySlow {
-		obs.Failing.Since = o.next.Keepers[db.Spec.KeeperUID].HeartbeatAt // it serves (protocol.md F5)
+		// The instance is too slow for its keeper's samples, but its clients' commits complete or advance. So the timeout
+		// starts again with each heartbeat that says so (protocol.md F5).
+		obs.Failing.Since = o.next.Keepers[db.Spec.KeeperUID].HeartbeatAt
 	}
-	u := o.view.Data.Upgrade()
-	upgrading := u.In(cluster.UpgradeRunning) && u.Master.DBUID == db.UID
-	if sw := o.view.Switchover; upgrading || (sw.Stops() && sw.Master == db.UID) {
-		obs.Failing.Since = o.now // the DB is down on purpose
+	if o.isDownOnPurpose(db) {
+		obs.Failing.Since = o.now
 	}
+}
+
+// isDownOnPurpose reports whether the DB is a master that was stopped for a switchover or for pg_upgrade.
+func (o *observer) isDownOnPurpose(db *cluster.DB) bool {
+	u, sw := o.view.Data.Upgrade(), o.view.Switchover
+	upgrades := u.In(cluster.UpgradeRunning) && u.Master.DBUID == db.UID
+	switchesOver := sw.Stops() && sw.Master == db.UID
+	return upgrades || switchesOver
 }
 
 // observeReplication observes the DB's connection to the master. master is nil if the master's
 // keeper has not reported.
 func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master *cluster.PostgresState) {
 	report := o.next.Report(db)
-	healthy := !obs.Failing.Active
+	healthy := !obs.Failing.Active // this implies that there is a report
 
 	obs.NoReceiver.update(healthy && !report.Primary && !report.ReceiverUp, o.now)
 	obs.NoSender.update(master != nil && master.Healthy && master.LacksSenderFor(db.UID), o.now)
@@ -205,48 +238,65 @@ func (o *observer) observeReplication(obs *DBObservation, db *cluster.DB, master
 	obs.Behind.update(healthy && isOfMaster && report.XLogPos < read.Position, o.now)
 }
 
-func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
-	report := o.next.Report(db)
-	healthy := !obs.Failing.Active
-
+// observeProgress observes the DB's generation, and its keeper's progress toward applying that.
+func (o *observer) observeProgress(obs *DBObservation, db *cluster.DB) {
 	if obs.Generation.Value != db.Generation {
 		obs.GenerationStart = 0
 	}
 	obs.Generation.update(db.Generation, o.now)
+
+	// A new process of the keeper counts from 0 again, so only an increase is progress.
 	progress := o.next.Keepers[db.Spec.KeeperUID].Info.Progress
 	if progress > obs.Progress.Value {
 		obs.Progress.Since = o.now
 	}
-	obs.Progress.Value = progress // a new keeper process counts from 0
-	if healthy {
-		if previous := obs.Position.Value; report.XLogPos != previous {
-			if report.XLogPos != obs.Advance.Value {
-				obs.Advance.Since = o.now
-			}
-			obs.Advance.Value = previous
-		}
-		obs.Position.update(report.XLogPos, o.now)
-		if report.Generation == db.Generation && obs.GenerationStart == 0 {
-			obs.GenerationStart = report.XLogPos
-		}
-	} else {
-		// A standby that returns has time to restore WAL before it counts as stuck.
-		obs.Position.Since, obs.Advance.Since = o.now, o.now
+	obs.Progress.Value = progress
+}
+
+// observePosition observes when the DB's WAL position changes.
+func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
+	if obs.Failing.Active {
+		// The time in which a standby is down doesn't count, so that it can restore WAL after its return before it counts as
+		// stuck.
+		obs.Position.Since = o.now
+		obs.Advance.Since = o.now
+		return
 	}
 
+	report := o.next.Report(db)
+	if previous := obs.Position.Value; report.XLogPos != previous {
+		alternates := report.XLogPos == obs.Advance.Value
+		if !alternates {
+			obs.Advance.Since = o.now
+		}
+		obs.Advance.Value = previous
+	}
+	obs.Position.update(report.XLogPos, o.now)
+
+	if report.Generation == db.Generation && obs.GenerationStart == 0 {
+		obs.GenerationStart = report.XLogPos
+	}
+}
+
+// observeReplay keeps the DB's last healthy report, and compares its replay position with the earlier ones to detect a
+// loss of WAL. An outdated report would look like such a loss, so it is ignored (protocol.md S9).
+func (o *observer) observeReplay(obs *DBObservation, db *cluster.DB) {
 	if o.view.Newest < o.previous.Store.Revision {
-		// The watch is stale, or the store was restored. Older positions don't prove a loss of WAL.
+		// The view is older than the previous one, because the watch is stale or the store was restored. Its positions are
+		// lower too, which proves no loss of WAL.
 		obs.Replay.Position = 0
 	}
 
 	// Two kinds of report may be outdated. A report whose key has expired may be older than what another sentinel has
 	// recorded. A report that was restored from a backup of the store is older than what this sentinel has seen.
-	_, present := o.view.Keepers[db.Spec.KeeperUID]
-	restored := o.view.KeeperRevisions[db.Spec.KeeperUID] < o.next.Keepers[db.Spec.KeeperUID].Revision
+	keeperUID := db.Spec.KeeperUID
+	_, present := o.view.Keepers[keeperUID]
+	restored := o.view.KeeperRevisions[keeperUID] < o.next.Keepers[keeperUID].Revision
+
 	stored := o.view.Replayed.DBs[db.UID]
-	if healthy && present && !restored {
-		obs.LastHealthy = report
-		obs.Replay = obs.Replay.update(report, stored)
+	if !obs.Failing.Active && present && !restored {
+		obs.LastHealthy = o.next.Report(db)
+		obs.Replay = obs.Replay.update(obs.LastHealthy, stored)
 		return
 	}
 	if obs.LastHealthy != nil && hasLaterPosition(db, obs.LastHealthy) {
@@ -255,9 +305,11 @@ func (o *observer) observePosition(obs *DBObservation, db *cluster.DB) {
 	obs.Replay = obs.Replay.update(nil, stored)
 }
 
-// hasLaterPosition reports whether the cluster data has a later position of the DB than the report, because a previous
-// leader has observed that position. The report must then be dropped. If it were from before the DB's promotion, none
-// of the standbys would seem to be on the DB's timeline, and no DB could be elected.
+// hasLaterPosition reports whether the cluster data has a later position of the DB than the report.
+//
+// That happens if this sentinel has missed reports that another leader has recorded. Its own last report must then be
+// dropped. If that were from before the DB's promotion, none of the standbys would seem to be on the DB's timeline, and
+// no DB could be elected.
 func hasLaterPosition(db *cluster.DB, report *cluster.PostgresState) bool {
 	return cmp.Or(
 		cmp.Compare(db.Status.TimelineID, report.TimelineID),
@@ -265,6 +317,8 @@ func hasLaterPosition(db *cluster.DB, report *cluster.PostgresState) bool {
 	) > 0
 }
 
+// observeProxies observes every proxy that may have clients, because a fence must wait for all of them: those that have
+// a key, those that are enabled, and those that had a key until recently (protocol.md S4).
 func (o *observer) observeProxies() {
 	var enabled []string
 	if o.view.Data.Proxy != nil {
@@ -301,11 +355,18 @@ func (o *observer) observeProxy(uid string, info cluster.ProxyInfo) ProxyObserva
 		return before
 	}
 
-	seen := known || o.previous.Store.HasRead
-	before.Probe.update(cluster.Probe{DB: info.Probe.DB, Result: info.Probe.Result}, o.now.Add(-info.Probe.Age))
-	p := ProxyObservation{Info: info, HeartbeatAt: o.now, HeartbeatSeen: seen, Present: true, Probe: before.Probe}
+	p := ProxyObservation{
+		Info:          info,
+		HeartbeatAt:   o.now,
+		HeartbeatSeen: known || o.previous.Store.HasRead,
+		Present:       true,
+		Probe:         before.Probe,
+	}
+	probedAt := o.now.Add(-info.Probe.Age)
+	p.Probe.update(cluster.Probe{DB: info.Probe.DB, Result: info.Probe.Result}, probedAt)
+
 	switch {
-	case o.view.Data.IsFenced():
+	case o.view.Data.IsFenced(): // a fenced proxy asks for no grants
 		p.Withheld = before.Withheld
 	case info.LeaseMode != cluster.LeaseNoPeerPort: // in that mode Withheld has keepers that were not asked
 		p.Withheld = info.Withheld

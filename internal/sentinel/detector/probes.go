@@ -12,8 +12,11 @@ import (
 // shut down is normally replaced by then.
 const doubtDelay = 2 * time.Second
 
-// MasterInDoubt reports whether there are reserve probers, and the verdict may need their probes: the master's keeper
-// is silent, or no regular prober reaches the master (protocol.md F1).
+// MasterInDoubt reports whether the reserve probers must probe the master too.
+//
+// Each probe starts processes on the master, so normally only a few proxies probe it. But before the master is replaced
+// for being unreachable, every proxy must have tried. So the others are asked while the master's keeper is silent, or
+// no regular prober reaches the master (protocol.md F1). The result is false if there are no others.
 func (d *Detector) MasterInDoubt() bool {
 	master := d.Data.Master()
 	if master == nil || len(d.Data.Proxy.ReserveProbers()) == 0 {
@@ -37,6 +40,7 @@ func (d *Detector) AwaitsProbe(dbUID string) bool {
 	})
 }
 
+// canProbe reports whether a probe can be expected of the proxy. A proxy of 0.17 doesn't probe.
 func (d *Detector) canProbe(p ProxyObservation) bool { return !p.MayBeLegacy() && !d.ProxySilent(p) }
 
 // doubtDeadline returns when the proxy's probes will have failed for doubtDelay. It is zero if they don't fail.

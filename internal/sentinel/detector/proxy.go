@@ -8,8 +8,9 @@ import (
 	"stolon/internal/mono"
 )
 
-// FenceDeadline returns when the lease of the proxy's last check has certainly expired (protocol.md
-// S4, L1). The keepers wait for their own grants (L5).
+// FenceDeadline returns when the lease of the proxy's last check has certainly expired. From then on, a fence need not
+// wait for the proxy's confirmation (protocol.md S4, L1). Grants may renew the lease for longer, but the keepers
+// themselves wait for the end of those before a promotion (L5).
 func (d *Detector) FenceDeadline(p ProxyObservation) mono.Time {
 	if lease := p.Info.Lease; lease > 0 && !p.MayBeLegacy() {
 		return p.HeartbeatAt.Add(lease + cluster.ClockMargin(lease))
@@ -28,6 +29,9 @@ func (d *Detector) ProxyTimeoutDeadline(p ProxyObservation) mono.Time {
 	case !p.MayBeLegacy():
 		return p.HeartbeatAt.Add(timeout + cluster.ClockMargin(timeout))
 	}
+
+	// A proxy of 0.17 reads the route and publishes its heartbeat in separate calls. It may have read the old route just
+	// before the last change, so the time counts from that change too.
 	return max(p.HeartbeatAt, d.State.Route.Since).Add(cluster.LegacyProxyTimeout(timeout))
 }
 
@@ -43,7 +47,7 @@ func (d *Detector) proxySilenceDeadline(p ProxyObservation) mono.Time {
 // ProxyIsLive reports whether the proxy is alive, and its info is current.
 func (d *Detector) ProxyIsLive(uid string) bool {
 	p := d.State.Proxies[uid]
-	return p.Present && p.HeartbeatSeen && d.Timer.Now <= d.proxyHeartbeatExpiry(p)
+	return p.Present && p.HeartbeatSeen && !d.Timer.Expired(d.proxyHeartbeatExpiry(p))
 }
 
 // LiveProxies returns the sorted UIDs of the live proxies whose info matches.
@@ -61,6 +65,7 @@ func (d *Detector) WithholdsGrants(keeperUID string) bool {
 	return len(reporting) > 0 && !slices.ContainsFunc(reporting, isGranted)
 }
 
+// proxyHeartbeatExpiry returns when the proxy has missed two heartbeats.
 func (d *Detector) proxyHeartbeatExpiry(p ProxyObservation) mono.Time {
 	return p.HeartbeatAt.Add(2 * d.Settings.ProxyCheckInterval.Duration)
 }

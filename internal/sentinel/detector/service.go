@@ -8,9 +8,15 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// ServiceObservation is the evidence of how long the master may have served after its last report
-// (protocol.md S22). Times are zero if they are unknown, and negative if they precede the origin of the clock.
+// ServiceObservation is the evidence of how long the master may have served after its last report.
+//
+// With asynchronous replication, a standby's lag is measured from the master's last known position. But a master can
+// serve clients without its keeper, and without the store, so that position may be arbitrarily old. It limits the loss
+// only if the master's service has ended soon after it (protocol.md S22).
+//
+// Times are zero if they are unknown, and negative if they precede the origin of the clock.
 type ServiceObservation struct {
+	// DB is the UID of the master. The other fields start again when it changes.
 	DB string
 	// ReportedAt is when the master's keeper last reported the master's position, or when the master was elected.
 	ReportedAt mono.Time `json:",omitempty"`
@@ -29,11 +35,14 @@ type ServiceObservation struct {
 	Fenced  bool     `json:",omitempty"`
 }
 
-// recordGap records the end of a store outage.
+// recordGap records the end of a time in which this sentinel could not observe the proxies. If they were fenced all
+// that time, the master has served no client in it.
 func (s *ServiceObservation) recordGap(now mono.Time) {
-	if !s.Fenced {
-		s.GapEnd, s.Unheard = now, slices.Concat(s.Unheard, s.Enabled)
+	if s.Fenced {
+		return
 	}
+	s.GapEnd = now
+	s.Unheard = slices.Concat(s.Unheard, s.Enabled)
 }
 
 func (o *observer) observeService(storeRecovered bool) {
@@ -43,13 +52,16 @@ func (o *observer) observeService(storeRecovered bool) {
 		return
 	}
 
-	hasGap := storeRecovered || s.DB == ""
+	isFirstObservation := s.DB == ""
+	hasGap := storeRecovered || isFirstObservation
 	if s.DB != master.UID {
 		*s = ServiceObservation{DB: master.UID}
 		if !hasGap {
-			s.ReportedAt = o.now
+			s.ReportedAt = o.now // the master has just been elected, with a known position
 		}
 	}
+
+	// The proxies were fenced throughout a gap only if they were before it, and the route has not changed since.
 	s.Enabled = cd.Proxy.Spec.EnabledProxies
 	s.Fenced = s.Fenced && o.next.Route.Value == o.previous.Route.Value
 	if hasGap {
@@ -57,48 +69,73 @@ func (o *observer) observeService(storeRecovered bool) {
 	}
 	s.Fenced = cd.IsFenced()
 
-	// The first heartbeat after a silence may have been sent before it (protocol.md C7).
-	before, k := o.previous.Keepers[master.Spec.KeeperUID], o.next.Keepers[master.Spec.KeeperUID]
-	isNew := k.Info.InfoUID != before.Info.InfoUID
-	isPunctual := before.HeartbeatSeen && o.now.Sub(before.HeartbeatAt) <= cd.Cluster.Spec.Settings().MaxPositionAge()
-	report := o.next.Report(master)
-	if isNew && isPunctual && !hasGap && report != nil && report.Healthy {
-		s.ReportedAt, s.GapEnd, s.Unheard = o.now, 0, nil
+	if !hasGap && o.hasCurrentPosition(master) {
+		s.ReportedAt = o.now
+		s.GapEnd = 0
+		s.Unheard = nil
 	}
 
-	// A server that its keeper reports as down may still answer clients, with an error.
-	up := report == nil || report.Healthy || report.ServesWithoutSample() || report.Login.SparesSessions()
-	o.observeServedClients(up)
-}
-
-// observeServedClients records when the proxies last had a probe admitted and, if the master is up, served a client.
-func (o *observer) observeServedClients(up bool) {
-	s := &o.next.Service
+	// A server that its keeper reports as down may still answer clients, but only with an error, which is no service.
+	report := o.next.Report(master)
+	mayServe := report == nil || report.Healthy || report.ServesWithoutSample() || report.Login.SparesSessions()
 	for uid, p := range o.next.Proxies {
 		before := o.previous.Proxies[uid]
-		isNew := p.HeartbeatSeen && p.Info.InfoUID != before.Info.InfoUID
-		if probe := p.Info.Probe; isNew && probe.DB == s.DB && probe.Result == cluster.ProbeAdmitted {
-			s.AdmittedAt = max(s.AdmittedAt, p.HeartbeatAt.Add(-probe.Age))
-		}
-		if !up || !isNew || p.Info.Served == 0 || p.Info.Generation != o.view.Data.Proxy.Generation {
+		if !p.HeartbeatSeen || p.Info.InfoUID == before.Info.InfoUID {
 			continue
 		}
 
-		if servedAt := p.HeartbeatAt.Add(-p.Info.Served); s.ServedAt.IsZero() || servedAt > s.ServedAt {
-			s.ServedAt = servedAt
-		}
-		if before.HeartbeatAt >= s.GapEnd && slices.Contains(s.Unheard, uid) { // not its first heartbeat since then
-			s.Unheard = slices.DeleteFunc(slices.Clone(s.Unheard), func(other string) bool { return other == uid })
-			if len(s.Unheard) == 0 {
-				s.GapEnd = 0
-			}
+		s.recordProbe(p)
+		if mayServe && p.Info.Generation == cd.Proxy.Generation {
+			s.recordServedClients(uid, before, p)
 		}
 	}
 }
 
-// FinalPosition returns the master's last known position for the election of k's standby (protocol.md S22). read is the
-// position that the keeper k has read from the master, or 0 if the master's own report is recent enough. known is false
-// if the master may have served for longer than proxyTimeout after both the report and the read.
+// hasCurrentPosition reports whether the view has a new heartbeat with the master's current position. The first
+// heartbeat after a silence doesn't count, because it may have been sent before that silence and delayed (protocol.md
+// C7).
+func (o *observer) hasCurrentPosition(master *cluster.DB) bool {
+	before, k := o.previous.Keepers[master.Spec.KeeperUID], o.next.Keepers[master.Spec.KeeperUID]
+	maxAge := o.view.Data.Cluster.Spec.Settings().MaxPositionAge()
+
+	isNew := k.Info.InfoUID != before.Info.InfoUID
+	followsSilence := !before.HeartbeatSeen || o.now.Sub(before.HeartbeatAt) > maxAge
+	report := o.next.Report(master)
+	return isNew && !followsSilence && report != nil && report.Healthy
+}
+
+// recordProbe records when the master has admitted the probe in a proxy's new heartbeat, if it has.
+func (s *ServiceObservation) recordProbe(p ProxyObservation) {
+	if probe := p.Info.Probe; probe.DB == s.DB && probe.Result == cluster.ProbeAdmitted {
+		s.AdmittedAt = max(s.AdmittedAt, p.HeartbeatAt.Add(-probe.Age))
+	}
+}
+
+// recordServedClients records when the master last answered a client of a proxy, according to its new heartbeat p.
+// before is the proxy's previous heartbeat.
+func (s *ServiceObservation) recordServedClients(uid string, before, p ProxyObservation) {
+	if p.Info.Served == 0 {
+		return
+	}
+	if servedAt := p.HeartbeatAt.Add(-p.Info.Served); s.ServedAt.IsZero() || servedAt > s.ServedAt {
+		s.ServedAt = servedAt
+	}
+
+	// The proxy's first heartbeat after the gap may have been sent before it, so only a later one covers the gap.
+	coversGap := before.HeartbeatAt >= s.GapEnd
+	if coversGap && slices.Contains(s.Unheard, uid) {
+		s.Unheard = slices.DeleteFunc(slices.Clone(s.Unheard), func(other string) bool { return other == uid })
+		if len(s.Unheard) == 0 {
+			s.GapEnd = 0
+		}
+	}
+}
+
+// FinalPosition returns the master's last known position for the election of k's standby (protocol.md S22).
+//
+// There are two sources of that position: the master's own last report, and the position that the keeper k has last
+// read from the master. read is the latter, or 0 if there is none, or the report is recent enough. known is false if
+// the master may have served for longer than proxyTimeout after both.
 func (d *Detector) FinalPosition(k KeeperObservation) (read wal.LSN, known bool) {
 	s, maxAge := d.State.Service, d.Settings.MaxPositionAge()
 	// covers reports whether a position from one time is recent enough for service until another.
@@ -116,7 +153,10 @@ func (d *Detector) FinalPosition(k KeeperObservation) (read wal.LSN, known bool)
 		return 0, true
 	}
 
-	gapIsCovered := covers(s.ReportedAt, s.GapEnd) || covers(readAt, s.GapEnd) || p.Age-p.DownFor <= maxAge
+	// If the master went down soon after the read, it can't have served for long, even while nobody observed it.
+	wentDownSoon := p.Age-p.DownFor <= maxAge
+	gapIsCovered := covers(s.ReportedAt, s.GapEnd) || covers(readAt, s.GapEnd) || wentDownSoon
+
 	// An inherited position is from before the keeper was down. No lease is granted while a keeper is down, but the store
 	// may have renewed the proxies' leases, so that position says nothing about the service that proxies report.
 	serviceIsCovered := covers(s.ReportedAt, s.ServedAt) || (!p.Inherited && covers(readAt, s.ServedAt))

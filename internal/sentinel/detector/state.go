@@ -8,16 +8,20 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// State is the evidence that one sentinel has collected, with times from its own clock
-// (protocol.md C2). Followers collect it too, so that a new leader doesn't restart every timeout.
+// State is the evidence that one sentinel has collected. All its times are from that sentinel's own clock, because
+// times of different clocks are never compared (protocol.md C2). Followers collect it too, so that a new leader doesn't
+// restart every timeout.
 //
-// State holds observations and no decisions, so nothing must be undone if a write fails. It can be
-// stored as JSON. Its methods replace maps and slices instead of modifying them, so a copy of a
-// State is a snapshot. The zero value is a sentinel that has observed nothing.
+// State holds observations and no decisions, so nothing must be undone if a write fails. It can be stored as JSON. Its
+// methods replace maps and slices instead of modifying them, so a copy of a State is a snapshot. The zero value is a
+// sentinel that has observed nothing.
 type State struct {
-	Store   StoreObservation
+	Store StoreObservation
+	// Keepers has every keeper of the cluster data, and those that have published an info for this cluster, by UID.
 	Keepers map[string]KeeperObservation
-	DBs     map[string]DBObservation
+	// DBs has every DB of the last observed cluster data, by UID.
+	DBs map[string]DBObservation
+	// Proxies has every proxy that may have clients, by UID.
 	Proxies map[string]ProxyObservation
 
 	// Service is the evidence of how old the master's last known position is.
@@ -71,8 +75,9 @@ type KeeperObservation struct {
 	HeartbeatSeen bool
 	// ResumedAt is when the keeper last sent a heartbeat after it had been silent or recorded as unhealthy.
 	ResumedAt mono.Time `json:",omitempty"`
-	// LegacySince is when a keeper of 0.17 was first observed with its present process, and with the data of
-	// its present DB. It is zero for other keepers.
+	// LegacySince is when a keeper of 0.17 was first observed with its present process, and with the data of its present
+	// DB. It is zero for other keepers. Such a keeper doesn't wait for the proxies' leases before a promotion, so the
+	// election waits from this time instead (protocol.md L5).
 	LegacySince mono.Time `json:",omitempty"`
 
 	// ForceFailed holds while the cluster data has the mark of "stolonctl failkeeper".
@@ -81,14 +86,16 @@ type KeeperObservation struct {
 	DiskDegraded, DiskUnwritable Condition `json:",omitzero"`
 }
 
-// MayBeLegacy reports whether the keeper runs 0.17 or was never observed (protocol.md V1).
+// MayBeLegacy reports whether the keeper runs 0.17 or was never observed. In both cases it has announced no protocol,
+// so nothing beyond that of 0.17 can be expected of it (protocol.md V1).
 func (k KeeperObservation) MayBeLegacy() bool {
 	return !k.Info.Protocol.IsExtended()
 }
 
 // DBObservation is the evidence about a DB.
 type DBObservation struct {
-	// Failing holds while the DB's keeper doesn't report the DB as healthy.
+	// Failing holds while the DB's keeper doesn't report the DB as healthy. While it doesn't hold, State.Report is not
+	// nil. Its Since is moved forward while the time must not count, for example while the DB is down on purpose.
 	Failing Condition
 	// NoSender holds while the master reports that it has no WAL sender for the DB.
 	NoSender Condition
@@ -96,7 +103,8 @@ type DBObservation struct {
 	NoReceiver Condition
 	// Behind holds while the DB is a healthy standby, and lacks WAL that its keeper has seen on the master.
 	Behind Condition `json:",omitzero"`
-	// CommitsStalled holds while the DB's keeper reports that (protocol.md F5).
+	// CommitsStalled holds while the DB's keeper reports that neither its clients' commits nor its own test commit
+	// complete (protocol.md F5).
 	CommitsStalled Condition `json:",omitzero"`
 
 	// Crashes is the reported PostgresState.Crashes.
@@ -104,7 +112,8 @@ type DBObservation struct {
 	// RecoveringFromCrash holds while the instance has not answered since its last crash.
 	RecoveringFromCrash Condition `json:",omitzero"`
 
-	// LastHealthy is the last report in which the DB was healthy, or nil.
+	// LastHealthy is the last report in which the DB was healthy. It is nil if there was none, or if the cluster data has
+	// a later position.
 	LastHealthy *cluster.PostgresState
 	// HealthyAt is when the last heartbeat that reports the DB as healthy was seen to arrive, or zero.
 	HealthyAt mono.Time `json:",omitempty"`
@@ -115,12 +124,16 @@ type DBObservation struct {
 	Progress Tracked[uint64] `json:",omitzero"`
 	// GenerationStart is the DB's WAL position in the first report of the current generation, or 0 before that report.
 	GenerationStart wal.LSN
-	// Position is the DB's WAL position.
+	// Position is the WAL position in the DB's last healthy report. Its Since is when that changed, or when the DB was
+	// last failing.
 	Position Tracked[wal.LSN]
-	// Advance is the value before Position's, and when Position last became a third one. The position of a standby that
-	// reconnects in vain alternates between the ends of its last complete record and of the incomplete one.
+	// Advance says when the DB last made real progress. The position of a standby whose reconnections fail alternates
+	// between the end of its last complete record and that of the incomplete one, so a change of Position is not enough.
+	// Advance.Value is the position before the current one, and Advance.Since is when the position last became a third
+	// one.
 	Advance Tracked[wal.LSN]
-	Replay  ReplayObservation
+	// Replay detects a loss of WAL.
+	Replay ReplayObservation
 
 	// FirstProcess is the BootUUID of the first keeper process that has started while Failing holds, or "".
 	FirstProcess string `json:",omitempty"`
@@ -149,7 +162,7 @@ type ProxyObservation struct {
 	HeartbeatSeen bool
 	// Present is true while the proxy's key exists.
 	Present bool
-	// Probe is Info.Probe without its age.
+	// Probe is Info.Probe without its age, and the time of the first of the consecutive probes that had this result.
 	Probe Tracked[cluster.Probe] `json:",omitzero"`
 	// Withheld has the keepers that the proxy has asked for a grant without success. A fenced proxy asks for no grants,
 	// so the list stays as it was before the fence.
@@ -164,7 +177,8 @@ func (p ProxyObservation) RetainUntil() mono.Time {
 	return p.HeartbeatAt.Add(2*p.Info.ProxyTimeout + 20*time.Second)
 }
 
-// Report returns the last report of the DB's keeper, or nil if that is not about this DB.
+// Report returns the last report of the DB's keeper, or nil if that is not about this DB. Unlike View.ReportAbout, it
+// also returns a report whose key has expired.
 func (s *State) Report(db *cluster.DB) *cluster.PostgresState {
 	return s.Keepers[db.Spec.KeeperUID].Info.ReportAbout(db)
 }

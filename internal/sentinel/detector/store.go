@@ -19,8 +19,8 @@ const (
 	ConvergenceCalls = cluster.ConvergenceCalls
 )
 
-// Delay returns the extra time that so many calls may take because the store is slow, judging by this sentinel's recent
-// calls.
+// Delay returns the extra time that this number of consecutive calls may take because the store is slow. The latency of
+// other processes is unknown, so this sentinel's own recent calls serve as the estimate.
 func (o *StoreObservation) Delay(calls int) time.Duration {
 	return cluster.StoreDelay(o.MaxLatency.Value, calls)
 }
@@ -31,8 +31,8 @@ func (o *StoreObservation) MaxHeartbeatGap(settings *cluster.Settings) time.Dura
 	return settings.SleepInterval.Duration*3/2 + o.Delay(gapCalls)
 }
 
-// WriteDue returns when the leading sentinel must write to test the store, unless it observes another write before. In
-// a healthy cluster the keepers' heartbeats always come first.
+// WriteDue returns when the leading sentinel must write to test the store, unless it observes another write before. The
+// time is slightly longer than sleepInterval, so in a healthy cluster the keepers' heartbeats always come first.
 func (s *State) WriteDue(settings cluster.Settings) mono.Time {
 	return s.Store.LastWrite.Add(settings.SleepInterval.Duration * 11 / 10)
 }
@@ -51,7 +51,8 @@ func (s *State) RecordWrite(settings cluster.Settings, now mono.Time) {
 // RecordLatency records that the store has answered a call of this sentinel that was sent at that time.
 func (s *State) RecordLatency(settings cluster.Settings, sent, now mono.Time) {
 	latency, slowest := now.Sub(sent), s.Store.MaxLatency
-	if latency >= slowest.Value || now.Sub(slowest.Since) > settings.SleepInterval.Duration*3/2 {
+	isOutdated := now.Sub(slowest.Since) > settings.SleepInterval.Duration*3/2
+	if latency >= slowest.Value || isOutdated {
 		s.Store.MaxLatency = Tracked[time.Duration]{Value: latency, Since: now}
 	}
 }
@@ -65,10 +66,12 @@ func (d *Detector) slowStoreMargin(keeperUID string) time.Duration {
 	return d.State.Store.Delay(ReportCalls)
 }
 
+// resetTimeouts restarts the timeouts of all keepers and DBs.
 func (s *State) resetTimeouts(now mono.Time) {
 	s.Keepers = maps.Clone(s.Keepers)
 	for uid, k := range s.Keepers {
-		k.HeartbeatAt, k.HeartbeatSeen = now, false
+		k.HeartbeatAt = now
+		k.HeartbeatSeen = false
 		s.Keepers[uid] = k
 	}
 
@@ -79,16 +82,19 @@ func (s *State) resetTimeouts(now mono.Time) {
 	}
 }
 
-// observe adds a view of the store, and reports whether it ends an outage.
+// observe adds a view of the store, and reports whether it ends an outage. An outage is a gap between two observed
+// writes, or between two responses to this sentinel, that is longer than MaxHeartbeatGap.
 func (o *StoreObservation) observe(v cluster.View, now mono.Time, linearizable bool) (recovered bool) {
 	settings := v.Data.Cluster.Spec.Settings()
 	if v.Newest != o.Revision {
 		recovered = o.writeOverdue(&settings, now)
-		o.Revision, o.LastWrite = v.Newest, now
+		o.Revision = v.Newest
+		o.LastWrite = now
 	}
 	if linearizable {
 		recovered = recovered || o.responseOverdue(&settings, now)
-		o.HasRead, o.LastResponse = true, now
+		o.HasRead = true
+		o.LastResponse = now
 	}
 	return recovered
 }
@@ -101,12 +107,12 @@ func (o *StoreObservation) writeOverdue(settings *cluster.Settings, now mono.Tim
 	return !o.LastWrite.IsZero() && now.Sub(o.LastWrite) > o.MaxHeartbeatGap(settings)
 }
 
-// StoreRejectsWrites reports whether no write was observed for so long that missing heartbeats are no evidence
-// (protocol.md S7).
+// StoreRejectsWrites reports whether no write was observed for so long that missing heartbeats are no evidence.
 //
 // A store can answer reads and reject writes: etcd does so when it is out of space, when its disk stalls, or when a
-// role was lost. A write by any process shows that writes work. If no process writes, the leading sentinel writes its
-// own info; see [State.WriteDue].
+// role was lost. Every keeper then seems silent, and a working master would be replaced (protocol.md S7). A write by
+// any process shows that writes work. If no process writes, the leading sentinel writes its own info; see
+// [State.WriteDue].
 func (d *Detector) StoreRejectsWrites() bool {
 	return d.State.Store.writeOverdue(&d.Settings, d.Timer.Now)
 }

@@ -24,15 +24,18 @@ func (o *observer) observeSuspicion() {
 	}
 }
 
-// Suspected reports whether a confirmed suspicion counts against the master (protocol.md S3). No suspicion counts in
-// these cases:
-//   - The cluster is paused (S18), or fastFailover is off.
+// Suspected reports whether a confirmed suspicion counts against the master. A suspicion is confirmed when a standby's
+// keeper has written it three times and no process has refuted it, and the master then fails without a wait for
+// failInterval (protocol.md S3). No suspicion counts in these cases:
+//   - The cluster is paused, so an operator may have stopped the master on purpose (S18).
+//   - fastFailover is off.
 //   - The master's keeper has announced its graceful shutdown. The keeper is expected back within failInterval.
 //   - The master's keeper has announced a planned restart of PostgreSQL, which it publishes before it stops the
 //     instance. A downtime that is announced while the proxies are fenced is that of a switchover, and is no such
 //     exception.
 func (d *Detector) Suspected(master *cluster.DB) bool {
-	// The settings differ from the stored ones if a program of 0.17 has just dropped fastFailover.
+	// The observation has already checked fastFailover in the stored spec. But a program of 0.17 may just have dropped
+	// that field, and only d.Settings has it restored.
 	if d.State.Suspicion.DB != master.UID || d.State.Paused || !d.Settings.FastFailover {
 		return false
 	}
