@@ -39,10 +39,12 @@ type Input struct {
 // Cluster is a snapshot of the DBs in relation to the master. Its methods return facts and decide nothing. It must be
 // built again after the cluster data has changed.
 type Cluster struct {
+	// Master is never nil, and is one of Members.
 	Master *Member
 	// Members has all DBs including the master, sorted by UID.
 	Members []*Member
-	// Record is the record of the master's election while it is valid, or nil (protocol.md S11).
+	// Record is the record of the master's election. It is nil once the master's synchronous standbys have changed, and
+	// after an election by a sentinel of 0.17. See record.go for its use (protocol.md S11).
 	Record *cluster.ElectionRecord
 
 	Detector *detector.Detector
@@ -51,8 +53,8 @@ type Cluster struct {
 	Settings *cluster.Settings
 	Timer    detector.Timer
 
-	// fencedAt is when the route last changed. If the route is empty, the standbys' WAL receivers should have ended by
-	// receiverDeadline, and every running keeper must have reported by reportDeadline.
+	// fencedAt is when the route last changed, which is the time of the fence while the route is empty. The standbys' WAL
+	// receivers should then have ended by receiverDeadline, and every running keeper must have reported by reportDeadline.
 	fencedAt, receiverDeadline, reportDeadline mono.Time
 }
 
@@ -76,9 +78,11 @@ func New(in Input) *Cluster {
 	return c
 }
 
-// ValidRecord returns the record if it is about the master of cd in its stored generation, and nil
-// otherwise. A sentinel of 0.17 changes the synchronous standbys without updating the record
-// (protocol.md V7). stored is the cluster data in the store, from which cd is derived.
+// ValidRecord returns the record if it is about the master of cd in its stored generation, and nil otherwise. stored is
+// the cluster data in the store, from which cd is derived.
+//
+// A sentinel of 0.17 changes the synchronous standbys without updating the record, which would then name standbys that
+// lack commits. Such a change increases the master's generation, and so makes the record void (protocol.md V7).
 func ValidRecord(r *cluster.ElectionRecord, stored, cd *cluster.ClusterData) *cluster.ElectionRecord {
 	if r == nil || r.ClusterUID != cd.Cluster.UID || r.DB != cd.Cluster.Status.Master {
 		return nil
@@ -130,14 +134,18 @@ func (c *Cluster) Candidates() []*Member {
 }
 
 // AsReportedByMaster returns a copy in which each streaming standby has the positions that the master has reported for
-// it. It serves predictions: the standbys' own reports are from different moments, so under load every standby would
-// seem to lag.
+// it.
+//
+// The standbys' own reports are from other moments than the master's, so under load every standby seems to lag. An
+// election waits for new reports, but a prediction of its result can't, and uses this copy instead.
 func (c *Cluster) AsReportedByMaster() *Cluster {
 	aligned := *c
 	aligned.Members = nil
+	last := c.Master.Observed.LastHealthy
 	for _, original := range c.Members {
 		m := *original
-		if last := c.Master.Observed.LastHealthy; last != nil && m.Streaming && m.Timeline == last.TimelineID {
+		streamsFromMaster := last != nil && m.Streaming && m.Timeline == last.TimelineID
+		if streamsFromMaster {
 			m.Position = cmp.Or(last.FlushPositions[m.UID], m.Position)
 			m.ReplayPosition = cmp.Or(last.ReplayPositions[m.UID], m.ReplayPosition)
 		}
@@ -161,8 +169,9 @@ func (c *Cluster) HasLiveCandidate() bool {
 	return slices.ContainsFunc(c.Candidates(), func(m *Member) bool { return m.Liveness.IsLive() })
 }
 
-// MasterSuspected reports whether the master has failed by a suspicion (protocol.md S3). A suspicion doesn't fail a
-// master that has no candidate, because the master's remaining connections may be all that clients have.
+// MasterSuspected reports whether the master has failed by a suspicion. If no standby could replace the master, the
+// connections that it still has may be all that clients have, so a suspicion counts only if there is a candidate, or
+// one may be about to report (protocol.md S3).
 func (c *Cluster) MasterSuspected() bool {
 	return c.Detector.Suspected(c.Master.DB) && (c.HasLiveCandidate() || c.awaitsFirstStandbys())
 }
@@ -177,8 +186,9 @@ func (c *Cluster) Routed() bool { return c.Data.IsMasterRouted() }
 // Fenced reports whether the cluster data has no route, so that the proxies forward no clients.
 func (c *Cluster) Fenced() bool { return c.Data.IsFenced() }
 
-// MasterServing reports whether the master runs in its role and has applied its current generation
-// (protocol.md S12). Its role is primary, or standby in a standby cluster.
+// MasterServing reports whether the master runs in its role and has applied its current generation. Its role is
+// primary, or standby in a standby cluster. Clients may be routed to it only then, because its list of synchronous
+// standbys would otherwise not be in force (protocol.md S12).
 func (c *Cluster) MasterServing() bool { return c.Master.Healthy && c.MasterReportedServing() }
 
 // MasterReportedServing is MasterServing according to the last report, however old that is.
@@ -224,14 +234,18 @@ func (c *Cluster) MaxPositionGap() time.Duration {
 	return max(c.Settings.FailInterval.Duration/2, c.Detector.State.Store.MaxHeartbeatGap(c.Settings))
 }
 
-// positionPending reports whether the member is down or still replays the WAL from before its start. The position that
-// it reported earlier proves little, because its disk may have been restored. Without synchronous replication, a
-// running member is accepted after the report deadline.
+// positionPending reports whether the member's position is not known yet, because it is down or still replays the WAL
+// from before its start.
+//
+// The position that it reported earlier proves little, because its disk may have been restored. With synchronous
+// replication the member is therefore never elected on that position. Without, one that runs is accepted after the
+// report deadline.
 func (c *Cluster) positionPending(m *Member) bool {
-	if m.MayBeLegacy || m.Report == nil || m.ReplayPosition != 0 {
+	lacksPosition := !m.MayBeLegacy && m.Report != nil && m.ReplayPosition == 0 // a keeper of 0.17 never reports one
+	if !lacksPosition {
 		return false
 	}
-	return c.Synchronous() || c.Timer.Now <= c.reportDeadline || !m.Report.Healthy
+	return c.Synchronous() || !m.Report.Healthy || !c.Timer.Expired(c.reportDeadline)
 }
 
 // Latency returns how long a standby takes to confirm WAL, and whether the master's last report says so.

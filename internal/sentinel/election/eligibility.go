@@ -107,6 +107,7 @@ func (c *Cluster) evaluateEligibility() {
 		}
 	}
 
+	// Positions on different timelines can't be compared, so only the members with the best lineage remain.
 	for i, m := range c.Members {
 		if m.Eligible() && lineages[i] < best {
 			m.Disqualifiers = Reasons{Superseded}
@@ -134,38 +135,58 @@ func (c *Cluster) checkWAL(m *Member) (lineage, Reason) {
 //
 // Without synchronous replication, a standby must have the master's history and an acceptable lag.
 //
-// With synchronous replication, a standby must have every acknowledged commit. Either the master had to wait for the
-// standby and the standby was known to be in sync (protocol.md S9), or the standby has followed the master onto its
-// timeline (S11). In a standby cluster that was just promoted, the rule about lag applies to the standbys that have
-// every commit since the promotion.
+// With synchronous replication, a standby must have every acknowledged commit. Normally that is proven because the
+// master had to wait for the standby, and the standby was known to be in sync (protocol.md S9). If the master fails
+// soon after its election, no standby is known to be in sync yet, and the cases in record.go apply instead (S11). In a
+// standby cluster that was just promoted, the rule about lag applies to the standbys that have every commit since the
+// promotion.
 func (c *Cluster) checkHistory(m *Member) (lineage, Reason) {
 	sync := c.Synchronous()
-	lagDecides := !sync || c.hasAllCommitsSincePromotion(m)
 
-	switch {
-	case c.followedUnseenPromotion(m):
+	// In these two cases the member's WAL extends beyond the master's recorded history, and yet it has not diverged.
+	if c.followedUnseenPromotion(m) {
 		if sync && !c.wasListedAtElection(m) {
 			return 0, NotInSync
 		}
 		return unseenTimeline, ""
-	case c.isRestorablePreviousMaster(m):
-		return masterTimeline, ""
-	case m.State == Invalid:
-		return 0, Diverged
-	case m.State != Ready && !m.Converged:
-		return 0, NotConverged
-	case m.State != Ready:
-		return 0, Unhealthy
-	case lagDecides && c.isOnPreviousTimeline(m) && c.checkLag(m) == "":
-		return previousTimeline, ""
-	case m.Timeline != c.Master.Timeline:
-		return 0, OtherTimeline
-	case sync && (m.InSync || c.followedBeforeSeenInSync(m) || c.hasWALOfUnpromotableMaster(m)):
-		return masterTimeline, ""
-	case !lagDecides:
-		return 0, NotInSync
 	}
-	return masterTimeline, c.checkLag(m)
+	if c.isRestorablePreviousMaster(m) {
+		return masterTimeline, ""
+	}
+
+	if reason := m.reasonOfState(); reason != "" {
+		return 0, reason
+	}
+
+	lagDecides := !sync || c.hasAllCommitsSincePromotion(m)
+	if lagDecides && c.isOnPreviousTimeline(m) && c.checkLag(m) == "" {
+		return previousTimeline, ""
+	}
+	if m.Timeline != c.Master.Timeline {
+		return 0, OtherTimeline
+	}
+
+	hasAllCommits := sync && (m.InSync || c.followedBeforeSeenInSync(m) || c.hasWALOfUnpromotableMaster(m))
+	switch {
+	case hasAllCommits:
+		return masterTimeline, ""
+	case lagDecides:
+		return masterTimeline, c.checkLag(m)
+	}
+	return 0, NotInSync
+}
+
+// reasonOfState returns why the member's State disqualifies it, or "" if it is Ready.
+func (m *Member) reasonOfState() Reason {
+	switch {
+	case m.State == Ready:
+		return ""
+	case m.State == Invalid:
+		return Diverged
+	case !m.Converged:
+		return NotConverged
+	}
+	return Unhealthy
 }
 
 // targetDisqualifiers returns why the member can't be the target of a switchover, even if it is eligible.
@@ -208,20 +229,16 @@ func (c *Cluster) ReplayLagByOwnReport(m *Member) uint64 {
 // mayLackConfirmedCommits reports whether commits that were confirmed in the member's name may be
 // missing from its data.
 func (m *Member) mayLackConfirmedCommits() bool {
-	// A keeper of 0.17 doesn't report whether its disk was restored or its standby still replays WAL, so a position that
-	// has decreased counts as a loss (protocol.md S9).
+	// A keeper of 0.17 doesn't report whether its disk was restored or its standby still replays WAL. A standby that was
+	// restored from a snapshot must not be elected, so any position that has decreased counts as a loss (protocol.md S9).
 	legacyRegressed := m.MayBeLegacy && m.Report != nil && m.Position < m.Observed.Replay.Position
 	return m.Unverified || m.LostFrom != 0 || legacyRegressed
 }
 
-// checkLag returns "" if electing the member would lose at most maxStandbyLag, and otherwise the reason. After the
-// fence the master's report may be newer than the member's, so the member stays a candidate until it has had time to
-// report.
+// checkLag returns "" if electing the member would lose at most maxStandbyLag, and otherwise the reason.
 func (c *Cluster) checkLag(m *Member) Reason {
-	if c.Fenced() && c.Timer.Now <= c.reportDeadline {
-		if !m.ReportedSinceFence || (m.Report.ReceiverUp && c.Timer.Now <= c.receiverDeadline) {
-			return ""
-		}
+	if c.awaitsFinalReport(m) {
+		return ""
 	}
 
 	end, known := c.masterEnd(m)
@@ -232,6 +249,19 @@ func (c *Cluster) checkLag(m *Member) Reason {
 		return LagUnknown
 	}
 	return ""
+}
+
+// awaitsFinalReport reports whether it is too soon after the fence to judge the member's lag. The master's last report
+// may be newer than the member's, and the member may still be receiving WAL. It stays a candidate meanwhile, and Choose
+// waits for it.
+func (c *Cluster) awaitsFinalReport(m *Member) bool {
+	if !c.Fenced() || c.Timer.Expired(c.reportDeadline) {
+		return false
+	}
+	if !m.ReportedSinceFence {
+		return true
+	}
+	return m.Report.ReceiverUp && !c.Timer.Expired(c.receiverDeadline)
 }
 
 // lagsBehind reports whether the member lacks more than maxStandbyLag of the WAL up to end.
@@ -245,18 +275,27 @@ func (c *Cluster) masterFailed() bool {
 	return hangs || !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)
 }
 
-// masterEnd returns the master's position from which the member's lag is measured. known is false if a failed master
-// may have served for longer than proxyTimeout after that position (protocol.md S22).
+// masterEnd returns the master's position from which the member's lag is measured.
+//
+// A master can serve clients without its keeper and without the store, so its last report may be long before its end.
+// known is false if a failed master may have served for longer than proxyTimeout after the returned position, which
+// then doesn't limit the loss (protocol.md S22).
 func (c *Cluster) masterEnd(m *Member) (end wal.LSN, known bool) {
 	if served, _ := c.serviceEnd(); served != 0 {
 		return served, true
 	}
 
-	// Keepers of 0.17 neither grant leases nor read the master's position. A current keeper whose info has expired also
-	// appears as Legacy, but the cluster data still has its peer port.
-	withLegacy := m.MayBeLegacy || (c.Master.MayBeLegacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero())
+	// The last report is the end if the master still reports, or if no client can have committed on it since.
 	neverRouted := c.Record != nil && !c.Record.Routed && c.Record.Route == c.Data.Proxy.Generation
-	if !c.masterFailed() || withLegacy || neverRouted || c.Master.DB.Spec.Role != cluster.RoleMaster {
+	acceptsWrites := c.Master.DB.Spec.Role == cluster.RoleMaster
+	if !c.masterFailed() || neverRouted || !acceptsWrites {
+		return c.Master.Position, true
+	}
+
+	// Keepers of 0.17 neither grant leases nor read the master's position, so the last report counts with them too. A
+	// current keeper whose info has expired also appears as MayBeLegacy, but the cluster data still has its peer port.
+	masterIsLegacy := c.Master.MayBeLegacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero()
+	if m.MayBeLegacy || masterIsLegacy {
 		return c.Master.Position, true
 	}
 

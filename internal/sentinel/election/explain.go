@@ -26,16 +26,19 @@ func ExplainNoCandidates(c *Cluster) string {
 	holders := "its synchronous standbys hold"
 	uids := append(slices.Clone(c.Master.DB.Spec.SynchronousStandbys), c.Master.UID)
 	if c.masterNeverRouted() {
-		holders, uids = "it and the master before it hold", []string{c.Master.UID, c.Record.Previous}
+		holders = "it and the master before it hold"
+		uids = []string{c.Master.UID, c.Record.Previous}
 	}
 
 	var keepers []string
 	for _, uid := range uids {
-		switch m := c.Member(uid); {
-		case m == nil || !holdsAllCommits(c, m):
-		case m.CanBeMaster:
+		m := c.Member(uid)
+		if m == nil || !holdsAllCommits(c, m) {
+			continue
+		}
+		if m.CanBeMaster {
 			keepers = append(keepers, m.KeeperUID)
-		default:
+		} else {
 			keepers = append(keepers, m.KeeperUID+" (restarted with --can-be-master)")
 		}
 	}
@@ -72,7 +75,8 @@ func holdsAllCommits(c *Cluster, m *Member) bool {
 	}
 	// A listed standby that runs, but has not followed the master onto its timeline, can't do so once the master is gone.
 	mayHaveFollowed := c.wasListedAtElection(m) && (!m.Running() || m.Timeline > c.Record.Timeline)
-	return m == c.Master || m.InSync || mayHaveFollowed || (c.Record != nil && m.UID == c.Record.Previous)
+	isPreviousMaster := c.Record != nil && m.UID == c.Record.Previous
+	return m == c.Master || m.InSync || mayHaveFollowed || isPreviousMaster
 }
 
 // LastResort returns how an operator can continue without a candidate. loss is empty or a sentence,
@@ -93,9 +97,13 @@ func LastResort(c *Cluster) (loss string, remedy []event.Action) {
 	})
 	SortByProgress(usable)
 
+	// After a switchover the former master has all WAL of its timeline, so only a standby on a later one has more.
+	former := rejoiningFormerMaster(c)
+	formerIsBest := former != nil && (len(usable) == 0 || usable[0].Timeline <= c.Record.Timeline)
+
 	var best *Member
-	switch former := rejoiningFormerMaster(c); {
-	case former != nil && (len(usable) == 0 || usable[0].Timeline <= c.Record.Timeline):
+	switch {
+	case formerIsBest:
 		best = former
 		loss = fmt.Sprintf(". The data of keeper %s has every commit from before the switchover", best.KeeperUID)
 	case len(usable) > 0:
@@ -185,8 +193,8 @@ func Summarize(c *Cluster, winner *Member) *event.Evidence {
 // down cleanly.
 func shutdownPosition(c *Cluster) wal.LSN {
 	if sw := c.Detector.Records.Switchover; sw != nil && sw.Master == c.Master.UID {
-		if h := c.Master.SwitchoverProgress(sw); h != nil && h.Stopped {
-			return h.Position
+		if progress := c.Master.SwitchoverProgress(sw); progress != nil && progress.Stopped {
+			return progress.Position
 		}
 	}
 	return c.Master.Keeper.Info.ShutDownAt

@@ -13,8 +13,8 @@ import (
 
 // All timeouts count from the fence.
 const (
-	// receiverTimeout is how long an election waits for WAL receivers to end, so that the standbys'
-	// positions are final (protocol.md S9).
+	// receiverTimeout is how long an election waits for the standbys' WAL receivers to end. Only then are their positions
+	// final, and can be compared (protocol.md S9).
 	receiverTimeout = 300 * time.Millisecond
 	// silentStandbyTimeout is how long an election waits for a standby that may have died with a suspected master. If the
 	// standby runs and only its keeper is late, the elected standby still fetches that standby's WAL (protocol.md K17).
@@ -32,7 +32,8 @@ const (
 // WAL. The proxies must be fenced.
 func Choose(c *Cluster, candidates []*Member, lossless bool) (winner *Member, waiting []event.Event) {
 	for _, m := range candidates {
-		if c.Timer.Now > c.reportDeadline && !c.positionPending(m) && isImpersonated(c, m) {
+		hadTimeToReplay := c.Timer.Expired(c.reportDeadline) && !c.positionPending(m)
+		if hadTimeToReplay && isImpersonated(c, m) {
 			waiting = append(waiting, m.Event(event.SyncStandbyIneligible, fmt.Sprintf(
 				"it has replayed up to %s, but another client has confirmed %s in its name: is a copy of its machine running? "+
 					"Only the master and that copy have the commits in between",
@@ -46,7 +47,11 @@ func Choose(c *Cluster, candidates []*Member, lossless bool) (winner *Member, wa
 	}
 
 	best := reported[0]
-	if awaitsLastWAL(c, best, lossless) {
+	awaitsWAL := awaitsLastWAL
+	if lossless {
+		awaitsWAL = awaitsAllWAL
+	}
+	if awaitsWAL(c, best) {
 		return nil, append(waiting, best.Notice(event.Info, "waiting for the last WAL of the failed master", ""))
 	}
 	if awaitsFollowers(c, best) || awaitsLeases(c, best) || awaitsServiceEnd(c, best) {
@@ -72,8 +77,8 @@ func comparableCandidates(c *Cluster, candidates []*Member) []*Member {
 	var (
 		reported      []*Member
 		pending       wal.LSN // the highest earlier position of the candidates whose current one is unknown
-		allFinal      = true
-		silentAreDead = true
+		allFinal      = true  // each of reported has ended its replay
+		silentAreDead = true  // each candidate that has not reported seems to have died with the master
 	)
 	for _, m := range candidates {
 		switch {
@@ -90,9 +95,11 @@ func comparableCandidates(c *Cluster, candidates []*Member) []*Member {
 	switch {
 	case len(reported) == 0:
 		return nil
-	case len(reported) == len(candidates) && allFinal, c.Timer.Now > c.reportDeadline:
+	case len(reported) == len(candidates) && allFinal: // there is nothing to wait for
 		return reported
-	case c.Timer.Now <= c.receiverDeadline:
+	case c.Timer.Expired(c.reportDeadline): // a keeper that runs would have reported by now
+		return reported
+	case !c.Timer.Expired(c.receiverDeadline):
 		return nil
 	case c.Synchronous():
 		return reported // each candidate has every acknowledged commit
@@ -100,7 +107,8 @@ func comparableCandidates(c *Cluster, candidates []*Member) []*Member {
 
 	best := reported[0]
 	aheadOfPending := max(best.Position, best.ReplayPosition) >= pending
-	if aheadOfPending && (best == candidates[0] || silentAreDead) {
+	aheadOfSilent := best == candidates[0] // the silent candidates are sorted by their last positions
+	if aheadOfPending && (aheadOfSilent || silentAreDead) {
 		return reported
 	}
 	return nil
@@ -118,11 +126,14 @@ func diedWithMaster(c *Cluster, m *Member) bool {
 // isImpersonated reports whether a synchronous standby has replayed less than was confirmed in its name. Unless the
 // standby is still replaying, a clone with the same replication slot has confirmed commits that the standby lacks.
 func isImpersonated(c *Cluster, m *Member) bool {
-	return c.Synchronous() && !m.MayBeLegacy && m.ReportedSinceFence && m.ReplayPosition < confirmedReplay(c, m)
+	hasCurrentPosition := !m.MayBeLegacy && m.ReportedSinceFence // a keeper of 0.17 reports no replay position
+	return c.Synchronous() && hasCurrentPosition && m.ReplayPosition < confirmedReplay(c, m)
 }
 
-// confirmedReplay returns the replay position that the master has last seen in the member's name, or 0. The latest
-// report has none if the instance is down, and the last healthy one is forgotten if another sentinel has seen a later.
+// confirmedReplay returns the replay position that the master has last seen in the member's name, or 0.
+//
+// Either of the master's two reports may lack it. The latest one has no positions if the instance is down, and the last
+// healthy one is dropped if another sentinel has recorded a later one.
 func confirmedReplay(c *Cluster, m *Member) (position wal.LSN) {
 	for _, report := range []*cluster.PostgresState{c.Master.Report, c.Master.Observed.LastHealthy} {
 		if report != nil {
@@ -138,27 +149,41 @@ func hasEndedReplay(m *Member) bool {
 	return !m.Report.ReceiverUp && (m.MayBeLegacy || m.ReplayPosition >= m.Report.XLogPos)
 }
 
-// awaitsLastWAL reports whether best has yet to receive commits that a running master acknowledged before the fence. A
-// synchronous standby already has those commits. If an operator has failed the master, the wait is bounded.
-func awaitsLastWAL(c *Cluster, best *Member, lossless bool) bool {
-	master := c.Master
-	if lossless && !c.Synchronous() {
-		// A master that is recovering from a crash may have more WAL than it has last reported.
-		idle := master.ReportedHealthy() && !c.WritesWAL()
-		final := master.Observed.HealthyAt >= c.fencedAt && (idle || masterReportedAfterProxies(c))
-		return !final || best.Position < master.Position
+// awaitsAllWAL reports whether a lossless failover must still wait, because best may lack commits that the master has
+// acknowledged. A synchronous standby already has them. There is no timeout, because the master could continue instead.
+func awaitsAllWAL(c *Cluster, best *Member) bool {
+	if c.Synchronous() {
+		return false
 	}
+
+	// A master that is recovering from a crash may have more WAL than it has last reported, so it must have been healthy
+	// since the fence. Its position covers all commits if it writes no more, or if no proxy can have forwarded since.
+	master := c.Master
+	wasHealthySinceFence := master.Observed.HealthyAt >= c.fencedAt
+	isIdle := master.ReportedHealthy() && !c.WritesWAL()
+	positionIsFinal := wasHealthySinceFence && (isIdle || masterReportedAfterProxies(c))
+	return !positionIsFinal || best.Position < master.Position
+}
+
+// awaitsLastWAL reports whether an operator has failed a master that still runs, and best is still receiving commits
+// that were acknowledged before the fence. A synchronous standby already has them. The operator wants this master
+// replaced, so the wait ends after lastWALTimeout.
+func awaitsLastWAL(c *Cluster, best *Member) bool {
+	master := c.Master
 	if !master.ForceFailed || c.Synchronous() || !master.ReportedSinceFence {
 		return false
 	}
-	if !best.Report.ReceiverUp || (master.Report.Healthy && best.Position >= master.Position) {
+
+	hasCaughtUp := master.Report.Healthy && best.Position >= master.Position
+	if hasCaughtUp || !best.Report.ReceiverUp {
 		return false
 	}
 	return !c.Timer.Expired(lastWALDeadline(c))
 }
 
+// lastWALDeadline returns until when awaitsLastWAL waits. The sentinel may first have tried to shut the master down by
+// a switchover, and the time then counts from the end of that attempt.
 func lastWALDeadline(c *Cluster) mono.Time {
-	// A graceful shutdown may have been tried since the fence.
 	return max(c.fencedAt, c.Detector.State.Switchover.Since).Add(lastWALTimeout)
 }
 
@@ -166,6 +191,7 @@ func lastWALDeadline(c *Cluster) mono.Time {
 // proxy is fenced. Until then a proxy may have acknowledged further commits.
 func masterReportedAfterProxies(c *Cluster) bool {
 	for _, p := range c.Detector.State.Proxies {
+		// A proxy is fenced once it has confirmed the fence, or else once its lease has expired.
 		fencedAt := p.HeartbeatAt
 		if p.Info.Generation != c.Data.Proxy.Generation {
 			fencedAt = c.Detector.FenceDeadline(p)
@@ -181,19 +207,20 @@ func masterReportedAfterProxies(c *Cluster) bool {
 // fence. If best were elected without that standby, no commit would be acknowledged, and no DB could replace best,
 // until another list of synchronous standbys is in force.
 func awaitsFollowers(c *Cluster, best *Member) bool {
-	missing, running := 0, 0
+	var unreported, running int
 	for _, m := range c.Standbys(Ready) {
-		switch {
-		case m == best || !m.CanBeSynchronous:
-		case !m.ReportedSinceFence:
-			missing++
-		case m.Running():
+		if m == best || !m.CanBeSynchronous {
+			continue
+		}
+		if !m.ReportedSinceFence {
+			unreported++
+		} else if m.Running() {
 			running++
 		}
 	}
 
-	needed := c.Settings.Synchronous() && running < int(c.Settings.MaxSynchronousStandbys)
-	return needed && missing > 0 && !c.Timer.Expired(c.fencedAt.Add(followerTimeout))
+	listHasRoom := c.Settings.Synchronous() && running < int(c.Settings.MaxSynchronousStandbys)
+	return listHasRoom && unreported > 0 && !c.Timer.Expired(c.fencedAt.Add(followerTimeout))
 }
 
 // awaitsLeases reports whether the keeper of best runs 0.17, and has started or joined less than a lease ago. Such a

@@ -120,7 +120,7 @@ func TestImpersonatedCandidateIsNotElected(t *testing.T) {
 }
 
 func TestElectionWaitsForLastWALOfARunningMaster(t *testing.T) {
-	p := fixture.Check(t, about("a", func(c *Cluster, m *Member) bool { return awaitsLastWAL(c, m, false) }),
+	p := fixture.Check(t, about("a", func(c *Cluster, m *Member) bool { return awaitsLastWAL(c, m) }),
 		fixture.ForceFailed("m"), fixture.Streaming("a"), fixture.AtPosition(1001, "m"))
 	p.True("until the deadline", fixture.After(lastWALTimeout))
 	p.False("after the deadline", fixture.After(lastWALTimeout+1))

@@ -25,12 +25,14 @@ const (
 	Invalid
 )
 
-// Member is everything that is known about one DB and its keeper.
+// Member is everything that is known about one DB and its keeper. Its values are computed once, by New. DB points into
+// the cluster data that the pass edits, so only what is read through DB follows later changes.
 type Member struct {
 	UID       string
 	KeeperUID string
 	DB        *cluster.DB
-	// Report is the keeper's last report about this DB, or nil.
+	// Report is the keeper's last report about this DB, or nil. It may be arbitrarily old; see Liveness and
+	// ReportedSinceFence.
 	Report   *cluster.PostgresState
 	Keeper   detector.KeeperObservation
 	Observed detector.DBObservation
@@ -49,13 +51,18 @@ type Member struct {
 	// LostFrom is the DB's position before a loss of WAL, until the DB is known to be in sync again; otherwise 0.
 	LostFrom wal.LSN
 
-	Healthy             bool
+	// Healthy is the recorded health, which stays true for failInterval after the DB's last healthy report.
+	Healthy bool
+	// Converged is true if the DB has applied its current generation. ConvergenceTimedOut is true only if it has not.
 	Converged           bool
 	ConvergenceTimedOut bool
-	ForceFailed         bool
-	DisksHealthy        bool
-	CanBeMaster         bool
-	CanBeSynchronous    bool
+	// ForceFailed is true if "stolonctl failkeeper" has named the keeper. The DB is then not Healthy.
+	ForceFailed bool
+	// DisksHealthy is false if a disk is degraded, or was within detector.DiskRecoveryInterval.
+	DisksHealthy bool
+	// CanBeMaster and CanBeSynchronous say what the keeper's flags allow.
+	CanBeMaster      bool
+	CanBeSynchronous bool
 	// WithholdsGrants is true if no proxy gets a grant from the keeper, so clients may be unable to reach the DB.
 	WithholdsGrants bool
 	// Isolated is true if tests have shown that no proxy, or too few standbys, can connect to the DB (protocol.md W7).
@@ -72,19 +79,20 @@ type Member struct {
 	// Streaming is true if the DB's WAL receiver is connected. A keeper of 0.17 doesn't report that, so its DB always
 	// counts as streaming.
 	Streaming bool
-	// ReportedSinceFence is true if the keeper has reported this DB since the route last changed. An earlier report
-	// proves nothing, because the disk may have been replaced since.
+	// ReportedSinceFence is true if the keeper has reported this DB since the route last changed, and then Report is not
+	// nil. An earlier report proves nothing, because the disk may have been replaced since.
 	ReportedSinceFence bool
 
-	// Forked is true if the DB may have created another timeline with the same number as the master's (protocol.md K7).
+	// Forked is true if the DB was elected and replaced again, and may have created another timeline with the same number
+	// as the master's. Its positions then can't be compared with those of the other DBs (protocol.md K7).
 	Forked bool
 	// NeedsResync is true if the keeper reports that the DB's data can't follow the master.
 	NeedsResync bool
 	// Diverged is true if the DB has WAL that is not in the master's history.
 	Diverged bool
 
-	// InSync is true if the master's commits wait for the DB, and the DB was seen in sync since it was listed
-	// (protocol.md S8).
+	// InSync is true if the master's commits wait for the DB, and the DB was seen in sync since it was listed. It then has
+	// every acknowledged commit, unless it is Unverified or has a LostFrom (protocol.md S8).
 	InSync bool
 	// Unverified is true if another WAL client may have confirmed commits in the DB's name.
 	Unverified bool
@@ -140,10 +148,11 @@ func newMember(in Input, db *cluster.DB) *Member {
 		m.NeedsResync = report.NeedsResync
 	}
 
-	m.CollationsMatch = obs.Info.Checkup.CollationMismatch(d.State.Keepers[master.Spec.KeeperUID].Info.Checkup) == ""
-	m.MissingSlots = obs.Info.MissingFailoverSlots(d.State.Keepers[master.Spec.KeeperUID].Info)
+	masterInfo := d.State.Keepers[master.Spec.KeeperUID].Info
+	m.CollationsMatch = obs.Info.Checkup.CollationMismatch(masterInfo.Checkup) == ""
+	m.MissingSlots = obs.Info.MissingFailoverSlots(masterInfo)
 	m.relateTo(master, d.State.Report(master))
-	m.State = m.deriveState(keeper, db == master)
+	m.State = m.deriveState(keeper, master)
 	return m
 }
 
@@ -163,13 +172,14 @@ func (m *Member) relateTo(master *cluster.DB, masterReport *cluster.PostgresStat
 	m.CanConfirmCommits = connected && suitable && advances
 }
 
-func (m *Member) deriveState(keeper *cluster.Keeper, isMaster bool) State {
+// deriveState returns the member's State. The member's other fields must be set.
+func (m *Member) deriveState(keeper *cluster.Keeper, master *cluster.DB) State {
 	failed := !keeper.Status.Healthy || m.ForceFailed || m.ConvergenceTimedOut
 	initializing := m.DB.Status.CurrentGeneration == 0
 	switch {
-	case m.NeedsResync && !isMaster: // a DB may need a resync before it has applied its first generation
+	case m.NeedsResync && m.DB != master: // a DB may need a resync before it has applied its first generation
 		return Invalid
-	case m.Diverged && !initializing:
+	case m.Diverged && !initializing: // before its first generation, the DB's data is unknown
 		return Invalid
 	case failed:
 		return Failed
@@ -183,6 +193,8 @@ func (m *Member) deriveState(keeper *cluster.Keeper, isMaster bool) State {
 	return Ready
 }
 
+// divergesFrom reports whether the member belongs to another system than the master, or has WAL that is not in the
+// master's history.
 func (m *Member) divergesFrom(master *cluster.DB) bool {
 	own, masters := m.DB.Status.SystemID, master.Status.SystemID
 	if own != "" && masters != "" && own != masters {
@@ -191,13 +203,16 @@ func (m *Member) divergesFrom(master *cluster.DB) bool {
 
 	branch := branchOf(m.DB)
 	if last := m.Observed.LastHealthy; last != nil && !last.Primary && last.ReplayPos != 0 {
-		// WAL that was received but not replayed may be an incomplete record, which PostgreSQL
-		// discards, or may come from the previous master (protocol.md S9).
+		// A standby's position includes WAL that it has received but not replayed. That may be an incomplete record, which
+		// PostgreSQL discards, or may come from the previous master. So only the replayed WAL is compared (protocol.md S9).
 		branch.Position = min(branch.Position, last.ReplayPos)
 	}
+
+	// In a standby cluster, new timelines come from the external primary. A standby may report one before the master does,
+	// and has not diverged if the master's position is still before that fork.
 	left, hasLeft := branch.Left(master.Status.TimelineID)
 	if master.Spec.Role == cluster.RoleStandby && hasLeft && left >= master.Status.XLogPos {
-		return false // the standby has only reported the external primary's new timeline earlier than the master
+		return false
 	}
 	return wal.Diverged(branchOf(master), branch)
 }
@@ -239,8 +254,8 @@ func (m *Member) SupportsSwitchover() bool {
 
 // SwitchoverProgress returns what the member's keeper has done for this attempt of the switchover, or nil.
 func (m *Member) SwitchoverProgress(sw *cluster.Switchover) *cluster.SwitchoverProgress {
-	if h := m.Keeper.Info.SwitchoverProgress; h != nil && h.Attempt == sw.Attempt {
-		return h
+	if progress := m.Keeper.Info.SwitchoverProgress; progress != nil && progress.Attempt == sw.Attempt {
+		return progress
 	}
 	return nil
 }

@@ -7,9 +7,12 @@ import (
 	"stolon/internal/sentinel/detector"
 )
 
-// wasListedAtElection reports whether the member was among the master's first synchronous standbys. A master may fail
-// before a sentinel has seen its new timeline, or its standbys in sync. The record of its election then shows which DBs
-// have every acknowledged commit (protocol.md S11).
+// A new master may fail before a sentinel has seen its new timeline, or any of its standbys in sync. By the normal rule
+// no DB could then be elected. The functions in this file use the record of the master's election to find the DBs that
+// have every acknowledged commit nevertheless (protocol.md S11).
+
+// wasListedAtElection reports whether the member was among the master's first synchronous standbys. If so, c.Record is
+// not nil.
 func (c *Cluster) wasListedAtElection(m *Member) bool {
 	return c.Record != nil && slices.Contains(c.Record.SynchronousStandbys, m.UID)
 }
@@ -25,12 +28,15 @@ func (c *Cluster) followedUnseenPromotion(m *Member) bool {
 	if len(history) == 0 {
 		return false
 	}
+
+	// The member has left the timeline on which the master was elected, and has WAL beyond that fork.
 	last := history[len(history)-1]
 	return last.TimelineID == c.Record.Timeline && m.Report.XLogPos > last.SwitchPoint
 }
 
 // followedBeforeSeenInSync reports whether the member is one of the master's first synchronous standbys, and has
-// followed the master onto its timeline.
+// followed the master onto its timeline. It then has all WAL from before the promotion, and every later commit has
+// waited for it.
 func (c *Cluster) followedBeforeSeenInSync(m *Member) bool {
 	return c.wasListedAtElection(m) && m.ReportedSinceFence && m.Timeline > c.Record.Timeline
 }
@@ -44,8 +50,9 @@ func (c *Cluster) awaitsFirstStandbys() bool {
 	})
 }
 
-// isRestorablePreviousMaster reports whether the member is the previous master, and its successor can't have
-// acknowledged anything. The member's WAL beyond the start of the successor's timeline then doesn't count as divergent.
+// isRestorablePreviousMaster reports whether the member is the previous master, and can be elected again. No client has
+// reached its successor, so the member still has every acknowledged commit. Its WAL beyond the start of the successor's
+// timeline then doesn't count as divergent.
 func (c *Cluster) isRestorablePreviousMaster(m *Member) bool {
 	if !c.masterNeverRouted() || m.UID != c.Record.Previous {
 		return false
@@ -53,8 +60,11 @@ func (c *Cluster) isRestorablePreviousMaster(m *Member) bool {
 	return m.Timeline == c.Record.Timeline && m.ReportedSinceFence && !m.NeedsResync
 }
 
-// hasWALOfUnpromotableMaster reports whether the master can't be started or has lost WAL before it served clients, and
-// the member is a standby with all the WAL for which the master was elected (protocol.md K22).
+// hasWALOfUnpromotableMaster reports whether the member can take the place of an elected master that never served
+// clients, because it can't be started or has lost WAL (protocol.md K22).
+//
+// That master has acknowledged nothing itself. If its position at the election was final, it has confirmed no commit
+// beyond that position either, so any standby that has reached it has every acknowledged commit.
 func (c *Cluster) hasWALOfUnpromotableMaster(m *Member) bool {
 	if !c.masterNeverRouted() || !c.Record.PositionFinal {
 		return false
@@ -64,23 +74,26 @@ func (c *Cluster) hasWALOfUnpromotableMaster(m *Member) bool {
 	return unpromotable && hasWAL && m.IsStandby && m.ReportedSinceFence
 }
 
-// masterNeverRouted reports whether no client can have reached the master since its election. Like
-// 0.17, it returns false for an election without synchronous standbys.
+// masterNeverRouted reports whether no client can have reached the master since its election. If so, c.Record is not
+// nil. Like 0.17, it returns false for an election without synchronous standbys.
 func (c *Cluster) masterNeverRouted() bool {
 	r := c.Record
 	if r == nil || len(r.SynchronousStandbys) == 0 {
 		return false
 	}
-	// After a switchover, a proxy that was not fenced may still have the address of the master's
-	// keeper. A sentinel of 0.17 doesn't set Routed, but it increases the route's generation.
-	return r.AllFenced && !r.Routed && r.Route == c.Data.Proxy.Generation
+
+	// A sentinel of 0.17 routes clients without setting Routed, but it increases the route's generation.
+	mayHaveBeenRouted := r.Routed || r.Route != c.Data.Proxy.Generation
+	// A switchover doesn't wait for silent proxies, and one of them may still have the address of the master's keeper.
+	return r.AllFenced && !mayHaveBeenRouted
 }
 
 // hasAllCommitsSincePromotion reports whether the master is that of a promoted standby cluster, and
 // each of its commits has waited for the member, or for the placeholder, which nothing confirms.
 func (c *Cluster) hasAllCommitsSincePromotion(m *Member) bool {
 	r := c.Record
-	if r == nil || r.Previous != "" || !r.AlwaysWaited {
+	isPromotedStandbyCluster := r != nil && r.Previous == "" // only that record names no previous master
+	if !isPromotedStandbyCluster || !r.AlwaysWaited {
 		return false
 	}
 	return len(r.SynchronousStandbys) == 0 || c.wasListedAtElection(m)
@@ -102,9 +115,11 @@ func (c *Cluster) masterSeenPromoted() bool {
 	return last != nil && last.Primary
 }
 
-// MayHaveForked reports whether the master may have created a timeline whose number its successor will use too
-// (protocol.md K7). That is possible if the master was asked to promote, and is replaced either before clients were
-// routed to it, or by a DB that has not reached its timeline.
+// MayHaveForked reports whether the master may have created a timeline whose number its successor will use too.
+//
+// Two standbys that are promoted from the same timeline give their new timelines the same number, although the WAL
+// differs (protocol.md K7). That is possible here if the master was asked to promote, and is replaced either before
+// clients were routed to it, or by a DB that has not reached its timeline.
 func (c *Cluster) MayHaveForked(successor *Member) bool {
 	if c.Record == nil || c.Master.DB.Spec.Role != cluster.RoleMaster {
 		return false

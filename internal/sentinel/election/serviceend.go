@@ -6,11 +6,19 @@ import (
 )
 
 // serviceEnd returns a position beyond which the running master has acknowledged no commit through any proxy, or 0 if
-// there is no proof of one (protocol.md S26). Until the result is final, a proxy may forward another acknowledgement.
+// there is no proof of one.
+//
+// A master that no proxy reaches may go on writing WAL, for example for an uncommitted statement. Its standbys would
+// then always seem to lag, although they have every acknowledged commit. So each enabled proxy states a position that
+// the master had after that proxy last received anything from it, and the master's keeper does so for all other
+// proxies. Lag counts from the highest of these (protocol.md S26).
+//
+// final is true once all statements are from after the fence. Until then a proxy may forward another acknowledgement.
 func (c *Cluster) serviceEnd() (end wal.LSN, final bool) {
 	master, proxies := c.Master, c.Detector.State.Proxies
 	runs := !c.masterFailed() && master.Liveness.IsLive() && master.ReportedHealthy()
-	if c.Synchronous() || !runs || c.Data.Proxy == nil || len(c.Data.Proxy.Spec.EnabledProxies) == 0 {
+	hasProxies := c.Data.Proxy != nil && len(c.Data.Proxy.Spec.EnabledProxies) > 0
+	if c.Synchronous() || !runs || !hasProxies {
 		return 0, false
 	}
 
@@ -24,8 +32,9 @@ func (c *Cluster) serviceEnd() (end wal.LSN, final bool) {
 
 	final = c.Fenced()
 	for _, s := range statements {
+		isCurrent := s.Generation == c.Data.Proxy.Generation
 		precedesFence := c.Fenced() && s.Generation == c.Data.Proxy.Generation-1
-		if s.DB != master.UID || (s.Generation != c.Data.Proxy.Generation && !precedesFence) {
+		if s.DB != master.UID || (!isCurrent && !precedesFence) {
 			return 0, false
 		}
 		end = max(end, s.Position)
@@ -34,7 +43,8 @@ func (c *Cluster) serviceEnd() (end wal.LSN, final bool) {
 	return end, final
 }
 
-// awaitsServiceEnd reports whether best is within maxStandbyLag only of a serviceEnd that is not final.
+// awaitsServiceEnd reports whether best is a candidate only because its lag counts from a serviceEnd that is not final
+// yet. The election must then wait, because that position may still increase.
 func awaitsServiceEnd(c *Cluster, best *Member) bool {
 	end, final := c.serviceEnd()
 	return end != 0 && !final && c.lagsBehind(best, c.Master.Position)
