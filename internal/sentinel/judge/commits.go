@@ -10,13 +10,14 @@ import (
 )
 
 // masterCommitsStalled returns the condition that the master's test commit hangs or fails, and that the standbys are
-// not the cause (protocol.md F5).
+// not the cause. If they are, a successor's commits would wait for them too (protocol.md F5).
 func (j *Judge) masterCommitsStalled() detector.Condition {
 	master := j.Master
 	if !master.Observed.CommitsStalled.Active || !master.Liveness.IsLive() || master.Report == nil {
 		return detector.Condition{}
 	}
 
+	// The time in which the master's keeper was silent doesn't count.
 	stalledSince := max(master.Observed.CommitsStalled.Since, master.Keeper.ResumedAt)
 	if !j.commitsWaitForStandby() {
 		return since(stalledSince, true)
@@ -25,24 +26,31 @@ func (j *Judge) masterCommitsStalled() detector.Condition {
 	return since(max(stalledSince, waiting.Since), waiting.Active)
 }
 
+// commitsWaitForStandby reports whether the master's report, which must exist, names a standby as what commits wait
+// for.
 func (j *Judge) commitsWaitForStandby() bool {
 	return j.Master.Report.Stages.Get(cluster.StageCommit).Cause == cluster.WaitsForStandby
 }
 
-// standbysAwaitWAL returns the condition that a candidate, and as many other standbys as its commits would need, have a
-// working WAL receiver and get nothing. It counts from the last change of any of them, because a standby that has just
-// returned, or is catching up, will soon confirm the commits.
+// standbysAwaitWAL returns the condition that commits wait for a standby through the master's fault.
+//
+// That is so if a candidate, and as many other standbys as its commits would need, have a working WAL receiver and get
+// nothing. The condition counts from the last change of any of them, because a standby that has just returned, or is
+// catching up, will soon confirm the commits.
 func (j *Judge) standbysAwaitWAL() detector.Condition {
-	waiting := slices.DeleteFunc(j.possibleSyncStandbys(), func(m *election.Member) bool {
-		return m.MayBeLegacy || !m.Streaming || m.Report.Stages.Get(cluster.StageReceive).State != cluster.Steady
-	})
-
+	var waiting []*election.Member
 	var changedAt mono.Time
-	for _, m := range waiting {
-		changedAt = max(changedAt, m.Observed.Advance.Since, m.Observed.NoReceiver.Since, m.Keeper.ResumedAt)
+	for _, m := range j.possibleSyncStandbys() {
+		receiverWorks := !m.MayBeLegacy && m.Streaming && m.Report.Stages.Get(cluster.StageReceive).State == cluster.Steady
+		if receiverWorks {
+			waiting = append(waiting, m)
+			changedAt = max(changedAt, m.Observed.Advance.Since, m.Observed.NoReceiver.Since, m.Keeper.ResumedAt)
+		}
 	}
-	enough := len(waiting) > int(j.Settings.MinSynchronousStandbys)
-	return since(changedAt, enough && slices.ContainsFunc(waiting, (*election.Member).Eligible))
+
+	hasCandidate := slices.ContainsFunc(waiting, (*election.Member).Eligible)
+	hasEnoughOthers := len(waiting) > int(j.Settings.MinSynchronousStandbys)
+	return since(changedAt, hasCandidate && hasEnoughOthers)
 }
 
 // onlyPostgresHangs reports whether the master is due to be replaced for a stall that a restart ends, because neither
@@ -52,7 +60,8 @@ func (j *Judge) onlyPostgresHangs() bool {
 		return false
 	}
 
-	// Without a sample the keeper doesn't know what its test waits for.
+	// Without a sample, the master's keeper doesn't know what its test commit waits for. So a listed standby that can't
+	// reach the master counts as a possible cause, even if the report doesn't name it.
 	unreachableByStandby := slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.cannotReachMaster)
 	return !j.Master.Keeper.DiskUnwritable.Active && !j.commitsWaitForStandby() && !unreachableByStandby
 }

@@ -3,6 +3,7 @@ package judge
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -47,9 +48,9 @@ type observation struct {
 // evidence is what each process last observed of the master (protocol.md F1). A process that has reported nothing
 // has no row.
 type evidence struct {
-	keeper   observation
+	keeper   observation            // of the master's own keeper
 	standbys map[string]observation // by DB UID
-	proxies  []observation
+	proxies  []observation          // sorted by the proxies' UIDs
 	// servedWithoutStore is true if a proxy that doesn't report to the store has stated, in a request for a grant, that
 	// it serves clients.
 	servedWithoutStore bool
@@ -60,44 +61,60 @@ type evidence struct {
 // gatherEvidence returns the observations of the master's keeper, the standbys' keepers and the proxies.
 func gatherEvidence(c *election.Cluster) evidence {
 	e := evidence{keeper: keeperRow(c), standbys: map[string]observation{}}
-	e.awaitsProbe = c.Detector.AwaitsProbe(c.Master.UID)
-	proxies := map[string]observation{}
-	findings := map[cluster.ProbeResult]finding{
-		cluster.ProbeAdmitted: admitted, cluster.ProbeRejected: rejected, cluster.ProbeFailed: unreachable,
-	}
-	for uid, p := range c.Detector.State.Proxies {
-		if p.HeartbeatSeen && p.Info.Probe.DB == c.Master.UID {
-			proxies[uid] = observation{
-				observer: "proxy " + uid, finding: findings[p.Info.Probe.Result],
-				since: p.Probe.Since, at: p.HeartbeatAt.Add(-p.Info.Probe.Age), current: !c.Detector.ProxySilent(p),
-			}
-		}
-	}
-
 	for _, m := range c.Members {
 		if m != c.Master && m.Keeper.HeartbeatSeen {
 			e.standbys[m.UID] = standbyRow(c, m)
 		}
 	}
 
-	// A proxy also states in its requests for grants that it serves clients. That claim counts only if the proxy's own
-	// heartbeats are overdue. Any reader of the store can forge the claim, so it is ignored while the master's address
-	// refuses the standbys' connections.
-	credible := !refusesStandbys(c, e)
-	for _, m := range c.Members {
-		for _, uid := range m.Keeper.Info.ServingProxies {
-			if credible && m.Liveness.IsLive() && !c.Detector.ProxyIsLive(uid) {
-				observer := "proxy " + uid + " through keeper " + m.KeeperUID
-				proxies[uid] = observation{observer: observer, finding: admitted, at: m.Keeper.HeartbeatAt, current: true}
-				e.servedWithoutStore = true
-			}
-		}
+	e.awaitsProbe = c.Detector.AwaitsProbe(c.Master.UID)
+	proxies := probeRows(c)
+	// Any reader of the store can forge a proxy's claim, and could so keep a dead master in place. So the claims are
+	// ignored while the master's address refuses the standbys' connections.
+	if !refusesStandbys(c, e) {
+		claims := claimRows(c)
+		maps.Copy(proxies, claims)
+		e.servedWithoutStore = len(claims) > 0
 	}
-
 	for _, uid := range cluster.SortedKeys(proxies) {
 		e.proxies = append(e.proxies, proxies[uid])
 	}
 	return e
+}
+
+// probeRows returns the result of each proxy's last probe of the master, by the proxy's UID.
+func probeRows(c *election.Cluster) map[string]observation {
+	findings := map[cluster.ProbeResult]finding{
+		cluster.ProbeAdmitted: admitted, cluster.ProbeRejected: rejected, cluster.ProbeFailed: unreachable,
+	}
+
+	rows := map[string]observation{}
+	for uid, p := range c.Detector.State.Proxies {
+		if p.HeartbeatSeen && p.Info.Probe.DB == c.Master.UID {
+			rows[uid] = observation{
+				observer: "proxy " + uid, finding: findings[p.Info.Probe.Result],
+				since: p.Probe.Since, at: p.HeartbeatAt.Add(-p.Info.Probe.Age), current: !c.Detector.ProxySilent(p),
+			}
+		}
+	}
+	return rows
+}
+
+// claimRows returns a row for each proxy that serves clients without the store, by the proxy's UID.
+//
+// Such a proxy can't publish its probes. But it claims in its requests for grants that it serves clients, and the
+// keepers publish that. The claim counts only while the proxy's own heartbeats are overdue.
+func claimRows(c *election.Cluster) map[string]observation {
+	rows := map[string]observation{}
+	for _, m := range c.Members {
+		for _, uid := range m.Keeper.Info.ServingProxies {
+			if m.Liveness.IsLive() && !c.Detector.ProxyIsLive(uid) {
+				observer := "proxy " + uid + " through keeper " + m.KeeperUID
+				rows[uid] = observation{observer: observer, finding: admitted, at: m.Keeper.HeartbeatAt, current: true}
+			}
+		}
+	}
+	return rows
 }
 
 // keeperRow returns what the master's keeper has last reported.
@@ -106,13 +123,16 @@ func keeperRow(c *election.Cluster) observation {
 	row := observation{observer: "its keeper", finding: running, since: m.Observed.Failing.Since, at: m.Keeper.HeartbeatAt}
 	switch {
 	case m.Keeper.Info.Stopping:
-		row.finding, row.since = stopped, row.at
+		row.finding = stopped
+		row.since = row.at
 	case m.Report != nil && m.Report.RecoveringFromCrash:
-		row.finding, row.since = crashed, m.Observed.Crashes.Since
+		row.finding = crashed
+		row.since = m.Observed.Crashes.Since
 	case !m.ReportedHealthy():
 		row.finding = notAnswering
 	case m.Keeper.DiskUnwritable.Active:
-		row.finding, row.since = unwritable, m.Keeper.DiskUnwritable.Since
+		row.finding = unwritable
+		row.since = m.Keeper.DiskUnwritable.Since
 	}
 	return row
 }
@@ -128,7 +148,8 @@ func standbyRow(c *election.Cluster, m *election.Member) observation {
 			row.finding = refused
 		}
 	case !m.Streaming:
-		row.finding, row.since = disconnected, max(m.Observed.NoReceiver.Since, m.Observed.Failing.Since)
+		row.finding = disconnected
+		row.since = max(m.Observed.NoReceiver.Since, m.Observed.Failing.Since)
 	}
 	return row
 }
@@ -140,6 +161,7 @@ func (e evidence) cannotReachMaster(uid string) bool {
 
 // refusesStandbys reports whether no PostgreSQL listens at the master's address, according to the standbys' keepers.
 func refusesStandbys(c *election.Cluster, e evidence) bool {
+	// Every cause of a suspicion except silence means that the master has closed or refused connections.
 	if c.Detector.Suspected(c.Master.DB) && c.Detector.State.Suspicion.Cause != cluster.CauseSilent {
 		return true
 	}
@@ -157,7 +179,8 @@ func (e evidence) currentProxies() []observation {
 	return slices.DeleteFunc(slices.Clone(e.proxies), func(p observation) bool { return !p.current })
 }
 
-// noProxyReaches returns the condition that proxies report, and none of them reaches the master.
+// noProxyReaches returns the condition that proxies report, and none of them reaches the master. It never holds while a
+// proxy has yet to probe, because that may be the only one that reaches the master.
 func (e evidence) noProxyReaches() (condition detector.Condition) {
 	if e.awaitsProbe {
 		return detector.Condition{}
@@ -199,9 +222,12 @@ func (j *Judge) FailureEvidence() *event.Evidence {
 		add("keeper %s had lost it %s earlier (%s), and no process refuted its %d suspicions",
 			s.Keeper, age(lostAt), s.Cause, s.Count)
 
-		// After a power failure, a keeper only knows that the master has been down since its own start.
+		// After a power failure, a keeper only knows that the master has been down since its own start, so lostAt is too
+		// late. That is ruled out if this sentinel has seen the master's keeper alive, or the suspecting process has itself
+		// reached the master.
 		read := j.Detector.State.Keepers[s.Keeper].Info.MasterPosition
-		if !blocked && (master.Keeper.HeartbeatSeen || (read != nil && !read.Inherited)) {
+		wasSeenAlive := master.Keeper.HeartbeatSeen || (read != nil && !read.Inherited)
+		if wasSeenAlive && !blocked {
 			result.Lost = j.Timer.WallAt(lostAt)
 		}
 	}

@@ -12,15 +12,19 @@ import (
 // to operators.
 func (j *Judge) Outage(reported cluster.Outage) cluster.Outage {
 	master := j.Master
+
+	// The heartbeats omit a proxy that serves clients without the store, and such a proxy disproves these outages.
 	byProxies := []cluster.Outage{cluster.OutageNoProxy, cluster.OutageNotEnabled, cluster.OutageUnreachable}
-	if reported != cluster.NoOutage && !(j.evidence.servedWithoutStore && slices.Contains(byProxies, reported)) {
+	isDisproved := j.evidence.servedWithoutStore && slices.Contains(byProxies, reported)
+	if reported != cluster.NoOutage && !isDisproved {
 		return reported
 	}
 	if !master.Liveness.IsLive() || master.Report == nil {
 		return j.outageWithoutKeeper()
 	}
 
-	// Clients whose logins fail count as sessions of a proxy for a moment, so only new WAL proves that there are others.
+	// The reported outage takes a proxy's sessions for proof of service. But clients whose logins fail also count as
+	// sessions for a moment, so only new WAL proves that there are others.
 	isPrimary := master.DB.Spec.Role == cluster.RoleMaster
 	if master.Report.Login.Failure == cluster.LoginFails && isPrimary && !j.WritesWAL() {
 		return cluster.OutageLoginsFail
@@ -48,6 +52,7 @@ func (j *Judge) outageWithoutKeeper() cluster.Outage {
 func (j *Judge) awaitsLostStandby() bool {
 	spec := j.Master.DB.Spec
 	listed := j.Select(func(m *election.Member) bool { return j.Master.DB.Lists(m.UID) })
+	// During a pause, a keeper that stops leaves its instance running, and nothing shows whether that confirms commits.
 	isLeftRunning := func(m *election.Member) bool { return j.Detector.State.Paused && m.Keeper.Info.Stopping }
 	isSilent := func(m *election.Member) bool {
 		return !m.Liveness.IsLive() && j.Timer.Expired(j.restartDeadline(m.Keeper.HeartbeatAt))
@@ -56,7 +61,7 @@ func (j *Judge) awaitsLostStandby() bool {
 	switch {
 	case !j.Synchronous(), slices.ContainsFunc(listed, isLeftRunning):
 		return false
-	case len(spec.ExternalSynchronousStandbys) > 0:
+	case len(spec.ExternalSynchronousStandbys) > 0: // the placeholder never confirms a commit
 		return true
 	}
 	return j.commitsMayWait() || slices.ContainsFunc(listed, isSilent)
@@ -64,37 +69,50 @@ func (j *Judge) awaitsLostStandby() bool {
 
 // NeedsOperator reports whether no process can end the outage. v is the result of [Judge.Verdict].
 func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
-	reports := j.Master.Liveness.IsLive()
-	isAboutToBeRouted := o == cluster.OutageFenced && reports && j.Master.ReportedHealthy() && v.Failure == ""
-	recoversInPlace := o == cluster.OutageNotReady || v.Tolerated == RepeatedCrashes
-
-	// These outages end when the delay of their trigger has passed.
-	awaitsReachabilityTrigger := o == cluster.OutageUnreachable &&
-		(j.isOn(UnreachableByAll) || j.isOn(UnreachableByProxies))
-	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Keeper.DiskUnwritable.Active && j.isOn(DiskUnwritable)
-	awaitsCommitTrigger := j.masterCommitsStalled().Active
-
 	switch {
-	case o == cluster.NoOutage, o == cluster.OutageNotEnabled, isAboutToBeRouted:
+	case j.endsWithoutChangeOfMaster(o, v):
 		return false
-	case o == cluster.OutageCommitsWait && reports && j.expectsSyncStandbys():
-		return false
-	case o == cluster.OutageNoProxy, j.Detector.State.Paused:
+	case o == cluster.OutageNoProxy, j.Detector.State.Paused: // no change of master would help, or none is allowed
 		return true
-	case v.Move != "", j.Detector.Records.Switchover.HoldsClients():
+	case v.Move != "", j.Detector.Records.Switchover.HoldsClients(): // a switchover is due or under way
 		return false
 	case o == cluster.OutageCommitsWait && v.Delay == ServesWithoutKeeper: // no successor could commit either
 		return true
-	case v.Failure != "":
+	case v.Failure != "": // a failover is due, and needs a candidate
 		return len(j.Candidates()) == 0 && !election.AwaitsCatchUp(j.Cluster)
-	case v.Tolerated != "" && !recoversInPlace:
-		return true
-	case !reports, awaitsReachabilityTrigger, awaitsCommitTrigger: // the master is replaced if this lasts
-		return len(j.Successors()) == 0
-	case awaitsDiskTrigger:
-		return false
 	}
-	return o != cluster.OutageFenced && o != cluster.OutageNotReady
+
+	recoversInPlace := o == cluster.OutageNotReady || v.Tolerated == RepeatedCrashes
+	if v.Tolerated != "" && !recoversInPlace {
+		return true
+	}
+
+	// No trigger applies yet. These outages end when the delay of their trigger has passed, if there is a successor.
+	keeperIsSilent := !j.Master.Liveness.IsLive()
+	reachabilityTriggerIsOn := j.isOn(UnreachableByAll) || j.isOn(UnreachableByProxies)
+	awaitsReachabilityTrigger := o == cluster.OutageUnreachable && reachabilityTriggerIsOn
+	if keeperIsSilent || awaitsReachabilityTrigger || j.masterCommitsStalled().Active {
+		return len(j.Successors()) == 0
+	}
+
+	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Keeper.DiskUnwritable.Active && j.isOn(DiskUnwritable)
+	isTransient := o == cluster.OutageFenced || o == cluster.OutageNotReady
+	return !awaitsDiskTrigger && !isTransient
+}
+
+// endsWithoutChangeOfMaster reports whether there is no outage, or one that the leader's routine steps end: it enables
+// the proxies, routes them to a healthy master, or lists further standbys.
+func (j *Judge) endsWithoutChangeOfMaster(o cluster.Outage, v Verdict) bool {
+	keeperIsLive := j.Master.Liveness.IsLive()
+	switch o {
+	case cluster.NoOutage, cluster.OutageNotEnabled:
+		return true
+	case cluster.OutageFenced:
+		return keeperIsLive && j.Master.ReportedHealthy() && v.Failure == ""
+	case cluster.OutageCommitsWait:
+		return keeperIsLive && j.expectsSyncStandbys()
+	}
+	return false
 }
 
 // expectsSyncStandbys reports whether enough keepers run for minSynchronousStandbys. During a pause only running

@@ -9,35 +9,43 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// servesClients reports whether there is evidence that clients can commit, other than a report of the master's keeper
-// (protocol.md F2). It is meant for a routed master whose keeper doesn't report.
+// servesClients reports whether there is evidence that clients can commit, other than a report of the master's keeper.
+//
+// PostgreSQL outlives a keeper that has died, hangs or has lost the store. A failover would then interrupt a working
+// service, so a routed master with a silent keeper stays while there is such evidence (protocol.md F2).
 func (j *Judge) servesClients() bool {
 	master := j.Master
-	if !master.Converged && j.Record != nil && master.Timeline <= j.Record.Timeline {
+	awaitsPromotion := !master.Converged && j.Record != nil && master.Timeline <= j.Record.Timeline
+	if awaitsPromotion {
 		return false // without the store, the master's keeper doesn't complete the promotion
 	}
 
 	// It is not certain that commits wait for a standby that seems unable to confirm them. So that doubt counts against
 	// the master only if a successor could certainly commit.
-	commits := func(m *election.Member) bool { return j.outageWith(m, byFailover) < noCommits }
-	if j.commitsMayWait() && slices.ContainsFunc(j.Candidates(), commits) {
+	couldCommit := func(m *election.Member) bool { return j.outageWith(m, byFailover) < noCommits }
+	if j.commitsMayWait() && slices.ContainsFunc(j.Candidates(), couldCommit) {
 		return false
 	}
-	return !j.Timer.Expired(j.admissionExpiry()) || j.evidence.servedWithoutStore || j.writesForProxies()
+
+	hasAdmittedProbe := !j.Timer.Expired(j.admissionExpiry())
+	return hasAdmittedProbe || j.evidence.servedWithoutStore || j.writesForProxies()
 }
 
 // commitsMayWait reports whether a standby for which the master may wait seems unable to confirm commits.
 func (j *Judge) commitsMayWait() bool {
 	master := j.Master
 	awaited := master.DB.Spec.SynchronousStandbys
-	if master.Report != nil { // the previous list may be in force
+	if master.Report != nil { // the keeper may not have applied the current list, and the previous one is then in force
 		awaited = slices.Concat(awaited, master.Report.SynchronousStandbys)
 	}
 
 	return slices.ContainsFunc(awaited, func(uid string) bool {
 		m, row := j.Member(uid), j.evidence.standbys[uid]
-		outlastsRestart := row.finding == disconnected && j.Timer.Expired(j.restartDeadline(row.since))
-		return m == nil || !m.Healthy || j.evidence.cannotReachMaster(uid) || outlastsRestart || j.cannotConfirm(m)
+		if m == nil || !m.Healthy {
+			return true
+		}
+		staysDisconnected := row.finding == disconnected && j.Timer.Expired(j.restartDeadline(row.since))
+		return staysDisconnected || j.evidence.cannotReachMaster(uid) || j.cannotConfirm(m)
 	})
 }
 
@@ -58,16 +66,20 @@ func (j *Judge) writesForProxies() bool {
 	return j.WritesWAL() && !allFail
 }
 
-// ServesBetterWithout reports whether clients could commit if the master continued without m, even if m is its last
-// standby. A proxy must have reached the master since m fell silent, because m can no longer replace the master once it
-// has left the list (protocol.md F3).
+// ServesBetterWithout reports whether the master should continue without the listed standby m, even if m is its last
+// one.
+//
+// With minSynchronousStandbys 0, the operator prefers commits without a standby to commits that wait. But once m has
+// left the list, it can no longer replace the master. If the master is the one that is cut off, that would prolong the
+// outage. So a proxy must have reached the master since m fell silent (protocol.md F3).
 func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	reportedAt := c.Master.Keeper.HeartbeatAt
 	silentSince := reportedAt.Add(-m.Flush.Idle)
 	if m.Observed.NoSender.Active {
 		silentSince = m.Observed.NoSender.Since
 	}
-	if c.Settings.MinSynchronousStandbys > 0 || reportedAt.Sub(silentSince) < c.Settings.EffectiveSilenceTimeout() {
+	hasTimedOut := reportedAt.Sub(silentSince) >= c.Settings.EffectiveSilenceTimeout()
+	if c.Settings.MinSynchronousStandbys > 0 || !hasTimedOut {
 		return false
 	}
 
@@ -75,7 +87,8 @@ func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	if len(proxies) == 0 {
 		return !expectsProbe(c)
 	}
-	return slices.ContainsFunc(proxies, func(p observation) bool { return p.finding != unreachable && p.at > silentSince })
+	hasReachedMaster := func(p observation) bool { return p.finding != unreachable && p.at > silentSince }
+	return slices.ContainsFunc(proxies, hasReachedMaster)
 }
 
 // expectsProbe reports whether a proxy will probe the master. After an election or its own start, a proxy has no

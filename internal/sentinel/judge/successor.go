@@ -33,14 +33,17 @@ const (
 
 // outageWith returns what clients must expect if m replaces the master by that method.
 func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
+	// The standbys that could confirm the commits of m include the present master if that can follow at once.
 	standbys := slices.DeleteFunc(j.possibleSyncStandbys(), func(other *election.Member) bool { return other == m })
-	if (by == bySwitchover || j.onlyPostgresHangs()) && j.Master.CanBeSynchronous {
+	masterWouldFollow := by == bySwitchover || j.onlyPostgresHangs()
+	if masterWouldFollow && j.Master.CanBeSynchronous {
 		standbys = append(standbys, j.Master)
 	}
 	lags := func(other *election.Member) bool { return isFarBehind(other, m) }
 	caughtUp := slices.DeleteFunc(slices.Clone(standbys), lags)
 
-	// A new master lists the standbys that it has, even if there is no minimum (protocol.md S10).
+	// Commits are impossible with fewer than the required standbys. Even if there is no minimum, they wait for a standby
+	// if there is one, because a new master lists the standbys that it has (protocol.md S10).
 	var required, awaited int
 	if j.Settings.Synchronous() {
 		required = int(j.Settings.MinSynchronousStandbys)
@@ -56,7 +59,7 @@ func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
 		return noCommits
 	case m.WithholdsGrants:
 		return uncertain
-	case isFarBehind(m, m) || len(caughtUp) < awaited:
+	case hasReplayBacklog(m) || len(caughtUp) < awaited:
 		return catchUp
 	}
 	return promotion
@@ -74,19 +77,24 @@ func (j *Judge) contenders(by method) []*election.Member {
 	case bySwitchover:
 		// A target need not be eligible yet, because the switchover waits for its replay.
 		return j.Select(func(m *election.Member) bool {
-			return m.IsStandby && m.CanBeMaster && (m.InSync || !j.Synchronous())
+			satisfiesReplicationMode := m.InSync || !j.Synchronous()
+			return m.IsStandby && m.CanBeMaster && satisfiesReplicationMode
 		})
 	case byLosslessFailover:
 		return slices.DeleteFunc(j.Candidates(), func(m *election.Member) bool {
+			// If the master's disk is full, the same data would fill a disk that is degraded already.
 			mayFillLikeMaster := j.Master.Keeper.Info.IsOutOfSpace() && m.Keeper.DiskDegraded.Active
-			return mayFillLikeMaster || (!j.Synchronous() && !j.receivesWAL(m))
+			wouldLoseCommits := !j.Synchronous() && !j.receivesWAL(m)
+			return mayFillLikeMaster || wouldLoseCommits
 		})
 	}
 	return j.Candidates()
 }
 
-// receivesWAL reports whether m can be expected to get the rest of the master's WAL. A master that keeps crashing has
-// no lasting connections. But each of its recoveries writes WAL, so a standby that reaches it has recently advanced.
+// receivesWAL reports whether m can be expected to get the rest of the master's WAL.
+//
+// Normally its stream shows that. A master that keeps crashing has no lasting connections, but each of its recoveries
+// writes WAL. So a standby that reaches such a master has advanced shortly before the last crash, or since.
 func (j *Judge) receivesWAL(m *election.Member) bool {
 	if j.crashedDespiteSwitchover() {
 		return j.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= j.Settings.FailInterval.Duration
@@ -98,7 +106,8 @@ func (j *Judge) receivesWAL(m *election.Member) bool {
 func (j *Judge) possibleSyncStandbys() []*election.Member {
 	standbys := slices.Concat(j.Standbys(election.Ready), j.Standbys(election.Converging))
 	return slices.DeleteFunc(standbys, func(m *election.Member) bool {
-		return !m.CanBeSynchronous || !m.Liveness.IsLive() || !m.Running() || m.Keeper.DiskUnwritable.Active
+		works := m.Liveness.IsLive() && m.Running() && !m.Keeper.DiskUnwritable.Active
+		return !works || !m.CanBeSynchronous
 	})
 }
 
@@ -112,8 +121,15 @@ func isFarBehind(m, successor *election.Member) bool {
 	return wal.Lag(replayed, successor.Position) > detector.MaxCatchUpLag
 }
 
-// proxiesReachNoStandby reports whether no further change of master could serve clients either. Missing grants prove
-// that only if the peer ports are known to be open: the master's keeper grants, or all keepers did within a minute.
+// hasReplayBacklog reports whether m must replay much of its own WAL before it can be promoted.
+func hasReplayBacklog(m *election.Member) bool { return isFarBehind(m, m) }
+
+// proxiesReachNoStandby reports whether the proxies can't reach the host of any standby, so that no change of master
+// could serve clients.
+//
+// The evidence is that no proxy gets a grant from a standby's keeper. But a firewall may block only the peer ports. So
+// missing grants count only if those ports are known to be open: the master's keeper grants, or a proxy has a short
+// lease, for which all keepers must have granted within a minute.
 func (j *Judge) proxiesReachNoStandby() bool {
 	hasShortLease := func(p cluster.ProxyInfo) bool { return p.LeaseMode == cluster.LeaseShort }
 	portsAreOpen := !j.Master.WithholdsGrants || len(j.Detector.LiveProxies(hasShortLease)) > 0

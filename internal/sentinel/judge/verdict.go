@@ -106,13 +106,21 @@ func (j *Judge) triggerTable() []trigger {
 	master, failInterval := j.Master, j.Settings.FailInterval.Duration
 	fast := j.Settings.FastFailover && j.Synchronous()
 
-	// Reports that a master can't be reached may be from before its restart, so they count from healthySince.
+	// Most triggers concern a master that its keeper reports as running. A report that it can't be reached may be from
+	// before its last restart, so those symptoms count from healthySince at the earliest.
 	up := master.ReportedHealthy() && master.Keeper.Info.Downtime == ""
 	healthySince := master.Observed.Failing.Since // while the master is up, this is when its last failure ended
 	noProxyReaches := up && j.evidence.noProxyReaches().Active
 	unreachableSince := max(healthySince, j.evidence.noProxyReaches().Since)
+
+	// New WAL may be that of clients whose sessions still work, although new connections fail. But once a switchover has
+	// begun, its own checkpoint writes WAL, which must not cancel it.
 	idle := !j.writesForProxies()
-	preparing := j.Detector.Records.Switchover != nil // the checkpoint of a switchover writes WAL
+	preparing := j.Detector.Records.Switchover != nil
+
+	servesNoClient := !j.Routed() || master.DB.Status.CurrentGeneration == 0
+	diskFails := up && j.evidence.keeper.finding == unwritable && !j.diskIsOnlySlow()
+	crashesRepeatedly := up && master.Report.Crashes >= cluster.RepeatedCrashes
 	rolledBack := j.Data.Cluster.Status.InCooldown(cluster.CooldownRollback, j.Timer.Wall)
 
 	return []trigger{
@@ -122,11 +130,13 @@ func (j *Judge) triggerTable() []trigger {
 			outage:  unconditional,
 		},
 		{
+			// No client is routed to the master, so any candidate is better than waiting for it.
 			cause:   j.suspicion(),
 			symptom: when(!j.Routed() && j.MasterSuspected()),
 			outage:  unconditional,
 		},
 		{
+			// Clients are routed to the master, and may still be served, so the successor must be able to commit.
 			cause:   j.suspicion(),
 			symptom: when(j.suspicionStands()),
 			outage:  noCommits,
@@ -140,10 +150,11 @@ func (j *Judge) triggerTable() []trigger {
 			// A primary that serves clients but can't apply a change is only reported, because replacing it would cause
 			// an outage.
 			cause:   NotPromoted,
-			symptom: when(master.ConvergenceTimedOut && (!j.Routed() || master.DB.Status.CurrentGeneration == 0)),
+			symptom: when(master.ConvergenceTimedOut && servesNoClient),
 			outage:  unconditional,
 		},
 		{
+			// A synchronous standby has every commit, and is promoted sooner than the master recovers.
 			cause:    Crashed,
 			off:      !fast,
 			symptom:  since(j.evidence.keeper.since, j.evidence.keeper.finding == crashed),
@@ -154,7 +165,7 @@ func (j *Judge) triggerTable() []trigger {
 		},
 		{
 			cause:   DiskUnwritable,
-			symptom: since(j.evidence.keeper.since, up && j.evidence.keeper.finding == unwritable && !j.diskIsOnlySlow()),
+			symptom: since(j.evidence.keeper.since, diskFails),
 			delay:   failInterval / 3,
 			outage:  noCommits,
 			method:  byLosslessFailover,
@@ -173,6 +184,7 @@ func (j *Judge) triggerTable() []trigger {
 			outage:  noCommits,
 		},
 		{
+			// No standby would get the master's last WAL, so a switchover is impossible.
 			cause:   UnreachableByAll,
 			symptom: since(unreachableSince, noProxyReaches && idle && j.noCandidateReachesMaster()),
 			delay:   failInterval,
@@ -195,7 +207,7 @@ func (j *Judge) triggerTable() []trigger {
 		},
 		{
 			cause:    RepeatedCrashes,
-			symptom:  when(up && master.Report.Crashes >= cluster.RepeatedCrashes && !rolledBack),
+			symptom:  when(crashesRepeatedly && !rolledBack),
 			outage:   uncertain,
 			method:   bySwitchover,
 			cooldown: cluster.CooldownCrashes,
@@ -216,7 +228,8 @@ func since(start mono.Time, present bool) detector.Condition {
 	return detector.Condition{Active: present, Since: start}
 }
 
-// Verdict decides whether the master is replaced: by the first trigger that applies, if that helps.
+// Verdict decides whether the master is replaced. It returns the verdict of the first trigger that applies and helps.
+// If triggers apply, but none helps, the verdict names the first of them as tolerated.
 func (j *Judge) Verdict() Verdict {
 	var kept Verdict
 	if j.Detector.Suspected(j.Master.DB) && !j.suspicionStands() {
@@ -261,28 +274,38 @@ func (j *Judge) apply(t trigger) Verdict {
 
 // delay returns why an unconditional failover doesn't start yet, or "".
 func (j *Judge) delay() Delay {
-	master := j.Master
-	cause := j.Detector.Diagnose(master.DB)
-
-	switch {
-	case master.Healthy: // Diagnose applies only to an unhealthy master
-	case !j.Routed() || j.suspicionStands() || j.MasterLostCommits(): // no client is served
-	case cause == detector.KeeperSilent && j.servesClients():
-		return ServesWithoutKeeper
-	case cause == detector.KeeperSilent:
-		// If the keeper failed under another leader, that leader may have kept the master on evidence of service that this
-		// sentinel lacks. So this sentinel first times the silence itself.
-		if master.Liveness == detector.FailedEarlier || !slices.ContainsFunc(j.Candidates(), j.outlivedMaster) {
-			return j.lackOfCandidate()
-		}
-	case cause == detector.Unresponsive || cause == detector.ConnectionsStall:
-		if !j.Timer.Expired(j.newSampleDeadline()) {
-			return AwaitingRecovery
+	// A master that counts as unhealthy may still serve clients. There is no such doubt if it is replaced for another
+	// cause, or if it is known to serve none.
+	servesNoClient := !j.Routed() || j.suspicionStands() || j.MasterLostCommits()
+	if !j.Master.Healthy && !servesNoClient {
+		if delay := j.delayOfUnhealthyMaster(); delay != "" {
+			return delay
 		}
 	}
 
 	if !j.HasLiveCandidate() {
 		return j.lackOfCandidate()
+	}
+	return ""
+}
+
+// delayOfUnhealthyMaster returns why a routed master may not have failed although it counts as unhealthy, or "".
+func (j *Judge) delayOfUnhealthyMaster() Delay {
+	switch j.Detector.Diagnose(j.Master.DB) {
+	case detector.KeeperSilent:
+		if j.servesClients() {
+			return ServesWithoutKeeper
+		}
+		// If the keeper failed under another leader, that leader may have kept the master on evidence of service that this
+		// sentinel lacks. So this sentinel first times the silence itself.
+		failedUnderOtherLeader := j.Master.Liveness == detector.FailedEarlier
+		if failedUnderOtherLeader || !slices.ContainsFunc(j.Candidates(), j.outlivedMaster) {
+			return j.lackOfCandidate()
+		}
+	case detector.Unresponsive, detector.ConnectionsStall:
+		if !j.Timer.Expired(j.newSampleDeadline()) {
+			return AwaitingRecovery
+		}
 	}
 	return ""
 }
@@ -312,9 +335,11 @@ func (j *Judge) suspicion() Cause {
 	return Cause(detector.DescribeSuspicion(j.Detector.State.Suspicion.Cause))
 }
 
-// suspicionStands reports whether the master is suspected, and the suspicion counts. A proxy that has lost the store
-// can't refute a suspicion, so its claim to be served overrides the suspicion. That applies only to asynchronous
-// replication, where a needless failover loses commits.
+// suspicionStands reports whether the master is suspected, and the suspicion counts.
+//
+// A proxy that reaches the master refutes a suspicion by deleting it from the store. One that has lost the store can't
+// do that, so its claim to be served overrides the suspicion instead. That applies only to asynchronous replication,
+// where a needless failover loses commits.
 func (j *Judge) suspicionStands() bool {
 	return j.Detector.Suspected(j.Master.DB) && (j.Synchronous() || !j.evidence.servedWithoutStore)
 }
@@ -340,17 +365,19 @@ func (j *Judge) diskIsOnlySlow() bool {
 	return slices.ContainsFunc(j.Master.Keeper.Info.DegradedDisks, hangs) && j.WritesWAL()
 }
 
-// lacksStandbys reports whether commits wait for a standby that has lost the master, and no change of the synchronous
-// standbys would help.
+// lacksStandbys reports whether commits wait for a standby that can't reach the master, and no change of the list would
+// help. That is so if too few standbys remain for minSynchronousStandbys, or if nothing at all reaches the master.
 func (j *Judge) lacksStandbys() bool {
 	cannotReachMaster := func(m *election.Member) bool { return j.evidence.cannotReachMaster(m.UID) }
 	remaining := len(slices.DeleteFunc(j.possibleSyncStandbys(), cannotReachMaster))
 	isolated := remaining == 0 && j.evidence.noProxyReaches().Active
 	tooFew := remaining < int(j.Settings.MinSynchronousStandbys)
-	return (tooFew || isolated) && slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.cannotReachMaster)
+	commitsWait := slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.cannotReachMaster)
+	return commitsWait && (tooFew || isolated)
 }
 
-// noCandidateReachesMaster reports whether no candidate could be the target of a switchover.
+// noCandidateReachesMaster reports whether no candidate's keeper reaches the master, so that none could be the target
+// of a switchover.
 func (j *Judge) noCandidateReachesMaster() bool {
 	reachesMaster := func(m *election.Member) bool { return !j.evidence.cannotReachMaster(m.UID) }
 	return !slices.ContainsFunc(j.Candidates(), reachesMaster)
@@ -373,13 +400,18 @@ func (j *Judge) commonSilenceDeadline(m *election.Member) mono.Time {
 	return m.Keeper.ResumedAt.Add(j.Settings.FailInterval.Duration)
 }
 
-// newSampleDeadline returns until when the master's keeper may report an unhealthy instance only because it was
-// suspended, and has not taken a new sample yet. It is zero if the keeper has never been silent.
+// newSampleDeadline returns until when an unhealthy report of the master's keeper proves nothing. It is zero if the
+// keeper has never been silent.
+//
+// A keeper that was suspended has no current sample when it resumes, and reports its instance as unhealthy. It gets the
+// time for one more heartbeat. The instance also gets its whole failInterval, from its failure or from the keeper's
+// return, whichever was earlier.
 func (j *Judge) newSampleDeadline() mono.Time {
 	resumedAt := j.Master.Keeper.ResumedAt
 	if resumedAt.IsZero() {
 		return 0
 	}
-	return max(resumedAt.Add(j.Detector.State.Store.MaxHeartbeatGap(j.Settings)),
-		min(resumedAt, j.Master.Observed.Failing.Since).Add(j.Settings.FailInterval.Duration))
+	nextHeartbeat := resumedAt.Add(j.Detector.State.Store.MaxHeartbeatGap(j.Settings))
+	failingSince := min(resumedAt, j.Master.Observed.Failing.Since)
+	return max(nextHeartbeat, failingSince.Add(j.Settings.FailInterval.Duration))
 }
