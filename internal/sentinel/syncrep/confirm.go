@@ -15,7 +15,8 @@ type Confirmation struct {
 	InSync []string
 	// Proven has those of InSync that were not known to be in sync before.
 	Proven []string
-	// Listed is the master's list, or InSync if the standbys that are not in sync are abandoned.
+	// Listed is the master's list, or InSync if the standbys that are not in sync are abandoned. It always includes
+	// InSync.
 	Listed []string
 }
 
@@ -29,7 +30,10 @@ func Confirm(c *election.Cluster, lossPending bool) Confirmation {
 	listed := c.Master.DB.Spec.SynchronousStandbys
 	result := Confirmation{InSync: cluster.Intersect(c.Master.DB.Status.SynchronousStandbys, listed), Listed: listed}
 	for _, uid := range listed {
-		if !slices.Contains(result.InSync, uid) && provenInSync(c, uid) && hasRegainedWAL(c.Member(uid), lossPending) {
+		if slices.Contains(result.InSync, uid) {
+			continue
+		}
+		if provenInSync(c, uid) && hasRegainedWAL(c.Member(uid), lossPending) {
 			result.InSync = append(result.InSync, uid)
 			result.Proven = append(result.Proven, uid)
 		}
@@ -46,20 +50,21 @@ func Confirm(c *election.Cluster, lossPending bool) Confirmation {
 // that was acknowledged before the master waited for it.
 func provenInSync(c *election.Cluster, uid string) bool {
 	master, standby := c.Master, c.Member(uid)
-	// Under an earlier generation, the list may not have been in force.
+
+	// A report of an earlier generation is about another list, and this one may not have been in force.
 	current := master.ReportedHealthy() && master.Report.Generation == master.DB.Generation
 	if !current || !slices.Contains(master.Report.SynchronousStandbys, uid) {
 		return false
 	}
 	if standby != nil && !standby.Streaming {
-		return false // another client uses the standby's name
+		return false // the standby has no WAL receiver, so another client has confirmed in its name
 	}
 	if !master.MayBeLegacy {
 		return master.Report.SyncGeneration == master.DB.Generation // the keeper has checked the flush position
 	}
 
-	// 0.17 doesn't check, so the standby must have reached the master's position at the start of
-	// the generation.
+	// A keeper of 0.17 reports a standby as soon as PostgreSQL waits for it, even if it lacks earlier commits. So the
+	// sentinel checks itself that the standby has reached the master's position at the start of the generation.
 	start := master.Observed.GenerationStart
 	if standby == nil || start == 0 {
 		return false
@@ -80,34 +85,39 @@ func shouldAbandon(c *election.Cluster, listed, inSync []string) bool {
 	if replacementUnnecessary(c, listed, inSync) {
 		return true
 	}
-	return slices.ContainsFunc(listed, func(uid string) bool {
+	for _, uid := range listed {
 		if slices.Contains(inSync, uid) {
-			return false
+			continue
 		}
-		return shouldEvict(c, uid) || isOvertaken(c, c.Member(uid), listed, inSync)
-	})
+		if shouldEvict(c, uid) || isOvertaken(c, c.Member(uid), listed, inSync) {
+			return true
+		}
+	}
+	return false
 }
 
 // replacementUnnecessary reports whether the list is full without the new standbys, because the standby that they were
 // to replace has recovered.
 func replacementUnnecessary(c *election.Cluster, listed, inSync []string) bool {
-	successorIsClose := slices.ContainsFunc(listed, func(uid string) bool {
+	// If no standby that is in sync can be master, a new one that can is worth a short wait.
+	isCloseSuccessor := func(uid string) bool {
 		m := c.Member(uid)
 		return m != nil && m.CanBeMaster && wal.Lag(m.Position, c.Master.Position) < detector.MaxCatchUpLag
-	})
-	if successorIsClose && !anyCanBeMaster(c, inSync) {
-		return false // the only DB that could be elected will be in sync in a moment
+	}
+	if !anyCanBeMaster(c, inSync) && slices.ContainsFunc(listed, isCloseSuccessor) {
+		return false
 	}
 
 	connected, _ := partitionByConnection(c, inSync)
 	return len(connected) >= int(c.Settings.MaxSynchronousStandbys)
 }
 
-// isOvertaken reports whether a listed standby is far behind, while enough other standbys are in sync, or an unlisted
-// standby has caught up. A new master lists whatever standbys it has, and commits would otherwise wait until all of
-// them have caught up.
+// isOvertaken reports whether a listed standby is far behind, and commits can do without it.
+//
+// A new master lists whatever standbys it has, and its commits would wait until all of them have caught up. That wait
+// is needless if enough other standbys are in sync, or if an unlisted standby has caught up and can take the place.
 func isOvertaken(c *election.Cluster, m *election.Member, listed, inSync []string) bool {
-	if !lagsBy(c, m, detector.MaxCatchUpLag) && !lagsBehindFork(c, m) {
+	if !isFarBehind(c, m) && !lagsBehindFork(c, m) {
 		return false
 	}
 	if connected, _ := partitionByConnection(c, inSync); len(connected) >= required(c) {
@@ -127,8 +137,15 @@ func lagsBehindFork(c *election.Cluster, m *election.Member) bool {
 	return !m.MayBeLegacy && wal.Lag(m.ReplayPosition, fork) > maxJoinLag
 }
 
-// lagsBy reports whether the standby lacks more than that many bytes of the master's WAL. Both positions must be from
-// the same moment. A master of 0.17 doesn't report its standbys' positions, so the result is false under such a master.
+// isFarBehind reports whether commits would wait noticeably for the standby to catch up.
+func isFarBehind(c *election.Cluster, m *election.Member) bool {
+	return lagsBy(c, m, detector.MaxCatchUpLag)
+}
+
+// lagsBy reports whether the standby is known to lack more than that many bytes of the master's WAL.
+//
+// Under load, two positions can be compared only if they are from the same moment, as those in the master's report are.
+// A master of 0.17 doesn't report its standbys' positions, so the result is false under such a master.
 func lagsBy(c *election.Cluster, m *election.Member, bytes uint64) bool {
 	report := c.Master.Report
 	return report != nil && !c.Master.MayBeLegacy && report.FlushLagOf(m.UID, m.Position) > bytes

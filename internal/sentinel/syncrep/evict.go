@@ -28,18 +28,24 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 		return true
 	case m.State == election.Failed || m.State == election.Invalid:
 		return true
-	case (isDisconnected(c, m) && alternatives(c, m) > 0) || isOutpaced(c, m) || judge.ServesBetterWithout(c, m):
+	case isDisconnected(c, m) && alternatives(c, m) > 0:
+		return true
+	case isOutpaced(c, m), judge.ServesBetterWithout(c, m):
 		return true
 	}
-	return (m.Leaving || m.Unverified) && EnoughWithout(c, m)
+
+	// Such a standby still confirms commits, so it leaves only if that costs nothing.
+	isUnwanted := m.Leaving || m.Unverified
+	return isUnwanted && EnoughWithout(c, m)
 }
 
 // isDisconnected reports whether the standby has had no WAL sender for longer than it takes to reconnect, or no WAL
 // receiver for failInterval. Such a standby is evicted only if another one is connected. Otherwise the master may be at
 // fault, and the standby must stay electable.
 func isDisconnected(c *election.Cluster, m *election.Member) bool {
-	return m.Observed.NoSender.HeldFor(senderTimeout(c, m), c.Timer) ||
-		(!m.Streaming && m.Observed.NoReceiver.HeldFor(c.Settings.FailInterval.Duration, c.Timer))
+	lacksSender := m.Observed.NoSender.HeldFor(senderTimeout(c, m), c.Timer)
+	lacksReceiver := !m.Streaming && m.Observed.NoReceiver.HeldFor(c.Settings.FailInterval.Duration, c.Timer)
+	return lacksSender || lacksReceiver
 }
 
 // senderTimeout returns how long the standby may have no WAL sender.
@@ -61,9 +67,10 @@ func Deadlines(c *election.Cluster) []mono.Time {
 	return deadlines
 }
 
-// isOutpaced reports whether the standby has stalled, while enough other standbys do better: they have more WAL and
-// have not stalled lately. If all standbys are slow, none does better, so slow standbys don't keep replacing each
-// other. After failInterval, any standby that advances at all does better.
+// isOutpaced reports whether the standby has stalled, while enough other standbys do better.
+//
+// If all standbys are slow, they must not keep replacing each other. So another one does better only if it has more WAL
+// and has not stalled lately. Once the stall has lasted for failInterval, any standby that advances at all does better.
 func isOutpaced(c *election.Cluster, m *election.Member) bool {
 	if m.Flush.State != cluster.Stalled {
 		return false
@@ -72,9 +79,9 @@ func isOutpaced(c *election.Cluster, m *election.Member) bool {
 	timeout := max(c.Settings.FailInterval.Duration, cluster.SteadyAfter)
 	better := 0
 	for _, other := range c.Standbys(election.Ready) {
-		keepsUp := isSteady(other) && other.Flush.Backlog < m.Flush.Backlog
+		isAhead := isSteady(other) && other.Flush.Backlog < m.Flush.Backlog
 		outlasts := m.Flush.Idle >= timeout && other.Flush.Idle < timeout/2
-		if other.CanConfirmCommits && (keepsUp || outlasts) {
+		if other.CanConfirmCommits && (isAhead || outlasts) {
 			better++
 		}
 	}
@@ -84,16 +91,23 @@ func isOutpaced(c *election.Cluster, m *election.Member) bool {
 // isSteady reports whether the standby has confirmed WAL without a stall for cluster.SteadyAfter.
 func isSteady(m *election.Member) bool { return m.Flush.State == cluster.Steady }
 
-// partitionByConnection divides the standbys that are not to be evicted into those that are connected,
-// and those that have just lost their connection. Both lists are sorted, and nil only if uids is.
+// partitionByConnection omits the standbys that should be evicted, and divides the others into two sorted lists.
+// missing has those that have just lost their connection, and for which another standby is available. connected has the
+// rest, and is nil only if uids is.
 func partitionByConnection(c *election.Cluster, uids []string) (connected, missing []string) {
-	connected = slices.DeleteFunc(slices.Clone(uids), func(uid string) bool { return shouldEvict(c, uid) })
-	slices.Sort(connected)
+	kept := slices.DeleteFunc(slices.Clone(uids), func(uid string) bool { return shouldEvict(c, uid) })
+	slices.Sort(kept)
 
-	missing = slices.DeleteFunc(slices.Clone(connected), func(uid string) bool {
-		return !c.Member(uid).Observed.NoSender.Active || alternatives(c, c.Member(uid)) == 0
-	})
-	return slices.DeleteFunc(connected, func(uid string) bool { return slices.Contains(missing, uid) }), missing
+	isMissing := func(uid string) bool {
+		m := c.Member(uid) // not nil, or it would have been evicted
+		return m.Observed.NoSender.Active && alternatives(c, m) > 0
+	}
+	for _, uid := range kept {
+		if isMissing(uid) {
+			missing = append(missing, uid)
+		}
+	}
+	return slices.DeleteFunc(kept, isMissing), missing
 }
 
 // EnoughWithout reports whether as many other standbys as the spec requires can confirm commits.
@@ -115,5 +129,6 @@ func alternatives(c *election.Cluster, m *election.Member) int {
 	return n
 }
 
-// required returns how many standbys must remain when one is removed voluntarily.
+// required returns how many standbys must remain when one is removed voluntarily. That is at least one, because no
+// standby can be elected after a commit that none has confirmed.
 func required(c *election.Cluster) int { return max(1, int(c.Settings.MinSynchronousStandbys)) }

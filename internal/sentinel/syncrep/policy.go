@@ -5,7 +5,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
-	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 )
 
@@ -20,7 +19,8 @@ func Initial(c *election.Cluster, followers []*election.Member) []string {
 	followers = slices.Clone(followers)
 	election.SortByProgress(followers)
 
-	// One that has failed to log in at the new master is listed only to reach the minimum (protocol.md W7).
+	// A follower that has failed to log in at the new master would probably block its commits. It comes last, and is
+	// listed only to reach the minimum (protocol.md W7).
 	fails := func(m *election.Member) bool { return m.FailsToConnectTo(c.Master) }
 	connecting := slices.DeleteFunc(slices.Clone(followers), fails)
 	failing := slices.DeleteFunc(followers, func(m *election.Member) bool { return !fails(m) })
@@ -28,7 +28,7 @@ func Initial(c *election.Cluster, followers []*election.Member) []string {
 	list := []string{}
 	for _, m := range slices.Concat(connecting, failing) {
 		available := m.CanBeSynchronous && m.ReportedSinceFence && m.Running()
-		isLate := fails(m) || lagsBy(c, m, detector.MaxCatchUpLag)
+		isLate := fails(m) || isFarBehind(c, m)
 		delaysCommits := len(list) >= int(c.Settings.MinSynchronousStandbys) && isLate
 		if available && !delaysCommits && len(list) < int(c.Settings.MaxSynchronousStandbys) {
 			list = append(list, m.UID)
@@ -38,35 +38,28 @@ func Initial(c *election.Cluster, followers []*election.Member) []string {
 	return list
 }
 
-// Desired returns the standbys that commits should wait for, given the current list. nextMaster is
-// the target of a switchover, or nil. Pass the result through Transition.
+// Desired returns the standbys that commits should wait for, given the current list. nextMaster is the target of a
+// switchover, or nil. The result may be unsafe as the next list, so pass it through Transition.
 func Desired(c *election.Cluster, current []string, nextMaster *election.Member) []string {
 	minimum, maximum := int(c.Settings.MinSynchronousStandbys), int(c.Settings.MaxSynchronousStandbys)
 	available := availableStandbys(c)
 
-	// Keep the standbys that work. If there are too many, the fastest stay, and one that can be master.
-	list, missing := partitionByConnection(c, current)
-	if len(list) > maximum {
-		list = fastestFirst(c, list)
-	}
-	if i := slices.IndexFunc(list, func(uid string) bool { return c.Member(uid).CanBeMaster }); i >= maximum {
-		list[0] = list[i]
-	}
-	list = list[:min(len(list), maximum)]
-
+	// Keep the standbys that work, and make sure that one of them could replace the master.
+	connected, missing := partitionByConnection(c, current)
+	list := trimToMaximum(c, connected)
 	if successor := successorToList(c, list, available); successor != nil {
 		list = append(list[:min(len(list), maximum-1)], successor.UID)
 	}
 
-	// Fill the list. Beyond the minimum, commits must not wait for a standby to catch up, or to
-	// stall again.
+	// Fill the list. Beyond the minimum, commits must not wait for a standby to catch up, or to stall again.
 	for _, m := range available {
-		delaysCommits := len(list) >= minimum && (lagsBy(c, m, detector.MaxCatchUpLag) || !isSteady(m))
+		delaysCommits := len(list) >= minimum && !keepsUp(c, m)
 		if len(list) < maximum && !slices.Contains(list, m.UID) && !delaysCommits {
 			list = append(list, m.UID)
 		}
 	}
 
+	// Improve the list by single replacements. A switchover needs its target listed, whatever its slots and its speed.
 	list = spreadOverZones(c, list, current, available)
 	if nextMaster == nil {
 		list = preferFailoverSlots(c, list, available)
@@ -75,7 +68,8 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 	list = includeNextMaster(c, list, nextMaster)
 
 	// A standby that has just lost its connection stays, unless another one has taken its place.
-	list = append(list, missing[:min(len(missing), maximum-len(list))]...)
+	room := maximum - len(list)
+	list = append(list, missing[:min(len(missing), room)]...)
 
 	// Below the minimum even a failed standby stays, so that commits wait instead of being unconfirmed.
 	for _, uid := range current {
@@ -84,6 +78,22 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 		}
 	}
 	return list
+}
+
+// trimToMaximum returns at most maxSynchronousStandbys of the list. The fastest standbys stay, and one that can be
+// master if there is one.
+func trimToMaximum(c *election.Cluster, list []string) []string {
+	maximum := int(c.Settings.MaxSynchronousStandbys)
+	if len(list) <= maximum {
+		return list
+	}
+
+	list = fastestFirst(c, list)
+	firstSuccessor := slices.IndexFunc(list, func(uid string) bool { return c.Member(uid).CanBeMaster })
+	if firstSuccessor >= maximum {
+		list[0] = list[firstSuccessor]
+	}
+	return list[:maximum]
 }
 
 // availableStandbys returns the standbys that may be added to the list: the steady ones, and then those that
@@ -103,9 +113,11 @@ func availableStandbys(c *election.Cluster) []*election.Member {
 	return available
 }
 
-// successorToList returns a standby that can be master if no listed standby can, and otherwise nil. Without such a
-// standby in the list, no DB could be elected after the master's death. An empty list gets one whatever its lag
-// (protocol.md S8).
+// successorToList returns a standby that can be master if no listed standby can, and otherwise nil.
+//
+// Only a listed standby can be elected, so the master would otherwise have no successor. The standby replaces a working
+// one only if it has caught up. An empty list gets it whatever its lag, because under load it might never catch up
+// while commits don't wait for it (protocol.md S8).
 func successorToList(c *election.Cluster, list []string, available []*election.Member) *election.Member {
 	if anyCanBeMaster(c, list) {
 		return nil
@@ -119,7 +131,7 @@ func successorToList(c *election.Cluster, list []string, available []*election.M
 }
 
 // spreadOverZones replaces one standby that shares its zone with the master or another listed standby by one in a new
-// zone.
+// zone, so that the commits survive the loss of a zone.
 func spreadOverZones(c *election.Cluster, list, current []string, available []*election.Member) []string {
 	redundant := slices.IndexFunc(list, func(uid string) bool { return !addsZone(c, c.Member(uid), list) })
 	if redundant < 0 {
@@ -136,7 +148,7 @@ func spreadOverZones(c *election.Cluster, list, current []string, available []*e
 
 		next := slices.Clone(list)
 		next[redundant] = m.UID
-		if anyCanBeMaster(c, next) || !anyCanBeMaster(c, list) {
+		if keepsSuccessor(c, list, next) {
 			return next
 		}
 	}
@@ -147,8 +159,8 @@ func spreadOverZones(c *election.Cluster, list, current []string, available []*e
 // them all and is not much slower, because only a listed standby can be elected.
 func preferFailoverSlots(c *election.Cluster, list []string, available []*election.Member) []string {
 	for _, m := range available {
-		keepsUp := isSteady(m) && !lagsBy(c, m, detector.MaxCatchUpLag)
-		if slices.Contains(list, m.UID) || len(m.MissingSlots) > 0 || !m.CanBeMaster || !keepsUp {
+		isSuccessorWithSlots := m.CanBeMaster && len(m.MissingSlots) == 0
+		if slices.Contains(list, m.UID) || !isSuccessorWithSlots || !keepsUp(c, m) {
 			continue
 		}
 		for _, listed := range list {
@@ -167,9 +179,9 @@ func replace(c *election.Cluster, list []string, listed, spare string) (next []s
 	next = slices.Clone(list)
 	next[slices.Index(list, listed)] = spare
 
-	keepsSuccessor := anyCanBeMaster(c, next) || !anyCanBeMaster(c, list)
 	keepsSlots := len(c.Member(spare).MissingSlots) <= len(c.Member(listed).MissingSlots)
-	return next, keepsSuccessor && keepsSlots && otherZones(c, next) >= otherZones(c, list)
+	keepsZones := otherZones(c, next) >= otherZones(c, list)
+	return next, keepsSuccessor(c, list, next) && keepsSlots && keepsZones
 }
 
 // addsZone reports whether the standby is in another zone than the master and the rest of the list.
@@ -197,7 +209,17 @@ func includeNextMaster(c *election.Cluster, list []string, m *election.Member) [
 	return append(slices.Clone(list[:len(list)-1]), m.UID)
 }
 
-// isClose reports whether commits would hardly notice if the standby replaced one that works.
+// keepsUp reports whether the standby may be added to the list although the minimum doesn't require it: it has not
+// stalled lately, and is not far behind.
+func keepsUp(c *election.Cluster, m *election.Member) bool { return isSteady(m) && !isFarBehind(c, m) }
+
+// keepsSuccessor reports whether the next list has a standby that can be master, if the present list has one.
+func keepsSuccessor(c *election.Cluster, list, next []string) bool {
+	return anyCanBeMaster(c, next) || !anyCanBeMaster(c, list)
+}
+
+// isClose reports whether commits would hardly notice if the standby replaced one that works. Unlike keepsUp, it needs
+// proof in the standby's own report, so it also applies under a master of 0.17.
 func isClose(c *election.Cluster, m *election.Member) bool {
 	return isSteady(m) && wal.Lag(m.Position, c.Master.Position) < maxJoinLag
 }

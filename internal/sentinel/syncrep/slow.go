@@ -6,17 +6,17 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/sentinel/detector"
 	"stolon/internal/sentinel/election"
 )
 
 // replaceSlow replaces one listed standby by an available one that is much faster, because every commit waits for the
-// slowest of the list. Speed never costs the list a member, or what replace protects (protocol.md S8).
+// slowest of the list. The list never becomes shorter for that, nor loses a zone, its only possible successor, or a
+// copy of a logical failover slot (protocol.md S8).
 func replaceSlow(c *election.Cluster, list []string, available []*election.Member) []string {
 	var spares []string
 	for _, m := range available {
 		_, measured := c.Latency(m.UID)
-		if measured && !slices.Contains(list, m.UID) && isSteady(m) && !lagsBy(c, m, detector.MaxCatchUpLag) {
+		if measured && !slices.Contains(list, m.UID) && keepsUp(c, m) {
 			spares = append(spares, m.UID)
 		}
 	}

@@ -20,9 +20,11 @@ import (
 // Transition returns the sorted list that safely follows current on the way to desired. All of current must be known to
 // be in sync.
 //
-// No standby is removed while another one is added. No standby is removed before a heartbeat of the master's keeper was
-// seen either: after a pause the master counts as healthy although it may be dead, and then only its listed standbys
-// can replace it.
+// A new standby may lack earlier commits, so it can't be elected until it is known to be in sync. The master would have
+// no successor meanwhile if the present standbys left at once. So no standby is removed while another one is added.
+//
+// No standby is removed before a heartbeat of the master's keeper was seen either. After a pause the master counts as
+// healthy although it may be dead, and then only its listed standbys can replace it.
 func Transition(c *election.Cluster, current, desired []string) []string {
 	next := slices.Clone(desired)
 	adds := slices.ContainsFunc(desired, func(uid string) bool { return !slices.Contains(current, uid) })
