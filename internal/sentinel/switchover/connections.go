@@ -8,8 +8,9 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// checkConnections returns the refusal of a target that could not serve clients (protocol.md W7). request is the ID of
-// a cluster.ConnectionRequest, or "" for the latest tests.
+// checkConnections returns the refusal of a target that could not serve clients, because the proxies or too many
+// standbys fail to open new connections to it (protocol.md W7). request is the ID of a cluster.ConnectionRequest, or ""
+// for the latest tests.
 func checkConnections(c *election.Cluster, target *election.Member, request string) cluster.SwitchoverRefusals {
 	if why := c.SwitchoverConnections(target, request).Outage(); why != "" {
 		return refuse(cluster.RefusalForcible, "keeper %s could not serve clients: %s", target.KeeperUID, why)
@@ -34,14 +35,21 @@ func ConnectionsTested(c *election.Cluster, records cluster.Records) string {
 // isTestable reports whether m, which may be nil, is a standby whose connections matter. Any other member is refused
 // for a reason of its own.
 func isTestable(c *election.Cluster, m *election.Member) bool {
-	return m != nil && m != c.Master && m.Healthy && m.Liveness.IsLive() && m.CanBeMaster &&
-		len(m.TargetDisqualifiers) == 0
+	if m == nil || m == c.Master {
+		return false
+	}
+	runs := m.Healthy && m.Liveness.IsLive()
+	return runs && m.CanBeMaster && len(m.TargetDisqualifiers) == 0
 }
 
-// needsConnections reports whether the switchover in preparation is refused if its target could not serve clients.
+// needsConnections reports whether the switchover in preparation is refused if its target could not serve clients. It
+// is not if an operator has forced it, or if the master is of no use anyway, because it fails clients or is stopping.
 func (m *machine) needsConnections() bool {
-	if m.sw.Automatic || m.sw.Scheduled {
-		return m.sw.Scheduled
+	if m.sw.Scheduled {
+		return true
+	}
+	if m.sw.Automatic {
+		return false
 	}
 	args := m.in.Records.Operation(cluster.OpSwitchover).Args
 	return !args.Force && !args.Stopping
@@ -76,12 +84,14 @@ func (m *machine) endForConnections() bool {
 		return true
 	}
 
-	refusal := checkConnections(m.c, m.target, m.sw.Attempt).Decisive(!m.needsConnections())
-	if refusal != nil {
-		m.emit(m.c.Master.Event(m.codes().refused, refusal.Why))
-		m.fail(m.sw.ID, refusal.Why)
+	force := !m.needsConnections()
+	refusal := checkConnections(m.c, m.target, m.sw.Attempt).Decisive(force)
+	if refusal == nil {
+		return false
 	}
-	return refusal != nil
+	m.emit(m.c.Master.Event(m.codes().refused, refusal.Why))
+	m.fail(m.sw.ID, refusal.Why)
+	return true
 }
 
 // hasConnectedAlternative reports whether another attempt would choose a target that is not isolated.
@@ -90,7 +100,8 @@ func (m *machine) hasConnectedAlternative() bool {
 		next := AutomaticTarget(m.in.Judge)
 		return next != nil && !next.Isolated
 	}
-	return m.mayRetarget() && slices.ContainsFunc(targets(m.c), func(next *election.Member) bool { return !next.Isolated })
+	isConnected := func(next *election.Member) bool { return !next.Isolated }
+	return m.mayRetarget() && slices.ContainsFunc(targets(m.c), isConnected)
 }
 
 // warnAboutConnections records in the history what can't connect to the target, and returns that text or "".

@@ -34,7 +34,8 @@ func (m *machine) awaitProxies() Action {
 	return m.approachFence()
 }
 
-// repeat ends the attempt before the fence. A request or an upgrade stays, and starts another attempt.
+// repeat ends the attempt before the fence. A request or an upgrade stays, and starts another attempt. The attempt of a
+// scheduled switchover is reported as failed instead.
 func (m *machine) repeat(why string) Action {
 	if m.sw.Scheduled {
 		return m.fail(m.sw.ID, why)
@@ -44,19 +45,17 @@ func (m *machine) repeat(why string) Action {
 	return Continue
 }
 
-// approachFence enters the next phase in which a proxy has a part, or else fences the proxies.
+// approachFence enters the next phase in which a proxy has a part, or else fences the proxies. Pausing is skipped if no
+// proxy has a hook, and Draining if no proxy drains.
 func (m *machine) approachFence() Action {
 	sw := *m.sw
 	if sw.Phase == cluster.Preparing && sw.Purpose == cluster.ForSwitchover {
 		sw.Warning = m.warnAboutConnections(m.target, sw.Attempt)
 	}
 	sw.Margin = m.c.Detector.State.Store.Delay(detector.ReportCalls)
+
 	if hooked := m.awaitedProxies(cluster.Pausing); sw.Phase == cluster.Preparing && len(hooked) > 0 {
-		var longest time.Duration
-		for _, uid := range hooked {
-			longest = max(longest, m.c.Detector.State.Proxies[uid].Info.HookTimeout)
-		}
-		sw.Timeout = min(longest, cluster.MaxHookTimeout) + hookReportTimeout
+		sw.Timeout = m.hookTimeout(hooked)
 		m.enter(sw, cluster.Pausing)
 		return Hold
 	}
@@ -76,6 +75,15 @@ func (m *machine) approachFence() Action {
 		m.step.Records.Scheduled = nil // clients are disconnected for it only once
 	}
 	return m.fence(&sw)
+}
+
+// hookTimeout returns how long the hooks of these proxies may take. They run at the same time.
+func (m *machine) hookTimeout(proxies []string) time.Duration {
+	var longest time.Duration
+	for _, uid := range proxies {
+		longest = max(longest, m.c.Detector.State.Proxies[uid].Info.HookTimeout)
+	}
+	return min(longest, cluster.MaxHookTimeout) + hookReportTimeout
 }
 
 // awaitedProxies returns the live proxies that have a part in the phase and have not done that part.

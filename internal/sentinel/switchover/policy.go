@@ -36,19 +36,24 @@ func (m *machine) start() Action {
 	return m.startScheduled(m.in.Records.Scheduled)
 }
 
-// startForFailkeeper shuts a failed master down cleanly if its keeper still answers, so that no asynchronous commit is
-// lost. Otherwise, or if the keeper doesn't respond within responseTimeout, an ordinary failover replaces the master
-// (protocol.md S2, S4).
+// startForFailkeeper serves "stolonctl failkeeper" for the master. If its keeper still answers, the master is shut down
+// cleanly, so that no asynchronous commit is lost. Otherwise, or if the keeper doesn't respond within responseTimeout,
+// an ordinary failover replaces the master, which waits for the fence instead of the shutdown (protocol.md S2, S4).
 func (m *machine) startForFailkeeper() Action {
 	c, master, candidates := m.c, m.c.Master, m.c.Candidates()
 	hasTarget := len(candidates) > 0 && candidates[0].SupportsSwitchover()
 	canShutDown := c.Routed() && master.ReportedHealthy() && master.SupportsSwitchover()
-	attempted := c.Detector.State.Switchover.Value.Phase != ""
-	if !hasTarget || !canShutDown || attempted || c.Settings.Role != cluster.RoleMaster {
+	if !hasTarget || !canShutDown {
+		return Continue
+	}
+	isStandbyCluster := c.Settings.Role != cluster.RoleMaster
+	wasAttempted := c.Detector.State.Switchover.Value.Phase != "" // the last observation has shown an earlier attempt
+	if isStandbyCluster || wasAttempted {
 		return Continue
 	}
 
-	// The master may serve no clients, so only the latest tests of connections count (protocol.md W7).
+	// The master may serve no clients, so there is no time for new tests of connections. The latest ones decide whether
+	// another target is better (protocol.md W7).
 	target := candidates[0]
 	if others := targets(c); target.Isolated && len(others) > 0 && !others[0].Isolated {
 		target = others[0]
@@ -109,11 +114,16 @@ func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 
 	master := cluster.OperationTarget{ClusterUID: s.ClusterUID, DBUID: s.Master}
 	target, refusal := chooseTarget(c, master, cluster.OperationArgs{To: s.Target})
-	if refusal == nil { // otherwise each failed attempt would be followed by another one at once
-		refusal = checkConnections(c, target, "").Decisive(false)
+	if refusal == nil {
+		// An attempt tests the connections too. But the schedule outlasts a failed attempt, and another one would follow at
+		// once. So none begins while the latest tests fail.
+		refusal = checkConnections(c, target, "").Decisive(withoutForce)
 	}
+
+	masterHasChanged := s.Master != c.Master.UID
+	isTooLate := c.Timer.Expired(c.Timer.InstantOf(s.At).Add(cluster.MaxScheduleDelay))
 	switch {
-	case s.Master != c.Master.UID || c.Timer.Expired(c.Timer.InstantOf(s.At).Add(cluster.MaxScheduleDelay)):
+	case masterHasChanged || isTooLate:
 		why := fmt.Sprintf("no sentinel could begin it within %s of the scheduled time", cluster.MaxScheduleDelay)
 		if refusal != nil {
 			why = refusal.Why
@@ -179,8 +189,9 @@ func isWanted(sw *cluster.Switchover, c *election.Cluster, records cluster.Recor
 
 func isDue(s *cluster.ScheduledSwitchover, now time.Time) bool { return s != nil && !now.Before(s.At) }
 
-// NextMaster returns the standby that a switchover will promote, now or once it has every commit, or
-// nil. With synchronous replication, commits must wait for that standby first (protocol.md W4).
+// NextMaster returns the standby that a switchover will promote, now or once it has every commit, or nil. With
+// synchronous replication only a listed standby can be elected, so package syncrep lists this one first (protocol.md
+// W4).
 func NextMaster(c *election.Cluster, records cluster.Records) *election.Member {
 	var named string
 	switch request := records.Operation(cluster.OpSwitchover); {

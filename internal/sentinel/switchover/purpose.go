@@ -77,8 +77,9 @@ func (m *machine) elect(sw cluster.Switchover) Action {
 	return Elect
 }
 
-// demote has the cluster demoted (protocol.md W5). The same write deletes the record, so the master's keeper never
-// reads that it may start a primary.
+// demote has the cluster demoted. The other site is promoted with the token, so this master must never run as a primary
+// again. The write that demotes the cluster also deletes the record, and the master's keeper therefore never reads that
+// it may start a primary (protocol.md W5).
 func (m *machine) demote(sw cluster.Switchover) Action {
 	progress := m.c.Master.SwitchoverProgress(&sw)
 	if progress.Token == nil {
@@ -89,20 +90,23 @@ func (m *machine) demote(sw cluster.Switchover) Action {
 		result.Losses = strings.Join(progress.Inventory.Losses(cluster.KeeperInfo{}, nil), "; ")
 	}
 
-	m.step.Upstream, m.step.Token = sw.Upstream, *progress.Token
+	m.step.Upstream = sw.Upstream
+	m.step.Token = *progress.Token
 	m.emit(m.c.Master.Event(event.ClusterDemoted, "its token is "+progress.Token.String()))
 	m.end(result)
 	return Demote
 }
 
-// releaseToUpgrade lets pg_upgrade run (protocol.md U1). The write that enters UpgradeRunning also deletes the record,
-// so from then on the upgrade keeps the master down, and no longer depends on this leader's session.
+// releaseToUpgrade lets pg_upgrade run, now that a standby has all commits of the old version (protocol.md U1). The
+// write that enters UpgradeRunning also deletes the record. From then on the upgrade keeps the master down, and no
+// longer depends on this leader's session.
 func (m *machine) releaseToUpgrade(sw cluster.Switchover) Action {
 	if !awaitsSwitchover(m.c.Data.Upgrade(), sw.ID) { // a program of 0.17 has written the cluster data
 		return m.rollBack("the record of the upgrade was removed")
 	}
 
-	m.step.Target, m.step.Position = m.target, sw.Position
+	m.step.Target = m.target
+	m.step.Position = sw.Position
 	m.end(cluster.Result{ID: sw.ID, State: cluster.OperationSucceeded})
 	return Upgrade
 }

@@ -46,8 +46,10 @@ const (
 	// maxCutoverLag is the target's largest replay lag, in bytes, at which the proxies are fenced.
 	maxCutoverLag = 1 << 20
 
-	responseTimeout = time.Second // for the first response of the master's keeper
-	replayTimeout   = 5 * time.Second
+	// responseTimeout is how long the master's keeper may take for its first response in a phase.
+	responseTimeout = time.Second
+	// replayTimeout is how long the target may take to replay the master's last record.
+	replayTimeout = 5 * time.Second
 )
 
 // Input is the input of Advance.
@@ -145,10 +147,14 @@ func Refuse(records cluster.Records, why string) Step {
 
 // machine computes one Step.
 type machine struct {
-	in     Input
-	c      *election.Cluster
-	sw     *cluster.Switchover // the switchover in progress, or nil
-	target *election.Member    // its target, or nil
+	in Input
+	// c is nil in Refuse, which needs only the records.
+	c *election.Cluster
+	// sw is the switchover in progress as the step has found it, or nil. It is never modified: enter puts a changed copy
+	// into step.Records.
+	sw *cluster.Switchover
+	// target is the target of sw. It is nil for a demotion without a standby, and if the target's DB was removed.
+	target *election.Member
 	// purpose is that of sw, or of the request that is being served.
 	purpose cluster.Purpose
 	step    Step
@@ -168,6 +174,8 @@ func (m *machine) advance() Action {
 	if why := m.superseded(); why != "" {
 		return m.fail(sw.ID, why)
 	}
+
+	// Once the target is elected, the rules of a failover apply. The record only waits for the route, to report success.
 	if m.target == c.Master {
 		if c.Routed() {
 			m.emit(event.Event{Code: m.codes().done})
@@ -175,7 +183,9 @@ func (m *machine) advance() Action {
 		}
 		return Continue
 	}
-	if m.target == nil && sw.Target != "" && sw.Phase != cluster.RollingBack {
+
+	targetWasRemoved := m.target == nil && sw.Target != ""
+	if targetWasRemoved && sw.Phase != cluster.RollingBack {
 		return m.rollBack("the target's db was removed")
 	}
 
@@ -185,12 +195,9 @@ func (m *machine) advance() Action {
 		return m.fail(sw.ID, "the old master died in the meantime")
 	}
 
-	// An operator, or a sentinel of 0.17 that has not noticed its loss of leadership, may have routed
-	// clients to the old master again. No DB is elected while there is a route (protocol.md S2).
-	if !c.Fenced() && sw.Stops() {
-		// The shutdown doesn't wait for the proxies, because a proxy that is not fenced reaches nothing once the old master
-		// is down. The master's keeper starts a primary again only if the leader rolls back or has lost its leadership, and
-		// in both cases this leader no longer elects the target (protocol.md S6, W1).
+	// An operator, or a sentinel of 0.17 that has not noticed its loss of leadership, may have routed clients to the old
+	// master again. No DB may be elected while there is a route, so the fence is repeated (protocol.md S2).
+	if sw.Stops() && !c.Fenced() {
 		m.emit(c.Master.Event(m.codes().fencedAgain, "another writer routed them to the old master again"))
 		return m.fence(sw)
 	}
@@ -214,16 +221,20 @@ func (m *machine) advance() Action {
 func (m *machine) superseded() string {
 	sw, master := m.sw, m.c.Master
 	targetElected := sw.Target == master.UID
+	keeperHasFailed := !m.c.Data.Keepers[master.KeeperUID].Status.Healthy
+	// The mark of "stolonctl failkeeper" ends any other switchover, and its removal ends the one that serves it.
+	markHasChanged := master.ForceFailed != (sw.Purpose == cluster.ForFailover)
+
 	switch {
 	case sw.ClusterUID != m.c.Data.Cluster.UID:
 		return "another master was elected in the meantime"
-	case targetElected && sw.Phase == cluster.Electing:
+	case targetElected && sw.Phase == cluster.Electing: // the switchover has elected it
 		return ""
 	case targetElected:
 		return sw.Why + "; then the old master failed, and the target was elected in a failover"
 	case sw.Master != master.UID || sw.Phase == cluster.Electing:
 		return "another master was elected in the meantime"
-	case !m.c.Data.Keepers[master.KeeperUID].Status.Healthy || master.ForceFailed != (sw.Purpose == cluster.ForFailover):
+	case keeperHasFailed || markHasChanged:
 		return "the old master failed in the meantime"
 	}
 	return ""
@@ -250,20 +261,7 @@ func (m *machine) prepare() Action {
 		return Continue
 	}
 	if m.keepersLate(sw.Timeout) {
-		if m.prepared() && m.awaitsConnections() {
-			return m.fail(sw.ID, fmt.Sprintf("the proxies or the standbys have not connected to keeper %s within %s (--timeout)",
-				m.target.KeeperUID, sw.Timeout))
-		}
-		if report := c.Master.Report; report != nil && report.Login.Error != "" {
-			return m.fail(sw.ID, fmt.Sprintf("the preparation took longer than %s (--timeout), "+
-				"and keeper %s can't log in at the master: %s", sw.Timeout, c.Master.KeeperUID, report.Login.Error))
-		}
-		lagging := "the target"
-		if sw.Purpose == cluster.ForDemotion {
-			lagging = "the other site and a standby"
-		}
-		return m.fail(sw.ID, fmt.Sprintf(
-			"the preparation (a checkpoint, and %s catching up) took longer than %s (--timeout)", lagging, sw.Timeout))
+		return m.fail(sw.ID, m.explainLatePreparation())
 	}
 
 	if !m.prepared() || m.awaitsConnections() {
@@ -274,6 +272,26 @@ func (m *machine) prepare() Action {
 		return Continue
 	}
 	return m.approachFence()
+}
+
+// explainLatePreparation returns what the preparation was waiting for when its timeout expired.
+func (m *machine) explainLatePreparation() string {
+	sw, master := m.sw, m.c.Master
+	if m.prepared() && m.awaitsConnections() {
+		return fmt.Sprintf("the proxies or the standbys have not connected to keeper %s within %s (--timeout)",
+			m.target.KeeperUID, sw.Timeout)
+	}
+	if report := master.Report; report != nil && report.Login.Error != "" {
+		return fmt.Sprintf("the preparation took longer than %s (--timeout), "+
+			"and keeper %s can't log in at the master: %s", sw.Timeout, master.KeeperUID, report.Login.Error)
+	}
+
+	lagging := "the target"
+	if sw.Purpose == cluster.ForDemotion {
+		lagging = "the other site and a standby"
+	}
+	return fmt.Sprintf(
+		"the preparation (a checkpoint, and %s catching up) took longer than %s (--timeout)", lagging, sw.Timeout)
 }
 
 // retarget ends the attempt. The request, the verdict or the upgrade stays, and starts another attempt.
@@ -304,7 +322,10 @@ func (m *machine) mayRetarget() bool {
 	if m.purpose == cluster.ForUpgrade {
 		return true
 	}
-	return !m.sw.Scheduled && !m.sw.Automatic && m.in.Records.Operation(cluster.OpSwitchover).Args.To == ""
+	if m.sw.Scheduled || m.sw.Automatic { // these have no request
+		return false
+	}
+	return m.in.Records.Operation(cluster.OpSwitchover).Args.To == ""
 }
 
 // targetLoss returns why waiting for the target is pointless, or "".
@@ -312,6 +333,8 @@ func (m *machine) targetLoss() string {
 	if m.target == nil {
 		return ""
 	}
+
+	// A target that only has to apply a new generation is awaited, unless another standby could take over at once.
 	mayConverge := m.sw.Phase == cluster.Preparing && onlyAwaitsConvergence(m.target)
 	replaceable := m.mayRetarget() && len(targets(m.c)) > 0
 	awaited := mayConverge && !replaceable
@@ -331,43 +354,48 @@ func (m *machine) targetLoss() string {
 // target looks healthy for a while, and would delay the master's shutdown.
 func (m *machine) prepared() bool {
 	master, target := m.c.Master, m.target
-	h := master.SwitchoverProgress(m.sw)
-	if master.Report == nil || h == nil || !h.Prepared {
+	progress := master.SwitchoverProgress(m.sw)
+	if master.Report == nil || progress == nil || !progress.Prepared {
 		return false
 	}
 	if target == nil {
 		return true
 	}
 
-	replayedCheckpoint := target.Report != nil && target.ReplayPosition >= h.Position
+	replayedCheckpoint := target.Report != nil && target.ReplayPosition >= progress.Position
 	return replayedCheckpoint && m.c.ReplayLagByOwnReport(target) <= maxCutoverLag && target.Eligible()
 }
 
 // awaitShutdown waits until the master's keeper reports the position of the shutdown checkpoint.
 func (m *machine) awaitShutdown() Action {
-	h := m.c.Master.SwitchoverProgress(m.sw)
+	master := m.c.Master
+	progress := master.SwitchoverProgress(m.sw)
+	hasResponded := progress != nil
+	isShuttingDown := hasResponded && master.Keeper.Info.Downtime != "" && master.Liveness.IsLive()
+
 	switch {
-	case h != nil && h.Failed != "":
-		return m.rollBack("the old master could not be shut down: " + h.Failed)
-	case h != nil && h.Stopped:
+	case hasResponded && progress.Failed != "":
+		return m.rollBack("the old master could not be shut down: " + progress.Failed)
+	case hasResponded && progress.Stopped:
 		stopped := *m.sw
-		stopped.Position = h.Position
+		stopped.Position = progress.Position
 		if m.isShutdownReplayed(stopped) {
 			return m.complete(stopped)
 		}
 		m.enter(stopped, cluster.Replaying)
-	case h != nil && m.c.Master.Keeper.Info.Downtime != "" && m.c.Master.Liveness.IsLive():
+	case isShuttingDown:
 		// There is no timeout here. Only the keeper sees whether the shutdown advances, and it reports a failure if the
 		// shutdown stalls.
 	case m.keepersLate(cluster.SwitchoverShutdownTimeout):
 		return m.rollBack(fmt.Sprintf("the old master did not shut down within %s", cluster.SwitchoverShutdownTimeout))
-	case m.keepersLate(responseTimeout) && m.purpose == cluster.ForFailover && h == nil:
+	case !hasResponded && m.purpose == cluster.ForFailover && m.keepersLate(responseTimeout):
 		return m.rollBack("the keeper of the failed master does not answer")
 	}
 	return Hold
 }
 
-// awaitReplay waits until the target has replayed the shutdown checkpoint (protocol.md W4).
+// awaitReplay waits until the target has replayed the shutdown checkpoint. That is the master's last record, so the
+// target then has every commit (protocol.md W4).
 func (m *machine) awaitReplay() Action {
 	switch {
 	case m.isShutdownReplayed(*m.sw):
@@ -378,20 +406,26 @@ func (m *machine) awaitReplay() Action {
 	return Hold
 }
 
-// isShutdownReplayed reports whether the target has replayed the old master's last record, and the old master's keeper
-// still reports that the master is down. Another process of that keeper, perhaps of 0.17, would have started the master
-// again.
+// isShutdownReplayed reports whether the old master is still down, and the target has replayed its last record.
 func (m *machine) isShutdownReplayed(sw cluster.Switchover) bool {
+	// The keeper must still report this shutdown. Another process of that keeper, perhaps of 0.17, would have started the
+	// master again.
 	master := m.c.Master
-	h := master.SwitchoverProgress(&sw)
-	stopped := h != nil && h.Stopped && h.Position == sw.Position
+	progress := master.SwitchoverProgress(&sw)
+	stopped := progress != nil && progress.Stopped && progress.Position == sw.Position
 	if !stopped || master.ReportedHealthy() {
 		return false
 	}
+
+	// If the cluster spec asks for synchronous replication, the master's own spec must have it too. Otherwise the target
+	// would count as eligible by the rules of asynchronous replication.
 	if m.c.Settings.SynchronousReplication && !m.c.Synchronous() {
 		return false
 	}
-	return m.target == nil || (m.target.ReplayPosition > sw.Position && m.target.Eligible())
+	if m.target == nil {
+		return true
+	}
+	return m.target.ReplayPosition > sw.Position && m.target.Eligible() // the record begins at sw.Position
 }
 
 // rollBack lets the old master serve again. A master that was failed on purpose is replaced by a
@@ -416,17 +450,23 @@ func (m *machine) fail(id, why string) Action {
 }
 
 // fence returns Fence, and gives the step its reason.
+//
+// Unlike a failover, a switchover doesn't wait for the proxies to confirm the fence, because a proxy that is not fenced
+// reaches nothing once the old master is down. The master's keeper starts a primary again only if the leader rolls back
+// or has lost its leadership, and in both cases this leader no longer elects the target (protocol.md S6, W1).
 func (m *machine) fence(sw *cluster.Switchover) Action {
 	m.step.Why = fmt.Sprintf("the master on keeper %s is stopped for %s; %s",
 		m.c.Master.KeeperUID, sw.Purpose, sw.Cause)
 	return Fence
 }
 
+// enter records sw in that phase.
 func (m *machine) enter(sw cluster.Switchover, phase cluster.SwitchoverPhase) {
 	sw.Phase = phase
 	m.step.Records.Switchover = &sw
 }
 
+// phaseExpired reports whether the current phase, or the pending request, was first observed more than timeout ago.
 func (m *machine) phaseExpired(timeout time.Duration) bool {
 	return m.c.Timer.Expired(m.c.Detector.State.Switchover.Since.Add(timeout))
 }

@@ -11,6 +11,12 @@ import (
 	"stolon/internal/sentinel/judge"
 )
 
+// The arguments of cluster.SwitchoverRefusals.Decisive. With force, it disregards the refusals that --force overrides.
+const (
+	withForce    = true
+	withoutForce = false
+)
+
 // Refusals returns the reasons against each switchover that could be requested now.
 func Refusals(c *election.Cluster) cluster.RefusalsByTarget {
 	c = c.AsReportedByMaster() // a request would wait for the standbys' next reports
@@ -68,17 +74,21 @@ func chooseTarget(
 	c *election.Cluster, master cluster.OperationTarget, args cluster.OperationArgs,
 ) (*election.Member, *cluster.SwitchoverRefusal) {
 	if master.ClusterUID != c.Data.Cluster.UID || master.DBUID != c.Master.UID {
-		return nil, permanent("the master has changed since the request; try again").Decisive(false)
+		return nil, permanent("the master has changed since the request; try again").Decisive(withoutForce)
 	}
-	if refusal := checkCluster(c).Decisive(true); refusal != nil {
+	if refusal := checkCluster(c).Decisive(withForce); refusal != nil {
 		return nil, refusal
 	}
 
 	target, refusals := checkTarget(c, args.To)
-	needsNoTarget := args.Upstream != nil && args.To == "" // a demotion
-	if needsNoTarget || (args.Stopping && refusals.Decisive(true) == nil) {
+	// A demotion promotes no standby, so it needs none unless the request names one. If the master is stopping anyway, a
+	// target that --force would accept is better than none.
+	needsNoTarget := args.Upstream != nil && args.To == ""
+	acceptsForcibleTarget := args.Stopping && refusals.Decisive(withForce) == nil
+	if needsNoTarget || acceptsForcibleTarget {
 		refusals = nil
 	}
+
 	refusal := slices.Concat(checkCluster(c), refusals).Decisive(args.Force)
 	if refusal != nil && args.To == "" && mayListStandbyWithSlots(c, target) {
 		refusal.Kind = cluster.RefusalTemporary
@@ -183,6 +193,7 @@ func checkCluster(c *election.Cluster) cluster.SwitchoverRefusals {
 				"use stolonctl failkeeper", master.KeeperUID)
 	}
 
+	// The value may have a unit, and is zero unless it has another digit than 0.
 	if delay := c.Settings.PGParameters["recovery_min_apply_delay"]; strings.ContainsAny(delay, "123456789") {
 		return permanent("recovery_min_apply_delay (%s) delays the replay, and all writes would wait for it; "+
 			"set it to 0 first", delay)
@@ -200,7 +211,8 @@ func slowProxy(c *election.Cluster) string {
 	for _, uid := range cluster.SortedKeys(d.State.Proxies) {
 		p := d.State.Proxies[uid]
 		slow := !p.Present || p.MayBeLegacy() || d.ProxySilent(p)
-		if slow && c.Timer.Now <= d.ProxyTimeoutDeadline(p) {
+		mayHaveClients := !c.Timer.Expired(d.ProxyTimeoutDeadline(p))
+		if slow && mayHaveClients {
 			return uid
 		}
 	}
@@ -214,7 +226,8 @@ func checkKeeper(c *election.Cluster, keeperUID string) cluster.SwitchoverRefusa
 	}
 
 	m := c.MemberOf(keeperUID)
-	switch needsSync := m != nil && c.Synchronous() && !m.InSync; {
+	needsSync := m != nil && c.Synchronous() && !m.InSync
+	switch {
 	case c.Data.Keepers[keeperUID] == nil:
 		return permanent("keeper %q doesn't exist; stolonctl status lists the keepers", keeperUID)
 	case m == nil:
