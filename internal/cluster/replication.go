@@ -55,6 +55,14 @@ func (s *PostgresState) ReplayPositionOf(standbyUID string, replayed wal.LSN) wa
 	return max(replayed, s.ReplayPositions[standbyUID])
 }
 
+// IsAheadOf reports whether the recorded status has a later timeline than the report, or a later position on the same.
+func (s DBStatus) IsAheadOf(report *PostgresState) bool {
+	if s.TimelineID != report.TimelineID {
+		return s.TimelineID > report.TimelineID
+	}
+	return s.XLogPos > report.XLogPos
+}
+
 // Follows reports whether the DB's spec names the other DB as its upstream.
 func (db *DB) Follows(upstreamUID string) bool {
 	return db.Spec.FollowConfig != nil && db.Spec.FollowConfig.DBUID == upstreamUID

@@ -299,22 +299,14 @@ func (o *observer) observeReplay(obs *DBObservation, db *cluster.DB) {
 		obs.Replay = obs.Replay.update(obs.LastHealthy, stored)
 		return
 	}
-	if obs.LastHealthy != nil && hasLaterPosition(db, obs.LastHealthy) {
+
+	// This sentinel may have missed reports that another leader has recorded, and must then drop its own last one. If that
+	// were from before the DB's promotion, none of the standbys would seem to be on the DB's timeline, and no DB could be
+	// elected.
+	if obs.LastHealthy != nil && db.Status.IsAheadOf(obs.LastHealthy) {
 		obs.LastHealthy = nil
 	}
 	obs.Replay = obs.Replay.update(nil, stored)
-}
-
-// hasLaterPosition reports whether the cluster data has a later position of the DB than the report.
-//
-// That happens if this sentinel has missed reports that another leader has recorded. Its own last report must then be
-// dropped. If that were from before the DB's promotion, none of the standbys would seem to be on the DB's timeline, and
-// no DB could be elected.
-func hasLaterPosition(db *cluster.DB, report *cluster.PostgresState) bool {
-	return cmp.Or(
-		cmp.Compare(db.Status.TimelineID, report.TimelineID),
-		cmp.Compare(db.Status.XLogPos, report.XLogPos),
-	) > 0
 }
 
 // observeProxies observes every proxy that may have clients, because a fence must wait for all of them: those that have

@@ -23,8 +23,10 @@ func liveKeepers(d *draft) []cluster.KeeperInfo {
 	return infos
 }
 
-// storeContradicted reports whether a keeper runs a primary that was elected after the cluster data was written, which
-// means that the store was restored from a backup or swapped. Acting on such cluster data would stop the real master
+// storeContradicted reports whether a keeper runs a primary that was elected after the cluster data was written, and
+// adds that to what the pass waits for.
+//
+// It means that the store was restored from a backup or swapped. Acting on such cluster data would stop the real master
 // and elect a DB with older data.
 func storeContradicted(d *draft) bool {
 	master := d.data.Master()
@@ -46,6 +48,8 @@ func storeContradicted(d *draft) bool {
 	return false
 }
 
+// isNewerPrimary reports whether the report shows a primary of the master's system that is newer than the stored
+// cluster data. For a DB that the store knows, a later generation shows that. For any other, a later timeline does.
 func isNewerPrimary(report *cluster.PostgresState, master *cluster.DB, stored *cluster.ClusterData) bool {
 	isOtherPrimary := report.Healthy && report.Primary && report.UID != master.UID
 	if !isOtherPrimary || report.SystemID != master.Status.SystemID {
@@ -70,30 +74,17 @@ func freeze(d *draft) Decision {
 	fence(d, why)
 	setChangeTimes(d.data, d.in.Data, d.timer.Wall)
 
-	decision.Data, decision.Records = d.data, d.in.Records.Clone()
+	decision.Data = d.data
+	decision.Records = d.in.Records.Clone()
 	decision.Events = []event.Event{{Code: event.ProxiesFenced, Why: why}}
 	return decision
 }
 
-// hasForeignData reports whether a keeper holds data that prevents the initialization, because no operator has allowed
-// that data to be discarded. The store may have been wiped.
-//
-// With initMode "new", any data counts. A spec that restores or adopts data is meant to replace or use another
-// cluster's data, so then only the data of this cluster counts, which has been in use. For a restore, data in a pod
-// counts too (protocol.md K30).
+// hasForeignData reports whether a keeper holds data that prevents the initialization, and adds that to what the pass
+// waits for.
 func hasForeignData(d *draft, mode cluster.InitMode) bool {
-	clusterUID := d.data.Cluster.UID
 	holders := slices.DeleteFunc(liveKeepers(d), func(info cluster.KeeperInfo) bool {
-		f := info.Foreign
-		if f == nil {
-			return true
-		}
-		needsPermission := mode == cluster.InitNew || (mode == cluster.InitPITR && f.InPod)
-		if !needsPermission && f.ClusterUID != clusterUID {
-			return true
-		}
-		data := cluster.DataIdentity{KeeperUID: info.UID, ClusterUID: f.ClusterUID, SystemID: f.SystemID}
-		return d.in.Init.AllowsDiscard(clusterUID, data)
+		return !preventsInitialization(d, info, mode)
 	})
 	if len(holders) == 0 {
 		return false
@@ -110,6 +101,27 @@ func hasForeignData(d *draft, mode cluster.InitMode) bool {
 			"that of keeper %s looks newest, on timeline %d",
 		strings.Join(names, " "), newest.UID, newest.Foreign.TimelineID)})
 	return true
+}
+
+// preventsInitialization reports whether the keeper has data that a new cluster would replace, and that no operator has
+// allowed to be discarded. The cluster may only seem new because the store was wiped (protocol.md K30).
+//
+// With initMode "new", any data counts. A spec that restores or adopts data is meant to replace or use another
+// cluster's data, so then only the data of this cluster counts, which has been in use. For a restore, data in a pod
+// counts too, because the sentinels there keep their initial spec, and would repeat the restore after a loss of the
+// cluster data.
+func preventsInitialization(d *draft, info cluster.KeeperInfo, mode cluster.InitMode) bool {
+	foreign, clusterUID := info.Foreign, d.data.Cluster.UID
+	if foreign == nil {
+		return false
+	}
+
+	anyDataCounts := mode == cluster.InitNew || (mode == cluster.InitPITR && foreign.InPod)
+	if !anyDataCounts && foreign.ClusterUID != clusterUID {
+		return false
+	}
+	data := cluster.DataIdentity{KeeperUID: info.UID, ClusterUID: foreign.ClusterUID, SystemID: foreign.SystemID}
+	return !d.in.Init.AllowsDiscard(clusterUID, data)
 }
 
 // keepRoleOfData returns what to do first if adopting the newest data with the spec's role would promote or demote it.

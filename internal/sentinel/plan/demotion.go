@@ -7,7 +7,7 @@ import (
 )
 
 // demote turns the cluster, whose master has shut down, into a standby cluster with the same master (protocol.md W5).
-// The proxies are routed to the master again when it runs in recovery (S12).
+// The proxies stay fenced, and a later pass routes them to the master when it runs in recovery (S12).
 func demote(d *draft, step switchover.Step) {
 	d.data.Demote(step.Upstream, step.Token)
 	*d.settings = d.data.Cluster.Spec.Settings()

@@ -11,18 +11,23 @@ import (
 
 // draft is a Decision under construction. The steps of a pass edit it in turn.
 type draft struct {
-	in Input // as read from the store; never modified
-	// data and records begin as copies of those in the input.
+	// in is the store as it was read. It is never modified, so a step can compare the draft with it.
+	in Input
+	// data and records begin as copies of those in the input. data has a Proxy and no nil entries, and each of its DBs has
+	// a spec and a keeper. A step changes the spec of a DB freely, and finish then increases its generation.
 	data    *cluster.ClusterData
 	records cluster.Records
-	wal     walProgress
-	// elected is the record of an election in this pass, or nil.
+	// wal becomes records.Replayed if the pass writes anything.
+	wal walProgress
+	// elected is the record of an election in this pass, or nil. finish completes it, and moves it to records.
 	elected *cluster.ElectionRecord
 	// irreplaceable is true if the master has failed, and there is no candidate.
 	irreplaceable bool
-	out           Decision
+	// out collects the events. Only finish sets its other fields.
+	out Decision
 
-	// detector evaluates the draft's data. settings and timer are those of the detector.
+	// detector evaluates the draft's data. settings and timer are those of the detector, so a step that changes the
+	// cluster spec must assign to *settings.
 	detector *detector.Detector
 	settings *cluster.Settings
 	timer    detector.Timer
@@ -55,7 +60,8 @@ func newDraft(in Input, state detector.State) *draft {
 	return d
 }
 
-// members returns a snapshot of the DBs in the draft's current state. There must be a master.
+// members returns a snapshot of the DBs in the draft's current state. There must be a master. A step that adds or
+// removes a DB, or changes the master, makes the snapshot stale.
 func (d *draft) members() *election.Cluster {
 	return election.New(election.Input{
 		Detector: d.detector,
@@ -82,8 +88,9 @@ func dbEvent(code event.Code, db *cluster.DB, why string) event.Event {
 	return event.Event{Code: code, DB: db.UID, Keeper: db.Spec.KeeperUID, Why: why}
 }
 
-// restoreSpecFields restores the fields of the cluster spec that a program of 0.17 has dropped, and
-// records their current values.
+// restoreSpecFields restores the fields of the cluster spec that a program of 0.17 has dropped, and records their
+// current values. Such a program omits the fields that it doesn't know whenever it writes the cluster data, so they are
+// also kept in a record that it never writes.
 func restoreSpecFields(d *draft) {
 	stored := d.records.SpecExtensions
 	if restored := d.data.Cluster.RestoreExtensions(stored); len(restored) > 0 {

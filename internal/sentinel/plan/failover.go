@@ -12,9 +12,9 @@ import (
 	"stolon/internal/sentinel/syncrep"
 )
 
-// failOver takes the next step to replace a failed master: fence the proxies, wait until all are
-// fenced, elect. The order is the same for every failure, because even a backend of a dead master may
-// still acknowledge a commit (protocol.md S2).
+// failOver takes the next step to replace a failed master. One pass fences the proxies, further passes wait until all
+// are fenced, and a last one elects the successor. The order is the same for every failure, because even a backend of a
+// dead master may still acknowledge a commit (protocol.md S2).
 func failOver(d *draft, j *judge.Judge, verdict judge.Verdict) {
 	c := j.Cluster
 	master, why := c.Master, string(verdict.Failure)
@@ -61,15 +61,18 @@ func recordCooldowns(d *draft, cause cluster.CooldownCause) {
 	status.Cooldowns[cause] = d.timer.Wall.Add(cluster.Cooldown)
 }
 
-// restoreRoute ends a fence that no election can follow, if PostgreSQL may still serve (protocol.md F2).
+// restoreRoute ends a fence that no election can follow, if only the master's keeper is silent. All keepers may be
+// frozen while PostgreSQL still serves, and the fence would then be the only cause of the outage (protocol.md F2).
 func restoreRoute(d *draft, c *election.Cluster) {
+	wasFencedForFailover := c.Fenced() && wasLastRouted(d)
 	onlySilent := c.Detector.Diagnose(c.Master.DB) == detector.KeeperSilent && !c.MasterLostCommits()
-	if c.Fenced() && wasLastRouted(d) && onlySilent && c.MasterReportedServing() {
+	if wasFencedForFailover && onlySilent && c.MasterReportedServing() {
 		endFence(d, c.Master)
 		d.emit(c.Master.Event(event.ProxiesRouted, "no standby can replace it"))
 	}
 }
 
+// reportNoCandidates reports why the failed master can't be replaced, and what an operator can do.
 func reportNoCandidates(d *draft, c *election.Cluster, why string) {
 	if election.AwaitsCatchUp(c) {
 		d.wait(c.Master.Notice(event.Info, "waiting for a standby to catch up with the failed master", why))
@@ -83,7 +86,8 @@ func reportNoCandidates(d *draft, c *election.Cluster, why string) {
 	d.wait(problem)
 }
 
-// elect makes winner the master. c is stale afterwards.
+// elect makes winner the master, and gives it its followers and its first synchronous standbys in the same write. c is
+// stale afterwards.
 func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 	old, clusterUID := c.Master, d.data.Cluster.UID
 	elected := winner.Event(event.MasterElected, fmt.Sprintf(
@@ -123,10 +127,12 @@ func elect(d *draft, c *election.Cluster, winner *election.Member, why string) {
 	preparePromotion(d, c, record, followers)
 }
 
-// firstFollowers returns the standbys that follow a newly elected master at once. A standby that is ahead of the master
-// follows only if the master's keeper fetches the missing WAL before the promotion (protocol.md K17). Otherwise that
-// standby waits until the master has a new timeline to compare with, because under a keeper of 0.17 the standby would
-// confirm commits that it doesn't have (K5); see ProcessStandbyReplyMessage in walsender.c.
+// firstFollowers returns the standbys that follow a newly elected master at once.
+//
+// A standby may be ahead of the elected one, for example because it can't be master. It follows only if the master's
+// keeper fetches the missing WAL before the promotion (protocol.md K17). A keeper of 0.17 doesn't, and the standby
+// would then confirm commits that it doesn't have, because PostgreSQL compares only positions (K5); see
+// ProcessStandbyReplyMessage in walsender.c. So that standby waits until the master has a new timeline to compare with.
 func firstFollowers(c *election.Cluster) []*election.Member {
 	master := c.Master
 	fetchesWAL := master.DB.Spec.Role == cluster.RoleMaster && !master.MayBeLegacy

@@ -22,8 +22,9 @@ func endFence(d *draft, master *election.Member) {
 	bumpRoute(d)
 }
 
-// bumpRoute gives the route a generation that no proxy has applied. After a restore of older cluster
-// data, proxies may be ahead of the store (protocol.md S4).
+// bumpRoute gives the route a generation that no proxy has applied. A proxy confirms a fence by publishing its
+// generation. After a restore of older cluster data, proxies may be ahead of the store, and would seem to have
+// confirmed a fence that they have never seen (protocol.md S4).
 func bumpRoute(d *draft) {
 	proxy := d.data.Proxy
 	for _, p := range d.detector.State.Proxies {
@@ -55,17 +56,18 @@ func unfencedProxies(c *election.Cluster) []string {
 	proxies := c.Detector.State.Proxies
 	for _, uid := range cluster.SortedKeys(proxies) {
 		p := proxies[uid]
-		acknowledged := p.Present && p.Info.Generation == c.Data.Proxy.Generation
-		if !acknowledged && !isHarmless(c, p) && !c.Timer.Expired(c.Detector.FenceDeadline(p)) {
+		confirmed := p.Present && p.Info.Generation == c.Data.Proxy.Generation
+		leaseHasExpired := c.Timer.Expired(c.Detector.FenceDeadline(p))
+		if !confirmed && !leaseHasExpired && !wasFencedAtElection(c, p) {
 			uids = append(uids, uid)
 		}
 	}
 	return uids
 }
 
-// isHarmless reports whether the proxy can't reach an old primary, whatever it does.
-func isHarmless(c *election.Cluster, p detector.ProxyObservation) bool {
-	// The proxy was fenced at the last election, under the same route. Only a proxy of 0.17 can return to an older route.
+// wasFencedAtElection reports whether the last election has recorded the proxy as fenced, and the route has not changed
+// since. That record doesn't count for a proxy of 0.17, which can return to an older route.
+func wasFencedAtElection(c *election.Cluster, p detector.ProxyObservation) bool {
 	return electedUnderCurrentRoute(c) && c.Record.AllFenced && !p.MayBeLegacy()
 }
 
@@ -84,11 +86,14 @@ func wasLastRouted(d *draft) bool {
 	return d.in.LastRoute != nil && *d.in.LastRoute == routeRecord(d.data)
 }
 
+// electedUnderCurrentRoute reports whether the route has not changed since the master's election. If so, c.Record is
+// not nil.
 func electedUnderCurrentRoute(c *election.Cluster) bool {
 	return c.Record != nil && c.Record.Route == c.Data.Proxy.Generation
 }
 
-// updateLastRoute records the routed master together with the fence, until there is a route again.
+// updateLastRoute records, in the write of a fence, which master clients were routed to. The record stays until there
+// is a route again, so that a later leader can evaluate wasLastRouted too.
 func updateLastRoute(d *draft) {
 	master := d.data.Master()
 	switch {
@@ -100,6 +105,7 @@ func updateLastRoute(d *draft) {
 	}
 }
 
+// routeRecord returns the LastRoute that matches the master and the route of cd.
 func routeRecord(cd *cluster.ClusterData) cluster.LastRoute {
 	master := cd.Master()
 	return cluster.LastRoute{

@@ -28,7 +28,8 @@ func finish(d *draft) Decision {
 	if mustWrite(d) {
 		updateReplayedRecord(d)
 		setChangeTimes(d.data, d.in.Data, d.timer.Wall)
-		d.out.Data, d.out.Records = d.data, d.records
+		d.out.Data = d.data
+		d.out.Records = d.records
 	}
 	d.out.Wake = nextWake(d)
 	return d.out
@@ -36,7 +37,8 @@ func finish(d *draft) Decision {
 
 // copySettings copies the cluster's settings to the spec of each DB.
 func copySettings(d *draft) {
-	// The input has the DBs that the rollback of an upgrade has replaced in the draft.
+	// The rollback of an upgrade replaces all DBs in the draft, so only the input still shows whether they have used
+	// pgIdent.
 	hadIdent := hasUsedPGIdent(d.in.Data)
 
 	for _, db := range d.data.DBs {
@@ -87,7 +89,7 @@ func bumpGenerations(d *draft) {
 	for uid, db := range d.data.DBs {
 		stored := d.in.Data.DBs[uid]
 		if stored == nil || db.Generation != stored.Generation {
-			continue
+			continue // the DB is new, or a step has already given it a new generation
 		}
 
 		elected := d.elected != nil && d.elected.DB == uid
@@ -107,7 +109,9 @@ func dropObsoleteMarks(d *draft) {
 	})
 }
 
-// updateElectionRecord keeps the record of the last election for as long as it is true (protocol.md S11).
+// updateElectionRecord keeps the record of the last election for as long as it is true. The record says that every
+// commit of the master has waited for the standbys in it, so it ends with the first change of the master's list
+// (protocol.md S11).
 func updateElectionRecord(d *draft) {
 	current := d.elected
 	if current == nil {
@@ -116,7 +120,10 @@ func updateElectionRecord(d *draft) {
 	d.records.Election = nil
 
 	master := d.data.Master()
-	if current == nil || master == nil || !cluster.SameSet(current.SynchronousStandbys, master.Spec.SynchronousStandbys) {
+	if current == nil || master == nil {
+		return
+	}
+	if !cluster.SameSet(current.SynchronousStandbys, master.Spec.SynchronousStandbys) {
 		return
 	}
 
@@ -128,7 +135,8 @@ func updateElectionRecord(d *draft) {
 	// If another WAL client may have confirmed commits in a standby's name, the record would mislead a
 	// leader that has no report of the master.
 	report := d.detector.State.Report(master)
-	if next.Routed && report != nil && len(cluster.Intersect(next.SynchronousStandbys, report.UnverifiedStandbys)) > 0 {
+	hasUnverified := report != nil && len(cluster.Intersect(next.SynchronousStandbys, report.UnverifiedStandbys)) > 0
+	if next.Routed && hasUnverified {
 		return
 	}
 
@@ -147,7 +155,9 @@ func mustWrite(d *draft) bool {
 	switch {
 	case d.wal.urgent, !d.records.Equal(d.in.Records):
 		return true
-	case d.in.NewLeader && len(d.data.DBs) > 0, healthyTimesStale(d), positionsStale(d):
+	case d.in.NewLeader && len(d.data.DBs) > 0: // the stored positions and times may be old
+		return true
+	case healthyTimesStale(d), positionsStale(d):
 		return true
 	}
 	return !equalJSON(withoutVolatile(d.data), withoutVolatile(d.in.Data))
@@ -168,6 +178,7 @@ func healthyTimesStale(d *draft) bool {
 // positionsStale reports whether the stored positions are too old for the next leader, for tools, or for a
 // sentinel of 0.17, which compares them as if they were from the same moment.
 func positionsStale(d *draft) bool {
+	// The age is negative if the last writer's wall clock is ahead, and then proves nothing.
 	if age := d.timer.Wall.Sub(d.in.Data.ChangeTime); age >= 0 && age < d.settings.SleepInterval.Duration {
 		return false
 	}
@@ -195,11 +206,13 @@ func withoutVolatile(cd *cluster.ClusterData) *cluster.ClusterData {
 	for uid, keeper := range cd.Keepers {
 		if keeper != nil {
 			k := *keeper
-			k.ChangeTime, k.Status.LastHealthyTime = time.Time{}, time.Time{}
+			k.ChangeTime = time.Time{}
+			k.Status.LastHealthyTime = time.Time{}
 			// A keeper's death is written with the decision that it causes. A graceful shutdown needs a write of its own,
 			// because the keeper's info may expire before any decision is due.
 			if k.Status.Ended != cluster.Stopped {
-				k.Status.Ended, k.Status.DiedAfter = "", ""
+				k.Status.Ended = ""
+				k.Status.DiedAfter = ""
 			}
 			stable.Keepers[uid] = &k
 		}
@@ -210,7 +223,8 @@ func withoutVolatile(cd *cluster.ClusterData) *cluster.ClusterData {
 		if original != nil {
 			db := *original
 			db.ChangeTime = time.Time{}
-			db.Status.XLogPos, db.Status.OlderWalFile = 0, ""
+			db.Status.XLogPos = 0
+			db.Status.OlderWalFile = ""
 			stable.DBs[uid] = &db
 		}
 	}

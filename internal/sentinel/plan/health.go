@@ -23,7 +23,8 @@ func recordKeepers(d *draft) {
 	}
 
 	for _, uid := range cluster.SortedKeys(d.detector.State.Keepers) {
-		// A keeper that was removed after it had stopped or died must stay removed.
+		// The info of a keeper outlasts its process. So only a keeper that is seen alive is registered, and one that was
+		// removed after it had stopped or died stays removed.
 		if d.data.Keepers[uid] != nil || d.detector.Keeper(uid) != detector.Alive {
 			continue
 		}
@@ -42,6 +43,7 @@ func recordKeepers(d *draft) {
 	}
 }
 
+// recordKeeper records the keeper's process, its health, and how it has ended.
 func recordKeeper(d *draft, k *cluster.Keeper) {
 	status, observed := &k.Status, d.detector.State.Keepers[k.UID]
 	if observed.HeartbeatSeen {
@@ -69,9 +71,11 @@ func recordKeeper(d *draft, k *cluster.Keeper) {
 	case verdict == detector.Dead:
 		status.Ended = cmp.Or(status.Ended, cluster.Died)
 	case observed.Info.Stopping:
-		status.Ended, status.DiedAfter = cluster.Stopped, ""
+		status.Ended = cluster.Stopped
+		status.DiedAfter = ""
 	case observed.HeartbeatSeen:
-		status.Ended, status.DiedAfter = "", ""
+		status.Ended = ""
+		status.DiedAfter = ""
 	}
 
 	if status.LastHealthyTime.IsZero() || (healthy && observed.HeartbeatSeen) {
@@ -86,6 +90,7 @@ func recordDBs(d *draft) {
 	}
 }
 
+// recordDB records the DB's last report, its position and its health.
 func recordDB(d *draft, db *cluster.DB) {
 	state := &d.detector.State
 	if report := state.Report(db); report != nil && state.Keepers[db.Spec.KeeperUID].HeartbeatSeen {
@@ -106,12 +111,13 @@ func recordDB(d *draft, db *cluster.DB) {
 	}
 }
 
-// recordReport records the DB's address and generation.
+// recordReport records the DB's address and generation, and withdraws what the report disproves about its standbys.
 func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 	status := &db.Status
 	if report.Generation > db.Generation {
-		// The store was restored, and the master may have waited for other standbys since. So neither
-		// the standbys in sync (protocol.md S8) nor the record of its election (S11) prove anything.
+		// The keeper has applied a generation that the store doesn't have, so the store was restored. The master may have
+		// waited for other standbys in that generation. Neither the standbys in sync (protocol.md S8) nor the record of its
+		// election (S11) prove anything then.
 		d.emit(dbEvent(event.GenerationAheadOfStore, db, fmt.Sprintf(
 			"generation %d reported, %d stored: was the store restored from a backup?", report.Generation, db.Generation)))
 		db.Generation = report.Generation + 1
@@ -129,19 +135,22 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 			"another WAL client has confirmed commits in the names of "+strings.Join(keeperUIDs(d, unverified), ", ")))
 	}
 
-	status.ListenAddress, status.Port = report.ListenAddress, report.Port
+	status.ListenAddress = report.ListenAddress
+	status.Port = report.Port
 	status.CurrentGeneration = report.Generation
 }
 
-// isBehindItsElection reports whether the DB is an elected standby that reports less WAL than is recorded. The recorded
-// position must stay, because the keeper must not promote the DB before that position (protocol.md K22).
+// isBehindItsElection reports whether the DB is elected but not promoted yet, and reports less WAL than is recorded.
+//
+// The recorded position is the one for which the DB was elected. Its keeper reads it, and doesn't promote the DB before
+// replay has reached it. So a lower position must not replace it (protocol.md K22).
 func isBehindItsElection(d *draft, db *cluster.DB, report *cluster.PostgresState) bool {
 	isElected := db.UID == d.data.Cluster.Status.Master && db.Spec.Role == cluster.RoleMaster
 	mayBeLegacy := d.detector.State.Keepers[db.Spec.KeeperUID].MayBeLegacy() // 0.17 never reports a primary
 	if !isElected || mayBeLegacy || report.Primary {
 		return false
 	}
-	return cmp.Or(cmp.Compare(report.TimelineID, db.Status.TimelineID), cmp.Compare(report.XLogPos, db.Status.XLogPos)) < 0
+	return db.Status.IsAheadOf(report)
 }
 
 func recordPosition(status *cluster.DBStatus, report *cluster.PostgresState) {
@@ -157,7 +166,8 @@ func recordPosition(status *cluster.DBStatus, report *cluster.PostgresState) {
 // recordMasterDeath records the keeper of a suspected master as dead until its next heartbeat, so that the keeper gets
 // no new DB. This is done only at the election, because until then a refutation must leave the master healthy.
 func recordMasterDeath(d *draft, master *election.Member) {
-	if !d.detector.Suspected(master.DB) || master.Keeper.HeartbeatAt > d.detector.State.Suspicion.ConfirmedAt {
+	hasReportedSince := master.Keeper.HeartbeatAt > d.detector.State.Suspicion.ConfirmedAt
+	if !d.detector.Suspected(master.DB) || hasReportedSince {
 		return
 	}
 	master.DB.Status.Healthy = false
@@ -174,13 +184,19 @@ func recordMasterDeath(d *draft, master *election.Member) {
 	status.DiedAfter = master.Keeper.Info.InfoUID
 }
 
-// clearForceFail removes the marks of "stolonctl failkeeper", which last for one pass. Replacing a
-// master takes several passes. So the mark of failedMaster, which may be nil, stays until the election
-// is done or has proved impossible.
-func clearForceFail(d *draft, failedMaster *cluster.DB) {
-	replacing := failedMaster != nil && failedMaster == d.data.Master() && !d.irreplaceable
+// clearForceFail removes the marks of "stolonctl failkeeper", which normally last for one pass.
+func clearForceFail(d *draft) {
+	for _, k := range d.data.Keepers {
+		k.Status.ForceFail = false
+	}
+}
+
+// clearForceFailExceptOf is clearForceFail for a pass that works on replacing oldMaster. That takes several passes, so
+// the mark of its keeper stays until the election is done or has proved impossible.
+func clearForceFailExceptOf(d *draft, oldMaster *cluster.DB) {
+	isBeingReplaced := oldMaster != nil && oldMaster == d.data.Master() && !d.irreplaceable
 	for uid, k := range d.data.Keepers {
-		if !replacing || uid != failedMaster.Spec.KeeperUID {
+		if !isBeingReplaced || uid != oldMaster.Spec.KeeperUID {
 			k.Status.ForceFail = false
 		}
 	}

@@ -102,7 +102,7 @@ func TestForceFailMarkLastsUntilTheElection(t *testing.T) {
 	stays := func(keeper string, irreplaceable bool) func(*draft) bool {
 		return func(d *draft) bool {
 			d.irreplaceable = irreplaceable
-			clearForceFail(d, d.data.DBs["m"])
+			clearForceFailExceptOf(d, d.data.DBs["m"])
 			return d.data.Keepers[keeper].Status.ForceFail
 		}
 	}

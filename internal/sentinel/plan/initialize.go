@@ -8,7 +8,7 @@ import (
 
 // initialize chooses the initial master, and waits until it has its data.
 func initialize(d *draft) {
-	clearForceFail(d, nil)
+	clearForceFail(d)
 
 	status, master := &d.data.Cluster.Status, d.data.Master()
 	switch {
@@ -28,11 +28,14 @@ func initialize(d *draft) {
 	}
 }
 
+// awaitInitialMaster ends the initialization once the master runs with its data.
 func awaitInitialMaster(d *draft, master *cluster.DB) {
 	report := d.detector.State.Report(master)
-	running := report != nil && report.Healthy
-	if !running || !detector.Converged(master) || !master.Status.Healthy {
-		if master.Spec.InitMode != cluster.InitNew && !d.keeperOf(master).Status.Healthy {
+	isReady := report != nil && report.Healthy && detector.Converged(master) && master.Status.Healthy
+	if !isReady {
+		// A new database is created on another keeper after initTimeout. A restore and an adoption have no timeout.
+		needsThisKeeper := master.Spec.InitMode != cluster.InitNew
+		if needsThisKeeper && !d.keeperOf(master).Status.Healthy {
 			waitForKeeper(d, master.Spec.KeeperUID, "its keeper is unreachable, and no other keeper can replace it")
 		} else {
 			d.wait(event.Event{Level: event.Debug, Message: "waiting for the initial master to initialize", DB: master.UID})
@@ -58,6 +61,7 @@ func waitForKeeper(d *draft, keeper, why string) {
 	}})
 }
 
+// chooseInitialMaster creates the cluster's first DB, unless that could destroy data or no keeper is available.
 func chooseInitialMaster(d *draft) {
 	if len(d.data.DBs) > 0 {
 		// Valid cluster data has no DBs before the initial master is chosen. An initdb could destroy the data of these DBs.

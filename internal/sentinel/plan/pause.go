@@ -21,7 +21,9 @@ func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) str
 	if v.Operation(cluster.OpSwitchover) != nil {
 		return "a switchover is in progress; wait for its end"
 	}
-	if u := v.Data.Upgrade(); u != nil && (u.HoldsMaster() || !u.In(cluster.UpgradeServed, cluster.UpgradeFinishing)) {
+	u := v.Data.Upgrade()
+	newVersionServes := u.In(cluster.UpgradeServed, cluster.UpgradeFinishing) && !u.HoldsMaster()
+	if u != nil && !newVersionServes {
 		return "an upgrade is in progress; wait until the new version serves clients"
 	}
 
@@ -40,13 +42,16 @@ func PauseRefusal(v cluster.View, sentinels map[string]cluster.SentinelInfo) str
 	return ""
 }
 
-// reconcilePaused is reconcile for a paused cluster. No DB is elected, added or removed, and none changes
-// its role. Commits and clients stay protected: a route to another DB than the master is fenced, the
+// reconcilePaused is reconcile for a paused cluster.
+//
+// An operator pauses the cluster to work on its instances by hand, so no DB is elected, added or removed, and none
+// changes its role. But a pause never removes a protection: a route to another DB than the master is fenced, the
 // synchronous standbys are maintained, and losses of WAL are recorded (protocol.md S18).
 func reconcilePaused(d *draft) {
 	pause := d.in.Pause
 	if pause.Expired(d.timer.Wall) {
-		// The pass ends here, because timeouts start again at the end of a pause.
+		// The timeouts start again when the detector observes the end of the pause. Until then they may have expired, so this
+		// pass decides nothing else.
 		d.data.ResetMasterHealth()
 		d.records.Pause = nil
 		until := pause.Until.UTC().Format(time.DateTime)

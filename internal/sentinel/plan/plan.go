@@ -73,7 +73,7 @@ func Urgent(v cluster.View, d Decision) bool {
 
 	before, after := v.Data.Master(), d.Data.Master()
 	switch {
-	case before.UID != after.UID, v.Data.RoutedDB() != d.Data.RoutedDB():
+	case before.UID != after.UID, v.Data.RoutedDB() != d.Data.RoutedDB(): // an election, a fence or its end
 		return true
 	case v.Data.IsFenced() && !equalJSON(v.Switchover, d.Records.Switchover):
 		return true
@@ -142,17 +142,19 @@ func reconcile(d *draft) {
 	j, verdict := assess(d)
 	c := j.Cluster
 	if advanceSwitchover(d, j, verdict) {
-		clearForceFail(d, c.Master.DB)
+		clearForceFailExceptOf(d, c.Master.DB)
 		return
 	}
 
 	if verdict.Failure != "" {
-		wasRouted := c.Routed() // one write changes the route only once
+		wasRouted := c.Routed()
 		failOver(d, j, verdict)
+		// If the failover has to wait, PostgreSQL may still serve, and a new proxy must be enabled. That is left to the next
+		// pass if this one has restored the route, because one write changes the route only once.
 		if wasRouted && d.data.IsMasterRouted() {
-			updateEnabledProxies(d) // PostgreSQL may still serve, also the clients of a new proxy
+			updateEnabledProxies(d)
 		}
-		clearForceFail(d, c.Master.DB)
+		clearForceFailExceptOf(d, c.Master.DB)
 		return
 	}
 
@@ -160,7 +162,7 @@ func reconcile(d *draft) {
 		d.wait(c.Master.Notice(event.Warning, string(verdict.WhyTolerated), string(verdict.Tolerated)))
 	}
 	maintain(d, c)
-	clearForceFail(d, nil)
+	clearForceFail(d)
 }
 
 // assess records the WAL positions, judges the master, and reports the problems that no step resolves.

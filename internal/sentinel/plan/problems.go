@@ -22,8 +22,8 @@ func reportRefusals(d *draft) {
 }
 
 // reportProxyProblems reports the silent proxies for which a failover would wait, or a switchover would be refused.
+// Silence need not be a fault, because a proxy of 0.17 also falls silent when it is stopped normally.
 func reportProxyProblems(d *draft) {
-	// A proxy of 0.17 also falls silent when it is stopped normally.
 	proxies := d.detector.State.Proxies
 	for _, uid := range cluster.SortedKeys(proxies) {
 		p := proxies[uid]
@@ -31,7 +31,7 @@ func reportProxyProblems(d *draft) {
 		if p.Info.IsLegacy() {
 			until = p.RetainUntil() // each change of the route would postpone ProxyTimeoutDeadline
 		}
-		if d.timer.Now > until || !d.detector.ProxySilent(p) {
+		if d.timer.Expired(until) || !d.detector.ProxySilent(p) {
 			continue
 		}
 
@@ -56,11 +56,13 @@ func reportBlockedWrites(d *draft) {
 	}
 
 	var why string
-	switch standbys, required := len(d.data.DBs)-1, int(d.settings.MinSynchronousStandbys); {
+	standbys, required := len(d.data.DBs)-1, int(d.settings.MinSynchronousStandbys)
+	waitsForPlaceholder := len(master.Spec.ExternalSynchronousStandbys) > 0
+	switch {
 	case len(missing) > 0:
 		why = fmt.Sprintf("the master sends nothing to the standby of %s; "+
 			"writes continue when it is back, or when another standby has taken its place", strings.Join(missing, ", "))
-	case len(master.Spec.ExternalSynchronousStandbys) > 0 && standbys < required:
+	case waitsForPlaceholder && standbys < required:
 		why = fmt.Sprintf("minSynchronousStandbys is %d, and there are %d standbys: start another keeper", required, standbys)
 	default:
 		return

@@ -20,8 +20,11 @@ func pendingReinit(d *draft) *cluster.Operation {
 	return op
 }
 
-// reinit serves "stolonctl reinit". It waits until no commit waits for the standby, and another standby could take over
-// from the master. Then one write replaces the standby by a new DB that must take a base backup (protocol.md S19).
+// reinit serves "stolonctl reinit", which replaces a standby's data by a base backup.
+//
+// If the master died during that backup, the standby could not be elected. So reinit waits until no commit waits for
+// the standby, and another standby could take over from the master. Then one write replaces the standby by a new DB
+// that must take a base backup (protocol.md S19).
 func reinit(d *draft, c *election.Cluster) {
 	request := pendingReinit(d)
 	m := c.MemberOf(request.Target.KeeperUID)
@@ -29,7 +32,10 @@ func reinit(d *draft, c *election.Cluster) {
 		refuseReinit(d, why)
 		return
 	}
-	if why := reinitDelay(c, m); why != "" && (!request.Args.LastStandby || isReplaceable(c, m)) {
+
+	// With --last-standby there is nothing to wait for, unless another standby can take the place after all.
+	waitIsPointless := request.Args.LastStandby && !isReplaceable(c, m)
+	if why := reinitDelay(c, m); why != "" && !waitIsPointless {
 		d.wait(m.Notice(event.Info, "waiting to reinitialize a standby", why))
 		return
 	}
@@ -117,6 +123,7 @@ func isUsable(c *election.Cluster, m *election.Member) bool {
 	return m.State == election.Ready || m.State == election.Converging
 }
 
+// unusableDeadline returns when the standby will have had no WAL sender for failInterval, or zero if it has one.
 func unusableDeadline(c *election.Cluster, m *election.Member) mono.Time {
 	return m.Observed.NoSender.Deadline(c.Settings.FailInterval.Duration)
 }
@@ -126,9 +133,9 @@ func isReplaceable(c *election.Cluster, m *election.Member) bool {
 	if !c.Synchronous() {
 		return hasOtherCandidate(c, m)
 	}
-	return syncrep.EnoughWithout(c, m) && slices.ContainsFunc(c.Standbys(election.Ready), func(o *election.Member) bool {
-		return o != m && o.Promotable() && o.CanConfirmCommits
-	})
+
+	canSucceed := func(other *election.Member) bool { return other != m && other.Promotable() && other.CanConfirmCommits }
+	return syncrep.EnoughWithout(c, m) && slices.ContainsFunc(c.Standbys(election.Ready), canSucceed)
 }
 
 func hasOtherCandidate(c *election.Cluster, m *election.Member) bool {

@@ -103,11 +103,14 @@ func Restarts(v cluster.View, request RestartRequest) RestartPlan {
 
 	var result RestartPlan
 	for _, m := range members {
-		switch cause := p.skipCause(m); {
-		case !request.includes(m.keeper):
-		case cause != "":
+		if !request.includes(m.keeper) {
+			continue
+		}
+
+		needsRestart := m.isDue() || p.awaitsLowerLimit(m)
+		if cause := p.skipCause(m); cause != "" {
 			result.Skipped = append(result.Skipped, RestartObstacle{Keeper: m.keeper, Cause: cause})
-		case !request.Pending || m.isDue() || p.awaitsLowerLimit(m):
+		} else if needsRestart || !request.Pending {
 			result.Steps = append(result.Steps, p.step(m))
 		}
 	}
@@ -149,21 +152,34 @@ func (m restartMember) isDue() bool {
 	return m.Status.RestartDue
 }
 
-// rank returns a number that is lower for a member that restarts earlier.
-func (p *restartPlanner) rank(m restartMember) int {
+// restartRank is a member's place in the order of the restarts.
+type restartRank int
+
+// The ranks, from the first restart to the last.
+const (
+	rankPausedStandby  restartRank = iota // its replay has paused until its restart
+	rankLoweringMaster                    // no standby can lower a limit before its master
+	rankUnlistedStandby
+	rankListedStandby
+	rankMaster
+)
+
+func (p *restartPlanner) rank(m restartMember) restartRank {
 	switch {
 	case m.report.LimitsTooLow:
-		return 0
+		return rankPausedStandby
 	case m.isMaster && p.masterGoesFirst():
-		return 1
+		return rankLoweringMaster
 	case m.isMaster:
-		return 4
+		return rankMaster
 	case p.master.Lists(m.UID):
-		return 3
+		return rankListedStandby
 	}
-	return 2
+	return rankUnlistedStandby
 }
 
+// masterGoesFirst reports whether the master has yet to restart with a lower cluster.StandbyLimit. A standby must not
+// run with a lower limit than its master, so the usual order is reversed.
 func (p *restartPlanner) masterGoesFirst() bool {
 	return p.request.LowersLimit || (p.master.report.LowersLimit && p.master.isDue())
 }
@@ -171,10 +187,12 @@ func (p *restartPlanner) masterGoesFirst() bool {
 // awaitsLowerLimit reports whether the standby's restart will be due when it has replayed the master's lower limit. It
 // is false if the master keeps its limit, as that of a standby cluster may have to, or waits for the standbys.
 func (p *restartPlanner) awaitsLowerLimit(m restartMember) bool {
-	hasLowered := !p.master.report.LowersLimit && !p.master.isDue() && !p.master.info.IsLegacy()
-	return !m.isMaster && m.report.LowersLimit && !m.isDue() && (hasLowered || p.masterGoesFirst())
+	cannotLowerYet := !m.isMaster && m.report.LowersLimit && !m.isDue()
+	masterHasLowered := !p.master.report.LowersLimit && !p.master.isDue() && !p.master.info.IsLegacy()
+	return cannotLowerYet && (masterHasLowered || p.masterGoesFirst())
 }
 
+// step returns how the member is restarted, and whether writes wait meanwhile.
 func (p *restartPlanner) step(m restartMember) RestartStep {
 	data, step := p.view.Data, RestartStep{Keeper: m.keeper}
 	isNeeded := func(db *cluster.DB) bool {
@@ -190,7 +208,8 @@ func (p *restartPlanner) step(m restartMember) RestartStep {
 	case p.request.InPlace || len(data.Keepers) == 1:
 		step.Method = RestartMaster
 	default:
-		step.Method = RestartBySwitchover // which promotes one of the synchronous standbys
+		// The switchover promotes one of the synchronous standbys, so the commits lack that one until the master is back.
+		step.Method = RestartBySwitchover
 		step.WritesWait = p.settings.MinSynchronousStandbys > 0 && slices.ContainsFunc(data.HealthyStandbys(), isNeeded)
 	}
 	return step

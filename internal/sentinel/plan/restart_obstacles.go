@@ -78,18 +78,20 @@ func (p *restartPlanner) skipCause(m restartMember) RestartCause {
 	return ""
 }
 
-// obstacle returns why the first of the steps can't begin or, without steps, why the restart isn't complete.
+// obstacle returns why the first of the steps can't begin or, without steps, why the restart isn't complete. A failure
+// takes precedence over a cause that passes.
 func (p *restartPlanner) obstacle(members []restartMember, steps []RestartStep) *RestartObstacle {
-	var next RestartStep
-	isSingle := p.request.Single
+	check := restartCheck{restartPlanner: p, isSingle: p.request.Single}
 	if len(steps) > 0 {
-		next = steps[0]
-		isSingle = isSingle || p.member(p.view.Data.DBOf(next.Keeper)).report.LimitsTooLow
+		check.next = steps[0]
+		// A standby whose replay has paused for a higher limit is of no use until its restart, whatever the others do.
+		isPaused := p.member(p.view.Data.DBOf(check.next.Keeper)).report.LimitsTooLow
+		check.isSingle = check.isSingle || isPaused
 	}
 
 	var first *RestartObstacle
 	for _, m := range members {
-		cause := p.obstacleCause(m, next, isSingle)
+		cause := check.obstacleOf(m)
 		obstacle := &RestartObstacle{Keeper: m.keeper, Cause: cause, Detail: m.report.StartError}
 		if obstacle.IsFailure() {
 			return obstacle
@@ -101,8 +103,98 @@ func (p *restartPlanner) obstacle(members []restartMember, steps []RestartStep) 
 	return first
 }
 
+// restartCheck asks of each member whether it delays one step.
+type restartCheck struct {
+	*restartPlanner
+	// next is the step that is about to begin. It is zero if all steps are done.
+	next RestartStep
+	// isSingle is true if the problems of the other members don't delay next; see RestartRequest.Single.
+	isSingle bool
+}
+
+func (c restartCheck) hasNext() bool { return c.next.Keeper != "" }
+
+// obstacleOf returns why the member delays the next step, or "". That depends on the member's part in the restart.
+func (c restartCheck) obstacleOf(m restartMember) RestartCause {
+	if cause := c.skipCause(m); cause != "" {
+		return c.obstacleOfSkipped(m, cause)
+	}
+
+	switch m.keeper {
+	case c.next.Keeper:
+		return c.obstacleOfNext(m)
+	case c.request.Restarted:
+		return c.obstacleOfRestarted(m)
+	}
+	return c.obstacleOfBystander(m)
+}
+
+// obstacleOfSkipped concerns a member that takes no part for that cause. A standby then delays nothing. But while the
+// master is down, a failover may need every standby, so none is restarted.
+func (c restartCheck) obstacleOfSkipped(m restartMember, cause RestartCause) RestartCause {
+	masterIsDown := m.isMaster && cause != KeeperIsLegacy
+	if masterIsDown && c.hasNext() && !c.isSingle {
+		return cause
+	}
+	return ""
+}
+
+// obstacleOfNext concerns the member that is about to be restarted.
+func (c restartCheck) obstacleOfNext(m restartMember) RestartCause {
+	cause := c.instanceCause(m)
+	if c.isSingle && (cause == HasReverted || cause == LacksSpec) {
+		return "" // the restart may be meant to repair that
+	}
+	if cause != "" {
+		return cause
+	}
+
+	// A standby keeps its limit if it restarts before it has replayed the master's lower one. A restart for the parameters
+	// would then be useless, so it always waits. Any other restart waits as long as it would for a standby that lags.
+	waitsForReplay := c.request.Pending || !c.request.IgnoreLag
+	if c.awaitsLowerLimit(m) && waitsForReplay {
+		return LacksLowerLimit
+	}
+	return ""
+}
+
+// obstacleOfRestarted concerns the member that the caller has just restarted. It must work again, also after the last
+// step.
+func (c restartCheck) obstacleOfRestarted(m restartMember) RestartCause {
+	if cause := c.instanceCause(m); cause != "" || m.isMaster {
+		return cause
+	}
+	return c.replicationCause(m, c.next)
+}
+
+// obstacleOfBystander concerns any other member.
+func (c restartCheck) obstacleOfBystander(m restartMember) RestartCause {
+	isFinished := !c.hasNext() && (c.isSingle || c.request.Restarted != "")
+	if isFinished {
+		return ""
+	}
+	if c.isSingle {
+		if c.isRestarting(m) {
+			return IsRestarting
+		}
+		return ""
+	}
+
+	// Even without a step, the instance must have applied the spec. Only then does its report show that no restart is due.
+	if cause := c.instanceCause(m); cause != "" {
+		return cause
+	}
+	if m.isMaster || !c.hasNext() {
+		return ""
+	}
+	return c.replicationCause(m, c.next)
+}
+
 // loginObstacle returns a standby whose stream the steps would end, and which has not shown that it can connect again.
-// It doesn't delay a restart that may repair the master, or that a standby's replay needs.
+//
+// A stream outlasts a changed password or an expired certificate, so such a fault would first show after the restart,
+// and could block commits. But the test doesn't delay a restart that may repair the master, or that a standby's replay
+// needs.
 func (p *restartPlanner) loginObstacle(members []restartMember, steps []RestartStep) *RestartObstacle {
 	master := p.master
 	masterWorks := p.view.Data.IsMasterRouted() && master.report.Healthy && !master.report.Login.IsFatal()
@@ -111,58 +203,34 @@ func (p *restartPlanner) loginObstacle(members []restartMember, steps []RestartS
 	}
 
 	for _, m := range members {
-		isDisconnected := slices.ContainsFunc(steps, func(step RestartStep) bool {
-			return step.Keeper == m.keeper || step.Method == RestartMaster || step.Method == RestartMasterFirst
-		})
-		canBeAsked := m.info.Connections != nil && p.skipCause(m) == "" && !slices.Contains(p.request.Silent, m.keeper)
-
-		switch test := m.info.Connections[master.UID]; {
-		case m.isMaster || !isDisconnected:
-		case m.report.LimitsTooLow && m.keeper == steps[0].Keeper:
+		if m.isMaster || !endsStreamOf(steps, m) {
+			continue
+		}
+		if m.report.LimitsTooLow && m.keeper == steps[0].Keeper {
 			return nil
-		case !canBeAsked || !p.streams(m.DB):
-		case test.Request != p.request.LoginRequest(m.DB):
+		}
+		canBeAsked := m.info.Connections != nil && p.skipCause(m) == "" && !slices.Contains(p.request.Silent, m.keeper)
+		if !canBeAsked || !p.streams(m.DB) {
+			continue
+		}
+
+		test := m.info.Connections[master.UID]
+		if test.Request != p.request.LoginRequest(m.DB) {
 			return &RestartObstacle{Keeper: m.keeper, Cause: LacksLoginTest}
-		case test.MasterError != "":
+		}
+		if test.MasterError != "" {
 			return &RestartObstacle{Keeper: m.keeper, Cause: CannotLogIn, Detail: test.MasterError}
 		}
 	}
 	return nil
 }
 
-// obstacleCause returns why the member delays the next step, which is zero if there is none, or "".
-func (p *restartPlanner) obstacleCause(m restartMember, next RestartStep, isSingle bool) RestartCause {
-	hasNext := next.Keeper != ""
-	if cause := p.skipCause(m); cause != "" {
-		if m.isMaster && cause != KeeperIsLegacy && hasNext && !isSingle {
-			return cause // a failover may need every standby
-		}
-		return ""
-	}
-
-	isInvolved := m.keeper == next.Keeper || m.keeper == p.request.Restarted
-	isFinished := !hasNext && (isSingle || p.request.Restarted != "")
-	switch {
-	case !isInvolved && isFinished:
-		return ""
-	case !isInvolved && isSingle && p.isRestarting(m):
-		return IsRestarting
-	case !isInvolved && isSingle:
-		return ""
-	}
-
-	cause := p.instanceCause(m)
-	switch {
-	case isSingle && m.keeper == next.Keeper && (cause == HasReverted || cause == LacksSpec):
-		return ""
-	case cause != "" || m.isMaster:
-		return cause
-	case m.keeper == next.Keeper && p.awaitsLowerLimit(m) && (p.request.Pending || !p.request.IgnoreLag):
-		return LacksLowerLimit
-	case m.keeper != next.Keeper && (hasNext || isInvolved):
-		return p.replicationCause(m, next)
-	}
-	return ""
+// endsStreamOf reports whether one of the steps restarts the standby, or restarts the master in place. A switchover
+// tests the connections by itself.
+func endsStreamOf(steps []RestartStep, standby restartMember) bool {
+	return slices.ContainsFunc(steps, func(step RestartStep) bool {
+		return step.Keeper == standby.keeper || step.Method == RestartMaster || step.Method == RestartMasterFirst
+	})
 }
 
 // isRestarting reports whether the member's restart is about to begin, or the instance has just gone down.
@@ -171,7 +239,8 @@ func (p *restartPlanner) isRestarting(m restartMember) bool {
 	isRequested := op != nil && op.Target.DBUID == m.UID
 	hasTurn := p.view.Data.Cluster.Status.Restart.Turn == m.UID && m.report.RestartDue
 	isAnnounced := m.info.Draining || m.info.Downtime != ""
-	return isRequested || hasTurn || isAnnounced || (m.Status.Healthy && !m.report.Healthy)
+	hasJustGoneDown := m.Status.Healthy && !m.report.Healthy
+	return isRequested || hasTurn || isAnnounced || hasJustGoneDown
 }
 
 // instanceCause returns "" if the instance is known to run, and its keeper has applied the cluster spec. Until then,
@@ -195,20 +264,28 @@ func (p *restartPlanner) instanceCause(m restartMember) RestartCause {
 	return ""
 }
 
-// replicationCause returns "" if a running standby can take the place of the instance that restarts next. If it can't
-// connect, the other standbys may be streaming only because their connections are old.
+// replicationCause returns "" if a running standby can take the place of the instance that restarts next.
 func (p *restartPlanner) replicationCause(m restartMember, next RestartStep) RestartCause {
 	master, streams := p.master, p.streams(m.DB)
-	replaysOwnWAL := m.report.ReplayPos == 0 // it connects only afterwards, which may take hours
-	lags := master.report.FlushLagOf(m.UID, m.report.XLogPos) > detector.MaxCatchUpLag
-	isAwaited := master.Lists(m.UID) && !master.KnowsInSync(m.UID)
+	if !streams {
+		// A standby first replays the WAL that it had at its start, which may take hours. If it still doesn't connect after
+		// that, the other standbys may be streaming only because their connections are old, and none may restart.
+		replaysOwnWAL := m.report.ReplayPos == 0
+		if !replaysOwnWAL {
+			return IsDisconnected
+		}
+		// However long it takes, this standby is awaited if the next step would otherwise block writes.
+		if next.WritesWait && p.view.Data.MayBeSynchronous(m.DB) {
+			return IsCatchingUp
+		}
+	}
 
-	switch {
-	case !streams && !replaysOwnWAL:
-		return IsDisconnected
-	case !streams && next.WritesWait && p.view.Data.MayBeSynchronous(m.DB):
-		return IsCatchingUp
-	case (!streams || lags || isAwaited) && !p.request.IgnoreLag && !slices.Contains(p.request.Lagging, m.keeper):
+	if p.request.IgnoreLag || slices.Contains(p.request.Lagging, m.keeper) {
+		return ""
+	}
+	lags := master.report.FlushLagOf(m.UID, m.report.XLogPos) > detector.MaxCatchUpLag
+	awaitsSync := master.Lists(m.UID) && !master.KnowsInSync(m.UID)
+	if !streams || lags || awaitsSync {
 		return IsCatchingUp
 	}
 	return ""

@@ -8,8 +8,9 @@ import (
 	"stolon/internal/mono"
 )
 
-// updateRestartTurn lets the keeper of the first step of Restarts restart its instance, and reports a member that stops
-// the restarts (protocol.md S25). The DBs must have their new generations.
+// updateRestartTurn decides which keeper may restart its instance, and reports a member that stops the restarts.
+// Standbys that restart together would block commits and leave no candidate, so at most one DB has the turn: that of
+// the first step of Restarts (protocol.md S25). The DBs must have their new generations.
 func updateRestartTurn(d *draft) {
 	status := &d.data.Cluster.Status
 	previous := status.Restart
@@ -20,9 +21,13 @@ func updateRestartTurn(d *draft) {
 
 	deadline := restartDeadline(d)
 	isOverdue := deadline != 0 && d.timer.Expired(deadline)
-	request := automaticRestarts(d)
+
+	// The wait for a standby that lags ends at the deadline. It must not begin again once the master has the turn, because
+	// the master would lose the turn.
 	masterHasTurn := previous.Turn == status.Master && d.data.Master().Status.RestartDue
-	request.IgnoreLag = masterHasTurn || (isOverdue && previous.Awaited != "")
+	hasWaitedTooLong := isOverdue && previous.Awaited != ""
+	request := automaticRestarts(d)
+	request.IgnoreLag = masterHasTurn || hasWaitedTooLong
 	restarts := Restarts(cluster.View{Data: d.data, Keepers: d.in.Keepers, Records: d.records}, request)
 	if len(restarts.Steps) == 0 {
 		return
@@ -44,7 +49,8 @@ func updateRestartTurn(d *draft) {
 		return
 	}
 
-	if awaited.IsFailure() || (isOverdue && status.Restart == previous) {
+	isStuck := isOverdue && status.Restart == previous
+	if awaited.IsFailure() || isStuck {
 		d.wait(dbEvent(event.RestartStuck, d.data.DBOf(awaited.Keeper), awaited.String()))
 	}
 }
@@ -52,7 +58,8 @@ func updateRestartTurn(d *draft) {
 // allowsRestarts reports whether the cluster is neither paused nor changing its master.
 func allowsRestarts(d *draft) bool {
 	switchesOver := d.records.Switchover != nil || d.records.Operation(cluster.OpSwitchover) != nil
-	return d.data.IsMasterRouted() && d.in.Pause == nil && !switchesOver && !d.data.Upgrade().HoldsMaster()
+	masterIsSettled := d.data.IsMasterRouted() && !switchesOver && !d.data.Upgrade().HoldsMaster()
+	return masterIsSettled && d.in.Pause == nil
 }
 
 // automaticRestarts returns the request for the restarts that need no operator. Without automaticPgRestart, those are
@@ -71,8 +78,11 @@ func automaticRestarts(d *draft) RestartRequest {
 	return request
 }
 
-// keepsTurn reports whether the DB that has the turn keeps it. A standby does until it has restarted, because its
-// removal from the synchronous standbys changes the plan. The master does only while its restart could begin.
+// keepsTurn reports whether the DB that has the turn keeps it.
+//
+// A standby leaves the synchronous standbys before its restart, which changes the order of the plan. So it keeps the
+// turn until it has restarted, wherever it is in the plan. The master keeps the turn only while its restart could
+// begin.
 func keepsTurn(d *draft, holder *cluster.DB, restarts RestartPlan) bool {
 	keeper, obstacle := holder.Spec.KeeperUID, restarts.Obstacle
 	switch {

@@ -20,12 +20,15 @@ func updateRoute(d *draft, c *election.Cluster) bool {
 		return routeToMaster(d, c)
 	}
 
+	// Only an edit of the cluster data, or a former leader of 0.17, leads here.
 	const why = "they forward clients to another db than the elected master"
 	fence(d, why)
 	d.emit(c.Master.Event(event.ProxiesFenced, why))
 	return true
 }
 
+// routeToMaster ends the fence once the master is ready, and no proxy can forward clients to another primary
+// (protocol.md S12). It reports whether it has.
 func routeToMaster(d *draft, c *election.Cluster) bool {
 	master := c.Master
 	if !c.MasterServing() {
@@ -61,6 +64,8 @@ func recordOutageEnd(d *draft) {
 	}
 }
 
+// updateEnabledProxies enables the live proxies and no others, and reports whether that changes the route. Only an
+// enabled proxy forwards clients, so a fence knows for which proxies it must wait.
 func updateEnabledProxies(d *draft) bool {
 	if d.detector.StoreRejectsWrites() {
 		return false // no proxy can send a heartbeat
@@ -83,8 +88,9 @@ func liveProxies(d *draft) []string {
 	proxies := d.detector.State.Proxies
 	for _, uid := range cluster.SortedKeys(proxies) {
 		p := proxies[uid]
-		// A proxy of 0.17 that was removed from the list may still have a key.
-		recent := d.timer.Now <= p.HeartbeatAt.Add(cluster.LegacyProxyTimeout(p.Info.ProxyTimeout))
+		// A proxy of 0.17 that was removed from the list may still have a key. Without a recent heartbeat, that key must not
+		// enable it again.
+		recent := !d.timer.Expired(p.HeartbeatAt.Add(cluster.LegacyProxyTimeout(p.Info.ProxyTimeout)))
 		alive := p.HeartbeatSeen && p.Present && recent
 
 		enabled := slices.Contains(d.data.Proxy.Spec.EnabledProxies, uid)

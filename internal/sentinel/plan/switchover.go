@@ -8,8 +8,8 @@ import (
 	"stolon/internal/sentinel/switchover"
 )
 
-// feasibleVerdict returns the verdict about the master. It has a Move only if a switchover is in progress or can start,
-// so that the leader announces no change of master that it doesn't make (protocol.md F4).
+// feasibleVerdict returns the verdict about the master. It has a Move only if a switchover is in progress or can start.
+// The leader publishes its verdict, and must not announce a change of master that it doesn't make (protocol.md F4).
 func feasibleVerdict(d *draft, j *judge.Judge) judge.Verdict {
 	verdict := j.Verdict()
 	if verdict.Move != "" && d.records.Switchover == nil && switchover.AutomaticTarget(j) == nil {
@@ -31,7 +31,7 @@ func advanceSwitchover(d *draft, j *judge.Judge, verdict judge.Verdict) bool {
 	switch c, sw := j.Cluster, step.Records.Switchover; step.Action {
 	case switchover.Continue:
 		return false
-	case switchover.Hold:
+	case switchover.Hold: // only the records change
 	case switchover.Fence:
 		fence(d, step.Why)
 		if sw.Purpose != cluster.ForUpgrade { // an upgrade is no change of master
@@ -60,6 +60,7 @@ func narrowCooldown(d *draft, started cluster.CooldownCause) {
 	}
 }
 
+// adoptStep takes the records and the events of a switchover's step into the draft.
 func adoptStep(d *draft, step switchover.Step) {
 	d.records = step.Records
 	d.out.Events = append(d.out.Events, step.Events...)

@@ -14,7 +14,8 @@ import (
 	"stolon/internal/sentinel/syncrep"
 )
 
-// updateSyncStandbys moves the master's synchronous standbys one step (protocol.md S8).
+// updateSyncStandbys moves the master's synchronous standbys one step. It first completes the change in progress, by
+// confirming that the listed standbys are in sync, and only then begins the next one (protocol.md S8).
 func updateSyncStandbys(d *draft, c *election.Cluster) {
 	master := c.Master.DB
 	if suspendsSyncReplication(d, c) || !d.settings.Synchronous() {
@@ -29,10 +30,12 @@ func updateSyncStandbys(d *draft, c *election.Cluster) {
 		if !confirmation.Complete() {
 			return
 		}
-		current, c = confirmation.Listed, d.members()
+		current = confirmation.Listed
+		c = d.members() // more standbys are in sync now
 	}
 
-	// A switchover that has ended in this pass still counts, but a schedule that was dropped doesn't.
+	// The target of a switchover must be listed. A switchover that has ended in this pass still counts for that, so the
+	// records are those of the input. But a schedule that was dropped in this pass doesn't count.
 	intents := d.in.Records
 	intents.Scheduled = d.records.Scheduled
 
@@ -59,17 +62,19 @@ func describeSlow(c *election.Cluster, before, next []string) string {
 	return ""
 }
 
-// updateFirstSyncStandbys replaces a failed standby although the master has not applied its generation yet. The
-// checkpoints that put the master's first list into force can take minutes, while commits already wait (protocol.md
-// K29); see UpdateSharedMemoryConfig in checkpointer.c. The early change is safe as long as no standby is known to be
-// in sync and no election's record names one, because the list then makes no DB electable (protocol.md S8).
+// updateFirstSyncStandbys replaces a failed standby although the master has not applied its generation yet.
+//
+// The checkpoints that put the master's first list into force can take minutes, while commits already wait (protocol.md
+// K29); see UpdateSharedMemoryConfig in checkpointer.c. A listed standby may die meanwhile. The early change is safe as
+// long as no standby is known to be in sync and no election's record names one, because the list then makes no DB
+// electable (S8).
 func updateFirstSyncStandbys(d *draft, c *election.Cluster) {
 	master := c.Master
 	runsAsPrimary := master.Healthy && master.ReportedHealthy() && master.Report.Primary
-	applying := runsAsPrimary && master.Report.Generation < master.DB.Generation
-	unconfirmed := master.DB.Spec.SynchronousReplication && len(master.DB.Status.SynchronousStandbys) == 0
-	recorded := c.Record != nil && len(c.Record.SynchronousStandbys) > 0
-	if !c.Routed() || !applying || !unconfirmed || recorded {
+	isApplyingList := runsAsPrimary && master.Report.Generation < master.DB.Generation
+	noneInSync := master.DB.Spec.SynchronousReplication && len(master.DB.Status.SynchronousStandbys) == 0
+	recordNamesStandby := c.Record != nil && len(c.Record.SynchronousStandbys) > 0
+	if !c.Routed() || !isApplyingList || !noneInSync || recordNamesStandby {
 		return
 	}
 

@@ -18,7 +18,8 @@ const (
 	// stuckIntervals applies if the master no longer has the WAL that the standby needs. The standby may be restoring
 	// that WAL from the archive.
 	stuckIntervals = 10
-	// partialSegmentIntervals applies with needsPartialSegment. A keeper restores no segment that the master has.
+	// partialSegmentIntervals applies if the standby needs a segment that the master can't send; see needsPartialSegment.
+	// The wait is short, because a keeper restores no segment from the archive that the master has.
 	partialSegmentIntervals = 3
 )
 
@@ -54,7 +55,8 @@ func maintain(d *draft, c *election.Cluster) {
 // assignMasterRole makes the DB a primary or, in a standby cluster, a standby of the external primary.
 func assignMasterRole(master *cluster.DB, role cluster.Role, settings *cluster.Settings) {
 	if role == cluster.RoleMaster {
-		master.Spec.Role, master.Spec.FollowConfig = cluster.RoleMaster, nil
+		master.Spec.Role = cluster.RoleMaster
+		master.Spec.FollowConfig = nil
 		return
 	}
 
@@ -72,7 +74,7 @@ func assignMasterRole(master *cluster.DB, role cluster.Role, settings *cluster.S
 func applyClusterRole(d *draft, c *election.Cluster) (promoted bool) {
 	master, role := c.Master, d.settings.Role
 	if master.DB.Spec.Role == role {
-		assignMasterRole(master.DB, role, d.settings)
+		assignMasterRole(master.DB, role, d.settings) // the external primary may have changed
 		return false
 	}
 	if role != cluster.RoleMaster {
@@ -126,21 +128,19 @@ func isAvailable(d *draft, k *cluster.Keeper) bool {
 	return k.IsRunning() && !d.detector.State.Keepers[k.UID].Info.Draining
 }
 
-// retireOldMasters removes the DBs of former masters, so that their keepers can get standbys. Until the
-// new master is routed, the previous one may have to return (protocol.md S11).
+// retireOldMasters removes the DBs of former masters, so that their keepers can get standbys. It waits until the new
+// master is routed, because the previous one can be elected again if the new one fails before that (protocol.md S11).
 func retireOldMasters(d *draft, c *election.Cluster) {
 	if !c.Routed() || awaitsFirstSyncStandby(c) {
 		return
 	}
 
-	for _, m := range c.Members {
-		switch {
-		case m.IsStandby || m == c.Master:
-		case m.DB.Spec.Role == cluster.RoleStandby:
+	for _, m := range c.Select(func(m *election.Member) bool { return !m.IsStandby && m != c.Master }) {
+		if m.DB.Spec.Role == cluster.RoleStandby {
 			// The master of a standby cluster has written no WAL of its own, so it can simply follow.
 			d.emit(m.Event(event.OldMasterDemoted, ""))
 			follow(m.DB, c.Master.DB)
-		default:
+		} else {
 			removeDB(d, m.DB, event.OldMasterRemoved, "")
 		}
 	}
@@ -155,12 +155,14 @@ func retireOldMasters(d *draft, c *election.Cluster) {
 func awaitsFirstSyncStandby(c *election.Cluster) bool {
 	master := c.Master
 	noneInSync := len(master.DB.Spec.SynchronousStandbys) > 0 && len(master.DB.Status.SynchronousStandbys) == 0
-	if !c.Synchronous() || !noneInSync || c.Record == nil || c.Record.PreviousDown() {
+	followsFailover := c.Record != nil && !c.Record.PreviousDown()
+	if !c.Synchronous() || !noneInSync || !followsFailover {
 		return false
 	}
 	return !c.Timer.Expired(firstSyncStandbyDeadline(c))
 }
 
+// firstSyncStandbyDeadline returns until when awaitsFirstSyncStandby waits.
 func firstSyncStandbyDeadline(c *election.Cluster) mono.Time {
 	electedAt := c.Master.Observed.Generation.Since
 	return electedAt.Add(c.Settings.FailInterval.Duration)
@@ -193,24 +195,30 @@ func removeStuckStandbys(d *draft) {
 	}
 
 	for _, uid := range cluster.SortedKeys(d.data.DBs) {
-		db, position := d.data.DBs[uid], d.detector.State.DBs[uid].Position
-		running := db.Generation != 1 && db.Status.Healthy && position.Value != 0
+		db := d.data.DBs[uid]
+		hasPosition := d.detector.State.DBs[uid].Position.Value != 0
+		isRunningStandby := !election.HasMasterRole(db) && db.Generation != 1 && db.Status.Healthy && hasPosition
 		needsRemovedWAL := db.Status.XLogPos < oldest && db.Status.XLogPos != master.Status.XLogPos
 		needsLostWAL := needsRemovedWAL || needsPartialSegment(d, db)
-		if election.HasMasterRole(db) || !running || !needsLostWAL {
+		if !isRunningStandby || !needsLostWAL {
 			continue
 		}
+
+		// The standby has some time to restore that WAL from the archive. If it has no archive, and commits wait meanwhile,
+		// that time would only prolong the outage.
+		commitsWait := syncrep.CommitsWait(master, d.detector.State.Report(master))
 		if d.timer.Expired(stuckDeadline(d, db)) {
 			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs")
-		} else if needsRemovedWAL && syncrep.CommitsWait(master, d.detector.State.Report(master)) && hasNoSource(d, db) {
+		} else if needsRemovedWAL && commitsWait && hasNoSource(d, db) {
 			removeDB(d, db, event.DBRemoved, "the master no longer has the WAL that it needs, and commits wait")
 		}
 	}
 }
 
-// hasNoSource reports whether the standby has replayed all its WAL, and neither streams nor has a restore_command. Only
-// a report counts that has arrived since the master found it disconnected. The spec's other commands that read an
-// archive don't matter here, because no standby that has joined the cluster runs them.
+// hasNoSource reports whether the standby has replayed all its WAL, and neither streams nor has a restore_command.
+//
+// Only a report counts that has arrived since the master found the standby disconnected. The spec's other commands that
+// read an archive don't matter here, because no standby that has joined the cluster runs them.
 func hasNoSource(d *draft, standby *cluster.DB) bool {
 	m := d.members().Member(standby.UID)
 	isFresh := m.Converged && m.Observed.NoSender.Active && m.Keeper.HeartbeatAt >= m.Observed.NoSender.Since
@@ -228,10 +236,12 @@ func stuckDeadline(d *draft, db *cluster.DB) mono.Time {
 }
 
 // needsPartialSegment reports whether a standby without a WAL receiver has yet to pass two forks in one of the master's
-// segments. The master sends the end of a timeline from the next timeline's segment (WalSndSegmentOpen in walsender.c).
-// But if the master archives its WAL, the second promotion has renamed that file to .partial, and the standby can never
-// get it (CleanupAfterArchiveRecovery in xlog.c). The standby's position then stays before the record that reaches into
-// that segment, and so may be in any earlier one.
+// segments.
+//
+// The master sends the end of a timeline from the next timeline's segment (WalSndSegmentOpen in walsender.c). But if
+// the master archives its WAL, the second promotion has renamed that file to .partial, and the standby can never get it
+// (CleanupAfterArchiveRecovery in xlog.c). The standby's position then stays before the record that reaches into that
+// segment. That record may begin in any earlier segment, so the standby's timeline is compared, and not its position.
 func needsPartialSegment(d *draft, standby *cluster.DB) bool {
 	oldest, size, known := masterSegments(d)
 	if !known || d.settings.ArchiveMode() == "" || !d.detector.State.DBs[standby.UID].NoReceiver.Active {
@@ -243,7 +253,9 @@ func needsPartialSegment(d *draft, standby *cluster.DB) bool {
 	for i := 1; i < len(master.History); i++ {
 		timeline := master.History[i-1].TimelineID
 		first, second := master.End(timeline), master.End(master.History[i].TimelineID)
-		if timeline >= standby.Status.TimelineID && first >= oldest && first/size == second/size {
+		isAheadOfStandby := timeline >= standby.Status.TimelineID
+		shareSegment := first/size == second/size
+		if isAheadOfStandby && shareSegment && first >= oldest {
 			return true
 		}
 	}
@@ -327,6 +339,7 @@ func removeSurplusStandbys(d *draft, c *election.Cluster, surplus int) {
 	}
 }
 
+// addStandby gives the keeper a new DB that follows the master.
 func addStandby(d *draft, keeperUID string) *cluster.DB {
 	db := &cluster.DB{
 		UID:        d.in.NewUID(),
@@ -344,6 +357,8 @@ func removeDB(d *draft, db *cluster.DB, code event.Code, why string) {
 	d.emit(dbEvent(code, db, why))
 }
 
+// pointStandbysAtMaster makes every DB except former masters follow the master, and clears what only a master's spec
+// has.
 func pointStandbysAtMaster(d *draft) {
 	master := d.data.Master()
 	for _, db := range d.data.DBs {

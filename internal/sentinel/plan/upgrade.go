@@ -22,6 +22,7 @@ func advanceUpgrade(d *draft) bool {
 		return false
 	}
 
+	// This is evaluated before the step, so a pass that ends such a phase changes nothing else either.
 	holdsMaster := u.HoldsMaster()
 	switch u.Phase {
 	case cluster.UpgradeChecking:
@@ -46,29 +47,33 @@ func advanceUpgrade(d *draft) bool {
 	}
 
 	if holdsMaster {
-		clearForceFail(d, nil)
+		clearForceFail(d)
 	}
 	return holdsMaster
 }
 
 // acceptUpgrade creates the record for a new request, which may be nil, or refuses the request.
 func acceptUpgrade(d *draft, request *cluster.Operation) {
-	switch u := d.data.Upgrade(); {
-	case request == nil, u != nil && u.ID == request.ID:
-	case u != nil, request.Args.Upgrade == nil:
+	u := d.data.Upgrade()
+	if request == nil || (u != nil && u.ID == request.ID) {
+		return
+	}
+	if u != nil || request.Args.Upgrade == nil {
 		answerUpgrade(d, request.ID, cluster.OperationFailed, "another upgrade has not been finished")
-	default:
-		d.data.Cluster.Status.Upgrade = &cluster.Upgrade{
-			ID: request.ID, UpgradeRequest: *request.Args.Upgrade, Phase: cluster.UpgradeChecking,
-			From: d.keeperOf(d.data.Master()).Status.PostgresBinaryVersion.Maj, By: request.Args.By, Master: request.Target,
-		}
+		return
+	}
+
+	d.data.Cluster.Status.Upgrade = &cluster.Upgrade{
+		ID: request.ID, UpgradeRequest: *request.Args.Upgrade, Phase: cluster.UpgradeChecking,
+		From: d.keeperOf(d.data.Master()).Status.PostgresBinaryVersion.Maj, By: request.Args.By, Master: request.Target,
 	}
 }
 
 // recordAnalysis records the result of the ANALYZE that the master's keeper runs on the new version.
 func recordAnalysis(d *draft, u *cluster.Upgrade) {
 	if p := upgradeProgress(d, u, d.data.Master().Spec.KeeperUID); p != nil && !u.Analyzed {
-		u.Analyzed, u.AnalyzeErrors = true, p.Errors
+		u.Analyzed = true
+		u.AnalyzeErrors = p.Errors
 		d.emit(event.Event{Code: event.UpgradeAnalyzed, Why: strings.Join(p.Errors, "; ")})
 	}
 }
@@ -89,6 +94,7 @@ func finishUpgrade(d *draft, u *cluster.Upgrade) {
 	}
 }
 
+// upgradeProgress returns what the keeper has done in the upgrade's current phase, or nil if it has not done its part.
 func upgradeProgress(d *draft, u *cluster.Upgrade, keeperUID string) *cluster.UpgradeProgress {
 	return u.Progress(d.detector.State.Keepers[keeperUID].Info)
 }
@@ -122,7 +128,8 @@ func awaitUpgradeChecks(d *draft, u *cluster.Upgrade, request *cluster.Operation
 	result := cluster.Result{ID: u.ID, Notes: strings.Join(u.Notes, "\n")}
 	switch findings := upgradeFindings(d, u); {
 	case len(findings) > 0:
-		result.State, result.Reason = cluster.OperationFailed, strings.Join(findings, "\n")
+		result.State = cluster.OperationFailed
+		result.Reason = strings.Join(findings, "\n")
 		d.data.Cluster.Status.Upgrade = nil
 	case u.DryRun:
 		result.State = cluster.OperationSucceeded
@@ -152,17 +159,22 @@ func upgradeFindings(d *draft, u *cluster.Upgrade) []string {
 
 	findings = append(findings, keeperFindings(d, u, `it is not running; start it, or use "stolonctl removekeeper"`)...)
 
-	before := d.settings.PGParameters
-	after := u.NewParameters(before)
-	archives := after["archive_mode"] != "" && !cluster.IsOff(after["archive_mode"])
-	moved := slices.ContainsFunc(cluster.SortedKeys(after), func(name string) bool {
-		return cluster.LocatesArchive(name, after) && after[name] != before[name]
-	})
-	if archives && after["archive_command"]+after["archive_library"] != "" && !moved {
+	if keepsArchiveLocation(d.settings.PGParameters, u.NewParameters(d.settings.PGParameters)) {
 		findings = append(findings, "the cluster archives its WAL, whose timeline returns to 1; "+
 			"name a new, empty location with --set archive_command=COMMAND, or with the parameter of your archive_library")
 	}
 	return findings
+}
+
+// keepsArchiveLocation reports whether a cluster with the parameters after archives its WAL to the same place as with
+// the parameters before. The new version begins with timeline 1 again, so its files could collide with the old ones.
+func keepsArchiveLocation(before, after map[string]string) bool {
+	modeIsOn := after["archive_mode"] != "" && !cluster.IsOff(after["archive_mode"])
+	hasArchiver := after["archive_command"] != "" || after["archive_library"] != ""
+	moved := slices.ContainsFunc(cluster.SortedKeys(after), func(name string) bool {
+		return cluster.LocatesArchive(name, after) && after[name] != before[name]
+	})
+	return modeIsOn && hasArchiver && !moved
 }
 
 // keeperFindings returns the errors that the keepers have reported in the current phase. For a keeper that has not
@@ -204,7 +216,7 @@ func superviseSwitchover(d *draft, u *cluster.Upgrade) {
 }
 
 // runPgUpgrade has the master's keeper run pg_upgrade, and records what a rollback needs. The target of the switchover
-// becomes the fallback (protocol.md U1).
+// has all commits of the old version, and becomes the fallback, which keeps that data (protocol.md U1).
 func runPgUpgrade(u *cluster.Upgrade, c *election.Cluster, step switchover.Step) {
 	u.Phase = cluster.UpgradeRunning
 	u.BootUUID = c.Master.Keeper.Info.BootUUID
@@ -231,31 +243,65 @@ func endUpgrade(d *draft, u *cluster.Upgrade, why string) {
 // awaitPgUpgrade has the new version started once pg_upgrade has succeeded. After any failure the old master returns as
 // in the rollback of a switchover, or is replaced by a failover.
 func awaitPgUpgrade(d *draft, u *cluster.Upgrade) {
-	keeper, fallback := u.Master.KeeperUID, d.data.DBOf(u.Fallback)
-	switch p := upgradeProgress(d, u, keeper); {
-	case u.Abort != "":
-	case !isRunning(d, keeper) || d.data.Keepers[keeper].Status.BootUUID != u.BootUUID:
-		u.Abort = "keeper " + keeper + " stopped while it ran pg_upgrade"
-	case p == nil:
-		return
-	case len(p.Errors) > 0:
-		u.Abort = "keeper " + keeper + ": " + strings.Join(p.Errors, "; ")
-	case !isRunning(d, u.Fallback) || fallback == nil || fallback.UID != u.Standbys[0] || !fallback.Status.Healthy:
-		u.Abort = "the standby of keeper " + u.Fallback + ", which was to keep the old data, has failed"
-	case d.detector.State.DBs[fallback.UID].Failing.Active, !d.detector.Keeper(u.Fallback).IsLive():
-		return // the fallback either recovers, or counts as failed after failInterval
-	default:
-		spec := d.data.Cluster.Spec
-		u.Notes = slices.Concat(u.Notes, keeperNotes(d, u))
-		u.Phase, u.Replaced = cluster.UpgradeStarting, maps.Clone(spec.PGParameters)
-		maps.DeleteFunc(u.Replaced, func(name, _ string) bool { _, set := u.Parameters[name]; return !set })
-		replaceDBs(d, u, keeper, u.NewParameters(spec.PGParameters))
+	if u.Abort == "" {
+		u.Abort = pgUpgradeFailure(d, u)
+	}
+	if u.Abort != "" {
+		u.Phase = cluster.UpgradeStopping
+		d.emit(event.Event{Code: event.UpgradeAborted, Why: u.Abort})
+		d.records.Switchover = switchover.RollBackUpgrade(u, d.in.NewUID())
 		return
 	}
+	if upgradeProgress(d, u, u.Master.KeeperUID) == nil {
+		return // pg_upgrade is still running
+	}
 
-	u.Phase = cluster.UpgradeStopping
-	d.emit(event.Event{Code: event.UpgradeAborted, Why: u.Abort})
-	d.records.Switchover = switchover.RollBackUpgrade(u, d.in.NewUID())
+	// Once the new version has started, only the fallback has usable data of the old one. If it is in doubt, it either
+	// recovers, or counts as failed after failInterval.
+	fallback := d.data.DBOf(u.Fallback)
+	if d.detector.State.DBs[fallback.UID].Failing.Active || !d.detector.Keeper(u.Fallback).IsLive() {
+		return
+	}
+	startNewVersion(d, u)
+}
+
+// pgUpgradeFailure returns why the upgrade must be aborted while pg_upgrade runs or has just ended, or "". If it has
+// ended and the result is "", the fallback has its DB.
+func pgUpgradeFailure(d *draft, u *cluster.Upgrade) string {
+	keeper := u.Master.KeeperUID
+	if !isRunning(d, keeper) || d.data.Keepers[keeper].Status.BootUUID != u.BootUUID {
+		return "keeper " + keeper + " stopped while it ran pg_upgrade"
+	}
+
+	progress := upgradeProgress(d, u, keeper)
+	if progress == nil {
+		return ""
+	}
+	if len(progress.Errors) > 0 {
+		return "keeper " + keeper + ": " + strings.Join(progress.Errors, "; ")
+	}
+
+	fallback := d.data.DBOf(u.Fallback)
+	hasOldData := fallback != nil && fallback.UID == u.Standbys[0]
+	if !isRunning(d, u.Fallback) || !hasOldData || !fallback.Status.Healthy {
+		return "the standby of keeper " + u.Fallback + ", which was to keep the old data, has failed"
+	}
+	return ""
+}
+
+// startNewVersion makes the upgraded data the master. It records the values that the upgrade's parameters replace, so
+// that a rollback can restore them.
+func startNewVersion(d *draft, u *cluster.Upgrade) {
+	parameters := d.data.Cluster.Spec.PGParameters
+	u.Notes = slices.Concat(u.Notes, keeperNotes(d, u)) // these are from the phase that ends here
+	u.Phase = cluster.UpgradeStarting
+
+	u.Replaced = maps.Clone(parameters)
+	maps.DeleteFunc(u.Replaced, func(name, _ string) bool {
+		_, isReplaced := u.Parameters[name]
+		return !isReplaced
+	})
+	replaceDBs(d, u, u.Master.KeeperUID, u.NewParameters(parameters))
 }
 
 // replaceDBs gives the cluster a new UID, and a new master as its only DB. No DB of the other version is left to be
@@ -292,29 +338,23 @@ func revertUpgrade(d *draft, u *cluster.Upgrade) {
 	case awaitFence(d, c):
 		u.Phase = cluster.UpgradeReverting
 		if c.Master.KeeperUID != u.Fallback {
-			u.Master.KeeperUID = c.Master.KeeperUID // for reportLostFallback
+			// The master may have moved since the upgrade, and reportLostFallback names the keeper with the new version.
+			u.Master.KeeperUID = c.Master.KeeperUID
 		}
 		master := replaceDBs(d, u, u.Fallback, u.OldParameters(d.data.Cluster.Spec.PGParameters))
-		master.Status.TimelineID, master.Status.XLogPos = u.Timeline, u.Position // protocol.md K22
+		// The keeper promotes the old data only once it has replayed up to the recorded position (protocol.md K22).
+		master.Status.TimelineID = u.Timeline
+		master.Status.XLogPos = u.Position
 	}
 }
 
-// awaitReplacedMaster routes clients to the master that replaceDBs has created.
+// awaitReplacedMaster routes clients to the master that replaceDBs has created. If the new version fails before that,
+// no client has committed on it, so the upgrade is rolled back automatically (protocol.md U2).
 func awaitReplacedMaster(d *draft, u *cluster.Upgrade) {
 	c := d.members()
-	master, failure := c.Master, ""
-	switch {
-	case !isRunning(d, master.KeeperUID):
-		failure = "its keeper is not running"
-	case master.Report != nil && master.Report.StartFailures >= cluster.MaxStartFailures:
-		failure = "PostgreSQL does not start: " + master.Report.StartError
-	case master.Report != nil && master.Report.Reverted && u.Phase == cluster.UpgradeStarting:
-		failure = "PostgreSQL does not start with the changed pgParameters"
-	case master.ConvergenceTimedOut, master.Converged && !master.Healthy:
-		failure = "PostgreSQL has not become ready"
-	}
+	master := c.Master
 
-	switch {
+	switch failure := replacedMasterFailure(d, u, master); {
 	case failure == "":
 		updateRoute(d, c)
 	case u.Phase == cluster.UpgradeReverting:
@@ -330,22 +370,46 @@ func awaitReplacedMaster(d *draft, u *cluster.Upgrade) {
 		d.wait(blocked)
 	}
 
-	switch {
-	case !d.data.IsMasterRouted():
-	case u.Phase == cluster.UpgradeStarting:
-		u.Phase, u.ServedAt = cluster.UpgradeServed, cluster.Published(d.timer.Wall)
-		why := fmt.Sprintf("PostgreSQL %d serves clients; keeper %s keeps the data of %d", u.To, u.Fallback, u.From)
-		if u.Asynchronous {
-			why += "; " + event.UpgradeAsynchronous.Text()
-		}
-		d.emit(master.Event(event.UpgradeDone, strings.Join(append([]string{why}, u.Notes...), "; ")))
-	default:
-		u.Phase = cluster.UpgradeFinishing
-		answerUpgrade(d, u.ID, cluster.OperationFailed, u.Abort)
-		d.emit(master.Event(event.UpgradeRolledBack, u.Abort))
+	if d.data.IsMasterRouted() {
+		recordUpgradeRouted(d, u, master)
 	}
 }
 
+// replacedMasterFailure returns why the master that replaceDBs has created will not serve clients, or "".
+func replacedMasterFailure(d *draft, u *cluster.Upgrade, master *election.Member) string {
+	switch {
+	case !isRunning(d, master.KeeperUID):
+		return "its keeper is not running"
+	case master.Report != nil && master.Report.StartFailures >= cluster.MaxStartFailures:
+		return "PostgreSQL does not start: " + master.Report.StartError
+	case master.Report != nil && master.Report.Reverted && u.Phase == cluster.UpgradeStarting:
+		return "PostgreSQL does not start with the changed pgParameters"
+	case master.ConvergenceTimedOut, master.Converged && !master.Healthy:
+		return "PostgreSQL has not become ready"
+	}
+	return ""
+}
+
+// recordUpgradeRouted enters the next phase now that clients are routed to the new version or, after a rollback, to the
+// old one.
+func recordUpgradeRouted(d *draft, u *cluster.Upgrade, master *election.Member) {
+	if u.Phase != cluster.UpgradeStarting {
+		u.Phase = cluster.UpgradeFinishing
+		answerUpgrade(d, u.ID, cluster.OperationFailed, u.Abort)
+		d.emit(master.Event(event.UpgradeRolledBack, u.Abort))
+		return
+	}
+
+	u.Phase = cluster.UpgradeServed
+	u.ServedAt = cluster.Published(d.timer.Wall)
+	why := fmt.Sprintf("PostgreSQL %d serves clients; keeper %s keeps the data of %d", u.To, u.Fallback, u.From)
+	if u.Asynchronous {
+		why += "; " + event.UpgradeAsynchronous.Text()
+	}
+	d.emit(master.Event(event.UpgradeDone, strings.Join(append([]string{why}, u.Notes...), "; ")))
+}
+
+// reportLostFallback reports that the rollback can't continue, and what an operator can do.
 func reportLostFallback(d *draft, u *cluster.Upgrade, why string) {
 	d.wait(event.Event{
 		Code: event.UpgradeBlocked, Keeper: u.Fallback,
@@ -358,8 +422,9 @@ func reportLostFallback(d *draft, u *cluster.Upgrade, why string) {
 	})
 }
 
-// suspendsSyncReplication reports whether commits are asynchronous, as an operator has chosen for an upgrade. It ends
-// the suspension once enough standbys are rebuilt (protocol.md U4).
+// suspendsSyncReplication reports whether commits are asynchronous, as an operator has chosen for an upgrade. The new
+// version has no standbys until they are rebuilt, so its commits would otherwise wait that long. The function ends the
+// suspension once enough standbys are rebuilt (protocol.md U4).
 func suspendsSyncReplication(d *draft, c *election.Cluster) bool {
 	u := d.data.Upgrade()
 	if !u.In(cluster.UpgradeServed, cluster.UpgradeFinishing) || !u.Asynchronous {

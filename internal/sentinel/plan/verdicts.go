@@ -47,7 +47,8 @@ func Verdicts(in Input, state detector.State) (_ *cluster.Verdicts, wake mono.Ti
 		v.ReportedOutage = in.ReportedOutage(v.SilentKeepers, v.SilentProxies)
 		addJudgement(v, d, judge.New(c))
 
-		// The last evidence of service outlasts the master's PostgreSQL by up to failInterval.
+		// The last evidence of service outlasts the master's PostgreSQL by up to failInterval. So a master that is known to
+		// be down is not reported as kept, although that evidence would still keep it.
 		isDown := v.Outage == cluster.OutageUnreachable || v.Outage == cluster.OutageNotReady
 		isSilent := slices.Contains(v.SilentKeepers, master.Spec.KeeperUID)
 		v.KeptWithoutKeeper = isSilent && !isDown && isKeptWithoutKeeper(in, state)

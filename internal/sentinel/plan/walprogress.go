@@ -10,10 +10,13 @@ import (
 	"stolon/internal/sentinel/election"
 )
 
-// walProgress is the next cluster.ReplayedRecord. It lets a new leader, and a keeper whose disk was
-// restored, notice a loss of WAL. A standby's confirmations are void from such a loss until the master
-// has seen it in sync again (protocol.md S9).
+// walProgress is the next cluster.ReplayedRecord.
+//
+// A DB whose disk was restored has lost WAL, and with it its own record of how far it had come. The positions in the
+// store let its keeper, and a new leader, notice that. A standby's confirmations are void from such a loss until the
+// master has seen it in sync again (protocol.md S9).
 type walProgress struct {
+	// dbs has the record of each DB, by UID. Its Position is brought up to date only by updateReplayedRecord.
 	dbs map[string]cluster.Replayed
 	// urgent is true if dbs must be written now, and not only with the next change.
 	urgent bool
@@ -71,8 +74,13 @@ func recordAttested(d *draft, c *election.Cluster) {
 	for _, m := range c.Members {
 		if m == c.Master {
 			d.wal.attest(m.UID, replayedFromMaster(c))
-		} else if d.wal.attest(m.UID, c.Master.Report.FlushPositions[m.UID]) && m.Observed.NoSender.Active {
-			d.wal.urgent = true // the standby is down, and may be started before the next write
+			continue
+		}
+
+		// A standby that is down may be started before the next write, and its keeper then needs the latest position.
+		isNew := d.wal.attest(m.UID, c.Master.Report.FlushPositions[m.UID])
+		if isNew && m.Observed.NoSender.Active {
+			d.wal.urgent = true
 		}
 	}
 }
@@ -99,6 +107,7 @@ func replayedFromMaster(c *election.Cluster) wal.LSN {
 	return furthest
 }
 
+// recordLoss records that the member has lost WAL. If it is a listed standby, it no longer counts as in sync.
 func recordLoss(d *draft, c *election.Cluster, m *election.Member) {
 	replay, before := m.Observed.Replay, d.wal.dbs[m.UID]
 	d.wal.dbs[m.UID] = cluster.Replayed{
