@@ -25,10 +25,14 @@ const (
 
 // overdueWrite is a follower's observation that one revision of the cluster data should be replaced.
 type overdueWrite struct {
+	// revision is that of the cluster data. Any write replaces the whole observation, because the leader has then acted.
 	revision int64
+	// interval is the time between two checks. It only grows while the revision stays.
 	interval time.Duration
-	checkAt  mono.Time // zero while no urgent decision is due
-	leader   string    // at the last check; "" before the first
+	// checkAt is when the next check is due. It is zero while no urgent decision is due.
+	checkAt mono.Time
+	// leader is the UID of the leader at the last check, or "" if there was no check or it has failed.
+	leader string
 }
 
 // backOff doubles the interval between two checks.
@@ -55,7 +59,7 @@ func (s *Sentinel) superviseLeader(ctx context.Context, cached *store.State) {
 			s.overdue.leader = "" // the store may have failed for the leader too
 		}
 		if s.overdue.checkAt.IsZero() {
-			return
+			return // the check's read has shown that the decision is no longer due
 		}
 		s.overdue.checkAt = s.opts.Clock().Add(s.overdue.interval)
 	}
@@ -98,7 +102,9 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 
 	previous := s.overdue.leader
 	s.overdue.leader = uid
-	if uid != previous || uid == "" || uid == s.opts.UID {
+	isSameLeader := uid == previous && uid != "" && uid != s.opts.UID
+	if !isSameLeader {
+		// If one leader after another fails to write, the store is probably slow, and each gets more time than the last.
 		if previous != "" {
 			s.overdue.backOff()
 		}
@@ -113,8 +119,11 @@ func (s *Sentinel) checkLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !usable || !s.urgentWriteDue(st, sent) || s.overdue.leader != uid {
+	if !usable || !s.urgentWriteDue(st, sent) {
 		return nil
+	}
+	if s.overdue.leader != uid {
+		return nil // the read has shown another revision, so the leader has written, and the checks begin again
 	}
 
 	if !st.Sentinels[uid].Protocol.IsExtended() {

@@ -17,8 +17,10 @@ type heartbeat struct {
 	published cluster.SentinelInfo // the info that was written last
 	sentAt    mono.Time            // when the write of published was sent
 
-	dueAt   mono.Time
-	retryAt mono.Time // after a failure, nothing is written just to test the store before this
+	// dueAt is when publishHeartbeat is called next.
+	dueAt mono.Time
+	// retryAt is the end of the backoff after a failure. Until then, nothing is written just to test the store.
+	retryAt mono.Time
 	backoff mono.Backoff
 }
 
@@ -88,8 +90,9 @@ func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
 	}
 
 	last := s.heartbeat.published
-	return reflect.DeepEqual(info.Verdicts, last.Verdicts) && reflect.DeepEqual(info.Dependencies, last.Dependencies) &&
-		slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
+	sameVerdicts := reflect.DeepEqual(info.Verdicts, last.Verdicts)
+	sameDependencies := reflect.DeepEqual(info.Dependencies, last.Dependencies)
+	return sameVerdicts && sameDependencies && slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
 }
 
 // writeDueAt returns when the info must be written even if it is unchanged. The leader writes an unchanged info only to

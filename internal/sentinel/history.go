@@ -29,7 +29,8 @@ func (s *Sentinel) nextHistory(st *store.State, events []event.Event, at time.Ti
 		entry := cluster.HistoryEntry{
 			Time: at, What: e.Code, Keeper: e.Keeper, DB: e.DB, Why: e.Explanation(), By: "sentinel " + s.opts.UID,
 		}
-		history, changed = history.Record(entry, e.Evidence), true
+		history = history.Record(entry, e.Evidence)
+		changed = true
 	}
 
 	if !changed {

@@ -14,9 +14,11 @@ import (
 	"stolon/internal/store"
 )
 
-// reconcile observes the cluster and, on the leader, takes the next step. The watcher's copy can only show that there
-// is nothing to write: each write is decided on a linearizable read (protocol.md C6). With forceRead the leader
-// reads in any case.
+// reconcile observes the cluster and, on the leader, takes the next step.
+//
+// The watcher's copy of the store may be arbitrarily late. So it can only show that there is nothing to write, and each
+// write is decided on a linearizable read (protocol.md C6). With forceRead the leader reads in any case, which it does
+// once in each sleepInterval to learn whether the store still answers.
 func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 	cached := s.watcher.State()
 	if cached == nil {
@@ -52,14 +54,15 @@ func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 
 // follow is the reconciliation of a sentinel that doesn't lead. It writes nothing but the initial cluster data.
 func (s *Sentinel) follow(ctx context.Context, cached *store.State) {
-	if cached.HasData() || s.opts.InitialSpec == nil {
-		if s.observe(cached, false) {
-			s.superviseLeader(ctx, cached)
+	createsCluster := !cached.HasData() && s.opts.InitialSpec != nil
+	if createsCluster {
+		if err := s.readDecideWrite(ctx); err != nil && !errors.Is(err, store.ErrConflict) {
+			s.reconcileBackoff.Next() // this only records the failure, because the next interval is the retry
+			s.reporter.storeError("create the cluster data", err)
+			return
 		}
-	} else if err := s.readDecideWrite(ctx); err != nil && !errors.Is(err, store.ErrConflict) {
-		s.reconcileBackoff.Next() // only records the failure: the next interval is the retry
-		s.reporter.storeError("create the cluster data", err)
-		return
+	} else if s.observe(cached, false) {
+		s.superviseLeader(ctx, cached)
 	}
 	s.reconcileBackoff.Reset() // what failed while this sentinel led is not retried
 }
@@ -82,8 +85,9 @@ func (s *Sentinel) decideFromCache(cached *store.State) bool {
 
 // readDecideWrite reads the store linearizably, decides, and writes the decision.
 func (s *Sentinel) readDecideWrite(ctx context.Context) error {
-	// Timeouts are evaluated as of the request, and observations are dated by the response. With a slow store, both err
-	// on the safe side.
+	// The response may take long, and a heartbeat may have been written meanwhile. So timeouts are evaluated as of the
+	// request, and observations are dated by the response. With a slow store, both make the sentinel wait longer, and
+	// never shorter (protocol.md C2).
 	sent := s.opts.Clock()
 	st, usable, err := s.read(ctx)
 	if err != nil {
@@ -146,7 +150,8 @@ func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, plan.I
 	in := s.input(st, now)
 	s.reporter.data = st.Data
 	d := plan.Next(in, s.evidence).Validated()
-	s.switchingOver.Store(s.session.leads() && (st.Switchover.HoldsClients() || d.Records.Switchover.HoldsClients()))
+	holdsClients := st.Switchover.HoldsClients() || d.Records.Switchover.HoldsClients()
+	s.switchingOver.Store(s.session.leads() && holdsClients)
 	return d, in
 }
 

@@ -35,7 +35,7 @@ const (
 	stopPollInterval = 10 * time.Millisecond
 )
 
-// Sentinel is a sentinel process.
+// Sentinel is a sentinel process. Only the goroutine of Run uses its fields, except for renewals and switchingOver.
 type Sentinel struct {
 	opts     Options
 	log      *zap.Logger
@@ -57,7 +57,9 @@ type Sentinel struct {
 	switchingOver atomic.Bool
 
 	// evidence has the observations from which package plan detects failures.
-	evidence    detector.State
+	evidence detector.State
+	// reconcileAt is when the next reconciliation is due. Each reconciliation first sets it a sleepInterval ahead, and
+	// whatever needs an earlier one lowers it.
 	reconcileAt mono.Time
 	// Each kind of store call has its own backoff, because reads may succeed while writes fail.
 	reconcileBackoff mono.Backoff
@@ -169,7 +171,8 @@ func (s *Sentinel) wait(ctx context.Context, timer <-chan time.Time) bool {
 	case <-timer:
 	}
 
-	// Pending changes are applied too, so that it doesn't matter which of several ready cases was selected.
+	// If several cases were ready, select has chosen one at random. The pending changes are applied in any case, so that
+	// the choice doesn't matter.
 	if s.watcher.Drain() || changed {
 		s.settings = settingsOf(s.watcher.Data())
 		s.reconcileAt = min(s.reconcileAt, s.opts.Clock().Add(s.coalesceDelay()))
@@ -212,7 +215,8 @@ func (s *Sentinel) runDueTasks(ctx context.Context) {
 	if now := s.opts.Clock(); heartbeatDue || now >= s.reconcileAt {
 		// The reconciliation may schedule an earlier one.
 		s.reconcileAt = now.Add(s.settings.SleepInterval.Duration)
-		// A shortened interval applies from now on. Otherwise the gap would look like an outage of the store.
+		// If sleepInterval was shortened, the heartbeat must follow the new value at once. Otherwise the gap until the next
+		// one would look like an outage of the store.
 		s.heartbeat.dueAt = min(s.heartbeat.dueAt, s.reconcileAt)
 		s.reconcile(ctx, heartbeatDue)
 	}

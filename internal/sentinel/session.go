@@ -126,7 +126,8 @@ func (s *Sentinel) checkElected() {
 	select {
 	case <-s.session.candidate.Elected():
 		s.session.role = newLeader
-		// This is a change of leader too. Otherwise two slow sentinels keep deposing each other (protocol.md S23).
+		// The checks of the leader back off with each change of leader, and this sentinel's own election is one too.
+		// Otherwise two slow sentinels would keep deposing each other (protocol.md S23).
 		s.overdue.resetChecks()
 		s.overdue.backOff()
 		s.metrics.recordElected()

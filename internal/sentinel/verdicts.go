@@ -16,11 +16,15 @@ import (
 const maxVerdictDelay = 5 * time.Second
 
 // updateVerdicts schedules a heartbeat if the leader's verdicts have changed. writes is true if the leader has a
-// decision to write for st. In a slow store it may always have one, because the positions are outdated by the time they
-// are written.
+// decision to write for st.
+//
+// That decision takes precedence, and so does a change of master that may be beginning. But in a slow store the leader
+// may always have a decision, because the positions are outdated by the time they are written. So the verdicts are
+// postponed for at most maxVerdictDelay.
 func (s *Sentinel) updateVerdicts(st *store.State, now mono.Time, writes bool) {
+	isBusy := writes || masterMayChange(st.View)
 	switch {
-	case !writes && !masterMayChange(st.View):
+	case !isBusy:
 		s.session.verdictsDueAt = 0
 	case s.session.verdictsDueAt.IsZero():
 		s.session.verdictsDueAt = now.Add(maxVerdictDelay)
@@ -30,7 +34,7 @@ func (s *Sentinel) updateVerdicts(st *store.State, now mono.Time, writes bool) {
 		return
 	}
 	if writes {
-		s.session.verdictsDueAt = 0
+		s.session.verdictsDueAt = 0 // the next decision has precedence again
 	}
 
 	verdicts, wake := plan.Verdicts(s.input(st, now), s.evidence)
