@@ -13,18 +13,19 @@ import (
 )
 
 const (
-	// doubtDelay is how long the samples must show a doubt before it is tested. A checkpoint of an idle primary waits for
-	// its disk and its standbys too, but more briefly.
+	// doubtDelay is how long the samples must show a doubt before the keeper makes a test commit. The checkpoint of a
+	// healthy idle primary also waits for the disk and for the standbys, but for less than this.
 	doubtDelay = time.Second
-	// maxSampleAge exceeds the longest interval between two samples.
+	// maxSampleAge is the age at which a sample is no longer current. It exceeds the longest interval between two samples.
 	maxSampleAge = 4 * time.Second
-	// testInterval is the time from the end of a test to the next, while the doubt lasts.
+	// testInterval is the time from the end of one test commit to the next, while the doubt lasts.
 	testInterval = 5 * time.Second
-	// maxFlushesInQueue is how many flushes a process may have to wait for until it can insert a record: the one that is
-	// running, that of the WAL writer which is queued behind it, and one for the unfairness of lightweight locks.
+	// maxFlushesInQueue is how many flushes a process may have to wait for until it can insert a WAL record: the one that
+	// is running, that of the WAL writer which is queued behind it, and one more because lightweight locks are not fair.
 	maxFlushesInQueue = 3
-	// maxFlushTime is how long one of those flushes may take. Without a sample, a process that waits for the disk may as
-	// well be a query, and then no flush ever completes.
+	// maxFlushTime is how long one of those flushes may take. Without a sample, the keeper can't tell whether a process
+	// that waits for the disk is flushing WAL or running a query. Without this limit, such a query would excuse a hang
+	// forever.
 	maxFlushTime = time.Minute
 )
 
@@ -32,66 +33,87 @@ const (
 type CommitState int
 
 const (
-	// CommitsUnknown means that there is no evidence: no client commits, and no test is needed, possible or conclusive.
+	// CommitsUnknown means that there is no evidence: no client commits, and a test commit is not needed, is not
+	// possible, or has proven nothing.
 	CommitsUnknown CommitState = iota
-	// CommitsCompleting means that a client's commit or the last test has completed, and nothing has contradicted that
-	// since.
+	// CommitsCompleting means that a client's commit or the last test commit has completed, and that nothing has
+	// contradicted that since.
 	CommitsCompleting
 	// CommitsQueued means that commits wait behind other WAL, which the disk is writing or the standbys are confirming.
+	// The primary is overloaded but works, so this state never causes a failover.
 	CommitsQueued
-	// CommitsStalled means that no client's commit completes, and the test hangs or has failed with an I/O error.
+	// CommitsStalled means that no client's commit completes, and that the test commit hangs or has failed with an I/O
+	// error. It reaches the sentinel as cluster.Stage.CommitsStalled, and can cause a failover.
 	CommitsStalled
 )
 
-// Evidence is what a Watcher has found.
+// Evidence is what a Watcher has found. The zero value means that nothing is known.
 type Evidence struct {
 	Commits CommitState
-	// Since is when commits have CommitsStalled, or since when they are CommitsQueued. Error is the I/O error of the test,
-	// if any.
+	// Since is when the commits began to wait. It is set only for CommitsQueued and CommitsStalled.
 	Since mono.Time
+	// Error is the I/O error of the test commit. It is set only for CommitsStalled, and is "" if the test hangs.
 	Error string
-	// Overdue reports that CommitsQueued commits have waited for failInterval. That never counts against the primary, but
-	// to a client it is an outage all the same.
-	Overdue bool
-	// AwaitsStandby reports that the CommitsStalled test has waited for a standby.
+	// AwaitsStandby reports that the test commit which hangs has waited for a standby. It is set only for CommitsStalled.
 	AwaitsStandby bool
-	// OnlySlow reports that the samples time out, and that either the tests have seen clients commit within failInterval,
-	// or commits are CommitsQueued.
+	// Overdue reports that the commits have waited for failInterval. It is set only for CommitsQueued. The wait still
+	// doesn't count against the primary, but it is shown as an outage, because it is one for the clients.
+	Overdue bool
+	// OnlySlow reports that the primary serves clients although the keeper's samples time out: either the test commits
+	// have seen clients commit within failInterval, or the commits are queued.
 	OnlySlow bool
 }
 
-// AddTo corrects a report, whose commit stage is only inferred from positions and wait events.
+// AddTo adds the evidence to a keeper's report. The commit stage of that report is only inferred from WAL positions and
+// wait events, so the evidence overrides it.
 func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
 	report.OnlySlow = e.OnlySlow && !report.Healthy && !report.Login.IsFatal()
 
-	stage := report.Stages.Get(cluster.StageCommit)
+	inferred := report.Stages.Get(cluster.StageCommit)
 	isCommit := func(s cluster.Stage) bool { return s.Kind == cluster.StageCommit }
 	others := slices.DeleteFunc(slices.Clone(report.Stages), isCommit)
+
 	switch {
-	case e.Commits == CommitsCompleting && stage.State == cluster.Stalled:
+	case e.Commits == CommitsCompleting && inferred.State == cluster.Stalled:
 		report.Stages = others
 	case e.Commits == CommitsQueued:
-		stage.Kind = cluster.StageCommit
-		stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
-		stage.Idle = now.Sub(e.Since)
-		stage.State = cluster.Steady
-		if e.Overdue {
-			stage.State = cluster.Stalled
-		}
-		report.Stages = append(cluster.Stages{stage}, others...)
+		report.Stages = append(cluster.Stages{e.queuedStage(inferred, now)}, others...)
 	case e.Commits == CommitsStalled:
-		stage.Kind = cluster.StageCommit
-		stage.State = cluster.Stalled
-		stage.CommitsStalled = true
-		stage.Idle = now.Sub(e.Since)
-		stage.Error = e.Error
-		if e.AwaitsStandby {
-			stage.Cause = cluster.WaitsForStandby
-		} else if stage.Cause == cluster.WaitsForStandby {
-			stage.Cause, stage.DB, stage.AwaitsReplay = "", "", false // the WAL of another transaction is in transit
-		}
-		report.Stages = append(cluster.Stages{stage}, others...)
+		report.Stages = append(cluster.Stages{e.stalledStage(inferred, now)}, others...)
 	}
+}
+
+// queuedStage returns the commit stage for CommitsQueued. stage is the inferred one, and may be zero.
+func (e Evidence) queuedStage(stage cluster.Stage, now mono.Time) cluster.Stage {
+	stage.Kind = cluster.StageCommit
+	stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
+	stage.Idle = now.Sub(e.Since)
+	stage.State = cluster.Steady
+	if e.Overdue {
+		stage.State = cluster.Stalled
+	}
+	return stage
+}
+
+// stalledStage returns the commit stage for CommitsStalled. stage is the inferred one, and may be zero.
+func (e Evidence) stalledStage(stage cluster.Stage, now mono.Time) cluster.Stage {
+	stage.Kind = cluster.StageCommit
+	stage.State = cluster.Stalled
+	stage.CommitsStalled = true
+	stage.Idle = now.Sub(e.Since)
+	stage.Error = e.Error
+
+	switch {
+	case e.AwaitsStandby:
+		stage.Cause = cluster.WaitsForStandby
+	case stage.Cause == cluster.WaitsForStandby:
+		// The sample has caught the WAL of another transaction on its way to a standby. The test commit waits for
+		// something else, so the standby is not the cause.
+		stage.Cause = ""
+		stage.DB = ""
+		stage.AwaitsReplay = false
+	}
+	return stage
 }
 
 // input is what the keeper knows at one moment.
@@ -107,7 +129,7 @@ type input struct {
 	diskUnwritable bool
 	// walSaturated reports that writes wait for long in the queue of the WAL's disk, which keeps completing them.
 	walSaturated bool
-	// processes is known only while that disk is saturated and there is no current sample.
+	// processes is zero unless that disk is saturated and there is no current sample.
 	processes postgresql.Processes
 }
 
@@ -115,10 +137,25 @@ func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSam
 
 func (in input) hasCurrentSample() bool { return in.instance.Queried && !in.sampleIsLate() }
 
+// samplesTimeOut reports whether the last sample has timed out, or the next one is taking too long.
+func (in input) samplesTimeOut() bool {
+	return in.instance.SampleTimedOut || (in.instance.Queried && in.sampleIsLate())
+}
+
+// hasLasted reports whether something that began at since has lasted for d. A zero since means that it has not begun.
+func (in input) hasLasted(since mono.Time, d time.Duration) bool {
+	return !since.IsZero() && in.now.Sub(since) >= d
+}
+
+// happenedWithin reports whether an event at that time is less than d ago. A zero time means that there was no event.
+func (in input) happenedWithin(at mono.Time, d time.Duration) bool {
+	return !at.IsZero() && in.now.Sub(at) < d
+}
+
 // position is a WAL position that never decreases.
 type position struct {
 	lsn        wal.LSN
-	advancedAt mono.Time
+	advancedAt mono.Time // zero until it first advances
 }
 
 // observe reports whether the position has advanced.
@@ -131,40 +168,61 @@ func (p *position) observe(lsn wal.LSN, at mono.Time) (advanced bool) {
 }
 
 // tracker collects the evidence about one incarnation of a primary, and decides when to test. It does no I/O.
+//
+// The commits of clients are the cheapest evidence (observeCommits). If there are none, and a sample gives a reason for
+// doubt (isInDoubt), a test commit is due (isTestDue). While that test runs, the tracker follows the queue in which it
+// waits (observeQueue), to distinguish a primary that hangs from one that is overloaded (evidence).
 type tracker struct {
+	// commits is the result of the last client's commit, or of the last test that has ended. It is never CommitsQueued,
+	// and is CommitsStalled only after an I/O error: evidence judges a test that is still running.
+	commits CommitState
+	// failure is that I/O error. It is "" unless commits is CommitsStalled.
+	failure string
+
+	// commitMark is the last Sample.CommitMark.
 	commitMark int64
-	// The positions of the last sample, and when each last advanced.
+	// flushed, confirmed and acknowledged follow the observation's Position, Confirmed and Acknowledged.
 	flushed, confirmed, acknowledged position
 
-	// A commit may be asynchronous, or its wait for the standbys may have been canceled. So it counts only together with
-	// newly acknowledged WAL, which another sample may show.
+	// The end of a transaction alone proves nothing, because its commit may have been asynchronous, or its wait for the
+	// standbys may have been canceled. So a client's commit counts only when a transaction has ended (sawCommit) and new
+	// WAL has been acknowledged (sawAcknowledgement). Different samples may show the two, and then both are reset.
 	sawCommit, sawAcknowledgement bool
-	// clientCommittedAt is when the samples last showed a client's commit.
+	// clientCommittedAt is when the samples last showed a client's commit, or zero.
 	clientCommittedAt mono.Time
-	// standbyDelaysSince is when commits began to wait for a standby, while that stage is stalled; otherwise zero.
+	// standbyDelaysSince is when commits began to wait for a standby. It is zero unless the inferred commit stage is
+	// stalled for that cause.
 	standbyDelaysSince mono.Time
+
+	// doubtSince is when the present doubt began. It is zero while there is none.
+	doubtSince mono.Time
+
+	// testBegan is when the running test began. It is zero unless a test is running.
+	testBegan mono.Time
+	// testEnded is when the last test ended, or zero.
+	testEnded mono.Time
+	// testAwaitsStandby reports that the running test has been seen to wait for a standby. It stays set until the test
+	// ends, because a sample may show that the standby is back just before the test returns. The whole wait would then
+	// count against the primary.
+	testAwaitsStandby bool
 	// queueAdvancedAt is when the WAL behind which a test was waiting last advanced.
 	queueAdvancedAt mono.Time
-	// While the samples time out on a saturated disk, sentWAL is the last Processes.SentWAL, flushes counts its
-	// changes, and flushBegan is the time of the last one.
-	sentWAL    string
-	flushes    int
-	flushBegan mono.Time
-
-	doubtSince mono.Time // zero while there is no doubt
+	// longFlush is zero while there is a current sample.
+	longFlush longFlush
 	// testedWithoutStore reports that a test has completed since the store was lost, and since the last client's commit.
 	testedWithoutStore bool
-
-	testBegan mono.Time // zero unless a test is running
-	testEnded mono.Time
-	// testAwaitsStandby stays set until the test ends. A sample may show that the standby has returned before the test
-	// does, and the whole wait would then count against the primary.
-	testAwaitsStandby bool
-	// clientsSeenAt is the end of the last test after which, according to the next test, clients have committed.
+	// clientsSeenAt is a time after which clients have certainly committed, or zero. It serves while there are no
+	// samples: each test tells whether clients have committed since the previous one, and this is the end of that
+	// previous test.
 	clientsSeenAt mono.Time
+}
 
-	commits CommitState // of the last client's commit, or of the last test that has ended
-	failure string      // the error of that test, if the outcome is CommitsStalled
+// longFlush counts the flushes of a primary whose samples time out. No query can show them then. But a WAL sender sends
+// only flushed WAL, and its process title shows how far it has got.
+type longFlush struct {
+	sentWAL   string    // the last Processes.SentWAL
+	completed int       // how often sentWAL has changed
+	began     mono.Time // when it last changed, or when the samples began to time out
 }
 
 func newTracker(first postgresql.Observation) *tracker {
@@ -181,24 +239,36 @@ func (t *tracker) observe(in input) {
 	if in.instance.Queried {
 		t.observeCommits(in.instance)
 	}
+
 	if in.hasCurrentSample() {
 		t.observeQueue(in)
-		t.sentWAL, t.flushes, t.flushBegan = "", 0, 0
+		t.longFlush = longFlush{}
 	} else {
 		t.observeLongFlush(in)
 	}
-	t.testedWithoutStore = t.testedWithoutStore && in.storeLost
 
+	if !in.storeLost {
+		t.testedWithoutStore = false
+	}
 	if t.isInDoubt(in) {
 		t.doubtSince = cmp.Or(t.doubtSince, in.now)
 	} else {
 		t.doubtSince = 0
 	}
+
+	// A doubt that no test may resolve makes the earlier result obsolete.
 	if t.testBegan.IsZero() && t.doubtHasLasted(in) && !t.mayTest(in) {
-		t.commits, t.failure = CommitsUnknown, ""
+		t.setResult(CommitsUnknown)
 	}
 }
 
+// setResult records a result that has no I/O error.
+func (t *tracker) setResult(commits CommitState) {
+	t.commits = commits
+	t.failure = ""
+}
+
+// observeCommits records what a sample shows of the clients' commits.
 func (t *tracker) observeCommits(o postgresql.Observation) {
 	if o.CommitMark != t.commitMark {
 		t.commitMark = o.CommitMark
@@ -216,24 +286,25 @@ func (t *tracker) observeCommits(o postgresql.Observation) {
 	}
 
 	if t.sawCommit && t.sawAcknowledgement {
-		t.sawCommit, t.sawAcknowledgement = false, false
+		t.sawCommit = false
+		t.sawAcknowledgement = false
 		t.clientCommittedAt = o.At
-		t.commits, t.failure = CommitsCompleting, ""
+		t.setResult(CommitsCompleting)
 		t.doubtSince = 0
 		t.testedWithoutStore = false
 	}
 }
 
-// observeQueue records what a running test waits for, and whether that advances. New WAL alone proves nothing, because
-// other processes keep writing it while every commit hangs on a lock.
+// observeQueue records what a running test waits for, and whether that queue advances. New WAL alone proves nothing,
+// because other processes keep writing WAL while every commit hangs on a lock.
 func (t *tracker) observeQueue(in input) {
 	o := in.instance
 	wasFlushed := t.flushed.observe(o.Position, o.At)
 	wasConfirmed := t.confirmed.observe(o.Confirmed, o.At)
 
-	// On a saturated disk, one flush or the creation of one segment can take longer than failInterval. Meanwhile even the
-	// assignment of a transaction ID may wait, because the background writer holds XidGenLock while it inserts WAL
-	// (LogStandbySnapshot in standby.c).
+	// On a saturated disk, one flush or the creation of one segment can take longer than failInterval, so no position
+	// advances although the disk works. Meanwhile the test may even wait for its transaction ID, because the background
+	// writer holds XidGenLock while it inserts WAL (LogStandbySnapshot in standby.c).
 	diskAdvances := in.walSaturated && o.TestAwaitsIO
 
 	var advanced bool
@@ -242,7 +313,8 @@ func (t *tracker) observeQueue(in input) {
 		advanced = diskAdvances
 	case postgresql.TestAwaitsWAL:
 		advanced = wasFlushed || diskAdvances
-	case postgresql.TestAwaitsFinalLock: // it needs neither the disk nor a standby
+	case postgresql.TestAwaitsFinalLock:
+		// The test has flushed its WAL, and waits for neither the disk nor a standby. No queue explains that.
 	case postgresql.TestAwaitsStandby:
 		advanced = wasConfirmed
 		t.testAwaitsStandby = !t.testBegan.IsZero()
@@ -252,43 +324,51 @@ func (t *tracker) observeQueue(in input) {
 	}
 }
 
-// observeLongFlush is observeQueue for a primary whose samples time out.
+// observeLongFlush takes the place of observeQueue for a primary whose samples time out.
 //
-// While XidGenLock is held during a flush, a login waits for it with ProcArrayLock (ProcArrayAdd in procarray.c). Every
-// query then hangs, just as if the holder of that lock had stopped. But on a healthy primary this ends once the holder
-// of XidGenLock has inserted its record. So the saturated disk is accepted as the cause only for maxFlushesInQueue.
+// A process may hold XidGenLock while it waits for a slow flush. A login then waits for that lock, and holds
+// ProcArrayLock meanwhile (ProcArrayAdd in procarray.c). Every query hangs, just as if a process had stopped with
+// ProcArrayLock. The difference is that a healthy primary continues once the holder of XidGenLock has inserted its
+// record. So the saturated disk is accepted as the cause only until maxFlushesInQueue flushes have completed.
 func (t *tracker) observeLongFlush(in input) {
-	if sent := in.processes.SentWAL; sent != t.sentWAL {
-		if t.sentWAL != "" {
-			t.flushes++
+	flush := &t.longFlush
+	if sent := in.processes.SentWAL; sent != flush.sentWAL {
+		if flush.sentWAL != "" {
+			flush.completed++
 		}
-		t.sentWAL = sent
-		t.flushBegan = in.now
+		flush.sentWAL = sent
+		flush.began = in.now
 	}
-	t.flushBegan = cmp.Or(t.flushBegan, in.now)
+	flush.began = cmp.Or(flush.began, in.now)
 
-	mayBeQueued := t.flushes < maxFlushesInQueue && in.now.Sub(t.flushBegan) < maxFlushTime
+	mayBeQueued := flush.completed < maxFlushesInQueue && in.now.Sub(flush.began) < maxFlushTime
 	if in.processes.AwaitDisk && mayBeQueued {
 		t.queueAdvancedAt = in.now
 	}
 }
 
 // isInDoubt reports whether something suggests that a commit might not complete. A healthy idle primary shows nothing
-// of the kind, and neither does one that is full, or whose clients wait for their own locks.
+// of the kind. Neither does one that has no free connection, or whose clients wait for each other's locks.
 func (t *tracker) isInDoubt(in input) bool {
-	o := in.instance
-	switch {
-	case t.commits == CommitsStalled, !in.hasCurrentSample():
-		return true
-	case o.Stages.Get(cluster.StageCommit).Idle >= doubtDelay, o.AwaitsLWLock, o.WritesAbort:
+	if t.commits == CommitsStalled || !in.hasCurrentSample() {
 		return true
 	}
 
-	// The network may drop large packets. The result can't be published then, but the standbys report that they don't
-	// get the test's WAL. One test is enough for that, and the sentinel would take more for the commits of clients.
-	return in.storeLost && o.SyncNames != "" && !t.testedWithoutStore
+	o := in.instance
+	commitsWait := o.Stages.Get(cluster.StageCommit).Idle >= doubtDelay
+	if commitsWait || o.AwaitsLWLock || o.WritesAbort {
+		return true
+	}
+
+	// If the network drops large packets, this keeper loses the store and can't report. So it writes one test commit: the
+	// standbys see that they lack its WAL, and report that. It writes only one, because the sentinel takes steadily
+	// growing WAL as proof that clients commit.
+	isSynchronous := o.SyncNames != ""
+	return in.storeLost && isSynchronous && !t.testedWithoutStore
 }
 
+// doubtHasLasted reports whether the samples have shown a doubt for doubtDelay. The lack of a current sample needs no
+// such delay.
 func (t *tracker) doubtHasLasted(in input) bool {
 	if t.doubtSince.IsZero() {
 		return false
@@ -296,80 +376,117 @@ func (t *tracker) doubtHasLasted(in input) bool {
 	return !in.hasCurrentSample() || in.instance.At.Sub(t.doubtSince) >= doubtDelay
 }
 
-// mayTest reports whether a test would prove something, and do no harm.
+// mayTest reports whether a test commit would prove something, and do no harm.
 func (t *tracker) mayTest(in input) bool {
 	switch {
 	case in.instance.Wraparound:
+		// PostgreSQL assigns no transaction ID, so the test can't commit.
 		return false
-	case in.hasCurrentSample() && in.instance.Confirmed == 0: // it would wait for a standby that is not connected
+	case in.hasCurrentSample() && in.instance.Confirmed == 0:
+		// A synchronous standby is not connected, so the test would wait for it although the primary works.
 		return false
-	case in.diskUnwritable: // a test needs only the WAL's disk, and its WAL would suggest that the other disk works
+	case in.diskUnwritable:
+		// The test needs only the WAL's disk. Its WAL would suggest to the sentinel that the other disk works too.
 		return false
 	}
-	return in.routed || t.commits == CommitsStalled // the fence of a failover must not end its cause
+
+	// A failover begins by fencing the proxies. If the tests ended with the route, the evidence that has caused the
+	// failover would disappear before the election. So the tests continue after an I/O error.
+	return in.routed || t.commits == CommitsStalled
 }
 
 func (t *tracker) isTestDue(in input) bool {
-	tooSoon := !t.testEnded.IsZero() && in.now.Sub(t.testEnded) < testInterval
+	tooSoon := in.happenedWithin(t.testEnded, testInterval)
 	return t.doubtHasLasted(in) && t.mayTest(in) && !tooSoon
 }
 
-// isTestObsolete reports whether the running test has outlasted its doubt, so that only its own backend can be stuck.
+// isTestObsolete reports whether the running test should be canceled. If the doubt has ended and the test still hangs
+// after failInterval, only the test's own backend is stuck.
 func (t *tracker) isTestObsolete(in input) bool {
 	return t.doubtSince.IsZero() && in.now.Sub(t.testBegan) > in.failInterval
 }
 
 // recordTest records the result of Client.TestCommit, or the reason why no test was possible.
 func (t *tracker) recordTest(now mono.Time, clientsCommitted bool, err error) {
-	previous := t.testEnded
-	t.testBegan, t.testEnded = 0, now
+	previousEnd := t.testEnded
+	t.testBegan = 0
+	t.testEnded = now
 	t.testAwaitsStandby = false
+
 	switch {
 	case errors.Is(err, postgresql.ErrCommitFailed):
-		t.commits, t.failure = CommitsStalled, err.Error()
+		t.commits = CommitsStalled
+		t.failure = err.Error()
 	case err != nil:
-		t.commits, t.failure = CommitsUnknown, ""
+		// Any other error, such as a refused login, says nothing about the commits of clients.
+		t.setResult(CommitsUnknown)
 	default:
-		t.commits, t.failure = CommitsCompleting, ""
+		t.setResult(CommitsCompleting)
 		t.doubtSince = 0
 		t.testedWithoutStore = true
 		if clientsCommitted {
-			t.clientsSeenAt = previous
+			t.clientsSeenAt = previousEnd
 		}
 	}
 }
 
 // evidence returns what is known after observe.
 func (t *tracker) evidence(in input) Evidence {
-	isOverdue := func(since mono.Time) bool { return !since.IsZero() && in.now.Sub(since) >= cluster.TestCommitTimeout }
-	isRecent := func(at mono.Time) bool { return !at.IsZero() && in.now.Sub(at) < cluster.StageCommit.StallTimeout() }
-	testIsLate := isOverdue(t.testBegan) && isOverdue(t.doubtSince)
-
-	// The test waits only until the standbys have flushed its WAL. With remote_apply it completes while clients wait for a
-	// replay, so only their own commits refute a wait for a standby.
-	stage := in.instance.Stages.Get(cluster.StageCommit)
-	clientsAwaitStandby := !t.standbyDelaysSince.IsZero() && in.hasCurrentSample() && !isRecent(t.clientCommittedAt)
-	onlySessionsAwaitReplay := stage.AwaitsReplay && !in.instance.CommitsAwaitReplay()
-
-	samplesTimeOut := in.instance.SampleTimedOut || (in.instance.Queried && in.sampleIsLate())
-	queued := func(since mono.Time) Evidence {
-		overdue := in.now.Sub(since) >= in.failInterval
-		return Evidence{Commits: CommitsQueued, Since: since, Overdue: overdue, OnlySlow: samplesTimeOut}
-	}
-
 	switch {
 	case t.commits == CommitsStalled:
 		return Evidence{Commits: CommitsStalled, Since: t.doubtSince, Error: t.failure}
-	case testIsLate && isOverdue(max(t.testBegan, t.queueAdvancedAt)):
-		return Evidence{Commits: CommitsStalled, Since: t.doubtSince, AwaitsStandby: t.testAwaitsStandby}
-	case testIsLate:
-		return queued(max(t.testBegan, t.doubtSince))
-	case clientsAwaitStandby && isRecent(t.acknowledged.advancedAt) && !onlySessionsAwaitReplay:
-		return queued(max(t.standbyDelaysSince, t.clientCommittedAt))
-	case clientsAwaitStandby:
-		return Evidence{}
+	case t.testIsLate(in):
+		return t.evidenceOfLateTest(in)
+	case t.clientsAwaitStandby(in):
+		return t.evidenceOfWaitingClients(in)
 	}
 
-	clientsSeen := !t.clientsSeenAt.IsZero() && in.now.Sub(t.clientsSeenAt) < in.failInterval
-	return Evidence{Commits: t.commits, OnlySlow: t.commits == CommitsCompleting && samplesTimeOut && clientsSeen}
+	// A test needs fewer locks than a client, so its success alone doesn't show that a primary without samples serves.
+	clientsCommit := t.commits == CommitsCompleting && in.happenedWithin(t.clientsSeenAt, in.failInterval)
+	return Evidence{Commits: t.commits, OnlySlow: clientsCommit && in.samplesTimeOut()}
+}
+
+// testIsLate reports whether both the running test and the doubt have lasted for cluster.TestCommitTimeout. Each commit
+// of a client restarts the doubt, so a test is never late while clients commit.
+func (t *tracker) testIsLate(in input) bool {
+	return in.hasLasted(t.testBegan, cluster.TestCommitTimeout) && in.hasLasted(t.doubtSince, cluster.TestCommitTimeout)
+}
+
+// evidenceOfLateTest distinguishes a test that hangs from one that waits in a queue which advances.
+func (t *tracker) evidenceOfLateTest(in input) Evidence {
+	lastProgress := max(t.testBegan, t.queueAdvancedAt)
+	if in.hasLasted(lastProgress, cluster.TestCommitTimeout) {
+		return Evidence{Commits: CommitsStalled, Since: t.doubtSince, AwaitsStandby: t.testAwaitsStandby}
+	}
+	return queuedSince(in, max(t.testBegan, t.doubtSince))
+}
+
+// clientsAwaitStandby reports whether the samples show that commits wait for a standby, and no client has committed
+// lately. A completed test doesn't refute that: it waits only until the standbys have flushed its WAL, while clients
+// with remote_apply wait for the replay.
+func (t *tracker) clientsAwaitStandby(in input) bool {
+	clientsCommit := in.happenedWithin(t.clientCommittedAt, cluster.StageCommit.StallTimeout())
+	return !t.standbyDelaysSince.IsZero() && in.hasCurrentSample() && !clientsCommit
+}
+
+// evidenceOfWaitingClients returns CommitsQueued if the standby for which the clients wait advances. Otherwise it
+// returns no evidence, so that the report keeps the stalled stage that the samples show.
+func (t *tracker) evidenceOfWaitingClients(in input) Evidence {
+	standbyAdvances := in.happenedWithin(t.acknowledged.advancedAt, cluster.StageCommit.StallTimeout())
+
+	// If only some sessions have chosen remote_apply, the acknowledged position is the flushed one. It then says nothing
+	// about the replay for which those sessions wait.
+	stage := in.instance.Stages.Get(cluster.StageCommit)
+	onlySessionsAwaitReplay := stage.AwaitsReplay && !in.instance.CommitsAwaitReplay()
+
+	if !standbyAdvances || onlySessionsAwaitReplay {
+		return Evidence{}
+	}
+	return queuedSince(in, max(t.standbyDelaysSince, t.clientCommittedAt))
+}
+
+// queuedSince returns the evidence that commits have been queued since that time.
+func queuedSince(in input, since mono.Time) Evidence {
+	overdue := in.now.Sub(since) >= in.failInterval
+	return Evidence{Commits: CommitsQueued, Since: since, Overdue: overdue, OnlySlow: in.samplesTimeOut()}
 }

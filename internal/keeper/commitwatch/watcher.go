@@ -1,8 +1,8 @@
-// Package commitwatch determines whether the commits of a keeper's primary complete (protocol.md F5). It takes the
-// evidence from the clients' commits, which the samples show. Only if there is none and something is in doubt, it makes
-// a test commit. That writes WAL, and changes nothing else.
+// Package commitwatch determines whether the commits of a keeper's primary complete (protocol.md F5). Normally the
+// samples show the commits of clients, and that is enough. If they show none and give a reason for doubt, the keeper
+// makes a test commit, which writes WAL and changes nothing else.
 //
-// Start with tracker.go, which makes the decisions. Watcher runs the tests.
+// Start with CommitState and tracker in tracker.go, which makes the decisions. Watcher runs the test commits.
 package commitwatch
 
 import (
@@ -23,7 +23,8 @@ import (
 const (
 	// maxUpdateInterval is the time between two updates of the evidence if no sample ends.
 	maxUpdateInterval = time.Second
-	// sessionInterval is how often a lost session is opened again while no test is due.
+	// sessionInterval is how often the Watcher checks that it has a session for test commits. It opens that session in
+	// advance, because a server that hangs admits no new one.
 	sessionInterval = 5 * time.Second
 )
 
@@ -81,7 +82,8 @@ func (w *Watcher) Run(ctx context.Context) {
 	}
 }
 
-// watch returns when the server of that observation has ended, or ctx has.
+// watch follows the commits of the server in the first observation. It returns when that server has ended or is no
+// longer a primary, or when ctx has ended.
 func (w *Watcher) watch(ctx context.Context, first postgresql.Observation) {
 	t := newTracker(first)
 	var preparedAt mono.Time
@@ -92,11 +94,12 @@ func (w *Watcher) watch(ctx context.Context, first postgresql.Observation) {
 		}
 		w.update(t, in)
 
-		switch {
-		case t.isTestDue(in):
+		if t.isTestDue(in) {
 			w.test(ctx, t)
 			continue
-		case in.hasCurrentSample() && (preparedAt.IsZero() || in.now.Sub(preparedAt) >= sessionInterval):
+		}
+
+		if in.hasCurrentSample() && !in.happenedWithin(preparedAt, sessionInterval) {
 			preparedAt = in.now
 			if err := w.opts.Client.PrepareTestCommit(ctx, false); err != nil {
 				w.opts.Transitions.Logger.Debug("cannot keep a session for test commits", zap.Error(err))
@@ -108,8 +111,8 @@ func (w *Watcher) watch(ctx context.Context, first postgresql.Observation) {
 	}
 }
 
-// test makes a test commit, and updates the evidence until that ends. There is no timeout, because the backend would
-// keep waiting, and a server that hangs admits no new session.
+// test makes a test commit, and updates the evidence until that ends. The test has no timeout. After a timeout its
+// backend would keep waiting, and the next test would need a new session, which a server that hangs doesn't admit.
 func (w *Watcher) test(ctx context.Context, t *tracker) {
 	clock := w.opts.Transitions.Clock
 	server := w.opts.Snapshots.Instance().Incarnation()
@@ -148,12 +151,15 @@ func (w *Watcher) input() input {
 	s, now := w.opts.Snapshots.Load(), w.opts.Transitions.Clock()
 	settings := s.Cluster.Settings()
 	isUnwritable := func(disk cluster.DegradedDisk) bool { return disk.Unwritable }
+	isRoutedMaster := s.MasterDB() != nil && s.Cluster.Data.IsMasterRouted()
+	storeTimeout := max(2*settings.SleepInterval.Duration, testInterval)
+
 	in := input{
 		now:            now,
 		instance:       s.Instance,
 		failInterval:   settings.FailInterval.Duration,
-		routed:         s.MasterDB() != nil && s.Cluster.Data.IsMasterRouted() && !s.Cluster.Switchover.Stops(),
-		storeLost:      now.Sub(w.opts.UpToDateAt()) > max(2*settings.SleepInterval.Duration, testInterval),
+		routed:         isRoutedMaster && !s.Cluster.Switchover.Stops(),
+		storeLost:      now.Sub(w.opts.UpToDateAt()) > storeTimeout,
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
 		walSaturated:   w.opts.WALSaturated(),
 	}
@@ -168,6 +174,7 @@ func (w *Watcher) update(t *tracker, in input) {
 	w.publish(t.evidence(in))
 }
 
+// publish makes e the latest evidence, and logs when commits stall or complete again.
 func (w *Watcher) publish(e Evidence) {
 	if e == w.evidence.Get() {
 		return
