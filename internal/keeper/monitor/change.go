@@ -5,8 +5,8 @@ import (
 )
 
 // A Change is something that the keeper has done to the instance, or is about to do. The next sample would show its
-// effect too late or not at all, so the keeper reports it to Monitor.Record. The types in this file are all the
-// changes, and each has beside it what the monitor concludes.
+// effect too late or not at all, so the keeper passes it to Monitor.Record. This file has all types of Change, each
+// with the conclusion that the monitor draws from it.
 type Change interface {
 	// apply updates the monitor's state. The caller holds Monitor.mu.
 	apply(m *Monitor)
@@ -20,8 +20,8 @@ func (m *Monitor) Record(change Change) {
 	change.apply(m)
 }
 
-// Starting precedes a start of the instance. The instance may then write or receive WAL, and no longer acts on an
-// earlier request for a promotion.
+// Starting precedes a start of the instance. The instance may then write or receive WAL, so the end of its WAL is no
+// longer exact. It no longer acts on an earlier request for a promotion either.
 type Starting struct{}
 
 func (Starting) apply(m *Monitor) {
@@ -67,8 +67,8 @@ func (Unreadable) apply(m *Monitor) {
 	m.latest.Running = false
 }
 
-// Rewriting precedes pg_rewind, or the restore of a backup over the data. The recovery of the result makes progress
-// even at positions that the previous data had passed.
+// Rewriting precedes pg_rewind, or the restore of a backup over the data. The recovery of the result begins at an
+// earlier position, so it must count as progress even at positions that the previous data had passed.
 type Rewriting struct{}
 
 func (Rewriting) apply(m *Monitor) {

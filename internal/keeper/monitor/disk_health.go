@@ -6,7 +6,8 @@ import (
 )
 
 // A disk is degraded after failureThreshold consecutive bad measurements, and healthy again after successThreshold
-// good ones. So a disk that is intermittently degraded is reported once.
+// good ones. The second number is higher, so that a disk that fails intermittently stays degraded instead of changing
+// its state back and forth.
 const (
 	failureThreshold = 3
 	successThreshold = 12
@@ -14,17 +15,19 @@ const (
 
 // diskHealth is the state of a disk according to all of its measurements. The zero value is a healthy disk.
 type diskHealth struct {
+	// State is "" while the disk is healthy.
 	State cluster.DiskState
 	use   postgresql.DiskUse
-	// writeFailed reports that the write of the latest measurement has failed, or has not returned.
+	// writeFailed reports that the test write of the latest measurement has failed, or has not returned.
 	writeFailed bool
-	failures    int
-	successes   int
+	// failures and successes count the consecutive bad and good measurements. At least one of them is 0.
+	failures, successes int
 }
 
-// Next returns the health after a measurement with the given result; "" is a good one. A write that hangs degrades the
-// disk at once, because the write has already lasted long. That state ends as soon as a write returns, or the
-// disk turns out to be saturated.
+// Next returns the health after a measurement with the given result; "" is a good one.
+//
+// DiskHanging needs no repetition, because the write has already lasted for diskHangTimeout. That state also ends with
+// the first good result: when a write returns, or when the disk turns out to be only saturated.
 func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	if measured == "" {
 		h.failures = 0
@@ -37,26 +40,28 @@ func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 
 	h.failures++
 	h.successes = 0
-	if h.failures >= failureThreshold || h.State != "" || measured == cluster.DiskHanging {
+	wasDegraded := h.State != ""
+	if wasDegraded || h.failures >= failureThreshold || measured == cluster.DiskHanging {
 		h.State = measured
 	}
 	return h
 }
 
-// isUnwritable reports whether the disk keeps the instance from serving (protocol.md F1). servesWrites is as for
-// Disks.Degraded.
-//
-// Any user can fill a tablespace or the data volume, on every master, so a full disk counts only if it has the data or
-// the WAL, and clients fail. PostgreSQL ignores errors of its log, but waits for a write to the log that hangs.
+// isUnwritable returns cluster.DegradedDisk.Unwritable: whether the disk keeps the instance from serving, which can
+// cause a failover (protocol.md F1). servesWrites is as for Disks.Degraded.
 func (h diskHealth) isUnwritable(servesWrites bool) bool {
 	switch {
 	case !h.writeFailed:
 		return false
 	case h.State == cluster.DiskFull:
+		// Any user can fill a tablespace or the data volume, and would fill that of the next master too. So a full disk
+		// counts only if it holds the data or the WAL, and clients already fail.
 		return h.use == postgresql.HoldsData && !servesWrites
 	case h.State == cluster.DiskFailing:
+		// PostgreSQL ignores errors when it writes its log.
 		return h.use != postgresql.HoldsLog
 	}
+	// A write that hangs blocks PostgreSQL on any disk, even on that of the log.
 	return true
 }
 

@@ -15,13 +15,15 @@ import (
 // meanwhile (protocol.md F1).
 const (
 	minQueueWait = time.Second
-	// minProgress is in bytes. A device on which one request hangs may still complete a few small writes.
+	// minProgress is in bytes. It is more than a few blocks, because a device on which one request hangs may still
+	// complete some small writes.
 	minProgress = 256 << 10
-	// saturationExpiry is how long a disk counts as saturated after its device has last advanced. A cgroup's limit
-	// delays each request as a whole, so a slow device may complete several megabytes at once, and then nothing.
+	// saturationExpiry is how long a disk counts as saturated after its device has last advanced. It is long because the
+	// I/O limit of a cgroup delays each request as a whole: a throttled device may complete several megabytes at once,
+	// and then nothing for a long time.
 	saturationExpiry = time.Minute
-	// The saturation ends sooner if this many test writes in a row have not waited, so that a disk that hangs after the
-	// load is noticed as soon as any other.
+	// promptWritesAfterLoad is how many test writes in a row must complete without waiting to end the saturation before
+	// it expires. Otherwise a disk that hangs just after a bulk load would be excused for saturationExpiry.
 	promptWritesAfterLoad = 2
 )
 
@@ -44,12 +46,12 @@ func (p *deviceProgress) advance() bool {
 	return true
 }
 
-// saturation is the state of a disk that is saturated. The disks are measured one after the other, so it keeps
-// following its device while the write to another disk waits.
+// saturation is the state of a disk that is saturated. The disks are measured one after the other, so this disk gets no
+// test write while the write to another one waits. That is why the state has its own deviceProgress.
 type saturation struct {
 	device       deviceProgress
-	advancedAt   mono.Time
-	promptWrites int // since a test write last had to wait
+	advancedAt   mono.Time // when the device last wrote minProgress
+	promptWrites int       // the test writes that have completed without waiting, since one last had to wait
 }
 
 // pendingWrite is the test write to one disk, while it is running.
@@ -75,7 +77,8 @@ func (d *Disks) WALSaturated() bool {
 	return slices.ContainsFunc(d.volumes, func(v cluster.Volume) bool { return v.HoldsWAL && d.saturated[v.Path] != nil })
 }
 
-// observeSaturation updates d.saturated. The caller must hold d.mu.
+// observeSaturation updates d.saturated: it removes the disks whose saturation has ended, and adds the disk of the
+// current write if that write waits while its device advances. The caller must hold d.mu.
 func (d *Disks) observeSaturation(now mono.Time) {
 	for path, s := range d.saturated {
 		if s.device.advance() {
@@ -86,7 +89,9 @@ func (d *Disks) observeSaturation(now mono.Time) {
 		}
 	}
 
-	if write := &d.current; now.Sub(write.began) >= minQueueWait && write.device.advance() {
+	write := &d.current
+	hasWaited := now.Sub(write.began) >= minQueueWait
+	if hasWaited && write.device.advance() {
 		d.saturated[write.path] = &saturation{device: write.device, advancedAt: now}
 	}
 }

@@ -21,8 +21,8 @@ import (
 const (
 	// diskInterval is the time between two measurements of the disks.
 	diskInterval = 5 * time.Second
-	// diskHangTimeout is how long a write may take before its disk is considered hung, unless that is saturated. The
-	// timeout ends just before the second tick after the write, so that this tick detects it.
+	// diskHangTimeout is how long a test write may take before its disk counts as hanging, unless that disk is saturated.
+	// Only the ticks of diskInterval check it, so it ends just before the second tick after the write began.
 	diskHangTimeout = 2*diskInterval - time.Second
 )
 
@@ -39,11 +39,11 @@ type Disks struct {
 	changed     mono.Signal
 	metrics     diskMetrics
 
-	mu        sync.Mutex // guards what follows
-	current   pendingWrite
-	saturated map[string]*saturation // by path
+	mu        sync.Mutex             // guards what follows
+	current   pendingWrite           // the test write in progress
+	saturated map[string]*saturation // by path; has only the disks that are saturated
 	health    map[string]diskHealth  // by path; replaced, never modified
-	volumes   []cluster.Volume
+	volumes   []cluster.Volume       // of the last completed measurement; replaced, never modified
 }
 
 // NewDisks returns a monitor of the disks. If measure is nil, it reports none. changed is notified
@@ -112,6 +112,8 @@ func (d *Disks) startMeasurement() <-chan measurement {
 	return result
 }
 
+// setCurrent records that the previous test write has returned, and that one to the disk at path begins. path is ""
+// after the last disk.
 func (d *Disks) setCurrent(path string, written postgresql.WriteCounter) {
 	now := d.transitions.Clock()
 	d.mu.Lock()
@@ -150,7 +152,8 @@ func (d *Disks) recordMeasurement(m measurement) {
 	d.update(health, volumes)
 }
 
-// detectHang records the current disk as hung if its write has timed out, and as working if it is only saturated.
+// detectHang is called while a test write has not returned. It records the disk as hanging if that write has timed out,
+// and as working again if the disk has turned out to be only saturated.
 func (d *Disks) detectHang() {
 	now := d.transitions.Clock()
 	d.mu.Lock()
@@ -158,12 +161,13 @@ func (d *Disks) detectHang() {
 	write := d.current
 	_, isSaturated := d.saturated[write.path]
 	d.mu.Unlock()
+	if write.path == "" {
+		return
+	}
 
 	next := d.health[write.path]
 	hangs := now.Sub(write.began) >= diskHangTimeout && !isSaturated
 	switch {
-	case write.path == "":
-		return
 	case hangs:
 		next = next.Next(cluster.DiskHanging)
 	case next.State == cluster.DiskHanging:
@@ -179,12 +183,13 @@ func (d *Disks) detectHang() {
 	d.update(health, d.volumes)
 }
 
-// update replaces the state of all disks, and reports the changes. Only Run calls it, so Run may read
-// that state without the lock.
+// update replaces the state of all disks, and logs the changes. It is the only writer of that state, and only
+// the goroutine of Run calls it. That goroutine may therefore read the state without the lock.
 func (d *Disks) update(health map[string]diskHealth, volumes []cluster.Volume) {
 	d.mu.Lock()
 	previous := d.health
-	d.health, d.volumes = health, volumes
+	d.health = health
+	d.volumes = volumes
 	d.mu.Unlock()
 
 	d.metrics.degraded.Reset()

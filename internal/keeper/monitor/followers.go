@@ -11,26 +11,27 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// followerTracker remembers which followers have connected to the running server.
+// followerTracker remembers which followers have connected to the running server. noSender resets it for each new
+// server, and so must be called first for each observation.
 type followerTracker struct {
 	server postgresql.Incarnation
 	since  mono.Time // when that server was first seen
 
-	connected []string // followers that have streamed from that server
-	reported  []string // followers that have reported a flush position
+	connected []string // DB UIDs of the followers that have streamed from that server
+	reported  []string // DB UIDs of the followers that have reported a flush position through their present slot
 	senders   []int    // process IDs of the WAL senders whose standbys have joined
 }
 
-// joined returns the standbys of r.Joined, and those that have joined earlier through the same WAL sender. Under load
-// few samples show that a standby has replayed all that it was sent.
-func (f *followerTracker) joined(r postgresql.Observation) (uids []string) {
-	if !r.Queried {
+// joined returns Followers.Joined. A standby has joined once a sample shows that it has replayed all that it was sent.
+// Under load few samples show that, so the standby stays joined for as long as it has the same WAL sender.
+func (f *followerTracker) joined(o postgresql.Observation) (uids []string) {
+	if !o.Queried {
 		return nil
 	}
 
 	var senders []int
-	for uid, row := range standbys(r) {
-		if slices.Contains(r.Joined, uid) || slices.Contains(f.senders, row.PID) {
+	for uid, row := range standbys(o) {
+		if slices.Contains(o.Joined, uid) || slices.Contains(f.senders, row.PID) {
 			uids = append(uids, uid)
 			senders = append(senders, row.PID)
 		}
@@ -40,36 +41,39 @@ func (f *followerTracker) joined(r postgresql.Observation) (uids []string) {
 	return uids
 }
 
-// noSender returns the followers of db that have no WAL sender. Followers that have not connected since the
-// instance was started are listed only after gracePeriod.
-func (f *followerTracker) noSender(r postgresql.Observation, db *cluster.DB, gracePeriod time.Duration) []string {
-	if f.server != r.Incarnation() {
-		*f = followerTracker{server: r.Incarnation(), since: r.At}
+// noSender returns the followers of db that have no WAL sender. After a start of the instance the followers need some
+// time to connect, so one that has not connected yet is listed only after gracePeriod.
+func (f *followerTracker) noSender(o postgresql.Observation, db *cluster.DB, gracePeriod time.Duration) []string {
+	if f.server != o.Incarnation() {
+		*f = followerTracker{server: o.Incarnation(), since: o.At}
 	}
-	if !r.Primary || db == nil {
+	if !o.Primary || db == nil {
 		return nil
 	}
 
-	var connected, missing []string
+	isInGracePeriod := o.At.Sub(f.since) <= gracePeriod
+	var connected, noSender []string
 	for _, uid := range db.Spec.Followers {
-		streams := slices.ContainsFunc(r.Standbys, func(row postgresql.ReplicationRow) bool {
+		streams := slices.ContainsFunc(o.Standbys, func(row postgresql.ReplicationRow) bool {
 			return row.Slot == conf.SlotName(uid) && isSending(row)
 		})
 		hasConnected := streams || slices.Contains(f.connected, uid)
 		if hasConnected {
 			connected = append(connected, uid)
 		}
-		if !streams && (hasConnected || r.At.Sub(f.since) > gracePeriod) {
-			missing = append(missing, uid)
+
+		isExpected := hasConnected || !isInGracePeriod
+		if isExpected && !streams {
+			noSender = append(noSender, uid)
 		}
 	}
 	f.connected = connected
-	return missing
+	return noSender
 }
 
-// flushed returns the flush positions of the standbys, including those that have disconnected. A new
-// slot begins at the primary's last checkpoint, which its standby may never have reached, so a slot
-// counts only after its standby has reported a position (ReplicationSlotReserveWal in slot.c).
+// flushed returns Followers.FlushPositions. It takes them from the slots, so that it includes the standbys that have
+// disconnected. But a new slot begins at the primary's last checkpoint, which its standby may never have reached
+// (ReplicationSlotReserveWal in slot.c). So a slot counts only after its standby has reported a position.
 func (f *followerTracker) flushed(s *postgresql.Sample) map[string]wal.LSN {
 	positions := map[string]wal.LSN{}
 	if !s.Primary {
@@ -77,7 +81,9 @@ func (f *followerTracker) flushed(s *postgresql.Sample) map[string]wal.LSN {
 	}
 
 	for _, row := range s.Standbys {
-		if uid, ours := conf.DBUID(row.Slot); ours && row.Flush != 0 && !slices.Contains(f.reported, uid) {
+		uid, ours := conf.DBUID(row.Slot)
+		hasReported := ours && row.Flush != 0
+		if hasReported && !slices.Contains(f.reported, uid) {
 			f.reported = append(f.reported, uid)
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// sample adds a sample to r, with its followers and impostors. A WAL sender that is exiting can look like an
+// sample adds a sample to o, with its followers and impostors. A WAL sender that is exiting can look like an
 // impostor, so an impostor counts only if a second sample still shows it.
-func (m *Monitor) sample(ctx context.Context, r *postgresql.Observation) error {
+func (m *Monitor) sample(ctx context.Context, o *postgresql.Observation) error {
 	ctx, cancel := mono.WithTimeout(ctx, m.opts.Cluster.View().Settings().RequestTimeout.Duration)
 	defer cancel()
 	sample, err := m.opts.Client.Sample(ctx)
@@ -24,9 +24,10 @@ func (m *Monitor) sample(ctx context.Context, r *postgresql.Observation) error {
 		return err
 	}
 
-	r.Queried, r.Sample = true, sample
-	r.Followers = followersIn(*r)
-	r.Impostors = slices.DeleteFunc(findImpostors(&sample), func(row postgresql.ReplicationRow) bool {
+	o.Queried = true
+	o.Sample = sample
+	o.Followers = followersIn(*o)
+	o.Impostors = slices.DeleteFunc(findImpostors(&sample), func(row postgresql.ReplicationRow) bool {
 		return !slices.ContainsFunc(candidates, func(c postgresql.ReplicationRow) bool { return c.PID == row.PID })
 	})
 	return nil
@@ -51,6 +52,7 @@ func findImpostors(s *postgresql.Sample) []postgresql.ReplicationRow {
 	return impostors
 }
 
+// isSending reports whether a WAL sender streams WAL. It may also be starting, stopping or sending a base backup.
 func isSending(row postgresql.ReplicationRow) bool {
 	return row.State == "streaming" || row.State == "catchup"
 }

@@ -10,56 +10,53 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// unverifiedTimeout is how long a standby that is no longer synchronous stays unverified after the
-// last impostor was seen. Most WAL clients reconnect within seconds, and the standby would otherwise
-// be added to the list and removed again each time.
+// unverifiedTimeout is how long a standby that is no longer listed stays unverified after the last impostor was seen.
+// Most WAL clients reconnect within seconds after their WAL sender was terminated. Without this delay, the standby
+// would be added to the list and removed again each time.
 const unverifiedTimeout = time.Minute
 
-// syncTracker determines which standbys have every acknowledged commit (protocol.md K8).
+// syncTracker determines which standbys are in sync, which means that they have every acknowledged commit
+// (protocol.md K8).
 //
-// A standby is unverified from when an impostor (impostors.go) was seen until it has flushed a
-// position that was read after the last impostor had gone. Everything that the impostors have confirmed precedes that
-// position.
+// Commits wait for a standby only from when it is listed. So the standby is in sync once it has flushed a position that
+// the primary had after that: every commit that was acknowledged without the standby precedes that position.
+//
+// An impostor (impostors.go) can confirm commits in the standby's name. The standby is then unverified, and needs the
+// same proof again, with a position that was read after the last impostor had gone.
 type syncTracker struct {
-	// required is a position of the primary that was read after list had taken effect and generation was recorded, or
-	// 0. A standby that has flushed it has every commit that was acknowledged without it.
+	// required is the position that a listed standby must have flushed, or 0 if it has yet to be read. It is always from a
+	// sample that was taken while list and generation were in force, and after the last impostor that could confirm
+	// commits had gone.
 	required   wal.LSN
 	list       conf.SyncList
 	generation int64
 
-	unverified []string // sorted; replaced, never modified
-
-	hadImpostor  bool      // the previous sample had an impostor that could confirm commits
-	lastImpostor mono.Time // when any impostor was last seen
+	// unverified is Followers.Unverified. It is sorted, and is replaced but never modified.
+	unverified []string
+	// hadImpostor reports that the previous sample had an impostor that could confirm commits.
+	hadImpostor bool
+	// lastImpostor is when any impostor was last seen, even one that could not confirm commits.
+	lastImpostor mono.Time
 }
 
 // observe updates the tracker with an observation, and returns the standbys that it proves to be in sync.
 // list.Active must be true only if the list was in force throughout the sample.
-func (t *syncTracker) observe(r postgresql.Observation, list conf.SyncList) (inSync []string) {
-	if !r.Primary {
+func (t *syncTracker) observe(o postgresql.Observation, list conf.SyncList) (inSync []string) {
+	if !o.Primary {
+		return nil
+	}
+	recentImpostor := t.observeImpostors(o)
+
+	listIsInForce := list.Active && o.SyncNames == list.Names
+	if !listIsInForce {
 		return nil
 	}
 
-	confirming := conf.ConfirmingImpostors(r)
-	for _, row := range confirming {
-		if uid, _ := conf.DBUID(row.ApplicationName); !slices.Contains(t.unverified, uid) {
-			t.unverified = append(slices.Clone(t.unverified), uid)
-			slices.Sort(t.unverified)
-		}
-	}
-	recentImpostor := t.hadImpostor || len(confirming) > 0
-	t.hadImpostor = len(confirming) > 0
-	if len(r.Impostors) > 0 {
-		t.lastImpostor = r.At
-	}
-
-	if !list.Active || r.SyncNames != list.Names {
-		return nil
-	}
-	// A new generation may ask again which standbys are in sync. What a standby has flushed earlier proves nothing,
-	// because the standby's disk may have been restored since.
-	if list != t.list || r.Generation != t.generation {
-		t.list, t.generation = list, r.Generation
+	// With a new generation, the sentinel may be asking again which standbys are in sync. The earlier proof doesn't answer
+	// that, because a standby's disk may have been restored since.
+	if list != t.list || o.Generation != t.generation {
+		t.list = list
+		t.generation = o.Generation
 		t.required = 0
 	}
 	if recentImpostor {
@@ -67,23 +64,50 @@ func (t *syncTracker) observe(r postgresql.Observation, list conf.SyncList) (inS
 		return nil
 	}
 	if t.required == 0 {
-		t.required = r.Position
+		t.required = o.Position
 	}
 
-	inSync = standbysInSync(r, t.required)
-	listed, _ := conf.ParseSyncNames(t.list.Names)
-	timedOut := r.At.Sub(t.lastImpostor) > unverifiedTimeout
-	t.unverified = slices.DeleteFunc(slices.Clone(t.unverified), func(uid string) bool {
-		return slices.Contains(inSync, uid) || (timedOut && !slices.Contains(listed, conf.ApplicationName(uid)))
-	})
+	inSync = standbysInSync(o, t.required)
+	t.pruneUnverified(inSync, o.At)
 	return inSync
 }
 
-// standbysInSync returns the standbys for which commits wait now, and that have flushed required: all
-// that was acknowledged before commits waited for them. sync_state alone doesn't show that a standby has those commits.
-func standbysInSync(r postgresql.Observation, required wal.LSN) []string {
+// observeImpostors marks the standbys as unverified in whose name an impostor can confirm commits. It reports whether
+// this sample or the previous one has such an impostor. The previous one counts, because its impostor may have left
+// only after the position of this sample was read.
+func (t *syncTracker) observeImpostors(o postgresql.Observation) (recent bool) {
+	confirming := conf.ConfirmingImpostors(o)
+	for _, row := range confirming {
+		if uid, _ := conf.DBUID(row.ApplicationName); !slices.Contains(t.unverified, uid) {
+			t.unverified = append(slices.Clone(t.unverified), uid)
+			slices.Sort(t.unverified)
+		}
+	}
+	if len(o.Impostors) > 0 {
+		t.lastImpostor = o.At
+	}
+
+	recent = t.hadImpostor || len(confirming) > 0
+	t.hadImpostor = len(confirming) > 0
+	return recent
+}
+
+// pruneUnverified removes the standbys that are in sync again. A standby that is not listed can't prove that, so it is
+// removed after unverifiedTimeout.
+func (t *syncTracker) pruneUnverified(inSync []string, now mono.Time) {
+	names, _ := conf.ParseSyncNames(t.list.Names)
+	timedOut := now.Sub(t.lastImpostor) > unverifiedTimeout
+	t.unverified = slices.DeleteFunc(slices.Clone(t.unverified), func(uid string) bool {
+		isListed := slices.Contains(names, conf.ApplicationName(uid))
+		return slices.Contains(inSync, uid) || (timedOut && !isListed)
+	})
+}
+
+// standbysInSync returns the standbys for which commits wait now, and that have flushed the required position.
+// PostgreSQL's sync_state shows only the first condition, so the standby could still lack earlier commits.
+func standbysInSync(o postgresql.Observation, required wal.LSN) []string {
 	inSync := []string{}
-	for uid, row := range standbys(r) {
+	for uid, row := range standbys(o) {
 		isSynchronous := row.ApplicationName == conf.ApplicationName(uid) && row.SyncState == "sync"
 		if isSynchronous && row.State == "streaming" && row.Flush >= required {
 			inSync = append(inSync, uid)

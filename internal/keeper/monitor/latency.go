@@ -21,83 +21,107 @@ const (
 	followUpDelay = 25 * time.Millisecond
 	// replacementRounds is the least number of rounds that shows whether a replacement has made commits faster.
 	replacementRounds = 8
-	// replacementCooldown is how long a standby keeps the latency that it had while listed, if they are not faster.
+	// replacementCooldown is how long a replaced standby keeps the latency that it had while it was listed, unless its
+	// replacement has made commits faster.
 	replacementCooldown = 5 * time.Minute
 )
 
-// latencyTracker measures how long the standbys of a synchronous primary take to confirm WAL. A round begins every
-// syncPollInterval. Its result for a standby is the time for which later samples show that the standby lacks the
-// primary's position at that beginning, and at least flush_lag.
+// latencyTracker measures how long the standbys of a synchronous primary take to confirm WAL. The sentinel uses the
+// result to replace a slow synchronous standby.
 //
-// flush_lag alone is not enough, because it describes only the latest confirmation. A standby that works in bursts or
-// loses packets confirms the last WAL before each delay quickly, and shows that lag throughout the delay.
+// PostgreSQL's flush_lag is not enough for that, because it describes only the latest confirmation. A standby that
+// works in bursts or loses packets confirms the last WAL before each delay quickly, and shows that low lag throughout
+// the delay.
+//
+// So the tracker measures in rounds. Every syncPollInterval it records the primary's position. The result of that round
+// for a standby is how long later samples show that the standby lacks this position, and at least its flush_lag.
 type latencyTracker struct {
-	began    mono.Time // the current round
+	began    mono.Time // when the current round began; zero before the first
 	position wal.LSN   // of the primary at that time
+	// standbys has the standbys that were connected in the last sample, by DB UID.
 	standbys map[string]*standbyLatency
 }
 
 // standbyLatency is what has been measured of one connected standby.
 type standbyLatency struct {
-	rounds     []time.Duration // the results, the latest last
-	measuredAt mono.Time       // when the latest of those rounds began
-	confirmed  wal.LSN         // at the beginning of the current round
-	pending    bool            // the standby lacks the position of the current round
-	best       time.Duration
+	// rounds has at most latencyRounds results, the latest last. It omits the rounds in which there was nothing to
+	// confirm, and is not empty while pending is set.
+	rounds     []time.Duration
+	measuredAt mono.Time     // when the latest of those rounds began
+	confirmed  wal.LSN       // what the standby had confirmed when the current round began
+	pending    bool          // the standby still lacks the position of the current round
+	best       time.Duration // the lowest lag above 0 during this connection
 
-	listed   bool
-	replaced bool // cluster.Latency.Replaced
-	removal  removal
+	listing listing
+	removal removal
 }
 
-// A removal remembers the latency with which a standby left the list. A fault of all standbys may show only in the
-// listed one: it receives no further WAL while commits wait, so TCP needs a timeout to detect a lost packet. Such
-// standbys would otherwise keep replacing each other.
+// listing is the relation of a standby to synchronous_standby_names. Only observeListing changes it.
+//
+//	unlisted | replaced -> listed    it was added to the list
+//	listed -> replaced               it was removed while it was slow
+//	listed | replaced -> unlisted    it is not in the list, and is not slow
+type listing int
+
+const (
+	unlisted listing = iota
+	listed
+	replaced // see cluster.Latency.Replaced
+)
+
+// A removal remembers the latency with which a slow standby left the list. The zero value means that there is none.
+//
+// A fault that all standbys share may show only in the listed one. That standby is sent no further WAL while commits
+// wait for it, so TCP needs a timeout to detect a lost packet. Each standby would then look fast as soon as it has left
+// the list, and they would keep replacing each other. So the standby keeps this latency until replacementCooldown has
+// passed, or its replacement has proven to be faster.
 type removal struct {
 	at     mono.Time
 	mean   time.Duration
-	rounds int // since then
+	rounds int // the number of the standby's rounds since then
 }
 
 // observe returns Followers.Latencies.
-func (t *latencyTracker) observe(r postgresql.Observation) map[string]cluster.Latency {
-	if !r.Queried {
+func (t *latencyTracker) observe(o postgresql.Observation) map[string]cluster.Latency {
+	if !o.Queried {
 		return nil
 	}
-	if !r.Primary || r.SyncNames == "" {
+	if !o.Primary || o.SyncNames == "" {
 		*t = latencyTracker{}
 		return nil
 	}
 
-	beginsRound := t.began.IsZero() || r.At.Sub(t.began) >= syncPollInterval
-	names, _ := conf.ParseSyncNames(r.SyncNames) // PostgreSQL has accepted it
+	beginsRound := t.began.IsZero() || o.At.Sub(t.began) >= syncPollInterval
+	names, _ := conf.ParseSyncNames(o.SyncNames) // PostgreSQL has accepted it
 	connected := map[string]*standbyLatency{}
-	for uid, row := range standbys(r) {
+	for uid, row := range standbys(o) {
 		confirmed, lag := row.Flush, row.FlushDelay
-		if r.CommitsAwaitReplay() {
+		if o.CommitsAwaitReplay() {
 			confirmed, lag = row.Replay, row.ReplayDelay
 		}
 		s := cmp.Or(t.standbys[uid], &standbyLatency{confirmed: confirmed})
 		connected[uid] = s
 
-		s.pending = s.pending && confirmed < t.position
-		if last := len(s.rounds) - 1; s.pending {
-			s.rounds[last] = max(s.rounds[last], r.Began.Sub(t.began))
+		if confirmed >= t.position {
+			s.pending = false
+		}
+		if s.pending {
+			s.extendRound(o.Began.Sub(t.began))
 		}
 		if beginsRound {
-			s.beginRound(r, confirmed, lag)
+			s.beginRound(o, confirmed, lag)
 		}
-		s.setListed(slices.Contains(names, row.ApplicationName), r.At)
+		s.observeListing(slices.Contains(names, row.ApplicationName), o.At)
 	}
 	t.standbys = connected
 	if beginsRound {
-		t.began = r.At
-		t.position = r.Position
+		t.began = o.At
+		t.position = o.Position
 	}
 
 	latencies := map[string]cluster.Latency{}
 	for uid, s := range t.standbys {
-		if r.At.Sub(s.removal.at) >= replacementCooldown || t.isFasterSince(s.removal) {
+		if o.At.Sub(s.removal.at) >= replacementCooldown || t.isFasterSince(s.removal) {
 			s.removal = removal{}
 		}
 		if len(s.rounds) == latencyRounds {
@@ -111,15 +135,16 @@ func (t *latencyTracker) observe(r postgresql.Observation) map[string]cluster.La
 func (t *latencyTracker) isFasterSince(removed removal) bool {
 	for _, s := range t.standbys {
 		since := s.rounds[max(0, len(s.rounds)-removed.rounds):]
-		if s.listed && cluster.SlowFactor*mean(since) > removed.mean {
+		if s.listing == listed && cluster.SlowFactor*mean(since) > removed.mean {
 			return false
 		}
 	}
 	return removed.rounds >= replacementRounds
 }
 
-// limitInterval shortens the interval until the next sample if the current round needs that. Only a standby that delays
-// commits, or was replaced for that, causes additional samples.
+// limitInterval shortens the interval until the next sample if the measurement needs that. While there is WAL to
+// confirm, the next round must begin on time. Additional samples within a round are taken only for a standby that
+// delays commits, or that was replaced for doing so.
 func (t *latencyTracker) limitInterval(interval time.Duration, now mono.Time) time.Duration {
 	elapsed := now.Sub(t.began)
 	if elapsed >= syncPollInterval {
@@ -129,60 +154,77 @@ func (t *latencyTracker) limitInterval(interval time.Duration, now mono.Time) ti
 		if s.measuredAt == t.began {
 			interval = min(interval, syncPollInterval-elapsed)
 		}
-		if s.pending && (s.listed || s.replaced) {
+		if s.pending && s.listing != unlisted {
 			interval = min(interval, max(elapsed, followUpDelay))
 		}
 	}
 	return interval
 }
 
+// extendRound records that the standby has lacked the position of the current round for at least that long.
+func (s *standbyLatency) extendRound(waited time.Duration) {
+	last := len(s.rounds) - 1
+	s.rounds[last] = max(s.rounds[last], waited)
+}
+
 // beginRound adds a result, unless the standby has had nothing to confirm since the previous round.
-func (s *standbyLatency) beginRound(r postgresql.Observation, confirmed wal.LSN, lag time.Duration) {
+func (s *standbyLatency) beginRound(o postgresql.Observation, confirmed wal.LSN, lag time.Duration) {
 	advanced := confirmed > s.confirmed
 	var result time.Duration
 	switch {
-	case advanced: // otherwise the lag is that of an earlier round
+	case advanced:
+		// The lag describes the latest confirmation, so it belongs to this round only if there has been a new one.
 		result = lag
 		if lag > 0 {
 			s.best = min(cmp.Or(s.best, lag), lag)
 		}
 	case s.pending:
-		result = s.rounds[len(s.rounds)-1] + r.At.Sub(s.measuredAt)
+		// The standby has confirmed nothing during a whole round, so its wait continues.
+		result = s.rounds[len(s.rounds)-1] + o.At.Sub(s.measuredAt)
 	}
 	s.confirmed = confirmed
-	s.pending = confirmed < r.Position
+	s.pending = confirmed < o.Position
 
-	if r.At.Sub(s.measuredAt) > latencyExpiry {
+	if o.At.Sub(s.measuredAt) > latencyExpiry {
 		s.rounds = nil
 	}
 	if advanced || s.pending {
-		s.rounds = append(s.rounds[max(0, len(s.rounds)+1-latencyRounds):], result)
-		s.measuredAt = r.At
+		oldestKept := max(0, len(s.rounds)+1-latencyRounds)
+		s.rounds = append(s.rounds[oldestKept:], result)
+		s.measuredAt = o.At
 		s.removal.rounds++
 	}
 }
 
-func (s *standbyLatency) setListed(listed bool, now mono.Time) {
-	switch latency := mean(s.rounds); {
-	case listed:
-		s.replaced = false
+// observeListing updates s.listing, and records the removal of a slow standby from the list.
+func (s *standbyLatency) observeListing(isListed bool, now mono.Time) {
+	latency := mean(s.rounds)
+	switch {
+	case isListed:
+		s.listing = listed
 		s.removal = removal{}
 	case latency < cluster.MinSlowLatency:
-		s.replaced = false
-	case s.listed:
-		s.replaced = true
+		s.listing = unlisted
+	case s.listing == listed:
+		s.listing = replaced
 		s.removal = removal{at: now, mean: latency}
 	}
-	s.listed = listed
 }
 
+// summary returns what is published. Lasting is the mean of the fastest quarter of the rounds, so one delay doesn't
+// raise it.
 func (s *standbyLatency) summary() cluster.Latency {
 	overall := mean(s.rounds)
 	lasting := overall
 	for quarter := range slices.Chunk(s.rounds, latencyRounds/4) {
 		lasting = min(lasting, mean(quarter))
 	}
-	return cluster.Latency{Mean: max(overall, s.removal.mean), Lasting: lasting, Best: s.best, Replaced: s.replaced}
+	return cluster.Latency{
+		Mean:     max(overall, s.removal.mean),
+		Lasting:  lasting,
+		Best:     s.best,
+		Replaced: s.listing == replaced,
+	}
 }
 
 // mean returns 0 for no durations.

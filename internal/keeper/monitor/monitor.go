@@ -5,7 +5,7 @@
 //
 // Start with Monitor.Refresh, and with postgresql.Observation for its result. Each sample passes through trackers that
 // remember what earlier samples have shown: insync.go, followers.go, latency.go, progress.go, stages.go and
-// upstream.go. probe.go tests new connections, and change.go has what the keeper's steps report to the monitor. Disks
+// upstream.go. probe.go tests new connections, and change.go has what the keeper's steps record in the monitor. Disks
 // is independent of the Monitor.
 package monitor
 
@@ -36,7 +36,8 @@ const (
 	// urgentPollInterval is the sampling interval while clients are waiting for a standby: the target
 	// of a switchover, or a synchronous standby that is switching timelines.
 	urgentPollInterval = 20 * time.Millisecond
-	// promotionPollTimeout is for how long after a promotion the standbys are expected to connect at any moment.
+	// promotionPollTimeout is for how long after a promotion a synchronous standby that is not connected yet is awaited
+	// with urgentPollInterval.
 	promotionPollTimeout = 2 * time.Second
 	// syncPollInterval is the sampling interval of a primary with synchronous standbys, any of which may stall.
 	syncPollInterval = 500 * time.Millisecond
@@ -72,7 +73,7 @@ type Options struct {
 	// SyncList returns the current list of synchronous standbys.
 	SyncList func() conf.SyncList
 
-	// Sampling and Accepting get the heartbeats of the sampling loop and of the probing loop.
+	// Sampling and Accepting are the health checks of the sampling loop and of the probing loop.
 	Sampling, Accepting *health.Loop
 	// Changed is notified when the instance changes in anything but its WAL position.
 	Changed mono.Signal
@@ -104,18 +105,19 @@ type Monitor struct {
 	progress  progressTracker
 	stuck     stuckReplayTracker
 	upstream  upstreamTracker
-	// expectedTimeline is the timeline that the running instance may have been requested to create, or 0.
-	// The instance may create it even after its DB was replaced, so until then the WAL has no exact end.
+	// expectedTimeline is the timeline that the running instance may have been requested to create, or 0. A requested
+	// promotion can still happen after the DB was replaced. So the end of the WAL is never exact while the instance is on
+	// an earlier timeline (protocol.md K7).
 	expectedTimeline uint64
 }
 
 // New returns a Monitor without an observation. expectedTimeline is the timeline of the last
 // promotion that was requested, as in Promoting.
-func New(o Options, expectedTimeline uint64) *Monitor {
+func New(opts Options, expectedTimeline uint64) *Monitor {
 	return &Monitor{
-		opts:             o,
-		log:              o.Transitions.Logger,
-		clock:            o.Transitions.Clock,
+		opts:             opts,
+		log:              opts.Transitions.Logger,
+		clock:            opts.Transitions.Clock,
 		refreshRequested: mono.NewSignal(),
 		refreshing:       semaphore.NewWeighted(1),
 		expectedTimeline: expectedTimeline,
@@ -150,57 +152,74 @@ func (m *Monitor) Refresh(ctx context.Context) (postgresql.Observation, error) {
 	defer m.refreshing.Release(1)
 
 	previous, list := m.Observation(), m.opts.SyncList()
-	r, err := m.collect(ctx)
+	o, err := m.collect(ctx)
 	if err != nil {
 		return postgresql.Observation{}, err
 	}
 	if err := ctx.Err(); errors.Is(err, context.Canceled) {
 		return postgresql.Observation{}, err
 	}
-	m.record(&r, list)
+	m.record(&o, list)
 	m.opts.OnSample()
 
-	if differ(r, previous) {
+	if differ(o, previous) {
 		m.opts.Changed.Notify()
 		m.opts.Publish.Notify()
 	}
-	return r, nil
+	return o, nil
 }
 
 // collect returns the part of an observation that doesn't depend on earlier observations.
-func (m *Monitor) collect(ctx context.Context) (r postgresql.Observation, err error) {
+func (m *Monitor) collect(ctx context.Context) (o postgresql.Observation, err error) {
 	db := m.opts.Stored().DB
-	r = postgresql.Observation{Began: m.clock(), Generation: db.Generation, DBUID: db.UID}
-	if r.DataDirStatus, err = m.opts.DataReader.Inspect(ctx); err != nil {
+	o = postgresql.Observation{Began: m.clock(), Generation: db.Generation, DBUID: db.UID}
+	if o.DataDirStatus, err = m.opts.DataReader.Inspect(ctx); err != nil {
 		return postgresql.Observation{}, err
 	}
-	if r.Running {
-		if err := m.sample(ctx, &r); err != nil && ctx.Err() == nil {
-			m.log.Debug("the instance does not respond", zap.Error(err))
-			r.SampleLogin = postgresql.LoginOf(err)
-			r.SampleTimedOut = errors.Is(err, context.DeadlineExceeded)
-			r.SampleAwaitsLock = errors.Is(err, postgresql.ErrCatalogLocked)
-			r.StandbyHangs = errors.Is(err, postgresql.ErrStandbyHangs)
-		}
-		if r.Queried {
-			m.snapshotWait = snapshotWait{}
-		} else if r.StandbySignal {
-			r.DataDirStatus = m.statusAfterQuery(ctx, r.DataDirStatus)
-			r.Sample = m.sampleWithoutConnection(ctx, r.DataDirStatus)
-			r.StandbyHangs = r.StandbyHangs && !r.HasSample() && !r.LockedWithoutReceiver
-		}
+	if o.Running {
+		m.sampleRunning(ctx, &o)
 	}
-	if r.IsStandby() && r.RunsRestoreCommand {
-		r.ReplayWait, r.ReplayCommand = cluster.WaitsForCommand, conf.RestoreCommand
+
+	if o.IsStandby() && o.RunsRestoreCommand {
+		o.ReplayWait = cluster.WaitsForCommand
+		o.ReplayCommand = conf.RestoreCommand
 	}
-	r.LimitsTooLow = r.ReplayWait == cluster.ReplayPaused && m.limitsTooLow(ctx, r.Limits)
-	r.At = m.clock()
-	return r, nil
+	o.LimitsTooLow = o.ReplayWait == cluster.ReplayPaused && m.limitsTooLow(ctx, o.Limits)
+	o.At = m.clock()
+	return o, nil
 }
 
-// statusAfterQuery returns the current status of a standby if that shows a locked catalog, and otherwise the one
-// from before the query. Only a waiting query shows a lock, and the previous one may have reached its lock_timeout
-// (protocol.md K32).
+// sampleRunning adds the sample of a running instance to o, or the reason why there is none. A standby that answers no
+// query may still be sampled from its files.
+func (m *Monitor) sampleRunning(ctx context.Context, o *postgresql.Observation) {
+	if err := m.sample(ctx, o); err != nil && ctx.Err() == nil {
+		m.log.Debug("the instance does not respond", zap.Error(err))
+		o.SampleLogin = postgresql.LoginOf(err)
+		o.SampleTimedOut = errors.Is(err, context.DeadlineExceeded)
+		o.SampleAwaitsLock = errors.Is(err, postgresql.ErrCatalogLocked)
+		o.StandbyHangs = errors.Is(err, postgresql.ErrStandbyHangs)
+	}
+	if o.Queried {
+		m.snapshotWait = snapshotWait{}
+		return
+	}
+	if !o.StandbySignal {
+		return
+	}
+
+	o.DataDirStatus = m.statusAfterQuery(ctx, o.DataDirStatus)
+	o.Sample = m.sampleWithoutConnection(ctx, o.DataDirStatus)
+
+	// A standby that awaits a snapshot or a lock on a system catalog answers no query either, but it doesn't hang.
+	if o.HasSample() || o.LockedWithoutReceiver {
+		o.StandbyHangs = false
+	}
+}
+
+// statusAfterQuery inspects a standby again after a query has failed. A lock on a system catalog is visible only while
+// a query waits for it. The first inspection may have missed it, because the keeper's previous query had already
+// reached its lock_timeout (protocol.md K32). The result is the new status if that shows such a lock, and otherwise the
+// one from before the query.
 func (m *Monitor) statusAfterQuery(ctx context.Context, before postgresql.DataDirStatus) postgresql.DataDirStatus {
 	after, err := m.opts.DataReader.Inspect(ctx)
 	if err != nil || !after.LockedWithoutReceiver || after.Incarnation() != before.Incarnation() {
@@ -229,54 +248,63 @@ func (m *Monitor) limitsTooLow(ctx context.Context, limits map[string]int) bool 
 
 // record completes an observation and makes it the latest. list is the list of synchronous standbys from before the
 // sample was taken.
-func (m *Monitor) record(r *postgresql.Observation, list conf.SyncList) {
+func (m *Monitor) record(o *postgresql.Observation, list conf.SyncList) {
 	view := m.opts.Cluster.View()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	sameServer := m.latest.Incarnation() == r.Incarnation()
+	sameIncarnation := m.latest.Incarnation() == o.Incarnation()
 
-	list.Active = list.Active && list == m.opts.SyncList()
-	r.InSync = m.sync.observe(*r, list)
-	_, r.Confirmed = slowestSyncStandby(&r.Sample, flushPosition)
-	r.Acknowledged = acknowledgedPosition(&r.Sample)
-	r.Unverified = m.sync.unverified
-	r.NoSender = m.followers.noSender(*r, view.DB(), view.Settings().SleepInterval.Duration)
-	r.Joined = m.followers.joined(*r)
-	r.FlushPositions = m.followers.flushed(&r.Sample)
-	r.Latencies = m.latency.observe(*r)
+	if list.Active && list != m.opts.SyncList() {
+		list.Active = false // it has changed during the sample, which therefore proves nothing about it
+	}
+	o.InSync = m.sync.observe(*o, list)
+	_, o.Confirmed = slowestSyncStandby(&o.Sample, flushPosition)
+	o.Acknowledged = acknowledgedPosition(&o.Sample)
+	o.Unverified = m.sync.unverified
+	o.NoSender = m.followers.noSender(*o, view.DB(), view.Settings().SleepInterval.Duration)
+	o.Joined = m.followers.joined(*o)
+	o.FlushPositions = m.followers.flushed(&o.Sample)
+	o.Latencies = m.latency.observe(*o)
 
-	r.AdvancedAt = m.progress.observe(*r)
-	r.Progress = m.progress.count
-	r.LacksWAL = m.progress.lacksWAL(*r)
-	r.ReplayStuck = m.stuck.observe(*r)
+	o.AdvancedAt = m.progress.observe(*o)
+	o.Progress = m.progress.count
+	o.LacksWAL = m.progress.lacksWAL(*o)
+	o.ReplayStuck = m.stuck.observe(*o)
 
-	r.WALEnd = m.latest.WALEnd
-	if sameServer {
-		r.Recovered = m.latest.Recovered
-		r.ProbeLogin = m.latest.ProbeLogin
+	o.WALEnd = m.latest.WALEnd
+	if sameIncarnation {
+		o.Recovered = m.latest.Recovered
+		o.ProbeLogin = m.latest.ProbeLogin
 	} else {
 		m.stages = stageTracker{}
 	}
-	if r.HasSample() {
-		m.stages, r.Stages = m.stages.Observe(&r.Sample, r.At)
-		// An estimate doesn't show the end of the local WAL, but a WAL receiver does.
-		r.Recovered = r.Recovered || (!r.Recovering && (!r.ReplayEstimated || r.ReceiverUp))
-		r.WALEnd = walEndOf(&r.Sample, r.WALEnd)
-		r.WALEnd.Exact = r.WALEnd.Exact && r.TimelineID >= m.expectedTimeline
+	if o.HasSample() {
+		m.stages, o.Stages = m.stages.Observe(&o.Sample, o.At)
+		o.Recovered = o.Recovered || hasReplayedLocalWAL(&o.Sample)
+		o.WALEnd = walEndOf(&o.Sample, o.WALEnd)
+		if o.TimelineID < m.expectedTimeline {
+			o.WALEnd.Exact = false
+		}
 	}
-	r.Upstream = m.upstream.observe(*r, view.DB())
-	m.latest = *r
+	o.Upstream = m.upstream.observe(*o, view.DB())
+	m.latest = *o
 }
 
 // Await refreshes until an observation that has a sample satisfies done. It returns ErrExited if the
 // instance is not running, and another error if missing files rule out a sample.
 func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) bool) error {
-	return m.await(ctx, done, false)
+	return m.refreshUntil(ctx, func(o postgresql.Observation) (bool, error) { return checkAwaited(o, done) })
 }
 
 // AwaitReplay is like Await, but also fails if replay is stuck. It is for a promotion, which then needs a restart.
 func (m *Monitor) AwaitReplay(ctx context.Context, done func(postgresql.Observation) bool) error {
-	return m.await(ctx, done, true)
+	return m.refreshUntil(ctx, func(o postgresql.Observation) (bool, error) {
+		reached, err := checkAwaited(o, done)
+		if !reached && err == nil && o.ReplayStuck {
+			return false, errReplayStuck
+		}
+		return reached, err
+	})
 }
 
 // UnlessReplayIsStuck calls f, and cancels it if a later observation shows that replay is stuck.
@@ -300,27 +328,34 @@ func (m *Monitor) UnlessReplayIsStuck(ctx context.Context, f func(context.Contex
 	return err
 }
 
-func (m *Monitor) await(ctx context.Context, done func(postgresql.Observation) bool, failIfStuck bool) error {
+// checkAwaited reports whether an observation satisfies done. It returns an error if no later observation will.
+func checkAwaited(o postgresql.Observation, done func(postgresql.Observation) bool) (reached bool, err error) {
+	switch {
+	case o.HasSample() && done(o):
+		return true, nil
+	case !o.Running:
+		return false, ErrExited
+	case o.SampleLogin.Failure == cluster.LoginNoFiles:
+		return false, errors.New(o.SampleLogin.Error)
+	}
+	return false, nil
+}
+
+// refreshUntil refreshes until check returns true or an error. A Refresh that fails is repeated until ctx ends.
+func (m *Monitor) refreshUntil(ctx context.Context, check func(postgresql.Observation) (bool, error)) error {
 	tick := time.NewTicker(fastPollInterval)
 	defer tick.Stop()
 	for {
-		r, err := m.Refresh(ctx)
-		if err == nil && r.HasSample() && done(r) {
-			return nil
-		}
-		if err == nil && !r.Running {
-			return ErrExited
-		}
-		if r.SampleLogin.Failure == cluster.LoginNoFiles {
-			return errors.New(r.SampleLogin.Error)
-		}
-		if failIfStuck && r.ReplayStuck {
-			return errReplayStuck
+		o, refreshErr := m.Refresh(ctx)
+		if refreshErr == nil {
+			if reached, err := check(o); reached || err != nil {
+				return err
+			}
 		}
 
 		select {
 		case <-ctx.Done():
-			return errors.Join(ctx.Err(), err)
+			return errors.Join(ctx.Err(), refreshErr)
 		case <-tick.C:
 		}
 	}

@@ -32,17 +32,17 @@ type prober struct {
 }
 
 // probeLoop tests whether the keeper's own instance admits new connections, which the sampling session can't detect.
-// The result is Observation.ProbeLogin, on which the keeper acts only where that helps:
+// The result is Observation.ProbeLogin. A failed login has consequences only if a failover or a restart would help:
 //
-//   - An instance that is full or rejects the keeper's password stays healthy, because the load and the password would
-//     follow a failover.
+//   - An instance that is full or rejects the keeper's password stays healthy, because the next master would have
+//     the same load and the same password.
 //   - An instance whose logins fail with a system error is unhealthy until they work. It is restarted only once,
 //     because a second restart repairs nothing that the first didn't.
 //   - An instance that has lost the files of the keeper's database is unhealthy, but is not restarted, because that
 //     would only end the remaining sessions.
 //
-// This is the keeper's only probe of its own instance. The others test another server, and can't share a connection
-// with it or with each other; doc/internals/architecture.md compares them.
+// This is the keeper's only probe of its own instance. All other probes test another server, so they can't share a
+// connection with this one or with each other. doc/internals/architecture.md compares them.
 func (m *Monitor) probeLoop(ctx context.Context) {
 	defer m.opts.Accepting.Suspend()
 	var p prober
@@ -51,7 +51,8 @@ func (m *Monitor) probeLoop(ctx context.Context) {
 		if p.failures > 0 {
 			interval = min(interval, probeRetryInterval)
 		} else if m.Observation().Login().IsRefused() {
-			interval = max(interval, probeRetryInterval) // the server logs each refusal
+			// The server logs each refused login, so a short sleepInterval must not flood its log.
+			interval = max(interval, probeRetryInterval)
 		}
 		m.opts.Accepting.Beat(interval + m.probeTimeout())
 		if !mono.Sleep(ctx, interval) {
@@ -79,12 +80,16 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 	case login.Failure == "":
 		p.failures = 0
 	case after.Incarnation() != before.Incarnation() || !needsProbe(after):
+		// The server has stopped, crashed or ceased to answer samples during the probe, which explains the failure.
 		p.failures = 0
 		return
 	case m.clock.Since(start) > 2*m.probeTimeout():
-		return // this process was suspended, and perhaps the instance too
+		// The probe has outlasted its timeout by far, so this process was suspended, and perhaps the instance too.
+		return
 	case login.IsFatal():
-		if p.failures++; p.failures < maxProbeFailures && !timedOut {
+		p.failures++
+		isEstablished := p.failures >= maxProbeFailures || timedOut
+		if !isEstablished {
 			return
 		}
 	default:
@@ -93,10 +98,20 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 	m.recordProbe(after.Incarnation(), login)
 }
 
-// needsProbe reports whether a probe could change the verdict about the instance. Without a sample it is unhealthy
-// anyway, and may be starting. But a primary that is only too slow for a sample may serve (protocol.md F5).
+// needsProbe reports whether a probe could change what the keeper reports about the instance. An instance without a
+// sample is unhealthy anyway, and may only be starting, so it is probed only in two cases.
 func needsProbe(o postgresql.Observation) bool {
-	return o.HasSample() || o.SampleLogin.IsFatal() || (o.SampleTimedOut && o.RunsAsPrimary())
+	if o.HasSample() {
+		return true
+	}
+
+	// The login of the sample has failed with a fatal error, which counts only once the probes confirm it.
+	if o.SampleLogin.IsFatal() {
+		return true
+	}
+
+	// A primary that is only too slow for a sample may still serve clients, unless its postmaster hangs (protocol.md F5).
+	return o.SampleTimedOut && o.RunsAsPrimary()
 }
 
 // probeTimeout returns how long the instance may take to respond to a new connection, and to complete a login.
@@ -112,42 +127,51 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 	defer cancel()
 	start := m.clock()
 
-	var loginErr, connectErr error
-	loginIsDue := p.loggedInAt.IsZero() || start.Sub(p.loggedInAt) >= loginInterval
-	if loginIsDue {
-		loginErr, connectErr = logInOrConnect(ctx, m.opts.Client)
-	} else {
-		connectErr = m.opts.Client.ProbeConnection(ctx)
-	}
-
-	if connectErr != nil {
-		p.loggedInAt = 0
-		if login := postgresql.LoginOf(connectErr); login.Failure == cluster.LoginNoSocket {
-			return login, false
+	hasLoggedInLately := !p.loggedInAt.IsZero() && start.Sub(p.loggedInAt) < loginInterval
+	if hasLoggedInLately {
+		if err := m.opts.Client.ProbeConnection(ctx); err != nil {
+			p.loggedInAt = 0
+			return failureOfConnection(err)
 		}
-		timedOut = errors.Is(connectErr, context.DeadlineExceeded)
-		return cluster.Login{Failure: cluster.LoginUnanswered, Error: connectErr.Error()}, timedOut
-	}
-	if !loginIsDue {
 		return cluster.Login{}, false
 	}
 
-	login = postgresql.LoginOf(loginErr)
-	switch {
-	case loginErr == nil:
-		p.loggedInAt = start
-	case login.Failure == "" && ctx.Err() != nil:
-		login = cluster.Login{Failure: cluster.LoginFails, Error: "a login takes longer than " + timeout.String()}
-		login.TimedOut = true
-	case login.Failure == "":
-		login = cluster.Login{Failure: cluster.LoginFails, Error: loginErr.Error()}
+	loginErr, connectErr := logInOrConnect(ctx, m.opts.Client)
+	if connectErr != nil {
+		p.loggedInAt = 0
+		return failureOfConnection(connectErr)
 	}
-	return login, false
+	if loginErr != nil {
+		return failureOfLogin(ctx, loginErr, timeout), false
+	}
+	p.loggedInAt = start
+	return cluster.Login{}, false
 }
 
-// logInOrConnect logs in, which needs one connection and proves that the postmaster works. Only if the login fails or
-// is slow does a second connection show whether the postmaster is the cause. Both end with ctx, so a postmaster that
-// hangs is detected after one timeout. loginErr is meaningless if connectErr is not nil.
+// failureOfConnection describes a connection that the postmaster has not answered.
+func failureOfConnection(err error) (login cluster.Login, timedOut bool) {
+	if login = postgresql.LoginOf(err); login.Failure == cluster.LoginNoSocket {
+		return login, false
+	}
+	return cluster.Login{Failure: cluster.LoginUnanswered, Error: err.Error()}, errors.Is(err, context.DeadlineExceeded)
+}
+
+// failureOfLogin describes a login that has failed although the postmaster answers. ctx and timeout are the login's.
+func failureOfLogin(ctx context.Context, err error, timeout time.Duration) cluster.Login {
+	if login := postgresql.LoginOf(err); login.Failure != "" {
+		return login
+	}
+	if ctx.Err() != nil {
+		message := "a login takes longer than " + timeout.String()
+		return cluster.Login{Failure: cluster.LoginFails, Error: message, TimedOut: true}
+	}
+	return cluster.Login{Failure: cluster.LoginFails, Error: err.Error()}
+}
+
+// logInOrConnect logs in. A successful login also proves that the postmaster works, so one connection is normally
+// enough. If the login fails or is slow, a second connection shows whether the postmaster is the cause. The two run
+// concurrently and end with ctx, so a postmaster that hangs is detected after one timeout instead of two. loginErr is
+// meaningless if connectErr is not nil.
 func logInOrConnect(ctx context.Context, client Client) (loginErr, connectErr error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -194,7 +218,8 @@ func (m *Monitor) recordProbe(server postgresql.Incarnation, login cluster.Login
 	}
 	m.opts.Transitions.LogTransition("accept", string(login.Failure), level, message, fields...)
 
-	m.opts.OnProbe() // even without a change, because an earlier server may have failed
+	// OnProbe is called even if the result is unchanged for this server, because an earlier server may have failed.
+	m.opts.OnProbe()
 	if changed {
 		m.opts.Publish.Notify()
 		m.opts.Changed.Notify()

@@ -22,7 +22,7 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 
 	interval := fastPollInterval // the executor takes the first sample
 	for m.refreshRequested.Wait(ctx, interval, lost) {
-		r, err := m.Refresh(ctx)
+		o, err := m.Refresh(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -32,10 +32,10 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 		} else {
 			m.opts.Transitions.LogTransition("sample", "", zap.InfoLevel, "")
 		}
-		lost = connectionLost(r)
+		lost = connectionLost(o)
 		m.opts.Publish.Notify()
 
-		interval = schedule.next(m.opts.Cluster.View(), r, m.clock())
+		interval = schedule.next(m.opts.Cluster.View(), o, m.clock())
 		m.mu.Lock()
 		interval = m.latency.limitInterval(interval, m.clock())
 		m.mu.Unlock()
@@ -46,20 +46,22 @@ func (m *Monitor) sampleLoop(ctx context.Context) {
 // pollSchedule chooses the interval between samples.
 type pollSchedule struct {
 	fastSince mono.Time // since when a change has been expected; zero if none is
-	standbyAt mono.Time // of the last sample of a standby
+	standbyAt mono.Time // when a sample last showed the instance as a standby; zero if none has
 }
 
-func (s *pollSchedule) next(view clusterview.View, r postgresql.Observation, now mono.Time) time.Duration {
-	if r.IsStandby() {
+// next returns the interval after the observation o. While the cluster waits for a change, the interval is short, so
+// that the change is published at once. That ends after fastPollTimeout, because the change may never happen.
+func (s *pollSchedule) next(view clusterview.View, o postgresql.Observation, now mono.Time) time.Duration {
+	if o.IsStandby() {
 		s.standbyAt = now
 	}
 	justPromoted := !s.standbyAt.IsZero() && now.Sub(s.standbyAt) < promotionPollTimeout
 
 	interval := min(view.Settings().SleepInterval.Duration, loginInterval) / 2
-	if r.Primary && r.SyncNames != "" {
+	if o.Primary && o.SyncNames != "" {
 		interval = min(interval, syncPollInterval)
 	}
-	if !expectsChange(view, r) {
+	if !expectsChange(view, o) {
 		s.fastSince = 0
 		return interval
 	}
@@ -69,7 +71,7 @@ func (s *pollSchedule) next(view clusterview.View, r postgresql.Observation, now
 
 	if now.Sub(s.fastSince) < fastPollTimeout {
 		interval = min(interval, fastPollInterval)
-		if hasJoiningSyncStandby(view.DB(), r, justPromoted) {
+		if hasJoiningSyncStandby(view.DB(), o, justPromoted) {
 			interval = min(interval, urgentPollInterval)
 		}
 	}
@@ -80,7 +82,7 @@ func (s *pollSchedule) next(view clusterview.View, r postgresql.Observation, now
 }
 
 // expectsChange reports whether the cluster is waiting for a change of the instance.
-func expectsChange(view clusterview.View, r postgresql.Observation) bool {
+func expectsChange(view clusterview.View, o postgresql.Observation) bool {
 	if view.Data == nil {
 		return false
 	}
@@ -92,27 +94,27 @@ func expectsChange(view clusterview.View, r postgresql.Observation) bool {
 	switch {
 	case db == nil:
 		return false
-	case !r.HasSample() || db.UID != r.DBUID:
+	case !o.HasSample() || db.UID != o.DBUID: // the DB has yet to run
 		return true
-	case r.Primary:
+	case o.Primary:
 		wanted := db.Spec.SynchronousStandbys
-		return db.Spec.SynchronousReplication && !cluster.SameSet(cluster.Intersect(r.InSync, wanted), wanted)
+		allInSync := cluster.SameSet(cluster.Intersect(o.InSync, wanted), wanted)
+		return db.Spec.SynchronousReplication && !allInSync
 	}
-	return !r.ReceiverUp
+	return !o.ReceiverUp // the standby has yet to stream
 }
 
 // hasJoiningSyncStandby reports whether a synchronous standby has not reached the primary's timeline yet,
 // but is connected or, just after the promotion, about to connect. Commits are waiting for that.
-func hasJoiningSyncStandby(db *cluster.DB, r postgresql.Observation, justPromoted bool) bool {
-	if db == nil || !r.Primary {
+func hasJoiningSyncStandby(db *cluster.DB, o postgresql.Observation, justPromoted bool) bool {
+	if db == nil || !o.Primary {
 		return false
 	}
 
-	joined := r.Joined
 	isJoining := func(uid string) bool {
-		return db.Lists(uid) && !slices.Contains(joined, uid)
+		return db.Lists(uid) && !slices.Contains(o.Joined, uid)
 	}
-	for uid := range standbys(r) {
+	for uid := range standbys(o) {
 		if isJoining(uid) {
 			return true
 		}

@@ -18,8 +18,8 @@ const snapshotDelay = time.Second
 // snapshotWait is the state of a server that seems to await a snapshot.
 type snapshotWait struct {
 	server postgresql.Incarnation
-	since  mono.Time
-	sample *postgresql.Sample
+	since  mono.Time          // since when its files have yielded a sample
+	sample *postgresql.Sample // the last of those samples, or nil
 }
 
 // sampleWithoutConnection returns the sample of a standby that awaits a snapshot, read from its files, or the zero
@@ -31,10 +31,12 @@ type snapshotWait struct {
 // rejoined. Its position is the end of the last valid record on its disk. That record counts as replayed only if the
 // startup process has asked for the last segment, which is why update_process_title is on in every standby.
 //
-// Without a session, the standby fetches no WAL from other standbys (protocol.md K17), and it is restarted before its
-// promotion unless its list of synchronous standbys is known to be in force (protocol.md K5). The master of a standby
-// cluster has to serve clients, so it is unhealthy in this state. That ends when the cluster is to be promoted, because
-// the sentinel promotes only a healthy master.
+// If such a standby is elected, the keeper has no session for the promotion. So it fetches no WAL from other standbys
+// (protocol.md K17), and restarts the standby first unless its list of synchronous standbys is known to be in force
+// (K5).
+//
+// The master of a standby cluster has to serve clients, so it is reported as unhealthy in this state. Once the cluster
+// is to be promoted, it is reported as healthy again, because the sentinel promotes only a healthy master.
 func (m *Monitor) sampleWithoutConnection(ctx context.Context, dir postgresql.DataDirStatus) postgresql.Sample {
 	w := &m.snapshotWait
 	if w.server != dir.Incarnation() || w.sample == nil {

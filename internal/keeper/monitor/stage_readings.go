@@ -10,8 +10,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// maxPartialRecord is the largest backlog, in bytes, that a replay which waits for WAL is assumed to have
-// because the end of a record has not arrived.
+// maxPartialRecord is the largest backlog, in bytes, that an incomplete record explains. A standby can't replay a
+// record until its end has arrived, so a replay that waits for WAL with such a backlog is not stalled.
 const maxPartialRecord = 1 << 20
 
 // A stageReading is what one sample shows of a stage.
@@ -24,11 +24,12 @@ type stageReading struct {
 
 // stageReadings returns the stages that the instance has in its role, in the order in which WAL passes them.
 func stageReadings(s *postgresql.Sample, commitWait time.Duration) []stageReading {
-	if !s.Primary && s.ArchiveMode == "always" {
-		return []stageReading{receiveStage(s), replayStage(s), archiveStage(s)}
-	}
 	if !s.Primary {
-		return []stageReading{receiveStage(s), replayStage(s)}
+		all := []stageReading{receiveStage(s), replayStage(s)}
+		if s.ArchiveMode == "always" {
+			all = append(all, archiveStage(s))
+		}
+		return all
 	}
 
 	all := []stageReading{commitStage(s, commitWait)}
@@ -43,10 +44,12 @@ func stageReadings(s *postgresql.Sample, commitWait time.Duration) []stageReadin
 // commitStage is busy if a commit waits, or would wait if a client made one.
 func commitStage(s *postgresql.Sample, commitWait time.Duration) stageReading {
 	r := stageReading{stage: cluster.Stage{Kind: cluster.StageCommit, Idle: commitWait}, position: uint64(s.Position)}
-	// A standby that has flushed all WAL can hold up a commit only with remote_apply, which a session may have chosen.
 	slowest, confirmed := slowestSyncStandby(s, flushPosition)
-	hasFlushedAll := confirmed == s.Position
-	if s.CommitsAwaitReplay() || (hasFlushedAll && commitWait > 0) {
+
+	// A session may have chosen remote_apply for itself, which the configuration doesn't show. But if a commit waits
+	// although the standbys have flushed all WAL, it can only be waiting for their replay.
+	sessionAwaitsReplay := commitWait > 0 && confirmed == s.Position
+	if s.CommitsAwaitReplay() || sessionAwaitsReplay {
 		replaying, replayed := slowestSyncStandby(s, replayPosition)
 		if replayed < confirmed {
 			slowest, confirmed = replaying, replayed
@@ -57,9 +60,10 @@ func commitStage(s *postgresql.Sample, commitWait time.Duration) stageReading {
 	switch {
 	case s.Wraparound:
 		r.stage.Cause = cluster.Wraparound
-		r.position = 0
+		r.position = 0 // other WAL is still written, but that is no progress for the commits
 	case confirmed < s.Position || commitWait > 0:
-		r.stage.Cause, r.stage.DB = cluster.WaitsForStandby, slowest
+		r.stage.Cause = cluster.WaitsForStandby
+		r.stage.DB = slowest
 		r.position = uint64(confirmed)
 		if confirmed != 0 {
 			r.stage.Backlog = wal.Lag(confirmed, s.Position)
@@ -107,6 +111,7 @@ func slowestSyncStandby(s *postgresql.Sample, position standbyPosition) (dbUID s
 	return dbUID, confirmed
 }
 
+// flushStage is busy while the standby has not flushed all of the primary's WAL.
 func flushStage(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRow) stageReading {
 	return stageReading{
 		stage:     cluster.Stage{Kind: cluster.StageFlush, DB: dbUID, Backlog: wal.Lag(row.Flush, s.Position)},
@@ -123,22 +128,27 @@ func receiveStage(s *postgresql.Sample) stageReading {
 	waits := expectsWAL && !s.ReceiverUp
 	stage := cluster.Stage{Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream}
 	if waits {
-		// PostgreSQL starts a WAL receiver only when replay asks for more WAL.
-		stage.Cause, stage.Command = cmp.Or(s.ReplayWait, stage.Cause), s.ReplayCommand
+		// PostgreSQL starts a WAL receiver only when replay asks for more WAL. So if replay waits for something else, that
+		// is also why the standby doesn't stream.
+		stage.Cause = cmp.Or(s.ReplayWait, stage.Cause)
+		stage.Command = s.ReplayCommand
 	}
 	hangs := s.ReceiverSilent || s.ReceiverBlocked
 	return stageReading{stage: stage, busy: waits || hangs, position: uint64(s.Position)}
 }
 
+// replayStage is busy while the standby has WAL that it could replay.
 func replayStage(s *postgresql.Sample) stageReading {
 	backlog := wal.Lag(s.Replayed, s.Position)
+	awaitsRestOfRecord := s.AwaitsWAL && backlog <= maxPartialRecord
 	return stageReading{
 		stage:    cluster.Stage{Kind: cluster.StageReplay, Backlog: backlog, Cause: s.ReplayWait, Command: s.ReplayCommand},
-		busy:     backlog > maxPartialRecord || (backlog > 0 && !s.AwaitsWAL),
+		busy:     backlog > 0 && !awaitsRestOfRecord,
 		position: uint64(s.Replayed),
 	}
 }
 
+// archiveStage is busy while archiving is on and a file waits for it.
 func archiveStage(s *postgresql.Sample) stageReading {
 	stage := cluster.Stage{
 		Kind:    cluster.StageArchive,

@@ -16,6 +16,7 @@ type stageTracker struct {
 	history map[stageID]stageHistory
 	// commitWait is how long the oldest commit had waited for a standby, as far as the samples prove that.
 	commitWait time.Duration
+	// hadWaiters reports that a commit was waiting for a standby in the last sample.
 	hadWaiters bool
 }
 
@@ -27,8 +28,8 @@ type stageID struct {
 
 // stageHistory is the past of one stage.
 type stageHistory struct {
-	position   uint64
-	busy       bool
+	position   uint64    // of the last reading
+	busy       bool      // in the last reading
 	advancedAt mono.Time // when the stage last advanced or got work
 	stalledAt  mono.Time // when it was last seen stalled; zero if never
 
@@ -41,7 +42,8 @@ type stageHistory struct {
 func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker, cluster.Stages) {
 	next := stageTracker{at: now, history: map[stageID]stageHistory{}, hadWaiters: s.CommitWait > 0}
 	if t.hadWaiters {
-		// CommitWait includes the time for which the statement ran before its commit.
+		// Sample.CommitWait is the age of the statement, which may have run for long before its commit. So the wait counts
+		// only for as long as consecutive samples have shown it.
 		next.commitWait = min(s.CommitWait, t.commitWait+now.Sub(t.at))
 	}
 
@@ -60,13 +62,18 @@ func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker
 // update returns the history after a reading, and the measurement. Time counts from the first sample that
 // shows work, because the work may have arrived just before that sample.
 func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, cluster.Stage) {
-	if !h.busy || r.position < h.position {
-		h.busySince, h.busyFrom = now, r.position
+	wasIdle := !h.busy
+	if wasIdle || r.position < h.position {
+		h.busySince = now
+		h.busyFrom = r.position
 	}
-	if !h.busy || r.position != h.position || r.stage.Cause == cluster.ReplayDelayed {
+
+	waitsOnPurpose := r.stage.Cause == cluster.ReplayDelayed // the operator has configured that, so it is never a stall
+	if wasIdle || r.position != h.position || waitsOnPurpose {
 		h.advancedAt = now
 	}
-	h.position, h.busy = r.position, r.busy
+	h.position = r.position
+	h.busy = r.busy
 
 	stage := cluster.Stage{Kind: r.stage.Kind, DB: r.stage.DB}
 	if r.busy {

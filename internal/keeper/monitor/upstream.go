@@ -17,9 +17,10 @@ const replyTimeout = 5 * time.Second
 // PostgreSQL forgets that when its WAL receiver exits, so the tracker outlives both the WAL receiver and the
 // postmaster.
 type upstreamTracker struct {
+	// dbUID and conninfo identify what is tracked. The tracker is reset when either changes.
 	dbUID, conninfo string
 
-	heard   bool
+	heard   bool      // anything has arrived since the tracking began
 	heardAt mono.Time // when the last message arrived; until heard is set, when the tracking began
 	// position is the highest WAL position so far. It is 0 until the instance has replayed the WAL that it had at its
 	// start.
@@ -27,36 +28,45 @@ type upstreamTracker struct {
 }
 
 // observe returns Observation.Upstream. db is the keeper's DB, and may be nil.
-func (t *upstreamTracker) observe(r postgresql.Observation, db *cluster.DB) cluster.Upstream {
+func (t *upstreamTracker) observe(o postgresql.Observation, db *cluster.DB) cluster.Upstream {
 	if db == nil || !conf.FollowsExternal(db) {
 		*t = upstreamTracker{}
 		return cluster.Upstream{}
 	}
 	conninfo := db.Spec.FollowConfig.StandbySettings.Conninfo()
-	if !r.IsStandby() || r.FileParameters["primary_conninfo"] != conninfo { // the upstream may be outdated
+	if !o.IsStandby() || o.FileParameters["primary_conninfo"] != conninfo {
+		// Until the instance has the new setting, its WAL receiver may be connected to the previous upstream.
 		return cluster.Upstream{}
 	}
 	if t.dbUID != db.UID || t.conninfo != conninfo {
-		*t = upstreamTracker{dbUID: db.UID, conninfo: conninfo, heardAt: r.At}
+		*t = upstreamTracker{dbUID: db.UID, conninfo: conninfo, heardAt: o.At}
 	}
 
 	switch {
-	case r.ReceiverHeard:
-		t.heard, t.heardAt = true, r.At.Add(-r.ReceiverSilence)
-	case t.position != 0 && r.Position > t.position: // from the archive, or from a WAL receiver that has exited since
-		t.heard, t.heardAt = true, r.At
+	case o.ReceiverHeard:
+		t.heard = true
+		t.heardAt = o.At.Add(-o.ReceiverSilence)
+	case t.position != 0 && o.Position > t.position:
+		// New WAL has arrived from the archive, or through a WAL receiver that has exited since.
+		t.heard = true
+		t.heardAt = o.At
 	}
-	if r.Recovered {
-		t.position = max(t.position, r.Position)
+	if o.Recovered {
+		t.position = max(t.position, o.Position)
 	}
 
-	// PostgreSQL starts no WAL receiver while replay waits for something else, such as recovery_min_apply_delay.
-	expectsMessages := conninfo != "" && r.ReceiverTimeout > 0 && (r.ReceiverUp || r.AwaitsWAL)
-	silence := r.At.Sub(t.heardAt)
+	// A WAL receiver requests a reply after half of wal_receiver_timeout without a message, so only then is a longer
+	// silence a fault. But PostgreSQL starts no WAL receiver while replay waits for something other than WAL, such as
+	// recovery_min_apply_delay.
+	requestsReplies := conninfo != "" && o.ReceiverTimeout > 0
+	triesToStream := o.ReceiverUp || o.AwaitsWAL
+	expectsMessages := requestsReplies && triesToStream
+
+	silence := o.At.Sub(t.heardAt)
 	return cluster.Upstream{
 		Silence:    silence,
 		Heard:      t.heard,
-		Overdue:    expectsMessages && silence > r.ReceiverTimeout/2+replyTimeout,
-		LastCommit: r.LastCommit,
+		Overdue:    expectsMessages && silence > o.ReceiverTimeout/2+replyTimeout,
+		LastCommit: o.LastCommit,
 	}
 }
