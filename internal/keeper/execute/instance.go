@@ -141,12 +141,7 @@ func (i *instance) launch(ctx context.Context, run reconcile.Run) error {
 	i.monitor.Record(monitor.Starting{})
 
 	in := i.inputs.latest()
-	err := i.stored.Update(func(s *state.State) {
-		s.LockedOutDB = run.LockedOutDB()
-		run.Record(s, in.Observed.StandbySignal)
-		s.Crash = in.CrashAtStart(run.Mode)
-	})
-	if err != nil {
+	if err := i.stored.Update(func(s *state.State) { reconcile.RecordStart(s, in, run) }); err != nil {
 		return err
 	}
 	i.removeIncompleteRecord(ctx, run.UpstreamHistory)

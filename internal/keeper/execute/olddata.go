@@ -79,7 +79,7 @@ func (o *oldData) describe(ctx context.Context, dbUID string) (state.AsideNote, 
 	if o.stored.State().IsRewound() {
 		return o.describeRewound(ctx, note, status), nil
 	}
-	if crash := o.stored.State().Crash; crash.Happened { // neither its recovery nor pg_rewind adds transactions
+	if crash := o.stored.State().Crash; crash.Happened() { // neither its recovery nor pg_rewind adds transactions
 		note.Exact = crash.End != 0
 		note.Timeline = cmp.Or(crash.Timeline, note.Timeline)
 		note.Position = cmp.Or(crash.End, note.Position)

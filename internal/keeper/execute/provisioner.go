@@ -117,12 +117,13 @@ func (p *provisioner) adopt(ctx context.Context, run reconcile.Run) error {
 func (p *provisioner) initPITR(ctx context.Context, run reconcile.Run) error {
 	p.memory.apply(reconcile.OutageClosed) // an outage was that of other data
 	progress := p.stored.State().RestoredFor(run.DB.UID)
-	p.log.Info("restoring the database cluster", zap.String("db", run.DB.UID), zap.Bool("backupRestored", progress.Data))
+	isRestored := progress.Phase == state.BackupRestored
+	p.log.Info("restoring the database cluster", zap.String("db", run.DB.UID), zap.Bool("backupRestored", isRestored))
 	if err := p.origin.update(state.PITRBegun(run.DB.UID)); err != nil {
 		return err
 	}
 
-	if !progress.Aside {
+	if progress.Phase == state.KeepsOldData {
 		if err := p.oldData.setAside(ctx, run.DB.UID); err != nil {
 			return err
 		}
@@ -140,7 +141,7 @@ func (p *provisioner) initPITR(ctx context.Context, run reconcile.Run) error {
 	// crashed in between, crash recovery would replay beyond the target (protocol.md K22).
 	reachedTarget := run.Mode == conf.Primary && !status.RecoverySignal && !status.StandbySignal
 	checkpointed := status.State == postgresql.InProduction || status.State == postgresql.ShutDown
-	hasData := progress.Data && status.Initialized && !status.Incomplete
+	hasData := isRestored && status.Initialized && !status.Incomplete
 	switch {
 	case !hasData, reachedTarget && !checkpointed:
 		command := run.DB.Spec.PITRConfig.DataRestoreCommand

@@ -27,7 +27,8 @@ func (r *rejoiner) recordCrash(ctx context.Context, in reconcile.Input, step rec
 		}
 		redo = 0
 	}
-	if err := r.stored.Update(state.CrashRecorded(end.Timeline, end.Position, redo, step.InPlace)); err != nil {
+	crash := state.Crash{Phase: step.Phase, Timeline: end.Timeline, End: end.Position, Redo: redo}
+	if err := r.stored.Update(state.CrashRecorded(crash)); err != nil {
 		return err
 	}
 	r.monitor.Record(monitor.WALEndKnown{End: end})

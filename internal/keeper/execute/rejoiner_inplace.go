@@ -234,7 +234,7 @@ func (r *rejoiner) runRewind(ctx context.Context, step reconcile.Resync, from po
 		r.monitor.Record(monitor.WALEndKnown{End: end})
 		return retry(errors.Join(err, r.stored.Update(state.RewindNotStarted)))
 	}
-	if err == nil && r.stored.State().Crash.Happened {
+	if err == nil && r.stored.State().Crash.Happened() {
 		err = r.verifyRewound(ctx)
 	}
 	if err != nil {

@@ -1,6 +1,8 @@
 package reconcile
 
 import (
+	"cmp"
+
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
@@ -22,8 +24,8 @@ type (
 		// Timeline and End are where the WAL is presumed to have ended, or 0. That counts if no transaction follows it.
 		Timeline uint64
 		End      wal.LSN
-		// InPlace is the next value of state.Crash.InPlace.
-		InPlace bool
+		// Phase is the phase to record. It is never state.NoCrash.
+		Phase state.CrashPhase
 	}
 
 	// RecoverCrash lets PostgreSQL recover the data as a primary that accepts no connections, and shut it down.
@@ -62,7 +64,7 @@ func (in Input) needsPromotion() bool {
 func (in Input) hasCrashedAsPrimary() bool {
 	// If an operator has started the primary as a standby, nothing shows that its shutdown was clean.
 	startedAsStandby := in.Stored.RanAsPrimary() && in.Observed.StandbySignal && in.Observed.InRecovery()
-	isRecorded := in.Stored.Crash.Happened || startedAsStandby
+	isRecorded := in.Stored.Crash.Happened() || startedAsStandby
 	return in.needsCrashRecovery() || (isRecorded && !in.Observed.BackupLabel)
 }
 
@@ -73,19 +75,6 @@ func (in Input) EndAtCrash() wal.LSN {
 		return end.Position
 	}
 	return 0
-}
-
-// CrashAtStart returns what Stored.Crash must be before the instance starts in that mode. A master that recovers in
-// place writes further WAL, and still counts as crashed if it is replaced before it serves clients again.
-func (in Input) CrashAtStart(mode conf.Mode) state.Crash {
-	switch {
-	case !in.hasCrashedAsPrimary():
-		return state.Crash{}
-	case mode == conf.Primary:
-		return state.Crash{Happened: true, InPlace: true}
-	default:
-		return in.Stored.Crash
-	}
 }
 
 // recoverFirst returns the steps that crashed data needs before it starts as a parked instance, and then start.
@@ -109,15 +98,22 @@ func isShutDownPastFork(in Input, source cluster.PostgresState) bool {
 
 func uncleanShutdown() Reason { return Because("it ran as a primary and was not shut down cleanly") }
 
+// recordCrash returns the step that determines the end of the WAL, or verifies the recorded one.
 func recordCrash(in Input, db *cluster.DB) RecordCrash {
-	crash := in.Stored.Crash
-	return RecordCrash{Reason: uncleanShutdown(), DB: db, Timeline: crash.Timeline, End: crash.End, InPlace: crash.InPlace}
+	recorded := in.Stored.Crash
+	return RecordCrash{
+		Reason:   uncleanShutdown(),
+		DB:       db,
+		Timeline: recorded.Timeline,
+		End:      recorded.End,
+		Phase:    cmp.Or(recorded.Phase, state.Crashed),
+	}
 }
 
 // recordCrashAtFork is recordCrash for a master that was replaced during its recovery in place. The successor may have
 // received any part of that recovery's WAL, so the fork stands for the end at the crash.
 func recordCrashAtFork(in Input, db *cluster.DB, source cluster.PostgresState) RecordCrash {
-	step := RecordCrash{Reason: uncleanShutdown(), DB: db}
+	step := RecordCrash{Reason: uncleanShutdown(), DB: db, Phase: state.Crashed}
 	timeline := max(in.Observed.CheckpointTimeline, in.Observed.LaterTimeline)
 	if fork, _ := SourceBranch(source).Left(timeline); fork != 0 {
 		step.Timeline, step.End = timeline, fork

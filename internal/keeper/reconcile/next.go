@@ -120,7 +120,7 @@ func RecordConverged(stored *state.State, in Input) {
 	stored.Origin = stored.Origin.UsedIn(in.Data)
 	stored.LastGood = in.State.LastGood
 	if db := in.DB(); db != nil && (in.Data.RoutedDB() == db.UID || db.Spec.Role == cluster.RoleStandby) {
-		stored.Crash = state.Crash{} // it has recovered in place, or a keeper of 0.17 has resynchronized it
+		state.CrashCleared(stored) // it has recovered in place, or a keeper of 0.17 has resynchronized it
 	}
 	if in.Observed.SyncNames != "" && hasSyncListInForce(in) {
 		stored.SyncListCheckpointer = in.Observed.CheckpointerPID

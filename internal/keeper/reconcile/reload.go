@@ -93,6 +93,12 @@ func hasSyncListInForce(in Input) bool {
 
 // RecordBegun updates what must be on disk before the instance is reloaded. standbySignal is as for Run.Record.
 func (r Reload) RecordBegun(stored *state.State, standbySignal bool) {
+	// An operator has started the primary as a standby, which counts as a crash (see hasCrashedAsPrimary). The reload
+	// replaces the record that the data ran as a primary, so the crash must be recorded now.
+	if stored.RanAsPrimary() && standbySignal {
+		state.CrashPresumed(stored)
+	}
+
 	r.Record(stored, standbySignal)
 	if r.Checkpoint || r.Config.Parameters[conf.SyncStandbyNames] == "" {
 		stored.SyncListCheckpointer = 0

@@ -105,7 +105,7 @@ func resync(in Input, db *cluster.DB) Step {
 	reusable := intact && sameHistory
 
 	switch timeline, position := in.Observed.MinimumEnd(); {
-	case intact && in.hasCrashedAsPrimary() && in.Stored.Crash.InPlace:
+	case intact && in.hasCrashedAsPrimary() && in.Stored.Crash.Phase == state.RecoveredInPlace:
 		return recordCrashAtFork(in, db, source)
 	case intact && in.hasCrashedAsPrimary() && in.EndAtCrash() == 0 && !in.State.Attempts.of(db).EndNotFound:
 		return recordCrash(in, db)

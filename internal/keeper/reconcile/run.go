@@ -52,9 +52,6 @@ func (r Run) Followed(previous state.Followed) state.Followed {
 // Record updates what must be on disk before the instance gets the configuration. standbySignal is whether the data
 // directory has that file beforehand.
 func (r Run) Record(stored *state.State, standbySignal bool) {
-	if stored.RanAsPrimary() && standbySignal { // see hasCrashedAsPrimary
-		stored.Crash.Happened = true
-	}
 	stored.Followed = r.Followed(stored.Followed)
 
 	// A primary's data is parked or passes RecordCrash before it can follow another DB,
@@ -66,12 +63,23 @@ func (r Run) Record(stored *state.State, standbySignal bool) {
 	}
 }
 
-// LockedOutDB returns what must be on disk before the instance is started (protocol.md K10).
-func (r Run) LockedOutDB() string {
-	if r.UsersLockedOut && r.DB.Spec.SynchronousReplication {
-		return r.DB.UID
+// RecordStart updates what must be on disk before the instance is started.
+func RecordStart(stored *state.State, in Input, run Run) {
+	run.Record(stored, in.Observed.StandbySignal)
+
+	// If the keeper is killed during a lockout, its next process must continue the lockout (protocol.md K10).
+	stored.LockedOutDB = ""
+	if run.UsersLockedOut && run.DB.Spec.SynchronousReplication {
+		stored.LockedOutDB = run.DB.UID
 	}
-	return ""
+
+	switch {
+	case !in.hasCrashedAsPrimary():
+		state.CrashCleared(stored)
+	case run.Mode == conf.Primary:
+		// The data still counts as crashed, in case it is replaced before it serves clients again (protocol.md K34).
+		state.RecoveryInPlaceBegun(stored)
+	}
 }
 
 // StartsMaster reports whether the instance is started as the master, possibly to be promoted. A master must not

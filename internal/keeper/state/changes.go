@@ -2,11 +2,11 @@ package state
 
 import (
 	"stolon/internal/cluster"
-	"stolon/internal/postgresql/wal"
 )
 
 // A Change is a transition of the State, for statefile.Store.Update. This file has those that must happen in a certain
-// order to survive a crash: the keeper's identity, the DB that the data belongs to, promotions, resyncs and upgrades.
+// order to survive a crash: the keeper's identity, the DB that the data belongs to, promotions, crashes, resyncs and
+// upgrades.
 //
 // The other fields each have one writer: reconcile.Run.Record and reconcile.RecordConverged for how the instance is
 // configured, and execute's lostWALDetector for Reached.
@@ -56,7 +56,7 @@ func InitBegun(dbUID string) Change {
 func HistoryDiscarded(s *State) {
 	s.Promotion = Promotion{}
 	s.Followed = Followed{}
-	s.Crash = Crash{}
+	CrashCleared(s)
 }
 
 // PITRBegun precedes each attempt at a point-in-time recovery. It keeps the progress of earlier attempts for the DB.
@@ -68,10 +68,10 @@ func PITRBegun(dbUID string) Change {
 }
 
 // PITRDataSetAside records that the previous data has been set aside.
-func PITRDataSetAside(s *State) { s.Restored.Aside = true }
+func PITRDataSetAside(s *State) { s.Restored.Phase = OldDataSetAside }
 
 // PITRBackupRestored records that the restore command has succeeded.
-func PITRBackupRestored(s *State) { s.Restored.Data = true }
+func PITRBackupRestored(s *State) { s.Restored.Phase = BackupRestored }
 
 // PITREnded follows Initialized, and discards the progress of the point-in-time recovery.
 func PITREnded(s *State) { s.Restored = Restored{} }
@@ -107,24 +107,41 @@ func TimelineCreated(dbUID string, timeline uint64) Change {
 // StaleSendersTerminated records that no WAL sender from before the promotion is left.
 func StaleSendersTerminated(s *State) { s.Promotion.StaleSenders = false }
 
-// CrashRecorded precedes the recovery of a crashed primary that is not started as the master. The arguments are those
-// of Crash. The first redo point of an end is kept, because the recovery moves it.
-func CrashRecorded(timeline uint64, end, redo wal.LSN, inPlace bool) Change {
+// CrashRecorded records where the WAL of a crashed primary ends, before a recovery adds to it. If that end is recorded
+// already, its redo point is kept, because an earlier recovery has moved the one in pg_control.
+func CrashRecorded(crash Crash) Change {
 	return func(s *State) {
-		if s.Crash.Timeline != timeline || s.Crash.End != end {
-			s.Crash = Crash{Timeline: timeline, End: end, Redo: redo}
+		sameEnd := s.Crash.Timeline == crash.Timeline && s.Crash.End == crash.End
+		if sameEnd {
+			s.Crash.Phase = crash.Phase
+		} else {
+			s.Crash = crash
 		}
-		s.Crash.Happened = true
-		s.Crash.InPlace = inPlace
 		s.MasterSlots = MasterSlots{Present: true, DB: s.DB.UID}
 	}
 }
 
-// CrashRecoveryBegun precedes a crash recovery, which removes standby.signal.
+// CrashPresumed records that nothing shows how the primary was shut down, so that it counts as crashed.
+func CrashPresumed(s *State) {
+	if s.Crash.Phase == NoCrash {
+		s.Crash.Phase = Crashed
+	}
+}
+
+// RecoveryInPlaceBegun precedes the start of crashed data as a primary. That writes further WAL, so a recorded end no
+// longer applies.
+func RecoveryInPlaceBegun(s *State) { s.Crash = Crash{Phase: RecoveredInPlace} }
+
+// CrashCleared records that the data no longer counts as crashed.
+func CrashCleared(s *State) { s.Crash = Crash{} }
+
+// CrashRecoveryBegun precedes a crash recovery, which removes standby.signal. Without this change, the missing file
+// would look like a manual promotion.
 func CrashRecoveryBegun(s *State) { s.Followed.Standby = false }
 
-// ResyncBegun precedes each attempt to make the data that of the DB. What earlier attempts have done to the data
-// carries over, even if they were for another DB. The flags are those of Rejoin.
+// ResyncBegun precedes each attempt to make the data that of the DB. An earlier attempt may have modified the data,
+// even one for another DB, so what it has done carries over to this DB. diskRolledBack and forced become the fields of
+// Rejoin with these names.
 func ResyncBegun(dbUID string, diskRolledBack, forced bool) Change {
 	return func(s *State) {
 		rejoin := Rejoin{DiskRolledBack: diskRolledBack, Forced: forced}
@@ -154,7 +171,7 @@ func RewindCompleted(source string) Change {
 	return func(s *State) {
 		s.Rejoin.Rewound = s.DB.UID
 		s.Rejoin.RewindSource = source
-		s.Crash = Crash{}
+		CrashCleared(s)
 	}
 }
 
@@ -164,7 +181,7 @@ func ResyncFromBackupBegun(backupID string) Change {
 	return func(s *State) {
 		s.Rejoin.IntactFor = ""
 		s.Rejoin.Rewound = ""
-		s.Crash = Crash{}
+		CrashCleared(s)
 		s.Restored = Restored{DB: s.DB.UID, BackupID: backupID}
 	}
 }
@@ -183,7 +200,7 @@ func ResyncCompleted(followed Followed) Change {
 	return func(s *State) {
 		s.Promotion = Promotion{}
 		s.Followed = followed
-		s.Crash = Crash{}
+		CrashCleared(s)
 		s.DB.Initializing = false
 		if source := s.Rejoin.BackupSource; source != "" {
 			s.Followed.DB = source // another DB may have been elected while this keeper was down

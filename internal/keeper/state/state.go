@@ -24,8 +24,8 @@ type State struct {
 
 	// DataDirID distinguishes the data directory from others that have, or had, the same keeper UID.
 	DataDirID string `json:"dataDirID,omitempty"`
-	// LockedOutDB is the UID of a primary that admits no users until its synchronous standbys have caught up, in case
-	// the keeper is killed meanwhile (protocol.md K10).
+	// LockedOutDB is the UID of a primary that admits no users until its synchronous standbys have caught up, or "". It
+	// is stored so that the lockout continues if the keeper is killed meanwhile (protocol.md K10).
 	LockedOutDB string `json:"lockedOutDB,omitempty"`
 	// Upgrading is the ID of the upgrade for which pg_upgrade was begun, until its result is installed or undone.
 	Upgrading string `json:"upgrading,omitempty"`
@@ -40,13 +40,15 @@ type State struct {
 	Reached         Reached         `json:"reached,omitzero"`
 	MasterSlots     MasterSlots     `json:"masterSlots,omitzero"`
 	ExternalArchive ExternalArchive `json:"externalArchive,omitzero"`
-	// Retention has the limit for a start without the store, and the positions of absent consumers, which a new master's
-	// slots don't show.
+	// Retention says for whom the instance retains WAL, and how much. It is stored because the keeper must enforce the
+	// limit even if it starts without the store, and because the slots of a new master don't show how far an absent
+	// consumer had got (protocol.md K35).
 	Retention cluster.Retention `json:"retention,omitzero"`
-	// MasterPosition is zero unless the position is current.
+	// MasterPosition is the master's position as this keeper last read it. It is zero unless that position is current.
 	MasterPosition MasterPosition `json:"masterPosition,omitzero"`
 	// SyncListCheckpointer is the process ID of a checkpointer that has put a list of synchronous standbys into force,
-	// and has been given no empty one since; otherwise 0 (protocol.md K29).
+	// and has been given no empty list since; otherwise it is 0. It spares the keeper's next process the checkpoints that
+	// would prove this again (protocol.md K29).
 	SyncListCheckpointer int `json:"syncListCheckpointer,omitempty"`
 }
 
@@ -143,8 +145,9 @@ func (o Origin) UsedIn(cd *cluster.ClusterData) Origin {
 // Promotion is the last promotion of the data. It is recorded beforehand, because from then on the data may have a
 // timeline of its own (protocol.md K7).
 type Promotion struct {
+	// DB is the UID of the DB that was promoted, or "" if the data has never been promoted.
 	DB string `json:"db"`
-	// Timeline and Position are where the standby was.
+	// Timeline and Position are where the standby's WAL ended before the promotion.
 	Timeline uint64  `json:"timeline"`
 	Position wal.LSN `json:"position"`
 	// Created is the new timeline. It is the expected one until the primary reports another.
@@ -158,29 +161,54 @@ type Promotion struct {
 type Followed struct {
 	// DB is the UID of the DB that the data was last configured to follow, or "" if that is unknown.
 	DB string `json:"db"`
-	// Standby reports that the data last ran as a standby, and that the keeper has not promoted it since.
+	// Standby reports that the data last ran as a standby, and that the keeper has not promoted it since. If such data
+	// lacks standby.signal, someone else has promoted it.
 	Standby bool `json:"standby,omitempty"`
-	// PrimaryDB is the UID of the data's own DB if the keeper has last configured it as a primary, and otherwise "".
+	// PrimaryDB is the UID of the data's own DB if the keeper has last configured it as a primary, and otherwise "". If it
+	// is set, DB is "" and Standby is false.
 	PrimaryDB string `json:"primaryDB,omitempty"`
 }
 
 // RanAsPrimary reports whether the keeper has last configured the present data as a primary.
 func (s State) RanAsPrimary() bool { return s.DB.UID != "" && s.Followed.PrimaryDB == s.DB.UID }
 
-// Crash records that the data ran as a primary and was not shut down cleanly, which pg_control no longer shows after
-// crash recovery (protocol.md K34). The record lasts until the data is rewound or replaced, or serves as the master
-// again. It names no DB, because it must outlast the assignment of a new one.
+// Crash records that the data ran as a primary and was not shut down cleanly. Such data may have files that no WAL
+// describes, so it must not follow another DB as it is (protocol.md K34). pg_control shows the crash only until crash
+// recovery has run, which is why the keeper needs a record of its own.
+//
+// Unlike other records it names no DB, because it must outlast the assignment of a new one. Only the functions in
+// changes.go write it.
 type Crash struct {
-	Happened bool `json:"happened"`
-	// InPlace reports that the data was started as the master after the crash, so that End may include the checkpoints
-	// of that recovery.
-	InPlace bool `json:"inPlace,omitempty"`
-	// Timeline and End are where the WAL ended, and Redo is where its recovery begins. They are 0 if that is unknown, or
-	// if the data has been started as the master since.
+	Phase CrashPhase `json:"phase,omitempty"`
+	// Timeline and End are where the WAL ended, and Redo is where its recovery begins. They are 0 in the phase NoCrash, if
+	// the WAL has not been read or is unreadable, and after each start of the data as a primary.
 	Timeline uint64  `json:"timeline,omitempty"`
 	End      wal.LSN `json:"end,omitempty"`
 	Redo     wal.LSN `json:"redo,omitempty"`
 }
+
+// Happened reports whether a crash is recorded.
+func (c Crash) Happened() bool { return c.Phase != NoCrash }
+
+// CrashPhase says what has happened to the data since it crashed as a primary.
+//
+//	NoCrash -> Crashed                       CrashRecorded or CrashPresumed
+//	NoCrash | Crashed -> RecoveredInPlace    RecoveryInPlaceBegun: it is started as a primary again
+//	RecoveredInPlace -> Crashed              CrashRecorded: it was replaced before it served clients, and is resynced
+//	Crashed | RecoveredInPlace -> NoCrash    CrashCleared: it serves as the master again, or was rewound or replaced
+type CrashPhase string
+
+// The phases of a Crash.
+const (
+	// NoCrash means that no crash is recorded. pg_control may still show one that the keeper has yet to record.
+	NoCrash CrashPhase = ""
+	// Crashed means that Crash.End, if it is known, is where the data's own transactions end. Any later WAL has only the
+	// checkpoints of crash recovery.
+	Crashed CrashPhase = "crashed"
+	// RecoveredInPlace means that the data was started as a primary after the crash. Its standbys may have received the
+	// checkpoints of that recovery, and Crash.End may include them.
+	RecoveredInPlace CrashPhase = "recoveredInPlace"
+)
 
 // ExternalArchive is the archive of a standby cluster's external primary. The cluster data loses it when the cluster is
 // promoted, but whichever member completes the promotion must replay the rest of it (protocol.md K22).
@@ -189,7 +217,9 @@ type ExternalArchive struct {
 	RestoreCommand string `json:"restoreCommand"`
 }
 
-// Rejoin is the progress of a resync.
+// Rejoin is the progress of a resync. It is written before State.DB, so after a crash it may be ahead of that. This is
+// why IntactFor and Rewound name a DB instead of being flags: they count only while State.DB is that DB, and is
+// initializing.
 type Rejoin struct {
 	// IntactFor is the UID of the DB that the data is to become, as long as the data of the previous DB is intact.
 	// Read it through State.DataPhase. ResyncBegun sets it; RewindBegun and ResyncFromBackupBegun clear it.
@@ -210,25 +240,42 @@ type Rejoin struct {
 	Forced bool `json:"forced,omitempty"`
 }
 
-// Restored is the progress of restoring a DB from a backup.
+// Restored is the progress of restoring a DB from a backup, by a point-in-time recovery or by a resync.
 type Restored struct {
+	// DB is the UID of the DB that is being restored. The other fields are void for any other DB.
 	DB string `json:"db"`
-	// Aside reports that the previous data has been set aside, so that the present data may be replaced.
-	Aside bool `json:"aside"`
-	// Data reports that the restore command has succeeded. It is not run again.
-	Data bool `json:"data"`
-	// BackupID identifies the backup that a resync has restored. A resync uses neither Aside nor Data.
+	// Phase is the progress of a point-in-time recovery. A resync doesn't use it.
+	Phase PITRPhase `json:"phase,omitempty"`
+	// BackupID identifies the backup that a resync has restored. A point-in-time recovery doesn't use it.
 	BackupID string `json:"backup,omitempty"`
 }
 
-// Reached is the last replay position that was published for the data (protocol.md K14).
+// PITRPhase says how far a point-in-time recovery has got, so that another attempt continues there.
+//
+//	KeepsOldData -> OldDataSetAside -> BackupRestored
+type PITRPhase string
+
+// The phases of a point-in-time recovery.
+const (
+	// KeepsOldData means that the data directory may still hold the previous data, which must be set aside first.
+	KeepsOldData PITRPhase = ""
+	// OldDataSetAside means that whatever the data directory holds is from this recovery, and may be replaced.
+	OldDataSetAside PITRPhase = "oldDataSetAside"
+	// BackupRestored means that the restore command has succeeded, so that it normally need not run again.
+	BackupRestored PITRPhase = "backupRestored"
+)
+
+// Reached is the last replay position that was published for the data. Data that ends before that position at a later
+// start has lost WAL (protocol.md K14).
 type Reached struct {
+	// DB is the UID of the DB that has reached Position. The record is void for any other DB.
 	DB       string  `json:"db"`
 	Position wal.LSN `json:"position"`
-	// LostWAL is a published position that the data no longer reached at a later start, until the cluster has recorded
-	// the loss; otherwise 0. Losses is how many the cluster had recorded at that start.
+	// LostWAL is a published position that the data no longer reached at a later start, or 0. It is reported as
+	// cluster.PostgresState.LostWAL until a sentinel has recorded the loss.
 	LostWAL wal.LSN `json:"lost,omitempty"`
-	Losses  int     `json:"losses,omitempty"`
+	// Losses is how many losses the sentinels had recorded for the DB at that start. It is 0 unless LostWAL is set.
+	Losses int `json:"losses,omitempty"`
 }
 
 // MasterPosition is the position that the keeper of a standby last read from its master (protocol.md S22).
@@ -273,7 +320,7 @@ func (s State) IsRestoring() bool {
 }
 
 // IsRestoredBackup reports whether a data directory with that backup ID is what the resync in progress has restored,
-// and so has no transactions of its own. Without standby.signal an operator has promoted it.
+// and so has no transactions of its own. If it lacks standby.signal, an operator has promoted it, and it may have some.
 func (s State) IsRestoredBackup(backupID string, standbySignal bool) bool {
 	return s.IsRestoring() && backupID == s.Restored.BackupID && standbySignal
 }
