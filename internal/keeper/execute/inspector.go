@@ -115,7 +115,11 @@ func (i *inspector) inspectionFailed(err error) {
 
 	if i.process.Exited() == nil {
 		i.monitor.Record(monitor.Unreadable{}) // otherwise the postmaster's exit would keep waking the loop
-		i.memory.apply(reconcile.DataUnreadable(i.reader.View().PauseID() != ""))
+		if i.reader.View().PauseID() != "" {
+			i.memory.apply(reconcile.DataUnreadableInPause)
+		} else {
+			i.memory.apply(reconcile.DataUnreadable)
+		}
 		i.statusChanged.Notify()
 	}
 	i.activity.Set(message + ": " + err.Error())

@@ -108,7 +108,7 @@ func (r *reloader) reload(ctx context.Context, step reconcile.Reload, confirm bo
 	}
 
 	if !confirm {
-		r.memory.apply(reconcile.Reloaded(step.Run, false))
+		r.memory.apply(reconcile.ReloadSignaled(step.Run))
 		return nil
 	}
 	// The standbys' feedback releases the commits that are waiting. The checks take longer, so they follow.
@@ -152,7 +152,7 @@ func (r *reloader) confirmReload(ctx context.Context, step reconcile.Reload, pla
 		}
 	}
 
-	r.memory.apply(reconcile.Reloaded(step.Run, true))
+	r.memory.apply(reconcile.ReloadConfirmed(step.Run))
 	logIgnoredSettings(r.transitions, r.inputs.latest(), step.DB)
 	return nil
 }

@@ -98,7 +98,7 @@ func (s *switcher) prepareSwitchover(ctx context.Context, cd *cluster.ClusterDat
 			progress = cluster.SwitchoverProgress{Attempt: sw.Attempt, Failed: err.Error()}
 		}
 	}
-	s.memory.apply(reconcile.SwitchoverProgressed(progress, false))
+	s.memory.apply(reconcile.SwitchoverProgressed(progress))
 	return s.publisher.Publish(ctx)
 }
 
@@ -112,9 +112,9 @@ func (s *switcher) stopForSwitchover(ctx context.Context, step reconcile.StopFor
 		progress.Inventory = prepared.Inventory
 	}
 
-	s.memory.apply(reconcile.SwitchoverProgressed(progress, true))
+	s.memory.apply(reconcile.SwitchoverShutsDown(progress))
 	if err := s.publisher.Publish(ctx); err != nil {
-		s.memory.apply(reconcile.SwitchoverProgressed(cluster.SwitchoverProgress{}, false))
+		s.memory.apply(reconcile.SwitchoverProgressed(cluster.SwitchoverProgress{}))
 		return fmt.Errorf("announce the shutdown: %w", err)
 	}
 	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
@@ -150,8 +150,8 @@ func (s *switcher) stopForSwitchover(ctx context.Context, step reconcile.StopFor
 
 	s.monitor.Record(monitor.Stopped{}) // before the outcome can be published
 	s.memory.apply(reconcile.SwitchedOver(s.clock()))
-	s.memory.apply(reconcile.SwitchoverProgressed(progress, true))
-	defer s.memory.apply(reconcile.SwitchoverProgressed(progress, false))
+	s.memory.apply(reconcile.SwitchoverShutsDown(progress))
+	defer s.memory.apply(reconcile.SwitchoverProgressed(progress))
 	return s.publisher.Publish(ctx)
 }
 

@@ -31,7 +31,9 @@ func ClusterSeen(now mono.Time, data *cluster.ClusterData, keeperUID string) Res
 		if db := data.DBOf(keeperUID); db != nil && db.UID != s.Attempts.DB {
 			s.Attempts = ResyncAttempts{DB: db.UID, AssignedAt: now}
 		}
-		if s.Outage.Code != "" && data.Upgrade() != nil && data.IsFenced() {
+
+		isFencedForUpgrade := data.Upgrade() != nil && data.IsFenced()
+		if s.Outage.Code != "" && isFencedForUpgrade {
 			s.Outage.FencedForUpgrade = true
 		}
 	}
@@ -43,7 +45,7 @@ type Inspected struct {
 	WallTime time.Time
 	Observed postgresql.Observation
 	Stored   state.State
-	// StartError is why an instance has exited that was still starting.
+	// StartError is why the instance has exited, if it did so before it accepted connections.
 	StartError string
 }
 
@@ -55,17 +57,13 @@ func (r Inspected) Record(s *State) {
 	}
 	if observed.MajorVersion != s.DataMajor {
 		s.DataMajor = observed.MajorVersion
-		s.Rejected, s.ParametersValidated = conf.Rejected{}, false
+		s.Rejected = conf.Rejected{}
+		s.ParametersValidated = false
 	}
 	if observed.HasCrashedSince(s.Answered.Incarnation) {
 		r.applyCrash(s)
 	}
-	if observed.LacksWAL {
-		s.RestoreStalled = false // only the user's command can make the standby consistent
-	} else if observed.Running && !s.Applied.InstallsFetchedWAL() {
-		idle := r.Now.Sub(max(s.StartedAt, observed.AdvancedAt))
-		s.RestoreStalled = observed.StandbySignal && !observed.HasSample() && idle >= restoreStallTimeout
-	}
+	r.updateRestoreStalled(s)
 
 	switch {
 	case !observed.Running:
@@ -76,6 +74,20 @@ func (r Inspected) Record(s *State) {
 		s.Lifecycle = Starting
 	default:
 		s.Lifecycle = Running
+	}
+}
+
+// updateRestoreStalled determines State.RestoreStalled (protocol.md K33).
+func (r Inspected) updateRestoreStalled(s *State) {
+	observed := r.Observed
+	switch {
+	case observed.LacksWAL:
+		// Only the user's restore_command can make this standby consistent, so it must get that command back.
+		s.RestoreStalled = false
+	case observed.Running && !s.Applied.InstallsFetchedWAL():
+		recoversWithoutSample := observed.StandbySignal && !observed.HasSample()
+		idle := r.Now.Sub(max(s.StartedAt, observed.AdvancedAt))
+		s.RestoreStalled = recoversWithoutSample && idle >= restoreStallTimeout
 	}
 }
 
@@ -96,12 +108,14 @@ func (r Inspected) applyCrash(s *State) {
 	s.LaterTimelineSince = 0
 }
 
+// applyDown records that no postmaster runs.
 func (r Inspected) applyDown(s *State) {
 	db := r.Stored.DB
 	hasData := r.Observed.Initialized && db.UID != "" && !db.Initializing
 	switch {
 	case s.StopCause == StoppedForSwitchover && r.Observed.WasShutDown():
-		// The step ends with the shutdown checkpoint, so an inspection may still have found the postmaster running.
+		// StopForSwitchover returns as soon as the shutdown checkpoint is written, so a later inspection may still have
+		// found the postmaster running. Its exit is no unexpected outage.
 	case s.Lifecycle == Starting || s.Lifecycle == Running:
 		s.beginOutage(unexpectedOutage(r.Observed.DataDirStatus, r.WallTime))
 	case s.Lifecycle == Uninspected && hasData:
@@ -125,11 +139,15 @@ func (r Inspected) applyDown(s *State) {
 // IsStarting reports whether the instance has accepted no connection since the keeper started it, or since a crash.
 func (s State) IsStarting() bool { return s.Lifecycle == Launched || s.Lifecycle == Starting }
 
+// applySample records that the instance has answered the keeper's queries.
 func (r Inspected) applySample(s *State) {
 	s.Lifecycle = Running
 	s.StartFailures = StartFailures{}
-	s.RestartedForLogins = s.RestartedForLogins && r.Observed.LoginsBroken()
+	if !r.Observed.LoginsBroken() {
+		s.RestartedForLogins = false
+	}
 
+	// The answer proves that PostgreSQL can start with its present parameters.
 	switch {
 	case s.UnprovenStart != nil:
 		s.LastGood = s.LastGood.StartedWith(s.UnprovenStart.Config)
@@ -156,54 +174,62 @@ func (r Inspected) applySample(s *State) {
 	}
 }
 
-// DataUnreadable means that the instance is down, and can't be started because its data can't be read.
-func DataUnreadable(paused bool) Result {
-	return func(s *State) {
-		s.StartFailures.Count++
-		if paused {
-			s.StartFailures = StartFailures{} // the first start after a pause is not a retry (protocol.md S18)
-		}
-	}
-}
+// DataUnreadable means that the instance is down, and can't be started because its data can't be read. That counts as a
+// failed start.
+func DataUnreadable(s *State) { s.StartFailures.Count++ }
 
-// Settled means that Next has returned a step for the input that is not an action.
+// DataUnreadableInPause takes the place of DataUnreadable during a pause. An operator may be working on the data then,
+// so failed starts count from zero when the pause ends (protocol.md S18).
+func DataUnreadableInPause(s *State) { s.StartFailures = StartFailures{} }
+
+// Settled means that the step which Next has returned for the input needs no execution, so that the keeper has nothing
+// left to do for now.
 func Settled(in Input, step Step) Result {
 	return func(s *State) {
-		s.AckedPauseID = in.PauseID
-		if in.DB() == nil { // no start will end the downtime, and a draining keeper is assigned no DB
+		hasDB := in.DB() != nil
+		if !hasDB {
+			// Normally the next start ends the downtime, but none will follow. The keeper must stop draining too, because the
+			// sentinel assigns no DB to a keeper that drains.
 			s.Downtime = Downtime{}
 		}
-		if s.StopCause != NotStopped && in.DB() != nil {
-			s.AckedPauseID = "" // the instance has yet to be started again
+
+		// The keeper acknowledges a pause only after it has restarted an instance that it has stopped itself.
+		s.AckedPauseID = in.PauseID
+		if hasDB && s.StopCause != NotStopped {
+			s.AckedPauseID = ""
 		}
+
+		// Failures from before the end of a pause must not cause a failover afterwards (protocol.md S18).
 		if in.paused() {
-			s.StartFailures = StartFailures{} // S18
+			s.StartFailures = StartFailures{}
 			s.Crashes.RecoveringFromCrash = false
 		}
 
 		if _, done := step.(Done); done {
 			s.Maintenance = s.Maintenance.afterPass(in)
 		}
-
-		previous := s.Refusal.last
-		s.Refusal = Refusal{}
-		refuse, refuses := step.(Refuse)
-		if !refuses {
-			return
-		}
-
-		s.Refusal.last = refuse.Reason
-		if refuse.NeedsResync {
-			s.Refusal.NeedsResyncDB = in.Stored.DB.UID
-		}
-		if refuse.Equal(previous) {
-			problem := refuse.Problem()
-			s.Refusal.Problem = &problem
-		}
+		s.Refusal = s.Refusal.after(in, step)
 	}
 }
 
-// StepBlocked means that a step can't proceed because of the problem, or that it can again if Problem is nil.
+// after returns the refusal once the keeper has settled on the step.
+func (r Refusal) after(in Input, step Step) Refusal {
+	refuse, refuses := step.(Refuse)
+	if !refuses {
+		return Refusal{}
+	}
+
+	next := Refusal{last: refuse.Reason}
+	if refuse.NeedsResync {
+		next.NeedsResyncDB = in.Stored.DB.UID
+	}
+	if refuse.Equal(r.last) {
+		next.Problem = new(refuse.Problem())
+	}
+	return next
+}
+
+// StepBlocked means that a step can't proceed because of the problem, or that it can proceed again if problem is nil.
 func StepBlocked(problem *event.Problem) Result {
 	return func(s *State) { s.Refusal.Problem = problem }
 }

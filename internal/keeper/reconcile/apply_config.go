@@ -10,19 +10,21 @@ import (
 // ReloadBegun means that the instance is about to be reloaded.
 func ReloadBegun(run Run) Result {
 	return func(s *State) {
+		// Once a parameter may have changed, another restart can help again.
 		applied := s.Applied
-		known := applied != nil && applied.ListState == conf.ListActive
-		if !known || len(conf.Changed(applied.Parameters, run.Config.Parameters)) > 0 {
+		isKnown := applied != nil && applied.ListState == conf.ListActive
+		if !isKnown || len(conf.Changed(applied.Parameters, run.Config.Parameters)) > 0 {
 			s.Restart = NotRestarted
 		}
 		s.acceptDefaultHBA(run)
 	}
 }
 
-// acceptDefaultHBA records that PostgreSQL accepts the lines that it gets while pgHBA is not set.
+// acceptDefaultHBA makes the default pg_hba.conf the fallback if the spec has no pgHBA. The default needs no check.
 func (s *State) acceptDefaultHBA(run Run) {
 	if run.DB.Spec.PGHBA == nil {
-		s.LastGood.HBA, s.LastGood.HasHBA = nil, true
+		s.LastGood.HBA = nil
+		s.LastGood.HasHBA = true
 	}
 }
 
@@ -43,14 +45,15 @@ func (s *State) activateSyncList(run Run) {
 	}
 }
 
-// Reloaded means that the instance was reloaded.
-// confirmed reports that the configuration is in effect. It is false if the instance accepts no connections.
-func Reloaded(run Run, confirmed bool) Result {
+// ReloadSignaled means that the instance was reloaded while it accepted no connections, so that no query could confirm
+// that the configuration is in effect.
+func ReloadSignaled(run Run) Result {
+	return func(s *State) { s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListUnknown} }
+}
+
+// ReloadConfirmed means that the instance was reloaded, and that the configuration is in effect.
+func ReloadConfirmed(run Run) Result {
 	return func(s *State) {
-		if !confirmed {
-			s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListUnknown}
-			return
-		}
 		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListActive}
 		s.UsersLockedOut = run.UsersLockedOut
 		if !s.SyncList.Active {
@@ -73,7 +76,7 @@ func ParametersChecked(parameters map[string]string, rejected map[string]conf.Re
 		maps.Copy(all, rejected)
 		s.Rejected.Parameters = all
 
-		// Another version of PostgreSQL may reject a good value.
+		// A value that an earlier version of PostgreSQL has accepted may be rejected now. It is then no fallback either.
 		s.LastGood.Parameters = maps.Clone(s.LastGood.Parameters)
 		maps.DeleteFunc(s.LastGood.Parameters, func(name, value string) bool {
 			_, isRejected := s.Rejected.Parameter(name, value)
@@ -88,7 +91,8 @@ func HBAChecked(run Run, invalidLine int, message string) Result {
 	return func(s *State) {
 		lines := run.DB.Spec.PGHBA
 		if invalidLine == 0 {
-			s.LastGood.HBA, s.LastGood.HasHBA = lines, true
+			s.LastGood.HBA = lines
+			s.LastGood.HasHBA = true
 			return
 		}
 
@@ -96,12 +100,14 @@ func HBAChecked(run Run, invalidLine int, message string) Result {
 		s.Rejected.HBAReason = message
 		s.Rejected.HBAIndex = invalidLine - 1 - conf.UserHBAStart(run.Config.HBA, lines)
 		s.Rejected.OwnHBALine = ""
-		if s.Rejected.HBAIndex < 0 || len(lines) == 0 {
+		if s.Rejected.HBAIndex < 0 || len(lines) == 0 { // the invalid line is one of the keeper's own
 			s.Rejected.HBAIndex = 0
 			s.Rejected.OwnHBALine = run.Config.HBA[min(invalidLine, len(run.Config.HBA))-1]
 		}
 
-		if s.Applied != nil { // the next step finds that the file differs, and writes the fallback
+		// The rejected file is on disk now. Applied must say so, because the next step then finds a difference, and writes
+		// the fallback.
+		if s.Applied != nil {
 			applied := *s.Applied
 			applied.HBA = run.Config.HBA
 			s.Applied = &applied

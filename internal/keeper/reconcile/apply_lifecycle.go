@@ -96,8 +96,8 @@ func Stopped(s *State) {
 // DrainBegun means that the standby asks to be removed from the synchronous standbys before a restart.
 func DrainBegun(s *State) { s.Downtime.Draining = true }
 
-// RestartAnnounced means that the instance is stopped as soon as the cluster knows. op is the request that the restart
-// satisfies, or the zero value.
+// RestartAnnounced means that the instance is stopped as soon as the keeper has published its downtime. op is the
+// request that the restart satisfies, or the zero value.
 func RestartAnnounced(reason Reason, op cluster.Operation) Result {
 	return func(s *State) {
 		s.Downtime.Reason = reason.String()
@@ -118,15 +118,21 @@ func RestartCanceled(op cluster.Operation) Result {
 // DowntimeEnded means that there has been an attempt to start the instance, so that it is no longer down by plan.
 func DowntimeEnded(s *State) { s.Downtime = Downtime{} }
 
-// SwitchoverProgressed is the progress of a switchover on its master.
-// shuttingDown is true from the announcement of the shutdown until its outcome has been published.
-func SwitchoverProgressed(progress cluster.SwitchoverProgress, shuttingDown bool) Result {
+// SwitchoverProgressed is the progress of a switchover on its master. It ends the downtime that SwitchoverShutsDown
+// has announced.
+func SwitchoverProgressed(progress cluster.SwitchoverProgress) Result {
 	return func(s *State) {
 		s.SwitchoverProgress = progress
 		s.Downtime.Reason = ""
-		if shuttingDown {
-			s.Downtime.Reason = "planned shutdown of the master"
-		}
+	}
+}
+
+// SwitchoverShutsDown takes the place of SwitchoverProgressed from the announcement of the master's shutdown until its
+// outcome has been published. It also announces the downtime.
+func SwitchoverShutsDown(progress cluster.SwitchoverProgress) Result {
+	return func(s *State) {
+		s.SwitchoverProgress = progress
+		s.Downtime.Reason = "planned shutdown of the master"
 	}
 }
 

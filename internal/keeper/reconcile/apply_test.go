@@ -74,8 +74,8 @@ func TestLifecycle(t *testing.T) {
 		{"crashes in a switchover", append(exiting, isDown), Down, 0, event.PostgresStartedAgain},
 		{"restarted", []Result{answers, StopBegun(Restart{}, time.Time{}), isDown}, Down, 0, event.PostgresRestarted},
 		{"an answer resets the failures", []Result{StartFailed("", nil), started, answers}, Running, 0, ""},
-		{"failures add up", []Result{StartFailed("", nil), DataUnreadable(false)}, Uninspected, 2, ""},
-		{"a pause resets the failures", []Result{StartFailed("", nil), DataUnreadable(true)}, Uninspected, 0, ""},
+		{"failures add up", []Result{StartFailed("", nil), DataUnreadable}, Uninspected, 2, ""},
+		{"a pause resets the failures", []Result{StartFailed("", nil), DataUnreadableInPause}, Uninspected, 0, ""},
 		{"lost WAL", []Result{MasterLostWAL("")}, Uninspected, cluster.MaxStartFailures, ""},
 	}
 	for _, tt := range tests {
@@ -151,7 +151,7 @@ func TestRestartPhase(t *testing.T) {
 		{"reload without a change", []Result{restarting, started, ReloadBegun(run)}, RestartComplete},
 		{"changed parameter", []Result{restarting, started, ReloadBegun(changed)}, NotRestarted},
 		{"unknown configuration", []Result{restarting, ReloadBegun(run)}, NotRestarted},
-		{"unconfirmed list", []Result{restarting, started, Reloaded(run, false), ReloadBegun(run)}, NotRestarted},
+		{"unconfirmed list", []Result{restarting, started, ReloadSignaled(run), ReloadBegun(run)}, NotRestarted},
 	}
 	for _, tt := range tests {
 		if got := applyAll(State{}, tt.results...).Restart; got != tt.want {

@@ -21,7 +21,8 @@ type (
 	RecordCrash struct {
 		Reason
 		DB *cluster.DB
-		// Timeline and End are where the WAL is presumed to have ended, or 0. That counts if no transaction follows it.
+		// Timeline and End are where the WAL is presumed to have ended, or 0. The step keeps that end if no transaction
+		// has ended in later WAL, which then has only the checkpoints of a recovery.
 		Timeline uint64
 		End      wal.LSN
 		// Phase is the phase to record. It is never state.NoCrash.
@@ -46,8 +47,10 @@ func (in Input) needsCrashRecovery() bool {
 	case postgresql.InProduction, postgresql.InCrashRecovery, postgresql.OtherControlState:
 		return true
 	case postgresql.ShutDownInRecovery:
-		// A fast shutdown during crash recovery leaves this state too, so only the keeper's record shows the role.
-		return !o.StandbySignal && in.Stored.DB.UID != "" && !in.Stored.Followed.Standby
+		// This is normally the state of a standby. But a fast shutdown during a primary's crash recovery leaves it too, so
+		// only the keeper's record shows the role. Data that belongs to no DB has no such record.
+		wasNoStandby := in.Stored.DB.UID != "" && !in.Stored.Followed.Standby
+		return wasNoStandby && !o.StandbySignal
 	default:
 		return false
 	}
@@ -59,13 +62,18 @@ func (in Input) needsPromotion() bool {
 	return in.Observed.StandbySignal || (in.Observed.InRecovery() && !in.needsCrashRecovery())
 }
 
-// hasCrashedAsPrimary reports whether the data has crashed as a primary, whether or not it has been recovered since. A
-// backup label shows that an operator has rewound or replaced the recorded data.
+// hasCrashedAsPrimary reports whether the data has crashed as a primary, whether or not it has been recovered since.
 func (in Input) hasCrashedAsPrimary() bool {
-	// If an operator has started the primary as a standby, nothing shows that its shutdown was clean.
+	if in.needsCrashRecovery() {
+		return true
+	}
+	if in.Observed.BackupLabel {
+		return false // an operator has rewound or replaced the data that the keeper's records describe
+	}
+
+	// If an operator has started the primary as a standby, nothing shows any longer whether its shutdown was clean.
 	startedAsStandby := in.Stored.RanAsPrimary() && in.Observed.StandbySignal && in.Observed.InRecovery()
-	isRecorded := in.Stored.Crash.Happened() || startedAsStandby
-	return in.needsCrashRecovery() || (isRecorded && !in.Observed.BackupLabel)
+	return in.Stored.Crash.Happened() || startedAsStandby
 }
 
 // EndAtCrash returns the recorded end of a crashed primary's WAL, if RecordCrash has verified it since the instance
@@ -77,7 +85,8 @@ func (in Input) EndAtCrash() wal.LSN {
 	return 0
 }
 
-// recoverFirst returns the steps that crashed data needs before it starts as a parked instance, and then start.
+// recoverFirst returns the next step that crashed data needs before it can start as a parked instance. It returns start
+// if none is left.
 func recoverFirst(in Input, start Start) Step {
 	switch {
 	case in.hasCrashedAsPrimary() && in.EndAtCrash() == 0:
@@ -93,7 +102,8 @@ func recoverFirst(in Input, start Start) Step {
 // lacks. Without one, pg_rewind would do nothing.
 func isShutDownPastFork(in Input, source cluster.PostgresState) bool {
 	fork := SourceBranch(source).End(in.Stored.Crash.Timeline)
-	return in.Observed.WasShutDown() && !in.needsCrashRecovery() && in.Observed.Checkpoint >= max(fork, in.EndAtCrash())
+	isRecovered := in.Observed.WasShutDown() && !in.needsCrashRecovery()
+	return isRecovered && in.Observed.Checkpoint >= max(fork, in.EndAtCrash())
 }
 
 func uncleanShutdown() Reason { return Because("it ran as a primary and was not shut down cleanly") }
@@ -121,8 +131,9 @@ func recordCrashAtFork(in Input, db *cluster.DB, source cluster.PostgresState) R
 	return step
 }
 
-// recoverCrash returns the step that recovers the data. With archiving on, its shutdown would switch the WAL, and mark
-// the segment of the fork as ready.
+// recoverCrash returns the step that recovers the data. Archiving is off meanwhile. Otherwise the shutdown at the end
+// would switch to a new segment, and mark the segment of the fork for archiving, with WAL that the cluster doesn't
+// have.
 func recoverCrash(in Input, db *cluster.DB) RecoverCrash {
 	config := localRecoveryConfig(in, db)
 	config.Recovery = nil

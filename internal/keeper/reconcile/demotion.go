@@ -50,7 +50,8 @@ func disconnectExternal(in Input, sw *cluster.Switchover) Step {
 }
 
 // OtherSiteLags reports whether other clusters stream from the primary, and none has replayed up to the position. The
-// replay of the site that is to take over may be paused, delayed or blocked, and writes would wait for it.
+// replay of the site that is to take over may be paused, delayed or blocked. After a demotion, no site would accept
+// writes until that replay has caught up.
 func OtherSiteLags(cd *cluster.ClusterData, senders []postgresql.ReplicationRow, position wal.LSN) bool {
 	var replayed wal.LSN // stays 0 for a client such as pg_receivewal
 	for _, sender := range senders {
@@ -61,11 +62,13 @@ func OtherSiteLags(cd *cluster.ClusterData, senders []postgresql.ReplicationRow,
 	return replayed != 0 && replayed < position
 }
 
+// isMember reports whether a WAL sender serves a DB of this cluster.
 func isMember(cd *cluster.ClusterData, sender postgresql.ReplicationRow) bool {
 	uid, _ := conf.DBUID(sender.ApplicationName)
 	return cd.DBs[uid] != nil
 }
 
+// verifyToken returns the step for a pending cluster.OpVerifyToken on the master of a standby cluster, or nil.
 func verifyToken(in Input, db *cluster.DB) Step {
 	op, pending := in.PendingOperation(cluster.OpVerifyToken)
 	if !pending || op.Args.Token == nil || !conf.FollowsExternal(db) {
@@ -106,7 +109,8 @@ func JudgeReplay(in Input, token cluster.Token, record wal.Record) cluster.Resul
 		return Judged(cluster.OperationFailed, "this cluster has other WAL at %s than the token names", token.Position)
 	case own.Replayed > record.End:
 		return Judged(cluster.OperationFailed, "this cluster has WAL after the token's, up to %s", own.Replayed)
-	case len(members) > 0 && !slices.ContainsFunc(members, hasRecord): // one of them is elected if the master fails now
+	case len(members) > 0 && !slices.ContainsFunc(members, hasRecord):
+		// If this master fails during its promotion, one of its standbys is elected, and needs the last record too.
 		return Judged(cluster.OperationStarted, "no standby of this cluster has received the last WAL")
 	}
 	return cluster.Result{State: cluster.OperationSucceeded}
@@ -126,7 +130,9 @@ func JudgeUpstream(
 		}
 		return result
 	}
-	if other.Primary || other.Timeline != token.Timeline || other.Token != token.String() {
+
+	isStillDemoted := !other.Primary && other.Timeline == token.Timeline && other.Token == token.String()
+	if !isStillDemoted {
 		return Judged(cluster.OperationFailed, "the other site is not demoted with this token, and may accept writes")
 	}
 	return replay

@@ -1,20 +1,24 @@
 package reconcile
 
 import (
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/conf"
 )
 
-// ExternalArchive returns what Stored.ExternalArchive must be before the next step. Every member of a standby cluster
-// records the archive, and keeps the record until its data is on the timeline of a promoted master.
+// ExternalArchive returns what Stored.ExternalArchive must be before the next step.
+//
+// The promotion of a standby cluster must replay the rest of the external primary's archive, but it removes the
+// restore_command from the cluster data. If the master fails then, any member may have to complete that promotion. So
+// every member records the command, and keeps it until its data is on the timeline of a promoted master
+// (protocol.md K22).
 func (in Input) ExternalArchive() state.ExternalArchive {
-	archive, db, observed := in.Stored.ExternalArchive, in.DB(), in.Observed
+	recorded, db := in.Stored.ExternalArchive, in.DB()
 	if db == nil || in.Data.Master() == nil {
-		return archive
+		return recorded
 	}
-	master, hasData := in.Data.Master(), in.Stored.DB.Holds(db.UID) && observed.Initialized
 
-	if conf.FollowsExternal(master) {
+	if master := in.Data.Master(); conf.FollowsExternal(master) {
 		settings := master.Spec.FollowConfig.ArchiveRecoverySettings
 		if settings == nil {
 			return state.ExternalArchive{}
@@ -22,12 +26,23 @@ func (in Input) ExternalArchive() state.ExternalArchive {
 		return state.ExternalArchive{ClusterUID: in.Data.Cluster.UID, RestoreCommand: settings.RestoreCommand}
 	}
 
-	isPromoted := hasData && !in.needsPromotion()
-	otherIsPromoted := master.UID != db.UID && master.Status.Healthy &&
-		master.Status.CurrentGeneration == master.Generation
-	followedPromotion := hasData && otherIsPromoted && observed.Timeline() == master.Status.TimelineID
-	if archive.ClusterUID != in.Data.Cluster.UID || isPromoted || followedPromotion {
+	if recorded.ClusterUID != in.Data.Cluster.UID || isPastPromotion(in, db) {
 		return state.ExternalArchive{}
 	}
-	return archive
+	return recorded
+}
+
+// isPastPromotion reports whether the data of db has been promoted, or has followed the master onto the timeline of
+// that master's promotion. The cluster must have a master.
+func isPastPromotion(in Input, db *cluster.DB) bool {
+	if !in.Stored.DB.Holds(db.UID) || !in.Observed.Initialized {
+		return false
+	}
+	if !in.needsPromotion() {
+		return true
+	}
+
+	master := in.Data.Master()
+	masterIsPromoted := master.Status.Healthy && master.Status.CurrentGeneration == master.Generation
+	return master.UID != db.UID && masterIsPromoted && in.Observed.Timeline() == master.Status.TimelineID
 }

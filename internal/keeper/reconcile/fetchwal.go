@@ -35,45 +35,53 @@ func (in Input) MissingWAL(command string) postgresql.MissingWAL {
 // fetchArchivedWALFirst returns a FetchArchivedWAL if one is due, and otherwise the step then. A fetch is due every
 // sleepInterval while a standby can't stream from an external primary, or needs WAL that the followed DB has removed.
 func fetchArchivedWALFirst(in Input, db *cluster.DB, then Step) Step {
-	observed := in.Observed
-	since := in.State.ArchiveReadAt
-	// An external primary gets one sleepInterval to come back. If a member has removed the WAL, there is nothing to wait
-	// for, even though a WAL receiver appears briefly at each attempt.
-	if conf.FollowsExternal(db) {
-		since = max(since, in.State.NoReceiverSince)
+	cannotStream := in.Observed.AwaitsWAL && !in.Observed.ReceiverUp
+	if !cannotStream || !isFetchDue(in, db) {
+		return then
 	}
-	isDue := since.IsZero() || in.Now.Sub(since) >= in.Data.Cluster.Spec.Settings().SleepInterval.Duration
-	if !observed.AwaitsWAL || observed.ReceiverUp || !isDue {
+	missing, needed := walToFetch(in, db)
+	if !needed {
 		return then
 	}
 
-	missing := in.MissingWAL(in.Renderer(db).MissingWALCommand())
-	if missing.Command == "" {
-		return then
-	}
-	if conf.FollowsExternal(db) {
-		return fetchArchivedWAL(in, db, missing)
-	}
-
-	// The followed DB removes a segment only after archiving it. Later segments in the archive may be those of a
-	// replaced master, so they are not fetched.
-	followed := conf.Followed(in.Data, db)
-	if followed == nil || !followed.Status.Healthy {
-		return then
-	}
-	missing.TargetTimeline = followed.Status.TimelineID
-	_, missing.Until, _ = wal.ParseSegmentName(followed.Status.OlderWalFile, observed.SegmentSize) // 0 if unknown
-	if missing.TargetTimeline == 0 || missing.Position >= missing.Until {
-		return then
-	}
-	return fetchArchivedWAL(in, db, missing)
-}
-
-func fetchArchivedWAL(in Input, db *cluster.DB, missing postgresql.MissingWAL) Step {
 	if needsRestartForFetchedWAL(in) && !in.paused() {
 		return stop(in, Because("restore_command needs a restart"))
 	}
 	return FetchArchivedWAL{DB: db, Missing: missing}
+}
+
+// isFetchDue reports whether a sleepInterval has passed since the last fetch.
+func isFetchDue(in Input, db *cluster.DB) bool {
+	since := in.State.ArchiveReadAt
+
+	// An external primary may only be restarting, so it also gets one sleepInterval to come back. A member that has
+	// removed the WAL gets no such time: it will never send that WAL, and the WAL receiver that appears briefly at each
+	// attempt would postpone the fetch again and again.
+	if conf.FollowsExternal(db) {
+		since = max(since, in.State.NoReceiverSince)
+	}
+	return since.IsZero() || in.Now.Sub(since) >= in.Data.Cluster.Spec.Settings().SleepInterval.Duration
+}
+
+// walToFetch returns the WAL that a standby which can't stream should get from the archive, and whether there is any.
+func walToFetch(in Input, db *cluster.DB) (missing postgresql.MissingWAL, needed bool) {
+	missing = in.MissingWAL(in.Renderer(db).MissingWALCommand())
+	if missing.Command == "" {
+		return missing, false
+	}
+	if conf.FollowsExternal(db) {
+		return missing, true
+	}
+
+	// The standby fetches only the segments that the followed DB has removed. Those are certainly in the archive, because
+	// a segment is removed only after it was archived. Later segments in the archive may be those of a replaced master.
+	followed := conf.Followed(in.Data, db)
+	if followed == nil || !followed.Status.Healthy {
+		return missing, false
+	}
+	missing.TargetTimeline = followed.Status.TimelineID
+	_, missing.Until, _ = wal.ParseSegmentName(followed.Status.OlderWalFile, in.Observed.SegmentSize) // 0 if unknown
+	return missing, missing.TargetTimeline != 0 && missing.Position < missing.Until
 }
 
 // needsRestartForFetchedWAL reports whether the running standby lacks conf.FetchedWALCommand, and can't reload it.
@@ -85,20 +93,25 @@ func needsRestartForFetchedWAL(in Input) bool {
 const restoreStallTimeout = 10 * time.Second
 
 // restoreBlocksPromotion reports whether the master of a standby cluster must be restarted without the user's
-// restore_command to be promoted. If a call takes longer than wal_retrieve_retry_interval, recovery never sleeps, so
-// nothing shows that the standby has replayed its WAL and awaits a snapshot (protocol.md K33).
+// restore_command to be promoted (protocol.md K33).
+//
+// A standby that has replayed its WAL and awaits a snapshot accepts no connections. The keeper recognizes that state
+// by a recovery that sleeps. But if each call of restore_command takes longer than wal_retrieve_retry_interval,
+// recovery never sleeps, so the standby would never be promoted.
 func restoreBlocksPromotion(in Input, db *cluster.DB) bool {
 	isToBePromoted := db.UID == in.Data.Cluster.Status.Master && !conf.ServesStandbyCluster(in.Data, db)
 	mayRunCommand := in.ExternalArchive().RestoreCommand != "" && !in.State.Applied.InstallsFetchedWAL()
 	return isToBePromoted && mayRunCommand && in.State.RestoreStalled
 }
 
-// needsRestoreCommandBack reports whether a standby that was restarted for restoreBlocksPromotion lacks WAL. The keeper
-// fetches none for an instance without a sample.
+// needsRestoreCommandBack reports whether a standby that was restarted for restoreBlocksPromotion can't become
+// consistent without the archive. The keeper fetches no WAL for an instance without a sample, so PostgreSQL must run
+// the user's command again.
 func needsRestoreCommandBack(in Input, db *cluster.DB) bool {
 	if !in.Observed.LacksWAL || !in.State.Applied.InstallsFetchedWAL() || !conf.FollowsExternal(db) {
 		return false
 	}
+	// The keeper has no command to fetch with if the next configuration leaves the archive to PostgreSQL.
 	return in.Renderer(db).MissingWALCommand() == ""
 }
 

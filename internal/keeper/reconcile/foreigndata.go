@@ -17,10 +17,13 @@ func (in Input) HasForeignData() bool {
 	status := in.Data.Cluster.Status
 	db, origin := in.Stored.DB, in.Stored.Origin
 	wasInUse := db.Generation > 0 && !origin.New
-	if status.Phase == cluster.Initializing && wasInUse && status.Master != db.UID {
+	isInitialMaster := status.Master == db.UID
+	if status.Phase == cluster.Initializing && wasInUse && !isInitialMaster {
 		return true
 	}
-	return in.Data.DBs[db.UID] == nil && origin.ClusterUID != in.Data.Cluster.UID
+
+	isKnownDB := in.Data.DBs[db.UID] != nil
+	return !isKnownDB && origin.ClusterUID != in.Data.Cluster.UID
 }
 
 // HasEmptyDisk reports whether there is neither data nor a record of any. The disk is new, or not mounted.
@@ -29,7 +32,8 @@ func (in Input) HasEmptyDisk() bool {
 }
 
 // checkForeignData reports whether the local data must not be replaced for db, and why: it is foreign, and no operator
-// has allowed that. The store may have been wiped, restored, or swapped with another cluster's.
+// has allowed that. The store may have been wiped, restored, or swapped with another cluster's, and the data may then
+// be the only copy (protocol.md K30).
 func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 	if !in.HasForeignData() || in.Records.DiscardAllowed {
 		return Reason{}, false
@@ -41,10 +45,12 @@ func checkForeignData(in Input, db *cluster.DB) (why Reason, protected bool) {
 	case cluster.InitNew:
 		return overInit, true
 	case cluster.InitExisting, cluster.InitPITR:
-		// As in 0.17, these modes are meant for another cluster's data. But the sentinel in a pod keeps its initial
-		// spec, so it would repeat the restore if the store lost its contents.
+		// As in 0.17, these modes are meant for another cluster's data, so they need no permission. There are two
+		// exceptions. The sentinel in a pod keeps its initial spec, so it would repeat the restore if the store lost its
+		// contents. And if the data is this cluster's own, the store was restored from the time of its initialization.
 		mayBeRepeated := db.Spec.InitMode == cluster.InitPITR && in.Process.InPod
-		return overInit, mayBeRepeated || in.Stored.Origin.ClusterUID == clusterUID
+		isOwnData := in.Stored.Origin.ClusterUID == clusterUID
+		return overInit, mayBeRepeated || isOwnData
 	case cluster.InitResync:
 		followed := conf.Followed(in.Data, db)
 		if followed != nil && followed.Status.SystemID != in.Observed.SystemID {
@@ -82,8 +88,9 @@ func dataOwner(in Input) string {
 	}
 }
 
-// checkPrimaryIsNewer reports whether the running primary was elected after the cluster data was written. It is then
-// left alone, whatever the cluster data says. The leading sentinel detects it too, and fences the proxies.
+// checkPrimaryIsNewer reports whether the running primary was elected after the cluster data was written, as happens
+// when the store is restored from a backup. That primary has the latest commits, so it is left alone, whatever the
+// cluster data says. The leading sentinel detects the situation too, and fences the proxies.
 func checkPrimaryIsNewer(in Input) (why Reason, isNewer bool) {
 	master := in.Data.Master()
 	observed, local := in.Observed, in.Stored.DB
@@ -91,7 +98,8 @@ func checkPrimaryIsNewer(in Input) (why Reason, isNewer bool) {
 		return Reason{}, false
 	}
 
-	// An operator may have created this cluster from an older backup of another one, with the same system ID.
+	// The system ID alone doesn't identify the cluster: an operator may have created this one from an older backup of the
+	// cluster to which the primary belongs.
 	sameCluster := observed.SystemID == master.Status.SystemID && in.Stored.Origin.ClusterUID == in.Data.Cluster.UID
 	if !observed.Primary || !sameCluster || promotedManually(in) {
 		return Reason{}, false

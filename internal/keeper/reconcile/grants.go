@@ -5,8 +5,8 @@ import (
 )
 
 // MustAwaitLeases reports whether a step with Traits.BecomesMaster must wait until no proxy has a lease for another
-// master (protocol.md L5). After a switchover the step need not wait: such a lease is for the old master, which has
-// shut down (S6).
+// master. Otherwise two primaries could have clients at once (protocol.md L5). After a switchover the step need not
+// wait, because such a lease is for the old master, which has already shut down (S6).
 func MustAwaitLeases(in Input) bool { return !in.electedInSwitchover(in.DB()) }
 
 // OwnRoutedDB returns the UID of the keeper's DB if the proxies are routed to it, and otherwise "". The proxies renew

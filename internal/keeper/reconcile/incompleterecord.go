@@ -11,26 +11,28 @@ import (
 const (
 	// forkStallTimeout is how long a standby may receive a new timeline without replaying its first record.
 	forkStallTimeout = time.Second
-	// forkRetryInterval is how long a standby runs before it is restarted again for the same fork. The removal may have
-	// failed, or the archive may have returned the record.
+	// forkRetryInterval is how long a standby runs before it is restarted again for the same fork. Another restart may be
+	// needed because the removal of the record has failed, or because the archive has brought the record back.
 	forkRetryInterval = 10 * time.Second
 )
 
-// leaveIncompleteRecord returns the step for a running standby that waits for the rest of a record which its upstream
-// has abandoned at a fork, and nil for any other (protocol.md K25).
+// leaveIncompleteRecord returns the step for a running standby that waits for the rest of a record which will never be
+// completed, and nil for any other standby (protocol.md K25).
 //
-// If that record reaches the end of a segment, PostgreSQL asks for the next segment of the new timeline, and never for
-// the WAL at the fork (WaitForWALToBecomeAvailable in xlogrecovery.c). Releases before February 2025 also wait for the
-// next page within a segment. Only a restart ends that wait, and every start removes the record first; see
+// If a master fails while it sends a record, the timeline of its successor begins where that record began. If the part
+// that the standby has received reaches the end of a segment, PostgreSQL asks for the next segment of the new timeline,
+// and never for the WAL at the fork (WaitForWALToBecomeAvailable in xlogrecovery.c). Releases before February 2025 also
+// wait for the next page within a segment. Only a restart ends that wait, and every start removes the record first; see
 // Run.UpstreamHistory.
 func leaveIncompleteRecord(in Input, db *cluster.DB) Step {
 	observed := in.Observed
 	history := upstreamHistory(in, db)
 	i := slices.IndexFunc(history, func(h cluster.TimelineHistory) bool { return h.TimelineID == observed.TimelineID })
 	if i < 0 || observed.Replayed > history[i].SwitchPoint {
-		return nil
+		return nil // the standby's timeline has no fork that it has yet to pass
 	}
-	if slices.Contains(in.State.StartedWithHistory, history[i]) && in.Now.Sub(in.State.StartedAt) < forkRetryInterval {
+	wasStartedForFork := slices.Contains(in.State.StartedWithHistory, history[i])
+	if wasStartedForFork && in.Now.Sub(in.State.StartedAt) < forkRetryInterval {
 		return nil
 	}
 
@@ -38,10 +40,13 @@ func leaveIncompleteRecord(in Input, db *cluster.DB) Step {
 	why := Because("its WAL ends inside a record, which the timeline that begins at %v doesn't continue", fork)
 	switch {
 	case observed.EndBoundary > fork:
+		// The incomplete record reaches the end of a segment.
 		return stop(in, why)
 	case since.IsZero() || observed.ReplayWait != "":
+		// The standby has received nothing of the new timeline yet, or its replay waits for a known reason.
 		return nil
 	case in.Now.Sub(since) > forkStallTimeout:
+		// It receives the new timeline but doesn't replay it, so it waits for a page within the segment.
 		return stop(in, why)
 	default:
 		return Wait{Because("waiting for the replay of the new timeline")}
@@ -71,6 +76,7 @@ func awaitsFork(in Input, db *cluster.DB) bool {
 	if in.Observed.EndBoundary == 0 || followed == nil || followed.Spec.Role != cluster.RoleMaster {
 		return false
 	}
-	isElected := !in.Data.IsMasterRouted() && followed.Status.CurrentGeneration < followed.Generation
-	return isElected && followed.Status.TimelineID <= in.Observed.TimelineID
+	isBeingPromoted := !in.Data.IsMasterRouted() && followed.Status.CurrentGeneration < followed.Generation
+	forkIsKnown := followed.Status.TimelineID > in.Observed.TimelineID
+	return isBeingPromoted && !forkIsKnown
 }

@@ -24,9 +24,11 @@ type Input struct {
 	Operations cluster.Operations
 	Records    Records
 
+	// Observed is the monitor's latest observation of the instance.
 	Observed postgresql.Observation
-	Stored   state.State
-	State    State
+	// Stored is what the keeper has on disk, and State what this process has in memory.
+	Stored state.State
+	State  State
 }
 
 // Process describes the keeper process.
@@ -45,7 +47,8 @@ type Process struct {
 	Setup            conf.Setup
 }
 
-// Records holds what is read from the store only before an action, and only if the action can depend on it.
+// Records holds what is read from the store only before an action, and only if the action can depend on it. The
+// executor first calls Next with the zero value. If that returns an action, it reads the records and calls Next again.
 type Records struct {
 	// Followed is the latest report of the followed DB's keeper, or nil. It matters before a resync.
 	Followed *cluster.PostgresState
@@ -53,12 +56,14 @@ type Records struct {
 	// DB are on, so that one number may stand for two histories (protocol.md K7). It matters before a resync,
 	// and before a standby follows another DB.
 	AmbiguousTimeline bool
-	// TimelineUndecided says why that is unknown until the followed DB has been promoted, or is nil.
+	// TimelineUndecided is not nil if AmbiguousTimeline can't be determined until the followed DB has been promoted. It is
+	// the reason with which the keeper waits.
 	TimelineUndecided *Reason
 	// LeaderRuns017 reports that a sentinel of 0.17 leads. It matters if MayLackLastWAL is true.
 	LeaderRuns017 bool
-	// RestartNeedsTurn reports that no sentinel of 0.17, which assigns no turns, is known to lead. It matters if
-	// WantsRestart is true. It is false before the read, so that Next returns the action that causes the read.
+	// RestartNeedsTurn reports that the instance may restart only when the leading sentinel gives it the turn. It matters
+	// if WantsRestart is true. It is false if a sentinel of 0.17 is known to lead, because that assigns no turns. It is
+	// also false before the read, so that Next returns the Restart, which causes the read.
 	RestartNeedsTurn bool
 	// DiscardAllowed reports that an operator allows this cluster to replace the local data of another cluster.
 	DiscardAllowed bool
@@ -122,6 +127,8 @@ const noReceiverTimeout = time.Minute
 // Renderer returns the renderer of db's configuration.
 func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 	since := in.State.NoReceiverSince
+	noReceiverForLong := !since.IsZero() && in.Now.Sub(since) > noReceiverTimeout
+
 	r := conf.Renderer{
 		Data:              in.Data,
 		DB:                db,
@@ -129,7 +136,7 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Setup:             in.Process.Setup,
 		Instance:          in.Observed,
 		Timeline:          in.Observed.Timeline(),
-		NoReceiverForLong: in.Observed.Queried && !since.IsZero() && in.Now.Sub(since) > noReceiverTimeout,
+		NoReceiverForLong: in.Observed.Queried && noReceiverForLong,
 		RestoreStalled:    in.State.RestoreStalled,
 		AwaitsFork:        awaitsFork(in, db),
 		CrashedAsPrimary:  in.hasCrashedAsPrimary(),
@@ -141,7 +148,8 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 	}
 	r.PromotesFromArchive = in.ExternalArchive().RestoreCommand != "" && conf.ModeOf(in.Data, db) == conf.Primary
 	if promotion := in.Stored.Promotion; promotion.DB == in.Stored.DB.UID {
-		r.Timeline = max(r.Timeline, promotion.Created) // pg_control has it only after a checkpoint
+		// After a promotion, pg_control names the previous timeline until the next checkpoint.
+		r.Timeline = max(r.Timeline, promotion.Created)
 	}
 	return r
 }
@@ -155,7 +163,8 @@ func (in Input) NeedsStandbyMinimums() bool {
 	case in.Observed.StandbySignal:
 		return in.Renderer(db).MayLowerLimits()
 	default:
-		// A former primary may have run with higher values than those in its configuration.
+		// A former primary is about to start as a standby. It may have run with higher values than those in its
+		// configuration, and its recovery then needs those.
 		return !in.Observed.Running && conf.ModeOf(in.Data, db) != conf.Primary
 	}
 }

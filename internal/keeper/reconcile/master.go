@@ -27,6 +27,7 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 	case stopsStuckReplay(in, db):
 		return stop(in, stuckReplay())
 	case observed.LoginsBlocked && !observed.Recovering:
+		// The standby has replayed its WAL, and will accept no connections until it is promoted (protocol.md K32).
 		return promote(in, db)
 	case restoreBlocksPromotion(in, db):
 		return stop(in, stalledRestore())
@@ -39,23 +40,34 @@ func nextForMaster(in Input, db *cluster.DB) Step {
 	}
 }
 
+// startMaster returns the next step for a master whose instance is down.
 func startMaster(in Input, db *cluster.DB) Step {
-	switch {
-	case in.State.LostWALDB == db.UID: // K14
+	// The data ends before a position that it has reported, so it may lack acknowledged commits (protocol.md K14).
+	if in.State.LostWALDB == db.UID {
 		return Refuse{Reason: dataBehind(db.UID, in.Process.KeeperUID)}
-	case in.State.Promotion.EndedEarly == db.UID && in.State.Promotion.Refused != nil: // K22
-		return Refuse{Reason: *in.State.Promotion.Refused}
-	case in.needsPromotion():
+	}
+
+	// Replay has twice ended before the end of the WAL, so a promotion would lose commits (K22).
+	if promotion := in.State.Promotion; promotion.EndedEarly == db.UID && promotion.Refused != nil {
+		return Refuse{Reason: *promotion.Refused}
+	}
+
+	if in.needsPromotion() {
 		config := in.Renderer(db).Render(conf.Parked, conf.AllUsers)
 		run := Run{DB: db, Mode: conf.Parked, Config: config}
 		return recoverFirst(in, Start{Because("elected master, to be promoted"), run})
-	case in.Stored.Crash.End != 0 && in.EndAtCrash() == 0: // K14 needs that end
-		return recordCrash(in, db)
-	default:
-		config := in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
-		run := Run{DB: db, Mode: conf.Primary, Config: config, UsersLockedOut: true}
-		return Start{Because("master"), run}
 	}
+
+	// The data has been recovered from a crash, and the checkpoints of that recovery could hide a loss of WAL. The check
+	// before the start needs the end at the crash instead, so the recorded one is verified first (K14).
+	if in.Stored.Crash.End != 0 && in.EndAtCrash() == 0 {
+		return recordCrash(in, db)
+	}
+
+	// Users are locked out until the synchronous standbys have every commit that the primary has recovered (K10).
+	config := in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
+	run := Run{DB: db, Mode: conf.Primary, Config: config, UsersLockedOut: true}
+	return Start{Because("master"), run}
 }
 
 // nextForPrimary returns the next step for a master that runs as a primary.
@@ -67,16 +79,13 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 		return Wait{Because("rejecting users until the synchronous standbys have caught up")}
 	}
 
-	sw := in.switchoverOf(db)
-	if sw != nil && sw.Phase == cluster.Preparing && in.State.SwitchoverProgress.Attempt != sw.Attempt {
-		return PrepareSwitchover{switchoverReason(in, sw), sw}
-	}
-	if sw != nil && sw.Phase == cluster.Draining && sw.Upstream != nil && in.State.DisconnectedAttempt != sw.Attempt {
-		return disconnectExternal(in, sw)
+	if step := prepareSwitchover(in, db); step != nil {
+		return step
 	}
 
+	// If a restart is still needed here, prepareForClients has postponed it, because a synchronous standby lags.
 	lagging := strings.Join(laggingSyncStandbys(in, db), ", ")
-	switch restartNeed(in, db) { // restartIfNeeded has postponed the restart
+	switch restartNeed(in, db) {
 	case restartRequested:
 		return Refuse{Reason: requestNeedsSyncStandbys(lagging)}
 	case restartDue:
@@ -84,6 +93,26 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 	default:
 		return converged(in)
 	}
+}
+
+// prepareSwitchover returns the step that a switchover needs from the master before it stops it, or nil. Each of these
+// steps is executed once in an attempt.
+func prepareSwitchover(in Input, db *cluster.DB) Step {
+	sw := in.switchoverOf(db)
+	if sw == nil {
+		return nil
+	}
+
+	isPrepared := in.State.SwitchoverProgress.Attempt == sw.Attempt
+	if sw.Phase == cluster.Preparing && !isPrepared {
+		return PrepareSwitchover{switchoverReason(in, sw), sw}
+	}
+
+	drainsForDemotion := sw.Phase == cluster.Draining && sw.Upstream != nil
+	if drainsForDemotion && in.State.DisconnectedAttempt != sw.Attempt {
+		return disconnectExternal(in, sw)
+	}
+	return nil
 }
 
 // laggingSyncStandbys names the synchronous standbys that are not known to be in sync.
@@ -110,8 +139,9 @@ func laggingSyncStandbys(in Input, db *cluster.DB) []string {
 // back at once.
 func nextInSwitchover(in Input, sw *cluster.Switchover) Step {
 	progress := in.State.SwitchoverProgress
-	attempted := progress.Attempt == sw.Attempt && (progress.Stopped || progress.Failed != "")
-	if attempted || sw.Phase != cluster.Stopping {
+	hasOutcome := progress.Stopped || progress.Failed != ""
+	wasAttempted := progress.Attempt == sw.Attempt && hasOutcome
+	if wasAttempted || sw.Phase != cluster.Stopping {
 		return Idle{Because("the master stays down for %s", sw.Purpose)}
 	}
 	return StopForSwitchover{switchoverReason(in, sw), sw}

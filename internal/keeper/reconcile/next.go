@@ -30,11 +30,14 @@ func Next(in Input) Step {
 	return step
 }
 
+// nextUnlessPaused returns the next step as if the cluster were not paused. It first checks that the cluster data can
+// be trusted and is meant for this process, and then decides for the assigned DB.
 func nextUnlessPaused(in Input) Step {
 	if in.Data == nil {
 		return Idle{Because("no cluster data")}
 	}
-	if why := in.Records.TimelineUndecided; why != nil { // protocol.md K7
+	if why := in.Records.TimelineUndecided; why != nil {
+		// Only the promotion of the followed DB will show whether the two have the same history (protocol.md K7).
 		return Wait{*why}
 	}
 	if why, isNewer := checkPrimaryIsNewer(in); isNewer {
@@ -45,23 +48,32 @@ func nextUnlessPaused(in Input) Step {
 	if keeper == nil {
 		return Idle{Because("our keeper data is not available, waiting for it to appear")}
 	}
-	if step := nextInUpgrade(in); step != nil && keeper.Status.BootUUID == in.Process.BootUUID {
+	namesThisProcess := keeper.Status.BootUUID == in.Process.BootUUID
+	if step := nextInUpgrade(in); step != nil && namesThisProcess {
 		return step
 	}
+
 	db := in.DB()
 	if db == nil {
 		return stopFirst(in, Because("no db assigned"), Idle{Because("no db assigned")})
 	}
-	if keeper.Status.BootUUID != in.Process.BootUUID {
+	if !namesThisProcess {
 		return awaitRegistration(in, db)
 	}
+	return nextForDB(in, db)
+}
 
+// nextForDB returns the next step for the DB that the cluster data assigns to this process.
+func nextForDB(in Input, db *cluster.DB) Step {
 	stored := in.Stored.DB
-	if db.UID == stored.UID && db.Generation < stored.Generation { // protocol.md K27
+	if db.UID == stored.UID && db.Generation < stored.Generation {
+		// The store has gone back to an earlier state. With that spec, the master could acknowledge commits without a
+		// standby that may be elected (protocol.md K27).
 		return Refuse{Reason: storeOlder(db.Generation, db.UID, stored.Generation)}
 	}
 	if zombie := in.State.Zombie; zombie.PID != 0 && in.Now.Sub(zombie.Since) < ZombieTimeout {
-		// A start would fail and be counted. A search for the end of WAL would fail and lead to a base backup.
+		// PostgreSQL takes the zombie for a running server, and doesn't start. That would count as a failed start, or make
+		// the search for the end of the WAL fail, which leads to a base backup.
 		return Wait{Because("waiting for the parent process to reap the postmaster")}
 	}
 	if !stored.Holds(db.UID) {
@@ -71,7 +83,8 @@ func nextUnlessPaused(in Input) Step {
 	mode := conf.ModeOf(in.Data, db)
 	if !in.Observed.Initialized {
 		refuse := Refuse{Reason: dataMissing(db.UID, in.Process.KeeperUID)}
-		if mode == conf.Parked { // existing sessions could go on although the files are gone
+		if mode == conf.Parked {
+			// The sessions of a replaced master could continue although its files are gone.
 			return stopFirst(in, Because("its data is incomplete and the cluster has another master"), refuse)
 		}
 		return refuse
@@ -100,7 +113,8 @@ func stop(in Input, why Reason) Stop {
 	case in.State.StopCause == StoppedForSwitchover:
 		return Stop{why, FinishShutdown}
 	case in.Stored.Origin.ClusterUID != in.Data.Cluster.UID:
-		// No backlog keeps the WAL of a previous cluster, and the new one may be restored from its archive.
+		// "stolonctl init" has replaced the cluster, and the new one may be restored from the old one's archive. The keeper
+		// keeps no backlog for a previous cluster, so PostgreSQL must archive the last WAL itself (protocol.md K18).
 		return Stop{why, StopAfterArchiving}
 	default:
 		return Stop{why, StopWithoutArchiving}
@@ -119,9 +133,16 @@ func stopFirst(in Input, why Reason, then Step) Step {
 func RecordConverged(stored *state.State, in Input) {
 	stored.Origin = stored.Origin.UsedIn(in.Data)
 	stored.LastGood = in.State.LastGood
-	if db := in.DB(); db != nil && (in.Data.RoutedDB() == db.UID || db.Spec.Role == cluster.RoleStandby) {
-		state.CrashCleared(stored) // it has recovered in place, or a keeper of 0.17 has resynchronized it
+
+	// A crash no longer matters once the data has recovered in place and serves clients. A converged standby has been
+	// resynced since, possibly by a keeper of 0.17, which doesn't clear the record (protocol.md K34).
+	if db := in.DB(); db != nil {
+		isRouted := in.Data.RoutedDB() == db.UID
+		if isRouted || db.Spec.Role == cluster.RoleStandby {
+			state.CrashCleared(stored)
+		}
 	}
+
 	if in.Observed.SyncNames != "" && hasSyncListInForce(in) {
 		stored.SyncListCheckpointer = in.Observed.CheckpointerPID
 	}

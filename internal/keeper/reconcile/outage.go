@@ -27,7 +27,8 @@ func outageAtStartup(dir postgresql.DataDirStatus) Outage {
 	outage := Outage{Code: event.PostgresStarted, Cause: "it had not been shut down normally"}
 	if dir.WasShutDown() {
 		outage.Cause = "it had been shut down normally"
-		outage.Since, outage.Approximate = dir.StateTime, true
+		outage.Since = dir.StateTime
+		outage.Approximate = true
 	}
 	return outage
 }
@@ -44,8 +45,8 @@ func unexpectedOutage(dir postgresql.DataDirStatus, now time.Time) Outage {
 	return outage
 }
 
-// Summary describes an outage that ends now. An instance that starts as a primary was the master before, and no other
-// DB has served clients in between.
+// Summary describes an outage that ends now. primary is whether the instance has returned as a primary. It was then the
+// master throughout, so its outage was also one for the clients.
 func (o Outage) Summary(now time.Time, primary bool) string {
 	if o.Since.IsZero() || now.Before(o.Since) { // the wall clock may have been set back
 		return o.Cause

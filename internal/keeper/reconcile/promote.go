@@ -32,11 +32,12 @@ type PromotionPhase int
 // The phases of a promotion, in their order. Those with nothing to do are skipped. promote chooses the phase, and the
 // promoter of package execute executes it.
 const (
-	// AwaitLastWAL waits briefly until the old master has stopped sending WAL. A sentinel of 0.17 elects while clients are
-	// still writing, and every DB that has their last commits would need a resync.
+	// AwaitLastWAL waits briefly until the old master has stopped sending WAL. It is needed only under a sentinel of 0.17,
+	// which elects while clients are still writing. Every DB that has their last commits would otherwise need a resync.
 	AwaitLastWAL PromotionPhase = iota + 1
-	// CreateSlots creates the slots of the other standbys, which connect at once. prepareForClients creates the slots
-	// instead if the standbys would be sent an incomplete record that keeps them from following the new timeline (K25).
+	// CreateSlots creates the slots of the other standbys, so that they can connect at once. It is skipped if the WAL ends
+	// inside a record at a segment boundary: the standbys would be sent that record, which keeps them from following the
+	// new timeline (protocol.md K25). prepareForClients then creates the slots after the promotion.
 	CreateSlots
 	// CatchUp fetches the WAL that only other standbys have, so that they can follow (K17).
 	CatchUp
@@ -51,55 +52,79 @@ const (
 	CreateTimeline
 )
 
-// promote returns the next step toward the promotion of a running standby. Before the first phase, the standby's
-// configuration must meet three conditions:
-//
-//   - Its list of synchronous standbys is one that no standby can confirm, or is empty with asynchronous replication
-//     (protocol.md K5).
-//   - It doesn't delay replay, for which the promotion waits (K22).
-//   - If the keeper is to replay the archive of a standby cluster, PostgreSQL has no source of WAL but pg_wal and the
-//     fetched segments.
+// promote returns the next step toward the promotion of a running standby.
 func promote(in Input, db *cluster.DB) Step {
 	renderer := in.Renderer(db)
-	applied, hasArchive := in.State.Applied, renderer.PromotesFromArchive
-	if hasArchive && needsRestartForFetchedWAL(in) {
-		return stop(in, Because("before promotion"))
-	}
-	hasSyncList := applied.HasSyncList(renderer.SyncNames(conf.Parked))
-	if !hasSyncList && in.Observed.LoginsBlocked { // no query can confirm a reload
-		return stop(in, Because("before promotion"))
-	}
-	hasOtherSource := hasArchive && (!applied.InstallsFetchedWAL() || applied.Recovery.PrimaryConninfo != "")
-	if hasOtherSource || !hasSyncList || applied.DelaysReplay() {
-		config := renderer.RenderForReload(conf.Parked, conf.AllUsers)
-		return Reload{
-			Reason:     Because("before promotion"),
-			Run:        Run{DB: db, Mode: conf.Parked, Config: config},
-			Checkpoint: needsCheckpoint(in, config),
-		}
+	if step := configureForPromotion(in, db, renderer); step != nil {
+		return step
 	}
 
-	progress := in.State.Promotion.of(db)
+	progress, hasArchive := in.State.Promotion.of(db), renderer.PromotesFromArchive
+	slots := changeSlots(in.Observed.Slots, db)
+	mayCreateSlots := !slots.IsEmpty() && in.Observed.EndBoundary == 0
+	archives := !in.State.ArchivingSuspended && in.State.Applied.Parameters[conf.ArchiveCommand] != ""
+	hasReplayedAll := progress.Target != nil && progress.Target.IsReached(in.Observed)
+	// A restart is not allowed during a pause. With an archive it would not help, because the target stays "latest".
+	mayRestartOnLastTimeline := !in.paused() && !hasArchive
+
 	step := Promote{Reason: Because("elected master"), DB: db}
-	switch slots := changeSlots(in.Observed.Slots, db); {
+	switch {
 	case in.MayLackLastWAL() && in.Records.LeaderRuns017:
 		step.Phase = AwaitLastWAL
-	case progress.Completed < CreateSlots && !slots.IsEmpty() && in.Observed.EndBoundary == 0:
-		step.Phase, step.Slots = CreateSlots, slots
+	case progress.Completed < CreateSlots && mayCreateSlots:
+		step.Phase = CreateSlots
+		step.Slots = slots
 	case progress.Completed < CatchUp:
-		step.Phase, step.Peers = CatchUp, catchUpPeers(in, db)
-	case !in.State.ArchivingSuspended && applied.Parameters[conf.ArchiveCommand] != "":
+		step.Phase = CatchUp
+		step.Peers = catchUpPeers(in, db)
+	case archives:
 		step.Phase = SuspendArchiving
 	case progress.Completed < ReplayArchive && hasArchive:
 		step.Phase = ReplayArchive
-	case progress.Target == nil || !progress.Target.IsReached(in.Observed):
-		step.Phase, step.Target = Replay, progress.Target
-	case targetsUnreachedTimeline(in) && !in.paused() && !hasArchive: // with an archive, the target would stay "latest"
+	case !hasReplayedAll:
+		step.Phase = Replay
+		step.Target = progress.Target
+	case targetsUnreachedTimeline(in) && mayRestartOnLastTimeline:
 		return stop(in, Because("before promotion: it has not reached the timeline that it was following"))
 	default:
 		step.Phase = CreateTimeline
 	}
 	return step
+}
+
+// configureForPromotion returns the step that makes the standby's configuration safe for a promotion. It returns nil
+// once State.Applied is known, and meets three conditions:
+//
+//   - Its list of synchronous standbys is one that no standby can confirm, or is empty with asynchronous replication.
+//     Otherwise the new primary could acknowledge commits that only it has (protocol.md K5).
+//   - It doesn't delay replay, because the promotion waits until all WAL is replayed (K22).
+//   - If the keeper is to replay the archive of a standby cluster, PostgreSQL has no source of WAL but pg_wal and the
+//     fetched segments.
+func configureForPromotion(in Input, db *cluster.DB, renderer conf.Renderer) Step {
+	why := Because("before promotion")
+	applied, hasArchive := in.State.Applied, renderer.PromotesFromArchive
+	if hasArchive && needsRestartForFetchedWAL(in) {
+		return stop(in, why)
+	}
+
+	hasSyncList := applied.HasSyncList(renderer.SyncNames(conf.Parked))
+	if !hasSyncList && in.Observed.LoginsBlocked {
+		// No query could confirm that a reload has put the list into force, but a start always does that.
+		return stop(in, why)
+	}
+
+	readsOnlyFetchedWAL := applied.InstallsFetchedWAL() && applied.Recovery.PrimaryConninfo == ""
+	hasOtherSource := hasArchive && !readsOnlyFetchedWAL
+	if hasSyncList && !applied.DelaysReplay() && !hasOtherSource {
+		return nil
+	}
+
+	config := renderer.RenderForReload(conf.Parked, conf.AllUsers)
+	return Reload{
+		Reason:     why,
+		Run:        Run{DB: db, Mode: conf.Parked, Config: config},
+		Checkpoint: needsCheckpoint(in, config),
+	}
 }
 
 // targetsUnreachedTimeline reports whether the standby's recovery target may be a timeline of which it has replayed
@@ -112,13 +137,19 @@ func targetsUnreachedTimeline(in Input) bool {
 // prepareForClients returns the next step that a primary needs before clients are routed to it, or nil. The same steps
 // apply each later generation of the master.
 func prepareForClients(in Input, db *cluster.DB) Step {
+	access := conf.AllUsers
+	if in.State.UsersLockedOut && len(laggingSyncStandbys(in, db)) > 0 {
+		access = conf.InternalOnly // the lockout after a start continues (protocol.md K10)
+	}
+
 	// After a promotion, the reload replaces the list that no standby can confirm with the real synchronous standbys.
-	// Commits wait until each of those has replayed a record of the new timeline and confirmed them (protocol.md K5).
+	// Commits wait until each of those has replayed a record of the new timeline and confirmed them (K5).
 	slots := changeSlots(in.Observed.Slots, db)
-	lockOutUsers := in.State.UsersLockedOut && len(laggingSyncStandbys(in, db)) > 0
-	if step := reload(in, db, conf.Primary, lockOutUsers); step != nil {
-		// Checkpoints can take minutes, and commits may be waiting for a standby that needs its slot.
-		if reloads, _ := step.(Reload); !reloads.Checkpoint || slots.IsEmpty() {
+	if step, needed := reload(in, db, conf.Primary, access); needed {
+		// The reload normally goes first. But its checkpoints can take minutes, during which commits may be waiting for a
+		// standby that can't connect without its slot.
+		slotsGoFirst := step.Checkpoint && !slots.IsEmpty()
+		if !slotsGoFirst {
 			return step
 		}
 	}
@@ -126,8 +157,8 @@ func prepareForClients(in Input, db *cluster.DB) Step {
 		return slots
 	}
 
-	// The timeline is registered before RecordGeneration, after which the sentinel lets standbys follow. It is missing
-	// if a keeper of 0.17 has promoted the instance.
+	// If a keeper of 0.17 has promoted the instance, the store doesn't list this DB as a creator of its timeline. That
+	// must be repaired before RecordGeneration, after which the sentinel lets standbys follow (K7).
 	if timeline := in.Observed.Timeline(); timeline > 1 && in.State.RegisteredTimeline != timeline {
 		return RegisterTimeline{Because("timeline %v was created by this db", timeline), timeline}
 	}
@@ -171,9 +202,11 @@ func (in Input) MayLackLastWAL() bool {
 
 // PromotionProgress is how far the promotion of a DB has got. A new generation of the DB begins it again.
 type PromotionProgress struct {
+	// DB and Generation identify the promotion that Completed, Repeated and Target describe. Read those through of.
 	DB         string
 	Generation int64
-	// Completed is the last of the phases that are not repeated while the instance runs, or 0.
+	// Completed is the last phase that has completed, or 0. It decreases only in afterStop. SuspendArchiving and Replay
+	// don't depend on it: promote chooses them whenever the state of the instance requires it.
 	Completed PromotionPhase
 	// Repeated is true if the phases have begun again because the instance had stopped.
 	Repeated bool
@@ -182,16 +215,16 @@ type PromotionProgress struct {
 	Target *ReplayTarget
 
 	// EndedEarly is the UID of the DB that was stopped because its replay ended before the target. It is started once
-	// more, on its last timeline. If that doesn't help, Refused says why it stays down (protocol.md K22).
+	// more, on its last timeline (protocol.md K22).
 	EndedEarly string
-	Refused    *Reason
+	// Refused is why that DB stays down. It is nil unless its replay has ended early a second time.
+	Refused *Reason
 }
 
 // of returns the progress of db's current generation.
 func (p PromotionProgress) of(db *cluster.DB) PromotionProgress {
 	if p.DB != db.UID || p.Generation != db.Generation {
-		p.DB, p.Generation = db.UID, db.Generation
-		p.Completed, p.Repeated, p.Target = 0, false, nil
+		return PromotionProgress{DB: db.UID, Generation: db.Generation, EndedEarly: p.EndedEarly, Refused: p.Refused}
 	}
 	return p
 }
@@ -202,7 +235,8 @@ func (p PromotionProgress) of(db *cluster.DB) PromotionProgress {
 func (p PromotionProgress) afterStop() PromotionProgress {
 	p.Target = nil
 	if p.Completed >= CatchUp && !p.Repeated {
-		p.Completed, p.Repeated = 0, true
+		p.Completed = 0
+		p.Repeated = true
 	}
 	return p
 }
@@ -238,8 +272,8 @@ func ReplayTargetFound(db *cluster.DB, target ReplayTarget) Result {
 // ArchivingSuspended means that the instance was reloaded with an empty archive_command.
 func ArchivingSuspended(s *State) { s.ArchivingSuspended = true }
 
-// ArchivingResumes precedes a Reload with ResumesArchiving. Applied gets the empty archive_command that is really in
-// effect, so that a failed reload is repeated.
+// ArchivingResumes precedes a Reload with ResumesArchiving. During the suspension, Applied has the user's
+// archive_command. It now gets the empty one that is really in effect, so that a failed reload is repeated.
 func ArchivingResumes(s *State) {
 	s.ArchivingSuspended = false
 	if s.Applied != nil {
@@ -256,8 +290,8 @@ func ReplayEndedEarly(db string, reason Reason) Result {
 		s.Promotion = PromotionProgress{EndedEarly: db}
 		if again {
 			s.Promotion.Refused = &reason
-			s.StopCause = NotStopped // no start is due
-			// The sentinel need not wait for further attempts.
+			s.StopCause = NotStopped // the keeper no longer owes the instance a start
+			// No further attempt follows, so the sentinel may elect another DB at once.
 			s.StartFailures = StartFailures{Count: cluster.MaxStartFailures, LastError: reason.String()}
 		}
 	}
@@ -280,8 +314,8 @@ func ElectedTimeline(db *cluster.DB) uint64 {
 }
 
 // catchUpPeers returns the standbys that may have more WAL than the elected db (protocol.md K17). After a
-// switchover there are none, because db has replayed the old master's last record. Without a connection to db,
-// their histories can't be compared with its own.
+// switchover there are none, because db has replayed the old master's last record. None is returned either if db
+// accepts no connections, because the keeper can't compare its history with theirs then.
 func catchUpPeers(in Input, db *cluster.DB) []*cluster.DB {
 	if in.electedInSwitchover(db) || in.Observed.LoginsBlocked {
 		return nil

@@ -35,7 +35,9 @@ func adopt(in Input, db *cluster.DB) Step {
 		return Refuse{Reason: noExistingData(in.Process.Setup.DataDir)}
 	}
 
-	if conf.FollowsExternal(db) && in.hasCrashedAsPrimary() { // protocol.md K34
+	// A crashed primary may have files that no WAL describes, so it must not follow another primary as it is
+	// (protocol.md K34).
+	if conf.FollowsExternal(db) && in.hasCrashedAsPrimary() {
 		return Refuse{Reason: existingDataCrashed(in.Process.Setup.DataDir)}
 	}
 
@@ -62,6 +64,8 @@ func initPITR(in Input, db *cluster.DB) Step {
 	return InitPITR{why, withForeignArchive(Run{DB: db, Mode: mode, Config: config})}
 }
 
+// withForeignArchive is for data that comes from another cluster. With that cluster's archive settings, it would write
+// into that cluster's archive.
 func withForeignArchive(run Run) Run {
 	run.ForeignArchive = true
 	run.Config = conf.DisableForeignArchive(run.DB, run.Config)

@@ -8,63 +8,70 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// reload returns the step that gives a running instance its configuration, or nil if it has it. An instance that
-// accepts no connections yet may need the configuration to get there.
-func reload(in Input, db *cluster.DB, mode conf.Mode, lockOutUsers bool) Step {
+// reload returns the step that gives a running instance its configuration, and whether that step is needed. It also
+// applies to an instance that accepts no connections yet, which may need the configuration to get there.
+func reload(in Input, db *cluster.DB, mode conf.Mode, access conf.Access) (step Reload, needed bool) {
 	resumes := resumesArchiving(in)
 	if resumes {
-		in.State = Apply(in.State, ArchivingResumes) // so that archive_command differs
+		// Compare with the empty archive_command that is really in effect.
+		in.State = Apply(in.State, ArchivingResumes)
 	}
 
-	access := conf.AllUsers
-	if lockOutUsers {
-		access = conf.InternalOnly
-	}
 	desired := in.Renderer(db).RenderForReload(mode, access)
-
-	applied := in.State.Applied
-	step := Reload{
-		Run:              Run{DB: db, Mode: mode, Config: desired, UsersLockedOut: lockOutUsers},
+	step = Reload{
+		Run:              Run{DB: db, Mode: mode, Config: desired, UsersLockedOut: access == conf.InternalOnly},
 		Checkpoint:       needsCheckpoint(in, desired),
 		ResumesArchiving: resumes,
 	}
+	applied := in.State.Applied
 	if applied == nil {
 		step.Reason = Because("the active configuration is unknown")
-		return step
+		return step, true
 	}
 
+	// Only a query can confirm the list of synchronous standbys. If nothing else is in doubt, another reload is useless
+	// until the instance accepts connections.
 	current := applied.Confirmed()
-	sameAccess := in.State.UsersLockedOut == lockOutUsers
-	requested := in.isRequested(cluster.OpReload)
-	checksIdent := len(UncheckedIdentPatterns(in, db)) > 0
-	if applied.ListState == conf.ListUnknown && !in.Observed.Queried {
-		// The list can't be confirmed until the instance accepts connections.
-		if conf.Equal(current, conf.Without(desired, conf.SyncStandbyNames)) {
-			return nil
-		}
-	} else if sameAccess && conf.Equal(current, desired) {
-		switch {
-		case requested && in.Observed.Queried:
-			step.Reason = Because("an operator requested a reload")
-			step.Requested = true
-		case checksIdent:
-			step.Reason = Because("pgIdent must be checked")
-		default:
-			return nil
-		}
-		return step
+	cannotConfirmList := applied.ListState == conf.ListUnknown && !in.Observed.Queried
+	if cannotConfirmList && conf.Equal(current, conf.Without(desired, conf.SyncStandbyNames)) {
+		return Reload{}, false
 	}
 
-	// After a promotion, neither clients nor the list of synchronous standbys should wait for the removal of the
-	// recovery settings. It is combined with the next change.
-	onlyRecoveryDiffers := conf.Equal(conf.WithoutRecovery(current), conf.WithoutRecovery(desired))
-	postponable := sameAccess && onlyRecoveryDiffers && !requested && !checksIdent
-	if postponable && justPromoted(in, db, mode) {
-		return nil
+	sameAccess := in.State.UsersLockedOut == step.UsersLockedOut
+	if sameAccess && !cannotConfirmList && conf.Equal(current, desired) {
+		return reloadUnchanged(in, step)
+	}
+	if sameAccess && mayPostpone(in, step, current) {
+		return Reload{}, false
 	}
 
 	step.Reason = Because("%v", strings.Join(conf.Diff(current, desired), ", "))
-	return step
+	return step, true
+}
+
+// reloadUnchanged is reload for an instance that already has the configuration of the step.
+func reloadUnchanged(in Input, step Reload) (_ Reload, needed bool) {
+	switch {
+	case in.isRequested(cluster.OpReload) && in.Observed.Queried:
+		step.Reason = Because("an operator requested a reload")
+		step.Requested = true
+		return step, true
+	case len(UncheckedIdentPatterns(in, step.DB)) > 0:
+		step.Reason = Because("pgIdent must be checked")
+		return step, true
+	}
+	return Reload{}, false
+}
+
+// mayPostpone reports whether the step would only remove the recovery settings from a primary that was just promoted.
+// A primary ignores those settings, so neither its clients nor its list of synchronous standbys should wait for that
+// reload. The next change removes them too.
+func mayPostpone(in Input, step Reload, current conf.Config) bool {
+	if in.isRequested(cluster.OpReload) || len(UncheckedIdentPatterns(in, step.DB)) > 0 {
+		return false
+	}
+	onlyRecoveryDiffers := conf.Equal(conf.WithoutRecovery(current), conf.WithoutRecovery(step.Config))
+	return onlyRecoveryDiffers && justPromoted(in, step.DB, step.Mode)
 }
 
 // justPromoted reports whether the primary may still be on the critical path of a failover: it has not recorded its
@@ -87,7 +94,8 @@ func needsCheckpoint(in Input, desired conf.Config) bool {
 // keeper process may have established that.
 func hasSyncListInForce(in Input) bool {
 	recorded := in.Stored.SyncListCheckpointer
-	stillInForce := recorded != 0 && recorded == in.Observed.CheckpointerPID && in.Observed.SyncNames != ""
+	sameCheckpointer := recorded != 0 && recorded == in.Observed.CheckpointerPID
+	stillInForce := sameCheckpointer && in.Observed.SyncNames != ""
 	return stillInForce || !in.State.Applied.MayHaveEmptySyncList()
 }
 
@@ -100,6 +108,9 @@ func (r Reload) RecordBegun(stored *state.State, standbySignal bool) {
 	}
 
 	r.Record(stored, standbySignal)
+
+	// If the keeper is killed during this reload, its next process must not assume that a list is in force (protocol.md
+	// K29).
 	if r.Checkpoint || r.Config.Parameters[conf.SyncStandbyNames] == "" {
 		stored.SyncListCheckpointer = 0
 	}
@@ -122,8 +133,9 @@ func (r Reload) IsOutdated(in Input) bool {
 type ReloadPlan struct {
 	// Config is what to write. It differs from the step's while archiving is suspended.
 	Config conf.Config
-	// TerminateStaleSenders is true before a promoted primary gets its first list of real standbys. Until the WAL
-	// senders that could confirm discarded WAL are gone, commits wait for the placeholder (protocol.md K5).
+	// TerminateStaleSenders is true before a promoted primary gets its first list of real standbys, if the promotion has
+	// discarded an incomplete record. WAL senders from before the promotion may have sent that record, so their standbys
+	// have confirmed positions that the primary writes again. The placeholder stays until they are gone (protocol.md K5).
 	TerminateStaleSenders bool
 	// ChangesSyncList reports that the list of synchronous standbys must be confirmed afterwards.
 	ChangesSyncList bool
@@ -143,13 +155,19 @@ func PlanReload(in Input, step Reload) ReloadPlan {
 
 	previous := in.Stored.Followed
 	hasNoUpstream := step.Mode == conf.Standby && step.Config.Recovery.PrimaryConninfo == ""
-	leavesFollowed := previous.DB != "" && (hasNoUpstream || previous.DB != step.Followed(previous).DB)
+	hasOtherUpstream := previous.DB != step.Followed(previous).DB
+	leavesFollowed := previous.DB != "" && (hasNoUpstream || hasOtherUpstream)
+	// A standby that awaits WAL switches its upstream by itself.
+	keepsReceiving := in.Observed.ReceiverUp && !in.Observed.AwaitsWAL
+
+	// A standby's list is not active for the monitor, so a promoted primary must confirm even an unchanged one.
+	activatesList := isPrimary && !in.State.SyncList.Active
 
 	plan := ReloadPlan{
 		Config:                step.Config,
 		TerminateStaleSenders: isPrimary && listsStandbys && in.Stored.Promotion.StaleSenders,
-		ChangesSyncList:       !in.State.Applied.HasSyncList(names) || (isPrimary && !in.State.SyncList.Active),
-		TerminateReceiver:     leavesFollowed && in.Observed.ReceiverUp && !in.Observed.AwaitsWAL,
+		ChangesSyncList:       !in.State.Applied.HasSyncList(names) || activatesList,
+		TerminateReceiver:     leavesFollowed && keepsReceiving,
 		AdmitsUsers:           in.State.UsersLockedOut && !step.UsersLockedOut,
 	}
 	if in.State.ArchivingSuspended {

@@ -32,12 +32,14 @@ func restartMayRepairLogins(in Input) bool {
 // restartIfNeeded returns the step toward a restart that is needed and allowed, or nil. A master restarts only while
 // its synchronous standbys are in sync, because users are locked out afterwards until they are (protocol.md K10).
 func restartIfNeeded(in Input, db *cluster.DB) Step {
-	allowed := !in.Observed.Primary || len(laggingSyncStandbys(in, db)) == 0
+	if in.Observed.Primary && len(laggingSyncStandbys(in, db)) > 0 {
+		return nil
+	}
 
-	switch need := restartNeed(in, db); {
-	case need == restartRequested && allowed:
+	switch restartNeed(in, db) {
+	case restartRequested:
 		return restart(in, Because("an operator requested a restart"))
-	case need == restartDue && allowed:
+	case restartDue:
 		step := restart(in, Because("changed parameters need a restart"))
 		step.InTurn = in.HasRestartTurn()
 		return step
@@ -46,6 +48,7 @@ func restartIfNeeded(in Input, db *cluster.DB) Step {
 	}
 }
 
+// restartNeed returns whether the running instance should be restarted now, regardless of its synchronous standbys.
 func restartNeed(in Input, db *cluster.DB) restartUrgency {
 	switch {
 	case in.paused():
@@ -57,7 +60,10 @@ func restartNeed(in Input, db *cluster.DB) restartUrgency {
 	case in.HasRestartTurn(), !in.Records.RestartNeedsTurn, replayAwaitsRestart(in, db):
 		return restartDue
 	}
-	return noRestart // the generation is recorded meanwhile, so that a standby can be elected (protocol.md S25)
+
+	// The instance waits for its turn. This is no Wait step, because the keeper must record its generation meanwhile:
+	// otherwise the standby could not be elected (protocol.md S25).
+	return noRestart
 }
 
 // WantsRestart reports whether the instance is to be restarted for its parameters without an operator's request.
@@ -65,8 +71,13 @@ func (in Input) WantsRestart() bool {
 	if in.startWouldFail() {
 		return false
 	}
+	if in.Observed.LimitsTooLow {
+		return true // replay stays paused until the restart, so this doesn't depend on automaticPgRestart
+	}
+
 	wouldHelp := in.Observed.PendingRestart && in.State.Restart == NotRestarted
-	return in.Observed.LimitsTooLow || (wouldHelp && in.Data != nil && in.Data.Cluster.Spec.Settings().AutomaticPgRestart)
+	isAutomatic := in.Data != nil && in.Data.Cluster.Spec.Settings().AutomaticPgRestart
+	return wouldHelp && isAutomatic
 }
 
 // startWouldFail reports whether PostgreSQL has rejected a value of the spec that has no fallback. A running instance
@@ -100,7 +111,8 @@ func replayAwaitsRestart(in Input, db *cluster.DB) bool {
 	}
 	_, isNeeded := replayNeededFor(in, db)
 	master := in.Data.Master()
-	return isNeeded || master == nil || !master.Status.Healthy
+	electionIsDue := master == nil || !master.Status.Healthy
+	return isNeeded || electionIsDue
 }
 
 // listensElsewhere reports whether the instance is unreachable at the address and port that the keeper advertises.

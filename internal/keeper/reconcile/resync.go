@@ -13,8 +13,8 @@ import (
 const (
 	// keepAllWAL is a wal_keep_size with which an instance removes no WAL.
 	keepAllWAL = "2147483647"
-	// slotTimeout is for how long after its assignment a new standby waits for its replication slot. The followed DB may
-	// be unable to apply its generation until that standby streams.
+	// slotTimeout is for how long after its assignment a new standby waits for its replication slot. The wait must be
+	// limited, because the followed DB may be unable to apply its generation until this standby streams.
 	slotTimeout = 5 * time.Second
 )
 
@@ -23,7 +23,7 @@ const (
 type ResyncAttempts struct {
 	DB         string // UID
 	AssignedAt mono.Time
-	// EndNotFound reports that local recovery has failed or timed out. It is not tried again.
+	// EndNotFound reports that the search for the end of the local WAL has failed or timed out. It is not repeated.
 	EndNotFound bool
 	// FollowFailed and RewindFailed are the UID of the followed DB with which that method was unsuitable. They are tried
 	// again after a failed base backup, because the source may have been unavailable.
@@ -59,7 +59,8 @@ func ResyncFailed(step Resync) Result {
 		case FromBackup:
 			s.Attempts.RestoreFailed = step.Commands
 		default:
-			s.Attempts.FollowFailed, s.Attempts.RewindFailed = "", ""
+			s.Attempts.FollowFailed = ""
+			s.Attempts.RewindFailed = ""
 		}
 	}
 }
@@ -68,13 +69,14 @@ func ResyncFailed(step Resync) Result {
 // because the sentinel assigns its keeper a new DB.
 //
 //  1. Stop the instance.
-//  2. Refuse if the local data is ahead of the followed DB.
-//  3. Find where the local WAL ends (FindWALEnd, or RecordCrash), and drop the slots from its time as master.
-//  4. Try the cheapest method that applies (chooseMethod). If the method turns out to be unsuitable, the executor
+//  2. Find where the local WAL ends, and drop the slots from its time as master. Refuse if the local data is ahead of
+//     the followed DB (prepareLocalData).
+//  3. Try the cheapest method that applies (chooseMethod). If the method turns out to be unsuitable, the executor
 //     applies ResyncFailed, and the next call chooses another.
 func resync(in Input, db *cluster.DB) Step {
 	followed := conf.Followed(in.Data, db)
-	if followed == nil || db.Spec.FollowConfig.Type != cluster.FollowInternal || followed.Status.ListenAddress == "" {
+	followsMember := followed != nil && db.Spec.FollowConfig.Type == cluster.FollowInternal
+	if !followsMember || followed.Status.ListenAddress == "" {
 		return Refuse{Reason: Because("the db to copy is not in the cluster data or has no address")}
 	}
 
@@ -87,81 +89,151 @@ func resync(in Input, db *cluster.DB) Step {
 	}
 	switch {
 	case in.HasCompleteBackup():
-		return step
+		return step // the keeper was interrupted after the base backup, which only has to be recorded
 	case in.Observed.Running:
 		return stop(in, Because("it must be resynchronized as db %v", db.UID))
 	case promotedManually(in):
 		step.KeepOldData = true
-		return chooseMethod(in, step, false)
+		return chooseMethod(in, step)
+	}
+
+	local := assessLocalData(in, followed)
+	if first := prepareLocalData(in, db, followed, local); first != nil {
+		return first
 	}
 
 	source := in.FollowedReport(followed)
-	hasOwnData := in.Observed.Initialized && !in.HasRestoredData()
-	sameSystem := hasOwnData && in.Observed.SystemID == followed.Status.SystemID
-	sameKnownSystem := sameSystem && in.Observed.SystemID != ""
-	intact := sameKnownSystem && in.Stored.DataPhase() != state.Rewriting
-	// Timeline numbers and positions can be compared only within one unambiguous history.
-	sameHistory := sameKnownSystem && !in.Records.AmbiguousTimeline
-	reusable := intact && sameHistory
-
-	switch timeline, position := in.Observed.MinimumEnd(); {
-	case intact && in.hasCrashedAsPrimary() && in.Stored.Crash.Phase == state.RecoveredInPlace:
-		return recordCrashAtFork(in, db, source)
-	case intact && in.hasCrashedAsPrimary() && in.EndAtCrash() == 0 && !in.State.Attempts.of(db).EndNotFound:
-		return recordCrash(in, db)
-	case sameHistory && isAhead(timeline, position, source):
-		// The store doesn't reflect the current state of this cluster (protocol.md K9).
-		return Refuse{Reason: dataAhead(timeline, position, in.Data.NameOf(followed.UID), in.Process.Setup.DataDir)}
-	case intact && seeksWALEnd(in, db): // the end may show that the data has never reached an ambiguous timeline
-		return findWALEnd(in, db)
-	case sameSystem && in.Stored.HasMasterSlots():
-		return dropMasterSlots(in)
-	}
-
+	wasForced := in.Stored.DB.Initializing && in.Stored.Rejoin.Forced // in an earlier attempt, perhaps for another DB
+	step.Forced = in.Records.ResyncForced || wasForced
 	step.KeepOldData = diskRolledBack(in, source)
-	step.Forced = in.Records.ResyncForced || (in.Stored.DB.Initializing && in.Stored.Rejoin.Forced)
-	if reusable && !step.KeepOldData {
+	step.Rewound = local.sameSystem && isRewoundTo(in, followed)
+	if local.intact && local.sameHistory && !step.KeepOldData {
 		_, end := in.Observed.MinimumEnd()
 		step.Fork = &wal.Fork{Master: SourceBranch(source), OwnEnd: end, RedoAtCrash: in.Stored.Crash.Redo}
 	}
-	step.Rewound = sameKnownSystem && isRewoundTo(in, followed)
-	return chooseMethod(in, step, (reusable || step.Rewound) && !step.KeepOldData && !step.Forced)
+	return chooseMethod(in, step)
+}
+
+// localData says how the data in the keeper's directory relates to that of the followed DB. All fields are false if
+// there is no data, or only that of an unfinished restore.
+type localData struct {
+	// mayBeSameSystem reports that the two have the same system ID, or that both IDs are unknown.
+	mayBeSameSystem bool
+	// sameSystem reports that they have the same known system ID. The remaining fields imply it.
+	sameSystem bool
+	// intact reports that no rewind or restore has begun to modify the local data.
+	intact bool
+	// sameHistory reports that a timeline's number means the same WAL to both. Only then can their timelines and positions
+	// be compared (protocol.md K7).
+	sameHistory bool
+}
+
+func assessLocalData(in Input, followed *cluster.DB) localData {
+	hasOwnData := in.Observed.Initialized && !in.HasRestoredData()
+	mayBeSameSystem := hasOwnData && in.Observed.SystemID == followed.Status.SystemID
+	sameSystem := mayBeSameSystem && in.Observed.SystemID != ""
+	return localData{
+		mayBeSameSystem: mayBeSameSystem,
+		sameSystem:      sameSystem,
+		intact:          sameSystem && in.Stored.DataPhase() != state.Rewriting,
+		sameHistory:     sameSystem && !in.Records.AmbiguousTimeline,
+	}
+}
+
+// prepareLocalData returns the step that the stopped data needs before a method can be chosen, or nil.
+func prepareLocalData(in Input, db, followed *cluster.DB, local localData) Step {
+	source := in.FollowedReport(followed)
+
+	// The end of a crashed primary's WAL must be read from its files, before a recovery adds to it (protocol.md K34).
+	if local.intact && in.hasCrashedAsPrimary() {
+		if in.Stored.Crash.Phase == state.RecoveredInPlace {
+			return recordCrashAtFork(in, db, source)
+		}
+		if in.EndAtCrash() == 0 && !in.State.Attempts.of(db).EndNotFound {
+			return recordCrash(in, db)
+		}
+	}
+
+	// If the local data is ahead of the DB that would replace it, the store or that DB's disk has been restored to an
+	// earlier state. The local data may then be the only copy of the latest commits (K9).
+	timeline, position := in.Observed.MinimumEnd()
+	if local.sameHistory && isAhead(timeline, position, source) {
+		return Refuse{Reason: dataAhead(timeline, position, in.Data.NameOf(followed.UID), in.Process.Setup.DataDir)}
+	}
+
+	// The end is sought even if the history is ambiguous, because it may show that the data has never reached the
+	// ambiguous timeline.
+	if local.intact && seeksWALEnd(in, db) {
+		return findWALEnd(in, db)
+	}
+	if local.mayBeSameSystem && in.Stored.HasMasterSlots() {
+		return dropMasterSlots(in)
+	}
+	return nil
 }
 
 // chooseMethod returns the step with the first of these methods that applies and has not failed:
 //
 //	Follow         the local WAL is a prefix of the followed DB's, and the data has not crashed as a primary (canFollow)
 //	Rewind         the data has crashed without passing a fork, or may pass one and usePgrewind is set (canRewind)
-//	FromBackup     the cluster spec has a resyncConfig, and no upgrade is in the phase UpgradeServed
+//	FromBackup     the cluster spec has a resyncConfig, and no upgrade is in the phase UpgradeServed (restoreCommands)
 //	BaseBackup     always applies
-//
-// inPlace allows Follow and Rewind, which reuse the local data.
-func chooseMethod(in Input, step Resync, inPlace bool) Step {
+func chooseMethod(in Input, step Resync) Step {
 	followed, tried := in.Data.DBs[step.FollowedDB], in.State.Attempts.of(step.DB)
-	source, commands := in.FollowedReport(followed), in.Data.Cluster.Spec.ResyncConfig
-	if in.Data.Upgrade().In(cluster.UpgradeServed) {
-		commands = nil // the backups are of the old version
+	source := in.FollowedReport(followed)
+
+	// The followed DB creates the standby's slot when it applies the generation that lists the standby. A standby that
+	// connected earlier would fail, and the master would log an error.
+	lacksSlot := followed.Status.Healthy && followed.Status.CurrentGeneration < followed.Generation
+	if lacksSlot && in.Now.Sub(tried.AssignedAt) < slotTimeout {
+		return Wait{step.Reason}
 	}
 
-	// The followed DB creates the slot with the generation that lists the standby. One that connected earlier would
-	// fail, and the master would log an error.
-	lacksSlot := followed.Status.Healthy && followed.Status.CurrentGeneration < followed.Generation
-	mayRewind := step.Rewound || canRewind(in, step.DB.Spec.UsePgrewind, source)
-
-	switch {
-	case lacksSlot && in.Now.Sub(tried.AssignedAt) < slotTimeout:
-		return Wait{step.Reason}
-	case inPlace && !step.Rewound && tried.FollowFailed != followed.UID && canFollow(in, source):
-		step.Method = Follow
-	case inPlace && tried.RewindFailed != followed.UID && mayRewind:
-		step.Method = Rewind
-		if in.hasCrashedAsPrimary() && !isShutDownPastFork(in, source) {
-			step.Recovery = new(recoverCrash(in, step.DB))
+	if step.mayReuseData() {
+		mayFollow := !step.Rewound && canFollow(in, source)
+		if mayFollow && tried.FollowFailed != followed.UID {
+			step.Method = Follow
+			return step
 		}
-	case commands != nil && (tried.RestoreFailed == nil || *tried.RestoreFailed != *commands):
-		step.Method, step.Commands = FromBackup, commands
+
+		mayRewind := step.Rewound || canRewind(in, step.DB.Spec.UsePgrewind, source)
+		if mayRewind && tried.RewindFailed != followed.UID {
+			step.Method = Rewind
+			if in.hasCrashedAsPrimary() && !isShutDownPastFork(in, source) {
+				step.Recovery = new(recoverCrash(in, step.DB))
+			}
+			return step
+		}
+	}
+
+	if commands := restoreCommands(in, tried); commands != nil {
+		step.Method = FromBackup
+		step.Commands = commands
 	}
 	return step
+}
+
+// mayReuseData reports whether Follow and Rewind may be tried, which turn the local data into the standby's. That data
+// must be known to have the followed DB's history: it has a Fork, or has been rewound already.
+func (r Resync) mayReuseData() bool {
+	if r.KeepOldData || r.Forced {
+		return false
+	}
+	return r.Fork != nil || r.Rewound
+}
+
+// restoreCommands returns the commands with which FromBackup may be tried, or nil.
+func restoreCommands(in Input, tried ResyncAttempts) *cluster.ResyncConfig {
+	commands := in.Data.Cluster.Spec.ResyncConfig
+	switch {
+	case commands == nil:
+		return nil
+	case in.Data.Upgrade().In(cluster.UpgradeServed):
+		return nil // the backups are of the old version
+	case tried.RestoreFailed != nil && *tried.RestoreFailed == *commands:
+		return nil // they are tried again only after the user has changed them
+	}
+	return commands
 }
 
 // isRewoundTo reports whether pg_rewind has completed with that source, and the data has stayed in recovery since.
@@ -169,8 +241,8 @@ func isRewoundTo(in Input, source *cluster.DB) bool {
 	return in.Stored.IsRewound() && in.Stored.Rejoin.RewindSource == source.UID && in.Observed.InRecovery()
 }
 
-// isAhead reports whether a position lies beyond the source's. WAL past a fork that the cluster has made is on an
-// earlier timeline, and so is not ahead.
+// isAhead reports whether a position lies beyond the source's. A replaced master may have a higher position than its
+// successor, but on an earlier timeline. That data has diverged, and is not ahead.
 func isAhead(timeline uint64, position wal.LSN, source cluster.PostgresState) bool {
 	if timeline != source.TimelineID {
 		return timeline > source.TimelineID
@@ -193,25 +265,34 @@ func localRecoveryConfig(in Input, db *cluster.DB) conf.Config {
 	config.Parameters["wal_keep_size"] = keepAllWAL
 	config.Parameters["lc_messages"] = "C" // for postgresql.IsHostFailure
 	if config.Parameters[conf.ArchiveCommand] != "" {
-		config = conf.SuspendArchiving(config) // with archive_mode = always it would archive WAL past the fork
+		// With archive_mode = always, even a standby archives, and this one may have WAL past the fork.
+		config = conf.SuspendArchiving(config)
 	}
 	return config
 }
 
-// canRewind reports whether pg_rewind may be tried. It keeps no old data, so it needs usePgrewind if it may discard a
-// commit (protocol.md K9). The source in a standby cluster is in recovery, which pg_rewind accepts only since
-// PostgreSQL 14 (libpqConnect in pg_rewind/libpq_fetch.c of 13).
+// canRewind reports whether pg_rewind may be tried. pg_rewind keeps no copy of the old data, so the user must allow it
+// with usePgrewind wherever it may discard a commit (protocol.md K9).
 func canRewind(in Input, usePgrewind bool, source cluster.PostgresState) bool {
-	timeline, position := in.Observed.MinimumEnd()
-	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)
-	switch {
-	case isStandbyCluster(in.Data) || timeline >= source.TimelineID:
+	// The source in a standby cluster is in recovery, which pg_rewind accepts only since PostgreSQL 14 (libpqConnect in
+	// pg_rewind/libpq_fetch.c of 13).
+	if isStandbyCluster(in.Data) {
 		return false
-	case in.hasCrashedAsPrimary(): // the checkpoint of its recovery is past the fork
-		return in.EndAtCrash() != 0 && (usePgrewind || endsBeforeFork)
-	default: // before the fork, pg_rewind would report success and change nothing
-		return usePgrewind && !endsBeforeFork
 	}
+	timeline, position := in.Observed.MinimumEnd()
+	if timeline >= source.TimelineID {
+		return false // there is no fork to rewind to
+	}
+
+	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)
+	if in.hasCrashedAsPrimary() {
+		// Crash recovery writes a checkpoint past the fork, so pg_rewind always has something to undo. If the WAL ended
+		// before the fork at the crash, it discards no commit, and needs no permission (K34).
+		return in.EndAtCrash() != 0 && (usePgrewind || endsBeforeFork)
+	}
+
+	// For data that ends before the fork, pg_rewind would report success and change nothing.
+	return usePgrewind && !endsBeforeFork
 }
 
 // LacksUsePgrewind reports whether the step replaces data that would be rewound if usePgrewind were set.
@@ -227,11 +308,14 @@ func LacksUsePgrewind(in Input, step Resync) bool {
 // PostgreSQL checks that again, with the complete history, when it connects.
 func canFollow(in Input, source cluster.PostgresState) bool {
 	end := in.Observed.WALEnd
-	if !end.Exact || in.hasCrashedAsPrimary() { // protocol.md K34
+	if !end.Exact {
 		return false
 	}
+	if in.hasCrashedAsPrimary() {
+		return false // it may have files that no WAL describes (protocol.md K34)
+	}
 	if source.TimelineID == end.Timeline && source.XLogPos < end.Position {
-		return false
+		return false // it has WAL that the source lacks
 	}
 
 	_, oldest, _ := wal.ParseSegmentName(source.OlderWalFile, end.SegmentSize) // 0 if unknown
@@ -256,7 +340,8 @@ func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	case !wasMaster:
 		return false
 	case !end.Exact:
-		return in.Records.AmbiguousTimeline // the search for the end has failed
+		// The search for the end has failed. If the timeline is ambiguous too, nothing rules out a rollback.
+		return in.Records.AmbiguousTimeline
 	default:
 		fork, _ := SourceBranch(source).Left(end.Timeline) // 0 if unknown
 		return end.Position < fork

@@ -19,7 +19,8 @@ type Run struct {
 	// UpstreamHistory is the timeline history of a standby's upstream. Before a start, the keeper removes an incomplete
 	// record that begins at one of its forks (protocol.md K25).
 	UpstreamHistory []cluster.TimelineHistory
-	// WithoutStore reports that the store has not answered; see WithoutStore.
+	// WithoutStore reports that the instance is started although the store has not answered. Only the function
+	// WithoutStore sets it.
 	WithoutStore bool
 }
 
@@ -38,7 +39,8 @@ func (r Run) Followed(previous state.Followed) state.Followed {
 	recovery := r.Config.Recovery
 	switch {
 	case recovery != nil && (recovery.PrimaryConninfo == "" || r.Mode == conf.Parked):
-		// Without a source, or with a peer that has the same history, its WAL is still that of the previous DB.
+		// The standby has no source, or is parked and fetches WAL from a peer with the same history (FetchFrom). In both
+		// cases its WAL is still that of the DB that it has followed before.
 		return state.Followed{DB: previous.DB, Standby: recovery.Standby}
 	case r.Mode == conf.Standby && r.DB.Spec.FollowConfig != nil:
 		return state.Followed{DB: r.DB.Spec.FollowConfig.DBUID, Standby: true}
@@ -54,8 +56,10 @@ func (r Run) Followed(previous state.Followed) state.Followed {
 func (r Run) Record(stored *state.State, standbySignal bool) {
 	stored.Followed = r.Followed(stored.Followed)
 
-	// A primary's data is parked or passes RecordCrash before it can follow another DB,
-	// whichever version of the keeper ran it. The master of a standby cluster is never a primary.
+	// The slots that users have created on a master must be dropped before its data follows another DB (dropMasterSlots).
+	// A keeper of 0.17 may have run that master, and has recorded nothing. But a former primary is always parked first,
+	// or passes RecordCrash, so its slots are marked there. The master of a standby cluster is never a primary, so its
+	// slots are marked while it leads.
 	wasPrimary := r.Mode == conf.Parked && !standbySignal
 	leadsStandbyCluster := r.Mode == conf.Standby && conf.FollowsExternal(r.DB)
 	if wasPrimary || leadsStandbyCluster {

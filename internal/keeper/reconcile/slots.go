@@ -28,12 +28,13 @@ func changeSlots(existing []postgresql.Slot, db *cluster.DB) ChangeSlots {
 	}
 
 	for _, slot := range existing {
-		if slot.Logical || slot.Name == cluster.RetentionSlot { // see package retention
-			continue
+		if slot.Logical || slot.Name == cluster.RetentionSlot {
+			continue // logical slots belong to users, and package retention manages the other one
 		}
 		// A lost slot is dropped and created again, because its standby could never stream from it.
 		obsolete := slot.Lost || !missing[slot.Name]
-		if obsolete && isManaged(slot) && !slot.Active {
+		canBeDropped := isManaged(slot) && !slot.Active
+		if obsolete && canBeDropped {
 			step.Drop = append(step.Drop, slot.Name)
 		} else {
 			delete(missing, slot.Name)
@@ -56,12 +57,14 @@ func isUserCreated(s postgresql.Slot) bool { return !isManaged(s) && !s.Synced }
 // dropMasterSlots returns the next step toward removing the slots that users created while the data
 // was a master's. An instance that has none is not stopped for that.
 //
-// No client consumes these slots once another DB is the master. On a standby they would retain WAL,
-// hold back vacuum on the new master, and keep slots with the same names from being synchronized. They
-// are dropped when the DB can no longer return as master (protocol.md S11), and before the data
-// first runs as a standby of its successor. So a slot that a user creates on that standby is never
-// mistaken for one of them. They are dropped while the instance is stopped, when no client can hold or create a slot.
-// Synchronized slots are kept. Run.Record decides whether the slots are a master's.
+// No client consumes these slots once another DB is the master. On a standby they would retain WAL, hold back vacuum on
+// the new master, and keep slots with the same names from being synchronized.
+//
+// They are dropped only when the DB can no longer return as master (protocol.md S11), but before the data first runs as
+// a standby of its successor. So a slot that a user creates on that standby is never mistaken for one of them. The
+// instance is stopped meanwhile, so that no client can hold or create a slot. Synchronized slots are kept.
+//
+// Run.Record decides whether the slots are a master's.
 func dropMasterSlots(in Input) Step {
 	why := Because("the replication slots from its time as master must be dropped")
 	if in.Observed.Running && slices.ContainsFunc(in.Observed.Slots, isUserCreated) {

@@ -17,7 +17,8 @@ type State struct {
 	Answered AnsweringServer
 	// StartedAt is when this process last started the instance.
 	StartedAt mono.Time
-	// UnprovenStart is that start until the instance has accepted a connection or is down, and otherwise nil.
+	// UnprovenStart is how the instance was started, from that start until it has answered a query or is down. At all
+	// other times it is nil. Its parameters become LastGood if the instance answers, and are suspected if it exits.
 	UnprovenStart *Run
 	// StartedWithHistory is the Run.UpstreamHistory of that start.
 	StartedWithHistory []cluster.TimelineHistory
@@ -26,24 +27,31 @@ type State struct {
 	StartedOnLastTimeline bool
 	// SwitchedOverAt is when a switchover last stopped the instance.
 	SwitchedOverAt mono.Time
-	StopCause      StopCause
-	Restart        RestartPhase
+	// StopCause is NotStopped unless this process has stopped the instance, and has yet to start it again.
+	StopCause StopCause
+	// Restart keeps the keeper from restarting the instance twice for the same parameters.
+	Restart RestartPhase
 	// RestartedForLogins reports that the instance was restarted for broken logins, and none has worked since.
 	RestartedForLogins bool
 	// Zombie is the postmaster that has exited but has not been reaped, if any.
 	Zombie Zombie
 
-	// Applied is the configuration of the running instance, or nil if it is unknown.
+	// Applied is the configuration of the running instance. It is nil while the instance is down, and from when the keeper
+	// finds an instance running until it has reloaded it.
 	Applied *conf.Applied
-	// SyncList is the list with which the monitor compares the standbys (protocol.md K8).
+	// SyncList is the list of synchronous standbys from which the monitor determines who is in sync. It is Active only
+	// while that list is known to be in force on a primary (protocol.md K8).
 	SyncList conf.SyncList
 	// UsersLockedOut reports that the primary admits no users until its synchronous standbys have caught up
 	// (protocol.md K10).
 	UsersLockedOut bool
-	// ArchivingSuspended reports that archive_command is empty, whatever Applied says (protocol.md K18).
+	// ArchivingSuspended reports that a promotion has emptied archive_command, whatever Applied says. That lasts until
+	// clients are routed to the instance, another DB is elected, or the instance stops (protocol.md K18).
 	ArchivingSuspended bool
-	// LastGood is saved as state.State.LastGood, but a failure to do so blocks no step.
+	// LastGood has the settings that PostgreSQL has last accepted, which replace rejected ones. It is saved as
+	// state.State.LastGood, but a failure to do so blocks no step.
 	LastGood conf.LastGood
+	// Rejected has the parameters and the pgHBA that PostgreSQL has rejected.
 	Rejected conf.Rejected
 	// IdentErrors has PostgreSQL's verdicts on the regular expressions of pgIdent.
 	IdentErrors conf.PatternErrors
@@ -58,17 +66,19 @@ type State struct {
 	NoReceiverSince mono.Time
 	// LaterTimelineSince is since when postgresql.Sample.ReceivesLaterTimeline has been true, or zero.
 	LaterTimelineSince mono.Time
-	// RestoreStalled reports that a standby without conf.FetchedWALCommand has no sample, and has not advanced for
-	// restoreStallTimeout. It keeps its value while the instance is down or runs with that command, unless it lacks WAL.
+	// RestoreStalled reports that a standby which may be running the user's restore_command has no sample, and has not
+	// advanced for restoreStallTimeout. It keeps its value while the instance is down or runs with conf.FetchedWALCommand
+	// instead, so that the user's command stays removed. It is reset if the standby then lacks WAL (protocol.md K33).
 	RestoreStalled bool
 	// ArchiveReadAt is when the last FetchArchivedWAL ended.
 	ArchiveReadAt mono.Time
-	Attempts      ResyncAttempts
-	Promotion     PromotionProgress
+	// Attempts and Promotion may describe an earlier DB. Read them through their methods "of".
+	Attempts  ResyncAttempts
+	Promotion PromotionProgress
 	// RegisteredTimeline is the timeline whose creator the store knows to be this DB.
 	RegisteredTimeline uint64
-	// LostWALDB is the UID of the DB whose data ends before a position that it has reported
-	// (protocol.md K14).
+	// LostWALDB is the UID of a master whose data ends before a position that it has reported, or "". This process never
+	// starts that DB as the master (protocol.md K14).
 	LostWALDB string
 
 	// The remaining fields are published in the keeper's info.
@@ -93,7 +103,8 @@ func NewState(stored state.State, running bool) State {
 	lockedOut := stored.LockedOutDB
 	s := State{UsersLockedOut: lockedOut != "" && lockedOut == stored.DB.UID, LastGood: stored.LastGood}
 	if !running {
-		// A running instance is not restarted only to fail again, but one that is down gets another attempt.
+		// The parameters of an earlier failed start get another attempt, because the instance must be started anyway. A
+		// running instance keeps its reverted values, because a restart would probably only fail again.
 		s.LastGood.FailedStart = nil
 	}
 	return s
@@ -137,8 +148,8 @@ const (
 	Running
 )
 
-// StopCause says why this process has stopped the instance. It is reset by the next start, which then
-// happens even during a pause (protocol.md S18).
+// StopCause says why this process has stopped the instance. The next start resets it. If it is set, the keeper starts
+// the instance even during a pause (protocol.md S18).
 type StopCause int
 
 // The causes of a stop.
@@ -178,9 +189,9 @@ type StartFailures struct {
 
 // Crashes counts the crashes of a primary (protocol.md F2).
 type Crashes struct {
-	series int // since the last interval of cluster.Cooldown without one
-	lastAt mono.Time
-	// RecoveringFromCrash reports that the instance has not answered since the last one.
+	series int       // the number of crashes since the instance last ran for cluster.Cooldown without one
+	lastAt mono.Time // of the last crash
+	// RecoveringFromCrash reports that the instance has not answered since the last crash.
 	RecoveringFromCrash bool
 }
 

@@ -70,7 +70,7 @@ type (
 	Resync struct {
 		Reason
 		Run
-		FollowedDB string
+		FollowedDB string // UID
 		Method     ResyncMethod
 		// Recovery precedes the Rewind of data that has crashed as a primary. It is nil if none is needed.
 		Recovery *RecoverCrash
@@ -83,8 +83,8 @@ type (
 		KeepOldData bool
 		// Forced reports that an operator has requested a base backup.
 		Forced bool
-		// Fork says which unarchived WAL must be kept first (protocol.md K18). It is nil if the local WAL is not
-		// known to have the followed DB's history.
+		// Fork says where the local WAL leaves the followed DB's history. The unarchived WAL before that must be kept
+		// first (protocol.md K18). It is nil if the local WAL is not known to have that history, and with KeepOldData.
 		Fork *wal.Fork
 	}
 
@@ -107,7 +107,8 @@ const (
 	Rewind ResyncMethod = "rewind"
 	// FromBackup replaces the data with a backup of the user, as resyncConfig says.
 	FromBackup ResyncMethod = "restore"
-	// BaseBackup replaces the data with that of the followed DB. One that is complete is only recorded.
+	// BaseBackup replaces the data with that of the followed DB. If an interrupted attempt has already completed the
+	// backup, the step only records that.
 	BaseBackup ResyncMethod = "basebackup"
 )
 

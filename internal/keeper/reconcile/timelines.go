@@ -31,13 +31,15 @@ func (c Creators) of(timeline uint64) cluster.TimelineCreators {
 	return list
 }
 
-// Ambiguous reports whether any timeline from first to last may have been created by more than one DB. The timeline
-// that the data's own promotion has created must have no other creator on record.
+// Ambiguous reports whether any timeline from first to last may have been created by more than one DB. own is the last
+// promotion of the local data. The timeline that it has created is also ambiguous if the store doesn't list its DB,
+// because the list can't be trusted then.
 func (c Creators) Ambiguous(first, last uint64, own state.Promotion) bool {
 	for timeline := max(first, 2); timeline <= last; timeline++ {
 		list := c.of(timeline)
 		_, listsOwn := list[own.DB]
-		if len(list) > 1 || (hasCreated(own, timeline) && !listsOwn) {
+		isUnlistedCreator := hasCreated(own, timeline) && !listsOwn
+		if len(list) > 1 || isUnlistedCreator {
 			return true
 		}
 	}
@@ -54,7 +56,11 @@ func (in Input) ComparesTimelines() bool {
 	if db == nil || !in.Observed.Initialized || db.Spec.FollowConfig == nil {
 		return false
 	}
-	return in.Data.DBs[db.Spec.FollowConfig.DBUID] != nil && (!in.Stored.DB.Holds(db.UID) || changesFollowedDB(in, db))
+	if in.Data.DBs[db.Spec.FollowConfig.DBUID] == nil {
+		return false
+	}
+	awaitsResync := !in.Stored.DB.Holds(db.UID)
+	return awaitsResync || changesFollowedDB(in, db)
 }
 
 // CompareTimelines returns Records.AmbiguousTimeline and Records.TimelineUndecided. ComparesTimelines must be true.
@@ -72,7 +78,9 @@ func (in Input) CompareTimelines(creators Creators) (ambiguous bool, undecided *
 
 	ambiguous, undecided = c.forNewUpstream()
 	if undecided != nil && !in.Observed.Running {
-		return true, nil // the standby runs without an upstream meanwhile
+		// A standby that is down must not stay down for the wait, because it may have to be elected. An ambiguous timeline
+		// makes it start without an upstream (isolate).
+		return true, nil
 	}
 	return ambiguous, undecided
 }
@@ -82,21 +90,29 @@ type comparison struct {
 	in          Input
 	creators    Creators
 	followed    string // DB UID
-	own, theirs uint64
+	own, theirs uint64 // the timelines of the local data and of the followed DB
 }
 
 // forResync compares data that is about to become another DB's.
 func (c comparison) forResync() (ambiguous bool, undecided *Reason) {
-	// A primary receives no WAL, so its data is on the timeline that it created.
 	stored := c.in.Stored
-	wasPrimary := !stored.Followed.Standby && hasCreated(stored.Promotion, c.own)
-	if c.own > c.theirs && c.origin() != c.followed && c.creators.Ambiguous(c.theirs, c.own, stored.Promotion) {
-		return true, nil // the higher number doesn't show that the data is ahead
+
+	// A higher number normally means that the data is ahead of the followed DB. It doesn't if the two may be on different
+	// branches, which is ruled out only if the data came from that DB.
+	seemsAhead := c.own > c.theirs && c.origin() != c.followed
+	if seemsAhead && c.creators.Ambiguous(c.theirs, c.own, stored.Promotion) {
+		return true, nil
 	}
-	if c.in.Observed.WALEnd.Exact || c.in.Observed.Queried || wasPrimary {
+
+	// A primary receives no WAL, so its data is certainly on the timeline that it has created.
+	wasPrimary := !stored.Followed.Standby && hasCreated(stored.Promotion, c.own)
+	ownIsCertain := c.in.Observed.WALEnd.Exact || c.in.Observed.Queried || wasPrimary
+	if ownIsCertain {
 		return c.ownTimeline()
 	}
-	// The data may really be on a later timeline. Only those that the followed DB has too matter.
+
+	// Only the timeline of the last checkpoint is known, and the data may have followed later ones since. Of those, only
+	// the ones that the followed DB has too could be confused.
 	return c.creators.Ambiguous(min(c.own, c.theirs), max(c.own, c.theirs), stored.Promotion), nil
 }
 
@@ -113,11 +129,11 @@ func (c comparison) forNewUpstream() (ambiguous bool, undecided *Reason) {
 	}
 
 	if !c.in.Observed.WALEnd.Exact {
-		// WAL from the previous upstream may already be of a later timeline, up to the one that the
-		// followed DB would create now.
-		next := c.creators.of(c.theirs + 1)
-		delete(next, c.followed)
-		if len(next) > 0 || c.creators.Ambiguous(c.own+1, c.theirs, c.in.Stored.Promotion) {
+		// The standby may have received the beginning of a later timeline from its previous upstream, up to the one that
+		// the followed DB would create now. That is harmless only if none of these timelines has another creator.
+		rivals := c.creators.of(c.theirs + 1)
+		delete(rivals, c.followed)
+		if len(rivals) > 0 || c.creators.Ambiguous(c.own+1, c.theirs, c.in.Stored.Promotion) {
 			return true, nil
 		}
 	}
@@ -133,11 +149,20 @@ func (c comparison) ownTimeline() (ambiguous bool, undecided *Reason) {
 		return false, nil
 	}
 
+	// Find the first timeline that the followed DB has created. Its entry names the DB that it had followed until then.
 	for timeline := c.own; timeline <= c.theirs+1; timeline++ {
-		if theirOrigin, listed := c.creators.of(timeline)[c.followed]; listed {
-			return timeline == c.own || origin == "" || theirOrigin != origin, nil
+		theirOrigin, listed := c.creators.of(timeline)[c.followed]
+		if !listed {
+			continue
 		}
+		if timeline == c.own {
+			return true, nil // the followed DB has created a timeline with this number, and the local data is not from it
+		}
+		sameOrigin := origin != "" && theirOrigin == origin
+		return !sameOrigin, nil
 	}
+
+	// The followed DB has no entry. If it has yet to be promoted, it will write one.
 	if !c.followedIsRouted() {
 		return false, new(Because("waiting for the followed db's timeline: %v may have been on another timeline %v",
 			c.in.Data.NameOf(c.followed), c.own))

@@ -10,8 +10,8 @@ type Traits struct {
 	// BecomesMaster reports that the step makes the instance ready to serve as the master. The keeper gives no grant
 	// for another master while the step runs (protocol.md L4).
 	BecomesMaster bool
-	// ShutsDown reports that a change of the keeper's assignment doesn't cancel the step, because no assignment has a
-	// use for an instance that is shutting down.
+	// ShutsDown reports that the step shuts the instance down. Unlike other steps, it is not canceled when the keeper's
+	// assignment changes, because no assignment has a use for an instance that is half shut down.
 	ShutsDown bool
 	// RetryAfter replaces the usual backoff after a failure, unless it is 0.
 	RetryAfter time.Duration

@@ -28,8 +28,9 @@ type Unblock struct {
 	MayKill bool
 	// Reconnect is the address of the followed DB if the standby doesn't stream from it, and otherwise "".
 	Reconnect string
-	// Terminate lists the WAL senders that could confirm commits in a standby's name. Their clients may reconnect at
-	// once, so this only shortens the time for which the standby is unverified (K8).
+	// Terminate lists the impostors: WAL senders of other clients that could confirm commits in a standby's name. Those
+	// clients may reconnect at once, so terminating them guarantees nothing. It only shortens the time for which the
+	// standby is unverified (protocol.md K8).
 	Terminate []postgresql.ReplicationRow
 	// Blocked lists the stalled WAL senders that commits still wait for, although their standbys have been replaced.
 	// They are terminated too.
@@ -45,33 +46,52 @@ func NextUnblock(in Input) Unblock {
 		return step
 	}
 
-	// Each signal makes the startup process read its configuration, and that I/O would hide a stuck replay.
-	reconnects := db.UID == observed.DBUID && !observed.ReceiverUp && !observed.ReplayMayBeStuck()
-	if followed := conf.Followed(in.Data, db); followed != nil && reconnects {
-		if host, port := followed.Status.ListenAddress, followed.Status.Port; host != "" && port != "" {
-			step.Reconnect = net.JoinHostPort(host, port)
-		}
-	}
+	step.Reconnect = reconnectAddress(in, db)
 
 	why, needed := replayNeededFor(in, db)
 	if !needed {
 		return step
 	}
 	step.Reason = why
+
 	if observed.ReplayWait == cluster.ReplayPaused {
 		// If replay is resumed with limits that are too low, PostgreSQL shuts down (RecoveryRequiresIntParameter in
-		// xlogrecovery.c). During a pause the keeper would not start it again with the right limits (S18).
-		step.ResumeReplay = !in.paused() || !observed.LimitsTooLow
+		// xlogrecovery.c). Normally the keeper then starts it with the right limits, but not while the cluster is paused
+		// (protocol.md S18).
+		wouldStayDown := observed.LimitsTooLow && in.paused()
+		step.ResumeReplay = !wouldStayDown
 	} else {
-		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || observed.Replayed < observed.Position
+		hasBacklog := observed.Replayed < observed.Position
+		step.CancelConflicts = observed.ReplayWait == cluster.ReplayConflict || hasBacklog
 	}
 
 	configured := []cluster.StallCause{cluster.ReplayPaused, cluster.ReplayDelayed, cluster.WaitsForCommand}
-	if observed.Queried && !observed.AwaitsWAL && !slices.Contains(configured, observed.ReplayWait) {
+	waitIsExplained := observed.AwaitsWAL || slices.Contains(configured, observed.ReplayWait)
+	if observed.Queried && !waitIsExplained {
 		step.Replaying = observed.Replayed
 		step.MayKill = mayKillBackends(in, db)
 	}
 	return step
+}
+
+// reconnectAddress returns Unblock.Reconnect for a standby that has a sample.
+func reconnectAddress(in Input, db *cluster.DB) string {
+	observed := in.Observed
+	if db.UID != observed.DBUID || observed.ReceiverUp {
+		return ""
+	}
+
+	// The keeper makes the standby reconnect with a signal, upon which the startup process reads its configuration. That
+	// I/O would look like replay, and hide that replay is stuck.
+	if observed.ReplayMayBeStuck() {
+		return ""
+	}
+
+	followed := conf.Followed(in.Data, db)
+	if followed == nil || followed.Status.ListenAddress == "" || followed.Status.Port == "" {
+		return ""
+	}
+	return net.JoinHostPort(followed.Status.ListenAddress, followed.Status.Port)
 }
 
 // mayKillBackends reports whether the need for a standby's replay justifies a crash of that standby (protocol.md K21).
@@ -80,11 +100,14 @@ func mayKillBackends(in Input, db *cluster.DB) bool {
 	sw := in.Switchover
 	switch {
 	case in.paused():
-		return false // the keeper would not start PostgreSQL after the crash (S18)
+		return false // the keeper would not start PostgreSQL again after the crash (S18)
 	case !sw.IsOptional() || awaitsPromotion(in, db):
 		return true
 	}
-	// While the switchover keeps the master down, no standby has a WAL receiver, but no commit waits for one either.
+
+	// During an optional switchover, only waiting commits justify the crash. delaysCommits infers those from the lack of a
+	// WAL receiver. That is wrong while the switchover keeps the master down: no standby has a WAL receiver then, but no
+	// commit waits either.
 	return !sw.Stops() && delaysCommits(in, db)
 }
 
@@ -110,13 +133,16 @@ func (s Standstill) Observe(in Input, step Unblock) (Standstill, *postgresql.Ter
 		return Standstill{}, nil
 	}
 	isSameRecord := step.Replaying == s.position && observed.Incarnation() == s.server
-	if !isSameRecord || observed.ReplayIO >= s.io+postgresql.PageSize {
+	hasDoneIO := observed.ReplayIO >= s.io+postgresql.PageSize
+	if !isSameRecord || hasDoneIO {
 		s = Standstill{server: observed.Incarnation(), position: step.Replaying, io: observed.ReplayIO}
 	}
 
 	sleeps := observed.ReplaySleeps || observed.ReplayWait == cluster.ReplayConflict
 	s.slept = s.slept.Observe(observed.At, sleeps)
-	samplingTime := observed.At.Sub(observed.Began) // the sample may show any moment of it
+
+	// The sample may show any moment of the time that it took, so that time is not certainly part of the standstill.
+	samplingTime := observed.At.Sub(observed.Began)
 	if !sleeps || s.slept.Total-samplingTime < standstillTimeout {
 		return s, nil
 	}
@@ -124,12 +150,15 @@ func (s Standstill) Observe(in Input, step Unblock) (Standstill, *postgresql.Ter
 }
 
 // LockResponse is what the master's keeper does while it waits for a lock, and commits wait for a synchronous standby.
+//
+// A commit keeps its locks while it waits. If it has locked a system catalog, the keeper can neither sample the
+// instance nor replace the standby, so the wait would never end (protocol.md K21).
 type LockResponse int
 
 // The responses.
 const (
 	AwaitStandby         LockResponse = iota // the standby may still confirm the commits
-	TerminateMaintenance                     // the commands of LockWait.Maintenance
+	TerminateMaintenance                     // terminate the commands of LockWait.Maintenance, which change no rows
 	ReportLock                               // the operator must end the wait
 )
 
@@ -144,20 +173,25 @@ func RespondToLock(in Input, found postgresql.LockWait, waited time.Duration) Lo
 	return TerminateMaintenance
 }
 
-// stopsStuckReplay reports whether a standby is restarted, because that is the only way to end a pause or a conflict
-// without a session (protocol.md K21). An election needs every standby. A restart doesn't end a configured delay,
-// except that an elected standby starts without it.
+// stopsStuckReplay reports whether a standby is restarted to unblock its replay. Normally the keeper ends a pause or a
+// recovery conflict through a session, but a locked catalog or a hung backend can deny it one (protocol.md K21).
 func stopsStuckReplay(in Input, db *cluster.DB) bool {
 	if !in.Observed.ReplayStuck || in.paused() {
 		return false
 	}
 	if conf.ModeOf(in.Data, db) == conf.Primary {
-		return true
+		return true // its promotion waits for the replay, and it starts without recovery_min_apply_delay
 	}
 
-	master, applied := in.Data.Master(), in.State.Applied
+	// Any other standby starts with its delay again. If that is what replay waits for, a restart would not help.
+	if applied := in.State.Applied; applied == nil || applied.DelaysReplay() {
+		return false
+	}
+
+	// If the master has failed, the election needs every standby.
+	master := in.Data.Master()
 	masterFailed := master != nil && master.UID != db.UID && !master.Status.Healthy
-	return (masterFailed || conf.CommitsNeed(in.Data, db)) && applied != nil && !applied.DelaysReplay()
+	return masterFailed || conf.CommitsNeed(in.Data, db)
 }
 
 // stuckReplay is the reason for that restart.
@@ -165,9 +199,10 @@ func stuckReplay() Reason {
 	return Because("its replay is blocked, and a locked catalog or a hung backend keeps the keeper from unblocking it")
 }
 
-// blockedSenders returns Unblock.Blocked. Each WAL sender determines its priority when it reloads the configuration
-// (SyncRepInitConfig in syncrep.c). In PostgreSQL 13 it first sends some parameters to its standby, and blocks without
-// a timeout if that is silent (set_config_option in guc.c of 13).
+// blockedSenders returns Unblock.Blocked. A WAL sender stays synchronous until it has reloaded the configuration
+// (SyncRepInitConfig in syncrep.c). In PostgreSQL 13 that reload first sends some parameters to the standby, and blocks
+// without a timeout if the standby is silent (set_config_option in guc.c of 13). Commits then keep waiting for a
+// standby that is no longer listed.
 func blockedSenders(o postgresql.Observation) (blocked []postgresql.ReplicationRow) {
 	listed, _ := conf.ParseSyncNames(o.SyncNames)
 	for _, row := range o.Standbys {
@@ -183,7 +218,8 @@ func blockedSenders(o postgresql.Observation) (blocked []postgresql.ReplicationR
 // DependsOnSwitchover reports whether the step interferes with users, possibly only because of in.Switchover. The
 // switchover may have ended unnoticed if the keeper has lost the store (protocol.md C6).
 func (u Unblock) DependsOnSwitchover(in Input) bool {
-	return (u.ResumeReplay || u.CancelConflicts || u.Replaying != 0) && in.Switchover.AwaitsTarget(in.DB())
+	interferes := u.ResumeReplay || u.CancelConflicts || u.Replaying != 0
+	return interferes && in.Switchover.AwaitsTarget(in.DB())
 }
 
 // replayNeededFor returns what waits for the replay of a standby that has a sample, and whether anything does.
@@ -211,11 +247,18 @@ func delaysCommits(in Input, db *cluster.DB) bool {
 		return false
 	}
 
-	// PostgreSQL starts a WAL receiver only when replay asks for more WAL (WaitForWALToBecomeAvailable in
-	// xlogrecovery.c). A new master lets the standby confirm commits only when it has replayed a record of the new
-	// timeline (protocol.md K5).
-	if !observed.ReceiverUp || observed.ReceivesLaterTimeline {
+	// The standby confirms nothing without a WAL receiver, and PostgreSQL starts one only when replay asks for more WAL
+	// (WaitForWALToBecomeAvailable in xlogrecovery.c).
+	if !observed.ReceiverUp {
 		return true
 	}
+
+	// A new master lets the standby confirm commits only when it has replayed a record of the new timeline
+	// (protocol.md K5).
+	if observed.ReceivesLaterTimeline {
+		return true
+	}
+
+	// With remote_apply, every commit waits for the replay.
 	return observed.CommitsAwaitReplay() && observed.Stages.Get(cluster.StageReplay).State == cluster.Stalled
 }

@@ -58,30 +58,53 @@ const (
 // another boot UUID. UndoUpgrade then terminates what is left of pg_upgrade and puts the old data back, and the master
 // starts as after an aborted switchover, unless a failover has replaced it.
 func nextInUpgrade(in Input) Step {
-	u, db := in.Data.Upgrade(), in.DB()
-	upgrades := u != nil && u.Master.KeeperUID == in.Process.KeeperUID
-	began := in.Stored.Upgrading
+	u := in.Data.Upgrade()
+	hasBegun := in.Stored.Upgrading != ""
 
 	switch {
-	case began != "" && !(upgrades && began == u.ID && u.In(cluster.UpgradeRunning, cluster.UpgradeStarting)):
+	case hasBegun && !continuesBegunUpgrade(in):
 		return UndoUpgrade{Because("the upgrade was aborted")}
-	case upgrades && u.In(cluster.UpgradeRunning):
-		if began != "" || u.BootUUID != in.Process.BootUUID {
+	case runsPgUpgrade(in) && u.In(cluster.UpgradeRunning):
+		if hasBegun || u.BootUUID != in.Process.BootUUID {
 			return Idle{Because("an upgrade of this master is in progress")}
 		}
 		return RunUpgrade{Because("upgrade to PostgreSQL %v", u.To), u}
-	case !hasOtherVersion(in):
-		return nil
+	case hasOtherVersion(in):
+		return switchVersion(in, u)
 	}
+	return nil
+}
 
+// runsPgUpgrade reports whether there is an upgrade, and this keeper is the one that runs pg_upgrade for it.
+func runsPgUpgrade(in Input) bool {
+	u := in.Data.Upgrade()
+	return u != nil && u.Master.KeeperUID == in.Process.KeeperUID
+}
+
+// continuesBegunUpgrade reports whether the cluster still wants the result of the pg_upgrade that this keeper has
+// begun.
+func continuesBegunUpgrade(in Input) bool {
+	if !runsPgUpgrade(in) {
+		return false
+	}
+	u := in.Data.Upgrade()
+	return u.ID == in.Stored.Upgrading && u.In(cluster.UpgradeRunning, cluster.UpgradeStarting)
+}
+
+// switchVersion returns the next step toward exchanging data for which hasOtherVersion is true, or nil if the data must
+// stay for now.
+func switchVersion(in Input, u *cluster.Upgrade) Step {
 	step := SwitchVersion{Reason: Because("an upgrade has replaced the cluster's dbs"), Upgrade: u}
-	if db != nil && db == in.Data.Master() {
+	if db := in.DB(); db != nil && db == in.Data.Master() {
 		step.Master = db
 	}
+
+	isRolledBack := u.In(cluster.UpgradeReverting, cluster.UpgradeFinishing) && u.Abort != ""
 	switch {
 	case u.In(cluster.UpgradeReverting) && step.Master == nil:
-		return nil // this keeper's data is needed if the fallback is lost
-	case u.In(cluster.UpgradeReverting, cluster.UpgradeFinishing) && u.Abort != "":
+		// Only the fallback, which is the master now, reverts in this phase. If it is lost, this keeper's data is needed.
+		return nil
+	case isRolledBack:
 		step.Method = RevertToOldVersion
 	case step.Master != nil:
 		step.Method = InstallUpgraded
@@ -90,6 +113,7 @@ func nextInUpgrade(in Input) Step {
 	default:
 		step.Method = SetOldVersionAside
 	}
+
 	if in.Observed.Running {
 		return Stop{step.Reason, StopWithoutArchiving}
 	}
@@ -116,7 +140,7 @@ type UpgradeTaskKind int
 
 // The kinds of an UpgradeTask.
 const (
-	KeepPrepared     UpgradeTaskKind = iota // nothing, because the data directory of the new version may be needed
+	KeepPrepared     UpgradeTaskKind = iota // do nothing, and keep the data directory of the new version
 	RemovePrepared                          // remove that directory
 	CheckUpgrade                            // check this host, and create that directory
 	AnalyzeUpgraded                         // collect the statistics of the new version
@@ -125,25 +149,44 @@ const (
 
 // NextUpgradeTask returns the task that is due. A running task is obsolete as soon as the result is another one.
 func NextUpgradeTask(in Input) UpgradeTask {
-	u := in.Data.Upgrade()
-	upgrades := u != nil && u.Master.KeeperUID == in.Process.KeeperUID
-	switch {
-	case in.Data == nil, in.Stored.Upgrading != "", hasOtherVersion(in),
-		upgrades && u.In(cluster.UpgradeStopping, cluster.UpgradeRunning),
-		upgrades && u.In(cluster.UpgradeChecking) && !in.State.Applied.AdmitsPgUpgrade():
+	if mayNeedPrepared(in) {
 		return UpgradeTask{Kind: KeepPrepared}
+	}
+
+	u := in.Data.Upgrade()
+	switch {
 	case u.In(cluster.UpgradeChecking):
+		if runsPgUpgrade(in) && !in.State.Applied.AdmitsPgUpgrade() {
+			// The master's check can't begin until a reload has admitted pg_upgrade in pg_hba.conf.
+			return UpgradeTask{Kind: KeepPrepared}
+		}
 		return UpgradeTask{CheckUpgrade, u.ID}
-	case u.In(cluster.UpgradeServed) && !u.Analyzed && in.DB() == in.Data.Master() && in.Data.IsMasterRouted():
-		return UpgradeTask{AnalyzeUpgraded, u.ID}
+	case u.In(cluster.UpgradeServed):
+		isRoutedMaster := in.DB() == in.Data.Master() && in.Data.IsMasterRouted()
+		if isRoutedMaster && !u.Analyzed {
+			return UpgradeTask{AnalyzeUpgraded, u.ID}
+		}
 	case u.In(cluster.UpgradeFinishing):
 		return UpgradeTask{RemoveOldVersion, u.ID}
 	}
 	return UpgradeTask{Kind: RemovePrepared}
 }
 
+// mayNeedPrepared reports whether a step may still use the data directory that CheckUpgrade has created.
+func mayNeedPrepared(in Input) bool {
+	if in.Data == nil {
+		return true // it is unknown whether there is an upgrade
+	}
+	if in.Stored.Upgrading != "" || hasOtherVersion(in) {
+		return true // an UndoUpgrade or a SwitchVersion has yet to follow
+	}
+	return runsPgUpgrade(in) && in.Data.Upgrade().In(cluster.UpgradeStopping, cluster.UpgradeRunning)
+}
+
 // VersionSwitched means that a SwitchVersion has replaced the data.
 func VersionSwitched(s *State) {
-	s.Outage, s.StartFailures, s.Crashes = Outage{}, StartFailures{}, Crashes{}
+	s.Outage = Outage{}
+	s.StartFailures = StartFailures{}
+	s.Crashes = Crashes{}
 	s.RegisteredTimeline = 0
 }

@@ -7,10 +7,13 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// ValidationBefore returns the user's parameters in the configuration that the step writes, unless PostgreSQL has
-// accepted exactly those. An invalid one would make a start fail, and an unknown name makes a reload apply nothing
-// (ProcessConfigFileInternal in guc.c). Each keeper process validates them once, because it may use another version of
-// PostgreSQL. A rejected value that has no fallback is not validated again.
+// ValidationBefore returns the user's parameters that PostgreSQL must validate before the step writes its
+// configuration, and whether there is a need for that. An invalid value would make a start fail, and an unknown name
+// makes a reload apply nothing (ProcessConfigFileInternal in guc.c).
+//
+// There is no need if PostgreSQL has accepted exactly these parameters since this process started. An earlier process
+// doesn't count, because it may have used another version of PostgreSQL. A rejected value stays in the configuration if
+// it has no fallback, and is not validated again.
 func ValidationBefore(in Input, step Step) (params map[string]string, needed bool) {
 	run, configures := RunOf(step)
 	if !configures {
