@@ -132,8 +132,7 @@ func recordCrashAtFork(in Input, db *cluster.DB, source cluster.PostgresState) R
 }
 
 // recoverCrash returns the step that recovers the data. Archiving is off meanwhile. Otherwise the shutdown at the end
-// would switch to a new segment, and mark the segment of the fork for archiving, with WAL that the cluster doesn't
-// have.
+// would switch to a new segment, and mark the segment of the fork for archiving, including WAL past the fork.
 func recoverCrash(in Input, db *cluster.DB) RecoverCrash {
 	config := localRecoveryConfig(in, db)
 	config.Recovery = nil

@@ -58,7 +58,7 @@ func startMaster(in Input, db *cluster.DB) Step {
 		return recoverFirst(in, Start{Because("elected master, to be promoted"), run})
 	}
 
-	// The data has been recovered from a crash, and the checkpoints of that recovery could hide a loss of WAL. The check
+	// The data has crashed, and the checkpoints of a recovery since then could hide a loss of WAL. The check
 	// before the start needs the end at the crash instead, so the recorded one is verified first (K14).
 	if in.Stored.Crash.End != 0 && in.EndAtCrash() == 0 {
 		return recordCrash(in, db)

@@ -205,8 +205,8 @@ type PromotionProgress struct {
 	// DB and Generation identify the promotion that Completed, Repeated and Target describe. Read those through of.
 	DB         string
 	Generation int64
-	// Completed is the last phase that has completed, or 0. It decreases only in afterStop. SuspendArchiving and Replay
-	// don't depend on it: promote chooses them whenever the state of the instance requires it.
+	// Completed is the last phase that has completed, or 0. It decreases only if the instance stops. SuspendArchiving and
+	// Replay don't depend on it: promote chooses them whenever the state of the instance requires it.
 	Completed PromotionPhase
 	// Repeated is true if the phases have begun again because the instance had stopped.
 	Repeated bool
@@ -290,7 +290,7 @@ func ReplayEndedEarly(db string, reason Reason) Result {
 		s.Promotion = PromotionProgress{EndedEarly: db}
 		if again {
 			s.Promotion.Refused = &reason
-			s.StopCause = NotStopped // the keeper no longer owes the instance a start
+			s.StopCause = NotStopped // no further start is due
 			// No further attempt follows, so the sentinel may elect another DB at once.
 			s.StartFailures = StartFailures{Count: cluster.MaxStartFailures, LastError: reason.String()}
 		}

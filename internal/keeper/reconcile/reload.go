@@ -109,8 +109,8 @@ func (r Reload) RecordBegun(stored *state.State, standbySignal bool) {
 
 	r.Record(stored, standbySignal)
 
-	// If the keeper is killed during this reload, its next process must not assume that a list is in force (protocol.md
-	// K29).
+	// If the keeper is killed during this reload, its next process must not assume that a list is in force
+	// (protocol.md K29).
 	if r.Checkpoint || r.Config.Parameters[conf.SyncStandbyNames] == "" {
 		stored.SyncListCheckpointer = 0
 	}

@@ -32,8 +32,8 @@ func (c Creators) of(timeline uint64) cluster.TimelineCreators {
 }
 
 // Ambiguous reports whether any timeline from first to last may have been created by more than one DB. own is the last
-// promotion of the local data. The timeline that it has created is also ambiguous if the store doesn't list its DB,
-// because the list can't be trusted then.
+// promotion of the local data. If the list of the timeline that it has created doesn't name its DB, that DB is a
+// second creator beside the one on record.
 func (c Creators) Ambiguous(first, last uint64, own state.Promotion) bool {
 	for timeline := max(first, 2); timeline <= last; timeline++ {
 		list := c.of(timeline)
