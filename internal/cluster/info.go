@@ -282,14 +282,15 @@ type PostgresState struct {
 	// Reverted reports that PostgreSQL did not start with changed parameters, and runs with
 	// their earlier values.
 	Reverted bool `json:"reverted,omitempty"`
-	// NeedsResync reports that the data directory has diverged from the followed DB, and needs a resync.
+	// NeedsResync reports that the data can't follow the master as it is, because it has or may have diverged. The
+	// sentinel then assigns the keeper a new DB.
 	NeedsResync bool `json:"forked,omitempty"`
 	// WALSegmentSize is in bytes, or 0 for the default; see SegmentSize.
 	WALSegmentSize uint64 `json:"walSegmentSize,omitempty"`
 }
 
 // CommitsStalled reports whether no client's commit completes, and the keeper's test commit hangs or has failed with an
-// I/O error, or a client hangs on a lightweight lock (protocol.md F5).
+// I/O error (protocol.md F5).
 func (s *PostgresState) CommitsStalled() bool { return s.Stages.Get(StageCommit).CommitsStalled }
 
 // ServesWithoutSample reports whether an instance that is not Healthy serves clients. The answer to a login counts only

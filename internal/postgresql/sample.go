@@ -32,7 +32,8 @@ type Sample struct {
 	Replayed wal.LSN
 	// ReplayEstimated reports that Replayed is only an upper bound. That requires LoginsBlocked.
 	ReplayEstimated bool
-	// Recovering reports whether a standby is still replaying the WAL that it had at startup.
+	// Recovering reports whether a standby is still replaying the WAL that it had at startup. Until that ends, Position
+	// may be lower than the end of its WAL.
 	Recovering bool
 	// AwaitsWAL reports whether a standby has replayed all that it can and is waiting for WAL. At
 	// other times, such as during a pause or a recovery conflict, PostgreSQL starts no WAL receiver.
@@ -104,8 +105,8 @@ type Sample struct {
 	AwaitsDisk bool
 	// AwaitsLWLock reports whether a process is waiting for one of PostgreSQL's internal locks.
 	AwaitsLWLock bool
-	// TestAwaitsIO reports that a test commit is running, and that it or a process that writes WAL waits in the kernel for
-	// a disk.
+	// TestAwaitsIO reports that the keeper's test commit is running, and that either its backend or a process that writes
+	// WAL waits in the kernel for a disk.
 	TestAwaitsIO bool
 	// TestCommitWait is what the keeper's test commit is waiting for.
 	TestCommitWait TestCommitWait
@@ -146,8 +147,8 @@ type TestCommitWait int
 
 // The waits, in the order in which a commit meets them.
 const (
-	// TestAwaitsOther means that no test is running, or that it may not have flushed its WAL yet. The lock for which it
-	// waits may be held by a process that waits for the WAL.
+	// TestAwaitsOther means that no test is running, or that the test waits for something else and may not have flushed
+	// its WAL yet. If it waits for a lock, the holder of that lock may in turn be waiting for the WAL.
 	TestAwaitsOther TestCommitWait = iota
 	// TestAwaitsWAL means that it waits to insert, write or flush WAL.
 	TestAwaitsWAL
