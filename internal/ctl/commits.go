@@ -18,7 +18,7 @@ func (e *env) commitsWait() bool {
 	if err != nil || s.Status.Master == "" {
 		return false
 	}
-	// Without a proxy, the report has that outage instead.
+	// Without a proxy, the status has that outage instead.
 	master := s.State.Data.Master()
 	report := s.State.ReportAbout(master)
 	isReported := report != nil && report.OutageOfCommits(master) == cluster.OutageCommitsWait

@@ -15,7 +15,7 @@ import (
 // snapshotPollInterval is how often a command reads the whole cluster while it waits for a condition.
 const snapshotPollInterval = 250 * time.Millisecond
 
-// loadSnapshot reads the store once, and builds the status report from the result.
+// loadSnapshot reads the store once, and builds the status from the result.
 func (e *env) loadSnapshot() (live.Snapshot, error) {
 	st, err := e.readState()
 	if err != nil {
@@ -56,7 +56,7 @@ func (e *env) storeDownError(err error) error {
 	return fmt.Errorf("cannot get cluster data: %w", err)
 }
 
-// snapshotOf builds the status report for a state of the store. opts is zero, or from a live.WriteTimer.
+// snapshotOf builds the status for a state of the store. opts is zero, or from a live.WriteTimer.
 func (e *env) snapshotOf(ctx context.Context, st *store.State, opts live.LoadOptions) (live.Snapshot, error) {
 	opts.ClusterName = e.flags.ClusterName
 	opts.Now = e.Now()

@@ -73,7 +73,7 @@ func (o *statusOptions) run(e *env, _ []string) error {
 	return nil
 }
 
-// renderStatus returns the status in one of statusFormats. Package status builds the report and renders the table;
+// renderStatus returns the status in one of statusFormats. Package status builds the status and renders the table;
 // status_legacy.go has the formats of 0.17.
 func renderStatus(s live.Snapshot, format string, style status.Style) (string, error) {
 	switch {

@@ -159,26 +159,26 @@ func (d *terminalDisplay) showError(err error) {
 
 // transitionLog keeps the last states of the cluster, because the states of a failover are redrawn too fast to be read.
 type transitionLog struct {
-	last    string
-	reports []status.Status
+	last     string
+	statuses []status.Status
 }
 
 func (l *transitionLog) record(r status.Status) {
 	if current := string(r.Condition) + r.Summary; current != l.last {
 		l.last = current
-		l.reports = append(l.reports, r)
-		l.reports = l.reports[max(0, len(l.reports)-maxTransitions):]
+		l.statuses = append(l.statuses, r)
+		l.statuses = l.statuses[max(0, len(l.statuses)-maxTransitions):]
 	}
 }
 
 // text lists the recorded states. It returns "" until there has been a transition.
 func (l *transitionLog) text(style status.Style) string {
-	if len(l.reports) < 2 {
+	if len(l.statuses) < 2 {
 		return ""
 	}
 	var b strings.Builder
 	b.WriteString("\nLast changes:\n")
-	for _, r := range l.reports {
+	for _, r := range l.statuses {
 		prefix := fmt.Sprintf("%s  %-11s  ", r.Time.Local().Format("15:04:05.000"), r.Condition)
 		indented := status.Paragraph(cluster.Printable(r.Summary), style, strings.Repeat(" ", len(prefix)))
 		b.WriteString(prefix + indented[len(prefix):])

@@ -32,7 +32,7 @@ func (s *Sentinel) publishHeartbeat(ctx context.Context) error {
 
 	written, err := s.publishInfo(ctx)
 	if err != nil {
-		s.reporter.storeError("publish the sentinel info", err)
+		s.eventLog.storeError("publish the sentinel info", err)
 		s.heartbeat.retryAt = s.opts.Clock().Add(s.heartbeat.backoff.Next())
 		s.heartbeat.dueAt = min(s.heartbeat.dueAt, s.heartbeat.retryAt)
 		return err

@@ -48,7 +48,7 @@ func TestStoreOutageIsLoggedAtGrowingIntervals(t *testing.T) {
 
 func TestFailoverIsLoggedAsIn017(t *testing.T) {
 	f := newFixture(t)
-	r := reporter{log: f.log}
+	r := eventLog{log: f.log}
 	for _, code := range []event.Code{event.MasterFailed, event.MasterElected, event.SyncStandbysChanged} {
 		r.events([]event.Event{{Code: code, DB: "db1", Keeper: "keeper1", Why: "it is dead"}})
 	}

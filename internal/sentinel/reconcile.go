@@ -24,7 +24,7 @@ func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 	if cached == nil {
 		return
 	}
-	s.reporter.strayKeys(cached.Strays)
+	s.eventLog.strayKeys(cached.Strays)
 
 	// A copy that is older than the last read would show old heartbeats as new ones.
 	stale := cached.Newest < s.newestRead
@@ -48,7 +48,7 @@ func (s *Sentinel) reconcile(ctx context.Context, forceRead bool) {
 		s.reconcileAt = s.opts.Clock()
 	default:
 		s.reconcileAt = s.opts.Clock().Add(s.reconcileBackoff.Next())
-		s.reporter.storeError("check the cluster", err)
+		s.eventLog.storeError("check the cluster", err)
 	}
 }
 
@@ -58,7 +58,7 @@ func (s *Sentinel) follow(ctx context.Context, cached *store.State) {
 	if createsCluster {
 		if err := s.readDecideWrite(ctx); err != nil && !errors.Is(err, store.ErrConflict) {
 			s.reconcileBackoff.Next() // this only records the failure, because the next interval is the retry
-			s.reporter.storeError("create the cluster data", err)
+			s.eventLog.storeError("create the cluster data", err)
 			return
 		}
 	} else if s.observe(cached, false) {
@@ -132,7 +132,7 @@ func (s *Sentinel) read(ctx context.Context) (st *store.State, usable bool, err 
 
 // observe records the reports in st for failure detection. It returns false if st has no usable cluster data.
 func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
-	s.reporter.unusableData(st.Unusable)
+	s.eventLog.unusableData(st.Unusable)
 	if st.Unusable != nil || st.Data == nil {
 		return false
 	}
@@ -148,7 +148,7 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 // decide returns the next decision and its input, and updates s.switchingOver.
 func (s *Sentinel) decide(st *store.State, now mono.Time) (plan.Decision, plan.Input) {
 	in := s.input(st, now)
-	s.reporter.data = st.Data
+	s.eventLog.data = st.Data
 	d := plan.Next(in, s.evidence).Validated()
 	holdsClients := st.Switchover.HoldsClients() || d.Records.Switchover.HoldsClients()
 	s.switchingOver.Store(s.session.leads() && holdsClients)
@@ -176,13 +176,13 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 	sent := s.opts.Clock()
 	err := s.session.candidate.Commit(ctx, st, decision)
 	if err != nil {
-		s.reporter.commitFailed(d.Waiting, s.settings)
+		s.eventLog.commitFailed(d.Waiting, s.settings)
 		return err
 	}
 
 	committed := s.opts.Clock()
 	s.session.role = leader
-	s.reporter.events(d.Events)
+	s.eventLog.events(d.Events)
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
 	s.metrics.recordMasterChange(history, in.Wall)
 	s.metrics.recordCheck(s.opts.Wall())
@@ -195,7 +195,7 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 
 // recordWaiting reports what a decision is waiting for, and schedules the reconciliation that it asks for.
 func (s *Sentinel) recordWaiting(d plan.Decision) {
-	s.reporter.waiting(d.Waiting, s.settings)
+	s.eventLog.waiting(d.Waiting, s.settings)
 	if problems := event.Problems(d.Waiting); !slices.EqualFunc(problems, s.problems, event.Problem.Equal) {
 		s.problems = problems
 		s.heartbeat.dueAt = s.opts.Clock() // for "stolonctl status"
@@ -208,7 +208,7 @@ func (s *Sentinel) recordWaiting(d plan.Decision) {
 // createCluster writes the cluster data of the initial spec, if there is one.
 func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 	if s.opts.InitialSpec == nil {
-		s.reporter.waiting([]event.Event{{
+		s.eventLog.waiting([]event.Event{{
 			Level:   event.Info,
 			Message: "no cluster data available, waiting for it to appear", // as in 0.17
 			Remedy:  []event.Action{{Do: "create a cluster", Command: "stolonctl init"}},

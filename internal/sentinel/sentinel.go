@@ -39,7 +39,7 @@ const (
 type Sentinel struct {
 	opts     Options
 	log      *zap.Logger
-	reporter *reporter
+	eventLog *eventLog
 	metrics  *metrics
 
 	watcher *store.Watcher
@@ -76,7 +76,7 @@ func New(o Options) (*Sentinel, error) {
 	return &Sentinel{
 		opts:             o,
 		log:              o.Log,
-		reporter:         &reporter{log: o.Log, clock: o.Clock, compat: o.LogCompat},
+		eventLog:         &eventLog{log: o.Log, clock: o.Clock, compat: o.LogCompat},
 		metrics:          newMetrics(o.Metrics),
 		settings:         settingsOf(nil),
 		session:          session{backoff: newStoreBackoff()},
@@ -114,7 +114,7 @@ func (s *Sentinel) Run(ctx context.Context) error {
 		delay := max(0, s.opts.Clock.Until(next))
 		liveness.Beat(delay + maxCallsPerIteration*s.opts.StoreTimeout)
 		s.opts.Health.SetWaiting(s.notReadyReason())
-		liveness.SetBlocked(s.reporter.storeErr)
+		liveness.SetBlocked(s.eventLog.storeErr)
 		timer.Reset(delay)
 	}
 	return nil
@@ -227,14 +227,14 @@ func (s *Sentinel) runDueTasks(ctx context.Context) {
 func (s *Sentinel) checkStoreRecovered() {
 	failures := s.session.backoff.Failures() + s.heartbeat.backoff.Failures() + s.reconcileBackoff.Failures()
 	if failures == 0 {
-		s.reporter.storeRecovered()
+		s.eventLog.storeRecovered()
 	}
 }
 
 // notReadyReason returns why this sentinel can neither lead nor take over, or "" if it can.
 func (s *Sentinel) notReadyReason() string {
 	switch {
-	case s.reporter.storeIsDown():
+	case s.eventLog.storeIsDown():
 		return "the store is unreachable"
 	case s.session.role == noSession:
 		return "it has not joined the leader election yet"

@@ -77,7 +77,7 @@ func (s *Sentinel) joinElection(ctx context.Context) {
 	// ctx is the lifetime of the candidacy, so it has no deadline. The backend limits the call.
 	candidate, err := s.opts.Store.JoinElection(ctx, s.opts.UID, s.sessionTTL())
 	if err != nil {
-		s.reporter.storeError("join the leader election", err)
+		s.eventLog.storeError("join the leader election", err)
 		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())
 		return
 	}
@@ -103,7 +103,7 @@ func (s *Sentinel) renewSession(ctx context.Context) {
 		s.problems = nil
 		s.switchingOver.Store(false)
 	case err != nil:
-		s.reporter.storeError("renew the session", err)
+		s.eventLog.storeError("renew the session", err)
 		s.session.renewAt = s.opts.Clock().Add(s.session.backoff.Next())
 		if s.opts.Clock.Since(s.session.renewedAt) > s.sessionTTL() {
 			s.metrics.isLeader.Set(0) // another sentinel may lead by now

@@ -20,7 +20,7 @@ func cooldownsOf(stored cluster.ClusterStatus, now time.Time) Cooldowns {
 	return lasting
 }
 
-// notes returns a line of the report for each cooldown.
+// notes returns a line of the status for each cooldown.
 func (c Cooldowns) notes(now time.Time, moveCommand string) []string {
 	var notes []string
 	for _, cause := range slices.Sorted(maps.Keys(c)) {

@@ -97,7 +97,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkPasswords,
 }
 
-// Examine returns the problems of "stolonctl doctor": those of the report, and those that would only do harm at the
+// Examine returns the problems of "stolonctl doctor": those of the status, and those that would only do harm at the
 // next failure of the master, a machine or the store. The most serious problems come first.
 func Examine(f Facts) []event.Problem {
 	problems := append([]event.Problem{}, f.Status.Problems...)

@@ -48,7 +48,7 @@ func checkSpareSyncStandby(f Facts) []event.Problem {
 	required := int(settings.MinSynchronousStandbys)
 	available := f.Status.possibleSyncStandbys()
 	if available == 0 || available > required {
-		return nil // without any standby, the report already says that writes are blocked
+		return nil // without any standby, the status already says that writes are blocked
 	}
 	addKeeper := event.Action{Do: "add a keeper on another machine"}
 	problem := event.NoSpareSyncStandby.Problem(required, available)

@@ -16,7 +16,7 @@ const (
 	criticalFreeFraction = 0.03
 )
 
-// checkDiskSpace finds disks that are nearly full. It omits those that the report already lists as full.
+// checkDiskSpace finds disks that are nearly full. It omits those that the status already lists as full.
 func checkDiskSpace(f Facts) []event.Problem {
 	var problems []event.Problem
 	for _, k := range f.Status.presentKeepers() {

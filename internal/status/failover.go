@@ -31,7 +31,7 @@ type Failover struct {
 	Text        string `json:"text"`
 }
 
-// failover returns the report's Failover. It only words the leader's verdicts and candidates.
+// failover returns Status.Failover. It only words the leader's verdicts and candidates.
 func (b *builder) failover() Failover {
 	if !b.isInitialized() {
 		const why = "the cluster has no master yet"

@@ -42,7 +42,7 @@ type Keeper struct {
 	// Priority is the keeper's --priority, or 0 if it can't be master.
 	Priority int `json:"priority"`
 
-	// DetailInProblem is true if one of the report's problems repeats Detail.
+	// DetailInProblem is true if one of Status.Problems repeats Detail.
 	DetailInProblem bool `json:"-"`
 }
 
@@ -308,7 +308,7 @@ func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.Keeper
 	return Streaming, ""
 }
 
-// isDetailInProblem reports whether one of the report's problems will repeat the keeper's Detail.
+// isDetailInProblem reports whether one of Status.Problems will repeat the keeper's Detail.
 func (b *builder) isDetailInProblem(k Keeper) bool {
 	info := b.Keepers[k.UID]
 	switch {

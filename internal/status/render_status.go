@@ -34,7 +34,7 @@ func RenderStatus(st Status, s Style) string {
 	return b.String()
 }
 
-// headline returns the first line of the report. summarize (summary.go) computes its condition and its summary.
+// headline returns the first line of the status. summarize (summary.go) computes its condition and its summary.
 func headline(st Status, s Style) string {
 	name := "Cluster " + st.Cluster + ":"
 	condition := string(st.Condition)

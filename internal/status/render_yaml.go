@@ -12,7 +12,7 @@ import (
 // unescapedInJSON matches the characters that encoding/json doesn't escape, but YAML requires escaped.
 var unescapedInJSON = regexp.MustCompile(`[\x{7f}-\x{9f}\x{feff}\x{fffe}\x{ffff}]`)
 
-// YAML returns the report as YAML, with the names and the order of its JSON.
+// YAML returns the status as YAML, with the names and the order of its JSON.
 func YAML(st Status) (string, error) {
 	data, err := json.Marshal(st)
 	if err != nil {

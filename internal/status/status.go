@@ -178,7 +178,7 @@ func (st Status) presentKeepers() []Keeper {
 	return slices.DeleteFunc(slices.Clone(st.Keepers), Keeper.IsAbsent)
 }
 
-// builder holds the input of Build, the values derived from it, and the report so far.
+// builder holds the input of Build, the values derived from it, and the status so far.
 type builder struct {
 	Input
 	settings  cluster.Settings

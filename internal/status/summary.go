@@ -20,7 +20,7 @@ var switchoverPhases = map[cluster.SwitchoverPhase]string{
 }
 
 // summarize returns the condition of the cluster and the sentences that explain it. headline (render_report.go) prints
-// both as the first line of "stolonctl status". The report must already have its failover and its problems.
+// both as the first line of "stolonctl status". The status must already have its failover and its problems.
 func summarize(b *builder) (Condition, string) {
 	switch b.situation {
 	case dataInvalid:

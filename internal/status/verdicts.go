@@ -7,7 +7,7 @@ import (
 	"stolon/internal/cluster"
 )
 
-// Verdicts says whether a report has the current verdicts of the leading sentinel, or why it doesn't. A report without
+// Verdicts says whether a status has the current verdicts of the leading sentinel, or why it doesn't. A status without
 // them names no successor, and its condition is what the heartbeats state. A process then counts as silent only if its
 // info has expired or is overdue, or if the leader's last verdicts say so.
 type Verdicts string
@@ -36,7 +36,7 @@ func (v Verdicts) Explanation() string {
 	return ""
 }
 
-// Note warns the reader of a report without current verdicts. It returns "" if they are current.
+// Note warns the reader of a status without current verdicts. It returns "" if they are current.
 func (v Verdicts) Note() string {
 	if v == Current || v == "" {
 		return ""
@@ -46,7 +46,7 @@ func (v Verdicts) Note() string {
 }
 
 // readVerdicts sets b.verdicts to the verdicts in the leader's heartbeat if they are current, and otherwise to what the
-// heartbeats of all processes state (protocol.md F4). It records the choice in the report.
+// heartbeats of all processes state (protocol.md F4). It records the choice in the status.
 func (b *builder) readVerdicts() {
 	published := valueOrZero(b.Sentinels[b.Leader].Verdicts)
 

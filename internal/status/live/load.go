@@ -72,7 +72,7 @@ func (t *WriteTimer) Observe(state *store.State) LoadOptions {
 	return opts
 }
 
-// Confirms reports whether each heartbeat that seems late in the report was seen to be renewed, so that a clock is the
+// Confirms reports whether each heartbeat that seems late in the status was seen to be renewed, so that a clock is the
 // cause.
 func (t *WriteTimer) Confirms(st status.Status) bool {
 	for _, process := range st.MayBeSilent {
@@ -87,13 +87,13 @@ func (t *WriteTimer) Confirms(st status.Status) bool {
 type Snapshot struct {
 	State  *store.State
 	Leader string // UID of the leading sentinel; "" if there is none
-	// Invalid is not nil if a field of the cluster data is invalid. The report then has only that error and the problems
+	// Invalid is not nil if a field of the cluster data is invalid. The status then has only that error and the problems
 	// that are recorded in the store.
 	Invalid *cluster.FieldError
 	Status  status.Status
 }
 
-// Load asks for the leading sentinel, and builds the report for a state of the store.
+// Load asks for the leading sentinel, and builds the status for a state of the store.
 //
 // It fails with state.DataErr, with ErrNoCluster, if the cluster data is invalid as a whole, or if the
 // store doesn't answer. The Snapshot then has only its State.
