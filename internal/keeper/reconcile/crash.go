@@ -59,7 +59,8 @@ func (in Input) needsCrashRecovery() bool {
 // needsPromotion reports whether the data is a standby's, even if an operator or an interrupted promotion has removed
 // standby.signal (protocol.md K22).
 func (in Input) needsPromotion() bool {
-	return in.Observed.StandbySignal || (in.Observed.InRecovery() && !in.needsCrashRecovery())
+	wasInStandbyRecovery := in.Observed.InRecovery() && !in.needsCrashRecovery()
+	return in.Observed.StandbySignal || wasInStandbyRecovery
 }
 
 // hasCrashedAsPrimary reports whether the data has crashed as a primary, whether or not it has been recovered since.

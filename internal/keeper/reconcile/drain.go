@@ -12,5 +12,6 @@ func BlocksCommits(cd *cluster.ClusterData, dbUID string) bool {
 		return false
 	}
 	listed := master.Lists(dbUID)
-	return listed || master.Status.CurrentGeneration != master.Generation
+	mayHaveEarlierList := master.Status.CurrentGeneration != master.Generation
+	return listed || mayHaveEarlierList
 }

@@ -101,10 +101,12 @@ func checkPrimaryIsNewer(in Input) (why Reason, isNewer bool) {
 	// The system ID alone doesn't identify the cluster: an operator may have created this one from an older backup of the
 	// cluster to which the primary belongs.
 	sameCluster := observed.SystemID == master.Status.SystemID && in.Stored.Origin.ClusterUID == in.Data.Cluster.UID
-	if !observed.Primary || !sameCluster || promotedManually(in) {
+	wasElected := observed.Primary && !promotedManually(in)
+	if !sameCluster || !wasElected {
 		return Reason{}, false
 	}
 
+	// If the cluster data knows the local DB, the generations show which is newer. Otherwise only the timelines do.
 	isNewer = observed.Timeline() > master.Status.TimelineID
 	if db := in.Data.DBs[local.UID]; db != nil {
 		isNewer = local.Generation > db.Generation

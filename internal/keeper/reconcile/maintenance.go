@@ -29,7 +29,8 @@ type taskSet [RemoveOldData + 1]bool
 
 // Maintenance is what the maintenance tasks have achieved.
 type Maintenance struct {
-	// Attempted has the tasks that were attempted since Next has returned Done.
+	// Attempted has the tasks that were attempted since Next last returned Done. None of them is attempted again before
+	// the next Done, so a task that keeps failing can't occupy the keeper.
 	Attempted taskSet
 	// PasswordsVersion is the Process.PasswordsVersion that the roles have.
 	PasswordsVersion int

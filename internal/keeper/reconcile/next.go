@@ -113,7 +113,7 @@ func stop(in Input, why Reason) Stop {
 	case in.State.StopCause == StoppedForSwitchover:
 		return Stop{why, FinishShutdown}
 	case in.Stored.Origin.ClusterUID != in.Data.Cluster.UID:
-		// The data is of a previous cluster, and the new cluster may be restored from that one's archive. The keeper
+		// The data belongs to a previous cluster, and the new cluster may be restored from that one's archive. The keeper
 		// keeps no backlog for a previous cluster, so PostgreSQL must archive the last WAL itself (protocol.md K18).
 		return Stop{why, StopAfterArchiving}
 	default:

@@ -8,7 +8,8 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// Reason says why a step is taken, or why there is none. It is only for people. The zero value means no reason.
+// Reason says why a step is taken, or why there is none. It is for logs and "stolonctl status", and no step is chosen
+// by it. The zero value means no reason.
 type Reason struct {
 	text   string
 	remedy []event.Action // only of a refusal

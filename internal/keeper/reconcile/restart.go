@@ -121,8 +121,11 @@ func replayAwaitsRestart(in Input, db *cluster.DB) bool {
 // setting waits for a restart like any other.
 func listensElsewhere(in Input) bool {
 	observed, setup := in.Observed, in.Process.Setup
-	if observed.Port == "" || in.paused() || in.State.Restart != NotRestarted {
-		return false
+	if observed.Port == "" {
+		return false // the postmaster doesn't listen yet
+	}
+	if in.paused() || in.State.Restart != NotRestarted {
+		return false // a restart is not allowed, or has been tried
 	}
 	if observed.Port != setup.Port {
 		return true

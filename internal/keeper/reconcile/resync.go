@@ -229,7 +229,7 @@ func restoreCommands(in Input, tried ResyncAttempts) *cluster.ResyncConfig {
 	case commands == nil:
 		return nil
 	case in.Data.Upgrade().In(cluster.UpgradeServed):
-		return nil // the backups are of the old version
+		return nil // the backups were made with the old version
 	case tried.RestoreFailed != nil && *tried.RestoreFailed == *commands:
 		return nil // they are tried again only after the user has changed them
 	}
@@ -326,14 +326,20 @@ func canFollow(in Input, source cluster.PostgresState) bool {
 	return !wal.Diverged(SourceBranch(source), own)
 }
 
-// diskRolledBack reports whether a former master's WAL ends, or may end, before its successor forked off. The
-// successor received all WAL up to the fork from the former master, so the former master's disk must have been restored
-// to an earlier state. An operator or a keeper of 0.17 may have started that data as a primary since. It then has
-// different WAL at the lost positions, which no comparison of positions reveals (protocol.md K9). Data that belonged to
-// no DB is a backup, and may end anywhere.
+// diskRolledBack reports whether the disk of a former master was, or may have been, restored to an earlier state.
+//
+// The successor has received all WAL up to the fork from the former master. So if the former master's WAL ends before
+// the fork, its disk must have been restored. An operator or a keeper of 0.17 may have started that data as a primary
+// since. It then has different WAL at the lost positions, which no comparison of positions reveals (protocol.md K9).
+//
+// Data that has belonged to no DB is a backup, and may end anywhere.
 func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	stored, end := in.Stored, in.Observed.WALEnd
-	wasMaster := stored.DB.UID != "" && stored.Followed.DB == "" && !isStandbyCluster(in.Data)
+
+	// The master of a standby cluster follows no DB either, but it has written no WAL of its own.
+	followedNoDB := stored.DB.UID != "" && stored.Followed.DB == ""
+	wasMaster := followedNoDB && !isStandbyCluster(in.Data)
+
 	switch {
 	case stored.DB.Initializing:
 		return stored.Rejoin.DiskRolledBack // as found when the resync began

@@ -37,8 +37,10 @@ func RunOf(step Step) (Run, bool) {
 // Followed returns what the data follows once it runs like this.
 func (r Run) Followed(previous state.Followed) state.Followed {
 	recovery := r.Config.Recovery
+	hasNoUpstream := recovery != nil && recovery.PrimaryConninfo == ""
+	isParked := recovery != nil && r.Mode == conf.Parked
 	switch {
-	case recovery != nil && (recovery.PrimaryConninfo == "" || r.Mode == conf.Parked):
+	case hasNoUpstream, isParked:
 		// The standby has no source, or is parked and fetches WAL from a peer with the same history (FetchFrom). In both
 		// cases its WAL is still that of the DB that it has followed before.
 		return state.Followed{DB: previous.DB, Standby: recovery.Standby}

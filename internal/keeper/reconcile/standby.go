@@ -217,6 +217,7 @@ func isolate(in Input, db *cluster.DB, config conf.Config) Step {
 func seeksWALEnd(in Input, db *cluster.DB) bool {
 	lastProgress := max(in.State.StartedAt, in.Observed.AdvancedAt)
 	timedOut := in.State.runsIsolated() && in.Now.Sub(lastProgress) > LocalRecoveryTimeout
-	abandoned := in.State.Attempts.of(db).EndNotFound || timedOut || in.State.CannotRecover(in.Observed)
+	hasFailed := in.State.Attempts.of(db).EndNotFound
+	abandoned := hasFailed || timedOut || in.State.CannotRecover(in.Observed)
 	return !in.Observed.WALEnd.Exact && !abandoned
 }
