@@ -212,7 +212,7 @@ data:
       --data '{"metadata": {"labels": {"stolon-role": "'"$STOLON_ROLE"'"}}}'
   pgbackrest.sh: |
     #!/bin/bash
-    # Runs pgBackRest in a keeper's container, whose environment configures it.
+    # Runs pgBackRest in a keeper's container, whose environment configures it. The packages' stolon-restore uses it too.
     set -euo pipefail
     # shellcheck source=/dev/null
     . "${0%/*}/sql.sh"
@@ -258,25 +258,28 @@ data:
         pgbackrest check
       fi
     }
-    # restore DIRECTORY STANZA [TIME] is the dataRestoreCommand. It also recovers the data, and gives it the passwords of
-    # this release: those of the backup may have been deleted with their Secret.
+    # restore DIRECTORY STANZA [TIME [OPTION...]] is the dataRestoreCommand. It also recovers the data, with these options of
+    # PostgreSQL, and gives it the keeper's passwords: those of the backup may have been deleted with their Secret.
     restore() {
       local data=$1 target=() private
       [[ -z ${3:-} ]] || target=(--type=time --target="$3" --target-action=promote)
-      pgbackrest restore --stanza="$2" --pg1-path="$data" --log-level-console=info "${target[@]}"
+      # PostgreSQL takes every exit status below 126 for the end of the archive, but only 1 means that the file is absent.
+      # An outage of the repository must fail the recovery, which would otherwise succeed without the later commits.
+      local get="pgbackrest --stanza=$2 --pg1-path=$data archive-get %f \"%p\" || exit \$((\$? == 1 ? 1 : 255))"
+      pgbackrest restore --stanza="$2" --pg1-path="$data" --log-level-console=info --recovery-option="restore_command=$get" "${target[@]}"
       PATH=/usr/lib/postgresql/$(<"$data/PG_VERSION")/bin:$PATH
       private=$(mktemp -d)
       echo "local all all trust" >"$private/hba"
       postgres -D "$data" -k "$private" --hba_file="$private/hba" --listen_addresses= --ssl=off --archive_mode=off \
-        --hot_standby=off --synchronous_standby_names= --default_transaction_read_only=off &
+        --hot_standby=off --synchronous_standby_names= --default_transaction_read_only=off "${@:4}" &
       trap 'kill -INT $! 2>/dev/null && wait $!' EXIT
       until grep -qs '^ready' "$data/postmaster.pid"; do
         kill -0 $! 2>/dev/null
         sleep 1
       done
       export PGHOST=$private PGREQUIREAUTH=none PGCHANNELBINDING=disable
-      set_password "$STKEEPER_PG_SU_USERNAME" /etc/stolon/passwords/superuser
-      set_password "$STKEEPER_PG_REPL_USERNAME" /etc/stolon/passwords/replication
+      set_password "$STKEEPER_PG_SU_USERNAME" "${STKEEPER_PG_SU_PASSWORDFILE:-/etc/stolon/passwords/superuser}"
+      set_password "$STKEEPER_PG_REPL_USERNAME" "${STKEEPER_PG_REPL_PASSWORDFILE:-/etc/stolon/passwords/replication}"
       rm "$data/postgresql.auto.conf" # it has the recovery target
     }
     "$@"
@@ -319,9 +322,10 @@ data:
     echo "role stolon_pgbouncer is ready"
   pgbouncer.sh: |
     #!/bin/bash
-    # Runs PgBouncer in front of a proxy, here and in examples/docker-compose. $PASSWORD_FILE has the password of the role
-    # that pgbouncer-role.sh creates. $PGSSLMODE and $PGSSLROOTCERT apply to all connections to PostgreSQL. $SETTINGS are
-    # further lines of the configuration. The proxy's hooks use the socket in /tmp.
+    # Runs PgBouncer in front of a proxy, here, in examples/docker-compose and in stolon-pgbouncer.service. $PASSWORD_FILE
+    # has the password of the role that pgbouncer-role.sh creates. $PGSSLMODE and $PGSSLROOTCERT apply to all connections to
+    # PostgreSQL. $SETTINGS are further lines of the configuration. The proxy's hooks use the socket in /tmp or, under
+    # systemd, in the service's $RUNTIME_DIRECTORY.
     #
     # psql copies the verifiers into auth_file. With auth_query, PgBouncer would give the lookup role's password to any
     # server that asks for it. Before 1.19 it would also keep a session in each database that a stranger names.
@@ -330,18 +334,19 @@ data:
     export PGHOST=${PROXY_HOST:-127.0.0.1} PGPORT=5432 PGUSER=stolon_pgbouncer PGDATABASE=postgres PGCONNECT_TIMEOUT=10
     # shellcheck source=/dev/null
     . "${0%/*}/sql.sh"
-    socket=/tmp/.s.PGSQL.6432
+    socket_dir=${RUNTIME_DIRECTORY:-/tmp}
+    socket=$socket_dir/.s.PGSQL.6432
     unknown_password=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')
-    cd /dev/shm
+    cd "${RUNTIME_DIRECTORY:-/dev/shm}"
     cat >pgbouncer.ini <<INI
     [databases]
     * = host=$PGHOST port=$PGPORT
     [pgbouncer]
     listen_addr = 0.0.0.0
     listen_port = 6432
-    unix_socket_dir = /tmp
+    unix_socket_dir = $socket_dir
     auth_type = scram-sha-256
-    auth_file = /dev/shm/userlist.txt
+    auth_file = $PWD/userlist.txt
     pool_mode = transaction
     server_connect_timeout = 35
     server_login_retry = 1

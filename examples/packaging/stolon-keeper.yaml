@@ -50,6 +50,30 @@ contents:
   - src: examples/packaging/superuser.env
     dst: /usr/share/stolon/superuser.env
     file_info: {mode: 0644}
+  - src: examples/backup/stolon-backup
+    dst: /usr/bin/stolon-backup
+    file_info: {mode: 0755}
+  - src: examples/backup/stolon-restore
+    dst: /usr/bin/stolon-restore
+    file_info: {mode: 0755}
+  - src: examples/backup/stolon-backup.service
+    dst: /usr/lib/systemd/system/stolon-backup.service
+    file_info: {mode: 0644}
+  - src: examples/backup/stolon-backup.timer
+    dst: /usr/lib/systemd/system/stolon-backup.timer
+    file_info: {mode: 0644}
+  - src: examples/backup/stolon-backup-heartbeat.service
+    dst: /usr/lib/systemd/system/stolon-backup-heartbeat.service
+    file_info: {mode: 0644}
+  - src: examples/backup/stolon-backup-heartbeat.timer
+    dst: /usr/lib/systemd/system/stolon-backup-heartbeat.timer
+    file_info: {mode: 0644}
+  - src: examples/kubernetes/chart/files/pgbackrest.sh
+    dst: /usr/share/stolon/pgbackrest.sh
+    file_info: {mode: 0755}
+  - src: examples/kubernetes/chart/files/pgbouncer-role.sh
+    dst: /usr/share/stolon/pgbouncer-role.sh
+    file_info: {mode: 0755}
   - src: ${WORK}/man/stolon-keeper.1.gz
     dst: /usr/share/man/man1/stolon-keeper.1.gz
     expand: true

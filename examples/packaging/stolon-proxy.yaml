@@ -36,6 +36,15 @@ contents:
     type: config|noreplace
     # systemd reads it as root. Passwords can be set there.
     file_info: {mode: 0600}
+  - src: examples/kubernetes/chart/files/pgbouncer.sh
+    dst: /usr/share/stolon/pgbouncer.sh
+    file_info: {mode: 0755}
+  - src: examples/pgbouncer/hook
+    dst: /usr/share/stolon/pgbouncer-hook
+    file_info: {mode: 0755}
+  - src: examples/pgbouncer/stolon-pgbouncer.service
+    dst: /usr/lib/systemd/system/stolon-pgbouncer.service
+    file_info: {mode: 0644}
   - src: ${WORK}/man/stolon-proxy.1.gz
     dst: /usr/share/man/man1/stolon-proxy.1.gz
     expand: true

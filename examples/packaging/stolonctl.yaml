@@ -37,6 +37,9 @@ contents:
   - src: examples/etcd/roles
     dst: /usr/share/stolon/etcd-roles
     file_info: {mode: 0755}
+  - src: examples/kubernetes/chart/files/sql.sh
+    dst: /usr/share/stolon/sql.sh
+    file_info: {mode: 0644}
   - src: ${WORK}/man/stolonctl.1.gz
     dst: /usr/share/man/man1/stolonctl.1.gz
     expand: true

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs pgBackRest in a keeper's container, whose environment configures it.
+# Runs pgBackRest in a keeper's container, whose environment configures it. The packages' stolon-restore uses it too.
 set -euo pipefail
 # shellcheck source=/dev/null
 . "${0%/*}/sql.sh"
@@ -49,18 +49,21 @@ job() {
   fi
 }
 
-# restore DIRECTORY STANZA [TIME] is the dataRestoreCommand. It also recovers the data, and gives it the passwords of
-# this release: those of the backup may have been deleted with their Secret.
+# restore DIRECTORY STANZA [TIME [OPTION...]] is the dataRestoreCommand. It also recovers the data, with these options of
+# PostgreSQL, and gives it the keeper's passwords: those of the backup may have been deleted with their Secret.
 restore() {
   local data=$1 target=() private
   [[ -z ${3:-} ]] || target=(--type=time --target="$3" --target-action=promote)
-  pgbackrest restore --stanza="$2" --pg1-path="$data" --log-level-console=info "${target[@]}"
+  # PostgreSQL takes every exit status below 126 for the end of the archive, but only 1 means that the file is absent.
+  # An outage of the repository must fail the recovery, which would otherwise succeed without the later commits.
+  local get="pgbackrest --stanza=$2 --pg1-path=$data archive-get %f \"%p\" || exit \$((\$? == 1 ? 1 : 255))"
+  pgbackrest restore --stanza="$2" --pg1-path="$data" --log-level-console=info --recovery-option="restore_command=$get" "${target[@]}"
 
   PATH=/usr/lib/postgresql/$(<"$data/PG_VERSION")/bin:$PATH
   private=$(mktemp -d)
   echo "local all all trust" >"$private/hba"
   postgres -D "$data" -k "$private" --hba_file="$private/hba" --listen_addresses= --ssl=off --archive_mode=off \
-    --hot_standby=off --synchronous_standby_names= --default_transaction_read_only=off &
+    --hot_standby=off --synchronous_standby_names= --default_transaction_read_only=off "${@:4}" &
   trap 'kill -INT $! 2>/dev/null && wait $!' EXIT
   until grep -qs '^ready' "$data/postmaster.pid"; do
     kill -0 $! 2>/dev/null
@@ -68,8 +71,8 @@ restore() {
   done
 
   export PGHOST=$private PGREQUIREAUTH=none PGCHANNELBINDING=disable
-  set_password "$STKEEPER_PG_SU_USERNAME" /etc/stolon/passwords/superuser
-  set_password "$STKEEPER_PG_REPL_USERNAME" /etc/stolon/passwords/replication
+  set_password "$STKEEPER_PG_SU_USERNAME" "${STKEEPER_PG_SU_PASSWORDFILE:-/etc/stolon/passwords/superuser}"
+  set_password "$STKEEPER_PG_REPL_USERNAME" "${STKEEPER_PG_REPL_PASSWORDFILE:-/etc/stolon/passwords/replication}"
   rm "$data/postgresql.auto.conf" # it has the recovery target
 }
 

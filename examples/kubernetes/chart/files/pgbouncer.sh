@@ -1,7 +1,8 @@
 #!/bin/bash
-# Runs PgBouncer in front of a proxy, here and in examples/docker-compose. $PASSWORD_FILE has the password of the role
-# that pgbouncer-role.sh creates. $PGSSLMODE and $PGSSLROOTCERT apply to all connections to PostgreSQL. $SETTINGS are
-# further lines of the configuration. The proxy's hooks use the socket in /tmp.
+# Runs PgBouncer in front of a proxy, here, in examples/docker-compose and in stolon-pgbouncer.service. $PASSWORD_FILE
+# has the password of the role that pgbouncer-role.sh creates. $PGSSLMODE and $PGSSLROOTCERT apply to all connections to
+# PostgreSQL. $SETTINGS are further lines of the configuration. The proxy's hooks use the socket in /tmp or, under
+# systemd, in the service's $RUNTIME_DIRECTORY.
 #
 # psql copies the verifiers into auth_file. With auth_query, PgBouncer would give the lookup role's password to any
 # server that asks for it. Before 1.19 it would also keep a session in each database that a stranger names.
@@ -10,9 +11,10 @@ umask 077
 export PGHOST=${PROXY_HOST:-127.0.0.1} PGPORT=5432 PGUSER=stolon_pgbouncer PGDATABASE=postgres PGCONNECT_TIMEOUT=10
 # shellcheck source=/dev/null
 . "${0%/*}/sql.sh"
-socket=/tmp/.s.PGSQL.6432
+socket_dir=${RUNTIME_DIRECTORY:-/tmp}
+socket=$socket_dir/.s.PGSQL.6432
 unknown_password=$(od -An -N24 -tx1 /dev/urandom | tr -d ' \n')
-cd /dev/shm
+cd "${RUNTIME_DIRECTORY:-/dev/shm}"
 
 cat >pgbouncer.ini <<INI
 [databases]
@@ -21,9 +23,9 @@ cat >pgbouncer.ini <<INI
 [pgbouncer]
 listen_addr = 0.0.0.0
 listen_port = 6432
-unix_socket_dir = /tmp
+unix_socket_dir = $socket_dir
 auth_type = scram-sha-256
-auth_file = /dev/shm/userlist.txt
+auth_file = $PWD/userlist.txt
 pool_mode = transaction
 server_connect_timeout = 35
 server_login_retry = 1
