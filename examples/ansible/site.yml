@@ -19,13 +19,13 @@
         name: stolon
         tasks_from: update
 
-- name: Provide the application's database
+- name: Provide the database and the options, and check the result
   hosts: *machines
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Provide the database
+    - name: Finish the installation
       ansible.builtin.import_role:
         name: stolon
-        tasks_from: database
+        tasks_from: finish

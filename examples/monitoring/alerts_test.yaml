@@ -1,5 +1,5 @@
 # When the alerts fire, and when not: promtool test rules alerts_test.yaml
-rule_files: [alerts.yaml]
+rule_files: [alerts.yaml, backup_alerts.yaml]
 evaluation_interval: 10s
 tests:
   - name: a healthy cluster
@@ -109,3 +109,20 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="StolonArchiveBacklog",cluster="failing"}', value: 1}
+
+  - name: the age of the last backup
+    interval: 1m
+    input_series:
+      - {series: 'up{job="stolon-backup",cluster="recent",instance="k1"}', values: 1x30}
+      - {series: 'up{job="stolon-backup",cluster="old",instance="k1"}', values: 1x30}
+      - {series: 'up{job="stolon-backup",cluster="unknown",instance="k1"}', values: 1x30}
+      # One machine that can't read the repository doesn't matter.
+      - {series: 'pgbackrest_last_backup_timestamp_seconds{job="stolon-backup",cluster="recent",instance="k1"}', values: -90000x30}
+      - {series: 'pgbackrest_last_backup_timestamp_seconds{job="stolon-backup",cluster="recent",instance="k2"}', values: -900000x30}
+      - {series: 'pgbackrest_last_backup_timestamp_seconds{job="stolon-backup",cluster="old",instance="k1"}', values: -130000x30}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="StolonBackupMissing",cluster="old"}', value: 1}
+          - {labels: '{alertname="StolonBackupMissing",cluster="unknown"}', value: 1}

@@ -1,12 +1,21 @@
 ---
 # ../../../README.md describes these variables.
 stolon_cluster_name: main
-stolon_postgresql_version: 15
+stolon_postgresql_version: ""
+stolon_extra_packages: []
 stolon_database: app
 stolon_spec: {}
 stolon_dns_names: []
 stolon_renew_days: 60
 stolon_timeout: 300
+
+stolon_backup: {}
+stolon_backup_stanza: "{{ stolon_cluster_name }}"
+stolon_restore: {}
+stolon_monitoring: false
+stolon_pgbouncer: false
+stolon_pgbouncer_settings: {}
+stolon_reboot: false
 
 stolon_store_endpoints: ""
 stolon_store_tls_dir: ""

@@ -2,58 +2,78 @@
 - name: Initialise the cluster
   ansible.builtin.command:
     cmd: "{{ stolon_ctl }} init --yes --if-not-exists --file -"
-    stdin: "{{ stolon_initial_spec | to_json }}"
-  when: stolon_store.rc != 0 and inventory_hostname == stolon_admin_host
+    stdin: "{{ stolon_initial_spec | combine(stolon_restore_spec if stolon_restore else stolon_new_spec, recursive=true) | to_json }}"
+  when: stolon_store_is_empty and inventory_hostname == stolon_admin_host
   changed_when: true
 
-- name: Start the services
+- name: Start the services that the machine lacks
   ansible.builtin.systemd:
     name: "{{ item }}"
     state: started
     enabled: true
     no_block: true
-  loop: "{{ stolon_services }}"
+  loop: "{{ stolon_services | reject('in', stolon_machine.services) | list }}"
 
 - name: Wait for the services of a new machine
   ansible.builtin.script: await-services {{ stolon_timeout }} {{ stolon_services | join(' ') }}
   when: stolon_is_new
   changed_when: false
 
+- name: Wait for a new cluster
+  ansible.builtin.include_tasks: require_health.yml
+  when: not stolon_cluster_exists
+
+- name: Create the stanza before archiving begins
+  ansible.builtin.include_tasks: backup_stanza.yml
+  when: stolon_has_backups and not ansible_check_mode
+
 - name: Apply the specification
   delegate_to: "{{ stolon_admin_host }}"
   run_once: true
-  when: not ansible_check_mode
   block:
-    - name: Wait for a new cluster
-      ansible.builtin.command: "{{ stolon_ctl }} wait --timeout {{ stolon_timeout }}s"
-      when: not stolon_used_hosts
+    - name: Read the specification
+      ansible.builtin.command: "{{ stolon_ctl }} spec"
+      register: stolon_old_spec
       changed_when: false
+      check_mode: false
+      no_log: true  # the specification may contain passwords
 
     - name: Update the specification
       ansible.builtin.command:
-        cmd: "{{ stolon_ctl }} update --strict --patch --file -"
+        cmd: "{{ stolon_ctl }} update --strict --patch --file - {{ '--dry-run' if ansible_check_mode else '' }}"
         stdin: "{{ stolon_spec_patch | to_json }}"
       register: stolon_update
-      changed_when: "'changed the cluster spec' in stolon_update.stderr"
+      changed_when: false
       failed_when: false
-      no_log: true  # the specification may contain passwords
+      check_mode: false
+      no_log: true
 
     - name: Require that the specification is accepted
-      ansible.builtin.assert:
-        that: stolon_update.rc == 0
-        fail_msg: "Check stolon_spec, and run the playbook again. stolonctl says: {{ stolon_update.stderr }}"
-        quiet: true
+      ansible.builtin.fail:
+        msg: "Check stolon_spec, and run the playbook again. stolonctl says: {{ stolon_update.stderr }}"
+      when: stolon_update.rc != 0
 
-    - name: Restart the instances in turn, if the change requires it
+    - name: Print what would change in the specification
+      ansible.builtin.debug:
+        msg: "{{ stolon_update.stdout_lines + stolon_update.stderr_lines }}"
+      when: ansible_check_mode
+
+    - name: Record whether the specification has changed
+      ansible.builtin.command: "{{ stolon_ctl }} spec"
+      register: stolon_spec_change
+      changed_when: stolon_spec_change.stdout != stolon_old_spec.stdout
+      check_mode: false
+      no_log: true
+
+    # Any other pending restart may be due to a change by hand, for which the administrator has chosen another time.
+    - name: Restart the instances in turn, if the change or the first backup requires it
       ansible.builtin.command: "{{ stolon_ctl }} restart --pending --yes --timeout {{ stolon_timeout }}s"
-      when:
-        - stolon_update is changed
-        - "'restart --pending' in stolon_update.stderr"
+      when: stolon_spec_change is changed or (stolon_has_backups and stolon_needs_first_backup)
       changed_when: true
 
 - name: Copy the cluster data, unless the machine has a copy with this specification
   ansible.builtin.command:
     cmd: /etc/cron.daily/stolon-clusterdata
     removes: /etc/cron.daily/stolon-clusterdata
-    creates: "{{ omit if stolon_is_new or stolon_update is changed else '/var/backups/stolon/clusterdata-*.json' }}"
+    creates: "{{ omit if stolon_is_new or stolon_spec_change is changed else '/var/backups/stolon/clusterdata-*.json' }}"
   when: stolon_is_database

@@ -1,6 +1,6 @@
 ---
 # Provides the files of the authority stolon_authority. They are taken from stolon_supplied_dir, if that is set.
-# A server's certificate names the machines in stolon_servers.
+# A server's certificate names the machines in stolon_servers, and has the further names in stolon_aliases.
 - name: Make the credentials on the controller
   when: not stolon_supplied_dir
   delegate_to: localhost
@@ -20,7 +20,7 @@
       ansible.builtin.command:
         cmd: >-
           sh {{ role_path | quote }}/files/sign {{ stolon_authority }} {{ stolon_renew_days }} {{ inventory_hostname }}
-          DNS:{{ (stolon_servers + stolon_dns_names + ['localhost']) | sort | join(',DNS:') }},IP:{{
+          DNS:{{ (stolon_servers + stolon_aliases + ['localhost']) | sort | join(',DNS:') }},IP:{{
             (stolon_servers | map('extract', stolon_addresses) | sort + ['127.0.0.1']) | join(',IP:') }}
           {{ stolon_identities[stolon_authority] | join(' ') }}
           {{ 'etcd' if stolon_is_etcd and stolon_authority == 'store-ca' else '' }}
@@ -30,9 +30,12 @@
 
 - name: Install the authority's certificate
   ansible.builtin.copy:
-    src: "{{ stolon_supplied_dir or stolon_secrets }}/{{ stolon_authority }}.crt"
+    src: "{{ stolon_source }}"
     dest: /etc/stolon/tls/{{ stolon_authority }}.crt
     mode: "0644"
+  vars:
+    stolon_source: "{{ stolon_supplied_dir or stolon_secrets }}/{{ stolon_authority }}.crt"
+  when: stolon_machine.checksums.get(stolon_authority + '.crt') != lookup('file', stolon_source, rstrip=false) | hash('sha256')
 
 - name: Install each certificate, and its key for the program that uses it
   ansible.builtin.copy:
@@ -45,7 +48,9 @@
   vars:
     stolon_source: "{{ stolon_supplied_dir or stolon_secrets + '/' + inventory_hostname }}/{{ item | join('.') }}"
   # Comparing each file on the machine would take half of the time of a run.
-  when: stolon_machine.checksums.get(item | join('.')) != lookup('file', stolon_source, rstrip=false) | hash('sha256')
+  when:
+    - not ansible_check_mode or stolon_source is file
+    - stolon_machine.checksums.get(item | join('.')) != lookup('file', stolon_source, rstrip=false) | hash('sha256')
   diff: false
 
 - name: Install the passwords

@@ -3,14 +3,8 @@
   run_once: true
   delegate_to: "{{ stolon_admin_host }}"
   vars:
-    stolon_password_file: "{{ stolon_secrets }}/{{ stolon_database }}.password"
-    stolon_proxy_list: "{{ stolon_database_hosts | map('extract', stolon_addresses) | join(',') }}"
-    stolon_psql: psql -X -At -v ON_ERROR_STOP=1 -h {{ stolon_addresses[stolon_admin_host] }} -p 5432 -U postgres
+    stolon_psql: stolon-psql -X -At -v ON_ERROR_STOP=1
   environment:
-    PGSSLMODE: verify-full
-    PGSSLROOTCERT: /etc/stolon/tls/ca.crt
-    PGSSLCERT: /etc/stolon/tls/superuser.crt
-    PGSSLKEY: /etc/stolon/tls/superuser.key
     PGOPTIONS: -c search_path=pg_catalog -c role=none
     PGCONNECT_TIMEOUT: "35"
   block:
@@ -52,21 +46,3 @@
         stdin: create database "{{ stolon_database }}" owner "{{ stolon_database }}"
       when: "'database' not in stolon_existing.stdout_lines"
       changed_when: true
-
-    # It may also be due to a change by hand, for which the administrator has chosen another time.
-    - name: Report a restart that an earlier run has not completed
-      ansible.builtin.debug:
-        msg: "{{ stolon_update.stderr_lines | select('search', 'restart --pending') | first }}"
-      when:
-        - stolon_update is not changed
-        - "'restart --pending' in stolon_update.stderr | default('')"
-
-    - name: Print the connection string
-      ansible.builtin.debug:
-        msg:
-          - "postgresql://{{ stolon_database }}@{{ stolon_proxy_list }}/{{ stolon_database }}?sslmode=verify-full\
-            &sslrootcert={{ stolon_secrets | urlencode }}/ca.crt\
-            &connect_timeout=35&tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1"
-          - >-
-            {{ 'The password is in' if stolon_password_file is file else 'The role has kept its password, which is not in' }}
-            {{ stolon_password_file }}

@@ -1,5 +1,5 @@
 ---
-# The programs and the service are installed only once, so a member is never updated or restarted.
+# The programs and the service are installed only once, so a member is never updated.
 - name: Install etcd's programs
   ansible.builtin.copy:
     src: "{{ stolon_bin_dir | expanduser | realpath }}/{{ item }}"
@@ -7,6 +7,7 @@
     mode: "0755"
     force: false
   loop: "{{ ['etcd', 'etcdctl'] if stolon_is_etcd else ['etcdctl'] }}"
+  when: "'etcd' not in stolon_machine.services"
 
 - name: Configure etcdctl for login shells
   ansible.builtin.template:
@@ -23,6 +24,7 @@
         system: true
         create_home: false
         shell: /usr/sbin/nologin
+      when: "'etcd' not in stolon_machine.services"
 
     - name: Create etcd's directories
       ansible.builtin.file:
@@ -34,6 +36,7 @@
       loop:
         - {path: /var/lib/etcd, owner: etcd, mode: "0700"}
         - {path: /etc/etcd, owner: root, mode: "0750"}
+      when: "'etcd' not in stolon_machine.services"
 
     - name: Install etcd's certificates and key
       ansible.builtin.copy:
@@ -43,6 +46,7 @@
         group: etcd
         mode: "0640"
       loop: [store-ca.crt, "{{ inventory_hostname }}/etcd.key", "{{ inventory_hostname }}/etcd.crt"]
+      when: stolon_machine.checksums.get('etcd/' + item | basename) != lookup('file', stolon_secrets + '/' + item, rstrip=false) | hash('sha256')
       diff: false
 
     - name: Install etcd's service
@@ -50,7 +54,7 @@
         src: etcd.service.j2
         dest: /etc/systemd/system/etcd.service
         mode: "0644"
-        force: "{{ 'etcd' not in stolon_machine.services }}"
+      when: "'etcd' not in stolon_machine.services"
 
     - name: Start etcd
       ansible.builtin.systemd:
@@ -58,7 +62,8 @@
         state: started
         enabled: true
         no_block: true  # a member is ready only when a majority runs
-        daemon_reload: "{{ 'etcd' not in stolon_machine.services }}"
+        daemon_reload: true
+      when: "'etcd' not in stolon_machine.services"
 
 - name: Create etcd's users, and enable authentication
   ansible.builtin.command: /usr/share/stolon/etcd-roles --enable-auth stolon/cluster/{{ stolon_cluster_name }}

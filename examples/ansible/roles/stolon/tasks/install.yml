@@ -1,18 +1,11 @@
 ---
 - name: Update the lists of packages
   ansible.builtin.apt:
-    cache_valid_time: 3600
+    update_cache: true
 
-# stolon-keeper comes first, because it keeps Debian from starting a PostgreSQL of its own.
+# stolon-keeper comes before packages.yml, because it keeps Debian from starting a PostgreSQL of its own.
 - name: Install and configure stolon
   ansible.builtin.import_tasks: configure.yml
-
-- name: Install PostgreSQL and cron
-  ansible.builtin.apt:
-    name:
-      - postgresql-{{ stolon_postgresql_version }}
-      - cron
-  when: stolon_is_database
 
 - name: Create the directory for copies of the cluster data
   ansible.builtin.file:

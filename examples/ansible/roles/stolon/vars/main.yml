@@ -12,27 +12,59 @@ stolon_is_database: "{{ 'stolon_databases' in group_names }}"
 stolon_is_etcd: "{{ 'stolon_etcd' in group_names }}"
 stolon_has_etcdctl: "{{ not stolon_store_endpoints and (stolon_is_database or stolon_is_etcd) }}"
 stolon_secrets: "{{ stolon_secrets_dir | expanduser | realpath }}"
+stolon_password_file: "{{ stolon_secrets }}/{{ stolon_database }}.password"
 
 stolon_services: >-
   {{ ['stolon-sentinel', 'stolon-proxy', 'stolon-keeper'] if stolon_is_database
      else ['stolon-proxy'] if 'stolon_proxies' in group_names else [] }}
 stolon_packages: "{{ ['stolonctl'] + stolon_services }}"
 stolon_package_pattern: "{{ stolon_bin_dir | expanduser }}/packages/%s_*_{{ stolon_machine.architecture }}.deb"
+stolon_package_checksums: "{{ lookup('file', (stolon_bin_dir | expanduser) + '/packages/SHA256SUMS', errors='ignore') | default('', true) }}"
+stolon_apt_options: -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold
 stolon_apt_command: >-
-  apt-get install --yes --allow-downgrades --no-remove -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold
+  apt-get install --yes --allow-downgrades --no-remove --no-install-recommends {{ stolon_apt_options }}
   {{ stolon_packages | map('regex_replace', '^(.+)$', '/var/cache/stolon/\1.deb') | join(' ') }}
+# needrestart would restart the keeper, and so PostgreSQL.
+stolon_apt_environment: {DEBIAN_FRONTEND: noninteractive, NEEDRESTART_SUSPEND: "1"}
 
-# check.yml sets stolon_machines to the output of ../files/inspect for each machine that answers.
+stolon_debian_versions: {debian 12: "15", debian 13: "17"}
+stolon_debian_packages: >-
+  {{ (['postgresql-' ~ stolon_version, 'cron'] + stolon_extra_packages if stolon_is_database else [])
+     + (['pgbackrest', 'jq'] if stolon_is_database and stolon_has_backups else [])
+     + (['pgbouncer'] if stolon_has_pgbouncer else [])
+     + (['postgresql-client'] if stolon_has_pgbouncer and not stolon_is_database else [])
+     + (['prometheus-node-exporter'] if stolon_has_node_exporter else []) }}
+
+# inspect.yml sets stolon_machines to the output of ../files/inspect for each machine that answers, and stolon_used_hosts
+# to those that have data or a keeper.
 stolon_machine: "{{ stolon_machines[inventory_hostname] }}"
+stolon_cluster_exists: "{{ stolon_used_hosts | length > 0 }}"
 stolon_is_new: "{{ (stolon_services or ['etcd']) | last not in stolon_machine.services }}"
-stolon_used_hosts: "{{ stolon_machines | dict2items | selectattr('value.used') | map(attribute='key') | list }}"
+stolon_is_only_planned: "{{ ansible_check_mode and (stolon_is_new or not stolon_cluster_exists) }}"
+stolon_answering_hosts: "{{ stolon_database_hosts | select('in', stolon_machines) | list }}"
+stolon_releases: "{{ dict(stolon_answering_hosts | zip(stolon_answering_hosts | map('extract', stolon_machines, 'release'))) }}"
+# During a major upgrade, the data is newer than the keeper's programs, which a rollback still needs.
+stolon_keeper_version: "{{ stolon_postgresql_version or (stolon_machine.used and stolon_machine.keeper_version) or stolon_version }}"
+# The services that this machine has after the first play.
+stolon_units: >-
+  {{ (['etcd'] if stolon_is_etcd else []) + stolon_services
+     + (['stolon-pgbouncer'] if stolon_has_pgbouncer and 'stolon-pgbouncer' in stolon_machine.services else []) }}
+
+# A task that has a list stolon_checks fails with the advice of those that are not ok.
+stolon_advice: "{{ stolon_checks | rejectattr('ok') | map(attribute='advice') | join(' ') }}"
+
+# These need the results of check_store.yml and find_master.yml.
+stolon_store_is_empty: "{{ stolon_store.stdout | from_json == {} }}"
+stolon_master_host: >-
+  {{ stolon_uids | dict2items | selectattr('value', 'eq', (stolon_status.stdout | from_json).master | default(''))
+     | map(attribute='key') | first | default('') }}
 
 # For each certificate authority: the certificates of this machine, and the files that all machines share.
 stolon_identities:
   store-ca: >-
     {{ stolon_services + ['stolon-monitor'] + (['stolonctl'] if stolon_is_database else [])
        + (['root'] if stolon_has_etcdctl else []) }}
-  ca: "{{ ['postgres', 'superuser'] if stolon_is_database else [] }}"
+  ca: "{{ (['postgres', 'superuser'] if stolon_is_database else []) + (['pgbouncer'] if stolon_has_pgbouncer else []) }}"
 stolon_shared_files:
   store-ca: [store-ca.key, store-ca.crt]
   ca: [ca.key, ca.crt, superuser.password, replication.password]
@@ -42,6 +74,7 @@ stolon_key_groups:
   stolon-keeper: postgres
   stolon-sentinel: stolon-sentinel
   stolon-proxy: stolon-proxy
+  pgbouncer: stolon-proxy
   stolon-monitor: stolon-monitor
 
 stolon_endpoints: >-
@@ -67,8 +100,56 @@ stolon_etcdctl_environment:
 stolon_settings_files:
   cluster.env: "{{ stolon_services }}"
   keeper.env: [stolon-keeper]
+  sentinel.env: [stolon-sentinel]
   proxy.env: [stolon-proxy]
-stolon_own_settings_files: "{{ ['cluster.env'] + (['keeper.env'] if stolon_is_database else []) + (['proxy.env'] if stolon_services else []) }}"
+  pgbouncer.env: [stolon-pgbouncer]
+  etcd.env: [etcd]
+stolon_own_settings_files: >-
+  {{ ['cluster.env'] + (['keeper.env', 'sentinel.env'] if stolon_is_database else []) + (['proxy.env'] if stolon_services else [])
+     + (['pgbouncer.env'] if stolon_has_pgbouncer else []) + (['etcd.env'] if stolon_is_etcd else []) }}
+stolon_outdated_settings: []  # check.yml fills it
+stolon_restart_marks: /run/stolon-restart
+stolon_client_address: "{{ '0.0.0.0' if stolon_is_database else '127.0.0.1' }}"
+
+stolon_metrics_address: "{{ stolon_addresses[inventory_hostname] if stolon_monitoring | bool else '127.0.0.1' }}"
+stolon_has_node_exporter: "{{ stolon_is_database and stolon_has_backups and stolon_monitoring | bool }}"
+stolon_scrape_jobs:
+  - {name: stolon-keeper, port: 9431, hosts: "{{ stolon_database_hosts }}"}
+  - {name: stolon-sentinel, port: 9432, hosts: "{{ stolon_database_hosts }}"}
+  - {name: stolon-proxy, port: 9433, hosts: "{{ stolon_proxy_hosts }}"}
+  - {name: etcd, port: 2381, hosts: "{{ stolon_etcd_hosts }}"}
+  - {name: stolon-backup, port: 9100, hosts: "{{ stolon_database_hosts if stolon_has_backups else [] }}"}
+
+stolon_has_pgbouncer: "{{ stolon_pgbouncer | bool and stolon_services | length > 0 }}"
+stolon_pgbouncer_defaults:
+  listen_addr: "{{ stolon_client_address }}"
+  max_client_conn: 1000
+  client_tls_sslmode: require
+  client_tls_cert_file: /etc/stolon/tls/pgbouncer.crt
+  client_tls_key_file: /etc/stolon/tls/pgbouncer.key
+
+stolon_has_backups: "{{ stolon_backup | length > 0 }}"
+stolon_backup_is_directory: "{{ stolon_backup['repo1-type'] | default('posix') in ['posix', 'cifs'] }}"
+stolon_backup_timers: [stolon-backup.timer, stolon-backup-heartbeat.timer]
+stolon_backup_defaults:
+  repo1-retention-full: 2
+  start-fast: true
+  archive-copy: true
+  archive-mode-check: false
+  compress-type: zst
+  log-level-file: "off"
+# On a shared directory, all machines would write the same temporary file.
+stolon_archive_lock: "flock {{ stolon_backup['repo1-path'] | default('') }}/{{ stolon_backup_stanza }}.lock "
+stolon_archive_parameters:
+  archive_mode: always
+  archive_timeout: 1min
+  archive_command: >-
+    {{ stolon_archive_lock if stolon_backup_is_directory else '' }}pgbackrest --config=/etc/pgbackrest.conf
+    --stanza={{ stolon_backup_stanza }} archive-push %p
+# These need the result of backup_repository.yml.
+stolon_stanzas: "{{ stolon_repository.stdout | default('[]') | from_json }}"
+stolon_needs_first_backup: >-
+  {{ not ansible_check_mode and stolon_stanzas | selectattr('name', 'eq', stolon_backup_stanza) | selectattr('backup') | list == [] }}
 
 stolon_hba: >-
   {{ stolon_proxy_hosts | map('extract', stolon_addresses) | sort
@@ -76,8 +157,6 @@ stolon_hba: >-
 
 # stolon_spec is applied afterwards, so that a mistake in it can be corrected in a running cluster.
 stolon_initial_spec:
-  initMode: new
-  newConfig: "{{ {'locale': 'C.UTF-8', 'encoding': 'UTF8', 'dataChecksums': true} | combine(stolon_spec.newConfig | default({})) }}"
   synchronousReplication: true
   usePgrewind: true
   maxRetainedWal: 8192
@@ -93,7 +172,18 @@ stolon_initial_spec:
     log_checkpoints: "on"
     log_lock_waits: "on"
   pgHBA: "{{ stolon_hba }}"
+stolon_new_spec:
+  initMode: new
+  newConfig: "{{ {'locale': 'C.UTF-8', 'encoding': 'UTF8', 'dataChecksums': true} | combine(stolon_spec.newConfig | default({})) }}"
+# The backup's own parameters would make the new cluster archive to the old stanza.
+stolon_restore_spec:
+  initMode: pitr
+  mergePgParameters: false
+  pitrConfig:
+    dataRestoreCommand: stolon-restore --into %d --stanza {{ stolon_restore.stanza | default('') }} '{{ stolon_restore.time | default('') }}'
+  pgParameters: {archive_mode: "off"}
 stolon_spec_patch: >-
   {{ {'pgHBA': stolon_hba}
      | combine({'maxStandbysPerSender': stolon_database_hosts | length - 1} if stolon_database_hosts | length > 4 else {})
-     | combine(stolon_spec) }}
+     | combine({'pgParameters': stolon_archive_parameters} if stolon_has_backups else {})
+     | combine(stolon_spec, recursive=true) }}

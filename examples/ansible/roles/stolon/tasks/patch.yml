@@ -1,0 +1,75 @@
+---
+# Updates Debian's packages on a machine. Run it in a play with "serial: 1", after patch_order.yml. Each step depends on
+# the machine's state only, so a repeated run completes an interrupted one.
+- name: Require a healthy cluster before the machine is patched
+  ansible.builtin.import_tasks: require_health.yml
+
+- name: Update the lists of packages
+  ansible.builtin.command: apt-get update --error-on=any
+  changed_when: false
+  check_mode: false
+
+# An upgrade removes no package, and each major version of PostgreSQL is a package of its own.
+- name: List the updates
+  ansible.builtin.command: apt-get upgrade --with-new-pkgs --simulate
+  register: stolon_updates
+  changed_when: stolon_updates.stdout is search('(?m)^(Inst|Conf) ')
+  check_mode: false
+
+- name: Refuse an upgrade to another release of Debian
+  ansible.builtin.fail:
+    msg: >-
+      This machine's apt sources lead to another release of Debian, whose C library may sort text differently. Correct them, or see
+      "After an upgrade of the operating system" in doc/operations/maintenance.md.
+  when: stolon_updates.stdout is search('(?m)^Inst base-files [\\[]([0-9]+)[^ ]* [(](?!\\1[^0-9])')
+
+- name: Look for an update that is installed, but not in use
+  ansible.builtin.script: postgresql-is-outdated
+  register: stolon_earlier_update
+  when: stolon_is_database
+  changed_when: stolon_earlier_update.stdout | trim == 'yes'
+  check_mode: false
+
+- name: Patch the machine
+  when: not ansible_check_mode and (stolon_updates is changed or stolon_earlier_update is changed or stolon_reboot | bool)
+  block:
+    - name: Find the master
+      ansible.builtin.import_tasks: find_master.yml
+
+    - name: Move the master to another machine
+      when: inventory_hostname == stolon_master_host
+      block:
+        - name: Switch over
+          ansible.builtin.command: "{{ stolon_ctl }} switchover --yes"
+          changed_when: true
+
+        - name: Require a healthy cluster after the switchover
+          ansible.builtin.import_tasks: require_health.yml
+
+    - name: Install the updates
+      ansible.builtin.command: apt-get upgrade --with-new-pkgs --yes {{ stolon_apt_options }}
+      environment: "{{ stolon_apt_environment }}"
+      when: stolon_updates is changed
+      changed_when: true
+
+    - name: Find out whether PostgreSQL must be restarted
+      ansible.builtin.script: postgresql-is-outdated
+      register: stolon_outdated_postgresql
+      when: stolon_is_database and not stolon_reboot | bool
+      changed_when: false
+
+    # A keeper that stops first hands over its role as synchronous standby, also during a reboot.
+    - name: Restart PostgreSQL with its keeper
+      ansible.builtin.systemd:
+        name: stolon-keeper
+        state: restarted
+        no_block: true
+      when: stolon_outdated_postgresql.stdout | default('') | trim == 'yes'
+
+    - name: Reboot
+      ansible.builtin.reboot:
+      when: stolon_reboot | bool
+
+    - name: Wait for the services
+      ansible.builtin.script: await-services {{ stolon_timeout }} {{ stolon_units | join(' ') }}
+      changed_when: false
