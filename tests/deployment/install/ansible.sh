@@ -7,24 +7,22 @@
 manual=doc/getting-started/install.md
 readme=examples/ansible/README.md
 
-# control runs a script, from its standard input, in the controller's copy of the sources.
-control() { docker exec -i -w /home/admin/stolon -e LANG=C.UTF-8 "$net-controller" runuser -u admin -- bash -ec "$(cat)" </dev/null; }
-
 edit_inventory() { control <<<"sed -i '$(rename <<<"$1")' ~/cluster/inventory.yml"; }
-extend_inventory() { control <<<"echo '$1' >>~/cluster/inventory.yml"; }
+extend_inventory() { docker exec -i "$net-controller" tee -a /home/admin/cluster/inventory.yml <<<"$1" >/dev/null; }
+
+# add_application_machine puts its group first, so that extend_inventory still adds to the variables.
+add_application_machine() { control <<<"cd ~/cluster; { echo '$(block $readme stolon_proxies:)'; cat inventory.yml; } >new; mv new inventory.yml"; }
 
 copy_sources() {
 	control <<<'rm -rf bin examples'
-	tar -c examples/ansible examples/etcd bin/packages bin/etcd bin/etcdctl | docker exec -i "$net-controller" runuser -u admin -- tar -x -C /home/admin/stolon
+	tar -c examples/{ansible,etcd,monitoring} bin/packages bin/etcd bin/etcdctl | docker exec -i "$net-controller" runuser -u admin -- tar -x -C /home/admin/stolon
 }
 
-# create_account also marks apt's lists as current, because the hosts can't reach a mirror.
 create_account() {
 	on "$1" <<'END'
 useradd -m -s /bin/bash admin
 install -d -o admin /home/admin/.ssh /home/admin/stolon
 echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
-touch -d tomorrow /var/lib/apt/lists
 END
 }
 
@@ -39,24 +37,27 @@ boot_managed() {
 	done
 }
 
-# prepare_controller follows the manual up to the playbook.
+# prepare_controller follows the manual up to the playbook, on the release $1 of Debian.
 prepare_controller() {
+	use_debian "$1"
 	[ "$(block $manual stolon_databases:)" = "$(cat examples/ansible/inventory.yml)" ] || die "$manual shows another inventory than the example"
 	block $manual './build deb' | bash -e
 	clean
 	boot controller
 	create_account controller
 	control <<<'ssh-keygen -q -t ed25519 -N "" -f ~/.ssh/id_ed25519'
+	# Ansible's default adds compression, which only costs time between containers.
+	control <<<'printf "[ssh_connection]\nssh_args = -o ControlMaster=auto -o ControlPersist=60s\n" >~/.ansible.cfg'
 	copy_sources
-	block $manual ansible-core | quiet control
+	page getting-started/install.md "1. Build the packages"
+	page getting-started/install.md "2. Write the inventory"
 	control <<<"echo '$(rename <examples/ansible/inventory.yml)' >~/cluster/inventory.yml"
-	on controller <<<'apt-get install -y postgresql-client-15' >/dev/null
 	boot_managed db1 db2 db3
 }
 
 # try_playbook runs the manual's command with further arguments, and sets output. The controller keeps all output.
 try_playbook() {
-	output=$(control <<<"set -o pipefail; $(block $manual ansible-playbook) $(rename <<<"$*") 2>&1 | tee -a ~/output")
+	output=$(control <<<"set -o pipefail; $(block $manual site.yml | sed "s/site.yml/${PLAYBOOK:-site.yml}/") $(rename <<<"$*") 2>&1 | tee -a ~/output")
 }
 
 playbook() { try_playbook "$@" || die "the playbook has failed: $(tail -n 30 <<<"$output")"; }
@@ -78,7 +79,7 @@ processes() {
 
 # start_writer inserts rows with the connection string in output, and records those that are acknowledged.
 start_writer() {
-	psql_command="PGPASSWORD=$(control <<<'cat ~/cluster/secrets/shop.password') /usr/lib/postgresql/15/bin/psql -qAt"
+	psql_command="PGPASSWORD=$(control <<<'cat ~/cluster/secrets/shop.password') /usr/lib/postgresql/$postgres_version/bin/psql -qAt"
 	control <<<'cp ~/cluster/secrets/ca.crt ~/'
 	psql_command+=" '$(grep -o 'postgresql://shop[^"]*' <<<"$output" | tail -n 1 | sed s,cluster/secrets/,,)'"
 	control <<END
@@ -87,8 +88,11 @@ for ((n = 1; ; n++)); do
 	! $psql_command -c "insert into written values (\$n)" || echo \$n
 	sleep 0.5
 done >~/acknowledged 2>~/errors &
+echo \$! >~/writer
 END
 }
+
+stop_writer() { control <<<'kill $(cat ~/writer)'; }
 
 acknowledged() { control <<<'wc -l <~/acknowledged'; }
 acknowledged_above() { [ "$(acknowledged)" -gt "$1" ]; }
@@ -102,6 +106,10 @@ want_all_rows() {
 }
 
 check_refused_initialisations() {
+	playbook_stops "The role doesn't know stolon_databse" -e stolon_databse=shop
+	on db3 <<<'cp /usr/lib/os-release /root/; sed -i s/13/12/ /usr/lib/os-release'
+	playbook_stops "run different releases"
+	on db3 <<<'mv /root/os-release /usr/lib/'
 	playbook_stops "a cluster is created only if" --limit db1,db2
 	on db3 <<<'ip address del 10.77.0.13/24 dev eth0'
 	control <<<'rm ~/.ansible/cp/*'
@@ -110,9 +118,14 @@ check_refused_initialisations() {
 	playbook_stops "already have data" --limit db1,db2
 	on db3 <<<'rm -r /var/lib/stolon'
 	control <<<'[ ! -e ~/cluster/secrets ] && ! grep "changed=[1-9]" ~/output' || die "a refused installation has made changes"
+
+	playbook --check
+	[[ $output = *"would get"* ]] || die "--check has not reported the new machines"
+	on db1 <<<'[ ! -e /etc/stolon ]' || die "--check has installed a machine"
 }
 
 check_installation() {
+	extend_inventory '    stolon_extra_packages: [postgresql-17-cron]'
 	playbook -vvv --diff
 	start_writer
 	healthy || die "the new cluster isn't healthy"
@@ -128,12 +141,23 @@ check_runs_without_restart() {
 	playbook
 	want_no_change
 	say "seen: a second run changes nothing"
+	playbook --check -e stolon_pgbouncer=true -e stolon_monitoring=true "-e '{stolon_backup: {repo1-path: /mnt/backup}}'"
 
 	playbook -e stolon_renew_days=366
 	has_new_serial() { [ "$(certificate)" != "$serial" ]; }
 	within 30 "PostgreSQL shows the new certificate" has_new_serial
 	[ "$(processes)" = "$before" ] || die "a process was restarted"
 	control <<<'! grep . ~/errors' || die "the client was interrupted"
+}
+
+check_stopped_keeper() {
+	local standby
+	standby=$(other "$(master db1)")
+	on "$standby" <<<'systemctl stop stolon-keeper'
+	playbook_stops "stolon-keeper was stopped on this machine"
+	want_no_change
+	playbook_stops "The cluster is not healthy" --limit "'!$standby'" -e stolon_timeout=3
+	on "$standby" <<<'! systemctl -q is-active stolon-keeper && systemctl start stolon-keeper' || die "the playbook has started the keeper"
 }
 
 check_spec() {
@@ -177,7 +201,7 @@ check_losses() {
 	[[ $output = *"can't listen on"* ]] || die "the playbook accepts an address that the machine doesn't have"
 	want_no_change
 	edit_inventory 's/, stolon_address: [0-9.]*//'
-	playbook_stops "agree with that" -e stolon_postgresql_version=17
+	playbook_stops "agree with that" -e stolon_postgresql_version=15
 	playbook_stops "agree with that" -e stolon_cluster_name=other
 
 	on db1 <<<'/etc/cron.daily/stolon-clusterdata && etcdctl del --prefix stolon/' >/dev/null
@@ -192,16 +216,17 @@ check_new_machines() {
 	EDIT=s/db7/db3/ page operations/runbook.md "Remove a machine"
 	boot_managed db3 db7 app1
 	playbook_stops "changes no members"
-	page operations/runbook.md "Replace a machine"
+	CONTROLLER='' page operations/runbook.md "Replace a machine" # the next run of the playbook installs it too
 	edit_inventory '/10.77.0.13/a\    db7: {ansible_host: 10.77.0.14}'
-	playbook
+	page operations/runbook.md "Add a machine"
 	hosts="$hosts db7" within 60 "four healthy instances" healthy
 	sql db7 "select" >/dev/null
+	on db7 <<<'test -e /usr/lib/postgresql/17/lib/pg_cron.so' || die "the new machine lacks the extension"
 
-	extend_inventory "$(block $readme stolon_proxies:)"
+	add_application_machine
 	playbook --limit app1
 	on app1 <<END || die "the application can't use its own proxy"
-apt-get install -y postgresql-client-15 >/dev/null
+apt-get install -y postgresql-client >/dev/null
 ${psql_command% *} 'host=localhost user=shop sslmode=verify-full sslrootcert=/etc/stolon/tls/ca.crt' -c 'insert into written values (0)'
 END
 	[ "$(on app1 <<<'cd /etc/stolon; shopt -s nullglob; echo *.password tls/*.key')" = "tls/stolon-monitor.key tls/stolon-proxy.key" ] ||
@@ -211,7 +236,7 @@ END
 
 check_secrecy() {
 	local secrets host
-	secrets=$(control <<<'cd ~/cluster/secrets; grep -h . *.password; sed -sn 3p *.key */*.key')
+	secrets=$(control <<<'cd ~/cluster/secrets; grep -hs . *.password ../s3-key-secret || true; sed -sn 3p *.key */*.key')
 	! control <<<'cat ~/output' | grep -qF "$secrets" || die "the playbook has printed a secret"
 	control <<<'! find ~/cluster/secrets -perm /077 | grep .' || die "other users of the controller can read secrets"
 	for host in $hosts; do
@@ -222,14 +247,15 @@ check_secrecy() {
 
 part_lint() {
 	need ansible-lint
-	(cd examples/ansible && LC_ALL=C.UTF-8 quiet ansible-lint --offline --strict --profile production site.yml roles </dev/null)
+	(cd examples/ansible && LC_ALL=C.UTF-8 quiet ansible-lint --offline --strict --profile production site.yml patch.yml roles </dev/null)
 }
 
 part_ansible() {
-	prepare_controller
+	prepare_controller 13
 	check_refused_initialisations
 	check_installation
 	check_runs_without_restart
+	check_stopped_keeper
 	check_spec
 	check_update
 	check_losses
@@ -248,14 +274,13 @@ printf '%s\n' 'Package: postgresql-17' 'Version: 17' 'Architecture: all' 'Mainta
 dpkg-deb --build package
 { cat package/DEBIAN/control; stat --printf 'Filename: ./%n\nSize: %s\nSHA256: ' package.deb; sha256sum package.deb | cut -c 1-64; } >Packages
 echo 'deb [trusted=yes] file:/srv/apt ./' >/etc/apt/sources.list.d/17.list
-apt-get update --no-list-cleanup -o Dir::Etc::sourcelist=/dev/null
 END
 }
 
 # part_store uses an etcd on the controller, which has one port with TLS and one without.
 part_store() {
 	local host urls=https://10.77.0.31:2379,http://10.77.0.31:2479 etcdctl="bin/etcdctl --endpoints 10.77.0.31:2479"
-	prepare_controller
+	prepare_controller 12
 	quiet control <<END
 files=\$PWD/examples/ansible/roles/stolon/files
 mkdir ~/cluster/etcd && cd ~/cluster/etcd
@@ -294,7 +319,7 @@ END
 
 part_hosts() {
 	export KEEP=yes
-	prepare_controller
+	prepare_controller 13
 	boot_managed db7 app1
 	say "the inventory has 10.77.0.11 to .13; .14 and .21 are spare. To enter the controller:"
 	say "docker exec -it -w /home/admin/stolon -e LANG=C.UTF-8 $net-controller runuser -u admin -- bash"

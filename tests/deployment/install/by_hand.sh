@@ -3,12 +3,16 @@
 # shellcheck disable=SC2154 # ./run and hosts.sh set them
 # shellcheck disable=SC2317 # within calls the conditions
 
+by_hand=getting-started/install_by_hand.md
+
+# install_by_hand follows the manual on the release $1 of Debian.
 install_by_hand() {
+	use_debian "$1"
 	./build deb
 	clean
 	boot db1 db2 db3
 	for host in $hosts; do copy "$host"; done
-	page getting-started/install_by_hand.md ''
+	EDIT="s|^STKEEPER_PG_SSLMODE=|STKEEPER_PG_BIN_PATH=/usr/lib/postgresql/$postgres_version/bin\\n&|" page $by_hand ''
 	within 120 "three healthy instances" healthy
 	sql db1 "create table t as select 1 as n"
 	[ "$(sql db1 'show unix_socket_directories')" = /var/lib/stolon/sockets,/run/postgresql ] ||
@@ -59,6 +63,8 @@ check_scripts() {
 	on db1 <<<"echo '* * * * * root stolonctl wait >/run/from-cron.new && mv /run/from-cron.new /run/from-cron' >/etc/cron.d/test"
 
 	on db1 <<<'useradd nagios'
+	on db1 <<<'runuser -u nagios -- stolonctl status 2>&1 | grep -q sudo && runuser -u nagios -- stolon-psql 2>&1 | grep -q sudo' ||
+		die "stolonctl or stolon-psql doesn't suggest sudo to an ordinary user"
 	local commands output
 	commands=$(block doc/operations/status.md stolon-monitor.key)
 	as_nagios() { docker exec -i "$net-db1" runuser -u nagios -- sh -e 2>&1; }
@@ -74,8 +80,31 @@ check_scripts() {
 	on db1 <<<'rm /etc/cron.d/test'
 }
 
+# check_later_tasks follows the procedures that replace the runbook's runs of the playbook.
+check_later_tasks() {
+	before=$(certificate)
+	page $by_hand "Renew the certificates"
+	renewed() { [ "$(certificate)" != "$before" ]; }
+	within 30 "PostgreSQL shows the new certificate" renewed
+
+	boot db7
+	copy db7
+	NEW_HOST=db7 page $by_hand "Add a machine"
+	hosts="$hosts db7" within 180 "four healthy instances" healthy
+	within 30 "clients can use the new machine's proxy" sql db7 "select from t"
+	NEW_HOST=db7 operation "Remove a machine"
+
+	EDIT=s/db7/db3/ page operations/runbook.md "Remove a machine"
+	[ "$(status db1 pg_healthy | wc -l)" = 2 ] || die "a removed machine is still there"
+	boot db3
+	copy db3
+	CONTROLLER='' page operations/runbook.md "Replace a machine"
+	HOSTS=db3 page $by_hand ''
+	within 120 "the new machine serves" healthy
+}
+
 part_access() {
-	install_by_hand
+	install_by_hand 13
 	check_credentials
 	check_scripts
 
@@ -91,10 +120,12 @@ part_access() {
 	authenticate_by "$o" cert
 	on db1 <<<"stolonctl update --patch '{\"defaultSUReplAccessMode\": \"all\"}'"
 	within 120 "all is well with the certificate again" healthy
+
+	check_later_tasks
 }
 
 part_faults() {
-	install_by_hand
+	install_by_hand 12
 
 	# A major upgrade and its rollback.
 	for host in $hosts; do
@@ -172,8 +203,9 @@ END
 	before=$(release)
 	for host in $(for o in $hosts; do [ "$o" = "$m" ] || echo "$o"; done) $m; do
 		keeper=$(keeper "$host")
+		offer_security_updates "$host"
 		on "$host" <<'END' >/dev/null 2>&1 || die "PostgreSQL could not be upgraded on $host"
-[ ! -e /root/security.list ] || mv /root/security.list /etc/apt/sources.list.d/
+apt-get update
 apt-get install -y --only-upgrade postgresql-15 && systemctl restart stolon-keeper
 END
 		within 120 "PostgreSQL is upgraded on $host" replaced "$host" "$keeper"
@@ -195,87 +227,4 @@ END
 	within 60 "it takes writes" sql "$o" "insert into t values (2)"
 	docker start "$net-$m" >/dev/null
 	within 120 "it comes back" healthy
-}
-
-# check_import imports the dump of a server on which stolon's roles have other passwords and attributes.
-check_import() {
-	local roles="select rolpassword, rolreplication, rolsuper from pg_authid where rolname in ('postgres', 'replication') order by rolname" before
-	before=$(sql db1 "$roles")
-	on db1 <<'END' >/dev/null
-set -e
-cd /
-pg_createcluster --start --port 6000 15 old
-runuser -u postgres -- psql -p 6000 -v ON_ERROR_STOP=1 -c "alter role postgres password 'old'" -c "create role replication password 'old'" \
-	-c 'create role replication_admin' -c 'create database crm owner replication_admin' -c "create table imported as select 'ALTER ROLE postgres x' as line"
-runuser -u postgres -- pg_dumpall -p 6000 >/root/all.sql
-pg_dropcluster --stop 15 old
-END
-	operation "Import a pg_dumpall"
-	[ "$(sql db1 "$roles")" = "$before" ] || die "the import has changed stolon's roles"
-	[ "$(sql db1 "select line, datdba::regrole from imported, pg_database where datname = 'crm'")" = "ALTER ROLE postgres x|replication_admin" ] ||
-		die "the import is incomplete"
-}
-
-part_runbook() {
-	install_by_hand
-	operation "Open psql"
-	operation "Change a parameter"
-	[ "$(sql db1 'show max_connections')" = 300 ] || die "the parameter has not changed"
-	check_import
-
-	# shellcheck disable=SC2016 # a heading
-	page operations/troubleshooting.md '`No process has written to the store`'
-	within 60 "etcd is compacted, and all is well" healthy
-	operation "Work on PostgreSQL by hand"
-	before=$(certificate)
-	operation "Renew the certificates"
-	renewed() { [ "$(certificate)" != "$before" ]; }
-	within 30 "PostgreSQL shows the new certificate" renewed
-
-	page operations/runbook.md "Try a restore"
-	echo 'tar -tzf /backup/base/base.tar.gz PG_VERSION' | on db1 >/dev/null || die "there is no base backup"
-
-	boot db7
-	copy db7
-	hosts="$hosts db7" NEW_HOST=db7 operation "Add a machine"
-	within 30 "clients can use the new machine's proxy" sql db7 "select from t"
-	NEW_HOST=db7 operation "Remove a machine"
-
-	EDIT=s/db7/db3/ page operations/runbook.md "Remove a machine"
-	[ "$(status db1 pg_healthy | wc -l)" = 2 ] || die "a removed machine is still there"
-	boot db3
-	copy db3
-	page operations/runbook.md "Replace a machine"
-	HOSTS=db3 page getting-started/install_by_hand.md ''
-	within 120 "the new machine serves" healthy
-
-	echo 'systemctl stop stolon-keeper; mount -t tmpfs -o mode=700,uid=postgres,gid=postgres disk /var/lib/stolon' | on db3
-	operation "Replace a disk"
-	operation "Stop everything"
-
-	for host in $hosts; do echo /etc/cron.daily/stolon-clusterdata | on "$host"; done
-	operation "Restore the cluster data"
-
-	# Only a synchronous standby takes over, and a switchover is refused while a proxy seems silent.
-	# Proxies that were stopped while the store was down could not record their shutdown.
-	echo "stolonctl update --patch '{\"maxSynchronousStandbys\": 2}'" | on db1
-	to_db1() { [ "$(master db1)" = db1 ] || echo 'stolonctl switchover --yes --to db1' | on db1; }
-	within 120 "db1 is the master" to_db1
-	within 120 "all is well" healthy
-	rows=$(sql db2 "select count(*) from t")
-	on db1 <<'END'
-/etc/cron.daily/stolon-clusterdata
-rm -rf /var/lib/stolon/postgres.aside*
-install -d -o postgres /var/lib/stolon/postgres.aside # as if an earlier incident had left it
-stolonctl init --yes --file /root/spec.json
-END
-	emptied() { [ "$(sql db2 "select to_regclass('t') is null")" = t ] && echo 'test -e /var/lib/stolon/postgres.aside.2' | on db1 && healthy; }
-	within 180 "a cluster is emptied by mistake" emptied
-	operation "Undo an init"
-	[ "$(sql db2 "select count(*) from t")" = "$rows" ] || die "rows are lost"
-
-	o=$(other "$(master db1)")
-	echo 'apt-get purge -y stolon-keeper stolon-sentinel stolon-proxy stolonctl' | on "$o" >/dev/null 2>&1 || die "the packages could not be purged on $o"
-	echo 'test -s /var/lib/stolon/postgres/PG_VERSION && test -s /etc/stolon/tls/postgres.key && ! pgrep -u postgres' | on "$o" || die "purging touched data or left PostgreSQL running on $o"
-	say "seen: purged packages leave the data"
 }

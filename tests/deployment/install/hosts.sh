@@ -2,7 +2,6 @@
 # shellcheck shell=bash
 # shellcheck disable=SC2154 # ./run and hosts.sh set them
 
-image=stolon-test-host:2 # a change of make_image needs a new tag
 net=stolon-test-install
 hosts="db1 db2 db3"
 all_hosts="db1 db2 db3 db7 app1 controller"
@@ -35,55 +34,19 @@ within() {
 	say "seen: $what"
 }
 
-# make_image builds the hosts' image: Debian with systemd. Everything that the page installs is in
-# apt's cache, because the hosts can't reach a mirror.
-make_image() {
-	[ -z "$(docker images -q $image)" ] || return 0
-	need debootstrap
-	say "making the image $image (once, a few minutes)"
-	local dir mirror
-	dir=$(mktemp -d)
-	mirror=$(debian_mirror)
-	if ! {
-		mkdir -p .test/debs &&
-			debootstrap --variant=minbase --cache-dir="$root/.test/debs" --include=systemd,systemd-sysv,dbus,libpam-systemd,iproute2,procps,ca-certificates bookworm "$dir/root" "$mirror" &&
-			cp /etc/resolv.conf "$dir/root/etc/" &&
-			echo force-unsafe-io >"$dir/root/etc/dpkg/dpkg.cfg.d/test" &&
-			echo 'Binary::apt::APT::Keep-Downloaded-Packages "true";' >"$dir/root/etc/apt/apt.conf.d/test" &&
-			chroot "$dir/root" apt-get install -y -q --no-install-recommends openssh-server python3-apt sudo cron &&
-			chroot "$dir/root" apt-get install -y -q --download-only --no-install-recommends ansible-core &&
-			chroot "$dir/root" apt-get install -y -q --download-only postgresql-15 postgresql-common openssl jq &&
-			add_security_updates "$dir/root"
-	} >"$dir/log" 2>&1 </dev/null; then
-		tail -n 5 "$dir/log" >&2
-		die "the image could not be made; the log is $dir/log"
-	fi
-	tar -C "$dir/root" -c . | docker import - $image >/dev/null
-	rm -rf "$dir"
-}
-
-# add_security_updates downloads PostgreSQL's latest minor release into the cache of the
-# system in $1, if Debian's security updates have one. The system doesn't know of it before
-# /root/security.list is moved to apt's sources.
-add_security_updates() {
-	local mirror list=etc/apt/sources.list.d/security.list
-	mirror=$(security_mirror)
-	[ -n "$mirror" ] || return 0
-	echo "deb $mirror bookworm-security main" >"$1/$list"
-	chroot "$1" apt-get update -q &&
-		chroot "$1" apt-get install -y -q --download-only postgresql-15 &&
-		mv "$1/$list" "$1/root/"
-}
-
-# start_host starts a host. Its stop signal makes systemd shut down gracefully on docker stop.
-# systemd needs writable control groups, which Docker grants only to privileged containers; not
-# every engine may start these.
+# start_host starts a host. Its stop signal makes systemd shut down gracefully on docker stop, and its restart policy
+# and its own boot id make "reboot" work. systemd needs writable control groups, which Docker grants only to privileged
+# containers; not every engine may start these.
 start_host() {
 	# shellcheck disable=SC2016 # the container expands it
-	docker run -d --stop-signal SIGRTMIN+3 --name "$net-$1" --hostname "$(rename <<<"$1")" --network $net --ip "$(address "$1")" \
+	docker run -d --stop-signal SIGRTMIN+3 --restart unless-stopped --name "$net-$1" --hostname "$(rename <<<"$1")" --network $net --ip "$(address "$1")" \
 		--cap-add SYS_ADMIN --cap-add NET_ADMIN --cap-add SYS_NICE --cap-add SYS_PTRACE --security-opt seccomp=unconfined --security-opt apparmor=unconfined --security-opt systempaths=unconfined \
-		--cgroupns=private --tmpfs /run:exec --tmpfs /run/lock --tmpfs /tmp:exec -e container=docker $image \
-		sh -c 'for m in /sys/fs/cgroup /sys/fs/cgroup/*; do mount -o remount,rw,bind $m 2>/dev/null; done; mount --make-rshared /; exec /sbin/init' >/dev/null
+		--cgroupns=private --tmpfs /run:exec --tmpfs /run/lock --tmpfs /tmp:exec -e container=docker \
+		--add-host s3.example.com:10.77.0.41 -v /var/lib -v "$mirror:/srv/mirror:ro" -v $net-shared:/mnt/backup "$image" sh -c '
+			for m in /sys/fs/cgroup /sys/fs/cgroup/*; do mount -o remount,rw,bind $m 2>/dev/null; done
+			cat /proc/sys/kernel/random/uuid >/run/boot_id && mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
+			mount --make-rshared /
+			exec /sbin/init' >/dev/null
 }
 
 # boot replaces the named hosts by new ones.
@@ -103,6 +66,7 @@ clean() {
 	local host
 	for host in $all_hosts; do docker rm -f -v "$net-$host" >/dev/null 2>&1 || true; done
 	docker network rm $net >/dev/null 2>&1 || true
+	docker volume rm $net-shared >/dev/null 2>&1 || true
 }
 
 # finish keeps the hosts' journals if the run has failed.
@@ -144,9 +108,7 @@ another() {
 # sql runs SQL through the proxy of the host $1.
 sql() {
 	on "$1" <<END
-export PGSSLCERT=/etc/stolon/tls/superuser.crt PGSSLKEY=/etc/stolon/tls/superuser.key
-export PGSSLMODE=verify-full PGSSLROOTCERT=/etc/stolon/tls/ca.crt PGCONNECT_TIMEOUT=35
-exec psql -h $(address "$1") -U postgres -qAt -v ON_ERROR_STOP=1 -c "$2" </dev/null
+PGCONNECT_TIMEOUT=35 exec stolon-psql -qAt -v ON_ERROR_STOP=1 -c "$2" </dev/null
 END
 }
 
@@ -182,8 +144,8 @@ copy() {
 }
 
 copy_etcd() {
-	docker cp "$ETCD_BIN" "$net-$1:/usr/local/bin/etcd" >/dev/null
-	docker cp .test/bin/etcdctl "$net-$1:/usr/local/bin/etcdctl" >/dev/null
+	docker cp bin/etcd "$net-$1:/usr/local/bin/etcd" >/dev/null
+	docker cp bin/etcdctl "$net-$1:/usr/local/bin/etcdctl" >/dev/null
 }
 
 # are_reproducible succeeds if the packages of v99.0.0 are the same, byte for byte, when
@@ -199,9 +161,15 @@ are_reproducible() {
 	rm -rf "$other"
 }
 
+# control runs a script, from its standard input, in the controller's copy of the sources.
+control() { docker exec -i -w /home/admin/stolon -e LANG=C.UTF-8 "$net-controller" runuser -u admin -- bash -ec "$(cat)" </dev/null; }
+
+# as_reader runs a script as the manual's reader does: as an ordinary user on the controller, and as root elsewhere.
+as_reader() { if [ "$1" = controller ]; then control; else on "$1"; fi; }
+
 # page executes the code blocks of a page under a heading, on all $HOSTS.
-page() { tests/deployment/install/steps "$1" "$2" on; }
-export -f on rename host_of_uid
+page() { EDIT="${EDIT:-}; s/postgresql-17/postgresql-$postgres_version/" tests/deployment/install/steps "$1" "$2" as_reader; }
+export -f on control as_reader rename host_of_uid
 export net
 
 # block prints the code block of the file $1 that contains the text $2, and fails if there is none.
