@@ -8,4 +8,5 @@ stolon_etcd:
 all:
   vars:
     ansible_user: admin
+    ansible_python_interpreter: /usr/bin/python3
     stolon_database: shop

@@ -89,9 +89,9 @@ func anchors(t *testing.T, page string) map[string]bool {
 func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
 		"adopt.sh":     "getting-started/initialization.md",
-		"backup.sh":    "operations/pitr.md",
+		"backup.sh":    "operations/pitr_by_hand.md",
 		"resync.sh":    "operations/pitr.md",
-		"restore.sh":   "operations/pitr.md",
+		"restore.sh":   "operations/pitr_by_hand.md",
 		"by_hand.sh":   "getting-started/upgrade.md",
 		"next_spec.sh": "operations/major_upgrade.md",
 		"take.sh":      "operations/major_upgrade.md",
@@ -106,8 +106,8 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		"upgrade_start.sh":       "operations/major_upgrade.md",
 		"upgrade_backup.sh":      "operations/major_upgrade.md",
 
-		"backup_archive.sh":                         "operations/pitr.md",
-		"../../lib/harness/testdata/archive-wal.sh": "operations/pitr.md",
+		"backup_archive.sh":                         "operations/pitr_by_hand.md",
+		"../../lib/harness/testdata/archive-wal.sh": "operations/pitr_by_hand.md",
 	} {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {

@@ -13,7 +13,7 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// The procedure in doc/operations/pitr.md; internal/archtest compares them.
+// The procedures in doc/operations/pitr_by_hand.md and pitr.md; internal/archtest compares them.
 var (
 	//go:embed testdata/backup.sh
 	backupHostScript string
@@ -25,10 +25,12 @@ var (
 	resyncScript string
 )
 
-// backupScript has steps 2 to 4 of "Making backups", for the master's host.
-var backupScript = backupHostScript + "~/pgbackrest-on-master stanza-create\n" + backupArchiveScript
+// backupScript has steps 2 to 4 of "Making backups", for the master's host. It restarts the master in place, because
+// the keepers of a test share one configuration of pgBackRest, which names that master's data directory.
+var backupScript = backupHostScript + "~/pgbackrest-on-master stanza-create\n" +
+	strings.Replace(backupArchiveScript, "restart --pending", "restart --pending --in-place", 1)
 
-// The walk-through of doc/operations/pitr.md: a cluster archives with pgBackRest, a second cluster is restored
+// The walk-through of doc/operations/pitr_by_hand.md: a cluster archives with pgBackRest, a second one is restored
 // from it to a point in time without touching its archive, and standbys of the first are created
 // from the backup instead of the master.
 func TestPgBackRestFromBackupToRestore(t *testing.T) {
