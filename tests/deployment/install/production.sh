@@ -219,7 +219,7 @@ restore_scratch() {
 	[ "$(scratch_orders)" = "$2" ] || die "the scratch cluster of '$1' has the orders $(scratch_orders), want $2"
 	say "seen: the scratch cluster of '${1:-the latest state}' has the orders $2"
 }
-remove_scratch() { block $backups 'stolon-restore --remove' | on db3; }
+remove_scratch() { on db3 <<<'sudo stolon-restore --remove'; }
 
 timelines() { on db1 <<<"runuser -u postgres -- pgbackrest repo-ls --recurse archive" | sed -n 's|.*/\([0-9A-F]\{8\}\).*|\1|p' | sort -u; }
 
