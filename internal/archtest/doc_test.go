@@ -88,23 +88,11 @@ func anchors(t *testing.T, page string) map[string]bool {
 // The integration tests run these scripts, so the pages must show exactly the same ones.
 func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
-		"adopt.sh":     "getting-started/initialization.md",
-		"backup.sh":    "operations/pitr_by_hand.md",
-		"resync.sh":    "operations/pitr.md",
-		"restore.sh":   "operations/pitr_by_hand.md",
-		"by_hand.sh":   "getting-started/upgrade.md",
-		"next_spec.sh": "operations/major_upgrade.md",
-		"take.sh":      "operations/major_upgrade.md",
-		"replicate.sh": "operations/major_upgrade.md",
-		"sequences.sh": "operations/major_upgrade.md",
-		"settle.sh":    "operations/major_upgrade.md",
-		"return.sh":    "operations/major_upgrade.md",
-
-		"subscription_stop.sh":   "operations/major_upgrade.md",
-		"subscription_repair.sh": "operations/major_upgrade.md",
-		"upgrade_stanza.sh":      "operations/major_upgrade.md",
-		"upgrade_start.sh":       "operations/major_upgrade.md",
-		"upgrade_backup.sh":      "operations/major_upgrade.md",
+		"adopt.sh":   "getting-started/initialization.md",
+		"backup.sh":  "operations/pitr_by_hand.md",
+		"resync.sh":  "operations/pitr.md",
+		"restore.sh": "operations/pitr_by_hand.md",
+		"by_hand.sh": "getting-started/upgrade.md",
 
 		"backup_archive.sh":                         "operations/pitr_by_hand.md",
 		"../../lib/harness/testdata/archive-wal.sh": "operations/pitr_by_hand.md",

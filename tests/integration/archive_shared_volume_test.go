@@ -43,14 +43,15 @@ func TestTwoKeepersArchiveOneSegmentToASharedVolume(t *testing.T) {
 			master, standby := pair(c)
 			env := slices.Concat(master.Env, []string{
 				"HOME=" + home, "config=" + config, "stanza=main", "repo=" + repo, "keeper=" + master.DataDir,
-				"port=" + master.Port, "sockets=/tmp", "su_passwordfile=" + filepath.Join(c.Dir, "su.password"),
+				"port=" + master.Port, "sockets=/tmp", "su=" + harness.Superuser,
+				"su_passwordfile=" + filepath.Join(c.Dir, "su.password"),
 			})
 			if source == "manual" {
-				steps(t, c, master, backupScript, env...)
+				steps(t, c, backupScript, env...)
 			} else {
 				p := newPod(t, master.Port)
 				must(t, os.Remove(filepath.Join(p.dir, "pgbackrest"))) // the fake one
-				steps(t, c, master, backupHostScript, env...)
+				steps(t, c, backupHostScript, env...)
 				c.Patch(`{"automaticPgRestart": true, "pgParameters": {"archive_mode": "always",
 					"archive_command": "` + p.dir + `/scripts/pgbackrest.sh archive %p"}}`)
 			}
@@ -103,7 +104,7 @@ func TestTwoKeepersArchiveOneSegmentToASharedVolume(t *testing.T) {
 
 			signalArchiver(master, syscall.SIGCONT)
 			master.SQL().AwaitQuery(4*waitTimeout, lastArchived, segment)
-			steps(t, c, master, `pgbackrest archive-get "$segment" ~/fetched && cmp ~/fetched "$original"`,
+			steps(t, c, `pgbackrest archive-get "$segment" ~/fetched && cmp ~/fetched "$original"`,
 				append(env, "segment="+segment, "original="+filepath.Join(standby.PGDir(), "pg_wal", segment))...)
 			signalArchiver(standby, syscall.SIGCONT)
 			standby.SQL().AwaitQuery(4*waitTimeout, lastArchived, segment)

@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -14,11 +15,9 @@ import (
 func TestMain(m *testing.M) {
 	harness.SetDefaultParallelism(6)
 	for variable, file := range map[string]string{
-		alertRules:  "examples/monitoring/alerts.yaml",
-		dashboard:   "examples/monitoring/dashboard.json",
-		storePage:   "doc/operations/store.md",
-		sitesPage:   "doc/operations/sites.md",
-		installPage: "doc/getting-started/install_by_hand.md",
+		alertRules: "examples/monitoring/alerts.yaml",
+		dashboard:  "examples/monitoring/dashboard.json",
+		storePage:  "doc/operations/store.md",
 	} {
 		if text, err := os.ReadFile("../../" + file); err == nil {
 			os.Setenv(variable, string(text)) // the tests run elsewhere
@@ -30,5 +29,13 @@ func TestMain(m *testing.M) {
 			os.Setenv(chartScriptPrefix+filepath.Base(file), string(text))
 		}
 	}
-	os.Exit(harness.RunUnprivileged(m.Run))
+	removeCopy, err := copyRepository()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "copy doc/ and examples/:", err)
+		os.Exit(2)
+	}
+
+	code := harness.RunUnprivileged(m.Run)
+	removeCopy()
+	os.Exit(code)
 }

@@ -3,11 +3,10 @@
 package integration
 
 import (
-	_ "embed"
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -17,21 +16,15 @@ import (
 	"stolon/tests/lib/servers"
 )
 
-// The procedure in doc/operations/major_upgrade.md; internal/archtest compares them.
-var (
-	//go:embed testdata/next_spec.sh
-	nextSpecScript string
-	//go:embed testdata/take.sh
-	takeScript string
-	//go:embed testdata/replicate.sh
-	replicateScript string
-	//go:embed testdata/sequences.sh
-	sequencesScript string
-	//go:embed testdata/settle.sh
-	settleScript string
-	//go:embed testdata/return.sh
-	returnScript string
+// The pages whose commands these tests run.
+const (
+	logicalPage         = "doc/operations/major_upgrade/logical.md"
+	cutoverPage         = "doc/operations/major_upgrade/cutover.md"
+	logicalRollbackPage = "doc/operations/major_upgrade/logical_rollback.md"
 )
+
+// loadClusterEnv is the line with which the pages let stolonctl find the store. The tests set its variables instead.
+const loadClusterEnv = "set -a && . /etc/stolon/cluster.env && set +a\n"
 
 // newerPostgres is the directory of the programs to upgrade to.
 func newerPostgres(t *testing.T) string {
@@ -44,23 +37,34 @@ func newerPostgres(t *testing.T) string {
 	return dir
 }
 
-// trySteps runs a script of the page for the cluster c, with the uid of the keeper k.
-func trySteps(c *harness.Cluster, k *harness.Keeper, script string, more ...string) (string, error) {
-	const runuser = `runuser() { "${@:4}"; }` + "\n" // only root may run it, and the test's user owns the data
-	cmd := exec.Command("bash", "-c", runuser+script)
-	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(programs.ctl)+":"+os.Getenv("PATH"),
-		"new="+os.Getenv("NEWER_PGBIN"), "uid="+k.UID, "su="+harness.Superuser, "repl="+harness.Replication)
-	cmd.Env = append(append(cmd.Env, c.Environment()...), more...)
+// trySteps runs commands of the pages for the cluster c, with the variables in env. If the test upgrades, the new
+// version's programs come first in PATH.
+func trySteps(c *harness.Cluster, commands string, env ...string) (string, error) {
+	// Only root may run runuser, and the test's user owns the data.
+	const runuser = `runuser() { "${@:4}"; }; export -f runuser` + "\n"
+	cmd := exec.Command("bash", "-e", "-o", "pipefail", "-c", runuser+commands)
+	postgres := cmp.Or(os.Getenv("NEWER_PGBIN"), harness.PGBin())
+	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(programs.ctl)+":"+postgres+":"+os.Getenv("PATH"))
+	cmd.Env = append(append(cmd.Env, c.Environment()...), env...)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
 
-// steps is like trySteps for a script that must succeed.
-func steps(t *testing.T, c *harness.Cluster, k *harness.Keeper, script string, more ...string) {
+// steps is like trySteps for commands that must succeed.
+func steps(t *testing.T, c *harness.Cluster, commands string, env ...string) {
 	t.Helper()
-	if out, err := trySteps(c, k, script, more...); err != nil {
-		t.Fatalf("%v\n%s\n%s", err, script, out)
+	if out, err := trySteps(c, commands, env...); err != nil {
+		t.Fatalf("%v\n%s\n%s", err, commands, out)
 	}
+}
+
+// startReplication copies the roles, and subscribes to the database postgres, which both masters have already.
+func startReplication(t *testing.T, c *harness.Cluster, masters []string) {
+	t.Helper()
+	steps(t, c, documented(t, logicalPage, "copy-roles",
+		"postgres replication", harness.Superuser+" "+harness.Replication), masters...)
+	steps(t, c, documented(t, logicalPage, "/replicate ",
+		`psql "$new" -c 'create database shop owner shop'`, "", "shop", "postgres"), masters...)
 }
 
 // A cutover replaces the keepers of the cluster main with those of next. Each list begins with the master.
@@ -69,9 +73,11 @@ type cutover struct {
 	main, next              *harness.Cluster
 	publishers, subscribers []*harness.Keeper
 	subscription            string
-	// to sets the script's connection string of the subscriber, and bin has the subscriber's programs.
-	to, bin string
-	writer  *harness.Writer
+	// masters sets the connection strings "old" and "new".
+	masters []string
+	// bin has the subscriber's programs.
+	bin    string
+	writer *harness.Writer
 }
 
 func stopSentinelAndKeepers(c *harness.Cluster, keepers []*harness.Keeper) {
@@ -91,12 +97,18 @@ func startKeepersIn(c *harness.Cluster, bin string, keepers ...*harness.Keeper) 
 	}
 }
 
-// settle runs settle.sh on the machine of the keeper k.
-func (o cutover) settle(k *harness.Keeper) (string, error) {
-	return trySteps(o.main, o.subscribers[0], settleScript, o.to, "sub="+o.subscription, "data="+k.DataDir)
+// runScript runs cut-over on the machine of the keeper k.
+func (o cutover) runScript(k *harness.Keeper) (string, error) {
+	o.t.Helper()
+	uid := o.subscribers[0].UID
+	commands := documented(o.t, cutoverPage, "cut-over there", "/var/lib/stolon", k.DataDir, "db2_next", uid)
+	if o.subscription == "back" {
+		commands = documented(o.t, logicalRollbackPage, "cut-over back", "/srv/next", k.DataDir, "db1", uid)
+	}
+	return trySteps(o.main, commands, o.masters...)
 }
 
-// exchangeKeepers runs the steps that follow settle.sh.
+// exchangeKeepers runs the steps that follow cut-over.
 func (o cutover) exchangeKeepers() {
 	stopSentinelAndKeepers(o.next, o.subscribers)
 	startKeepersIn(o.main, o.bin, o.subscribers...)
@@ -107,8 +119,8 @@ func (o cutover) complete() {
 	o.t.Helper()
 	at := time.Now()
 	stopSentinelAndKeepers(o.main, o.publishers)
-	if out, err := o.settle(o.publishers[0]); err != nil {
-		o.t.Fatalf("settle.sh: %v\n%s", err, out)
+	if out, err := o.runScript(o.publishers[0]); err != nil {
+		o.t.Fatalf("cut-over: %v\n%s", err, out)
 	}
 	o.exchangeKeepers()
 	o.writer.AwaitRowsSince(o.t, 4*waitTimeout, time.Now(), 20)
@@ -118,11 +130,11 @@ func (o cutover) complete() {
 func (o cutover) wantRefusal(k *harness.Keeper, reason string) {
 	o.t.Helper()
 	before := o.main.Data().Cluster.UID
-	if out, err := o.settle(k); err == nil || !strings.Contains(out, reason) {
-		o.t.Fatalf("settle.sh has ended with %v, want a refusal with %q:\n%s", err, reason, out)
+	if out, err := o.runScript(k); err == nil || !strings.Contains(out, reason) {
+		o.t.Fatalf("cut-over has ended with %v, want a refusal with %q:\n%s", err, reason, out)
 	}
 	if o.main.Data().Cluster.UID != before {
-		o.t.Fatal("settle.sh has replaced the cluster despite its refusal")
+		o.t.Fatal("cut-over has replaced the cluster despite its refusal")
 	}
 }
 
@@ -235,8 +247,11 @@ func (o cutover) checkExchangeAfterRefusal() {
 func startNext(t *testing.T, c *harness.Cluster) (next *harness.Cluster, master, standby *harness.Keeper) {
 	t.Helper()
 	spec := filepath.Join(c.Dir, "next.json")
-	derive := regexp.MustCompile(`stolonctl spec [^>]*>`).FindString(nextSpecScript) // the rest needs an installation
-	steps(t, c, c.Keepers[0], derive+spec)
+	// The other commands of the block need an installation.
+	steps(t, c, documented(t, logicalPage, "next-spec",
+		loadClusterEnv+"/usr/share/stolon/etcd-roles stolon/cluster/next\n", "",
+		"stolonctl --cluster-name next init --yes --if-not-exists --file /root/next.json\n", "",
+		"/root/next.json", spec))
 
 	next = harness.New(t)
 	next.AddSentinel(spec).Start()
@@ -253,17 +268,16 @@ func startNext(t *testing.T, c *harness.Cluster) (next *harness.Cluster, master,
 	return next, master, standby
 }
 
-// superuserConninfo returns a function that builds the connection string of a keeper's instance for the scripts.
-func superuserConninfo(t *testing.T, c *harness.Cluster) func(*harness.Keeper) string {
+// connectionStrings returns the variables "old" and "new" of the pages, for these two masters.
+func connectionStrings(t *testing.T, c *harness.Cluster, older, newer *harness.Keeper) []string {
 	t.Helper()
 	passfile := filepath.Join(c.Dir, "upgrade.pgpass")
 	escaped := strings.NewReplacer(`\`, `\\`, ":", `\:`).Replace(harness.SuperuserPassword)
 	if err := os.WriteFile(passfile, []byte("*:*:*:*:"+escaped+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return func(k *harness.Keeper) string {
-		return "host=127.0.0.1 port=" + k.Port + " user=" + harness.Superuser + " dbname=postgres passfile=" + passfile
-	}
+	login := " host=127.0.0.1 user=" + harness.Superuser + " dbname=postgres passfile=" + passfile
+	return []string{"old=port=" + older.Port + login, "new=port=" + newer.Port + login}
 }
 
 // A keeper of next that has missed a row must not serve clients without it, whether it is promoted or is named by
@@ -276,8 +290,7 @@ func TestMajorUpgradeCutoverWithStaleKeeper(t *testing.T) {
 	older := c.Keepers[0]
 	older.SQL().Query("create table notes (at text)")
 	next, first, second := startNext(t, c)
-	conninfo := superuserConninfo(t, c)
-	steps(t, c, first, replicateScript, "from="+conninfo(older), "to="+conninfo(first))
+	startReplication(t, c, connectionStrings(t, c, older, first))
 	second.SQL().AwaitQuery(4*waitTimeout, "select srsubstate::text from pg_subscription_rel", "r")
 
 	second.Stop()
@@ -290,7 +303,7 @@ func TestMajorUpgradeCutoverWithStaleKeeper(t *testing.T) {
 	older.SQL().Query("insert into notes values ('after')")
 	second.SQL().AwaitQuery(4*waitTimeout, "select at from notes", "after")
 
-	there := cutover{t: t, main: c, next: next, subscription: "there", to: "to=" + conninfo(second)}
+	there := cutover{t: t, main: c, next: next, subscription: "there", masters: connectionStrings(t, c, older, second)}
 	stopSentinelAndKeepers(c, c.Keepers)
 	there.subscribers = []*harness.Keeper{first}
 	there.wantRefusal(older, "the subscriber's keeper is "+second.UID)
@@ -299,9 +312,67 @@ func TestMajorUpgradeCutoverWithStaleKeeper(t *testing.T) {
 
 	// This is how the page accepts a switchover.
 	second.SQL().Query("COMMENT ON SUBSCRIPTION there IS '00000002'")
-	if out, err := there.settle(older); err != nil {
-		t.Fatalf("settle.sh: %v\n%s", err, out)
+	if out, err := there.runScript(older); err != nil {
+		t.Fatalf("cut-over: %v\n%s", err, out)
 	}
+}
+
+// After the cutover, a keeper with the old uid and data directory replaces one of next, as the playbook requires.
+func TestMajorUpgradeByLogicalReplicationIsFinished(t *testing.T) {
+	t.Parallel()
+	newer := newerPostgres(t)
+	logical := harness.Parameters(map[string]string{"wal_level": "logical"})
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: defaults(harness.Spec{"pgParameters": logical})})
+	c.AddProxy().Start()
+	older := c.Keepers[0]
+	older.SQL().Query("create table notes as select 'before' as at")
+	older.SQL().Query("create sequence tickets; create sequence short maxvalue 6")
+	next, master, standby := startNext(t, c)
+	masters := connectionStrings(t, c, older, master)
+	startReplication(t, c, masters)
+	master.SQL().AwaitQuery(4*waitTimeout, "select srsubstate::text from pg_subscription_rel", "r")
+
+	advance := func(arguments string) string {
+		return documented(t, cutoverPage, "advance-sequences", "shop", arguments)
+	}
+	if out, err := trySteps(c, advance("postgres"), masters...); err == nil || !strings.Contains(out, "out of bounds") {
+		t.Fatalf("advance-sequences has ended with %v, want an error for the short sequence:\n%s", err, out)
+	}
+	steps(t, c, advance("postgres short"), masters...)
+	there := cutover{
+		t: t, main: c, next: next, subscribers: []*harness.Keeper{master, standby}, subscription: "there",
+		masters: masters, bin: newer,
+	}
+	stopSentinelAndKeepers(c, c.Keepers)
+	if out, err := there.runScript(older); err != nil {
+		t.Fatalf("cut-over: %v\n%s", err, out)
+	}
+	there.exchangeKeepers()
+	const wait = "stolonctl wait --timeout 2m" // c.AwaitHealthy doesn't know the keepers of next
+	steps(t, c, wait)
+
+	steps(t, c, documented(t, cutoverPage, "restart --pending"), "archive=true")
+	master.SQL().AwaitQuery(waitTimeout, "select current_setting('archive_mode'), count(*) from pg_replication_slots "+
+		"where slot_type = 'logical'", "always|1")
+	steps(t, c, wait)
+
+	steps(t, c, documented(t, cutoverPage, "drop publication back", "shop", "postgres"), masters...)
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_replication_slots where slot_type = 'logical'", "0")
+
+	// The test stops and starts the keepers in place of systemctl.
+	etc := t.TempDir()
+	steps(t, c, "cd "+etc+"; touch keeper-old.env proxy.env backup.env pgbackrest.conf\n"+
+		"echo STKEEPER_UID="+standby.UID+" >keeper-new.env")
+	standby.Stop()
+	steps(t, c, "systemctl() { :; }\n"+documented(t, cutoverPage, "removekeeper",
+		"/etc/stolon", etc, "/etc", etc, "/var/lib/stolon", older.DataDir, "stolonctl wait --timeout 0\n", ""))
+	if _, err := os.Stat(older.PGDir()); err == nil {
+		t.Fatal("the old data has not been deleted")
+	}
+	startKeepersIn(c, newer, older)
+	older.SQL().AwaitQuery(4*waitTimeout, "select pg_is_in_recovery(), at, last_value from notes, tickets",
+		"true|before|10001")
+	steps(t, c, wait)
 }
 
 const majorVersion = "select current_setting('server_version_num')::int / 10000"
@@ -322,6 +393,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	older := c.Keepers[0]
 	c.AwaitRoute(waitTimeout, older)
 	before := p.SQL().Query(majorVersion)
+	p.SQL().Query("create role second")
 	p.SQL().Query("create table numbered (n serial primary key, at text)")
 	p.SQL().Query("insert into numbered (at) values ('before')")
 	w := harness.StartWriter(p.SQL())
@@ -329,28 +401,26 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	w.AwaitRows(t, waitTimeout, 20)
 
 	next, newMaster, newStandby := startNext(t, c)
-	conninfo := superuserConninfo(t, c)
-	from, to := "from="+conninfo(older), "to="+conninfo(newMaster)
-	steps(t, c, newMaster, replicateScript, from, to)
+	masters := connectionStrings(t, c, older, newMaster)
+	startReplication(t, c, masters)
 	newMaster.SQL().AwaitQuery(4*waitTimeout,
 		"select count(*) > 0 and bool_and(srsubstate = 'r') from pg_subscription_rel", "true")
 
-	// A second database needs slots of its own. The roles exist by now.
+	// A second database needs slots of its own. Its owner has been copied with the roles.
 	const second = " dbname=second"
 	older.SQL().Query("create database second")
-	newMaster.SQL().Query("create database second")
 	older.SQL().With(second).Query("create table notes as select 'before' as at; create table attempts (kind text)")
-	withoutRoles := regexp.MustCompile(`.*pg_dumpall.*`).ReplaceAllString(replicateScript, "")
-	steps(t, c, newMaster, withoutRoles, from+second, to+second)
+	steps(t, c, documented(t, logicalPage, "/replicate ", "shop", "second"), masters...)
+	steps(t, c, documented(t, logicalPage, "vacuumdb", "shop", "second"), masters...)
 
 	oldKeepers, newKeepers := []*harness.Keeper{older}, []*harness.Keeper{newMaster, newStandby}
 	there := cutover{
 		t: t, main: c, next: next, writer: w,
-		publishers: oldKeepers, subscribers: newKeepers, subscription: "there", to: to, bin: newer,
+		publishers: oldKeepers, subscribers: newKeepers, subscription: "there", masters: masters, bin: newer,
 	}
 	there.checkRefusals()
 	c.Patch(`{"pgParameters": {"archive_mode": "on", "archive_command": "true"}}`)
-	steps(t, c, newMaster, sequencesScript, from, to)
+	steps(t, c, documented(t, cutoverPage, "advance-sequences", "shop", "postgres"), masters...)
 	there.complete()
 	if got := p.SQL().Query("show archive_mode"); got != "off" {
 		t.Errorf("archive_mode of the new version is %s, want off", got)
@@ -366,21 +436,22 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	newStandby.AwaitLog(4*waitTimeout, 0, "rejoined with the existing data")
 
 	// The old one follows as a cluster of its own, and takes over again.
-	steps(t, next, older, takeScript)
+	steps(t, next, documented(t, logicalRollbackPage, "existingConfig",
+		loadClusterEnv, "", "--cluster-name next ", "", "db1", older.UID))
 	startKeepersIn(next, harness.PGBin(), older)
 	next.Sentinels[0].Start()
 	awaitNormal(next, "")
-	steps(t, next, older, returnScript, from, to)
+	steps(t, next, documented(t, logicalRollbackPage, "replicate-back", "shop", "postgres"), masters...)
 	older.SQL().AwaitQuery(4*waitTimeout, "select string_agg(at, ',' order by n) from numbered", "before,after")
-	steps(t, next, older, returnScript, from+second, to+second)
+	steps(t, next, documented(t, logicalRollbackPage, "replicate-back", "shop", "second"), masters...)
 	older.SQL().With(second).AwaitQuery(4*waitTimeout, "select at from notes order by at desc", "before\nafter")
 	back := cutover{
 		t: t, main: c, next: next, writer: w,
 		publishers: newKeepers, subscribers: oldKeepers, subscription: "back",
-		to: "to=" + conninfo(older), bin: harness.PGBin(),
+		masters: masters, bin: harness.PGBin(),
 	}
 	back.checkRefusals()
-	steps(t, next, older, sequencesScript, "from="+conninfo(newMaster), back.to)
+	steps(t, next, documented(t, logicalRollbackPage, "advance-sequences", "shop", "postgres"), masters...)
 	back.complete()
 	p.SQL().With(second).AwaitQuery(waitTimeout, "select count(*) from attempts, added_there, added_back", "6")
 	p.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_replication_slots where slot_type = 'logical'", "0")

@@ -3,7 +3,6 @@
 package integration
 
 import (
-	_ "embed"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,18 +15,11 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// The procedures in doc/operations/major_upgrade.md; internal/archtest compares them.
-var (
-	//go:embed testdata/subscription_stop.sh
-	stopSubscriptionScript string
-	//go:embed testdata/subscription_repair.sh
-	repairSubscriptionScript string
-	//go:embed testdata/upgrade_stanza.sh
-	upgradeStanzaScript string
-	//go:embed testdata/upgrade_start.sh
-	upgradeStartScript string
-	//go:embed testdata/upgrade_backup.sh
-	upgradeBackupScript string
+// The pages whose commands these tests run.
+const (
+	pgUpgradePage     = "doc/operations/major_upgrade/pg_upgrade.md"
+	rollbackPage      = "doc/operations/major_upgrade/rollback.md"
+	subscriptionsPage = "doc/operations/major_upgrade/subscriptions.md"
 )
 
 // shell runs a script as an operator of the cluster would, and returns its output.
@@ -113,7 +105,7 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 
 	// The operator stops only one subscription beforehand.
 	db := "db=" + app.ConnInfo()
-	export := u.shell(stopSubscriptionScript, db, "sub=busy")
+	export := u.shell(documented(t, subscriptionsPage, "stop-subscription"), db, "sub=busy")
 	u.run(1, u.args(), append(warnings, "update_extensions.sql", "Take a new base backup", "ANALYZE has failed",
 		`database "a'=\\": vacuumdb`, "planted")...)
 	u.wantServing(u.to)
@@ -128,9 +120,10 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 	u.run(0, []string{"switchover", "--yes"})
 	u.awaitStoppedSubscriptions("busy idle")
 	publisher.Query("insert into rows values (2)")
-	u.shell(export+repairSubscriptionScript, db, "sub=busy")
+	repair := documented(t, subscriptionsPage, "repair-subscription")
+	u.shell(export+repair, db, "sub=busy")
 	u.awaitStoppedSubscriptions("idle")
-	u.shell(repairSubscriptionScript, db, "sub=idle", "slot=idle", "position=0/0")
+	u.shell(repair, db, "sub=idle", "slot=idle", "position=0/0")
 	u.awaitStoppedSubscriptions("")
 
 	// The subscriber's table has no key, so a change that was applied twice would be counted.
@@ -140,7 +133,7 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 	app.AwaitQuery(waitTimeout, allRows, "1,2")
 }
 
-// A cluster that archives as in doc/operations/pitr.md is upgraded, and goes back.
+// A cluster that archives with pgBackRest is upgraded, and goes back.
 func TestMajorUpgradeWithPgBackRest(t *testing.T) {
 	t.Parallel()
 	harness.RequireProgram(t, "pgbackrest")
@@ -151,9 +144,9 @@ func TestMajorUpgradeWithPgBackRest(t *testing.T) {
 		k.Env = append(append(k.Env, env...), "PGBACKREST_PG1_PATH="+k.PGDir())
 	})
 	master, standby := pair(u.Cluster)
-	repo := t.TempDir()
-	env = append(env, "config="+filepath.Join(u.Dir, "pgbackrest.conf"), "repo="+repo, "stanza=main", "new_stanza=next",
-		"version="+u.to, "keeper="+master.DataDir, "port="+master.Port, "sockets=/tmp", "su="+harness.Superuser,
+	repo, config := t.TempDir(), filepath.Join(u.Dir, "pgbackrest.conf")
+	env = append(env, "config="+config, "repo="+repo, "stanza=main",
+		"keeper="+master.DataDir, "port="+master.Port, "sockets=/tmp", "su="+harness.Superuser,
 		"su_passwordfile="+filepath.Join(u.Dir, "su.password"))
 	wantFiles := func(pattern string) {
 		t.Helper()
@@ -169,21 +162,37 @@ func TestMajorUpgradeWithPgBackRest(t *testing.T) {
 	u.wantServing(u.from)
 	u.AwaitSynchronous(upgradeTimeout)
 
-	u.shell(upgradeStanzaScript+upgradeStartScript+upgradeBackupScript, env...)
+	u.shell("set -e\n" + documented(t, pgUpgradePage, "archive=") +
+		documented(t, pgUpgradePage, "--dry-run", "--to 17", "--to "+u.to) +
+		documented(t, pgUpgradePage, "--yes", "--to 17", "--to "+u.to))
 	u.wantServing(u.to)
+	u.sql.AwaitQuery(waitTimeout, "show archive_command",
+		"flock "+repo+"/main17.lock pgbackrest --config="+config+" --stanza=main17 archive-push %p")
+
+	// The playbook, like the steps by hand, now configures pgBackRest for the new stanza only.
+	const firstBackup = "~/pgbackrest-on-master check\n~/pgbackrest-on-master backup --type=full\n"
+	u.shell(backupHostScript+"~/pgbackrest-on-master stanza-create\n"+firstBackup, append(env, "stanza=main17")...)
 	archiveAll(master)
-	wantFiles("archive/next/" + u.to + "-1/*/000000010*")
-	wantFiles("backup/next/*F/backup.manifest")
+	wantFiles("archive/main17/" + u.to + "-1/*/000000010*")
+	wantFiles("backup/main17/*F/backup.manifest")
 
 	// With two keepers, the former master needs a base backup. The writes don't wait for it.
 	u.writer.Stop()
-	u.run(0, []string{"upgrade", "--rollback", "--yes", "--writes=asynchronous"},
-		"whole base backup. Until then commits are asynchronous")
+	output := u.shell(documented(t, rollbackPage, "--rollback", "--writes wait", "--writes asynchronous --yes"))
+	if want := "whole base backup. Until then commits are asynchronous"; !strings.Contains(output, want) {
+		t.Errorf("the rollback prints\n%s\nwant %q", output, want)
+	}
 	u.AwaitHealthy(upgradeTimeout, 2)
 	u.AwaitSynchronous(upgradeTimeout)
-	u.shell(`PGPASSWORD=$(cat "$su_passwordfile") pgbackrest --config="$config" --stanza="$stanza" backup --type=full`,
-		append(env, "PGBACKREST_PG1_PATH="+standby.PGDir(), "PGBACKREST_PG1_PORT="+standby.Port)...)
+	u.shell(backupHostScript+firstBackup, append(env, "keeper="+standby.DataDir, "port="+standby.Port)...)
 	wantFiles("backup/main/*F/backup.manifest")
+
+	// The stanza that is no longer configured can be deleted.
+	deletion := documented(t, pgUpgradePage, "stanza-delete", "=main", "=main17", "/var/lib/stolon", master.DataDir)
+	u.shell("set -e\n"+deletion, append(env, "PGBACKREST_CONFIG="+config)...)
+	if _, err := os.Stat(filepath.Join(repo, "backup/main17")); err == nil {
+		t.Error("the repository still has the stanza main17")
+	}
 }
 
 // The standbys' streams outlast a changed password, but their base backups of the new version would fail.

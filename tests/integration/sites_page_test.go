@@ -18,30 +18,13 @@ import (
 	"stolon/tests/lib/servers"
 )
 
-// The variables with the texts of doc/operations/sites.md and doc/getting-started/install_by_hand.md.
-const (
-	sitesPage   = "STOLON_TEST_SITES_PAGE"
-	installPage = "STOLON_TEST_INSTALL_PAGE"
-)
-
 const (
 	shopPassword = "change me"
 	allOrders    = "select string_agg(item || '=' || quantity, ' ' order by item) from orders"
 )
 
-// A pageBlock is a block of commands that names its hosts, and the output that the page shows after it.
-type pageBlock struct{ hosts, commands, output string }
-
-func pageBlocks(page string) (blocks []pageBlock) {
-	const fenced = "((?:[^`]|`[^`])*)```\n"
-	block := regexp.MustCompile("```sh (\\S+)\n" + fenced + "(?:\n```text\n" + fenced + ")?")
-	for _, match := range block.FindAllStringSubmatch(page, -1) {
-		blocks = append(blocks, pageBlock{match[1], match[2], match[3]})
-	}
-	return blocks
-}
-
-// A pageSite is a cluster that stands for the machines of one site. Its directory stands for /etc/stolon and /root.
+// A pageSite is a cluster that stands for the machines of one site. Its directory stands for /etc/stolon,
+// /opt/stolon and /root.
 type pageSite struct {
 	*harness.Cluster
 	dir string
@@ -49,8 +32,8 @@ type pageSite struct {
 	exports string
 }
 
-// A sitesReader follows the page on two sites, block by block. It replaces only the names of hosts, users and paths,
-// and the values that an operator copies from an output.
+// A sitesReader follows the pages on two sites, block by block. It replaces only the names of hosts, users and paths,
+// and the values that an operator copies from an output. It does itself what Ansible and systemd would do.
 type sitesReader struct {
 	t      *testing.T
 	blocks []pageBlock // those that are left
@@ -63,52 +46,66 @@ type sitesReader struct {
 	oldData string
 }
 
-// The test runs every block of "Two sites" in doc/operations/sites.md, in the page's order. With -v it prints the
-// outputs, from which those on the page are taken.
+// The test runs every block of the procedures in doc/operations/sites. With -v it prints the outputs, from which
+// those on the pages are taken.
 func TestTwoSitesAsDocumented(t *testing.T) {
 	t.Parallel()
 	harness.RequireProgram(t, "jq")
 	harness.RequireProgram(t, "openssl")
 	r := &sitesReader{
-		t: t, blocks: pageBlocks(os.Getenv(sitesPage)), home: t.TempDir(),
+		t: t, home: t.TempDir(),
 		closedPort: strconv.Itoa(servers.Port(t)), rescuePort: strconv.Itoa(servers.Port(t)),
 	}
 
+	r.open("doc/operations/sites/setup.md")
 	r.install()
 	r.setUp()
 	r.loseSiteA()
+	r.open("doc/operations/sites/failover.md")
 	r.failOver()
+	r.open("doc/operations/sites/rescue.md")
 	comparison := r.rescue()
+	withOldData := r.blocks // these need the data that the next page sets aside
+	r.blocks = nil
+	r.open("doc/operations/sites/rebuild.md")
 	r.bringBack()
+	r.open("doc/operations/sites/swap.md")
 	r.swap()
+	r.wantNoBlocksLeft()
+	r.blocks = withOldData
 	r.rescueFromOldData(comparison)
+	r.wantNoBlocksLeft()
+}
+
+// open continues with another page.
+func (r *sitesReader) open(page string) {
+	r.t.Helper()
+	r.wantNoBlocksLeft()
+	r.blocks = pageBlocks(r.t, page)
+}
+
+func (r *sitesReader) wantNoBlocksLeft() {
+	r.t.Helper()
 	if len(r.blocks) > 0 {
-		t.Errorf("the test has not run this block:\n%s", r.blocks[0].commands)
+		r.t.Fatalf("the test has not run this block:\n%s", r.blocks[0].commands)
 	}
 }
 
-// install makes the certificates as install_by_hand.md does, and starts site A and the store of site B.
+// install starts site A with some orders, and site B as an empty cluster.
 func (r *sitesReader) install() {
-	for _, block := range pageBlocks(os.Getenv(installPage)) {
-		if strings.Contains(block.commands, "cat >sign") {
-			r.shell(strings.ReplaceAll(block.commands, "superuser/postgres", "superuser/"+harness.Superuser), nil)
-		}
-	}
-	r.shell(r.next("~/setup-b").commands, nil)
-	r.shell("openssl verify -CAfile ~/setup/ca.crt -verify_hostname db6 ~/setup-b/db4/postgres.crt", nil)
+	r.shell("mkdir ~/cluster && cp "+repositoryPath("examples/ansible/inventory.yml")+" ~/cluster/", nil)
+	r.a = r.runPlaybook("cluster", "db1")
+	r.shell(r.next("~/cluster-b/secrets").commands, nil)
+	r.next("ansible-playbook -i ~/cluster-b/inventory.yml")
+	r.b = r.runPlaybook("cluster-b", "db4")
+	r.shell("cmp ~/cluster{,-b}/secrets/replication.password", nil)
 
-	r.a, r.b = r.newSite("setup/db1"), r.newSite("setup-b/db4")
-	tls := filepath.Join(r.a.dir, "tls")
-	r.a.Ctl("init", "--yes", "--file", r.a.WriteSpec(harness.Spec{
-		"initMode": "new", "synchronousReplication": true, "usePgrewind": true,
-		"pgHBA": []string{"hostssl all all 127.0.0.0/24 scram-sha-256"},
-		"pgParameters": harness.Parameters(map[string]string{
-			"ssl": "on", "ssl_cert_file": tls + "/postgres.crt", "ssl_key_file": tls + "/postgres.key",
-			"ssl_ca_file": tls + "/ca.crt", "password_encryption": "scram-sha-256",
-		}),
-	}))
-	r.a.start()
-	r.a.AwaitHealthy(4*waitTimeout, 2)
+	r.next("src=examples/sites dest=/opt/stolon/")
+	for _, s := range []*pageSite{r.a, r.b} {
+		s.AwaitHealthy(4*waitTimeout, 2)
+		r.installScripts(s)
+	}
+
 	r.a.Proxies[0].SQL().Query("create role shop login password '" + shopPassword + "'")
 	r.a.Proxies[0].SQL().Query("create database shop owner shop")
 	asShop(r.a.Proxies[0].SQL()).Query(`
@@ -116,7 +113,51 @@ func (r *sitesReader) install() {
 		insert into orders (item, quantity) values ('apples', 1), ('bread', 1), ('cheese', 1), ('dates', 1)`)
 }
 
-// newSite returns a site whose processes are configured as in install_by_hand.md, but not started.
+// runPlaybook starts a new cluster as the playbook does for the inventory in that directory. The role's own scripts
+// create the secrets that are missing, and sign the certificates of the machine.
+func (r *sitesReader) runPlaybook(directory, machine string) *pageSite {
+	r.shell(`
+		mkdir -p ~/$directory/secrets && cd ~/$directory/secrets
+		for secret in ca.key ca.crt superuser.password replication.password; do
+			[ -e $secret ] || sh "$files/create-secret" $secret
+		done
+		sed "s/subject=postgres/subject=$superuser/" "$files/sign" >~/sign
+		sh ~/sign ca 60 $machine DNS:localhost,IP:127.0.0.1 postgres superuser
+		cp ca.crt $machine`,
+		[]string{
+			"directory=" + directory, "machine=" + machine, "superuser=" + harness.Superuser,
+			"files=" + repositoryPath("examples/ansible/roles/stolon/files"),
+		})
+
+	s := r.newSite(filepath.Join(directory, "secrets", machine))
+	tls := filepath.Join(s.dir, "tls")
+	s.Ctl("init", "--yes", "--file", s.WriteSpec(harness.Spec{
+		"initMode": "new", "synchronousReplication": true, "usePgrewind": true,
+		"pgHBA": []string{"hostssl all all 127.0.0.0/24 scram-sha-256"},
+		"pgParameters": harness.Parameters(map[string]string{
+			"ssl": "on", "ssl_cert_file": tls + "/postgres.crt", "ssl_key_file": tls + "/postgres.key",
+			"ssl_ca_file": tls + "/ca.crt", "password_encryption": "scram-sha-256",
+		}),
+	}))
+	s.start()
+	return s
+}
+
+// installScripts copies examples/sites to the site. It also installs the packages' superuser.env and stolon-psql, with
+// the site's paths, port and superuser.
+func (r *sitesReader) installScripts(s *pageSite) {
+	r.shell(`
+		cp -r "$examples/sites" "$site"
+		sed "s|/etc/stolon|$site|g; s|PGPORT=5432|PGPORT=$port|; s|PGUSER=postgres|PGUSER=$superuser PGDATABASE=postgres|" \
+			"$examples/packaging/superuser.env" >"$site/superuser.env"
+		sed "s|/usr/share/stolon|$site|" "$examples/packaging/stolon-psql" >"$site/stolon-psql"`,
+		[]string{
+			"examples=" + repositoryPath("examples"), "site=" + s.dir, "port=" + s.Proxies[0].Port,
+			"superuser=" + harness.Superuser,
+		})
+}
+
+// newSite returns a site whose processes are configured as by the playbook, but not started.
 func (r *sitesReader) newSite(certificates string) *pageSite {
 	s := &pageSite{Cluster: harness.New(r.t), dir: r.t.TempDir()}
 	tls := filepath.Join(s.dir, "tls")
@@ -168,15 +209,23 @@ func (s *pageSite) awaitSlot(active string) {
 func (r *sitesReader) setUp() {
 	r.run("host=db4,db5,db6")
 	r.run("host=db1,db2,db3")
-	r.run("standby.jq")
-	r.run("stolonctl spec >/root/site-a.json")
-	r.shell(fmt.Sprintf("sed 's|%s|%s|g' %[1]s/site-a.json >%[2]s/site-a.json", r.a.dir, r.b.dir), nil)
-	r.run("stolonctl init", "created cluster")
-	r.systemctl("site-b", "enable --now stolon-sentinel stolon-proxy stolon-keeper")
-	r.b.start()
+	r.run(`["other_site"]`)
+	r.run("standby-spec", "created cluster")
 	r.run("stolonctl wait", ": healthy.", "; streaming")
 	r.run("pg_replication_slots", "stolon_other_site | t")
+	r.deleteEmptyCluster()
 	r.b.awaitOrders("apples=1 bread=1 cheese=1 dates=1")
+}
+
+// deleteEmptyCluster runs the next block for each keeper of site B, which must then have no data set aside.
+func (r *sitesReader) deleteEmptyCluster() {
+	block := r.next("postgres.aside")
+	for _, k := range r.b.Keepers {
+		r.shell(strings.ReplaceAll(block.commands, "/var/lib/stolon", k.DataDir), nil)
+		if left, _ := filepath.Glob(filepath.Join(k.DataDir, "postgres.aside*")); len(left) > 0 { // a valid pattern
+			r.t.Errorf("site B still has %v", left)
+		}
+	}
 }
 
 // loseSiteA disconnects the sites, commits at site A, and kills its keepers and instances.
@@ -240,7 +289,7 @@ func (r *sitesReader) rescue() pageBlock {
 	r.a.Proxies[0].Stop()
 	r.run("export snapshot=")
 	comparison := r.blocks[0]
-	if got := r.run("comm -23"); got != comparison.output {
+	if got := r.run("find-lost-rows"); got != comparison.output {
 		r.t.Fatalf("the comparison prints\n%s\nand the page shows\n%s", got, comparison.output)
 	}
 	r.run("create temporary table written", "DELETE 1\nUPDATE 1\nINSERT 0 2", "3 | cheese |        5\n(1 row)")
@@ -291,6 +340,13 @@ func (r *sitesReader) rescueFromOldData(comparison pageBlock) {
 	if got := r.runAt(r.a, comparison.commands); got != want {
 		r.t.Errorf("the comparison with the old data prints\n%s\nwant\n%s", got, want)
 	}
+
+	// Without a snapshot, site B's own rows appear too.
+	const ownRow = "\thoney\t1\n"
+	all := r.runAt(r.a, strings.ReplaceAll(comparison.commands, `"$snapshot"`, "none"))
+	if _, removed, _ := strings.Cut(all, "==> removed <=="); !strings.Contains(removed, ownRow) {
+		r.t.Errorf("the comparison without a snapshot prints\n%s\nwant %q in removed", all, ownRow)
+	}
 	r.run("pg_ctl stop")
 }
 
@@ -319,7 +375,7 @@ func (r *sitesReader) run(text string, outputs ...string) (output string) {
 	r.t.Helper()
 	block := r.next(text)
 	sites := map[string][]*pageSite{
-		"db1": {r.a}, "site-a": {r.a}, "db4": {r.b}, "site-b": {r.b}, "each": {r.a, r.b},
+		"db1": {r.a}, "site-a": {r.a}, "db4": {r.b}, "site-b": {r.b},
 	}[block.hosts]
 	if len(sites) == 0 {
 		r.t.Fatalf("the page names the unknown host %s", block.hosts)
@@ -347,19 +403,17 @@ func (r *sitesReader) runAt(s *pageSite, commands string) string {
 		"host=db1,db2,db3 port=5432", proxies(r.a),
 		"host=db4,db5,db6 port=5432", proxies(r.b),
 		"host=db1,db2,db3 port=5433", "host=localhost,localhost port="+r.a.Keepers[0].Port+","+r.a.Keepers[1].Port,
-		"-h db1", "-h localhost -p "+r.a.Proxies[0].Port,
-		"-h db4", "-h localhost -p "+r.b.Proxies[0].Port,
+		"stolon-psql", "sh "+s.dir+"/stolon-psql",
+		"/usr/share/stolon", s.dir,
 		"host=db1 ", "host=localhost ",
 		"port=5440", "port="+r.rescuePort,
-		"10.77.", "127.0.",
 		"user=replication", "user="+harness.Replication,
-		"PGUSER=postgres", "PGUSER="+harness.Superuser,
 		"/var/lib/stolon/replication.pgpass", s.Keepers[0].DataDir+"/replication.pgpass",
 		"/var/lib/stolon", r.oldData,
 		"/etc/stolon", s.dir,
+		"/opt/stolon", s.dir,
 		"/root", s.dir,
 		"runuser -u postgres -- /usr/lib/postgresql/15/bin", harness.PGBin(),
-		"apt-get install -y jq\n", "",
 		"--timeout 0", "--timeout 3m",
 	).Replace(commands)
 	commands = regexp.MustCompile(`snapshot=\S+`).ReplaceAllLiteralString(commands, "snapshot="+r.snapshot)
