@@ -404,7 +404,8 @@ type ProxyInfo struct {
 	// Served is how long before this heartbeat a client last sent a request that the master has answered; 0 if none has
 	// on this route (protocol.md S22).
 	Served time.Duration `json:"served,omitempty"` // nanoseconds in JSON
-	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets.
+	// Unanswered is the routed DB if it accepts connections but doesn't answer startup packets. It stays set until
+	// the DB answers or refuses a connection, even if later attempts to connect time out; MasterSeen shows that.
 	Unanswered string `json:"unanswered,omitempty"`
 	// Probe is zero before the proxy's first probe of a master, and while it is not asked to probe.
 	Probe Probe `json:"probe,omitzero"`

@@ -35,7 +35,7 @@ const (
 	stopPollInterval = 10 * time.Millisecond
 )
 
-// Sentinel is a sentinel process. Only the goroutine of Run uses its fields, except for renewals and switchingOver.
+// Sentinel is a sentinel process. Only the goroutine of Run changes its fields, except for renewals and switchingOver.
 type Sentinel struct {
 	opts     Options
 	log      *zap.Logger

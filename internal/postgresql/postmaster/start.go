@@ -52,8 +52,8 @@ func (p *Postmaster) Start(ctx context.Context, c conf.Config, firstStart bool) 
 	p.SelectVersion(major) // the caller may have replaced the data since it last selected a version
 	p.sockets.RemoveStaleLockFiles()
 
-	// The caller has recorded the role that c gives the data. So a canceled start still writes c, with standby.signal, or
-	// the data would look as if an operator had promoted it.
+	// The caller has recorded the role that c gives the data. Without standby.signal, a standby's data would then look as
+	// if an operator had promoted it. So a cancellation must not end the start here, before launch has written c.
 	hints, err := p.dir.PrepareHints(context.WithoutCancel(ctx), c)
 	if err != nil {
 		return err

@@ -28,7 +28,9 @@ type Standby struct {
 
 // Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. A standby of
 // the previous result stays until a later report shows that it has been unusable for failInterval, or the sentinel says
-// that it has failed. cd may be nil. keepers are the keepers' infos by UID.
+// that it has failed. Lag doesn't make such a standby unusable while it works on its backlog (worksOnBacklog).
+//
+// cd may be nil. keepers are the keepers' infos by UID.
 func Standbys(
 	cd *cluster.ClusterData, keepers map[string]cluster.KeeperInfo, maxLag uint64, previous []Standby, now mono.Time,
 ) []Standby {
@@ -89,7 +91,7 @@ func Standbys(
 }
 
 // worksOnBacklog reports whether a lagging standby replays as fast as it can, as during a bulk load. Its replay may also
-// wait for the disk, or for a query, which PostgreSQL cancels after max_standby_streaming_delay.
+// wait for the disk, or for a query, which PostgreSQL cancels after max_standby_streaming_delay unless that is -1.
 func worksOnBacklog(state cluster.PostgresState, hasAdvanced bool) bool {
 	cause := state.Stages.Get(cluster.StageReplay).Cause
 	return hasAdvanced || cause == cluster.WaitsForDisk || cause == cluster.ReplayConflict
