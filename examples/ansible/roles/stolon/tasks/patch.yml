@@ -4,13 +4,14 @@
 - name: Require a healthy cluster before the machine is patched
   ansible.builtin.import_tasks: require_health.yml
 
-- name: Update the lists of packages
+# The apt module accepts a source that is unreachable, whose updates would then be missing.
+- name: Update the lists of packages  # noqa: command-instead-of-module
   ansible.builtin.command: apt-get update --error-on=any
   changed_when: false
   check_mode: false
 
 # An upgrade removes no package, and each major version of PostgreSQL is a package of its own.
-- name: List the updates
+- name: List the updates  # noqa: command-instead-of-module
   ansible.builtin.command: apt-get upgrade --with-new-pkgs --simulate
   register: stolon_updates
   changed_when: stolon_updates.stdout is search('(?m)^(Inst|Conf) ')
@@ -21,7 +22,7 @@
     msg: >-
       This machine's apt sources lead to another release of Debian, whose C library may sort text differently. Correct them, or see
       "After an upgrade of the operating system" in doc/operations/maintenance.md.
-  when: stolon_updates.stdout is search('(?m)^Inst base-files [\\[]([0-9]+)[^ ]* [(](?!\\1[^0-9])')
+  when: stolon_updates.stdout is search('(?m)^Inst base-files [\\[]([0-9]+)[^0-9][^ ]* [(](?!\\1[^0-9])')
 
 - name: Look for an update that is installed, but not in use
   ansible.builtin.script: postgresql-is-outdated
@@ -46,7 +47,7 @@
         - name: Require a healthy cluster after the switchover
           ansible.builtin.import_tasks: require_health.yml
 
-    - name: Install the updates
+    - name: Install the updates  # noqa: command-instead-of-module no-handler
       ansible.builtin.command: apt-get upgrade --with-new-pkgs --yes {{ stolon_apt_options }}
       environment: "{{ stolon_apt_environment }}"
       when: stolon_updates is changed
