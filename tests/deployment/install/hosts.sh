@@ -45,6 +45,7 @@ start_host() {
 		--add-host s3.example.com:10.77.0.41 -v /var/lib -v "$mirror:/srv/mirror:ro" -v $net-shared:/mnt/backup "$image" sh -c '
 			for m in /sys/fs/cgroup /sys/fs/cgroup/*; do mount -o remount,rw,bind $m 2>/dev/null; done
 			cat /proc/sys/kernel/random/uuid >/run/boot_id && mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
+			[ -s /etc/machine-id ] || tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id # or systemd takes that of the image from D-Bus
 			mount --make-rshared /
 			exec /sbin/init' >/dev/null
 }
