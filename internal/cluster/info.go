@@ -101,7 +101,9 @@ type KeeperInfo struct {
 	Archive ArchiveStatus `json:"archive,omitzero"`
 	// Foreign describes the keeper's data if it belongs to another cluster.
 	Foreign *ForeignData `json:"foreign,omitempty"`
-	// LostDB is the UID of the keeper's DB if the DB's volume is mounted, but empty.
+	// LostDB is the UID of the keeper's DB if the DB's volume is mounted, but empty. Only a keeper on Kubernetes sets
+	// it, because no container starts there before its volumes are mounted. Elsewhere, an empty directory may be the
+	// mount point of a disk that still has the data.
 	LostDB string `json:"lostDB,omitempty"`
 	// SwitchoverProgress is the keeper's progress in the current or the last switchover.
 	SwitchoverProgress *SwitchoverProgress `json:"switchoverProgress,omitempty"`

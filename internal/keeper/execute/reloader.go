@@ -198,7 +198,8 @@ func (r *reloader) rejectsParameters(ctx context.Context, in reconcile.Input, st
 	return len(rejected) > 0
 }
 
-// checkReloadedHBA asks the instance whether it accepts the user's pgHBA after a reload.
+// checkReloadedHBA asks the instance whether it accepts the user's pgHBA after a reload. It returns false
+// only if the instance rejects the file. If the query fails, it returns true, and the lines remain unvalidated.
 func (r *reloader) checkReloadedHBA(ctx context.Context, run reconcile.Run) (accepted bool) {
 	if !reconcile.HasUnvalidatedHBA(r.memory.get(), run) {
 		return true

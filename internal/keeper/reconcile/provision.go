@@ -5,7 +5,9 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// provision returns the next step toward giving db its data.
+// provision returns the next step toward giving db its data. It is called whenever the keeper has no record of db's
+// complete data, so also after the loss of the whole disk. The sentinel sets InitNone once a DB has its data, so the
+// keeper then refuses to run that DB instead of creating it again.
 func provision(in Input, db *cluster.DB) Step {
 	if why, protected := checkForeignData(in, db); protected {
 		return stopFirst(in, Because("its data belongs to another cluster"), Refuse{Reason: why})

@@ -222,6 +222,6 @@ func (r Renderer) userHBA() []string {
 	case r.Instance.Running || r.LastGood.IsHBA(desired):
 		return desired
 	default:
-		return []string{}
+		return []string{} // unlike nil, this admits no user until a reload has applied the untried lines
 	}
 }

@@ -17,8 +17,9 @@ type Standby struct {
 	Zone     string
 	Lag      uint64 // bytes of the master's WAL that it has not replayed
 	Replayed wal.LSN
-	// Streaming means that the standby may get new clients. A standby that isn't streaming keeps its sessions, so that
-	// the sessions outlast a change of master or a bulk load.
+	// Streaming means that the standby may get new clients: it streams from the master, is healthy, and lags by no more
+	// than the limit. So it is also false for a standby that streams but lags. Such a standby keeps its sessions, as
+	// does one that doesn't stream, so that the sessions outlast a bulk load or a change of master.
 	Streaming bool
 	// UnusableSince is the time since which the standby has not been reported as healthy, or has lagged too much without
 	// working on its backlog. FirstReport is the InfoUID of its keeper at that time. Both are zero otherwise.

@@ -96,6 +96,10 @@ func applyClusterRole(d *draft, c *election.Cluster) (promoted bool) {
 
 // removeDeadKeepers removes keepers that have no DB and have been unhealthy for long. It uses the wall
 // clock, because the interval must outlive sentinels.
+//
+// A standby doesn't lose its DB merely because its keeper is dead: removeSurplusStandbys removes that DB only when
+// maxStandbysPerSender other standbys are ready. A smaller cluster therefore keeps such a keeper until an operator
+// removes it.
 func removeDeadKeepers(d *draft) {
 	for _, k := range unassignedKeepers(d.data) {
 		lastHealthy := k.Status.LastHealthyTime
@@ -178,6 +182,7 @@ func removeInvalidStandbys(d *draft, c *election.Cluster) {
 }
 
 // removeLostStandbys removes standbys whose volume was replaced by an empty one, so that their keepers get new ones.
+// Only a keeper on Kubernetes reports that (cluster.KeeperInfo.LostDB).
 func removeLostStandbys(d *draft) {
 	for _, info := range liveKeepers(d) {
 		if db := d.data.DBOf(info.UID); db != nil && db.UID == info.LostDB && !election.HasMasterRole(db) {
@@ -197,6 +202,7 @@ func removeStuckStandbys(d *draft) {
 	for _, uid := range cluster.SortedKeys(d.data.DBs) {
 		db := d.data.DBs[uid]
 		hasPosition := d.detector.State.DBs[uid].Position.Value != 0
+		// A new standby has generation 1 until its spec first changes, which completeProvisioning does at the latest.
 		isRunningStandby := !election.HasMasterRole(db) && db.Generation != 1 && db.Status.Healthy && hasPosition
 		needsRemovedWAL := db.Status.XLogPos < oldest && db.Status.XLogPos != master.Status.XLogPos
 		needsLostWAL := needsRemovedWAL || needsPartialSegment(d, db)
@@ -299,7 +305,8 @@ func completeProvisioning(c *election.Cluster) {
 	}
 }
 
-// adjustStandbyCount adds and removes standbys until maxStandbysPerSender of them are ready.
+// adjustStandbyCount adds and removes standbys until maxStandbysPerSender of them are ready. The setting
+// maxStandbys doesn't limit their number here; it determines max_replication_slots and max_wal_senders.
 func adjustStandbyCount(d *draft, c *election.Cluster) {
 	missing := int(d.settings.MaxStandbysPerSender) - len(c.Standbys(election.Ready))
 	if missing <= 0 {
