@@ -5,6 +5,7 @@ package workloads
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 // The control of the observer: the test itself does to a cluster what stolon must not do.
 func TestObserverFindsEachIntervention(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, conditions{postgres15, asynchronous, fastDisks, idleProcessors, othersWrite})
+	s := newSite(t, conditions{postgres15, asynchronous, fastDisks, idleProcessors, othersWrite}, new(sync.Mutex))
 	s.acquire(t)
 	r := newRun(t, s)
 	s.settle()

@@ -71,9 +71,10 @@ func runOnSites(t *testing.T, c conditions, works []work) {
 	close(queue)
 
 	var sites sync.WaitGroup
+	var starting sync.Mutex
 	for range c.concurrentSites() {
 		sites.Go(func() {
-			s := newSite(t, c)
+			s := newSite(t, c, &starting)
 			for w := range queue {
 				t.Run(w.name, func(t *testing.T) {
 					s.acquire(t)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"stolon/tests/lib/harness"
@@ -30,9 +31,12 @@ type site struct {
 	conditions conditions
 	readPort   string
 
-	owner   *siteOwner
-	host    *powercut.Host // nil with fast disks
-	volumes []string
+	owner *siteOwner
+	// starting is shared by the sites. A start needs much more processor time than a run, and would time out if all sites
+	// started at once on a small machine.
+	starting *sync.Mutex
+	host     *powercut.Host // nil with fast disks
+	volumes  []string
 }
 
 // A siteOwner is the test that a site belongs to. The site outlives its runs, but a failure must end the current run,
@@ -47,8 +51,8 @@ func (o *siteOwner) Fatalf(format string, args ...any) { o.current.Fatalf(format
 func (o *siteOwner) Skip(args ...any)                  { o.current.Skip(args...) }
 
 // newSite returns a site that its first run will start.
-func newSite(t *testing.T, c conditions) *site {
-	return &site{conditions: c, owner: &siteOwner{TB: t}}
+func newSite(t *testing.T, c conditions, starting *sync.Mutex) *site {
+	return &site{conditions: c, owner: &siteOwner{TB: t}, starting: starting}
 }
 
 // acquire makes the site belong to the run until that ends. The next run doesn't get the cluster of a failed one.
@@ -71,6 +75,9 @@ func (s *site) start() {
 		s.owner.Fatalf("PGBIN_%s is not set; run ./test workloads", s.conditions.version)
 	}
 	network.Require(s.owner)
+	s.starting.Lock()
+	defer s.starting.Unlock()
+
 	if s.conditions.disks == slowDisks {
 		s.host = powercut.NewHost(s.owner, network.New(s.owner).Host("disks"))
 	}
