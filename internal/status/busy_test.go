@@ -51,6 +51,12 @@ func TestBusyInstanceIsNotAdvisedToBeReplaced(t *testing.T) {
 			loginsQueue(cluster.Probe{DB: "db0", Result: cluster.ProbeAdmitted, Age: time.Minute}),
 			[]event.Code{event.MasterUnreachable}, false,
 		},
+		"the master was cut off during a login": {func(s *fixture) {
+			for uid, p := range s.Proxies {
+				p.Unanswered, p.MasterSeen = "db0", time.Minute
+				s.Proxies[uid] = p
+			}
+		}, []event.Code{event.MasterUnreachable}, true},
 		"the proxies can't connect": {func(s *fixture) {
 			for uid, p := range s.Proxies {
 				p.Unreachable = "db0"
