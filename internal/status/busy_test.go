@@ -34,6 +34,9 @@ func TestBusyInstanceIsNotAdvisedToBeReplaced(t *testing.T) {
 	}{
 		"the master's samples time out": {samplesTimeOut("keeper0"), []event.Code{event.PostgresDown}, false},
 		"a standby's samples time out":  {samplesTimeOut("keeper2"), []event.Code{event.PostgresDown}, false},
+		"a standby is not ready, and its keeper sees no cause": {func(s *fixture) {
+			s.postgres("keeper2").Healthy = false
+		}, []event.Code{event.PostgresDown}, false},
 		"a switchover is rolled back": {func(s *fixture) {
 			s.Switchover = &cluster.Switchover{Master: "db0", Target: "db1", Phase: cluster.RollingBack}
 			s.postgres("keeper0").Healthy = false
