@@ -76,7 +76,7 @@ func (o *doctorOptions) run(e *env, _ []string) error {
 		e.printf("%s", status.RenderFindings(e.flags.ClusterName, findings, e.style()))
 	}
 
-	if code := status.ExitCode(findings); code != 0 {
+	if code := status.DoctorExitCode(findings); code != 0 {
 		return &exitError{code: code}
 	}
 	return nil

@@ -68,7 +68,7 @@ func (r *router) describe(info *cluster.ProxyInfo) {
 	info.PortClosed = !r.ports.master.isOpen()
 	info.Events = r.events
 	if r.ports.readOnly != nil {
-		info.Replicas = &cluster.ReplicaPort{Keepers: r.standbys.streaming(), Clients: stats.Standby}
+		info.Replicas = &cluster.ReplicaPort{Keepers: r.standbys.withNewClients(), Clients: stats.Standby}
 	}
 
 	route := r.route()

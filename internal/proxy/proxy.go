@@ -45,17 +45,17 @@ const clientPollInterval = 50 * time.Millisecond
 type Proxy struct {
 	opts Options
 
-	relay       *relay.Relay
-	dialer      *masterDialer
-	router      *router
-	checker     *checker
-	grants      *grantRequester
-	prober      *prober
-	refuter     *refuter
-	switchovers *switchoverWatcher
-	drainer     *drainer
-	hooks       *hookRunner
-	connections *standbyProber
+	relay         *relay.Relay
+	dialer        *masterDialer
+	router        *router
+	checker       *checker
+	grants        *grantRequester
+	prober        *prober
+	refuter       *refuter
+	switchovers   *switchoverWatcher
+	drainer       *drainer
+	hooks         *hookRunner
+	standbyProber *standbyProber
 }
 
 // New returns a Proxy, or an error if the options are invalid.
@@ -85,7 +85,7 @@ func New(o Options) (*Proxy, error) {
 	}
 
 	p.switchovers = &switchoverWatcher{store: o.Store, checks: checks, stats: stats}
-	p.connections = &standbyProber{
+	p.standbyProber = &standbyProber{
 		uid: o.UID, store: o.Store, phases: p.switchovers.newFollower(p.router.view, p.router.subscribe()),
 		probe: p.prober.probe, checks: checks,
 	}
@@ -103,7 +103,7 @@ func New(o Options) (*Proxy, error) {
 	}
 	p.checker = &checker{
 		router: p.router, schedule: checks, stats: stats, store: o.Store, publisher: newPublisher(o.Store),
-		info: newInfoSource(o, p.prober, p.switchovers, p.connections), uid: o.UID, storeTimeout: o.StoreTimeout,
+		info: newInfoSource(o, p.prober, p.switchovers, p.standbyProber), uid: o.UID, storeTimeout: o.StoreTimeout,
 		serviceEnd: serviceEnd, health: o.Health, clock: o.Clock, log: o.Log,
 	}
 
@@ -140,8 +140,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 	loops.Go(func() { p.prober.run(ctx) })
 	loops.Go(func() { p.switchovers.run(ctx) })
 	loops.Go(func() { p.drainer.run(ctx) })
-	loops.Go(func() { p.connections.watch(ctx) })
-	loops.Go(func() { p.connections.run(ctx) })
+	loops.Go(func() { p.standbyProber.watch(ctx) })
+	loops.Go(func() { p.standbyProber.run(ctx) })
 	if p.opts.Replicas.Port != "" {
 		loops.Go(func() {
 			for keepers := range p.opts.Store.WatchKeepers(ctx) {

@@ -35,10 +35,10 @@ type standbySelector struct {
 	closed atomic.Int64 // counts the sessions of standbys that were no longer usable; it needs no lock
 }
 
-// streaming returns the keepers whose standbys get new clients.
-func (s *standbySelector) streaming() (keepers []string) {
+// withNewClients returns the keepers whose standbys get new clients.
+func (s *standbySelector) withNewClients() (keepers []string) {
 	for _, standby := range s.usable {
-		if standby.Streaming {
+		if standby.GetsNewClients {
 			keepers = append(keepers, standby.Keeper)
 		}
 	}
@@ -63,14 +63,14 @@ func withLastInfos(
 // apply gives the relay the usable standbys of cd, which may be nil. When the call returns, all other standbys have
 // lost their sessions.
 func (s *standbySelector) apply(cd *cluster.ClusterData) {
-	before, previous := s.streaming(), s.usable
+	before, previous := s.withNewClients(), s.usable
 	s.usable = routing.Standbys(cd, s.keepers, s.opts.MaxLag, s.usable, s.clock())
 
 	var targets []relay.Standby
 	for _, standby := range s.usable {
 		target := relay.Standby{Address: standby.Address}
 		switch {
-		case !standby.Streaming:
+		case !standby.GetsNewClients:
 			target.Preference = relay.Never
 		case s.opts.Zone != "" && standby.Zone != s.opts.Zone:
 			target.Preference = relay.Remote
@@ -84,7 +84,7 @@ func (s *standbySelector) apply(cd *cluster.ClusterData) {
 		}
 	}
 
-	if after := s.streaming(); !slices.Equal(before, after) {
+	if after := s.withNewClients(); !slices.Equal(before, after) {
 		s.log.Info("the standbys of the read-only port have changed", zap.Strings("keepers", after))
 		s.checks.requestForStatus()
 	}

@@ -111,9 +111,9 @@ func Examine(f Facts) []event.Problem {
 	return problems
 }
 
-// ExitCode returns the exit code of "stolonctl doctor": 2 if a problem is critical, 1 if one is a warning, and 0
+// DoctorExitCode returns the exit code of "stolonctl doctor": 2 if a problem is critical, 1 if one is a warning, and 0
 // otherwise. The exit code of "stolonctl status" doesn't depend on the problems.
-func ExitCode(problems []event.Problem) int {
+func DoctorExitCode(problems []event.Problem) int {
 	code := 0
 	for _, p := range problems {
 		switch p.Severity {

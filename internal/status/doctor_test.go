@@ -492,22 +492,22 @@ func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	f := healthy()
 	f.set("keeper0", "wal_log_hints", "on")
 	got := status.RenderFindings("prod", f.examine(), status.Style{Width: 80})
-	if code := status.ExitCode(f.examine()); code != 0 || got != "Cluster prod: no problems found.\n" {
+	if code := status.DoctorExitCode(f.examine()); code != 0 || got != "Cluster prod: no problems found.\n" {
 		t.Errorf("exit code %d, text %q", code, got)
 	}
 	f.set("keeper0", "data_checksums", "off")
-	if code := status.ExitCode(f.examine()); code != 0 {
+	if code := status.DoctorExitCode(f.examine()); code != 0 {
 		t.Errorf("a note has exit code %d", code)
 	}
 	f.Status.Proxies = f.Status.Proxies[:1]
 	f.Status.Sentinels = f.Status.Sentinels[:1]
-	if code := status.ExitCode(f.examine()); code != 1 {
+	if code := status.DoctorExitCode(f.examine()); code != 1 {
 		t.Errorf("a warning has exit code %d", code)
 	}
 	f.Store.Members[0].Alarms = []string{"NOSPACE"}
 	found := f.examine()
 	bySeverity := func(a, b event.Problem) int { return int(b.Severity - a.Severity) }
-	if code := status.ExitCode(found); code != 2 || !slices.IsSortedFunc(found, bySeverity) {
+	if code := status.DoctorExitCode(found); code != 2 || !slices.IsSortedFunc(found, bySeverity) {
 		t.Errorf("exit code %d of %+v", code, found)
 	}
 	got = status.RenderFindings("prod", found, status.Style{Width: 80})

@@ -17,10 +17,10 @@ type Standby struct {
 	Zone     string
 	Lag      uint64 // bytes of the master's WAL that it has not replayed
 	Replayed wal.LSN
-	// Streaming means that the standby may get new clients: it streams from the master, is healthy, and lags by no more
+	// GetsNewClients reports that the standby streams from the master, is healthy, and lags by no more
 	// than the limit. So it is also false for a standby that streams but lags. Such a standby keeps its sessions, as
 	// does one that doesn't stream, so that the sessions outlast a bulk load or a change of master.
-	Streaming bool
+	GetsNewClients bool
 	// UnusableSince is the time since which the standby has not been reported as healthy, or has lagged too much without
 	// working on its backlog. FirstReport is the InfoUID of its keeper at that time. Both are zero otherwise.
 	UnusableSince mono.Time
@@ -57,12 +57,12 @@ func Standbys(
 		}
 		end := max(master.Status.XLogPos, masterState.XLogPos) // the master's keeper may have no heartbeat
 		standby := Standby{
-			Keeper:    db.Spec.KeeperUID,
-			Address:   net.JoinHostPort(db.Status.ListenAddress, db.Status.Port),
-			Zone:      info.Zone,
-			Lag:       wal.Lag(replayed, end),
-			Replayed:  replayed,
-			Streaming: info.PresumesStreaming(db) && db.Follows(master.UID) && !isLostBy(masterState, uid),
+			Keeper:         db.Spec.KeeperUID,
+			Address:        net.JoinHostPort(db.Status.ListenAddress, db.Status.Port),
+			Zone:           info.Zone,
+			Lag:            wal.Lag(replayed, end),
+			Replayed:       replayed,
+			GetsNewClients: info.PresumesStreaming(db) && db.Follows(master.UID) && !isLostBy(masterState, uid),
 		}
 		isHealthy := state.Healthy && !state.LoginsBlocked
 		if isHealthy && standby.Lag <= maxLag {
@@ -75,7 +75,7 @@ func Standbys(
 		if i < 0 {
 			continue
 		}
-		standby.Streaming = false
+		standby.GetsNewClients = false
 		if isHealthy && worksOnBacklog(state, replayed > previous[i].Replayed) {
 			standbys = append(standbys, standby)
 			continue

@@ -44,7 +44,7 @@ func newPair() pair {
 
 func TestStandbys(t *testing.T) {
 	standby := func(lag uint64, streaming bool) []Standby {
-		return []Standby{{Keeper: "ks", Address: "[::1]:5432", Zone: "z", Lag: lag, Streaming: streaming}}
+		return []Standby{{Keeper: "ks", Address: "[::1]:5432", Zone: "z", Lag: lag, GetsNewClients: streaming}}
 	}
 	for _, tt := range []struct {
 		name   string
@@ -107,7 +107,7 @@ func TestStandbyLosesItsSessionsIfItLagsAndDoesNotReplay(t *testing.T) {
 		p.standby.ReplayPos = p.master.XLogPos - step.lag
 		p.report(step.second.String())
 		standbys = Standbys(p.cd, p.keepers, 100, standbys, mono.Time(step.second*time.Second))
-		if kept := len(standbys) == 1; kept != step.sessions || (kept && standbys[0].Streaming != step.newly) {
+		if kept := len(standbys) == 1; kept != step.sessions || (kept && standbys[0].GetsNewClients != step.newly) {
 			t.Errorf("Standbys() = %+v, want %+v", standbys, step)
 		}
 	}
@@ -141,7 +141,7 @@ func TestLaggingStandbyKeepsItsSessionsWhileItsReplayWorks(t *testing.T) {
 			p.report(elapsed.String())
 			standbys = Standbys(p.cd, p.keepers, 100, standbys, mono.Time(elapsed))
 		}
-		if kept := len(standbys) == 1; kept != tt.kept || (kept && standbys[0].Streaming) {
+		if kept := len(standbys) == 1; kept != tt.kept || (kept && standbys[0].GetsNewClients) {
 			t.Errorf("%s: Standbys() = %+v, want no new clients, and sessions kept = %t", tt.name, standbys, tt.kept)
 		}
 	}
@@ -165,7 +165,7 @@ func TestStandbyKeepsItsSessionsAfterOneBadReport(t *testing.T) {
 		change(p)
 		p.report("first")
 		for _, now := range []mono.Time{2, mono.Time(time.Hour)} { // the store may have been down in between
-			if standbys = Standbys(p.cd, p.keepers, 100, standbys, now); len(standbys) != 1 || standbys[0].Streaming {
+			if standbys = Standbys(p.cd, p.keepers, 100, standbys, now); len(standbys) != 1 || standbys[0].GetsNewClients {
 				t.Errorf("%s: Standbys() = %+v, want one that only keeps its sessions", name, standbys)
 			}
 		}
