@@ -91,8 +91,8 @@ func Standbys(
 	return standbys
 }
 
-// worksOnBacklog reports whether a lagging standby replays as fast as it can, as during a bulk load. Its replay may also
-// wait for the disk, or for a query, which PostgreSQL cancels after max_standby_streaming_delay unless that is -1.
+// worksOnBacklog reports whether a lagging standby replays as fast as it can, as during a bulk load. Its replay may
+// also wait for the disk, or for a query, which PostgreSQL cancels after max_standby_streaming_delay unless that is -1.
 func worksOnBacklog(state cluster.PostgresState, hasAdvanced bool) bool {
 	cause := state.Stages.Get(cluster.StageReplay).Cause
 	return hasAdvanced || cause == cluster.WaitsForDisk || cause == cluster.ReplayConflict
