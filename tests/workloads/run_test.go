@@ -72,7 +72,11 @@ func runWorkload(t *testing.T, s *site, w work) {
 	r.wantWrittenRows()
 	r.observer.stop()
 
-	s.removeWork()
+	if w.outlastsClients {
+		s.discardCluster()
+	} else {
+		s.removeWork()
+	}
 }
 
 // newRun creates the databases of the work and of the other clients.

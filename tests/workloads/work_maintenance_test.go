@@ -216,6 +216,7 @@ func databaseCopy() work {
 		},
 		situation: onTarget(`select from pg_ls_dir('base') dir
 			where dir not in (select oid::text from pg_database) and dir <> 'pgsql_tmp'`),
+		outlastsClients: true,
 	}
 }
 

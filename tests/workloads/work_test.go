@@ -19,6 +19,9 @@ type work struct {
 
 	diskRate      int // replaces defaultDiskRate
 	needsPgvector bool
+	// outlastsClients reports that a backend may go on for minutes after its client has left, and ignore signals. It
+	// would block the replay of DROP DATABASE, so the next run gets a new cluster.
+	outlastsClients bool
 }
 
 // runsOn reports whether the work is possible. Debian has no pgvector for PostgreSQL 15.
