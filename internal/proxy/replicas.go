@@ -94,7 +94,7 @@ func (s *standbySelector) apply(cd *cluster.ClusterData) {
 func (s *standbySelector) recordClosed(standby routing.Standby, sessions int) {
 	why := "the standby has failed, or was promoted or removed"
 	if standby.Lag > s.opts.MaxLag {
-		why = "the standby lags by more than --replica-max-lag, and has failed or stopped replaying"
+		why = "the standby lags by more than --replica-max-lag, and is paused, disconnected or has failed"
 	}
 	s.closed.Add(int64(sessions))
 	s.log.Warn("closed sessions of the read-only port", zap.String("keeper", standby.Keeper),

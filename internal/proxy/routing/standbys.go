@@ -15,21 +15,20 @@ type Standby struct {
 	Keeper   string // its UID
 	Address  string // host:port as advertised
 	Zone     string
-	Lag      uint64 // bytes of the master's WAL that it has not replayed
-	Replayed wal.LSN
-	// GetsNewClients reports that the standby streams from the master, is healthy, and lags by no more
-	// than the limit. So it is also false for a standby that streams but lags. Such a standby keeps its sessions, as
-	// does one that doesn't stream, so that the sessions outlast a bulk load or a change of master.
+	Lag      uint64  // bytes of the master's WAL that it has not replayed
+	Replayed wal.LSN // the end of the WAL that it has replayed
+	// GetsNewClients reports that the standby streams from the master, is healthy, and lags by no more than the limit.
+	// Otherwise it only keeps its sessions, so that they outlast a bulk load or a change of master.
 	GetsNewClients bool
-	// UnusableSince is the time since which the standby has not been reported as healthy, or has lagged too much without
-	// working on its backlog. FirstReport is the InfoUID of its keeper at that time. Both are zero otherwise.
+	// UnusableSince is the time since which the standby has not been reported as healthy, or has lagged too much while
+	// it can't catch up. FirstReport is the InfoUID of its keeper at that time. Both are zero otherwise.
 	UnusableSince mono.Time
 	FirstReport   string
 }
 
 // Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. A standby of
 // the previous result stays until a later report shows that it has been unusable for failInterval, or the sentinel says
-// that it has failed. Lag doesn't make such a standby unusable while it works on its backlog (worksOnBacklog).
+// that it has failed. Lag doesn't make such a standby unusable while its replay advances, or may do so again (mayCatchUp).
 //
 // cd may be nil. keepers are the keepers' infos by UID.
 func Standbys(
@@ -76,7 +75,8 @@ func Standbys(
 			continue
 		}
 		standby.GetsNewClients = false
-		if isHealthy && worksOnBacklog(state, replayed > previous[i].Replayed) {
+		receivesWAL := info.PresumesStreaming(db) && !masterState.LacksSenderFor(uid)
+		if isHealthy && (replayed > previous[i].Replayed || mayCatchUp(state, receivesWAL)) {
 			standbys = append(standbys, standby)
 			continue
 		}
@@ -91,11 +91,18 @@ func Standbys(
 	return standbys
 }
 
-// worksOnBacklog reports whether a lagging standby replays as fast as it can, as during a bulk load. Its replay may
-// also wait for the disk, or for a query, which PostgreSQL cancels after max_standby_streaming_delay unless that is -1.
-func worksOnBacklog(state cluster.PostgresState, hasAdvanced bool) bool {
-	cause := state.Stages.Get(cluster.StageReplay).Cause
-	return hasAdvanced || cause == cluster.WaitsForDisk || cause == cluster.ReplayConflict
+// mayCatchUp reports whether a lagging standby whose replay has not advanced can be expected to continue by itself.
+// A healthy replay can stand still for a minute: it waits for the disk, for a query, or for another process that waits
+// for one of those, as at DROP DATABASE. So a replay that hangs is left to the operator, whom status informs.
+func mayCatchUp(state cluster.PostgresState, receivesWAL bool) bool {
+	switch state.Stages.Get(cluster.StageReplay).Cause {
+	case cluster.ReplayPaused:
+		return false
+	case cluster.WaitsForDisk, cluster.ReplayConflict:
+		return true // PostgreSQL connects to the master only after it has replayed the WAL that it has
+	default:
+		return receivesWAL
+	}
 }
 
 // stateOf returns what the DB's keeper reports about it. It is zero if there is no such report.

@@ -89,6 +89,7 @@ func TestStandbys(t *testing.T) {
 
 func TestStandbyLosesItsSessionsIfItLagsAndDoesNotReplay(t *testing.T) {
 	p := newPair()
+	p.standby.Stages = cluster.Stages{{Kind: cluster.StageReplay, Cause: cluster.ReplayPaused}}
 	var standbys []Standby
 	for _, step := range []struct {
 		second          time.Duration
@@ -127,7 +128,9 @@ func TestLaggingStandbyKeepsItsSessionsWhileItsReplayWorks(t *testing.T) {
 		{"replay waits for the disk", waitsFor(cluster.WaitsForDisk), true},
 		{"replay waits for a query", waitsFor(cluster.ReplayConflict), true},
 		{"replay is paused", waitsFor(cluster.ReplayPaused), false},
-		{"replay hangs", waitsFor(""), false},
+		{"replay waits for another process", waitsFor(""), true},
+		{"there is no WAL receiver", func(p pair) { p.standby.ReceiverUp = false }, false},
+		{"there is no WAL sender", func(p pair) { p.master.NoSender = []string{"s"} }, false},
 		{"replay advances, but the standby is unhealthy", func(p pair) {
 			p.standby.ReplayPos++
 			p.standby.Healthy = false
@@ -156,7 +159,7 @@ func (p pair) report(infoUID string) {
 
 func TestStandbyKeepsItsSessionsAfterOneBadReport(t *testing.T) {
 	for name, change := range map[string]func(pair){
-		"it lags":                  func(p pair) { p.standby.ReplayPos = 1 },
+		"it lags without a source": func(p pair) { p.standby.ReplayPos, p.standby.ReceiverUp = 1, false },
 		"a sample has timed out":   func(p pair) { p.standby.Healthy = false },
 		"its keeper has restarted": func(p pair) { p.keepers["ks"] = cluster.KeeperInfo{Protocol: cluster.CurrentProtocol} },
 	} {
