@@ -41,6 +41,10 @@ func TestBusyInstanceIsNotAdvisedToBeReplaced(t *testing.T) {
 			s.Switchover = &cluster.Switchover{Master: "db0", Target: "db1", Phase: cluster.RollingBack}
 			s.postgres("keeper0").Healthy = false
 		}, []event.Code{event.PostgresDown}, false},
+		"a switchover shuts the master down": {func(s *fixture) {
+			s.Switchover = &cluster.Switchover{Master: "db0", Target: "db1", Phase: cluster.Stopping}
+			s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFails, Error: "shutting down"}
+		}, []event.Code{event.LoginsFail}, false},
 		"logins wait for a catalog": {func(s *fixture) {
 			s.postgres("keeper0").Login = cluster.Login{Failure: cluster.LoginFails, TimedOut: true}
 		}, []event.Code{event.LoginsFail}, false},

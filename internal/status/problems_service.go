@@ -59,9 +59,10 @@ func loginProblems(b *builder, k Keeper) []event.Problem {
 
 // withMasterMove adds the command that replaces the master to a problem with logins, if k is the master's keeper. The
 // sentinel doesn't replace such a master by itself, because the standbys may have replicated the cause. The command is
-// failkeeper, because the checkpoint of a switchover needs a new session.
+// failkeeper, because the checkpoint of a switchover needs a new session. During a switchover the master rejects logins
+// because it is being shut down, so nothing is added then.
 func (b *builder) withMasterMove(p event.Problem, k Keeper) event.Problem {
-	if k.Role == Master {
+	if k.Role == Master && b.Switchover == nil {
 		p.Remedy = slices.Concat(p.Remedy, b.failMaster("move the master, if it rejects all clients and the standbys don't"))
 	}
 	return p
