@@ -28,7 +28,7 @@ type Standby struct {
 
 // Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. A standby of
 // the previous result stays until a later report shows that it has been unusable for failInterval, or the sentinel says
-// that it has failed. Lag doesn't make such a standby unusable while its replay advances, or may do so again (mayCatchUp).
+// that it has failed. Lag doesn't make such a standby unusable while it may catch up (mayCatchUp).
 //
 // cd may be nil. keepers are the keepers' infos by UID.
 func Standbys(
