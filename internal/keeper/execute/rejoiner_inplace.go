@@ -171,7 +171,7 @@ func (r *rejoiner) rewind(
 	}
 
 	// The source may have removed the WAL since the divergence. Unless the source is known to have the DB's slot, only
-	// a WAL receiver that stays up shows that the DB has joined (protocol.md L5).
+	// a WAL receiver that stays up shows that the DB has joined. So no position is accepted as proof.
 	var beyond wal.LSN
 	if step.Rewound || followed.Status.CurrentGeneration < followed.Generation {
 		beyond = math.MaxUint64

@@ -53,8 +53,9 @@ const (
 // connect connects the client to the master, or returns nil and the reason to give the client.
 //
 // While there is no master, or it is unreachable or rejects clients, a client that wants a session is held: for up to
-// HoldTimeout, and only until the deadline. Whatever it has sent after its startup packet stays in its socket.
-// After the deadline the proxy can't know whether there is a master, so clients get SQLSTATE 57P03 instead of waiting.
+// HoldTimeout, and only until Relay.Deadline, at which a proxy whose lease has not been renewed disconnects its
+// sessions. Whatever the client has sent after its startup packet stays in its socket. After that deadline the proxy
+// can't know whether there is a master, so clients get SQLSTATE 57P03 instead of waiting.
 //
 // If a fence, a closed connection or 57P03 precedes the server's first response, the client is held again, and its
 // startup packet is sent again later. Nothing else is ever sent twice, because a statement could then run twice.

@@ -24,6 +24,7 @@ func SortByProgress(members []*Member) { sortByProgress(members, "") }
 //   - It has at most 16 MiB to replay.
 //   - Its keeper has the higher --priority.
 //   - It is in the zone, which is the master's, because the clients are probably there too.
+//   - It has replayed more.
 func sortByProgress(members []*Member, zone string) {
 	slices.SortFunc(members, func(a, b *Member) int {
 		return cmp.Or(
