@@ -148,6 +148,24 @@ func (r *run) startOtherClients(ctx context.Context) {
 		r.startClients(ctx, c)
 	}
 	connected.Wait()
+	r.awaitReportedSessions()
+}
+
+// awaitReportedSessions waits until the proxy's heartbeat counts the clients, as on a cluster that is in use. A keeper
+// reports a full server at once, and together with an older heartbeat without sessions that would read as an outage.
+func (r *run) awaitReportedSessions() {
+	harness.Await(r.t, waitTimeout, "the proxy reports its sessions", func() (string, bool) {
+		state, err := r.site.Store.State(r.t.Context())
+		if err != nil {
+			return err.Error(), false
+		}
+		for _, proxy := range state.Proxies {
+			if proxy.Clients > 0 {
+				return "", true
+			}
+		}
+		return "it reports none", false
+	})
 }
 
 func stayIdle(ctx context.Context, s *session) error { return s.conn.WaitForNotification(ctx) }
