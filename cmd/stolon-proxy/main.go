@@ -104,7 +104,7 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&o.replicas.Port, "replica-port", "", "port to listen on for read-only clients, which get a standby")
 	fs.StringVar(&o.replicaMaxLag, "replica-max-lag", "16MB",
 		"WAL that a standby may have left to replay before it gets no new clients of --replica-port; "+
-			"its sessions are closed only if it is also paused or disconnected for failInterval")
+			"lag closes its sessions only if it is also paused or disconnected for failInterval")
 	fs.BoolVar(&o.replicas.Fallback, "replica-fallback", false,
 		"forward the clients of --replica-port to the master while no standby is usable")
 	fs.StringVar(&o.replicas.Zone, "zone", "", "prefer the standbys of keepers with this --zone")

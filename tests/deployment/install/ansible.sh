@@ -161,6 +161,8 @@ check_stopped_keeper() {
 }
 
 check_spec() {
+	playbook --limit db1 --check "-e '{stolon_spec: {pgParameters: {archive_command: PASSWORD=hidden true}}}'"
+	[[ $output = *pgParameters.archive_command* && $output != *PASSWORD=hidden* ]] || die "--check must name the field, and not its value: $(grep -A 9 'that would change' <<<"$output")"
 	playbook_stops "unknown field" --limit db1 "-e '{stolon_spec: {pgParameter: {}}}'"
 	! try_playbook --limit db1 -vvv "-e '{stolon_spec: {pgParameters: {work_mem: much, archive_command: PASSWORD=hidden true}}}'" ||
 		die "the playbook accepts a value that PostgreSQL rejects"
@@ -232,6 +234,14 @@ END
 	[ "$(on app1 <<<'cd /etc/stolon; shopt -s nullglob; echo *.password tls/*.key')" = "tls/stolon-monitor.key tls/stolon-proxy.key" ] ||
 		die "the application's machine has other secrets than its own"
 	want_all_rows
+
+	on app1 <<<'systemctl disable --now stolon-proxy' # as in the failover to another site
+	playbook_stops "stolon-proxy was stopped on this machine" --limit app1
+	on app1 <<<'systemctl enable --now stolon-proxy'
+
+	edit_inventory '/10.77.0.13/a\    app1: {ansible_host: 10.77.0.21}'
+	playbook --limit app1
+	within 30 "the proxy of an application's machine that became a database machine admits other machines" docker exec "$net-db1" pg_isready -h 10.77.0.21
 }
 
 check_secrecy() {

@@ -111,9 +111,13 @@ want_no_updates() {
 	done
 }
 
-# want_master_last requires that the playbook's output has one switchover, on the last machine, which is $1.
+# changed_by prints the machines that the task $1 has changed, in the order of the playbook's output.
+changed_by() { grep -A 1 ": $1\]" <<<"$output" | sed -n 's/^changed: \[\(.*\)\]$/\1/p'; }
+switchovers() { changed_by 'Switch over'; }
+
+# want_master_last requires one switchover, on the machine that was rebooted last, which is $1.
 want_master_last() {
-	[ "$(grep -A 1 'Switch over\]' <<<"$output" | grep -E '^(changed|skipping)' | sed 's/^skipping.*/no/' | paste -sd ' ')" = "no no changed: [$(rename <<<"$1")]" ] ||
+	[ "$(switchovers) $(changed_by Reboot | tail -n 1)" = "$(rename <<<"$1 $1")" ] ||
 		die "the master's machine $1 was not the last, or had no switchover"
 }
 
@@ -285,12 +289,15 @@ part_production() {
 	check_missing_backup
 }
 
+# check_minor_release makes the first machine the master while it installs its updates, as a failover could.
 check_minor_release() {
-	local host before first_master
+	local host before
 	for host in $hosts; do offer_security_updates "$host"; done
-	before=$(sql db1 'show server_version') first_master=$(master db1)
-	PLAYBOOK=patch.yml playbook
-	want_master_last "$first_master"
+	[ "$(master db1)" != db1 ] || switch_over
+	before=$(sql db1 'show server_version')
+	on db1 <<<"echo 'DPkg::Post-Invoke {\"rm /etc/apt/apt.conf.d/switch; stolonctl switchover --yes --to db1\";};' >/etc/apt/apt.conf.d/switch"
+	patch
+	[ "$(switchovers | head -n 1)" = db1 ] || die "the playbook has restarted the new master without a switchover"
 	want_no_updates
 	say "seen: PostgreSQL was $before, and is $(sql db1 'show server_version')"
 }
@@ -307,14 +314,36 @@ check_replaced_production() {
 	EDIT="s/2026-01-31 12:00:00+00/$moment/" page operations/pitr.md "Replacing production with a backup"
 	[ "$(production_orders)" = 1 ] || die "the replaced cluster has the orders $(production_orders)"
 	playbook_stops "was restored from the stanza 'main'"
+	extend_inventory '    stolon_backup_stanza: main2'
+	playbook
+}
+
+# check_refused_repositories requires that a refused configuration doesn't replace the one that works.
+check_refused_repositories() {
+	on db1 <<'END' >/dev/null
+cd /
+pg_createcluster --start --port 6000 15 other
+runuser -u postgres -- pgbackrest --stanza=other --pg1-path=/var/lib/postgresql/15/other --pg1-port=6000 stanza-create
+pg_dropcluster --stop 15 other
+END
+	playbook_stops "belongs to another cluster" -e stolon_backup_stanza=other
+	want_no_change
+	playbook_stops "don't use --limit" --limit db1 "-e '{stolon_backup: {repo1-path: /mnt/backup/new}}'"
+	want_no_change
 }
 
 check_removed_options() {
+	local before
+	before=$(backup_count)
 	edit_inventory '/stolon_backup:/,/repo1-path/d; /stolon_monitoring/d; /stolon_pgbouncer/d'
 	playbook_stops "to end the backups"
 	playbook "-e '{stolon_spec: {pgParameters: {archive_mode: \"off\"}}}'"
 	! on db1 <<<'systemctl is-active stolon-pgbouncer stolon-backup.timer || ss -Hltn | grep -E "10.77.0.11:(943.|2381)"' >/dev/null || die "an option is still active"
-	[ "$(backup_count)" -ge 1 ] || die "the backups are gone"
+	[ "$(backup_count)" = "$before" ] || die "the backups are gone"
+
+	extend_inventory "$(block $backups /mnt/backup)"
+	playbook
+	[ "$(backup_count)" -gt "$before" ] || die "the backups were turned on again without a new one"
 }
 
 part_debian12() {
@@ -325,6 +354,7 @@ part_debian12() {
 	[[ $(sql db1 'show server_version') = 15.* ]] || die "PostgreSQL has another version than Debian's"
 	want_complete_cluster
 	check_pgbouncer db2
+	check_refused_repositories
 	check_minor_release
 	check_replaced_production
 	check_removed_options

@@ -9,3 +9,12 @@
     state: started
   delegate_to: "{{ stolon_master_host }}"
   run_once: true
+  when: not stolon_stanza.backup
+
+# That service would do nothing if the stanza has a backup of today.
+- name: Make a backup from which the new WAL can be restored
+  ansible.builtin.command: stolon-backup backup --type=full
+  delegate_to: "{{ stolon_master_host }}"
+  run_once: true
+  when: stolon_stanza.backup | length > 0
+  changed_when: true

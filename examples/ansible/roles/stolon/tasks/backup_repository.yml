@@ -24,41 +24,34 @@
           owner. That user needs the same numeric id on all database machines.
       when: stolon_access.rc | default(0) != 0
 
-- name: Configure pgBackRest
-  when: stolon_is_database
+# A configuration with a wrong key, passphrase or stanza must never replace one that works, so it is tried first.
+- name: Try the configuration
+  when: stolon_is_database and not ansible_check_mode
   block:
-    # A configuration with a wrong key or passphrase never replaces one that works.
-    - name: Write pgBackRest's configuration, if the repository can be read with it
-      ansible.builtin.template:
-        src: pgbackrest.conf.j2
-        dest: /etc/pgbackrest.conf
-        owner: root
-        group: postgres
-        mode: "0640"
-        validate: stolon-backup validate %s {{ stolon_backup_stanza }}
-      diff: false  # it has the repository's keys
+    - name: List the repository's stanzas
+      ansible.builtin.command:
+        cmd: stolon-backup validate {{ stolon_backup_stanza }}
+        stdin: "{{ lookup('template', 'pgbackrest.conf.j2') }}"
+      register: stolon_repository
+      failed_when: false
+      changed_when: false
+      no_log: true  # the configuration has the repository's keys
 
-    - name: Write the settings of stolon-backup
-      ansible.builtin.template:
-        src: backup.env.j2
-        dest: /etc/stolon/backup.env
-        mode: "0644"
-  rescue:
-    - name: Report a repository that can't be used
+    - name: Require a repository that can be read
       ansible.builtin.fail:
-        msg: >-
-          Check stolon_backup, and that this machine reaches the repository.
-          {{ ansible_failed_result.stderr | default(ansible_failed_result.msg) }}
+        msg: Check stolon_backup, and that this machine reaches the repository. {{ stolon_repository.stderr }}
+      when: stolon_repository.rc != 0
 
 - name: Check the stanzas
   run_once: true
   when: not ansible_check_mode
   block:
-    - name: List the repository's stanzas
-      ansible.builtin.command: runuser -u postgres -- pgbackrest --config=/etc/pgbackrest.conf info --output=json
-      delegate_to: "{{ stolon_admin_host }}"
-      register: stolon_repository
-      changed_when: false
+    # The first machine of a run may have no database.
+    - name: Record the stanzas for all machines
+      ansible.builtin.set_fact:
+        stolon_stanzas: >-
+          {{ ansible_play_hosts | map('extract', hostvars, 'stolon_repository') | selectattr('stdout', 'defined')
+             | map(attribute='stdout') | first | from_json }}
 
     - name: Keep the archives of different clusters apart
       ansible.builtin.fail:
@@ -66,8 +59,11 @@
       when: stolon_advice != ''
       vars:
         stolon_restorable: "{{ stolon_stanzas | selectattr('backup') | list }}"
-        stolon_restore_command: "{{ (stolon_cluster_data.stdout | default('{}') | from_json).cluster.spec.pitrConfig.dataRestoreCommand | default('') }}"
+        stolon_restore_command: "{{ stolon_stored.cluster.spec.pitrConfig.dataRestoreCommand | default('') }}"
+        stolon_system_ids: "{{ (stolon_stored.dbs | default({}, true)).values() | map(attribute='status.systemdID', default='') | select | list }}"
         stolon_checks:
+          - ok: "{{ stolon_stored.cluster.spec.role | default('') != 'standby' }}"
+            advice: A standby cluster can't make backups. Remove stolon_backup; see "Backups" in doc/operations/sites/running.md.
           - ok: "{{ not stolon_store_is_empty or stolon_backup_stanza not in stolon_stanzas | map(attribute='name') }}"
             advice: >-
               The repository already has the stanza '{{ stolon_backup_stanza }}', and a new cluster needs one of its own. Set
@@ -78,7 +74,30 @@
             advice: >-
               The stanza in stolon_restore has no backup of PostgreSQL {{ stolon_version }}. Correct it or stolon_postgresql_version.
               The stanzas with backups are {{ stolon_restorable | map(attribute='name') | list }}.
+          # An upgrade of the stanza appends the new version to its list of databases.
+          - ok: "{{ not stolon_system_ids or not stolon_stanza.db or (stolon_stanza.db | last)['system-id'] | string in stolon_system_ids }}"
+            advice: >-
+              The stanza '{{ stolon_backup_stanza }}' belongs to another cluster, or to the version before a major upgrade. Set
+              stolon_backup_stanza to a new name.
           - ok: "{{ stolon_restore_command is not search('--stanza[ =]' + stolon_backup_stanza | regex_escape + '( |$)') }}"
             advice: >-
               This cluster was restored from the stanza '{{ stolon_backup_stanza }}', with whose timelines its own could conflict.
               Set stolon_backup_stanza to a new name.
+
+- name: Configure pgBackRest
+  when: stolon_is_database
+  block:
+    - name: Write pgBackRest's configuration
+      ansible.builtin.template:
+        src: pgbackrest.conf.j2
+        dest: /etc/pgbackrest.conf
+        owner: root
+        group: postgres
+        mode: "0640"
+      diff: false  # it has the repository's keys
+
+    - name: Write the settings of stolon-backup
+      ansible.builtin.template:
+        src: backup.env.j2
+        dest: /etc/stolon/backup.env
+        mode: "0644"

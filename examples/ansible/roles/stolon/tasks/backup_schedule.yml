@@ -1,7 +1,7 @@
 ---
 - name: Make the first backup
   ansible.builtin.include_tasks: backup_first.yml
-  when: stolon_has_backups and stolon_needs_first_backup
+  when: stolon_needs_first_backup
 
 - name: Start the timers of the backups
   ansible.builtin.systemd:

@@ -16,11 +16,11 @@
   failed_when: false
   changed_when: stolon_backup_stanza not in stolon_stanzas | map(attribute='name')
 
-- name: Require a stanza of this cluster
+- name: Require the stanza
   ansible.builtin.fail:
     msg: >-
-      The stanza '{{ stolon_backup_stanza }}' can't be used. If it belongs to another cluster or to the version before a major upgrade,
-      set stolon_backup_stanza to a new name. {{ stolon_stanza_creation.stdout }} {{ stolon_stanza_creation.stderr }}
+      pgBackRest can't use the stanza '{{ stolon_backup_stanza }}'. Check that the repository is writable, or set stolon_backup_stanza
+      to a new name. {{ stolon_stanza_creation.stdout }} {{ stolon_stanza_creation.stderr }}
   run_once: true
   when: stolon_stanza_creation.rc != 0
 

@@ -44,6 +44,7 @@
       when: stolon_advice != ''
       vars:
         stolon_excluded: "{{ stolon_used_hosts | difference(ansible_play_hosts_all) | map('extract', stolon_machines) | list }}"
+        stolon_backup_checksum: "{{ lookup('template', 'pgbackrest.conf.j2').split('pg1-path=') | first | hash('sha256') }}"
         stolon_checks:
           - ok: "{{ stolon_releases.values() | unique | length == 1 }}"
             advice: >-
@@ -51,11 +52,9 @@
               corrupts indexes. Install the same release on all of them.
           - ok: "{{ stolon_version | string is match('[0-9]+$') }}"
             advice: Set stolon_postgresql_version to a major version, such as 17. Only Debian 12 and 13 are tested, and have a default.
-          - ok: "{{ not stolon_has_backups or stolon_excluded | rejectattr('stanza', 'eq', stolon_backup_stanza) | list == [] }}"
-            advice: Every database machine must be able to archive, so don't use --limit when you set up backups or change their stanza.
-          - ok: >-
-              {{ stolon_has_backups or stolon_spec.pgParameters.archive_mode | default('') in ['off', false]
-                 or 'stolon-backup.timer' not in stolon_machines.values() | map(attribute='services') | flatten }}
+          - ok: "{{ not stolon_has_backups or stolon_excluded | rejectattr('backup_checksum', 'eq', stolon_backup_checksum) | list == [] }}"
+            advice: All database machines must archive to the same repository, so don't use --limit when you set up or change the backups.
+          - ok: "{{ stolon_has_backups or not stolon_makes_backups or stolon_spec.pgParameters.archive_mode | default('') in ['off', false] }}"
             advice: >-
               The cluster makes backups, but the inventory has no stolon_backup. Restore that variable or, to end the backups, set
               archive_mode to 'off' in the pgParameters of stolon_spec.
@@ -70,10 +69,10 @@
         advice: Exactly one file must match {{ stolon_package_pattern | format('stolonctl') }}. Run ./build deb, or set stolon_bin_dir.
       - ok: "{{ not stolon_has_etcdctl or ['/etcd', '/etcdctl'] | map('regex_replace', '^', stolon_bin_dir | expanduser) | reject('file') | list == [] }}"
         advice: "{{ stolon_bin_dir }} lacks etcd or etcdctl. Run ./build deb."
-      - ok: "{{ stolon_machine.stopped == [] }}"
+      - ok: "{{ stolon_stopped_units == [] }}"
         advice: >-
-          {{ stolon_machine.stopped | join(' and ') }} was stopped on this machine, and the playbook doesn't undo that. Run
-          'systemctl enable --now {{ stolon_machine.stopped | join(' ') }}' there, or exclude the machine with --limit.
+          {{ stolon_stopped_units | join(' and ') }} was stopped on this machine, and the playbook doesn't undo that. Run
+          'systemctl enable --now {{ stolon_stopped_units | join(' ') }}' there, or exclude the machine with --limit.
       - ok: >-
           {{ not (stolon_is_database or stolon_is_etcd or stolon_monitoring | bool)
              or stolon_addresses[inventory_hostname] in stolon_machine.addresses.split() }}

@@ -38,7 +38,7 @@
           has its data. Add those machines and mount their disks or, for a new cluster, choose another stolon_cluster_name.
       vars:
         stolon_instances: >-
-          {{ ((stolon_cluster_data.stdout | from_json).dbs | default({}, true)).values()
+          {{ (stolon_stored.dbs | default({}, true)).values()
              | map(attribute='status.listenAddress', default='') | select | list }}
       when:
         - not stolon_store_is_empty

@@ -25,7 +25,7 @@
 
 - name: Create the stanza before archiving begins
   ansible.builtin.include_tasks: backup_stanza.yml
-  when: stolon_has_backups and not ansible_check_mode
+  when: stolon_manages_backups and not ansible_check_mode
 
 - name: Apply the specification
   delegate_to: "{{ stolon_admin_host }}"
@@ -53,9 +53,9 @@
         msg: "Check stolon_spec, and run the playbook again. stolonctl says: {{ stolon_update.stderr }}"
       when: stolon_update.rc != 0
 
-    - name: Print what would change in the specification
+    - name: Print the fields that would change, without their values, which may be secret
       ansible.builtin.debug:
-        msg: "{{ stolon_update.stdout_lines + stolon_update.stderr_lines }}"
+        msg: "{{ stolon_update.stdout_lines | map('split', ':') | map('first') | list + stolon_update.stderr_lines }}"
       when: ansible_check_mode
 
     - name: Record whether the specification has changed
@@ -67,8 +67,10 @@
 
     # Any other pending restart may be due to a change by hand, for which the administrator has chosen another time.
     - name: Restart the instances in turn, if the change or the first backup requires it
-      ansible.builtin.command: "{{ stolon_ctl }} restart --pending --yes --timeout {{ stolon_timeout }}s"
-      when: stolon_spec_change is changed or (stolon_has_backups and stolon_needs_first_backup)
+      ansible.builtin.command: >-
+        {{ stolon_ctl }} restart --pending --yes --timeout {{ stolon_timeout }}s
+        {{ '--in-place' if (stolon_spec_change.stdout | from_json).role | default('') == 'standby' else '' }}
+      when: stolon_spec_change is changed or stolon_needs_first_backup
       changed_when: true
 
 - name: Copy the cluster data, unless the machine has a copy with this specification

@@ -76,7 +76,7 @@
 
 - name: Configure the backups
   ansible.builtin.include_tasks: backup_repository.yml
-  when: stolon_has_backups
+  when: stolon_manages_backups
 
 - name: Start the cluster and apply its specification
   ansible.builtin.import_tasks: cluster.yml

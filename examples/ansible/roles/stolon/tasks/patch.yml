@@ -33,19 +33,11 @@
 
 - name: Patch the machine
   when: not ansible_check_mode and (stolon_updates is changed or stolon_earlier_update is changed or stolon_reboot | bool)
+  vars:
+    stolon_must_restart: "{{ stolon_outdated_postgresql.stdout | default('') | trim == 'yes' }}"
   block:
-    - name: Find the master
-      ansible.builtin.import_tasks: find_master.yml
-
     - name: Move the master to another machine
-      when: inventory_hostname == stolon_master_host
-      block:
-        - name: Switch over
-          ansible.builtin.command: "{{ stolon_ctl }} switchover --yes"
-          changed_when: true
-
-        - name: Require a healthy cluster after the switchover
-          ansible.builtin.import_tasks: require_health.yml
+      ansible.builtin.import_tasks: move_master.yml
 
     - name: Install the updates  # noqa: command-instead-of-module no-handler
       ansible.builtin.command: apt-get upgrade --with-new-pkgs --yes {{ stolon_apt_options }}
@@ -59,13 +51,23 @@
       when: stolon_is_database and not stolon_reboot | bool
       changed_when: false
 
+    # The updates may have taken minutes, in which another machine may have failed and this one become the master.
+    - name: Check the cluster again before this machine's services stop
+      when: stolon_updates is changed and (stolon_reboot | bool or stolon_must_restart)
+      block:
+        - name: Require a healthy cluster after the updates
+          ansible.builtin.import_tasks: require_health.yml
+
+        - name: Move a master that has come to this machine
+          ansible.builtin.import_tasks: move_master.yml
+
     # A keeper that stops first hands over its role as synchronous standby, also during a reboot.
     - name: Restart PostgreSQL with its keeper
       ansible.builtin.systemd:
         name: stolon-keeper
         state: restarted
         no_block: true
-      when: stolon_outdated_postgresql.stdout | default('') | trim == 'yes'
+      when: stolon_must_restart
 
     - name: Reboot
       ansible.builtin.reboot:

@@ -1,7 +1,7 @@
 ---
 # Brings the packages and settings of a machine up to date. Run it in a play with "serial: 1", after main.yml.
 - name: Update a machine that was in service
-  when: not stolon_is_new and not stolon_is_only_planned
+  when: (not stolon_is_new or stolon_is_extended) and not stolon_is_only_planned
   block:
     - name: Compare the packages
       ansible.builtin.command: "{{ stolon_apt_command }} --simulate"

@@ -40,21 +40,25 @@ stolon_debian_packages: >-
 stolon_machine: "{{ stolon_machines[inventory_hostname] }}"
 stolon_cluster_exists: "{{ stolon_used_hosts | length > 0 }}"
 stolon_is_new: "{{ (stolon_services or ['etcd']) | last not in stolon_machine.services }}"
+# For example, an application's machine that becomes a database machine.
+stolon_is_extended: "{{ stolon_is_new and stolon_cluster_exists and stolon_machine.services | length > 0 }}"
 stolon_is_only_planned: "{{ ansible_check_mode and (stolon_is_new or not stolon_cluster_exists) }}"
 stolon_answering_hosts: "{{ stolon_database_hosts | select('in', stolon_machines) | list }}"
 stolon_releases: "{{ dict(stolon_answering_hosts | zip(stolon_answering_hosts | map('extract', stolon_machines, 'release'))) }}"
 # During a major upgrade, the data is newer than the keeper's programs, which a rollback still needs.
 stolon_keeper_version: "{{ stolon_postgresql_version or (stolon_machine.used and stolon_machine.keeper_version) or stolon_version }}"
-# The services that this machine has after the first play.
-stolon_units: >-
-  {{ (['etcd'] if stolon_is_etcd else []) + stolon_services
-     + (['stolon-pgbouncer'] if stolon_has_pgbouncer and 'stolon-pgbouncer' in stolon_machine.services else []) }}
+# The services that this machine has after the last play, and after the first.
+stolon_wanted_units: "{{ (['etcd'] if stolon_is_etcd else []) + stolon_services + (['stolon-pgbouncer'] if stolon_has_pgbouncer else []) }}"
+stolon_units: "{{ stolon_wanted_units | reject('in', [] if 'stolon-pgbouncer' in stolon_machine.services else ['stolon-pgbouncer']) | list }}"
+stolon_stopped_units: "{{ stolon_machine.stopped | select('in', stolon_wanted_units) | list }}"
 
 # A task that has a list stolon_checks fails with the advice of those that are not ok.
 stolon_advice: "{{ stolon_checks | rejectattr('ok') | map(attribute='advice') | join(' ') }}"
 
 # These need the results of check_store.yml and find_master.yml.
 stolon_store_is_empty: "{{ stolon_store.stdout | from_json == {} }}"
+stolon_stored: "{{ stolon_cluster_data.stdout | default('{}') | from_json }}"
+stolon_is_standby_cluster: "{{ (stolon_status.stdout | from_json).standbyCluster | default(false) }}"
 stolon_master_host: >-
   {{ stolon_uids | dict2items | selectattr('value', 'eq', (stolon_status.stdout | from_json).master | default(''))
      | map(attribute='key') | first | default('') }}
@@ -129,6 +133,8 @@ stolon_pgbouncer_defaults:
   client_tls_key_file: /etc/stolon/tls/pgbouncer.key
 
 stolon_has_backups: "{{ stolon_backup | length > 0 }}"
+# A run for applications' machines alone leaves the backups as they are.
+stolon_manages_backups: "{{ stolon_has_backups and ansible_play_hosts_all | intersect(stolon_database_hosts) | length > 0 }}"
 stolon_backup_is_directory: "{{ stolon_backup['repo1-type'] | default('posix') in ['posix', 'cifs'] }}"
 stolon_backup_timers: [stolon-backup.timer, stolon-backup-heartbeat.timer]
 stolon_backup_defaults:
@@ -146,10 +152,11 @@ stolon_archive_parameters:
   archive_command: >-
     {{ stolon_archive_lock if stolon_backup_is_directory else '' }}pgbackrest --config=/etc/pgbackrest.conf
     --stanza={{ stolon_backup_stanza }} archive-push %p
-# These need the result of backup_repository.yml.
-stolon_stanzas: "{{ stolon_repository.stdout | default('[]') | from_json }}"
-stolon_needs_first_backup: >-
-  {{ not ansible_check_mode and stolon_stanzas | selectattr('name', 'eq', stolon_backup_stanza) | selectattr('backup') | list == [] }}
+stolon_makes_backups: "{{ 'stolon-backup.timer' in stolon_machines.values() | map(attribute='services') | flatten }}"
+stolon_stanzas: []  # backup_repository.yml fills it
+stolon_stanza: "{{ stolon_stanzas | selectattr('name', 'eq', stolon_backup_stanza) | first | default({'db': [], 'backup': []}) }}"
+# If backups were turned off for a while, the earlier ones lack the WAL of that time.
+stolon_needs_first_backup: "{{ stolon_manages_backups and not ansible_check_mode and not (stolon_stanza.backup and stolon_makes_backups) }}"
 
 stolon_hba: >-
   {{ stolon_proxy_hosts | map('extract', stolon_addresses) | sort
