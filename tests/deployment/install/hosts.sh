@@ -141,10 +141,6 @@ copy() {
 	local deb
 	echo 'rm -f /root/*.deb' | on "$1"
 	for deb in bin/packages/*.deb; do docker cp "$deb" "$net-$1:/root/" >/dev/null; done
-	copy_etcd "$1"
-}
-
-copy_etcd() {
 	docker cp bin/etcd "$net-$1:/usr/local/bin/etcd" >/dev/null
 	docker cp bin/etcdctl "$net-$1:/usr/local/bin/etcdctl" >/dev/null
 }

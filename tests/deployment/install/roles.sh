@@ -3,9 +3,11 @@
 # shellcheck disable=SC2154 # hosts.sh sets net
 
 part_roles() {
+	use_debian 13
 	clean
 	boot db1
-	copy_etcd db1
+	docker cp "$ETCD_BIN" "$net-db1:/usr/local/bin/etcd" >/dev/null
+	docker cp .test/bin/etcdctl "$net-db1:/usr/local/bin/etcdctl" >/dev/null
 	docker cp examples/etcd "$net-db1:/root/" >/dev/null
 	quiet on db1 <<'END'
 set -eu
