@@ -4,12 +4,12 @@
 # The rows of the benchmark, as arguments of "./test measure". Those of the README's chart come first.
 bench_rows=(
 	"-system "{stolon,patroni,patroni-fastest}" -sync -fault "{switchover,kill-master-postgres,kill-master,silent-master,power-cut}
+	"-system "{stolon,patroni,patroni-fastest}" -sync -in-use -fault kill-master,switchover"
 	"-system "{stolon,patroni,patroni-quorum}" -sync -fault slow-sync-standby"
 	"-system stolon -fault "{kill-master,silent-master}
 	"-system stolon -sync -fault "{silent-sync-standby,freeze-store,drop-master-port}
 	"-system stolon -sync -fault "{bulk-kill-master,boundary-kill-master,lagging-switchover}
 	"-system stolon -sync -proxies 60 -fault "{kill-master,switchover}
-	"-system stolon -sync -in-use -fault kill-master,switchover"
 )
 
 list_bench_rows() { printf '%s\n' "${bench_rows[@]}" | grep -E -e "${1:-.}"; }

@@ -38,7 +38,7 @@ var (
 	interval    = flag.Duration("interval", time.Minute, "soak: time between faults; the cluster recovers first anyway")
 	lasting     = flag.Duration("lasts", 0, "measure: replaces the duration of faults that have a fixed one")
 	synchronous = flag.Bool("sync", false, "measure: use synchronous replication, as the other modes do")
-	inUse       = flag.Bool("in-use", false, "measure: add pgbench, 60 databases and 300 idle sessions; not for Patroni")
+	inUse       = flag.Bool("in-use", false, "measure: add pgbench, 60 databases and 300 idle sessions")
 	onDisk      = flag.Bool("disk", false, "measure: verify that PostgreSQL and etcd flush to a disk; allows power-cut")
 	proxyCount  = flag.Int("proxies", hostCount, "measure: number of stolon's proxies; only the first three have clients")
 	systemName  = flag.String("system", "stolon", "one of "+names(systems)+"; Patroni only for measure; not for chaos")
@@ -66,7 +66,7 @@ func main() {
 	defineDimensionFlags(flag.CommandLine, fixedDimensions)
 	flag.Parse()
 	m := modes[*modeName]
-	needsStolon := *modeName != "measure" || *inUse || *proxyCount != hostCount
+	needsStolon := *modeName != "measure" || *proxyCount != hostCount
 	if m.run == nil || *runs < 1 || systems[*systemName].start == nil || (isPatroni() && needsStolon) {
 		flag.Usage()
 		os.Exit(2)

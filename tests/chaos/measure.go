@@ -41,6 +41,7 @@ func runMeasurements(ctx context.Context, faults []fault) (exitStatus int) {
 
 	// The faults share a site, because loading its data takes as long as several runs.
 	siteStatus := onNewSite(fault{}, func(s *site) {
+		s.requireParameters(harness.FullUsage.Parameters())
 		harness.FullUsage.Start(s.manager.proxies()[0])
 		measureAll(func(_ fault, use func(*site)) int {
 			use(s)
@@ -48,6 +49,15 @@ func runMeasurements(ctx context.Context, faults []fault) (exitStatus int) {
 		})
 	})
 	return max(exitStatus, siteStatus)
+}
+
+// requireParameters verifies that each instance runs with these parameters, so that the systems are comparable.
+func (s *site) requireParameters(parameters map[string]string) {
+	for _, instance := range s.manager.instances() {
+		for name, value := range parameters {
+			instance.AwaitQuery(timeout, "show "+name, value)
+		}
+	}
 }
 
 func isMeasurable(f fault) bool {

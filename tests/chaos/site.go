@@ -83,7 +83,8 @@ func (s *site) startStore(store string) {
 	}
 }
 
-// startSystem starts the system that -system names, and waits until it is healthy. Patroni ignores the spec.
+// startSystem starts the system that -system names, and waits until it is healthy. Of the spec, Patroni
+// gets only pgParameters.
 func (s *site) startSystem(spec harness.Spec) {
 	system := systems[*systemName]
 	s.startStore(system.store)

@@ -51,23 +51,28 @@ type system struct {
 var systems = map[string]system{
 	"stolon":        {store: servers.Etcd, period: 5 * time.Second, start: startStolon},
 	"stolon-consul": {store: servers.Consul, period: 5 * time.Second, start: startStolon},
-	"patroni": {store: servers.Etcd, period: 10 * time.Second, start: func(s *site, _ harness.Spec) manager {
-		return startPatroni(s, nil, patroni.DefaultChecks)
+	"patroni": {store: servers.Etcd, period: 10 * time.Second, start: func(s *site, spec harness.Spec) manager {
+		return startPatroni(s, nil, pgParameters(spec), patroni.DefaultChecks)
 	}},
 	// The smallest values that Patroni's documentation allows, and standbys that reconnect as often as stolon's.
-	"patroni-fastest": {store: servers.Etcd, period: time.Second, start: func(s *site, _ harness.Spec) manager {
+	"patroni-fastest": {store: servers.Etcd, period: time.Second, start: func(s *site, spec harness.Spec) manager {
 		dcs := map[string]any{"ttl": 20, "loop_wait": 1, "retry_timeout": 3, "failsafe_mode": true}
-		dcs["postgresql"] = map[string]any{
-			"use_pg_rewind": true, "parameters": map[string]any{"wal_retrieve_retry_interval": "2s"},
-		}
-		return startPatroni(s, dcs, "inter 500ms fall 3 rise 1")
+		parameters := map[string]string{"wal_retrieve_retry_interval": "2s"}
+		maps.Copy(parameters, pgParameters(spec))
+		return startPatroni(s, dcs, parameters, "inter 500ms fall 3 rise 1")
 	}},
-	"patroni-quorum": {store: servers.Etcd, period: 10 * time.Second, start: func(s *site, _ harness.Spec) manager {
+	"patroni-quorum": {store: servers.Etcd, period: 10 * time.Second, start: func(s *site, spec harness.Spec) manager {
 		if !*synchronous {
 			s.t.Fatal("patroni-quorum requires -sync")
 		}
-		return startPatroni(s, map[string]any{"synchronous_mode": "quorum"}, patroni.DefaultChecks)
+		return startPatroni(s, map[string]any{"synchronous_mode": "quorum"}, pgParameters(spec), patroni.DefaultChecks)
 	}},
+}
+
+// pgParameters returns that field of the spec, or nil.
+func pgParameters(spec harness.Spec) map[string]string {
+	parameters, _ := spec["pgParameters"].(map[string]string)
+	return parameters
 }
 
 func isPatroni() bool { return strings.HasPrefix(*systemName, "patroni") }
@@ -228,10 +233,11 @@ type patroniStandbys struct {
 	syncState string // in pg_stat_replication
 }
 
-func startPatroni(s *site, settings map[string]any, checks string) manager {
+func startPatroni(s *site, settings map[string]any, parameters map[string]string, checks string) manager {
 	dcs := map[string]any{"synchronous_mode": *synchronous, "synchronous_mode_strict": *synchronous}
 	maps.Copy(dcs, settings)
-	m := patroniManager{site: s, cluster: patroni.Start(s.t, patroni.Options{Places: s.places, Etcd: s.members, DCS: dcs})}
+	options := patroni.Options{Places: s.places, Etcd: s.members, DCS: dcs, Parameters: parameters}
+	m := patroniManager{site: s, cluster: patroni.Start(s.t, options)}
 	switch dcs["synchronous_mode"] {
 	case "quorum":
 		m.standbys = patroniStandbys{count: 2, role: "Quorum Standby", syncState: "quorum"}

@@ -39,6 +39,9 @@ type Options struct {
 	Etcd []*servers.Store
 	// DCS overrides the defaults of Patroni's dynamic configuration.
 	DCS map[string]any
+	// Parameters are those of PostgreSQL. They become part of the dynamic configuration, because Patroni accepts some
+	// of them, such as max_connections, only there.
+	Parameters map[string]string
 }
 
 // A Cluster is a set of Patroni nodes.
@@ -89,7 +92,11 @@ func Start(t testing.TB, o Options) *Cluster {
 
 func (n *Node) config(o Options) map[string]any {
 	type object = map[string]any
-	dcs := object{"postgresql": object{"use_pg_rewind": true}}
+	postgresql := object{"use_pg_rewind": true}
+	if len(o.Parameters) > 0 {
+		postgresql["parameters"] = o.Parameters
+	}
+	dcs := object{"postgresql": postgresql}
 	maps.Copy(dcs, o.DCS)
 
 	dir := filepath.Dir(n.Config)
@@ -120,10 +127,10 @@ func (n *Node) config(o Options) map[string]any {
 // DefaultChecks are the health check settings in the HAProxy template of Patroni's documentation.
 const DefaultChecks = "inter 3s fall 3 rise 2"
 
-// haproxyConfig follows that template.
+// haproxyConfig follows that template, except that its limit of 100 connections is too low for a cluster in use.
 const haproxyConfig = `
 global
-    maxconn 100
+    maxconn 1000
 defaults
     mode tcp
     retries 2
