@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -71,6 +72,24 @@ func TestChartShowsTheBetterRouteOfEachFault(t *testing.T) {
 	} {
 		if strings.Contains(got, label) != want {
 			t.Errorf("the chart has %q: %t, want %t", label, !want, want)
+		}
+	}
+}
+
+func TestClusterInUseFollowsTheEmptyOne(t *testing.T) {
+	withoutPatroni := "# On ext4.\n" +
+		summary("patroni, switchover, sync true", "1.00") +
+		summary("patroni, kill-master, sync true", "4.00") +
+		summary("stolon, switchover, sync true, in use", "2.00")
+	if got := chart(resultsOf(t, withoutPatroni)); strings.Contains(got, "in use") {
+		t.Errorf("the chart mentions a cluster in use, in which only stolon was measured:\n%s", got)
+	}
+
+	results := resultsOf(t, withoutPatroni+summary("patroni, switchover, sync true, in use, host list", "3.00"))
+	order := regexp.MustCompile(`(?s)1\.0 .*switchover, cluster in use.*2\.0 .*3\.0 .*is killed.*4\.0 `)
+	for _, got := range []string{table(results), chart(results)} {
+		if !order.MatchString(got) {
+			t.Errorf("got\n%s\nwant a match of %s", got, order)
 		}
 	}
 }

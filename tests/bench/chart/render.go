@@ -9,19 +9,24 @@ import (
 	"time"
 )
 
-// variant says how the cluster differs from the usual one, as a suffix of the fault's description.
+// variant says how the cluster's configuration differs from the usual one, as a suffix of the fault's description.
 func (s scenario) variant() string {
 	suffix := s.proxies
 	if !s.synchronous {
 		suffix += ", asynchronous"
 	}
-	if s.inUse {
-		suffix += ", cluster in use"
-	}
 	return suffix
 }
 
-func (s scenario) description() string { return faults[s.fault].description + s.variant() }
+// usage is the last suffix of the fault's description.
+func (s scenario) usage() string {
+	if s.inUse {
+		return ", cluster in use"
+	}
+	return ""
+}
+
+func (s scenario) description() string { return faults[s.fault].description + s.variant() + s.usage() }
 
 func (r result) isPatroni() bool { return strings.HasPrefix(systems[r.system].name, "patroni") }
 
@@ -120,7 +125,7 @@ const (
 const chartRange = 45 * time.Second
 
 // chart returns an SVG bar chart, on a linear scale, of the scenarios in which Patroni was measured too. Each system
-// has one bar, for its better route.
+// has one bar, for its better route. A cluster in use follows the empty one with the same fault, and is shaded.
 func chart(results []result) string {
 	groups := slices.DeleteFunc(byScenario(bestRoutes(results)), func(group []result) bool {
 		return !slices.ContainsFunc(group, result.isPatroni)
@@ -143,6 +148,10 @@ func chart(results []result) string {
 	text(margin, ` font-size="17" font-weight="bold"`, title)
 	for _, group := range groups {
 		y += lineHeight * 3 / 2
+		if group[0].inUse {
+			fmt.Fprintf(&b, "  <rect x=\"%d\" y=\"%d\" width=\"%d\" height=\"%d\" fill=\"#fef3c7\"/>\n",
+				margin/2, y-margin, chartWidth-margin, len(group)*lineHeight+margin*3/2)
+		}
 		text(margin, ` font-weight="bold"`, group[0].description())
 		for _, r := range group {
 			y += lineHeight
@@ -163,8 +172,14 @@ func chart(results []result) string {
 	}
 
 	y += lineHeight / 2
+	database := "The database is almost empty."
+	if slices.ContainsFunc(groups, func(group []result) bool { return group[0].inUse }) {
+		notes = append(notes,
+			"A cluster in use (shaded) runs pgbench at scale 40, and has 60 databases and 300 idle sessions.")
+		database = "Unless it is in use, the database is almost empty."
+	}
 	notes = append(notes,
-		"Replication is synchronous, which is the default of neither system. The database is almost empty.",
+		"Replication is synchronous, which is the default of neither system. "+database,
 		"The manager is the keeper or Patroni, and nothing restarts it. Patroni's bars are for its faster kind of client.")
 	for _, note := range notes {
 		y += lineHeight

@@ -70,7 +70,7 @@ func indexOf(terms []term, name string) int {
 // compareRows defines the order of the table. It returns 0 for two results of the same row.
 func compareRows(a, b result) int {
 	return cmp.Or(cmp.Compare(a.variant(), b.variant()), cmp.Compare(a.fault, b.fault),
-		cmp.Compare(a.system, b.system), cmp.Compare(a.route(), b.route()))
+		cmp.Compare(a.usage(), b.usage()), cmp.Compare(a.system, b.system), cmp.Compare(a.route(), b.route()))
 }
 
 // readResults returns the last result of each row that the files have, in the order of the table.
