@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"os/exec"
@@ -85,7 +86,27 @@ func startUpgradable(t *testing.T, keepers int, spec harness.Spec, prepare ...fu
 	u.writer = harness.StartWriter(u.sql)
 	u.writer.Throttle(10 * time.Millisecond)
 	u.writer.AwaitRows(t, waitTimeout, 20)
+	removeAttributeVersions(t, u.sql)
 	return u
+}
+
+// removeAttributeVersions works around a known issue: 17.12 gives each new column the option pg_attver, which the
+// pg_dump of 18.6 copies and its server rejects. ALTER TABLE ... RESET leaves the option in place, so this changes the
+// catalog. It does nothing if the newer version knows the option.
+//
+// It affects the tables that the database has now, so a test that creates further ones must call it again.
+func removeAttributeVersions(t *testing.T, database harness.Server) {
+	t.Helper()
+	program, err := os.ReadFile(filepath.Join(newerPostgres(t), "postgres"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if bytes.Contains(program, []byte("pg_attver")) {
+		return
+	}
+	database.Query(`update pg_attribute
+		set attoptions = nullif(array(select o from unnest(attoptions) o where o !~ '^pg_attver='), '{}')
+		where attrelid >= 16384 and attoptions is not null`) // FirstNormalObjectId in transam.h
 }
 
 func synchronously() harness.Spec { return harness.Spec{"synchronousReplication": true} }
@@ -213,8 +234,7 @@ func TestMajorUpgradeWithAsynchronousWrites(t *testing.T) {
 	for range megabytes / 50 {
 		u.sql.Query("insert into filler select repeat('x', 4000) from generate_series(1, 12800)")
 	}
-	// Debian's 17.12 gives each column the option pg_attver, on which the pg_upgrade of 18.6 fails.
-	u.sql.Query("update pg_attribute set attoptions = null where attrelid >= 16384")
+	removeAttributeVersions(t, u.sql)
 	u.run(1, u.args(), "--writes")
 
 	began := time.Now()

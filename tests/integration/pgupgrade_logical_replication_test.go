@@ -61,6 +61,7 @@ func steps(t *testing.T, c *harness.Cluster, commands string, env ...string) {
 // startReplication copies the roles, and subscribes to the database postgres, which both masters have already.
 func startReplication(t *testing.T, c *harness.Cluster, masters []string) {
 	t.Helper()
+	removeAttributeVersions(t, c.Keepers[0].SQL())
 	steps(t, c, documented(t, logicalPage, "copy-roles",
 		"postgres replication", harness.Superuser+" "+harness.Replication), masters...)
 	steps(t, c, documented(t, logicalPage, "/replicate ",
@@ -410,6 +411,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	const second = " dbname=second"
 	older.SQL().Query("create database second")
 	older.SQL().With(second).Query("create table notes as select 'before' as at; create table attempts (kind text)")
+	removeAttributeVersions(t, older.SQL().With(second))
 	steps(t, c, documented(t, logicalPage, "/replicate ", "shop", "second"), masters...)
 	steps(t, c, documented(t, logicalPage, "vacuumdb", "shop", "second"), masters...)
 
