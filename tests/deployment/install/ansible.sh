@@ -11,7 +11,7 @@ edit_inventory() { control <<<"sed -i '$(rename <<<"$1")' ~/cluster/inventory.ym
 extend_inventory() { docker exec -i "$net-controller" tee -a /home/admin/cluster/inventory.yml <<<"$1" >/dev/null; }
 
 # add_application_machine puts its group first, so that extend_inventory still adds to the variables.
-add_application_machine() { control <<<"cd ~/cluster; { echo '$(block $readme stolon_proxies:)'; cat inventory.yml; } >new; mv new inventory.yml"; }
+add_application_machine() { control <<<"cd ~/cluster; { echo '$(block $manual stolon_proxies:)'; cat inventory.yml; } >new; mv new inventory.yml"; }
 
 copy_sources() {
 	control <<<'rm -rf bin examples'
@@ -240,7 +240,7 @@ END
 	on app1 <<<'systemctl enable --now stolon-proxy'
 
 	edit_inventory '/10.77.0.13/a\    app1: {ansible_host: 10.77.0.21}'
-	playbook --limit app1
+	page operations/runbook.md "Add a machine"
 	within 30 "the proxy of an application's machine that became a database machine admits other machines" docker exec "$net-db1" pg_isready -h 10.77.0.21
 }
 

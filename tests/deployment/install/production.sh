@@ -81,10 +81,11 @@ check_pgbouncer() {
 
 # measure runs a command while two clients on app1 write, one through PgBouncer and one through the proxy alone.
 measure() {
-	local port result
+	local port result drill
+	drill=$(block "$manual" port=6432)
 	for port in 6432 5432; do
 		sql db1 "select 1 from pg_database where datname = 'drill$port'" | grep -q '' || sql db1 "create database drill$port owner shop"
-		as_shop $port "PGDATABASE=drill$port stolonctl drill --observe --connect '' >/run/drill$port 2>&1 </dev/null & echo \$! >/run/drill$port.pid" | on app1
+		as_shop $port "PGDATABASE=drill$port ${drill/6432/$port} >/run/drill$port 2>&1 </dev/null & echo \$! >/run/drill$port.pid" | on app1
 		within 60 "the client of port $port writes" docker exec "$net-app1" grep -q ^Writing /run/drill$port
 	done
 	"${@:2}"
@@ -314,6 +315,11 @@ check_replaced_production() {
 	EDIT="s/2026-01-31 12:00:00+00/$moment/" page operations/pitr.md "Replacing production with a backup"
 	[ "$(production_orders)" = 1 ] || die "the replaced cluster has the orders $(production_orders)"
 	playbook_stops "was restored from the stanza 'main'"
+	boot_managed app1
+	add_application_machine
+	playbook --limit app1
+	[ "$(sql db1 'show archive_mode')" = off ] || die "a run for an application's machine has turned archiving on, in the old stanza"
+	edit_inventory '/^stolon_proxies:/,+2d'
 	extend_inventory '    stolon_backup_stanza: main2'
 	playbook
 }

@@ -13,7 +13,7 @@
 
 # That service would do nothing if the stanza has a backup of today.
 - name: Make a backup from which the new WAL can be restored
-  ansible.builtin.command: stolon-backup backup --type=full
+  ansible.builtin.command: stolon-backup backup --type=full --no-expire-auto
   delegate_to: "{{ stolon_master_host }}"
   run_once: true
   when: stolon_stanza.backup | length > 0

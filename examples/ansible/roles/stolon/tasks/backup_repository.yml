@@ -60,7 +60,7 @@
       vars:
         stolon_restorable: "{{ stolon_stanzas | selectattr('backup') | list }}"
         stolon_restore_command: "{{ stolon_stored.cluster.spec.pitrConfig.dataRestoreCommand | default('') }}"
-        stolon_system_ids: "{{ (stolon_stored.dbs | default({}, true)).values() | map(attribute='status.systemdID', default='') | select | list }}"
+        stolon_system_id: "{{ stolon_stored.dbs[stolon_stored.cluster.status.master | default('')].status.systemdID | default('') }}"
         stolon_checks:
           - ok: "{{ stolon_stored.cluster.spec.role | default('') != 'standby' }}"
             advice: A standby cluster can't make backups. Remove stolon_backup; see "Backups" in doc/operations/sites/running.md.
@@ -75,7 +75,7 @@
               The stanza in stolon_restore has no backup of PostgreSQL {{ stolon_version }}. Correct it or stolon_postgresql_version.
               The stanzas with backups are {{ stolon_restorable | map(attribute='name') | list }}.
           # An upgrade of the stanza appends the new version to its list of databases.
-          - ok: "{{ not stolon_system_ids or not stolon_stanza.db or (stolon_stanza.db | last)['system-id'] | string in stolon_system_ids }}"
+          - ok: "{{ not stolon_system_id or not stolon_stanza.db or (stolon_stanza.db | last)['system-id'] | string == stolon_system_id | string }}"
             advice: >-
               The stanza '{{ stolon_backup_stanza }}' belongs to another cluster, or to the version before a major upgrade. Set
               stolon_backup_stanza to a new name.

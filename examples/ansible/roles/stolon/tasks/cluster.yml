@@ -14,6 +14,11 @@
     no_block: true
   loop: "{{ stolon_services | reject('in', stolon_machine.services) | list }}"
 
+- name: Record the services
+  ansible.builtin.import_tasks: record_services.yml
+  vars:
+    stolon_started_units: "{{ stolon_units }}"
+
 - name: Wait for the services of a new machine
   ansible.builtin.script: await-services {{ stolon_timeout }} {{ stolon_services | join(' ') }}
   when: stolon_is_new
@@ -55,7 +60,10 @@
 
     - name: Print the fields that would change, without their values, which may be secret
       ansible.builtin.debug:
-        msg: "{{ stolon_update.stdout_lines | map('split', ':') | map('first') | list + stolon_update.stderr_lines }}"
+        msg: "{{ stolon_fields | map('split', ':') | map('first') | list + stolon_notes + stolon_update.stderr_lines }}"
+      vars:
+        stolon_fields: "{{ stolon_update.stdout_lines | select('match', '[-+] ') | list }}"
+        stolon_notes: "{{ stolon_update.stdout_lines | reject('match', '[-+] ') | list }}"
       when: ansible_check_mode
 
     - name: Record whether the specification has changed

@@ -18,15 +18,6 @@
     enabled: false
   when: not stolon_has_pgbouncer and 'stolon-pgbouncer' in stolon_machine.services
 
-- name: Record the services, so that no later run starts one that the operator has disabled
-  ansible.builtin.copy:
-    content: |
-      {% for unit in stolon_wanted_units %}
-      {{ unit }}
-      {% endfor %}
-    dest: /etc/stolon/ansible-services
-    mode: "0644"
-
 - name: Schedule the backups
   ansible.builtin.import_tasks: backup_schedule.yml
 

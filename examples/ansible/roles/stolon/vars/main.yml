@@ -30,7 +30,7 @@ stolon_apt_environment: {DEBIAN_FRONTEND: noninteractive, NEEDRESTART_SUSPEND: "
 stolon_debian_versions: {debian 12: "15", debian 13: "17"}
 stolon_debian_packages: >-
   {{ (['postgresql-' ~ stolon_version, 'cron'] + stolon_extra_packages if stolon_is_database else [])
-     + (['pgbackrest', 'jq'] if stolon_is_database and stolon_has_backups else [])
+     + (['pgbackrest', 'jq', 'ca-certificates'] if stolon_is_database and stolon_has_backups else [])
      + (['pgbouncer'] if stolon_has_pgbouncer else [])
      + (['postgresql-client'] if stolon_has_pgbouncer and not stolon_is_database else [])
      + (['prometheus-node-exporter'] if stolon_has_node_exporter else []) }}
@@ -192,5 +192,5 @@ stolon_restore_spec:
 stolon_spec_patch: >-
   {{ {'pgHBA': stolon_hba}
      | combine({'maxStandbysPerSender': stolon_database_hosts | length - 1} if stolon_database_hosts | length > 4 else {})
-     | combine({'pgParameters': stolon_archive_parameters} if stolon_has_backups else {})
+     | combine({'pgParameters': stolon_archive_parameters} if stolon_manages_backups else {})
      | combine(stolon_spec, recursive=true) }}
