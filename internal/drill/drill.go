@@ -263,7 +263,7 @@ func Write(ctx context.Context, connInfo, table string, n *int, acked func()) (c
 				return err
 			}
 			if dial.unreplicated {
-				return errors.New("a row was acknowledged without a synchronous standby")
+				return errors.New("the wait for the synchronous standby was canceled, so a row doesn't count as acknowledged")
 			}
 			acked()
 			mono.Sleep(ctx, writeInterval)

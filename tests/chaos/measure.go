@@ -132,6 +132,9 @@ func measureOnce(s *site, f fault, run int) []result {
 		s.manager.colocateLeaders()
 	}
 	s.awaitHealthy()
+	if *inUse {
+		s.awaitReplay()
+	}
 	share := systems[*systemName].period / time.Duration(*runs) // the runs cover the period evenly
 	settled := time.After(settleTime + time.Duration(run)*share + rand.N(share))
 	if *inUse {

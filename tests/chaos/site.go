@@ -147,6 +147,15 @@ func (s *site) awaitHealthy() {
 	}
 }
 
+// awaitReplay waits until both standbys have replayed the WAL that the master has now. A former master streams long
+// before it has done so, and its replay would compete with the next run for the processors.
+func (s *site) awaitReplay() {
+	master := s.manager.proxies()[0]
+	position := master.Query("select pg_current_wal_flush_lsn()")
+	master.AwaitQuery(rejoinInUseTimeout,
+		"select count(*) from pg_stat_replication where replay_lsn >= '"+position+"'", "2")
+}
+
 // lostRows returns how many acknowledged rows the master lacks.
 func (s *site) lostRows() (n int) {
 	for _, w := range s.writers {

@@ -257,12 +257,16 @@ func (m patroniManager) proxies() []harness.Server { return m.fronts }
 
 func (m patroniManager) instances() []harness.Server { return m.cluster.Instances() }
 
-// patroniRejoinTimeout bounds the wait for a killed master to become a standby, which is not part of any result. In a
-// cluster in use, it replays more than 1 GB of WAL twice: in its crash recovery, and again after pg_rewind.
-const patroniRejoinTimeout = 10 * time.Minute
+// rejoinInUseTimeout bounds the wait for the killed master of a cluster in use, which is not part of any result. That
+// instance may replay more than 1 GB of WAL twice: in its crash recovery, and again after pg_rewind.
+const rejoinInUseTimeout = 10 * time.Minute
 
 func (m patroniManager) awaitHealthy() {
-	m.cluster.AwaitHealthy(patroniRejoinTimeout)
+	limit := timeout
+	if *inUse {
+		limit = rejoinInUseTimeout
+	}
+	m.cluster.AwaitHealthy(limit)
 	for _, front := range m.fronts {
 		// HAProxy balances over all nodes until their first checks have failed.
 		front.AwaitQuery(timeout, "select count(*) from pg_stat_replication", "2")

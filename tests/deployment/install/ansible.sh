@@ -239,6 +239,7 @@ END
 	playbook_stops "stolon-proxy was stopped on this machine" --limit app1
 	on app1 <<<'systemctl enable --now stolon-proxy'
 
+	# It is the fifth, for which the default spec has no room.
 	edit_inventory '/10.77.0.13/a\    app1: {ansible_host: 10.77.0.21}'
 	page operations/runbook.md "Add a machine"
 	within 30 "the proxy of an application's machine that became a database machine admits other machines" docker exec "$net-db1" pg_isready -h 10.77.0.21

@@ -222,6 +222,8 @@ check_outage() {
 restore_scratch() {
 	EDIT="s/'2026-01-31 12:00:00+00'/${1:+\"$1\"}/; s/^sudo stolon-restore --remove/:/" page operations/pitr.md "Restoring into a new cluster"
 	[ "$(scratch_orders)" = "$2" ] || die "the scratch cluster of '$1' has the orders $(scratch_orders), want $2"
+	! on db3 <<<"stolon-psql -h /var/lib/stolon-scratch -c \"copy (select) to program 'ls /var/lib/stolon/postgres || ls /proc/$(postmaster db3)/cwd/'\" </dev/null" 2>/dev/null ||
+		die "the scratch cluster can access production's data"
 	say "seen: the scratch cluster of '${1:-the latest state}' has the orders $2"
 }
 remove_scratch() { on db3 <<<'sudo stolon-restore --remove'; }
@@ -234,8 +236,6 @@ check_scratch_restores() {
 	quiet_moment=$(sql db1 'select now()')
 	restore_scratch "$moment" 1,2
 	on db3 <<<"stolon-psql -h /var/lib/stolon-scratch -qAt -d shop -c 'delete from orders' -c 'select pg_switch_wal()' </dev/null" >/dev/null
-	! on db3 <<<"stolon-psql -h /var/lib/stolon-scratch -c \"copy (select) to program 'ls /var/lib/stolon/postgres'\" </dev/null" 2>/dev/null ||
-		die "the scratch cluster can access production's data"
 	remove_scratch
 
 	# No client has committed since then.
@@ -297,13 +297,39 @@ check_minor_release() {
 	[ "$(master db1)" != db1 ] || switch_over
 	before=$(sql db1 'show server_version')
 	on db1 <<<"echo 'DPkg::Post-Invoke {\"rm /etc/apt/apt.conf.d/switch; stolonctl switchover --yes --to db1\";};' >/etc/apt/apt.conf.d/switch"
+	on db2 <<<'touch /var/lib/dpkg/updates/0000' # as an interrupted dpkg leaves it
 	patch
 	[ "$(switchovers | head -n 1)" = db1 ] || die "the playbook has restarted the new master without a switchover"
 	want_no_updates
 	say "seen: PostgreSQL was $before, and is $(sql db1 'show server_version')"
 }
 
+# check_standby_cluster turns the cluster into a standby cluster that follows the archive, and reboots its master's machine.
+check_standby_cluster() {
+	local first_master
+	edit_inventory '/stolon_backup:/,/repo1-path/d'
+	for host in $hosts; do on "$host" <<<'systemctl disable --quiet --now stolon-backup.timer stolon-backup-heartbeat.timer'; done
+	quiet on db1 <<'END'
+stolonctl init --yes --patch --file - <<'SPEC' && stolonctl wait --timeout 5m
+role: standby
+initMode: pitr
+mergePgParameters: false
+pitrConfig:
+  dataRestoreCommand: pgbackrest --stanza=main2 --pg1-path=%d --type=standby restore
+standbyConfig:
+  archiveRecoverySettings:
+    restoreCommand: pgbackrest --stanza=main2 archive-get %f %p
+pgParameters: {archive_mode: "off"}
+SPEC
+END
+	first_master=$(master db1)
+	patch -e stolon_reboot=true --limit "$first_master"
+	[ "$(changed_by 'Fail over a standby cluster')" = "$(rename <<<"$first_master")" ] || die "the standby cluster's master was not moved"
+	say "seen: a standby cluster's master moves before its reboot"
+}
+
 check_replaced_production() {
+	for host in $hosts; do on "$host" <<<'rm -rf /tmp/pgbackrest; install -D -o nobody /dev/null /tmp/pgbackrest/all.stop'; done # any user could
 	as_owner db1 'create table orders as select 1 as n'
 	moment=$(sql db1 'select now()')
 	as_owner db1 'insert into orders values (2)'
@@ -364,4 +390,5 @@ part_debian12() {
 	check_minor_release
 	check_replaced_production
 	check_removed_options
+	check_standby_cluster
 }

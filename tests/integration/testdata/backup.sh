@@ -7,6 +7,7 @@ repo1-retention-full=2
 start-fast=y
 archive-copy=y
 archive-mode-check=n
+lock-path=$sockets/pgbackrest
 
 [$stanza]
 pg1-path=$keeper/postgres

@@ -37,7 +37,7 @@ type Options struct {
 	Places []servers.Place
 	// Etcd lists the members of the store.
 	Etcd []*servers.Store
-	// DCS overrides the defaults of Patroni's dynamic configuration.
+	// DCS overrides the defaults of Patroni's dynamic configuration, except for its section "postgresql".
 	DCS map[string]any
 	// Parameters are those of PostgreSQL. They become part of the dynamic configuration, because Patroni accepts some
 	// of them, such as max_connections, only there.
@@ -96,8 +96,9 @@ func (n *Node) config(o Options) map[string]any {
 	if len(o.Parameters) > 0 {
 		postgresql["parameters"] = o.Parameters
 	}
-	dcs := object{"postgresql": postgresql}
+	dcs := object{}
 	maps.Copy(dcs, o.DCS)
+	dcs["postgresql"] = postgresql
 
 	dir := filepath.Dir(n.Config)
 	rest := fmt.Sprintf("%s:%d", n.SQL.Host, n.restPort)

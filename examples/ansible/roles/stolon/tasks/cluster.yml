@@ -2,8 +2,16 @@
 - name: Initialise the cluster
   ansible.builtin.command:
     cmd: "{{ stolon_ctl }} init --yes --if-not-exists --file -"
-    stdin: "{{ stolon_initial_spec | combine(stolon_restore_spec if stolon_restore else stolon_new_spec, recursive=true) | to_json }}"
+    stdin: "{{ stolon_initial_spec | combine(stolon_standby_limit, stolon_restore_spec if stolon_restore else stolon_new_spec, recursive=true) | to_json }}"
   when: stolon_store_is_empty and inventory_hostname == stolon_admin_host
+  changed_when: true
+
+- name: Admit the standbys of new machines
+  ansible.builtin.command:
+    cmd: "{{ stolon_ctl }} update --no-wait --patch --file -"
+    stdin: "{{ stolon_standby_limit | to_json }}"
+  when: stolon_standby_limit | length > 0 and stolon_is_database and stolon_is_new and stolon_cluster_exists
+  throttle: 1
   changed_when: true
 
 - name: Start the services that the machine lacks

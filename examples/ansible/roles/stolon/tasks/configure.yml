@@ -1,6 +1,6 @@
 ---
 # The apt module can't install files that depend on each other in one transaction.
-- name: Install stolon's packages
+- name: Install stolon's packages  # noqa: no-handler
   ansible.builtin.command: "{{ stolon_apt_command }}"
   environment: "{{ stolon_apt_environment }}"
   when: stolon_is_new or stolon_pending_packages is changed

@@ -39,8 +39,11 @@
     - name: Move the master to another machine
       ansible.builtin.import_tasks: move_master.yml
 
-    - name: Install the updates  # noqa: command-instead-of-module no-handler
-      ansible.builtin.command: apt-get upgrade --with-new-pkgs --yes {{ stolon_apt_options }}
+    # apt refuses to work until dpkg has completed an interrupted installation.
+    - name: Install the updates  # noqa: no-handler
+      ansible.builtin.shell: >-
+        { [ -z "$(ls /var/lib/dpkg/updates)" ] || dpkg --configure --pending --force-confold; }
+        && apt-get upgrade --with-new-pkgs --yes {{ stolon_apt_options }}
       environment: "{{ stolon_apt_environment }}"
       when: stolon_updates is changed
       changed_when: true

@@ -144,6 +144,7 @@ stolon_backup_defaults:
   archive-mode-check: false
   compress-type: zst
   log-level-file: "off"
+  lock-path: /run/postgresql/pgbackrest  # in /tmp, any user could create the file that stops archiving
 # On a shared directory, all machines would write the same temporary file.
 stolon_archive_lock: "flock {{ stolon_backup['repo1-path'] | default('') }}/{{ stolon_backup_stanza }}.lock "
 stolon_archive_parameters:
@@ -189,8 +190,12 @@ stolon_restore_spec:
   pitrConfig:
     dataRestoreCommand: stolon-restore --into %d --stanza {{ stolon_restore.stanza | default('') }} '{{ stolon_restore.time | default('') }}'
   pgParameters: {archive_mode: "off"}
+# The default admits three standbys, and a further keeper gets no instance.
+stolon_standby_limit: >-
+  {{ {'maxStandbysPerSender': stolon_spec.maxStandbysPerSender | default(stolon_database_hosts | length - 1)}
+     if stolon_database_hosts | length > 4 else {} }}
 stolon_spec_patch: >-
   {{ {'pgHBA': stolon_hba}
-     | combine({'maxStandbysPerSender': stolon_database_hosts | length - 1} if stolon_database_hosts | length > 4 else {})
+     | combine(stolon_standby_limit)
      | combine({'pgParameters': stolon_archive_parameters} if stolon_manages_backups else {})
      | combine(stolon_spec, recursive=true) }}
