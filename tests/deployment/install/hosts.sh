@@ -35,8 +35,9 @@ within() {
 }
 
 # start_host starts a host. Its stop signal makes systemd shut down gracefully on docker stop, and its restart policy
-# and its own boot id make "reboot" work. systemd needs writable control groups, which Docker grants only to privileged
-# containers; not every engine may start these.
+# and its own boot id make "reboot" work. The daemons tell machines apart by that id, and need it in the /proc that the
+# systemd of Debian 12 mounts for each of them. systemd needs writable control groups, which Docker grants only to
+# privileged containers; not every engine may start these.
 start_host() {
 	# shellcheck disable=SC2016 # the container expands it
 	docker run -d --stop-signal SIGRTMIN+3 --restart unless-stopped --name "$net-$1" --hostname "$(rename <<<"$1")" --network $net --ip "$(address "$1")" \
@@ -45,7 +46,8 @@ start_host() {
 		--add-host s3.example.com:10.77.0.41 -v /var/lib -v "$mirror:/srv/mirror:ro" -v $net-shared:/mnt/backup "$image" sh -c '
 			for m in /sys/fs/cgroup /sys/fs/cgroup/*; do mount -o remount,rw,bind $m 2>/dev/null; done
 			cat /proc/sys/kernel/random/uuid >/run/boot_id && mount --bind /run/boot_id /proc/sys/kernel/random/boot_id
-			[ -s /etc/machine-id ] || tr -d - </proc/sys/kernel/random/uuid >/etc/machine-id # or systemd takes that of the image from D-Bus
+			mkdir -p /run/systemd/system/stolon-.service.d
+			printf "[Service]\nBindReadOnlyPaths=/run/boot_id:/proc/sys/kernel/random/boot_id\n" >/run/systemd/system/stolon-.service.d/boot_id.conf
 			mount --make-rshared /
 			exec /sbin/init' >/dev/null
 }
