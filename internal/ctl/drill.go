@@ -154,9 +154,10 @@ func observeWrites(e *env, connInfo string, duration time.Duration) error {
 	return finishDrill(e, writer)
 }
 
-// finishDrill stops the writer, and prints what it has measured. It fails if an acknowledged row is missing.
+// finishDrill stops the writer, prints what it has measured, and then drops the table, which may have to wait for a
+// synchronous standby. It fails if an acknowledged row is missing.
 func finishDrill(e *env, writer *drill.Writer) error {
-	result, checked, err := writer.Finish()
+	result, err := writer.Finish()
 	if p := result.Unfinished; p.Duration > 0 {
 		e.printf("%s writes paused, and had not resumed after %.2f s\n", p.Began.Format(time.TimeOnly), p.Duration.Seconds())
 	}
@@ -167,16 +168,18 @@ func finishDrill(e *env, writer *drill.Writer) error {
 	for _, message := range cluster.SortedKeys(result.Errors) {
 		e.printf("error: %s (count: %d)\n", cluster.Printable(message), result.Errors[message])
 	}
+	if err != nil {
+		return err
+	}
 
 	if missing := result.Missing; len(missing) > 0 {
-		loss := fmt.Errorf("%d ACKNOWLEDGED ROWS ARE MISSING, the first with number %d and the last with number %d",
+		e.printf("%d ACKNOWLEDGED ROWS ARE MISSING, the first with number %d and the last with number %d\n",
 			len(missing), missing[0], missing[len(missing)-1])
-		return &exitError{code: 1, err: errors.Join(loss, err)}
+		loss := errors.New("drill failed: acknowledged rows are missing")
+		return &exitError{code: 1, err: errors.Join(loss, writer.DropTable())}
 	}
-	if checked {
-		e.printf("no acknowledged row is missing\n")
-	}
-	return err
+	e.printf("no acknowledged row is missing\n")
+	return writer.DropTable()
 }
 
 // awaitBaseline waits until baselineRows rows have been acknowledged after since.

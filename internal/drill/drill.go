@@ -25,7 +25,7 @@ import (
 	"github.com/lib/pq"
 )
 
-// Table is the table that Start creates and Finish drops.
+// Table is the table that Start creates and Writer.DropTable drops.
 const Table = "stolon_drill"
 
 const (
@@ -123,18 +123,18 @@ func (w *Writer) ackedAfter(since time.Time) (count int, lastErr error) {
 	return count, w.lastErr
 }
 
-// Finish stops writing, checks for acknowledged rows that are missing, and drops the table. A commit in progress is
-// awaited for up to writeTimeout. If there is an error, checked reports whether r.Missing is known all the same.
-func (w *Writer) Finish() (r Result, checked bool, err error) {
+// Finish stops writing, and checks for acknowledged rows that are missing. A commit in progress is awaited for up to
+// writeTimeout. If there is an error, the result is valid except for Missing.
+func (w *Writer) Finish() (Result, error) {
 	w.stop()
 	<-w.done
-	r = Result{Rows: len(w.acked), Errors: w.errors}
+	r := Result{Rows: len(w.acked), Errors: w.errors}
 	if pause, isPause := w.pauseUntil(time.Now()); isPause {
 		r.Unfinished = pause
 	}
 	r.LongestGap = max(longestGap(w.ackTimes), r.Unfinished.Duration)
 
-	err = w.retry(func(conn *sql.Conn, dial *deadlineDialer) error {
+	err := w.retry(func(conn *sql.Conn, dial *deadlineDialer) error {
 		present, err := readRows(conn, dial)
 		if err == nil {
 			r.Missing = slices.DeleteFunc(slices.Clone(w.acked), func(n int) bool { return present[n] })
@@ -142,17 +142,21 @@ func (w *Writer) Finish() (r Result, checked bool, err error) {
 		return err
 	})
 	if err != nil {
-		return r, false, fmt.Errorf("the rows can't be checked, and table %s is left: %w", Table, err)
+		return r, fmt.Errorf("the rows can't be checked, and table %s is left: %w", Table, err)
 	}
+	return r, nil
+}
 
-	err = w.retry(func(conn *sql.Conn, _ *deadlineDialer) error {
+// DropTable drops the table. Call it after Finish. It tries for up to finishTimeout.
+func (w *Writer) DropTable() error {
+	err := w.retry(func(conn *sql.Conn, _ *deadlineDialer) error {
 		_, err := conn.ExecContext(context.Background(), "drop table if exists "+Table)
 		return err
 	})
 	if err != nil {
-		return r, true, fmt.Errorf("table %s may be left: %w", Table, err)
+		return fmt.Errorf("table %s may be left: %w", Table, err)
 	}
-	return r, true, nil
+	return nil
 }
 
 // retry calls use with a new connection until it succeeds, for up to finishTimeout.

@@ -17,12 +17,11 @@ func startObserver(c *harness.Cluster, standby *harness.Keeper) *harness.Process
 	return observer
 }
 
-func interrupt(t *testing.T, p *harness.Process) (exitCode int) {
+func interrupt(t *testing.T, p *harness.Process) {
 	t.Helper()
 	if err := unix.Kill(p.PID(), unix.SIGINT); err != nil {
 		t.Fatal(err)
 	}
-	return p.AwaitExit(waitTimeout)
 }
 
 func TestDrillObservesASynchronousFailover(t *testing.T) {
@@ -41,11 +40,17 @@ func TestDrillObservesASynchronousFailover(t *testing.T) {
 	observer.AwaitLog(waitTimeout, mark, "writes paused for")
 	master.KillBoth()
 
-	if code := interrupt(t, observer); code != 0 {
+	// The result doesn't wait for the removal of the table, which a lock or a missing synchronous standby blocks.
+	reader := c.Proxies[0].SQL().Session()
+	reader("begin; lock table stolon_drill in access share mode")
+	interrupt(t, observer)
+	observer.AwaitLog(waitTimeout, mark, "no acknowledged row is missing")
+	reader("rollback")
+
+	if code := observer.AwaitExit(waitTimeout); code != 0 {
 		t.Errorf("got exit code %d, want 0", code)
 	}
 	observer.WantLog("error: ")
-	observer.WantLog("no acknowledged row is missing")
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select to_regclass('stolon_drill') is null", "true")
 	t.Log(observer.Log())
 }
@@ -64,7 +69,8 @@ func TestDrillFailsIfAnAcknowledgedRowIsMissing(t *testing.T) {
 	master.KillBoth()
 	c.AwaitNewMaster(waitTimeout, master)
 
-	if code := interrupt(t, observer); code != 1 {
+	interrupt(t, observer)
+	if code := observer.AwaitExit(waitTimeout); code != 1 {
 		t.Errorf("got exit code %d, want 1", code)
 	}
 	observer.WantLog("ACKNOWLEDGED ROWS ARE MISSING")
