@@ -107,6 +107,7 @@ want_all_rows() {
 
 check_refused_initialisations() {
 	playbook_stops "The role doesn't know stolon_databse" -e stolon_databse=shop
+	playbook_stops "raise maxStandbysPerSender" "-e '{stolon_spec: {maxStandbysPerSender: 1}}'"
 	on db3 <<<'cp /usr/lib/os-release /root/; sed -i s/13/12/ /usr/lib/os-release'
 	playbook_stops "run different releases"
 	on db3 <<<'mv /root/os-release /usr/lib/'

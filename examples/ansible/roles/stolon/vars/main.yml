@@ -193,7 +193,7 @@ stolon_restore_spec:
 # The default admits three standbys, and a further keeper gets no instance.
 stolon_standby_limit: >-
   {{ {'maxStandbysPerSender': stolon_spec.maxStandbysPerSender | default(stolon_database_hosts | length - 1)}
-     if stolon_database_hosts | length > 4 else {} }}
+     if stolon_database_hosts | length > 4 or 'maxStandbysPerSender' in stolon_spec else {} }}
 stolon_spec_patch: >-
   {{ {'pgHBA': stolon_hba}
      | combine(stolon_standby_limit)
