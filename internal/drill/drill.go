@@ -309,6 +309,7 @@ func withConnection(connInfo string, use func(*sql.Conn, *deadlineDialer) error)
 		return err
 	}
 	defer func() { _ = conn.Close() }()
+	dial.extend() // lib/pq clears the deadline if the connection string has a connect_timeout
 	return use(conn, dial)
 }
 

@@ -12,7 +12,8 @@ import (
 
 // startObserver starts "stolonctl drill --observe", and returns when a standby has some of its rows.
 func startObserver(c *harness.Cluster, standby *harness.Keeper) *harness.Process {
-	observer := c.StartCtl("drill", "--observe", "--connect", c.Proxies[0].SQL().ConnInfo())
+	// The manual's command has a connect_timeout, with which lib/pq clears the deadline of a new connection.
+	observer := c.StartCtl("drill", "--observe", "--connect", c.Proxies[0].SQL().ConnInfo()+" connect_timeout=3")
 	standby.SQL().AwaitQuery(waitTimeout, "select count(*) > 10 from stolon_drill", "true")
 	return observer
 }
@@ -45,6 +46,8 @@ func TestDrillObservesASynchronousFailover(t *testing.T) {
 	reader("begin; lock table stolon_drill in access share mode")
 	interrupt(t, observer)
 	observer.AwaitLog(waitTimeout, mark, "no acknowledged row is missing")
+	attempts := "select count(*) > 1 from pg_stat_activity where query like 'drop table%'"
+	c.Proxies[0].SQL().AwaitQuery(waitTimeout, attempts, "true") // the first one has timed out
 	reader("rollback")
 
 	if code := observer.AwaitExit(waitTimeout); code != 0 {
