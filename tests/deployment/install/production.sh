@@ -304,6 +304,17 @@ check_minor_release() {
 	say "seen: PostgreSQL was $before, and is $(sql db1 'show server_version')"
 }
 
+# check_backup_after_switchover begins a backup before the promotion's checkpoint has written the new table.
+check_backup_after_switchover() {
+	local is_early
+	as_owner db1 'create table filler as select generate_series(1, 500000)'
+	switch_over
+	is_early="select timeline_id < ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int from pg_control_checkpoint()"
+	[ "$(sql db1 "$is_early")" = t ] || die "the new master has completed its checkpoint already"
+	quiet on "$(master db1)" <<<'stolon-backup backup --type=diff'
+	say "seen: a backup succeeds just after a switchover"
+}
+
 # check_standby_cluster turns the cluster into a standby cluster that follows the archive, and reboots its master's machine.
 check_standby_cluster() {
 	local first_master
@@ -386,6 +397,7 @@ part_debian12() {
 	[[ $(sql db1 'show server_version') = 15.* ]] || die "PostgreSQL has another version than Debian's"
 	want_complete_cluster
 	check_pgbouncer db2
+	check_backup_after_switchover
 	check_refused_repositories
 	check_minor_release
 	check_replaced_production

@@ -39,11 +39,12 @@
     - name: Move the master to another machine
       ansible.builtin.import_tasks: move_master.yml
 
-    # apt refuses to work until dpkg has completed an interrupted installation.
+    # apt refuses to work until dpkg has completed an interrupted installation. dpkg fails at once if that is still running,
+    # but apt then waits for it.
     - name: Install the updates  # noqa: no-handler
       ansible.builtin.shell: >-
-        { [ -z "$(ls /var/lib/dpkg/updates)" ] || dpkg --configure --pending --force-confold; }
-        && apt-get upgrade --with-new-pkgs --yes {{ stolon_apt_options }}
+        [ -z "$(ls /var/lib/dpkg/updates)" ] || dpkg --configure --pending --force-confold;
+        apt-get upgrade --with-new-pkgs --yes {{ stolon_apt_options }}
       environment: "{{ stolon_apt_environment }}"
       when: stolon_updates is changed
       changed_when: true
