@@ -48,7 +48,7 @@
           - ok: "{{ stolon_spec is mapping }}"
             advice: Indent the fields of the specification below stolon_spec, or remove that variable.
           - ok: "{{ stolon_spec.maxStandbysPerSender | default(stolon_database_hosts | length) | int >= stolon_database_hosts | length - 1 }}"
-            advice: Each database machine needs an instance, so raise maxStandbysPerSender in stolon_spec, or remove that field.
+            advice: Each database machine needs an instance, so raise maxStandbysPerSender in stolon_spec to {{ stolon_database_hosts | length - 1 }}.
           - ok: "{{ stolon_cluster_name is match('[A-Za-z0-9_.-]+$') }}"
             advice: Use only letters, digits, dots, hyphens and underscores in stolon_cluster_name.
           - ok: "{{ stolon_database is match('(?!pg_|(postgres|replication|superuser|pgbouncer|template[01])$)[A-Za-z_][A-Za-z0-9_-]{0,62}$') }}"
