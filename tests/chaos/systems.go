@@ -236,6 +236,11 @@ type patroniStandbys struct {
 func startPatroni(s *site, settings map[string]any, parameters map[string]string, checks string) manager {
 	dcs := map[string]any{"synchronous_mode": *synchronous, "synchronous_mode_strict": *synchronous}
 	maps.Copy(dcs, settings)
+	if *inUse {
+		// With Patroni's default of 128 MB, the new leader removes WAL that the killed one needs, which then never rejoins.
+		parameters = maps.Clone(parameters)
+		parameters["wal_keep_size"] = "4GB"
+	}
 	options := patroni.Options{Places: s.places, Etcd: s.members, DCS: dcs, Parameters: parameters}
 	m := patroniManager{site: s, cluster: patroni.Start(s.t, options)}
 	switch dcs["synchronous_mode"] {
