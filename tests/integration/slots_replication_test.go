@@ -126,6 +126,9 @@ func TestSubscriberKeepsItsSlotThroughRollingRestarts(t *testing.T) {
 	}
 	c, first, second, third := startRetaining(t, harness.Spec{
 		"syncLogicalSlots": true, "pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"}),
+		// The defaults. A request waits two sleepIntervals for a target, and the last switchover first needs two changes of
+		// the synchronous standbys, each of which takes a second beside other tests.
+		"sleepInterval": "5s", "failInterval": "20s",
 	})
 	publisher, subscriber := c.Proxies[0].SQL(), harness.Start(t, harness.Options{Keepers: 1}).Keepers[0].SQL()
 	publisher.Query("create table t (n serial); create publication p for table t")
