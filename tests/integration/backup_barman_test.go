@@ -5,6 +5,7 @@ package integration
 import (
 	"context"
 	"fmt"
+	"os"
 	"os/exec"
 	"os/user"
 	"path/filepath"
@@ -45,6 +46,12 @@ func TestBarmanRestoresAfterChangesOfMaster(t *testing.T) {
 	config := home.Path("barman.conf")
 	servers.WriteFile(t, config, fmt.Sprintf(barmanConfig, account.Username, home.Path(""), harness.PGBin(),
 		proxy.Host, proxy.Port))
+	t.Cleanup(func() {
+		if t.Failed() { // Barman prints only that a check has failed, and logs which one
+			log, err := os.ReadFile(home.Path("log"))
+			t.Logf("log of Barman (%v):\n%s", err, log)
+		}
+	})
 	barman := func(args ...string) { home.Run("barman", append([]string{"-c", config}, args...)...) }
 
 	// receive runs Barman's WAL receiver until it has stored the current segment, and calls during before it stops it.
