@@ -72,10 +72,13 @@ func TestBarmanRestoresAfterChangesOfMaster(t *testing.T) {
 		proxy.AwaitQuery(waitTimeout, "select state from pg_stat_replication where application_name ~ 'barman'", "streaming")
 		proxy.Query("insert into t default values")
 		segment := proxy.Query("select pg_walfile_name(pg_switch_wal())")
-		harness.Await(t, waitTimeout, "Barman has received "+segment, func() (string, bool) {
-			files, err := filepath.Glob(home.Path("main/streaming/" + segment))
-			return fmt.Sprint(err), len(files) == 1
-		})
+		proxy.Query("select txid_current()") // Barman archives the last complete segment only if a partial one exists
+		for _, pattern := range []string{segment, "*.partial"} {
+			harness.Await(t, waitTimeout, "Barman has received "+pattern, func() (string, bool) {
+				files, err := filepath.Glob(home.Path("main/streaming/" + pattern))
+				return fmt.Sprint(err), len(files) > 0
+			})
+		}
 		barman("archive-wal", "main")
 		during()
 	}
