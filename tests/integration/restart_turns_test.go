@@ -182,6 +182,40 @@ func TestAutomaticRestart(t *testing.T) {
 	})
 }
 
+// After a crash, a standby replays each change of the master's limits since its last restartpoint again, and PostgreSQL
+// exits at the first that exceeds its own. pg_control has only the last change that was replayed. With those values
+// alone, the keeper blamed the spec and reverted it, or its starts failed in turn for the two limits, without end.
+func TestCrashedStandbyReplaysSeveralChangesOfLimits(t *testing.T) {
+	t.Parallel()
+	const limits = "select current_setting('max_connections'), current_setting('max_worker_processes')"
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"failInterval": "20s",
+		"pgParameters": harness.Parameters(map[string]string{"max_connections": "150", "max_worker_processes": "16"}),
+	})})
+	master, standbys := c.Roles()
+	standby := standbys[0]
+	checkNoBaseBackup := wantNoBaseBackup(t, standby)
+
+	for _, step := range [][2]string{{"150", "8"}, {"100", "16"}, {"100", "8"}} {
+		c.Patch(fmt.Sprintf(`{"pgParameters":{"max_connections":%q,"max_worker_processes":%q}}`, step[0], step[1]))
+		c.Ctl("restart", "--yes", "--in-place", master.UID)
+		master.SQL().AwaitQuery(waitTimeout, limits, step[0]+"|"+step[1])
+	}
+	standby.SQL().AwaitQuery(waitTimeout,
+		"select pg_last_wal_replay_lsn() >= '"+master.SQL().Query("select pg_current_wal_flush_lsn()")+"'", "true")
+
+	standby.KillBoth()
+	standby.Start()
+	standby.SQL().AwaitQuery(waitTimeout, limits, "150|16")
+	c.AwaitHealthy(waitTimeout, 2)
+	checkNoBaseBackup()
+
+	// The failed starts have reverted no parameter, which would end this command.
+	standby.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_settings where pending_restart", "2")
+	c.Ctl("restart", "--yes", standby.UID)
+	standby.SQL().AwaitQuery(waitTimeout, limits, "100|8")
+}
+
 // A standby can't run with a lower max_connections than its master. So a higher value is applied to
 // the standbys first and a lower one to the master first, and no standby stops (CFG-6, defect 94).
 func TestRollingRestartOrder(t *testing.T) {

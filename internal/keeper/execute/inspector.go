@@ -103,6 +103,7 @@ func (i *inspector) inspect(ctx context.Context) (reconcile.Input, error) {
 			i.log.Debug("cannot read the minimum settings of the standby", zap.Error(err))
 		} else {
 			in.Observed.StandbyMinimums = minimums
+			in.State = i.memory.apply(reconcile.StandbyMinimumsRead(minimums))
 		}
 	}
 	return in, nil

@@ -30,6 +30,7 @@ func ClusterSeen(now mono.Time, data *cluster.ClusterData, keeperUID string) Res
 		s.LastGood = s.LastGood.ForCluster(data.Cluster.UID)
 		if db := data.DBOf(keeperUID); db != nil && db.UID != s.Attempts.DB {
 			s.Attempts = ResyncAttempts{DB: db.UID, AssignedAt: now}
+			s.StandbyMinimums = nil
 		}
 
 		isFencedForUpgrade := data.Upgrade() != nil && data.IsFenced()

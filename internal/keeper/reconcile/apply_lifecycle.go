@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"maps"
 	"time"
 
 	"stolon/internal/cluster"
@@ -49,6 +50,22 @@ func ParametersSuspected(run Run, message string) Result {
 	return func(s *State) { s.LastGood = s.LastGood.AfterFailedStart(run.DB, run.Config, message) }
 }
 
+// StandbyMinimumsRead has the limits that pg_control now requires of a standby. If one has risen although the instance
+// is down, its last start has failed for that limit, and not for a parameter of the spec.
+func StandbyMinimumsRead(minimums map[string]int) Result {
+	return func(s *State) {
+		highest := map[string]int{}
+		for name, value := range minimums {
+			highest[name] = max(value, s.StandbyMinimums[name])
+		}
+
+		if s.Lifecycle == Down && s.StandbyMinimums != nil && !maps.Equal(highest, s.StandbyMinimums) {
+			s.LastGood.FailedStart = nil
+		}
+		s.StandbyMinimums = highest
+	}
+}
+
 // MasterLostWAL means that the master's data ends before a position that it has reported (protocol.md K14).
 func MasterLostWAL(db string) Result {
 	return func(s *State) {
@@ -65,6 +82,7 @@ func StopBegun(step Step, wallTime time.Time) Result {
 		if s.StopCause == NotStopped {
 			s.StopCause = StoppedByStep
 		}
+		s.StandbyMinimums = nil // a standby's shutdown makes a restartpoint
 
 		switch step := step.(type) {
 		case StopForSwitchover:

@@ -146,6 +146,9 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Rejected:          in.State.Rejected,
 		IdentErrors:       in.State.IdentErrors,
 	}
+	if !in.Observed.Running && in.State.StandbyMinimums != nil {
+		r.Instance.StandbyMinimums = in.State.StandbyMinimums
+	}
 	r.PromotesFromArchive = in.ExternalArchive().RestoreCommand != "" && conf.ModeOf(in.Data, db) == conf.Primary
 	if promotion := in.Stored.Promotion; promotion.DB == in.Stored.DB.UID {
 		// After a promotion, pg_control names the previous timeline until the next checkpoint.

@@ -273,3 +273,47 @@ func TestBrokenLoginsCauseOneRestart(t *testing.T) {
 		}
 	}
 }
+
+func TestStandbyStartsWithTheHighestLimitsSinceItsLastShutdown(t *testing.T) {
+	read := func(connections, workers int) Result {
+		return StandbyMinimumsRead(map[string]int{"max_connections": connections, "max_worker_processes": workers})
+	}
+	otherDB := ClusterSeen(0, standbyInput().Data, standbyInput().Data.Master().Spec.KeeperUID)
+
+	for _, tt := range []struct {
+		name    string
+		running bool
+		results []Result
+		want    string // max_connections and max_worker_processes
+	}{
+		{"crashed", false, []Result{read(150, 8), read(120, 16)}, "150 16"},
+		{"running", true, []Result{read(150, 8), read(120, 16)}, "120 16"},
+		{"shut down", false, []Result{read(150, 8), StopBegun(Stop{}, time.Time{}), read(120, 16)}, "120 16"},
+		{"with another db", false, []Result{read(150, 8), otherDB, read(120, 16)}, "120 16"},
+	} {
+		in := standbyInput()
+		lowerLimit(&in, 120)
+		in.Observed.StandbyMinimums["max_worker_processes"] = 16
+		in.Observed.Running = tt.running
+		in.State = applyAll(in.State, tt.results...)
+
+		params := in.Renderer(in.DB()).Render(conf.Standby, conf.AllUsers).Parameters
+		if got := params["max_connections"] + " " + params["max_worker_processes"]; got != tt.want {
+			t.Errorf("%s: the limits are %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestStartThatFailsForALimitRevertsNothing(t *testing.T) {
+	run := runWith(map[string]string{"shared_buffers": "1TB"})
+	for connections, wantReverted := range map[int]bool{100: true, 150: false} {
+		s := applyAll(State{Lifecycle: Down, LastGood: conf.LastGood{InEffect: map[string]string{"shared_buffers": "1GB"}}},
+			StandbyMinimumsRead(map[string]int{"max_connections": 100}),
+			StartFailed("exit status 1", &run),
+			StandbyMinimumsRead(map[string]int{"max_connections": connections}))
+
+		if reverted := s.LastGood.Reverted(run.DB); (len(reverted) > 0) != wantReverted {
+			t.Errorf("with max_connections %d in pg_control, reverted are %v", connections, reverted)
+		}
+	}
+}
