@@ -185,6 +185,9 @@ func TestAutomaticRestart(t *testing.T) {
 // After a crash, a standby replays each change of the master's limits since its last restartpoint again, and PostgreSQL
 // exits at the first that exceeds its own. pg_control has only the last change that was replayed. With those values
 // alone, the keeper blamed the spec and reverted it, or its starts failed in turn for the two limits, without end.
+//
+// A new keeper process learns the earlier values from failed starts. After each it reports a revert of the parameters,
+// until its next inspection.
 func TestCrashedStandbyReplaysSeveralChangesOfLimits(t *testing.T) {
 	t.Parallel()
 	const limits = "select current_setting('max_connections'), current_setting('max_worker_processes')"

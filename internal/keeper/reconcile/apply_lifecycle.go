@@ -50,16 +50,22 @@ func ParametersSuspected(run Run, message string) Result {
 	return func(s *State) { s.LastGood = s.LastGood.AfterFailedStart(run.DB, run.Config, message) }
 }
 
-// StandbyMinimumsRead has the limits that pg_control now requires of a standby. If one has risen although the instance
-// is down, its last start has failed for that limit, and not for a parameter of the spec.
+// StandbyMinimumsRead records the limits that pg_control requires of a standby. PostgreSQL writes a higher limit there
+// before it exits for it (xlog_redo in xlog.c). So if one has risen and the instance is down, the spec is not taken to
+// be at fault, and the parameters that were reverted get another attempt.
 func StandbyMinimumsRead(minimums map[string]int) Result {
 	return func(s *State) {
+		if s.IsStarting() {
+			return // the instance may be about to exit for one of these values, which must then count as a rise
+		}
+
 		highest := map[string]int{}
 		for name, value := range minimums {
 			highest[name] = max(value, s.StandbyMinimums[name])
 		}
 
-		if s.Lifecycle == Down && s.StandbyMinimums != nil && !maps.Equal(highest, s.StandbyMinimums) {
+		hasRisen := s.StandbyMinimums != nil && !maps.Equal(highest, s.StandbyMinimums)
+		if hasRisen && s.Lifecycle == Down {
 			s.LastGood.FailedStart = nil
 		}
 		s.StandbyMinimums = highest
@@ -82,7 +88,9 @@ func StopBegun(step Step, wallTime time.Time) Result {
 		if s.StopCause == NotStopped {
 			s.StopCause = StoppedByStep
 		}
-		s.StandbyMinimums = nil // a standby's shutdown makes a restartpoint
+		// A clean shutdown performs a restartpoint, so earlier changes of the limits aren't replayed again. After an
+		// immediate shutdown, failed starts reveal them.
+		s.StandbyMinimums = nil
 
 		switch step := step.(type) {
 		case StopForSwitchover:

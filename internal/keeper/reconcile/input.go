@@ -146,6 +146,7 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Rejected:          in.State.Rejected,
 		IdentErrors:       in.State.IdentErrors,
 	}
+	// A running standby uses the values of pg_control, so that a lowered limit becomes pending_restart.
 	if !in.Observed.Running && in.State.StandbyMinimums != nil {
 		r.Instance.StandbyMinimums = in.State.StandbyMinimums
 	}

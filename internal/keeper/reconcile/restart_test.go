@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -309,7 +310,9 @@ func TestStartThatFailsForALimitRevertsNothing(t *testing.T) {
 	for connections, wantReverted := range map[int]bool{100: true, 150: false} {
 		s := applyAll(State{Lifecycle: Down, LastGood: conf.LastGood{InEffect: map[string]string{"shared_buffers": "1GB"}}},
 			StandbyMinimumsRead(map[string]int{"max_connections": 100}),
-			StartFailed("exit status 1", &run),
+			Started(run, 1),
+			StandbyMinimumsRead(map[string]int{"max_connections": connections}), // just before the exit
+			inspected(postgresql.Observation{}).Record,
 			StandbyMinimumsRead(map[string]int{"max_connections": connections}))
 
 		if reverted := s.LastGood.Reverted(run.DB); (len(reverted) > 0) != wantReverted {

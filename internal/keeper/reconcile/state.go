@@ -51,9 +51,10 @@ type State struct {
 	// LastGood has the settings that PostgreSQL has last accepted, which replace rejected ones. It is saved as
 	// state.State.LastGood, but a failure to do so blocks no step.
 	LastGood conf.LastGood
-	// StandbyMinimums has the highest value of each limit that pg_control has shown since the keeper last stopped this
-	// DB. A standby starts with no less, because after a crash it replays all changes of its primary's limits since its
-	// last restartpoint, whereas pg_control has only the latest.
+	// StandbyMinimums has the highest value of each limit that this process has read from pg_control since it last
+	// stopped the instance or was assigned a DB. A standby is started with at least these. After a crash it replays each
+	// XLOG_PARAMETER_CHANGE record since its last restartpoint, and exits at one that exceeds its own limits
+	// (CheckRequiredParameterValues in xlog.c), whereas pg_control has only the values of the last one replayed.
 	StandbyMinimums map[string]int
 	// Rejected has the parameters and the pgHBA that PostgreSQL has rejected.
 	Rejected conf.Rejected
