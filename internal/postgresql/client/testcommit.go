@@ -95,8 +95,10 @@ func (t *commitTester) commit(ctx context.Context, conn *sql.Conn) error {
 	}
 	defer func() { _ = tx.Rollback() }() // it does nothing after the commit
 
-	// A client may have locked a system catalog, which is no fault of the server.
-	const settings = "set local synchronous_commit = on; set local statement_timeout = 0; set local lock_timeout = '1s'"
+	// A client may have locked a system catalog, which is no fault of the server. Without track_activities, PostgreSQL 13
+	// reports no wait events (pgstat_report_wait_start in pgstat.h), so a wait for a standby would look like a hang.
+	const settings = `set local synchronous_commit = on; set local statement_timeout = 0; set local lock_timeout = '1s';
+		set local track_activities = on`
 	if _, err := tx.ExecContext(ctx, settings); err != nil {
 		return err
 	}
