@@ -71,7 +71,7 @@ func NewChecker(w *world.World) *Checker {
 		w:                w,
 		durability:       durability{w: w, verdict: verdict, rolledBack: map[string]bool{}},
 		maintenance:      maintenance{w: w, verdict: verdict, acked: map[string]string{}, expendable: map[string]bool{}},
-		service:          service{crashes: map[string][]time.Time{}},
+		service:          service{crashes: map[string][]time.Time{}, resumed: map[string]time.Time{}},
 		proxyGenerations: map[string]int64{},
 		mayResetProxy:    map[string]bool{},
 		registered:       map[string]time.Time{},
@@ -290,6 +290,7 @@ func (c *Checker) ClientAcked(client string, row int64) {
 	defer c.mu.Unlock()
 	c.stats.Acks++
 	c.durability.acknowledged(commit)
+	c.service.acknowledged()
 }
 
 // ClientRead implements [world.Observer].

@@ -107,7 +107,7 @@ func (c *Checker) checkElection(ch world.Change) {
 func (c *Checker) failoverJustified(master *cluster.DB) bool {
 	harmless := []world.Profile{world.Transient, world.NearMisses, world.Upgrade, world.Disturbances}
 	synchronous := master.Spec.SynchronousReplication
-	mayMove := func(keeper string) bool { return c.service.mayMove(keeper, synchronous, c.durability.lastAck) }
+	mayMove := func(keeper string) bool { return c.service.mayMove(keeper, synchronous) }
 	crashed := mayMove(master.Spec.KeeperUID) || mayMove(c.fencedKeeper)
 	return !slices.Contains(harmless, c.w.Config.Profile) || c.expectations().electionAllowed || crashed
 }

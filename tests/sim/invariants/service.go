@@ -13,6 +13,8 @@ const inFlight = 200 * time.Millisecond
 // service is what decides whether the master may be replaced (I9, I19).
 type service struct {
 	crashes map[string][]time.Time // of each keeper's instance
+	// resumed has the time of the first commit after each keeper's last crash.
+	resumed map[string]time.Time
 	// restartDelayed reports whether the store has delayed the current restart of the master's keeper. It is nil
 	// outside of such a restart.
 	restartDelayed func() bool
@@ -51,6 +53,16 @@ func (c *Checker) PostgresCrashed(keeper string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.service.crashes[keeper] = append(c.service.crashes[keeper], time.Now())
+	delete(c.service.resumed, keeper)
+}
+
+// acknowledged records that a client's commit has been acknowledged.
+func (s *service) acknowledged() {
+	for keeper, crashes := range s.crashes {
+		if s.resumed[keeper].IsZero() && time.Since(crashes[len(crashes)-1]) >= inFlight {
+			s.resumed[keeper] = time.Now()
+		}
+	}
 }
 
 // MayMoveForCrashes reports whether the crashes of the keeper's instance justify another master (protocol.md F2).
@@ -58,19 +70,22 @@ func (c *Checker) MayMoveForCrashes(keeper string) bool {
 	synchronous := c.w.ClusterData().Cluster.Spec.Settings().Synchronous()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.service.mayMove(keeper, synchronous, c.durability.lastAck)
+	return c.service.mayMove(keeper, synchronous)
 }
 
-// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2).
-func (s *service) mayMove(keeper string, synchronous bool, lastAck time.Time) bool {
-	const failoverTime = 20 * time.Second // in a slow store
+// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2),
+// and until its keeper can have reported that.
+func (s *service) mayMove(keeper string, synchronous bool) bool {
+	// Both are times in a slow store. With "-seed 202701040001 -disturbances all", the store still had the report of the
+	// recovery 4 s after the first commit, and the master was fenced for 0.5 s.
+	const failoverTime, reportTime = 20 * time.Second, 10 * time.Second
 
 	crashes := s.crashes[keeper]
 	if len(crashes) == 0 || s.delayedAtFence {
 		return s.delayedAtFence
 	}
-	last := crashes[len(crashes)-1]
-	justCrashed := time.Since(last) < failoverTime || lastAck.Sub(last) < inFlight
+	last, resumed := crashes[len(crashes)-1], s.resumed[keeper]
+	justCrashed := time.Since(last) < failoverTime || resumed.IsZero() || time.Since(resumed) < reportTime
 	return len(crashes) >= cluster.RepeatedCrashes || (synchronous && justCrashed)
 }
 
@@ -85,7 +100,7 @@ func (c *Checker) checkFence(ch world.Change) {
 	keeper, lastAck := master.Spec.KeeperUID, c.durability.lastAck
 	delayed := c.service.restartDelayed != nil && c.service.restartDelayed()
 	c.service.delayedAtFence = delayed && !c.w.Host(keeper).Instance.State().AdmitsUsers
-	if c.service.mayMove(keeper, master.Spec.SynchronousReplication, lastAck) {
+	if c.service.mayMove(keeper, master.Spec.SynchronousReplication) {
 		return
 	}
 

@@ -105,10 +105,19 @@ func RunUpgrade(w *world.World, check *invariants.Checker, steps []UpgradeStep) 
 
 		if !step.NoWait {
 			check.Eventually(invariants.Recovery, "replacing "+step.Group, func() error { return invariants.Healthy(w) })
+			awaitLegacySentinel(w)
 		}
 		if check.Violated() {
 			return
 		}
+	}
+}
+
+// awaitLegacySentinel gives the keepers time for a report, and a sentinel of 0.17 for a pass. If it doesn't see the
+// master between two restarts, it counts them as one failure, and the cluster data doesn't show whether it has.
+func awaitLegacySentinel(w *world.World) {
+	if w.Process(world.Sentinel.Name(1)).Legacy {
+		w.Sleep(3 * w.ClusterData().Cluster.Spec.Settings().SleepInterval.Duration)
 	}
 }
 
