@@ -72,9 +72,6 @@ type data struct {
 	slots         map[string]bool
 	bulk          bool // rows have bulkSize
 	backupID      string
-	// unlikeSource is the source of a pg_rewind that has left this data unchanged, although their histories differ. The
-	// two count as mixed if the data is started.
-	unlikeSource string
 }
 
 // asideData is a data directory that was set aside.

@@ -435,10 +435,7 @@ func (dir DataDir) Rewind(ctx context.Context, from postgresql.Source, _ func(st
 	case theirs.timeline.id < own.timeline.id || !known:
 		err = errors.New("could not find common ancestor of the source and target cluster's timelines")
 	case own.end() <= left:
-		// "no rewind required". A primary whose disk was rolled back has written other records in its crash recovery.
-		if !isWALPrefix(own, theirs) {
-			own.unlikeSource = source.host
-		}
+		mixed = !isWALPrefix(own, theirs)
 	default:
 		// The last common record by number and position.
 		n, _ := slices.BinarySearchFunc(own.wal[:own.flushed], left, func(r record, l wal.LSN) int {

@@ -171,11 +171,8 @@ func (srv *server) boot() {
 		if srv.replaying {
 			i.world.wg.Go(func() { srv.replay() })
 		}
-		at, id, ready, unlikeSource := d.end(), d.timeline.id, srv.ready, d.unlikeSource
+		at, id, ready := d.end(), d.timeline.id, srv.ready
 		i.world.mu.Unlock()
-		if unlikeSource != "" {
-			i.world.opts.Watcher.Mixed(i.host, unlikeSource, "rewind")
-		}
 		i.logEvent("standby started at %s on timeline %d, accepts connections: %t", at, id, ready)
 		srv.receive()
 		return
