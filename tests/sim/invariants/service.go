@@ -73,25 +73,24 @@ func (c *Checker) MayMoveForCrashes(keeper string) bool {
 	return c.service.mayMove(keeper, synchronous)
 }
 
-// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2),
-// and until its keeper can have reported that.
+// mayMove counts a synchronous master as crashed until it has committed again, which a store outage delays (K2).
 func (s *service) mayMove(keeper string, synchronous bool) bool {
-	// Both are times in a slow store. With "-seed 202701040001 -disturbances all", the store still had the report of the
-	// recovery 4 s after the first commit, and the master was fenced for 0.5 s.
-	const failoverTime, reportTime = 20 * time.Second, 10 * time.Second
+	const failoverTime = 20 * time.Second // in a slow store
 
 	crashes := s.crashes[keeper]
 	if len(crashes) == 0 || s.delayedAtFence {
 		return s.delayedAtFence
 	}
-	last, resumed := crashes[len(crashes)-1], s.resumed[keeper]
-	justCrashed := time.Since(last) < failoverTime || resumed.IsZero() || time.Since(resumed) < reportTime
+	justCrashed := time.Since(crashes[len(crashes)-1]) < failoverTime || s.resumed[keeper].IsZero()
 	return len(crashes) >= cluster.RepeatedCrashes || (synchronous && justCrashed)
 }
 
 // checkFence checks a change of the cluster data that removes the route (I19). The caller holds mu.
 func (c *Checker) checkFence(ch world.Change) {
 	const recent = time.Second
+	// A slow store may still have the report of a crash recovery for that long after the first commit, as with
+	// "-seed 202701040001 -disturbances all". That excuses a fence, but no election.
+	const reportTime = 10 * time.Second
 
 	master := ch.After.Master()
 	if master == nil {
@@ -100,7 +99,8 @@ func (c *Checker) checkFence(ch world.Change) {
 	keeper, lastAck := master.Spec.KeeperUID, c.durability.lastAck
 	delayed := c.service.restartDelayed != nil && c.service.restartDelayed()
 	c.service.delayedAtFence = delayed && !c.w.Host(keeper).Instance.State().AdmitsUsers
-	if c.service.mayMove(keeper, master.Spec.SynchronousReplication) {
+	synchronous := master.Spec.SynchronousReplication
+	if c.service.mayMove(keeper, synchronous) || (synchronous && time.Since(c.service.resumed[keeper]) < reportTime) {
 		return
 	}
 
