@@ -331,14 +331,16 @@ func canFollow(in Input, source cluster.PostgresState) bool {
 // The successor has received all WAL up to the fork from the former master. So if the former master's WAL ends before
 // the fork, its disk must have been restored. An operator or a keeper of 0.17 may have started that data as a primary
 // since. It then has different WAL at the lost positions, which no comparison of positions reveals (protocol.md K9).
+// The keeper's own crash recovery writes such WAL too, and pg_rewind may take its checkpoint for a common one.
 //
-// Data that has belonged to no DB is a backup, and may end anywhere.
+// Other data that has belonged to no DB is a backup, and may end anywhere.
 func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	stored, end := in.Stored, in.Observed.WALEnd
 
-	// The master of a standby cluster follows no DB either, but it has written no WAL of its own.
+	// Just after a promotion, the keeper's state still names the followed DB, so only the data shows the role. The master
+	// of a standby cluster follows no DB either, but it has written no WAL of its own.
 	followedNoDB := stored.DB.UID != "" && stored.Followed.DB == ""
-	wasMaster := followedNoDB && !isStandbyCluster(in.Data)
+	wasMaster := (followedNoDB || in.hasCrashedAsPrimary()) && !isStandbyCluster(in.Data)
 
 	switch {
 	case stored.DB.Initializing:
