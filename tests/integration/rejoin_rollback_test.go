@@ -16,9 +16,9 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// snapshotAsJustPromoted returns a crash-consistent copy of the master's directory. Its state still names a followed
-// DB, as it does between a promotion and the keeper's next change of the configuration.
-func snapshotAsJustPromoted(t *testing.T, k *harness.Keeper, followedDB string) string {
+// snapshotWithState returns a crash-consistent copy of a keeper's directory. The change of its state stands for a
+// snapshot at a moment that is too short to hit.
+func snapshotWithState(t *testing.T, k *harness.Keeper, change state.Change) string {
 	t.Helper()
 	snapshot := filepath.Join(t.TempDir(), "snapshot")
 	k.Freeze()
@@ -33,7 +33,7 @@ func snapshotAsJustPromoted(t *testing.T, k *harness.Keeper, followedDB string) 
 	must(t, err)
 	var stored state.State
 	must(t, json.Unmarshal(text, &stored))
-	stored.Followed = state.Followed{DB: followedDB}
+	change(&stored)
 	text, err = json.Marshal(stored)
 	must(t, err)
 	must(t, os.WriteFile(path, text, 0o600))
@@ -45,12 +45,17 @@ func snapshotAsJustPromoted(t *testing.T, k *harness.Keeper, followedDB string) 
 // it are never replayed (protocol.md K9).
 func TestMasterWhoseDiskIsRolledBackRejoinsWithAllCommits(t *testing.T) {
 	t.Parallel()
+	const checkpointSize = "= 120"
+	// Between a promotion and the keeper's next change of the configuration, its state still names a followed DB.
+	justPromoted := func(s *state.State) { s.Followed = state.Followed{DB: "0badcafe"} }
 	for name, tt := range map[string]struct {
+		moment   state.Change // of the snapshot
 		rows     int
 		lostSize string // a condition on the number of lost bytes
 	}{
-		"large loss":                       {rows: 20000, lostSize: "> 1000000"},
-		"loss of the size of a checkpoint": {rows: 1, lostSize: "= 120"},
+		"large loss after a promotion":      {moment: justPromoted, rows: 20000, lostSize: "> 1000000"},
+		"small loss after a promotion":      {moment: justPromoted, rows: 1, lostSize: checkpointSize},
+		"small loss in a recovery in place": {moment: state.RecoveryInPlaceBegun, rows: 1, lostSize: checkpointSize},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -62,7 +67,7 @@ func TestMasterWhoseDiskIsRolledBackRejoinsWithAllCommits(t *testing.T) {
 			old.SQL().Query("vacuum freeze") // for the catalog rows that the first has written
 			old.SQL().Query("checkpoint")
 			old.SQL().Query(insert(0)) // so that the next insert needs no full-page image
-			snapshot := snapshotAsJustPromoted(t, old, c.DB(successor).UID)
+			snapshot := snapshotWithState(t, old, tt.moment)
 
 			old.StopWriters(waitTimeout)
 			start := old.SQL().Query("select pg_current_wal_flush_lsn()")
@@ -99,6 +104,9 @@ func TestMasterWhoseDiskIsRolledBackRejoinsWithAllCommits(t *testing.T) {
 				if got, want := k.SQL().Query("select count(*) from rows where n > 0"), fmt.Sprint(tt.rows); got != want {
 					t.Errorf("%s has %s of the rows, want %s", k.UID, got, want)
 				}
+			}
+			if kept, _ := filepath.Glob(filepath.Join(old.DataDir, "postgres.aside*")); len(kept) == 0 { // a valid pattern
+				t.Error("the data that was rolled back has not been kept")
 			}
 		})
 	}

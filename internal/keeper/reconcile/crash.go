@@ -123,11 +123,17 @@ func recordCrash(in Input, db *cluster.DB) RecordCrash {
 
 // recordCrashAtFork is recordCrash for a master that was replaced during its recovery in place. The successor may have
 // received any part of that recovery's WAL, so the fork stands for the end at the crash.
+//
+// An end that was recorded before the fork stays. It shows that the disk was rolled back, which the checkpoints of the
+// keeper's recovery since then would hide (protocol.md K9).
 func recordCrashAtFork(in Input, db *cluster.DB, source cluster.PostgresState) RecordCrash {
 	step := RecordCrash{Reason: uncleanShutdown(), DB: db, Phase: state.Crashed}
 	timeline := max(in.Observed.CheckpointTimeline, in.Observed.LaterTimeline)
 	if fork, _ := SourceBranch(source).Left(timeline); fork != 0 {
 		step.Timeline, step.End = timeline, fork
+	}
+	if recorded := in.Stored.Crash; recorded.End != 0 && recorded.Timeline == step.Timeline {
+		step.End = min(step.End, recorded.End)
 	}
 	return step
 }

@@ -333,7 +333,7 @@ func canFollow(in Input, source cluster.PostgresState) bool {
 // since. It then has different WAL at the lost positions, which no comparison of positions reveals (protocol.md K9).
 // The keeper's own crash recovery writes such WAL too, and pg_rewind may take its checkpoint for a common one.
 //
-// Other data that has belonged to no DB is a backup, and may end anywhere.
+// Data that has belonged to no DB is a backup and may end anywhere, unless it has crashed as a primary.
 func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	stored, end := in.Stored, in.Observed.WALEnd
 
