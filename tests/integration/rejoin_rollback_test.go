@@ -59,7 +59,8 @@ func TestMasterWhoseDiskIsRolledBackRejoinsWithAllCommits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := harness.Start(t, harness.Options{Keepers: 2, Spec: syncRewind.with(nil)})
+			// The master is frozen during the snapshot, which must not cause a failover.
+			c := harness.Start(t, harness.Options{Keepers: 2, Spec: syncRewind.with(harness.Spec{"failInterval": "1m"})})
 			c.AwaitSynchronous(waitTimeout)
 			old, successor := pair(c)
 			old.SQL().Query("create table rows (n int, padding text)")
