@@ -137,10 +137,12 @@ func TestMasterWithAKilledBackendRejoinsWithoutSpaceForACopy(t *testing.T) {
 	c := startCrowdedCluster(t, 3)
 	old := c.quiesce()
 	mark := old.Mark()
+	old.Process.Freeze() // otherwise the recovery in place may end within the 0.5 s before a failover
 	if len(old.SignalServer("autovacuum launcher", unix.SIGKILL)) == 0 {
 		t.Fatal("no process was killed")
 	}
 	c.AwaitNewMaster(2*waitTimeout, old)
+	old.Process.Resume()
 	c.wantRewound(old, mark)
 }
 
