@@ -262,6 +262,9 @@ func TestMasterIsRewoundOnlyIfItsHintsBeganBeforeTheFork(t *testing.T) {
 			master.Restart()
 			c.Sentinels[0].Start()
 			master.SQL().AwaitQuery(waitTimeout, hintsQuery, "on")
+			// The standby is down, so it is elected only if the new sentinel has seen the master's position.
+			c.AwaitHeartbeats(waitTimeout, master)
+			c.AwaitHeartbeats(waitTimeout, master) // the first may have an earlier sample
 			master.KillBoth()
 			rejoinLagging(t, c, standby, master, hadHints)
 		})
