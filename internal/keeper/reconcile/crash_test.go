@@ -1,0 +1,47 @@
+package reconcile
+
+import (
+	"testing"
+
+	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/wal"
+)
+
+// The successor left timeline 1 at 100. See protocol.md K9 and K34.
+func TestCrashedPrimaryThatEndsBeforeTheForkIsKept(t *testing.T) {
+	crashedAfterPromotion := func(end wal.LSN) Input {
+		return master(func(in *Input) {
+			assignResync(in)
+			setWALEnd(in, end)
+			in.Stored.Followed.DB = "db0"
+			in.Stored.Crash = state.Crash{Phase: state.Crashed, Timeline: 1, End: end}
+		})
+	}
+	recoveredInPlace := func(timeline uint64, end wal.LSN) Input {
+		return master(func(in *Input) {
+			assignResync(in)
+			setWALEnd(in, end)
+			in.Stored.Crash = state.Crash{Phase: state.RecoveredInPlace, Timeline: timeline, End: end}
+		})
+	}
+	records := func(end wal.LSN) func(RecordCrash) bool {
+		return func(s RecordCrash) bool { return s.Timeline == 1 && s.End == end && s.Phase == state.Crashed }
+	}
+
+	checkNext(t, []nextCase{
+		{
+			"data that ends before the fork is kept, although the state names a followed db",
+			crashedAfterPromotion(99),
+			is(func(s Resync) bool { return s.KeepOldData && tries(s, BaseBackup) }),
+		},
+		{
+			"data that ends at the fork is rewound",
+			crashedAfterPromotion(100),
+			is(func(s Resync) bool { return !s.KeepOldData && tries(s, Rewind) }),
+		},
+		{"after a recovery in place, an end before the fork stays", recoveredInPlace(1, 99), is(records(99))},
+		{"the fork replaces a later end", recoveredInPlace(1, 101), is(records(100))},
+		{"the fork replaces an unknown end", recoveredInPlace(0, 0), is(records(100))},
+		{"the fork replaces an end on another timeline", recoveredInPlace(3, 99), is(records(100))},
+	})
+}
