@@ -3,6 +3,7 @@ package reconcile
 import (
 	"testing"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql/wal"
 )
@@ -24,6 +25,12 @@ func TestCrashedPrimaryThatEndsBeforeTheForkIsKept(t *testing.T) {
 			in.Stored.Crash = state.Crash{Phase: state.RecoveredInPlace, Timeline: timeline, End: end}
 		})
 	}
+	withHistoryOf := func(in Input, timeline uint64) Input {
+		source := &in.Data.DBs["db2"].Status
+		source.TimelineID = timeline + 1
+		source.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: timeline, SwitchPoint: 100}}
+		return in
+	}
 	records := func(end wal.LSN) func(RecordCrash) bool {
 		return func(s RecordCrash) bool { return s.Timeline == 1 && s.End == end && s.Phase == state.Crashed }
 	}
@@ -38,6 +45,11 @@ func TestCrashedPrimaryThatEndsBeforeTheForkIsKept(t *testing.T) {
 			"data that ends at the fork is rewound",
 			crashedAfterPromotion(100),
 			is(func(s Resync) bool { return !s.KeepOldData && tries(s, Rewind) }),
+		},
+		{
+			"data is not rewound if the fork precedes the reported history",
+			withHistoryOf(crashedAfterPromotion(100), 2),
+			is(func(s Resync) bool { return tries(s, BaseBackup) }),
 		},
 		{"after a recovery in place, an end before the fork stays", recoveredInPlace(1, 99), is(records(99))},
 		{"the fork replaces a later end", recoveredInPlace(1, 101), is(records(100))},

@@ -286,6 +286,10 @@ func canRewind(in Input, usePgrewind bool, source cluster.PostgresState) bool {
 
 	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)
 	if in.hasCrashedAsPrimary() {
+		// The source reports only the end of its history. Without the fork, nothing rules out a rollback of the disk.
+		if fork, known := SourceBranch(source).Left(timeline); !known || position < fork {
+			return false
+		}
 		// Crash recovery writes a checkpoint past the fork, so pg_rewind always has something to undo. If the WAL ended
 		// before the fork at the crash, it discards no commit, and needs no permission (K34).
 		return in.EndAtCrash() != 0 && (usePgrewind || endsBeforeFork)
