@@ -25,12 +25,14 @@ func TestCrashedPrimaryThatEndsBeforeTheForkIsKept(t *testing.T) {
 			in.Stored.Crash = state.Crash{Phase: state.RecoveredInPlace, Timeline: timeline, End: end}
 		})
 	}
-	withHistoryOf := func(in Input, timeline uint64) Input {
-		source := &in.Data.DBs["db2"].Status
-		source.TimelineID = timeline + 1
-		source.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: timeline, SwitchPoint: 100}}
-		return in
-	}
+	forkNotReported := crashedAfterPromotion(100)
+	source := &forkNotReported.Data.DBs["db2"].Status
+	source.TimelineID, source.TimelinesHistory = 3, []cluster.TimelineHistory{{TimelineID: 2, SwitchPoint: 100}}
+
+	forkReportedLate := crashedAfterPromotion(99)
+	forkReportedLate.Stored.DB = state.DB{UID: "db4", Initializing: true}
+	forkReportedLate.Stored.Rejoin.IntactFor = "db4"
+
 	records := func(end wal.LSN) func(RecordCrash) bool {
 		return func(s RecordCrash) bool { return s.Timeline == 1 && s.End == end && s.Phase == state.Crashed }
 	}
@@ -48,7 +50,12 @@ func TestCrashedPrimaryThatEndsBeforeTheForkIsKept(t *testing.T) {
 		},
 		{
 			"data is not rewound if the fork precedes the reported history",
-			withHistoryOf(crashedAfterPromotion(100), 2),
+			forkNotReported,
+			is(func(s Resync) bool { return !s.KeepOldData && tries(s, BaseBackup) }),
+		},
+		{
+			"data is not rewound if a rollback shows only after the resync has begun",
+			forkReportedLate,
 			is(func(s Resync) bool { return tries(s, BaseBackup) }),
 		},
 		{"after a recovery in place, an end before the fork stays", recoveredInPlace(1, 99), is(records(99))},

@@ -286,7 +286,8 @@ func canRewind(in Input, usePgrewind bool, source cluster.PostgresState) bool {
 
 	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)
 	if in.hasCrashedAsPrimary() {
-		// The source reports only the end of its history. Without the fork, nothing rules out a rollback of the disk.
+		// The source reports only the last entries of its timeline history, and without the fork nothing rules out a
+		// rollback of the disk. The fork may also become known only after the resync has begun.
 		if fork, known := SourceBranch(source).Left(timeline); !known || position < fork {
 			return false
 		}
