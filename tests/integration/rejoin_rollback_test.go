@@ -47,7 +47,9 @@ const checkpointSize = "= 120"
 // rollBackMaster rolls the disk of a synchronous master back to before a commit of that many rows, whose number of WAL
 // bytes must meet the condition lostSize. It returns when the old master is parked. The successor's startup process is
 // stopped, so that its promotion waits.
-func rollBackMaster(t *testing.T, moment state.Change, rows int, lostSize string) (c *harness.Cluster, old, successor *harness.Keeper) {
+func rollBackMaster(
+	t *testing.T, moment state.Change, rows int, lostSize string,
+) (c *harness.Cluster, old, successor *harness.Keeper) {
 	t.Helper()
 	c = harness.Start(t, harness.Options{Keepers: 2, Spec: syncRewind.with(harness.Spec{
 		"failInterval": "1m", // the master is frozen during the snapshot, which must not cause a failover
