@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -23,11 +22,8 @@ func snapshotWithState(t *testing.T, k *harness.Keeper, change state.Change) str
 	t.Helper()
 	snapshot := filepath.Join(t.TempDir(), "snapshot")
 	k.Freeze()
-	out, err := exec.Command("cp", "-aT", k.DataDir, snapshot).CombinedOutput()
+	copyAll(t, k.DataDir, snapshot)
 	k.Resume()
-	if err != nil {
-		t.Fatalf("copy %s: %v: %s", k.DataDir, err, out)
-	}
 
 	path := filepath.Join(snapshot, state.FileName)
 	text, err := os.ReadFile(path)
