@@ -94,8 +94,9 @@ func describeRestarts(e *env, cd *cluster.ClusterData, next *cluster.Spec) strin
 		return ""
 	}
 
+	major := cd.Keepers[cd.Master().Spec.KeeperUID].Status.PostgresBinaryVersion.Maj
 	restarts := plan.Restarts(view, plan.RestartRequest{
-		InPlace: after.AutomaticPgRestart, LowersLimit: conf.LowersLimit(before, after),
+		InPlace: after.AutomaticPgRestart, LowersLimit: conf.LowersLimit(before, after, major),
 	})
 
 	order, notes := restarts.Keepers(), ""

@@ -64,8 +64,8 @@ type Sample struct {
 	ReplaySleeps bool
 	// ReplayIO is the number of bytes that the startup process has read and written. It is 0 with AwaitsWAL.
 	ReplayIO uint64
-	// Limits has the values in effect of cluster.StandbyMinimums. DefaultLimits has this version's defaults.
-	Limits, DefaultLimits map[string]int
+	// Limits has the values in effect of cluster.StandbyMinimums.
+	Limits map[string]int
 
 	// ReceiverUp reports whether a standby's WAL receiver is streaming, and ReceiverPID is its
 	// process ID.

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -31,6 +32,7 @@ func TestTextsOfPostgreSQL(t *testing.T) {
 	for name, check := range map[string]func(*testing.T, *node){
 		"pg_controldata": checkControlDataTexts,
 		"parameters":     checkParameterTexts,
+		"default limits": checkLimitDefaults,
 		"failed starts":  checkStartTexts,
 		"logins":         checkLoginTexts,
 		"primary":        checkPrimaryTexts,
@@ -42,6 +44,15 @@ func TestTextsOfPostgreSQL(t *testing.T) {
 			n.initialise(cluster.NewConfig{})
 			check(t, n)
 		})
+	}
+}
+
+func checkLimitDefaults(t *testing.T, n *node) {
+	for _, name := range cluster.StandbyMinimums() {
+		want := n.query("select boot_val from pg_settings where name = '" + name + "'")
+		if got := cluster.LimitDefault(name, harness.MajorVersion(t)); strconv.Itoa(got) != want {
+			t.Errorf("LimitDefault(%s) = %d, want %s", name, got, want)
+		}
 	}
 }
 

@@ -67,6 +67,22 @@ func TestSwitchoverLimitsShutdownOfWALSenders(t *testing.T) {
 	}
 }
 
+// A limit that only the standby's configuration has would be removed by its promotion, which leaves a restart pending.
+func TestStandbyConfiguresNoLimitThatIsItsVersionsDefault(t *testing.T) {
+	const name = "max_locks_per_transaction"
+	for _, tt := range []struct {
+		major, minimum int
+		want           string
+	}{{18, 64, ""}, {18, 128, "128"}, {19, 64, ""}, {19, 128, ""}, {19, 256, "256"}} {
+		in := standby(func(in *Input) {
+			in.Observed.MajorVersion, in.Observed.StandbyMinimums = tt.major, map[string]int{name: tt.minimum}
+		})
+		if got := in.Renderer(in.DB()).Render(conf.Standby, conf.AllUsers).Parameters[name]; got != tt.want {
+			t.Errorf("PostgreSQL %d, data that requires %d: %s = %q, want %q", tt.major, tt.minimum, name, got, tt.want)
+		}
+	}
+}
+
 func TestInstanceWithoutWALSourceRetriesSlowly(t *testing.T) {
 	deserted := func(in *Input) {
 		in.State.NoReceiverSince = in.Now.Add(-2 * noReceiverTimeout)

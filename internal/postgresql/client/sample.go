@@ -349,13 +349,13 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 
 // constants has the values that were read once on a connection. Only a restart changes them, which ends the connection.
 type constants struct {
-	conn                  *connection
-	systemID              string
-	segmentSize           uint64
-	limits, defaultLimits map[string]int
+	conn        *connection
+	systemID    string
+	segmentSize uint64
+	limits      map[string]int
 }
 
-// addTo sets Sample.ServerSystemID, Sample.SegmentSize, Sample.Limits and Sample.DefaultLimits.
+// addTo sets Sample.ServerSystemID, Sample.SegmentSize and Sample.Limits.
 func (c *constants) addTo(ctx context.Context, conn *connection, s *postgresql.Sample) error {
 	if c.conn != conn {
 		read, err := queryConstants(ctx, conn)
@@ -367,7 +367,6 @@ func (c *constants) addTo(ctx context.Context, conn *connection, s *postgresql.S
 	s.ServerSystemID = c.systemID
 	s.SegmentSize = c.segmentSize
 	s.Limits = c.limits
-	s.DefaultLimits = c.defaultLimits
 	return nil
 }
 
@@ -381,19 +380,16 @@ func queryConstants(ctx context.Context, conn *connection) (constants, error) {
 	if err != nil {
 		return constants{}, err
 	}
-	if c.limits, err = queryLimits(ctx, conn, "setting"); err != nil {
-		return constants{}, err
-	}
-	if c.defaultLimits, err = queryLimits(ctx, conn, "boot_val"); err != nil {
+	if c.limits, err = queryLimits(ctx, conn); err != nil {
 		return constants{}, err
 	}
 	c.conn = conn
 	return c, nil
 }
 
-// queryLimits returns a column of pg_settings for cluster.StandbyMinimums.
-func queryLimits(ctx context.Context, q querier, column string) (map[string]int, error) {
-	settings, err := queryMap(ctx, q, "select name, "+column+" from pg_show_all_settings() where name like 'max%'")
+// queryLimits returns the values in effect of cluster.StandbyMinimums.
+func queryLimits(ctx context.Context, q querier) (map[string]int, error) {
+	settings, err := queryMap(ctx, q, "select name, setting from pg_show_all_settings() where name like 'max%'")
 	if err != nil {
 		return nil, err
 	}

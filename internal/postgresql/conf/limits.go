@@ -15,9 +15,9 @@ func (r Renderer) raiseToStandbyMinimums(params map[string]string) {
 	for _, name := range cluster.StandbyMinimums() {
 		minimum, known := r.Instance.StandbyMinimums[name]
 		if !known && r.Applied != nil {
-			minimum, _ = limitValue(r.Applied.Parameters, name)
+			minimum, _ = limitValue(r.Applied.Parameters, name, r.Instance.MajorVersion)
 		}
-		if desired, valid := limitValue(params, name); valid && desired < minimum {
+		if desired, valid := limitValue(params, name, r.Instance.MajorVersion); valid && desired < minimum {
 			params[name] = strconv.Itoa(minimum)
 		}
 	}
@@ -32,8 +32,8 @@ func (r Renderer) MayLowerLimits() bool {
 
 	params, _ := r.baseParameters("")
 	for _, name := range cluster.StandbyMinimums() {
-		desired, valid := limitValue(params, name)
-		if applied, _ := limitValue(r.Applied.Parameters, name); valid && desired < applied {
+		desired, valid := limitValue(params, name, r.Instance.MajorVersion)
+		if applied, _ := limitValue(r.Applied.Parameters, name, r.Instance.MajorVersion); valid && desired < applied {
 			return true
 		}
 	}
@@ -44,19 +44,17 @@ func (r Renderer) MayLowerLimits() bool {
 func (r Renderer) LowersLimit() bool {
 	params, _ := r.baseParameters("")
 	return slices.ContainsFunc(cluster.StandbyMinimums(), func(name string) bool {
-		desired, valid := limitValue(params, name)
-		if _, isSet := params[name]; !isSet {
-			desired = r.Instance.DefaultLimits[name]
-		}
+		desired, valid := limitValue(params, name, r.Instance.MajorVersion)
 		return valid && desired < r.Instance.Limits[name]
 	})
 }
 
-// limitValue returns the value of a limit in params, or 0 and false if it is not a number.
-func limitValue(params map[string]string, name string) (int, bool) {
+// limitValue returns the value of a limit in params, or its default in that major version. It returns 0 and false if
+// the value is not a number.
+func limitValue(params map[string]string, name string, major int) (int, bool) {
 	text, isSet := params[name]
 	if !isSet {
-		return limitDefault(name), true
+		return cluster.LimitDefault(name, major), true
 	}
 
 	n, err := strconv.Atoi(text)
@@ -66,16 +64,6 @@ func limitValue(params map[string]string, name string) (int, bool) {
 	return n, true
 }
 
-// limitDefault returns PostgreSQL's default for one of cluster.StandbyLimits.
-func limitDefault(name string) int {
-	for _, limit := range cluster.StandbyLimits() {
-		if limit.Name == name {
-			return limit.Default
-		}
-	}
-	return 0
-}
-
 // CheckPreparedTransactions returns an error if data with that many prepared transactions would not start with the
 // parameters of db and those that were inherited from the data.
 func CheckPreparedTransactions(db *cluster.DB, transactions int, inherited map[string]string) error {
@@ -83,7 +71,7 @@ func CheckPreparedTransactions(db *cluster.DB, transactions int, inherited map[s
 	maps.Copy(params, inherited)
 	maps.Copy(params, db.Spec.PGParameters)
 
-	limit, valid := limitValue(params, "max_prepared_transactions")
+	limit, valid := limitValue(params, "max_prepared_transactions", 0) // all versions have the same default
 	if !valid || transactions <= limit {
 		return nil
 	}

@@ -41,12 +41,13 @@ func Restarts(before, after cluster.Settings) []string {
 	})
 }
 
-// LowersLimit reports whether a change of the cluster's settings from before to after lowers a cluster.StandbyLimit.
-func LowersLimit(before, after cluster.Settings) bool {
+// LowersLimit reports whether a change of the cluster's settings from before to after lowers a cluster.StandbyLimit
+// in that major version of PostgreSQL.
+func LowersLimit(before, after cluster.Settings, major int) bool {
 	oldParams, newParams := parametersOf(before), parametersOf(after)
 	return slices.ContainsFunc(cluster.StandbyMinimums(), func(name string) bool {
-		from, _ := limitValue(oldParams, name)
-		to, valid := limitValue(newParams, name)
+		from, _ := limitValue(oldParams, name, major)
+		to, valid := limitValue(newParams, name, major)
 		return valid && to < from
 	})
 }

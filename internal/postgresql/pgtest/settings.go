@@ -106,7 +106,7 @@ func (srv *server) pendingRestart() bool {
 func limits(started map[string]string) map[string]int {
 	values := map[string]int{}
 	for _, limit := range cluster.StandbyLimits() {
-		values[limit.Name] = limit.Default
+		values[limit.Name] = cluster.LimitDefault(limit.Name, 15)
 		if value, err := strconv.Atoi(started[limit.Name]); err == nil {
 			values[limit.Name] = value
 		}
