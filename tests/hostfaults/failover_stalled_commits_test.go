@@ -224,7 +224,8 @@ func (s *site) stopBackendOf(k *harness.Keeper, lockAddress string) {
 		s.t.Fatal(err)
 	}
 
-	call := fmt.Sprintf("print (char) LWLockAcquire(%s, 0)", lockAddress)
+	// The call goes through the address, because gdb takes the symbol for data in some binaries that patchelf has edited.
+	call := fmt.Sprintf("print ((char (*)(void *, int)) &LWLockAcquire)(%s, 0)", lockAddress)
 	out, err := exec.Command("gdb", "--batch", "--nx", "--readnever", "--pid", holder, "--ex", call).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "$1 = ") {
 		s.t.Fatalf("gdb: %v\n%s", err, out)
