@@ -49,14 +49,15 @@ func (s slowStandby) start() {
 func (s slowStandby) throttle() { s.host.Throttle(s.volume, 4<<20) }
 
 // switchOverDuring requests a switchover to the standby while the query returns true there. It fails the test unless
-// that lasts for as long as the keeper would need to terminate and to kill backends.
-func (s slowStandby) switchOverDuring(t *testing.T, query string) {
+// that lasts for as long as the keeper would need to terminate and to kill backends. The result waits for the end of
+// the switchover.
+func (s slowStandby) switchOverDuring(t *testing.T, query string) (wait func()) {
 	t.Helper()
 	s.SQL().AwaitQuery(waitTimeout, query, "true")
 	requested := time.Now()
 
 	var switchover sync.WaitGroup
-	defer switchover.Wait()
+	t.Cleanup(switchover.Wait)
 	switchover.Go(func() {
 		if stdout, stderr, code := s.cluster.RunCtl("", "switchover", "--yes", "--to="+s.UID); code != 0 {
 			t.Errorf("switchover: exit status %d: %s%s", code, stdout, stderr)
@@ -68,6 +69,7 @@ func (s slowStandby) switchOverDuring(t *testing.T, query string) {
 	if lasted := time.Since(requested); lasted < 7*time.Second {
 		t.Errorf("the replay of the record has lasted only %s, which proves nothing", lasted)
 	}
+	return switchover.Wait
 }
 
 // The standby needs many seconds for one record, and none of its clients is the reason (protocol.md K21).
@@ -102,7 +104,11 @@ func TestReplayThatCopiesFilesSlowlyEndsNoSession(t *testing.T) {
 	if err := unix.Kill(int(report.PID()), unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	s.switchOverDuring(t, "select not exists (select from pg_database where datname = 'copied')")
+	awaitSwitchover := s.switchOverDuring(t, "select not exists (select from pg_database where datname = 'copied')")
+	if harness.MajorVersion(t) >= 19 { // its promotion waits for every backend
+		_ = unix.Kill(int(report.PID()), unix.SIGCONT)
+	}
+	awaitSwitchover()
 
 	_ = unix.Kill(int(report.PID()), unix.SIGCONT) // the query shows whether the backend still exists
 	if _, err := report.Exec(t.Context(), "select 1").ReadAll(); err != nil {
@@ -137,7 +143,9 @@ func TestReplayThatWaitsForASlowCheckpointEndsNoSession(t *testing.T) {
 	s.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_activity where wait_event = 'DataFileSync'", "1")
 	report := s.SQL().StartQuery("do $$ begin loop end loop; end $$")
 	s.master.SQL().Query("drop database dropped")
-	s.switchOverDuring(t, "select exists (select from pg_stat_activity where wait_event = 'ProcSignalBarrier')")
+	const awaitsBarrier = "select exists (select from pg_stat_activity where wait_event = 'ProcSignalBarrier')"
+	awaitSwitchover := s.switchOverDuring(t, awaitsBarrier)
+	awaitSwitchover()
 
 	if s.SQL().Query("select pg_cancel_backend("+strconv.Itoa(report)+")") != "true" {
 		t.Error("the report on the target was ended")

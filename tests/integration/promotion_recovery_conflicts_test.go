@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/lib/pq"
 
+	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/tests/lib/harness"
 )
@@ -189,7 +190,18 @@ func TestRecoveryConflictCancelsNoLogin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	login := &pausedLogin{beforePassword: func() { c.Ctl("switchover", "--yes", "--to="+standby.UID) }}
+	login := &pausedLogin{beforePassword: func() {
+		switchover := []string{"switchover", "--yes", "--to=" + standby.UID}
+		if harness.MajorVersion(t) < 19 {
+			c.Ctl(switchover...)
+			return
+		}
+		// The login lasts only until the election; see TestStalledLoginPreventsNoPromotion.
+		c.StartCtl(switchover...)
+		c.AwaitData(waitTimeout, "the standby is elected", func(cd *cluster.ClusterData) bool {
+			return cd.Master().Spec.KeeperUID == standby.UID
+		})
+	}}
 	connector.Dialer(login)
 	conn, err := connector.Connect(t.Context())
 	if err != nil {
@@ -236,6 +248,34 @@ func TestPromotionTerminatesStalledLogin(t *testing.T) {
 		t.Error("the login was not terminated")
 	}
 	standby.AwaitLog(waitTimeout, 0, "terminated the clients' sessions")
+}
+
+// PostgreSQL 19 ends its recovery with a ProcSignalBarrier, which a backend doesn't absorb while it waits for a
+// password. Without a keeper, such a login delays the promotion until authentication_timeout, even without a conflict.
+func TestStalledLoginPreventsNoPromotion(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+		"pgParameters": harness.Parameters(map[string]string{"authentication_timeout": "600"}),
+	})})
+	master, standbys := c.Roles()
+	standby := standbys[0]
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+
+	connector, err := pq.NewConnector(standby.SQL().With("connect_timeout=0").ConnInfo())
+	if err != nil {
+		t.Fatal(err)
+	}
+	connector.Dialer(&pausedLogin{beforePassword: func() {
+		master.KillBoth()
+		c.AwaitMaster(waitTimeout, standby)
+	}})
+	conn, err := connector.Connect(t.Context())
+	if err == nil {
+		defer conn.Close()
+	}
+	if terminated, want := err != nil, harness.MajorVersion(t) >= 19; terminated != want {
+		t.Errorf("the login was terminated: %t (%v), want %t", terminated, err, want)
+	}
 }
 
 // A pausedLogin is a pq.Dialer for one connection, which calls a function before it answers the authentication request.
