@@ -88,6 +88,10 @@ func TestStatusShowsTheMinorReleaseThatRuns(t *testing.T) {
 	}
 
 	old := running(master)
+	if !strings.Contains(old, ".") {
+		// Job all runs this.
+		t.Skipf("the prerelease %s has no minor version", old)
+	}
 	updated := old[:len(old)-1] + "9"
 	if updated == old {
 		updated = old[:len(old)-1] + "8"

@@ -48,7 +48,8 @@ func TestStatusReportsStandbyClusterThatIsCutOffSilently(t *testing.T) {
 	cutOff := time.Now()
 	primary.SQL().Query("insert into rows values (3)")
 	awaitStatus(t, c, waitTimeout, "the primary is lost", func(s status) bool { return s.has("primary-lost") })
-	k.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver", "0")
+	// PostgreSQL 19 also shows the next WAL receiver, which can't connect.
+	k.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver where status <> 'connecting'", "0")
 	awaitProblem(t, c, "has received no WAL from its primary")
 
 	var report struct {
