@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -37,13 +38,12 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	t.Parallel()
 	harness.RequireProgram(t, "pgbackrest")
 	// The default directories are per user, so keep them apart from those of other tests.
-	for _, name := range []string{"PGBACKREST_LOCK_PATH", "PGBACKREST_LOG_PATH"} {
-		if err := os.Setenv(name, t.TempDir()); err != nil {
-			t.Fatal(err)
-		}
-	}
+	directories := []string{"PGBACKREST_LOCK_PATH=" + t.TempDir(), "PGBACKREST_LOG_PATH=" + t.TempDir()}
 	const hba = "host all all 127.0.0.1/32 md5"
-	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"pgHBA": []string{hba}})})
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Spec: harness.FastSpec(harness.Spec{"pgHBA": []string{hba}}),
+		Keeper: func(k *harness.Keeper) { k.Env = directories },
+	})
 	master, _ := pair(c)
 	master.SQL().Query("create table rows as select 1 as n")
 	repo, config := filepath.Join(c.Dir, "repo"), filepath.Join(c.Dir, "pgbackrest.conf")
@@ -53,7 +53,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	env := func(c *harness.Cluster, more ...string) []string {
 		own := append(os.Environ(), "HOME="+c.Dir, "PATH="+filepath.Dir(programs.ctl)+":"+os.Getenv("PATH"),
 			"config="+config, "stanza=main", "repo="+repo)
-		return append(append(own, c.Environment()...), more...)
+		return slices.Concat(own, directories, c.Environment(), more)
 	}
 	run := func(env []string, name string, args ...string) string {
 		t.Helper()
@@ -94,6 +94,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	// A new cluster beside it.
 	trial := c.Sibling("trial")
 	k := trial.AddKeeper()
+	k.Env = directories
 	run(env(trial, "production="+c.Name, "trial="+k.DataDir, "time="+then), "bash", "-c", restoreScript)
 	trial.AddSentinel("").Start()
 	k.Start()
@@ -116,6 +117,7 @@ func TestPgBackRestFromBackupToRestore(t *testing.T) {
 
 	// A new keeper of the first, which begins with the backup.
 	seeded := c.AddKeeper()
+	seeded.Env = directories
 	pgbackrest("--pg1-path="+seeded.PGDir(), "--type=none", "restore")
 	seeded.Start()
 	c.AwaitHealthy(4*waitTimeout, 3)
@@ -140,6 +142,7 @@ func checkStandbysAreRestored(t *testing.T, c *harness.Cluster) {
 	master.SQL().Query("checkpoint")
 
 	k := c.AddKeeper()
+	k.Env = master.Env
 	k.Start()
 	c.AwaitHealthy(4*waitTimeout, 4)
 	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2,3,4")

@@ -138,7 +138,7 @@ func TestProxySurvivesStoreOutage(t *testing.T) {
 	p.Start()
 	awaitListening(t, 10*time.Second, p, true)
 
-	c.Server.Stop()
+	c.Server.Kill() // etcd's shutdown sometimes takes 7 s, during which it doesn't answer
 	keepsListening(t, proxyTimeout/3, p)
 	c.Server.Restart()
 	keepsListening(t, 2*proxyTimeout, p)

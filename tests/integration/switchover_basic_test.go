@@ -300,16 +300,22 @@ func TestSwitchoverToFrozenStandbyIsRolledBack(t *testing.T) {
 	c.AwaitHealthy(waitTimeout, 3)
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 
-	leader := c.Leader()
-	mark, masters := leader.Mark(), master.Mark()
-	c.Proxies[1].Freeze() // the fence waits a second for it
+	masters := master.Mark()
+	c.Proxies[1].Freeze() // the drain waits a second for it
 	at := time.Now()
 	ctl := c.StartCtl("switchover", "--yes", "--to="+standbys[0].UID)
-	leader.AwaitLog(waitTimeout, mark, "clients disconnected for a switchover")
+	harness.Await(t, waitTimeout, "the proxies drain", func() (string, bool) {
+		st, err := c.Store.State(t.Context())
+		if err != nil || st.Records.Switchover == nil {
+			return fmt.Sprint("no switchover: ", err), false
+		}
+		return string(st.Records.Switchover.Phase), st.Records.Switchover.Phase == cluster.Draining
+	})
 	standbys[0].Freeze()
 	if code := ctl.AwaitExit(waitTimeout); code == 0 || !ctl.Logged(0, "not switched over") {
 		t.Errorf("stolonctl switchover to a standby that freezes: exit status %d, %q", code, ctl.Log())
 	}
+	master.AwaitLog(waitTimeout, masters, "stopping postgres for a switchover")
 	c.Proxies[1].Resume()
 	w.AwaitRowsSince(t, waitTimeout, at, 20)
 	if now, _ := c.Roles(); now != master {
