@@ -86,7 +86,7 @@ func TestOperationsRunbook(t *testing.T) {
 		{"PostgreSQL was stopped or changed by hand", func() {
 			k := synchronous()
 			was := c.DB(k).UID
-			k.SQL().Query("select pg_promote()")
+			k.SQL().Query("select pg_promote(wait => false)") // the keeper may stop the instance before a wait would end
 			c.AwaitData(waitTimeout, "another copy for "+k.UID, func(cd *cluster.ClusterData) bool {
 				db := cd.DBOf(k.UID)
 				return db != nil && db.UID != was
