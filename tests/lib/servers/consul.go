@@ -131,6 +131,8 @@ func launchConsul(t testing.TB, at Place, more map[string]int, settings map[stri
 		"performance": map[string]any{"raft_multiplier": 1},
 		"ports":       ports,
 		"server":      true,
+
+		"disable_update_check": true, // it would contact a host on the internet
 	}
 	maps.Copy(conf, settings)
 	b, err := json.Marshal(conf)
