@@ -54,9 +54,9 @@ func TestCrashedPrimaryThatEndsBeforeTheForkIsKept(t *testing.T) {
 			is(func(s Resync) bool { return !s.KeepOldData && tries(s, BaseBackup) }),
 		},
 		{
-			"data is not rewound if a rollback shows only after the resync has begun",
+			"data is kept if a rollback shows only after the resync has begun",
 			forkReportedLate,
-			is(func(s Resync) bool { return tries(s, BaseBackup) }),
+			is(func(s Resync) bool { return s.KeepOldData && tries(s, BaseBackup) }),
 		},
 		{"after a recovery in place, an end before the fork stays", recoveredInPlace(1, 99), is(records(99))},
 		{"the fork replaces a later end", recoveredInPlace(1, 101), is(records(100))},

@@ -287,8 +287,8 @@ func canRewind(in Input, usePgrewind bool, source cluster.PostgresState) bool {
 	endsBeforeFork := in.Observed.WALEnd.Exact && position <= SourceBranch(source).End(timeline)
 	if in.hasCrashedAsPrimary() {
 		// The source reports only the last entries of its timeline history, and without the fork nothing rules out a
-		// rollback of the disk. The fork may also become known only after the resync has begun.
-		if fork, known := SourceBranch(source).Left(timeline); !known || position < fork {
+		// rollback of the disk.
+		if _, known := SourceBranch(source).Left(timeline); !known {
 			return false
 		}
 		// Crash recovery writes a checkpoint past the fork, so pg_rewind always has something to undo. If the WAL ended
@@ -345,19 +345,25 @@ func diskRolledBack(in Input, source cluster.PostgresState) bool {
 	// Just after a promotion, the keeper's state still names the followed DB, so only the data shows the role. The master
 	// of a standby cluster follows no DB either, but it has written no WAL of its own.
 	followedNoDB := stored.DB.UID != "" && stored.Followed.DB == ""
-	wasMaster := (followedNoDB || in.hasCrashedAsPrimary()) && !isStandbyCluster(in.Data)
+	hasCrashed := in.hasCrashedAsPrimary()
+	wasMaster := (followedNoDB || hasCrashed) && !isStandbyCluster(in.Data)
+
+	fork, _ := SourceBranch(source).Left(end.Timeline) // 0 if unknown
+	endsBeforeFork := end.Exact && end.Position < fork
 
 	switch {
 	case stored.DB.Initializing:
-		return stored.Rejoin.DiskRolledBack // as found when the resync began
+		// The state has what was found when the resync began, and no longer shows the former role. Crashed data still
+		// shows it, and is checked again, because the source may have reported the fork only since then.
+		isFoundLate := hasCrashed && wasMaster && endsBeforeFork
+		return stored.Rejoin.DiskRolledBack || isFoundLate
 	case !wasMaster:
 		return false
 	case !end.Exact:
 		// The search for the end has failed. If the timeline is ambiguous too, nothing rules out a rollback.
 		return in.Records.AmbiguousTimeline
 	default:
-		fork, _ := SourceBranch(source).Left(end.Timeline) // 0 if unknown
-		return end.Position < fork
+		return endsBeforeFork
 	}
 }
 
