@@ -89,7 +89,9 @@ func TestRequestedSwitchoverKillsNoBackend(t *testing.T) {
 	c.WantCtl(1, "took longer than", "switchover", "--yes", "--to="+c.sync.UID, "--timeout=10s")
 	c.sync.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_database where datname = 'dropped'", "1")
 	wantBackends(t, c.sync, "active", report)
-	c.sync.SQL().Query("select count(pg_cancel_backend(pid)) from pg_stat_activity where query like 'do %'")
+	// The report is terminated instead of canceled. If a cancel request and the ProcSignalBarrier of the replay arrive
+	// together, ProcessInterrupts in postgres.c raises the error first, and the idle backend never absorbs the barrier.
+	c.sync.SQL().Query("select count(pg_terminate_backend(pid)) from pg_stat_activity where query like 'do %'")
 	if err := unix.Kill(pid, unix.SIGCONT); err != nil {
 		t.Fatalf("the backend was killed: %v", err)
 	}
