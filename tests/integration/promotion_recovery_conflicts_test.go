@@ -190,14 +190,14 @@ func TestRecoveryConflictCancelsNoLogin(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	var switchover *harness.Process
 	login := &pausedLogin{beforePassword: func() {
-		switchover := []string{"switchover", "--yes", "--to=" + standby.UID}
+		switchover = c.StartCtl("switchover", "--yes", "--to="+standby.UID)
 		if harness.MajorVersion(t) < 19 {
-			c.Ctl(switchover...)
+			switchover.AwaitExit(waitTimeout)
 			return
 		}
 		// The login lasts only until the election; see TestStalledLoginPreventsNoPromotion.
-		c.StartCtl(switchover...)
 		c.AwaitData(waitTimeout, "the standby is elected", func(cd *cluster.ClusterData) bool {
 			return cd.Master().Spec.KeeperUID == standby.UID
 		})
@@ -209,7 +209,10 @@ func TestRecoveryConflictCancelsNoLogin(t *testing.T) {
 	}
 	defer conn.Close()
 	if login.writes < 2 {
-		t.Error("the server requested no password")
+		t.Fatal("the server requested no password")
+	}
+	if code := switchover.AwaitExit(waitTimeout); code != 0 {
+		t.Errorf("the switchover has failed: %s", switchover.Log())
 	}
 }
 
