@@ -256,8 +256,13 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 				t.Errorf("%s has no backlog", walDir)
 			}
 			old.Kill()
+			mark := old.Mark()
 			old.Start()
 			c.AwaitHealthy(4*waitTimeout, 2)
+
+			// A keeper reports its backlog only from its first attempt to archive it, a second after its start.
+			old.AwaitLog(waitTimeout, mark, "cannot archive the WAL backlog")
+			awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
 			a.SetWritable(true)
 			awaitArchived(t, c, 3*waitTimeout)
 			if got := harness.Restore(t, pitr).Query(countSegments); got != "3" {
