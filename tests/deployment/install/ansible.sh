@@ -214,8 +214,13 @@ check_losses() {
 	want_all_rows
 }
 
+# etcd_has_settled succeeds if the member on db1 has been connected to its peers for 5 s. Before that, etcd refuses to
+# remove a running member, with "unhealthy cluster". Only a script gets there so soon after a start of etcd.
+etcd_has_settled() { ! on db1 <<<'journalctl -u etcd --since -6s' | grep -q 'peer became active'; }
+
 # check_new_machines replaces one machine, adds another, and adds an application's proxy.
 check_new_machines() {
+	within 30 "etcd accepts changes of its members" etcd_has_settled
 	EDIT=s/db7/db3/ page operations/runbook.md "Remove a machine"
 	boot_managed db3 db7 app1
 	playbook_stops "changes no members"
