@@ -28,7 +28,7 @@ type file struct {
 // filesOf returns the files of s in the order in which they are written. dbstate is written last: it is the commit
 // point. keeperstate and dbstate are those of 0.17, which ignores the third.
 func filesOf(s *state.State) []file {
-	return []file{{"keeperstate", &s.Keeper}, {state.FileName, s}, {"dbstate", &s.DB}}
+	return []file{{"keeperstate", &s.Keeper}, {state.FileName, &localState{Format, s}}, {"dbstate", &s.DB}}
 }
 
 // Store holds the state as it is on disk. It is safe for concurrent use.
@@ -44,7 +44,8 @@ type Store struct {
 	state state.State
 }
 
-// Open reads the state. A missing file stands for the zero value.
+// Open reads the state, and writes nothing. A missing file stands for the zero value. The error is ErrNewerFormat if a
+// later release has written the state.
 func Open(files Files) (*Store, error) {
 	s := &Store{files: files, writing: mono.NewMutex(), contents: map[string]string{}}
 	for _, f := range filesOf(&s.state) {

@@ -85,7 +85,7 @@ func TestFilesOf017AreAuthoritative(t *testing.T) {
 	want := map[string]string{
 		"keeperstate":  `{"UID":"keeper1","ClusterUID":"c"}`,
 		"dbstate":      `{"UID":"db1","Generation":2,"Initializing":false,"InitPGParameters":null}`,
-		state.FileName: `{"masterSlots":{"present":true,"db":"db1"}}`,
+		state.FileName: `{"format":3,"masterSlots":{"present":true,"db":"db1"}}`,
 	}
 	if err != nil || !maps.Equal(files.files, want) {
 		t.Fatalf("wrote %q with error %v, want %q", files.files, err, want)
