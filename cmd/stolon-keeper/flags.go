@@ -26,7 +26,6 @@ type options struct {
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	c := &o.config
 	o.Add(fs)
-	daemon.AddLogCompat(fs, &c.LogCompat)
 
 	fs.StringVar(&c.UID, "uid", "",
 		"keeper uid: lower-case letters, digits and underscores (default: the uid in the data directory, or a random one)")

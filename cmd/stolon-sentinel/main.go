@@ -54,13 +54,11 @@ type options struct {
 
 	initialSpecFile string
 	statusPage      bool
-	logCompat       bool
 }
 
 func (o *options) addFlags(fs *pflag.FlagSet) {
 	o.Add(fs)
 	o.name.Add(fs)
-	daemon.AddLogCompat(fs, &o.logCompat)
 
 	fs.StringVar(&o.initialSpecFile, "initial-cluster-spec", "",
 		"file with a cluster spec, JSON, from which a cluster is created if the store has no cluster data")
@@ -99,7 +97,6 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 			NewUID:       daemon.NewUID,
 			Pick:         rand.IntN,
 			Log:          s.Log,
-			LogCompat:    o.logCompat,
 			Metrics:      s.Metrics,
 			Health:       s.Health,
 		})

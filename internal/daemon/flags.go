@@ -40,12 +40,6 @@ func (f *Flags) Add(fs *pflag.FlagSet) {
 	f.healthCheck.addFlag(fs)
 }
 
-// AddLogCompat adds --log-compat, for the daemons whose logs are read by scripts that were written for 0.17.
-func AddLogCompat(fs *pflag.FlagSet, enabled *bool) {
-	fs.BoolVar(enabled, "log-compat", false, "log state messages as often as 0.17 did, once per sleepInterval, "+
-		"for tools that search for them; by default they are logged only when they change")
-}
-
 // logLevel validates the logging flags and returns the level.
 func (f *Flags) logLevel(cmd *cobra.Command) (zapcore.Level, error) {
 	level := zap.DebugLevel

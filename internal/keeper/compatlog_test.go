@@ -57,23 +57,31 @@ func TestRequestedRoleIsLoggedAsBy017(t *testing.T) {
 	})
 }
 
-func TestLogCompatRepeatsStateLines(t *testing.T) {
+func TestUnchangedConfigurationIsLoggedOnceAfterEachChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHarness(t)
-		h.compat = true
-		h.start()
+		h := running(t, nil)
 		defer h.stop()
-		settle(11 * time.Second)
-		if n := h.logs.FilterMessage("no cluster data available, waiting for it to appear").Len(); n != 3 {
-			t.Errorf("logged %d times in 11 s that there is no cluster data, want 3", n)
+		check := func(when string, want int) {
+			t.Helper()
+			settle(10 * time.Minute)
+			for _, message := range []string{"postgres parameters not changed", "postgres hba entries not changed"} {
+				if got := h.logs.FilterMessage(message).Len(); got != want {
+					t.Errorf("%s: logged %q %d times, want %d", when, message, got, want)
+				}
+			}
 		}
-		h.create(master(), nil)
-		settle(time.Minute)
-		if n := strings.Count(h.roleLines(), "master"); n < 11 || n > 13 {
-			t.Errorf("logged the master role %d times in a minute, want every 5 s", n)
-		}
-		if n := h.logs.FilterMessage("postgres parameters not changed").Len(); n < 10 {
-			t.Errorf("logged %d times that the parameters have not changed", n)
-		}
+		check("after the start", 1)
+
+		h.edit(func(cd *cluster.ClusterData) {
+			cd.DBs["db1"].Spec.PGParameters = map[string]string{"work_mem": "8MB"}
+			cd.DBs["db1"].Generation++
+		})
+		check("after a change of parameters", 2)
+
+		h.edit(func(cd *cluster.ClusterData) {
+			cd.DBs["db1"].Spec.PGHBA = []string{"host all all 10.0.0.0/8 md5"}
+			cd.DBs["db1"].Generation++
+		})
+		check("after a change of rules", 3)
 	})
 }

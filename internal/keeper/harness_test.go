@@ -52,7 +52,6 @@ type harness struct {
 	logs   *zaplog.ObservedLogs
 	hook   atomic.Value // memory.Hook
 	boots  int
-	compat bool // --log-compat
 	gauges *prometheus.Registry
 	onStop bool // --switchover-on-stop
 	// replicationPassword is the content of that role's password file, once it has changed.
@@ -107,7 +106,7 @@ func (h *harness) start() {
 		NewUID:   func() string { return fmt.Sprintf("%04d%04d", h.boots, uids.Add(1)) },
 		Dial:     h.dial,
 		BootUUID: fmt.Sprintf("boot%d", h.boots), Log: zap.New(core), Metrics: h.gauges, StoreTimeout: 5 * time.Second,
-		LogCompat: h.compat, SwitchoverOnStop: h.onStop, Checkup: h.checkup, Disks: h.disks, Health: h.health,
+		SwitchoverOnStop: h.onStop, Checkup: h.checkup, Disks: h.disks, Health: h.health,
 	})
 	if err != nil {
 		h.t.Fatal(err)

@@ -216,7 +216,6 @@ func (k *Keeper) loops() []func(context.Context) {
 	add(true, k.reporter.RunConnectionTests)
 	add(k.opts.MissingExtensions != nil, k.reporter.RunExtensionChecks)
 	add(k.opts.TCPTraffic != nil, k.reporter.RunTrafficChecks)
-	add(k.opts.LogCompat, k.reporter.CompatLog.Repeat)
 	add(k.opts.RoleHook != nil, k.roleHook.run)
 	return loops
 }

@@ -78,8 +78,6 @@ type Options struct {
 	InPod bool
 	// RoleHook, unless nil, is run when the instance's role has changed.
 	RoleHook hook.Func
-	// LogCompat repeats the state lines of 0.17 as often as 0.17 does.
-	LogCompat bool
 
 	Store *store.Client
 	// StoreTimeout limits each call to the store, including its retries.

@@ -33,7 +33,6 @@ type fixture struct {
 
 	// Options of the sentinels that are started afterwards.
 	storeTimeout time.Duration
-	logCompat    bool
 	health       *health.Health
 	registry     *prometheus.Registry
 
@@ -101,7 +100,6 @@ func (f *fixture) options(uid string) Options {
 		},
 		Pick:         func(int) int { return 0 },
 		Log:          f.log,
-		LogCompat:    f.logCompat,
 		Health:       f.health,
 		Metrics:      prometheus.WrapRegistererWith(prometheus.Labels{"uid": uid}, f.registry),
 		StoreTimeout: f.storeTimeout,

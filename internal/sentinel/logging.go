@@ -17,9 +17,8 @@ import (
 
 // An eventLog logs events and lasting conditions. It logs a condition when it begins, and again at growing intervals.
 type eventLog struct {
-	log    *zap.Logger
-	clock  mono.Clock
-	compat bool // see Options.LogCompat
+	log   *zap.Logger
+	clock mono.Clock
 	// data is the cluster data of the latest decision, or nil.
 	data *cluster.ClusterData
 
@@ -50,16 +49,13 @@ func withKeeper(e event.Event, cd *cluster.ClusterData) event.Event {
 }
 
 // waiting logs what the cluster waits for. Whatever is not among events has ended.
-func (l *eventLog) waiting(events []event.Event, settings cluster.Settings) {
+func (l *eventLog) waiting(events []event.Event, _ cluster.Settings) {
 	waits := map[waitKey]*log.Throttle{}
 	for _, e := range events {
 		key := waitKey{text: e.Text(), db: e.DB, keeper: e.Keeper, proxy: e.Proxy}
 		throttle := l.waits[key]
 		if throttle == nil {
 			throttle = &log.Throttle{}
-			if l.compat {
-				throttle.Every = settings.SleepInterval.Duration * 9 / 10 // a reconciliation may be slightly early
-			}
 		}
 		waits[key] = throttle
 

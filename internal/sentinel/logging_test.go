@@ -11,25 +11,15 @@ import (
 
 const noKeepersMessage = "cannot choose initial master"
 
-// A wait is logged at growing intervals, or with --log-compat in each sleepInterval.
-func TestWaitIsLoggedRepeatedly(t *testing.T) {
-	for _, tt := range []struct {
-		compat   bool
-		min, max int
-	}{
-		{compat: false, min: 4, max: 4},
-		{compat: true, min: 100, max: 121},
-	} {
-		run(t, func(t *testing.T, f *fixture) {
-			f.logCompat = tt.compat
-			defer f.startSentinel("s1")()
-			time.Sleep(10 * time.Minute)
+func TestWaitIsLoggedAtGrowingIntervals(t *testing.T) {
+	run(t, func(t *testing.T, f *fixture) {
+		defer f.startSentinel("s1")()
+		time.Sleep(10 * time.Minute)
 
-			if n := f.logs.FilterMessage(noKeepersMessage).Len(); n < tt.min || n > tt.max {
-				t.Errorf("--log-compat=%t: logged %d times in 10 minutes, want %d to %d", tt.compat, n, tt.min, tt.max)
-			}
-		})
-	}
+		if n := f.logs.FilterMessage(noKeepersMessage).Len(); n != 4 {
+			t.Errorf("logged %d times in 10 minutes, want 4", n)
+		}
+	})
 }
 
 func TestStoreOutageIsLoggedAtGrowingIntervals(t *testing.T) {

@@ -24,16 +24,14 @@ type Options struct {
 	// sentinel's info. It may be nil.
 	Dependencies *health.DependencyWatcher
 
-	Store  *store.Client
-	Clock  mono.Clock
-	Wall   func() time.Time
-	NewUID func() string   // 8 lower-case hexadecimal digits, random
-	Pick   func(n int) int // a random number in [0, n)
-	Log    *zap.Logger
-	// LogCompat repeats messages about what the cluster waits for as often as 0.17 did.
-	LogCompat bool
-	Metrics   prometheus.Registerer // nil for none
-	Health    *health.Health        // nil to report none
+	Store   *store.Client
+	Clock   mono.Clock
+	Wall    func() time.Time
+	NewUID  func() string   // 8 lower-case hexadecimal digits, random
+	Pick    func(n int) int // a random number in [0, n)
+	Log     *zap.Logger
+	Metrics prometheus.Registerer // nil for none
+	Health  *health.Health        // nil to report none
 	// StoreTimeout limits each store call, including its repetitions.
 	StoreTimeout time.Duration
 }

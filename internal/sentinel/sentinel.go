@@ -76,7 +76,7 @@ func New(o Options) (*Sentinel, error) {
 	return &Sentinel{
 		opts:             o,
 		log:              o.Log,
-		eventLog:         &eventLog{log: o.Log, clock: o.Clock, compat: o.LogCompat},
+		eventLog:         &eventLog{log: o.Log, clock: o.Clock},
 		metrics:          newMetrics(o.Metrics),
 		settings:         settingsOf(nil),
 		session:          session{backoff: newStoreBackoff()},

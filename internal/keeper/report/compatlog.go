@@ -1,36 +1,30 @@
 package report
 
 import (
-	"context"
 	"slices"
-	"sync"
 
 	"go.uber.org/zap"
 
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/snapshot"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql/conf"
 )
 
 // CompatLog logs the lines with which 0.17 reports the state of a keeper. Scripts match them, for example to find
-// the keeper of the master (doc/compat.md).
+// the keeper of the master (doc/compat.md). Only the goroutine that executes the steps may use it.
 type CompatLog struct {
 	log       *zap.Logger
 	snapshots snapshot.Source
 
-	// parametersChanged reports that a change was logged, and its end was not. Only the steps use it.
-	parametersChanged bool
-
-	mu     sync.Mutex
+	// logged has the lines that were true at the last call of LogChanges.
 	logged []stateLine
+	// loggedUnchanged reports that the configuration was logged as unchanged, and has not changed since.
+	loggedUnchanged bool
 }
 
 // stateLine is one of these lines, which may have one field of 0.17. keeper is that of the DB in the field.
 type stateLine struct{ message, key, value, keeper string }
-
-const parametersUnchanged = "postgres parameters not changed"
 
 // stateLines returns the lines that 0.17 would log for the snapshot, in its order.
 func stateLines(s snapshot.Snapshot) []stateLine {
@@ -85,36 +79,12 @@ func followedUID(db *cluster.DB) string {
 // LogChanges logs the lines that have become true.
 func (c *CompatLog) LogChanges() {
 	lines := stateLines(c.snapshots.Load())
-	previous := c.swapLogged(lines)
 	for _, line := range lines {
-		if !slices.Contains(previous, line) {
+		if !slices.Contains(c.logged, line) {
 			c.write(line)
 		}
 	}
-}
-
-// Repeat logs all lines as often as 0.17 does, until ctx ends (--log-compat).
-func (c *CompatLog) Repeat(ctx context.Context) {
-	for mono.Sleep(ctx, c.snapshots.Cluster().Settings().SleepInterval.Duration) {
-		s := c.snapshots.Load()
-		lines := stateLines(s)
-		c.swapLogged(lines)
-		for _, line := range lines {
-			c.write(line)
-		}
-
-		if db := s.Cluster.DB(); db != nil && db.UID == s.Stored.DB.UID && db.Generation == s.Stored.DB.Generation {
-			c.log.Info(parametersUnchanged)
-			c.log.Info("postgres hba entries not changed")
-		}
-	}
-}
-
-func (c *CompatLog) swapLogged(lines []stateLine) (previous []stateLine) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	previous, c.logged = c.logged, lines
-	return previous
+	c.logged = lines
 }
 
 func (c *CompatLog) write(line stateLine) {
@@ -137,16 +107,18 @@ func (c *CompatLog) LogReload(applied *conf.Applied, step reconcile.Reload, plan
 		c.log.Info("reloading postgres instance", zap.Stringer("why", step.Reason))
 	case slices.Equal(applied.HBA, step.Config.HBA):
 		c.log.Info("postgres parameters changed, reloading postgres instance", zap.Stringer("changed", step.Reason))
-		c.parametersChanged = true
+		c.loggedUnchanged = false
 	default:
 		c.log.Info("postgres hba entries changed, reloading postgres instance", zap.Stringer("changed", step.Reason))
+		c.loggedUnchanged = false
 	}
 }
 
-// LogConverged logs once that a change of parameters is complete.
+// LogConverged logs that the configuration is in force, once after the start and once after each change.
 func (c *CompatLog) LogConverged() {
-	if c.parametersChanged {
-		c.parametersChanged = false
-		c.log.Info(parametersUnchanged)
+	if !c.loggedUnchanged {
+		c.loggedUnchanged = true
+		c.log.Info("postgres parameters not changed")
+		c.log.Info("postgres hba entries not changed")
 	}
 }
