@@ -208,7 +208,19 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 
 	warnUnknownFields(e, input)
 	warnShortFailInterval(e, spec.Settings())
-	if old.data.HasSpec() && !o.ifNotExists {
+	if o.patch || (o.ifNotExists && old.exists()) {
+		return spec, nil
+	}
+
+	state, err := e.readState()
+	if err != nil {
+		return nil, readError(err)
+	}
+	spec, notices := spec.WithInitialDefaults(len(state.Legacy()) > 0)
+	for _, notice := range notices {
+		e.announce(notice)
+	}
+	if old.data.HasSpec() {
 		announceResetSettings(e, old.data.Cluster.Spec, spec, input)
 	}
 	return spec, nil

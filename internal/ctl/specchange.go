@@ -53,21 +53,31 @@ func readSpecText(e *env, args []string, file string) ([]byte, error) {
 	}
 }
 
-// parseSpecInput returns the spec in input or, if patch is set, base with input merged into it.
-func parseSpecInput(input []byte, base *cluster.Spec, patch bool) (*cluster.Spec, error) {
+// applySpecInput returns the spec that results if input replaces base or, if patch is set, is merged into it. notices
+// name what a replacement keeps of base.
+func applySpecInput(input []byte, base *cluster.Spec, patch bool) (_ *cluster.Spec, notices []string, _ error) {
 	if patch {
 		spec, err := base.Patch(input)
 		if err != nil {
-			return nil, fmt.Errorf("failed to patch cluster spec: %w", err)
+			return nil, nil, fmt.Errorf("failed to patch cluster spec: %w", err)
 		}
-		return spec, nil
+		return spec, nil, nil
 	}
 
-	spec, err := cluster.ParseSpec(input)
+	spec, notices, err := base.Replace(input)
 	if err != nil {
-		return nil, fmt.Errorf("failed to unmarshal cluster spec: %w", err)
+		return nil, nil, fmt.Errorf("failed to unmarshal cluster spec: %w", err)
 	}
-	return spec, nil
+	return spec, notices, nil
+}
+
+// parseSpecInput is like applySpecInput, for a new spec that keeps nothing of base unless patch is set.
+func parseSpecInput(input []byte, base *cluster.Spec, patch bool) (*cluster.Spec, error) {
+	if !patch {
+		base = &cluster.Spec{}
+	}
+	spec, _, err := applySpecInput(input, base, patch)
+	return spec, err
 }
 
 // setSpec replaces the spec in cd with next, if that is a valid change.

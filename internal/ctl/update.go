@@ -65,10 +65,14 @@ func (o *updateOptions) run(e *env, args []string) error {
 		return err
 	}
 	updated := cd.Clone()
-	if err := o.apply(e, updated, input); err != nil {
+	notices, err := o.apply(e, updated, input)
+	if err != nil {
 		return err
 	}
 	warnUnknownFields(e, input)
+	for _, notice := range notices {
+		e.announce(notice)
+	}
 	if e.dryRun {
 		previewSpecChange(e, cd, updated.Cluster.Spec)
 		return nil
@@ -86,7 +90,7 @@ func (o *updateOptions) run(e *env, args []string) error {
 	// The input is applied again, because another user may have changed the spec since it was read.
 	err = e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
 		before = cd.Cluster.Spec.Settings()
-		if err := o.apply(e, cd, input); err != nil {
+		if _, err := o.apply(e, cd, input); err != nil {
 			return cluster.HistoryEntry{}, err
 		}
 		after = cd.Cluster.Spec.Settings()
@@ -123,17 +127,32 @@ func (o *updateOptions) readInput(e *env, args []string) ([]byte, error) {
 	return input, nil
 }
 
-// apply changes the spec in cd as input says.
-func (o *updateOptions) apply(e *env, cd *cluster.ClusterData, input []byte) error {
-	next, err := parseSpecInput(input, cd.Cluster.Spec, o.patch)
+// apply changes the spec in cd as input says. notices name the results that input doesn't show.
+func (o *updateOptions) apply(e *env, cd *cluster.ClusterData, input []byte) (notices []string, _ error) {
+	next, notices, err := applySpecInput(input, cd.Cluster.Spec, o.patch)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	if leavesMinimumOfZero(input, next) {
+		notices = append(notices, "minSynchronousStandbys stays 0, so writes continue while there is no standby. "+
+			`To make them wait: stolonctl update --patch '{"minSynchronousStandbys":1}'`)
+	}
+
 	err = setSpec(cd, next, e.Now())
 	if err != nil && !o.patch && next.InitMode == nil {
-		return fmt.Errorf("%w\nThis would replace the whole cluster spec. To change only these fields, add --patch", err)
+		err = fmt.Errorf("%w\nThis would replace the whole cluster spec. To change only these fields, add --patch", err)
 	}
-	return err
+	return notices, err
+}
+
+// leavesMinimumOfZero reports whether input asks for synchronous replication without a minimum, and next has one of 0.
+// Its author probably expects the field's default, which is 1.
+func leavesMinimumOfZero(input []byte, next *cluster.Spec) bool {
+	given, err := cluster.ParseSpec(input)
+	if err != nil || !given.Settings().SynchronousReplication {
+		return false
+	}
+	return given.MinSynchronousStandbys == nil && next.Settings().MinSynchronousStandbys == 0
 }
 
 // hasPostgresConfig reports whether settings has exactly these pgParameters, pgHBA and pgIdent.

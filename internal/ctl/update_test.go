@@ -199,3 +199,22 @@ func TestUpdateWarnsOfRestartsThatItEnables(t *testing.T) {
 		t.Errorf("got %+v, want %q", r, want)
 	}
 }
+
+func TestUpdateKeepsTheDefaultOfInit(t *testing.T) {
+	const file = `{"initMode":"new"}`
+	f := newFixture(t)
+	for _, step := range []struct {
+		args   []string
+		notice string
+	}{
+		{[]string{"init", "--yes", file}, "gets synchronousReplication true and minSynchronousStandbys 0"},
+		{[]string{"update", file}, "omits it: synchronousReplication, minSynchronousStandbys."},
+		{[]string{"update", "--patch", `{"synchronousReplication":true}`}, "minSynchronousStandbys stays 0"},
+	} {
+		r := f.run("", step.args...)
+		got := f.data().Cluster.Spec.Settings()
+		if !got.Synchronous() || got.MinSynchronousStandbys != 0 || r.code != 0 || !strings.Contains(r.stderr, step.notice) {
+			t.Errorf("%q: %+v and %+v, want a minimum of 0 and %q", step.args, r, got, step.notice)
+		}
+	}
+}

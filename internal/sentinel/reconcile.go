@@ -216,10 +216,14 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 		return nil
 	}
 
-	cd := cluster.New(s.opts.NewUID(), s.opts.InitialSpec, s.opts.Wall())
+	spec, notices := s.opts.InitialSpec.WithInitialDefaults(len(st.Legacy()) > 0)
+	cd := cluster.New(s.opts.NewUID(), spec, s.opts.Wall())
 	if _, err := s.opts.Store.PutClusterData(ctx, cd, st.DataRevision); err != nil {
 		return err
 	}
 	s.log.Info("cluster data created from the initial cluster spec", zap.String("cluster", cd.Cluster.UID))
+	for _, notice := range notices {
+		s.log.Info("the initial cluster spec omits a setting", zap.String("effect", notice))
+	}
 	return nil
 }

@@ -107,6 +107,7 @@ func (cl *chaosCluster) spec() harness.Spec {
 	spec := harness.Spec{
 		"initMode": "existing", "existingConfig": harness.Spec{"keeperUID": "keeper0"}, "mergePgParameters": false,
 		"usePgrewind": c.isOn(dimRewind), "maxRetainedWal": c.number(dimRetention), "pgParameters": parameters,
+		"synchronousReplication": false,
 	}
 	if least, most := c.synchronousStandbys(); most > 0 {
 		spec["synchronousReplication"] = true

@@ -129,7 +129,7 @@ func startStolon(s *site, spec harness.Spec) manager {
 	for len(c.Proxies) < *proxyCount {
 		c.AddProxy().Start()
 	}
-	synchronous := spec["synchronousReplication"] == true && spec["role"] != "standby"
+	synchronous := spec["synchronousReplication"] != false && spec["role"] != "standby"
 	return stolonManager{Cluster: c, t: s.t, synchronous: synchronous}
 }
 

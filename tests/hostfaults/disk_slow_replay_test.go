@@ -34,7 +34,8 @@ func newSlowStandby(t *testing.T) slowStandby {
 	t.Helper()
 	parameters := harness.Parameters(map[string]string{"fsync": "on", "checkpoint_flush_after": "0"})
 	c, net := start(t, harness.Options{
-		Keepers: 1, Proxies: 1, Spec: harness.Spec{"initMode": "new", "pgParameters": parameters},
+		Keepers: 1, Proxies: 1,
+		Spec: harness.Spec{"initMode": "new", "synchronousReplication": false, "pgParameters": parameters},
 	})
 	host := powercut.NewHost(t, net.Host("keeper1"))
 	volume := host.NewVolume()

@@ -15,7 +15,7 @@ import (
 
 // defaults is a spec with 0.17's intervals: failInterval is 20 s.
 func defaults(more harness.Spec) harness.Spec {
-	s := harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}
+	s := harness.Spec{"initMode": "new", "synchronousReplication": false, "pgParameters": harness.Parameters(nil)}
 	for k, v := range more {
 		s[k] = v
 	}

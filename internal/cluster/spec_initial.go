@@ -1,0 +1,53 @@
+package cluster
+
+import "maps"
+
+// initialDefaults are the protections that a new cluster gets unless its spec says otherwise. They are written into the
+// spec when the cluster is created, unlike the defaults of specTable, so the meaning of a stored spec never changes.
+//
+// Each function changes the spec and returns a sentence for the user, or returns "" if it doesn't apply. It may assign
+// fields and set PGParameters, which is not nil, but must not write through other pointers. What it sets needs a row in
+// protections, or the next update with the same file would undo it.
+var initialDefaults = []func(s *Spec, besideLegacy bool) (notice string){
+	defaultToSynchronous,
+}
+
+// WithInitialDefaults returns the spec with which a new cluster is stored, and a sentence about each default that it
+// has added. besideLegacy says whether a process of 0.17 is registered. s must be valid, and is not modified.
+func (s *Spec) WithInitialDefaults(besideLegacy bool) (_ *Spec, notices []string) {
+	next := *s
+	next.PGParameters = map[string]string{}
+	maps.Copy(next.PGParameters, s.PGParameters)
+
+	for _, apply := range initialDefaults {
+		if notice := apply(&next, besideLegacy); notice != "" {
+			notices = append(notices, notice)
+		}
+	}
+
+	if len(next.PGParameters) == 0 {
+		next.PGParameters = s.PGParameters
+	}
+	return &next, notices
+}
+
+// defaultToSynchronous uses a minimum of 0, because that suits any number of keepers. 0.17.0 rejects that minimum
+// whenever it reads the cluster data.
+func defaultToSynchronous(s *Spec, besideLegacy bool) string {
+	switch {
+	case s.SynchronousReplication != nil:
+		return ""
+	case besideLegacy:
+		return "Replication is asynchronous, because a process of stolon 0.17 is registered, so a failover may lose " +
+			"acknowledged commits. After the upgrade, set synchronousReplication and minSynchronousStandbys."
+	case s.MinSynchronousStandbys != nil:
+		s.SynchronousReplication = new(true)
+		return "The spec gets synchronousReplication true, so that a failover loses no acknowledged commit. " +
+			"For asynchronous replication, set it to false."
+	default:
+		s.SynchronousReplication = new(true)
+		s.MinSynchronousStandbys = new(uint16(0))
+		return "The spec gets synchronousReplication true and minSynchronousStandbys 0: commits wait for a standby " +
+			"whenever there is one. For asynchronous replication, set synchronousReplication to false."
+	}
+}
