@@ -63,6 +63,8 @@ type ClusterStatus struct {
 	Upgrade *Upgrade `json:"upgrade,omitempty"`
 	// Restart is zero unless the leading sentinel has instances to restart. It is unknown to 0.17.
 	Restart RollingRestart `json:"restart,omitzero"`
+	// LogicalSlots is the last report of a master about its logical slots. It is unknown to 0.17.
+	LogicalSlots LogicalSlots `json:"logicalSlots,omitzero"`
 }
 
 // RollingRestart is the state of the automatic restarts (protocol.md S25). At most one field is set.

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"slices"
 	"time"
 
 	"stolon/internal/event"
@@ -120,11 +119,13 @@ type KeeperInfo struct {
 	Paused string `json:"paused,omitempty"`
 	// Results are the keeper's results for the current operations.
 	Results Results `json:"results,omitempty"`
-	// SyncedSlots is Inventory.SyncedSlots, at most a sleepInterval old.
+	// SyncedSlots are the valid slots that were synchronized from a primary. They are at most a sleepInterval old.
 	SyncedSlots []string `json:"syncedSlots,omitempty"`
 	// FailoverSlots are a primary's valid logical slots that its standbys should synchronize. They are as old as
 	// SyncedSlots, and remain after the instance has stopped.
 	FailoverSlots []string `json:"failoverSlots,omitempty"`
+	// LogicalSlots is as old as SyncedSlots. It is nil on a standby, and if there is neither a slot nor a record of one.
+	LogicalSlots *LogicalSlots `json:"logicalSlots,omitempty"`
 	// Retention says for whom the instance retains WAL.
 	Retention Retention `json:"retention,omitzero"`
 	Program
@@ -146,9 +147,7 @@ func (k KeeperInfo) EffectivePriority() int {
 
 // MissingFailoverSlots returns those of the master's FailoverSlots of which this keeper's standby has no usable copy.
 func (k KeeperInfo) MissingFailoverSlots(master KeeperInfo) []string {
-	return slices.DeleteFunc(slices.Clone(master.FailoverSlots), func(name string) bool {
-		return slices.Contains(k.SyncedSlots, name)
-	})
+	return k.uncopied(master.FailoverSlots)
 }
 
 // Published rounds a wall-clock time to the form in which infos store it.

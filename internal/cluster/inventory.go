@@ -9,18 +9,24 @@ import (
 )
 
 // Inventory lists the objects of an instance that PostgreSQL doesn't replicate, and that a change of
-// master therefore loses. It is informational.
+// master therefore loses.
 type Inventory struct {
-	// Slots are the replication slots that are neither temporary nor stolon's. SyncedSlots are
-	// those of them that were synchronised from a primary and are still valid.
-	Slots       []string `json:"slots,omitempty"`
-	SyncedSlots []string `json:"syncedSlots,omitempty"`
+	// Slots are the replication slots that are neither temporary nor stolon's. LogicalSlots are those of them that are
+	// in the state SlotValid, and SyncedSlots those of these that were synchronised from a primary.
+	Slots        []string `json:"slots,omitempty"`
+	LogicalSlots []string `json:"logicalSlots,omitempty"`
+	SyncedSlots  []string `json:"syncedSlots,omitempty"`
 	// SlotPositions has the positions of stolon's own slots, by name.
 	SlotPositions map[string]wal.LSN `json:"slotPositions,omitempty"`
-	// Unlogged are the first of a primary's UnloggedCount unlogged tables and sequences, as
-	// database.schema.name.
+	// Unlogged are the first of a primary's UnloggedCount unlogged tables that have rows, as database.schema.name.
 	Unlogged      []string `json:"unlogged,omitempty"`
 	UnloggedCount int      `json:"unloggedCount,omitempty"`
+	// EmptyUnlogged are the first of the EmptyUnloggedCount other unlogged tables.
+	EmptyUnlogged      []string `json:"emptyUnlogged,omitempty"`
+	EmptyUnloggedCount int      `json:"emptyUnloggedCount,omitempty"`
+	// Sequences are the first of the SequenceCount unlogged sequences that belong to no unlogged table.
+	Sequences     []string `json:"sequences,omitempty"`
+	SequenceCount int      `json:"sequenceCount,omitempty"`
 	// Incomplete is why the lists may lack something; "" if they don't.
 	Incomplete string `json:"incomplete,omitempty"`
 }
@@ -29,10 +35,7 @@ type Inventory struct {
 // additionalMasterReplicationSlots: one phrase for each kind, none if nothing is lost. Names are not escaped.
 func (inv Inventory) Losses(target KeeperInfo, additionalSlots []string) []string {
 	var losses []string
-	slots := slices.DeleteFunc(slices.Clone(inv.Slots), func(name string) bool {
-		return slices.Contains(target.SyncedSlots, name)
-	})
-	if len(slots) > 0 {
+	if slots := target.uncopied(inv.Slots); len(slots) > 0 {
 		losses = append(losses, "replication slots: "+strings.Join(slots, ", "))
 	}
 	for _, name := range additionalSlots {
@@ -40,17 +43,55 @@ func (inv Inventory) Losses(target KeeperInfo, additionalSlots []string) []strin
 			losses = append(losses, "WAL that the client of slot "+slot+" has not received")
 		}
 	}
-	if inv.UnloggedCount > 0 {
-		names := strings.Join(inv.Unlogged, ", ")
-		if more := inv.UnloggedCount - len(inv.Unlogged); more > 0 {
-			names += fmt.Sprintf(" and %d more", more)
-		}
+	if count := inv.UnloggedCount + inv.SequenceCount; count > 0 {
+		names := abbreviate(slices.Concat(inv.Unlogged, inv.Sequences), count)
 		losses = append(losses, "the contents of unlogged tables and sequences: "+names)
 	}
-	if inv.Incomplete != "" {
-		losses = append(losses, "any replication slots and unlogged tables that could not be listed: "+inv.Incomplete)
+	return append(losses, inv.unlisted()...)
+}
+
+// Refusal returns why a planned change to the target's standby needs the operator's consent, or "" if it doesn't. Of
+// the Losses, that applies to those that applications may not notice: logical slots, and the rows of unlogged tables.
+func (inv Inventory) Refusal(target KeeperInfo) string {
+	var losses []string
+	if slots := target.uncopied(inv.LogicalSlots); len(slots) > 0 {
+		losses = append(losses, "logical replication slots: "+strings.Join(slots, ", "))
 	}
-	return losses
+	if inv.UnloggedCount > 0 {
+		losses = append(losses, "the rows of unlogged tables: "+abbreviate(inv.Unlogged, inv.UnloggedCount))
+	}
+	if losses = append(losses, inv.unlisted()...); len(losses) == 0 {
+		return ""
+	}
+	return "a change of master would lose " + strings.Join(losses, "; ") +
+		"; use --discard-unreplicated to accept that"
+}
+
+// UnloggedRelations names the unlogged tables and sequences, whether or not they are empty, or returns "".
+func (inv Inventory) UnloggedRelations() string {
+	names := slices.Concat(inv.Unlogged, inv.EmptyUnlogged, inv.Sequences)
+	return abbreviate(names, inv.UnloggedCount+inv.EmptyUnloggedCount+inv.SequenceCount)
+}
+
+func (inv Inventory) unlisted() []string {
+	if inv.Incomplete == "" {
+		return nil
+	}
+	return []string{"any replication slots and unlogged tables that could not be listed: " + inv.Incomplete}
+}
+
+// abbreviate joins the first of count names.
+func abbreviate(first []string, count int) string {
+	names := strings.Join(first, ", ")
+	if more := count - len(first); more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	return names
+}
+
+// uncopied returns those of the master's slots of which the keeper's standby has no usable copy.
+func (k KeeperInfo) uncopied(slots []string) []string {
+	return slices.DeleteFunc(slices.Clone(slots), func(name string) bool { return slices.Contains(k.SyncedSlots, name) })
 }
 
 // lacksWAL reports whether the keeper's instance has removed WAL that a slot of the master needs, or may remove it at

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"stolon/internal/postgresql/wal"
@@ -32,6 +33,27 @@ func TestLosses(t *testing.T) {
 		},
 	} {
 		if got := tt.master.Losses(target, []string{"a", "b"}); !slices.Equal(got, tt.want) {
+			t.Errorf("%s: got %q, want %q", name, got, tt.want)
+		}
+	}
+}
+
+func TestOnlyLogicalSlotsAndUnloggedRowsNeedConsent(t *testing.T) {
+	target := KeeperInfo{SyncedSlots: []string{"synced"}}
+	for name, tt := range map[string]struct {
+		master Inventory
+		want   string
+	}{
+		"nothing":           {},
+		"physical slot":     {master: Inventory{Slots: []string{"backup"}}},
+		"synchronized slot": {master: Inventory{LogicalSlots: []string{"synced"}}},
+		"empty table":       {master: Inventory{EmptyUnlogged: []string{"t"}, EmptyUnloggedCount: 1}},
+		"sequence":          {master: Inventory{Sequences: []string{"s"}, SequenceCount: 1}},
+		"logical slot":      {Inventory{LogicalSlots: []string{"a", "synced"}}, "lose logical replication slots: a;"},
+		"rows":              {Inventory{Unlogged: []string{"t"}, UnloggedCount: 2}, "unlogged tables: t and 1 more;"},
+		"incomplete":        {Inventory{Incomplete: "timeout"}, "could not be listed: timeout;"},
+	} {
+		if got := tt.master.Refusal(target); (got == "") != (tt.want == "") || !strings.Contains(got, tt.want) {
 			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
 	}

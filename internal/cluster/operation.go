@@ -81,8 +81,10 @@ type OperationArgs struct {
 	To string `json:"to,omitempty"`
 	// Force lets an OpSwitchover proceed despite each RefusalForcible.
 	Force bool `json:"force,omitempty"`
+	// DiscardUnreplicated lets an OpSwitchover proceed despite Inventory.Refusal.
+	DiscardUnreplicated bool `json:"discardUnreplicated,omitempty"`
 	// Stopping reports that the master is stopped in any case: by its keeper, which has submitted the OpSwitchover, or
-	// for an upgrade. So a RefusalForcible of the target doesn't apply.
+	// for an upgrade. So neither a RefusalForcible of the target nor Inventory.Refusal applies.
 	Stopping bool `json:"stopping,omitempty"`
 	// By is who submitted an OpSwitchover, for the history.
 	By string `json:"by,omitempty"`

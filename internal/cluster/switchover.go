@@ -52,6 +52,8 @@ type Switchover struct {
 	Losses string `json:"losses,omitempty"`
 	// Warning says what can't connect to the target; known after Preparing.
 	Warning string `json:"warning,omitempty"`
+	// RefusesLoss reports that the switchover ends, and the master stays, if there is an Inventory.Refusal.
+	RefusesLoss bool `json:"refusesLoss,omitempty"`
 	// Automatic reports that the sentinel has started the switchover by itself (protocol.md F2).
 	Automatic bool `json:"automatic,omitempty"`
 	// Cooldown, unless "", is the cause whose cooldown starts with the fence.
@@ -109,6 +111,8 @@ type ScheduledSwitchover struct {
 	Target     string    `json:"target,omitempty"` // keeper UID; "" the best
 	At         time.Time `json:"at"`
 	By         string    `json:"by"` // who asked for it
+	// DiscardUnreplicated is as in OperationArgs.
+	DiscardUnreplicated bool `json:"discardUnreplicated,omitempty"`
 }
 
 // SwitchoverProgress is the progress of the master's keeper in a switchover.

@@ -20,6 +20,10 @@ var keeperEvents = []Definition{
 		Text: "fetched WAL before its promotion",
 	},
 	{
+		Name: "UnloggedTablesEmptied", Code: "unlogged-tables-emptied", Class: ClassHistory, Severity: Warning,
+		Text: "its promotion has emptied the unlogged tables and sequences",
+	},
+	{
 		Name: "StandbyKeptData", Code: "standby-kept-data", Class: ClassHistory, Severity: Info,
 		Text: "became a standby with its existing data",
 	},

@@ -239,6 +239,10 @@ var sentinelEvents = []Definition{
 		Text: "lost with the old master",
 	},
 	{
+		Name: "LogicalSlotsLost", Code: "logical-slots-lost", Class: ClassHistory, Severity: Warning,
+		Text: "the new master lacks logical slots",
+	},
+	{
 		Name: "UncleanMasterShutdown", Code: "unclean-master-shutdown", Class: ClassHistory, Severity: Warning,
 		Text: "the failed master did not shut down normally",
 	},

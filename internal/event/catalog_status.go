@@ -237,6 +237,18 @@ var statusProblems = []Definition{
 		Message: "Keeper {keeper} would take over, but has no copy of these logical slots, which would be lost: {slots}.",
 		Params:  []string{"keeper", "slots"},
 	},
+	{
+		Name: "SlotWithoutFailover", Code: "slot-without-failover", Class: ClassProblem, Severity: Warning,
+		Text:    "a logical slot is not copied to the standbys, because its consumer has been connected since its creation",
+		Message: "The logical slot {slot} lacks the option failover, so a change of master would lose it.",
+		Params:  []string{"slot"},
+	},
+	{
+		Name: "SlotLost", Code: "slot-lost", Class: ClassProblem, Severity: Warning,
+		Text:    "a logical slot was lost, and its consumer gets errors until an operator acknowledges the gap",
+		Message: "The logical slot {slot} {cause}, so its consumer may have missed changes.",
+		Params:  []string{"slot", "cause"},
+	},
 
 	{
 		Name: "KeeperRefuses", Code: "keeper-refuses", Class: ClassProblem, Severity: Warning,
