@@ -120,6 +120,9 @@ type KeeperStatus struct {
 	ForceFail               bool          `json:"forceFail,omitempty"`
 	CanBeMaster             *bool         `json:"canBeMaster,omitempty"`
 	CanBeSynchronousReplica *bool         `json:"canBeSynchronousReplica,omitempty"`
+	// ForceFailLossless restricts ForceFail: a master is replaced only by a standby that has all of its commits. Unknown
+	// to 0.17.
+	ForceFailLossless bool `json:"forceFailLossless,omitempty"`
 	// Peer is the peer port in the keeper's last heartbeat. It changes with every start of the keeper. It is zero for a
 	// keeper of 0.17, and after a program of 0.17 has written the cluster data.
 	Peer Peer `json:"peer,omitzero"`
@@ -132,6 +135,9 @@ type KeeperStatus struct {
 	// is informational. Unknown to 0.17.
 	LastHeartbeat time.Time `json:"lastHeartbeat,omitzero"`
 }
+
+// ClearForceFail removes the mark of "stolonctl failkeeper".
+func (s *KeeperStatus) ClearForceFail() { s.ForceFail, s.ForceFailLossless = false, false }
 
 // MayBeMaster reports whether the keeper's flags allow it to run the master.
 func (k *Keeper) MayBeMaster() bool { return k.Status.CanBeMaster == nil || *k.Status.CanBeMaster }
