@@ -76,7 +76,9 @@ func TestServersAreVerifiedByTheFile(t *testing.T) {
 		change func()
 		good   bool
 	}{
-		{"the file is gone", func() { os.Remove(file) }, true},
+		{"the file is gone", func() { os.Remove(file) }, false},
+		{"the file is back", func() { replace(t, file, ours.File) }, true},
+		{"the file is empty", func() { replace(t, file, os.DevNull) }, false},
 		{"the file has another authority", func() { replace(t, file, theirs.File) }, false},
 		{"the file is junk", func() { replace(t, file, key) }, false},
 		{"the file has the authority again", func() { replace(t, file, ours.File) }, true},

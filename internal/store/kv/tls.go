@@ -39,12 +39,11 @@ func (c TLS) Config(endpoint string) (*tls.Config, error) {
 		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return cert(), nil }
 	}
 	if c.CAFile != "" {
-		trusted, err := reloading(c.readAuthorities)
-		if err != nil {
+		if _, err := c.readAuthorities(); err != nil {
 			return nil, err
 		}
 		if !c.SkipVerify {
-			conf.InsecureSkipVerify, conf.VerifyConnection = true, verifier(trusted, u.Hostname())
+			conf.InsecureSkipVerify, conf.VerifyConnection = true, verifier(c.readAuthorities, u.Hostname())
 		}
 	}
 	return conf, nil
@@ -71,9 +70,15 @@ func reloading[T any](read func() (*T, error)) (func() *T, error) {
 
 // verifier returns a function for tls.Config.VerifyConnection. It replaces the verification by Config.RootCAs, which
 // can't be changed. host is the dialled host: the connection state lacks it if it is an IP address.
-func verifier(roots func() *x509.CertPool, host string) func(tls.ConnectionState) error {
+//
+// The authorities are read for each handshake, which fails if they can't be. Earlier ones may have been revoked.
+func verifier(readRoots func() (*x509.CertPool, error), host string) func(tls.ConnectionState) error {
 	return func(state tls.ConnectionState) error {
-		opts := x509.VerifyOptions{Roots: roots(), DNSName: host, Intermediates: x509.NewCertPool()}
+		roots, err := readRoots()
+		if err != nil {
+			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
+		}
+		opts := x509.VerifyOptions{Roots: roots, DNSName: host, Intermediates: x509.NewCertPool()}
 		for _, cert := range state.PeerCertificates[1:] {
 			opts.Intermediates.AddCert(cert)
 		}
