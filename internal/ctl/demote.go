@@ -125,8 +125,8 @@ func (o *demoteOptions) readUpstream(e *env) (*cluster.StandbyConfig, error) {
 	}
 	switch conninfo := upstream.StandbySettings.PrimaryConninfo; {
 	case new(log.Redactor).Text(conninfo) != conninfo:
-		return nil, errors.New("standbyConfig.standbySettings.primaryConninfo contains a password, which PostgreSQL " +
-			"would log after a failover; put it in a file on each keeper's machine, and name that with passfile=")
+		return nil, errors.New("standbyConfig.standbySettings.primaryConninfo contains a password, which every " +
+			"reader of the store would see; put it in a file on each keeper's machine, and name that with passfile=")
 	case !pgwire.IsConninfo(conninfo):
 		return nil, errors.New("standbyConfig.standbySettings.primaryConninfo is malformed; " +
 			"write it as host=… port=… user=…, with single quotes around values that contain spaces")

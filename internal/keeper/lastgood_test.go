@@ -38,11 +38,15 @@ func TestRejectedSettingsAreOmittedAndReported(t *testing.T) {
 				h.pg.kill()
 				settle(time.Second)
 			}
+			inEffect := good
+			if crash {
+				inEffect = "host b b 10.0.0.0/8 md5"
+			}
 			h.pg.set(func() {
 				c := h.pg.config
 				_, hasInvalid := c.Parameters["wrong"]
 				hasInvalid = hasInvalid || strings.Contains(strings.Join(c.HBA, " "), "wrong line")
-				if hasInvalid || c.Parameters["work_mem"] != "9MB" || !slices.Contains(c.HBA, good) {
+				if hasInvalid || c.Parameters["work_mem"] != "9MB" || !slices.Contains(c.HBA, inEffect) {
 					t.Errorf("crash %t: configured with %v, %q", crash, c.Parameters, c.HBA)
 				}
 			})
@@ -122,8 +126,9 @@ func TestRejectedParameterFallsBackToLastGoodValue(t *testing.T) {
 	})
 }
 
-// A mistake in a cluster's first pgHBA locks out nobody who could connect before.
-func TestInvalidFirstPgHBAFallsBackToDefaultLines(t *testing.T) {
+// A mistake in a cluster's first pgHBA locks out nobody while the instance runs. After a start, the default lines would
+// admit more than was asked.
+func TestInvalidFirstPgHBAKeepsDefaultLinesOnlyUntilAStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
@@ -142,11 +147,17 @@ func TestInvalidFirstPgHBAFallsBackToDefaultLines(t *testing.T) {
 			}
 			settle(10 * time.Second)
 			h.pg.set(func() {
-				if !slices.Equal(h.pg.config.HBA, usual) {
-					t.Errorf("keeper restarted %t: pg_hba.conf has %q, want %q", restarted, h.pg.config.HBA, usual)
+				got := h.pg.config.HBA
+				admitsAll := slices.Contains(got, "host all all 0.0.0.0/0 md5")
+				if admitsAll == restarted || slices.Contains(got, "host a a 10.0.0.0/8 md5") != restarted {
+					t.Errorf("keeper restarted %t: pg_hba.conf has %q, and had %q", restarted, got, usual)
 				}
 			})
-			if p := h.info().Problems; len(p) != 1 || !strings.Contains(p[0].Text, "the previous pgHBA stays in effect") {
+			want := "; the previous pgHBA stays in effect"
+			if restarted {
+				want = "; only the lines before it are in effect"
+			}
+			if p := h.info().Problems; len(p) != 1 || !strings.Contains(p[0].Text, want) {
 				t.Errorf("keeper restarted %t: problems = %q", restarted, p)
 			}
 		}
@@ -261,20 +272,22 @@ func TestRejectedLineOfTheKeeperIsNotTakenForTheUsers(t *testing.T) {
 }
 
 // pg_ident.conf gets only lines that PostgreSQL accepts, and is restored only if the operator has removed pgIdent.
-func TestPgIdentChangesTheFileOnlyIfValidOrRemoved(t *testing.T) {
+func TestPgIdentGetsOnlyValidLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
 		for _, tt := range []struct {
 			name             string
-			lines            []string
-			removed          bool
-			written, refused bool
+			lines, written   []string
+			removed, refused bool
 		}{
-			{name: "invalid from the start", lines: []string{"m /( app"}, refused: true},
-			{name: "valid", lines: []string{"m /^web app"}, written: true},
-			{name: "invalid after a valid one", lines: []string{"m batch app", "m /(web app"}, refused: true},
-			{name: "empty", lines: []string{}, written: true},
+			{name: "invalid from the start", lines: []string{"m /( app"}, written: []string{}, refused: true},
+			{name: "valid", lines: []string{"m /^web app"}, written: []string{"m /^web app"}},
+			{
+				name: "invalid before a valid one", lines: []string{"m /(web app", "m batch app"},
+				written: []string{"m batch app"}, refused: true,
+			},
+			{name: "empty", lines: []string{}, written: []string{}},
 			{name: "dropped by 0.17"},
 			{name: "removed", removed: true},
 		} {
@@ -287,9 +300,9 @@ func TestPgIdentChangesTheFileOnlyIfValidOrRemoved(t *testing.T) {
 
 			h.pg.set(func() {
 				got := h.pg.config.Ident
-				written := got.Text != "" && strings.Contains(got.Text, strings.Join(tt.lines, "\n"))
-				if written != tt.written || got.Restore != tt.removed {
-					t.Errorf("%s: got %+v, want written %t, restored %t", tt.name, got, tt.written, tt.removed)
+				written := strings.Split(strings.TrimSpace(got.Text), "\n")[1:] // after the header
+				if (got.Text == "") != (tt.written == nil) || !slices.Equal(written, tt.written) || got.Restore != tt.removed {
+					t.Errorf("%s: got %+v, want the lines %q, restored %t", tt.name, got, tt.written, tt.removed)
 				}
 			})
 			info := h.info()

@@ -52,10 +52,12 @@ func TestCertificatesFromHomeWithUserNameMap(t *testing.T) {
 	c.Sentinels[0].AwaitLog(waitTimeout, mark, "had left them out: pgIdent")
 	awaitLogin(proxy, "web2", true)
 
-	_, output, _ := c.RunCtl("", "update", "--patch", `{"pgIdent":["clients batch app","clients /(web app"]}`)
-	if !strings.Contains(output, `pgIdent: PostgreSQL refuses "clients /(web app"`) {
-		t.Errorf("update doesn't report the invalid map: %s", output)
-	}
+	// An invalid line doesn't keep a revoked mapping in effect.
+	c.Patch(`{"pgIdent":["clients /^web[0-9]$ app","clients batch app"]}`)
+	awaitLogin(proxy, "batch", true)
+	c.Ctl("update", "--no-wait", "--patch", `{"pgIdent":["clients /(batch app","clients /^web[0-9]$ app"]}`)
+	c.AwaitProblem(waitTimeout, "status", `pgIdent: PostgreSQL refuses "clients /(batch app"`)
+	awaitLogin(proxy, "batch", false)
 	c.AwaitHealthy(waitTimeout, 3)
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 	master.KillBoth()
@@ -71,7 +73,7 @@ func TestCertificatesFromHomeWithUserNameMap(t *testing.T) {
 		"select count(*) from pg_stat_replication join pg_stat_ssl using (pid) where client_dn is not null", "2")
 	awaitLogin(master.SQL(), "web4", true)
 
-	// The base backup has both the last valid map and the operator's file.
+	// The base backup has both the valid lines and the operator's file.
 	before := c.DB(master).UID
 	c.Ctl("reinit", master.UID, "--yes")
 	c.AwaitHealthy(2*waitTimeout, 3)

@@ -137,7 +137,6 @@ func (i *instance) launch(ctx context.Context, run reconcile.Run) error {
 		}
 	}()
 	i.resetInstance()
-	i.memory.apply(reconcile.StartBegun(run))
 	i.monitor.Record(monitor.Starting{})
 
 	in := i.inputs.latest()

@@ -33,7 +33,7 @@ func (t *upstreamTracker) observe(o postgresql.Observation, db *cluster.DB) clus
 		*t = upstreamTracker{}
 		return cluster.Upstream{}
 	}
-	conninfo := db.Spec.FollowConfig.StandbySettings.Conninfo()
+	conninfo, _ := conf.SplitPassword(db.Spec.FollowConfig.StandbySettings.Conninfo())
 	if !o.IsStandby() || o.FileParameters["primary_conninfo"] != conninfo {
 		// Until the instance has the new setting, its WAL receiver may be connected to the previous upstream.
 		return cluster.Upstream{}

@@ -16,15 +16,16 @@ func ReloadBegun(run Run) Result {
 		if !isKnown || len(conf.Changed(applied.Parameters, run.Config.Parameters)) > 0 {
 			s.Restart = NotRestarted
 		}
-		s.acceptDefaultHBA(run)
 	}
 }
 
-// acceptDefaultHBA makes the default pg_hba.conf the fallback if the spec has no pgHBA. The default needs no check.
-func (s *State) acceptDefaultHBA(run Run) {
-	if run.DB.Spec.PGHBA == nil {
-		s.LastGood.HBA = nil
-		s.LastGood.HasHBA = true
+// recordHBA records that the running instance was given the pg_hba.conf of run.
+func (s *State) recordHBA(run Run) {
+	switch lines := run.DB.Spec.PGHBA; {
+	case lines == nil, s.LastGood.IsHBA(lines):
+		s.RunningHBA = &conf.UserHBA{Lines: lines}
+	case !s.Rejected.IsHBA(lines):
+		s.RunningHBA = nil // the lines are untried, so they may or may not be in effect
 	}
 }
 
@@ -48,13 +49,17 @@ func (s *State) activateSyncList(run Run) {
 // ReloadSignaled means that the instance was reloaded while it accepted no connections, so that no query could confirm
 // that the configuration is in effect.
 func ReloadSignaled(run Run) Result {
-	return func(s *State) { s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListUnknown} }
+	return func(s *State) {
+		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListUnknown}
+		s.recordHBA(run)
+	}
 }
 
 // ReloadConfirmed means that the instance was reloaded, and that the configuration is in effect.
 func ReloadConfirmed(run Run) Result {
 	return func(s *State) {
 		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListActive}
+		s.recordHBA(run)
 		s.UsersLockedOut = run.UsersLockedOut
 		if !s.SyncList.Active {
 			s.activateSyncList(run)
@@ -92,7 +97,7 @@ func HBAChecked(run Run, invalidLine int, message string) Result {
 		lines := run.DB.Spec.PGHBA
 		if invalidLine == 0 {
 			s.LastGood.HBA = lines
-			s.LastGood.HasHBA = true
+			s.recordHBA(run)
 			return
 		}
 

@@ -10,11 +10,6 @@ import (
 	"stolon/internal/postgresql/conf"
 )
 
-// StartBegun means that the instance is about to be started.
-func StartBegun(run Run) Result {
-	return func(s *State) { s.acceptDefaultHBA(run) }
-}
-
 // Started means that the postmaster is running. It may not accept connections yet.
 func Started(run Run, now mono.Time) Result {
 	return func(s *State) {
@@ -29,6 +24,7 @@ func Started(run Run, now mono.Time) Result {
 		}
 
 		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListActive}
+		s.recordHBA(run)
 		s.UsersLockedOut = run.UsersLockedOut
 		s.activateSyncList(run) // the list is in effect before the first connection
 	}
@@ -110,6 +106,7 @@ func StopBegun(step Step, wallTime time.Time) Result {
 func Stopped(s *State) {
 	s.Lifecycle = Down
 	s.Applied = nil
+	s.RunningHBA = nil
 	s.UnprovenStart = nil
 	s.SyncList.Active = false
 	s.Answered = AnsweringServer{}

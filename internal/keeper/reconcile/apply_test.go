@@ -127,7 +127,7 @@ func TestStopCause(t *testing.T) {
 		{"switchover", []Result{stopping, handingOver}, StoppedForSwitchover},
 		{"stop after a switchover", []Result{handingOver, stopping}, StoppedForSwitchover},
 		{"failed start", []Result{stopping, StartFailed("", nil)}, StoppedByStep},
-		{"start", []Result{handingOver, Started(Run{}, 0)}, NotStopped},
+		{"start", []Result{handingOver, Started(runWith(nil), 0)}, NotStopped},
 	}
 	for _, tt := range tests {
 		if got := applyAll(State{}, tt.results...).StopCause; got != tt.want {

@@ -144,6 +144,7 @@ func (in Input) Renderer(db *cluster.DB) conf.Renderer {
 		Applied:           in.State.Applied,
 		LastGood:          in.State.LastGood,
 		Rejected:          in.State.Rejected,
+		RunningHBA:        in.State.RunningHBA,
 		IdentErrors:       in.State.IdentErrors,
 	}
 	// A running standby uses the values of pg_control, so that a lowered limit becomes pending_restart.

@@ -305,10 +305,10 @@ var situations = []situation{
 		in.State.Rejected = conf.Rejected{HBA: []string{"host a", "host b"}, HBAIndex: 1}
 	}},
 	{"old pgHBA", func(in *Input, _ *cluster.DB) {
-		in.State.LastGood = conf.LastGood{HBA: []string{"host old"}, HasHBA: true}
+		in.State.LastGood = conf.LastGood{HBA: []string{"host old"}}
 	}},
 	{"accepted pgHBA", func(in *Input, _ *cluster.DB) {
-		in.State.LastGood = conf.LastGood{HBA: []string{"host a", "host b"}, HasHBA: true}
+		in.State.LastGood = conf.LastGood{HBA: []string{"host a", "host b"}}
 	}},
 }
 

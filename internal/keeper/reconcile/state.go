@@ -39,6 +39,8 @@ type State struct {
 	// Applied is the configuration of the running instance. It is nil while the instance is down, and from when the keeper
 	// finds an instance running until it has reloaded it.
 	Applied *conf.Applied
+	// RunningHBA is the valid pgHBA that this process has last given the running instance, or nil.
+	RunningHBA *conf.UserHBA
 	// SyncList is the list of synchronous standbys from which the monitor determines who is in sync. It is Active only
 	// while that list is known to be in force on a primary (protocol.md K8).
 	SyncList conf.SyncList

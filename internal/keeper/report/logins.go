@@ -77,11 +77,10 @@ func (p upstreamProbe) probe(ctx context.Context, s snapshot.Snapshot) upstreamE
 	if snapshot.FollowsMember(db) {
 		return upstreamErrors{member: p.probeMember(ctx, db, conf.Followed(s.Cluster.Data, db))}
 	}
-	conninfo := sample.FileParameters["primary_conninfo"]
-	if conninfo == "" || sample.ReceiverUp {
+	if !conf.FollowsExternal(db) || sample.FileParameters["primary_conninfo"] == "" || sample.ReceiverUp {
 		return upstreamErrors{}
 	}
-	err := p.client.CheckUpstreamLogin(ctx, conninfo)
+	err := p.client.CheckUpstreamLogin(ctx, db.Spec.FollowConfig.StandbySettings.Conninfo())
 	if err == nil {
 		return upstreamErrors{}
 	}

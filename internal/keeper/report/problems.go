@@ -113,7 +113,7 @@ func rejectedSettings(s snapshot.Snapshot) []string {
 	}
 
 	if line, reason := s.State.IdentErrors.FirstInvalid(db.Spec.PGIdent); reason != "" {
-		texts = append(texts, `pgIdent: PostgreSQL refuses "`+line+`": `+reason+"; pg_ident.conf stays as it was")
+		texts = append(texts, `pgIdent: PostgreSQL refuses "`+line+`": `+reason+"; that line is left out")
 	}
 
 	switch lines := db.Spec.PGHBA; {
@@ -125,8 +125,8 @@ func rejectedSettings(s snapshot.Snapshot) []string {
 	default:
 		line := hbaSecret.ReplaceAllString(strings.TrimSpace(lines[min(rejected.HBAIndex, len(lines)-1)]), "$1=...")
 		fallback := "only the lines before it are in effect"
-		if good.HasHBA {
-			fallback = "the previous pgHBA stays in effect"
+		if s.State.RunningHBA != nil {
+			fallback = "the previous pgHBA stays in effect until the next start, and then only the lines before it"
 		}
 		texts = append(texts, `pgHBA: PostgreSQL refuses "`+line+`": `+rejected.HBAReason+"; "+fallback)
 	}

@@ -88,6 +88,9 @@ func Diff(a, b Config) []string {
 	if a.Ident != b.Ident {
 		names = append(names, "pg_ident")
 	}
+	if a.Passfile() != b.Passfile() {
+		names = append(names, UpstreamPassfileName)
+	}
 
 	switch {
 	case (a.Recovery == nil) != (b.Recovery == nil):
@@ -106,5 +109,5 @@ func Equal(a, b Config) bool {
 	if a.Recovery == nil || b.Recovery == nil {
 		return a.Recovery == b.Recovery
 	}
-	return maps.Equal(a.Recovery.Parameters(), b.Recovery.Parameters())
+	return a.Passfile() == b.Passfile() && maps.Equal(a.Recovery.Parameters(), b.Recovery.Parameters())
 }

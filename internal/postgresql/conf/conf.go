@@ -14,6 +14,17 @@ type Config struct {
 	// KeepsHints forbids a start to turn WALLogHints on, even after a clean shutdown (protocol.md K37). It is in no file,
 	// and means nothing to a running instance.
 	KeepsHints bool
+	// HasNewLibraries asks for PostgreSQL's error if a start fails, because only that shows whether a preloaded library
+	// is at fault. It is in no file either.
+	HasNewLibraries bool
+}
+
+// Passfile returns the content of UpstreamPassfileName, or "" if there is no such file.
+func (c Config) Passfile() string {
+	if c.Recovery == nil {
+		return ""
+	}
+	return c.Recovery.Passfile
 }
 
 // Recovery makes an instance a standby, or lets it recover from an archive.
@@ -22,6 +33,8 @@ type Recovery struct {
 	Standby bool
 	// PrimaryConninfo is empty for a standby that follows no server and stays read-only.
 	PrimaryConninfo string
+	// Passfile is the content of UpstreamPassfileName, or "" if there is no such file.
+	Passfile        string
 	PrimarySlotName string
 	MinApplyDelay   string
 	RestoreCommand  string // the user's; empty for a standby that has an upstream (protocol.md K33)

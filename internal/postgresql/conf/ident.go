@@ -45,16 +45,17 @@ func (e PatternErrors) FirstInvalid(lines []string) (line, reason string) {
 	return "", ""
 }
 
-// ident returns the change of pg_ident.conf. With one invalid line PostgreSQL starts without any user name map, so
-// the file stays as it is until all lines are known to be valid. It also stays if a program of 0.17 has dropped
-// pgIdent from the cluster data.
+// ident returns the change of pg_ident.conf. With one invalid line PostgreSQL ignores the whole file, so a line is
+// omitted once it is known to be invalid. Mappings only grant, so the others admit nobody whom the user didn't want to
+// admit. The file stays as it is if a program of 0.17 has dropped pgIdent from the cluster data.
 func (r Renderer) ident() Ident {
 	lines := r.DB.Spec.PGIdent
 	if lines == nil {
 		return Ident{Restore: r.DB.Spec.PGIdentRemoved}
 	}
-	if _, reason := r.IdentErrors.FirstInvalid(lines); reason != "" || len(r.IdentErrors.Unchecked(lines)) > 0 {
-		return Ident{}
-	}
-	return Ident{Text: identHeader + "\n" + joinLines(lines)}
+	valid := slices.DeleteFunc(slices.Clone(lines), func(line string) bool {
+		_, reason := r.IdentErrors.FirstInvalid([]string{line})
+		return reason != ""
+	})
+	return Ident{Text: identHeader + "\n" + joinLines(valid)}
 }

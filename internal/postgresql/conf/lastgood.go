@@ -16,9 +16,9 @@ type LastGood struct {
 	// ClusterUID is the cluster whose settings Parameters and HBA are.
 	ClusterUID string            `json:"clusterUID"`
 	Parameters map[string]string `json:"parameters,omitempty"`
-	// HBA is valid if HasHBA is true. It is nil if pgHBA was not set.
-	HBA    []string `json:"hba"`
-	HasHBA bool     `json:"hasHBA,omitempty"`
+	// HBA is the last pgHBA that PostgreSQL has accepted, or nil. A start may use it without a further check. It never
+	// replaces another pgHBA, which may revoke what this one grants.
+	HBA []string `json:"hba"`
 
 	// InEffect has the running instance's values of the parameters that wait for a restart. A valid value can still
 	// prevent a start, as too large a shared_buffers does. The next start may be an unplanned one after a crash, so the
@@ -30,6 +30,8 @@ type LastGood struct {
 	// FailedStart has the values that the spec had for the reverted parameters when a start failed. The value is "" for a
 	// parameter that the spec didn't set.
 	FailedStart map[string]string `json:"failedStart,omitempty"`
+	// FailedLibraries are omitted from shared_preload_libraries while FailedStart has that parameter.
+	FailedLibraries []string `json:"failedLibraries,omitempty"`
 }
 
 // Rejected holds the settings that PostgreSQL has rejected. The next keeper process tries them again, because it may
@@ -55,15 +57,14 @@ func (r Rejected) IsHBA(lines []string) bool { return r.HBA != nil && slices.Equ
 
 // IsHBA reports whether PostgreSQL has accepted these lines. nil differs from an empty list.
 func (g LastGood) IsHBA(lines []string) bool {
-	return g.HasHBA && (g.HBA == nil) == (lines == nil) && slices.Equal(g.HBA, lines)
+	return (g.HBA == nil) == (lines == nil) && slices.Equal(g.HBA, lines)
 }
 
 // Equal reports whether g and other have the same settings.
 func (g LastGood) Equal(other LastGood) bool {
-	sameHBA := g.HasHBA == other.HasHBA && (!g.HasHBA || g.IsHBA(other.HBA))
-	return g.ClusterUID == other.ClusterUID && sameHBA && maps.Equal(g.Parameters, other.Parameters) &&
+	return g.ClusterUID == other.ClusterUID && g.IsHBA(other.HBA) && maps.Equal(g.Parameters, other.Parameters) &&
 		maps.Equal(g.InEffect, other.InEffect) && maps.Equal(g.AtStart, other.AtStart) &&
-		maps.Equal(g.FailedStart, other.FailedStart)
+		maps.Equal(g.FailedStart, other.FailedStart) && slices.Equal(g.FailedLibraries, other.FailedLibraries)
 }
 
 // ForCluster discards the settings of another cluster.
@@ -71,7 +72,10 @@ func (g LastGood) ForCluster(clusterUID string) LastGood {
 	if g.ClusterUID == clusterUID {
 		return g
 	}
-	return LastGood{ClusterUID: clusterUID, InEffect: g.InEffect, AtStart: g.AtStart, FailedStart: g.FailedStart}
+	g.ClusterUID = clusterUID
+	g.Parameters = nil
+	g.HBA = nil
+	return g
 }
 
 // Reverted returns the values that replace those with which db failed to start. It isn't known which parameter was at
@@ -87,8 +91,16 @@ func (g LastGood) Reverted(db *cluster.DB) map[string]string {
 	return reverted
 }
 
-// fallback returns the value with which the instance has last started, or false if the parameter was not set.
+// fallback returns the value that replaces the one in FailedStart, or false if the parameter is omitted.
 func (g LastGood) fallback(name string) (value string, isSet bool) {
+	if name == preloadedLibraries {
+		return omitLibraries(g.FailedStart[name], g.FailedLibraries), true
+	}
+	return g.lastUsed(name)
+}
+
+// lastUsed returns the value with which the instance has last started, or false if the parameter was not set.
+func (g LastGood) lastUsed(name string) (value string, isSet bool) {
 	if value, isSet = g.InEffect[name]; !isSet {
 		value, isSet = g.AtStart[name]
 	}
@@ -116,6 +128,7 @@ func (g LastGood) AfterStart(db *cluster.DB, inEffect map[string]string) LastGoo
 	reverted := g.Reverted(db)
 	if len(reverted) == 0 {
 		g.FailedStart = nil
+		g.FailedLibraries = nil
 	}
 
 	previous := g.InEffect
@@ -148,10 +161,18 @@ func (g LastGood) AfterFailedStart(db *cluster.DB, config Config, message string
 		}
 	}
 	suspects = slices.DeleteFunc(suspects, func(name string) bool { return !mayRevert(name) })
-	if len(suspects) > 0 && !isTLSFailure {
-		suspects = append(suspects, cluster.SortedKeys(g.Reverted(db))...)
+	libraries := g.blamedLibraries(config, message)
+	if len(libraries) > 0 {
+		suspects = append(suspects, preloadedLibraries)
+	}
+	if reverted := g.Reverted(db); len(suspects) > 0 && !isTLSFailure {
+		suspects = append(suspects, cluster.SortedKeys(reverted)...)
+		if _, isReverted := reverted[preloadedLibraries]; isReverted {
+			libraries = append(libraries, g.FailedLibraries...)
+		}
 	}
 
+	g.FailedLibraries = libraries
 	g.FailedStart = map[string]string{}
 	for _, name := range suspects {
 		g.FailedStart[name] = db.Spec.PGParameters[name]
@@ -204,19 +225,23 @@ func (r Renderer) omitUnknownNames(config Config) {
 	}
 }
 
+// UserHBA is a value of pgHBA. Lines is nil if that is not set.
+type UserHBA struct{ Lines []string }
+
 // userHBA returns the user's lines for pg_hba.conf; nil selects the default lines.
 //
 // One invalid line keeps PostgreSQL from starting, and makes a reload ignore the whole file. So untried lines are
-// omitted from a start, and applied once the instance runs. If the lines are rejected and no earlier lines are known to
-// be good, the lines before the invalid one are used. Their meaning doesn't depend on the lines that follow.
+// omitted from a start, and applied once the instance runs. If it rejects them, it keeps the rules that it has, as
+// PostgreSQL does. Any other instance gets the lines before the invalid one. Their meaning doesn't depend on the lines
+// that follow, so they admit nobody whom the user didn't want to admit (protocol.md K36).
 func (r Renderer) userHBA() []string {
 	desired := r.DB.Spec.PGHBA
 	rejected := r.Rejected.IsHBA(desired)
 	switch {
 	case desired == nil:
 		return nil
-	case rejected && r.LastGood.HasHBA:
-		return r.LastGood.HBA
+	case rejected && r.Instance.Running && r.RunningHBA != nil:
+		return r.RunningHBA.Lines
 	case rejected:
 		return slices.Clip(desired[:min(r.Rejected.HBAIndex, len(desired))])
 	case r.Instance.Running || r.LastGood.IsHBA(desired):

@@ -118,7 +118,7 @@ func TestLastGoodEqual(t *testing.T) {
 	one := params{"a": "1"}
 	all := []LastGood{
 		{}, {ClusterUID: "c"}, {Parameters: one}, {InEffect: one}, {AtStart: one}, {FailedStart: one},
-		{HasHBA: true}, {HasHBA: true, HBA: []string{}}, {HasHBA: true, HBA: []string{"host a"}},
+		{HBA: []string{}}, {HBA: []string{"host a"}}, {FailedLibraries: []string{"a"}},
 	}
 	for i, a := range all {
 		for j, b := range all {
@@ -129,31 +129,32 @@ func TestLastGoodEqual(t *testing.T) {
 	}
 }
 
+// protocol.md K36.
 func TestUserHBA(t *testing.T) {
-	accepted := func(lines []string) LastGood { return LastGood{HBA: lines, HasHBA: true} }
-	desired, none, old := []string{"host a", "host b"}, LastGood{}, accepted([]string{"host old"})
+	desired, old := []string{"host a", "host b"}, []string{"host old"}
 	rejection := Rejected{HBA: desired, HBAIndex: 1}
 	tests := []struct {
 		name     string
-		good     LastGood
+		accepted []string
+		inEffect *UserHBA
 		rejected Rejected
 		desired  []string
 		running  bool
 		want     string
 	}{
-		{"untried lines are reloaded", none, Rejected{}, desired, true, "host a,host b"},
-		{"untried lines are omitted from a start", none, Rejected{}, desired, false, ""},
-		{"good lines are used for a start", accepted(desired), Rejected{}, desired, false, "host a,host b"},
-		{"rejected lines fall back", old, rejection, desired, true, "host old"},
-		{"rejected lines fall back at a start", old, rejection, desired, false, "host old"},
-		{"fallback to an unset pgHBA", accepted(nil), rejection, desired, true, "default"},
-		{"fallback to an empty pgHBA", accepted([]string{}), rejection, desired, true, ""},
-		{"valid prefix without a fallback", none, rejection, desired, true, "host a"},
-		{"other lines after a rejection", old, rejection, []string{"host c"}, true, "host c"},
-		{"unset pgHBA", none, Rejected{}, nil, false, "default"},
+		{"untried lines are reloaded", nil, nil, Rejected{}, desired, true, "host a,host b"},
+		{"untried lines are omitted from a start", old, nil, Rejected{}, desired, false, ""},
+		{"good lines are used for a start", desired, nil, Rejected{}, desired, false, "host a,host b"},
+		{"a running instance keeps its lines", old, &UserHBA{old}, rejection, desired, true, "host old"},
+		{"a running instance keeps the default", old, &UserHBA{}, rejection, desired, true, "default"},
+		{"a running instance keeps no lines", nil, &UserHBA{[]string{}}, rejection, desired, true, ""},
+		{"a start gets the valid prefix", old, &UserHBA{old}, rejection, desired, false, "host a"},
+		{"lines from before the start don't return", old, nil, rejection, desired, true, "host a"},
+		{"other lines after a rejection", old, &UserHBA{old}, rejection, []string{"host c"}, true, "host c"},
+		{"unset pgHBA", old, nil, Rejected{}, nil, false, "default"},
 	}
 	for _, tt := range tests {
-		r := Renderer{DB: dbWith(nil), LastGood: tt.good, Rejected: tt.rejected}
+		r := Renderer{DB: dbWith(nil), LastGood: LastGood{HBA: tt.accepted}, RunningHBA: tt.inEffect, Rejected: tt.rejected}
 		r.DB.Spec.PGHBA, r.Instance.Running = tt.desired, tt.running
 		lines := r.userHBA()
 		if lines == nil {

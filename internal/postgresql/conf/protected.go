@@ -34,12 +34,15 @@ var safestValues = map[string][]string{
 // HasSafestValue reports whether a rejected value of the parameter is replaced by the safest one.
 func HasSafestValue(name string) bool { return safestValues[strings.ToLower(name)] != nil }
 
-// mayRevert reports whether the parameter may get its previous value after a failed start. Apart from those of TLS, the
-// excluded parameters can't prevent a start, but an error such as "could not fsync file" may name them, or they may
-// have waited for the same restart as the parameter at fault.
+// neverReverted has further parameters that may be a protection, and that wait for a restart.
+var neverReverted = []string{"archive_mode", "unix_socket_group", "unix_socket_permissions", preloadedLibraries}
+
+// mayRevert reports whether the parameter may get its previous value after a failed start. An excluded parameter need
+// not be at fault: an error such as "could not fsync file" may name it, or it may have waited for the same restart as
+// the parameter at fault.
 func mayRevert(name string) bool {
 	name = strings.ToLower(name)
-	return !Managed(name) && !isTLSPolicy(name) && !HasSafestValue(name) && name != "archive_mode"
+	return !Managed(name) && !isTLSPolicy(name) && !HasSafestValue(name) && !slices.Contains(neverReverted, name)
 }
 
 // HasNoFallback reports whether PostgreSQL gets the value of the parameter in desired even if it rejects that value. A

@@ -167,7 +167,7 @@ func (r Renderer) externalRecovery() *Recovery {
 	follow := r.DB.Spec.FollowConfig
 	recovery := &Recovery{Standby: true, TargetTimeline: "latest", InstallsFetchedWAL: r.MissingWALCommand() != ""}
 	if s := follow.StandbySettings; s != nil {
-		recovery.PrimaryConninfo = s.PrimaryConninfo
+		recovery.PrimaryConninfo, recovery.Passfile = SplitPassword(s.PrimaryConninfo)
 		recovery.PrimarySlotName = s.PrimarySlotName
 		recovery.MinApplyDelay = s.RecoveryMinApplyDelay
 	}

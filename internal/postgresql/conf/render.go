@@ -119,6 +119,8 @@ type Renderer struct {
 	Applied  *Applied
 	LastGood LastGood
 	Rejected Rejected
+	// RunningHBA is the pgHBA with which the instance runs, or nil if that is unknown.
+	RunningHBA *UserHBA
 	// IdentErrors has PostgreSQL's verdicts on the regular expressions of pgIdent.
 	IdentErrors PatternErrors
 }
@@ -164,9 +166,11 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 	}
 
 	// The recovery in single-user mode ends with a clean shutdown, but the WAL from before the crash stays as it is.
-	return Config{
+	config := Config{
 		Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode), KeepsHints: r.CrashedAsPrimary,
 	}
+	config.HasNewLibraries = len(r.LastGood.newLibraries(config)) > 0
+	return config
 }
 
 // RenderForReload is like Render, but keeps the instance's recovery_target_timeline. A change would require a restart,

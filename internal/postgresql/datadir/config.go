@@ -55,7 +55,7 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
 	if err != nil {
 		return err
 	}
-	return f.write(layout.FirstStartConf, includes+conf.File(c), layout.FirstStartHBA, conf.HBAFile(c))
+	return f.write(c, includes, layout.FirstStartConf, layout.FirstStartHBA)
 }
 
 // Write writes postgresql.conf, pg_hba.conf and, if c says so, pg_ident.conf. It leaves the signal files alone.
@@ -63,7 +63,7 @@ func (f Config) Write(c conf.Config) error {
 	if err := f.writeIdent(c.Ident); err != nil {
 		return err
 	}
-	return f.write(layout.MainConf, conf.File(c), layout.HBAConf, conf.HBAFile(c))
+	return f.write(c, "", layout.MainConf, layout.HBAConf)
 }
 
 // writeIdent replaces or restores pg_ident.conf. The first replacement saves the operator's file.
@@ -88,11 +88,24 @@ func (f Config) writeIdent(ident conf.Ident) error {
 	return fileutil.WriteFile(current, ident.Text)
 }
 
-func (f Config) write(confName, confText, hbaName, hbaText string) error {
-	if err := fileutil.WriteFile(f.layout.Path(confName), confText); err != nil {
+// writePassfile writes or removes the file with the password of a user's primaryConninfo.
+func (f Config) writePassfile(text string) error {
+	path := f.layout.Path(conf.UpstreamPassfileName)
+	if text == "" {
+		return fileutil.RemoveFile(path)
+	}
+	return fileutil.WriteFile(path, text)
+}
+
+// write writes c to the files with these names. The parameters follow the given include directives.
+func (f Config) write(c conf.Config, includes, confName, hbaName string) error {
+	if err := f.writePassfile(c.Passfile()); err != nil {
 		return err
 	}
-	if err := fileutil.WriteFile(f.layout.Path(hbaName), hbaText); err != nil {
+	if err := fileutil.WriteFile(f.layout.Path(confName), includes+conf.File(c)); err != nil {
+		return err
+	}
+	if err := fileutil.WriteFile(f.layout.Path(hbaName), conf.HBAFile(c)); err != nil {
 		return err
 	}
 	return atomicfile.Sync(f.layout.DataDir)
