@@ -3,8 +3,10 @@ package register
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -60,18 +62,30 @@ func NewConsulAgent(c ConsulConfig) (*ConsulAgent, error) {
 	return &ConsulAgent{client}, nil
 }
 
-// Services lists the services with that name in the whole datacenter.
+// Services lists the services with that name in the whole datacenter. The agent's own come from the agent, because the
+// catalog silently omits the services of each node that the token may not read.
 func (a *ConsulAgent) Services(ctx context.Context, name string) ([]Service, error) {
 	q := (&api.QueryOptions{}).WithContext(ctx)
+	own, err := a.c.Agent().ServicesWithFilterOpts("", q)
+	if err != nil {
+		return nil, err
+	}
+	var services []Service
+	for _, id := range slices.Sorted(maps.Keys(own)) {
+		if s := own[id]; s.Service == name {
+			services = append(services, Service{ID: s.ID, Name: name, Address: s.Address, Port: s.Port, Tags: s.Tags})
+		}
+	}
+
 	entries, _, err := a.c.Catalog().Service(name, "", q)
 	if err != nil || len(entries) == 0 {
-		return nil, err
+		return services, err
 	}
 	node, err := a.node(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return servicesOf(entries, node), nil
+	return append(services, foreignServices(entries, node)...), nil
 }
 
 // node returns the name of the agent's node.
@@ -83,13 +97,14 @@ func (a *ConsulAgent) node(ctx context.Context) (string, error) {
 	return self.Config.NodeName, nil
 }
 
-func servicesOf(entries []*api.CatalogService, node string) []Service {
+// foreignServices returns the entries of other nodes than this one.
+func foreignServices(entries []*api.CatalogService, node string) []Service {
 	var out []Service
 	for _, e := range entries {
-		if e != nil {
+		if e != nil && e.Node != node {
 			out = append(out, Service{
 				ID: e.ServiceID, Name: e.ServiceName, Address: e.ServiceAddress, Port: e.ServicePort,
-				Tags: e.ServiceTags, Foreign: e.Node != node,
+				Tags: e.ServiceTags, Foreign: true,
 			})
 		}
 	}

@@ -41,12 +41,12 @@ func TestRegistrationHasTCPCheck(t *testing.T) {
 
 // REG-D3
 func TestServicesOfOtherNodesAreForeign(t *testing.T) {
-	got := servicesOf([]*api.CatalogService{
+	got := foreignServices([]*api.CatalogService{
 		nil,
 		{Node: "here", ServiceID: "a", ServiceName: "n", ServiceAddress: "h", ServicePort: 1, ServiceTags: []string{"x"}},
 		{Node: "there", ServiceID: "b"},
 	}, "here")
-	want := []Service{{ID: "a", Name: "n", Address: "h", Port: 1, Tags: []string{"x"}}, {ID: "b", Foreign: true}}
+	want := []Service{{ID: "b", Foreign: true}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("services = %+v, want %+v", got, want)
 	}

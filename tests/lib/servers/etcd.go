@@ -131,6 +131,34 @@ func StartEtcdClusterAt(t testing.TB, places []Place, args ...string) []*Store {
 	return members
 }
 
+// StartEtcdLearner starts a server that joins a cluster as a learner. add registers its peer URL there, and
+// returns the value of --initial-cluster without the new member.
+func StartEtcdLearner(t testing.TB, add func(peerURL string) string) *Store {
+	t.Helper()
+	bin, err := EtcdBinary()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	dir := t.TempDir()
+	e := &Store{
+		Backend:  Etcd,
+		Endpoint: fmt.Sprintf("http://127.0.0.1:%d", Port(t)),
+		peer:     fmt.Sprintf("http://127.0.0.1:%d", Port(t)),
+	}
+	e.health = e.Endpoint + "/health?serializable=true"
+	e.process = process{t: t, at: Here, name: "etcd " + e.Endpoint, log: filepath.Join(dir, "learner.log")}
+	e.args = []string{
+		bin, "--name", "learner", "--data-dir", filepath.Join(dir, "learner"), "--log-level", "warn",
+		"--listen-client-urls", e.Endpoint, "--advertise-client-urls", e.Endpoint,
+		"--listen-peer-urls", e.peer, "--initial-advertise-peer-urls", e.peer,
+		"--initial-cluster", add(e.peer) + ",learner=" + e.peer, "--initial-cluster-state", "existing",
+	}
+	e.run()
+	e.awaitReady()
+	return e
+}
+
 var built = struct {
 	sync.Mutex
 	path string

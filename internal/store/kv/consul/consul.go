@@ -150,7 +150,15 @@ func transaction(conds []kv.Condition, ops []kv.Op) (api.TxnOps, error) {
 // txn sends a transaction that begins with the given number of conditions, and returns the revision of its writes.
 // After a *refusal nothing was written.
 func (b *Backend) txn(ctx context.Context, txn api.TxnOps, conditions int) (int64, error) {
-	ok, resp, _, err := b.client.Txn().Txn(txn, consistent(ctx))
+	// Unlike all other requests, a transaction takes these from each operation, and ignores those in the URL.
+	scoped := make(api.TxnOps, len(txn))
+	for i, op := range txn {
+		keyOp := *op.KV // another attempt may be encoding op
+		keyOp.Namespace, keyOp.Partition = b.namespace, b.partition
+		scoped[i] = &api.TxnOp{KV: &keyOp}
+	}
+
+	ok, resp, _, err := b.client.Txn().Txn(scoped, consistent(ctx))
 	if err != nil {
 		return 0, err
 	}
@@ -230,8 +238,8 @@ type lease struct {
 // Grant implements kv.Backend. Consul invalidates a session between its TTL and twice that. A TTL below Consul's
 // minimum is raised.
 func (b *Backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
-	// Only its TTL ends the session. With the default health check of the agent's node, it could end while its holder
-	// still relies on it.
+	// With the default health check of the agent's node, the session could end while its holder still relies on it. It
+	// still ends early if the agent leaves the cluster, which the sentinel tolerates (protocol.md S4).
 	l, err := b.newSession(ctx, ttl, b.client.Session().CreateNoChecks)
 	if err != nil {
 		return nil, err

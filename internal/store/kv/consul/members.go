@@ -9,8 +9,11 @@ import (
 	"stolon/internal/store/kv"
 )
 
-// alive is serf's StatusAlive.
-const alive = 1
+// The states of a member, as in serf's MemberStatus.
+const (
+	alive = 1
+	left  = 3 // it no longer votes, but stays in the list for a day
+)
 
 // Members implements kv.MemberLister with the agent's view of the servers. The list is empty if the token may not read
 // nodes.
@@ -26,8 +29,8 @@ func (b *Backend) Members(ctx context.Context, _ bool) ([]kv.Member, error) {
 
 	var out []kv.Member
 	for _, m := range members {
-		if m.Tags["role"] != "consul" {
-			continue // a client
+		if isServer := m.Tags["role"] == "consul"; !isServer || m.Status == left {
+			continue
 		}
 		version, _, _ := strings.Cut(m.Tags["build"], ":")
 		server := kv.Member{Name: m.Name, Version: version, Learner: m.Tags["nonvoter"] != ""}

@@ -38,6 +38,9 @@ type Backend struct {
 	hedger   kv.Hedger
 	work     kv.Background
 
+	// namespace and partition are those of Consul Enterprise, from the environment.
+	namespace, partition string
+
 	// blockingQueries are interrupted when an attempt gets no response but a later one does.
 	blockingQueries kv.Interrupter
 }
@@ -87,6 +90,7 @@ func Open(c Config) (*Backend, error) {
 	conf := api.DefaultConfig() // reads the environment
 	conf.Scheme, conf.Address, _ = strings.Cut(endpoints[0], "://")
 	conf.HttpClient = b.http
+	b.namespace, b.partition = conf.Namespace, conf.Partition
 	if b.client, err = api.NewClient(conf); err != nil {
 		return nil, fmt.Errorf("endpoint %s: %w", endpoints[0], err)
 	}

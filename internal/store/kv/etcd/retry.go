@@ -66,12 +66,22 @@ func classify(err error) kv.Failure {
 	switch {
 	case errors.Is(err, kv.ErrConflict), errors.Is(err, rpctypes.ErrLeaseNotFound):
 		return kv.Refused
+	case endpointCannotServe(err):
+		return kv.NotApplied
 	case errors.As(err, new(*tlsError)), !isRetryable(err):
 		return kv.Permanent
 	case neverSent(err):
 		return kv.NotApplied
 	}
 	return kv.MaybeApplied
+}
+
+// endpointCannotServe reports whether the endpoint has refused the request for a reason of its own, which the others
+// need not share: it is a learner, lacks a capability, or is no etcd.
+func endpointCannotServe(err error) bool {
+	err = rpctypes.Error(err)
+	isLearner := errors.Is(err, rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner))
+	return isLearner || errors.Is(err, rpctypes.ErrNotCapable) || code(err) == codes.Unimplemented
 }
 
 // isRetryable reports whether another attempt may succeed: there was no connection, no response or no leader, or the
