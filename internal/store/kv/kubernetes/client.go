@@ -29,6 +29,7 @@ type client struct {
 	namespace string
 	timeout   time.Duration
 	hedger    kv.Hedger
+	plugin    *credentialPlugin // nil unless the kubeconfig has one
 
 	// streams are the watch requests. They are interrupted when an attempt gets no answer but a later one does.
 	streams kv.Interrupter
@@ -55,6 +56,10 @@ func newClient(config *rest.Config, namespace string, timeout time.Duration) (*c
 		timeout:   timeout,
 	}
 	c.hedger = kv.Hedger{Endpoints: 1, Timeout: timeout, Classify: classify, Overtaken: c.streams.Interrupt}
+	if config.ExecProvider != nil {
+		c.plugin = &credentialPlugin{command: config.ExecProvider.Command, transport: transport, server: server}
+		c.plugin.awaitFirstLogin()
+	}
 	return c, nil
 }
 
@@ -156,6 +161,10 @@ func (c *client) receive(ctx context.Context, r request) ([]byte, error) {
 
 // send sends a request once. It returns the body of a successful answer, or a *statusError.
 func (c *client) send(ctx context.Context, r request) (io.ReadCloser, error) {
+	if err := c.plugin.await(ctx); err != nil {
+		return nil, err
+	}
+
 	method := http.MethodGet
 	contentType := "application/json"
 	switch r.verb {
@@ -219,7 +228,7 @@ func isTransient(err error) bool {
 		return status.code >= 500 || status.code == http.StatusTooManyRequests
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	return !untrusted
+	return !untrusted && !errors.Is(err, errPluginFailed)
 }
 
 // neverExecuted reports whether the failed request certainly had no effect.
@@ -237,6 +246,8 @@ func (c *client) explain(r request, err error) error {
 	advice := ""
 	status, _ := errors.AsType[*statusError](err)
 	switch {
+	case errors.Is(err, errPluginFailed):
+		advice = "; run it by hand, or log in again"
 	case status == nil:
 		advice = "; check the certificate authority in the kubeconfig"
 	case status.Kind != "Status":
@@ -254,6 +265,11 @@ func (c *client) explain(r request, err error) error {
 }
 
 func (c *client) timeoutError(r request, unanswered *kv.UnansweredError) error {
+	if c.plugin.isRunning() {
+		const format = "the kubeconfig's credential plugin %s has not finished within %s (%s)"
+		return &kv.TimeoutError{Text: fmt.Sprintf(format, c.plugin.command, unanswered.After, r)}
+	}
+
 	reason := ""
 	if unanswered.Cause != nil {
 		reason = ": " + unanswered.Cause.Error()
