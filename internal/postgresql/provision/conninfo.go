@@ -30,6 +30,13 @@ func commandFor(source postgresql.Source, name string) (proc.Command, error) {
 // conninfo returns the connection string for the source, without the password. A connection to a
 // host that has vanished fails within half a minute.
 func conninfo(source postgresql.Source, database string) string {
+	options := "-c synchronous_commit=local"
+	if source.Major >= 14 {
+		// pg_rewind's session is idle while it recovers and reads the target, and it doesn't turn this timeout off
+		// (init_libpq_conn in libpq_source.c).
+		options += " -c idle_session_timeout=0"
+	}
+
 	values := source.TLS.Settings()
 	maps.Copy(values, map[string]string{
 		"application_name":    source.ApplicationName,
@@ -40,7 +47,7 @@ func conninfo(source postgresql.Source, database string) string {
 		"keepalives_count":    "3",
 		"keepalives_idle":     "10",
 		"keepalives_interval": "5",
-		"options":             "-c synchronous_commit=local",
+		"options":             options,
 		"port":                source.Port,
 		"user":                source.User,
 	})
