@@ -37,6 +37,7 @@ jobs:
         with:
           go-version-file: go.mod
           cache: false
+      - run: sudo apt-get update -q && sudo apt-get install -y -q gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - run: ./build release
         env:
           GOTOOLCHAIN: auto # lets ./build select the newest patch release of Go

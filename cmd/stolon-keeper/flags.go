@@ -50,6 +50,9 @@ func (o *options) addFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.SocketDirs, "pg-socket-dir", conf.DefaultSocketDir, "directories with PostgreSQL's socket for local "+
 		"clients, separated by commas, or none; the keeper has a private socket in --data-dir")
 
+	fs.BoolVar(&c.CommitGuard, "commit-guard", true, "load the commit guard when starting PostgreSQL; without it, "+
+		"a failover can lose a commit whose wait for a synchronous standby was cancelled")
+
 	fs.StringVar(&c.PeerPort.ListenAddress, "peer-listen-address", "",
 		"address of the peer port, which proxies and other keepers connect to (default: --pg-listen-address)")
 	fs.StringVar(&c.PeerPort.Port, "peer-port", strconv.Itoa(peer.DefaultPort),

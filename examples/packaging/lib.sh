@@ -27,6 +27,21 @@ need_go() {
 		die "$(command -v go) is ${have:-of an unknown version}, too old; get ${want%.0} or later from https://go.dev/dl"
 }
 
+# cc_works fails unless the C compiler $1 and the headers of its C library are installed.
+cc_works() { echo '#include <signal.h>' | $1 -E - >/dev/null 2>&1; }
+
+# need_cc_for sets compiler to the C compiler for Linux on Go's architecture $1, or exits.
+need_cc_for() {
+	local machine=${1/amd64/x86_64} packages="gcc libc6-dev"
+	machine=${machine/arm64/aarch64}
+	compiler=${CC:-cc}
+	if [ "linux/$1" != "$(go env GOHOSTOS)/$(go env GOHOSTARCH)" ]; then
+		compiler=$machine-linux-gnu-gcc
+		packages="gcc-${machine/_/-}-linux-gnu libc6-dev-$1-cross"
+	fi
+	cc_works "$compiler" || die "the C compiler $compiler or its headers are missing; install with:  sudo apt-get install $packages"
+}
+
 # find_mkdocs fails unless Debian's MkDocs is installed, with the theme and the extensions of the site.
 find_mkdocs() {
 	/usr/bin/python3 -c 'import mkdocs.utils, pygments, pymdownx; mkdocs.utils.get_theme_dir("material")' 2>/dev/null

@@ -31,6 +31,7 @@ build_packages() {
 	v[0-9]* | [0-9]*) ;;
 	*) die "VERSION=$version is not a valid package version: it must begin with a digit, after an optional 'v'" ;;
 	esac
+	for ARCH in $1; do need_cc_for "$ARCH"; done # before the tools, which take minutes
 	use_newest_go
 	build_tool "$root/examples/packaging/tools/nfpm" github.com/goreleaser/nfpm/v2/cmd/nfpm
 	build_tool "$root/examples/packaging/tools/go-md2man" github.com/cpuguy83/go-md2man/v2

@@ -5,6 +5,7 @@
 // The keeper works with these packages:
 //
 //   - postmaster controls the server process: start, stop, reload and promotion.
+//   - commitguard has the library that the server loads, so that no cancellation ends a commit's wait for a standby.
 //   - client runs SQL on the local server and on its peers.
 //   - datadir reads the data directory, and writes its configuration files.
 //   - provision creates or replaces the data directory: with initdb, a restore, a base backup or pg_rewind.

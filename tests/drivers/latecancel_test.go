@@ -19,23 +19,9 @@ import (
 
 // A statement that changes nothing times out, but ends before its cancel request arrives. The request arrives while the
 // next statement of the same pool waits for the standby.
-func TestLateCancelRequestReachesNextCommitOnlyWithUnsafeTimeout(t *testing.T) {
+func TestLateCancelRequestDoesNotEndTheWaitOfTheNextCommit(t *testing.T) {
 	network.Require(t)
-	for name, want := range map[string]effect{
-		"pgx-sql/cancel/autocommit":  reportsSuccess,
-		"pgx-sql/context/autocommit": keepsWaiting,
-		"pq/untilDone/autocommit":    keepsWaiting,
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			if got := effectOfLateCancelRequest(t, name); got != want {
-				t.Errorf("got a request that %s, want one that %s", got, want)
-			}
-		})
-	}
-}
-
-func effectOfLateCancelRequest(t *testing.T, name string) effect {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{
 		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"synchronousReplication": true}),
 	})
@@ -48,7 +34,8 @@ func effectOfLateCancelRequest(t *testing.T, name string) effect {
 
 	relay := startCancelRelay(t, net.JoinHostPort(proxy.Host, proxy.Port))
 	user := url.UserPassword(harness.Superuser, harness.SuperuserPassword).String()
-	write, err := connectCase("postgresql://"+user+"@"+relay.address+"/postgres?sslmode=disable&application_name=a", name)
+	write, err := connectCase("postgresql://"+user+"@"+relay.address+"/postgres?sslmode=disable&application_name=a",
+		"pgx-sql/cancel/autocommit")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,13 +62,9 @@ func effectOfLateCancelRequest(t *testing.T, name string) effect {
 
 	select {
 	case err := <-result:
-		if err != nil {
-			t.Fatal(err)
-		}
-		return reportsSuccess
+		t.Errorf("the commit has returned %v without a standby", err)
 	case <-time.After(clientTimeout):
 		proxy.AwaitQuery(waitTimeout, waiting+"'SyncRep'", "1")
-		return keepsWaiting
 	}
 }
 

@@ -3,7 +3,6 @@
 package drivers
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -63,7 +62,8 @@ func connectCase(url, name string) (writeFunc, error) {
 	parts := strings.Split(name, "/")
 	driver, timeout, mode := parts[0], parts[1], parts[2]
 	if driver == "pq" {
-		return connectPq(url, timeout, mode)
+		db, err := sql.Open("postgres", url)
+		return sqlWriter(db, mode), err
 	}
 
 	config, err := pgx.ParseConfig(url)
@@ -93,28 +93,6 @@ func connectCase(url, name string) (writeFunc, error) {
 		}
 		return writeWithPgx(ctx, conn, mode, id)
 	}, err
-}
-
-func connectPq(url, timeout, mode string) (writeFunc, error) {
-	db, err := sql.Open("postgres", url)
-	write := sqlWriter(db, mode)
-	if timeout == "context" {
-		return write, err
-	}
-	return func(ctx context.Context, id string) error {
-		return untilDone(ctx, func() error { return write(ctx, id) })
-	}, err
-}
-
-func untilDone(ctx context.Context, write func() error) error {
-	result := make(chan error, 1)
-	go func() { result <- write() }()
-	select {
-	case err := <-result:
-		return cmp.Or(err, ctx.Err()) // a success counts only if ctx has not ended
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 func sqlWriter(db *sql.DB, mode string) writeFunc {
@@ -151,14 +129,12 @@ func writeWithPgx(ctx context.Context, conn *pgx.Conn, mode, id string) error {
 		return err
 	}
 
-	// Both statements find the row of the first attempt, but only the update writes, and so waits for the standby.
-	second := map[string]string{"retry": insertRow, "verify": "update transactions set id = id where id = $1"}[mode]
-	<-conn.PgConn().CleanupDone()
+	// The retry would write nothing, and so succeed without a standby, if it could see the row of the first attempt.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clientTimeout)
 	defer cancel()
 	if conn, err = pgx.ConnectConfig(ctx, conn.Config()); err != nil {
 		return err
 	}
-	_, err = conn.Exec(ctx, second, id)
+	_, err = conn.Exec(ctx, insertRow, id)
 	return err
 }

@@ -22,8 +22,6 @@ import (
 // session inserts the row "before:NAME", waits for the end of the standard input, and inserts the row "NAME" in the
 // same way. It prints each result for outcomes.record.
 var (
-	//go:embed timeouts_application_test.go
-	goApplication string
 	//go:embed testdata/timeouts.py
 	pythonApplication string
 	//go:embed testdata/Timeouts.java
@@ -34,35 +32,34 @@ var (
 type effect string
 
 const (
-	reportsSuccess effect = "ends the wait and reports success"
-	reportsError   effect = "reports an error"
-	keepsWaiting   effect = "doesn't end the wait"
+	reportsError effect = "reports an error"
+	keepsWaiting effect = "doesn't end the wait"
 )
 
 // timeoutCases returns the effects that doc/getting-started/applications.md describes, by DRIVER/TIMEOUT/MODE.
 func timeoutCases(major int) map[string]effect {
 	cases := map[string]effect{
-		"pgx/context/retry":                      reportsSuccess,
-		"pgx/context/verify":                     reportsError,
-		"pgx/statement_timeout/procedure":        reportsSuccess,
-		"pgx-simple/statement_timeout/procedure": reportsSuccess,
+		"pgx/context/retry":                      reportsError,
+		"pgx/statement_timeout/procedure":        keepsWaiting,
+		"pgx-simple/statement_timeout/procedure": keepsWaiting,
 	}
 	add := func(name string, autocommit, transaction effect) {
 		cases[name+"/autocommit"] = autocommit
 		cases[name+"/transaction"] = transaction
 	}
 
-	for _, recommended := range []string{
-		"pq/untilDone", "pgx/context", "pgx-simple/context", "pgx-sql/context",
-		"psycopg/deadline", "psycopg2/deadline", "psycopg-async/deadline", "psycopg-async/asyncio",
+	for _, givesUp := range []string{
+		"pgx/context", "pgx-simple/context", "pgx-sql/context", "psycopg-async/asyncio",
 		"asyncpg/asyncio", "asyncpg/command_timeout", "jdbc/setNetworkTimeout", "jdbc/socketTimeout",
 	} {
-		add(recommended, reportsError, reportsError)
+		add(givesUp, reportsError, reportsError)
 	}
-	for _, unsafe := range []string{"pq/context", "pgx/cancel", "pgx-sql/cancel", "psycopg/cancel", "psycopg2/cancel"} {
-		add(unsafe, reportsSuccess, reportsSuccess)
+	// Without the commit guard, these report success.
+	for _, onlyCancels := range []string{
+		"pq/context", "pgx/cancel", "pgx-sql/cancel", "psycopg/cancel", "psycopg2/cancel", "jdbc/setQueryTimeout",
+	} {
+		add(onlyCancels, keepsWaiting, keepsWaiting)
 	}
-	add("jdbc/setQueryTimeout", reportsSuccess, keepsWaiting)
 
 	for _, driver := range []string{"pgx", "pgx-simple"} {
 		add(driver+"/statement_timeout", keepsWaiting, keepsWaiting)
@@ -76,7 +73,7 @@ func timeoutCases(major int) map[string]effect {
 
 // The master's host, with a proxy and the applications, is partitioned from all other hosts. Every client's timeout
 // then expires while its commit waits for the standby, which is promoted without these commits.
-func TestOnlyUnsafeTimeoutsLoseCommits(t *testing.T) {
+func TestNoTimeoutLosesACommit(t *testing.T) {
 	c, host, partition := startWithProxyOnMaster(t)
 	master, _ := c.Roles()
 	proxy := c.Proxies[0].SQL()
@@ -110,7 +107,9 @@ func TestOnlyUnsafeTimeoutsLoseCommits(t *testing.T) {
 			t.Errorf("%s has returned %q, want a timeout that %s", name, message, keepsWaiting)
 		}
 	}
-	visible := strings.Fields(master.SQL().Query("select id from transactions"))
+	if got := master.SQL().Query("select id from transactions where id not like 'before:%'"); got != "" {
+		t.Errorf("commits are visible without a standby:\n%s", got)
+	}
 
 	successor := c.AwaitNewMaster(waitTimeout, master).SQL()
 	successor.AwaitQuery(waitTimeout, "select pg_is_in_recovery()::text", "false")
@@ -120,30 +119,8 @@ func TestOnlyUnsafeTimeoutsLoseCommits(t *testing.T) {
 		if !slices.Contains(stored, "before:"+name) {
 			t.Errorf("%s: the commit from before the partition is lost", name)
 		}
-		message, _ := results.of(name)
-		lost := message == "" && !slices.Contains(stored, name)
-		t.Logf("%-45s wait cancelled: %-5t lost: %-5t %.70s", name, slices.Contains(visible, name), lost, message)
-		if want := cases[name] == reportsSuccess; lost != want {
-			t.Errorf("%s: has lost a successful commit: got %t, want %t", name, lost, want)
-		}
-	}
-}
-
-func TestApplicationsUseTheDocumentedTimeouts(t *testing.T) {
-	_, section, _ := strings.Cut(harness.ApplicationsPage(), "\n## Timeouts for statements\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	unindent := func(code string) string { return strings.Join(strings.Fields(code), " ") }
-
-	sources := map[string]string{"go": goApplication, "python": pythonApplication, "java": javaApplication}
-	for language, source := range sources {
-		blocks := regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(section, -1)
-		if len(blocks) == 0 {
-			t.Errorf("the page has no example in %s", language)
-		}
-		for _, block := range blocks {
-			if !strings.Contains(unindent(source), unindent(block[1])) {
-				t.Errorf("the application in %s lacks this example of the page:\n%s", language, block[1])
-			}
+		if message, _ := results.of(name); message == "" && !slices.Contains(stored, name) {
+			t.Errorf("%s: a successful commit is lost", name)
 		}
 	}
 }

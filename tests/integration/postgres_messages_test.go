@@ -187,6 +187,7 @@ func checkPrimaryTexts(t *testing.T, n *node) {
 		return len(wait.Commits) == 1 && len(wait.Maintenance) == 3
 	})
 
+	// This instance has no commit guard.
 	n.query("select pg_cancel_backend(pid) from pg_stat_activity where wait_event = 'SyncRep'")
 	if got := <-notices; !strings.Contains(got, "synchronous replication") { // stolonctl drill depends on it
 		t.Errorf("the warning for an unconfirmed commit is %q", got)

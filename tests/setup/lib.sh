@@ -34,8 +34,8 @@ find_postgres() {
 	PGBIN=$(dirname "$(command -v initdb)")
 }
 
-# need installs what is missing of: cc (a C compiler, which the race detector
-# needs), postgres, ansible-lint, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
+# need installs what is missing of: cc (a C compiler, which ./build and the race detector
+# need), postgres, ansible-lint, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
 # network (iproute2, nftables and e2fsprogs), drivers (HikariCP, asyncpg, psycopg, SQLAlchemy and PgBouncer),
 # mkdocs (and its theme), patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
@@ -43,7 +43,7 @@ need() {
 	local what packages=()
 	for what in "$@"; do
 		case $what in
-		cc) command -v gcc >/dev/null || command -v cc >/dev/null || packages+=(gcc libc6-dev) ;;
+		cc) cc_works "${CC:-cc}" || packages+=(gcc libc6-dev) ;;
 		postgres) find_postgres || packages+=(postgresql) ;;
 		compose) docker compose version >/dev/null 2>&1 || command -v docker-compose >/dev/null || packages+=(docker-compose) ;;
 		jdbc)
@@ -58,9 +58,9 @@ need() {
 			[ -x /usr/sbin/haproxy ] || packages+=(haproxy)
 			;;
 		docker) command -v dockerd >/dev/null || packages+=(docker.io) ;;
-		pgaudit) # only for an installed PostgreSQL
-			[[ $PGBIN != /usr/lib/postgresql/* ]] || [ -e "$PGBIN/../lib/pgaudit.so" ] ||
-				packages+=("postgresql-$(basename "$(dirname "$PGBIN")")-pgaudit")
+		pgaudit | pg_cron) # only for an installed PostgreSQL
+			[[ $PGBIN != /usr/lib/postgresql/* ]] || [ -e "$PGBIN/../lib/$what.so" ] ||
+				packages+=("postgresql-$(basename "$(dirname "$PGBIN")")-${what#pg_}")
 			;;
 		procps) command -v pkill >/dev/null || packages+=(procps) ;;
 		strace) command -v strace >/dev/null || packages+=(strace) ;;

@@ -49,6 +49,28 @@ need_pgvector() {
 	end_fetch
 }
 
+# check_commit_guard_headers compiles the commit guard's declarations against the headers of each version of PostgreSQL,
+# which it unpacks into .test/headersN.
+check_commit_guard_headers() {
+	local major dir
+	need cc
+	for major in 13 15 17 18 19; do
+		dir=$root/.test/headers$major
+		begin_fetch
+		if [ ! -e "$dir/ready" ]; then
+			say "fetching the headers of PostgreSQL $major into .test/headers$major (once, 1 MB)"
+			(add_package "$dir" "$(suite_of "$major")" "postgresql-server-dev-$major") >"$dir.log" 2>&1 ||
+				die "the headers of PostgreSQL $major could not be fetched; the log is $dir.log"
+			rm "$dir.log"
+			touch "$dir/ready"
+		fi
+		end_fetch
+		say "the commit guard's declarations against the headers of PostgreSQL $major"
+		${CC:-cc} -fsyntax-only -D_GNU_SOURCE -Wall -Werror -isystem "$dir/usr/include/postgresql/$major/server" \
+			"$root/internal/postgresql/commitguard/testdata/headers.c"
+	done
+}
+
 # add_package unpacks the package $3 of the suites $2 into the existing directory $1, without its dependencies.
 add_package() {
 	local apt=$1/apt own

@@ -35,6 +35,7 @@ type Config struct {
 	keeper.Options
 
 	DisableLocking bool
+	CommitGuard    bool
 	WALDir         string
 	BinDir         string
 	UpgradeBinDir  string

@@ -25,6 +25,7 @@ func (c *Config) PostgresOptions(log *zap.Logger) proc.Options {
 		WALDir:            c.WALDir,
 		SocketDir:         c.SocketDirs,
 		Port:              c.Port,
+		CommitGuard:       c.CommitGuard,
 		Superuser:         c.Superuser.User,
 		SuperuserPassword: c.Superuser.Password,
 		Log:               log,

@@ -46,6 +46,8 @@ type Postmaster struct {
 	programs *proc.Runner
 	client   Client
 	log      *zap.Logger
+	// commitGuard is proc.Options.CommitGuard.
+	commitGuard bool
 
 	// stderr is the captured output of the latest server whose output was captured, or nil.
 	stderr atomic.Pointer[stderrTail]
@@ -68,6 +70,8 @@ func New(
 		programs: programs,
 		client:   client,
 		log:      o.WithDefaults().Log,
+
+		commitGuard: o.CommitGuard,
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -17,6 +18,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/commitguard"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/datadir"
 	"stolon/internal/postgresql/proc"
@@ -128,6 +130,14 @@ func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int, hints bool
 	cmd.Env = proc.ServerEnvironment()
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+
+	// Standbys and asynchronous clusters get the guard too, because neither a promotion nor a change of the replication
+	// mode restarts the server.
+	if p.commitGuard {
+		if err := commitguard.Preload(cmd, major, filepath.Dir(p.dir.Path())); err != nil {
+			p.log.Warn("starting PostgreSQL without the commit guard", zap.Error(err))
+		}
+	}
 
 	// Capturing the log needs an additional process, so the log is not captured as long as starts succeed.
 	var tail *stderrTail

@@ -24,6 +24,8 @@ type Options struct {
 	// in a private directory beside DataDir.
 	SocketDir string
 	Port      string
+	// CommitGuard makes the postmaster load the library of package commitguard.
+	CommitGuard bool
 
 	Superuser         string
 	SuperuserPassword string // empty with trust

@@ -5,7 +5,6 @@ Runs the cases of psycopg and asyncpg, as described in timeouts_test.go.
 import asyncio
 import contextlib
 import os
-import socket
 import sys
 import threading
 
@@ -16,18 +15,6 @@ import psycopg2
 SECONDS = 5
 INSERT = "insert into transactions values (%s)"
 url, *names = sys.argv[1:]
-
-
-@contextlib.contextmanager
-def deadline(conn, seconds):
-    with socket.socket(fileno=os.dup(conn.fileno())) as sock:
-        timer = threading.Timer(seconds, sock.shutdown, [socket.SHUT_RDWR])
-        timer.start()
-        try:
-            yield
-        finally:
-            timer.cancel()
-            timer.join()
 
 
 @contextlib.contextmanager
@@ -71,7 +58,7 @@ async def connect(name):
         elif timeout == "asyncio":
             await asyncio.wait_for(write(row), SECONDS)
         else:
-            with {"deadline": deadline, "cancel": cancel}[timeout](conn, SECONDS):
+            with cancel(conn, SECONDS):
                 await write(row)
 
     return write_with_timeout

@@ -1,0 +1,47 @@
+// What the commit guard uses of the server. It includes no header of PostgreSQL and uses none of its structures, so one
+// build serves all versions. "./test headers" compares these declarations with the real ones.
+//
+// The symbols are weak, so that another program can load the library too, such as a script that starts the server.
+
+#include <signal.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#define SERVER extern __attribute__((weak))
+
+// PostgreSQL 13 passes seven arguments, and later versions eight. Each fits into a register.
+#define UTILITY_ARGS struct Node *statement, void *b, void *c, void *d, void *e, void *f, void *g, void *h
+struct Node;
+
+enum { COMMIT = 0, ABORT = 2, PREPARE = 4, PRE_COMMIT = 5, PRE_PREPARE = 7 }; // XactEvent
+enum { OFF = 0, LOCAL_FLUSH = 1, REMOTE_FLUSH = 3 };                           // SyncCommitLevel
+enum { INTERNAL = 0 };                                                         // GucContext
+
+SERVER volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
+SERVER char *SyncRepStandbyNames;
+SERVER int synchronous_commit;
+SERVER uint64_t XactLastCommitEnd;
+SERVER void (*shmem_startup_hook)(void);
+SERVER void (*ProcessUtility_hook)(UTILITY_ARGS);
+
+SERVER void standard_ProcessUtility(UTILITY_ARGS);
+SERVER unsigned CreateCommandTag(struct Node *statement);
+SERVER const char *GetCommandTagName(unsigned tag);
+SERVER uint32_t GetTopTransactionIdIfAny(void);
+SERVER void RegisterXactCallback(void (*callback)(unsigned event, void *arg), void *arg);
+SERVER bool IsLogicalWorker(void);
+SERVER void XLogFlush(uint64_t lsn);
+SERVER uint64_t GetFlushRecPtr(uint32_t *timeline); // before PostgreSQL 15 without the argument
+SERVER void SyncRepWaitForLSN(uint64_t lsn, bool commit);
+SERVER void assign_synchronous_commit(int level, void *extra);
+SERVER void DefineCustomBoolVariable(const char *name, const char *summary, const char *text, bool *value, bool initial,
+                                     unsigned context, int flags, bool (*check)(bool *, void **, unsigned),
+                                     void (*assign)(bool, void *), const char *(*show)(void));
+
+static inline bool has_server_symbols(void) {
+	return &InterruptPending && &QueryCancelPending && &ProcDiePending && &ConfigReloadPending && &SyncRepStandbyNames &&
+	       &synchronous_commit && &XactLastCommitEnd && &shmem_startup_hook && &ProcessUtility_hook &&
+	       standard_ProcessUtility && CreateCommandTag && GetCommandTagName && GetTopTransactionIdIfAny &&
+	       RegisterXactCallback && IsLogicalWorker && XLogFlush && GetFlushRecPtr && SyncRepWaitForLSN &&
+	       assign_synchronous_commit && DefineCustomBoolVariable;
+}

@@ -1,0 +1,54 @@
+// This file compiles only if the declarations in server.h agree with PostgreSQL's headers. See "./test headers".
+
+#include "postgres.h"
+
+#include "access/xact.h"
+#include "access/xlog.h"
+#include "miscadmin.h"
+#include "postmaster/interrupt.h"
+#include "replication/logicalworker.h"
+#include "replication/syncrep.h"
+#include "storage/ipc.h"
+#include "tcop/utility.h"
+#include "utils/guc.h"
+#if PG_VERSION_NUM >= 160000
+#include "utils/guc_hooks.h"
+#endif
+
+// The compiler rejects a second declaration with another type. These three differ on purpose, and are checked below.
+#define ProcessUtility_hook guard_ProcessUtility_hook
+#define standard_ProcessUtility guard_standard_ProcessUtility
+#define GetFlushRecPtr guard_GetFlushRecPtr
+#include "../lib/server.h"
+#undef ProcessUtility_hook
+#undef standard_ProcessUtility
+#undef GetFlushRecPtr
+
+#define SAME_TYPE(symbol, type) _Static_assert(__builtin_types_compatible_p(__typeof__(symbol), type), #symbol)
+#define SAME_VALUE(ours, theirs) _Static_assert((int)ours == (int)theirs, #theirs)
+
+#if PG_VERSION_NUM >= 140000
+typedef void utility(PlannedStmt *, const char *, bool, ProcessUtilityContext, ParamListInfo, QueryEnvironment *,
+                     DestReceiver *, QueryCompletion *);
+#else
+typedef void utility(PlannedStmt *, const char *, ProcessUtilityContext, ParamListInfo, QueryEnvironment *,
+                     DestReceiver *, QueryCompletion *);
+#endif
+SAME_TYPE(standard_ProcessUtility, utility);
+SAME_TYPE(ProcessUtility_hook, utility *);
+
+#if PG_VERSION_NUM >= 150000
+SAME_TYPE(GetFlushRecPtr, __typeof__(guard_GetFlushRecPtr));
+#else
+SAME_TYPE(GetFlushRecPtr, uint64_t(void));
+#endif
+
+SAME_VALUE(COMMIT, XACT_EVENT_COMMIT);
+SAME_VALUE(ABORT, XACT_EVENT_ABORT);
+SAME_VALUE(PREPARE, XACT_EVENT_PREPARE);
+SAME_VALUE(PRE_COMMIT, XACT_EVENT_PRE_COMMIT);
+SAME_VALUE(PRE_PREPARE, XACT_EVENT_PRE_PREPARE);
+SAME_VALUE(OFF, SYNCHRONOUS_COMMIT_OFF);
+SAME_VALUE(LOCAL_FLUSH, SYNCHRONOUS_COMMIT_LOCAL_FLUSH);
+SAME_VALUE(REMOTE_FLUSH, SYNCHRONOUS_COMMIT_REMOTE_FLUSH);
+SAME_VALUE(INTERNAL, PGC_INTERNAL);

@@ -1,0 +1,287 @@
+//go:build integration
+
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/commitguard"
+	"stolon/tests/lib/harness"
+)
+
+// newGuardedNode starts a primary with the commit guard, and with the table rows.
+func newGuardedNode(t *testing.T, name string, parameters map[string]string) *node {
+	n := newNode(t, name, postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
+	n.options.CommitGuard = true
+	n.instance = n.another()
+	n.must(n.dataDir.InitDB(short(t), postgresql.InitDBOptions{Superuser: "su"}))
+	n.user = harness.Parameters(parameters)
+	n.start(nil)
+	if got := n.query("show " + commitguard.Parameter); got != "on" {
+		t.Fatalf("%s is %q, want on", commitguard.Parameter, got)
+	}
+	n.query(makeTable)
+	return n
+}
+
+// listStandby sets synchronous_standby_names, and returns when commits follow it.
+func (n *node) listStandby(name string) {
+	n.t.Helper()
+	n.sync = name
+	n.must(n.postmaster.Reload(short(n.t), n.config(nil)))
+	n.query("checkpoint; checkpoint") // the checkpointer puts the list in force
+}
+
+// A backend is a session whose statements run in the background.
+type backend struct {
+	n    *node
+	conn *pgconn.PgConn
+}
+
+func (n *node) connectBackend() backend {
+	n.t.Helper()
+	conn, err := pgconn.Connect(short(n.t), "user=su dbname=postgres sslmode=disable host=127.0.0.1 port="+n.options.Port)
+	n.must(err)
+	n.t.Cleanup(func() { _ = conn.Conn().Close() })
+	return backend{n, conn}
+}
+
+func (b backend) start(statement string) <-chan error {
+	result := make(chan error, 1)
+	ctx := short(b.n.t)
+	go func() { result <- b.conn.Exec(ctx, statement).Close() }()
+	return result
+}
+
+// awaitActivity waits until a condition on the backend's row of pg_stat_activity holds.
+func (b backend) awaitActivity(condition string) {
+	b.n.t.Helper()
+	query := fmt.Sprintf("select coalesce(%s, false) from pg_stat_activity where pid = %d", condition, b.conn.PID())
+	b.n.await(condition, func() bool { return b.n.query(query) == "true" })
+}
+
+// holdsCancellation reports whether SIGINT is blocked and pending in the backend.
+func (b backend) holdsCancellation() bool {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.conn.PID()))
+	b.n.must(err)
+	signals := map[string]uint64{}
+	for line := range strings.Lines(string(status)) {
+		var name string
+		var mask uint64
+		if _, err := fmt.Sscanf(line, "%s %x", &name, &mask); err == nil {
+			signals[name] = mask
+		}
+	}
+	return (signals["SigPnd:"]|signals["ShdPnd:"])&signals["SigBlk:"]&(1<<(unix.SIGINT-1)) != 0
+}
+
+// wantCancellable runs a statement that never ends, and cancels it once the condition holds.
+func (b backend) wantCancellable(statement, condition string) {
+	b.n.t.Helper()
+	result := b.start(statement)
+	b.awaitActivity("state = 'active' and " + condition)
+	b.n.must(b.conn.CancelRequest(short(b.n.t)))
+	if err, ok := errors.AsType[*pgconn.PgError](<-result); !ok || err.Code != "57014" {
+		b.n.t.Errorf("%s: got %v, want a cancellation", statement, err)
+	}
+}
+
+// installedLibraries returns those of the libraries that PostgreSQL has, for shared_preload_libraries.
+func installedLibraries(t *testing.T, names ...string) string {
+	var installed []string
+	for _, name := range names {
+		if _, err := os.Stat(filepath.Join(harness.PGBin(), "../lib", name+".so")); err == nil {
+			installed = append(installed, name)
+		}
+	}
+	t.Logf("preloading %v of %v", installed, names)
+	return strings.Join(installed, ",")
+}
+
+func TestCancelledCommitKeepsWaiting(t *testing.T) {
+	t.Parallel()
+	// These extensions use the same hooks as the guard.
+	libraries := installedLibraries(t, "pg_stat_statements", "pgaudit", "pg_cron")
+	n := newGuardedNode(t, "a", map[string]string{
+		"shared_preload_libraries": libraries, "max_prepared_transactions": "5",
+		"pgaudit.log": "ddl", "cron.use_background_workers": "on",
+	})
+	n.query(`create extension pg_stat_statements;
+		create table numbers as select generate_series(1, 1000) as n;
+		create table late (n int);
+		create function cancel_self() returns trigger language plpgsql
+			as 'begin return case when pg_cancel_backend(pg_backend_pid()) then new end; end';
+		create constraint trigger late after insert on late initially deferred for each row execute function cancel_self()`)
+	const parallel = "set parallel_setup_cost = 0; set parallel_tuple_cost = 0; set min_parallel_table_scan_size = 0"
+
+	commits := []struct {
+		before, commit string
+		cancelsItself  bool
+		backend
+		result <-chan error
+	}{
+		{commit: insert(1)},
+		{before: "begin; " + insert(2), commit: "commit"},
+		{before: "begin; " + insert(3), commit: "commit and chain"},
+		{before: "begin; " + insert(-1), commit: "prepare transaction 'stays'"},
+		{before: "begin; " + insert(4) + "; prepare transaction 'c'", commit: "commit prepared 'c'"},
+		{before: "begin; " + insert(-2) + "; prepare transaction 'r'", commit: "rollback prepared 'r'"},
+		{commit: "do 'begin " + insert(5) + "; commit; end'"},
+		{before: parallel, commit: "create table total as select sum(n) from numbers"},
+		// The cancellation arrives after the last check for interrupts.
+		{before: "begin; insert into late values (1); " + insert(6), commit: "commit", cancelsItself: true},
+	}
+	for i := range commits {
+		c := &commits[i]
+		c.backend = n.connectBackend()
+		n.must(<-c.start(c.before))
+	}
+
+	n.listStandby("absent")
+	for i := range commits {
+		c := &commits[i]
+		c.result = c.start(c.commit)
+		c.awaitActivity("wait_event = 'SyncRep'")
+		if !c.cancelsItself {
+			n.must(c.conn.CancelRequest(short(t)))
+		}
+		n.await("a cancellation is held in "+c.commit, c.holdsCancellation)
+		c.awaitActivity("wait_event = 'SyncRep'")
+	}
+	if got := n.query(selectRows); got != "" {
+		t.Errorf("the rows %q are visible without a standby", got)
+	}
+
+	n.listStandby("")
+	for _, c := range commits {
+		if err := <-c.result; err != nil {
+			t.Errorf("%s: %v", c.commit, err)
+		}
+		n.must(<-c.start("select pg_sleep(0.01)")) // the cancellation doesn't reach a later statement
+		c.wantCancellable("select pg_sleep(600)", "wait_event = 'PgSleep'")
+	}
+	if got, want := n.query(selectRows), "1 2 3 4 5 6"; got != want {
+		t.Errorf("got the rows %q, want %q", got, want)
+	}
+
+	if n.query("select count(*) from pg_stat_statements where query like 'create table total%'") == "0" {
+		t.Error("pg_stat_statements has not recorded a utility statement")
+	}
+	if strings.Contains(libraries, "pg_cron") {
+		n.query("create extension pg_cron; select cron.schedule('@reboot', '" + insert(7) + "')")
+		n.must(n.postmaster.Stop(short(t), postgresql.Fast))
+		n.start(nil)
+		n.await("the job of pg_cron has run", func() bool { return strings.HasSuffix(n.query(selectRows), "7") })
+	}
+}
+
+func TestCommitGuardLeavesOtherWorkCancellable(t *testing.T) {
+	t.Parallel()
+	n := newGuardedNode(t, "a", nil)
+	n.query(`create table deferred (n int);
+		create function sleep() returns trigger language plpgsql as 'begin perform pg_sleep(600); return new; end';
+		create constraint trigger sleep after insert on deferred initially deferred for each row execute function sleep()`)
+	n.listStandby("absent")
+
+	b := n.connectBackend()
+	const sleeps = "wait_event = 'PgSleep'"
+	b.wantCancellable("select pg_sleep(600)", sleeps)
+	b.wantCancellable("insert into rows select 1 from pg_sleep(600)", sleeps)
+	b.wantCancellable("insert into deferred values (1)", sleeps)
+	b.wantCancellable("do 'begin loop commit; end loop; end'", "true")
+	n.must(<-b.start("set synchronous_commit = local"))
+	b.wantCancellable("do 'begin for i in 1..1e9 loop insert into rows values (i); commit; end loop; end'",
+		"exists (select from rows)")
+
+	for name, end := range map[string]func(backend){
+		"a termination": func(b backend) { n.query(fmt.Sprintf("select pg_terminate_backend(%d)", b.conn.PID())) },
+		"a fast shutdown": func(backend) {
+			n.must(n.postmaster.Stop(short(t), postgresql.Fast))
+			n.start(nil)
+			n.listStandby("absent")
+		},
+	} {
+		b := n.connectBackend()
+		result := b.start("insert into rows select least(min(n), 0) - 1 from rows")
+		b.awaitActivity("wait_event = 'SyncRep'")
+		end(b)
+		if err := <-result; err == nil {
+			t.Errorf("after %s the commit has succeeded without a standby", name)
+		}
+	}
+}
+
+// The loader would split the library's path at the space and at the colon.
+func TestServerCommandsDoNotInheritTheCommitGuard(t *testing.T) {
+	for _, preload := range []string{"", "libm.so.6"} {
+		t.Setenv("LD_PRELOAD", preload)
+		output := filepath.Join(t.TempDir(), "preload")
+		n := newGuardedNode(t, "a b:c", map[string]string{
+			"archive_mode": "on", "archive_command": `echo "<$LD_PRELOAD>" >` + output,
+		})
+		n.query("select pg_switch_wal()")
+
+		var got []byte
+		n.await("a segment is archived", func() bool {
+			got, _ = os.ReadFile(output)
+			return len(got) > 0
+		})
+		if want := "<" + preload + ">\n"; string(got) != want {
+			t.Errorf("archive_command has the LD_PRELOAD %q, want %q", got, want)
+		}
+	}
+}
+
+// Clients that give up on their commits and reconnect take all connections, because each of those commits keeps waiting.
+func TestAbandonedCommitsThatFillTheServerCauseNoFailover(t *testing.T) {
+	t.Parallel()
+	c := scenario{harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"synchronousReplication": true, "minSynchronousStandbys": 1,
+		"pgParameters": harness.Parameters(map[string]string{"max_connections": "20"}),
+	})}), t}
+	c.AwaitSynchronous(waitTimeout)
+	c.sql(makeTable + "; create role app login password 'app'; grant all on rows to app")
+	master, standby := pair(c.Cluster)
+	postmaster := master.Postmaster()
+	standby.KillBoth()
+
+	// The superuser's commits take the reserved connections too.
+	abandoned := 0
+	for _, client := range []harness.Server{c.Proxies[0].SQL().As("app", "app"), c.Proxies[0].SQL()} {
+		harness.Await(t, waitTimeout, "the server is full for "+client.User, func() (string, bool) {
+			conn, err := pgconn.Connect(t.Context(), client.ConnInfo())
+			if err != nil {
+				return err.Error(), strings.Contains(err.Error(), "53300")
+			}
+			abandoned++
+			conn.Exec(t.Context(), insert(abandoned))
+			harness.Await(t, waitTimeout, "the commit waits", func() (string, bool) {
+				titles := master.ProcessTitles()
+				return titles, strings.Count(titles, "INSERT waiting for") == abandoned
+			})
+			_ = conn.CancelRequest(t.Context()) // the count of waiting commits shows its effect
+			_ = conn.Conn().Close()
+			return fmt.Sprint(abandoned, " commits wait"), false
+		})
+	}
+	c.AwaitRemedy(waitTimeout, "status", `"minSynchronousStandbys": 0`)
+	harness.WantSameMaster(t, c.Cluster, 6*sleepInterval) // more than twice the failInterval
+
+	// The standby could be elected as soon as it is back.
+	standby.Start()
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from rows", fmt.Sprint(abandoned))
+	c.AwaitSynchronous(waitTimeout)
+	c.insert(0)
+	if now, _ := pair(c.Cluster); now != master || master.Postmaster() != postmaster {
+		t.Errorf("the full master was replaced or restarted: %s", harness.Summary(c.Data()))
+	}
+}

@@ -1,0 +1,126 @@
+//go:build integration
+
+package integration
+
+import (
+	"fmt"
+	"testing"
+
+	"stolon/tests/lib/harness"
+)
+
+// A subscriber is a synchronous cluster of two keepers whose table rows is filled by an outside publisher.
+type subscriber struct {
+	scenario
+	publisher       *node
+	master, standby *harness.Keeper
+}
+
+// startSubscriber creates the subscription with these options, and returns when it has applied the row 0.
+func startSubscriber(t *testing.T, options string) subscriber {
+	t.Parallel()
+	// The publisher asks for a confirmation after half of wal_sender_timeout.
+	publisher := newGuardedNode(t, "publisher", map[string]string{"wal_level": "logical", "wal_sender_timeout": "20s"})
+	publisher.query("create publication everything for all tables")
+
+	c := scenario{harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"synchronousReplication": true, "minSynchronousStandbys": 1,
+		"pgParameters": harness.Parameters(map[string]string{
+			"wal_receiver_status_interval": "1s", "wal_retrieve_retry_interval": "500ms",
+		}),
+	})}), t}
+	c.AwaitSynchronous(waitTimeout)
+	c.sql(makeTable)
+	c.sql(fmt.Sprintf(`create subscription outside connection 'host=127.0.0.1 port=%s user=su dbname=postgres'
+		publication everything with (copy_data = false %s)`, publisher.options.Port, options))
+
+	s := subscriber{scenario: c, publisher: publisher}
+	s.master, s.standby = pair(c.Cluster)
+	s.publish(0, 0)
+	s.awaitConfirmed()
+	c.awaitRows(s.standby, "0")
+	return s
+}
+
+// publish commits each of the rows in a transaction of its own.
+func (s subscriber) publish(first, last int) {
+	s.publisher.query(fmt.Sprintf("do 'begin for i in %d..%d loop insert into rows values (i); commit; end loop; end'",
+		first, last))
+}
+
+// awaitConfirmed waits until the subscription has confirmed all that was published.
+func (s subscriber) awaitConfirmed() {
+	s.t.Helper()
+	end := s.publisher.query("select pg_current_wal_lsn()")
+	s.publisher.await("all is confirmed", func() bool {
+		return s.publisher.query("select confirmed_flush_lsn >= '"+end+"' from pg_replication_slots") == "true"
+	})
+}
+
+// awaitWaitingWorker waits until a worker other than the process old waits for the standby, and returns its process ID.
+func (s subscriber) awaitWaitingWorker(old string) (pid string) {
+	s.t.Helper()
+	harness.Await(s.t, waitTimeout, "the worker waits for the standby", func() (string, bool) {
+		pid, _ = s.master.SQL().Try(waitTimeout, "select pid from pg_stat_get_activity(null) where wait_event = 'SyncRep' "+
+			"and backend_type like 'logical replication%'")
+		return pid, pid != "" && pid != old
+	})
+	return pid
+}
+
+// failOver ends the master, starts the standby, and checks that this gets the rows up to last.
+func (s subscriber) failOver(last int) {
+	s.t.Helper()
+	s.master.Kill()
+	s.master.KillAllOfPostgres()
+	s.standby.Start()
+	s.AwaitMaster(waitTimeout, s.standby)
+	s.Patch(`{"minSynchronousStandbys": 0}`)
+	s.publish(last+1, last+1)
+	s.standby.SQL().AwaitQuery(waitTimeout, "select max(n) from rows", fmt.Sprint(last+1))
+	if got, want := s.standby.SQL().Query("select count(*) from rows"), fmt.Sprint(last+2); got != want {
+		s.t.Errorf("the subscriber has %s of %s rows", got, want)
+	}
+}
+
+func TestSubscriptionWithItsDefaultsLosesNoRowInAFailover(t *testing.T) {
+	s := startSubscriber(t, "")
+	s.standby.KillBoth()
+	s.publish(1, 20)
+	s.awaitWaitingWorker("")
+	s.failOver(20)
+}
+
+func TestLocalSubscriptionConfirmsWithoutAStandby(t *testing.T) {
+	s := startSubscriber(t, ", synchronous_commit = local")
+	s.standby.KillBoth()
+	s.publish(1, 20)
+	s.awaitConfirmed()
+}
+
+// A new worker continues after the last commit of the previous one, which only the master has.
+func TestRestartedSubscriptionConfirmsNothingThatTheStandbyLacks(t *testing.T) {
+	s := startSubscriber(t, ", synchronous_commit = on")
+	s.standby.KillBoth()
+	s.publish(1, 1)
+	first := s.awaitWaitingWorker("")
+	s.master.SQL().Query("select pg_terminate_backend(" + first + ")")
+	second := s.awaitWaitingWorker(first)
+
+	s.master.Restart()
+	s.awaitWaitingWorker(second)
+	s.failOver(1)
+}
+
+func TestOrphanedSubscriptionWorkerConfirmsNoBacklog(t *testing.T) {
+	s := startSubscriber(t, ", synchronous_commit = on")
+	s.standby.KillBoth()
+	s.publish(1, 500)
+	s.awaitWaitingWorker("")
+
+	s.master.KillBoth()
+	s.publisher.await("the worker has disconnected", func() bool {
+		return s.publisher.query("select active from pg_replication_slots") == "false"
+	})
+	s.failOver(500)
+}
