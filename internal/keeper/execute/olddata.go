@@ -155,7 +155,7 @@ func followedData(in reconcile.Input, step reconcile.Resync) liveData {
 // isRedundant reports whether the live data contains everything that the described data does.
 func (o *oldData) isRedundant(ctx context.Context, note state.AsideNote, live liveData) (bool, error) {
 	sameSystem := note.SystemID != "" && note.SystemID == live.systemID
-	if !sameSystem || !note.Exact || note.Position > live.branch.End(note.Timeline) {
+	if !sameSystem || !live.branch.Relate(note.Timeline, note.Position, note.Exact).IsContained() {
 		return false, nil
 	}
 	// Positions prove nothing on a timeline that several DBs may have created.

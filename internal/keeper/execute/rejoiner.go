@@ -22,7 +22,7 @@ import (
 )
 
 // rejoiner makes the data directory that of a standby. reconcile.Next chooses the method (chooseMethod in
-// reconcile/resync.go), and each method has its code in one of these files:
+// reconcile/method.go), and each method has its code in one of these files:
 //
 //	rejoiner_inplace.go     Follow and Rewind, and the search for the end of the WAL that precedes them
 //	rejoiner_crash.go       the end of the WAL and the recovery of data that has crashed as a primary
@@ -155,7 +155,7 @@ func (r *rejoiner) resync(ctx context.Context, in reconcile.Input, step reconcil
 		result = r.resyncFromBackup(ctx, in, step, from)
 	case reconcile.BaseBackup:
 		if err = r.baseBackup(ctx, in, step, from); err != nil { // the last method is never unsuitable
-			r.memory.apply(reconcile.ResyncFailed(step))
+			r.memory.apply(reconcile.ResyncFailed(step, err.Error()))
 		}
 		return err
 	}
@@ -167,7 +167,7 @@ func (r *rejoiner) resync(ctx context.Context, in reconcile.Input, step reconcil
 		return ctx.Err() // the cancellation may be what has made the attempt fail
 	case result.verdict == dataUnsuitable:
 		r.metrics.RecordResync(step.Method, false)
-		r.memory.apply(reconcile.ResyncFailed(step))
+		r.memory.apply(reconcile.ResyncFailed(step, result.cause.Error()))
 		return nil
 	}
 
@@ -203,7 +203,7 @@ func (r *rejoiner) beginResync(ctx context.Context, in reconcile.Input, step rec
 	}
 
 	r.log.Info("resyncing the database cluster", zap.String("db", step.DB.UID), zap.String("method", string(step.Method)))
-	return r.origin.update(state.ResyncBegun(step.DB.UID, step.KeepOldData, step.Forced))
+	return r.origin.update(state.ResyncBegun(step.DB.UID, step.Found.Role.MustBeKept(), step.Forced))
 }
 
 // finishResync records that the data directory is now a standby's data of the DB.

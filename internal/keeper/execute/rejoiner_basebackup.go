@@ -203,6 +203,6 @@ func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
 // describeReplaced returns the note for the data that the step replaces.
 func (r *rejoiner) describeReplaced(ctx context.Context, step reconcile.Resync) (state.AsideNote, error) {
 	note, err := r.oldData.describe(ctx, step.DB.UID)
-	note.Exact = note.Exact && !r.stored.State().Rejoin.DiskRolledBack
+	note.Exact = note.Exact && !r.stored.State().Rejoin.KeepOldData
 	return note, err
 }

@@ -242,7 +242,7 @@ func (r *rejoiner) runRewind(ctx context.Context, step reconcile.Resync, from po
 		return unsuitable(err)
 	}
 
-	if !end.Exact || end.Position > step.Fork.Master.End(end.Timeline) {
+	if !step.Found.Relation.IsContained() {
 		r.log.Warn("pg_rewind has discarded what this keeper had written after the timelines diverged",
 			zap.String("db", step.DB.UID), zap.Uint64("timeline", end.Timeline), zap.Stringer("lsn", end.Position))
 	}

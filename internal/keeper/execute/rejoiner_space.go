@@ -44,7 +44,7 @@ func (r *rejoiner) ensureSpace(
 		}
 		rewindable = reconcile.LacksUsePgrewind(in, step) && r.dataDir.CheckRewind(ctx, step.Fork.Master) == nil
 	}
-	operatorAllows := r.withoutAside && !r.stored.State().Rejoin.DiskRolledBack
+	operatorAllows := r.withoutAside && !r.stored.State().Rejoin.KeepOldData
 	removeFirst, err := planSpace(space, disposable || operatorAllows, rewindable)
 	if err != nil {
 		r.memory.apply(reconcile.StepBlocked(&event.Problem{Code: event.KeeperRefuses, Text: err.Error()}))

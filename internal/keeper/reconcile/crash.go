@@ -101,8 +101,8 @@ func recoverFirst(in Input, start Start) Step {
 
 // isShutDownPastFork reports whether crashed data has been recovered completely, and has a checkpoint that the source
 // lacks. Without one, pg_rewind would do nothing.
-func isShutDownPastFork(in Input, source cluster.PostgresState) bool {
-	fork := SourceBranch(source).End(in.Stored.Crash.Timeline)
+func isShutDownPastFork(in Input, found Found) bool {
+	fork := found.Source.End(in.Stored.Crash.Timeline)
 	isRecovered := in.Observed.WasShutDown() && !in.needsCrashRecovery()
 	return isRecovered && in.Observed.Checkpoint >= max(fork, in.EndAtCrash())
 }
@@ -126,10 +126,10 @@ func recordCrash(in Input, db *cluster.DB) RecordCrash {
 //
 // An end that was recorded before the fork stays. It shows that the disk was rolled back, which the checkpoints of the
 // keeper's recovery since then would hide (protocol.md K9).
-func recordCrashAtFork(in Input, db *cluster.DB, source cluster.PostgresState) RecordCrash {
+func recordCrashAtFork(in Input, db *cluster.DB, source wal.Branch) RecordCrash {
 	step := RecordCrash{Reason: uncleanShutdown(), DB: db, Phase: state.Crashed}
 	timeline := max(in.Observed.CheckpointTimeline, in.Observed.LaterTimeline)
-	if fork, _ := SourceBranch(source).Left(timeline); fork != 0 {
+	if fork, _ := source.Left(timeline); fork != 0 {
 		step.Timeline, step.End = timeline, fork
 	}
 	if recorded := in.Stored.Crash; recorded.End != 0 && recorded.Timeline == step.Timeline {

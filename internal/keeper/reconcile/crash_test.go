@@ -41,22 +41,22 @@ func TestCrashedPrimaryThatEndsBeforeTheForkIsKept(t *testing.T) {
 		{
 			"data that ends before the fork is kept, although the state names a followed db",
 			crashedAfterPromotion(99),
-			is(func(s Resync) bool { return s.KeepOldData && tries(s, BaseBackup) }),
+			is(func(s Resync) bool { return s.Found.Role.MustBeKept() && tries(s, BaseBackup) }),
 		},
 		{
 			"data that ends at the fork is rewound",
 			crashedAfterPromotion(100),
-			is(func(s Resync) bool { return !s.KeepOldData && tries(s, Rewind) }),
+			is(func(s Resync) bool { return !s.Found.Role.MustBeKept() && tries(s, Rewind) }),
 		},
 		{
 			"data is not rewound if the fork precedes the reported history",
 			forkNotReported,
-			is(func(s Resync) bool { return !s.KeepOldData && tries(s, BaseBackup) }),
+			is(func(s Resync) bool { return !s.Found.Role.MustBeKept() && tries(s, BaseBackup) }),
 		},
 		{
 			"data is kept if a rollback shows only after the resync has begun",
 			forkReportedLate,
-			is(func(s Resync) bool { return s.KeepOldData && tries(s, BaseBackup) }),
+			is(func(s Resync) bool { return s.Found.Role.MustBeKept() && tries(s, BaseBackup) }),
 		},
 		{"after a recovery in place, an end before the fork stays", recoveredInPlace(1, 99), is(records(99))},
 		{"the fork replaces a later end", recoveredInPlace(1, 101), is(records(100))},

@@ -56,7 +56,7 @@ func TestNextResyncs(t *testing.T) {
 			"manually promoted data is replaced and kept, regardless of its timeline",
 			master(func(in *Input) { assignResync(in); in.Stored.Followed.Standby = true; setTimeline(in, 7) }),
 			is(func(s Resync) bool {
-				return s.KeepOldData && tries(s, BaseBackup)
+				return s.Found.Role.MustBeKept() && tries(s, BaseBackup)
 			}),
 		},
 		{"manually promoted data is kept after the rejoin has begun", master(func(in *Input) {
@@ -64,21 +64,21 @@ func TestNextResyncs(t *testing.T) {
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
 			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
 			in.Stored.Followed.Standby = true
-		}), is(func(s Resync) bool { return s.KeepOldData && tries(s, BaseBackup) })},
+		}), is(func(s Resync) bool { return s.Found.Role.MustBeKept() && tries(s, BaseBackup) })},
 		{"an empty disk has nothing to keep", master(func(in *Input) {
 			assignResync(in)
 			in.Observed.Initialized = false
 			in.Stored.Followed.Standby = true
 			in.Stored.Followed.DB = "db1"
-		}), is(func(s Resync) bool { return !s.KeepOldData && tries(s, BaseBackup) })},
+		}), is(func(s Resync) bool { return !s.Found.Role.MustBeKept() && tries(s, BaseBackup) })},
 		{"the data of an interrupted rewind is not kept", master(func(in *Input) {
 			assignResync(in)
 			in.Stored.DB, in.Stored.Followed.Standby = state.DB{UID: "db4", Initializing: true}, true
-		}), is(func(s Resync) bool { return !s.KeepOldData && tries(s, BaseBackup) })},
+		}), is(func(s Resync) bool { return !s.Found.Role.MustBeKept() && tries(s, BaseBackup) })},
 		{
 			"an old master that ends before the fork has a rolled-back disk",
 			master(func(in *Input) { assignResync(in); setWALEnd(in, 99) }),
-			is(func(s Resync) bool { return s.KeepOldData && !tries(s, Follow) && !tries(s, Rewind) }),
+			is(func(s Resync) bool { return s.Found.Role == RolledBack && tries(s, BaseBackup) }),
 		},
 		{"a former standby that ends before the fork follows", master(func(in *Input) {
 			assignResync(in)
@@ -86,37 +86,37 @@ func TestNextResyncs(t *testing.T) {
 			in.Stored.Followed.DB = "db1"
 			in.Stored.Followed.Standby = true
 			in.Observed.StandbySignal = true
-		}), is(func(s Resync) bool { return tries(s, Follow) && !s.KeepOldData })},
+		}), is(func(s Resync) bool { return tries(s, Follow) && !s.Found.Role.MustBeKept() })},
 		{
 			"a restored backup that ends before the fork follows",
 			master(func(in *Input) { assignResync(in); setWALEnd(in, 99); in.Stored.DB = state.DB{} }),
-			is(func(s Resync) bool { return tries(s, Follow) && !s.KeepOldData }),
+			is(func(s Resync) bool { return tries(s, Follow) && !s.Found.Role.MustBeKept() }),
 		},
 		{"data that ends before the fork follows after the rejoin has begun", master(func(in *Input) {
 			assignResync(in)
 			setWALEnd(in, 99)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
 			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
-		}), is(func(s Resync) bool { return tries(s, Follow) && !s.KeepOldData })},
+		}), is(func(s Resync) bool { return tries(s, Follow) && !s.Found.Role.MustBeKept() })},
 		{"a rolled-back disk is remembered for each attempt", master(func(in *Input) {
 			assignResync(in)
 			setWALEnd(in, 100)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
 			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
-			in.Stored.Rejoin.DiskRolledBack = true
-		}), is(func(s Resync) bool { return s.KeepOldData && !tries(s, Follow) && !tries(s, Rewind) })},
+			in.Stored.Rejoin.KeepOldData = true
+		}), is(func(s Resync) bool { return s.Found.Role == RolledBack && tries(s, BaseBackup) })},
 		{"a rolled-back disk is remembered when the timeline becomes ambiguous", master(func(in *Input) {
 			assignResync(in)
 			setWALEnd(in, 100)
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
 			in.Stored.Rejoin.IntactFor = in.Stored.DB.UID
-			in.Stored.Rejoin.DiskRolledBack = true
+			in.Stored.Rejoin.KeepOldData = true
 			in.Records.AmbiguousTimeline = true
-		}), is(func(s Resync) bool { return s.KeepOldData && !tries(s, Follow) && !tries(s, Rewind) })},
+		}), is(func(s Resync) bool { return s.Found.Role == RolledBack && tries(s, BaseBackup) })},
 		{
 			"a rolled-back disk is detected on an ambiguous timeline",
 			master(func(in *Input) { assignResync(in); setWALEnd(in, 99); in.Records.AmbiguousTimeline = true }),
-			is(func(s Resync) bool { return s.KeepOldData }),
+			is(func(s Resync) bool { return s.Found.Role.MustBeKept() }),
 		},
 		{
 			"the end is sought although the timeline may be ambiguous",
@@ -127,13 +127,13 @@ func TestNextResyncs(t *testing.T) {
 			assignResync(in)
 			in.Records.AmbiguousTimeline = true
 			in.State.Attempts = ResyncAttempts{DB: "db4", EndNotFound: true}
-		}), is(func(s Resync) bool { return s.KeepOldData })},
+		}), is(func(s Resync) bool { return s.Found.Role.MustBeKept() })},
 		{"the former master of a standby cluster follows from before the fork", master(func(in *Input) {
 			assignResync(in)
 			setWALEnd(in, 99)
 			role := cluster.RoleStandby
 			in.Data.Cluster.Spec.Role = &role
-		}), is(func(s Resync) bool { return tries(s, Follow) && !s.KeepOldData })},
+		}), is(func(s Resync) bool { return tries(s, Follow) && !s.Found.Role.MustBeKept() })},
 		{"data that ends at the fork follows after the rejoin has begun", master(func(in *Input) {
 			assignResync(in)
 			setWALEnd(in, 100)
@@ -350,8 +350,9 @@ func TestCanFollow(t *testing.T) {
 		assignResync(&in)
 		setWALEnd(&in, 100)
 		tt.edit(&in)
-		if got := canFollow(in, in.FollowedReport(in.Data.DBs["db2"])); got != tt.want {
-			t.Errorf("%s: canFollow = %t, want %t", tt.name, got, tt.want)
+		step, _ := Next(in).(Resync)
+		if got := step.Method == Follow; got != tt.want {
+			t.Errorf("%s: follows = %t, want %t", tt.name, got, tt.want)
 		}
 	}
 }
@@ -367,7 +368,7 @@ func TestResyncTriesEachMethodInTurn(t *testing.T) {
 			if step.Method != want {
 				t.Fatalf("got method %q, want %q of %q", step.Method, want, methods)
 			}
-			in.State = Apply(in.State, ResyncFailed(step))
+			in.State = Apply(in.State, ResyncFailed(step, ""))
 		}
 	}
 

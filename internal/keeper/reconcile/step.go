@@ -71,20 +71,20 @@ type (
 		Reason
 		Run
 		FollowedDB string // UID
+		Found      Found
 		Method     ResyncMethod
+		// Cause says why FromBackup or BaseBackup replaces the data. It completes "because", and no step is chosen by it.
+		Cause string
 		// Recovery precedes the Rewind of data that has crashed as a primary. It is nil if none is needed.
 		Recovery *RecoverCrash
 		// Rewound reports that an earlier Rewind has completed pg_rewind, so that the data only has to stream.
 		Rewound bool
 		// Commands are those of FromBackup.
 		Commands *cluster.ResyncConfig
-		// KeepOldData reports that the data may contain transactions that exist nowhere else, regardless of its
-		// position: its disk was rolled back, or it was promoted manually.
-		KeepOldData bool
 		// Forced reports that an operator has requested a base backup.
 		Forced bool
 		// Fork says where the local WAL leaves the followed DB's history. The unarchived WAL before that must be kept
-		// first (protocol.md K18). It is nil if the local WAL is not known to have that history, and with KeepOldData.
+		// first (protocol.md K18). It is nil if the local WAL is not known to have that history.
 		Fork *wal.Fork
 	}
 

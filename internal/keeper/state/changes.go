@@ -140,11 +140,11 @@ func CrashCleared(s *State) { s.Crash = Crash{} }
 func CrashRecoveryBegun(s *State) { s.Followed.Standby = false }
 
 // ResyncBegun precedes each attempt to make the data that of the DB. An earlier attempt may have modified the data,
-// even one for another DB, so what it has done carries over to this DB. diskRolledBack and forced become the fields of
+// even one for another DB, so what it has done carries over to this DB. keepOldData and forced become the fields of
 // Rejoin with these names.
-func ResyncBegun(dbUID string, diskRolledBack, forced bool) Change {
+func ResyncBegun(dbUID string, keepOldData, forced bool) Change {
 	return func(s *State) {
-		rejoin := Rejoin{DiskRolledBack: diskRolledBack, Forced: forced}
+		rejoin := Rejoin{KeepOldData: keepOldData, Forced: forced}
 		if s.DataPhase() != Rewriting {
 			rejoin.IntactFor = dbUID
 		}

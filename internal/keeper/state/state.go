@@ -232,9 +232,9 @@ type Rejoin struct {
 	Rewound string `json:"rewound,omitempty"`
 	// RewindSource is the UID of the DB to which pg_rewind has rewound the data.
 	RewindSource string `json:"rewindSource,omitempty"`
-	// DiskRolledBack reports that the disk of a former master was restored to an earlier state. What was written
-	// since may exist nowhere else.
-	DiskRolledBack bool `json:"diskRolledBack,omitempty"`
+	// KeepOldData reports that the data may have transactions that exist nowhere else, wherever its WAL ends: its disk
+	// was restored to an earlier state, or it was promoted manually.
+	KeepOldData bool `json:"diskRolledBack,omitempty"`
 	// Forced reports that an operator requested a base backup. That applies to each DB that the data is to become,
 	// until a backup has completed.
 	Forced bool `json:"forced,omitempty"`
