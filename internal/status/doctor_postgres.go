@@ -133,7 +133,7 @@ func checkAsyncCommits(f Facts) []event.Problem {
 	}
 	var problems []event.Problem
 	for _, c := range f.checkup(f.Status.Master).AsyncCommits {
-		remedy := event.Action{Do: "make them wait, with SQL in that database", Command: c.Remedy}
+		remedy := event.Action{Do: "make them wait, with SQL in that database", Command: printableSQL(c.Remedy)}
 		problems = append(problems, event.AsyncCommits.Problem(c.Object).With(remedy))
 	}
 	return problems
@@ -151,7 +151,7 @@ func checkRemoteApply(f Facts) []event.Problem {
 	forAll := patchSpec("set it for the whole cluster", `{"pgParameters": {"synchronous_commit": "remote_apply"}}`)
 	var problems []event.Problem
 	for _, c := range f.checkup(f.Status.Master).RemoteApply {
-		remove := event.Action{Do: "or remove the setting, with SQL in that database", Command: c.Remedy}
+		remove := event.Action{Do: "or remove the setting, with SQL in that database", Command: printableSQL(c.Remedy)}
 		problems = append(problems, event.PartialRemoteApply.Problem(c.Object).With(forAll, remove))
 	}
 	return problems
