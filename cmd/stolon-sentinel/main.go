@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -119,24 +120,29 @@ func (o *options) readInitialSpec(log *zap.Logger) (*cluster.Spec, error) {
 	if o.initialSpecFile == "" {
 		return nil, nil
 	}
-	content, err := os.ReadFile(o.initialSpecFile)
+	content, err := daemon.ReadSpecFile(o.initialSpecFile)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read provided initial cluster config file: %w", err)
 	}
+	input, err := cluster.ParseSpecInput(content)
+	if errors.Is(err, cluster.ErrSpecRefused) {
+		log.Error("no cluster will be created from the initial cluster spec; correct it and restart", zap.Error(err))
+		return nil, nil
+	}
 	var spec *cluster.Spec
-	if content, err = cluster.SpecJSON(content); err == nil {
-		spec, err = cluster.ParseSpec(content)
+	if err == nil {
+		spec, err = cluster.ParseSpec(input.JSON)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot parse provided initial cluster config: %w", err)
+		return nil, fmt.Errorf("cannot parse provided initial cluster config: %w", input.Locate(err))
 	}
-	for _, field := range cluster.UnknownFields(content) {
+	for _, field := range cluster.UnknownFields(input.JSON) {
 		log.Warn("the initial cluster spec has an unknown field, which is ignored",
 			zap.String("field", field), zap.String("nearestField", cluster.NearestField(field)))
 	}
 
 	if err := cmp.Or(spec.ValidateStored(), conf.CheckNames(spec.PGParameters, nil)); err != nil {
-		return nil, fmt.Errorf("invalid initial cluster: %w", err)
+		return nil, fmt.Errorf("invalid initial cluster: %w", input.Locate(err))
 	}
 	if err := spec.Validate(); err != nil {
 		log.Warn("the initial cluster spec has an invalid value; a new cluster would ignore it", zap.Error(err))

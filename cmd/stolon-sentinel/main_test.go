@@ -65,6 +65,15 @@ func TestInitialSpecOf017IsAccepted(t *testing.T) {
 	}
 }
 
+// The cluster may exist, and then needs its sentinel.
+func TestInitialSpecPastALimitDoesNotPreventTheStart(t *testing.T) {
+	spec := specFile(t, `{"initMode":"new"}`+strings.Repeat(" ", 2<<20))
+	log := flagtest.Run(run).WithoutStore(t, "127.0.0.1", "--initial-cluster-spec", spec)
+	if !strings.Contains(log, "larger than 1024 KiB") {
+		t.Errorf("no error about the limit:\n%s", log)
+	}
+}
+
 func TestSentinelWaitsForUnreachableStore(t *testing.T) {
 	flagtest.Run(run).WithoutStore(t, "\tERROR\t",
 		"--initial-cluster-spec", specFile(t, `{"initMode":"new"}`), "--metrics-listen-address", "127.0.0.1:0")

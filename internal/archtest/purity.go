@@ -19,8 +19,9 @@ var purePackages = regexp.MustCompile(`(?m)^internal/\S+`).FindAllString(pureLis
 // pureImports are the packages outside the repository that a pure package may import.
 var pureImports = []string{
 	"bytes", "cmp", "crypto/subtle", "encoding/json", "errors", "fmt", "iter", "maps", "math", "math/bits", "net/netip",
-	"reflect", "regexp", "slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
-	"github.com/evanphx/json-patch/v5", "go.yaml.in/yaml/v3",
+	"path", "reflect", "regexp", "slices", "sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
+	"go.yaml.in/yaml/v3",
+	"golang.org/x/text/encoding", "golang.org/x/text/encoding/unicode", "golang.org/x/text/transform",
 }
 
 // impureMembers are the members of pureImports that use the clock or do I/O, by package name.
@@ -35,6 +36,7 @@ var impureMembers = map[string][]string{
 var pureMembers = map[string][]string{
 	"io":   {"EOF"},
 	"net":  {"JoinHostPort"},
+	"url":  {"PathUnescape"},
 	"mono": {"Time", "Backoff", "Stopwatch"},
 }
 

@@ -20,7 +20,7 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	}
 	v, err := time.ParseDuration(strings.Trim(string(b), `"`))
 	if err != nil {
-		return fmt.Errorf("duration: %w", err)
+		return fmt.Errorf(`expected a duration such as "20s", "1m30s" or "48h", found %.40s`, b)
 	}
 	d.Duration = v
 	return nil

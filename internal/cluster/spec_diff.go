@@ -73,12 +73,20 @@ func appendDifferences(out []Difference, path string, a, b any) []Difference {
 	}
 
 	d := Difference{Path: path, Removed: elements(a), Added: elements(b)}
-	removed := slices.DeleteFunc(slices.Clone(d.Removed), func(v string) bool { return slices.Contains(d.Added, v) })
-	added := slices.DeleteFunc(slices.Clone(d.Added), func(v string) bool { return slices.Contains(d.Removed, v) })
+	removed, added := exceptAll(d.Removed, d.Added), exceptAll(d.Added, d.Removed)
 	if len(removed)+len(added) > 0 {
 		d.Removed, d.Added = removed, added
 	}
 	return append(out, d)
+}
+
+// exceptAll returns the elements of list that others lacks, in their order.
+func exceptAll(list, others []string) []string {
+	sorted := slices.Sorted(slices.Values(others))
+	return slices.DeleteFunc(slices.Clone(list), func(v string) bool {
+		_, found := slices.BinarySearch(sorted, v)
+		return found
+	})
 }
 
 // asObject returns the members of a JSON object. Null counts as an empty object.

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
-
-	jsonpatch "github.com/evanphx/json-patch/v5"
 )
 
 // ParseSpec decodes a spec, or returns an error that names the invalid field. Like 0.17, it ignores
@@ -83,44 +81,46 @@ func (s *Spec) Patch(patch []byte) (*Spec, error) {
 	default:
 		return nil, errors.New("failed to merge patch cluster spec: invalid JSON document: not an object")
 	}
-	folded, err := json.Marshal(foldKeys(tree, reflect.TypeFor[Spec]()))
-	if err != nil {
-		return nil, fmt.Errorf("failed to merge patch cluster spec: %w", err)
-	}
-	before, err := json.Marshal(s)
-	if err != nil {
-		return nil, fmt.Errorf("failed to merge patch cluster spec: %w", err)
-	}
-	after, err := jsonpatch.MergePatch(before, folded)
-	if err != nil {
-		return nil, fmt.Errorf("failed to merge patch cluster spec: %w", err)
-	}
-	next, err := ParseSpec(after)
+	next, err := ParseSpec(mustMarshal(mergePatch(jsonTree(s), tree, reflect.TypeFor[Spec]())))
 	if err != nil {
 		return nil, fmt.Errorf("failed to unmarshal patched cluster spec: %w", err)
 	}
 	return next, nil
 }
 
-// foldKeys rewrites the keys of a JSON object to the exact JSON names of t's fields, because a merge
-// patch is case-sensitive. Keys of maps are unchanged.
-func foldKeys(tree any, t reflect.Type) any {
+// mergePatch applies a merge patch to target, the JSON of a t, which it may modify. The keys of a struct are matched
+// without regard to case, and unknown ones are left out.
+func mergePatch(target, patch any, t reflect.Type) any {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	object, ok := tree.(map[string]any)
-	if !ok || t.Kind() != reflect.Struct {
-		return tree
+	changes, isObject := patch.(map[string]any)
+	if !isObject {
+		return patch
 	}
-	out := map[string]any{}
-	for _, key := range SortedKeys(object) {
-		if f, ok := fieldNamed(t, key); ok {
-			out[f.name] = foldKeys(object[key], f.Type)
+
+	object, _ := target.(map[string]any)
+	if object == nil {
+		object = map[string]any{}
+	}
+	for _, key := range SortedKeys(changes) {
+		change := changes[key]
+		member, known := memberType(t, key)
+		if !known {
+			continue
+		}
+		if t.Kind() == reflect.Struct {
+			field, _ := fieldNamed(t, key)
+			key = field.name
+		}
+
+		if change == nil {
+			delete(object, key)
 		} else {
-			out[key] = object[key]
+			object[key] = mergePatch(object[key], change, member)
 		}
 	}
-	return out
+	return object
 }
 
 // MarshalSet returns the indented JSON of the fields that are set and not empty, as printed by

@@ -111,7 +111,7 @@ func TestDecodingErrorsNameTheField(t *testing.T) {
 		{`{"pgParameters":{"a":1}}`, "pgParameters"},
 		{
 			`{"SleepInterval":5}`,
-			`failed to unmarshal patched cluster spec: sleepInterval: duration: time: missing unit in duration "5"`,
+			`failed to unmarshal patched cluster spec: sleepInterval: expected a duration such as "20s"`,
 		},
 	}
 	for _, tt := range patches {
@@ -129,7 +129,7 @@ func TestDecodingErrorsNameTheField(t *testing.T) {
 		{``, "unexpected end of JSON input"},
 		{`null`, "the spec is null"},
 		{`[]`, "expected an object, found array"},
-		{`{"failInterval":"20"}`, `failInterval: duration: time: missing unit in duration "20"`},
+		{`{"failInterval":"20"}`, `failInterval: expected a duration such as "20s", "1m30s" or "48h", found "20"`},
 		{`{"maxStandbyLag":4294967296}`, "maxStandbyLag"},
 		{`{"maxStandbys":-1}`, "maxStandbys: expected a whole number from 0 to 10000, found number -1"},
 		{`{"pgParameters":{"work_mem":4096}}`, `pgParameters["work_mem"]: expected a string in double quotes`},
@@ -223,7 +223,7 @@ func FuzzParseSpec(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		cluster.UnknownFields(data)
-		_, _ = cluster.SpecJSON(data)
+		_, _ = cluster.ParseSpecInput(data)
 		s, err := cluster.ParseSpec(data)
 		if err != nil {
 			return

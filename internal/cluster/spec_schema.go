@@ -73,7 +73,7 @@ func (row specRow) describeType() (string, schema) {
 	case reflect.Slice:
 		return "list of strings", schema{Type: "array", Items: &schema{Type: "string"}}
 	case reflect.Map:
-		value := schema{AnyOf: []schema{{Type: "string"}, {Type: "number"}, {Type: "boolean"}}} // see SpecJSON
+		value := schema{AnyOf: []schema{{Type: "string"}, {Type: "number"}, {Type: "boolean"}}} // see SpecInput
 		return "object of strings by name", schema{Type: "object", AdditionalProperties: value}
 	case reflect.Struct:
 		return "object", schema{Type: "object", AdditionalProperties: false}

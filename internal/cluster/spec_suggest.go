@@ -5,6 +5,10 @@ import "strings"
 // NearestField returns the path of the field that the path of an unknown one most likely stands for: a
 // similar name, or the same name at another level. It returns "" if no field is similar.
 func NearestField(path string) string {
+	const maxLength = 200 // far more than any field's; the comparisons take time in proportion to the length
+	if len(path) > maxLength {
+		return ""
+	}
 	path = strings.ToLower(path)
 	name := lastElement(path)
 

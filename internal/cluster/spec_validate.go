@@ -154,21 +154,21 @@ func (s Settings) validateInitMode() error {
 			return errors.New("cannot define pitrConfig.RecoveryTargetSettings when required cluster role is standby")
 		}
 	default:
-		return fmt.Errorf("unknown initMode: %q", *s.InitMode)
+		return fmt.Errorf(`unknown initMode: %q; use "new", "existing" or "pitr"`, *s.InitMode)
 	}
 	return nil
 }
 
 func (s Settings) validateAccessMode() error {
 	if mode := s.DefaultSUReplAccessMode; mode != AccessAll && mode != AccessStrict {
-		return fmt.Errorf("unknown defaultSUReplAccessMode: %q", mode)
+		return fmt.Errorf(`unknown defaultSUReplAccessMode: %q; use "all" or "strict"`, mode)
 	}
 	return nil
 }
 
 func (s Settings) validateRole() error {
 	if s.Role != RoleMaster && s.Role != RoleStandby {
-		return fmt.Errorf("unknown role: %q", s.Role)
+		return fmt.Errorf(`unknown role: %q; use "master" or "standby"`, s.Role)
 	}
 	if s.Role == RoleStandby && s.StandbyConfig == nil {
 		return errors.New(`standbyConfig undefined. Required when cluster role is "standby"`)

@@ -67,7 +67,7 @@ func TestClusterDataWriteRejectsInvalidData(t *testing.T) {
 	f.mustFail(`invalid cluster data: clusterdata validation failed: cluster.status.master: is "x", which is none of `+
 		`the dbs; nothing was written`,
 		string(store.Encode(cd)), "clusterdata", "write", "--yes")
-	f.mustFail(`invalid cluster data: cluster.spec.sleepInterval: duration: time: invalid duration "abc"`,
+	f.mustFail(`invalid cluster data: cluster.spec.sleepInterval: expected a duration`,
 		`{"formatVersion":1,"cluster":{"spec":{"sleepInterval":"abc"}}}`, "clusterdata", "write", "--yes")
 }
 

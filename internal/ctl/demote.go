@@ -113,13 +113,14 @@ func (o *demoteOptions) readUpstream(e *env) (*cluster.StandbyConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	spec, err := parseSpecInput(input, nil, false)
+	spec, err := parseSpecInput(input.JSON, nil, false)
 	if err != nil {
 		return nil, err
 	}
 
 	upstream := spec.StandbyConfig
-	hasOthers := len(cluster.UnknownFields(input)) > 0 || !reflect.DeepEqual(*spec, cluster.Spec{StandbyConfig: upstream})
+	hasOthers := len(cluster.UnknownFields(input.JSON)) > 0 ||
+		!reflect.DeepEqual(*spec, cluster.Spec{StandbyConfig: upstream})
 	if hasOthers || upstream == nil || upstream.StandbySettings.Conninfo() == "" {
 		return nil, errors.New(usage)
 	}

@@ -3,16 +3,15 @@ package ctl
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
+	"stolon/internal/daemon"
 )
 
 func newEditCommand(e *env) *cobra.Command {
@@ -93,7 +92,7 @@ func editUntilValid(e *env, cd *cluster.ClusterData, file string, original []byt
 		if err := e.Edit(file); err != nil {
 			return nil, fmt.Errorf("the editor failed, and nothing was written: %w; your text is still in %s", err, file)
 		}
-		text, err := os.ReadFile(file)
+		text, err := daemon.ReadSpecFile(file)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the edited file: %w", err)
 		}
@@ -105,9 +104,6 @@ func editUntilValid(e *env, cd *cluster.ClusterData, file string, original []byt
 		if err == nil {
 			return next, nil
 		}
-		if line := errorLine(text, err); line > 0 {
-			err = fmt.Errorf("line %d: %w", line, err)
-		}
 		e.notef("%s: %v\nIf you continue, the editor opens the file again.\n", file, err)
 		if ok, err := e.confirm(); err != nil || !ok {
 			return nil, fmt.Errorf("nothing was written; your text is still in %s", file)
@@ -117,37 +113,15 @@ func editUntilValid(e *env, cd *cluster.ClusterData, file string, original []byt
 
 // parseEditedSpec returns the spec in the text if it is a valid change of cd. Unknown fields are an error.
 func parseEditedSpec(e *env, cd *cluster.ClusterData, text []byte) (*cluster.Spec, error) {
-	text, err := cluster.SpecJSON(text)
+	input, err := cluster.ParseSpecInput(text)
 	if err != nil {
 		return nil, err
 	}
-	next, err := cluster.ParseSpec(text)
-	if err != nil {
-		return nil, err
+	next, err := cluster.ParseSpec(input.JSON)
+	if err := cmp.Or(err, checkKnownFields(input.JSON)); err != nil {
+		return nil, input.Locate(err)
 	}
-	if err := checkKnownFields(text); err != nil {
-		return nil, err
-	}
-	return next, setSpec(cd.Clone(), next, e.Now())
-}
-
-// errorLine returns the number of the line that an error is about, counted from 1, or 0 if it is unknown.
-func errorLine(text []byte, err error) int {
-	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-		return 1 + bytes.Count(text[:min(int(syntax.Offset), len(text))], []byte("\n"))
-	}
-
-	// Other errors name a field, so search for its key.
-	problem, _, _ := strings.Cut(err.Error(), "; did you mean")
-	words := strings.FieldsFunc(problem, func(r rune) bool { return strings.ContainsRune(` .:,;"'`, r) })
-	for i, line := range strings.Split(string(text), "\n") {
-		_, rest, _ := strings.Cut(line, `"`)
-		key, _, quoted := strings.Cut(rest, `"`)
-		if quoted && slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(word, key) }) {
-			return i + 1
-		}
-	}
-	return 0
+	return next, input.Locate(setSpec(cd.Clone(), next, e.Now()))
 }
 
 // saveEditedSpec writes next, unless the stored spec is no longer before.

@@ -83,22 +83,19 @@ func TestEdit(t *testing.T) {
 func TestEditReportsErrorsWithTheirLine(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	for _, tt := range []struct{ edit, want string }{
-		{"\"failInterval\": \"30s\"", "line 3: invalid character '\"' after object key:value pair"},
-		{`"failIntervall": "30s",`, "line 2: unknown field failIntervall"},
-		{`"failInterval": "soon",`, "line 2: failInterval: duration: time: invalid duration"},
-		{
-			`"failInterval": "1ns",`,
-			"line 2: Cannot update cluster spec: invalid cluster spec: failInterval must be between 100ms and 8760h",
-		},
-		{`"maxStandbys": "3",`, "line 2: "},
-		{`"role": "standby",`, "line 2: "},
+		{`"failInterval": "30s"`, `line 3, column 2: invalid character '"' after object key:value pair`},
+		{`"failIntervall": "30s",`, "unknown field failIntervall; did you mean failInterval? (line 2)"},
+		{`"failInterval": "soon",`, `found "soon" (line 2)`},
+		{`"failInterval": "1ns",`, "failInterval must be between 100ms and 8760h, not 1ns (line 2)"},
+		{`"maxStandbys": "3",`, "(line 2)"},
+		{`"role": "standby",`, "(line 2)"},
 	} {
 		f := newFixture(t)
 		f.mustRun("", "init", "-y")
 		f.editor = replacingEditor(t, "{\n", "{\n"+tt.edit+"\n", tt.edit, "")
 		f.stdin = iotest.OneByteReader(strings.NewReader("yes\n"))
 		r := f.run("", "edit")
-		if r.code != 0 || !strings.Contains(r.stderr, ": "+tt.want) {
+		if r.code != 0 || !strings.Contains(r.stderr, tt.want) {
 			t.Errorf("%s: %+v, want %q", tt.edit, r, tt.want)
 		}
 	}

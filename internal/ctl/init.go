@@ -182,7 +182,7 @@ func (e *env) unreachableKeepersWarning(old *cluster.ClusterData) string {
 
 // readSpec reads and validates the spec of the new cluster, and prints warnings about it.
 func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluster.Spec, error) {
-	input := []byte(defaultInitSpec)
+	input := cluster.SpecInput{JSON: []byte(defaultInitSpec)}
 	if len(args) > 0 || o.file != "" {
 		var err error
 		if input, err = readSpecInput(e, args, o.file); err != nil {
@@ -198,15 +198,15 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 		}
 		base = old.data.Cluster.Spec
 	}
-	spec, err := parseSpecInput(input, base, o.patch)
+	spec, err := parseSpecInput(input.JSON, base, o.patch)
 	if err != nil {
-		return nil, err
+		return nil, input.Locate(err)
 	}
 	if err := cmp.Or(spec.Validate(), conf.CheckNames(spec.PGParameters, nil)); err != nil {
-		return nil, fmt.Errorf("invalid cluster spec: %w", err)
+		return nil, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
 	}
 
-	warnUnknownFields(e, input)
+	warnUnknownFields(e, input.JSON)
 	warnShortFailInterval(e, spec.Settings())
 	if o.patch || (o.ifNotExists && old.exists()) {
 		return spec, nil
@@ -221,7 +221,7 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 		e.announce(notice)
 	}
 	if old.data.HasSpec() {
-		announceResetSettings(e, old.data.Cluster.Spec, spec, input)
+		announceResetSettings(e, old.data.Cluster.Spec, spec, input.JSON)
 	}
 	return spec, nil
 }

@@ -63,8 +63,8 @@ func TestInit(t *testing.T) {
 		`invalid cluster spec: pgParameters: "a\nb" is not a valid parameter name`: {
 			`{"initMode":"new","pgParameters":{"a\nb":"1"}}`,
 		},
-		"cannot read file: open testdata/none: ":                             {"-f", "testdata/none"},
-		"failed to unmarshal cluster spec: sleepInterval: duration: time: m": {`{"sleepInterval":5}`},
+		"cannot read file: open testdata/none: ":                               {"-f", "testdata/none"},
+		"failed to unmarshal cluster spec: sleepInterval: expected a duration": {`{"sleepInterval":5}`},
 	} {
 		if r := f.mustFail(message, "", append([]string{"init"}, args...)...); r.stdout != "" {
 			t.Errorf("init %q prompted before it validated the spec: %q", args, r.stdout)

@@ -4,28 +4,27 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/daemon"
 	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
-// readSpecInput returns the spec or patch that is the command's argument, or the content of file, as JSON. The file "-"
-// is standard input. The errors of this function, parseSpecInput and setSpec are as in 0.17.
-func readSpecInput(e *env, args []string, file string) ([]byte, error) {
+// readSpecInput returns the spec or patch that is the command's argument, or the content of file. The file "-"
+// is standard input. The errors of this function, parseSpecInput and setSpec begin as in 0.17.
+func readSpecInput(e *env, args []string, file string) (cluster.SpecInput, error) {
 	text, err := readSpecText(e, args, file)
 	if err != nil {
-		return nil, err
+		return cluster.SpecInput{}, err
 	}
-	input, err := cluster.SpecJSON(text)
+	input, err := cluster.ParseSpecInput(text)
 	if err != nil {
-		return nil, fmt.Errorf("failed to unmarshal cluster spec: %w", err)
+		return input, fmt.Errorf("failed to unmarshal cluster spec: %w", err)
 	}
 	return input, nil
 }
@@ -39,13 +38,13 @@ func readSpecText(e *env, args []string, file string) ([]byte, error) {
 	case len(args) > 0:
 		return []byte(args[0]), nil
 	case file == "-":
-		input, err := io.ReadAll(e.Stdin)
+		input, err := daemon.ReadSpec(e.Stdin)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read from stdin: %w", err)
 		}
 		return input, nil
 	default:
-		input, err := os.ReadFile(file)
+		input, err := daemon.ReadSpecFile(file)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read file: %w", err)
 		}

@@ -65,11 +65,11 @@ func (o *updateOptions) run(e *env, args []string) error {
 		return err
 	}
 	updated := cd.Clone()
-	notices, err := o.apply(e, updated, input)
+	notices, err := o.apply(e, updated, input.JSON)
 	if err != nil {
-		return err
+		return input.Locate(err)
 	}
-	warnUnknownFields(e, input)
+	warnUnknownFields(e, input.JSON)
 	for _, notice := range notices {
 		e.announce(notice)
 	}
@@ -90,7 +90,7 @@ func (o *updateOptions) run(e *env, args []string) error {
 	// The input is applied again, because another user may have changed the spec since it was read.
 	err = e.updateData(func(cd *cluster.ClusterData) (cluster.HistoryEntry, error) {
 		before = cd.Cluster.Spec.Settings()
-		if _, err := o.apply(e, cd, input); err != nil {
+		if _, err := o.apply(e, cd, input.JSON); err != nil {
 			return cluster.HistoryEntry{}, err
 		}
 		after = cd.Cluster.Spec.Settings()
@@ -112,17 +112,17 @@ func (o *updateOptions) run(e *env, args []string) error {
 	return nil
 }
 
-// readInput returns the spec or patch as JSON, after the checks that --strict makes before it writes.
-func (o *updateOptions) readInput(e *env, args []string) ([]byte, error) {
+// readInput returns the spec or patch, after the checks that --strict makes before it writes.
+func (o *updateOptions) readInput(e *env, args []string) (input cluster.SpecInput, _ error) {
 	if o.strict && o.noWait {
-		return nil, errors.New("--strict waits until PostgreSQL has checked the values; omit it or --no-wait")
+		return input, errors.New("--strict waits until PostgreSQL has checked the values; omit it or --no-wait")
 	}
 	input, err := readSpecInput(e, args, o.file)
 	if err != nil || !o.strict {
 		return input, err
 	}
-	if err := checkKnownFields(input); err != nil {
-		return nil, fmt.Errorf("nothing was written: %w", err)
+	if err := checkKnownFields(input.JSON); err != nil {
+		return input, fmt.Errorf("nothing was written: %w", input.Locate(err))
 	}
 	return input, nil
 }

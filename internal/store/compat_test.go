@@ -190,7 +190,7 @@ func TestDecodeClusterData(t *testing.T) {
 			"an invalid duration is named",
 			`{"formatVersion":1,"cluster":{"spec":{"sleepInterval":"abc"}}}`,
 			true,
-			`decode cluster data: cluster.spec.sleepInterval: duration: `,
+			`decode cluster data: cluster.spec.sleepInterval: expected a duration`,
 		},
 		{
 			"an invalid time is named",
