@@ -42,13 +42,16 @@ type Checkup struct {
 	Sizes
 	// NoArchiving reports that archiving is on but has no command.
 	NoArchiving bool `json:"noArchiving,omitempty"`
+	// NoCommitGuard reports that the instance runs without the commit guard. It remains while the instance is down.
+	NoCommitGuard bool `json:"noCommitGuard,omitempty"`
 	// ReadOnlyDatabases names up to ten databases whose transactions are read-only by default.
 	ReadOnlyDatabases []string `json:"readOnlyDatabases,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.
 	MD5Passwords int `json:"md5Passwords,omitempty"`
 	// Collations has the versions of the instance's collation libraries, by "libc" and "ICU".
 	Collations map[string]string `json:"collations,omitempty"`
-	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local.
+	// AsyncCommits are up to five subscriptions, roles and databases whose synchronous_commit is off or local. For a
+	// subscription only local counts, because the commit guard makes off wait.
 	AsyncCommits []CommitSetting `json:"asyncCommits,omitempty"`
 	// RemoteApply are up to five subscriptions, roles and databases whose synchronous_commit is remote_apply.
 	RemoteApply []CommitSetting `json:"remoteApply,omitempty"`
@@ -71,6 +74,9 @@ type CommitSetting struct {
 	Object string `json:"object"` // such as "role app in database shop"
 	Remedy string `json:"remedy"` // an SQL statement
 }
+
+// LacksCommitGuard returns NoCommitGuard. c may be nil.
+func (c *Checkup) LacksCommitGuard() bool { return c != nil && c.NoCommitGuard }
 
 // CollationMismatch describes a collation library whose version differs from the master's, so that it may sort text
 // in another order than the indexes have. It returns "" if none is known. Either Checkup may be nil.

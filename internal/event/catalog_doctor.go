@@ -198,7 +198,7 @@ var doctorProblems = []Definition{
 	},
 	{
 		Name: "AsyncCommits", Code: "asynchronous-commits", Class: ClassProblem, Severity: Warning,
-		Text:    "a subscription, role or database of a synchronous cluster has synchronous_commit off or local",
+		Text:    "in a synchronous cluster, a role or database has synchronous_commit off or local, or a subscription local",
 		Message: "Because of its synchronous_commit, the commits of {object} wait for no standby. A failover may lose them.",
 		Params:  []string{"object"},
 	},

@@ -54,6 +54,15 @@ var statusProblems = []Definition{
 		Params:  []string{"keeper", "running", "installed"},
 	},
 	{
+		Name: "NoCommitGuard", Code: "no-commit-guard", Class: ClassProblem, Severity: Warning,
+		Text: "an instance of a synchronous cluster runs without the commit guard",
+		Message: "PostgreSQL on keeper {keeper} runs without the commit guard. While it is the master, a failover can " +
+			"lose commits whose wait for a standby was cancelled, and the rows of subscriptions.",
+		Params: []string{"keeper"},
+		Remedy: []Action{{Do: "the keeper loads the guard when it starts PostgreSQL, unless it has --commit-guard=false, " +
+			"was not built with ./build, or its --data-dir is mounted noexec"}},
+	},
+	{
 		Name: "LoginsFail", Code: "logins-fail", Class: ClassProblem, Severity: Warning,
 		Text:    "new clients can't log in to a running PostgreSQL; critical on the master",
 		Message: "New clients can't log in to PostgreSQL on keeper {keeper}: {reason}.",

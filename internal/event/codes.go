@@ -115,6 +115,7 @@ const (
 	StandbyWithoutWAL          Code = "standby-without-wal"
 	CertificateExpires         Code = "certificate-expires"
 	UpdatePending              Code = "update-pending"
+	NoCommitGuard              Code = "no-commit-guard"
 	LoginsFail                 Code = "logins-fail"
 	CommitsFail                Code = "commits-fail"
 	CommitsSlow                Code = "commits-slow"

@@ -61,6 +61,7 @@ var checks = []check{
 	{normal, fromState, ofCluster(storeMemberProblems)},
 	{normal, fromState, ofCluster(certificateProblems)},
 	{normal, fromState, ofEachKeeper(pendingUpdate)},
+	{normal, fromState, ofEachKeeper(missingCommitGuard)},
 
 	{normal | initializing | upgrading, fromLeader, ofCluster(publishedByLeader)},
 

@@ -95,10 +95,13 @@ func describeLoss(c cluster.MasterChange) string {
 	case c.Planned, c.Election.Complete:
 		return fmt.Sprintf("Nothing. %s was shut down normally, and %s had received everything before it was elected.",
 			c.From, c.To)
+	case c.Election.Synchronous && c.Election.NoCommitGuard:
+		return fmt.Sprintf("%s had no commit guard, so commits whose wait for a standby was cancelled may be lost, "+
+			"and so may the rows of subscriptions and commits with synchronous_commit off or local.", c.From)
 	case c.Election.Synchronous:
 		return "No acknowledged commit. Each commit had waited for a synchronous standby, " +
 			"and only a standby with all of them could be elected. Commits with synchronous_commit off or local are " +
-			"exempt; off is the default of a subscription."
+			"exempt, unless off is that of a subscription."
 	}
 	return fmt.Sprintf("Commits that %s had not received, because replication was asynchronous. When it was elected, "+
 		"it lacked %s of the WAL up to the last known position of %s, and it may lack any later WAL. "+

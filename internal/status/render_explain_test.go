@@ -60,6 +60,10 @@ func TestExplainVariantsOfAFailover(t *testing.T) {
 			edit: func(c *change) { c.Election.Synchronous, c.Routed, c.Writable = true, time.Time{}, time.Time{} },
 			want: []string{"No acknowledged commit", "- clients have not been forwarded to it\n"},
 		},
+		"without the commit guard": {
+			edit: func(c *change) { c.Election.Synchronous, c.Election.NoCommitGuard = true, true },
+			want: []string{"k1 had no commit guard"},
+		},
 		"commits still wait": {
 			edit: func(c *change) { c.Writable = time.Time{} },
 			want: []string{"- commits wait for a synchronous standby"},

@@ -359,6 +359,12 @@ var scenarios = []struct {
 			s.editInfo(uid, func(k *cluster.KeeperInfo) { k.PostgresBinaryVersion = updated })
 		}
 	}},
+	// The keepers were updated, and only keeper1 has restarted PostgreSQL since.
+	{"no_commit_guard", status.Healthy, func(s *fixture) {
+		for _, uid := range []string{"keeper0", "keeper2"} {
+			s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Checkup = &cluster.Checkup{NoCommitGuard: true} })
+		}
+	}},
 	{"master_damaged", status.Impaired, func(s *fixture) {
 		s.failBaseBackup(cluster.SourceFault{DB: "db0", Checksum: true, File: "base/5/16384.1"})
 	}},

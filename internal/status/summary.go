@@ -245,7 +245,7 @@ func describeService(st Status, master Keeper, login cluster.Login) string {
 
 // impairs reports whether the problem affects the cluster now, as opposed to being a note or advice about the future.
 func impairs(p event.Problem) bool {
-	if p.Severity == event.Note {
+	if p.Severity == event.Note || p.Code == event.NoCommitGuard {
 		return false
 	}
 	return p.Code != event.CertificateExpires || p.Severity == event.Critical

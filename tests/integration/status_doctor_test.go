@@ -26,6 +26,8 @@ func TestDoctorNamesSettingsOfSynchronousCommit(t *testing.T) {
 	master, _ := c.Roles()
 	for _, statement := range []string{
 		"create subscription feed connection 'dbname=none' publication p with (connect = false)",
+		"create subscription risky connection 'dbname=none' publication p " +
+			"with (connect = false, synchronous_commit = local)",
 		"create role app",
 		"alter role app set synchronous_commit = local",
 		"alter role app in database postgres set synchronous_commit = 'OFF'",

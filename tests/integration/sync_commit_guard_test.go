@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/event"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/commitguard"
 	"stolon/tests/lib/harness"
@@ -241,7 +242,41 @@ func TestServerCommandsDoNotInheritTheCommitGuard(t *testing.T) {
 	}
 }
 
-// Clients that give up on their commits and reconnect take all connections, because each of those commits keeps waiting.
+// The keeper first starts PostgreSQL without the guard, and then adopts it.
+func TestStatusReportsAnInstanceWithoutTheCommitGuard(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: syncMin0.with(nil),
+		Keeper: func(k *harness.Keeper) { k.Flags = append(k.Flags, "--commit-guard=false") },
+	})
+	c.AwaitSynchronous(waitTimeout)
+	master, _ := pair(c)
+	const report = " runs without the commit guard"
+	c.AwaitProblem(waitTimeout, "status", master.UID+report)
+
+	for _, k := range c.Keepers {
+		k.Kill()
+		k.Flags = nil
+		k.Start()
+		c.AwaitHeartbeats(waitTimeout, k)
+	}
+	c.AwaitProblem(waitTimeout, "status", master.UID+report)
+	c.Ctl("wait")
+	if status := c.Ctl("status", "--format=json-v2"); !strings.Contains(status, "The master has no commit guard") {
+		t.Errorf("the status doesn't qualify its promise: %s", status)
+	}
+
+	for _, k := range []*harness.Keeper{c.SyncStandby(), master} {
+		c.Paste(waitTimeout, c.AwaitRemedy(waitTimeout, "status", "stolonctl restart "+k.UID))
+	}
+	c.AwaitResolved(waitTimeout, "status", event.NoCommitGuard)
+	c.AwaitSynchronous(waitTimeout)
+	for _, k := range c.Keepers {
+		k.SQL().AwaitQuery(waitTimeout, "show "+commitguard.Parameter, "on")
+	}
+}
+
+// Clients that abandon their commits and reconnect take all connections, because each of those commits keeps waiting.
 func TestAbandonedCommitsThatFillTheServerCauseNoFailover(t *testing.T) {
 	t.Parallel()
 	c := scenario{harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{

@@ -10,6 +10,7 @@ import (
 	"github.com/lib/pq"
 
 	"stolon/internal/cluster"
+	"stolon/internal/postgresql/commitguard"
 	"stolon/internal/postgresql/proc"
 )
 
@@ -36,13 +37,14 @@ const (
 )
 
 // commitSettingsQuery returns a query for the cluster.CommitSettings with one of the values, which is a list in SQL.
-// The default of a subscription is off.
+// It omits subscriptions with off, which is their default, because the commit guard makes those wait.
 func commitSettingsQuery(values string) string {
 	return `
 	select coalesce(json_agg(found), '[]') from (select object, remedy from (
 		select format('subscription %I in database %I', subname, datname), subsynccommit,
 			format('alter subscription %I set (synchronous_commit = on)', subname)
 		from pg_subscription join pg_database d on d.oid = subdbid
+		where lower(subsynccommit) not in ('off', 'false', 'no', '0')
 		union all
 		select object, split_part(setting, '=', 2), format('alter %s reset synchronous_commit', object)
 		from pg_db_role_setting left join pg_roles r on r.oid = setrole left join pg_database d on d.oid = setdatabase,
@@ -118,11 +120,12 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Che
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
 			not pg_is_in_recovery() and current_setting('archive_mode') <> 'off'
 				and current_setting('archive_command') = '' and coalesce(current_setting('archive_library', true), '') = '',
+			not exists (select from pg_settings where name = $2),
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
 			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`),
 			(`+commitSettingsQuery("'off', 'local', 'false', 'no', '0'")+`), (`+commitSettingsQuery("'remote_apply'")+`)`,
-		pq.Array(cluster.CheckupSettings())).
-		Scan(&settings, &c.NoArchiving, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
+		pq.Array(cluster.CheckupSettings()), commitguard.Parameter).
+		Scan(&settings, &c.NoArchiving, &c.NoCommitGuard, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
 	if err != nil {
 		return err
 	}
