@@ -7,8 +7,7 @@ package crashpoints
 import (
 	"reflect"
 	"slices"
-	"strings"
-	"sync"
+	"strconv"
 	"testing"
 
 	"stolon/internal/keeper"
@@ -22,8 +21,6 @@ func TestCrashPoints(t *testing.T) {
 		return
 	}
 
-	var results results
-	t.Cleanup(func() { results.report(t) })
 	for _, s := range scenarios() {
 		if *sampleSeed != "" && !s.isSampled() {
 			continue
@@ -33,16 +30,31 @@ func TestCrashPoints(t *testing.T) {
 			for _, c := range selectCrashes(t, env, s) {
 				t.Run(c.String(), func(t *testing.T) {
 					t.Parallel()
-					trial := runTrial(t, env, s, c)
-					results.add(t.Name(), trial.calls.hasCrashed())
-					if !trial.calls.hasCrashed() {
-						// Job crashpoints runs this.
-						t.Skip("the point was not reached")
-					}
+					tryCrash(t, env, s, c)
 				})
 			}
 		})
 	}
+}
+
+// tryCrash runs the trial of a crash, which must reach its point unless mayBeMissedFile lists it. A keeper's loops run
+// concurrently, so any point can be missed by chance, and gets a few attempts.
+func tryCrash(t *testing.T, env *environment, s scenario, c crash) {
+	const attempts = 3
+	for attempt := range attempts {
+		missed := false
+		t.Run(strconv.Itoa(attempt+1), func(t *testing.T) { missed = !runTrial(t, env, s, c).calls.hasCrashed() })
+		if !missed || t.Failed() {
+			return
+		}
+
+		if mayBeMissed(t, s.name, c.point) {
+			// Job crashpoints runs this.
+			t.Skip("the point was not reached, which depends on timing")
+		}
+	}
+	t.Errorf("%d trials have not reached the point; if the keeper's calls have changed, run ./test crashpoints -update, "+
+		"and if the call depends on timing, add it to %s", attempts, mayBeMissedFile)
 }
 
 // selectCrashes returns the crashes to try in a scenario. A sample is taken from the stored points alone, because some
@@ -71,33 +83,6 @@ func record(t *testing.T, env *environment, s scenario) []point {
 		t.Fatalf("the scenario has not reached %s, only %v", s.essential, points)
 	}
 	return points
-}
-
-// results collects which trials have reached their points.
-type results struct {
-	mu        sync.Mutex
-	reached   int
-	unreached []string
-}
-
-func (r *results) add(trial string, reached bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if reached {
-		r.reached++
-	} else {
-		r.unreached = append(r.unreached, trial)
-	}
-}
-
-// report fails the test if most points were not reached, which can't be due to calls that occur only in some runs.
-func (r *results) report(t *testing.T) {
-	slices.Sort(r.unreached)
-	t.Logf("%d trials have reached their point, and %d have not\n%s",
-		r.reached, len(r.unreached), strings.Join(r.unreached, "\n"))
-	if len(r.unreached) > r.reached {
-		t.Errorf("most points were not reached; if the keeper has changed, run ./test crashpoints -update")
-	}
 }
 
 // The compiler finds a new method that package intercept doesn't know, and this test finds a new interface.

@@ -8,13 +8,15 @@ import (
 	_ "embed"
 	"fmt"
 	"os"
+	"path"
 	"slices"
 	"strings"
 	"testing"
 )
 
 const (
-	pointsFile = "testdata/points.txt"
+	pointsFile      = "testdata/points.txt"
+	mayBeMissedFile = "testdata/may_be_missed.txt"
 	// sampleSize is the number of trials of each scenario in a sample.
 	sampleSize = 3
 )
@@ -23,6 +25,26 @@ const (
 //
 //go:embed testdata/points.txt
 var pointsText string
+
+//go:embed testdata/may_be_missed.txt
+var mayBeMissedText string
+
+// mayBeMissed reports whether mayBeMissedFile lists the point of the scenario.
+func mayBeMissed(t *testing.T, scenario, point string) bool {
+	for line := range strings.Lines(mayBeMissedText) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		matches, err := path.Match(strings.TrimSpace(line), scenario+"/"+point)
+		if err != nil {
+			t.Fatalf("%s: %q: %v", mayBeMissedFile, line, err)
+		}
+		if matches {
+			return true
+		}
+	}
+	return false
+}
 
 // A point is the moment before a call.
 type point struct {
