@@ -1,11 +1,20 @@
-# Every suite of ./test, each night and before a release. The jobs and their seeds are defined in tests/ci/jobs.sh.
+# The nightly tests, and all tests before a release. The jobs and their seeds are defined in tests/ci/jobs.sh.
 name: scheduled
 
 on:
   schedule:
     - cron: "17 3 * * *"
   workflow_dispatch:
+    inputs:
+      tier:
+        description: which jobs to run
+        type: choice
+        options: [nightly, release]
   workflow_call:
+    inputs:
+      tier:
+        type: string
+        default: release
 
 permissions:
   contents: read
@@ -18,7 +27,9 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - id: list
-        run: echo "jobs=$(./test scheduled)" >>"$GITHUB_OUTPUT"
+        env:
+          TIER: ${{ inputs.tier || 'nightly' }}
+        run: echo "jobs=$(./test scheduled "$TIER")" >>"$GITHUB_OUTPUT"
 
   test:
     needs: list
@@ -35,6 +46,8 @@ jobs:
         job: ${{ fromJSON(needs.list.outputs.jobs) }}
     steps:
       - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the job "formats" builds the last release
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: ./test scheduled ${{ matrix.job }}
       - name: Upload the logs of failed tests, and the inputs of failed fuzz targets

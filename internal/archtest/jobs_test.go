@@ -14,7 +14,7 @@ import (
 const jobsScript = "tests/ci/jobs.sh"
 
 var (
-	// scheduledJob matches an element of scheduled_jobs, and captures the names of the job and of its suite.
+	// scheduledJob matches an element of nightly_jobs or release_jobs, and captures the names of the job and of its suite.
 	scheduledJob = regexp.MustCompile(`(?m)^\t"(\w+): (\w+).*"$`)
 	// skipComment matches the comment above a call that skips a test, and captures the name of the job, if any.
 	skipComment = regexp.MustCompile(`^(?:Job (\w+) runs this\.|Manual: .+)`)
@@ -23,7 +23,8 @@ var (
 // suiteScripts returns the text of ./test and of the scripts with which it runs tests, without comments.
 func suiteScripts(t *testing.T) string {
 	t.Helper()
-	text := readFile(t, "test") + readFile(t, jobsScript) + readFile(t, "tests/setup/lint.sh")
+	text := readFile(t, "test") + readFile(t, jobsScript) +
+		readFile(t, "tests/setup/lint.sh") + readFile(t, "tests/setup/releases.sh")
 	return regexp.MustCompile(`(?m)^\s*#.*`).ReplaceAllString(text, "")
 }
 
@@ -75,7 +76,7 @@ func TestEverySuiteIsRunByAJob(t *testing.T) {
 	for _, suite := range suites(t) {
 		isPartOfAnother := strings.Contains(scripts, "\ttimed "+suite+"\n")
 		if !scheduled[suite] && !isPartOfAnother {
-			t.Errorf("no job runs ./test %s; add one to scheduled_jobs in %s", suite, jobsScript)
+			t.Errorf("no job runs ./test %s; add one to release_jobs in %s", suite, jobsScript)
 		}
 	}
 }

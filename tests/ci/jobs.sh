@@ -1,20 +1,35 @@
-# What CI runs on each commit and each night. Sourced by ./test, which defines the suites.
+# What CI runs on each commit, each night, and before a release. Sourced by ./test, which defines the suites.
 # shellcheck shell=bash
 # shellcheck disable=SC2154 # scenarios.sh sets the lists of scenarios
 
-# The jobs of the scheduled workflow, as "name: arguments of ./test". SEED stands for the date. A
-# suite is listed here unless "all" runs the whole of it.
-scheduled_jobs=(
+# The jobs of the scheduled workflow are written as "name: arguments of ./test". SEED stands for the date.
+#
+# The nightly jobs run every scenario once, and repeat only those that depend on the version of PostgreSQL or on the
+# store. Together they should take no more than four hours on 2 cores.
+nightly_jobs=(
+	"all: all"
+	"formats: formats"
+	"versions13: versions 13"
+	"versions18: versions 18"
+	"versions19: versions 19"
+	"stores: stores"
+	"upgrade: upgrade"
+	"subscriptions: upgrade 17 18 -run MajorUpgradeWithManySubscriptions"
+	"workloads: workloads"
+	"shortsim: sim -seeds 1000 -start SEED0000"
+	"shortchaos: chaos -seed SEED -duration 15m"
+	"vulncheck: vulncheck"
+)
+
+# A release runs these as well, which take more than a day.
+release_jobs=(
 	"default: default"
 	"ci: ci"
-	"all: all"
 	"sim: sim -seeds 3000 -start SEED0000"
 	"chaos: chaos -seed SEED -duration 60m"
 	"soak: soak -seed SEED"
 	"fuzz: fuzz -fuzztime 5m"
-	"vulncheck: vulncheck"
 	"crashpoints: crashpoints"
-	"workloads: workloads"
 	"consul: consul"
 	"etcd34: etcd34"
 	"apiserver: apiserver"
@@ -22,7 +37,6 @@ scheduled_jobs=(
 	"pg17: pg 17"
 	"pg18: pg 18"
 	"pg19: pg 19"
-	"upgrade: upgrade"
 	"upgrade17to18: upgrade 17 18"
 	"patroni: patroni"
 	"measure: measure -n 1"
@@ -64,45 +78,43 @@ all() {
 	timed crashpoints -sample
 	timed integration
 	timed consul_selection
-	timed with_postgres 18 named_scenarios "${version_scenarios[@]}"
 	timed compose_if_available
 	say "passed in $SECONDS s"
 }
 
-# run_and_record runs ./test with the arguments after the name of the job $1, and writes the outcome to
-# tests/results/results.txt and the pages that show it. An interrupted run is not recorded.
-run_and_record() {
-	local commit status=0 outcome=passed
-	commit=$(git rev-parse --short=8 HEAD)
-	# Pages are ignored, and so are the results of earlier jobs.
-	[ -z "$(git status --porcelain -- ':!*.md' ':!*.svg' ':!*/results.txt')" ] || commit+=.dirty
-
-	trap 'exit 130' INT TERM
-	./test "${@:2}" || status=$?
-	[ "$status" = 0 ] || outcome=failed
-
-	need_go
-	go run ./tests/results "$1" "$outcome" "$(date -u +%F)" "$commit"
-	say "recorded in tests/results/results.txt: $1 $outcome"
-	return "$status"
+# versions runs the scenarios that depend on the version of PostgreSQL, with the version $1.
+versions() {
+	[ $# -gt 0 ] || die "name the major version: ./test versions 13, 15, 17, 18 or 19"
+	select_version_tests
+	with_postgres "$1" integration -run "$pattern" "${@:2}"
 }
 
-# scheduled runs the job $1 with the seed $SEED, by default the date. Without an argument it prints the
-# names of the jobs as a JSON array, for the workflow's matrix.
+# stores runs the scenarios that depend on the store, with each store that "all" doesn't use.
+stores() {
+	timed with_current_consul consul_selection
+	timed etcd34
+	timed apiserver
+}
+
+# print_job_names prints the names of the jobs as a JSON array, for the workflow's matrix.
+print_job_names() { printf '"%s"\n' "${@%%:*}" | paste -sd , | sed 's/.*/[&]/'; }
+
+# scheduled runs the job $1 with the seed $SEED, by default the date. "nightly" and "release" list the jobs instead.
 scheduled() {
 	local job arguments seed=${SEED:-$(date -u +%Y%m%d)}
-	if [ $# = 0 ]; then
-		printf '"%s"\n' "${scheduled_jobs[@]%%:*}" | paste -sd , | sed 's/.*/[&]/'
-		return
-	fi
-
-	for job in "${scheduled_jobs[@]}"; do
-		[ "${job%%:*}" = "$1" ] || continue
-		job=${job#*: }
-		read -ra arguments <<<"${job//SEED/$seed}"
-		say "./test ${arguments[*]}"
-		run_and_record "$1" "${arguments[@]}"
-		return
-	done
-	die "scheduled: unknown job '$1'; './test scheduled' lists them"
+	case ${1:-nightly} in
+	nightly) print_job_names "${nightly_jobs[@]}" ;;
+	release) print_job_names "${nightly_jobs[@]}" "${release_jobs[@]}" ;;
+	*)
+		for job in "${nightly_jobs[@]}" "${release_jobs[@]}"; do
+			[ "${job%%:*}" = "$1" ] || continue
+			job=${job#*: }
+			read -ra arguments <<<"${job//SEED/$seed}"
+			say "./test ${arguments[*]}"
+			./test "${arguments[@]}"
+			return
+		done
+		die "scheduled: unknown job '$1'; './test scheduled release' lists them"
+		;;
+	esac
 }

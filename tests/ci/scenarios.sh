@@ -78,16 +78,30 @@ store_scenarios=(
 	TestIdleClusterIsQuiet
 )
 
-# The scenarios that depend most on the version of PostgreSQL.
+# The scenarios that reach code for some versions of PostgreSQL, although they don't ask for the version themselves. If
+# you add such code, add its scenario. select_version_tests finds the others.
 version_scenarios=(
-	TestInitWithOneKeeper
-	TestFailover
-	TestOldMasterReturns
-	TestAutomaticRestart
-	TestLogicalSlotsSurviveAFailover
-	TestCheckup
-	TestTextsOfPostgreSQL
+	# restore_command needs a restart in 13.
+	TestRunningStandbyGetsARestoreCommand
+	TestRestoredSegmentReplacesNoReceivedWAL
+	# 13 recycles segments without a WAL receiver.
+	TestRestartpointDoesNotInterruptThePromotionFromAnArchive
+	# The default of password_encryption changed in 14, and so did the limit of transaction IDs.
+	TestPasswordsAreChangedWhileRunning
 	TestKeeperNoticesWraparound
+	# The flags of a WAL record changed in 15.
+	TestFailoverWhileACatalogIsLocked
+	# libpq has require_auth since 16.
+	TestChartScriptsGiveAnImpostorNoPassword
+	# Slots are synchronized since 17.
+	TestLogicalSlotsSurviveAFailover
+	TestFormerMasterDropsItsSlots
+	# initdb turns data checksums on since 18.
+	TestMasterIsRewoundOnlyIfItsHintsBeganBeforeTheFork
+	# Parameters that need a restart, and what stolon reads from pg_control and the WAL.
+	TestAutomaticRestart
+	TestMasterThatCrashesBeforeItsFirstCheckpointIsRewound
+	TestRestoreToPointInTime
 )
 
 # select_tests sets pattern to a -run pattern for the named integration tests. It fails for a name
@@ -98,4 +112,17 @@ select_tests() {
 		grep -q "^func $name(" tests/integration/*_test.go || die "tests/integration has no $name; correct the list in tests/ci/scenarios.sh"
 	done
 	pattern="^($*)\$"
+}
+
+# select_version_tests sets pattern to the scenarios that depend on the version of PostgreSQL: the core scenarios,
+# version_scenarios, those of the topic "postgres", and those that ask the harness for the version.
+select_version_tests() {
+	local found
+	found=$(awk '
+		/^func / { name = $2; sub(/[(].*/, "", name) }
+		name ~ /^Test/ && (FILENAME ~ /\/postgres_/ || /harness\.MajorVersion\(/) && !seen[name]++ { print name }
+		/^}/ { name = "" }
+	' tests/{integration,hostfaults,drivers}/*_test.go | paste -sd '|')
+	select_tests "${core_scenarios[@]}" "${version_scenarios[@]}"
+	pattern+="|^($found)\$"
 }

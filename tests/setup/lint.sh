@@ -63,8 +63,8 @@ lint_alert_rules() {
 }
 
 lint_documentation() {
-	say "the tables of results, and the documentation site"
-	quiet go test -vet=off ./tests/results ./tests/bench/chart
+	say "the table of measured times, and the documentation site"
+	quiet go test -vet=off ./tests/bench/chart
 	if find_mkdocs || as_root; then
 		need mkdocs
 		./build site
