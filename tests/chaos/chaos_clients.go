@@ -26,16 +26,19 @@ const (
 	firstWorkloadRow = (hostCount + 1) * rowsPerWriter
 )
 
-// clients are a writer and a reader for each proxy, and what they have observed. While the cluster is a standby
-// cluster, one writer commits on its primary instead.
+// clients are a writer, a reader and two cancelling writers for each proxy, and what they have observed. While the
+// cluster is a standby cluster, one writer commits on its primary instead.
 type clients struct {
 	cluster       *chaosCluster
 	primaryWriter *harness.Writer // nil unless the cluster began as a standby cluster
+	publisher     *publisher      // nil unless the cluster has a subscription
 	readOnly      atomic.Bool     // the cluster is a standby cluster
-	workloadRows  atomic.Int64    // the number of rows that workloads have begun to write
+	paused        atomic.Bool
+	workloadRows  atomic.Int64 // the number of rows that workloads and cancelling writers have begun to write
+	cancellations atomic.Int64 // the number of cancel requests that have been delivered
 
 	mu           sync.Mutex
-	acknowledged map[int]time.Time // the rows of workloads
+	acknowledged map[int]time.Time // the rows of workloads and cancelling writers
 	read         map[int]time.Time // when each row was first read
 	readTimes    []time.Time       // of the answers of a standby cluster
 }
@@ -49,6 +52,11 @@ func startClients(cl *chaosCluster) *clients {
 	} else {
 		c.startWriters()
 	}
+
+	if cl.choices.isOn(dimSubscription) {
+		c.publisher = cl.subscribe()
+	}
+	c.startCancellers()
 
 	for _, p := range cl.Proxies {
 		reader := &session{connInfo: asApp(p.SQL()).ConnInfo()}
@@ -70,9 +78,13 @@ func (c *clients) startWriters() {
 
 // setPaused makes all writers wait, or lets them continue.
 func (c *clients) setPaused(paused bool) {
+	c.paused.Store(paused)
 	c.cluster.pauseWriters(paused)
 	if c.primaryWriter != nil {
 		c.primaryWriter.SetPaused(paused)
+	}
+	if c.publisher != nil {
+		c.publisher.writer.SetPaused(paused)
 	}
 }
 

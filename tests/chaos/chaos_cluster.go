@@ -107,9 +107,11 @@ func (cl *chaosCluster) spec() harness.Spec {
 	spec := harness.Spec{
 		"initMode": "existing", "existingConfig": harness.Spec{"keeperUID": "keeper0"}, "mergePgParameters": false,
 		"usePgrewind": c.isOn(dimRewind), "maxRetainedWal": c.number(dimRetention), "pgParameters": parameters,
-		"synchronousReplication": false,
 	}
-	if least, most := c.synchronousStandbys(); most > 0 {
+	switch least, most := c.synchronousStandbys(); {
+	case most == 0:
+		spec["synchronousReplication"] = false
+	case least > 0: // a minimum of 0 is the default of a new cluster
 		spec["synchronousReplication"] = true
 		spec["minSynchronousStandbys"] = least
 		spec["maxSynchronousStandbys"] = most
@@ -121,7 +123,7 @@ func (cl *chaosCluster) spec() harness.Spec {
 		return spec
 	}
 
-	cl.startPrimary(parameters)
+	cl.primary = cl.startOutside("primary", parameters)
 	conninfo := fmt.Sprintf("host=%s port=%s user=%s password=%s",
 		cl.primary.Host, cl.primary.Port, harness.Replication, harness.ReplicationPassword)
 	backUp := fmt.Sprintf("%s -D %%d -c fast -d '%s'", filepath.Join(harness.PGBin(), "pg_basebackup"), conninfo)
@@ -217,13 +219,13 @@ func (cl *chaosCluster) runProgram(stdin, name string, args ...string) {
 	}
 }
 
-// startPrimary starts the primary of a standby cluster, at a place that no fault affects.
-func (cl *chaosCluster) startPrimary(parameters map[string]string) {
-	dir := filepath.Join(cl.t.TempDir(), "primary")
+// startOutside starts the primary of a standby cluster, or a publisher, at a place that no fault affects.
+func (cl *chaosCluster) startOutside(name string, parameters map[string]string) *externalPrimary {
+	dir := filepath.Join(cl.t.TempDir(), name)
 	cl.initdb(dir)
 	servers.WriteFile(cl.t, filepath.Join(dir, "pg_hba.conf"), "host all all all md5\nhost replication all all md5\n")
 
-	at := cl.network.Place("primary")
+	at := cl.network.Place(name)
 	if cl.tablespace != "" {
 		at = at.WithMount(cl.t.TempDir(), cl.tablespace)
 	}
@@ -238,12 +240,13 @@ func (cl *chaosCluster) startPrimary(parameters map[string]string) {
 	args = append(args, "-c", "wal_log_hints=on")    // restored data keeps this until its first clean shutdown (K37)
 	servers.StartProgramAt(cl.t, at, args...)
 
-	cl.primary = &externalPrimary{harness.ServerAt(cl.t, port, adminRole).As(adminRole, clientPassword), dir}
-	cl.primary.Host = at.Address
+	server := &externalPrimary{harness.ServerAt(cl.t, port, adminRole).As(adminRole, clientPassword), dir}
+	server.Host = at.Address
 	// Unlike a kill, this frees the shared memory. It fails if a promotion has stopped the primary.
 	stop := exec.Command(filepath.Join(harness.PGBin(), "pg_ctl"), "stop", "-D", dir, "-m", "immediate")
 	cl.t.Cleanup(func() { _ = stop.Run() })
-	cl.primary.AwaitQuery(timeout, "select 1", "1")
+	server.AwaitQuery(timeout, "select 1", "1")
+	return server
 }
 
 // source returns a superuser's client of the instance that accepts writes: the master, or the external primary.

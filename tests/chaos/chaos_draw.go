@@ -14,20 +14,21 @@ import (
 
 // The names of the dimensions, which are also those of their flags.
 const (
-	dimPostgres    = "postgres"
-	dimKeepers     = "keepers"
-	dimReplication = "replication"
-	dimRemoteApply = "remote-apply"
-	dimMaxLag      = "max-lag"
-	dimRole        = "role"
-	dimStore       = "store"
-	dimSegment     = "segment"
-	dimCompression = "wal-compression"
-	dimRewind      = "pgrewind"
-	dimRetention   = "retained-wal"
-	dimArchive     = "archive"
-	dimTablespace  = "tablespace"
-	dimTLS         = "tls"
+	dimPostgres     = "postgres"
+	dimKeepers      = "keepers"
+	dimReplication  = "replication"
+	dimRemoteApply  = "remote-apply"
+	dimMaxLag       = "max-lag"
+	dimRole         = "role"
+	dimStore        = "store"
+	dimSegment      = "segment"
+	dimCompression  = "wal-compression"
+	dimRewind       = "pgrewind"
+	dimRetention    = "retained-wal"
+	dimArchive      = "archive"
+	dimTablespace   = "tablespace"
+	dimTLS          = "tls"
+	dimSubscription = "subscription"
 
 	dimWorkload  = "workload"
 	dimCondition = "condition"
@@ -57,8 +58,8 @@ type weights map[string]int
 var clusterDimensions = []dimension{
 	{dimPostgres, "the major version", weights{"13": 2, "15": 2, "17": 2, "18": 3}},
 	{dimKeepers, "the number of keepers", weights{"2": 2, "3": 4, "4": 2}},
-	{dimReplication, "asynchronous, or the number of required synchronous standbys",
-		weights{"async": 3, "0": 1, "1": 4, "1-2": 1, "2": 2}},
+	{dimReplication, "asynchronous, or the number of required synchronous standbys; 0 is the default spec",
+		weights{"async": 2, "0": 4, "1": 3, "1-2": 1, "2": 2}},
 	{dimRemoteApply, "synchronous_commit is remote_apply", weights{off: 2, on: 1}},
 	{dimMaxLag, "maxStandbyLag", weights{"default": 1, "1GB": 2}},
 	{dimRole, "the cluster's role", weights{"master": 3, "standby": 1}},
@@ -70,6 +71,7 @@ var clusterDimensions = []dimension{
 	{dimArchive, "archive_mode, with archive_timeout and restore_command", weights{off: 2, on: 1, "always": 1}},
 	{dimTablespace, "the workload's tables are in a tablespace", weights{off: 2, on: 1}},
 	{dimTLS, "clients and instances require TLS", weights{off: 2, on: 1}},
+	{dimSubscription, "a synchronous cluster subscribes to an outside publisher", weights{off: 1, on: 1}},
 }
 
 // trialDimensions are drawn for each event.
@@ -163,6 +165,8 @@ func (c choices) isPossible() bool {
 	case most >= c.number(dimKeepers):
 		return false
 	case c.isOn(dimRemoteApply) && most == 0:
+		return false
+	case c.isOn(dimSubscription) && (most == 0 || c.isStandbyCluster()):
 		return false
 	case c[dimCondition] == failingArchive && !c.isOn(dimArchive):
 		return false

@@ -61,11 +61,14 @@ func canBlockReplay(c choices) bool {
 
 // events has every fault of faults.go that isn't only for the benchmark, and the events that only chaos has.
 var events = map[string]chaosEvent{
-	"kill-master":              {weight: 22, secondWeight: 6, effect: masterLost},
-	"kill-master-host":         {weight: 22, secondWeight: 6, effect: masterLost, inject: (*trial).killMasterHost},
-	"stop-master":              {weight: 1, secondWeight: 1, effect: masterLost, slow: true},
-	"freeze-master":            {weight: 3, secondWeight: 1, effect: masterLost, slow: true},
-	"silent-master":            {weight: 4, secondWeight: 1, effect: masterLost, slow: true},
+	"kill-master":      {weight: 22, secondWeight: 6, effect: masterLost},
+	"kill-master-host": {weight: 22, secondWeight: 6, effect: masterLost, inject: (*trial).killMasterHost},
+	"stop-master":      {weight: 1, secondWeight: 1, effect: masterLost, slow: true},
+	"freeze-master":    {weight: 3, secondWeight: 1, effect: masterLost, slow: true},
+	"silent-master":    {weight: 4, secondWeight: 1, effect: masterLost, slow: true},
+	"partition-master": {
+		weight: 8, secondWeight: 1, effect: masterLost, slow: true, inject: (*trial).partitionMaster,
+	},
 	"drop-master-port":         {weight: 2, secondWeight: 1, effect: masterUnreachable, slow: true},
 	"failkeeper":               {weight: 5, effect: masterLost, inject: (*trial).failKeeper},
 	"reader-kill-master":       {weight: 3, effect: masterLost, needs: needs(canBlockReplay)},
@@ -214,6 +217,17 @@ func (x *trial) killMasterHost() (repair func()) {
 		x.t.Fatalf("%s has no PostgreSQL to kill", x.master().UID)
 	}
 	return x.master().Start
+}
+
+// partitionMaster separates the master's host from the other hosts. Clients still reach its proxy, which forwards their
+// commits and cancel requests until its lease expires.
+func (x *trial) partitionMaster() (repair func()) {
+	for i, other := range x.hosts {
+		if i != x.masterHost {
+			x.network.Partition(x.hosts[x.masterHost], other)
+		}
+	}
+	return x.network.Heal
 }
 
 // killBackend kills the backends of the application, as the kernel does when it runs out of memory.

@@ -98,6 +98,9 @@ func (x *trial) run() {
 	x.awaitRecovery(repaired)
 	measureOutage()
 
+	if n := x.clients.cancellations.Swap(0); n > 0 {
+		x.notes = append(x.notes, fmt.Sprintf("%d cancel requests", n))
+	}
 	x.checkTruth(stopWatching())
 	x.checkRate("after the recovery", time.Now().Add(recoveryLimit))
 	x.checkRestraint()
@@ -173,7 +176,7 @@ func (x *trial) runEvents(endCondition func()) (repair func()) {
 	repairSecond := x.inject(second)
 	x.clients.awaitService(time.Now().Add(briefFault))
 	x.hold(second, injected)
-	if second == "kill-store-member" && strings.HasPrefix(first, "silent-") {
+	if second == "kill-store-member" && (strings.HasPrefix(first, "silent-") || first == "partition-master") {
 		return both(repair, repairSecond) // the restart waits for the member, which may be on the silent host
 	}
 	return both(repairSecond, repair)
