@@ -25,7 +25,7 @@ bench() {
 	mapfile -t rows < <(list_bench_rows "${1:-}")
 	[ ${#rows[@]} -gt 0 ] || die "bench: no row matches '$1'; './test bench -l' lists them"
 	[[ ${rows[*]} != *power-cut* ]] || as_root || die "bench: the power cut requires root"
-	need postgres
+	need cc postgres
 	need_etcd
 	need_patroni
 

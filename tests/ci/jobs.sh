@@ -9,6 +9,7 @@
 nightly_jobs=(
 	"all: all"
 	"formats: formats"
+	"headers: headers"
 	"versions13: versions 13"
 	"versions18: versions 18"
 	"versions19: versions 19"

@@ -25,6 +25,8 @@ core_scenarios=(
 # the store that the simulator only models.
 safety_scenarios=(
 	TestTimelineFork
+	TestCancelledCommitKeepsWaiting
+	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
 	TestInternalOnly
 	TestLostData
 	TestElectedStandbyFetchesMissingWAL
@@ -81,6 +83,12 @@ store_scenarios=(
 # The scenarios that reach code for some versions of PostgreSQL, although they don't ask for the version themselves. If
 # you add such code, add its scenario. select_version_tests finds the others.
 version_scenarios=(
+	# The commit guard uses the server's symbols.
+	TestCancelledCommitKeepsWaiting
+	TestCommitGuardLeavesOtherWorkCancellable
+	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
+	TestRestartedSubscriptionConfirmsNothingThatTheStandbyLacks
+	TestOrphanedSubscriptionWorkerConfirmsNoBacklog
 	# restore_command needs a restart in 13.
 	TestRunningStandbyGetsARestoreCommand
 	TestRestoredSegmentReplacesNoReceivedWAL

@@ -62,6 +62,7 @@ need() {
 			[[ $PGBIN != /usr/lib/postgresql/* ]] || [ -e "$PGBIN/../lib/$what.so" ] ||
 				packages+=("postgresql-$(basename "$(dirname "$PGBIN")")-${what#pg_}")
 			;;
+		pgbouncer) [ -x /usr/sbin/pgbouncer ] || packages+=(pgbouncer) ;;
 		procps) command -v pkill >/dev/null || packages+=(procps) ;;
 		strace) command -v strace >/dev/null || packages+=(strace) ;;
 		ansible-lint | barman | chromium | debootstrap | gdb | jq | openssl) command -v "$what" >/dev/null || packages+=("$what") ;;
