@@ -94,7 +94,7 @@ func (b *builder) describeFailover(f Failover) string {
 
 	switch {
 	case f.Synchronous:
-		text += "No acknowledged commit is lost."
+		text += SynchronousPromise(b.Keepers[b.status.Master].Checkup.LacksCommitGuard())
 	case f.LossBytes == 0:
 		text += "Commits that it has not received are lost."
 	default:

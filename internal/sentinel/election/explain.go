@@ -166,6 +166,7 @@ func Summarize(c *Cluster, winner *Member) *event.Evidence {
 		Synchronous: c.Synchronous(),
 		Behind:      wal.Lag(winner.Position, c.LastKnownPosition()),
 	}
+	evidence.NoCommitGuard = c.Master.Keeper.Info.Checkup.LacksCommitGuard()
 	if shutdown := shutdownPosition(c); shutdown != 0 {
 		evidence.Complete = winner.ReplayPosition > shutdown
 	}
