@@ -14,20 +14,22 @@ import (
 )
 
 func newFailKeeperCommand(e *env) *cobra.Command {
+	var force bool
 	cmd := &cobra.Command{
 		Use:               "failkeeper <keeper uid>",
 		SuggestFor:        []string{"failover"},
 		Short:             "treat a keeper as failed once, so that another keeper becomes the master",
 		Example:           examples("stolonctl failkeeper --dry-run keeper1", "stolonctl failkeeper keeper1"),
 		ValidArgsFunction: keeperNames(e, allKeepers),
-		RunE:              e.withStore(1, runFailKeeper),
+		RunE:              e.withStore(1, func(e *env, args []string) error { return runFailKeeper(e, args, force) }),
 	}
 	cmd.Flags().BoolVarP(&e.yes, "yes", "y", false, "no effect: as in 0.17, the command asks for no confirmation")
+	cmd.Flags().BoolVar(&force, "force", false, "replace a working asynchronous master even if that loses commits")
 	cmd.Flags().BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
 	return cmd
 }
 
-func runFailKeeper(e *env, args []string) error {
+func runFailKeeper(e *env, args []string, force bool) error {
 	uid, err := keeperArg(args)
 	if err != nil {
 		return err
@@ -37,6 +39,12 @@ func runFailKeeper(e *env, args []string) error {
 	}
 
 	s, _ := e.loadSnapshot() // after an error the keeper is unknown, and failKeeper reports the error as in 0.17
+	if !force && hasCommitsToLose(s, uid) {
+		if s, err = awaitCatchUp(e, s, uid); err != nil {
+			return err
+		}
+	}
+	lossless := !force && hasCommitsToLose(s, uid)
 	if s.Status.Master == uid && s.Status.Outage == cluster.NoOutage {
 		s = e.testConnections(s, "", !e.dryRun)
 	}
@@ -45,7 +53,7 @@ func runFailKeeper(e *env, args []string) error {
 		return fmt.Errorf(`keeper doesn't exist, or the state of the cluster is unknown: %q; see "stolonctl status"`, uid)
 	}
 	if keeper.UID == "" {
-		return failKeeper(e, uid)
+		return failKeeper(e, uid, !force)
 	}
 
 	if s.Status.Verdicts == status.Leaderless {
@@ -54,10 +62,16 @@ func runFailKeeper(e *env, args []string) error {
 	plan := actionPlan{
 		effect: failKeeperEffect(keeper, failover),
 		prompt: promptNever,
-		apply:  func() error { return failKeeper(e, uid) },
+		apply: func() error {
+			err := failKeeper(e, uid, lossless)
+			if err != nil || !lossless || failover.Impossible || e.checkLeader() != nil {
+				return err
+			}
+			return awaitFailover(e, uid, s.State.Data.Cluster.Spec.Settings())
+		},
 	}
 	if keeper.Role == status.Master && !failover.Impossible {
-		plan.effect += " " + failKeeperRisk(s)
+		plan.effect += " " + failKeeperRisk(s, lossless)
 		if failover.Warning != "" {
 			plan.effect += fmt.Sprintf(" If %s takes over without the old master, %s.", failover.Successor, failover.Warning)
 		}
@@ -69,11 +83,11 @@ func runFailKeeper(e *env, args []string) error {
 	return e.runPlan(plan)
 }
 
-// failKeeper marks the keeper as failed. As in 0.17, the command doesn't wait until the leading sentinel has acted on
-// the mark.
-func failKeeper(e *env, uid string) error {
+// failKeeper marks the keeper as failed. lossless is the mark's ForceFailLossless.
+func failKeeper(e *env, uid string, lossless bool) error {
 	err := e.updateKeeper(uid, event.FailkeeperRequested, func(cd *cluster.ClusterData) error {
 		cd.Keepers[uid].Status.ForceFail = true
+		cd.Keepers[uid].Status.ForceFailLossless = lossless
 		return nil
 	})
 	if err != nil {
@@ -85,13 +99,16 @@ func failKeeper(e *env, uid string) error {
 }
 
 // failKeeperRisk says whether the replacement of the master may lose commits, and names the safer command.
-func failKeeperRisk(s live.Snapshot) string {
+func failKeeperRisk(s live.Snapshot, lossless bool) string {
 	switch {
 	case s.Status.StandbyCluster:
 		return "This is a standby cluster, so it has no commits of its own to lose."
 	case s.State.Data.Master().Spec.SynchronousReplication:
 		return `No acknowledged commit is lost. If the master works, use "stolonctl switchover" instead, ` +
 			"which first makes sure that the other keeper can take over."
+	case lossless:
+		return `The master works, so it is replaced only once a standby has caught up. "stolonctl switchover" also ` +
+			"makes sure that the other keeper can serve clients."
 	}
 
 	risk := "Replication is asynchronous, so ACKNOWLEDGED COMMITS MAY BE LOST: the other keeper takes over even if " +

@@ -3,6 +3,8 @@ package ctl
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/store/kv"
@@ -17,7 +19,7 @@ func TestFailkeeperAndRemovekeeper(t *testing.T) {
 		f.mustFail("keeper doesn't exist", "", command, "nobody")
 	}
 	f.mustFail("keeper assigned db is the current cluster master db.", "", "removekeeper", "keeper1")
-	f.mustRun("", "failkeeper", "keeper1")
+	f.mustRun("", "failkeeper", "--force", "keeper1")
 	if !f.data().Keepers["keeper1"].Status.ForceFail {
 		t.Error("failkeeper did nothing")
 	}
@@ -30,7 +32,7 @@ func TestFailkeeperAndRemovekeeper(t *testing.T) {
 	f.markStopping("keeper0")
 	f.mustRun("", "removekeeper", "keeper0")
 	f.publishCandidates()
-	if r := f.run("", "failkeeper", "keeper1"); r.code != 0 || !strings.Contains(r.stderr, "no keeper can take over") {
+	if r := f.run("", "failkeeper", "--force", "keeper1"); r.code != 0 || !strings.Contains(r.stderr, "no keeper can take over") {
 		t.Errorf("failkeeper of the only keeper: %+v", r)
 	}
 }
@@ -74,7 +76,7 @@ func TestFailkeeperDryRunChangesNothing(t *testing.T) {
 	for uid, want := range map[string]string{
 		"keeper1": "Keeper keeper1 has the master. ", "keeper0": "Keeper keeper0 has a standby for which no commit waits",
 	} {
-		if out := f.mustRun("", "failkeeper", "--dry-run", uid); !strings.HasPrefix(out, want) {
+		if out := f.mustRun("", "failkeeper", "--force", "--dry-run", uid); !strings.HasPrefix(out, want) {
 			t.Errorf("failkeeper --dry-run %s printed %q, want %q", uid, out, want)
 		}
 	}
@@ -89,7 +91,7 @@ func TestFailkeeperWarnsWithoutPromptOnTerminal(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
 	f.columns = 80
-	r := f.run("", "failkeeper", "keeper1")
+	r := f.run("", "failkeeper", "--force", "keeper1")
 	if r.code != 0 || !f.data().Keepers["keeper1"].Status.ForceFail ||
 		!containsAll(r.stderr, "takes over", "stolonctl switchover") {
 		t.Errorf("failkeeper of the master: %+v; want a warning, and the keeper marked as failed", r)
@@ -102,7 +104,7 @@ func TestFailKeeperWithAFailIntervalOfAYear(t *testing.T) {
 	f.load("async")
 	f.mustRun("", "update", "--patch", `{"failInterval": "8760h"}`)
 
-	f.mustRun("", "failkeeper", "keeper1")
+	f.mustRun("", "failkeeper", "--force", "keeper1")
 	if !f.data().Keepers["keeper1"].Status.ForceFail {
 		t.Error("the master's keeper is not marked as failed")
 	}
@@ -113,7 +115,7 @@ func TestFailkeeperSaysWhenCommitsMayBeLost(t *testing.T) {
 		for _, flag := range []string{"--dry-run", "--yes", "--yes=false"} {
 			f := newFixture(t)
 			f.load(name)
-			r := f.run("", "failkeeper", flag, f.data().Master().Spec.KeeperUID)
+			r := f.run("", "failkeeper", "--force", flag, f.data().Master().Spec.KeeperUID)
 			text := r.stdout + r.stderr
 			if r.code != 0 || strings.Contains(text, "MAY BE LOST") != wantRisk || !containsAll(text, "stolonctl switchover") {
 				t.Errorf("%s: failkeeper %s: %+v, want the switchover, and the risk: %t", name, flag, r, wantRisk)
@@ -152,5 +154,36 @@ func TestFailkeeperNamesEveryCandidate(t *testing.T) {
 		if out := f.mustRun("", "failkeeper", "--dry-run", "keeper1"); !strings.Contains(out, want) {
 			t.Errorf("with the candidates %q, failkeeper --dry-run printed %q, want %q", candidates, out, want)
 		}
+	}
+}
+
+// The fixture's leader runs 0.17, and would elect a standby that lags.
+func TestFailkeeperLeavesAWorkingMasterWhoseStandbysLag(t *testing.T) {
+	for name, tt := range map[string]struct {
+		cluster    string
+		change     func(master *cluster.PostgresState)
+		wantMarked bool
+	}{
+		"caught up":   {"async", func(*cluster.PostgresState) {}, true},
+		"lagging":     {"async", func(m *cluster.PostgresState) { m.XLogPos += 1000 }, false},
+		"synchronous": {"sync", func(m *cluster.PostgresState) { m.XLogPos += 1000 }, true},
+		"down":        {"async", func(m *cluster.PostgresState) { m.XLogPos, m.Healthy = m.XLogPos+1000, false }, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t)
+			f.load(tt.cluster)
+			master := f.data().Master().Spec.KeeperUID
+			f.daemons.Go(func() {
+				time.Sleep(time.Second) // the report comes after the command has started
+				f.updateKeeperInfo(master, func(info *cluster.KeeperInfo) { tt.change(info.PostgresState) })
+			})
+
+			r := f.run("", "failkeeper", master)
+			f.daemons.Wait()
+			marked := f.data().Keepers[master].Status.ForceFail
+			if marked != tt.wantMarked || marked != (r.code == 0) || marked == strings.Contains(r.stderr, "--force") {
+				t.Errorf("%s: got %+v and marked %t, want %t", name, r, marked, tt.wantMarked)
+			}
+		})
 	}
 }

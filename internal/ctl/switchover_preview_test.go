@@ -48,7 +48,7 @@ func TestDryRunsAskTheMastersKeeper(t *testing.T) {
 		want    string
 	}{
 		{"switchover", listed, 0, "replication slots: etl"},
-		{"failkeeper keeper1", listed, 0, "replication slots: etl"},
+		{"failkeeper --force keeper1", listed, 0, "replication slots: etl"},
 		{"restart keeper1", listed, 0, "replication slots: etl"},
 		{demote, listed, 0, "replication slots: etl"},
 		{"switchover", nil, 0, "has not listed them"},

@@ -333,7 +333,7 @@ func TestReplacedMasterStopsArchiving(t *testing.T) {
 	c.AwaitCaughtUp(waitTimeout, old, standby)
 
 	old.Process.Freeze() // PostgreSQL keeps running
-	c.Ctl("failkeeper", old.UID)
+	c.Ctl("failkeeper", "--force", old.UID)
 	c.AwaitNewMaster(2*waitTimeout, old)
 	old.SQL().Query("insert into segments default values")
 	old.Process.Resume()

@@ -46,7 +46,7 @@ func TestPromotionWaitsForAProxyThatForwardsOnGrants(t *testing.T) {
 	// The master's keeper keeps granting, and leaves its primary running.
 	mark := standby.Mark()
 	master.Relay.Partition()
-	c.Ctl("failkeeper", master.UID)
+	c.Ctl("failkeeper", "--force", master.UID)
 	c.AwaitMaster(waitTimeout, standby)
 	w.Stop()
 	if !standby.Logged(mark, "waiting for the proxies' leases to end") {

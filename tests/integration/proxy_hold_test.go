@@ -28,7 +28,7 @@ func TestClientsAreHeldDuringFailover(t *testing.T) {
 	for name, fail := range map[string]func(*testing.T, *harness.Cluster, *harness.Keeper){
 		"failkeeper": func(_ *testing.T, c *harness.Cluster, k *harness.Keeper) {
 			mark := c.Proxies[0].Mark()
-			c.Ctl("failkeeper", k.UID)
+			c.Ctl("failkeeper", "--force", k.UID)
 			// A client that connects before the fence is routed to the old master, and is disconnected.
 			c.Proxies[0].AwaitLog(waitTimeout, mark, "no db object available, closing connections to master")
 		},

@@ -306,7 +306,7 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 	c.AwaitHealthy(2*waitTimeout, 2)
 	awaitStatus(t, c, waitTimeout, "a successor", func(s status) bool { return s.Failover.Successor != "" })
 	standbys[0].SQL().Query("select pg_create_physical_replication_slot('archive', true)")
-	_, stderr, code := c.RunCtl("", "failkeeper", standbys[0].UID)
+	_, stderr, code := c.RunCtl("", "failkeeper", "--force", standbys[0].UID)
 	if code != 0 || !strings.Contains(stderr, "COMMITS MAY BE LOST") || !strings.Contains(stderr, "stolonctl switchover") {
 		t.Errorf("failkeeper with asynchronous replication: exit code %d, %q", code, stderr)
 	}

@@ -51,7 +51,7 @@ func Choose(c *Cluster, candidates []*Member, lossless bool) (winner *Member, wa
 	if lossless {
 		awaitsWAL = awaitsAllWAL
 	}
-	if awaitsWAL(c, best) {
+	if awaitsWAL(c, best) || wouldLoseCommits(c, best) {
 		return nil, append(waiting, best.Notice(event.Info, "waiting for the last WAL of the failed master", ""))
 	}
 	if awaitsFollowers(c, best) || awaitsLeases(c, best) || awaitsServiceEnd(c, best) {
@@ -234,6 +234,9 @@ func awaitsLeases(c *Cluster, best *Member) bool {
 // the master, and a standby may only seem to lag. Under load, every standby seems to lag until it has reported after
 // the master.
 func AwaitsCatchUp(c *Cluster) bool {
+	if awaitsMarkedMaster(c) {
+		return true
+	}
 	if c.Synchronous() || c.Timer.Expired(catchUpDeadline(c)) {
 		return false
 	}
@@ -259,6 +262,9 @@ func Deadlines(c *Cluster) []mono.Time {
 
 	for _, m := range c.Members {
 		deadlines = append(deadlines, m.Keeper.LegacySince.Add(cluster.GrantWait))
+	}
+	if mustKeepCommits(c) {
+		deadlines = append(deadlines, keepCommitsDeadline(c), returnDeadline(c))
 	}
 	return append(deadlines,
 		c.receiverDeadline, lastWALDeadline(c), c.fencedAt.Add(silentStandbyTimeout), c.fencedAt.Add(followerTimeout))

@@ -19,6 +19,11 @@ func failOver(d *draft, j *judge.Judge, verdict judge.Verdict) {
 	c := j.Cluster
 	master, why := c.Master, string(verdict.Failure)
 	switch {
+	case c.Fenced() && election.KeepsMarkedMaster(c):
+		d.keeperOf(master.DB).Status.ClearForceFail()
+		d.emit(master.Event(event.FailkeeperRefused, "no standby has received all commits of the master"))
+		restoreRoute(d, c)
+
 	case len(c.Candidates()) == 0:
 		reportNoCandidates(d, c, why)
 		restoreRoute(d, c)

@@ -187,7 +187,7 @@ func recordMasterDeath(d *draft, master *election.Member) {
 // clearForceFail removes the marks of "stolonctl failkeeper", which normally last for one pass.
 func clearForceFail(d *draft) {
 	for _, k := range d.data.Keepers {
-		k.Status.ForceFail = false
+		k.Status.ClearForceFail()
 	}
 }
 
@@ -197,7 +197,7 @@ func clearForceFailExceptOf(d *draft, oldMaster *cluster.DB) {
 	isBeingReplaced := oldMaster != nil && oldMaster == d.data.Master() && !d.irreplaceable
 	for uid, k := range d.data.Keepers {
 		if !isBeingReplaced || uid != oldMaster.Spec.KeeperUID {
-			k.Status.ForceFail = false
+			k.Status.ClearForceFail()
 		}
 	}
 }

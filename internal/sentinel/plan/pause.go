@@ -92,7 +92,7 @@ func reconcilePaused(d *draft) {
 func refuseForceFail(d *draft) {
 	for _, uid := range cluster.SortedKeys(d.data.Keepers) {
 		if k := d.data.Keepers[uid]; k.Status.ForceFail {
-			k.Status.ForceFail = false
+			k.Status.ClearForceFail()
 			d.emit(event.Event{Code: event.FailkeeperRefused, Keeper: uid, Why: cluster.PausedBy(d.in.Pause.By)})
 		}
 	}

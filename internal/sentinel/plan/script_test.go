@@ -380,7 +380,11 @@ func (w *world) operatorCommands() commands {
 		"init": func(arguments) {
 			w.records.Init = new(cluster.NewInitRecord(w.cd.Cluster.UID, nil, nil, w.keeperInfos))
 		},
-		"failkeeper": func(a arguments) { w.cd.Keepers[a[0]].Status.ForceFail = true },
+		// failkeeper UID [lossless]
+		"failkeeper": func(a arguments) {
+			w.cd.Keepers[a[0]].Status.ForceFail = true
+			w.cd.Keepers[a[0]].Status.ForceFailLossless = len(a) > 1
+		},
 		"removekeeper": func(a arguments) {
 			if db := w.cd.DBOf(a[0]); db != nil {
 				delete(w.cd.DBs, db.UID)
