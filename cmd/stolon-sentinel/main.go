@@ -125,6 +125,9 @@ func (o *options) readInitialSpec(log *zap.Logger) (*cluster.Spec, error) {
 		return nil, fmt.Errorf("cannot read provided initial cluster config file: %w", err)
 	}
 	input, err := cluster.ParseSpecInput(content)
+	if nearMiss := cluster.CheckNearMisses(input.JSON); nearMiss != nil {
+		err = fmt.Errorf("%w: %w", cluster.ErrSpecRefused, input.Locate(nearMiss))
+	}
 	if errors.Is(err, cluster.ErrSpecRefused) {
 		log.Error("no cluster will be created from the initial cluster spec; correct it and restart", zap.Error(err))
 		return nil, nil

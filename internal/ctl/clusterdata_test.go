@@ -53,7 +53,7 @@ func TestCorruptClusterDataCanBeReplaced(t *testing.T) {
 			t.Errorf("%s: clusterdata write printed %s", name, out)
 		}
 		f.put(f.store.Raw().ClusterDataKey(), damaged)
-		if f.mustRun("", "init", "--yes"); f.data().Cluster.Status.Phase != cluster.Initializing {
+		if f.mustRun("", "init", "--yes", "--replace"); f.data().Cluster.Status.Phase != cluster.Initializing {
 			t.Errorf("%s: init made %+v", name, f.data().Cluster.Status)
 		}
 	}

@@ -116,7 +116,7 @@ func TestFieldsDroppedBy017AreRestored(t *testing.T) {
 		t.Errorf("after its removal spec printed %s", out)
 	}
 	f.mustRun("", "update", "-p", `{"fastFailover":false}`)
-	f.mustRun("", "init", "-y")
+	f.mustRun("", "init", "-y", "--replace")
 	old()
 	if out := f.mustRun("", "spec"); strings.Contains(out, "fastFailover") {
 		t.Errorf("the spec of a new cluster has the old one's: %s", out)

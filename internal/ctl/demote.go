@@ -151,7 +151,7 @@ func checkDemotion(e *env, s live.Snapshot, upstream *cluster.StandbyConfig) err
 
 	spec := *st.Data.Cluster.Spec
 	spec.StandbyConfig = upstream
-	if err := setSpec(st.Data.Clone(), &spec, e.Now()); err != nil {
+	if err := e.setSpec(st.Data.Clone(), &spec); err != nil {
 		return err
 	}
 	return e.checkLeader()

@@ -61,12 +61,11 @@ func runEdit(e *env, _ []string) error {
 		if saveErr != nil {
 			return saveErr
 		}
-		after := next.Settings()
-		reportSpecChange(e, before.Settings(), after)
-		if !hasPostgresConfig(before.Settings(), after.PGParameters, after.PGHBA, after.PGIdent) {
-			awaitRollout(e, after, false)
+		reportSpecChange(e, before.Settings(), next.Settings())
+		if change := (specChange{clusterUID: cd.Cluster.UID, before: before, after: next}); change.concernsPostgres() {
+			saveErr = checkRollout(e, change, false)
 		}
-		return nil
+		return saveErr
 	}})
 	if saveErr != nil {
 		return fmt.Errorf("%w; your text is still in %s", saveErr, file)
@@ -121,7 +120,7 @@ func parseEditedSpec(e *env, cd *cluster.ClusterData, text []byte) (*cluster.Spe
 	if err := cmp.Or(err, checkKnownFields(input.JSON)); err != nil {
 		return nil, input.Locate(err)
 	}
-	return next, input.Locate(setSpec(cd.Clone(), next, e.Now()))
+	return next, input.Locate(e.setSpec(cd.Clone(), next))
 }
 
 // saveEditedSpec writes next, unless the stored spec is no longer before.
@@ -131,7 +130,7 @@ func saveEditedSpec(e *env, before, next *cluster.Spec) error {
 			return cluster.HistoryEntry{},
 				errors.New("another user has changed the cluster spec in the meantime; nothing was written")
 		}
-		err := setSpec(cd, next, e.Now())
+		err := e.setSpec(cd, next)
 		return specChangeEntry(before.Settings(), next.Settings()), err
 	})
 }

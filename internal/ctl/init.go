@@ -22,6 +22,7 @@ type initOptions struct {
 	file        string
 	patch       bool
 	ifNotExists bool
+	replace     bool
 }
 
 func newInitCommand(e *env) *cobra.Command {
@@ -39,6 +40,7 @@ func newInitCommand(e *env) *cobra.Command {
 	flags.StringVarP(&o.file, "file", "f", "", `file with the cluster spec, "-" for standard input`)
 	flags.BoolVarP(&o.patch, "patch", "p", false, "merge the given fields into the present cluster's spec (RFC 7386)")
 	flags.BoolVar(&o.ifNotExists, "if-not-exists", false, "change nothing, and succeed, if the store has a cluster")
+	flags.BoolVar(&o.replace, "replace", false, "without a terminal, allow initMode new to replace an existing cluster")
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	return cmd
 }
@@ -46,6 +48,9 @@ func newInitCommand(e *env) *cobra.Command {
 func (o *initOptions) run(e *env, args []string) error {
 	if o.patch && o.ifNotExists {
 		return errors.New("--patch can't be combined with --if-not-exists, because it needs an existing cluster")
+	}
+	if o.replace && o.ifNotExists {
+		return errors.New("--replace can't be combined with --if-not-exists, which keeps an existing cluster")
 	}
 	old, err := e.readExistingData()
 	if err != nil {
@@ -78,6 +83,15 @@ func (o *initOptions) run(e *env, args []string) error {
 		prompt: promptAlways,
 		apply:  func() error { return o.create(e, old, replacement) },
 	})
+}
+
+// checkReplacement keeps a job that is run again from replacing the cluster with an empty one.
+func (o *initOptions) checkReplacement(e *env, old existingData, spec *cluster.Spec) error {
+	if !old.hasCluster() || *spec.InitMode != cluster.InitNew || o.replace || e.isInteractive() {
+		return nil
+	}
+	return fmt.Errorf("%s exists already; nothing was changed. To keep it and succeed, add --if-not-exists. "+
+		"To replace it with an EMPTY cluster, add --replace", e.describeCluster(old.data))
 }
 
 // create writes the new cluster. It doesn't wait until the keepers have initialized it.
@@ -206,9 +220,8 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 		return nil, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
 	}
 
-	warnUnknownFields(e, input.JSON)
-	warnShortFailInterval(e, spec.Settings())
-	if o.patch || (o.ifNotExists && old.exists()) {
+	if o.ifNotExists && old.exists() { // the spec is not used, and must not fail a job that has worked
+		warnUnknownFields(e, input.JSON)
 		return spec, nil
 	}
 
@@ -216,6 +229,20 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 	if err != nil {
 		return nil, readError(err)
 	}
+	sizeErr := spec.CheckSize(spec.Instances(len(state.Keepers)), e.store.MaxDataSize)
+	if err := cmp.Or(cluster.CheckNearMisses(input.JSON), sizeErr); err != nil {
+		return nil, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
+	}
+	if err := o.checkReplacement(e, old, spec); err != nil {
+		return nil, err
+	}
+
+	warnUnknownFields(e, input.JSON)
+	warnShortFailInterval(e, spec.Settings())
+	if o.patch {
+		return spec, nil
+	}
+
 	spec, notices := spec.WithInitialDefaults(len(state.Legacy()) > 0)
 	for _, notice := range notices {
 		e.announce(notice)

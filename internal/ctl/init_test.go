@@ -35,22 +35,22 @@ func TestInit(t *testing.T) {
 		t.Errorf("init wrote\n%s\nwant\n%s", got, want)
 	}
 	before := f.server.Revision()
-	if out := f.mustRun("no\n", "init"); out != removed+overwrite+question+"exiting\n" || f.server.Revision() != before {
+	if out := f.mustRun("no\n", "init", "--replace"); out != removed+overwrite+question+"exiting\n" || f.server.Revision() != before {
 		t.Errorf("init declined printed %q, revision %d to %d", out, before, f.server.Revision())
 	}
-	r := f.mustFail("error reading input: EOF; --yes continues without asking\n", "y\nYES\n", "init")
+	r := f.mustFail("error reading input: EOF; --yes continues without asking\n", "y\nYES\n", "init", "--replace")
 	if again := "Please enter 'yes' or 'no'\n" + question; r.stdout != removed+overwrite+question+again+again {
 		t.Errorf("init with invalid answers printed %q", r.stdout)
 	}
-	out := f.mustRun("", "init", "-y", `{"initMode":"new","maxStandbys":3}`)
+	out := f.mustRun("", "init", "-y", "--replace", `{"initMode":"new","maxStandbys":3}`)
 	if out != removed+overwrite || *f.data().Cluster.Spec.MaxStandbys != 3 {
 		t.Errorf("init -y printed %q", out)
 	}
-	f.mustRun(`{"initMode":"new","maxStandbys":4}`, "init", "-y", "-f", "-")
+	f.mustRun(`{"initMode":"new","maxStandbys":4}`, "init", "-y", "--replace", "-f", "-")
 	if *f.data().Cluster.Spec.MaxStandbys != 4 {
 		t.Error("init -f - didn't read standard input")
 	}
-	f.mustRun("", "init", "-y", "--file", "testdata/sync.spec.json")
+	f.mustRun("", "init", "-y", "--replace", "--file", "testdata/sync.spec.json")
 	if !*f.data().Cluster.Spec.SynchronousReplication {
 		t.Error("init --file didn't read the file")
 	}
@@ -63,6 +63,9 @@ func TestInit(t *testing.T) {
 		`invalid cluster spec: pgParameters: "a\nb" is not a valid parameter name`: {
 			`{"initMode":"new","pgParameters":{"a\nb":"1"}}`,
 		},
+		"invalid cluster spec: unknown field synchronous_replication; did you mean synchronousReplication?": {
+			`{"initMode":"new","synchronous_replication":true}`,
+		},
 		"cannot read file: open testdata/none: ":                               {"-f", "testdata/none"},
 		"failed to unmarshal cluster spec: sleepInterval: expected a duration": {`{"sleepInterval":5}`},
 	} {
@@ -70,9 +73,9 @@ func TestInit(t *testing.T) {
 			t.Errorf("init %q prompted before it validated the spec: %q", args, r.stdout)
 		}
 	}
-	r = f.run("", "init", "-y", `{"initMode":"new","maxstandbies":1}`)
-	if r.code != 0 || !strings.Contains(r.stderr, `no field "maxstandbies"`) {
-		t.Errorf("init with a misspelled field: %+v", r)
+	r = f.run("", "init", "-y", "--replace", `{"initMode":"new","checkPgrewind":1}`)
+	if r.code != 0 || !strings.Contains(r.stderr, `no field "checkPgrewind"`) {
+		t.Errorf("init with the field of a fork: %+v", r)
 	}
 }
 
@@ -128,7 +131,7 @@ func TestInitAllowsDiscardingOnlyIfItReplacesOrBringsData(t *testing.T) {
 		if tt.stored != "" {
 			f.put(f.store.Raw().ClusterDataKey(), tt.stored)
 		}
-		r := f.run("", "init", "--yes", tt.spec)
+		r := f.run("", "init", "--yes", "--replace", tt.spec)
 		record, err := f.store.InitRecord().Get(t.Context())
 		if r.code != 0 || err != nil {
 			t.Fatalf("%s: %+v, %v", name, r, err)
@@ -156,7 +159,7 @@ func TestInitReplacesOnlyTheConfirmedCluster(t *testing.T) {
 	f.load("async")
 	theirs := cluster.New("another", f.data().Cluster.Spec, f.system(nil, nil, nil).Now())
 	f.stdin = yesAfter(func() { f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(theirs))) })
-	r := f.run("", "init")
+	r := f.run("", "init", "--replace")
 	if r.code != 1 || !strings.Contains(r.stderr,
 		"the cluster data was created or replaced in the meantime; nothing was written") {
 		t.Errorf("init when another user has created a cluster before the answer: %+v", r)
@@ -166,7 +169,7 @@ func TestInitReplacesOnlyTheConfirmedCluster(t *testing.T) {
 	}
 	// Writes of the same cluster's sentinel during the prompt are no obstacle.
 	f.stdin = yesAfter(func() { f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(theirs))) })
-	if r := f.run("", "init"); r.code != 0 || f.data().Cluster.UID != "0badcafe" {
+	if r := f.run("", "init", "--replace"); r.code != 0 || f.data().Cluster.UID != "0badcafe" {
 		t.Errorf("init when the same cluster has changed before the answer: %+v", r)
 	}
 }
@@ -212,7 +215,7 @@ func TestDelayedWriteDoesNotReplaceCluster(t *testing.T) {
 		f.load("async")
 		return f.mustRun("", "clusterdata", "read")
 	}()
-	for _, args := range []string{"init --yes", "clusterdata write --yes"} {
+	for _, args := range []string{"init --yes --replace", "clusterdata write --yes"} {
 		f := newFixture(t)
 		f.load("sync")
 		r, sent := f.runRecorded(good, args, false)
@@ -233,7 +236,7 @@ func TestDelayedWriteDoesNotReplaceCluster(t *testing.T) {
 func TestInitSucceedsIfResponseIsLost(t *testing.T) {
 	f := newFixture(t)
 	f.load("async")
-	if r, sent := f.runRecorded("", "init --yes", true); r.code != 0 || len(sent.replays) != 1 {
+	if r, sent := f.runRecorded("", "init --yes --replace", true); r.code != 0 || len(sent.replays) != 1 {
 		t.Errorf("init whose answer was lost: %+v after %d writes, want success after one", r, len(sent.replays))
 	}
 }
@@ -260,7 +263,7 @@ func TestInitWarnsOfKeepersThatMayKeepGranting(t *testing.T) {
 		if _, err := f.store.PutClusterData(t.Context(), cd, 0); err != nil {
 			t.Fatal(err)
 		}
-		if out := f.mustRun("", "init", "--yes"); strings.Contains(out, warning) != tt.want {
+		if out := f.mustRun("", "init", "--yes", "--replace"); strings.Contains(out, warning) != tt.want {
 			t.Errorf("%s: init printed %q, want the warning: %t", name, out, tt.want)
 		}
 	}
@@ -276,10 +279,31 @@ func TestInitNamesTheSettingsThatItResets(t *testing.T) {
 	} {
 		f := newFixture(t)
 		f.mustRun("", "init", "--yes", old)
+		f.columns = 80
 		r := f.run("no\n", "init", flag, `{"initMode":"new","maxStandbys":4}`)
 		_, rest, _ := strings.Cut(r.stderr, "return to their defaults: ")
 		if got, _, _ := strings.Cut(rest, ".\n"); r.code != 0 || got != want {
 			t.Errorf("init %s: got %+v, want the settings %q", flag, r, want)
 		}
+	}
+}
+
+func TestRepeatedInitKeepsTheCluster(t *testing.T) {
+	const exists = `cluster "bench" (uid 19323276`
+	f := newFixture(t)
+	f.load("async")
+	f.mustFail(exists, "", "init", "--yes")
+	f.mustFail(exists, "yes\n", "init")
+	f.mustFail(exists, "", "init", "--yes", "--patch", "{}")
+	f.mustFail("--replace can't be combined", "", "init", "--yes", "--replace", "--if-not-exists")
+	if r := f.run("", "init", "--if-not-exists", `{"initMode":"new","pg_hba":[]}`); r.code != 0 {
+		t.Errorf("a near miss in a spec that is not used: %+v", r)
+	}
+	f.mustRun("", "init", "--yes", `{"initMode":"existing","existingConfig":{"keeperUID":"keeper1"}}`)
+
+	f.columns = 80
+	f.mustRun("", "init", "--yes")
+	if mode := *f.data().Cluster.Spec.InitMode; mode != cluster.InitNew {
+		t.Errorf("after init on a terminal, initMode is %s", mode)
 	}
 }

@@ -22,7 +22,7 @@ func TestCommandsReportAnUnknownOutcome(t *testing.T) {
 		"failkeeper --yes keeper0":             0,
 		"removekeeper keeper0":                 0,
 		"pause --yes":                          0,
-		"init --yes":                           0,
+		"init --yes --replace":                 0,
 		`update --patch {"maxStandbyLag":100}`: 0,
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
@@ -80,9 +79,10 @@ func parseSpecInput(input []byte, base *cluster.Spec, patch bool) (*cluster.Spec
 }
 
 // setSpec replaces the spec in cd with next, if that is a valid change.
-func setSpec(cd *cluster.ClusterData, next *cluster.Spec, now time.Time) error {
-	oldParameters := cd.Cluster.Spec.PGParameters
-	if err := cmp.Or(cd.UpdateSpec(next, now), conf.CheckNames(next.PGParameters, oldParameters)); err != nil {
+func (e *env) setSpec(cd *cluster.ClusterData, next *cluster.Spec) error {
+	nameErr := conf.CheckNames(next.PGParameters, cd.Cluster.Spec.PGParameters)
+	sizeErr := cd.CheckSizeOfUpdate(next, e.store.MaxDataSize)
+	if err := cmp.Or(cd.UpdateSpec(next, e.Now()), nameErr, sizeErr); err != nil {
 		return legacyError("Cannot update cluster spec: " + err.Error())
 	}
 	return nil

@@ -72,9 +72,10 @@ func TestUpdate(t *testing.T) {
 	}
 	f.mustFail("This would replace the whole cluster spec. To change only these fields, add --patch", "",
 		"update", `{"maxStandbys":3}`)
-	r := f.run("", "update", "-p", `{"MaxStandby":1}`)
-	if r.code != 0 || !strings.Contains(r.stderr, `no field "MaxStandby"`) {
-		t.Errorf("a patch with a misspelled field: %+v", r)
+	f.mustFail("nothing was written: unknown field MaxStandby;", "", "update", "-p", `{"MaxStandby":1}`)
+	r := f.run("", "update", "-p", `{"checkPgrewind":1}`)
+	if r.code != 0 || !strings.Contains(r.stderr, `no field "checkPgrewind"`) {
+		t.Errorf("a patch with the field of a fork: %+v", r)
 	}
 	if h, err := f.store.History(t.Context()); err != nil || (len(h) > 0 && h[len(h)-1].Why == "") {
 		t.Errorf("after a patch that changes nothing the history is %+v, %v", h, err)
@@ -175,9 +176,9 @@ func TestUpdateDryRun(t *testing.T) {
 	if out := f.mustRun("", "update", "--dry-run", "-p", `{}`); out != "The cluster spec doesn't change.\n" {
 		t.Errorf("without a change: %s", out)
 	}
-	r := f.run("", "update", "--dry-run", "-p", `{"pgParameters":{"hba_file":"x"},"nope":1}`)
+	r := f.run("", "update", "--dry-run", "-p", `{"pgParameters":{"hba_file":"x"},"unheardOf":1}`)
 	if r.code != 0 || !strings.Contains(r.stderr, "hba_file is ignored") ||
-		!strings.Contains(r.stderr, `no field "nope"`) {
+		!strings.Contains(r.stderr, `no field "unheardOf"`) {
 		t.Errorf("with what is ignored: %+v", r)
 	}
 	f.mustFail("Cannot update cluster spec: invalid cluster spec: maxStandbys must be at least 1", "", "update",
@@ -215,6 +216,42 @@ func TestUpdateKeepsTheDefaultOfInit(t *testing.T) {
 		got := f.data().Cluster.Spec.Settings()
 		if !got.Synchronous() || got.MinSynchronousStandbys != 0 || r.code != 0 || !strings.Contains(r.stderr, step.notice) {
 			t.Errorf("%q: %+v and %+v, want a minimum of 0 and %q", step.args, r, got, step.notice)
+		}
+	}
+}
+
+func TestRejectedUpdateIsRestoredUnlessTheSpecHasChanged(t *testing.T) {
+	for name, other := range map[string]func(*cluster.Spec){
+		"alone":             nil,
+		"another field":     func(s *cluster.Spec) { s.MaxStandbys = new(uint16(7)) },
+		"another parameter": func(s *cluster.Spec) { s.PGParameters["work_mem"] = "7MB" },
+	} {
+		f := newFixture(t)
+		f.load("async")
+		f.hook = func(_ context.Context, r memory.Request) error {
+			if r.Kind != memory.Commit || r.Stage != memory.After {
+				return nil
+			}
+			cd := f.data()
+			if other != nil {
+				other(cd.Cluster.Spec)
+			}
+			for _, db := range cd.DBs {
+				db.Spec.PGHBA, db.Spec.PGParameters = cd.Cluster.Spec.PGHBA, cd.Cluster.Spec.PGParameters
+				f.updateKeeperInfo(db.Spec.KeeperUID, func(info *cluster.KeeperInfo) {
+					info.Protocol, info.Problems = cluster.CurrentProtocol, nil
+					if db.Spec.PGHBA != nil {
+						info.Problems = []event.Problem{{Code: event.RefusedSetting, Text: "no", Setting: "pgHBA"}}
+					}
+				})
+			}
+			f.put(f.store.Raw().ClusterDataKey(), string(store.Encode(cd)))
+			return nil
+		}
+
+		r := f.run("", "update", "--patch", `{"pgHBA":["typo"]}`)
+		if restored := f.data().Cluster.Spec.PGHBA == nil; r.code != 1 || restored != (other == nil) {
+			t.Errorf("%s: got %+v and restored %t", name, r, restored)
 		}
 	}
 }

@@ -90,5 +90,20 @@ func (c *CommonFlags) Open(r prometheus.Registerer) (*store.Client, error) {
 	if r != nil {
 		b = instrument(b, r)
 	}
-	return store.NewClient(b, c.Prefix(c.StorePrefix), c.ClusterName), nil
+	client := store.NewClient(b, c.Prefix(c.StorePrefix), c.ClusterName)
+	client.MaxDataSize = maxDataSize(c.Backend)
+	return client, nil
+}
+
+// maxDataSize returns the room for the cluster data in a store with default limits.
+func maxDataSize(backend string) int {
+	const otherKeys = 48 << 10 // the history and the leader's records are written in the same transaction
+	switch backend {
+	case "consul":
+		return (512<<10)*3/4 - otherKeys // txn_max_req_len limits JSON in which values are in base64
+	case "kubernetes":
+		return 252 << 10 // all annotations may have 256 KiB, and the other keys are no annotations
+	default:
+		return 1536<<10 - otherKeys // etcd's --max-request-bytes
+	}
 }

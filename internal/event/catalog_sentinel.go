@@ -67,6 +67,16 @@ var sentinelEvents = []Definition{
 		Text: "a cluster with a master can't become a standby cluster",
 	},
 	{
+		Name: "LeaderCannotWrite", Code: "leader-cannot-write", Class: ClassProblem, Severity: Error,
+		Text:   "the leading sentinel can't write the cluster data",
+		Detail: "No failover is possible",
+		Remedy: []Action{{Do: "repair the store or its permissions; if the data is too large, shorten the cluster spec"}},
+	},
+	{
+		Name: "NoRoomForStandby", Code: "no-room-for-standby", Class: ClassProblem, Severity: Warning,
+		Text: "keeper gets no standby, because the cluster data would be too large",
+	},
+	{
 		Name: "InvalidDecision", Code: "invalid-decision", Class: ClassProblem, Severity: Error,
 		Text:   "sentinel computed invalid cluster data",
 		Detail: "Nothing was written. This is a bug in stolon",

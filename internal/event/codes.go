@@ -14,6 +14,8 @@ const (
 	ForeignData                Code = "foreign-data"
 	InconsistentClusterData    Code = "cluster-data-inconsistent"
 	InvalidRoleChange          Code = "invalid-role-change"
+	LeaderCannotWrite          Code = "leader-cannot-write"
+	NoRoomForStandby           Code = "no-room-for-standby"
 	InvalidDecision            Code = "invalid-decision"
 	KeeperRegistered           Code = "keeper-registered"
 	KeeperHealthy              Code = "keeper-healthy"

@@ -14,6 +14,8 @@ type Problem struct {
 	Code     Code     `json:"code"`
 	Text     string   `json:"text"`
 	Remedy   []Action `json:"remedy,omitempty"`
+	// Setting names the value of the cluster spec that is at fault, such as pgHBA or pgParameters.work_mem, or is "".
+	Setting string `json:"setting,omitempty"`
 }
 
 // Action is one way to resolve a problem.
@@ -77,7 +79,7 @@ func Contains(problems []Problem, code Code) bool {
 
 // Equal reports whether p and other are the same in every field.
 func (p Problem) Equal(other Problem) bool {
-	sameKind := p.Severity == other.Severity && p.Code == other.Code
+	sameKind := p.Severity == other.Severity && p.Code == other.Code && p.Setting == other.Setting
 	return sameKind && p.Text == other.Text && slices.Equal(p.Remedy, other.Remedy)
 }
 

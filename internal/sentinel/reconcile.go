@@ -102,6 +102,9 @@ func (s *Sentinel) readDecideWrite(ctx context.Context) error {
 	}
 
 	d, in := s.decide(st, sent)
+	if d.Data == nil {
+		s.session.failedWrites = failedWrites{}
+	}
 	s.updateVerdicts(st, sent, d.Data != nil)
 	if d.Data != nil {
 		return s.commit(ctx, st, in, d)
@@ -162,6 +165,7 @@ func (s *Sentinel) input(st *store.State, now mono.Time) plan.Input {
 		Now:          now,
 		Wall:         s.opts.Wall(),
 		StoreTimeout: s.opts.StoreTimeout,
+		MaxDataSize:  s.opts.Store.MaxDataSize,
 		NewLeader:    s.session.role == newLeader,
 		NewUID:       s.opts.NewUID,
 		Pick:         s.opts.Pick,
@@ -177,11 +181,13 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 	err := s.session.candidate.Commit(ctx, st, decision)
 	if err != nil {
 		s.eventLog.commitFailed(d.Waiting, s.settings)
+		s.recordFailedWrite(st, err)
 		return err
 	}
 
 	committed := s.opts.Clock()
 	s.session.role = leader
+	s.session.failedWrites = failedWrites{}
 	s.eventLog.events(d.Events)
 	publishMasterChanges(s.opts.Store, d.Data, d.Events)
 	s.metrics.recordMasterChange(history, in.Wall)
@@ -196,12 +202,17 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 // recordWaiting reports what a decision is waiting for, and schedules the reconciliation that it asks for.
 func (s *Sentinel) recordWaiting(d plan.Decision) {
 	s.eventLog.waiting(d.Waiting, s.settings)
-	if problems := event.Problems(d.Waiting); !slices.EqualFunc(problems, s.problems, event.Problem.Equal) {
-		s.problems = problems
-		s.heartbeat.dueAt = s.opts.Clock() // for "stolonctl status"
-	}
+	s.publishProblems(d.Waiting)
 	if d.Wake != 0 {
 		s.reconcileAt = min(s.reconcileAt, d.Wake)
+	}
+}
+
+// publishProblems makes the problems among the events those that "stolonctl status" shows.
+func (s *Sentinel) publishProblems(events []event.Event) {
+	if problems := event.Problems(events); !slices.EqualFunc(problems, s.problems, event.Problem.Equal) {
+		s.problems = problems
+		s.heartbeat.dueAt = s.opts.Clock()
 	}
 }
 
@@ -217,6 +228,16 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 	}
 
 	spec, notices := s.opts.InitialSpec.WithInitialDefaults(len(st.Legacy()) > 0)
+	if err := spec.CheckSize(spec.Instances(len(st.Keepers)), s.opts.Store.MaxDataSize); err != nil {
+		s.eventLog.waiting([]event.Event{{
+			Level:   event.Error,
+			Message: "no cluster is created, because the initial cluster spec is too large",
+			Why:     err.Error(),
+			Remedy:  []event.Action{{Do: "correct the file, and restart this sentinel"}},
+		}}, s.settings)
+		return nil
+	}
+
 	cd := cluster.New(s.opts.NewUID(), spec, s.opts.Wall())
 	if _, err := s.opts.Store.PutClusterData(ctx, cd, st.DataRevision); err != nil {
 		return err

@@ -31,6 +31,7 @@ type session struct {
 
 	verdicts      *cluster.Verdicts // nil unless this sentinel leads
 	verdictsDueAt mono.Time         // the verdicts are not updated before this time
+	failedWrites  failedWrites
 
 	renewAt   mono.Time
 	renewedAt mono.Time // when the last successful renewal was sent

@@ -1,10 +1,12 @@
 package sentinel
 
 import (
+	"errors"
 	"reflect"
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/mono"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
@@ -37,13 +39,44 @@ func (s *Sentinel) updateVerdicts(st *store.State, now mono.Time, writes bool) {
 		s.session.verdictsDueAt = 0 // the next decision has precedence again
 	}
 
+	s.publishVerdicts(st, now)
+}
+
+// publishVerdicts is updateVerdicts without any delay.
+func (s *Sentinel) publishVerdicts(st *store.State, now mono.Time) {
 	verdicts, wake := plan.Verdicts(s.input(st, now), s.evidence)
+	if failed := s.session.failedWrites; failed.persist() && verdicts != nil {
+		verdicts.Candidates = nil
+		verdicts.WhyNoCandidate = "the leading sentinel can't write to the store: " + failed.last.Error()
+	}
 	if !reflect.DeepEqual(verdicts, s.session.verdicts) {
 		s.session.verdicts = verdicts
 		s.heartbeat.dueAt = s.opts.Clock()
 	}
 	if wake != 0 {
 		s.reconcileAt = min(s.reconcileAt, wake)
+	}
+}
+
+// failedWrites has the leader's consecutive failures to write a decision. A store may accept heartbeats and yet refuse
+// the cluster data, for its size or for lack of a permission, and no failover is possible then.
+type failedWrites struct {
+	count int
+	last  error
+}
+
+// persist reports whether a retry has failed too.
+func (f failedWrites) persist() bool { return f.count > 1 }
+
+// recordFailedWrite takes the promise of a failover back if the failure persists. A conflict is no failure.
+func (s *Sentinel) recordFailedWrite(st *store.State, err error) {
+	if errors.Is(err, store.ErrConflict) {
+		return
+	}
+	s.session.failedWrites = failedWrites{count: s.session.failedWrites.count + 1, last: err}
+	if s.session.failedWrites.persist() {
+		s.publishVerdicts(st, s.opts.Clock())
+		s.publishProblems([]event.Event{{Code: event.LeaderCannotWrite, Why: err.Error()}})
 	}
 }
 

@@ -54,6 +54,9 @@ func isUnanswered(err error) bool {
 
 // Client accesses one cluster. It is safe for concurrent use.
 type Client struct {
+	// MaxDataSize is how many bytes the cluster data may take in this store; 0 for no limit. The client doesn't enforce it.
+	MaxDataSize int
+
 	backend kv.Backend
 	keys    layout
 	cache   *decodeCache
@@ -66,7 +69,7 @@ func NewClient(backend kv.Backend, prefix, clusterName string) *Client {
 
 // With returns a client of the same cluster that uses another backend. Both share their decoded values.
 func (c *Client) With(backend kv.Backend) *Client {
-	return &Client{backend: backend, keys: c.keys, cache: c.cache}
+	return &Client{MaxDataSize: c.MaxDataSize, backend: backend, keys: c.keys, cache: c.cache}
 }
 
 // Close ends all watches and candidacies, without resigning, and closes the connections.

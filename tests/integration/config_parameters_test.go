@@ -11,7 +11,7 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// Invalid entries of pgParameters and pgHBA are reported by update and status, the valid ones take
+// Invalid entries of pgParameters and pgHBA are reported by status, the valid ones take
 // effect, and PostgreSQL restarts after a crash, even with a value that is only rejected at start-up
 // (CFG-1, extended).
 func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
@@ -22,8 +22,7 @@ func TestInvalidParametersAreReportedAndSkipped(t *testing.T) {
 		!strings.Contains(output, "not a valid parameter name") {
 		t.Errorf("update takes a name that is none: exit status %d, %s", code, output)
 	}
-	// update reports PostgreSQL's verdict only if it arrives in time, which it may not under load.
-	c.Patch(
+	c.PatchWithoutWaiting(
 		`{"pgParameters":{"wrok_mem":"1MB","max_connections":"many","work_mem":"5MB"},"pgHBA":["host all all ` +
 			`127.0.0.1/32 md5","host all all myhost.example.com/32 md5"]}`,
 	)
@@ -108,14 +107,14 @@ func TestRejectedValueKeepsLastAcceptedValue(t *testing.T) {
 		k.SQL().AwaitQuery(waitTimeout, show, "24MB|120")
 	}
 	typo := `{"pgParameters":{"shared_buffers":"9GBB"}}`
-	c.Patch(typo)
+	c.PatchWithoutWaiting(typo)
 	wantReported(all, "shared_buffers", stays+"24MB")
 	// The same applies to a parameter that requires a restart.
 	c.Patch(`{"pgParameters":{"max_connections":"130"}}`)
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(waitTimeout, "select pending_restart from pg_settings where name = 'max_connections'", "true")
 	}
-	c.Patch(`{"pgParameters":{"max_connections":"14O"}}`)
+	c.PatchWithoutWaiting(`{"pgParameters":{"max_connections":"14O"}}`)
 	wantReported(all, "max_connections", stays+"130")
 	master, standby := pair(c)
 	standby.KillPostgres()
@@ -140,7 +139,7 @@ func TestInvalidParameterOfAnExtensionIsReported(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"shared_preload_libraries": "pg_stat_statements"})})})
-	c.Patch(`{"pgParameters":{"pg_stat_statements.track":"some","pg_stat_statements.max":"999"}}`)
+	c.PatchWithoutWaiting(`{"pgParameters":{"pg_stat_statements.track":"some","pg_stat_statements.max":"999"}}`)
 	harness.Await(t, waitTimeout, "status reports only the invalid value", func() (string, bool) {
 		status := c.Ctl("status")
 		return status, strings.Contains(status, "refuses pg_stat_statements.track") &&

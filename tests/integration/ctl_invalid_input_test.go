@@ -257,7 +257,7 @@ func TestStolonctlRejectsInvalidInput(t *testing.T) {
 		},
 		{args: []string{"init", "-y", `null`}, want: ""},
 		{args: []string{"init", "-y", ``}, want: ""},
-		{args: []string{"init", `{"initMode":"new"}`}, stdin: "maybe\n", want: "error reading input"},
+		{args: []string{"init", "--replace", `{"initMode":"new"}`}, stdin: "maybe\n", want: "error reading input"},
 		{args: []string{"failkeeper"}, want: "keeper uid required"},
 		{args: []string{"failkeeper", "nobody"}, want: "keeper doesn't exist"},
 		{args: []string{"removekeeper", master}, want: "master"},
@@ -302,7 +302,8 @@ func TestStrictUpdateFailsForRejectedValues(t *testing.T) {
 		{`{"pgHBA":%s}`, `["host all all all nonsense"]`, `null`},
 		{`{"pgIdent":%s}`, `["map /( ann"]`, `null`},
 	} {
-		update(fmt.Sprintf(tt.format, tt.rejected), 1, "the cluster spec has changed, but PostgreSQL rejects")
+		update(fmt.Sprintf(tt.format, tt.rejected), 1, "the previous spec was restored")
+		c.PatchWithoutWaiting(fmt.Sprintf(tt.format, tt.rejected))
 		update(fmt.Sprintf(tt.format, tt.rejected), 1, "already had these settings, but PostgreSQL rejects")
 		update(fmt.Sprintf(tt.format, tt.accepted), 0, "changed the cluster spec")
 	}

@@ -69,14 +69,14 @@ func initAfterDeclining(t *testing.T, c *harness.Cluster, specFile string) {
 	t.Helper()
 	uid := c.Data().Cluster.UID
 
-	out, _, code := c.RunCtl("no\n", "init", "-f", specFile)
+	out, _, code := c.RunCtl("no\n", "init", "--replace", "-f", specFile)
 	if code != 0 || !strings.Contains(out, "exiting") || c.Data().Cluster.UID != uid {
 		t.Fatalf("declined init: status %d, cluster %s: %s", code, c.Data().Cluster.UID, out)
 	}
 
 	const warnings = "WARNING: The current cluster data will be removed\n" +
 		"WARNING: The databases managed by the keepers will be overwritten"
-	out, _, code = c.RunCtl("yes\n", "init", "-f", specFile)
+	out, _, code = c.RunCtl("yes\n", "init", "--replace", "-f", specFile)
 	if code != 0 || !strings.Contains(out, warnings) {
 		t.Fatalf("init: status %d: %s", code, out)
 	}
@@ -96,7 +96,7 @@ func TestAccidentalInitIsUndone(t *testing.T) {
 	t.Parallel()
 	c, master := contradicted(t)
 	newest := c.Ctl("clusterdata", "read")
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(nil)))
+	c.Ctl("init", "-y", "--replace", "-f", c.WriteSpec(harness.FastSpec(nil)))
 	c.Proxies[0].SQL().AwaitQuery(4*waitTimeout, "select to_regclass('rows') is null", "true")
 	c.AwaitHealthy(2*waitTimeout, 2)
 

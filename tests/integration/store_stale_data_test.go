@@ -175,7 +175,7 @@ func TestWipedStore(t *testing.T) {
 			awaitRecovered(t, c, "1")
 		},
 		"given up": func(t *testing.T, c *harness.Cluster, _ string) {
-			c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(nil)))
+			c.Ctl("init", "-y", "--replace", "-f", c.WriteSpec(harness.FastSpec(nil)))
 			c.AwaitHealthy(2*waitTimeout, 2)
 			c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select to_regclass('rows') is null", "true")
 			for _, k := range c.Keepers {
@@ -230,7 +230,8 @@ func TestInitOnEmptiedStoreKeepsTheData(t *testing.T) {
 	// The job runs again, and an operator declines a second init, which would discard the data.
 	uid := c.Data().Cluster.UID
 	c.Ctl("init", "--yes", "--if-not-exists", "--file", spec)
-	if _, stderr, _ := c.RunCtl("no\n", "init"); !strings.Contains(stderr, uid) || !strings.Contains(stderr, "hold data") {
+	if _, stderr, _ := c.RunCtl("no\n", "init", "--replace"); !strings.Contains(stderr, uid) ||
+		!strings.Contains(stderr, "hold data") {
 		t.Errorf("a second init names neither cluster %s nor the keepers with data: %q", uid, stderr)
 	}
 	harness.Consistently(t, 3*time.Second, "no database is created", func() (string, bool) {
@@ -365,7 +366,7 @@ func TestInitialClusterDataIsRestored(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
 	old := c.Data().Cluster.UID
-	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(nil)))
+	c.Ctl("init", "-y", "--replace", "-f", c.WriteSpec(harness.FastSpec(nil)))
 	awaitNormal(c, old)
 	c.AwaitHealthy(2*waitTimeout, 2)
 	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")

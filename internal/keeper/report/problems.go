@@ -81,45 +81,48 @@ func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 	if certificateError := s.State.Maintenance.CertificateError; certificateError != "" {
 		add(event.BadCertificates, certificateError)
 	}
-	for _, text := range rejectedSettings(s) {
-		add(event.RefusedSetting, text)
-	}
-	return found
+	return append(found, rejectedSettings(s)...)
 }
 
 // rejectedSettings describes each setting in the DB's spec that is not in effect because PostgreSQL has rejected it.
-func rejectedSettings(s snapshot.Snapshot) []string {
+func rejectedSettings(s snapshot.Snapshot) []event.Problem {
 	db, good, rejected := s.Cluster.DB(), s.State.LastGood, s.State.Rejected
 	if db == nil {
 		return nil
 	}
 
-	var texts []string
+	var found []event.Problem
+	add := func(setting, text string) {
+		p := event.NewProblem(event.RefusedSetting, text)
+		p.Setting = setting
+		found = append(found, p)
+	}
+
 	desired := conf.DesiredParameters(db, s.Stored.DB.InitParametersOf(db.UID))
 	for _, name := range cluster.SortedKeys(db.Spec.PGParameters) {
 		if reason, isRejected := rejected.Parameter(name, db.Spec.PGParameters[name]); isRejected {
 			fallback := describeFallback(name, desired, good)
-			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s", name, reason, fallback))
+			add("pgParameters."+name, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: %s; %s", name, reason, fallback))
 		} else if slices.Contains(s.Instance.InvalidExtensionParameters, strings.ToLower(name)) {
-			texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: its extension rejects the value; "+
+			add("pgParameters."+name, fmt.Sprintf("pgParameters: PostgreSQL refuses %s: its extension rejects the value; "+
 				"the previous one stays in use until the next start, and then the default", name))
 		}
 	}
 
 	if reverted := good.Reverted(db); len(reverted) > 0 {
-		texts = append(texts, fmt.Sprintf("pgParameters: PostgreSQL did not start with the change of %s (see its log), "+
+		add("", fmt.Sprintf("pgParameters: PostgreSQL did not start with the change of %s (see its log), "+
 			`so it runs with the previous values; correct it with "stolonctl update", or restart this keeper to retry`,
 			strings.Join(cluster.SortedKeys(reverted), ", ")))
 	}
 
 	if line, reason := s.State.IdentErrors.FirstInvalid(db.Spec.PGIdent); reason != "" {
-		texts = append(texts, `pgIdent: PostgreSQL refuses "`+line+`": `+reason+"; that line is left out")
+		add("pgIdent", `pgIdent: PostgreSQL refuses "`+line+`": `+reason+"; that line is left out")
 	}
 
 	switch lines := db.Spec.PGHBA; {
 	case !rejected.IsHBA(lines):
 	case rejected.OwnHBALine != "":
-		texts = append(texts, `pg_hba.conf: PostgreSQL refuses the keeper's own line "`+rejected.OwnHBALine+`": `+
+		add("", `pg_hba.conf: PostgreSQL refuses the keeper's own line "`+rejected.OwnHBALine+`": `+
 			rejected.HBAReason+"; pgHBA is not applied. Correct the keepers' roles, methods or addresses, "+
 			"and restart this keeper")
 	default:
@@ -128,9 +131,9 @@ func rejectedSettings(s snapshot.Snapshot) []string {
 		if s.State.RunningHBA != nil {
 			fallback = "the previous pgHBA stays in effect until the next start, and then only the lines before it"
 		}
-		texts = append(texts, `pgHBA: PostgreSQL refuses "`+line+`": `+rejected.HBAReason+"; "+fallback)
+		add("pgHBA", `pgHBA: PostgreSQL refuses "`+line+`": `+rejected.HBAReason+"; "+fallback)
 	}
-	return texts
+	return found
 }
 
 // describeFallback says what PostgreSQL gets instead of a rejected value of the parameter.

@@ -26,6 +26,8 @@ type Input struct {
 	// Wall is Now on the wall clock. It is used for records and schedules, never for timeouts.
 	Wall         time.Time
 	StoreTimeout time.Duration
+	// MaxDataSize is the store's room for the cluster data, in bytes; 0 for no limit.
+	MaxDataSize int `json:",omitempty"`
 	// NewLeader is true if this sentinel has written nothing since it became the leader. The stored
 	// positions and times may then be as old as the previous leader's last write.
 	NewLeader bool

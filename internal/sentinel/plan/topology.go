@@ -317,10 +317,15 @@ func adjustStandbyCount(d *draft, c *election.Cluster) {
 	// Standbys that are being created count too. Otherwise each pass would add more until their first reports arrive.
 	missing -= len(c.Standbys(election.Converging)) + len(c.Standbys(election.Initializing))
 	for _, k := range unassignedKeepers(d.data) {
-		if missing > 0 && isAvailable(d, k) && !k.Status.ForceFail {
-			addStandby(d, k.UID)
-			missing--
+		if missing <= 0 || !isAvailable(d, k) || k.Status.ForceFail {
+			continue
 		}
+		if err := d.data.Cluster.Spec.CheckSize(len(d.data.DBs)+1, d.in.MaxDataSize); err != nil {
+			d.wait(event.Event{Code: event.NoRoomForStandby, Keeper: k.UID, Why: err.Error()})
+			continue
+		}
+		addStandby(d, k.UID)
+		missing--
 	}
 }
 

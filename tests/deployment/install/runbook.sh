@@ -62,7 +62,7 @@ part_runbook() {
 /etc/cron.daily/stolon-clusterdata
 rm -rf /var/lib/stolon/postgres.aside*
 install -d -o postgres /var/lib/stolon/postgres.aside # as if an earlier incident had left it
-stolonctl init --yes --patch '{}'
+stolonctl init --yes --replace --patch '{}'
 END
 	emptied() { [ "$(sql db2 "select to_regclass('t') is null")" = t ] && echo 'test -e /var/lib/stolon/postgres.aside.2' | on db1 && healthy; }
 	within 180 "a cluster is emptied by mistake" emptied

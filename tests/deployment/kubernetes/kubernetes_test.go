@@ -259,7 +259,8 @@ func testManifestsOf017(t *testing.T, c *kubecluster.Cluster) {
 	d := c.NewDatabase(t, "legacy", "baseline")
 	d.Kubectl("apply", "-f", "tests/deployment/kubernetes/testdata/stolon-0.17.yaml")
 	d.Kubectl("rollout", "status", "deployment/stolon-sentinel", "--timeout", timeout.String())
-	if _, err := d.Stolonctl("init", "--yes", `{"initMode": "new", "synchronousReplication": true}`); err != nil {
+	const spec = `{"initMode": "new", "synchronousReplication": true}`
+	if _, err := d.Stolonctl("init", "--yes", "--replace", spec); err != nil {
 		t.Fatal(err)
 	}
 	d.Connect()

@@ -22,6 +22,12 @@ func (c *Cluster) Patch(patch string) {
 	c.Ctl("update", "--patch", patch)
 }
 
+// PatchWithoutWaiting is like Patch, for values that PostgreSQL rejects: they stay in the spec.
+func (c *Cluster) PatchWithoutWaiting(patch string) {
+	c.t.Helper()
+	c.Ctl("update", "--no-wait", "--patch", patch)
+}
+
 // TryData reads the cluster data. It returns nil, nil if there is none.
 func (c *Cluster) TryData() (*cluster.ClusterData, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
