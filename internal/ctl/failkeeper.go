@@ -104,8 +104,9 @@ func failKeeperRisk(s live.Snapshot, lossless bool) string {
 	case s.Status.StandbyCluster:
 		return "This is a standby cluster, so it has no commits of its own to lose."
 	case s.State.Data.Master().Spec.SynchronousReplication:
-		return `No acknowledged commit is lost. If the master works, use "stolonctl switchover" instead, ` +
-			"which first makes sure that the other keeper can take over."
+		return status.SynchronousPromise(s.State.Keepers[s.Status.Master].Checkup.LacksCommitGuard()) +
+			` If the master works, use "stolonctl switchover" instead, which first makes sure that the other keeper can ` +
+			"take over."
 	case lossless:
 		return `The master works, so it is replaced only once a standby has caught up. "stolonctl switchover" also ` +
 			"makes sure that the other keeper can serve clients."
