@@ -112,7 +112,7 @@ func TestSpecMustLeaveRoomForAFailover(t *testing.T) {
 // A stored spec may be too large already, because no earlier version has checked it.
 func TestStatusPromisesNoFailoverWhileTheLeaderCannotWrite(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3})
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1})
 	size := map[string]int{servers.Consul: 200_000, servers.Kubernetes: 100_000}[c.Server.Backend]
 	must(t, c.Store.Update(t.Context(), func(cd *cluster.ClusterData) error {
 		cd.Cluster.Spec.PGHBA = largeHBA(cmp.Or(size, 465_000))
