@@ -49,7 +49,7 @@ func withKeeper(e event.Event, cd *cluster.ClusterData) event.Event {
 }
 
 // waiting logs what the cluster waits for. Whatever is not among events has ended.
-func (l *eventLog) waiting(events []event.Event, _ cluster.Settings) {
+func (l *eventLog) waiting(events []event.Event) {
 	waits := map[waitKey]*log.Throttle{}
 	for _, e := range events {
 		key := waitKey{text: e.Text(), db: e.DB, keeper: e.Keeper, proxy: e.Proxy}
@@ -68,10 +68,10 @@ func (l *eventLog) waiting(events []event.Event, _ cluster.Settings) {
 
 // commitFailed logs that the store rejects writes, if a decision that could not be written says so. The decision's
 // other events are not logged, because they describe cluster data that the store doesn't have.
-func (l *eventLog) commitFailed(waiting []event.Event, settings cluster.Settings) {
+func (l *eventLog) commitFailed(waiting []event.Event) {
 	rejects := func(e event.Event) bool { return e.Message == plan.StoreRejectsWrites }
 	if i := slices.IndexFunc(waiting, rejects); i >= 0 {
-		l.waiting(waiting[i:i+1], settings)
+		l.waiting(waiting[i : i+1])
 	}
 }
 

@@ -180,7 +180,7 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 	sent := s.opts.Clock()
 	err := s.session.candidate.Commit(ctx, st, decision)
 	if err != nil {
-		s.eventLog.commitFailed(d.Waiting, s.settings)
+		s.eventLog.commitFailed(d.Waiting)
 		s.recordFailedWrite(st, err)
 		return err
 	}
@@ -201,7 +201,7 @@ func (s *Sentinel) commit(ctx context.Context, st *store.State, in plan.Input, d
 
 // recordWaiting reports what a decision is waiting for, and schedules the reconciliation that it asks for.
 func (s *Sentinel) recordWaiting(d plan.Decision) {
-	s.eventLog.waiting(d.Waiting, s.settings)
+	s.eventLog.waiting(d.Waiting)
 	s.publishProblems(d.Waiting)
 	if d.Wake != 0 {
 		s.reconcileAt = min(s.reconcileAt, d.Wake)
@@ -223,7 +223,7 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 			Level:   event.Info,
 			Message: "no cluster data available, waiting for it to appear", // as in 0.17
 			Remedy:  []event.Action{{Do: "create a cluster", Command: "stolonctl init"}},
-		}}, s.settings)
+		}})
 		return nil
 	}
 
@@ -234,7 +234,7 @@ func (s *Sentinel) createCluster(ctx context.Context, st *store.State) error {
 			Message: "no cluster is created, because the initial cluster spec is too large",
 			Why:     err.Error(),
 			Remedy:  []event.Action{{Do: "correct the file, and restart this sentinel"}},
-		}}, s.settings)
+		}})
 		return nil
 	}
 
