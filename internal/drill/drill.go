@@ -314,8 +314,8 @@ func withConnection(connInfo string, use func(*sql.Conn, *deadlineDialer) error)
 }
 
 // deadlineDialer sets a deadline for the connection, which each statement extends. If a context limited the statement
-// instead, lib/pq would send a cancel request. A cancel request ends the wait for synchronous replication, so the row
-// would be acknowledged before a standby has it.
+// instead, lib/pq would send a cancel request. That doesn't limit the wait for a standby, or else, without the commit
+// guard, it makes PostgreSQL acknowledge a row that no standby has.
 type deadlineDialer struct {
 	tcp          net.Dialer
 	conn         net.Conn

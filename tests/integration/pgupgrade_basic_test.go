@@ -276,6 +276,7 @@ func TestMajorUpgradeWithWaitingWritesAndRollback(t *testing.T) {
 	began := time.Now()
 	u.run(0, u.args(flags...))
 	u.wantServing(u.to)
+	u.sql.AwaitQuery(waitTimeout, "show stolon.commit_guard", "on")
 	u.wantParametersAccepted()
 	u.wantOutageRecorded()
 	u.AwaitHistory(waitTimeout, "commits wait for a synchronous standby")

@@ -48,6 +48,13 @@ func (s subscriber) publish(first, last int) {
 		first, last))
 }
 
+// killStandby returns when the standby's WAL receiver has exited too.
+func (s subscriber) killStandby() {
+	s.t.Helper()
+	s.standby.KillBoth()
+	s.master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication", "0")
+}
+
 // awaitConfirmed waits until the subscription has confirmed all that was published.
 func (s subscriber) awaitConfirmed() {
 	s.t.Helper()
@@ -85,7 +92,7 @@ func (s subscriber) failOver(last int) {
 
 func TestSubscriptionWithItsDefaultsLosesNoRowInAFailover(t *testing.T) {
 	s := startSubscriber(t, "")
-	s.standby.KillBoth()
+	s.killStandby()
 	s.publish(1, 20)
 	s.awaitWaitingWorker("")
 	s.failOver(20)
@@ -93,7 +100,7 @@ func TestSubscriptionWithItsDefaultsLosesNoRowInAFailover(t *testing.T) {
 
 func TestLocalSubscriptionConfirmsWithoutAStandby(t *testing.T) {
 	s := startSubscriber(t, ", synchronous_commit = local")
-	s.standby.KillBoth()
+	s.killStandby()
 	s.publish(1, 20)
 	s.awaitConfirmed()
 }
@@ -101,7 +108,7 @@ func TestLocalSubscriptionConfirmsWithoutAStandby(t *testing.T) {
 // A new worker continues after the last commit of the previous one, which only the master has.
 func TestRestartedSubscriptionConfirmsNothingThatTheStandbyLacks(t *testing.T) {
 	s := startSubscriber(t, ", synchronous_commit = on")
-	s.standby.KillBoth()
+	s.killStandby()
 	s.publish(1, 1)
 	first := s.awaitWaitingWorker("")
 	s.master.SQL().Query("select pg_terminate_backend(" + first + ")")
@@ -114,7 +121,7 @@ func TestRestartedSubscriptionConfirmsNothingThatTheStandbyLacks(t *testing.T) {
 
 func TestOrphanedSubscriptionWorkerConfirmsNoBacklog(t *testing.T) {
 	s := startSubscriber(t, ", synchronous_commit = on")
-	s.standby.KillBoth()
+	s.killStandby()
 	s.publish(1, 500)
 	s.awaitWaitingWorker("")
 

@@ -124,7 +124,7 @@ func (s Server) connect(timeout time.Duration, use func(*sql.Conn) error) error 
 		return err
 	}
 	// A deadline rather than a context: lib/pq answers the end of a context by
-	// a cancel request, which ends a wait for synchronous replication.
+	// a cancel request, which doesn't end a wait for synchronous replication.
 	c.Dialer(&deadlineDialer{timeout: timeout})
 	db := sql.OpenDB(c)
 	defer db.Close()
