@@ -119,7 +119,8 @@ var specTable = []specRow{
 		path:         "synchronousReplication",
 		defaultValue: false,
 		page:         "operations/syncrepl.md",
-		description:  "Whether commits wait for a standby, so that no failover loses an acknowledged commit.",
+		description: "Whether commits wait for a standby, so that no failover loses an acknowledged commit. If a new " +
+			"cluster's spec omits it, true is stored, and a minSynchronousStandbys of 0 unless one is given.",
 	},
 	{
 		path:         "minSynchronousStandbys",

@@ -83,7 +83,15 @@ func largeHBA(size int) []string {
 // The largest spec that update accepts leaves room for a failover, but not for another standby.
 func TestSpecMustLeaveRoomForAFailover(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
+	for name, kubernetes := range map[string]bool{"selected store": false, "kubernetes": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			failOverWithLargestSpec(t, harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Kubernetes: kubernetes}))
+		})
+	}
+}
+
+func failOverWithLargestSpec(t *testing.T, c *harness.Cluster) {
 	master, standby := pair(c)
 
 	refusals := 0

@@ -86,15 +86,54 @@ func TestSentinelReturnsToAMarkedMasterWhoseStandbyLags(t *testing.T) {
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
+// The reports still show a working master when the command reads them.
 func TestFailkeeperReplacesAMasterThatHasJustStoppedCommitting(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(harness.Spec{"fastFailover": false})})
+	for name, stop := range map[string]func(*harness.Keeper){
+		"dead": (*harness.Keeper).KillBoth,
+		"hung": func(k *harness.Keeper) {
+			k.SignalServer("", unix.SIGSTOP)
+			_ = unix.Kill(k.Postmaster(), unix.SIGSTOP)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			spec := defaults(harness.Spec{"fastFailover": false, "failInterval": "5m"})
+			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
+			master, standby := pair(c)
+			c.AwaitCaughtUp(waitTimeout, master, standby)
+			stop(master)
+			start := time.Now()
+			ctl := c.StartCtl("failkeeper", master.UID)
+			if code := ctl.AwaitExit(2 * waitTimeout); code != 0 {
+				t.Fatalf("exit code %d: %s", code, ctl.Log())
+			}
+			c.AwaitRoute(waitTimeout, standby)
+			t.Logf("replaced after %s", time.Since(start))
+		})
+	}
+}
+
+// PostgreSQL serves clients without its keeper, and only the standby's keeper can see the lag.
+func TestFailkeeperLeavesAMasterWithoutKeeperWhoseStandbyLags(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
 	master, standby := pair(c)
-	c.AwaitCaughtUp(waitTimeout, master, standby)
-	master.KillBoth()
-	c.Ctl("failkeeper", master.UID)
-	c.AwaitRoute(waitTimeout, standby)
-	c.AwaitHistory(waitTimeout, "failed by an operator")
+	w := harness.StartWriter(c.Proxies[0].SQL())
+	w.Throttle(10 * time.Millisecond)
+	w.AwaitRows(t, waitTimeout, 20)
+	master.Kill()
+	stallReceiver(t, standby)
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+
+	ctl := c.StartCtl("failkeeper", master.UID)
+	if code := ctl.AwaitExit(2 * waitTimeout); code != 1 {
+		t.Errorf("exit code %d, want 1: %s", code, ctl.Log())
+	}
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	c.AwaitRoute(waitTimeout, master)
+	w.Stop()
+	w.WantAll(t, c.Proxies[0].SQL())
 }
 
 func TestForcedFailkeeperElectsAStandbyThatLags(t *testing.T) {
