@@ -22,6 +22,9 @@ import (
 
 // fake is the state of a PostgreSQL instance, in memory.
 type fake struct {
+	hasDivergedCommit bool
+	leftoverOID       uint32 // of a file that a crash has left, or 0
+
 	invalidHBA       string // a line of pg_hba.conf that PostgreSQL rejects
 	upstreamPassword string // of the replication role at the followed DB; "" accepts any
 

@@ -198,7 +198,13 @@ func checkRejoin(t *testing.T, tt rejoinCase) {
 	copied, dropped := slices.Contains(calls, "basebackup host2"), slices.Contains(calls, "dropaside")
 	want := string(event.StandbyKeptData) + ": it follows keeper2"
 	if copied {
-		want = string(event.StandbyFromBaseBackup) + ": of keeper2, 0.0 MB in 0s"
+		cause := "its data has diverged, and usePgrewind is off"
+		if tt.cannotStream {
+			cause = "its data did not stream: no WAL was received for 20s"
+		} else if tt.fails != "" {
+			cause = "it could not be rewound: broken"
+		}
+		want = string(event.StandbyFromBaseBackup) + ": of keeper2, 0.0 MB in 0s, because " + cause
 	} else if slices.Contains(calls, "rewind") {
 		want = string(event.StandbyRewound) + ": it follows keeper2. That took 0s"
 	}

@@ -283,15 +283,14 @@ func TestAdoptedStandbyIsRewoundOnlyIfItRanWithHints(t *testing.T) {
 			adoptFromOldKeeper(t, c, adopted)
 			c.Patch(`{"usePgrewind": true, "pgParameters": {"work_mem": "5MB"}}`)
 			adopted.SQL().AwaitQuery(waitTimeout, "show work_mem", "5MB")
-			commitWithout(c, lagging)
+			master.SQL().Query("create table hinted (n int)")
+			c.AwaitCaughtUp(waitTimeout, master, standbys...)
 
-			// The first restartpoint lets the standby set the hint bit, and the second writes it.
-			for range 2 {
-				master.SQL().Query("checkpoint")
-				c.AwaitCaughtUp(waitTimeout, master, adopted)
-				adopted.SQL().Query("checkpoint")
-				adopted.SQL().AwaitQuery(waitTimeout, "select count(*) from hinted", "1")
-			}
+			// With a commit, no standby would be rewound (K47).
+			lagging.Stop()
+			master.SQL().Session()("begin; insert into hinted values (1)")
+			master.SQL().Query("checkpoint")
+			c.AwaitCaughtUp(waitTimeout, master, adopted)
 			adopted.Stop()
 			master.KillBoth()
 			rejoinLagging(t, c, lagging, adopted, hadHints)

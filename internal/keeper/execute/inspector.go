@@ -11,6 +11,7 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/report"
+	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/log"
 	"stolon/internal/mono"
@@ -65,6 +66,9 @@ func (i *inspector) inspect(ctx context.Context) (reconcile.Input, error) {
 	}
 	i.process.SelectVersion(observed.MajorVersion) // a step or an operator may have replaced the data
 
+	if reconcile.HasUnrecordedCrash(observed, i.stored.State()) {
+		i.memory.trySave("crash", state.RecoveryInPlaceBegun)
+	}
 	stored := i.stored.State()
 	inspected := reconcile.Inspected{Now: i.clock(), WallTime: time.Now(), Observed: observed, Stored: stored}
 	if !observed.Running && before.IsStarting() {

@@ -23,6 +23,7 @@ type maintainer struct {
 	}
 	sql         roleSetter
 	credentials Credentials
+	leftovers   leftoverSkipper
 	oldData     interface {
 		removeOnceStreaming(ctx context.Context, in reconcile.Input) error
 	}
@@ -38,6 +39,8 @@ func (m *maintainer) maintain(ctx context.Context, in reconcile.Input, task reco
 	switch task {
 	case reconcile.SetPasswords:
 		m.setPasswords(ctx)
+	case reconcile.SkipLeftoverOIDs:
+		m.skipLeftoverOIDs(ctx, in.Observed.Incarnation())
 	case reconcile.ReloadCertificates:
 		m.reloadCertificates(ctx, in.Observed.FileParameters)
 	case reconcile.RemoveOldData:
@@ -59,6 +62,15 @@ func (m *maintainer) setPasswords(ctx context.Context) {
 	case !errors.Is(err, context.Canceled):
 		m.transitions.LogTransition("roles", err.Error(), zap.ErrorLevel, failure, zap.Error(err))
 		m.memory.apply(reconcile.PasswordsNotSet(failure + ", retrying: " + err.Error()))
+	}
+}
+
+func (m *maintainer) skipLeftoverOIDs(ctx context.Context, server postgresql.Incarnation) {
+	if err := m.leftovers.skip(ctx, server); err == nil {
+		m.transitions.LogTransition("leftovers", "", zap.InfoLevel, "")
+	} else if ctx.Err() == nil {
+		m.transitions.LogTransition("leftovers", err.Error(), zap.WarnLevel,
+			"cannot check for files that a crash has left, retrying", zap.Error(err))
 	}
 }
 

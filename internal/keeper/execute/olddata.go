@@ -29,14 +29,16 @@ var errRemovalInterrupted = errors.New("the removal of old data was interrupted"
 //
 //   - removeRedundant deletes a directory that was set aside, if isRedundant proves that the cluster has all of its
 //     transactions. That happens once the standby streams (removeOnceStreaming), or earlier if a base backup or a
-//     restore needs the space (rejoiner.ensureSpace). Rewound data that doesn't stream is deleted in this way before
-//     it has a replacement, if rejoiner.isDisposable allows it.
+//     restore needs the space (rejoiner.ensureSpace). Rewound data that doesn't stream, and a standby's data that is
+//     replaced in place of a rewind, are deleted in this way before they have a replacement, if rejoiner.isDisposable
+//     allows it.
 //   - removeCurrent deletes the data directory itself: after an initdb whose first start has failed, after a failed
 //     restore of a standby (rejoiner.discardRestored), and before a base backup or a restore that only fits in its
 //     place, if the keeper runs with --resync-without-aside (rejoiner.ensureSpace).
 //   - Package provision deletes what a failed initdb, restore command or base backup has written. If the keeper was
 //     killed meanwhile, SetAside deletes the remains of an initdb or a restore instead of keeping them.
-//   - pg_rewind changes the data in place, and so does the restore of a standby if rejoiner.mayOverwrite allows it.
+//   - pg_rewind changes the data in place, and so do the removal of leftover files that precedes it, and the restore of
+//     a standby if rejoiner.mayOverwrite allows it.
 //   - The task reconcile.RemoveOldVersion deletes the data of the previous major version when an upgrade is finished.
 //     On the master that data is unusable from upgrade.Upgrader.Install on. The task reconcile.RemovePrepared deletes
 //     the unused data directory of the new version.

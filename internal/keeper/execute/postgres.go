@@ -41,6 +41,7 @@ type Client interface {
 	Checkpoint(ctx context.Context, unlogged bool) error
 
 	SetRoles(ctx context.Context, r postgresql.Roles) error
+	SkipOIDs(ctx context.Context, last uint32) (wal.LSN, error)
 
 	Show(ctx context.Context, name string) (string, error)
 	PendingRestart(ctx context.Context) (map[string]string, error)
@@ -70,6 +71,7 @@ type DataDirectory interface {
 	rejoinDirectory
 
 	StandbyMinimums(ctx context.Context) (map[string]int, error)
+	LastLeftoverOID(ctx context.Context) (uint32, error)
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)

@@ -3,6 +3,7 @@ package execute
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -71,6 +72,8 @@ type rejoinDirectory interface {
 	WALEndAtCrash(ctx context.Context, timeline uint64, recorded wal.LSN) (postgresql.WALEnd, error)
 	RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, progress func(string)) error
 	CheckRewind(ctx context.Context, source wal.Branch) error
+	HasNoTransactions(ctx context.Context, timeline uint64, from, to wal.LSN) (bool, error)
+	RemoveLeftoverFiles(ctx context.Context, timeline uint64, fork wal.LSN) (removed bool, err error)
 	PrepareRewind(ctx context.Context, from postgresql.Source) error
 	Rewind(ctx context.Context, from postgresql.Source, progress func(string)) error
 	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
@@ -167,14 +170,14 @@ func (r *rejoiner) resync(ctx context.Context, in reconcile.Input, step reconcil
 		return ctx.Err() // the cancellation may be what has made the attempt fail
 	case result.verdict == dataUnsuitable:
 		r.metrics.RecordResync(step.Method, false)
-		r.memory.apply(reconcile.ResyncFailed(step, result.cause.Error()))
+		r.memory.apply(reconcile.ResyncFailed(step, summarize(result.cause)))
 		return nil
 	}
 
 	if err := r.finishResync(step.Run); err != nil {
 		return err
 	}
-	r.reportResync(step.Method, followed.Spec.KeeperUID, began)
+	r.reportResync(step, followed.Spec.KeeperUID, began)
 	return nil
 }
 
@@ -202,7 +205,11 @@ func (r *rejoiner) beginResync(ctx context.Context, in reconcile.Input, step rec
 		}
 	}
 
-	r.log.Info("resyncing the database cluster", zap.String("db", step.DB.UID), zap.String("method", string(step.Method)))
+	log := r.log.With(zap.String("db", step.DB.UID), zap.String("method", string(step.Method)))
+	if step.Cause != "" {
+		log = log.With(zap.String("why", step.Cause))
+	}
+	log.Info("resyncing the database cluster")
 	return r.origin.update(state.ResyncBegun(step.DB.UID, step.Found.Role.MustBeKept(), step.Forced))
 }
 
@@ -221,11 +228,11 @@ func (r *rejoiner) finishResync(run reconcile.Run) error {
 }
 
 // reportResync adds a successful resync to the metrics and the history. source describes the followed DB.
-func (r *rejoiner) reportResync(method reconcile.ResyncMethod, source string, began mono.Time) {
-	r.metrics.RecordResync(method, true)
+func (r *rejoiner) reportResync(step reconcile.Resync, source string, began mono.Time) {
+	r.metrics.RecordResync(step.Method, true)
 
 	duration := r.clock.Since(began).Round(10 * time.Millisecond)
-	switch method {
+	switch step.Method {
 	case reconcile.Follow:
 		closeOutage(r.memory, r.history, false) // the instance is already running
 		r.history.Add(event.StandbyKeptData, "it follows "+source)
@@ -233,10 +240,22 @@ func (r *rejoiner) reportResync(method reconcile.ResyncMethod, source string, be
 		closeOutage(r.memory, r.history, false)
 		r.history.Add(event.StandbyRewound, fmt.Sprintf("it follows %s. That took %s", source, duration))
 	case reconcile.FromBackup:
-		r.history.Add(event.StandbyRestored, fmt.Sprintf("it follows %s. That took %s", source, duration))
+		r.history.Add(event.StandbyRestored,
+			fmt.Sprintf("it follows %s. That took %s, and was needed because %s", source, duration, step.Cause))
 	case reconcile.BaseBackup:
-		r.history.Add(event.StandbyFromBaseBackup, fmt.Sprintf("of %s in %s", source, duration))
+		r.history.Add(event.StandbyFromBaseBackup, fmt.Sprintf("of %s in %s, because %s", source, duration, step.Cause))
 	}
+}
+
+// summarize returns the message of err as one line of limited length, for the history. A program's output ends with
+// its error, so the middle is left out.
+func summarize(err error) string {
+	const head, tail = 100, 300
+	message := []rune(strings.Join(strings.Fields(err.Error()), " "))
+	if len(message) <= head+tail {
+		return string(message)
+	}
+	return string(message[:head]) + " ... " + string(message[len(message)-tail:])
 }
 
 // recordTransferProgress parses a line of output of pg_basebackup or pg_rewind.

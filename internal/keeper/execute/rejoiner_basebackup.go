@@ -14,6 +14,7 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 )
 
 // The backoff between failed base backups. Each one makes the source write an immediate checkpoint and
@@ -137,7 +138,7 @@ func (r *rejoiner) baseBackup(
 	if !space.Estimated {
 		source += ", " + megabytes(space.Needed)
 	}
-	r.reportResync(step.Method, source, began)
+	r.reportResync(step, source, began)
 	return r.finishResync(step.Run)
 }
 
@@ -200,9 +201,15 @@ func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
 	return settings.Synchronous() && lacksStandbys && cd.MayBeSynchronous(db)
 }
 
-// describeReplaced returns the note for the data that the step replaces.
+// describeReplaced returns the note for the data that the step replaces. If the step may discard the diverged WAL, the
+// note ends before that, so the data is redundant wherever the rewound data would be.
 func (r *rejoiner) describeReplaced(ctx context.Context, step reconcile.Resync) (state.AsideNote, error) {
 	note, err := r.oldData.describe(ctx, step.DB.UID)
+	own := step.Found.Own
+	if common := wal.CommonEnd(own, step.Found.Source); step.DiscardsDiverged && common != 0 {
+		note.Timeline = own.TimelineAt(common - 1)
+		note.Position = common
+	}
 	note.Exact = note.Exact && !r.stored.State().Rejoin.KeepOldData
 	return note, err
 }

@@ -35,6 +35,10 @@ const (
 // whether it can follow.
 var errPromotedExternally = errors.New("it was promoted manually in the meantime")
 
+// errUnloggedHints is the reason of protocol.md K47. It also stands for WAL since the fork that is no longer there.
+var errUnloggedHints = errors.New("it has replayed transactions that the master lacks, or can't rule that out, " +
+	"and pg_rewind could leave their rows wrong")
+
 // tryData starts the local data and calls await. If either fails, tryData stops the instance, and finds the data
 // unsuitable unless the host has caused the failure.
 func (r *rejoiner) tryData(ctx context.Context, run reconcile.Run, await func(context.Context) error) outcome {
@@ -198,6 +202,13 @@ func (r *rejoiner) prepareRewind(ctx context.Context, step reconcile.Resync, fro
 		return retry(err)
 	}
 
+	if found := step.Found; found.Hints == reconcile.HintsUnlogged {
+		isSafe, err := r.dataDir.HasNoTransactions(ctx, found.Own.Timeline, found.Fork(), found.Own.Position)
+		if err != nil || !isSafe {
+			return unsuitable(cmp.Or(err, errUnloggedHints))
+		}
+	}
+
 	if step.Recovery != nil {
 		if result := r.recoverCrash(ctx, *step.Recovery); result.verdict != succeeded {
 			return result
@@ -220,7 +231,8 @@ func (r *rejoiner) prepareRewind(ctx context.Context, step reconcile.Resync, fro
 	return retryIf(err)
 }
 
-// runRewind runs pg_rewind. If that fails after it has connected, the data is of no use.
+// runRewind runs pg_rewind. If that fails after it has connected, or after leftover files were removed for it
+// (protocol.md K48), the data is of no use.
 func (r *rejoiner) runRewind(ctx context.Context, step reconcile.Resync, from postgresql.Source) outcome {
 	if err := r.stored.Update(state.RewindBegun); err != nil {
 		return retry(err)
@@ -229,12 +241,20 @@ func (r *rejoiner) runRewind(ctx context.Context, step reconcile.Resync, from po
 	r.monitor.Record(monitor.Rewriting{})
 	defer r.activity.SetTransfer(nil)
 
-	err := r.dataDir.Rewind(ctx, from, r.recordTransferProgress)
-	if errors.Is(err, postgresql.ErrRewindNotConnected) {
+	var removed bool
+	var err error
+	hasCrashed := step.Found.Role == reconcile.CrashedAsPrimary
+	if hasCrashed {
+		removed, err = r.dataDir.RemoveLeftoverFiles(ctx, step.Found.Own.Timeline, step.Found.Fork())
+	}
+	if err == nil {
+		err = r.dataDir.Rewind(ctx, from, r.recordTransferProgress)
+	}
+	if errors.Is(err, postgresql.ErrRewindNotConnected) && !removed {
 		r.monitor.Record(monitor.WALEndKnown{End: end})
 		return retry(errors.Join(err, r.stored.Update(state.RewindNotStarted)))
 	}
-	if err == nil && r.stored.State().Crash.Happened() {
+	if err == nil && hasCrashed {
 		err = r.verifyRewound(ctx)
 	}
 	if err != nil {
@@ -308,9 +328,12 @@ func (r *rejoiner) waitForWAL(ctx context.Context, position wal.LSN) error {
 
 		// Only samples can show that no WAL arrives. Replay blocks them if it locks a catalog, and then waits for a
 		// conflicting session until max_standby_streaming_delay has passed.
-		isBlocked := errors.Is(err, context.DeadlineExceeded) && r.clock.Since(sampledAt) > maxSampleAge
-		if !isBlocked || ctx.Err() != nil || r.clock.Since(began) > reconcile.LocalRecoveryTimeout {
+		isBlocked := r.clock.Since(sampledAt) > maxSampleAge
+		switch {
+		case !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil:
 			return fmt.Errorf("no WAL was received: %w", err)
+		case !isBlocked || r.clock.Since(began) > reconcile.LocalRecoveryTimeout:
+			return fmt.Errorf("no WAL was received for %s", followTimeout)
 		}
 	}
 }

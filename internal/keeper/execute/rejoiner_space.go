@@ -62,7 +62,7 @@ func (r *rejoiner) ensureSpace(
 	}
 
 	// With its note, the directory is still removed if the keeper is interrupted in between.
-	log.Warn("removing the rewound data before the base backup: the cluster has all of its transactions")
+	log.Warn("removing the old data before the base backup: the master has all that pg_rewind would keep")
 	if err := r.oldData.moveAside(ctx, note); err != nil {
 		return space, err
 	}
@@ -70,18 +70,23 @@ func (r *rejoiner) ensureSpace(
 	return space, err
 }
 
-// isDisposable reports whether the data was rewound, and may be removed before its replacement is complete
-// (protocol.md K9). If so, note describes the data.
+// isDisposable reports whether the data may be removed before its replacement is complete, because it was rewound, or
+// is replaced in place of a rewind (protocol.md K9). If so, note describes the data.
 func (r *rejoiner) isDisposable(
 	ctx context.Context, in reconcile.Input, step reconcile.Resync,
 ) (note state.AsideNote, disposable bool, err error) {
-	if !r.stored.State().IsRewound() {
+	if !r.stored.State().IsRewound() && !step.DiscardsDiverged {
 		return note, false, nil
 	}
 	if note, err = r.describeReplaced(ctx, step); err != nil {
 		return note, false, err
 	}
-	disposable, err = r.mayOverwrite(ctx, in, step, note)
+	if !step.DiscardsDiverged {
+		disposable, err = r.mayOverwrite(ctx, in, step, note)
+	} else if in.Data.DBs[step.FollowedDB].Status.Healthy {
+		// After a failover, the source is often the only other instance, and commits may wait for this standby.
+		disposable, err = r.oldData.isRedundant(ctx, note, followedData(in, step))
+	}
 	return note, disposable, err
 }
 

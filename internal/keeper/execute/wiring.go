@@ -148,6 +148,8 @@ func (w *wiring) newUpgrader() *upgrader {
 
 func (w *wiring) newMaintainer() *maintainer {
 	return &maintainer{
+		leftovers: leftoverSkipper{dataDir: w.DataDirectory, sql: w.Client, stored: w.Stored, log: w.log},
+
 		process: w.Postmaster, sql: w.Client, credentials: w.Credentials, oldData: w.oldData,
 		memory: w.memory, transitions: w.Transitions,
 	}

@@ -20,6 +20,8 @@ type Found struct {
 	// Source is the followed DB's branch, and Relation compares Own with it.
 	Source   wal.Branch
 	Relation wal.Relation
+	// Hints matters only if the data is to be rewound.
+	Hints Hints
 }
 
 // Role says what the data was.
@@ -57,6 +59,23 @@ const (
 	SameHistory
 )
 
+// Hints says whether the data may have hint bits that the followed DB's history contradicts. pg_rewind copies only the
+// pages that the diverged WAL refers to, so a hint that was set without WAL would hide rows that the followed DB has,
+// or show rows that it has never committed (protocol.md K47).
+type Hints int
+
+// The kinds of hints.
+const (
+	// HintsLogged means that the data has written all WAL since the fork itself, as a primary, which logs its hints.
+	HintsLogged Hints = iota
+	// HintsUnlogged means that the data may have replayed that WAL as a standby, which doesn't. Its hints are right only
+	// if no transaction has ended there.
+	HintsUnlogged
+	// HintsOfAnotherTimeline means that the data has passed a promotion since the fork. That has ended all open
+	// transactions without a record, and the followed DB may have committed them.
+	HintsOfAnotherTimeline
+)
+
 // assess returns what the stopped data is, relative to the followed DB.
 func assess(in Input, followed *cluster.DB) Found {
 	found := Found{Lineage: lineageOf(in, followed), Source: SourceBranch(in.FollowedReport(followed))}
@@ -68,8 +87,18 @@ func assess(in Input, followed *cluster.DB) Found {
 	found.Relation = found.Source.Relate(found.Own.Timeline, found.Own.Position, end.Exact)
 
 	found.Role = roleOf(in, found.Relation)
+
+	switch fork := found.Fork(); {
+	case fork == 0 || found.Own.TimelineAt(fork) != found.Own.Timeline:
+		found.Hints = HintsOfAnotherTimeline
+	case found.Role != CrashedAsPrimary && in.Stored.PrimaryTimeline != found.Own.Timeline:
+		found.Hints = HintsUnlogged
+	}
 	return found
 }
+
+// Fork returns how much of the data's last timeline the followed DB has, or 0 if it is not known to have any.
+func (f Found) Fork() wal.LSN { return f.Source.End(f.Own.Timeline) }
 
 func lineageOf(in Input, followed *cluster.DB) Lineage {
 	switch {

@@ -17,6 +17,8 @@ type MaintenanceTask int
 const (
 	// SetPasswords gives the roles of a primary the current passwords (ALTER ROLE).
 	SetPasswords MaintenanceTask = iota + 1
+	// SkipLeftoverOIDs makes a primary reserve the numbers of the files that a crash has left (leftovers.go).
+	SkipLeftoverOIDs
 	// ReloadCertificates signals the postmaster if its TLS files have been replaced. It is always due if ssl is on.
 	ReloadCertificates
 	// RemoveOldData deletes the redundant data directories that were set aside, once the standby streams
@@ -55,6 +57,8 @@ func (t MaintenanceTask) isDue(in Input) bool {
 	switch t {
 	case SetPasswords:
 		return observed.Primary && achieved.PasswordsVersion != in.Process.PasswordsVersion
+	case SkipLeftoverOIDs:
+		return mayHaveLeftovers(in)
 	case ReloadCertificates:
 		return conf.UsesTLS(observed.FileParameters)
 	case RemoveOldData:

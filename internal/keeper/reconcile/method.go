@@ -20,15 +20,16 @@ type reuse struct {
 // reuseOf is the table of the methods for data that shares the followed DB's history. A former master that ends before
 // the fork is RolledBack, and data that is ahead is refused, so neither gets here.
 //
-//	its WAL ends           not crashed                       crashed as a primary
-//	behind the source      follow                            -
-//	before or at the fork  follow                            rewind
-//	past the fork          rewind if allowed                 rewind if allowed
-//	(the fork is unknown)  follow, then rewind if allowed    -
-//	(the end is unknown)   rewind if allowed                 -
+//	its WAL ends           not crashed          crashed as a primary
+//	behind the source      follow               -
+//	before or at the fork  follow               rewind
+//	past the fork          rewind if allowed    rewind if allowed
+//	(the fork is unknown)  follow               -
+//	(the end is unknown)   -                    -
 //
 // pg_rewind does nothing to data that doesn't pass a fork. Crashed data always does, with the checkpoint of its
-// recovery, and undoing that discards no commit (K34). If its fork is unknown, nothing rules out a rollback of the disk.
+// recovery, and undoing that discards no commit (K34). A rewind needs both the fork and the end, because the WAL
+// between them decides whether it is safe (K47, K48).
 func reuseOf(f Found) reuse {
 	const (
 		hasCrashed  = "it has crashed as a master"
@@ -44,11 +45,8 @@ func reuseOf(f Found) reuse {
 			reuse{rewind: true, discards: true, cause: hasDiverged},
 			reuse{rewind: true, discards: true, cause: hasDiverged},
 		},
-		wal.ForkUnknown: {reuse{follow: true, rewind: true, discards: true}, reuse{cause: forkUnknown}},
-		wal.EndUnknown: {
-			reuse{rewind: f.Own.Timeline < f.Source.Timeline, discards: true, cause: endUnknown},
-			reuse{cause: endUnknown},
-		},
+		wal.ForkUnknown: {reuse{follow: true}, reuse{cause: forkUnknown}},
+		wal.EndUnknown:  {reuse{cause: endUnknown}, reuse{cause: endUnknown}},
 	}
 	if f.Role == CrashedAsPrimary {
 		return table[f.Relation].crashed
@@ -79,9 +77,16 @@ func chooseMethod(in Input, step Resync) Step {
 		return step
 	}
 
+	found := step.Found
+	mayDiscard := step.DB.Spec.UsePgrewind && !step.Forced && !isStandbyCluster(in.Data)
+	step.DiscardsDiverged = mayDiscard && found.sharesHistory() && found.Relation == wal.PastFork &&
+		found.Hints != HintsLogged
+
 	step.Method = BaseBackup
 	if step.Commands = restoreCommands(in, tried); step.Commands != nil {
 		step.Method = FromBackup
+	} else if tried.RestoreFailed != nil {
+		step.Cause += "; the restore by resyncConfig has failed, as the keeper's log explains"
 	}
 	return step
 }
@@ -89,41 +94,31 @@ func chooseMethod(in Input, step Resync) Step {
 // methodInPlace returns Follow or Rewind, or else the cause for which the data must be replaced.
 func methodInPlace(in Input, step Resync, usePgrewind bool) (method ResyncMethod, cause string) {
 	found, tried := step.Found, in.State.Attempts.of(step.DB)
+	rewindFailure := tried.Rewind.causeWith(step.FollowedDB)
 	if cause := obstacleToReuse(step); cause != "" {
-		return "", cause
+		return "", cmp.Or(rewindFailure, cause) // a failed pg_rewind leaves an obstacle
 	}
 
-	allowed := reuseOf(found)
-	if step.Rewound {
-		allowed = reuse{rewind: true}
-	}
-
-	cause = allowed.cause
-	if allowed.follow {
-		cause = cmp.Or(obstacleToFollow(in, step), tried.Follow.causeWith(step.FollowedDB))
-		if cause == "" {
-			return Follow, ""
-		}
-	}
-	if !allowed.rewind {
-		return "", cause
-	}
-
-	switch {
+	switch allowed := reuseOf(found); {
 	case step.Rewound:
+		method, cause = Rewind, rewindFailure
+	case allowed.follow:
+		method, cause = Follow, cmp.Or(obstacleToFollow(in, step), tried.Follow.causeWith(step.FollowedDB))
+	case !allowed.rewind:
+		cause = allowed.cause
 	case isStandbyCluster(in.Data):
 		// Its source is in recovery, which pg_rewind accepts only since PostgreSQL 14 (libpqConnect in
 		// pg_rewind/libpq_fetch.c of 13).
-		return "", cause + ", and a standby cluster can't use pg_rewind"
-	case found.Role == CrashedAsPrimary && in.EndAtCrash() == 0:
-		return "", "the end of its WAL at the crash could not be determined"
+		cause = allowed.cause + ", and a standby cluster can't use pg_rewind"
 	case allowed.discards && !usePgrewind:
-		return "", cause + ", and usePgrewind is off"
+		cause = allowed.cause + ", and usePgrewind is off"
+	default:
+		method, cause = Rewind, cmp.Or(obstacleToRewind(in, found), rewindFailure)
 	}
-	if cause := tried.Rewind.causeWith(step.FollowedDB); cause != "" {
+	if cause != "" {
 		return "", cause
 	}
-	return Rewind, ""
+	return method, ""
 }
 
 // obstacleToReuse returns why the data can neither follow nor be rewound, wherever its WAL ends, or "".
@@ -161,6 +156,23 @@ func obstacleToFollow(in Input, step Resync) string {
 		return "the master no longer has the WAL that it needs; maxRetainedWal keeps more"
 	case wal.Diverged(step.Found.Source, step.Found.Own):
 		return "it has left an earlier timeline at another position than the master"
+	default:
+		return ""
+	}
+}
+
+// obstacleToRewind returns why pg_rewind could leave wrong rows, or "". The executor makes the checks that need the
+// files.
+func obstacleToRewind(in Input, found Found) string {
+	hasCrashed := found.Role == CrashedAsPrimary
+	switch {
+	case hasCrashed && in.EndAtCrash() == 0:
+		return "the end of its WAL at the crash could not be determined"
+	case found.Hints == HintsOfAnotherTimeline:
+		return "its data has diverged before its last timeline, so pg_rewind could leave wrong rows"
+	case !hasCrashed && found.Fork() < in.Stored.Leftovers.SkippedAt:
+		// Only crashed data has its leftover files removed (protocol.md K48).
+		return "a crash has left files in its data whose numbers the master may use again"
 	default:
 		return ""
 	}

@@ -133,15 +133,7 @@ func stopFirst(in Input, why Reason, then Step) Step {
 func RecordConverged(stored *state.State, in Input) {
 	stored.Origin = stored.Origin.UsedIn(in.Data)
 	stored.LastGood = in.State.LastGood
-
-	// A crash no longer matters once the data has recovered in place and serves clients. A converged standby has been
-	// resynced since, possibly by a keeper of 0.17, which doesn't clear the record (protocol.md K34).
-	if db := in.DB(); db != nil {
-		isRouted := in.Data.RoutedDB() == db.UID
-		if isRouted || db.Spec.Role == cluster.RoleStandby {
-			state.CrashCleared(stored)
-		}
-	}
+	recordStandbyChecked(stored, in)
 
 	if in.Observed.SyncNames != "" && hasSyncListInForce(in) {
 		stored.SyncListCheckpointer = in.Observed.CheckpointerPID

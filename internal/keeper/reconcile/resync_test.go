@@ -181,9 +181,9 @@ func TestNextResyncs(t *testing.T) {
 			in.Stored.DB = state.DB{UID: "db4", Initializing: true}
 		}), is(func(s Resync) bool { return !tries(s, Rewind) && !tries(s, Follow) })},
 		{
-			"an end of WAL that was not found is not sought again",
+			"an end of WAL that was not found is not sought again, and the data is not reused",
 			master(func(in *Input) { assignResync(in); failRecovery(in) }),
-			is(func(s Resync) bool { return tries(s, Rewind) && !tries(s, Follow) }),
+			is(func(s Resync) bool { return tries(s, BaseBackup) && !s.DiscardsDiverged }),
 		},
 		{"data that ends past the same timeline is kept", master(func(in *Input) {
 			assignResync(in)
@@ -359,7 +359,6 @@ func TestCanFollow(t *testing.T) {
 
 func TestResyncTriesEachMethodInTurn(t *testing.T) {
 	in := master(func(in *Input) { assignResync(in); setWALEnd(in, 100) })
-	in.Data.DBs["db2"].Status.TimelinesHistory = nil // the fork is unknown, so both methods in place apply
 	in.Data.Cluster.Spec.ResyncConfig = &cluster.ResyncConfig{DataRestoreCommand: "restore"}
 	fail := func(methods ...ResyncMethod) {
 		t.Helper()
@@ -372,11 +371,12 @@ func TestResyncTriesEachMethodInTurn(t *testing.T) {
 		}
 	}
 
-	fail(Follow, Rewind, FromBackup, BaseBackup)
-	fail(Follow, Rewind, BaseBackup)
+	fail(Follow, FromBackup, BaseBackup)
+	setWALEnd(&in, 101)
+	fail(Rewind, BaseBackup)
 	in.Data.Cluster.Spec.ResyncConfig = &cluster.ResyncConfig{DataRestoreCommand: "corrected"}
-	fail(Follow, Rewind, FromBackup)
+	fail(Rewind, FromBackup)
 
 	in.DB().UID = "db5" // another DB
-	fail(Follow)
+	fail(Rewind)
 }

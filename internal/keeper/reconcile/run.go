@@ -3,6 +3,7 @@ package reconcile
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -72,6 +73,10 @@ func (r Run) Record(stored *state.State, standbySignal bool) {
 // RecordStart updates what must be on disk before the instance is started.
 func RecordStart(stored *state.State, in Input, run Run) {
 	run.Record(stored, in.Observed.StandbySignal)
+
+	if o := in.Observed; run.Mode != conf.Primary && o.State == postgresql.ShutDown && !o.StandbySignal {
+		stored.PrimaryTimeline = o.CheckpointTimeline
+	}
 
 	// If the keeper is killed during a lockout, its next process must continue the lockout (protocol.md K10).
 	stored.LockedOutDB = ""

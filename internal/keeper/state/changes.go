@@ -56,6 +56,8 @@ func InitBegun(dbUID string) Change {
 func HistoryDiscarded(s *State) {
 	s.Promotion = Promotion{}
 	s.Followed = Followed{}
+	s.PrimaryTimeline = 0
+	s.Leftovers = Leftovers{}
 	CrashCleared(s)
 }
 
@@ -200,6 +202,8 @@ func ResyncCompleted(followed Followed) Change {
 	return func(s *State) {
 		s.Promotion = Promotion{}
 		s.Followed = followed
+		s.PrimaryTimeline = 0
+		s.Leftovers = Leftovers{}
 		CrashCleared(s)
 		s.DB.Initializing = false
 		if source := s.Rejoin.BackupSource; source != "" {

@@ -29,10 +29,14 @@ type State struct {
 	LockedOutDB string `json:"lockedOutDB,omitempty"`
 	// Upgrading is the ID of the upgrade for which pg_upgrade was begun, until its result is installed or undone.
 	Upgrading string `json:"upgrading,omitempty"`
+	// PrimaryTimeline is the timeline on which the data was found shut down as a primary, or 0. pg_control shows that
+	// only until the data is started as a standby (protocol.md K47).
+	PrimaryTimeline uint64 `json:"primaryTimeline,omitempty"`
 
 	Promotion       Promotion       `json:"promotion,omitzero"`
 	Followed        Followed        `json:"followed,omitzero"`
 	Crash           Crash           `json:"crash,omitzero"`
+	Leftovers       Leftovers       `json:"leftovers,omitzero"`
 	Rejoin          Rejoin          `json:"rejoin,omitzero"`
 	Restored        Restored        `json:"restored,omitzero"`
 	Origin          Origin          `json:"origin,omitzero"`

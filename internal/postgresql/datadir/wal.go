@@ -31,6 +31,11 @@ func (r *Reader) LastRecord(_ context.Context, replayed wal.LSN) (timeline uint6
 	return timeline, end, err
 }
 
+// HasNoTransactions calls pgwal.Dir.HasNoTransactions for the pg_wal of the data directory.
+func (r *Reader) HasNoTransactions(_ context.Context, timeline uint64, from, to wal.LSN) (bool, error) {
+	return r.pgWAL.HasNoTransactions(timeline, from, to)
+}
+
 // RecordAt calls pgwal.Dir.RecordAt for the pg_wal of the data directory.
 func (r *Reader) RecordAt(timeline uint64, position wal.LSN) (wal.Record, error) {
 	return r.pgWAL.RecordAt(timeline, position)

@@ -59,6 +59,7 @@ type recordReader struct {
 	previous    wal.LSN // the start of the last record that was read, or 0
 	checksum    uint32  // of that record
 	manager     byte    // the resource manager of that record
+	info        byte    // its type, which that resource manager defines
 	recordEnd   wal.LSN // of that record, without the padding of a WAL switch
 
 	head [blockReferenceSize]byte // the first bytes after that record's header
@@ -228,7 +229,8 @@ func (r *recordReader) readRecord() (isLinked bool, err error) {
 	r.recordEnd = r.position
 	r.head = head
 	r.manager = header[17]
-	if info := header[16]; r.manager == xlogManager && info&0xF0 == xlogSwitch {
+	r.info = header[16] & 0xF0
+	if r.manager == xlogManager && r.info == xlogSwitch {
 		r.position = align(r.position, r.segmentSize)
 	}
 	isLinked = r.previous != 0 || start-link <= r.segmentSize+maxSwitchOverhang

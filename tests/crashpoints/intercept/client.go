@@ -42,6 +42,11 @@ func (c client) Checkpoint(ctx context.Context, unlogged bool) error {
 	return c.next.Checkpoint(ctx, unlogged)
 }
 
+func (c client) SkipOIDs(ctx context.Context, last uint32) (wal.LSN, error) {
+	c.before("SkipOIDs")
+	return c.next.SkipOIDs(ctx, last)
+}
+
 func (c client) SetRoles(ctx context.Context, r postgresql.Roles) error {
 	c.before("SetRoles")
 	return c.next.SetRoles(ctx, r)

@@ -20,8 +20,10 @@ type dataDirectoryReader interface {
 	Asides(ctx context.Context) ([]postgresql.Aside, error)
 	CheckResyncFromBackup(tablespaces []string, inPlace bool) error
 	CheckRewind(ctx context.Context, source wal.Branch) error
+	HasNoTransactions(ctx context.Context, timeline uint64, from, to wal.LSN) (bool, error)
 	HasWALUpTo(ctx context.Context, position wal.LSN) (bool, error)
 	Inspect(ctx context.Context) (postgresql.DataDirStatus, error)
+	LastLeftoverOID(ctx context.Context) (uint32, error)
 	LastRecord(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	LastWrittenSegment() (start wal.LSN, size uint64, err error)
 	RecordAt(timeline uint64, position wal.LSN) (wal.Record, error)
@@ -89,6 +91,11 @@ func (d dataDirectory) WALEndAtCrash(ctx context.Context, timeline uint64, end w
 func (d dataDirectory) RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, progress func(string)) error {
 	d.before("RecoverCrash")
 	return d.next.RecoverCrash(ctx, c, end, progress)
+}
+
+func (d dataDirectory) RemoveLeftoverFiles(ctx context.Context, timeline uint64, fork wal.LSN) (bool, error) {
+	d.before("RemoveLeftoverFiles")
+	return d.next.RemoveLeftoverFiles(ctx, timeline, fork)
 }
 
 func (d dataDirectory) PrepareRewind(ctx context.Context, from postgresql.Source) error {
