@@ -324,6 +324,9 @@ var rewindError = regexp.MustCompile(`pg_rewind: (error|fatal):`)
 // (known_issues.md).
 var unloggedResetError = regexp.MustCompile(`redo done at [^;\n]*; [^;\n]*could not create file \S+ File exists`)
 
+// unloggedHints matches the causes for which a standby's diverged data is not rewound (protocol.md K47).
+var unloggedHints = regexp.MustCompile(`has replayed transactions that the master lacks|diverged before its last`)
+
 // checkCopies reports the base backups that neither a request nor a rule of rejoin.md demands. redo is the master's
 // redo point from before the trial.
 func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
@@ -346,6 +349,8 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 			x.notes = append(x.notes, k.UID+" copied because pg_rewind needed WAL from the backlog")
 		case x.hasDiverged(k) && (!canRewind || mayReuseTimeline):
 			x.notes = append(x.notes, k.UID+" copied after it diverged")
+		case unloggedHints.MatchString(x.marks.since(k.Process)) && (!slices.Contains(x.masters, k) || len(x.masters) > 2):
+			x.notes = append(x.notes, k.UID+" copied because it had replayed diverged transactions")
 		case unloggedResetError.MatchString(x.marks.since(k.Process)):
 			x.notes = append(x.notes, k.UID+" copied because crash recovery could not reset an unlogged table")
 		default:

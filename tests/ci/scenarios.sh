@@ -25,6 +25,8 @@ core_scenarios=(
 # the store that the simulator only models.
 safety_scenarios=(
 	TestTimelineFork
+	TestDivergedStandbyIsRewoundOnlyIfNoTransactionHasEnded
+	TestNoTableGetsAFileThatARecoveryInPlaceHasLeft
 	TestCancelledCommitKeepsWaiting
 	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
 	TestInternalOnly
@@ -83,6 +85,8 @@ store_scenarios=(
 # The scenarios that reach code for some versions of PostgreSQL, although they don't ask for the version themselves. If
 # you add such code, add its scenario. select_version_tests finds the others.
 version_scenarios=(
+	# COPY leaves unused pages since 16.
+	TestRewindKeepsNoFileOfACrashedCluster
 	# The commit guard uses the server's symbols.
 	TestCancelledCommitKeepsWaiting
 	TestCommitGuardLeavesOtherWorkCancellable
