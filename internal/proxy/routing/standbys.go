@@ -29,6 +29,7 @@ type Standby struct {
 // Standbys returns the healthy standbys that lag by at most maxLag bytes, sorted by the UIDs of their DBs. A standby of
 // the previous result stays until a later report shows that it has been unusable for failInterval, or the sentinel says
 // that it has failed. Lag doesn't make such a standby unusable while it may catch up (mayCatchUp).
+// A standby with other collations than the master's is never usable, because it may miss rows in indexes on text.
 //
 // cd may be nil. keepers are the keepers' infos by UID.
 func Standbys(
@@ -39,6 +40,7 @@ func Standbys(
 	}
 	master := cd.Master()
 	masterState := stateOf(master, keepers)
+	masterCheckup := keepers[master.Spec.KeeperUID].Checkup
 
 	var standbys []Standby
 	for _, uid := range cluster.SortedKeys(cd.DBs) {
@@ -50,6 +52,9 @@ func Standbys(
 		}
 
 		info := keepers[db.Spec.KeeperUID]
+		if info.Checkup.CollationMismatch(masterCheckup) != "" {
+			continue
+		}
 		replayed := masterState.ReplayPositionOf(uid, state.ReplayPos)
 		if !info.Protocol.IsExtended() { // a keeper of 0.17 reports no replay position
 			replayed = state.XLogPos
@@ -62,6 +67,9 @@ func Standbys(
 			Lag:            wal.Lag(replayed, end),
 			Replayed:       replayed,
 			GetsNewClients: info.PresumesStreaming(db) && db.Follows(master.UID) && !isLostBy(masterState, uid),
+		}
+		if awaitsCollations(info, masterCheckup) {
+			standby.GetsNewClients = false
 		}
 		isHealthy := state.Healthy && !state.LoginsBlocked
 		if isHealthy && standby.Lag <= maxLag {
@@ -90,6 +98,15 @@ func Standbys(
 	}
 	return standbys
 }
+
+// awaitsCollations reports whether a keeper has yet to report the collations that are compared with the master's. It
+// does so within a second of its instance's start, which may follow an upgrade of the operating system.
+func awaitsCollations(info cluster.KeeperInfo, master *cluster.Checkup) bool {
+	return info.Protocol.IsExtended() && HasCollations(master) && !HasCollations(info.Checkup)
+}
+
+// HasCollations reports whether the checkup, which may be nil, has the version of a collation library.
+func HasCollations(c *cluster.Checkup) bool { return c != nil && len(c.Collations) > 0 }
 
 // mayCatchUp reports whether a lagging standby whose replay has not advanced can be expected to continue by itself.
 // A healthy replay can stand still for a minute: it waits for the disk, for a query, or for another process that waits

@@ -42,6 +42,12 @@ func newPair() pair {
 	return p
 }
 
+func (p pair) setICU(keeper, version string) {
+	info := p.keepers[keeper]
+	info.Checkup = &cluster.Checkup{Collations: map[string]string{"ICU": version}}
+	p.keepers[keeper] = info
+}
+
 func TestStandbys(t *testing.T) {
 	standby := func(lag uint64, streaming bool) []Standby {
 		return []Standby{{Keeper: "ks", Address: "[::1]:5432", Zone: "z", Lag: lag, GetsNewClients: streaming}}
@@ -64,6 +70,10 @@ func TestStandbys(t *testing.T) {
 			p.master.Stages = cluster.Stages{{Kind: cluster.StageFlush, DB: "s", State: cluster.Stalled}}
 		}, standby(100, false)},
 		{"follows another DB", func(p pair) { p.cd.DBs["s"].Spec.FollowConfig.DBUID = "x" }, standby(100, false)},
+		{"the same collations", func(p pair) { p.setICU("km", "153.120"); p.setICU("ks", "153.120") }, standby(100, true)},
+		{"other collations", func(p pair) { p.setICU("km", "153.120"); p.setICU("ks", "153.128") }, nil},
+		{"its collations are not known yet", func(p pair) { p.setICU("km", "153.120") }, standby(100, false)},
+		{"the master reports no collations", func(p pair) { p.setICU("ks", "153.128") }, standby(100, true)},
 		{"failed by its report", func(p pair) { p.standby.Healthy = false }, nil},
 		{"failed for the sentinel", func(p pair) { p.cd.DBs["s"].Status.Healthy = false }, nil},
 		{"no report", func(p pair) { delete(p.keepers, "ks") }, nil},

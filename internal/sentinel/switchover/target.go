@@ -113,7 +113,18 @@ func checkTarget(c *election.Cluster, to string) (*election.Member, cluster.Swit
 		}
 		to = all[0].KeeperUID
 	}
-	return c.MemberOf(to), slices.Concat(checkKeeper(c, to), checkFailoverSlots(c.MemberOf(to)))
+	target := c.MemberOf(to)
+	return target, slices.Concat(checkKeeper(c, to), checkCollations(c, target), checkFailoverSlots(target))
+}
+
+// checkCollations refuses a target that may sort text in another order than its indexes have. target may be nil.
+func checkCollations(c *election.Cluster, target *election.Member) cluster.SwitchoverRefusals {
+	if target == nil || target.CollationsMatch {
+		return nil
+	}
+	return refuse(cluster.RefusalForcible, "keeper %s has other collations than the master (%s), so its indexes on text "+
+		"may miss rows and accept duplicate keys until you run REINDEX",
+		target.KeeperUID, target.Keeper.Info.Checkup.CollationMismatch(c.Master.Keeper.Info.Checkup))
 }
 
 // checkFailoverSlots refuses a target that lacks a logical failover slot of the master. target may be nil.

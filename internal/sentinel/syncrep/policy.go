@@ -62,6 +62,7 @@ func Desired(c *election.Cluster, current []string, nextMaster *election.Member)
 	// Improve the list by single replacements. A switchover needs its target listed, whatever its slots and its speed.
 	list = spreadOverZones(c, list, current, available)
 	if nextMaster == nil {
+		list = preferMatchingCollations(c, list, available)
 		list = preferFailoverSlots(c, list, available)
 		list = replaceSlow(c, list, available)
 	}
