@@ -1,5 +1,35 @@
 # Generated from the chart with its default values. Don't edit: see README.md.
 ---
+# Source: stolon/templates/network-policy.yaml
+# Only the proxies fence an old master, so other pods must not connect to the keepers' instances.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: stolon-keeper
+  labels:
+    app.kubernetes.io/name: stolon
+    app.kubernetes.io/instance: "stolon"
+    stolon-cluster: "stolon"
+spec:
+  podSelector:
+    matchLabels:
+      component: stolon-keeper
+      stolon-cluster: "stolon"
+  policyTypes: [Ingress]
+  ingress:
+    - from:
+        - podSelector:
+            matchLabels: {stolon-cluster: "stolon"}
+      ports: [{port: 5432}, {port: 5490}]
+    # All other ports stay open, for the metrics and for sidecars. Some network plugins ignore endPort.
+    - ports:
+        - {port: 8080}
+        - {port: 1, endPort: 5431}
+        - {port: 5433, endPort: 5489}
+        - {port: 5491, endPort: 65535}
+        - {protocol: UDP}
+
+---
 # Source: stolon/templates/disruption-budgets.yaml
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -134,7 +164,7 @@ data:
       "synchronousReplication": true,
       "usePgrewind": true
     }
-  revision: "31d3a16"
+  revision: "55799c6"
   init.sql: ""
 
 ---
@@ -691,7 +721,7 @@ rules:
     verbs: [get]
   - apiGroups: [batch]
     resources: [jobs]
-    resourceNames: [stolon-setup-31d3a16]
+    resourceNames: [stolon-setup-55799c6]
     verbs: [patch]
 
 ---
@@ -1312,7 +1342,7 @@ subjects:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-passwords-31d3a16
+  name: stolon-passwords-55799c6
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1418,7 +1448,7 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: stolon-setup-31d3a16
+  name: stolon-setup-55799c6
   labels:
     app.kubernetes.io/name: stolon
     app.kubernetes.io/instance: "stolon"
@@ -1491,7 +1521,7 @@ spec:
             - {name: PGCONNECT_TIMEOUT, value: "10"}
             - {name: PGSSLMODE, value: prefer}
             - {name: RELEASE, value: "stolon"}
-            - {name: REVISION, value: "31d3a16"}
+            - {name: REVISION, value: "55799c6"}
             - {name: APP_DATABASE, value: "app"}
             - {name: APP_USER, value: "app"}
           volumeMounts:

@@ -229,14 +229,18 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# Admits only the pods of this cluster and the peers below. An empty list admits no other peer.
 networkPolicy:
-  enabled: false
-  # Who may connect to the proxies. Default: all pods of the namespace. For the namespace "shop":
+  # Unless this is set, only the pods of this cluster and directClients reach the keepers' PostgreSQL, and nothing else
+  # is restricted but the keepers' peer port. With true, all pods admit only each other and the peers below. With false
+  # there is no policy.
+  enabled: null
+  # Who may bypass the proxies and connect to the keepers' PostgreSQL. Their writes may be lost in a failover.
+  directClients: []
+  # With true: who may connect to the proxies. Default: all pods of the namespace. For the namespace "shop":
   # [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}]
   clients:
     - podSelector: {}
-  # Who may read the metrics.
+  # With true: who may read the metrics.
   monitoring: []
 
 # Requires the Prometheus Operator.

@@ -88,7 +88,7 @@ func TestValuesTakeEffect(t *testing.T) {
 		{
 			name:    "defaults",
 			present: []string{"kind: Job", "kind: PodDisruptionBudget", `"synchronousReplication": true`},
-			absent:  []string{"kind: NetworkPolicy", "kind: PodMonitor", "kind: CronJob", `"ssl"`, "stolon-role: "},
+			absent:  []string{"kind: PodMonitor", "kind: CronJob", `"ssl"`, "stolon-role: "},
 		},
 		{
 			name:    "existing Secret",
