@@ -112,8 +112,11 @@ const (
 type NewConfig struct {
 	Locale        string `json:"locale,omitempty"`
 	Encoding      string `json:"encoding,omitempty"`
-	DataChecksums bool   `json:"dataChecksums,omitempty"`
+	DataChecksums *bool  `json:"dataChecksums,omitempty"`
 }
+
+// WantsChecksums reports whether initdb is asked for data checksums, which is the default.
+func (c NewConfig) WantsChecksums() bool { return c.DataChecksums == nil || *c.DataChecksums }
 
 // PITRConfig describes how a cluster is restored from a backup.
 type PITRConfig struct {

@@ -1,6 +1,9 @@
 package cluster
 
-import "maps"
+import (
+	"maps"
+	"strings"
+)
 
 // initialDefaults are the protections that a new cluster gets unless its spec says otherwise. They are written into the
 // spec when the cluster is created, unlike the defaults of specTable, so the meaning of a stored spec never changes.
@@ -10,6 +13,8 @@ import "maps"
 // protections, or the next update with the same file would undo it.
 var initialDefaults = []func(s *Spec, besideLegacy bool) (notice string){
 	defaultToSynchronous,
+	defaultToSCRAM,
+	defaultToTLS,
 }
 
 // WithInitialDefaults returns the spec with which a new cluster is stored, and a sentence about each default that it
@@ -50,4 +55,32 @@ func defaultToSynchronous(s *Spec, besideLegacy bool) string {
 		return "The spec gets synchronousReplication true and minSynchronousStandbys 0: commits wait for a standby " +
 			"whenever there is one. For asynchronous replication, set synchronousReplication to false."
 	}
+}
+
+// defaultToSCRAM matters for PostgreSQL 13. The default rules have the method md5, which uses SCRAM for such passwords.
+func defaultToSCRAM(s *Spec, _ bool) string {
+	if *s.InitMode != InitNew || s.hasParameterWithPrefix("password_encryption") {
+		return ""
+	}
+	s.PGParameters["password_encryption"] = "scram-sha-256"
+	return "The spec gets pgParameters.password_encryption scram-sha-256."
+}
+
+// defaultToTLS relies on the keeper's self-signed certificate. A keeper of 0.17 makes none, so its PostgreSQL would not
+// start.
+func defaultToTLS(s *Spec, besideLegacy bool) string {
+	if *s.InitMode != InitNew || besideLegacy || s.hasParameterWithPrefix("ssl") {
+		return ""
+	}
+	s.PGParameters["ssl"] = "on"
+	return "The spec gets pgParameters.ssl on: clients may use TLS, with a self-signed certificate."
+}
+
+func (s *Spec) hasParameterWithPrefix(prefix string) bool {
+	for name := range s.PGParameters {
+		if strings.HasPrefix(strings.ToLower(name), prefix) {
+			return true
+		}
+	}
+	return false
 }

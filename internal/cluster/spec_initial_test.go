@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"maps"
 	"strings"
 	"testing"
 )
@@ -53,9 +54,31 @@ func TestReplacementKeepsAllInitialDefaults(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		replaced.NewConfig = stored.NewConfig // it has served its purpose
 		if diff := stored.Diff(replaced); len(diff) > 0 {
 			t.Errorf("%s: the replacement changes %+v", file, diff)
+		}
+	}
+}
+
+func TestNewDataGetsSCRAMAndTLSUnlessItsSpecDecides(t *testing.T) {
+	type parameters = map[string]string
+	const scram = "scram-sha-256"
+	for _, tt := range []struct {
+		mode         InitMode
+		given, want  parameters
+		besideLegacy bool
+	}{
+		{mode: InitNew, want: parameters{"ssl": "on", "password_encryption": scram}},
+		{mode: InitNew, besideLegacy: true, want: parameters{"password_encryption": scram}},
+		{InitNew, parameters{"SSL": "off"}, parameters{"SSL": "off", "password_encryption": scram}, false},
+		{InitNew, parameters{"ssl_cert_file": "c"}, parameters{"ssl_cert_file": "c", "password_encryption": scram}, false},
+		{InitNew, parameters{"password_encryption": "md5"}, parameters{"ssl": "on", "password_encryption": "md5"}, false},
+		{mode: InitExisting},
+		{mode: InitPITR},
+	} {
+		given := &Spec{InitMode: &tt.mode, PGParameters: tt.given}
+		if spec, _ := given.WithInitialDefaults(tt.besideLegacy); !maps.Equal(spec.PGParameters, tt.want) {
+			t.Errorf("%+v: got %v", tt, spec.PGParameters)
 		}
 	}
 }

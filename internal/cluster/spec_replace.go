@@ -24,6 +24,7 @@ var protections = []protection{
 	{field: "pgHBA"},
 	{field: "defaultSUReplAccessMode"},
 	{parameterPrefix: "ssl"},
+	{parameterPrefix: "password_encryption"},
 	{parameterPrefix: "archive_"},
 }
 

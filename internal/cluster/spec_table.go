@@ -196,8 +196,9 @@ var specTable = []specRow{
 		description: "The encoding of the databases.",
 	},
 	{
-		path:   "newConfig.dataChecksums",
-		effect: effectInitOnly,
+		path:         "newConfig.dataChecksums",
+		defaultValue: true,
+		effect:       effectInitOnly,
 		description: "Whether data pages have checksums, so that corruption is noticed. From PostgreSQL 18 on they " +
 			"always have.",
 	},

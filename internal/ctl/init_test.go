@@ -28,7 +28,8 @@ func TestInit(t *testing.T) {
 	want := `{"formatVersion":1,"changeTime":"0001-01-01T00:00:00Z","cluster":{"uid":"0badcafe","generation":1,` +
 		`"changeTime":"2026-01-02T03:04:05Z",` +
 		`"spec":{"synchronousReplication":true,"minSynchronousStandbys":0,` +
-		`"additionalWalSenders":null,"additionalMasterReplicationSlots":null,"initMode":"new","pgHBA":null,` +
+		`"additionalWalSenders":null,"additionalMasterReplicationSlots":null,"initMode":"new",` +
+		`"pgParameters":{"password_encryption":"scram-sha-256","ssl":"on"},"pgHBA":null,` +
 		`"automaticPgRestart":null},"status":{"phase":"initializing"}},` +
 		`"keepers":{},"dbs":{},"proxy":{"changeTime":"0001-01-01T00:00:00Z","spec":{},"status":{}}}`
 	if got := string(store.Encode(f.data())); got != want {
@@ -273,7 +274,8 @@ func TestInitNamesTheSettingsThatItResets(t *testing.T) {
 	const old = `{"initMode":"existing","existingConfig":{"keeperUID":"k"},"maxStandbys":3,
 		"synchronousReplication":true,"pgHBA":[],"pgParameters":{"archive_command":"secret"}}`
 	for flag, want := range map[string]string{
-		"--patch=false":   "minSynchronousStandbys 1 -> 0, pgParameters.archive_command, pgHBA",
+		"--patch=false": "minSynchronousStandbys 1 -> 0, pgParameters.archive_command, " +
+			"pgParameters.password_encryption, pgParameters.ssl, pgHBA",
 		"--patch":         "",
 		"--if-not-exists": "",
 	} {

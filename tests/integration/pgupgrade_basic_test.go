@@ -202,7 +202,7 @@ func (u *upgradable) wantServing(version string) {
 	u.t.Helper()
 	u.AwaitHealthy(upgradeTimeout, len(u.Keepers))
 	for _, k := range u.Keepers {
-		k.SQL().AwaitQuery(upgradeTimeout, majorVersion, version)
+		k.SQL().TLS().AwaitQuery(upgradeTimeout, majorVersion, version)
 	}
 	u.writer.AwaitRowsSince(u.t, upgradeTimeout, time.Now(), 5)
 	if lost := u.writer.Lost(u.sql); len(lost) > 0 {
@@ -391,7 +391,7 @@ func TestMajorUpgradeRollsBackByItself(t *testing.T) {
 	u.wantOutageRecorded()
 
 	u.afterPgUpgrade("")
-	u.run(1, u.args("--writes=asynchronous", "--set=ssl=on"), // there is no certificate
+	u.run(1, u.args("--writes=asynchronous", "--set=ssl_cert_file=missing.crt"),
 		"PostgreSQL does not start", "replication slots are lost")
 	u.wantServing(u.from)
 	u.wantOutageRecorded()

@@ -191,6 +191,9 @@ func (n *node) start(r *conf.Recovery) {
 func (n *node) initialise(c cluster.NewConfig) {
 	n.t.Helper()
 	ctx := short(n.t)
+	if c.DataChecksums == nil {
+		c.DataChecksums = new(false) // checksums would make wal_log_hints irrelevant
+	}
 	n.must(n.dataDir.InitDB(ctx, postgresql.InitDBOptions{
 		Superuser: n.roles.Superuser,
 		Password:  n.roles.SuperuserPassword,
@@ -281,7 +284,7 @@ func testLifecycle(t *testing.T, method string) {
 	if major, _, err := a.postmaster.Version(ctx); err != nil || conf.CheckVersion(major) != nil {
 		t.Errorf("Version = %d, %v", major, err)
 	}
-	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C", DataChecksums: true})
+	a.initialise(cluster.NewConfig{Encoding: "UTF8", Locale: "C", DataChecksums: new(true)})
 	wantRoles(t, a, method)
 	if err := a.dataDir.InitDB(ctx, postgresql.InitDBOptions{Superuser: "x"}); err == nil {
 		t.Error("InitDB over a data directory succeeds")

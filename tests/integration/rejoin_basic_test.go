@@ -52,6 +52,7 @@ func TestKilledMasterRejoins(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			spec := harness.FastSpec(harness.Spec{"usePgrewind": tt.rewind, "maxStandbyLag": 1 << 30})
+			spec["newConfig"] = harness.Spec{"dataChecksums": false}
 			withoutHints := tt.name == "by a copy, as it wrote no hints"
 			if withoutHints {
 				spec["pgParameters"] = harness.Parameters(map[string]string{"wal_log_hints": "off"})

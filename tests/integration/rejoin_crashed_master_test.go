@@ -47,6 +47,7 @@ func TestFilesOfACrashedMasterCorruptNoTable(t *testing.T) {
 			t.Parallel()
 			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
 				"synchronousReplication": true,
+				"newConfig":              harness.Spec{"dataChecksums": false},
 				"pgParameters":           harness.Parameters(map[string]string{"wal_log_hints": hints}),
 			})})
 			c.AwaitSynchronous(waitTimeout)

@@ -77,7 +77,7 @@ func TestCheckup(t *testing.T) {
 		disks[0].Fsync == 0 {
 		t.Errorf("before there is data the disks are %+v, %v", disks, err)
 	}
-	n.initialise(cluster.NewConfig{DataChecksums: true})
+	n.initialise(cluster.NewConfig{DataChecksums: new(true)})
 	n.query("set password_encryption = 'md5'; create role old login password 'x'")
 	c, err := n.client.Checkup(short(t), true)
 	if err != nil || c.Settings["max_connections"] != "37" || c.Settings["data_checksums"] != "on" ||

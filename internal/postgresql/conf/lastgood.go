@@ -182,11 +182,11 @@ func (g LastGood) AfterFailedStart(db *cluster.DB, config Config, message string
 
 // concerns reports whether the error of a start names the parameter or quotes its value, which may be a directory. A
 // certificate and its key work only together, so an error of either concerns all their parameters, provided that the
-// instance has started with a certificate before.
+// instance has started with a named certificate before. A self-signed one is no fallback.
 func (g LastGood) concerns(message, name, value string) bool {
 	if isCertificate(name) {
 		namesCertificate := strings.Contains(message, "server certificate") || strings.Contains(message, "private key")
-		return namesCertificate && UsesTLS(g.AtStart)
+		return namesCertificate && UsesTLS(g.AtStart) && NamesCertificate(g.AtStart)
 	}
 	isQuoted := strings.Contains(message, `"`+value+`"`) || strings.Contains(message, `"`+value+`/`)
 	return strings.Contains(message, name) || (value != "" && isQuoted)

@@ -14,6 +14,17 @@ func isCertificate(name string) bool {
 	}, strings.ToLower(name))
 }
 
+// NamesCertificate reports whether the parameters name the server's certificate or its key. Otherwise the certificate
+// is in PostgreSQL's default place, and may be the keeper's self-signed one.
+func NamesCertificate(parameters map[string]string) bool {
+	for name := range parameters {
+		if strings.EqualFold(name, "ssl_cert_file") || strings.EqualFold(name, "ssl_key_file") {
+			return true
+		}
+	}
+	return false
+}
+
 // isTLSPolicy reports whether the parameter decides which connections are encrypted, how, or whose certificates are
 // accepted. The keeper can't tell which of two lists of ciphers, authorities or revoked certificates is the weaker one,
 // so this includes every parameter of TLS but those of the certificate, even one that is misspelled or new.

@@ -31,6 +31,7 @@ func TestFailedStartWeakensNothing(t *testing.T) {
 		want     []string
 	}{
 		{"TLS was off", params{}, []string{badKey}, nil},
+		{"a self-signed certificate", params{"ssl": "on"}, []string{badKey}, nil},
 		{"a previous key", withTLS, []string{badKey}, key},
 		{"the previous key fails too", withTLS, []string{badKey, badKey}, nil},
 		{"the first error is unknown", withTLS, []string{"", badKey}, key},

@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"maps"
 	"os"
 
 	"stolon/internal/atomicfile"
@@ -49,19 +50,37 @@ func (f Config) WriteForStart(c conf.Config, firstStart bool, major int) error {
 	}
 
 	if !firstStart {
+		if err := f.ensureCertificate(c.Parameters); err != nil {
+			return err
+		}
 		return f.Write(c)
 	}
 	includes, err := f.originalIncludes()
 	if err != nil {
 		return err
 	}
+	parameters, err := f.Parameters() // those of a restored backup stay in effect too
+	if err != nil {
+		return err
+	}
+	maps.Copy(parameters, c.Parameters)
+	if err := f.ensureCertificate(parameters); err != nil {
+		return err
+	}
 	return f.write(c, includes, layout.FirstStartConf, layout.FirstStartHBA)
 }
 
-// Write writes postgresql.conf, pg_hba.conf and, if c says so, pg_ident.conf. It leaves the signal files alone.
+// Write writes postgresql.conf, pg_hba.conf and, if c says so, pg_ident.conf. If c turns TLS on, it may create a
+// certificate. It leaves the signal files alone.
 func (f Config) Write(c conf.Config) error {
 	if err := f.writeIdent(c.Ident); err != nil {
 		return err
+	}
+	// A running server that uses TLS keeps its certificate if the file is missing, which is better than a self-signed one.
+	if ssl, _ := f.Lookup("ssl"); !conf.UsesTLS(map[string]string{"ssl": ssl}) {
+		if err := f.ensureCertificate(c.Parameters); err != nil {
+			return err
+		}
 	}
 	return f.write(c, "", layout.MainConf, layout.HBAConf)
 }

@@ -50,6 +50,8 @@ var parameters = map[string]parameter{
 	"wal_keep_size":               {}, // WAL is never removed
 	"wal_log_hints":               {}, // there are no pages
 	"work_mem":                    {}, // there are no queries
+	"ssl":                         {}, // there is no TLS
+	"password_encryption":         {}, // there are no passwords
 	"lc_messages":                 {}, // there is no log
 	"restart_after_crash":         {}, // a backend never crashes alone
 	"wal_receiver_timeout":        {}, // only an external primary gets another one than replicationTimeout

@@ -141,7 +141,7 @@ func (p *Postmaster) spawn(c conf.Config, firstStart bool, major int, hints bool
 
 	// Capturing the log needs an additional process, so the log is not captured as long as starts succeed.
 	var tail *stderrTail
-	if retries := p.startPending.Swap(true); retries || (firstStart && c.Recovery == nil) {
+	if retries := p.startPending.Swap(true); retries || c.HasNewLibraries || (firstStart && c.Recovery == nil) {
 		var output *os.File
 		if tail, output, err = captureStderr(); err != nil {
 			p.log.Debug("cannot capture PostgreSQL's log", zap.Error(err))

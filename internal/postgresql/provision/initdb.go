@@ -63,7 +63,7 @@ func initdbCommand(dataDir string, o postgresql.InitDBOptions) (proc.Command, er
 	if o.Config.Encoding != "" {
 		c.Args = append(c.Args, "--encoding", o.Config.Encoding)
 	}
-	if o.Config.DataChecksums {
+	if o.Config.WantsChecksums() {
 		c.Args = append(c.Args, "--data-checksums")
 	}
 	return c, nil

@@ -1,0 +1,88 @@
+//go:build integration
+
+package integration
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"stolon/tests/lib/harness"
+)
+
+const (
+	sessionUsesTLS = "select ssl from pg_stat_ssl where pid = pg_backend_pid()"
+	standbysUseTLS = "select count(*) from pg_stat_replication join pg_stat_ssl using (pid) where ssl"
+	protections    = `select current_setting('data_checksums'), current_setting('ssl'),
+		(select string_agg(distinct left(rolpassword, 3), ',') from pg_authid)`
+)
+
+func TestNewClusterHasSCRAMChecksumsAndTLS(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+		"synchronousReplication": nil, "usePgrewind": true,
+	})})
+	c.AwaitSynchronous(waitTimeout)
+	master, standby := pair(c)
+	proxy := c.Proxies[0].SQL()
+	proxy.Query("create user app password 'app'")
+	proxy.AwaitQuery(waitTimeout, protections, "on|on|SCR")
+	proxy.AwaitQuery(waitTimeout, standbysUseTLS, "1")
+
+	// TLS is not required, and a role with an MD5 hash can be imported.
+	proxy.Query("set password_encryption = md5; create user imported password 'imported'")
+	for _, role := range []string{"app", "imported"} {
+		proxy.As(role, role).AwaitQuery(waitTimeout, sessionUsesTLS, "false")
+		proxy.As(role, role).TLS().AwaitQuery(waitTimeout, sessionUsesTLS, "true")
+	}
+	bound := proxy.As("app", "app").TLS().With("channel_binding=require").ConnInfo()
+	psql := exec.Command(filepath.Join(harness.PGBin(), "psql"), "-Xc", "select", bound)
+	if out, err := psql.CombinedOutput(); err != nil {
+		t.Errorf("a login with channel binding: %v: %s", err, out)
+	}
+
+	// Clients with TLS get through a failover, and an instance without a certificate gets another one.
+	writer := harness.StartWriter(proxy.TLS())
+	writer.AwaitRows(t, waitTimeout, 10)
+	master.KillBoth()
+	c.AwaitMaster(2*waitTimeout, standby)
+	for _, name := range []string{"server.crt", "server.key"} {
+		must(t, os.Remove(filepath.Join(standby.PGDir(), name)))
+	}
+	master.Start()
+	c.AwaitHealthy(2*waitTimeout, 2)
+	master.SQL().TLS().AwaitQuery(waitTimeout, sessionUsesTLS, "true")
+	writer.AwaitRows(t, waitTimeout, 10)
+	writer.Stop()
+	writer.WantAll(t, standby.SQL().TLS())
+}
+
+func TestNewClusterKeepsWhatItsSpecSays(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
+		"newConfig":    harness.Spec{"dataChecksums": false},
+		"pgParameters": harness.Parameters(map[string]string{"ssl": "off", "password_encryption": "md5"}),
+	})})
+	k := c.Keepers[0]
+	want := "off|off|md5"
+	if harness.MajorVersion(t) >= 18 {
+		want = "on|off|md5"
+	}
+	k.SQL().AwaitQuery(waitTimeout, protections, want)
+
+	// A backup from before TLS was turned on has no certificate.
+	archive := harness.NewArchive(t)
+	patchParameters(t, c, map[string]any{"archive_mode": "on", "archive_command": archive.ArchiveCommand()})
+	k.Restart()
+	c.AwaitHealthy(waitTimeout, 1)
+	k.SQL().Query("create table t as select 1 as n")
+	backup := archive.BackUp(k)
+	patchParameters(t, c, map[string]any{"ssl": "on"})
+	k.SQL().TLS().AwaitQuery(waitTimeout, sessionUsesTLS, "true")
+
+	restored := harness.Start(t, harness.Options{Keepers: 1, Spec: harness.FastSpec(harness.Spec{
+		"initMode": "pitr", "pitrConfig": backup, "pgParameters": harness.Parameters(map[string]string{"ssl": "on"}),
+	})})
+	restored.Keepers[0].SQL().TLS().AwaitQuery(waitTimeout, "select n from t", "1")
+}
