@@ -90,6 +90,8 @@ type DataDirStatus struct {
 	Incomplete bool
 	// HasAsides reports whether older data directories may be kept beside this one.
 	HasAsides bool
+	// ForeignConfig reports that the data has its own configuration files, which no keeper has replaced.
+	ForeignConfig bool
 	// Scram reports whether the data was initialized by a keeper that uses scram-sha-256.
 	Scram bool
 	// BackupID is BackupMetadata.ID of the base backup that created the directory, or empty.

@@ -106,6 +106,7 @@ func (cl *chaosCluster) spec() harness.Spec {
 	parameters := cl.parameters()
 	spec := harness.Spec{
 		"initMode": "existing", "existingConfig": harness.Spec{"keeperUID": "keeper0"}, "mergePgParameters": false,
+		"pgHBA":       []string{"host all all all md5"},
 		"usePgrewind": c.isOn(dimRewind), "maxRetainedWal": c.number(dimRetention), "pgParameters": parameters,
 	}
 	switch least, most := c.synchronousStandbys(); {

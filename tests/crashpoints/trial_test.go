@@ -159,6 +159,7 @@ func (tr *trial) startKeepers() {
 // startFromTemplate starts a cluster, and waits until it is healthy.
 func (tr *trial) startFromTemplate(keepers int, more harness.Spec) {
 	s := adopting("keeper0")
+	s["pgHBA"] = []string{"host all all all md5"}
 	maps.Copy(s, more)
 	tr.create(keepers, s)
 	tr.env.copyTemplate(tr.t, tr.Keepers[0])

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -18,6 +19,9 @@ func provision(in Input, db *cluster.DB) Step {
 		run := Run{DB: db, Mode: conf.Primary, Config: in.Renderer(db).RenderForInit()}
 		return InitNew{Because("db %v must be initialized", db.UID), run}
 	case cluster.InitExisting:
+		if in.Observed.ForeignConfig && db.Spec.PGHBA == nil {
+			return Refuse{Reason: adoptionNeedsHBA(in.Process.Setup.DataDir)}
+		}
 		return stopFirst(in, Because("db %v must adopt the existing data", db.UID), adopt(in, db))
 	case cluster.InitPITR:
 		return stopFirst(in, Because("db %v must be restored from a backup", db.UID), initPITR(in, db))
@@ -53,6 +57,15 @@ func adopt(in Input, db *cluster.DB) Step {
 		run = withForeignArchive(run)
 	}
 	return Adopt{Because("db %v must adopt the existing data", db.UID), run}
+}
+
+func adoptionNeedsHBA(dataDir string) Reason {
+	return Because("the cluster spec has no pgHBA, so the adoption of %s/postgres would replace its own pg_hba.conf by "+
+		"rules that admit every role from every address. The data is left untouched", dataDir).
+		with(event.Action{
+			Do:      "put its rules into pgHBA, with the addresses of the proxies instead of those of the clients",
+			Command: "stolonctl edit",
+		})
 }
 
 // initPITR returns the step that restores db from a backup.

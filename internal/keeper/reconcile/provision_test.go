@@ -179,6 +179,22 @@ func TestDataIsAdoptedOrRestored(t *testing.T) {
 			"",
 		},
 		{
+			"the default rules don't replace those of a foreign server, which is not even stopped",
+			initInput(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) {
+				in.Observed.ForeignConfig, in.Observed.Running = true, true
+			}),
+			is[Refuse](),
+			"",
+		},
+		{
+			"an empty pgHBA replaces them",
+			initInput(cluster.InitExisting, func(in *Input, s *cluster.DBSpec) {
+				in.Observed.ForeignConfig, s.PGHBA = true, []string{}
+			}),
+			is[Adopt](),
+			conf.Primary,
+		},
+		{
 			"nothing to adopt",
 			initInput(cluster.InitExisting, func(in *Input, _ *cluster.DBSpec) { in.Observed.Initialized = false }),
 			is[Refuse](),

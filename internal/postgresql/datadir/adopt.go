@@ -18,17 +18,29 @@ import (
 // overridesFile, in layout.AdoptingDir, has the settings of ALTER SYSTEM and of the last command line.
 const overridesFile = "alters.conf"
 
+// wasStartedByKeeper recognizes a keeper's data by postgresql.auto.conf: a keeper has reset that file, or it is missing
+// because a base backup skipped the link to /dev/null.
+func (f Config) wasStartedByKeeper() (bool, error) {
+	if reset, err := f.isAutoConfReset(); reset || err != nil {
+		return reset, err
+	}
+	hadFirstStart := fileutil.Exists(f.layout.Path(layout.AdoptingDir)) ||
+		fileutil.Exists(f.layout.Path(layout.FirstStartConf))
+	return hadFirstStart && !fileutil.Exists(f.layout.Path(layout.AutoConf)), nil
+}
+
+// isForeign returns postgresql.DataDirStatus.ForeignConfig. A first start leaves the data's own files in place.
+func (f Config) isForeign() bool {
+	started, err := f.wasStartedByKeeper()
+	return err != nil || !started || fileutil.Exists(f.layout.Path(layout.AdoptingDir))
+}
+
 // beginAdoption copies the data's own configuration files to layout.AdoptingDir. It does nothing if the files have been
-// copied already, or if a keeper has created the data. Both cases are recognized by postgresql.auto.conf: a keeper has
-// reset that file, or it is missing because a base backup skipped the link to /dev/null.
+// copied already, or if a keeper has created the data.
 func (f Config) beginAdoption() error {
 	saved := f.layout.Path(layout.AdoptingDir)
-	if reset, err := f.isAutoConfReset(); reset || err != nil {
+	if started, err := f.wasStartedByKeeper(); started || err != nil {
 		return err
-	}
-	startedByKeeper := fileutil.Exists(saved) || fileutil.Exists(f.layout.Path(layout.FirstStartConf))
-	if startedByKeeper && !fileutil.Exists(f.layout.Path(layout.AutoConf)) {
-		return nil
 	}
 
 	tmp := saved + ".tmp"

@@ -161,6 +161,7 @@ func (r *Reader) ReadFiles() (postgresql.DataDirStatus, error) {
 	return postgresql.DataDirStatus{
 		Initialized:        true,
 		BackupID:           backupID,
+		ForeignConfig:      Config{r.layout}.isForeign(),
 		Scram:              fileutil.Exists(r.layout.Path(layout.ScramMarker)),
 		MajorVersion:       major,
 		SystemID:           control.SystemID,

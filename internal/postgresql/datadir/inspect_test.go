@@ -36,7 +36,7 @@ func TestInspect(t *testing.T) {
 	testutil.Must(t, os.WriteFile(filepath.Join(d.Path(), "standby.signal"), nil, 0o600))
 	want := postgresql.DataDirStatus{Initialized: true, MajorVersion: 15, SystemID: "7654321098765432109",
 		State: postgresql.ShutDownInRecovery, StateTime: time.Unix(1700000000, 0),
-		Checkpoint: 0x2000028, CheckpointTimeline: 1, Redo: 0x2000000, StandbySignal: true}
+		Checkpoint: 0x2000028, CheckpointTimeline: 1, Redo: 0x2000000, StandbySignal: true, ForeignConfig: true}
 	if got := inspect(); !reflect.DeepEqual(got, want) {
 		t.Errorf("Inspect = %+v, want %+v", got, want)
 	}
