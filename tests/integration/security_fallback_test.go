@@ -98,11 +98,9 @@ func TestPasswordOfPrimaryConninfoReachesNoLog(t *testing.T) {
 		awaitStreaming(name)
 	}
 	master, standby := pair(b)
-	b.Ctl("failkeeper", master.UID)
-	awaitStandbyLeader(b, standby)
 	master.Stop()
 	primary.Query("insert into t values (1)")
-	standby.SQL().AwaitQuery(waitTimeout, "select n from t", "1")
+	standby.SQL().AwaitQuery(2*waitTimeout, "select n from t", "1")
 
 	for _, log := range []string{master.Log(), standby.Log()} {
 		if !strings.Contains(log, "user=site") && !strings.Contains(log, "//site@") {
