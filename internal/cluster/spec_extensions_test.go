@@ -23,7 +23,6 @@ func TestSpecExtensionsAreRestoredWhereTheyAreMissing(t *testing.T) {
 	}{
 		{"0.17 has written it", "c", `{"initMode":"new",` + logical + `}`, []string{"fastFailover", "syncLogicalSlots"}},
 		{"one is there", "c", `{"initMode":"new",` + logical + `,"fastFailover":true}`, []string{"syncLogicalSlots"}},
-		{"one is not valid any more", "c", `{"initMode":"new"}`, []string{"fastFailover"}},
 		{"another cluster", "d", `{"initMode":"new",` + logical + `}`, nil},
 		{"nothing is missing", "c", `{"initMode":"new",` + logical + `,` + own + `}`, nil},
 	}

@@ -13,6 +13,7 @@ import (
 // protections, or the next update with the same file would undo it.
 var initialDefaults = []func(s *Spec, besideLegacy bool) (notice string){
 	defaultToSynchronous,
+	defaultToSlotSync,
 	defaultToSCRAM,
 	defaultToTLS,
 }
@@ -55,6 +56,15 @@ func defaultToSynchronous(s *Spec, besideLegacy bool) string {
 		return "The spec gets synchronousReplication true and minSynchronousStandbys 0: commits wait for a standby " +
 			"whenever there is one. For asynchronous replication, set synchronousReplication to false."
 	}
+}
+
+// defaultToSlotSync doesn't depend on wal_level or on the version, because both may change later.
+func defaultToSlotSync(s *Spec, _ bool) string {
+	if s.SyncLogicalSlots != nil {
+		return ""
+	}
+	s.SyncLogicalSlots = new(true)
+	return "The spec gets syncLogicalSlots true: from PostgreSQL 17 on, logical slots survive a change of master."
 }
 
 // defaultToSCRAM matters for PostgreSQL 13. The default rules have the method md5, which uses SCRAM for such passwords.

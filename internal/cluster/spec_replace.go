@@ -21,6 +21,7 @@ type protection struct {
 
 var protections = []protection{
 	{field: "synchronousReplication", companions: []string{"minSynchronousStandbys", "maxSynchronousStandbys"}},
+	{field: "syncLogicalSlots"},
 	{field: "pgHBA"},
 	{field: "defaultSUReplAccessMode"},
 	{parameterPrefix: "ssl"},

@@ -113,9 +113,6 @@ func (s *Spec) ValidateStored() error {
 }
 
 func (s Settings) validateExtensions() error {
-	if s.SyncLogicalSlots && s.PGParameters["wal_level"] != "logical" {
-		return errors.New(`syncLogicalSlots needs "wal_level": "logical" in pgParameters`)
-	}
 	if c := s.ResyncConfig; c != nil && (c.DataRestoreCommand == "" || c.RestoreCommand == "") {
 		return errors.New("resyncConfig needs both dataRestoreCommand and restoreCommand")
 	}

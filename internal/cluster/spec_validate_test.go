@@ -71,7 +71,7 @@ func TestValidate(t *testing.T) {
 			`{` + pitr + `,"role":"standby","standbyConfig":{"standbySettings":{"primarySlotName":"a-b"}}}`,
 			`standbyConfig.standbySettings.primarySlotName "a-b": use at most 63 lower-case letters, digits and underscores`,
 		},
-		{`{"initMode":"new","syncLogicalSlots":true}`, `syncLogicalSlots needs "wal_level": "logical" in pgParameters`},
+		{`{"initMode":"new","syncLogicalSlots":true}`, ""},
 		{`{"initMode":"new","syncLogicalSlots":true,"pgParameters":{"wal_level":"logical"}}`, ""},
 		{`{"initMode":"new","syncLogicalSlots":false}`, ""},
 		{`{"initMode":"new","pgHBA":["host all all all md5","a\nb"]}`, "pgHBA entries cannot contain newline characters"},

@@ -20,6 +20,7 @@ type demoteOptions struct {
 	file    string
 	timeout time.Duration
 	force   bool
+	discard bool
 }
 
 func newDemoteCommand(e *env) *cobra.Command {
@@ -35,6 +36,7 @@ func newDemoteCommand(e *env) *cobra.Command {
 	flags.DurationVar(&o.timeout, "timeout", cluster.DefaultPrepareTimeout,
 		"how long the preparation may take, during which clients are served")
 	flags.BoolVar(&o.force, "force", false, "demote even if a proxy is silent; writes then pause until it is fenced")
+	flags.BoolVar(&o.discard, discardFlag, false, discardUsage)
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen")
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	return cmd
@@ -48,7 +50,9 @@ func (o *demoteOptions) run(e *env, _ []string) error {
 	if err != nil {
 		return err
 	}
-	op, err := newSwitchover(e, cluster.OperationArgs{Timeout: o.timeout, Force: o.force, Upstream: upstream})
+	op, err := newSwitchover(e, cluster.OperationArgs{
+		Timeout: o.timeout, Force: o.force, DiscardUnreplicated: o.discard, Upstream: upstream,
+	})
 	if err != nil {
 		return err
 	}
@@ -94,6 +98,11 @@ func previewDemotion(e *env, s live.Snapshot, args cluster.OperationArgs) (*clus
 	}
 	if result.State == cluster.OperationFailed {
 		return nil, fmt.Errorf("%s: %s", refused, cluster.Printable(result.Reason))
+	}
+	if result.Inventory != nil && !args.DiscardUnreplicated {
+		if why := result.Inventory.Refusal(cluster.KeeperInfo{}); why != "" {
+			return nil, fmt.Errorf("%s: %s", refused, cluster.Printable(why))
+		}
 	}
 	if result.Warning != "" {
 		e.warnf("%s", cluster.Printable(result.Warning))

@@ -25,6 +25,7 @@ const (
 type drillOptions struct {
 	connInfo string
 	to       string
+	discard  bool
 	observe  bool
 	duration time.Duration
 }
@@ -53,6 +54,7 @@ func newDrillCommand(e *env) *cobra.Command {
 	flags.StringVar(&o.connInfo, "connect", "", `connection string for a proxy, such as `+
 		`"host=db port=5432 user=app dbname=app"; libpq's environment variables, such as PGPASSFILE, supply the rest`)
 	flags.StringVar(&o.to, "to", "", toUsage)
+	flags.BoolVar(&o.discard, discardFlag, false, discardUsage)
 	flags.BoolVar(&o.observe, "observe", false,
 		"cause no switchover, but write until interrupted, and print each pause while you cause a fault yourself")
 	flags.DurationVar(&o.duration, "duration", 0, "with --observe, stop after this time")
@@ -89,7 +91,7 @@ func (o *drillOptions) run(e *env, _ []string) error {
 		summary: fmt.Sprintf("This command creates the table %s in the database of --connect and writes rows to it. "+
 			"Then the master moves from keeper %s to another keeper, so all clients are disconnected and wait for a "+
 			"moment. At the end it drops the table.", drill.Table, switchover.Target.KeeperUID),
-		move:   &masterMove{snapshot: s, successor: o.to},
+		move:   &masterMove{snapshot: s, successor: o.to, refusesLoss: !o.discard},
 		prompt: promptOnTerminal,
 		apply:  func() error { return runDrill(e, o.connInfo, switchover) },
 	})
@@ -104,7 +106,9 @@ func (o *drillOptions) validate(e *env, s live.Snapshot) (cluster.Operation, err
 	if failover.Impossible {
 		return cluster.Operation{}, fmt.Errorf("no other keeper could take over: %s", cluster.Printable(failover.Why))
 	}
-	op, err := newSwitchover(e, cluster.OperationArgs{To: o.to, Timeout: cluster.DefaultPrepareTimeout})
+	op, err := newSwitchover(e, cluster.OperationArgs{
+		To: o.to, Timeout: cluster.DefaultPrepareTimeout, DiscardUnreplicated: o.discard,
+	})
 	if err != nil {
 		return op, err
 	}

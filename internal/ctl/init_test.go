@@ -30,7 +30,7 @@ func TestInit(t *testing.T) {
 		`"spec":{"synchronousReplication":true,"minSynchronousStandbys":0,` +
 		`"additionalWalSenders":null,"additionalMasterReplicationSlots":null,"initMode":"new",` +
 		`"pgParameters":{"password_encryption":"scram-sha-256","ssl":"on"},"pgHBA":null,` +
-		`"automaticPgRestart":null},"status":{"phase":"initializing"}},` +
+		`"automaticPgRestart":null,"syncLogicalSlots":true},"status":{"phase":"initializing"}},` +
 		`"keepers":{},"dbs":{},"proxy":{"changeTime":"0001-01-01T00:00:00Z","spec":{},"status":{}}}`
 	if got := string(store.Encode(f.data())); got != want {
 		t.Errorf("init wrote\n%s\nwant\n%s", got, want)

@@ -21,6 +21,7 @@ type restartOptions struct {
 	all     bool
 	pending bool
 	inPlace bool
+	discard bool
 	timeout time.Duration
 }
 
@@ -41,6 +42,7 @@ func newRestartCommand(e *env) *cobra.Command {
 	flags.BoolVar(&o.all, "all", false, "restart PostgreSQL on all keepers, one after the other")
 	flags.BoolVar(&o.pending, "pending", false, "restart only where a changed parameter waits for a restart")
 	flags.BoolVar(&o.inPlace, "in-place", false, "restart the master without a switchover")
+	flags.BoolVar(&o.discard, discardFlag, false, discardUsage+"; by default the master is then restarted in place")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would be restarted")
 	flags.DurationVar(&o.timeout, "timeout", 5*time.Minute, "how long each restart may take")
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesOnTerminalUsage)
@@ -53,6 +55,8 @@ func (o *restartOptions) validate(keeper string) error {
 		return errNoKeeperSelected
 	case keeper == "" && !o.all && !o.pending:
 		return errNoKeeperSelected
+	case o.inPlace && o.discard:
+		return errors.New("--in-place moves no master, and so discards nothing; omit one of the two flags")
 	case o.timeout <= 0:
 		return fmt.Errorf("--timeout must be positive, not %s", o.timeout)
 	default:
@@ -74,6 +78,11 @@ func (o *restartOptions) run(e *env, args []string) error {
 		request.Keepers, request.Single = []string{keeper}, true
 	}
 	s, restarts, err := o.prepare(e, request)
+	if err == nil && !o.discard && wouldLoseData(e, s, restarts) {
+		e.notef("The master is restarted in place, which keeps its logical slots and the rows of its unlogged tables.\n")
+		request.InPlace = true
+		s, restarts, err = o.prepare(e, request)
+	}
 	if err != nil {
 		return fmt.Errorf("not restarted: %w", err)
 	}
@@ -97,7 +106,7 @@ func (o *restartOptions) run(e *env, args []string) error {
 		summary = append(summary, step.Keeper+": "+describeImpact(step))
 	}
 
-	run := rollingRestart{e: e, timeout: o.timeout, request: request, confirmed: restarts.Steps}
+	run := rollingRestart{e: e, timeout: o.timeout, discard: o.discard, request: request, confirmed: restarts.Steps}
 	run.request.Keepers = restarts.Keepers()
 	for _, k := range s.Status.Keepers {
 		if isFarBehind(k) {
@@ -220,6 +229,16 @@ func describeImpact(step plan.RestartStep) string {
 	return "no client notices"
 }
 
+// wouldLoseData reports whether the plan has a switchover that would lose logical slots or unlogged rows.
+func wouldLoseData(e *env, s live.Snapshot, restarts plan.RestartPlan) bool {
+	isSwitchover := func(step plan.RestartStep) bool { return step.Method == plan.RestartBySwitchover }
+	if !slices.ContainsFunc(restarts.Steps, isSwitchover) {
+		return false
+	}
+	result, _ := e.preview(s, nil, previewTimeout) // without an answer, the leading sentinel's check remains
+	return e.predictLoss(s, result.Inventory, "") != ""
+}
+
 // checkRestartBySwitchover returns why the switchover that restarts the master would be refused, or nil. The command
 // checks this before it restarts any standby.
 func checkRestartBySwitchover(e *env, s live.Snapshot) error {
@@ -236,6 +255,7 @@ func checkRestartBySwitchover(e *env, s live.Snapshot) error {
 type rollingRestart struct {
 	e         *env
 	timeout   time.Duration
+	discard   bool // cluster.OperationArgs.DiscardUnreplicated
 	confirmed []plan.RestartStep
 	// request names the keepers that are left.
 	request plan.RestartRequest
@@ -308,7 +328,7 @@ func (r *rollingRestart) restart(cd *cluster.ClusterData, step plan.RestartStep)
 			"run the command again")
 	}
 	if step.Method == plan.RestartBySwitchover {
-		op, err := newSwitchover(e, cluster.OperationArgs{Timeout: r.timeout})
+		op, err := newSwitchover(e, cluster.OperationArgs{Timeout: r.timeout, DiscardUnreplicated: r.discard})
 		if err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ type actionPlan struct {
 	summary string
 	// effect says what the change destroys or interrupts. announce prints it after the summary, even with --yes.
 	effect string
-	// move is nil unless the change moves the master. runPlan then also prints what is lost with the master.
+	// move is nil unless the change moves the master. runPlan then also prints, or refuses, what is lost with it.
 	move *masterMove
 
 	prompt promptPolicy
@@ -49,7 +49,9 @@ func (e *env) runPlan(plan actionPlan) error {
 	}
 	e.announce(plan.effect)
 	if plan.move != nil {
-		e.announceMove(*plan.move, e.prompts(plan.prompt))
+		if err := e.announceMove(*plan.move, e.prompts(plan.prompt)); err != nil {
+			return err
+		}
 	}
 	if e.dryRun {
 		return nil

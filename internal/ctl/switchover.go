@@ -19,10 +19,17 @@ const switchoverProgressTimeout = time.Minute
 // toUsage describes the flag --to.
 const toUsage = "keeper that takes over (default: the keeper of the best standby)"
 
+// The flag with which an operator accepts the losses of cluster.Inventory.Refusal.
+const (
+	discardFlag  = "discard-unreplicated"
+	discardUsage = "move the master even if that loses a logical replication slot, or the rows of an unlogged table"
+)
+
 type switchoverOptions struct {
 	to      string
 	timeout time.Duration
 	force   bool
+	discard bool
 	at      string
 	cancel  bool
 }
@@ -51,8 +58,8 @@ func newSwitchoverCommand(e *env) *cobra.Command {
 			"and how long the command then waits for the new master to acknowledge commits")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "only show what would happen, and what would be lost")
 	flags.BoolVar(&o.force, "force", false,
-		"switch over even if the target could not serve clients or lacks a logical failover slot, "+
-			"or a proxy is silent or runs 0.17")
+		"switch over even if the target could not serve clients, or a proxy is silent or runs 0.17")
+	flags.BoolVar(&o.discard, discardFlag, false, discardUsage)
 	flags.BoolVarP(&e.yes, "yes", "y", false, yesUsage)
 	completeFlag(cmd, "to", keeperNames(e, exceptMaster))
 	return cmd
@@ -87,7 +94,9 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 	if err := e.checkNotPaused(); err != nil {
 		return err
 	}
-	op, err := newSwitchover(e, cluster.OperationArgs{To: o.to, Timeout: o.timeout, Force: o.force})
+	op, err := newSwitchover(e, cluster.OperationArgs{
+		To: o.to, Timeout: o.timeout, Force: o.force, DiscardUnreplicated: o.discard,
+	})
 	if err != nil {
 		return err
 	}
@@ -113,7 +122,7 @@ func (o *switchoverOptions) run(e *env, _ []string) error {
 		op.Target.KeeperUID, describeSuccessor(o.to))
 	return e.runPlan(actionPlan{
 		effect: effect,
-		move:   &masterMove{snapshot: s, successor: o.to},
+		move:   &masterMove{snapshot: s, successor: o.to, refusesLoss: !o.discard},
 		prompt: promptAlways,
 		apply:  func() error { return runSwitchover(e, op) },
 	})

@@ -49,15 +49,17 @@ type masterMove struct {
 	successor string
 	// urgent shortens the wait for the master's keeper to list what is lost, because the master may have failed.
 	urgent bool
+	// refusesLoss makes a loss of logical slots or of unlogged rows an error.
+	refusesLoss bool
 }
 
 // announceMove prints what is lost with the master, and warns about what would fail on the successor.
 // willPrompt says whether the user is asked for confirmation afterwards.
-func (e *env) announceMove(move masterMove, willPrompt bool) {
+func (e *env) announceMove(move masterMove, willPrompt bool) error {
 	s := move.snapshot
 	if s.Status.Master == "" {
 		e.announce(describeLosses(nil, cluster.KeeperInfo{}, nil)) // the command's next request reports the cause
-		return
+		return nil
 	}
 	successor := cmp.Or(move.successor, s.Status.Failover.Successor)
 	timeout := previewTimeout
@@ -66,6 +68,11 @@ func (e *env) announceMove(move masterMove, willPrompt bool) {
 	}
 
 	result, _ := e.preview(s, nil, timeout) // without an answer the losses are described in general
+	if move.refusesLoss {
+		if why := e.predictLoss(s, result.Inventory, move.successor); why != "" {
+			return fmt.Errorf("the master stays on keeper %s: %s", s.Status.Master, why)
+		}
+	}
 	additionalSlots := s.State.Data.Cluster.Spec.AdditionalMasterReplicationSlots
 	e.announce(describeLosses(result.Inventory, s.State.Keepers[successor], additionalSlots))
 	for _, p := range status.SuccessorProblems(s.State.Data, s.State.Keepers, successor) {
@@ -77,6 +84,29 @@ func (e *env) announceMove(move masterMove, willPrompt bool) {
 	for _, p := range status.CollationProblems(s.State.Keepers, s.Status.Master, successor) {
 		e.warnf("%s", cluster.Printable(p.String()))
 	}
+	return nil
+}
+
+// predictLoss returns the cluster.Inventory.Refusal of a switchover to the keeper, or to any standby if to is "". It
+// returns "" if the master's inventory is nil, because the leading sentinel makes the check too.
+func (e *env) predictLoss(s live.Snapshot, inventory *cluster.Inventory, to string) string {
+	if inventory == nil {
+		return ""
+	}
+	keepers := s.State.Keepers
+	if len(inventory.LogicalSlots) > 0 { // the preview has made the standbys list their copies again
+		if st, err := e.readState(); err == nil {
+			keepers = st.Keepers
+		}
+	}
+
+	for uid, info := range keepers {
+		mayTakeOver := to == "" && s.Status.Keeper(uid).Role == status.Standby && s.Status.Keeper(uid).Priority > 0
+		if mayTakeOver && inventory.Refusal(info) == "" {
+			return ""
+		}
+	}
+	return cluster.Printable(inventory.Refusal(keepers[cmp.Or(to, s.Status.Failover.Successor)]))
 }
 
 // preview executes a cluster.OpPreview; upstream is nil except for a demotion. An error means that the master's keeper

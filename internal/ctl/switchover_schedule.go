@@ -30,6 +30,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 
 	scheduled := cluster.ScheduledSwitchover{
 		ClusterUID: op.Target.ClusterUID, Master: op.Target.DBUID, Target: o.to, At: at, By: e.User(),
+		DiscardUnreplicated: o.discard,
 	}
 	move := fmt.Sprintf("the master moves from keeper %s to %s at %s",
 		op.Target.KeeperUID, describeSuccessor(o.to), at.Format(minuteLayout))
@@ -45,7 +46,7 @@ func (o *switchoverOptions) schedule(e *env) error {
 
 	return e.runPlan(actionPlan{
 		effect: effect,
-		move:   &masterMove{snapshot: s, successor: o.to},
+		move:   &masterMove{snapshot: s, successor: o.to, refusesLoss: !o.discard},
 		prompt: promptAlways,
 		apply: func() error {
 			ctx, cancel := e.requestContext()

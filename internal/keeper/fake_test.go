@@ -505,6 +505,10 @@ func (f fakeClient) DropSlot(_ context.Context, name string) error {
 	})
 }
 
+func (f fakeClient) CreateMarkers(context.Context, []string) ([]string, error) { return nil, nil }
+
+func (f fakeClient) EnableSlotFailover(context.Context, string) error { return nil }
+
 func (f fakeClient) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
 // fakeDataDir implements DataDirectory and monitor.DataReader on the state of a fake.

@@ -110,6 +110,7 @@ func (k *Keeper) shutDown() error {
 	k.shutdown.Set(phase)
 
 	ctx := context.Background()
+	k.executor.ListLogicalSlots(ctx)
 	endRetries, err := k.announceShutdown(ctx)
 	defer endRetries()
 	paused := k.reader.View().PauseID() != ""

@@ -8,11 +8,12 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql"
 )
 
 // checkSpec finds settings of the cluster spec that conflict with each other or with the cluster.
 func checkSpec(f Facts) []event.Problem {
-	return slices.Concat(replicationConflicts(f), timingConflicts(f), capacityConflicts(f), versionConflicts(f))
+	return slices.Concat(replicationConflicts(f), timingConflicts(f), capacityConflicts(f), unsynchronizedSlots(f))
 }
 
 func specConflict(severity event.Severity, text string, remedy event.Action) event.Problem {
@@ -105,19 +106,25 @@ func capacityConflicts(f Facts) []event.Problem {
 	return problems
 }
 
-func versionConflicts(f Facts) []event.Problem {
-	const firstWithSlotSync = 17
+// unsynchronizedSlots reports the logical slots that no standby can copy.
+func unsynchronizedSlots(f Facts) []event.Problem {
 	tooOld := f.keepersWhere(func(k Keeper) bool {
 		major, _, _ := strings.Cut(k.PostgreSQL, ".")
 		n, err := strconv.Atoi(major)
-		return err == nil && n < firstWithSlotSync
+		return err == nil && n < postgresql.SlotSyncMajor
 	})
-	if !f.settings().SyncLogicalSlots || len(tooOld) == 0 {
+	slots := f.Data.Cluster.Status.LogicalSlots.In(cluster.SlotValid)
+	cause, remedy := "syncLogicalSlots is off", patchSpec("copy them to the standbys", `{"syncLogicalSlots": true}`)
+	switch {
+	case len(slots) == 0 || len(f.Data.DBs) < 2:
+		return nil
+	case len(tooOld) > 0:
+		cause = fmt.Sprintf("standbys copy none before PostgreSQL %d (%s)", postgresql.SlotSyncMajor, commaList(tooOld))
+		remedy = event.Action{Do: "upgrade PostgreSQL, or let their consumers copy the data again after each failover"}
+	case f.settings().SyncLogicalSlots:
 		return nil
 	}
 
 	return []event.Problem{specConflict(event.Warning,
-		fmt.Sprintf("syncLogicalSlots is ignored before PostgreSQL %d (%s). "+
-			"Subscribers of logical replication lose their slots at a failover.", firstWithSlotSync, commaList(tooOld)),
-		event.Action{Do: "upgrade PostgreSQL, or create the slots again after each failover"})}
+		fmt.Sprintf("A failover loses these logical slots, because %s: %s.", cause, commaList(slots)), remedy)}
 }

@@ -387,10 +387,17 @@ func TestFindings(t *testing.T) {
 		}, event.Note, event.SpecConflict, "2 keepers could be standbys, but maxStandbysPerSender allows only 1"},
 		{"logical slots before 17", func(f *facts) {
 			f.Data.Cluster.Spec.SyncLogicalSlots = ptr(true)
+			f.Data.Cluster.Status.LogicalSlots.States = map[string]cluster.SlotState{"app": cluster.SlotValid}
 			for i := range f.Status.Keepers {
 				f.Status.Keepers[i].PostgreSQL = "16.4"
 			}
-		}, event.Warning, event.SpecConflict, "ignored before PostgreSQL 17"},
+		}, event.Warning, event.SpecConflict, "copy none before PostgreSQL 17"},
+		{"logical slots without copies", func(f *facts) {
+			f.Data.Cluster.Status.LogicalSlots.States = map[string]cluster.SlotState{"app": cluster.SlotValid}
+			for i := range f.Status.Keepers {
+				f.Status.Keepers[i].PostgreSQL = "18.1"
+			}
+		}, event.Warning, event.SpecConflict, "because syncLogicalSlots is off: app"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := healthy()

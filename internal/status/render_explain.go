@@ -33,7 +33,7 @@ func RenderExplanation(c cluster.MasterChange, location *time.Location, s Style)
 	list("What was known about "+c.From, c.Failure.Facts)
 	list("Which keepers could take over", c.Election.Facts)
 	list("How long it took", describePhases(c))
-	return text + "\nWhat may be lost:\n" + s.lines(describeLoss(c), "")
+	return text + "\nWhat may be lost:\n" + s.lines(describeLoss(c)+describeUnreplicatedLoss(c), "")
 }
 
 // describeFailure names the event from which cluster.MasterChange.DetectionTime is counted.
@@ -85,6 +85,21 @@ func describePhases(c cluster.MasterChange) []string {
 }
 
 func formatPhase(d time.Duration) string { return d.Round(time.Millisecond).String() }
+
+// describeUnreplicatedLoss returns sentences about the slots and tables that the new master has found to be lost. It
+// returns "" if the old master has listed its losses.
+func describeUnreplicatedLoss(c cluster.MasterChange) (text string) {
+	if c.Entries.Last(event.UnreplicatedDataLost).Why != "" {
+		return ""
+	}
+	if slots := c.Entries.Last(event.LogicalSlotsLost).Why; slots != "" {
+		text += " These logical slots were lost: " + slots + "."
+	}
+	if tables := c.Entries.Last(event.UnloggedTablesEmptied).Why; tables != "" {
+		text += " These unlogged tables and sequences were emptied: " + tables + "."
+	}
+	return text
+}
 
 // describeLoss says which commits the new master may lack.
 func describeLoss(c cluster.MasterChange) string {

@@ -245,7 +245,9 @@ func describeService(st Status, master Keeper, login cluster.Login) string {
 
 // impairs reports whether the problem affects the cluster now, as opposed to being a note or advice about the future.
 func impairs(p event.Problem) bool {
-	if p.Severity == event.Note || p.Code == event.NoCommitGuard {
+	// A slot's consumer is no part of the cluster. Scripts that wait for the cluster's health must not depend on it.
+	concernsConsumer := p.Code == event.SlotLost || p.Code == event.SlotNotSynced || p.Code == event.SlotWithoutFailover
+	if p.Severity == event.Note || p.Code == event.NoCommitGuard || concernsConsumer {
 		return false
 	}
 	return p.Code != event.CertificateExpires || p.Severity == event.Critical

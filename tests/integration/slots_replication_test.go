@@ -17,10 +17,13 @@ import (
 )
 
 // With syncLogicalSlots the consumer of a failover slot resumes on the new master without a gap, even
-// while no standby is running, and the old master synchronises the slot in turn. Before PostgreSQL 17
-// the setting is logged and ignored.
+// while no standby is running, and the old master synchronises the slot in turn.
 func TestLogicalSlotsSurviveAFailover(t *testing.T) {
 	t.Parallel()
+	if harness.MajorVersion(t) < 17 {
+		// Job pg17 runs this.
+		t.Skip("slots are synchronized from PostgreSQL 17 on")
+	}
 	for _, v := range both {
 		t.Run(v.name, func(t *testing.T) { testLogicalSlots(t, v) })
 	}
@@ -38,12 +41,6 @@ func testLogicalSlots(t *testing.T, v variant) {
 		"pgHBA": []string{}})
 	c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: spec})
 	master, standbys := c.Roles()
-	if harness.MajorVersion(t) < 17 {
-		for _, k := range c.Keepers {
-			k.AwaitLog(waitTimeout, 0, `"parameter": "syncLogicalSlots"`)
-		}
-		return
-	}
 	if v.sync() {
 		c.AwaitSynchronous(waitTimeout)
 	}
@@ -149,7 +146,7 @@ func TestSubscriberKeepsItsSlotThroughRollingRestarts(t *testing.T) {
 	c.Ctl("restart", "--yes", "--all")
 	c.AwaitHealthy(waitTimeout, 3)
 	_, stderr, code := c.RunCtl("", "switchover", "--yes", "--to", first.UID)
-	if code == 0 || !strings.Contains(stderr, "--force") {
+	if code == 0 || !strings.Contains(stderr, "--discard-unreplicated") {
 		t.Fatalf("switchover to the standby without a copy: exit code %d, %q; want a refusal", code, stderr)
 	}
 
@@ -211,7 +208,9 @@ const userSlots = `select coalesce(string_agg(slot_name, ',' order by slot_name)
 // replaced. Those that they create on a standby stay, also under a name that a master's slot had.
 func TestFormerMasterDropsItsSlots(t *testing.T) {
 	t.Parallel()
-	spec := harness.FastSpec(harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"})})
+	spec := harness.FastSpec(harness.Spec{
+		"syncLogicalSlots": false, "pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"}),
+	})
 	c := harness.Start(t, harness.Options{Keepers: 3, Spec: spec})
 	first, standbys := c.Roles()
 	second, bystander := standbys[0], standbys[1]
@@ -228,10 +227,11 @@ func TestFormerMasterDropsItsSlots(t *testing.T) {
 	createSlots(first)
 	bystander.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 
-	c.Ctl("switchover", "--yes", "--to", second.UID)
+	c.Ctl("switchover", "--yes", "--discard-unreplicated", "--to", second.UID)
 	c.AwaitHealthy(2*waitTimeout, 3)
 	first.WantLog("rejoined with the existing data")
 	wantSlots(first, "")
+	second.SQL().Query("select pg_drop_replication_slot('app')") // the marker
 
 	first.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	first.Stop()
@@ -249,8 +249,9 @@ func TestFormerMasterDropsItsSlots(t *testing.T) {
 	second.Start()
 	c.AwaitHealthy(2*waitTimeout, 3)
 	wantSlots(second, "")
-	wantSlots(first, "backup")
-	wantSlots(bystander, "backup")
+	for _, k := range []*harness.Keeper{first, bystander} {
+		k.SQL().AwaitQuery(waitTimeout, userSlots+" and (slot_name <> 'app' or pg_is_in_recovery())", "backup")
+	}
 }
 
 // Each command that moves the master names the slots and unlogged tables beforehand, in any database. A switchover
@@ -267,11 +268,13 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = app.ExecContext(t.Context(), "create unlogged table cache (id serial); create table orders (id serial)")
+	_, err = app.ExecContext(t.Context(),
+		"create unlogged table cache (id serial); insert into cache default values; create table orders (id serial)")
 	if err := errors.Join(err, app.Close()); err != nil {
 		t.Fatal(err)
 	}
 	master.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
+	const discard = "--discard-unreplicated"
 	const table = `sequences: "my app".public.cache`
 	wantLosses := func(slot string, args ...string) string {
 		t.Helper()
@@ -289,7 +292,8 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 	awaitStatus(t, c, waitTimeout, "a successor", func(s status) bool { return s.Failover.Successor != "" })
 	for _, args := range [][]string{
-		{"switchover"}, {"switchover", "--at", "03:00"}, {"failkeeper", master.UID}, {"restart", master.UID},
+		{"switchover", discard}, {"switchover", discard, "--at", "03:00"}, {"failkeeper", master.UID},
+		{"restart", discard, master.UID},
 	} {
 		wantLosses("backup", append(args, "--dry-run")...)
 	}
@@ -297,7 +301,7 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 		t.Fatalf("a dry run moved the master to %s", now.UID)
 	}
 
-	out := wantLosses("backup", "switchover", "--yes")
+	out := wantLosses("backup", "switchover", "--yes", discard)
 	if !strings.Contains(out, "will be lost with the master") || strings.Count(out, table) != 2 {
 		t.Errorf("switchover --yes doesn't name the table both beforehand and afterwards:\n%s", out)
 	}

@@ -54,6 +54,8 @@ func (d *dispatcher) execute(ctx context.Context, in reconcile.Input, step recon
 	case reconcile.ChangeSlots:
 		d.slots.change(ctx, step, in.Data)
 		return ctx.Err()
+	case reconcile.MarkLostSlots:
+		return d.promoter.markLostSlots(ctx, step)
 	case reconcile.DropMasterSlots:
 		return d.slots.dropMasterSlots(ctx, step)
 	case reconcile.FetchArchivedWAL:

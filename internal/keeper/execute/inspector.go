@@ -33,7 +33,7 @@ type inspector struct {
 		StandbyMinimums(ctx context.Context) (map[string]int, error)
 	}
 	slots interface {
-		list(ctx context.Context, view clusterview.View) []postgresql.Slot
+		list(ctx context.Context, view clusterview.View, o postgresql.Observation) []postgresql.Slot
 	}
 	timelines timelineReader
 
@@ -93,7 +93,7 @@ func (i *inspector) inspect(ctx context.Context) (reconcile.Input, error) {
 		return reconcile.Input{}, errors.New(observed.Damaged)
 	}
 	if observed.Queried {
-		observed.Slots = i.slots.list(ctx, view)
+		observed.Slots = i.slots.list(ctx, view, observed)
 		closeOutage(i.memory, i.history, observed.Primary)
 		i.listPendingRestart(ctx, observed.PendingRestart)
 	}

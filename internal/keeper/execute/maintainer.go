@@ -21,7 +21,10 @@ type maintainer struct {
 	process interface {
 		ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error)
 	}
-	sql         roleSetter
+	sql interface {
+		roleSetter
+		EnableSlotFailover(ctx context.Context, name string) error
+	}
 	credentials Credentials
 	leftovers   leftoverSkipper
 	oldData     interface {
@@ -41,6 +44,8 @@ func (m *maintainer) maintain(ctx context.Context, in reconcile.Input, task reco
 		m.setPasswords(ctx)
 	case reconcile.SkipLeftoverOIDs:
 		m.skipLeftoverOIDs(ctx, in.Observed.Incarnation())
+	case reconcile.EnableSlotFailover:
+		m.enableSlotFailover(ctx, reconcile.SlotsToMakeFailover(in))
 	case reconcile.ReloadCertificates:
 		m.reloadCertificates(ctx, in.Observed.FileParameters)
 	case reconcile.RemoveOldData:
@@ -71,6 +76,18 @@ func (m *maintainer) skipLeftoverOIDs(ctx context.Context, server postgresql.Inc
 	} else if ctx.Err() == nil {
 		m.transitions.LogTransition("leftovers", err.Error(), zap.WarnLevel,
 			"cannot check for files that a crash has left, retrying", zap.Error(err))
+	}
+}
+
+// enableSlotFailover makes the standbys synchronize these logical slots.
+func (m *maintainer) enableSlotFailover(ctx context.Context, names []string) {
+	for _, name := range names {
+		if err := m.sql.EnableSlotFailover(ctx, name); err == nil {
+			m.transitions.Logger.Info("set failover on a logical slot", zap.String("slot", name))
+		} else if ctx.Err() == nil {
+			m.transitions.LogTransition("failover of slot "+name, "fails", zap.WarnLevel,
+				"cannot set failover on a logical slot, retrying", zap.String("slot", name), zap.Error(err))
+		}
 	}
 }
 

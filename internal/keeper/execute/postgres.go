@@ -53,6 +53,8 @@ type Client interface {
 	CreateSlot(ctx context.Context, name string) error
 	AdvanceSlot(ctx context.Context, name string, to wal.LSN) error
 	DropSlot(ctx context.Context, name string) error
+	CreateMarkers(ctx context.Context, names []string) ([]string, error)
+	EnableSlotFailover(ctx context.Context, name string) error
 	RequestStandbyFeedback(ctx context.Context) error
 	TerminateStaleWALSenders(ctx context.Context) (bool, error)
 	TerminateWALSender(ctx context.Context, pid int) error

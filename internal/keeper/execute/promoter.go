@@ -55,6 +55,7 @@ type promoter struct {
 	}
 	slots interface {
 		change(ctx context.Context, step reconcile.ChangeSlots, cd *cluster.ClusterData)
+		mark(ctx context.Context, names []string)
 	}
 	walFetcher *walFetcher
 	timelines  *timelineRegistry
@@ -77,6 +78,7 @@ func (p *promoter) promote(ctx context.Context, in reconcile.Input, step reconci
 		slotsCtx, cancel := context.WithTimeout(ctx, promotionSlotsTimeout)
 		defer cancel()
 		p.slots.change(slotsCtx, step.Slots, in.Data)
+		p.slots.mark(slotsCtx, step.Markers)
 	case reconcile.CatchUp:
 		p.catchUp(ctx, in, step)
 	case reconcile.SuspendArchiving:
@@ -320,7 +322,19 @@ func (p *promoter) createTimeline(ctx context.Context, in reconcile.Input, db *c
 		return err
 	}
 	p.log.Info("promoted", zap.String("db", db.UID))
+	if sw := in.Switchover; sw == nil || sw.Target != db.UID || sw.Phase != cluster.Electing {
+		p.history.FailedOver()
+	}
 	return nil
+}
+
+// markLostSlots executes reconcile.MarkLostSlots.
+func (p *promoter) markLostSlots(ctx context.Context, step reconcile.MarkLostSlots) error {
+	p.slots.mark(ctx, step.Names)
+	if ctx.Err() == nil {
+		p.memory.apply(reconcile.SlotsMarked(step.DB, p.clock()))
+	}
+	return ctx.Err()
 }
 
 // registerTimeline executes reconcile.RegisterTimeline, which is needed if the timeline was not registered before the

@@ -3,7 +3,9 @@ package execute
 import (
 	"context"
 	"errors"
+	"reflect"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -28,6 +30,7 @@ type slotManager struct {
 		Slots(ctx context.Context) ([]postgresql.Slot, error)
 		CreateSlot(ctx context.Context, name string) error
 		DropSlot(ctx context.Context, name string) error
+		CreateMarkers(ctx context.Context, names []string) ([]string, error)
 	}
 	dataDir interface {
 		RemoveUserSlots(ctx context.Context) ([]string, error)
@@ -36,8 +39,10 @@ type slotManager struct {
 	stored    *statefile.Store
 	reclaimer *walReclaimer
 
-	listed      *snapshot.Latest[[]postgresql.Slot] // report.Progress.Slots
-	failure     *snapshot.Latest[string]            // report.Progress.SlotError
+	listed      *snapshot.Latest[[]postgresql.Slot]     // report.Progress.Slots
+	logical     *snapshot.Latest[*cluster.LogicalSlots] // report.Progress.LogicalSlots
+	failure     *snapshot.Latest[string]                // report.Progress.SlotError
+	changed     mono.Signal
 	transitions *log.Transitions
 
 	failedAt mono.Time // zero if the last change succeeded
@@ -45,8 +50,8 @@ type slotManager struct {
 	initial snapshot.Latest[[]postgresql.Slot]
 }
 
-// list returns the slots, or nil if they are unknown.
-func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgresql.Slot {
+// list returns the slots of the observed instance, or nil if they are unknown.
+func (m *slotManager) list(ctx context.Context, view clusterview.View, o postgresql.Observation) []postgresql.Slot {
 	if !m.failedAt.IsZero() && m.transitions.Clock.Since(m.failedAt) < view.Settings().SleepInterval.Duration {
 		return nil
 	}
@@ -59,7 +64,8 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 		return nil
 	}
 	m.reclaimer.observe(m.listed.Get(), found)
-	m.listed.Set(found)
+	o.Slots = found
+	m.publish(view, o)
 
 	initial := slices.Clone(found)
 	for i, slot := range found {
@@ -69,6 +75,57 @@ func (m *slotManager) list(ctx context.Context, view clusterview.View) []postgre
 	}
 	m.initial.Set(initial)
 	return append([]postgresql.Slot{}, found...)
+}
+
+// ListLogicalSlots updates a primary's logical slots for the keeper's last info, because the successor marks only those
+// that were published. It may be called only after the loops have ended.
+func (e *Executor) ListLogicalSlots(ctx context.Context) {
+	const timeout = 500 * time.Millisecond // a failover may be waiting for that info
+	observed := e.loop.monitor.Observation()
+	if !observed.Queried || !observed.Primary || observed.FileParameters["wal_level"] == "replica" {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	e.loop.units.slots.list(ctx, e.loop.reader.View(), observed)
+}
+
+// publish records the listed slots for the keeper's info. A change of the logical slots is published at once, because
+// a slot that the sentinel has not recorded would be lost silently.
+func (m *slotManager) publish(view clusterview.View, o postgresql.Observation) {
+	var logical *cluster.LogicalSlots
+	if view.Data != nil && o.Primary {
+		if slots := reconcile.LogicalSlots(view.Data, o); !slots.IsZero() || !view.Data.Cluster.Status.LogicalSlots.IsZero() {
+			logical = &slots
+		}
+	}
+	sameCopies := slices.Equal(postgresql.SyncedSlots(m.listed.Get()), postgresql.SyncedSlots(o.Slots))
+	isUnchanged := sameCopies && reflect.DeepEqual(m.logical.Get(), logical)
+
+	m.listed.Set(o.Slots)
+	m.logical.Set(logical)
+	if !isUnchanged {
+		m.changed.Notify()
+	}
+}
+
+// mark creates markers for lost logical slots. It only logs a failure, because the record of the slots keeps the
+// attempt due.
+func (m *slotManager) mark(ctx context.Context, names []string) {
+	if len(names) == 0 {
+		return
+	}
+	created, err := m.client.CreateMarkers(ctx, names)
+	if err != nil {
+		m.transitions.LogTransition("markers", err.Error(), zap.ErrorLevel,
+			"cannot mark the lost logical slots, retrying", zap.Strings("slots", names), zap.Error(err))
+		return
+	}
+	m.transitions.LogTransition("markers", "", zap.InfoLevel, "")
+	for _, name := range created {
+		m.transitions.Logger.Warn("logical slot was lost, created a marker that stops its consumer", zap.String("slot", name))
+	}
 }
 
 // change executes reconcile.ChangeSlots.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -56,6 +57,7 @@ type switcher struct {
 	publisher *clusterview.Publisher
 	monitor   *monitor.Monitor
 	snapshots snapshot.Source
+	slots     *snapshot.Latest[[]postgresql.Slot] // report.Progress.Slots
 	memory    *memory
 	log       *zap.Logger
 	clock     mono.Clock
@@ -64,11 +66,6 @@ type switcher struct {
 // prepareSwitchover executes reconcile.PrepareSwitchover.
 func (s *switcher) prepareSwitchover(ctx context.Context, cd *cluster.ClusterData, sw *cluster.Switchover) error {
 	s.log.Info("preparing "+string(sw.Purpose)+": checkpoint", switchoverFields(sw, cd)...)
-	timeout := min(s.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
-	if sw.Automatic {
-		timeout = urgentInventoryTimeout
-	}
-	inventory := s.takeInventory(ctx, timeout)
 
 	// The second checkpoint writes what has changed during the first. The shutdown writes the rest while clients wait.
 	for range 2 {
@@ -90,13 +87,23 @@ func (s *switcher) prepareSwitchover(ctx context.Context, cd *cluster.ClusterDat
 		return fmt.Errorf("read the position of the checkpoint: %w", err)
 	}
 
-	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: end, Inventory: &inventory}
+	progress := cluster.SwitchoverProgress{Attempt: sw.Attempt, Prepared: true, Position: end}
 	if sw.Upstream != nil {
 		if err := s.awaitOtherSite(ctx, cd, sw.Upstream.StandbySettings.Conninfo(), end); ctx.Err() != nil {
 			return ctx.Err()
 		} else if err != nil {
 			progress = cluster.SwitchoverProgress{Attempt: sw.Attempt, Failed: err.Error()}
 		}
+	}
+	if progress.Prepared { // the inventory comes last, because the checkpoints may have taken minutes
+		timeout := min(s.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
+		if sw.Automatic {
+			timeout = urgentInventoryTimeout
+		}
+		progress.Inventory = new(s.takeInventory(ctx, timeout))
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
 	}
 	s.memory.apply(reconcile.SwitchoverProgressed(progress))
 	return s.publisher.Publish(ctx)
@@ -117,10 +124,7 @@ func (s *switcher) stopForSwitchover(ctx context.Context, step reconcile.StopFor
 		s.memory.apply(reconcile.SwitchoverProgressed(cluster.SwitchoverProgress{}))
 		return fmt.Errorf("announce the shutdown: %w", err)
 	}
-	if progress.Inventory == nil { // the switchover of a failed keeper has no preparation
-		inventory := s.takeInventory(ctx, urgentInventoryTimeout)
-		progress.Inventory = &inventory
-	}
+	progress.Inventory = new(s.updateInventory(ctx, sw, progress.Inventory))
 
 	s.log.Info("stopping postgres for "+purpose, switchoverFields(sw, cd)...)
 	s.memory.apply(reconcile.StopBegun(step, time.Time{}))
@@ -163,6 +167,31 @@ func switchoverFields(sw *cluster.Switchover, cd *cluster.ClusterData) []zap.Fie
 		fields = append(fields, zap.String("target", cd.KeeperOf(sw.Target)))
 	}
 	return fields
+}
+
+// updateInventory returns the inventory just before the shutdown. prepared is that of the preparation, or nil if there
+// was none. Clients are waiting, so the databases are inspected again only if a table that was empty could now cause a
+// refusal. The slots were listed just before this step.
+func (s *switcher) updateInventory(
+	ctx context.Context, sw *cluster.Switchover, prepared *cluster.Inventory,
+) cluster.Inventory {
+	if prepared == nil {
+		return s.takeInventory(ctx, urgentInventoryTimeout)
+	}
+	if sw.RefusesLoss && prepared.EmptyUnloggedCount > 0 {
+		if latest := s.takeInventory(ctx, urgentInventoryTimeout); latest.Incomplete == "" {
+			return latest
+		}
+	}
+
+	inventory := *prepared
+	for _, name := range postgresql.ValidLogicalSlots(s.slots.Get()) {
+		if !slices.Contains(inventory.LogicalSlots, name) {
+			inventory.Slots = append(slices.Clip(inventory.Slots), name)
+			inventory.LogicalSlots = append(slices.Clip(inventory.LogicalSlots), name)
+		}
+	}
+	return inventory
 }
 
 // takeInventory returns what was found within the timeout.

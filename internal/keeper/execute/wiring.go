@@ -90,6 +90,7 @@ func (w *wiring) createInstanceUnits() {
 	w.slots = &slotManager{
 		client: w.Client, dataDir: w.DataDirectory, monitor: w.Monitor, stored: w.Stored,
 		listed: &w.Progress.Slots, failure: &w.Progress.SlotError, transitions: w.Transitions,
+		logical: &w.Progress.LogicalSlots, changed: w.Changed,
 		reclaimer: &walReclaimer{client: w.Client, disks: w.Disks, log: w.log, released: mono.NewSignal()},
 	}
 	w.walFetcher = &walFetcher{
@@ -115,7 +116,7 @@ func (w *wiring) newSwitcher() *switcher {
 	return &switcher{
 		process: w.Postmaster, sql: w.Client, dataDir: w.DataDirectory, instance: w.instance,
 		reader: w.Cluster, publisher: w.Publisher, monitor: w.Monitor, snapshots: w.Snapshots, memory: w.memory,
-		log: w.log, clock: w.clock,
+		slots: &w.Progress.Slots, log: w.log, clock: w.clock,
 	}
 }
 

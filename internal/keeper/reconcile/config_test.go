@@ -186,23 +186,6 @@ func TestStrictAccessAdmitsOnlyFollowers(t *testing.T) {
 	}
 }
 
-func TestUnsupportedSlotSyncCausesWarning(t *testing.T) {
-	for _, tt := range []struct {
-		enabled bool
-		major   int
-		want    bool
-	}{{true, 16, true}, {true, 17, false}, {true, 0, false}, {false, 16, false}} {
-		in := masterInput()
-		in.Data.Cluster.Spec.SyncLogicalSlots, in.Observed.MajorVersion = &tt.enabled, tt.major
-		got := slices.ContainsFunc(in.Renderer(in.Data.DBs["db1"]).Warnings(), func(w conf.Warning) bool {
-			return w.Parameter == "syncLogicalSlots"
-		})
-		if got != tt.want {
-			t.Errorf("PostgreSQL %d, syncLogicalSlots %t: warning %t, want %t", tt.major, tt.enabled, got, tt.want)
-		}
-	}
-}
-
 func TestSynchronizedStandbySlots(t *testing.T) {
 	async := func(in *Input) {
 		in.Data.DBs["db1"].Spec.SynchronousReplication = false

@@ -279,10 +279,12 @@ func lowerLimit(in *Input, needed int) {
 	in.Observed.PendingRestart, in.Observed.StandbyMinimums = false, map[string]int{"max_connections": needed}
 }
 
-// syncLogicalSlots enables the synchronization of logical slots, and makes db2 unhealthy.
+// syncLogicalSlots enables the synchronization of a logical slot, and makes db2 unhealthy.
 func syncLogicalSlots(in *Input) {
 	on := true
 	in.Observed.MajorVersion, in.Data.Cluster.Spec.SyncLogicalSlots = 17, &on
+	in.Data.Cluster.Spec.PGParameters = map[string]string{"wal_level": "logical"}
+	in.Data.Cluster.Status.LogicalSlots = recordedSlots(in, cluster.SlotValid)
 	in.Data.DBs["db2"].Status.Healthy = false
 }
 

@@ -19,6 +19,8 @@ const (
 	SetPasswords MaintenanceTask = iota + 1
 	// SkipLeftoverOIDs makes a primary reserve the numbers of the files that a crash has left (leftovers.go).
 	SkipLeftoverOIDs
+	// EnableSlotFailover sets the option failover on the SlotsToMakeFailover.
+	EnableSlotFailover
 	// ReloadCertificates signals the postmaster if its TLS files have been replaced. It is always due if ssl is on.
 	ReloadCertificates
 	// RemoveOldData deletes the redundant data directories that were set aside, once the standby streams
@@ -59,6 +61,8 @@ func (t MaintenanceTask) isDue(in Input) bool {
 		return observed.Primary && achieved.PasswordsVersion != in.Process.PasswordsVersion
 	case SkipLeftoverOIDs:
 		return mayHaveLeftovers(in)
+	case EnableSlotFailover:
+		return len(SlotsToMakeFailover(in)) > 0
 	case ReloadCertificates:
 		return conf.UsesTLS(observed.FileParameters)
 	case RemoveOldData:

@@ -2,6 +2,7 @@ package reconcile
 
 import (
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -13,7 +14,7 @@ import (
 //  2. Reload, if the standby's configuration is unsafe for a promotion (promote).
 //  3. Promote, once for each PromotionPhase. After the last phase the instance is a primary. A standby that has not
 //     reached its recovery target's timeline is stopped before that phase, and begins again with 1.
-//  4. Reload, ChangeSlots and RegisterTimeline, as far as they are needed (prepareForClients).
+//  4. Reload, ChangeSlots, MarkLostSlots and RegisterTimeline, as far as they are needed (prepareForClients).
 //  5. RecordGeneration. The keeper publishes the generation, upon which the sentinel routes the clients.
 //  6. Reload, to resume archiving, once the keeper has seen the route (resumesArchiving).
 type Promote struct {
@@ -21,9 +22,10 @@ type Promote struct {
 	DB    *cluster.DB
 	Phase PromotionPhase
 
-	Slots  ChangeSlots   // for CreateSlots
-	Peers  []*cluster.DB // for CatchUp
-	Target *ReplayTarget // for Replay; nil if it has yet to be determined
+	Slots   ChangeSlots   // for CreateSlots
+	Markers []string      // for CreateSlots
+	Peers   []*cluster.DB // for CatchUp
+	Target  *ReplayTarget // for Replay; nil if it has yet to be determined
 }
 
 // PromotionPhase is a part of a promotion.
@@ -38,6 +40,7 @@ const (
 	// CreateSlots creates the slots of the other standbys, so that they can connect at once. It is skipped if the WAL ends
 	// inside a record at a segment boundary: the standbys would be sent that record, which keeps them from following the
 	// new timeline (protocol.md K25). prepareForClients then creates the slots after the promotion.
+	// The phase also creates the markers of lost logical slots (K40), except where an incomplete copy has the name.
 	CreateSlots
 	// CatchUp fetches the WAL that only other standbys have, so that they can follow (K17).
 	CatchUp
@@ -60,8 +63,8 @@ func promote(in Input, db *cluster.DB) Step {
 	}
 
 	progress, hasArchive := in.State.Promotion.of(db), renderer.PromotesFromArchive
-	slots := changeSlots(in.Observed.Slots, db)
-	mayCreateSlots := !slots.IsEmpty() && in.Observed.EndBoundary == 0
+	slots, lostSlots := changeMasterSlots(in, db), missingSlots(in)
+	mayCreateSlots := (!slots.IsEmpty() || len(lostSlots) > 0) && in.Observed.EndBoundary == 0
 	archives := !in.State.ArchivingSuspended && in.State.Applied.Parameters[conf.ArchiveCommand] != ""
 	hasReplayedAll := progress.Target != nil && progress.Target.IsReached(in.Observed)
 	// A restart is not allowed during a pause. With an archive it would not help, because the target stays "latest".
@@ -74,6 +77,7 @@ func promote(in Input, db *cluster.DB) Step {
 	case progress.Completed < CreateSlots && mayCreateSlots:
 		step.Phase = CreateSlots
 		step.Slots = slots
+		step.Markers = lostSlots
 	case progress.Completed < CatchUp:
 		step.Phase = CatchUp
 		step.Peers = catchUpPeers(in, db)
@@ -144,7 +148,7 @@ func prepareForClients(in Input, db *cluster.DB) Step {
 
 	// After a promotion, the reload replaces the list that no standby can confirm with the real synchronous standbys.
 	// Commits wait until each of those has replayed a record of the new timeline and confirmed them (K5).
-	slots := changeSlots(in.Observed.Slots, db)
+	slots := changeMasterSlots(in, db)
 	if step, needed := reload(in, db, conf.Primary, access); needed {
 		// The reload normally goes first. But its checkpoints can take minutes, during which commits may be waiting for a
 		// standby that can't connect without its slot.
@@ -155,6 +159,9 @@ func prepareForClients(in Input, db *cluster.DB) Step {
 	}
 	if !slots.IsEmpty() {
 		return slots
+	}
+	if step := markLostSlots(in, db); step != nil {
+		return step
 	}
 
 	// If a keeper of 0.17 has promoted the instance, the store doesn't list this DB as a creator of its timeline. That
@@ -213,6 +220,8 @@ type PromotionProgress struct {
 	// Target is how far the running instance must replay, or nil. It is determined once, because an old master that
 	// still runs may keep sending WAL.
 	Target *ReplayTarget
+	// SlotsMarkedAt is when the last MarkLostSlots ended, or zero.
+	SlotsMarkedAt mono.Time
 
 	// EndedEarly is the UID of the DB that was stopped because its replay ended before the target. It is started once
 	// more, on its last timeline (protocol.md K22).

@@ -297,6 +297,8 @@ var situations = []situation{
 	{"stopped for a switchover", func(in *Input, _ *cluster.DB) { in.State.StopCause = StoppedForSwitchover }},
 	{"logical slots", func(in *Input, _ *cluster.DB) {
 		on := true
+		in.Data.Cluster.Spec.PGParameters = map[string]string{"wal_level": "logical"}
+		in.Data.Cluster.Status.LogicalSlots = recordedSlots(in, cluster.SlotValid)
 		in.Observed.MajorVersion, in.Data.Cluster.Spec.SyncLogicalSlots = 17, &on
 	}},
 	{"PostgreSQL 16", func(in *Input, _ *cluster.DB) { in.Observed.MajorVersion = 16 }},

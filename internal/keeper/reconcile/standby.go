@@ -157,7 +157,7 @@ func nextForRunningStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		return fetchArchivedWALFirst(in, db, Wait{Because("waiting for the instance to accept connections")})
 	}
 
-	if step := changeSlots(in.Observed.Slots, db); !step.IsEmpty() {
+	if step := changeStandbySlots(in, db); !step.IsEmpty() {
 		return step
 	}
 	if step := restartIfNeeded(in, db); step != nil {

@@ -39,6 +39,8 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 	var noCommitGuard bool           // the same, for what stolonctl says about that election
 
 	for mono.Sleep(ctx, checkupPollInterval) {
+		r.recordEmptiedTables(ctx)
+
 		now := r.opts.Clock()
 		report := r.opts.Snapshots.Load().Instance
 		if report.Queried && !maps.Equal(report.FileParameters, parameters) {

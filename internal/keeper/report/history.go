@@ -2,6 +2,7 @@ package report
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"stolon/internal/cluster"
@@ -15,9 +16,15 @@ type History struct {
 	snapshots snapshot.Source
 	changed   mono.Signal
 	entries   snapshot.Latest[[]cluster.HistoryEntry]
+	adding    sync.Mutex
+	// failedOver is true from FailedOver until Reporter.recordEmptiedTables has run.
+	failedOver snapshot.Latest[bool]
 }
 
-// Add publishes an event. Only the goroutine that executes the steps may call it.
+// FailedOver reports that the instance has been promoted without a switchover, which would have recorded its losses.
+func (h *History) FailedOver() { h.failedOver.Set(true) }
+
+// Add publishes an event.
 func (h *History) Add(code event.Code, why string) {
 	keeperUID := h.snapshots.Cluster().KeeperUID
 	entry := cluster.HistoryEntry{
@@ -29,6 +36,8 @@ func (h *History) Add(code event.Code, why string) {
 		By:     "keeper " + keeperUID,
 	}
 
+	h.adding.Lock()
+	defer h.adding.Unlock()
 	entries := append(slices.Clone(h.entries.Get()), entry)
 	h.entries.Set(entries[max(0, len(entries)-cluster.MaxPublishedEvents):])
 	h.changed.Notify()

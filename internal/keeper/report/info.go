@@ -62,6 +62,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		Checkup:       r.currentCheckup(s),
 		SyncedSlots:   postgresql.SyncedSlots(r.Slots.Get()),
 		FailoverSlots: failoverSlots(r.Slots.Get(), s.Cluster.Settings()),
+		LogicalSlots:  r.LogicalSlots.Get(),
 		Retention:     r.Retention.Get(),
 		DegradedDisks: r.opts.Disks.Degraded(s.ServesWrites()),
 		Archive:       r.opts.Archive(),
@@ -71,6 +72,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 
 		KeepsOldVersion: s.Instance.KeepsOldVersion,
 	}
+	info.Problems = append(info.Problems, r.logicalSlotProblems(s)...)
 	if text := r.opts.MasterWatch.Status().Loss; text != "" {
 		info.Problems = append(info.Problems, event.NewProblem(event.KeeperLostMaster, text))
 	}

@@ -110,6 +110,8 @@ type Progress struct {
 	StepFailure snapshot.Latest[StepFailure]
 	// Slots are the instance's replication slots as they were last listed.
 	Slots snapshot.Latest[[]postgresql.Slot]
+	// LogicalSlots is cluster.KeeperInfo.LogicalSlots.
+	LogicalSlots snapshot.Latest[*cluster.LogicalSlots]
 	// Retention is the last result of retention.Next.
 	Retention snapshot.Latest[cluster.Retention]
 	// SlotError is "" unless a change of the slots has failed repeatedly.

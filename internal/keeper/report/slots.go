@@ -5,6 +5,9 @@ import (
 	"slices"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
+	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/snapshot"
 	"stolon/internal/postgresql"
 )
 
@@ -45,4 +48,48 @@ func failoverSlots(slots []postgresql.Slot, settings cluster.Settings) (names []
 		}
 	}
 	return names
+}
+
+// logicalSlotProblems returns the problems of the master's logical slots.
+func (r *Reporter) logicalSlotProblems(s snapshot.Snapshot) []event.Problem {
+	logical := r.LogicalSlots.Get()
+	if logical == nil || s.MasterDB() == nil {
+		return nil
+	}
+
+	var problems []event.Problem
+	for _, name := range logical.In(cluster.SlotMarked, cluster.SlotMissing, cluster.SlotInvalidated) {
+		problems = append(problems, lostSlotProblem(name, logical.States[name]))
+	}
+	if !reconcile.SynchronizesSlots(s.Cluster.Data, s.Instance) || len(s.Cluster.Data.DBs) < 2 {
+		return problems
+	}
+	for _, slot := range r.Slots.Get() {
+		if slot.LacksFailover() && slot.Active {
+			interval := s.Cluster.Settings().SleepInterval.Duration
+			problems = append(problems, event.SlotWithoutFailover.Problem(slot.Name).With(event.Action{
+				Do: "stop its consumer, or disable its subscription, for " + (2 * interval).String() +
+					"; the keeper then sets the option",
+			}))
+		}
+	}
+	return problems
+}
+
+func lostSlotProblem(name string, state cluster.SlotState) event.Problem {
+	acknowledge := event.Action{
+		Do: "acknowledge the gap, after which the slot can be created again and its consumer may need a new copy " +
+			"of the data, run this SQL on the master",
+		Command: "select pg_catalog.pg_drop_replication_slot('" + name + "')", // a slot's name needs no escaping
+	}
+	switch state {
+	case cluster.SlotInvalidated:
+		return event.SlotLost.Problem(name, "has been invalidated by PostgreSQL").With(acknowledge)
+	case cluster.SlotMissing:
+		return event.SlotLost.Problem(name, "was lost with an earlier master, and has no marker").With(event.Action{
+			Do: "stop its consumer; if all replication slots are in use, drop one or raise maxStandbys",
+		})
+	default:
+		return event.SlotLost.Problem(name, "was lost with an earlier master").With(acknowledge)
+	}
 }

@@ -1,7 +1,6 @@
 package conf
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -198,13 +197,6 @@ func (r Renderer) RenderForReload(mode Mode, access Access) Config {
 // Warnings lists the user's settings that PostgreSQL doesn't get.
 func (r Renderer) Warnings() []Warning {
 	_, warnings := r.baseParameters("")
-
-	major := r.Instance.MajorVersion
-	if r.settings().SyncLogicalSlots && major != 0 && major < slotSyncMajor {
-		reason := fmt.Sprintf("PostgreSQL %d loses its logical slots at a failover; %d and later can keep them",
-			major, slotSyncMajor)
-		warnings = append(warnings, Warning{Parameter: "syncLogicalSlots", Reason: reason})
-	}
 	return warnings
 }
 

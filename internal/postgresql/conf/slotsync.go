@@ -4,33 +4,56 @@ import (
 	"slices"
 	"strings"
 
+	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 )
-
-// slotSyncMajor is the first version whose standbys synchronize logical slots.
-const slotSyncMajor = 17
 
 // SyncStandbySlots is the parameter that lists the physical slots whose standbys must have a change before a logical
 // failover slot emits it.
 const SyncStandbySlots = "synchronized_standby_slots"
 
-// syncsSlots reports whether logical failover slots are synchronized to the standbys.
+// syncSlots is the parameter with which a standby synchronizes the logical slots of its primary.
+const syncSlots = "sync_replication_slots"
+
+// syncsSlots reports whether logical slots are synchronized to the standbys as soon as there are any. The settings for
+// the standbys' logins don't wait for a slot, because a change of primary_conninfo interrupts the replication.
 func (r Renderer) syncsSlots() bool {
-	return r.settings().SyncLogicalSlots && r.Instance.MajorVersion >= slotSyncMajor
+	isLogical := r.settings().PGParameters["wal_level"] == "logical"
+	return r.settings().SyncLogicalSlots && r.Instance.MajorVersion >= postgresql.SlotSyncMajor && isLogical
 }
 
 // addSlotSync adds the parameters that synchronize logical slots ("Replication Slot Synchronization" in PostgreSQL's
 // manual).
 func (r Renderer) addSlotSync(params map[string]string, mode Mode) {
-	switch mode {
-	case Standby:
-		params["sync_replication_slots"] = "on"
+	switch {
+	case mode == Standby && r.hasSlotsToSync():
+		params[syncSlots] = "on"
 		// Without feedback, the primary removes rows that a synchronized slot still needs.
 		params["hot_standby_feedback"] = "on"
-	case Primary:
+	case mode == Primary && r.hasLogicalSlots():
 		params[SyncStandbySlots] = r.electableSlots()
-	case Parked:
 	}
+}
+
+// hasLogicalSlots reports whether the primary has a logical slot, or will after its promotion.
+func (r Renderer) hasLogicalSlots() bool {
+	isRecorded := len(r.Data.Cluster.Status.LogicalSlots.In(cluster.SlotValid)) > 0
+	return isRecorded || slices.ContainsFunc(r.Instance.Slots, postgresql.Slot.HasConsumer)
+}
+
+// hasSlotsToSync reports whether the master has a logical slot, or the standby has a copy of one. Only the
+// synchronization drops the copy of a slot that is gone, which would otherwise retain WAL forever.
+func (r Renderer) hasSlotsToSync() bool {
+	if r.settings().Role != cluster.RoleMaster {
+		return false // PostgreSQL synchronizes only from a primary, and the other site's consumers don't wait for this one
+	}
+	if len(r.Data.Cluster.Status.LogicalSlots.In(cluster.SlotValid)) > 0 {
+		return true
+	}
+	if r.Instance.Slots == nil {
+		return r.Applied != nil && r.Applied.Parameters[syncSlots] == "on"
+	}
+	return slices.ContainsFunc(r.Instance.Slots, func(s postgresql.Slot) bool { return s.Synced })
 }
 
 // electableSlots lists the slots of the standbys that could be elected: the synchronous ones, or with asynchronous

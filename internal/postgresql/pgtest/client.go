@@ -333,6 +333,14 @@ func (c Client) DropSlot(ctx context.Context, name string) error {
 	})
 }
 
+// CreateMarkers fails: simulated users have no logical slots.
+func (c Client) CreateMarkers(context.Context, []string) ([]string, error) {
+	return nil, errors.ErrUnsupported
+}
+
+// EnableSlotFailover fails like CreateMarkers.
+func (c Client) EnableSlotFailover(context.Context, string) error { return errors.ErrUnsupported }
+
 // Inventory is empty: simulated users have neither slots nor unlogged tables.
 func (c Client) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 

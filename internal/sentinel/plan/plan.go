@@ -113,6 +113,7 @@ func Next(in Input, state detector.State) Decision {
 		return freeze(d)
 	}
 	recordOutageEnd(d)
+	recordLogicalSlots(d)
 
 	switch phase := d.data.Cluster.Status.Phase; {
 	case phase == cluster.Initializing:

@@ -71,6 +71,7 @@ func (m *machine) startForUpgrade(u *cluster.Upgrade) Action {
 // startRequested serves "stolonctl switchover", "stolonctl demote", and a master's keeper that is shutting down.
 func (m *machine) startRequested(r *cluster.Operation) Action {
 	sw := cluster.Switchover{ID: r.ID, Purpose: purposeOf(r), Timeout: r.Args.Timeout, Upstream: r.Args.Upstream}
+	sw.RefusesLoss = refusesLoss(r.Args)
 	return m.beginOrRefuse(sw, r.Target, r.Args)
 }
 
@@ -113,7 +114,8 @@ func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 	}
 
 	master := cluster.OperationTarget{ClusterUID: s.ClusterUID, DBUID: s.Master}
-	target, refusal := chooseTarget(c, master, cluster.OperationArgs{To: s.Target})
+	args := cluster.OperationArgs{To: s.Target, DiscardUnreplicated: s.DiscardUnreplicated}
+	target, refusal := chooseTarget(c, master, args)
 	if refusal == nil {
 		// An attempt tests the connections too. But the schedule outlasts a failed attempt, and another one would follow at
 		// once. So none begins while the latest tests fail.
@@ -136,6 +138,7 @@ func (m *machine) startScheduled(s *cluster.ScheduledSwitchover) Action {
 		return Continue
 	}
 	sw := cluster.Switchover{Purpose: cluster.ForSwitchover, Scheduled: true, Timeout: unattendedTimeout}
+	sw.RefusesLoss = refusesLoss(args)
 	return m.begin(sw, target, "scheduled by "+s.By)
 }
 

@@ -12,8 +12,8 @@
 // the target, the demotion of the cluster, or pg_upgrade.
 //
 // policy.go has the reasons for which a switchover starts, target.go checks whether one is possible, and drain.go has
-// the phases of the proxies. connections.go evaluates the tests of new connections to the target. purpose.go has the
-// outcome and the events of each purpose.
+// the phases of the proxies. connections.go evaluates the tests of new connections to the target, and losses.go
+// refuses to lose unreplicated data. purpose.go has the outcome and the events of each purpose.
 //
 // # If the leader dies
 //
@@ -260,6 +260,9 @@ func (m *machine) prepare() Action {
 	if m.endForConnections() {
 		return Continue
 	}
+	if why := m.lossRefusal(); why != "" && m.prepared() { // by then the target has reported its slots again
+		return m.refuseLoss(why)
+	}
 	if m.keepersLate(sw.Timeout) {
 		return m.fail(sw.ID, m.explainLatePreparation())
 	}
@@ -376,6 +379,8 @@ func (m *machine) awaitShutdown() Action {
 	switch {
 	case hasResponded && progress.Failed != "":
 		return m.rollBack("the old master could not be shut down: " + progress.Failed)
+	case hasResponded && progress.Stopped && m.lossRefusal() != "":
+		return m.rollBack(m.lossRefusal()) // a clean shutdown has lost neither slots nor unlogged rows
 	case hasResponded && progress.Stopped:
 		stopped := *m.sw
 		stopped.Position = progress.Position

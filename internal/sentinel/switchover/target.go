@@ -90,8 +90,10 @@ func chooseTarget(
 	}
 
 	refusal := slices.Concat(checkCluster(c), refusals).Decisive(args.Force)
-	if refusal != nil && args.To == "" && mayListStandbyWithSlots(c, target) {
-		refusal.Kind = cluster.RefusalTemporary
+	choosesSuccessor := args.To == "" && !needsNoTarget && refusesLoss(args)
+	if refusal == nil && choosesSuccessor && mayListStandbyWithSlots(c, target) {
+		why := cluster.Inventory{LogicalSlots: target.MissingSlots}.Refusal(target.Keeper.Info)
+		refusal = &cluster.SwitchoverRefusal{Kind: cluster.RefusalTemporary, Why: why}
 	}
 	return target, refusal
 }
@@ -114,7 +116,7 @@ func checkTarget(c *election.Cluster, to string) (*election.Member, cluster.Swit
 		to = all[0].KeeperUID
 	}
 	target := c.MemberOf(to)
-	return target, slices.Concat(checkKeeper(c, to), checkCollations(c, target), checkFailoverSlots(target))
+	return target, slices.Concat(checkKeeper(c, to), checkCollations(c, target))
 }
 
 // checkCollations refuses a target that may sort text in another order than its indexes have. target may be nil.
@@ -125,15 +127,6 @@ func checkCollations(c *election.Cluster, target *election.Member) cluster.Switc
 	return refuse(cluster.RefusalForcible, "keeper %s has other collations than the master (%s), so its indexes on text "+
 		"may miss rows and accept duplicate keys until you run REINDEX",
 		target.KeeperUID, target.Keeper.Info.Checkup.CollationMismatch(c.Master.Keeper.Info.Checkup))
-}
-
-// checkFailoverSlots refuses a target that lacks a logical failover slot of the master. target may be nil.
-func checkFailoverSlots(target *election.Member) cluster.SwitchoverRefusals {
-	if target == nil || len(target.MissingSlots) == 0 {
-		return nil
-	}
-	return refuse(cluster.RefusalForcible, "keeper %s has no copy of these logical slots, which would be lost: %s",
-		target.KeeperUID, strings.Join(target.MissingSlots, ", "))
 }
 
 // explainNoTarget returns the refusal of a switchover to the best standby if there is none. It has the reason of each

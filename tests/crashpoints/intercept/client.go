@@ -67,6 +67,16 @@ func (c client) DropSlot(ctx context.Context, name string) error {
 	return c.next.DropSlot(ctx, name)
 }
 
+func (c client) CreateMarkers(ctx context.Context, names []string) ([]string, error) {
+	c.before("CreateMarkers")
+	return c.next.CreateMarkers(ctx, names)
+}
+
+func (c client) EnableSlotFailover(ctx context.Context, name string) error {
+	c.before("EnableSlotFailover")
+	return c.next.EnableSlotFailover(ctx, name)
+}
+
 func (c client) RequestStandbyFeedback(ctx context.Context) error {
 	c.before("RequestStandbyFeedback")
 	return c.next.RequestStandbyFeedback(ctx)

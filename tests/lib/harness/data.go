@@ -186,7 +186,8 @@ func (c *Cluster) checkHealthy(n int, also func(*cluster.ClusterData) bool) (obs
 	}
 	master := c.Keepers[i]
 	const senders = "select count(*) from pg_stat_replication where state = 'streaming' and application_name <> '" +
-		otherSite + "'"
+		otherSite + "' and pid not in " +
+		"(select active_pid from pg_replication_slots where slot_type = 'logical' and active)"
 	if observed, ok := master.SQL().answers(senders, strconv.Itoa(n-1)); !ok {
 		return observed, false
 	}

@@ -1,0 +1,99 @@
+//go:build integration
+
+package integration
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"stolon/internal/event"
+	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
+)
+
+// Only its own flag lets a switchover lose a logical slot or unlogged rows. A restart keeps both.
+func TestPlannedChangeRefusesALoss(t *testing.T) {
+	t.Parallel()
+	c := startLogical(t, 2, nil)
+	master, standby := pair(c)
+	wantRefusal := func(loss string) {
+		t.Helper()
+		for _, flag := range []string{"--yes", "--dry-run", "--force", "--at=03:00"} {
+			c.WantCtl(1, loss, "switchover", "--yes", flag)
+		}
+	}
+
+	createStaleSlots(master, "orders")
+	wantRefusal("would lose logical replication slots: orders; use --discard-unreplicated")
+	master.SQL().Query("create unlogged table cache as select 1 n")
+	wantRefusal("the rows of unlogged tables: postgres.public.cache;")
+
+	c.Patch(`{"pgParameters": {"shared_buffers": "24MB"}}`)
+	c.WantCtl(0, "restarted in place", "restart", "--pending", "--yes")
+	const kept = `select pg_is_in_recovery(), current_setting('shared_buffers'), (select count(*) from cache),
+		(select slot_type from pg_replication_slots where slot_name = 'orders')`
+	master.SQL().AwaitQuery(waitTimeout, kept, "false|24MB|1|logical")
+
+	awaitSuccessor(t, c)
+	c.WantCtl(0, "lost with the old master", "switchover", "--yes", "--discard-unreplicated")
+	standby.SQL().AwaitQuery(waitTimeout, kept, "false|24MB|0|physical")
+}
+
+// The leading sentinel checks a scheduled switchover when it is due, and any switchover again after the proxies have
+// drained their clients.
+func TestLateUnloggedRowsStopASwitchover(t *testing.T) {
+	t.Parallel()
+	c := startLogical(t, 2, nil)
+	master, _ := c.Roles()
+	master.SQL().Query("create unlogged table queue (n int)")
+	const kept = "select pg_is_in_recovery(), (select count(*) from queue)"
+
+	// The transaction commits when the proxy drains its session, which is after the preparation.
+	c.Proxies[0].SQL().StartQuery(`do $$ begin
+		while not exists (select from pg_stat_file('draining', true) where size is not null) loop
+			perform pg_sleep(0.005);
+		end loop;
+		insert into queue values (1);
+	end $$`)
+	command := c.StartCtl("switchover", "--yes")
+	harness.AwaitEvery(t, 5*time.Millisecond, waitTimeout, "the proxies drain", func() (string, bool) {
+		state, err := c.Store.State(t.Context())
+		return command.Log(), err == nil && state.Switchover.HoldsClients()
+	})
+	servers.WriteFile(t, filepath.Join(master.PGDir(), "draining"), "")
+	if code := command.AwaitExit(waitTimeout); code != 1 || !strings.Contains(command.Log(), "postgres.public.queue") {
+		t.Fatalf("got exit code %d, want a refusal that names the table:\n%s", code, command.Log())
+	}
+	master.SQL().AwaitQuery(waitTimeout, kept, "false|1")
+
+	master.SQL().Query("delete from queue")
+	awaitSuccessor(t, c)
+	c.Ctl("switchover", "--yes", "--at", time.Now().Add(5*time.Second).Format(time.RFC3339))
+	master.SQL().Query("insert into queue values (2)")
+	c.AwaitHistory(waitTimeout, event.ScheduledSwitchoverDropped.Text())
+	master.SQL().AwaitQuery(waitTimeout, kept, "false|1")
+	c.WantCtl(1, "no switchover is scheduled", "switchover", "--cancel")
+}
+
+// A switchover needs no flag if it loses neither. Its check runs no function of a table's owner.
+func TestSwitchoverAcceptsWhatLosesNoRows(t *testing.T) {
+	t.Parallel()
+	c := startLogical(t, 2, nil)
+	master, standby := pair(c)
+	master.SQL().Query("create database closed allow_connections false")
+	master.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
+	createStaleSlots(master, "pg_16400_sync_16390_7000000000000000000")
+	master.SQL().Query(`create unlogged table unused (id serial primary key);
+		create unlogged table emptied as select generate_series(1, 1000) n; delete from emptied;
+		create function trap() returns int immutable language sql as 'select 0';
+		create index on emptied ((n + trap()));
+		create or replace function trap() returns int immutable language plpgsql as 'begin raise $$trap$$; end'`)
+	if _, err := master.SQL().Try(waitTimeout, "select from emptied"); err == nil {
+		t.Fatal("a query of the table doesn't run its owner's function")
+	}
+
+	c.Ctl("switchover", "--yes")
+	c.AwaitMaster(waitTimeout, standby)
+}
