@@ -129,6 +129,11 @@ check_pauses() {
 
 	for host in $hosts; do offer_security_updates "$host"; done
 	[ "$(master db1)" != db3 ] || switch_over # or the inventory's order would be right by chance
+	sql db1 'create unlogged table cache as select 1 n'
+	PLAYBOOK=patch.yml playbook_stops "postgres.public.cache" -e stolon_reboot=true
+	want_no_change
+	sql db1 'drop table cache'
+
 	before=$(boot_ids) first_master=$(master db1)
 	measure "patch.yml with reboots" patch "$(block doc/operations/runbook.md patch.yml | sed 's/.*patch.yml //')"
 	want_master_last "$first_master"

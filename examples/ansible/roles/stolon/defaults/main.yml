@@ -16,6 +16,7 @@ stolon_monitoring: false
 stolon_pgbouncer: false
 stolon_pgbouncer_settings: {}
 stolon_reboot: false
+stolon_discard_unreplicated: false
 
 stolon_store_endpoints: ""
 stolon_store_tls_dir: ""

@@ -6,7 +6,7 @@
   when: inventory_hostname == stolon_master_host
   block:
     - name: Switch over
-      ansible.builtin.command: "{{ stolon_ctl }} switchover --yes"
+      ansible.builtin.command: "{{ stolon_ctl }} switchover --yes --discard-unreplicated={{ stolon_discard_unreplicated | bool }}"
       when: not stolon_is_standby_cluster
       changed_when: true
 
