@@ -32,6 +32,8 @@ type chaosCluster struct {
 	usualRate float64
 	// primary is the server that a standby cluster follows. It is nil for other clusters, and after a promotion.
 	primary *externalPrimary
+	// peers is nil without logical replication.
+	peers *harness.LogicalPeers
 	// tablespace is a path at which each host has a directory of its own; "" for none.
 	tablespace string
 	// lostEarlier has the rows whose loss has been judged.
@@ -92,6 +94,7 @@ func (cl *chaosCluster) start() {
 	cl.manager.awaitHealthy()
 	cl.recordRoles()
 	cl.createSchema()
+	cl.startLogicalPeers()
 	cl.clients = startClients(cl)
 	if cl.primary == nil {
 		cl.awaitCommits()
@@ -154,6 +157,9 @@ func (cl *chaosCluster) parameters() map[string]string {
 		p["wal_keep_size"] = "0"
 	} else if c.isOn(dimRewind) {
 		p["wal_keep_size"] = "256MB" // otherwise a replaced master removes the WAL that pg_rewind reads
+	}
+	if c.isOn(dimLogical) {
+		p["wal_level"] = "logical"
 	}
 	if c.isOn(dimRemoteApply) {
 		p["synchronous_commit"] = "remote_apply"

@@ -28,6 +28,7 @@ const (
 	dimArchive      = "archive"
 	dimTablespace   = "tablespace"
 	dimTLS          = "tls"
+	dimLogical      = "logical"
 	dimSubscription = "subscription"
 
 	dimWorkload  = "workload"
@@ -71,6 +72,7 @@ var clusterDimensions = []dimension{
 	{dimArchive, "archive_mode, with archive_timeout and restore_command", weights{off: 2, on: 1, "always": 1}},
 	{dimTablespace, "the workload's tables are in a tablespace", weights{off: 2, on: 1}},
 	{dimTLS, "clients and instances require TLS", weights{off: 2, on: 1}},
+	{dimLogical, "logical replication from and to the cluster", weights{off: 2, on: 1}},
 	{dimSubscription, "a synchronous cluster subscribes to an outside publisher", weights{off: 1, on: 1}},
 }
 
@@ -167,6 +169,8 @@ func (c choices) isPossible() bool {
 	case c.isOn(dimRemoteApply) && most == 0:
 		return false
 	case c.isOn(dimSubscription) && (most == 0 || c.isStandbyCluster()):
+		return false
+	case c[dimLogical] == on && c.isStandbyCluster():
 		return false
 	case c[dimCondition] == failingArchive && !c.isOn(dimArchive):
 		return false

@@ -172,7 +172,7 @@ type trialManager struct {
 	trial *trial
 }
 
-func (m trialManager) switchover() { m.trial.request("switchover", "--yes") }
+func (m trialManager) switchover() { m.trial.request("switchover", "--yes", "--discard-unreplicated") }
 
 // request runs a command of stolonctl, and reports whether it has succeeded. It must end in time, and may fail only if
 // a standby is impaired or may lag.

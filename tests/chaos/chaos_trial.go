@@ -72,6 +72,7 @@ func (x *trial) run() {
 	}
 
 	running := load.start(x.chaosCluster)
+	stopPublishing := x.startPublishing()
 	time.Sleep(time.Duration(x.choices.number(dimMoment)) * time.Millisecond)
 	if len(running.failure) > 0 {
 		x.t.Fatalf("the workload has failed before the event: %v", <-running.failure)
@@ -95,6 +96,7 @@ func (x *trial) run() {
 	x.releaseReplay()
 	x.clients.awaitService(repaired.Add(recoveryLimit))
 	running.stop()
+	stopPublishing()
 	x.awaitRecovery(repaired)
 	measureOutage()
 
@@ -104,6 +106,7 @@ func (x *trial) run() {
 	x.checkTruth(stopWatching())
 	x.checkRate("after the recovery", time.Now().Add(recoveryLimit))
 	x.checkRestraint()
+	x.checkLogicalRows()
 	x.checkData()
 	x.checkCopies(directories, redo)
 	x.freeSpace(x.began)

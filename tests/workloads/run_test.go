@@ -71,6 +71,9 @@ func runWorkload(t *testing.T, s *site, w work) {
 	s.settle()
 	r.wantWrittenRows()
 	r.observer.stop()
+	if w.verify != nil {
+		w.verify(r)
+	}
 
 	if w.outlastsClients {
 		s.discardCluster()

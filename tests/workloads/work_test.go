@@ -17,6 +17,9 @@ type work struct {
 	// at which the switchover is requested.
 	situation func(*run) bool
 
+	// verify checks the results of the work at the end of the run. It may be nil.
+	verify func(*run)
+
 	diskRate      int // replaces defaultDiskRate
 	needsPgvector bool
 	// outlastsClients reports that a backend may go on for minutes after its client has left, and ignore signals. It
@@ -52,6 +55,7 @@ func kindsOfWork() []work {
 		reports(),
 		conflictingReports(),
 		backup(),
+		logicalReplication(),
 	}
 }
 
