@@ -176,7 +176,7 @@ var specTable = []specRow{
 		path:         "role",
 		defaultValue: RoleMaster,
 		enum:         []string{string(RoleMaster), string(RoleStandby)},
-		page:         "getting-started/initialization.md#standby-clusters",
+		page:         "operations/sites.md#standby-clusters",
 		description: "Whether the cluster has its own primary (master) or follows an external one (standby). " +
 			"stolonctl promote turns a standby cluster into a primary one. Only stolonctl demote does the reverse.",
 	},

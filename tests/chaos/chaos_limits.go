@@ -87,7 +87,7 @@ func (c choices) readsMayWaitForReplay() bool {
 }
 
 // promotionMayListDeadStandby reports whether a promotion may list the keeper that has just been killed, while queries
-// keep the other standbys from reaching the new timeline. Commits then wait for failInterval (initialization.md).
+// keep the other standbys from reaching the new timeline. Commits then wait for failInterval (sites.md).
 func (c choices) promotionMayListDeadStandby() bool {
 	return c[dimEvent] == "promote" && c.isSynchronous() && c[dimCondition] == keeperDown &&
 		c[dimWorkload] == "standby-queries"

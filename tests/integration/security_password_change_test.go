@@ -16,7 +16,7 @@ import (
 )
 
 // The procedure "Changing passwords" of doc/operations/credentials.md, in a cluster that has the backups of pitr.md
-// and the standby cluster of initialization.md.
+// and the standby cluster of sites.md.
 func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 	t.Parallel()
 	harness.RequireProgram(t, "pgbackrest")

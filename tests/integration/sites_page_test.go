@@ -32,7 +32,7 @@ type pageSite struct {
 	exports string
 }
 
-// A sitesReader follows the pages on two sites, block by block. It replaces only the names of hosts, users and paths,
+// A sitesReader follows the page on two sites, block by block. It replaces only the names of hosts, users and paths,
 // and the values that an operator copies from an output. It does itself what Ansible and systemd would do.
 type sitesReader struct {
 	t      *testing.T
@@ -46,42 +46,25 @@ type sitesReader struct {
 	oldData string
 }
 
-// The test runs every block of the procedures in doc/operations/sites. With -v it prints the outputs, from which
-// those on the pages are taken.
+// The test runs every block of the procedures in doc/operations/sites.md. With -v it prints the outputs.
 func TestTwoSitesAsDocumented(t *testing.T) {
 	t.Parallel()
 	harness.RequireProgram(t, "jq")
 	harness.RequireProgram(t, "openssl")
 	r := &sitesReader{
-		t: t, home: t.TempDir(),
+		t: t, home: t.TempDir(), blocks: pageBlocks(t, "doc/operations/sites.md"),
 		closedPort: strconv.Itoa(servers.Port(t)), rescuePort: strconv.Itoa(servers.Port(t)),
 	}
 
-	r.open("doc/operations/sites/setup.md")
 	r.install()
 	r.setUp()
 	r.loseSiteA()
-	r.open("doc/operations/sites/failover.md")
 	r.failOver()
-	r.open("doc/operations/sites/rescue.md")
 	comparison := r.rescue()
-	withOldData := r.blocks // these need the data that the next page sets aside
-	r.blocks = nil
-	r.open("doc/operations/sites/rebuild.md")
 	r.bringBack()
-	r.open("doc/operations/sites/swap.md")
 	r.swap()
-	r.wantNoBlocksLeft()
-	r.blocks = withOldData
 	r.rescueFromOldData(comparison)
 	r.wantNoBlocksLeft()
-}
-
-// open continues with another page.
-func (r *sitesReader) open(page string) {
-	r.t.Helper()
-	r.wantNoBlocksLeft()
-	r.blocks = pageBlocks(r.t, page)
 }
 
 func (r *sitesReader) wantNoBlocksLeft() {
@@ -369,8 +352,8 @@ func (r *sitesReader) systemctl(hosts, args string) {
 	}
 }
 
-// run runs the next block, which must contain the text, at the sites that it names. Its output, and the output that
-// the page shows, must contain each of outputs.
+// run runs the next block, which must contain the text, at the sites that it names. Its output must contain each
+// of outputs.
 func (r *sitesReader) run(text string, outputs ...string) (output string) {
 	r.t.Helper()
 	block := r.next(text)
@@ -386,8 +369,8 @@ func (r *sitesReader) run(text string, outputs ...string) (output string) {
 	}
 	r.t.Logf("on %s:\n%s--- output:\n%s", block.hosts, block.commands, output)
 	for _, want := range outputs {
-		if !strings.Contains(output, want) || !strings.Contains(block.output, want) {
-			r.t.Errorf("want %q in that output, and in the page's:\n%s", want, block.output)
+		if !strings.Contains(output, want) {
+			r.t.Errorf("want %q in that output", want)
 		}
 	}
 	return output

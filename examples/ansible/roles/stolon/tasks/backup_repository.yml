@@ -63,7 +63,7 @@
         stolon_system_id: "{{ stolon_stored.dbs[stolon_stored.cluster.status.master | default('')].status.systemdID | default('') }}"
         stolon_checks:
           - ok: "{{ stolon_stored.cluster.spec.role | default('') != 'standby' }}"
-            advice: A standby cluster can't make backups. Remove stolon_backup; see "Backups" in doc/operations/sites/running.md.
+            advice: A standby cluster can't make backups. Remove stolon_backup; see "Backups" in doc/operations/sites.md.
           - ok: "{{ not stolon_store_is_empty or stolon_backup_stanza not in stolon_stanzas | map(attribute='name') }}"
             advice: >-
               The repository already has the stanza '{{ stolon_backup_stanza }}', and a new cluster needs one of its own. Set
