@@ -15,12 +15,8 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// The pages whose commands these tests run.
-const (
-	pgUpgradePage     = "doc/operations/major_upgrade/pg_upgrade.md"
-	rollbackPage      = "doc/operations/major_upgrade/rollback.md"
-	subscriptionsPage = "doc/operations/major_upgrade/subscriptions.md"
-)
+// pgUpgradePage is the page whose commands these tests run.
+const pgUpgradePage = "doc/operations/major_upgrade.md"
 
 // shell runs a script as an operator of the cluster would, and returns its output.
 func (u *upgradable) shell(script string, env ...string) string {
@@ -105,7 +101,7 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 
 	// The operator stops only one subscription beforehand.
 	db := "db=" + app.ConnInfo()
-	export := u.shell(documented(t, subscriptionsPage, "stop-subscription"), db, "sub=busy")
+	export := u.shell(documented(t, pgUpgradePage, "stop-subscription"), db, "sub=busy")
 	u.run(1, u.args(), append(warnings, "update_extensions.sql", "Take a new base backup", "ANALYZE has failed",
 		`database "a'=\\": vacuumdb`, "planted")...)
 	u.wantServing(u.to)
@@ -120,7 +116,7 @@ func TestMajorUpgradeSaysWhatItLeavesToDo(t *testing.T) {
 	u.run(0, []string{"switchover", "--yes"})
 	u.awaitStoppedSubscriptions("busy idle")
 	publisher.Query("insert into rows values (2)")
-	repair := documented(t, subscriptionsPage, "repair-subscription")
+	repair := documented(t, pgUpgradePage, "repair-subscription")
 	u.shell(export+repair, db, "sub=busy")
 	u.awaitStoppedSubscriptions("idle")
 	u.shell(repair, db, "sub=idle", "slot=idle", "position=0/0")
@@ -178,7 +174,7 @@ func TestMajorUpgradeWithPgBackRest(t *testing.T) {
 
 	// With two keepers, the former master needs a base backup. The writes don't wait for it.
 	u.writer.Stop()
-	output := u.shell(documented(t, rollbackPage, "--rollback", "--writes wait", "--writes asynchronous --yes"))
+	output := u.shell(documented(t, pgUpgradePage, "--rollback", "--writes wait", "--writes asynchronous --yes"))
 	if want := "whole base backup. Until then commits are asynchronous"; !strings.Contains(output, want) {
 		t.Errorf("the rollback prints\n%s\nwant %q", output, want)
 	}

@@ -32,7 +32,7 @@ func upgradeNotes(o postgresql.UpgradeOptions, facts postgresql.UpgradeFacts) (n
 		add("the upgrade drops these logical slots, and the changes that their consumers have not received",
 			facts.LogicalSlots)
 		add("the upgrade disables these subscriptions, and merely enabling them skips rows "+
-			"(see doc/operations/major_upgrade/subscriptions.md)", facts.Subscriptions)
+			"(see doc/operations/major_upgrade.md#keeping-subscriptions)", facts.Subscriptions)
 	}
 	add("the upgrade drops these physical slots", slices.DeleteFunc(slices.Clone(facts.PhysicalSlots), isOwn))
 
