@@ -16,12 +16,8 @@ import (
 	"stolon/tests/lib/servers"
 )
 
-// The pages whose commands these tests run.
-const (
-	logicalPage         = "doc/operations/major_upgrade/logical.md"
-	cutoverPage         = "doc/operations/major_upgrade/cutover.md"
-	logicalRollbackPage = "doc/operations/major_upgrade/logical_rollback.md"
-)
+// logicalPage is the page whose commands these tests run.
+const logicalPage = "doc/operations/logical_upgrade.md"
 
 // loadClusterEnv is the line with which the pages let stolonctl find the store. The tests set its variables instead.
 const loadClusterEnv = "set -a && . /etc/stolon/cluster.env && set +a\n"
@@ -102,9 +98,9 @@ func startKeepersIn(c *harness.Cluster, bin string, keepers ...*harness.Keeper) 
 func (o cutover) runScript(k *harness.Keeper) (string, error) {
 	o.t.Helper()
 	uid := o.subscribers[0].UID
-	commands := documented(o.t, cutoverPage, "cut-over there", "/var/lib/stolon", k.DataDir, "db2_next", uid)
+	commands := documented(o.t, logicalPage, "cut-over there", "/var/lib/stolon", k.DataDir, "db2_next", uid)
 	if o.subscription == "back" {
-		commands = documented(o.t, logicalRollbackPage, "cut-over back", "/srv/next", k.DataDir, "db1", uid)
+		commands = documented(o.t, logicalPage, "cut-over back", "/srv/next", k.DataDir, "db1", uid)
 	}
 	return trySteps(o.main, commands, o.masters...)
 }
@@ -334,7 +330,7 @@ func TestMajorUpgradeByLogicalReplicationIsFinished(t *testing.T) {
 	master.SQL().AwaitQuery(4*waitTimeout, "select srsubstate::text from pg_subscription_rel", "r")
 
 	advance := func(arguments string) string {
-		return documented(t, cutoverPage, "advance-sequences", "shop", arguments)
+		return documented(t, logicalPage, `advance-sequences "$old"`, "shop", arguments)
 	}
 	if out, err := trySteps(c, advance("postgres"), masters...); err == nil || !strings.Contains(out, "out of bounds") {
 		t.Fatalf("advance-sequences has ended with %v, want an error for the short sequence:\n%s", err, out)
@@ -352,12 +348,12 @@ func TestMajorUpgradeByLogicalReplicationIsFinished(t *testing.T) {
 	const wait = "stolonctl wait --timeout 2m" // c.AwaitHealthy doesn't know the keepers of next
 	steps(t, c, wait)
 
-	steps(t, c, documented(t, cutoverPage, "restart --pending"), "archive=true")
+	steps(t, c, documented(t, logicalPage, "restart --pending --in-place"), "archive=true")
 	master.SQL().AwaitQuery(waitTimeout, "select current_setting('archive_mode'), count(*) from pg_replication_slots "+
 		"where slot_type = 'logical'", "always|1")
 	steps(t, c, wait)
 
-	steps(t, c, documented(t, cutoverPage, "drop publication back", "shop", "postgres"), masters...)
+	steps(t, c, documented(t, logicalPage, "drop publication back", "shop", "postgres"), masters...)
 	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_replication_slots where slot_type = 'logical'", "0")
 
 	// The test stops and starts the keepers in place of systemctl.
@@ -365,7 +361,7 @@ func TestMajorUpgradeByLogicalReplicationIsFinished(t *testing.T) {
 	steps(t, c, "cd "+etc+"; touch keeper-old.env proxy.env backup.env pgbackrest.conf\n"+
 		"echo STKEEPER_UID="+standby.UID+" >keeper-new.env")
 	standby.Stop()
-	steps(t, c, "systemctl() { :; }\n"+documented(t, cutoverPage, "removekeeper",
+	steps(t, c, "systemctl() { :; }\n"+documented(t, logicalPage, "removekeeper",
 		"/etc/stolon", etc, "/etc", etc, "/var/lib/stolon", older.DataDir, "stolonctl wait --timeout 0\n", ""))
 	if _, err := os.Stat(older.PGDir()); err == nil {
 		t.Fatal("the old data has not been deleted")
@@ -422,7 +418,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	}
 	there.checkRefusals()
 	c.Patch(`{"pgParameters": {"archive_mode": "on", "archive_command": "true"}}`)
-	steps(t, c, documented(t, cutoverPage, "advance-sequences", "shop", "postgres"), masters...)
+	steps(t, c, documented(t, logicalPage, `advance-sequences "$old"`, "shop", "postgres"), masters...)
 	there.complete()
 	if got := p.SQL().Query("show archive_mode"); got != "off" {
 		t.Errorf("archive_mode of the new version is %s, want off", got)
@@ -438,14 +434,14 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 	newStandby.AwaitLog(4*waitTimeout, 0, "rejoined with the existing data")
 
 	// The old one follows as a cluster of its own, and takes over again.
-	steps(t, next, documented(t, logicalRollbackPage, "existingConfig",
+	steps(t, next, documented(t, logicalPage, "existingConfig",
 		loadClusterEnv, "", "--cluster-name next ", "", "db1", older.UID))
 	startKeepersIn(next, harness.PGBin(), older)
 	next.Sentinels[0].Start()
 	awaitNormal(next, "")
-	steps(t, next, documented(t, logicalRollbackPage, "replicate-back", "shop", "postgres"), masters...)
+	steps(t, next, documented(t, logicalPage, "replicate-back", "shop", "postgres"), masters...)
 	older.SQL().AwaitQuery(4*waitTimeout, "select string_agg(at, ',' order by n) from numbered", "before,after")
-	steps(t, next, documented(t, logicalRollbackPage, "replicate-back", "shop", "second"), masters...)
+	steps(t, next, documented(t, logicalPage, "replicate-back", "shop", "second"), masters...)
 	older.SQL().With(second).AwaitQuery(4*waitTimeout, "select at from notes order by at desc", "before\nafter")
 	back := cutover{
 		t: t, main: c, next: next, writer: w,
@@ -453,7 +449,7 @@ func TestMajorUpgradeByLogicalReplication(t *testing.T) {
 		masters: masters, bin: harness.PGBin(),
 	}
 	back.checkRefusals()
-	steps(t, next, documented(t, logicalRollbackPage, "advance-sequences", "shop", "postgres"), masters...)
+	steps(t, next, documented(t, logicalPage, `advance-sequences "$new"`, "shop", "postgres"), masters...)
 	back.complete()
 	p.SQL().With(second).AwaitQuery(waitTimeout, "select count(*) from attempts, added_there, added_back", "6")
 	p.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_replication_slots where slot_type = 'logical'", "0")
