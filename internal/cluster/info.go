@@ -227,6 +227,8 @@ type PostgresState struct {
 	Traffic map[string]Traffic `json:"traffic,omitempty"`
 	// NoSender lists the followers that have no WAL sender on this primary; DB UIDs.
 	NoSender []string `json:"missing,omitempty"`
+	// Behind lists the followers of a synchronous primary that are not known to confirm WAL within MaxJoinDelay; DB UIDs.
+	Behind []string `json:"behind,omitempty"`
 	// Stages has the stages of the WAL that have work or have stalled. Unless the instance is Healthy, it has at most
 	// a StageCommit, whose commits have stalled or wait in a queue that advances.
 	Stages Stages `json:"stages,omitempty"`

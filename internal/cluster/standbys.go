@@ -1,6 +1,13 @@
 package cluster
 
-import "slices"
+import (
+	"slices"
+	"time"
+)
+
+// MaxJoinDelay is the longest time for which commits should wait for a standby that is added to the synchronous
+// standbys, although minSynchronousStandbys doesn't require it (protocol.md S8).
+const MaxJoinDelay = time.Second
 
 // HealthyStandbys returns the healthy DBs other than the master that have their data, sorted by UID.
 func (c *ClusterData) HealthyStandbys() []*DB {

@@ -25,7 +25,8 @@ func newWaitCommand(e *env) *cobra.Command {
 		Use:   "wait",
 		Short: "wait until the cluster is healthy and all standbys receive WAL",
 		Long: "Wait until \"stolonctl status\" calls the cluster healthy and all standbys receive WAL, even with lag.\n" +
-			"If no other keeper could take over yet, wait up to failInterval for that, and then succeed with a warning.\n" +
+			"With synchronous replication, also wait until a standby that catches up can take over.\n" +
+			"If no keeper could take over for another reason, wait up to failInterval, and then succeed with a warning.\n" +
 			"The store and the cluster need not exist yet. After the timeout, print the status and exit with code 1,\n" +
 			"or with code 4 if commits wait for a synchronous standby.",
 		Example: examples("stolonctl init --yes && stolonctl wait", "stolonctl wait --timeout 2h"),
@@ -84,8 +85,8 @@ func (o *waitOptions) run(e *env, _ []string) error {
 }
 
 // checkSettled returns why a script should not continue yet, or nil. A joining standby doesn't impair the cluster, but
-// is awaited because it can't take over yet. A lagging standby is not awaited, because it may never catch up, as with
-// recovery_min_apply_delay.
+// is awaited because it can't take over yet. A lagging standby is awaited only if it is to become the first
+// synchronous one. Another may never catch up, as with recovery_min_apply_delay.
 func checkSettled(st status.Status) error {
 	if st.Condition != status.Healthy {
 		return fmt.Errorf("it is %s", st.Condition)
@@ -101,6 +102,9 @@ func checkSettled(st status.Status) error {
 		if k.Role == status.Standby && !receivesWAL(k) {
 			return fmt.Errorf("the standby of keeper %s is not streaming yet (%s)", k.UID, k.State)
 		}
+	}
+	if joining := st.Failover.Joining; len(joining) > 0 {
+		return fmt.Errorf("no keeper can take over until the standby of keeper %s is in sync", joining[0])
 	}
 	return nil
 }

@@ -68,6 +68,8 @@ type fake struct {
 	sizeEstimated       bool    // the source of a base backup doesn't report its size
 	unfinishedBackupID  string  // of a complete base backup that was not moved into place
 	staleShows          int     // how often a new session still sees no synchronous standbys after a reload
+	commitsWait         bool    // although the list of synchronous standbys is empty
+	unseenWaits         int     // how many test commits are not seen to wait for the list
 	typo                string  // the suffix that makes a value of work_mem invalid
 	lastRecord          wal.LSN // the result of LastRecord
 	archivedRecord      wal.LSN // the end of the last record in the archive
@@ -465,6 +467,19 @@ func (f fakeClient) TerminateWALSender(_ context.Context, pid int) error {
 			return r.PID == pid
 		})
 	})
+}
+
+func (f fakeClient) CommitIgnoresStandbys(context.Context) (ignores bool, err error) {
+	err = f.do("ignoring commit", func() { ignores = !f.commitsWait })
+	return ignores, err
+}
+
+func (f fakeClient) CommitAwaitsStandby(ctx context.Context) (waits bool, err error) {
+	err = f.doUnlessHanging(ctx, "waiting commit", func() {
+		f.unseenWaits--
+		waits = f.unseenWaits < 0
+	})
+	return waits, err
 }
 
 func (f fakeClient) RequestStandbyFeedback(context.Context) error {

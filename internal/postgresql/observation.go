@@ -94,6 +94,8 @@ type Followers struct {
 	Acknowledged wal.LSN
 	// NoSender lists the followers that have no WAL sender. Just after a start it omits those that have yet to connect.
 	NoSender []string
+	// Behind lists the followers of a synchronous primary that are not known to confirm WAL within cluster.MaxJoinDelay.
+	Behind []string
 	// Impostors are the WAL senders that have a standby's application name but not its slot. PostgreSQL would accept
 	// their confirmations in place of the standby's.
 	Impostors []ReplicationRow

@@ -14,6 +14,9 @@ type Sample struct {
 	Primary bool // not in recovery
 	// CheckpointerPID changes if the postmaster recovers from a crash of another process.
 	CheckpointerPID int
+	// CheckpointerStarted reports that this or an earlier sample has shown that checkpointer in its main loop. It has then
+	// put the synchronous_standby_names of its start into force (CheckpointerMain in checkpointer.c).
+	CheckpointerStarted bool
 	// ServerSystemID is the system identifier according to the server, which has it even if its files are unreadable.
 	ServerSystemID string
 	// Version is that of the running server, which may differ from that of the installed programs. It is zero if the
@@ -184,6 +187,8 @@ type ReplicationRow struct {
 	FlushDelay, ReplayDelay time.Duration
 	PID                     int    // of the WAL sender
 	Slot                    string // the replication slot that the WAL sender holds, if any
+	// AwaitsLWLock reports that the WAL sender is waiting for one of PostgreSQL's internal locks.
+	AwaitsLWLock bool
 }
 
 // PeerState is the state of another instance of the cluster.

@@ -42,6 +42,7 @@ type prober struct {
 	due           mono.Signal // requests a probe before the interval has passed
 	log           *zap.Logger
 	failureLog    log.Throttle // only run uses it
+	answeredDoubt bool         // a probe was sent during the leader's present doubt; only run uses it
 
 	mu         sync.Mutex    // guards the fields below; the clock is not read while it is held
 	result     cluster.Probe // without its Age
@@ -68,8 +69,10 @@ func (p *prober) latest() (cluster.Probe, mono.Time) {
 // be identified, so it is not probed.
 func (p *prober) run(ctx context.Context) {
 	interval := time.Second
-	for p.due.Wait(ctx, interval, nil) && p.awaitNeed(ctx) {
+	for p.awaitDue(ctx, interval) && p.awaitNeed(ctx) {
 		view := p.view()
+		isRequested := view.masterInDoubt() && !p.answeredDoubt
+		p.answeredDoubt = view.masterInDoubt()
 		master := view.electedMaster()
 		interval = max(view.checkInterval, minProbeInterval)
 
@@ -89,10 +92,40 @@ func (p *prober) run(ctx context.Context) {
 		}
 		previous, _ := p.latest()
 		p.record(result, observedAt)
-		if view.turn.isReserve() && previous.DB != result.DB {
+		if isRequested || (view.turn.isReserve() && previous.DB != result.DB) {
 			p.checks.requestNow() // the leader has asked for this result
 		}
 	}
+}
+
+// awaitDue waits for the interval, for a request, or until the leader has a new doubt about the master. It returns false
+// if ctx has ended.
+func (p *prober) awaitDue(ctx context.Context, interval time.Duration) bool {
+	timer := time.NewTimer(interval)
+	defer timer.Stop()
+	for {
+		switch view := p.view(); {
+		case !view.masterInDoubt():
+			p.answeredDoubt = false
+		case !p.answeredDoubt && !view.turn.isReserve(): // awaitNeed spreads the probes of the others
+			return ctx.Err() == nil
+		}
+
+		select {
+		case <-ctx.Done():
+			return false
+		case <-timer.C:
+			return true
+		case <-p.due:
+			return true
+		case <-p.routeEnforced:
+		}
+	}
+}
+
+// masterInDoubt reports whether the leader asks for probes.
+func (v routeView) masterInDoubt() bool {
+	return v.data != nil && v.data.Proxy != nil && v.data.Proxy.Status.MasterInDoubt
 }
 
 // logFailure logs the error of a probe, unless another one was logged recently. The failure of a master to which no
@@ -121,7 +154,7 @@ func (p *prober) awaitNeed(ctx context.Context) bool {
 // mustProbe reports whether the sentinel needs this proxy's probes. A proxy that has lost the store must assume so.
 func (p *prober) mustProbe(view routeView) bool {
 	hasLostStore := p.stats.sinceSuccess(p.clock) > 2*view.checkInterval
-	return !view.turn.isReserve() || view.data.Proxy.Status.MasterInDoubt || hasLostStore
+	return !view.turn.isReserve() || view.masterInDoubt() || hasLostStore
 }
 
 // probeUntilReplaced is like probe, but gives up after the timeout, or when clients are forwarded to another DB. A

@@ -16,6 +16,9 @@ type Failover struct {
 	// keeper could.
 	Impossible bool   `json:"impossible,omitempty"`
 	Why        string `json:"reason,omitempty"` // why there is no Successor
+	// Joining has the UIDs of the keepers that will be candidates once their standbys are in sync. It is set only if a
+	// failover is Impossible.
+	Joining []string `json:"joining,omitempty"`
 	// Cause is why the leading sentinel would replace the master now, or "". Waiting is why the sentinel has not done so
 	// yet, or "".
 	Cause   string `json:"cause,omitempty"`
@@ -61,11 +64,26 @@ func (b *builder) failover() Failover {
 		return f
 	case verdicts == Current:
 		f.Why = b.verdicts.WhyNoCandidate
+		f.Joining = b.joiningSuccessors()
 	}
 
 	f.Impossible = true
 	f.Text = "No keeper can take over from the master. " + Sentence(f.Why)
 	return f
+}
+
+// joiningSuccessors returns the keepers that may be master, and whose standbys stream and are becoming synchronous.
+func (b *builder) joiningSuccessors() (uids []string) {
+	for _, k := range b.status.Keepers {
+		streams := k.State == Streaming || k.State == CatchingUp || k.State == Replaying
+		if k.Role != Standby || k.Priority == 0 || !streams {
+			continue
+		}
+		if sync := b.syncOf(b.Data.DBOf(k.UID)); sync == Potential || sync == Awaited {
+			uids = append(uids, k.UID)
+		}
+	}
+	return uids
 }
 
 // describeVerdict says when the successor takes over.

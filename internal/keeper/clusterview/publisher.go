@@ -174,6 +174,9 @@ func withoutVolatile(info cluster.KeeperInfo, keepPositions bool) cluster.Keeper
 	state.Delays = nil
 	state.Latencies = nil
 	state.Traffic = nil
+	if len(state.SynchronousStandbys) > 0 { // otherwise the master has no successor until a standby has caught up
+		state.Behind = nil
+	}
 	state.Upstream = cluster.Upstream{Overdue: state.Upstream.Overdue}
 	state.Stages = state.Stages.States()
 	if !keepPositions {

@@ -17,16 +17,16 @@ const DrainTimeout = 3 * time.Second
 
 // DrainStandby waits until the master's commits no longer wait for the keeper's standby, or its replacement stalls.
 // Stopping the standby earlier would block every write. announce must publish the request to replace the standby;
-// it is called only if a replacement is necessary and possible.
+// it is called only if commits may wait for the standby, and the spec lets them continue without it.
 func DrainStandby(ctx context.Context, view clusterview.View, client *store.Client, log *zap.Logger, announce func()) {
 	db := view.DB()
 	if db == nil || !reconcile.BlocksCommits(view.Data, db.UID) {
 		return
 	}
 	log = log.With(zap.String("db", db.UID))
-	if !view.Data.EnoughSyncStandbysWithout(db.UID, view.Data.Cluster.Spec.Settings(), nil) {
-		log.Warn("stopping a synchronous standby that no other one can replace: writes wait until it is back, " +
-			"unless minSynchronousStandbys is 0")
+	settings := view.Data.Cluster.Spec.Settings()
+	if settings.MinSynchronousStandbys > 0 && !view.Data.EnoughSyncStandbysWithout(db.UID, settings, nil) {
+		log.Warn("stopping a synchronous standby that no other one can replace: writes wait until it is back")
 		return
 	}
 

@@ -36,6 +36,7 @@ type Postmaster interface {
 // Client runs SQL on the server and on its peers. It is called concurrently. See client.Client.
 type Client interface {
 	catchUpClient
+	commitProber
 
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
 	Checkpoint(ctx context.Context, unlogged bool) error

@@ -38,6 +38,7 @@ type reloader struct {
 	sql interface {
 		settingReader
 		checkpointer
+		commitProber
 		HBAFileError(ctx context.Context) (line int, reason string, err error)
 		RegexpError(ctx context.Context, pattern string) (reason string, err error)
 		TerminateStaleWALSenders(ctx context.Context) (bool, error)
@@ -88,6 +89,10 @@ func (r *reloader) reload(ctx context.Context, step reconcile.Reload, confirm bo
 		}
 	}
 
+	if step.Checkpoint && confirm {
+		plan.Proof = r.prepareProof(ctx, plan.Proof)
+	}
+
 	r.compatLog.LogReload(in.State.Applied, step, plan)
 	r.memory.apply(reconcile.ReloadBegun(step.Run))
 	if err := r.stored.Update(func(s *state.State) { step.RecordBegun(s, in.Observed.StandbySignal) }); err != nil {
@@ -135,16 +140,12 @@ func (r *reloader) confirmReload(ctx context.Context, step reconcile.Reload, pla
 		}
 	}
 	if step.Checkpoint {
-		// If the primary needs another list meanwhile, this step is canceled, and the next one repeats both checkpoints.
+		// If the primary needs another list meanwhile, this step is canceled, and the next one begins another proof.
 		r.canceler.require(func() bool { return !step.IsOutdated(r.inputs.latest()) })
-
-		// The first checkpoint may have been about to begin at the reload. The checkpointer reads the changed
-		// settings before it begins the second (CheckpointerMain in checkpointer.c).
-		for range 2 {
-			if err := r.sql.Checkpoint(ctx, false); err != nil {
-				return err
-			}
+		if err := r.proveList(ctx, plan.Proof); err != nil {
+			return err
 		}
+		r.memory.apply(reconcile.ListProven)
 	}
 	if plan.AdmitsUsers {
 		if err := r.stored.Update(state.UsersAdmitted); err != nil {

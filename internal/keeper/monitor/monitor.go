@@ -4,7 +4,7 @@
 // The monitor changes nothing: its interfaces have only methods that read. Disks writes only its own test files.
 //
 // Start with Monitor.Refresh, and with postgresql.Observation for its result. Each sample passes through trackers that
-// remember what earlier samples have shown: insync.go, followers.go, latency.go, progress.go, stages.go and
+// remember what earlier samples have shown: insync.go, followers.go, catchup.go, latency.go, progress.go, stages.go and
 // upstream.go. probe.go tests new connections, and change.go has what the keeper's steps record in the monitor. Disks
 // is independent of the Monitor.
 package monitor
@@ -100,6 +100,7 @@ type Monitor struct {
 	latest    postgresql.Observation
 	sync      syncTracker
 	followers followerTracker
+	catchUp   catchUpTracker
 	latency   latencyTracker
 	stages    stageTracker
 	progress  progressTracker
@@ -262,6 +263,7 @@ func (m *Monitor) record(o *postgresql.Observation, list conf.SyncList) {
 	o.Acknowledged = acknowledgedPosition(&o.Sample)
 	o.Unverified = m.sync.unverified
 	o.NoSender = m.followers.noSender(*o, view.DB(), view.Settings().SleepInterval.Duration)
+	o.Behind = m.catchUp.observe(*o, view.DB())
 	o.Joined = m.followers.joined(*o)
 	o.FlushPositions = m.followers.flushed(&o.Sample)
 	o.Latencies = m.latency.observe(*o)

@@ -61,6 +61,9 @@ func (s *pollSchedule) next(view clusterview.View, o postgresql.Observation, now
 	if o.Primary && o.SyncNames != "" {
 		interval = min(interval, syncPollInterval)
 	}
+	if awaitsCatchUp(view.DB(), o) {
+		interval = min(interval, catchUpPollInterval)
+	}
 	if !expectsChange(view, o) {
 		s.fastSince = 0
 		return interval

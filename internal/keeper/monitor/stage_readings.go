@@ -81,13 +81,17 @@ type standbyPosition func(postgresql.ReplicationRow) wal.LSN
 func flushPosition(row postgresql.ReplicationRow) wal.LSN  { return row.Flush }
 func replayPosition(row postgresql.ReplicationRow) wal.LSN { return row.Replay }
 
+// awaitedPosition selects the position for which the primary's commits wait.
+func awaitedPosition(s *postgresql.Sample) standbyPosition {
+	if s.CommitsAwaitReplay() {
+		return replayPosition
+	}
+	return flushPosition
+}
+
 // acknowledgedPosition returns Followers.Acknowledged.
 func acknowledgedPosition(s *postgresql.Sample) wal.LSN {
-	position := flushPosition
-	if s.CommitsAwaitReplay() {
-		position = replayPosition
-	}
-	_, acknowledged := slowestSyncStandby(s, position)
+	_, acknowledged := slowestSyncStandby(s, awaitedPosition(s))
 	return acknowledged
 }
 
@@ -113,12 +117,11 @@ func slowestSyncStandby(s *postgresql.Sample, position standbyPosition) (dbUID s
 
 // flushStage is busy while the standby has not flushed all of the primary's WAL.
 func flushStage(s *postgresql.Sample, dbUID string, row postgresql.ReplicationRow) stageReading {
-	return stageReading{
-		stage:     cluster.Stage{Kind: cluster.StageFlush, DB: dbUID, Backlog: wal.Lag(row.Flush, s.Position)},
-		senderPID: row.PID,
-		busy:      row.Flush < s.Position,
-		position:  uint64(row.Flush),
+	stage := cluster.Stage{Kind: cluster.StageFlush, DB: dbUID, Backlog: wal.Lag(row.Flush, s.Position)}
+	if row.AwaitsLWLock {
+		stage.Cause = cluster.WaitsForLock
 	}
+	return stageReading{stage: stage, senderPID: row.PID, busy: row.Flush < s.Position, position: uint64(row.Flush)}
 }
 
 // receiveStage is busy while the standby should be streaming and isn't, or waits for restore_command. The backlog of

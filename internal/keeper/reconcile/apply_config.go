@@ -32,6 +32,7 @@ func (s *State) recordHBA(run Run) {
 // SyncListChanging means that the instance is about to get this list of synchronous standbys.
 func SyncListChanging(names string) Result {
 	return func(s *State) {
+		s.ListProof = s.proofAfterChange(names)
 		s.Applied = s.Applied.WhileChangingSyncList(names)
 		s.SyncList.Active = false
 	}

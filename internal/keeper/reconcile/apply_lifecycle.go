@@ -26,7 +26,8 @@ func Started(run Run, now mono.Time) Result {
 		s.Applied = &conf.Applied{Config: run.Config, ListState: conf.ListActive}
 		s.recordHBA(run)
 		s.UsersLockedOut = run.UsersLockedOut
-		s.activateSyncList(run) // the list is in effect before the first connection
+		s.activateSyncList(run) // the list is in effect before the first connection; but see mayIgnoreFirstList
+		s.ListProof = proofAfterStart(s.SyncList.Names)
 	}
 }
 
@@ -109,6 +110,7 @@ func Stopped(s *State) {
 	s.RunningHBA = nil
 	s.UnprovenStart = nil
 	s.SyncList.Active = false
+	s.ListProof = ByCheckpoints
 	s.Answered = AnsweringServer{}
 	s.Promotion = s.Promotion.afterStop()
 	s.LaterTimelineSince = 0

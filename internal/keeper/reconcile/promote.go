@@ -127,7 +127,7 @@ func configureForPromotion(in Input, db *cluster.DB, renderer conf.Renderer) Ste
 	return Reload{
 		Reason:     why,
 		Run:        Run{DB: db, Mode: conf.Parked, Config: config},
-		Checkpoint: needsCheckpoint(in, config),
+		Checkpoint: needsProof(in, config),
 	}
 }
 
@@ -142,7 +142,7 @@ func targetsUnreachedTimeline(in Input) bool {
 // apply each later generation of the master.
 func prepareForClients(in Input, db *cluster.DB) Step {
 	access := conf.AllUsers
-	if in.State.UsersLockedOut && len(laggingSyncStandbys(in, db)) > 0 {
+	if in.State.UsersLockedOut && (len(laggingSyncStandbys(in, db)) > 0 || mayIgnoreFirstList(in)) {
 		access = conf.InternalOnly // the lockout after a start continues (protocol.md K10)
 	}
 
@@ -150,7 +150,7 @@ func prepareForClients(in Input, db *cluster.DB) Step {
 	// Commits wait until each of those has replayed a record of the new timeline and confirmed them (K5).
 	slots := changeMasterSlots(in, db)
 	if step, needed := reload(in, db, conf.Primary, access); needed {
-		// The reload normally goes first. But its checkpoints can take minutes, during which commits may be waiting for a
+		// The reload normally goes first. But its proof can take minutes, during which commits may be waiting for a
 		// standby that can't connect without its slot.
 		slotsGoFirst := step.Checkpoint && !slots.IsEmpty()
 		if !slotsGoFirst {

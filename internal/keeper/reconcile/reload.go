@@ -20,7 +20,7 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, access conf.Access) (step 
 	desired := in.Renderer(db).RenderForReload(mode, access)
 	step = Reload{
 		Run:              Run{DB: db, Mode: mode, Config: desired, UsersLockedOut: access == conf.InternalOnly},
-		Checkpoint:       needsCheckpoint(in, desired),
+		Checkpoint:       needsProof(in, desired),
 		ResumesArchiving: resumes,
 	}
 	applied := in.State.Applied
@@ -35,6 +35,11 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, access conf.Access) (step 
 	cannotConfirmList := applied.ListState == conf.ListUnknown && !in.Observed.Queried
 	if cannotConfirmList && conf.Equal(current, conf.Without(desired, conf.SyncStandbyNames)) {
 		return Reload{}, false
+	}
+
+	if step.Checkpoint && mayIgnoreFirstList(in) {
+		step.Reason = Because("this minor release may not wait for the synchronous standbys yet")
+		return step, true
 	}
 
 	sameAccess := in.State.UsersLockedOut == step.UsersLockedOut
@@ -83,22 +88,6 @@ func justPromoted(in Input, db *cluster.DB, mode conf.Mode) bool {
 	return in.Stored.DB.Generation != db.Generation || len(db.Spec.SynchronousStandbys) > 0
 }
 
-// needsCheckpoint reports whether the list of synchronous standbys may go from empty to non-empty. Only after a
-// checkpoint has every backend noticed that it must wait (protocol.md K29); see SyncRepUpdateSyncStandbysDefined in
-// syncrep.c.
-func needsCheckpoint(in Input, desired conf.Config) bool {
-	return desired.Parameters[conf.SyncStandbyNames] != "" && !hasSyncListInForce(in)
-}
-
-// hasSyncListInForce reports whether every backend is known to wait for some list of synchronous standbys. An earlier
-// keeper process may have established that.
-func hasSyncListInForce(in Input) bool {
-	recorded := in.Stored.SyncListCheckpointer
-	sameCheckpointer := recorded != 0 && recorded == in.Observed.CheckpointerPID
-	stillInForce := sameCheckpointer && in.Observed.SyncNames != ""
-	return stillInForce || !in.State.Applied.MayHaveEmptySyncList()
-}
-
 // RecordBegun updates what must be on disk before the instance is reloaded. standbySignal is as for Run.Record.
 func (r Reload) RecordBegun(stored *state.State, standbySignal bool) {
 	// An operator has started the primary as a standby, which counts as a crash (see hasCrashedAsPrimary). The reload
@@ -139,6 +128,8 @@ type ReloadPlan struct {
 	TerminateStaleSenders bool
 	// ChangesSyncList reports that the list of synchronous standbys must be confirmed afterwards.
 	ChangesSyncList bool
+	// Proof is how the list can be proven to be in force, if the step needs that.
+	Proof ListProof
 	// TerminateReceiver is true if the standby still streams from its previous master. PostgreSQL switches only when
 	// replay needs more WAL, and would until then receive WAL that the new master lacks (protocol.md K17); see
 	// pendingWalRcvRestart in xlogrecovery.c.
@@ -167,6 +158,7 @@ func PlanReload(in Input, step Reload) ReloadPlan {
 		Config:                step.Config,
 		TerminateStaleSenders: isPrimary && listsStandbys && in.Stored.Promotion.StaleSenders,
 		ChangesSyncList:       !in.State.Applied.HasSyncList(names) || activatesList,
+		Proof:                 feasibleProof(in, names),
 		TerminateReceiver:     leavesFollowed && keepsReceiving,
 		AdmitsUsers:           in.State.UsersLockedOut && !step.UsersLockedOut,
 	}

@@ -44,6 +44,8 @@ type State struct {
 	// SyncList is the list of synchronous standbys from which the monitor determines who is in sync. It is Active only
 	// while that list is known to be in force on a primary (protocol.md K8).
 	SyncList conf.SyncList
+	// ListProof is how a list that is not known to be in force can be proven to be.
+	ListProof ListProof
 	// UsersLockedOut reports that the primary admits no users until its synchronous standbys have caught up
 	// (protocol.md K10).
 	UsersLockedOut bool

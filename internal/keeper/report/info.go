@@ -251,6 +251,7 @@ func addSample(st *cluster.PostgresState, s snapshot.Snapshot) {
 	st.SynchronousStandbys = append([]string{}, observed.InSync...) // never null in JSON
 	st.SyncGeneration = observed.Generation
 	st.NoSender = observed.NoSender
+	st.Behind = observed.Behind
 	st.ReplayPositions = observed.ReplayPositions
 	st.FlushPositions = observed.FlushPositions
 	st.Delays = observed.Delays

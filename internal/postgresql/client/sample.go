@@ -104,6 +104,8 @@ type sampler struct {
 	constants  constants
 	optional   optionalParts
 	testPID    *atomic.Int64 // commitTester.pid
+	// startedCheckpointer is the process ID of the last checkpointer that was seen in its main loop.
+	startedCheckpointer int
 }
 
 // timelineHistory is the last history that was read. It is used if the history file becomes unreadable, because a
@@ -130,6 +132,10 @@ func (m *sampler) take(ctx context.Context, conn *connection) (postgresql.Sample
 	if err != nil {
 		return postgresql.Sample{}, err
 	}
+	if state.checkpointerSleeps {
+		m.startedCheckpointer = s.CheckpointerPID
+	}
+	s.CheckpointerStarted = s.CheckpointerPID != 0 && s.CheckpointerPID == m.startedCheckpointer
 	s.ReceiverExited = m.receiver.exited(s.ReceiverPID)
 	s.ReceiverBlocked = s.ReceiverUp && proc.IsBlocked(s.ReceiverPID)
 	if err := m.constants.addTo(ctx, conn, &s); err != nil {
@@ -229,7 +235,8 @@ func (m *sampler) addStandbyPosition(s *postgresql.Sample, state serverState, se
 
 // serverState holds the results of a sample's first query from which fields of the sample are derived.
 type serverState struct {
-	maxSenders int
+	maxSenders         int
+	checkpointerSleeps bool // between two checkpoints, or to spread one
 
 	// On a primary.
 	inserted, flushed nullLSN
@@ -276,6 +283,8 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			current_setting('server_version'),
 			current_setting('max_wal_senders')::int,
 			coalesce((select min(pid) from pg_stat_get_activity(null) where backend_type = 'checkpointer'), 0),
+			exists (select 1 from pg_stat_get_activity(null)
+				where backend_type = 'checkpointer' and wait_event in ('CheckpointerMain', 'CheckpointWriteDelay')),
 			exists (select 1 from pg_show_all_settings() where `+isPendingRestart+`),
 			coalesce((select extract(epoch from clock_timestamp() - min(state_change))
 				from pg_stat_get_activity(null) where wait_event = 'SyncRep'), 0),
@@ -292,8 +301,8 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 			err = rows.Scan(&s.Primary, &s.ReceiverPID, &state.awaitsWAL,
 				&state.inserted, &state.flushed, &state.segment, &state.received, &state.replayed,
 				&state.receivedTimeline, &state.minRecoveryTimeline, &state.checkpointTimeline,
-				&s.SyncNames, &s.ArchiveMode, &version, &state.maxSenders, &s.CheckpointerPID, &s.PendingRestart,
-				&commitWait, &s.AwaitsDisk, &s.AwaitsLWLock, &s.ReceiverSilent, &replayWait)
+				&s.SyncNames, &s.ArchiveMode, &version, &state.maxSenders, &s.CheckpointerPID, &state.checkpointerSleeps,
+				&s.PendingRestart, &commitWait, &s.AwaitsDisk, &s.AwaitsLWLock, &s.ReceiverSilent, &replayWait)
 			s.Version.Maj, s.Version.Min, _ = conf.ParseVersion(version) // otherwise it is unknown
 			s.ReceiverUp = s.ReceiverPID != 0
 			s.CommitWait = fromSeconds(commitWait)
@@ -331,13 +340,14 @@ func queryStandbys(ctx context.Context, q querier) ([]postgresql.ReplicationRow,
 		select coalesce(application_name, ''), coalesce(sender.state, ''), coalesce(sync_state, ''),
 			sent_lsn::text, flush_lsn::text, replay_lsn::text,
 			coalesce(extract(epoch from flush_lag), 0)::float8, coalesce(extract(epoch from replay_lag), 0)::float8, pid,
-			coalesce((select min(slot_name) from pg_get_replication_slots() where active_pid = pid and not temporary), '')
+			coalesce((select min(slot_name) from pg_get_replication_slots() where active_pid = pid and not temporary), ''),
+			coalesce(wait_event_type = 'LWLock', false)
 		from pg_stat_get_activity(null) join pg_stat_get_wal_senders() as sender using (pid) order by 1, pid`,
 		func(rows *sql.Rows) (r postgresql.ReplicationRow, err error) {
 			var sent, flush, replay nullLSN
 			var flushLag, replayLag float64
 			err = rows.Scan(&r.ApplicationName, &r.State, &r.SyncState, &sent, &flush, &replay,
-				&flushLag, &replayLag, &r.PID, &r.Slot)
+				&flushLag, &replayLag, &r.PID, &r.Slot, &r.AwaitsLWLock)
 			r.Sent = sent.lsn
 			r.Flush = flush.lsn
 			r.Replay = replay.lsn

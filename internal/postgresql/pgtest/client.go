@@ -142,7 +142,7 @@ func (c Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 			ReceiverUp: srv.receiverUp, AwaitsWAL: !srv.primary && !srv.replaying, ReceiverExited: srv.receiverExited,
 			AtEnd: !srv.primary && !srv.replaying, History: d.timeline.history(), PendingRestart: srv.pendingRestart(),
 			SyncNames: srv.config.Parameters[syncNames], OldestWAL: wal.SegmentName(d.timeline.id, firstLSN, segmentSize),
-			SegmentSize: segmentSize, CheckpointerPID: srv.pid, Limits: limits(srv.started),
+			SegmentSize: segmentSize, CheckpointerPID: srv.pid, CheckpointerStarted: true, Limits: limits(srv.started),
 			CommitMark: srv.commits, TestCommitWait: srv.testWait,
 		}
 		writes := slices.ContainsFunc(srv.backends, func(b *backend) bool { return b.busy })

@@ -41,6 +41,7 @@ type server struct {
 	senderNames        syncConfig // in WAL senders: whose confirmation ends a wait
 	syncRepDefined     bool       // in the checkpointer: whether commits wait at all
 	checkpointStarting bool       // the checkpointer has checked for signals and is about to start
+	readEmptyList      bool       // the checkpointer has read an empty list, and has not acted on it yet
 
 	senders  []*sender
 	flushed  map[string]wal.LSN // the last reported flush position, by slot
@@ -107,10 +108,12 @@ func (srv *server) cancelWaits() {
 }
 
 // updateSyncRepDefined simulates the checkpointer loading synchronous_standby_names. If that is empty,
-// it releases all waiting commits, and no new ones wait.
+// it releases all waiting commits, and no new ones wait. An empty list that it has read earlier releases them too.
 func (srv *server) updateSyncRepDefined() {
 	srv.syncRepDefined = srv.data.config.Parameters[syncNames] != ""
-	if !srv.syncRepDefined {
+	releases := !srv.syncRepDefined || srv.readEmptyList
+	srv.readEmptyList = false
+	if releases {
 		for _, w := range srv.waiters {
 			w.done <- true
 		}
@@ -314,6 +317,7 @@ func (srv *server) handleSIGHUP(loaded chan<- struct{}) {
 			srv.upstreamChanged = make(chan struct{})
 		}
 		srv.config = srv.data.config
+		srv.readEmptyList = srv.readEmptyList || srv.config.Parameters[syncNames] == ""
 		close(loaded)
 	})
 	ok = ok && step(i.delay("hup senders", time.Millisecond, 30*time.Millisecond), func() {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"stolon/internal/postgresql"
@@ -58,4 +59,36 @@ func (c Client) TestCommit(ctx context.Context) (clientsCommitted bool, err erro
 			return false, err
 		}
 	}
+}
+
+// CommitAwaitsStandby writes a record, and reports whether commits wait at all. It sees every wait.
+func (c Client) CommitAwaitsStandby(ctx context.Context) (waits bool, err error) {
+	i := c.instance
+	if !i.waitUnfrozen(ctx.Done()) || !i.waitDiskWritable(ctx.Done()) {
+		return false, cmp.Or(ctx.Err(), errors.New("test commit: the session has ended"))
+	}
+	err = c.query(ctx, "watched commit", func(srv *server) error {
+		if !srv.primary {
+			return errors.New("test commit: recovery is in progress")
+		}
+		srv.data.appendInternal(i.world.nextSerial())
+		srv.broadcast()
+		waits = srv.syncRepDefined
+		return nil
+	})
+	return waits, err
+}
+
+// CommitIgnoresStandbys is the opposite of CommitAwaitsStandby, unless a WAL sender could confirm the commit.
+func (c Client) CommitIgnoresStandbys(ctx context.Context) (bool, error) {
+	var mayConfirm bool
+	err := c.query(ctx, "sender priorities", func(srv *server) error {
+		mayConfirm = slices.ContainsFunc(srv.senders, func(s *sender) bool { return srv.senderNames.priority(s.name) > 0 })
+		return nil
+	})
+	if err != nil || mayConfirm {
+		return false, err
+	}
+	waits, err := c.CommitAwaitsStandby(ctx)
+	return err == nil && !waits, err
 }

@@ -117,6 +117,7 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 	}
 
 	k.ForceFailed.update(stored != nil && stored.Status.ForceFail, o.now)
+	k.Draining.update(k.Info.Draining, o.now)
 	k.DiskDegraded.update(len(k.Info.DegradedDisks) > 0, o.now)
 	unwritable := func(disk cluster.DegradedDisk) bool { return disk.Unwritable }
 	k.DiskUnwritable.update(slices.ContainsFunc(k.Info.DegradedDisks, unwritable), o.now)

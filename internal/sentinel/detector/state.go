@@ -82,6 +82,8 @@ type KeeperObservation struct {
 
 	// ForceFailed holds while the cluster data has the mark of "stolonctl failkeeper".
 	ForceFailed Condition `json:",omitzero"`
+	// Draining holds while the keeper asks that no commit wait for its standby.
+	Draining Condition `json:",omitzero"`
 	// DiskDegraded holds while the keeper reports a degraded disk, and DiskUnwritable while one can't be written.
 	DiskDegraded, DiskUnwritable Condition `json:",omitzero"`
 }

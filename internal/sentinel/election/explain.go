@@ -59,6 +59,9 @@ func explainNoStandbyInSync(c *Cluster) string {
 		if m.InSync && !m.Eligible() {
 			obstacles = append(obstacles, m.KeeperUID+" can't be elected: "+c.Describe(m, m.Disqualifiers[0]))
 		}
+		if m.CatchingUp && m.CanBeSynchronous && m.Healthy && m.StreamsAtBothEnds() {
+			obstacles = append(obstacles, m.KeeperUID+" is still catching up")
+		}
 	}
 	if len(obstacles) == 0 {
 		obstacles = []string{"there is none yet"}

@@ -98,8 +98,11 @@ type Member struct {
 	Unverified bool
 	// Flush says whether the DB's confirmations of the master's WAL advance, according to the master's report.
 	Flush cluster.Stage
+	// CatchingUp is true if the DB is not listed, and commits would wait longer than cluster.MaxJoinDelay for it.
+	CatchingUp bool
 	// CanConfirmCommits is true if commits could wait for the DB without blocking. A listed standby that has stalled
-	// counts, because it may only be slow; package syncrep compares such a standby with the others.
+	// counts, because it may only be slow; package syncrep compares such a standby with the others. One that is CatchingUp
+	// counts only if minSynchronousStandbys is above 0, so that commits can't do without a standby.
 	CanConfirmCommits bool
 
 	// Disqualifiers has the reasons why the DB can't be elected, the most fundamental first.
@@ -151,25 +154,27 @@ func newMember(in Input, db *cluster.DB) *Member {
 	masterInfo := d.State.Keepers[master.Spec.KeeperUID].Info
 	m.CollationsMatch = obs.Info.Checkup.CollationMismatch(masterInfo.Checkup) == ""
 	m.MissingSlots = obs.Info.MissingFailoverSlots(masterInfo)
-	m.relateTo(master, d.State.Report(master))
+	m.relateTo(master, d.State.Report(master), &d.Settings)
 	m.State = m.deriveState(keeper, master)
 	return m
 }
 
 // relateTo sets the fields that depend on the master. masterReport may be nil.
-func (m *Member) relateTo(master *cluster.DB, masterReport *cluster.PostgresState) {
+func (m *Member) relateTo(master *cluster.DB, masterReport *cluster.PostgresState, settings *cluster.Settings) {
 	m.Diverged = m.DB != master && m.divergesFrom(master)
 	listed := master.Lists(m.UID)
 	m.InSync = listed && master.KnowsInSync(m.UID)
 	if masterReport != nil {
 		m.Unverified = slices.Contains(masterReport.UnverifiedStandbys, m.UID)
 		m.Flush = masterReport.Stages.Flush(m.UID)
+		m.CatchingUp = !listed && slices.Contains(masterReport.Behind, m.UID)
 	}
 
 	connected := m.StreamsAtBothEnds() && m.Timeline == master.Status.TimelineID
 	suitable := m.CanBeSynchronous && !m.Leaving && !m.Unverified
 	advances := listed || m.Flush.State != cluster.Stalled
-	m.CanConfirmCommits = connected && suitable && advances
+	delaysNeedlessly := m.CatchingUp && settings.MinSynchronousStandbys == 0
+	m.CanConfirmCommits = connected && suitable && advances && !delaysNeedlessly
 }
 
 // deriveState returns the member's State. The member's other fields must be set.

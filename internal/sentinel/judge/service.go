@@ -79,16 +79,41 @@ func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 		silentSince = m.Observed.NoSender.Since
 	}
 	hasTimedOut := reportedAt.Sub(silentSince) >= c.Settings.EffectiveSilenceTimeout()
-	if c.Settings.MinSynchronousStandbys > 0 || !hasTimedOut {
+	return hasTimedOut && mayServeWithout(c, m, silentSince)
+}
+
+// ServesAfterDrain is like ServesBetterWithout for a standby whose keeper has announced that it will stop it. The master
+// may have died just before, or may be stopping too.
+func ServesAfterDrain(c *election.Cluster, m *election.Member) bool {
+	drain := m.Keeper.Draining
+	return drain.Active && !c.Master.Leaving && mayServeWithout(c, m, drain.Since)
+}
+
+// mayServeWithout reports whether the spec allows commits without a standby, and the master is known to have worked
+// after the given time.
+func mayServeWithout(c *election.Cluster, m *election.Member, after mono.Time) bool {
+	if c.Settings.MinSynchronousStandbys > 0 || masterBlocksCommits(c, m) {
 		return false
 	}
 
 	proxies := gatherEvidence(c).currentProxies()
 	if len(proxies) == 0 {
-		return !expectsProbe(c)
+		return !expectsProbe(c) && c.Master.Keeper.HeartbeatAt > after
 	}
-	hasReachedMaster := func(p observation) bool { return p.finding != unreachable && p.at > silentSince }
+	hasReachedMaster := func(p observation) bool { return p.finding != unreachable && p.at > after }
 	return slices.ContainsFunc(proxies, hasReachedMaster)
+}
+
+// masterBlocksCommits reports whether commits would hang without the standby m too.
+//
+// If a backend hangs while it holds SyncRepLock, the master still admits probes, and its standbys seem to confirm
+// nothing. But it is their WAL senders that wait, for that lock (SyncRepReleaseWaiters in syncrep.c).
+func masterBlocksCommits(c *election.Cluster, m *election.Member) bool {
+	if m.Flush.Cause == cluster.WaitsForLock {
+		return true
+	}
+	report := c.Master.Report
+	return report != nil && report.OutageOfCommits(c.Master.DB) == cluster.OutageCommitsFail
 }
 
 // expectsProbe reports whether a proxy will probe the master. After an election or its own start, a proxy has no

@@ -196,7 +196,7 @@ func (p *restartPlanner) awaitsLowerLimit(m restartMember) bool {
 func (p *restartPlanner) step(m restartMember) RestartStep {
 	data, step := p.view.Data, RestartStep{Keeper: m.keeper}
 	isNeeded := func(db *cluster.DB) bool {
-		return p.settings.Synchronous() && data.MayBeSynchronous(db) &&
+		return p.settings.Synchronous() && p.settings.MinSynchronousStandbys > 0 && data.MayBeSynchronous(db) &&
 			!data.EnoughSyncStandbysWithout(db.UID, p.settings, p.streams)
 	}
 
@@ -210,7 +210,7 @@ func (p *restartPlanner) step(m restartMember) RestartStep {
 	default:
 		// The switchover promotes one of the synchronous standbys, so the commits lack that one until the master is back.
 		step.Method = RestartBySwitchover
-		step.WritesWait = p.settings.MinSynchronousStandbys > 0 && slices.ContainsFunc(data.HealthyStandbys(), isNeeded)
+		step.WritesWait = slices.ContainsFunc(data.HealthyStandbys(), isNeeded)
 	}
 	return step
 }

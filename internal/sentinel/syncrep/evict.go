@@ -32,11 +32,24 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 		return true
 	case isOutpaced(c, m), judge.ServesBetterWithout(c, m):
 		return true
+	case judge.ServesAfterDrain(c, m) && !awaitsReplacement(c, m):
+		return true
 	}
 
 	// Such a standby still confirms commits, so it leaves only if that costs nothing.
 	isUnwanted := m.Leaving || m.Unverified
 	return isUnwanted && EnoughWithout(c, m)
+}
+
+// awaitsReplacement reports whether a standby that is about to stop stays listed, because it still runs and another one
+// may yet take its place as the master's successor.
+func awaitsReplacement(c *election.Cluster, m *election.Member) bool {
+	if m.Keeper.Info.Stopping || m.Keeper.Info.Downtime != "" {
+		return false
+	}
+	return slices.ContainsFunc(c.Members, func(other *election.Member) bool {
+		return other.IsStandby && other.Healthy && other.CanBeMaster && other.CanBeSynchronous && !other.Leaving
+	})
 }
 
 // isDisconnected reports whether the standby has had no WAL sender for longer than it takes to reconnect, or no WAL

@@ -117,8 +117,7 @@ func availableStandbys(c *election.Cluster) []*election.Member {
 // successorToList returns a standby that can be master if no listed standby can, and otherwise nil.
 //
 // Only a listed standby can be elected, so the master would otherwise have no successor. The standby replaces a working
-// one only if it has caught up. An empty list gets it whatever its lag, because under load it might never catch up
-// while commits don't wait for it (protocol.md S8).
+// one only if it has caught up. An empty list gets any that is available (protocol.md S8).
 func successorToList(c *election.Cluster, list []string, available []*election.Member) *election.Member {
 	if anyCanBeMaster(c, list) {
 		return nil
@@ -212,7 +211,9 @@ func includeNextMaster(c *election.Cluster, list []string, m *election.Member) [
 
 // keepsUp reports whether the standby may be added to the list although the minimum doesn't require it: it has not
 // stalled lately, and is not far behind.
-func keepsUp(c *election.Cluster, m *election.Member) bool { return isSteady(m) && !isFarBehind(c, m) }
+func keepsUp(c *election.Cluster, m *election.Member) bool {
+	return isSteady(m) && !m.CatchingUp && !isFarBehind(c, m)
+}
 
 // keepsSuccessor reports whether the next list has a standby that can be master, if the present list has one.
 func keepsSuccessor(c *election.Cluster, list, next []string) bool {

@@ -82,6 +82,16 @@ func (c client) RequestStandbyFeedback(ctx context.Context) error {
 	return c.next.RequestStandbyFeedback(ctx)
 }
 
+func (c client) CommitIgnoresStandbys(ctx context.Context) (bool, error) {
+	c.before("CommitIgnoresStandbys")
+	return c.next.CommitIgnoresStandbys(ctx)
+}
+
+// CommitAwaitsStandby is no crash point, because the number of its calls varies. The call before it is one.
+func (c client) CommitAwaitsStandby(ctx context.Context) (bool, error) {
+	return c.next.CommitAwaitsStandby(ctx)
+}
+
 func (c client) TerminateStaleWALSenders(ctx context.Context) (bool, error) {
 	c.before("TerminateStaleWALSenders")
 	return c.next.TerminateStaleWALSenders(ctx)

@@ -177,7 +177,7 @@ var table = []Bug{
 		forgeForSentinels(claimListedInSync),
 	},
 	{"in-sync-without-flush", lostCommit, when(scenario("sync-replication-toggled")), editSamples(claimFlushed)}, // K8
-	{"no-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(0)},  // K29
+	{"no-proof-after-reload", lostCommit, when(scenario("sync-replication-toggled")), assumeWaitingCommit},       // K29
 	{"one-checkpoint-after-reload", lostCommit, when(scenario("sync-replication-toggled")), limitCheckpoints(1)}, // K29
 	{ // K5, S10
 		"placeholder-omitted", unreplicated, when(profile(world.Crashes), synchronous),

@@ -122,7 +122,15 @@ func (i placeholderShown) Sample(ctx context.Context) (postgresql.Sample, error)
 	return sample, err
 }
 
-// limitCheckpoints skips all but that many checkpoints after each reload.
+// assumeWaitingCommit makes each test commit seem to prove that a list of synchronous standbys is in force.
+var assumeWaitingCommit = wrapInstance(func(i world.Instance) world.Instance { return provingCommits{i} })
+
+type provingCommits struct{ world.Instance }
+
+func (provingCommits) CommitIgnoresStandbys(context.Context) (bool, error) { return true, nil }
+func (provingCommits) CommitAwaitsStandby(context.Context) (bool, error)   { return true, nil }
+
+// limitCheckpoints makes the keeper prove each list by checkpoints, and skips all but that many after each reload.
 func limitCheckpoints(limit int64) Injection {
 	return wrapInstance(func(i world.Instance) world.Instance { return &fewerCheckpoints{Instance: i, limit: limit} })
 }
@@ -137,6 +145,8 @@ func (i *fewerCheckpoints) Reload(ctx context.Context, config conf.Config) error
 	i.count.Store(0)
 	return i.Instance.Reload(ctx, config)
 }
+
+func (*fewerCheckpoints) CommitIgnoresStandbys(context.Context) (bool, error) { return false, nil }
 
 func (i *fewerCheckpoints) Checkpoint(ctx context.Context, unlogged bool) error {
 	if i.count.Add(1) > i.limit {

@@ -173,6 +173,14 @@ func (i instance) Sample(ctx context.Context) (postgresql.Sample, error) {
 	return query(ctx, i, i.Instance.Sample)
 }
 
+func (i instance) CommitAwaitsStandby(ctx context.Context) (bool, error) {
+	return query(ctx, i, i.Instance.CommitAwaitsStandby)
+}
+
+func (i instance) CommitIgnoresStandbys(ctx context.Context) (bool, error) {
+	return query(ctx, i, i.Instance.CommitIgnoresStandbys)
+}
+
 func (i instance) Show(ctx context.Context, name string) (string, error) {
 	return query(ctx, i, func(ctx context.Context) (string, error) { return i.Instance.Show(ctx, name) })
 }
