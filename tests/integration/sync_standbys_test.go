@@ -161,7 +161,7 @@ func TestInternalOnly(t *testing.T) {
 		c.sql("create role app login password 'app'")
 		app := master.SQL().As("app", "app")
 		app.AwaitQuery(waitTimeout, "select 1", "1")
-		standbys[0].Stop()
+		standbys[0].KillBoth() // with a minimum of 0, no commit would wait after a shutdown
 		ended := make(chan struct{})
 		go func() {
 			defer close(ended)
