@@ -60,8 +60,18 @@ func TestStoppedStandbyLeavesTheListFirst(t *testing.T) {
 	at, mark := time.Now(), c.Leader().Mark()
 	c.Ctl("restart", last.UID)
 	c.Leader().AwaitLog(waitTimeout, mark, "["+last.UID+"] -> []")
-	c.AwaitSynchronous(waitTimeout)
+	if cd := c.Data(); !cd.Master().KnowsInSync(c.DB(last).UID) {
+		t.Errorf("the restart has ended without a successor: %s", harness.Summary(cd))
+	}
 	t.Logf("restart: %s without a commit", w.Gap(at).Round(time.Millisecond))
+
+	// The master's turn needs a standby that is in sync again.
+	c.Patch(`{"automaticPgRestart": true, "pgParameters": {"max_files_per_process": "900"}}`)
+	master, _ := c.Roles()
+	for _, k := range []*harness.Keeper{last, master} {
+		k.SQL().AwaitQuery(2*waitTimeout, "show max_files_per_process", "900")
+	}
+	w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 

@@ -195,14 +195,11 @@ func (p *restartPlanner) awaitsLowerLimit(m restartMember) bool {
 // step returns how the member is restarted, and whether writes wait meanwhile.
 func (p *restartPlanner) step(m restartMember) RestartStep {
 	data, step := p.view.Data, RestartStep{Keeper: m.keeper}
-	isNeeded := func(db *cluster.DB) bool {
-		return p.settings.Synchronous() && p.settings.MinSynchronousStandbys > 0 && data.MayBeSynchronous(db) &&
-			!data.EnoughSyncStandbysWithout(db.UID, p.settings, p.streams)
-	}
+	hasMinimum := p.settings.MinSynchronousStandbys > 0
 
 	switch {
 	case !m.isMaster:
-		step.WritesWait = isNeeded(m.DB)
+		step.WritesWait = hasMinimum && p.isIrreplaceable(m.DB)
 	case p.masterGoesFirst():
 		step.Method = RestartMasterFirst
 	case p.request.InPlace || len(data.Keepers) == 1:
@@ -210,9 +207,17 @@ func (p *restartPlanner) step(m restartMember) RestartStep {
 	default:
 		// The switchover promotes one of the synchronous standbys, so the commits lack that one until the master is back.
 		step.Method = RestartBySwitchover
-		step.WritesWait = slices.ContainsFunc(data.HealthyStandbys(), isNeeded)
+		step.WritesWait = hasMinimum && slices.ContainsFunc(data.HealthyStandbys(), p.isIrreplaceable)
 	}
 	return step
+}
+
+// isIrreplaceable reports whether too few other standbys could be synchronous. Without this standby, writes then wait
+// or, with a minimum of 0, the master has no successor.
+func (p *restartPlanner) isIrreplaceable(db *cluster.DB) bool {
+	data := p.view.Data
+	return p.settings.Synchronous() && data.MayBeSynchronous(db) &&
+		!data.EnoughSyncStandbysWithout(db.UID, p.settings, p.streams)
 }
 
 // streams reports whether the standby receives the master's WAL, and its keeper is not about to stop it.

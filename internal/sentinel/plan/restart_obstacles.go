@@ -274,8 +274,11 @@ func (p *restartPlanner) replicationCause(m restartMember, next RestartStep) Res
 		if !replaysOwnWAL {
 			return IsDisconnected
 		}
-		// However long it takes, this standby is awaited if the next step would otherwise block writes.
-		if next.WritesWait && p.view.Data.MayBeSynchronous(m.DB) {
+		// However long it takes, this standby is awaited if the next step would otherwise block writes, or leave the master
+		// without a successor.
+		nextDB := p.view.Data.DBOf(next.Keeper)
+		stopsLastStandby := nextDB != nil && next.Method == RestartStandby && p.isIrreplaceable(nextDB)
+		if (next.WritesWait || stopsLastStandby) && p.view.Data.MayBeSynchronous(m.DB) {
 			return IsCatchingUp
 		}
 	}
@@ -284,7 +287,9 @@ func (p *restartPlanner) replicationCause(m restartMember, next RestartStep) Res
 		return ""
 	}
 	lags := master.report.FlushLagOf(m.UID, m.report.XLogPos) > detector.MaxCatchUpLag
-	awaitsSync := master.Lists(m.UID) && !master.KnowsInSync(m.UID)
+	commitsAlone := master.Spec.SynchronousReplication && len(master.Spec.SynchronousStandbys) == 0
+	willBeListed := commitsAlone && p.view.Data.MayBeSynchronous(m.DB)
+	awaitsSync := (master.Lists(m.UID) || willBeListed) && !master.KnowsInSync(m.UID)
 	if !streams || lags || awaitsSync {
 		return IsCatchingUp
 	}

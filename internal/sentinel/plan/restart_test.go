@@ -40,6 +40,7 @@ func revertedB(f *fixture.Cluster) {
 func TestRestartPlan(t *testing.T) {
 	all := fixture.All
 	down := all(fixture.Unhealthy("b"), fixture.ReportedUnhealthy("b"))
+	minZero := func(f *fixture.Cluster) { f.Data.Cluster.Spec.MinSynchronousStandbys = new(uint16(0)) }
 	lowered := func(f *fixture.Cluster) {
 		f.M.Report.LowersLimit, f.A.Report.LowersLimit, f.B.Report.LowersLimit = true, true, true
 		f.A.Report.RestartDue, f.B.Report.RestartDue = false, false
@@ -74,6 +75,9 @@ func TestRestartPlan(t *testing.T) {
 		{"a backlog", all(restartedB, fixture.NotStreaming("b"), func(f *fixture.Cluster) {
 			f.B.Report.ReplayPos = 0
 		}), "ka! km+!", IsCatchingUp},
+		{"a backlog, with a minimum of 0", all(minZero, restartedB, fixture.NotStreaming("b"), func(f *fixture.Cluster) {
+			f.B.Report.ReplayPos = 0
+		}), "ka km+", IsCatchingUp},
 	} {
 		in, _ := restartInput(tt.edit)
 		got := Restarts(in.View, RestartRequest{Pending: true, IgnoreLag: true})
@@ -128,6 +132,7 @@ func TestRestartTurn(t *testing.T) {
 		{"a new spec", fixture.Converging("b"), turn{Awaited: "b"}, false},
 		{"an unapplied spec", all(fixture.Converging("b"), stored(turn{Awaited: "b"}, overdue)), turn{Awaited: "b"}, true},
 		{"lag", lag, turn{Awaited: "b"}, false},
+		{"not listed again yet", all(restartedB, fixture.Listed(), fixture.InSync()), turn{Awaited: "b"}, false},
 		{"lasting lag", all(lag, stored(turn{Awaited: "b"}, overdue)), turn{Turn: "a"}, false},
 	} {
 		d := newDraft(restartInput(tt.edit))
