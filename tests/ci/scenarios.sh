@@ -85,6 +85,8 @@ store_scenarios=(
 # The scenarios that reach code for some versions of PostgreSQL, although they don't ask for the version themselves. If
 # you add such code, add its scenario. select_version_tests finds the others.
 version_scenarios=(
+	# The proof of a list of synchronous standbys relies on wait events.
+	TestStandbyIsNotInSyncWhileTheCheckpointerIsSuspended
 	# COPY leaves unused pages since 16.
 	TestRewindKeepsNoFileOfACrashedCluster
 	# The commit guard uses the server's symbols.

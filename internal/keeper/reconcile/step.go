@@ -144,8 +144,8 @@ type (
 	Reload struct {
 		Reason
 		Run
-		// Checkpoint reports that the list of synchronous standbys is in effect only after a checkpoint
-		// (protocol.md K29).
+		// Checkpoint reports that the list of synchronous standbys is in effect only once the checkpointer has read it,
+		// and that this must be proven; see ListProof (protocol.md K29).
 		Checkpoint bool
 		// Requested reports that nothing differs, and that an operator has requested the reload.
 		Requested bool
