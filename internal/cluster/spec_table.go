@@ -327,8 +327,8 @@ var specTable = []specRow{
 		path:         "syncLogicalSlots",
 		defaultValue: false,
 		extension:    true,
-		description: "Whether logical replication slots that were created with failover enabled survive a change " +
-			"of master. This requires PostgreSQL 17 or later, and wal_level logical.",
+		description: "Whether the standbys keep copies of the logical replication slots, so that those survive a " +
+			"change of master. It has no effect before PostgreSQL 17. A new cluster gets true.",
 	},
 	{
 		path:         "fastFailover",
