@@ -15,7 +15,7 @@ import (
 //	0  stolon 0.17 has no such file.
 //	1  No number. A crash and a point-in-time recovery are recorded as flags.
 //	2  No number. They are recorded as phases.
-//	3  The number is in the field "format".
+//	3  The number is in the field "format". The new records are safe to miss, and lastGood.hasHBA is gone.
 //
 // A release needs a new format if it renames or removes a field, changes its meaning, or adds one that an earlier
 // release must not drop. Raise the number once per release, and add a step to migrate.
@@ -69,8 +69,8 @@ func (o object) record(name string) object {
 // may remain, because decoding ignores them.
 func migrate(fields object, format uint) {
 	if format < 3 {
-		migrate1To2(fields) // formats 1 and 2 have no number, but this finds none of its fields in format 2
-		migrate2To3(fields)
+		// Formats 1 and 2 have no number, but this finds none of its fields in format 2, which needs no conversion.
+		migrate1To2(fields)
 	}
 }
 
@@ -90,6 +90,3 @@ func migrate1To2(fields object) {
 		restored["phase"] = "oldDataSetAside"
 	}
 }
-
-// migrate2To3 has nothing to convert, because format 3 only adds fields.
-func migrate2To3(object) {}
