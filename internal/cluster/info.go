@@ -100,6 +100,8 @@ type KeeperInfo struct {
 	Archive ArchiveStatus `json:"archive,omitzero"`
 	// Foreign describes the keeper's data if it belongs to another cluster.
 	Foreign *ForeignData `json:"foreign,omitempty"`
+	// DataEnd is nil while the instance is healthy or the master, and if the end is unknown. It is informational.
+	DataEnd *DataEnd `json:"dataEnd,omitempty"`
 	// LostDB is the UID of the keeper's DB if the DB's volume is mounted, but empty. Only a keeper on Kubernetes sets
 	// it, because no container starts there before its volumes are mounted. Elsewhere, an empty directory may be the
 	// mount point of a disk that still has the data.
@@ -262,6 +264,8 @@ type PostgresState struct {
 	// LostWAL, unless 0, is a previously published replay position that the data directory no longer
 	// reached at its last start.
 	LostWAL wal.LSN `json:"lostWAL,omitempty"`
+	// WALReset is NotReset unless pg_resetwal was run on the DB's data. The instance is then never Healthy.
+	WALReset WALReset `json:"walReset,omitempty"`
 	// Login says why new logins to the running instance fail. Unless the failure is fatal, the instance can be Healthy
 	// meanwhile, because the keeper uses an existing connection.
 	Login Login `json:"login,omitzero"`

@@ -36,4 +36,6 @@ type Replayed struct {
 	LostFrom wal.LSN `json:"lostFrom,omitempty"`
 	// Losses counts how often the DB has lost WAL.
 	Losses int `json:"losses,omitempty"`
+	// RanAfterReset reports that the DB's keeper has last reported ResetAndRun.
+	RanAfterReset bool `json:"ranAfterReset,omitempty"`
 }

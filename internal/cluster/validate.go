@@ -27,7 +27,8 @@ func Repair(err error) string {
 	if f, ok := errors.AsType[*FormatError](err); ok && f.Version > FormatVersion {
 		return "a newer version of stolon has written it: upgrade this program, which changes nothing until then"
 	}
-	return `all processes keep their current state; write valid cluster data with "stolonctl clusterdata write --yes"`
+	return "all processes keep their current state; find the newest copy of the cluster data. One that doesn't name the " +
+		`last master may lose data; write it with "stolonctl clusterdata write --yes"`
 }
 
 // Validate returns the first error in the cluster data. Every reader calls it on every read.

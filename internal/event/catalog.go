@@ -44,7 +44,7 @@ type Definition struct {
 	Message string
 	// Params names the elements of Event.Args.
 	Params []string
-	// Remedy lists what an operator can do. Actions that lose data come last.
+	// Remedy lists what an operator can do. Actions that can lose data are last resorts, and never come first.
 	Remedy []Action
 	// LegacyLog has the lines that 0.17 logs for the event, if they differ from Text. They are logged
 	// instead of Text, because scripts match them (doc/compat.md).
@@ -56,6 +56,9 @@ const adoptCommand = `stolonctl init --patch '{"initMode":"existing","existingCo
 
 // RestoreCommand replaces the cluster data with a copy that "stolonctl clusterdata read" has printed.
 const RestoreCommand = "stolonctl clusterdata write --yes --file COPY.json"
+
+// CheckStoreAdvice is the first advice if the store and the data disagree.
+const CheckStoreAdvice = "check that the keepers use the right store and --cluster-name, and that all of them run"
 
 // InitWithSpecCommand creates a cluster with a spec that the operator has written.
 const InitWithSpecCommand = "stolonctl init --file SPEC.json"

@@ -41,7 +41,8 @@ var sentinelEvents = []Definition{
 		Name: "StoreContradictsData", Code: "store-data-mismatch", Class: ClassProblem, Severity: Error,
 		Text: "store and data contradict each other",
 		Remedy: []Action{
-			{Do: "restore the newest cluster data", Command: RestoreCommand},
+			{Do: CheckStoreAdvice},
+			{Do: "restore the newest cluster data", Command: RestoreCommand, LastResort: true},
 			{Do: "create a cluster from the data of keeper {keeper}", Command: adoptCommand, LastResort: true},
 		},
 	},
@@ -49,8 +50,13 @@ var sentinelEvents = []Definition{
 		Name: "ForeignData", Code: "foreign-data", Class: ClassProblem, Severity: Error,
 		Text: "keepers hold data of another cluster",
 		Remedy: []Action{
-			{Do: "continue with the data of keeper {keeper}, if that was the last master", Command: adoptCommand},
-			{Do: "restore a current copy of the cluster data instead", Command: RestoreCommand},
+			{Do: CheckStoreAdvice},
+			{
+				Do:         "continue with the data of keeper {keeper}, if that was the last master",
+				Command:    adoptCommand,
+				LastResort: true,
+			},
+			{Do: "restore a current copy of the cluster data instead", Command: RestoreCommand, LastResort: true},
 			{Do: "start with an empty database", Command: "stolonctl init", LastResort: true},
 		},
 	},
@@ -58,7 +64,8 @@ var sentinelEvents = []Definition{
 		Name: "InconsistentClusterData", Code: "cluster-data-inconsistent", Class: ClassProblem, Severity: Error,
 		Text: "cluster data is inconsistent",
 		Remedy: []Action{
-			{Do: "restore the newest cluster data", Command: RestoreCommand},
+			{Do: "find out who has changed it, and save it", Command: "stolonctl clusterdata read"},
+			{Do: "restore the newest cluster data", Command: RestoreCommand, LastResort: true},
 			{Do: "initialize the cluster again", Command: InitWithSpecCommand, LastResort: true},
 		},
 	},

@@ -66,6 +66,21 @@ func TestTemplatesUseOnlyDeclaredParameters(t *testing.T) {
 	}
 }
 
+func TestFirstAdviceLosesNoData(t *testing.T) {
+	for _, d := range Catalog() {
+		if err := CheckRemedy(d.Remedy); err != nil {
+			t.Errorf("%s: %v", d.Code, err)
+		}
+	}
+
+	safe, restore := Action{Do: "look"}, Action{Do: "restore", Command: RestoreCommand}
+	for _, remedy := range [][]Action{{safe, restore}, {{Do: "drop", LastResort: true}, safe}} {
+		if CheckRemedy(remedy) == nil {
+			t.Errorf("%v was accepted", remedy)
+		}
+	}
+}
+
 func TestUnknownCodeIsDisplayedAsItIs(t *testing.T) {
 	const code Code = "of-a-later-version"
 	if got := code.Text(); got != string(code) {

@@ -40,6 +40,7 @@ func TestCommandsAreDataAndNotPartOfTheText(t *testing.T) {
 	}
 	want := []string{
 		"stolonctl status",
+		"",
 		RestoreCommand,
 		`stolonctl init --patch '{"initMode":"existing","existingConfig":{"keeperUID":"k2"}}'`,
 	}

@@ -1,6 +1,7 @@
 package event
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"unicode"
@@ -29,6 +30,21 @@ type Action struct {
 
 // LastResortWarning precedes an action that is a last resort.
 const LastResortWarning = "Last resort, may lose data."
+
+// CheckRemedy returns an error if the first advice can lose data, or if a command that replaces the cluster data is not
+// marked as a last resort. An operator in a hurry pastes the first command. The tests apply it to every remedy.
+func CheckRemedy(remedy []Action) error {
+	for i, a := range remedy {
+		replaces := a.Command == RestoreCommand || strings.HasPrefix(a.Command, "stolonctl init")
+		if replaces && !a.LastResort {
+			return fmt.Errorf("the advice %q is not marked as a last resort", a)
+		}
+		if i == 0 && a.LastResort {
+			return fmt.Errorf("the first advice is %q", a)
+		}
+	}
+	return nil
+}
 
 // lastResortsLast sorts the actions in place so that the last resorts come last, and returns the slice.
 func lastResortsLast(actions []Action) []Action {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/event"
 	"stolon/internal/status"
 )
 
@@ -51,6 +52,11 @@ func TestReports(t *testing.T) {
 			got := status.RenderStatus(st, status.Style{Width: 80})
 			compareGolden(t, sc.name+".txt", got)
 			wantValidPatches(t, s.Data.Cluster.Spec, st.Problems)
+			for _, p := range st.Problems {
+				if err := event.CheckRemedy(p.Remedy); err != nil {
+					t.Errorf("%s: %v", p.Code, err)
+				}
+			}
 			for line := range strings.Lines(got) {
 				if len([]rune(line)) > 81 && !strings.Contains(line, "stolonctl") {
 					t.Errorf("longer than 80 columns: %q", line)

@@ -11,6 +11,7 @@
 //   - rank.go orders the candidates.
 //   - gate.go delays the election until the candidates' positions are final.
 //   - explain.go describes an election, or the lack of a candidate, for operators.
+//   - lastresort.go says with which data an operator can continue without a candidate.
 package election
 
 import (
@@ -46,6 +47,9 @@ type Cluster struct {
 	// Record is the record of the master's election. It is nil once the master's synchronous standbys have changed, and
 	// after an election by a sentinel of 0.17. See record.go for its use (protocol.md S11).
 	Record *cluster.ElectionRecord
+	// MasterRanAfterReset is true if the master has run since its WAL was reset. It and its standbys may then each have
+	// commits that the other lacks, so only an operator can choose (protocol.md K42).
+	MasterRanAfterReset bool
 
 	Detector *detector.Detector
 	// Data, Settings and Timer are those of Detector.
@@ -70,6 +74,10 @@ func New(in Input) *Cluster {
 		c.Members = append(c.Members, newMember(in, d.Data.DBs[uid]))
 	}
 	c.Master = c.Member(d.Data.Cluster.Status.Master)
+	c.MasterRanAfterReset = in.Progress[c.Master.UID].RanAfterReset
+	if report := c.Master.Report; report != nil {
+		c.MasterRanAfterReset = report.WALReset == cluster.ResetAndRun
+	}
 	for _, m := range c.Members {
 		m.Isolated = m != c.Master && c.SwitchoverConnections(m, "").isolated()
 	}

@@ -25,6 +25,7 @@ const (
 // Reasons that concern the member's WAL; see checkWAL.
 const (
 	IsMaster      Reason = "already the master"
+	MasterReset   Reason = "the master has run since its WAL was reset, and may have other commits"
 	Forked        Reason = "timeline may differ from the master's despite the same number"
 	Diverged      Reason = "data diverged from the master's"
 	NotInSync     Reason = "not known to have every acknowledged commit"
@@ -120,6 +121,8 @@ func (c *Cluster) checkWAL(m *Member) (lineage, Reason) {
 	switch {
 	case m == c.Master:
 		return 0, IsMaster
+	case c.MasterRanAfterReset:
+		return 0, MasterReset
 	case m.Forked:
 		return 0, Forked
 	}

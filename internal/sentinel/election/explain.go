@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"stolon/internal/cluster"
 	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 )
@@ -13,6 +12,8 @@ import (
 // ExplainNoCandidates returns why there is no candidate, and which keepers must return.
 func ExplainNoCandidates(c *Cluster) string {
 	switch {
+	case c.MasterRanAfterReset:
+		return "it has run since pg_resetwal, so it and its standbys may each have commits that the other lacks"
 	case !c.Synchronous() && slices.ContainsFunc(c.Members, (*Member).lagIsUnknown):
 		return "it may have served long after its last known position, and no standby is known to have streamed until the end"
 	case !c.Synchronous():
@@ -80,86 +81,6 @@ func holdsAllCommits(c *Cluster, m *Member) bool {
 	mayHaveFollowed := c.wasListedAtElection(m) && (!m.Running() || m.Timeline > c.Record.Timeline)
 	isPreviousMaster := c.Record != nil && m.UID == c.Record.Previous
 	return m == c.Master || m.InSync || mayHaveFollowed || isPreviousMaster
-}
-
-// LastResort returns how an operator can continue without a candidate. loss is empty or a sentence,
-// with a leading full stop, about the WAL that this would lose. There is no last resort while the
-// master runs, or for a standby cluster, whose data exists elsewhere.
-func LastResort(c *Cluster) (loss string, remedy []event.Action) {
-	master := c.Master
-	if c.MasterLostCommits() {
-		return "", lostCommitsRemedy(c)
-	}
-	if master.Healthy || master.ForceFailed || c.Settings.Role != cluster.RoleMaster {
-		return "", nil
-	}
-
-	usable := c.Select(func(m *Member) bool {
-		hasData := m.DB.Status.CurrentGeneration != 0 && !m.NeedsResync && !m.Diverged
-		return hasData && m.Healthy && m.CanBeMaster
-	})
-	SortByProgress(usable)
-
-	// After a switchover the former master has all WAL of its timeline, so only a standby on a later one has more.
-	former := rejoiningFormerMaster(c)
-	formerIsBest := former != nil && (len(usable) == 0 || usable[0].Timeline <= c.Record.Timeline)
-
-	var best *Member
-	switch {
-	case formerIsBest:
-		best = former
-		loss = fmt.Sprintf(". The data of keeper %s has every commit from before the switchover", best.KeeperUID)
-	case len(usable) > 0:
-		best = usable[0]
-		loss = fmt.Sprintf(". The data of keeper %s ends at %s, and the master was last seen at %s",
-			best.KeeperUID, best.Position, c.LastKnownPosition())
-	default:
-		return "", nil
-	}
-
-	condition := "if the master is gone for good"
-	if c.Synchronous() {
-		condition = "if none of these keepers can return"
-	}
-	return loss, []event.Action{{
-		Do:         "continue with this data and lose all later commits, " + condition,
-		Command:    event.AdoptCommand(best.KeeperUID),
-		LastResort: true,
-	}}
-}
-
-// rejoiningFormerMaster returns the new DB of the keeper from which a switchover has moved the master, provided that
-// the keeper is healthy and the new DB has not streamed yet. Such a DB still has the former master's data. Otherwise
-// the result is nil.
-func rejoiningFormerMaster(c *Cluster) *Member {
-	for _, m := range c.Members {
-		wasMaster := c.Record != nil && m.KeeperUID == c.Record.PreviousKeeper
-		isAvailable := m.CanBeMaster && c.Data.Keepers[m.KeeperUID].Status.Healthy
-		if wasMaster && isAvailable && m.DB.Status.CurrentGeneration == 0 {
-			return m
-		}
-	}
-	return nil
-}
-
-// lostCommitsRemedy returns the choices if the master lacks acknowledged commits. Until an operator
-// chooses, no data is replaced by a base backup, because it may be the only data with these commits.
-func lostCommitsRemedy(c *Cluster) []event.Action {
-	remedy := []event.Action{
-		{Do: "continue without these commits", Command: event.AdoptCommand(c.Master.KeeperUID), LastResort: true},
-	}
-
-	intact := c.Select(func(m *Member) bool { return m.LostFrom == 0 })
-	if len(intact) == 0 {
-		return remedy
-	}
-	SortByProgress(intact)
-	best := intact[0]
-	return append(remedy, event.Action{
-		Do:         fmt.Sprintf("continue with the data of keeper %s, which ends at %s", best.KeeperUID, best.Position),
-		Command:    event.AdoptCommand(best.KeeperUID),
-		LastResort: true,
-	})
 }
 
 // Summarize summarizes the election of winner for the history.

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"stolon/internal/cluster"
-	"stolon/internal/event"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/fixture"
 )
@@ -45,38 +44,6 @@ func TestRunningMasterIsNotAskedToReturn(t *testing.T) {
 			t.Errorf("got %q, want it to end with %q", got, tt.want)
 		}
 	}
-}
-
-func TestLastResort(t *testing.T) {
-	offered := func(f *fixture.Cluster) bool {
-		loss, remedy := LastResort(build(f))
-		return loss != "" && len(remedy) == 1
-	}
-
-	p := fixture.Check(t, offered, fixture.Unhealthy("m"))
-	p.True("master failed")
-	p.False("master healthy", func(f *fixture.Cluster) { f.M.Status.Healthy = true })
-	p.False("failkeeper", fixture.ForceFailed("m"))
-	p.False("standby cluster", func(f *fixture.Cluster) { f.Settings.Role = cluster.RoleStandby })
-	p.False("master lost commits", fixture.Synchronous, fixture.LostWAL(1, "m"))
-	p.True("master lost unconfirmed WAL", fixture.LostWAL(1, "m"))
-	p.False("none healthy", fixture.Unhealthy("a", "b"))
-	p.False("none with data", fixture.Initializing("a", "b"))
-	p.False("none can be master", fixture.NeverMaster("a", "b"))
-	p.False("all need a resync", fixture.NeedsResync("a", "b"))
-	p.False("all diverged", fixture.OtherSystem("a", "b"))
-}
-
-func TestLastResortAfterTheMasterLostCommits(t *testing.T) {
-	offersA := func(f *fixture.Cluster) bool {
-		_, remedy := LastResort(build(f))
-		return slices.ContainsFunc(remedy, func(a event.Action) bool { return a.Command == event.AdoptCommand("ka") })
-	}
-
-	p := fixture.Check(t, offersA, fixture.Synchronous, fixture.LostWAL(1, "m"))
-	p.True("a is intact")
-	p.False("a lost WAL too", fixture.LostWAL(1, "a"))
-	p.False("all lost WAL", fixture.LostWAL(1, "a", "b"))
 }
 
 func TestEvidenceDescribesTheOtherMembers(t *testing.T) {

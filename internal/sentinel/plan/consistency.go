@@ -134,12 +134,17 @@ func keepRoleOfData(newest cluster.KeeperInfo, role cluster.Role) []event.Action
 		return []event.Action{
 			{Do: "start the keeper of the last master, because the newest data is a standby's"},
 			{
-				Do:      "continue as a standby cluster, if this was one, fill in its standbyConfig",
-				Command: adoptWith(`"role":"standby","standbyConfig":{...}`),
+				Do:         "continue as a standby cluster, if this was one, fill in its standbyConfig",
+				Command:    adoptWith(`"role":"standby","standbyConfig":{...}`),
+				LastResort: true,
 			},
 		}
 	case !newest.Foreign.Standby && role == cluster.RoleStandby:
-		return []event.Action{{Do: "continue as a primary cluster, as the data is", Command: adoptWith(`"role":"master"`)}}
+		return []event.Action{{
+			Do:         "continue as a primary cluster, as the data is",
+			Command:    adoptWith(`"role":"master"`),
+			LastResort: true,
+		}}
 	}
 	return nil
 }

@@ -89,6 +89,14 @@ func (k *fakeKeeper) heartbeat(w *world, uid string) cluster.KeeperInfo {
 		k.apply(w, db, w.cd.Keepers[uid].Status.BootUUID == info.BootUUID)
 		info.SwitchoverProgress, info.PostgresState = k.progress, k.publishedReport()
 	}
+	if pg := info.PostgresState; !k.legacy && (pg == nil || !pg.Healthy) {
+		info.DataEnd = &cluster.DataEnd{}
+		if k.report != nil && k.startFailures == 0 && !k.swapped {
+			info.DataEnd = &cluster.DataEnd{
+				SystemID: k.report.SystemID, Timeline: k.timeline, Position: k.position, Primary: k.report.Primary,
+			}
+		}
+	}
 	if k.override != "" {
 		if err := json.Unmarshal([]byte(k.override), &info); err != nil {
 			w.t.Fatal(err)

@@ -66,6 +66,13 @@ func recordWALProgress(d *draft) {
 			d.wal.markIntact(m.UID) // no commit was confirmed, so the position alone decides the election
 		}
 	}
+
+	// The next leader must know of a reset even if the master's keeper has died by then (protocol.md K42).
+	if r := d.wal.dbs[c.Master.UID]; r.RanAfterReset != c.MasterRanAfterReset {
+		r.RanAfterReset = c.MasterRanAfterReset
+		d.wal.dbs[c.Master.UID] = r
+		d.wal.urgent = true
+	}
 }
 
 // recordAttested records each DB's position according to other DBs, because a restored disk has also lost what its own

@@ -176,6 +176,9 @@ func (w *world) pass() (Input, Decision) {
 	changed := len(d.Events) > 0
 	waiting := map[string]bool{}
 	for _, e := range d.Waiting {
+		if err := event.CheckRemedy(e.Actions()); err != nil {
+			w.t.Errorf("%s: %v", e.Text(), err)
+		}
 		key := e.Text() + e.DB + e.Proxy
 		waiting[key] = true
 		changed = changed || !w.waiting[key]
