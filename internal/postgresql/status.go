@@ -29,6 +29,9 @@ type DataDirStatus struct {
 	CheckpointTimeline uint64
 	// Redo is where a recovery from that checkpoint begins.
 	Redo wal.LSN
+	// WALResetAt is the position at which pg_resetwal or initdb has begun the WAL, or 0 if pg_wal doesn't show that. See
+	// pgwal.Dir.ResetPosition.
+	WALResetAt wal.LSN
 	// LaterTimeline is the last timeline that the data has followed, if that is later than CheckpointTimeline and the
 	// server is not running. Otherwise it is 0. See pgwal.Dir.LastTimeline.
 	LaterTimeline uint64
@@ -37,6 +40,9 @@ type DataDirStatus struct {
 	LaterHistory []cluster.TimelineHistory
 	// LaterHistoryFile is the timeline of that file, or 0.
 	LaterHistoryFile uint64
+
+	// SharedTablespace is zero while the server runs.
+	SharedTablespace SharedTablespace
 
 	StandbySignal  bool // standby.signal exists
 	RecoverySignal bool // recovery.signal exists

@@ -63,6 +63,9 @@ func (d *Dir) RecoverCrash(ctx context.Context, c conf.Config, end wal.LSN, prog
 	if err := d.tracker.RequireStopped("crash recovery"); err != nil {
 		return err
 	}
+	if err := d.checkRequiredTablespaces(); err != nil {
+		return err
+	}
 	if err := RestrictPermissions(d.layout.Parent(), d.log); err != nil {
 		return err
 	}

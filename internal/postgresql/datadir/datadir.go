@@ -8,6 +8,7 @@
 //   - config.go writes the configuration files, and adopt.go preserves those that the data had before.
 //   - crash.go finds the end of a crashed primary's WAL, and lets PostgreSQL recover that data.
 //   - hints.go decides wal_log_hints for each start, and records since when the data has been written with it.
+//   - tablespaces.go detects tablespaces that are shared with another instance, or missing.
 //   - slots.go removes replication slots, and permissions.go corrects the modes of files.
 package datadir
 
@@ -19,7 +20,6 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
-	"stolon/internal/postgresql/internal/external"
 	"stolon/internal/postgresql/internal/pgcontrol"
 	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
@@ -35,18 +35,16 @@ type Client interface {
 // time; those of its Reader may be called concurrently with them.
 type Dir struct {
 	*Reader
-	external external.Dirs
-	client   Client
-	log      *zap.Logger
+	client Client
+	log    *zap.Logger
 }
 
 // New returns the data directory o.DataDir, which need not exist. It does no I/O.
 func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner, client Client) *Dir {
 	return &Dir{
-		Reader:   NewReader(o, tracker, programs),
-		external: external.New(o, programs),
-		client:   client,
-		log:      o.WithDefaults().Log,
+		Reader: NewReader(o, tracker, programs),
+		client: client,
+		log:    o.WithDefaults().Log,
 	}
 }
 
@@ -88,6 +86,9 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		if err := d.external.CheckNotShared(); err != nil {
 			return 0, err
 		}
+	}
+	if err := d.checkRequiredTablespaces(); err != nil {
+		return 0, err
 	}
 	if err := d.CleanUpAfterCrash(ctx); err != nil {
 		return 0, err

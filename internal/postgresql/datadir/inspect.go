@@ -13,11 +13,13 @@ import (
 
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/internal/external"
 	"stolon/internal/postgresql/internal/fileutil"
 	"stolon/internal/postgresql/internal/layout"
 	"stolon/internal/postgresql/internal/pgcontrol"
 	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
+	"stolon/internal/postgresql/wal"
 )
 
 // Reader reads the data directory of an instance. It changes neither the data nor the server, and its methods may be
@@ -25,11 +27,16 @@ import (
 type Reader struct {
 	layout   layout.Layout
 	pgWAL    pgwal.Dir
+	external external.Dirs
 	tracker  *proc.Tracker
 	programs *proc.Runner
 
 	inspectTimeout time.Duration
 	inspecting     *semaphore.Weighted // held while Inspect reads the files
+
+	// resetAt is the WALResetAt of the data on which the postmaster resetReadFor runs. Both are guarded by inspecting.
+	resetAt      wal.LSN
+	resetReadFor *proc.Process
 }
 
 // NewReader returns a Reader of the data directory o.DataDir, which need not exist. It does no I/O.
@@ -37,6 +44,7 @@ func NewReader(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) *Re
 	return &Reader{
 		layout:         layout.Layout{DataDir: o.DataDir},
 		pgWAL:          pgwal.Of(o.DataDir),
+		external:       external.New(o, programs),
 		tracker:        tracker,
 		programs:       programs,
 		inspectTimeout: o.WithDefaults().RequestTimeout,
@@ -107,6 +115,9 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 	if err != nil {
 		return postgresql.DataDirStatus{}, err
 	}
+	if status.Initialized {
+		status.WALResetAt = r.resetPosition(status, postmaster)
+	}
 	if postmaster != nil {
 		r.addServer(&status, postmaster, file)
 		return status, nil
@@ -119,6 +130,8 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 		if err == nil && last > status.CheckpointTimeline {
 			status.LaterTimeline = last
 		}
+		// Nor must an unreadable tablespace. TablespaceGuard reports that error once the server runs.
+		status.SharedTablespace, _ = r.sharedTablespace()
 	}
 	if pid := max(file.PID, -file.PID); proc.IsZombie(pid) {
 		status.ZombiePID = pid
@@ -127,6 +140,19 @@ func (r *Reader) inspect() (postgresql.DataDirStatus, error) {
 		status.ExitStatus = latest.ExitStatus()
 	}
 	return status, nil
+}
+
+// resetPosition returns DataDirStatus.WALResetAt. pg_resetwal refuses to run beside a postmaster, so the WAL is read
+// only once for each. An error is ignored, because unreadable WAL must not prevent a resync.
+func (r *Reader) resetPosition(status postgresql.DataDirStatus, postmaster *proc.Process) wal.LSN {
+	if postmaster == nil || postmaster != r.resetReadFor {
+		position, err := r.pgWAL.ResetPosition(status.CheckpointTimeline, status.Checkpoint)
+		if err != nil {
+			return 0
+		}
+		r.resetAt, r.resetReadFor = position, postmaster
+	}
+	return r.resetAt
 }
 
 // MajorVersion returns the content of PG_VERSION, or 0 if that file is missing or invalid.

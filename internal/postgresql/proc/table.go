@@ -169,6 +169,9 @@ func OtherServers(dataDir string) ([]Server, error) {
 	return servers, nil
 }
 
+// RunsIn reports whether dataDir is the server's working directory now.
+func (s Server) RunsIn(dataDir string) bool { return sameFile(s.DataDir, dataDir) }
+
 // Resolves reports whether the server's path theirs refers to the same file as our path ours.
 func (s Server) Resolves(theirs, ours string) bool {
 	return sameFile(filepath.Join(s.Root, theirs), ours)

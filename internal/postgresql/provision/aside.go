@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"go.uber.org/zap"
+
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/internal/fileutil"
@@ -56,7 +58,14 @@ func (p *Provisioner) SetAside(ctx context.Context, note string) (name string, e
 	if err := os.Rename(p.dir.Path(), p.layout.Sibling(name)); err != nil {
 		return "", err
 	}
-	return name, atomicfile.Sync(p.layout.Parent())
+	if err := atomicfile.Sync(p.layout.Parent()); err != nil {
+		return name, err
+	}
+	// The links are removed only now, because in the data directory they are what keeps the data from being started.
+	if err := p.external.UnlinkShared(p.layout.Sibling(name)); err != nil {
+		p.log.Warn("the old data may link to a tablespace of another instance; don't start it", zap.Error(err))
+	}
+	return name, nil
 }
 
 // discardIncomplete removes the data directory, and then its marker: data that appears later is an operator's.

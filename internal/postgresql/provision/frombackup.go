@@ -44,7 +44,7 @@ func (p *Provisioner) CheckResyncFromBackup(tablespaces []string, inPlace bool) 
 			return err
 		}
 		if other != "" {
-			return fmt.Errorf("it could overwrite the tablespace %s of the running server %s", location, other)
+			return fmt.Errorf("it could overwrite the tablespace %s of the server in %s", location, other)
 		}
 	}
 	return nil

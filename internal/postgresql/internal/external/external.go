@@ -3,6 +3,7 @@
 //
 // Start with Dirs. external.go places the directories of a base backup, wal.go places the WAL after initdb or a
 // restore, and sync.go and remove.go flush and remove a data directory together with its external directories.
+// owner.go records to which instance a tablespace belongs.
 package external
 
 import (
@@ -153,6 +154,7 @@ func LinkedDirs(dataDir string) ([]string, error) {
 // CheckRewind fails if pg_rewind would damage a tablespace (protocol.md K34):
 //   - It removes whatever the source lacks from a tablespace's location (decide_file_action in pg_rewind/filemap.c).
 //     On a shared file system, that includes the directory that placeTablespace has created for another instance.
+//   - It writes to the files of a tablespace that another instance has claimed.
 //   - It keeps the zeros with which recovery fills the files of an emptied location. That is undetectable afterwards.
 func (e Dirs) CheckRewind() error {
 	glob := func(pattern string) []string {
@@ -164,6 +166,11 @@ func (e Dirs) CheckRewind() error {
 			if isManaged(path) {
 				return fmt.Errorf("pg_rewind would remove %s, which may belong to another instance", path)
 			}
+		}
+		if owner, err := e.markedOwner(e.layout.Path(location)); err != nil {
+			return err
+		} else if owner != "" {
+			return fmt.Errorf("the tablespace %s belongs to the instance in %s", location, owner)
 		}
 		if len(glob(fmt.Sprintf("%s/PG_%d_*", location, layout.MajorOf(e.layout.DataDir)))) == 0 {
 			return fmt.Errorf("the files of the tablespace %s are missing or unreadable", location)
@@ -185,7 +192,7 @@ func mappedTablespaces(dataDir string) ([]string, error) {
 	return dirs, err
 }
 
-// CheckNotShared returns an error if another running server uses one of the data's external
+// CheckNotShared returns an error if another instance uses one of the data's external
 // directories. Data that was restored or copied by hand may have the links of its original.
 // PostgreSQL would not notice, and would write into the other server's tablespaces.
 func (e Dirs) CheckNotShared() error {
@@ -203,19 +210,32 @@ func (e Dirs) CheckNotShared() error {
 		if other != "" {
 			return fmt.Errorf("the data has a tablespace or its WAL in %s, which another PostgreSQL uses, "+
 				"with data directory %s: the restore command must put them elsewhere, "+
-				"and change pg_tblspc, tablespace_map or pg_wal", dir, other)
+				"and change pg_tblspc, tablespace_map or pg_wal; if that data is gone for good, remove %s* there",
+				dir, other, markerPrefix)
 		}
 	}
 	return nil
 }
 
-// OtherUser returns the data directory of another running server that has a tablespace or its WAL in
-// dir, or "" if there is none.
+// OtherUser returns the data directory of another instance that has a tablespace or its WAL in dir, or "" if none is
+// known.
 func (e Dirs) OtherUser(dir string) (dataDir string, err error) {
+	if owner, err := e.markedOwner(dir); owner != "" || err != nil {
+		return owner, err
+	}
+	return e.runningUser(dir)
+}
+
+// runningUser is OtherUser for the servers that run on this machine, which need not have a keeper.
+func (e Dirs) runningUser(dir string) (dataDir string, err error) {
 	servers, err := proc.OtherServers(e.layout.DataDir)
 	for _, server := range servers {
 		theirs, err := LinkedDirs(server.DataDir) // fails if the process has just exited
-		if err == nil && slices.ContainsFunc(theirs, func(path string) bool { return server.Resolves(path, dir) }) {
+		if err != nil || !slices.ContainsFunc(theirs, func(path string) bool { return server.Resolves(path, dir) }) {
+			continue
+		}
+		// The instance's own postmaster is listed too if it had not entered the data directory yet.
+		if !server.RunsIn(e.layout.DataDir) {
 			return os.Readlink(server.DataDir)
 		}
 	}

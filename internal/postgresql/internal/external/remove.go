@@ -138,7 +138,8 @@ func (e Dirs) removeExternal(ctx context.Context, dir string, since time.Time) e
 			return errors.Join(err, versionErr)
 		}
 		if strings.HasPrefix(entry.Name(), fmt.Sprintf("PG_%d_", major)) && !isOld(entry) {
-			err = errors.Join(err, fileutil.RemoveAll(ctx, filepath.Join(dir, entry.Name())))
+			files := filepath.Join(dir, entry.Name())
+			err = errors.Join(err, fileutil.RemoveAll(ctx, files), RemoveMarkerIfDropped(Tablespace{Files: files}))
 		}
 	}
 	return err

@@ -48,6 +48,9 @@ const (
 	StaleMarker   = "stolon-stale"      // shows whether a restore command removes files that its backup lacks
 	HintsFile     = "stolon-hints"      // the WAL position since which the data has wal_log_hints (protocol.md K37)
 	ScramMarker   = "stolon-scram"      // see postgresql.DataDirStatus.Scram
+
+	// TablespacesFile has the OIDs of the tablespaces that have permanent relations (protocol.md K41).
+	TablespacesFile = "stolon-tablespaces"
 )
 
 // Suffixes of the data directory's siblings.
@@ -84,6 +87,9 @@ func (l Layout) NewVersionDir() string { return l.DataDir + ".upgrade" }
 
 // KeptLogsDir returns the directory that has the logging collector's files from before the last resyncs.
 func (l Layout) KeptLogsDir() string { return l.DataDir + ".logs" }
+
+// OwnerToken returns the file with the random token by which the keeper recognizes its claims on tablespaces.
+func (l Layout) OwnerToken() string { return l.DataDir + ".owner" }
 
 // ExternalList returns the file that lists the external directories of the base backup in progress.
 func (l Layout) ExternalList() string { return l.DataDir + externalListSuffix }

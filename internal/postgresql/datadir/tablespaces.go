@@ -1,0 +1,244 @@
+package datadir
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/internal/external"
+	"stolon/internal/postgresql/internal/fileutil"
+	"stolon/internal/postgresql/internal/layout"
+	"stolon/internal/postgresql/proc"
+)
+
+// TablespaceGuard keeps a running server from using the tablespaces of another instance, and records which of its own
+// it can't start without (protocol.md K41). One goroutine may use it, concurrently with the methods of Dir.
+type TablespaceGuard struct {
+	layout   layout.Layout
+	tracker  *proc.Tracker
+	external external.Dirs
+
+	seen []external.Tablespace // in the last check
+	// inotify reports new links in pg_tblspc, and events reads from it. events is nil before the first check, and
+	// while the system has no instance of inotify left.
+	inotify int
+	events  *os.File
+}
+
+// TablespaceGuard returns a new guard for the data directory.
+func (d *Dir) TablespaceGuard() *TablespaceGuard {
+	return &TablespaceGuard{layout: d.layout, tracker: d.tracker, external: d.external}
+}
+
+// Check claims the tablespaces of the running server. If the server is a standby that must not run because of one of
+// them, Check stops it without a flush, and returns that tablespace. isMaster is whether the data is the master's.
+//
+// A hung disk blocks the call indefinitely.
+func (g *TablespaceGuard) Check(isMaster bool) (stoppedFor postgresql.SharedTablespace, err error) {
+	g.watchLinks()
+	postmaster := g.tracker.Latest()
+	if postmaster == nil || !postmaster.Alive() {
+		return stoppedFor, nil
+	}
+	tablespaces, err := g.external.Tablespaces()
+	if err != nil {
+		return stoppedFor, err
+	}
+
+	for _, t := range tablespaces {
+		shared, claimErr := g.claim(t, isMaster)
+		err = errors.Join(err, claimErr)
+		if shared.Location != "" {
+			stoppedFor = shared
+			// The marker is what keeps the data from being started again.
+			err = errors.Join(err, postmaster.Signal(unix.SIGQUIT), external.ClaimFor(t, shared.Owner))
+			break
+		}
+	}
+
+	for _, t := range g.seen {
+		if t.Files != "" && !slices.Contains(tablespaces, t) {
+			err = errors.Join(err, external.RemoveMarkerIfDropped(t))
+		}
+	}
+	g.seen = tablespaces
+	return stoppedFor, errors.Join(err, g.recordRequired(tablespaces))
+}
+
+// watchLinks makes AwaitLink notice new links. It is repeated, because the data directory may have been replaced. An
+// error is ignored, because a link is then found by the next periodic check.
+func (g *TablespaceGuard) watchLinks() {
+	if g.events == nil {
+		fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
+		if err != nil {
+			return
+		}
+		g.inotify = fd
+		g.events = os.NewFile(uintptr(fd), "inotify")
+	}
+	_, _ = unix.InotifyAddWatch(g.inotify, g.layout.Path("pg_tblspc"), unix.IN_CREATE)
+}
+
+// AwaitLink waits until PostgreSQL links to a new tablespace, or until ctx ends, and reports whether the former may
+// have happened. It detects the links that were created since an earlier Check.
+func (g *TablespaceGuard) AwaitLink(ctx context.Context) bool {
+	if g.events == nil || g.events.SetReadDeadline(time.Time{}) != nil {
+		<-ctx.Done()
+		return false
+	}
+	events := g.events
+	defer context.AfterFunc(ctx, func() { _ = events.SetReadDeadline(time.Now()) })()
+	_, err := events.Read(make([]byte, 4096))
+	return err == nil
+}
+
+// claim marks the tablespace as the server's, or returns it if the server must be stopped.
+func (g *TablespaceGuard) claim(t external.Tablespace, isMaster bool) (none postgresql.SharedTablespace, err error) {
+	isStandby := fileutil.Exists(g.layout.Path(layout.StandbySignal))
+	if t.Files == "" || (!isMaster && !isStandby) { // a step stops a primary that has been replaced
+		return none, nil
+	}
+
+	if !isMaster {
+		if other, err := g.external.UnmarkedUser(t); other != "" {
+			return postgresql.SharedTablespace{Location: t.Location, Owner: other}, err
+		}
+	}
+	shared, err := g.external.Shared(t)
+	if err != nil || shared.ForbidsRunning(isMaster, isStandby) {
+		return shared, err
+	}
+	return none, g.external.Claim(t, !isStandby)
+}
+
+// recordRequired records the tablespaces that have permanent relations. One that is missing or unreadable keeps its
+// entry.
+func (g *TablespaceGuard) recordRequired(tablespaces []external.Tablespace) error {
+	if len(tablespaces) == 0 {
+		return nil
+	}
+	recorded, err := requiredTablespaces(g.layout)
+	if err != nil {
+		return err
+	}
+
+	var required []string
+	for _, t := range tablespaces {
+		isRequired := slices.Contains(recorded, t.OID)
+		if t.Files != "" {
+			if found, err := hasPermanentRelations(t.Files); err == nil {
+				isRequired = found
+			}
+		}
+		if isRequired {
+			required = append(required, t.OID)
+		}
+	}
+	if slices.Equal(required, recorded) {
+		return nil
+	}
+	return fileutil.WriteDurably(g.layout.Path(layout.TablespacesFile), strings.Join(required, "\n"))
+}
+
+// requiredTablespaces returns the OIDs that recordRequired has recorded.
+func requiredTablespaces(l layout.Layout) ([]string, error) {
+	text, err := fileutil.ReadOptional(l.Path(layout.TablespacesFile))
+	return strings.Fields(text), err
+}
+
+// hasPermanentRelations reports whether a version directory has pages of a relation that is neither temporary nor
+// unlogged.
+func hasPermanentRelations(versionDir string) (bool, error) {
+	databases, err := os.ReadDir(versionDir)
+	if err != nil {
+		return false, err
+	}
+	for _, database := range databases {
+		if !isOID(database.Name()) {
+			continue
+		}
+		found, err := hasPermanentFile(filepath.Join(versionDir, database.Name()))
+		if found || fileutil.IgnoreNotExist(err) != nil {
+			return found, err
+		}
+	}
+	return false, nil
+}
+
+// hasPermanentFile reads the directory of a database only up to the first such file, because it may have millions.
+// The name of a temporary relation begins with "t", and an unlogged one has an init fork ("Database File Layout" in
+// the manual). A dropped relation leaves an empty file until the next checkpoint (mdunlink in md.c).
+func hasPermanentFile(databaseDir string) (bool, error) {
+	dir, err := os.Open(databaseDir)
+	if err != nil {
+		return false, err
+	}
+	defer dir.Close()
+
+	for {
+		names, err := dir.Readdirnames(64)
+		if errors.Is(err, io.EOF) {
+			return false, nil
+		} else if err != nil {
+			return false, err
+		}
+		for _, name := range names {
+			path := filepath.Join(databaseDir, name)
+			if !isOID(name) || fileutil.Exists(path+"_init") {
+				continue
+			}
+			if info, err := os.Stat(path); err == nil && info.Size() > 0 {
+				return true, nil
+			}
+		}
+	}
+}
+
+func isOID(name string) bool { return strings.Trim(name, "0123456789") == "" }
+
+// checkRequiredTablespaces fails if the files of a tablespace with permanent relations are missing. PostgreSQL would
+// start, and its recovery would create those files again, with zeros in the blocks that it doesn't replay
+// (XLogReadBufferExtended in xlogutils.c).
+//
+// Any other tablespace may be missing: it may be for temporary files on a volatile disk, or a crash may have
+// interrupted DROP TABLESPACE, which removes the link last (destroy_tablespace_directories in tablespace.c).
+func (d *Dir) checkRequiredTablespaces() error {
+	required, err := requiredTablespaces(d.layout)
+	if err != nil || len(required) == 0 {
+		return err
+	}
+	if fileutil.Exists(d.layout.Path("tablespace_map")) {
+		return nil // PostgreSQL replaces the links of this backup
+	}
+	tablespaces, err := d.external.Tablespaces()
+	for _, t := range tablespaces {
+		if t.Files == "" && slices.Contains(required, t.OID) {
+			return fmt.Errorf("the tablespace in %s had tables or indexes, but its files are missing or unreadable: "+
+				"mount its volume; to start without them, remove %s from %s",
+				t.Location, t.OID, d.layout.Path(layout.TablespacesFile))
+		}
+	}
+	return err
+}
+
+// sharedTablespace returns a tablespace that another instance has claimed, preferably a primary, or the zero value.
+func (r *Reader) sharedTablespace() (found postgresql.SharedTablespace, err error) {
+	tablespaces, err := r.external.Tablespaces()
+	for _, t := range tablespaces {
+		shared, readErr := r.external.Shared(t)
+		err = errors.Join(err, readErr)
+		if shared.Location != "" && !found.OwnerIsPrimary {
+			found = shared
+		}
+	}
+	return found, err
+}
