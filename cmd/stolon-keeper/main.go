@@ -99,11 +99,13 @@ func (o *options) keeperOptions(ctx context.Context, pg postgres, s daemon.Servi
 	k.MissingExtensions = pg.client.MissingExtensions
 	k.Checkup = pg.client.Checkup
 	k.AsideSize = pg.dataDir.AsideSize
+	k.LastRecord = pg.dataDir.LastRecord
 	k.TCPTraffic = proc.TCPTraffic
 	k.DataDirectory = pg.dataDir
 	k.DataReader = pg.dataDir.Reader
 	k.Upgrader = pg.upgrader
 	k.Disks = pg.dataDir.MeasureDisks
+	k.Tablespaces = pg.dataDir.TablespaceGuard()
 	k.Backlog = pg.backlog
 	k.Files = atomicfile.Dir(k.DataDir)
 

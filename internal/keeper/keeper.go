@@ -29,6 +29,7 @@ import (
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/keeper/state"
 	"stolon/internal/keeper/statefile"
+	"stolon/internal/keeper/tablespace"
 	"stolon/internal/log"
 	"stolon/internal/mono"
 	"stolon/internal/netutil"
@@ -206,6 +207,8 @@ func (k *Keeper) loops() []func(context.Context) {
 	add(true, k.commitWatch.Run)
 	add(k.opts.Upgrader != nil, k.executor.RunUpgradeTasks)
 	add(k.opts.Backlog != nil, k.archiver.Run)
+	tablespaces := tablespace.Watcher{Guard: k.opts.Tablespaces, View: k.reader.View, Transitions: k.transitions}
+	add(k.opts.Tablespaces != nil, tablespaces.Run)
 
 	// These loops write at most to the store and to the keeper's own state file.
 	add(true, k.reader.Run, k.publisher.Run, k.masterWatch.Run, k.grantor.run, k.executor.RunPositionWriter)
@@ -215,6 +218,7 @@ func (k *Keeper) loops() []func(context.Context) {
 	add(k.opts.Checkup != nil, k.reporter.RunCheckups)
 	add(true, k.reporter.RunConnectionTests)
 	add(k.opts.MissingExtensions != nil, k.reporter.RunExtensionChecks)
+	add(k.opts.LastRecord != nil, k.reporter.RunDataEndReader)
 	add(k.opts.TCPTraffic != nil, k.reporter.RunTrafficChecks)
 	add(k.opts.RoleHook != nil, k.roleHook.run)
 	return loops

@@ -21,9 +21,11 @@ import (
 	"stolon/internal/keeper/monitor"
 	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/statefile"
+	"stolon/internal/keeper/tablespace"
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/store"
 )
 
@@ -98,10 +100,14 @@ type Options struct {
 	MissingExtensions func(ctx context.Context) ([]string, error)
 	// AsideSize returns the size of a directory that was set aside. It must be set if Checkup is.
 	AsideSize func(ctx context.Context, name string) (uint64, error)
+	// LastRecord is datadir.Reader.LastRecord. It may be nil.
+	LastRecord func(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	// TCPTraffic returns the counters of the TCP connections of server processes, by process ID. It may be nil.
 	TCPTraffic func(pids []int) (map[int]cluster.Traffic, error)
 	// Disks measures the instance's disks, and may never return. It may be nil.
 	Disks monitor.MeasureFunc
+	// Tablespaces may be nil.
+	Tablespaces tablespace.Guard
 	// Files are those in DataDir.
 	Files statefile.Files
 	// Dial opens a TCP connection. The default is netutil.Dial.

@@ -135,6 +135,7 @@ func (k *Keeper) newReporter() *report.Reporter {
 		MissingExtensions:  o.MissingExtensions,
 		Checkup:            o.Checkup,
 		AsideSize:          o.AsideSize,
+		LastRecord:         o.LastRecord,
 		TCPTraffic:         o.TCPTraffic,
 		ResyncWithoutAside: o.ResyncWithoutAside,
 		ReplicationLogins:  k.credentials.ReplicationLogins,

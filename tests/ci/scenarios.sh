@@ -55,6 +55,8 @@ safety_scenarios=(
 	TestFrozenProxyFencesOnResume
 	TestStoreOutageInterruptsNoClient
 	TestWipedStore
+	TestStandbysGetTablespacesOfTheirOwn
+	TestStandbyReplacesAMasterWhoseWALWasReset
 	TestElectionBy017LosesNothingAndNeedsNoResync
 	TestImpostorsGetNoPassword
 	TestChartScriptsGiveAnImpostorNoPassword
@@ -95,6 +97,9 @@ version_scenarios=(
 	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
 	TestRestartedSubscriptionConfirmsNothingThatTheStandbyLacks
 	TestOrphanedSubscriptionWorkerConfirmsNoBacklog
+	# The keeper reads what pg_resetwal writes, and relies on pg_rewind to skip its markers.
+	TestOperatorChoosesIfTheMasterHasRunSinceAReset
+	TestRewindSparesATablespaceOfTheNewMaster
 	# restore_command needs a restart in 13.
 	TestRunningStandbyGetsARestoreCommand
 	TestRestoredSegmentReplacesNoReceivedWAL

@@ -146,6 +146,10 @@ func (l *loop) decide(ctx context.Context) (decision, bool) {
 	}
 	l.transitions.LogTransition("inspect", "", zap.InfoLevel, "")
 
+	if reset := in.WALReset(); reset != in.Stored.WALReset {
+		l.memory.trySave("wal reset", func(s *state.State) { s.WALReset = reset })
+	}
+
 	d := decision{in: in, step: reconcile.Next(in)}
 	if d.step.Traits().Class.NeedsFreshRead() {
 		if d, err = l.decideOnFreshRead(ctx, d); err != nil {

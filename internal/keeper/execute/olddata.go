@@ -79,7 +79,7 @@ func (o *oldData) describe(ctx context.Context, dbUID string) (state.AsideNote, 
 		Promotion: o.stored.State().Promotion,
 	}
 	if o.stored.State().IsRewound() {
-		return o.describeRewound(ctx, note, status), nil
+		return o.describeFromFiles(ctx, note, status), nil
 	}
 	if crash := o.stored.State().Crash; crash.Happened() { // neither its recovery nor pg_rewind adds transactions
 		note.Exact = crash.End != 0
@@ -87,12 +87,16 @@ func (o *oldData) describe(ctx context.Context, dbUID string) (state.AsideNote, 
 		note.Position = cmp.Or(crash.End, note.Position)
 		return note, nil
 	}
+	if status.SharedTablespace.Location != "" && status.InRecovery() && o.stored.State().DataPhase() != state.Rewriting {
+		return o.describeFromFiles(ctx, note, status), nil
+	}
 	return note.WithEnd(o.monitor.Observation().WALEnd), nil
 }
 
-// describeRewound completes the note of rewound data. That data may never accept a connection, so the end of its WAL is
-// read from its files. The end stays unknown if that fails, or if an operator has taken the data out of recovery.
-func (o *oldData) describeRewound(
+// describeFromFiles completes the note of data that can't be asked for the end of its WAL: rewound data may never
+// accept a connection, and a standby that shares a tablespace must not run. The end stays unknown if the files are
+// unreadable, or if an operator has taken the data out of recovery.
+func (o *oldData) describeFromFiles(
 	ctx context.Context, note state.AsideNote, status postgresql.DataDirStatus,
 ) state.AsideNote {
 	note.Exact = false
@@ -101,7 +105,7 @@ func (o *oldData) describeRewound(
 	}
 	timeline, end, err := o.dataDir.LastRecord(ctx, 0)
 	if err != nil {
-		o.log.Warn("cannot read the end of the rewound data's WAL", zap.Error(err))
+		o.log.Warn("cannot read the end of the old data's WAL", zap.Error(err))
 		return note
 	}
 

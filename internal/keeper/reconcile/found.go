@@ -14,6 +14,8 @@ type Found struct {
 	Lineage Lineage
 	// Intact reports that the data is of the followed DB's system, and that no rewind or restore has begun to modify it.
 	Intact bool
+	// SharesTablespace reports that the data links to the files of another instance, and must not run (protocol.md K41).
+	SharesTablespace bool
 	// Own ends where the data's WAL does, not counting the checkpoints of a crash recovery. With wal.EndUnknown, and
 	// possibly with wal.Ahead, it ends at the last checkpoint instead.
 	Own wal.Branch
@@ -39,10 +41,12 @@ const (
 	RolledBack
 	// PromotedManually means that a user, and not the keeper, has promoted the standby.
 	PromotedManually
+	// WALWasReset means that pg_resetwal was run on the data, whose position therefore means nothing (protocol.md K42).
+	WALWasReset
 )
 
 // MustBeKept reports whether the data may have transactions that exist nowhere else, wherever its WAL ends (K9).
-func (r Role) MustBeKept() bool { return r == RolledBack || r == PromotedManually }
+func (r Role) MustBeKept() bool { return r == RolledBack || r == PromotedManually || r == WALWasReset }
 
 // Lineage says whether the data's timelines and positions can be compared with those of the followed DB.
 type Lineage int
@@ -80,6 +84,7 @@ const (
 func assess(in Input, followed *cluster.DB) Found {
 	found := Found{Lineage: lineageOf(in, followed), Source: SourceBranch(in.FollowedReport(followed))}
 	found.Intact = found.Lineage >= AmbiguousHistory && in.Stored.DataPhase() != state.Rewriting
+	found.SharesTablespace = in.Observed.SharedTablespace.Location != ""
 
 	end := in.Observed.WALEnd
 	found.Own.Timeline, found.Own.Position = in.Observed.MinimumEnd()
@@ -124,6 +129,8 @@ func lineageOf(in Input, followed *cluster.DB) Lineage {
 func roleOf(in Input, relation wal.Relation) Role {
 	hasBegun := in.Stored.DB.Initializing
 	switch {
+	case in.WALReset().Happened() && in.Observed.Initialized && !in.HasRestoredData():
+		return WALWasReset
 	case promotedManually(in):
 		return PromotedManually
 	case hasBegun && in.Stored.Rejoin.KeepOldData:

@@ -129,6 +129,10 @@ func obstacleToReuse(step Resync) string {
 		return "an operator requested a reinit"
 	case found.Role == PromotedManually:
 		return "it was promoted manually"
+	case found.Role == WALWasReset:
+		return "its WAL was reset with pg_resetwal"
+	case found.SharesTablespace:
+		return "it shared the files of a tablespace with another instance"
 	case found.Role == RolledBack:
 		return "its disk may have been restored to an earlier state"
 	case step.Rewound:

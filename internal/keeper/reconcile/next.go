@@ -89,6 +89,9 @@ func nextForDB(in Input, db *cluster.DB) Step {
 		}
 		return refuse
 	}
+	if step := checkUnusableData(in, db); step != nil {
+		return step
+	}
 	if mode == conf.Primary {
 		return nextForMaster(in, db)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"stolon/internal/event"
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -40,9 +41,11 @@ func addressChanged(address, port string) Reason {
 	return Because("it still listens on %s port %s, but the keeper's settings have changed", address, port)
 }
 
-// restoreClusterData and the next four functions return the remedies of the refusals below them.
+// checkStore and the next five functions return the remedies of the refusals below them.
+func checkStore() event.Action { return event.Action{Do: event.CheckStoreAdvice} }
+
 func restoreClusterData(which string) event.Action {
-	return event.Action{Do: "restore the " + which, Command: event.RestoreCommand}
+	return lastResort("restore the "+which, event.RestoreCommand)
 }
 
 func adoptData(keeper string) event.Action {
@@ -54,7 +57,7 @@ func reinit(keeper string) event.Action {
 }
 
 func moveDataAway(dataDir string) event.Action {
-	return event.Action{Do: "to continue anyway, move " + dataDir + "/postgres away"}
+	return event.Action{Do: "move " + dataDir + "/postgres away, if this keeper is to join the cluster as it is"}
 }
 
 func lastResort(do, command string) event.Action {
@@ -69,14 +72,14 @@ func duplicateUID() Reason {
 func storeOlder(stored int64, db string, applied int64) Reason {
 	return Because("the store holds generation %d of db %s, but generation %d is already applied: "+
 		"was the store restored from a backup?", stored, db, applied).
-		with(restoreClusterData("newest cluster data"))
+		with(checkStore(), restoreClusterData("newest cluster data"))
 }
 
 func primaryNewer(timeline uint64, master string, masterTimeline uint64, keeper string) Reason {
 	return Because("the local primary, on timeline %d, is newer than the master that the store names (%s, "+
 		"timeline %d): was the store restored or swapped? It is left running, but no client is forwarded to it",
 		timeline, master, masterTimeline).
-		with(restoreClusterData("newest cluster data"), adoptData(keeper))
+		with(checkStore(), restoreClusterData("newest cluster data"), adoptData(keeper))
 }
 
 func dataMissing(db, keeper string) Reason {
@@ -109,28 +112,49 @@ func dataSwapped(found, assigned, keeper string) Reason {
 	const replace = "give this keeper a new base backup, once another db is master"
 	return Because("the data directory belongs to db %q, not to the assigned db %s: "+
 		"it was lost or swapped, or the store was restored", found, assigned).
-		with(restoreClusterData("newest cluster data"), lastResort(replace, "stolonctl removekeeper "+keeper))
+		with(event.Action{Do: "mount the right disk"},
+			lastResort(replace, "stolonctl removekeeper "+keeper), restoreClusterData("newest cluster data"))
 }
 
 func storeSwapped(found, assigned, owner, cluster, keeper string) Reason {
 	return Because("the data directory belongs to db %q of %s, not to the assigned db %s, "+
 		"and the store holds cluster %s: was the store swapped?", found, owner, assigned, cluster).
-		with(restoreClusterData("cluster data that belongs to this data"), adoptData(keeper))
+		with(checkStore(), restoreClusterData("cluster data that belongs to this data"), adoptData(keeper))
 }
 
 func initOverForeignData(owner, cluster, keeper, dataDir string) Reason {
 	startOver := lastResort("start with an empty database, move "+dataDir+"/postgres away or run", "stolonctl init")
 	return Because("the local data belongs to %s, not to the new cluster %s: was the store wiped or swapped? "+
 		"The data is left untouched", owner, cluster).
-		with(restoreClusterData("cluster data that belongs to this data"), adoptData(keeper), startOver)
+		with(checkStore(), restoreClusterData("cluster data that belongs to this data"), adoptData(keeper), startOver)
 }
 
 func resyncOverForeignData(owner, cluster, followed, keeper, dataDir string) Reason {
 	adopt := lastResort("replace the cluster with the data of this keeper, if that was the last master",
 		event.AdoptCommand(keeper))
 	return Because("the local data belongs to %s, not to cluster %s, whose data on %s would replace it: "+
-		"was the store wiped or swapped? The data is left untouched", owner, cluster, followed).
-		with(restoreClusterData("cluster data that belongs to this data"), adopt, moveDataAway(dataDir))
+		"is it another server's, or was the store wiped or swapped? The data is left untouched", owner, cluster, followed).
+		with(moveDataAway(dataDir), checkStore(), restoreClusterData("cluster data that belongs to this data"), adopt)
+}
+
+func walWasReset(keeper string, isMaster, hasRun bool) Reason {
+	const reset = "the WAL was reset with pg_resetwal, so the data may lack commits and be inconsistent"
+	keep := lastResort("continue with this data, and replace that of the standbys", event.AdoptCommand(keeper))
+	switch {
+	case !isMaster:
+		return Because(reset + "; a new base backup is needed")
+	case hasRun:
+		choose := event.Action{Do: `resume the cluster if it is paused; "stolonctl status" then shows the choices`}
+		return Because(reset+". PostgreSQL has run since, and may have commits that the standbys lack, so none is elected").
+			with(choose, keep)
+	}
+	const failOver = "leave PostgreSQL stopped: a standby takes over, if there is one and the cluster is not paused"
+	return Because(reset).with(event.Action{Do: failOver}, keep)
+}
+
+func tablespaceIsShared(t postgresql.SharedTablespace) Reason {
+	return Because("the tablespace in %s belongs to the instance in %s; a new base backup gives this keeper files "+
+		"of its own", t.Location, t.Owner)
 }
 
 func noExistingData(dataDir string) Reason {

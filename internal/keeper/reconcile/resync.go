@@ -110,7 +110,7 @@ func resync(in Input, db *cluster.DB) Step {
 
 	found := assess(in, followed)
 	step.Found = found
-	if found.Role == PromotedManually {
+	if found.Role == PromotedManually || found.Role == WALWasReset {
 		return chooseMethod(in, step)
 	}
 	if first := prepareLocalData(in, db, followed, found); first != nil {
@@ -145,7 +145,7 @@ func prepareLocalData(in Input, db, followed *cluster.DB, found Found) Step {
 
 	// The end is sought even if the history is ambiguous, because it may show that the data has never reached the
 	// ambiguous timeline.
-	if found.Intact && seeksWALEnd(in, db) {
+	if found.Intact && !found.SharesTablespace && seeksWALEnd(in, db) {
 		return findWALEnd(in, db)
 	}
 	if found.Lineage >= UnknownSystem && in.Stored.HasMasterSlots() {

@@ -43,6 +43,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		ServingProxies:        r.opts.ServingProxies(),
 		ServiceEnd:            r.opts.ServiceEnd(),
 		Foreign:               r.foreignData(s, in),
+		DataEnd:               r.dataEnd(s, in.Now),
 
 		Stopping:   s.Shutdown.Stopping,
 		ShutDownAt: s.Shutdown.Checkpoint,
@@ -155,6 +156,9 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		RecoveringFromCrash: s.State.Crashes.RecoveringFromCrash,
 		NeedsResync:         needsResyncDB != "" && needsResyncDB == db.UID,
 		UnverifiedStandbys:  s.Instance.Unverified,
+	}
+	if addWALReset(st, in) {
+		return st
 	}
 	if login := s.Login(); observed.DBUID == db.UID && (login.IsFatal() || !isStale(s, in.Now)) {
 		st.Login = login

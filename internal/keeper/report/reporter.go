@@ -24,6 +24,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/wal"
 )
 
 // Postmaster is the part of postmaster.Postmaster that a Reporter uses.
@@ -77,6 +78,8 @@ type Options struct {
 	AsideSize     func(ctx context.Context, name string) (uint64, error)
 	// MissingExtensions is needed only by RunExtensionChecks.
 	MissingExtensions func(ctx context.Context) ([]string, error)
+	// LastRecord is needed only by RunDataEndReader.
+	LastRecord func(ctx context.Context, replayed wal.LSN) (timeline uint64, end wal.LSN, err error)
 	// TCPTraffic is needed only by RunTrafficChecks.
 	TCPTraffic func(pids []int) (map[int]cluster.Traffic, error)
 	// ReplicationLogins returns a source once for each password that the replication role may have.
@@ -143,6 +146,7 @@ type Reporter struct {
 
 	wakePreview   mono.Signal
 	previews      snapshot.Latest[cluster.Results]
+	readEnd       snapshot.Latest[readEnd]
 	lastCheckup   snapshot.Latest[*cluster.Checkup]
 	traffic       snapshot.Latest[map[string]cluster.Traffic]
 	upstreamLogin snapshot.Latest[upstreamErrors]

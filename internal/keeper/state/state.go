@@ -42,6 +42,7 @@ type State struct {
 	Origin          Origin          `json:"origin,omitzero"`
 	LastGood        conf.LastGood   `json:"lastGood,omitzero"`
 	Reached         Reached         `json:"reached,omitzero"`
+	WALReset        WALReset        `json:"walReset,omitzero"`
 	MasterSlots     MasterSlots     `json:"masterSlots,omitzero"`
 	ExternalArchive ExternalArchive `json:"externalArchive,omitzero"`
 	// Retention says for whom the instance retains WAL, and how much. It is stored because the keeper must enforce the

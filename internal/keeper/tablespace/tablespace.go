@@ -1,0 +1,89 @@
+// Package tablespace keeps a keeper's instance from writing to the tablespaces of another one (protocol.md K41).
+//
+// Start with Watcher, which decides when the tablespaces are checked. datadir.TablespaceGuard does that.
+package tablespace
+
+import (
+	"context"
+	"time"
+
+	"go.uber.org/zap"
+
+	"stolon/internal/keeper/clusterview"
+	"stolon/internal/log"
+	"stolon/internal/mono"
+	"stolon/internal/postgresql"
+)
+
+const (
+	// interval is how often the tablespaces are checked.
+	interval = 100 * time.Millisecond
+	// pauseFactor is how many times longer than a check the pause after it is at least, up to
+	// maxInterval. A check lists all files of a tablespace that has only temporary or unlogged relations.
+	pauseFactor = 10
+	maxInterval = time.Second
+
+	// urgentInterval applies for urgentPeriod after a CREATE TABLESPACE. A standby that has replayed that
+	// can write to the master's files until it sees the master's claim, and the next statement often fills them.
+	urgentInterval = time.Millisecond
+	urgentPeriod   = time.Second
+)
+
+// Guard checks the tablespaces of the running instance. See datadir.TablespaceGuard.
+type Guard interface {
+	Check(isMaster bool) (stoppedFor postgresql.SharedTablespace, err error)
+	AwaitLink(ctx context.Context) bool
+}
+
+// Watcher checks the tablespaces periodically, and at once after a CREATE TABLESPACE.
+type Watcher struct {
+	Guard       Guard
+	View        func() clusterview.View
+	Transitions *log.Transitions
+}
+
+// Run stops a standby that uses the files of another instance, until ctx ends. That can't wait for a step, for the
+// store or for the end of a pause, because those files may be the master's.
+func (w Watcher) Run(ctx context.Context) {
+	var urgentUntil mono.Time
+	for ctx.Err() == nil {
+		began, checked := w.Transitions.Clock(), make(chan struct{})
+		go func() { // it outlives the keeper's loops if a disk hangs
+			defer close(checked)
+			if view := w.View(); view.Data != nil { // otherwise the role is unknown
+				w.check(view.MasterDB() != nil)
+			}
+		}()
+		select {
+		case <-checked:
+		case <-ctx.Done():
+			return
+		}
+
+		pause := min(max(interval, pauseFactor*w.Transitions.Clock.Since(began)), maxInterval)
+		if began < urgentUntil {
+			pause = urgentInterval
+		}
+		pauseCtx, cancel := context.WithTimeout(ctx, pause)
+		if w.Guard.AwaitLink(pauseCtx) {
+			urgentUntil = w.Transitions.Clock().Add(urgentPeriod)
+		}
+		cancel()
+	}
+}
+
+func (w Watcher) check(isMaster bool) {
+	shared, err := w.Guard.Check(isMaster)
+	message := ""
+	if shared.Location != "" {
+		message = "stopping postgres immediately: it uses the tablespace of another instance"
+	}
+	w.Transitions.LogTransition("shared tablespace", shared.Location, zap.WarnLevel, message,
+		zap.String("location", shared.Location), zap.String("dataDirectory", shared.Owner))
+
+	if err != nil {
+		w.Transitions.LogTransition("tablespaces", "failing", zap.WarnLevel, "cannot check the tablespaces", zap.Error(err))
+	} else {
+		w.Transitions.LogTransition("tablespaces", "", zap.InfoLevel, "")
+	}
+}
