@@ -5,7 +5,6 @@
 # shellcheck disable=SC2016 # the hosts expand the variables
 
 manual=doc/getting-started/install.md
-readme=examples/ansible/README.md
 
 edit_inventory() { control <<<"sed -i '$(rename <<<"$1")' ~/cluster/inventory.yml"; }
 extend_inventory() { docker exec -i "$net-controller" tee -a /home/admin/cluster/inventory.yml <<<"$1" >/dev/null; }
@@ -169,7 +168,7 @@ check_spec() {
 		die "the playbook accepts a value that PostgreSQL rejects"
 	[[ $output = *"PostgreSQL rejects"* ]] || die "the playbook doesn't report the rejected value: $(tail -n 30 <<<"$output")"
 	[[ $output != *PASSWORD=hidden* ]] || die "the playbook has printed a password of the spec"
-	extend_inventory "$(block $readme stolon_spec:)"
+	extend_inventory "$(block $manual stolon_spec:)"
 	playbook --limit db2
 	[ "$(sql db1 "select current_setting('work_mem'), current_setting('max_connections')")" = '16MB|300' ] || die "the spec isn't applied"
 	want_all_rows
@@ -308,7 +307,7 @@ sudo systemd-run --same-dir ~/stolon/bin/etcd --data-dir /tmp/etcd --listen-clie
 END
 	for host in $hosts; do offer_postgres17 "$host"; done
 	edit_inventory '/^stolon_etcd/,+1d'
-	extend_inventory "$(block $readme stolon_store_endpoints: | sed "s|https.*|${urls%,*}|")"
+	extend_inventory "$(block $manual stolon_store_endpoints: | sed "s|https.*|${urls%,*}|")"
 	extend_inventory '    stolon_postgresql_version: 17'
 	playbook
 	start_writer

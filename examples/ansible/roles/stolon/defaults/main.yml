@@ -1,5 +1,5 @@
 ---
-# ../../../README.md describes these variables.
+# doc/getting-started/install.md describes these variables.
 stolon_cluster_name: main
 stolon_postgresql_version: ""
 stolon_extra_packages: []

@@ -7,7 +7,7 @@
       ansible.builtin.fail:
         msg: >-
           The machines already have data or credentials, but {{ stolon_path }} is missing or differs from theirs. Restore that directory,
-          or set stolon_secrets_dir. See "If the playbook stops" in examples/ansible/README.md.
+          or set stolon_secrets_dir. See "If the playbook stops" in doc/getting-started/install.md.
       vars:
         stolon_path: "{{ stolon_secrets }}/{{ item }}"
         stolon_checksums: "{{ stolon_machines.values() | map(attribute='checksums') | map('dict2items') | flatten }}"

@@ -7,7 +7,7 @@
     - name: Refuse unknown variables and groups
       ansible.builtin.fail:
         msg: >-
-          The role doesn't know {{ stolon_unknown | join(', ') }}. Correct the name; examples/ansible/README.md lists the
+          The role doesn't know {{ stolon_unknown | join(', ') }}. Correct the name; doc/getting-started/install.md lists the
           variables and the groups.
       vars:
         stolon_known: "{{ lookup('file', role_path + '/defaults/main.yml') | from_yaml | list + ['stolon_address'] }}"
