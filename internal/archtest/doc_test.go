@@ -89,13 +89,13 @@ func anchors(t *testing.T, page string) map[string]bool {
 func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
 		"adopt.sh":   "getting-started/initialization.md",
-		"backup.sh":  "operations/pitr_by_hand.md",
+		"backup.sh":  "getting-started/install_by_hand.md",
 		"resync.sh":  "operations/pitr.md",
-		"restore.sh": "operations/pitr_by_hand.md",
+		"restore.sh": "getting-started/install_by_hand.md",
 		"by_hand.sh": "getting-started/upgrade.md",
 
-		"backup_archive.sh":                         "operations/pitr_by_hand.md",
-		"../../lib/harness/testdata/archive-wal.sh": "operations/pitr_by_hand.md",
+		"backup_archive.sh":                         "getting-started/install_by_hand.md",
+		"../../lib/harness/testdata/archive-wal.sh": "getting-started/install_by_hand.md",
 	} {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {

@@ -14,7 +14,7 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// The procedures in doc/operations/pitr_by_hand.md and pitr.md; internal/archtest compares them.
+// The procedures in doc/getting-started/install_by_hand.md and pitr.md; internal/archtest compares them.
 var (
 	//go:embed testdata/backup.sh
 	backupHostScript string
@@ -31,7 +31,7 @@ var (
 var backupScript = backupHostScript + "~/pgbackrest-on-master stanza-create\n" +
 	strings.Replace(backupArchiveScript, "restart --pending", "restart --pending --in-place", 1)
 
-// The walk-through of doc/operations/pitr_by_hand.md: a cluster archives with pgBackRest, a second one is restored
+// The walk-through of doc/getting-started/install_by_hand.md: a cluster archives with pgBackRest, a second one is restored
 // from it to a point in time without touching its archive, and standbys of the first are created
 // from the backup instead of the master.
 func TestPgBackRestFromBackupToRestore(t *testing.T) {
