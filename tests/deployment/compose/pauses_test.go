@@ -13,7 +13,7 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// TestMeasureWritePauses produces the figures in the example's README: the longest time without an
+// TestMeasureWritePauses measures, for each fault of the example, the longest time without an
 // acknowledged row under continuous writes, $TIMES times for each fault. $FAULTS selects faults. With
 // -v it also logs the events in between.
 func TestMeasureWritePauses(t *testing.T) {

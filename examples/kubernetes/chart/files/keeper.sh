@@ -1,5 +1,5 @@
 #!/bin/bash
-# Starts the keeper, which must be process 1 (doc/getting-started/containers.md). Its uid follows the pod's ordinal.
+# Starts the keeper, which must be process 1 (examples/kubernetes/README.md). Its uid follows the pod's ordinal.
 set -euo pipefail
 
 # For "kubectl exec -- psql".
