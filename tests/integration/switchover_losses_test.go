@@ -97,3 +97,15 @@ func TestSwitchoverAcceptsWhatLosesNoRows(t *testing.T) {
 	c.Ctl("switchover", "--yes")
 	c.AwaitMaster(waitTimeout, standby)
 }
+
+// The other site has no unlogged rows.
+func TestDemotionRefusesALoss(t *testing.T) {
+	t.Parallel()
+	a, b := twoSites(t, 1, nil)
+	a.Proxies[0].SQL().Query("create unlogged table cache as select 1 n")
+
+	args := demoteArgs(a, b.StandbyConfig())
+	wantRefusal(t, a, "would lose the rows of unlogged tables: postgres.public.cache", args...)
+	a.Proxies[0].SQL().Query("insert into cache values (2)")
+	a.WantCtl(0, "promote --token", append(args, "--discard-unreplicated")...)
+}
