@@ -115,6 +115,9 @@ version_scenarios=(
 	# Slots are synchronized since 17.
 	TestLogicalSlotsSurviveAFailover
 	TestFormerMasterDropsItsSlots
+	TestLostLogicalSlotStopsItsConsumer
+	TestConsumersNeverSkipRowsByDefault
+	TestSlotSynchronizationFollowsTheSlots
 	# initdb turns data checksums on since 18.
 	TestMasterIsRewoundOnlyIfItsHintsBeganBeforeTheFork
 	# Parameters that need a restart, and what stolon reads from pg_control and the WAL.
