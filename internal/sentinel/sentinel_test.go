@@ -24,8 +24,12 @@ func TestClusterIsCreatedOnce(t *testing.T) {
 		if cd := f.data(); cd == nil || cd.Cluster.Status.Phase != cluster.Initializing {
 			t.Fatalf("cluster data = %+v, want a cluster that is initializing", cd)
 		}
-		if got := f.dataWrites("s1") + f.dataWrites("s2"); got != 1 {
-			t.Errorf("the cluster data was written %d times, want 1", got)
+		if got := f.logs.FilterMessage("cluster data created from the initial cluster spec").Len(); got != 1 {
+			t.Errorf("the cluster was created %d times, want 1", got)
+		}
+		// The second write records syncLogicalSlots, which a new cluster gets, and which a write by 0.17 would drop.
+		if got := f.dataWrites("s1") + f.dataWrites("s2"); got != 2 {
+			t.Errorf("the cluster data was written %d times, want 2", got)
 		}
 	})
 }
