@@ -89,8 +89,10 @@ func record(t *testing.T, env *environment, s scenario) []point {
 func TestEveryInterfaceIsIntercepted(t *testing.T) {
 	intercepted := []string{"Postmaster", "Client", "DataDirectory", "Upgrader", "Backlog", "Files"}
 	changeNothing := []string{"DataReader", "PeerListener", "Prober", "Metrics"}
+	// The same idempotent check is called ten times a second beside the steps, so no call of it is a point in a sequence.
+	polled := []string{"Tablespaces"}
 	for field := range reflect.TypeFor[keeper.Options]().Fields() {
-		isKnown := slices.Contains(intercepted, field.Name) || slices.Contains(changeNothing, field.Name)
+		isKnown := slices.Contains(slices.Concat(intercepted, changeNothing, polled), field.Name)
 		if field.Type.Kind() == reflect.Interface && !isKnown {
 			t.Errorf("keeper.Options.%s is new: wrap it in package intercept, unless it changes nothing", field.Name)
 		}
