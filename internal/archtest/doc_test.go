@@ -88,7 +88,6 @@ func anchors(t *testing.T, page string) map[string]bool {
 // The integration tests run these scripts, so the pages must show exactly the same ones.
 func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 	for name, page := range map[string]string{
-		"adopt.sh":   "getting-started/initialization.md",
 		"backup.sh":  "getting-started/install_by_hand.md",
 		"resync.sh":  "operations/pitr.md",
 		"restore.sh": "getting-started/install_by_hand.md",

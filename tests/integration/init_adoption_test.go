@@ -3,7 +3,6 @@
 package integration
 
 import (
-	_ "embed"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,11 +12,6 @@ import (
 
 	"stolon/tests/lib/harness"
 )
-
-// adoptScript is the procedure in doc/getting-started/initialization.md; internal/archtest compares the two.
-//
-//go:embed testdata/adopt.sh
-var adoptScript string
 
 // A Debian cluster that is adopted as in doc/getting-started/initialization.md keeps its settings, a prepared
 // transaction, and peer authentication on the socket.
@@ -40,7 +34,7 @@ func TestDebianClusterIsAdopted(t *testing.T) {
 	old.run("data="+old.data, "config="+old.config, "uid="+k.UID, "keeper="+k.DataDir,
 		"su="+harness.Superuser, "su_passwordfile="+filepath.Join(c.Dir, "su.password"),
 		"repl="+harness.Replication, "repl_passwordfile="+filepath.Join(c.Dir, "repl.password"),
-		"bash", "-c", adoptScript)
+		"bash", repositoryPath("examples/migration/adopt"))
 	k.Start()
 
 	c.AwaitMaster(2*time.Minute, k)

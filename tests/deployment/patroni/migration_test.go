@@ -183,6 +183,9 @@ func (m *migration) prepare() {
 		systemctl show -p MainPID,UnitFileState etcd patroni@15-main`
 	before := m.leader.run(state)
 	m.follow("Prepare")
+	for _, h := range m.hosts {
+		docker(m.t, "cp", "../../../examples/migration/patroni/.", h.container+":/root/move")
+	}
 
 	for _, mistake := range []struct{ file, line, want string }{
 		{"move/env", "service=patroni", "correct service"},
