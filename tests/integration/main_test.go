@@ -17,7 +17,6 @@ func TestMain(m *testing.M) {
 	for variable, file := range map[string]string{
 		alertRules: "examples/monitoring/alerts.yaml",
 		dashboard:  "examples/monitoring/dashboard.json",
-		storePage:  "doc/operations/store.md",
 	} {
 		if text, err := os.ReadFile("../../" + file); err == nil {
 			os.Setenv(variable, string(text)) // the tests run elsewhere

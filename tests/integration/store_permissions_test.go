@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -20,9 +19,6 @@ import (
 	"stolon/tests/lib/harness"
 	"stolon/tests/lib/servers"
 )
-
-// storePage is the variable with the text of doc/operations/store.md.
-const storePage = "STOLON_TEST_STORE_PAGE"
 
 // testBase is the prefix of the keys of a harness.Cluster.
 const testBase = "stolon/cluster/test/"
@@ -51,7 +47,7 @@ func (c credentials) open(t *testing.T, server *servers.Store, user string) kv.B
 	return closing(t, b)
 }
 
-// etcdWithDocumentedRoles starts an etcd whose users have the permissions in the table of doc/operations/store.md.
+// etcdWithDocumentedRoles starts an etcd whose users have the permissions that examples/etcd/roles grants.
 func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 	t.Helper()
 	server := servers.StartEtcd(t)
@@ -67,8 +63,8 @@ func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 	}
 
 	users := credentials{}
-	row := regexp.MustCompile("(?m)^\\| `(stolon.*?)` \\| (read|write|readwrite) \\| (?:all|`(.*?)`) \\|")
-	for _, m := range row.FindAllStringSubmatch(os.Getenv(storePage), -1) {
+	row := regexp.MustCompile(`(?m)^(stolon\S*) (read|write|readwrite)(?: (\S+))?$`)
+	for _, m := range row.FindAllStringSubmatch(repositoryFile(t, "examples/etcd/roles"), -1) {
 		user, prefix := m[1], testBase+m[3]
 		if _, ok := users[user]; !ok {
 			password := "password of " + user
@@ -84,7 +80,7 @@ func etcdWithDocumentedRoles(t *testing.T) (*servers.Store, credentials) {
 	return server, users
 }
 
-// consulWithDocumentedPolicies starts a Consul whose tokens have the policies of doc/operations/store.md.
+// consulWithDocumentedPolicies starts a Consul whose tokens have the policies in examples/consul.
 func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
 	t.Helper()
 	const root = "c9a1d2ab-1111-4222-8333-444455556666"
@@ -101,8 +97,8 @@ func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
 	})
 
 	users := credentials{}
-	for _, m := range regexp.MustCompile("(?s)```hcl\n# (.*?)\n(.*?)```").FindAllStringSubmatch(os.Getenv(storePage), -1) {
-		user, rules := m[1], strings.ReplaceAll(m[2], "stolon/cluster/main/", testBase)
+	for _, user := range []string{"stolon-proxy", "stolon-keeper", "stolon-sentinel", "stolonctl", "stolon-monitor"} {
+		rules := strings.ReplaceAll(repositoryFile(t, "examples/consul/"+user+".hcl"), "stolon/cluster/main/", testBase)
 		policy, _, err := client.ACL().PolicyCreate(&api.ACLPolicy{Name: user, Rules: rules}, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -116,9 +112,9 @@ func consulWithDocumentedPolicies(t *testing.T) (*servers.Store, credentials) {
 	return server, users
 }
 
-// The permissions of doc/operations/store.md suffice for each kind of change of master, and keep each program
+// The permissions in examples/ suffice for each kind of change of master, and keep each program
 // from writing what another one is trusted for. A program that starts to use another key fails here
-// until the page lists it.
+// until they list it.
 func TestDocumentedStorePermissions(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) (*servers.Store, credentials){
@@ -129,7 +125,7 @@ func TestDocumentedStorePermissions(t *testing.T) {
 			t.Parallel()
 			server, users := start(t)
 			if len(users) != 5 {
-				t.Fatalf("doc/operations/store.md has permissions for %d users, want 5", len(users))
+				t.Fatalf("the examples have permissions for %d users, want 5", len(users))
 			}
 			wantPermissionsSuffice(t, server, users)
 			wantAbsenceConflicts(t, server, users)
