@@ -220,7 +220,7 @@ etcd_has_settled() { ! on db1 <<<'journalctl -u etcd --since -6s' | grep -q 'pee
 # check_new_machines replaces one machine, adds another, and adds an application's proxy.
 check_new_machines() {
 	within 30 "etcd accepts changes of its members" etcd_has_settled
-	EDIT=s/db7/db3/ page operations/runbook.md "Remove a machine"
+	page operations/runbook.md "Remove a machine"
 	boot_managed db3 db7 app1
 	playbook_stops "changes no members"
 	CONTROLLER='' page operations/runbook.md "Replace a machine" # the next run of the playbook installs it too

@@ -92,9 +92,9 @@ check_later_tasks() {
 	NEW_HOST=db7 page $by_hand "Add a machine"
 	hosts="$hosts db7" within 180 "four healthy instances" healthy
 	within 30 "clients can use the new machine's proxy" sql db7 "select from t"
-	NEW_HOST=db7 operation "Remove a machine"
+	EDIT=s/db3/db7/ NEW_HOST=db7 operation "Remove a machine"
 
-	EDIT=s/db7/db3/ page operations/runbook.md "Remove a machine"
+	page operations/runbook.md "Remove a machine"
 	[ "$(status db1 pg_healthy | wc -l)" = 2 ] || die "a removed machine is still there"
 	boot db3
 	copy db3
