@@ -2,42 +2,70 @@ package archtest
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// The last column of each row names kinds of work of tests/workloads, or says why there is none.
+// documentedInterventions returns the first column of the page's tables of actions, without the targets of links.
+func documentedInterventions(t *testing.T, page string) []string {
+	t.Helper()
+	table := regexp.MustCompile(`(?m)^\| action \| evidence \|\n\|---\|---\|\n((?:\|.*\n)+)`)
+	link := regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
+
+	var actions []string
+	for _, m := range table.FindAllStringSubmatch(readFile(t, page), -1) {
+		for row := range strings.Lines(m[1]) {
+			action, _, _ := strings.Cut(strings.TrimPrefix(row, "| "), " | ")
+			actions = append(actions, link.ReplaceAllString(action, "$1"))
+		}
+	}
+	if len(actions) < 20 {
+		t.Fatalf("found only %d actions in %s", len(actions), page)
+	}
+	return actions
+}
+
+// Each documented intervention has kinds of work in tests/workloads that must not cause it, or a reason why not.
 func TestInterventionsNameExistingWorkloads(t *testing.T) {
-	const page = "doc/operations/interventions.md"
+	const (
+		page = "doc/operations/failover.md"
+		list = "tests/workloads/testdata/interventions.txt"
+	)
 	declaration := regexp.MustCompile(`return work\{\s+name: +"([a-z-]+)"`)
 
-	var source strings.Builder
-	for _, file := range findFiles(t, "tests/workloads", ".go") {
-		source.WriteString(readFile(t, file))
-	}
 	exists := map[string]bool{}
-	for _, m := range declaration.FindAllStringSubmatch(source.String(), -1) {
-		exists[m[1]] = true
+	for _, file := range findFiles(t, "tests/workloads", ".go") {
+		for _, m := range declaration.FindAllStringSubmatch(readFile(t, file), -1) {
+			exists[m[1]] = true
+		}
 	}
 
-	rows := regexp.MustCompile(`(?m)^\| (.*) \| .* \| (.*) \|$`).FindAllStringSubmatch(readFile(t, page), -1)
-	if len(rows) < 20 {
-		t.Fatalf("found only %d rows", len(rows))
-	}
-	for _, row := range rows {
-		action, work := row[1], row[2]
-		if action == "action" || strings.HasPrefix(work, "none: ") {
+	documented := documentedInterventions(t, page)
+	listed := map[string]bool{}
+	for line := range strings.Lines(readFile(t, list)) {
+		if strings.HasPrefix(line, "#") {
 			continue
 		}
 
-		names := backquoted.FindAllStringSubmatch(work, -1)
-		if len(names) == 0 {
-			t.Errorf("%s names no workload for %q", page, action)
+		action, work, _ := strings.Cut(strings.TrimSpace(line), " | ")
+		listed[action] = true
+		if !slices.Contains(documented, action) {
+			t.Errorf("%s has %q, which is not in %s", list, action, page)
 		}
-		for _, name := range names {
-			if !exists[name[1]] {
-				t.Errorf("%s: there is no workload %s", page, name[1])
+		if strings.HasPrefix(work, "none: ") {
+			continue
+		}
+		for name := range strings.SplitSeq(work, ", ") {
+			if !exists[name] {
+				t.Errorf("%s: there is no workload %q", list, name)
 			}
+		}
+	}
+
+	for _, action := range documented {
+		if !listed[action] {
+			t.Errorf("%s names no workload for %q", list, action)
 		}
 	}
 }

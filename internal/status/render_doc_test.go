@@ -9,10 +9,10 @@ import (
 	"stolon/internal/cluster"
 )
 
-// doc/operations/status.md shows the history of a real failover, which is in testdata/history.json, as
+// doc/operations/failover.md shows the history of a real failover, which is in testdata/history.json, as
 // "stolonctl history" prints it.
 func TestDocumentationShowsCurrentHistory(t *testing.T) {
-	page, err := os.ReadFile("../../doc/operations/status.md")
+	page, err := os.ReadFile("../../doc/operations/failover.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -24,7 +24,7 @@ func TestDocumentationShowsCurrentHistory(t *testing.T) {
 	explained := RenderExplanation(h.MasterChanges()[0], time.UTC, style)
 	for _, text := range []string{RenderHistory(h, 5, time.UTC, style), explained} {
 		if !strings.Contains(string(page), "\n```\n"+text+"```\n") {
-			t.Errorf("doc/operations/status.md doesn't show this:\n%s", text)
+			t.Errorf("doc/operations/failover.md doesn't show this:\n%s", text)
 		}
 	}
 }

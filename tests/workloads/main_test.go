@@ -1,7 +1,7 @@
 //go:build integration
 
 // Package workloads runs ordinary work on healthy clusters with the default timings, and fails if stolon intervenes or
-// misreports the service. doc/operations/interventions.md lists the interventions.
+// misreports the service. testdata/interventions.txt names the work that resembles the cause of each intervention.
 //
 // A run is one kind of work (work_test.go) under one set of conditions (conditions_test.go). Start reading at
 // runWorkload, which has the phases of a run. The observer (observer_test.go) judges it.
