@@ -71,7 +71,7 @@ func TestDivergedStandbyIsReplacedInPlaceOfARewind(t *testing.T) {
 		want                               string
 	}{
 		"no transaction has ended":   {false, true, true, 100, "prepare,rewind,start"},
-		"both fit":                   {true, true, true, 100, "basebackup host2,start,dropaside"},
+		"both fit":                   {true, true, true, 100, "basebackup host2,start"},
 		"both fit, no usePgrewind":   {true, false, true, 100, "basebackup host2,start"},
 		"no space":                   {true, true, true, 5, "aside,dropaside,basebackup host2,start"},
 		"no space, no usePgrewind":   {true, false, true, 5, ""},

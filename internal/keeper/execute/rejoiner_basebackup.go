@@ -14,7 +14,6 @@ import (
 	"stolon/internal/keeper/state"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/wal"
 )
 
 // The backoff between failed base backups. Each one makes the source write an immediate checkpoint and
@@ -201,15 +200,9 @@ func commitsWaitFor(cd *cluster.ClusterData, db *cluster.DB) bool {
 	return settings.Synchronous() && lacksStandbys && cd.MayBeSynchronous(db)
 }
 
-// describeReplaced returns the note for the data that the step replaces. If the step may discard the diverged WAL, the
-// note ends before that, so the data is redundant wherever the rewound data would be.
+// describeReplaced returns the note for the data that the step replaces.
 func (r *rejoiner) describeReplaced(ctx context.Context, step reconcile.Resync) (state.AsideNote, error) {
 	note, err := r.oldData.describe(ctx, step.DB.UID)
-	own := step.Found.Own
-	if common := wal.CommonEnd(own, step.Found.Source); step.DiscardsDiverged && common != 0 {
-		note.Timeline = own.TimelineAt(common - 1)
-		note.Position = common
-	}
 	note.Exact = note.Exact && !r.stored.State().Rejoin.KeepOldData
 	return note, err
 }

@@ -12,6 +12,7 @@ import (
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 )
 
 func (r *rejoiner) estimateSpace(ctx context.Context, from postgresql.Source) (postgresql.Space, error) {
@@ -83,8 +84,17 @@ func (r *rejoiner) isDisposable(
 	}
 	if !step.DiscardsDiverged {
 		disposable, err = r.mayOverwrite(ctx, in, step, note)
-	} else if in.Data.DBs[step.FollowedDB].Status.Healthy {
-		// After a failover, the source is often the only other instance, and commits may wait for this standby.
+		return note, disposable, err
+	}
+
+	// The note ends where a rewind would have cut the data. No other standby is required: after a failover, the source
+	// is often the only other instance, and commits may wait for this one.
+	own := step.Found.Own
+	if common := wal.CommonEnd(own, step.Found.Source); common != 0 {
+		note.Timeline = own.TimelineAt(common - 1)
+		note.Position = common
+	}
+	if in.Data.DBs[step.FollowedDB].Status.Healthy {
 		disposable, err = r.oldData.isRedundant(ctx, note, followedData(in, step))
 	}
 	return note, disposable, err

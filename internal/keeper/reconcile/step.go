@@ -76,7 +76,7 @@ type (
 		// Cause says why FromBackup or BaseBackup replaces the data. It completes "because", and no step is chosen by it.
 		Cause string
 		// DiscardsDiverged reports that the data is replaced in place of a rewind that usePgrewind allows, because of its
-		// hints. Like a rewind, the step may then discard what the data has past the fork.
+		// hints. If the replacement needs the space, the step may then discard what the data has past the fork.
 		DiscardsDiverged bool
 		// Recovery precedes the Rewind of data that has crashed as a primary. It is nil if none is needed.
 		Recovery *RecoverCrash
