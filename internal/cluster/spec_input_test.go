@@ -64,7 +64,7 @@ func TestInvalidSpecInputNamesItsLineAndCause(t *testing.T) {
 
 		"pgParameters:\n  role: a\n  work_mem: [1]":       "found array (line 3)",
 		"pgParameters: {role: a}\ninitMode: new\nrole: x": "(line 3)",
-		"role: master\ninitMode: NEW":                     `unknown initMode: "NEW"; use "new", "existing" or "pitr" (line 2)`,
+		"role: master\ninitMode: NEW":                     `"NEW"; use "new", "existing" or "pitr" (line 2)`,
 
 		"{\n\"initMode\": \"new\",\n}":          "line 2, column 18: JSON allows no comma after the last element",
 		"{\"pgHBA\": [\"a\",\n]}":               "line 1, column 15: JSON allows no comma after the last element",

@@ -17,7 +17,8 @@ import (
 // but it can only find out by disconnecting the clients, and a sentinel of 0.17 doesn't try. So the command first waits
 // for a standby to catch up.
 
-const failKeeperAdvice = `"stolonctl status" says why. With --force, the master is replaced and its last commits are lost`
+const failKeeperAdvice = `"stolonctl status" says why. ` +
+	`With --force, the master is replaced and its last commits are lost`
 
 // hasCommitsToLose reports whether the keeper has an asynchronous primary that commits, as far as is known.
 func hasCommitsToLose(s live.Snapshot, uid string) bool {

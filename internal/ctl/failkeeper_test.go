@@ -32,7 +32,8 @@ func TestFailkeeperAndRemovekeeper(t *testing.T) {
 	f.markStopping("keeper0")
 	f.mustRun("", "removekeeper", "keeper0")
 	f.publishCandidates()
-	if r := f.run("", "failkeeper", "--force", "keeper1"); r.code != 0 || !strings.Contains(r.stderr, "no keeper can take over") {
+	if r := f.run("", "failkeeper", "--force", "keeper1"); r.code != 0 ||
+		!strings.Contains(r.stderr, "no keeper can take over") {
 		t.Errorf("failkeeper of the only keeper: %+v", r)
 	}
 }

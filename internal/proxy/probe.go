@@ -98,8 +98,8 @@ func (p *prober) run(ctx context.Context) {
 	}
 }
 
-// awaitDue waits for the interval, for a request, or until the leader has a new doubt about the master. It returns false
-// if ctx has ended.
+// awaitDue waits for the interval, for a request, or until the leader has a new doubt about the master. It returns
+// false if ctx has ended.
 func (p *prober) awaitDue(ctx context.Context, interval time.Duration) bool {
 	timer := time.NewTimer(interval)
 	defer timer.Stop()

@@ -54,7 +54,7 @@ func isUnanswered(err error) bool {
 
 // Client accesses one cluster. It is safe for concurrent use.
 type Client struct {
-	// MaxDataSize is how many bytes the cluster data may take in this store; 0 for no limit. The client doesn't enforce it.
+	// MaxDataSize is how many bytes the cluster data may take in this store; 0 for no limit. Callers enforce it.
 	MaxDataSize int
 
 	backend kv.Backend

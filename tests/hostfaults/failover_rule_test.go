@@ -176,7 +176,9 @@ func startSiteIn(t *testing.T, net *network.Network, options harness.Options, mo
 	options.Proxies = 1
 	options.Place = net.Place
 	options.Flags = []string{"--store-timeout=5s"}
-	options.Spec = harness.Spec{"initMode": "new", "synchronousReplication": false, "pgParameters": harness.Parameters(nil)}
+	options.Spec = harness.Spec{
+		"initMode": "new", "synchronousReplication": false, "pgParameters": harness.Parameters(nil),
+	}
 	maps.Copy(options.Spec, more)
 	c := harness.Start(t, options)
 

@@ -31,8 +31,8 @@ var (
 var backupScript = backupHostScript + "~/pgbackrest-on-master stanza-create\n" +
 	strings.Replace(backupArchiveScript, "restart --pending", "restart --pending --in-place", 1)
 
-// The walk-through of doc/getting-started/install_by_hand.md: a cluster archives with pgBackRest, a second one is restored
-// from it to a point in time without touching its archive, and standbys of the first are created
+// The walk-through of doc/getting-started/install_by_hand.md: a cluster archives with pgBackRest, a second one is
+// restored from it to a point in time without touching its archive, and standbys of the first are created
 // from the backup instead of the master.
 func TestPgBackRestFromBackupToRestore(t *testing.T) {
 	t.Parallel()

@@ -82,8 +82,8 @@ func ServesBetterWithout(c *election.Cluster, m *election.Member) bool {
 	return hasTimedOut && mayServeWithout(c, m, silentSince)
 }
 
-// ServesAfterDrain is like ServesBetterWithout for a standby whose keeper has announced that it will stop it. The master
-// may have died just before, or may be stopping too.
+// ServesAfterDrain is like ServesBetterWithout for a standby whose keeper has announced that it will stop it. The
+// master may have died just before, or may be stopping too.
 func ServesAfterDrain(c *election.Cluster, m *election.Member) bool {
 	drain := m.Keeper.Draining
 	return drain.Active && !c.Master.Leaving && mayServeWithout(c, m, drain.Since)
