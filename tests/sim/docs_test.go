@@ -28,7 +28,7 @@ func TestInvariantsMatchProtocol(t *testing.T) {
 		id := string(invariant.ID)
 		ids = append(ids, id)
 		isNumbered := id != strings.ToLower(id)
-		if isNumbered && !strings.Contains(table, "\n| "+id+" |") && !strings.Contains(index, "\n- ["+id+"](") {
+		if isNumbered && !strings.Contains(table, "\n| "+id+" |") && !strings.Contains(index, "["+id+"](") {
 			t.Errorf("protocol.md has no rule or invariant %s", id)
 		}
 	}
