@@ -42,7 +42,7 @@ type Input struct {
 	SinceHeartbeat map[Process]time.Duration
 }
 
-// Status is the state of a cluster at one moment. doc/operations/status.md documents its JSON.
+// Status is the state of a cluster at one moment. doc/reference/status.md documents its JSON.
 type Status struct {
 	Cluster   string    `json:"cluster"`
 	Time      time.Time `json:"time"`
