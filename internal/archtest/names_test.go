@@ -126,18 +126,16 @@ func (d declarations) wrongNames(text string) []string {
 }
 
 func TestInternalsPagesNameExistingCode(t *testing.T) {
-	declared := productDeclarations(t)
-	for page, form := range map[string]*regexp.Regexp{
-		"doc/internals/architecture.md": locatedNames,
-		"doc/internals/walkthroughs.md": linkedName,
-	} {
-		text := readFile(t, page)
+	const page = "doc/internals/architecture.md"
+	text := readFile(t, page)
+
+	for _, form := range []*regexp.Regexp{locatedNames, linkedName} {
 		if found := len(form.FindAllString(text, -1)); found < 5 {
-			t.Errorf("found only %d names with their place in %s", found, page)
+			t.Errorf("found only %d names of the form %s in %s", found, form, page)
 		}
-		for _, message := range declared.wrongNames(text) {
-			t.Errorf("%s: %s", page, message)
-		}
+	}
+	for _, message := range productDeclarations(t).wrongNames(text) {
+		t.Errorf("%s: %s", page, message)
 	}
 }
 

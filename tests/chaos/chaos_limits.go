@@ -7,8 +7,8 @@ import (
 	"stolon/internal/cluster"
 )
 
-// The limits that doc/internals/testing.md states. They derive from the default timeouts, and leave room for a loaded
-// machine. The benchmark measures the usual times.
+// The limits of the checks. They derive from the default timeouts, and leave room for a loaded machine. The benchmark
+// measures the usual times.
 const (
 	// fastLimit bounds an outage for which no timeout needs to expire. It is less than failInterval.
 	fastLimit = 15 * time.Second
