@@ -42,8 +42,8 @@ type Checkup struct {
 	Sizes
 	// NoArchiving reports that archiving is on but has no command.
 	NoArchiving bool `json:"noArchiving,omitempty"`
-	// NoCommitGuard reports that the instance runs without the commit guard. It remains while the instance is down.
-	NoCommitGuard bool `json:"noCommitGuard,omitempty"`
+	// CommitGuard reports that the instance runs with the commit guard. It remains while the instance is down.
+	CommitGuard bool `json:"commitGuard,omitempty"`
 	// ReadOnlyDatabases names up to ten databases whose transactions are read-only by default.
 	ReadOnlyDatabases []string `json:"readOnlyDatabases,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.
@@ -75,8 +75,12 @@ type CommitSetting struct {
 	Remedy string `json:"remedy"` // an SQL statement
 }
 
-// LacksCommitGuard returns NoCommitGuard. c may be nil.
-func (c *Checkup) LacksCommitGuard() bool { return c != nil && c.NoCommitGuard }
+// HasCommitGuard reports whether the instance is known to have the commit guard. c may be nil.
+func (c *Checkup) HasCommitGuard() bool { return c != nil && c.CommitGuard }
+
+// LacksCommitGuard reports whether the instance has responded, and its keeper has found no commit guard or is too old
+// to load one. c may be nil.
+func (c *Checkup) LacksCommitGuard() bool { return c != nil && c.Settings != nil && !c.CommitGuard }
 
 // CollationMismatch describes a collation library whose version differs from the master's, so that it may sort text
 // in another order than the indexes have. It returns "" if none is known. Either Checkup may be nil.

@@ -104,7 +104,8 @@ func failKeeperRisk(s live.Snapshot, lossless bool) string {
 	case s.Status.StandbyCluster:
 		return "This is a standby cluster, so it has no commits of its own to lose."
 	case s.State.Data.Master().Spec.SynchronousReplication:
-		return status.SynchronousPromise(s.State.Keepers[s.Status.Master].Checkup.LacksCommitGuard()) +
+		parameters := s.State.Data.Cluster.Spec.Settings().PGParameters
+		return status.SynchronousPromise(parameters, s.State.Keepers[s.Status.Master].Checkup) +
 			` If the master works, use "stolonctl switchover" instead, which first makes sure that the other keeper can ` +
 			"take over."
 	case lossless:

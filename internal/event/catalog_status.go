@@ -60,7 +60,7 @@ var statusProblems = []Definition{
 			"lose commits whose wait for a standby was cancelled, and the rows of subscriptions.",
 		Params: []string{"keeper"},
 		Remedy: []Action{{Do: "the keeper loads the guard when it starts PostgreSQL, unless it has --commit-guard=false, " +
-			"was not built with ./build, or its --data-dir is mounted noexec"}},
+			"is outdated or was not built with ./build, or its --data-dir is mounted noexec"}},
 	},
 	{
 		Name: "LoginsFail", Code: "logins-fail", Class: ClassProblem, Severity: Warning,

@@ -26,8 +26,8 @@ type Evidence struct {
 
 	// Synchronous is true if the elected standby was a synchronous standby.
 	Synchronous bool `json:"synchronous,omitempty"`
-	// NoCommitGuard is true if the old master was known to run without the commit guard.
-	NoCommitGuard bool `json:"noCommitGuard,omitempty"`
+	// CommitGuard is true if the old master was known to run with the commit guard.
+	CommitGuard bool `json:"commitGuard,omitempty"`
 	// Behind is how many bytes of the old master's WAL the elected standby lacked, according to the
 	// last reports.
 	Behind uint64 `json:"behind,omitempty"`

@@ -28,12 +28,17 @@ func patchSpec(purpose, patch string) event.Action {
 	return event.Action{Do: purpose, Command: "stolonctl update --patch '" + patch + "'"}
 }
 
+// loweredCommit returns synchronous_commit, and whether commits wait for no standby with that value.
+func loweredCommit(parameters map[string]string) (value string, isLowered bool) {
+	value = strings.ToLower(parameters["synchronous_commit"])
+	return value, value == "local" || cluster.IsOff(value)
+}
+
 func replicationConflicts(f Facts) []event.Problem {
 	var problems []event.Problem
 	settings := f.settings()
 
-	commit := strings.ToLower(settings.PGParameters["synchronous_commit"])
-	if settings.Synchronous() && (commit == "local" || cluster.IsOff(commit)) {
+	if commit, isLowered := loweredCommit(settings.PGParameters); isLowered && settings.Synchronous() {
 		problems = append(problems, specConflict(event.Warning,
 			"synchronousReplication is set, but with synchronous_commit "+commit+" no commit waits for a standby. "+
 				"A failover may lose acknowledged commits.",

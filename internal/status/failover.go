@@ -112,7 +112,7 @@ func (b *builder) describeFailover(f Failover) string {
 
 	switch {
 	case f.Synchronous:
-		text += SynchronousPromise(b.Keepers[b.status.Master].Checkup.LacksCommitGuard())
+		text += SynchronousPromise(b.settings.PGParameters, b.Keepers[b.status.Master].Checkup)
 	case f.LossBytes == 0:
 		text += "Commits that it has not received are lost."
 	default:

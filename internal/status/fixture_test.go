@@ -140,6 +140,7 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 		PostgresBinaryVersion: version,
 		Published:             now.Add(-age),
 		Protocol:              cluster.CurrentProtocol,
+		Checkup:               &cluster.Checkup{CommitGuard: true},
 		PostgresState: &cluster.PostgresState{
 			UID:            db,
 			Generation:     2,
@@ -209,7 +210,7 @@ func (s *fixture) standbyCluster(upstream cluster.Upstream) {
 func (s *fixture) retainWAL(free uint64, slots ...cluster.RetainingSlot) {
 	s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
 		disk := cluster.Volume{Path: "/data/postgres", Free: free, Total: 10e9, HoldsWAL: true}
-		k.Checkup = &cluster.Checkup{Volumes: []cluster.Volume{disk}, RetainingSlots: slots}
+		k.Checkup.Volumes, k.Checkup.RetainingSlots = []cluster.Volume{disk}, slots
 		if disk.IsFull(5) {
 			k.DegradedDisks = []cluster.DegradedDisk{{Path: disk.Path, State: cluster.DiskFull}}
 		}

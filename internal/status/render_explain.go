@@ -110,9 +110,9 @@ func describeLoss(c cluster.MasterChange) string {
 	case c.Planned, c.Election.Complete:
 		return fmt.Sprintf("Nothing. %s was shut down normally, and %s had received everything before it was elected.",
 			c.From, c.To)
-	case c.Election.Synchronous && c.Election.NoCommitGuard:
-		return fmt.Sprintf("%s had no commit guard, so commits whose wait for a standby was cancelled may be lost, "+
-			"and so may the rows of subscriptions and commits with synchronous_commit off or local.", c.From)
+	case c.Election.Synchronous && !c.Election.CommitGuard:
+		return fmt.Sprintf("%s had reported no commit guard, so commits whose wait for a standby was cancelled may be "+
+			"lost, and so may the rows of subscriptions and commits with synchronous_commit off or local.", c.From)
 	case c.Election.Synchronous:
 		return "No acknowledged commit. Each commit had waited for a synchronous standby, " +
 			"and only a standby with all of them could be elected. Commits with synchronous_commit off or local are " +

@@ -57,12 +57,15 @@ func TestExplainVariantsOfAFailover(t *testing.T) {
 			want: []string{"Only what PostgreSQL doesn't replicate", ": a slot."},
 		},
 		"in progress, with synchronous replication": {
-			edit: func(c *change) { c.Election.Synchronous, c.Routed, c.Writable = true, time.Time{}, time.Time{} },
+			edit: func(c *change) {
+				c.Election.Synchronous, c.Election.CommitGuard = true, true
+				c.Routed, c.Writable = time.Time{}, time.Time{}
+			},
 			want: []string{"No acknowledged commit", "- clients have not been forwarded to it\n"},
 		},
 		"without the commit guard": {
-			edit: func(c *change) { c.Election.Synchronous, c.Election.NoCommitGuard = true, true },
-			want: []string{"k1 had no commit guard"},
+			edit: func(c *change) { c.Election.Synchronous = true },
+			want: []string{"k1 had reported no commit guard"},
 		},
 		"commits still wait": {
 			edit: func(c *change) { c.Writable = time.Time{} },

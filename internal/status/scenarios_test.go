@@ -359,11 +359,22 @@ var scenarios = []struct {
 			s.editInfo(uid, func(k *cluster.KeeperInfo) { k.PostgresBinaryVersion = updated })
 		}
 	}},
-	// The keepers were updated, and only keeper1 has restarted PostgreSQL since.
+	// Only keeper1 was updated and has restarted PostgreSQL. The others' checkups don't mention the guard.
 	{"no_commit_guard", status.Healthy, func(s *fixture) {
 		for _, uid := range []string{"keeper0", "keeper2"} {
-			s.editInfo(uid, func(k *cluster.KeeperInfo) { k.Checkup = &cluster.Checkup{NoCommitGuard: true} })
+			s.editInfo(uid, func(k *cluster.KeeperInfo) {
+				k.Checkup = &cluster.Checkup{Settings: map[string]string{"fsync": "on"}}
+			})
 		}
+	}},
+	{"synchronous_commit_off", status.Healthy, func(s *fixture) {
+		s.Data.Cluster.Spec.PGParameters = map[string]string{"synchronous_commit": "off"}
+	}},
+	{"synchronous_commit_off_for_role", status.Healthy, func(s *fixture) {
+		s.Keepers["keeper0"].Checkup.AsyncCommits = []cluster.CommitSetting{{Object: "role app"}}
+	}},
+	{"no_checkup_yet", status.Healthy, func(s *fixture) {
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) { k.Checkup = nil })
 	}},
 	{"master_damaged", status.Impaired, func(s *fixture) {
 		s.failBaseBackup(cluster.SourceFault{DB: "db0", Checksum: true, File: "base/5/16384.1"})

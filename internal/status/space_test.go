@@ -13,9 +13,10 @@ import (
 // crowdedCheckup is that of a keeper whose data takes 60 % of its only disk.
 func crowdedCheckup() *cluster.Checkup {
 	return &cluster.Checkup{
-		Volumes:  []cluster.Volume{{Path: "/data", Free: 40 * gigabyte, Total: 100 * gigabyte, HoldsWAL: true}},
-		Sizes:    cluster.Sizes{DataSize: 59 * gigabyte, WALSize: gigabyte},
-		Settings: map[string]string{"wal_log_hints": "on", "data_checksums": "off", "full_page_writes": "on"},
+		CommitGuard: true,
+		Volumes:     []cluster.Volume{{Path: "/data", Free: 40 * gigabyte, Total: 100 * gigabyte, HoldsWAL: true}},
+		Sizes:       cluster.Sizes{DataSize: 59 * gigabyte, WALSize: gigabyte},
+		Settings:    map[string]string{"wal_log_hints": "on", "data_checksums": "off", "full_page_writes": "on"},
 	}
 }
 

@@ -36,7 +36,7 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 	var asides []cluster.Aside
 	var hadAsides bool
 	var collations map[string]string // the last known ones; an election needs them after the master has failed
-	var noCommitGuard bool           // the same, for what stolonctl says about that election
+	var commitGuard bool             // the same, for what stolonctl says about that election
 
 	for mono.Sleep(ctx, checkupPollInterval) {
 		r.recordEmptiedTables(ctx)
@@ -77,14 +77,14 @@ func (r *Reporter) RunCheckups(ctx context.Context) {
 			r.opts.Log.Debug("the instance did not answer the checkup", zap.Error(err))
 			dueAt = r.opts.Clock().Add(checkupRetryInterval)
 			checkup.Collations = collations
-			checkup.NoCommitGuard = noCommitGuard
+			checkup.CommitGuard = commitGuard
 		} else {
 			if measure {
 				sizes = checkup.Sizes
 			}
 			checkup.Sizes = sizes
 			collations = checkup.Collations
-			noCommitGuard = checkup.NoCommitGuard
+			commitGuard = checkup.CommitGuard
 			dueAt = now.Add(checkupInterval)
 			if len(checkup.StoppedSubscriptions) > 0 {
 				dueAt = now.Add(checkupRetryInterval)

@@ -89,8 +89,8 @@ func Summarize(c *Cluster, winner *Member) *event.Evidence {
 		Facts:       []string{fmt.Sprintf("%s had WAL up to %s and was elected", winner.KeeperUID, winner.Position)},
 		Synchronous: c.Synchronous(),
 		Behind:      wal.Lag(winner.Position, c.LastKnownPosition()),
+		CommitGuard: c.Master.Keeper.Info.Checkup.HasCommitGuard(),
 	}
-	evidence.NoCommitGuard = c.Master.Keeper.Info.Checkup.LacksCommitGuard()
 	if shutdown := shutdownPosition(c); shutdown != 0 {
 		evidence.Complete = winner.ReplayPosition > shutdown
 	}
