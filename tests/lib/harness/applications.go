@@ -20,12 +20,14 @@ func LoadApplicationsPage() {
 // ApplicationsPage returns the text that LoadApplicationsPage has read.
 func ApplicationsPage() string { return os.Getenv(applicationsVariable) }
 
-// DocumentedSettings returns the parameters of the URL in ApplicationsPage that has this scheme.
+// DocumentedSettings returns the parameters of the URL in ApplicationsPage that has this scheme. It omits those for
+// TLS, which name a file of the reader.
 func DocumentedSettings(t testing.TB, scheme string) string {
 	t.Helper()
-	match := regexp.MustCompile(`(?m)^` + scheme + `://\S+\?(\S+)$`).FindStringSubmatch(ApplicationsPage())
+	url := regexp.MustCompile(`(?m)^(?:jdbcUrl=)?` + scheme + `://\S+\?sslmode=verify-full&sslrootcert=[^&]+&(\S+)$`)
+	match := url.FindStringSubmatch(ApplicationsPage())
 	if match == nil {
-		t.Fatalf("doc/getting-started/applications.md has no URL that starts with %s://", scheme)
+		t.Fatalf("doc/getting-started/applications.md has no URL with TLS that starts with %s://", scheme)
 	}
 	return match[1]
 }
