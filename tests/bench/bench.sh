@@ -1,7 +1,7 @@
 # The benchmark, "./test bench". Sourced by ./test.
 # shellcheck shell=bash
 
-# The rows of the benchmark, as arguments of "./test measure". Those of the README's chart come first.
+# The rows of the benchmark, as arguments of "./test measure". Those of the chart come first.
 bench_rows=(
 	"-system "{stolon,patroni,patroni-fastest}" -sync -fault "{switchover,kill-master-postgres,kill-master,silent-master,power-cut}
 	"-system "{stolon,patroni,patroni-fastest}" -sync -in-use -fault kill-master,switchover"
@@ -30,7 +30,7 @@ bench() {
 	need_patroni
 
 	export STOLON_TEST_SCRATCH=${STOLON_TEST_SCRATCH:-/var/tmp} # -disk verifies it
-	setup="Measured in $(LC_ALL=C date +'%B %Y') on $(nproc) cores and one disk"
+	setup="Measured on $(nproc) cores and one disk"
 	setup+=" ($(df --output=fstype "$STOLON_TEST_SCRATCH" | tail -n 1), fsync on), with PostgreSQL $(postgres_major),"
 	setup+=" etcd $("$ETCD_BIN" --version | sed -n '1s/.* //p') and Patroni $(patroni --version | sed 's/.* //')."
 

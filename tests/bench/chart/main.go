@@ -1,5 +1,5 @@
-// Command chart renders tests/bench/results.txt as the chart in README.md and the table of measured times in the
-// documentation. Run it in the root of the repository:
+// Command chart renders tests/bench/results.txt as the chart and the table of measured times in doc/performance.md.
+// Run it in the root of the repository:
 //
 //	go run ./tests/bench/chart
 //
@@ -21,7 +21,7 @@ import (
 const (
 	resultsFile  = "tests/bench/results.txt"
 	chartFile    = "doc/images/benchmark.svg"
-	tablePage    = "doc/getting-started/comparison.md"
+	tablePage    = "doc/performance.md"
 	tableSection = "results"
 )
 

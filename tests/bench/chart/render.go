@@ -179,7 +179,7 @@ func chart(results []result) string {
 		database = "Unless it is in use, the database is almost empty."
 	}
 	notes = append(notes,
-		"Replication is synchronous, which is the default of neither system. "+database,
+		"Replication is synchronous. "+database,
 		"The manager is the keeper or Patroni, and nothing restarts it. Patroni's bars are for its faster kind of client.")
 	for _, note := range notes {
 		y += lineHeight
