@@ -1,4 +1,4 @@
-// Package formats checks that what users have stored opens whole in this version (doc/reference/stability.md).
+// Package formats checks that what users have stored opens whole in this version (doc/support.md).
 //
 // testdata has a directory for each format, with a Fixture of each situation that package takeover can bring about.
 // Start with open_test.go, which checks what they mean; fields_test.go finds a stored field that was renamed.
