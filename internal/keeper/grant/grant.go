@@ -35,7 +35,8 @@ type Keeper struct {
 	// Primary reports that the keeper's instance could serve as the master without waiting for the grants to end,
 	// because the instance is a primary or is becoming one.
 	Primary bool
-	// UsersLockedOut reports that the keeper's primary admits no users (K10).
+	// UsersLockedOut reports that the keeper's primary admits no users (K10). It then grants nothing, so if an outage
+	// of the store begins meanwhile, the sessions with standbys lose their lease too.
 	UsersLockedOut bool
 }
 

@@ -30,6 +30,10 @@ type (
 	}
 
 	// RecoverCrash lets PostgreSQL recover the data as a primary that accepts no connections, and shut it down.
+	//
+	// A recovery as a standby would not do. It writes no checkpoint past the fork, without which pg_rewind does
+	// nothing. And if the data has crashed before its first checkpoint, a standby considers it consistent too early,
+	// and panics.
 	RecoverCrash struct {
 		Reason
 		Run

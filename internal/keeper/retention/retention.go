@@ -3,6 +3,9 @@
 //
 // The master determines what each consumer needs (needs.go), and the standbys copy that from its keeper's info. Each
 // instance keeps its cluster.RetentionSlot at the oldest need that is within its limit. Start with Next.
+//
+// The members' own slots are not copied to the standbys instead. K14 and K25 draw conclusions from those slots, and a
+// slot that was streamed from may have an xmin, which stops vacuum.
 package retention
 
 import (
