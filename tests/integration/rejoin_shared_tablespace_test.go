@@ -63,7 +63,7 @@ func TestStandbysGetTablespacesOfTheirOwn(t *testing.T) {
 	lagging := standbys[0]
 
 	// Without its keeper, the standby keeps running until it has those pages.
-	lagging.Process.Freeze()
+	lagging.Kill()
 	master.SQL().Query("create tablespace apart location '" + space + "'")
 	master.SQL().Query("create table t (n int) tablespace apart")
 	master.SQL().Query("insert into t select generate_series(1, 101)")
@@ -73,7 +73,9 @@ func TestStandbysGetTablespacesOfTheirOwn(t *testing.T) {
 	lagging.SQL().Query("select pg_wal_replay_pause()")
 	master.SQL().Query("insert into t select generate_series(102, 200)")
 	master.SQL().Query("checkpoint")
-	lagging.Process.Resume()
+	killed := lagging.Mark()
+	lagging.Start()
+	lagging.AwaitLog(waitTimeout, killed, "stopping postgres immediately")
 	lagging.Stop()
 
 	master.StopPostgres() // its buffers would hide the damage
@@ -100,6 +102,46 @@ func TestStandbysGetTablespacesOfTheirOwn(t *testing.T) {
 	if master.Logged(mark, "pg_basebackup") {
 		t.Error("the former master has taken a base backup")
 	}
+}
+
+// The replay of ALTER DATABASE SET TABLESPACE removes its destination, and a standby that catches up reaches that
+// record directly after CREATE TABLESPACE.
+func TestReturningStandbyDeletesNoDatabaseOfTheMaster(t *testing.T) {
+	t.Parallel()
+	space := harness.ShortTempDir(t)
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(nil)})
+	master, standbys := c.Roles()
+	standby := standbys[0]
+	master.SQL().Query("create database moved")
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+	standby.Stop()
+
+	master.SQL().Query("create tablespace apart location '" + space + "'")
+	master.SQL().Query("alter database moved set tablespace apart")
+	database := filepath.Join(versionDirOf(t, space), master.SQL().Query("select max(oid) from pg_database"))
+	witness := filepath.Join(database, "witness") // replay would copy the other files again
+	must(t, os.WriteFile(witness, nil, 0o600))
+
+	standby.Start()
+	awaitOwnFiles(t, c, master, standby)
+	if _, err := os.Stat(witness); err != nil {
+		t.Errorf("the standby has removed the master's database: %v", err)
+	}
+}
+
+// The standby can confirm the commit of CREATE TABLESPACE only after its base backup, which must map that tablespace.
+func TestCreateTablespaceReturnsWithRemoteApply(t *testing.T) {
+	t.Parallel()
+	space := harness.ShortTempDir(t)
+	spec := harness.FastSpec(harness.Spec{"synchronousReplication": true, "minSynchronousStandbys": 1})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
+	c.AwaitSynchronous(waitTimeout)
+	master, standbys := c.Roles()
+
+	applying := master.SQL().With("options=-csynchronous_commit=remote_apply")
+	_, err := applying.Try(3*waitTimeout, "create tablespace apart location '"+space+"'")
+	must(t, err)
+	awaitOwnFiles(t, c, master, standbys[0])
 }
 
 // pg_rewind links a former master to a tablespace that its successor has created, and then fails.

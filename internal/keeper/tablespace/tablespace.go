@@ -23,8 +23,8 @@ const (
 	pauseFactor = 10
 	maxInterval = time.Second
 
-	// urgentInterval applies for urgentPeriod after a CREATE TABLESPACE. A standby that has replayed that
-	// can write to the master's files until it sees the master's claim, and the next statement often fills them.
+	// urgentInterval applies for urgentPeriod after a CREATE TABLESPACE. A standby on another machine may replay that
+	// before the master has claimed the files, and the next statement often fills them.
 	urgentInterval = time.Millisecond
 	urgentPeriod   = time.Second
 )

@@ -55,8 +55,12 @@ func (c *Client) CheckpointPeer(ctx context.Context, peer postgresql.Source) err
 }
 
 // PeerTablespaces returns the locations of another instance's tablespaces outside of its data directory.
+//
+// It reads the links, as a base backup does. The catalog lacks a tablespace while the commit of CREATE TABLESPACE waits
+// for a standby, which may need that base backup first.
 func (c *Client) PeerTablespaces(ctx context.Context, peer postgresql.Source) (locations []string, err error) {
-	const query = "select pg_tablespace_location(oid) from pg_tablespace order by oid"
+	const query = `select pg_tablespace_location(link::oid) from pg_ls_dir('pg_tblspc') as link
+		where link ~ '^[0-9]+$' order by link::oid`
 	err = c.queryPeer(ctx, peer, selectColumn(&locations, query))
 	return slices.DeleteFunc(locations, func(location string) bool { return !filepath.IsAbs(location) }), err
 }

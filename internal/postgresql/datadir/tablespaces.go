@@ -20,6 +20,9 @@ import (
 	"stolon/internal/postgresql/proc"
 )
 
+// startupInterval is how often a guard looks for a standby's startup process, which it must find before replay begins.
+const startupInterval = 5 * time.Millisecond
+
 // TablespaceGuard keeps a running server from using the tablespaces of another instance, and records which of its own
 // it can't start without (protocol.md K41). One goroutine may use it, concurrently with the methods of Dir.
 type TablespaceGuard struct {
@@ -32,6 +35,11 @@ type TablespaceGuard struct {
 	// while the system has no instance of inotify left.
 	inotify int
 	events  *os.File
+
+	// startup suspends a standby's startup process at each new link, or is nil.
+	startup *proc.Suspender
+	// awaitsStartup reports that the last check has found no server, or a standby without that process.
+	awaitsStartup bool
 }
 
 // TablespaceGuard returns a new guard for the data directory.
@@ -42,13 +50,53 @@ func (d *Dir) TablespaceGuard() *TablespaceGuard {
 // Check claims the tablespaces of the running server. If the server is a standby that must not run because of one of
 // them, Check stops it without a flush, and returns that tablespace. isMaster is whether the data is the master's.
 //
+// Replay doesn't continue beyond a CREATE TABLESPACE until a check has accepted that tablespace, because the next
+// record may delete the other instance's files. The replay of ALTER DATABASE SET TABLESPACE begins by removing its
+// destination, for example (dbase_redo in dbcommands.c).
+//
 // A hung disk blocks the call indefinitely.
 func (g *TablespaceGuard) Check(isMaster bool) (stoppedFor postgresql.SharedTablespace, err error) {
 	g.watchLinks()
 	postmaster := g.tracker.Latest()
-	if postmaster == nil || !postmaster.Alive() {
+	g.awaitsStartup = postmaster == nil || !postmaster.Alive()
+	if g.awaitsStartup {
 		return stoppedFor, nil
 	}
+
+	watchErr := g.watchStartup(postmaster)
+	isSuspended := g.startup != nil && g.startup.IsSuspended() // so its last link is among those that are checked next
+	stoppedFor, err = g.claimAll(postmaster, isMaster)
+	switch {
+	case g.startup != nil && stoppedFor.Location != "":
+		err = errors.Join(err, g.startup.Signal(unix.SIGKILL)) // a suspended process doesn't handle SIGQUIT
+	case isSuspended:
+		err = errors.Join(err, g.startup.Resume())
+	}
+	return stoppedFor, errors.Join(watchErr, err)
+}
+
+// watchStartup makes g.startup refer to the current startup process, if the server is a standby.
+func (g *TablespaceGuard) watchStartup(postmaster *proc.Process) (err error) {
+	if g.startup != nil && !g.startup.Alive() {
+		g.startup.Close()
+		g.startup = nil
+	}
+	if g.startup != nil || !fileutil.Exists(g.layout.Path(layout.StandbySignal)) {
+		return nil
+	}
+
+	pid := postmaster.StartupPID()
+	g.awaitsStartup = pid == 0
+	if pid != 0 {
+		g.startup, err = proc.SuspendOnCreation(pid, g.layout.Path("pg_tblspc"))
+	}
+	return err
+}
+
+// claimAll claims each tablespace, or stops the server because of one.
+func (g *TablespaceGuard) claimAll(
+	postmaster *proc.Process, isMaster bool,
+) (stoppedFor postgresql.SharedTablespace, err error) {
 	tablespaces, err := g.external.Tablespaces()
 	if err != nil {
 		return stoppedFor, err
@@ -89,8 +137,14 @@ func (g *TablespaceGuard) watchLinks() {
 }
 
 // AwaitLink waits until PostgreSQL links to a new tablespace, or until ctx ends, and reports whether the former may
-// have happened. It detects the links that were created since an earlier Check.
+// have happened. It detects the links that were created since an earlier Check. It returns early while a standby may be
+// starting.
 func (g *TablespaceGuard) AwaitLink(ctx context.Context) bool {
+	if g.awaitsStartup {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, startupInterval)
+		defer cancel()
+	}
 	if g.events == nil || g.events.SetReadDeadline(time.Time{}) != nil {
 		<-ctx.Done()
 		return false

@@ -31,7 +31,9 @@ func TestGuardNoticesANewLinkAtOnce(t *testing.T) {
 	if err := os.Symlink("/space", filepath.Join(links, "16384")); err != nil {
 		t.Fatal(err)
 	}
-	if !awaitLink(time.Minute) {
-		t.Error("got no link")
+	for deadline := time.Now().Add(time.Minute); !awaitLink(time.Minute); { // without a server, it returns early
+		if time.Now().After(deadline) {
+			t.Fatal("got no link")
+		}
 	}
 }
