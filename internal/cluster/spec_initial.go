@@ -69,7 +69,7 @@ func defaultToSlotSync(s *Spec, _ bool) string {
 
 // defaultToSCRAM matters for PostgreSQL 13. The default rules have the method md5, which uses SCRAM for such passwords.
 func defaultToSCRAM(s *Spec, _ bool) string {
-	if *s.InitMode != InitNew || s.hasParameterWithPrefix("password_encryption") {
+	if *s.InitMode != InitNew || s.hasParameter("password_encryption") {
 		return ""
 	}
 	s.PGParameters["password_encryption"] = "scram-sha-256"
@@ -79,16 +79,16 @@ func defaultToSCRAM(s *Spec, _ bool) string {
 // defaultToTLS relies on the keeper's self-signed certificate. A keeper of 0.17 makes none, so its PostgreSQL would not
 // start.
 func defaultToTLS(s *Spec, besideLegacy bool) string {
-	if *s.InitMode != InitNew || besideLegacy || s.hasParameterWithPrefix("ssl") {
+	if *s.InitMode != InitNew || besideLegacy || s.hasParameter("ssl") {
 		return ""
 	}
 	s.PGParameters["ssl"] = "on"
 	return "The spec gets pgParameters.ssl on: clients may use TLS, with a self-signed certificate."
 }
 
-func (s *Spec) hasParameterWithPrefix(prefix string) bool {
+func (s *Spec) hasParameter(wanted string) bool {
 	for name := range s.PGParameters {
-		if strings.HasPrefix(strings.ToLower(name), prefix) {
+		if strings.EqualFold(name, wanted) {
 			return true
 		}
 	}

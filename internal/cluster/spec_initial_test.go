@@ -43,6 +43,7 @@ func TestReplacementKeepsAllInitialDefaults(t *testing.T) {
 	for _, file := range []string{
 		`{"initMode":"new"}`,
 		`{"initMode":"new","minSynchronousStandbys":1,"pgParameters":{"work_mem":"8MB","wal_level":"logical"}}`,
+		`{"initMode":"new","pgParameters":{"ssl_min_protocol_version":"TLSv1.3"}}`,
 		`{"initMode":"existing","existingConfig":{"keeperUID":"k"}}`,
 	} {
 		given, err := ParseSpec([]byte(file))
@@ -71,7 +72,10 @@ func TestNewDataGetsSCRAMAndTLSUnlessItsSpecDecides(t *testing.T) {
 		{mode: InitNew, want: parameters{"ssl": "on", "password_encryption": scram}},
 		{mode: InitNew, besideLegacy: true, want: parameters{"password_encryption": scram}},
 		{InitNew, parameters{"SSL": "off"}, parameters{"SSL": "off", "password_encryption": scram}, false},
-		{InitNew, parameters{"ssl_cert_file": "c"}, parameters{"ssl_cert_file": "c", "password_encryption": scram}, false},
+		{
+			mode: InitNew, given: parameters{"ssl_cert_file": "c"},
+			want: parameters{"ssl": "on", "ssl_cert_file": "c", "password_encryption": scram},
+		},
 		{InitNew, parameters{"password_encryption": "md5"}, parameters{"ssl": "on", "password_encryption": "md5"}, false},
 		{mode: InitExisting},
 		{mode: InitPITR},

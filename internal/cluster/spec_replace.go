@@ -15,8 +15,8 @@ type protection struct {
 	// field is the top-level field that stands for the group. Its companions are kept with it, unless they are given.
 	field      string
 	companions []string
-	// parameterPrefix selects the pgParameters of a group that has no field.
-	parameterPrefix string
+	// parameter stands for a group of pgParameters in the same way. Its companions are those that begin with prefix.
+	parameter, prefix string
 }
 
 var protections = []protection{
@@ -24,9 +24,9 @@ var protections = []protection{
 	{field: "syncLogicalSlots"},
 	{field: "pgHBA"},
 	{field: "defaultSUReplAccessMode"},
-	{parameterPrefix: "ssl"},
-	{parameterPrefix: "password_encryption"},
-	{parameterPrefix: "archive_"},
+	{parameter: "ssl", prefix: "ssl_"},
+	{parameter: "password_encryption"},
+	{parameter: "archive_mode", prefix: "archive_"},
 }
 
 // Replace returns the spec in input, with those protections of s that input doesn't mention, and a sentence about each
@@ -40,7 +40,7 @@ func (s *Spec) Replace(input []byte) (_ *Spec, notices []string, _ error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	maps.DeleteFunc(next.PGParameters, func(name, _ string) bool { return mentioned.parameters[name] == nil })
+	maps.DeleteFunc(next.PGParameters, func(name, _ string) bool { return mentioned.nullParameters[name] })
 
 	for _, p := range protections {
 		if kept := p.keepFields(s, next, mentioned); len(kept) > 0 {
@@ -55,8 +55,9 @@ func (s *Spec) Replace(input []byte) (_ *Spec, notices []string, _ error) {
 
 // mentions has the settings that a user has written, including those that are null.
 type mentions struct {
-	fields     []string
-	parameters map[string]*string
+	fields         []string
+	parameters     map[string]bool // in lower case
+	nullParameters map[string]bool // as written
 }
 
 func mentionedIn(input []byte) (mentions, error) {
@@ -68,7 +69,13 @@ func mentionedIn(input []byte) (mentions, error) {
 	if err := json.Unmarshal(input, &spec); err != nil {
 		return mentions{}, err
 	}
-	return mentions{fields: SortedKeys(object), parameters: spec.PGParameters}, nil
+
+	m := mentions{fields: SortedKeys(object), parameters: map[string]bool{}, nullParameters: map[string]bool{}}
+	for name, value := range spec.PGParameters {
+		m.parameters[strings.ToLower(name)] = true
+		m.nullParameters[name] = value == nil
+	}
+	return m, nil
 }
 
 func (m mentions) hasField(path string) bool {
@@ -94,13 +101,14 @@ func (p protection) keepFields(old, next *Spec, mentioned mentions) (kept []stri
 
 // keepParameters is like keepFields, for the group's pgParameters.
 func (p protection) keepParameters(old, next *Spec, mentioned mentions) (kept []string) {
-	isMember := func(name string) bool { return strings.HasPrefix(strings.ToLower(name), p.parameterPrefix) }
-	if p.parameterPrefix == "" || slices.ContainsFunc(SortedKeys(mentioned.parameters), isMember) {
+	if p.parameter == "" || mentioned.parameters[p.parameter] {
 		return nil
 	}
 
 	for _, name := range SortedKeys(old.PGParameters) {
-		if !isMember(name) {
+		lower := strings.ToLower(name)
+		isMember := lower == p.parameter || (p.prefix != "" && strings.HasPrefix(lower, p.prefix))
+		if !isMember || mentioned.parameters[lower] {
 			continue
 		}
 		if next.PGParameters == nil {

@@ -29,6 +29,10 @@ func TestReplacementKeepsTheProtectionsThatItOmits(t *testing.T) {
 			`{"pgParameters":{"SSL":"on","ssl_ca_file":"ca","archive_command":"secret"}}`, 2},
 		{"one group is given", parameters, `{"pgParameters":{"Ssl":"off"}}`,
 			`{"pgParameters":{"Ssl":"off","archive_command":"secret"}}`, 1},
+		{"companions are given", parameters, `{"pgParameters":{"SSL_ca_file":"new","archive_timeout":"60"}}`,
+			`{"pgParameters":{"SSL":"on","SSL_ca_file":"new","archive_command":"secret","archive_timeout":"60"}}`, 2},
+		{"null companions", parameters, `{"pgParameters":{"ssl_ca_file":null,"archive_command":null}}`,
+			`{"pgParameters":{"SSL":"on"}}`, 1},
 		{"null parameters", parameters, `{"pgParameters":{"ssl":null,"archive_mode":null}}`, `{}`, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
