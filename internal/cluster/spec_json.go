@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"strings"
 )
@@ -88,8 +89,8 @@ func (s *Spec) Patch(patch []byte) (*Spec, error) {
 	return next, nil
 }
 
-// mergePatch applies a merge patch to target, the JSON of a t, which it may modify. The keys of a struct are matched
-// without regard to case, and unknown ones are left out.
+// mergePatch applies a merge patch to target, the JSON of a t, which it may modify. Keys are matched without regard
+// to case, and the unknown ones of a struct are left out.
 func mergePatch(target, patch any, t reflect.Type) any {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -102,6 +103,9 @@ func mergePatch(target, patch any, t reflect.Type) any {
 	object, _ := target.(map[string]any)
 	if object == nil {
 		object = map[string]any{}
+	}
+	if t.Kind() == reflect.Map {
+		deleteAllSpellings(object, changes)
 	}
 	for _, key := range SortedKeys(changes) {
 		change := changes[key]
@@ -121,6 +125,16 @@ func mergePatch(target, patch any, t reflect.Type) any {
 		}
 	}
 	return object
+}
+
+// deleteAllSpellings removes the parameters that a patch names, in whatever case. Otherwise TimeZone would be stored
+// beside the timezone of initdb, and be ignored.
+func deleteAllSpellings(parameters, patch map[string]any) {
+	named := map[string]bool{}
+	for name := range patch {
+		named[strings.ToLower(name)] = true
+	}
+	maps.DeleteFunc(parameters, func(name string, _ any) bool { return named[strings.ToLower(name)] })
 }
 
 // MarshalSet returns the indented JSON of the fields that are set and not empty, as printed by
