@@ -230,7 +230,8 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 		return nil, readError(err)
 	}
 	sizeErr := spec.CheckSize(spec.Instances(len(state.Keepers)), e.store.MaxDataSize)
-	if err := cmp.Or(cluster.CheckNearMisses(input.JSON), sizeErr); err != nil {
+	levelErr := conf.CheckWALLevel(spec.Settings().PGParameters, nil)
+	if err := cmp.Or(cluster.CheckNearMisses(input.JSON), levelErr, sizeErr); err != nil {
 		return nil, fmt.Errorf("invalid cluster spec: %w", input.Locate(err))
 	}
 	if err := o.checkReplacement(e, old, spec); err != nil {

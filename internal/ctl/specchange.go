@@ -81,8 +81,9 @@ func parseSpecInput(input []byte, base *cluster.Spec, patch bool) (*cluster.Spec
 // setSpec replaces the spec in cd with next, if that is a valid change.
 func (e *env) setSpec(cd *cluster.ClusterData, next *cluster.Spec) error {
 	nameErr := conf.CheckNames(next.PGParameters, cd.Cluster.Spec.PGParameters)
+	levelErr := conf.CheckWALLevel(next.Settings().PGParameters, cd.Cluster.Spec.Settings().PGParameters)
 	sizeErr := cd.CheckSizeOfUpdate(next, e.store.MaxDataSize)
-	if err := cmp.Or(cd.UpdateSpec(next, e.Now()), nameErr, sizeErr); err != nil {
+	if err := cmp.Or(cd.UpdateSpec(next, e.Now()), nameErr, levelErr, sizeErr); err != nil {
 		return legacyError("Cannot update cluster spec: " + err.Error())
 	}
 	return nil

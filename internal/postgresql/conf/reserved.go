@@ -77,6 +77,17 @@ func CheckNames(user, before map[string]string) error {
 	return nil
 }
 
+// CheckWALLevel returns an error for a changed wal_level that is misspelled. PostgreSQL can't reject it, because
+// Parameters replaces every value but logical. The names in both maps must be in lower case.
+func CheckWALLevel(user, before map[string]string) error {
+	level := user["wal_level"]
+	meansReplica := slices.Contains([]string{"", "minimal", "archive", "hot_standby", "replica"}, strings.ToLower(level))
+	if meansReplica || level == "logical" || level == before["wal_level"] {
+		return nil
+	}
+	return fmt.Errorf(`pgParameters: wal_level can't be %q; use "replica" or "logical"`, level)
+}
+
 // canReserveConnections reports whether max_connections leaves room for reservedConnections.
 func canReserveConnections(parameters map[string]string) bool {
 	value, set := parameters["max_connections"]
