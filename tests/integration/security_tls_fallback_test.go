@@ -22,12 +22,12 @@ import (
 	"stolon/tests/lib/harness"
 )
 
-// patchParameters changes pgParameters. A nil value removes the parameter.
-func patchParameters(t *testing.T, c *harness.Cluster, parameters map[string]any) {
+// patchParameters changes pgParameters. A nil value removes the parameter. A rejected value needs --no-wait.
+func patchParameters(t *testing.T, c *harness.Cluster, parameters map[string]any, flags ...string) {
 	t.Helper()
 	patch, err := json.Marshal(map[string]any{"pgParameters": parameters})
 	must(t, err)
-	c.Patch(string(patch))
+	c.Ctl(append([]string{"update", "--patch", string(patch)}, flags...)...)
 }
 
 // turnTLSOn enables TLS by a reload, and returns the key's path. Until the test ends, no instance may decline a
@@ -106,7 +106,7 @@ func TestInstanceStaysDownInsteadOfWeakeningTLS(t *testing.T) {
 
 			// The running instance keeps its TLS, and still applies other changes.
 			tt.change["work_mem"] = "7MB"
-			patchParameters(t, c, tt.change)
+			patchParameters(t, c, tt.change, "--no-wait")
 			k.SQL().TLS().AwaitQuery(waitTimeout, "show work_mem", "7MB")
 
 			mark := k.Mark()
@@ -128,7 +128,7 @@ func TestRejectedTLSParameterPostponesAnAutomaticRestart(t *testing.T) {
 	turnTLSOn(t, c)
 	before := k.Postmaster()
 
-	patchParameters(t, c, map[string]any{"ssl_min_protocol_version": "1.3", "max_files_per_process": "900"})
+	patchParameters(t, c, map[string]any{"ssl_min_protocol_version": "1.3", "max_files_per_process": "900"}, "--no-wait")
 	k.SQL().TLS().AwaitQuery(waitTimeout, "select count(*) from pg_settings where pending_restart", "1")
 	harness.Consistently(t, 5*time.Second, "the instance keeps running", func() (string, bool) {
 		return fmt.Sprint("postmaster ", k.Postmaster()), k.Postmaster() == before
@@ -181,7 +181,7 @@ func TestFormerMasterRejoinsWithItsDataOnceTLSIsCorrected(t *testing.T) {
 			})})
 			old, successor := pair(c)
 			turnTLSOn(t, c)
-			patchParameters(t, c, map[string]any{name: "none", "work_mem": "7MB"})
+			patchParameters(t, c, map[string]any{name: "none", "work_mem": "7MB"}, "--no-wait")
 			old.SQL().TLS().AwaitQuery(waitTimeout, "show work_mem", "7MB")
 			c.AwaitCaughtUp(waitTimeout, old, successor)
 
@@ -211,7 +211,7 @@ func TestInstanceFallsBackToItsPreviousCertificate(t *testing.T) {
 	k := c.Keepers[0]
 	patchParameters(t, c, map[string]any{
 		"ssl_cert_file": cert + ".missing", "ssl_key_file": key + ".missing", "ssl_ca_file": ca.File, "fsync": "onn",
-	})
+	}, "--no-wait")
 	k.SQL().TLS().AwaitQuery(waitTimeout, "show ssl_ca_file", ca.File)
 
 	k.KillPostgres()
