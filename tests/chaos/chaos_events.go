@@ -268,7 +268,7 @@ func (x *trial) promote() (repair func()) {
 	return noRepair
 }
 
-// changePasswords follows credentials.md: first the standbys' keepers get the new passwords, then the master's.
+// changePasswords follows ssl.md: first the standbys' keepers get the new passwords, then the master's.
 func (x *trial) changePasswords() (repair func()) {
 	superuser := fmt.Sprint("superuser", time.Now().UnixNano())
 	replication := fmt.Sprint("replication", time.Now().UnixNano())

@@ -15,7 +15,7 @@ import (
 	"stolon/tests/lib/servers"
 )
 
-// The procedure "Changing passwords" of doc/operations/credentials.md, in a cluster that has the backups of pitr.md
+// The procedure "Changing passwords" of doc/operations/ssl.md, in a cluster that has the backups of pitr.md
 // and the standby cluster of sites.md.
 func TestPasswordChangeKeepsBackupsAndStandbyClusters(t *testing.T) {
 	t.Parallel()
