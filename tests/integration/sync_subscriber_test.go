@@ -20,7 +20,9 @@ type subscriber struct {
 func startSubscriber(t *testing.T, options string) subscriber {
 	t.Parallel()
 	// The publisher asks for a confirmation after half of wal_sender_timeout.
-	publisher := newGuardedNode(t, "publisher", map[string]string{"wal_level": "logical", "wal_sender_timeout": "20s"})
+	publisher := newGuardedNode(t, "publisher", map[string]string{
+		"wal_level": "logical", "wal_sender_timeout": "20s", "logical_decoding_work_mem": "64kB",
+	})
 	publisher.query("create publication everything for all tables")
 
 	c := scenario{harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
@@ -130,4 +132,22 @@ func TestOrphanedSubscriptionWorkerConfirmsNoBacklog(t *testing.T) {
 		return s.publisher.query("select active from pg_replication_slots") == "false"
 	})
 	s.failOver(500)
+}
+
+// The leader confirms a streamed transaction as soon as its parallel apply worker has returned from the commit.
+func TestTerminatedParallelApplyWorkerLosesNoRow(t *testing.T) {
+	if harness.MajorVersion(t) < 16 {
+		// Job pg17 runs this.
+		t.Skip("transactions are applied in parallel from PostgreSQL 16 on")
+	}
+	s := startSubscriber(t, ", streaming = parallel")
+	s.killStandby()
+	s.publisher.query("insert into rows select generate_series(1, 5000)")
+	parallel := s.awaitWaitingWorker("")
+	s.master.SQL().AwaitQuery(waitTimeout, "select backend_type from pg_stat_get_activity("+parallel+")",
+		"logical replication parallel worker")
+
+	s.master.SQL().Query("select pg_terminate_backend(" + parallel + ")")
+	s.awaitWaitingWorker(parallel)
+	s.failOver(5000)
 }

@@ -9,6 +9,7 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "server.h"
 
@@ -70,6 +71,14 @@ static void await_standbys_in_worker(void) {
 	set_commit_level(level);
 }
 
+// A parallel apply worker reports its commit to its leader before it next checks for interrupts, and the leader would
+// confirm it. The leader does check before that, so it is terminated too. The launcher then starts another.
+static void terminate_leader(void) {
+	pid_t leader = GetLeaderApplyWorkerPid ? GetLeaderApplyWorkerPid(getpid()) : -1;
+	if (leader > 0)
+		kill(leader, SIGTERM);
+}
+
 static void after_commit(void) {
 	if (IsLogicalWorker())
 		await_standbys_in_worker();
@@ -79,6 +88,8 @@ static void after_commit(void) {
 	// go on to apply and confirm its whole backlog without a standby.
 	if (ProcDiePending)
 		InterruptPending = true;
+	if (ProcDiePending && IsLogicalWorker())
+		terminate_leader();
 }
 
 // Read-only transactions and deferred triggers stay cancellable.

@@ -30,6 +30,7 @@ SERVER const char *GetCommandTagName(unsigned tag);
 SERVER uint32_t GetTopTransactionIdIfAny(void);
 SERVER void RegisterXactCallback(void (*callback)(unsigned event, void *arg), void *arg);
 SERVER bool IsLogicalWorker(void);
+SERVER pid_t GetLeaderApplyWorkerPid(pid_t pid); // null before PostgreSQL 16
 SERVER void XLogFlush(uint64_t lsn);
 SERVER uint64_t GetFlushRecPtr(uint32_t *timeline); // before PostgreSQL 15 without the argument
 SERVER void SyncRepWaitForLSN(uint64_t lsn, bool commit);

@@ -6,6 +6,7 @@
 #include "access/xlog.h"
 #include "miscadmin.h"
 #include "postmaster/interrupt.h"
+#include "replication/logicallauncher.h"
 #include "replication/logicalworker.h"
 #include "replication/syncrep.h"
 #include "storage/ipc.h"
