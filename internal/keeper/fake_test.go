@@ -526,6 +526,8 @@ func (f fakeClient) EnableSlotFailover(context.Context, string) error { return n
 
 func (f fakeClient) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
+func (f fakeClient) UnloggedRows(context.Context, int) (names []string, count int) { return nil, 0 }
+
 // fakeDataDir implements DataDirectory and monitor.DataReader on the state of a fake.
 type fakeDataDir struct{ *fake }
 

@@ -47,7 +47,6 @@ func TestLateUnloggedRowsStopASwitchover(t *testing.T) {
 	t.Parallel()
 	c := startLogical(t, 2, nil)
 	master, _ := c.Roles()
-	master.SQL().Query("create unlogged table queue (n int)")
 	const kept = "select pg_is_in_recovery(), (select count(*) from queue)"
 
 	// The transaction commits when the proxy drains its session, which is after the preparation.
@@ -55,7 +54,7 @@ func TestLateUnloggedRowsStopASwitchover(t *testing.T) {
 		while not exists (select from pg_stat_file('draining', true) where size is not null) loop
 			perform pg_sleep(0.005);
 		end loop;
-		insert into queue values (1);
+		create unlogged table queue as select 1 n;
 	end $$`)
 	command := c.StartCtl("switchover", "--yes")
 	harness.AwaitEvery(t, 5*time.Millisecond, waitTimeout, "the proxies drain", func() (string, bool) {
@@ -82,7 +81,9 @@ func TestSwitchoverAcceptsWhatLosesNoRows(t *testing.T) {
 	t.Parallel()
 	c := startLogical(t, 2, nil)
 	master, standby := pair(c)
-	master.SQL().Query("create database closed allow_connections false")
+	master.SQL().Query("create database closed")
+	master.SQL().With("dbname=closed").Query("create unlogged table unused (id serial primary key, note text)")
+	master.SQL().Query("alter database closed allow_connections false")
 	master.SQL().Query("select pg_create_physical_replication_slot('backup', true)")
 	createStaleSlots(master, "pg_16400_sync_16390_7000000000000000000")
 	master.SQL().Query(`create unlogged table unused (id serial primary key);

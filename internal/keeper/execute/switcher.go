@@ -39,6 +39,7 @@ type switcher struct {
 	sql interface {
 		checkpointer
 		Inventory(ctx context.Context, maxNames int) cluster.Inventory
+		UnloggedRows(ctx context.Context, maxNames int) (names []string, count int)
 		InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 		TerminateWALSender(ctx context.Context, pid int) error
 	}
@@ -170,21 +171,21 @@ func switchoverFields(sw *cluster.Switchover, cd *cluster.ClusterData) []zap.Fie
 }
 
 // updateInventory returns the inventory just before the shutdown. prepared is that of the preparation, or nil if there
-// was none. Clients are waiting, so the databases are inspected again only if a table that was empty could now cause a
-// refusal. The slots were listed just before this step.
+// was none. Clients are waiting, so only what could cause a refusal is updated, as far as that is found in
+// time. The slots were listed just before this step.
 func (s *switcher) updateInventory(
 	ctx context.Context, sw *cluster.Switchover, prepared *cluster.Inventory,
 ) cluster.Inventory {
 	if prepared == nil {
 		return s.takeInventory(ctx, urgentInventoryTimeout)
 	}
-	if sw.RefusesLoss && prepared.EmptyUnloggedCount > 0 {
-		if latest := s.takeInventory(ctx, urgentInventoryTimeout); latest.Incomplete == "" {
-			return latest
-		}
-	}
 
 	inventory := *prepared
+	if sw.RefusesLoss {
+		ctx, cancel := context.WithTimeout(ctx, urgentInventoryTimeout)
+		defer cancel()
+		inventory.Unlogged, inventory.UnloggedCount = s.sql.UnloggedRows(ctx, report.MaxRecordedNames)
+	}
 	for _, name := range postgresql.ValidLogicalSlots(s.slots.Get()) {
 		if !slices.Contains(inventory.LogicalSlots, name) {
 			inventory.Slots = append(slices.Clip(inventory.Slots), name)

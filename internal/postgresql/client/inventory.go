@@ -11,23 +11,34 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
-// selectLoginNames selects the names of databases as bytes, which a login needs. As text they would be converted to
-// UTF-8.
-const selectLoginNames = `select replace(datname, E'\\', E'\\\\')::bytea from pg_database`
+// loginName is the name of a database as bytes, which a login needs. As text it would be converted to UTF-8.
+const (
+	loginName        = `replace(datname, E'\\', E'\\\\')::bytea`
+	selectLoginNames = "select " + loginName + " from pg_database"
+)
 
 // unloggedDatabasesQuery lists the databases that have unlogged relations: none on a standby. It leaves out those whose
 // removal was interrupted (datconnlimit -2, DATCONNLIMIT_INVALID_DB in pg_database.h). Each unlogged relation has an
-// initialization fork, so other databases need no connection, which they may not even allow.
+// initialization fork, and has no rows unless its main fork is larger. So this needs no connection to a database, which
+// that may not even allow.
 const unloggedDatabasesQuery = `
 	with tablespaces (path) as (
 		select 'base' union all
 		select format('pg_tblspc/%s/%s', link, version)
 		from pg_ls_dir('pg_tblspc') link, pg_ls_dir('pg_tblspc/' || link, true, false) version
 		where link ~ '^[0-9]+$' and version like 'PG\_%')
-	` + selectLoginNames + ` d
-	where not pg_is_in_recovery() and datconnlimit <> -2 and exists (
-		select from tablespaces, pg_ls_dir(path || '/' || d.oid, true, false) file where file like '%\_init')
-	order by datname`
+	select ` + loginName + `, coalesce(bool_or(
+		(pg_stat_file(dir || left(file, -length('_init')), true)).size > (pg_stat_file(dir || file, true)).size), false)
+	from pg_database d, tablespaces, format('%s/%s/', path, d.oid) dir, pg_ls_dir(dir, true, false) file
+	where not pg_is_in_recovery() and datconnlimit <> -2 and file like '%\_init'
+	group by datname
+	order by 2 desc, datname`
+
+// An unloggedDatabase is a row of unloggedDatabasesQuery.
+type unloggedDatabase struct {
+	name        string
+	mayHaveRows bool
+}
 
 // unloggedRelationsQuery lists a database's unlogged tables, and its unlogged sequences that don't belong to such a
 // table. It takes no lock on them.
@@ -50,7 +61,7 @@ type unloggedRelation struct {
 
 // Inventory lists the objects that are not replicated, with at most maxNames names of each kind of unlogged relation.
 // It connects to each database that has such relations. If that fails or ctx ends, it returns what it has found, and
-// the reason in Incomplete.
+// the reason in Incomplete unless it has missed only empty tables and sequences.
 func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory {
 	slots, err := c.Slots(ctx)
 	if err != nil {
@@ -69,11 +80,7 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 		}
 	}
 
-	// Listing the files may take a while, so the shared session is used only if the server has no room for another.
-	var databases []string
-	if err = c.local.once(ctx, selectColumn(&databases, unloggedDatabasesQuery)); err != nil && ctx.Err() == nil {
-		err = c.shared.run(ctx, selectColumn(&databases, unloggedDatabasesQuery))
-	}
+	databases, err := c.unloggedDatabases(ctx)
 	if err != nil {
 		inv.Incomplete = "list databases: " + err.Error()
 		return inv
@@ -81,14 +88,45 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 
 	var failures []error
 	for _, database := range databases {
-		if err := c.runCheck(ctx, c.local.in(database), addUnloggedRelations(&inv, maxNames)); err != nil {
-			failures = append(failures, fmt.Errorf("database %q: %w", database, err))
+		err := c.runCheck(ctx, c.local.in(database.name), addUnloggedRelations(&inv, maxNames))
+		if err != nil && database.mayHaveRows {
+			failures = append(failures, fmt.Errorf("database %q: %w", database.name, err))
 		}
 	}
 	if len(failures) > 0 {
 		inv.Incomplete = fmt.Sprintf("%d of %d databases were not inspected; %v", len(failures), len(databases), failures[0])
 	}
 	return inv
+}
+
+// UnloggedRows returns Unlogged and UnloggedCount of an Inventory, as far as it finds them before ctx ends. It is
+// faster, because it connects only to the databases that may have unlogged rows.
+func (c *Client) UnloggedRows(ctx context.Context, maxNames int) (names []string, count int) {
+	var inv cluster.Inventory
+	databases, _ := c.unloggedDatabases(ctx)
+	for _, database := range databases {
+		if database.mayHaveRows {
+			_ = c.runCheck(ctx, c.local.in(database.name), addUnloggedRelations(&inv, maxNames))
+		}
+	}
+	return inv.Unlogged, inv.UnloggedCount
+}
+
+// unloggedDatabases returns the databases that have unlogged relations, first those that may have rows in them.
+func (c *Client) unloggedDatabases(ctx context.Context) (databases []unloggedDatabase, err error) {
+	list := func(ctx context.Context, conn *sql.Conn) (err error) {
+		databases, err = queryRows(ctx, conn, unloggedDatabasesQuery, func(rows *sql.Rows) (d unloggedDatabase, err error) {
+			err = rows.Scan(&d.name, &d.mayHaveRows)
+			return d, err
+		})
+		return err
+	}
+
+	// Listing the files may take a while, so the shared session is used only if the server has no room for another.
+	if err = c.local.once(ctx, list); err != nil && ctx.Err() == nil {
+		err = c.shared.run(ctx, list)
+	}
+	return databases, err
 }
 
 // addUnloggedRelations returns the queryFunc that adds the unlogged relations of a database to inv.

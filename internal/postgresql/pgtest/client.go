@@ -344,6 +344,9 @@ func (c Client) EnableSlotFailover(context.Context, string) error { return error
 // Inventory is empty: simulated users have neither slots nor unlogged tables.
 func (c Client) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
+// UnloggedRows finds none, like Inventory.
+func (c Client) UnloggedRows(context.Context, int) (names []string, count int) { return nil, 0 }
+
 // CheckLogin succeeds if the postmaster accepts a connection: there is no authentication.
 func (c Client) CheckLogin(ctx context.Context) error {
 	if err := c.ProbeConnection(ctx); err != nil {
