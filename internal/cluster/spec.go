@@ -37,15 +37,16 @@ type Spec struct {
 
 	// Extensions: 0.17 drops these fields when it writes the cluster data. See SpecExtensions.
 
-	SyncLogicalSlots  *bool         `json:"syncLogicalSlots,omitempty"`
-	FastFailover      *bool         `json:"fastFailover,omitempty"`
-	LeaseGrants       *bool         `json:"leaseGrants,omitempty"`
-	SilenceTimeout    *Duration     `json:"silenceTimeout,omitempty"`
-	MinFreeDiskSpace  *uint16       `json:"minFreeDiskSpace,omitempty"`
-	MaxBaseBackupRate *uint32       `json:"maxBaseBackupRate,omitempty"`
-	MaxRetainedWal    *uint32       `json:"maxRetainedWal,omitempty"`
-	ResyncConfig      *ResyncConfig `json:"resyncConfig,omitempty"`
-	PGIdent           []string      `json:"pgIdent,omitzero"` // nil: the operator's file; empty: no maps
+	SyncLogicalSlots         *bool         `json:"syncLogicalSlots,omitempty"`
+	SyncLogicalSlotsOnDemand *bool         `json:"syncLogicalSlotsOnDemand,omitempty"`
+	FastFailover             *bool         `json:"fastFailover,omitempty"`
+	LeaseGrants              *bool         `json:"leaseGrants,omitempty"`
+	SilenceTimeout           *Duration     `json:"silenceTimeout,omitempty"`
+	MinFreeDiskSpace         *uint16       `json:"minFreeDiskSpace,omitempty"`
+	MaxBaseBackupRate        *uint32       `json:"maxBaseBackupRate,omitempty"`
+	MaxRetainedWal           *uint32       `json:"maxRetainedWal,omitempty"`
+	ResyncConfig             *ResyncConfig `json:"resyncConfig,omitempty"`
+	PGIdent                  []string      `json:"pgIdent,omitzero"` // nil: the operator's file; empty: no maps
 }
 
 // Settings is a Spec with its defaults applied. It has the same fields in the same order; those
@@ -82,6 +83,7 @@ type Settings struct {
 	PGHBA                            []string
 	AutomaticPgRestart               bool
 	SyncLogicalSlots                 bool
+	SyncLogicalSlotsOnDemand         bool
 	FastFailover                     bool
 	LeaseGrants                      bool
 	SilenceTimeout                   Duration // 0: see EffectiveSilenceTimeout

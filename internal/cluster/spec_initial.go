@@ -64,6 +64,9 @@ func defaultToSlotSync(s *Spec, _ bool) string {
 		return ""
 	}
 	s.SyncLogicalSlots = new(true)
+	if s.SyncLogicalSlotsOnDemand == nil {
+		s.SyncLogicalSlotsOnDemand = new(true)
+	}
 	return "The spec gets syncLogicalSlots true: from PostgreSQL 17 on, logical slots survive a change of master."
 }
 

@@ -21,7 +21,7 @@ type protection struct {
 
 var protections = []protection{
 	{field: "synchronousReplication", companions: []string{"minSynchronousStandbys", "maxSynchronousStandbys"}},
-	{field: "syncLogicalSlots"},
+	{field: "syncLogicalSlots", companions: []string{"syncLogicalSlotsOnDemand"}},
 	{field: "pgHBA"},
 	{field: "defaultSUReplAccessMode"},
 	{parameter: "ssl", prefix: "ssl_"},

@@ -331,6 +331,14 @@ var specTable = []specRow{
 			"change of master. It has no effect before PostgreSQL 17. A new cluster gets true.",
 	},
 	{
+		path:         "syncLogicalSlotsOnDemand",
+		defaultValue: false,
+		extension:    true,
+		description: "Whether syncLogicalSlots, and with it hot_standby_feedback, takes effect only while the master " +
+			"has a logical slot, and so never in a standby cluster. A new cluster gets true, unless it sets " +
+			"syncLogicalSlots.",
+	},
+	{
 		path:         "fastFailover",
 		defaultValue: true,
 		extension:    true,

@@ -30,13 +30,15 @@ func TestInit(t *testing.T) {
 		`"spec":{"synchronousReplication":true,"minSynchronousStandbys":0,` +
 		`"additionalWalSenders":null,"additionalMasterReplicationSlots":null,"initMode":"new",` +
 		`"pgParameters":{"password_encryption":"scram-sha-256","ssl":"on"},"pgHBA":null,` +
-		`"automaticPgRestart":null,"syncLogicalSlots":true},"status":{"phase":"initializing"}},` +
+		`"automaticPgRestart":null,"syncLogicalSlots":true,"syncLogicalSlotsOnDemand":true},` +
+		`"status":{"phase":"initializing"}},` +
 		`"keepers":{},"dbs":{},"proxy":{"changeTime":"0001-01-01T00:00:00Z","spec":{},"status":{}}}`
 	if got := string(store.Encode(f.data())); got != want {
 		t.Errorf("init wrote\n%s\nwant\n%s", got, want)
 	}
 	before := f.server.Revision()
-	if out := f.mustRun("no\n", "init", "--replace"); out != removed+overwrite+question+"exiting\n" || f.server.Revision() != before {
+	const declined = removed + overwrite + question + "exiting\n"
+	if out := f.mustRun("no\n", "init", "--replace"); out != declined || f.server.Revision() != before {
 		t.Errorf("init declined printed %q, revision %d to %d", out, before, f.server.Revision())
 	}
 	r := f.mustFail("error reading input: EOF; --yes continues without asking\n", "y\nYES\n", "init", "--replace")

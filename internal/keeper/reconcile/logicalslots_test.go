@@ -6,6 +6,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conf"
 )
 
 // recordedSlots returns the record of a slot "app" of the observed primary.
@@ -71,4 +72,33 @@ func TestMarkersPrecedeTheRoute(t *testing.T) {
 			in.State = Apply(in.State, SlotsMarked(in.DB(), in.Now))
 		}), is[RecordGeneration]()},
 	})
+}
+
+// A stored spec has syncLogicalSlots alone, and its standbys' queries may rely on the feedback.
+func TestOnlyTheDefaultWaitsForALogicalSlot(t *testing.T) {
+	for name, tt := range map[string]struct {
+		onDemand, hasSlot bool
+		role              cluster.Role
+		want              string
+	}{
+		"stored":                     {false, false, cluster.RoleMaster, "on"},
+		"stored, standby cluster":    {false, false, cluster.RoleStandby, "on"},
+		"on demand":                  {true, false, cluster.RoleMaster, ""},
+		"on demand, with a slot":     {true, true, cluster.RoleMaster, "on"},
+		"on demand, standby cluster": {true, true, cluster.RoleStandby, ""},
+	} {
+		in := standby(syncLogicalSlots)
+		in.Data.Cluster.Spec.SyncLogicalSlotsOnDemand, in.Data.Cluster.Spec.Role = &tt.onDemand, &tt.role
+		in.Observed.Slots = []postgresql.Slot{}
+		if !tt.hasSlot {
+			in.Data.Cluster.Status.LogicalSlots = cluster.LogicalSlots{}
+		}
+
+		parameters := in.Renderer(in.DB()).Render(conf.Standby, conf.AllUsers).Parameters
+		for _, parameter := range []string{"hot_standby_feedback", "sync_replication_slots"} {
+			if got := parameters[parameter]; got != tt.want {
+				t.Errorf("%s: %s is %q, want %q", name, parameter, got, tt.want)
+			}
+		}
+	}
 }

@@ -25,12 +25,13 @@ func (r Renderer) syncsSlots() bool {
 // addSlotSync adds the parameters that synchronize logical slots ("Replication Slot Synchronization" in PostgreSQL's
 // manual).
 func (r Renderer) addSlotSync(params map[string]string, mode Mode) {
+	always := !r.settings().SyncLogicalSlotsOnDemand
 	switch {
-	case mode == Standby && r.hasSlotsToSync():
+	case mode == Standby && (always || r.hasSlotsToSync()):
 		params[syncSlots] = "on"
 		// Without feedback, the primary removes rows that a synchronized slot still needs.
 		params["hot_standby_feedback"] = "on"
-	case mode == Primary && r.hasLogicalSlots():
+	case mode == Primary && (always || r.hasLogicalSlots()):
 		params[SyncStandbySlots] = r.electableSlots()
 	}
 }
