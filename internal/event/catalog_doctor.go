@@ -188,7 +188,7 @@ var doctorProblems = []Definition{
 		Message: "Keeper {keeper} has set old data aside in {path} ({details}). It may hold commits that the cluster " +
 			"lacks, and then it stays until you remove it.",
 		Params: []string{"keeper", "path", "details"},
-		Remedy: []Action{{Do: "if rows are missing, look for them there (doc/operations/rejoin.md#old-data)"}},
+		Remedy: []Action{{Do: "if rows are missing, look for them there (doc/operations/troubleshooting.md#old-data)"}},
 	},
 	{
 		Name: "UnsafeParameter", Code: "unsafe-parameter", Class: ClassProblem, Severity: Critical,

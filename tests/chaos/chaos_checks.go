@@ -327,7 +327,7 @@ var unloggedResetError = regexp.MustCompile(`redo done at [^;\n]*; [^;\n]*could 
 // unloggedHints matches the causes for which a standby's diverged data is not rewound (protocol.md K47).
 var unloggedHints = regexp.MustCompile(`has replayed transactions that the master lacks|diverged before its last`)
 
-// checkCopies reports the base backups that neither a request nor a rule of rejoin.md demands. redo is the master's
+// checkCopies reports the base backups that neither a request nor a rule of a rejoin demands. redo is the master's
 // redo point from before the trial.
 func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 	canRewind := x.choices.isOn(dimRewind) && !x.choices.isStandbyCluster()
@@ -360,7 +360,7 @@ func (x *trial) checkCopies(before map[*harness.Keeper]uint64, redo string) {
 }
 
 // ranWhenReplaced reports whether the keeper's instance has not crashed, or was starting again in place when it was
-// replaced. Either way it may have written a checkpoint past the fork (rejoin.md).
+// replaced. Either way it may have written a checkpoint past the fork.
 func (x *trial) ranWhenReplaced(k *harness.Keeper) bool {
 	return !slices.Contains(x.crashed, k) ||
 		strings.Contains(x.marks.since(k.Process), "it runs as a primary and the cluster has another master")
@@ -369,8 +369,7 @@ func (x *trial) ranWhenReplaced(k *harness.Keeper) bool {
 // rewindLacksSegment matches the name of a segment that pg_rewind could not open.
 var rewindLacksSegment = regexp.MustCompile(`pg_rewind: error: could not open file \S*/pg_wal/([0-9A-F]{24})`)
 
-// rewindNeededBacklog reports whether pg_rewind has failed for a segment that the keeper had moved into its backlog
-// (rejoin.md).
+// rewindNeededBacklog reports whether pg_rewind has failed for a segment that the keeper had moved into its backlog.
 func (x *trial) rewindNeededBacklog(k *harness.Keeper) bool {
 	segment := rewindLacksSegment.FindStringSubmatch(x.marks.since(k.Process))
 	if segment == nil {
@@ -383,7 +382,7 @@ func (x *trial) rewindNeededBacklog(k *harness.Keeper) bool {
 }
 
 // mayLackWAL reports whether the WAL since the position exceeds maxRetainedWal, or two promotions may have renamed one
-// of its segments for the archive (rejoin.md).
+// of its segments for the archive.
 func (x *trial) mayLackWAL(since string) bool {
 	if x.choices.isOn(dimArchive) && len(x.masters) > 2 {
 		return true

@@ -149,7 +149,7 @@ func TestRewoundDataThatLacksWALIsReplacedBeforeTheReadyTimeout(t *testing.T) {
 }
 
 // The shutdown checkpoint of a replaced master removes WAL that pg_rewind reads, unless its retention slot holds that
-// WAL (rejoin.md). If it is not archived yet, the keeper moves it into the backlog nevertheless, and leaves copies only
+// WAL. If it is not archived yet, the keeper moves it into the backlog nevertheless, and leaves copies only
 // within wal_keep_size of the last checkpoint, and only if there is room.
 func TestRewindOfARunningMasterDependsOnRetainedWAL(t *testing.T) {
 	t.Parallel()
