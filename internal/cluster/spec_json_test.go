@@ -44,10 +44,10 @@ func TestPatch(t *testing.T) {
 		},
 		{"a null map is emptied", `{"pgParameters":{"a":"1"}}`, `{"pgParameters":null}`, `{}`},
 		{
-			"parameter names keep their case",
+			"a parameter replaces its other spellings",
 			`{"pgParameters":{"a":"1"}}`,
 			`{"pgParameters":{"A":"2"}}`,
-			`{"pgParameters":{"A":"2","a":"1"}}`,
+			`{"pgParameters":{"A":"2"}}`,
 		},
 		{"lists are replaced", `{"pgHBA":["a","b"]}`, `{"pgHBA":["c"]}`, `{"pgHBA":["c"]}`},
 		{"a null list is unset", `{"pgHBA":["a"]}`, `{"pgHBA":null}`, `{}`},
