@@ -85,6 +85,8 @@ type KeeperInfo struct {
 	// Draining asks the sentinel to remove the instance from the synchronous standbys, because the keeper
 	// is about to stop it. A draining keeper gets no new DB.
 	Draining bool `json:"draining,omitempty"`
+	// ShuttingDown reports that the keeper is Draining for its own shutdown, not for a restart of the instance.
+	ShuttingDown bool `json:"shuttingDown,omitempty"`
 	// Downtime is the reason for a planned restart of the healthy instance; "" if none is imminent.
 	Downtime string `json:"downtime,omitempty"`
 	// Refusal is why the keeper does not apply the cluster data; nil if it does.

@@ -73,8 +73,8 @@ func TestSyncStandbyIsDrainedBeforeStop(t *testing.T) {
 		stopped := make(chan struct{})
 		go func() { h.stop(); close(stopped) }()
 		settle(time.Second)
-		if !h.info().Draining {
-			t.Error("it does not request to be drained")
+		if info := h.info(); !info.Draining || !info.ShuttingDown {
+			t.Errorf("it reports draining: %t, shutting down: %t; want both", info.Draining, info.ShuttingDown)
 		}
 		h.wantCalls("still listed")
 		h.pg.kill()

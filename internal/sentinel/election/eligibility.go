@@ -22,6 +22,10 @@ const (
 	CannotBeMaster Reason = "started with --can-be-master=false"
 )
 
+// ShuttingDown is the reason of a member whose keeper would stop before it has served a client. Its election would
+// depose the master all the same, whose return would then no longer end the outage. See evaluateEligibility.
+const ShuttingDown Reason = "keeper is shutting down"
+
 // Reasons that concern the member's WAL; see checkWAL.
 const (
 	IsMaster      Reason = "already the master"
@@ -100,6 +104,9 @@ func (c *Cluster) evaluateEligibility() {
 		m.Disqualifiers = m.InstanceDisqualifiers()
 		if reason != "" && !m.Disqualifiers.Has(reason) {
 			m.Disqualifiers = append(m.Disqualifiers, reason)
+		}
+		if m.Eligible() && m.Keeper.Info.ShuttingDown {
+			m.Disqualifiers = Reasons{ShuttingDown}
 		}
 		m.TargetDisqualifiers = c.targetDisqualifiers(m)
 

@@ -64,6 +64,8 @@ func TestDisqualifiers(t *testing.T) {
 		{"two timelines behind", fixture.OnTimeline(3, "m"), Reasons{OtherTimeline}},
 
 		{"sync", sync, nil},
+		{"sync, draining for a restart", fixture.All(sync, fixture.Draining("a")), nil},
+		{"sync, draining for a shutdown", fixture.All(sync, fixture.ShuttingDown("a")), Reasons{ShuttingDown}},
 		{"sync, lagging", fixture.All(sync, farBehind), nil},
 		{"sync, unhealthy", fixture.All(sync, fixture.Unhealthy("a")), Reasons{Unhealthy}},
 		{"sync, forked", fixture.All(sync, fixture.Forked("a")), Reasons{Forked}},
