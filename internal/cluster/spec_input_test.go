@@ -56,6 +56,7 @@ func TestInvalidSpecInputNamesItsLineAndCause(t *testing.T) {
 		"role: master\n---\nrole: standby": "more than one YAML document",
 		"role: master\nrole: standby":      `line 2 repeats the key "role" of line 1`,
 		"role: master\n  initMode: new":    "line 2",
+		"pgHBA:\n\t- a":                    "line 2 is indented with a tab",
 		"maxStandbys: many":                "maxStandbys: expected a whole number",
 		"usePgrewind: perhaps":             "usePgrewind: expected true or false",
 		"pgHBA: host all all all md5":      "pgHBA: expected an array",

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -21,7 +22,7 @@ func readYAML(text []byte) (SpecInput, error) {
 	var document yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	if err := decoder.Decode(&document); err != nil && !errors.Is(err, io.EOF) {
-		return SpecInput{}, err
+		return SpecInput{}, describeYAMLError(text, err)
 	}
 	if len(document.Content) == 0 || document.Content[0].Kind != yaml.MappingNode {
 		return SpecInput{}, errors.New(`it is neither a JSON object nor a YAML mapping, such as "initMode: new"`)
@@ -39,6 +40,17 @@ func readYAML(text []byte) (SpecInput, error) {
 		return SpecInput{}, err
 	}
 	return SpecInput{JSON: mustMarshal(tree), keys: walk.keys}, nil
+}
+
+var tabIndentation = regexp.MustCompile(`(?m)^ *\t\s*[^\s#]`)
+
+// describeYAMLError names a tab in the indentation, which the parser reports only as an unexpected character.
+func describeYAMLError(text []byte, err error) error {
+	if at := tabIndentation.FindIndex(text); at != nil {
+		return fmt.Errorf("%w; line %d is indented with a tab, where YAML needs spaces",
+			err, 1+bytes.Count(text[:at[0]], []byte("\n")))
+	}
+	return err
 }
 
 // expandedSize estimates the size in JSON of a node that is inside depth mappings or sequences. It fails as soon as
