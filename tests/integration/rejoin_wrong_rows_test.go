@@ -63,10 +63,14 @@ func TestDivergedStandbyIsRewoundOnlyIfNoTransactionHasEnded(t *testing.T) {
 				t.Fatalf("the spare has %s of 1000 acknowledged rows", got)
 			}
 			rest := c.AwaitHistory(waitTimeout, spare.UID+": became a standby "+tt.history)
-			if name == "commit" && !strings.Contains(rest, "has replayed transactions that the master lacks") {
+			if name != "commit" {
+				awaitNoOldData(t, spare)
+				return
+			}
+			if !strings.Contains(rest, "has replayed transactions that the master lacks") {
 				t.Errorf("the history doesn't say why: %s", rest)
 			}
-			awaitNoOldData(t, spare)
+			spare.AwaitLog(waitTimeout, mark, "keeping the old data directory") // it has the only copy of the commit
 		})
 	}
 }
