@@ -6,7 +6,8 @@
 // attributed to a later request. A connection may stay idle indefinitely.
 //
 // Start with Serve and Client. They work on any transport that authenticates the server; the programs use ListenTLS and
-// DialTLS. The Handler authenticates a client, by the token in its request.
+// DialTLS. The Handler authenticates a client, by the token in its request. Without the server's authentication,
+// another server at a keeper's address could grant in that keeper's name.
 package peer
 
 import (

@@ -19,6 +19,9 @@ const maintenanceInterval = time.Second
 // standby. The keeper needs that catalog to replace the standby (protocol.md K21). It reports a lock that it
 // can't release in this way, and returns when ctx ends.
 //
+// The commit of a terminated command takes effect locally, without an acknowledgement. That makes no unreplicated row
+// visible, unless the command ends an implicit transaction that has written before.
+//
 // It waits for neither a sample nor a query, because the lock may block both.
 func (u *unblocker) watchMaintenance(ctx context.Context) {
 	var waits commitWaits

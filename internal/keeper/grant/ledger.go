@@ -72,7 +72,7 @@ func (l *Ledger) RecordAnonymous(now mono.Time) {
 
 // Release removes the grants of proxies that have published a later epoch, or have withdrawn (L5). The
 // view may be stale, because a proxy never lowers its epoch or returns after a withdrawal. A missing info proves
-// nothing.
+// nothing. The route's generation can't replace the epoch, because a restore of the store lowers it.
 func (l *Ledger) Release(view cluster.View) {
 	maps.DeleteFunc(l.entries, func(h holder, _ entry) bool {
 		return view.Proxies[h.proxy].Epoch > h.epoch || slices.Contains(view.Withdrawn, h.proxy)

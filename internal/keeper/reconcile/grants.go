@@ -13,7 +13,7 @@ func MustAwaitLeases(in Input) bool { return !in.electedInSwitchover(in.DB()) }
 // their leases for that DB indefinitely, so its promotion must not wait for those leases.
 //
 // That applies to the master of a standby cluster, and to a DB that a sentinel of 0.17 has routed to before its
-// promotion (protocol.md L5).
+// promotion (protocol.md L5). tests/sim/leasemodel doesn't cover this exemption.
 func OwnRoutedDB(in Input) string {
 	if routed := in.Data.RoutedDB(); in.Data.IsMasterRouted() && in.Stored.DB.Holds(routed) {
 		return routed

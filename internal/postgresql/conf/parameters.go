@@ -82,6 +82,8 @@ func Parameters(in ParametersInput) (map[string]string, []Warning) {
 		out[WALLogHints] = "on"
 	}
 	if in.Synchronous {
+		// A recovery makes commits visible that no standby has confirmed. So only the keeper may restart the server,
+		// and keeps users out meanwhile (protocol.md K10).
 		out["restart_after_crash"] = "off"
 	}
 	out["synchronous_standby_names"] = in.SyncNames
