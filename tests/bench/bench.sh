@@ -1,4 +1,26 @@
 # The benchmark, "./test bench". Sourced by ./test.
+#
+# doc/performance.md describes the method. These are its details:
+#
+# - The data is in /var/tmp, or in STOLON_TEST_SCRATCH. Each row first verifies that this is on a block device that is
+#   neither memory nor a loop device, and that PostgreSQL and etcd flush their commits.
+# - When only PostgreSQL is killed, and in a power cut, each of stolon's runs has a new cluster, because earlier crashes
+#   would affect whether the master changes.
+# - In a power cut, each host has a file system of its own, on a loop device whose image is in that directory. The other
+#   processes start when etcd accepts writes.
+# - The WAL receiver of a slow standby runs for only 10 ms in every 310. A frozen store stays frozen for 25 s.
+# - In a cluster in use, the runs of both faults share one cluster. pgbench and the idle sessions connect through the
+#   first host's proxy or HAProxy, and only pgbench reconnects. Patroni gets shared_buffers and max_connections in its
+#   dynamic configuration. Neither system archives WAL.
+# - HAProxy admits 1,000 connections instead of the 100 of Patroni's sample configuration, which are too few for a
+#   cluster in use.
+# - Of 60 proxies, 57 have no clients. All run on the same cores.
+# - With Patroni's shortest timeouts, one check by HAProxy suffices to accept a master. They also include stolon's
+#   wal_retrieve_retry_interval of 2 s, because with PostgreSQL's 5 s the standbys reconnect later to a master that has
+#   restarted.
+# - All clients have the TCP timeouts of doc/getting-started/applications.md. The client with a list of hosts skips a
+#   silent one after 1 s, and starts again 50 ms after the last one.
+#
 # shellcheck shell=bash
 
 # The rows of the benchmark, as arguments of "./test measure". Those of the chart come first.

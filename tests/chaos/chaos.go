@@ -20,6 +20,28 @@ import (
 // event (chaos_events.go) during a workload (chaos_workloads.go) and a standing condition (chaos_conditions.go). What
 // the clients have observed (chaos_clients.go) and what the instances contain is then checked (chaos_checks.go) against
 // stated limits (chaos_limits.go). The hosts have real file systems, for power cuts (chaos_power.go).
+//
+//	./test chaos -seed 1 -duration 3m                 consecutive seeds; no event starts after 3 minutes
+//	./test chaos -seeds 20 -n 10 -continue            200 events of about 20 s, with a new cluster after a finding
+//	./test chaos -workload copy -event kill-master    flags fix dimensions; -h lists the values
+//
+// The checks use the clients' observations, SQL and the data directories, but not stolon's own verdict:
+//
+//   - Safety. The master has every row that was acknowledged or read through a proxy, except after an asynchronous
+//     failover. All instances have the same rows, and amcheck passes on each.
+//   - Liveness. Clients are served again within a limit that derives from the timeouts, and all keepers stream again
+//     without an operator. A base backup needs a reason.
+//   - Rate. After each recovery, clients commit at 60 % or more of their earlier rate.
+//   - Restraint. The master stays if the event has left it working, with enough standbys for its commits.
+//   - Truth. The condition in "stolonctl status" agrees with the clients.
+//
+// A finding prints the directory with the logs, in which chaos.log has the steps, and the command that repeats the same
+// choices. The processes' timing is not repeated, so a finding may need several runs. Turn each finding into a directed
+// test. If it is a real limit, state it in doc/guarantees.md before you change a check.
+//
+// Several runs can share a machine, with -noisy; each needs about 3 GB in /dev/shm. Without root or loop devices, a
+// power cut only kills and disconnects its hosts. Chaos doesn't fill or roll back disks, run 0.17, or restore the
+// archive, and it doesn't measure an asynchronous loss against maxStandbyLag. A replay that lags is paused, not slow.
 
 var (
 	seedCount  = flag.Int("seeds", 0, "chaos: number of consecutive seeds (default 1, or any number with -duration)")

@@ -5,6 +5,14 @@
 //
 // A run is one kind of work (work_test.go) under one set of conditions (conditions_test.go). Start reading at
 // runWorkload, which has the phases of a run. The observer (observer_test.go) judges it.
+//
+//	./test workloads -run Workloads//bulk-load                                one kind of work
+//	./test workloads -run Workloads/18-apply                                  one set of conditions
+//	./test workloads -exhaustive -run Workloads/15-async-fast-idle-writing    any of the combinations
+//
+// The work continues for longer than the delay of any trigger, and then a switchover is requested. A run also fails at
+// an error of any client, and if the work was not in the situation that it is about. To add a kind of work, write a
+// function that returns its data, its clients and its situation, and list it in kindsOfWork.
 package workloads
 
 import (
