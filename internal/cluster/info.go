@@ -192,7 +192,8 @@ const MaxStartFailures = 2
 // RepeatedCrashes is the number of PostgresState.Crashes at which the master is moved (protocol.md F2).
 const RepeatedCrashes = 3
 
-// PostgresState is a keeper's report: the part of its heartbeat that describes its instance.
+// PostgresState is a keeper's report: the part of its heartbeat that describes its instance. Its fields are evidence;
+// [Assess] concludes from them whether the instance serves.
 type PostgresState struct {
 	UID                 string            `json:"uid,omitempty"`        // DB UID of the data directory
 	Generation          int64             `json:"generation,omitempty"` // applied
@@ -296,16 +297,6 @@ type PostgresState struct {
 	NeedsResync bool `json:"forked,omitempty"`
 	// WALSegmentSize is in bytes, or 0 for the default; see SegmentSize.
 	WALSegmentSize uint64 `json:"walSegmentSize,omitempty"`
-}
-
-// CommitsStalled reports whether no client's commit completes, and the keeper's test commit hangs or has failed with an
-// I/O error (protocol.md F5).
-func (s *PostgresState) CommitsStalled() bool { return s.Stages.Get(StageCommit).CommitsStalled }
-
-// ServesWithoutSample reports whether an instance that is not Healthy serves clients. The answer to a login counts only
-// if there is no evidence from commits.
-func (s *PostgresState) ServesWithoutSample() bool {
-	return s.OnlySlow || (s.Login.ShowsServing() && !s.CommitsStalled())
 }
 
 // Delay is a standby's flush lag and replay lag.

@@ -47,50 +47,25 @@ func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
 		return v.outageOfProxies(proxies)
 	}
 
-	if !info.runsAsMaster(master) {
+	service := Assess(info, master)
+	if !service.IsOpen() {
 		return OutageNotReady
 	}
 	if outage := v.outageOfProxies(proxies); outage != NoOutage {
 		return outage
 	}
-	if outage := info.PostgresState.OutageOfCommits(master); outage != NoOutage {
+	if outage := service.CommitOutage(); outage != NoOutage {
 		return outage
 	}
-	if info.abortsWritesForLackOfSpace() {
+	if service.Commits == CommitsAbort {
 		return OutageCommitsFail
 	}
 
 	hasSessions := slices.ContainsFunc(proxies, func(p ProxyInfo) bool { return p.Clients > 0 })
-	if info.PostgresState.Login.ExcludesClients() && !hasSessions {
+	if service.Cause.ExcludesClients() && !hasSessions {
 		return OutageLoginsFail
 	}
 	return NoOutage
-}
-
-// runsAsMaster reports whether the keeper's PostgreSQL runs in the role of that DB, and is open to users.
-func (k KeeperInfo) runsAsMaster(master *DB) bool {
-	report := k.ReportAbout(master)
-	switch {
-	case report == nil:
-		return false
-	case !report.Healthy:
-		return report.OnlySlow || report.Login.ShowsServing()
-	case report.LoginsBlocked || report.Login.Failure == LoginClosed:
-		return false
-	}
-	return report.Primary || master.Spec.Role == RoleStandby || !k.Protocol.IsExtended() // 0.17 doesn't report its role
-}
-
-// abortsWritesForLackOfSpace reports whether the write transactions of the keeper's instance abort on a full disk, and
-// none commits. The full disk of a primary is unwritable only then, or if logins fail (protocol.md F1).
-func (k KeeperInfo) abortsWritesForLackOfSpace() bool {
-	report := k.PostgresState
-	return report.Primary && report.Login.Failure != LoginFails && k.IsOutOfSpace()
-}
-
-// IsOutOfSpace reports whether a disk of the keeper is unwritable because it is full.
-func (k KeeperInfo) IsOutOfSpace() bool {
-	return slices.ContainsFunc(k.DegradedDisks, func(d DegradedDisk) bool { return d.State == DiskFull && d.Unwritable })
 }
 
 func (v View) outageOfProxies(proxies []ProxyInfo) Outage {
@@ -131,21 +106,4 @@ func (p ProxyInfo) failsClients(masterDB string, settings *Settings) bool {
 func (p Probe) FailsOrHangs(masterDB string, settings *Settings) bool {
 	nextHangs := p.Age > settings.ProxyCheckInterval.Duration+maxProbeDelay
 	return p.DB == masterDB && (p.Result == ProbeFailed || nextHangs)
-}
-
-// OutageOfCommits returns why the master acknowledges no commit, or NoOutage. s is the master's report.
-func (s *PostgresState) OutageOfCommits(master *DB) Outage {
-	commits := s.Stages.Get(StageCommit)
-	if commits.State == Stalled && commits.Cause != WaitsForStandby {
-		return OutageCommitsFail
-	}
-
-	// The external standby is a placeholder, which never confirms a commit.
-	spec := master.Spec
-	missing := Intersect(spec.SynchronousStandbys, s.NoSender)
-	lacksStandby := len(missing) > 0 || len(spec.ExternalSynchronousStandbys) > 0
-	if commits.State == Stalled || (spec.SynchronousReplication && lacksStandby) {
-		return OutageCommitsWait
-	}
-	return NoOutage
 }

@@ -25,6 +25,9 @@ func (k KeeperInfo) ReportAbout(db *DB) *PostgresState {
 // ReportAbout returns what the DB's keeper has last published about it, or nil.
 func (v View) ReportAbout(db *DB) *PostgresState { return v.Keepers[db.Spec.KeeperUID].ReportAbout(db) }
 
+// Service returns whether the DB serves, according to its keeper's last heartbeat.
+func (v View) Service(db *DB) Service { return Assess(v.Keepers[db.Spec.KeeperUID], db) }
+
 // PresumesStreaming reports whether the standby db counts as streaming by its own keeper's heartbeat. A keeper of 0.17
 // doesn't report its WAL receiver, so its standby always counts as streaming, and so does one without a heartbeat. A
 // caller that needs proof reads PostgresState.ReceiverUp instead.

@@ -20,8 +20,7 @@ func (e *env) commitsWait() bool {
 	}
 	// Without a proxy, the status has that outage instead.
 	master := s.State.Data.Master()
-	report := s.State.ReportAbout(master)
-	isReported := report != nil && report.OutageOfCommits(master) == cluster.OutageCommitsWait
+	isReported := s.State.Service(master).CommitOutage() == cluster.OutageCommitsWait
 	return isReported || master.Status.CommitsWait || s.Status.Outage == cluster.OutageCommitsWait
 }
 

@@ -61,7 +61,7 @@ func TestStandbyReportsRejectedReplicationLogin(t *testing.T) {
 	})
 }
 
-func loginError(failure cluster.LoginFailure, message string) error {
+func loginError(failure cluster.Cause, message string) error {
 	return &postgresql.LoginError{Failure: failure, Cause: errors.New(message)}
 }
 

@@ -85,7 +85,7 @@ func SourceFaultOf(err error) cluster.SourceFault {
 
 // LoginError is a login that a running server has ended with an error.
 type LoginError struct {
-	Failure cluster.LoginFailure
+	Failure cluster.Cause
 	Cause   error
 }
 

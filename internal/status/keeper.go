@@ -268,29 +268,28 @@ var provisioningStates = map[cluster.InitMode]KeeperState{
 
 // instanceState returns the state of a running keeper's instance, and its detail.
 func (b *builder) instanceState(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
-	st := b.ReportAbout(db)
+	service := b.Service(db)
 	switch backup := info.BaseBackup; {
 	case backup != nil && backup.Total > 0:
 		return Copying, fmt.Sprintf("%d %%", min(99, 100*backup.Done/backup.Total))
-	case st != nil && st.Healthy:
+	case service.IsSampled():
 		return b.replicationState(k, db, info)
-	case st != nil && st.StartFailures > 0:
-		return StartFailing, st.StartError
-	case st == nil || db.Status.CurrentGeneration == 0:
+	case service.Cause == cluster.StartFailed, service.Cause == cluster.CannotStart:
+		return StartFailing, service.Detail
+	case service.Cause == cluster.NoReport, db.Status.CurrentGeneration == 0:
 		return provisioningStates[db.Spec.InitMode], info.Activity
-	case st.Login.IsRefused():
-		return LoginRejected, st.Login.Error
+	case service.Cause.RefusesLogins():
+		return LoginRejected, service.Detail
 	}
 	return NotReady, info.Activity
 }
 
 // replicationState returns the state of a healthy instance, and its detail.
 func (b *builder) replicationState(k Keeper, db *cluster.DB, info cluster.KeeperInfo) (KeeperState, string) {
-	inRecovery := info.Protocol.IsExtended() && !info.PostgresState.Primary // a keeper of 0.17 doesn't report its role
 	lag := max(valueOrZero(k.ReceiveLag), valueOrZero(k.ReplayLag))
 
 	switch {
-	case k.Role == Master && db.Spec.Role == cluster.RoleMaster && inRecovery:
+	case k.Role == Master && b.Service(db).State == cluster.Unpromoted:
 		return Promoting, describeReplayBacklog(info.PostgresState.Stages.Get(cluster.StageReplay))
 	case k.Role == Master:
 		return Running, ""

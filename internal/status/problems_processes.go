@@ -99,7 +99,7 @@ func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 	}
 
 	// The sentinel replaces a master that hangs. One that is only slow must stay, and new data would help no standby.
-	if b.reportOf(k).SamplesTimeOut {
+	if b.serviceOf(k).Cause == cluster.SamplesLate {
 		p := event.PostgresDown.Problem(k.UID, "runs, but doesn't answer its keeper in time")
 		return []event.Problem{p.With(k.findWait(), k.readLog())}
 	}

@@ -61,7 +61,7 @@ func withClusterRemedy(b *builder, p event.Problem, keepers []string) event.Prob
 		}
 	case event.NoLogin:
 		master, ok := b.status.masterKeeper()
-		if ok && b.situation == normal && b.reportOf(master).Login.Failure == cluster.LoginRejected {
+		if ok && b.situation == normal && b.serviceOf(master).Cause == cluster.LoginRejected {
 			p = b.withMasterMove(p, master)
 		}
 	}

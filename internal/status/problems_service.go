@@ -23,6 +23,15 @@ func (b *builder) reportOf(k Keeper) cluster.PostgresState {
 	return valueOrZero(b.ReportAbout(db))
 }
 
+// serviceOf returns whether the keeper's instance serves, or the zero value if the keeper is absent or has no DB.
+func (b *builder) serviceOf(k Keeper) cluster.Service {
+	db := b.Data.DBOf(k.UID)
+	if db == nil || k.IsAbsent() {
+		return cluster.Service{}
+	}
+	return b.Service(db)
+}
+
 // stall returns a stage of the keeper's instance, and whether it has stalled.
 func (b *builder) stall(k Keeper, kind cluster.StageKind) (cluster.Stage, bool) {
 	stage := b.reportOf(k).Stages.Get(kind)
@@ -32,9 +41,9 @@ func (b *builder) stall(k Keeper, kind cluster.StageKind) (cluster.Stage, bool) 
 // loginProblems reports that the keeper's instance is running, but admits no new clients. If PostgreSQL rejects only
 // the keeper's own role, the keeper publishes event.NoLogin instead.
 func loginProblems(b *builder, k Keeper) []event.Problem {
-	login := b.reportOf(k).Login
-	p := event.LoginsFail.Problem(k.UID, login.Error)
-	switch login.Failure {
+	service := b.serviceOf(k)
+	p := event.LoginsFail.Problem(k.UID, service.Detail)
+	switch service.Cause {
 	case cluster.LoginFull:
 		p = p.With(
 			event.Action{Do: "find the clients that hold its connection slots, in pg_stat_activity or with ss -tnp"},
@@ -42,7 +51,7 @@ func loginProblems(b *builder, k Keeper) []event.Problem {
 	case cluster.LoginNoFiles:
 		p = p.With(b.reinit(k, event.Action{Do: "replace the data that has lost its files"})...).With(k.readLog())
 	case cluster.LoginFails:
-		if login.TimedOut {
+		if b.reportOf(k).Login.TimedOut {
 			p = p.With(k.findWait(), k.readLog())
 		} else {
 			p = b.withMasterMove(p.With(k.readLog()), k)
@@ -71,10 +80,10 @@ func (b *builder) withMasterMove(p event.Problem, k Keeper) event.Problem {
 // failingCommits reports that the master commits nothing. If the commits wait for a standby, blockedWrites reports
 // that instead.
 func failingCommits(b *builder, master Keeper) []event.Problem {
-	s, stalled := b.stall(master, cluster.StageCommit)
-	if !stalled || s.Cause == cluster.WaitsForStandby {
+	if b.serviceOf(master).CommitOutage() != cluster.OutageCommitsFail {
 		return nil
 	}
+	s := b.reportOf(master).Stages.Get(cluster.StageCommit)
 	p := event.CommitsFail.Problem(master.UID, FormatDuration(s.Idle), because(s))
 	return []event.Problem{p.With(stallRemedy(master, s))}
 }

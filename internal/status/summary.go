@@ -48,7 +48,7 @@ func summarizeService(b *builder) (Condition, string) {
 		return Unknown, "No proxy reports. " + eitherDownOrServing
 	}
 
-	text := describeService(b.status, master, b.reportOf(master).Login)
+	text := describeService(b.status, master, b.serviceOf(master).Cause)
 	if b.verdicts.Outage != cluster.NoOutage {
 		text = describeOutage(b, master)
 	}
@@ -204,7 +204,7 @@ func describeMasterChange(b *builder, master Keeper) string {
 // describeWait says what clients wait for.
 func describeWait(b *builder, master Keeper) string {
 	switch {
-	case b.reportOf(master).Login.Failure == cluster.LoginClosed:
+	case b.serviceOf(master).Cause == cluster.LoginClosed:
 		return fmt.Sprintf(
 			"The master %s was restarted, and admits clients when its synchronous standbys have caught up.", master.UID)
 	case master.State == Promoting:
@@ -216,13 +216,13 @@ func describeWait(b *builder, master Keeper) string {
 }
 
 // describeService says how clients are served.
-func describeService(st Status, master Keeper, login cluster.Login) string {
+func describeService(st Status, master Keeper, cause cluster.Cause) string {
 	switch {
 	case master.IsAbsent():
 		return describeAbsence(st, master) + " Clients are still forwarded to it."
-	case login.ExcludesClients():
+	case cause.ExcludesClients():
 		return fmt.Sprintf("New clients can't log in to the master %s. Existing sessions are served.", master.UID)
-	case login.IsRefused():
+	case cause.RefusesLogins():
 		return fmt.Sprintf("Clients are forwarded to %s, but its keeper can't log in to PostgreSQL.", master.UID)
 	case st.Verdicts != Current && st.hasProxy(NotEnabled):
 		return fmt.Sprintf("%s is running, but a proxy waits for a sentinel to enable it.", master.UID)

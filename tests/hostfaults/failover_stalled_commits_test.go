@@ -287,7 +287,7 @@ func hangAndFill(s *site) {
 		return fmt.Sprint(err), err != nil && strings.Contains(err.Error(), "too many clients")
 	})
 	s.awaitMasterReport("the master is full, and its test commit hangs", func(r *cluster.PostgresState) bool {
-		return r.Login.Failure == cluster.LoginFull && r.CommitsStalled()
+		return r.Login.Failure == cluster.LoginFull && r.Stages.Get(cluster.StageCommit).CommitsStalled
 	})
 	if out := s.Ctl("status", "--format", "table"); !strings.Contains(out, "has committed nothing") {
 		s.t.Errorf("status doesn't report the stall:\n%s", out)

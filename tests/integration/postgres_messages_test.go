@@ -143,7 +143,7 @@ func checkLoginTexts(t *testing.T, n *node) {
 	dirs, _ := filepath.Glob(filepath.Join(n.options.DataDir, "base", "*"))
 	for _, tt := range []struct {
 		script string
-		want   cluster.LoginFailure
+		want   cluster.Cause
 	}{
 		{"chmod 0 $0/PG_VERSION", cluster.LoginFails},
 		{"rm -f $0/PG_VERSION", cluster.LoginNoFiles},

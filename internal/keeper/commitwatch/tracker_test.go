@@ -125,9 +125,9 @@ func TestCommitsOutrankAStalledStage(t *testing.T) {
 	} {
 		report := cluster.PostgresState{Stages: cluster.Stages{{Kind: cluster.StageCommit, State: cluster.Stalled}}}
 		Evidence{Commits: outcome}.AddTo(&report, 0)
-		if got := report.Stages.Get(cluster.StageCommit).State; got != want || report.CommitsStalled() {
+		if got := report.Stages.Get(cluster.StageCommit); got.State != want || got.CommitsStalled {
 			t.Errorf("outcome %d: got state %q and CommitsStalled %t, want %q and false",
-				outcome, got, report.CommitsStalled(), want)
+				outcome, got.State, got.CommitsStalled, want)
 		}
 	}
 }

@@ -87,7 +87,7 @@ func (e endpoint) login(ctx context.Context, host, database string) (c *connecti
 }
 
 // classifyLoginError returns "" unless err comes from a server that is neither starting nor stopping.
-func classifyLoginError(err error) cluster.LoginFailure {
+func classifyLoginError(err error) cluster.Cause {
 	switch reply, ok := errors.AsType[*pq.Error](err); {
 	case !ok || reply.Code == "57P03" || reply.Code == "57P01" || reply.Code == "57P02":
 		return ""

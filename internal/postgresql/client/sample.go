@@ -49,7 +49,7 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	if isStatementTimeout(err) || errors.Is(err, os.ErrDeadlineExceeded) {
 		err = fmt.Errorf("%w (%w)", context.DeadlineExceeded, err)
 	}
-	isBlocked := errors.Is(err, context.DeadlineExceeded) || postgresql.LoginOf(err).ExcludesClients()
+	isBlocked := errors.Is(err, context.DeadlineExceeded) || postgresql.LoginOf(err).Failure.ExcludesClients()
 	if isBlocked && c.recoveryIsIdle() {
 		err = fmt.Errorf("%w (%w)", err, postgresql.ErrStandbyHangs)
 	}

@@ -167,12 +167,21 @@ func (d *Detector) DB(db *cluster.DB) Liveness {
 func (d *Detector) failingDB(db *cluster.DB) Liveness {
 	// The keeper's info may have expired before this sentinel saw it, which says nothing about PostgreSQL.
 	hasNoInfo := d.State.Keepers[db.Spec.KeeperUID].Info.InfoUID == ""
-	if hasNoInfo || d.StoreRejectsWrites() || d.onlyRefusesLogins(db) {
+	if hasNoInfo || d.StoreRejectsWrites() {
 		return Unknown
 	}
 
+	if d.isReportingMaster(db) {
+		switch state := d.State.Assess(db).State; {
+		case state == cluster.Refusing && db.Status.Healthy:
+			return Unknown // if its commits stall as well, package judge replaces it for that
+		case state == cluster.Broken:
+			return Failed
+		}
+	}
+
 	timedOut := d.State.DBs[db.UID].Failing.HeldFor(d.failInterval(db), d.Timer) && !d.awaitsRecovery(db)
-	if timedOut || d.masterIsBeyondRepair(db) {
+	if timedOut {
 		return Failed
 	}
 
@@ -201,7 +210,7 @@ func (d *Detector) failInterval(db *cluster.DB) time.Duration {
 // wait for the recovery. Without such a standby, the master stays as long as its recovery has advanced within
 // failInterval.
 func (d *Detector) awaitsRecovery(db *cluster.DB) bool {
-	if d.currentMasterReport(db) == nil || len(db.Status.SynchronousStandbys) > 0 {
+	if !d.isReportingMaster(db) || len(db.Status.SynchronousStandbys) > 0 {
 		return false
 	}
 	return !d.Timer.Expired(d.recoveryDeadline(db))
@@ -216,32 +225,10 @@ func (d *Detector) recoveryDeadline(db *cluster.DB) mono.Time {
 	return advancedAt.Add(d.failInterval(db))
 }
 
-// currentMasterReport returns the DB's report if it is the master and its keeper was seen alive.
-func (d *Detector) currentMasterReport(db *cluster.DB) *cluster.PostgresState {
-	if db.UID != d.Data.Cluster.Status.Master || !d.State.Keepers[db.Spec.KeeperUID].HeartbeatSeen {
-		return nil
-	}
-	return d.State.Report(db)
-}
-
-// masterIsBeyondRepair reports whether the failing DB is a master that its keeper can't start, or that has lost the
-// files of a database. Such a master fails at once, because waiting for failInterval would only prolong the outage.
-func (d *Detector) masterIsBeyondRepair(db *cluster.DB) bool {
-	report := d.currentMasterReport(db)
-	if report == nil {
-		return false
-	}
-	return report.StartFailures >= cluster.MaxStartFailures || report.Login.Failure == cluster.LoginNoFiles
-}
-
-// onlyRefusesLogins reports whether the failing DB is a master that is alive, but has no free connection slot or
-// rejects its keeper's login.
-//
-// Roles and passwords are replicated, and clients follow the master, so a failover would disconnect the clients without
-// solving the problem. If the master's commits stall as well, package judge replaces it for that.
-func (d *Detector) onlyRefusesLogins(db *cluster.DB) bool {
-	report := d.currentMasterReport(db)
-	return report != nil && report.Login.ShowsServing() && db.Status.Healthy
+// isReportingMaster reports whether the DB is the master, and its keeper was seen alive and reports about it.
+func (d *Detector) isReportingMaster(db *cluster.DB) bool {
+	isMaster := db.UID == d.Data.Cluster.Status.Master
+	return isMaster && d.State.Keepers[db.Spec.KeeperUID].HeartbeatSeen && d.State.Report(db) != nil
 }
 
 // Cause is the reason why a DB is unhealthy. Its value follows "its" or "the master's".
@@ -261,7 +248,7 @@ const (
 
 // Diagnose returns why an unhealthy DB is unhealthy.
 func (d *Detector) Diagnose(db *cluster.DB) Cause {
-	keeper, report := d.Data.Keepers[db.Spec.KeeperUID].Status, d.State.Report(db)
+	keeper := d.Data.Keepers[db.Spec.KeeperUID].Status
 	switch {
 	case keeper.ForceFail:
 		return ForceFailed
@@ -269,15 +256,16 @@ func (d *Detector) Diagnose(db *cluster.DB) Cause {
 		return KeeperStopped
 	case !keeper.Healthy:
 		return KeeperSilent
-	case report == nil:
-		return Unresponsive
-	case report.StartFailures >= cluster.MaxStartFailures:
+	}
+
+	switch d.State.Assess(db).Cause {
+	case cluster.CannotStart:
 		return StartFailed
-	case report.Login.Failure == cluster.LoginNoFiles:
+	case cluster.LoginNoFiles:
 		return FilesLost
-	case report.Login.ShowsServing():
+	case cluster.LoginRejected, cluster.LoginNoSocket, cluster.LoginFull:
 		return LoginRejected
-	case report.Login.IsFatal():
+	case cluster.LoginBroken, cluster.LoginUnanswered:
 		return ConnectionsStall
 	}
 	return Unresponsive

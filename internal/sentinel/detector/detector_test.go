@@ -150,7 +150,7 @@ func TestMasterGetsTimeToRollBackASwitchover(t *testing.T) {
 }
 
 func TestMasterThatOnlyRefusesLoginsStaysHealthy(t *testing.T) {
-	fails := func(failure cluster.LoginFailure) fixture.Edit {
+	fails := func(failure cluster.Cause) fixture.Edit {
 		return func(f *fixture.Cluster) { f.M.Report.Healthy, f.M.Report.Login.Failure = false, failure }
 	}
 

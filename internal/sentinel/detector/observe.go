@@ -119,8 +119,6 @@ func (o *observer) observeKeeper(uid string) KeeperObservation {
 	k.ForceFailed.update(stored != nil && stored.Status.ForceFail, o.now)
 	k.Draining.update(k.Info.Draining, o.now)
 	k.DiskDegraded.update(len(k.Info.DegradedDisks) > 0, o.now)
-	unwritable := func(disk cluster.DegradedDisk) bool { return disk.Unwritable }
-	k.DiskUnwritable.update(slices.ContainsFunc(k.Info.DegradedDisks, unwritable), o.now)
 	return k
 }
 
@@ -191,14 +189,16 @@ func (o *observer) extendTimeoutsUntilRegistered(obs *DBObservation, db *cluster
 	}
 }
 
+// observeHealth times each part of the DB's service. A change of the cause restarts none of these timers.
 func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
-	report := o.next.Report(db)
-	if report != nil {
+	service := o.next.Assess(db)
+	if report := o.next.Report(db); report != nil {
 		obs.Crashes.update(report.Crashes, o.now)
-		obs.RecoveringFromCrash.update(report.RecoveringFromCrash, o.now)
+		obs.RecoveringFromCrash.update(service.Crashed, o.now)
 	}
-	obs.CommitsStalled.update(report != nil && report.CommitsStalled(), o.now)
-	if report != nil && report.Healthy {
+	obs.CommitsStalled.update(service.Commits == cluster.CommitsStall, o.now)
+	obs.DiskUnwritable.update(service.Disk != "", o.now)
+	if service.IsSampled() {
 		obs.Failing.update(false, o.now)
 		if k := o.next.Keepers[db.Spec.KeeperUID]; k.HeartbeatSeen {
 			obs.HealthyAt = k.HeartbeatAt
@@ -207,9 +207,8 @@ func (o *observer) observeHealth(obs *DBObservation, db *cluster.DB) {
 	}
 
 	obs.Failing.update(true, o.now)
-	if report != nil && report.OnlySlow {
-		// The instance is too slow for its keeper's samples, but its clients' commits complete or advance. So the timeout
-		// starts again with each heartbeat that says so (protocol.md F5).
+	if service.State == cluster.Slow {
+		// Commits complete or advance, so the timeout starts again with each heartbeat that says so (protocol.md F5).
 		obs.Failing.Since = o.next.Keepers[db.Spec.KeeperUID].HeartbeatAt
 	}
 	if o.isDownOnPurpose(db) {

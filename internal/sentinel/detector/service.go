@@ -75,9 +75,7 @@ func (o *observer) observeService(storeRecovered bool) {
 		s.Unheard = nil
 	}
 
-	// A server that its keeper reports as down may still answer clients, but only with an error, which is no service.
-	report := o.next.Report(master)
-	mayServe := report == nil || report.Healthy || report.ServesWithoutSample() || report.Login.SparesSessions()
+	mayServe := o.next.Assess(master).MayServeSessions()
 	for uid, p := range o.next.Proxies {
 		before := o.previous.Proxies[uid]
 		if !p.HeartbeatSeen || p.Info.InfoUID == before.Info.InfoUID {

@@ -84,8 +84,8 @@ type KeeperObservation struct {
 	ForceFailed Condition `json:",omitzero"`
 	// Draining holds while the keeper asks that no commit wait for its standby.
 	Draining Condition `json:",omitzero"`
-	// DiskDegraded holds while the keeper reports a degraded disk, and DiskUnwritable while one can't be written.
-	DiskDegraded, DiskUnwritable Condition `json:",omitzero"`
+	// DiskDegraded holds while the keeper reports a degraded disk.
+	DiskDegraded Condition `json:",omitzero"`
 }
 
 // MayBeLegacy reports whether the keeper runs 0.17 or was never observed. In both cases it has announced no protocol,
@@ -105,9 +105,8 @@ type DBObservation struct {
 	NoReceiver Condition
 	// Behind holds while the DB is a healthy standby, and lacks WAL that its keeper has seen on the master.
 	Behind Condition `json:",omitzero"`
-	// CommitsStalled holds while the DB's keeper reports that neither its clients' commits nor its own test commit
-	// complete (protocol.md F5).
-	CommitsStalled Condition `json:",omitzero"`
+	// CommitsStalled holds while the DB's cluster.Service has CommitsStall, and DiskUnwritable while it has a Disk.
+	CommitsStalled, DiskUnwritable Condition `json:",omitzero"`
 
 	// Crashes is the reported PostgresState.Crashes.
 	Crashes Tracked[int] `json:",omitzero"`
@@ -183,4 +182,9 @@ func (p ProxyObservation) RetainUntil() mono.Time {
 // also returns a report whose key has expired.
 func (s *State) Report(db *cluster.DB) *cluster.PostgresState {
 	return s.Keepers[db.Spec.KeeperUID].Info.ReportAbout(db)
+}
+
+// Assess returns whether the DB serves, according to the last heartbeat of its keeper, however old that is.
+func (s *State) Assess(db *cluster.DB) cluster.Service {
+	return cluster.Assess(s.Keepers[db.Spec.KeeperUID].Info, db)
 }

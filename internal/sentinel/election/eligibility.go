@@ -281,7 +281,7 @@ func (c *Cluster) lagsBehind(m *Member, end wal.LSN) bool {
 
 // masterFailed reports whether the master may have stopped reporting its position.
 func (c *Cluster) masterFailed() bool {
-	hangs := c.Master.Observed.CommitsStalled.Active && !c.Master.ReportedHealthy()
+	hangs := c.Master.Service.Commits == cluster.CommitsStall && !c.Master.ReportedHealthy()
 	return hangs || !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)
 }
 

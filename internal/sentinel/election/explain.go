@@ -50,7 +50,7 @@ func ExplainNoCandidates(c *Cluster) string {
 // masterRuns reports whether nothing suggests that the master or its keeper has failed.
 func masterRuns(c *Cluster) bool {
 	m := c.Master
-	return m.Healthy && m.Running() && !c.Detector.Suspected(m.DB) && c.Detector.Keeper(m.KeeperUID).IsLive()
+	return m.Healthy && m.Service.Responds() && !c.Detector.Suspected(m.DB) && c.Detector.Keeper(m.KeeperUID).IsLive()
 }
 
 // explainNoStandbyInSync returns why a running master has no successor. Any standby that catches up can become one.
@@ -78,7 +78,7 @@ func holdsAllCommits(c *Cluster, m *Member) bool {
 		return false
 	}
 	// A listed standby that runs, but has not followed the master onto its timeline, can't do so once the master is gone.
-	mayHaveFollowed := c.wasListedAtElection(m) && (!m.Running() || m.Timeline > c.Record.Timeline)
+	mayHaveFollowed := c.wasListedAtElection(m) && (!m.Service.Responds() || m.Timeline > c.Record.Timeline)
 	isPreviousMaster := c.Record != nil && m.UID == c.Record.Previous
 	return m == c.Master || m.InSync || mayHaveFollowed || isPreviousMaster
 }

@@ -40,7 +40,7 @@ func wasAskedToShutDown(c *Cluster) bool {
 
 // isRestarting reports whether the master's keeper is expected to start the instance that it has shut down.
 func isRestarting(c *Cluster) bool {
-	return wasAskedToShutDown(c) && c.Master.ReportedSinceFence && !c.Master.Running()
+	return wasAskedToShutDown(c) && c.Master.ReportedSinceFence && !c.Master.Service.Responds()
 }
 
 // failsToReturn reports whether the master would have failed by now even without its mark.

@@ -214,7 +214,7 @@ func awaitsFollowers(c *Cluster, best *Member) bool {
 		}
 		if !m.ReportedSinceFence {
 			unreported++
-		} else if m.Running() {
+		} else if m.Service.Responds() {
 			running++
 		}
 	}

@@ -33,7 +33,9 @@ type Member struct {
 	DB        *cluster.DB
 	// Report is the keeper's last report about this DB, or nil. It may be arbitrarily old; see Liveness and
 	// ReportedSinceFence.
-	Report   *cluster.PostgresState
+	Report *cluster.PostgresState
+	// Service says whether the DB serves. It is as old as Report.
+	Service  cluster.Service
 	Keeper   detector.KeeperObservation
 	Observed detector.DBObservation
 	// Liveness says whether the keeper is alive.
@@ -123,6 +125,7 @@ func newMember(in Input, db *cluster.DB) *Member {
 		KeeperUID: db.Spec.KeeperUID,
 		DB:        db,
 		Report:    report,
+		Service:   d.State.Assess(db),
 		Keeper:    obs,
 		Observed:  d.State.DBs[db.UID],
 		Liveness:  d.Keeper(db.Spec.KeeperUID),
@@ -228,7 +231,7 @@ func branchOf(db *cluster.DB) wal.Branch {
 
 // ReportedHealthy reports whether the last report says that the DB is healthy. Unlike Healthy, it
 // doesn't allow for failInterval.
-func (m *Member) ReportedHealthy() bool { return m.Report != nil && m.Report.Healthy }
+func (m *Member) ReportedHealthy() bool { return m.Service.IsSampled() }
 
 // ProvenToStream reports whether the last report shows a healthy standby with a WAL receiver. Unlike Streaming, it is
 // false for a keeper of 0.17.
@@ -241,12 +244,6 @@ func (m *Member) StreamsAtBothEnds() bool { return m.Streaming && !m.Observed.No
 // and has read the WAL that it had at its start. Its replay may still lag behind that position.
 func (m *Member) HasFinalPosition() bool {
 	return m.ReportedHealthy() && !m.Streaming && m.ReplayPosition != 0
-}
-
-// Running reports whether PostgreSQL runs according to the last report, even if it rejects its
-// keeper's login.
-func (m *Member) Running() bool {
-	return m.Report != nil && (m.Report.Healthy || m.Report.Login.ShowsServing())
 }
 
 // Priority returns how much operators prefer the member's keeper as the master.

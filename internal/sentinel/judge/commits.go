@@ -13,23 +13,17 @@ import (
 // not the cause. If they are, a successor's commits would wait for them too (protocol.md F5).
 func (j *Judge) masterCommitsStalled() detector.Condition {
 	master := j.Master
-	if !master.Observed.CommitsStalled.Active || !master.Liveness.IsLive() || master.Report == nil {
+	if !master.Observed.CommitsStalled.Active || !master.Liveness.IsLive() {
 		return detector.Condition{}
 	}
 
 	// The time in which the master's keeper was silent doesn't count.
 	stalledSince := max(master.Observed.CommitsStalled.Since, master.Keeper.ResumedAt)
-	if !j.commitsWaitForStandby() {
+	if master.Service.WaitsFor != cluster.WaitsForStandby {
 		return since(stalledSince, true)
 	}
 	waiting := j.standbysAwaitWAL()
 	return since(max(stalledSince, waiting.Since), waiting.Active)
-}
-
-// commitsWaitForStandby reports whether the master's report, which must exist, names a standby as what commits wait
-// for.
-func (j *Judge) commitsWaitForStandby() bool {
-	return j.Master.Report.Stages.Get(cluster.StageCommit).Cause == cluster.WaitsForStandby
 }
 
 // standbysAwaitWAL returns the condition that commits wait for a standby through the master's fault.
@@ -63,7 +57,8 @@ func (j *Judge) onlyPostgresHangs() bool {
 	// Without a sample, the master's keeper doesn't know what its test commit waits for. So a listed standby that can't
 	// reach the master counts as a possible cause, even if the report doesn't name it.
 	unreachableByStandby := slices.ContainsFunc(j.Master.DB.Spec.SynchronousStandbys, j.evidence.cannotReachMaster)
-	return !j.Master.Keeper.DiskUnwritable.Active && !j.commitsWaitForStandby() && !unreachableByStandby
+	service := j.Master.Service
+	return service.Disk == "" && service.WaitsFor != cluster.WaitsForStandby && !unreachableByStandby
 }
 
 // receivesNoWAL returns the condition that the standby lacks WAL of the master, and doesn't advance. If the standby is

@@ -125,14 +125,14 @@ func keeperRow(c *election.Cluster) observation {
 	case m.Keeper.Info.Stopping:
 		row.finding = stopped
 		row.since = row.at
-	case m.Report != nil && m.Report.RecoveringFromCrash:
+	case m.Service.Crashed:
 		row.finding = crashed
 		row.since = m.Observed.Crashes.Since
 	case !m.ReportedHealthy():
 		row.finding = notAnswering
-	case m.Keeper.DiskUnwritable.Active:
+	case m.Service.Disk != "":
 		row.finding = unwritable
-		row.since = m.Keeper.DiskUnwritable.Since
+		row.since = m.Observed.DiskUnwritable.Since
 	}
 	return row
 }

@@ -26,10 +26,10 @@ func (j *Judge) Outage(reported cluster.Outage) cluster.Outage {
 	// The reported outage takes a proxy's sessions for proof of service. But clients whose logins fail also count as
 	// sessions for a moment, so only new WAL proves that there are others.
 	isPrimary := master.DB.Spec.Role == cluster.RoleMaster
-	if master.Report.Login.Failure == cluster.LoginFails && isPrimary && !j.WritesWAL() {
+	if master.Service.Cause == cluster.LoginFails && isPrimary && !j.WritesWAL() {
 		return cluster.OutageLoginsFail
 	}
-	return master.Report.OutageOfCommits(master.DB)
+	return master.Service.CommitOutage()
 }
 
 // outageWithoutKeeper returns the outage of a master whose keeper doesn't report, although a proxy may reach the
@@ -89,13 +89,11 @@ func (j *Judge) NeedsOperator(o cluster.Outage, v Verdict) bool {
 
 	// No trigger applies yet. These outages end when the delay of their trigger has passed, if there is a successor.
 	keeperIsSilent := !j.Master.Liveness.IsLive()
-	reachabilityTriggerIsOn := j.isOn(UnreachableByAll) || j.isOn(UnreachableByProxies)
-	awaitsReachabilityTrigger := o == cluster.OutageUnreachable && reachabilityTriggerIsOn
-	if keeperIsSilent || awaitsReachabilityTrigger || j.masterCommitsStalled().Active {
+	if keeperIsSilent || o == cluster.OutageUnreachable || j.masterCommitsStalled().Active {
 		return len(j.Successors()) == 0
 	}
 
-	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Keeper.DiskUnwritable.Active && j.isOn(DiskUnwritable)
+	awaitsDiskTrigger := o == cluster.OutageCommitsFail && j.Master.Service.Disk != ""
 	isTransient := o == cluster.OutageFenced || o == cluster.OutageNotReady
 	return !awaitsDiskTrigger && !isTransient
 }

@@ -53,7 +53,7 @@ func (j *Judge) commitsMayWait() bool {
 // that can't be written.
 func (j *Judge) cannotConfirm(m *election.Member) bool {
 	hangs := m.Report != nil && m.Streaming && m.Report.Stages.Get(cluster.StageReceive).State == cluster.Stalled
-	return receivesNoWAL(m).HeldFor(j.MaxPositionGap(), j.Timer) || hangs || m.Keeper.DiskUnwritable.Active
+	return receivesNoWAL(m).HeldFor(j.MaxPositionGap(), j.Timer) || hangs || m.Service.Disk != ""
 }
 
 // writesForProxies reports whether the master writes WAL that may be the commits of a proxy's clients. If every proxy
@@ -109,11 +109,7 @@ func mayServeWithout(c *election.Cluster, m *election.Member, after mono.Time) b
 // If a backend hangs while it holds SyncRepLock, the master still admits probes, and its standbys seem to confirm
 // nothing. But it is their WAL senders that wait, for that lock (SyncRepReleaseWaiters in syncrep.c).
 func masterBlocksCommits(c *election.Cluster, m *election.Member) bool {
-	if m.Flush.Cause == cluster.WaitsForLock {
-		return true
-	}
-	report := c.Master.Report
-	return report != nil && report.OutageOfCommits(c.Master.DB) == cluster.OutageCommitsFail
+	return m.Flush.Cause == cluster.WaitsForLock || c.Master.Service.CommitOutage() == cluster.OutageCommitsFail
 }
 
 // expectsProbe reports whether a proxy will probe the master. After an election or its own start, a proxy has no

@@ -51,11 +51,11 @@ func (j *Judge) outageWith(m *election.Member, by method) expectedOutage {
 	}
 
 	switch {
-	case !m.Liveness.IsLive() || !m.Running() || j.proxiesReachNoStandby():
+	case !m.Liveness.IsLive() || !m.Service.Responds() || j.proxiesReachNoStandby():
 		return noService
 	case by == bySwitchover && j.evidence.cannotReachMaster(m.UID): // the target would not get the last WAL
 		return noService
-	case m.Keeper.DiskUnwritable.Active || len(standbys) < required:
+	case m.Service.Disk != "" || len(standbys) < required:
 		return noCommits
 	case m.WithholdsGrants:
 		return uncertain
@@ -83,7 +83,7 @@ func (j *Judge) contenders(by method) []*election.Member {
 	case byLosslessFailover:
 		return slices.DeleteFunc(j.Candidates(), func(m *election.Member) bool {
 			// If the master's disk is full, the same data would fill a disk that is degraded already.
-			mayFillLikeMaster := j.Master.Keeper.Info.IsOutOfSpace() && m.Keeper.DiskDegraded.Active
+			mayFillLikeMaster := j.Master.Service.Disk == cluster.DiskFull && m.Keeper.DiskDegraded.Active
 			wouldLoseCommits := !j.Synchronous() && !j.receivesWAL(m)
 			return mayFillLikeMaster || wouldLoseCommits
 		})
@@ -106,7 +106,7 @@ func (j *Judge) receivesWAL(m *election.Member) bool {
 func (j *Judge) possibleSyncStandbys() []*election.Member {
 	standbys := slices.Concat(j.Standbys(election.Ready), j.Standbys(election.Converging))
 	return slices.DeleteFunc(standbys, func(m *election.Member) bool {
-		works := m.Liveness.IsLive() && m.Running() && !m.Keeper.DiskUnwritable.Active
+		works := m.Liveness.IsLive() && m.Service.Responds() && m.Service.Disk == ""
 		return !works || !m.CanBeSynchronous
 	})
 }

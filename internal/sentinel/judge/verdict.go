@@ -119,7 +119,8 @@ func (j *Judge) triggerTable() []trigger {
 	preparing := j.Detector.Records.Switchover != nil
 
 	servesNoClient := !j.Routed() || master.DB.Status.CurrentGeneration == 0
-	diskFails := up && j.evidence.keeper.finding == unwritable && !j.diskIsOnlySlow()
+	diskIsOnlySlow := master.Service.Disk == cluster.DiskHanging && j.WritesWAL()
+	diskFails := up && j.evidence.keeper.finding == unwritable && !diskIsOnlySlow
 	crashesRepeatedly := up && master.Report.Crashes >= cluster.RepeatedCrashes
 	rolledBack := j.Data.Cluster.Status.InCooldown(cluster.CooldownRollback, j.Timer.Wall)
 
@@ -164,6 +165,8 @@ func (j *Judge) triggerTable() []trigger {
 			cooldown: cluster.CooldownCrashes,
 		},
 		{
+			// cluster.Service.Disk says when a full disk counts. Its successor must have no degraded disk. If PostgreSQL
+			// stops for lack of space instead, the first trigger applies.
 			cause:   DiskUnwritable,
 			symptom: since(j.evidence.keeper.since, diskFails),
 			delay:   failInterval / 3,
@@ -213,11 +216,6 @@ func (j *Judge) triggerTable() []trigger {
 			cooldown: cluster.CooldownCrashes,
 		},
 	}
-}
-
-// isOn reports whether the cluster spec leaves a trigger with that cause on.
-func (j *Judge) isOn(cause Cause) bool {
-	return slices.ContainsFunc(j.triggers, func(t trigger) bool { return t.cause == cause })
 }
 
 // when returns the symptom of a trigger without a delay.
@@ -357,12 +355,6 @@ func (j *Judge) crashedDespiteSwitchover() bool {
 func (j *Judge) crashExpiry() mono.Time {
 	observed := j.Master.Observed
 	return max(observed.Crashes.Since, observed.RecoveringFromCrash.Since).Add(j.Settings.FailInterval.Duration)
-}
-
-// diskIsOnlySlow reports whether a write to a disk of the master doesn't return, but new WAL is still written.
-func (j *Judge) diskIsOnlySlow() bool {
-	hangs := func(disk cluster.DegradedDisk) bool { return disk.State == cluster.DiskHanging }
-	return slices.ContainsFunc(j.Master.Keeper.Info.DegradedDisks, hangs) && j.WritesWAL()
 }
 
 // lacksStandbys reports whether commits wait for a standby that can't reach the master, and no change of the list would

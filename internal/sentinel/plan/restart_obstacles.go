@@ -197,7 +197,7 @@ func (c restartCheck) obstacleOfBystander(m restartMember) RestartCause {
 // needs.
 func (p *restartPlanner) loginObstacle(members []restartMember, steps []RestartStep) *RestartObstacle {
 	master := p.master
-	masterWorks := p.view.Data.IsMasterRouted() && master.report.Healthy && !master.report.Login.IsFatal()
+	masterWorks := p.view.Data.IsMasterRouted() && master.report.Healthy
 	if p.request.LoginRequest == nil || !masterWorks {
 		return nil
 	}

@@ -27,7 +27,7 @@ func Initial(c *election.Cluster, followers []*election.Member) []string {
 
 	list := []string{}
 	for _, m := range slices.Concat(connecting, failing) {
-		available := m.CanBeSynchronous && m.ReportedSinceFence && m.Running()
+		available := m.CanBeSynchronous && m.ReportedSinceFence && m.Service.Responds()
 		isLate := fails(m) || isFarBehind(c, m)
 		delaysCommits := len(list) >= int(c.Settings.MinSynchronousStandbys) && isLate
 		if available && !delaysCommits && len(list) < int(c.Settings.MaxSynchronousStandbys) {
