@@ -9,8 +9,8 @@ import (
 	"stolon/internal/cluster"
 )
 
-// doc/operations/failover.md shows the history of a real failover, which is in testdata/history.json, as
-// "stolonctl history" prints it.
+// doc/operations/failover.md explains a real failover, whose history is in testdata/history.json, as
+// "stolonctl history --explain" does.
 func TestDocumentationShowsCurrentHistory(t *testing.T) {
 	page, err := os.ReadFile("../../doc/operations/failover.md")
 	if err != nil {
@@ -20,11 +20,9 @@ func TestDocumentationShowsCurrentHistory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, style := cluster.ParseHistory(recorded), Style{Width: 80}
-	explained := RenderExplanation(h.MasterChanges()[0], time.UTC, style)
-	for _, text := range []string{RenderHistory(h, 5, time.UTC, style), explained} {
-		if !strings.Contains(string(page), "\n```\n"+text+"```\n") {
-			t.Errorf("doc/operations/failover.md doesn't show this:\n%s", text)
-		}
+
+	text := RenderExplanation(cluster.ParseHistory(recorded).MasterChanges()[0], time.UTC, Style{Width: 80})
+	if !strings.Contains(string(page), "\n```\n"+text+"```\n") {
+		t.Errorf("doc/operations/failover.md doesn't show this:\n%s", text)
 	}
 }
