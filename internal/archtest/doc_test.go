@@ -17,6 +17,7 @@ func markdownPages(t *testing.T) []string {
 		[]string{"README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"},
 		findFiles(t, "doc", ".md"),
 		findFiles(t, "examples", "README.md"),
+		findFiles(t, "tests", ".md"),
 	)
 	if len(pages) < 20 {
 		t.Fatalf("found only %d pages", len(pages))
@@ -46,32 +47,59 @@ func TestDocumentationLinksResolve(t *testing.T) {
 	}
 }
 
-// Comments, messages, scripts and manifests name pages by their path from the root of the repository.
-func TestPagesNamedInCodeExist(t *testing.T) {
-	reference := regexp.MustCompile(`\b(doc/[a-z_/-]+\.md)(#[a-z0-9_-]+)?`)
-	files := []string{"build", "test", "README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"}
+// citations are the forms in which comments, messages, scripts and manifests name a page, by its path or the end of it.
+var citations = []*regexp.Regexp{
+	regexp.MustCompile(`(?:\$\w+/)?(?P<page>\w[\w/-]*\.md)\b(?P<anchor>#[\w-]+)?`),
+	regexp.MustCompile(`"(?P<heading>[^"\n]+)" in (?P<page>[\w/-]+\.md)`),
+	// The tests of the installation execute the blocks below a heading.
+	regexp.MustCompile(`\bpage (?P<page>[\w/-]+\.md) ["'](?P<heading>[^"'$\n]+)["']`),
+}
+
+func TestCitedPagesAndHeadingsExist(t *testing.T) {
+	pages := markdownPages(t)
+	files := []string{"build", "test", "Dockerfile", "README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"}
 	for _, dir := range []string{".github", "cmd", "doc", "examples", "internal", "tests"} {
 		files = append(files, findFiles(t, dir, "")...)
 	}
 
-	found := 0
+	found := make([]int, len(citations))
 	for _, file := range files {
 		if info, err := os.Lstat(filepath.Join(repoRoot, file)); err != nil || !info.Mode().IsRegular() {
 			continue
 		}
-		for _, m := range reference.FindAllStringSubmatch(readFile(t, file), -1) {
-			found++
-			page, anchor := m[1], m[2]
-			if _, err := os.Stat(filepath.Join(repoRoot, page)); err != nil {
-				t.Errorf("%s names %s: %v", file, page, err)
-			} else if anchor != "" && !anchors(t, page)[anchor] {
-				t.Errorf("%s names %s%s, but there is no such heading", file, page, anchor)
+		for line := range strings.Lines(readFile(t, file)) {
+			if !strings.Contains(line, ".md") {
+				continue
+			}
+			for i, form := range citations {
+				for _, m := range form.FindAllStringSubmatch(line, -1) {
+					found[i]++
+					page, anchor := citedSection(form, m)
+					if !slices.ContainsFunc(pages, func(p string) bool { return hasSection(t, p, page, anchor) }) {
+						t.Errorf("%s cites %s%s, which doesn't exist", file, page, anchor)
+					}
+				}
 			}
 		}
 	}
-	if found < 100 {
-		t.Fatalf("found only %d references", found)
+	if slices.Contains(found, 0) {
+		t.Fatalf("found %v citations of each form", found)
 	}
+}
+
+// citedSection returns what a match of one of the citations names. The anchor is "" if that is a whole page.
+func citedSection(form *regexp.Regexp, match []string) (page, anchor string) {
+	page = match[form.SubexpIndex("page")]
+	if i := form.SubexpIndex("heading"); i >= 0 {
+		return page, anchorOf(match[i])
+	}
+	return page, match[form.SubexpIndex("anchor")]
+}
+
+// hasSection reports whether path ends with page, and has the anchor unless that is "".
+func hasSection(t *testing.T, path, page, anchor string) bool {
+	t.Helper()
+	return strings.HasSuffix("/"+path, "/"+page) && (anchor == "" || anchors(t, path)[anchor])
 }
 
 // anchors returns the URL fragments that GitHub generates for the headings of a page.
@@ -79,10 +107,15 @@ func anchors(t *testing.T, page string) map[string]bool {
 	t.Helper()
 	found := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(readFile(t, page), -1) {
-		heading := regexp.MustCompile(`[^\p{L}\p{N} _-]`).ReplaceAllString(strings.ToLower(m[1]), "")
-		found["#"+strings.ReplaceAll(heading, " ", "-")] = true
+		found[anchorOf(m[1])] = true
 	}
 	return found
+}
+
+var punctuation = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+
+func anchorOf(heading string) string {
+	return "#" + strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(heading), ""), " ", "-")
 }
 
 // The integration tests run these scripts, so the pages must show exactly the same ones.
