@@ -46,12 +46,13 @@ func firstColumn(rows ...string) []string {
 	return words
 }
 
-// constants returns the values of the string constants of a type of this package or of package cluster.
-func constants(t *testing.T, typeName string) []string {
+// constants returns the values of the string constants of a type of this package or of package cluster, as far as their
+// names begin with the prefix.
+func constants(t *testing.T, typeName, prefix string) []string {
 	t.Helper()
 	own, _ := filepath.Glob("*.go") // valid patterns
 	ofCluster, _ := filepath.Glob("../cluster/*.go")
-	declaration := regexp.MustCompile(`(?m)^\t\w+ +` + typeName + ` += "(.+?)"`)
+	declaration := regexp.MustCompile(`(?m)^\t` + prefix + `\w+ +` + typeName + ` += "(.+?)"`)
 
 	var values []string
 	for _, file := range slices.Concat(own, ofCluster) {
@@ -110,17 +111,15 @@ func wantDocumented(t *testing.T, what string, documented, declared []string) {
 }
 
 func TestReferencePageHasTheStates(t *testing.T) {
-	for typeName, titles := range map[string][]string{
-		"KeeperState":  {"state of a keeper"},
-		"ProcessState": {"state of a sentinel", "state of a proxy"},
-		"LoginFailure": {"login failure"},
-	} {
-		var rows []string
-		for _, title := range titles {
-			rows = append(rows, referenceTable(t, title)...)
-		}
-		wantDocumented(t, "the values of "+typeName, firstColumn(rows...), constants(t, typeName))
-	}
+	keepers := firstColumn(referenceTable(t, "state of a keeper")...)
+	wantDocumented(t, "the states of keepers", keepers, constants(t, "KeeperState", ""))
+
+	sentinels, proxies := referenceTable(t, "state of a sentinel"), referenceTable(t, "state of a proxy")
+	others := firstColumn(slices.Concat(sentinels, proxies)...)
+	wantDocumented(t, "the states of sentinels and proxies", others, constants(t, "ProcessState", ""))
+
+	logins := firstColumn(referenceTable(t, "login failure")...)
+	wantDocumented(t, "the login failures", logins, constants(t, "Cause", "Login"))
 }
 
 func TestReferencePageHasTheJSONFields(t *testing.T) {
@@ -141,7 +140,7 @@ func TestReferencePageHasTheJSONFields(t *testing.T) {
 				declared = append(declared, nestedNames(field)...)
 			}
 			if typeName, ok := valueTypes[name]; ok {
-				declared = append(declared, constants(t, typeName)...)
+				declared = append(declared, constants(t, typeName, "")...)
 			}
 		}
 		declared = slices.DeleteFunc(declared, func(name string) bool { return slices.Contains(unstable, name) })
