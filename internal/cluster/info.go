@@ -330,10 +330,17 @@ type SentinelInfo struct {
 	Verdicts *Verdicts `json:"verdicts,omitempty"`
 	// Problems are the conditions that an operator should fix.
 	Problems []event.Problem `json:"problems,omitempty"`
-	Protocol Protocol        `json:"protocol,omitempty"`
+	// ClockOffsets says how far the clocks of other processes are ahead of this sentinel's, in whole seconds. It has only
+	// those that differ by MaxClockSkew or more. A key is the kind and the UID of a process, as in "keeper db1".
+	ClockOffsets map[string]Duration `json:"clockOffsets,omitempty"`
+	Protocol     Protocol            `json:"protocol,omitempty"`
 	Program
 	Dependencies
 }
+
+// MaxClockSkew is the offset from which a clock is reported. It is large because a measured offset includes the
+// latency of the store.
+const MaxClockSkew = time.Second
 
 // ReplicaPort is the state of a proxy's read-only port. It is informational.
 type ReplicaPort struct {

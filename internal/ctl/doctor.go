@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,12 +13,9 @@ import (
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/status"
 	"stolon/internal/status/live"
-	"stolon/internal/store"
 )
 
 const (
-	// maxClockComparison limits the time for which compareClocks waits for heartbeats.
-	maxClockComparison = 10 * time.Second
 	// writeSamples is the number of writes whose median latency is reported.
 	writeSamples = 5
 	// exitCritical is the exit code for a critical finding, as monitoring plugins use it.
@@ -92,12 +88,6 @@ func collectFacts(e *env) (status.Facts, error) {
 		return status.Facts{}, fmt.Errorf("the cluster data can't be used: %w", s.Invalid)
 	}
 
-	settings := s.State.Data.Cluster.Spec.Settings()
-	heartbeatInterval := max(settings.SleepInterval.Duration, settings.ProxyCheckInterval.Duration)
-	timeout := min(heartbeatInterval*6/5, maxClockComparison)
-	if e.isTerminal() {
-		e.notef("Comparing clocks. This takes up to %s.\n", timeout.Round(time.Second))
-	}
 	return status.Facts{
 		Status:         s.Status,
 		Data:           s.State.Data,
@@ -105,7 +95,6 @@ func collectFacts(e *env) (status.Facts, error) {
 		Sentinels:      s.State.Sentinels,
 		Proxies:        s.State.Proxies,
 		Store:          examineStore(e),
-		Clocks:         compareClocks(e, s.Leader, timeout),
 		StoreTimeout:   e.flags.Timeout,
 		RestartInPlace: needsRestartInPlace(e, s),
 	}, nil
@@ -141,62 +130,4 @@ func examineStore(e *env) status.Store {
 	slices.Sort(latencies)
 	facts.WriteTime = latencies[writeSamples/2]
 	return facts
-}
-
-// compareClocks compares the time in each heartbeat with the time of its arrival. It returns when every process has
-// published a heartbeat, or after timeout. It doesn't wait for the leading sentinel, which may not publish any.
-func compareClocks(e *env, leader string, timeout time.Duration) status.Clocks {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-
-	offsets := status.Clocks{}
-	awaited := map[status.Process]bool{}
-	var previous map[status.Process]heartbeat
-	watcher := e.store.NewWatcher(ctx)
-	for change := range watcher.Changes() {
-		watcher.Apply(change)
-		current := heartbeats(watcher.State())
-		for process, h := range current {
-			switch {
-			case change.Reset && process.UID != leader: // the first read has heartbeats of unknown age
-				awaited[process] = true
-			case !change.Reset && h.revision != previous[process].revision:
-				offsets[process] = h.published.Sub(e.Now())
-				delete(awaited, process)
-			}
-		}
-		previous = current
-		if len(awaited) == 0 {
-			break
-		}
-	}
-	return offsets
-}
-
-// A heartbeat is the last publication of a process.
-type heartbeat struct {
-	revision  int64
-	published time.Time // by the clock of the process
-}
-
-// heartbeats returns the heartbeats that have a time of publication. Processes of 0.17 publish no time.
-func heartbeats(st *store.State) map[status.Process]heartbeat {
-	all := map[status.Process]heartbeat{}
-	add := func(kind status.ProcessKind, uid string, revision int64, published time.Time) {
-		if !published.IsZero() {
-			all[status.Process{Kind: kind, UID: uid}] = heartbeat{revision, published}
-		}
-	}
-
-	revisions := st.InfoRevisions()
-	for uid, info := range st.Keepers {
-		add(status.KindKeeper, uid, revisions.Keepers[uid], info.Published)
-	}
-	for uid, info := range st.Sentinels {
-		add(status.KindSentinel, uid, revisions.Sentinels[uid], info.Published)
-	}
-	for uid, info := range st.Proxies {
-		add(status.KindProxy, uid, revisions.Proxies[uid], info.Published)
-	}
-	return all
 }

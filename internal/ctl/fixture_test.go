@@ -193,35 +193,6 @@ func testdata(t *testing.T, name string) []byte {
 	return b
 }
 
-// publishHeartbeats publishes the keepers' infos until stop is called. Only keeper0's clock is ahead of stolonctl's.
-func (f *fixture) publishHeartbeats(keepers ...string) (stop func()) {
-	ended, ctx := make(chan struct{}), f.t.Context()
-	ctx, cancel := context.WithCancel(ctx)
-	written := make(chan struct{}, 1) // without a first heartbeat, doctor takes them for keepers of 0.17
-	go func() {
-		defer close(ended)
-		for ctx.Err() == nil {
-			for _, uid := range keepers {
-				info := cluster.KeeperInfo{UID: uid, Published: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}
-				if uid == "keeper0" {
-					info.Published = info.Published.Add(3 * time.Second)
-				}
-				_, _ = f.store.Raw().Commit(ctx, nil, []kv.Op{{Key: f.store.Raw().KeeperKey(uid), Value: store.Encode(info)}})
-			}
-			select {
-			case written <- struct{}{}:
-			default:
-			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(20 * time.Millisecond):
-			}
-		}
-	}()
-	<-written
-	return func() { cancel(); <-ended }
-}
-
 // upgradeProcesses makes the keepers and sentinels of 0.17 announce the protocol of this version.
 func (f *fixture) upgradeProcesses() {
 	f.t.Helper()

@@ -91,7 +91,6 @@ func TestReportContainsNoSecrets(t *testing.T) {
 			By: "s",
 		},
 	})))
-	stop := f.publishHeartbeats("keeper1", "keeper2")
 
 	dir := t.TempDir()
 	name := filepath.Join(dir, "r.tar.gz")
@@ -124,7 +123,6 @@ func TestReportContainsNoSecrets(t *testing.T) {
 	if !json.Valid([]byte(files["store.json"])) {
 		t.Error("store.json is not JSON")
 	}
-	stop()
 	f.mustFail("cannot write the report: open "+name, "", "report", "-o", name)
 }
 

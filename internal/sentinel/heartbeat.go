@@ -2,6 +2,7 @@ package sentinel
 
 import (
 	"context"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -61,6 +62,7 @@ func (s *Sentinel) publishInfo(ctx context.Context) (written bool, err error) {
 		Protocol:     cluster.CurrentProtocol,
 		Verdicts:     s.session.verdicts,
 		Problems:     s.problems,
+		ClockOffsets: s.clocks.offsets(),
 	}
 	if s.canSkipWrite(info) {
 		return false, nil
@@ -92,7 +94,8 @@ func (s *Sentinel) canSkipWrite(info cluster.SentinelInfo) bool {
 	last := s.heartbeat.published
 	sameVerdicts := reflect.DeepEqual(info.Verdicts, last.Verdicts)
 	sameDependencies := reflect.DeepEqual(info.Dependencies, last.Dependencies)
-	return sameVerdicts && sameDependencies && slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
+	sameProblems := slices.EqualFunc(info.Problems, last.Problems, event.Problem.Equal)
+	return sameVerdicts && sameDependencies && sameProblems && maps.Equal(info.ClockOffsets, last.ClockOffsets)
 }
 
 // writeDueAt returns when the info must be written even if it is unchanged. The leader writes an unchanged info only to

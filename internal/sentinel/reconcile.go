@@ -144,6 +144,7 @@ func (s *Sentinel) observe(st *store.State, linearizable bool) bool {
 		s.log.Debug("ignoring an undecodable key", zap.String("key", key), zap.Error(st.Undecodable[key]))
 	}
 	s.metrics.recordPaused(st.Pause != nil)
+	s.clocks = s.clocks.observe(st, s.opts.Wall())
 	s.evidence.Observe(st.View, s.opts.Clock(), linearizable)
 	return true
 }

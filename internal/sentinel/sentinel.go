@@ -58,6 +58,7 @@ type Sentinel struct {
 
 	// evidence has the observations from which package plan detects failures.
 	evidence detector.State
+	clocks   clockSamples
 	// reconcileAt is when the next reconciliation is due. Each reconciliation first sets it a sleepInterval ahead, and
 	// whatever needs an earlier one lowers it.
 	reconcileAt mono.Time

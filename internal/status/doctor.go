@@ -17,15 +17,11 @@ type Facts struct {
 	Sentinels map[string]cluster.SentinelInfo
 	Proxies   map[string]cluster.ProxyInfo
 	Store     Store
-	Clocks    Clocks
 	// StoreTimeout is the caller's --store-timeout. The checks assume that the sentinels use the same value.
 	StoreTimeout time.Duration
 	// RestartInPlace is true if "stolonctl restart --pending" would need a switchover, and that would be refused.
 	RestartInPlace bool
 }
-
-// Clocks says how far the clock of each process is ahead of the caller's.
-type Clocks map[Process]time.Duration
 
 // Store describes the store.
 type Store struct {

@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -166,42 +165,57 @@ func checkProxiesEnabled(f Facts) []event.Problem {
 	return problems
 }
 
-// maxClockSkew is the offset from which a clock is reported. It is large because the measured offset includes the
-// latency of the store.
-const maxClockSkew = time.Second
-
-var kindOrder = []ProcessKind{KindKeeper, KindSentinel, KindProxy}
-
-// checkClocks finds the processes whose clocks differ from the median of all processes, and reports separately if the
-// caller's own clock does.
+// checkClocks finds the processes whose clocks differ from the median of all processes, as the leading sentinel has
+// measured them. If there are none, it checks the caller's own clock.
 func checkClocks(f Facts) []event.Problem {
-	if len(f.Clocks) == 0 {
+	leader := slices.IndexFunc(f.Status.Sentinels, func(s Sentinel) bool { return s.State == Leading })
+	if leader < 0 {
 		return nil
 	}
-	const precision = 100 * time.Millisecond
-	offsets := slices.Sorted(maps.Values(f.Clocks))
-	median := offsets[len(offsets)/2]
+	measured := f.Sentinels[f.Status.Sentinels[leader].UID].ClockOffsets
 
-	processes := slices.SortedFunc(maps.Keys(f.Clocks), func(a, b Process) int {
-		return cmp.Or(slices.Index(kindOrder, a.Kind)-slices.Index(kindOrder, b.Kind), cmp.Compare(a.UID, b.UID))
-	})
+	var names []string
+	var offsets []time.Duration
+	for _, p := range f.liveProcesses() {
+		name := fmt.Sprintf("%s %s", p.Kind, p.UID)
+		names = append(names, name)
+		offsets = append(offsets, measured[name].Duration)
+	}
+	median := slices.Sorted(slices.Values(offsets))[len(offsets)/2]
+
 	var skewed []string
-	for _, p := range processes {
-		switch skew := f.Clocks[p] - median; {
-		case skew >= maxClockSkew:
-			skewed = append(skewed, fmt.Sprintf("%s %s is %s ahead", p.Kind, p.UID, skew.Round(precision)))
-		case skew <= -maxClockSkew:
-			skewed = append(skewed, fmt.Sprintf("%s %s is %s behind", p.Kind, p.UID, -skew.Round(precision)))
+	for i, name := range names {
+		switch skew := offsets[i] - median; {
+		case skew >= cluster.MaxClockSkew:
+			skewed = append(skewed, fmt.Sprintf("%s is %s ahead", name, skew))
+		case skew <= -cluster.MaxClockSkew:
+			skewed = append(skewed, fmt.Sprintf("%s is %s behind", name, -skew))
 		}
 	}
-
-	problems := problemOfAll(event.ClocksDiffer, skewed)
-	if median.Abs() >= maxClockSkew {
-		own := event.ClocksDiffer.Problem(fmt.Sprintf("this machine is off by %s", median.Abs().Round(precision)))
-		own.Severity = event.Note
-		problems = append(problems, own)
+	if len(skewed) > 0 {
+		return problemOfAll(event.ClocksDiffer, skewed)
 	}
-	return problems
+	return checkOwnClock(f)
+}
+
+// checkOwnClock compares the caller's clock with the keepers' heartbeats, whose clocks must agree. The newest one is
+// between 0 and sleepInterval old, so it reveals only an offset beyond that range.
+func checkOwnClock(f Facts) []event.Problem {
+	var newest time.Time
+	for _, k := range f.Status.presentKeepers() {
+		if published := f.Keepers[k.UID].Published; published.After(newest) {
+			newest = published
+		}
+	}
+	age := f.Status.Time.Sub(newest)
+	offset := max(-age, age-f.Data.Cluster.Spec.Settings().SleepInterval.Duration)
+	if newest.IsZero() || offset < cluster.MaxClockSkew {
+		return nil
+	}
+
+	own := event.ClocksDiffer.Problem(fmt.Sprintf("this machine is off by at least %s", offset.Truncate(time.Second)))
+	own.Severity = event.Note
+	return []event.Problem{own}
 }
 
 // checkVersions reports that processes run different versions of stolon.

@@ -19,6 +19,26 @@ type facts struct{ status.Facts }
 
 func (f facts) examine() []event.Problem { return status.Examine(f.Facts) }
 
+// setClockOffsets makes the first sentinel lead, and report the offset for the processes.
+func (f *facts) setClockOffsets(offset time.Duration, processes ...string) {
+	leader := &f.Status.Sentinels[0]
+	leader.State = status.Leading
+	info := f.Sentinels[leader.UID]
+	info.ClockOffsets = map[string]cluster.Duration{}
+	for _, process := range processes {
+		info.ClockOffsets[process] = cluster.Duration{Duration: offset}
+	}
+	f.Sentinels[leader.UID] = info
+}
+
+func (f *facts) setHeartbeatAge(age time.Duration) {
+	f.setClockOffsets(0)
+	f.Status.Time = now
+	info := f.Keepers["keeper0"]
+	info.Published = now.Add(-age)
+	f.Keepers["keeper0"] = info
+}
+
 // healthy returns the facts of a cluster without problems.
 func healthy() facts {
 	yes := true
@@ -32,7 +52,6 @@ func healthy() facts {
 				Etcd:      true,
 				WriteTime: 3 * time.Millisecond,
 			},
-			Clocks:       status.Clocks{},
 			StoreTimeout: 5 * time.Second,
 		},
 	}
@@ -71,7 +90,6 @@ func healthy() facts {
 				"wal_log_hints":       "off",
 			},
 		}}
-		f.Clocks[status.Process{Kind: status.KindKeeper, UID: uid}] = -4 * time.Millisecond
 		f.Store.Members = append(
 			f.Store.Members,
 			status.Member{Name: "etcd-" + machine, Version: "3.6.9", Size: 20e6, Quota: 2 * gigabyte},
@@ -339,13 +357,17 @@ func TestFindings(t *testing.T) {
 			f.Status.Proxies[1].State = status.NotEnabled
 		}, event.Warning, "proxy-not-enabled", "Proxy proxyb is running"},
 		{"a skewed clock", func(f *facts) {
-			f.Clocks[status.Process{Kind: status.KindKeeper, UID: "keeper1"}] = 2500 * time.Millisecond
-		}, event.Warning, "clocks-differ", "keeper keeper1 is 2.5s ahead"},
-		{"the caller's clock", func(f *facts) {
-			for p := range f.Clocks {
-				f.Clocks[p] = -3 * time.Second
-			}
-		}, event.Note, "clocks-differ", "by 3s"},
+			f.setClockOffsets(3*time.Second, "keeper keeper1")
+		}, event.Warning, "clocks-differ", "differ: keeper keeper1 is 3s ahead."},
+		{"the clock of the leader", func(f *facts) {
+			f.setClockOffsets(3*time.Second, "keeper keeper0", "keeper keeper1", "keeper keeper2", "proxy proxya")
+		}, event.Warning, "clocks-differ", "sentinel sentinela is 3s behind"},
+		{"the caller's clock is behind", func(f *facts) {
+			f.setHeartbeatAge(-3 * time.Second)
+		}, event.Note, "clocks-differ", "by at least 3s"},
+		{"the caller's clock is ahead", func(f *facts) {
+			f.setHeartbeatAge(8 * time.Second)
+		}, event.Note, "clocks-differ", "by at least 3s"},
 		{"an upgrade", func(f *facts) {
 			f.Proxies["proxyb"] = cluster.ProxyInfo{Program: cluster.Program{Version: "v2", Machine: "b"}}
 		}, event.Note, "versions-differ", "; v2 (proxyb)"},

@@ -159,12 +159,12 @@ func (st *State) History() cluster.History {
 	return cluster.ParseHistory(st.pair(st.keys.ExtKey(ExtHistory)).Value)
 }
 
-// InfoRevisions has the revision at which each process last published its info, by UID.
+// InfoRevisions has the revision at which each keeper and proxy last published its info, by UID.
 type InfoRevisions struct {
-	Keepers, Sentinels, Proxies map[string]int64
+	Keepers, Proxies map[string]int64
 }
 
-// InfoRevisions returns the revisions of all infos, including the undecodable ones.
+// InfoRevisions returns the revisions of those infos, including the undecodable ones.
 func (st *State) InfoRevisions() InfoRevisions {
 	below := func(prefix string) map[string]int64 {
 		revisions := map[string]int64{}
@@ -176,9 +176,8 @@ func (st *State) InfoRevisions() InfoRevisions {
 		return revisions
 	}
 	return InfoRevisions{
-		Keepers:   below(st.keys.KeeperKey("")),
-		Sentinels: below(st.keys.SentinelKey("")),
-		Proxies:   below(st.keys.ProxyKey("")),
+		Keepers: below(st.keys.KeeperKey("")),
+		Proxies: below(st.keys.ProxyKey("")),
 	}
 }
 
