@@ -18,13 +18,12 @@ const referenceIntroduction = `# Events and problems
 
 A *problem* is a condition that holds now, and that stolonctl lists in [status and doctor](../operations/status.md). An
 *event* is something that has happened, and is kept in the cluster's history. Each has a code that never changes,
-whereas its text may be reworded, so match the codes in scripts and alerts. Words in braces stand for the values of one
-occurrence.
+whereas its text may be reworded, so match the codes in scripts and alerts.
 `
 
 const problemIntroduction = `A **critical** problem affects clients now, or will at the next failure. A **warning**
-means that the next failure would do more harm than necessary. A **note** may describe what you intend. The remedy that
-is printed can have further steps, which depend on the state of the cluster and on how it is deployed.`
+means that the next failure would do more harm than necessary. A **note** may describe what you intend. Both commands
+print each problem with its remedy.`
 
 func TestReferencePageIsCurrent(t *testing.T) { compareGenerated(t, referencePath, referencePage()) }
 
@@ -52,22 +51,14 @@ func referencePage() string {
 	heading := func(title, introduction string) { fmt.Fprintf(&b, "\n%s\n\n%s\n", title, introduction) }
 
 	heading("## Problems", problemIntroduction)
-	for _, section := range []struct {
-		title, introduction string
-		definitions         []Definition
-	}{
-		{"In status and doctor", "These are derived from the store.", statusProblems},
-		{"Published by the leading sentinel", "Both commands list them too.", sentinelEvents},
-		{"Published by keepers", "Both commands list them too.", keeperEvents},
-		{"Of a major upgrade", "Both commands list them too.", upgradeEvents},
-		{"Only in doctor", "See [status.md](../operations/status.md).", doctorProblems},
-	} {
-		heading("### "+section.title, section.introduction)
-		writeTable(&b, ofClass(section.definitions, ClassProblem), "severity | meaning | remedy",
-			func(d Definition) []string {
-				return []string{d.Severity.forProblem().String(), d.Text, remedyCell(d)}
-			})
+	problems := func(title string, definitions ...[]Definition) {
+		fmt.Fprintf(&b, "\n### %s\n", title)
+		writeTable(&b, ofClass(slices.Concat(definitions...), ClassProblem), "severity | meaning",
+			func(d Definition) []string { return []string{d.Severity.forProblem().String(), d.Text} })
 	}
+	problems("In status and doctor", statusProblems, sentinelEvents, upgradeEvents)
+	problems("In both commands, and in the metric `stolon_keeper_problem`", keeperEvents)
+	problems("Only in doctor", doctorProblems)
 
 	heading("## History", "`stolonctl history` prints the text. Its JSON has the code in the field `code`.")
 	writeTable(&b, ofClass(Catalog(), ClassHistory), "text", func(d Definition) []string {
@@ -86,15 +77,4 @@ func writeTable(b *strings.Builder, rows []Definition, titles string, cells func
 	for _, d := range rows {
 		fmt.Fprintf(b, "| `%s` | %s |\n", d.Code, strings.Join(cells(d), " | "))
 	}
-}
-
-func remedyCell(d Definition) string {
-	var actions []string
-	for _, a := range d.Remedy {
-		if a.Command != "" {
-			a.Command = "`" + a.Command + "`"
-		}
-		actions = append(actions, a.String())
-	}
-	return strings.Join(actions, "<br>")
 }
