@@ -4,9 +4,9 @@
 // The monitor changes nothing: its interfaces have only methods that read. Disks writes only its own test files.
 //
 // Start with Monitor.Refresh, and with postgresql.Observation for its result. Each sample passes through trackers that
-// remember what earlier samples have shown: insync.go, followers.go, catchup.go, latency.go, progress.go, stages.go and
-// upstream.go. probe.go tests new connections, and change.go has what the keeper's steps record in the monitor. Disks
-// is independent of the Monitor.
+// remember what earlier samples have shown: insync.go, followers.go, catchup.go, latency.go, progress.go, stuck_replay.go,
+// stages.go and upstream.go. probe.go tests new connections. The keeper's steps wait for observations with await.go,
+// and record what they do with change.go. Disks is independent of the Monitor.
 package monitor
 
 import (
@@ -290,75 +290,4 @@ func (m *Monitor) record(o *postgresql.Observation, list conf.SyncList) {
 	}
 	o.Upstream = m.upstream.observe(*o, view.DB())
 	m.latest = *o
-}
-
-// Await refreshes until an observation that has a sample satisfies done. It returns ErrExited if the
-// instance is not running, and another error if missing files rule out a sample.
-func (m *Monitor) Await(ctx context.Context, done func(postgresql.Observation) bool) error {
-	return m.refreshUntil(ctx, func(o postgresql.Observation) (bool, error) { return checkAwaited(o, done) })
-}
-
-// AwaitReplay is like Await, but also fails if replay is stuck. It is for a promotion, which then needs a restart.
-func (m *Monitor) AwaitReplay(ctx context.Context, done func(postgresql.Observation) bool) error {
-	return m.refreshUntil(ctx, func(o postgresql.Observation) (bool, error) {
-		reached, err := checkAwaited(o, done)
-		if !reached && err == nil && o.ReplayStuck {
-			return false, errReplayStuck
-		}
-		return reached, err
-	})
-}
-
-// UnlessReplayIsStuck calls f, and cancels it if a later observation shows that replay is stuck.
-func (m *Monitor) UnlessReplayIsStuck(ctx context.Context, f func(context.Context) error) error {
-	var watch sync.WaitGroup
-	defer watch.Wait()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	watch.Go(func() {
-		for mono.Sleep(ctx, time.Second) {
-			if m.Observation().ReplayStuck {
-				cancel(errReplayStuck)
-			}
-		}
-	})
-
-	err := f(ctx)
-	if err != nil && errors.Is(context.Cause(ctx), errReplayStuck) {
-		return errReplayStuck
-	}
-	return err
-}
-
-// checkAwaited reports whether an observation satisfies done. It returns an error if no later observation will.
-func checkAwaited(o postgresql.Observation, done func(postgresql.Observation) bool) (reached bool, err error) {
-	switch {
-	case o.HasSample() && done(o):
-		return true, nil
-	case !o.Running:
-		return false, ErrExited
-	case o.SampleLogin.Failure == cluster.LoginNoFiles:
-		return false, errors.New(o.SampleLogin.Error)
-	}
-	return false, nil
-}
-
-// refreshUntil refreshes until check returns true or an error. A Refresh that fails is repeated until ctx ends.
-func (m *Monitor) refreshUntil(ctx context.Context, check func(postgresql.Observation) (bool, error)) error {
-	tick := time.NewTicker(fastPollInterval)
-	defer tick.Stop()
-	for {
-		o, refreshErr := m.Refresh(ctx)
-		if refreshErr == nil {
-			if reached, err := check(o); reached || err != nil {
-				return err
-			}
-		}
-
-		select {
-		case <-ctx.Done():
-			return errors.Join(ctx.Err(), refreshErr)
-		case <-tick.C:
-		}
-	}
 }
