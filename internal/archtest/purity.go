@@ -37,7 +37,7 @@ var pureMembers = map[string][]string{
 	"io":   {"EOF"},
 	"net":  {"JoinHostPort"},
 	"url":  {"PathUnescape"},
-	"mono": {"Time", "Backoff", "Stopwatch"},
+	"mono": {"Time", "Backoff"},
 }
 
 // checkPurity returns the impure constructs in a file of a pure package.

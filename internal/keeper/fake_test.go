@@ -791,4 +791,4 @@ func (f fakeDataDir) RecordAt(uint64, wal.LSN) (wal.Record, error) {
 	return wal.Record{}, errors.ErrUnsupported
 }
 
-func (fakeClient) InspectProcesses() postgresql.Processes { return postgresql.Processes{} }
+func (fakeClient) Activity() postgresql.Activity { return postgresql.Activity{} }

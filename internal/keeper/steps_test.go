@@ -97,7 +97,7 @@ func TestShutdownBecomesImmediateOnlyWithoutProgress(t *testing.T) {
 		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1"); cd.Cluster.Status.Master = "db2" })
 		for range 10 {
 			settle(execute.StopTimeout / 2)
-			h.pg.set(func() { h.pg.dataDir.CheckpointedMiB++ })
+			h.pg.set(func() { h.pg.dataDir.Activity.CheckpointerWrote += 1 << 20 })
 		}
 		h.wantCalls("while the checkpoint advances")
 

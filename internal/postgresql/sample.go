@@ -62,11 +62,8 @@ type Sample struct {
 	// DataDirStatus.RunsRestoreCommand.
 	ReplayWait    cluster.StallCause
 	ReplayCommand string
-	// ReplaySleeps reports that the startup process sleeps, although it waits neither for WAL nor for a ReplayWait, and
-	// no process of the instance is in a long wait for a disk. It may then wait for a client's backend.
-	ReplaySleeps bool
-	// ReplayIO is the number of bytes that the startup process has read and written. It is 0 with AwaitsWAL.
-	ReplayIO uint64
+	// Startup is the activity of a standby's startup process just after the queries. It is zero with AwaitsWAL.
+	Startup StartupActivity
 	// Limits has the values in effect of cluster.StandbyMinimums.
 	Limits map[string]int
 
@@ -160,14 +157,6 @@ const (
 	// TestAwaitsStandby means that it has flushed its WAL, and waits for a synchronous standby.
 	TestAwaitsStandby
 )
-
-// Processes is what the processes of a primary show while it answers no query.
-type Processes struct {
-	// AwaitDisk reports whether any of them waits in the kernel for a disk.
-	AwaitDisk bool
-	// SentWAL is opaque, and changes when a WAL sender sends more WAL. That requires update_process_title.
-	SentWAL string
-}
 
 // CommitsAwaitReplay reports whether the configuration files set synchronous_commit to remote_apply. The setting of a
 // role, a database or a session is not known here. "stolonctl doctor" names the first two.

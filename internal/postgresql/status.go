@@ -60,18 +60,11 @@ type DataDirStatus struct {
 	// RecoverySegment is the name of the WAL segment that a server replays while it accepts no connections. It is
 	// empty if that is unknown.
 	RecoverySegment string
-	// RecoveryIO is the number of bytes that the startup process has read and written, while the server accepts no
-	// connections. It is 0 without a RecoverySegment.
-	RecoveryIO uint64
 	// RecoveryScan changes with each file while a server that accepts no connections scans its directories, for example
 	// to fsync them. It is empty at other times.
 	RecoveryScan string
-	// CheckpointedMiB is how much the checkpointer has written, while the server accepts no connections.
-	CheckpointedMiB uint64
-	// BackendsWroteMiB is how much the backends that still exist have written, while the server shuts down, and
-	// BackendsCPU how much processor time they have used.
-	BackendsWroteMiB uint64
-	BackendsCPU      time.Duration
+	// Activity is zero while the server accepts connections.
+	Activity Activity
 	// DeviceWroteMiB is how much the data directory's device has written, while a shutdown waits for a disk.
 	DeviceWroteMiB uint64
 	// RunsRestoreCommand reports whether recovery is waiting for restore_command.
@@ -82,9 +75,6 @@ type DataDirStatus struct {
 	// LockedWithoutReceiver reports that a standby keeps the keeper waiting for a lock on a system catalog, and has no
 	// WAL receiver.
 	LockedWithoutReceiver bool
-	// RecoveryWorks reports that the startup process of such a standby uses the CPU, or waits for the CPU, for a disk, or
-	// possibly for another process that waits for a disk.
-	RecoveryWorks bool
 	// ExitStatus describes how the last postmaster that this process started has exited, for example
 	// "signal: killed". It is empty if that is unknown or a postmaster is running.
 	ExitStatus string

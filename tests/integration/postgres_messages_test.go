@@ -168,13 +168,13 @@ func checkPrimaryTexts(t *testing.T, n *node) {
 	n.user, n.sync = map[string]string{"archive_mode": "on", "archive_command": "sleep 600"}, "absent"
 	n.start(nil)
 	tracker := proc.NewTracker(n.options.DataDir)
-	postmaster, err := tracker.Running()
+	_, err := tracker.Running()
 	n.must(err)
 
 	n.query("checkpoint; select pg_switch_wal()")
 	n.await("the titles show the archiver's command and the checkpointer", func() bool {
 		isArchiving := func(pid int) bool { return strings.Contains(proc.Title(pid), "archiver archiving ") }
-		return slices.ContainsFunc(tracker.Archivers(), isArchiving) && postmaster.CheckpointerWrites() > 0
+		return slices.ContainsFunc(tracker.Archivers(), isArchiving) && tracker.Activity().CheckpointerWrote > 0
 	})
 
 	notices := n.runInBackground("truncate t")

@@ -10,6 +10,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
+	"stolon/internal/stall"
 )
 
 const (
@@ -130,7 +131,7 @@ type input struct {
 	// walSaturated reports that writes wait for long in the queue of the WAL's disk, which keeps completing them.
 	walSaturated bool
 	// processes is zero unless that disk is saturated and there is no current sample.
-	processes postgresql.Processes
+	processes postgresql.Activity
 }
 
 func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSampleAge }
@@ -220,9 +221,8 @@ type tracker struct {
 // longFlush counts the flushes of a primary whose samples time out. No query can show them then. But a WAL sender sends
 // only flushed WAL, and its process title shows how far it has got.
 type longFlush struct {
-	sentWAL   string    // the last Processes.SentWAL
-	completed int       // how often sentWAL has changed
-	began     mono.Time // when it last changed, or when the samples began to time out
+	meter     stall.Meter[string] // of Activity.SentWAL
+	completed int                 // how often that has changed
 }
 
 func newTracker(first postgresql.Observation) *tracker {
@@ -332,17 +332,13 @@ func (t *tracker) observeQueue(in input) {
 // record. So the saturated disk is accepted as the cause only until maxFlushesInQueue flushes have completed.
 func (t *tracker) observeLongFlush(in input) {
 	flush := &t.longFlush
-	if sent := in.processes.SentWAL; sent != flush.sentWAL {
-		if flush.sentWAL != "" {
-			flush.completed++
-		}
-		flush.sentWAL = sent
-		flush.began = in.now
+	if previous := flush.meter.Position(); previous != "" && in.processes.SentWAL != previous {
+		flush.completed++
 	}
-	flush.began = cmp.Or(flush.began, in.now)
 
-	mayBeQueued := flush.completed < maxFlushesInQueue && in.now.Sub(flush.began) < maxFlushTime
-	if in.processes.AwaitDisk && mayBeQueued {
+	reading := stall.Reading[string]{Position: in.processes.SentWAL, Works: in.processes.AwaitsDisk}
+	state := flush.meter.Observe(in.now, reading, stall.Limits{MaxExcuse: maxFlushTime})
+	if in.processes.AwaitsDisk && state != stall.Stuck && flush.completed < maxFlushesInQueue {
 		t.queueAdvancedAt = in.now
 	}
 }

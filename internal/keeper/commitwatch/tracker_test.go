@@ -24,7 +24,7 @@ func timesOut(in *input) { in.instance.Queried, in.instance.SampleTimedOut = fal
 func awaitsIO(in *input)  { in.instance.TestAwaitsIO = true }
 func saturated(in *input) { in.walSaturated = true }
 
-func inKernel(in *input) { in.processes = postgresql.Processes{AwaitDisk: true, SentWAL: "0"} }
+func inKernel(in *input) { in.processes = postgresql.Activity{AwaitsDisk: true, SentWAL: "0"} }
 func sends(in *input)    { in.processes.SentWAL = in.now.Sub(0).String() }
 
 func confirms(in *input) {

@@ -32,7 +32,7 @@ const (
 type Client interface {
 	PrepareTestCommit(ctx context.Context, urgent bool) error
 	TestCommit(ctx context.Context) (clientsCommitted bool, err error)
-	InspectProcesses() postgresql.Processes
+	Activity() postgresql.Activity
 }
 
 // Options configures a Watcher.
@@ -164,7 +164,7 @@ func (w *Watcher) input() input {
 		walSaturated:   w.opts.WALSaturated(),
 	}
 	if in.walSaturated && !in.hasCurrentSample() {
-		in.processes = w.opts.Client.InspectProcesses()
+		in.processes = w.opts.Client.Activity()
 	}
 	return in
 }

@@ -3,6 +3,7 @@ package execute
 import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/stall"
 )
 
 // shutdownProgress decides whether a shutdown advances (protocol.md W1). The writes of its checkpoint always count,
@@ -13,31 +14,33 @@ type shutdownProgress struct {
 	// can take many seconds.
 	awaitsBackends bool
 
-	previous *postgresql.DataDirStatus // nil before the first observation, whose counters include earlier work
+	meter    stall.Meter[struct{}]
+	previous *postgresql.Activity // nil before the first observation, whose counters include earlier work
 	// deviceWrote is the last known DeviceWroteMiB, which is 0 whenever no process waits for the device.
 	deviceWrote uint64
-	wroteAt     mono.Time // when the instance itself last wrote
 }
 
 // observe reports whether the shutdown has advanced since the previous call.
 func (p *shutdownProgress) observe(dir postgresql.DataDirStatus, now mono.Time) bool {
-	previous := p.previous
-	p.previous = &dir
+	// A backend may compute without end, and a device may be busy for others while the instance hangs.
+	limits := stall.Limits{MaxExcuse: StopTimeout}
+
+	current, previous := dir.Activity, p.previous
+	p.previous = &current
 	if previous == nil {
-		p.wroteAt = now
+		p.meter.Observe(now, stall.Reading[struct{}]{}, limits)
 		return false
 	}
 
-	backendsWrote := p.awaitsBackends && dir.BackendsWroteMiB > previous.BackendsWroteMiB
-	if dir.CheckpointedMiB > previous.CheckpointedMiB || backendsWrote {
-		p.wroteAt = now
-		return true
-	}
-
+	checkpointWrote := current.CheckpointerWrote>>20 > previous.CheckpointerWrote>>20
+	backendsWrote := current.BackendsWrote>>20 > previous.BackendsWrote>>20
 	deviceAdvanced := p.deviceWrote != 0 && dir.DeviceWroteMiB > p.deviceWrote
-	p.deviceWrote = max(p.deviceWrote, dir.DeviceWroteMiB)
-	isBusy := deviceAdvanced || dir.BackendsCPU > previous.BackendsCPU
-
-	// A backend may compute without end, and a device may be busy for others while the instance hangs.
-	return p.awaitsBackends && isBusy && now.Sub(p.wroteAt) < StopTimeout
+	reading := stall.Reading[struct{}]{
+		Advanced: checkpointWrote || (p.awaitsBackends && backendsWrote),
+		Works:    p.awaitsBackends && (deviceAdvanced || current.BackendsCPU > previous.BackendsCPU),
+	}
+	if !reading.Advanced {
+		p.deviceWrote = max(p.deviceWrote, dir.DeviceWroteMiB)
+	}
+	return p.meter.Observe(now, reading, limits) != stall.Stuck
 }

@@ -10,16 +10,19 @@ import (
 
 func TestShutdownAdvancesOnlyWhileSomethingWorks(t *testing.T) {
 	type status = postgresql.DataDirStatus
+	checkpoint := func(s uint64) status { return status{Activity: postgresql.Activity{CheckpointerWrote: s << 20}} }
+	backend := func(s uint64) status { return status{Activity: postgresql.Activity{BackendsWrote: s << 20}} }
+	cpu := func(s uint64) status { return status{Activity: postgresql.Activity{BackendsCPU: time.Duration(s)}} }
 	const limit, end = StopTimeout, 3 * StopTimeout
 	for name, tt := range map[string]struct {
 		at             func(second uint64) status
 		awaitsBackends bool
 		wantUntil      time.Duration
 	}{
-		"the checkpoint writes": {func(s uint64) status { return status{CheckpointedMiB: s} }, false, end},
-		"a backend is ignored":  {func(s uint64) status { return status{BackendsWroteMiB: s} }, false, 0},
-		"a backend writes":      {func(s uint64) status { return status{BackendsWroteMiB: s} }, true, end},
-		"a backend runs":        {func(s uint64) status { return status{BackendsCPU: time.Duration(s)} }, true, limit},
+		"the checkpoint writes": {checkpoint, false, end},
+		"a backend is ignored":  {backend, false, 0},
+		"a backend writes":      {backend, true, end},
+		"a backend runs":        {cpu, true, limit},
 		"the device writes":     {func(s uint64) status { return status{DeviceWroteMiB: s} }, true, limit},
 		"a process reads":       {func(s uint64) status { return status{DeviceWroteMiB: s % 2 * 100} }, true, 0},
 	} {

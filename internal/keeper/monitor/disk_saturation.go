@@ -7,6 +7,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/stall"
 )
 
 // A bulk load can saturate a disk so that one fsync takes longer than any timeout, just as on a disk that hangs. The
@@ -30,28 +31,24 @@ const (
 // deviceProgress follows the writes that a disk's device completes.
 type deviceProgress struct {
 	counter postgresql.WriteCounter // nil if the device is unknown
-	written uint64                  // the counter at the beginning, or when the device last advanced
+	meter   stall.Meter[struct{}]
 }
 
-// advance reports whether the device has written another minProgress.
-func (p *deviceProgress) advance() bool {
-	if p.counter == nil {
-		return false
+// observe returns stall.Advancing if the device has written another minProgress, and stall.Stuck after saturationExpiry
+// without that.
+func (p *deviceProgress) observe(now mono.Time) stall.State {
+	var reading stall.Reading[struct{}]
+	if p.counter != nil {
+		reading.IO = p.counter()
 	}
-	written := p.counter()
-	if written < p.written+minProgress {
-		return false
-	}
-	p.written = written
-	return true
+	return p.meter.Observe(now, reading, stall.Limits{MinIO: minProgress, Quiet: saturationExpiry})
 }
 
 // saturation is the state of a disk that is saturated. The disks are measured one after the other, so this disk gets no
 // test write while the write to another one waits. That is why the state has its own deviceProgress.
 type saturation struct {
 	device       deviceProgress
-	advancedAt   mono.Time // when the device last wrote minProgress
-	promptWrites int       // the test writes that have completed without waiting, since one last had to wait
+	promptWrites int // the test writes that have completed without waiting, since one last had to wait
 }
 
 // pendingWrite is the test write to one disk, while it is running.
@@ -63,9 +60,7 @@ type pendingWrite struct {
 
 func beginWrite(path string, counter postgresql.WriteCounter, now mono.Time) pendingWrite {
 	write := pendingWrite{path: path, began: now, device: deviceProgress{counter: counter}}
-	if counter != nil {
-		write.device.written = counter()
-	}
+	write.device.observe(now)
 	return write
 }
 
@@ -81,18 +76,15 @@ func (d *Disks) WALSaturated() bool {
 // current write if that write waits while its device advances. The caller must hold d.mu.
 func (d *Disks) observeSaturation(now mono.Time) {
 	for path, s := range d.saturated {
-		if s.device.advance() {
-			s.advancedAt = now
-		}
-		if now.Sub(s.advancedAt) >= saturationExpiry || s.promptWrites >= promptWritesAfterLoad {
+		if s.device.observe(now) == stall.Stuck || s.promptWrites >= promptWritesAfterLoad {
 			delete(d.saturated, path)
 		}
 	}
 
 	write := &d.current
-	hasWaited := now.Sub(write.began) >= minQueueWait
-	if hasWaited && write.device.advance() {
-		d.saturated[write.path] = &saturation{device: write.device, advancedAt: now}
+	hasWaited := write.path != "" && now.Sub(write.began) >= minQueueWait
+	if hasWaited && write.device.observe(now) == stall.Advancing {
+		d.saturated[write.path] = &saturation{device: write.device}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/wal"
+	"stolon/internal/stall"
 )
 
 // progressTracker detects that recovery advances. Only a position beyond all earlier positions counts, so a recovery
@@ -20,12 +21,13 @@ type progressTracker struct {
 	// describe the time since the last sample.
 	segments segmentTracker
 	scan     scanTracker
-	written  uint64 // the highest DataDirStatus.CheckpointedMiB
+	written  uint64 // the most that the checkpointer has written, in MiB
 
 	advancedAt mono.Time // Observation.AdvancedAt
 	count      uint64    // Observation.Progress
-	waitsSince mono.Time // when recovery began to wait for WAL; zero if it doesn't wait (see lacksWAL)
 	waiters    int       // the number of calls of WhileAdvancing in progress
+
+	walWait stall.Meter[mono.Time] // see lacksWAL; its position is advancedAt
 }
 
 // observe records an observation, and returns when recovery last advanced.
@@ -73,8 +75,9 @@ func (p *progressTracker) advancesInFiles(dir postgresql.DataDirStatus) bool {
 	replaying := p.segments.advances(dir)
 
 	// The checkpointer also writes during the replay, for restartpoints. That must not hide a restore_command that hangs.
-	checkpointing := dir.CheckpointedMiB > p.written && !dir.RunsRestoreCommand
-	p.written = max(p.written, dir.CheckpointedMiB)
+	written := dir.Activity.CheckpointerWrote >> 20
+	checkpointing := written > p.written && !dir.RunsRestoreCommand
+	p.written = max(p.written, written)
 
 	return scanning || replaying || checkpointing
 }
@@ -97,11 +100,9 @@ const lackOfWALDelay = 5 * time.Second
 func (p *progressTracker) lacksWAL(o postgresql.Observation) bool {
 	awaitsWAL := o.StandbySignal && !o.HasSample() && o.AwaitedSegment != ""
 	if !awaitsWAL {
-		p.waitsSince = 0
+		p.walWait = stall.Meter[mono.Time]{}
 		return false
 	}
-	if p.waitsSince.IsZero() {
-		p.waitsSince = o.At
-	}
-	return o.At.Sub(max(p.waitsSince, p.advancedAt)) >= lackOfWALDelay
+	reading := stall.Reading[mono.Time]{Position: p.advancedAt}
+	return p.walWait.Observe(o.At, reading, stall.Limits{Quiet: lackOfWALDelay}) == stall.Stuck
 }

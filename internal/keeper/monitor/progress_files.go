@@ -4,6 +4,15 @@ import (
 	"stolon/internal/postgresql"
 )
 
+// replayIO returns the I/O of the startup process if it has a segment open, and otherwise 0. The counter also grows
+// while that process merely polls for WAL.
+func replayIO(dir postgresql.DataDirStatus) uint64 {
+	if dir.RecoverySegment == "" {
+		return 0
+	}
+	return dir.Activity.Startup.IO
+}
+
 // segmentTracker follows the replay of a server that accepts no connections. The position within a segment is unknown,
 // so the tracker uses the I/O that the startup process does while that segment stays open.
 type segmentTracker struct {
@@ -18,7 +27,7 @@ func (s *segmentTracker) advances(dir postgresql.DataDirStatus) bool {
 	previous := s.previous
 	s.previous = dir
 	staysOpen := dir.RecoverySegment == s.highest && previous.RecoverySegment == s.highest
-	hasDoneIO := previous.RecoveryIO != 0 && dir.RecoveryIO > previous.RecoveryIO
+	hasDoneIO := replayIO(previous) != 0 && replayIO(dir) > replayIO(previous)
 	switch {
 	case dir.RecoverySegment > s.highest:
 		*s = segmentTracker{previous: dir, highest: dir.RecoverySegment}
@@ -26,7 +35,7 @@ func (s *segmentTracker) advances(dir postgresql.DataDirStatus) bool {
 	case dir.Incarnation() != previous.Incarnation():
 		s.io = 0
 	case staysOpen && hasDoneIO:
-		s.io += dir.RecoveryIO - previous.RecoveryIO
+		s.io += replayIO(dir) - replayIO(previous)
 	}
 
 	pages := s.io / postgresql.PageSize

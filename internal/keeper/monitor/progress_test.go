@@ -16,7 +16,9 @@ func TestOnlyNewPositionsAreProgress(t *testing.T) {
 		return observation{DataDirStatus: postgresql.DataDirStatus{RecoverySegment: segment}}
 	}
 	reading := func(pid int, segment string, kiB uint64) observation {
-		return observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoverySegment: segment, RecoveryIO: kiB << 10}}
+		o := observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoverySegment: segment}}
+		o.Activity.Startup.IO = kiB << 10
+		return o
 	}
 	scanning := func(pid int, file string) observation {
 		return observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoveryScan: file}}
@@ -72,11 +74,11 @@ func TestEndOfRecoveryCheckpointIsProgress(t *testing.T) {
 		dir  postgresql.DataDirStatus
 		want uint64
 	}{
-		{postgresql.DataDirStatus{CheckpointedMiB: 5}, 1},
-		{postgresql.DataDirStatus{CheckpointedMiB: 9}, 2},
+		{postgresql.DataDirStatus{Activity: postgresql.Activity{CheckpointerWrote: 5 << 20}}, 1},
+		{postgresql.DataDirStatus{Activity: postgresql.Activity{CheckpointerWrote: 9 << 20}}, 2},
 		{postgresql.DataDirStatus{}, 2}, // it has failed, and starts again
-		{postgresql.DataDirStatus{CheckpointedMiB: 9}, 2},
-		{postgresql.DataDirStatus{CheckpointedMiB: 12, RunsRestoreCommand: true}, 2},
+		{postgresql.DataDirStatus{Activity: postgresql.Activity{CheckpointerWrote: 9 << 20}}, 2},
+		{postgresql.DataDirStatus{Activity: postgresql.Activity{CheckpointerWrote: 12 << 20}, RunsRestoreCommand: true}, 2},
 	} {
 		if tracker.observe(observation{DataDirStatus: tt.dir}); tracker.count != tt.want {
 			t.Errorf("report %d: progress = %d, want %d", i, tracker.count, tt.want)
@@ -106,9 +108,9 @@ func TestReplayIsStuckOnlyWithoutIOAndWithoutASession(t *testing.T) {
 		want   bool
 	}{
 		{"nothing changes", func(*observation) {}, true},
-		{"less than a page is read", func(r *observation) { r.RecoveryIO += postgresql.PageSize - 1 }, true},
-		{"a page is read", func(r *observation) { r.RecoveryIO += postgresql.PageSize }, false},
-		{"a file is flushed", func(r *observation) { r.RecoveryWorks = true }, false},
+		{"less than a page is read", func(r *observation) { r.Activity.Startup.IO += postgresql.PageSize - 1 }, true},
+		{"a page is read", func(r *observation) { r.Activity.Startup.IO += postgresql.PageSize }, false},
+		{"a file is flushed", func(r *observation) { r.Activity.Startup.Works = true }, false},
 		{"the next segment is opened", func(r *observation) { r.RecoverySegment = "2" }, false},
 		{"the end of the WAL is reached", func(r *observation) { r.RecoverySegment = "" }, false},
 		{"the server restarts", func(r *observation) { r.PID++ }, false},

@@ -6,6 +6,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/stall"
 )
 
 // stageTracker measures the stages through which the WAL of one server passes: the backlog of each, when the stage last
@@ -28,10 +29,9 @@ type stageID struct {
 
 // stageHistory is the past of one stage.
 type stageHistory struct {
-	position   uint64    // of the last reading
-	busy       bool      // in the last reading
-	advancedAt mono.Time // when the stage last advanced or got work
-	stalledAt  mono.Time // when it was last seen stalled; zero if never
+	meter     stall.Meter[uint64]
+	busy      bool      // in the last reading
+	stalledAt mono.Time // when it was last seen stalled; zero if never
 
 	// busySince is when the stage got work, and busyFrom its position at that time.
 	busySince mono.Time
@@ -63,22 +63,19 @@ func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker
 // shows work, because the work may have arrived just before that sample.
 func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, cluster.Stage) {
 	wasIdle := !h.busy
-	if wasIdle || r.position < h.position {
+	if wasIdle || r.position < h.meter.Position() {
 		h.busySince = now
 		h.busyFrom = r.position
 	}
 
 	waitsOnPurpose := r.stage.Cause == cluster.ReplayDelayed // the operator has configured that, so it is never a stall
-	if wasIdle || r.position != h.position || waitsOnPurpose {
-		h.advancedAt = now
-	}
-	h.position = r.position
+	h.meter.Observe(now, stall.Reading[uint64]{Position: r.position, Advanced: wasIdle || waitsOnPurpose}, stall.Limits{})
 	h.busy = r.busy
 
 	stage := cluster.Stage{Kind: r.stage.Kind, DB: r.stage.DB}
 	if r.busy {
 		stage = r.stage
-		stage.Idle = max(stage.Idle, now.Sub(h.advancedAt))
+		stage.Idle = max(stage.Idle, h.meter.Quiet())
 		if elapsed := now.Sub(h.busySince); elapsed >= time.Second {
 			stage.Rate = uint64(float64(r.position-h.busyFrom) / elapsed.Seconds())
 		}

@@ -3,8 +3,8 @@ package monitor
 import (
 	"time"
 
-	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/stall"
 )
 
 // stuckReplayDelay is how long replay must have done no I/O before it counts as stuck.
@@ -17,9 +17,11 @@ const stuckReplayDelay = 5 * time.Second
 // interval is set above stuckReplayDelay, such a recovery is mistaken for a stuck one, which costs one restart.
 //
 // A flush or a deletion of files shows no I/O either, so the time that the startup process works doesn't count.
-type stuckReplayTracker struct {
-	first   postgresql.DataDirStatus // the status when replay last advanced
-	stopped mono.Stopwatch           // the time since then for which the startup process has not worked
+type stuckReplayTracker struct{ meter stall.Meter[openSegment] }
+
+type openSegment struct {
+	server postgresql.Incarnation
+	name   string
 }
 
 func (s *stuckReplayTracker) observe(o postgresql.Observation) bool {
@@ -28,12 +30,10 @@ func (s *stuckReplayTracker) observe(o postgresql.Observation) bool {
 		return false
 	}
 
-	sameSegment := o.Incarnation() == s.first.Incarnation() && o.RecoverySegment == s.first.RecoverySegment
-	hasDoneIO := o.RecoveryIO >= s.first.RecoveryIO+postgresql.PageSize
-	if !sameSegment || hasDoneIO {
-		*s = stuckReplayTracker{first: o.DataDirStatus}
+	reading := stall.Reading[openSegment]{
+		Position: openSegment{o.Incarnation(), o.RecoverySegment},
+		IO:       replayIO(o.DataDirStatus),
+		Works:    o.LockedWithoutReceiver && o.Activity.Startup.Works, // StandbyHangs has found that it doesn't
 	}
-
-	s.stopped = s.stopped.Observe(o.At, !o.RecoveryWorks)
-	return !o.RecoveryWorks && s.stopped.Total >= stuckReplayDelay
+	return s.meter.Observe(o.At, reading, stall.Limits{MinIO: postgresql.PageSize, Quiet: stuckReplayDelay}) == stall.Stuck
 }

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
-	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
+	"stolon/internal/stall"
 )
 
 // Unblock ends what keeps replication from advancing (protocol.md K21). It only signals processes of the instance,
@@ -118,11 +118,11 @@ const standstillTimeout = 3 * time.Second
 // Replay can wait for a client's backend under many wait events, and under none, so the standstill itself is the
 // evidence. A healthy standby may need minutes for one record too, but spends them on the CPU and on its disks
 // (protocol.md K21).
-type Standstill struct {
-	server   postgresql.Incarnation
-	position wal.LSN
-	io       uint64 // Sample.ReplayIO at the beginning
-	slept    mono.Stopwatch
+type Standstill struct{ meter stall.Meter[replayPosition] }
+
+type replayPosition struct {
+	server postgresql.Incarnation
+	record wal.LSN
 }
 
 // Observe returns the standstill after the sample for which step was decided, and how to end the backends of the
@@ -132,21 +132,20 @@ func (s Standstill) Observe(in Input, step Unblock) (Standstill, *postgresql.Ter
 	if step.Replaying == 0 {
 		return Standstill{}, nil
 	}
-	isSameRecord := step.Replaying == s.position && observed.Incarnation() == s.server
-	hasDoneIO := observed.ReplayIO >= s.io+postgresql.PageSize
-	if !isSameRecord || hasDoneIO {
-		s = Standstill{server: observed.Incarnation(), position: step.Replaying, io: observed.ReplayIO}
+
+	sleeps := observed.ReplayWait == cluster.ReplayConflict || (observed.ReplayWait == "" && observed.Startup.Sleeps)
+	reading := stall.Reading[replayPosition]{
+		Position: replayPosition{observed.Incarnation(), step.Replaying},
+		IO:       observed.Startup.IO,
+		Works:    !sleeps,
 	}
-
-	sleeps := observed.ReplaySleeps || observed.ReplayWait == cluster.ReplayConflict
-	s.slept = s.slept.Observe(observed.At, sleeps)
-
 	// The sample may show any moment of the time that it took, so that time is not certainly part of the standstill.
 	samplingTime := observed.At.Sub(observed.Began)
-	if !sleeps || s.slept.Total-samplingTime < standstillTimeout {
+	limits := stall.Limits{MinIO: postgresql.PageSize, Quiet: standstillTimeout + samplingTime}
+	if s.meter.Observe(observed.At, reading, limits) != stall.Stuck {
 		return s, nil
 	}
-	return s, &postgresql.Termination{Replayed: s.position, Lasted: standstillTimeout, MayKill: step.MayKill}
+	return s, &postgresql.Termination{Replayed: step.Replaying, Lasted: standstillTimeout, MayKill: step.MayKill}
 }
 
 // LockResponse is what the master's keeper does while it waits for a lock, and commits wait for a synchronous standby.

@@ -49,7 +49,7 @@ func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
 	waitsFor := func(cause cluster.StallCause) func(*Input) {
 		return func(in *Input) {
 			in.Observed.ReplayWait = cause
-			in.Observed.ReplaySleeps = cause == ""
+			in.Observed.Startup.Sleeps = true
 		}
 	}
 	for _, tt := range []struct {
@@ -60,9 +60,9 @@ func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
 		{"an unknown wait", waitsFor(""), true},
 		{"a conflict that cancellations don't end", waitsFor(cluster.ReplayConflict), true},
 		{"the disk", waitsFor(cluster.WaitsForDisk), false},
-		{"the CPU, or the disk without a wait event", func(in *Input) { in.Observed.ReplaySleeps = false }, false},
-		{"its I/O advances", func(in *Input) { in.Observed.ReplayIO += postgresql.PageSize }, false},
-		{"it only receives signals", func(in *Input) { in.Observed.ReplayIO += 128 }, true},
+		{"the CPU, or the disk without a wait event", func(in *Input) { in.Observed.Startup.Sleeps = false }, false},
+		{"its I/O advances", func(in *Input) { in.Observed.Startup.IO += postgresql.PageSize }, false},
+		{"it only receives signals", func(in *Input) { in.Observed.Startup.IO += 128 }, true},
 		{"a pause", waitsFor(cluster.ReplayPaused), false},
 		{"restore_command", waitsFor(cluster.WaitsForCommand), false},
 		{"no WAL to replay", func(in *Input) { in.Observed.AwaitsWAL = true }, false},
@@ -72,7 +72,7 @@ func TestClientsAreTerminatedOnlyIfANeededReplayStandsStill(t *testing.T) {
 		in := standby(func(in *Input) {
 			in.Observed.AwaitsWAL = false
 			in.Observed.Replayed = 100
-			in.Observed.ReplaySleeps = true
+			in.Observed.Startup.Sleeps = true
 			in.Switchover = &cluster.Switchover{Target: in.DB().UID, Phase: cluster.Replaying}
 		})
 		var standstill Standstill
@@ -104,7 +104,7 @@ func TestOnlyTheTimeThatReplaySleepsIsAStandstill(t *testing.T) {
 		var standstill Standstill
 		var got *postgresql.Termination
 		for i, state := range samples {
-			in.Observed.ReplaySleeps = state == 's'
+			in.Observed.Startup.Sleeps = state == 's'
 			in.Observed.Began = in.Now.Add(time.Duration(i) * time.Second)
 			in.Observed.At = in.Observed.Began
 			standstill, got = standstill.Observe(in, NextUnblock(in))

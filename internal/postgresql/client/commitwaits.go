@@ -48,14 +48,8 @@ func (m *sampler) addCommitWaits(ctx context.Context, q querier, s *postgresql.S
 	return err
 }
 
-// InspectProcesses returns what the server's processes show without a query.
-func (c *Client) InspectProcesses() postgresql.Processes {
-	postmaster := c.server.tracker.Latest()
-	if postmaster == nil {
-		return postgresql.Processes{}
-	}
-	return postgresql.Processes{AwaitDisk: postmaster.AnyChildAwaitsDisk(), SentWAL: postmaster.WALSenderTitles()}
-}
+// Activity returns what the server's processes show without a query.
+func (c *Client) Activity() postgresql.Activity { return c.server.tracker.Activity() }
 
 func isWALWait(name string) bool { return slices.Contains(strings.Split(walWaitEvents, ","), name) }
 

@@ -56,20 +56,13 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	if err != nil {
 		return postgresql.Sample{}, fmt.Errorf("sample: %w", err)
 	}
-	c.addReplayActivity(&sample)
-	return sample, nil
-}
 
-// addReplayActivity sets Sample.ReplaySleeps and Sample.ReplayIO. The wait event is not enough for that, because the
-// startup process has none while it flushes or deletes files, and none while it waits for the sessions of a dropped
-// database.
-func (c *Client) addReplayActivity(s *postgresql.Sample) {
-	postmaster := c.server.tracker.Latest()
-	if postmaster == nil || s.Primary || s.AwaitsWAL {
-		return
+	// The wait event doesn't show whether replay works. The startup process has none while it flushes or deletes files,
+	// and none while it waits for the sessions of a dropped database.
+	if !sample.Primary && !sample.AwaitsWAL {
+		sample.Startup = c.Activity().Startup
 	}
-	s.ReplayIO = postmaster.StartupIO()
-	s.ReplaySleeps = s.ReplayWait == "" && postmaster.StartupSleeps() && !c.server.tracker.HasLongDiskWait()
+	return sample, nil
 }
 
 // recoveryIsIdle reports whether the server is a standby that neither receives nor replays WAL at this moment.

@@ -212,12 +212,12 @@ func (r *Reader) addServer(status *postgresql.DataDirStatus, postmaster *proc.Pr
 	if !r.tracker.IsReady(file) {
 		position := postmaster.RecoveryPosition()
 		status.RecoverySegment = position.Segment
-		status.RecoveryIO = position.IO
 		status.RecoveryScan = position.Scan
-		status.CheckpointedMiB = postmaster.CheckpointerWrites() >> 20
+		status.Activity = r.tracker.Activity()
 	}
-	if file.Status == proc.StatusStopping {
-		r.addShutdownWrites(status, postmaster)
+	var dir unix.Stat_t
+	if file.Status == proc.StatusStopping && status.Activity.ShutdownAwaitsDisk && unix.Stat(r.Path(), &dir) == nil {
+		status.DeviceWroteMiB = fileutil.BytesWritten(dir.Dev) >> 20
 	}
 	if status.StandbySignal || status.State != postgresql.InProduction {
 		status.RunsRestoreCommand = postmaster.StartupRunsCommand()
@@ -227,17 +227,4 @@ func (r *Reader) addServer(status *postgresql.DataDirStatus, postmaster *proc.Pr
 		status.AwaitedSegment = postmaster.AwaitedSegment()
 	}
 	status.LockedWithoutReceiver = r.tracker.AwaitsLock() && !postmaster.HasWALReceiver()
-	status.RecoveryWorks = status.LockedWithoutReceiver && (postmaster.StartupWorks() || r.tracker.HasLongDiskWait())
-}
-
-// addShutdownWrites adds what shows the progress of a shutdown, apart from the writes of its checkpoint.
-func (r *Reader) addShutdownWrites(status *postgresql.DataDirStatus, postmaster *proc.Process) {
-	written, cpu := postmaster.BackendWork()
-	status.BackendsWroteMiB = written >> 20
-	status.BackendsCPU = cpu
-
-	var dir unix.Stat_t
-	if postmaster.ShutdownAwaitsDisk() && unix.Stat(r.Path(), &dir) == nil {
-		status.DeviceWroteMiB = fileutil.BytesWritten(dir.Dev) >> 20
-	}
 }

@@ -14,8 +14,8 @@ import (
 // PrepareTestCommit always succeeds: the simulated server has no limit of connections.
 func (c Client) PrepareTestCommit(ctx context.Context, _ bool) error { return ctx.Err() }
 
-// InspectProcesses shows nothing, because a simulated disk is never saturated.
-func (c Client) InspectProcesses() postgresql.Processes { return postgresql.Processes{} }
+// Activity shows nothing, because a simulated disk is never saturated.
+func (c Client) Activity() postgresql.Activity { return postgresql.Activity{} }
 
 // TestCommit writes a record, and waits for the disk and the synchronous standbys. It never reports the commits of
 // clients, because the simulated samples don't time out while those complete.

@@ -14,6 +14,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/wal"
+	"stolon/internal/stall"
 )
 
 const (
@@ -84,8 +85,8 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 	}).Stop()
 	poll := time.NewTicker(stopPollInterval)
 	defer poll.Stop()
-	archiver := archiverProgress{since: time.Now()}
-	senders := senderWait{since: time.Now()}
+	var archiver archiverWait
+	var senders senderWait
 	for {
 		select {
 		case <-poll.C:
@@ -93,8 +94,8 @@ func (p *Postmaster) Stop(ctx context.Context, mode postgresql.StopMode) error {
 			// Before PostgreSQL 18, the postmaster doesn't signal the processes that it has started only to refuse a
 			// client, and would wait for them until authentication_timeout (SignalSomeChildren in postmaster.c of 17).
 			p.tracker.TerminateChildren(process.StalledLogins(loginTimeout)...)
-			archiver = p.terminateStalledArchiver(archiver)
-			p.terminateStalledSenders(process, &senders, mode)
+			p.terminateStalledArchiver(&archiver)
+			p.terminateStalledSenders(&senders, mode)
 		case <-process.Exited():
 			return nil
 		case <-ctx.Done():
@@ -144,24 +145,26 @@ func (p *Postmaster) abortCrashRecovery(process *proc.Process) {
 	}
 }
 
-// senderWait tracks since when a shutdown has waited for nothing but WAL senders.
+// senderWait measures for how long a shutdown has waited for nothing but WAL senders.
 type senderWait struct {
-	since   time.Time
-	written uint64 // bytes, by the checkpointer
-	read    uint64 // bytes, by the senders
+	meter    stall.Meter[struct{}]
+	previous postgresql.Activity
 }
 
-// awaitedSenders updates w, and returns for how long the shutdown has waited only for WAL senders. The senders can't
-// finish before the checkpoint, which follows the exit of most other processes.
-func (p *Postmaster) awaitedSenders(process *proc.Process, w *senderWait) time.Duration {
-	written := process.CheckpointerWrites()
+// awaitedSenders updates w, and returns that time. The senders can't finish before the checkpoint, which follows the
+// exit of most other processes. If whileSending is set, the time also restarts as long as they read WAL.
+func (p *Postmaster) awaitedSenders(w *senderWait, whileSending bool) time.Duration {
+	now, previous := p.tracker.Activity(), w.previous
+	w.previous = now
+
 	status, err := p.dir.ReadFiles()
-	checkpointing := err != nil || status.State == postgresql.OtherControlState || written > w.written+postgresql.PageSize
-	if checkpointing || !process.HasOnlyLastChildren() {
-		w.since = time.Now()
-	}
-	w.written = written
-	return time.Since(w.since)
+	hasWritten := now.CheckpointerWrote > previous.CheckpointerWrote+postgresql.PageSize
+	checkpointing := err != nil || status.State == postgresql.OtherControlState || hasWritten
+	sending := previous.SendersRead != 0 && now.SendersRead >= previous.SendersRead+postgresql.PageSize
+
+	advanced := checkpointing || !now.OnlyLastChildren || (whileSending && sending)
+	w.meter.Observe(mono.Now(), stall.Reading[struct{}]{Advanced: advanced}, stall.Limits{})
+	return w.meter.Quiet()
 }
 
 // terminateStalledSenders terminates the WAL senders if a shutdown has waited for them for
@@ -171,48 +174,37 @@ func (p *Postmaster) awaitedSenders(process *proc.Process, w *senderWait) time.D
 //
 // A logical WAL sender that awaits a confirmation reads the last page in a loop (XLogSendLogical in walsender.c), so it
 // counts as sending. In mode Fast, only wal_sender_timeout and ctx end that wait.
-func (p *Postmaster) terminateStalledSenders(process *proc.Process, w *senderWait, mode postgresql.StopMode) {
-	senders := p.tracker.WALSenders()
-	read := proc.BytesRead(senders)
-	if mode == postgresql.Fast && w.read != 0 && read >= w.read+postgresql.PageSize {
-		w.since = time.Now()
-	}
-	w.read = read
-	if p.awaitedSenders(process, w) < postgresql.SenderShutdownTimeout {
+func (p *Postmaster) terminateStalledSenders(w *senderWait, mode postgresql.StopMode) {
+	if p.awaitedSenders(w, mode == postgresql.Fast) < postgresql.SenderShutdownTimeout {
 		return
 	}
 
+	senders := p.tracker.WALSenders()
 	for _, pid := range senders {
 		p.log.Warn("terminating a WAL sender whose standby delays the shutdown", zap.Int("pid", pid))
 	}
 	p.tracker.TerminateChildren(senders...)
-	w.since = time.Now()
+	*w = senderWait{}
 }
 
-// archiverProgress is the title of the archiver, which names its current file, and the time since which the title has
-// been unchanged (pgarch_archiveXlog in pgarch.c).
-type archiverProgress struct {
-	title string
-	since time.Time
-}
+// archiverWait follows the title of the archiver, which names its current file (pgarch_archiveXlog in pgarch.c).
+type archiverWait = stall.Meter[string]
 
 // terminateStalledArchiver terminates an archiver that has been archiving one file for archiverTimeout. The file
 // stays in pg_wal, and is archived later (protocol.md K18).
-func (p *Postmaster) terminateStalledArchiver(previous archiverProgress) archiverProgress {
+func (p *Postmaster) terminateStalledArchiver(w *archiverWait) {
 	var title string
 	for _, pid := range p.tracker.Archivers() {
 		title = proc.Title(pid)
 	}
-	if title != previous.title || !strings.Contains(title, "archiver archiving ") {
-		return archiverProgress{title: title, since: time.Now()}
-	}
-	if time.Since(previous.since) < archiverTimeout {
-		return previous
+	reading := stall.Reading[string]{Position: title, Advanced: !strings.Contains(title, "archiver archiving ")}
+	if w.Observe(mono.Now(), reading, stall.Limits{Quiet: archiverTimeout}) != stall.Stuck {
+		return
 	}
 
 	p.log.Warn("terminating an archive_command that delays the shutdown")
 	p.tracker.TerminateArchiveCommand()
-	return archiverProgress{}
+	*w = archiverWait{}
 }
 
 // logRemainingLogins logs the pending logins that Stop has signaled without effect. They have no titles.
@@ -260,7 +252,8 @@ func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.
 		return 0, fmt.Errorf("shut the master down: %w", err)
 	}
 
-	senders := senderWait{since: time.Now(), written: process.CheckpointerWrites()}
+	var senders senderWait
+	p.awaitedSenders(&senders, false) // the wait begins now
 	for inspectedAt := time.Now(); mono.Sleep(ctx, controlPollInterval); {
 		exited := !process.Alive() // before the read, because a complete shutdown also ends with an exit
 		status, err := p.dir.ReadFiles()
@@ -275,7 +268,7 @@ func (p *Postmaster) StopForSwitchover(ctx context.Context, target string) (wal.
 		}
 
 		inspectedAt = time.Now()
-		if p.awaitedSenders(process, &senders) >= senderTimeout {
+		if p.awaitedSenders(&senders, false) >= senderTimeout {
 			p.tracker.TerminateChildren(others...) // the server no longer accepts SQL
 		}
 	}

@@ -18,8 +18,6 @@ import (
 type RecoveryPosition struct {
 	// Segment is the name of the WAL segment that is being replayed.
 	Segment string
-	// IO is the number of bytes that the process has read and written. It is set only together with Segment.
-	IO uint64
 	// Scan identifies the position in a pass over directories, such as the fsync of all files after a crash.
 	Scan string
 }
@@ -34,10 +32,6 @@ func (p *Process) RecoveryPosition() RecoveryPosition {
 	first, second := positionOf(startup), positionOf(startup)
 	if second.Scan != "" {
 		return second
-	}
-
-	if first.Segment != "" {
-		first.IO = ioOf(startup)
 	}
 	return first
 }
@@ -72,13 +66,6 @@ func (p *Process) StartupPID() int { return p.childOfType("startup") }
 
 // StartupSleeps reports whether the startup process of a postmaster is waiting for anything but the CPU or a disk.
 func (p *Process) StartupSleeps() bool { return stateOf(p.StartupPID()) == "S" }
-
-// StartupWorks reports whether the startup process of a postmaster runs, or waits for the CPU or a disk.
-func (p *Process) StartupWorks() bool { return strings.ContainsAny(stateOf(p.StartupPID()), "RD") }
-
-// StartupIO returns the number of bytes that the startup process of a postmaster has read and written, or 0 if that is
-// unknown.
-func (p *Process) StartupIO() uint64 { return ioOf(p.StartupPID()) }
 
 // HasWALReceiver reports whether a postmaster has a WAL receiver, which may still be connecting.
 func (p *Process) HasWALReceiver() bool { return p.childOfType("walreceiver") != 0 }

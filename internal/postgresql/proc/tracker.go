@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+
+	"stolon/internal/stall"
 )
 
 // Tracker knows the postmaster of one data directory and its children. The postmaster, the client
@@ -18,7 +20,7 @@ type Tracker struct {
 	refusing   PIDFile    // see RecordLoginRefused
 	waiter     lockWaiter // see FindLockWaiter
 
-	ioCounts map[int]ioCount // see HasLongDiskWait; replaced under mu, and never modified
+	ioMeters map[int]stall.Meter[uint64] // by process ID, for Activity; replaced under mu, and never modified
 }
 
 // NewTracker returns the tracker of a data directory. It does no I/O.

@@ -123,7 +123,7 @@ func (c client) ResumeReplay(ctx context.Context) error {
 	return c.next.ResumeReplay(ctx)
 }
 
-func (c client) InspectProcesses() postgresql.Processes { return c.next.InspectProcesses() }
+func (c client) Activity() postgresql.Activity { return c.next.Activity() }
 
 func (c client) PrepareTestCommit(ctx context.Context, urgent bool) error {
 	return c.next.PrepareTestCommit(ctx, urgent)
