@@ -55,6 +55,8 @@ type KeeperInfo struct {
 	BaseBackup *BaseBackupProgress `json:"baseBackup,omitempty"`
 	// SourceFault is why the last base backup has failed, if the cause is in the files of its source.
 	SourceFault SourceFault `json:"sourceFault,omitzero"`
+	// HostFault is why the last start of PostgreSQL or a step fails, if the cause is in the keeper's host.
+	HostFault HostFault `json:"hostFault,omitempty"`
 	// MasterPosition is nil unless the keeper has read a position from the master.
 	MasterPosition *MasterPosition `json:"masterPosition,omitempty"`
 	// Unreachable is the UID of the master if no connection to its PostgreSQL has been accepted or answered for 1.5
@@ -173,7 +175,19 @@ type SourceFault struct {
 	File string `json:"file,omitempty"`
 	// Error is the source's message about a file that it can't read or send.
 	Error string `json:"error,omitempty"`
+	// IOError reports that the cause of Error is the source's disk, and not the file's name or permissions.
+	IOError bool `json:"ioError,omitempty"`
 }
+
+// HostFault is a code for a failure that other data would not cure. It is informational.
+type HostFault string
+
+// The faults.
+const (
+	HostLacksSpace    HostFault = "space"    // a file system or a quota is full
+	HostLacksTLS      HostFault = "tls"      // PostgreSQL can't set up TLS (protocol.md K36)
+	HostLacksResource HostFault = "resource" // such as a port, memory or a library
+)
 
 // ForeignData describes a data directory that belongs to another cluster.
 type ForeignData struct {

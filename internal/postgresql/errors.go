@@ -3,6 +3,7 @@ package postgresql
 import (
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 
 	"stolon/internal/cluster"
@@ -61,8 +62,18 @@ func IsHostFailure(err error, dataDir string, mayRemoveData bool) bool {
 	return hostFailure.MatchString(err.Error()) || IsTLSFailure(err.Error()) || lacksSpace
 }
 
-// MentionsFullDisk reports whether an error message says that a file system or a quota has no space left.
-func MentionsFullDisk(message string) bool { return diskFull.MatchString(message) }
+// HostFaultOf returns the fault of the host that one of the error messages names, or "".
+func HostFaultOf(messages ...string) cluster.HostFault {
+	switch {
+	case slices.ContainsFunc(messages, IsTLSFailure):
+		return cluster.HostLacksTLS
+	case slices.ContainsFunc(messages, diskFull.MatchString):
+		return cluster.HostLacksSpace
+	case slices.ContainsFunc(messages, hostFailure.MatchString):
+		return cluster.HostLacksResource
+	}
+	return ""
+}
 
 // SourceError is a base backup that has failed because of a file of its source.
 type SourceError struct {

@@ -3,6 +3,8 @@ package postgresql
 import (
 	"errors"
 	"testing"
+
+	"stolon/internal/cluster"
 )
 
 func TestIsHostFailure(t *testing.T) {
@@ -22,6 +24,20 @@ func TestIsHostFailure(t *testing.T) {
 	} {
 		if got := IsHostFailure(errors.New(message), "/data/postgres", false); got != want {
 			t.Errorf("IsHostFailure(%s) = %t, want %t", message, got, want)
+		}
+	}
+}
+
+func TestHostFaultOf(t *testing.T) {
+	for message, want := range map[string]cluster.HostFault{
+		"could not locate a valid checkpoint record":                       "",
+		"could not write to file: No space left on device":                 cluster.HostLacksSpace,
+		"could not write to file: Disk quota exceeded":                     cluster.HostLacksSpace,
+		"could not create any TCP/IP sockets":                              cluster.HostLacksResource,
+		`private key file "/etc/tls/server.key" has group or world access`: cluster.HostLacksTLS,
+	} {
+		if got := HostFaultOf("", message); got != want {
+			t.Errorf("HostFaultOf(%s) = %q, want %q", message, got, want)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/postgresql"
 )
 
 // diskProblems returns a problem for each degraded disk. It ignores states that a later version has added.
@@ -81,7 +80,7 @@ func (b *builder) lacksSpace(k Keeper) bool {
 
 	return slices.ContainsFunc(valueOrZero(info.Checkup).Volumes, isFull) ||
 		slices.ContainsFunc(info.DegradedDisks, staysFull) ||
-		slices.ContainsFunc(b.failuresOf(k), postgresql.MentionsFullDisk)
+		info.HostFault == cluster.HostLacksSpace
 }
 
 // makeRoom returns the action for a keeper that lacksSpace.

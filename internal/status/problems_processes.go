@@ -7,7 +7,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/postgresql"
 )
 
 const (
@@ -118,7 +117,7 @@ func postgresDownProblems(b *builder, k Keeper) []event.Problem {
 // read its log, and then to replace the master or the standby's data, unless TLS is at fault.
 func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 	remedy := []event.Action{k.readLog()}
-	if postgresql.IsTLSFailure(k.Detail) {
+	if b.Keepers[k.UID].HostFault == cluster.HostLacksTLS {
 		return append(remedy, correctTLS())
 	}
 	if b.lacksSpace(k) {

@@ -8,7 +8,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/postgresql"
 )
 
 // publishedByLeader returns the problems that the leading sentinel has published.
@@ -49,13 +48,13 @@ func publishedByKeepers(b *builder) []finding {
 func withClusterRemedy(b *builder, p event.Problem, keepers []string) event.Problem {
 	switch p.Code {
 	case event.StepFails:
-		if postgresql.IsTLSFailure(p.Text) { // also in a resync
-			return p.With(correctTLS())
-		}
 		for _, uid := range keepers {
-			if k := b.status.Keeper(uid); k.isPostgresDown() {
+			switch k, fault := b.status.Keeper(uid), b.Keepers[uid].HostFault; {
+			case fault == cluster.HostLacksTLS: // also in a resync
+				return p.With(correctTLS())
+			case k.isPostgresDown():
 				p = p.With(postgresDownRemedy(b, k)...)
-			} else if postgresql.MentionsFullDisk(p.Text) {
+			case fault == cluster.HostLacksSpace:
 				p = p.With(k.makeRoom())
 			}
 		}

@@ -3,7 +3,6 @@ package status
 import (
 	"fmt"
 	"regexp"
-	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
@@ -30,7 +29,7 @@ func sourceProblems(b *builder, master Keeper) []event.Problem {
 
 	if !fault.Checksum {
 		p := event.MasterFileUnusable.Problem(master.UID, fault.Error, commaList(keepers))
-		if strings.Contains(fault.Error, "Input/output error") {
+		if fault.IOError {
 			return []event.Problem{p.With(append(b.leaveDamagedMaster(master), master.onHost("check the disk"))...)}
 		}
 		repair := master.onHost("correct that file's owner and permissions")

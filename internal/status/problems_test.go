@@ -90,8 +90,8 @@ func TestReinitIsOfferedOnlyWhereNewDataCanHelp(t *testing.T) {
 			st.Stages = cluster.Stages{{Kind: cluster.StageReceive, Cause: cluster.WaitsForUpstream, Idle: time.Minute}}
 		},
 	}
-	failsWith := func(message string) func(standby, master *cluster.KeeperInfo) {
-		return func(k, _ *cluster.KeeperInfo) { k.PostgresState.StartError = message }
+	failsWith := func(fault cluster.HostFault) func(standby, master *cluster.KeeperInfo) {
+		return func(k, _ *cluster.KeeperInfo) { k.PostgresState.StartError, k.HostFault = "an error", fault }
 	}
 	hasDisk := func(state cluster.DiskState) func(standby, master *cluster.KeeperInfo) {
 		return func(k, _ *cluster.KeeperInfo) {
@@ -103,10 +103,9 @@ func TestReinitIsOfferedOnlyWhereNewDataCanHelp(t *testing.T) {
 		setup            func(standby, master *cluster.KeeperInfo)
 		reinit, makeRoom bool
 	}{
-		"damaged data":    {failsWith("could not locate a valid checkpoint record"), true, false},
-		"no space":        {failsWith("could not write to file: No space left on device"), false, true},
-		"a quota":         {failsWith("could not write to file: Disk quota exceeded"), false, true},
-		"a port in use":   {failsWith("could not create any TCP/IP sockets"), false, false},
+		"damaged data":    {failsWith(""), true, false},
+		"no space":        {failsWith(cluster.HostLacksSpace), false, true},
+		"a port in use":   {failsWith(cluster.HostLacksResource), false, false},
 		"a full disk":     {hasDisk(cluster.DiskFull), false, true},
 		"a disk in error": {hasDisk(cluster.DiskFailing), false, false},
 		"a disk that has just filled up": {func(k, _ *cluster.KeeperInfo) {

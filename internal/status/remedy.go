@@ -1,7 +1,6 @@
 package status
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -10,7 +9,6 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/postgresql"
 )
 
 // failMaster returns the action that replaces the master at once. Like the other functions that return a list of
@@ -90,30 +88,12 @@ func correctTLS() event.Action {
 // would fail. A reinit would then only take away a standby that returns by itself once the fault is repaired.
 func (b *builder) needsOtherRepair(k Keeper) bool {
 	own, master := b.Keepers[k.UID], b.Keepers[b.status.Master]
-	dataDir := ""
-	if volumes := valueOrZero(own.Checkup).Volumes; len(volumes) > 0 {
-		dataDir = volumes[0].Path
-	}
-
 	isBroken := func(d cluster.DegradedDisk) bool { return d.State != cluster.DiskFull }
-	isHostFailure := func(text string) bool { return postgresql.IsHostFailure(errors.New(text), dataDir, false) }
-	hostIsAtFault := b.lacksSpace(k) || slices.ContainsFunc(own.DegradedDisks, isBroken) ||
-		slices.ContainsFunc(b.failuresOf(k), isHostFailure)
+	hostIsAtFault := own.HostFault != "" || b.lacksSpace(k) || slices.ContainsFunc(own.DegradedDisks, isBroken)
 	cannotConnect := event.Contains(own.Problems, event.KeeperLostMaster) ||
 		event.Contains(own.Problems, event.NoReplication) || event.Contains(master.Problems, event.NoWALSender)
 	_, blockedBySource := b.sourceFault()
 	return hostIsAtFault || cannotConnect || len(blockedBySource) > 0
-}
-
-// failuresOf returns the errors of the keeper's last start of PostgreSQL and of its failing steps.
-func (b *builder) failuresOf(k Keeper) []string {
-	failures := []string{b.reportOf(k).StartError}
-	for _, p := range b.Keepers[k.UID].Problems {
-		if p.Code == event.StepFails {
-			failures = append(failures, p.Text)
-		}
-	}
-	return failures
 }
 
 // removeKeeper returns the action that removes a keeper other than the master's, or none if an upgrade needs the

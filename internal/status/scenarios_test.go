@@ -560,6 +560,7 @@ var scenarios = []struct {
 		const cause = `private key file "/etc/tls/server.key" has group or world access`
 		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
 			k.PostgresState = &cluster.PostgresState{UID: "db2", Generation: 2, StartFailures: 4, StartError: cause}
+			k.HostFault = cluster.HostLacksTLS
 			k.Problems = []event.Problem{{Code: event.StepFails, Text: "PostgreSQL does not start, retrying: " + cause}}
 		})
 	}},

@@ -75,6 +75,7 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		KeepsOldVersion: s.Instance.KeepsOldVersion,
 	}
 	info.Problems = append(info.Problems, r.logicalSlotProblems(s)...)
+	info.HostFault = hostFault(info)
 	if text := r.opts.MasterWatch.Status().Loss; text != "" {
 		info.Problems = append(info.Problems, event.NewProblem(event.KeeperLostMaster, text))
 	}
@@ -103,6 +104,17 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 		info.Activity = "every login fails: " + login.Error
 	}
 	return info, s.Instance.Began
+}
+
+// hostFault classifies the errors of the last start and of the failing steps.
+func hostFault(info cluster.KeeperInfo) cluster.HostFault {
+	messages := []string{info.PostgresState.StartError}
+	for _, p := range info.Problems {
+		if p.Code == event.StepFails {
+			messages = append(messages, p.Text)
+		}
+	}
+	return postgresql.HostFaultOf(messages...)
 }
 
 // results returns the results of the operations that still exist.

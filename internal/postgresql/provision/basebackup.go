@@ -132,6 +132,7 @@ func parseSourceFault(fault *cluster.SourceFault, line string) {
 	}
 	if match := unusableFile.FindStringSubmatch(line); match != nil {
 		fault.Error = match[1]
+		fault.IOError = strings.Contains(fault.Error, "Input/output error")
 	}
 	if strings.HasSuffix(line, "checksum error occurred") { // BaseBackup in pg_basebackup.c
 		fault.Checksum = true
