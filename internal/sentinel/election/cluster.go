@@ -7,7 +7,7 @@
 //     reinit and their explanations can't disagree.
 //   - record.go has the cases in which the master fails before its standbys are known to be in sync.
 //   - connections.go says which processes could connect to a new master.
-//   - serviceend.go has the position from which lag counts if the master runs, but no proxy reaches it.
+//   - lag.go has the position from which maxStandbyLag is measured.
 //   - rank.go orders the candidates.
 //   - gate.go delays the election until the candidates' positions are final.
 //   - explain.go describes an election, or the lack of a candidate, for operators.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"stolon/internal/cluster"
 	"stolon/internal/postgresql/wal"
 	"stolon/internal/sentinel/detector"
 )
@@ -243,72 +242,4 @@ func (m *Member) mayLackConfirmedCommits() bool {
 	// restored from a snapshot must not be elected, so any position that has decreased counts as a loss (protocol.md S9).
 	legacyRegressed := m.MayBeLegacy && m.Report != nil && m.Position < m.Observed.Replay.Position
 	return m.Unverified || m.LostFrom != 0 || legacyRegressed
-}
-
-// checkLag returns "" if electing the member would lose at most maxStandbyLag, and otherwise the reason.
-func (c *Cluster) checkLag(m *Member) Reason {
-	if c.awaitsFinalReport(m) {
-		return ""
-	}
-
-	end, known := c.masterEnd(m)
-	switch {
-	case c.lagsBehind(m, end):
-		return Lagging
-	case !known:
-		return LagUnknown
-	}
-	return ""
-}
-
-// awaitsFinalReport reports whether it is too soon after the fence to judge the member's lag. The master's last report
-// may be newer than the member's, and the member may still be receiving WAL. It stays a candidate meanwhile, and Choose
-// waits for it.
-func (c *Cluster) awaitsFinalReport(m *Member) bool {
-	if !c.Fenced() || c.Timer.Expired(c.reportDeadline) {
-		return false
-	}
-	if !m.ReportedSinceFence {
-		return true
-	}
-	return m.Report.ReceiverUp && !c.Timer.Expired(c.receiverDeadline)
-}
-
-// lagsBehind reports whether the member lacks more than maxStandbyLag of the WAL up to end.
-func (c *Cluster) lagsBehind(m *Member, end wal.LSN) bool {
-	return wal.Lag(m.Position, end) > uint64(c.Settings.MaxStandbyLag)
-}
-
-// masterFailed reports whether the master may have stopped reporting its position.
-func (c *Cluster) masterFailed() bool {
-	hangs := c.Master.Service.Commits == cluster.CommitsStall && !c.Master.ReportedHealthy()
-	return hangs || !c.Master.Healthy || c.Master.ConvergenceTimedOut || c.Detector.Suspected(c.Master.DB)
-}
-
-// masterEnd returns the master's position from which the member's lag is measured.
-//
-// A master can serve clients without its keeper and without the store, so its last report may be long before its end.
-// known is false if a failed master may have served for longer than proxyTimeout after the returned position, which
-// then doesn't limit the loss (protocol.md S22).
-func (c *Cluster) masterEnd(m *Member) (end wal.LSN, known bool) {
-	if served, _ := c.serviceEnd(); served != 0 {
-		return served, true
-	}
-
-	// The last report is the end if the master still reports, or if no client can have committed on it since.
-	neverRouted := c.Record != nil && !c.Record.Routed && c.Record.Route == c.Data.Proxy.Generation
-	acceptsWrites := c.Master.DB.Spec.Role == cluster.RoleMaster
-	if !c.masterFailed() || neverRouted || !acceptsWrites {
-		return c.Master.Position, true
-	}
-
-	// Keepers of 0.17 neither grant leases nor read the master's position, so the last report counts with them too. A
-	// current keeper whose info has expired also appears as MayBeLegacy, but the cluster data still has its peer port.
-	masterIsLegacy := c.Master.MayBeLegacy && c.Data.Keepers[c.Master.KeeperUID].Status.Peer.IsZero()
-	if m.MayBeLegacy || masterIsLegacy {
-		return c.Master.Position, true
-	}
-
-	read, known := c.Detector.FinalPosition(m.Keeper)
-	return max(c.Master.Position, read), known
 }
