@@ -39,7 +39,6 @@ func failedDisk(b *builder, keeper, path, symptom string) event.Problem {
 // fullDisk returns the problem of a disk that is nearly full. The remedy offers to move the master only if the
 // successor's disks are healthy, and if the cause is not retained WAL, which would fill those disks too.
 func fullDisk(b *builder, keeper string, disk cluster.DegradedDisk) event.Problem {
-	minFree := b.Data.Cluster.Spec.Settings().MinFreeDiskSpace
 	checkup := valueOrZero(b.Keepers[keeper].Checkup)
 	if b.hasSpaceAgain(keeper, disk) {
 		p := event.NewProblem(event.DiskNearlyFull, fmt.Sprintf(
@@ -49,7 +48,7 @@ func fullDisk(b *builder, keeper string, disk cluster.DegradedDisk) event.Proble
 		return p
 	}
 
-	p := event.DiskNearlyFull.Problem(keeper, disk.Path, minFree)
+	p := event.DiskNearlyFull.Problem(keeper, disk.Path, b.settings.MinFreeDiskSpace)
 	if cause, remedy := retainedWAL(b, keeper); cause != "" && cluster.WALVolume(checkup.Volumes).Path == disk.Path {
 		p.Text += " " + cause
 		return p.With(remedy...)

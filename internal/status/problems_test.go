@@ -9,6 +9,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/status"
 )
 
 func TestOverlappingProblemsAreSuppressed(t *testing.T) {
@@ -172,5 +173,18 @@ func TestPacketLossIsNamedBeforeTheDelayIsLasting(t *testing.T) {
 				t.Errorf("%s: got %s, want only the cause %q", name, got, tt.want)
 			}
 		}
+	}
+}
+
+func TestNearlyFullDiskIsReportedDespiteInvalidData(t *testing.T) {
+	s := newFixture()
+	s.editInfo("keeper1", func(k *cluster.KeeperInfo) {
+		k.DegradedDisks = []cluster.DegradedDisk{{Path: "/data", State: cluster.DiskFull}}
+		k.Checkup = &cluster.Checkup{Volumes: []cluster.Volume{{Path: "/data", Free: 1e6, Total: 10e9, Fsync: 1}}}
+	})
+
+	problems := status.BuildInvalid(s.Input, "invalid").Problems
+	if p := problems[0]; p.Code != event.DiskNearlyFull || p.Severity != event.Critical {
+		t.Errorf("got %+v, want a critical %s first", problems, event.DiskNearlyFull)
 	}
 }

@@ -139,7 +139,7 @@ func Build(in Input) Status {
 
 // BuildInvalid returns the status for a cluster whose data no process can use. why says what is wrong with the data.
 func BuildInvalid(in Input, why string) Status {
-	b := &builder{Input: in, situation: dataInvalid, status: emptyStatus(in)}
+	b := &builder{Input: in, settings: in.Data.Cluster.Spec.Settings(), situation: dataInvalid, status: emptyStatus(in)}
 	st := &b.status
 
 	st.Problems = append(findProblems(b), event.NewProblem(event.ClusterDataInvalid, why))
