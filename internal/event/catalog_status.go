@@ -37,8 +37,6 @@ var statusProblems = []Definition{
 	{
 		Name: "StandbyWithoutWAL", Code: "standby-without-wal", Class: ClassProblem, Severity: Warning,
 		Text:    "a standby receives no WAL from the master",
-		Message: "Standby {keeper} receives no WAL from the master.",
-		Params:  []string{"keeper"},
 	},
 	{
 		Name: "CertificateExpires", Code: "certificate-expires", Class: ClassProblem, Severity: Warning,
@@ -83,9 +81,8 @@ var statusProblems = []Definition{
 	{
 		Name: "StandbySlow", Code: "standby-slow", Class: ClassProblem, Severity: Warning,
 		Text:    "a synchronous standby, or every standby, confirms WAL slowly; a note if it has never been much faster",
-		Message: "Standby {keeper} takes {duration} to confirm WAL, {effect}.",
-		Params:  []string{"keeper", "duration", "effect"},
-		Remedy:  []Action{{Do: "check its disk, its load, and the network between it and the master"}},
+		Message: "Standby {keeper} takes {duration} to confirm WAL, {effect}.{cause}",
+		Params:  []string{"keeper", "duration", "effect", "cause"},
 	},
 	{
 		Name: "ReplayStalled", Code: "replay-stalled", Class: ClassProblem, Severity: Warning,

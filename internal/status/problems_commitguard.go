@@ -12,9 +12,7 @@ func missingCommitGuard(b *builder, k Keeper) []event.Problem {
 		return nil
 	}
 
-	p := event.NoCommitGuard.Problem(k.UID)
-	p.Remedy = append(b.restart(k), p.Remedy...)
-	return []event.Problem{p}
+	return []event.Problem{event.NoCommitGuard.Problem(k.UID).With(b.restart(k)...)}
 }
 
 // SynchronousPromise says what a failover of a synchronous cluster loses. master is nil if the master's keeper has

@@ -57,14 +57,19 @@ func slowStandby(b *builder, k Keeper) []event.Problem {
 	default:
 		return nil
 	}
-	p := event.StandbySlow.Problem(k.UID, latency.Mean.Round(time.Millisecond).String(), effect)
-	switch {
-	case link.suffersLoss():
+
+	mean := latency.Mean.Round(time.Millisecond).String()
+	if link.suffersLoss() {
 		master, _ := b.status.masterKeeper()
-		p.Text += fmt.Sprintf(" Packets are lost between its machine and that of the master %s, and either may be at "+
-			"fault.", master.UID)
-		p.Remedy = []event.Action{master.checkNetwork(), k.onHost("check the same")}
-	case isUsual(latency):
+		cause := " Packets are lost between its machine and that of the master " + master.UID +
+			", and either may be at fault."
+		p := event.StandbySlow.Problem(k.UID, mean, effect, cause)
+		return []event.Problem{p.With(master.checkNetwork(), k.onHost("check the same"))}
+	}
+
+	check := event.Action{Do: "check its disk, its load, and the network between it and the master"}
+	p := event.StandbySlow.Problem(k.UID, mean, effect, "").With(check)
+	if isUsual(latency) {
 		p.Severity = event.Note
 	}
 	return []event.Problem{p}
@@ -159,9 +164,7 @@ func allStandbysSlow(b *builder) []event.Problem {
 		remedy = []event.Action{checkLoad, master.checkNetwork()}
 	}
 
-	p := event.NewProblem(event.StandbySlow, text)
-	p.Remedy = nil // the catalog's is for a single standby
-	return []event.Problem{p.With(remedy...)}
+	return []event.Problem{event.NewProblem(event.StandbySlow, text, remedy...)}
 }
 
 func (k Keeper) checkNetwork() event.Action {

@@ -132,14 +132,17 @@ func stalledStages(b *builder, k Keeper) []event.Problem {
 // standbyWithoutWAL returns the problem of a standby that doesn't stream. PostgreSQL starts no WAL receiver while
 // replay waits for something else, so the remedy names the network only if no other cause is known.
 func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
-	p := event.StandbyWithoutWAL.Problem(k.UID)
+	problem := func(detail string, remedy ...event.Action) event.Problem {
+		return event.NewProblem(event.StandbyWithoutWAL, "Standby "+k.UID+" receives no WAL"+detail, remedy...)
+	}
+
 	master, _ := b.status.masterKeeper()
 	own, masters := b.reportOf(k), b.reportOf(master)
 	if own.TimelineID == masters.TimelineID && own.XLogPos > masters.XLogPos && !b.status.StandbyCluster {
-		p.Text = fmt.Sprintf("Standby %s receives no WAL, and is ahead of the master %s on timeline %d "+
-			"(%s, the master at %s). If this lasts, the master has lost WAL, and the standby may have the only copy "+
-			"of those commits.", k.UID, master.UID, own.TimelineID, own.XLogPos, masters.XLogPos)
-		return p.With(
+		return problem(
+			fmt.Sprintf(", and is ahead of the master %s on timeline %d (%s, the master at %s). If this lasts, the master "+
+				"has lost WAL, and the standby may have the only copy of those commits.",
+				master.UID, own.TimelineID, own.XLogPos, masters.XLogPos),
 			event.Action{Do: "stop the applications' writes, and dump the databases of both instances"},
 			event.Action{
 				Do:         "then continue with the standby's data, without what the master has committed since its loss",
@@ -151,17 +154,15 @@ func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 	s := b.reportOf(k).Stages.Get(cluster.StageReceive)
 	switch {
 	case s.Cause != "" && s.Cause != cluster.WaitsForUpstream:
-		p.Text = fmt.Sprintf("Standby %s receives no WAL from the master%s.", k.UID, because(s))
-		return p.With(stallRemedy(k, s))
+		return problem(" from the master"+because(s)+".", stallRemedy(k, s))
 	case b.lacksSpace(k):
-		p.Text += " Its disk is full, or nearly so."
-		return p.With(k.makeRoom(), k.readLog())
+		return problem(" from the master. Its disk is full, or nearly so.", k.makeRoom(), k.readLog())
 	case event.Contains(b.Keepers[master.UID].Problems, event.NoWALSender):
-		p.Text += " The master has no free WAL sender."
-		return p
+		return problem(" from the master. The master has no free WAL sender.")
 	}
 
-	p = p.With(k.readLog(), event.Action{Do: "check the network between the two machines, such as firewalls"})
+	checkNetwork := event.Action{Do: "check the network between the two machines, such as firewalls"}
+	p := problem(" from the master.", k.readLog(), checkNetwork)
 	if s.Idle < startGracePeriod { // the keeper may not have measured its disks since one has filled up
 		return p
 	}
