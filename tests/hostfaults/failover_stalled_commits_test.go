@@ -92,7 +92,7 @@ func TestMasterStaysIfItCommitsOrTheStandbysAreAtFault(t *testing.T) {
 			},
 			func(r *cluster.PostgresState) bool { return r.OnlySlow },
 		},
-		{"all WAL receivers are stopped", stopReceivers, (*cluster.PostgresState).CommitsStalled},
+		{"all WAL receivers are stopped", stopReceivers, testCommitHangs},
 		{
 			"all WAL receivers are stopped, with track_activities off",
 			func(s *site) func() {
@@ -100,7 +100,7 @@ func TestMasterStaysIfItCommitsOrTheStandbysAreAtFault(t *testing.T) {
 				s.master.SQL().AwaitQuery(waitTimeout, "show track_activities", "off")
 				return stopReceivers(s)
 			},
-			(*cluster.PostgresState).CommitsStalled,
+			testCommitHangs,
 		},
 		{
 			"the server is full, and a client waits for a lock", lockTableAndFill,
@@ -192,6 +192,10 @@ func TestStandbyThatHangsIsRestartedAndElected(t *testing.T) {
 	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	t.Logf("%s without a commit", s.writer.Gap(at).Round(time.Millisecond))
 	s.writer.WantAll(t, s.Proxies[0].SQL())
+}
+
+func testCommitHangs(r *cluster.PostgresState) bool {
+	return r.Stages.Get(cluster.StageCommit).CommitsStalled
 }
 
 func (s *site) awaitMasterReport(what string, holds func(*cluster.PostgresState) bool) {
@@ -287,7 +291,7 @@ func hangAndFill(s *site) {
 		return fmt.Sprint(err), err != nil && strings.Contains(err.Error(), "too many clients")
 	})
 	s.awaitMasterReport("the master is full, and its test commit hangs", func(r *cluster.PostgresState) bool {
-		return r.Login.Failure == cluster.LoginFull && r.Stages.Get(cluster.StageCommit).CommitsStalled
+		return r.Login.Failure == cluster.LoginFull && testCommitHangs(r)
 	})
 	if out := s.Ctl("status", "--format", "table"); !strings.Contains(out, "has committed nothing") {
 		s.t.Errorf("status doesn't report the stall:\n%s", out)
