@@ -1,7 +1,7 @@
 package kubernetes
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -11,20 +11,24 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/apimachinery/pkg/types"
 	utilnet "k8s.io/apimachinery/pkg/util/net"
 	"k8s.io/client-go/rest"
 
 	"stolon/internal/store/kv"
 )
 
-// A client sends requests for the core resources of one namespace. client-go provides the
-// transport with its credentials; its typed clients would add 18 MB to each program.
+// A client sends requests for the core resources of one namespace. It uses client-go's RESTClient, because the typed
+// clients would add 18 MB to each program.
 type client struct {
-	http      *http.Client
+	rest      *rest.RESTClient
 	server    string // URL without a trailing slash
 	namespace string
 	timeout   time.Duration
@@ -40,6 +44,12 @@ func newClient(config *rest.Config, namespace string, timeout time.Duration) (*c
 	// With HTTP/2 all requests would share a connection that hangs.
 	config.NextProtos = []string{"http/1.1"}
 	config.DisableCompression = true
+	config.QPS = -1 // a rate limit would delay heartbeats
+	config.WarningHandler = rest.NoWarnings{}
+	scheme := runtime.NewScheme() // only for the Status of a failure
+	metav1.AddToGroupVersion(scheme, metav1.Unversioned)
+	config.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
+
 	server, _, err := rest.DefaultServerUrlFor(config)
 	if err != nil {
 		return nil, fmt.Errorf("address of the Kubernetes API server: %w", err)
@@ -49,18 +59,15 @@ func newClient(config *rest.Config, namespace string, timeout time.Duration) (*c
 		return nil, fmt.Errorf("credentials for the Kubernetes API server: %w", err)
 	}
 
-	c := &client{
-		http:      &http.Client{Transport: transport},
-		server:    strings.TrimSuffix(server.String(), "/"),
-		namespace: namespace,
-		timeout:   timeout,
-	}
+	c := &client{server: strings.TrimSuffix(server.String(), "/"), namespace: namespace, timeout: timeout}
 	c.hedger = kv.Hedger{Endpoints: 1, Timeout: timeout, Classify: classify, Overtaken: c.streams.Interrupt}
 	if config.ExecProvider != nil {
 		c.plugin = &credentialPlugin{command: config.ExecProvider.Command, transport: transport, server: server}
 		c.plugin.awaitFirstLogin()
+		transport = c.plugin
 	}
-	return c, nil
+	c.rest, err = rest.UnversionedRESTClientForConfigAndClient(config, &http.Client{Transport: transport})
+	return c, err
 }
 
 // A request is one call of the API.
@@ -74,34 +81,33 @@ type request struct {
 
 func (r request) String() string { return strings.TrimSpace(r.verb + " " + r.resource + " " + r.name) }
 
-// A statusError is an answer that reports a failure, with the fields of the API's Status.
+// A statusError is an answer that reports a failure.
 type statusError struct {
-	Kind    string // "Status" if it is the API server that answered
-	Message string
-	Details struct {
-		Kind   string
-		Causes []json.RawMessage
-	}
-	code       int
-	retryAfter time.Duration
+	code    int
+	message string
+	details metav1.StatusDetails
+	// fromAPI is false if the answer had no Status, as that of a load balancer or of the API server's rate limit.
+	fromAPI bool
 }
 
-func (e *statusError) Error() string { return fmt.Sprintf("%s (HTTP status %d)", e.Message, e.code) }
+func (e *statusError) Error() string { return fmt.Sprintf("%s (HTTP status %d)", e.message, e.code) }
 
 // RetryAfter implements kv.Throttled.
-func (e *statusError) RetryAfter() time.Duration { return e.retryAfter }
+func (e *statusError) RetryAfter() time.Duration {
+	return time.Duration(e.details.RetryAfterSeconds) * time.Second
+}
 
 // hasStatus reports whether err is an answer of the API server with this HTTP status.
 func hasStatus(err error, code int) bool {
 	status, ok := errors.AsType[*statusError](err)
-	return ok && status.Kind == "Status" && status.code == code
+	return ok && status.fromAPI && status.code == code
 }
 
 // testFailed reports whether err may mean that a "test" operation of a JSON Patch failed. The
 // API server doesn't explain that, whereas it lists causes if the patched object is invalid.
 func testFailed(err error) bool {
 	status, ok := errors.AsType[*statusError](err)
-	unexplained := ok && status.code == http.StatusUnprocessableEntity && len(status.Details.Causes) == 0
+	unexplained := ok && status.code == http.StatusUnprocessableEntity && len(status.details.Causes) == 0
 	return unexplained || hasStatus(err, http.StatusConflict)
 }
 
@@ -116,7 +122,7 @@ func (c *client) do(ctx context.Context, r request, out any) (lost bool, err err
 	}
 	body, lost, err := kv.Hedge(ctx, &c.hedger, access, func(ctx context.Context, a kv.Attempt) ([]byte, error) {
 		if a.Repeated {
-			utilnet.CloseIdleConnectionsFor(c.http.Transport) // they may be dead too
+			utilnet.CloseIdleConnectionsFor(c.rest.Client.Transport) // they may be dead too
 		}
 		return c.receive(ctx, r)
 	})
@@ -161,64 +167,35 @@ func (c *client) receive(ctx context.Context, r request) ([]byte, error) {
 
 // send sends a request once. It returns the body of a successful answer, or a *statusError.
 func (c *client) send(ctx context.Context, r request) (io.ReadCloser, error) {
-	if err := c.plugin.await(ctx); err != nil {
-		return nil, err
-	}
-
-	method := http.MethodGet
-	contentType := "application/json"
+	req := c.rest.Get()
 	switch r.verb {
 	case "create":
-		method = http.MethodPost
+		req = c.rest.Post().SetHeader("Content-Type", runtime.ContentTypeJSON).Body(mustMarshal(r.body))
 	case "patch":
-		method = http.MethodPatch
-		contentType = "application/json-patch+json"
+		req = c.rest.Patch(types.JSONPatchType).Body(mustMarshal(r.body))
 	}
-	var body io.Reader
-	if r.body != nil {
-		body = bytes.NewReader(mustMarshal(r.body))
+	for name := range r.query {
+		req.Param(name, r.query.Get(name))
 	}
-	target, err := url.JoinPath(c.server, "api/v1/namespaces", c.namespace, r.resource, url.PathEscape(r.name))
-	if err != nil {
-		return nil, err
-	}
-	req, err := http.NewRequestWithContext(ctx, method, target, body)
-	if err != nil {
-		return nil, err
-	}
-	req.URL.RawQuery = r.query.Encode()
-	req.Header.Set("Accept", "application/json")
-	req.Header.Set("Content-Type", contentType)
+	// Only kv.Hedge repeats a request, because it must know of each write that may have been applied.
+	body, err := req.AbsPath("api/v1/namespaces", c.namespace, r.resource, r.name).MaxRetries(0).Stream(ctx)
 
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return nil, errors.Unwrap(err) // without the URL
+	if failure, ok := errors.AsType[*apierrors.StatusError](err); ok {
+		status := failure.Status()
+		return nil, &statusError{
+			code: int(status.Code), message: status.Message, details: *cmp.Or(status.Details, &metav1.StatusDetails{}),
+			fromAPI: !apierrors.IsUnexpectedServerError(err),
+		}
 	}
-	if resp.StatusCode/100 == 2 {
-		return resp.Body, nil
+	if failure, ok := errors.AsType[*url.Error](err); ok {
+		return nil, failure.Err // without the URL
 	}
-	defer resp.Body.Close()
-	return nil, readStatus(resp)
-}
-
-func readStatus(resp *http.Response) error {
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
-	if err != nil {
-		return err
-	}
-	status := &statusError{code: resp.StatusCode}
-	if json.Unmarshal(text, status) != nil || status.Message == "" {
-		status.Message = fmt.Sprintf("%.200s", bytes.TrimSpace(text))
-	}
-	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil {
-		status.retryAfter = time.Duration(seconds) * time.Second
-	}
-	return status
+	return body, err
 }
 
 // disconnect closes the idle connections and ends the watch streams.
 func (c *client) disconnect() {
-	utilnet.CloseIdleConnectionsFor(c.http.Transport)
+	utilnet.CloseIdleConnectionsFor(c.rest.Client.Transport)
 	c.streams.Interrupt()
 }
 
@@ -235,7 +212,7 @@ func isTransient(err error) bool {
 func neverExecuted(err error) bool {
 	if status, ok := errors.AsType[*statusError](err); ok {
 		// The API server also answers 429 if its etcd timed out, but then with a Status.
-		return status.code == http.StatusTooManyRequests && status.Kind == ""
+		return status.code == http.StatusTooManyRequests && !status.fromAPI
 	}
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "dial"
@@ -250,15 +227,15 @@ func (c *client) explain(r request, err error) error {
 		advice = "; run it by hand, or log in again"
 	case status == nil:
 		advice = "; check the certificate authority in the kubeconfig"
-	case status.Kind != "Status":
+	case !status.fromAPI:
 		advice = fmt.Sprintf("; check that %s is a Kubernetes API server", c.server)
 	case status.code == http.StatusUnauthorized:
 		advice = "; check the credentials in the kubeconfig, or the token of the service account"
-	case status.code == http.StatusForbidden && strings.Contains(status.Message, " cannot "+r.verb):
+	case status.code == http.StatusForbidden && strings.Contains(status.message, " cannot "+r.verb):
 		advice = fmt.Sprintf("; a Role in namespace %q must allow %q on %q", c.namespace, r.verb, r.resource)
-	case status.code == http.StatusNotFound && status.Details.Kind == "namespaces":
+	case status.code == http.StatusNotFound && status.details.Kind == "namespaces":
 		advice = "; check --kube-namespace, or the namespace in the kubeconfig"
-	case status.code == http.StatusUnprocessableEntity && strings.Contains(status.Message, "Too long"):
+	case status.code == http.StatusUnprocessableEntity && strings.Contains(status.message, "Too long"):
 		advice = "; remove the fields and annotations that aren't stolon's, or shorten the cluster spec"
 	}
 	return fmt.Errorf("kubernetes: %s: %w%s", r, err, advice)

@@ -19,17 +19,21 @@ echo '{"apiVersion": "client.authentication.k8s.io/v1", "kind": "ExecCredential"
 	"status": {"token": "t"'"${expired:+, \"expirationTimestamp\": \"2000-01-01T00:00:00Z\"}"'}}'`
 
 // openWithPlugin returns a client of an empty namespace, whose credential plugin is the script. The script runs in dir,
-// where it first appends a line to the file "runs".
+// where it first appends a line to the file "runs". The server rejects the token if dir has the file "revoked".
 func openWithPlugin(t *testing.T, dir, script string, timeout time.Duration) *kubernetes.Backend {
 	t.Helper()
 	server := servers.ServeKubernetes(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") != "Bearer t" {
 			t.Errorf("a request has the credentials %q", r.Header.Get("Authorization"))
 		}
-		if strings.Contains(r.URL.Path, "configmaps") {
+		w.Header().Set("Content-Type", "application/json")
+		if _, err := os.Stat(filepath.Join(dir, "revoked")); err == nil {
+			w.WriteHeader(http.StatusUnauthorized)
+		} else if strings.Contains(r.URL.Path, "configmaps") {
 			w.WriteHeader(http.StatusNotFound)
 		}
-		fmt.Fprint(w, `{"kind": "Status", "message": "not found", "details": {"kind": "configmaps"}}`)
+		fmt.Fprint(w, `{"kind": "Status", "apiVersion": "v1", "status": "Failure", "code": 404,
+			"details": {"kind": "configmaps"}}`)
 	}))
 	config := fmt.Sprintf(`{"apiVersion": "v1", "kind": "Config", "current-context": "c",
 		"clusters": [{"name": "c", "cluster": {"server": %q, "insecure-skip-tls-verify": true}}],
@@ -71,14 +75,20 @@ func TestFirstLoginMayTakeLongerThanARequest(t *testing.T) {
 
 func TestHangingCredentialPluginEndsInATimeout(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	hang := filepath.Join(dir, "hang")
-	b := openWithPlugin(t, dir, "expired=1; while [ -e hang ]; do sleep 0.1; done"+printCredentials, time.Second)
-	servers.WriteFile(t, hang, "")
-	defer os.Remove(hang)
+	for cause, prefix := range map[string]string{"expired": "expired=1; ", "revoked": ""} {
+		t.Run(cause, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			hang := filepath.Join(dir, "hang")
+			b := openWithPlugin(t, dir, prefix+"while [ -e hang ]; do sleep 0.1; done"+printCredentials, time.Second)
+			servers.WriteFile(t, hang, "")
+			defer os.Remove(hang)
+			servers.WriteFile(t, filepath.Join(dir, cause), "")
 
-	_, err := b.Get(t.Context(), "c/clusterdata")
-	if err == nil || !strings.Contains(err.Error(), "credential plugin sh has not finished") {
-		t.Errorf("got error %v, want it to name the plugin", err)
+			_, err := b.Get(t.Context(), "c/clusterdata")
+			if err == nil || !strings.Contains(err.Error(), "credential plugin sh has not finished") {
+				t.Errorf("got error %v, want it to name the plugin", err)
+			}
+		})
 	}
 }

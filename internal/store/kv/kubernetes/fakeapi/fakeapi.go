@@ -61,17 +61,21 @@ type fields struct {
 
 // A status is a failure, in the form of the API.
 type status struct {
-	Kind    string `json:"kind"`
-	Code    int    `json:"code"`
-	Message string `json:"message"`
-	Details struct {
+	Kind       string `json:"kind"`
+	APIVersion string `json:"apiVersion"`
+	Status     string `json:"status"`
+	Code       int    `json:"code"`
+	Message    string `json:"message"`
+	Details    struct {
 		Kind   string              `json:"kind,omitempty"`
 		Causes []map[string]string `json:"causes,omitempty"`
 	} `json:"details"`
 }
 
 func failure(code int, format string, args ...any) *status {
-	return &status{Kind: "Status", Code: code, Message: fmt.Sprintf(format, args...)}
+	return &status{
+		Kind: "Status", APIVersion: "v1", Status: "Failure", Code: code, Message: fmt.Sprintf(format, args...),
+	}
 }
 
 func notFound(at location) *status {
