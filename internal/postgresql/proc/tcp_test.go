@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"golang.org/x/sys/unix"
+	"github.com/vishvananda/netlink"
 )
 
 func TestTCPTrafficIsThatOfTheProcess(t *testing.T) {
@@ -57,14 +57,14 @@ func TestTCPTrafficIsThatOfTheProcess(t *testing.T) {
 
 func TestNeedlessRetransmissionsAreNoLoss(t *testing.T) {
 	for name, tt := range map[string]struct {
-		info unix.TCPInfo
+		info netlink.TCPInfo
 		want uint32
 	}{
 		// Counted on a loopback connection whose receiver paused for up to a second after each read.
-		"a slow receiver":           {unix.TCPInfo{Data_segs_out: 97, Total_retrans: 11, Dsack_dups: 11}, 0},
-		"outbound loss":             {unix.TCPInfo{Data_segs_out: 97, Total_retrans: 11, Dsack_dups: 1}, 10},
-		"inbound loss":              {unix.TCPInfo{Data_segs_out: 97, Total_retrans: 2, Dsack_dups: 2, Rcv_ooopack: 9}, 9},
-		"a network that duplicates": {unix.TCPInfo{Data_segs_out: 97, Dsack_dups: 5}, 0},
+		"a slow receiver":           {netlink.TCPInfo{Data_segs_out: 97, Total_retrans: 11, Dsack_dups: 11}, 0},
+		"outbound loss":             {netlink.TCPInfo{Data_segs_out: 97, Total_retrans: 11, Dsack_dups: 1}, 10},
+		"inbound loss":              {netlink.TCPInfo{Data_segs_out: 97, Total_retrans: 2, Dsack_dups: 2, Rcv_ooopack: 9}, 9},
+		"a network that duplicates": {netlink.TCPInfo{Data_segs_out: 97, Dsack_dups: 5}, 0},
 	} {
 		if got := trafficOf(tt.info).Lost; got != tt.want {
 			t.Errorf("%s: Lost = %d, want %d", name, got, tt.want)
