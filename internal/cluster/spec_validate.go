@@ -63,7 +63,7 @@ func (s *Spec) validateChange(previous *Spec) error {
 	}
 
 	set, old := s.withDefaults(), previous.withDefaults()
-	if err := set.validateChangedSlots(old); err != nil {
+	if err := cmp.Or(set.validateChangedSlots(old), set.StandbyConfig.validateConninfo(old.StandbyConfig)); err != nil {
 		return err
 	}
 

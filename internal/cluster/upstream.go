@@ -2,9 +2,11 @@ package cluster
 
 import (
 	"cmp"
-	"regexp"
+	"fmt"
 	"strings"
 	"time"
+
+	"stolon/internal/postgresql/conninfo"
 )
 
 // Upstream is what the master of a standby cluster has received from the external primary. It is informational.
@@ -19,30 +21,30 @@ type Upstream struct {
 	LastCommit time.Time `json:"lastCommit,omitzero"`
 }
 
-// conninfoSetting matches one keyword of a connection string with its value, which may be quoted.
-var conninfoSetting = regexp.MustCompile(`(?s)(\w+)\s*=\s*('(?:\\.|[^'\\])*'|(?:\\.|\S)*)`)
-
-// conninfoURI matches a connection URI, and captures its hosts. It captures nothing if a later "@" suggests that they
-// are a part of a password.
-var conninfoURI = regexp.MustCompile(`^postgres(?:ql)?://(?:(?:[^@/]*@)?([^/?@]*)(?:[/?][^@]*)?$)?`)
-
 // PrimaryAddress returns the hosts and ports in PrimaryConninfo, or "" if it names no host. s may be nil.
 func (s *StandbySettings) PrimaryAddress() string {
-	conninfo := s.Conninfo()
-	if match := conninfoURI.FindStringSubmatch(conninfo); match != nil {
-		return match[1]
+	settings, _ := conninfo.Parse(s.Conninfo()) // a malformed one has no settings
+	host, port := cmp.Or(settings["host"], settings["hostaddr"]), settings["port"]
+	if strings.Contains(settings["dbname"], "@") {
+		return "" // in a URI such as postgres://user:123/abc@host, the port is a part of the password
 	}
-
-	values := map[string]string{}
-	for _, match := range conninfoSetting.FindAllStringSubmatch(conninfo, -1) {
-		values[match[1]] = strings.Trim(match[2], "'")
-	}
-	host := cmp.Or(values["host"], values["hostaddr"])
-	if strings.Contains(host+values["port"], "=") {
-		return "" // after an empty value, libpq takes the next setting for the value, and that may be a password
-	}
-	if host == "" || values["port"] == "" {
+	if host == "" || strings.Trim(port, ",") == "" {
 		return host
 	}
-	return host + " port " + values["port"]
+	return host + " port " + port
+}
+
+// validateConninfo refuses a changed PrimaryConninfo with a secret that conf.SplitPassword can't give to PostgreSQL
+// without its being logged. c and previous may be nil.
+func (c *StandbyConfig) validateConninfo(previous *StandbyConfig) error {
+	if c == nil || (previous != nil && previous.StandbySettings.Conninfo() == c.StandbySettings.Conninfo()) {
+		return nil
+	}
+	settings, _ := conninfo.Parse(c.StandbySettings.Conninfo()) // the keeper reports a malformed one
+	delete(settings, "password")
+	if secrets := settings.Secrets(); len(secrets) > 0 {
+		return fmt.Errorf("standbyConfig.standbySettings.primaryConninfo has %s, which PostgreSQL would log; "+
+			"put that in the keepers' ~/.pg_service.conf, and name its section with service=", secrets[0])
+	}
+	return nil
 }

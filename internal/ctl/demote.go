@@ -11,7 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
-	"stolon/internal/log"
+	"stolon/internal/postgresql/conninfo"
 	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/status/live"
 )
@@ -133,15 +133,24 @@ func (o *demoteOptions) readUpstream(e *env) (*cluster.StandbyConfig, error) {
 	if hasOthers || upstream == nil || upstream.StandbySettings.Conninfo() == "" {
 		return nil, errors.New(usage)
 	}
-	switch conninfo := upstream.StandbySettings.PrimaryConninfo; {
-	case new(log.Redactor).Text(conninfo) != conninfo:
-		return nil, errors.New("standbyConfig.standbySettings.primaryConninfo contains a password, which every " +
-			"reader of the store would see; put it in a file on each keeper's machine, and name that with passfile=")
-	case !pgwire.IsConninfo(conninfo):
-		return nil, errors.New("standbyConfig.standbySettings.primaryConninfo is malformed; " +
-			"write it as host=… port=… user=…, with single quotes around values that contain spaces")
+	if err := checkUpstreamConninfo(upstream.StandbySettings.PrimaryConninfo); err != nil {
+		return nil, fmt.Errorf("standbyConfig.standbySettings.primaryConninfo can't be used: %w", err)
 	}
 	return upstream, nil
+}
+
+// checkUpstreamConninfo checks what doesn't depend on the environment, which is another one for the keepers.
+func checkUpstreamConninfo(text string) error {
+	settings, err := conninfo.Parse(text)
+	if err != nil {
+		return err
+	}
+	if len(settings.Secrets()) > 0 {
+		return errors.New("it contains a password, which every reader of the store would see; " +
+			"put that in a file on each keeper's machine, and name the file with passfile=")
+	}
+	_, err = pgwire.NewConnector(settings)
+	return err
 }
 
 // checkDemotion returns why the cluster can't be demoted now, or nil.

@@ -14,12 +14,10 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"stolon/internal/mono"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgwire"
 
 	"github.com/lib/pq"
@@ -277,31 +275,27 @@ func Write(ctx context.Context, connInfo, table string, n *int, acked func()) (c
 	return connected, err
 }
 
-// connector reads the connection string as libpq does, which by default uses TLS if the server supports it. The user's
-// authentication method isn't known here, so without require_auth the connector accepts every method that doesn't send
-// the password in cleartext.
-func connector(connInfo string) (pgwire.Connector, error) {
-	c, err := pq.NewConfig(connInfo)
+// newConnector reads the connection string as libpq does, which by default uses TLS if the server supports it.
+func newConnector(connInfo string) (pgwire.Connector, *deadlineDialer, error) {
+	settings, err := pgwire.Resolve(connInfo)
 	if err != nil {
-		return pgwire.Connector{}, err
+		return pgwire.Connector{}, nil, err
 	}
-	// lib/pq would send this keyword to the server as a parameter.
-	policy, err := pgwire.ParseAuthPolicy(cmp.Or(c.Runtime["require_auth"], conf.AnyButCleartext))
-	delete(c.Runtime, "require_auth")
-	return pgwire.Connector{Config: c, Policy: policy}, err
+	c, err := pgwire.NewConnector(settings)
+	tcp, tcpErr := newTCPDialer(settings)
+	dial := &deadlineDialer{tcp: tcp}
+	c.Dial = dial.dial
+	return c, dial, cmp.Or(err, tcpErr)
 }
 
 // withConnection calls use with a single connection, so that database/sql repeats no statement.
 func withConnection(connInfo string, use func(*sql.Conn, *deadlineDialer) error) error {
-	c, err := connector(connInfo)
-	tcp, tcpErr := takeTCPOptions(c.Config.Runtime)
-	if err != nil || tcpErr != nil { // these errors are not shown, as they may quote the password
-		return errors.New(`invalid connection string; use a form such as "host=db port=5432 user=app dbname=app"`)
+	c, dial, err := newConnector(connInfo)
+	if err != nil {
+		return fmt.Errorf("the connection string can't be used: %w", err)
 	}
-	dial := &deadlineDialer{tcp: tcp}
-	c.Dial = dial.dial
 	db := sql.OpenDB(pq.ConnectorWithNoticeHandler(c, func(e *pq.Error) {
-		dial.unreplicated = dial.unreplicated || strings.Contains(e.Message, "synchronous replication")
+		dial.unreplicated = dial.unreplicated || e.Routine == "SyncRepWaitForLSN" // the message may be translated
 	}))
 	defer func() { _ = db.Close() }()
 	conn, err := db.Conn(context.Background())

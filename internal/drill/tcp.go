@@ -3,20 +3,23 @@ package drill
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net"
 	"strconv"
 	"syscall"
 	"time"
+
+	"stolon/internal/postgresql/conninfo"
 )
 
-// takeTCPOptions removes libpq's TCP keywords from parameters, and returns a dialer that applies them. lib/pq would
-// send these keywords to the server as parameters, and the server would refuse the login.
-func takeTCPOptions(parameters map[string]string) (net.Dialer, error) {
+// newTCPDialer returns a dialer that applies libpq's TCP keywords.
+func newTCPDialer(settings conninfo.Settings) (net.Dialer, error) {
 	var invalid error
-	take := func(keyword, fallback string) int {
-		n, err := strconv.Atoi(cmp.Or(parameters[keyword], fallback))
-		invalid = errors.Join(invalid, err)
-		delete(parameters, keyword)
+	number := func(keyword, fallback string) int {
+		n, err := strconv.Atoi(cmp.Or(settings[keyword], fallback))
+		if err != nil {
+			invalid = fmt.Errorf("%s is not a number", keyword)
+		}
 		return n
 	}
 
@@ -24,14 +27,14 @@ func takeTCPOptions(parameters map[string]string) (net.Dialer, error) {
 		Timeout:   writeTimeout,
 		KeepAlive: -1, // unless KeepAliveConfig enables it
 		KeepAliveConfig: net.KeepAliveConfig{
-			Enable:   take("keepalives", "1") != 0,
-			Idle:     time.Duration(take("keepalives_idle", "0")) * time.Second,
-			Interval: time.Duration(take("keepalives_interval", "0")) * time.Second,
-			Count:    take("keepalives_count", "0"),
+			Enable:   number("keepalives", "1") != 0,
+			Idle:     time.Duration(number("keepalives_idle", "0")) * time.Second,
+			Interval: time.Duration(number("keepalives_interval", "0")) * time.Second,
+			Count:    number("keepalives_count", "0"),
 		},
 	}
 
-	userTimeout := take("tcp_user_timeout", "0")
+	userTimeout := number("tcp_user_timeout", "0")
 	dialer.Control = func(network, _ string, c syscall.RawConn) (err error) {
 		if network == "unix" {
 			return nil

@@ -18,6 +18,7 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
+	"stolon/internal/postgresql/conninfo"
 )
 
 // credentialsClient is the part of Client with which passwords are tried and put to use.
@@ -166,9 +167,11 @@ func (c *credentials) checkAtUpstream(ctx context.Context, s snapshot.Snapshot, 
 			return c.client.CheckReplicationLogin(ctx, withLogin(source, c.setup.Replication, password))
 		}
 	case conf.FollowsExternal(db):
-		if conninfo := db.Spec.FollowConfig.StandbySettings.Conninfo(); usesKeepersPassfile(conninfo) {
+		upstream, _ := conninfo.Parse(db.Spec.FollowConfig.StandbySettings.Conninfo()) // a malformed one names no file
+		if usesKeepersFile := strings.HasSuffix(upstream["passfile"], "/"+conf.PassfileName); usesKeepersFile {
 			asReplication = func(password string) error {
-				_, err := c.client.InspectUpstream(ctx, conninfo+" "+conf.Conninfo(map[string]string{"password": password}))
+				upstream["password"] = password
+				_, err := c.client.InspectUpstream(ctx, upstream.String())
 				return err
 			}
 		}
@@ -179,12 +182,6 @@ func (c *credentials) checkAtUpstream(ctx context.Context, s snapshot.Snapshot, 
 	p.superuser = p.superuser.checked(asSuperuser)
 	p.replication = p.replication.checked(asReplication)
 	return p
-}
-
-// usesKeepersPassfile reports whether a user's primary_conninfo names the file of writePassfile. It returns false for
-// a URI, to which no password can be appended.
-func usesKeepersPassfile(conninfo string) bool {
-	return strings.Contains(conninfo, "/"+conf.PassfileName) && !strings.Contains(conninfo, "://")
 }
 
 // adopt makes next the passwords of all connections.

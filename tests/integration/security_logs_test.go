@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -48,6 +49,33 @@ func TestAuditLogHasTheKeepersChangesButNoSamples(t *testing.T) {
 		log := master.Log()[idle:]
 		return log, created.MatchString(log)
 	})
+}
+
+// PostgreSQL logs primary_conninfo whenever a reload changes it.
+func TestKeyPassphraseInPrimaryConninfoReachesNoLog(t *testing.T) {
+	t.Parallel()
+	primary := externalPrimary(t, nil)
+	c := standbyCluster(t, primary, 1, streaming(primary), nil)
+	k := c.Keepers[0]
+	conninfo := c.Data().Cluster.Spec.StandbyConfig.StandbySettings.Conninfo() + " application_name=changed " +
+		"sslpassword=planted-passphrase"
+
+	// An earlier version may have stored what "stolonctl update" refuses.
+	stored := c.Data()
+	stored.Cluster.Spec.StandbyConfig.StandbySettings.PrimaryConninfo = conninfo
+	encoded, err := json.Marshal(stored)
+	must(t, err)
+	if _, stderr, code := c.RunCtl(string(encoded), "clusterdata", "write", "--yes"); code != 0 {
+		t.Fatal(stderr)
+	}
+	primary.SQL().AwaitQuery(waitTimeout, "select application_name from pg_stat_replication", "changed")
+	k.WantLog(`parameter "primary_conninfo" changed`)
+	if k.Logged(0, "planted-passphrase") {
+		t.Error("the log has the passphrase")
+	}
+
+	wantRefusal(t, c, "service=", "update", "--patch",
+		`{"standbyConfig": {"standbySettings": {"primaryConninfo": "`+conninfo+`2"}}}`)
 }
 
 // The log of a keeper has what a restore command printed, because operators need it. What is

@@ -209,6 +209,27 @@ func TestPromotionRefusesWrongAndWithdrawnTokens(t *testing.T) {
 	w.WantAll(t, a.Keepers[0].SQL())
 }
 
+// The keepers' own connections to the other site honor libpq's variables, or name the one that they can't honor.
+func TestSitesSwapRolesWithVariablesOfLibpq(t *testing.T) {
+	t.Parallel()
+	a, b := twoSites(t, 1, nil)
+	restart := func(c *harness.Cluster, variable string) {
+		k := c.Keepers[0]
+		k.Env = []string{"PGGSSENCMODE=disable", "PGCLIENTENCODING=LATIN1", "PGDATESTYLE=ISO", variable}
+		k.Restart()
+		c.AwaitHealthy(waitTimeout, 1)
+		c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
+	}
+
+	restart(a, "PGCHANNELBINDING=require")
+	wantRefusal(t, a, "PGCHANNELBINDING", demoteArgs(a, b.StandbyConfig())...)
+
+	restart(a, "PGREQUIREAUTH=scram-sha-256")
+	restart(b, "PGREQUIREAUTH=scram-sha-256")
+	b.Ctl("promote", "--token", demote(t, a, b.StandbyConfig()))
+	b.Proxies[0].SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+}
+
 // protocol.md W5. The demoted master and its standby would follow each other, and no site would accept writes.
 func TestDemotionRefusesOwnStandby(t *testing.T) {
 	t.Parallel()

@@ -116,10 +116,6 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 	if isReplication := config.Runtime != nil; !isReplication {
 		config.Options = e.startupOptions(major)
 	}
-	policy, err := pgwire.ParseAuthPolicy(e.requireAuth)
-	if err != nil {
-		return nil, err
-	}
 
 	// lib/pq's handshake ignores the context, so it is interrupted by closing the socket.
 	var raw atomic.Pointer[net.Conn]
@@ -143,7 +139,7 @@ func (e endpoint) open(ctx context.Context, config pq.Config) (*connection, erro
 		return c, nil
 	}
 
-	db := sql.OpenDB(pgwire.Connector{Config: config, Policy: policy, Dial: dial})
+	db := sql.OpenDB(pgwire.Connector{Config: config, Policy: e.authPolicy, RevocationFile: e.revocationFile, Dial: dial})
 	db.SetMaxOpenConns(1)
 	conn, err := db.Conn(context.WithoutCancel(ctx))
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/datadir"
+	"stolon/internal/postgresql/pgwire"
 	"stolon/internal/postgresql/proc"
 )
 
@@ -29,8 +30,9 @@ type endpoint struct {
 	databases []string
 	passwords func() []string
 	dial      func(ctx context.Context, host string) (net.Conn, error)
-	// requireAuth lists the accepted authentication methods, like libpq's require_auth.
-	requireAuth string
+	// authPolicy and revocationFile are those of a pgwire.Connector.
+	authPolicy     pgwire.AuthPolicy
+	revocationFile string
 	// testLogin makes the session load the configured libraries, as a client's session does. See noLibraries.
 	testLogin bool
 	// onlySamples is set by forSamples.
@@ -85,7 +87,9 @@ func localEndpoint(o proc.Options, server *localServer, programs *proc.Runner) (
 	e.mayBeStandby = datadir.ConfigOf(o.DataDir).HasStandbySignal
 	// The kernel has identified the server. Its pg_hba.conf may still have the superuser's previous
 	// method, which the keeper must be able to replace.
-	e.requireAuth = conf.AnyButCleartext
+	if e.authPolicy, err = pgwire.ParseAuthPolicy(conf.AnyButCleartext); err != nil {
+		return endpoint{}, err
+	}
 	e.isStopping = func() bool {
 		file, err := proc.ReadPIDFile(o.DataDir)
 		return err == nil && file.Status == proc.StatusStopping
@@ -104,7 +108,9 @@ func (c *Client) peerEndpoint(peer postgresql.Source) (endpoint, error) {
 	e.dial = func(ctx context.Context, host string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, peer.Port))
 	}
-	e.requireAuth = conf.RequireAuth(peer.Method)
+	if e.authPolicy, err = pgwire.ParseAuthPolicy(conf.RequireAuth(peer.Method)); err != nil {
+		return endpoint{}, err
+	}
 	e.isStopping = func() bool { return false }
 
 	settings := peer.TLS.Settings()

@@ -1,21 +1,14 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"strconv"
-	"strings"
-
-	"github.com/lib/pq"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgwire"
 )
 
@@ -107,40 +100,4 @@ func (s *loginState) query(ctx context.Context, conn *sql.Conn) error {
 		Scan(&s.usedSlots, &s.slots)
 	s.known = err == nil
 	return nil
-}
-
-// CheckUpstreamLogin opens a replication connection with a primary_conninfo that a user has written, and closes it. It
-// returns nil without connecting if lib/pq can't connect as the WAL receiver does.
-func (c *Client) CheckUpstreamLogin(ctx context.Context, conninfo string) error {
-	config, err := pq.NewConfig(conninfo)
-	if err != nil || len(config.Multi) > 0 || config.Runtime["channel_binding"] == "require" {
-		return nil // the error may quote a password, and libpq accepts more than lib/pq
-	}
-	return c.upstreamEndpoint(config).once(ctx, noQuery)
-}
-
-// upstreamEndpoint opens replication connections to the first host of a user's primary_conninfo.
-func (c *Client) upstreamEndpoint(config pq.Config) endpoint {
-	e := endpoint{
-		config:      config,
-		hosts:       func() []string { return []string{config.Host} },
-		databases:   []string{"replication"}, // as the WAL receiver looks it up in a password file
-		passwords:   func() []string { return []string{config.Password} },
-		requireAuth: cmp.Or(config.Runtime["require_auth"], conf.AnyButCleartext),
-		isStopping:  func() bool { return false },
-		programs:    c.local.programs,
-		timeout:     c.local.timeout,
-	}
-	e.config.Runtime = map[string]string{"replication": "true"}
-	e.dial = func(ctx context.Context, host string) (net.Conn, error) {
-		port := strconv.Itoa(int(config.Port))
-		switch {
-		case config.Hostaddr.IsValid():
-			host = config.Hostaddr.String()
-		case strings.HasPrefix(host, "/"):
-			return new(net.Dialer).DialContext(ctx, "unix", host+"/.s.PGSQL."+port)
-		}
-		return new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(host, port))
-	}
-	return e
 }

@@ -1,12 +1,11 @@
 package conf
 
 import (
-	"cmp"
 	"maps"
-	"slices"
 	"strings"
 
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/conninfo"
 )
 
 // Conninfo returns a libpq connection string, sorted by key and without empty values. The text must
@@ -14,22 +13,8 @@ import (
 func Conninfo(values map[string]string) string {
 	values = maps.Clone(values)
 	maps.DeleteFunc(values, func(_, value string) bool { return value == "" })
-	return exactConninfo(values)
+	return conninfo.Settings(values).String()
 }
-
-// exactConninfo is like Conninfo, but keeps empty values, which override environment variables.
-func exactConninfo(values map[string]string) string {
-	var pairs []string
-	for _, key := range slices.Sorted(maps.Keys(values)) {
-		pairs = append(pairs, key+"="+cmp.Or(conninfoEscaper.Replace(values[key]), "''"))
-	}
-	return strings.Join(pairs, " ")
-}
-
-// conninfoEscaper escapes the characters that end or quote a value ("Connection Strings" in PostgreSQL's manual).
-var conninfoEscaper = strings.NewReplacer(
-	`\`, `\\`, `'`, `\'`, " ", `\ `, "\n", "\\\n", "\r", "\\\r", "\t", "\\\t", "\f", "\\\f", "\v", "\\\v",
-)
 
 // Upstream is a server that a standby follows, and the user that it connects as.
 type Upstream struct {
@@ -67,7 +52,7 @@ func (p Upstream) Conninfo() string {
 			settings[key] = value
 		}
 	}
-	return exactConninfo(settings)
+	return conninfo.Settings(settings).String()
 }
 
 // PassfileLine returns a line of a libpq password file that matches any database ("The Password File" in PostgreSQL's

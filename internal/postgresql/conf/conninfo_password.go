@@ -1,9 +1,9 @@
 package conf
 
 import (
-	"regexp"
-	"strconv"
 	"strings"
+
+	"stolon/internal/postgresql/conninfo"
 )
 
 // UpstreamPassfileName is the password file for a user's primaryConninfo. It is relative to PGDATA, which is the
@@ -14,90 +14,29 @@ const UpstreamPassfileName = "stolon-upstream.pgpass"
 // reject the original too, but its error would quote a part of it.
 const malformedConninfo = "primaryConninfo-is-malformed"
 
-var (
-	// conninfoPair matches the first setting of a connection string (conninfo_parse in fe-connect.c).
-	conninfoPair = regexp.MustCompile(`(?s)^\s*([^\s=]+)\s*=\s*(?:'((?:\\.|[^'\\])*)'|((?:\\.|[^\s'])(?:\\.|\S)*|$))`)
-	// conninfoEscape matches an escaped character in a value.
-	conninfoEscape = regexp.MustCompile(`(?s)\\(.)`)
-	// conninfoURI captures the scheme, the user, the password, the hosts with the database, and the query of a
-	// connection URI (conninfo_uri_parse_options in fe-connect.c).
-	conninfoURI = regexp.MustCompile(`(?s)^(postgres(?:ql)?://)(?:([^@/:]*)(?::([^@/]*))?@)?([^?]*)\??(.*)$`)
-	// invalidPort matches the hosts of a URI if their first colon is not followed by a port.
-	invalidPort = regexp.MustCompile(`^[^\[/:]*:\d*[^\d/,]`)
-)
-
 // SplitPassword returns the primary_conninfo for a user's connection string, and the content of UpstreamPassfileName.
 // PostgreSQL logs the parameter whenever a reload changes it (ProcessConfigFileInternal in guc.c), so it must have no
-// password. A connection string without a password is returned unchanged, and needs no file.
-func SplitPassword(conninfo string) (withoutPassword, passfile string) {
-	split := splitPairs
-	if conninfoURI.MatchString(conninfo) {
-		split = splitURI
-	}
-
-	withoutPassword, password, ok := split(conninfo)
+// secret. A connection string without one is returned unchanged, and needs no file.
+//
+// Other secrets than the password are omitted, because libpq reads them from no file that the keeper could name. Only
+// a spec that an earlier version has stored can have them.
+func SplitPassword(text string) (withoutSecrets, passfile string) {
+	settings, err := conninfo.Parse(text)
+	password, secrets := settings["password"], settings.Secrets()
 	switch {
-	case !ok, strings.ContainsAny(password, "\r\n"):
+	case err != nil && conninfo.MayHaveSecret(text), strings.ContainsAny(password, "\r\n"):
 		return malformedConninfo, ""
-	case password == "":
-		return conninfo, ""
-	default:
-		return withoutPassword, PassfileLine("*", "*", "*", password)
-	}
-}
-
-// splitPairs is SplitPassword for the format keyword=value. The empty password overrides PGPASSWORD.
-func splitPairs(conninfo string) (withoutPassword, password string, ok bool) {
-	var kept []string
-	for rest := conninfo; strings.TrimSpace(rest) != ""; {
-		match := conninfoPair.FindStringSubmatch(rest)
-		if match == nil {
-			return "", "", !strings.Contains(conninfo, "password") && !strings.Contains(conninfo, "://")
-		}
-		rest = rest[len(match[0]):]
-
-		switch keyword, value := match[1], match[2]+match[3]; {
-		case keyword == "password":
-			password = conninfoEscape.ReplaceAllString(value, "$1")
-		case strings.HasPrefix(value, "password="): // after an empty value, libpq takes the next setting for the value
-			return "", "", false
-		case value == "":
-			kept = append(kept, keyword+"=''")
-		default:
-			kept = append(kept, strings.TrimLeft(match[0], " \t\r\n"))
-		}
-	}
-	return strings.Join(append(kept, "password=''", "passfile="+UpstreamPassfileName), " "), password, true
-}
-
-// splitURI is SplitPassword for a connection URI.
-func splitURI(conninfo string) (withoutPassword, password string, ok bool) {
-	match := conninfoURI.FindStringSubmatch(conninfo)
-	scheme, user, encoded, location, query := match[1], match[2], match[3], match[4], match[5]
-	hosts, _, _ := strings.Cut(location, "/")
-	if strings.Contains(hosts, "@") || invalidPort.MatchString(hosts) {
-		return "", "", false // the password has an "@" or a "/" that is not percent-encoded
+	case len(secrets) == 0:
+		return text, ""
 	}
 
-	var kept []string
-	for setting := range strings.SplitSeq(query, "&") {
-		if value, isPassword := strings.CutPrefix(setting, "password="); isPassword {
-			encoded = value
-		} else if setting != "" {
-			kept = append(kept, setting)
-		}
+	for _, keyword := range secrets {
+		delete(settings, keyword)
 	}
-	if user != "" {
-		user += "@"
+	if password == "" {
+		return settings.String(), ""
 	}
-	kept = append(kept, "password=", "passfile="+UpstreamPassfileName)
-
-	password, ok = percentDecode(encoded)
-	return scheme + user + location + "?" + strings.Join(kept, "&"), password, ok
-}
-
-// percentDecode decodes a component of a URI, and reports whether that is valid.
-func percentDecode(encoded string) (decoded string, ok bool) {
-	decoded, err := strconv.Unquote(strings.ReplaceAll(strconv.Quote(encoded), "%", `\x`))
-	return decoded, err == nil
+	settings["password"] = "" // overrides PGPASSWORD
+	settings["passfile"] = UpstreamPassfileName
+	return settings.String(), PassfileLine("*", "*", "*", password)
 }

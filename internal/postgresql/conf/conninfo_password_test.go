@@ -3,28 +3,21 @@ package conf
 import "testing"
 
 func TestSplitPassword(t *testing.T) {
-	const pairs, query = " password='' passfile=stolon-upstream.pgpass", "password=&passfile=stolon-upstream.pgpass"
+	const file = " passfile=stolon-upstream.pgpass password=''"
 	tests := []struct{ conninfo, want, password string }{
 		{"", "", ""},
 		{"host=a  passfile=/p", "host=a  passfile=/p", ""},
 		{"host=a nonsense", "host=a nonsense", ""},
-		{"host=a password=secret user=b", "host=a user=b" + pairs, "secret"},
-		{`password = 'se\'c: \\ret'host='a b'`, "host='a b'" + pairs, `se'c\: \\ret`},
-		{`host=a password=se\ cr'et`, "host=a" + pairs, "se cr'et"},
-		{"password=old password=secret\nhost=", "host=''" + pairs, "secret"},
+		{"host=a password=secret user=b", "host=a" + file + " user=b", "secret"},
+		{`password = 'se\'c: \\ret'host='a b'`, `host=a\ b` + file, `se'c\: \\ret`},
 		{"options='-c password=x'", "options='-c password=x'", ""},
 		{"host=a password=se cret", malformedConninfo, ""},
-		{"host=a password='secret", malformedConninfo, ""},
-		{"host= password=secret", malformedConninfo, ""},
 		{"password='sec\nret'", malformedConninfo, ""},
 		{"postgresql://b@a:5432/db?sslmode=require", "postgresql://b@a:5432/db?sslmode=require", ""},
-		{"postgresql://a:5432/d@b", "postgresql://a:5432/d@b", ""},
-		{"postgresql://b:s%40c+t@a:1,[::1]:2/db", "postgresql://b@a:1,[::1]:2/db?" + query, "s@c+t"},
-		{"postgres://a?password=secret&user=b", "postgres://a?user=b&" + query, "secret"},
+		{"postgresql://:s%40c+t@a:1,[::1]:2/db", "dbname=db host=a,::1" + file + " port=1,2", "s@c+t"},
 		{"postgres://b:se@cret@a", malformedConninfo, ""},
-		{"postgres://b:se/cret@a", malformedConninfo, ""},
-		{"postgres://b:se%cret@a", malformedConninfo, ""},
-		{" postgres://b:secret@a", malformedConninfo, ""},
+		{"host=a sslpassword=secret", "host=a", ""},
+		{"postgres://a?password=secret&sslpassword=other&oauth_client_secret=third", "host=a" + file, "secret"},
 	}
 	for _, tt := range tests {
 		var wantFile string

@@ -15,6 +15,8 @@ import (
 type Connector struct {
 	Config pq.Config
 	Policy AuthPolicy
+	// RevocationFile is libpq's sslcrl, or "".
+	RevocationFile string
 	// Dial opens a network connection. A login may need several, of which the last is the one in use.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
@@ -82,10 +84,4 @@ func (d *dialer) DialContext(ctx context.Context, network, address string) (net.
 	}
 	d.last = conn
 	return &guard{Conn: conn, policy: d.Policy}, nil
-}
-
-// IsConninfo reports whether text is a well-formed connection string.
-func IsConninfo(text string) bool {
-	_, err := pq.NewConfig(text)
-	return err == nil
 }

@@ -7,8 +7,6 @@ import (
 	"net"
 	"testing"
 
-	"github.com/lib/pq"
-
 	"stolon/tests/lib/certs"
 	"stolon/tests/lib/impostor"
 )
@@ -20,6 +18,7 @@ func TestServerCertificateIsVerifiedAsSSLModeDemands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	revoking := "sslmode=verify-ca sslrootcert=" + ca.File + " sslcrl="
 	withTLS := &tls.Config{Certificates: []tls.Certificate{pair}}
 	for _, tt := range []struct {
 		options  string
@@ -37,14 +36,17 @@ func TestServerCertificateIsVerifiedAsSSLModeDemands(t *testing.T) {
 		{"sslmode=verify-full host=wrong sslrootcert=" + ca.File, withTLS, false},
 		{"sslmode=verify-full sslrootcert=" + other.File, withTLS, false},
 		{"sslmode=verify-full sslrootcert=" + ca.File, withTLS, true},
+		{revoking + ca.Revoke(), withTLS, true},
+		{revoking + ca.Revoke(pair.Leaf), withTLS, false},
+		{revoking + other.Revoke(), withTLS, false},
+		{revoking + "/dev/null/none", withTLS, false},
 	} {
 		server := impostor.Listen(t, "tcp", "127.0.0.1:0", impostor.NoAuthentication(), tt.server)
 		_, port, _ := net.SplitHostPort(server.Addr().String())
-		config, err := pq.NewConfig("host=localhost hostaddr=127.0.0.1 user=u port=" + port + " " + tt.options)
+		c, err := connectorFor("host=localhost hostaddr=127.0.0.1 user=u port=" + port + " " + tt.options)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := Connector{Config: config, Policy: AuthPolicy{methods: []string{none}}, Dial: new(net.Dialer).DialContext}
 
 		conn, err := c.Connect(t.Context())
 

@@ -58,7 +58,7 @@ func (c Connector) startTLS(raw net.Conn, address string) (net.Conn, error) {
 		return nil, fmt.Errorf("unexpected response %q to the request for TLS", answer[0])
 	}
 
-	config, err := tlsConfig(c.Config, serverName(c.Config, address))
+	config, err := tlsConfig(c.Config, c.RevocationFile, serverName(c.Config, address))
 	if err != nil {
 		return nil, err
 	}
@@ -79,8 +79,8 @@ func serverName(c pq.Config, address string) string {
 
 // tlsConfig reads the certificates, and verifies the server as libpq does: the chain is verified with verify-ca and
 // verify-full, and whenever there is a root certificate; the host name is verified with verify-full. Unlike libpq
-// (initialize_SSL in fe-secure-openssl.c), it reads no certificate revocation list.
-func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
+// (initialize_SSL in fe-secure-openssl.c), it has no default for revocationFile.
+func tlsConfig(c pq.Config, revocationFile, host string) (*tls.Config, error) {
 	config := &tls.Config{ServerName: host, InsecureSkipVerify: true} // see VerifyConnection below
 	if c.SSLMinProtocolVersion == pq.SSLProtocolVersionTLS13 {
 		config.MinVersion = tls.VersionTLS13
@@ -118,6 +118,9 @@ func tlsConfig(c pq.Config, host string) (*tls.Config, error) {
 			options.Intermediates.AddCert(cert)
 		}
 		chains, err := s.PeerCertificates[0].Verify(options)
+		if err == nil && revocationFile != "" {
+			err = checkRevocation(chains[0], revocationFile)
+		}
 		if err != nil || c.SSLMode != pq.SSLModeVerifyFull {
 			return err
 		}

@@ -70,6 +70,27 @@ func (a *Authority) SignAddress(address string) (cert, key string) {
 	return a.issue(address, time.Now().Add(validity), net.ParseIP(address))
 }
 
+// Revoke writes a certificate revocation list with these certificates, and returns its path.
+func (a *Authority) Revoke(certificates ...*x509.Certificate) string {
+	a.t.Helper()
+	a.n++
+	now := time.Now()
+	list := &x509.RevocationList{Number: big.NewInt(a.n), ThisUpdate: now, NextUpdate: now.Add(validity)}
+	for _, c := range certificates {
+		entry := x509.RevocationListEntry{SerialNumber: c.SerialNumber, RevocationTime: now}
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, entry)
+	}
+	issuer := *a.cert
+	issuer.SubjectKeyId = []byte{1} // required, but not compared
+	encoded, err := x509.CreateRevocationList(rand.Reader, list, &issuer, a.key)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	file := filepath.Join(a.dir, a.cert.Subject.CommonName+list.Number.String()+".crl")
+	a.write(file, "X509 CRL", encoded)
+	return file
+}
+
 func (a *Authority) issue(commonName string, end time.Time, address net.IP) (cert, key string) {
 	a.t.Helper()
 	a.n++
