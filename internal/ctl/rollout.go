@@ -11,6 +11,7 @@ import (
 
 	"stolon/internal/cluster"
 	"stolon/internal/event"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/sentinel/plan"
 	"stolon/internal/store"
 )
@@ -165,7 +166,7 @@ func rolloutOf(st *store.State, c specChange) rollout {
 
 		for _, p := range info.Problems {
 			isOfChange := !sameValue(p.Setting, before, after) && sameValue(p.Setting, applied, after)
-			if p.Code == event.RefusedSetting && (hasNewSpec || isOfChange) {
+			if isOfChange || (p.Code == event.RefusedSetting && hasNewSpec) {
 				r.problems = appendOnce(r.problems, p.String())
 			}
 			if isOfChange {
@@ -178,6 +179,9 @@ func rolloutOf(st *store.State, c specChange) rollout {
 
 // sameValue reports whether a and b agree on the Setting of an event.Problem. They do if that is "".
 func sameValue(setting string, a, b cluster.Settings) bool {
+	if setting == conf.TLSSetting {
+		return conf.SameTLS(a.PGParameters, b.PGParameters)
+	}
 	switch field, name, _ := strings.Cut(setting, "."); field {
 	case "pgHBA":
 		return slices.Equal(a.PGHBA, b.PGHBA)

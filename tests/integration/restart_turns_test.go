@@ -89,7 +89,7 @@ func TestRestartStopsAtTheFirstFailure(t *testing.T) {
 	} {
 		parameters := tt.parameters
 		postmaster := first.Postmaster()
-		c.Patch(`{"pgParameters":` + parameters + `}`)
+		c.PatchWithoutWaiting(`{"pgParameters":` + parameters + `}`)
 		for range 2 { // a second run doesn't continue with the next instance
 			if _, stderr, code := c.RunCtl("", "restart", "--pending"); code != 1 || !strings.Contains(stderr, first.UID) {
 				t.Fatalf("%s: got exit code %d and %q, want the failure of %s", parameters, code, stderr, first.UID)

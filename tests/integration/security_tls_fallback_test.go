@@ -75,6 +75,35 @@ func awaitDownForTLS(t *testing.T, c *harness.Cluster, k *harness.Keeper, mark i
 	})
 }
 
+// A reload accepts these values, and PostgreSQL only logs that it keeps its previous TLS settings.
+func TestUpdateTakesBackTLSSettingsThatPreventAStart(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2})
+	dir := t.TempDir()
+	cert, key := filepath.Join(dir, "server.crt"), filepath.Join(dir, "server.key")
+	named := fmt.Sprintf(`"ssl_cert_file": %q, "ssl_key_file": %q`, cert, key)
+	before := c.Ctl("spec")
+
+	for parameters, cause := range map[string]string{
+		named:                      "could not load server certificate file",
+		`"ssl_ca_file": "missing"`: "could not load root certificate file",
+		`"ssl_ciphers": "none"`:    "cipher list",
+	} {
+		wantRefusal(t, c, cause, "update", "--patch", `{"pgParameters": {`+parameters+`}}`)
+		if got := c.Ctl("spec"); got != before {
+			t.Fatalf("after %s the spec is %s, want %s", parameters, got, before)
+		}
+	}
+
+	// The same values are accepted once their files exist.
+	certs.New(t, dir, "authority").Sign("server")
+	c.Patch(`{"pgParameters": {` + named + `}}`)
+	for _, k := range c.Keepers {
+		k.SQL().TLS().AwaitQuery(waitTimeout, "show ssl_cert_file", cert)
+	}
+	c.AwaitResolved(waitTimeout, "status", event.BadCertificates)
+}
+
 // The cluster has one keeper, and so no healthy master while the spec is corrected (protocol.md K36).
 func TestInstanceStaysDownInsteadOfWeakeningTLS(t *testing.T) {
 	t.Parallel()

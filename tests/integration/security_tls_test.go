@@ -114,7 +114,7 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 	harness.Await(t, waitTimeout, "status tells of a key that PostgreSQL would not start with", func() (string, bool) {
 		status := c.Ctl("status")
 		return status, strings.Contains(status,
-			"PostgreSQL would not start again with the current ssl_cert_file and ssl_key_file")
+			"PostgreSQL would not start again with its TLS settings: private key file")
 	})
 }
 

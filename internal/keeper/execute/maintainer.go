@@ -18,10 +18,8 @@ type roleSetter interface {
 
 // maintainer executes reconcile.Maintain.
 type maintainer struct {
-	process interface {
-		ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error)
-	}
-	sql interface {
+	certificates certificateReloader
+	sql          interface {
 		roleSetter
 		EnableSlotFailover(ctx context.Context, name string) error
 	}
@@ -47,7 +45,7 @@ func (m *maintainer) maintain(ctx context.Context, in reconcile.Input, task reco
 	case reconcile.EnableSlotFailover:
 		m.enableSlotFailover(ctx, reconcile.SlotsToMakeFailover(in))
 	case reconcile.ReloadCertificates:
-		m.reloadCertificates(ctx, in.Observed.FileParameters)
+		m.certificates.reload(ctx, in.Observed.FileParameters)
 	case reconcile.RemoveOldData:
 		m.removeOldData(ctx, in)
 	}
@@ -89,26 +87,6 @@ func (m *maintainer) enableSlotFailover(ctx context.Context, names []string) {
 				"cannot set failover on a logical slot, retrying", zap.String("slot", name), zap.Error(err))
 		}
 	}
-}
-
-// reloadCertificates makes the instance use certificates that have been replaced.
-func (m *maintainer) reloadCertificates(ctx context.Context, parameters map[string]string) {
-	reloaded, err := m.process.ReloadCertificates(ctx, parameters)
-	if ctx.Err() != nil {
-		return
-	}
-	if reloaded {
-		m.transitions.Logger.Info("certificates have changed, reloading them")
-	}
-
-	if err != nil {
-		m.transitions.LogTransition("certificates", err.Error(), zap.ErrorLevel,
-			"cannot use the certificates", zap.Error(err))
-		m.memory.apply(reconcile.CertificatesChecked(err.Error()))
-		return
-	}
-	m.transitions.LogTransition("certificates", "", zap.InfoLevel, "")
-	m.memory.apply(reconcile.CertificatesChecked(""))
 }
 
 func (m *maintainer) removeOldData(ctx context.Context, in reconcile.Input) {

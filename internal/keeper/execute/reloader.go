@@ -44,6 +44,7 @@ type reloader struct {
 		TerminateStaleWALSenders(ctx context.Context) (bool, error)
 		RequestStandbyFeedback(ctx context.Context) error
 	}
+	certificates certificateReloader
 
 	reader   *clusterview.Reader
 	monitor  *monitor.Monitor
@@ -67,6 +68,10 @@ func (r *reloader) execute(ctx context.Context, in reconcile.Input, step reconci
 
 	if err := r.reload(ctx, step, in.Observed.Queried); err != nil {
 		return err
+	}
+	// "stolonctl update" must find a failure in the same report that shows its change as applied.
+	if applied := in.State.Applied; applied != nil && !conf.SameTLS(applied.Parameters, step.Config.Parameters) {
+		r.certificates.reload(ctx, step.Config.Parameters)
 	}
 	if op, requested := in.PendingOperation(cluster.OpReload); requested {
 		r.memory.apply(reconcile.OperationExecuted(op, cluster.OperationSucceeded))

@@ -82,6 +82,8 @@ func (w *wiring) createInstanceUnits() {
 		backendsHang: w.BackendsHang,
 	}
 	w.reloader = &reloader{
+		certificates: certificateReloader{process: w.Postmaster, memory: w.memory, transitions: w.Transitions},
+
 		process: w.Postmaster, sql: w.Client,
 		reader: w.Cluster, monitor: w.Monitor, stored: w.Stored,
 		memory: w.memory, inputs: w.inputs, canceler: w.canceler,
@@ -151,7 +153,7 @@ func (w *wiring) newMaintainer() *maintainer {
 	return &maintainer{
 		leftovers: leftoverSkipper{dataDir: w.DataDirectory, sql: w.Client, stored: w.Stored, log: w.log},
 
-		process: w.Postmaster, sql: w.Client, credentials: w.Credentials, oldData: w.oldData,
+		certificates: w.reloader.certificates, sql: w.Client, credentials: w.Credentials, oldData: w.oldData,
 		memory: w.memory, transitions: w.Transitions,
 	}
 }

@@ -19,6 +19,7 @@ func Started(run Run, now mono.Time) Result {
 		s.StartedWithHistory = run.UpstreamHistory
 		s.StartedOnLastTimeline = run.Config.Recovery != nil && run.Config.Recovery.TargetTimeline != "latest"
 		s.StopCause = NotStopped
+		s.Maintenance.CertificateError = "" // if it still applies, the start fails
 		if s.Restart == RestartInProgress {
 			s.Restart = RestartComplete
 		}

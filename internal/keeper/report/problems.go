@@ -79,7 +79,9 @@ func (r *Reporter) problems(s snapshot.Snapshot) []event.Problem {
 	}
 
 	if certificateError := s.State.Maintenance.CertificateError; certificateError != "" {
-		add(event.BadCertificates, certificateError)
+		p := event.NewProblem(event.BadCertificates, certificateError)
+		p.Setting = conf.TLSSetting
+		found = append(found, p)
 	}
 	return append(found, rejectedSettings(s)...)
 }

@@ -1,8 +1,11 @@
 package conf
 
 import (
+	"maps"
 	"slices"
 	"strings"
+
+	"stolon/internal/cluster"
 )
 
 // This file has the parameters whose fallback could weaken security or durability (protocol.md K36).
@@ -24,6 +27,23 @@ func NamesCertificate(parameters map[string]string) bool {
 	}
 	return false
 }
+
+// TLSSetting is the event.Problem.Setting that stands for all TLSParameters, which work only together.
+const TLSSetting = "pgParameters.ssl*"
+
+// TLSParameters returns the parameters that configure TLS, with their names in lower case.
+func TLSParameters(parameters map[string]string) map[string]string {
+	out := map[string]string{}
+	for _, name := range cluster.SortedKeys(parameters) {
+		if isTLSPolicy(name) || isCertificate(name) {
+			out[strings.ToLower(name)] = parameters[name]
+		}
+	}
+	return out
+}
+
+// SameTLS reports whether a and b have the same TLSParameters.
+func SameTLS(a, b map[string]string) bool { return maps.Equal(TLSParameters(a), TLSParameters(b)) }
 
 // isTLSPolicy reports whether the parameter decides which connections are encrypted, how, or whose certificates are
 // accepted. The keeper can't tell which of two lists of ciphers, authorities or revoked certificates is the weaker one,

@@ -2,15 +2,16 @@ package postmaster
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
+	"maps"
 	"time"
 
+	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/tlsfile"
 )
 
@@ -22,15 +23,27 @@ const timestampGranularity = 20 * time.Millisecond
 type certificateState struct {
 	seen   time.Time // at the previous call
 	loaded time.Time // when the server last loaded the files
-	err    error     // why the files as of loaded are unusable, or nil
+
+	// failure is the result of tlsFailure for the files as of checked, and for these TLS parameters.
+	failure    string
+	checked    time.Time
+	parameters map[string]string
+}
+
+// err returns the failure as an error, or nil.
+func (s *certificateState) err() error {
+	if s.failure == "" {
+		return nil
+	}
+	return errors.New("PostgreSQL would not start again with its TLS settings: " + s.failure)
 }
 
 // ReloadCertificates makes the running server reload its TLS files if they have changed, and reports whether it did.
 // parameters are the settings of its configuration files. ReloadCertificates returns an error for as long as PostgreSQL
-// can't use the current files.
+// can't use the current files and TLS parameters.
 //
-// A change is acted on only when a second call finds no newer change: a certificate and its key are replaced one after
-// the other, and PostgreSQL accepts only a matching pair.
+// A change of the files is acted on only when a second call finds no newer change: a certificate and its key are
+// replaced one after the other, and PostgreSQL accepts only a matching pair. Changed parameters are checked at once.
 func (p *Postmaster) ReloadCertificates(ctx context.Context, parameters map[string]string) (bool, error) {
 	files := tlsfile.Server{DataDir: p.dir.Path(), Parameters: parameters}
 	if !files.Enabled() {
@@ -42,12 +55,20 @@ func (p *Postmaster) ReloadCertificates(ctx context.Context, parameters map[stri
 	}
 
 	state := &p.certificates
-	if changed.Equal(state.loaded) {
-		return false, state.err
+	isStable := changed.Equal(state.seen)
+	state.seen = changed
+	wanted := conf.TLSParameters(parameters)
+	if !maps.Equal(wanted, state.parameters) || (isStable && !changed.Equal(state.checked)) {
+		failure, err := p.tlsFailure(ctx, files)
+		if err != nil {
+			p.log.Debug("cannot check the TLS settings", zap.Error(err)) // as on a full disk; the next call tries again
+		} else {
+			state.checked, state.parameters = changed, wanted
+		}
+		state.failure = failure
 	}
-	if !changed.Equal(state.seen) {
-		state.seen = changed
-		return false, nil
+	if !isStable || changed.Equal(state.loaded) {
+		return false, state.err()
 	}
 
 	outdated, err := p.client.ConfigLoadedBefore(ctx, changed.Add(timestampGranularity))
@@ -64,11 +85,8 @@ func (p *Postmaster) ReloadCertificates(ctx context.Context, parameters map[stri
 		}
 	}
 
-	state.loaded, state.err = changed, nil
-	if err := checkKeyPair(files); err != nil {
-		state.err = fmt.Errorf("PostgreSQL would not start again with the current ssl_cert_file and ssl_key_file: %w", err)
-	}
-	return outdated, state.err
+	state.loaded = changed
+	return outdated, state.err()
 }
 
 // lastChange returns the latest change time of the files and of the links to them. It ignores missing
@@ -89,28 +107,4 @@ func lastChange(files tlsfile.Server) (time.Time, error) {
 		}
 	}
 	return last, nil
-}
-
-// checkKeyPair returns why PostgreSQL would not start with the certificate and key. A running server keeps using the
-// certificate and key that it loaded earlier.
-func checkKeyPair(files tlsfile.Server) error {
-	if files.Parameters["ssl_passphrase_command"] != "" {
-		return nil // only the server can decrypt the key
-	}
-
-	key := files.Path("ssl_key_file")
-	_, err := tls.LoadX509KeyPair(files.Path("ssl_cert_file"), key)
-	// Errors of package x509 are ignored: OpenSSL supports more curves than Go, and is less strict.
-	if err != nil && !strings.HasPrefix(err.Error(), "x509: ") {
-		return err
-	}
-
-	var st unix.Stat_t
-	if err := unix.Stat(key, &st); err != nil {
-		return err
-	}
-	if tlsfile.KeyTooOpen(int(st.Uid), fs.FileMode(st.Mode)) {
-		return fmt.Errorf("%s: others may read it (mode %#o)", key, st.Mode&0o777)
-	}
-	return nil
 }

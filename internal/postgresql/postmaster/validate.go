@@ -93,17 +93,21 @@ func (p *Postmaster) loadConfig(
 
 	var lines []string
 	err := p.programs.Run(ctx, proc.Command{
-		Name:  "postgres",
-		Major: major,
-		// The file's own logging parameters must not hide or change the messages.
-		Args: []string{
-			"-D", dir, "-c", "lc_messages=C", "-c", "log_destination=stderr", "-c", "log_min_messages=warning",
-			"-c", "log_error_verbosity=default", "-c", "log_line_prefix=", "-C", "data_directory",
-		},
+		Name:   "postgres",
+		Major:  major,
+		Args:   append(checkArgs(dir), "-C", "data_directory"),
 		Env:    []string{"LC_ALL=C"},
 		OnLine: func(line string) { lines = append(lines, line) },
 	})
 	return lines, err
+}
+
+// checkArgs returns the arguments for a server in dir whose messages the file's parameters can't hide or change.
+func checkArgs(dir string) []string {
+	return []string{
+		"-D", dir, "-c", "lc_messages=C", "-c", "log_destination=stderr", "-c", "log_min_messages=warning",
+		"-c", "log_error_verbosity=default", "-c", "log_line_prefix=",
+	}
 }
 
 // parseRejection returns the parameter that a log line rejects, or "", and the message without the

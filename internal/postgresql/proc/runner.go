@@ -22,6 +22,10 @@ import (
 // SecretPath is where a command finds Command.Secret: its first descriptor after the standard ones.
 const SecretPath = "/proc/self/fd/3"
 
+// NoHugePages is a parameter for the servers that run only briefly, without the user's parameters. By default they
+// would map huge pages, and die of SIGBUS in a container that may use none of its machine's.
+const NoHugePages = "huge_pages=off"
+
 // outputTimeout is how long Run waits for the output of processes that a command leaves behind.
 const outputTimeout = 5 * time.Second
 

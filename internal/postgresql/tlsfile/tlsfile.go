@@ -53,6 +53,17 @@ func (s Server) Paths() []string {
 	return paths
 }
 
+// WithAbsolutePaths returns the TLS parameters for a server that has another data directory, and uses the same files.
+func (s Server) WithAbsolutePaths() map[string]string {
+	s.Parameters = conf.TLSParameters(s.Parameters)
+	for parameter := range defaults {
+		if path := s.Path(parameter); path != "" {
+			s.Parameters[parameter] = path
+		}
+	}
+	return s.Parameters
+}
+
 // KeyTooOpen reports whether PostgreSQL and libpq refuse a private key with this owner and mode
 // (check_ssl_key_file_permissions in be-secure-common.c, initialize_SSL in fe-secure-openssl.c). A file that root owns
 // may be readable by its group, which is how Kubernetes mounts a Secret for fsGroup.
