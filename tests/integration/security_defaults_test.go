@@ -30,6 +30,10 @@ func TestNewClusterHasSCRAMChecksumsAndTLS(t *testing.T) {
 	proxy.AwaitQuery(waitTimeout, protections, "on|on|SCR")
 	proxy.AwaitQuery(waitTimeout, standbysUseTLS, "1")
 
+	if value, isSet := c.Data().Cluster.Spec.PGParameters["huge_pages"]; isSet {
+		t.Errorf("the spec has the huge_pages of initdb's servers: %s", value)
+	}
+
 	// TLS is not required, and a role with an MD5 hash can be imported.
 	proxy.Query("set password_encryption = md5; create user imported password 'imported'")
 	for _, role := range []string{"app", "imported"} {
@@ -56,6 +60,18 @@ func TestNewClusterHasSCRAMChecksumsAndTLS(t *testing.T) {
 	writer.AwaitRows(t, waitTimeout, 10)
 	writer.Stop()
 	writer.WantAll(t, standby.SQL().TLS())
+}
+
+// A keeper that root has started with setpriv or "su -m" has root's HOME.
+func TestStandbyUsesTLSDespiteAnUnreadableHome(t *testing.T) {
+	t.Parallel()
+	home := filepath.Join(t.TempDir(), "home")
+	must(t, os.Mkdir(home, 0))
+	c := harness.Start(t, harness.Options{Keepers: 2, Keeper: func(k *harness.Keeper) {
+		k.Env = []string{"HOME=" + home}
+	}})
+	master, _ := pair(c)
+	master.SQL().AwaitQuery(waitTimeout, standbysUseTLS, "1")
 }
 
 func TestNewClusterKeepsWhatItsSpecSays(t *testing.T) {

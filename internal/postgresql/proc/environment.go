@@ -2,11 +2,15 @@ package proc
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"os"
+	"os/user"
 	"slices"
 	"strings"
 
 	"go.uber.org/zap"
+	"golang.org/x/sys/unix"
 
 	"stolon/internal/postgresql/conf"
 )
@@ -14,7 +18,32 @@ import (
 // ServerEnvironment returns the environment of the postmaster and of users' commands: the keeper's,
 // without its secrets. Archive commands and primaryConninfo may rely on any PG* variable.
 func ServerEnvironment() []string {
-	return slices.DeleteFunc(os.Environ(), func(v string) bool { return isSecret(variableName(v)) })
+	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return isSecret(variableName(v)) })
+	if os.Getenv("PGSSLCERT") == "" && defaultCertificateIsDenied() {
+		env = append(env, "PGSSLCERT="+conf.NoPassfile)
+	}
+	return env
+}
+
+// defaultCertificateIsDenied reports whether libpq may not read its default client certificate, as in a keeper that has
+// inherited root's HOME. libpq tolerates only a missing file (initialize_SSL in fe-secure-openssl.c), so with the
+// default sslmode it would silently connect without TLS. Before version 15 it takes the home directory from the user
+// database instead of HOME.
+func defaultCertificateIsDenied() bool {
+	homes := []string{os.Getenv("HOME")}
+	if current, err := user.Current(); err == nil {
+		homes = append(homes, current.HomeDir)
+	}
+
+	isDenied := false
+	for _, home := range homes {
+		err := unix.Access(home+"/.postgresql/postgresql.crt", unix.R_OK)
+		if err == nil {
+			return false
+		}
+		isDenied = isDenied || errors.Is(err, fs.ErrPermission)
+	}
+	return isDenied
 }
 
 // utilityEnvironment returns the environment of the programs that the keeper runs for itself, such

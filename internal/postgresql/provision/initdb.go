@@ -17,7 +17,7 @@ func (p *Provisioner) InitDB(ctx context.Context, o postgresql.InitDBOptions) er
 	if err := fileutil.RequireEmpty(p.dir.Path()); err != nil {
 		return err
 	}
-	command, err := initdbCommand(p.dir.Path(), o)
+	command, err := initdbCommand(o)
 	if err != nil {
 		return err
 	}
@@ -25,7 +25,7 @@ func (p *Provisioner) InitDB(ctx context.Context, o postgresql.InitDBOptions) er
 	if err := p.layout.MarkIncomplete(); err != nil {
 		return err
 	}
-	if err := p.external.RunInitdb(ctx, command); err != nil {
+	if err := p.external.RunInitdb(ctx, command, p.dir.Path()); err != nil {
 		return errors.Join(err, p.discardIncomplete(context.WithoutCancel(ctx)))
 	}
 
@@ -45,8 +45,8 @@ func (p *Provisioner) InitDB(ctx context.Context, o postgresql.InitDBOptions) er
 	return p.layout.MarkComplete()
 }
 
-func initdbCommand(dataDir string, o postgresql.InitDBOptions) (proc.Command, error) {
-	c := proc.Command{Name: "initdb", Args: []string{"-D", dataDir, "-U", o.Superuser}}
+func initdbCommand(o postgresql.InitDBOptions) (proc.Command, error) {
+	c := proc.Command{Name: "initdb", Args: []string{"-U", o.Superuser}}
 	if o.Password != "" {
 		if strings.ContainsAny(o.Password, "\r\n") {
 			return proc.Command{}, errors.New("the superuser's password contains a line break")

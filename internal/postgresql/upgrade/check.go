@@ -122,7 +122,8 @@ func (u *Upgrader) checkLibraries(
 	loads := func(library, shared, session string) bool {
 		err := u.programs.Run(ctx, proc.Command{Name: "postgres", Major: o.To, Args: []string{
 			"--single", "-D", u.layout.NewVersionDir(), "-c", "log_line_prefix=", "-c", "log_checkpoints=off",
-			"-c", "shared_preload_libraries=" + shared, "-c", "session_preload_libraries=" + session, "template1",
+			"-c", "shared_preload_libraries=" + shared, "-c", "session_preload_libraries=" + session,
+			"-c", proc.NoHugePages, "template1",
 		}})
 		if err != nil {
 			findings = append(findings, fmt.Errorf("install %s for PostgreSQL %d: %w", library, o.To, err))
@@ -215,7 +216,7 @@ func (u *Upgrader) prepare(ctx context.Context, o postgresql.UpgradeOptions, fac
 	}
 
 	c := proc.Command{Name: "initdb", Major: o.To, Env: u.marker(), Args: []string{
-		"-D", l.NewVersionDir(), "-U", o.Superuser, "--auth=trust", "--no-sync", "--encoding", facts.Encoding,
+		"-U", o.Superuser, "--auth=trust", "--no-sync", "--encoding", facts.Encoding,
 		"--lc-collate", facts.Collate, "--lc-ctype", facts.CType, "--wal-segsize", strconv.Itoa(facts.SegmentMiB),
 	}}
 	if facts.Checksums {
@@ -223,5 +224,5 @@ func (u *Upgrader) prepare(ctx context.Context, o postgresql.UpgradeOptions, fac
 	} else if o.To >= checksumsByDefaultMajor {
 		c.Args = append(c.Args, "--no-data-checksums")
 	}
-	return u.external.RunInitdb(ctx, c)
+	return u.external.RunInitdb(ctx, c, l.NewVersionDir())
 }

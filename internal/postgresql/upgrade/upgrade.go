@@ -126,7 +126,7 @@ func (u *Upgrader) pgUpgrade(ctx context.Context, o postgresql.UpgradeOptions, o
 	c.Dir = workDir
 	c.Args = append(c.Args, "--link", "--socketdir", socketDir, "--jobs", strconv.Itoa(runtime.GOMAXPROCS(0)),
 		"--old-bindir", filepath.Dir(oldServer), "--old-datadir", oldDir,
-		"--new-bindir", filepath.Dir(newServer), "--new-datadir", l.NewVersionDir())
+		"--new-bindir", filepath.Dir(newServer), "--new-datadir", l.NewVersionDir(), "--new-options", "-c "+proc.NoHugePages)
 	c.Args = append(c.Args, args...)
 	var lines []string // the output after pg_upgrade's last successful step
 	c.OnLine = func(line string) {

@@ -8,25 +8,7 @@ import (
 	"time"
 
 	"stolon/internal/postgresql/internal/fileutil"
-	"stolon/internal/postgresql/proc"
 )
-
-// RunInitdb runs the command, with an external WAL directory if one is configured.
-func (e Dirs) RunInitdb(ctx context.Context, c proc.Command) error {
-	if e.walParent == "" {
-		return e.programs.Run(ctx, c)
-	}
-
-	walDir, err := createManagedDir(e.walParent)
-	if err != nil {
-		return err
-	}
-	c.Args = append(c.Args, "--waldir", walDir)
-	if err := e.programs.Run(ctx, c); err != nil {
-		return errors.Join(err, fileutil.RemoveAll(context.WithoutCancel(ctx), walDir))
-	}
-	return nil
-}
 
 // RemoveWAL removes pg_wal, and the directory to which it links if the keeper has created that.
 func (e Dirs) RemoveWAL(ctx context.Context) error {
