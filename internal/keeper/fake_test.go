@@ -526,7 +526,7 @@ func (f fakeClient) EnableSlotFailover(context.Context, string) error { return n
 
 func (f fakeClient) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
-func (f fakeClient) UnloggedRows(context.Context, int) (names []string, count int) { return nil, 0 }
+func (f fakeClient) UnloggedRows(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
 // fakeDataDir implements DataDirectory and monitor.DataReader on the state of a fake.
 type fakeDataDir struct{ *fake }

@@ -41,6 +41,50 @@ func TestPlannedChangeRefusesALoss(t *testing.T) {
 	standby.SQL().AwaitQuery(waitTimeout, kept, "false|24MB|0|physical")
 }
 
+// whenDraining returns a transaction that runs the statement when the proxy drains its session in wantLateRefusal,
+// which is after the preparation.
+func whenDraining(statement string) string {
+	return `do $$ begin
+		while not exists (select from pg_stat_file('draining', true) where size is not null) loop
+			perform pg_sleep(0.005);
+		end loop;
+		` + statement + `;
+	end $$`
+}
+
+// wantLateRefusal requests a switchover, which must pass its preparation, and then be refused with the text.
+func wantLateRefusal(t *testing.T, c *harness.Cluster, master *harness.Keeper, text string) {
+	t.Helper()
+	command := c.StartCtl("switchover", "--yes")
+	harness.AwaitEvery(t, 5*time.Millisecond, waitTimeout, "the proxies drain", func() (string, bool) {
+		state, err := c.Store.State(t.Context())
+		return command.Log(), err == nil && state.Switchover.HoldsClients()
+	})
+	servers.WriteFile(t, filepath.Join(master.PGDir(), "draining"), "")
+	if code := command.AwaitExit(waitTimeout); code != 1 || !strings.Contains(command.Log(), text) {
+		t.Fatalf("got exit code %d, want a refusal with %q:\n%s", code, text, command.Log())
+	}
+}
+
+func TestFailedLastSearchForUnloggedRowsStopsASwitchover(t *testing.T) {
+	t.Parallel()
+	c := startLogical(t, 2, nil)
+	master, _ := c.Roles()
+	master.SQL().Query("create database closed")
+	closed := c.Proxies[0].SQL().With("dbname=closed")
+	closed.Query("create unlogged table queue (n int)")
+	closed.StartQuery(whenDraining("insert into queue values (1)"))
+	master.SQL().AwaitQuery(waitTimeout,
+		"select count(*) from pg_stat_activity where datname = 'closed' and query like 'do %'", "1")
+	master.SQL().Query("alter database closed allow_connections false")
+
+	wantLateRefusal(t, c, master, "were not inspected")
+
+	master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+	master.SQL().Query("alter database closed allow_connections true")
+	closed.AwaitQuery(waitTimeout, "select count(*) from queue", "1")
+}
+
 // The leading sentinel checks a scheduled switchover when it is due, and any switchover again after the proxies have
 // drained their clients.
 func TestLateUnloggedRowsStopASwitchover(t *testing.T) {
@@ -49,22 +93,8 @@ func TestLateUnloggedRowsStopASwitchover(t *testing.T) {
 	master, _ := c.Roles()
 	const kept = "select pg_is_in_recovery(), (select count(*) from queue)"
 
-	// The transaction commits when the proxy drains its session, which is after the preparation.
-	c.Proxies[0].SQL().StartQuery(`do $$ begin
-		while not exists (select from pg_stat_file('draining', true) where size is not null) loop
-			perform pg_sleep(0.005);
-		end loop;
-		create unlogged table queue as select 1 n;
-	end $$`)
-	command := c.StartCtl("switchover", "--yes")
-	harness.AwaitEvery(t, 5*time.Millisecond, waitTimeout, "the proxies drain", func() (string, bool) {
-		state, err := c.Store.State(t.Context())
-		return command.Log(), err == nil && state.Switchover.HoldsClients()
-	})
-	servers.WriteFile(t, filepath.Join(master.PGDir(), "draining"), "")
-	if code := command.AwaitExit(waitTimeout); code != 1 || !strings.Contains(command.Log(), "postgres.public.queue") {
-		t.Fatalf("got exit code %d, want a refusal that names the table:\n%s", code, command.Log())
-	}
+	c.Proxies[0].SQL().StartQuery(whenDraining("create unlogged table queue as select 1 n"))
+	wantLateRefusal(t, c, master, "postgres.public.queue")
 	master.SQL().AwaitQuery(waitTimeout, kept, "false|1")
 
 	master.SQL().Query("delete from queue")

@@ -39,7 +39,7 @@ type Client interface {
 	commitProber
 
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory
-	UnloggedRows(ctx context.Context, maxNames int) (names []string, count int)
+	UnloggedRows(ctx context.Context, maxNames int) cluster.Inventory
 	Checkpoint(ctx context.Context, unlogged bool) error
 
 	SetRoles(ctx context.Context, r postgresql.Roles) error

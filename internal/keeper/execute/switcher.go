@@ -39,7 +39,7 @@ type switcher struct {
 	sql interface {
 		checkpointer
 		Inventory(ctx context.Context, maxNames int) cluster.Inventory
-		UnloggedRows(ctx context.Context, maxNames int) (names []string, count int)
+		UnloggedRows(ctx context.Context, maxNames int) cluster.Inventory
 		InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 		TerminateWALSender(ctx context.Context, pid int) error
 	}
@@ -97,11 +97,7 @@ func (s *switcher) prepareSwitchover(ctx context.Context, cd *cluster.ClusterDat
 		}
 	}
 	if progress.Prepared { // the inventory comes last, because the checkpoints may have taken minutes
-		timeout := min(s.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
-		if sw.Automatic {
-			timeout = urgentInventoryTimeout
-		}
-		progress.Inventory = new(s.takeInventory(ctx, timeout))
+		progress.Inventory = new(s.takeInventory(ctx, s.inventoryTimeout(sw)))
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -171,8 +167,8 @@ func switchoverFields(sw *cluster.Switchover, cd *cluster.ClusterData) []zap.Fie
 }
 
 // updateInventory returns the inventory just before the shutdown. prepared is that of the preparation, or nil if there
-// was none. Clients are waiting, so only what could cause a refusal is updated, as far as that is found in
-// time. The slots were listed just before this step.
+// was none. Clients are waiting, so only what could cause a refusal is updated. A search that doesn't succeed
+// causes one too, so it has as much time as in the preparation. The slots were listed just before this step.
 func (s *switcher) updateInventory(
 	ctx context.Context, sw *cluster.Switchover, prepared *cluster.Inventory,
 ) cluster.Inventory {
@@ -182,9 +178,11 @@ func (s *switcher) updateInventory(
 
 	inventory := *prepared
 	if sw.RefusesLoss {
-		ctx, cancel := context.WithTimeout(ctx, urgentInventoryTimeout)
+		ctx, cancel := context.WithTimeout(ctx, s.inventoryTimeout(sw))
 		defer cancel()
-		inventory.Unlogged, inventory.UnloggedCount = s.sql.UnloggedRows(ctx, report.MaxRecordedNames)
+		found := s.sql.UnloggedRows(ctx, report.MaxRecordedNames)
+		inventory.Unlogged, inventory.UnloggedCount = found.Unlogged, found.UnloggedCount
+		inventory.Incomplete = cmp.Or(found.Incomplete, inventory.Incomplete)
 	}
 	for _, name := range postgresql.ValidLogicalSlots(s.slots.Get()) {
 		if !slices.Contains(inventory.LogicalSlots, name) {
@@ -193,6 +191,13 @@ func (s *switcher) updateInventory(
 		}
 	}
 	return inventory
+}
+
+func (s *switcher) inventoryTimeout(sw *cluster.Switchover) time.Duration {
+	if sw.Automatic {
+		return urgentInventoryTimeout
+	}
+	return min(s.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
 }
 
 // takeInventory returns what was found within the timeout.

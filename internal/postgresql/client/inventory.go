@@ -80,15 +80,33 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 		}
 	}
 
+	c.addUnlogged(ctx, &inv, maxNames, true)
+	return inv
+}
+
+// UnloggedRows returns an Inventory of which only Unlogged, UnloggedCount and Incomplete are valid. It is faster,
+// because it connects only to the databases that may have unlogged rows.
+func (c *Client) UnloggedRows(ctx context.Context, maxNames int) cluster.Inventory {
+	var inv cluster.Inventory
+	c.addUnlogged(ctx, &inv, maxNames, false)
+	return inv
+}
+
+// addUnlogged adds the unlogged relations of the databases that may have unlogged rows to inv, or with all those of
+// every database.
+func (c *Client) addUnlogged(ctx context.Context, inv *cluster.Inventory, maxNames int, all bool) {
 	databases, err := c.unloggedDatabases(ctx)
 	if err != nil {
 		inv.Incomplete = "list databases: " + err.Error()
-		return inv
+		return
 	}
 
 	var failures []error
 	for _, database := range databases {
-		err := c.runCheck(ctx, c.local.in(database.name), addUnloggedRelations(&inv, maxNames))
+		if !all && !database.mayHaveRows {
+			continue
+		}
+		err := c.runCheck(ctx, c.local.in(database.name), addUnloggedRelations(inv, maxNames))
 		if err != nil && database.mayHaveRows {
 			failures = append(failures, fmt.Errorf("database %q: %w", database.name, err))
 		}
@@ -96,20 +114,6 @@ func (c *Client) Inventory(ctx context.Context, maxNames int) cluster.Inventory 
 	if len(failures) > 0 {
 		inv.Incomplete = fmt.Sprintf("%d of %d databases were not inspected; %v", len(failures), len(databases), failures[0])
 	}
-	return inv
-}
-
-// UnloggedRows returns Unlogged and UnloggedCount of an Inventory, as far as it finds them before ctx ends. It is
-// faster, because it connects only to the databases that may have unlogged rows.
-func (c *Client) UnloggedRows(ctx context.Context, maxNames int) (names []string, count int) {
-	var inv cluster.Inventory
-	databases, _ := c.unloggedDatabases(ctx)
-	for _, database := range databases {
-		if database.mayHaveRows {
-			_ = c.runCheck(ctx, c.local.in(database.name), addUnloggedRelations(&inv, maxNames))
-		}
-	}
-	return inv.Unlogged, inv.UnloggedCount
 }
 
 // unloggedDatabases returns the databases that have unlogged relations, first those that may have rows in them.

@@ -345,7 +345,7 @@ func (c Client) EnableSlotFailover(context.Context, string) error { return error
 func (c Client) Inventory(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
 // UnloggedRows finds none, like Inventory.
-func (c Client) UnloggedRows(context.Context, int) (names []string, count int) { return nil, 0 }
+func (c Client) UnloggedRows(context.Context, int) cluster.Inventory { return cluster.Inventory{} }
 
 // CheckLogin succeeds if the postmaster accepts a connection: there is no authentication.
 func (c Client) CheckLogin(ctx context.Context) error {

@@ -29,7 +29,7 @@ type clientReader interface {
 	SetRequestTimeout(timeout time.Duration)
 	Show(ctx context.Context, name string) (string, error)
 	Slots(ctx context.Context) ([]postgresql.Slot, error)
-	UnloggedRows(ctx context.Context, maxNames int) (names []string, count int)
+	UnloggedRows(ctx context.Context, maxNames int) cluster.Inventory
 }
 
 type client struct {
