@@ -288,6 +288,14 @@ data:
         pgbackrest check
       fi
     }
+    # explain_failed_recovery TIME fails. PostgreSQL has reached a time only when it finds a later commit.
+    explain_failed_recovery() {
+      [[ -z $1 ]] || echo "If recovery ended before its target, the archive has no commit after $1. For the latest state," \
+        "leave the time out. If the master still runs, first make it archive its last commits:" \
+        "psql -c 'select pg_current_xact_id()' -c 'select pg_switch_wal()'" >&2
+      return 1
+    }
+    }
     # restore DIRECTORY STANZA [TIME [OPTION...]] is the dataRestoreCommand. It also recovers the data, with these options of
     # PostgreSQL, and gives it the keeper's passwords: those of the backup may have been deleted with their Secret.
     restore() {
@@ -304,7 +312,7 @@ data:
         --hot_standby=off --synchronous_standby_names= --default_transaction_read_only=off "${@:4}" &
       trap 'kill -INT $! 2>/dev/null && wait $!' EXIT
       until grep -qs '^ready' "$data/postmaster.pid"; do
-        kill -0 $! 2>/dev/null
+        kill -0 $! 2>/dev/null || explain_failed_recovery "${3:-}"
         sleep 1
       done
       export PGHOST=$private PGREQUIREAUTH=none PGCHANNELBINDING=disable
@@ -372,7 +380,7 @@ data:
     [databases]
     * = host=$PGHOST port=$PGPORT
     [pgbouncer]
-    listen_addr = 0.0.0.0
+    listen_addr = *
     listen_port = 6432
     unix_socket_dir = $socket_dir
     auth_type = scram-sha-256

@@ -163,6 +163,20 @@ func TestRestoreToPointInTime(t *testing.T) {
 	k.SQL().Query("insert into rows values (4)")
 }
 
+func TestRestoreToATimeAfterTheArchiveSaysWhatToDo(t *testing.T) {
+	t.Parallel()
+	c, backup, archive := archived(t)
+	archiveAll(c.Keepers[0])
+	now := c.Keepers[0].SQL().Query("select clock_timestamp()::text")
+
+	c.Ctl("init", "-y", "-f", c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": harness.Spec{
+		"dataRestoreCommand":      "tar -C %d -xf " + backup + "/base.tar",
+		"archiveRecoverySettings": harness.Spec{"restoreCommand": "cp " + archive + "/%f %p"},
+		"recoveryTargetSettings":  harness.Spec{"recoveryTargetTime": now},
+	}})))
+	awaitProblem(t, c, "restore without a target")
+}
+
 // protocol.md K22. PostgreSQL removes recovery.signal just after it has chosen the new timeline, and before the
 // checkpoint that ends its recovery.
 func TestCrashAtEndOfRestoreKeepsTarget(t *testing.T) {

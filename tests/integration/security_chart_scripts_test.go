@@ -48,6 +48,10 @@ restore)
 	PGPASSWORD=%[3]s pg_basebackup -h 127.0.0.1 -p %[1]s -U %[2]s -c fast --no-sync -D "${3#*=}"
 	rm -f "${3#*=}/postgresql.auto.conf"
 	touch "${3#*=}/postgresql.auto.conf"
+	if [ $# -gt 5 ]; then # with a target
+		printf "restore_command = 'false'\nrecovery_target_time = '%%s'\n" "${7#*=}" >"${3#*=}/postgresql.auto.conf"
+		touch "${3#*=}/recovery.signal"
+	fi
 	;;
 info) echo '[{"backup": [{}]}]' ;;
 *) psql -Xw -h 127.0.0.1 -p %[1]s -U ` + harness.Superuser + ` -d postgres -c 'select pg_is_in_recovery()' ;;
@@ -74,7 +78,7 @@ func newPod(t *testing.T, port string, env ...string) *pod {
 	path := strings.Join([]string{dir, filepath.Dir(programs.ctl), harness.PGBin(), os.Getenv("PATH"), "/usr/sbin"}, ":")
 	relocate := strings.NewReplacer("#!/bin/bash\n", "#!/bin/bash\nPATH="+path+"\n",
 		"/etc/stolon", dir, "/dev/shm", dir, "/tmp", dir, "/usr/lib/postgresql", dir,
-		"0.0.0.0", "127.0.0.1", "5432", port, "6432", fmt.Sprint(p.poolPort))
+		"listen_addr = *", "listen_addr = 127.0.0.1", "5432", port, "6432", fmt.Sprint(p.poolPort))
 	for _, variable := range os.Environ() {
 		if script, ok := strings.CutPrefix(variable, chartScriptPrefix); ok {
 			name, text, _ := strings.Cut(script, "=")
@@ -157,6 +161,21 @@ func startChartCluster(t *testing.T, parameters map[string]string) *harness.Clus
 			k.Flags = []string{"--pg-su-auth-method=scram-sha-256", "--pg-repl-auth-method=scram-sha-256"}
 		},
 	})
+}
+
+func TestChartRestoreSaysWhatToDoIfItsTimeIsNotArchived(t *testing.T) {
+	t.Parallel()
+	p := newPod(t, startChartCluster(t, nil).Keepers[0].Port)
+	now := time.Now().UTC().Format("2006-01-02 15:04:05.000000+00")
+
+	restore := p.command(t.Context(), "pgbackrest.sh", "restore", filepath.Join(p.dir, "data"), "db", now)
+	out, err := restore.CombinedOutput()
+
+	for _, want := range []string{"recovery ended before configured recovery target", "pg_switch_wal()"} {
+		if err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("got %v and %s, want a failure with %q", err, out, want)
+		}
+	}
 }
 
 func TestChartScriptsGiveAnImpostorNoPassword(t *testing.T) {

@@ -276,5 +276,9 @@ func (p *Postmaster) exitError(process *proc.Process) error {
 	if fatal != "" {
 		message += ": " + fatal
 	}
+	if strings.Contains(fatal, "before configured recovery target was reached") { // PerformWalRecovery in xlogrecovery.c
+		message += "; the archive has nothing after that target: for its latest state, restore without a target, " +
+			"or else commit a transaction on the source, and run pg_switch_wal() there"
+	}
 	return fmt.Errorf("%w%s", postgresql.ErrStartFailed, message)
 }

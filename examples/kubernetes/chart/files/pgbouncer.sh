@@ -21,7 +21,7 @@ cat >pgbouncer.ini <<INI
 * = host=$PGHOST port=$PGPORT
 
 [pgbouncer]
-listen_addr = 0.0.0.0
+listen_addr = *
 listen_port = 6432
 unix_socket_dir = $socket_dir
 auth_type = scram-sha-256
