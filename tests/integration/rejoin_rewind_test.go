@@ -194,3 +194,24 @@ func TestRewindOfARunningMasterDependsOnRetainedWAL(t *testing.T) {
 		})
 	}
 }
+
+// pg_rewind's session is idle while it reads the target, which takes longer than this timeout.
+func TestRewindOutlastsIdleSessionTimeout(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 14 {
+		// Job all runs this.
+		t.Skip("this version has no idle_session_timeout")
+	}
+	c, old, successor := killDivergedMaster(t)
+	const noTimeout = "options='-c idle_session_timeout=0'"
+	patchParameters(t, c, map[string]any{"idle_session_timeout": "1ms"})
+	successor.SQL().With(noTimeout).AwaitQuery(waitTimeout,
+		"select setting from pg_file_settings where name = 'idle_session_timeout'", "1ms")
+
+	mark := old.Mark()
+	old.Start()
+	old.SQL().With(noTimeout).AwaitQuery(2*waitTimeout, "select pg_is_in_recovery(), count(*) from rows", "true|0")
+	if !old.Logged(mark, "pg_rewind succeeded") || old.Logged(mark, "pg_basebackup") {
+		t.Errorf("the former master was not rewound:\n%s", old.Log()[mark:])
+	}
+}
