@@ -130,7 +130,8 @@ func failKeeperEffect(k status.Keeper, failover status.Failover) string {
 		return fmt.Sprintf("Keeper %s has a synchronous standby. Another standby takes its place, if there is one. "+
 			"The master stays.", k.UID)
 	case k.Role != status.Master:
-		return fmt.Sprintf("Keeper %s has a standby for which no commit waits, so no client notices.", k.UID)
+		return fmt.Sprintf("Keeper %s has a standby for which no commit waits, so the master's clients notice nothing.",
+			k.UID)
 	case failover.Impossible:
 		return fmt.Sprintf("Keeper %s has the master, and no keeper can take over, so nothing will change: %s.",
 			k.UID, failover.Why)

@@ -224,9 +224,9 @@ func describeImpact(step plan.RestartStep) string {
 	case step.Method == plan.RestartBySwitchover:
 		return "another keeper takes over; clients are disconnected and wait for a moment"
 	case step.WritesWait:
-		return "writes wait until it is back"
+		return "its read-only sessions end, and writes wait until it is back"
 	}
-	return "no client notices"
+	return "its read-only sessions end; the master's clients notice nothing"
 }
 
 // wouldLoseData reports whether the plan has a switchover that would lose logical slots or unlogged rows.

@@ -177,5 +177,9 @@ func breaksConnection(err error) bool {
 	if !errors.As(err, &reply) {
 		return true
 	}
-	return reply.Severity == "FATAL" || reply.Severity == "PANIC" || reply.Code.Class() == "57"
+	// Severity is translated, so the SQLSTATEs that end a session count too: connection exception, operator
+	// intervention, and the timeouts of a transaction.
+	class := reply.Code.Class()
+	endsSession := class == "08" || class == "57" || reply.Code == "25P03" || reply.Code == "25P04"
+	return endsSession || reply.Severity == "FATAL" || reply.Severity == "PANIC"
 }

@@ -143,7 +143,8 @@ func (p AuthPolicy) next(now phase, kind byte, body []byte) (phase, error) {
 func checkIterations(message []byte) error {
 	_, count, _ := bytes.Cut(message, []byte(",i="))
 	if n, err := strconv.Atoi(string(count)); err != nil || n < minIterations || n > maxIterations {
-		return fmt.Errorf("%w: the server's SCRAM iteration count is not from %d to %d",
+		return fmt.Errorf("%w: the server's SCRAM iteration count is not from %d to %d; "+
+			"set the role's password again, with the default of scram_iterations",
 			ErrAuthMethod, minIterations, maxIterations)
 	}
 	return nil

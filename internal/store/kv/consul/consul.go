@@ -235,8 +235,8 @@ type lease struct {
 	id string
 }
 
-// Grant implements kv.Backend. Consul invalidates a session between its TTL and twice that. A TTL below Consul's
-// minimum is raised.
+// Grant implements kv.Backend. Consul invalidates a session between its TTL and twice that, or at once if its agent
+// leaves the cluster; protocol.md S4 tolerates that. A TTL below Consul's minimum is raised.
 func (b *Backend) Grant(ctx context.Context, ttl time.Duration) (kv.Lease, error) {
 	// With the default health check of the agent's node, the session could end while its holder still relies on it. It
 	// still ends early if the agent leaves the cluster, which the sentinel tolerates (protocol.md S4).
