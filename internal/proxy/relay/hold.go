@@ -274,8 +274,9 @@ func (c *pendingClient) joinHeldQueue() bool {
 	return true
 }
 
-// joinSilentQueue counts a client that has sent nothing yet. If the queue is full, it closes the connection that has
-// been silent for longest. A real client sends its startup packet long before it is the oldest.
+// joinSilentQueue counts a client that has sent nothing yet. If the queue is full, its oldest client leaves it, and is
+// disconnected if it is still silent. In a storm of logins most have sent their packets since they joined. They count
+// against maxHeld after their next attempt.
 func (c *pendingClient) joinSilentQueue() {
 	r := c.relay
 	r.mu.Lock()
@@ -286,9 +287,11 @@ func (c *pendingClient) joinSilentQueue() {
 
 	var evicted *pendingClient
 	if len(r.silent) >= maxSilent {
-		oldest := r.oldestSilentLocked(func(*pendingClient) bool { return true })
-		evicted = r.silent[max(0, oldest)] // the first one, if all have sent a packet meanwhile
-		evicted.dequeueLocked()
+		oldest := r.silent[0]
+		if !oldest.startupReceived() {
+			evicted = oldest
+		}
+		oldest.dequeueLocked()
 	}
 	r.silent = append(r.silent, c)
 	c.queue = silentQueue
@@ -317,16 +320,11 @@ func (c *pendingClient) dequeueLocked() {
 	c.queue = notQueued
 }
 
-// oldestSilentLocked returns the index of the first eligible client in r.silent that has still sent nothing, or -1.
-func (r *Relay) oldestSilentLocked(eligible func(*pendingClient) bool) int {
-	return slices.IndexFunc(r.silent, func(c *pendingClient) bool { return eligible(c) && !c.startupReceived() })
-}
-
 // evictSilentClient closes the eligible held client that has been silent for longest, and frees its slot.
 // It reports whether there was one.
 func (r *Relay) evictSilentClient(eligible func(*pendingClient) bool) bool {
 	r.mu.Lock()
-	i := r.oldestSilentLocked(eligible)
+	i := slices.IndexFunc(r.silent, func(c *pendingClient) bool { return eligible(c) && !c.startupReceived() })
 	if i < 0 {
 		r.mu.Unlock()
 		return false

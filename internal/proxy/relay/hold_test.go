@@ -294,6 +294,29 @@ func TestHeldClientsAreBounded(t *testing.T) {
 	})
 }
 
+// A client counts as silent from its connection until its next attempt, although it may have sent its packet.
+func TestEveryClientOfAStormGetsAnAnswer(t *testing.T) {
+	withHold(t, func(h *holdWorld) {
+		answers := make(chan string, 2*maxSilent)
+		for range cap(answers) {
+			client := h.l.connect()
+			synctest.Wait()
+			go func() {
+				io.WriteString(client, startup(protocol3, userPacket))
+				answer, _ := io.ReadAll(client)
+				answers <- string(answer)
+			}()
+			synctest.Wait()
+		}
+
+		for range cap(answers) {
+			if answer := <-answers; !strings.Contains(answer, reasonNoMaster) {
+				t.Fatalf("a client got %q, want an error that says %q", answer, reasonNoMaster)
+			}
+		}
+	})
+}
+
 // At most maxConnecting await the master's first response at a time.
 func TestHeldClientsConnectInBatches(t *testing.T) {
 	withHold(t, func(h *holdWorld) {
