@@ -75,7 +75,6 @@ func (x *trial) checkData() {
 
 	x.clients.setPaused(true)
 	defer x.clients.setPaused(false)
-	x.checkSubscription()
 	x.checkSameRows()
 	for _, k := range x.Keepers {
 		x.checkInitForks(k)

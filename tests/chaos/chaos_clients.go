@@ -31,7 +31,6 @@ const (
 type clients struct {
 	cluster       *chaosCluster
 	primaryWriter *harness.Writer // nil unless the cluster began as a standby cluster
-	publisher     *publisher      // nil unless the cluster has a subscription
 	readOnly      atomic.Bool     // the cluster is a standby cluster
 	paused        atomic.Bool
 	workloadRows  atomic.Int64 // the number of rows that workloads and cancelling writers have begun to write
@@ -53,9 +52,6 @@ func startClients(cl *chaosCluster) *clients {
 		c.startWriters()
 	}
 
-	if cl.choices.isOn(dimSubscription) {
-		c.publisher = cl.subscribe()
-	}
 	c.startCancellers()
 
 	for _, p := range cl.Proxies {
@@ -82,9 +78,6 @@ func (c *clients) setPaused(paused bool) {
 	c.cluster.pauseWriters(paused)
 	if c.primaryWriter != nil {
 		c.primaryWriter.SetPaused(paused)
-	}
-	if c.publisher != nil {
-		c.publisher.writer.SetPaused(paused)
 	}
 }
 

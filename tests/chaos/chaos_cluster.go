@@ -127,7 +127,7 @@ func (cl *chaosCluster) spec() harness.Spec {
 		return spec
 	}
 
-	cl.primary = cl.startOutside("primary", parameters)
+	cl.primary = cl.startPrimary(parameters)
 	conninfo := fmt.Sprintf("host=%s port=%s user=%s password=%s",
 		cl.primary.Host, cl.primary.Port, harness.Replication, harness.ReplicationPassword)
 	backUp := fmt.Sprintf("%s -D %%d -c fast -d '%s'", filepath.Join(harness.PGBin(), "pg_basebackup"), conninfo)
@@ -226,13 +226,13 @@ func (cl *chaosCluster) runProgram(stdin, name string, args ...string) {
 	}
 }
 
-// startOutside starts the primary of a standby cluster, or a publisher, at a place that no fault affects.
-func (cl *chaosCluster) startOutside(name string, parameters map[string]string) *externalPrimary {
-	dir := filepath.Join(cl.t.TempDir(), name)
+// startPrimary starts the primary of a standby cluster at a place that no fault affects.
+func (cl *chaosCluster) startPrimary(parameters map[string]string) *externalPrimary {
+	dir := filepath.Join(cl.t.TempDir(), "primary")
 	cl.initdb(dir)
 	servers.WriteFile(cl.t, filepath.Join(dir, "pg_hba.conf"), "host all all all md5\nhost replication all all md5\n")
 
-	at := cl.network.Place(name)
+	at := cl.network.Place("primary")
 	if cl.tablespace != "" {
 		at = at.WithMount(cl.t.TempDir(), cl.tablespace)
 	}

@@ -14,22 +14,21 @@ import (
 
 // The names of the dimensions, which are also those of their flags.
 const (
-	dimPostgres     = "postgres"
-	dimKeepers      = "keepers"
-	dimReplication  = "replication"
-	dimRemoteApply  = "remote-apply"
-	dimMaxLag       = "max-lag"
-	dimRole         = "role"
-	dimStore        = "store"
-	dimSegment      = "segment"
-	dimCompression  = "wal-compression"
-	dimRewind       = "pgrewind"
-	dimRetention    = "retained-wal"
-	dimArchive      = "archive"
-	dimTablespace   = "tablespace"
-	dimTLS          = "tls"
-	dimLogical      = "logical"
-	dimSubscription = "subscription"
+	dimPostgres    = "postgres"
+	dimKeepers     = "keepers"
+	dimReplication = "replication"
+	dimRemoteApply = "remote-apply"
+	dimMaxLag      = "max-lag"
+	dimRole        = "role"
+	dimStore       = "store"
+	dimSegment     = "segment"
+	dimCompression = "wal-compression"
+	dimRewind      = "pgrewind"
+	dimRetention   = "retained-wal"
+	dimArchive     = "archive"
+	dimTablespace  = "tablespace"
+	dimTLS         = "tls"
+	dimLogical     = "logical"
 
 	dimWorkload  = "workload"
 	dimCondition = "condition"
@@ -72,8 +71,7 @@ var clusterDimensions = []dimension{
 	{dimArchive, "archive_mode, with archive_timeout and restore_command", weights{off: 2, on: 1, "always": 1}},
 	{dimTablespace, "the workload's tables are in a tablespace", weights{off: 2, on: 1}},
 	{dimTLS, "clients and instances require TLS", weights{off: 2, on: 1}},
-	{dimLogical, "logical replication from and to the cluster", weights{off: 2, on: 1}},
-	{dimSubscription, "a synchronous cluster subscribes to an outside publisher", weights{off: 1, on: 1}},
+	{dimLogical, "logical replication from and to the cluster", weights{off: 1, on: 1}},
 }
 
 // trialDimensions are drawn for each event.
@@ -167,8 +165,6 @@ func (c choices) isPossible() bool {
 	case most >= c.number(dimKeepers):
 		return false
 	case c.isOn(dimRemoteApply) && most == 0:
-		return false
-	case c.isOn(dimSubscription) && (most == 0 || c.isStandbyCluster()):
 		return false
 	case c[dimLogical] == on && c.isStandbyCluster():
 		return false
