@@ -40,6 +40,8 @@ type TablespaceGuard struct {
 	startup *proc.Suspender
 	// awaitsStartup reports that the last check has found no server, or a standby without that process.
 	awaitsStartup bool
+	// serverStarted is nil unless the last check has found no server, and AwaitLink has not seen one since.
+	serverStarted <-chan struct{}
 }
 
 // TablespaceGuard returns a new guard for the data directory.
@@ -57,11 +59,13 @@ func (d *Dir) TablespaceGuard() *TablespaceGuard {
 // A hung disk blocks the call indefinitely.
 func (g *TablespaceGuard) Check(isMaster bool) (stoppedFor postgresql.SharedTablespace, err error) {
 	g.watchLinks()
+	g.serverStarted = g.tracker.Replaced() // before Latest, so that no start is missed
 	postmaster := g.tracker.Latest()
 	g.awaitsStartup = postmaster == nil || !postmaster.Alive()
 	if g.awaitsStartup {
 		return stoppedFor, nil
 	}
+	g.serverStarted = nil
 
 	watchErr := g.watchStartup(postmaster)
 	isSuspended := g.startup != nil && g.startup.IsSuspended() // so its last link is among those that are checked next
@@ -140,6 +144,15 @@ func (g *TablespaceGuard) watchLinks() {
 // have happened. It detects the links that were created since an earlier Check. It returns early while a standby may be
 // starting.
 func (g *TablespaceGuard) AwaitLink(ctx context.Context) bool {
+	if g.serverStarted != nil {
+		select {
+		case <-g.serverStarted:
+			g.serverStarted = nil
+		case <-ctx.Done():
+		}
+		return false
+	}
+
 	if g.awaitsStartup {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, startupInterval)

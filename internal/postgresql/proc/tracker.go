@@ -15,22 +15,39 @@ import (
 type Tracker struct {
 	dataDir string
 
-	mu         sync.Mutex // never held across I/O or a wait
-	postmaster *Process   // the latest postmaster, which may have exited
-	refusing   PIDFile    // see RecordLoginRefused
-	waiter     lockWaiter // see FindLockWaiter
+	mu         sync.Mutex    // never held across I/O or a wait
+	postmaster *Process      // the latest postmaster, which may have exited
+	replaced   chan struct{} // closed when postmaster changes
+	refusing   PIDFile       // see RecordLoginRefused
+	waiter     lockWaiter    // see FindLockWaiter
 
 	ioMeters map[int]stall.Meter[uint64] // by process ID, for Activity; replaced under mu, and never modified
 }
 
 // NewTracker returns the tracker of a data directory. It does no I/O.
-func NewTracker(dataDir string) *Tracker { return &Tracker{dataDir: dataDir} }
+func NewTracker(dataDir string) *Tracker {
+	return &Tracker{dataDir: dataDir, replaced: make(chan struct{})}
+}
 
 // Track records that p is the postmaster.
 func (t *Tracker) Track(p *Process) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.setPostmaster(p)
+}
+
+// setPostmaster requires t.mu.
+func (t *Tracker) setPostmaster(p *Process) {
 	t.postmaster = p
+	close(t.replaced)
+	t.replaced = make(chan struct{})
+}
+
+// Replaced returns a channel that is closed when the result of Latest changes after this call.
+func (t *Tracker) Replaced() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.replaced
 }
 
 // Latest returns the latest postmaster that was started or found, even if it has exited, or nil.
@@ -56,7 +73,7 @@ func (t *Tracker) Running() (*Process, error) {
 		_ = unix.Close(pidfd)
 		return t.postmaster, nil
 	}
-	t.postmaster = watch(pid, pidfd, nil)
+	t.setPostmaster(watch(pid, pidfd, nil))
 	return t.postmaster, nil
 }
 
