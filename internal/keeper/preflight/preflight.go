@@ -105,8 +105,9 @@ func logIfDiskHangs(log *zap.Logger, dir string, timeout time.Duration) (cancel 
 // checkKernel rejects a host on which the keeper could neither watch nor stop PostgreSQL.
 func checkKernel() error {
 	if err := proc.CheckSupport(); err != nil {
-		return fmt.Errorf("the keeper can't supervise PostgreSQL on this host: %w; it needs Linux 5.3 or later, "+
-			"and a seccomp profile, if there is one, that allows pidfd_open and pidfd_send_signal", err)
+		return fmt.Errorf("the keeper can't supervise PostgreSQL on this host: %w; it needs Linux 5.3 or later "+
+			"with CONFIG_PROC_CHILDREN, and a seccomp profile, if there is one, that allows pidfd_open and pidfd_send_signal",
+			err)
 	}
 	return nil
 }

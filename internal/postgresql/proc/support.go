@@ -7,8 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CheckSupport returns an error unless this process may use the system calls for pidfds, on which Process and Tracker
-// depend. Linux has them since 5.3, but a seccomp profile may deny them. The error names the call that has failed.
+// CheckSupport returns an error unless this process may use the system calls for pidfds, and can list the children of a
+// process. Process and Tracker depend on both. Linux has pidfds since 5.3, but a seccomp profile may deny them. The
+// list of children needs CONFIG_PROC_CHILDREN (proc(5)). The error names the call or the file that has failed.
 func CheckSupport() error {
 	pidfd, err := unix.PidfdOpen(os.Getpid(), 0)
 	if err != nil {
@@ -20,5 +21,7 @@ func CheckSupport() error {
 	if err := unix.PidfdSendSignal(pidfd, 0, nil, 0); err != nil {
 		return fmt.Errorf("pidfd_send_signal: %w", err)
 	}
-	return nil
+
+	_, err = os.ReadFile(childrenFile(os.Getpid()))
+	return err
 }

@@ -122,7 +122,7 @@ func CommandLine(pid int) []string {
 
 // children returns the IDs of the children of a process that has one thread, oldest first.
 func children(pid int) []int {
-	list, _ := os.ReadFile(pathOf(procfs.Proc{PID: pid}, "task/"+strconv.Itoa(pid)+"/children")) // it may have exited
+	list, _ := os.ReadFile(childrenFile(pid)) // it may have exited
 	var pids []int
 	for field := range strings.FieldsSeq(string(list)) {
 		if child, err := strconv.Atoi(field); err == nil {
@@ -130,6 +130,10 @@ func children(pid int) []int {
 		}
 	}
 	return pids
+}
+
+func childrenFile(pid int) string {
+	return pathOf(procfs.Proc{PID: pid}, "task/"+strconv.Itoa(pid)+"/children")
 }
 
 // IsZombie reports whether a process has exited but has not been reaped.
