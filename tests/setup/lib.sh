@@ -36,7 +36,7 @@ find_postgres() {
 
 # need installs what is missing of: cc (a C compiler, which ./build and the race detector
 # need), postgres, ansible-lint, chromium, compose, debootstrap, docker, jdbc, jq, openssl,
-# network (iproute2, nftables and e2fsprogs), drivers (HikariCP, asyncpg, psycopg, SQLAlchemy and PgBouncer),
+# network (iproute2, nftables and mkfs), drivers (HikariCP, asyncpg, psycopg, SQLAlchemy and PgBouncer),
 # mkdocs (and its theme), patroni (and HAProxy), kubernetes (a node's container runtime and CNI plugins).
 # An ordinary user gets the command to run instead.
 need() {
@@ -81,6 +81,8 @@ need() {
 			PATH=$PATH:/usr/sbin:/sbin command -v ip >/dev/null || packages+=(iproute2)
 			PATH=$PATH:/usr/sbin:/sbin command -v nft >/dev/null || packages+=(nftables)
 			! as_root || PATH=$PATH:/usr/sbin:/sbin command -v mkfs.ext4 >/dev/null || packages+=(e2fsprogs)
+			! as_root || PATH=$PATH:/usr/sbin:/sbin command -v mkfs.xfs >/dev/null || packages+=(xfsprogs)
+			! as_root || PATH=$PATH:/usr/sbin:/sbin command -v mkfs.btrfs >/dev/null || packages+=(btrfs-progs)
 			;;
 		esac
 	done

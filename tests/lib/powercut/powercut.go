@@ -1,7 +1,7 @@
 // Package powercut cuts the power of simulated hosts. Unlike a kill, which keeps the page cache, a cut loses what has
 // not been flushed.
 //
-// Each volume is an ext4 file system on a loop device. Only root can mount one, so the root process of
+// Each volume is a file system on a loop device. Only root can mount one, so the root process of
 // harness.RunIsolated does that for the tests (server.go).
 //
 // Start with NewHost and Cut. Host.Throttle makes a volume slow.
@@ -44,7 +44,7 @@ var checkOnce = sync.OnceValue(func() error {
 	}
 	defer os.Remove(dir)
 
-	if err := call("Create", dir); err != nil {
+	if err := call("Create", Volume{Dir: dir, FileSystem: Ext4}); err != nil {
 		return fmt.Errorf("power cuts need root, loop devices and mkfs.ext4: %w", err)
 	}
 	return call("Remove", dir)
@@ -53,23 +53,30 @@ var checkOnce = sync.OnceValue(func() error {
 // NewHost returns a host without volumes.
 func NewHost(t testing.TB, machine *network.Host) *Host { return &Host{Host: machine, t: t} }
 
-// NewVolume returns the mount point of an empty file system, which is removed when the test ends. If that is
-// impossible, it skips the test, or fails it if $CI is set.
+// NewVolume calls NewVolumeOf with Ext4.
 func (h *Host) NewVolume() string {
 	h.t.Helper()
-	if err := Check(); err != nil && os.Getenv("CI") == "" {
+	return h.NewVolumeOf(Ext4)
+}
+
+// NewVolumeOf returns the mount point of an empty file system, which is removed when the test ends. If that is
+// impossible, it skips the test, or fails it if $CI is set.
+func (h *Host) NewVolumeOf(fileSystem FileSystem) string {
+	h.t.Helper()
+	dir := h.t.TempDir()
+	err := call("Create", Volume{Dir: dir, FileSystem: fileSystem})
+	if err != nil && (Check() != nil || fileSystem != Ext4) && os.Getenv("CI") == "" {
 		// Job all runs this.
 		h.t.Skip(err)
 	}
+	h.must(err)
 
-	dir := h.t.TempDir()
-	h.must(call("Create", dir))
 	h.t.Cleanup(func() {
 		if err := call("Remove", dir); err != nil {
 			h.t.Errorf("remove a volume of %s: %v", h.Name, err)
 		}
 	})
-	h.must(os.Remove(filepath.Join(dir, "lost+found")))
+	h.must(os.RemoveAll(filepath.Join(dir, "lost+found")))
 	h.must(os.Chmod(dir, 0o700))
 	h.must(atomicfile.Sync(dir))
 	h.volumes = append(h.volumes, dir)

@@ -18,9 +18,9 @@ const (
 	// socketVariable has the number of the descriptor through which a test process reaches the server.
 	socketVariable = "STOLON_TEST_VOLUMES"
 	// volumeSize is the size of an image, which is a sparse file.
-	volumeSize = "6G"
+	volumeSize = 6 << 30
 
-	// The ioctl EXT4_IOC_SHUTDOWN, and its argument EXT4_GOING_FLAGS_NOLOGFLUSH.
+	// The ioctl EXT4_IOC_SHUTDOWN, and its argument EXT4_GOING_FLAGS_NOLOGFLUSH. XFS has the same numbers.
 	shutdownRequest = 0x8004587D
 	noLogFlush      = 2
 )
@@ -85,21 +85,47 @@ type volumes struct {
 	images   sync.Map // their paths, by mount point
 }
 
+// A FileSystem is the type of a volume.
+type FileSystem string
+
+// The types. Only a volume with Ext4 supports Cut, and one with Btrfs doesn't support Host.Fail.
+const (
+	Ext4  FileSystem = "ext4"
+	XFS   FileSystem = "xfs"
+	Btrfs FileSystem = "btrfs"
+)
+
+// Volume is the argument of the server's method Create.
+type Volume struct {
+	Dir        string
+	FileSystem FileSystem
+}
+
 // Create mounts a new file system that the client's user owns.
-func (v *volumes) Create(dir string, _ *struct{}) error {
+func (v *volumes) Create(volume Volume, _ *struct{}) error {
 	image, err := os.CreateTemp(v.imageDir, "volume-")
 	if err != nil {
 		return err
 	}
 	defer image.Close()
-	v.images.Store(dir, image.Name())
-
-	user := v.client.SysProcAttr.Credential
-	options := fmt.Sprintf("root_owner=%d:%d,lazy_itable_init=1,lazy_journal_init=1", user.Uid, user.Gid)
-	if err := v.run("mkfs.ext4", "-q", "-F", "-E", options, image.Name(), volumeSize); err != nil {
+	v.images.Store(volume.Dir, image.Name())
+	if err := image.Truncate(volumeSize); err != nil {
 		return err
 	}
-	return v.mount(dir)
+
+	user := v.client.SysProcAttr.Credential
+	owner := fmt.Sprintf("%d:%d", user.Uid, user.Gid)
+	mkfs := []string{"mkfs." + string(volume.FileSystem), "-q"}
+	if volume.FileSystem == Ext4 {
+		mkfs = append(mkfs, "-F", "-E", "root_owner="+owner+",lazy_itable_init=1,lazy_journal_init=1")
+	}
+	if err := v.run(append(mkfs, image.Name())...); err != nil {
+		return err
+	}
+	if err := v.mount(volume.Dir, volume.FileSystem); err != nil {
+		return err
+	}
+	return v.run("chown", owner, volume.Dir)
 }
 
 // ShutDown makes the file system fail all further I/O, without flushing its data or its journal.
@@ -136,7 +162,7 @@ func (v *volumes) Remount(dir string, _ *struct{}) error {
 	if err := v.run("mkdir", dir); err != nil {
 		return err
 	}
-	return v.mount(dir)
+	return v.mount(dir, Ext4)
 }
 
 // Remove removes the file system and its mount point.
@@ -147,10 +173,13 @@ func (v *volumes) Remove(dir string, _ *struct{}) error {
 	return os.Remove(v.image(dir))
 }
 
-func (v *volumes) mount(dir string) error {
+func (v *volumes) mount(dir string, fileSystem FileSystem) error {
 	// With discard, the image returns the memory of deleted files.
-	const options = "loop,discard,noinit_itable,nosuid,nodev"
-	if err := v.run("mount", "--no-mtab", "-t", "ext4", "-o", options, v.image(dir), dir); err != nil {
+	options := "loop,discard,nosuid,nodev"
+	if fileSystem == Ext4 {
+		options += ",noinit_itable"
+	}
+	if err := v.run("mount", "--no-mtab", "-t", string(fileSystem), "-o", options, v.image(dir), dir); err != nil {
 		return err
 	}
 	v.removeLimit(dir) // a test that was killed may have left one
