@@ -22,8 +22,9 @@ import (
 )
 
 // MeasureDisks measures the free space of each file system that the instance uses, and the time that it takes to write
-// and fsync a block. begin is called with the path of each file system before that is measured, and with the counter of
-// its device, which may be nil. The block is written to an unnamed temporary file.
+// and fsync a block. The block is written to an unnamed temporary file. begin is called before each call that may wait
+// for a disk, with the path that it concerns: before the test write with the counter of the device, and otherwise with
+// nil.
 //
 // A hung disk blocks the call indefinitely, so the caller must run it in a goroutine of its own. The failure of a disk
 // is reported in its Disk; the error reports all other failures.
@@ -32,24 +33,40 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 	var disks []postgresql.Disk
 	var errs []error
 	seen := map[uint64]int{} // the index in disks, by device
-	var walFile unix.Stat_t
-	hasWAL := unix.Stat(string(r.pgWAL), &walFile) == nil
 	for _, dir := range storageDirs(r.layout) {
-		path, err := filepath.EvalSymlinks(dir.path)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
+		location := locationOf(dir.path)
+		begin(location, nil)
 		var file unix.Stat_t
 		var usage unix.Statfs_t
-		if err = errors.Join(err, unix.Stat(path, &file), unix.Statfs(path, &usage)); err != nil {
+		path, err := filepath.EvalSymlinks(dir.path)
+		if err == nil {
+			err = errors.Join(unix.Stat(path, &file), unix.Statfs(path, &usage))
+		}
+
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			continue
+		case classifyWriteError(err) == cluster.DiskFailing:
+			// XFS fails even these calls once it has shut down, and so does NFS with a stale handle.
+			contains := func(d postgresql.Disk) bool { return d.Err != nil && strings.HasPrefix(location, d.Path+"/") }
+			if !slices.ContainsFunc(disks, contains) {
+				disks = append(disks, postgresql.Disk{
+					Volume: cluster.Volume{Path: location}, Use: dir.use, WriteFailure: cluster.DiskFailing, Err: err,
+				})
+			}
+			continue
+		case err != nil:
 			errs = append(errs, fmt.Errorf("free space of %s: %w", dir.path, err))
 			continue
 		}
+
 		var tablespaces []string
 		if dir.use == postgresql.HoldsTablespace {
 			tablespaces = []string{filepath.Base(dir.path)}
 		}
+		holdsWAL := dir.path == string(r.pgWAL)
 		if i, isSeen := seen[file.Dev]; isSeen {
+			disks[i].HoldsWAL = disks[i].HoldsWAL || holdsWAL
 			disks[i].Tablespaces = append(disks[i].Tablespaces, tablespaces...)
 			continue
 		}
@@ -62,7 +79,7 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 			Use:    dir.use,
 		}
 		disk.Tablespaces = tablespaces
-		disk.HoldsWAL = hasWAL && file.Dev == walFile.Dev
+		disk.HoldsWAL = holdsWAL
 		disk.Fsync, err = timeFsync(path)
 		if disk.WriteFailure = classifyWriteError(err); disk.WriteFailure != "" {
 			disk.Err = err
@@ -72,6 +89,15 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 		disks = append(disks, disk)
 	}
 	return disks, errors.Join(errs...)
+}
+
+// locationOf returns the target of a link such as those in pg_tblspc, or else the path itself. It doesn't touch the
+// disk of the target.
+func locationOf(path string) string {
+	if target, err := os.Readlink(path); err == nil && filepath.IsAbs(target) {
+		return filepath.Clean(target)
+	}
+	return path
 }
 
 // storageDir is a directory to which the server writes.
@@ -84,7 +110,7 @@ type storageDir struct {
 // the log, in that order.
 func storageDirs(l layout.Layout) []storageDir {
 	dirs := []storageDir{{l.DataDir, postgresql.HoldsData}, {string(pgwal.Of(l.DataDir)), postgresql.HoldsData}}
-	if _, err := os.Stat(l.DataDir); err != nil {
+	if _, err := os.Stat(l.DataDir); errors.Is(err, fs.ErrNotExist) {
 		dirs[0].path = l.Parent()
 	}
 	tablespaces, _ := filepath.Glob(l.Path("pg_tblspc/*")) // fails only for a "[" in the path
