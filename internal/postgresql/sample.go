@@ -62,6 +62,9 @@ type Sample struct {
 	// DataDirStatus.RunsRestoreCommand.
 	ReplayWait    cluster.StallCause
 	ReplayCommand string
+	// ReplayBlocked reports that AwaitsWAL is set with a backlog, while the startup process is stopped or waits for a
+	// disk. Such a process keeps its last wait event.
+	ReplayBlocked bool
 	// Startup is the activity of a standby's startup process just after the queries. It is zero with AwaitsWAL.
 	Startup StartupActivity
 	// Limits has the values in effect of cluster.StandbyMinimums.

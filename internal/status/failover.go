@@ -130,5 +130,8 @@ func (b *builder) describeFailover(f Failover) string {
 	if backlog := describeReplayBacklog(replay); backlog != "" {
 		text += fmt.Sprintf(" %s has %s.", f.Successor, backlog)
 	}
+	if replay.State == cluster.Stalled && replay.Cause == "" { // a promotion ends a pause or a conflict
+		text += " The promotion would wait for that replay, which can take more than a minute."
+	}
 	return text
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/event"
 	"stolon/tests/lib/harness"
 )
 
@@ -115,7 +116,7 @@ func TestExhaustedWALSendersAreReported(t *testing.T) {
 	standby.SignalServer("startup", unix.SIGCONT)
 
 	harness.Await(t, waitTimeout, "the exhausted WAL senders are reported", func() (string, bool) {
-		out, _, _ := c.RunCtl("", "status")
+		out, _, _ := c.RunCtl("", "status", "--format", "table")
 		return out, strings.Contains(out, "max_wal_senders")
 	})
 	if master.SQL().Query(userHasAll) != "true" {
@@ -206,4 +207,28 @@ func TestSlowPromotionIsNotAbandoned(t *testing.T) {
 	signal(unix.SIGCONT)
 	c.AwaitMaster(waitTimeout, winner)
 	winner.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
+}
+
+// The standby keeps confirming commits. Its backlog stays so small that an incomplete record could explain it.
+func TestStatusReportsAListedStandbyWhoseReplayHangs(t *testing.T) {
+	t.Parallel()
+	c := startSyncCluster(t, nil)
+	c.writer.Stop()
+	c.AwaitCaughtUp(waitTimeout, c.master, c.sync)
+	c.sync.SignalServer("startup", unix.SIGSTOP)
+	defer c.sync.SignalServer("startup", unix.SIGCONT)
+	c.master.SQL().Query("create table confirmed (n int)")
+
+	harness.AwaitEvery(t, time.Second, waitTimeout, "status reports the replay", func() (string, bool) {
+		problems := c.Problems("status")
+		return fmt.Sprint(problems), event.Contains(problems, event.ReplayStalled)
+	})
+	status, _, _ := c.RunCtl("", "status", "--format", "table")
+	const want = "The promotion would wait for that replay"
+	if !strings.Contains(strings.Join(strings.Fields(status), " "), want) {
+		t.Errorf("got %s, want %q", status, want)
+	}
+
+	c.sync.SignalServer("startup", unix.SIGCONT)
+	c.AwaitResolved(waitTimeout, "status", event.ReplayStalled)
 }

@@ -143,7 +143,7 @@ func receiveStage(s *postgresql.Sample) stageReading {
 // replayStage is busy while the standby has WAL that it could replay.
 func replayStage(s *postgresql.Sample) stageReading {
 	backlog := wal.Lag(s.Replayed, s.Position)
-	awaitsRestOfRecord := s.AwaitsWAL && backlog <= maxPartialRecord
+	awaitsRestOfRecord := s.AwaitsWAL && !s.ReplayBlocked && backlog <= maxPartialRecord
 	return stageReading{
 		stage:    cluster.Stage{Kind: cluster.StageReplay, Backlog: backlog, Cause: s.ReplayWait, Command: s.ReplayCommand},
 		busy:     backlog > 0 && !awaitsRestOfRecord,

@@ -62,6 +62,10 @@ func (c *Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 	if !sample.Primary && !sample.AwaitsWAL {
 		sample.Startup = c.Activity().Startup
 	}
+	postmaster := c.server.tracker.Latest()
+	if postmaster != nil && sample.AwaitsWAL && sample.Replayed < sample.Position {
+		sample.ReplayBlocked = proc.IsBlocked(postmaster.StartupPID())
+	}
 	return sample, nil
 }
 

@@ -30,7 +30,7 @@ func shouldEvict(c *election.Cluster, uid string) bool {
 		return true
 	case isDisconnected(c, m) && alternatives(c, m) > 0:
 		return true
-	case isOutpaced(c, m), judge.ServesBetterWithout(c, m):
+	case isOutpaced(c, m), replayHoldsUpCommits(c, m), judge.ServesBetterWithout(c, m):
 		return true
 	case judge.ServesAfterDrain(c, m) && !awaitsReplacement(c, m):
 		return true
@@ -95,6 +95,31 @@ func isOutpaced(c *election.Cluster, m *election.Member) bool {
 		isAhead := isSteady(other) && other.Flush.Backlog < m.Flush.Backlog
 		outlasts := m.Flush.Idle >= timeout && other.Flush.Idle < timeout/2
 		if other.CanConfirmCommits && (isAhead || outlasts) {
+			better++
+		}
+	}
+	return better >= required(c)
+}
+
+// replayHoldsUpCommits reports whether commits with remote_apply wait for a replay that has stood still for
+// failInterval, while enough other standbys replay. replaceSlow can't be relied on for that, because it needs new WAL
+// to measure the others, and clients that wait write none.
+func replayHoldsUpCommits(c *election.Cluster, m *election.Member) bool {
+	if c.Master.Report == nil || m.Report == nil {
+		return false
+	}
+	commits, replay := c.Master.Report.Stages.Get(cluster.StageCommit), m.Report.Stages.Get(cluster.StageReplay)
+	if !commits.AwaitsReplay || commits.DB != m.UID || replay.Idle < c.Settings.FailInterval.Duration {
+		return false
+	}
+
+	better := 0
+	for _, other := range c.Standbys(election.Ready) {
+		if other == m || !other.CanConfirmCommits || other.Service.State != cluster.Serving {
+			continue
+		}
+		own := other.Report.Stages.Get(cluster.StageReplay)
+		if own.State == cluster.Steady && own.Backlog < replay.Backlog {
 			better++
 		}
 	}
