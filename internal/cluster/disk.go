@@ -13,6 +13,9 @@ type Volume struct {
 	Tablespaces []string `json:"tablespaces,omitempty"`
 	// Fsync is the latest latency of writing and syncing one block; 0 if that failed.
 	Fsync time.Duration `json:"fsync,omitempty"` // nanoseconds in JSON
+	// WriteRate is how many bytes per second the device has lately written, while the keeper's test writes had to wait for
+	// it. It is 0 if they don't wait, or if that is unknown.
+	WriteRate uint64 `json:"writeRate,omitempty"`
 }
 
 // WALVolume returns the volume that holds the WAL, or the zero value if that is unknown.
@@ -36,6 +39,9 @@ const (
 	DiskHanging DiskState = "hangs" // a write doesn't return
 	DiskFailing DiskState = "fails" // writes fail
 	DiskFull    DiskState = "full"  // free space is below minFreeDiskSpace
+	// DiskSlow means that a write takes long on a file system that doesn't show whether its device advances, such as NFS,
+	// Btrfs or ZFS. After Settings.SlowDiskTimeout it becomes DiskHanging.
+	DiskSlow DiskState = "slow"
 )
 
 // DegradedDisk is a disk that impairs a master, or soon will.

@@ -26,7 +26,20 @@ type Service struct {
 	// A full disk counts only if it holds the data or the WAL, and write transactions or logins already fail
 	// (DegradedDisk.Unwritable). It is DiskHanging only if no other disk is full or fails.
 	Disk DiskState
+	// SlowWALDisk is the disk of the WAL, if it writes less than minWriteRate although commits wait for it.
+	// Otherwise it is zero. That is only reported, because commits still complete.
+	SlowWALDisk DiskRate
 }
+
+// DiskRate is a disk and its Volume.WriteRate.
+type DiskRate struct {
+	Path           string
+	BytesPerSecond uint64
+}
+
+// minWriteRate is in bytes per second. A rotating disk that seeks for each page writes several times as much, so no
+// load explains less.
+const minWriteRate = 128 << 10
 
 // ServiceState is the state of an instance.
 type ServiceState int
@@ -35,7 +48,7 @@ type ServiceState int
 const (
 	// Down means that the instance is stopped or starting, or doesn't answer. It has failInterval to return.
 	Down ServiceState = iota
-	// Broken means that the instance can't be started, or has lost files. CommitsWait would only prolong the outage.
+	// Broken means that the instance can't be started, or has lost files. Waiting would only prolong the outage.
 	Broken
 	// Refusing means that the instance works, but has no connection for its keeper. It may serve other clients. Roles
 	// and passwords are replicated, and clients follow the master, so a successor would do the same.
@@ -97,6 +110,7 @@ func Assess(info KeeperInfo, db *DB) Service {
 	s.Cause, s.Detail = causeOf(report)
 	s.Crashed = report.RecoveringFromCrash
 	s.Commits, s.WaitsFor = commitsOf(report, db, s.Disk)
+	s.SlowWALDisk = slowWALDisk(report, info.Checkup)
 	return s
 }
 
@@ -172,6 +186,16 @@ func unwritableDisk(disks []DegradedDisk) DiskState {
 		}
 	}
 	return worst
+}
+
+func slowWALDisk(report *PostgresState, checkup *Checkup) DiskRate {
+	if checkup == nil || report.Stages.Get(StageCommit).Cause != WaitsForDisk {
+		return DiskRate{}
+	}
+	if disk := WALVolume(checkup.Volumes); disk.WriteRate != 0 && disk.WriteRate < minWriteRate {
+		return DiskRate{Path: disk.Path, BytesPerSecond: disk.WriteRate}
+	}
+	return DiskRate{}
 }
 
 // IsSampled reports whether the report has a current sample, and so the instance's positions.

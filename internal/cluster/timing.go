@@ -128,6 +128,12 @@ func (s Settings) CommitsStalledDelay() time.Duration {
 	return max(s.FailInterval.Duration-TestCommitTimeout, s.FailInterval.Duration/2)
 }
 
+// SlowDiskTimeout is how long a master may wait for a disk without any progress, if that disk may only be saturated.
+// It is five minutes, unless failInterval is below its default (protocol.md F5).
+func (s Settings) SlowDiskTimeout() time.Duration {
+	return 15 * min(s.FailInterval.Duration, defaultFailInterval)
+}
+
 // Cooldown is how long the master stays after it was moved for a cause that may recur on its successor, and how long a
 // crash counts toward the next crash (protocol.md F2).
 const Cooldown = 10 * time.Minute

@@ -25,7 +25,7 @@ func TestStalledDiskBlocksNoLoop(t *testing.T) {
 			calls.Add(1)
 			most.Store(max(most.Load(), under.Add(1)))
 			defer under.Add(-1)
-			begin("/wal", nil)
+			begin("/wal", func() uint64 { return 1 })
 			if hangs.Load() {
 				<-release
 			}
@@ -79,6 +79,36 @@ func TestDiskHangsOnlyWhileItsDeviceWritesNothing(t *testing.T) {
 			settle(70 * time.Second)
 			if got := h.info().DegradedDisks; (got != nil) != phase.wantHang {
 				t.Errorf("%d bytes per tick: got %v, want a hang: %t", phase.bytesPerTick, got, phase.wantHang)
+			}
+		}
+		h.stop()
+		close(release)
+	})
+}
+
+func TestDiskWithoutACounterHangsOnlyAfterFiveMinutes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHarness(t)
+		release := make(chan struct{})
+		h.disks = func(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
+			begin("/nfs", func() uint64 { return 0 })
+			<-release
+			return nil, nil
+		}
+		h.create(master(), nil)
+		h.start()
+
+		for _, phase := range []struct {
+			lasts time.Duration
+			want  cluster.DegradedDisk
+		}{
+			{20 * time.Second, cluster.DegradedDisk{Path: "/nfs", State: cluster.DiskSlow}},
+			{270 * time.Second, cluster.DegradedDisk{Path: "/nfs", State: cluster.DiskSlow}},
+			{20 * time.Second, cluster.DegradedDisk{Path: "/nfs", State: cluster.DiskHanging, Unwritable: true}},
+		} {
+			settle(phase.lasts)
+			if got := h.info().DegradedDisks; len(got) != 1 || got[0] != phase.want {
+				t.Errorf("after another %s: got %v, want %v", phase.lasts, got, phase.want)
 			}
 		}
 		h.stop()

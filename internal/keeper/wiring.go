@@ -90,6 +90,8 @@ func (k *Keeper) createComponents() (err error) {
 		WALSaturated:  k.disks.WALSaturated,
 		UpToDateAt:    func() mono.Time { return k.reporter.UpToDateAt() },
 		Changed:       k.statusChanged,
+
+		ReplayAwaitedSince: func() mono.Time { return k.reporter.ReplayAwaitedSince() },
 	})
 	k.grantor = newGrantor(o, k.snapshots)
 	k.roleHook = &roleHook{hook: o.RoleHook, snapshots: k.snapshots, log: k.log}
@@ -166,6 +168,7 @@ func (k *Keeper) newExecutor(memory *snapshot.Latest[reconcile.State], published
 		DataDirectory:      o.DataDirectory,
 		Upgrader:           o.Upgrader,
 		Dial:               o.Dial,
+		Prober:             o.Prober,
 		Credentials:        k.credentials,
 		Grants:             k.grantor,
 		Archiver:           k.archiver,

@@ -109,6 +109,8 @@ type LockWait struct {
 	// Maintenance has the VACUUM, REINDEX, CLUSTER and REPACK commands that are among Commits, or that wait for a lock.
 	// Later requests for that lock queue behind them.
 	Maintenance []Backend
+	// Streaming is the number of WAL senders that stream physical WAL.
+	Streaming int
 }
 
 // Incarnation identifies a server from the beginning of its recovery until it stops or crashes. The postmaster's

@@ -8,8 +8,8 @@
 //	monitor.stuckReplayTracker the segment, a page of I/O   the startup process works       5 s         unlimited
 //	monitor.lacksWAL           any progress of recovery                                     5 s
 //	monitor.stageHistory       the stage's position                                         by stage
-//	monitor.deviceProgress     256 KiB written                                              1 min
-//	commitwatch.longFlush      the WAL that was sent        a process waits for the disk                1 min
+//	monitor.deviceProgress     256 KiB written              the device is unknown           1 min       unlimited
+//	commitwatch.tracker        a flush of WAL               a process waits for the disk                5 min
 //	execute.shutdownProgress   a MiB written                a backend or the device works               StopTimeout
 //	postmaster.senderWait      the checkpoint, WAL read                                     1 or 5 s
 //	postmaster.archiverWait    the archiver's file                                          10 s

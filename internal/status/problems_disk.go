@@ -16,6 +16,8 @@ func diskProblems(b *builder) []event.Problem {
 			switch disk.State {
 			case cluster.DiskHanging:
 				problems = append(problems, failedDisk(b, uid, disk.Path, "hangs: writes never return"))
+			case cluster.DiskSlow:
+				problems = append(problems, slowDisk(b, uid, disk.Path))
 			case cluster.DiskFailing:
 				problems = append(problems, failedDisk(b, uid, disk.Path, "fails: it refuses writes"))
 			case cluster.DiskFull:
@@ -32,6 +34,18 @@ func failedDisk(b *builder, keeper, path, symptom string) event.Problem {
 	p := event.DiskFails.Problem(keeper, path, symptom)
 	if keeper == b.status.Master {
 		p.Remedy = append(p.Remedy, b.failMaster("replace the master")...)
+	}
+	return p
+}
+
+// slowDisk returns the problem of a disk that may be saturated or hang. Only the operator can find out which.
+func slowDisk(b *builder, keeper, path string) event.Problem {
+	p := event.DiskFails.Problem(keeper, path,
+		"is saturated or hangs: a write has not returned yet, and its file system doesn't show which")
+	p.Severity = event.Warning
+	if keeper == b.status.Master {
+		p.Text += fmt.Sprintf(" The master is replaced if it writes no WAL for %s. If you know that the disk hangs, "+
+			"\"stolonctl failkeeper\" replaces it sooner.", FormatDuration(b.settings.SlowDiskTimeout()))
 	}
 	return p
 }

@@ -90,8 +90,15 @@ func failingCommits(b *builder, master Keeper) []event.Problem {
 
 // queuedCommits reports that commits wait for long, although the WAL before them advances.
 func queuedCommits(b *builder, master Keeper) []event.Problem {
+	service := b.serviceOf(master)
+	if disk := service.SlowWALDisk; disk.Path != "" {
+		return []event.Problem{slowWALDisk(b, master, disk)}
+	}
+
+	// Other problems report a stall, but blockedWrites needs a sample.
 	s, stalled := b.stall(master, cluster.StageCommit)
-	if stalled || s.Idle < cluster.StageCommit.StallTimeout() || b.waitsForNetwork(s) {
+	isReported := stalled && (s.Cause != cluster.WaitsForStandby || service.State != cluster.Slow)
+	if isReported || s.Idle < cluster.StageCommit.StallTimeout() || b.waitsForNetwork(s) {
 		return nil
 	}
 
@@ -101,6 +108,17 @@ func queuedCommits(b *builder, master Keeper) []event.Problem {
 	}
 	p := event.CommitsSlow.Problem(master.UID, FormatDuration(s.Idle), cause)
 	return []event.Problem{p.With(event.Action{Do: "wait for the bulk writes to end, or run fewer of them at a time"})}
+}
+
+// slowWALDisk returns the problem of a master whose disk is too slow for any load.
+func slowWALDisk(b *builder, master Keeper, disk cluster.DiskRate) event.Problem {
+	text := fmt.Sprintf("Commits on the master %s wait for its disk at %s, which writes only %s per second.",
+		master.UID, disk.Path, FormatBytes(disk.BytesPerSecond))
+	inspect := stallRemedy(master, cluster.Stage{Cause: cluster.WaitsForDisk})
+
+	// A switchover needs a checkpoint, which may take too long on that disk.
+	force := b.failMaster("replace the master, if a switchover takes too long or is rolled back")
+	return event.NewProblem(event.CommitsSlow, text, slices.Concat([]event.Action{inspect}, b.moveMaster(), force)...)
 }
 
 // stalledStages reports that the keeper's instance has stopped archiving WAL, replaying WAL, or confirming WAL to the

@@ -25,6 +25,11 @@ type diskSite struct {
 
 func startDiskSite(t *testing.T, synchronous bool) diskSite {
 	t.Helper()
+	return startDiskSiteOn(t, powercut.Ext4, harness.Spec{"synchronousReplication": synchronous})
+}
+
+func startDiskSiteOn(t *testing.T, fileSystem powercut.FileSystem, spec harness.Spec) diskSite {
+	t.Helper()
 	network.Require(t)
 	const keepers = 3
 	net := network.New(t)
@@ -33,15 +38,15 @@ func startDiskSite(t *testing.T, synchronous bool) diskSite {
 	for i := range keepers { // before the keepers, which must be stopped first
 		uid := "keeper" + strconv.Itoa(i)
 		hosts[uid] = powercut.NewHost(t, net.Host(uid))
-		dataVolumes[uid] = hosts[uid].NewVolume()
-		walVolumes[uid] = hosts[uid].NewVolume()
+		dataVolumes[uid] = hosts[uid].NewVolumeOf(fileSystem)
+		walVolumes[uid] = hosts[uid].NewVolumeOf(fileSystem)
 	}
 
 	options := harness.Options{Keepers: keepers, Keeper: func(k *harness.Keeper) {
 		k.DataDir = dataVolumes[k.UID]
 		k.Flags = append(k.Flags, "--wal-dir="+walVolumes[k.UID])
 	}}
-	spec := harness.Spec{"synchronousReplication": synchronous, "pgParameters": map[string]string{}}
+	spec["pgParameters"] = map[string]string{}
 	s := startSiteIn(t, net, options, spec)
 	return diskSite{s, hosts[s.master.UID], walVolumes[s.master.UID]}
 }
@@ -85,16 +90,18 @@ func TestMasterStaysWhileCommitsQueueForASlowDisk(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		name           string
+		fileSystem     powercut.FileSystem
 		synchronous    bool
 		bytesPerSecond int
 		longestWait    time.Duration // of a commit; the test must reach it
 	}{
-		{"asynchronous, 1100 kB per second", false, 1100 << 10, 10 * time.Second},
-		{"synchronous, 500 kB per second", true, 500 << 10, 25 * time.Second},
+		{"asynchronous, 1100 kB per second", powercut.Ext4, false, 1100 << 10, 10 * time.Second},
+		{"synchronous, 500 kB per second", powercut.Ext4, true, 500 << 10, 25 * time.Second},
+		{"Btrfs, 500 kB per second", powercut.Btrfs, true, 500 << 10, 25 * time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
-			s := startDiskSite(t, tt.synchronous)
+			s := startDiskSiteOn(t, tt.fileSystem, harness.Spec{"synchronousReplication": tt.synchronous})
 			proxy := s.Proxies[0].SQL()
 			s.writer.Stop() // its timeout is shorter than a commit
 			defer s.throttleMaster(0)
@@ -194,4 +201,44 @@ func TestMasterWithABusyDiskIsReplacedIfItCompletesNoCommits(t *testing.T) {
 			s.writer.WantAll(t, s.Proxies[0].SQL())
 		})
 	}
+}
+
+// Btrfs doesn't show whether its device advances, so a disk that hangs can't be told from a saturated one.
+func TestMasterWhoseWALStandsStillIsReplacedAfterSlowDiskTimeout(t *testing.T) {
+	t.Parallel()
+	spec := harness.Spec{"synchronousReplication": true, "sleepInterval": "1s", "failInterval": "7s"}
+	s := startDiskSiteOn(t, powercut.Btrfs, spec)
+	timeout := s.Data().Cluster.Spec.Settings().SlowDiskTimeout()
+	defer s.throttleMaster(0)
+	s.host.Throttle(s.walVolume, 2)
+
+	harness.WantSameMaster(t, s.Cluster, timeout/2)
+	s.AwaitProblem(waitTimeout, "status", "is saturated or hangs")
+
+	s.AwaitNewMaster(timeout/2+waitTimeout, s.master)
+	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	s.writer.WantAll(t, s.Proxies[0].SQL())
+}
+
+func TestStatusOffersToMoveAMasterWhoseDiskIsTooSlow(t *testing.T) {
+	t.Parallel()
+	s := startDiskSite(t, true)
+	s.master.SQL().Query("checkpoint")
+	s.host.Flush()
+	defer s.throttleMaster(0)
+	s.throttleMaster(20 << 10)
+
+	s.AwaitProblem(2*waitTimeout, "status", "per second")
+	harness.WantSameMaster(t, s.Cluster, beyondFailInterval)
+
+	// The second remedy is for a checkpoint that takes longer than the switchover waits.
+	s.AwaitRemedy(waitTimeout, "status", "stolonctl switchover")
+	switchover := s.StartCtl("switchover", "--yes")
+	if switchover.AwaitExit(3*waitTimeout) != 0 {
+		t.Log(switchover.Log())
+		s.Paste(waitTimeout, s.AwaitRemedy(waitTimeout, "status", "stolonctl failkeeper"))
+	}
+	s.AwaitNewMaster(waitTimeout, s.master)
+	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+	s.writer.WantAll(t, s.Proxies[0].SQL())
 }

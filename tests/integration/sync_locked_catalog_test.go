@@ -55,6 +55,9 @@ func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 		"samples wait":         {command: vacuum, title: commits, endSessions: true},
 		"authentication waits": {command: "reindex table pg_authid", title: "REINDEX waiting for", endSessions: true},
 		"repack":               {command: "repack pg_class", title: "REPACK waiting for", since: 19},
+		"remote_apply": {
+			patch: `{"pgParameters": {"synchronous_commit": "remote_apply"}}`, command: vacuum, title: commits,
+		},
 		"the command is queued": {
 			before: "select count(*) from pg_class; create table other ()", command: vacuum, title: "VACUUM waiting",
 		},
@@ -89,6 +92,40 @@ func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 			if err := <-result; err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("the command's result is %v, want that its session was terminated", err)
 			}
+		})
+	}
+}
+
+// With remote_apply, a standby whose replay is delayed by a busy disk looks like one whose replay hangs. So the keeper
+// waits longer for both, and the master stays although its keeper gets no sample.
+func TestMaintenanceOfACatalogWaitsLongerForReplay(t *testing.T) {
+	t.Parallel()
+	for name, resumes := range map[string]bool{"the replay is slow": true, "the replay hangs": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := startSyncCluster(t, map[string]string{"synchronous_commit": "remote_apply"})
+			c.Patch(`{"failInterval": "10s"}`)
+			c.sync.SignalServer("startup", unix.SIGSTOP)
+			defer c.sync.SignalServer("startup", unix.SIGCONT)
+			result := c.startWaiting(t, "vacuum full pg_class", "VACUUM waiting for")
+			if len(c.master.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)) == 0 {
+				t.Fatal("the keeper has no session")
+			}
+
+			harness.WantSameMaster(t, c.Cluster, 22*time.Second) // a failover would have begun
+			if problems := c.Problems("status"); !event.Contains(problems, event.CommitsSlow) {
+				t.Errorf("status reports %v, want %s", problems, event.CommitsSlow)
+			}
+			if resumes {
+				c.sync.SignalServer("startup", unix.SIGCONT)
+			}
+
+			if err := <-result; (err == nil) != resumes || errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("the command's result is %v, want success: %t", err, resumes)
+			}
+			c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+			c.AwaitRoute(waitTimeout, c.master)
+			c.writer.WantAll(t, c.master.SQL())
 		})
 	}
 }

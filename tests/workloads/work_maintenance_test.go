@@ -115,10 +115,6 @@ func tableRewrite() work {
 }
 
 // The keepers' sessions use the same database, so they wait for these locks, on the standbys too.
-//
-// With remote_apply on slow disks it fails in some runs, by a known issue: a restartpoint delays the commit by
-// silenceTimeout, and the keeper terminates the command (protocol.md K21). A wait of half of failInterval is no cure.
-// A standby's failure then stops writes for 14 s instead of 6, and if the lock is already old, the master is replaced.
 func catalogRewrite() work {
 	return work{
 		name:    "catalog-rewrite",

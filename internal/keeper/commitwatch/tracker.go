@@ -24,10 +24,6 @@ const (
 	// maxFlushesInQueue is how many flushes a process may have to wait for until it can insert a WAL record: the one that
 	// is running, that of the WAL writer which is queued behind it, and one more because lightweight locks are not fair.
 	maxFlushesInQueue = 3
-	// maxFlushTime is how long one of those flushes may take. Without a sample, the keeper can't tell whether a process
-	// that waits for the disk is flushing WAL or running a query. Without this limit, such a query would excuse a hang
-	// forever.
-	maxFlushTime = time.Minute
 )
 
 // CommitState is what is known of a primary's commits.
@@ -55,13 +51,14 @@ type Evidence struct {
 	Since mono.Time
 	// Error is the I/O error of the test commit. It is set only for CommitsStalled, and is "" if the test hangs.
 	Error string
-	// AwaitsStandby reports that the test commit which hangs has waited for a standby. It is set only for CommitsStalled.
+	// AwaitsStandby reports that the test commit which hangs has waited for a standby, or that commits are queued for a
+	// standby's replay while there is no sample.
 	AwaitsStandby bool
 	// Overdue reports that the commits have waited for failInterval. It is set only for CommitsQueued. The wait still
 	// doesn't count against the primary, but it is shown as an outage, because it is one for the clients.
 	Overdue bool
-	// OnlySlow reports that the primary serves clients although the keeper's samples time out: either the test commits
-	// have seen clients commit within failInterval, or the commits are queued.
+	// OnlySlow reports that the primary serves clients although the keeper's samples time out: the test commits have
+	// seen clients commit within failInterval, or complete on a saturated disk, or the commits are queued.
 	OnlySlow bool
 }
 
@@ -88,6 +85,10 @@ func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
 func (e Evidence) queuedStage(stage cluster.Stage, now mono.Time) cluster.Stage {
 	stage.Kind = cluster.StageCommit
 	stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
+	if e.AwaitsStandby {
+		stage.Cause = cluster.WaitsForStandby
+		stage.AwaitsReplay = true
+	}
 	stage.Idle = now.Sub(e.Since)
 	stage.State = cluster.Steady
 	if e.Overdue {
@@ -119,19 +120,23 @@ func (e Evidence) stalledStage(stage cluster.Stage, now mono.Time) cluster.Stage
 
 // input is what the keeper knows at one moment.
 type input struct {
-	now          mono.Time
-	instance     postgresql.Observation
-	failInterval time.Duration
+	now             mono.Time
+	instance        postgresql.Observation
+	failInterval    time.Duration
+	slowDiskTimeout time.Duration
 	// routed reports that clients are routed to the instance, and that no switchover stops it.
 	routed bool
 	// storeLost reports that the keeper's heartbeats don't reach the store.
 	storeLost bool
 	// diskUnwritable reports that the keeper has found a disk that can't be written.
 	diskUnwritable bool
-	// walSaturated reports that writes wait for long in the queue of the WAL's disk, which keeps completing them.
+	// walSaturated reports that writes wait for long in the queue of the WAL's disk, which may still be completing them.
 	walSaturated bool
 	// processes is zero unless that disk is saturated and there is no current sample.
 	processes postgresql.Activity
+	// replayAwaitedSince is when commits that keep a system catalog locked began to wait for the replay of a standby that
+	// is alive. It is zero if there are none (protocol.md K21).
+	replayAwaitedSince mono.Time
 }
 
 func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSampleAge }
@@ -208,8 +213,13 @@ type tracker struct {
 	testAwaitsStandby bool
 	// queueAdvancedAt is when the WAL behind which a test was waiting last advanced.
 	queueAdvancedAt mono.Time
-	// longFlush is zero while there is a current sample.
+	// walStandstill limits for how long a saturated disk explains a doubt while the WAL doesn't advance.
+	walStandstill stall.Meter[struct{}]
+	// longFlush is zero while there is a current sample, and restarts when a test completes.
 	longFlush longFlush
+	// sampledAt is when there last was a current sample, and awaitedDiskAt when a process last waited for the saturated
+	// disk while there was none.
+	sampledAt, awaitedDiskAt mono.Time
 	// testedWithoutStore reports that a test has completed since the store was lost, and since the last client's commit.
 	testedWithoutStore bool
 	// clientsSeenAt is a time after which clients have certainly committed, or zero. It serves while there are no
@@ -221,12 +231,13 @@ type tracker struct {
 // longFlush counts the flushes of a primary whose samples time out. No query can show them then. But a WAL sender sends
 // only flushed WAL, and its process title shows how far it has got.
 type longFlush struct {
-	meter     stall.Meter[string] // of Activity.SentWAL
-	completed int                 // how often that has changed
+	sentWAL   string // the last Activity.SentWAL that was known
+	completed int    // how often it has changed
 }
 
 func newTracker(first postgresql.Observation) *tracker {
 	return &tracker{
+		sampledAt:    first.At,
 		commitMark:   first.CommitMark,
 		flushed:      position{lsn: first.Position},
 		confirmed:    position{lsn: first.Confirmed},
@@ -243,6 +254,7 @@ func (t *tracker) observe(in input) {
 	if in.hasCurrentSample() {
 		t.observeQueue(in)
 		t.longFlush = longFlush{}
+		t.sampledAt = in.now
 	} else {
 		t.observeLongFlush(in)
 	}
@@ -305,7 +317,7 @@ func (t *tracker) observeQueue(in input) {
 	// On a saturated disk, one flush or the creation of one segment can take longer than failInterval, so no position
 	// advances although the disk works. Meanwhile the test may even wait for its transaction ID, because the background
 	// writer holds XidGenLock while it inserts WAL (LogStandbySnapshot in standby.c).
-	diskAdvances := in.walSaturated && o.TestAwaitsIO
+	diskAdvances := t.isExplainedByDisk(in, wasFlushed, in.walSaturated && o.TestAwaitsIO)
 
 	var advanced bool
 	switch o.TestCommitWait {
@@ -331,16 +343,26 @@ func (t *tracker) observeQueue(in input) {
 // ProcArrayLock. The difference is that a healthy primary continues once the holder of XidGenLock has inserted its
 // record. So the saturated disk is accepted as the cause only until maxFlushesInQueue flushes have completed.
 func (t *tracker) observeLongFlush(in input) {
-	flush := &t.longFlush
-	if previous := flush.meter.Position(); previous != "" && in.processes.SentWAL != previous {
+	flush, sent := &t.longFlush, in.processes.SentWAL
+	wasFlushed := sent != "" && flush.sentWAL != "" && sent != flush.sentWAL
+	if wasFlushed {
 		flush.completed++
 	}
+	flush.sentWAL = cmp.Or(sent, flush.sentWAL)
 
-	reading := stall.Reading[string]{Position: in.processes.SentWAL, Works: in.processes.AwaitsDisk}
-	state := flush.meter.Observe(in.now, reading, stall.Limits{MaxExcuse: maxFlushTime})
-	if in.processes.AwaitsDisk && state != stall.Stuck && flush.completed < maxFlushesInQueue {
+	if t.isExplainedByDisk(in, wasFlushed, in.processes.AwaitsDisk) && flush.completed < maxFlushesInQueue {
 		t.queueAdvancedAt = in.now
+		t.awaitedDiskAt = in.now
 	}
+}
+
+// isExplainedByDisk reports whether a process waits for the saturated disk, and that still explains the doubt. The
+// device may work only for others, or hang without showing it, and the process may be running a query. So the
+// explanation ends when the WAL has not advanced for slowDiskTimeout.
+func (t *tracker) isExplainedByDisk(in input, walAdvanced, awaitsDisk bool) bool {
+	reading := stall.Reading[struct{}]{Advanced: walAdvanced || t.doubtSince.IsZero(), Works: awaitsDisk}
+	state := t.walStandstill.Observe(in.now, reading, stall.Limits{MaxExcuse: in.slowDiskTimeout})
+	return awaitsDisk && state != stall.Stuck
 }
 
 // isInDoubt reports whether something suggests that a commit might not complete. A healthy idle primary shows nothing
@@ -419,6 +441,7 @@ func (t *tracker) recordTest(now mono.Time, clientsCommitted bool, err error) {
 	default:
 		t.setResult(CommitsCompleting)
 		t.doubtSince = 0
+		t.longFlush = longFlush{}
 		t.testedWithoutStore = true
 		if clientsCommitted {
 			t.clientsSeenAt = previousEnd
@@ -435,11 +458,19 @@ func (t *tracker) evidence(in input) Evidence {
 		return t.evidenceOfLateTest(in)
 	case t.clientsAwaitStandby(in):
 		return t.evidenceOfWaitingClients(in)
+	case !in.replayAwaitedSince.IsZero() && !in.hasCurrentSample():
+		e := queuedSince(in, in.replayAwaitedSince)
+		e.AwaitsStandby = true
+		return e
 	}
 
 	// A test needs fewer locks than a client, so its success alone doesn't show that a primary without samples serves.
-	clientsCommit := t.commits == CommitsCompleting && in.happenedWithin(t.clientsSeenAt, in.failInterval)
-	return Evidence{Commits: t.commits, OnlySlow: clientsCommit && in.samplesTimeOut()}
+	// But a bulk load may not commit for a long time, while it saturates the disk from which the samples must read.
+	clientsCommit := in.happenedWithin(t.clientsSeenAt, in.failInterval)
+	diskDelaysSamples := in.happenedWithin(t.awaitedDiskAt, in.failInterval) &&
+		in.happenedWithin(t.sampledAt, in.slowDiskTimeout)
+	serves := t.commits == CommitsCompleting && (clientsCommit || diskDelaysSamples)
+	return Evidence{Commits: t.commits, OnlySlow: serves && in.samplesTimeOut()}
 }
 
 // testIsLate reports whether both the running test and the doubt have lasted for cluster.TestCommitTimeout. Each commit

@@ -58,6 +58,7 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 	fencedAfter := func(d time.Duration) symptom { return func(in *input) { in.routed = in.now.Sub(0) < d } }
 	briefWait := func(in *input) { in.instance.AwaitsLWLock = in.now.Sub(0) == 5*time.Second }
 	awaitsWAL, awaitsFinalLock := testAwaits(postgresql.TestAwaitsWAL), testAwaits(postgresql.TestAwaitsFinalLock)
+	shortLimit := func(in *input) { in.slowDiskTimeout = 10 * time.Second }
 	diskHangs := func(in *input) { in.diskUnwritable = true }
 
 	for _, tt := range []struct {
@@ -80,6 +81,9 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		{"it is queued behind one long flush", []symptom{lwLock, awaitsWAL, awaitsIO, saturated}, errHangs, 1, CommitsQueued},
 		{"it needs a lock whose holder is queued", []symptom{lwLock, awaitsIO, saturated}, errHangs, 1, CommitsQueued},
 		{"all queries wait for one flush", []symptom{timesOut, saturated, inKernel}, errHangs, 1, CommitsQueued},
+		{"a flush takes too long", []symptom{lwLock, awaitsIO, saturated, shortLimit}, errHangs, 1, CommitsStalled},
+		{"so it does without samples", []symptom{timesOut, saturated, inKernel, shortLimit}, errHangs, 1, CommitsStalled},
+		{"each flush is in time", []symptom{lwLock, awaitsIO, saturated, flushes, shortLimit}, errHangs, 1, CommitsQueued},
 		{"flushes outlast a hang", []symptom{timesOut, saturated, inKernel, sends}, errHangs, 1, CommitsStalled},
 		{"a lock of the WAL hangs on a slow disk", []symptom{lwLock, awaitsWAL, saturated}, errHangs, 1, CommitsStalled},
 		{"a flush hangs", []symptom{lwLock, awaitsWAL, awaitsIO}, errHangs, 1, CommitsStalled},
@@ -115,6 +119,15 @@ func TestOnlyCommitsOfClientsReplaceASample(t *testing.T) {
 	for _, clientsCommit := range []bool{false, true} {
 		if got, _ := track([]symptom{timesOut}, clientsCommit, nil); got.OnlySlow != clientsCommit {
 			t.Errorf("OnlySlow = %t, want %t", got.OnlySlow, clientsCommit)
+		}
+	}
+}
+
+func TestSaturatedDiskExplainsLateSamplesForALimitedTime(t *testing.T) {
+	for timeout, want := range map[time.Duration]bool{time.Minute: true, 10 * time.Second: false} {
+		limit := func(in *input) { in.slowDiskTimeout = timeout }
+		if got, _ := track([]symptom{timesOut, saturated, inKernel, limit}, false, nil); got.OnlySlow != want {
+			t.Errorf("with a limit of %s: OnlySlow = %t, want %t", timeout, got.OnlySlow, want)
 		}
 	}
 }
@@ -159,10 +172,11 @@ func TestStallKeepsItsCauseWhenTheStandbyReturns(t *testing.T) {
 
 // track gives a tracker one sample a second, and returns its evidence after 20 s and the number of its tests.
 func track(symptoms []symptom, clientsCommit bool, result error) (e Evidence, tests int) {
-	in := input{routed: true, failInterval: 20 * time.Second}
+	in := input{routed: true, failInterval: 20 * time.Second, slowDiskTimeout: 5 * time.Minute}
 	in.instance.Queried = true
 	in.instance.SyncNames = "a"
 	in.instance.Confirmed = 1
+	in.instance.At = 1
 	t := newTracker(in.instance)
 
 	for elapsed := time.Second; elapsed <= 20*time.Second; elapsed += time.Second {

@@ -44,6 +44,8 @@ type Options struct {
 	DegradedDisks func(servesWrites bool) []cluster.DegradedDisk
 	// WALSaturated is monitor.Disks.WALSaturated.
 	WALSaturated func() bool
+	// ReplayAwaitedSince is report.Reporter.ReplayAwaitedSince.
+	ReplayAwaitedSince func() mono.Time
 	// UpToDateAt returns when the store last confirmed the keeper's cluster data.
 	UpToDateAt func() mono.Time
 	// Changed is notified when the Evidence has changed.
@@ -162,6 +164,9 @@ func (w *Watcher) input() input {
 		storeLost:      now.Sub(w.opts.UpToDateAt()) > storeTimeout,
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
 		walSaturated:   w.opts.WALSaturated(),
+
+		slowDiskTimeout:    settings.SlowDiskTimeout(),
+		replayAwaitedSince: w.opts.ReplayAwaitedSince(),
 	}
 	if in.walSaturated && !in.hasCurrentSample() {
 		in.processes = w.opts.Client.Activity()

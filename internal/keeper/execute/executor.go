@@ -85,6 +85,7 @@ type Options struct {
 	Client        Client
 	DataDirectory DataDirectory
 	Upgrader      Upgrader
+	Prober        PeerProber // may be nil
 	Dial          func(ctx context.Context, address string) (net.Conn, error)
 	Credentials   Credentials
 	Grants        Grants

@@ -12,6 +12,7 @@ import (
 
 	"stolon/internal/keeper/clusterview"
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
 	"stolon/internal/keeper/snapshot"
 	"stolon/internal/log"
 	"stolon/internal/mono"
@@ -33,6 +34,11 @@ type recoveryWaker interface {
 	WakeRecovery(ctx context.Context) error
 }
 
+// PeerProber tests whether PostgreSQL responds on another keeper's machine. See client.Client.ProbePeer.
+type PeerProber interface {
+	ProbePeer(ctx context.Context, peer postgresql.Source, accepted func()) error
+}
+
 // unblocker executes reconcile.Unblock after each sample. It has its own goroutine, because the loop may be in a step
 // that waits for replay, or may be waiting for the store. It also runs watchMaintenance.
 type unblocker struct {
@@ -46,11 +52,13 @@ type unblocker struct {
 		TerminateBackend(b postgresql.Backend) bool
 	}
 	dial        func(ctx context.Context, address string) (net.Conn, error)
+	prober      PeerProber // may be nil
 	reader      *clusterview.Reader
 	inputs      inputSource
 	transitions *log.Transitions
 	sampled     mono.Signal
 	lockedAt    *snapshot.Latest[mono.Time] // report.Progress.CatalogLockedAt
+	replayWait  *snapshot.Latest[report.ReplayWait]
 
 	acceptingSince mono.Time // since when the lost upstream has accepted connections; zero if it doesn't
 	lastAccepted   mono.Time

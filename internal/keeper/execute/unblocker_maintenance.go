@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
 	"stolon/internal/keeper/reconcile"
+	"stolon/internal/keeper/report"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 )
@@ -25,20 +27,43 @@ const maintenanceInterval = time.Second
 // It waits for neither a sample nor a query, because the lock may block both.
 func (u *unblocker) watchMaintenance(ctx context.Context) {
 	var waits commitWaits
+	var answeredAt mono.Time
 	for mono.Sleep(ctx, maintenanceInterval) {
 		found, now := u.sql.LockWait(), u.transitions.Clock()
 		if len(found.Commits) == 0 {
 			continue // waits is kept, because nothing is found between two blocked queries of the keeper
 		}
 		waits = waits.observe(found.Commits, now)
-		switch reconcile.RespondToLock(u.inputs.latest(), found, waits.longest(now)) {
+		if u.allAnswer(ctx, reconcile.StandbysToProbe(u.inputs.latest(), found)) {
+			answeredAt = u.transitions.Clock()
+		}
+
+		waited := waits.longest(now)
+		switch reconcile.RespondToLock(u.inputs.latest(), found, waited, answeredAt) {
 		case reconcile.AwaitStandby:
+		case reconcile.AwaitReplay:
+			u.replayWait.Set(report.ReplayWait{Since: now.Add(-waited), SeenAt: now})
 		case reconcile.TerminateMaintenance:
 			u.terminateMaintenance(found.Maintenance)
 		case reconcile.ReportLock:
 			u.lockedAt.Set(now)
 		}
 	}
+}
+
+// allAnswer reports whether there are standbys, and PostgreSQL responds on each of them.
+func (u *unblocker) allAnswer(ctx context.Context, standbys []postgresql.Source) bool {
+	if u.prober == nil || len(standbys) == 0 {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, maintenanceInterval)
+	defer cancel()
+	var probes errgroup.Group
+	for _, standby := range standbys {
+		probes.Go(func() error { return u.prober.ProbePeer(ctx, standby, func() {}) })
+	}
+	return probes.Wait() == nil
 }
 
 func (u *unblocker) terminateMaintenance(backends []postgresql.Backend) {

@@ -26,13 +26,13 @@ type diskHealth struct {
 
 // Next returns the health after a measurement with the given result; "" is a good one.
 //
-// DiskHanging needs no repetition, because the write has already lasted for diskHangTimeout. That state also ends with
-// the first good result: when a write returns, or when the disk turns out to be only saturated.
+// DiskSlow and DiskHanging need no repetition, because the write has already lasted for diskHangTimeout. They also end
+// with the first good result: when a write returns, or when the disk turns out to be only saturated.
 func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	if measured == "" {
 		h.failures = 0
 		h.successes++
-		if h.successes >= successThreshold || h.State == cluster.DiskHanging {
+		if h.successes >= successThreshold || isWaiting(h.State) {
 			h.State = ""
 		}
 		return h
@@ -41,10 +41,15 @@ func (h diskHealth) Next(measured cluster.DiskState) diskHealth {
 	h.failures++
 	h.successes = 0
 	wasDegraded := h.State != ""
-	if wasDegraded || h.failures >= failureThreshold || measured == cluster.DiskHanging {
+	if wasDegraded || h.failures >= failureThreshold || isWaiting(measured) {
 		h.State = measured
 	}
 	return h
+}
+
+// isWaiting reports whether the state is that of a disk whose test write has not returned.
+func isWaiting(state cluster.DiskState) bool {
+	return state == cluster.DiskSlow || state == cluster.DiskHanging
 }
 
 // isUnwritable returns cluster.DegradedDisk.Unwritable: whether the disk keeps the instance from serving, which can

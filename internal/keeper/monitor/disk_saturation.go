@@ -14,6 +14,9 @@ import (
 // difference is that the device of a saturated disk keeps completing the writes that are ahead in its queue. So a disk
 // is saturated if the keeper's test write has waited for minQueueWait, and the device has written minProgress
 // meanwhile (protocol.md F1).
+//
+// NFS, Btrfs and ZFS name no device whose writes could be counted. There, a write that waits always counts as a sign
+// of saturation, and only Settings.SlowDiskTimeout limits the wait.
 const (
 	minQueueWait = time.Second
 	// minProgress is in bytes. It is more than a few blocks, because a device on which one request hangs may still
@@ -30,17 +33,23 @@ const (
 
 // deviceProgress follows the writes that a disk's device completes.
 type deviceProgress struct {
-	counter postgresql.WriteCounter // nil if the device is unknown
+	counter postgresql.WriteCounter // may be nil
 	meter   stall.Meter[struct{}]
 }
 
-// observe returns stall.Advancing if the device has written another minProgress, and stall.Stuck after saturationExpiry
-// without that.
-func (p *deviceProgress) observe(now mono.Time) stall.State {
-	var reading stall.Reading[struct{}]
-	if p.counter != nil {
-		reading.IO = p.counter()
+// written returns 0 if the device is unknown.
+func (p *deviceProgress) written() uint64 {
+	if p.counter == nil {
+		return 0
 	}
+	return p.counter()
+}
+
+// observe returns stall.Advancing if the device has written another minProgress, and stall.Stuck after saturationExpiry
+// without that. It returns stall.Working if the device is unknown.
+func (p *deviceProgress) observe(now mono.Time) stall.State {
+	written := p.written()
+	reading := stall.Reading[struct{}]{IO: written, Works: written == 0}
 	return p.meter.Observe(now, reading, stall.Limits{MinIO: minProgress, Quiet: saturationExpiry})
 }
 
@@ -51,17 +60,12 @@ type saturation struct {
 	promptWrites int // the test writes that have completed without waiting, since one last had to wait
 }
 
-// pendingWrite is the test write to one disk, while it is running.
-type pendingWrite struct {
-	path   string // "" if no disk is being measured
-	began  mono.Time
-	device deviceProgress
-}
-
-func beginWrite(path string, counter postgresql.WriteCounter, now mono.Time) pendingWrite {
-	write := pendingWrite{path: path, began: now, device: deviceProgress{counter: counter}}
-	write.device.observe(now)
-	return write
+// pendingCall is the call of a measurement that is running.
+type pendingCall struct {
+	path    string // "" if no disk is being measured
+	isWrite bool   // it is the test write, and not a call such as stat
+	began   mono.Time
+	device  deviceProgress
 }
 
 // WALSaturated reports whether the disk of the instance's WAL is saturated.
@@ -73,7 +77,7 @@ func (d *Disks) WALSaturated() bool {
 }
 
 // observeSaturation updates d.saturated: it removes the disks whose saturation has ended, and adds the disk of the
-// current write if that write waits while its device advances. The caller must hold d.mu.
+// current call if that call waits while its device may advance. The caller must hold d.mu.
 func (d *Disks) observeSaturation(now mono.Time) {
 	for path, s := range d.saturated {
 		if s.device.observe(now) == stall.Stuck || s.promptWrites >= promptWritesAfterLoad {
@@ -81,18 +85,20 @@ func (d *Disks) observeSaturation(now mono.Time) {
 		}
 	}
 
-	write := &d.current
-	hasWaited := write.path != "" && now.Sub(write.began) >= minQueueWait
-	if hasWaited && write.device.observe(now) == stall.Advancing {
-		d.saturated[write.path] = &saturation{device: write.device}
+	call := &d.current
+	if call.path == "" || now.Sub(call.began) < minQueueWait {
+		return
+	}
+	if state := call.device.observe(now); state == stall.Advancing || state == stall.Working {
+		d.saturated[call.path] = &saturation{device: call.device}
 	}
 }
 
-// observeEndOfWrite updates d.saturated when the current write has returned. The caller must hold d.mu.
-func (d *Disks) observeEndOfWrite(now mono.Time) {
-	write := d.current
-	wasPrompt := write.device.counter != nil && now.Sub(write.began) < minQueueWait
-	if s := d.saturated[write.path]; s != nil && wasPrompt {
+// observeEndOfCall updates d.saturated when the current call has returned. The caller must hold d.mu.
+func (d *Disks) observeEndOfCall(now mono.Time) {
+	call := d.current
+	wasPrompt := call.isWrite && now.Sub(call.began) < minQueueWait
+	if s := d.saturated[call.path]; s != nil && wasPrompt {
 		s.promptWrites++
 	}
 	d.observeSaturation(now)

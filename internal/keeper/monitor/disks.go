@@ -39,11 +39,13 @@ type Disks struct {
 	changed     mono.Signal
 	metrics     diskMetrics
 
-	mu        sync.Mutex             // guards what follows
-	current   pendingWrite           // the test write in progress
-	saturated map[string]*saturation // by path; has only the disks that are saturated
-	health    map[string]diskHealth  // by path; replaced, never modified
-	volumes   []cluster.Volume       // of the last completed measurement; replaced, never modified
+	mu        sync.Mutex // guards what follows
+	current   pendingCall
+	counters  map[string]postgresql.WriteCounter // by path; those of the last test writes
+	rates     map[string]*writeRate              // by path; has only the disks whose last test write had to wait
+	saturated map[string]*saturation             // by path; has only the disks that are saturated
+	health    map[string]diskHealth              // by path; replaced, never modified
+	volumes   []cluster.Volume                   // of the last completed measurement; replaced, never modified
 }
 
 // NewDisks returns a monitor of the disks. If measure is nil, it reports none. changed is notified
@@ -51,6 +53,7 @@ type Disks struct {
 func NewDisks(t *log.Transitions, reader *clusterview.Reader, measure MeasureFunc, changed mono.Signal) *Disks {
 	return &Disks{
 		transitions: t, reader: reader, measure: measure, changed: changed, metrics: newDiskMetrics(),
+		counters: map[string]postgresql.WriteCounter{}, rates: map[string]*writeRate{},
 		saturated: map[string]*saturation{},
 	}
 }
@@ -67,7 +70,13 @@ func (d *Disks) Degraded(servesWrites bool) []cluster.DegradedDisk {
 func (d *Disks) Volumes() []cluster.Volume {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.volumes
+	volumes := slices.Clone(d.volumes)
+	for i, v := range volumes {
+		if rate := d.rates[v.Path]; rate != nil {
+			volumes[i].WriteRate = rate.observe(d.transitions.Clock())
+		}
+	}
+	return volumes
 }
 
 // measurement is the result of a MeasureFunc.
@@ -112,14 +121,21 @@ func (d *Disks) startMeasurement() <-chan measurement {
 	return result
 }
 
-// setCurrent records that the previous test write has returned, and that one to the disk at path begins. path is ""
-// after the last disk.
+// setCurrent records that the previous call has returned, and that one for the disk at path begins. written is nil
+// unless that is the test write. path is "" after the last disk.
 func (d *Disks) setCurrent(path string, written postgresql.WriteCounter) {
 	now := d.transitions.Clock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.observeEndOfWrite(now)
-	d.current = beginWrite(path, written, now)
+	d.observeEndOfCall(now)
+	d.observeRate(now, true)
+
+	if written != nil {
+		d.counters[path] = written
+	}
+	d.current = pendingCall{path: path, isWrite: written != nil, began: now}
+	d.current.device.counter = d.counters[path]
+	d.current.device.observe(now)
 }
 
 // recordMeasurement updates the health of the disks. It forgets those that are gone, such as the disk
@@ -152,34 +168,42 @@ func (d *Disks) recordMeasurement(m measurement) {
 	d.update(health, volumes)
 }
 
-// detectHang is called while a test write has not returned. It records the disk as hanging if that write has timed out,
-// and as working again if the disk has turned out to be only saturated.
+// detectHang is called while a measurement has not returned. It records the disk as slow or hanging if the current call
+// has timed out, and as working again if the disk has turned out to be only saturated.
 func (d *Disks) detectHang() {
 	now := d.transitions.Clock()
 	d.mu.Lock()
 	d.observeSaturation(now)
-	write := d.current
-	_, isSaturated := d.saturated[write.path]
+	d.observeRate(now, false)
+	call := d.current
+	_, isSaturated := d.saturated[call.path]
 	d.mu.Unlock()
-	if write.path == "" {
+	if call.path == "" {
 		return
 	}
 
-	next := d.health[write.path]
-	hangs := now.Sub(write.began) >= diskHangTimeout && !isSaturated
+	var measured cluster.DiskState
+	waited, isUnknown := now.Sub(call.began), call.device.written() == 0
 	switch {
-	case hangs:
-		next = next.Next(cluster.DiskHanging)
-	case next.State == cluster.DiskHanging:
-		next = next.Next("")
-	default:
+	case waited < diskHangTimeout:
+	case isUnknown && waited < d.reader.View().Settings().SlowDiskTimeout():
+		measured = cluster.DiskSlow
+	case isUnknown || !isSaturated:
+		measured = cluster.DiskHanging
+	}
+
+	// A disk that is full or fails stays so, unless it hangs.
+	next := d.health[call.path]
+	mayChange := next.State == "" || isWaiting(next.State) || measured == cluster.DiskHanging
+	if !mayChange || measured == next.State {
 		return
 	}
-	next.writeFailed = hangs
+	next = next.Next(measured)
+	next.writeFailed = measured == cluster.DiskHanging
 
 	health := map[string]diskHealth{}
 	maps.Copy(health, d.health)
-	health[write.path] = next
+	health[call.path] = next
 	d.update(health, d.volumes)
 }
 
@@ -235,7 +259,7 @@ func newDiskMetrics() diskMetrics {
 		size: gauge("stolon_keeper_disk_size_bytes",
 			"Size of a disk that holds the instance's data, WAL, log or a tablespace.", "path"),
 		degraded: gauge("stolon_keeper_disk_degraded",
-			"1 while the disk is in this state: full, fails or hangs.", "path", "state"),
+			"1 while the disk is in this state: full, fails, slow or hangs.", "path", "state"),
 		fsync: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "stolon_keeper_disk_fsync_seconds",
 			Help:    "How long the disk took to store a new block.",

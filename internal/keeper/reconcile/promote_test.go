@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
@@ -317,18 +318,25 @@ func TestResponseToALockedCatalog(t *testing.T) {
 	timeout := in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout()
 	vacuum := postgresql.LockWait{Maintenance: []postgresql.Backend{{PID: 1}}}
 	for name, tt := range map[string]struct {
-		found   postgresql.LockWait
-		waited  time.Duration
-		pauseID string
-		want    LockResponse
+		found      postgresql.LockWait
+		waited     time.Duration
+		pauseID    string
+		answeredAt mono.Time
+		want       LockResponse
 	}{
 		"before the timeout":  {found: vacuum, waited: timeout - 1, want: AwaitStandby},
 		"maintenance waits":   {found: vacuum, waited: timeout, want: TerminateMaintenance},
 		"during a pause":      {found: vacuum, waited: timeout, pauseID: "1", want: ReportLock},
 		"a transaction block": {waited: timeout, want: ReportLock},
+
+		"the standbys answer": {found: vacuum, waited: timeout, answeredAt: in.Now, want: AwaitReplay},
+		"they have stopped": {
+			found: vacuum, waited: timeout, answeredAt: in.Now.Add(-timeout), want: TerminateMaintenance,
+		},
+		"replay takes too long": {found: vacuum, waited: time.Hour, answeredAt: in.Now, want: TerminateMaintenance},
 	} {
 		in.PauseID = tt.pauseID
-		if got := RespondToLock(in, tt.found, tt.waited); got != tt.want {
+		if got := RespondToLock(in, tt.found, tt.waited, tt.answeredAt); got != tt.want {
 			t.Errorf("%s: got response %d, want %d", name, got, tt.want)
 		}
 	}

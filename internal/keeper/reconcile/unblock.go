@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
@@ -157,14 +158,51 @@ type LockResponse int
 // The responses.
 const (
 	AwaitStandby         LockResponse = iota // the standby may still confirm the commits
+	AwaitReplay                              // likewise, and the master counts as only slow meanwhile
 	TerminateMaintenance                     // terminate the commands of LockWait.Maintenance, which change no rows
 	ReportLock                               // the operator must end the wait
 )
 
-// RespondToLock returns the response once a commit has waited that long (protocol.md K21).
-func RespondToLock(in Input, found postgresql.LockWait, waited time.Duration) LockResponse {
+// replayWaitFactor is how many times failInterval a commit that has locked a catalog may wait for a standby's replay.
+const replayWaitFactor = 3
+
+// StandbysToProbe returns the standbys whose answers would show that the commits in found only wait for a slow replay,
+// or nil if nothing could show that.
+//
+// With remote_apply, a restartpoint on a busy disk delays a commit for longer than silenceTimeout. Without a session,
+// the keeper doesn't know for which standby it waits. So all of them must be connected and answer.
+func StandbysToProbe(in Input, found postgresql.LockWait) (standbys []postgresql.Source) {
+	db := in.DB()
+	if db == nil || found.Streaming < len(db.Spec.Followers) {
+		return nil
+	}
+	if configured := (postgresql.Sample{FileParameters: db.Spec.PGParameters}); !configured.CommitsAwaitReplay() {
+		return nil
+	}
+
+	for _, uid := range db.Spec.Followers {
+		follower := in.Data.DBs[uid]
+		if follower == nil {
+			return nil
+		}
+		standbys = append(standbys, postgresql.Source{Host: follower.Status.ListenAddress, Port: follower.Status.Port})
+	}
+	return standbys
+}
+
+// RespondToLock returns the response once a commit has waited that long (protocol.md K21). answeredAt is when all of
+// StandbysToProbe last answered, or zero.
+func RespondToLock(in Input, found postgresql.LockWait, waited time.Duration, answeredAt mono.Time) LockResponse {
+	if in.Data == nil {
+		return AwaitStandby
+	}
+	settings := in.Data.Cluster.Spec.Settings()
+	standbysAnswer := !answeredAt.IsZero() && in.Now.Sub(answeredAt) < settings.EffectiveSilenceTimeout()
+
 	switch {
-	case in.Data == nil || waited < in.Data.Cluster.Spec.Settings().EffectiveSilenceTimeout():
+	case standbysAnswer && waited < replayWaitFactor*settings.FailInterval.Duration:
+		return AwaitReplay
+	case waited < settings.EffectiveSilenceTimeout():
 		return AwaitStandby
 	case in.paused() || len(found.Maintenance) == 0:
 		return ReportLock

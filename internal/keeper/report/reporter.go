@@ -121,8 +121,21 @@ type Progress struct {
 	SlotError snapshot.Latest[string]
 	// CatalogLockedAt is when the keeper last decided on reconcile.ReportLock, or zero.
 	CatalogLockedAt snapshot.Latest[mono.Time]
+	// ReplayWait is from when it last decided on reconcile.AwaitReplay.
+	ReplayWait snapshot.Latest[ReplayWait]
 	// Upgrade is the keeper's result in the last phase of an upgrade in which it had a part, or nil.
 	Upgrade snapshot.Latest[*cluster.UpgradeProgress]
+}
+
+// ReplayWait is a wait of commits that keep a system catalog locked, for the replay of a standby that is alive.
+type ReplayWait struct{ Since, SeenAt mono.Time }
+
+// ReplayAwaitedSince returns when the current ReplayWait began, or zero if there is none.
+func (r *Reporter) ReplayAwaitedSince() mono.Time {
+	if wait := r.ReplayWait.Get(); r.opts.Clock.Since(wait.SeenAt) < catalogLockedDuration {
+		return wait.Since
+	}
+	return 0
 }
 
 // StepFailure is the last failure of a step. It lasts until a step of that name succeeds, or there is none to execute.

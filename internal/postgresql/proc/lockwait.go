@@ -50,7 +50,13 @@ func (t *Tracker) LockWait(user string, databases []string) postgresql.LockWait 
 	return postgresql.LockWait{
 		Commits:     t.backends(waitingCommit.MatchString),
 		Maintenance: t.backends(waitingMaintenance.MatchString),
+		Streaming:   len(t.backends(streamsWAL)),
 	}
+}
+
+// streamsWAL selects the title of a physical WAL sender that has sent WAL (XLogSendPhysical in walsender.c).
+func streamsWAL(title string) bool {
+	return titleHasType(title, "walsender") && strings.Contains(title, " streaming ")
 }
 
 // awaitsLock selects the titles of a user's local sessions in one of the databases that wait for a lock
