@@ -353,6 +353,10 @@ func (f fakeClient) IsPrefixOf(context.Context, postgresql.Source, postgresql.Sa
 
 func (f fakeClient) ResumeReplay(context.Context) error { return nil }
 
+func (f fakeClient) IdentifySystem(context.Context, postgresql.Source) (postgresql.Identity, error) {
+	return postgresql.Identity{}, errors.ErrUnsupported
+}
+
 func (f fakeClient) CheckUpstreamLogin(context.Context, string) error { return nil }
 
 func (f fakeClient) CheckReplicationLogin(_ context.Context, from postgresql.Source) error {

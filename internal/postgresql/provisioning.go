@@ -123,3 +123,10 @@ type MissingWAL struct {
 	// Final reports that a promotion follows, so that the standby can't wait for the archive to get better files.
 	Final bool
 }
+
+// Identity is a Source's answer to IDENTIFY_SYSTEM.
+type Identity struct {
+	SystemID string
+	Timeline uint64
+	Position wal.LSN // the end of its flushed WAL
+}

@@ -50,7 +50,9 @@ func TestWorkBesideTheStepsIsLimited(t *testing.T) {
 // The inspector runs before each decision, on cached cluster data and also while the cluster is paused. If this test
 // fails, make the new work a step, unless it only reads.
 func TestInspectionChangesNothing(t *testing.T) {
-	want := []string{"ExitError", "Exited", "PendingRestart", "SelectVersion", "StandbyMinimums", "list", "read"}
+	want := []string{
+		"ExitError", "Exited", "IdentifySystem", "PendingRestart", "SelectVersion", "StandbyMinimums", "list", "read",
+	}
 	if got := reachableMethods(reflect.TypeFor[inspector]()); !slices.Equal(got, want) {
 		t.Errorf("the inspector can call %v, want %v", got, want)
 	}

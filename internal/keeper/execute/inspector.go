@@ -27,6 +27,7 @@ type inspector struct {
 		SelectVersion(major int)
 	}
 	sql interface {
+		IdentifySystem(ctx context.Context, peer postgresql.Source) (postgresql.Identity, error)
 		PendingRestart(ctx context.Context) (map[string]string, error)
 	}
 	dataDir interface {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"go.uber.org/zap"
+
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/reconcile"
 	"stolon/internal/postgresql"
@@ -54,8 +56,26 @@ func (i *inspector) readForAction(ctx context.Context, observed postgresql.Obser
 	if in.Records.ResyncForced, err = readResyncForced(ctx, records, in); err != nil {
 		return in, err
 	}
+	if in.SeemsAhead() {
+		in.Records.FollowedNow = i.identifyFollowed(ctx, in)
+	}
 	in.Records.DiscardAllowed, err = readDiscardAllowed(ctx, records, in)
 	return in, err
+}
+
+// identifyFollowed asks the followed DB where its WAL ends. It returns the zero value if that doesn't answer.
+func (i *inspector) identifyFollowed(ctx context.Context, in reconcile.Input) postgresql.Identity {
+	ctx, cancel := context.WithTimeout(ctx, i.reader.View().Settings().RequestTimeout.Duration)
+	defer cancel()
+
+	followed := conf.Followed(in.Data, in.DB())
+	from := postgresql.Source{Host: followed.Status.ListenAddress, Port: followed.Status.Port}
+	id, err := i.sql.IdentifySystem(ctx, i.inputs.credentials.AsReplication(from))
+	if err != nil {
+		i.log.Debug("cannot ask the followed db for its position", zap.Error(err))
+		return postgresql.Identity{}
+	}
+	return id
 }
 
 // readFollowedReport reads the latest report of the DB from which a resync would copy. Without one, the status in the

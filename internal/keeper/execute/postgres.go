@@ -67,6 +67,7 @@ type Client interface {
 	ResumeReplay(ctx context.Context) error
 
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
+	IdentifySystem(ctx context.Context, peer postgresql.Source) (postgresql.Identity, error)
 	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 }
 

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
+	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/wal"
 )
 
@@ -83,6 +84,9 @@ const (
 // assess returns what the stopped data is, relative to the followed DB.
 func assess(in Input, followed *cluster.DB) Found {
 	found := Found{Lineage: lineageOf(in, followed), Source: SourceBranch(in.FollowedReport(followed))}
+	if now := in.Records.FollowedNow; now.SystemID == followed.Status.SystemID && now.Timeline == found.Source.Timeline {
+		found.Source.Position = max(found.Source.Position, now.Position)
+	}
 	found.Intact = found.Lineage >= AmbiguousHistory && in.Stored.DataPhase() != state.Rewriting
 	found.SharesTablespace = in.Observed.SharedTablespace.Location != ""
 
@@ -158,6 +162,17 @@ func roleOf(in Input, relation wal.Relation) Role {
 // isAhead reports whether the data may be the only copy of the latest commits, because the store or the followed DB's
 // disk has been restored to an earlier state (protocol.md K9).
 func (f Found) isAhead() bool { return f.Lineage == SameHistory && f.Relation == wal.Ahead }
+
+// SeemsAhead reports whether a resync would be refused because the stopped data is ahead of the followed DB's last
+// report. That is usual for a standby that has streamed until a moment ago, so the keeper then asks that DB itself.
+func (in Input) SeemsAhead() bool {
+	db := in.DB()
+	if db == nil || in.Stored.DB.Holds(db.UID) || in.Observed.Running {
+		return false
+	}
+	followed := conf.Followed(in.Data, db)
+	return followed != nil && assess(in, followed).isAhead()
+}
 
 // sharesHistory reports whether the data's WAL is the followed DB's up to the fork.
 func (f Found) sharesHistory() bool {

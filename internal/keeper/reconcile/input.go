@@ -52,6 +52,8 @@ type Process struct {
 type Records struct {
 	// Followed is the latest report of the followed DB's keeper, or nil. It matters before a resync.
 	Followed *cluster.PostgresState
+	// FollowedNow is the answer of the followed DB itself, which is asked only if the data SeemsAhead.
+	FollowedNow postgresql.Identity
 	// AmbiguousTimeline reports that two DBs may have created a timeline that both the local data and the followed
 	// DB are on, so that one number may stand for two histories (protocol.md K7). It matters before a resync,
 	// and before a standby follows another DB.

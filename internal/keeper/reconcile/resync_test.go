@@ -227,6 +227,10 @@ func TestNextResyncs(t *testing.T) {
 			in.Observed.Checkpoint = 101
 			in.Records.Followed = &cluster.PostgresState{UID: "db2", Healthy: true, TimelineID: 2, XLogPos: 200}
 		}), is[FindWALEnd]()},
+		{"the source itself shows that the data is not ahead", aheadOfReport("7", 2, 101), is[FindWALEnd]()},
+		{"the source itself is behind the data", aheadOfReport("7", 2, 100), is[Refuse]()},
+		{"an answer of another system is ignored", aheadOfReport("8", 2, 200), is[Refuse]()},
+		{"an answer about another timeline is ignored", aheadOfReport("7", 3, 200), is[Refuse]()},
 		{"a report of another db is ignored", master(func(in *Input) {
 			assignResync(in)
 			setTimeline(in, 2)
@@ -379,4 +383,14 @@ func TestResyncTriesEachMethodInTurn(t *testing.T) {
 
 	in.DB().UID = "db5" // another DB
 	fail(Rewind)
+}
+
+// aheadOfReport returns data that ends at 101 on timeline 2, whose source has reported 100, and answers as given.
+func aheadOfReport(systemID string, timeline uint64, position wal.LSN) Input {
+	return master(func(in *Input) {
+		assignResync(in)
+		setTimeline(in, 2)
+		in.Observed.Checkpoint = 101
+		in.Records.FollowedNow = postgresql.Identity{SystemID: systemID, Timeline: timeline, Position: position}
+	})
 }

@@ -42,6 +42,28 @@ func (c *Client) CheckReplicationLogin(ctx context.Context, peer postgresql.Sour
 	return e.once(ctx, execute("IDENTIFY_SYSTEM"))
 }
 
+// IdentifySystem returns where the flushed WAL of another instance ends now. It needs only the replication role.
+func (c *Client) IdentifySystem(ctx context.Context, peer postgresql.Source) (id postgresql.Identity, err error) {
+	e, err := c.peerEndpoint(peer)
+	if err != nil {
+		return id, err
+	}
+	e.config.Runtime = map[string]string{"replication": "true"}
+	err = e.once(ctx, func(ctx context.Context, conn *sql.Conn) (err error) {
+		id, err = identifySystem(ctx, conn)
+		return err
+	})
+	return id, err
+}
+
+// identifySystem needs a replication connection.
+func identifySystem(ctx context.Context, conn *sql.Conn) (id postgresql.Identity, err error) {
+	var position nullLSN
+	err = conn.QueryRowContext(ctx, "IDENTIFY_SYSTEM").Scan(&id.SystemID, &id.Timeline, &position, new(sql.NullString))
+	id.Position = position.lsn
+	return id, err
+}
+
 // CheckpointPeer runs CHECKPOINT on another instance and waits for it, without a timeout.
 func (c *Client) CheckpointPeer(ctx context.Context, peer postgresql.Source) error {
 	e, err := c.peerEndpoint(peer)

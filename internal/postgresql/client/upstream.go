@@ -38,10 +38,8 @@ func (c *Client) InspectUpstream(ctx context.Context, text string) (state postgr
 	}
 
 	inspect := func(ctx context.Context, conn *sql.Conn) error {
-		var position nullLSN
 		var readOnly string
-		err := conn.QueryRowContext(ctx, "IDENTIFY_SYSTEM").
-			Scan(&state.SystemID, &state.Timeline, &position, new(sql.NullString))
+		id, err := identifySystem(ctx, conn)
 		if err != nil {
 			return err
 		}
@@ -53,7 +51,8 @@ func (c *Client) InspectUpstream(ctx context.Context, text string) (state postgr
 			return err
 		}
 		err = conn.QueryRowContext(ctx, "SHOW transaction_read_only").Scan(&readOnly) // 13 has no in_hot_standby
-		state.Position, state.Primary = position.lsn, readOnly != "on"
+		state.SystemID, state.Timeline, state.Position = id.SystemID, id.Timeline, id.Position
+		state.Primary = readOnly != "on"
 		return err
 	}
 

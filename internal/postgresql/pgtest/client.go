@@ -358,6 +358,15 @@ func (c Client) CheckLogin(ctx context.Context) error {
 // CheckUpstreamLogin always succeeds: there is no authentication.
 func (c Client) CheckUpstreamLogin(ctx context.Context, _ string) error { return ctx.Err() }
 
+// IdentifySystem returns the end of another instance's WAL.
+func (c Client) IdentifySystem(ctx context.Context, peer postgresql.Source) (postgresql.Identity, error) {
+	var id postgresql.Identity
+	err := c.queryPeer(ctx, peer, func(srv *server) {
+		id = postgresql.Identity{SystemID: srv.data.systemID, Timeline: srv.data.timeline.id, Position: srv.data.end()}
+	})
+	return id, err
+}
+
 // InspectUpstream always fails: demotions are not simulated.
 func (c Client) InspectUpstream(context.Context, string) (postgresql.UpstreamState, error) {
 	return postgresql.UpstreamState{}, errors.ErrUnsupported

@@ -16,6 +16,7 @@ type clientReader interface {
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
 	FreeSlots(ctx context.Context) (int, error)
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
+	IdentifySystem(ctx context.Context, peer postgresql.Source) (postgresql.Identity, error)
 	InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error)
 	InspectUpstream(ctx context.Context, conninfo string) (postgresql.UpstreamState, error)
 	Inventory(ctx context.Context, maxNames int) cluster.Inventory

@@ -229,6 +229,12 @@ func (i instance) CheckReplicationLogin(ctx context.Context, from postgresql.Sou
 	return i.call(ctx, func(ctx context.Context) error { return i.Instance.CheckReplicationLogin(ctx, from) })
 }
 
+func (i instance) IdentifySystem(ctx context.Context, peer postgresql.Source) (postgresql.Identity, error) {
+	return query(ctx, i, func(ctx context.Context) (postgresql.Identity, error) {
+		return i.Instance.IdentifySystem(ctx, peer)
+	})
+}
+
 func (i instance) InspectPeer(ctx context.Context, peer postgresql.Source) (postgresql.PeerState, error) {
 	return query(ctx, i, func(ctx context.Context) (postgresql.PeerState, error) {
 		return i.Instance.InspectPeer(ctx, peer)
