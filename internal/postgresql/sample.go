@@ -1,6 +1,7 @@
 package postgresql
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -225,6 +226,11 @@ func FindSlot(slots []Slot, name string) (Slot, bool) {
 		}
 	}
 	return Slot{}, false
+}
+
+// HasSyncedSlot reports whether any slot, valid or not, was synchronized from a primary.
+func HasSyncedSlot(slots []Slot) bool {
+	return slices.ContainsFunc(slots, func(s Slot) bool { return s.Synced })
 }
 
 // SyncedSlots returns the names of the valid slots that were synchronized from a primary.

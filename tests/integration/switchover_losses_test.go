@@ -140,3 +140,28 @@ func TestDemotionRefusesALoss(t *testing.T) {
 	a.Proxies[0].SQL().Query("insert into cache values (2)")
 	a.WantCtl(0, "promote --token", append(args, "--discard-unreplicated")...)
 }
+
+// PostgreSQL synchronizes slots only from a primary, so a copy would retain WAL for as long as the site is a standby.
+func TestStandbyDropsItsCopiesOfSlotsAfterADemotion(t *testing.T) {
+	t.Parallel()
+	if harness.MajorVersion(t) < 17 {
+		// Job pg17 runs this.
+		t.Skip("slots are synchronized from PostgreSQL 17 on")
+	}
+	a, b := twoSites(t, 2, harness.Spec{"pgParameters": harness.Parameters(map[string]string{"wal_level": "logical"})})
+	master, standby := pair(a)
+	master.SQL().Query("select pg_create_logical_replication_slot('orders', 'test_decoding', false, false, true)")
+	harness.AwaitEvery(t, 500*time.Millisecond, 2*waitTimeout, "the standby has a copy", func() (string, bool) {
+		master.SQL().Query("select pg_log_standby_snapshot()")
+		master.SQL().Query("select count(*) from pg_logical_slot_get_changes('orders', null, null)")
+		got := standby.SQL().Query("select count(*) from pg_replication_slots where synced and not temporary")
+		return got, got == "1"
+	})
+
+	words := strings.Fields(a.Ctl(append(demoteArgs(a, b.StandbyConfig()), "--discard-unreplicated")...))
+	b.Ctl("promote", "--token", words[len(words)-1])
+
+	b.Proxies[0].SQL().AwaitQuery(waitTimeout, "insert into written values (1) returning n", "1")
+	const rowAndCopies = "select n, (select count(*) from pg_replication_slots where synced) from written"
+	standby.SQL().AwaitQuery(waitTimeout, rowAndCopies, "1|0")
+}

@@ -147,6 +147,9 @@ func (r Inspected) applySample(s *State) {
 	if !r.Observed.LoginsBroken() {
 		s.RestartedForLogins = false
 	}
+	if r.Observed.Slots != nil && !postgresql.HasSyncedSlot(r.Observed.Slots) {
+		s.StartDroppedSyncedSlots = false
+	}
 
 	// The answer proves that PostgreSQL can start with its present parameters.
 	switch {

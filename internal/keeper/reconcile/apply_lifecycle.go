@@ -18,6 +18,7 @@ func Started(run Run, now mono.Time) Result {
 		s.UnprovenStart = &run
 		s.StartedWithHistory = run.UpstreamHistory
 		s.StartedOnLastTimeline = run.Config.Recovery != nil && run.Config.Recovery.TargetTimeline != "latest"
+		s.StartDroppedSyncedSlots = run.Config.DropsSyncedSlots
 		s.StopCause = NotStopped
 		s.Maintenance.CertificateError = "" // if it still applies, the start fails
 		if s.Restart == RestartInProgress {

@@ -79,3 +79,9 @@ func canDropMasterSlotsInPlace(in Input) bool {
 	slotsKnown := !in.Observed.Running || in.Observed.Slots != nil
 	return in.Stored.HasMasterSlots() && slotsKnown && !in.paused()
 }
+
+// restartDropsSyncedSlots reports whether the running standby has synchronized slots that its next start would remove.
+func restartDropsSyncedSlots(in Input, run Run) bool {
+	wouldHelp := run.Config.DropsSyncedSlots && !in.State.StartDroppedSyncedSlots
+	return wouldHelp && postgresql.HasSyncedSlot(in.Observed.Slots) && !in.paused()
+}

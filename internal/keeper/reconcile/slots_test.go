@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
@@ -80,10 +81,20 @@ func TestNextHandlesUserSlots(t *testing.T) {
 			in.Stored.MasterSlots = state.MasterSlots{Present: true, DB: in.Stored.DB.UID}
 			in.Observed.Slots = nil
 		}), is[Done]()},
+		{"a standby of a demoted cluster is restarted to drop its copies", standby(demotedWithCopy), is[Restart]()},
+		{"it is restarted only once", standby(func(in *Input) {
+			demotedWithCopy(in)
+			in.State.StartDroppedSyncedSlots = true
+		}), is[Reload]()}, // for the parameters of a standby cluster
 		{"a master that has returned keeps its slots", master(func(in *Input) {
 			in.Stored.MasterSlots = state.MasterSlots{Present: true, DB: in.Stored.DB.UID}
 			in.Observed.Slots = append(in.Observed.Slots, postgresql.Slot{Name: "app", Logical: true})
 		}), is[Done]()},
 		{"unknown slots block nothing", master(func(in *Input) { in.Observed.Slots = nil }), is[Done]()},
 	})
+}
+
+func demotedWithCopy(in *Input) {
+	in.Data.Cluster.Spec.Role = new(cluster.RoleStandby)
+	in.Observed.Slots = []postgresql.Slot{{Name: "app", Logical: true, Synced: true}}
 }

@@ -34,6 +34,8 @@ func nextForStandby(in Input, db *cluster.DB, mode conf.Mode) Step {
 		return Start{Because("%v", mode), run}
 	case restartMayRepairLogins(in):
 		return restart(in, Because("every login failed with an error of the server"))
+	case restartDropsSyncedSlots(in, run):
+		return restart(in, Because("its copies of logical slots are no longer synchronized, and must be dropped"))
 	case listensElsewhere(in):
 		return restart(in, addressChanged(observed.Address, observed.Port))
 	default:

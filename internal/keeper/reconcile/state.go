@@ -33,6 +33,9 @@ type State struct {
 	Restart RestartPhase
 	// RestartedForLogins reports that the instance was restarted for broken logins, and none has worked since.
 	RestartedForLogins bool
+	// StartDroppedSyncedSlots reports that the last start was to drop the synchronized slots, and that the instance has
+	// not been seen without any since. Another restart wouldn't help then.
+	StartDroppedSyncedSlots bool
 	// Zombie is the postmaster that has exited but has not been reaped, if any.
 	Zombie Zombie
 

@@ -17,6 +17,8 @@ type Config struct {
 	// HasNewLibraries asks for PostgreSQL's error if a start fails, because only that shows whether a preloaded library
 	// is at fault. It is in no file either.
 	HasNewLibraries bool
+	// DropsSyncedSlots makes the start of a standby remove the slots that were synchronized from a primary.
+	DropsSyncedSlots bool
 }
 
 // Passfile returns the content of UpstreamPassfileName, or "" if there is no such file.

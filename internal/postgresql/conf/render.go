@@ -169,6 +169,7 @@ func (r Renderer) Render(mode Mode, access Access) Config {
 		Parameters: params, HBA: hba, Ident: r.ident(), Recovery: r.recovery(mode), KeepsHints: r.CrashedAsPrimary,
 	}
 	config.HasNewLibraries = len(r.LastGood.newLibraries(config)) > 0
+	config.DropsSyncedSlots = r.dropsSyncedSlots(mode)
 	return config
 }
 

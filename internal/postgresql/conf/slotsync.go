@@ -54,7 +54,13 @@ func (r Renderer) hasSlotsToSync() bool {
 	if r.Instance.Slots == nil {
 		return r.Applied != nil && r.Applied.Parameters[syncSlots] == "on"
 	}
-	return slices.ContainsFunc(r.Instance.Slots, func(s postgresql.Slot) bool { return s.Synced })
+	return postgresql.HasSyncedSlot(r.Instance.Slots)
+}
+
+// dropsSyncedSlots reports whether the instance follows the master of a standby cluster. PostgreSQL synchronizes slots
+// only from a primary, so the copies from before a demotion would retain WAL forever.
+func (r Renderer) dropsSyncedSlots(mode Mode) bool {
+	return mode == Standby && r.settings().Role == cluster.RoleStandby && !FollowsExternal(r.DB)
 }
 
 // electableSlots lists the slots of the standbys that could be elected: the synchronous ones, or with asynchronous

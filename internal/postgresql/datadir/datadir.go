@@ -97,6 +97,11 @@ func (d *Dir) PrepareStart(ctx context.Context, c conf.Config, firstStart bool) 
 		return status.MajorVersion, nil
 	}
 
+	if c.DropsSyncedSlots {
+		if err := d.removeSyncedSlots(ctx); err != nil {
+			return 0, err
+		}
+	}
 	d.removeUnreachedSegments(status.CheckpointTimeline, status.Checkpoint)
 	if c.Recovery.TargetTimeline == "latest" {
 		err = pgwal.RemoveUnusedHistoryFiles(d.pgWAL, status.CheckpointTimeline, d.log)

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"go.uber.org/zap"
+
 	"stolon/internal/atomicfile"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/internal/fileutil"
@@ -35,6 +37,21 @@ const (
 // The files are removed directly, because SQL would need a running instance. A client could then keep a slot active, or
 // create a new slot of the same name.
 func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error) {
+	return d.removeSlots(ctx, userSlot)
+}
+
+// removeSyncedSlots removes the slots that were synchronized from a primary. A standby refuses to drop them by SQL
+// (ReplicationSlotDrop in slot.c).
+func (d *Dir) removeSyncedSlots(ctx context.Context) error {
+	removed, err := d.removeSlots(ctx, syncedSlot)
+	for _, name := range removed {
+		d.log.Info("dropped the copy of a logical slot that is no longer synchronized", zap.String("slot", name))
+	}
+	return err
+}
+
+// removeSlots removes the stopped instance's slots of one kind. It returns their names, also with an error.
+func (d *Dir) removeSlots(ctx context.Context, kind slotKind) (removed []string, err error) {
 	if err := d.tracker.RequireStopped("remove replication slots"); err != nil {
 		return nil, err
 	}
@@ -54,7 +71,7 @@ func (d *Dir) RemoveUserSlots(ctx context.Context) (removed []string, err error)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return removed, fmt.Errorf("read replication slot %s: %w", name, err)
 		}
-		if !isUserSlot(name, state) {
+		if kindOfSlot(name, state) != kind {
 			continue
 		}
 		if err := removeSlotDir(ctx, path); err != nil {
@@ -81,19 +98,33 @@ func removeSlotDir(ctx context.Context, path string) error {
 	return fileutil.RemoveAll(ctx, trash)
 }
 
-// isUserSlot reports whether the slot with this state file is known to be neither stolon's nor
-// synchronized.
-func isUserSlot(name string, state []byte) bool {
+// slotKind says who has created a slot.
+type slotKind int
+
+const (
+	otherSlot  slotKind = iota // stolon's, or one whose state file has an unknown format
+	userSlot                   // created by a user on this instance
+	syncedSlot                 // synchronized from a primary
+)
+
+// kindOfSlot returns the kind of the slot with this state file.
+func kindOfSlot(name string, state []byte) slotKind {
 	if len(state) < slotDatabaseOffset+4 {
-		return false
+		return otherSlot
 	}
-	if physical := binary.NativeEndian.Uint32(state[slotDatabaseOffset:]) == 0; physical {
-		_, ours := conf.DBUID(name)
-		return !ours
-	}
+	isPhysical := binary.NativeEndian.Uint32(state[slotDatabaseOffset:]) == 0
+	_, hasStolonName := conf.DBUID(name)
 	version := binary.NativeEndian.Uint32(state[slotVersionOffset:])
-	if version < slotVersionSynced {
-		return true
+
+	switch {
+	case isPhysical && hasStolonName:
+		return otherSlot
+	case isPhysical || version < slotVersionSynced:
+		return userSlot
+	case version > slotVersionSynced || len(state) <= slotSyncedOffset:
+		return otherSlot
+	case state[slotSyncedOffset] == 0:
+		return userSlot
 	}
-	return version == slotVersionSynced && len(state) > slotSyncedOffset && state[slotSyncedOffset] == 0
+	return syncedSlot
 }
