@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -244,22 +245,27 @@ func (o *initOptions) readSpec(e *env, args []string, old existingData) (*cluste
 		return spec, nil
 	}
 
-	spec, notices := spec.WithInitialDefaults(len(state.Legacy()) > 0)
+	besideLegacy := len(state.Legacy()) > 0
+	spec, notices := spec.WithInitialDefaults(besideLegacy)
 	for _, notice := range notices {
 		e.announce(notice)
 	}
 	if old.data.HasSpec() {
-		announceResetSettings(e, old.data.Cluster.Spec, spec, input.JSON)
+		announceResetSettings(e, old.data.Cluster.Spec, spec, input.JSON, besideLegacy)
 	}
 	return spec, nil
 }
 
 // announceResetSettings names the old settings that the next spec lacks, and that --patch would have kept.
-func announceResetSettings(e *env, old, next *cluster.Spec, input []byte) {
+func announceResetSettings(e *env, old, next *cluster.Spec, input []byte, besideLegacy bool) {
 	patched, err := old.Patch(input)
 	if err != nil {
 		return // the old spec may be corrupt
 	}
+
+	// What the next spec gets as an initial default has been announced, and is no setting that the old one loses.
+	patched, _ = patched.WithInitialDefaults(besideLegacy)
+	maps.Copy(patched.PGParameters, next.PGParameters)
 
 	// These fields have only served to create the old cluster.
 	patched.NewConfig = next.NewConfig

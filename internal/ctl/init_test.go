@@ -276,8 +276,7 @@ func TestInitNamesTheSettingsThatItResets(t *testing.T) {
 	const old = `{"initMode":"existing","existingConfig":{"keeperUID":"k"},"maxStandbys":3,
 		"synchronousReplication":true,"pgHBA":[],"pgParameters":{"archive_command":"secret"}}`
 	for flag, want := range map[string]string{
-		"--patch=false": "minSynchronousStandbys 1 -> 0, pgParameters.archive_command, " +
-			"pgParameters.password_encryption, pgParameters.ssl, pgHBA",
+		"--patch=false":   "minSynchronousStandbys 1 -> 0, pgParameters.archive_command, pgHBA",
 		"--patch":         "",
 		"--if-not-exists": "",
 	} {
