@@ -81,6 +81,7 @@ func (k *Keeper) createComponents() (err error) {
 		IsPrimary:   func() bool { return k.snapshots.Load().Instance.Primary },
 		Changed:     k.statusChanged,
 	})
+	k.archiver.CountBacklog(k.stored.State().Origin.ClusterUID)
 	k.disks = monitor.NewDisks(k.transitions, k.reader, o.Disks, k.statusChanged)
 	k.commitWatch = commitwatch.New(commitwatch.Options{
 		Transitions:   k.transitions,

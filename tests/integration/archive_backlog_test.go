@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -256,12 +257,21 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 				t.Errorf("%s has no backlog", walDir)
 			}
 			old.Kill()
-			mark := old.Mark()
+			previous := c.Data().Keepers[old.UID].Status.BootUUID
+			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+			defer cancel()
+			heartbeats := c.Store.WatchKeepers(ctx)
 			old.Start()
+			for keepers := range heartbeats {
+				if info := keepers[old.UID]; info.BootUUID != "" && info.BootUUID != previous {
+					if info.Archive.Backlog == 0 {
+						t.Error("the first heartbeat of the keeper's next process has no backlog")
+					}
+					break
+				}
+			}
+			must(t, ctx.Err())
 			c.AwaitHealthy(4*waitTimeout, 2)
-
-			// A keeper reports its backlog only from its first attempt to archive it, a second after its start.
-			old.AwaitLog(waitTimeout, mark, "cannot archive the WAL backlog")
 			awaitArchiveProblem(t, c, waitTimeout, "archive-backlog")
 			a.SetWritable(true)
 			awaitArchived(t, c, 3*waitTimeout)

@@ -71,6 +71,16 @@ type Archiver struct {
 // New returns an Archiver. It does no I/O.
 func New(o Options) *Archiver { return &Archiver{opts: o} }
 
+// CountBacklog makes Status report the files that an earlier process has left for that cluster. The keeper calls it
+// before its first heartbeat, because an operator may remove a keeper that reports none.
+func (a *Archiver) CountBacklog(clusterUID string) {
+	if a.opts.Backlog == nil || clusterUID == "" {
+		return
+	}
+	names, _ := a.opts.Backlog.List(clusterUID) // Run logs the error
+	a.setStatus(cluster.ArchiveStatus{Backlog: len(names)})
+}
+
 // archiveMode returns cluster.Settings.ArchiveMode, or "" if there is no cluster.
 func archiveMode(cd *cluster.ClusterData) string {
 	if cd == nil {
