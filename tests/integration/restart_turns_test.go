@@ -208,9 +208,13 @@ func TestCrashedStandbyReplaysSeveralChangesOfLimits(t *testing.T) {
 		"select pg_last_wal_replay_lsn() >= '"+master.SQL().Query("select pg_current_wal_flush_lsn()")+"'", "true")
 
 	standby.KillBoth()
+	mark := standby.Mark()
 	standby.Start()
 	standby.SQL().AwaitQuery(waitTimeout, limits, "150|16")
 	c.AwaitHealthy(waitTimeout, 2)
+	if standby.Logged(mark, "reverting them") {
+		t.Error("the keeper has logged a revert of the parameters")
+	}
 	checkNoBaseBackup()
 
 	// The failed starts have reverted no parameter, which would end this command.

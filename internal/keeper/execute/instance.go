@@ -103,14 +103,16 @@ func (i *instance) start(ctx context.Context, in reconcile.Input, run reconcile.
 		}
 	}
 
+	// This is not logged with the failure, which may yet turn out to have another cause (reconcile.StandbyMinimumsRead).
+	if reverted := in.State.LastGood.Reverted(run.DB); len(reverted) > 0 {
+		i.log.Error("postgres does not start with the changed parameters, reverting them",
+			zap.Strings("parameters", cluster.SortedKeys(reverted)))
+	}
 	i.log.Info("starting postgres", zap.String("db", run.DB.UID), zap.String("as", string(run.Mode)))
 	err = i.launch(ctx, run)
 	if err != nil && ctx.Err() == nil {
 		lastGood := i.memory.apply(reconcile.StartFailed(stableMessage(err), &run)).LastGood
-		if reverted := lastGood.Reverted(run.DB); len(reverted) > 0 {
-			i.log.Error("postgres does not start with the changed parameters, reverting them",
-				zap.Strings("parameters", cluster.SortedKeys(reverted)))
-		} else if postgresql.IsTLSFailure(err.Error()) {
+		if len(lastGood.Reverted(run.DB)) == 0 && postgresql.IsTLSFailure(err.Error()) {
 			i.transitions.LogTransition("tls", err.Error(), zap.ErrorLevel,
 				"postgres stays down instead of using weaker TLS; correct the file or the ssl parameters", zap.Error(err))
 		}
