@@ -2,8 +2,8 @@ package cluster
 
 import "time"
 
-// Dependencies is the state of what a daemon depends on: the store's members and its own certificates. It is only
-// reported to operators, and no decision uses it.
+// Dependencies is the state of what a daemon depends on: the store's members, its own certificates, and the reader of
+// its log. It is only reported to operators, and no decision uses it.
 type Dependencies struct {
 	Certificates []Certificate `json:"certificates,omitempty"`
 	// StoreEndpoints has the URLs of the daemon's --store-endpoints if the store is etcd.
@@ -12,6 +12,8 @@ type Dependencies struct {
 	// Only sentinels set them. StoreVoters is 0 if they are unknown.
 	StoreVoters       int      `json:"storeVoters,omitempty"`
 	UnreachableVoters []string `json:"unreachableVoters,omitempty"`
+	// LogStalled reports that the daemon's standard error is not read, or too slowly.
+	LogStalled bool `json:"logStalled,omitempty"`
 }
 
 // Certificate is the expiry of a certificate file.

@@ -21,6 +21,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"stolon/internal/health"
+	"stolon/internal/log"
 	"stolon/internal/store"
 )
 
@@ -33,6 +34,7 @@ type Daemon struct {
 
 	component string
 	flags     *Flags
+	output    *log.Output // of Log
 	notifier  systemdNotifier
 }
 
@@ -57,13 +59,20 @@ func (f *Flags) Main(cmd *cobra.Command, component string, run func(context.Cont
 		return err
 	}
 
+	out, isOpen := cmd.ErrOrStderr().(*log.Output)
+	if !isOpen { // "stolonctl register" doesn't run in Execute
+		out = openLog(cmd.ErrOrStderr())
+		defer out.Close()
+	}
+
 	ctx, stop := Context(func() { os.Exit(1) })
 	defer stop()
 
 	d := &Daemon{
-		Log:       newLogger(cmd, cmd.ErrOrStderr(), level, f.useColor(cmd)),
+		Log:       newLogger(cmd, out, level, f.useColor(cmd, out.File())),
 		component: component,
 		flags:     f,
+		output:    out,
 		notifier:  systemdFromEnv(),
 	}
 	warnAboutPositionalArgs(d.Log, cmd)
@@ -106,6 +115,7 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 	services.Dependencies = health.NewDependencyWatcher(registry)
 	services.Dependencies.AddFiles(d.flags.certificateFiles)
 	services.Dependencies.SetStoreEndpoints(d.flags.EtcdEndpoints())
+	registerLogMetrics(registry, d.output, services.Dependencies)
 
 	var g errgroup.Group
 	g.Go(func() error {
@@ -114,6 +124,10 @@ func (d *Daemon) Run(ctx context.Context, loop func(context.Context, Services) e
 	})
 	g.Go(func() error {
 		services.Dependencies.WatchCertificates(ctx)
+		return nil
+	})
+	g.Go(func() error {
+		services.Dependencies.WatchLog(ctx, d.output, d.Log)
 		return nil
 	})
 	g.Go(func() error {

@@ -14,10 +14,13 @@ import (
 func Execute(
 	cmd *cobra.Command, envPrefix string, args []string, getenv func(string) string, stdout, stderr io.Writer,
 ) int {
+	out := openLog(stderr)
+	defer out.Close()
+
 	cmd.Args = cobra.ArbitraryArgs // ignored with a warning; 0.17 ignores them too
-	PrepareCommand(cmd, envPrefix, args, stdout, stderr)
+	PrepareCommand(cmd, envPrefix, args, stdout, out)
 	cmd.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		fmt.Fprintf(stderr, "Error: %v\n%s\n", err, c.UsageString())
+		fmt.Fprintf(out, "Error: %v\n%s\n", err, c.UsageString())
 		return err
 	})
 
@@ -29,7 +32,7 @@ func Execute(
 		return 0
 	}
 
-	newLogger(cmd, stderr, zap.InfoLevel, false).WithOptions(zap.WithFatalHook(noExit{})).Fatal(err.Error())
+	newLogger(cmd, out, zap.InfoLevel, false).WithOptions(zap.WithFatalHook(noExit{})).Fatal(err.Error())
 	return 1
 }
 

@@ -57,10 +57,9 @@ func (f *Flags) logLevel(cmd *cobra.Command) (zapcore.Level, error) {
 	return level, nil
 }
 
-// useColor reports whether to colour the log: as --log-color says, by default only on a terminal.
-func (f *Flags) useColor(cmd *cobra.Command) bool {
-	stderr, isFile := cmd.ErrOrStderr().(*os.File)
-	if !isFile || cmd.Flags().Changed("log-color") {
+// useColor reports whether to colour the log: as --log-color says, by default only on a terminal. stderr may be nil.
+func (f *Flags) useColor(cmd *cobra.Command, stderr *os.File) bool {
+	if stderr == nil || cmd.Flags().Changed("log-color") {
 		return f.logColor
 	}
 	return term.IsTerminal(int(stderr.Fd())) && os.Getenv("NO_COLOR") == ""

@@ -36,7 +36,7 @@ var statusProblems = []Definition{
 	},
 	{
 		Name: "StandbyWithoutWAL", Code: "standby-without-wal", Class: ClassProblem, Severity: Warning,
-		Text:    "a standby receives no WAL from the master",
+		Text: "a standby receives no WAL from the master",
 	},
 	{
 		Name: "CertificateExpires", Code: "certificate-expires", Class: ClassProblem, Severity: Warning,
@@ -153,6 +153,15 @@ var statusProblems = []Definition{
 		Text:    "a process runs, but reports that it can't work",
 		Message: "The {process} runs, but can't work: {reason}.",
 		Params:  []string{"process", "reason"},
+	},
+	{
+		Name: "LogStalled", Code: "log-stalled", Class: ClassProblem, Severity: Warning,
+		Text:    "the standard error of a process has not been read for 10 s, or too slowly",
+		Message: "The log of {process} is not read, or too slowly, so lines may be lost.{effect}",
+		Params:  []string{"process", "effect"},
+		Remedy: []Action{{
+			Do: "repair the program that reads its standard error, such as journald or the container's log driver",
+		}},
 	},
 	{
 		Name: "NoLeader", Code: "no-leader", Class: ClassProblem, Severity: Critical,

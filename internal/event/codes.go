@@ -132,6 +132,7 @@ const (
 	NoProxy                    Code = "no-proxy"
 	ProxyGone                  Code = "proxy-down"
 	ProcessBlocked             Code = "process-blocked"
+	LogStalled                 Code = "log-stalled"
 	NoLeader                   Code = "no-leader"
 	NoStoreWrites              Code = "no-store-writes"
 	DuplicateKeeper            Code = "duplicate-keeper"

@@ -36,8 +36,8 @@ type CertificateFile struct {
 	Authorities bool
 }
 
-// DependencyWatcher watches a daemon's certificates and the members of the store, and keeps the latest result. It is
-// safe for concurrent use.
+// DependencyWatcher watches a daemon's certificates, its log and the members of the store, and keeps the latest result.
+// It is safe for concurrent use.
 type DependencyWatcher struct {
 	expiry, renewal, members *prometheus.GaugeVec
 

@@ -1,6 +1,6 @@
 // Package health tracks the liveness and readiness of a daemon, and serves them over HTTP. A daemon is
 // live while none of its loops has stalled. A live daemon is ready if it waits for nothing. DependencyWatcher
-// reports what a daemon depends on and can't repair: its certificates, and the members of the store.
+// reports what a daemon depends on and can't repair: its certificates, the members of the store, and its log's reader.
 //
 // Start with Health and Loop. The methods that record state do nothing on a nil *Health or *Loop.
 package health

@@ -1,6 +1,6 @@
 // Package log creates the daemons' loggers, in 0.17's format or as JSON, and limits how often a persistent condition is
 // logged (Throttle, Condition, Transitions). A Redactor removes secrets from logs and bug reports. Start with New;
-// Event logs an entry of the catalog in package event.
+// Event logs an entry of the catalog in package event, and an Output keeps a daemon from waiting for its log.
 package log
 
 import (

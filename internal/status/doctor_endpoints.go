@@ -20,20 +20,11 @@ func checkStoreEndpoints(f Facts) []event.Problem {
 	slices.Sort(urls)
 
 	users := map[string][]string{} // by the value of --store-endpoints
-	add := func(kind ProcessKind, uid string, d cluster.Dependencies) {
+	eachDaemon(f.Keepers, f.Sentinels, f.Proxies, func(kind ProcessKind, uid string, d cluster.Dependencies) {
 		if flag := strings.Join(slices.Sorted(slices.Values(d.StoreEndpoints)), ","); flag != "" {
 			users[flag] = append(users[flag], string(kind)+" "+uid)
 		}
-	}
-	for uid, info := range f.Keepers {
-		add(KindKeeper, uid, info.Dependencies)
-	}
-	for uid, info := range f.Sentinels {
-		add(KindSentinel, uid, info.Dependencies)
-	}
-	for uid, info := range f.Proxies {
-		add(KindProxy, uid, info.Dependencies)
-	}
+	})
 	if len(users) == 0 && f.Status.Condition == Unknown {
 		return []event.Problem{event.StoreEndpoints.Problem("the silent processes", "unknown", strings.Join(urls, ","))}
 	}

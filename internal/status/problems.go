@@ -68,6 +68,7 @@ var checks = []check{
 	// These problems are recorded in the store, so they hold whether or not the processes are running.
 	{always, fromKeepers, ofCluster(keeperRefusals)},
 	{always, fromState, ofCluster(blockedProcesses)},
+	{always, fromState, ofCluster(stalledLogs)},
 	{always, fromState, ofCluster(duplicateKeepers)},
 	{always, fromState, ofCluster(strayKeys)},
 	{always, fromState, ofCluster(specProblems)},

@@ -7,11 +7,43 @@ import (
 	"stolon/internal/event"
 )
 
+// eachDaemon calls visit with the dependencies of every keeper, sentinel and proxy that has a heartbeat.
+func eachDaemon(
+	keepers map[string]cluster.KeeperInfo, sentinels map[string]cluster.SentinelInfo,
+	proxies map[string]cluster.ProxyInfo, visit func(kind ProcessKind, uid string, d cluster.Dependencies),
+) {
+	for _, uid := range cluster.SortedKeys(keepers) {
+		visit(KindKeeper, uid, keepers[uid].Dependencies)
+	}
+	for _, uid := range cluster.SortedKeys(sentinels) {
+		visit(KindSentinel, uid, sentinels[uid].Dependencies)
+	}
+	for _, uid := range cluster.SortedKeys(proxies) {
+		visit(KindProxy, uid, proxies[uid].Dependencies)
+	}
+}
+
+// stalledLogs reports each process whose log is not read.
+func stalledLogs(b *builder) []event.Problem {
+	var problems []event.Problem
+	eachDaemon(b.Keepers, b.Sentinels, b.Proxies, func(kind ProcessKind, uid string, d cluster.Dependencies) {
+		if !d.LogStalled {
+			return
+		}
+		var effect string
+		if kind == KindKeeper {
+			effect = " Its PostgreSQL writes there too, and hangs at its next message once the buffer is full."
+		}
+		problems = append(problems, event.LogStalled.Problem(string(kind)+" "+uid, effect))
+	})
+	return problems
+}
+
 // certificateProblems reports each certificate that has expired or soon will, once with all processes that use it.
 func certificateProblems(b *builder) []event.Problem {
 	var expiring []cluster.Certificate
 	users := map[cluster.Certificate][]string{}
-	add := func(kind ProcessKind, uid string, s cluster.Dependencies) {
+	eachDaemon(b.Keepers, b.Sentinels, b.Proxies, func(kind ProcessKind, uid string, s cluster.Dependencies) {
 		for _, c := range s.Certificates {
 			if b.Now.Before(c.RenewalDue) {
 				continue
@@ -21,16 +53,7 @@ func certificateProblems(b *builder) []event.Problem {
 			}
 			users[c] = append(users[c], string(kind)+" "+uid)
 		}
-	}
-	for _, uid := range cluster.SortedKeys(b.Keepers) {
-		add(KindKeeper, uid, b.Keepers[uid].Dependencies)
-	}
-	for _, uid := range cluster.SortedKeys(b.Sentinels) {
-		add(KindSentinel, uid, b.Sentinels[uid].Dependencies)
-	}
-	for _, uid := range cluster.SortedKeys(b.Proxies) {
-		add(KindProxy, uid, b.Proxies[uid].Dependencies)
-	}
+	})
 	slices.SortStableFunc(expiring, func(x, y cluster.Certificate) int { return x.Expires.Compare(y.Expires) })
 
 	var problems []event.Problem

@@ -181,50 +181,6 @@ func TestStandbyStaysReadyDuringFailover(t *testing.T) {
 	})
 }
 
-// A process whose log pipe isn't drained blocks on its next line, although it is still running.
-func TestStalledLoopFailsLiveness(t *testing.T) {
-	t.Parallel()
-	c := harness.New(t)
-	d := checked{"sentinel", os.Getenv("STSENTINEL_BIN"), fmt.Sprintf("127.0.0.1:%d", servers.Port(t))}
-	read, write, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer read.Close()
-	cmd := exec.Command(d.program, d.flag(), "--cluster-name=test", "--store-backend="+c.Server.Backend,
-		"--store-endpoints="+servers.Endpoints(c.Members), "--store-timeout=1s")
-	cmd.Stderr = write
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	}()
-	d.await(t, "")
-	fill(t, write)
-	c.Server.Kill()
-	harness.Await(t, 3*waitTimeout, "the loop is seen to stand still", func() (string, bool) {
-		out, alive := d.healthcheck("--healthcheck")
-		return out, !alive && strings.Contains(out, "stalled: watch and decide")
-	})
-}
-
-// fill fills a pipe through a separate non-blocking descriptor.
-func fill(t *testing.T, pipe *os.File) {
-	t.Helper()
-	fd, err := unix.Open(fmt.Sprintf("/proc/self/fd/%d", pipe.Fd()), unix.O_WRONLY|unix.O_NONBLOCK, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer unix.Close(fd)
-	for size := 4096; size > 0; {
-		if _, err := unix.Write(fd, make([]byte, size)); err != nil {
-			size /= 2
-		}
-	}
-}
-
 // The configuration is one for Patroni: HAProxy connects to PostgreSQL, and checks one HTTP port on each host.
 func TestHAProxyFollowsTheKeepersEndpoints(t *testing.T) {
 	t.Parallel()

@@ -14,6 +14,8 @@ import (
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
+
+	"stolon/internal/log"
 )
 
 const (
@@ -33,19 +35,23 @@ const (
 //
 // A crashed keeper leaves PostgreSQL running. If no keeper follows, because the container is being
 // stopped or the restart failed, Run shuts PostgreSQL down cleanly before it returns.
-func Run(args []string, log io.Writer) (status int) {
+func Run(args []string, stderr io.Writer) (status int) {
+	out := log.NewOutput(stderr) // a restart must not wait for the log's reader
+	defer out.Close()
+
 	program, err := os.Executable()
 	if err != nil {
-		fmt.Fprintln(log, err)
+		fmt.Fprintln(out, err)
 		return 1
 	}
-	return supervise(append([]string{program}, args...), log)
+	return supervise(append([]string{program}, args...), out)
 }
 
-func supervise(argv []string, log io.Writer) (status int) {
+func supervise(argv []string, out io.Writer) (status int) {
 	c := newChild()
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, unix.SIGTERM, unix.SIGINT, unix.SIGHUP, unix.SIGQUIT, unix.SIGUSR1, unix.SIGUSR2)
+	signal.Notify(make(chan os.Signal, 1), unix.SIGPIPE) // the log's reader may exit
 	go func() {
 		for s := range signals {
 			c.signal(s)
@@ -55,11 +61,11 @@ func supervise(argv []string, log io.Writer) (status int) {
 		signal.Stop(signals)
 		close(signals)
 	}()
-	defer stopOrphans(log)
+	defer stopOrphans(out)
 
 	for {
 		if err := c.start(argv); err != nil {
-			fmt.Fprintln(log, err)
+			fmt.Fprintln(out, err)
 			return 1
 		}
 		exit := c.wait()
@@ -72,7 +78,7 @@ func supervise(argv []string, log io.Writer) (status int) {
 			return 1
 		default:
 		}
-		fmt.Fprintf(log, "%s has crashed or was killed (%s), starting it again\n", argv[0], describe(exit))
+		fmt.Fprintf(out, "%s has crashed or was killed (%s), starting it again\n", argv[0], describe(exit))
 		select {
 		case <-c.stopRequested:
 			return 1
@@ -157,12 +163,12 @@ func (c *child) wait() unix.WaitStatus {
 
 // stopOrphans sends SIGINT, which is PostgreSQL's fast shutdown, to the processes that were
 // reparented to this one. It returns when they have exited, or after orphanStopTimeout.
-func stopOrphans(log io.Writer) {
+func stopOrphans(out io.Writer) {
 	orphans := children()
 	if len(orphans) == 0 {
 		return
 	}
-	fmt.Fprintf(log, "stopping %d remaining processes\n", len(orphans))
+	fmt.Fprintf(out, "stopping %d remaining processes\n", len(orphans))
 	for _, pid := range orphans {
 		_ = unix.Kill(pid, unix.SIGINT) // it may have exited
 	}

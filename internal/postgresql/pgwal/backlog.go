@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	stdlog "log"
 	"net/url"
 	"os"
 	"os/exec"
@@ -352,7 +353,7 @@ func runWALCommand(ctx context.Context, programs *proc.Runner, dataDir, command,
 	placeholders := strings.NewReplacer("%%", "%", "%p", path, "%f", filepath.Base(path), "%r", restartPoint)
 	c := proc.Shell(placeholders.Replace(command))
 	c.Dir = dataDir
-	c.OnLine = func(line string) { fmt.Fprintln(os.Stderr, line) }
+	c.OnLine = func(line string) { fmt.Fprintln(stdlog.Writer(), line) } // the keeper's standard error, without waiting
 
 	err := programs.Run(ctx, c)
 	if errors.Is(err, exec.ErrWaitDelay) { // a background process may keep the output open

@@ -35,6 +35,7 @@ type Process struct {
 	bin   string
 	env   func() []string // returns additional environment variables; may be nil
 	log   string
+	pipe  *LogPipe // nil if it writes to the log directly
 	cmd   *exec.Cmd
 	done  chan struct{} // closed when it has ended
 
@@ -70,6 +71,9 @@ func (p *Process) start(args ...string) {
 	p.cmd.Env = append(p.cmd.Env, "KUBERNETES_SERVICE_HOST=") // the tests may run in a pod
 	p.cmd.Env = append(p.cmd.Env, p.Env...)
 	p.cmd.Stdout, p.cmd.Stderr = log, log
+	if p.pipe != nil {
+		p.cmd.Stdout, p.cmd.Stderr = p.pipe.writer, p.pipe.writer
+	}
 	if p.env != nil {
 		p.cmd.Env = append(p.cmd.Environ(), p.env()...)
 	}
