@@ -187,11 +187,11 @@ func (o *options) checkListener(ctx context.Context) error {
 	case o.shutdownTimeout < 0:
 		return errors.New("--shutdown-timeout must be 0 or more, such as 20s")
 	case o.keepAliveIdle < 0:
-		return errors.New("tcp keepalive idle value must be greater or equal to 0")
+		return errors.New("tcp keepalive idle value must be greater or equal to 0 (--tcp-keepalive-idle)")
 	case o.keepAliveCount < 0:
-		return errors.New("tcp keepalive count value must be greater or equal to 0")
+		return errors.New("tcp keepalive count value must be greater or equal to 0 (--tcp-keepalive-count)")
 	case o.keepAliveInterval < 0:
-		return errors.New("tcp keepalive interval value must be greater or equal to 0")
+		return errors.New("tcp keepalive interval value must be greater or equal to 0 (--tcp-keepalive-interval)")
 	}
 
 	if o.listenAddress != "" { // "" means all addresses

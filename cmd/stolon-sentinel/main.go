@@ -117,12 +117,13 @@ func (o *options) runSentinel(ctx context.Context, d *daemon.Daemon) error {
 // readInitialSpec reads --initial-cluster-spec, or returns nil without that flag. The file is read at
 // each start, even if the cluster exists, so it rejects only what 0.17 rejects and warns about the rest.
 func (o *options) readInitialSpec(log *zap.Logger) (*cluster.Spec, error) {
+	const remedy = "correct the file, or omit --initial-cluster-spec if the cluster exists"
 	if o.initialSpecFile == "" {
 		return nil, nil
 	}
 	content, err := daemon.ReadSpecFile(o.initialSpecFile)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read provided initial cluster config file: %w", err)
+		return nil, fmt.Errorf("cannot read provided initial cluster config file: %w (--initial-cluster-spec)", err)
 	}
 	input, err := cluster.ParseSpecInput(content)
 	if nearMiss := cluster.CheckNearMisses(input.JSON); nearMiss != nil {
@@ -137,7 +138,7 @@ func (o *options) readInitialSpec(log *zap.Logger) (*cluster.Spec, error) {
 		spec, err = cluster.ParseSpec(input.JSON)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot parse provided initial cluster config: %w", input.Locate(err))
+		return nil, fmt.Errorf("cannot parse provided initial cluster config: %w; %s", input.Locate(err), remedy)
 	}
 	for _, field := range cluster.UnknownFields(input.JSON) {
 		log.Warn("the initial cluster spec has an unknown field, which is ignored",
@@ -145,7 +146,7 @@ func (o *options) readInitialSpec(log *zap.Logger) (*cluster.Spec, error) {
 	}
 
 	if err := cmp.Or(spec.ValidateStored(), conf.CheckNames(spec.PGParameters, nil)); err != nil {
-		return nil, fmt.Errorf("invalid initial cluster: %w", input.Locate(err))
+		return nil, fmt.Errorf("invalid initial cluster: %w; %s", input.Locate(err), remedy)
 	}
 	if err := spec.Validate(); err != nil {
 		log.Warn("the initial cluster spec has an invalid value; a new cluster would ignore it", zap.Error(err))

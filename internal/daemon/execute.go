@@ -32,7 +32,7 @@ func Execute(
 		return 0
 	}
 
-	newLogger(cmd, out, zap.InfoLevel, false).WithOptions(zap.WithFatalHook(noExit{})).Fatal(err.Error())
+	newLogger(cmd, out, zap.InfoLevel, false).WithOptions(zap.WithFatalHook(noExit{})).Fatal(withRemedy(err).Error())
 	return 1
 }
 

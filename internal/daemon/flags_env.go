@@ -42,7 +42,7 @@ func FlagsFromEnv(fs *pflag.FlagSet, prefix string, getenv func(string) string) 
 		notice := f.Deprecated
 		f.Deprecated = ""
 		if err := fs.Set(f.Name, value); err != nil {
-			lastErr = fmt.Errorf("invalid value %q for %s: %w", value, name, err)
+			lastErr = fmt.Errorf("invalid value %q for %s: %w; correct or unset that variable", value, name, err)
 		}
 		f.Deprecated = notice
 	})

@@ -113,7 +113,8 @@ func New(o Options) (*Keeper, error) {
 func (k *Keeper) loadIdentity() error {
 	stored, configured := k.stored.State(), k.opts.UID
 	if saved := stored.Keeper.UID; saved != "" && configured != "" && saved != configured {
-		return fmt.Errorf("saved uid %q differs from configuration uid: %q", saved, configured)
+		return fmt.Errorf("saved uid %q differs from configuration uid: %q; to keep this data, start it with --uid %[1]s, "+
+			"and for a new keeper give it an empty --data-dir", saved, configured)
 	}
 
 	k.uid = cmp.Or(stored.Keeper.UID, configured)

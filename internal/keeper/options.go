@@ -131,7 +131,7 @@ type Options struct {
 func CheckUID(uid string) error {
 	if strings.Trim(uid, "abcdefghijklmnopqrstuvwxyz0123456789_") != "" {
 		return fmt.Errorf("keeper uid %q not valid. "+
-			"It can contain only lower-case letters, numbers and the underscore character", uid)
+			"It can contain only lower-case letters, numbers and the underscore character (--uid)", uid)
 	}
 	return nil
 }

@@ -72,7 +72,8 @@ func (c *Config) preparePostgresDir(log *zap.Logger) error {
 		return nil // initdb creates it
 	}
 	return fmt.Errorf("wrong data dir owner or mode: %s (in --data-dir) belongs to user %d and has mode %v; "+
-		"PostgreSQL wants it to belong to user %d with mode 0700 or 0750", dir, owner, mode, os.Geteuid())
+		"PostgreSQL wants it to belong to user %d with mode 0700 or 0750, so chown or chmod it",
+		dir, owner, mode, os.Geteuid())
 }
 
 // removeLoneWALDir removes an empty pg_wal if it is the only entry of dir: some deployments create
@@ -113,10 +114,13 @@ func (c *Config) checkWALDir(log *zap.Logger) error {
 	case dir == c.DataDir || dir == pgData || strings.HasPrefix(dir, pgData+"/"):
 		return fmt.Errorf("--wal-dir %s overlaps the data directory, which is replaced as a whole; "+
 			"name a directory outside of %s, or omit --wal-dir to keep WAL in %[2]s/pg_wal", dir, pgData)
+	case errors.Is(err, fs.ErrNotExist):
+		return fmt.Errorf("--wal-dir %s doesn't exist; mount its disk, or create it, owned by the user who runs the keeper",
+			dir)
 	case err != nil:
-		return fmt.Errorf("--wal-dir: %w; create it, owned by the user who runs the keeper", err)
+		return fmt.Errorf("--wal-dir: %w", err)
 	case !info.IsDir():
-		return fmt.Errorf("--wal-dir %s is not a directory", dir)
+		return fmt.Errorf("--wal-dir %s is not a directory; name a directory", dir)
 	case unix.Access(dir, unix.W_OK|unix.X_OK) != nil:
 		return fmt.Errorf("--wal-dir %s can't be written by user %d, who runs the keeper; chown it", dir, os.Geteuid())
 	}
@@ -135,7 +139,9 @@ func lockDataDir(dir string) (*os.File, error) {
 	if err := unix.FcntlFlock(f.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
 		_ = f.Close() // nothing was written
 		if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EACCES) {
-			err = errors.New("another keeper is using it")
+			err = errors.New("another keeper is using it; stop that one, or give this one its own directory")
+		} else {
+			err = fmt.Errorf("%w; if its file system has no locks, add --disable-data-dir-locking", err)
 		}
 		return nil, fmt.Errorf("cannot take exclusive lock on data dir %q: %w", path, err)
 	}

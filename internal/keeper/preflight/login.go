@@ -88,12 +88,12 @@ func (c *Config) checkLogins(log *zap.Logger) error {
 	}
 	log.Warn("superuser name and replication user name are the same. Different users are suggested.")
 	if su.Method != repl.Method {
-		//nolint:revive,staticcheck // 0.17's message ends with a period.
-		return errors.New("do not support different auth methods when utilizing superuser for replication.")
+		return errors.New("do not support different auth methods when utilizing superuser for replication. " +
+			"Give both the same method, or choose another --pg-repl-username")
 	}
 	if su.Password != repl.Password {
 		return errors.New("provided superuser name and replication user name are the same " +
-			"but provided passwords are different")
+			"but provided passwords are different; give both the same password, or choose another --pg-repl-username")
 	}
 	return nil
 }
@@ -140,7 +140,7 @@ func (l Role) checkTrust(log *zap.Logger) error {
 	log.Warn("not utilizing a password for the "+l.Name+": anybody who can reach PostgreSQL can log in as it",
 		zap.String("flag", l.flag("auth-method")))
 	if l.hasPassword() {
-		return fmt.Errorf("can not utilize %s trust together with %s or %s",
+		return fmt.Errorf("can not utilize %s trust together with %s or %s; remove the password, or choose another method",
 			l.flag("auth-method"), l.flag("password"), l.flag("passwordfile"))
 	}
 	return nil
@@ -190,7 +190,8 @@ func (l Role) readPasswordFile(log *zap.Logger) error {
 	}
 	l.Password = string(content)
 	if l.Password == "" {
-		return fmt.Errorf("cannot read pg %s password: %s %s is empty", l.Name, l.flag("passwordfile"), l.PasswordFile)
+		return fmt.Errorf("cannot read pg %s password: %s %s is empty; write the password into it",
+			l.Name, l.flag("passwordfile"), l.PasswordFile)
 	}
 	return nil
 }
@@ -204,7 +205,8 @@ func (l Role) trimPassword(log *zap.Logger) error {
 	log.Warn(l.Name + " password contain trailing new line, removing")
 	l.Password = trimmed
 	if trimmed == "" {
-		return fmt.Errorf("%s password is empty after removing trailing new line", l.Name)
+		return fmt.Errorf("%s password is empty after removing trailing new line; write one into the file of %s",
+			l.Name, l.flag("passwordfile"))
 	}
 	return nil
 }
@@ -220,9 +222,10 @@ func (l Role) checkValues() error {
 	case l.User == "none" || l.User == "public" || strings.HasPrefix(l.User, "pg_"):
 		return fmt.Errorf("%s %s: PostgreSQL reserves this name for itself; choose another one", userFlag, l.User)
 	case len(l.User) > maxIdentifierLength:
-		return fmt.Errorf("%s %s has %d bytes, PostgreSQL allows %d", userFlag, l.User, len(l.User), maxIdentifierLength)
+		return fmt.Errorf("%s %s has %d bytes, PostgreSQL allows %d; choose a shorter name",
+			userFlag, l.User, len(l.User), maxIdentifierLength)
 	case !isSingleLineText(l.User):
-		return fmt.Errorf("%s %q contains a line break or invalid UTF-8", userFlag, l.User)
+		return fmt.Errorf("%s %q contains a line break or invalid UTF-8; choose another name", userFlag, l.User)
 	case !isSingleLineText(l.Password):
 		return fmt.Errorf("the password of %s contains a line break, a zero byte or invalid UTF-8; choose another one",
 			passwordFlag)

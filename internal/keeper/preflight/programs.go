@@ -44,7 +44,8 @@ func (c *Config) checkPrograms(ctx context.Context) error {
 
 	major, _, err := proc.NewRunner(c.BinDir).Version(ctx)
 	if err != nil {
-		return fmt.Errorf("cannot determine the version of PostgreSQL in %s (--pg-bin-path): %w", where, err)
+		return fmt.Errorf("cannot determine the version of PostgreSQL in %s (--pg-bin-path): %w; "+
+			`repair that installation, so that "postgres -V" works`, where, err)
 	}
 	if err := conf.CheckVersion(major); err != nil {
 		return fmt.Errorf("%w (--pg-bin-path)", err)

@@ -3,6 +3,7 @@ package statefile
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"sync"
 
@@ -51,7 +52,7 @@ func Open(files Files) (*Store, error) {
 	for _, f := range filesOf(&s.state) {
 		data, err := files.Load(f.name)
 		if err == nil && data != nil {
-			err = json.Unmarshal(data, f.value)
+			err = decode(data, f.value)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read local state %s: %w", f.name, err)
@@ -59,6 +60,17 @@ func Open(files Files) (*Store, error) {
 		s.contents[f.name] = string(store.Encode(f.value))
 	}
 	return s, nil
+}
+
+// decode decodes a file. Its error doesn't advise deleting or restoring a damaged one, because the lost records may
+// forbid what the keeper would then do with the data.
+func decode(data []byte, value any) error {
+	err := json.Unmarshal(data, value)
+	if err == nil || errors.Is(err, ErrNewerFormat) {
+		return err
+	}
+	return fmt.Errorf("%w; the file is damaged: once another keeper is the master, move the data directory away, "+
+		"and start this keeper with an empty one, into which it copies the master's data", err)
 }
 
 // State returns the current state. It never waits for the disk.

@@ -50,9 +50,10 @@ func CheckSocketDir(path string) error {
 	const maxLength = maxPathLength - len("/.s.PGSQL.65535")
 	switch {
 	case len(path) > maxLength:
-		return fmt.Errorf("%s is longer than the %d bytes that a socket's directory may have", path, maxLength)
+		return fmt.Errorf("%s is longer than the %d bytes that a socket's directory may have; choose a shorter path",
+			path, maxLength)
 	case strings.ContainsAny(path, `,"`):
-		return fmt.Errorf("PostgreSQL accepts no comma or quote in %s", path)
+		return fmt.Errorf("PostgreSQL accepts no comma or quote in %s; choose another path", path)
 	}
 	return nil
 }

@@ -31,7 +31,8 @@ func (p Password) Source() string {
 func (p Password) Check(user string) error {
 	switch {
 	case user == "" && p.Given():
-		return fmt.Errorf("a password for the store is given (%s) without --store-username", p.Source())
+		return fmt.Errorf("a password for the store is given (%s) without --store-username; give both or neither",
+			p.Source())
 	case p.File != "" && p.Value != "":
 		return fmt.Errorf("only one of --store-password-file and %s may be given", p.Variable)
 	case user != "" && !p.Given():
@@ -51,7 +52,7 @@ func (p Password) Read() (log.Secret, error) {
 	}
 	password := strings.TrimRight(string(b), "\r\n")
 	if password == "" {
-		return "", fmt.Errorf("--store-password-file %s holds no password", p.File)
+		return "", fmt.Errorf("--store-password-file %s holds no password; write it into that file", p.File)
 	}
 	return log.Secret(password), nil
 }

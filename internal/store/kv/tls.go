@@ -96,7 +96,7 @@ func (c TLS) readAuthorities() (*x509.CertPool, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("--store-ca-file %s holds no PEM certificate", c.CAFile)
+		return nil, fmt.Errorf("--store-ca-file %s holds no PEM certificate; name a file with the store's CA", c.CAFile)
 	}
 	return pool, nil
 }
@@ -112,7 +112,8 @@ func (c TLS) readClientCert() (*tls.Certificate, error) {
 	}
 	cert, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err != nil {
-		return nil, fmt.Errorf("--store-cert-file %s with --store-key %s: %w", c.CertFile, c.KeyFile, err)
+		return nil, fmt.Errorf("--store-cert-file %s with --store-key %s: %w; name a certificate and its key, in PEM",
+			c.CertFile, c.KeyFile, err)
 	}
 	return &cert, nil
 }

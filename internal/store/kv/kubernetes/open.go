@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	_ "k8s.io/client-go/plugin/pkg/client/auth/oidc" // the one auth-provider that kubectl still has
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
+	"k8s.io/klog/v2"
 
 	"stolon/internal/mono"
 	"stolon/internal/store/kv"
@@ -63,13 +65,19 @@ type Backend struct {
 
 var _ kv.Backend = (*Backend)(nil)
 
+// redirectKlog makes client-go log through the standard library, whose output never makes a daemon wait. The setting is
+// global.
+var redirectKlog = sync.OnceFunc(func() { klog.SetSlogLogger(slog.Default()) })
+
 // Open returns a client. It checks the configuration and reads the credentials, but sends no
 // request.
 func Open(c Config) (*Backend, error) {
+	redirectKlog()
 	name := "stolon-cluster-" + c.Cluster
 	problems := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(c.Cluster)...)
 	if len(problems) > 0 {
-		return nil, fmt.Errorf("--cluster-name %q can't name a ConfigMap and label pods: %s", c.Cluster, problems[0])
+		return nil, fmt.Errorf("--cluster-name %q can't name a ConfigMap and label pods: %s; choose another name",
+			c.Cluster, problems[0])
 	}
 	if c.Timeout <= 0 {
 		return nil, fmt.Errorf("--store-timeout must be positive, not %s", c.Timeout)
@@ -128,7 +136,7 @@ func (a Access) load() (config *rest.Config, namespace string, err error) {
 			"or run in a pod that mounts the token of its service account (automountServiceAccountToken)")
 	}
 	if err != nil {
-		return nil, "", fmt.Errorf("load the kubeconfig: %w", err)
+		return nil, "", fmt.Errorf("load the kubeconfig: %w; correct it, or name another in KUBECONFIG", err)
 	}
 
 	namespace, _, err = loader.Namespace()
@@ -136,7 +144,8 @@ func (a Access) load() (config *rest.Config, namespace string, err error) {
 		return nil, "", fmt.Errorf("determine the Kubernetes namespace: %w", err)
 	}
 	if problems := validation.IsDNS1123Label(namespace); len(problems) > 0 {
-		return nil, "", fmt.Errorf("invalid Kubernetes namespace %q: %s", namespace, problems[0])
+		return nil, "", fmt.Errorf("invalid Kubernetes namespace %q: %s; correct it in the kubeconfig or --kube-namespace",
+			namespace, problems[0])
 	}
 	return config, namespace, nil
 }
