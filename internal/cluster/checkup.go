@@ -57,6 +57,8 @@ type Checkup struct {
 	RemoteApply []CommitSetting `json:"remoteApply,omitempty"`
 	// StoppedSubscriptions are a primary's subscriptions that replicate no table, such as "orders in database shop".
 	StoppedSubscriptions []string `json:"stoppedSubscriptions,omitempty"`
+	// Freezing says how far the instance is from wraparound.
+	Freezing Freezing `json:"freezing,omitzero"`
 }
 
 // Sizes are in bytes. They are measured once an hour, and when the free space of a disk has changed.

@@ -177,6 +177,13 @@ var doctorProblems = []Definition{
 		Params: []string{"cause"},
 	},
 	{
+		Name: "WraparoundNears", Code: "wraparound-nears", Class: ClassProblem, Severity: Warning,
+		Text: "a database has a billion transaction IDs or multixact IDs that VACUUM has not frozen",
+		Message: "Database {database} has used {millions} million {kind} IDs since the oldest that VACUUM has not " +
+			"frozen. Shortly before 2147 million, PostgreSQL rejects writes, and no change of master helps.",
+		Params: []string{"database", "millions", "kind"},
+	},
+	{
 		Name: "SlotHoldsWAL", Code: "slot-holds-wal", Class: ClassProblem, Severity: Warning,
 		Text:    "an inactive replication slot retains 256 MB of WAL or more",
 		Message: "Replication slot {slot} on keeper {keeper} is unused, but retains {size} of WAL. It can fill the disk.",

@@ -171,6 +171,7 @@ const (
 	NoArchive                  Code = "no-archive"
 	UnlimitedSlots             Code = "unlimited-slots"
 	NoWALRetention             Code = "no-wal-retention"
+	WraparoundNears            Code = "wraparound-nears"
 	SlotHoldsWAL               Code = "slot-holds-wal"
 	OldDataKept                Code = "old-data-kept"
 	UnsafeParameter            Code = "unsafe-parameter"

@@ -65,6 +65,7 @@ var doctorChecks = []func(Facts) []event.Problem{
 	checkStoreLatency,
 	checkDiskSpace,
 	checkRejoinSpace,
+	checkWraparound,
 	checkArchiving,
 	checkSlotLimit,
 	checkRetention,

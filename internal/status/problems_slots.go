@@ -61,17 +61,11 @@ func slotUser(cd *cluster.ClusterData, st Status, slot string) Keeper {
 	return Keeper{}
 }
 
-// explainSlot returns why a slot on the instance of the keeper host retains WAL, as a clause, and the remedy. The
-// remedy uses SQL only for slots that stolon doesn't manage, because the keeper would create the others again.
+// explainSlot returns why a slot on the instance of the keeper host retains WAL, as a clause, and the remedy.
 func explainSlot(
 	cd *cluster.ClusterData, st Status, host Keeper, slot cluster.RetainingSlot,
 ) (cause string, remedy []event.Action) {
 	user := slotUser(cd, st, slot.Name)
-	additional := cd.Cluster.Spec.AdditionalMasterReplicationSlots
-	others := slices.DeleteFunc(append([]string{}, additional...), func(name string) bool {
-		return slotPrefix+name == slot.Name
-	})
-
 	switch {
 	case user.IsAbsent():
 		const drop = "free the space, remove that keeper; if it returns, it may need a base backup"
@@ -86,10 +80,20 @@ func explainSlot(
 			{Do: "let that client catch up; if it can't, stop it, and status then shows how to drop the slot"},
 		}
 	}
+	return "no client uses it", []event.Action{{Do: "start its client"}, dropSlot(cd, host.UID, slot.Name)}
+}
+
+// dropSlot returns the action that drops a slot that belongs to no standby. It uses SQL only for slots that stolon
+// doesn't manage, because the keeper would create the others again.
+func dropSlot(cd *cluster.ClusterData, keeper, slot string) event.Action {
+	additional := cd.Cluster.Spec.AdditionalMasterReplicationSlots
+	others := slices.DeleteFunc(append([]string{}, additional...), func(name string) bool {
+		return slotPrefix+name == slot
+	})
 
 	drop := event.Action{
-		Do:      "drop the slot if its client no longer needs that WAL, run this SQL on keeper " + host.UID,
-		Command: "select pg_drop_replication_slot('" + strings.ReplaceAll(slot.Name, "'", "''") + "')",
+		Do:      "drop the slot if its client no longer needs that WAL, run this SQL on keeper " + keeper,
+		Command: "select pg_drop_replication_slot(" + sqlString(slot) + ")",
 	}
 	if len(others) < len(additional) {
 		list, _ := json.Marshal(others) // can't fail for strings
@@ -97,5 +101,5 @@ func explainSlot(
 			fmt.Sprintf(`{"additionalMasterReplicationSlots": %s}`, list))
 	}
 	drop.LastResort = true
-	return "no client uses it", []event.Action{{Do: "start its client"}, drop}
+	return drop
 }

@@ -167,3 +167,64 @@ func TestDoctorFollowsAReload(t *testing.T) {
 	c.Patch(`{"pgParameters": {"max_slot_wal_keep_size": null}}`)
 	c.AwaitRemedy(timeout, "doctor", "max_slot_wal_keep_size")
 }
+
+// A billion transactions would take hours, so the test edits pg_database. The holders are real, and count as old
+// because of a low autovacuum_freeze_max_age.
+func TestDoctorNamesWhatHoldsBackFreezing(t *testing.T) {
+	t.Parallel()
+	parameters := harness.Parameters(map[string]string{
+		"autovacuum_freeze_max_age": "100000", "max_prepared_transactions": "2", "wal_level": "logical",
+		"hot_standby_feedback": "on", "wal_receiver_status_interval": "1s",
+	})
+	spec := harness.FastSpec(harness.Spec{"pgParameters": parameters})
+	c := harness.Start(t, harness.Options{Keepers: 2, Metrics: true, Spec: spec})
+	master, standby := pair(c)
+	checkAgain := func(workMem string) { // instead of a minute's wait for the next checkup
+		c.Patch(`{"pgParameters": {"work_mem": "` + workMem + `"}}`)
+	}
+
+	master.SQL().Query("create table burned (n int)")
+	master.SQL().Query("select pg_create_logical_replication_slot('feed', 'pgoutput')")
+	onStandby := standby.SQL().Session()
+	onStandby("begin isolation level repeatable read; select 1")
+	master.SQL().AwaitQuery(waitTimeout, "select count(xmin) from pg_replication_slots where slot_type = 'physical'", "1")
+	master.SQL().Query("select txid_current()")
+	master.SQL().Session()(`begin; select txid_current(); prepare transaction 'it''s old'`)
+	master.SQL().Session()("begin; select txid_current()")
+	master.SQL().Load(`do $$ begin
+		for i in 1..101000 loop begin insert into burned values (i); exception when others then raise; end; end loop;
+	end $$`)
+	master.SQL().Session()("begin isolation level repeatable read; select txid_current()") // young, with an old xmin
+	master.SQL().Query(`update pg_database set datfrozenxid = '3200000000', datminmxid = '3000000000'
+		where datname = 'template1'`)
+	checkAgain("5MB")
+
+	problem, _ := c.AwaitProblem(waitTimeout, "doctor", "template1 has used 1095 million transaction IDs")
+	for _, text := range []string{
+		"pg_terminate_backend", `rollback prepared 'it''s old'`, "pg_drop_replication_slot('feed')",
+		"standby " + standby.UID,
+	} {
+		if got := strings.Count(problem.String(), text); got != 1 {
+			t.Errorf("the finding has %q %d times, want once: %s", text, got, problem)
+		}
+	}
+	c.AwaitProblem(waitTimeout, "doctor", "template1 has used 1294 million multixact IDs")
+	for _, kind := range []string{"transaction", "multixact"} {
+		if age := master.Metric(`stolon_keeper_unfrozen_ids{kind="` + kind + `"}`); age < 1e9 {
+			t.Errorf("the metric has %v %s IDs, want more than a billion", age, kind)
+		}
+	}
+
+	for _, action := range problem.Remedy {
+		if strings.HasPrefix(action.Command, "select ") || strings.HasPrefix(action.Command, "rollback ") {
+			master.SQL().Query(action.Command)
+		}
+	}
+	onStandby("commit")
+	master.SQL().AwaitQuery(waitTimeout, `select max(greatest(age(xmin), age(catalog_xmin))) < 100
+		and not exists (select from pg_prepared_xacts) from pg_replication_slots`, "true")
+	master.SQL().Query(`update pg_database set datfrozenxid = d.datfrozenxid, datminmxid = d.datminmxid
+		from pg_database d where d.datname = 'postgres' and pg_database.datname = 'template1'`)
+	checkAgain("6MB")
+	c.AwaitResolved(waitTimeout, "doctor", problem.Code)
+}

@@ -106,6 +106,7 @@ func (c snapshotCollector) Collect(out chan<- prometheus.Metric) {
 	metrics.stages(s)
 	if s.Instance.Primary && s.Cluster.Data != nil { // on a standby a value of 0 could trigger alerts
 		metrics.primary(s)
+		metrics.freezing(c.reporter.lastCheckup.Get())
 	}
 
 	transfer := cmp.Or(c.reporter.Activity.get().transfer, &cluster.BaseBackupProgress{})
@@ -192,6 +193,18 @@ func (out scrape) primary(s snapshot.Snapshot) {
 	for keeperUID, bytes := range lags {
 		lag(float64(bytes), keeperUID)
 	}
+}
+
+// freezing adds nothing unless the instance has answered the checkup, which may be nil.
+func (out scrape) freezing(checkup *cluster.Checkup) {
+	if checkup == nil || checkup.Settings == nil {
+		return
+	}
+	unfrozen := out.gauge("stolon_keeper_unfrozen_ids",
+		"Age of the oldest ID that VACUUM has not frozen, by kind (transaction or multixact). "+
+			"Writes fail near 2.1 billion. Only on a primary, and up to a minute old.", "kind")
+	unfrozen(float64(checkup.Freezing.Transactions.Age), "transaction")
+	unfrozen(float64(checkup.Freezing.Multixacts.Age), "multixact")
 }
 
 func (out scrape) stages(s snapshot.Snapshot) {

@@ -89,6 +89,9 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 		if err := selectSubscriptions(&subscriptions)(ctx, conn); err != nil {
 			return err
 		}
+		if err := queryFreezing(ctx, conn, &checkup.Freezing); err != nil {
+			return err
+		}
 		if err := queryCheckup(ctx, conn, major, &checkup); err != nil || !withSize {
 			return err
 		}
