@@ -23,6 +23,9 @@ tests:
       - {series: 'stolon_keeper_needs_restart{cluster="main",instance="k1"}', values: 0x200}
       - {series: 'stolon_keeper_needs_reload{cluster="main",instance="k1"}', values: 0x200}
       - {series: 'stolon_sentinel_is_leader{cluster="main",instance="s1"}', values: 1x200}
+      - {series: 'stolon_sentinel_last_failover_seconds{cluster="main",instance="s1"}', values: 0x200}
+      - {series: 'stolon_keeper_unfrozen_ids{cluster="main",instance="k1",kind="transaction"}', values: 200000000x200}
+      - {series: 'stolon_log_stalled{cluster="main",instance="k1"}', values: 0x200}
       - {series: 'stolon_proxy_last_check_success_age_seconds{cluster="main",instance="p1"}', values: 3x200}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{cluster="main",instance="e1"}', values: 4000000x200}
       - {series: 'etcd_server_quota_backend_bytes{cluster="main",instance="e1"}', values: 2147483648x200}
@@ -58,6 +61,8 @@ tests:
       - {series: 'stolon_keeper_last_sync_success_seconds{cluster="main",instance="k2"}', values: 0x200}
       - {series: 'stolon_keeper_needs_restart{cluster="main",instance="k2"}', values: 1x200}
       - {series: 'stolon_keeper_needs_reload{cluster="main",instance="k2"}', values: 1x200}
+      - {series: 'stolon_keeper_unfrozen_ids{cluster="main",instance="k2",kind="multixact"}', values: 1100000000x200}
+      - {series: 'stolon_log_stalled{cluster="main",instance="k2"}', values: 1x200}
       - {series: 'stolon_keeper_disk_degraded{cluster="main",instance="k2",path="/wal",state="full"}', values: 1x200}
       - {series: 'stolon_proxy_last_check_success_age_seconds{cluster="main",instance="p1"}', values: 20x200}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{cluster="main",instance="e1"}', values: 1900000000x200}
@@ -83,10 +88,12 @@ tests:
           - {labels: '{alertname="StolonStandbyLags"}', value: 1}
           - {labels: '{alertname="StolonArchiverFails"}', value: 1}
           - {labels: '{alertname="StolonDiskDegraded"}', value: 1}
+          - {labels: '{alertname="StolonWraparoundNears"}', value: 1}
+          - {labels: '{alertname="StolonLogStalled"}', value: 1}
           - {labels: '{alertname="StolonRepeatedCrashes"}', value: 1}
           - {labels: '{alertname="StolonPendingRestart"}', value: 1}
           - {labels: '{alertname="StolonReloadFails"}', value: 1}
-      # Neither a failover nor a transient fault fires an alert.
+      # A transient fault fires none of these.
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 20s, exp_samples: []}
     alert_rule_test:
       - eval_time: 20m
@@ -94,6 +101,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: main, instance: k2, standby: k3}
             exp_annotations: {summary: "The standby k3 is 286.1MiB behind the master."}
+
+  - name: a completed failover
+    interval: 1m
+    input_series:
+      # The leader has died with the master. Its successor completes the failover before it is first scraped.
+      - {series: 'stolon_sentinel_last_failover_seconds{cluster="main",instance="s1"}', values: 0x9 stale}
+      - {series: 'stolon_sentinel_last_failover_seconds{cluster="main",instance="s2"}', values: _x11 630x80}
+      - {series: 'stolon_sentinel_last_failover_seconds{cluster="main",instance="s3"}', values: 0x90}
+      - {series: 'stolon_sentinel_last_failover_seconds{cluster="other",instance="s4"}', values: 0x90}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: StolonFailover, exp_alerts: []}
+      - eval_time: 11m
+        alertname: StolonFailover
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: main}
+            exp_annotations:
+              summary: 'Cluster main has replaced a failed master: "stolonctl history --explain 1" says why.'
+      - {eval_time: 71m, alertname: StolonFailover, exp_alerts: []}
 
   - name: the WAL archive after a change of master
     interval: 10s

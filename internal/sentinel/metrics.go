@@ -25,6 +25,7 @@ type metrics struct {
 	lastCheck     prometheus.Gauge
 	isLeader      prometheus.Gauge
 	paused        prometheus.Gauge
+	lastFailover  prometheus.Gauge
 	masterChanges *prometheus.CounterVec
 	phaseSeconds  *prometheus.HistogramVec
 }
@@ -42,6 +43,8 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			"Unix time of the last completed check as leader."),
 		isLeader: gauge("stolon_sentinel_is_leader", "1 while this sentinel is the leader."),
 		paused:   gauge("stolon_sentinel_cluster_paused", "1 while the cluster is paused."),
+		lastFailover: gauge("stolon_sentinel_last_failover_seconds",
+			"Unix time at which the latest failover in the cluster's history was completed, or 0. Only the leader sets it."),
 		masterChanges: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "stolon_sentinel_master_changes_total",
 			Help: "Changes of master that this sentinel has completed, by cause (failover or switchover).",
@@ -83,6 +86,8 @@ func (m *metrics) recordPaused(paused bool) {
 
 // recordMasterChange measures the phases that have ended with the decision of that time, whose history is given.
 func (m *metrics) recordMasterChange(history cluster.History, decidedAt time.Time) {
+	m.recordLastFailover(history)
+
 	c, _ := history.LastChange()
 	cause := causeFailover
 	if c.Planned {
@@ -96,5 +101,16 @@ func (m *metrics) recordMasterChange(history cluster.History, decidedAt time.Tim
 	}
 	if c.To != "" && c.Writable.Equal(decidedAt) {
 		m.phaseSeconds.WithLabelValues(cause, phaseSynchronization).Observe(c.SynchronizationTime().Seconds())
+	}
+}
+
+// recordLastFailover reads the time from the history, because an alert on masterChanges would miss failovers: a
+// sentinel may complete one before its first scrape, or exit before its next.
+func (m *metrics) recordLastFailover(history cluster.History) {
+	for _, c := range history.MasterChanges() {
+		if !c.Planned && !c.Routed.IsZero() {
+			m.lastFailover.Set(float64(c.Routed.Unix()))
+			return
+		}
 	}
 }

@@ -79,6 +79,9 @@ func TestMasterChangesAreMeasured(t *testing.T) {
 					t.Errorf("%v changes by %s, want %v", got, cause, wantChanges[cause])
 				}
 			}
+			if got := testutil.ToFloat64(m.lastFailover); (got >= 3) != (tt.cause == causeFailover) {
+				t.Errorf("the last failover was at %v s", got)
+			}
 			if got, _ := observedPhases(t, registry); got != wantPhases {
 				t.Errorf("%d phases were measured, want %d", got, wantPhases)
 			}

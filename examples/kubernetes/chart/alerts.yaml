@@ -11,6 +11,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Cluster {{ $labels.cluster }} has no master: "stolonctl status" says what it waits for.'
+      # It ends by itself after an hour. A switchover doesn't fire it.
+      - alert: StolonFailover
+        expr: (max by (cluster) (stolon_sentinel_last_failover_seconds) > 0) > time() - 3600
+        labels: {severity: warning}
+        annotations:
+          summary: 'Cluster {{ $labels.cluster }} has replaced a failed master: "stolonctl history --explain 1" says why.'
       - alert: StolonWritesWait
         expr: stolon_keeper_wal_stage_stalled{stage="commit"} == 1
         for: 30s
@@ -59,6 +65,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} on {{ $labels.instance }} does not answer."
+      - alert: StolonLogStalled
+        expr: stolon_log_stalled == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The log of {{ $labels.job }} on {{ $labels.instance }} is not read. A keeper's PostgreSQL will hang."
       - alert: StolonProxyWithoutStore
         expr: stolon_proxy_last_check_success_age_seconds > 15
         for: 30s
@@ -124,6 +136,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} at {{ $labels.path }}: {{ $labels.state }}."
+      - alert: StolonWraparoundNears
+        expr: max by (cluster, kind) (stolon_keeper_unfrozen_ids) >= 1e9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Cluster {{ $labels.cluster }} has used half of its {{ $labels.kind }} IDs: "stolonctl doctor" says what holds back VACUUM.'
       - alert: StolonRepeatedCrashes
         expr: stolon_keeper_problem{code="repeated-crashes"} == 1
         labels: {severity: critical}

@@ -214,6 +214,7 @@ check_outage() {
 	sql db1 'select pg_switch_wal()' >/dev/null
 	check_drill
 	docker start "$net-$failed_host" >/dev/null
+	within 60 "the alert for the failover fires" fires StolonFailover
 	within 180 "the alert for failing archiving fires" fires StolonArchiverFails
 	moment=$(sql "$(other "$failed_host")" 'select now()')
 	as_owner "$(other "$failed_host")" 'insert into orders values (3)'

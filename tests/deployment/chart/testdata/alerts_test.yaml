@@ -46,10 +46,12 @@ tests:
       - {series: 'stolon_keeper_local_role{role="master",namespace="other",cluster="db",instance="k2"}', values: 1x9}
       - {series: 'stolon_keeper_target_role{role="master",namespace="other",cluster="db",instance="k2"}', values: 1x9}
       - {series: 'up{job="stolon-proxy",namespace="other",cluster="db",instance="p1"}', values: 0x9}
+      - {series: 'stolon_sentinel_last_failover_seconds{namespace="shop",cluster="db",instance="s1"}', values: 60x9}
       - {series: 'stolon_keeper_needs_reload{namespace="shop",cluster="other",instance="k3"}', values: 1x9}
     promql_expr_test:
       - expr: count by (alertname, namespace, cluster) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="StolonNoMaster",namespace="shop",cluster="db"}', value: 1}
+          - {labels: '{alertname="StolonFailover",namespace="shop",cluster="db"}', value: 1}
           - {labels: '{alertname="StolonPendingRestart",namespace="shop",cluster="db"}', value: 1}
