@@ -290,6 +290,8 @@ type PostgresState struct {
 	StartFailures int `json:"failedStart,omitempty"`
 	// StartError is the reason for the last failed start, if known. It is informational.
 	StartError string `json:"startError,omitempty"`
+	// LacksWAL reports that a recovery accepts no connections yet, and waits for WAL that no source delivers.
+	LacksWAL bool `json:"lacksWAL,omitempty"`
 	// Crashes counts the instance's recent crashes: the last crash was within Cooldown of now, and each earlier crash
 	// within Cooldown of the next.
 	Crashes int `json:"crashes,omitempty"`
@@ -432,6 +434,8 @@ type ProxyInfo struct {
 	Probe Probe `json:"probe,omitzero"`
 	// ServiceEnd covers this proxy. It is stated only while its probes fail.
 	ServiceEnd ServiceEnd `json:"serviceEnd,omitzero"`
+	// MasterPosition came with a grant, and is stated only while the probes fail (protocol.md S22).
+	MasterPosition MasterPosition `json:"masterPosition,omitzero"`
 	// HookTimeout bounds the hook that the proxy runs before a switchover; 0 if it has none.
 	HookTimeout time.Duration `json:"hookTimeout,omitempty"` // nanoseconds in JSON
 	// SwitchoverProgress is zero before the first switchover.

@@ -7,7 +7,8 @@ import (
 )
 
 // MasterPosition is the position that a standby's keeper last read from the master's PostgreSQL. Unlike the master's
-// own report, it stays current without the store and without the master's keeper (protocol.md S22).
+// own report, it stays current without the store and without the master's keeper (protocol.md S22). A proxy has one
+// from the grants of the master's keeper, with only DB, Position and Age.
 type MasterPosition struct {
 	DB string `json:"db"`
 	// Position was read before the standby's own position in the same heartbeat.

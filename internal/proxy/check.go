@@ -208,6 +208,9 @@ func (c *checker) proxyInfo(plan *checkPlan, forwarding bool) cluster.ProxyInfo 
 	info.Withheld = plan.Withheld
 	info.Provisional = c.publisher.mustRepeat() && !forwarding
 	info.ServiceEnd = c.serviceEnd.statement(info.Probe, info.Generation)
+	if info.Probe.Result == cluster.ProbeFailed {
+		info.MasterPosition = c.serviceEnd.position(c.clock())
+	}
 	return info
 }
 

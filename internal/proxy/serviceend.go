@@ -45,6 +45,17 @@ func (t *serviceEndTracker) statement(probe cluster.Probe, generation int64) clu
 	return end
 }
 
+// position returns cluster.ProxyInfo.MasterPosition at that time.
+func (t *serviceEndTracker) position(now mono.Time) cluster.MasterPosition {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if t.end.Position == 0 {
+		return cluster.MasterPosition{}
+	}
+	return cluster.MasterPosition{DB: t.end.DB, Position: t.end.Position, Age: now.Sub(t.readAt)}
+}
+
 // holdsFor reports whether the position is that DB's, and was read after the last contact. The caller holds mu.
 func (t *serviceEndTracker) holdsFor(masterDB string) bool {
 	return t.end.DB == masterDB && t.readAt > t.lastContact()

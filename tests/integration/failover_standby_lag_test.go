@@ -81,6 +81,59 @@ func TestAsynchronousFailoverAfterPowerFailure(t *testing.T) {
 	c.AwaitMaster(2*waitTimeout, standbys[0])
 }
 
+// A proxy on another machine survives, and tells the new sentinel when the master last served. The position that the
+// standby's keeper has stored has no age, so it can't be compared with that time (protocol.md S22).
+func TestAsynchronousFailoverAfterPowerFailureThatSparesProxy(t *testing.T) {
+	t.Parallel()
+	start := func(t *testing.T) (c *harness.Cluster, master, standby *harness.Keeper) {
+		c = harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Metrics: true})
+		master, standby = pair(c)
+		c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
+		c.AwaitCaughtUp(waitTimeout, master, standby)
+		awaitMasterPosition(t, c, standby)
+		return c, master, standby
+	}
+	// The store stays, and with it the proxy's lease and its knowledge of the master.
+	returnAlone := func(t *testing.T, c *harness.Cluster, standby *harness.Keeper) {
+		harness.Await(t, waitTimeout, "the proxy reports when the master has served", func() (string, bool) {
+			state, err := c.Store.State(t.Context())
+			return fmt.Sprint(err), err == nil && state.Proxies[c.Proxies[0].UID()].Served > 0
+		})
+		c.Sentinels[0].Start()
+		standby.Start()
+	}
+
+	t.Run("a standby that streamed until the end is elected", func(t *testing.T) {
+		t.Parallel()
+		c, master, standby := start(t)
+		c.Proxies[0].SQL().Query("create table kept as select 1 as n")
+		standby.SQL().AwaitQuery(waitTimeout, "select n from kept", "1")
+		c.Sentinels[0].Kill()
+		cutPowerOf(master, standby)
+
+		returnAlone(t, c, standby)
+		c.AwaitRoute(2*waitTimeout, standby)
+		c.Proxies[0].SQL().AwaitQuery(waitTimeout, "update kept set n = 2 returning n", "2")
+		if at := c.Sentinels[0].Metric("stolon_sentinel_last_failover_seconds"); at == 0 {
+			t.Error("the sentinel's metrics have no failover")
+		}
+	})
+	t.Run("a standby that failed earlier needs an operator", func(t *testing.T) {
+		t.Parallel()
+		c, master, standby := start(t)
+		c.Sentinels[0].Kill()
+		cutPowerOf(standby)
+		c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
+		c.Proxies[0].SQL().Query("create table lost as select generate_series(1, 100000)") // exceeds maxStandbyLag
+		c.Proxies[0].SQL().Query("select pg_sleep(7)")                                     // proxyTimeout is 5 s
+		c.Proxies[0].SQL().Query("select 1")
+		cutPowerOf(master)
+
+		returnAlone(t, c, standby)
+		continueWithDataOf(t, c, standby)
+	})
+}
+
 // awaitMasterPosition waits until the standby's keeper has read the master's position.
 func awaitMasterPosition(t *testing.T, c *harness.Cluster, standby *harness.Keeper) {
 	t.Helper()
@@ -95,15 +148,20 @@ func awaitMasterPosition(t *testing.T, c *harness.Cluster, standby *harness.Keep
 // cutPower kills every process of the cluster.
 func cutPower(c *harness.Cluster) {
 	c.Server.Kill()
-	for _, k := range c.Keepers {
+	cutPowerOf(c.Keepers...)
+	c.Sentinels[0].Kill()
+	c.Proxies[0].Kill()
+}
+
+// cutPowerOf kills the keepers and their instances, so that none sees the end of another.
+func cutPowerOf(keepers ...*harness.Keeper) {
+	for _, k := range keepers {
 		k.Freeze()
 	}
-	for _, k := range c.Keepers {
+	for _, k := range keepers {
 		k.SignalServer("", unix.SIGKILL)
 		k.KillBoth()
 	}
-	c.Sentinels[0].Kill()
-	c.Proxies[0].Kill()
 }
 
 // restorePower starts the store, the sentinel, the proxy and these keepers.

@@ -132,8 +132,8 @@ func (s *ServiceObservation) recordServedClients(uid string, before, p ProxyObse
 // FinalPosition returns the master's last known position for the election of k's standby (protocol.md S22).
 //
 // There are two sources of that position: the master's own last report, and the position that the keeper k has last
-// read from the master. read is the latter, or 0 if there is none, or the report is recent enough. known is false if
-// the master may have served for longer than proxyTimeout after both.
+// read from the master. read is the latter, or 0 if there is none, or the report is recent enough. After a restart of k
+// it may be a proxy's. known is false if the master may have served for longer than proxyTimeout after all of them.
 func (d *Detector) FinalPosition(k KeeperObservation) (read wal.LSN, known bool) {
 	s, maxAge := d.State.Service, d.Settings.MaxPositionAge()
 	// covers reports whether a position from one time is recent enough for service until another.
@@ -155,8 +155,22 @@ func (d *Detector) FinalPosition(k KeeperObservation) (read wal.LSN, known bool)
 	wentDownSoon := p.Age-p.DownFor <= maxAge
 	gapIsCovered := covers(s.ReportedAt, s.GapEnd) || covers(readAt, s.GapEnd) || wentDownSoon
 
+	if covers(s.ReportedAt, s.ServedAt) {
+		return p.Position, gapIsCovered
+	}
+	if !p.Inherited {
+		return p.Position, gapIsCovered && covers(readAt, s.ServedAt)
+	}
+
 	// An inherited position is from before the keeper was down. No lease is granted while a keeper is down, but the store
-	// may have renewed the proxies' leases, so that position says nothing about the service that proxies report.
-	serviceIsCovered := covers(s.ReportedAt, s.ServedAt) || (!p.Inherited && covers(readAt, s.ServedAt))
-	return p.Position, gapIsCovered && serviceIsCovered
+	// may have renewed the proxies' leases, so that position says nothing about the service that proxies report. A proxy
+	// that has outlived the master has a position of its own, whose age it knows.
+	read = p.Position
+	for _, proxy := range d.State.Proxies {
+		granted := proxy.Info.MasterPosition
+		if granted.DB == s.DB && proxy.HeartbeatSeen && covers(proxy.HeartbeatAt.Add(-granted.Age), s.ServedAt) {
+			read, known = max(read, granted.Position), gapIsCovered
+		}
+	}
+	return read, known
 }

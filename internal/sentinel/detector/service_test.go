@@ -50,3 +50,33 @@ func TestFinalPosition(t *testing.T) {
 		}
 	}
 }
+
+// The keepers and the sentinel have lost power, and a proxy has not (protocol.md S22).
+func TestFinalPositionFromSurvivingProxy(t *testing.T) {
+	const now = mono.Time(time.Hour)
+	inherited := &cluster.MasterPosition{DB: "m", Position: 7, Inherited: true}
+	keeper := KeeperObservation{Info: cluster.KeeperInfo{MasterPosition: inherited}, HeartbeatAt: now}
+	service := ServiceObservation{DB: "m", GapEnd: now, ServedAt: now.Add(-time.Minute)}
+
+	for _, tt := range []struct {
+		name    string
+		granted cluster.MasterPosition
+		want    wal.LSN
+		known   bool
+	}{
+		{"from the end of the service", cluster.MasterPosition{DB: "m", Position: 9, Age: 75 * time.Second}, 9, true},
+		{"before the keeper's", cluster.MasterPosition{DB: "m", Position: 5, Age: time.Minute}, 7, true},
+		{"served long after it", cluster.MasterPosition{DB: "m", Position: 9, Age: 76 * time.Second}, 7, false},
+		{"of another master", cluster.MasterPosition{DB: "other", Position: 9}, 7, false},
+		{"none", cluster.MasterPosition{}, 7, false},
+	} {
+		proxy := ProxyObservation{Info: cluster.ProxyInfo{MasterPosition: tt.granted}, HeartbeatAt: now, HeartbeatSeen: true}
+		state := State{Service: service, Proxies: map[string]ProxyObservation{"p": proxy}}
+		d := Detector{State: state, Settings: new(cluster.Spec).Settings()}
+
+		got, known := d.FinalPosition(keeper)
+		if got != tt.want || known != tt.known {
+			t.Errorf("%s: got %s, known %t; want %s, known %t", tt.name, got, known, tt.want, tt.known)
+		}
+	}
+}

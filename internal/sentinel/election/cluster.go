@@ -213,12 +213,18 @@ func (c *Cluster) MasterReportedServing() bool {
 // confirmed.
 func (c *Cluster) MasterLostCommits() bool { return c.Synchronous() && c.Master.LostFrom != 0 }
 
-// LastKnownPosition returns the highest position that the master has reported, or that a keeper has read from it.
+// LastKnownPosition returns the highest position that the master has reported, or that a keeper or a proxy has got from
+// it.
 func (c *Cluster) LastKnownPosition() wal.LSN {
 	position := c.Master.Position
 	for _, m := range c.Members {
 		if read := m.Keeper.Info.MasterPosition; read != nil && read.DB == c.Master.UID {
 			position = max(position, read.Position)
+		}
+	}
+	for _, p := range c.Detector.State.Proxies {
+		if granted := p.Info.MasterPosition; granted.DB == c.Master.UID {
+			position = max(position, granted.Position)
 		}
 	}
 	return position
