@@ -99,7 +99,9 @@ func (p ProxyInfo) failsClients(masterDB string, settings *Settings) bool {
 	}
 
 	connectionsFail := slices.Contains([]string{p.Refused, p.Unreachable, p.Unanswered}, masterDB)
-	return p.Probe.FailsOrHangs(masterDB, settings) || connectionsFail || (p.Waiting > 0 && p.Clients == 0)
+	// The heartbeat that enables a route counts the clients that were held for it, before any could be forwarded.
+	allWait := p.Waiting > 0 && p.Clients == 0 && p.MasterSeen > 0
+	return p.Probe.FailsOrHangs(masterDB, settings) || connectionsFail || allWait
 }
 
 // FailsOrHangs reports whether this is a probe of the master that has failed, or whose successor is overdue.

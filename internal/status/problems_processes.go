@@ -129,8 +129,9 @@ func postgresDownRemedy(b *builder, k Keeper) []event.Action {
 	if k.Role == Master && k.State == NotReady {
 		return append(remedy, b.failMaster("replace it now")...)
 	}
-	if k.State == NotReady && k.Detail == "" && b.reportOf(k).StartError == "" {
-		return remedy // nothing suggests that the data is at fault, and an overloaded standby looks like this too
+	report := b.reportOf(k)
+	if k.State == NotReady && b.serviceOf(k).Cause == "" && report.StartError == "" && !report.LacksWAL {
+		return remedy // nothing suggests that the data is at fault: a long recovery or an overload looks like this too
 	}
 	replace := event.Action{Do: "replace the data of " + k.UID + " with a new base backup, if it is damaged or lacks WAL"}
 	return append(remedy, b.reinit(k, replace)...)

@@ -26,6 +26,9 @@ func publishedByKeepers(b *builder) []finding {
 	var findings []finding
 	for _, uid := range cluster.SortedKeys(b.Keepers) {
 		for _, p := range b.Keepers[uid].Problems {
+			if refusal := b.Keepers[uid].Refusal; refusal != nil && strings.HasSuffix(p.Text, refusal.Text) {
+				continue // the step that has refused also fails with that text, which keeperRefusals lists
+			}
 			if i := slices.IndexFunc(findings, func(f finding) bool { return f.Text == p.Text }); i >= 0 {
 				findings[i].keepers = append(findings[i].keepers, uid)
 			} else {

@@ -37,6 +37,12 @@ func TestOverlappingProblemsAreSuppressed(t *testing.T) {
 			s.postgres("keeper2").Healthy = false
 			publish(s, "keeper1", event.StepFails)
 		}, []event.Code{event.PostgresDown, event.StepFails}},
+		"a step fails because the keeper refuses it": {func(s *fixture) {
+			s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+				k.Refusal = &event.Problem{Code: event.KeeperRefuses, Text: "no space for a base backup"}
+				k.Problems = []event.Problem{event.NewProblem(event.StepFails, "it fails, retrying: "+k.Refusal.Text)}
+			})
+		}, []event.Code{event.KeeperRefuses}},
 		"all standbys are disconnected": {disconnectStandbys, []event.Code{event.StandbyWithoutWAL}},
 		"the master rejects the login of one of them": {func(s *fixture) {
 			disconnectStandbys(s)

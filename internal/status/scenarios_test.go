@@ -210,8 +210,15 @@ var scenarios = []struct {
 		s.retainWAL(400e6)
 		s.Keepers["keeper0"].Checkup.Asides = []cluster.Aside{{Path: "/data/postgres.aside", Size: 4e9}}
 	}},
-	{"standby_lacks_wal", status.Impaired, func(s *fixture) {
+	{"standby_recovers_for_long", status.Impaired, func(s *fixture) {
 		*s.postgres("keeper2") = cluster.PostgresState{UID: "db2", Generation: 2}
+		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
+			k.Activity = "waiting for the instance to accept connections"
+			k.ActivitySince = now.Add(-time.Minute)
+		})
+	}},
+	{"standby_lacks_wal", status.Impaired, func(s *fixture) {
+		*s.postgres("keeper2") = cluster.PostgresState{UID: "db2", Generation: 2, LacksWAL: true}
 		s.editInfo("keeper2", func(k *cluster.KeeperInfo) {
 			k.Activity = "it can't become consistent, because it lacks WAL that no source delivers"
 			k.ActivitySince = now.Add(-time.Minute)
@@ -285,11 +292,15 @@ var scenarios = []struct {
 			s.Proxies[uid] = p
 		}
 	}},
-	// A failover has just ended, and the info of one proxy still counts a waiting client.
+	{"log_not_read", status.Impaired, func(s *fixture) {
+		s.editInfo("keeper1", func(k *cluster.KeeperInfo) { k.LogStalled = true })
+	}},
+	// A failover has just ended, and the heartbeats that have enabled the route still count a waiting client.
 	{"clients_let_in", status.Healthy, func(s *fixture) {
-		p := s.Proxies["db2-d81b6a33"]
-		p.Clients, p.Waiting = 0, 1
-		s.Proxies["db2-d81b6a33"] = p
+		for uid, p := range s.Proxies {
+			p.Clients, p.Waiting, p.MasterSeen = 0, 1, 0
+			s.Proxies[uid] = p
+		}
 		s.History = cluster.History{
 			{Time: now.Add(-time.Second), What: event.ProxiesRouted, Keeper: "keeper0", By: "sentinel db1-5a1c07de"},
 		}

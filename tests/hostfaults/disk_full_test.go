@@ -454,6 +454,10 @@ func TestTablespaceNeedsSpaceOnlyOnItsOwnDisk(t *testing.T) {
 		out, _, _ := c.RunCtl("", "status", "--format", "json-v2")
 		return out, strings.Contains(out, "no space for a base backup") && strings.Contains(out, space)
 	})
+	harness.Consistently(t, 3*time.Second, "status reports that once", func() (string, bool) {
+		problems := fmt.Sprint(c.Problems("status"))
+		return problems, strings.Count(problems, "no space for a base backup") == 1
+	})
 
 	if err := unix.Mount("tmpfs", space, "tmpfs", unix.MS_REMOUNT, "size=2g"); err != nil {
 		t.Fatal(err)

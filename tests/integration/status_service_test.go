@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/cluster"
+	"stolon/internal/status/live"
 	"stolon/tests/lib/certs"
 	"stolon/tests/lib/harness"
 )
@@ -228,4 +230,64 @@ func TestStandbyClusterReportsWhyItReceivesNoWAL(t *testing.T) {
 func awaitHealthyStatus(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	awaitStatus(t, c, waitTimeout, "healthy", func(s status) bool { return s.Condition == "healthy" })
+}
+
+// The heartbeat with which a proxy takes a new route still counts the clients that it has held for that route.
+func TestNewMasterIsNotShownAsUnreachable(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.Spec{"initMode": "new"}})
+	c.AwaitSynchronous(waitTimeout)
+	writer := harness.StartWriter(c.Proxies[0].SQL())
+	defer writer.Stop()
+
+	follow := func(next *harness.Keeper) {
+		harness.AwaitEvery(t, time.Millisecond, waitTimeout, next.UID+" serves clients", func() (string, bool) {
+			state, err := c.Store.State(t.Context())
+			if err != nil {
+				return err.Error(), false
+			}
+			snapshot, err := live.Load(t.Context(), c.Store, state, live.LoadOptions{Now: time.Now()})
+			if err != nil {
+				return err.Error(), false
+			}
+
+			st, proxy := snapshot.Status, state.Proxies[c.Proxies[0].UID()]
+			if st.Master == next.UID && st.Outage == cluster.OutageUnreachable {
+				t.Fatalf("the status says %q; the proxy reports %+v", st.Summary, proxy)
+			}
+			return st.Summary, st.Master == next.UID && st.Outage == cluster.NoOutage &&
+				proxy.Clients > 0 && proxy.Probe.DB == c.DB(next).UID
+		})
+	}
+
+	first, second := pair(c)
+	writer.AwaitRows(t, waitTimeout, 5)
+	c.StartCtl("switchover", "--yes")
+	follow(second)
+
+	c.AwaitSynchronous(waitTimeout)
+	writer.AwaitRows(t, waitTimeout, 5)
+	second.KillBoth()
+	follow(first)
+}
+
+// New data would only delay a standby that needs long for its recovery.
+func TestRecoveringStandbyIsNotOfferedAReinit(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{"failInterval": "1m"})})
+	master, standby := pair(c)
+	master.SQL().Load("create table filler as select generate_series(1, 1000000)") // exceeds shared_buffers
+	c.AwaitCaughtUp(waitTimeout, master, standby)
+
+	standby.KillBoth()
+	standby.Start()
+	harness.AwaitEvery(t, time.Millisecond, waitTimeout, "the recovery is suspended", func() (string, bool) {
+		return standby.ProcessTitles(), len(standby.SignalServer("startup recovering", unix.SIGSTOP)) > 0
+	})
+	defer standby.SignalServer("startup", unix.SIGCONT)
+
+	problem, _ := c.AwaitProblem(waitTimeout, "status", "PostgreSQL on keeper "+standby.UID+" is not ready")
+	if strings.Contains(problem.String(), "reinit") {
+		t.Errorf("the status advises new data: %s", problem)
+	}
 }

@@ -165,6 +165,7 @@ func (r *Reporter) postgresState(s snapshot.Snapshot, in reconcile.Input) *clust
 		Port:                r.opts.Setup.AdvertisePort,
 		StartFailures:       s.State.StartFailures.Count,
 		StartError:          s.State.StartFailures.LastError,
+		LacksWAL:            observed.LacksWAL,
 		Crashes:             s.State.Crashes.Recent(in.Now),
 		RecoveringFromCrash: s.State.Crashes.RecoveringFromCrash,
 		NeedsResync:         needsResyncDB != "" && needsResyncDB == db.UID,
