@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -144,20 +145,24 @@ func (g *TablespaceGuard) watchLinks() {
 // have happened. It detects the links that were created since an earlier Check. It returns early while a standby may be
 // starting.
 func (g *TablespaceGuard) AwaitLink(ctx context.Context) bool {
-	if g.serverStarted != nil {
-		select {
-		case <-g.serverStarted:
-			g.serverStarted = nil
-		case <-ctx.Done():
-		}
-		return false
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	switch {
+	case g.serverStarted != nil:
+		watch.Go(func() {
+			select {
+			case <-g.serverStarted:
+				g.serverStarted = nil
+				cancel()
+			case <-ctx.Done():
+			}
+		})
+	case g.awaitsStartup:
+		defer time.AfterFunc(startupInterval, cancel).Stop()
 	}
 
-	if g.awaitsStartup {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, startupInterval)
-		defer cancel()
-	}
 	if g.events == nil || g.events.SetReadDeadline(time.Time{}) != nil {
 		<-ctx.Done()
 		return false

@@ -31,9 +31,30 @@ func TestGuardNoticesANewLinkAtOnce(t *testing.T) {
 	if err := os.Symlink("/space", filepath.Join(links, "16384")); err != nil {
 		t.Fatal(err)
 	}
-	for deadline := time.Now().Add(time.Minute); !awaitLink(time.Minute); { // without a server, it returns early
-		if time.Now().After(deadline) {
-			t.Fatal("got no link")
-		}
+	if !awaitLink(time.Minute) {
+		t.Error("got no link")
+	}
+}
+
+func TestGuardWithoutAServerSleepsUntilOneStarts(t *testing.T) {
+	o := proc.Options{DataDir: t.TempDir()}
+	tracker := proc.NewTracker(o.DataDir)
+	guard := New(o, tracker, nil, nil).TablespaceGuard()
+	if _, err := guard.Check(false); err != nil {
+		t.Fatal(err)
+	}
+	returnsEarly := func(timeout time.Duration) bool {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		guard.AwaitLink(ctx)
+		return ctx.Err() == nil
+	}
+
+	if returnsEarly(10 * startupInterval) {
+		t.Error("the guard polls without a server")
+	}
+	tracker.Track(&proc.Process{})
+	if !returnsEarly(time.Minute) {
+		t.Error("the guard sleeps although a server has started")
 	}
 }
