@@ -4,9 +4,7 @@ package hostfaults
 
 import (
 	"fmt"
-	"os/exec"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -22,10 +20,9 @@ import (
 
 // Indexes into MainLWLockArray, from PostgreSQL's lwlocklist.h. They are the same in all supported versions.
 const (
-	procArrayLock   = 4
-	walWriteLock    = 8
-	controlFileLock = 9
-	syncRepLock     = 32
+	procArrayLock = 4
+	walWriteLock  = 8
+	syncRepLock   = 32
 )
 
 func fewConnections(synchronous bool) harness.Spec {
@@ -84,10 +81,7 @@ func TestMasterStaysIfItCommitsOrTheStandbysAreAtFault(t *testing.T) {
 		{
 			"the samples hang, and clients commit",
 			func(s *site) func() {
-				// Only the first sample of a session needs the lock.
-				s.stopBackendWith(controlFileLock)
-				s.master.SQL().Query(
-					"select pg_terminate_backend(pid) from pg_stat_activity where client_port = -1")
+				s.master.StallSamples()
 				return func() {}
 			},
 			func(r *cluster.PostgresState) bool { return r.OnlySlow },
@@ -182,7 +176,7 @@ func TestReplayThatHangsIsBlamedOnTheStandby(t *testing.T) {
 func TestStandbyThatHangsIsRestartedAndElected(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 3, fewConnections(true))
-	s.stopBackendOf(s.standby, addressOf(procArrayLock))
+	s.standby.StopBackendWith(harness.LockAddress(procArrayLock))
 	s.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 	at := time.Now()
 	s.master.KillBoth()
@@ -209,34 +203,7 @@ func (s *site) awaitMasterReport(what string, holds func(*cluster.PostgresState)
 // stopBackendWith stops a backend of the master while it holds a lightweight lock exclusively.
 func (s *site) stopBackendWith(lock int) {
 	s.t.Helper()
-	s.stopBackendOf(s.master, addressOf(lock))
-}
-
-// addressOf returns an expression for gdb.
-func addressOf(lock int) string {
-	const lockSize = 128 // LWLOCK_PADDED_SIZE
-	return fmt.Sprintf("(char *) MainLWLockArray + %d", lock*lockSize)
-}
-
-func (s *site) stopBackendOf(k *harness.Keeper, lockAddress string) {
-	s.t.Helper()
-	harness.RequireProgram(s.t, "gdb")
-	k.SQL().Hold("set application_name = holder")
-	holder := k.SQL().Query("select pid from pg_stat_activity where application_name = 'holder'")
-	pid, err := strconv.Atoi(holder)
-	if err != nil {
-		s.t.Fatal(err)
-	}
-
-	// The call goes through the address, because gdb takes the symbol for data in some binaries that patchelf has edited.
-	call := fmt.Sprintf("print ((char (*)(void *, int)) &LWLockAcquire)(%s, 0)", lockAddress)
-	out, err := exec.Command("gdb", "--batch", "--nx", "--readnever", "--pid", holder, "--ex", call).CombinedOutput()
-	if err != nil || !strings.Contains(string(out), "$1 = ") {
-		s.t.Fatalf("gdb: %v\n%s", err, out)
-	}
-	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
-		s.t.Fatal(err)
-	}
+	s.master.StopBackendWith(harness.LockAddress(lock))
 }
 
 // writeWAL starts a statement on the master that writes that much WAL 20 times a second, and never commits. Once it
@@ -277,7 +244,7 @@ func hangWithPageLock(s *site) {
 	s.master.SQL().Query("create extension pg_buffercache; create table hot (i int); insert into hot values (1)")
 	buffer := s.master.SQL().Query(
 		"select bufferid - 1 from pg_buffercache where relfilenode = pg_relation_filenode('hot') and relforknumber = 0")
-	s.stopBackendOf(s.master, fmt.Sprintf("(char *) BufferDescriptors + 64 * %s + %d", buffer, offset))
+	s.master.StopBackendWith(fmt.Sprintf("(char *) BufferDescriptors + 64 * %s + %d", buffer, offset))
 	s.writer.Stop()
 	if _, err := s.Proxies[0].SQL().Try(2*time.Second, "update hot set i = 2"); err == nil {
 		s.t.Fatal("the page is not locked")

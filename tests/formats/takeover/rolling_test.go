@@ -3,11 +3,14 @@
 package takeover
 
 import (
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
+	"stolon/internal/cluster"
 	"stolon/internal/keeper/state"
 	"stolon/tests/formats"
 	"stolon/tests/lib/harness"
@@ -43,10 +46,7 @@ func TestRollingUpdate(t *testing.T) {
 				if i == len(daemons)/2 {
 					c.failOver(writer)
 				}
-				d.Stop()
-				d.UseProgramIn(shared("present"))
-				d.start()
-				c.AwaitHeartbeats(timeout, c.Keepers...)
+				c.update(d)
 				c.awaitSynchronous()
 				writer.AwaitRows(t, timeout, 10)
 			}
@@ -63,6 +63,74 @@ func TestRollingUpdate(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Halfway through an update, sentinels and keepers agree that a master which is only slow, or out of connections,
+// stays although its keeper has no sample.
+func TestBusyMasterStaysDuringAnUpdate(t *testing.T) {
+	t.Parallel()
+	for _, order := range []string{"sentinels first", "keepers first"} {
+		for load, tt := range map[string]struct {
+			begin func(*harness.Keeper)
+			want  cluster.ServiceState
+		}{
+			"slow": {(*harness.Keeper).StallSamples, cluster.Slow},
+			"full": {fillWithoutKeeper, cluster.Refusing},
+		} {
+			t.Run(order+", "+load, func(t *testing.T) {
+				t.Parallel()
+				c := start(t, 2, 1, harness.Spec{"pgParameters": harness.Parameters(map[string]string{"max_connections": "20"})})
+				updated := c.daemons()[:1]
+				if order == "keepers first" {
+					updated = c.daemons()[2:]
+				}
+				for _, d := range updated {
+					c.update(d)
+					c.AwaitHealthy(timeout, 2)
+				}
+				master, _ := c.Roles()
+				master.AwaitProbed(timeout, 1)
+				writer := harness.StartWriter(c.Proxies[0].SQL())
+				writer.AwaitRows(t, timeout, 10)
+
+				tt.begin(master)
+				isInState := func() (string, bool) {
+					stored, err := c.Store.State(t.Context())
+					must(t, err)
+					service := stored.Service(stored.Data.DBOf(master.UID))
+					return fmt.Sprintf("%+v", service), service.State == tt.want
+				}
+				harness.Await(t, timeout, "the master is "+load, isInState)
+				harness.WantSameMaster(t, c.Cluster, 25*time.Second) // failInterval is 20 s
+				if observed, ok := isInState(); !ok {
+					t.Fatalf("the master is no longer %s: %s", load, observed)
+				}
+				writer.AwaitRowsSince(t, timeout, time.Now(), 10)
+				writer.Stop()
+			})
+		}
+	}
+}
+
+// fillWithoutKeeper gives all connection slots to clients, including those of the keeper.
+func fillWithoutKeeper(k *harness.Keeper) {
+	run := k.SQL().Session()
+	run("select")
+	k.Process.Freeze()
+	defer k.Process.Resume()
+	run("select pg_terminate_backend(pid) from pg_stat_activity where client_port = -1")
+	run(`do $$ begin while exists (select from pg_stat_activity where client_port = -1) loop
+		perform pg_stat_clear_snapshot(), pg_sleep(0.05); end loop; end $$`)
+	k.SQL().ExhaustConnections()
+}
+
+// update replaces a process by the present program.
+func (c gatedCluster) update(d daemon) {
+	c.t.Helper()
+	d.Stop()
+	d.UseProgramIn(shared("present"))
+	d.start()
+	c.AwaitHeartbeats(timeout, c.Keepers...)
 }
 
 // daemons returns the sentinels, the proxies and the keepers.
