@@ -5,7 +5,7 @@ type Login struct {
 	Failure Cause `json:"failure,omitempty"`
 	// Error is the server's message, or what was observed instead.
 	Error string `json:"error,omitempty"`
-	// TimedOut reports, for LoginFails, that the login has had no result. It is informational.
+	// TimedOut reports, for LoginFails and LoginUnanswered, that the login has had no result. It is informational.
 	TimedOut bool `json:"timedOut,omitempty"`
 }
 
@@ -16,12 +16,15 @@ const (
 	LoginFull     Cause = "full"     // no connection slot is free
 	LoginClosed   Cause = "closed"   // users wait for the synchronous standbys (protocol.md K10)
 	LoginFails    Cause = "blocked"  // the postmaster answers, but logins time out or fail for another reason
+	// LoginNoProcess means that the postmaster can't fork, while it has clients' sessions and their commits complete.
+	// Those clients would exhaust the processes of the next master too.
+	LoginNoProcess Cause = "noProcess"
 )
 
 // Failures that make an instance unhealthy.
 const (
 	LoginBroken     Cause = "broken"     // a system error or an internal error; the keeper restarts it once
-	LoginUnanswered Cause = "unanswered" // the postmaster hangs or can't fork
+	LoginUnanswered Cause = "unanswered" // the postmaster hangs, or can't fork and serves no session
 	LoginNoFiles    Cause = "noFiles"    // the files of the database are gone, which no restart repairs
 )
 
@@ -39,4 +42,6 @@ func (c Cause) RefusesLogins() bool {
 }
 
 // ExcludesClients reports whether the logins of other roles fail too, although the postmaster answers.
-func (c Cause) ExcludesClients() bool { return c == LoginFull || c == LoginFails }
+func (c Cause) ExcludesClients() bool {
+	return c == LoginFull || c == LoginNoProcess || c == LoginFails
+}

@@ -51,7 +51,9 @@ func (v View) ReportedOutage(silentKeepers, silentProxies []string) Outage {
 	if !service.IsOpen() {
 		return OutageNotReady
 	}
-	if outage := v.outageOfProxies(proxies); outage != NoOutage {
+	// A master that can't fork fails the proxies' probes, although they reach it.
+	outage := v.outageOfProxies(proxies)
+	if outage != NoOutage && (outage != OutageUnreachable || service.Cause != LoginNoProcess) {
 		return outage
 	}
 	if outage := service.CommitOutage(); outage != NoOutage {

@@ -102,6 +102,8 @@ type Sample struct {
 	SenderExited <-chan struct{}
 	// SyncNames is synchronous_standby_names in the backend that took the sample.
 	SyncNames string
+	// HasClients reports that the instance has a session other than those of the keepers.
+	HasClients bool
 	// CommitWait is the age of the oldest statement whose commit is waiting for a synchronous
 	// standby, or 0.
 	CommitWait time.Duration

@@ -30,6 +30,8 @@ func masterProblems(b *builder, master Keeper) []event.Problem {
 		return postgresDownProblems(b, master)
 	case master.State != Running, b.hasJustHappened(event.Resumed):
 		return nil // the proxies may have tried to reach the master before it was started
+	case b.serviceOf(master).Cause == cluster.LoginNoProcess:
+		return nil // loginProblems says why the proxies' new connections fail
 	}
 
 	var failing []string

@@ -48,6 +48,10 @@ func loginProblems(b *builder, k Keeper) []event.Problem {
 		p = p.With(
 			event.Action{Do: "find the clients that hold its connection slots, in pg_stat_activity or with ss -tnp"},
 			event.Action{Do: "use a connection pool, or raise max_connections"})
+	case cluster.LoginNoProcess:
+		p = p.With(
+			event.Action{Do: "make the connection pools smaller"},
+			k.onHost("raise the limit on processes (TasksMax, pids.max or ulimit -u) above max_connections, or free memory,"))
 	case cluster.LoginNoFiles:
 		p = p.With(b.reinit(k, event.Action{Do: "replace the data that has lost its files"})...).With(k.readLog())
 	case cluster.LoginFails:

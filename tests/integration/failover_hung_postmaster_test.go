@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/event"
 	"stolon/tests/lib/harness"
 )
 
@@ -52,6 +53,46 @@ func TestHungPostmasterIsReplaced(t *testing.T) {
 		"earlier that PostgreSQL did not answer",
 	)
 	c.AwaitHealthy(3*waitTimeout, 2)
+}
+
+// Pools that want more sessions than the limit on processes allows would exhaust that of the next master too.
+func TestMasterThatCannotForkStaysWhileItServesSessions(t *testing.T) {
+	t.Parallel()
+	const forkError = "could not fork new process for connection"
+	for name, end := range map[string]func(c *harness.Cluster, run func(string)){
+		"until the sessions end": func(_ *harness.Cluster, run func(string)) {
+			run("set idle_in_transaction_session_timeout = '100ms'; begin")
+		},
+		"until its commits wait": func(c *harness.Cluster, _ func(string)) {
+			master, _ := c.Roles()
+			master.SignalServer("walsender", unix.SIGTERM) // no other one can be started
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			spec := harness.FastSpec(harness.Spec{"synchronousReplication": true})
+			c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: spec})
+			c.AwaitSynchronous(waitTimeout)
+			master, _ := c.Roles()
+			master.AwaitProbed(waitTimeout, 2)
+			run := c.Proxies[0].SQL().Session()
+			run("create table served (i int)")
+			if err := unix.Prlimit(master.Postmaster(), unix.RLIMIT_NPROC, &unix.Rlimit{Cur: 1, Max: 1}, nil); err != nil {
+				t.Fatal(err)
+			}
+
+			c.AwaitProblem(waitTimeout, "status", forkError)
+			harness.WantSameMaster(t, c, 12*time.Second) // the session is idle; failInterval is 5 s
+			run("insert into served values (1)")
+			if _, all := c.AwaitProblem(waitTimeout, "status", forkError); len(all) != 1 || all[0].Code != event.LoginsFail {
+				t.Errorf("status reports %v, want only %s", all, event.LoginsFail)
+			}
+
+			end(c, run)
+			c.AwaitNewMaster(waitTimeout, master)
+			c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select count(*) from served", "1")
+		})
+	}
 }
 
 // The master's keeper and postmaster are frozen, but its other processes still answer the standby's probes and send

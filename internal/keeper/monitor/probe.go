@@ -35,7 +35,7 @@ type prober struct {
 // The result is Observation.ProbeLogin. A failed login has consequences only if a failover or a restart would help:
 //
 //   - An instance that is full or rejects the keeper's password stays healthy, because the next master would have
-//     the same load and the same password.
+//     the same load and the same password. So does one that can't fork, as long as it serves the sessions that it has.
 //   - An instance whose logins fail with a system error is unhealthy until they work. It is restarted only once,
 //     because a second restart repairs nothing that the first didn't.
 //   - An instance that has lost the files of the keeper's database is unhealthy, but is not restarted, because that
@@ -72,8 +72,12 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 	}
 
 	start := m.clock()
-	login, timedOut := m.tryLogin(ctx, p)
+	login := m.tryLogin(ctx, p)
 	after := m.Observation()
+	if login.Failure == cluster.LoginNoProcess && !servesSessions(after) {
+		login.Failure = cluster.LoginUnanswered
+	}
+
 	switch {
 	case ctx.Err() != nil:
 		return
@@ -88,7 +92,7 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 		return
 	case login.IsFatal():
 		p.failures++
-		isEstablished := p.failures >= maxProbeFailures || timedOut
+		isEstablished := p.failures >= maxProbeFailures || login.TimedOut
 		if !isEstablished {
 			return
 		}
@@ -96,6 +100,13 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 		p.failures = 0
 	}
 	m.recordProbe(after.Incarnation(), login)
+}
+
+// servesSessions reports whether the instance is a primary that has clients, and whose commits complete. A test commit
+// can't be relied on here, because there may be no process for its session.
+func servesSessions(o postgresql.Observation) bool {
+	commitsWait := o.Confirmed == 0 || o.Stages.Get(cluster.StageCommit).State == cluster.Stalled
+	return o.Primary && o.HasClients && !commitsWait
 }
 
 // needsProbe reports whether a probe could change what the keeper reports about the instance. An instance without a
@@ -120,8 +131,8 @@ func (m *Monitor) probeTimeout() time.Duration {
 }
 
 // tryLogin logs in. If a login has succeeded within loginInterval, it only tests that the postmaster answers a new
-// connection. timedOut reports that the postmaster has not answered within the timeout.
-func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login, timedOut bool) {
+// connection.
+func (m *Monitor) tryLogin(ctx context.Context, p *prober) cluster.Login {
 	timeout := m.probeTimeout()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -133,7 +144,7 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 			p.loggedInAt = 0
 			return failureOfConnection(err)
 		}
-		return cluster.Login{}, false
+		return cluster.Login{}
 	}
 
 	loginErr, connectErr := logInOrConnect(ctx, m.opts.Client)
@@ -142,18 +153,20 @@ func (m *Monitor) tryLogin(ctx context.Context, p *prober) (login cluster.Login,
 		return failureOfConnection(connectErr)
 	}
 	if loginErr != nil {
-		return failureOfLogin(ctx, loginErr, timeout), false
+		return failureOfLogin(ctx, loginErr, timeout)
 	}
 	p.loggedInAt = start
-	return cluster.Login{}, false
+	return cluster.Login{}
 }
 
 // failureOfConnection describes a connection that the postmaster has not answered.
-func failureOfConnection(err error) (login cluster.Login, timedOut bool) {
-	if login = postgresql.LoginOf(err); login.Failure == cluster.LoginNoSocket {
-		return login, false
+func failureOfConnection(err error) cluster.Login {
+	login := postgresql.LoginOf(err)
+	if login.Failure == cluster.LoginNoSocket || login.Failure == cluster.LoginNoProcess {
+		return login
 	}
-	return cluster.Login{Failure: cluster.LoginUnanswered, Error: err.Error()}, errors.Is(err, context.DeadlineExceeded)
+	timedOut := errors.Is(err, context.DeadlineExceeded)
+	return cluster.Login{Failure: cluster.LoginUnanswered, Error: err.Error(), TimedOut: timedOut}
 }
 
 // failureOfLogin describes a login that has failed although the postmaster answers. ctx and timeout are the login's.

@@ -100,6 +100,9 @@ func (r *Reporter) Info() (info cluster.KeeperInfo, inspectedAt mono.Time) {
 	switch login := s.Instance.Login(); login.Failure {
 	case cluster.LoginUnanswered:
 		info.Activity = "it does not answer new connections"
+		if !login.TimedOut {
+			info.Activity += ": " + login.Error
+		}
 	case cluster.LoginBroken, cluster.LoginNoFiles:
 		info.Activity = "every login fails: " + login.Error
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
@@ -38,18 +39,21 @@ func probe(ctx context.Context, e endpoint, host string) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
 	var reply [1]byte
-	// Disconnecting after the reply leaves nothing in the server's log, unless log_connections is on.
-	if _, err = io.WriteString(conn, pgwire.SSLRequest); err == nil {
-		_, err = io.ReadFull(conn, reply[:])
-	}
-	if err != nil {
-		return errors.Join(ctx.Err(), err)
+	// Disconnecting after the reply leaves nothing in the server's log, unless log_connections is on. A postmaster that
+	// can't fork sends its error unasked, and may close the connection before the request is written.
+	_, writeErr := io.WriteString(conn, pgwire.SSLRequest)
+	if _, err := io.ReadFull(conn, reply[:]); err != nil {
+		return errors.Join(ctx.Err(), writeErr, err)
 	}
 	if reply[0] == 'S' || reply[0] == 'N' {
 		return nil
 	}
 
 	message, _ := io.ReadAll(io.LimitReader(conn, 200))
+	if reply[0] == 'E' { // report_fork_failure_to_client in postmaster.c
+		cause := errors.New(strings.TrimRight(string(message), "\n\x00"))
+		return &postgresql.LoginError{Failure: cluster.LoginNoProcess, Cause: cause}
+	}
 	return fmt.Errorf("the server cannot handle a new connection: %s", message)
 }
 

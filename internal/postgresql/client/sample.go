@@ -287,6 +287,7 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 				from pg_stat_get_activity(null) where wait_event = 'SyncRep'), 0),
 			exists (select 1 from pg_stat_get_activity(null) where lower(wait_event) = any ('{`+walWaitEvents+`}')),
 			exists (select 1 from pg_stat_get_activity(null) where wait_event_type = 'LWLock'),
+			exists (select 1 from pg_stat_get_activity(null) where backend_type = 'client backend' and `+isNoKeeper+`),
 			coalesce((select clock_timestamp() - last_msg_receipt_time >
 				nullif(current_setting('wal_receiver_timeout')::interval, '0') from pg_stat_wal_receiver), false),
 			coalesce((select min(wait_event_type || ':' || wait_event) from pg_stat_get_activity(null)
@@ -299,7 +300,8 @@ func queryState(ctx context.Context, q querier, s *postgresql.Sample) (serverSta
 				&state.inserted, &state.flushed, &state.segment, &state.received, &state.replayed,
 				&state.receivedTimeline, &state.minRecoveryTimeline, &state.checkpointTimeline,
 				&s.SyncNames, &s.ArchiveMode, &version, &state.maxSenders, &s.CheckpointerPID, &state.checkpointerSleeps,
-				&s.PendingRestart, &commitWait, &s.AwaitsDisk, &s.AwaitsLWLock, &s.ReceiverSilent, &replayWait)
+				&s.PendingRestart, &commitWait, &s.AwaitsDisk, &s.AwaitsLWLock, &s.HasClients,
+				&s.ReceiverSilent, &replayWait)
 			s.Version.Maj, s.Version.Min, _ = conf.ParseVersion(version) // otherwise it is unknown
 			s.ReceiverUp = s.ReceiverPID != 0
 			s.CommitWait = fromSeconds(commitWait)

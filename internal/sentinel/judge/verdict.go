@@ -110,7 +110,8 @@ func (j *Judge) triggerTable() []trigger {
 	// before its last restart, so those symptoms count from healthySince at the earliest.
 	up := master.ReportedHealthy() && master.Keeper.Info.Downtime == ""
 	healthySince := master.Observed.Failing.Since // while the master is up, this is when its last failure ended
-	noProxyReaches := up && j.evidence.noProxyReaches().Active
+	// A master that can't fork fails all probes too. Its keeper reports it as unhealthy if it serves no session.
+	noProxyReaches := up && j.evidence.noProxyReaches().Active && master.Service.Cause != cluster.LoginNoProcess
 	unreachableSince := max(healthySince, j.evidence.noProxyReaches().Since)
 
 	// New WAL may be that of clients whose sessions still work, although new connections fail. But once a switchover has
