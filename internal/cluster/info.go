@@ -281,6 +281,8 @@ type PostgresState struct {
 	// LostWAL, unless 0, is a previously published replay position that the data directory no longer
 	// reached at its last start.
 	LostWAL wal.LSN `json:"lostWAL,omitempty"`
+	// MissingWAL names a segment that a running primary has written since its last checkpoint, and that has been deleted.
+	MissingWAL string `json:"missingWAL,omitempty"`
 	// WALReset is NotReset unless pg_resetwal was run on the DB's data. The instance is then never Healthy.
 	WALReset WALReset `json:"walReset,omitempty"`
 	// Login says why new logins to the running instance fail. Unless the failure is fatal, the instance can be Healthy

@@ -10,10 +10,10 @@ import "slices"
 // has failed. So no part hides another, and the sentinel times each by itself, whatever its cause is meanwhile.
 type Service struct {
 	State ServiceState
-	// Cause is why the instance has no sample or admits no login, or "" if it is unknown or there is none. Every State
-	// can have one: a Serving instance may be out of connection slots.
+	// Cause is what is wrong with the instance, or "" if that is unknown or nothing is. Every State can have
+	// one: a Serving instance may be out of connection slots.
 	Cause Cause
-	// Detail is PostgreSQL's message for the Cause, or "". It is never parsed.
+	// Detail is PostgreSQL's message for the Cause, or the file that it concerns, or "". It is never parsed.
 	Detail string
 	// Crashed reports that the instance has not answered since its last crash.
 	Crashed bool
@@ -68,7 +68,7 @@ const (
 	Serving
 )
 
-// Cause is a code for why an instance has no sample, or admits no login. login.go has the failures of logins.
+// Cause is a code for what is wrong with an instance. login.go has the failures of logins.
 type Cause string
 
 // The causes, besides those of logins.
@@ -77,6 +77,9 @@ const (
 	StartFailed Cause = "startFailed" // the last start has failed, and the next may succeed
 	CannotStart Cause = "cannotStart" // MaxStartFailures starts have failed
 	SamplesLate Cause = "samplesLate" // the instance runs, but the keeper's queries take too long
+	// WALMissing means that a running primary has lost WAL after its last checkpoint, so it can't recover from a crash.
+	// Its standbys may receive zeros in place of that WAL, and confirm them.
+	WALMissing Cause = "walMissing"
 )
 
 // CommitState says whether the commits of a primary complete.
@@ -141,6 +144,8 @@ func stateOf(report *PostgresState, db *DB, protocol Protocol) ServiceState {
 // the more recent evidence.
 func causeOf(report *PostgresState) (Cause, string) {
 	switch {
+	case report.MissingWAL != "":
+		return WALMissing, report.MissingWAL
 	case report.Login.Failure != "":
 		return report.Login.Failure, report.Login.Error
 	case report.StartFailures >= MaxStartFailures:

@@ -67,6 +67,13 @@ var statusProblems = []Definition{
 		Params:  []string{"keeper", "reason"},
 	},
 	{
+		Name: "WALMissing", Code: "wal-missing", Class: ClassProblem, Severity: Critical,
+		Text: "a WAL segment that the master needs to recover from a crash has been deleted",
+		Message: "The master {keeper} has lost WAL: its segment {segment} was deleted. It may not start again, and a " +
+			"standby that has stopped at that segment may lack acknowledged commits.",
+		Params: []string{"keeper", "segment"},
+	},
+	{
 		Name: "CommitsFail", Code: "commits-fail", Class: ClassProblem, Severity: Critical,
 		Text:    "the master commits nothing, for another reason than a synchronous standby",
 		Message: "The master {keeper} has committed nothing for {duration}{cause}.",

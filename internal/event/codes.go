@@ -119,6 +119,7 @@ const (
 	UpdatePending              Code = "update-pending"
 	NoCommitGuard              Code = "no-commit-guard"
 	LoginsFail                 Code = "logins-fail"
+	WALMissing                 Code = "wal-missing"
 	CommitsFail                Code = "commits-fail"
 	CommitsSlow                Code = "commits-slow"
 	StandbySlow                Code = "standby-slow"

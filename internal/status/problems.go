@@ -39,6 +39,7 @@ var checks = []check{
 	{storeWithoutWrites, fromState, ofCluster(noStoreWrites)},
 	{normal, fromState, ofCluster(pauseProblems)},
 	{normal, fromState, ofMaster(masterProblems)},
+	{normal, fromState, ofCluster(missingWAL)},
 	{normal, fromState, ofMaster(sourceProblems)},
 	{normal, fromState, ofEachKeeper(loginProblems)},
 	{normal, fromState, ofMaster(blockedWrites)},
@@ -87,6 +88,8 @@ var suppressions = []suppression{
 	{in: always, source: fromLeader, code: event.NoEligibleMasters, when: keeperPublishes(event.CatalogLocked)},
 	// The keeper's own problem says that the master rejects the standby's login, and how to repair that.
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: keeperPublishes(event.NoReplication)},
+	// The network is not at fault.
+	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: overlapsWith(event.WALMissing)},
 	// The problem of allStandbysDisconnected replaces those of the single standbys.
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: isRepetition},
 	// So does that of allStandbysSlow. If many packets are lost, a standby may get nothing for many seconds.

@@ -70,6 +70,24 @@ func loginProblems(b *builder, k Keeper) []event.Problem {
 	return []event.Problem{p}
 }
 
+// missingWAL reports that the master has lost WAL while it runs. A base backup begins with a new segment and a
+// checkpoint, so it repairs the master too.
+func missingWAL(b *builder) []event.Problem {
+	master, _ := b.status.masterKeeper()
+	service := b.serviceOf(master)
+	if service.Cause != cluster.WALMissing {
+		return nil
+	}
+
+	remedy := []event.Action{master.onHost("before any restart or failover, dump the databases with pg_dumpall")}
+	for _, k := range b.status.Keepers {
+		if k.State == NotStreaming {
+			remedy = append(remedy, b.reinit(k, event.Action{Do: "give " + k.UID + " a new base backup afterwards"})...)
+		}
+	}
+	return []event.Problem{event.WALMissing.Problem(master.UID, service.Detail).With(remedy...)}
+}
+
 // withMasterMove adds the command that replaces the master to a problem with logins, if k is the master's keeper. The
 // sentinel doesn't replace such a master by itself, because the standbys may have replicated the cause. The command is
 // failkeeper, because the checkpoint of a switchover needs a new session. During a switchover the master rejects logins

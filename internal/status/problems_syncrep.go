@@ -79,6 +79,7 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 		// Its disk may only be saturated, which is no reason to give up durability. If it hangs, wal_sender_timeout
 		// disconnects it.
 		remedy[0].Do = "check that standby's disk, its WAL receiver, and the network between it and the master"
+	case b.serviceOf(master).Cause == cluster.WALMissing: // a commit on the master alone would not survive a crash
 	case required > 0 && !isMasterNew(b): // otherwise a standby will connect shortly
 		remedy = append(remedy, allowWritesWithoutStandby)
 	}

@@ -112,6 +112,7 @@ func sameServer(a, b postgresql.Observation) bool {
 	return a.Incarnation() == b.Incarnation() &&
 		a.Running == b.Running &&
 		a.Queried == b.Queried &&
+		a.MissingWAL == b.MissingWAL &&
 		a.SampleLogin == b.SampleLogin
 }
 

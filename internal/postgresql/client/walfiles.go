@@ -24,7 +24,8 @@ const (
 // earlier listing. A primary's sample does the same while its disk is saturated, because even a short listing may then
 // wait for the file system's journal. The first sample of each server waits for a listing.
 type walFiles struct {
-	dir pgwal.Dir
+	dataDir string
+	dir     pgwal.Dir
 
 	checkpointer int // the process ID that identifies the server of summary
 	summary      walSummary
@@ -39,17 +40,22 @@ type walSummary struct {
 	segments       int
 	newestTimeline uint64
 	oldest         string
+	missing        string
 	unarchived     int
 	archiveWait    time.Duration
 }
 
-func summarize(dir pgwal.Dir, segments pgwal.Segments, position wal.LSN) walSummary {
+// summarize takes a copy of the sample, because it may outlast the call that has started it.
+func (f *walFiles) summarize(segments pgwal.Segments, s postgresql.Sample) walSummary {
 	summary := walSummary{
 		segments:       len(segments.Names),
 		newestTimeline: segments.NewestTimeline(),
-		oldest:         segments.Oldest(position),
+		oldest:         segments.Oldest(s.Position),
 	}
-	summary.unarchived, summary.archiveWait, summary.err = dir.Unarchived()
+	if s.Primary {
+		summary.missing = pgwal.MissingSegment(f.dataDir, s.TimelineID, s.Position, s.SegmentSize)
+	}
+	summary.unarchived, summary.archiveWait, summary.err = f.dir.Unarchived()
 	summary.at = time.Now()
 	return summary
 }
@@ -96,24 +102,25 @@ func (f *walFiles) has(name string) bool {
 	return err == nil
 }
 
-// addSummary sets s.OldestWAL, s.Unarchived and s.ArchiveWait. segments is the result of f.segments for s. A field
-// stays zero if its directory can't be listed.
+// addSummary sets s.OldestWAL, s.MissingWAL, s.Unarchived and s.ArchiveWait. segments is the result of f.segments for
+// s. A field stays zero if its directory can't be listed.
 func (f *walFiles) addSummary(s *postgresql.Sample, segments pgwal.Segments) {
 	if f.listsInBackground(s) {
-		f.refreshInBackground(s.SegmentSize, s.Position)
+		f.refreshInBackground(*s)
 	} else {
 		f.checkpointer = s.CheckpointerPID
-		f.summary = summarize(f.dir, segments, s.Position)
+		f.summary = f.summarize(segments, *s)
 		f.pending = nil
 	}
 
 	s.OldestWAL = f.summary.oldest
+	s.MissingWAL = f.summary.missing
 	s.Unarchived = f.summary.unarchived
 	s.ArchiveWait = f.summary.archiveWait
 }
 
 // refreshInBackground takes over the result of a completed listing, and begins the next one when that is due.
-func (f *walFiles) refreshInBackground(segmentSize uint64, position wal.LSN) {
+func (f *walFiles) refreshInBackground(s postgresql.Sample) {
 	select {
 	case f.summary = <-f.pending:
 		f.pending = nil
@@ -127,10 +134,10 @@ func (f *walFiles) refreshInBackground(segmentSize uint64, position wal.LSN) {
 	result := make(chan walSummary, 1)
 	f.pending = result
 	f.listings.Go(func() {
-		if segments, err := f.dir.Segments(segmentSize); err != nil {
+		if segments, err := f.dir.Segments(s.SegmentSize); err != nil {
 			result <- walSummary{at: time.Now(), err: err}
 		} else {
-			result <- summarize(f.dir, segments, position)
+			result <- f.summarize(segments, s)
 		}
 	})
 	if f.isLarge() {

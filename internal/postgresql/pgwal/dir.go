@@ -4,7 +4,7 @@
 //
 //   - dir.go lists segments, history files and archive statuses.
 //   - records.go parses and validates records. With it, end.go finds the end of the WAL, fingerprint.go the bytes that
-//     identify a history, and check.go the defects of a segment from the archive.
+//     identify a history, check.go the defects of a segment from the archive, and missing.go a deleted segment.
 //
 // The rest of the package writes:
 //

@@ -152,7 +152,10 @@ func hasEndedReplay(m *Member) bool {
 // awaitsAllWAL reports whether a lossless failover must still wait, because best may lack commits that the master has
 // acknowledged. A synchronous standby already has them. There is no timeout, because the master could continue instead.
 func awaitsAllWAL(c *Cluster, best *Member) bool {
-	if c.Synchronous() {
+	position := best.Position
+	if c.Master.Service.Cause == cluster.WALMissing {
+		position = best.ReplayPosition // even a synchronous standby may have confirmed zeros
+	} else if c.Synchronous() {
 		return false
 	}
 
@@ -162,7 +165,7 @@ func awaitsAllWAL(c *Cluster, best *Member) bool {
 	wasHealthySinceFence := master.Observed.HealthyAt >= c.fencedAt
 	isIdle := master.ReportedHealthy() && !c.WritesWAL()
 	positionIsFinal := wasHealthySinceFence && (isIdle || masterReportedAfterProxies(c))
-	return !positionIsFinal || best.Position < master.Position
+	return !positionIsFinal || position < master.Position
 }
 
 // awaitsLastWAL reports whether an operator has failed a master that still runs, and best is still receiving commits

@@ -85,6 +85,9 @@ func (j *Judge) contenders(by method) []*election.Member {
 			// If the master's disk is full, the same data would fill a disk that is degraded already.
 			mayFillLikeMaster := j.Master.Service.Disk == cluster.DiskFull && m.Keeper.DiskDegraded.Active
 			wouldLoseCommits := !j.Synchronous() && !j.receivesWAL(m)
+			if j.Master.Service.Cause == cluster.WALMissing { // only replay shows that what m has confirmed is valid
+				wouldLoseCommits = !j.receivesWAL(m) || !replays(m)
+			}
 			return mayFillLikeMaster || wouldLoseCommits
 		})
 	}
@@ -100,6 +103,15 @@ func (j *Judge) receivesWAL(m *election.Member) bool {
 		return j.Master.Observed.Crashes.Since.Sub(m.Observed.Position.Since) <= j.Settings.FailInterval.Duration
 	}
 	return m.StreamsAtBothEnds() && m.Flush.State != cluster.Stalled
+}
+
+// replays reports whether m can be expected to replay the WAL that it receives without a delay.
+func replays(m *election.Member) bool {
+	if !m.ProvenToStream() {
+		return false
+	}
+	replay := m.Report.Stages.Get(cluster.StageReplay)
+	return replay.State != cluster.Stalled && replay.Cause != cluster.ReplayDelayed
 }
 
 // possibleSyncStandbys returns the standbys that could confirm the commits of a master that they reach.

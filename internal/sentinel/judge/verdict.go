@@ -143,11 +143,7 @@ func (j *Judge) triggerTable() []trigger {
 			symptom: when(j.suspicionStands()),
 			outage:  noCommits,
 		},
-		{
-			cause:   LostWAL,
-			symptom: when(j.MasterLostCommits()),
-			outage:  unconditional,
-		},
+		j.lostWAL(),
 		{
 			// A primary that serves clients but can't apply a change is only reported, because replacing it would cause
 			// an outage.
@@ -217,6 +213,18 @@ func (j *Judge) triggerTable() []trigger {
 			cooldown: cluster.CooldownCrashes,
 		},
 	}
+}
+
+// lostWAL returns the trigger for a master that has lost WAL.
+//
+// If it has started without that WAL, it has lost the commits too, and any standby is better. But if the WAL was
+// deleted while it runs, it still has all commits, and may be the only DB that has. Its successor must then be able to
+// replay all of its WAL at once.
+func (j *Judge) lostWAL() trigger {
+	if j.Master.Service.Cause == cluster.WALMissing && !j.MasterLostCommits() {
+		return trigger{cause: LostWAL, symptom: when(true), outage: catchUp, method: byLosslessFailover}
+	}
+	return trigger{cause: LostWAL, symptom: when(j.MasterLostCommits()), outage: unconditional}
 }
 
 // when returns the symptom of a trigger without a delay.
