@@ -59,7 +59,7 @@ timed() {
 ci() {
 	timed lint
 	timed race
-	timed sim
+	timed sim -seeds 150
 	timed lease_model
 	timed scenarios ./tests/crashpoints -seed=1
 	timed with_postgres 18 named_scenarios "${core_scenarios[@]}" TestTextsOfPostgreSQL
