@@ -24,6 +24,13 @@ man_page() {
 	} | "$tools/go-md2man" | gzip -9n >"$2/$1.1.gz"
 }
 
+# copy_manual copies the manual's pages, which messages cite, into the directory $1, with reproducible modes and times.
+copy_manual() {
+	(cd "$root" && find doc \( -name '*.md' -o -name '*.svg' \) -exec cp --parents -t "$1" {} +)
+	chmod -R u=rwX,go=rX,a-s "$1/doc"
+	find "$1/doc" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+}
+
 # build_packages ARCHITECTURES FORMATS replaces the content of bin/packages.
 build_packages() {
 	local out=$root/bin/packages program format
@@ -43,6 +50,7 @@ build_packages() {
 	WORK=$(mktemp -d)
 	trap 'rm -rf "$WORK"' EXIT
 
+	copy_manual "$WORK"
 	mkdir -p "$WORK/completion" "$WORK/man"
 	for program in "${programs[@]}"; do
 		GOOS='' GOARCH='' go run ./examples/packaging/completion "$program" "$WORK/completion"
@@ -100,7 +108,7 @@ write_format() {
 
 	name=$(file_name stolon)
 	mkdir "$WORK/$name"
-	cp -R "$WORK"/{bin,man,completion} LICENSE NOTICE README.md CHANGELOG.md examples/systemd "$WORK/$name"
+	cp -R "$WORK"/{bin,man,doc,completion} LICENSE NOTICE README.md CHANGELOG.md examples/systemd "$WORK/$name"
 	tar -C "$WORK" -c --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
 		--mode='u=rwX,go=rX,a-s' "$name" | gzip -n >"$2/$name.tar.gz"
 }

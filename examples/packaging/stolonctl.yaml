@@ -12,7 +12,7 @@ description: |
   administers a highly available PostgreSQL cluster
   stolonctl shows the state of a stolon cluster, changes its settings and moves its
   master. This package also has what all stolon programs of a machine share:
-  /etc/stolon/cluster.env.
+  /etc/stolon/cluster.env, and the manual in /usr/share/stolon/doc.
 overrides:
   deb:
     depends:
@@ -40,6 +40,10 @@ contents:
   - src: examples/kubernetes/chart/files/sql.sh
     dst: /usr/share/stolon/sql.sh
     file_info: {mode: 0644}
+  - src: ${WORK}/doc
+    dst: /usr/share/stolon/doc
+    type: tree
+    expand: true
   - src: ${WORK}/man/stolonctl.1.gz
     dst: /usr/share/man/man1/stolonctl.1.gz
     expand: true

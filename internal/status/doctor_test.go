@@ -546,6 +546,16 @@ func TestFindingsAreOrderedAndCounted(t *testing.T) {
 	}
 }
 
+func TestFindingsSayWhereACitedPageIs(t *testing.T) {
+	for remedy, want := range map[string]bool{"see doc/operations/pitr.md": true, "start it": false} {
+		found := []event.Problem{{Severity: event.Warning, Remedy: []event.Action{{Do: remedy}}}}
+		got := status.RenderFindings("prod", found, status.Style{Width: 80})
+		if strings.Contains(got, "/usr/share/stolon") != want {
+			t.Errorf("with the remedy %q the text is\n%s", remedy, got)
+		}
+	}
+}
+
 func TestDoctorKeepsTheSentinelsFindingIfItCannotQueryTheMember(t *testing.T) {
 	f := healthy()
 	f.Store.Members[1] = status.Member{Name: "etcd-b", Unknown: "refused"}

@@ -41,6 +41,10 @@ func RenderFindings(clusterName string, problems []event.Problem, s Style) strin
 		}
 	}
 
+	if strings.Contains(body.String(), "doc/") {
+		body.WriteString("\nThe directory doc is in stolon's sources, and with its packages in /usr/share/stolon.\n")
+	}
+
 	if len(counts) == 0 {
 		counts = []string{"no problems found"}
 	}
