@@ -8,7 +8,8 @@
     - stolon
 
 - name: Update one machine at a time
-  hosts: *machines
+  # Ansible warns of a pattern that matches no group, and "ungrouped" always exists.
+  hosts: [*machines, "&~(stolon_outdated|ungrouped)$"]
   become: true
   gather_facts: false
   any_errors_fatal: true

@@ -45,8 +45,8 @@ prepare_controller() {
 	boot controller
 	create_account controller
 	control <<<'ssh-keygen -q -t ed25519 -N "" -f ~/.ssh/id_ed25519'
-	# Ansible's default adds compression, which only costs time between containers.
-	control <<<'printf "[ssh_connection]\nssh_args = -o ControlMaster=auto -o ControlPersist=60s\n" >~/.ansible.cfg'
+	# Ansible's default adds compression, which only costs time between containers. The hosts share the CPUs, so sudo can be slow.
+	control <<<'printf "[defaults]\ntimeout = 60\n[ssh_connection]\nssh_args = -o ControlMaster=auto -o ControlPersist=60s\n" >~/.ansible.cfg'
 	copy_sources
 	page getting-started/install.md "1. Build the packages"
 	page getting-started/install.md "2. Write the inventory"
@@ -140,6 +140,7 @@ check_runs_without_restart() {
 	before=$(processes) serial=$(certificate)
 	playbook
 	want_no_change
+	[[ $output = *"The password is in"* ]] || die "the playbook doesn't name the password's file"
 	say "seen: a second run changes nothing"
 	playbook --check -e stolon_pgbouncer=true -e stolon_monitoring=true "-e '{stolon_backup: {repo1-path: /mnt/backup}}'"
 
@@ -213,17 +214,9 @@ check_losses() {
 	want_all_rows
 }
 
-# etcd_has_settled succeeds if the member on db1 has been connected to its peers for 5 s. Before that, etcd refuses to
-# remove a running member, with "unhealthy cluster". Only a script gets there so soon after a start of etcd.
-etcd_has_settled() { ! on db1 <<<'journalctl -u etcd --since -6s' | grep -q 'peer became active'; }
-
-# check_new_machines replaces one machine, adds another, and adds an application's proxy.
+# check_new_machines adds a database machine and an application's proxy. machines.sh replaces and removes machines.
 check_new_machines() {
-	within 30 "etcd accepts changes of its members" etcd_has_settled
-	page operations/runbook.md "Remove a machine"
-	boot_managed db3 db7 app1
-	playbook_stops "changes no members"
-	CONTROLLER='' page operations/runbook.md "Replace a machine" # the next run of the playbook installs it too
+	boot_managed db7 app1
 	edit_inventory '/10.77.0.13/a\    db7: {ansible_host: 10.77.0.14}'
 	page operations/runbook.md "Add a machine"
 	hosts="$hosts db7" within 60 "four healthy instances" healthy

@@ -92,13 +92,13 @@ check_later_tasks() {
 	NEW_HOST=db7 page $by_hand "Add a machine"
 	hosts="$hosts db7" within 180 "four healthy instances" healthy
 	within 30 "clients can use the new machine's proxy" sql db7 "select from t"
-	EDIT=s/db3/db7/ NEW_HOST=db7 operation "Remove a machine"
+	on db7 <<<'systemctl disable --now stolon-keeper stolon-proxy stolon-sentinel'
+	on db1 <<<'stolonctl removekeeper pg_09_example_com'
 
-	page operations/runbook.md "Remove a machine"
-	[ "$(status db1 pg_healthy | wc -l)" = 2 ] || die "a removed machine is still there"
+	on db3 <<<'systemctl stop stolon-keeper stolon-proxy stolon-sentinel'
 	boot db3
 	copy db3
-	CONTROLLER='' page operations/runbook.md "Replace a machine"
+	page $by_hand "Replace a machine"
 	HOSTS=db3 page $by_hand ''
 	within 120 "the new machine serves" healthy
 }

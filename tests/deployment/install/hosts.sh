@@ -167,7 +167,7 @@ control() { docker exec -i -w /home/admin/stolon -e LANG=C.UTF-8 "$net-controlle
 as_reader() { if [ "$1" = controller ]; then control; else on "$1"; fi; }
 
 # page executes the code blocks of a page under a heading, on all $HOSTS.
-page() { EDIT="${EDIT:-}; s/postgresql-17/postgresql-$postgres_version/" tests/deployment/install/steps "$1" "$2" as_reader; }
+page() { HOSTS=${HOSTS:-$hosts} EDIT="${EDIT:-}; s/postgresql-17/postgresql-$postgres_version/" tests/deployment/install/steps "$1" "$2" as_reader; }
 export -f on control as_reader rename host_of_uid
 export net
 

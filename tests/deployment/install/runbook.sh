@@ -1,4 +1,4 @@
-# The part that follows doc/operations/runbook.md on the playbook's cluster. ansible.sh adds and replaces machines.
+# The part that follows doc/operations/runbook.md on the playbook's cluster. machines.sh has its procedures for machines.
 # Sourced by ./run.
 # shellcheck shell=bash
 # shellcheck disable=SC2154 # ./run and hosts.sh set them
@@ -21,6 +21,28 @@ END
 	[ "$(sql db1 "$roles")" = "$before" ] || die "the import has changed stolon's roles"
 	[ "$(sql db1 "select line, datdba::regrole from imported, pg_database where datname = 'crm'")" = "ALTER ROLE postgres x|replication_admin" ] ||
 		die "the import is incomplete"
+}
+
+# check_undone_init empties the cluster by mistake. It needs the table t.
+check_undone_init() {
+	local rows
+	# Only a synchronous standby takes over, and a switchover is refused while a proxy seems silent.
+	# Proxies that were stopped while the store was down could not record their shutdown.
+	echo "stolonctl update --patch '{\"maxSynchronousStandbys\": 2}'" | on db1
+	to_db1() { [ "$(master db1)" = db1 ] || echo 'stolonctl switchover --yes --to db1' | on db1; }
+	within 120 "db1 is the master" to_db1
+	within 120 "all is well" healthy
+	rows=$(sql db2 "select count(*) from t")
+	on db1 <<'END'
+/etc/cron.daily/stolon-clusterdata
+rm -rf /var/lib/stolon/postgres.aside*
+install -d -o postgres /var/lib/stolon/postgres.aside # as if an earlier incident had left it
+stolonctl init --yes --replace --patch '{}'
+END
+	emptied() { [ "$(sql db2 "select to_regclass('t') is null")" = t ] && echo 'test -e /var/lib/stolon/postgres.aside.2' | on db1 && healthy; }
+	within 180 "a cluster is emptied by mistake" emptied
+	operation "Undo an init"
+	[ "$(sql db2 "select count(*) from t")" = "$rows" ] || die "rows are lost"
 }
 
 part_runbook() {
@@ -51,23 +73,7 @@ part_runbook() {
 	for host in $hosts; do echo /etc/cron.daily/stolon-clusterdata | on "$host"; done
 	operation "Restore the cluster data"
 
-	# Only a synchronous standby takes over, and a switchover is refused while a proxy seems silent.
-	# Proxies that were stopped while the store was down could not record their shutdown.
-	echo "stolonctl update --patch '{\"maxSynchronousStandbys\": 2}'" | on db1
-	to_db1() { [ "$(master db1)" = db1 ] || echo 'stolonctl switchover --yes --to db1' | on db1; }
-	within 120 "db1 is the master" to_db1
-	within 120 "all is well" healthy
-	rows=$(sql db2 "select count(*) from t")
-	on db1 <<'END'
-/etc/cron.daily/stolon-clusterdata
-rm -rf /var/lib/stolon/postgres.aside*
-install -d -o postgres /var/lib/stolon/postgres.aside # as if an earlier incident had left it
-stolonctl init --yes --replace --patch '{}'
-END
-	emptied() { [ "$(sql db2 "select to_regclass('t') is null")" = t ] && echo 'test -e /var/lib/stolon/postgres.aside.2' | on db1 && healthy; }
-	within 180 "a cluster is emptied by mistake" emptied
-	operation "Undo an init"
-	[ "$(sql db2 "select count(*) from t")" = "$rows" ] || die "rows are lost"
+	check_undone_init
 
 	o=$(other "$(master db1)")
 	echo 'apt-get purge -y stolon-keeper stolon-sentinel stolon-proxy stolonctl' | on "$o" >/dev/null 2>&1 || die "the packages could not be purged on $o"

@@ -6,6 +6,7 @@ stolon_extra_packages: []
 stolon_database: app
 stolon_spec: {}
 stolon_dns_names: []
+stolon_replica_port: ""
 stolon_renew_days: 60
 stolon_timeout: 300
 

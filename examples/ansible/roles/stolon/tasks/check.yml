@@ -90,13 +90,20 @@
           This member of etcd has the address {{ stolon_machine.etcd_address }}, and the playbook can't change that.
           Set its stolon_address to it, or {{ 'see "Replace a machine" in doc/operations/runbook.md.' if stolon_used_hosts else
           'start again: on each member, run "systemctl disable --now etcd" and move /var/lib/etcd away.' }}
-      - ok: "{{ not stolon_is_etcd or not stolon_used_hosts or stolon_machine.etcd_member }}"
+      - ok: "{{ not (stolon_is_database and stolon_is_new and stolon_replica_port == '' and stolon_replica_ports) }}"
         advice: >-
-          This machine has no data of etcd, and the playbook changes no members. Remove it from stolon_etcd, or see "Replace a machine"
-          and "Restore the cluster data" in doc/operations/runbook.md.
+          Other machines have the read-only port {{ stolon_replica_ports | join(', ') }}, which this one would lack. Set
+          stolon_replica_port to it, or to 0 if new machines need none.
+    stolon_replica_ports: "{{ stolon_used_hosts | map('extract', stolon_machines, 'replica_port') | select | unique | list }}"
 
-- name: Find the settings that differ from the inventory
+# Comparing each file on the machine would take much longer.
+- name: Find the packages and the settings that differ from the inventory
   ansible.builtin.set_fact:
-    stolon_outdated_settings: "{{ stolon_outdated_settings + [item] }}"
-  loop: "{{ stolon_own_settings_files }}"
-  when: stolon_machine.checksums.get(item) != lookup('template', item + '.j2') | hash('sha256')
+    stolon_changed_packages: >-
+      {{ stolon_packages | zip(stolon_installed_packages) | rejectattr('1', 'in', stolon_package_checksums) | map('first') | list }}
+    stolon_outdated_settings: >-
+      {{ stolon_own_settings_files | zip(stolon_wanted_settings) | reject('in', stolon_machine.checksums.items() | list) | map('first') | list }}
+  vars:
+    stolon_installed_packages: >-
+      {{ stolon_packages | map('regex_replace', '$', '.deb') | map('extract', stolon_machine.checksums) | map('default', 'none') | list }}
+    stolon_wanted_settings: "{{ query('template', *stolon_own_settings_files | map('regex_replace', '$', '.j2')) | map('hash', 'sha256') | list }}"

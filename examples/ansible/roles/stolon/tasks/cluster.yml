@@ -1,26 +1,7 @@
 ---
-- name: Initialise the cluster
-  ansible.builtin.command:
-    cmd: "{{ stolon_ctl }} init --yes --if-not-exists --file -"
-    stdin: "{{ stolon_initial_spec | combine(stolon_standby_limit, stolon_restore_spec if stolon_restore else stolon_new_spec, recursive=true) | to_json }}"
-  when: stolon_store_is_empty and inventory_hostname == stolon_admin_host
-  changed_when: true
-
-- name: Admit the standbys of new machines
-  ansible.builtin.command:
-    cmd: "{{ stolon_ctl }} update --no-wait --patch --file -"
-    stdin: "{{ stolon_standby_limit | to_json }}"
-  when: stolon_standby_limit | length > 0 and stolon_is_database and stolon_is_new and stolon_cluster_exists
-  throttle: 1
-  changed_when: true
-
-- name: Start the services that the machine lacks
-  ansible.builtin.systemd:
-    name: "{{ item }}"
-    state: started
-    enabled: true
-    no_block: true
-  loop: "{{ stolon_services | reject('in', stolon_machine.services) | list }}"
+- name: Start the services that machines lack
+  ansible.builtin.include_tasks: start.yml
+  when: stolon_services is not subset(stolon_machine.services) or stolon_is_new or not stolon_cluster_exists
 
 - name: Record the services
   ansible.builtin.import_tasks: record_services.yml
@@ -28,9 +9,8 @@
     stolon_started_units: "{{ stolon_units }}"
 
 - name: Wait for the services of a new machine
-  ansible.builtin.script: await-services {{ stolon_timeout }} {{ stolon_services | join(' ') }}
+  ansible.builtin.import_tasks: await_services.yml
   when: stolon_is_new
-  changed_when: false
 
 - name: Wait for a new cluster
   ansible.builtin.include_tasks: require_health.yml
@@ -89,9 +69,13 @@
       when: stolon_spec_change is changed or stolon_needs_first_backup
       changed_when: true
 
-- name: Copy the cluster data, unless the machine has a copy with this specification
+# After the loss of etcd's data, an older copy would bring back the former specification or the former keepers.
+- name: Copy the cluster data, unless the machine has a current copy
   ansible.builtin.command:
     cmd: /etc/cron.daily/stolon-clusterdata
     removes: /etc/cron.daily/stolon-clusterdata
-    creates: "{{ omit if stolon_is_new or stolon_spec_change is changed else '/var/backups/stolon/clusterdata-*.json' }}"
-  when: stolon_is_database
+  when:
+    - stolon_is_database
+    - >-
+      not stolon_machine.has_cluster_data or stolon_spec_change is changed or stolon_remove | length > 0
+      or stolon_answering_hosts is not subset(stolon_used_hosts)

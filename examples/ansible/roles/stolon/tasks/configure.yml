@@ -1,22 +1,20 @@
 ---
 # The apt module can't install files that depend on each other in one transaction.
-- name: Install stolon's packages  # noqa: no-handler
+- name: Install stolon's packages
   ansible.builtin.command: "{{ stolon_apt_command }}"
   environment: "{{ stolon_apt_environment }}"
-  when: stolon_is_new or stolon_pending_packages is changed
+  when: stolon_is_new or stolon_packages_are_outdated
   changed_when: true
 
 # The marks come first and stay on the machine, so that the next run completes an interrupted one.
 - name: Mark the running services whose settings change
-  ansible.builtin.command: install -D /dev/null {{ stolon_restart_marks }}/{{ item }}
-  loop: "{{ stolon_outdated_settings | map('extract', stolon_settings_files) | flatten | intersect(stolon_machine.services) }}"
+  ansible.builtin.shell: mkdir -p {{ stolon_restart_marks }} && cd {{ stolon_restart_marks }} && touch {{ stolon_marked | join(' ') }}
+  vars:
+    stolon_marked: "{{ stolon_outdated_settings | map('extract', stolon_settings_files) | flatten | intersect(stolon_machine.services) }}"
+  when: stolon_marked | length > 0
   changed_when: true
 
 - name: Write the settings
-  ansible.builtin.blockinfile:
-    path: /etc/stolon/{{ item }}
-    block: "{{ lookup('template', item + '.j2') }}"
-    create: true
-    mode: "{{ '0644' if item == 'cluster.env' else '0600' }}"
-  loop: "{{ stolon_outdated_settings }}"
-  diff: false  # the administrator's lines may contain passwords
+  ansible.builtin.import_tasks: write_settings.yml
+  vars:
+    stolon_written_settings: "{{ stolon_outdated_settings }}"

@@ -13,7 +13,7 @@
         argv: [sh, "{{ role_path }}/files/create-secret", "{{ stolon_secrets }}/{{ item }}"]
         creates: "{{ stolon_secrets }}/{{ item }}"
       loop: "{{ stolon_shared_files[stolon_authority] }}"
-      when: not stolon_used_hosts
+      when: not stolon_cluster_exists
       run_once: true
 
     - name: Sign the certificates that are missing or due
@@ -28,39 +28,21 @@
       register: stolon_signed
       changed_when: stolon_signed.stdout != ''
 
-- name: Install the authority's certificate
-  ansible.builtin.copy:
-    src: "{{ stolon_source }}"
-    dest: /etc/stolon/tls/{{ stolon_authority }}.crt
-    mode: "0644"
+# One command installs all files, because the copy module needs several round trips for each.
+- name: Install the certificates, keys and passwords that have changed
+  ansible.builtin.command:
+    cmd: sh {{ '-n' if ansible_check_mode else '' }}
+    stdin: "{{ stolon_script }}"
   vars:
-    stolon_source: "{{ stolon_supplied_dir or stolon_secrets }}/{{ stolon_authority }}.crt"
-  when: stolon_machine.checksums.get(stolon_authority + '.crt') != lookup('file', stolon_source, rstrip=false) | hash('sha256')
-
-- name: Install each certificate, and its key for the program that uses it
-  ansible.builtin.copy:
-    src: "{{ stolon_source }}"
-    dest: /etc/stolon/tls/{{ item | join('.') }}
-    owner: root
-    group: "{{ stolon_key_groups[item.0] | default('root') }}"
-    mode: "{{ '0644' if item.1 == 'crt' else '0640' if item.0 in stolon_key_groups else '0600' }}"
-  loop: "{{ stolon_identities[stolon_authority] | product(['key', 'crt']) | list }}"
-  vars:
-    stolon_source: "{{ stolon_supplied_dir or stolon_secrets + '/' + inventory_hostname }}/{{ item | join('.') }}"
-  # Comparing each file on the machine would take half of the time of a run.
-  when:
-    - not ansible_check_mode or stolon_source is file
-    - stolon_machine.checksums.get(item | join('.')) != lookup('file', stolon_source, rstrip=false) | hash('sha256')
-  diff: false
-
-- name: Install the passwords
-  ansible.builtin.copy:
-    src: "{{ stolon_secrets }}/{{ item }}"
-    dest: /etc/stolon/{{ item }}
-    owner: postgres
-    group: postgres
-    mode: "0600"
-  loop: "{{ stolon_shared_files[stolon_authority] | select('search', 'password') | list }}"
-  when: stolon_is_database and item not in stolon_machine.checksums
+    stolon_script: "{{ lookup('template', 'install-credentials.sh.j2') }}"
+  when: "'<<END' in stolon_script"
+  register: stolon_installation
+  failed_when: false
+  changed_when: true
+  check_mode: false
   no_log: true
-  diff: false
+
+- name: Require the credentials
+  ansible.builtin.fail:
+    msg: The credentials could not be installed. {{ stolon_installation.stderr | default(stolon_installation.msg) }}
+  when: stolon_installation is not skipped and stolon_installation.rc | default(1) != 0

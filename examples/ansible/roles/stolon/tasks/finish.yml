@@ -19,7 +19,8 @@
   when: not stolon_has_pgbouncer and 'stolon-pgbouncer' in stolon_machine.services
 
 - name: Schedule the backups
-  ansible.builtin.import_tasks: backup_schedule.yml
+  ansible.builtin.include_tasks: backup_schedule.yml
+  when: stolon_has_backups or stolon_backup_timers | intersect(stolon_machine.services) | length > 0
 
 - name: Write the targets for Prometheus
   ansible.builtin.template:
@@ -55,6 +56,19 @@
         msg: The cluster has a critical problem. Resolve the findings above, and run the playbook again.
       when: stolon_doctor.rc > 1
 
+    - name: Try the application's password, which may have been changed since
+      ansible.builtin.shell:
+        cmd: >-
+          . /usr/share/stolon/superuser.env && read -r PGPASSWORD && export PGPASSWORD &&
+          PGSSLCERT=/dev/null/none PGCONNECT_TIMEOUT=35 psql -Xw -U {{ stolon_database }} -d {{ stolon_database }} -c ''
+        stdin: "{{ lookup('file', stolon_password_file) }}"
+      when: stolon_password_file is file
+      register: stolon_login
+      failed_when: false
+      changed_when: false
+      check_mode: false
+      no_log: true
+
     - name: Print the connection string
       ansible.builtin.debug:
         msg:
@@ -62,7 +76,8 @@
             &sslrootcert={{ stolon_secrets | urlencode }}/ca.crt\
             &connect_timeout=35&tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1"
           - >-
-            {{ 'The password is in' if stolon_password_file is file else 'The role has kept its password, which is not in' }}
+            {{ 'The password is in' if stolon_login.rc | default(1) == 0 else 'The role has kept its password, which is not in'
+            if stolon_login is skipped or 'password' in stolon_login.stderr else 'A login has failed for another reason than the password in' }}
             {{ stolon_password_file }}{{ '. For PgBouncer, add &port=6432.' if stolon_pgbouncer | bool else '' }}
       vars:
         stolon_proxy_list: "{{ stolon_database_hosts | map('extract', stolon_addresses) | join(',') }}"

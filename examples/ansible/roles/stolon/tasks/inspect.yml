@@ -1,6 +1,6 @@
 ---
 # These tasks change nothing. They consider every machine of the inventory, also under --limit.
-- name: Check the inventory, and inspect its machines
+- name: Check the inventory
   run_once: true
   block:
     # This comes first, because the role's own facts have the same prefix.
@@ -10,7 +10,7 @@
           The role doesn't know {{ stolon_unknown | join(', ') }}. Correct the name; doc/getting-started/install.md lists the
           variables and the groups.
       vars:
-        stolon_known: "{{ lookup('file', role_path + '/defaults/main.yml') | from_yaml | list + ['stolon_address'] }}"
+        stolon_known: "{{ lookup('file', role_path + '/defaults/main.yml') | from_yaml | list + ['stolon_address'] + stolon_requests }}"
         stolon_given: "{{ groups.all | map('extract', hostvars) | map('list') | flatten | unique }}"
         stolon_unknown: >-
           {{ stolon_given | select('match', '(?i)stolon_') | difference(stolon_known)
@@ -45,6 +45,14 @@
             advice: Give stolon_dns_names as a list, such as [db.example.com].
           - ok: "{{ stolon_extra_packages is sequence and stolon_extra_packages is not string }}"
             advice: Give stolon_extra_packages as a list, such as [postgresql-17-cron].
+          - ok: "{{ stolon_requests | select('in', hostvars[inventory_hostname]) | map('extract', hostvars[inventory_hostname]) | list
+                    == query('vars', *stolon_requests | select('in', hostvars[inventory_hostname])) }}"
+            advice: "{{ stolon_requests | join(' and ') }} are for one run, so give them with -e, and not in the inventory."
+          - ok: "{{ stolon_remove is string }}"
+            advice: Give stolon_remove as one string, with commas between the names, such as -e stolon_remove=db2,db3.
+          - ok: "{{ stolon_replica_port | string is match('[0-9]{0,5}$') and stolon_replica_port | int < 65536
+                    and stolon_replica_port | int not in range(1, 1024) | list + [2379, 2380, 5432, 5433, 6432] }}"
+            advice: Set stolon_replica_port to a free port above 1023, such as 5434.
           - ok: "{{ stolon_spec is mapping }}"
             advice: Indent the fields of the specification below stolon_spec, or remove that variable.
           - ok: "{{ stolon_spec.maxStandbysPerSender | default(stolon_database_hosts | length) | int >= stolon_database_hosts | length - 1 }}"
@@ -53,8 +61,9 @@
             advice: Use only letters, digits, dots, hyphens and underscores in stolon_cluster_name.
           - ok: "{{ stolon_database is match('(?!pg_|(postgres|replication|superuser|pgbouncer|template[01])$)[A-Za-z_][A-Za-z0-9_-]{0,62}$') }}"
             advice: Set stolon_database to a name of letters, digits, hyphens and underscores that PostgreSQL and stolon don't use.
-          - ok: "{{ [stolon_monitoring, stolon_pgbouncer, stolon_reboot] | map('lower') | difference(['true', 'false', 'yes', 'no']) == [] }}"
-            advice: Set stolon_monitoring, stolon_pgbouncer and stolon_reboot to true or false.
+          - ok: "{{ [stolon_monitoring, stolon_pgbouncer, stolon_reboot, stolon_update_etcd] | map('lower')
+                    | difference(['true', 'false', 'yes', 'no']) == [] }}"
+            advice: Set stolon_monitoring, stolon_pgbouncer, stolon_reboot and stolon_update_etcd to true or false.
           - ok: "{{ stolon_pgbouncer_settings is mapping and stolon_pgbouncer_settings.values() | join is not search('\\x27') }}"
             advice: Indent PgBouncer's settings below stolon_pgbouncer_settings. Their values must have no single quotes.
           - ok: "{{ stolon_backup == {} or (stolon_backup is mapping and stolon_backup['repo1-path'] | default('') is match('/[A-Za-z0-9_./-]*$')) }}"
@@ -72,25 +81,30 @@
             advice: >-
               stolon_restore needs stolon_backup, and has the field stanza, and optionally a time in quotes, such as '2026-01-31 12:00+00'.
 
-    - name: Inspect every machine of the inventory
-      ansible.builtin.command:
-        cmd: sh
-        stdin: "{{ lookup('file', 'inspect') }}"
-      delegate_to: "{{ item }}"
-      loop: "{{ stolon_hosts }}"
-      register: stolon_inspection
-      ignore_unreachable: true
-      ignore_errors: true
-      any_errors_fatal: false
-      no_log: true  # it prints the checksums of the passwords
-      changed_when: false
-      check_mode: false
+- name: Inspect each machine, and from the first one also those that --limit excludes
+  ansible.builtin.command:
+    cmd: sh
+    stdin: "{{ lookup('file', 'inspect') }}"
+  delegate_to: "{{ item }}"
+  loop: "{{ [inventory_hostname] + (stolon_hosts | difference(ansible_play_hosts_all) if inventory_hostname == ansible_play_hosts[0] else []) }}"
+  register: stolon_inspection
+  ignore_unreachable: true
+  ignore_errors: true
+  any_errors_fatal: false
+  no_log: true  # it prints the checksums of the passwords
+  changed_when: false
+  check_mode: false
 
+- name: Evaluate the inspection
+  run_once: true
+  vars:
+    stolon_results: "{{ ansible_play_hosts | map('extract', hostvars, ['stolon_inspection', 'results']) | flatten }}"
+  block:
     - name: Record what the machines have
       ansible.builtin.set_fact:
         stolon_machines: "{{ dict(stolon_answers | map(attribute='item') | zip(stolon_answers | map(attribute='stdout') | map('from_yaml'))) }}"
       vars:
-        stolon_answers: "{{ stolon_inspection.results | selectattr('stdout', 'defined') | selectattr('rc', 'eq', 0) | list }}"
+        stolon_answers: "{{ stolon_results | selectattr('stdout', 'defined') | selectattr('rc', 'eq', 0) | list }}"
       no_log: true
 
     - name: Record which machines have data
@@ -101,9 +115,9 @@
       ansible.builtin.fail:
         msg: >-
           This run needs {{ stolon_absent | join(', ') }}.
-          {{ 'Start each machine that does not answer, or exclude it with --limit.' if stolon_used_hosts else
+          {{ 'Start each machine that does not answer, exclude it with --limit, or replace it in the inventory.' if stolon_used_hosts else
              'No machine that answers has data, and a cluster is created only if all machines answer and --limit excludes none.' }}
-          {% for result in stolon_inspection.results if result.item not in stolon_machines %}
+          {% for result in stolon_results if result.item not in stolon_machines %}
           {{ result.item }}: {{ result.msg }} {{ result.module_stderr | default(result.stderr) | default('') }}
           {% endfor %}
       when: stolon_absent | length > 0

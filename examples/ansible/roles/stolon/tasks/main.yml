@@ -18,30 +18,21 @@
   ansible.builtin.meta: end_host
   when: stolon_is_only_planned
 
-- name: Create the directory for the packages
-  ansible.builtin.file:
-    path: /var/cache/stolon
-    state: directory
-    mode: "0755"
-  when: "'stolonctl.deb' not in stolon_machine.checksums"
-
-- name: Copy the packages
-  ansible.builtin.copy:
-    src: "{{ stolon_source }}"
-    dest: /var/cache/stolon/{{ item }}.deb
-    mode: "0644"
-  loop: "{{ stolon_packages }}"
-  vars:
-    stolon_source: "{{ lookup('fileglob', stolon_package_pattern | format(item)) }}"
-  # Comparing each file on the machine would take much longer.
-  when: stolon_machine.checksums.get(item + '.deb', 'none') not in stolon_package_checksums
+- name: Copy the packages that differ
+  ansible.builtin.include_tasks: copy_packages.yml
+  when: stolon_changed_packages | length > 0
 
 - name: Install a new machine
   ansible.builtin.include_tasks: install.yml
   when: stolon_is_new
 
 - name: Install PostgreSQL and the further packages
-  ansible.builtin.import_tasks: packages.yml
+  ansible.builtin.include_tasks: packages.yml
+  when: stolon_missing_packages | length > 0 or stolon_has_pgbouncer or stolon_has_node_exporter
+
+- name: Prepare a new member of etcd
+  ansible.builtin.include_tasks: etcd_install.yml
+  when: stolon_lacks_etcd
 
 - name: Try the credentials of an existing etcd before they replace the cluster's
   ansible.builtin.include_tasks: check_store_credentials.yml
@@ -60,10 +51,21 @@
 
 - name: Install etcd
   ansible.builtin.include_tasks: etcd.yml
-  when: stolon_has_etcdctl
+  when: stolon_has_etcdctl and (stolon_is_new or stolon_lacks_etcd or stolon_update_etcd | bool or not stolon_cluster_exists)
 
 - name: Check that the store and the machines belong together
   ansible.builtin.import_tasks: check_store.yml
+
+- name: Maintain the keepers and the members of etcd
+  ansible.builtin.include_tasks: members.yml
+  when: stolon_cluster_exists
+
+- name: Configure etcdctl for login shells
+  ansible.builtin.template:
+    src: etcdctl.sh.j2
+    dest: /etc/profile.d/etcdctl.sh
+    mode: "0644"
+  when: stolon_has_etcdctl and stolon_machine.checksums.get('etcdctl.sh') != lookup('template', 'etcdctl.sh.j2') | hash('sha256')
 
 - name: Provide PostgreSQL's credentials
   ansible.builtin.include_tasks: credentials.yml
@@ -80,3 +82,14 @@
 
 - name: Start the cluster and apply its specification
   ansible.builtin.import_tasks: cluster.yml
+
+# This also keeps a repeated run from getting past a machine whose update has failed.
+- name: Wait for the services of a machine that needs no update
+  ansible.builtin.import_tasks: await_services.yml
+  when: not stolon_is_new and not stolon_is_outdated
+
+- name: Select the machine for an update
+  ansible.builtin.group_by:
+    key: stolon_outdated
+  when: stolon_is_outdated
+  changed_when: stolon_packages_are_outdated

@@ -17,14 +17,14 @@
     force: false
   when: stolon_has_node_exporter
 
+# The apt module would install python3-apt first, and takes longer.
 - name: Install Debian's packages
-  ansible.builtin.apt:
-    name: "{{ stolon_debian_packages }}"
-    install_recommends: false
-    update_cache: "{{ not stolon_is_new }}"
-    lock_timeout: 300
+  ansible.builtin.shell: >-
+    {{ '' if stolon_is_new else 'apt-get update &&' }}
+    apt-get install --yes --no-upgrade --no-install-recommends {{ stolon_apt_options }} {{ stolon_missing_packages | map('quote') | join(' ') }}
   environment: "{{ stolon_apt_environment }}"
-  when: stolon_debian_packages | difference(stolon_machine.packages.split()) | length > 0
+  when: stolon_missing_packages | length > 0
+  changed_when: true
 
 - name: Let stolon-backup write its metric for the node exporter
   ansible.builtin.file:

@@ -78,5 +78,4 @@
       when: stolon_reboot | bool
 
     - name: Wait for the services
-      ansible.builtin.script: await-services {{ stolon_timeout }} {{ stolon_units | join(' ') }}
-      changed_when: false
+      ansible.builtin.import_tasks: await_services.yml

@@ -4,6 +4,11 @@
 # Without pipelining, Ansible writes each task's arguments to a file on the machine.
 ansible_pipelining: true
 
+# These hold for one run. Only -e overrides a role's vars, so they can't be left in an inventory.
+stolon_requests: [stolon_remove, stolon_update_etcd]
+stolon_remove: ""
+stolon_update_etcd: false
+
 stolon_database_hosts: "{{ groups.stolon_databases | default([]) }}"
 stolon_etcd_hosts: "{{ groups.stolon_etcd | default([]) }}"
 stolon_proxy_hosts: "{{ (stolon_database_hosts + groups.stolon_proxies | default([])) | unique }}"
@@ -34,6 +39,7 @@ stolon_debian_packages: >-
      + (['pgbouncer'] if stolon_has_pgbouncer else [])
      + (['postgresql-client'] if stolon_has_pgbouncer and not stolon_is_database else [])
      + (['prometheus-node-exporter'] if stolon_has_node_exporter else []) }}
+stolon_missing_packages: "{{ stolon_debian_packages | difference(stolon_machine.packages.split()) }}"
 
 # inspect.yml sets stolon_machines to the output of ../files/inspect for each machine that answers, and stolon_used_hosts
 # to those that have data or a keeper.
@@ -42,6 +48,13 @@ stolon_cluster_exists: "{{ stolon_used_hosts | length > 0 }}"
 stolon_is_new: "{{ (stolon_services or ['etcd']) | last not in stolon_machine.services }}"
 # For example, an application's machine that becomes a database machine.
 stolon_is_extended: "{{ stolon_is_new and stolon_cluster_exists and stolon_machine.services | length > 0 }}"
+stolon_lacks_etcd: "{{ stolon_is_etcd and not (stolon_machine.has_etcd_data and stolon_machine.etcd_is_enabled) }}"
+stolon_etcd_is_outdated: "{{ stolon_etcd_comparison | default({}) is changed }}"
+stolon_packages_are_outdated: >-
+  {{ not stolon_is_new and (stolon_changed_packages + stolon_machine.pending_packages) | intersect(stolon_packages) | length > 0 }}
+stolon_is_outdated: >-
+  {{ (not stolon_is_new or stolon_is_extended) and (stolon_packages_are_outdated or stolon_etcd_is_outdated
+     or stolon_outdated_settings | length > 0 or stolon_machine.has_restart_marks) }}
 stolon_is_only_planned: "{{ ansible_check_mode and (stolon_is_new or not stolon_cluster_exists) }}"
 stolon_answering_hosts: "{{ stolon_database_hosts | select('in', stolon_machines) | list }}"
 stolon_releases: "{{ dict(stolon_answering_hosts | zip(stolon_answering_hosts | map('extract', stolon_machines, 'release'))) }}"
@@ -84,6 +97,9 @@ stolon_key_groups:
 stolon_endpoints: >-
   {{ stolon_store_endpoints or
      stolon_etcd_hosts | map('extract', stolon_addresses) | map('regex_replace', '^(.+)$', 'https://\1:2379') | sort | join(',') }}
+stolon_initial_cluster: >-
+  {% for host in stolon_etcd_hosts %}{{ host }}=https://{{ stolon_addresses[host] }}:2380{{ '' if loop.last else ',' }}{% endfor %}
+stolon_etcd_member: sh -s {{ stolon_addresses[inventory_hostname] }}  # runs ../files/etcd-member from standard input
 stolon_store_has_tls: "{{ not stolon_store_endpoints or stolon_store_tls_dir != '' }}"
 
 # The store of the inventory, whatever the machine's own configuration says.
@@ -111,7 +127,6 @@ stolon_settings_files:
 stolon_own_settings_files: >-
   {{ ['cluster.env'] + (['keeper.env', 'sentinel.env'] if stolon_is_database else []) + (['proxy.env'] if stolon_services else [])
      + (['pgbouncer.env'] if stolon_has_pgbouncer else []) + (['etcd.env'] if stolon_is_etcd else []) }}
-stolon_outdated_settings: []  # check.yml fills it
 stolon_restart_marks: /run/stolon-restart
 stolon_client_address: "{{ '0.0.0.0' if stolon_is_database else '127.0.0.1' }}"
 
