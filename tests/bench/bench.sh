@@ -44,6 +44,10 @@ bench() {
 		list_bench_rows "${2:-}"
 		return
 	fi
+	if [ "${1:-}" = waits ]; then
+		bench_waits "${@:2}"
+		return
+	fi
 	mapfile -t rows < <(list_bench_rows "${1:-}")
 	[ ${#rows[@]} -gt 0 ] || die "bench: no row matches '$1'; './test bench -l' lists them"
 	[[ ${rows[*]} != *power-cut* ]] || as_root || die "bench: the power cut requires root"
@@ -71,4 +75,11 @@ bench() {
 
 	say "measured in $SECONDS s; 'git diff' shows the new table"
 	[ ${#failed[@]} = 0 ] || die "bench: some rows failed; repeat them with: ./test bench '($(IFS='|' && echo "${failed[*]}"))\$'"
+}
+
+# bench_waits measures everything else that users wait for. Its arguments are flags of tests/bench/waits.
+bench_waits() {
+	need cc postgres drivers
+	need_etcd
+	STOLON_TEST_SCRATCH=${STOLON_TEST_SCRATCH:-/var/tmp} PGBIN=$PGBIN ETCD_BIN=$ETCD_BIN go run ./tests/bench/waits "$@"
 }

@@ -55,13 +55,13 @@ auth_type = any
 pool_mode = session
 default_pool_size = 64
 max_client_conn = %[4]d
-`, user, serverPort, c.port, *idle+100, serverHost))
+`, user, serverPort, c.port, idleConnections+100, serverHost))
 	return start(t, c, "/usr/sbin/pgbouncer", "-q", config)
 }
 
 // start runs a program until the benchmark ends, and waits until it listens on the port of c.
-func start(t *harness.Script, c contender, program string, args ...string) contender {
-	cmd := exec.Command(program, args...)
+func start(t *harness.Script, c contender, path string, args ...string) contender {
+	cmd := exec.Command(path, args...)
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: unix.SIGKILL, Setsid: c.daemon}
 	if err := cmd.Start(); err != nil {

@@ -17,6 +17,8 @@ import (
 )
 
 const (
+	// idleConnections are opened as far as the limit of open files allows.
+	idleConnections = 10000
 	// spareFiles is the number of file descriptors that each process keeps for other things than connections.
 	spareFiles = 400
 	// filesTolerance is how many file descriptors a proxy may open or close for the store and the keepers.
@@ -38,7 +40,7 @@ func measureIdle(t *harness.Script, c *harness.Cluster) {
 	if err := syscall.Setrlimit(unix.RLIMIT_NOFILE, &syscall.Rlimit{Cur: limit.Max, Max: limit.Max}); err != nil {
 		t.Fatal(err) // the other proxies inherit it
 	}
-	n := min(*idle, int(limit.Max-spareFiles)/2)
+	n := min(idleConnections, int(limit.Max-spareFiles)/2)
 	master, proxy := c.Keepers[0], c.Proxies[0]
 	serverPort, stopServer := serveLogins(t)
 
@@ -59,13 +61,13 @@ func measureIdle(t *harness.Script, c *harness.Cluster) {
 	mark := proxy.Mark()
 	proxy.Start()
 	proxy.AwaitLog(time.Minute, mark, ":"+serverPort)
-	stolon := contender{name: "stolon", port: proxy.Port, pid: proxy.PID()}
+	own := contender{name: "stolon", port: proxy.Port, pid: proxy.PID()}
 	harness.Await(t, time.Minute, "the proxy forwards", func() (string, bool) {
-		conn, err := login(stolon.port, 0)
+		conn, err := login(own.port, 0)
 		return fmt.Sprint(err), err == nil && conn.Close() == nil
 	})
-	before := stolon.openFiles(t)
-	conns := connectIdle(t, stolon, n)
+	before := own.openFiles(t)
+	conns := connectIdle(t, own, n)
 
 	master.Flags = nil
 	restarted := make(chan struct{})
@@ -73,7 +75,7 @@ func measureIdle(t *harness.Script, c *harness.Cluster) {
 		defer close(restarted)
 		master.Restart() // with another address, which is another route
 	}()
-	took := timeFence(t, stolon, before)
+	took := timeFence(t, own, before)
 	<-restarted
 	for _, conn := range conns {
 		if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
@@ -81,7 +83,7 @@ func measureIdle(t *harness.Script, c *harness.Cluster) {
 		}
 	}
 	fmt.Printf("stolon fenced them in %s, and has %d open files; %d before they connected\n",
-		took.Round(time.Millisecond), stolon.openFiles(t), before)
+		took.Round(time.Millisecond), own.openFiles(t), before)
 }
 
 // timeFence returns the time from when the proxy begins to close its connections until it has only the

@@ -1,55 +1,33 @@
-// Command proxy measures stolon-proxy beside a direct connection, HAProxy and PgBouncer (session pooling),
-// all over loopback TCP to one PostgreSQL. It takes about two minutes, and needs an otherwise idle machine.
-//
-//	go run ./tests/bench/proxy
-//
-// The contenders take short turns, so that changes of the machine's speed affect them equally. Queries are those
-// of pgbench --select-only --protocol=prepared. CPU time is that of the proxy's process, in user and kernel mode.
-//
-// As root it re-executes itself as an ordinary user. Package tests/lib/harness describes that, and the
-// variables that select other binaries.
 package main
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"regexp"
-	"strconv"
-	"strings"
 	"time"
 
 	"stolon/tests/lib/harness"
 )
 
-var (
-	rounds = flag.Int("rounds", 15, "turns of each contender in each workload")
-	idle   = flag.Int("idle", 10000, "idle connections, as far as the limit of open files allows; 0 skips them")
-	only   = flag.String("only", "", "regular expression that selects workloads")
-
-	variants = flag.Bool("variants", false, "also PgBouncer as a daemon, and with a Unix socket to PostgreSQL")
-)
-
 const user = "bench" // also the name of its database
 
-func main() {
-	flag.Parse()
-	os.Exit(harness.RunUnprivileged(func() int { return harness.Run(measure) }))
-}
+// The indexes of the first contenders.
+const (
+	direct = iota
+	stolon
+	haproxy
+)
 
-func measure(t *harness.Script) {
-	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Flags: []string{"--store-timeout=5s"},
-		Spec: harness.Spec{
-			"initMode":     "new",
-			"pgHBA":        []string{"host all " + user + " 127.0.0.0/8 trust", "local all " + user + " trust"},
-			"pgParameters": harness.Parameters(map[string]string{"shared_buffers": "64MB", "max_connections": "800"}),
-		}})
+// measureProxy measures stolon-proxy beside a direct connection, HAProxy and PgBouncer (session pooling), all over
+// loopback TCP to one PostgreSQL.
+//
+// The contenders take short turns, so that changes of the machine's speed affect them equally. Queries are those
+// of pgbench --select-only --protocol=prepared. CPU time is that of the proxy's process, in user and kernel mode.
+func measureProxy(t *harness.Script, results *table) {
+	if !selected("queries", "copy", "logins", "idle") {
+		return
+	}
+	c := startForPgbench(t, map[string]string{"shared_buffers": "64MB", "max_connections": "800"})
 	master, proxy := c.Keepers[0], c.Proxies[0]
-	master.SQL().Query("create role " + user + " login")
-	master.SQL().Query("create database " + user + " owner " + user)
-	runClient(t, "pgbench", master.Port, "--initialize", "--quiet")
-	c.AwaitRoute(time.Minute, master)
 
 	contenders := []contender{
 		{name: "direct", port: master.Port},
@@ -64,24 +42,40 @@ func measure(t *harness.Script) {
 	}
 	printRow("", contenders, func(i int) string { return contenders[i].name })
 
-	for _, w := range []workload{
-		{"queries/s, 1 client", "query", selects(1)},
-		{"queries/s, 16 clients", "query", selects(16)},
-		{"queries/s, 64 clients", "query", selects(64)},
-		{"COPY out, MB/s", "MB", copyOut},
-		{"new connections/s", "connection", connects},
-	} {
-		if regexp.MustCompile(*only).MatchString(w.name) {
-			compare(t, w, contenders)
+	workloads := []workload{
+		{"queries", "queries/s, 16 clients", "query", selects(16)},
+		{"logins", "logins/s", "login", connects},
+		{"queries", "queries/s, 1 client", "query", selects(1)},
+		{"queries", "queries/s, 64 clients", "query", selects(64)},
+		{"copy", "COPY out, MB/s", "MB", copyOut},
+	}
+	for _, w := range sized(workloads, workloads[:2]) {
+		if selected(w.subject) {
+			compare(t, results, w, contenders)
 		}
 	}
-	if *idle > 0 {
+	if selected("idle") && !*short {
 		measureIdle(t, c)
 	}
 }
 
-// compare prints the throughput and the CPU time of each contender. The first is the direct connection.
-func compare(t *harness.Script, w workload, contenders []contender) {
+// startForPgbench starts one keeper and one proxy, with pgbench's tables in the database of user.
+func startForPgbench(t *harness.Script, parameters map[string]string) *harness.Cluster {
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Flags: []string{}, Spec: harness.Spec{
+		"initMode":     "new",
+		"pgHBA":        []string{"host all " + user + " 127.0.0.0/8 trust", "local all " + user + " trust"},
+		"pgParameters": harness.Parameters(parameters),
+	}})
+	master := c.Keepers[0]
+	master.SQL().Query("create role " + user + " login")
+	master.SQL().Query("create database " + user + " owner " + user)
+	runClient(t, "pgbench", master.Port, "--initialize", "--quiet")
+	c.AwaitRoute(time.Minute, master)
+	return c
+}
+
+// compare prints the throughput and the CPU time of each contender.
+func compare(t *harness.Script, results *table, w workload, contenders []contender) {
 	loads := make([]load, len(contenders))
 	for i, c := range contenders {
 		loads[i] = w.start(t, c.port)
@@ -92,7 +86,7 @@ func compare(t *harness.Script, w workload, contenders []contender) {
 		units        float64
 		elapsed, cpu time.Duration
 	}, len(contenders))
-	for range *rounds {
+	for range sized(15, 5) {
 		for _, i := range rand.Perm(len(contenders)) {
 			before := contenders[i].cpuTime(t)
 			units, elapsed := loads[i].turn()
@@ -104,10 +98,12 @@ func compare(t *harness.Script, w workload, contenders []contender) {
 
 	rate := func(i int) float64 { return totals[i].units / totals[i].elapsed.Seconds() }
 	printRow(w.name, contenders, func(i int) string { return fmt.Sprintf("%.0f", rate(i)) })
-	printRow("  relative to direct", contenders, func(i int) string { return fmt.Sprintf("%.2f", rate(i)/rate(0)) })
-	printRow("  CPU µs per "+w.unit, contenders, func(i int) string {
-		return fmt.Sprintf("%.1f", float64(totals[i].cpu.Microseconds())/totals[i].units)
-	})
+	printRow("  relative to direct", contenders, func(i int) string { return fmt.Sprintf("%.2f", rate(i)/rate(direct)) })
+	cpu := func(i int) float64 { return float64(totals[i].cpu.Microseconds()) / totals[i].units }
+	printRow("  CPU µs per "+w.unit, contenders, func(i int) string { return fmt.Sprintf("%.1f", cpu(i)) })
+
+	results.add(w.name, rate(stolon), "HAProxy", rate(haproxy))
+	results.add("  CPU µs per "+w.unit, cpu(stolon), "HAProxy", cpu(haproxy))
 }
 
 func printRow(label string, contenders []contender, cell func(i int) string) {
@@ -116,14 +112,4 @@ func printRow(label string, contenders []contender, cell func(i int) string) {
 		fmt.Printf(" %10s", cell(i))
 	}
 	fmt.Println()
-}
-
-// field returns the number that follows label in text.
-func field(t *harness.Script, text, label string) float64 {
-	_, rest, _ := strings.Cut(text, label)
-	n, err := strconv.ParseFloat(regexp.MustCompile(`[0-9.]+`).FindString(rest), 64)
-	if err != nil {
-		t.Fatalf("no number after %q in:\n%s", label, text)
-	}
-	return n
 }

@@ -25,9 +25,10 @@ const (
 
 // workload is one row of the results.
 type workload struct {
-	name  string
-	unit  string // of work
-	start func(t *harness.Script, port string) load
+	subject string // for -only
+	name    string
+	unit    string // of work
+	start   func(t *harness.Script, port string) load
 }
 
 // load is a workload on one contender. It runs only during turn.
@@ -101,8 +102,8 @@ func copyOut(t *harness.Script, port string) load {
 }
 
 // client returns the command for one of PostgreSQL's programs.
-func client(program, port string, args ...string) *exec.Cmd {
-	cmd := exec.Command(filepath.Join(harness.PGBin(), program), args...)
+func client(name, port string, args ...string) *exec.Cmd {
+	cmd := exec.Command(program(name), args...)
 	cmd.Env = append(cmd.Environ(),
 		"PGHOST=127.0.0.1", "PGPORT="+port, "PGUSER="+user, "PGSSLMODE=disable", "PGGSSENCMODE=disable")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -110,10 +111,10 @@ func client(program, port string, args ...string) *exec.Cmd {
 }
 
 // runClient runs one of PostgreSQL's programs and returns its output.
-func runClient(t *harness.Script, program, port string, args ...string) string {
-	out, err := client(program, port, args...).CombinedOutput()
+func runClient(t *harness.Script, name, port string, args ...string) string {
+	out, err := client(name, port, args...).CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s %s: %v\n%s", program, args, err, out)
+		t.Fatalf("%s %s: %v\n%s", name, args, err, out)
 	}
 	return string(out)
 }

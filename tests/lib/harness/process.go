@@ -211,21 +211,27 @@ func (p *Process) terminate(sig syscall.Signal) bool {
 // Metric returns the value of a metric without labels. It requires Options.Metrics.
 func (p *Process) Metric(name string) (value float64) {
 	p.t.Helper()
-	resp, err := (&http.Client{Timeout: queryTimeout}).Get("http://" + p.metricsAddress + "/metrics")
-	if err != nil {
-		p.t.Fatalf("metrics of %s: %v", p.Name, err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		p.t.Fatalf("metrics of %s: %v", p.Name, err)
-	}
-
-	_, rest, _ := strings.Cut(string(body), "\n"+name+" ")
+	_, rest, _ := strings.Cut(p.Get("/metrics"), "\n"+name+" ")
 	if _, err := fmt.Sscan(rest, &value); err != nil {
 		p.t.Fatalf("metric %s of %s: %v", name, p.Name, err)
 	}
 	return value
+}
+
+// Get returns what the process serves at a path of its metrics' port. It requires Options.Metrics.
+func (p *Process) Get(path string) string {
+	p.t.Helper()
+	resp, err := (&http.Client{Timeout: queryTimeout}).Get("http://" + p.metricsAddress + path)
+	if err != nil {
+		p.t.Fatalf("%s of %s: %v", path, p.Name, err)
+	}
+	defer resp.Body.Close()
+
+	body, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode != http.StatusOK {
+		p.t.Fatalf("%s of %s: %s, %v", path, p.Name, resp.Status, err)
+	}
+	return string(body)
 }
 
 // Log returns the process's complete log.
