@@ -41,8 +41,17 @@ type TLS struct {
 	Cert, Key string // paths of the client's certificate and its key
 }
 
+// NoFile is a path that can't exist. It keeps libpq from reading a default file, such as ~/.pgpass.
+const NoFile = "/dev/null/none"
+
 // Settings returns the TLS keywords of a connection string.
+//
+// If TLS is optional, a handshake that fails is followed by a connection without TLS. Certificates then protect
+// nothing, whereas an unrelated one in ~/.postgresql would silently turn the encryption off. So none is used.
 func (t TLS) Settings() map[string]string {
+	if !t.Required() {
+		t.Cert, t.RootCert = NoFile, NoFile
+	}
 	return map[string]string{
 		"sslcert":     t.Cert,
 		"sslkey":      t.Key,

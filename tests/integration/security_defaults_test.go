@@ -6,8 +6,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
+	"stolon/tests/lib/certs"
 	"stolon/tests/lib/harness"
 )
 
@@ -72,6 +75,37 @@ func TestStandbyUsesTLSDespiteAnUnreadableHome(t *testing.T) {
 	}})
 	master, _ := pair(c)
 	master.SQL().AwaitQuery(waitTimeout, standbysUseTLS, "1")
+}
+
+// The keeper's user has certificates in ~/.postgresql for other servers.
+func TestStandbyUsesTLSDespiteUnrelatedCertificates(t *testing.T) {
+	t.Parallel()
+	home := t.TempDir()
+	dir := filepath.Join(home, ".postgresql")
+	must(t, os.Mkdir(dir, 0o700))
+	unrelated := certs.New(t, dir, "unrelated")
+	cert, _ := unrelated.Sign("somebody") // without its key, this one fails the handshake too
+	must(t, os.Rename(unrelated.File, filepath.Join(dir, "root.crt")))
+	must(t, os.Rename(cert, filepath.Join(dir, "postgresql.crt")))
+
+	parameters := harness.Parameters(map[string]string{"log_connections": "on"})
+	spec := harness.FastSpec(harness.Spec{"pgParameters": parameters})
+	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec, Keeper: func(k *harness.Keeper) {
+		k.Env = []string{"HOME=" + home}
+	}})
+	master, _ := pair(c)
+
+	// The base backup, the WAL receiver and the standby's keeper log in as this user.
+	login := regexp.MustCompile(`connection authorized: user=` + harness.Replication + `\b.*`)
+	logins := login.FindAllString(master.Log(), -1)
+	if len(logins) < 2 {
+		t.Fatalf("got the logins %q, want at least those of a base backup and a WAL receiver", logins)
+	}
+	for _, line := range logins {
+		if !strings.Contains(line, "SSL enabled") {
+			t.Errorf("a login without TLS: %s", line)
+		}
+	}
 }
 
 func TestNewClusterKeepsWhatItsSpecSays(t *testing.T) {

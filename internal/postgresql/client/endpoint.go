@@ -64,7 +64,7 @@ func newEndpoint(host, port, user string, programs *proc.Runner, timeout func() 
 			Port:               uint16(number),
 			Database:           "postgres",
 			User:               user,
-			Passfile:           conf.NoPassfile,
+			Passfile:           postgresql.NoFile,
 			SSLSNI:             true,
 			ApplicationName:    conf.KeeperApplicationName,
 			ClientEncoding:     "UTF8",

@@ -52,7 +52,7 @@ func (l Libpq) overrides() map[string]string {
 		"PGGSSENCMODE":         {"gssencmode": "prefer"},
 		"PGHOSTADDR":           {"hostaddr": ""},
 		"PGOPTIONS":            {"options": ""},
-		"PGPASSFILE":           {"passfile": NoPassfile},
+		"PGPASSFILE":           {"passfile": postgresql.NoFile},
 		"PGPASSWORD":           {"password": ""},
 		"PGTARGETSESSIONATTRS": {"target_session_attrs": "any"},
 	}
@@ -66,6 +66,3 @@ func (l Libpq) overrides() map[string]string {
 	}
 	return out
 }
-
-// NoPassfile is a path that can't exist. As passfile, it keeps a client from reading ~/.pgpass.
-const NoPassfile = "/dev/null/none"

@@ -6,29 +6,31 @@ import (
 	"stolon/internal/postgresql"
 )
 
+const optionalTLS = "sslcert=/dev/null/none sslmode=prefer sslrootcert=/dev/null/none"
+
 func TestPrimaryConninfoRequiresTheConfiguredMethod(t *testing.T) {
 	modern := Libpq{HasRequireAuth: true}
 	for _, tt := range []struct {
 		primary Upstream
 		want    string
 	}{
-		{Upstream{Login: postgresql.Login{Method: "scram-sha-256"}}, "sslmode=prefer"},
+		{Upstream{Login: postgresql.Login{Method: "scram-sha-256"}}, optionalTLS},
 		{Upstream{Login: postgresql.Login{Method: "scram-sha-256", TLS: postgresql.TLS{Mode: "require"}}},
 			"channel_binding=require sslmode=require"},
 		{Upstream{Login: postgresql.Login{Method: "scram-sha-256"}, Libpq: modern},
-			"require_auth=scram-sha-256 sslmode=prefer"},
+			"require_auth=scram-sha-256 " + optionalTLS},
 		{
 			Upstream{Login: postgresql.Login{Method: "md5", TLS: postgresql.TLS{Mode: "require"}}, Libpq: modern},
 			"require_auth=md5,scram-sha-256 sslmode=require",
 		},
 		{
 			Upstream{Passfile: "/p", Libpq: Libpq{Variables: []string{"PGPASSFILE", "PGPASSWORD", "PGUSER"}}},
-			"passfile=/p password='' sslmode=prefer",
+			"passfile=/p password='' " + optionalTLS,
 		},
 		{
 			Upstream{Passfile: "/p", Libpq: Libpq{Variables: []string{"PGSERVICE"}}},
-			"channel_binding=prefer gssencmode=prefer hostaddr='' options='' passfile=/p password='' sslmode=prefer " +
-				"target_session_attrs=any",
+			"channel_binding=prefer gssencmode=prefer hostaddr='' options='' passfile=/p password='' " +
+				optionalTLS + " target_session_attrs=any",
 		},
 	} {
 		if got := tt.primary.Conninfo(); got != tt.want {

@@ -217,9 +217,9 @@ func TestConninfo(t *testing.T) {
 		{"sorted, empty values left out", Upstream{
 			Host: "127.0.0.1", Port: "25472", Login: postgresql.Login{User: "repl"}, ApplicationName: "stolon_d42b6112",
 		},
-			"application_name=stolon_d42b6112 host=127.0.0.1 port=25472 sslmode=prefer user=repl"},
+			"application_name=stolon_d42b6112 host=127.0.0.1 port=25472 " + optionalTLS + " user=repl"},
 		{"blank, quote and backslash", Upstream{Host: "h", Login: postgresql.Login{User: "r", Password: `a b'c\d`}},
-			`host=h password=a\ b\'c\\d sslmode=prefer user=r`},
+			`host=h password=a\ b\'c\\d ` + optionalTLS + " user=r"},
 		{"TLS", Upstream{Host: "h", Login: postgresql.Login{User: "r",
 			TLS: postgresql.TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}}},
 			`host=h sslcert=/c sslkey=/k\ k sslmode=verify-full sslrootcert=/ca user=r`},

@@ -14,6 +14,8 @@ import (
 	"slices"
 
 	"github.com/lib/pq"
+
+	"stolon/internal/postgresql"
 )
 
 // dialTLS connects, and negotiates TLS as the sslmode of c.Config demands.
@@ -155,8 +157,12 @@ func hasNameConstraints(c *x509.Certificate) bool {
 	return len(c.PermittedDNSDomains)+len(c.ExcludedDNSDomains)+len(c.PermittedIPRanges)+len(c.ExcludedIPRanges) > 0
 }
 
-// orDefault returns path if it is set, else libpq's default file of that name if it exists, else "".
+// orDefault returns path if it is set, else libpq's default file of that name if it exists, else "". For
+// postgresql.NoFile it returns "".
 func orDefault(path, name string) string {
+	if path == postgresql.NoFile {
+		return ""
+	}
 	home, err := os.UserHomeDir()
 	if path != "" || err != nil {
 		return path

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sys/unix"
 
+	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 )
 
@@ -20,7 +21,7 @@ import (
 func ServerEnvironment() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return isSecret(variableName(v)) })
 	if os.Getenv("PGSSLCERT") == "" && defaultCertificateIsDenied() {
-		env = append(env, "PGSSLCERT="+conf.NoPassfile)
+		env = append(env, "PGSSLCERT="+postgresql.NoFile)
 	}
 	return env
 }
