@@ -41,8 +41,8 @@ func TestPlannedChangeRefusesALoss(t *testing.T) {
 	standby.SQL().AwaitQuery(waitTimeout, kept, "false|24MB|0|physical")
 }
 
-// whenDraining returns a transaction that runs the statement when the proxy drains its session in wantLateRefusal,
-// which is after the preparation.
+// whenDraining returns a transaction that runs the statement when the proxy drains its session in
+// switchOverUntilDraining, which is after the preparation.
 func whenDraining(statement string) string {
 	return `do $$ begin
 		while not exists (select from pg_stat_file('draining', true) where size is not null) loop
@@ -52,8 +52,8 @@ func whenDraining(statement string) string {
 	end $$`
 }
 
-// wantLateRefusal requests a switchover, which must pass its preparation, and then be refused with the text.
-func wantLateRefusal(t *testing.T, c *harness.Cluster, master *harness.Keeper, text string) {
+// switchOverUntilDraining requests a switchover, and returns its command when the proxies drain their sessions.
+func switchOverUntilDraining(t *testing.T, c *harness.Cluster, master *harness.Keeper) *harness.Process {
 	t.Helper()
 	command := c.StartCtl("switchover", "--yes")
 	harness.AwaitEvery(t, 5*time.Millisecond, waitTimeout, "the proxies drain", func() (string, bool) {
@@ -61,6 +61,13 @@ func wantLateRefusal(t *testing.T, c *harness.Cluster, master *harness.Keeper, t
 		return command.Log(), err == nil && state.Switchover.HoldsClients()
 	})
 	servers.WriteFile(t, filepath.Join(master.PGDir(), "draining"), "")
+	return command
+}
+
+// wantLateRefusal requests a switchover, which must pass its preparation, and then be refused with the text.
+func wantLateRefusal(t *testing.T, c *harness.Cluster, master *harness.Keeper, text string) {
+	t.Helper()
+	command := switchOverUntilDraining(t, c, master)
 	if code := command.AwaitExit(waitTimeout); code != 1 || !strings.Contains(command.Log(), text) {
 		t.Fatalf("got exit code %d, want a refusal with %q:\n%s", code, text, command.Log())
 	}
@@ -83,6 +90,31 @@ func TestFailedLastSearchForUnloggedRowsStopsASwitchover(t *testing.T) {
 	master.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 	master.SQL().Query("alter database closed allow_connections true")
 	closed.AwaitQuery(waitTimeout, "select count(*) from queue", "1")
+}
+
+// A lock on a catalog stands for the time that the search takes in many databases.
+func TestSlowLastSearchForUnloggedRowsStopsNoSwitchover(t *testing.T) {
+	t.Parallel()
+	c := startLogical(t, 2, nil)
+	master, standby := pair(c)
+	master.SQL().Query("create database slow")
+	slow := master.SQL().With("dbname=slow")
+	slow.Query("create unlogged table queue as select 1 n; delete from queue")
+
+	until := func(lock string) string {
+		return "while not exists (select from pg_locks where relation = 'pg_depend'::regclass and " + lock + ") loop " +
+			"perform pg_sleep(0.005); end loop"
+	}
+	delaySearch := "lock pg_depend; " + until("not granted") + "; perform pg_sleep(2); create table late ()"
+	slow.StartQuery(whenDraining(delaySearch))
+	c.Proxies[0].SQL().StartQuery(whenDraining(until("mode = 'AccessExclusiveLock'")))
+
+	command := switchOverUntilDraining(t, c, master)
+	if code := command.AwaitExit(waitTimeout); code != 0 {
+		t.Fatalf("got exit code %d, want 0:\n%s", code, command.Log())
+	}
+	promoted := standby.SQL().With("dbname=slow")
+	promoted.AwaitQuery(waitTimeout, "select pg_is_in_recovery(), count(*) from late", "false|0")
 }
 
 // The leading sentinel checks a scheduled switchover when it is due, and any switchover again after the proxies have

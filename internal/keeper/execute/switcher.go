@@ -97,7 +97,7 @@ func (s *switcher) prepareSwitchover(ctx context.Context, cd *cluster.ClusterDat
 		}
 	}
 	if progress.Prepared { // the inventory comes last, because the checkpoints may have taken minutes
-		progress.Inventory = new(s.takeInventory(ctx, s.inventoryTimeout(sw)))
+		progress.Inventory = new(s.takeInventory(ctx, min(s.inventoryTimeout(sw), sw.Timeout/4)))
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -168,7 +168,7 @@ func switchoverFields(sw *cluster.Switchover, cd *cluster.ClusterData) []zap.Fie
 
 // updateInventory returns the inventory just before the shutdown. prepared is that of the preparation, or nil if there
 // was none. Clients are waiting, so only what could cause a refusal is updated. A search that doesn't succeed
-// causes one too, so it has as much time as in the preparation. The slots were listed just before this step.
+// causes one too, so it has no less time than in the preparation. The slots were listed just before this step.
 func (s *switcher) updateInventory(
 	ctx context.Context, sw *cluster.Switchover, prepared *cluster.Inventory,
 ) cluster.Inventory {
@@ -197,7 +197,7 @@ func (s *switcher) inventoryTimeout(sw *cluster.Switchover) time.Duration {
 	if sw.Automatic {
 		return urgentInventoryTimeout
 	}
-	return min(s.reader.View().Settings().RequestTimeout.Duration, sw.Timeout/4)
+	return s.reader.View().Settings().RequestTimeout.Duration
 }
 
 // takeInventory returns what was found within the timeout.
