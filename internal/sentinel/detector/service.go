@@ -155,22 +155,21 @@ func (d *Detector) FinalPosition(k KeeperObservation) (read wal.LSN, known bool)
 	wentDownSoon := p.Age-p.DownFor <= maxAge
 	gapIsCovered := covers(s.ReportedAt, s.GapEnd) || covers(readAt, s.GapEnd) || wentDownSoon
 
-	if covers(s.ReportedAt, s.ServedAt) {
-		return p.Position, gapIsCovered
-	}
+	serviceIsCovered := covers(s.ReportedAt, s.ServedAt)
 	if !p.Inherited {
-		return p.Position, gapIsCovered && covers(readAt, s.ServedAt)
+		return p.Position, gapIsCovered && (serviceIsCovered || covers(readAt, s.ServedAt))
 	}
 
 	// An inherited position is from before the keeper was down. No lease is granted while a keeper is down, but the store
 	// may have renewed the proxies' leases, so that position says nothing about the service that proxies report. A proxy
-	// that has outlived the master has a position of its own, whose age it knows.
+	// that has outlived the master has a position of its own, whose age it knows. That also shows what the master has
+	// written for the clients of a proxy that has failed with it.
 	read = p.Position
 	for _, proxy := range d.State.Proxies {
-		granted := proxy.Info.MasterPosition
-		if granted.DB == s.DB && proxy.HeartbeatSeen && covers(proxy.HeartbeatAt.Add(-granted.Age), s.ServedAt) {
-			read, known = max(read, granted.Position), gapIsCovered
+		if granted := proxy.Info.MasterPosition; granted.DB == s.DB && proxy.HeartbeatSeen {
+			read = max(read, granted.Position)
+			serviceIsCovered = serviceIsCovered || covers(proxy.HeartbeatAt.Add(-granted.Age), s.ServedAt)
 		}
 	}
-	return read, known
+	return read, gapIsCovered && serviceIsCovered
 }

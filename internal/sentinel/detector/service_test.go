@@ -66,7 +66,7 @@ func TestFinalPositionFromSurvivingProxy(t *testing.T) {
 	}{
 		{"from the end of the service", cluster.MasterPosition{DB: "m", Position: 9, Age: 75 * time.Second}, 9, true},
 		{"before the keeper's", cluster.MasterPosition{DB: "m", Position: 5, Age: time.Minute}, 7, true},
-		{"served long after it", cluster.MasterPosition{DB: "m", Position: 9, Age: 76 * time.Second}, 7, false},
+		{"served long after it", cluster.MasterPosition{DB: "m", Position: 9, Age: 76 * time.Second}, 9, false},
 		{"of another master", cluster.MasterPosition{DB: "other", Position: 9}, 7, false},
 		{"none", cluster.MasterPosition{}, 7, false},
 	} {
@@ -78,5 +78,20 @@ func TestFinalPositionFromSurvivingProxy(t *testing.T) {
 		if got != tt.want || known != tt.known {
 			t.Errorf("%s: got %s, known %t; want %s, known %t", tt.name, got, known, tt.want, tt.known)
 		}
+	}
+}
+
+// The clients have used another proxy, which has failed with the master, long after the standby.
+func TestFinalPositionFromProxyWithoutClients(t *testing.T) {
+	const now = mono.Time(time.Hour)
+	inherited := &cluster.MasterPosition{DB: "m", Position: 7, Inherited: true}
+	keeper := KeeperObservation{Info: cluster.KeeperInfo{MasterPosition: inherited}, HeartbeatAt: now}
+	granted := cluster.MasterPosition{DB: "m", Position: 9, Age: time.Minute}
+	proxy := ProxyObservation{Info: cluster.ProxyInfo{MasterPosition: granted}, HeartbeatAt: now, HeartbeatSeen: true}
+	state := State{Service: ServiceObservation{DB: "m", GapEnd: now}, Proxies: map[string]ProxyObservation{"p": proxy}}
+	d := Detector{State: state, Settings: new(cluster.Spec).Settings()}
+
+	if got, known := d.FinalPosition(keeper); got != granted.Position || !known {
+		t.Errorf("got %s, known %t; want %s, known", got, known, granted.Position)
 	}
 }
