@@ -199,6 +199,8 @@ func standbyWithoutWAL(b *builder, k Keeper) event.Problem {
 		return problem(" from the master. Its disk is full, or nearly so.", k.makeRoom(), k.readLog())
 	case event.Contains(b.Keepers[master.UID].Problems, event.NoWALSender):
 		return problem(" from the master. The master has no free WAL sender.")
+	case b.serviceOf(master).Cause == cluster.LoginNoProcess:
+		return problem(" from the master. The master can't fork a WAL sender.")
 	}
 
 	checkNetwork := event.Action{Do: "check the network between the two machines, such as firewalls"}
