@@ -22,10 +22,10 @@ import (
 // The first three limits count time without progress, so a shutdown that keeps advancing has no fixed bound.
 //
 //  1. With --switchover-on-stop, a master is handed over: switchoverOnStopTimeout.
-//  2. A synchronous standby waits until it is replaced: execute.DrainTimeout, and longer if the store is slow.
+//  2. A synchronous standby waits until it is replaced: execute.DrainTimeout (3 s), longer if the store is slow.
 //  3. The running step is canceled, unless it is stopping the instance. The keeper publishes that it stops, which a
-//     store that is down delays by one store timeout, and shuts PostgreSQL down: execute.StopTimeout, or 5 s if the
-//     instance hangs.
+//     store that is down delays by one store timeout, and shuts PostgreSQL down: execute.StopTimeout (1 min), or 5 s
+//     if the instance hangs.
 //  4. If that has timed out, an immediate shutdown follows. It kills the postmaster after 10 s, and fails after
 //     execute.StopTimeout.
 //  5. A master publishes where its WAL ends: finalInspectionTimeout, and one store timeout.
