@@ -227,8 +227,8 @@ type PostgresState struct {
 	// SyncGeneration is the DB generation whose synchronous_standby_names was
 	// in force when SynchronousStandbys was sampled (protocol.md K8).
 	SyncGeneration int64 `json:"syncGeneration,omitempty"`
-	// UnverifiedStandbys lists the standbys in whose name another WAL client may have
-	// confirmed commits, and that were not proven in sync since; DB UIDs.
+	// UnverifiedStandbys lists the standbys in whose name another WAL client may have confirmed commits, or that may have
+	// confirmed zeros in place of MissingWAL, and that were not proven in sync since; DB UIDs.
 	UnverifiedStandbys []string `json:"unverifiedStandbys,omitempty"`
 	// ReplayPositions has the replay positions that the followers report, by DB UID.
 	ReplayPositions map[string]wal.LSN `json:"replayed,omitempty"`

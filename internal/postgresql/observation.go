@@ -99,8 +99,8 @@ type Followers struct {
 	// Impostors are the WAL senders that have a standby's application name but not its slot. PostgreSQL would accept
 	// their confirmations in place of the standby's.
 	Impostors []ReplicationRow
-	// Unverified lists the standbys in whose name an impostor may have confirmed commits, and that have not been proven
-	// to be in sync since. None of them is InSync. The list remains when the instance stops.
+	// Unverified lists the standbys that may lack commits which were confirmed in their names, and that have not been
+	// proven to be in sync since. None of them is InSync. The list remains when the instance stops.
 	Unverified []string
 	// FlushPositions and ReplayPositions are the positions that each standby has last reported. FlushPositions also has
 	// the standbys that have disconnected since. A standby that later reports a lower position has been replaced by a

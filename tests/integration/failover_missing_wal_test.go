@@ -28,6 +28,14 @@ func startWithSegment(t *testing.T, more harness.Spec) (c *harness.Cluster, segm
 	return c, filepath.Join(master.PGDir(), "pg_wal", name)
 }
 
+// requireZeros skips the test unless a WAL sender that keeps up reads from the segment's file.
+func requireZeros(t *testing.T) {
+	if harness.MajorVersion(t) >= 17 {
+		// Job all runs this.
+		t.Skip("WAL senders read recent WAL from the WAL buffers, so the standbys get the commit")
+	}
+}
+
 func TestMasterIsReplacedIfItsWALIsDeletedAndTheStandbysHaveIt(t *testing.T) {
 	t.Parallel()
 	c, segment := startWithSegment(t, nil)
@@ -46,6 +54,7 @@ func TestMasterIsReplacedIfItsWALIsDeletedAndTheStandbysHaveIt(t *testing.T) {
 // A new session writes its commit to a new file, while the WAL senders read the deleted one. The standbys confirm the
 // zeros that they get, and then stop. So only the master has that commit.
 func TestMasterStaysIfItsWALIsDeletedAndTheStandbysLackACommit(t *testing.T) {
+	requireZeros(t)
 	t.Parallel()
 	for _, minimum := range []int{0, 1} {
 		t.Run(fmt.Sprint("minSynchronousStandbys ", minimum), func(t *testing.T) {
@@ -85,4 +94,29 @@ func TestMasterStaysIfItsWALIsDeletedAndTheStandbysLackACommit(t *testing.T) {
 			}
 		})
 	}
+}
+
+// After its next checkpoint the master can recover again, and is the only DB that has the commit.
+func TestStandbyThatHasConfirmedZerosIsNotElected(t *testing.T) {
+	requireZeros(t)
+	t.Parallel()
+	c, segment := startWithSegment(t, harness.Spec{"minSynchronousStandbys": 1})
+	master, _ := c.Roles()
+	if err := os.Remove(segment); err != nil {
+		t.Fatal(err)
+	}
+	_, err := master.SQL().Try(3*time.Second, "insert into t select generate_series(1, 1000)")
+	t.Logf("the commit after the deletion: %v", err)
+	c.AwaitHistory(waitTimeout, "in doubt")
+
+	master.SQL().Query("select pg_switch_wal()")
+	master.SQL().Query("checkpoint")
+	c.AwaitResolved(waitTimeout, "status", event.WALMissing)
+	harness.WantSameMaster(t, c, 6*time.Second) // the standbys connect again every 5 s
+
+	master.KillBoth()
+	c.AwaitProblem(2*waitTimeout, "status", "no eligible masters")
+	harness.WantSameMaster(t, c, 3*time.Second)
+	master.Start()
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from t", "2000")
 }

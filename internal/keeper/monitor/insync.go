@@ -23,6 +23,9 @@ const unverifiedTimeout = time.Minute
 //
 // An impostor (impostors.go) can confirm commits in the standby's name. The standby is then unverified, and needs the
 // same proof again, with a position that was read after the last impostor had gone.
+//
+// A primary whose WAL was deleted may send zeros in its place. A standby confirms them, and then stops streaming. It is
+// unverified too, until its replay shows that the WAL was valid.
 type syncTracker struct {
 	// required is the position that a listed standby must have flushed, or 0 if it has yet to be read. It is always from a
 	// sample that was taken while list and generation were in force, and after the last impostor that could confirm
@@ -30,6 +33,8 @@ type syncTracker struct {
 	required   wal.LSN
 	list       conf.SyncList
 	generation int64
+	// requiredReplay is the position that a listed standby must have replayed. It is 0 unless WAL has been missing.
+	requiredReplay wal.LSN
 
 	// unverified is Followers.Unverified. It is sorted, and is replaced but never modified.
 	unverified []string
@@ -46,6 +51,7 @@ func (t *syncTracker) observe(o postgresql.Observation, list conf.SyncList) (inS
 		return nil
 	}
 	recentImpostor := t.observeImpostors(o)
+	t.observeMissingWAL(o)
 
 	listIsInForce := list.Active && o.SyncNames == list.Names
 	if !listIsInForce {
@@ -67,7 +73,7 @@ func (t *syncTracker) observe(o postgresql.Observation, list conf.SyncList) (inS
 		t.required = o.Position
 	}
 
-	inSync = standbysInSync(o, t.required)
+	inSync = t.standbysInSync(o)
 	t.pruneUnverified(inSync, o.At)
 	return inSync
 }
@@ -78,10 +84,8 @@ func (t *syncTracker) observe(o postgresql.Observation, list conf.SyncList) (inS
 func (t *syncTracker) observeImpostors(o postgresql.Observation) (recent bool) {
 	confirming := conf.ConfirmingImpostors(o)
 	for _, row := range confirming {
-		if uid, _ := conf.DBUID(row.ApplicationName); !slices.Contains(t.unverified, uid) {
-			t.unverified = append(slices.Clone(t.unverified), uid)
-			slices.Sort(t.unverified)
-		}
+		uid, _ := conf.DBUID(row.ApplicationName)
+		t.markUnverified(uid)
 	}
 	if len(o.Impostors) > 0 {
 		t.lastImpostor = o.At
@@ -90,6 +94,31 @@ func (t *syncTracker) observeImpostors(o postgresql.Observation) (recent bool) {
 	recent = t.hadImpostor || len(confirming) > 0
 	t.hadImpostor = len(confirming) > 0
 	return recent
+}
+
+// observeMissingWAL marks the listed standbys as unverified that don't stream from a primary whose WAL is missing.
+func (t *syncTracker) observeMissingWAL(o postgresql.Observation) {
+	t.requiredReplay = min(t.requiredReplay, o.Position) // the primary's data may have been replaced since
+	if o.MissingWAL == "" {
+		return
+	}
+	names, _ := conf.ParseSyncNames(o.SyncNames) // PostgreSQL has accepted it
+	for _, name := range names {
+		streams := slices.ContainsFunc(o.Standbys, func(row postgresql.ReplicationRow) bool {
+			return row.ApplicationName == name && row.State == "streaming"
+		})
+		if uid, ours := conf.DBUID(name); ours && !streams {
+			t.markUnverified(uid)
+			t.requiredReplay = o.Position
+		}
+	}
+}
+
+func (t *syncTracker) markUnverified(uid string) {
+	if !slices.Contains(t.unverified, uid) {
+		t.unverified = append(slices.Clone(t.unverified), uid)
+		slices.Sort(t.unverified)
+	}
 }
 
 // pruneUnverified removes the standbys that are in sync again. A standby that is not listed can't prove that, so it is
@@ -103,13 +132,13 @@ func (t *syncTracker) pruneUnverified(inSync []string, now mono.Time) {
 	})
 }
 
-// standbysInSync returns the standbys for which commits wait now, and that have flushed the required position.
+// standbysInSync returns the standbys for which commits wait now, and that have reached the required positions.
 // PostgreSQL's sync_state shows only the first condition, so the standby could still lack earlier commits.
-func standbysInSync(o postgresql.Observation, required wal.LSN) []string {
+func (t *syncTracker) standbysInSync(o postgresql.Observation) []string {
 	inSync := []string{}
 	for uid, row := range standbys(o) {
 		isSynchronous := row.ApplicationName == conf.ApplicationName(uid) && row.SyncState == "sync"
-		if isSynchronous && row.State == "streaming" && row.Flush >= required {
+		if isSynchronous && row.State == "streaming" && row.Flush >= t.required && row.Replay >= t.requiredReplay {
 			inSync = append(inSync, uid)
 		}
 	}

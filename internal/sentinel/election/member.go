@@ -96,7 +96,7 @@ type Member struct {
 	// InSync is true if the master's commits wait for the DB, and the DB was seen in sync since it was listed. It then has
 	// every acknowledged commit, unless it is Unverified or has a LostFrom (protocol.md S8).
 	InSync bool
-	// Unverified is true if another WAL client may have confirmed commits in the DB's name.
+	// Unverified is true if the master's keeper has found that the DB may lack commits confirmed in its name (K8).
 	Unverified bool
 	// Flush says whether the DB's confirmations of the master's WAL advance, according to the master's report.
 	Flush cluster.Stage

@@ -131,8 +131,11 @@ func recordReport(d *draft, db *cluster.DB, report *cluster.PostgresState) {
 
 	if unverified := cluster.Intersect(status.SynchronousStandbys, report.UnverifiedStandbys); len(unverified) > 0 {
 		status.SynchronousStandbys = without(status.SynchronousStandbys, unverified...)
-		d.emit(dbEvent(event.SyncStandbysInDoubt, db,
-			"another WAL client has confirmed commits in the names of "+strings.Join(keeperUIDs(d, unverified), ", ")))
+		why := "another WAL client has confirmed commits in the names of "
+		if report.MissingWAL != "" {
+			why = "the master's deleted WAL may have commits that never reached "
+		}
+		d.emit(dbEvent(event.SyncStandbysInDoubt, db, why+strings.Join(keeperUIDs(d, unverified), ", ")))
 	}
 
 	status.ListenAddress = report.ListenAddress
