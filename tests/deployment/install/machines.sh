@@ -78,6 +78,8 @@ check_new_name() {
 	[[ $(members) = *:true* ]] || die "the new member is no learner: $(members)"
 	want_all_rows
 	unblock_peers db7
+	on db7 <<<'systemctl enable --now etcd' # as an administrator would try; it then looks like a member that has joined
+	within 30 "the learner has data" docker exec "$net-db7" test -d /var/lib/etcd/member/wal
 
 	page operations/runbook.md "Replace a machine"
 	want_members
@@ -124,6 +126,18 @@ check_etcd_update() {
 	done
 	[ "$(for host in $hosts; do postmaster "$host"; done)" = "$before" ] || die "the update of etcd has restarted PostgreSQL"
 	want_all_rows
+}
+
+# check_interrupted_etcd_update repeats a run that has installed etcd on db1 but not restarted it, while db2's etcd is down.
+check_interrupted_etcd_update() {
+	local before
+	etcd_process() { on db1 <<<'systemctl show -P MainPID etcd'; }
+	before=$(etcd_process)
+	on db1 <<<'cd /usr/local/bin; install -D /dev/null /run/stolon-restart/etcd; cp etcd etcd.new; mv etcd.new etcd'
+	on db2 <<<'systemctl stop etcd'
+	playbook_stops "this one must not restart" --limit db1 -e stolon_update_etcd=true -e stolon_timeout=20
+	[ "$(etcd_process)" = "$before" ] || die "one of the last two members of etcd was restarted"
+	on db2 <<<'systemctl start etcd'
 }
 
 # check_isolated_member begins with the unit that earlier versions of the playbook wrote.
@@ -173,6 +187,7 @@ part_machines() {
 	check_new_name
 	check_same_name
 	check_recoveries
+	check_interrupted_etcd_update
 	check_etcd_update
 	check_isolated_member
 	check_two_losses

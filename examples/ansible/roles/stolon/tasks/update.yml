@@ -26,11 +26,21 @@
   when: stolon_has_etcdctl and stolon_packages_are_outdated
   changed_when: true
 
-- name: Restart the marked services
+- name: Restart etcd if it is marked
+  ansible.builtin.command:
+    cmd: "{{ stolon_etcd_member }} restart {{ stolon_restart_marks }}/etcd"
+    stdin: "{{ lookup('file', 'etcd-member') }}"
+  environment: "{{ stolon_etcdctl_environment }}"
+  when:
+    - "'etcd' in stolon_machine.services"
+    - "'etcd.env' in stolon_outdated_settings or stolon_etcd_is_outdated or stolon_machine.has_restart_marks"
+  changed_when: true
+
+- name: Restart the other marked services
   ansible.builtin.command:
     cmd: sh -s {{ stolon_restart_marks }}
     stdin: "{{ lookup('file', 'restart-marked') }}"
-  when: stolon_outdated_settings | length > 0 or stolon_etcd_is_outdated or stolon_machine.has_restart_marks
+  when: stolon_outdated_settings | length > 0 or stolon_machine.has_restart_marks
   changed_when: true
 
 - name: Wait for the services
