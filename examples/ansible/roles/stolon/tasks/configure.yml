@@ -8,7 +8,7 @@
 
 # The marks come first and stay on the machine, so that the next run completes an interrupted one.
 - name: Mark the running services whose settings change
-  ansible.builtin.shell: mkdir -p {{ stolon_restart_marks }} && cd {{ stolon_restart_marks }} && touch {{ stolon_marked | join(' ') }}
+  ansible.builtin.shell: install -d {{ stolon_restart_marks }} && cd {{ stolon_restart_marks }} && touch {{ stolon_marked | join(' ') }}
   vars:
     stolon_marked: "{{ stolon_outdated_settings | map('extract', stolon_settings_files) | flatten | intersect(stolon_machine.services) }}"
   when: stolon_marked | length > 0

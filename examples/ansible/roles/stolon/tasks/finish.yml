@@ -77,7 +77,7 @@
             &connect_timeout=35&tcp_user_timeout=3000&keepalives_idle=2&keepalives_interval=1"
           - >-
             {{ 'The password is in' if stolon_login.rc | default(1) == 0 else 'The role has kept its password, which is not in'
-            if stolon_login is skipped or 'password' in stolon_login.stderr else 'A login has failed for another reason than the password in' }}
+            if 'password' in stolon_login.stderr | default('password') else 'A login has failed for another reason than the password in' }}
             {{ stolon_password_file }}{{ '. For PgBouncer, add &port=6432.' if stolon_pgbouncer | bool else '' }}
       vars:
         stolon_proxy_list: "{{ stolon_database_hosts | map('extract', stolon_addresses) | join(',') }}"

@@ -18,7 +18,7 @@
   when: stolon_has_node_exporter
 
 # The apt module would install python3-apt first, and takes longer.
-- name: Install Debian's packages
+- name: Install Debian's packages  # noqa: command-instead-of-shell
   ansible.builtin.shell: >-
     {{ '' if stolon_is_new else 'apt-get update &&' }}
     apt-get install --yes --no-upgrade --no-install-recommends {{ stolon_apt_options }} {{ stolon_missing_packages | map('quote') | join(' ') }}

@@ -5,7 +5,7 @@
   check_mode: false
   block:
     # The status reports a missing member of etcd only when the daemons have noticed it.
-    - name: Wait until the cluster is healthy, and ask every member of etcd
+    - name: Wait until the cluster is healthy, and ask every member of etcd  # noqa: command-instead-of-shell
       ansible.builtin.shell: >-
         {{ stolon_ctl | trim }} wait --timeout {{ stolon_timeout }}s
         {{ '' if stolon_store_endpoints else '&& etcdctl endpoint health' }}
