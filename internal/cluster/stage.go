@@ -53,6 +53,7 @@ type StallCause string
 const (
 	WaitsForStandby  StallCause = "standby"    // Stage.DB, or any standby if that is ""
 	WaitsForDisk     StallCause = "disk"       // the write or fsync of WAL
+	WaitsForCPU      StallCause = "cpu"        // the server's processes are short of processor time
 	WaitsForLock     StallCause = "lock"       // a WAL sender waits for one of its own server's internal locks
 	WaitsForUpstream StallCause = "upstream"   // the connection to the upstream is closed or silent
 	WaitsForCommand  StallCause = "command"    // Stage.Command runs

@@ -86,6 +86,12 @@ var statusProblems = []Definition{
 		Params:  []string{"keeper", "duration", "cause"},
 	},
 	{
+		Name: "MasterOverloaded", Code: "master-overloaded", Class: ClassProblem, Severity: Warning,
+		Text:    "the master's PostgreSQL gets so little processor time that its keeper's queries take seconds",
+		Message: "The master {keeper} is short of processor time. It stays, because its successor would get the same load.",
+		Params:  []string{"keeper"},
+	},
+	{
 		Name: "StandbySlow", Code: "standby-slow", Class: ClassProblem, Severity: Warning,
 		Text:    "a synchronous standby, or every standby, confirms WAL slowly; a note if it has never been much faster",
 		Message: "Standby {keeper} takes {duration} to confirm WAL, {effect}.{cause}",

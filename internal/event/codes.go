@@ -122,6 +122,7 @@ const (
 	WALMissing                 Code = "wal-missing"
 	CommitsFail                Code = "commits-fail"
 	CommitsSlow                Code = "commits-slow"
+	MasterOverloaded           Code = "master-overloaded"
 	StandbySlow                Code = "standby-slow"
 	ReplayStalled              Code = "replay-stalled"
 	PrimaryLost                Code = "primary-lost"

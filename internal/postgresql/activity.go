@@ -28,6 +28,10 @@ type Activity struct {
 	// OnlyLastChildren reports that the postmaster has no children but those that outlive its shutdown checkpoint, and
 	// that its checkpointer doesn't wait for a disk.
 	OnlyLastChildren bool
+
+	// LacksCPU reports that a child of the postmaster keeps waiting for a processor, and gets hardly any time on one. It
+	// may hold a lock meanwhile, so any other process may be waiting for it.
+	LacksCPU bool
 }
 
 // StartupActivity is the work of the startup process, which replays the WAL. A process that has been stopped neither

@@ -9,11 +9,11 @@
 //	monitor.lacksWAL           any progress of recovery                                     5 s
 //	monitor.stageHistory       the stage's position                                         by stage
 //	monitor.deviceProgress     256 KiB written              the device is unknown           1 min       unlimited
-//	commitwatch.tracker        a flush of WAL               a process waits for the disk                5 min
+//	commitwatch.tracker        a flush of WAL               a process awaits disk or CPU                5 min
 //	execute.shutdownProgress   a MiB written                a backend or the device works               StopTimeout
 //	postmaster.senderWait      the checkpoint, WAL read                                     1 or 5 s
 //	postmaster.archiverWait    the archiver's file                                          10 s
-//	proc.Tracker.Activity      any I/O of a child                                           1 s
+//	proc.childMeters           any I/O, or 0.1 s of CPU                                     1 or 2 s
 package stall
 
 import (
@@ -26,7 +26,7 @@ import (
 type Reading[P comparable] struct {
 	// Position is where the work stands. Any change is progress.
 	Position P
-	// IO counts bytes. It is progress once it has grown by Limits.MinIO.
+	// IO counts bytes, or other work. It is progress once it has grown by Limits.MinIO.
 	IO uint64
 	// Advanced reports progress that the caller has established in another way, or that there is nothing to wait for.
 	Advanced bool

@@ -88,6 +88,10 @@ var suppressions = []suppression{
 	{in: always, source: fromLeader, code: event.NoEligibleMasters, when: keeperPublishes(event.CatalogLocked)},
 	// The keeper's own problem says that the master rejects the standby's login, and how to repair that.
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: keeperPublishes(event.NoReplication)},
+	// These are only symptoms of the overload, and name other causes.
+	{in: always, source: fromState, code: event.PostgresDown, when: overlapsWith(event.MasterOverloaded)},
+	{in: always, source: fromState, code: event.LoginsFail, when: overlapsWith(event.MasterOverloaded)},
+	{in: always, source: fromKeepers, code: event.KeeperLostMaster, when: besides(event.MasterOverloaded)},
 	// The network is not at fault.
 	{in: always, source: fromState, code: event.StandbyWithoutWAL, when: overlapsWith(event.WALMissing)},
 	// The problem of allStandbysDisconnected replaces those of the single standbys.
@@ -208,6 +212,13 @@ func keeperPublishes(code event.Code) func([]finding, int) bool {
 func overlapsWith(code event.Code) func([]finding, int) bool {
 	return func(all []finding, i int) bool {
 		return slices.ContainsFunc(all, func(other finding) bool { return other.Code == code && other.overlaps(all[i]) })
+	}
+}
+
+// besides returns the condition that there is a finding with the code.
+func besides(code event.Code) func([]finding, int) bool {
+	return func(all []finding, _ int) bool {
+		return slices.ContainsFunc(all, func(other finding) bool { return other.Code == code })
 	}
 }
 

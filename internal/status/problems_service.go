@@ -110,15 +110,19 @@ func failingCommits(b *builder, master Keeper) []event.Problem {
 	return []event.Problem{p.With(stallRemedy(master, s))}
 }
 
-// queuedCommits reports that commits wait for long, although the WAL before them advances.
+// queuedCommits reports that commits wait for long, although the WAL before them advances, or for a processor.
 func queuedCommits(b *builder, master Keeper) []event.Problem {
 	service := b.serviceOf(master)
 	if disk := service.SlowWALDisk; disk.Path != "" {
 		return []event.Problem{slowWALDisk(b, master, disk)}
 	}
 
-	// Other problems report a stall, but blockedWrites needs a sample.
 	s, stalled := b.stall(master, cluster.StageCommit)
+	if s.Cause == cluster.WaitsForCPU {
+		return []event.Problem{event.MasterOverloaded.Problem(master.UID).With(stallRemedy(master, s))}
+	}
+
+	// Other problems report a stall, but blockedWrites needs a sample.
 	isReported := stalled && (s.Cause != cluster.WaitsForStandby || service.State != cluster.Slow)
 	if isReported || s.Idle < cluster.StageCommit.StallTimeout() || b.waitsForNetwork(s) {
 		return nil
@@ -219,6 +223,8 @@ func because(s cluster.Stage) string {
 	switch s.Cause {
 	case cluster.WaitsForDisk:
 		return ": PostgreSQL waits for its disk"
+	case cluster.WaitsForCPU:
+		return ": PostgreSQL is short of processor time"
 	case cluster.WaitsForCommand:
 		return ": " + s.Command + " hangs or is too slow"
 	case cluster.CommandFails:
@@ -243,6 +249,8 @@ func stallRemedy(k Keeper, s cluster.Stage) event.Action {
 	switch s.Cause {
 	case cluster.WaitsForDisk:
 		return event.Action{Do: "see what is using the disk on its machine", Command: "iostat -x 5"}
+	case cluster.WaitsForCPU:
+		return event.Action{Do: "see what uses its processors; run fewer queries at a time, or raise its CPU limit"}
 	case cluster.WaitsForCommand:
 		return k.listProcesses()
 	case cluster.ReplayConflict:

@@ -332,6 +332,11 @@ var scenarios = []struct {
 			s.Proxies[uid] = p
 		}
 	}},
+	{"master_lacks_cpu", status.Impaired, func(s *fixture) {
+		master := s.postgres("keeper0")
+		master.Healthy, master.OnlySlow, master.SamplesTimeOut = false, true, true
+		master.Stages = cluster.Stages{{Kind: cluster.StageCommit, Cause: cluster.WaitsForCPU, Idle: 4 * time.Second}}
+	}},
 	{"standbys_slow", status.Impaired, func(s *fixture) {
 		s.postgres("keeper0").Latencies = map[string]cluster.Latency{
 			"db1": {Mean: 130 * time.Millisecond, Lasting: 90 * time.Millisecond, Best: time.Millisecond},

@@ -36,8 +36,8 @@ const (
 	// CommitsCompleting means that a client's commit or the last test commit has completed, and that nothing has
 	// contradicted that since.
 	CommitsCompleting
-	// CommitsQueued means that commits wait behind other WAL, which the disk is writing or the standbys are confirming.
-	// The primary is overloaded but works, so this state never causes a failover.
+	// CommitsQueued means that commits wait for a processor, or behind other WAL, which the disk is writing or the
+	// standbys are confirming. The primary is overloaded but works, so this state never causes a failover.
 	CommitsQueued
 	// CommitsStalled means that no client's commit completes, and that the test commit hangs or has failed with an I/O
 	// error. It reaches the sentinel as cluster.Stage.CommitsStalled, and can cause a failover.
@@ -54,6 +54,8 @@ type Evidence struct {
 	// AwaitsStandby reports that the test commit which hangs has waited for a standby, or that commits are queued for a
 	// standby's replay while there is no sample.
 	AwaitsStandby bool
+	// LacksCPU reports that the server is short of processor time. It is set only for CommitsQueued.
+	LacksCPU bool
 	// Overdue reports that the commits have waited for failInterval. It is set only for CommitsQueued. The wait still
 	// doesn't count against the primary, but it is shown as an outage, because it is one for the clients.
 	Overdue bool
@@ -84,6 +86,9 @@ func (e Evidence) AddTo(report *cluster.PostgresState, now mono.Time) {
 // queuedStage returns the commit stage for CommitsQueued. stage is the inferred one, and may be zero.
 func (e Evidence) queuedStage(stage cluster.Stage, now mono.Time) cluster.Stage {
 	stage.Kind = cluster.StageCommit
+	if e.LacksCPU {
+		stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForCPU)
+	}
 	stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
 	if e.AwaitsStandby {
 		stage.Cause = cluster.WaitsForStandby
@@ -132,7 +137,7 @@ type input struct {
 	diskUnwritable bool
 	// walSaturated reports that writes wait for long in the queue of the WAL's disk, which may still be completing them.
 	walSaturated bool
-	// processes is zero unless that disk is saturated and there is no current sample.
+	// processes is zero while there is a current sample and no test is running.
 	processes postgresql.Activity
 	// replayAwaitedSince is when commits that keep a system catalog locked began to wait for the replay of a standby that
 	// is alive. It is zero if there are none (protocol.md K21).
@@ -213,8 +218,10 @@ type tracker struct {
 	testAwaitsStandby bool
 	// queueAdvancedAt is when the WAL behind which a test was waiting last advanced.
 	queueAdvancedAt mono.Time
-	// walStandstill limits for how long a saturated disk explains a doubt while the WAL doesn't advance.
+	// walStandstill limits for how long an overload explains a doubt while the WAL doesn't advance.
 	walStandstill stall.Meter[struct{}]
+	// lackedCPUAt is when a lack of processor time last explained the doubt, or zero.
+	lackedCPUAt mono.Time
 	// longFlush is zero while there is a current sample, and restarts when a test completes.
 	longFlush longFlush
 	// sampledAt is when there last was a current sample, and awaitedDiskAt when a process last waited for the saturated
@@ -317,7 +324,7 @@ func (t *tracker) observeQueue(in input) {
 	// On a saturated disk, one flush or the creation of one segment can take longer than failInterval, so no position
 	// advances although the disk works. Meanwhile the test may even wait for its transaction ID, because the background
 	// writer holds XidGenLock while it inserts WAL (LogStandbySnapshot in standby.c).
-	diskAdvances := t.isExplainedByDisk(in, wasFlushed, in.walSaturated && o.TestAwaitsIO)
+	diskAdvances := t.observeOverload(in, wasFlushed, o.TestAwaitsIO)
 
 	var advanced bool
 	switch o.TestCommitWait {
@@ -345,24 +352,33 @@ func (t *tracker) observeQueue(in input) {
 func (t *tracker) observeLongFlush(in input) {
 	flush, sent := &t.longFlush, in.processes.SentWAL
 	wasFlushed := sent != "" && flush.sentWAL != "" && sent != flush.sentWAL
-	if wasFlushed {
+	if wasFlushed && in.walSaturated {
 		flush.completed++
 	}
 	flush.sentWAL = cmp.Or(sent, flush.sentWAL)
 
-	if t.isExplainedByDisk(in, wasFlushed, in.processes.AwaitsDisk) && flush.completed < maxFlushesInQueue {
+	if t.observeOverload(in, wasFlushed, in.processes.AwaitsDisk) && flush.completed < maxFlushesInQueue {
 		t.queueAdvancedAt = in.now
 		t.awaitedDiskAt = in.now
 	}
 }
 
-// isExplainedByDisk reports whether a process waits for the saturated disk, and that still explains the doubt. The
-// device may work only for others, or hang without showing it, and the process may be running a query. So the
-// explanation ends when the WAL has not advanced for slowDiskTimeout.
-func (t *tracker) isExplainedByDisk(in input, walAdvanced, awaitsDisk bool) bool {
-	reading := stall.Reading[struct{}]{Advanced: walAdvanced || t.doubtSince.IsZero(), Works: awaitsDisk}
-	state := t.walStandstill.Observe(in.now, reading, stall.Limits{MaxExcuse: in.slowDiskTimeout})
-	return awaitsDisk && state != stall.Stuck
+// observeOverload records a lack of processor time, which can explain any wait. It reports whether a process waits for
+// the saturated disk, which explains only some.
+//
+// Neither proves that the server works. The device may work only for others, or hang without showing it, and the
+// process may be running a query. So both explanations end when the WAL has not advanced for slowDiskTimeout.
+func (t *tracker) observeOverload(in input, walAdvanced, awaitsDisk bool) (awaitsSaturatedDisk bool) {
+	reading := stall.Reading[struct{}]{Advanced: walAdvanced || t.doubtSince.IsZero(), Works: true}
+	if t.walStandstill.Observe(in.now, reading, stall.Limits{MaxExcuse: in.slowDiskTimeout}) == stall.Stuck {
+		return false
+	}
+
+	if in.processes.LacksCPU {
+		t.lackedCPUAt = in.now
+		t.queueAdvancedAt = in.now
+	}
+	return in.walSaturated && awaitsDisk
 }
 
 // isInDoubt reports whether something suggests that a commit might not complete. A healthy idle primary shows nothing
@@ -459,9 +475,11 @@ func (t *tracker) evidence(in input) Evidence {
 	case t.clientsAwaitStandby(in):
 		return t.evidenceOfWaitingClients(in)
 	case !in.replayAwaitedSince.IsZero() && !in.hasCurrentSample():
-		e := queuedSince(in, in.replayAwaitedSince)
+		e := t.queuedSince(in, in.replayAwaitedSince)
 		e.AwaitsStandby = true
 		return e
+	case t.lacksCPU(in) && in.samplesTimeOut():
+		return t.queuedSince(in, t.doubtSince)
 	}
 
 	// A test needs fewer locks than a client, so its success alone doesn't show that a primary without samples serves.
@@ -485,7 +503,7 @@ func (t *tracker) evidenceOfLateTest(in input) Evidence {
 	if in.hasLasted(lastProgress, cluster.TestCommitTimeout) {
 		return Evidence{Commits: CommitsStalled, Since: t.doubtSince, AwaitsStandby: t.testAwaitsStandby}
 	}
-	return queuedSince(in, max(t.testBegan, t.doubtSince))
+	return t.queuedSince(in, max(t.testBegan, t.doubtSince))
 }
 
 // clientsAwaitStandby reports whether the samples show that commits wait for a standby, and no client has committed
@@ -509,11 +527,20 @@ func (t *tracker) evidenceOfWaitingClients(in input) Evidence {
 	if !standbyAdvances || onlySessionsAwaitReplay {
 		return Evidence{}
 	}
-	return queuedSince(in, max(t.standbyDelaysSince, t.clientCommittedAt))
+	return t.queuedSince(in, max(t.standbyDelaysSince, t.clientCommittedAt))
+}
+
+func (t *tracker) lacksCPU(in input) bool {
+	return in.happenedWithin(t.lackedCPUAt, cluster.TestCommitTimeout)
 }
 
 // queuedSince returns the evidence that commits have been queued since that time.
-func queuedSince(in input, since mono.Time) Evidence {
-	overdue := in.now.Sub(since) >= in.failInterval
-	return Evidence{Commits: CommitsQueued, Since: since, Overdue: overdue, OnlySlow: in.samplesTimeOut()}
+func (t *tracker) queuedSince(in input, since mono.Time) Evidence {
+	return Evidence{
+		Commits:  CommitsQueued,
+		Since:    since,
+		LacksCPU: t.lacksCPU(in),
+		Overdue:  in.now.Sub(since) >= in.failInterval,
+		OnlySlow: in.samplesTimeOut(),
+	}
 }

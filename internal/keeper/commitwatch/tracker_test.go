@@ -1,6 +1,7 @@
 package commitwatch
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ func awaitsIO(in *input)  { in.instance.TestAwaitsIO = true }
 func saturated(in *input) { in.walSaturated = true }
 
 func inKernel(in *input) { in.processes = postgresql.Activity{AwaitsDisk: true, SentWAL: "0"} }
+func lacksCPU(in *input) { in.processes.LacksCPU = true }
 func sends(in *input)    { in.processes.SentWAL = in.now.Sub(0).String() }
 
 func confirms(in *input) {
@@ -84,6 +86,11 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 		{"a flush takes too long", []symptom{lwLock, awaitsIO, saturated, shortLimit}, errHangs, 1, CommitsStalled},
 		{"so it does without samples", []symptom{timesOut, saturated, inKernel, shortLimit}, errHangs, 1, CommitsStalled},
 		{"each flush is in time", []symptom{lwLock, awaitsIO, saturated, flushes, shortLimit}, errHangs, 1, CommitsQueued},
+		{"the test lacks processor time", []symptom{lwLock, awaitsFinalLock, lacksCPU}, errHangs, 1, CommitsQueued},
+		{"so do all queries", []symptom{timesOut, lacksCPU}, errHangs, 1, CommitsQueued},
+		{"so does the test's login", []symptom{timesOut, lacksCPU}, context.DeadlineExceeded, 4, CommitsQueued},
+		{"that lasts too long", []symptom{timesOut, lacksCPU, shortLimit}, errHangs, 1, CommitsStalled},
+		{"a query reads a disk that is not saturated", []symptom{timesOut, inKernel}, errHangs, 1, CommitsStalled},
 		{"flushes outlast a hang", []symptom{timesOut, saturated, inKernel, sends}, errHangs, 1, CommitsStalled},
 		{"a lock of the WAL hangs on a slow disk", []symptom{lwLock, awaitsWAL, saturated}, errHangs, 1, CommitsStalled},
 		{"a flush hangs", []symptom{lwLock, awaitsWAL, awaitsIO}, errHangs, 1, CommitsStalled},

@@ -90,7 +90,7 @@ func (w *Watcher) watch(ctx context.Context, first postgresql.Observation) {
 	t := newTracker(first)
 	var preparedAt mono.Time
 	for {
-		in := w.input()
+		in := w.input(t)
 		if !in.instance.RunsAsPrimary() || in.instance.Incarnation() != first.Incarnation() {
 			return
 		}
@@ -137,7 +137,7 @@ func (w *Watcher) test(ctx context.Context, t *tracker) {
 		clientsCommitted, err = w.opts.Client.TestCommit(ctx)
 	})
 	for w.sampled.Wait(ctx, maxUpdateInterval, nil) {
-		in := w.input()
+		in := w.input(t)
 		w.update(t, in)
 		if t.isTestObsolete(in) || in.instance.Incarnation() != server {
 			cancel()
@@ -149,7 +149,7 @@ func (w *Watcher) test(ctx context.Context, t *tracker) {
 	t.recordTest(clock(), clientsCommitted, err)
 }
 
-func (w *Watcher) input() input {
+func (w *Watcher) input(t *tracker) input {
 	s, now := w.opts.Snapshots.Load(), w.opts.Transitions.Clock()
 	settings := s.Cluster.Settings()
 	isUnwritable := func(disk cluster.DegradedDisk) bool { return disk.Unwritable }
@@ -168,7 +168,7 @@ func (w *Watcher) input() input {
 		slowDiskTimeout:    settings.SlowDiskTimeout(),
 		replayAwaitedSince: w.opts.ReplayAwaitedSince(),
 	}
-	if in.walSaturated && !in.hasCurrentSample() {
+	if !in.hasCurrentSample() || !t.testBegan.IsZero() {
 		in.processes = w.opts.Client.Activity()
 	}
 	return in

@@ -61,6 +61,7 @@ type Client interface {
 	Sample(ctx context.Context) (postgresql.Sample, error)
 	ProbeConnection(ctx context.Context) error
 	CheckLogin(ctx context.Context) error
+	Activity() postgresql.Activity
 }
 
 // Options configures a Monitor.

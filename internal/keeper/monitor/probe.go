@@ -35,7 +35,8 @@ type prober struct {
 // The result is Observation.ProbeLogin. A failed login has consequences only if a failover or a restart would help:
 //
 //   - An instance that is full or rejects the keeper's password stays healthy, because the next master would have
-//     the same load and the same password. So does one that can't fork, as long as it serves the sessions that it has.
+//     the same load and the same password. So does one that is short of processor time, and one that can't fork, as
+//     long as it serves the sessions that it has.
 //   - An instance whose logins fail with a system error is unhealthy until they work. It is restarted only once,
 //     because a second restart repairs nothing that the first didn't.
 //   - An instance that has lost the files of the keeper's database is unhealthy, but is not restarted, because that
@@ -76,6 +77,9 @@ func (m *Monitor) probe(ctx context.Context, p *prober) {
 	after := m.Observation()
 	if login.Failure == cluster.LoginNoProcess && !servesSessions(after) {
 		login.Failure = cluster.LoginUnanswered
+	}
+	if login.TimedOut && m.opts.Client.Activity().LacksCPU {
+		login = cluster.Login{Failure: cluster.LoginFails, Error: "the server is short of processor time", TimedOut: true}
 	}
 
 	switch {

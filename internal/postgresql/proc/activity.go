@@ -17,11 +17,36 @@ import (
 // process releases its locks and handles signals.
 const longDiskWait = time.Second
 
+// A process lacks processor time if it is runnable for longCPUWait, and runs for less than minCPU meanwhile. That is a
+// twentieth of a processor, so a machine that is merely busy has no such process.
+const (
+	longCPUWait = 2 * time.Second
+	minCPU      = 100 * time.Millisecond
+)
+
+// childMeters follows one child from one call of Activity to the next.
+type childMeters struct {
+	io  stall.Meter[uint64]
+	cpu stall.Meter[struct{}] // zero unless the child is runnable
+}
+
+// observe reports whether the child is in a long wait for a disk, or for a processor.
+func (m *childMeters) observe(c child, now mono.Time) (awaitsDisk, lacksCPU bool) {
+	io := m.io.Observe(now, stall.Reading[uint64]{Position: c.io()}, stall.Limits{Quiet: longDiskWait})
+	if c.state != "R" {
+		m.cpu = stall.Meter[struct{}]{}
+		return c.state == "D" && io == stall.Stuck, false
+	}
+
+	limits := stall.Limits{MinIO: uint64(minCPU), Quiet: longCPUWait}
+	return false, m.cpu.Observe(now, stall.Reading[struct{}]{IO: uint64(c.cpu)}, limits) == stall.Stuck
+}
+
 // Activity inspects the latest postmaster and each of its children. It returns the zero value if there has been none.
-// It recognizes a long wait for a disk by what earlier calls have found, so a first call finds none.
+// It recognizes a long wait by what earlier calls have found, so a first call finds none.
 func (t *Tracker) Activity() postgresql.Activity {
 	t.mu.Lock()
-	postmaster, previous := t.postmaster, t.ioMeters
+	postmaster, previous := t.postmaster, t.meters
 	t.mu.Unlock()
 	if postmaster == nil {
 		return postgresql.Activity{}
@@ -31,7 +56,7 @@ func (t *Tracker) Activity() postgresql.Activity {
 	a := postgresql.Activity{ShutdownAwaitsDisk: AwaitsDisk(postmaster.PID), OnlyLastChildren: true}
 	var startup, checkpointer child
 	var hasLongDiskWait bool
-	meters := map[int]stall.Meter[uint64]{}
+	meters := map[int]childMeters{}
 	for _, pid := range children(postmaster.PID) {
 		c := inspectChild(pid)
 		c.addTo(&a)
@@ -43,9 +68,10 @@ func (t *Tracker) Activity() postgresql.Activity {
 		}
 
 		meter := previous[pid]
-		state := meter.Observe(mono.Now(), stall.Reading[uint64]{Position: c.io()}, stall.Limits{Quiet: longDiskWait})
+		awaitsDisk, lacksCPU := meter.observe(c, mono.Now())
 		meters[pid] = meter
-		hasLongDiskWait = hasLongDiskWait || (state == stall.Stuck && c.state == "D")
+		hasLongDiskWait = hasLongDiskWait || awaitsDisk
+		a.LacksCPU = a.LacksCPU || lacksCPU
 	}
 
 	a.CheckpointerWrote = cmp.Or(checkpointer, startup).written
@@ -57,7 +83,7 @@ func (t *Tracker) Activity() postgresql.Activity {
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.ioMeters = meters
+	t.meters = meters
 	return a
 }
 

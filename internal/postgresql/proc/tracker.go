@@ -6,8 +6,6 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
-
-	"stolon/internal/stall"
 )
 
 // Tracker knows the postmaster of one data directory and its children. The postmaster, the client
@@ -21,7 +19,7 @@ type Tracker struct {
 	refusing   PIDFile       // see RecordLoginRefused
 	waiter     lockWaiter    // see FindLockWaiter
 
-	ioMeters map[int]stall.Meter[uint64] // by process ID, for Activity; replaced under mu, and never modified
+	meters map[int]childMeters // by process ID, for Activity; replaced under mu, and never modified
 }
 
 // NewTracker returns the tracker of a data directory. It does no I/O.

@@ -11,6 +11,7 @@ import (
 )
 
 type clientReader interface {
+	Activity() postgresql.Activity
 	CheckLogin(ctx context.Context) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
@@ -123,8 +124,6 @@ func (c client) ResumeReplay(ctx context.Context) error {
 	c.before("ResumeReplay")
 	return c.next.ResumeReplay(ctx)
 }
-
-func (c client) Activity() postgresql.Activity { return c.next.Activity() }
 
 func (c client) PrepareTestCommit(ctx context.Context, urgent bool) error {
 	return c.next.PrepareTestCommit(ctx, urgent)

@@ -4,7 +4,7 @@
 // Each volume is a file system on a loop device. Only root can mount one, so the root process of
 // harness.RunIsolated does that for the tests (server.go).
 //
-// Start with NewHost and Cut. Host.Throttle makes a volume slow.
+// Start with NewHost and Cut. Host.Throttle makes a volume slow, and LimitCPU a process.
 package powercut
 
 import (
