@@ -211,7 +211,8 @@ func TestRewindOutlastsIdleSessionTimeout(t *testing.T) {
 	mark := old.Mark()
 	old.Start()
 	old.SQL().With(noTimeout).AwaitQuery(2*waitTimeout, "select pg_is_in_recovery(), count(*) from rows", "true|0")
-	if !old.Logged(mark, "pg_rewind succeeded") || old.Logged(mark, "pg_basebackup") {
-		t.Errorf("the former master was not rewound:\n%s", old.Log()[mark:])
+	old.AwaitLog(waitTimeout, mark, "pg_rewind succeeded")
+	if old.Logged(mark, "pg_basebackup") {
+		t.Errorf("the former master has taken a base backup:\n%s", old.Log()[mark:])
 	}
 }

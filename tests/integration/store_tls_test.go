@@ -69,7 +69,8 @@ func requiresCertificates(t *testing.T, server *servers.Store, ours *certs.Autho
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			tt.conf.Backend, tt.conf.Endpoints, tt.conf.Timeout = server.Backend, server.Endpoint, 2*time.Second
+			// The client may miss etcd's alert, and then needs the time for another connection.
+			tt.conf.Backend, tt.conf.Endpoints, tt.conf.Timeout = server.Backend, server.Endpoint, waitTimeout
 			err := getOver(t, tt.conf)
 			if tt.names == "" && err != nil || tt.names != "" && (err == nil || !strings.Contains(err.Error(), tt.names)) {
 				t.Errorf("a read with %+v = %v, want %q in an error", tt.conf, err, tt.names)

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"stolon/internal/postgresql/pgwire"
 	"stolon/tests/lib/harness"
 )
 
@@ -20,10 +21,31 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
+// declineEncryption forwards the client's startup packet, and refuses the requests for encryption that precede it. A
+// relay can then read the protocol.
+func declineEncryption(client, server net.Conn) error {
+	for {
+		packet, err := pgwire.ReadPacket(client)
+		if err != nil {
+			return err
+		}
+		if pgwire.ClassifyPacket(packet) != pgwire.EncryptionRequest {
+			_, err = server.Write(packet)
+			return err
+		}
+		if _, err := client.Write([]byte("N")); err != nil {
+			return err
+		}
+	}
+}
+
 // stallReplication restarts a keeper behind a relay that sends each WAL receiver only limit bytes of a timeline.
 func stallReplication(t *testing.T, k *harness.Keeper, timeline, limit int) {
 	t.Helper()
 	r := startRelay(t, k.Port, func(_ relay, client, server net.Conn) {
+		if declineEncryption(client, server) != nil {
+			return
+		}
 		var requested atomic.Bool
 		go func() {
 			defer server.Close()
