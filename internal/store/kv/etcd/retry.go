@@ -150,6 +150,11 @@ func withAdvice(err error) error {
 func (b *Backend) timeoutError(what string, unanswered *kv.UnansweredError) error {
 	cause := cmp.Or(unanswered.Cause, context.DeadlineExceeded)
 	advice := cmp.Or(tlsAdvice(cause), "--store-endpoints and that etcd has a quorum")
+	// With TLS 1.3, etcd rejects a certificate after the client's handshake, and the next write may fail before the alert
+	// is read. A server that stops looks the same, so unlike the alert this ends no request.
+	if strings.HasPrefix(b.endpoints[0], "https:") && strings.HasSuffix(dialReason(cause), "write: broken pipe") {
+		advice = "--store-cert-file and --store-key, " + advice
+	}
 	return &kv.TimeoutError{Text: fmt.Sprintf("etcd %s does not answer within %s%s; check %s (%s)",
 		strings.Join(b.endpoints, ","), unanswered.After, dialReason(cause), advice, what)}
 }
