@@ -86,23 +86,28 @@ func TestSentinelReturnsToAMarkedMasterWhoseStandbyLags(t *testing.T) {
 	w.WantAll(t, c.Proxies[0].SQL())
 }
 
-// The reports still show a working master when the command reads them.
+// The reports still show a working master when the command reads them. One that hangs may only be slow to shut down,
+// and may have commits that it has not reported, so it gets failInterval.
 func TestFailkeeperReplacesAMasterThatHasJustStoppedCommitting(t *testing.T) {
 	t.Parallel()
-	for name, stop := range map[string]func(*harness.Keeper){
-		"dead": (*harness.Keeper).KillBoth,
-		"hung": func(k *harness.Keeper) {
-			k.SignalServer("", unix.SIGSTOP)
-			_ = unix.Kill(k.Postmaster(), unix.SIGSTOP)
-		},
+	hang := func(k *harness.Keeper) {
+		k.SignalServer("", unix.SIGSTOP)
+		_ = unix.Kill(k.Postmaster(), unix.SIGSTOP)
+	}
+	for name, tt := range map[string]struct {
+		stop         func(*harness.Keeper)
+		failInterval string
+	}{
+		"dead": {(*harness.Keeper).KillBoth, "5m"},
+		"hung": {hang, "20s"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			spec := defaults(harness.Spec{"fastFailover": false, "failInterval": "5m"})
+			spec := defaults(harness.Spec{"fastFailover": false, "failInterval": tt.failInterval})
 			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
 			master, standby := pair(c)
 			c.AwaitCaughtUp(waitTimeout, master, standby)
-			stop(master)
+			tt.stop(master)
 			start := time.Now()
 			ctl := c.StartCtl("failkeeper", master.UID)
 			if code := ctl.AwaitExit(2 * waitTimeout); code != 0 {
