@@ -81,5 +81,7 @@ bench() {
 bench_waits() {
 	need cc postgres drivers
 	need_etcd
+	NEWER_PGBIN=$(need_postgres 17 >&2 && echo "$PGBIN")
+	export NEWER_PGBIN
 	STOLON_TEST_SCRATCH=${STOLON_TEST_SCRATCH:-/var/tmp} PGBIN=$PGBIN ETCD_BIN=$ETCD_BIN go run ./tests/bench/waits "$@"
 }
