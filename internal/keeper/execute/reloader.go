@@ -94,7 +94,7 @@ func (r *reloader) reload(ctx context.Context, step reconcile.Reload, confirm bo
 		}
 	}
 
-	if step.Checkpoint && confirm {
+	if step.NeedsProof && confirm {
 		plan.Proof = r.prepareProof(ctx, plan.Proof)
 	}
 
@@ -144,7 +144,7 @@ func (r *reloader) confirmReload(ctx context.Context, step reconcile.Reload, pla
 			return err
 		}
 	}
-	if step.Checkpoint {
+	if step.NeedsProof {
 		// If the primary needs another list meanwhile, this step is canceled, and the next one begins another proof.
 		r.canceler.require(func() bool { return !step.IsOutdated(r.inputs.latest()) })
 		if err := r.proveList(ctx, plan.Proof); err != nil {

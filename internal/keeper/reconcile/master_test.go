@@ -47,7 +47,7 @@ func TestNextStartsInstance(t *testing.T) {
 		{
 			"users are admitted once all standbys are in sync",
 			master(func(in *Input) { setApplied(in, conf.Primary, true) }),
-			is(func(s Reload) bool { return admitsUsers(s.Config) && !s.UsersLockedOut && !s.Checkpoint }),
+			is(func(s Reload) bool { return admitsUsers(s.Config) && !s.UsersLockedOut && !s.NeedsProof }),
 		},
 		{
 			"users are admitted at once with asynchronous replication",

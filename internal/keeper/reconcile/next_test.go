@@ -120,7 +120,7 @@ func TestNextChecksItsAssignment(t *testing.T) {
 		{
 			"an adopted instance is reloaded, not restarted",
 			master(func(in *Input) { in.State.Applied = nil }),
-			is(func(s Reload) bool { return s.Checkpoint && s.Mode == conf.Primary }),
+			is(func(s Reload) bool { return s.NeedsProof && s.Mode == conf.Primary }),
 		},
 	})
 }

@@ -127,7 +127,7 @@ func configureForPromotion(in Input, db *cluster.DB, renderer conf.Renderer) Ste
 	return Reload{
 		Reason:     why,
 		Run:        Run{DB: db, Mode: conf.Parked, Config: config},
-		Checkpoint: needsProof(in, config),
+		NeedsProof: needsProof(in, config),
 	}
 }
 
@@ -152,7 +152,7 @@ func prepareForClients(in Input, db *cluster.DB) Step {
 	if step, needed := reload(in, db, conf.Primary, access); needed {
 		// The reload normally goes first. But its proof can take minutes, during which commits may be waiting for a
 		// standby that can't connect without its slot.
-		slotsGoFirst := step.Checkpoint && !slots.IsEmpty()
+		slotsGoFirst := step.NeedsProof && !slots.IsEmpty()
 		if !slotsGoFirst {
 			return step
 		}

@@ -44,14 +44,14 @@ func TestNextPromotes(t *testing.T) {
 			"the list becomes the placeholder before a promotion",
 			standby(func(in *Input) { elect(in); in.State.Applied.Parameters[conf.SyncStandbyNames] = "" }),
 			is(func(s Reload) bool {
-				return s.Config.Parameters[conf.SyncStandbyNames] == conf.FakeStandby && s.Checkpoint
+				return s.Config.Parameters[conf.SyncStandbyNames] == conf.FakeStandby && s.NeedsProof
 			}),
 		},
 		{
 			"an adopted standby gets the placeholder before a promotion",
 			standby(func(in *Input) { elect(in); in.State.Applied = nil }),
 			is(func(s Reload) bool {
-				return s.Config.Parameters[conf.SyncStandbyNames] == conf.FakeStandby && s.Checkpoint
+				return s.Config.Parameters[conf.SyncStandbyNames] == conf.FakeStandby && s.NeedsProof
 			}),
 		},
 		{"an unconfirmed empty list is reloaded before a promotion", standby(func(in *Input) {
@@ -60,7 +60,7 @@ func TestNextPromotes(t *testing.T) {
 			elect(in)
 			async(in)
 			in.State.Applied.ListState = conf.ListUnknown
-		}), is(func(s Reload) bool { return !s.Checkpoint })},
+		}), is(func(s Reload) bool { return !s.NeedsProof })},
 		{
 			"before an asynchronous promotion the list is emptied",
 			standby(func(in *Input) { elect(in); async(in) }),
@@ -126,37 +126,37 @@ func TestNextPromotes(t *testing.T) {
 			standby(func(in *Input) { elect(in); in.Observed.Primary = true; in.Observed.StandbySignal = false }),
 			is(func(s Reload) bool {
 				isPrimary := s.Mode == conf.Primary && s.Config.Recovery == nil
-				return isPrimary && s.Config.Parameters[conf.SyncStandbyNames] == "stolon_db3" && !s.Checkpoint
+				return isPrimary && s.Config.Parameters[conf.SyncStandbyNames] == "stolon_db3" && !s.NeedsProof
 			}),
 		},
 		{
 			"a list after an empty one needs a checkpoint",
 			master(func(in *Input) { in.State.Applied.Parameters[conf.SyncStandbyNames] = "" }),
-			is(func(s Reload) bool { return s.Checkpoint }),
+			is(func(s Reload) bool { return s.NeedsProof }),
 		},
 		{
 			"a list after a non-empty one needs no checkpoint",
 			master(func(in *Input) { in.State.Applied.Parameters[conf.SyncStandbyNames] = "stolon_db9" }),
-			is(func(s Reload) bool { return !s.Checkpoint }),
+			is(func(s Reload) bool { return !s.NeedsProof }),
 		},
 		{
 			"an unconfirmed list is reloaded again",
 			master(func(in *Input) { in.State.Applied = in.State.Applied.WhileChangingSyncList("stolon_db9") }),
-			is(func(s Reload) bool { return !s.Checkpoint }),
+			is(func(s Reload) bool { return !s.NeedsProof }),
 		},
 		{
 			"an unconfirmed change to an empty list needs a checkpoint",
 			master(func(in *Input) { in.State.Applied = in.State.Applied.WhileChangingSyncList("") }),
-			is(func(s Reload) bool { return s.Checkpoint }),
+			is(func(s Reload) bool { return s.NeedsProof }),
 		},
 		{"an unconfirmed change from an empty list needs a checkpoint", master(func(in *Input) {
 			in.State.Applied.Parameters[conf.SyncStandbyNames] = ""
 			in.State.Applied = in.State.Applied.WhileChangingSyncList(db2Name)
-		}), is(func(s Reload) bool { return s.Checkpoint })},
+		}), is(func(s Reload) bool { return s.NeedsProof })},
 		{
 			"an empty list needs no checkpoint",
 			master(func(in *Input) { in.Data.DBs["db1"].Spec.SynchronousStandbys = nil }),
-			is(func(s Reload) bool { return !s.Checkpoint && s.Config.Parameters[conf.SyncStandbyNames] == "" }),
+			is(func(s Reload) bool { return !s.NeedsProof && s.Config.Parameters[conf.SyncStandbyNames] == "" }),
 		},
 		{"the timeline target of the running instance stays", standby(func(in *Input) {
 			elect(in)

@@ -20,7 +20,7 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, access conf.Access) (step 
 	desired := in.Renderer(db).RenderForReload(mode, access)
 	step = Reload{
 		Run:              Run{DB: db, Mode: mode, Config: desired, UsersLockedOut: access == conf.InternalOnly},
-		Checkpoint:       needsProof(in, desired),
+		NeedsProof:       needsProof(in, desired),
 		ResumesArchiving: resumes,
 	}
 	applied := in.State.Applied
@@ -37,7 +37,7 @@ func reload(in Input, db *cluster.DB, mode conf.Mode, access conf.Access) (step 
 		return Reload{}, false
 	}
 
-	if step.Checkpoint && mayIgnoreFirstList(in) {
+	if step.NeedsProof && mayIgnoreFirstList(in) {
 		step.Reason = Because("this minor release may not wait for the synchronous standbys yet")
 		return step, true
 	}
@@ -100,7 +100,7 @@ func (r Reload) RecordBegun(stored *state.State, standbySignal bool) {
 
 	// If the keeper is killed during this reload, its next process must not assume that a list is in force
 	// (protocol.md K29).
-	if r.Checkpoint || r.Config.Parameters[conf.SyncStandbyNames] == "" {
+	if r.NeedsProof || r.Config.Parameters[conf.SyncStandbyNames] == "" {
 		stored.SyncListCheckpointer = 0
 	}
 }

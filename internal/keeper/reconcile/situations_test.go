@@ -359,7 +359,7 @@ func describeStep(step Step) string {
 	slots, _ := step.(ChangeSlots)
 	switch s := step.(type) {
 	case Reload:
-		add(s.Checkpoint, "with a checkpoint")
+		add(s.NeedsProof, "with a checkpoint")
 	case Resync:
 		add(tries(s, Follow), "as it is")
 		add(tries(s, Rewind), "by a rewind")

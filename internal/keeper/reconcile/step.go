@@ -144,9 +144,9 @@ type (
 	Reload struct {
 		Reason
 		Run
-		// Checkpoint reports that the list of synchronous standbys is in effect only once the checkpointer has read it,
+		// NeedsProof reports that the list of synchronous standbys is in effect only once the checkpointer has read it,
 		// and that this must be proven; see ListProof (protocol.md K29).
-		Checkpoint bool
+		NeedsProof bool
 		// Requested reports that nothing differs, and that an operator has requested the reload.
 		Requested bool
 		// ResumesArchiving reports that the reload undoes the promotion's SuspendArchiving.
