@@ -43,7 +43,7 @@ func documentedDrivers(t *testing.T) map[string]driver {
 			return runClient(ctx, filepath.Join(harness.PGBin(), "psql"), "--no-psqlrc", "-c", statement, url)
 		},
 		"jdbc": func(ctx context.Context, hosts, statement string) error {
-			url := fmt.Sprintf("jdbc:postgresql://%s/postgres?%s&socketTimeout=20", hosts, jdbcSettings)
+			url := fmt.Sprintf("jdbc:postgresql://%s/postgres?%s&socketTimeout=12", hosts, jdbcSettings)
 			return runClient(ctx, "java", "-cp", "/usr/share/java/postgresql.jar", source, url, statement)
 		},
 		"pgx": queryWithPgx,
