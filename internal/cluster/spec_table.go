@@ -154,8 +154,7 @@ var specTable = []specRow{
 		effect:       effectRestart,
 		page:         "operations/troubleshooting.md#rejoining",
 		description: "Whether diverged data of an old master is repaired with pg_rewind instead of being replaced " +
-			"by a base backup, which needs space for a second copy. It also forces wal_log_hints on, which needs a " +
-			"restart only where that is off.",
+			"by a base backup, which needs space for a second copy. It also forces wal_log_hints on.",
 	},
 	{
 		path:   "initMode",

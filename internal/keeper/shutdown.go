@@ -21,7 +21,8 @@ import (
 // SIGTERM takes a keeper through these steps, in this order (Keeper.Run). Normally all of them take a second or two.
 // The first three limits count time without progress, so a shutdown that keeps advancing has no fixed bound.
 //
-//  1. With --switchover-on-stop, a master is handed over: switchoverOnStopTimeout.
+//  1. With --switchover-on-stop, a master is handed over. Each phase gets switchoverOnStopTimeout plus
+//     cluster.DefaultPrepareTimeout (90 s).
 //  2. A synchronous standby waits until it is replaced: execute.DrainTimeout (3 s), longer if the store is slow.
 //  3. The running step is canceled, unless it is stopping the instance. The keeper publishes that it stops, which a
 //     store that is down delays by one store timeout, and shuts PostgreSQL down: execute.StopTimeout (1 min), or 5 s
