@@ -178,7 +178,20 @@ func (s Server) RunsIn(dataDir string) bool { return sameFile(s.DataDir, dataDir
 
 // Resolves reports whether the server's path theirs refers to the same file as our path ours.
 func (s Server) Resolves(theirs, ours string) bool {
-	return sameFile(filepath.Join(s.Root, theirs), ours)
+	root, err := os.Open(s.Root)
+	if err != nil {
+		return false // the process has exited
+	}
+	defer root.Close()
+
+	// Any other call would follow an absolute symbolic link from our root, and so find our file instead of theirs.
+	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT}
+	fd, err := unix.Openat2(int(root.Fd()), theirs, &how)
+	if err != nil { // Linux before 5.6 lacks the call, and a file that is wrongly taken as shared only costs a base backup
+		return sameFile(filepath.Join(s.Root, theirs), ours)
+	}
+	defer unix.Close(fd)
+	return sameFile("/proc/self/fd/"+strconv.Itoa(fd), ours)
 }
 
 func runsPostgres(p procfs.Proc) bool {
