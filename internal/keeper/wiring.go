@@ -92,7 +92,7 @@ func (k *Keeper) createComponents() (err error) {
 		UpToDateAt:    func() mono.Time { return k.reporter.UpToDateAt() },
 		Changed:       k.statusChanged,
 
-		ReplayAwaitedSince: func() mono.Time { return k.reporter.ReplayAwaitedSince() },
+		StandbyAwaitedSince: func() mono.Time { return k.reporter.StandbyAwaitedSince() },
 	})
 	k.grantor = newGrantor(o, k.snapshots)
 	k.roleHook = &roleHook{hook: o.RoleHook, snapshots: k.snapshots, log: k.log}

@@ -96,17 +96,25 @@ func TestSyncStandbyIsReplacedWhileACatalogIsLocked(t *testing.T) {
 	}
 }
 
-// With remote_apply, a standby whose replay is delayed by a busy disk looks like one whose replay hangs. So the keeper
-// waits longer for both, and the master stays although its keeper gets no sample.
-func TestMaintenanceOfACatalogWaitsLongerForReplay(t *testing.T) {
+// A standby that is delayed by a busy disk looks like one whose flush or replay hangs. So the keeper waits longer for
+// both, and the master stays although its keeper gets no sample.
+func TestMaintenanceOfACatalogWaitsLongerForAStandbyThatAnswers(t *testing.T) {
 	t.Parallel()
-	for name, resumes := range map[string]bool{"the replay is slow": true, "the replay hangs": false} {
+	for name, tt := range map[string]struct {
+		synchronousCommit, process string
+		resumes                    bool
+	}{
+		"the flush is slow":  {"on", "walreceiver", true},
+		"the flush hangs":    {"on", "walreceiver", false},
+		"the replay is slow": {"remote_apply", "startup", true},
+		"the replay hangs":   {"remote_apply", "startup", false},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c := startSyncCluster(t, map[string]string{"synchronous_commit": "remote_apply"})
+			c := startSyncCluster(t, map[string]string{"synchronous_commit": tt.synchronousCommit})
 			c.Patch(`{"failInterval": "10s"}`)
-			c.sync.SignalServer("startup", unix.SIGSTOP)
-			defer c.sync.SignalServer("startup", unix.SIGCONT)
+			c.sync.SignalServer(tt.process, unix.SIGSTOP)
+			defer c.sync.SignalServer(tt.process, unix.SIGCONT)
 			result := c.startWaiting(t, "vacuum full pg_class", "VACUUM waiting for")
 			if len(c.master.SignalServer(harness.Superuser+" postgres [local]", unix.SIGTERM)) == 0 {
 				t.Fatal("the keeper has no session")
@@ -116,12 +124,12 @@ func TestMaintenanceOfACatalogWaitsLongerForReplay(t *testing.T) {
 			if problems := c.Problems("status"); !event.Contains(problems, event.CommitsSlow) {
 				t.Errorf("status reports %v, want %s", problems, event.CommitsSlow)
 			}
-			if resumes {
-				c.sync.SignalServer("startup", unix.SIGCONT)
+			if tt.resumes {
+				c.sync.SignalServer(tt.process, unix.SIGCONT)
 			}
 
-			if err := <-result; (err == nil) != resumes || errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("the command's result is %v, want success: %t", err, resumes)
+			if err := <-result; (err == nil) != tt.resumes || errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Errorf("the command's result is %v, want success: %t", err, tt.resumes)
 			}
 			c.writer.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
 			c.AwaitRoute(waitTimeout, c.master)

@@ -52,7 +52,7 @@ type Evidence struct {
 	// Error is the I/O error of the test commit. It is set only for CommitsStalled, and is "" if the test hangs.
 	Error string
 	// AwaitsStandby reports that the test commit which hangs has waited for a standby, or that commits are queued for a
-	// standby's replay while there is no sample.
+	// standby while there is no sample.
 	AwaitsStandby bool
 	// LacksCPU reports that the server is short of processor time. It is set only for CommitsQueued.
 	LacksCPU bool
@@ -92,7 +92,6 @@ func (e Evidence) queuedStage(stage cluster.Stage, now mono.Time) cluster.Stage 
 	stage.Cause = cmp.Or(stage.Cause, cluster.WaitsForDisk)
 	if e.AwaitsStandby {
 		stage.Cause = cluster.WaitsForStandby
-		stage.AwaitsReplay = true
 	}
 	stage.Idle = now.Sub(e.Since)
 	stage.State = cluster.Steady
@@ -139,9 +138,9 @@ type input struct {
 	walSaturated bool
 	// processes is zero while there is a current sample and no test is running.
 	processes postgresql.Activity
-	// replayAwaitedSince is when commits that keep a system catalog locked began to wait for the replay of a standby that
-	// is alive. It is zero if there are none (protocol.md K21).
-	replayAwaitedSince mono.Time
+	// standbyAwaitedSince is when commits that keep a system catalog locked began to wait for a standby that is alive. It
+	// is zero if there are none (protocol.md K21).
+	standbyAwaitedSince mono.Time
 }
 
 func (in input) sampleIsLate() bool { return in.now.Sub(in.instance.At) > maxSampleAge }
@@ -470,14 +469,14 @@ func (t *tracker) evidence(in input) Evidence {
 	switch {
 	case t.commits == CommitsStalled:
 		return Evidence{Commits: CommitsStalled, Since: t.doubtSince, Error: t.failure}
+	case !in.standbyAwaitedSince.IsZero() && !in.hasCurrentSample(): // a test waits for that standby too
+		e := t.queuedSince(in, in.standbyAwaitedSince)
+		e.AwaitsStandby = true
+		return e
 	case t.testIsLate(in):
 		return t.evidenceOfLateTest(in)
 	case t.clientsAwaitStandby(in):
 		return t.evidenceOfWaitingClients(in)
-	case !in.replayAwaitedSince.IsZero() && !in.hasCurrentSample():
-		e := t.queuedSince(in, in.replayAwaitedSince)
-		e.AwaitsStandby = true
-		return e
 	case t.lacksCPU(in) && in.samplesTimeOut():
 		return t.queuedSince(in, t.doubtSince)
 	}

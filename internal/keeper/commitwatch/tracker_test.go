@@ -61,6 +61,7 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 	briefWait := func(in *input) { in.instance.AwaitsLWLock = in.now.Sub(0) == 5*time.Second }
 	awaitsWAL, awaitsFinalLock := testAwaits(postgresql.TestAwaitsWAL), testAwaits(postgresql.TestAwaitsFinalLock)
 	shortLimit := func(in *input) { in.slowDiskTimeout = 10 * time.Second }
+	slowStandby := func(in *input) { in.standbyAwaitedSince = 1 }
 	diskHangs := func(in *input) { in.diskUnwritable = true }
 
 	for _, tt := range []struct {
@@ -102,6 +103,7 @@ func TestEvidenceAfterTwentySeconds(t *testing.T) {
 			"a replay hangs, and waits are canceled", []symptom{awaitsReplay, confirmsWithoutReplay, commits},
 			nil, 4, CommitsUnknown,
 		},
+		{"a catalog stays locked for a slow standby", []symptom{timesOut, slowStandby}, errHangs, 1, CommitsQueued},
 		{"a replay is slow", []symptom{awaitsReplay, confirmsWithoutReplay, confirms}, nil, 4, CommitsQueued},
 		{"the test is refused", []symptom{lwLock}, errors.New("read-only transaction"), 4, CommitsUnknown},
 		{"an I/O error", []symptom{lwLock, fencedAfter(5 * time.Second)}, postgresql.ErrCommitFailed, 4, CommitsStalled},

@@ -44,8 +44,8 @@ type Options struct {
 	DegradedDisks func(servesWrites bool) []cluster.DegradedDisk
 	// WALSaturated is monitor.Disks.WALSaturated.
 	WALSaturated func() bool
-	// ReplayAwaitedSince is report.Reporter.ReplayAwaitedSince.
-	ReplayAwaitedSince func() mono.Time
+	// StandbyAwaitedSince is report.Reporter.StandbyAwaitedSince.
+	StandbyAwaitedSince func() mono.Time
 	// UpToDateAt returns when the store last confirmed the keeper's cluster data.
 	UpToDateAt func() mono.Time
 	// Changed is notified when the Evidence has changed.
@@ -165,8 +165,8 @@ func (w *Watcher) input(t *tracker) input {
 		diskUnwritable: slices.ContainsFunc(w.opts.DegradedDisks(s.ServesWrites()), isUnwritable),
 		walSaturated:   w.opts.WALSaturated(),
 
-		slowDiskTimeout:    settings.SlowDiskTimeout(),
-		replayAwaitedSince: w.opts.ReplayAwaitedSince(),
+		slowDiskTimeout:     settings.SlowDiskTimeout(),
+		standbyAwaitedSince: w.opts.StandbyAwaitedSince(),
 	}
 	if !in.hasCurrentSample() || !t.testBegan.IsZero() {
 		in.processes = w.opts.Client.Activity()

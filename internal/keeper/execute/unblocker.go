@@ -58,7 +58,7 @@ type unblocker struct {
 	transitions *log.Transitions
 	sampled     mono.Signal
 	lockedAt    *snapshot.Latest[mono.Time] // report.Progress.CatalogLockedAt
-	replayWait  *snapshot.Latest[report.ReplayWait]
+	standbyWait *snapshot.Latest[report.StandbyWait]
 
 	acceptingSince mono.Time // since when the lost upstream has accepted connections; zero if it doesn't
 	lastAccepted   mono.Time

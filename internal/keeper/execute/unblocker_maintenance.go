@@ -41,8 +41,8 @@ func (u *unblocker) watchMaintenance(ctx context.Context) {
 		waited := waits.longest(now)
 		switch reconcile.RespondToLock(u.inputs.latest(), found, waited, answeredAt) {
 		case reconcile.AwaitStandby:
-		case reconcile.AwaitReplay:
-			u.replayWait.Set(report.ReplayWait{Since: now.Add(-waited), SeenAt: now})
+		case reconcile.AwaitSlowStandby:
+			u.standbyWait.Set(report.StandbyWait{Since: now.Add(-waited), SeenAt: now})
 		case reconcile.TerminateMaintenance:
 			u.terminateMaintenance(found.Maintenance)
 		case reconcile.ReportLock:

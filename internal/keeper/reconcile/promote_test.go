@@ -329,7 +329,7 @@ func TestResponseToALockedCatalog(t *testing.T) {
 		"during a pause":      {found: vacuum, waited: timeout, pauseID: "1", want: ReportLock},
 		"a transaction block": {waited: timeout, want: ReportLock},
 
-		"the standbys answer": {found: vacuum, waited: timeout, answeredAt: in.Now, want: AwaitReplay},
+		"the standbys answer": {found: vacuum, waited: timeout, answeredAt: in.Now, want: AwaitSlowStandby},
 		"they have stopped": {
 			found: vacuum, waited: timeout, answeredAt: in.Now.Add(-timeout), want: TerminateMaintenance,
 		},

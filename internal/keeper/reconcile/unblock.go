@@ -158,25 +158,22 @@ type LockResponse int
 // The responses.
 const (
 	AwaitStandby         LockResponse = iota // the standby may still confirm the commits
-	AwaitReplay                              // likewise, and the master counts as only slow meanwhile
+	AwaitSlowStandby                         // likewise, and the master counts as only slow meanwhile
 	TerminateMaintenance                     // terminate the commands of LockWait.Maintenance, which change no rows
 	ReportLock                               // the operator must end the wait
 )
 
-// replayWaitFactor is how many times failInterval a commit that has locked a catalog may wait for a standby's replay.
-const replayWaitFactor = 3
+// slowStandbyFactor is how many times failInterval a commit that has locked a catalog may wait for a slow standby.
+const slowStandbyFactor = 3
 
-// StandbysToProbe returns the standbys whose answers would show that the commits in found only wait for a slow replay,
+// StandbysToProbe returns the standbys whose answers would show that the commits in found only wait for a slow one,
 // or nil if nothing could show that.
 //
-// With remote_apply, a restartpoint on a busy disk delays a commit for longer than silenceTimeout. Without a session,
+// A flush or a replay on a standby's busy disk can delay a commit for longer than silenceTimeout. Without a session,
 // the keeper doesn't know for which standby it waits. So all of them must be connected and answer.
 func StandbysToProbe(in Input, found postgresql.LockWait) (standbys []postgresql.Source) {
 	db := in.DB()
 	if db == nil || found.Streaming < len(db.Spec.Followers) {
-		return nil
-	}
-	if configured := (postgresql.Sample{FileParameters: db.Spec.PGParameters}); !configured.CommitsAwaitReplay() {
 		return nil
 	}
 
@@ -200,8 +197,8 @@ func RespondToLock(in Input, found postgresql.LockWait, waited time.Duration, an
 	standbysAnswer := !answeredAt.IsZero() && in.Now.Sub(answeredAt) < settings.EffectiveSilenceTimeout()
 
 	switch {
-	case standbysAnswer && waited < replayWaitFactor*settings.FailInterval.Duration:
-		return AwaitReplay
+	case standbysAnswer && waited < slowStandbyFactor*settings.FailInterval.Duration:
+		return AwaitSlowStandby
 	case waited < settings.EffectiveSilenceTimeout():
 		return AwaitStandby
 	case in.paused() || len(found.Maintenance) == 0:

@@ -121,18 +121,18 @@ type Progress struct {
 	SlotError snapshot.Latest[string]
 	// CatalogLockedAt is when the keeper last decided on reconcile.ReportLock, or zero.
 	CatalogLockedAt snapshot.Latest[mono.Time]
-	// ReplayWait is from when it last decided on reconcile.AwaitReplay.
-	ReplayWait snapshot.Latest[ReplayWait]
+	// StandbyWait is from when it last decided on reconcile.AwaitSlowStandby.
+	StandbyWait snapshot.Latest[StandbyWait]
 	// Upgrade is the keeper's result in the last phase of an upgrade in which it had a part, or nil.
 	Upgrade snapshot.Latest[*cluster.UpgradeProgress]
 }
 
-// ReplayWait is a wait of commits that keep a system catalog locked, for the replay of a standby that is alive.
-type ReplayWait struct{ Since, SeenAt mono.Time }
+// StandbyWait is a wait of commits that keep a system catalog locked, for a standby that is alive.
+type StandbyWait struct{ Since, SeenAt mono.Time }
 
-// ReplayAwaitedSince returns when the current ReplayWait began, or zero if there is none.
-func (r *Reporter) ReplayAwaitedSince() mono.Time {
-	if wait := r.ReplayWait.Get(); r.opts.Clock.Since(wait.SeenAt) < catalogLockedDuration {
+// StandbyAwaitedSince returns when the current StandbyWait began, or zero if there is none.
+func (r *Reporter) StandbyAwaitedSince() mono.Time {
+	if wait := r.StandbyWait.Get(); r.opts.Clock.Since(wait.SeenAt) < catalogLockedDuration {
 		return wait.Since
 	}
 	return 0
