@@ -95,8 +95,11 @@ func (r *Reporter) RunConnectionTests(ctx context.Context) {
 	}
 }
 
-// selectPeers returns the DBs to test, and forgets the results of those that could not take over. The master is among
-// them if it may have to check the credentials in place of a standby, or a restart depends on it.
+// selectPeers returns the DBs to test, and forgets the results of all others. The master is among them if it may have
+// to check the credentials in place of a standby, or a restart depends on it.
+//
+// A switchover awaits only the test of its target. But if that fails, the tests of the other standbys select the next
+// target, which would otherwise cost one timeout for each standby that can't be reached.
 func (t *standbyLoginTester) selectPeers(s snapshot.Snapshot, request cluster.ConnectionRequest) []*cluster.DB {
 	cd := s.Cluster.Data
 	peers := cd.HealthyStandbys()
@@ -117,8 +120,8 @@ func (t *standbyLoginTester) selectPeers(s snapshot.Snapshot, request cluster.Co
 			delete(t.failing, uid)
 		}
 	}
-	if request.Target != "" {
-		return slices.DeleteFunc(peers, func(db *cluster.DB) bool { return db.UID != request.Target && db != cd.Master() })
+	if request.Target == cd.Master().UID {
+		return slices.DeleteFunc(peers, func(db *cluster.DB) bool { return db != cd.Master() })
 	}
 	return peers
 }
