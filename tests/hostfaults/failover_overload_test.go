@@ -35,8 +35,8 @@ func prepareOverload(s *site) overload {
 	return overload{s, gate, loads}
 }
 
-// start lets the loads share 2 % of a processor with the rest of PostgreSQL. The keeper has no such limit: if it too got
-// no processor for silenceTimeout, the machine would count as silent.
+// start lets the loads share 2 % of a processor with the rest of PostgreSQL. The keeper has no such limit: if it too
+// got no processor for silenceTimeout, the machine would count as silent.
 func (o overload) start() (end func()) {
 	lift := powercut.LimitCPU(o.t, 2, append(o.master.ServerProcesses(""), o.master.Postmaster())...)
 	end = sync.OnceFunc(func() {
@@ -84,5 +84,18 @@ func TestOverloadedMasterThatHangsIsReplacedAfterSlowDiskTimeout(t *testing.T) {
 
 	harness.WantSameMaster(t, s.Cluster, timeout/2)
 	s.AwaitNewMaster(timeout/2+waitTimeout, s.master)
+	s.writer.WantAll(t, s.Proxies[0].SQL())
+}
+
+func TestOverloadedMasterWhosePostmasterIsStoppedIsReplacedAsUsual(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 3, harness.Spec{"synchronousReplication": true})
+	prepareOverload(s).start()
+	s.AwaitProblem(waitTimeout, "status", "short of processor time")
+
+	if err := unix.Kill(s.master.Postmaster(), unix.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	s.AwaitNewMaster(waitTimeout, s.master)
 	s.writer.WantAll(t, s.Proxies[0].SQL())
 }

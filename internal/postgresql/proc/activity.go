@@ -74,6 +74,8 @@ func (t *Tracker) Activity() postgresql.Activity {
 		a.LacksCPU = a.LacksCPU || lacksCPU
 	}
 
+	// A postmaster that is stopped admits no client, however much processor time it gets.
+	a.LacksCPU = a.LacksCPU && stateOf(postmaster.PID) != "T"
 	a.CheckpointerWrote = cmp.Or(checkpointer, startup).written
 	a.Startup = postgresql.StartupActivity{
 		IO:     startup.io(),

@@ -190,7 +190,7 @@ func (s Server) Resolves(theirs, ours string) bool {
 	if err != nil { // Linux before 5.6 lacks the call, and a file that is wrongly taken as shared only costs a base backup
 		return sameFile(filepath.Join(s.Root, theirs), ours)
 	}
-	defer unix.Close(fd)
+	defer func() { _ = unix.Close(fd) }()
 	return sameFile("/proc/self/fd/"+strconv.Itoa(fd), ours)
 }
 
