@@ -23,7 +23,7 @@ ARG PGDG_ONLY
 COPY examples/packaging/install-postgres /tmp/
 RUN /tmp/install-postgres "$PGVERSION" check
 
-FROM golang:1.26-bookworm AS build
+FROM golang:1.27-bookworm AS build
 # The official image has the C compiler, unlike that of tests/setup/images.
 RUN command -v cc || { apt-get update -q && apt-get install -y -q --no-install-recommends gcc libc6-dev; }
 WORKDIR /src

@@ -37,7 +37,7 @@ jobs:
     # The scripts fetch packages from Debian. Some suites create namespaces or start a Docker engine, whose
     # storage can't be on the container's overlay file system. The same holds for the data of the benchmark.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init --privileged --volume /var/lib/docker --volume /var/tmp
     timeout-minutes: 240
     strategy:

@@ -16,7 +16,7 @@ concurrency:
 jobs:
   build:
     runs-on: ubuntu-latest
-    container: golang:1.26-bookworm # the MkDocs of the Debian release with which "./test lint" checks the site
+    container: golang:1.27-bookworm # the MkDocs of the Debian release with which "./test lint" checks the site
     timeout-minutes: 15
     permissions:
       contents: read

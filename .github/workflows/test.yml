@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-latest
     # The scripts fetch packages from Debian. Chaos needs network and mount namespaces.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --init --privileged
     timeout-minutes: 45
     steps:

@@ -1,5 +1,5 @@
 # The tools of the two services that prepare the cluster. stolon's own images are in ../../Dockerfile.
-FROM quay.io/coreos/etcd:v3.7.3 AS etcd
+FROM quay.io/coreos/etcd:v3.7.5 AS etcd
 
 FROM debian:bookworm-slim
 RUN apt-get update -q \

@@ -23,7 +23,7 @@ x-needs-store: &needs-store
 
 x-etcd: &etcd
   <<: *common
-  image: quay.io/coreos/etcd:v3.7.3
+  image: quay.io/coreos/etcd:v3.7.5
   depends_on:
     secrets: {condition: service_completed_successfully}
   mem_limit: 512m

@@ -5,7 +5,7 @@
 version: "3.8"
 
 x-etcd: &etcd
-  image: quay.io/coreos/etcd:v3.7.3
+  image: quay.io/coreos/etcd:v3.7.5
   networks: [private]
   secrets: [store-ca, {source: store-etcd, mode: 0400}, {source: store-root, mode: 0400}]
 

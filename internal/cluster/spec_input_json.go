@@ -73,7 +73,8 @@ func (w *jsonWalk) value(name string, depth int) error {
 
 // describeSyntaxError says where the error is, and names the mistakes that people often make.
 func describeSyntaxError(text []byte, syntax *json.SyntaxError) error {
-	offset := max(int(syntax.Offset)-1, 0)
+	_, size := utf8.DecodeLastRune(text[:syntax.Offset]) // the offset follows the invalid character
+	offset := int(syntax.Offset) - size
 	before, rest := bytes.TrimRight(text[:offset], " \t\r\n"), text[offset:]
 	character, _ := utf8.DecodeRune(rest)
 

@@ -6,8 +6,8 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/spf13/pflag"
 
 	"stolon/internal/cluster"
@@ -15,12 +15,12 @@ import (
 
 // NewUID returns a random identifier of 8 hexadecimal digits.
 func NewUID() string {
-	u := uuid.New()
+	u := uuid.NewV4() // other versions begin with the time
 	return hex.EncodeToString(u[:4])
 }
 
 // NewBootUUID returns the identifier of one run of a keeper.
-func NewBootUUID() string { return uuid.NewString() }
+func NewBootUUID() string { return uuid.NewV4().String() }
 
 // Program returns the description of this process that a daemon publishes in the store.
 func Program() cluster.Program {

@@ -1,6 +1,6 @@
 module stolon/examples/packaging/tools/go-md2man
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/cpuguy83/go-md2man/v2
 

@@ -1,6 +1,6 @@
 module stolon/tests/setup/tools/consul
 
-go 1.26.7
+go 1.27.0
 
 tool github.com/hashicorp/consul
 

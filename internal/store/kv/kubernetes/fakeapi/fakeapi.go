@@ -15,9 +15,9 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"uuid"
 
 	jsonpatch "github.com/evanphx/json-patch/v5"
-	"github.com/google/uuid"
 )
 
 // Size limits of the API server, in bytes.
@@ -251,7 +251,7 @@ func (s *Server) create(at location, object []byte) ([]byte, *status) {
 	if s.objects[at] != nil {
 		return nil, failure(http.StatusConflict, "%s %q already exists", at.resource, at.name)
 	}
-	return s.store(at, "ADDED", uuid.NewString(), object)
+	return s.store(at, "ADDED", uuid.New().String(), object)
 }
 
 func (s *Server) update(at location, object []byte) ([]byte, *status) {
