@@ -398,8 +398,8 @@ func deepCopy(v reflect.Value) {
 		}
 	case reflect.Struct:
 		if v.Type() != reflect.TypeFor[time.Time]() {
-			for i := range v.NumField() {
-				deepCopy(v.Field(i))
+			for _, field := range v.Fields() {
+				deepCopy(field)
 			}
 		}
 	}

@@ -58,10 +58,10 @@ type jsonField struct {
 
 // fieldNamed finds the field of a struct by its JSON name, ignoring case as encoding/json does.
 func fieldNamed(t reflect.Type, key string) (jsonField, bool) {
-	for i := range t.NumField() {
-		name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ",")
+	for field := range t.Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 		if name != "" && strings.EqualFold(name, key) {
-			return jsonField{t.Field(i), name}, true
+			return jsonField{field, name}, true
 		}
 	}
 	return jsonField{}, false

@@ -24,10 +24,10 @@ func suspectedMaster() cluster.View {
 			"ka": {BootUUID: "a1", Protocol: cluster.CurrentProtocol},
 			"kb": {BootUUID: "b1"},
 		},
-		Records: cluster.Records{Suspicions: map[string]cluster.Suspicion{"kb": {
+		Suspicions: map[string]cluster.Suspicion{"kb": {
 			ClusterUID: "c", DB: "a", Generation: 4, BootUUID: "b1", MasterBootUUID: "a1",
 			Count: cluster.ConfirmedCount,
-		}}},
+		}},
 	}
 }
 

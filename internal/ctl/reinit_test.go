@@ -32,7 +32,7 @@ func (f *fixture) setDiskUsage(size int64, free uint64) {
 	}
 	for uid, info := range st.Keepers {
 		info.Checkup = &cluster.Checkup{
-			Sizes: cluster.Sizes{DataSize: size}, Volumes: []cluster.Volume{{Free: free, Total: 100e9}},
+			DataSize: size, Volumes: []cluster.Volume{{Free: free, Total: 100e9}},
 		}
 		f.put(f.store.Raw().KeeperKey(uid), string(store.Encode(info)))
 	}

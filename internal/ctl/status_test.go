@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -103,9 +104,7 @@ func TestStatusDefaultFormat(t *testing.T) {
 			f := newFixture(t)
 			f.load("async")
 			f.columns = tt.columns
-			for k, v := range tt.env {
-				f.env[k] = v
-			}
+			maps.Copy(f.env, tt.env)
 			out := f.mustRun("", append([]string{"status"}, tt.args...)...)
 			if !strings.HasPrefix(out, tt.want) || (tt.unwanted != "" && strings.Contains(out, tt.unwanted)) {
 				t.Errorf("status printed\n%q\nwant it to begin with %q, without %q", out, tt.want, tt.unwanted)

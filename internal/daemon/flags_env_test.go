@@ -120,7 +120,7 @@ func TestCommonCheck(t *testing.T) {
 			t.Errorf("Check of cluster %q, backend %q = %v, want %q", tt.name, tt.backend, err, tt.want)
 		}
 	}
-	c := daemon.CommonFlags{StoreConfig: daemon.StoreConfig{ClusterName: "c", Backend: "etcdv3"}}
+	c := daemon.CommonFlags{ClusterName: "c", Backend: "etcdv3"}
 	if err := c.Check(); err == nil || !strings.Contains(err.Error(), "--store-timeout") {
 		t.Errorf("Check without a timeout = %v", err)
 	}

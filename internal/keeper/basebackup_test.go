@@ -48,7 +48,7 @@ func TestFailingBaseBackupsBackOff(t *testing.T) {
 		h.createResync()
 		h.start()
 		defer h.stop()
-		settle(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		h.pg.set(func() {
 			if n := h.pg.attempts; n < 10 || n > 20 {
 				t.Errorf("%d base backups in 10 minutes, want 10 to 20", n)
@@ -58,9 +58,9 @@ func TestFailingBaseBackupsBackOff(t *testing.T) {
 			t.Errorf("published problems = %q", p)
 		}
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.ListenAddress = "host9" })
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("another address", "basebackup host9", "start")
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if p := h.info().Problems; len(p) > 0 {
 			t.Errorf("problems after the success = %q", p)
 		}
@@ -76,10 +76,10 @@ func TestBaseBackupBeginsWhenSourceReturns(t *testing.T) {
 		h.createResync()
 		h.start()
 		defer h.stop()
-		settle(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		h.pg.takeCalls()
 		h.pg.set(func() { clear(h.pg.fails) })
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.wantCalls("the source is back", "basebackup host2", "start")
 	})
 }
@@ -99,7 +99,7 @@ func TestCompleteBaseBackupIsMovedIntoPlaceAfterCrash(t *testing.T) {
 		h.createResync()
 		h.start()
 		defer h.stop()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("the base backup is complete", "finish basebackup", "start")
 		if st := h.keeper.stored.State(); st.DB.Initializing || st.Followed.DB != "db2" {
 			t.Errorf("recorded %+v, following %+v", st.DB, st.Followed)
@@ -121,14 +121,14 @@ func TestBaseBackupWaitsForItsReplicationSlot(t *testing.T) {
 			})
 			h.start()
 			defer h.stop()
-			settle(2 * time.Second)
+			synctest.Sleep(2 * time.Second)
 			h.wantCalls("the slot does not exist")
 
 			if applies {
 				h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.CurrentGeneration = cd.DBs["db2"].Generation })
-				settle(time.Second)
+				synctest.Sleep(time.Second)
 			} else {
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 			}
 			h.wantCalls("after the wait", "basebackup host2", "start")
 		})
@@ -139,15 +139,15 @@ func TestObsoleteBaseBackupIsCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := resyncing(t, nil)
 		defer h.stop()
-		settle(30 * time.Second)
+		synctest.Sleep(30 * time.Second)
 		first := h.info().InfoUID
-		settle(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		if h.info().InfoUID == first {
 			t.Error("no heartbeat during a base backup")
 		}
 		h.pg.set(func() { h.pg.block = false })
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.ListenAddress = "host9" })
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("another address", "basebackup host9", "start")
 	})
 }
@@ -168,7 +168,7 @@ func TestCompleteBaseBackupIsNotRepeatedAfterCrash(t *testing.T) {
 		})
 		h.start()
 		defer h.stop()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("after the crash", "start")
 	})
 }
@@ -204,7 +204,7 @@ func TestCompleteBaseBackupRemembersItsSource(t *testing.T) {
 		})
 		h.start()
 		defer h.stop()
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		if got := h.pg.config.Recovery.PrimaryConninfo; got != "" {
 			t.Errorf("the base backup of db2 follows %q", got)
 		}
@@ -229,7 +229,7 @@ func TestEarlierBaseBackupIsNotUsedForNextDB(t *testing.T) {
 			}
 		}, `{"db2":""}`)
 		defer h.stop()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("past the fork", "start", "stop fast", "prepare", "rewind", "start")
 	})
 }
@@ -242,13 +242,13 @@ func TestBaseBackupWithoutSpaceIsRefused(t *testing.T) {
 			h.pg.set(func() { h.pg.free = 9 })
 		}, `{"db2":""}`)
 		defer h.stop()
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		h.wantCalls("no space", "stop fast")
 		if got := h.info().Refusal; got == nil || !strings.Contains(got.Text, "--resync-without-aside") {
 			t.Errorf("published refusal = %q", got)
 		}
 		h.pg.set(func() { h.pg.free = 10 })
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		h.wantCalls("room", "basebackup host2", "start")
 		if got := h.info().Refusal; got != nil {
 			t.Errorf("published refusal = %q", got)
@@ -264,7 +264,7 @@ func TestDamagedDataIsReplacedByBaseBackup(t *testing.T) {
 			cd.DBs["db2"].Status.TimelinesHistory = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 		}, `{"db2":""}`)
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.wantCalls("damaged", "basebackup host2", "start")
 	})
 }
@@ -324,7 +324,7 @@ func TestForcedResyncTakesBaseBackup(t *testing.T) {
 						cd.DBs["db5"] = db
 					})
 				}
-				settle(time.Minute)
+				synctest.Sleep(time.Minute)
 				h.wantCalls(tt.name, tt.want...)
 			})
 		})
@@ -342,7 +342,7 @@ func (h *harness) replaceDB() {
 		db.Spec.InitMode = cluster.InitResync
 		cd.DBs["db4"] = db
 	})
-	settle(5 * time.Second)
+	synctest.Sleep(5 * time.Second)
 }
 
 // Its master may have lost WAL that only this standby has, so replacing its data is left to the operator.
@@ -353,7 +353,7 @@ func TestStandbyWithoutWALRequestsNoResync(t *testing.T) {
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.Healthy = true })
 		h.pg.set(func() { h.pg.sample.ReceiverUp, h.pg.sample.AwaitsWAL = false, true })
 
-		settle(20 * time.Minute)
+		synctest.Sleep(20 * time.Minute)
 		if s := h.info().PostgresState; s.NeedsResync || s.ReceiverUp || !s.Healthy {
 			t.Errorf("it reported %+v, want a healthy standby without a WAL receiver", s)
 		}
@@ -369,16 +369,16 @@ func TestDataKeepsItsOriginIfTheClusterIsReplacedDuringAStep(t *testing.T) {
 		h.createResync()
 		h.start()
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		want := h.saved().Origin.ClusterUID
 
 		h.edit(func(cd *cluster.ClusterData) {
 			cd.Cluster.UID = "upgraded"
 			delete(cd.DBs, "db1")
 		})
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		close(replaced)
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if got := h.saved(); got.Origin.ClusterUID != want || want == "" || got.DB.Initializing {
 			t.Errorf("got %+v of cluster %q, want a complete backup of cluster %q", got.DB, got.Origin.ClusterUID, want)
 		}

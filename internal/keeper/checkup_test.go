@@ -32,23 +32,23 @@ func TestCheckupsArePublished(t *testing.T) {
 			return c, nil
 		}
 		h.disks = func(func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
-			return []postgresql.Disk{{Volume: cluster.Volume{Path: "/data", Free: 1}}}, nil
+			return []postgresql.Disk{{Path: "/data", Free: 1}}, nil
 		}
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(11 * time.Second)
+		synctest.Sleep(11 * time.Second)
 		if c := h.info().Checkup; c == nil || len(c.Volumes) != 1 || c.DataSize != 0 {
 			t.Fatalf("while PostgreSQL doesn't answer: %+v", c)
 		}
 		up.Store(true)
-		settle(30 * time.Minute)
+		synctest.Sleep(30 * time.Minute)
 		c := h.info().Checkup
 		measuredOnce := c.DataSize == 30e9 && sizes.Load() == 1
 		if !measuredOnce || checkups.Load() > 35 || time.Since(c.Time) > 2*time.Minute {
 			t.Errorf("after half an hour: %+v, %d checkups, %d with the size", c, checkups.Load(), sizes.Load())
 		}
-		settle(time.Hour)
+		synctest.Sleep(time.Hour)
 		if sizes.Load() != 2 {
 			t.Errorf("the size was queried %d times in 90 minutes", sizes.Load())
 		}
@@ -64,26 +64,26 @@ func TestSizeIsMeasuredAgainWhenADiskFills(t *testing.T) {
 			if size {
 				sizes.Add(1)
 			}
-			return cluster.Checkup{Sizes: cluster.Sizes{DataSize: used.Load()}}, nil
+			return cluster.Checkup{DataSize: used.Load()}, nil
 		}
 		h.disks = func(func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
 			free := uint64(100e9 - used.Load())
-			return []postgresql.Disk{{Volume: cluster.Volume{Path: "/data", Free: free, Total: 100e9}}}, nil
+			return []postgresql.Disk{{Path: "/data", Free: free, Total: 100e9}}, nil
 		}
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 
 		before := sizes.Load()
 		used.Store(1e9)
-		settle(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		if sizes.Load() != before {
 			t.Error("the size was measured again after a change of 1 %")
 		}
 
 		used.Store(60e9)
-		settle(30 * time.Second)
+		synctest.Sleep(30 * time.Second)
 		if got := h.info().Checkup.DataSize; got != 60e9 {
 			t.Errorf("after a bulk load, the size is %d, want 60e9", got)
 		}
@@ -105,7 +105,7 @@ func TestSizeQueryThatTimesOutIsRepeatedRarely(t *testing.T) {
 		h.start()
 		defer h.stop()
 
-		settle(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		if c := h.info().Checkup; sizes.Load() < 2 || sizes.Load() > 3 || c.MD5Passwords != 1 {
 			t.Errorf("the size was queried %d times, and the checkup is %+v; want 2 or 3, and the other facts",
 				sizes.Load(), c)

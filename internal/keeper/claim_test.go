@@ -76,7 +76,7 @@ func checkClaim(t *testing.T, tt claimCase) {
 	began := time.Now()
 	h.start()
 	for n := range 20 {
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if tt.lives && n%5 == 4 {
 			other.InfoUID = fmt.Sprint(n)
 			h.publishAs(other)
@@ -115,7 +115,7 @@ func TestRefusedKeeperWaitsUntilItsRefusalHasExpired(t *testing.T) {
 		h.start()
 		defer h.stop()
 		for _, want := range []string{"other", "boot1"} {
-			settle(4 * time.Minute)
+			synctest.Sleep(4 * time.Minute)
 			if got := h.info().BootUUID; got != want {
 				t.Errorf("process %s has the uid, want %s", got, want)
 			}
@@ -153,7 +153,7 @@ func TestReplacedKeeperExits(t *testing.T) {
 				h.setHook(unreachable)
 			}
 			h.start()
-			settle(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			h.setHook(unreachable)
 
 			other := cluster.KeeperInfo{
@@ -165,7 +165,7 @@ func TestReplacedKeeperExits(t *testing.T) {
 				other.InfoUID = fmt.Sprint(n)
 				h.publishAs(other)
 				h.setHook(nil)
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 			}
 			h.wantUIDTaken()
 		})

@@ -29,7 +29,7 @@ func TestRequestedRoleIsLoggedAsBy017(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		settle(10 * time.Minute)
+		synctest.Sleep(10 * time.Minute)
 		if got := h.roleLines(); got != "master" {
 			t.Errorf("logged %s, want master once", got)
 		}
@@ -45,12 +45,12 @@ func TestRequestedRoleIsLoggedAsBy017(t *testing.T) {
 			}
 			cd.Cluster.Status.Master, cd.Proxy.Spec.MasterDBUID = "db2", "db2"
 		})
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if got := h.roleLines(); got != "master, standby" {
 			t.Errorf("a replaced master logged %s", got)
 		}
 		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1") })
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if n := h.logs.FilterLevelExact(zap.InfoLevel).FilterMessage("no db assigned").Len(); n != 1 {
 			t.Errorf("logged %d times that there is no db, want 1", n)
 		}
@@ -63,7 +63,7 @@ func TestUnchangedConfigurationIsLoggedOnceAfterEachChange(t *testing.T) {
 		defer h.stop()
 		check := func(when string, want int) {
 			t.Helper()
-			settle(10 * time.Minute)
+			synctest.Sleep(10 * time.Minute)
 			for _, message := range []string{"postgres parameters not changed", "postgres hba entries not changed"} {
 				if got := h.logs.FilterMessage(message).Len(); got != want {
 					t.Errorf("%s: logged %q %d times, want %d", when, message, got, want)

@@ -72,7 +72,7 @@ func TestCrashedMasterNeverFollowsAsItIs(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := crashedMaster(t, tt.fork, tt.usePgrewind, tt.inject)
 				defer h.stop()
-				settle(2 * time.Minute)
+				synctest.Sleep(2 * time.Minute)
 				if got := strings.Join(h.pg.takeCalls(), ","); got != tt.want {
 					t.Errorf("calls = %s, want %s", got, tt.want)
 				}
@@ -90,7 +90,7 @@ func TestRejoinOfCrashedMasterContinuesAfterARestart(t *testing.T) {
 		t.Run("before "+failing, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := crashedMaster(t, 20, false, func(f *fake) { f.fails[failing] = errors.New("out of memory") })
-				settle(time.Minute)
+				synctest.Sleep(time.Minute)
 				h.wantCalls("first process", calls.before...)
 
 				h.crash()
@@ -98,7 +98,7 @@ func TestRejoinOfCrashedMasterContinuesAfterARestart(t *testing.T) {
 				h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot3" })
 				h.start()
 				defer h.stop()
-				settle(time.Minute)
+				synctest.Sleep(time.Minute)
 				h.wantCalls("second process", calls.after...)
 			})
 		})
@@ -109,11 +109,11 @@ func TestRewindThatCannotLogInIsRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := crashedMaster(t, 20, false, func(f *fake) { f.fails["rewind"] = postgresql.ErrRewindNotConnected })
 		defer h.stop()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.pg.takeCalls()
 
 		h.pg.set(func() { clear(h.pg.fails) })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("the login works", "prepare", "rewind", "start")
 	})
 }
@@ -128,7 +128,7 @@ func TestMasterThatRunsInRecoveryIsUnhealthy(t *testing.T) {
 			h.pg.dataDir.StandbySignal = true
 			h.pg.sample.Primary = false
 		})
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if s := h.info().PostgresState; s.Healthy {
 			t.Errorf("it reported %+v, want it to be unhealthy", s)
 		}

@@ -21,7 +21,7 @@ func TestStandbyUsesThePasswordThatItsMasterAccepts(t *testing.T) {
 				if want := conf.PassfileLine("*", "*", "repl", password); err != nil || string(got) != want {
 					t.Fatalf("%s: the password file is %q (%v), want %q", when, got, err, want)
 				}
-				settle(time.Second)
+				synctest.Sleep(time.Second)
 			}
 		}
 
@@ -30,7 +30,7 @@ func TestStandbyUsesThePasswordThatItsMasterAccepts(t *testing.T) {
 		wantThroughout("before the master's files have changed", old)
 
 		h.pg.set(func() { h.pg.upstreamPassword = changed })
-		settle(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		wantThroughout("after the master's files have changed", changed)
 
 		h.pg.set(func() {

@@ -29,21 +29,21 @@ func TestStalledDiskBlocksNoLoop(t *testing.T) {
 			if hangs.Load() {
 				<-release
 			}
-			return []postgresql.Disk{{Volume: cluster.Volume{Path: "/wal", Free: 50, Total: 100, Fsync: time.Millisecond}}}, nil
+			return []postgresql.Disk{{Path: "/wal", Free: 50, Total: 100, Fsync: time.Millisecond}}, nil
 		}
 		h.create(master(), nil)
 		h.start()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if d := h.info().DegradedDisks; d != nil || calls.Load() < 10 {
 			t.Fatalf("after %d measurements of a healthy disk: %v", calls.Load(), d)
 		}
 		hangs.Store(true)
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		want := []cluster.DegradedDisk{{Path: "/wal", State: cluster.DiskHanging, Unwritable: true}}
 		if d := h.info().DegradedDisks; !slices.Equal(d, want) {
 			t.Fatalf("stalled disk reported as %v", d)
 		}
-		settle(50 * time.Second)
+		synctest.Sleep(50 * time.Second)
 		if age := time.Since(h.info().Published); age > 6*time.Second || h.info().PostgresState == nil ||
 			!h.info().PostgresState.Healthy {
 			t.Errorf("the last heartbeat is %s old, the instance %+v", age, h.info().PostgresState)
@@ -76,7 +76,7 @@ func TestDiskHangsOnlyWhileItsDeviceWritesNothing(t *testing.T) {
 			wantHang     bool
 		}{{1 << 20, false}, {1024, true}, {1 << 20, false}} {
 			step.Store(phase.bytesPerTick)
-			settle(70 * time.Second)
+			synctest.Sleep(70 * time.Second)
 			if got := h.info().DegradedDisks; (got != nil) != phase.wantHang {
 				t.Errorf("%d bytes per tick: got %v, want a hang: %t", phase.bytesPerTick, got, phase.wantHang)
 			}
@@ -106,7 +106,7 @@ func TestDiskWithoutACounterHangsOnlyAfterFiveMinutes(t *testing.T) {
 			{270 * time.Second, cluster.DegradedDisk{Path: "/nfs", State: cluster.DiskSlow}},
 			{20 * time.Second, cluster.DegradedDisk{Path: "/nfs", State: cluster.DiskHanging, Unwritable: true}},
 		} {
-			settle(phase.lasts)
+			synctest.Sleep(phase.lasts)
 			if got := h.info().DegradedDisks; len(got) != 1 || got[0] != phase.want {
 				t.Errorf("after another %s: got %v, want %v", phase.lasts, got, phase.want)
 			}
@@ -131,7 +131,7 @@ func TestDiskThatHangsAfterALoadIsReportedWithoutDelay(t *testing.T) {
 
 		for _, phase := range []time.Duration{3 * time.Second, 0, time.Minute} {
 			latency.Store(int64(phase))
-			settle(20 * time.Second)
+			synctest.Sleep(20 * time.Second)
 		}
 		if got := h.info().DegradedDisks; len(got) != 1 || got[0].State != cluster.DiskHanging {
 			t.Errorf("got %v, want a disk that hangs", got)
@@ -147,22 +147,22 @@ func TestDegradedDiskRecovers(t *testing.T) {
 		var free atomic.Uint64
 		h.disks = func(func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
 			return []postgresql.Disk{
-				{Volume: cluster.Volume{Path: "/data", Free: free.Load(), Total: 100}},
+				{Path: "/data", Free: free.Load(), Total: 100},
 			}, nil
 		}
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		if d := h.info().DegradedDisks; len(d) != 1 || d[0].State != cluster.DiskFull {
 			t.Fatalf("full disk reported as %v", d)
 		}
 		free.Store(50)
-		settle(30 * time.Second)
+		synctest.Sleep(30 * time.Second)
 		if d := h.info().DegradedDisks; len(d) != 1 {
 			t.Errorf("healthy after only a few good measurements: %v", d)
 		}
-		settle(40 * time.Second)
+		synctest.Sleep(40 * time.Second)
 		if d := h.info().DegradedDisks; d != nil || h.logs.FilterMessage("the disk is healthy again").Len() != 1 {
 			t.Errorf("a minute later reported as %v", d)
 		}
@@ -173,20 +173,20 @@ func TestStalledDiskDoesNotStopHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		stalled := make(chan struct{})
 		h.files.mu.Lock()
 		h.files.stalled = stalled
 		h.files.mu.Unlock()
 		for _, position := range []wal.LSN{30, 40, 50} {
 			h.pg.set(func() { h.pg.sample.Position = position })
-			settle(20 * time.Second)
+			synctest.Sleep(20 * time.Second)
 			if s := h.info().PostgresState; s.XLogPos != position {
 				t.Errorf("reported position %d while the disk stalls, want %d", s.XLogPos, position)
 			}
 		}
 		close(stalled)
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if got := h.saved().Reached; got.Position != 50 {
 			t.Errorf("stored %+v after the disk recovered, want position 50", got)
 		}
@@ -202,7 +202,7 @@ func TestFullDiskCountsAsFailedStart(t *testing.T) {
 				h := runningStandby(t, true)
 				defer h.stop()
 				h.elect()
-				settle(10 * time.Second)
+				synctest.Sleep(10 * time.Second)
 				if lost {
 					if err := h.keeper.stored.Update(func(s *state.State) { s.Reached.LostWAL = 1 }); err != nil {
 						t.Fatal(err)
@@ -212,7 +212,7 @@ func TestFullDiskCountsAsFailedStart(t *testing.T) {
 				h.files.set(func() { h.files.full = true })
 				h.pg.takeCalls()
 				h.pg.kill()
-				settle(3 * time.Second)
+				synctest.Sleep(3 * time.Second)
 				if got := h.info().PostgresState.StartFailures; got < cluster.MaxStartFailures {
 					t.Errorf("%d failed starts reported, want %d for an election; calls = %q", got, cluster.MaxStartFailures,
 						h.pg.takeCalls())
@@ -232,7 +232,7 @@ func TestKeeperStartsOnFullDisk(t *testing.T) {
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		h.start()
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if i := h.info(); i.BootUUID != "boot2" || !i.PostgresState.Healthy {
 			t.Errorf("published %+v with %+v", i, i.PostgresState)
 		}

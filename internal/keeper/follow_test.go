@@ -29,7 +29,7 @@ func TestFollowedDBIsChangedByReload(t *testing.T) {
 			cd.DBs["db1"].Generation = 2
 		}
 		h.edit(follow)
-		settle(50 * time.Millisecond)
+		synctest.Sleep(50 * time.Millisecond)
 		h.wantCalls("another master", "reload")
 		if got := h.pg.config.Recovery.PrimaryConninfo; !strings.Contains(got, "host=host3") {
 			t.Errorf("follows %q", got)
@@ -83,7 +83,7 @@ func TestAmbiguousTimelineIsNotFollowed(t *testing.T) {
 					}
 					cd.DBs["db1"].Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db3"}
 				})
-				settle(3 * time.Second)
+				synctest.Sleep(3 * time.Second)
 				h.wantCalls("to follow db3", tt.want...)
 				if s := h.info().PostgresState; s.NeedsResync != tt.forked {
 					t.Errorf("reported %+v, want forked %t", s, tt.forked)
@@ -111,7 +111,7 @@ func TestFollowingInvalidatesEndOfWAL(t *testing.T) {
 			}
 			cd.DBs["db1"].Spec.FollowConfig = &cluster.FollowConfig{Type: cluster.FollowInternal, DBUID: "db3"}
 		})
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.wantCalls("to follow db3", "stop fast", "start", "reload")
 		h.pg.set(func() { // the keeper must see both changes at once
 			h.edit(func(cd *cluster.ClusterData) {
@@ -123,7 +123,7 @@ func TestFollowingInvalidatesEndOfWAL(t *testing.T) {
 			h.pg.down()
 			h.pg.silent = false
 		})
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("replaced by another db", "start", "stop fast", "start")
 	})
 }
@@ -136,7 +136,7 @@ func TestStandbyReconnectsAsSoonAsMasterReturns(t *testing.T) {
 		defer h.stop()
 		wakeups := func(d time.Duration) int {
 			h.pg.takeCalls()
-			settle(d)
+			synctest.Sleep(d)
 			return len(slices.DeleteFunc(h.pg.takeCalls(), func(call string) bool { return call != "wake recovery" }))
 		}
 		h.pg.set(func() { h.dials, h.pg.sample.ReceiverUp = syscall.ECONNREFUSED, false })
@@ -157,7 +157,7 @@ func TestStandbyReconnectsAsSoonAsMasterReturns(t *testing.T) {
 			}
 		})
 		h.pg.set(func() { h.pg.sample.ReceiverUp = true })
-		settle(200 * time.Millisecond)
+		synctest.Sleep(200 * time.Millisecond)
 		if n := wakeups(5 * time.Second); n != 0 {
 			t.Errorf("while it streams: recovery woken %d times", n)
 		}
@@ -172,19 +172,19 @@ func TestStandbyThatCannotStreamIsNotWokenForever(t *testing.T) {
 		defer h.stop()
 		reported := func(d time.Duration) bool {
 			h.pg.takeCalls()
-			settle(d)
+			synctest.Sleep(d)
 			return slices.Contains(h.pg.takeCalls(), "wake recovery")
 		}
 		h.pg.set(func() { h.dials, h.pg.sample.ReceiverUp = nil, false })
 		if !reported(time.Second) {
 			t.Error("recovery was not woken")
 		}
-		settle(35 * time.Second)
+		synctest.Sleep(35 * time.Second)
 		if reported(10 * time.Second) {
 			t.Error("recovery is still woken after half a minute without success")
 		}
 		h.pg.set(func() { h.dials = syscall.ECONNREFUSED })
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		h.pg.set(func() { h.dials = nil })
 		if !reported(5 * time.Second) {
 			t.Error("recovery was not woken after a restart of the master")

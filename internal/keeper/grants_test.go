@@ -23,12 +23,12 @@ func (h *harness) requestGrant() cluster.GrantResponse {
 func grantingStandby(t *testing.T) *harness {
 	h := runningStandby(t, false)
 	h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "db2" })
-	settle(time.Second)
+	synctest.Sleep(time.Second)
 	if got, want := h.requestGrant(), (cluster.GrantResponse{Granted: true}); got != want {
 		t.Fatalf("response = %+v, want %+v", got, want)
 	}
 	h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
-	settle(0)
+	synctest.Sleep(0)
 	return h
 }
 
@@ -51,12 +51,12 @@ func (h *harness) wantPromotionAfter(d time.Duration) {
 	h.t.Helper()
 	const tolerance = 50 * time.Millisecond
 	if d > 0 {
-		settle(d - tolerance)
+		synctest.Sleep(d - tolerance)
 		if calls := h.pg.takeCalls(); slices.Contains(calls, "promote") {
 			h.t.Errorf("promoted within %s: %q", d, calls)
 		}
 	}
-	settle(2 * tolerance)
+	synctest.Sleep(2 * tolerance)
 	if calls := h.pg.takeCalls(); !slices.Contains(calls, "promote") {
 		h.t.Errorf("not promoted after %s: %q", d, calls)
 	}
@@ -77,9 +77,9 @@ func TestGrantsForTheElectedDBDoNotExtendTheWait(t *testing.T) {
 		h := grantingStandby(t)
 		defer h.stop()
 		h.elect()
-		settle(0)
+		synctest.Sleep(0)
 		h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "db1" })
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 
 		got := h.keeper.grantor.answer(cluster.GrantRequest{
 			ClusterUID: "cluster1", Proxy: "p1", Epoch: 2, Master: "db1", DBs: []string{"db1", "db2", "db3"},
@@ -108,7 +108,7 @@ func TestLaterEpochEndsTheWaitForAGrant(t *testing.T) {
 		h := grantingStandby(t)
 		defer h.stop()
 		h.elect()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("while the proxy has its lease")
 
 		h.put(h.client.Raw().ProxyKey("p1"), `{"UID":"p1","epoch":2}`)
@@ -149,7 +149,7 @@ func TestPromotionWaitsAfterTheDBHasJoined(t *testing.T) {
 		h := joiningStandby(t, false)
 		defer h.stop()
 		for !slices.Contains(h.pg.takeCalls(), "start") {
-			settle(time.Millisecond)
+			synctest.Sleep(time.Millisecond)
 		}
 		h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
 		h.elect()

@@ -27,7 +27,6 @@ import (
 	"stolon/internal/keeper/statefile"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -83,13 +82,11 @@ func (h *harness) start() {
 	var uids atomic.Int32
 	began := time.Now()
 	k, err := New(Options{
-		UID: "keeper1",
-		Setup: conf.Setup{
-			DataDir: "/data", ListenAddress: "host1", Port: "5432",
-			AdvertiseAddress: "host1", AdvertisePort: "5432",
-			Superuser:   postgresql.Login{User: "postgres", Password: passwordPrefix + "1", Method: postgresql.MD5},
-			Replication: postgresql.Login{User: "repl", Password: passwordPrefix + "2", Method: postgresql.MD5},
-		},
+		UID:     "keeper1",
+		DataDir: "/data", ListenAddress: "host1", Port: "5432",
+		AdvertiseAddress: "host1", AdvertisePort: "5432",
+		Superuser:   postgresql.Login{User: "postgres", Password: passwordPrefix + "1", Method: postgresql.MD5},
+		Replication: postgresql.Login{User: "repl", Password: passwordPrefix + "2", Method: postgresql.MD5},
 		Passwords: func() (string, string, error) {
 			return passwordPrefix + "1", cmp.Or(h.replicationPassword.Get(), passwordPrefix+"2"), nil
 		},
@@ -234,12 +231,6 @@ func (h *harness) wantCalls(what string, want ...string) {
 	}
 }
 
-// settle advances virtual time by d, and waits until all goroutines are blocked.
-func settle(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
 func master() *cluster.DBSpec {
 	return &cluster.DBSpec{InitMode: cluster.InitNew, Role: cluster.RoleMaster, Followers: []string{}}
 }
@@ -249,7 +240,7 @@ func running(t *testing.T, edit func(*cluster.ClusterData)) *harness {
 	h := newHarness(t)
 	h.create(master(), edit)
 	h.start()
-	settle(3 * time.Second)
+	synctest.Sleep(3 * time.Second)
 	h.pg.takeCalls()
 	h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.InitMode = cluster.InitNone })
 	return h
@@ -277,10 +268,10 @@ func joiningStandby(t *testing.T, synchronous bool) *harness {
 // runningStandby starts a keeper whose db1 is a standby of db2.
 func runningStandby(t *testing.T, synchronous bool) *harness {
 	h := joiningStandby(t, synchronous)
-	settle(3 * time.Second)
+	synctest.Sleep(3 * time.Second)
 	h.wantCalls("resync", "basebackup host2", "start")
 	h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.InitMode = cluster.InitNone })
-	settle(time.Second)
+	synctest.Sleep(time.Second)
 	return h
 }
 

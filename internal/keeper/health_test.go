@@ -23,7 +23,7 @@ func TestInstanceThatIgnoresNewConnectionsIsUnhealthy(t *testing.T) {
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(12 * time.Second)
+		synctest.Sleep(12 * time.Second)
 		want := func(healthy bool, when string) {
 			t.Helper()
 			if st := h.info().PostgresState; st == nil || st.Healthy != healthy {
@@ -33,17 +33,17 @@ func TestInstanceThatIgnoresNewConnectionsIsUnhealthy(t *testing.T) {
 		want(true, "initially")
 
 		h.pg.set(func() { h.pg.hung = true })
-		settle(11 * time.Second) // sleepInterval, the probe's timeout, and a margin
+		synctest.Sleep(11 * time.Second) // sleepInterval, the probe's timeout, and a margin
 		want(false, "when it hangs")
 		h.pg.set(func() { h.pg.hung = false })
-		settle(7 * time.Second)
+		synctest.Sleep(7 * time.Second)
 		want(true, "when it answers again")
 
 		h.pg.set(func() { h.pg.fails["accept"] = errors.New("could not fork new process for connection") })
-		settle(7 * time.Second)
+		synctest.Sleep(7 * time.Second)
 		want(false, "when it can't fork")
 		h.pg.set(func() { delete(h.pg.fails, "accept") })
-		settle(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		want(true, "when it can fork again")
 	})
 }
@@ -52,16 +52,16 @@ func TestStaleSampleIsNotPublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.set(func() { h.pg.silent = true })
-		settle(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		s := h.info().PostgresState
 		hasSample := s.Healthy || s.XLogPos != 0 || s.SynchronousStandbys != nil
 		if hasSample || s.UID != "db1" {
 			t.Errorf("reported %+v", s)
 		}
 		h.pg.set(func() { h.pg.silent = false })
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if s := h.info().PostgresState; !s.Healthy {
 			t.Errorf("reported %+v", s)
 		}
@@ -84,32 +84,32 @@ func TestKeeperIsReadyWhileInstanceMatchesClusterData(t *testing.T) {
 		}
 		h.setHook(func(context.Context, memory.Request) error { return errors.New("down") })
 		h.start()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		want("without a store", "the store has not answered yet")
 		h.stop()
 
 		h.setHook(nil)
 		h.start()
 		defer h.stop()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		want("without a cluster", "there is no cluster yet")
 		h.create(master(), func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		want("a serving master", "")
 
 		h.pg.set(func() { h.pg.hung = true })
-		settle(11 * time.Second)
+		synctest.Sleep(11 * time.Second)
 		want("a master that accepts no new connections", "does not answer new connections")
 		h.pg.set(func() { h.pg.hung = false })
-		settle(7 * time.Second)
+		synctest.Sleep(7 * time.Second)
 		want("a master that accepts them again", "")
 
 		h.pg.set(func() { h.pg.fails["start"] = errors.New("broken") })
 		h.pg.kill()
-		settle(5 * time.Minute)
+		synctest.Sleep(5 * time.Minute)
 		want("a PostgreSQL that does not start", "PostgreSQL does not start")
 		h.pg.set(func() { clear(h.pg.fails) })
-		settle(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		want("a PostgreSQL that starts again", "")
 	})
 }
@@ -119,7 +119,7 @@ func TestLongStepIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := resyncing(t, health.New())
 		defer h.stop()
-		settle(time.Hour)
+		synctest.Sleep(time.Hour)
 		if loops, waiting := h.health.Stalled(), h.health.Waiting(); loops != nil ||
 			!strings.Contains(waiting, "being resynchronized") {
 			t.Errorf("stalled loops: %q, waiting for %q", loops, waiting)
@@ -142,14 +142,14 @@ func TestStalledLoopIsDetected(t *testing.T) {
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		hangs.Store(true)
-		settle(5 * time.Minute)
+		synctest.Sleep(5 * time.Minute)
 		if got, want := h.health.Stalled(), []string{"publish"}; !slices.Equal(got, want) {
 			t.Errorf("stalled loops = %q, want %q", got, want)
 		}
 		close(returns)
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if got := h.health.Stalled(); got != nil {
 			t.Errorf("stalled loops after the call has returned = %q", got)
 		}
@@ -170,7 +170,7 @@ func TestHangingMaintenanceIsAStall(t *testing.T) {
 		defer h.stop()
 		defer close(returns)
 
-		settle(5 * time.Minute)
+		synctest.Sleep(5 * time.Minute)
 		if got, want := h.health.Stalled(), []string{"converge"}; !slices.Equal(got, want) {
 			t.Errorf("stalled loops = %q, want %q", got, want)
 		}

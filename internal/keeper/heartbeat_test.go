@@ -71,7 +71,7 @@ func checkHeartbeatsDuringHang(t *testing.T, interval time.Duration, kind memory
 	})
 	h.start()
 	defer h.stop()
-	settle(3 * interval)
+	synctest.Sleep(3 * interval)
 	armed <- struct{}{}
 	// This causes a step, and so a read.
 	h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Generation++ })
@@ -164,10 +164,10 @@ func TestLateHeartbeatIsRejected(t *testing.T) {
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		armed <- struct{}{}
 		for range 200 {
-			settle(100 * time.Millisecond)
+			synctest.Sleep(100 * time.Millisecond)
 			var given cluster.KeeperInfo
 			if v := late.Load(); v != nil && json.Unmarshal(*v, &given) == nil && h.info().InfoUID == given.InfoUID {
 				t.Fatal("the late write replaced a later one")
@@ -195,16 +195,16 @@ func TestIdleKeeperLogsNothingAndOnlyWritesHeartbeats(t *testing.T) {
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(4 * time.Second)
+		synctest.Sleep(4 * time.Second)
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.InitMode = cluster.InitNone })
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.pg.takeCalls()
 		logged := h.logs.FilterLevelExact(zap.InfoLevel).Len()
 		mu.Lock()
 		clear(requests)
 		mu.Unlock()
 		first := h.info().InfoUID
-		settle(50 * time.Second)
+		synctest.Sleep(50 * time.Second)
 		mu.Lock()
 		defer mu.Unlock()
 		if n := h.logs.FilterLevelExact(zap.InfoLevel).Len() - logged; n != 0 {
@@ -226,12 +226,12 @@ func TestShorterSleepIntervalAppliesAtOnce(t *testing.T) {
 		long, short := cluster.Duration{Duration: time.Minute}, cluster.Duration{Duration: time.Second}
 		h := running(t, func(cd *cluster.ClusterData) { cd.Cluster.Spec.SleepInterval = &long })
 		defer h.stop()
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		h.edit(func(cd *cluster.ClusterData) { cd.Cluster.Spec.SleepInterval = &short })
-		settle(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		for range 3 {
 			before := h.info().InfoUID
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 			if h.info().InfoUID == before {
 				t.Error("no heartbeat for a second")
 			}

@@ -27,13 +27,13 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if got := h.events(); got != nil {
 			t.Errorf("a new instance has the events %q", got)
 		}
 		last := func(what, want string) {
 			t.Helper()
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 			got := h.events()
 			if len(got) == 0 || got[len(got)-1] != want {
 				t.Errorf("%s: published %q, want the last one to be %q", what, got, want)
@@ -45,9 +45,9 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 		last("killed", "postgres-started-again: it had ended unexpectedly (signal: killed). Clients had no master for 0s")
 
 		h.pause()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		_ = fakePostmaster{h.pg}.Stop(t.Context(), postgresql.Fast)
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.resume()
 		last("stopped by an operator",
 			"postgres-started-again: it had been shut down, but not by the keeper. Clients had no master for 1m0s")
@@ -57,7 +57,7 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 		_ = withdraw()
 
 		h.pg.kill()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if got := h.events(); len(got) != cluster.MaxPublishedEvents ||
 			got[0] != "postgres-started-again: it had been shut down, but not by the keeper. Clients had no master for 1m0s" {
 			t.Errorf("published %q, want the last %d events", got, cluster.MaxPublishedEvents)
@@ -67,9 +67,9 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 			h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = boot })
 		}
 		h.stop()
-		settle(29 * time.Second)
+		synctest.Sleep(29 * time.Second)
 		h.start()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		record("boot2")
 		last("the keeper was stopped",
 			"postgres-started: it had been shut down normally. Clients had no master for about 30s")
@@ -83,7 +83,7 @@ func TestStartsOfPostgresArePublished(t *testing.T) {
 		h.crash()
 		h.start()
 		record("boot4")
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if got := h.events(); got != nil {
 			t.Errorf("events of an instance that was adopted while running = %q", got)
 		}
@@ -95,9 +95,9 @@ func TestEventIsPublishedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.keeper.reporter.History.Add("x", "y")
-		settle(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 		if got := h.events(); !slices.Equal(got, []string{"x: y"}) {
 			t.Errorf("published %q", got)
 		}
@@ -105,7 +105,7 @@ func TestEventIsPublishedAtOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		settle(4 * time.Second) // less than a sleepInterval
+		synctest.Sleep(4 * time.Second) // less than a sleepInterval
 		if again, err := h.client.Raw().Get(context.Background(), h.client.Raw().KeeperKey("keeper1")); err != nil ||
 			again.Revision != kv.Revision {
 			t.Errorf("published again before the next heartbeat: %v", err)

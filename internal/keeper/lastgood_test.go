@@ -24,7 +24,7 @@ func TestRejectedSettingsAreOmittedAndReported(t *testing.T) {
 				db.Generation++
 				db.Spec.PGParameters, db.Spec.PGHBA = params, hba
 			})
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 		}
 		good := "host a a 10.0.0.0/8 md5"
 		change(map[string]string{"work_mem": "8MB"}, []string{good})
@@ -36,7 +36,7 @@ func TestRejectedSettingsAreOmittedAndReported(t *testing.T) {
 				[]string{"host b b 10.0.0.0/8 md5", "wrong line ldapbindpasswd=\"s3cret word\""})
 			if crash {
 				h.pg.kill()
-				settle(time.Second)
+				synctest.Sleep(time.Second)
 			}
 			inEffect := good
 			if crash {
@@ -80,7 +80,7 @@ func TestRejectedParameterFallsBackToLastGoodValue(t *testing.T) {
 				db.Generation++
 				db.Spec.PGParameters = params
 			})
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 		}
 		want := func(when, value, instead string) {
 			t.Helper()
@@ -112,7 +112,7 @@ func TestRejectedParameterFallsBackToLastGoodValue(t *testing.T) {
 				cd.Keepers["keeper1"].Status.BootUUID = fmt.Sprintf("boot%d", h.boots+1)
 			})
 			h.start()
-			settle(20 * time.Second)
+			synctest.Sleep(20 * time.Second)
 		}
 		again()
 		want("started again", "8MB", stays+"8MB")
@@ -132,7 +132,7 @@ func TestInvalidFirstPgHBAKeepsDefaultLinesOnlyUntilAStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		var usual []string
 		h.pg.set(func() { usual = h.pg.config.HBA })
 		h.edit(func(cd *cluster.ClusterData) {
@@ -145,7 +145,7 @@ func TestInvalidFirstPgHBAKeepsDefaultLinesOnlyUntilAStart(t *testing.T) {
 				h.start()
 				h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 			}
-			settle(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			h.pg.set(func() {
 				got := h.pg.config.HBA
 				admitsAll := slices.Contains(got, "host all all 0.0.0.0/0 md5")
@@ -175,7 +175,7 @@ func TestLastGoodValuesAreNotUsedForAnotherCluster(t *testing.T) {
 			db.Generation++
 			db.Spec.PGParameters, db.Spec.PGHBA = map[string]string{"work_mem": "8MB"}, []string{"host old"}
 		})
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.put(h.client.Raw().ExtKey(store.ExtInit), `{"clusterUID":"cluster2","discardable":[{"clusterUID":"cluster1"}]}`)
 		h.edit(func(cd *cluster.ClusterData) {
 			cd.Cluster.UID, cd.Cluster.Status = "cluster2", cluster.ClusterStatus{Phase: cluster.Initializing, Master: "db9"}
@@ -187,7 +187,7 @@ func TestLastGoodValuesAreNotUsedForAnotherCluster(t *testing.T) {
 			cd.DBs["db9"] = &cluster.DB{UID: "db9", Generation: 1, Spec: spec}
 			cd.Proxy.Spec.MasterDBUID = ""
 		})
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.pg.set(func() {
 			value, set := h.pg.config.Parameters["work_mem"]
 			hba := h.pg.config.HBA
@@ -214,12 +214,12 @@ func TestFailedStartRevertsParameters(t *testing.T) {
 				db.Generation++
 				db.Spec.PGParameters = map[string]string{"shared_buffers": value, "work_mem": "8MB"}
 			})
-			settle(20 * time.Second)
+			synctest.Sleep(20 * time.Second)
 		}
 		setSharedBuffers(tooLarge, "16384")
 		for range 2 {
 			h.pg.kill()
-			settle(20 * time.Second)
+			synctest.Sleep(20 * time.Second)
 			h.pg.set(func() {
 				if got := h.pg.config.Parameters; !h.pg.dataDir.Running || got["shared_buffers"] != "16384" ||
 					got["work_mem"] != "8MB" {
@@ -237,13 +237,13 @@ func TestFailedStartRevertsParameters(t *testing.T) {
 		h.crash()
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		h.start()
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		if got := h.pg.config.Parameters["shared_buffers"]; got != "16384" || !h.info().PostgresState.Reverted {
 			t.Errorf("after a crash of the keeper, the running instance was given %s", got)
 		}
 		setSharedBuffers("1GB", "16384")
 		h.pg.kill()
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		if i := h.info(); len(i.Problems) > 0 || i.PostgresState.Reverted ||
 			h.pg.config.Parameters["shared_buffers"] != "1GB" {
 			t.Errorf("with another value: problems = %q, configured with %v", i.Problems, h.pg.config.Parameters)
@@ -261,7 +261,7 @@ func TestRejectedLineOfTheKeeperIsNotTakenForTheUsers(t *testing.T) {
 				cd.DBs["db1"].Generation++
 				cd.DBs["db1"].Spec.PGHBA = hba
 			})
-			settle(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 
 			const want = `the keeper's own line "local postgres postgres md5"`
 			if p := h.info().Problems; len(p) != 1 || !strings.Contains(p[0].Text, want) {
@@ -296,7 +296,7 @@ func TestPgIdentGetsOnlyValidLines(t *testing.T) {
 				db.Generation++
 				db.Spec.PGIdent, db.Spec.PGIdentRemoved = tt.lines, tt.removed
 			})
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 
 			h.pg.set(func() {
 				got := h.pg.config.Ident

@@ -54,7 +54,7 @@ func TestLeftoverFilesAreRemovedOnlyForARewindThatCompletes(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := crashedMaster(t, 20, false, func(f *fake) { f.leftoverOID = 20000; tt.inject(f) })
 				defer h.stop()
-				settle(2 * time.Minute)
+				synctest.Sleep(2 * time.Minute)
 				if got := strings.Join(h.pg.takeCalls(), ","); got != tt.want {
 					t.Errorf("calls = %s, want %s", got, tt.want)
 				}
@@ -91,7 +91,7 @@ func TestDivergedStandbyIsReplacedInPlaceOfARewind(t *testing.T) {
 					cd.DBs["db4"].Spec.UsePgrewind = tt.usePgrewind
 				}, `{"db2":""}`)
 				defer h.stop()
-				settle(2 * time.Minute)
+				synctest.Sleep(2 * time.Minute)
 
 				want := strings.TrimSuffix("start,stop fast,"+tt.want, ",")
 				if got := strings.Join(h.pg.takeCalls(), ","); got != want {

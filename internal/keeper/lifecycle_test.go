@@ -20,10 +20,10 @@ func TestExitedInstanceIsStartedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		h.pg.kill()
-		settle(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 		h.wantCalls("after its exit", "start", "reload")
 		if s := h.info().PostgresState; !s.Healthy {
 			t.Errorf("reported %+v", s)
@@ -37,10 +37,10 @@ func TestReloadDoesNotWaitForExitedInstance(t *testing.T) {
 		defer func() { h.stop() }()
 		h.pg.set(func() { h.pg.staleShows = 1 << 30 })
 		h.goSynchronous()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		h.pg.kill()
-		settle(50 * time.Millisecond)
+		synctest.Sleep(50 * time.Millisecond)
 		if calls := h.pg.takeCalls(); !slices.Contains(calls, "start") {
 			t.Errorf("50 ms after its exit: %q, want a start", calls)
 		}
@@ -51,11 +51,11 @@ func TestFailedStartIsReportedAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		tries := 0
 		h.pg.set(func() { h.pg.fails["start"] = errors.New("broken") })
 		h.pg.kill()
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		tries = h.info().PostgresState.StartFailures
 		if tries < 5 || tries > 12 || h.info().PostgresState.Healthy {
 			t.Errorf("%d failed starts reported after 20 s, healthy %t", tries, h.info().PostgresState.Healthy)
@@ -64,7 +64,7 @@ func TestFailedStartIsReportedAndRetried(t *testing.T) {
 			t.Error("nothing logged")
 		}
 		h.pg.set(func() { clear(h.pg.fails) })
-		settle(6 * time.Second)
+		synctest.Sleep(6 * time.Second)
 		if s := h.info().PostgresState; s.StartFailures != 0 || !s.Healthy {
 			t.Errorf("reported %+v", s)
 		}
@@ -78,13 +78,13 @@ func TestRunningInstanceIsAdoptedNotRestarted(t *testing.T) {
 		h.pg.takeCalls()
 		h.start()
 		defer h.stop()
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		h.wantCalls("before it is recorded")
 		if s := h.info().PostgresState; !s.Healthy || h.info().BootUUID != "boot2" {
 			t.Errorf("reported %+v", s)
 		}
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("once it is recorded", "reload")
 	})
 }
@@ -96,13 +96,13 @@ func TestNothingIsStartedBeforeProcessIsRegistered(t *testing.T) {
 		h.pg.takeCalls()
 		h.start()
 		defer func() { h.stop() }()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.wantCalls("not recorded")
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
-		settle(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		h.wantCalls("recorded", "start", "reload")
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot3" })
-		settle(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		h.wantCalls("another process", "stop fast")
 	})
 }
@@ -119,18 +119,18 @@ func TestInstanceIsLeftAloneWhileStoreIsUnreachable(t *testing.T) {
 		})
 		h.create(master(), nil)
 		h.start()
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.pg.takeCalls()
 		away.Store(true)
 		h.edit(func(cd *cluster.ClusterData) { cd.Cluster.Status.Master = "db2" })
-		settle(2 * time.Minute)
+		synctest.Sleep(2 * time.Minute)
 		h.wantCalls("store unreachable")
 		// The cached cluster data must not start a primary now (K2).
 		h.pg.kill()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("store unreachable, instance down")
 		away.Store(false)
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.wantCalls("store reachable", "recover crash", "start")
 		if h.pg.config.Recovery == nil || h.pg.config.Recovery.PrimaryConninfo != "" {
 			t.Errorf("started with %+v, want a standby without a source", h.pg.config.Recovery)
@@ -145,26 +145,26 @@ func TestStartWaitsUntilPostmasterIsReaped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		linger := func(pid int) {
 			h.pg.set(func() { h.pg.dataDir.ZombiePID = pid })
 			h.pg.kill()
 		}
 		linger(17)
-		settle(reconcile.ZombieTimeout - time.Second)
+		synctest.Sleep(reconcile.ZombieTimeout - time.Second)
 		h.wantCalls("not reaped")
 		if s := h.info().PostgresState; s.Healthy || s.StartFailures != 0 {
 			t.Errorf("reported %+v", s)
 		}
 		h.pg.set(func() { h.pg.dataDir.ZombiePID = 0 })
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("reaped", "start", "reload")
 
 		linger(18)
-		settle(reconcile.ZombieTimeout - time.Second)
+		synctest.Sleep(reconcile.ZombieTimeout - time.Second)
 		h.wantCalls("another is not reaped")
-		settle(2 * time.Second)
+		synctest.Sleep(2 * time.Second)
 		h.wantCalls("its parent never reaps it", "start", "reload")
 	})
 }
@@ -196,12 +196,12 @@ func TestRestartIsAnnounced(t *testing.T) {
 		})
 		h.start()
 		defer h.stop()
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.pg.takeCalls()
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.InitMode = cluster.InitNone })
 		h.pg.set(func() { h.pg.sample.PendingRestart = true })
 		h.pg.set(func() { h.pg.restartStaysPending = true })
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		if !downtime.Load() {
 			t.Error("no downtime published")
 		}

@@ -18,7 +18,7 @@ func (h *harness) setSyncList(standbys ...string) {
 		db.Generation++
 		db.Spec.SynchronousStandbys = standbys
 	})
-	settle(3 * time.Second)
+	synctest.Sleep(3 * time.Second)
 }
 
 // protocol.md K29.
@@ -47,7 +47,7 @@ func TestProofOfAListThatFollowsAnEmptyOne(t *testing.T) {
 		"the checkpointer may not have started": {
 			func(h *harness) {
 				h.pg.set(func() { h.pg.sample.CheckpointerStarted = false })
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 			},
 			reload + checkpoints,
 		},
@@ -64,7 +64,7 @@ func TestProofOfAListThatFollowsAnEmptyOne(t *testing.T) {
 				h.crash()
 				h.start()
 				h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 			},
 			reload + checkpoints,
 		},
@@ -76,7 +76,7 @@ func TestProofOfAListThatFollowsAnEmptyOne(t *testing.T) {
 				h.pg.set(func() { h.pg.sample.CheckpointerStarted = true })
 				h.goSynchronous()
 				h.pg.stream(20, "db2")
-				settle(3 * time.Second)
+				synctest.Sleep(3 * time.Second)
 				h.setSyncList()
 
 				tt.before(h)
@@ -108,7 +108,7 @@ func TestOldMinorReleaseAdmitsUsersOnlyWhenCommitsWait(t *testing.T) {
 				defer func() { h.stop() }()
 				h.goSynchronous()
 				h.pg.stream(20, "db2")
-				settle(3 * time.Second)
+				synctest.Sleep(3 * time.Second)
 				if tt.emptyList {
 					h.setSyncList()
 				}
@@ -124,15 +124,15 @@ func TestOldMinorReleaseAdmitsUsersOnlyWhenCommitsWait(t *testing.T) {
 					h.pg.unseenWaits = 1 << 20
 				})
 				h.pg.kill()
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 				h.pg.stream(20, "db2")
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 				if got := admitsUsers(); got == tt.wantProof {
 					t.Errorf("users are admitted before a commit waits: %t, want %t", got, !tt.wantProof)
 				}
 
 				h.pg.set(func() { h.pg.unseenWaits = 0 })
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 				if !admitsUsers() {
 					t.Error("users are not admitted although commits wait")
 				}

@@ -48,7 +48,7 @@ func TestMasterThatLostWALIsNotStarted(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := running(t, nil)
 				defer h.stop()
-				settle(10 * time.Second)
+				synctest.Sleep(10 * time.Second)
 				h.pg.takeCalls()
 				if tt.files {
 					h.crash()
@@ -61,7 +61,7 @@ func TestMasterThatLostWALIsNotStarted(t *testing.T) {
 					h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 					h.start()
 				}
-				settle(50 * time.Second)
+				synctest.Sleep(50 * time.Second)
 				h.wantCalls(name, tt.want...)
 				if why := h.info().Refusal; (why != nil) != (tt.want == nil) {
 					t.Errorf("refused because of %q, want a refusal: %t", why, tt.want == nil)
@@ -77,11 +77,11 @@ func TestMasterRolledBackBeforeItsPromotionIsNotStarted(t *testing.T) {
 		h := runningStandby(t, true)
 		defer h.stop()
 		h.elect()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.pg.takeCalls()
 		h.pg.set(func() { h.pg.dataDir.StandbySignal = true; h.pg.sample.Primary = false; h.pg.sample.Position = 90 })
 		h.pg.kill()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("its disk was restored")
 	})
 }
@@ -90,7 +90,7 @@ func TestMasterReplacedDuringWALCheckIsNotStarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		asPrimary := func() (n int) {
 			h.pg.set(func() {
 				for _, recovered := range h.pg.recovered {
@@ -108,7 +108,7 @@ func TestMasterReplacedDuringWALCheckIsNotStarted(t *testing.T) {
 			}
 		})
 		h.pg.kill()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if n := asPrimary() - before; n != 0 {
 			t.Errorf("the replaced master was started as a primary %d times", n)
 		}
@@ -119,23 +119,23 @@ func TestStandbyReportsLostWAL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, true)
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if got := h.saved().Reached; got.DB != "db1" || got.Position != 100 {
 			t.Fatalf("stored %+v, want db1 at 100", got)
 		}
 		h.pg.set(func() { h.pg.sample.Position = 40 })
 		h.pg.kill()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		for _, what := range []string{"after the start", "after another start"} {
 			if s := h.info().PostgresState; !s.Healthy || s.LostWAL != 100 || s.ReplayPos != 40 {
 				t.Errorf("%s it reported %+v, want position 40 and that 100 is lost", what, s)
 			}
-			settle(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			h.pg.kill()
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 		}
 		h.recordReplayed("", cluster.Replayed{Position: 40, LostFrom: 100, Losses: 1})
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		if s := h.info().PostgresState; s.LostWAL != 0 {
 			t.Errorf("after the loss was recorded it still reported %+v", s)
 		}
@@ -148,14 +148,14 @@ func TestRecordedLossIsNotReportedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, true)
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.pg.set(func() { h.pg.sample.Position = 40 })
 		h.pg.kill()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = "" })
 		h.recordReplayed("", cluster.Replayed{Position: 40, LostFrom: 100, Losses: 1})
 		h.pg.kill()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if s := h.info().PostgresState; !s.Healthy || s.LostWAL != 0 {
 			t.Errorf("it reported %+v, want no loss", s)
 		}
@@ -167,7 +167,7 @@ func TestFalseLossIsCleared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.crash()
 		h.pg.kill()
 		r := h.saved().Reached
@@ -175,7 +175,7 @@ func TestFalseLossIsCleared(t *testing.T) {
 		h.editSaved(func(s *state.State) { s.Reached = r })
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		h.start()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if s := h.info().PostgresState; !s.Healthy || s.LostWAL != 0 || h.saved().Reached.LostWAL != 0 {
 			t.Errorf("reported %+v, stored %+v", s, h.saved().Reached)
 		}

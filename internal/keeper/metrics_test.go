@@ -49,7 +49,7 @@ func TestBaseBackupProgressIsMeasured(t *testing.T) {
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.keeper.reporter.Activity.SetTransfer(&cluster.BaseBackupProgress{Done: 3, Total: 8})
 		if done, total := h.gauge("copy_done_bytes"), h.gauge("copy_total_bytes"); done != 3 || total != 8 {
 			t.Errorf("progress during a base backup = %g of %g, want 3 of 8", done, total)
@@ -68,9 +68,9 @@ func TestResyncsAreCounted(t *testing.T) {
 		h.createResync()
 		h.start()
 		defer h.stop()
-		settle(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		h.pg.set(func() { clear(h.pg.fails) })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		count := func(method reconcile.ResyncMethod, outcome string) float64 {
 			return h.gauge("resyncs_total", string(method), outcome)
 		}
@@ -98,20 +98,20 @@ func TestClusterDataMetricIsRecentWhileStoreIsReachable(t *testing.T) {
 		age := func() time.Duration {
 			return time.Since(time.Unix(0, int64(h.gauge("clusterdata_last_valid_update_seconds")*1e9)))
 		}
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		for range 20 {
-			settle(3 * time.Second)
+			synctest.Sleep(3 * time.Second)
 			if age() > 6*time.Second { // sleepInterval is 5s
 				t.Fatalf("in a healthy cluster the cluster data is %s old", age())
 			}
 		}
 		away.Store(true)
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if age() < 50*time.Second {
 			t.Errorf("after a minute without the store the cluster data is %s old", age())
 		}
 		away.Store(false)
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 	})
 }
 
@@ -124,7 +124,7 @@ func TestNeedsReloadIsSetUntilReloadSucceeds(t *testing.T) {
 				cd.DBs["db1"].Generation++
 				cd.DBs["db1"].Spec.PGParameters = params
 			})
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 		}
 		want := func(what string, want float64) {
 			t.Helper()
@@ -141,12 +141,12 @@ func TestNeedsReloadIsSetUntilReloadSucceeds(t *testing.T) {
 		change(map[string]string{"work_mem": "10MB"})
 		want("a reload that fails", 1)
 		h.pg.set(func() { delete(h.pg.fails, "reload") })
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		want("when it succeeds", 0)
 
 		rejected := &postgresql.LoginError{Failure: cluster.LoginRejected, Cause: errors.New("wrong password")}
 		h.pg.set(func() { h.pg.fails["log in"] = rejected })
-		settle(report.LoginInterval + 10*time.Second)
+		synctest.Sleep(report.LoginInterval + 10*time.Second)
 		change(map[string]string{"work_mem": "11MB"})
 		if problems := h.info().Problems; !event.Contains(problems, event.NoLogin) {
 			t.Fatalf("problems = %v, want %s", problems, event.NoLogin)
@@ -196,7 +196,7 @@ func TestOnlyPrimaryExposesStandbyAndArchiveMetrics(t *testing.T) {
 				{ApplicationName: "pg_receivewal"},
 			}
 		})
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		want := map[string]float64{
 			"synchronous_standbys":           0,
 			"standby_lag_bytes keeper2":      100,
@@ -210,7 +210,7 @@ func TestOnlyPrimaryExposesStandbyAndArchiveMetrics(t *testing.T) {
 			t.Errorf("instance_up = %v while PostgreSQL answers", got)
 		}
 		h.pg.set(func() { h.pg.silent = true })
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		if got := ofPrimary(); len(got) > 0 {
 			t.Errorf("metrics of an unresponsive instance = %v, want none", got)
 		}

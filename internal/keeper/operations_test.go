@@ -34,11 +34,11 @@ func TestRestartOperationIsExecutedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		request := func(db string) (withdraw func() error) {
 			withdraw = h.submit(operationOn(cluster.OpRestart, "r-"+db, db))
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 			return withdraw
 		}
 		withdraw := request("db9")
@@ -53,7 +53,7 @@ func TestRestartOperationIsExecutedOnce(t *testing.T) {
 		if i := h.info(); i.Results[cluster.OpRestart].ID != "r-db1" || i.Downtime != "" || !i.PostgresState.Healthy {
 			t.Errorf("reported %+v", i)
 		}
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("the operation still exists")
 		_ = withdraw()
 	})
@@ -63,14 +63,14 @@ func TestReloadOperationIsExecutedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		for _, tt := range []struct {
 			db   string
 			want []string
 		}{{"db9", nil}, {"db1", []string{"reload"}}} {
 			withdraw := h.submit(operationOn(cluster.OpReload, "r-"+tt.db, tt.db))
-			settle(time.Minute)
+			synctest.Sleep(time.Minute)
 			h.wantCalls(tt.db+" is targeted", tt.want...)
 			if i := h.info(); (i.Results[cluster.OpReload].ID == "r-db1") != (tt.db == "db1") {
 				t.Errorf("reported %+v", i)
@@ -97,16 +97,16 @@ func TestUnannouncedRestartIsRetried(t *testing.T) {
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.pg.takeCalls()
 		withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
 		defer func() { _ = withdraw() }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if i := h.info(); i.Results[cluster.OpRestart].ID != "" {
 			t.Errorf("it is reported as restarted after %v", h.pg.takeCalls())
 		}
 		away.Store(false)
-		settle(3 * time.Second) // the operation expires, because no sentinel runs
+		synctest.Sleep(3 * time.Second) // the operation expires, because no sentinel runs
 		if calls := h.pg.takeCalls(); !slices.Contains(calls, "stop fast") || h.info().Results[cluster.OpRestart].ID != "r" {
 			t.Errorf("after the store has recovered: %v, reported %+v", calls, h.info())
 		}

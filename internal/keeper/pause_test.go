@@ -34,21 +34,21 @@ func TestPausedKeeperStartsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pause()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if i := h.info(); i.Paused != "p1" || i.Activity != "" {
 			t.Errorf("reported %+v", i)
 		}
 		h.pg.takeCalls()
 		h.pg.kill()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("down while the cluster is paused")
 		if i := h.info(); i.Activity != "the cluster is paused; PostgreSQL is down, and would be started otherwise" {
 			t.Errorf("the keeper reports %q", i.Activity)
 		}
 		h.resume()
-		settle(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		h.wantCalls("after the end of the pause", "start", "reload")
 		if i := h.info(); i.Paused != "" {
 			t.Errorf("the keeper still acknowledges the pause %q", i.Paused)
@@ -62,10 +62,10 @@ func TestKeeperWithoutDBAcknowledgesPause(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.KeeperUID = "keeper2" })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("the db is another keeper's", "stop fast")
 		h.pause()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if i := h.info(); i.Paused != "p1" {
 			t.Errorf("reported %+v", i)
 		}
@@ -80,17 +80,17 @@ func TestPauseResetsStartFailures(t *testing.T) {
 		defer func() { h.stop() }()
 		h.pg.set(func() { h.pg.fails["start"] = errors.New("disk full") })
 		h.pg.kill()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if n := h.info().PostgresState.StartFailures; n < cluster.MaxStartFailures {
 			t.Fatalf("%d failed starts reported", n)
 		}
 		h.pause()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if n := h.info().PostgresState.StartFailures; n != 0 {
 			t.Errorf("%d failed starts reported while paused", n)
 		}
 		h.pg.set(func() { h.pg.dataDir.Damaged = "no disk" })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if n := h.info().PostgresState.StartFailures; n != 0 {
 			t.Errorf("%d failed starts reported while paused without the disk", n)
 		}
@@ -103,12 +103,12 @@ func TestPausedKeeperAppliesConfiguration(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
 		h.pause()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		h.edit(func(cd *cluster.ClusterData) {
 			cd.DBs["db1"].Spec.PGParameters, cd.DBs["db1"].Generation = map[string]string{"work_mem": "8MB"}, 2
 		})
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("another parameter", "reload")
 		if g := h.info().PostgresState.Generation; g != 2 {
 			t.Errorf("generation %d is applied, want 2", g)
@@ -122,7 +122,7 @@ func TestPostgreSQLOutlivesPausedKeeper(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		h.pause()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		h.stop()
 		h.wantCalls("the keeper is stopped")
@@ -130,12 +130,12 @@ func TestPostgreSQLOutlivesPausedKeeper(t *testing.T) {
 			t.Error("the keeper has not published that it is stopping")
 		}
 		h.start()
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("the next keeper", "reload")
 		h.resume()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("after the end of the pause")
 		h.stop()
 		h.wantCalls("stopped after the pause", "stop fast")
@@ -146,7 +146,7 @@ func TestPostgreSQLOutlivesPausedKeeper(t *testing.T) {
 func TestPostgreSQLOutlivesKeeperPausedDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		var writes atomic.Int32
 		h.setHook(func(_ context.Context, r memory.Request) error {
@@ -170,10 +170,10 @@ func TestNewKeeperReadsPauseBeforeActing(t *testing.T) {
 		h.pg.takeCalls()
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		h.start()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("started while the cluster is paused")
 		h.resume()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("after the end of the pause", "start", "reload")
 		h.stop()
 	})
@@ -189,10 +189,10 @@ func TestPauseOfAnotherClusterIsIgnored(t *testing.T) {
 			}); err != nil {
 			t.Fatal(err)
 		}
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.takeCalls()
 		h.pg.kill()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("another cluster is paused", "start", "reload")
 	})
 }

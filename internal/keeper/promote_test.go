@@ -35,12 +35,12 @@ func TestStandbyElectedBy017WaitsForLastWAL(t *testing.T) {
 				}
 				h.put(h.client.Raw().SentinelKey("s"), info)
 				h.elect()
-				settle(execute.LastWALTimeout / 2)
+				synctest.Sleep(execute.LastWALTimeout / 2)
 				if promoted := slices.Contains(h.pg.takeCalls(), "promote"); promoted == old {
 					t.Errorf("promoted while the old master still sends: %t", promoted)
 				}
 				h.pg.set(func() { h.pg.sample.ReceiverUp = false })
-				settle(500 * time.Millisecond)
+				synctest.Sleep(500 * time.Millisecond)
 				if promoted := slices.Contains(h.pg.takeCalls(), "promote"); promoted != old {
 					t.Errorf("promoted after the old master stopped: %t", promoted)
 				}
@@ -57,7 +57,7 @@ func TestSynchronousPromotionIsFailClosed(t *testing.T) {
 			t.Errorf("a standby runs with synchronous_standby_names %q", got)
 		}
 		h.elect()
-		settle(50 * time.Millisecond)
+		synctest.Sleep(50 * time.Millisecond)
 		h.wantCalls("elected", "slot stolon_db3", "promote", "reload", "request feedback")
 		s := h.info().PostgresState
 		applied := s.Generation == 2 && s.SyncGeneration == 2
@@ -71,12 +71,12 @@ func TestSynchronousPromotionIsFailClosed(t *testing.T) {
 		}
 		// The standby is in sync only when it has the WAL from before it was listed.
 		h.pg.stream(99, "db3")
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if s := h.info().PostgresState; len(s.SynchronousStandbys) != 0 {
 			t.Errorf("reported in sync before it has flushed: %+v", s)
 		}
 		h.pg.stream(100, "db3")
-		settle(200 * time.Millisecond)
+		synctest.Sleep(200 * time.Millisecond)
 		if s := h.info().PostgresState; !slices.Equal(s.SynchronousStandbys, []string{"db3"}) {
 			t.Errorf("reported %+v", s)
 		}
@@ -96,9 +96,9 @@ func TestStaleSendersAreTerminatedBeforeFirstRealList(t *testing.T) {
 				const end = "terminate stale senders"
 				h.pg.set(func() { h.pg.discardsWAL, h.pg.fails[end] = true, errors.New("no connection left") })
 				h.elect()
-				settle(50 * time.Millisecond)
+				synctest.Sleep(50 * time.Millisecond)
 				h.pg.stream(100, "db3", "db4")
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 				h.wantCalls("promoted", "slot stolon_db3", "promote", "reload", "request feedback")
 				h.pg.set(func() {
 					if got := h.pg.config.Parameters[conf.SyncStandbyNames]; got != conf.FakeStandby {
@@ -111,7 +111,7 @@ func TestStaleSendersAreTerminatedBeforeFirstRealList(t *testing.T) {
 					h.start()
 				}
 				h.pg.set(func() { delete(h.pg.fails, end) })
-				settle(10 * time.Second)
+				synctest.Sleep(10 * time.Second)
 				if got := h.pg.takeCalls(); len(got) < 2 || got[0] != end || got[1] != "reload" {
 					t.Errorf("once it is possible: %q", got)
 				}
@@ -120,7 +120,7 @@ func TestStaleSendersAreTerminatedBeforeFirstRealList(t *testing.T) {
 					db.Generation++
 					db.Spec.SynchronousStandbys = []string{"db3", "db4"}
 				})
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 				if got := h.pg.takeCalls(); slices.Contains(got, end) || !slices.Contains(got, "reload") {
 					t.Errorf("at the next list: %q", got)
 				}
@@ -137,9 +137,9 @@ func TestTerminatedSenderDoesNotCountAsJoined(t *testing.T) {
 		defer func() { h.stop() }()
 		h.pg.set(func() { h.pg.discardsWAL, h.pg.disconnectsStandbys = true, true })
 		h.elect()
-		settle(50 * time.Millisecond)
+		synctest.Sleep(50 * time.Millisecond)
 		h.pg.stream(100, "db3")
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		list := func() (names string) {
 			h.pg.set(func() { names = h.pg.config.Parameters[conf.SyncStandbyNames] })
 			return names
@@ -148,7 +148,7 @@ func TestTerminatedSenderDoesNotCountAsJoined(t *testing.T) {
 			t.Errorf("list before the standby has reconnected = %q", got)
 		}
 		h.pg.stream(100, "db3")
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		if got := list(); got != conf.ApplicationName("db3") {
 			t.Errorf("list after it has reconnected = %q", got)
 		}
@@ -162,7 +162,7 @@ func TestSlotsThatAlwaysTimeOutDelayPromotionOnce(t *testing.T) {
 		defer h.stop()
 		h.pg.set(func() { h.pg.block, h.pg.inspectDelay = true, 6*time.Second })
 		h.elect()
-		settle(2 * time.Minute)
+		synctest.Sleep(2 * time.Minute)
 		if got := h.pg.takeCalls(); !slices.Contains(got, "promote") {
 			t.Errorf("calls = %q, want a promotion", got)
 		}
@@ -179,14 +179,14 @@ func TestPromotionDelayedBySlotsIsDecidedAgain(t *testing.T) {
 				defer h.stop()
 				h.pg.set(func() { h.pg.block = true })
 				h.elect()
-				settle(300 * time.Millisecond)
+				synctest.Sleep(300 * time.Millisecond)
 				if !replaced {
-					settle(2 * time.Second)
+					synctest.Sleep(2 * time.Second)
 					h.wantCalls("elected", "promote", "reload", "request feedback")
 					return
 				}
 				h.edit(func(cd *cluster.ClusterData) { cd.Cluster.Status.Master = "db2" })
-				settle(3 * time.Second)
+				synctest.Sleep(3 * time.Second)
 				if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
 					t.Errorf("calls = %q", got)
 				}
@@ -216,7 +216,7 @@ func TestReplacedMasterRegistersNoTimeline(t *testing.T) {
 			return nil
 		})
 		h.elect()
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		if got := h.pg.takeCalls(); slices.Contains(got, "promote") {
 			t.Errorf("calls = %q", got)
 		}
@@ -254,7 +254,7 @@ func TestPromotionTakesFourRoundTrips(t *testing.T) {
 		h := runningStandby(t, true)
 		defer h.stop()
 		h.pg.set(func() { h.pg.sample.ReceiverUp = false }) // its master is dead
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.pg.takeCalls()
 		const trip = 100 * time.Millisecond
 		h.setHook(func(_ context.Context, r memory.Request) error {
@@ -264,7 +264,7 @@ func TestPromotionTakesFourRoundTrips(t *testing.T) {
 			return nil
 		})
 		h.elect()
-		settle(4*trip + trip/2)
+		synctest.Sleep(4*trip + trip/2)
 		if got := h.pg.takeCalls(); !slices.Contains(got, "promote") {
 			t.Errorf("calls after four round trips = %q", got)
 		}
@@ -288,11 +288,11 @@ func TestPromotionWaitsForReplay(t *testing.T) {
 				defer h.stop()
 				fallBehind(h)
 				h.elect()
-				settle(10 * time.Second)
+				synctest.Sleep(10 * time.Second)
 				h.wantCalls("while it replays", "slot stolon_db3")
 
 				h.pg.set(func() { h.pg.sample.TimelineID, h.pg.sample.Position = 3, 200 })
-				settle(time.Second)
+				synctest.Sleep(time.Second)
 				if calls := h.pg.takeCalls(); !slices.Contains(calls, "promote") {
 					t.Errorf("calls after the replay = %q, want a promotion", calls)
 				}
@@ -305,7 +305,7 @@ func TestPromotionWaitsForReplay(t *testing.T) {
 				fallBehind(h)
 				h.pg.set(func() { h.pg.sample.AwaitsWAL = true })
 				h.elect()
-				settle(time.Minute)
+				synctest.Sleep(time.Minute)
 				if calls := h.pg.takeCalls(); slices.Contains(calls, "promote") || !slices.Contains(calls, "start") {
 					t.Errorf("calls = %q, want a restart and no promotion", calls)
 				}
@@ -333,10 +333,10 @@ func TestStandbyClusterIsPromotedOnlyWithTheOfferedWAL(t *testing.T) {
 			})
 			h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 			h.start()
-			settle(10 * time.Second)
+			synctest.Sleep(10 * time.Second)
 			h.pg.set(func() { h.pg.archivedRecord, h.pg.sample.AwaitsWAL, h.pg.sample.ReceiverUp = 200, true, false })
 			h.elect()
-			settle(2 * time.Second)
+			synctest.Sleep(2 * time.Second)
 			if calls := h.pg.takeCalls(); slices.Contains(calls, "promote") {
 				t.Fatalf("calls before the replay = %q, want no promotion", calls)
 			}
@@ -344,7 +344,7 @@ func TestStandbyClusterIsPromotedOnlyWithTheOfferedWAL(t *testing.T) {
 			if replays {
 				h.pg.set(func() { h.pg.sample.Position = 200 })
 			}
-			settle(time.Minute)
+			synctest.Sleep(time.Minute)
 			calls, refusal := h.pg.takeCalls(), h.info().Refusal
 			if slices.Contains(calls, "promote") != replays || (refusal == nil) != replays {
 				t.Errorf("replays = %t: got the calls %q and the refusal %v", replays, calls, refusal)

@@ -44,7 +44,7 @@ func TestNewDBIsInitializedStartedAndReported(t *testing.T) {
 		h.create(master(), nil)
 		h.start()
 		defer h.stop()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("init", "aside", "initdb", "start", "roles", "stop fast", "start", "reload")
 		if got, want := h.file("dbstate"),
 			`{"UID":"db1","Generation":1,"Initializing":false,"InitPGParameters":null}`; got != want {
@@ -77,14 +77,14 @@ func TestFailedInitializationLeavesNoData(t *testing.T) {
 				h.create(master(), nil)
 				h.start()
 				defer h.stop()
-				settle(time.Minute)
+				synctest.Sleep(time.Minute)
 				calls := h.pg.takeCalls()
 				if n := slices.Index(calls, "initdb"); n < 0 || !slices.Contains(calls[n+1:], "initdb") {
 					t.Errorf("no retry in the calls %q", calls)
 				}
 				h.wantAsides("after a minute", "postgres.aside.a")
 				h.pg.set(func() { clear(h.pg.fails) })
-				settle(10 * time.Second)
+				synctest.Sleep(10 * time.Second)
 				h.wantAsides("initialised", "postgres.aside.a")
 				if s := h.info().PostgresState; !s.Healthy || !s.Primary {
 					t.Errorf("reported %+v", s)
@@ -107,12 +107,12 @@ func TestForeignDataIsReplacedOnlyWithPermission(t *testing.T) {
 			cd.DBs["db9"] = &cluster.DB{UID: "db9", Generation: 1, Spec: spec}
 			cd.Proxy.Spec.MasterDBUID = ""
 		})
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if got := h.pg.takeCalls(); slices.Contains(got, "initdb") {
 			t.Fatalf("calls = %q, but nobody has allowed discarding the data", got)
 		}
 		h.put(h.client.Raw().ExtKey(store.ExtInit), `{"clusterUID":"cluster2","discardable":[{"clusterUID":"cluster1"}]}`)
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if got := h.pg.takeCalls(); !slices.Contains(got, "initdb") {
 			t.Errorf("calls after the permission = %q, want a new database", got)
 		}
@@ -133,14 +133,14 @@ func TestFinishedRecoveryIsNotRepeated(t *testing.T) {
 		h.pg.fails["ready"] = postgresql.ErrLoginRejected
 		h.start()
 		defer h.stop()
-		settle(2*reconcile.PITRRetryInterval + time.Second)
+		synctest.Sleep(2*reconcile.PITRRetryInterval + time.Second)
 		var recovered []bool
 		h.pg.set(func() { recovered = slices.Clone(h.pg.recovered) })
 		if len(recovered) < 2 || !recovered[0] || slices.Contains(recovered[1:], true) {
 			t.Errorf("starts with recovery: %t, want only the first", recovered)
 		}
 		h.pg.set(func() { delete(h.pg.fails, "ready") })
-		settle(2 * reconcile.PITRRetryInterval)
+		synctest.Sleep(2 * reconcile.PITRRetryInterval)
 		running := false
 		h.pg.set(func() { running = h.pg.dataDir.Running })
 		if !running {
@@ -162,10 +162,10 @@ func TestBaseBackupKeepsOldDataThatMayBeUnique(t *testing.T) {
 			})
 		}, `{"db2":""}`)
 		defer h.stop()
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		h.wantCalls("no space, and the source may be gone", "stop fast")
 		h.pg.set(func() { h.pg.sizeEstimated = false })
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		h.wantCalls("no space", "dropaside")
 		h.wantAsides("no space", "postgres.aside.b", "postgres.aside.x")
 		if got := h.info().Refusal; got == nil ||
@@ -173,7 +173,7 @@ func TestBaseBackupKeepsOldDataThatMayBeUnique(t *testing.T) {
 			t.Errorf("published refusal = %q", got)
 		}
 		h.pg.set(func() { h.pg.free = 10 })
-		settle(20 * time.Second)
+		synctest.Sleep(20 * time.Second)
 		h.wantCalls("room", "basebackup host2", "start")
 		h.wantAsides("copied", "postgres.aside.b", "postgres.aside.x", "postgres.aside.1")
 	})

@@ -43,7 +43,7 @@ func returnedMaster(t *testing.T, parked bool, edit func(*harness, *cluster.Clus
 	}
 	if parked {
 		h.start()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("replaced", "start")
 		if s := h.info().PostgresState; !s.Healthy || s.Primary || s.XLogPos != 20 {
 			t.Errorf("parked, it reported %+v", s)
@@ -71,7 +71,7 @@ func TestManuallyPromotedStandbyIsNotReportedAsPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := runningStandby(t, false)
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.pg.takeCalls()
 		h.pg.set(func() {
 			h.pg.fails["stop fast"], h.pg.fails["stop immediate"] = errors.New("busy"), errors.New("busy")
@@ -81,13 +81,13 @@ func TestManuallyPromotedStandbyIsNotReportedAsPrimary(t *testing.T) {
 			h.pg.sample.TimelineID = 3
 		})
 		for range 1000 {
-			settle(10 * time.Millisecond)
+			synctest.Sleep(10 * time.Millisecond)
 			if s := h.info().PostgresState; s.Healthy && s.Primary {
 				t.Fatalf("it reported %+v", s)
 			}
 		}
 		h.pg.set(func() { clear(h.pg.fails) })
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.wantCalls("promoted manually", "stop fast")
 		if s := h.info().PostgresState; !s.NeedsResync {
 			t.Errorf("no resync requested: %+v", s)
@@ -98,7 +98,7 @@ func TestManuallyPromotedStandbyIsNotReportedAsPrimary(t *testing.T) {
 			db.UID, db.Spec.InitMode = "db5", cluster.InitResync
 			cd.DBs["db5"] = db
 		})
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.wantCalls("assigned another DB", "basebackup host2", "start")
 		asides, err := (fakeDataDir{h.pg}).Asides(t.Context())
 		if err != nil || len(asides) != 1 || !strings.Contains(asides[0].Note, `"exact":false`) {
@@ -120,7 +120,7 @@ func TestOldMasterIsOnItsOwnTimeline(t *testing.T) {
 			})
 		}, `{"db2":"db1","db0":""}`)
 		defer h.stop()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("it follows", "start", "stop fast", "start")
 	})
 }
@@ -190,7 +190,7 @@ func checkRejoin(t *testing.T, tt rejoinCase) {
 		}
 	}, tt.creators)
 	defer h.stop()
-	settle(2 * time.Minute)
+	synctest.Sleep(2 * time.Minute)
 	calls := h.pg.takeCalls()
 	if got := strings.Join(calls, ","); got != tt.want {
 		t.Errorf("calls %s, want %s", got, tt.want)
@@ -232,13 +232,13 @@ func TestDataIsKeptWhileReplayBlocksLogins(t *testing.T) {
 			cd.DBs["db2"].Status.TimelinesHistory = fork
 		}, `{"db2":""}`)
 		defer h.stop()
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		h.wantCalls("it connects", "stop fast", "start")
 
 		h.pg.set(func() { h.pg.silent, h.pg.sample.ReceiverUp = true, true })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.pg.set(func() { h.pg.silent = false })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("it has streamed meanwhile")
 		if want := string(event.StandbyKeptData) + ": it follows keeper2"; !slices.Contains(h.events(), want) {
 			t.Errorf("history entries = %q, want %q", h.events(), want)
@@ -256,14 +256,14 @@ func TestRewindWaitsForItsSource(t *testing.T) {
 				db.Spec.UsePgrewind = true
 			}
 		}, `{"db2":""}`)
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.wantCalls("source unavailable", "start", "stop fast")
 		h.crash()
 		h.pg.set(func() { delete(h.pg.fails, "prepare") })
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot3" })
 		h.start()
 		defer h.stop()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.wantCalls("source available, keeper restarted", "start", "stop fast", "prepare", "rewind", "start")
 	})
 }
@@ -298,7 +298,7 @@ func TestRewoundDataIsRemovedFirstOnlyIfRedundant(t *testing.T) {
 					}
 				}, `{"db2":""}`)
 				defer h.stop()
-				settle(2 * time.Minute)
+				synctest.Sleep(2 * time.Minute)
 
 				calls := strings.Join(h.pg.takeCalls(), ",")
 				if tt.wantRemoved && !strings.HasSuffix(calls, "rewind,start,stop fast,aside,dropaside,basebackup host2,start") {

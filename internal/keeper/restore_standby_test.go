@@ -38,7 +38,7 @@ func TestRestoredStandbyIsVerifiedBeforeItIsUsed(t *testing.T) {
 		h.start()
 		defer h.stop()
 
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.set(func() {
 			if r := h.pg.config.Recovery; r == nil || r.TargetTimeline != "2" || r.RestoreCommand != "get %f %p" {
 				t.Errorf("it recovers with %+v, want timeline 2 from the archive", r)
@@ -48,7 +48,7 @@ func TestRestoredStandbyIsVerifiedBeforeItIsUsed(t *testing.T) {
 			t.Errorf("unverified data is reported as %+v", st)
 		}
 
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if st := h.info().PostgresState; !st.Healthy || h.pg.attempts != 0 || h.pg.config.Recovery.RestoreCommand != "" {
 			t.Errorf("got %+v after %d base backups, want a standby without the archive", st, h.pg.attempts)
 		}
@@ -81,7 +81,7 @@ func TestUnusableBackupFallsBackToBaseBackup(t *testing.T) {
 				spoil(h)
 				h.start()
 				defer h.stop()
-				settle(5 * time.Minute)
+				synctest.Sleep(5 * time.Minute)
 
 				h.pg.set(func() {
 					if h.pg.restores != 1 || h.pg.attempts != 1 || len(h.pg.asides) != 0 {
@@ -125,7 +125,7 @@ func TestRestoreOverwritesOnlyRedundantData(t *testing.T) {
 				})
 				h.start()
 				defer h.stop()
-				settle(time.Minute)
+				synctest.Sleep(time.Minute)
 
 				h.pg.set(func() {
 					if h.pg.restores != 1 || (len(h.pg.asides) == 1) != c.wantAside {
@@ -144,14 +144,14 @@ func TestRecoveryOfRestoredStandbyResumesAfterRestart(t *testing.T) {
 		h.pg.cannotStream = true
 		h.pg.onRestore = func() { h.pg.dataDir.Checkpoint = 200 }
 		h.start()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.stop()
 
 		h.pg.set(func() { h.pg.cannotStream = false })
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		h.start()
 		defer h.stop()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 
 		if st := h.info().PostgresState; !st.Healthy || h.pg.restores != 1 || h.pg.attempts != 0 {
 			t.Errorf("got %+v after %d restores and %d base backups, want a standby after 1 and 0",
@@ -172,7 +172,7 @@ func TestBaseBackupIsLimitedUnlessCommitsWait(t *testing.T) {
 		h.start()
 		defer h.stop()
 		wantRates := func(when string, want ...uint32) {
-			settle(time.Minute)
+			synctest.Sleep(time.Minute)
 			h.pg.set(func() {
 				if !slices.Equal(h.pg.rates, want) {
 					t.Errorf("%s: got base backups at rates %v, want %v", when, h.pg.rates, want)

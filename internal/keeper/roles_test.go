@@ -29,7 +29,7 @@ func TestPrimaryEndpointNeedsTheRouteAndTheStore(t *testing.T) {
 		defer h.stop()
 		route := func(db string) {
 			h.edit(func(cd *cluster.ClusterData) { cd.Proxy.Spec.MasterDBUID = db })
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 		}
 
 		route("")
@@ -39,7 +39,7 @@ func TestPrimaryEndpointNeedsTheRouteAndTheStore(t *testing.T) {
 		h.wantHTTPStatus("routed", "/replica", http.StatusServiceUnavailable)
 
 		h.setHook(func(context.Context, memory.Request) error { return errors.New("down") })
-		settle(11 * time.Second)
+		synctest.Sleep(11 * time.Second)
 		h.wantHTTPStatus("without the store", "/primary", http.StatusServiceUnavailable)
 	})
 }

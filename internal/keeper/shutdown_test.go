@@ -31,7 +31,7 @@ func listedStandby(t *testing.T, spare bool) *harness {
 			Status:     cluster.DBStatus{Healthy: spare, CurrentGeneration: 1},
 		}
 	})
-	settle(time.Second)
+	synctest.Sleep(time.Second)
 	h.pg.takeCalls()
 	return h
 }
@@ -72,13 +72,13 @@ func TestSyncStandbyIsDrainedBeforeStop(t *testing.T) {
 		h := listedStandby(t, true)
 		stopped := make(chan struct{})
 		go func() { h.stop(); close(stopped) }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if info := h.info(); !info.Draining || !info.ShuttingDown {
 			t.Errorf("it reports draining: %t, shutting down: %t; want both", info.Draining, info.ShuttingDown)
 		}
 		h.wantCalls("still listed")
 		h.pg.kill()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("its instance has exited", "start")
 		if !h.info().Draining {
 			t.Error("it no longer requests to be drained after its instance was started")
@@ -88,10 +88,10 @@ func TestSyncStandbyIsDrainedBeforeStop(t *testing.T) {
 			m.Generation++
 			m.Spec.SynchronousStandbys = []string{"db3"}
 		})
-		settle(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		h.wantCalls("the master has not applied it yet")
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Status.CurrentGeneration = cd.DBs["db2"].Generation })
-		settle(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		h.wantCalls("no longer listed", "stop fast")
 		<-stopped
 	})
@@ -112,14 +112,14 @@ func TestSyncStandbyIsDrainedBeforeRestart(t *testing.T) {
 				h := listedStandby(t, true)
 				defer h.stop()
 				withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
-				settle(time.Second)
+				synctest.Sleep(time.Second)
 				if !h.info().Draining {
 					t.Error("it does not request to be drained")
 				}
 				h.wantCalls("still listed")
 				_ = withdraw()
 				tt.meanwhile(h)
-				settle(time.Second)
+				synctest.Sleep(time.Second)
 				if calls := h.pg.takeCalls(); slices.Contains(calls, "stop fast") != tt.restarts {
 					t.Errorf("calls = %q", calls)
 				}
@@ -135,11 +135,11 @@ func TestSyncStandbyIsDrainedBeforeRestart(t *testing.T) {
 func (h *harness) stopForRestart() {
 	h.t.Helper()
 	withdraw := h.submit(operationOn(cluster.OpRestart, "r", "db1"))
-	settle(time.Second)
+	synctest.Sleep(time.Second)
 	_ = withdraw()
 	h.pg.set(func() { h.pg.fails["inspect"] = errors.New("busy") })
 	h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
-	settle(time.Second)
+	synctest.Sleep(time.Second)
 	h.wantCalls("replaced in the list", "stop fast")
 }
 
@@ -157,7 +157,7 @@ func TestDrainEndsIfStandbyIsReplacedDuringRestart(t *testing.T) {
 			cd.DBs["db4"] = db
 		})
 		h.pg.set(func() { delete(h.pg.fails, "inspect") })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("replaced by another db", "start", "stop fast", "start")
 		if i := h.info(); i.Draining || i.Downtime != "" {
 			t.Errorf("it streams, and reports draining: %t, downtime: %q", i.Draining, i.Downtime)
@@ -192,7 +192,7 @@ func TestDrainEndsIfStandbyIsRemovedDuringRestart(t *testing.T) {
 
 		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1") })
 		h.pg.set(func() { delete(h.pg.fails, "inspect") })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if i := h.info(); i.Draining || i.Downtime != "" {
 			t.Errorf("it has no DB, and reports draining: %t, downtime: %q", i.Draining, i.Downtime)
 		}
@@ -251,7 +251,7 @@ func checkMasterStops(t *testing.T, tt impossibleSwitchoverCase) {
 		return nil
 	})
 	h.start()
-	settle(time.Until(began))
+	synctest.Sleep(time.Until(began))
 	h.stop()
 	if got := time.Since(began); got.Round(time.Second) != tt.want {
 		t.Errorf("stopped after %s, want %s", got, tt.want)
@@ -289,12 +289,12 @@ func TestShutdownWaitsForSwitchoverInProgress(t *testing.T) {
 					t.Fatal(err)
 				}
 				h.start()
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 				withdraw := h.submit(cluster.Operation{ID: "other", Kind: cluster.OpSwitchover})
 				h.pg.takeCalls()
 				stopped := make(chan struct{})
 				go func() { h.stop(); close(stopped) }()
-				settle(3 * time.Second)
+				synctest.Sleep(3 * time.Second)
 				h.wantCalls("during the other switchover")
 				if moves {
 					h.edit(func(cd *cluster.ClusterData) {
@@ -305,7 +305,7 @@ func TestShutdownWaitsForSwitchoverInProgress(t *testing.T) {
 				if err := withdraw(); err != nil {
 					t.Fatal(err)
 				}
-				settle(time.Second)
+				synctest.Sleep(time.Second)
 				pair, err := h.client.Raw().Get(t.Context(), h.client.Raw().OperationKey(cluster.OpSwitchover))
 				if err != nil || (pair != nil) == moves {
 					t.Errorf("after that its own request is %v, %v; the master has moved: %t", pair, err, moves)
@@ -327,7 +327,7 @@ func TestDrainOutlastsItsTimeoutInASlowStore(t *testing.T) {
 		})
 		stopped := make(chan struct{})
 		go func() { h.stop(); close(stopped) }()
-		settle(4 * execute.DrainTimeout)
+		synctest.Sleep(4 * execute.DrainTimeout)
 		h.wantCalls("still listed")
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db2"].Spec.SynchronousStandbys = []string{"db3"} })
 		<-stopped
@@ -361,19 +361,19 @@ func TestStoppingKeeperWaitsForItsSwitchoverUntilItIsRolledBack(t *testing.T) {
 		}
 		put(raw.SentinelKey("s"), cluster.SentinelInfo{UID: "s"})
 		h.start()
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		stopped := make(chan struct{})
 		go func() { h.stop(); close(stopped) }()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 
 		id := request().ID
 		put(raw.ExtKey(store.ExtSwitchover), cluster.Switchover{ID: id, Phase: cluster.Stopping})
-		settle(time.Hour)
+		synctest.Sleep(time.Hour)
 		if got := request().ID; got == "" {
 			t.Error("the request was withdrawn during the shutdown")
 		}
 		put(raw.ExtKey(store.ExtSwitchover), cluster.Switchover{ID: id, Phase: cluster.RollingBack})
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if got := request().ID; got != "" {
 			t.Error("the keeper waits for the rollback")
 		}

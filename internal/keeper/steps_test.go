@@ -23,13 +23,13 @@ func TestElectionInterruptsRemovalOfOldData(t *testing.T) {
 			h.pg.asides, h.pg.dataDir.HasAsides = addAsides(19), true
 			h.pg.sample.History = []cluster.TimelineHistory{{TimelineID: 1, SwitchPoint: 19}}
 		})
-		settle(time.Minute + execute.RemovalTimeSlice/3)
+		synctest.Sleep(time.Minute + execute.RemovalTimeSlice/3)
 
 		h.pg.kill()
-		settle(2 * execute.RemovalTimeSlice)
+		synctest.Sleep(2 * execute.RemovalTimeSlice)
 		h.wantCalls("PostgreSQL has exited", "start")
 		h.elect()
-		settle(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 		h.wantCalls("elected", "slot stolon_db3", "promote", "reload", "request feedback")
 		h.pg.set(func() {
 			if h.pg.hangCount < 2 {
@@ -45,11 +45,11 @@ func TestReplacedMasterAbandonsCheckpointOfReload(t *testing.T) {
 		defer h.stop()
 		h.hangIn("checkpoint")
 		h.edit(electDB1) // its first synchronous standby
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("the checkpoint hangs", "slot stolon_db3", "reload", "request feedback")
 
 		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1"); cd.Cluster.Status.Master = "db2" })
-		settle(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 		h.wantCalls("replaced", "stop fast")
 	})
 }
@@ -60,12 +60,12 @@ func TestElectionCancelsStartThatHangs(t *testing.T) {
 		defer h.stop()
 		h.hangIn("start")
 		h.pg.kill()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.hangIn("")
 		h.wantCalls("the start hangs")
 
 		h.elect()
-		settle(10 * time.Millisecond)
+		synctest.Sleep(10 * time.Millisecond)
 		h.wantCalls("elected", "start", "slot stolon_db3", "promote", "reload", "request feedback")
 	})
 }
@@ -76,13 +76,13 @@ func TestStepThatKeepsFailingIsPublished(t *testing.T) {
 		defer h.stop()
 		h.pg.set(func() { h.pg.fails["promote"] = errors.New("permission denied") })
 		h.elect()
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if got := problemTexts(h.info().Problems); !strings.Contains(got, "permission denied") {
 			t.Errorf("problems = %q, want the error of the promotion", got)
 		}
 
 		h.pg.set(func() { clear(h.pg.fails) })
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if got := problemTexts(h.info().Problems); got != "" {
 			t.Errorf("problems after the promotion = %q, want none", got)
 		}
@@ -96,12 +96,12 @@ func TestShutdownBecomesImmediateOnlyWithoutProgress(t *testing.T) {
 		h.hangIn("stop fast")
 		h.edit(func(cd *cluster.ClusterData) { delete(cd.DBs, "db1"); cd.Cluster.Status.Master = "db2" })
 		for range 10 {
-			settle(execute.StopTimeout / 2)
+			synctest.Sleep(execute.StopTimeout / 2)
 			h.pg.set(func() { h.pg.dataDir.Activity.CheckpointerWrote += 1 << 20 })
 		}
 		h.wantCalls("while the checkpoint advances")
 
-		settle(execute.StopTimeout + time.Second)
+		synctest.Sleep(execute.StopTimeout + time.Second)
 		h.wantCalls("after it has stalled", "stop immediate")
 	})
 }
@@ -116,9 +116,9 @@ func TestCheckOfCertificatesAddsNoInspection(t *testing.T) {
 			h.start()
 			defer h.stop()
 
-			settle(time.Minute)
+			synctest.Sleep(time.Minute)
 			h.pg.set(func() { h.pg.slotListings = 0 })
-			settle(time.Minute)
+			synctest.Sleep(time.Minute)
 			h.pg.set(func() { n = h.pg.slotListings })
 		})
 		return n

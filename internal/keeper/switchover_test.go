@@ -19,7 +19,7 @@ func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := running(t, nil)
 		defer h.stop()
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		// While clients write, the last record that is known to be flushed is an old one.
 		h.pg.set(func() { h.pg.sample.Position, h.pg.sample.Replayed = 160, 100 })
 		st := cluster.Switchover{
@@ -29,12 +29,12 @@ func TestPreparationReportsPositionAfterCheckpoint(t *testing.T) {
 			[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)
 		}
-		settle(execute.CheckpointPositionTimeout / 2)
+		synctest.Sleep(execute.CheckpointPositionTimeout / 2)
 		if got := h.info().SwitchoverProgress; got != nil {
 			t.Errorf("before a later record is known, it reports %+v", got)
 		}
 		h.pg.set(func() { h.pg.sample.Replayed = 170 })
-		settle(execute.CheckpointPositionTimeout / 4)
+		synctest.Sleep(execute.CheckpointPositionTimeout / 4)
 		if got := h.info().SwitchoverProgress; got == nil || !got.Prepared || got.Position != 170 {
 			t.Errorf("with a record at 170 it reports %+v", got)
 		}
@@ -48,7 +48,7 @@ func TestRecoveryConflictsAreCanceledOnlyForSwitchover(t *testing.T) {
 		defer h.stop()
 		h.pg.takeCalls()
 		h.pg.set(func() { h.pg.sample.Replayed = h.pg.sample.Position - 10 })
-		settle(30 * time.Second)
+		synctest.Sleep(30 * time.Second)
 		h.wantCalls("no switchover")
 		st := cluster.Switchover{
 			ID: "s", Purpose: cluster.ForSwitchover, ClusterUID: "cluster1", Master: "db2", Target: "db1",
@@ -58,7 +58,7 @@ func TestRecoveryConflictsAreCanceledOnlyForSwitchover(t *testing.T) {
 			[]kv.Op{{Key: h.client.Raw().ExtKey(store.ExtSwitchover), Value: store.Encode(st)}}); err != nil {
 			t.Fatal(err)
 		}
-		settle(100 * time.Millisecond)
+		synctest.Sleep(100 * time.Millisecond)
 		h.wantCalls("it takes over", "cancel conflicts")
 	})
 }
@@ -73,14 +73,14 @@ func TestQueriesAreNotCanceledForSwitchoverThatCannotBeRead(t *testing.T) {
 			Phase: cluster.Replaying,
 		}
 		h.put(h.client.Raw().ExtKey(store.ExtSwitchover), string(store.Encode(st)))
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 
 		h.setHook(func(context.Context, memory.Request) error { return errors.New("no route to the store") })
 		h.pg.set(func() { h.pg.sample.Replayed = h.pg.sample.Position - 10 })
-		settle(30 * time.Second)
+		synctest.Sleep(30 * time.Second)
 		h.wantCalls("without the store")
 		h.setHook(nil)
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		h.wantCalls("with the store", "cancel conflicts")
 	})
 }

@@ -18,7 +18,7 @@ func synchronousMaster(t *testing.T) *harness {
 	h := running(t, nil)
 	h.goSynchronous()
 	h.pg.stream(20, "db2")
-	settle(3 * time.Second)
+	synctest.Sleep(3 * time.Second)
 	h.wantReport("synchronous", []string{"db2"}, nil)
 	h.pg.takeCalls()
 	return h
@@ -56,18 +56,18 @@ func TestImpostorMakesStandbyUnverified(t *testing.T) {
 			ApplicationName: conf.ApplicationName("db2"), State: "streaming", SyncState: "sync", Flush: 1000, PID: 7,
 		}
 		h.pg.set(func() { h.pg.sample.Standbys = append(h.pg.sample.Standbys, impostor) })
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.wantCalls("an impostor", "terminate sender")
 		h.wantReport("the standby still streams", []string{"db2"}, nil)
 		h.pg.set(func() { h.pg.sample.Standbys, h.pg.sample.Position = []postgresql.ReplicationRow{impostor}, 50 })
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.wantReport("the standby is gone, and so is the impostor", nil, []string{"db2"})
 
 		h.pg.stream(49, "db2")
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.wantReport("the standby is back and may lack what was confirmed", nil, []string{"db2"})
 		h.pg.stream(50, "db2")
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.wantReport("the standby has caught up", []string{"db2"}, nil)
 	})
 }
@@ -77,7 +77,7 @@ func TestReplayPositionsOfStandbysAreReported(t *testing.T) {
 		h := synchronousMaster(t)
 		defer h.stop()
 		h.pg.set(func() { h.pg.sample.Standbys[0].Replay = 19 })
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if got := h.info().PostgresState.ReplayPositions["db2"]; got != 19 {
 			t.Errorf("replayed %d, want 19", got)
 		}
@@ -90,19 +90,19 @@ func TestRecreatedSlotDoesNotShowStandbyPosition(t *testing.T) {
 		h := synchronousMaster(t)
 		defer h.stop()
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.Followers = []string{"db2"} })
-		settle(3 * time.Second)
+		synctest.Sleep(3 * time.Second)
 		h.pg.takeCalls()
 		h.pg.stream(0)
 		h.pg.set(func() {
 			h.pg.slots = []postgresql.Slot{{Name: conf.SlotName("db2"), Lost: true}}
 			h.pg.sample.SlotPositions = map[string]wal.LSN{conf.SlotName("db2"): 20}
 		})
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if calls := h.pg.takeCalls(); !slices.Contains(calls, "slot stolon_db2") {
 			t.Fatalf("the slot was not recreated: %v", calls)
 		}
 		h.pg.set(func() { h.pg.sample.SlotPositions = map[string]wal.LSN{conf.SlotName("db2"): 500} })
-		settle(10 * time.Second)
+		synctest.Sleep(10 * time.Second)
 		if at, reported := h.info().PostgresState.FlushPositions["db2"]; reported {
 			t.Errorf("flushed position = %d, but the standby had flushed 20", at)
 		}
@@ -117,20 +117,20 @@ func TestNewGenerationRechecksInSyncStandbys(t *testing.T) {
 		defer h.stop()
 		h.elect()
 		h.pg.stream(100, "db3")
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.pg.set(func() { h.pg.sample.Position = 200 })
 		h.pg.stream(150, "db3")
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if s := h.info().PostgresState; !slices.Equal(s.SynchronousStandbys, []string{"db3"}) {
 			t.Fatalf("reported %+v, want db3 in sync", s)
 		}
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Generation++ })
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if s := h.info().PostgresState; s.Generation != 3 || len(s.SynchronousStandbys) != 0 {
 			t.Errorf("reported %+v in the new generation, want db3 not to be in sync yet", s)
 		}
 		h.pg.stream(200, "db3")
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if s := h.info().PostgresState; !slices.Equal(s.SynchronousStandbys, []string{"db3"}) {
 			t.Errorf("reported %+v, want db3 in sync again", s)
 		}
@@ -142,22 +142,22 @@ func TestUserLockoutSurvivesKeeperCrash(t *testing.T) {
 		h := running(t, nil)
 		defer func() { h.stop() }()
 		h.goSynchronous()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("synchronous", "reload", "request feedback", "checkpoint", "checkpoint")
 		h.pg.kill()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("started again", "start")
 		h.crash()
 		h.start()
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		for _, l := range h.pg.config.HBA {
 			if strings.HasPrefix(l, "host all all ") {
 				t.Errorf("users are admitted by %q", l)
 			}
 		}
 		h.pg.stream(20, "db2")
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		if !slices.ContainsFunc(h.pg.config.HBA, func(l string) bool { return strings.HasPrefix(l, "host all all ") }) {
 			t.Errorf("users are not admitted: %q", h.pg.config.HBA)
 		}
@@ -167,7 +167,7 @@ func TestUserLockoutSurvivesKeeperCrash(t *testing.T) {
 		h.crash()
 		h.start()
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot3" })
-		settle(5 * time.Second)
+		synctest.Sleep(5 * time.Second)
 		if !slices.ContainsFunc(h.pg.config.HBA, func(l string) bool { return strings.HasPrefix(l, "host all all ") }) {
 			t.Errorf("users are not admitted after a restart of the keeper: %q", h.pg.config.HBA)
 		}
@@ -181,7 +181,7 @@ func TestCheckpointFollowsConfirmationOfSyncList(t *testing.T) {
 		defer func() { h.stop() }()
 		h.pg.set(func() { h.pg.staleShows = 3 })
 		h.goSynchronous()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("synchronous", "reload", "request feedback", "checkpoint", "checkpoint")
 	})
 }
@@ -193,7 +193,7 @@ func TestChangedSyncListCancelsCheckpoints(t *testing.T) {
 		defer h.stop()
 		h.pg.set(func() { h.pg.hangs = "checkpoint" })
 		h.goSynchronous()
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 		h.wantCalls("synchronous", "reload", "request feedback")
 
 		replace := func(standby string) {
@@ -204,7 +204,7 @@ func TestChangedSyncListCancelsCheckpoints(t *testing.T) {
 				db.Spec.SynchronousStandbys = []string{standby}
 			})
 			h.pg.stream(20, standby)
-			settle(time.Second)
+			synctest.Sleep(time.Second)
 		}
 		replace("db3")
 		h.wantCalls("the standby is replaced", "slot stolon_db3", "reload", "request feedback")
@@ -228,7 +228,7 @@ func TestRestartedKeeperRepeatsCheckpointsOnlyInDoubt(t *testing.T) {
 			db.Spec.SynchronousReplication = len(standbys) > 0
 			db.Spec.SynchronousStandbys = standbys
 		})
-		settle(time.Second)
+		synctest.Sleep(time.Second)
 	}
 	for name, tt := range map[string]struct {
 		before func(*harness)
@@ -251,7 +251,7 @@ func TestRestartedKeeperRepeatsCheckpointsOnlyInDoubt(t *testing.T) {
 				h.pg.set(func() { h.pg.sample.CheckpointerPID = 7 })
 				h.goSynchronous()
 				h.pg.stream(20, "db2")
-				settle(3 * time.Second)
+				synctest.Sleep(3 * time.Second)
 
 				tt.before(h)
 				h.crash()
@@ -259,7 +259,7 @@ func TestRestartedKeeperRepeatsCheckpointsOnlyInDoubt(t *testing.T) {
 				h.pg.takeCalls()
 				h.start()
 				h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
-				settle(5 * time.Second)
+				synctest.Sleep(5 * time.Second)
 
 				calls := h.pg.takeCalls()
 				if got := strings.Count(strings.Join(calls, ","), "checkpoint"); got != tt.want {

@@ -33,7 +33,7 @@ func (h *harness) setUpgradePhase(phase cluster.UpgradePhase) {
 		cd.Cluster.Status.Upgrade = &cluster.Upgrade{ID: "u", Phase: phase, From: 15}
 		cd.Cluster.Status.Upgrade.To = 17
 	})
-	settle(time.Second)
+	synctest.Sleep(time.Second)
 }
 
 func (h *harness) wantOldVersionRemoved() {
@@ -56,7 +56,7 @@ func TestStepsDoNotWaitForAnalyze(t *testing.T) {
 		}
 
 		h.edit(func(cd *cluster.ClusterData) { cd.DBs["db1"].Spec.Followers = []string{"db2"} })
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		h.wantCalls("a standby is added while ANALYZE runs", "slot stolon_db2")
 
 		h.setUpgradePhase(cluster.UpgradeFinishing)
@@ -71,7 +71,7 @@ func TestOldVersionIsRemovedDuringBaseBackup(t *testing.T) {
 		h.createResync()
 		h.start()
 		defer h.stop()
-		settle(time.Minute)
+		synctest.Sleep(time.Minute)
 		if !h.saved().DB.Initializing || h.saved().Rejoin.BackupID == "" {
 			t.Fatalf("state = %+v, want a base backup in progress", h.saved())
 		}
@@ -88,7 +88,7 @@ func TestProgramsFollowTheVersionOfTheData(t *testing.T) {
 		defer h.stop()
 		for _, major := range []int{17, 15} {
 			h.pg.set(func() { h.pg.dataDir.MajorVersion = major })
-			settle(time.Minute)
+			synctest.Sleep(time.Minute)
 			if got := h.info().PostgresBinaryVersion.Maj; got != major {
 				t.Errorf("the keeper reports the programs of version %d, want %d", got, major)
 			}

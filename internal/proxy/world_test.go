@@ -144,8 +144,7 @@ func (w *world) advanceTo(at time.Duration) {
 	if at < w.now() {
 		w.t.Fatalf("it is %s, past %s", w.now(), at)
 	}
-	time.Sleep(at - w.now())
-	synctest.Wait()
+	synctest.Sleep(at - w.now())
 }
 
 // replaceableStore is the proxy's store. Tests can replace it, and inject watch events.

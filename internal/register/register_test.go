@@ -143,11 +143,10 @@ func TestSync(t *testing.T) {
 			cd.DBs[d.UID] = d
 		}
 		c := &catalog{registered: tt.registered}
-		o := syncer{Options: Options{
+		o := syncer{
 			ClusterName: "test", RegisterMaster: tt.master, MasterTags: []string{"master"}, StandbyTags: []string{"slave"},
 			Log: zap.NewNop(), Catalog: c,
-			ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
-		}}
+			ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil }}
 		if err := o.sync(context.Background()); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -202,10 +201,8 @@ func TestSyncFailsWithoutClusterData(t *testing.T) {
 	} {
 		c := &catalog{registered: []Service{{ID: "a"}}, err: tt.catalog}
 		o := syncer{
-			Options: Options{
-				Log: zap.NewNop(), Catalog: c,
-				ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return tt.data, tt.read },
-			},
+			Log: zap.NewNop(), Catalog: c,
+			ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return tt.data, tt.read },
 		}
 		if err := o.sync(context.Background()); err == nil || err.Error() != want {
 			t.Errorf("sync = %v, want %s", err, want)
@@ -219,12 +216,11 @@ func TestSyncFailsWithoutClusterData(t *testing.T) {
 func TestLogMessagesMatch017(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	cd := &cluster.ClusterData{Cluster: &cluster.Cluster{}, DBs: map[string]*cluster.DB{"a": db("a", "5432", true)}}
-	o := syncer{Options: Options{
+	o := syncer{
 		ClusterName: "test", StandbyTags: []string{"slave"}, Log: zap.New(core), Catalog: &catalog{
 			registered: []Service{{ID: "b", Name: "test", Tags: []string{"x"}}},
 		},
-		ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil },
-	}}
+		ReadClusterData: func(context.Context) (*cluster.ClusterData, error) { return cd, nil }}
 	for range 2 {
 		if err := o.sync(context.Background()); err != nil {
 			t.Fatal(err)

@@ -66,7 +66,7 @@ func TestLoggedElectionInputHasTheEvidenceFromBeforeTheWrite(t *testing.T) {
 
 // commitElection makes the sentinel write an election that is based on st, and whose input has that spec.
 func (f *fixture) commitElection(s *Sentinel, st *store.State, spec *cluster.Spec) error {
-	in := plan.Input{View: cluster.View{Data: cluster.New("c", spec, time.Time{})}}
+	in := plan.Input{Data: cluster.New("c", spec, time.Time{})}
 	return s.commit(f.t.Context(), st, in, plan.Decision{
 		Data:   f.data(),
 		Events: []event.Event{{Code: event.MasterElected, DB: "db"}},

@@ -79,8 +79,8 @@ func healthy() facts {
 		f.Data.Keepers[uid] = &cluster.Keeper{UID: uid}
 		f.Data.DBs["db"+uid[6:]] = &cluster.DB{UID: "db" + uid[6:], Spec: &cluster.DBSpec{KeeperUID: uid}}
 		f.Keepers[uid] = cluster.KeeperInfo{UID: uid, Program: program, Checkup: &cluster.Checkup{
-			Volumes: []cluster.Volume{{Path: "/data", Free: 60 * gigabyte, Total: 100 * gigabyte}},
-			Sizes:   cluster.Sizes{DataSize: 30 * gigabyte},
+			Volumes:  []cluster.Volume{{Path: "/data", Free: 60 * gigabyte, Total: 100 * gigabyte}},
+			DataSize: 30 * gigabyte,
 			Settings: map[string]string{
 				"max_connections":     "100",
 				"data_checksums":      "on",
@@ -129,7 +129,8 @@ func (f facts) moveTo(machine string, uids ...string) {
 	}
 }
 
-func ptr[T any](v T) *T { return &v }
+//go:fix inline
+func ptr[T any](v T) *T { return new(v) }
 
 func duration(d time.Duration) *cluster.Duration { return &cluster.Duration{Duration: d} }
 
@@ -168,7 +169,7 @@ func TestFindings(t *testing.T) {
 			f.Status.Keepers[2].State = status.KeeperDead
 		}, event.Warning, "no-spare-sync-standby", "minSynchronousStandbys: 1, available standbys: 1"},
 		{"no synchronous standby is required", func(f *facts) {
-			f.Status.Keepers[2].State, f.Data.Cluster.Spec.MinSynchronousStandbys = status.KeeperDead, ptr(uint16(0))
+			f.Status.Keepers[2].State, f.Data.Cluster.Spec.MinSynchronousStandbys = status.KeeperDead, new(uint16(0))
 		}, 0, "", ""},
 		{"every candidate is in another zone", func(f *facts) {
 			f.Status.Keepers[0].Zone, f.Status.Keepers[1].Zone, f.Status.Keepers[2].Zone = "a", "b", "a"
@@ -369,7 +370,7 @@ func TestFindings(t *testing.T) {
 			f.setHeartbeatAge(8 * time.Second)
 		}, event.Note, "clocks-differ", "by at least 3s"},
 		{"an upgrade", func(f *facts) {
-			f.Proxies["proxyb"] = cluster.ProxyInfo{Program: cluster.Program{Version: "v2", Machine: "b"}}
+			f.Proxies["proxyb"] = cluster.ProxyInfo{Version: "v2", Machine: "b"}
 		}, event.Note, "versions-differ", "; v2 (proxyb)"},
 		{"an old process", func(f *facts) {
 			f.Proxies["proxyb"] = cluster.ProxyInfo{}
@@ -379,7 +380,7 @@ func TestFindings(t *testing.T) {
 		}, event.Note, "versions-differ", "17.2 (keeper0, keeper2); 17.4 (keeper1)"},
 
 		{"remote_apply of a role", func(f *facts) {
-			f.Data.Cluster.Spec.SynchronousReplication = ptr(true)
+			f.Data.Cluster.Spec.SynchronousReplication = new(true)
 			f.Keepers["keeper0"].Checkup.RemoteApply = []cluster.CommitSetting{{Object: "role app"}}
 		}, event.Warning, event.PartialRemoteApply, "commits of role app wait for a standby's replay"},
 		{"synchronous_commit is local", func(f *facts) {
@@ -401,14 +402,14 @@ func TestFindings(t *testing.T) {
 			f.Data.Cluster.Spec.DeadKeeperRemovalInterval = duration(20 * time.Second)
 		}, event.Warning, event.SpecConflict, "removed after 20s"},
 		{"too few slots", func(f *facts) {
-			f.Data.Cluster.Spec.MaxStandbys = ptr(uint16(2))
+			f.Data.Cluster.Spec.MaxStandbys = new(uint16(2))
 			f.Data.Cluster.Spec.AdditionalMasterReplicationSlots = []string{"x"}
 		}, event.Warning, event.SpecConflict, "need 3 replication slots, but maxStandbys allows only 2"},
 		{"keepers without data", func(f *facts) {
-			f.Data.Cluster.Spec.MaxStandbysPerSender = ptr(uint16(1))
+			f.Data.Cluster.Spec.MaxStandbysPerSender = new(uint16(1))
 		}, event.Note, event.SpecConflict, "2 keepers could be standbys, but maxStandbysPerSender allows only 1"},
 		{"logical slots before 17", func(f *facts) {
-			f.Data.Cluster.Spec.SyncLogicalSlots = ptr(true)
+			f.Data.Cluster.Spec.SyncLogicalSlots = new(true)
 			f.Data.Cluster.Status.LogicalSlots.States = map[string]cluster.SlotState{"app": cluster.SlotValid}
 			for i := range f.Status.Keepers {
 				f.Status.Keepers[i].PostgreSQL = "16.4"
@@ -472,7 +473,7 @@ func TestProxyOnKeepersHostDefeatsStrictAccess(t *testing.T) {
 
 func TestPgRewindNeedsHintsOrChecksums(t *testing.T) {
 	f := healthy()
-	f.Data.Cluster.Spec.UsePgrewind = ptr(true)
+	f.Data.Cluster.Spec.UsePgrewind = new(true)
 	f.set("keeper0", "data_checksums", "off")
 	found := f.examine()
 	if len(found) != 2 || found[0].Code != "rewind-impossible" || found[1].Code != "no-data-checksums" {

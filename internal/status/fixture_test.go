@@ -30,18 +30,14 @@ func newFixture() *fixture {
 		Spec:       cluster.ProxySpec{MasterDBUID: "db0", EnabledProxies: []string{"db1-0c2e9b1f", "db2-d81b6a33"}},
 	}
 	s := &fixture{
-		Input: status.Input{
-			View: cluster.View{
-				Data:            cd,
-				Keepers:         map[string]cluster.KeeperInfo{},
-				Proxies:         map[string]cluster.ProxyInfo{},
-				KeeperRevisions: map[string]int64{},
-			},
-			ClusterName: "prod",
-			Sentinels:   map[string]cluster.SentinelInfo{},
-			Leader:      "db1-5a1c07de",
-			Now:         now,
-		},
+		Data:            cd,
+		Keepers:         map[string]cluster.KeeperInfo{},
+		Proxies:         map[string]cluster.ProxyInfo{},
+		KeeperRevisions: map[string]int64{},
+		ClusterName:     "prod",
+		Sentinels:       map[string]cluster.SentinelInfo{},
+		Leader:          "db1-5a1c07de",
+		Now:             now,
 		verdicts: &cluster.Verdicts{
 			Master:     "db0",
 			Candidates: []string{"keeper1"},

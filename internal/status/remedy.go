@@ -133,8 +133,8 @@ func shellWord(path string) string {
 // onHost returns an action that is to be taken on the keeper's machine. The action has no command, because the command
 // would depend on how the keeper is deployed.
 func (k Keeper) onHost(do string) event.Action {
-	host := k.Address[:max(strings.LastIndex(k.Address, ":"), 0)]
-	if host == "" {
+	host, _, hasPort := strings.CutLast(k.Address, ":")
+	if !hasPort || host == "" {
 		host = "its machine"
 	}
 	return event.Action{Do: do + " on " + host}

@@ -15,8 +15,8 @@ func crowdedCheckup() *cluster.Checkup {
 	return &cluster.Checkup{
 		CommitGuard: true,
 		Volumes:     []cluster.Volume{{Path: "/data", Free: 40 * gigabyte, Total: 100 * gigabyte, HoldsWAL: true}},
-		Sizes:       cluster.Sizes{DataSize: 59 * gigabyte, WALSize: gigabyte},
-		Settings:    map[string]string{"wal_log_hints": "on", "data_checksums": "off", "full_page_writes": "on"},
+		DataSize:    59 * gigabyte, WALSize: gigabyte,
+		Settings: map[string]string{"wal_log_hints": "on", "data_checksums": "off", "full_page_writes": "on"},
 	}
 }
 

@@ -36,8 +36,8 @@ func TestSwitchoverRecordEndsWithLeaderSession(t *testing.T) {
 		c := client(nil)
 		leader := electLeader(t, c)
 		st := readState(t, c)
-		records := cluster.Records{Switchover: &cluster.Switchover{ID: "1"}}
-		records.Election = &cluster.ElectionRecord{DB: "db"}
+		records := cluster.Records{Switchover: &cluster.Switchover{ID: "1"},
+			Election: &cluster.ElectionRecord{DB: "db"}}
 		if err := leader.Commit(t.Context(), st, store.Decision{Data: st.Data, Records: records}); err != nil {
 			t.Fatal(err)
 		}

@@ -50,16 +50,14 @@ func (c *Client) State(ctx context.Context) (*State, error) {
 // decode returns the State of a snapshot of the cluster's keys.
 func (c *Client) decode(snapshot kv.Snapshot) *State {
 	st := &State{
-		View: cluster.View{
-			Keepers:         map[string]cluster.KeeperInfo{},
-			Proxies:         map[string]cluster.ProxyInfo{},
-			KeeperRevisions: map[string]int64{},
-		},
-		Sentinels:   map[string]cluster.SentinelInfo{},
-		Revision:    snapshot.Revision,
-		Undecodable: map[string]error{},
-		keys:        c.keys,
-		pairs:       snapshot.Pairs,
+		Keepers:         map[string]cluster.KeeperInfo{},
+		Proxies:         map[string]cluster.ProxyInfo{},
+		KeeperRevisions: map[string]int64{},
+		Sentinels:       map[string]cluster.SentinelInfo{},
+		Revision:        snapshot.Revision,
+		Undecodable:     map[string]error{},
+		keys:            c.keys,
+		pairs:           snapshot.Pairs,
 	}
 
 	// The validity of records depends on the cluster data.

@@ -4,6 +4,7 @@ package integration
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -112,9 +113,7 @@ func restoreInto(t *testing.T, c *harness.Cluster, backup, archive string, more 
 		"dataRestoreCommand":      fmt.Sprintf("tar -C %%d -xf %s/base.tar && echo 100%%%% restored", backup),
 		"archiveRecoverySettings": harness.Spec{"restoreCommand": "cp " + archive + "/%f %p"},
 	}
-	for name, v := range more {
-		pitr[name] = v
-	}
+	maps.Copy(pitr, more)
 	s := c.AddSentinel(c.WriteSpec(harness.FastSpec(harness.Spec{"initMode": "pitr", "pitrConfig": pitr,
 		"pgParameters": harness.Parameters(map[string]string{"max_prepared_transactions": "100"})})))
 	s.Start()

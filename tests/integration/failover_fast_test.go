@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,9 +17,7 @@ import (
 // defaults is a spec with 0.17's intervals: failInterval is 20 s.
 func defaults(more harness.Spec) harness.Spec {
 	s := harness.Spec{"initMode": "new", "synchronousReplication": false, "pgParameters": harness.Parameters(nil)}
-	for k, v := range more {
-		s[k] = v
-	}
+	maps.Copy(s, more)
 	return s
 }
 

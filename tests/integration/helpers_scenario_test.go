@@ -4,6 +4,7 @@ package integration
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -34,9 +35,7 @@ func (v variant) mayWriteAlone() bool { return !v.sync() || v.spec["minSynchrono
 // with returns the default test spec, merged with the variant's and with more.
 func (v variant) with(more harness.Spec) harness.Spec {
 	s := harness.FastSpec(v.spec)
-	for name, value := range more {
-		s[name] = value
-	}
+	maps.Copy(s, more)
 	return s
 }
 

@@ -61,7 +61,7 @@ func TestRoleSettingsDoNotAffectKeeper(t *testing.T) {
 		case "bool":
 			odd[name] = append(odd[name], map[bool]string{true: "off", false: "on"}[boot.String == "on"])
 		case "enum":
-			for _, w := range strings.Split(words, ",") {
+			for w := range strings.SplitSeq(words, ",") {
 				odd[name] = append(odd[name], strings.Trim(w, `"`))
 			}
 		case "integer", "real":

@@ -239,7 +239,7 @@ func TestMajorUpgradeWithManySubscriptions(t *testing.T) {
 		t.Skip("pg_upgrade keeps subscriptions only from 17 on: ./test upgrade 17 18")
 	}
 	u := startUpgradable(t, 2, harness.Spec{})
-	for _, name := range strings.Fields("a b c d e f g h i j k") {
+	for name := range strings.FieldsSeq("a b c d e f g h i j k") {
 		u.sql.Query("create subscription " + name + " connection '' publication p with (connect = false)")
 	}
 

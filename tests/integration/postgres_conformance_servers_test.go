@@ -14,7 +14,6 @@ import (
 	"github.com/lib/pq"
 	"golang.org/x/sys/unix"
 
-	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgtest"
@@ -162,7 +161,7 @@ func (u simulatedUser) hasHistoryFile(timeline uint64) bool {
 // config returns the parameters that a keeper renders. recovery is nil for a primary.
 func (s *conformanceServer) config(recovery *conf.Recovery) conf.Config {
 	parameters, _ := conf.Parameters(conf.ParametersInput{
-		ListenAddress: s.host, Port: s.port, RestartSettings: cluster.RestartSettings{MaxStandbys: 5, UsePgrewind: true},
+		ListenAddress: s.host, Port: s.port, MaxStandbys: 5, UsePgrewind: true,
 	})
 	maps.Copy(parameters, s.parameters)
 	hba := []string{"local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"}
@@ -170,7 +169,7 @@ func (s *conformanceServer) config(recovery *conf.Recovery) conf.Config {
 }
 
 func (s *conformanceServer) source() postgresql.Source {
-	return postgresql.Source{Host: s.host, Port: s.port, Login: postgresql.Login{User: "su", Method: "trust"}}
+	return postgresql.Source{Host: s.host, Port: s.port, User: "su", Method: "trust"}
 }
 
 func (s *conformanceServer) must(err error) {

@@ -117,8 +117,8 @@ type instance struct {
 func (n *node) config(r *conf.Recovery) conf.Config {
 	params, _ := conf.Parameters(conf.ParametersInput{
 		User: n.user, ListenAddress: "127.0.0.1", Port: n.options.Port,
-		RestartSettings: cluster.RestartSettings{MaxStandbys: 5, AdditionalWalSenders: 5, UsePgrewind: true},
-		SyncNames:       n.sync,
+		MaxStandbys: 5, AdditionalWalSenders: 5, UsePgrewind: true,
+		SyncNames: n.sync,
 	})
 	return conf.Config{Parameters: params, Recovery: r, HBA: conf.HBA(conf.HBAInput{
 		DB:          n.options.Port,
@@ -134,7 +134,7 @@ func (n *node) behind(name string) *conf.Recovery {
 		Standby: true, TargetTimeline: "latest", PrimarySlotName: conf.SlotName(name),
 		PrimaryConninfo: conf.Upstream{
 			Host: "127.0.0.1", Port: n.options.Port,
-			Login:           postgresql.Login{User: n.roles.Replication, Password: n.roles.ReplicationPassword},
+			User: n.roles.Replication, Password: n.roles.ReplicationPassword,
 			ApplicationName: conf.ApplicationName(name),
 		}.Conninfo(),
 	}
@@ -142,9 +142,9 @@ func (n *node) behind(name string) *conf.Recovery {
 
 func (n *node) source(superuser bool, slot string) postgresql.Source {
 	s := postgresql.Source{
-		Host:            "127.0.0.1",
-		Port:            n.options.Port,
-		Login:           postgresql.Login{User: n.roles.Replication, Password: n.roles.ReplicationPassword, Method: n.method},
+		Host: "127.0.0.1",
+		Port: n.options.Port,
+		User: n.roles.Replication, Password: n.roles.ReplicationPassword, Method: n.method,
 		ApplicationName: "stolon_copy",
 		Slot:            slot,
 	}
@@ -721,7 +721,7 @@ func (n *node) serverProcesses() []int {
 	pids := []int{n.look().PID}
 	out, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pids[0], pids[0]))
 	n.must(err)
-	for _, f := range strings.Fields(string(out)) {
+	for f := range strings.FieldsSeq(string(out)) {
 		pid, err := strconv.Atoi(f)
 		n.must(err)
 		pids = append(pids, pid)

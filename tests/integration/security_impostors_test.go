@@ -79,7 +79,7 @@ func TestBaseBackupAndRewindSendNoPasswordToAnImpostor(t *testing.T) {
 	n.must(n.postmaster.Stop(short(t), postgresql.Fast))
 	server := impostor.Listen(t, "tcp", "127.0.0.1:"+n.options.Port, impostor.Cleartext(), nil)
 	from := postgresql.Source{Host: "127.0.0.1", Port: n.options.Port,
-		Login: postgresql.Login{User: "su", Password: "s3cret", Method: "md5"}}
+		User: "su", Password: "s3cret", Method: "md5"}
 
 	if err := n.dataDir.Rewind(short(t), from, func(string) {}); err == nil {
 		t.Error("rewound from an impostor")

@@ -5,6 +5,7 @@ package integration
 import (
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -52,9 +53,7 @@ func standbyCluster(
 				harness.ReplicationPassword, filepath.Join(harness.PGBin(), "pg_basebackup"), primary.Port, harness.Replication),
 		},
 	})
-	for name, v := range more {
-		spec[name] = v
-	}
+	maps.Copy(spec, more)
 	return harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: spec})
 }
 

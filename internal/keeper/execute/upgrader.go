@@ -61,7 +61,7 @@ func upgradeOptions(in reconcile.Input, roles Roles) postgresql.UpgradeOptions {
 	u, settings := in.Data.Upgrade(), in.Data.Cluster.Spec.Settings()
 	parameters, _ := conf.Parameters(conf.ParametersInput{
 		User: u.NewParameters(settings.PGParameters), Port: in.Process.Setup.Port,
-		RestartSettings: cluster.RestartSettings{MaxStandbys: settings.MaxStandbys}, Major: u.To,
+		MaxStandbys: settings.MaxStandbys, Major: u.To,
 	})
 	return postgresql.UpgradeOptions{
 		InitDBOptions: roles.InitDB,

@@ -69,7 +69,7 @@ func TestGrantIsReleasedOnlyByALaterEpochOrAWithdrawal(t *testing.T) {
 		released bool
 	}{
 		"later epoch":   {published("p", 6), true},
-		"withdrawn":     {cluster.View{Records: cluster.Records{Withdrawn: []string{"p"}}}, true},
+		"withdrawn":     {cluster.View{Withdrawn: []string{"p"}}, true},
 		"same epoch":    {published("p", 5), false},
 		"another proxy": {published("q", 6), false},
 		"no info":       {cluster.View{}, false},

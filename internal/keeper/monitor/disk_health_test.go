@@ -25,7 +25,7 @@ func TestDiskIsDegradedByConsecutiveBadMeasurements(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			var health diskHealth
 			var states []string
-			for _, m := range strings.Fields(tt.measurements) {
+			for m := range strings.FieldsSeq(tt.measurements) {
 				health = health.Next(cluster.DiskState(strings.Trim(m, "-")))
 				states = append(states, cmp.Or(string(health.State), "-"))
 			}

@@ -30,7 +30,7 @@ func TestDisconnectedFollowers(t *testing.T) {
 		{"restarted", 2, 7 * time.Second, nil, nil},
 		{"neither has connected", 2, 13 * time.Second, nil, []string{"db2", "db3"}},
 	} {
-		r := observation{At: mono.Time(step.at), Queried: true, Sample: postgresql.Sample{Primary: true}}
+		r := observation{At: mono.Time(step.at), Queried: true, Primary: true}
 		r.PID = step.pid
 		for _, uid := range step.streams {
 			row := postgresql.ReplicationRow{Slot: conf.SlotName(uid), State: "streaming"}

@@ -29,8 +29,8 @@ func TestImpostorsAreIdentifiedBySlot(t *testing.T) {
 		{"with a name of its own", row("archive", "", "streaming"), false},
 	} {
 		s := postgresql.Sample{Primary: true, SyncNames: "stolon_db2", Standbys: []postgresql.ReplicationRow{tt.row}}
-		r := observation{Queried: true, Sample: s}
-		r.Impostors = findImpostors(&s)
+		r := observation{Queried: true, Sample: s,
+			Impostors: findImpostors(&s)}
 		if got := len(conf.ConfirmingImpostors(r)) > 0; got != tt.want {
 			t.Errorf("%s: impostor %t, want %t", tt.name, got, tt.want)
 		}
@@ -58,8 +58,8 @@ func TestStandbyStaysUnverifiedAfterLeavingTheList(t *testing.T) {
 	} {
 		list := conf.SyncList{Active: true, Names: step.names}
 		sample := &postgresql.Sample{Primary: true, SyncNames: step.names, Standbys: step.rows}
-		r := observation{At: mono.Time(step.at), Queried: true, Sample: *sample}
-		r.Impostors = findImpostors(sample)
+		r := observation{At: mono.Time(step.at), Queried: true, Sample: *sample,
+			Impostors: findImpostors(sample)}
 
 		tracker.observe(r, list)
 		tracker.observe(r, list) // the first sample after an impostor proves nothing
@@ -78,7 +78,7 @@ func TestStandbyMustCatchUpAgain(t *testing.T) {
 	} {
 		var tracker syncTracker
 		list := conf.SyncList{Active: true, Names: "stolon_db2"}
-		o := observation{Queried: true, Sample: postgresql.Sample{Primary: true, SyncNames: list.Names, Position: 100}}
+		o := observation{Queried: true, Primary: true, SyncNames: list.Names, Position: 100}
 		o.Standbys = []postgresql.ReplicationRow{
 			{ApplicationName: "stolon_db2", Slot: "stolon_db2", State: "streaming", SyncState: "sync", Flush: 100},
 		}

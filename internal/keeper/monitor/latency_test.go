@@ -43,8 +43,8 @@ func (l *latencyRun) run(d time.Duration, a, b standbyModel) (slower bool) {
 			l.written = l.now
 		}
 		at := mono.Time(0).Add(l.now)
-		r := postgresql.Observation{Began: at, At: at, Queried: true}
-		r.Sample = postgresql.Sample{Primary: true, Position: wal.LSN(l.written), SyncNames: "stolon_" + l.listed}
+		r := postgresql.Observation{Began: at, At: at, Queried: true,
+			Sample: postgresql.Sample{Primary: true, Position: wal.LSN(l.written), SyncNames: "stolon_" + l.listed}}
 		for name, model := range map[string]standbyModel{"stolon_a": a, "stolon_b": b} {
 			confirmed, lag := model(l.now)
 			r.Standbys = append(r.Standbys, postgresql.ReplicationRow{

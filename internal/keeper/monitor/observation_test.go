@@ -43,8 +43,8 @@ func TestStandbyStaysJoinedWhileItsSenderLasts(t *testing.T) {
 		{postgresql.ReplicationRow{PID: 2, Sent: 250, Flush: 200, Replay: 150}, false},
 	} {
 		tt.row.Slot = "stolon_db2"
-		o := postgresql.Observation{Queried: true}
-		o.Sample = postgresql.Sample{Primary: true, Standbys: []postgresql.ReplicationRow{tt.row}}
+		o := postgresql.Observation{Queried: true,
+			Sample: postgresql.Sample{Primary: true, Standbys: []postgresql.ReplicationRow{tt.row}}}
 		o.Followers = followersIn(o)
 		if joined := tracker.joined(o); (len(joined) == 1) != tt.want {
 			t.Errorf("sample %d: joined = %v, want joined: %t", i, joined, tt.want)

@@ -13,22 +13,22 @@ type observation = postgresql.Observation
 
 func TestOnlyNewPositionsAreProgress(t *testing.T) {
 	starting := func(segment string) observation {
-		return observation{DataDirStatus: postgresql.DataDirStatus{RecoverySegment: segment}}
+		return observation{RecoverySegment: segment}
 	}
 	reading := func(pid int, segment string, kiB uint64) observation {
-		o := observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoverySegment: segment}}
+		o := observation{PID: pid, RecoverySegment: segment}
 		o.Activity.Startup.IO = kiB << 10
 		return o
 	}
 	scanning := func(pid int, file string) observation {
-		return observation{DataDirStatus: postgresql.DataDirStatus{PID: pid, RecoveryScan: file}}
+		return observation{PID: pid, RecoveryScan: file}
 	}
 	afterCrash := func(r observation) observation {
 		r.SharedMemory = "new"
 		return r
 	}
 	replayed := func(position wal.LSN) observation {
-		return observation{Queried: true, Sample: postgresql.Sample{Replayed: position}}
+		return observation{Queried: true, Replayed: position}
 	}
 
 	for _, tt := range []struct {
@@ -89,7 +89,7 @@ func TestEndOfRecoveryCheckpointIsProgress(t *testing.T) {
 func TestRewrittenDataAdvancesBelowEarlierPositions(t *testing.T) {
 	var m Monitor
 	replay := func(position wal.LSN) uint64 {
-		m.progress.observe(observation{Queried: true, Sample: postgresql.Sample{Replayed: position}})
+		m.progress.observe(observation{Queried: true, Replayed: position})
 		return m.progress.count
 	}
 	m.addWaiters(1)
@@ -118,7 +118,7 @@ func TestReplayIsStuckOnlyWithoutIOAndWithoutASession(t *testing.T) {
 		{"the lock is released", func(r *observation) { r.LockedWithoutReceiver = false }, false},
 	} {
 		var tracker stuckReplayTracker
-		r := observation{DataDirStatus: postgresql.DataDirStatus{PID: 1, RecoverySegment: "1"}}
+		r := observation{PID: 1, RecoverySegment: "1"}
 		r.LockedWithoutReceiver = true
 		start := mono.Now()
 		observeAfter := func(elapsed time.Duration) bool {

@@ -24,7 +24,7 @@ func applyAll(s State, results ...Result) State {
 
 // inspected returns an inspection of db1's data.
 func running(sampled bool) postgresql.Observation {
-	return postgresql.Observation{DataDirStatus: postgresql.DataDirStatus{Running: true}, Queried: sampled}
+	return postgresql.Observation{Running: true, Queried: sampled}
 }
 
 func inspected(observed postgresql.Observation) Inspected {

@@ -147,7 +147,7 @@ func failRecovery(in *Input) {
 // failFollow records that the data has not streamed from db2.
 func failFollow(in *Input) {
 	if db := in.DB(); db != nil {
-		in.State = Apply(in.State, ResyncFailed(Resync{Run: Run{DB: db}, FollowedDB: "db2", Method: Follow}, ""))
+		in.State = Apply(in.State, ResyncFailed(Resync{DB: db, FollowedDB: "db2", Method: Follow}, ""))
 	}
 }
 

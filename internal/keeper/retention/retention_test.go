@@ -30,8 +30,8 @@ func newMaster() Input {
 		{Name: cluster.RetentionSlot, Position: 100 * mb}, {Name: backup.Slot, Position: 480 * mb},
 	}
 	in.Previous = cluster.Retention{Limit: 900 * mb, SystemID: "1", Master: "dba", Needs: []cluster.WALNeed{
-		{WALConsumer: cluster.WALConsumer{Keeper: "a"}, Position: 520 * mb, Redo: 510 * mb, Connected: true},
-		{WALConsumer: cluster.WALConsumer{Keeper: "b"}, Position: 500 * mb, Redo: 400 * mb, Connected: true},
+		{Keeper: "a", Position: 520 * mb, Redo: 510 * mb, Connected: true},
+		{Keeper: "b", Position: 500 * mb, Redo: 400 * mb, Connected: true},
 		{WALConsumer: backup, Position: 200 * mb, Redo: 200 * mb, Retained: true},
 	}}
 	return in

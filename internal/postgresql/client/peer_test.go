@@ -17,7 +17,7 @@ import (
 func sourceAt(s *impostor.Server, method string) postgresql.Source {
 	host, port, _ := net.SplitHostPort(s.Addr().String())
 	return postgresql.Source{Host: host, Port: port,
-		Login: postgresql.Login{User: "u", Password: "s3cret", Method: method}}
+		User: "u", Password: "s3cret", Method: method}
 }
 
 func TestLoginRejectsWeakerAuthMethod(t *testing.T) {
@@ -77,7 +77,7 @@ func TestWeakerAuthMethodIsARejectedLogin(t *testing.T) {
 }
 
 func TestSessionsIgnoreTheEnvironment(t *testing.T) {
-	for _, name := range strings.Fields(`PGHOST PGPORT PGDATABASE PGUSER PGPASSWORD PGPASSFILE PGAPPNAME PGTZ PGOPTIONS
+	for name := range strings.FieldsSeq(`PGHOST PGPORT PGDATABASE PGUSER PGPASSWORD PGPASSFILE PGAPPNAME PGTZ PGOPTIONS
 		PGCONNECT_TIMEOUT PGSSLMODE PGSSLKEY PGSSLCERT PGSSLCERTMODE PGSSLROOTCERT PGSSLNEGOTIATION PGSERVICE
 		PGSERVICEFILE PGTARGETSESSIONATTRS PGMINPROTOCOLVERSION PGMAXPROTOCOLVERSION PGCHANNELBINDING PGREQUIREAUTH`) {
 		t.Setenv(name, "bogus")

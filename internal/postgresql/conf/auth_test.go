@@ -14,13 +14,13 @@ func TestPrimaryConninfoRequiresTheConfiguredMethod(t *testing.T) {
 		primary Upstream
 		want    string
 	}{
-		{Upstream{Login: postgresql.Login{Method: "scram-sha-256"}}, optionalTLS},
-		{Upstream{Login: postgresql.Login{Method: "scram-sha-256", TLS: postgresql.TLS{Mode: "require"}}},
+		{Upstream{Method: "scram-sha-256"}, optionalTLS},
+		{Upstream{Method: "scram-sha-256", TLS: postgresql.TLS{Mode: "require"}},
 			"channel_binding=require sslmode=require"},
-		{Upstream{Login: postgresql.Login{Method: "scram-sha-256"}, Libpq: modern},
+		{Upstream{Method: "scram-sha-256", Libpq: modern},
 			"require_auth=scram-sha-256 " + optionalTLS},
 		{
-			Upstream{Login: postgresql.Login{Method: "md5", TLS: postgresql.TLS{Mode: "require"}}, Libpq: modern},
+			Upstream{Method: "md5", TLS: postgresql.TLS{Mode: "require"}, Libpq: modern},
 			"require_auth=md5,scram-sha-256 sslmode=require",
 		},
 		{

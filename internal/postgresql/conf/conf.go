@@ -5,6 +5,8 @@
 // what a running instance was given.
 package conf
 
+import "maps"
+
 // Config is the complete configuration of an instance.
 type Config struct {
 	Parameters map[string]string // of postgresql.conf, values unquoted
@@ -68,9 +70,7 @@ func (r *Recovery) Parameters() map[string]string {
 	}
 	if r.Target != nil {
 		out["recovery_target_action"] = "promote"
-		for name, value := range r.Target {
-			out[name] = value
-		}
+		maps.Copy(out, r.Target)
 	}
 	return out
 }

@@ -9,13 +9,12 @@ import (
 	"strings"
 	"testing"
 
-	"stolon/internal/cluster"
 	"stolon/internal/postgresql"
 )
 
 func TestParameters(t *testing.T) {
 	base := ParametersInput{ListenAddress: "127.0.0.1", Port: "25471",
-		RestartSettings: cluster.RestartSettings{MaxStandbys: 20, AdditionalWalSenders: 5}}
+		MaxStandbys: 20, AdditionalWalSenders: 5}
 	defaults := map[string]string{
 		"unix_socket_directories": "/tmp", "wal_level": "replica", "hot_standby": "on", "wal_keep_size": "128",
 		"wal_retrieve_retry_interval": "2s", "listen_addresses": "127.0.0.1", "port": "25471",
@@ -215,13 +214,13 @@ func TestConninfo(t *testing.T) {
 		want string
 	}{
 		{"sorted, empty values left out", Upstream{
-			Host: "127.0.0.1", Port: "25472", Login: postgresql.Login{User: "repl"}, ApplicationName: "stolon_d42b6112",
+			Host: "127.0.0.1", Port: "25472", User: "repl", ApplicationName: "stolon_d42b6112",
 		},
 			"application_name=stolon_d42b6112 host=127.0.0.1 port=25472 " + optionalTLS + " user=repl"},
-		{"blank, quote and backslash", Upstream{Host: "h", Login: postgresql.Login{User: "r", Password: `a b'c\d`}},
+		{"blank, quote and backslash", Upstream{Host: "h", User: "r", Password: `a b'c\d`},
 			`host=h password=a\ b\'c\\d ` + optionalTLS + " user=r"},
-		{"TLS", Upstream{Host: "h", Login: postgresql.Login{User: "r",
-			TLS: postgresql.TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}}},
+		{"TLS", Upstream{Host: "h", User: "r",
+			TLS: postgresql.TLS{Mode: "verify-full", RootCert: "/ca", Cert: "/c", Key: "/k k"}},
 			`host=h sslcert=/c sslkey=/k\ k sslmode=verify-full sslrootcert=/ca user=r`},
 	}
 	for _, tt := range tests {
@@ -502,16 +501,16 @@ func TestParametersMatch017(t *testing.T) {
 	}{
 		{"async.keeper0.postgresql.conf",
 			ParametersInput{ListenAddress: "127.0.0.1", Port: "25471",
-				RestartSettings: cluster.RestartSettings{MaxStandbys: 20, AdditionalWalSenders: 5}},
+				MaxStandbys: 20, AdditionalWalSenders: 5},
 			&Recovery{Standby: true, TargetTimeline: "latest", PrimarySlotName: SlotName("d42b6112"),
 				PrimaryConninfo: Upstream{
 					Host: "127.0.0.1", Port: "25472",
-					Login: postgresql.Login{User: "repl"}, ApplicationName: ApplicationName("d42b6112"),
+					User: "repl", ApplicationName: ApplicationName("d42b6112"),
 				}.Conninfo()}},
 		{"sync.keeper0.postgresql.conf",
 			ParametersInput{ListenAddress: "127.0.0.1", Port: "25477",
-				RestartSettings: cluster.RestartSettings{MaxStandbys: 20, AdditionalWalSenders: 5, UsePgrewind: true},
-				Synchronous:     true, SyncNames: SyncNames([]string{"152523c0", "c3330b75"}, nil)}, nil},
+				MaxStandbys: 20, AdditionalWalSenders: 5, UsePgrewind: true,
+				Synchronous: true, SyncNames: SyncNames([]string{"152523c0", "c3330b75"}, nil)}, nil},
 	} {
 		t.Run(tt.file, func(t *testing.T) {
 			text, err := os.ReadFile(filepath.Join("testdata", tt.file))

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"stolon/internal/cluster"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/parameters.txt")
@@ -48,7 +46,7 @@ func TestTreatmentOfEveryParameter(t *testing.T) {
 func treatment(name string) string {
 	const odd = "1234"
 	out, warnings := Parameters(ParametersInput{
-		User: map[string]string{name: odd}, RestartSettings: cluster.RestartSettings{UsePgrewind: true},
+		User: map[string]string{name: odd}, UsePgrewind: true,
 		Synchronous: true, Major: MinMajor,
 	})
 	value, given := out[name]

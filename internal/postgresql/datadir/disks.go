@@ -51,7 +51,7 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 			contains := func(d postgresql.Disk) bool { return d.Err != nil && strings.HasPrefix(location, d.Path+"/") }
 			if !slices.ContainsFunc(disks, contains) {
 				disks = append(disks, postgresql.Disk{
-					Volume: cluster.Volume{Path: location}, Use: dir.use, WriteFailure: cluster.DiskFailing, Err: err,
+					Path: location, Use: dir.use, WriteFailure: cluster.DiskFailing, Err: err,
 				})
 			}
 			continue
@@ -75,8 +75,8 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 		begin(path, func() uint64 { return fileutil.BytesWritten(file.Dev) })
 		blockSize := uint64(usage.Bsize)
 		disk := postgresql.Disk{
-			Volume: cluster.Volume{Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize},
-			Use:    dir.use,
+			Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize,
+			Use: dir.use,
 		}
 		disk.Tablespaces = tablespaces
 		disk.HoldsWAL = holdsWAL

@@ -16,7 +16,7 @@ func TestFilesNumberedFindsEveryForkInEveryTablespace(t *testing.T) {
 	dataDir, location := t.TempDir(), t.TempDir()
 	testutil.Must(t, os.Mkdir(filepath.Join(dataDir, "pg_tblspc"), 0o700))
 	testutil.Must(t, os.Symlink(location, filepath.Join(dataDir, "pg_tblspc/20001")))
-	for _, path := range strings.Fields(`base/5/1259 base/5/19999 base/5/20000 base/5/20000_init base/5/20000.1
+	for path := range strings.FieldsSeq(`base/5/1259 base/5/19999 base/5/20000 base/5/20000_init base/5/20000.1
 		base/5/t3_20000 base/5/30000 base/5/4294967295 base/20002/1259 base/pgsql_tmp/20000 global/20003_vm
 		pg_tblspc/20001/PG_15_202209061/5/20004 pg_tblspc/20001/PG_14_202107181/5/20004 pg_xact/20000`) {
 		path = filepath.Join(dataDir, path)

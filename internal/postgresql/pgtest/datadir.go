@@ -467,7 +467,7 @@ func (dir DataDir) moveAside(note string) string {
 	}
 	i.asideCount++
 	name := fmt.Sprintf("postgres.aside.%d", i.asideCount)
-	i.asides = append(i.asides, asideData{Aside: postgresql.Aside{Name: name, Note: note}, data: d})
+	i.asides = append(i.asides, asideData{Name: name, Note: note, data: d})
 	return name
 }
 

@@ -152,7 +152,7 @@ func (i *Instance) waitNetworkDelay(to string, until ...<-chan struct{}) bool {
 // conninfo parses the output of conf.Upstream.Conninfo, without support for escapes.
 func conninfo(text string) map[string]string {
 	out := map[string]string{}
-	for _, pair := range strings.Fields(text) {
+	for pair := range strings.FieldsSeq(text) {
 		name, value, _ := strings.Cut(pair, "=")
 		out[name] = value
 	}

@@ -69,8 +69,7 @@ func (p *Postmaster) ValidateParametersFor(
 			}
 		}
 		if len(rejected) == before {
-			var exit *exec.ExitError
-			if errors.As(err, &exit) {
+			if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 				err = exit // without the output, which may contain a value
 			}
 			return nil, fmt.Errorf("check the parameters: %w", err)

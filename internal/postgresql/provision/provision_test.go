@@ -54,16 +54,16 @@ func TestInitDBRejectsNonEmptyDirectory(t *testing.T) {
 }
 
 func TestSourceCredentials(t *testing.T) {
-	if _, err := commandFor(postgresql.Source{Login: postgresql.Login{User: "u", Password: "a\nb"}}, "p"); err == nil {
+	if _, err := commandFor(postgresql.Source{User: "u", Password: "a\nb"}, "p"); err == nil {
 		t.Error("commandFor accepts a password with a line break")
 	}
 	got, err := commandFor(postgresql.Source{Host: "h", Port: "1",
-		Login: postgresql.Login{User: "u", Password: `a:\`}}, "p")
+		User: "u", Password: `a:\`}, "p")
 	if err != nil || got.Secret != `h:1:*:u:a\:\\`+"\n" {
 		t.Errorf("passfile = %q, %v", got.Secret, err)
 	}
 	c := conninfo(postgresql.Source{Host: "h", Port: "1",
-		Login: postgresql.Login{User: "u", Password: "s3cret"}}, "postgres")
+		User: "u", Password: "s3cret"}, "postgres")
 	if strings.Contains(c, "s3cret") {
 		t.Errorf("conninfo = %q", c)
 	}

@@ -17,7 +17,7 @@ func TestSpaceIsEstimatedIfSourceIsDown(t *testing.T) {
 	testutil.DataDir(t, p.dir.Path(), 1)
 	// no socket is there
 	s, err := p.EstimateSpace(t.Context(), postgresql.Source{Host: t.TempDir(), Port: "5432",
-		Login: postgresql.Login{User: "su"}})
+		User: "su"})
 	testutil.Must(t, err)
 	if !s.Estimated || s.Needed != s.Current || s.Current == 0 {
 		t.Errorf("EstimateSpace = %+v, want an estimate", s)
@@ -31,7 +31,7 @@ func TestEstimateSpaceRemovesLeftovers(t *testing.T) {
 	o.WALDir = filepath.Join(t.TempDir(), "wal")
 	p := newProvisioner(t, o)
 	testutil.Must(t, os.MkdirAll(o.WALDir, 0o700))
-	from := postgresql.Source{Host: t.TempDir(), Port: "5432", Login: postgresql.Login{User: "su"}}
+	from := postgresql.Source{Host: t.TempDir(), Port: "5432", User: "su"}
 	_, err := p.external.PrepareBackup(t.Context(), nil)
 	testutil.Must(t, err)
 	leftovers := []string{

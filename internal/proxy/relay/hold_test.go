@@ -132,8 +132,7 @@ func (h *holdWorld) exchange(client net.Conn, packets ...string) string {
 func TestClientIsHeldUntilThereIsAMaster(t *testing.T) {
 	withHold(t, func(h *holdWorld) {
 		client := h.l.connect()
-		time.Sleep(20 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(20 * time.Second)
 		if len(h.servers) > 0 || h.Stats().Held != 1 {
 			t.Fatalf("%d dials and Held = %d without a route, want 0 and 1", len(h.servers), h.Stats().Held)
 		}
@@ -288,8 +287,7 @@ func TestHeldClientsAreBounded(t *testing.T) {
 			client := h.l.connect()
 			go io.WriteString(client, startup(protocol3, userPacket))
 		}
-		time.Sleep(2 * maxRetryBackoff)
-		synctest.Wait()
+		synctest.Sleep(2 * maxRetryBackoff)
 		h.wantRejected(h.l.connect(), maxRetryBackoff, "too many clients wait for one already")
 	})
 }
@@ -330,8 +328,7 @@ func TestHeldClientsConnectInBatches(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		h.routeTo("m1")
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if n := len(h.servers); n != maxConnecting {
 			t.Errorf("%d clients are forwarded at once, want %d", n, maxConnecting)
 		}

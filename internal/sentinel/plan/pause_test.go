@@ -37,7 +37,7 @@ func TestWhyNotPausable(t *testing.T) {
 		{"old keeper has stopped", func(s *state) { s.Keepers["k2"] = cluster.KeeperInfo{Stopping: true} }, ""},
 	} {
 		s := state{
-			View:      cluster.View{Data: fixture.New().Data, Keepers: map[string]cluster.KeeperInfo{"km": {Protocol: pausing}}},
+			Data: fixture.New().Data, Keepers: map[string]cluster.KeeperInfo{"km": {Protocol: pausing}},
 			sentinels: map[string]cluster.SentinelInfo{"s1": {Protocol: pausing}},
 		}
 		tt.edit(&s)

@@ -19,7 +19,7 @@ const (
 
 func inputOf(f *fixture.Cluster) Input {
 	return Input{
-		View:         cluster.View{Data: f.Stored, Records: f.Records},
+		Data: f.Stored, Records: f.Records,
 		Now:          f.Now,
 		Wall:         f.Wall,
 		StoreTimeout: fixture.StoreTimeout,

@@ -80,13 +80,11 @@ func (w *world) newUID(prefix string) string {
 // input returns the input of the next pass.
 func (w *world) input() Input {
 	return Input{
-		View: cluster.View{
-			Newest:  w.revision,
-			Data:    w.cd.Clone(),
-			Keepers: w.keeperInfos,
-			Proxies: w.proxyInfos,
-			Records: w.records.Clone(),
-		},
+		Newest:       w.revision,
+		Data:         w.cd.Clone(),
+		Keepers:      w.keeperInfos,
+		Proxies:      w.proxyInfos,
+		Records:      w.records.Clone(),
 		Now:          w.now,
 		Wall:         w.wall(),
 		StoreTimeout: 5 * time.Second,

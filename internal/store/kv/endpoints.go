@@ -12,7 +12,7 @@ import (
 // have no path, and are all http or all https.
 func ParseEndpoints(s string) (endpoints []string, https bool, err error) {
 	scheme := ""
-	for _, item := range strings.Split(s, ",") {
+	for item := range strings.SplitSeq(s, ",") {
 		if !strings.Contains(item, "://") {
 			item = "http://" + item
 		}

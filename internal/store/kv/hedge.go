@@ -191,7 +191,7 @@ func (r *hedgedRequest[T]) startAttempt(ctx context.Context) {
 
 	ctx, cancel := context.WithCancel(ctx)
 	endpoint := (r.first + r.sent) % r.hedger.Endpoints
-	a := &openAttempt{Attempt: Attempt{Endpoint: endpoint, Repeated: r.sent > 0}, sent: time.Now(), cancel: cancel}
+	a := &openAttempt{Endpoint: endpoint, Repeated: r.sent > 0, sent: time.Now(), cancel: cancel}
 	r.open = append(r.open, a)
 	r.sent++
 	r.group.Go(func() {

@@ -120,15 +120,13 @@ func parseResult(line string) (result, error) {
 	}
 
 	r := result{
-		scenario: scenario{
-			fault:       indexOf(faults, fields["fault"]),
-			synchronous: fields["sync"] == "true",
-			inUse:       fields["inUse"] != "",
-			proxies:     fields["proxies"],
-		},
-		system:   indexOf(systems, fields["system"]),
-		hostList: fields["hostList"] != "",
-		runs:     fields["n"],
+		fault:       indexOf(faults, fields["fault"]),
+		synchronous: fields["sync"] == "true",
+		inUse:       fields["inUse"] != "",
+		proxies:     fields["proxies"],
+		system:      indexOf(systems, fields["system"]),
+		hostList:    fields["hostList"] != "",
+		runs:        fields["n"],
 	}
 	if r.fault < 0 || r.system < 0 {
 		return result{}, fmt.Errorf("%q is not the summary of a fault and a system that results.go describes", line)

@@ -91,7 +91,7 @@ func (e *example) ctl(args ...string) string {
 // master is the container of the master's keeper.
 func (e *example) master() string {
 	e.t.Helper()
-	for _, line := range strings.Split(e.ctl("status", "-f", "json"), "\n") {
+	for line := range strings.SplitSeq(e.ctl("status", "-f", "json"), "\n") {
 		if _, uid, ok := strings.Cut(line, `"master_keeper_uid": "`); ok {
 			uid, _, _ = strings.Cut(uid, `"`)
 			return e.container(uid)
@@ -171,7 +171,7 @@ func (e *example) clean() {
 // logs shows the last lines of each container.
 func (e *example) logs() {
 	ids, _ := exec.Command("docker", "ps", "-aq", "--filter", "label=com.docker.compose.project="+e.project).Output()
-	for _, id := range strings.Fields(string(ids)) {
+	for id := range strings.FieldsSeq(string(ids)) {
 		out, _ := exec.Command("docker", "logs", "--tail", "30", id).CombinedOutput()
 		name, _ := exec.Command("docker", "inspect", "-f", "{{.Name}}", id).Output()
 		e.t.Logf("log of %s\n%s", strings.TrimSpace(string(name)), out)

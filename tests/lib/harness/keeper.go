@@ -329,7 +329,7 @@ func sharedMemory(postmaster int) []string {
 	var out []string
 	for _, pid := range append(children(postmaster), postmaster) {
 		maps, _ := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid)) // it may have ended
-		for _, f := range strings.Fields(string(maps)) {
+		for f := range strings.FieldsSeq(string(maps)) {
 			if strings.HasPrefix(f, "/dev/shm/PostgreSQL.") {
 				out = append(out, f)
 			}

@@ -46,7 +46,7 @@ func (c *Cluster) startDNS(t testing.TB) {
 func (c *Cluster) answer(query dnsmessage.Message) *dnsmessage.Message {
 	question := query.Questions[0]
 	response := &dnsmessage.Message{
-		Header:    dnsmessage.Header{ID: query.ID, Response: true, Authoritative: true, RecursionAvailable: true},
+		ID: query.ID, Response: true, Authoritative: true, RecursionAvailable: true,
 		Questions: query.Questions,
 	}
 

@@ -82,7 +82,7 @@ func ServeKubernetes(t testing.TB, api http.Handler) *Store {
 		server.CloseClientConnections()
 		server.Close()
 	})
-	return &Store{Backend: Kubernetes, Endpoint: server.URL, process: process{t: t, http: insecureClient(t)}}
+	return &Store{Backend: Kubernetes, Endpoint: server.URL, t: t, http: insecureClient(t)}
 }
 
 func insecureClient(t testing.TB) *http.Client {
@@ -185,5 +185,5 @@ func (s *Store) CreatePod(namespace, name, component, cluster string) {
 
 // For returns a client of the same API server whose failures end t, a subtest.
 func (s *Store) For(t testing.TB) *Store {
-	return &Store{Backend: s.Backend, Endpoint: s.Endpoint, process: process{t: t, http: s.http}}
+	return &Store{Backend: s.Backend, Endpoint: s.Endpoint, t: t, http: s.http}
 }

@@ -10,7 +10,6 @@ import (
 	"stolon/internal/mono"
 	"stolon/internal/peer"
 	"stolon/internal/postgresql"
-	"stolon/internal/postgresql/conf"
 	"stolon/internal/postgresql/pgtest"
 	"stolon/internal/proxy"
 	"stolon/internal/sentinel"
@@ -79,17 +78,15 @@ func newKeeper(p *Process, deps Dependencies) (func(context.Context) error, erro
 	w, config := p.World, p.World.Config
 	pg := instance{deps.Instance, p}
 	opts := keeper.Options{
-		UID:      p.UID,
-		BootUUID: p.ID,
-		Setup: conf.Setup{
-			DataDir:          p.Host.dataDir(),
-			ListenAddress:    p.Host.Node,
-			Port:             PostgresPort,
-			AdvertiseAddress: p.Host.AdvertisedAddress(),
-			AdvertisePort:    PostgresPort,
-			Superuser:        postgresql.Login{User: "su", Password: "x", Method: postgresql.MD5},
-			Replication:      postgresql.Login{User: "repl", Password: "x", Method: postgresql.MD5},
-		},
+		UID:                     p.UID,
+		BootUUID:                p.ID,
+		DataDir:                 p.Host.dataDir(),
+		ListenAddress:           p.Host.Node,
+		Port:                    PostgresPort,
+		AdvertiseAddress:        p.Host.AdvertisedAddress(),
+		AdvertisePort:           PostgresPort,
+		Superuser:               postgresql.Login{User: "su", Password: "x", Method: postgresql.MD5},
+		Replication:             postgresql.Login{User: "repl", Password: "x", Method: postgresql.MD5},
 		CanBeMaster:             p.Name != config.NeverMaster,
 		CanBeSynchronousReplica: p.Name != config.NeverSynchronous,
 		SwitchoverOnStop:        p.number == 1 && config.Profile != Upgrade && config.Profile != Disturbances,

@@ -100,7 +100,7 @@ func (h *Host) writeError(name string) error {
 func (p *Process) measureDisks(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
 	h := p.Host
 	disk := postgresql.Disk{
-		Volume: cluster.Volume{Path: h.dataDir(), Free: 50 << 30, Total: 100 << 30, Fsync: time.Millisecond},
+		Path: h.dataDir(), Free: 50 << 30, Total: 100 << 30, Fsync: time.Millisecond,
 	}
 	begin(disk.Path, nil)
 

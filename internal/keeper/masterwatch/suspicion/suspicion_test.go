@@ -246,7 +246,7 @@ func TestRefutationDoesNotWaitForAnotherOne(t *testing.T) {
 	first := next(0, "kb")
 	next(0)
 
-	records["kc"] = Record{Suspicion: cluster.Suspicion{DB: "a", Count: 1}, Revision: 2}
+	records["kc"] = Record{DB: "a", Count: 1, Revision: 2}
 	r.Observe(at(ms), records)
 	next(ms, "kc")
 
@@ -263,7 +263,7 @@ func TestRefuter(t *testing.T) {
 		}
 	}
 	against := func(db string, lost time.Duration) Record {
-		return Record{Suspicion: cluster.Suspicion{DB: db, Count: 1, Lost: lost}, Revision: 1}
+		return Record{DB: db, Count: 1, Lost: lost, Revision: 1}
 	}
 	one := map[string]Record{"kb": against("a", time.Minute)}
 	both := map[string]Record{"kb": against("a", time.Minute), "kc": against("a", time.Minute)}

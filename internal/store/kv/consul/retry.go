@@ -69,8 +69,7 @@ func isRetryable(err error) bool {
 
 // neverApplied reports whether the request has certainly had no effect.
 func neverApplied(err error) bool {
-	var status *statusError
-	if errors.As(err, &status) {
+	if status, ok := errors.AsType[*statusError](err); ok {
 		return status.code == http.StatusTooManyRequests || strings.Contains(status.text, "No cluster leader")
 	}
 	var op *net.OpError
@@ -113,12 +112,10 @@ func (b *Backend) timeoutError(what string, unanswered *kv.UnansweredError) erro
 
 // shortReason returns the cause without the URL of the request.
 func shortReason(cause error) string {
-	var op *net.OpError
-	if errors.As(cause, &op) {
+	if op, ok := errors.AsType[*net.OpError](cause); ok {
 		return op.Error()
 	}
-	var status *statusError
-	if errors.As(cause, &status) {
+	if status, ok := errors.AsType[*statusError](cause); ok {
 		return status.Error()
 	}
 	return cause.Error()

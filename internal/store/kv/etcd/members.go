@@ -125,7 +125,7 @@ func cutOff(first, second []memberStatus) []int {
 
 // member returns the status of one member. If the endpoints use TLS, only a URL with TLS gets the credentials.
 func (b *Backend) member(ctx context.Context, m *etcdserverpb.Member, credentials metadata.MD) memberStatus {
-	out := memberStatus{Member: kv.Member{Name: m.Name, Learner: m.IsLearner, URLs: m.ClientURLs}}
+	out := memberStatus{Name: m.Name, Learner: m.IsLearner, URLs: m.ClientURLs}
 	failure := "it has not started yet" // a member has no client URLs until it has started
 	var unknown string
 	for _, url := range m.ClientURLs {

@@ -73,7 +73,7 @@ func TestLeaseWithoutIDOwnsNoKeys(t *testing.T) {
 	o.Data = map[string]string{leasePrefix: "1"} // as after an edit by hand
 	s := emptySnapshot(0).next(o, "lock", 1)
 
-	expiry := &txn{patch: patch{base: o}, snapshot: s, lockName: "lock"}
+	expiry := &txn{base: o, snapshot: s, lockName: "lock"}
 	for id := range s.leases {
 		expiry.endLease(id)
 	}

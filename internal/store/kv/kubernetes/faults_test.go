@@ -425,7 +425,7 @@ func TestOpenErrorsNameTheSetting(t *testing.T) {
 		"other-context":       func(c *kubernetes.Config) { c.Context = "other-context" },
 		`namespace "a/b"`:     func(c *kubernetes.Config) { c.Namespace = "a/b" },
 	} {
-		config := kubernetes.Config{Access: kubernetes.Access{Kubeconfig: file}, Cluster: "t", Timeout: time.Second}
+		config := kubernetes.Config{Kubeconfig: file, Cluster: "t", Timeout: time.Second}
 		change(&config)
 		_, err := kubernetes.Open(config)
 		wantMessage(t, err, want)

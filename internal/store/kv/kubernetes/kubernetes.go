@@ -217,7 +217,7 @@ func (b *Backend) update(ctx context.Context, plan planner) (_ *object, lost boo
 	defer cancel()
 	s, _ := b.cache.latest()
 	for fresh := false; ; fresh = true {
-		t := &txn{patch: patch{base: s.object}, snapshot: s, lockName: b.cache.lockName}
+		t := &txn{base: s.object, snapshot: s, lockName: b.cache.lockName}
 		err := plan(ctx, t)
 		var rejection error
 		switch {

@@ -43,8 +43,8 @@ func openWithPlugin(t *testing.T, dir, script string, timeout time.Duration) *ku
 		server.Endpoint, "cd "+dir+"; echo >>runs; "+script)
 
 	b, err := kubernetes.Open(kubernetes.Config{
-		Access:  kubernetes.Access{Kubeconfig: servers.TempFile(t, "kubeconfig", config)},
-		Cluster: "c", NoPodAnnotations: true, Timeout: timeout,
+		Kubeconfig: servers.TempFile(t, "kubeconfig", config),
+		Cluster:    "c", NoPodAnnotations: true, Timeout: timeout,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -87,8 +87,8 @@ const (
 // open returns a client that is closed with the test.
 func (n *namespace) open(options ...func(*kubernetes.Config)) *kubernetes.Backend {
 	n.t.Helper()
-	config := kubernetes.Config{Cluster: "t", Timeout: 20 * time.Second}
-	config.Kubeconfig = n.server.Kubeconfig(n.server.Endpoint, n.name, servers.StolonUser)
+	config := kubernetes.Config{Cluster: "t", Timeout: 20 * time.Second,
+		Kubeconfig: n.server.Kubeconfig(n.server.Endpoint, n.name, servers.StolonUser)}
 	for _, option := range options {
 		option(&config)
 	}

@@ -86,7 +86,7 @@ func (s *snapshot) next(o *object, lockName string, now mono.Time) *snapshot {
 	if n.lock.Holder != "" {
 		e := s.entries[lockName]
 		if string(e.value) != n.lock.Holder || e.lease != n.lock.Session {
-			e = entry{record: record{value: []byte(n.lock.Holder), lease: n.lock.Session}, revision: o.version()}
+			e = entry{value: []byte(n.lock.Holder), lease: n.lock.Session, revision: o.version()}
 		}
 		n.entries[lockName] = e
 	}
@@ -150,7 +150,7 @@ func (s *snapshot) withPodInfos(infos map[string][]byte) *snapshot {
 	for name, value := range infos {
 		e := s.podInfos[name]
 		if !bytes.Equal(e.value, value) {
-			e = entry{record: record{value: value}, revision: s.revision}
+			e = entry{value: value, revision: s.revision}
 		}
 		n.podInfos[name] = e
 	}
