@@ -398,8 +398,8 @@ func deepCopy(v reflect.Value) {
 		}
 	case reflect.Struct:
 		if v.Type() != reflect.TypeFor[time.Time]() {
-			for _, field := range v.Fields() {
-				deepCopy(field)
+			for i := range v.NumField() { // Fields would also build a description of each field
+				deepCopy(v.Field(i))
 			}
 		}
 	}

@@ -129,9 +129,6 @@ func (f facts) moveTo(machine string, uids ...string) {
 	}
 }
 
-//go:fix inline
-func ptr[T any](v T) *T { return new(v) }
-
 func duration(d time.Duration) *cluster.Duration { return &cluster.Duration{Duration: d} }
 
 // Each row changes one thing about a healthy cluster. An empty code means that no problem is expected.
@@ -387,7 +384,7 @@ func TestFindings(t *testing.T) {
 			f.Data.Cluster.Spec.PGParameters = map[string]string{"synchronous_commit": "local"}
 		}, event.Warning, event.SpecConflict, "no commit waits"},
 		{"synchronous replication of a standby cluster", func(f *facts) {
-			f.Data.Cluster.Spec.Role = ptr(cluster.RoleStandby)
+			f.Data.Cluster.Spec.Role = new(cluster.RoleStandby)
 		}, event.Note, event.SpecConflict, "ignored in a standby cluster"},
 		{"one check of a proxy", func(f *facts) {
 			f.Data.Cluster.Spec.ProxyTimeout = duration(9 * time.Second)
@@ -489,7 +486,7 @@ func TestPgRewindNeedsHintsOrChecksums(t *testing.T) {
 func wantValidPatches(t *testing.T, spec *cluster.Spec, problems []event.Problem) {
 	t.Helper()
 	base := *spec
-	base.InitMode = ptr(cluster.InitNew)
+	base.InitMode = new(cluster.InitNew)
 	base.Role = nil
 	for _, p := range problems {
 		for _, action := range p.Remedy {

@@ -17,7 +17,7 @@ import (
 	"strconv"
 	"strings"
 
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 
 	"stolon/internal/store/kv"
 )
@@ -252,7 +252,7 @@ func (b *Backend) update(ctx context.Context, plan planner) (_ *object, lost boo
 func (b *Backend) create(ctx context.Context) error {
 	annotations := map[string]string{"kubernetes.io/description": "Maintained by stolon. Change it only with stolonctl."}
 	labels := map[string]string{"component": "stolon-store"}
-	if cluster := strings.TrimSuffix(b.root, "/"); len(validation.IsValidLabelValue(cluster)) == 0 {
+	if cluster := strings.TrimSuffix(b.root, "/"); len(content.IsLabelValue(cluster)) == 0 {
 		labels["stolon-cluster"] = cluster
 	}
 	metadata := map[string]any{"name": b.name, "labels": labels, "annotations": annotations}

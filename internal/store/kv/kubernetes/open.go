@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 	_ "k8s.io/client-go/plugin/pkg/client/auth/oidc" // the one auth-provider that kubectl still has
 	"k8s.io/client-go/rest"
@@ -74,7 +75,7 @@ var redirectKlog = sync.OnceFunc(func() { klog.SetSlogLogger(slog.Default()) })
 func Open(c Config) (*Backend, error) {
 	redirectKlog()
 	name := "stolon-cluster-" + c.Cluster
-	problems := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(c.Cluster)...)
+	problems := append(validation.IsDNS1123Subdomain(name), content.IsLabelValue(c.Cluster)...)
 	if len(problems) > 0 {
 		return nil, fmt.Errorf("--cluster-name %q can't name a ConfigMap and label pods: %s; choose another name",
 			c.Cluster, problems[0])
