@@ -295,7 +295,6 @@ data:
         "psql -c 'select pg_current_xact_id()' -c 'select pg_switch_wal()'" >&2
       return 1
     }
-    }
     # restore DIRECTORY STANZA [TIME [OPTION...]] is the dataRestoreCommand. It also recovers the data, with these options of
     # PostgreSQL, and gives it the keeper's passwords: those of the backup may have been deleted with their Secret.
     restore() {

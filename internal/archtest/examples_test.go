@@ -4,7 +4,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -51,5 +53,20 @@ func TestExamplesThatRetainWALAlsoLimitSlots(t *testing.T) {
 	}
 	if found < 10 {
 		t.Fatalf("found only %d examples that set maxRetainedWal", found)
+	}
+}
+
+// Only the suite "kubernetes" has Helm to render the manifest, but its scripts can be compared on each commit.
+func TestPlainManifestHasTheChartsScripts(t *testing.T) {
+	const manifest, chart = "examples/kubernetes/stolon.yaml", "examples/kubernetes/chart/files/"
+	block := regexp.MustCompile(`(?m)^  (\S+\.sh): \|\n((?:(?:    .*)?\n)*)`)
+	scripts := block.FindAllStringSubmatch(readFile(t, manifest), -1)
+	if len(scripts) == 0 {
+		t.Fatalf("%s has no script", manifest)
+	}
+	for _, script := range scripts {
+		if name := chart + script[1]; !slices.Equal(strings.Fields(script[2]), strings.Fields(readFile(t, name))) {
+			t.Errorf(`%s differs from %s; run "./test update", after "./test kubernetes" has built Helm`, manifest, name)
+		}
 	}
 }
