@@ -21,38 +21,61 @@ type fixture struct {
 
 var now = time.Date(2026, 12, 24, 3, 0, 0, 0, time.UTC)
 
+// members names a fixture's processes. The first keeper has the master, the second the synchronous standby, and the
+// first sentinel leads.
+type members struct {
+	cluster, port      string
+	keepers, addresses [3]string
+	sentinels, proxies []string
+}
+
 func newFixture() *fixture {
+	return newFixtureOf(members{
+		cluster:   "prod",
+		port:      "5432",
+		keepers:   [3]string{"keeper0", "keeper1", "keeper2"},
+		addresses: [3]string{"10.0.0.1", "10.0.0.2", "10.0.0.3"},
+		sentinels: []string{"db1-5a1c07de", "db2-97f3ab21"},
+		proxies:   []string{"db1-0c2e9b1f", "db2-d81b6a33"},
+	})
+}
+
+func newFixtureOf(m members) *fixture {
 	sync := true
 	cd := cluster.New("c1", &cluster.Spec{SynchronousReplication: &sync}, now)
 	cd.Cluster.Status = cluster.ClusterStatus{Phase: cluster.Normal, Master: "db0"}
 	cd.Proxy = &cluster.Proxy{
 		Generation: 4,
-		Spec:       cluster.ProxySpec{MasterDBUID: "db0", EnabledProxies: []string{"db1-0c2e9b1f", "db2-d81b6a33"}},
+		Spec:       cluster.ProxySpec{MasterDBUID: "db0", EnabledProxies: m.proxies},
 	}
 	s := &fixture{
 		Data:            cd,
 		Keepers:         map[string]cluster.KeeperInfo{},
 		Proxies:         map[string]cluster.ProxyInfo{},
 		KeeperRevisions: map[string]int64{},
-		ClusterName:     "prod",
+		ClusterName:     m.cluster,
 		Sentinels:       map[string]cluster.SentinelInfo{},
-		Leader:          "db1-5a1c07de",
+		Leader:          m.sentinels[0],
 		Now:             now,
 		verdicts: &cluster.Verdicts{
 			Master:     "db0",
-			Candidates: []string{"keeper1"},
-			Reinit:     map[string]cluster.ReinitVerdict{"keeper1": cluster.ReinitAccepted, "keeper2": cluster.ReinitAccepted},
+			Candidates: []string{m.keepers[1]},
+			Reinit: map[string]cluster.ReinitVerdict{
+				m.keepers[1]: cluster.ReinitAccepted, m.keepers[2]: cluster.ReinitAccepted,
+			},
 		},
 	}
 
-	s.Sentinels["db1-5a1c07de"] = cluster.SentinelInfo{
-		UID: "db1-5a1c07de", InfoUID: "i", Published: now.Add(-3 * time.Hour), Verdicts: s.verdicts,
+	s.Sentinels[s.Leader] = cluster.SentinelInfo{
+		UID: s.Leader, InfoUID: "i", Published: now.Add(-3 * time.Hour), Verdicts: s.verdicts,
 		Protocol: cluster.CurrentProtocol,
 	}
 	for i, age := range []time.Duration{4200, 2800, 1100} {
-		s.addKeeper(i, age*time.Millisecond)
+		s.addKeeper(m, i, age*time.Millisecond)
 	}
-	s.Sentinels["db2-97f3ab21"] = cluster.SentinelInfo{UID: "db2-97f3ab21", Published: now.Add(-time.Second)}
+	for _, uid := range m.sentinels[1:] {
+		s.Sentinels[uid] = cluster.SentinelInfo{UID: uid, Published: now.Add(-time.Second)}
+	}
 	for i, uid := range cd.Proxy.Spec.EnabledProxies {
 		s.Proxies[uid] = cluster.ProxyInfo{
 			UID:          uid,
@@ -74,7 +97,7 @@ func newFixture() *fixture {
 	master.Spec.SynchronousStandbys = []string{"db1"}
 	master.Status.SynchronousStandbys = []string{"db1"}
 
-	primary := s.postgres("keeper0")
+	primary := s.postgres(m.keepers[0])
 	primary.Primary = true
 	primary.ReceiverUp = false
 	primary.SynchronousStandbys = []string{"db1"}
@@ -97,10 +120,10 @@ func (s *fixture) recordWrite(keeper string) {
 	s.KeeperRevisions[keeper] = s.revision
 }
 
-func (s *fixture) addKeeper(i int, age time.Duration) {
-	uid := "keeper" + string(rune('0'+i))
+func (s *fixture) addKeeper(m members, i int, age time.Duration) {
+	uid := m.keepers[i]
 	db := "db" + string(rune('0'+i))
-	host := "10.0.0." + string(rune('1'+i))
+	host := m.addresses[i]
 	version := cluster.BinaryVersion{Maj: 17, Min: 2}
 	s.Data.Keepers[uid] = &cluster.Keeper{
 		UID:        uid,
@@ -122,7 +145,7 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 			Healthy:           true,
 			CurrentGeneration: 2,
 			ListenAddress:     host,
-			Port:              "5432",
+			Port:              m.port,
 			SystemID:          "1",
 			TimelineID:        3,
 			XLogPos:           position,
@@ -142,7 +165,7 @@ func (s *fixture) addKeeper(i int, age time.Duration) {
 			Generation:     2,
 			SyncGeneration: 2,
 			ListenAddress:  host,
-			Port:           "5432",
+			Port:           m.port,
 			Healthy:        true,
 			SystemID:       "1",
 			TimelineID:     3,

@@ -13,7 +13,7 @@ func at(ms int) time.Time {
 	return time.Date(2026, 12, 24, 3, 0, 0, 0, time.UTC).Add(time.Duration(ms) * time.Millisecond)
 }
 
-// TestDocumentationShowsCurrentHistory has a whole explanation.
+// TestManualShowsCurrentExplanation has a whole explanation.
 func TestExplainVariantsOfAFailover(t *testing.T) {
 	type change = cluster.MasterChange
 	withEntry := func(what event.Code, keeper, why string) func(*change) {

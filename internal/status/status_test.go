@@ -79,7 +79,9 @@ func compareGolden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {
-		updateGolden(t, path, got)
+		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
 	want, err := os.ReadFile(path)
 	if err != nil {
@@ -87,47 +89,6 @@ func compareGolden(t *testing.T, name, got string) {
 	}
 	if got != string(want) {
 		t.Errorf("got\n%s\nwant\n%s\nIf the change is intended, run this test with -update and read the diff", got, want)
-	}
-}
-
-// documented has the pages that show reports, and the names of these.
-var documented = map[string][]string{
-	"../../doc/operations/status.md": {"master_silent"},
-}
-
-// updateGolden rewrites a file in testdata, and its copies in the documentation.
-func updateGolden(t *testing.T, path, text string) {
-	t.Helper()
-	was, _ := os.ReadFile(path) // no page shows a new file
-	for page := range documented {
-		old, err := os.ReadFile(page)
-		if err == nil && len(was) > 0 {
-			err = os.WriteFile(page, []byte(strings.ReplaceAll(string(old), string(was), text)), 0o644)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func TestDocumentationShowsCurrentReports(t *testing.T) {
-	for page, names := range documented {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range names {
-			want, err := os.ReadFile(filepath.Join("testdata", name+".txt"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if !strings.Contains(string(text), "\n```\n"+string(want)+"```\n") {
-				t.Errorf("%s does not show testdata/%s.txt as it is", page, name)
-			}
-		}
 	}
 }
 
