@@ -1,6 +1,7 @@
 package archtest
 
 import (
+	"go/version"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -132,6 +133,26 @@ func TestDocumentedScriptsAreTheTestedOnes(t *testing.T) {
 		script := readFile(t, "tests/integration/testdata/"+name)
 		if !strings.Contains(readFile(t, "doc/"+page), "\n```sh\n"+script+"```\n") {
 			t.Errorf("no script in doc/%s equals tests/integration/testdata/%s", page, name)
+		}
+	}
+}
+
+// The tools that build the packages are modules of their own, and may need a later patch release than stolon does.
+func TestPagesNameTheGoThatThePackagesNeed(t *testing.T) {
+	directive := regexp.MustCompile(`(?m)^go (\S+)$`)
+	var versions []string
+	for _, path := range append(findFiles(t, "examples/packaging/tools", "go.mod"), "go.mod") {
+		m := directive.FindStringSubmatch(readFile(t, path))
+		if m == nil {
+			t.Fatalf("%s names no version of Go", path)
+		}
+		versions = append(versions, "go"+m[1])
+	}
+
+	want := "Go " + strings.TrimPrefix(slices.MaxFunc(versions, version.Compare), "go") + " or later"
+	for _, page := range []string{"README.md", "doc/getting-started/install.md"} {
+		if !strings.Contains(readFile(t, page), want) {
+			t.Errorf("%s doesn't say that the packages need %s", page, want)
 		}
 	}
 }
