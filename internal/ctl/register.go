@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"stolon/internal/cluster"
 	"stolon/internal/daemon"
+	"stolon/internal/mono"
 	"stolon/internal/register"
 )
 
@@ -51,7 +53,8 @@ func newRegisterCommand(e *env) *cobra.Command {
 	flags.BoolVar(&o.registerMaster, "register-master", false, "register the master too")
 	flags.StringVar(&o.masterTags, "tag-master-as", "master", "tags of the master, comma separated")
 	flags.StringVar(&o.standbyTags, "tag-slave-as", "slave", "tags of the standbys, comma separated")
-	flags.IntVar(&o.intervalSeconds, "sleep-interval", 10, "seconds between reads of the cluster data, at least 1")
+	flags.IntVar(&o.intervalSeconds, "sleep-interval", 10,
+		"seconds between checks of Consul's catalog while the cluster data doesn't change, at least 1")
 	flags.BoolVar(&o.debug, "debug", false, "log more")
 	return cmd
 }
@@ -68,12 +71,22 @@ func (o *registerOptions) run(ctx context.Context, e *env, d *daemon.Daemon) err
 	}
 	defer func() { _ = client.Close() }() // the client has written nothing
 
+	changed := mono.NewSignal()
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() {
+		for range client.DataRecord().Watch(ctx) {
+			changed.Notify()
+		}
+	})
+
 	register.Run(ctx, register.Options{
 		ClusterName:    e.flags.ClusterName,
 		RegisterMaster: o.registerMaster,
 		MasterTags:     register.Tags(o.masterTags),
 		StandbyTags:    register.Tags(o.standbyTags),
 		Interval:       time.Duration(max(o.intervalSeconds, 1)) * time.Second,
+		Changed:        changed,
 		Log:            d.Log,
 		Catalog:        catalog,
 		ReadClusterData: func(ctx context.Context) (*cluster.ClusterData, error) {

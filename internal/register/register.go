@@ -46,7 +46,8 @@ type Options struct {
 	RegisterMaster bool // otherwise only standbys are registered
 	MasterTags     []string
 	StandbyTags    []string
-	Interval       time.Duration // between two synchronizations
+	Interval       time.Duration // the longest time between two synchronizations
+	Changed        mono.Signal   // notified when the cluster data has changed; may be nil
 	Log            *zap.Logger
 	Catalog        Catalog
 	// ReadClusterData returns nil if there is no cluster data.
@@ -130,7 +131,7 @@ func Run(ctx context.Context, o Options) {
 		if ctx.Err() == nil {
 			s.logThrottled(&s.syncFailure, err)
 		}
-		mono.Sleep(ctx, o.Interval)
+		o.Changed.Wait(ctx, o.Interval, nil)
 	}
 }
 

@@ -15,13 +15,13 @@ import (
 )
 
 // stolonctl register keeps the healthy dbs in Consul's catalog, through a
-// failover too.
+// failover too. It follows each change at once, without waiting for --sleep-interval.
 func TestDBsAreRegistered(t *testing.T) {
 	t.Parallel()
 	consul := servers.StartConsul(t, nil)
 	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
-	r := c.StartCtl("register", "--register-endpoints="+consul.Endpoint, "--register-master", "--sleep-interval=1",
-		"--tag-slave-as=reads,old")
+	r := c.StartCtl("register", "--register-endpoints="+consul.Endpoint, "--register-master",
+		"--sleep-interval=3600", "--tag-slave-as=reads,old")
 	await := func(what string, want ...string) {
 		t.Helper()
 		slices.Sort(want)
