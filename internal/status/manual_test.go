@@ -2,7 +2,6 @@ package status_test
 
 import (
 	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,8 +17,8 @@ func exampleCluster() members {
 		port:      "5433",
 		keepers:   [3]string{"db1", "db2", "db3"},
 		addresses: [3]string{"10.77.0.11", "10.77.0.12", "10.77.0.13"},
-		sentinels: []string{"db3-1259344c", "db1-5a1c07de", "db2-97f3ab21"},
-		proxies:   []string{"db1-0c2e9b1f", "db2-ce81f9c9", "db3-d81b6a33"},
+		sentinels: []string{"db1-b117b157", "db2-fbba7226", "db3-5a2edba6"},
+		proxies:   []string{"db1-650dac2b", "db2-3c5502f3", "db3-90aca204"},
 	}
 }
 
@@ -32,20 +31,14 @@ func TestManualShowsCurrentStatus(t *testing.T) {
 	doctest.Section(t, "../../doc/operations/status.md", "status", codeBlock(text), *update)
 }
 
-// testdata/history.json is the history of a real failover in a cluster on one machine. Its processes get the names of
-// the example cluster, and all else is shown as it was recorded.
+// testdata/history.json is the history of a failover in that cluster, as the playbook installs it.
 func TestManualShowsCurrentExplanation(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/history.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := exampleCluster()
-	renamed := strings.NewReplacer(
-		"keeper1", m.keepers[0], "keeper2", m.keepers[1], "keeper0", m.keepers[2],
-		"vm-1259344c", m.sentinels[0], "vm-ce81f9c9", m.proxies[1],
-	).Replace(string(recorded))
 
-	failover := cluster.ParseHistory([]byte(renamed)).MasterChanges()[0]
+	failover := cluster.ParseHistory(recorded).MasterChanges()[0]
 	text := status.RenderExplanation(failover, time.UTC, status.Style{Width: 80})
 	doctest.Section(t, "../../doc/operations/failover.md", "explanation", codeBlock(text), *update)
 }

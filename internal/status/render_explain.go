@@ -120,6 +120,6 @@ func describeLoss(c cluster.MasterChange) string {
 	}
 	return fmt.Sprintf("Commits that %s had not received, because replication was asynchronous. When it was elected, "+
 		"it lacked %s of the WAL up to the last known position of %s, and it may lack any later WAL. "+
-		"If the old data of %[3]s diverges from the new master's, these commits are kept there.",
+		"These commits remain in the old data of %[3]s, unless usePgrewind discards them when it rejoins.",
 		c.To, FormatBytes(c.Election.Behind), c.From)
 }
