@@ -77,11 +77,14 @@ bench() {
 	[ ${#failed[@]} = 0 ] || die "bench: some rows failed; repeat them with: ./test bench '($(IFS='|' && echo "${failed[*]}"))\$'"
 }
 
-# bench_waits measures everything else that users wait for. Its arguments are flags of tests/bench/waits.
+# bench_waits measures everything else that users wait for. Its arguments are flags of tests/bench/waits. Without any,
+# it also times the playbook, which needs root and Docker.
 bench_waits() {
 	need cc postgres drivers
 	need_etcd
+	need_consul
 	NEWER_PGBIN=$(need_postgres 17 >&2 && echo "$PGBIN")
-	export NEWER_PGBIN
+	export NEWER_PGBIN CONSUL_BIN
 	STOLON_TEST_SCRATCH=${STOLON_TEST_SCRATCH:-/var/tmp} PGBIN=$PGBIN ETCD_BIN=$ETCD_BIN go run ./tests/bench/waits "$@"
+	if [ $# = 0 ] && as_root && find_docker; then ./test install times; fi
 }

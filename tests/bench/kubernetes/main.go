@@ -1,5 +1,5 @@
-// Command kubernetes measures the Helm chart with its default values on a real three-node cluster: the
-// load that an idle database puts on the API server, and for each fault the longest time without an
+// Command kubernetes measures the Helm chart with its default values on a real three-node cluster: its
+// installation, the load that an idle database puts on the API server, and for each fault the longest time without an
 // acknowledged commit: of the cluster, and of each client that writes through the Service. They differ
 // while the Service sends connections to a proxy on a lost node.
 //
@@ -42,7 +42,10 @@ func main() {
 
 	kubecluster.Isolate()
 	os.Exit(harness.Run(func(t *harness.Script) {
-		d := kubecluster.Start(t).Install(t, "bench", "--set", *values)
+		nodes := kubecluster.Start(t)
+		start := time.Now()
+		d := nodes.Install(t, "bench", "--set", *values)
+		fmt.Printf("helm install, until the cluster is healthy: %.1f s\n", time.Since(start).Seconds())
 		if *window > 0 {
 			measureIdleLoad(t, d, *runs, *window)
 		}

@@ -3,12 +3,17 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
+	"net/http"
+	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/tests/lib/harness"
+	"stolon/tests/lib/servers"
 )
 
 // A timing is the seconds that a command or a request has taken.
@@ -98,9 +103,12 @@ func timeCommands(t *harness.Script, c *harness.Cluster, label string) (timings 
 	measure("pause", 1, func() { ctl(t, c, "pause", "--yes") })
 	measure("resume", 1, func() { ctl(t, c, "resume") })
 	change("update", "--patch", `{"pgParameters": {"work_mem": "5MB"}}`)
+	_ = os.Setenv("VISUAL", "sed -i s/5MB/6MB/") // the name is valid
+	change("edit", "--yes")
 	change("reload", "--all", "--yes")
 	change("restart", "--yes", standby().UID)
 	change("switchover", "--yes")
+	timings = append(timings, timeRegistration(t, c))
 	change("drill", "--yes", "--connect", c.Proxies[0].SQL().ConnInfo())
 	master, _ := c.Roles()
 	change("failkeeper", master.UID)
@@ -111,6 +119,30 @@ func timeCommands(t *harness.Script, c *harness.Cluster, label string) (timings 
 	removed.Stop()
 	measure("removekeeper", 1, func() { ctl(t, c, "removekeeper", removed.UID) })
 	return timings
+}
+
+// timeRegistration measures by how much "stolonctl register" lags behind a switchover.
+func timeRegistration(t *harness.Script, c *harness.Cluster) timing {
+	consul := servers.StartConsul(t, nil)
+	register := c.StartCtl("register", "--register-endpoints="+consul.Endpoint, "--register-master")
+	defer register.Stop()
+	awaitMaster := func() {
+		master := c.Data().Cluster.Status.Master
+		harness.AwaitEvery(t, 10*time.Millisecond, timeout, "Consul has the master", func() (string, bool) {
+			response, err := http.Get(consul.Endpoint + "/v1/catalog/service/" + c.Name + "?tag=master")
+			if err != nil {
+				return err.Error(), false
+			}
+			defer response.Body.Close()
+			services, _ := io.ReadAll(response.Body) // an incomplete response is requested again
+			return string(services), strings.Contains(string(services), master)
+		})
+	}
+
+	awaitMaster()
+	ctl(t, c, "wait")
+	ctl(t, c, "switchover", "--yes")
+	return timing{"register, after a switchover", timed(awaitMaster)}
 }
 
 // ctl runs stolonctl, which must succeed.

@@ -14,7 +14,8 @@ import (
 )
 
 // measureStandbys measures how long a keeper takes to make a standby, beside PostgreSQL's programs alone. The cluster
-// has three keepers, default settings, and the data of harness.FullUsage.
+// has three keepers, default settings, and the data of harness.FullUsage. Those settings include TLS, so the peers use
+// it too.
 func measureStandbys(t *harness.Script, results *table) {
 	if !selected("rejoin", "reinit") {
 		return
@@ -91,7 +92,7 @@ func measureRejoin(t *harness.Script, results *table, master, killed *harness.Ke
 	var rewind float64
 	byHand := timed(func() {
 		rewind = timed(func() { // it runs the crash recovery too
-			run(t, program("pg_rewind"), "--target-pgdata="+duplicate, "--source-server="+master.SQL().ConnInfo())
+			run(t, program("pg_rewind"), "--target-pgdata="+duplicate, "--source-server="+master.SQL().TLS().ConnInfo())
 		})
 		startStandby(t, duplicate, standby.Port, master)
 		awaitStreaming(t, master, standby)
@@ -160,7 +161,7 @@ func measureReinit(t *harness.Script, results *table, c *harness.Cluster) {
 }
 
 func replicationLogin(k *harness.Keeper) string {
-	return k.SQL().As(harness.Replication, harness.ReplicationPassword).ConnInfo()
+	return k.SQL().As(harness.Replication, harness.ReplicationPassword).TLS().ConnInfo()
 }
 
 // program returns the path of one of PostgreSQL's programs.
