@@ -6,6 +6,7 @@ import (
 	"stolon/internal/cluster"
 	"stolon/internal/mono"
 	"stolon/internal/postgresql"
+	"stolon/internal/postgresql/wal"
 	"stolon/internal/stall"
 )
 
@@ -17,8 +18,8 @@ type stageTracker struct {
 	history map[stageID]stageHistory
 	// commitWait is how long the oldest commit had waited for a standby, as far as the samples prove that.
 	commitWait time.Duration
-	// hadWaiters reports that a commit was waiting for a standby in the last sample.
-	hadWaiters bool
+	// awaited is the primary's position in the last sample if a commit was waiting for a standby then, and otherwise 0.
+	awaited wal.LSN
 }
 
 // stageID distinguishes the stages of an instance. A new WAL sender starts a new StageFlush.
@@ -40,8 +41,11 @@ type stageHistory struct {
 
 // Observe returns the tracker after a sample that was taken at now, and the stages to publish.
 func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker, cluster.Stages) {
-	next := stageTracker{at: now, history: map[stageID]stageHistory{}, hadWaiters: s.CommitWait > 0}
-	if t.hadWaiters {
+	next := stageTracker{at: now, history: map[stageID]stageHistory{}}
+	if s.CommitWait > 0 {
+		next.awaited = s.Position
+	}
+	if t.commitMayStillWait(s) {
 		// Sample.CommitWait is the age of the statement, which may have run for long before its commit. So the wait counts
 		// only for as long as consecutive samples have shown it.
 		next.commitWait = min(s.CommitWait, t.commitWait+now.Sub(t.at))
@@ -57,6 +61,14 @@ func (t stageTracker) Observe(s *postgresql.Sample, now mono.Time) (stageTracker
 		}
 	}
 	return next, stages
+}
+
+// commitMayStillWait reports whether a commit that waited in the last sample can be among those that wait in s. It
+// can't if the synchronous standbys have replayed all WAL of that time.
+func (t stageTracker) commitMayStillWait(s *postgresql.Sample) bool {
+	_, replayed := slowestSyncStandby(s, replayPosition)
+	isConfirmed := s.SyncNames != "" && replayed >= t.awaited
+	return t.awaited != 0 && !isConfirmed
 }
 
 // update returns the history after a reading, and the measurement. Time counts from the first sample that

@@ -169,6 +169,31 @@ func TestCommitsStallIfTheyWaitLongAlthoughWALAdvances(t *testing.T) {
 	}
 }
 
+// Each sample catches the commit of another long statement. On a saturated disk that is the rule, because the samples
+// and the commits wait for the same flush.
+func TestCommitsDoNotStallIfEachSampleShowsAnotherOne(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		replayLag int // in samples
+		want      cluster.StageState
+	}{
+		{"the standby has replayed the previous sample's WAL", 1, cluster.Steady},
+		{"it hasn't, so a session with remote_apply may still wait", 2, cluster.Stalled},
+	} {
+		got := run(10, func(second int) sample {
+			s := primary(wal.LSN(99 + second))
+			s.Position = wal.LSN(100 + second)
+			s.Standbys[0].Replay = wal.LSN(100 + second - tt.replayLag)
+			s.SyncNames = conf.SyncNames([]string{"a"}, nil)
+			s.CommitWait = time.Minute
+			return s
+		}).Get(cluster.StageCommit)
+		if got.State != tt.want {
+			t.Errorf("%s: got %+v, want the state %q", tt.name, got, tt.want)
+		}
+	}
+}
+
 func TestRateIsMeasuredWhileThereIsWork(t *testing.T) {
 	got := run(20, func(second int) sample {
 		if second < 10 {
