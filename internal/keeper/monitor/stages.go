@@ -31,8 +31,9 @@ type stageID struct {
 // stageHistory is the past of one stage.
 type stageHistory struct {
 	meter     stall.Meter[uint64]
-	busy      bool      // in the last reading
-	stalledAt mono.Time // when it was last seen stalled; zero if never
+	busy      bool               // in the last reading
+	cause     cluster.StallCause // in the last reading
+	stalledAt mono.Time          // when it was last seen stalled; zero if never
 
 	// busySince is when the stage got work, and busyFrom its position at that time.
 	busySince mono.Time
@@ -81,8 +82,12 @@ func (h stageHistory) update(r stageReading, now mono.Time) (stageHistory, clust
 	}
 
 	waitsOnPurpose := r.stage.Cause == cluster.ReplayDelayed // the operator has configured that, so it is never a stall
-	h.meter.Observe(now, stall.Reading[uint64]{Position: r.position, Advanced: wasIdle || waitsOnPurpose}, stall.Limits{})
+	// When a primary's flush ends, the position becomes that of the standbys, which have yet to receive this WAL.
+	wasFlushed := h.cause == cluster.WaitsForDisk && r.stage.Cause == cluster.WaitsForStandby
+	advanced := wasIdle || waitsOnPurpose || wasFlushed
+	h.meter.Observe(now, stall.Reading[uint64]{Position: r.position, Advanced: advanced}, stall.Limits{})
 	h.busy = r.busy
+	h.cause = r.stage.Cause
 
 	stage := cluster.Stage{Kind: r.stage.Kind, DB: r.stage.DB}
 	if r.busy {

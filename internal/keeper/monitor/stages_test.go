@@ -194,6 +194,27 @@ func TestCommitsDoNotStallIfEachSampleShowsAnotherOne(t *testing.T) {
 	}
 }
 
+func TestStandbyIsNotBlamedForThePrimarysSlowFlush(t *testing.T) {
+	flushEndsAt := func(end int) func(int) sample {
+		return func(second int) sample {
+			s := primary(1000)
+			s.SyncNames = conf.SyncNames([]string{"a"}, nil)
+			s.AwaitsDisk = true
+			if second >= end {
+				s.Position = 2000
+			}
+			return s
+		}
+	}
+	if got := run(20, flushEndsAt(20)).Get(cluster.StageCommit); got.State == cluster.Stalled {
+		t.Errorf("the flush has just ended: got %+v, want no stall", got)
+	}
+	got := run(20, flushEndsAt(15)).Get(cluster.StageCommit)
+	if got.State != cluster.Stalled || got.Cause != cluster.WaitsForStandby {
+		t.Errorf("the standby has confirmed nothing for 5 s since the flush: got %+v, want a stall for it", got)
+	}
+}
+
 func TestRateIsMeasuredWhileThereIsWork(t *testing.T) {
 	got := run(20, func(second int) sample {
 		if second < 10 {
