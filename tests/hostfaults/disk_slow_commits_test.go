@@ -3,6 +3,7 @@
 package hostfaults
 
 import (
+	"fmt"
 	"strconv"
 	"testing"
 	"time"
@@ -59,16 +60,15 @@ func (s diskSite) throttleMaster(bytesPerSecond int) {
 
 // startBulkLoad throttles the master, and starts 32 clients that together insert 128,000 rows into the table bulk.
 //
-// A throttle delays each request as a whole. If the kernel has cached the current WAL segment in large folios, the first
-// flush is a single request of up to 16 MB, and the device completes nothing for half a minute. No keeper can tell that
-// from a disk that hangs, unless it has seen the saturation before. So the segment is dropped from the cache, and is
-// then flushed in requests of 2 MB. Later segments are not.
+// A throttle delays each request as a whole, and the kernel may flush a WAL segment in one request. The device then
+// completes nothing for up to half a minute, which no keeper can tell from a disk that hangs, unless it has seen the
+// saturation before. So smaller requests come first, for two of the keeper's test writes.
 func (s diskSite) startBulkLoad(bytesPerSecond int) {
 	proxy := s.Proxies[0].SQL()
 	proxy.Query("create table bulk (t text)")
-	s.master.SQL().Query("copy (select where false) to program " +
-		"'for segment in pg_wal/0*; do dd if=$segment iflag=nocache count=0 status=none; done'")
 	s.throttleMaster(bytesPerSecond)
+	s.master.SQL().Load(fmt.Sprintf("copy (select where false) to program "+
+		"'dd if=/dev/zero of=pg_wal/../saturation bs=%d count=6 oflag=direct status=none'", 2*bytesPerSecond))
 	for range 32 {
 		proxy.StartQuery("insert into bulk select repeat('x', 1000) from generate_series(1, 4000)")
 	}
