@@ -20,7 +20,7 @@ time_runs() {
 	time_playbook
 	time_playbook
 	want_no_change
-	extend_inventory "$(block $manual stolon_spec:)"
+	extend_inventory "$(block "$manual" stolon_spec:)"
 	time_playbook
 	[ "$(sql db1 'show max_connections')" = 300 ] || die "the spec isn't applied"
 }
