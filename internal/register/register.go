@@ -83,7 +83,7 @@ func (o Options) Desired(cd *cluster.ClusterData) ([]Service, error) {
 	var errs []error
 	for _, uid := range cluster.SortedKeys(cd.DBs) {
 		db := cd.DBs[uid]
-		if db == nil || !db.Status.Healthy {
+		if db == nil || !db.Status.Healthy || db.Status.ListenAddress == "" { // a new DB has no address at first
 			continue
 		}
 		tags, master := o.StandbyTags, uid == cd.Cluster.Status.Master

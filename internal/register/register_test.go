@@ -36,6 +36,14 @@ func TestNewService(t *testing.T) {
 	}
 }
 
+func TestNewDBIsLeftOutUntilItHasAnAddress(t *testing.T) {
+	fresh := &cluster.DB{UID: "a", Status: cluster.DBStatus{Healthy: true}}
+	cd := &cluster.ClusterData{Cluster: &cluster.Cluster{}, DBs: map[string]*cluster.DB{"a": fresh}}
+	if services, err := (Options{}).Desired(cd); len(services) > 0 || err != nil {
+		t.Errorf("Desired = %+v, %v, want neither a service nor an error", services, err)
+	}
+}
+
 // REG-S2
 func TestEqualServices(t *testing.T) {
 	base := Service{ID: "i", Name: "n", Address: "a", Port: 1, Tags: []string{"x", "y"}}
