@@ -72,7 +72,8 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 	case awaitsConnectedStandby && commits.AwaitsReplay:
 		remedy = []event.Action{
 			{Do: "find what holds up that standby's replay, in its PostgreSQL's log and in pg_stat_activity"},
-			patchSpec("let commits wait only for its flush, so that reads on it may be stale",
+			patchSpec("let commits wait only for its flush, so that reads on it may be stale; "+
+				"this doesn't override the setting of a session or a role",
 				`{"pgParameters": {"synchronous_commit": "on"}}`),
 		}
 	case awaitsConnectedStandby:
