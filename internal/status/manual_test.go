@@ -31,7 +31,8 @@ func TestManualShowsCurrentStatus(t *testing.T) {
 	doctest.Section(t, "../../doc/operations/status.md", "status", codeBlock(text), *update)
 }
 
-// testdata/history.json is the history of a failover in that cluster, as the playbook installs it.
+// testdata/history.json is the history of a failover in that cluster, as the playbook installs it. Two of its hosts had
+// other names, which are replaced by db2 and db3.
 func TestManualShowsCurrentExplanation(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/history.json")
 	if err != nil {
