@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"go.uber.org/zap"
 )
 
@@ -33,6 +34,21 @@ func PrepareCommand(cmd *cobra.Command, prefix string, args []string, stdout, st
 	cmd.SetErr(stderr)
 	cmd.Flags().SetOutput(stderr) // for deprecation notices
 	AddVersion(cmd)
+
+	printUsage := cmd.UsageFunc()
+	cmd.SetUsageFunc(func(c *cobra.Command) error {
+		c.LocalFlags().VisitAll(hideBoolValues)
+		c.InheritedFlags().VisitAll(hideBoolValues)
+		return printUsage(c)
+	})
+}
+
+// hideBoolValues makes pflag print "--yes" instead of "--yes[=true|false]", which it does for a value that has the
+// method IsBoolFlag.
+func hideBoolValues(flag *pflag.Flag) {
+	if flag.Value.Type() == "bool" {
+		flag.Value = struct{ pflag.Value }{flag.Value}
+	}
 }
 
 // AddVersion adds --version to a command, without cobra's shorthand -v.

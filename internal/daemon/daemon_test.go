@@ -37,6 +37,20 @@ func TestFatalLineUsesLogFormat(t *testing.T) {
 	}
 }
 
+func TestHelpShowsNoValuesOfBooleanFlags(t *testing.T) {
+	for _, args := range []string{"--help", "sub --help"} {
+		cmd := &cobra.Command{Use: "x", Run: func(*cobra.Command, []string) {}}
+		cmd.PersistentFlags().BoolP("yes", "y", false, "ask nothing")
+		cmd.AddCommand(&cobra.Command{Use: "sub", Run: cmd.Run})
+
+		var out bytes.Buffer
+		Execute(cmd, "X", strings.Fields(args), noEnv, &out, io.Discard)
+		if !regexp.MustCompile(`(?m)^  -y, --yes +ask nothing$`).Match(out.Bytes()) || strings.Contains(out.String(), "[=") {
+			t.Errorf("%s prints:\n%s", args, &out)
+		}
+	}
+}
+
 // A boolean flag takes its value only as --flag=value, so the warning suggests that form.
 func TestPositionalArgumentsAreLogged(t *testing.T) {
 	for _, tt := range []struct{ args, want string }{
