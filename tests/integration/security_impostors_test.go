@@ -137,6 +137,23 @@ func TestAdoptedInstanceKeepsItsSocketsUntilItRestarts(t *testing.T) {
 	}
 }
 
+// libpq would prefer PGPASSWORD to the file that has the password of primaryConninfo.
+func TestPasswordOfPrimaryConninfoPrevailsOverPGPASSWORD(t *testing.T) {
+	t.Parallel()
+	primary := externalPrimary(t, nil)
+	c := standbyCluster(t, primary, 1, streaming(primary), nil)
+	k := c.Keepers[0]
+	k.Env = []string{"PGPASSWORD=another"}
+	k.Stop()
+	k.Start()
+
+	primary.SQL().Query(insert(2))
+	k.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+	if k.Logged(0, harness.ReplicationPassword) {
+		t.Error("the password was logged")
+	}
+}
+
 // PGPASSWORD reaches the restore command and the connection to the external primary, but not the
 // connections within the cluster, whose password is another one.
 func TestStandbyClusterFollowsWithPGPASSWORD(t *testing.T) {

@@ -34,7 +34,8 @@ func (t *upstreamTracker) observe(o postgresql.Observation, db *cluster.DB) clus
 		return cluster.Upstream{}
 	}
 	conninfo, _ := conf.SplitPassword(db.Spec.FollowConfig.StandbySettings.Conninfo())
-	if !o.IsStandby() || o.FileParameters["primary_conninfo"] != conninfo {
+	applied, _ := conf.SplitPassword(o.FileParameters["primary_conninfo"]) // it may have an empty password
+	if !o.IsStandby() || applied != conninfo {
 		// Until the instance has the new setting, its WAL receiver may be connected to the previous upstream.
 		return cluster.Upstream{}
 	}

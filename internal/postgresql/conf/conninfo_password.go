@@ -36,7 +36,15 @@ func SplitPassword(text string) (withoutSecrets, passfile string) {
 	if password == "" {
 		return settings.String(), ""
 	}
-	settings["password"] = "" // overrides PGPASSWORD
 	settings["passfile"] = UpstreamPassfileName
 	return settings.String(), PassfileLine("*", "*", "*", password)
+}
+
+// preferPassfile returns a result of SplitPassword with which libpq reads its password file, although the environment
+// may have a password. The empty value is added only then, because the tools of 0.17 can't parse its quotes.
+func (l Libpq) preferPassfile(text string) string {
+	if _, hasPassword := l.overrides()["password"]; hasPassword {
+		return text + " password=''"
+	}
+	return text
 }

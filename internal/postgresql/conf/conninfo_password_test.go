@@ -3,7 +3,7 @@ package conf
 import "testing"
 
 func TestSplitPassword(t *testing.T) {
-	const file = " passfile=stolon-upstream.pgpass password=''"
+	const file = " passfile=stolon-upstream.pgpass"
 	tests := []struct{ conninfo, want, password string }{
 		{"", "", ""},
 		{"host=a  passfile=/p", "host=a  passfile=/p", ""},
@@ -26,6 +26,16 @@ func TestSplitPassword(t *testing.T) {
 		}
 		if got, file := SplitPassword(tt.conninfo); got != tt.want || file != wantFile {
 			t.Errorf("%q: got %q and %q, want %q and %q", tt.conninfo, got, file, tt.want, wantFile)
+		}
+	}
+}
+
+func TestPasswordOfTheEnvironmentIsOverriddenOnlyIfThereMayBeOne(t *testing.T) {
+	for variable, want := range map[string]string{
+		"PGUSER": "host=a", "PGPASSFILE": "host=a", "PGPASSWORD": "host=a password=''", "PGSERVICE": "host=a password=''",
+	} {
+		if got := (Libpq{Variables: []string{variable}}).preferPassfile("host=a"); got != want {
+			t.Errorf("with %s: got %q, want %q", variable, got, want)
 		}
 	}
 }

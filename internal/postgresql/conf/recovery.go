@@ -168,6 +168,9 @@ func (r Renderer) externalRecovery() *Recovery {
 	recovery := &Recovery{Standby: true, TargetTimeline: "latest", InstallsFetchedWAL: r.MissingWALCommand() != ""}
 	if s := follow.StandbySettings; s != nil {
 		recovery.PrimaryConninfo, recovery.Passfile = SplitPassword(s.PrimaryConninfo)
+		if recovery.Passfile != "" {
+			recovery.PrimaryConninfo = r.Setup.Libpq.preferPassfile(recovery.PrimaryConninfo)
+		}
 		recovery.PrimarySlotName = s.PrimarySlotName
 		recovery.MinApplyDelay = s.RecoveryMinApplyDelay
 	}
