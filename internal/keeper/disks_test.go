@@ -13,6 +13,11 @@ import (
 	"stolon/internal/postgresql/wal"
 )
 
+// counter returns the WriteCounter of a device without an I/O limit.
+func counter(written func() uint64) postgresql.WriteCounter {
+	return func() postgresql.DeviceWrites { return postgresql.DeviceWrites{Bytes: written()} }
+}
+
 // A write to a stalled disk never returns. The keeper reports that, keeps running, starts no second measurement, and
 // can be stopped.
 func TestStalledDiskBlocksNoLoop(t *testing.T) {
@@ -25,7 +30,7 @@ func TestStalledDiskBlocksNoLoop(t *testing.T) {
 			calls.Add(1)
 			most.Store(max(most.Load(), under.Add(1)))
 			defer under.Add(-1)
-			begin("/wal", func() uint64 { return 1 })
+			begin("/wal", counter(func() uint64 { return 1 }))
 			if hangs.Load() {
 				<-release
 			}
@@ -63,7 +68,7 @@ func TestDiskHangsOnlyWhileItsDeviceWritesNothing(t *testing.T) {
 		var written, step atomic.Uint64
 		release := make(chan struct{})
 		h.disks = func(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
-			begin("/wal", func() uint64 { return written.Add(step.Load()) })
+			begin("/wal", counter(func() uint64 { return written.Add(step.Load()) }))
 			<-release
 			return nil, nil
 		}
@@ -86,12 +91,48 @@ func TestDiskHangsOnlyWhileItsDeviceWritesNothing(t *testing.T) {
 	})
 }
 
+// An I/O limit delays a request as a whole, even if it is the first one of a load.
+func TestThrottledDiskHangsOnlyIfItIsSilentForLongerThanOneRequestTakes(t *testing.T) {
+	for _, tt := range []struct {
+		limit        uint64
+		healthyUntil time.Duration
+		hangsAt      time.Duration
+	}{
+		{500 << 10, 35 * time.Second, 110 * time.Second},
+		{100 << 20, 5 * time.Second, 15 * time.Second},
+		{2, 5 * time.Second, 15 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHarness(t)
+			release := make(chan struct{})
+			h.disks = func(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
+				begin("/wal", func() postgresql.DeviceWrites { return postgresql.DeviceWrites{Bytes: 1, Limit: tt.limit} })
+				<-release
+				return nil, nil
+			}
+			h.create(master(), nil)
+			h.start()
+
+			synctest.Sleep(tt.healthyUntil)
+			if got := h.info().DegradedDisks; got != nil {
+				t.Errorf("at %d bytes per second, after %s: got %v, want a healthy disk", tt.limit, tt.healthyUntil, got)
+			}
+			synctest.Sleep(tt.hangsAt - tt.healthyUntil)
+			if got := h.info().DegradedDisks; len(got) != 1 || got[0].State != cluster.DiskHanging {
+				t.Errorf("at %d bytes per second, after %s: got %v, want a hang", tt.limit, tt.hangsAt, got)
+			}
+			h.stop()
+			close(release)
+		})
+	}
+}
+
 func TestDiskWithoutACounterHangsOnlyAfterFiveMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		release := make(chan struct{})
 		h.disks = func(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
-			begin("/nfs", func() uint64 { return 0 })
+			begin("/nfs", counter(func() uint64 { return 0 }))
 			<-release
 			return nil, nil
 		}
@@ -121,7 +162,7 @@ func TestDiskThatHangsAfterALoadIsReportedWithoutDelay(t *testing.T) {
 		h := newHarness(t)
 		var written, latency atomic.Int64
 		h.disks = func(begin func(string, postgresql.WriteCounter)) ([]postgresql.Disk, error) {
-			begin("/wal", func() uint64 { return uint64(written.Load()) })
+			begin("/wal", counter(func() uint64 { return uint64(written.Load()) }))
 			time.Sleep(time.Duration(latency.Load()))
 			written.Add(1 << 20)
 			return nil, nil

@@ -174,9 +174,16 @@ type Disk struct {
 	Err          error
 }
 
-// A WriteCounter returns how many bytes a disk's device has written since an arbitrary time, or always 0 if that is
-// unknown. It doesn't wait for the disk.
-type WriteCounter func() uint64
+// DeviceWrites describes the writes of a disk's device.
+type DeviceWrites struct {
+	// Bytes is how much the device has written since an arbitrary time, or always 0 if that is unknown.
+	Bytes uint64
+	// Limit is the rate in bytes per second to which a cgroup limits the keeper's writes, or 0.
+	Limit uint64
+}
+
+// A WriteCounter inspects a disk's device. It doesn't wait for the disk.
+type WriteCounter func() DeviceWrites
 
 // SenderShutdownTimeout is how long a fast shutdown waits for the standbys, before and after its checkpoint.
 const SenderShutdownTimeout = 5 * time.Second

@@ -3,7 +3,6 @@
 package hostfaults
 
 import (
-	"fmt"
 	"strconv"
 	"testing"
 	"time"
@@ -60,15 +59,12 @@ func (s diskSite) throttleMaster(bytesPerSecond int) {
 
 // startBulkLoad throttles the master, and starts 32 clients that together insert 128,000 rows into the table bulk.
 //
-// A throttle delays each request as a whole, and the kernel may flush a WAL segment in one request. The device then
-// completes nothing for up to half a minute, which no keeper can tell from a disk that hangs, unless it has seen the
-// saturation before. So smaller requests come first, for two of the keeper's test writes.
+// A throttle delays each request as a whole, and the kernel may flush a WAL segment in one request. The load then begins
+// with half a minute in which the device completes nothing.
 func (s diskSite) startBulkLoad(bytesPerSecond int) {
 	proxy := s.Proxies[0].SQL()
 	proxy.Query("create table bulk (t text)")
 	s.throttleMaster(bytesPerSecond)
-	s.master.SQL().Load(fmt.Sprintf("copy (select where false) to program "+
-		"'dd if=/dev/zero of=pg_wal/../saturation bs=%d count=6 oflag=direct status=none'", 2*bytesPerSecond))
 	for range 32 {
 		proxy.StartQuery("insert into bulk select repeat('x', 1000) from generate_series(1, 4000)")
 	}

@@ -22,9 +22,14 @@ const (
 	// minProgress is in bytes. It is more than a few blocks, because a device on which one request hangs may still
 	// complete some small writes.
 	minProgress = 256 << 10
-	// saturationExpiry is how long a disk counts as saturated after its device has last advanced. It is long because the
-	// I/O limit of a cgroup delays each request as a whole: a throttled device may complete several megabytes at once,
-	// and then nothing for a long time.
+	// maxRequest is the size of a WAL segment, which the kernel may flush in one request. The I/O limit of a cgroup delays
+	// each request as a whole, so a load can begin with a long time in which the device completes nothing.
+	maxRequest = 16 << 20
+	// minLimit is the lowest I/O limit that explains such a time, in bytes per second. At this rate, maxRequest takes
+	// nearly the five minutes after which a master is replaced anyway.
+	minLimit = 64 << 10
+	// saturationExpiry is how long a disk counts as saturated after its device has last advanced. It is long because an
+	// I/O limit may be set outside of the keeper's container, where the keeper can't see it.
 	saturationExpiry = time.Minute
 	// promptWritesAfterLoad is how many test writes in a row must complete without waiting to end the saturation before
 	// it expires. Otherwise a disk that hangs just after a bulk load would be excused for saturationExpiry.
@@ -37,20 +42,28 @@ type deviceProgress struct {
 	meter   stall.Meter[struct{}]
 }
 
-// written returns 0 if the device is unknown.
-func (p *deviceProgress) written() uint64 {
+// read returns the zero value if the device is unknown.
+func (p *deviceProgress) read() postgresql.DeviceWrites {
 	if p.counter == nil {
-		return 0
+		return postgresql.DeviceWrites{}
 	}
 	return p.counter()
 }
 
+// written returns 0 if the device is unknown.
+func (p *deviceProgress) written() uint64 { return p.read().Bytes }
+
 // observe returns stall.Advancing if the device has written another minProgress, and stall.Stuck after saturationExpiry
-// without that. It returns stall.Working if the device is unknown.
+// without that. It returns stall.Working if the device is unknown, or while its I/O limit may be delaying a request.
 func (p *deviceProgress) observe(now mono.Time) stall.State {
-	written := p.written()
-	reading := stall.Reading[struct{}]{IO: written, Works: written == 0}
-	return p.meter.Observe(now, reading, stall.Limits{MinIO: minProgress, Quiet: saturationExpiry})
+	writes := p.read()
+	reading := stall.Reading[struct{}]{IO: writes.Bytes, Works: writes.Bytes == 0}
+	limits := stall.Limits{MinIO: minProgress, Quiet: saturationExpiry}
+	if writes.Bytes != 0 && writes.Limit >= minLimit {
+		reading.Works = true
+		limits.MaxExcuse = time.Duration(float64(maxRequest) / float64(writes.Limit) * float64(time.Second))
+	}
+	return p.meter.Observe(now, reading, limits)
 }
 
 // saturation is the state of a disk that is saturated. The disks are measured one after the other, so this disk gets no

@@ -72,7 +72,9 @@ func (r *Reader) MeasureDisks(begin func(path string, written postgresql.WriteCo
 		}
 		seen[file.Dev] = len(disks)
 
-		begin(path, func() uint64 { return fileutil.BytesWritten(file.Dev) })
+		begin(path, func() postgresql.DeviceWrites {
+			return postgresql.DeviceWrites{Bytes: fileutil.BytesWritten(file.Dev), Limit: fileutil.WriteLimit(file.Dev)}
+		})
 		blockSize := uint64(usage.Bsize)
 		disk := postgresql.Disk{
 			Path: path, Free: usage.Bavail * blockSize, Total: usage.Blocks * blockSize,
