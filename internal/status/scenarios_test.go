@@ -452,6 +452,7 @@ var scenarios = []struct {
 		})
 	}},
 	// One of two proxies is frozen.
+	{"proxies_have_missed_a_failover", status.Impaired, func(s *fixture) { s.Data.Proxy.Generation += 2 }},
 	{"proxy_silent", status.Impaired, func(s *fixture) { s.silenceProxy("db2-d81b6a33", 12*time.Second) }},
 	// etcd has no space: it answers reads, and keeps the leader's session.
 	{"store_full", status.Down, func(s *fixture) { s.rejectWritesFor(32 * time.Second) }},

@@ -51,6 +51,8 @@ func summarizeService(b *builder) (Condition, string) {
 	text := describeService(b.status, master, b.serviceOf(master).Cause)
 	if b.verdicts.Outage != cluster.NoOutage {
 		text = describeOutage(b, master)
+	} else if b.noProxyFollows() {
+		text = master.UID + " is running, but no proxy has confirmed the route to it yet."
 	}
 	if sw := b.Switchover; sw != nil && sw.Phase == cluster.Preparing && !b.Data.Upgrade().In(cluster.UpgradeStopping) {
 		text += " " + describeSwitchover(b.Data, sw)
@@ -59,6 +61,13 @@ func summarizeService(b *builder) (Condition, string) {
 		text += " The cluster is paused."
 	}
 	return b.condition(), text
+}
+
+// noProxyFollows reports whether there are proxies, and each has missed more than one change of the route, such as a
+// fence and the route to a new master. The leader calls them silent only later. Any proxy lags by one for a moment.
+func (b *builder) noProxyFollows() bool {
+	follows := func(p Proxy) bool { return p.Generation >= b.Data.Proxy.Generation-1 }
+	return len(b.status.Proxies) > 0 && !slices.ContainsFunc(b.status.Proxies, follows)
 }
 
 // eitherDownOrServing names the two causes of missing heartbeats.
@@ -93,7 +102,7 @@ func (b *builder) condition() Condition {
 		return Down
 	case st.Outage != cluster.NoOutage:
 		return Interrupted
-	case slices.ContainsFunc(st.Problems, impairs):
+	case slices.ContainsFunc(st.Problems, impairs), b.noProxyFollows():
 		return Impaired
 	case st.Verdicts != Current && st.hasProxy(NotEnabled): // the proxies that seem to forward may have stopped
 		return Impaired
