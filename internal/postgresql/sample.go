@@ -172,6 +172,16 @@ func (s Sample) CommitsAwaitReplay() bool {
 	return strings.EqualFold(s.FileParameters["synchronous_commit"], "remote_apply")
 }
 
+// CommitsAwaitCheckpointer reports whether commits wait although no synchronous standby is listed. They do until the
+// checkpointer has read the empty list (SyncRepUpdateSyncStandbysDefined in syncrep.c).
+func (s Sample) CommitsAwaitCheckpointer() bool {
+	return s.Primary && s.SyncNames == "" && s.CommitWait > 0
+}
+
+// CannotStream reports whether a standby needs WAL, and has no WAL receiver that streams. Unlike AwaitsWAL, it holds
+// however much of an incomplete record the standby has, so it doesn't prove that all complete records are replayed.
+func (s Sample) CannotStream() bool { return !s.ReceiverUp && (s.AwaitsWAL || s.Connecting) }
+
 // ReplicationRow is a row of pg_stat_replication.
 type ReplicationRow struct {
 	ApplicationName string

@@ -11,12 +11,14 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"stolon/internal/cluster"
+	"stolon/internal/mono"
 	"stolon/internal/postgresql/wal"
 	"stolon/tests/lib/harness"
 	"stolon/tests/lib/servers"
@@ -227,44 +229,56 @@ func TestRestoredSegmentReachesCascadingStandby(t *testing.T) {
 const walSenders = "select string_agg(pid::text, ',') from pg_stat_replication"
 
 // relayUpTo forwards connections to a port until the server has sent limit bytes, and returns its own port. Afterwards
-// it closes all connections.
-func relayUpTo(t *testing.T, port string, limit int64) string {
-	return startRelay(t, port, func(r relay, client, server net.Conn) {
+// it closes each connection without an answer, after the given delay.
+func relayUpTo(t *testing.T, port string, limit int64, delay time.Duration) string {
+	var broken atomic.Bool
+	return startRelay(t, port, func(_ relay, client, server net.Conn) {
+		if broken.Load() {
+			mono.Sleep(t.Context(), delay)
+			return
+		}
 		go func() { _, _ = io.Copy(server, client) }()
 		if _, err := io.CopyN(client, server, limit); err == nil {
-			r.reject()
+			broken.Store(true)
 		}
 	}).port
 }
 
 // protocol.md K26. The stream ends inside a record that has crossed into the next segment. The master's WAL sender has
-// that segment open, although the master's replay is still in the previous one.
+// that segment open, although the master's replay is still in the previous one. If the other site is gone, each attempt
+// to connect lasts longer than wal_retrieve_retry_interval, so PostgreSQL never sleeps between two of them (K33).
 func TestRestoredRestOfARecordReachesCascadingStandby(t *testing.T) {
 	t.Parallel()
-	a := harness.NewArchive(t)
-	primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
-	c := standbyCluster(t, primary, 2, harness.Spec{
-		"standbySettings": harness.Spec{"primaryConninfo": fmt.Sprintf(
-			"host=127.0.0.1 port=%s user=%s password=%s sslmode=disable",
-			relayUpTo(t, primary.Port, 20<<20), harness.Replication, harness.ReplicationPassword)},
-		"archiveRecoverySettings": harness.Spec{"restoreCommand": a.RestoreCommand()},
-	}, harness.Spec{"synchronousReplication": true})
-	master, standby := pair(c)
-	for _, k := range c.Keepers {
-		k.SQL().AwaitQuery(waitTimeout, "select status from pg_stat_wal_receiver", "streaming")
+	for name, delay := range map[string]time.Duration{"connections fail at once": 0, "after 3 s": 3 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := harness.NewArchive(t)
+			primary := externalPrimary(t, map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()})
+			c := standbyCluster(t, primary, 2, harness.Spec{
+				"standbySettings": harness.Spec{"primaryConninfo": fmt.Sprintf(
+					"host=127.0.0.1 port=%s user=%s password=%s sslmode=disable",
+					relayUpTo(t, primary.Port, 20<<20, delay), harness.Replication, harness.ReplicationPassword)},
+				"archiveRecoverySettings": harness.Spec{"restoreCommand": a.RestoreCommand()},
+			}, nil)
+			master, standby := pair(c)
+			const streams = "select count(*) from pg_stat_wal_receiver where status = 'streaming'"
+			for _, k := range c.Keepers {
+				k.SQL().AwaitQuery(waitTimeout, streams, "1")
+			}
+
+			primary.SQL().Query("select pg_logical_emit_message(true, 'test', repeat('x', 24 << 20))")
+			master.SQL().AwaitQuery(waitTimeout, streams, "0")
+			const segments = `select div(pg_last_wal_receive_lsn() - '0/1', 16 << 20) -
+				div(pg_last_wal_replay_lsn() - '0/0', 16 << 20)`
+			standby.SQL().AwaitQuery(waitTimeout, segments, "1")
+
+			archiveRow(primary, 2)
+			master.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+			standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
+			promoted(t, c)
+			standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2,100")
+		})
 	}
-
-	primary.SQL().Query("select pg_logical_emit_message(true, 'test', repeat('x', 24 << 20))")
-	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_wal_receiver", "0")
-	const segments = `select div(pg_last_wal_receive_lsn() - '0/1', 16 << 20) -
-		div(pg_last_wal_replay_lsn() - '0/0', 16 << 20)`
-	standby.SQL().AwaitQuery(waitTimeout, segments, "1")
-
-	archiveRow(primary, 2)
-	master.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
-	standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2")
-	promoted(t, c)
-	standby.SQL().AwaitQuery(waitTimeout, allRows, "1,2,100")
 }
 
 // protocol.md K33 and K22. The promotion begins while the keeper's restore_command hangs, and the command is slow

@@ -112,7 +112,12 @@ func (f *walFetcher) awaitFetchedWAL(ctx context.Context, missing postgresql.Mis
 		if replayedAll := o.AwaitsWAL && replayed >= end && endSuffices; replayedAll || o.Primary {
 			return replayed, nil
 		}
-		if isBusy := !o.AwaitsWAL || (o.Connecting && replayed < end); !isBusy {
+		// A standby that is connecting takes the offer when that attempt has failed.
+		isIdle := o.AwaitsWAL
+		if o.Connecting {
+			isIdle = replayed >= end
+		}
+		if isIdle {
 			attempts++
 			if err := f.process.WakeRecovery(ctx); err != nil {
 				f.log.Debug("cannot wake recovery for the WAL from the archive", zap.Error(err))

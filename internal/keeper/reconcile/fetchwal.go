@@ -35,8 +35,7 @@ func (in Input) MissingWAL(command string) postgresql.MissingWAL {
 // fetchArchivedWALFirst returns a FetchArchivedWAL if one is due, and otherwise the step then. A fetch is due every
 // sleepInterval while a standby can't stream from an external primary, or needs WAL that the followed DB has removed.
 func fetchArchivedWALFirst(in Input, db *cluster.DB, then Step) Step {
-	cannotStream := in.Observed.AwaitsWAL && !in.Observed.ReceiverUp
-	if !cannotStream || !isFetchDue(in, db) {
+	if !in.Observed.CannotStream() || !isFetchDue(in, db) {
 		return then
 	}
 	missing, needed := walToFetch(in, db)
@@ -66,6 +65,9 @@ func isFetchDue(in Input, db *cluster.DB) bool {
 // walToFetch returns the WAL that a standby which can't stream should get from the archive, and whether there is any.
 func walToFetch(in Input, db *cluster.DB) (missing postgresql.MissingWAL, needed bool) {
 	missing = in.MissingWAL(in.Renderer(db).MissingWALCommand())
+	if in.Observed.Connecting {
+		missing.Position = in.Observed.Replayed // what it has received beyond that is an incomplete record
+	}
 	if missing.Command == "" {
 		return missing, false
 	}

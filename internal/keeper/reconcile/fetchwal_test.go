@@ -35,7 +35,13 @@ func TestWALIsRestoredOnlyIfItCannotBeStreamed(t *testing.T) {
 		t.Errorf("a standby cluster restores %+v, want all of its archive", got)
 	}
 
-	in := starve(standbyInput())
+	in := starve(standbyClusterInput(streaming, "external"))
+	in.Observed.AwaitsWAL, in.Observed.Connecting, in.Observed.Replayed = false, true, oldest-2<<20
+	if step, _ = Next(in).(FetchArchivedWAL); step.Missing.Position != in.Observed.Replayed {
+		t.Errorf("a standby that connects with 2 MiB of a record restores %+v, want that record", step.Missing)
+	}
+
+	in = starve(standbyInput())
 	in.Observed.MajorVersion = 13
 	in.Observed.FileParameters = map[string]string{"port": "5432"}
 	in.State.Applied.Recovery.InstallsFetchedWAL = false
