@@ -24,7 +24,7 @@ func TestExitedInstanceIsStartedAtOnce(t *testing.T) {
 		h.pg.takeCalls()
 		h.pg.kill()
 		synctest.Sleep(10 * time.Millisecond)
-		h.wantCalls("after its exit", "start", "reload")
+		h.wantCalls("after its exit", "start")
 		if s := h.info().PostgresState; !s.Healthy {
 			t.Errorf("reported %+v", s)
 		}
@@ -100,7 +100,7 @@ func TestNothingIsStartedBeforeProcessIsRegistered(t *testing.T) {
 		h.wantCalls("not recorded")
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot2" })
 		synctest.Sleep(100 * time.Millisecond)
-		h.wantCalls("recorded", "start", "reload")
+		h.wantCalls("recorded", "start")
 		h.edit(func(cd *cluster.ClusterData) { cd.Keepers["keeper1"].Status.BootUUID = "boot3" })
 		synctest.Sleep(100 * time.Millisecond)
 		h.wantCalls("another process", "stop fast")
@@ -159,13 +159,13 @@ func TestStartWaitsUntilPostmasterIsReaped(t *testing.T) {
 		}
 		h.pg.set(func() { h.pg.dataDir.ZombiePID = 0 })
 		synctest.Sleep(time.Second)
-		h.wantCalls("reaped", "start", "reload")
+		h.wantCalls("reaped", "start")
 
 		linger(18)
 		synctest.Sleep(reconcile.ZombieTimeout - time.Second)
 		h.wantCalls("another is not reaped")
 		synctest.Sleep(2 * time.Second)
-		h.wantCalls("its parent never reaps it", "start", "reload")
+		h.wantCalls("its parent never reaps it", "start")
 	})
 }
 
@@ -211,6 +211,6 @@ func TestRestartIsAnnounced(t *testing.T) {
 		if i := h.info(); i.Downtime != "" {
 			t.Errorf("downtime after the start = %q, want none", i.Downtime)
 		}
-		h.wantCalls("pending restart", "checkpoint", "stop fast", "start", "reload")
+		h.wantCalls("pending restart", "checkpoint", "stop fast", "start")
 	})
 }

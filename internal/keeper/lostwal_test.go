@@ -34,15 +34,15 @@ func TestMasterThatLostWALIsNotStarted(t *testing.T) {
 		master   string  // of whom they have it, "" unless that was recorded
 		want     []string
 	}{
-		"nothing lost":          {restored: 20, want: []string{"start", "reload"}},
+		"nothing lost":          {restored: 20, want: []string{"start"}},
 		"its disk was restored": {restored: 19},
 		"its disk was restored, including the state files": {restored: 19, files: true},
 		"only its standbys know":                           {restored: 20, files: true, attested: 21, master: "db1"},
 		"an older sentinel recorded the position":          {restored: 20, files: true, attested: 21},
 		"the standbys' position is of the previous master": {
-			restored: 20, files: true, attested: 21, master: "db2", want: []string{"start", "reload"},
+			restored: 20, files: true, attested: 21, master: "db2", want: []string{"start"},
 		},
-		"the remaining data has the same size": {restored: 20, files: true, want: []string{"start", "reload"}},
+		"the remaining data has the same size": {restored: 20, files: true, want: []string{"start"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

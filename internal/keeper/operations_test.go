@@ -49,7 +49,7 @@ func TestRestartOperationIsExecutedOnce(t *testing.T) {
 		}
 		_ = withdraw()
 		withdraw = request("db1")
-		h.wantCalls("requested", "checkpoint", "stop fast", "start", "reload")
+		h.wantCalls("requested", "checkpoint", "stop fast", "start")
 		if i := h.info(); i.Results[cluster.OpRestart].ID != "r-db1" || i.Downtime != "" || !i.PostgresState.Healthy {
 			t.Errorf("reported %+v", i)
 		}

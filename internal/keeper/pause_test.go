@@ -49,7 +49,7 @@ func TestPausedKeeperStartsNothing(t *testing.T) {
 		}
 		h.resume()
 		synctest.Sleep(100 * time.Millisecond)
-		h.wantCalls("after the end of the pause", "start", "reload")
+		h.wantCalls("after the end of the pause", "start")
 		if i := h.info(); i.Paused != "" {
 			t.Errorf("the keeper still acknowledges the pause %q", i.Paused)
 		}
@@ -174,7 +174,7 @@ func TestNewKeeperReadsPauseBeforeActing(t *testing.T) {
 		h.wantCalls("started while the cluster is paused")
 		h.resume()
 		synctest.Sleep(time.Second)
-		h.wantCalls("after the end of the pause", "start", "reload")
+		h.wantCalls("after the end of the pause", "start")
 		h.stop()
 	})
 }
@@ -193,6 +193,6 @@ func TestPauseOfAnotherClusterIsIgnored(t *testing.T) {
 		h.pg.takeCalls()
 		h.pg.kill()
 		synctest.Sleep(time.Second)
-		h.wantCalls("another cluster is paused", "start", "reload")
+		h.wantCalls("another cluster is paused", "start")
 	})
 }

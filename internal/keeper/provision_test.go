@@ -45,7 +45,7 @@ func TestNewDBIsInitializedStartedAndReported(t *testing.T) {
 		h.start()
 		defer h.stop()
 		synctest.Sleep(time.Second)
-		h.wantCalls("init", "aside", "initdb", "start", "roles", "stop fast", "start", "reload")
+		h.wantCalls("init", "aside", "initdb", "start", "roles", "stop fast", "start")
 		if got, want := h.file("dbstate"),
 			`{"UID":"db1","Generation":1,"Initializing":false,"InitPGParameters":null}`; got != want {
 			t.Errorf("dbstate is %s, want %s", got, want)

@@ -64,9 +64,14 @@ func startMaster(in Input, db *cluster.DB) Step {
 		return recordCrash(in, db)
 	}
 
-	// Users are locked out until the synchronous standbys have every commit that the primary has recovered (K10).
-	config := in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
-	run := Run{DB: db, Mode: conf.Primary, Config: config, UsersLockedOut: true}
+	// Users are locked out until the synchronous standbys have every commit that the primary has recovered (K10). The
+	// same goes for a pgHBA that only the running instance can check, so that the proxies hold their clients meanwhile.
+	run := Run{DB: db, Mode: conf.Primary, Config: in.Renderer(db).Render(conf.Primary, conf.AllUsers)}
+	awaitsStandby := run.Config.Parameters[conf.SyncStandbyNames] != ""
+	if awaitsStandby || !conf.ContainsUserHBA(run.Config, db.Spec.PGHBA) {
+		run.Config = in.Renderer(db).Render(conf.Primary, conf.InternalOnly)
+		run.UsersLockedOut = true
+	}
 	return Start{Because("master"), run}
 }
 

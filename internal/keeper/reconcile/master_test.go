@@ -16,6 +16,16 @@ func TestNextStartsInstance(t *testing.T) {
 			lockedOut := s.UsersLockedOut && !admitsUsers(s.Config)
 			return isPrimary && lockedOut && s.Config.Parameters[conf.SyncStandbyNames] == db2Name
 		})},
+		{
+			"a master that waits for no standby admits users from its start",
+			master(func(in *Input) { down(in); in.DB().Spec.SynchronousStandbys = nil }),
+			is(func(s Start) bool { return !s.UsersLockedOut && admitsUsers(s.Config) }),
+		},
+		{
+			"users are locked out until their pgHBA is checked",
+			master(func(in *Input) { down(in); async(in); in.DB().Spec.PGHBA = []string{"host all all all md5"} }),
+			is(func(s Start) bool { return s.UsersLockedOut }),
+		},
 		{"a standby is started", standby(down), is(func(s Start) bool {
 			r := s.Config.Recovery
 			follows := strings.Contains(r.PrimaryConninfo, "host1") && r.PrimarySlotName == "stolon_db2"
