@@ -48,7 +48,7 @@ func isRetired(field string) bool {
 	return false
 }
 
-// A document is a kind of file or key that has JSON, and outlasts the process that wrote it.
+// A document is a kind of file or key that has JSON, and that the next release may read.
 type document struct {
 	name    string
 	pattern string // of its names in a Fixture
@@ -63,6 +63,9 @@ var documents = []document{
 	{"aside", "*/stolon-aside.json", reflect.TypeFor[state.AsideNote]()},
 
 	{"clusterdata", "clusterdata", reflect.TypeFor[cluster.ClusterData]()},
+	{"keepers", "keepers/info/*", reflect.TypeFor[cluster.KeeperInfo]()},
+	{"sentinels", "sentinels/info/*", reflect.TypeFor[cluster.SentinelInfo]()},
+	{"proxies", "proxies/info/*", reflect.TypeFor[cluster.ProxyInfo]()},
 	{"state", "ext/" + store.ExtState, reflect.TypeFor[cluster.LeaderState]()},
 	{"init", "ext/" + store.ExtInit, reflect.TypeFor[cluster.InitRecord]()},
 	{"spec", "ext/" + store.ExtSpecExtensions, reflect.TypeFor[cluster.SpecExtensions]()},

@@ -27,11 +27,15 @@ type Fixture struct {
 	Keys map[string][]byte
 }
 
+// TablespaceDir is the location of a fixture's tablespace, in the keeper's data directory.
+const TablespaceDir = "tablespace"
+
 const (
 	filesPrefix = "keeper/"
 	keysPrefix  = "store/"
-	// controlFile is the only binary file of a fixture. It is encoded in hexadecimal, without its trailing zeros.
+	// controlFile is the only kind of binary file in a fixture. It is encoded in hexadecimal, without its trailing zeros.
 	controlFile     = "postgres/global/pg_control"
+	oldControlFile  = "postgres.before-upgrade/global/pg_control"
 	controlFileSize = 8192
 )
 
@@ -47,7 +51,7 @@ func ReadFiles(dataDir string) (map[string][]byte, error) {
 
 		isInBacklog := strings.HasPrefix(name, "postgres.backlog.")
 		switch {
-		case entry.IsDir() && path.Dir(name) == "postgres":
+		case entry.IsDir() && (path.Dir(name) == "postgres" || path.Dir(name) == TablespaceDir):
 			files[name+"/"] = nil
 		case !entry.Type().IsRegular():
 		case isInBacklog:
@@ -70,11 +74,14 @@ func isRecorded(name string) bool {
 		return true
 	case 1:
 		base := path.Base(name)
-		return strings.HasPrefix(base, "stolon-") || base == "PG_VERSION" || path.Ext(base) == ".signal"
+		isStolons := strings.HasPrefix(base, "stolon-") || path.Dir(name) == TablespaceDir
+		return isStolons || base == "PG_VERSION" || path.Ext(base) == ".signal"
 	default:
-		return name == controlFile
+		return isControlFile(name)
 	}
 }
+
+func isControlFile(name string) bool { return name == controlFile || name == oldControlFile }
 
 // WriteFiles creates the Files in a directory.
 func (f Fixture) WriteFiles(dataDir string) error {
@@ -95,7 +102,7 @@ func (f Fixture) Encode(comment string) []byte {
 	add := func(prefix string, contents map[string][]byte) {
 		for _, name := range slices.Sorted(maps.Keys(contents)) {
 			content := contents[name]
-			if name == controlFile {
+			if isControlFile(name) {
 				content = hex.AppendEncode(nil, bytes.TrimRight(content, "\x00"))
 			}
 			if len(content) > 0 {
@@ -121,9 +128,12 @@ func Decode(text []byte) (Fixture, error) {
 		}
 	}
 
-	if encoded, exists := f.Files[controlFile]; exists {
-		f.Files[controlFile] = make([]byte, controlFileSize)
-		if _, err := hex.Decode(f.Files[controlFile], encoded); err != nil {
+	for name, encoded := range f.Files {
+		if !isControlFile(name) {
+			continue
+		}
+		f.Files[name] = make([]byte, controlFileSize)
+		if _, err := hex.Decode(f.Files[name], encoded); err != nil {
 			return Fixture{}, err
 		}
 	}

@@ -1,14 +1,18 @@
 package formats
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"stolon/internal/atomicfile"
 	"stolon/internal/cluster"
@@ -19,6 +23,7 @@ import (
 	"stolon/internal/postgresql/pgwal"
 	"stolon/internal/postgresql/proc"
 	"stolon/internal/postgresql/provision"
+	"stolon/internal/postgresql/upgrade"
 	"stolon/internal/store"
 	"stolon/internal/store/kv"
 	"stolon/internal/store/kv/memory"
@@ -54,12 +59,15 @@ func forEachFixture(t *testing.T, test func(t *testing.T, situation string, f Fi
 
 // opened is a fixture as the programs of this version read it.
 type opened struct {
-	t *testing.T
+	t   *testing.T
+	dir string // has the files
 
-	state   state.State
-	data    postgresql.DataDirStatus
-	asides  []state.AsideNote
-	backlog []string
+	state    state.State
+	upgrader *upgrade.Upgrader
+	reader   *datadir.Reader
+	data     postgresql.DataDirStatus
+	asides   []state.AsideNote
+	backlog  []string
 
 	store     *store.State
 	timelines store.Timelines
@@ -76,6 +84,7 @@ func open(t *testing.T, f Fixture) opened {
 
 func (o *opened) readFiles(f Fixture) {
 	dir := o.t.TempDir()
+	o.dir = dir
 	must(o.t, f.WriteFiles(dir))
 	stored, err := statefile.Open(atomicfile.Dir(dir))
 	must(o.t, err)
@@ -84,6 +93,9 @@ func (o *opened) readFiles(f Fixture) {
 	options := proc.Options{DataDir: filepath.Join(dir, "postgres")}
 	tracker, programs := proc.NewTracker(options.DataDir), proc.NewRunner("")
 	reader := datadir.NewReader(options, tracker, programs)
+	o.reader = reader
+	discard := func(context.Context, string) (string, error) { return "", os.RemoveAll(options.DataDir) }
+	o.upgrader = upgrade.New(options, tracker, programs, upgrade.Instance{SetAside: discard})
 	o.data, err = reader.ReadFiles()
 	must(o.t, err)
 	if recorded, exists := f.Files["postgres/stolon-hints"]; exists {
@@ -134,15 +146,19 @@ func (o opened) want(what string, got, want any) {
 // What each situation means is the same in all formats. Package takeover says how it came about.
 func TestFixturesKeepTheirMeaning(t *testing.T) {
 	meanings := map[string]func(opened){
-		"master":    func(o opened) { o.wantServing(cluster.RoleMaster) },
-		"standby":   func(o opened) { o.wantServing(cluster.RoleStandby) },
-		"promoted":  opened.wantPromoted,
-		"recovered": opened.wantRecoveredInPlace,
-		"rewinding": func(o opened) { o.wantRejoinAfterCrash(state.Rewriting) },
-		"copying":   func(o opened) { o.wantRejoinAfterCrash(state.Rejoining) },
-		"copied":    opened.wantCopied,
-		"restoring": func(o opened) { o.wantRestore(state.OldDataSetAside) },
-		"restored":  func(o opened) { o.wantRestore(state.BackupRestored) },
+		"master":     func(o opened) { o.wantServing(cluster.RoleMaster) },
+		"standby":    func(o opened) { o.wantServing(cluster.RoleStandby) },
+		"serving":    opened.wantHeartbeats,
+		"tablespace": opened.wantOwnTablespace,
+		"upgrading":  opened.wantRunningUpgrade,
+		"upgraded":   opened.wantOldVersion,
+		"promoted":   opened.wantPromoted,
+		"recovered":  opened.wantRecoveredInPlace,
+		"rewinding":  func(o opened) { o.wantRejoinAfterCrash(state.Rewriting) },
+		"copying":    func(o opened) { o.wantRejoinAfterCrash(state.Rejoining) },
+		"copied":     opened.wantCopied,
+		"restoring":  func(o opened) { o.wantRestore(state.OldDataSetAside) },
+		"restored":   func(o opened) { o.wantRestore(state.BackupRestored) },
 	}
 	forEachFixture(t, func(t *testing.T, situation string, f Fixture) {
 		o := open(t, f)
@@ -156,6 +172,71 @@ func (o opened) wantServing(role cluster.Role) {
 	o.want("role", o.db.Spec.Role, role)
 	o.want("phase of the data", o.state.DataPhase(), state.Provisioned)
 	o.want("has crashed", o.state.Crash.Happened(), false)
+}
+
+func (o opened) wantHeartbeats() {
+	o.wantServing(cluster.RoleMaster)
+	o.want("heartbeats", fmt.Sprint(len(o.store.Keepers), len(o.store.Sentinels), len(o.store.Proxies)), "3 1 1")
+	o.want("processes of 0.17", len(o.store.Legacy()), 0)
+	o.want("service of the master", o.store.Service(o.db).State, cluster.Serving)
+
+	master := o.store.Keepers[o.state.Keeper.UID]
+	o.want("standbys that the master reports as in sync", fmt.Sprint(master.PostgresState.SynchronousStandbys),
+		fmt.Sprint(o.db.Spec.SynchronousStandbys))
+	o.want("listed standbys", len(o.db.Spec.SynchronousStandbys), 1)
+	for _, proxy := range o.store.Proxies {
+		o.want("generation of the proxy", proxy.Generation, o.store.Data.Proxy.Generation)
+	}
+}
+
+// A marker is valid only beside the directory whose inode it names, so the test puts that of its own copy there.
+func (o opened) wantOwnTablespace() {
+	o.wantServing(cluster.RoleMaster)
+	location := filepath.Join(o.dir, TablespaceDir)
+	files, _ := filepath.Glob(location + "/PG_*") // valid patterns
+	markers, _ := filepath.Glob(location + "/pgsql_tmp*")
+	o.want("directories and markers", fmt.Sprint(len(files), len(markers)), "1 1")
+
+	var copied unix.Stat_t
+	must(o.t, unix.Stat(files[0], &copied))
+	marker, err := os.ReadFile(markers[0])
+	must(o.t, err)
+	marker = regexp.MustCompile(`"files":{.*?}`).ReplaceAll(marker, fmt.Appendf(nil, `"files":{"inode":%d}`, copied.Ino))
+	must(o.t, os.WriteFile(markers[0], marker, 0o600))
+	must(o.t, os.Symlink(location, filepath.Join(o.dir, "postgres/pg_tblspc/16400")))
+
+	status, err := o.reader.Inspect(o.t.Context())
+	must(o.t, err)
+	o.want("tablespace that its own keeper finds shared", status.SharedTablespace.Location, "")
+
+	must(o.t, os.Remove(filepath.Join(o.dir, "postgres.owner")))
+	status, err = o.reader.Inspect(o.t.Context())
+	must(o.t, err)
+	o.want("tablespace that another keeper finds shared", status.SharedTablespace.Location, location)
+	o.want("its owner is a primary", status.SharedTablespace.OwnerIsPrimary, true)
+}
+
+func (o opened) wantRunningUpgrade() {
+	u := o.store.Data.Upgrade()
+	o.want("the upgrade is running", u.In(cluster.UpgradeRunning), true)
+	o.want("upgrade that the keeper has begun", o.state.Upgrading, u.ID)
+	o.want("keeper that runs pg_upgrade", u.Master.KeeperUID, o.state.Keeper.UID)
+	o.want("new version", u.To, 18)
+
+	must(o.t, o.upgrader.Undo(o.t.Context()))
+	o.want("version of the data once that is undone", o.reader.MajorVersion(), 15)
+}
+
+func (o opened) wantOldVersion() {
+	o.wantServing(cluster.RoleStandby)
+	u := o.store.Data.Upgrade()
+	o.want("the upgrade is served", u.In(cluster.UpgradeServed), true)
+	o.want("fallback", u.Fallback, o.state.Keeper.UID)
+	o.want("version of the data", o.data.MajorVersion, 18)
+
+	_, err := o.upgrader.RevertToOld(o.t.Context(), u.SystemID) // the fixture has too little of that data to be usable
+	must(o.t, err)
+	o.want("version of the data after a rollback", o.reader.MajorVersion(), 15)
 }
 
 func (o opened) wantPromoted() {

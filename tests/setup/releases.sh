@@ -3,7 +3,7 @@
 # shellcheck disable=SC2154 # root is set by the caller
 
 # last_release is the commit from which "./test formats" updates a cluster. Advance it with each release.
-last_release=82b6d3b1
+last_release=1e1c4485
 
 # need_stolon builds the programs of the commit $1, and sets stolon_bin to their directory.
 need_stolon() {
@@ -21,16 +21,18 @@ need_stolon() {
 	rm -rf "$source"
 }
 
-# formats lets the present programs take over from those of the last release. With "record FORMAT [COMMIT]" it replaces
-# the fixtures of that format by what the programs of that commit store, by default those of the working tree.
+# formats lets the present programs take over from those of the last release. With "record FORMAT" it replaces the
+# fixtures of that format by what the programs of the working tree store. "record FORMAT COMMIT" is for a released
+# format: it adds the missing fixtures, with the programs of that commit.
 formats() {
-	local shared fixtures='' stolon_bin=$root/bin
+	local shared file fixtures='' released='' stolon_bin=$root/bin
 	if [ "${1:-}" != record ]; then
 		need_stolon "$last_release"
 	else
 		[[ ${2:-} =~ ^[1-9][0-9]*$ ]] || die "formats: name the format, as in: ./test formats record 3"
 		fixtures=tests/formats/testdata/$2
-		[ $# -lt 3 ] || need_stolon "$3"
+		released=${3:-}
+		[ -z "$released" ] || need_stolon "$released"
 		set -- -run '^TestKeeperContinues$'
 	fi
 
@@ -44,10 +46,14 @@ formats() {
 	install -D -t "$shared/earlier" "$stolon_bin"/stolon{-keeper,-sentinel,-proxy,ctl}
 	install -d -m 1777 "$shared/recorded"
 
+	NEWER_PGBIN=$(need_postgres 18 >&2 && echo "$PGBIN")
+	export NEWER_PGBIN
 	STOLON_TEST_SHARED_DIR=$shared scenarios ./tests/formats/takeover "$@"
 	if [ -n "$fixtures" ]; then
-		rm -rf "$fixtures"
-		install -D -m 644 -t "$fixtures" "$shared"/recorded/*
+		[ -n "$released" ] || rm -rf "$fixtures"
+		for file in "$shared"/recorded/*; do
+			[ -e "$fixtures/${file##*/}" ] || install -D -m 644 -t "$fixtures" "$file"
+		done
 		say "recorded $fixtures"
 	fi
 }

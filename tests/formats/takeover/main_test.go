@@ -77,17 +77,19 @@ func (g gate) runs() int {
 	return len(newlines)
 }
 
-// A gatedCluster is a cluster of the earlier programs, whose keepers run pg_basebackup and pg_rewind through gates.
+// A gatedCluster is a cluster of the earlier programs, whose keepers run pg_basebackup, pg_rewind and pg_upgrade
+// through gates.
 type gatedCluster struct {
 	*harness.Cluster
-	t                  *testing.T
-	baseBackup, rewind gate
+	t                           *testing.T
+	baseBackup, rewind, upgrade gate
 }
 
 // start returns a healthy cluster with as many sentinels as proxies. Its timeouts cause no failover on a busy machine.
 func start(t *testing.T, keepers, proxies int, more harness.Spec) gatedCluster {
-	c := gatedCluster{t: t, baseBackup: newGate(t), rewind: newGate(t)}
-	bin := gatedPrograms(t, map[string]gate{"pg_basebackup": c.baseBackup, "pg_rewind": c.rewind})
+	c := gatedCluster{t: t, baseBackup: newGate(t), rewind: newGate(t), upgrade: newGate(t)}
+	newer := gatedPrograms(t, os.Getenv("NEWER_PGBIN"), map[string]gate{"pg_upgrade": c.upgrade})
+	bin := gatedPrograms(t, harness.PGBin(), map[string]gate{"pg_basebackup": c.baseBackup, "pg_rewind": c.rewind})
 
 	spec := harness.FastSpec(more)
 	spec["failInterval"] = "20s"
@@ -95,24 +97,25 @@ func start(t *testing.T, keepers, proxies int, more harness.Spec) gatedCluster {
 	spec["maxStandbyLag"] = 1 << 30
 	c.Cluster = harness.Start(t, harness.Options{
 		Keepers: keepers, Sentinels: proxies, Proxies: proxies, Spec: spec,
-		Keeper: func(k *harness.Keeper) { k.Flags = []string{"--pg-bin-path=" + bin} },
+		Keeper: func(k *harness.Keeper) { k.Flags = []string{"--pg-bin-path=" + bin, "--pg-upgrade-bin-path=" + newer} },
 	})
 	return c
 }
 
-// gatedPrograms returns a directory with PostgreSQL's programs, of which some are behind gates.
-func gatedPrograms(t *testing.T, gates map[string]gate) string {
+// gatedPrograms returns a directory with the programs in bin, of which some are behind gates.
+func gatedPrograms(t *testing.T, bin string, gates map[string]gate) string {
 	dir := t.TempDir()
-	programs, err := os.ReadDir(harness.PGBin())
+	programs, err := os.ReadDir(bin)
 	for _, p := range programs {
-		original, replacement := filepath.Join(harness.PGBin(), p.Name()), filepath.Join(dir, p.Name())
+		original, replacement := filepath.Join(bin, p.Name()), filepath.Join(dir, p.Name())
 		g, isGated := gates[p.Name()]
 		if !isGated {
 			err = errors.Join(err, os.Symlink(original, replacement))
 			continue
 		}
 		run := "exec " + original + ` "$@"`
-		script := "#!/bin/sh\ncase $1 in -V | --version | --help) " + run + " ;; esac\n" + g.before(run) + "\n"
+		script := "#!/bin/sh\nfor arg; do case $arg in -V | --version | --help | --check) " + run + " ;; esac; done\n" +
+			g.before(run) + "\n"
 		err = errors.Join(err, os.WriteFile(replacement, []byte(script), 0o700))
 	}
 	must(t, err)

@@ -32,13 +32,17 @@ type situation struct {
 func TestKeeperContinues(t *testing.T) {
 	t.Parallel()
 	for name, reach := range map[string]func(*testing.T) situation{
-		"promoted":  promoted,
-		"recovered": recoveredInPlace,
-		"rewinding": rewinding,
-		"copying":   copying,
-		"copied":    copied,
-		"restoring": restoring,
-		"restored":  restored,
+		"serving":    serving,
+		"tablespace": withTablespace,
+		"upgrading":  upgrading,
+		"upgraded":   upgraded,
+		"promoted":   promoted,
+		"recovered":  recoveredInPlace,
+		"rewinding":  rewinding,
+		"copying":    copying,
+		"copied":     copied,
+		"restoring":  restoring,
+		"restored":   restored,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -69,9 +73,7 @@ func (s situation) record(name string) {
 	stored, err := s.Store.State(s.t.Context())
 	must(s.t, err)
 	keys := s.Store.Dump(stored)
-	maps.DeleteFunc(keys, func(key string, _ []byte) bool { // the others expire with their processes
-		return key != "clusterdata" && !strings.HasPrefix(key, "ext/")
-	})
+	maps.DeleteFunc(keys, func(key string, _ []byte) bool { return strings.HasPrefix(key, "sentinel-leader") })
 
 	text := formats.Fixture{Files: files, Keys: keys}.Encode(`Recorded by "./test formats record". Don't edit it.`)
 	must(s.t, os.WriteFile(filepath.Join(shared("recorded"), name+".txtar"), text, 0o644))
@@ -84,6 +86,64 @@ func startWithRow(t *testing.T, keepers int, more harness.Spec) (c gatedCluster,
 	master.SQL().Query("create table rows (name text); insert into rows values ('kept')")
 	c.AwaitCaughtUp(timeout, master, standbys...)
 	return c, master
+}
+
+// The keeper runs the master of a healthy cluster with the default spec. Each process has published its heartbeat.
+func serving(t *testing.T) situation {
+	c, master := startWithRow(t, 3, nil)
+	master.AwaitProbed(timeout, 2)
+	c.AwaitHeartbeats(timeout, c.Keepers...)
+	return situation{gatedCluster: c, keeper: master}
+}
+
+// The keeper has marked a tablespace as that of its primary, and has recorded that the tablespace holds a table.
+func withTablespace(t *testing.T) situation {
+	c, master := startWithRow(t, 1, nil)
+	location := filepath.Join(master.DataDir, formats.TablespaceDir)
+	must(t, os.Mkdir(location, 0o700))
+	master.SQL().Query("create tablespace apart location '" + location + "'")
+	master.SQL().Query("alter table rows set tablespace apart")
+
+	harness.Await(t, timeout, "the keeper has recorded the tablespace", func() (string, bool) {
+		markers, _ := filepath.Glob(location + "/pgsql_tmp.stolon.*") // a valid pattern
+		required, err := os.ReadFile(filepath.Join(master.PGDir(), "stolon-tablespaces"))
+		return fmt.Sprint(markers, err), len(markers) == 1 && len(required) > 0
+	})
+	return situation{gatedCluster: c, keeper: master}
+}
+
+const majorVersion = "select current_setting('server_version_num')::int / 10000"
+
+var upgradeArgs = []string{"upgrade", "--yes", "--to=18", "--writes=wait"}
+
+// The master's keeper runs pg_upgrade. Its next process undoes that.
+func upgrading(t *testing.T) situation {
+	c, master := startWithRow(t, 2, harness.Spec{"synchronousReplication": true})
+	before := master.SQL().Query(majorVersion)
+	c.upgrade.close()
+	c.StartCtl(upgradeArgs...)
+	c.upgrade.awaitBlocked()
+	return situation{gatedCluster: c, keeper: master, unblock: c.upgrade.open, check: func() {
+		c.Proxies[0].SQL().AwaitQuery(timeout, majorVersion, before)
+	}}
+}
+
+// The cluster serves the new version, and the keeper has the data of the old one, to which it can still go back.
+func upgraded(t *testing.T) situation {
+	c, master := startWithRow(t, 2, harness.Spec{"synchronousReplication": true})
+	before, standby := master.SQL().Query(majorVersion), c.SyncStandby()
+	succeed := func(args ...string) {
+		if ctl := c.StartCtl(args...); ctl.AwaitExit(2*timeout) != 0 {
+			t.Fatal(ctl.Log())
+		}
+		c.AwaitHealthy(timeout, 2)
+	}
+
+	succeed(upgradeArgs...)
+	return situation{gatedCluster: c, keeper: standby, check: func() {
+		succeed("upgrade", "--yes", "--rollback", "--writes=wait")
+		c.Proxies[0].SQL().AwaitQuery(timeout, "select ("+majorVersion+"), name from rows", before+"|kept")
+	}}
 }
 
 // A switchover has promoted the keeper's instance. The store has the records of an operator's requests.
@@ -120,7 +180,9 @@ func diverge(t *testing.T, usePgrewind bool) (c gatedCluster, old *harness.Keepe
 	archive = harness.NewArchive(t)
 	archive.SetWritable(false)
 	t.Cleanup(func() { archive.SetWritable(true) })
-	c, old = startWithRow(t, 2, harness.Spec{"usePgrewind": usePgrewind, "pgParameters": archiving(archive)})
+	c, old = startWithRow(t, 2, harness.Spec{
+		"synchronousReplication": false, "usePgrewind": usePgrewind, "pgParameters": archiving(archive),
+	})
 	_, standbys := c.Roles()
 	harness.CycleWAL(timeout, 1, old, standbys...)
 	c.AwaitCaughtUp(timeout, old, standbys...)
