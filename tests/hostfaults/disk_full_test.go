@@ -137,7 +137,7 @@ func TestSwitchoverBeforeDiskIsFull(t *testing.T) {
 	network.Require(t)
 	c := harness.Start(t, harness.Options{
 		Keepers: 2, Proxies: 1,
-		Spec:        harness.FastSpec(nil),
+		Spec:        harness.FastSpec(asynchronous()),
 		BeforeStart: mountKeeperDisks(t, "keeper0", "keeper1"),
 	})
 	c.AwaitHealthy(waitTimeout, 2)

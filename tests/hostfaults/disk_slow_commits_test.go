@@ -59,8 +59,8 @@ func (s diskSite) throttleMaster(bytesPerSecond int) {
 
 // startBulkLoad throttles the master, and starts 32 clients that together insert 128,000 rows into the table bulk.
 //
-// A throttle delays each request as a whole, and the kernel may flush a WAL segment in one request. The load then begins
-// with half a minute in which the device completes nothing.
+// A throttle delays each request as a whole, and the kernel may flush a WAL segment in one request. The load then
+// begins with half a minute in which the device completes nothing.
 func (s diskSite) startBulkLoad(bytesPerSecond int) {
 	proxy := s.Proxies[0].SQL()
 	proxy.Query("create table bulk (t text)")

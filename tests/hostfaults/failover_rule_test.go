@@ -66,7 +66,7 @@ func TestFailoverRule(t *testing.T) {
 		inject func(*site) time.Time
 		moves  int
 	}{
-		{"the standby loses the master and the proxy the store", 2, nil, loseStandbyAndProxy, 0},
+		{"the standby loses the master and the proxy the store", 2, asynchronous(), loseStandbyAndProxy, 0},
 		{"the master loses the store while the spare is down", 3, synchronous, loseSpareAndStore, 0},
 		{"the master and the proxy lose the store while no client writes", 2, synchronous, loseStoreWhileIdle, 0},
 		{"only the standby reaches the store, and it has lost the master", 2, nil, loseStandbyAndStoreWhileIdle, 0},
@@ -83,8 +83,8 @@ func TestFailoverRule(t *testing.T) {
 		{"the master crashes, and no proxy reaches its successor", 3, longFailInterval, crashWithUnreachableStandby, 0},
 		{"the master crashes while the spare is far behind", 3, longFailInterval, crashWithLaggingSpare, 0},
 		{"the proxy loses the successor of a crashed master", 3, synchronous, loseProxyAfterCrash, 2},
-		{"the master is dead, and a reader of the store claims service", 2, nil, killDespiteForgedService, 1},
-		{"every master crashes repeatedly", 2, nil, crashRepeatedly, 1},
+		{"the master is dead, and a reader of the store claims service", 2, asynchronous(), killDespiteForgedService, 1},
+		{"every master crashes repeatedly", 2, asynchronous(), crashRepeatedly, 1},
 		{"the disk of the master is full", 2, nil, fillMasterDisk, 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -170,24 +170,20 @@ func startSite(t *testing.T, keepers int, more harness.Spec) *site {
 	return startSiteIn(t, network.New(t), options, more)
 }
 
+func asynchronous() harness.Spec { return harness.Spec{"synchronousReplication": false} }
+
 // startSiteIn completes the options, and starts a cluster with default timings.
 func startSiteIn(t *testing.T, net *network.Network, options harness.Options, more harness.Spec) *site {
 	t.Helper()
 	options.Proxies = 1
 	options.Place = net.Place
 	options.Flags = []string{"--store-timeout=5s"}
-	options.Spec = harness.Spec{
-		"initMode": "new", "synchronousReplication": false, "pgParameters": harness.Parameters(nil),
-	}
+	options.Spec = harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}
 	maps.Copy(options.Spec, more)
 	c := harness.Start(t, options)
 
-	master, standbys := c.Roles()
-	s := &site{Cluster: c, t: t, net: net, master: master, standby: standbys[0]}
-	if more["synchronousReplication"] == true {
-		c.AwaitSynchronous(waitTimeout)
-		s.standby = c.SyncStandby()
-	}
+	master, _ := c.Roles()
+	s := &site{Cluster: c, t: t, net: net, master: master, standby: c.SyncStandby()}
 	s.writer = harness.StartWriter(c.Proxies[0].SQL())
 	s.writer.Throttle(10 * time.Millisecond)
 	s.writer.AwaitRows(t, waitTimeout, 20)

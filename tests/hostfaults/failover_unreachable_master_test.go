@@ -43,7 +43,7 @@ func (s *site) awaitExcessiveLag() {
 // WAL that the master writes after it has last answered a proxy doesn't count as lag (protocol.md S26).
 func TestUnreachableMasterIsReplacedAlthoughItWrites(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, 2, nil)
+	s := startSite(t, 2, asynchronous())
 	defer s.writeUncommitted()()
 
 	at := dropMasterPort(s)
@@ -56,7 +56,7 @@ func TestUnreachableMasterIsReplacedAlthoughItWrites(t *testing.T) {
 // What an old session commits after the probes have begun to fail counts as lag (protocol.md S26).
 func TestUnreachableMasterStaysIfOldSessionsHaveCommitted(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, 2, nil)
+	s := startSite(t, 2, asynchronous())
 	defer s.writeUncommitted()()
 
 	loseStandby(s)

@@ -220,7 +220,7 @@ func TestOldMasterArchivesOnlyTheSurvivingHistory(t *testing.T) {
 			t.Cleanup(func() { a.SetWritable(true) })
 			walDir := t.TempDir()
 			withWALDir := func(k *harness.Keeper) { k.Flags = []string{"--wal-dir=" + walDir} }
-			c := harness.Start(t, harness.Options{Keepers: 1, Keeper: withWALDir, Spec: harness.FastSpec(harness.Spec{
+			c := harness.Start(t, harness.Options{Keepers: 1, Keeper: withWALDir, Spec: asyncOnly.with(harness.Spec{
 				"usePgrewind":   mode == "on",
 				"maxStandbyLag": 1 << 30,
 				"pgParameters": harness.Parameters(map[string]string{
@@ -333,7 +333,7 @@ func TestReplacedMasterStopsArchiving(t *testing.T) {
 	// A file "block" in the data directory makes the next command last until the shutdown has begun.
 	command := "if rm block 2>/dev/null; then until grep -q stopping postmaster.pid; do sleep 0.05; done; touch " +
 		a.Path("finished") + "; fi; " + a.ArchiveCommand()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: asyncOnly.with(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": command}),
 	})})
 	old, standby := pair(c)
@@ -402,7 +402,7 @@ func wantNothingPastTheFork(t *testing.T, a harness.Archive) {
 func TestMasterWithoutClientsArchivesNothing(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: asyncOnly.with(harness.Spec{
 		"pgParameters": harness.Parameters(map[string]string{"archive_mode": "on", "archive_command": a.ArchiveCommand()}),
 	})})
 	old, standby := pair(c)

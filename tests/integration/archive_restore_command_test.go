@@ -45,9 +45,9 @@ func archiveParameters(a harness.Archive) map[string]string {
 	}
 }
 
-func startRestoringCluster(t *testing.T, a harness.Archive, keepers int) *harness.Cluster {
+func startRestoringCluster(t *testing.T, a harness.Archive, v variant, keepers int) *harness.Cluster {
 	t.Helper()
-	c := harness.Start(t, harness.Options{Keepers: keepers, Spec: harness.FastSpec(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: keepers, Spec: v.with(harness.Spec{
 		"pgParameters": harness.Parameters(archiveParameters(a)), "maxStandbyLag": 1 << 30,
 	})})
 	master, _ := c.Roles()
@@ -98,7 +98,7 @@ func readBytes(t *testing.T, path ...string) []byte {
 func TestRestoredSegmentReplacesNoReceivedWAL(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
-	c := startRestoringCluster(t, a, 2)
+	c := startRestoringCluster(t, a, byDefault, 2)
 	master, standby := pair(c)
 	db := c.DB(standby)
 
@@ -124,7 +124,7 @@ func TestRestoredSegmentReplacesNoReceivedWAL(t *testing.T) {
 // A killed keeper leaves an offer that was valid for the standby's segment at that time, but is outdated now.
 func TestLeftoverSegmentReplacesNoReceivedWAL(t *testing.T) {
 	t.Parallel()
-	c := startRestoringCluster(t, harness.NewArchive(t), 2)
+	c := startRestoringCluster(t, harness.NewArchive(t), byDefault, 2)
 	master, standby := pair(c)
 	master.SQL().Query("insert into segments default values")
 	c.AwaitCaughtUp(waitTimeout, master, standby)
@@ -194,7 +194,7 @@ func TestRunningStandbyGetsARestoreCommand(t *testing.T) {
 func TestStandbyRestoresNoWALPastTheFork(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
-	c := startRestoringCluster(t, a, 3)
+	c := startRestoringCluster(t, a, asyncOnly, 3)
 	former, standbys := c.Roles()
 	successor, lagging := standbys[0], standbys[1]
 	db := c.DB(lagging)
@@ -222,7 +222,7 @@ func TestStandbyRestoresNoWALPastTheFork(t *testing.T) {
 func TestStandbyIsPromotedWhileRestoreCommandHangs(t *testing.T) {
 	t.Parallel()
 	a := harness.NewArchive(t)
-	c := startRestoringCluster(t, a, 2)
+	c := startRestoringCluster(t, a, asyncOnly, 2)
 	master, standby := pair(c)
 	segment := killInSegment(c, master, standby)
 	fillSegments(master, 4)
@@ -270,7 +270,7 @@ const foreignHistory = "1\t0/1000100\tno recovery target specified\n"
 
 func TestStandbyStartsWithAForeignHistoryFile(t *testing.T) {
 	t.Parallel()
-	c := startRestoringCluster(t, harness.NewArchive(t), 2)
+	c := startRestoringCluster(t, harness.NewArchive(t), byDefault, 2)
 	master, standby := pair(c)
 	db := c.DB(standby)
 

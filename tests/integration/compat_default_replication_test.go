@@ -4,7 +4,6 @@ package integration
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"testing"
 
@@ -23,9 +22,7 @@ type defaultCluster struct {
 
 func startDefaultCluster(t *testing.T, more harness.Spec) defaultCluster {
 	t.Helper()
-	spec := harness.Spec{"synchronousReplication": nil}
-	maps.Copy(spec, more)
-	c := harness.Start(t, harness.Options{Keepers: 3, Spec: harness.FastSpec(spec)})
+	c := harness.Start(t, harness.Options{Keepers: 3, Spec: harness.FastSpec(more)})
 	c.AwaitData(waitTimeout, "a standby is in sync, and all keepers are registered", func(cd *cluster.ClusterData) bool {
 		return len(cd.Master().Status.SynchronousStandbys) == 1 && len(cd.Keepers) == 3
 	})

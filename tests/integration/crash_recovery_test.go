@@ -53,7 +53,7 @@ func startWithWALToReplay(t *testing.T) (c *harness.Cluster, master, standby *ha
 	t.Helper()
 	parameters := harness.Parameters(map[string]string{"shared_buffers": "128MB"}) // no page is written meanwhile
 	c = harness.Start(t, harness.Options{
-		Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"pgParameters": parameters}),
+		Keepers: 2, Proxies: 1, Spec: asyncOnly.with(harness.Spec{"pgParameters": parameters}),
 	})
 	master, standbys := c.Roles()
 	master.SQL().Query("create table bulk (n int)")
@@ -150,7 +150,7 @@ func TestMasterThatCrashesAfterEachRecoveryIsMovedWithoutALoss(t *testing.T) {
 		t.Run(uptime.String(), func(t *testing.T) {
 			t.Parallel()
 			c := harness.Start(t, harness.Options{
-				Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"failInterval": "20s", "maxStandbyLag": 1 << 20}),
+				Keepers: 2, Proxies: 1, Spec: asyncOnly.with(harness.Spec{"failInterval": "20s", "maxStandbyLag": 1 << 20}),
 			})
 			master, _ := c.Roles()
 			w := harness.StartWriter(c.Proxies[0].SQL())

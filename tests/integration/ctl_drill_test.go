@@ -60,7 +60,7 @@ func TestDrillObservesASynchronousFailover(t *testing.T) {
 
 func TestDrillFailsIfAnAcknowledgedRowIsMissing(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: asyncOnly.with(nil)})
 	master, standbys := c.Roles()
 	observer := startObserver(c, standbys[0])
 

@@ -20,7 +20,7 @@ import (
 
 func TestNewClusterIsSynchronousWithAnyNumberOfKeepers(t *testing.T) {
 	t.Parallel()
-	spec := harness.FastSpec(harness.Spec{"synchronousReplication": nil})
+	spec := harness.FastSpec(nil)
 	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Spec: spec})
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.Throttle(10 * time.Millisecond)

@@ -15,7 +15,7 @@ import (
 // A row written on the master appears on the standby, which is synchronous where
 // that is asked for (HA-1).
 func TestStandbyReplicates(t *testing.T) {
-	forEachVariant(t, both, 2, nil, func(c scenario, v variant) {
+	forEachVariant(t, eachMode, 2, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
 		c.awaitRows(standbys[0], "1")
@@ -27,7 +27,7 @@ func TestStandbyReplicates(t *testing.T) {
 
 // The master's keeper stops; the standby takes over and has all rows (HA-2).
 func TestFailover(t *testing.T) {
-	forEachVariant(t, both, 2, nil, func(c scenario, _ variant) {
+	forEachVariant(t, eachMode, 2, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
 		c.AwaitCaughtUp(waitTimeout, master, standbys...)
@@ -43,7 +43,7 @@ func TestFailover(t *testing.T) {
 // The elected standby fails before its promotion. With asynchronous replication the old master is
 // elected again; with synchronous replication it must not be (HA-3).
 func TestFailedFailover(t *testing.T) {
-	forEachVariant(t, both, 2, nil, func(c scenario, v variant) {
+	forEachVariant(t, eachMode, 2, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		standby := standbys[0]
 		c.AwaitCaughtUp(waitTimeout, master, standby)
@@ -160,7 +160,7 @@ func TestPartition(t *testing.T) {
 // "stolonctl removekeeper" refuses the master. A removed standby comes back with a new db, whether its
 // keeper was stopped or running (HA-12).
 func TestRemoveKeeper(t *testing.T) {
-	forEachVariant(t, both, 3, nil, func(c scenario, v variant) {
+	forEachVariant(t, eachMode, 3, nil, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		standby := standbys[0]
 		if _, _, code := c.RunCtl("", "removekeeper", master.UID); code == 0 {
@@ -231,7 +231,7 @@ func TestStandbyThatCannotSync(t *testing.T) {
 
 // The master's data directory is gone: it must not serve; the standby does (HA-14).
 func TestLostData(t *testing.T) {
-	forEachVariant(t, []variant{asyncOnly}, 2, nil, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{byDefault}, 2, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
 		c.AwaitCaughtUp(waitTimeout, master, standbys...)
@@ -249,7 +249,7 @@ func TestLostData(t *testing.T) {
 
 // "stolonctl failkeeper" replaces a healthy master (HA-15).
 func TestFailKeeper(t *testing.T) {
-	forEachVariant(t, both, 3, nil, func(c scenario, _ variant) {
+	forEachVariant(t, eachMode, 3, nil, func(c scenario, _ variant) {
 		master, _ := c.Roles()
 		c.Ctl("failkeeper", master.UID)
 		c.AwaitNewMaster(waitTimeout, master)
@@ -281,7 +281,7 @@ func TestMostAdvancedIsElected(t *testing.T) {
 
 // With synchronous replication no acknowledged row is lost over failovers in a row.
 func TestSynchronousFailoversLoseNothing(t *testing.T) {
-	forEachVariant(t, []variant{syncOnly}, 3, nil, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{byDefault, syncOnly}, 3, nil, func(c scenario, _ variant) {
 		client := c.Proxies[0].SQL()
 		w := harness.StartWriter(client)
 		for range 3 {

@@ -16,7 +16,7 @@ import (
 // The lag is within maxStandbyLag, so the standby could be elected. resume lets it receive WAL again.
 func startLaggingCluster(t *testing.T) (c *harness.Cluster, w *harness.Writer, resume func()) {
 	t.Helper()
-	spec := harness.FastSpec(harness.Spec{"maxStandbyLag": 1 << 30})
+	spec := asyncOnly.with(harness.Spec{"maxStandbyLag": 1 << 30})
 	c = harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
 	master, _ := pair(c)
 	w = harness.StartWriter(c.Proxies[0].SQL())
@@ -103,7 +103,9 @@ func TestFailkeeperReplacesAMasterThatHasJustStoppedCommitting(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			spec := defaults(harness.Spec{"fastFailover": false, "failInterval": tt.failInterval})
+			spec := defaults(harness.Spec{
+				"synchronousReplication": false, "fastFailover": false, "failInterval": tt.failInterval,
+			})
 			c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: spec})
 			master, standby := pair(c)
 			c.AwaitCaughtUp(waitTimeout, master, standby)
@@ -122,7 +124,7 @@ func TestFailkeeperReplacesAMasterThatHasJustStoppedCommitting(t *testing.T) {
 // PostgreSQL serves clients without its keeper, and only the standby's keeper can see the lag.
 func TestFailkeeperLeavesAMasterWithoutKeeperWhoseStandbyLags(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil)})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(asyncOnly.spec)})
 	master, standby := pair(c)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.Throttle(10 * time.Millisecond)

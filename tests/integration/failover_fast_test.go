@@ -10,13 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"stolon/internal/cluster"
 	"stolon/tests/lib/harness"
 )
 
 // defaults is a spec with 0.17's intervals: failInterval is 20 s.
 func defaults(more harness.Spec) harness.Spec {
-	s := harness.Spec{"initMode": "new", "synchronousReplication": false, "pgParameters": harness.Parameters(nil)}
+	s := harness.Spec{"initMode": "new", "pgParameters": harness.Parameters(nil)}
 	maps.Copy(s, more)
 	return s
 }
@@ -24,47 +23,31 @@ func defaults(more harness.Spec) harness.Spec {
 // A master that is killed together with its keeper is replaced long before failInterval, because its
 // standbys suspect it. With synchronous replication nothing is lost.
 func TestFastFailoverOfKilledMaster(t *testing.T) {
-	t.Parallel()
-	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := harness.Start(t, harness.Options{
-				Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync}),
-			})
-			if sync {
-				c.AwaitSynchronous(waitTimeout)
-			}
-			w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
-			w.AwaitRows(t, waitTimeout, 20)
-			master, _ := c.Roles()
-			master.AwaitProbed(waitTimeout, 2)
-			at := time.Now()
-			master.KillBoth()
-			c.AwaitNewMaster(15*time.Second, master) // 0.7 s on an idle machine
-			w.AwaitRowsSince(t, 15*time.Second, time.Now(), 20)
-			t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
-			wantLogged(t, c, "the master is dead") // the leader may have changed (protocol.md S23)
-			master.Start()
-			c.AwaitHealthy(2*waitTimeout, 3)
-			now, _ := c.Roles()
-			wantFailoverLogged(t, c, master, now)
-			loss := map[bool]string{false: "because replication was asynchronous", true: "No acknowledged commit."}[sync]
-			c.WantExplained(
-				t,
-				w,
-				at,
-				master,
-				now,
-				"the master is dead",
-				"no process refuted its 3 suspicions",
-				"from when other processes lost "+master.UID,
-				loss,
-			)
-			if lost := w.Lost(c.Proxies[0].SQL()); sync && len(lost) > 0 {
-				t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
-			}
-		})
-	}
+	forEachShape(t, func(t *testing.T, v variant, keepers int) {
+		c := harness.Start(t, harness.Options{Keepers: keepers, Sentinels: 2, Proxies: 2, Spec: defaults(v.spec)})
+		w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
+		w.AwaitRows(t, waitTimeout, 20)
+		master, standbys := c.Roles()
+		master.AwaitProbed(waitTimeout, len(standbys))
+
+		at := time.Now()
+		master.KillBoth()
+		c.AwaitNewMaster(15*time.Second, master) // 0.7 s on an idle machine
+		w.AwaitRowsSince(t, 15*time.Second, time.Now(), 20)
+		t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond))
+		wantLogged(t, c, "the master is dead") // the leader may have changed (protocol.md S23)
+
+		master.Start()
+		c.AwaitHealthy(2*waitTimeout, keepers)
+		now, _ := c.Roles()
+		wantFailoverLogged(t, c, master, now)
+		loss := map[bool]string{false: "because replication was asynchronous", true: "No acknowledged commit."}[v.sync()]
+		c.WantExplained(t, w, at, master, now, "the master is dead", "no process refuted its 3 suspicions",
+			"from when other processes lost "+master.UID, loss)
+		if v.sync() {
+			w.WantAll(t, c.Proxies[0].SQL())
+		}
+	})
 }
 
 // A standby detects the master's death even if there are no clients.
@@ -95,7 +78,7 @@ func TestLiveMasterIsNotReplaced(t *testing.T) {
 	const long = 5 * time.Second // many times what it takes to detect a crash, and below silenceTimeout
 	t.Run("a frozen machine", func(t *testing.T) {
 		t.Parallel()
-		c, w, master := startWithWriter(t, nil)
+		c, w, master := startWithWriter(t, asyncOnly.spec) // a synchronous one is replaced, which loses nothing
 		master.Freeze()
 		harness.WantSameMaster(t, c, long)
 		master.Resume()
@@ -127,7 +110,7 @@ func TestLiveMasterIsNotReplaced(t *testing.T) {
 	})
 	t.Run("the store is away", func(t *testing.T) {
 		t.Parallel()
-		c, w, master := startWithWriter(t, nil)
+		c, w, master := startWithWriter(t, asyncOnly.spec) // a synchronous one is replaced for its crash
 		was := c.Data().Cluster.Status.Master
 		c.Server.Freeze()
 		master.KillPostgres()
@@ -147,7 +130,7 @@ func TestLiveMasterIsNotReplaced(t *testing.T) {
 	})
 	t.Run("new connections are rejected, established ones live", func(t *testing.T) {
 		t.Parallel()
-		c, front := rejectable(t)
+		c, front := rejectable(t, byDefault)
 		w := harness.StartWriter(c.Proxies[0].SQL())
 		w.AwaitRows(t, waitTimeout, 20)
 		front.reject()
@@ -161,7 +144,7 @@ func TestLiveMasterIsNotReplaced(t *testing.T) {
 	})
 	t.Run("new connections are rejected and the keeper is silent", func(t *testing.T) {
 		t.Parallel()
-		c, front := rejectable(t)
+		c, front := rejectable(t, asyncOnly) // a synchronous master that nothing can connect to is replaced
 		w := harness.StartWriter(c.Proxies[0].SQL())
 		w.AwaitRows(t, waitTimeout, 20)
 		master, _ := c.Roles()
@@ -179,24 +162,18 @@ func TestLiveMasterIsNotReplaced(t *testing.T) {
 }
 
 // rejectable is a cluster whose master is reached through a relay.
-func rejectable(t *testing.T) (*harness.Cluster, relay) {
+func rejectable(t *testing.T, v variant) (*harness.Cluster, relay) {
 	t.Helper()
 	relays := map[string]relay{}
 	c := harness.Start(
 		t,
-		harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(nil), NoWait: true, Keeper: func(k *harness.Keeper) {
+		harness.Options{Keepers: 2, Proxies: 1, Spec: defaults(v.spec), NoWait: true, Keeper: func(k *harness.Keeper) {
 			relays[k.UID] = startRelay(t, k.Port, forwardAll)
 			k.Flags = append(k.Flags, "--pg-advertise-address=127.0.0.1", "--pg-advertise-port="+relays[k.UID].port)
 		}},
 	)
-	c.AwaitData(2*waitTimeout, "two dbs are healthy and one is routed", func(cd *cluster.ClusterData) bool {
-		m := cd.Master()
-		return m != nil && cd.Proxy.Spec.MasterDBUID == m.UID && len(cd.DBs) == 2 && len(m.Spec.Followers) == 1 &&
-			cd.DBs[m.Spec.Followers[0]].Status.Healthy && cd.DBs[m.Spec.Followers[0]].Status.CurrentGeneration > 0
-	})
+	c.AwaitHealthy(2*waitTimeout, 2)
 	master, _ := c.Roles()
-	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_stat_replication where state = 'streaming'", "1")
-	c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
 	return c, relays[master.UID]
 }
 

@@ -98,7 +98,7 @@ func TestMasterThatCannotForkStaysWhileItServesSessions(t *testing.T) {
 // The master's keeper and postmaster are frozen, but its other processes still answer the standby's probes and send
 // WAL. The master is replaced all the same (HA-6).
 func TestFrozenKeeperAndPostmasterAreReplaced(t *testing.T) {
-	forEachVariant(t, both, 2, nil, func(c scenario, _ variant) {
+	forEachVariant(t, eachMode, 2, nil, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
 		c.AwaitCaughtUp(waitTimeout, master, standbys...)

@@ -25,7 +25,7 @@ func TestMaxStandbyLagAfterStoreOutage(t *testing.T) {
 	run := func(t *testing.T, stall bool) (c *harness.Cluster, standby *harness.Keeper) {
 		// The standby must keep up under any load, unless its replication is stalled.
 		c = harness.Start(t, harness.Options{
-			Keepers: 2, Proxies: 1, Spec: harness.FastSpec(harness.Spec{"maxStandbyLag": 1 << 20}),
+			Keepers: 2, Proxies: 1, Spec: asyncOnly.with(harness.Spec{"maxStandbyLag": 1 << 20}),
 		})
 		master, standbys := c.Roles()
 		master.SQL().Query("create table outage (n int)")
@@ -71,7 +71,7 @@ func TestMaxStandbyLagAfterStoreOutage(t *testing.T) {
 // standby streamed until then.
 func TestAsynchronousFailoverAfterPowerFailure(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1})
+	c := harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Spec: asyncOnly.with(nil)})
 	master, standbys := c.Roles()
 	c.AwaitCaughtUp(waitTimeout, master, standbys...)
 	awaitMasterPosition(t, c, standbys[0])
@@ -86,7 +86,7 @@ func TestAsynchronousFailoverAfterPowerFailure(t *testing.T) {
 func TestAsynchronousFailoverAfterPowerFailureThatSparesProxy(t *testing.T) {
 	t.Parallel()
 	start := func(t *testing.T) (c *harness.Cluster, master, standby *harness.Keeper) {
-		c = harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Metrics: true})
+		c = harness.Start(t, harness.Options{Keepers: 2, Proxies: 1, Metrics: true, Spec: asyncOnly.with(nil)})
 		master, standby = pair(c)
 		c.Proxies[0].SQL().AwaitQuery(waitTimeout, "select 1", "1")
 		c.AwaitCaughtUp(waitTimeout, master, standby)

@@ -27,10 +27,10 @@ type variant struct {
 	spec harness.Spec
 }
 
-func (v variant) sync() bool { return v.spec["synchronousReplication"] == true }
+func (v variant) sync() bool { return v.spec["synchronousReplication"] != false }
 
 // mayWriteAlone reports whether the master accepts writes without any standby.
-func (v variant) mayWriteAlone() bool { return !v.sync() || v.spec["minSynchronousStandbys"] == 0 }
+func (v variant) mayWriteAlone() bool { return v.spec["synchronousReplication"] != true }
 
 // with returns the default test spec, merged with the variant's and with more.
 func (v variant) with(more harness.Spec) harness.Spec {
@@ -40,14 +40,14 @@ func (v variant) with(more harness.Spec) harness.Spec {
 }
 
 var (
-	asyncOnly   = variant{"async", nil}
-	syncOnly    = variant{"sync", harness.Spec{"synchronousReplication": true}}
-	syncMin0    = variant{"sync min 0", harness.Spec{"synchronousReplication": true, "minSynchronousStandbys": 0}}
-	asyncRewind = variant{"async rewind", harness.Spec{"usePgrewind": true}}
+	byDefault   = variant{"default", nil} // synchronous, with a minimum of 0
+	asyncOnly   = variant{"async", harness.Spec{"synchronousReplication": false}}
+	syncOnly    = variant{"sync", harness.Spec{"synchronousReplication": true}} // with a minimum of 1
+	asyncRewind = variant{"async rewind", harness.Spec{"synchronousReplication": false, "usePgrewind": true}}
 	syncRewind  = variant{"sync rewind", harness.Spec{"synchronousReplication": true, "usePgrewind": true}}
 
-	both      = []variant{asyncOnly, syncOnly}
-	rejoining = []variant{asyncOnly, syncOnly, syncMin0, asyncRewind, syncRewind}
+	eachMode  = []variant{byDefault, asyncOnly, syncOnly}
+	rejoining = []variant{byDefault, asyncOnly, syncOnly, asyncRewind, syncRewind}
 )
 
 // scenario is a cluster with a table of rows, and clients that use its first proxy.
@@ -65,6 +65,20 @@ func forEachVariant(t *testing.T, variants []variant, keepers int, more harness.
 			c := scenario{harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: v.with(more)}), t}
 			c.sql(makeTable)
 			f(c, v)
+		})
+	}
+}
+
+// forEachShape runs a scenario in the default variant with two keepers and with three, and asynchronously.
+func forEachShape(t *testing.T, f func(t *testing.T, v variant, keepers int)) {
+	t.Parallel()
+	for _, shape := range []struct {
+		variant
+		keepers int
+	}{{byDefault, 2}, {byDefault, 3}, {asyncOnly, 3}} {
+		t.Run(fmt.Sprintf("%s, %d keepers", shape.name, shape.keepers), func(t *testing.T) {
+			t.Parallel()
+			f(t, shape.variant, shape.keepers)
 		})
 	}
 }
@@ -91,6 +105,9 @@ const (
 )
 
 func insert(n int) string { return fmt.Sprintf("insert into rows values (%d)", n) }
+
+// insertLocally is like insert, but the commit waits for no standby.
+func insertLocally(n int) string { return "set synchronous_commit = local; " + insert(n) }
 
 // awaitRows waits until the keeper's instance has these rows.
 func (c scenario) awaitRows(k *harness.Keeper, want string) {

@@ -43,7 +43,7 @@ func TestRouteFollowsChangedPort(t *testing.T) {
 // The master's keeper restarts with another port within failInterval. It stays master, and the standby
 // follows it (HA-8).
 func TestChangedAddress(t *testing.T) {
-	forEachVariant(t, []variant{asyncOnly}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, _ variant) {
+	forEachVariant(t, []variant{byDefault}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, _ variant) {
 		master, standbys := c.Roles()
 		master.Stop()
 		master.Port = strconv.Itoa(servers.Port(c.t))

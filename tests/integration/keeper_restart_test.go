@@ -12,7 +12,7 @@ import (
 // A keeper that is killed and started again adopts its PostgreSQL: no restart, and
 // clients stay connected.
 func TestKeeperAdoptsPostgres(t *testing.T) {
-	forEachVariant(t, both, 2, nil, func(c scenario, _ variant) {
+	forEachVariant(t, eachMode, 2, nil, func(c scenario, _ variant) {
 		master, _ := c.Roles()
 		postmaster := master.Postmaster()
 		master.Kill()

@@ -76,9 +76,6 @@ func startUpgradable(t *testing.T, keepers int, spec harness.Spec, prepare ...fu
 	p.Flags = []string{"--hold-timeout=10m"}
 	p.Start()
 	u.AwaitHealthy(upgradeTimeout, keepers)
-	if spec["synchronousReplication"] == true {
-		u.AwaitSynchronous(upgradeTimeout)
-	}
 	u.AwaitRoute(waitTimeout, u.master())
 
 	u.sql = p.SQL()

@@ -48,7 +48,7 @@ func startAheadCluster(t *testing.T, spec harness.Spec, prepare func(aheadCluste
 	c.ahead = standbys[1]
 	c.aheadDB = c.DB(c.ahead).UID
 	electedDB := c.DB(c.elected).UID
-	if spec["synchronousReplication"] == true {
+	if spec["synchronousReplication"] != false {
 		harness.Await(t, waitTimeout, "only the electable standby is synchronous", func() (string, bool) {
 			db := c.DB(c.old)
 			want := []string{electedDB}
@@ -112,7 +112,8 @@ func TestElectedStandbyFetchesMissingWAL(t *testing.T) {
 	})
 	t.Run("asynchronous, in the next segment, both replays paused", func(t *testing.T) {
 		t.Parallel()
-		c := startAheadCluster(t, harness.Spec{"maxStandbyLag": 1 << 30}, func(c aheadCluster) {
+		spec := harness.Spec{"synchronousReplication": false, "maxStandbyLag": 1 << 30}
+		c := startAheadCluster(t, spec, func(c aheadCluster) {
 			c.ahead.SQL().Query("select pg_wal_replay_pause()")
 			c.elected.SQL().Query("select pg_wal_replay_pause()")
 		})

@@ -44,7 +44,7 @@ func TestRewoundStandbyIsPromotedDespiteAStaleRecord(t *testing.T) {
 	}
 	c.AwaitCaughtUp(waitTimeout, rewound, master)
 	rewound.SignalServer("walsender", unix.SIGSTOP)
-	rewound.SQL().Query("create table diverged ()")
+	rewound.SQL().Query("set synchronous_commit = local; create table diverged ()")
 	rewound.Kill()
 	rewound.KillAllOfPostgres()
 	c.AwaitMaster(waitTimeout, master)

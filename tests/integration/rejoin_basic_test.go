@@ -77,7 +77,7 @@ func TestKilledMasterRejoins(t *testing.T) {
 			var senders []int
 			if tt.diverged { // the successor doesn't get row 9
 				senders = old.SignalServer("walsender", unix.SIGSTOP)
-				old.SQL().Query(insert(9))
+				old.SQL().Query(insertLocally(9))
 			}
 			old.KillBoth()
 			for _, pid := range senders {

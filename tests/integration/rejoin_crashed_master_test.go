@@ -194,7 +194,7 @@ func TestMasterThatIsReplacedDuringItsRecoveryInPlaceIsRewound(t *testing.T) {
 // resets unlogged tables, and must therefore precede pg_rewind even after a clean shutdown.
 func TestRewindLeavesNoRowsOfAnUnloggedTable(t *testing.T) {
 	t.Parallel()
-	spec := harness.FastSpec(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30})
+	spec := asyncOnly.with(harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30})
 	c := harness.Start(t, harness.Options{Keepers: 2, Spec: spec})
 	successor, old := pair(c)
 	successor.SQL().Query("create unlogged table u (n int)")
@@ -235,7 +235,7 @@ func TestRejoinKeepsItsDataWhileLoginsFail(t *testing.T) {
 			if diverged {
 				old.Kill()
 				old.SignalServer("walsender", unix.SIGSTOP)
-				old.SQL().Query(insert(9))
+				old.SQL().Query(insertLocally(9))
 				old.KillAllOfPostgres()
 			} else {
 				old.Stop()

@@ -45,7 +45,7 @@ func divergeAndKill(c *harness.Cluster, old, successor *harness.Keeper) {
 	c.AwaitCaughtUp(waitTimeout, old, successor)
 
 	senders := old.SignalServer("walsender", unix.SIGSTOP)
-	old.SQL().Query(insert(9))
+	old.SQL().Query(insertLocally(9))
 	old.KillBoth()
 	for _, pid := range senders {
 		_ = unix.Kill(pid, unix.SIGKILL) // it would send the row before it noticed that its postmaster has died

@@ -31,7 +31,7 @@ func TestBaseBackupIncludesExternalDirectories(t *testing.T) {
 		Keepers: 1,
 		Proxies: 1,
 		Keeper:  prepare,
-		Spec:    harness.FastSpec(harness.Spec{"maxStandbyLag": 1 << 30}),
+		Spec:    asyncOnly.with(harness.Spec{"maxStandbyLag": 1 << 30}),
 	})
 	old, _ := c.Roles()
 	old.SQL().Query("create tablespace apart location '" + space + "'")

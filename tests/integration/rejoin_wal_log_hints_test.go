@@ -199,7 +199,7 @@ func adoptFromOldKeeper(t *testing.T, c *harness.Cluster, k *harness.Keeper) {
 // startWithoutChecksums starts a cluster whose rewinds depend on hints, and that elects a standby however far it lags.
 func startWithoutChecksums(t *testing.T, keepers int, usePgrewind bool) *harness.Cluster {
 	t.Helper()
-	c := harness.Start(t, harness.Options{Keepers: keepers, Spec: harness.FastSpec(harness.Spec{
+	c := harness.Start(t, harness.Options{Keepers: keepers, Spec: asyncOnly.with(harness.Spec{
 		"usePgrewind": usePgrewind, "maxStandbyLag": 1 << 30, "newConfig": map[string]any{"dataChecksums": false},
 	})})
 	if c.Keepers[0].SQL().Query("show data_checksums") == "on" {

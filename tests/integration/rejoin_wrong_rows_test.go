@@ -76,9 +76,9 @@ func TestDivergedStandbyIsRewoundOnlyIfNoTransactionHasEnded(t *testing.T) {
 }
 
 // startWithoutReservation returns a cluster whose master has reserved no OIDs, and flushes WAL only at a commit.
-func startWithoutReservation(t *testing.T) (c *harness.Cluster, master, standby *harness.Keeper) {
+func startWithoutReservation(t *testing.T, v variant) (c *harness.Cluster, master, standby *harness.Keeper) {
 	t.Helper()
-	c = harness.Start(t, harness.Options{Keepers: 2, Spec: harness.FastSpec(harness.Spec{
+	c = harness.Start(t, harness.Options{Keepers: 2, Spec: v.with(harness.Spec{
 		"usePgrewind": true,
 		// With few shared buffers, COPY adds one page at a time.
 		"pgParameters": harness.Parameters(map[string]string{
@@ -161,10 +161,10 @@ func TestRewindKeepsNoFileOfACrashedCluster(t *testing.T) {
 	for name, isFlushed := range map[string]bool{"reservation not flushed": false, "reservation not sent": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, crashed, successor := startWithoutReservation(t)
+			c, crashed, successor := startWithoutReservation(t, byDefault)
 			if isFlushed {
 				crashed.SignalServer("walsender", unix.SIGSTOP)
-				crashed.SQL().Query(useOID + ", pg_logical_emit_message(true, 'flush', '')")
+				crashed.SQL().Query("set synchronous_commit = local; " + useOID + ", pg_logical_emit_message(true, 'flush', '')")
 			}
 			file := beginCluster(t, crashed)
 			crashed.Kill()
@@ -186,17 +186,20 @@ func TestNoTableGetsAFileThatARecoveryInPlaceHasLeft(t *testing.T) {
 		k.SignalServer("walwriter", unix.SIGKILL)
 		k.SignalServer("background writer", unix.SIGKILL)
 	}
-	for name, crash := range map[string]func(*harness.Keeper){
-		"started by the keeper":   func(k *harness.Keeper) { k.KillAllOfPostgres() },
-		"restarted by PostgreSQL": killWriters,
+	for name, tt := range map[string]struct {
+		variant
+		crash func(*harness.Keeper)
+	}{
+		"started by the keeper":   {byDefault, func(k *harness.Keeper) { k.KillAllOfPostgres() }},
+		"restarted by PostgreSQL": {asyncOnly, killWriters}, // restart_after_crash is on only then
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			c, crashed, standby := startWithoutReservation(t)
+			c, crashed, standby := startWithoutReservation(t, tt.variant)
 			file := beginCluster(t, crashed)
 			c.Sentinels[0].Stop() // so that there is no failover
 			mark := crashed.Mark()
-			crash(crashed)
+			tt.crash(crashed)
 			crashed.AwaitLog(waitTimeout, mark, "database system is ready to accept connections")
 			crashed.SQL().AwaitQuery(waitTimeout, "select pg_is_in_recovery()", "false")
 			c.Sentinels[0].Start()
@@ -219,7 +222,7 @@ func TestNoTableGetsAFileThatARecoveryInPlaceHasLeft(t *testing.T) {
 // Without its keeper, nobody skips the numbers of the files. The data is shut down cleanly later, but has crashed.
 func TestMasterThatHasRestartedWithoutItsKeeperIsRewound(t *testing.T) {
 	t.Parallel()
-	c, crashed, successor := startWithoutReservation(t)
+	c, crashed, successor := startWithoutReservation(t, asyncOnly) // otherwise PostgreSQL doesn't restart by itself
 	file := beginCluster(t, crashed)
 	c.Sentinels[0].Stop()
 	crashed.Kill()

@@ -69,6 +69,15 @@ func TestStandbyThatAwaitsItsRestartIsElected(t *testing.T) {
 	}
 }
 
+// standbysInRestartOrder returns the two standbys. The synchronous one is restarted last.
+func standbysInRestartOrder(c *harness.Cluster) []*harness.Keeper {
+	_, standbys := c.Roles()
+	if standbys[0] == c.SyncStandby() {
+		slices.Reverse(standbys)
+	}
+	return standbys
+}
+
 func TestRestartStopsAtTheFirstFailure(t *testing.T) {
 	t.Parallel()
 	cert, key := certs.New(t, t.TempDir(), "authority").Sign("server")
@@ -76,8 +85,8 @@ func TestRestartStopsAtTheFirstFailure(t *testing.T) {
 		"failInterval": "20s",
 		"pgParameters": harness.Parameters(map[string]string{"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key}),
 	})})
-	master, standbys := c.Roles()
-	slices.SortFunc(standbys, func(a, b *harness.Keeper) int { return strings.Compare(a.UID, b.UID) })
+	master, _ := c.Roles()
+	standbys := standbysInRestartOrder(c)
 	first := standbys[0]
 	others := func() []int { return []int{master.Postmaster(), standbys[1].Postmaster()} }
 	before := others()
@@ -276,18 +285,18 @@ func TestRollingRestartOrder(t *testing.T) {
 		}
 		return true
 	})
+	standbys := standbysInRestartOrder(c)
 	c.Patch(`{"automaticPgRestart":true}`)
 	for _, k := range c.Keepers {
 		k.SQL().AwaitQuery(4*waitTimeout, "show max_connections", "130")
 	}
 	c.AwaitHealthy(2*waitTimeout, 3)
-	_, standbys := c.Roles()
-	slices.SortFunc(standbys, func(a, b *harness.Keeper) int { return strings.Compare(a.UID, b.UID) })
 	if a, b, last := started(standbys[0]), started(standbys[1]), started(master); a >= b || b >= last {
 		t.Errorf("the standbys started at %s and %s, the master at %s", a, b, last)
 	}
 
 	// Parameters that prevent PostgreSQL from starting take down only the first instance.
+	standbys = standbysInRestartOrder(c)
 	before := []string{started(standbys[1]), started(master)}
 	c.Patch(`{"pgParameters":{"shared_preload_libraries":"no_such_library"}}`)
 	harness.Await(t, 2*waitTimeout, "status tells that a standby does not start", func() (string, bool) {

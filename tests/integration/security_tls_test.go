@@ -27,7 +27,7 @@ func TestConnectionsBetweenInstancesAreVerified(t *testing.T) {
 	c := harness.Start(t, harness.Options{
 		Keepers: 3,
 		Proxies: 1,
-		Spec: harness.FastSpec(
+		Spec: asyncOnly.with(
 			harness.Spec{"usePgrewind": true, "maxStandbyLag": 1 << 30, "pgParameters": harness.Parameters(map[string]string{
 				"ssl": "on", "ssl_cert_file": cert, "ssl_key_file": key, "ssl_ca_file": ca.File,
 			})},

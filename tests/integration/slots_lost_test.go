@@ -18,11 +18,10 @@ import (
 	"stolon/tests/lib/servers"
 )
 
-// startLogical starts a cluster with wal_level logical and a proxy. Its replication is that of a new cluster.
+// startLogical starts a cluster with wal_level logical and a proxy.
 func startLogical(t *testing.T, keepers int, more harness.Spec, keeperFlags ...string) *harness.Cluster {
 	t.Helper()
 	spec := harness.FastSpec(more)
-	delete(spec, "synchronousReplication")
 	spec["pgParameters"] = harness.Parameters(map[string]string{"wal_level": "logical"})
 	c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: spec, Keeper: func(k *harness.Keeper) {
 		k.Flags = append(k.Flags, keeperFlags...)

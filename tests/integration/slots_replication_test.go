@@ -24,7 +24,7 @@ func TestLogicalSlotsSurviveAFailover(t *testing.T) {
 		// Job pg17 runs this.
 		t.Skip("slots are synchronized from PostgreSQL 17 on")
 	}
-	for _, v := range both {
+	for _, v := range []variant{asyncOnly, syncOnly} {
 		t.Run(v.name, func(t *testing.T) { testLogicalSlots(t, v) })
 	}
 }
@@ -311,8 +311,8 @@ func TestPlannedChangesListTheirLosses(t *testing.T) {
 	awaitStatus(t, c, waitTimeout, "a successor", func(s status) bool { return s.Failover.Successor != "" })
 	standbys[0].SQL().Query("select pg_create_physical_replication_slot('archive', true)")
 	_, stderr, code := c.RunCtl("", "failkeeper", "--force", standbys[0].UID)
-	if code != 0 || !strings.Contains(stderr, "COMMITS MAY BE LOST") || !strings.Contains(stderr, "stolonctl switchover") {
-		t.Errorf("failkeeper with asynchronous replication: exit code %d, %q", code, stderr)
+	if code != 0 || !strings.Contains(stderr, "slots: archive") || !strings.Contains(stderr, "stolonctl switchover") {
+		t.Errorf("failkeeper: exit code %d, %q", code, stderr)
 	}
 	c.AwaitMaster(waitTimeout, master)
 	c.AwaitHistory(waitTimeout, "replication slots: archive")

@@ -20,61 +20,40 @@ import (
 // A switchover loses nothing, with and without synchronous replication: no
 // connection fails to be made, and the old master follows as it is.
 func TestSwitchoverLosesNothing(t *testing.T) {
-	t.Parallel()
-	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			c := harness.Start(t, harness.Options{
-				Keepers: 3, Sentinels: 2, Proxies: 2, Spec: defaults(harness.Spec{"synchronousReplication": sync}),
-			})
-			if sync {
-				c.AwaitSynchronous(waitTimeout)
-			}
-			w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
-			w.AwaitRows(t, waitTimeout, 20)
-			for range 3 {
-				master, standbys := c.Roles()
-				at := time.Now()
-				args := []string{"switchover", "--yes"}
-				if !sync { // else it may be one that isn't in sync
-					args = append(args, "--to="+standbys[0].UID)
-				}
-				output := c.Ctl(args...)
-				if !strings.Contains(output, "switched over from keeper "+master.UID+" to keeper ") {
-					t.Errorf("stolonctl printed %q", output)
-				}
-				now, _ := c.Roles()
-				if now == master || !sync && now != standbys[0] {
-					t.Errorf("%s is master after a switchover from %s", now.UID, master.UID)
-				}
-				w.AwaitRowsSince(t, waitTimeout, at, 20)
-				t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond)) // 0.25 s on an idle machine
-				c.AwaitHealthy(2*waitTimeout, 3)
-				master.WantLog("rejoined with the existing data")
-				if sync {
-					c.AwaitSynchronous(waitTimeout)
-				}
-			}
-			master, _ := c.Roles()
+	forEachShape(t, func(t *testing.T, v variant, keepers int) {
+		c := harness.Start(t, harness.Options{Keepers: keepers, Sentinels: 2, Proxies: 2, Spec: defaults(v.spec)})
+		w := harness.StartWriter(c.Proxies[0].SQL(), c.Proxies[1].SQL())
+		w.AwaitRows(t, waitTimeout, 20)
+		for range 3 {
+			master, standbys := c.Roles()
 			at := time.Now()
-			c.Ctl("switchover", "--yes")
-			w.AwaitRowsSince(t, waitTimeout, at, 20)
-			now, _ := c.Roles()
-			c.WantExplained(
-				t,
-				w,
-				at,
-				master,
-				now,
-				"to replace keeper "+master.UID+"; requested by ",
-				"in a switchover.",
-				"Nothing. "+master.UID+" was shut down normally",
-			)
-			if lost := w.Lost(c.Proxies[0].SQL()); len(lost) > 0 {
-				t.Errorf("of %d acknowledged rows %d are lost: %v", w.Acked(), len(lost), lost)
+			args := []string{"switchover", "--yes"}
+			if !v.sync() { // else it may be one that isn't in sync
+				args = append(args, "--to="+standbys[0].UID)
 			}
-		})
-	}
+			output := c.Ctl(args...)
+			if !strings.Contains(output, "switched over from keeper "+master.UID+" to keeper ") {
+				t.Errorf("stolonctl printed %q", output)
+			}
+			now, _ := c.Roles()
+			if now == master || !v.sync() && now != standbys[0] {
+				t.Errorf("%s is master after a switchover from %s", now.UID, master.UID)
+			}
+			w.AwaitRowsSince(t, waitTimeout, at, 20)
+			t.Logf("%s without an acknowledgement", w.Gap(at).Round(time.Millisecond)) // 0.25 s on an idle machine
+			c.AwaitHealthy(2*waitTimeout, keepers)
+			master.WantLog("rejoined with the existing data")
+		}
+
+		master, _ := c.Roles()
+		at := time.Now()
+		c.Ctl("switchover", "--yes")
+		w.AwaitRowsSince(t, waitTimeout, at, 20)
+		now, _ := c.Roles()
+		c.WantExplained(t, w, at, master, now, "to replace keeper "+master.UID+"; requested by ", "in a switchover.",
+			"Nothing. "+master.UID+" was shut down normally")
+		w.WantAll(t, c.Proxies[0].SQL())
+	})
 }
 
 // An impossible switchover is rejected with the reason, and changes nothing.
@@ -341,7 +320,7 @@ func TestSwitchoverToFrozenStandbyIsRolledBack(t *testing.T) {
 // replication.
 func TestFailKeeperLosesNothing(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil)})
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(asyncOnly.spec)})
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.AwaitRows(t, waitTimeout, 20)
 	var old, now *harness.Keeper

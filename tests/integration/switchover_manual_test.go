@@ -20,7 +20,7 @@ var manualSwitchoverScript string
 // The procedure moves the master and loses nothing, although replication is asynchronous beforehand.
 func TestManualSwitchoverLosesNothing(t *testing.T) {
 	t.Parallel()
-	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(nil)})
+	c := harness.Start(t, harness.Options{Keepers: 3, Proxies: 1, Spec: defaults(asyncOnly.spec)})
 	master, _ := c.Roles()
 	p := c.Proxies[0].SQL()
 	w := harness.StartWriter(p)

@@ -155,7 +155,7 @@ func TestFailedSyncStandbyIsReplaced(t *testing.T) {
 // A synchronous master that restarts alone admits only stolon's roles until its standby has caught up
 // (HA-16).
 func TestInternalOnly(t *testing.T) {
-	forEachVariant(t, []variant{syncOnly, syncMin0}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, v variant) {
+	forEachVariant(t, []variant{syncOnly, byDefault}, 2, harness.Spec{"failInterval": "20s"}, func(c scenario, v variant) {
 		master, standbys := c.Roles()
 		c.insert(1)
 		c.sql("create role app login password 'app'")

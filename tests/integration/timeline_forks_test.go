@@ -156,6 +156,7 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
 	c.AwaitCaughtUp(waitTimeout, first, second)
 
 	// A shutdown would switch to the next segment.
+	c.AwaitSynchronous(waitTimeout)
 	first.KillBoth()
 	c.AwaitMaster(waitTimeout, second)
 	first.Start()
@@ -164,6 +165,7 @@ func TestStandbyThatMissedTwoForksInOneSegmentIsResynced(t *testing.T) {
 		return db != nil && db.Spec.Role == cluster.RoleStandby && db.Spec.InitMode == cluster.InitNone
 	})
 	c.AwaitCaughtUp(waitTimeout, second, first)
+	c.AwaitSynchronous(waitTimeout)
 	second.KillBoth()
 	c.AwaitMaster(waitTimeout, first)
 	first.SQL().Query(insert(2))

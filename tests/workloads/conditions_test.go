@@ -4,6 +4,7 @@ package workloads
 
 import (
 	"os"
+	"strconv"
 	"strings"
 
 	"stolon/tests/lib/harness"
@@ -13,6 +14,7 @@ import (
 type (
 	version     string
 	replication string
+	keepers     int
 	disks       string
 	processors  string
 	others      string // what the clients do that are not part of the work
@@ -23,8 +25,11 @@ const (
 	postgres18 version = "18"
 
 	asynchronous replication = "async"
-	synchronous  replication = "sync"
+	synchronous  replication = "sync" // that of a new cluster
 	remoteApply  replication = "apply"
+
+	twoKeepers   keepers = 2
+	threeKeepers keepers = 3
 
 	fastDisks disks = "fast"
 	slowDisks disks = "slow" // throttled to the work's diskRate
@@ -40,6 +45,7 @@ const (
 type conditions struct {
 	version     version
 	replication replication
+	keepers     keepers
 	disks       disks
 	processors  processors
 	others      others
@@ -48,10 +54,10 @@ type conditions struct {
 // coveringConditions lets each kind of work meet each value of each condition. Those of PostgreSQL 18 do so by
 // themselves, because pgvector is available only there.
 var coveringConditions = []conditions{
-	{postgres18, asynchronous, slowDisks, idleProcessors, othersRead},
-	{postgres15, synchronous, slowDisks, idleProcessors, othersWrite},
-	{postgres18, remoteApply, slowDisks, idleProcessors, othersWrite},
-	{postgres18, synchronous, fastDisks, saturatedProcessors, othersRead},
+	{postgres18, asynchronous, threeKeepers, slowDisks, idleProcessors, othersRead},
+	{postgres15, synchronous, twoKeepers, slowDisks, idleProcessors, othersWrite},
+	{postgres18, remoteApply, threeKeepers, slowDisks, idleProcessors, othersWrite},
+	{postgres18, synchronous, twoKeepers, fastDisks, saturatedProcessors, othersRead},
 }
 
 func allConditions() (all []conditions) {
@@ -59,7 +65,9 @@ func allConditions() (all []conditions) {
 		for _, r := range []replication{asynchronous, synchronous, remoteApply} {
 			for _, d := range []disks{fastDisks, slowDisks} {
 				for _, p := range []processors{idleProcessors, saturatedProcessors} {
-					all = append(all, conditions{v, r, d, p, othersRead}, conditions{v, r, d, p, othersWrite})
+					for _, k := range []keepers{twoKeepers, threeKeepers} {
+						all = append(all, conditions{v, r, k, d, p, othersRead}, conditions{v, r, k, d, p, othersWrite})
+					}
 				}
 			}
 		}
@@ -68,7 +76,10 @@ func allConditions() (all []conditions) {
 }
 
 func (c conditions) values() []string {
-	return []string{string(c.version), string(c.replication), string(c.disks), string(c.processors), string(c.others)}
+	return []string{
+		string(c.version), string(c.replication), strconv.Itoa(int(c.keepers)),
+		string(c.disks), string(c.processors), string(c.others),
+	}
 }
 
 func (c conditions) String() string { return strings.Join(c.values(), "-") }
@@ -96,9 +107,9 @@ func (c conditions) spec() harness.Spec {
 	if c.replication == remoteApply {
 		parameters["synchronous_commit"] = "remote_apply"
 	}
-	return harness.Spec{
-		"initMode":               "new",
-		"synchronousReplication": c.replication != asynchronous,
-		"pgParameters":           parameters,
+	spec := harness.Spec{"initMode": "new", "pgParameters": parameters}
+	if c.replication == asynchronous {
+		spec["synchronousReplication"] = false
 	}
+	return spec
 }

@@ -20,7 +20,8 @@ import (
 // The control of the observer: the test itself does to a cluster what stolon must not do.
 func TestObserverFindsEachIntervention(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, conditions{postgres15, asynchronous, fastDisks, idleProcessors, othersWrite}, new(sync.Mutex))
+	c := conditions{postgres15, asynchronous, threeKeepers, fastDisks, idleProcessors, othersWrite}
+	s := newSite(t, c, new(sync.Mutex))
 	s.acquire(t)
 	r := newRun(t, s)
 	s.settle()

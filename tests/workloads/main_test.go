@@ -8,7 +8,7 @@
 //
 //	./test workloads -run Workloads//bulk-load                                one kind of work
 //	./test workloads -run Workloads/18-apply                                  one set of conditions
-//	./test workloads -exhaustive -run Workloads/15-async-fast-idle-writing    any of the combinations
+//	./test workloads -exhaustive -run Workloads/15-async-2-fast-idle-writing  any of the combinations
 //
 // The work continues for longer than the delay of any trigger, and then a switchover is requested. A run also fails at
 // an error of any client, and if the work was not in the situation that it is about. To add a kind of work, write a
@@ -41,8 +41,8 @@ func TestMain(m *testing.M) {
 
 // sample has the kinds of work that run on each commit, by the name of their conditions.
 var sample = map[string][]string{
-	"18-async-slow-idle-reading": {"vector-index", "bulk-load"},
-	"15-sync-slow-idle-writing":  {"migration"},
+	"18-async-3-slow-idle-reading": {"vector-index", "bulk-load"},
+	"15-sync-2-slow-idle-writing":  {"migration"},
 }
 
 func TestWorkloads(t *testing.T) {

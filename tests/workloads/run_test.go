@@ -27,7 +27,7 @@ type run struct {
 	t        *testing.T
 	site     *site
 	observer *observer
-	// The roles at the start.
+	// The roles at the start. otherStandby is nil with two keepers.
 	master, target, otherStandby *harness.Keeper
 
 	monitors    map[*harness.Keeper]*pgconn.PgConn // sessions that were opened before the work could fill the server
@@ -122,7 +122,11 @@ func (r *run) begin() context.Context {
 // session blocks nothing, so there is never a reason to end it.
 func (r *run) startOtherClients(ctx context.Context) {
 	var others []client
-	for _, e := range []endpoint{masterPort, readPort, target, otherStandby} {
+	endpoints := []endpoint{masterPort, readPort, target}
+	if r.otherStandby != nil {
+		endpoints = append(endpoints, otherStandby)
+	}
+	for _, e := range endpoints {
 		others = append(others, client{name: "idle", endpoint: e, round: stayIdle})
 	}
 	others = append(others, client{name: "reader", round: statements("select from written limit 1")})

@@ -16,16 +16,14 @@ import (
 	"stolon/tests/lib/servers"
 )
 
+// The application's role, which is no superuser, and the database of the work.
 const (
-	keepers = 3
-
-	// The application's role, which is no superuser, and the database of the work.
 	appRole     = "app"
 	appPassword = "secret"
 	appDatabase = "shop"
 )
 
-// A site is a cluster of three keepers and a proxy, on which one run follows the other.
+// A site is a cluster with one proxy, on which one run follows the other.
 type site struct {
 	*harness.Cluster
 	conditions conditions
@@ -84,7 +82,7 @@ func (s *site) start() {
 
 	places := map[string]servers.Place{}
 	s.Cluster = harness.Start(s.owner, harness.Options{
-		Keepers: keepers,
+		Keepers: int(s.conditions.keepers),
 		Spec:    s.conditions.spec(),
 		Flags:   []string{}, // the default timeout of the store
 		Keeper:  func(k *harness.Keeper) { k.Flags = []string{"--pg-bin-path=" + s.conditions.pgBin()} },
@@ -134,12 +132,7 @@ func (s *site) discardCluster() {
 	s.volumes = nil
 }
 
-func (s *site) awaitHealthy() {
-	s.AwaitHealthy(waitTimeout, keepers)
-	if s.conditions.replication != asynchronous {
-		s.AwaitSynchronous(waitTimeout)
-	}
-}
+func (s *site) awaitHealthy() { s.AwaitHealthy(waitTimeout, len(s.Keepers)) }
 
 // throttle limits slow disks to that many bytes per second, or removes the limit if that is 0.
 func (s *site) throttle(rate int) {

@@ -160,9 +160,9 @@ func (c *Cluster) DB(k *Keeper) *cluster.DB {
 	return &cluster.DB{Spec: &cluster.DBSpec{}}
 }
 
-// AwaitHealthy waits until n DBs are healthy and have applied their specs, the standbys follow the
-// master, and all running proxies route to it. Each poll checks all of that, because the master may
-// change meanwhile.
+// AwaitHealthy waits until n DBs are healthy and have applied their specs, the standbys follow the master, those that
+// it lists are known to be in sync, and all running proxies route to it. Each poll checks all of that, because the
+// master may change meanwhile.
 func (c *Cluster) AwaitHealthy(timeout time.Duration, n int) {
 	c.t.Helper()
 	Await(c.t, timeout, fmt.Sprintf("%d dbs are healthy and the route is open", n), func() (string, bool) {
@@ -216,7 +216,21 @@ func isHealthy(cd *cluster.ClusterData, n int) bool {
 			return false
 		}
 	}
-	return len(master.Spec.Followers) == n-1
+	return len(master.Spec.Followers) == n-1 && !awaitsSynchronousStandby(cd)
+}
+
+// awaitsSynchronousStandby reports whether a standby has yet to be listed, or to be known to be in sync.
+func awaitsSynchronousStandby(cd *cluster.ClusterData) bool {
+	master := cd.Master()
+	if !cd.Cluster.Spec.Settings().Synchronous() {
+		return false
+	}
+	if len(master.Spec.SynchronousStandbys) > 0 {
+		return !slices.Equal(master.Spec.SynchronousStandbys, master.Status.SynchronousStandbys)
+	}
+	return slices.ContainsFunc(master.Spec.Followers, func(uid string) bool {
+		return cd.Keepers[cd.DBs[uid].Spec.KeeperUID].MayBeSynchronous()
+	})
 }
 
 // serverPort identifies the instance behind a connection.

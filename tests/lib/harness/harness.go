@@ -32,8 +32,8 @@ import (
 // Spec is a cluster spec in its JSON form.
 type Spec map[string]any
 
-// FastSpec returns the spec that most tests use, with short intervals, asynchronous replication and fsync off, merged
-// with more. With "synchronousReplication": nil, the cluster gets the default of a new one.
+// FastSpec returns the spec that most tests use, with short intervals and fsync off, merged with more. Its replication
+// is that of a new cluster: synchronous, with a minimum of 0.
 func FastSpec(more Spec) Spec {
 	s := Spec{
 		"initMode":           "new",
@@ -44,13 +44,8 @@ func FastSpec(more Spec) Spec {
 		"proxyTimeout":       "5s",
 		"maxStandbyLag":      50 * 1024,
 		"pgParameters":       Parameters(nil),
-
-		"synchronousReplication": false,
 	}
 	maps.Copy(s, more)
-	if s["synchronousReplication"] == nil {
-		delete(s, "synchronousReplication")
-	}
 	return s
 }
 

@@ -164,7 +164,7 @@ func ConfigureDisturbances(c *world.Config, only string) error {
 	*c = world.Config{
 		Seed:            c.Seed,
 		Profile:         world.Disturbances,
-		Spec:            cluster.Spec{InitMode: new(cluster.InitNew), SynchronousReplication: new(c.Seed%4 < 2)},
+		Spec:            cluster.Spec{InitMode: new(cluster.InitNew)},
 		Keepers:         keepers,
 		Sentinels:       rng.Pick(&r, 2, 2, keepers),
 		Proxies:         rng.Pick(&r, 2, 2, keepers),
@@ -173,6 +173,7 @@ func ConfigureDisturbances(c *world.Config, only string) error {
 		FaultPeriod:     DisturbancePeriod,
 		RecoveryTimeout: 200 * time.Second,
 	}
+	c.RandomizeReplication(&r)
 
 	for name := range strings.SplitSeq(only, ",") {
 		before := len(c.OptionalFaults)

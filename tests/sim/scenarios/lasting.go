@@ -23,11 +23,8 @@ var smallDefaultCluster = Requirement{
 	Holds: selected.Holds,
 	Configure: func(c *world.Config) {
 		r := rng.Source(c.Seed).Derive(LastingFaults)
-		c.Spec = cluster.Spec{
-			InitMode:               new(cluster.InitNew),
-			SynchronousReplication: new(r.Chance(60)),
-			MinSynchronousStandbys: new(uint16(rng.Pick(&r, 0, 1, 1))),
-		}
+		c.Spec = cluster.Spec{InitMode: new(cluster.InitNew)}
+		c.RandomizeReplication(&r)
 		c.Keepers, c.Proxies, c.Clients = rng.Pick(&r, 2, 3, 3), rng.Pick(&r, 1, 2), 1
 		c.MonitorDisks = true
 		c.FaultPeriod, c.RecoveryTimeout = time.Second, 200*time.Second

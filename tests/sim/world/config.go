@@ -75,7 +75,7 @@ func NewConfig(seed uint64) *Config {
 	c := &Config{
 		Seed:            seed,
 		Profile:         rng.Pick(&r, Mixed, Mixed, Crashes, Partitions, Transitions, Transient),
-		Keepers:         rng.Pick(&r, 2, 3, 3, 3, 3, 4),
+		Keepers:         rng.Pick(&r, 2, 2, 3, 3, 3, 4),
 		Sentinels:       2,
 		Proxies:         2,
 		Clients:         3,
@@ -101,18 +101,14 @@ func (c *Config) randomizeSpec(r *rng.Source) {
 	rewind := r.Chance(50)
 	c.Spec = cluster.Spec{
 		InitMode:               new(cluster.InitNew),
-		SynchronousReplication: new(r.Chance(60)),
 		UsePgrewind:            new(rewind),
 		AutomaticPgRestart:     new(rewind),
 		DBWaitReadyTimeout:     SpecDuration(10 * time.Second),
-		MinSynchronousStandbys: new(uint16(1)),
 		MaxSynchronousStandbys: new(uint16(1)),
 	}
+	c.RandomizeReplication(r)
 	if r.Chance(25) {
 		c.Spec.DefaultSUReplAccessMode = new(cluster.AccessStrict)
-	}
-	if r.Chance(30) {
-		c.Spec.MinSynchronousStandbys = new(uint16(0))
 	}
 	if r.Chance(40) {
 		c.Spec.MaxSynchronousStandbys = new(uint16(2))
@@ -124,6 +120,21 @@ func (c *Config) randomizeSpec(r *rng.Source) {
 		return
 	}
 	c.UseShortIntervals()
+}
+
+// RandomizeReplication gives half of the clusters the replication that "stolonctl init" chooses. The others have a
+// minimum of 1, or are asynchronous.
+func (c *Config) RandomizeReplication(r *rng.Source) {
+	initial, _ := (&cluster.Spec{InitMode: new(cluster.InitNew)}).WithInitialDefaults(false)
+	c.Spec.SynchronousReplication = initial.SynchronousReplication
+	c.Spec.MinSynchronousStandbys = initial.MinSynchronousStandbys
+
+	switch r.IntN(4) {
+	case 0:
+		c.Spec.MinSynchronousStandbys = new(uint16(1))
+	case 1:
+		c.UseAsynchronous()
+	}
 }
 
 func (c *Config) randomizeKeepers(r *rng.Source) {
