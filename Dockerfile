@@ -76,7 +76,7 @@ ENV PATH=/usr/lib/postgresql/$PGVERSION/bin:/usr/local/bin:/usr/bin:/bin LANG=C.
     STKEEPER_DATA_DIR=/stolon-data STKEEPER_METRICS_LISTEN_ADDRESS=127.0.0.1:8080
 USER 1500:1500
 VOLUME /stolon-data
-COPY --from=build /src/bin/stolon-keeper /src/bin/stolonctl /usr/local/bin/
+COPY --from=build /src/bin/stolon-keeper /src/bin/commit_guard.so /src/bin/stolonctl /usr/local/bin/
 ARG VERSION
 LABEL org.opencontainers.image.title="stolon-keeper" \
       org.opencontainers.image.description="Keeper of stolon with PostgreSQL $PGVERSION" \
@@ -103,7 +103,8 @@ STOPSIGNAL SIGTERM
 EXPOSE 5432 5490
 CMD ["stolonctl", "--help"]
 COPY examples/pgbouncer/hook /usr/local/bin/pgbouncer-hook
-COPY --from=build /src/bin/stolon-keeper /src/bin/stolon-sentinel /src/bin/stolon-proxy /src/bin/stolonctl /usr/local/bin/
+COPY --from=build /src/bin/stolon-keeper /src/bin/commit_guard.so /src/bin/stolon-sentinel /src/bin/stolon-proxy \
+    /src/bin/stolonctl /usr/local/bin/
 ARG VERSION
 LABEL org.opencontainers.image.title="stolon-kubernetes" \
       org.opencontainers.image.description="All programs of stolon with PostgreSQL $PGVERSION" \

@@ -31,6 +31,10 @@ contents:
     dst: /usr/bin/stolon-keeper
     expand: true
     file_info: {mode: 0755}
+  - src: ${WORK}/bin/commit_guard.so
+    dst: /usr/lib/stolon/commit_guard.so
+    expand: true
+    file_info: {mode: 0644}
   - src: examples/systemd/stolon-keeper.service
     dst: /usr/lib/systemd/system/stolon-keeper.service
     file_info: {mode: 0644}

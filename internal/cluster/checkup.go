@@ -44,6 +44,8 @@ type Checkup struct {
 	NoArchiving bool `json:"noArchiving,omitempty"`
 	// CommitGuard reports that the instance runs with the commit guard. It remains while the instance is down.
 	CommitGuard bool `json:"commitGuard,omitempty"`
+	// CommitGuardObstacle says why a restart would not give the instance the commit guard. It may end with a remedy.
+	CommitGuardObstacle string `json:"commitGuardObstacle,omitempty"`
 	// ReadOnlyDatabases names up to ten databases whose transactions are read-only by default.
 	ReadOnlyDatabases []string `json:"readOnlyDatabases,omitempty"`
 	// MD5Passwords counts the roles that may log in and whose password is stored as MD5.

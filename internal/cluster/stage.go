@@ -86,6 +86,8 @@ type Stage struct {
 	Error string `json:"error,omitempty"`
 	// AwaitsReplay reports that a StageCommit waits for WAL that its standby has flushed, but not replayed.
 	AwaitsReplay bool `json:"awaitsReplay,omitempty"`
+	// AwaitsCheckpointer reports that a StageCommit waits for a list of standbys that is no longer in the configuration.
+	AwaitsCheckpointer bool `json:"awaitsCheckpointer,omitempty"`
 	// CommitsStalled is set only on a StageCommit whose State is Stalled. That state is inferred from positions and wait
 	// events, and never causes a failover. CommitsStalled reports that the keeper's test commit has confirmed it, which
 	// can cause one (protocol.md F5).

@@ -57,8 +57,7 @@ var statusProblems = []Definition{
 		Message: "PostgreSQL on keeper {keeper} runs without the commit guard. While it is the master, a failover can " +
 			"lose commits whose wait for a standby was cancelled, and the rows of subscriptions.",
 		Params: []string{"keeper"},
-		Remedy: []Action{{Do: "the keeper loads the guard when it starts PostgreSQL, unless it has --commit-guard=false, " +
-			"is outdated or was not built with ./build, or its --data-dir is mounted noexec"}},
+		Remedy: []Action{{Do: "the keeper loads the guard when it starts PostgreSQL, unless the keeper is outdated"}},
 	},
 	{
 		Name: "LoginsFail", Code: "logins-fail", Class: ClassProblem, Severity: Warning,

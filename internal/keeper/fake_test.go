@@ -68,6 +68,7 @@ type fake struct {
 	sizeEstimated       bool    // the source of a base backup doesn't report its size
 	unfinishedBackupID  string  // of a complete base backup that was not moved into place
 	staleShows          int     // how often a new session still sees no synchronous standbys after a reload
+	releaseRuns         error   // the result of EndRelease
 	commitsWait         bool    // although the list of synchronous standbys is empty
 	unseenWaits         int     // how many test commits are not seen to wait for the list
 	typo                string  // the suffix that makes a value of work_mem invalid
@@ -476,6 +477,15 @@ func (f fakeClient) TerminateWALSender(_ context.Context, pid int) error {
 func (f fakeClient) CommitIgnoresStandbys(context.Context) (ignores bool, err error) {
 	err = f.do("ignoring commit", func() { ignores = !f.commitsWait })
 	return ignores, err
+}
+
+func (f fakeClient) ReleaseCommits(context.Context) error {
+	return f.do("release commits", func() { f.sample.CommitWait = 0 })
+}
+
+func (f fakeClient) EndRelease(context.Context) (err error) {
+	f.set(func() { err = f.releaseRuns })
+	return err
 }
 
 func (f fakeClient) CommitAwaitsStandby(ctx context.Context) (waits bool, err error) {

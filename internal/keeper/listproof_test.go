@@ -40,6 +40,15 @@ func TestProofOfAListThatFollowsAnEmptyOne(t *testing.T) {
 			func(h *harness) { h.pg.set(func() { h.pg.commitsWait = true }) },
 			"ignoring commit, " + reload + checkpoints,
 		},
+		"the commit guard has released commits": {
+			func(h *harness) {
+				h.pg.takeCalls()
+				h.pg.set(func() { h.pg.sample.CommitWait = time.Second })
+				synctest.Sleep(2 * time.Second)
+				h.wantCalls("commits wait without a list", "release commits")
+			},
+			reload + checkpoints,
+		},
 		"the test commit fails": {
 			func(h *harness) { h.pg.set(func() { h.pg.fails["waiting commit"] = errors.New("too many clients") }) },
 			"ignoring commit, " + reload + checkpoints,
@@ -139,4 +148,25 @@ func TestOldMinorReleaseAdmitsUsersOnlyWhenCommitsWait(t *testing.T) {
 			})
 		})
 	}
+}
+
+// protocol.md K29. The previous process of the keeper has asked a backend to release commits, and that is suspended.
+func TestNoListIsWrittenWhileAReleaseMayTakeEffect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := running(t, nil)
+		defer func() { h.stop() }()
+		h.goSynchronous()
+		h.pg.stream(20, "db2")
+		synctest.Sleep(3 * time.Second)
+		h.setSyncList()
+		h.pg.set(func() { h.pg.releaseRuns = errors.New("it has not ended yet") })
+
+		h.pg.takeCalls()
+		h.setSyncList("db2")
+		h.wantCalls("while the backend exists")
+
+		h.pg.set(func() { h.pg.releaseRuns = nil })
+		synctest.Sleep(10 * time.Second)
+		h.wantCalls("after its end", "reload", "request feedback", "checkpoint", "checkpoint")
+	})
 }

@@ -12,7 +12,12 @@ func missingCommitGuard(b *builder, k Keeper) []event.Problem {
 		return nil
 	}
 
-	return []event.Problem{event.NoCommitGuard.Problem(k.UID).With(b.restart(k)...)}
+	problem := event.NoCommitGuard.Problem(k.UID)
+	if obstacle := b.Keepers[k.UID].Checkup.CommitGuardObstacle; obstacle != "" {
+		problem.Remedy = []event.Action{{Do: "a restart alone doesn't load it, because " + cluster.Printable(obstacle)}}
+		return []event.Problem{problem}
+	}
+	return []event.Problem{problem.With(b.restart(k)...)}
 }
 
 // SynchronousPromise says what a failover of a synchronous cluster loses. master is nil if the master's keeper has

@@ -25,6 +25,14 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 		return nil
 	}
 
+	commits, stalled := b.stall(master, cluster.StageCommit)
+	if stalled && commits.AwaitsCheckpointer {
+		text := event.WritesBlocked.Text() + ": the master needs none any more, but PostgreSQL applies that only after its " +
+			"present checkpoint."
+		return []event.Problem{event.NewProblem(event.WritesBlocked, text,
+			event.Action{Do: "wait for the checkpoint; the commit guard would end this wait after a second"})}
+	}
+
 	// A master that was just elected has no clients yet, and its standbys are about to connect.
 	justElected := b.Data.IsFenced()
 	waitsForPlaceholder := len(spec.ExternalSynchronousStandbys) > 0 && !justElected
@@ -54,7 +62,6 @@ func blockedWrites(b *builder, master Keeper) []event.Problem {
 			causes = append(causes, k.UID+" "+k.whyNotConfirming())
 		}
 	}
-	commits, stalled := b.stall(master, cluster.StageCommit)
 	awaitsConnectedStandby := stalled && commits.Cause == cluster.WaitsForStandby && len(causes) == 0
 	if awaitsConnectedStandby {
 		causes = append(causes, b.describeSlowConfirmation(commits))

@@ -383,6 +383,14 @@ var scenarios = []struct {
 			})
 		}
 	}},
+	{"commit_guard_obstacle", status.Healthy, func(s *fixture) {
+		s.editInfo("keeper0", func(k *cluster.KeeperInfo) {
+			k.Checkup = &cluster.Checkup{
+				Settings:            map[string]string{"fsync": "on"},
+				CommitGuardObstacle: "/data is mounted noexec; copy the commit_guard.so of this release of stolon to /opt/bin",
+			}
+		})
+	}},
 	{"synchronous_commit_off", status.Healthy, func(s *fixture) {
 		s.Data.Cluster.Spec.PGParameters = map[string]string{"synchronous_commit": "off"}
 	}},

@@ -17,6 +17,11 @@ nightly_jobs=(
 	"upgrade: upgrade"
 	"subscriptions: upgrade 17 18 -run MajorUpgradeWithManySubscriptions"
 	"workloads: workloads"
+	"transparency13: transparency 13 -seed SEED -rounds 300"
+	"transparency15: transparency 15 -seed SEED -rounds 300"
+	"transparency17: transparency 17 -seed SEED -rounds 300"
+	"transparency18: transparency 18 -seed SEED -rounds 300"
+	"transparency19: transparency 19 -seed SEED -rounds 300"
 	"shortsim: sim -seeds 1000 -start SEED0000"
 	"shortchaos: chaos -seed SEED -duration 15m"
 	"vulncheck: vulncheck"
@@ -64,6 +69,7 @@ ci() {
 	timed scenarios ./tests/crashpoints -seed=1
 	timed with_postgres 18 named_scenarios "${core_scenarios[@]}" TestTextsOfPostgreSQL
 	timed with_upgrade 15 18 named_scenarios TestMajorUpgradeWithWaitingWritesAndRollback "${safety_scenarios[@]}"
+	timed transparency 18
 	timed ./test chaos -seed 1 -duration 3m -noisy
 	timed workloads -sample
 	say "passed in $SECONDS s"

@@ -19,6 +19,8 @@ import (
 	"stolon/tests/lib/harness"
 )
 
+const queryCanceled, lockNotAvailable = "57014", "55P03"
+
 // newGuardedNode starts a primary with the commit guard, and with the table rows.
 func newGuardedNode(t *testing.T, name string, parameters map[string]string) *node {
 	n := newNode(t, name, postgresql.Roles{Superuser: "su", Replication: "repl"}, "trust")
@@ -70,8 +72,8 @@ func (b backend) awaitActivity(condition string) {
 	b.n.await(condition, func() bool { return b.n.query(query) == "true" })
 }
 
-// holdsCancellation reports whether SIGINT is blocked and pending in the backend.
-func (b backend) holdsCancellation() bool {
+// hasHandledSignals reports whether no SIGINT is pending in the backend.
+func (b backend) hasHandledSignals() bool {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.conn.PID()))
 	b.n.must(err)
 	signals := map[string]uint64{}
@@ -82,7 +84,16 @@ func (b backend) holdsCancellation() bool {
 			signals[name] = mask
 		}
 	}
-	return (signals["SigPnd:"]|signals["ShdPnd:"])&signals["SigBlk:"]&(1<<(unix.SIGINT-1)) != 0
+	return (signals["SigPnd:"]|signals["ShdPnd:"])&(1<<(unix.SIGINT-1)) == 0
+}
+
+// wantError waits for the result of a statement.
+func (b backend) wantError(statement string, result <-chan error, code string) {
+	b.n.t.Helper()
+	err := <-result
+	if reply, ok := errors.AsType[*pgconn.PgError](err); !ok || reply.Code != code {
+		b.n.t.Errorf("%s: got %v, want the error %s", statement, err, code)
+	}
 }
 
 // wantCancellable runs a statement that never ends, and cancels it once the condition holds.
@@ -91,9 +102,7 @@ func (b backend) wantCancellable(statement, condition string) {
 	result := b.start(statement)
 	b.awaitActivity("state = 'active' and " + condition)
 	b.n.must(b.conn.CancelRequest(short(b.n.t)))
-	if err, ok := errors.AsType[*pgconn.PgError](<-result); !ok || err.Code != "57014" {
-		b.n.t.Errorf("%s: got %v, want a cancellation", statement, err)
-	}
+	b.wantError(statement, result, queryCanceled)
 }
 
 // installedLibraries returns those of the libraries that PostgreSQL has, for shared_preload_libraries.
@@ -127,6 +136,7 @@ func TestCancelledCommitKeepsWaiting(t *testing.T) {
 	commits := []struct {
 		before, commit string
 		cancelsItself  bool
+		hasWorkLeft    bool
 		backend
 		result <-chan error
 	}{
@@ -136,7 +146,9 @@ func TestCancelledCommitKeepsWaiting(t *testing.T) {
 		{before: "begin; " + insert(-1), commit: "prepare transaction 'stays'"},
 		{before: "begin; " + insert(4) + "; prepare transaction 'c'", commit: "commit prepared 'c'"},
 		{before: "begin; " + insert(-2) + "; prepare transaction 'r'", commit: "rollback prepared 'r'"},
-		{commit: "do 'begin " + insert(5) + "; commit; end'"},
+		{commit: "do 'begin " + insert(5) + "; commit; " + insert(-3) + "; end'", hasWorkLeft: true},
+		{commit: "begin; " + insert(7) + "; commit; " + insert(-4), hasWorkLeft: true},
+		{before: harness.StartThread(t), commit: insert(8)},
 		{before: parallel, commit: "create table total as select sum(n) from numbers"},
 		// The cancellation arrives after the last check for interrupts.
 		{before: "begin; insert into late values (1); " + insert(6), commit: "commit", cancelsItself: true},
@@ -155,7 +167,7 @@ func TestCancelledCommitKeepsWaiting(t *testing.T) {
 		if !c.cancelsItself {
 			n.must(c.conn.CancelRequest(short(t)))
 		}
-		n.await("a cancellation is held in "+c.commit, c.holdsCancellation)
+		n.await("the cancellation has reached "+c.commit, c.hasHandledSignals)
 		c.awaitActivity("wait_event = 'SyncRep'")
 	}
 	if got := n.query(selectRows); got != "" {
@@ -164,13 +176,15 @@ func TestCancelledCommitKeepsWaiting(t *testing.T) {
 
 	n.listStandby("")
 	for _, c := range commits {
-		if err := <-c.result; err != nil {
+		if c.hasWorkLeft {
+			c.wantError(c.commit, c.result, queryCanceled)
+		} else if err := <-c.result; err != nil {
 			t.Errorf("%s: %v", c.commit, err)
 		}
 		n.must(<-c.start("select pg_sleep(0.01)")) // the cancellation doesn't reach a later statement
 		c.wantCancellable("select pg_sleep(600)", "wait_event = 'PgSleep'")
 	}
-	if got, want := n.query(selectRows), "1 2 3 4 5 6"; got != want {
+	if got, want := n.query(selectRows), "1 2 3 4 5 6 7 8"; got != want {
 		t.Errorf("got the rows %q, want %q", got, want)
 	}
 
@@ -178,10 +192,10 @@ func TestCancelledCommitKeepsWaiting(t *testing.T) {
 		t.Error("pg_stat_statements has not recorded a utility statement")
 	}
 	if strings.Contains(libraries, "pg_cron") {
-		n.query("create extension pg_cron; select cron.schedule('@reboot', '" + insert(7) + "')")
+		n.query("create extension pg_cron; select cron.schedule('@reboot', '" + insert(9) + "')")
 		n.must(n.postmaster.Stop(short(t), postgresql.Fast))
 		n.start(nil)
-		n.await("the job of pg_cron has run", func() bool { return strings.HasSuffix(n.query(selectRows), "7") })
+		n.await("the job of pg_cron has run", func() bool { return strings.HasSuffix(n.query(selectRows), "9") })
 	}
 }
 
@@ -199,6 +213,10 @@ func TestCommitGuardLeavesOtherWorkCancellable(t *testing.T) {
 	b.wantCancellable("insert into rows select 1 from pg_sleep(600)", sleeps)
 	b.wantCancellable("insert into deferred values (1)", sleeps)
 	b.wantCancellable("do 'begin loop commit; end loop; end'", "true")
+	b.wantError("commit prepared", b.start("begin; savepoint s; commit prepared 'none'"), "25001")
+	n.must(<-b.start("rollback to s"))
+	b.wantCancellable("select pg_sleep(600)", sleeps)
+	n.must(<-b.start("rollback"))
 	n.must(<-b.start("set synchronous_commit = local"))
 	b.wantCancellable("do 'begin for i in 1..1e9 loop insert into rows values (i); commit; end loop; end'",
 		"exists (select from rows)")
@@ -218,6 +236,29 @@ func TestCommitGuardLeavesOtherWorkCancellable(t *testing.T) {
 		if err := <-result; err == nil {
 			t.Errorf("after %s the commit has succeeded without a standby", name)
 		}
+	}
+}
+
+// A transaction with NOTIFY waits for the previous one's commit, after the guard has begun to hold signals back.
+func TestCommitThatQueuesForNotifyIsRolledBackByItsTimeout(t *testing.T) {
+	if harness.MajorVersion(t) < 14 {
+		// Job all runs this.
+		t.Skip("PostgreSQL 13 doesn't show the guard that wait, so the transaction commits")
+	}
+	t.Parallel()
+	n := newGuardedNode(t, "a", nil)
+	n.listStandby("absent")
+	first, queued := n.connectBackend(), n.connectBackend()
+	committed := first.start(insert(1) + "; notify rows")
+	first.awaitActivity("wait_event = 'SyncRep'")
+
+	queued.wantCancellable(insert(2)+"; notify rows", "wait_event = 'object'")
+	queued.wantError("lock_timeout", queued.start("set lock_timeout = 50; "+insert(3)+"; notify rows"), lockNotAvailable)
+
+	n.listStandby("")
+	n.must(<-committed)
+	if got := n.query(selectRows); got != "1" {
+		t.Errorf("got the rows %q, want only 1", got)
 	}
 }
 
@@ -246,13 +287,14 @@ func TestServerCommandsDoNotInheritTheCommitGuard(t *testing.T) {
 func TestStatusReportsAnInstanceWithoutTheCommitGuard(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{
-		Keepers: 2, Proxies: 1, Spec: syncMin0.with(nil),
+		Keepers: 2, Proxies: 1, Spec: byDefault.with(nil),
 		Keeper: func(k *harness.Keeper) { k.Flags = append(k.Flags, "--commit-guard=false") },
 	})
 	c.AwaitSynchronous(waitTimeout)
 	master, _ := pair(c)
 	const report = " runs without the commit guard"
 	c.AwaitProblem(waitTimeout, "status", master.UID+report)
+	c.AwaitProblem(waitTimeout, "status", "because its keeper has --commit-guard=false")
 
 	for _, k := range c.Keepers {
 		k.Kill()

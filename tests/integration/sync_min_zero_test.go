@@ -20,7 +20,7 @@ import (
 // startMinZero starts a synchronous cluster with a minimum of 0 and the default timeouts, and a client that writes.
 func startMinZero(t *testing.T, keepers int) (*harness.Cluster, *harness.Writer) {
 	t.Helper()
-	c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: defaults(syncMin0.spec)})
+	c := harness.Start(t, harness.Options{Keepers: keepers, Proxies: 1, Spec: defaults(byDefault.spec)})
 	c.AwaitSynchronous(waitTimeout)
 	w := harness.StartWriter(c.Proxies[0].SQL())
 	w.Throttle(5 * time.Millisecond)
@@ -157,7 +157,7 @@ func TestOldMinorReleaseAdmitsUsersAfterAProof(t *testing.T) {
 	}
 	files := newInstallation(t)
 	c := harness.Start(t, harness.Options{
-		Keepers: 2, Proxies: 1, Spec: syncMin0.with(harness.Spec{"failInterval": "20s"}),
+		Keepers: 2, Proxies: 1, Spec: byDefault.with(harness.Spec{"failInterval": "20s"}),
 		Keeper: func(k *harness.Keeper) { k.Flags = []string{"--pg-bin-path=" + files.bin} },
 	})
 	c.AwaitSynchronous(waitTimeout)
@@ -192,5 +192,66 @@ func TestOldMinorReleaseAdmitsUsersAfterAProof(t *testing.T) {
 	})
 	if restartProves() {
 		t.Error("the keeper has proven an empty list")
+	}
+}
+
+// Only the checkpointer tells commits that the list is empty, unless the commit guard does (protocol.md K29). A
+// suspended checkpointer stands for one that is busy with a long checkpoint.
+func TestCommitsContinueWithoutAStandbyWhileTheCheckpointerIsBusy(t *testing.T) {
+	t.Parallel()
+	for name, masterDies := range map[string]bool{"the standby stops": false, "the master dies": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, w := startMinZero(t, 2)
+			master, standby := pair(c)
+			master.AwaitProbed(waitTimeout, 1)
+			lost, remaining := standby, master
+			if masterDies {
+				lost, remaining = master, standby
+			}
+			if len(remaining.SignalServer("checkpointer", unix.SIGSTOP)) != 1 {
+				t.Fatal("the instance has no checkpointer")
+			}
+			defer remaining.SignalServer("checkpointer", unix.SIGCONT)
+
+			at := time.Now()
+			if masterDies {
+				lost.KillBoth()
+			} else {
+				lost.Stop()
+			}
+			remaining.AwaitLog(waitTimeout, 0, "asking the commit guard to release commits")
+			w.AwaitRowsSince(t, waitTimeout, time.Now(), 20)
+			t.Logf("%s without a commit", w.Gap(at).Round(time.Millisecond))
+
+			// The next list is in force only when the checkpointer has caught up.
+			remaining.SignalServer("checkpointer", unix.SIGCONT)
+			lost.Start()
+			c.AwaitHealthy(2*waitTimeout, 2)
+			remaining.KillBoth()
+			c.AwaitNewMaster(waitTimeout, remaining)
+			w.WantAll(t, c.Proxies[0].SQL())
+		})
+	}
+}
+
+func TestStatusNamesTheCheckpointForWhichCommitsWaitWithoutTheGuard(t *testing.T) {
+	t.Parallel()
+	c := harness.Start(t, harness.Options{
+		Keepers: 2, Proxies: 1, Spec: defaults(nil),
+		Keeper: func(k *harness.Keeper) { k.Flags = []string{"--commit-guard=false"} },
+	})
+	master, standby := pair(c)
+	master.SignalServer("checkpointer", unix.SIGSTOP)
+	defer master.SignalServer("checkpointer", unix.SIGCONT)
+	standby.Stop()
+	c.Proxies[0].SQL().StartQuery(makeTable)
+	c.AwaitProblem(waitTimeout, "status", "only after its present checkpoint")
+
+	// A standby that returns confirms those commits.
+	standby.Start()
+	master.SQL().AwaitQuery(waitTimeout, "select count(*) from pg_tables where tablename = 'rows'", "1")
+	if master.Logged(0, "context deadline exceeded") {
+		t.Error("the standby was listed only after a timeout")
 	}
 }

@@ -100,6 +100,29 @@ func TestSubscriptionWithItsDefaultsLosesNoRowInAFailover(t *testing.T) {
 	s.failOver(20)
 }
 
+// Before PostgreSQL 16, a worker with a backlog doesn't read a new configuration. The guard would then flush each
+// commit in case a standby has been listed.
+func TestSubscriptionWithABacklogReadsTheConfiguration(t *testing.T) {
+	t.Parallel()
+	publisher := newGuardedNode(t, "publisher", map[string]string{"wal_level": "logical"})
+	publisher.query("create publication everything for all tables")
+	n := newGuardedNode(t, "subscriber", map[string]string{"work_mem": "1MB"})
+	n.query(`alter table rows add applied_with text default current_setting('work_mem');
+		create function slow_down() returns trigger language plpgsql as 'begin perform pg_sleep(0.02); return new; end';
+		create trigger slow_down before insert on rows for each row execute function slow_down();
+		alter table rows enable always trigger slow_down`)
+	n.query(fmt.Sprintf(`create subscription outside connection 'host=127.0.0.1 port=%s user=su dbname=postgres'
+		publication everything with (copy_data = false)`, publisher.options.Port))
+
+	subscriber{publisher: publisher}.publish(1, 10_000) // for more than three minutes
+	n.await("the worker has a backlog", func() bool { return n.query("select count(*) > 5 from rows") == "true" })
+	n.user["work_mem"] = "2MB"
+	n.must(n.postmaster.Reload(short(t), n.config(nil)))
+	n.await("the worker has the new configuration", func() bool {
+		return n.query("select exists (select from rows where applied_with = '2MB')") == "true"
+	})
+}
+
 func TestLocalSubscriptionConfirmsWithoutAStandby(t *testing.T) {
 	s := startSubscriber(t, ", synchronous_commit = local")
 	s.killStandby()

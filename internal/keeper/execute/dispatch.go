@@ -51,6 +51,8 @@ func (d *dispatcher) execute(ctx context.Context, in reconcile.Input, step recon
 		return d.instance.restart(ctx, in, step)
 	case reconcile.Reload:
 		return d.reloader.execute(ctx, in, step)
+	case reconcile.ReleaseCommits:
+		return d.reloader.releaseCommits(ctx, step)
 	case reconcile.ChangeSlots:
 		d.slots.change(ctx, step, in.Data)
 		return ctx.Err()

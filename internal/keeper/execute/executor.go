@@ -24,6 +24,7 @@ package execute
 import (
 	"context"
 	"net"
+	"sync/atomic"
 
 	"stolon/internal/cluster"
 	"stolon/internal/health"
@@ -121,6 +122,9 @@ type Executor struct {
 	reclaimer *walReclaimer
 	retainer  *retainer
 	lostWAL   *lostWALDetector
+
+	// awaitedCheckpointer is CommitsAwaitCheckpointer of the previous sample.
+	awaitedCheckpointer atomic.Bool
 }
 
 // RunSteps executes the steps, one at a time, until ctx ends.
@@ -150,7 +154,12 @@ func (e *Executor) OnClusterSeen() {
 }
 
 // OnSample must be called after each sample of the instance. It does what OnClusterSeen does, and wakes the unblocker.
+// It wakes the steps only for reconcile.ReleaseCommits.
 func (e *Executor) OnSample() {
+	awaitsCheckpointer := e.loop.monitor.Observation().CommitsAwaitCheckpointer()
+	if e.awaitedCheckpointer.Swap(awaitsCheckpointer) != awaitsCheckpointer {
+		e.loop.wake.Notify()
+	}
 	e.unblocker.sampled.Notify()
 	e.OnClusterSeen()
 }

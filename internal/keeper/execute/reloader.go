@@ -95,7 +95,10 @@ func (r *reloader) reload(ctx context.Context, step reconcile.Reload, confirm bo
 	}
 
 	if step.NeedsProof && confirm {
-		plan.Proof = r.prepareProof(ctx, plan.Proof)
+		var err error
+		if plan.Proof, err = r.prepareProof(ctx, plan.Proof); err != nil {
+			return err
+		}
 	}
 
 	r.compatLog.LogReload(in.State.Applied, step, plan)

@@ -14,16 +14,34 @@ import (
 // behind its schedule reads a new list only after its checkpoint, so this is the default of checkpoint_timeout.
 const commitProofTimeout = 5 * time.Minute
 
-// commitProber makes the test commits that show whether a list of synchronous standbys is in force.
+// commitProber makes the test commits that show whether a list of synchronous standbys is in force, and can put an
+// empty one into force.
 type commitProber interface {
+	ReleaseCommits(ctx context.Context) error
+	EndRelease(ctx context.Context) error
 	CommitIgnoresStandbys(ctx context.Context) (bool, error)
 	CommitAwaitsStandby(ctx context.Context) (bool, error)
 }
 
+// releaseCommits executes reconcile.ReleaseCommits.
+func (r *reloader) releaseCommits(ctx context.Context, step reconcile.ReleaseCommits) error {
+	r.log.Info("asking the commit guard to release commits", zap.Stringer("why", step.Reason))
+	r.memory.apply(reconcile.ReleaseBegun)
+	if err := r.sql.ReleaseCommits(ctx); err != nil {
+		return err
+	}
+	r.memory.apply(reconcile.CommitsReleased)
+	return nil
+}
+
 // prepareProof returns how a list can be proven to be in force. It must be called before that list is written.
-func (r *reloader) prepareProof(ctx context.Context, planned reconcile.ListProof) reconcile.ListProof {
+func (r *reloader) prepareProof(ctx context.Context, planned reconcile.ListProof) (reconcile.ListProof, error) {
+	if planned == reconcile.ByCheckpoints && r.monitor.Observation().Primary {
+		// A release that has timed out, or that an earlier process has begun, could still undo the new list.
+		return planned, r.sql.EndRelease(ctx)
+	}
 	if planned != reconcile.AfterIgnoringCommit {
-		return planned
+		return planned, nil
 	}
 
 	ctx, cancel := r.reader.View().WithRequestTimeout(ctx)
@@ -31,10 +49,10 @@ func (r *reloader) prepareProof(ctx context.Context, planned reconcile.ListProof
 	if ignores, err := r.sql.CommitIgnoresStandbys(ctx); !ignores {
 		r.log.Info("commits may still wait for the previous synchronous standbys, so the new ones need checkpoints",
 			zap.Error(err))
-		return reconcile.ByCheckpoints
+		return reconcile.ByCheckpoints, nil
 	}
 	r.memory.apply(reconcile.CommitIgnoredStandbys)
-	return reconcile.ByWaitingCommit
+	return reconcile.ByWaitingCommit, nil
 }
 
 // proveList returns when commits wait for the list of synchronous standbys that was reloaded (protocol.md K29).

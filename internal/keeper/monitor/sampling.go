@@ -58,7 +58,8 @@ func (s *pollSchedule) next(view clusterview.View, o postgresql.Observation, now
 	justPromoted := !s.standbyAt.IsZero() && now.Sub(s.standbyAt) < promotionPollTimeout
 
 	interval := min(view.Settings().SleepInterval.Duration, loginInterval) / 2
-	if o.Primary && o.SyncNames != "" {
+	// A synchronous primary without a list may have commits that wait for its checkpointer.
+	if o.Primary && (o.SyncNames != "" || view.Settings().Synchronous()) {
 		interval = min(interval, syncPollInterval)
 	}
 	if awaitsCatchUp(view.DB(), o) {

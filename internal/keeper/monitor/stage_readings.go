@@ -64,6 +64,7 @@ func commitStage(s *postgresql.Sample, commitWait time.Duration) stageReading {
 	case confirmed < s.Position || commitWait > 0:
 		r.stage.Cause = cluster.WaitsForStandby
 		r.stage.DB = slowest
+		r.stage.AwaitsCheckpointer = s.CommitsAwaitCheckpointer()
 		r.position = uint64(confirmed)
 		if confirmed != 0 {
 			r.stage.Backlog = wal.Lag(confirmed, s.Position)

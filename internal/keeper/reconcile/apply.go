@@ -171,6 +171,11 @@ func (r Inspected) applySample(s *State) {
 	} else if s.NoReceiverSince.IsZero() {
 		s.NoReceiverSince = r.Now
 	}
+	if !r.Observed.Primary || r.Observed.SyncNames != "" {
+		s.EmptyList = EmptyList{}
+	} else if s.EmptyList.Since.IsZero() {
+		s.EmptyList.Since = r.Now
+	}
 	if !r.Observed.ReceivesLaterTimeline {
 		s.LaterTimelineSince = 0
 	} else if s.LaterTimelineSince.IsZero() {

@@ -35,6 +35,7 @@ func SyncListChanging(names string) Result {
 		s.ListProof = s.proofAfterChange(names)
 		s.Applied = s.Applied.WhileChangingSyncList(names)
 		s.SyncList.Active = false
+		s.EmptyList = EmptyList{}
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 //	a start with an empty list                               -> AfterIgnoringCommit
 //	a list that is in force is emptied                       -> AfterIgnoringCommit
 //	AfterIgnoringCommit, and a commit ignores the standbys   -> ByWaitingCommit
+//	the commit guard may have cleared the flag               -> ByCheckpoints
 //	the proof is complete, or anything else changes the list -> ByCheckpoints
 type ListProof int
 

@@ -84,6 +84,9 @@ func nextForPrimary(in Input, db *cluster.DB) Step {
 		return Wait{Because("rejecting users until the synchronous standbys have caught up")}
 	}
 
+	if step := releaseCommits(in); step != nil {
+		return step
+	}
 	if step := prepareSwitchover(in, db); step != nil {
 		return step
 	}

@@ -49,6 +49,8 @@ type State struct {
 	SyncList conf.SyncList
 	// ListProof is how a list that is not known to be in force can be proven to be.
 	ListProof ListProof
+	// EmptyList is zero unless the instance is a primary without synchronous standbys.
+	EmptyList EmptyList
 	// UsersLockedOut reports that the primary admits no users until its synchronous standbys have caught up
 	// (protocol.md K10).
 	UsersLockedOut bool

@@ -14,6 +14,7 @@ import (
 //	Start, Stop, Restart                            change what runs
 //	Promote                                         makes a standby the primary (promote.go)
 //	Reload, ChangeSlots, DropMasterSlots            change how it runs
+//	ReleaseCommits                                  ends the waits for a list that is now empty (release.go)
 //	FetchArchivedWAL                                gives a standby the WAL that it can't stream (fetchwal.go)
 //	RegisterTimeline, RecordGeneration              record what was done
 //	PrepareSwitchover, StopForSwitchover            hand the master role over

@@ -152,6 +152,9 @@ func (Reload) Traits() Traits {
 }
 
 // Traits implements Step.
+func (ReleaseCommits) Traits() Traits { return Traits{DuringPause: true, Name: "release-commits"} }
+
+// Traits implements Step.
 func (ChangeSlots) Traits() Traits { return Traits{DuringPause: true, Name: "slots"} }
 
 // Traits implements Step.

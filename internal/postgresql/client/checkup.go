@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/lib/pq"
 
@@ -100,8 +102,22 @@ func (c *Client) Checkup(ctx context.Context, withSize bool) (cluster.Checkup, e
 	if err != nil {
 		return cluster.Checkup{}, fmt.Errorf("checkup: %w", err)
 	}
+	if !checkup.CommitGuard {
+		checkup.CommitGuardObstacle = cmp.Or(checkup.CommitGuardObstacle, c.commitGuardObstacle(major))
+	}
 	checkup.StoppedSubscriptions = c.stoppedSubscriptions(ctx, subscriptions)
 	return checkup, nil
+}
+
+// commitGuardObstacle returns why a restart would not load the commit guard, or "".
+func (c *Client) commitGuardObstacle(major int) string {
+	if !c.commitGuard {
+		return "its keeper has --commit-guard=false"
+	}
+	if err := commitguard.Check(major, filepath.Dir(c.dataDir)); err != nil {
+		return err.Error()
+	}
+	return ""
 }
 
 func querySizes(ctx context.Context, conn *sql.Conn, sizes *cluster.Sizes) error {
@@ -118,19 +134,25 @@ func queryCheckup(ctx context.Context, conn *sql.Conn, major int, c *cluster.Che
 		ofDatabases = databaseCollationQuery
 	}
 
+	var guard string
 	var settings, collations, asyncCommits, remoteApply []byte
 	err := conn.QueryRowContext(ctx, `
 		select (select json_object_agg(name, setting) from pg_settings where name = any($1)),
 			not pg_is_in_recovery() and current_setting('archive_mode') <> 'off'
 				and current_setting('archive_command') = '' and coalesce(current_setting('archive_library', true), '') = '',
-			exists (select from pg_settings where name = $2),
+			coalesce((select setting from pg_settings where name = $2), ''),
 			(select count(*) from pg_authid where rolcanlogin and rolpassword like 'md5%'),
 			(`+fmt.Sprintf(collationsQuery, ofDatabases)+`),
 			(`+commitSettingsQuery("'off', 'local', 'false', 'no', '0'")+`), (`+commitSettingsQuery("'remote_apply'")+`)`,
 		pq.Array(cluster.CheckupSettings()), commitguard.Parameter).
-		Scan(&settings, &c.NoArchiving, &c.CommitGuard, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
+		Scan(&settings, &c.NoArchiving, &guard, &c.MD5Passwords, &collations, &asyncCommits, &remoteApply)
 	if err != nil {
 		return err
+	}
+
+	c.CommitGuard = guard == "on"
+	if guard == "off" {
+		c.CommitGuardObstacle = "this server is a fork of PostgreSQL whose transactions the guard doesn't recognize"
 	}
 	return errors.Join(json.Unmarshal(settings, &c.Settings),
 		json.Unmarshal(collations, &c.Collations), json.Unmarshal(asyncCommits, &c.AsyncCommits),

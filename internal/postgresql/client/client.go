@@ -36,6 +36,8 @@ type Client struct {
 	dataDir string
 	local   endpoint
 	server  *localServer
+	// commitGuard is proc.Options.CommitGuard.
+	commitGuard bool
 
 	shared  *session // for everything else, and for Sample on a full server
 	sampler *sampler // has its own session, so that no other query delays a sample
@@ -86,8 +88,9 @@ func New(o proc.Options, tracker *proc.Tracker, programs *proc.Runner) (*Client,
 			optional: optionalParts{testXID: &tester.xid},
 			testPID:  &tester.pid,
 		},
-		tester: tester,
-		checks: semaphore.NewWeighted(maxChecks),
+		tester:      tester,
+		commitGuard: o.CommitGuard,
+		checks:      semaphore.NewWeighted(maxChecks),
 	}, nil
 }
 

@@ -13,16 +13,24 @@ import (
 	"embed"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"stolon/internal/atomicfile"
 )
 
-// Parameter is the read-only parameter that exists in a server with the commit guard.
-const Parameter = "stolon.commit_guard"
+const (
+	// Parameter is the read-only parameter that exists in a server with the commit guard. It is off if the server's
+	// transaction events are not those of PostgreSQL, so that the guard has no effect.
+	Parameter = "stolon.commit_guard"
+	// ReleaseParameter is the parameter that a superuser sets to put an empty synchronous_standby_names into force.
+	ReleaseParameter = "stolon.release_commits"
+)
 
 const (
 	// fileName is also known to lib/commit_guard.c.
@@ -37,22 +45,58 @@ const (
 //go:embed lib
 var lib embed.FS
 
+// Check returns why Preload would fail for a reason that a restart doesn't remove, or nil. It changes nothing.
+func Check(major int, dir string) error {
+	_, _, err := locate(major, dir)
+	return err
+}
+
 // Preload makes server, a command that starts a postmaster of that major version, load the commit guard. It stores the
 // library in dir. After an error the command is unchanged, and starts PostgreSQL without the guard.
 func Preload(server *exec.Cmd, major int, dir string) error {
-	if major > lastMajor {
-		return fmt.Errorf("the commit guard doesn't support PostgreSQL %d; update stolon", major)
-	}
-	library, err := lib.ReadFile("lib/" + runtime.GOARCH + ".so")
+	library, dir, err := locate(major, dir)
 	if err != nil {
-		return errors.New("this keeper was built without the commit guard; build it with ./build")
+		return err
 	}
 	return preload(server, library, dir)
 }
 
+// locate returns the library, and the directory from which a server can load it. That is dir, unless it is mounted
+// noexec. An installed copy is only the second choice, because a server crashes if its library is overwritten.
+func locate(major int, dir string) (library []byte, _ string, err error) {
+	if major > lastMajor {
+		return nil, "", fmt.Errorf("the commit guard doesn't support PostgreSQL %d; update stolon", major)
+	}
+	if library, err = lib.ReadFile("lib/" + runtime.GOARCH + ".so"); err != nil {
+		return nil, "", errors.New("this keeper was built without the commit guard; build it with ./build")
+	}
+	var mount unix.Statfs_t
+	if unix.Statfs(dir, &mount) != nil || mount.Flags&unix.ST_NOEXEC == 0 {
+		return library, dir, nil
+	}
+
+	program, err := os.Executable()
+	if err != nil {
+		return nil, "", fmt.Errorf("find the commit guard: %w", err)
+	}
+	programs := filepath.Dir(program)
+	for _, installed := range []string{programs, filepath.Join(programs, "../lib/stolon")} {
+		if has(installed, library) {
+			return library, installed, nil
+		}
+	}
+	return nil, "", fmt.Errorf("%s is mounted noexec; copy the %s of this release of stolon to %s",
+		dir, fileName, programs)
+}
+
+func has(dir string, library []byte) bool {
+	stored, _ := atomicfile.Dir(dir).Load(fileName) // an unreadable file is as good as none
+	return bytes.Equal(stored, library)
+}
+
 func preload(server *exec.Cmd, library []byte, dir string) error {
 	// An identical file is reused, so that a full disk doesn't disable the guard.
-	if stored, _ := atomicfile.Dir(dir).Load(fileName); !bytes.Equal(stored, library) {
+	if !has(dir, library) {
 		if err := atomicfile.Replace(dir, fileName, string(library)); err != nil {
 			return fmt.Errorf("store the commit guard: %w", err)
 		}

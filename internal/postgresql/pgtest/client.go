@@ -145,6 +145,9 @@ func (c Client) Sample(ctx context.Context) (postgresql.Sample, error) {
 			SegmentSize: segmentSize, CheckpointerPID: srv.pid, CheckpointerStarted: true, Limits: limits(srv.started),
 			CommitMark: srv.commits, TestCommitWait: srv.testWait,
 		}
+		if s.SyncNames == "" && len(srv.waiters) > 0 { // the age of other waits isn't simulated
+			s.CommitWait = time.Millisecond
+		}
 		writes := slices.ContainsFunc(srv.backends, func(b *backend) bool { return b.busy })
 		s.AwaitsDisk = writes && c.instance.diskHung != nil
 		if srv.replaying {

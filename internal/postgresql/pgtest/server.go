@@ -114,11 +114,16 @@ func (srv *server) updateSyncRepDefined() {
 	releases := !srv.syncRepDefined || srv.readEmptyList
 	srv.readEmptyList = false
 	if releases {
-		for _, w := range srv.waiters {
-			w.done <- true
-		}
-		srv.waiters = nil
+		srv.releaseAll()
 	}
+}
+
+// releaseAll lets the waiting commits succeed.
+func (srv *server) releaseAll() {
+	for _, w := range srv.waiters {
+		w.done <- true
+	}
+	srv.waiters = nil
 }
 
 // admitsUsers reports whether pg_hba.conf has an entry for all users and databases.

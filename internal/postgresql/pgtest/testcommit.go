@@ -92,3 +92,17 @@ func (c Client) CommitIgnoresStandbys(ctx context.Context) (bool, error) {
 	waits, err := c.CommitAwaitsStandby(ctx)
 	return err == nil && !waits, err
 }
+
+// ReleaseCommits does what the checkpointer does, if the backends have read an empty list.
+func (c Client) ReleaseCommits(ctx context.Context) error {
+	return c.query(ctx, "release commits", func(srv *server) error {
+		if srv.config.Parameters[syncNames] == "" {
+			srv.syncRepDefined = false
+			srv.releaseAll()
+		}
+		return nil
+	})
+}
+
+// EndRelease always succeeds, because a simulated query has no effect after its call.
+func (c Client) EndRelease(ctx context.Context) error { return ctx.Err() }

@@ -60,8 +60,9 @@ func measureProxy(t *harness.Script, results *table) {
 }
 
 // startForPgbench starts one keeper and one proxy, with pgbench's tables in the database of user.
-func startForPgbench(t *harness.Script, parameters map[string]string) *harness.Cluster {
-	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Flags: []string{}, Spec: harness.Spec{
+func startForPgbench(t *harness.Script, parameters map[string]string, keeperFlags ...string) *harness.Cluster {
+	withFlags := func(k *harness.Keeper) { k.Flags = keeperFlags }
+	c := harness.Start(t, harness.Options{Keepers: 1, Proxies: 1, Keeper: withFlags, Flags: []string{}, Spec: harness.Spec{
 		"initMode":     "new",
 		"pgHBA":        []string{"host all " + user + " 127.0.0.0/8 trust", "local all " + user + " trust"},
 		"pgParameters": harness.Parameters(parameters),

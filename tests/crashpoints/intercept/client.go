@@ -15,6 +15,7 @@ type clientReader interface {
 	CheckLogin(ctx context.Context) error
 	CheckReplicationLogin(ctx context.Context, from postgresql.Source) error
 	CheckUpstreamLogin(ctx context.Context, conninfo string) error
+	EndRelease(ctx context.Context) error
 	FreeSlots(ctx context.Context) (int, error)
 	HBAFileError(ctx context.Context) (line int, reason string, err error)
 	IdentifySystem(ctx context.Context, peer postgresql.Source) (postgresql.Identity, error)
@@ -89,6 +90,9 @@ func (c client) CommitIgnoresStandbys(ctx context.Context) (bool, error) {
 	c.before("CommitIgnoresStandbys")
 	return c.next.CommitIgnoresStandbys(ctx)
 }
+
+// ReleaseCommits is no crash point, because it needs a busy checkpointer.
+func (c client) ReleaseCommits(ctx context.Context) error { return c.next.ReleaseCommits(ctx) }
 
 // CommitAwaitsStandby is no crash point, because the number of its calls varies. The call before it is one.
 func (c client) CommitAwaitsStandby(ctx context.Context) (bool, error) {

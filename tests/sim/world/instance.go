@@ -181,6 +181,13 @@ func (i instance) CommitIgnoresStandbys(ctx context.Context) (bool, error) {
 	return query(ctx, i, i.Instance.CommitIgnoresStandbys)
 }
 
+func (i instance) ReleaseCommits(ctx context.Context) error {
+	_, err := query(ctx, i, func(ctx context.Context) (struct{}, error) {
+		return struct{}{}, i.Instance.ReleaseCommits(ctx)
+	})
+	return err
+}
+
 func (i instance) Show(ctx context.Context, name string) (string, error) {
 	return query(ctx, i, func(ctx context.Context) (string, error) { return i.Instance.Show(ctx, name) })
 }

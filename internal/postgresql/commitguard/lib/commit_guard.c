@@ -1,48 +1,109 @@
 // The commit guard keeps PostgreSQL from reporting a commit that its synchronous standbys lack.
 //
 // A cancellation ends a commit's wait (SyncRepWaitForLSN in syncrep.c), and the client is told of success. Every
-// cancellation reaches a backend as SIGINT, whose handler sets QueryCancelPending. So a backend blocks that signal from
-// just before it commits until the commit is complete. SIGTERM is never blocked: it reports no success, and a shutdown
-// needs it.
+// cancellation and timeout reaches a backend as SIGINT, whose handler sets QueryCancelPending. So a backend holds that
+// signal back from just before it commits until the commit is complete. The signal then has the effect that it has on a
+// server without standbys, whose commits can't be interrupted either. SIGTERM is never held back: it reports no
+// success, and a shutdown needs it.
 //
 // Nothing here may raise an error or exit after a commit, which would be a PANIC.
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "server.h"
 
 static void (*next_utility)(UTILITY_ARGS);
-static bool installed, holding;
+static void (*next_analysis)(ANALYSIS_ARGS);
+
+static struct sigaction server_action;  // PostgreSQL's own for SIGINT
+static struct sigaction foreign_action; // the one from before hold, which an extension may have installed
+static volatile sig_atomic_t holding, held;
+
+// A client's query is identified by its start time. These are the query whose statement has just committed, and the one
+// that was cancelled after that. Each is 0 if there is none.
+static volatile int64_t committed_query, cancelled_query;
+
+static bool is_current(int64_t query) { return query && query == GetCurrentStatementStartTimestamp(); }
 
 static bool lists_standbys(void) { return SyncRepStandbyNames && *SyncRepStandbyNames; }
 
-static void mask_cancellations(int how) {
-	sigset_t set;
-	sigemptyset(&set);
-	sigaddset(&set, SIGINT);
-	sigprocmask(how, &set, NULL);
+// A transaction with NOTIFY waits for a lock after PRE_COMMIT (PreCommit_Notify in async.c), and lock_timeout or a
+// cancellation must abort it there. That is safe only during the wait itself, which a check for interrupts always
+// follows (ProcSleep in proc.c). PostgreSQL 13 doesn't export the wait event, so there the transaction commits.
+static bool awaits_lock(const ucontext_t *interrupted) {
+	// A timeout sends SIGINT from the handler of SIGALRM, which holds off interrupts itself (handle_sig_alarm in timeout.c).
+	unsigned own_holdoff = sigismember(&interrupted->uc_sigmask, SIGALRM) == 1;
+	bool is_interruptible = InterruptHoldoffCount <= own_holdoff;
+	return &my_wait_event_info && (*my_wait_event_info & WAIT_CLASS) == WAIT_LOCK && is_interruptible;
+}
+
+// Linux delivers a signal to any thread that doesn't block it, and PL/Python's modules may start some. So no signal mask
+// can hold it back, and only the main thread can decide about it without a race.
+static void on_sigint(int number, siginfo_t *info, void *context) {
+	pid_t pid = getpid();
+	if (syscall(SYS_gettid) != pid)
+		syscall(SYS_tgkill, pid, pid, number);
+	else if (holding && !awaits_lock(context))
+		held = true;
+	else if (is_current(committed_query))
+		cancelled_query = committed_query;
+	else if (server_action.sa_handler != SIG_IGN)
+		server_action.sa_sigaction(number, info, context);
+}
+
+static const struct sigaction guard_action = {.sa_sigaction = on_sigint, .sa_flags = SA_SIGINFO | SA_RESTART};
+
+// Each process sets its handlers after the fork. This replaces that of SIGINT once, before there can be another thread.
+static void wrap_handler(void) {
+	if (server_action.sa_handler)
+		return;
+	sigaction(SIGINT, NULL, &server_action);
+	sigaction(SIGINT, &guard_action, NULL);
 }
 
 static void hold(void) {
-	mask_cancellations(SIG_BLOCK);
-	holding = true;
+	if (!holding) {
+		wrap_handler();
+		holding = true;
+		sigaction(SIGINT, &guard_action, &foreign_action);
+	}
 	if (QueryCancelPending) { // it has arrived since the statement's last check for interrupts
 		QueryCancelPending = false;
+		held = true;
+	}
+}
+
+// A procedure or VACUUM commits while its portal is active, and stops at its next check for interrupts. Any other commit
+// ends a client's statement. PostgreSQL would drop the cancellation before the next query (PostgresMain in postgres.c),
+// but it checks for interrupts whenever it logs (errfinish in elog.c), and would then report an error for a transaction
+// that has committed. So the cancellation is kept only for another statement of the same query.
+static void release(void) {
+	if (!holding)
+		return;
+	if (MyProcPort && !ActivePortal)
+		committed_query = GetCurrentStatementStartTimestamp();
+	if (foreign_action.sa_sigaction != on_sigint)
+		sigaction(SIGINT, &foreign_action, NULL);
+
+	holding = false;
+	if (held) {
+		held = false;
 		raise(SIGINT);
 	}
 }
 
-// A wait for a standby consumes a cancellation, as it does without this library. Otherwise the client could get an
-// error for a transaction that has committed.
-static void release(bool committed) {
-	if (!holding)
-		return;
-	holding = false;
-	mask_cancellations(SIG_UNBLOCK);
-	if (committed && synchronous_commit > LOCAL_FLUSH && lists_standbys())
-		QueryCancelPending = false;
+// Each statement of a query is analyzed when its turn has come (exec_simple_query in postgres.c).
+static void on_analysis(ANALYSIS_ARGS) {
+	wrap_handler();
+	committed_query = 0;
+	if (is_current(cancelled_query))
+		raise(SIGINT);
+	cancelled_query = 0;
+	if (next_analysis)
+		next_analysis(a, b, c);
 }
 
 static void set_commit_level(int level) {
@@ -61,7 +122,6 @@ static void await_standbys_in_worker(void) {
 		return;
 	started = true;
 
-	// A worker with a backlog may not read the new configuration for a long time.
 	if (!lists_standbys() && !ConfigReloadPending)
 		return;
 	hold();
@@ -69,6 +129,15 @@ static void await_standbys_in_worker(void) {
 	set_commit_level(REMOTE_FLUSH);
 	SyncRepWaitForLSN(GetFlushRecPtr(NULL), false);
 	set_commit_level(level);
+}
+
+// Before PostgreSQL 16, a worker reads a new configuration only when it has no backlog (LogicalRepApplyLoop in worker.c).
+// Until then it could not know whether standbys are listed, and would have to flush each commit.
+static void reload_in_worker(void) {
+	if (!ConfigReloadPending)
+		return;
+	ConfigReloadPending = false;
+	ProcessConfigFile(SIGHUP_CONTEXT);
 }
 
 // A parallel apply worker reports its commit to its leader before it next checks for interrupts, and the leader would
@@ -82,7 +151,7 @@ static void terminate_leader(void) {
 static void after_commit(void) {
 	if (IsLogicalWorker())
 		await_standbys_in_worker();
-	release(true);
+	release();
 
 	// The postmaster's death ends a wait and sets ProcDiePending, but raises no interrupt. A subscription's worker would
 	// go on to apply and confirm its whole backlog without a standby.
@@ -92,34 +161,65 @@ static void after_commit(void) {
 		terminate_leader();
 }
 
+// LD_PRELOAD skips the check of the ABI (internal_load_library in dfmgr.c), and a fork of PostgreSQL may number its
+// events differently. So the guard reports itself only in a process that has seen the two events of a commit, which the
+// transaction of each login has.
+static bool knows_events;
+
+static void verify_event(unsigned event) {
+	static unsigned previous = ABORT;
+	if (previous == PRE_COMMIT && event == COMMIT)
+		knows_events = true;
+	previous = event;
+}
+
 // Read-only transactions and deferred triggers stay cancellable.
 static void on_transaction(unsigned event, void *arg) {
+	verify_event(event);
+	if (event == PRE_COMMIT && IsLogicalWorker())
+		reload_in_worker();
+
 	if (event == PRE_PREPARE || (event == PRE_COMMIT && GetTopTransactionIdIfAny()))
 		hold();
 	else if (event == COMMIT || event == PREPARE)
 		after_commit();
 	else if (event == ABORT)
-		release(false);
+		release();
 }
 
-// These two statements wait without a PRE_COMMIT. The end of their own transaction releases the signal.
+// These two statements wait without a PRE_COMMIT. The end of their own transaction releases the signal. In a
+// subtransaction they fail, and the transaction may go on.
 static void on_utility(UTILITY_ARGS) {
 	const char *name = GetCommandTagName(CreateCommandTag(statement));
-	if (strcmp(name, "COMMIT PREPARED") == 0 || strcmp(name, "ROLLBACK PREPARED") == 0)
+	bool ends_prepared = strcmp(name, "COMMIT PREPARED") == 0 || strcmp(name, "ROLLBACK PREPARED") == 0;
+	if (ends_prepared && !IsSubTransaction())
 		hold();
 	next_utility(statement, b, c, d, e, f, g, h);
 }
 
+// Commits wait until the checkpointer has read an empty list, which it doesn't do while it is behind its schedule or
+// syncs files (CheckpointWriteDelay in checkpointer.c). The keeper then does its part by setting this parameter. It can
+// only end waits, and the keeper ensures that no newer list exists (protocol.md K29).
+static void release_commits(bool requested, void *extra) {
+	if (requested && MyProcPort && !lists_standbys())
+		SyncRepUpdateSyncStandbysDefined();
+}
+
 // The postmaster calls this after it has loaded shared_preload_libraries, and again after a crash.
 static void install(void) {
-	if (installed)
+	static bool release_requested;
+	if (next_utility)
 		return;
-	installed = true;
 	next_utility = ProcessUtility_hook ? ProcessUtility_hook : standard_ProcessUtility;
 	ProcessUtility_hook = on_utility;
+	next_analysis = post_parse_analyze_hook;
+	post_parse_analyze_hook = on_analysis;
 	RegisterXactCallback(on_transaction, NULL);
+
 	DefineCustomBoolVariable("stolon.commit_guard", "Shows that a cancellation can't end a commit's wait for a standby.",
-	                         NULL, &installed, true, INTERNAL, 0, NULL, NULL, NULL);
+	                         NULL, &knows_events, false, INTERNAL_CONTEXT, 0, NULL, NULL, NULL);
+	DefineCustomBoolVariable("stolon.release_commits", "Lets the keeper end the waits for a list that is now empty.",
+	                         NULL, &release_requested, false, SUPERUSER_CONTEXT, 0, NULL, release_commits, NULL);
 }
 
 // The server's commands, such as archive_command, must not inherit the library. The keeper has appended it.

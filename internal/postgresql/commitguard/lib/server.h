@@ -11,29 +11,41 @@
 
 // PostgreSQL 13 passes seven arguments, and later versions eight. Each fits into a register.
 #define UTILITY_ARGS struct Node *statement, void *b, void *c, void *d, void *e, void *f, void *g, void *h
+// PostgreSQL 13 passes two arguments, and later versions three.
+#define ANALYSIS_ARGS void *a, void *b, void *c
 struct Node;
 
 enum { COMMIT = 0, ABORT = 2, PREPARE = 4, PRE_COMMIT = 5, PRE_PREPARE = 7 }; // XactEvent
 enum { OFF = 0, LOCAL_FLUSH = 1, REMOTE_FLUSH = 3 };                           // SyncCommitLevel
-enum { INTERNAL = 0 };                                                         // GucContext
+enum { INTERNAL_CONTEXT = 0, SIGHUP_CONTEXT = 2, SUPERUSER_CONTEXT = 5 };      // GucContext
+enum { WAIT_CLASS = 0x7F000000, WAIT_LOCK = 0x03000000 };                      // of a wait event
 
 SERVER volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
+SERVER volatile uint32_t InterruptHoldoffCount;
+SERVER uint32_t *my_wait_event_info; // missing before PostgreSQL 14
+SERVER struct Port *MyProcPort;
+SERVER struct PortalData *ActivePortal;
 SERVER char *SyncRepStandbyNames;
 SERVER int synchronous_commit;
 SERVER uint64_t XactLastCommitEnd;
 SERVER void (*shmem_startup_hook)(void);
 SERVER void (*ProcessUtility_hook)(UTILITY_ARGS);
+SERVER void (*post_parse_analyze_hook)(ANALYSIS_ARGS);
 
 SERVER void standard_ProcessUtility(UTILITY_ARGS);
 SERVER unsigned CreateCommandTag(struct Node *statement);
 SERVER const char *GetCommandTagName(unsigned tag);
 SERVER uint32_t GetTopTransactionIdIfAny(void);
+SERVER bool IsSubTransaction(void);
+SERVER int64_t GetCurrentStatementStartTimestamp(void);
 SERVER void RegisterXactCallback(void (*callback)(unsigned event, void *arg), void *arg);
 SERVER bool IsLogicalWorker(void);
 SERVER pid_t GetLeaderApplyWorkerPid(pid_t pid); // null before PostgreSQL 16
 SERVER void XLogFlush(uint64_t lsn);
 SERVER uint64_t GetFlushRecPtr(uint32_t *timeline); // before PostgreSQL 15 without the argument
 SERVER void SyncRepWaitForLSN(uint64_t lsn, bool commit);
+SERVER void SyncRepUpdateSyncStandbysDefined(void);
+SERVER void ProcessConfigFile(unsigned context);
 SERVER void assign_synchronous_commit(int level, void *extra);
 SERVER void DefineCustomBoolVariable(const char *name, const char *summary, const char *text, bool *value, bool initial,
                                      unsigned context, int flags, bool (*check)(bool *, void **, unsigned),
@@ -44,5 +56,7 @@ static inline bool has_server_symbols(void) {
 	       &synchronous_commit && &XactLastCommitEnd && &shmem_startup_hook && &ProcessUtility_hook &&
 	       standard_ProcessUtility && CreateCommandTag && GetCommandTagName && GetTopTransactionIdIfAny &&
 	       RegisterXactCallback && IsLogicalWorker && XLogFlush && GetFlushRecPtr && SyncRepWaitForLSN &&
-	       assign_synchronous_commit && DefineCustomBoolVariable;
+	       assign_synchronous_commit && DefineCustomBoolVariable && &InterruptHoldoffCount && &MyProcPort &&
+	       &ActivePortal && &post_parse_analyze_hook && IsSubTransaction && GetCurrentStatementStartTimestamp &&
+	       SyncRepUpdateSyncStandbysDefined && ProcessConfigFile;
 }

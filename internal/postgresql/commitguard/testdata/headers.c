@@ -5,24 +5,32 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "miscadmin.h"
+#include "parser/analyze.h"
+#include "pgstat.h"
 #include "postmaster/interrupt.h"
 #include "replication/logicallauncher.h"
 #include "replication/logicalworker.h"
 #include "replication/syncrep.h"
 #include "storage/ipc.h"
+#include "tcop/pquery.h"
 #include "tcop/utility.h"
 #include "utils/guc.h"
+#if PG_VERSION_NUM >= 140000
+#include "utils/wait_event.h"
+#endif
 #if PG_VERSION_NUM >= 160000
 #include "utils/guc_hooks.h"
 #endif
 
-// The compiler rejects a second declaration with another type. These three differ on purpose, and are checked below.
+// The compiler rejects a second declaration with another type. These four differ on purpose, and are checked below.
 #define ProcessUtility_hook guard_ProcessUtility_hook
 #define standard_ProcessUtility guard_standard_ProcessUtility
+#define post_parse_analyze_hook guard_post_parse_analyze_hook
 #define GetFlushRecPtr guard_GetFlushRecPtr
 #include "../lib/server.h"
 #undef ProcessUtility_hook
 #undef standard_ProcessUtility
+#undef post_parse_analyze_hook
 #undef GetFlushRecPtr
 
 #define SAME_TYPE(symbol, type) _Static_assert(__builtin_types_compatible_p(__typeof__(symbol), type), #symbol)
@@ -38,6 +46,15 @@ typedef void utility(PlannedStmt *, const char *, ProcessUtilityContext, ParamLi
 SAME_TYPE(standard_ProcessUtility, utility);
 SAME_TYPE(ProcessUtility_hook, utility *);
 
+#if PG_VERSION_NUM >= 190000
+typedef void analysis(ParseState *, Query *, const JumbleState *);
+#elif PG_VERSION_NUM >= 140000
+typedef void analysis(ParseState *, Query *, JumbleState *);
+#else
+typedef void analysis(ParseState *, Query *);
+#endif
+SAME_TYPE(post_parse_analyze_hook, analysis *);
+
 #if PG_VERSION_NUM >= 150000
 SAME_TYPE(GetFlushRecPtr, __typeof__(guard_GetFlushRecPtr));
 #else
@@ -52,4 +69,7 @@ SAME_VALUE(PRE_PREPARE, XACT_EVENT_PRE_PREPARE);
 SAME_VALUE(OFF, SYNCHRONOUS_COMMIT_OFF);
 SAME_VALUE(LOCAL_FLUSH, SYNCHRONOUS_COMMIT_LOCAL_FLUSH);
 SAME_VALUE(REMOTE_FLUSH, SYNCHRONOUS_COMMIT_REMOTE_FLUSH);
-SAME_VALUE(INTERNAL, PGC_INTERNAL);
+SAME_VALUE(INTERNAL_CONTEXT, PGC_INTERNAL);
+SAME_VALUE(SIGHUP_CONTEXT, PGC_SIGHUP);
+SAME_VALUE(SUPERUSER_CONTEXT, PGC_SUSET);
+SAME_VALUE(WAIT_LOCK, PG_WAIT_LOCK);

@@ -14,6 +14,7 @@ func TestLowestWriteLimitOfAGroupAndItsAncestors(t *testing.T) {
 		"blkio/blkio.throttle.write_bps_device": {Data: []byte("8:16 300\n8:1 200\n")},
 	}
 	unified := procfs.Cgroup{Path: "/system.slice/keeper"}
+	blkio := procfs.Cgroup{HierarchyID: 7, Controllers: []string{"blkio"}, Path: "/a/b"}
 	for _, tt := range []struct {
 		name  string
 		group procfs.Cgroup
@@ -23,7 +24,7 @@ func TestLowestWriteLimitOfAGroupAndItsAncestors(t *testing.T) {
 		{"the parent has the lower limit", unified, "8:0", 500},
 		{"only reads and requests are limited", unified, "8:16", 0},
 		{"another disk", unified, "8:1", 0},
-		{"a container with version 1", procfs.Cgroup{HierarchyID: 7, Controllers: []string{"blkio"}, Path: "/a/b"}, "8:1", 200},
+		{"version 1, in a container", blkio, "8:1", 200},
 		{"another controller", procfs.Cgroup{HierarchyID: 1, Controllers: []string{"cpu"}, Path: "/system.slice"}, "8:0", 0},
 	} {
 		if got := lowestWriteLimit(mount, []procfs.Cgroup{tt.group}, tt.disk); got != tt.want {
