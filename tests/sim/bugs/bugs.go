@@ -137,7 +137,7 @@ var table = []Bug{
 		"silent-candidate-counts", needlessFailover, when(scenario("all-keepers-paused")),
 		all(forgeStandbyHeartbeats, eraseProbes),
 	},
-	{"probes-ignored", needlessFailover, when(scenario(scenarios.LastingFaults), asynchronous), eraseProbes}, // F1, F2
+	{"probes-ignored", needlessFailover, when(scenario("silent-master-loses-standbys")), eraseProbes}, // F1, F2
 	{ // F1, F2
 		"locked-out-master-admits", by(invariants.BoundedOutage), when(scenario("store-lost-during-lockout")),
 		editProxyInfos(func(info *cluster.ProxyInfo) { info.Probe.Result = cluster.ProbeAdmitted }),

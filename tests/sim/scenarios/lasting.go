@@ -79,6 +79,27 @@ func lastingFaults(n *faults.Nemesis) {
 	}
 }
 
+// silentMasterLosesStandbys cuts the master's keeper off from the store, and later from the other keepers. An
+// asynchronous master still commits, and only the proxies' probes show that (I19). Few seeds of lastingFaults draw
+// these two faults.
+func silentMasterLosesStandbys(n *faults.Nemesis) {
+	w, master := n.World, n.World.Master()
+	var links []world.Link
+	for _, keeper := range w.Processes(world.Keeper) {
+		if keeper != master {
+			links = append(links, linksBetween(master, keeper)...)
+		}
+	}
+
+	w.Sleep(n.RNG.Duration(5*time.Second, 10*time.Second))
+	defer allowFailover(n)()
+	defer w.Network.Partition(world.NewLink(master.Name, world.StoreNode))()
+	w.Sleep(n.RNG.Duration(time.Second, 10*time.Second))
+	defer w.Network.Partition(links...)()
+	defer n.Check.ExpectServiceKept(func(*world.Host) bool { return true })()
+	w.Sleep(resumeLimit)
+}
+
 func (d *damage) inject() (undo func()) {
 	keeper, proxy := d.Pick(world.Keeper), d.Pick(world.Proxy)
 	others := slices.DeleteFunc(slices.Clone(d.keepers), func(p *world.Process) bool { return p == keeper })

@@ -58,6 +58,7 @@ var nearMisses = []Scenario{
 
 	// The rule for failover (lasting.go).
 	{LastingFaults, lastingFaults, requires(smallDefaultCluster)},
+	{"silent-master-loses-standbys", silentMasterLosesStandbys, requires(smallDefaultCluster, asynchronous)},
 
 	// Switchovers.
 	{
