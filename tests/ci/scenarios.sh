@@ -19,6 +19,7 @@ core_scenarios=(
 	TestSentinelLeaderFailover
 	TestProxySurvivesStoreOutage
 	TestRestoreFromBackup
+	TestToolsOf017ReadTheUpstream
 )
 
 # The scenarios that CI adds to those: each shows a safety rule against behavior of PostgreSQL or of
@@ -28,6 +29,8 @@ safety_scenarios=(
 	TestDivergedStandbyIsRewoundOnlyIfNoTransactionHasEnded
 	TestNoTableGetsAFileThatARecoveryInPlaceHasLeft
 	TestCancelledCommitKeepsWaiting
+	TestCommitThatQueuesForNotifyIsRolledBackByItsTimeout
+	TestCommitsContinueWithoutAStandbyWhileTheCheckpointerIsBusy
 	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
 	TestInternalOnly
 	TestLostData
@@ -94,6 +97,8 @@ version_scenarios=(
 	# The commit guard uses the server's symbols.
 	TestCancelledCommitKeepsWaiting
 	TestCommitGuardLeavesOtherWorkCancellable
+	TestCommitsContinueWithoutAStandbyWhileTheCheckpointerIsBusy
+	TestSubscriptionWithABacklogReadsTheConfiguration
 	TestSubscriptionWithItsDefaultsLosesNoRowInAFailover
 	TestRestartedSubscriptionConfirmsNothingThatTheStandbyLacks
 	TestOrphanedSubscriptionWorkerConfirmsNoBacklog
